@@ -110,8 +110,11 @@ function cluster_target(scenario, key) {
     if (scenario == "cluster_latency") {
         return key == "p99_us" ? 0.5 : 1.0
     }
-    if (scenario == "cluster_join") {
+    if (scenario == "cluster_join" || key == "create_s") {
         return 0.5
+    }
+    if (key == "restart_s") {
+        return 0.2
     }
     return scenario ~ /^cluster_(fan|mem)/ ? 0.25 : 0.3333
 }
@@ -177,6 +180,15 @@ function value_target(server, scenario, key) {
     if (key == "bytes_per_consumer") {
         return 4096
     }
+    if (key == "bytes_per_replica") {
+        return 16384
+    }
+    if (key == "idle_percent") {
+        return scenario == "cluster_js_idle" ? 2 : 5
+    }
+    if (key == "failover_ms") {
+        return 1000
+    }
     if (key == "depth_ratio") {
         return 1.2
     }
@@ -211,6 +223,16 @@ function print_row(server, scenario, key, unit, without_target,    ours, theirs,
            ratio == "" ? "-" : sprintf("%.2f", ratio), target, met
 }
 
+# Where the scenario also ran through a relay: ringbus beside that, in place of nats-server.
+function print_relay(server, scenario,    ours, least) {
+    ours = median(server, scenario, "cpu_ns_per_msg")
+    least = median("relay", scenario, "cpu_ns_per_msg")
+    if (ours != "" && least > 0) {
+        printf "| %s | the same beside a relay | %s | relay: %s | %.2f | ratio <= 1.30 | %s |\n", scenario,
+               number(ours), number(least), ours / least, ours / least <= 1.3 ? "yes" : "no"
+    }
+}
+
 function print_rows(server, scenario) {
     if (scenario ~ /wait_/) {
         print_row(server, scenario, "longest_wait_ms", "longest wait of others, ms")
@@ -231,6 +253,18 @@ function print_rows(server, scenario) {
     } else if (scenario == "cluster_join") {
         print_row(server, scenario, "join_ms", "subscriptions known to a new server, ms")
         print_row(server, scenario, "join_cpu_ms", "CPU of both servers, ms", 1)
+    } else if (scenario == "cluster_js_failover") {
+        print_row(server, scenario, "failover_ms", "kill -9 of the leader to the next acknowledgement, ms")
+    } else if (scenario == "cluster_js_idle") {
+        print_row(server, scenario, "bytes_per_replica", "RSS per stream and server, B")
+        print_row(server, scenario, "idle_percent", "CPU of all servers at rest, % of a core")
+    } else if (scenario == "cluster_js_scale") {
+        print_row(server, scenario, "create_s", "streams and consumers made, s")
+        print_row(server, scenario, "restart_s", "all servers started to all streams and consumers ready, s")
+        print_row(server, scenario, "idle_percent", "CPU of all servers at rest, % of a core")
+    } else if (scenario == "js_object") {
+        print_row(server, scenario, "put_s", "object put, s")
+        print_row(server, scenario, "written_per_byte", "bytes written to the disk for each byte", 1)
     } else if (scenario ~ /mem_subs$/) {
         print_row(server, scenario, "bytes_per_sub", "RSS per subscription, B")
     } else if (scenario == "conns") {
@@ -277,6 +311,7 @@ function print_rows(server, scenario) {
         print_row(server, scenario, "startup_ms", "fork to INFO, ms")
     } else {
         print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, ns")
+        print_relay(server, scenario)
     }
 }
 
@@ -302,7 +337,7 @@ function print_details(scenario,    list, count, i, s, n, key) {
 
 END {
     for (s = 1; s <= servers[0]; s++) {
-        if (servers[s] == baseline) {
+        if (servers[s] == baseline || servers[s] == "relay") {
             continue
         }
         shards = servers[s]

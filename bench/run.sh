@@ -19,13 +19,14 @@ tls_handshakes_rsa user_1to1_128 import_1to1_128 service_rr mapping_pub16 login_
 mem_users_conns ws_1to1_128 ws_deflate_1to1_1k"
 jetstream="js_pub_file_1 js_pub_file_500 js_pub_always_1 js_pub_always_500 js_pub_lazy_500
 js_pub_memory_500 js_pull js_pull_none js_ordered js_filter js_last js_kv_put js_kv_always_1
-js_kv_always_64 js_kv_get js_depth js_mem_subjects js_idle_consumers js_restart"
+js_kv_always_64 js_kv_get js_object js_depth js_mem_subjects js_idle_consumers js_restart"
 waits="wait_leave wait_large js_wait_purge js_wait_purge_filter js_wait_subject_limit js_wait_limit
 js_wait_subjects js_wait_watch js_wait_interest js_wait_filters"
 scenarios="$scenarios $jetstream $waits"
 cluster="cluster_1to1_16 cluster_1to1_128 cluster_1to1_16k cluster_latency cluster_fan60_128
 cluster_mem_subs cluster_join cluster_wait_far cluster_wait_lost
-cluster_js_pub_file_1 cluster_js_pub_file_500 cluster_js_pub_always_1 cluster_js_pub_always_500"
+cluster_js_pub_file_1 cluster_js_pub_file_500 cluster_js_pub_always_1 cluster_js_pub_always_500
+cluster_js_failover"
 scenarios="$scenarios $cluster"
 count=
 store=
@@ -34,7 +35,8 @@ usage() {
     cat <<END
 usage: bench/run.sh [options]
   -s, --scenarios LIST  names, separated by commas or blanks (default: all);
-                        "jetstream", "waits", "cluster": all of these
+                        "jetstream", "waits", "cluster": all of these;
+                        only when named: cluster_js_idle, cluster_js_scale
   -r, --rounds N        rounds; the servers take turns in each (default $rounds)
   -d, --seconds S       how long each flow is measured (default $seconds)
   -t, --threads N       receiving threads of the generator (default $threads)
@@ -285,6 +287,12 @@ run_one() {
             "$program" -c "$work/server.conf"
         drop_store
         return ;;
+    cluster_js_idle|cluster_js_scale|cluster_js_failover)
+        # shellcheck disable=SC2046,SC2086 # several words
+        run_load -p "$port" $(printf ' -N %s:1' $peer_ports) -l "$label" $quick ${count:+-n "$count"} "$scenario" -- \
+            "$program" "$work/server.conf" "$work/peer2.conf" "$work/peer3.conf"
+        drop_store
+        return ;;
     esac
     "$program" -c "$work/server.conf" >"$work/server.log" 2>&1 &
     server_pid=$!
@@ -311,6 +319,18 @@ run_one() {
     drop_store
 }
 
+# Large messages cost little more than their copies: the same flow through processes that do nothing else.
+run_relay() {
+    label=relay
+    case $scenario in
+    1to1_*k) peers= ;;
+    cluster_1to1_*k) peers='-N 1:1' ;;
+    *) return ;;
+    esac
+    # shellcheck disable=SC2086 # several words
+    run_load -R -p 1 $peers -l "$label" -d "$seconds" -w "$warmup" $quick "$scenario"
+}
+
 case $scenarios in
 *tls*) sh "$root/tests/support/certs.sh" "$work/certs" || fail "no certificates (openssl is needed)" ;;
 esac
@@ -333,6 +353,7 @@ while [ $round -lt "$rounds" ]; do
         for label in $labels; do
             run_one "$label" "$scenario"
         done
+        run_relay
     done
 done
 

@@ -160,8 +160,9 @@ static size_t frame_msg(struct rb_stream *stream, uint8_t *at, size_t msg_len)
 static void build_batch(struct flow *flow)
 {
     char head[64];
-    size_t head_len =
-        (size_t)snprintf(head, sizeof(head), "PUB %s %zu\r\n", RB_LOAD_SUBJECT, flow->size);
+    size_t head_len = (size_t)snprintf(
+        head, sizeof(head), "%s %zu\r\n",
+        flow->load->relay ? "MSG " RB_LOAD_SUBJECT " 1" : "PUB " RB_LOAD_SUBJECT, flow->size);
     size_t msg_len = head_len + flow->size + 2;
     uint32_t window_bytes = WINDOW_BYTES_MAX;
     if (flow->shape == SHAPE_FAN) {
@@ -294,6 +295,14 @@ static bool write_some(struct publisher *publisher)
     return true;
 }
 
+/* A relay answers no PING, and has nothing to do but what its receiver counts. */
+static void sync_client(const struct flow *flow, struct rb_client *client)
+{
+    if (!flow->load->relay) {
+        rb_client_sync(flow->load, client);
+    }
+}
+
 /* Publishes whole batches for `time_ns`, then waits until all of it has been worked on. Returns
  * their number. */
 static uint64_t publish(struct flow *flow, uint64_t time_ns)
@@ -326,20 +335,16 @@ static uint64_t publish(struct flow *flow, uint64_t time_ns)
         wait_progress(flow, flow->published);
     }
     for (uint32_t i = 0; i < flow->publisher_count; i++) {
-        rb_client_sync(flow->load, &flow->publishers[i].client);
+        sync_client(flow, &flow->publishers[i].client);
     }
     return flow->published - before;
 }
 
-static void open_receivers(struct flow *flow)
+static void open_clients(struct flow *flow)
 {
     char line[96];
     int len = snprintf(line, sizeof(line), "SUB %s %s1\r\n", flow->load->receive_subject,
                        flow->shape == SHAPE_QUEUE ? "workers " : "");
-    flow->receivers = calloc(flow->receiver_count + 1, sizeof(*flow->receivers));
-    if (flow->receivers == NULL) {
-        rb_load_die("no memory");
-    }
     for (uint32_t i = 0; i < flow->receiver_count; i++) {
         struct rb_load at = rb_load_at_receiver(flow->load, i);
         rb_client_open_as(&at, &flow->receivers[i], &flow->load->receiver);
@@ -347,6 +352,19 @@ static void open_receivers(struct flow *flow)
         rb_client_write(&flow->receivers[i], line, (size_t)len);
         rb_client_sync(flow->load, &flow->receivers[i]);
     }
+    for (uint32_t i = 0; i < flow->publisher_count; i++) {
+        rb_client_open(flow->load, &flow->publishers[i].client);
+    }
+    rb_load_await_cluster(flow->load);
+}
+
+static void open_relays(struct flow *flow, struct rb_load *load)
+{
+    if (flow->receiver_count != 1 || flow->churn || load->wire != RB_WIRE_PLAIN) {
+        rb_load_die("a relay serves one plain receiver");
+    }
+    rb_load_start_relays(load, &flow->publishers[0].client.fd, &flow->receivers[0].fd);
+    flow->receivers[0].feed.expect = &flow->expect;
 }
 
 static void start_threads(struct flow *flow)
@@ -388,7 +406,7 @@ static void check_counts(struct flow *flow)
     }
     for (uint32_t i = 0; i < flow->receiver_count; i++) {
         struct rb_client *client = &flow->receivers[i];
-        rb_client_sync(flow->load, client);
+        sync_client(flow, client);
         sum += client->feed.msgs;
         if (client->feed.frame_offset != 0 ||
             (flow->shape == SHAPE_FAN && client->feed.msgs != flow->published)) {
@@ -400,9 +418,6 @@ static void check_counts(struct flow *flow)
     if (flow->shape == SHAPE_QUEUE && sum != flow->published) {
         rb_load_die("the group has %llu of %llu messages", (unsigned long long)sum,
                     (unsigned long long)flow->published);
-    }
-    for (uint32_t i = 0; i < flow->publisher_count; i++) {
-        rb_client_close(&flow->publishers[i].client);
     }
 }
 
@@ -445,7 +460,7 @@ static void print_result(const struct flow *flow, const struct reading *from,
            (double)changes * 1e9 / wall_ns);
 }
 
-bool rb_load_flow(const struct rb_load *load)
+bool rb_load_flow(struct rb_load *load)
 {
     static struct flow flow;
     flow = (struct flow){ .load = load, .wake_at = UINT64_MAX };
@@ -453,11 +468,15 @@ bool rb_load_flow(const struct rb_load *load)
         return false;
     }
     build_batch(&flow);
-    open_receivers(&flow);
-    for (uint32_t i = 0; i < flow.publisher_count; i++) {
-        rb_client_open(load, &flow.publishers[i].client);
+    flow.receivers = calloc(flow.receiver_count + 1, sizeof(*flow.receivers));
+    if (flow.receivers == NULL) {
+        rb_load_die("no memory");
     }
-    rb_load_await_cluster(load);
+    if (load->relay) {
+        open_relays(&flow, load);
+    } else {
+        open_clients(&flow);
+    }
     struct rb_background *background = flow.churn ? rb_background_start(load) : NULL;
     start_threads(&flow);
     (void)publish(&flow, load->warmup_ns);
@@ -474,6 +493,9 @@ bool rb_load_flow(const struct rb_load *load)
         rb_background_stop(background);
     }
     print_result(&flow, &from, &to, published, changes);
+    for (uint32_t i = 0; i < flow.publisher_count; i++) {
+        rb_client_close(&flow.publishers[i].client);
+    }
     free(flow.batch);
     free(flow.receivers);
     free(flow.expect.frame);

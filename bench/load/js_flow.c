@@ -17,6 +17,9 @@
 #define KEYS 10000
 #define KV_INFLIGHT 64
 #define FILL_INFLIGHT 2000
+#define CHUNK_BYTES (128u << 10)
+#define CHUNKS_INFLIGHT 256
+#define WRITE_BEHIND_NS 1000000000u
 #define DEPTH_SUBJECTS 1000
 #define DEPTH_ROUNDS 10 /* of one stream and the other, within the time of one flow */
 
@@ -117,6 +120,29 @@ void rb_load_js_pub(const struct rb_load *load)
         printf(",\"ack_p99_us\":%.1f", rb_js_percentile_us(samples, publish.sample_count, 99));
     }
     printf("}\n");
+    rb_js_link_close(&link);
+}
+
+/* An object as clients put it: chunks to one subject, many in flight. */
+void rb_load_js_object(const struct rb_load *load)
+{
+    struct rb_js_link link;
+    rb_js_link_open(load, &link);
+    make_stream(load, &link, "file");
+    struct rb_js_publish publish = { .subject = "bench.object",
+                                     .body_bytes = CHUNK_BYTES,
+                                     .inflight_max = CHUNKS_INFLIGHT,
+                                     .count = load->count };
+    rb_js_measure_disk(load);
+    uint64_t written = rb_probe_written_bytes(load->server_pid);
+    struct span from = begin(load);
+    uint64_t count = rb_js_publish(load, &link, &publish);
+    double put_s = (double)(rb_probe_now_ns() - from.start_ns) / 1e9;
+    end(load, &from, count);
+    rb_probe_sleep_until(rb_probe_now_ns() + WRITE_BEHIND_NS);
+    written = rb_probe_written_bytes(load->server_pid) - written;
+    printf(",\"put_s\":%.3f,\"written_per_byte\":%.2f}\n", put_s,
+           (double)written / (double)(count * CHUNK_BYTES));
     rb_js_link_close(&link);
 }
 

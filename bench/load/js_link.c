@@ -233,14 +233,19 @@ const char *rb_js_link_api(const struct rb_load *load, struct rb_js_link *link, 
     return answer;
 }
 
+const char *rb_js_link_try(const struct rb_load *load, struct rb_js_link *link, const char *subject,
+                           const char *body)
+{
+    rb_load_check_deadline(load);
+    const char *answer = ask(load, link, subject, body, 500);
+    return answer == NULL || refused(answer) ? NULL : answer;
+}
+
 void rb_js_link_insist(const struct rb_load *load, struct rb_js_link *link, const char *subject,
                        const char *body)
 {
-    const char *answer;
-    do {
-        rb_load_check_deadline(load);
-        answer = ask(load, link, subject, body, 500);
-    } while (answer == NULL || refused(answer));
+    while (rb_js_link_try(load, link, subject, body) == NULL) {
+    }
     struct rb_js_msg late;
     while (rb_js_link_next(load, link, &late, 1000)) { /* answers to earlier tries */
     }
@@ -278,7 +283,7 @@ static void send_one(struct rb_js_link *link, const struct rb_js_publish *publis
 uint64_t rb_js_publish(const struct rb_load *load, struct rb_js_link *link,
                        struct rb_js_publish *publish)
 {
-    static uint8_t body[32770];
+    static uint8_t body[(128 << 10) + 2];
     if (publish->body_bytes > sizeof(body) - 2) {
         rb_load_die("bodies of %u bytes are too large", publish->body_bytes);
     }

@@ -43,6 +43,9 @@ bool rb_js_link_next(const struct rb_load *load, struct rb_js_link *link, struct
 /** $JS.API request whose answer must not be an error. The answer, NUL-terminated, until the next request. */
 const char *rb_js_link_api(const struct rb_load *load, struct rb_js_link *link, const char *subject,
                            const char *body);
+/** The same where an error, or no answer within half a second, is no failure: NULL. */
+const char *rb_js_link_try(const struct rb_load *load, struct rb_js_link *link, const char *subject,
+                           const char *body);
 /** The same for servers that have yet to become a cluster: asks until one of them does it. */
 void rb_js_link_insist(const struct rb_load *load, struct rb_js_link *link, const char *subject,
                        const char *body);

@@ -1,8 +1,6 @@
 /* js_scale.c - JetStream at rest: memory of stored messages and of consumers, and the way back after a kill. */
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/wait.h>
 
 #include "js_link.h"
 #include "probe.h"
@@ -144,12 +142,6 @@ static double time_to_ready_ms(const struct rb_load *load, uint64_t count, pid_t
     return ms;
 }
 
-static void kill_now(pid_t pid)
-{
-    (void)kill(pid, SIGKILL);
-    (void)waitpid(pid, NULL, 0);
-}
-
 /* Killed right behind an acknowledgement, again and again, so that the log is as long as it can be in one of them. The slowest. */
 static double worst_moment_ms(const struct rb_load *load, pid_t *pid)
 {
@@ -161,7 +153,7 @@ static double worst_moment_ms(const struct rb_load *load, pid_t *pid)
         publish_own(load, &link, RESTART_BODY_BYTES, stored, more);
         stored += more;
         rb_js_link_close(&link);
-        kill_now(*pid);
+        rb_load_kill_server(*pid);
         double ms = time_to_ready_ms(load, stored, pid);
         worst_ms = ms > worst_ms ? ms : worst_ms;
     }
@@ -182,7 +174,7 @@ void rb_load_js_restart(const struct rb_load *load)
     double fill_s = (double)(rb_probe_now_ns() - start_ns) / 1e9;
     rb_js_link_close(&link);
     rest(REST_NS);
-    kill_now(pid);
+    rb_load_kill_server(pid);
     rb_js_measure_disk(load);
     double killed_ms = time_to_ready_ms(load, load->count, &pid);
     uint64_t rss_bytes = rb_probe_rss_bytes(pid);

@@ -32,7 +32,7 @@ struct rb_load_node {
 struct rb_load {
     const char *host;
     uint16_t port;
-    pid_t server_pid;     /* 0: only `startup`, which starts its own */
+    pid_t server_pid;     /* 0: the scenario starts its own */
     const char *label;    /* goes into every line of output */
     const char *scenario; /* the one that runs */
     /* What its name says (variant.c); `shape` is what remains of the name. */
@@ -46,8 +46,9 @@ struct rb_load {
     uint64_t warmup_ns;   /* the same before the clock starts */
     uint64_t deadline_ns; /* of the whole scenario, on the monotonic clock */
     uint32_t receive_threads;
+    bool relay;            /* flows go through relays (relay.c) instead of servers */
     bool quick;            /* fewer samples, shorter rests; for a look, not for a result */
-    char *const *command;  /* of `startup` and `js_restart`; NULL-terminated */
+    char *const *command;  /* of scenarios that start servers; NULL-terminated */
     uint64_t count_given;  /* -n; 0: not given */
     uint64_t count;        /* of stored messages or consumers; js_ scenarios have defaults */
     const char *directory; /* where the server stores; NULL: the disk is not measured */
@@ -61,7 +62,7 @@ struct rb_load {
 void rb_load_choose_variant(struct rb_load *load, const char *name);
 /** Publish at full speed to a shape of receivers, named by `load->shape`: false when it names
  * none. */
-bool rb_load_flow(const struct rb_load *load);
+bool rb_load_flow(struct rb_load *load);
 /** Request and reply at a low rate: percentiles of the round trip. */
 void rb_load_latency(const struct rb_load *load);
 /** Resident memory of an idle connection. */
@@ -82,6 +83,7 @@ void rb_load_js_filter(const struct rb_load *load);
 void rb_load_js_last(const struct rb_load *load);
 void rb_load_js_kv_get(const struct rb_load *load);
 void rb_load_js_kv_put(const struct rb_load *load);
+void rb_load_js_object(const struct rb_load *load);
 void rb_load_js_depth(const struct rb_load *load);
 void rb_load_js_mem_subjects(const struct rb_load *load);
 void rb_load_js_idle_consumers(const struct rb_load *load);
@@ -98,6 +100,16 @@ uint64_t rb_load_cpu_ns(const struct rb_load *load);
 void rb_load_await_cluster(const struct rb_load *load);
 /** Subscriptions of one server reach another one that joins. */
 void rb_load_join(const struct rb_load *load);
+/* JetStream on three servers that the scenario starts itself (cluster_scale.c) */
+void rb_load_cluster_idle(const struct rb_load *given);
+void rb_load_cluster_scale(const struct rb_load *given);
+void rb_load_cluster_failover(const struct rb_load *given);
+
+/**
+ * Starts a relay for each of `load->nodes`, in a row, and sets their pids. Bytes written to *ret_in
+ * come out of *ret_out. The relays end when *ret_in is closed.
+ */
+void rb_load_start_relays(struct rb_load *load, int *ret_in, int *ret_out);
 
 /** The longest wait of other clients while one large request is worked on: false when the scenario is no such. */
 bool rb_load_waits(const struct rb_load *load);
@@ -106,6 +118,8 @@ bool rb_load_waits(const struct rb_load *load);
 pid_t rb_load_start_server(const struct rb_load *load);
 /** SIGTERM, later SIGKILL; waits. */
 void rb_load_stop_server(pid_t pid);
+/** SIGKILL; waits. */
+void rb_load_kill_server(pid_t pid);
 /** Until INFO comes. */
 void rb_load_await_info(const struct rb_load *load, pid_t pid);
 

@@ -15,6 +15,7 @@
 #define LIMIT_SECONDS 60
 #define FILLED_PER_SECOND_MIN 50000 /* messages: what many of them add to the limit */
 #define JS_LIMIT_SECONDS 240
+#define CLUSTER_LIMIT_SECONDS 1200
 
 static const char usage_text[] =
     "usage: ringbus_load -p PORT -P PID [options] SCENARIO...\n"
@@ -33,6 +34,7 @@ static const char usage_text[] =
     "  -n COUNT    stored messages, or consumers, of a js_ scenario (its own default)\n"
     "  -N PORT:PID another server of the same cluster; may be repeated\n"
     "  -D DIR      where the server stores: the disk there is measured too\n"
+    "  -R          1to1 goes through processes that only copy bytes, one for each server\n"
     "  -q          quick: fewer samples and shorter rests\n"
     "\n"
     "Scenarios: pub<size> 1to1_<size> fan<n>_<size> queue<n>_<size> latency, each also with\n"
@@ -41,11 +43,12 @@ static const char usage_text[] =
     "tls_handshakes_<any> login_bcrypt login_plain service_rr: the server must be configured as\n"
     "bench/run.sh does it.\n"
     "cluster_ before a flow, latency or mem_subs, cluster_wait_lost: between the servers of -N;\n"
-    "cluster_join (as startup, with -- COMMAND).\n"
+    "cluster_join (as startup, with -- COMMAND); cluster_js_idle cluster_js_scale\n"
+    "cluster_js_failover (with -- PROGRAM and three configuration files).\n"
     "js_pub_file_<n> js_pub_always_<n> js_pub_lazy_<n> js_pub_memory_<n> (n in flight) js_pull "
     "js_pull_none\n"
     "js_ordered js_filter js_last js_kv_get js_kv_put js_kv_always_1 js_kv_always_64 js_depth\n"
-    "js_mem_subjects js_idle_consumers js_restart\n"
+    "js_object js_mem_subjects js_idle_consumers js_restart\n"
     "(as startup, with -- COMMAND).\n"
     "wait_leave wait_large js_wait_purge js_wait_purge_filter js_wait_subject_limit js_wait_limit\n"
     "js_wait_subjects js_wait_watch js_wait_interest js_wait_filters: how long others wait\n";
@@ -105,13 +108,23 @@ static void choose_js(struct rb_load *load)
         const char *name;
         uint64_t count, quick_count;
     } defaults[] = {
-        { "js_pull", 200000, 20000 },          { "js_pull_none", 200000, 20000 },
-        { "js_ordered", 200000, 20000 },       { "js_filter", 500000, 50000 },
-        { "js_last", 1000000, 50000 },         { "js_depth", 500000, 50000 },
-        { "js_mem_subjects", 1000000, 50000 }, { "js_restart", 500000, 50000 },
+        { "js_pull", 200000, 20000 },
+        { "js_pull_none", 200000, 20000 },
+        { "js_ordered", 200000, 20000 },
+        { "js_filter", 500000, 50000 },
+        { "js_last", 1000000, 50000 },
+        { "js_depth", 500000, 50000 },
+        { "js_mem_subjects", 1000000, 50000 },
+        { "js_restart", 500000, 50000 },
         { "js_idle_consumers", 10000, 500 },
+        { "js_object", 8192, 512 },
+        { "js_idle", 3000, 100 },
+        { "js_scale", 1000, 50 },
     };
     load->limit_s = strncmp(load->shape, "js_", 3) == 0 ? JS_LIMIT_SECONDS : LIMIT_SECONDS;
+    if (load->node_count > 1 && load->command != NULL) {
+        load->limit_s = CLUSTER_LIMIT_SECONDS;
+    }
     load->count = load->count_given;
     if (load->count == 0 && strstr(load->shape, "wait_") != NULL) {
         load->count = load->quick ? 50000 : load->node_count > 1 ? 100000 : 1000000;
@@ -151,24 +164,24 @@ static void run_scenario(struct rb_load *load, const char *name)
         { "js_mem_subjects", rb_load_js_mem_subjects },
         { "js_idle_consumers", rb_load_js_idle_consumers },
         { "js_restart", rb_load_js_restart },
+        { "js_object", rb_load_js_object },
+        { "js_idle", rb_load_cluster_idle },
+        { "js_scale", rb_load_cluster_scale },
+        { "js_failover", rb_load_cluster_failover },
     };
     rb_load_choose_variant(load, name);
     choose_js(load);
     load->deadline_ns = rb_probe_now_ns() + load->limit_s * 1000000000ull;
     (void)alarm(load->limit_s + 10); /* in case a call hangs where no deadline is looked at */
+    if (load->server_pid == 0 && load->command == NULL && !load->relay) {
+        rb_load_die("-P PID is missing");
+    }
     for (size_t i = 0; i < sizeof(scenarios) / sizeof(scenarios[0]); i++) {
         if (strcmp(load->shape, scenarios[i].name) == 0) {
-            if (scenarios[i].run != rb_load_startup && scenarios[i].run != rb_load_js_restart &&
-                load->server_pid == 0) {
-                rb_load_die("-P PID is missing");
-            }
             scenarios[i].run(load);
             fflush(stdout);
             return;
         }
-    }
-    if (load->server_pid == 0) {
-        rb_load_die("-P PID is missing");
     }
     if (strncmp(load->shape, "js_pub_", 7) == 0) {
         rb_load_js_pub(load);
@@ -220,7 +233,7 @@ static void add_node(struct rb_load *load, char *text)
 static void parse_args(struct rb_load *load, int argc, char **argv)
 {
     int option;
-    while ((option = getopt(argc, argv, "+a:p:P:l:d:w:t:n:N:D:qh")) != -1) {
+    while ((option = getopt(argc, argv, "+a:p:P:l:d:w:t:n:N:D:Rqh")) != -1) {
         switch (option) {
         case 'a':
             load->host = optarg;
@@ -251,6 +264,9 @@ static void parse_args(struct rb_load *load, int argc, char **argv)
             break;
         case 'D':
             load->directory = optarg;
+            break;
+        case 'R':
+            load->relay = true;
             break;
         case 'q':
             load->quick = true;
@@ -286,10 +302,8 @@ int main(int argc, char **argv)
         return 2;
     }
     for (int i = optind; i < argc; i++) {
-        if (strcmp(argv[i], "startup") == 0 || strcmp(argv[i], "js_restart") == 0 ||
-            strcmp(argv[i], "cluster_join") == 0) {
-            bool separated = i + 1 < argc && strcmp(argv[i + 1], "--") == 0;
-            load.command = argv + i + 1 + separated;
+        if (i + 1 < argc && strcmp(argv[i + 1], "--") == 0) {
+            load.command = argv + i + 2;
             run_scenario(&load, argv[i]);
             return 0;
         }

@@ -60,7 +60,8 @@ int rb_net_try_connect(const char *host, uint16_t port)
     return fd;
 }
 
-uint16_t rb_net_free_port(void)
+/* A socket that is bound to any free port of loopback. */
+static int bind_any(uint16_t *ret_port)
 {
     struct sockaddr_in addr = make_addr("127.0.0.1", 0);
     socklen_t len = sizeof(addr);
@@ -69,8 +70,27 @@ uint16_t rb_net_free_port(void)
         getsockname(fd, (struct sockaddr *)&addr, &len) != 0) {
         rb_load_die("looking for a port: %s", strerror(errno));
     }
+    *ret_port = ntohs(addr.sin_port);
+    return fd;
+}
+
+uint16_t rb_net_free_port(void)
+{
+    uint16_t port;
+    close(bind_any(&port));
+    return port;
+}
+
+void rb_net_pair(int *ret_dialled, int *ret_accepted)
+{
+    uint16_t port;
+    int fd = bind_any(&port);
+    if (listen(fd, 1) != 0 || (*ret_dialled = rb_net_try_connect("127.0.0.1", port)) < 0 ||
+        (*ret_accepted = accept4(fd, NULL, NULL, SOCK_CLOEXEC)) < 0) {
+        rb_load_die("a connection over loopback: %s", strerror(errno));
+    }
+    set_nodelay(*ret_accepted);
     close(fd);
-    return ntohs(addr.sin_port);
 }
 
 uint32_t rb_net_allowed_conns(const struct rb_load *load, uint32_t count)

@@ -42,6 +42,8 @@ void rb_client_took(struct rb_client *client, const uint8_t *ptr, ssize_t len);
 uint32_t rb_net_allowed_conns(const struct rb_load *load, uint32_t count);
 /** A loopback port nobody listens on right now. */
 uint16_t rb_net_free_port(void);
+/** Both ends of a blocking TCP connection over loopback. */
+void rb_net_pair(int *ret_dialled, int *ret_accepted);
 /** One attempt at a blocking connection: the descriptor, or -1 with errno. */
 int rb_net_try_connect(const char *host, uint16_t port);
 

@@ -62,36 +62,43 @@ uint64_t rb_probe_thread_cpu_ns(pthread_t thread)
     return read_clock(clock);
 }
 
-/* The number of KiB after `key` in a /proc file of "Key:  N kB" lines; 0 when there is none. */
-static uint64_t read_kib(const char *path, const char *key)
+/* The number after `key` in a /proc file of "Key:  N" lines; 0 when there is none. */
+static uint64_t read_number(const char *path, const char *key)
 {
     FILE *file = fopen(path, "r");
     if (file == NULL) {
         return 0;
     }
     char line[256];
-    unsigned long long kib = 0;
+    unsigned long long number = 0;
     size_t key_len = strlen(key);
     while (fgets(line, sizeof(line), file) != NULL) {
-        if (strncmp(line, key, key_len) == 0 && sscanf(line + key_len, "%llu", &kib) == 1) {
+        if (strncmp(line, key, key_len) == 0 && sscanf(line + key_len, "%llu", &number) == 1) {
             break;
         }
     }
     fclose(file);
-    return kib;
+    return number;
 }
 
 uint64_t rb_probe_rss_bytes(pid_t pid)
 {
     char path[64];
     snprintf(path, sizeof(path), "/proc/%d/smaps_rollup", (int)pid);
-    uint64_t kib = read_kib(path, "Rss:");
+    uint64_t kib = read_number(path, "Rss:");
     if (kib == 0) {
         snprintf(path, sizeof(path), "/proc/%d/status", (int)pid);
-        kib = read_kib(path, "VmRSS:");
+        kib = read_number(path, "VmRSS:");
     }
     if (kib == 0) {
         rb_load_die("no resident size for pid %d", (int)pid);
     }
     return kib * 1024;
+}
+
+uint64_t rb_probe_written_bytes(pid_t pid)
+{
+    char path[64];
+    snprintf(path, sizeof(path), "/proc/%d/io", (int)pid);
+    return read_number(path, "write_bytes:");
 }

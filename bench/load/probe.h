@@ -18,3 +18,5 @@ uint64_t rb_probe_thread_cpu_ns(pthread_t thread);
 /** Resident bytes of `pid`, exact (not the batched counters of /proc/PID/status where the kernel
  * has better). */
 uint64_t rb_probe_rss_bytes(pid_t pid);
+/** Bytes that `pid` has written to disks, or to the page cache on their way there. */
+uint64_t rb_probe_written_bytes(pid_t pid);

@@ -22,7 +22,7 @@
 #define ROUNDS 7
 #define ROUNDS_QUICK 3
 #define ASK_AGAIN_NS 200000u
-#define STOP_MAX_NS 5000000000u
+#define STOP_MAX_NS UINT64_C(60000000000)
 
 pid_t rb_load_start_server(const struct rb_load *load)
 {
@@ -53,6 +53,12 @@ void rb_load_stop_server(pid_t pid)
         }
         rb_probe_sleep_until(rb_probe_now_ns() + 1000000u);
     }
+}
+
+void rb_load_kill_server(pid_t pid)
+{
+    (void)kill(pid, SIGKILL);
+    (void)waitpid(pid, NULL, 0);
 }
 
 /* Asks until INFO comes. The port must be this server's: a refused connection or a closed one
