@@ -46,6 +46,48 @@ static inline void rb_chores_cut_short(struct rb_chores *chores, uint64_t seed)
     chores->slice_steps = 1 + (uint32_t)(seed % 7);
     chores->turn_steps = chores->slice_steps * (1 + (uint32_t)(seed % 3));
 }
+/**
+ * Bounds a pass over a list of owners that have work (streams, groups, stores, timers) as a slice
+ * bounds a chore: by a count, and by RB_PASS_NS. The owners that it does not reach stay at the
+ * front of their list, and the next turn comes at once.
+ */
+struct rb_pass {
+    struct rb_env *env;
+    uint32_t left;
+    uint64_t end_ns; /* 0: no owner had its turn yet */
+};
+#define RB_PASS_NS 1000000u
+
+static inline struct rb_pass rb_pass_of(struct rb_env *env, uint32_t count)
+{
+    return (struct rb_pass){ .env = env, .left = count };
+}
+
+/** Ask before each owner. The first one always may. */
+static inline bool rb_pass_goes_on(struct rb_pass *pass)
+{
+    uint64_t now_ns = rb_env_now(pass->env);
+    pass->end_ns = pass->end_ns == 0 ? now_ns + RB_PASS_NS : pass->end_ns;
+    bool more = pass->left > 0 && now_ns < pass->end_ns;
+    pass->left -= more;
+    return more;
+}
+
+/**
+ * The next owner of `now`, which was taken from `list` when the pass began. NULL: the pass is over,
+ * and the rest of `now` is back in `list`, before the owners that were added meanwhile.
+ */
+static inline struct rb_list *rb_pass_next(struct rb_pass *pass, struct rb_list *now,
+                                           struct rb_list *list)
+{
+    if (rb_list_empty(now) || rb_pass_goes_on(pass)) {
+        return rb_list_pop(now);
+    }
+    rb_list_splice(now, list);
+    rb_list_splice(list, now);
+    return NULL;
+}
+
 /** Harmless when the chore waits already. */
 void rb_chores_add(struct rb_chores *chores, struct rb_chore *chore);
 /** The chore is not run any more. Harmless when it does not wait; not allowed from its own

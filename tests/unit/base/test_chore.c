@@ -84,11 +84,44 @@ static void slow_steps_end_the_turn(void **state)
     assert_false(rb_chores_run(&f.chores, &f.env, &f.laps));
 }
 
+/* Runs a pass in which each owner takes `owner_ns` and has more to do; the first one not reached. */
+static struct rb_list *run_pass(struct fixture *f, struct rb_list *list, uint32_t count,
+                                uint64_t owner_ns)
+{
+    struct rb_pass pass = rb_pass_of(&f->env, count);
+    struct rb_list now;
+    rb_list_init(&now);
+    rb_list_splice(&now, list);
+    for (struct rb_list *link; (link = rb_pass_next(&pass, &now, list)) != NULL;) {
+        f->clock_ns += owner_ns;
+        rb_list_append(list, link);
+    }
+    assert_true(rb_list_empty(&now));
+    return list->next;
+}
+
+static void a_pass_leaves_the_rest_at_the_front(void **state)
+{
+    struct fixture f;
+    struct rb_list list, owners[10];
+    set_up(&f, 0, 0);
+    rb_list_init(&list);
+    for (uint32_t i = 0; i < 10; i++) {
+        rb_list_init(&owners[i]);
+        rb_list_append(&list, &owners[i]);
+    }
+    assert_ptr_equal(run_pass(&f, &list, 3, 0), &owners[3]);
+    assert_ptr_equal(run_pass(&f, &list, 100, RB_PASS_NS / 4), &owners[7]);
+    assert_ptr_equal(run_pass(&f, &list, 100, 50 * RB_PASS_NS), &owners[8]);
+    assert_ptr_equal(run_pass(&f, &list, 100, 0), &owners[8]); /* each one once */
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(chores_take_turns),
         cmocka_unit_test(slow_steps_end_the_turn),
+        cmocka_unit_test(a_pass_leaves_the_rest_at_the_front),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
