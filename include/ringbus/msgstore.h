@@ -140,10 +140,12 @@ struct rb_msgstore_home_stats {
 void rb_msgstore_home_stats(const struct rb_msgstore_home *home,
                             struct rb_msgstore_home_stats *ret_stats);
 
+#define RB_MSGSTORE_DIRECTORY_MAX 47 /* bytes of a directory's name */
+
 struct rb_msgstore_options {
     void *owner; /* the caller's, in events */
-    const char
-        *directory; /* of a file store; its parent must exist; copied. NULL: a memory store */
+    /** Of a file store; its parent must exist; copied. NULL: a memory store. */
+    const char *directory;
     /**
      * Called for each removed message, before its subject is forgotten. `subject` is empty unless
      * `subjects` is set. It must not call the store. NULL: no callback.

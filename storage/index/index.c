@@ -64,6 +64,11 @@ bool rb_index_relieve(struct rb_index *index, uint64_t durable, uint32_t looks)
     return rb_pages_relieve(&index->pages, looks);
 }
 
+bool rb_index_rest(struct rb_index *index)
+{
+    return rb_pages_rest(&index->pages);
+}
+
 void rb_index_lose(struct rb_index *index)
 {
     index->pages.lost = true;

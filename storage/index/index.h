@@ -75,6 +75,11 @@ void rb_index_join(struct rb_index *index, struct rb_pages_home *home, rb_pages_
  */
 bool rb_index_relieve(struct rb_index *index, uint64_t durable, uint32_t looks);
 /**
+ * Call now and then: an index of one page that was not used since the call before rests (rest.h)
+ * until its next use. True: this call found it unused for the first time.
+ */
+bool rb_index_rest(struct rb_index *index);
+/**
  * True if a page could not be read again: then only destroy is allowed. rb_index_lose sets that
  * state; `read` may, too.
  */
@@ -190,6 +195,7 @@ void rb_index_thaw(struct rb_index *index);
  */
 RB_MUST_CHECK enum rb_err rb_index_load_begin(struct rb_budget *budget, uint32_t page_count,
                                               struct rb_index **ret_index);
+/** The memory of a page, zeroed. */
 uint8_t *rb_index_load_page(struct rb_index *index, uint32_t page);
 /**
  * The same for an index with less memory than pages: fill page 0 and those from `first` on, and

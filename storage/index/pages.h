@@ -18,6 +18,7 @@
 #include "ringbus/check.h"
 #include "ringbus/mem.h"
 #include "storage/index/index.h"
+#include "storage/index/rest.h"
 
 #define RB_PAGES_FRAME_BYTES 4096u
 #define RB_PAGES_FRAMES (RB_PAGE_BYTES / RB_PAGES_FRAME_BYTES)
@@ -85,6 +86,10 @@ struct rb_pages {
     bool entered, lost; /* a call that may have to be aborted is running; one was aborted */
     uint32_t away_count, fetched, hand;
     uint64_t durable; /* pages with a stamp up to this are unchanged on disk; 0: none */
+    /* a region of one page that is not used (rb_pages_rest) */
+    uint8_t *drowsy;      /* the page's memory, while page[0].bytes is NULL to notice a use */
+    struct rb_rest *rest; /* NULL: the memory has its content */
+    bool restless;        /* the page is too full to rest, until it is used */
     struct rb_pages_home *home;
     rb_pages_read *read;
     void *read_ctx;
@@ -117,6 +122,8 @@ void rb_pages_join(struct rb_pages *pages, struct rb_pages_home *home, rb_pages_
  * a new round.
  */
 bool rb_pages_relieve(struct rb_pages *pages, uint32_t looks);
+/** As rb_index_rest. The caller has no pointer into the region. */
+bool rb_pages_rest(struct rb_pages *pages);
 /** Reads a page that is not in memory, or aborts the call (rb_pages_enter). */
 __attribute__((cold)) uint8_t *rb_pages_fetch(const struct rb_pages *pages, uint32_t page);
 
@@ -189,7 +196,7 @@ void rb_pages_touch(struct rb_pages *pages, uint32_t page);
 static inline void *rb_pages_edit(struct rb_pages *pages, uint32_t handle)
 {
     struct rb_page *page = &pages->page[handle >> 13];
-    if (__builtin_expect(page->stamp != pages->now, 0)) {
+    if (__builtin_expect(page->stamp != pages->now || page->bytes == NULL, 0)) {
         rb_pages_touch(pages, handle >> 13);
     }
     return page->bytes + (size_t)(handle & 8191) * 8;

@@ -33,7 +33,7 @@ void rb_pages_unmake(struct rb_pages *pages, uint32_t page);
 static inline bool pages_is_hole(const struct rb_pages *pages, uint32_t page)
 {
     return pages->page[page].bytes == NULL && pages->use[page].idle == NULL &&
-           !pages->use[page].away;
+           !pages->use[page].away && (page > 0 || pages->drowsy == NULL);
 }
 /** Allocates and frees memory for a copy of a page. */
 uint8_t *rb_pages_copy_take(struct rb_pages *pages);

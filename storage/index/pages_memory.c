@@ -9,16 +9,18 @@
  *    on disk) or a hole. Access to a page that is HERE costs nothing extra: only one without
  *    `bytes` needs rb_pages_fetch().
  * 2. Only pages that are unchanged on disk are dropped: those with a stamp of at most `durable`.
- *    Such a stamp differs from `now`, so rb_pages_edit() needs no additional check.
  * 3. A page is dropped only while there are no pointers into pages: at the beginning of a call, and
  *    between two steps of a long walk (rb_pages_breathe). Fetching a page never drops another. A
  *    call that did not use rb_pages_enter_slowly() drops none, because none was AWAY when it began.
  * 4. If a page cannot be read, the call that needs it is aborted with a jump to its beginning, and
  *    the region is lost from then on.
- * 5. The first pages are allocated one by one, so that a small store is small. Further ones are
+ * 5. The first pages are mapped one by one, so that a small store is small. Further ones are
  *    parts of huge pages, which are freed when none of their parts has memory. If a single page of
  *    a huge one is dropped, the kernel splits the huge page and is told to leave it split.
  * 6. `bytes` counts all of a huge page, except its `bare` parts, which have no memory.
+ * 7. The only page of a region may rest (rest.h), changed or not. It is `drowsy` first: without
+ *    `bytes`, so that rb_pages_fetch() notices a use. It is not frozen meanwhile, because a freeze
+ *    changes it.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -180,7 +182,7 @@ static uint8_t *take_memory(struct rb_pages *pages, uint32_t page, bool must)
         if (!take_bytes(pages, RB_PAGE_BYTES, must)) {
             return NULL;
         }
-        uint8_t *bytes = calloc(1, RB_PAGE_BYTES);
+        uint8_t *bytes = rb_rest_map(RB_PAGE_BYTES);
         if (bytes == NULL) {
             give_bytes(pages, RB_PAGE_BYTES);
         }
@@ -210,7 +212,7 @@ static uint8_t *take_memory(struct rb_pages *pages, uint32_t page, bool must)
 static void give_memory(struct rb_pages *pages, uint32_t page, uint8_t *bytes, bool leaves)
 {
     if (page < RB_PAGES_HUGE) {
-        free(bytes);
+        rb_rest_unmap(bytes, RB_PAGE_BYTES);
         give_bytes(pages, RB_PAGE_BYTES);
         return;
     }
@@ -229,6 +231,49 @@ static void give_memory(struct rb_pages *pages, uint32_t page, uint8_t *bytes, b
     less_of_huge(pages, first);
 }
 
+/* ---- rest (invariant 7) ---- */
+
+/* rest.h keeps the budget right; this keeps the sums of region and home. */
+static void count_rest(struct rb_pages *pages, int64_t more)
+{
+    pages->bytes += (uint64_t)more;
+    if (pages->home != NULL) {
+        pages->home->bytes += (uint64_t)more;
+    }
+}
+
+bool rb_pages_rest(struct rb_pages *pages)
+{
+    if (pages->page_count != 1 || pages->frozen || pages->rest != NULL || pages->restless) {
+        return false;
+    }
+    if (pages->drowsy == NULL) {
+        pages->drowsy = pages->page[0].bytes; /* NULL, if the page is IDLE or AWAY */
+        pages->page[0].bytes = NULL;
+        return false;
+    }
+    pages->rest = rb_rest_begin(pages->budget, pages->drowsy, RB_PAGE_BYTES, RB_PAGE_BYTES);
+    pages->restless = pages->rest == NULL;
+    if (pages->rest != NULL) {
+        count_rest(pages, -(int64_t)RB_PAGE_BYTES);
+    }
+    return true;
+}
+
+static void wake(struct rb_pages *pages)
+{
+    if (pages->rest != NULL) {
+        rb_rest_end(pages->budget, pages->rest);
+        count_rest(pages, RB_PAGE_BYTES);
+    }
+    pages->page[0].bytes = pages->drowsy;
+    pages->drowsy = NULL;
+    pages->rest = NULL;
+    pages->restless = false;
+}
+
+/* ---- pages that come and go ---- */
+
 bool rb_pages_make(struct rb_pages *pages, uint32_t page)
 {
     pages->page[page].bytes = take_memory(pages, page, false);
@@ -238,6 +283,9 @@ bool rb_pages_make(struct rb_pages *pages, uint32_t page)
 void rb_pages_unmake(struct rb_pages *pages, uint32_t page)
 {
     struct rb_page_use *use = &pages->use[page];
+    if (page == 0 && pages->drowsy != NULL) {
+        wake(pages);
+    }
     uint8_t *bytes = use->idle != NULL ? use->idle : pages->page[page].bytes;
     pages->page[page].bytes = use->idle = NULL;
     pages->away_count -= use->away;
@@ -261,6 +309,10 @@ uint8_t *rb_pages_fetch(const struct rb_pages *region, uint32_t page)
     struct rb_pages *pages = (struct rb_pages *)(uintptr_t)region;
     struct rb_page_use *use = &pages->use[page];
     uint8_t *bytes = use->idle;
+    if (page == 0 && pages->drowsy != NULL) {
+        wake(pages);
+        return pages->page[0].bytes;
+    }
     if (bytes == NULL) {
         rb_assert(use->away && pages->entered && !pages->lost);
         bytes = take_memory(pages, page, true);

@@ -330,7 +330,8 @@ void rb_store_erase(struct store_segment *segment, uint32_t offset)
     struct rb_msgstore *store = segment->store;
     if (store->memory) {
         struct store_block *block = segment->blocks[0];
-        rb_store_erase_record(block->bytes + (offset - block->start), false, 0);
+        rb_store_erase_record(rb_store_block_bytes(store->home, block) + (offset - block->start),
+                              false, 0);
         return;
     }
     if (segment->erase_count == segment->erase_cap) {
@@ -369,10 +370,11 @@ static void erase_in(struct store_block *block, uint32_t offset)
     struct rb_msgstore *store = segment->store;
     struct store_record record;
     uint32_t at = offset - block->start;
-    if (!rb_store_decode_record(rb_slice_of(block->bytes + at, block->used - at), &record)) {
+    uint8_t *bytes = rb_store_block_bytes(store->home, block);
+    if (!rb_store_decode_record(rb_slice_of(bytes + at, block->used - at), &record)) {
         return; /* damaged: its length is unknown */
     }
-    rb_store_erase_record(block->bytes + at, true,
+    rb_store_erase_record(bytes + at, true,
                           rb_store_place_key(store->seed, segment->serial, offset));
     if (at >= block->written) {
         return;

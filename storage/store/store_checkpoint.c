@@ -43,7 +43,7 @@ static void free_writing(struct rb_msgstore *store, struct store_writing *w)
         rb_list_append(&store->unsynced, item);
     }
     for (uint32_t i = 0; i < PIECES; i++) {
-        rb_store_give_aligned(home, w->pieces[i].bytes, (size_t)PIECE_PAGES * RB_PAGE_BYTES);
+        rb_store_give_aligned(home, w->pieces[i].bytes, w->pieces[i].cap);
     }
     rb_free(home->budget, w->listed, w->header.segment_count * sizeof(*w->listed));
     rb_store_give_aligned(home, w->table, w->table_cap);

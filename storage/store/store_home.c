@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/chore.h"
 #include "storage/store/store_opening.h"
 
 #define CACHE_BYTES_DEFAULT (UINT64_C(64) << 20)
@@ -53,7 +54,8 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
                                 &home->partial, &home->writes,        &home->loads,
                                 &home->clean,   &home->dying,         &home->files,
                                 &home->damages, &home->damages_given, &home->parts,
-                                &home->scanned, &home->part_loads,    &home->fresh };
+                                &home->scanned, &home->part_loads,    &home->fresh,
+                                &home->seen,    &home->unseen };
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         rb_list_init(lists[i]);
     }
@@ -324,10 +326,11 @@ static bool step(struct rb_msgstore *store)
 
 static void step_busy(struct rb_msgstore_home *home)
 {
+    struct rb_pass pass = rb_pass_of(home->env, RB_CHORE_SLICE_STEPS);
     struct rb_list now, *item;
     rb_list_init(&now);
     rb_list_splice(&now, &home->busy);
-    while ((item = rb_list_pop(&now)) != NULL) {
+    while ((item = rb_pass_next(&pass, &now, &home->busy)) != NULL) {
         struct rb_msgstore *store = RB_CONTAINER(item, struct rb_msgstore, busy_link);
         if (step(store)) {
             rb_store_wake(store);
@@ -418,6 +421,7 @@ uint32_t rb_msgstore_home_poll(struct rb_msgstore_home *home, struct rb_msgstore
     home->pack_bytes = STORE_PACK_BYTES;
     rb_store_evict(home);
     rb_store_relieve(home);
+    rb_store_rest(home);
     step_busy(home);
     rb_store_pump(home);
     give_damages(home, &count);
@@ -436,7 +440,7 @@ uint64_t rb_msgstore_home_due(const struct rb_msgstore_home *home)
 {
     uint64_t now_ns = rb_env_now(home->env), due_ns = rb_store_fresh_due(home);
     if (!rb_list_empty(&home->damages) || !rb_list_empty(&home->told) || home->ready != NULL ||
-        home->dying_count > 0) {
+        home->dying_count > 0 || !rb_list_empty(&home->unseen)) {
         return now_ns;
     }
     if (home->retry_ns != 0 && home->retry_ns < due_ns) {

@@ -10,7 +10,8 @@
  *   store_checkpoint.c  writing a checkpoint        store_slot.c     its pages and table
  *   store_mark.c        pages valid in both files   store_clear.c    removing all messages
  *   compact.c           compaction, erasing         store_life.c     creation and end
- *   store_view.c        files for another server store_mend.c     texts from another one
+ *   store_view.c        files for another server    store_mend.c     texts from another one
+ *   store_rest.c        memory of idle stores
  *
  *   store -> segments, by sequence -> blocks, by offset -> records
  *   home:  all blocks in memory, all open files
@@ -31,12 +32,14 @@
 #include "base/list.h"
 #include "ringbus/check.h"
 #include "storage/index/index.h"
+#include "storage/index/rest.h"
 #include "storage/store/checkpoint.h"
 #include "storage/store/segment.h"
 
-#define STORE_NAME_BYTES (RB_DISK_NAME_MAX + 1)
 /* longest name of a store's file, without a suffix like ".damaged1" */
 #define STORE_FILE_BYTES 32u
+#define STORE_DIRECTORY_BYTES (RB_MSGSTORE_DIRECTORY_MAX + 1)
+#define STORE_NAME_BYTES (STORE_DIRECTORY_BYTES + STORE_FILE_BYTES + 16) /* with a suffix */
 #define STORE_BLOCK_BYTES (256u << 10)
 #define STORE_PART_BYTES 4096u /* memory for the pages of one message, unless it needs more */
 #define STORE_PART_CHAINS 4096u
@@ -91,15 +94,17 @@ struct store_block {
     uint64_t loaded_turn;
     uint64_t clean_ns; /* BLOCK_CLEAN since then, or since the clock algorithm last passed */
 
-    bool closed;  /* accepts no more records */
-    bool touched; /* used since the clock algorithm last passed */
-    bool needed;  /* the store itself waits for it */
-    bool failed;  /* reading it failed */
-    bool unread;  /* no message of it was requested since it was loaded */
-    bool next;    /* loaded for a reader that was in the previous block */
-    bool ahead;   /* counts in ahead_bytes: read ahead, and not requested yet */
-    bool redoing; /* the write in flight is for `redo` */
-    uint8_t *bytes;
+    bool closed;          /* accepts no more records */
+    bool touched;         /* used since the clock algorithm last passed */
+    bool needed;          /* the store itself waits for it */
+    bool failed;          /* reading it failed */
+    bool unread;          /* no message of it was requested since it was loaded */
+    bool next;            /* loaded for a reader that was in the previous block */
+    bool ahead;           /* counts in ahead_bytes: read ahead, and not requested yet */
+    bool mapped;          /* `bytes` is from rb_rest_map() */
+    bool redoing;         /* the write in flight is for `redo` */
+    uint8_t *bytes;       /* of a tail: through rb_store_block_bytes() */
+    struct rb_rest *rest; /* NULL: `bytes` has its content */
     /* its bytes as in the file, during a read or write; NULL: the same as `bytes` */
     uint8_t *packed;
     uint32_t packed_cap;
@@ -181,6 +186,7 @@ struct store_piece { /* a read or write of pages */
     struct rb_disk_op op;
     struct rb_msgstore *store;
     uint8_t *bytes;
+    uint32_t cap;          /* of `bytes` */
     uint32_t first, count; /* pages */
     uint32_t tries;        /* failed attempts */
 };
@@ -208,7 +214,7 @@ struct store_writing;
 
 struct rb_msgstore {
     struct rb_msgstore_home *home;
-    struct rb_list link, busy_link, told_link, partial_link; /* in lists of the home */
+    struct rb_list link, busy_link, told_link, partial_link, round_link; /* in lists of the home */
     void *owner;
     void (*removed)(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice subject);
     bool subjects, memory;
@@ -270,8 +276,8 @@ struct rb_msgstore {
     uint32_t names_bytes, names_cap, names_at;
     uint32_t op_count; /* operations in flight */
     struct rb_disk_op op;
-    char directory[STORE_NAME_BYTES], parent[STORE_NAME_BYTES], name[STORE_NAME_BYTES],
-        name_to[STORE_NAME_BYTES];
+    char directory[STORE_DIRECTORY_BYTES], parent[STORE_DIRECTORY_BYTES];
+    char name[STORE_NAME_BYTES], name_to[STORE_NAME_BYTES];
 };
 
 struct store_damage {
@@ -286,6 +292,8 @@ struct rb_msgstore_home {
     struct rb_env *env;
     struct rb_budget *budget;
     struct rb_list stores, busy, told, partial;
+    struct rb_list seen, unseen; /* all stores: whether store_rest.c has looked in this round */
+    uint64_t round_ns;           /* when its next round begins */
     struct rb_list writes, loads, dying, files;
     /* blocks in state BLOCK_CLEAN, by clean_ns; fresh: not requested yet */
     struct rb_list clean, fresh;
@@ -544,6 +552,21 @@ void rb_store_mend_done(struct rb_msgstore *store, uint64_t seq);
 /** Call when messages were removed. */
 void rb_store_mend_removed(struct rb_msgstore *store);
 void rb_store_mend_free(struct rb_msgstore *store);
+
+/* ---- store_rest.c ---- */
+
+/** Looks at some stores, if a round is due. Call only at the beginning of a poll. */
+void rb_store_rest(struct rb_msgstore_home *home);
+/** Wakes the block if it rests, and returns its bytes. */
+static inline uint8_t *rb_store_block_bytes(struct rb_msgstore_home *home,
+                                            struct store_block *block)
+{
+    if (__builtin_expect(block->rest != NULL, 0)) {
+        rb_rest_end(home->budget, block->rest);
+        block->rest = NULL;
+    }
+    return block->bytes;
+}
 
 /* ---- store_index.c ---- */
 

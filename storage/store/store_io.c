@@ -555,9 +555,9 @@ enum rb_err rb_store_record(struct store_block *block, uint32_t offset, uint64_t
         return RB_ERR_CORRUPT;
     }
     bool good = block->checked == NULL || (block->checked[bit / 64] >> bit % 64 & 1) != 0;
-    enum rb_err err =
-        rb_store_record_in(block->segment, rb_slice_of(block->bytes + at, block->used - at), offset,
-                           seq, good, ret_record);
+    const uint8_t *bytes = rb_store_block_bytes(block->segment->store->home, block);
+    enum rb_err err = rb_store_record_in(block->segment, rb_slice_of(bytes + at, block->used - at),
+                                         offset, seq, good, ret_record);
     if (err == RB_OK && !good) {
         block->checked[bit / 64] |= UINT64_C(1) << bit % 64;
     }

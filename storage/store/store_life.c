@@ -34,12 +34,13 @@ static void init_store(struct rb_msgstore *store, struct rb_msgstore_home *home,
     store->newest = -1;
     rb_store_own(home, &store->op, STORE_OP_STORE);
     rb_list_append(&home->stores, &store->link);
+    rb_list_append(&home->seen, &store->round_link);
 }
 
 static enum rb_err set_directory(struct rb_msgstore *store, const char *directory)
 {
     size_t len = strlen(directory);
-    if (len == 0 || len + 1 + STORE_FILE_BYTES > RB_DISK_NAME_MAX || directory[len - 1] == '/' ||
+    if (len == 0 || len > RB_MSGSTORE_DIRECTORY_MAX || directory[len - 1] == '/' ||
         store->home->disk == NULL) {
         return RB_ERR_INVALID;
     }
@@ -252,6 +253,7 @@ void rb_store_free(struct rb_msgstore *store)
     rb_list_remove(&store->busy_link);
     rb_list_remove(&store->told_link);
     rb_list_remove(&store->partial_link);
+    rb_list_remove(&store->round_link);
     rb_free(home->budget, store, sizeof(*store));
 }
 

@@ -88,7 +88,7 @@ static void free_pieces(struct rb_msgstore *store)
 {
     for (uint32_t i = 0; i < STORE_PIECES; i++) {
         struct store_piece *piece = &store->opening->pieces[i];
-        rb_store_give_aligned(store->home, piece->bytes, STORE_PIECE_BYTES);
+        rb_store_give_aligned(store->home, piece->bytes, piece->cap);
         piece->bytes = NULL;
     }
 }
@@ -363,8 +363,8 @@ static enum rb_err load_pages(struct rb_msgstore *store, bool *ret_wait)
     if (!o->bad_pages && o->index != NULL) {
         err = rb_index_load_end(o->index);
     }
+    free_pieces(store); /* the other slot may need larger ones */
     if (!o->bad_pages && err == RB_OK) {
-        free_pieces(store);
         return accept(store);
     }
     if (err != RB_OK && err != RB_ERR_CORRUPT) {

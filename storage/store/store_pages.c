@@ -37,8 +37,7 @@ static void take_page(struct store_opening *o, uint32_t page, uint8_t *bytes, ui
 {
     uint8_t *to = rb_index_load_page(o->index, page);
     if (to != NULL) {
-        memcpy(to, bytes, len);
-        memset(to + len, 0, RB_PAGE_BYTES - len);
+        memcpy(to, bytes, len); /* the rest is zero, and takes no memory while it is untouched */
         return;
     }
     memset(bytes + len, 0, RB_PAGE_BYTES - len);
@@ -52,7 +51,8 @@ static bool read_run(struct rb_msgstore *store, struct store_piece *piece)
     uint32_t left = o->views[o->chosen].header.page_count - o->page;
     uint32_t count = left < PIECE_PAGES ? left : PIECE_PAGES;
     if (piece->bytes == NULL) {
-        piece->bytes = rb_store_take_aligned(store->home, STORE_PIECE_BYTES);
+        piece->cap = count * RB_PAGE_BYTES; /* no later run has more pages */
+        piece->bytes = rb_store_take_aligned(store->home, piece->cap);
     }
     if (piece->bytes == NULL) {
         o->err = o->in_flight == 0 ? RB_ERR_MEMORY : o->err;

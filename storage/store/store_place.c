@@ -57,6 +57,19 @@ void rb_store_memory_give(struct rb_msgstore_home *home, uint8_t *ptr, uint32_t 
     }
 }
 
+/* For the smallest block of a file, which each small store has. */
+static uint8_t *map_block(struct rb_msgstore_home *home, uint32_t bytes)
+{
+    if (!rb_budget_take(home->budget, bytes)) {
+        return NULL;
+    }
+    uint8_t *ptr = rb_rest_map(bytes);
+    if (ptr == NULL) {
+        rb_budget_give(home->budget, bytes);
+    }
+    return ptr;
+}
+
 static size_t checked_bytes(uint32_t cap)
 {
     return (size_t)(cap / 8 + 63) / 64 * sizeof(uint64_t);
@@ -70,7 +83,8 @@ struct store_block *rb_store_block_take(struct store_segment *segment, uint32_t 
     if (block == NULL) {
         return NULL;
     }
-    block->bytes = rb_store_memory_take(home, cap);
+    block->mapped = cap == RB_DISK_ALIGN && !segment->store->memory;
+    block->bytes = block->mapped ? map_block(home, cap) : rb_store_memory_take(home, cap);
     if (block->bytes == NULL) {
         rb_free(home->budget, block, sizeof(*block));
         return NULL;
@@ -88,7 +102,13 @@ struct store_block *rb_store_block_take(struct store_segment *segment, uint32_t 
 void rb_store_block_free(struct rb_msgstore_home *home, struct store_block *block)
 {
     rb_list_remove(&block->link);
-    rb_store_memory_give(home, block->bytes, block->cap);
+    uint8_t *bytes = rb_store_block_bytes(home, block);
+    if (block->mapped) {
+        rb_rest_unmap(bytes, block->cap);
+        rb_budget_give(home->budget, block->cap);
+    } else {
+        rb_store_memory_give(home, bytes, block->cap);
+    }
     rb_store_pack_end(home, block);
     if (block->checked != NULL) {
         rb_free(home->budget, block->checked, checked_bytes(block->cap));
@@ -372,7 +392,7 @@ static void pad_block(struct store_block *block)
 {
     struct store_segment *segment = block->segment;
     uint32_t end = pad(block->used);
-    memset(block->bytes + block->used, 0, end - block->used);
+    memset(rb_store_block_bytes(segment->store->home, block) + block->used, 0, end - block->used);
     rb_store_behind(segment, end - block->used);
     block->used = end;
     segment->bytes = block->start + end;
@@ -413,7 +433,7 @@ uint32_t rb_store_put(struct store_segment *segment, const struct rb_message *me
     struct store_block *block = segment->tail;
     uint32_t offset = block->start + block->used;
     rb_store_encode_record(
-        block->bytes + block->used, message, flags, !store->memory,
+        rb_store_block_bytes(store->home, block) + block->used, message, flags, !store->memory,
         store->memory ? 0 : rb_store_place_key(store->seed, segment->serial, offset));
     return offset;
 }

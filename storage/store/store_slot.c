@@ -37,8 +37,9 @@ static struct store_piece *free_piece(struct rb_msgstore *store, struct store_wr
         struct store_piece *piece = &w->pieces[i];
         if (!piece->op.in_flight) {
             if (piece->bytes == NULL) {
-                piece->bytes =
-                    rb_store_take_aligned(store->home, (size_t)PIECE_PAGES * RB_PAGE_BYTES);
+                uint32_t count = w->header.page_count;
+                piece->cap = (count < PIECE_PAGES ? count : PIECE_PAGES) * RB_PAGE_BYTES;
+                piece->bytes = rb_store_take_aligned(store->home, piece->cap);
             }
             return piece->bytes == NULL ? NULL : piece;
         }

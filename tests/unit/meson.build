@@ -39,6 +39,7 @@ unit_tests = {
     'msgstore_packed': [lib_storage, files('../support/store_rig.c')],
     'msgstore_index': [lib_storage, files('../support/store_rig.c')],
     'msgstore_mark': [lib_storage, files('../support/store_rig.c')],
+    'msgstore_rest': [lib_storage, files('../support/store_rig.c')],
     'msgstore_clear': [lib_storage, files('../support/store_rig.c', '../support/msgstore_rig.c')],
     'msgstore_grow': [lib_storage, files('../support/store_rig.c')],
     'msgstore_mend': [lib_storage, files('../support/store_rig.c', '../support/msgstore_rig.c')],
