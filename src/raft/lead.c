@@ -118,8 +118,8 @@ void rb_raft_lead_count(struct step *step)
 static void confirm(struct rb_raft *raft, struct slot *slot, uint64_t index, bool of_append)
 {
     slot->match = raft_max(slot->match, index);
-    while (slot->flight_count > 0 && slot->flight[slot->flight_head].last_index <= slot->match) {
-        slot->flight_bytes -= slot->flight[slot->flight_head].bytes;
+    while (slot->flight_count > 0 && slot->flight_last[slot->flight_head] <= slot->match) {
+        slot->flight_bytes -= slot->flight_size[slot->flight_head];
         slot->flight_head = (slot->flight_head + 1) % RB_RAFT_IN_FLIGHT_MAX;
         slot->flight_count--;
     }
@@ -198,7 +198,8 @@ static void send_entries(struct step *step, struct slot *slot)
     if (slot->feed == FEED_STREAM) {
         slot->next += message->entry_count;
         uint32_t at = (slot->flight_head + slot->flight_count++) % RB_RAFT_IN_FLIGHT_MAX;
-        slot->flight[at] = (struct flight){ slot->next - 1, bytes };
+        slot->flight_last[at] = slot->next - 1;
+        slot->flight_size[at] = bytes;
         slot->flight_bytes += bytes;
     }
 }

@@ -34,6 +34,21 @@ size_t rb_raft_bytes(uint32_t members_max)
     return sizeof(struct rb_raft) + members_max * sizeof(struct slot);
 }
 
+size_t rb_raft_bytes_used(const struct rb_raft *raft)
+{
+    return rb_raft_bytes((uint32_t)raft_max(raft->count, raft->before_count));
+}
+
+bool rb_raft_may_grow(const struct rb_raft_event *event)
+{
+    for (uint32_t i = 0; event->kind == RB_RAFT_MESSAGE && i < event->message->entry_count; i++) {
+        if (event->message->entries[i].kind == RB_RAFT_ENTRY_MEMBERS) {
+            return true;
+        }
+    }
+    return event->kind == RB_RAFT_CHANGE || event->kind == RB_RAFT_SNAPSHOT_READY;
+}
+
 struct rb_raft *rb_raft_init(void *memory, const struct rb_raft_options *options)
 {
     struct rb_raft *raft = memory;

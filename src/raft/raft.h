@@ -235,8 +235,14 @@ struct rb_raft_options {
 
 struct rb_raft;
 
-/** Bytes of a group: fixed while it lives. */
+/** Bytes of a group with so many members. */
 size_t rb_raft_bytes(uint32_t members_max);
+/**
+ * The bytes that the present members take. The owner may cut the memory to these, if it gives the
+ * rest back, zeroed, before each event for which rb_raft_may_grow() is true.
+ */
+size_t rb_raft_bytes_used(const struct rb_raft *raft);
+bool rb_raft_may_grow(const struct rb_raft_event *event);
 /** In `memory` (rb_raft_bytes() of it, 8-byte aligned), which may be moved or dropped between
  * steps. */
 struct rb_raft *rb_raft_init(void *memory, const struct rb_raft_options *options);

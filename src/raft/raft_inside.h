@@ -10,11 +10,6 @@ enum feed {
     FEED_SNAPSHOT, /* it needs what is trimmed */
 };
 
-struct flight {
-    uint64_t last_index;
-    uint32_t bytes;
-};
-
 /** A member, and what a leader knows of it. */
 struct slot {
     struct rb_raft_member member, before; /* `before` is a list of its own that shares the array */
@@ -28,7 +23,9 @@ struct slot {
     uint64_t quiet_index; /* its last entry when it went quiet */
     uint64_t heard_ns, retry_ns;
     uint64_t round;
-    struct flight flight[RB_RAFT_IN_FLIGHT_MAX];
+    /* A ring of the messages in flight: the last entry of each, and its bytes. */
+    uint64_t flight_last[RB_RAFT_IN_FLIGHT_MAX];
+    uint32_t flight_size[RB_RAFT_IN_FLIGHT_MAX];
 };
 
 struct rb_raft {
