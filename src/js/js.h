@@ -152,6 +152,8 @@ struct rb_js_stats {
 };
 
 enum rb_js_close_stage {
+    RB_JS_CLOSE_NONE,
+    RB_JS_CLOSE_LISTENING, /* `closing` is set at its end */
     RB_JS_CLOSE_WRITES,
     RB_JS_CLOSE_CHECKPOINTS,
     RB_JS_CLOSE_STORES,
@@ -260,8 +262,11 @@ struct rb_js {
     uint32_t deferred_count; /* barrier.c: messages kept */
     struct rb_list dropped;  /* deleted streams that are not freed yet */
     enum rb_js_close_stage close_stage;
-    uint64_t close_ns; /* when closing began */
-    bool hurt;         /* replicas that damage concerns have yet to write their new identity */
+    struct rb_list close_left, close_begun; /* close.c: streams that the stage has yet to end */
+    bool close_goes_on, close_waits; /* another turn is due at once; a replica cannot leave yet */
+    uint64_t close_ns;               /* when closing began */
+    uint64_t close_progress_ns;
+    bool hurt; /* replicas that damage concerns have yet to write their new identity */
     bool
         unknown_groups; /* the log, or the directory of stores, has such whose stream is not known */
     bool ready_to_serve, failed, closing, closed;
@@ -353,11 +358,13 @@ void rb_js_interest(struct rb_js *js, struct rb_account *account, struct rb_slic
 /** "recovering 1,200,000 of 3,000,000 messages" or empty once it serves. */
 struct rb_slice rb_js_progress(struct rb_js *js, char *out, size_t cap);
 /**
- * Writes a checkpoint of every stream and closes; rb_js_closed() tells when that is done. Proposals
- * are refused from now on.
+ * Writes a checkpoint of every stream and closes; rb_js_closed() tells when that is done. Streams stop
+ * listening first, in slices; from then on proposals are refused.
  */
 void rb_js_close(struct rb_js *js);
 bool rb_js_closed(const struct rb_js *js);
+/** When the disk last finished a stream's checkpoint, or its store, for the end; 0: not yet. */
+uint64_t rb_js_close_progress_ns(const struct rb_js *js);
 /**
  * Call after rb_js_closed(), or after a simulated power loss of disk and store home; then the
  * caller has dealt with js->store_home and set it to NULL.

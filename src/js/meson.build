@@ -25,7 +25,7 @@ lib_js_static = static_library('rbjs',
   'api/advisories.c', 'api/api.c', 'api/api_account.c', 'api/api_consumer.c', 'api/api_info.c', 'api/api_list.c', 'api/api_message.c',
   'api/api_stream.c', 'api/archive_sort.c', 'api/cluster_info.c', 'api/cluster_list.c', 'api/direct.c', 'api/direct_listen.c', 'api/direct_multi.c', 'api/documents.c', 'api/follow.c', 'api/gather.c', 'api/judge.c', 'api/lead_advisories.c', 'api/leaders.c', 'api/made.c', 'api/request.c', 'api/restore.c',
   'api/restore_consumer.c', 'api/restore_doc.c', 'api/restore_entry.c', 'api/snapshot.c', 'api/tell.c', 'api/transfer.c', 'api/usage.c', 'api/who.c',
-  'home/accounts.c', 'home/home_state.c', 'home/js.c', 'home/others.c', 'home/recover.c', 'home/recover_find.c', 'home/recover_job.c', 'home/stores.c',
+  'home/accounts.c', 'home/close.c', 'home/home_state.c', 'home/js.c', 'home/others.c', 'home/recover.c', 'home/recover_find.c', 'home/recover_job.c', 'home/stores.c',
   include_directories: [inc_public, inc_base, inc_proto, inc_auth, inc_tls, inc_core, inc_raft, inc_js],
   dependencies: [lib_core, lib_raft, lib_proto, lib_auth, lib_tls, lib_storage, lib_base, dep_crypto, dep_jansson, dep_xxhash])
 lib_js = declare_dependency(link_with: lib_js_static, include_directories: [inc_public, inc_js],

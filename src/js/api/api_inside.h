@@ -119,7 +119,9 @@ struct rb_js_api {
     /* follow.c: looks at replicas; the one looked at last, if there were more */
     struct rb_js_api_timed following;
     uint8_t followed[RB_JS_NAME_MAX], followed_len;
-    struct rb_list purges; /* api_account.c: streams that are to be removed */
+    uint64_t followed_turns; /* of the home's groups, at the last look */
+    uint32_t calm_rounds;    /* begun since that number changed */
+    struct rb_list purges;   /* api_account.c: streams that are to be removed */
     struct rb_chore purging;
     struct rb_map direct_map; /* by the stream's name */
     struct rb_out scratch;    /* messages under construction */

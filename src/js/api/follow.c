@@ -8,11 +8,13 @@
 
 #include "base/steps.h"
 #include "js/api/api_inside.h"
+#include "js/group/peers.h"
 #include "js/meta/meta.h"
 
 #define LOOK_NS UINT64_C(250000000)
 #define LOOKS_MAX 4096u    /* streams at a time */
 #define ADVISORIES_MAX 64u /* likewise */
+#define CALM_ROUNDS 3u     /* after the last turn of a group: has_all() needs two whole ones */
 #define LOST_NS UINT64_C(5000000000)
 
 /* True twice in a row: the first message of a leader may tell too little. */
@@ -51,10 +53,29 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
     }
 }
 
+/* True if a round would find nothing new, since all groups of the home are quiet. A group without a
+ * leader is never quiet. */
+static bool is_calm(struct rb_js_api *api)
+{
+    const struct rb_js_peers *peers = api->account->js->peers;
+    uint64_t turns = peers == NULL ? 0 : rb_js_peers_group_turns(peers);
+    api->calm_rounds = turns == api->followed_turns ? api->calm_rounds : 0;
+    api->followed_turns = turns;
+    if (api->followed_len > 0) {
+        return false; /* a round is under way */
+    }
+    api->calm_rounds += api->calm_rounds <= CALM_ROUNDS;
+    return api->calm_rounds > CALM_ROUNDS;
+}
+
 static void look(struct rb_js_api_timed *timed)
 {
     struct rb_js_api *api = RB_CONTAINER(timed, struct rb_js_api, following);
     struct rb_js *js = api->account->js;
+    rb_wheel_arm(&js->wheel, &api->following.timer, js->now_ns + LOOK_NS);
+    if (is_calm(api)) {
+        return;
+    }
     struct rb_slice last = rb_slice_of(api->followed, api->followed_len);
     struct rb_js_stream *stream = rb_js_stream_after(api->account, last);
     uint32_t advisories = ADVISORIES_MAX;
@@ -68,7 +89,6 @@ static void look(struct rb_js_api_timed *timed)
     }
     api->followed_len = stream == NULL ? 0 : (uint8_t)last.len;
     memmove(api->followed, last.ptr, api->followed_len);
-    rb_wheel_arm(&js->wheel, &api->following.timer, js->now_ns + LOOK_NS);
 }
 
 void rb_js_follow(struct rb_js_api *api)

@@ -14,6 +14,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/chore.h"
 #include "js/group/voters_inside.h"
 
 #define HEARTBEAT_NS UINT64_C(100000000)
@@ -392,6 +393,7 @@ static void beat(struct rb_js_peers *p)
 
 bool rb_js_peers_turn(struct rb_js_peers *p)
 {
+    struct rb_pass pass = rb_pass_of(p->options.env, RB_CHORE_SLICE_STEPS);
     struct rb_list groups;
     bool worked = false;
     p->now_ns = rb_env_now(p->options.env);
@@ -404,8 +406,9 @@ bool rb_js_peers_turn(struct rb_js_peers *p)
     }
     rb_list_init(&groups);
     rb_list_splice(&groups, &p->ready);
-    for (struct rb_list *link; (link = rb_list_pop(&groups)) != NULL;) {
+    for (struct rb_list *link; (link = rb_pass_next(&pass, &groups, &p->ready)) != NULL;) {
         worked |= rb_js_group_turn(RB_CONTAINER(link, struct rb_js_group, link));
+        p->group_turns++;
     }
     for (uint32_t i = 0; i < p->node_count; i++) {
         for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
@@ -426,6 +429,11 @@ uint64_t rb_js_peers_due(struct rb_js_peers *p)
     int64_t wait_ns = rb_wheel_wait_ns(&p->wheel, now_ns);
     uint64_t due = wait_ns < 0 ? UINT64_MAX : now_ns + (uint64_t)wait_ns;
     return due < p->beat_ns ? due : p->beat_ns;
+}
+
+uint64_t rb_js_peers_group_turns(const struct rb_js_peers *p)
+{
+    return p->group_turns;
 }
 
 bool rb_js_peers_settled(const struct rb_js_peers *p)

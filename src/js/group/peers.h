@@ -77,6 +77,9 @@ bool rb_js_peers_settled(const struct rb_js_peers *peers);
 /** True while a read of the log is in flight. */
 bool rb_js_peers_reading(const struct rb_js_peers *peers);
 
+/** Counts the turns of all groups: while it stays, no group has changed. */
+uint64_t rb_js_peers_group_turns(const struct rb_js_peers *peers);
+
 struct rb_js_peers_stats {
     uint64_t frames_sent, frames_taken, frames_refused, messages_sent, messages_dropped,
         entries_sent, reads, bytes_sent;

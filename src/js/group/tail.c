@@ -15,7 +15,7 @@
 
 #define GROUP_BYTES_MAX (4u << 20) /* kept for followers that are behind, per group */
 #define SPAN_READ 256u             /* entries of one message that are to be read */
-#define SLOTS_MIN 16u
+#define SLOTS_MIN 4u
 
 static struct rb_js_tail_slot *slot_at(const struct rb_js_tail *tail, uint64_t index)
 {

@@ -20,6 +20,33 @@ static const struct rb_raft_id nobody;
 
 /* ---------------------------------------------------------------- steps */
 
+static bool resize(struct rb_js_voters *v, size_t bytes)
+{
+    if (bytes == v->raft_bytes) {
+        return true;
+    }
+    uint8_t *memory = rb_realloc(v->peers->options.budget, v->raft, v->raft_bytes, bytes);
+    if (memory == NULL) {
+        return false;
+    }
+    if (bytes > v->raft_bytes) {
+        memset(memory + v->raft_bytes, 0, bytes - v->raft_bytes);
+    }
+    v->raft = (struct rb_raft *)(void *)memory;
+    v->raft_bytes = bytes;
+    return true;
+}
+
+bool rb_js_voters_grow(struct rb_js_voters *v)
+{
+    return resize(v, rb_raft_bytes(RB_JS_MEMBERS_MAX));
+}
+
+void rb_js_voters_shrink(struct rb_js_voters *v)
+{
+    (void)resize(v, rb_raft_bytes_used(v->raft));
+}
+
 /* Invariant 1. */
 static bool may_step(struct rb_js_voters *v, uint32_t entry_count)
 {
@@ -106,6 +133,9 @@ static enum rb_err step(struct rb_js_voters *v, struct rb_raft_event event,
     struct rb_raft_effects *effects = &v->peers->effects;
     const struct rb_raft_entry *entries =
         event.kind == RB_RAFT_MESSAGE ? event.message->entries : event.entries;
+    if (rb_raft_may_grow(&event) && !rb_js_voters_grow(v)) {
+        return RB_ERR_MEMORY;
+    }
     event.now_ns = v->peers->now_ns;
     event.random = (uint32_t)rb_env_random(v->peers->options.env);
     enum rb_err err = rb_raft_step(v->raft, &event, effects);
@@ -140,7 +170,7 @@ static enum rb_err step(struct rb_js_voters *v, struct rb_raft_event event,
 
 bool rb_js_voters_may_step(struct rb_js_voters *v)
 {
-    return may_step(v, 0);
+    return may_step(v, 0) && rb_js_voters_grow(v);
 }
 
 enum rb_err rb_js_voters_step(struct rb_js_voters *v, struct rb_raft_event event)
@@ -226,7 +256,7 @@ void rb_js_voters_take(struct rb_js_voters *v, struct rb_js_message *message)
         rb_js_peers_complain(v->peers, "group %llu has less than it once confirmed",
                              (unsigned long long)v->number);
         v->renews = true;
-    } else if (err != RB_OK) {
+    } else if (err != RB_OK && err != RB_ERR_MEMORY) {
         rb_js_peers_complain(v->peers, "group %llu got a message that no member sends",
                              (unsigned long long)v->number);
     }
@@ -551,6 +581,7 @@ static void arm(struct rb_js_voters *v)
     v->short_of_memory = false;
     if (due == RB_RAFT_NO_TIMER) {
         rb_wheel_disarm(&p->wheel, &v->timer);
+        rb_js_voters_shrink(v);
     } else {
         rb_wheel_arm(&p->wheel, &v->timer, due);
     }
@@ -663,6 +694,6 @@ void rb_js_voters_free(struct rb_js_voters *v)
     rb_js_opening_free(v);
     p->sums_due = true;
     v->group->voters = NULL;
-    rb_free(p->options.budget, v->raft, rb_raft_bytes(RB_JS_MEMBERS_MAX));
+    rb_free(p->options.budget, v->raft, v->raft_bytes);
     rb_free(p->options.budget, v, sizeof(*v));
 }

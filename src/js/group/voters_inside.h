@@ -78,6 +78,7 @@ struct rb_js_voters {
     enum rb_js_voters_phase phase;
     struct rb_js_opening *opening;
     struct rb_raft *raft;
+    size_t raft_bytes; /* less than for RB_JS_MEMBERS_MAX while the members stay */
     struct rb_js_tail tail;
     struct rb_timer timer;
     uint64_t timer_ns;          /* raft's */
@@ -160,6 +161,10 @@ enum rb_err rb_js_voters_step(struct rb_js_voters *v, struct rb_raft_event event
 bool rb_js_voters_is_hurt(const struct rb_js_voters *v);
 /** Offers the lead of a hurt member to the others, one after the other. */
 void rb_js_voters_give_way(struct rb_js_voters *v);
+/** Gives raft the memory for the most members. False: refused. */
+bool rb_js_voters_grow(struct rb_js_voters *v);
+/** Cuts raft's memory to the present members. */
+void rb_js_voters_shrink(struct rb_js_voters *v);
 /** Makes sure that the next step has the memory that it may need. */
 bool rb_js_voters_may_step(struct rb_js_voters *v);
 static inline bool voters_run(const struct rb_js_voters *v)
@@ -242,6 +247,7 @@ struct rb_js_peers {
     bool ill;             /* the disk has been full, or has not answered, for a while */
     uint64_t room_ns;     /* when the log had room last */
     bool sums_due, went_back;
+    uint64_t group_turns;
     uint64_t tail_bytes;
     struct rb_js_entry *spare; /* for an entry that raft makes in a step */
     struct rb_raft_effects effects;

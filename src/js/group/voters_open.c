@@ -120,7 +120,8 @@ static uint64_t draw(struct rb_js_voters *v)
 
 static struct rb_js_opening *new_opening(struct rb_js_voters *v)
 {
-    struct rb_js_opening *opening = rb_alloc(v->peers->options.budget, sizeof(*opening));
+    struct rb_js_opening *opening =
+        rb_js_voters_grow(v) ? rb_alloc(v->peers->options.budget, sizeof(*opening)) : NULL;
     if (opening != NULL) {
         opening->next = RB_JS_STATE_VOTE;
     }
@@ -192,6 +193,7 @@ static void run(struct rb_js_voters *v)
         .random = (uint32_t)rb_env_random(p->options.env),
     };
     rb_raft_init(v->raft, &options);
+    rb_js_voters_shrink(v);
     v->commit = options.commit_index;
     v->lacks_state = v->group->applied < base || (v->needs_state && v->group->applied == 0);
     v->role = v->leads ? RB_RAFT_LEADER : RB_RAFT_FOLLOWER;
@@ -362,11 +364,10 @@ enum rb_err rb_js_voters_open(struct rb_js_group *group, const struct rb_js_vote
     rb_list_init(&v->undone);
     rb_list_init(&v->reads);
     rb_list_init(&v->tail.orphans);
-    v->raft = rb_alloc(p->options.budget, rb_raft_bytes(RB_JS_MEMBERS_MAX));
     v->opening = new_opening(v);
-    if (v->raft == NULL || v->opening == NULL ||
+    if (v->opening == NULL ||
         rb_map_insert(&p->groups, rb_js_frame_mark(v->number, 0), v) != RB_OK) {
-        rb_free(p->options.budget, v->raft, rb_raft_bytes(RB_JS_MEMBERS_MAX));
+        rb_free(p->options.budget, v->raft, v->raft_bytes);
         rb_free(p->options.budget, v->opening, sizeof(*v->opening));
         rb_free(p->options.budget, v, sizeof(*v));
         return RB_ERR_MEMORY;

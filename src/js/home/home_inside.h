@@ -115,3 +115,13 @@ struct rb_js_start {
 
 /** Logs, once, that JetStream cannot start. */
 void rb_js_start_fail(struct rb_js *js, const char *what, enum rb_err err);
+
+/* close.c */
+/** Goes on with what rb_js_close() began, if it did. True: there was something to do. */
+bool rb_js_close_turn(struct rb_js *js);
+
+/** Bounds a pass over streams, groups, consumers or timers; simulators make it short. */
+static inline struct rb_pass rb_js_pass(const struct rb_js *js)
+{
+    return rb_pass_of(js->env, js->core->chores.slice_steps);
+}

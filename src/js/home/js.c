@@ -1,10 +1,8 @@
-/* js.c - JetStream of one shard: its turn and its end. Its accounts are in accounts.c.
+/* js.c - JetStream of one shard: its turn. Its accounts are in accounts.c, its start is in
+ * recover.c, and its end in close.c.
  *
  * One turn: log -> committed commands applied -> stores -> timers -> consumers deliver -> groups ->
  * requests -> one write of the log.
- *
- *   opening (recover.c) --> serving
- *   serving --close--> pending writes done --> checkpoints --> stores closed --> log closed
  */
 #include "js/js.h"
 
@@ -228,13 +226,26 @@ static void take_timer(struct rb_js *js, struct rb_timer *timer)
     }
 }
 
+static bool run_timers(struct rb_js *js)
+{
+    struct rb_pass pass = rb_js_pass(js);
+    bool worked = false;
+    for (struct rb_timer *timer; (!worked || rb_pass_goes_on(&pass)) &&
+                                 (timer = rb_wheel_expire(&js->wheel, js->now_ns)) != NULL;) {
+        take_timer(js, timer);
+        worked = true;
+    }
+    return worked;
+}
+
 static bool run_consumers(struct rb_js *js)
 {
+    struct rb_pass pass = rb_js_pass(js);
     struct rb_list run;
     bool worked = false;
     rb_list_init(&run);
     rb_list_splice(&run, &js->ready);
-    for (struct rb_list *link; (link = rb_list_pop(&run)) != NULL;) {
+    for (struct rb_list *link; (link = rb_pass_next(&pass, &run, &js->ready)) != NULL;) {
         struct rb_js_consumer *consumer = RB_CONTAINER(link, struct rb_js_consumer, link);
         /* Waits with a delivery while mail to other shards is full, or while a command that may
          * remove messages is unfinished. */
@@ -252,11 +263,12 @@ static bool run_consumers(struct rb_js *js)
 
 static bool turn_groups(struct rb_js *js)
 {
+    struct rb_pass pass = rb_js_pass(js);
     struct rb_list groups;
     bool worked = false;
     rb_list_init(&groups);
     rb_list_splice(&groups, &js->groups_ready);
-    for (struct rb_list *link; (link = rb_list_pop(&groups)) != NULL;) {
+    for (struct rb_list *link; (link = rb_pass_next(&pass, &groups, &js->groups_ready)) != NULL;) {
         worked |= rb_js_group_turn(RB_CONTAINER(link, struct rb_js_group, link));
     }
     return worked;
@@ -264,11 +276,12 @@ static bool turn_groups(struct rb_js *js)
 
 static bool turn_steps(struct rb_js *js)
 {
+    struct rb_pass pass = rb_js_pass(js);
     struct rb_list steps;
     rb_list_init(&steps);
     rb_list_splice(&steps, &js->stepping);
     bool worked = !rb_list_empty(&steps);
-    for (struct rb_list *link; (link = rb_list_pop(&steps)) != NULL;) {
+    for (struct rb_list *link; (link = rb_pass_next(&pass, &steps, &js->stepping)) != NULL;) {
         rb_js_stream_step(RB_CONTAINER(link, struct rb_js_stream_inside, step_link)->stream);
     }
     return worked;
@@ -284,8 +297,6 @@ void rb_js_begin(struct rb_js *js, uint64_t now_ns)
     js->wall_ns = wall_ns > js->wall_ns ? wall_ns : js->wall_ns;
 }
 
-static bool turn_close(struct rb_js *js);
-
 bool rb_js_turn(struct rb_js *js)
 {
     bool worked = turn_steps(js); /* those of the turns before */
@@ -295,10 +306,7 @@ bool rb_js_turn(struct rb_js *js)
     worked |= rb_js_take_stores(js);
     look_at_disk(js);
     rb_js_recover_turn(js);
-    for (struct rb_timer *timer; (timer = rb_wheel_expire(&js->wheel, js->now_ns)) != NULL;) {
-        take_timer(js, timer);
-        worked = true;
-    }
+    worked |= run_timers(js);
     if (!js->closing) {
         worked |= run_consumers(js);
     }
@@ -309,9 +317,7 @@ bool rb_js_turn(struct rb_js *js)
     rb_js_room_open(js, false);
     worked |= rb_js_barriers_turn(js, worked);
     rb_js_brakes_turn(js);
-    if (js->closing) {
-        worked |= turn_close(js);
-    }
+    worked |= rb_js_close_turn(js);
     rb_msgstore_home_flush(js->store_home);
     if (!js->log_closed && !js->log_closing) {
         rb_wal_flush(js->log);
@@ -335,7 +341,7 @@ uint64_t rb_js_due(struct rb_js *js)
 {
     bool now = !rb_list_empty(&js->ready) || group_wants_turn(js);
     uint64_t now_ns = rb_env_now(js->env);
-    if (now && !js->closing) {
+    if ((now && !js->closing) || js->close_goes_on) {
         return now_ns;
     }
     uint64_t due = js->log_closed ? UINT64_MAX : rb_wal_due(js->log);
@@ -356,7 +362,7 @@ uint64_t rb_js_due(struct rb_js *js)
     return due;
 }
 
-/* ---- made and ended ---- */
+/* ---- creation ---- */
 
 enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret_js)
 {
@@ -385,6 +391,8 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     rb_list_init(&js->orphans);
     rb_list_init(&js->dropped);
     rb_list_init(&js->duties);
+    rb_list_init(&js->close_left);
+    rb_list_init(&js->close_begun);
     rb_js_pools_init(&js->pools, js->budget);
     rb_zones_init(&js->zones, js->budget);
     rb_js_begin(js, rb_env_now(js->env));
@@ -444,175 +452,4 @@ struct rb_slice rb_js_progress(struct rb_js *js, char *out, size_t cap)
 {
     return js->ready_to_serve || js->failed ? rb_slice_of(NULL, 0)
                                             : rb_js_recover_progress(js, out, cap);
-}
-
-/* ---- the end ---- */
-
-typedef void (*stream_visit)(struct rb_js_stream *stream, void *ctx);
-
-static void each_stream(struct rb_js *js, stream_visit visit, void *ctx)
-{
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        struct rb_js_account *own = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = own->streams.next, *next; link != &own->streams; link = next) {
-            next = link->next;
-            visit(RB_CONTAINER(link, struct rb_js_stream, link), ctx);
-        }
-    }
-}
-
-static void stop_listening(struct rb_js_stream *stream, void *ctx)
-{
-    rb_js_stream_unlisten(stream);
-    rb_js_sources_stop(stream);
-    rb_js_schedules_stop(stream);
-    rb_js_batches_drop(stream);
-}
-
-/* A checkpoint has only what the log has. */
-static void log_all(struct rb_js_stream *stream, void *ctx)
-{
-    rb_js_stream_log_all(stream);
-}
-
-void rb_js_close(struct rb_js *js)
-{
-    if (js->closing) {
-        return;
-    }
-    each_stream(js, log_all, NULL);
-    js->closing = true;
-    js->close_ns = js->now_ns;
-    rb_js_meta_close(js);
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        rb_js_account_turn_off(RB_CONTAINER(at, struct rb_js_account, link));
-    }
-    each_stream(js, stop_listening, NULL);
-}
-
-static void look_unwritten(struct rb_js_stream *stream, void *ctx)
-{
-    const struct rb_js_progress *progress = &stream->inside->progress;
-    *(bool *)ctx |= stream->group.pending_count > 0 || progress->logging || progress->opening_store;
-}
-
-static void leave_others(struct rb_js_stream *stream, void *ctx)
-{
-    *(bool *)ctx |= !rb_js_others_leave(stream);
-}
-
-static void begin_checkpoint(struct rb_js_stream *stream, void *ctx)
-{
-    if (stream->group.log_bytes > 0) {
-        rb_js_checkpoint(stream, true);
-    }
-}
-
-static void look_checkpoint(struct rb_js_stream *stream, void *ctx)
-{
-    *(bool *)ctx |= stream->inside->checkpointing;
-}
-
-static void close_store(struct rb_js_stream *stream, void *ctx)
-{
-    rb_js_stream_close_consumers(stream, RB_S("409 Server Shutdown"));
-    if (stream->store != NULL) {
-        rb_js_stream_uncount(stream);
-        rb_msgstore_close(stream->store);
-        stream->store = NULL;
-        stream->inside->progress.closing = true;
-    }
-}
-
-static void look_store(struct rb_js_stream *stream, void *ctx)
-{
-    const struct rb_js_progress *progress = &stream->inside->progress;
-    *(bool *)ctx |= progress->closing && !progress->store_gone;
-}
-
-static bool turn_close(struct rb_js *js)
-{
-    bool busy = false;
-    switch (js->close_stage) {
-    case RB_JS_CLOSE_WRITES:
-        each_stream(js, leave_others, &busy);
-        each_stream(js, look_unwritten, &busy);
-        if (busy || rb_js_others_busy(js) || rb_js_meta_busy(js) || !rb_list_empty(&js->dropped) ||
-            !rb_js_recover_idle(js)) {
-            return false;
-        }
-        each_stream(js, begin_checkpoint, NULL);
-        js->close_stage = RB_JS_CLOSE_CHECKPOINTS;
-        return true;
-    case RB_JS_CLOSE_CHECKPOINTS:
-        each_stream(js, look_checkpoint, &busy);
-        if (busy) {
-            return false;
-        }
-        each_stream(js, close_store, NULL);
-        js->close_stage = RB_JS_CLOSE_STORES;
-        return true;
-    case RB_JS_CLOSE_STORES:
-        each_stream(js, look_store, &busy);
-        if (busy) {
-            return false;
-        }
-        rb_wal_flush(js->log);
-        rb_wal_close(js->log);
-        js->log_closing = true;
-        js->close_stage = RB_JS_CLOSE_LOG;
-        return true;
-    case RB_JS_CLOSE_LOG:
-        js->closed = js->log_closed && !js->room.op.in_flight;
-        return false;
-    }
-    return false;
-}
-
-bool rb_js_closed(const struct rb_js *js)
-{
-    return js->closed;
-}
-
-static void free_stream(struct rb_js_stream *stream, void *ctx)
-{
-    rb_js_stream_close_consumers(stream, rb_slice_of(NULL, 0));
-    if (stream->store != NULL) {
-        rb_js_stream_uncount(stream);
-    }
-    stream->phase = RB_JS_STREAM_OFFLINE; /* callbacks start nothing new */
-    rb_js_group_abandon(&stream->group);
-    rb_js_change_abandon(stream);
-    rb_js_stream_free(stream);
-}
-
-void rb_js_destroy(struct rb_js *js)
-{
-    rb_assert(js->closed || js->store_home == NULL);
-    rb_js_recover_deinit(js);
-    rb_js_meta_end(js);
-    rb_js_snapshots_destroy(js); /* they refer to streams */
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        rb_js_account_turn_off(RB_CONTAINER(at, struct rb_js_account, link));
-    }
-    each_stream(js, free_stream, NULL);
-    for (struct rb_list *link; (link = rb_list_pop(&js->dropped)) != NULL;) {
-        free_stream(RB_CONTAINER(link, struct rb_js_stream_inside, drop_link)->stream, NULL);
-    }
-    for (struct rb_list *link; (link = rb_list_pop(&js->accounts)) != NULL;) {
-        rb_js_account_free(RB_CONTAINER(link, struct rb_js_account, link));
-    }
-    rb_js_api_abandon(js);
-    rb_js_meta_destroy(js);
-    rb_js_others_end(js);
-    rb_free(js->budget, js->by_id, js->by_id_cap * sizeof(struct rb_js_account *));
-    rb_wal_destroy(js->log);
-    if (js->store_home != NULL) {
-        rb_msgstore_home_destroy(js->store_home);
-    }
-    rb_zones_deinit(&js->zones);
-    rb_js_pools_deinit(&js->pools);
-    rb_free(js->budget, js->outcome, sizeof(*js->outcome));
-    rb_js_room_deinit(js);
-    rb_free(js->budget, js, sizeof(*js));
 }

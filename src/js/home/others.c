@@ -16,7 +16,7 @@
 
 static bool talks(const struct rb_js *js)
 {
-    return js->peers != NULL && js->close_stage == RB_JS_CLOSE_WRITES;
+    return js->peers != NULL && js->close_stage <= RB_JS_CLOSE_WRITES;
 }
 
 enum rb_err rb_js_others_begin(struct rb_js *js)

@@ -7,7 +7,7 @@
 #include "js/meta/assign.h"
 #include "proto/node_hash.h"
 
-#define ARENA_BYTES 1024
+#define ARENA_BYTES 256 /* small, since every server keeps one for each stream */
 #define COUNT(array) (uint32_t)(sizeof(array) / sizeof((array)[0]))
 
 static const struct rb_doc_field answer_fields[] = {

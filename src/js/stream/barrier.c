@@ -11,7 +11,7 @@
 #include "js/stream/stream_inside.h"
 
 #define WAIT_MAX_NS UINT64_C(2000000000)
-#define RUN_MAX 128u /* requests of one turn; the rest runs in the next */
+#define RUN_MAX 128u /* requests of one turn, fewer if they take long; the rest runs in the next */
 
 /* A copy of a message that a special of a stream received. */
 struct deferred {
@@ -93,12 +93,13 @@ bool rb_js_barriers_turn(struct rb_js *js, bool worked)
     struct rb_list all;
     struct oldest oldest = { NULL, 0 };
     uint32_t count = 0;
+    uint64_t end_ns = 0;
     if (rb_list_empty(&js->barriers) || (!worked && rb_js_barriers_due(js) > js->now_ns)) {
         return false;
     }
     rb_list_init(&all);
     rb_list_splice(&all, &js->barriers);
-    while (count < RUN_MAX && !js->core->mail_tight && !rb_list_empty(&all)) {
+    for (bool more = true; more && !js->core->mail_tight && !rb_list_empty(&all);) {
         struct rb_js_barrier *barrier = RB_CONTAINER(rb_list_pop(&all), struct rb_js_barrier, link);
         struct rb_js_account *account = barrier->account;
         bool changes = barrier->changes;
@@ -110,6 +111,8 @@ bool rb_js_barriers_turn(struct rb_js *js, bool worked)
         }
         barrier->run(barrier); /* frees it */
         count++;
+        end_ns = count == 1 ? now_ns + RB_PASS_NS : end_ns;
+        more = count < RUN_MAX && rb_env_now(js->env) < end_ns;
         if (changes) {
             account->asked_ns = rb_env_now(js->env);
             oldest.account = NULL;

@@ -16,7 +16,7 @@
 #include "proto/subject.h"
 #include "ringbus/check.h"
 
-#define ARENA_BYTES 1024
+#define ARENA_BYTES 128 /* texts of a usual configuration; thousands of streams keep one each */
 #define GONE_FIRST 64u
 
 static bool consumer_equal(const void *item, struct rb_slice key)
@@ -269,6 +269,7 @@ void rb_js_stream_free(struct rb_js_stream *stream)
     struct rb_js *js = stream->account->js;
     rb_js_stream_unname(stream);
     rb_list_remove(&stream->inside->step_link);
+    rb_list_remove(&stream->inside->close_link);
     rb_list_remove(&stream->inside->drop_link);
     rb_chore_cancel(&stream->inside->work.chore);
     rb_js_work_deinit(stream);
@@ -350,6 +351,7 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
     rb_js_fast_init(stream);
     rb_list_init(&inside->brake.link);
     rb_list_init(&inside->step_link);
+    rb_list_init(&inside->close_link);
     rb_list_init(&inside->damaged_link);
     rb_list_init(&inside->drop_link);
     rb_map_init(&stream->consumer_map, js->budget, 0, consumer_equal, consumer_hash);

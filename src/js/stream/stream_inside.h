@@ -203,6 +203,7 @@ struct rb_js_stream_inside {
     struct rb_js_progress progress;
     struct rb_list drop_link;     /* in js->dropped, when the stream has no name */
     struct rb_list step_link;     /* in js->stepping: waits for another rb_js_stream_step */
+    struct rb_list close_link;    /* in js->close_left or js->close_begun */
     struct rb_js_change *waiting; /* changes that wait until the stream is created or deleted */
     struct rb_wal_write write, prefix_write;
     bool checkpointing, checkpoint_again;

@@ -469,6 +469,16 @@ bool rb_jetstream_part_closed(const struct rb_jetstream_part *part)
     return closed;
 }
 
+uint64_t rb_jetstream_part_progress_ns(const struct rb_jetstream_part *part)
+{
+    uint64_t latest_ns = 0;
+    for (uint32_t i = 0; i < part->count; i++) {
+        uint64_t ns = part->homes[i].js == NULL ? 0 : rb_js_close_progress_ns(part->homes[i].js);
+        latest_ns = ns > latest_ns ? ns : latest_ns;
+    }
+    return latest_ns;
+}
+
 void rb_jetstream_part_destroy(struct rb_jetstream_part *part)
 {
     take_no_frames(part);

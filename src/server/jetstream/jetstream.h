@@ -139,5 +139,7 @@ void rb_jetstream_part_interest(struct rb_jetstream_part *part, struct rb_accoun
 /** Begins to close; a repeated call is harmless. */
 void rb_jetstream_part_close(struct rb_jetstream_part *part);
 bool rb_jetstream_part_closed(const struct rb_jetstream_part *part);
+/** The latest rb_js_close_progress_ns() of its homes. */
+uint64_t rb_jetstream_part_progress_ns(const struct rb_jetstream_part *part);
 /** Returns the homes of this shard, one after the other; NULL: no more. */
 struct rb_js *rb_jetstream_part_js(const struct rb_jetstream_part *part, uint32_t index);

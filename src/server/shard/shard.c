@@ -41,7 +41,7 @@
 
 #define TURN_LONG_NS 100000000 /* other clients notice such a turn: the log names the work */
 #define CLOSE_POLL_NS 5000000
-/* For the end of JetStream, with a checkpoint of every stream. */
+/* For the end of JetStream, and anew after each checkpoint of a stream that it waits for. */
 #define CLOSE_NS (10 * UINT64_C(1000000000))
 
 /* Tasks from other threads, jobs that helper threads finished */
@@ -194,9 +194,14 @@ static bool end_jetstream(struct rb_shard *shard)
         atomic_fetch_sub(&shard->options.shared->jetstreams, 1);
         return true;
     }
+    uint64_t by_ns = rb_jetstream_part_progress_ns(shard->jetstream) + CLOSE_NS;
+    if (by_ns > shard->close_by_ns) {
+        shard->close_by_ns = by_ns;
+        atomic_store(&shard->options.shared->jetstreams_by_ns, by_ns);
+    }
     if (core->now_ns >= shard->close_by_ns) {
         rb_log_err(core->log,
-                   "JetStream did not close within %u s: its disk does not answer; what was "
+                   "JetStream did not close: its disk has not answered for %u s; what was "
                    "acknowledged is there",
                    (uint32_t)(CLOSE_NS / 1000000000));
         shard->gave_up = true;
@@ -218,8 +223,9 @@ static void see_stopping(struct rb_shard *shard)
         shard->close_by_ns = now_ns + CLOSE_NS;
     }
     if (!shard->all_closed) {
-        shard->all_closed = end_jetstream(shard) &&
-                            (atomic_load(&shared->jetstreams) == 0 || now_ns >= shard->close_by_ns);
+        bool late =
+            now_ns >= shard->close_by_ns && now_ns >= atomic_load(&shared->jetstreams_by_ns);
+        shard->all_closed = end_jetstream(shard) && (atomic_load(&shared->jetstreams) == 0 || late);
         return;
     }
     if (!shard->ends) {

@@ -1,0 +1,274 @@
+/* close.c - the end of a shard's JetStream.
+ *
+ *   serving --close--> streams stop listening --> pending writes done --> checkpoints
+ *     --> stores closed --> log closed
+ *
+ * Clients are served meanwhile, so each stage takes some streams in a turn: they go from
+ * js->close_left to js->close_begun, and leave that list when the stage is done with them.
+ */
+#include "js/js.h"
+
+#include "js/api/api.h"
+#include "js/consumer/consumer.h"
+#include "js/home/home_inside.h"
+#include "js/meta/assign.h"
+#include "js/meta/meta.h"
+#include "js/snapshot/snapshots.h"
+#include "js/stream/stream_inside.h"
+#include "ringbus/check.h"
+
+#define BEGUN_MAX 64u /* streams whose checkpoints are written, or stores closed, at a time */
+
+typedef void (*stream_visit)(struct rb_js_stream *stream, void *ctx);
+
+static void each_stream(struct rb_js *js, stream_visit visit, void *ctx)
+{
+    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
+        struct rb_js_account *own = RB_CONTAINER(at, struct rb_js_account, link);
+        for (struct rb_list *link = own->streams.next, *next; link != &own->streams; link = next) {
+            next = link->next;
+            visit(RB_CONTAINER(link, struct rb_js_stream, link), ctx);
+        }
+    }
+}
+
+/* ---- stages ---- */
+
+static void enlist(struct rb_js_stream *stream, void *ctx)
+{
+    struct rb_js *js = ctx;
+    rb_list_append(&js->close_left, &stream->inside->close_link);
+}
+
+static void begin_stage(struct rb_js *js, enum rb_js_close_stage stage)
+{
+    js->close_stage = stage;
+    js->close_goes_on = true;
+    each_stream(js, enlist, js);
+}
+
+static struct rb_js_stream *stream_of(struct rb_list *link)
+{
+    return RB_CONTAINER(link, struct rb_js_stream_inside, close_link)->stream;
+}
+
+/* Begins with further streams. True: the stage is done with all. `is_busy` may be NULL. */
+static bool run_stage(struct rb_js *js, stream_visit begin,
+                      bool (*is_busy)(const struct rb_js_stream *stream))
+{
+    struct rb_pass pass = rb_js_pass(js);
+    uint32_t count = 0;
+    for (struct rb_list *link = js->close_begun.next, *next; link != &js->close_begun;
+         link = next) {
+        next = link->next;
+        if (is_busy != NULL && is_busy(stream_of(link))) {
+            count++;
+        } else {
+            rb_list_remove(link);
+            js->close_progress_ns = js->now_ns;
+        }
+    }
+    while (count < BEGUN_MAX && !rb_list_empty(&js->close_left) && rb_pass_goes_on(&pass)) {
+        struct rb_list *link = rb_list_pop(&js->close_left);
+        begin(stream_of(link), NULL);
+        if (is_busy != NULL && is_busy(stream_of(link))) {
+            rb_list_append(&js->close_begun, link);
+            count++;
+        }
+    }
+    js->close_goes_on = count < BEGUN_MAX && !rb_list_empty(&js->close_left);
+    return count == 0 && rb_list_empty(&js->close_left);
+}
+
+static void stop_listening(struct rb_js_stream *stream, void *ctx)
+{
+    rb_js_stream_unlisten(stream);
+    rb_js_sources_stop(stream);
+    rb_js_schedules_stop(stream);
+    rb_js_batches_drop(stream);
+}
+
+/* A checkpoint has only what the log has. */
+static void log_all(struct rb_js_stream *stream, void *ctx)
+{
+    rb_js_stream_log_all(stream);
+}
+
+static void unlisten(struct rb_js_stream *stream, void *ctx)
+{
+    rb_js_stream_unlisten(stream);
+}
+
+/* Ending subscriptions is what takes long. The rest happens at once, also for streams that were
+ * made or took a lead meanwhile. */
+static void end_listening(struct rb_js *js)
+{
+    if (!run_stage(js, unlisten, NULL)) {
+        return;
+    }
+    each_stream(js, log_all, NULL);
+    js->closing = true;
+    js->close_stage = RB_JS_CLOSE_WRITES;
+    js->close_ns = js->now_ns;
+    rb_js_meta_close(js);
+    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
+        rb_js_account_turn_off(RB_CONTAINER(at, struct rb_js_account, link));
+    }
+    each_stream(js, stop_listening, NULL);
+}
+
+void rb_js_close(struct rb_js *js)
+{
+    if (js->close_stage == RB_JS_CLOSE_NONE) {
+        begin_stage(js, RB_JS_CLOSE_LISTENING);
+        end_listening(js);
+    }
+}
+
+static void look_unwritten(struct rb_js_stream *stream, void *ctx)
+{
+    const struct rb_js_progress *progress = &stream->inside->progress;
+    *(bool *)ctx |= stream->group.pending_count > 0 || progress->logging || progress->opening_store;
+}
+
+static void leave_others(struct rb_js_stream *stream, void *ctx)
+{
+    stream->account->js->close_waits |= !rb_js_others_leave(stream);
+}
+
+/* Goes through all streams in rounds, until none of them waits in one. True: their
+ * groups have ended, and the log has all that they proposed. */
+static bool end_writes(struct rb_js *js)
+{
+    if (rb_list_empty(&js->close_left)) {
+        js->close_waits = false;
+        begin_stage(js, RB_JS_CLOSE_WRITES);
+    }
+    if (!run_stage(js, leave_others, NULL)) {
+        return false;
+    }
+    bool busy = js->close_waits;
+    each_stream(js, look_unwritten, &busy);
+    return !busy && !rb_js_others_busy(js) && !rb_js_meta_busy(js) && rb_list_empty(&js->dropped) &&
+           rb_js_recover_idle(js);
+}
+
+static void begin_checkpoint(struct rb_js_stream *stream, void *ctx)
+{
+    if (stream->group.log_bytes > 0) {
+        rb_js_checkpoint(stream, true);
+    }
+}
+
+static bool is_checkpointing(const struct rb_js_stream *stream)
+{
+    return stream->inside->checkpointing;
+}
+
+static void close_store(struct rb_js_stream *stream, void *ctx)
+{
+    rb_js_stream_close_consumers(stream, RB_S("409 Server Shutdown"));
+    if (stream->store != NULL) {
+        rb_js_stream_uncount(stream);
+        rb_msgstore_close(stream->store);
+        stream->store = NULL;
+        stream->inside->progress.closing = true;
+    }
+}
+
+static bool is_closing(const struct rb_js_stream *stream)
+{
+    const struct rb_js_progress *progress = &stream->inside->progress;
+    return progress->closing && !progress->store_gone;
+}
+
+bool rb_js_close_turn(struct rb_js *js)
+{
+    switch (js->close_stage) {
+    case RB_JS_CLOSE_NONE:
+        return false;
+    case RB_JS_CLOSE_LISTENING:
+        end_listening(js);
+        return true;
+    case RB_JS_CLOSE_WRITES:
+        if (!end_writes(js)) {
+            return js->close_goes_on;
+        }
+        begin_stage(js, RB_JS_CLOSE_CHECKPOINTS);
+        return true;
+    case RB_JS_CLOSE_CHECKPOINTS:
+        if (!run_stage(js, begin_checkpoint, is_checkpointing)) {
+            return js->close_goes_on;
+        }
+        begin_stage(js, RB_JS_CLOSE_STORES);
+        return true;
+    case RB_JS_CLOSE_STORES:
+        if (!run_stage(js, close_store, is_closing)) {
+            return js->close_goes_on;
+        }
+        rb_wal_flush(js->log);
+        rb_wal_close(js->log);
+        js->log_closing = true;
+        js->close_stage = RB_JS_CLOSE_LOG;
+        return true;
+    case RB_JS_CLOSE_LOG:
+        js->closed = js->log_closed && !js->room.op.in_flight;
+        return false;
+    }
+    return false;
+}
+
+bool rb_js_closed(const struct rb_js *js)
+{
+    return js->closed;
+}
+
+uint64_t rb_js_close_progress_ns(const struct rb_js *js)
+{
+    return js->close_progress_ns;
+}
+
+/* ---- memory ---- */
+
+static void free_stream(struct rb_js_stream *stream, void *ctx)
+{
+    rb_js_stream_close_consumers(stream, rb_slice_of(NULL, 0));
+    if (stream->store != NULL) {
+        rb_js_stream_uncount(stream);
+    }
+    stream->phase = RB_JS_STREAM_OFFLINE; /* callbacks start nothing new */
+    rb_js_group_abandon(&stream->group);
+    rb_js_change_abandon(stream);
+    rb_js_stream_free(stream);
+}
+
+void rb_js_destroy(struct rb_js *js)
+{
+    rb_assert(js->closed || js->store_home == NULL);
+    rb_js_recover_deinit(js);
+    rb_js_meta_end(js);
+    rb_js_snapshots_destroy(js); /* they refer to streams */
+    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
+        rb_js_account_turn_off(RB_CONTAINER(at, struct rb_js_account, link));
+    }
+    each_stream(js, free_stream, NULL);
+    for (struct rb_list *link; (link = rb_list_pop(&js->dropped)) != NULL;) {
+        free_stream(RB_CONTAINER(link, struct rb_js_stream_inside, drop_link)->stream, NULL);
+    }
+    for (struct rb_list *link; (link = rb_list_pop(&js->accounts)) != NULL;) {
+        rb_js_account_free(RB_CONTAINER(link, struct rb_js_account, link));
+    }
+    rb_js_api_abandon(js);
+    rb_js_meta_destroy(js);
+    rb_js_others_end(js);
+    rb_free(js->budget, js->by_id, js->by_id_cap * sizeof(struct rb_js_account *));
+    rb_wal_destroy(js->log);
+    if (js->store_home != NULL) {
+        rb_msgstore_home_destroy(js->store_home);
+    }
+    rb_zones_deinit(&js->zones);
+    rb_js_pools_deinit(&js->pools);
+    rb_free(js->budget, js->outcome, sizeof(*js->outcome));
+    rb_js_room_deinit(js);
+    rb_free(js->budget, js, sizeof(*js));
+}
