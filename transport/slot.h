@@ -47,4 +47,5 @@ static inline void rb_event_begin(struct rb_event *event, enum rb_event_kind kin
     event->user = NULL;
     event->listener = 0;
     event->bytes = (struct rb_slice){ 0 };
+    event->common = NULL;
 }

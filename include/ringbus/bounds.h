@@ -8,6 +8,7 @@
 #define RB_SEND_SLICES_MAX 64        /* slices in one gathered send */
 #define RB_EVENTS_MAX 512            /* transport events taken in one turn */
 #define RB_RECV_BYTES 32768          /* size of one receive buffer */
+#define RB_RECV_BULK_BYTES 262144    /* the same for a connection that brings large payloads */
 #define RB_MAIL_BLOCK_BYTES 65536    /* one block of mail between two shards */
 #define RB_MAIL_BLOCKS_MAX 64        /* blocks in flight between two shards */
 

@@ -1,6 +1,8 @@
 /* buf.h - counted blocks of bytes from a shard's own pool. Counts are plain: one owner thread. */
 #pragma once
 
+#include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/check.h"
@@ -9,14 +11,21 @@
 
 struct rb_bufpool;
 
+/** Bytes that several threads can read. The last one to release its count frees them. */
+struct rb_common {
+    _Atomic uint32_t ref_count;
+    _Alignas(16) uint8_t data[];
+};
+
 /** A counted block of `cap` bytes. `len` is the owner's to use. */
 struct rb_buf {
     struct rb_bufpool *pool;
     struct rb_buf *next; /* free list, or the owner's chain */
     uint32_t ref_count;
     uint32_t len, cap;
-    uint32_t class_index; /* RB_BUF_CLASSES: not pooled; RB_BUF_COMMON */
-    uint8_t *data;        /* behind this struct, or common to several blocks */
+    uint32_t class_index;     /* RB_BUF_CLASSES: not pooled; RB_BUF_COMMON */
+    uint8_t *data;            /* behind this struct, or in `common` */
+    struct rb_common *common; /* of RB_BUF_COMMON, with a count */
 };
 
 #define RB_BUF_CLASSES 4 /* 1 KiB, 4 KiB, 32 KiB, 132 KiB; larger ones come from the allocator */
@@ -65,10 +74,25 @@ void rb_buf_export(struct rb_buf *buf);
 void rb_buf_adopt(struct rb_bufpool *pool, struct rb_buf *buf);
 void rb_buf_free_exported(struct rb_buf *buf);
 
+/** One count; no budget counts it. NULL: no memory. */
+struct rb_common *rb_common_create(size_t bytes);
+void rb_common_release(struct rb_common *common);
+/** For one who has a count. False: nobody else has, and the bytes may be written. */
+static inline bool rb_common_is_shared(struct rb_common *common)
+{
+    return atomic_load_explicit(&common->ref_count, memory_order_acquire) > 1;
+}
+
+/**
+ * A block for `bytes`, which lie in `common`; it adds a count. The pool counts the block as if it
+ * were a copy. One count. NULL as rb_buf_acquire.
+ */
+struct rb_buf *rb_buf_refer(struct rb_bufpool *pool, struct rb_common *common,
+                            struct rb_slice bytes);
 /**
  * A copy of `bytes` that several threads can read: each has a block of its own that refers to it, and the last one frees it. The pool of
  * each counts it as if it were a copy. One count. NULL as rb_buf_acquire.
  */
 struct rb_buf *rb_buf_common(struct rb_bufpool *pool, struct rb_slice bytes);
-/** An exported block with the same bytes as `buf`, which is from rb_buf_common, for another thread. NULL: no memory. */
+/** An exported block with the same bytes as `buf`, which is of class RB_BUF_COMMON, for another thread. NULL: no memory. */
 struct rb_buf *rb_buf_export_common(const struct rb_buf *buf);

@@ -14,6 +14,9 @@
  *  6. close() of an open connection: SENT of a send in flight comes before CLOSED.
  *  7. With receive credit withdrawn a bounded number of RECEIVED events already taken from the
  *     kernel may still come; then none until credit is given back.
+ *  8. RECEIVED has at most RB_RECV_BYTES. Once bulk() was asked for a connection, it may have
+ *     RB_RECV_BULK_BYTES and name the memory that they lie in (`common`); then a count of that keeps
+ *     the bytes beyond the next poll().
  */
 #pragma once
 
@@ -70,6 +73,8 @@ enum rb_event_kind {
     RB_EVENT_ACCEPT_FAILED, /* listener, err: RB_ERR_LIMIT when descriptors are used up */
 };
 
+struct rb_common;
+
 struct rb_event {
     enum rb_event_kind kind;
     enum rb_err err;
@@ -77,6 +82,7 @@ struct rb_event {
     void *user; /* what rb_transport_set_user() last gave, NULL before */
     uint32_t listener;
     struct rb_slice bytes;
+    struct rb_common *common; /* rule 8 (ringbus/buf.h); or NULL */
     struct rb_addr peer, local;
 };
 
@@ -107,6 +113,7 @@ struct rb_transport_ops {
                         const struct rb_slice *slices, uint32_t slice_count);
     enum rb_err (*close)(struct rb_transport *t, struct rb_conn_id conn);
     void (*credit)(struct rb_transport *t, struct rb_conn_id conn, bool receive);
+    void (*bulk)(struct rb_transport *t, struct rb_conn_id conn, bool on); /* may be NULL */
     void (*set_user)(struct rb_transport *t, struct rb_conn_id conn, void *user);
     uint32_t (*poll)(struct rb_transport *t, int64_t timeout_ns, struct rb_event **ret_events);
     void (*wake)(struct rb_transport *t, uint32_t peer_index);
@@ -166,6 +173,14 @@ static inline enum rb_err rb_transport_close(struct rb_transport *t, struct rb_c
 static inline void rb_transport_credit(struct rb_transport *t, struct rb_conn_id conn, bool receive)
 {
     t->ops->credit(t, conn, receive);
+}
+
+/** Says whether `conn` brings large payloads (rule 8). A driver may ignore it. */
+static inline void rb_transport_bulk(struct rb_transport *t, struct rb_conn_id conn, bool on)
+{
+    if (t->ops->bulk != NULL) {
+        t->ops->bulk(t, conn, on);
+    }
 }
 
 /** Sets `user` of later events of `conn`. */

@@ -7,12 +7,10 @@
  * 3. When the budget has no room, cached blocks are freed before a new one is refused.
  * 4. Blocks above the largest class are exact and never cached (class_index is RB_BUF_CLASSES).
  * 5. The data of a cached block is poisoned in sanitizer builds.
- * 6. Blocks of class RB_BUF_COMMON are only a head; their bytes lie in a struct common, which counts these heads.
+ * 6. Blocks of class RB_BUF_COMMON are only a head; their bytes lie in a struct rb_common, which counts these heads.
  */
 #include "ringbus/buf.h"
 
-#include <stdatomic.h>
-#include <stddef.h>
 #include <stdlib.h>
 
 #include "ringbus/check.h"
@@ -20,11 +18,6 @@
 /* The largest takes a chunk of an object, 128 KiB, with the line before it. */
 static const uint32_t class_caps[RB_BUF_CLASSES] = { 1024, 4096, 32768, 132 << 10 };
 static const uint32_t free_count_defaults[RB_BUF_CLASSES] = { 256, 256, 128, 16 };
-
-struct common {
-    _Atomic uint32_t ref_count;
-    _Alignas(16) uint8_t data[];
-};
 
 /* The bytes of a block begin as aligned as malloc's. */
 #define HEAD_BYTES ((sizeof(struct rb_buf) + 15) & ~(size_t)15)
@@ -70,11 +63,7 @@ static struct rb_buf *pop_free(struct rb_bufpool *pool, uint32_t class_index)
 static void free_memory(struct rb_buf *buf)
 {
     if (buf->class_index == RB_BUF_COMMON) {
-        struct common *common =
-            (struct common *)(void *)(buf->data - offsetof(struct common, data));
-        if (atomic_fetch_sub_explicit(&common->ref_count, 1, memory_order_acq_rel) == 1) {
-            free(common);
-        }
+        rb_common_release(buf->common);
     }
     free(buf);
 }
@@ -196,47 +185,73 @@ void rb_buf_free_exported(struct rb_buf *buf)
     free_memory(buf);
 }
 
-/* A head for `common`, in no pool; NULL: no memory, and `common` has no further count. */
-static struct rb_buf *make_head(struct common *common, uint32_t len)
+struct rb_common *rb_common_create(size_t bytes)
+{
+    struct rb_common *common = malloc(sizeof(*common) + bytes);
+    if (common != NULL) {
+        atomic_init(&common->ref_count, 1);
+    }
+    return common;
+}
+
+void rb_common_release(struct rb_common *common)
+{
+    if (atomic_fetch_sub_explicit(&common->ref_count, 1, memory_order_acq_rel) == 1) {
+        free(common);
+    }
+}
+
+/* A head for `bytes` of `common`, in no pool; NULL: no memory, and `common` has no further count. */
+static struct rb_buf *make_head(struct rb_common *common, struct rb_slice bytes)
 {
     struct rb_buf *buf = malloc(sizeof(*buf));
     if (buf == NULL) {
         return NULL;
     }
-    *buf = (struct rb_buf){
-        .ref_count = 1, .len = len, .cap = len, .class_index = RB_BUF_COMMON, .data = common->data
-    };
+    *buf = (struct rb_buf){ .ref_count = 1,
+                            .len = (uint32_t)bytes.len,
+                            .cap = (uint32_t)bytes.len,
+                            .class_index = RB_BUF_COMMON,
+                            .data = common->data + (bytes.ptr - common->data),
+                            .common = common };
     atomic_fetch_add_explicit(&common->ref_count, 1, memory_order_relaxed);
     return buf;
 }
 
-struct rb_buf *rb_buf_common(struct rb_bufpool *pool, struct rb_slice bytes)
+struct rb_buf *rb_buf_refer(struct rb_bufpool *pool, struct rb_common *common,
+                            struct rb_slice bytes)
 {
     uint64_t need = block_bytes((uint32_t)bytes.len);
     if (!take_budget(pool, need)) {
         return NULL;
     }
-    struct common *common = malloc(sizeof(*common) + bytes.len);
-    struct rb_buf *buf = NULL;
-    if (common != NULL) {
-        atomic_init(&common->ref_count, 0);
-        buf = make_head(common, (uint32_t)bytes.len);
-    }
+    struct rb_buf *buf = make_head(common, bytes);
     if (buf == NULL) {
-        free(common);
         rb_budget_give(pool->budget, need);
         return NULL;
     }
-    memcpy(common->data, bytes.ptr, bytes.len);
     buf->pool = pool;
     pool->used_count++;
     pool->used_bytes += buf->cap;
     return buf;
 }
 
+struct rb_buf *rb_buf_common(struct rb_bufpool *pool, struct rb_slice bytes)
+{
+    struct rb_common *common = rb_common_create(bytes.len);
+    if (common == NULL) {
+        return NULL;
+    }
+    struct rb_buf *buf = rb_buf_refer(pool, common, rb_slice_of(common->data, bytes.len));
+    if (buf != NULL) {
+        memcpy(buf->data, bytes.ptr, bytes.len);
+    }
+    rb_common_release(common);
+    return buf;
+}
+
 struct rb_buf *rb_buf_export_common(const struct rb_buf *buf)
 {
     rb_assert(buf->class_index == RB_BUF_COMMON);
-    return make_head((struct common *)(void *)(buf->data - offsetof(struct common, data)),
-                     buf->cap);
+    return make_head(buf->common, rb_slice_of(buf->data, buf->cap));
 }

@@ -112,6 +112,7 @@ unit_tests = {
     'mux': [lib_transport, []],
     'pipe_mux': [lib_transport, files('../support/pipe_rig.c', '../support/pipe_client.c')],
     'pipe_threads': [lib_transport, files('../support/pipe_rig.c', '../support/pipe_client.c')],
+    'uring_bulk': [lib_transport, []],
     'uring_refused': [lib_transport, []],
     'transport_sim': [lib_transport, files('../support/transport_suite.c', '../support/suite_rig.c', '../support/suite_many.c')],
     'transport_pipe': [lib_transport, files('../support/pipe_rig.c', '../support/transport_suite.c', '../support/suite_rig.c', '../support/suite_many.c', '../support/pipe_client.c')],

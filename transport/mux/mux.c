@@ -109,6 +109,14 @@ static void mux_credit(struct rb_transport *t, struct rb_conn_id id, bool receiv
     }
 }
 
+static void mux_bulk(struct rb_transport *t, struct rb_conn_id id, bool on)
+{
+    struct rb_transport *member = route(of(t), &id.slot);
+    if (member != NULL) {
+        rb_transport_bulk(member, id, on);
+    }
+}
+
 static void mux_set_user(struct rb_transport *t, struct rb_conn_id id, void *user)
 {
     struct rb_transport *member = route(of(t), &id.slot);
@@ -234,6 +242,7 @@ static const struct rb_transport_ops mux_ops = {
     .send = mux_send,
     .close = mux_close,
     .credit = mux_credit,
+    .bulk = mux_bulk,
     .set_user = mux_set_user,
     .poll = mux_poll,
     .wake = mux_wake,

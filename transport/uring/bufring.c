@@ -27,11 +27,35 @@ static void *map_memory(size_t bytes)
     return ptr == MAP_FAILED ? NULL : ptr;
 }
 
+enum rb_err rb_uring_buf_ring_open(struct rb_ring *ring, uint16_t group, uint32_t count,
+                                   struct io_uring_buf_ring **ret_buf_ring)
+{
+    struct io_uring_buf_ring *buf_ring = map_memory(ring_bytes(count));
+    if (buf_ring == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    struct io_uring_buf_reg reg = { .ring_addr = (uintptr_t)buf_ring,
+                                    .ring_entries = count,
+                                    .bgid = group };
+    int result = io_uring_register_buf_ring(rb_ring_raw(ring), &reg, 0);
+    if (result != 0) {
+        munmap(buf_ring, ring_bytes(count));
+        return result == -ENOMEM ? RB_ERR_MEMORY : RB_ERR_UNSUPPORTED;
+    }
+    io_uring_buf_ring_init(buf_ring);
+    *ret_buf_ring = buf_ring;
+    return RB_OK;
+}
+
+void rb_uring_buf_ring_close(struct rb_ring *ring, uint16_t group, uint32_t count,
+                             struct io_uring_buf_ring *buf_ring)
+{
+    io_uring_unregister_buf_ring(rb_ring_raw(ring), group);
+    munmap(buf_ring, ring_bytes(count));
+}
+
 static void unmap(struct uring_bufs *bufs)
 {
-    if (bufs->ring != NULL) {
-        munmap(bufs->ring, ring_bytes(bufs->count));
-    }
     if (bufs->memory != NULL) {
         munmap(bufs->memory, (size_t)bufs->count * RB_RECV_BYTES);
     }
@@ -51,22 +75,15 @@ enum rb_err rb_uring_bufs_init(struct uring_bufs *bufs, struct rb_ring *ring, ui
         return RB_ERR_INVALID;
     }
     *bufs = (struct uring_bufs){ .count = count };
-    bufs->ring = map_memory(ring_bytes(count));
     bufs->memory = map_memory((size_t)count * RB_RECV_BYTES);
     bufs->held = calloc(count, sizeof(*bufs->held));
-    if (bufs->ring == NULL || bufs->memory == NULL || bufs->held == NULL) {
+    enum rb_err err = bufs->memory == NULL || bufs->held == NULL
+                          ? RB_ERR_MEMORY
+                          : rb_uring_buf_ring_open(ring, URING_BUF_GROUP, count, &bufs->ring);
+    if (err != RB_OK) {
         unmap(bufs);
-        return RB_ERR_MEMORY;
+        return err;
     }
-    struct io_uring_buf_reg reg = { .ring_addr = (uintptr_t)bufs->ring,
-                                    .ring_entries = count,
-                                    .bgid = URING_BUF_GROUP };
-    int result = io_uring_register_buf_ring(rb_ring_raw(ring), &reg, 0);
-    if (result != 0) {
-        unmap(bufs);
-        return result == -ENOMEM ? RB_ERR_MEMORY : RB_ERR_UNSUPPORTED;
-    }
-    io_uring_buf_ring_init(bufs->ring);
     for (uint32_t i = 0; i < count; i++) {
         add(bufs, (uint16_t)i, i);
     }
@@ -76,7 +93,7 @@ enum rb_err rb_uring_bufs_init(struct uring_bufs *bufs, struct rb_ring *ring, ui
 
 void rb_uring_bufs_deinit(struct uring_bufs *bufs, struct rb_ring *ring)
 {
-    io_uring_unregister_buf_ring(rb_ring_raw(ring), URING_BUF_GROUP);
+    rb_uring_buf_ring_close(ring, URING_BUF_GROUP, bufs->count, bufs->ring);
     unmap(bufs);
 }
 

@@ -135,9 +135,10 @@ static void arm_recv(struct uring_transport *t, struct uring_conn *conn, bool po
     sqe->opcode = IORING_OP_RECV;
     sqe->fd = conn->fd;
     sqe->flags = IOSQE_BUFFER_SELECT;
-    sqe->buf_group = URING_BUF_GROUP;
+    sqe->buf_group = conn->bulk ? URING_BULK_GROUP : URING_BUF_GROUP;
     sqe->ioprio = IORING_RECV_MULTISHOT | (poll_first ? IORING_RECVSEND_POLL_FIRST : 0);
     conn->recv_armed = true;
+    conn->recv_bulk = conn->bulk;
 }
 
 static bool may_receive(const struct uring_conn *conn)
@@ -154,18 +155,19 @@ void rb_uring_conn_start(struct uring_transport *t, struct uring_conn *conn)
     }
 }
 
-void rb_uring_feed_starved(struct uring_transport *t, uint32_t count)
+void rb_uring_feed_starved(struct uring_transport *t, struct rb_list *starved, uint32_t count)
 {
-    for (; count > 0 && !rb_list_empty(&t->starved); count--) {
+    for (; count > 0 && !rb_list_empty(starved); count--) {
         struct uring_conn *conn =
-            RB_CONTAINER(rb_list_pop(&t->starved), struct uring_conn, starved_link);
+            RB_CONTAINER(rb_list_pop(starved), struct uring_conn, starved_link);
         if (may_receive(conn)) {
             arm_recv(t, conn, false);
         }
     }
 }
 
-static void on_bytes(struct uring_transport *t, struct uring_conn *conn, struct rb_slice bytes)
+static void on_bytes(struct uring_transport *t, struct uring_conn *conn, struct rb_slice bytes,
+                     struct rb_common *common)
 {
     if (conn->state == URING_CONN_LINGERING) {
         if (!rb_drain_take(&conn->drain, bytes.len)) {
@@ -175,7 +177,9 @@ static void on_bytes(struct uring_transport *t, struct uring_conn *conn, struct 
     }
     bool told = conn->failed && (conn->due & URING_DUE_FAILED) == 0;
     if (conn->state == URING_CONN_OPEN && !told) {
-        rb_uring_conn_event(t, conn, RB_EVENT_RECEIVED, RB_OK)->bytes = bytes;
+        struct rb_event *event = rb_uring_conn_event(t, conn, RB_EVENT_RECEIVED, RB_OK);
+        event->bytes = bytes;
+        event->common = common;
     }
 }
 
@@ -191,11 +195,13 @@ static void on_stream_end(struct uring_transport *t, struct uring_conn *conn, en
 void rb_uring_on_recv(struct uring_transport *t, uint64_t what, int32_t res, uint32_t flags)
 {
     struct rb_slice bytes = { 0 };
-    if ((flags & IORING_CQE_F_BUFFER) != 0) {
-        bytes = rb_uring_bufs_take(&t->bufs, flags, res);
-    }
+    struct rb_common *common = NULL;
     struct uring_conn *conn = find_what(t, what);
     rb_assert(conn != NULL); /* invariant 1 */
+    if ((flags & IORING_CQE_F_BUFFER) != 0) {
+        bytes = conn->recv_bulk ? rb_uring_bulk_take(&t->bulk, flags, res, &common)
+                                : rb_uring_bufs_take(&t->bufs, flags, res);
+    }
     if ((flags & IORING_CQE_F_MORE) == 0) {
         conn->recv_armed = false;
         conn->recv_cancel = false;
@@ -204,13 +210,13 @@ void rb_uring_on_recv(struct uring_transport *t, uint64_t what, int32_t res, uin
         return;
     }
     if (res > 0) {
-        on_bytes(t, conn, bytes);
+        on_bytes(t, conn, bytes, common);
     } else if (res == 0) {
         conn->peer_done = !conn->failed;
         on_stream_end(t, conn, RB_OK);
     } else if (res == -ENOBUFS) {
         if (may_receive(conn)) {
-            rb_list_append(&t->starved, &conn->starved_link);
+            rb_list_append(conn->bulk ? &t->starved_bulk : &t->starved, &conn->starved_link);
         }
     } else if (res != -ECANCELED && res != -EINTR && res != -EAGAIN) {
         on_stream_end(t, conn, rb_socket_err(-res));
@@ -237,6 +243,16 @@ void rb_uring_credit(struct rb_transport *base, struct rb_conn_id id, bool recei
         arm_recv(t, conn, false);
     }
     check_conn(conn);
+}
+
+void rb_uring_bulk(struct rb_transport *base, struct rb_conn_id id, bool on)
+{
+    struct uring_transport *t = (struct uring_transport *)base;
+    struct uring_conn *conn = find(base, id);
+    if (conn != NULL && conn->bulk != on && (!on || rb_uring_bulk_open(&t->bulk, t->ring))) {
+        conn->bulk = on;
+        cancel_recv(t, conn); /* the next one takes the other buffers (invariant 3) */
+    }
 }
 
 /* ---- send ---- */

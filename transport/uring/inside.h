@@ -6,6 +6,7 @@
 
 #include "base/list.h"
 #include "ringbus/bounds.h"
+#include "ringbus/buf.h"
 #include "transport/drain.h"
 #include "transport/outgoing.h"
 #include "transport/slot.h"
@@ -15,6 +16,9 @@
 #define URING_LISTENERS_MAX 8
 #define URING_RECV_BUFFERS_DEFAULT 64
 #define URING_BUF_GROUP 0
+#define URING_BULK_GROUP 1
+#define URING_BULK_BUFFERS 4u /* a power of two; what a turn reads into them stays in the cache */
+#define URING_BULK_LENT_MAX 48u
 
 /* data of a completion: operation << 52 | what it belongs to. */
 enum uring_op {
@@ -50,6 +54,8 @@ struct uring_conn {
     bool receive;     /* the owner gives credit, or we drain */
     bool recv_armed;  /* a multishot receive is in the kernel */
     bool recv_cancel; /* it has been asked to end */
+    bool bulk;        /* the owner wants the large buffers */
+    bool recv_bulk;   /* the receive in the kernel takes them */
     bool sending;     /* a send (or the connect) is in the kernel */
     bool failed;      /* FAILED is due or delivered: no RECEIVED any more */
     bool peer_done;   /* the peer ended its side in order: sends still work */
@@ -78,6 +84,19 @@ struct uring_bufs {
     uint32_t count, held_count;
 };
 
+/* The large receive buffers (bulk.c). */
+struct uring_bulk {
+    struct rb_budget *budget;
+    struct io_uring_buf_ring *ring; /* NULL: nobody has asked for them yet */
+    struct uring_bulk_place {
+        struct rb_common *buffer;
+        struct rb_common *successor; /* takes the place if readers keep `buffer`; or NULL */
+        bool held;
+    } places[URING_BULK_BUFFERS];
+    struct rb_common *lent[URING_BULK_LENT_MAX]; /* oldest first */
+    uint32_t lent_count, idle_polls;
+};
+
 struct rb_uring_group {
     uint32_t member_count;
     struct {
@@ -94,9 +113,10 @@ struct uring_transport {
     struct rb_slots slots;
     struct rb_gather_pools gathers;
     struct uring_bufs bufs;
+    struct uring_bulk bulk;
     struct uring_listener listeners[URING_LISTENERS_MAX];
-    struct rb_list due;     /* conns that owe events */
-    struct rb_list starved; /* conns whose receive ended for want of a buffer */
+    struct rb_list due;                   /* conns that owe events */
+    struct rb_list starved, starved_bulk; /* conns whose receive ended for want of a buffer */
     struct rb_list linger_new, linger_old;
     struct __kernel_timespec linger_tick;
     bool linger_armed;
@@ -127,6 +147,12 @@ struct rb_event *rb_uring_conn_event(struct uring_transport *t, struct uring_con
                                      enum rb_event_kind kind, enum rb_err err);
 
 /* bufring.c */
+/* An empty ring for `count` buffers, registered as `group`. */
+RB_MUST_CHECK enum rb_err rb_uring_buf_ring_open(struct rb_ring *ring, uint16_t group,
+                                                 uint32_t count,
+                                                 struct io_uring_buf_ring **ret_buf_ring);
+void rb_uring_buf_ring_close(struct rb_ring *ring, uint16_t group, uint32_t count,
+                             struct io_uring_buf_ring *buf_ring);
 RB_MUST_CHECK enum rb_err rb_uring_bufs_init(struct uring_bufs *bufs, struct rb_ring *ring,
                                              uint32_t count);
 void rb_uring_bufs_deinit(struct uring_bufs *bufs, struct rb_ring *ring);
@@ -134,6 +160,16 @@ void rb_uring_bufs_deinit(struct uring_bufs *bufs, struct rb_ring *ring);
 struct rb_slice rb_uring_bufs_take(struct uring_bufs *bufs, uint32_t cqe_flags, int32_t res);
 /* Gives the held buffers to the kernel again; returns their number. */
 uint32_t rb_uring_bufs_give_back(struct uring_bufs *bufs);
+
+/* bulk.c */
+/* Makes the buffers, unless they are there. False: refused. */
+bool rb_uring_bulk_open(struct uring_bulk *bulk, struct rb_ring *ring);
+/* Buffers that readers still have are freed by the last of them. */
+void rb_uring_bulk_close(struct uring_bulk *bulk, struct rb_ring *ring);
+/* As rb_uring_bufs_take. *ret_common: their buffer, if readers may keep it; else NULL. */
+struct rb_slice rb_uring_bulk_take(struct uring_bulk *bulk, uint32_t cqe_flags, int32_t res,
+                                   struct rb_common **ret_common);
+void rb_uring_bulk_give_back(struct uring_bulk *bulk);
 
 /* listen.c */
 enum rb_err rb_uring_listen(struct rb_transport *base, const struct rb_listen_options *options,
@@ -153,6 +189,7 @@ enum rb_err rb_uring_send(struct rb_transport *base, struct rb_conn_id id,
                           const struct rb_slice *slices, uint32_t slice_count);
 enum rb_err rb_uring_close(struct rb_transport *base, struct rb_conn_id id);
 void rb_uring_credit(struct rb_transport *base, struct rb_conn_id id, bool receive);
+void rb_uring_bulk(struct rb_transport *base, struct rb_conn_id id, bool on);
 void rb_uring_set_user(struct rb_transport *base, struct rb_conn_id id, void *user);
 /* NULL when a slot is refused; then `fd` is still the caller's. */
 struct uring_conn *rb_uring_conn_open(struct uring_transport *t, int fd,
@@ -163,8 +200,8 @@ void rb_uring_on_recv(struct uring_transport *t, uint64_t what, int32_t res, uin
 void rb_uring_on_send(struct uring_transport *t, uint64_t what, int32_t res);
 void rb_uring_on_connect(struct uring_transport *t, uint64_t what, int32_t res);
 void rb_uring_on_linger(struct uring_transport *t);
-/* Arms again at most `count` receives that ended for want of a buffer. */
-void rb_uring_feed_starved(struct uring_transport *t, uint32_t count);
+/* Arms again at most `count` receives of `starved`, which ended for want of a buffer. */
+void rb_uring_feed_starved(struct uring_transport *t, struct rb_list *starved, uint32_t count);
 /* Delivers owed events while there is room. */
 void rb_uring_deliver_due(struct uring_transport *t);
 /* Tells the kernel to end everything of this connection; no events (destroy). */

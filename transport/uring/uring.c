@@ -180,9 +180,11 @@ static uint32_t uring_poll(struct rb_transport *base, int64_t timeout_ns,
     struct uring_transport *t = (struct uring_transport *)base;
     t->event_count = 0;
     rb_uring_bufs_give_back(&t->bufs);
-    rb_uring_feed_starved(t, t->bufs.count);
+    rb_uring_feed_starved(t, &t->starved, t->bufs.count);
+    rb_uring_bulk_give_back(&t->bulk);
+    rb_uring_feed_starved(t, &t->starved_bulk, URING_BULK_BUFFERS);
     rb_uring_deliver_due(t);
-    if (t->event_count > 0 || t->woken) {
+    if (t->event_count > 0 || t->woken || !rb_list_empty(&t->starved_bulk)) {
         timeout_ns = 0;
     }
     t->woken = false;
@@ -230,6 +232,7 @@ static void end_operations(struct uring_transport *t)
         rb_assert(round < DESTROY_ROUNDS_MAX);
         rb_ring_wait(t->ring, round == 0 ? 0 : DESTROY_ROUND_NS, UINT32_MAX);
         rb_uring_bufs_give_back(&t->bufs);
+        rb_uring_bulk_give_back(&t->bulk);
     }
 }
 
@@ -250,6 +253,7 @@ static void uring_destroy(struct rb_transport *base)
     }
     rb_ring_register(t->ring, RB_URING_KIND, NULL, NULL);
     rb_uring_bufs_deinit(&t->bufs, t->ring);
+    rb_uring_bulk_close(&t->bulk, t->ring);
     rb_gather_pools_deinit(&t->gathers);
     rb_slots_deinit(&t->slots);
     free(t);
@@ -263,6 +267,7 @@ static const struct rb_transport_ops uring_ops = {
     .send = rb_uring_send,
     .close = rb_uring_close,
     .credit = rb_uring_credit,
+    .bulk = rb_uring_bulk,
     .set_user = rb_uring_set_user,
     .poll = uring_poll,
     .wake = uring_wake,
@@ -297,6 +302,8 @@ enum rb_err rb_uring_transport_create(const struct rb_uring_options *options,
     rb_gather_pools_init(&t->gathers, options->budget);
     rb_list_init(&t->due);
     rb_list_init(&t->starved);
+    rb_list_init(&t->starved_bulk);
+    t->bulk.budget = options->budget;
     rb_list_init(&t->linger_new);
     rb_list_init(&t->linger_old);
     rb_ring_register(t->ring, RB_URING_KIND, on_completion, t);
