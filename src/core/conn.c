@@ -342,11 +342,7 @@ void rb_conn_event(struct rb_core *core, const struct rb_event *event)
     }
     switch (event->kind) {
     case RB_EVENT_RECEIVED:
-        if (conn->link != NULL) {
-            rb_link_receive(conn, event->bytes);
-        } else {
-            rb_conn_receive(conn, event->bytes);
-        }
+        rb_conn_take_input(conn, event);
         break;
     case RB_EVENT_SENT:
         finish_send(conn, event->err);

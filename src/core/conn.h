@@ -139,6 +139,8 @@ struct rb_conn {
     bool quiet;           /* a repeated attempt to connect: the log has the first one */
     int8_t protocol;      /* of CONNECT; -1: neither 0 nor 1 */
     uint8_t pings_out;
+    uint8_t
+        bulk; /* further receives without a large payload until the transport is told; 0: it was */
     uint8_t round; /* core->turnover's round in which it was last judged */
     /* output: segments in order; without a link the first `send_bytes` bytes are in flight */
     struct rb_seg *seg_tail;
@@ -189,6 +191,8 @@ void rb_conn_op(struct rb_conn *conn, struct rb_op *op);
 void rb_conn_job(struct rb_core *core, struct rb_job *job);
 /** Takes plain protocol bytes, from the transport or from the connection's link. */
 void rb_conn_receive(struct rb_conn *conn, struct rb_slice bytes);
+/** Takes a RECEIVED event. */
+void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event);
 /** Makes a connection for a transport event; its kind fills in the rest. */
 void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_conn_kind *kind,
                   struct rb_conn_id id, const struct rb_addr *peer);

@@ -11,7 +11,12 @@
 
 #include "core/gates.h"
 #include "core/identity.h"
+#include "core/link.h"
 #include "ringbus/check.h"
+
+/* Receives without a large payload, after which a connection goes back to small buffers. The largest
+ * payload that nats-server recommends, 8 MiB, takes 32. */
+#define BULK_RECEIVES 40
 
 /* Invariant 2: keeps `input` for later and stops the transport. */
 static void hold_input(struct rb_conn *conn, struct rb_slice input)
@@ -99,6 +104,35 @@ void rb_conn_receive(struct rb_conn *conn, struct rb_slice bytes)
     }
     if (bytes.len > 0) {
         hold_input(conn, bytes);
+    }
+}
+
+/* A link's buffers are made for RB_RECV_BYTES. A route may get its link after large messages. */
+static void take_encoded(struct rb_conn *conn, struct rb_slice bytes)
+{
+    for (size_t at = 0; at < bytes.len; at += RB_RECV_BYTES) {
+        size_t left = bytes.len - at;
+        rb_link_receive(conn,
+                        rb_slice_of(bytes.ptr + at, left < RB_RECV_BYTES ? left : RB_RECV_BYTES));
+    }
+}
+
+void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event)
+{
+    struct rb_core *core = conn->core;
+    uint32_t large_count = core->large_count;
+    if (conn->link != NULL) {
+        take_encoded(conn, event->bytes);
+        large_count = core->large_count; /* they are not in the transport's buffer */
+    } else {
+        core->keepable = event->common == NULL ? NULL : event;
+        rb_conn_receive(conn, event->bytes);
+        core->keepable = NULL;
+    }
+    bool was = conn->bulk > 0;
+    conn->bulk = core->large_count != large_count ? BULK_RECEIVES : conn->bulk - was;
+    if (was != (conn->bulk > 0)) {
+        rb_transport_bulk(core->transport, conn->id, !was);
     }
 }
 

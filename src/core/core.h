@@ -466,10 +466,14 @@ struct rb_core {
     struct rb_gates *gates;  /* of the node; NULL: clients are never held back */
     uint32_t openings;       /* of gates, when `gated` was looked at */
     struct rb_buf *runs[RB_CORE_RUNS];
-    struct rb_sub *subs_done;    /* to be removed after the delivery under way */
-    _Atomic uint64_t *next_cid;  /* shared by the node's shards */
-    _Atomic int64_t *conn_count; /* same */
-    uint64_t now_ns;             /* of this turn */
+    /** The RECEIVED that is being parsed, if its bytes may be kept (transport.h, rule 8). */
+    const struct rb_event *keepable;
+    uint32_t large_count;           /* payloads that went on by reference; wraps around */
+    struct rb_match_hint mail_hint; /* where the last message of another shard was matched */
+    struct rb_sub *subs_done;       /* to be removed after the delivery under way */
+    _Atomic uint64_t *next_cid;     /* shared by the node's shards */
+    _Atomic int64_t *conn_count;    /* same */
+    uint64_t now_ns;                /* of this turn */
     /** Functions still to be called by deliveries under way, innermost first. */
     struct rb_special_run *special_runs;
     uint32_t turn; /* number of this turn */

@@ -432,12 +432,13 @@ INLINE bool deliver_groups(struct delivery *d, const struct rb_match *match, boo
     return (peers != 0 && send_to_peers(d, peers, &routed)) || delivered;
 }
 
-/* Copies a large payload for other shards once, for all of them and for this one. The caller
- * releases the block; NULL: no copy, and `msg` is sent unchanged. */
+/* Makes one block of a large payload for other shards and for this one; a copy, unless the input can
+ * be kept. The caller releases the block; NULL: there is none, and `msg` is sent unchanged. */
 __attribute__((noinline)) static struct rb_buf *
 share_widely(struct rb_core *core, const struct rb_msg *msg, struct rb_msg *ret_msg)
 {
-    struct rb_buf *buf = rb_buf_common(&core->bufs, msg->payload);
+    struct rb_buf *buf = rb_delivery_keep_input(core, msg->payload);
+    buf = buf != NULL ? buf : rb_buf_common(&core->bufs, msg->payload);
     if (buf != NULL) {
         *ret_msg = *msg;
         ret_msg->buf = buf;
@@ -576,7 +577,9 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
 {
     static const struct rb_match nobody;
     const struct rb_match *match =
-        account->sublist == NULL ? &nobody : rb_sublist_match(account->sublist, msg->subject);
+        account->sublist == NULL
+            ? &nobody
+            : rb_sublist_match_hinted(account->sublist, msg->subject, &account->core->mail_hint);
     struct delivery d;
     begin_delivery(&d, account, msg, match);
     if ((msg->flags & RB_MSG_ROUTED) != 0) {

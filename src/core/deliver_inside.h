@@ -74,6 +74,11 @@ static inline struct rb_sub *sub_of(struct rb_sub_ref *ref)
 void rb_delivery_end_message(struct delivery *d);
 /** Invariants 5 and 7. */
 bool rb_delivery_run_specials(struct delivery *d);
+/**
+ * Counts a large payload. Returns a block that refers to it where it was received, and that other
+ * shards can share; NULL: it lies elsewhere, or memory is refused.
+ */
+struct rb_buf *rb_delivery_keep_input(struct rb_core *core, struct rb_slice payload);
 /** Puts the payload into a counted block that receivers can refer to. */
 bool rb_delivery_share_payload(struct delivery *d);
 void rb_delivery_note_special(struct delivery *d, struct rb_sub *sub);

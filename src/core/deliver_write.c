@@ -5,28 +5,8 @@
 #include "core/conn.h"
 #include "core/perms.h"
 #include "core/wire_log.h"
+#include "proto/line.h"
 #include "ringbus/check.h"
-
-static inline uint8_t *put(uint8_t *at, struct rb_slice s)
-{
-    memcpy(at, s.ptr, s.len);
-    return at + s.len;
-}
-
-/* Writes a number in place, from its last digit: numbers here are short. */
-static inline uint8_t *put_decimal(uint8_t *at, uint32_t value)
-{
-    uint8_t *end = at + 1;
-    for (uint32_t rest = value; rest >= 10; rest /= 10) {
-        end++;
-    }
-    uint8_t *digit = end;
-    do {
-        *--digit = (uint8_t)('0' + value % 10);
-        value /= 10;
-    } while (digit != at);
-    return end;
-}
 
 /* Writes " reply size\r\n"; `header_len` is 0 for a message without headers. */
 static inline uint8_t *put_tail(uint8_t *at, struct rb_slice reply, uint32_t header_len,
@@ -34,14 +14,14 @@ static inline uint8_t *put_tail(uint8_t *at, struct rb_slice reply, uint32_t hea
 {
     *at++ = ' ';
     if (reply.len > 0) {
-        at = put(at, reply);
+        at = rb_line_put(at, reply);
         *at++ = ' ';
     }
     if (header_len > 0) {
-        at = put_decimal(at, header_len);
+        at = rb_line_put_u32(at, header_len);
         *at++ = ' ';
     }
-    at = put_decimal(at, total_len);
+    at = rb_line_put_u32(at, total_len);
     memcpy(at, "\r\n", 2);
     return at + 2;
 }
@@ -74,7 +54,7 @@ __attribute__((noinline)) static bool make_lines(struct delivery *d)
         *at++ = 'H';
     }
     memcpy(at, "MSG ", 4);
-    at = put(at + 4, shown_subject(msg));
+    at = rb_line_put(at + 4, shown_subject(msg));
     *at++ = ' ';
     lines->head = rb_slice_of(out, (size_t)(at - out));
     uint8_t *begin = at;
@@ -115,6 +95,16 @@ void rb_delivery_end_message(struct delivery *d)
     }
 }
 
+struct rb_buf *rb_delivery_keep_input(struct rb_core *core, struct rb_slice payload)
+{
+    const struct rb_event *event = core->keepable;
+    core->large_count++;
+    if (event == NULL || (uintptr_t)payload.ptr - (uintptr_t)event->bytes.ptr >= event->bytes.len) {
+        return NULL;
+    }
+    return rb_buf_refer(&core->bufs, event->common, payload);
+}
+
 bool rb_delivery_share_payload(struct delivery *d)
 {
     if (d->shared != NULL) {
@@ -125,6 +115,11 @@ bool rb_delivery_share_payload(struct delivery *d)
         d->shared = msg->buf;
         d->shared_offset = (uint32_t)(msg->payload.ptr - msg->buf->data);
         rb_buf_hold(d->shared);
+        d->core->large_count++;
+        return true;
+    }
+    d->shared = rb_delivery_keep_input(d->core, msg->payload);
+    if (d->shared != NULL) {
         return true;
     }
     d->shared = rb_buf_acquire(&d->core->bufs, (uint32_t)msg->payload.len);
@@ -139,12 +134,10 @@ bool rb_delivery_share_payload(struct delivery *d)
 static uint8_t *put_message(uint8_t *at, struct rb_slice head, struct rb_slice tail,
                             const struct rb_sub *sub, struct rb_slice payload)
 {
-    at = put(at, head);
-    at = put(at, rb_slice_of(sub->sid, sub->sid_len));
-    at = put(at, tail);
-    if (payload.len > 0) {
-        at = put(at, payload);
-    }
+    at = rb_line_put(at, head);
+    at = rb_line_put(at, rb_slice_of(sub->sid, sub->sid_len));
+    at = rb_line_put(at, tail);
+    at = rb_line_put(at, payload);
     at[0] = '\r';
     at[1] = '\n';
     return at + 2;
@@ -230,7 +223,8 @@ static bool write_referenced(struct delivery *d, struct rb_conn *conn, struct rb
     if (begin == NULL || !rb_delivery_share_payload(d)) {
         return false;
     }
-    (void)put(put(put(begin, head), rb_slice_of(sub->sid, sub->sid_len)), tail);
+    (void)rb_line_put(rb_line_put(rb_line_put(begin, head), rb_slice_of(sub->sid, sub->sid_len)),
+                      tail);
     rb_conn_commit(conn, (uint32_t)bytes);
     if (!rb_conn_write_ref(conn, d->shared, d->shared_offset + skip,
                            (uint32_t)d->msg->payload.len - skip)) {

@@ -42,7 +42,8 @@ uint8_t *rb_conn_reserve(struct rb_conn *conn, uint32_t bytes)
         return tail->buf->data + tail->buf->len;
     }
     uint32_t cap = BLOCK_SMALL_BYTES;
-    if (tail != NULL || conn->flushed_bytes > BLOCK_SMALL_BYTES) {
+    /* Behind a large payload often comes only a protocol line, and the next such payload. */
+    if (tail != NULL ? tail->own : conn->flushed_bytes > BLOCK_SMALL_BYTES) {
         cap = BLOCK_LARGE_BYTES;
     }
     struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, bytes > cap ? bytes : cap);

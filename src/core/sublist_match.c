@@ -4,6 +4,8 @@
 
 #include <stdlib.h>
 
+#include "proto/line.h"
+
 struct found_group {
     const struct group *group;
     size_t order; /* equal names stay in the order they were found */
@@ -64,7 +66,7 @@ static inline bool entry_valid(const struct cache *cache, struct entry *entry)
 static inline bool entry_is(const struct entry *entry, struct rb_slice subject)
 {
     return entry->subject_len == subject.len &&
-           (subject.len == 0 || memcmp(entry->subject, subject.ptr, subject.len) == 0);
+           rb_line_same(entry->subject, subject.ptr, subject.len);
 }
 
 static struct cache_set *set_of(const struct cache *cache, uint64_t hash)

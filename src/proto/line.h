@@ -107,6 +107,25 @@ static inline uint8_t *rb_line_put(uint8_t *out, struct rb_slice s)
     return out + len;
 }
 
+/* True if `len` bytes are equal; those of a usual subject without a call. */
+static inline bool rb_line_same(const uint8_t *a, const uint8_t *b, size_t len)
+{
+    if (len < 8 || len > 64) {
+        return len == 0 || memcmp(a, b, len) == 0;
+    }
+    uint64_t x, y;
+    for (size_t at = 0; at < len - 8; at += 8) {
+        memcpy(&x, a + at, 8);
+        memcpy(&y, b + at, 8);
+        if (x != y) {
+            return false;
+        }
+    }
+    memcpy(&x, a + len - 8, 8);
+    memcpy(&y, b + len - 8, 8);
+    return x == y;
+}
+
 static inline uint32_t rb_line_digit_count(uint32_t value)
 {
     uint32_t count = 1;

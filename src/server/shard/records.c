@@ -1,6 +1,7 @@
 /* records.c - the mail between shards of a node, as records (mailbox.h).
  *
  *   MSG       a message: to plain subscribers, and to one member of each queue group that it names
+ *   MORE      a MSG of the same sender as the one before it: only subject, reply and payload
  *   TRACED    the same with the tag of its trace
  *   PEERS     a message for other servers, whose routes this shard has
  *   INTEREST  what a destination wants: the shard itself, or a peer whose route it has
@@ -18,6 +19,7 @@
 #include "core/conn.h"
 #include "core/deliver.h"
 #include "core/trace.h"
+#include "proto/line.h"
 #include "ringbus/check.h"
 #include "server/shard/shard_inside.h"
 
@@ -29,6 +31,7 @@
 
 enum record_type {
     RECORD_MSG = 1,
+    RECORD_MORE,
     RECORD_TRACED,
     RECORD_PEERS,
     RECORD_INTEREST,
@@ -46,17 +49,16 @@ struct record_head {
  * names, subject, reply, sender, shown subject, payload. */
 struct msg_record {
     struct record_head head;
-    uint16_t queue_count;
-    uint8_t hop_count, import_count, flags, peer;
-    uint16_t sender_len;
-    uint32_t account; /* id */
+    struct rb_shard_sender sender; /* of PEERS: `silent_cid` is the set of peers */
+    uint16_t queue_count, sender_len;
     uint32_t subject_len, reply_len, header_len, payload_len, shown_len;
-    uint64_t cid; /* the publisher's; 0: no client */
-    union {
-        uint64_t silent_cid;
-        uint64_t peers; /* of PEERS */
-    };
-    uint64_t published_ns;
+};
+
+/* Then subject, reply and payload. With small messages the bytes that cross between cores are most of
+ * the cost, and this is a quarter of a msg_record. */
+struct more_record {
+    struct record_head head;
+    uint16_t subject_len, reply_len, header_len, payload_len;
 };
 
 /* Then queue name and subject. */
@@ -144,6 +146,18 @@ static bool drop_record(struct rb_shard *shard, struct rb_buf *large)
     return false;
 }
 
+static inline struct rb_shard_sender sender_of(uint32_t account, const struct rb_msg *msg)
+{
+    return (struct rb_shard_sender){ .cid = msg->from == NULL ? 0 : msg->from->cid,
+                                     .silent_cid = msg->silent_cid,
+                                     .published_ns = msg->published_ns,
+                                     .account = account,
+                                     .hop_count = msg->hop_count,
+                                     .import_count = msg->import_count,
+                                     .flags = msg->flags,
+                                     .peer = msg->peer };
+}
+
 static inline __attribute__((always_inline)) bool
 put_msg(struct rb_shard *shard, uint32_t to, enum record_type type, uint64_t peers,
         uint32_t account, const struct rb_msg *msg, const struct rb_slice *queues,
@@ -152,20 +166,14 @@ put_msg(struct rb_shard *shard, uint32_t to, enum record_type type, uint64_t pee
     struct rb_buf *large = export_large(shard, msg->payload, msg->buf);
     struct msg_record record = { .head = { .type = (uint8_t)type, .attached = large != NULL },
                                  .queue_count = (uint16_t)queue_count,
-                                 .hop_count = msg->hop_count,
-                                 .import_count = msg->import_count,
-                                 .flags = msg->flags,
-                                 .peer = msg->peer,
+                                 .sender = sender_of(account, msg),
                                  .sender_len = (uint16_t)msg->sender.len,
-                                 .account = account,
                                  .subject_len = (uint32_t)msg->subject.len,
                                  .reply_len = (uint32_t)msg->reply.len,
                                  .header_len = msg->header_len,
                                  .payload_len = (uint32_t)msg->payload.len,
-                                 .shown_len = (uint32_t)msg->shown.len,
-                                 .cid = msg->from == NULL ? 0 : msg->from->cid,
-                                 .silent_cid = type == RECORD_PEERS ? peers : msg->silent_cid,
-                                 .published_ns = msg->published_ns };
+                                 .shown_len = (uint32_t)msg->shown.len };
+    record.sender.silent_cid = type == RECORD_PEERS ? peers : msg->silent_cid;
     size_t bytes = sizeof(record) + (tag == NULL ? 0 : sizeof(*tag)) + msg->subject.len +
                    msg->reply.len + msg->sender.len + msg->shown.len +
                    (large != NULL ? 0 : msg->payload.len);
@@ -192,10 +200,39 @@ put_msg(struct rb_shard *shard, uint32_t to, enum record_type type, uint64_t pee
     return true;
 }
 
+__attribute__((noinline)) static void send_whole(struct rb_shard *shard, uint32_t to,
+                                                 uint32_t account, const struct rb_msg *msg,
+                                                 const struct rb_slice *queues,
+                                                 uint32_t queue_count)
+{
+    if (put_msg(shard, to, RECORD_MSG, 0, account, msg, queues, queue_count, NULL)) {
+        shard->told[to] = sender_of(account, msg);
+    }
+}
+
 static void send_msg(void *ctx, uint32_t to, uint32_t account, const struct rb_msg *msg,
                      const struct rb_slice *queues, uint32_t queue_count)
 {
-    (void)put_msg(ctx, to, RECORD_MSG, 0, account, msg, queues, queue_count, NULL);
+    struct rb_shard *shard = ctx;
+    struct rb_shard_sender sender = sender_of(account, msg);
+    size_t len = msg->subject.len + msg->reply.len + msg->payload.len;
+    if (queue_count + msg->sender.len + msg->shown.len > 0 || len >= ATTACH_BYTES ||
+        memcmp(&sender, &shard->told[to], sizeof(sender)) != 0) {
+        send_whole(shard, to, account, msg, queues, queue_count);
+        return;
+    }
+    struct more_record record = { .head = { .type = RECORD_MORE },
+                                  .subject_len = (uint16_t)msg->subject.len,
+                                  .reply_len = (uint16_t)msg->reply.len,
+                                  .header_len = (uint16_t)msg->header_len,
+                                  .payload_len = (uint16_t)msg->payload.len };
+    uint8_t *at = begin_record(shard, to, &record.head, sizeof(record) + len);
+    if (at == NULL) {
+        (void)drop_record(shard, NULL);
+        return;
+    }
+    at = rb_line_put(put(at, rb_slice_of(&record, sizeof(record))), msg->subject);
+    (void)rb_line_put(rb_line_put(at, msg->reply), msg->payload);
 }
 
 static bool send_traced(void *ctx, uint32_t to, uint32_t account, const struct rb_msg *msg,
@@ -335,6 +372,38 @@ step_traced(struct rb_shard *shard, struct rb_msg *msg, uint32_t account_id,
     }
 }
 
+/* A message with only what its sender's messages have in common. */
+static inline struct rb_msg msg_of(const struct rb_shard_sender *sender, uint32_t from)
+{
+    return (struct rb_msg){
+        .published_ns = sender->published_ns,
+        .import_count = sender->import_count,
+        .far_cid = sender->cid,
+        .far_shard = (sender->flags & RB_MSG_ROUTED) != 0 ? sender->peer : (uint8_t)from,
+        .silent_cid = sender->silent_cid,
+        .flags = sender->flags,
+        .hop_count = sender->hop_count,
+    };
+}
+
+static void step_more(struct rb_shard *shard, uint32_t from, const uint8_t *at)
+{
+    struct more_record record;
+    memcpy(&record, at, sizeof(record));
+    at += sizeof(record);
+    struct rb_msg msg = msg_of(&shard->heard[from], from);
+    msg.header_len = record.header_len;
+    msg.subject = take(&at, record.subject_len);
+    msg.reply = take(&at, record.reply_len);
+    msg.payload = take(&at, record.payload_len);
+    struct rb_account *account = rb_account_get(&shard->core, shard->heard[from].account);
+    if (account == NULL) {
+        rb_counter_add(&shard->core.stats.mail_dropped, 1);
+    } else {
+        rb_deliver_mail(account, &msg, NULL, 0);
+    }
+}
+
 static void step_msg(struct rb_shard *shard, uint32_t from, struct rb_mail_block *block,
                      const uint8_t *at)
 {
@@ -355,16 +424,13 @@ static void step_msg(struct rb_shard *shard, uint32_t from, struct rb_mail_block
         memcpy(&len, lens + i * sizeof(len), sizeof(len));
         queues[i] = take(&at, len);
     }
-    struct rb_msg msg = { .subject = take(&at, record.subject_len),
-                          .published_ns = record.published_ns,
-                          .import_count = record.import_count,
-                          .header_len = record.header_len,
-                          .far_cid = record.head.type == RECORD_TRACED ? 0 : record.cid,
-                          .far_shard =
-                              (record.flags & RB_MSG_ROUTED) != 0 ? record.peer : (uint8_t)from,
-                          .silent_cid = record.silent_cid,
-                          .flags = record.flags,
-                          .hop_count = record.hop_count };
+    if (record.head.type == RECORD_MSG) {
+        shard->heard[from] = record.sender;
+    }
+    struct rb_msg msg = msg_of(&record.sender, from);
+    msg.far_cid = record.head.type == RECORD_TRACED ? 0 : msg.far_cid;
+    msg.header_len = record.header_len;
+    msg.subject = take(&at, record.subject_len);
     msg.reply = take(&at, record.reply_len);
     msg.sender = take(&at, record.sender_len);
     msg.shown = take(&at, record.shown_len);
@@ -375,14 +441,15 @@ static void step_msg(struct rb_shard *shard, uint32_t from, struct rb_mail_block
     } else {
         msg.payload = take(&at, record.payload_len);
     }
-    struct rb_account *account = rb_account_get(&shard->core, record.account);
+    struct rb_account *account = rb_account_get(&shard->core, record.sender.account);
     if (record.head.type == RECORD_TRACED) {
-        step_traced(shard, &msg, record.account, &tag, queues, record.queue_count);
+        step_traced(shard, &msg, record.sender.account, &tag, queues, record.queue_count);
     } else if (account == NULL) {
         rb_counter_add(&shard->core.stats.mail_dropped, 1);
     } else if (record.head.type == RECORD_PEERS) {
         const struct rb_core_cluster *cluster = &shard->core.cluster;
-        (void)cluster->msg(cluster->ctx, record.peers, account, &msg, queues, record.queue_count);
+        (void)cluster->msg(cluster->ctx, record.sender.silent_cid, account, &msg, queues,
+                           record.queue_count);
     } else {
         rb_deliver_mail(account, &msg, queues, record.queue_count);
     }
@@ -444,6 +511,9 @@ static uint32_t step_record(struct rb_shard *shard, uint32_t from, struct rb_mai
     struct record_head head;
     memcpy(&head, at, sizeof(head));
     switch (head.type) {
+    case RECORD_MORE:
+        step_more(shard, from, at);
+        break;
     case RECORD_MSG:
     case RECORD_TRACED:
     case RECORD_PEERS:

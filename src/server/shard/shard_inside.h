@@ -6,6 +6,15 @@
 #include "server/shard/closed.h"
 #include "server/shard/shard.h"
 
+/** What the messages of one publisher in one turn have in common (records.c). Without padding. */
+struct rb_shard_sender {
+    uint64_t cid; /* the publisher's; 0: no client */
+    uint64_t silent_cid, published_ns;
+    uint32_t account; /* id */
+    uint8_t hop_count, import_count, flags, peer;
+};
+_Static_assert(sizeof(struct rb_shard_sender) == 32, "compared as bytes");
+
 struct rb_shard {
     struct rb_core core;
     struct rb_shard_options options;
@@ -27,6 +36,8 @@ struct rb_shard {
     struct rb_events *events;
     struct rb_cluster *cluster; /* NULL: there is none */
     _Atomic bool tasks_wait;
+    /** Of the last MSG record to and from each shard; both ends begin with zeroes. */
+    struct rb_shard_sender told[RB_SHARDS_MAX], heard[RB_SHARDS_MAX];
 };
 
 /** Lets the core reach the other shards: fills core.peers. */

@@ -8,6 +8,7 @@ Every check starts its own server on a loopback port and ends it by pid. The las
 """
 
 import os
+import random
 import resource
 import socket
 import struct
@@ -196,6 +197,27 @@ def check_many_senders(binary):
             thread.join()
 
 
+def check_large_payloads(binary):
+    """Payloads stay in the buffers that received them until the last subscriber, on any shard, has read them."""
+    chance = random.Random(1)
+    payloads = []
+    for _ in range(12):  # about 30 MiB, more than may stay there; bursts of small messages come in between
+        payloads += [chance.randbytes(chance.choice((16383, 16384, 20000, 70000, 300000))) for _ in range(30)]
+        payloads += [chance.randbytes(chance.randrange(200)) for _ in range(100)]
+    with Server(binary, config="shards: 2\n") as server, Client(server.address) as sender, \
+            Client(server.address) as quick, Client(server.address, receive_bytes=65536) as near, \
+            Client(server.address, receive_bytes=65536) as far:
+        for client in (quick, near, far):
+            client.send(b"SUB load 1\r\n")
+            client.flush()
+        thread = threading.Thread(target=sender.send, args=(b"".join(b"PUB load %d\r\n%s\r\n" % (len(one), one) for one in payloads),))
+        thread.start()
+        for client in (quick, near, far):
+            for number, payload in enumerate(payloads):
+                expect(client.message() == payload, "message %d of %d bytes is damaged" % (number, len(payload)))
+        thread.join()
+
+
 CHECKS = (
     ("slow consumer", check_slow_consumer),
     ("write deadline", check_write_deadline),
@@ -204,6 +226,7 @@ CHECKS = (
     ("1000 silent connections", check_silent_connections),
     ("connections that come and go", check_connection_churn),
     ("eight senders", check_many_senders),
+    ("large payloads for late readers", check_large_payloads),
 )
 
 
