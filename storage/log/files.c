@@ -19,6 +19,9 @@
  * 6. One operation about files is in flight at a time (files_op). A failure stops the log, except
  *    on a full disk, which is tried again after retry_ns; some file systems need room even for a
  *    new name.
+ * 7. Files become free in bursts. A log that fills a file in less than BUSY_NS keeps more of them as
+ *    spares, since it would have to write new ones full of zeroes a moment later. It removes those
+ *    when it has not been that fast for BUSY_NS.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -26,6 +29,8 @@
 
 #include "ringbus/check.h"
 #include "storage/log/wal_inside.h"
+
+#define BUSY_NS UINT64_C(1000000000)
 
 void rb_wal_base_name(char out[RB_WAL_NAME_MAX], uint64_t serial, const char *suffix)
 {
@@ -110,6 +115,15 @@ void rb_wal_rotate(struct wal *w)
     w->tail_closed = false;
     w->next = SLOT_NONE;
     w->next_ready = false;
+    uint64_t now_ns = rb_wal_now(w);
+    w->busy_until_ns = now_ns < w->rotated_ns + BUSY_NS ? now_ns + BUSY_NS : 0;
+    w->rotated_ns = now_ns;
+}
+
+/* Invariant 7. */
+static uint32_t spares_max(struct wal *w)
+{
+    return rb_wal_now(w) < w->busy_until_ns ? SPARES_BUSY_MAX : SPARES_MAX;
 }
 
 /* ---- one operation at a time ---- */
@@ -142,10 +156,10 @@ static void drop_first(struct wal *w)
     memmove(w->order, w->order + 1, w->order_count * sizeof(w->order[0]));
 }
 
-static void remove_file(struct wal *w, uint16_t slot)
+static void remove_file(struct wal *w, enum rb_wal_files_step step, uint16_t slot)
 {
     rb_wal_name(w, w->files_from, w->files[slot].serial, ".wal");
-    began(w, FILES_REMOVE, slot, rb_disk_remove(w->options.disk, &w->files_op, w->files_from));
+    began(w, step, slot, rb_disk_remove(w->options.disk, &w->files_op, w->files_from));
 }
 
 /* Turns the oldest files without live records into spares, as far as invariant 2 allows. */
@@ -157,14 +171,15 @@ static void reuse_oldest(struct wal *w)
         if (lives(file) || file->read_count > 0 || file->serial >= w->durable_oldest) {
             return;
         }
-        if (file->damaged || file->size != w->options.file_bytes || w->spare_count >= SPARES_MAX) {
+        if (file->damaged || file->size != w->options.file_bytes ||
+            w->spare_count >= spares_max(w)) {
             if (w->files_step != FILES_IDLE) {
                 return;
             }
             if (file->damaged) {
                 rename_file(w, FILES_SET_ASIDE, slot, suffix_of(file), ".wal.aside");
             } else {
-                remove_file(w, slot);
+                remove_file(w, FILES_REMOVE, slot);
             }
             return;
         }
@@ -272,6 +287,11 @@ void rb_wal_files_step(struct wal *w)
     if (w->files_step == FILES_IDLE) {
         make_files(w);
     }
+    if (w->files_step == FILES_IDLE && w->spare_count > SPARES_MAX &&
+        w->spare_count > spares_max(w)) {
+        remove_file(w, FILES_REMOVE_SPARE, w->spares[w->spare_count - 1]);
+        w->spare_count -= w->files_step == FILES_REMOVE_SPARE;
+    }
     if (w->refused && w->next_ready && w->spare_count > 0 && w->stuck_count == 0) {
         w->refused = false;
         w->tell_room = true;
@@ -357,6 +377,9 @@ void rb_wal_files_complete(struct wal *w)
         return;
     } else if (step == FILES_REMOVE || step == FILES_SET_ASIDE) {
         drop_first(w);
+        rb_wal_slot_give(w, w->files_slot);
+        return;
+    } else if (step == FILES_REMOVE_SPARE) {
         rb_wal_slot_give(w, w->files_slot);
         return;
     } else if (step == FILES_SET_LOST_ASIDE) {

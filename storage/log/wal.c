@@ -605,6 +605,10 @@ static uint64_t wal_due(struct rb_wal *log)
     if (w->files_again_ns != 0 && w->files_again_ns < due) {
         due = w->files_again_ns;
     }
+    if (w->spare_count > SPARES_MAX && w->files_step == FILES_IDLE && !w->close_wanted &&
+        w->busy_until_ns < due) {
+        due = w->busy_until_ns;
+    }
     if (w->stuck_count > 0 && w->stuck_due_ns < due) {
         due = w->stuck_due_ns;
     }

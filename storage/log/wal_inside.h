@@ -11,12 +11,13 @@
 #define SLOT_NONE UINT16_MAX
 #define SLOT_COUNT 1024u
 #define SPARES_MAX 2u
+#define SPARES_BUSY_MAX 10u /* while files fill quickly (files.c, invariant 7) */
 /* with more files in use, or little room, states are copied to newer files */
 #define FILES_KEPT 3u
 #define FILES_BEYOND 8u /* files beyond files_max, for records that are not entries */
 #define READS_MAX 256u
 
-_Static_assert(RB_WAL_FILES_MAX + SPARES_MAX + FILES_BEYOND + 2 <= SLOT_COUNT,
+_Static_assert(RB_WAL_FILES_MAX + SPARES_BUSY_MAX + FILES_BEYOND + 2 <= SLOT_COUNT,
                "a slot for every file");
 
 /**
@@ -123,6 +124,7 @@ enum rb_wal_files_step {
     FILES_SYNC_NAME,
     FILES_DROP_FAILED,
     FILES_REMOVE,
+    FILES_REMOVE_SPARE,
     FILES_SET_ASIDE,
     FILES_SET_LOST_ASIDE,
     FILES_MARK_DAMAGED,
@@ -148,13 +150,14 @@ struct wal {
     struct wal_file files[SLOT_COUNT];
     uint16_t order[SLOT_COUNT];
     uint32_t order_count;
-    uint16_t spares[SPARES_MAX + 1];
+    uint16_t spares[SPARES_BUSY_MAX + 1];
     uint32_t spare_count;
     uint16_t next; /* the next file, ready or being prepared; SLOT_NONE: not begun */
     bool next_ready;
     bool full, limited; /* the disk is full; files_max is reached */
     bool refused;       /* a write was refused for want of room */
     bool making_spare;
+    uint64_t rotated_ns, busy_until_ns;
     uint64_t oldest_limit; /* lowest serial of missing files not handled yet; UINT64_MAX: none */
     uint64_t lost[RB_WAL_DAMAGES_MAX]; /* files outside the chain, reported until handled */
     uint32_t lost_count;

@@ -43,6 +43,29 @@ static void files_are_reused(void **state)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
+/* Files that become free in a burst serve the next one, and go when the log calms down. */
+static void a_busy_log_makes_no_file_twice(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t created = 0;
+    for (uint64_t i = 1; i <= 240; i++) {
+        f->write_count = 0;
+        append_some(f, 1, i, i, 3000);
+        if (i % 80 == 0) {
+            assert_int_equal(rb_wal_drop_prefix(f->rig.log, next_write(f), 1, i, 1), RB_OK);
+            rig_settle(&f->rig);
+            created = created == 0 ? stats_of(f).created : created;
+        }
+    }
+    assert_in_range(stats_of(f).created, 6, created + 1);
+    for (uint32_t turn = 0; turn < 1000 && rig_turn(&f->rig); turn++) {
+    }
+    assert_in_range(stats_of(f).file_count, 3, 4);
+    reopen(f);
+    assert_int_equal(info_of(f, 1).base, 240);
+    assert_int_equal(f->rig.damage_count, 0);
+}
+
 /* Appends from `i` on until there is no space; the next index. */
 static uint64_t fill(struct fixture *f, uint64_t i)
 {
@@ -258,6 +281,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WITH(files_are_reused),
+        WITH(a_busy_log_makes_no_file_twice),
         WITH(a_full_log_refuses_entries_and_resumes),
         WITH(a_full_disk_refuses_entries_and_resumes),
         WITH(a_write_without_room_waits),
