@@ -19,17 +19,36 @@ void rb_js_pools_init(struct rb_js_pools *pools, struct rb_budget *budget)
     *pools = (struct rb_js_pools){ .budget = budget };
 }
 
+static void *pop_free(struct rb_js_pools *pools, uint32_t class)
+{
+    void *block = pools->free[class];
+    rb_mem_unpoison(block, bytes_of(class));
+    pools->free[class] = *(void **)block;
+    pools->free_count[class]--;
+    return block;
+}
+
+static void free_beyond(struct rb_js_pools *pools, uint32_t class, uint32_t keep_count)
+{
+    while (pools->free_count[class] > keep_count) {
+        rb_free(pools->budget, pop_free(pools, class), bytes_of(class));
+    }
+}
+
 void rb_js_pools_deinit(struct rb_js_pools *pools)
 {
     rb_assert(pools->used_count == 0);
     for (uint32_t i = 0; i < RB_JS_POOL_CLASSES; i++) {
-        while (pools->free[i] != NULL) {
-            void *block = pools->free[i];
-            rb_mem_unpoison(block, bytes_of(i));
-            pools->free[i] = *(void **)block;
-            rb_free(pools->budget, block, bytes_of(i));
-        }
+        free_beyond(pools, i, 0);
     }
+}
+
+void rb_js_pools_trim(struct rb_js_pools *pools)
+{
+    if (!pools->busy) {
+        free_beyond(pools, RB_JS_POOL_CLASSES - 1, RB_JS_POOL_KEEP / LARGEST);
+    }
+    pools->busy = false;
 }
 
 /* The class for a size; RB_JS_POOL_CLASSES: larger than all. */
@@ -45,13 +64,10 @@ static uint32_t class_of(size_t bytes)
 void *rb_js_pools_take(struct rb_js_pools *pools, size_t bytes)
 {
     uint32_t class = class_of(bytes);
+    pools->busy = pools->busy || class == RB_JS_POOL_CLASSES - 1;
     if (class < RB_JS_POOL_CLASSES && pools->free[class] != NULL) {
-        void *block = pools->free[class];
-        rb_mem_unpoison(block, bytes_of(class));
-        pools->free[class] = *(void **)block;
-        pools->free_count[class]--;
         pools->used_count++;
-        return block;
+        return pop_free(pools, class);
     }
     size_t real = class < RB_JS_POOL_CLASSES ? bytes_of(class) : bytes;
     void *block = rb_alloc(pools->budget, real);
@@ -75,7 +91,8 @@ void rb_js_pools_give(struct rb_js_pools *pools, void *block, size_t bytes)
     rb_assert(pools->used_count > 0);
     pools->used_count--;
     size_t real = class < RB_JS_POOL_CLASSES ? bytes_of(class) : bytes;
-    if (class == RB_JS_POOL_CLASSES || pools->free_count[class] >= RB_JS_POOL_KEEP / real ||
+    size_t keep = real == LARGEST ? RB_JS_POOL_KEEP_BUSY : RB_JS_POOL_KEEP;
+    if (class == RB_JS_POOL_CLASSES || pools->free_count[class] >= keep / real ||
         is_tight(pools->budget)) {
         rb_free(pools->budget, block, real);
         return;
