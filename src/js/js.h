@@ -392,6 +392,10 @@ struct rb_slice rb_js_account_hash(struct rb_js_account *account);
  */
 bool rb_js_send(struct rb_js_account *account, struct rb_slice to, struct rb_slice subject,
                 struct rb_slice reply, uint32_t header_len, struct rb_slice payload);
+#define RB_JS_STATUS_MAX 1024u
+/** The bytes that rb_js_send_status() sends, in `out`; empty: they are too many. */
+struct rb_slice rb_js_status_write(uint8_t out[RB_JS_STATUS_MAX], struct rb_slice line,
+                                   struct rb_slice fields);
 /**
  * Sends a status message: "NATS/1.0 <line>\r <fields>\r ", no body. `fields` are whole lines with
  * CRLF, and may be empty.

@@ -5,8 +5,6 @@
 #include "js/js.h"
 #include "proto/reserved.h"
 
-#define STATUS_MAX 1024u
-
 bool rb_js_send(struct rb_js_account *account, struct rb_slice to, struct rb_slice subject,
                 struct rb_slice reply, uint32_t header_len, struct rb_slice payload)
 {
@@ -16,20 +14,25 @@ bool rb_js_send(struct rb_js_account *account, struct rb_slice to, struct rb_sli
            rb_account_deliver(account->account, to, subject, reply, header_len, payload);
 }
 
-void rb_js_send_status(struct rb_js_account *account, struct rb_slice to, struct rb_slice reply,
-                       struct rb_slice line, struct rb_slice fields)
+struct rb_slice rb_js_status_write(uint8_t out[RB_JS_STATUS_MAX], struct rb_slice line,
+                                   struct rb_slice fields)
 {
-    uint8_t bytes[STATUS_MAX];
-    struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
+    struct rb_writer writer = rb_writer_over(out, RB_JS_STATUS_MAX);
     rb_write_slice(&writer, RB_S("NATS/1.0 "));
     rb_write_slice(&writer, line);
     rb_write_slice(&writer, RB_S("\r\n"));
     rb_write_slice(&writer, fields);
     rb_write_slice(&writer, RB_S("\r\n"));
-    size_t len = rb_writer_len(&writer);
-    if (writer.ok) {
-        (void)rb_js_send(account, to, rb_slice_of(NULL, 0), reply, (uint32_t)len,
-                         rb_slice_of(bytes, len));
+    return rb_slice_of(out, writer.ok ? rb_writer_len(&writer) : 0);
+}
+
+void rb_js_send_status(struct rb_js_account *account, struct rb_slice to, struct rb_slice reply,
+                       struct rb_slice line, struct rb_slice fields)
+{
+    uint8_t bytes[RB_JS_STATUS_MAX];
+    struct rb_slice status = rb_js_status_write(bytes, line, fields);
+    if (status.len > 0) {
+        (void)rb_js_send(account, to, rb_slice_of(NULL, 0), reply, (uint32_t)status.len, status);
     }
 }
 

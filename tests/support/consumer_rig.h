@@ -54,6 +54,7 @@ struct rig {
     struct rb_slice removing;        /* a consumer whose ack removes a message */
     enum rb_err refuse;              /* result of proposals; RB_OK: accepted */
     rb_js_work_step step, next_step; /* of the command that is being applied */
+    bool replicated;                 /* the group has a second member */
     bool hold;                       /* turns do not commit */
     bool quiet;                      /* sent messages are only counted (benchmarks) */
     uint64_t quiet_count;

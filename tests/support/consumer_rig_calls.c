@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "core/service.h"
+#include "js/group/voters.h"
 #include "js/stream/barrier.h"
 #include "js/stream/stream_inside.h"
 #include "proto/subject.h"
@@ -157,14 +158,27 @@ bool rb_js_send(struct rb_js_account *account, struct rb_slice to, struct rb_sli
     return true;
 }
 
+struct rb_slice rb_js_status_write(uint8_t out[RB_JS_STATUS_MAX], struct rb_slice line,
+                                   struct rb_slice fields)
+{
+    int len = snprintf((char *)out, RB_JS_STATUS_MAX, "NATS/1.0 %.*s\r\n%.*s\r\n", RB_S_ARG(line),
+                       RB_S_ARG(fields));
+    assert_true(len > 0 && (size_t)len < RB_JS_STATUS_MAX);
+    return rb_slice_of(out, (size_t)len);
+}
+
 void rb_js_send_status(struct rb_js_account *account, struct rb_slice to, struct rb_slice reply,
                        struct rb_slice line, struct rb_slice fields)
 {
-    char bytes[1024];
-    int len = snprintf(bytes, sizeof(bytes), "NATS/1.0 %.*s\r\n%.*s\r\n", RB_S_ARG(line),
-                       RB_S_ARG(fields));
-    assert_true(len > 0 && (size_t)len < sizeof(bytes));
-    (void)rb_js_send(account, to, RB_S(""), reply, (uint32_t)len, rb_slice_of(bytes, (size_t)len));
+    uint8_t bytes[RB_JS_STATUS_MAX];
+    struct rb_slice status = rb_js_status_write(bytes, line, fields);
+    (void)rb_js_send(account, to, RB_S(""), reply, (uint32_t)status.len, status);
+}
+
+bool rb_js_voters_member(const struct rb_js_group *group, uint32_t i,
+                         struct rb_raft_progress *ret_progress)
+{
+    return rig_of(RB_CONTAINER(group, const struct rb_js_stream, group))->replicated && i < 2;
 }
 
 void rb_js_advise(struct rb_js_account *account, struct rb_slice subject, struct rb_slice type,

@@ -268,7 +268,7 @@ void rb_js_consumer_free(struct rb_js_consumer *consumer)
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_stream *stream = consumer->stream;
     struct rb_js *js = rb_js_consumer_js(consumer);
-    rb_assert(!in->running && rb_list_empty(&in->requests));
+    rb_assert(!in->running && rb_list_empty(&in->requests) && in->outbox.count == 0);
     unlisten(consumer);
     rb_js_consumer_unwatch(consumer);
     rb_wheel_disarm(&js->wheel, &in->alarm.timer);

@@ -464,11 +464,13 @@ static void advise_terminated(struct rb_js_consumer *consumer, uint64_t seq, uin
 static void terminate(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
                       uint64_t deliveries, struct rb_slice reason, struct rb_slice reply)
 {
-    if (unacked(consumer, seq) == NULL) {
+    if (rb_js_pending_find(&consumer->inside->acks, seq) == NULL) {
         answer(consumer->stream->account, reply);
         return;
     }
-    advise_terminated(consumer, seq, consumer_seq, deliveries, trim(reason));
+    if (unacked(consumer, seq) != NULL) { /* else an earlier ack is not committed yet */
+        advise_terminated(consumer, seq, consumer_seq, deliveries, trim(reason));
+    }
     ack(consumer, seq, consumer_seq, reply, false);
 }
 

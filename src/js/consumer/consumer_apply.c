@@ -480,6 +480,7 @@ static void apply_reset(struct rb_js_consumer *consumer, const struct rb_command
     uint64_t floor = in->applied.ack_floor.stream_seq;
     uint64_t seq = command->seq == 0 ? floor + 1 : command->seq;
     outcome->seq = seq;
+    rb_js_outbox_flush(consumer, UINT64_MAX); /* their DELIVERED would be ignored */
     in->epoch++;
     rb_js_pending_clear(&in->acks);
     rb_js_record_clear(&in->deliveries, js->budget);

@@ -4,8 +4,9 @@
  *   receiver (request, or deliver subject) -> message (redelivery, start, next)
  *     -> time (rate limit, replay) -> body -> send -> count
  *
- * 1. A message counts as delivered if rb_js_send() returns that a client received it; otherwise the
- *    request is dropped, and the next one gets the message under the same consumer sequence.
+ * 1. A message counts as delivered if a client received it, or listens while it waits in the outbox;
+ *    otherwise the request is dropped, and the next one gets the message under the same consumer
+ *    sequence.
  * 2. Memory for the delivery's state is reserved before the message is sent.
  * 3. The head of the ack subject is built once per run; a message needs memory only if headers are
  *    added.
@@ -14,6 +15,7 @@
 
 #include "base/chore.h"
 #include "js/consumer/consumer_inside.h"
+#include "js/group/voters.h"
 #include "ringbus/check.h"
 
 #define ACK_HEAD_MAX (16 + 2 * RB_JS_NAME_MAX)
@@ -26,8 +28,8 @@
 struct run {
     struct rb_js_consumer *consumer;
     struct rb_js *js;
-    struct rb_js_account *account;
     bool push;
+    bool commits_first; /* messages leave when their DELIVERED is committed */
     uint32_t head_len;
     uint32_t scratch_cap;
     uint8_t *scratch; /* payloads with added headers */
@@ -51,10 +53,12 @@ static uint8_t *put(uint8_t *at, struct rb_slice text)
 static void begin(struct run *run, struct rb_js_consumer *consumer)
 {
     const struct rb_js_stream *stream = consumer->stream;
+    struct rb_raft_progress second;
     run->consumer = consumer;
     run->js = rb_js_consumer_js(consumer);
-    run->account = stream->account;
     run->push = rb_js_consumer_is_push(consumer);
+    run->commits_first =
+        rb_js_consumer_logs(consumer) && rb_js_voters_member(&stream->group, 1, &second);
     run->scratch = NULL;
     run->scratch_cap = 0;
     uint8_t *at = put(run->reply, RB_S("$JS.ACK."));
@@ -365,6 +369,12 @@ static bool load(struct run *run, const struct choice *choice, struct rb_message
     return false;
 }
 
+static void wait_for_memory(struct run *run)
+{
+    run->consumer->inside->retry_ns = run->js->now_ns + RB_JS_SECOND_NS;
+    rb_js_consumer_want(run->consumer, run->consumer->inside->retry_ns);
+}
+
 /* Reserves memory for the delivery's state. */
 static bool reserve(struct run *run, const struct choice *choice)
 {
@@ -374,9 +384,45 @@ static bool reserve(struct run *run, const struct choice *choice)
          rb_js_pending_reserve(&consumer->inside->acks))) {
         return true;
     }
-    consumer->inside->retry_ns = run->js->now_ns + RB_JS_SECOND_NS;
-    rb_js_consumer_want(consumer, consumer->inside->retry_ns);
+    wait_for_memory(run);
     return false;
+}
+
+/* Invariant 1. `request` NULL: of a push consumer. */
+static enum step send_one(struct run *run, const struct choice *choice,
+                          struct rb_js_request *request, const struct rb_message *message,
+                          struct rb_slice reply)
+{
+    struct rb_js_consumer *consumer = run->consumer;
+    struct rb_js_consumer_inside *in = consumer->inside;
+    const struct rb_js_outgoing outgoing = {
+        .to = request == NULL ? consumer->config->deliver_subject : rb_js_request_reply(request),
+        .subject = message->subject,
+        .reply = reply,
+        .payload = message->payload,
+        .header_len = message->header_len,
+        .consumer_seq = run->commits_first ? consumer->delivered.consumer_seq + 1 : 0,
+        .again = choice->entry != NULL,
+        .ends = request != NULL && request->batch == 1 && !request->sized,
+    };
+    in->sending = choice->seq;
+    enum rb_err err = rb_js_outbox_deliver(consumer, &outgoing);
+    in->sending = 0;
+    if (err == RB_OK) {
+        return STEP_SENT;
+    }
+    if (err == RB_ERR_MEMORY) {
+        wait_for_memory(run);
+        return STEP_STOP;
+    }
+    if (request != NULL) {
+        rb_js_consumer_end_request(consumer, request, RB_S(""), false);
+        return STEP_AGAIN;
+    }
+    rb_js_consumer_look_for_interest(consumer);
+    in->retry_ns = run->js->now_ns + RB_JS_RETRY_NS; /* subscribed, but closing */
+    rb_js_consumer_want(consumer, in->retry_ns);
+    return STEP_STOP;
 }
 
 static enum step deliver_one(struct run *run)
@@ -385,7 +431,7 @@ static enum step deliver_one(struct run *run)
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_request *request = NULL;
     struct choice choice = choose(consumer);
-    if (choice.seq == 0) {
+    if (choice.seq == 0 || rb_js_outbox_full(&in->outbox)) {
         return STEP_STOP;
     }
     if (run->push && !rb_js_consumer_push_open(consumer)) {
@@ -433,21 +479,9 @@ static enum step deliver_one(struct run *run)
     if (must_wait(run, &message, bytes, choice.entry != NULL)) {
         return STEP_STOP;
     }
-    struct rb_slice to =
-        request == NULL ? consumer->config->deliver_subject : rb_js_request_reply(request);
-    in->sending = choice.seq;
-    bool sent =
-        rb_js_send(run->account, to, message.subject, reply, message.header_len, message.payload);
-    in->sending = 0;
-    if (!sent) {
-        if (request != NULL) {
-            rb_js_consumer_end_request(consumer, request, RB_S(""), false);
-            return STEP_AGAIN;
-        }
-        rb_js_consumer_look_for_interest(consumer);
-        in->retry_ns = run->js->now_ns + RB_JS_RETRY_NS; /* subscribed, but closing */
-        rb_js_consumer_want(consumer, in->retry_ns);
-        return STEP_STOP;
+    step = send_one(run, &choice, request, &message, reply);
+    if (step != STEP_SENT) {
+        return step;
     }
     count_delivery(run, &choice, stored_ns);
     if (request != NULL) {
@@ -491,8 +525,8 @@ void rb_js_consumer_log_all(struct rb_js_consumer *consumer)
     struct rb_js_consumer_inside *in = consumer->inside;
     if (in->opened && !in->doomed) {
         (void)log_turn(consumer);
-        if (in->place_due_ns != 0) {
-            (void)rb_js_consumer_log_place(consumer);
+        if (in->place_due_ns != 0 && rb_js_consumer_log_place(consumer)) {
+            in->place_due_ns = 0;
         }
     }
 }
@@ -537,6 +571,7 @@ bool rb_js_consumer_run(struct rb_js_consumer *consumer, uint32_t max)
     in->running = true;
     in->again = false;
     bool more = false;
+    bool unsent = rb_js_outbox_send(consumer, max);
     if (in->look) {
         rb_js_consumer_look_for_interest(consumer);
     }
@@ -557,5 +592,5 @@ bool rb_js_consumer_run(struct rb_js_consumer *consumer, uint32_t max)
         rb_js_consumer_nothing_left(consumer);
     }
     in->running = false;
-    return more || in->again;
+    return more || unsent || in->again;
 }

@@ -9,12 +9,13 @@
  *   consumer_push.c     interest, flow control     consumer_priority.c  priority groups, pins
  *   consumer_log.c      DELIVERED and ACKED        consumer_filters.c   filters: compared, added
  *   consumer_applied.c  effects of DELIVERED       consumer_settle.c    effects of ACKED
- *   consumer_stored.c   stored, removed messages
+ *   consumer_stored.c   stored, removed messages   consumer_outbox.c    deliveries before their commit
  *
  * 1. A leader's view runs ahead of the commands: a delivery counts when it was sent, and its
  *    DELIVERED follows in the same turn. `applied` is the state that commands made, equal on each
  *    replica. Decisions about the stream's messages use only that, and checkpoints have nothing
- *    else. Until rb_js_consumer_opened() the leader's view follows it.
+ *    else. Until rb_js_consumer_opened() the leader's view follows it. In a group of several members
+ *    the message itself stays in the outbox until its DELIVERED is applied.
  * 2. An ack takes effect when its ACKED is applied; meanwhile a mark on the entry prevents
  *    redelivery.
  * 3. A DELIVERED or ACKED of another consumer of the same name, or from before a reset, is ignored:
@@ -89,6 +90,13 @@ struct rb_js_acks {
     uint32_t replies_len, replies_cap;
 };
 
+/** Messages for clients, in order, of which the first waits for a DELIVERED to be committed. */
+struct rb_js_outbox {
+    struct rb_js_outbox_block *first, *last;
+    uint32_t count, bytes;
+    uint32_t again_count; /* of them redeliveries */
+};
+
 /** Push consumers of an account with the same deliver subject; in the account's `watches`. */
 struct rb_js_watch {
     struct rb_list consumers; /* struct rb_js_consumer_inside.of_watch */
@@ -145,6 +153,7 @@ struct rb_js_consumer_inside {
      */
     uint64_t again_from;
     struct rb_js_acks *batch;
+    struct rb_js_outbox outbox;
     struct rb_js_record deliveries;
     uint64_t deliveries_first,
         deliveries_ns; /* consumer sequence and time of the first in `deliveries` */
@@ -515,6 +524,30 @@ void rb_js_consumer_pushed(struct rb_js_consumer *consumer, uint64_t bytes);
 void rb_js_consumer_flow_idle(struct rb_js_consumer *consumer);
 /** Sends the heartbeat of a push consumer if due. Returns when to check again. */
 uint64_t rb_js_consumer_beat_due(struct rb_js_consumer *consumer);
+
+/* consumer_outbox.c */
+
+struct rb_js_outgoing {
+    struct rb_slice to, subject, reply, payload;
+    uint32_t header_len;
+    uint64_t consumer_seq; /* it waits until this delivery is committed; 0: only for earlier ones */
+    bool again;            /* a redelivery */
+    bool ends;             /* the last that a pull request gets */
+};
+/** True if no further delivery may be added. */
+bool rb_js_outbox_full(const struct rb_js_outbox *outbox);
+/** Sends a message, or copies it if it has to wait. RB_ERR_MISSING: nobody listens. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_js_outbox_deliver(struct rb_js_consumer *consumer,
+                                               const struct rb_js_outgoing *message);
+/** As rb_js_send_status(), behind the deliveries that wait. `ends`: it ends a pull request. */
+void rb_js_outbox_status(struct rb_js_consumer *consumer, struct rb_slice to, struct rb_slice reply,
+                         struct rb_slice line, struct rb_slice fields, bool ends);
+/** In a run: sends up to `max` messages that are committed. True: there are more. */
+bool rb_js_outbox_send(struct rb_js_consumer *consumer, uint32_t max);
+/** Outside of a run: sends all up to this consumer sequence. */
+void rb_js_outbox_flush(struct rb_js_consumer *consumer, uint64_t through);
+/** Sends what is committed and drops the rest; pull requests that lose their end get `line`. */
+void rb_js_outbox_end(struct rb_js_consumer *consumer, struct rb_slice line);
 
 /* consumer_deliver.c */
 /** True if a run would send a message now, or end a request. */

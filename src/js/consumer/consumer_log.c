@@ -288,6 +288,8 @@ void rb_js_consumer_apply_delivered(struct rb_js_consumer *consumer,
     }
     if (!consumer->inside->opened) {
         rb_js_consumer_follow(consumer);
+    } else if (consumer->inside->outbox.count > 0) {
+        rb_js_consumer_ready(consumer);
     }
 }
 
@@ -323,6 +325,9 @@ void rb_js_consumer_apply_acked(struct rb_js_consumer *consumer, const struct rb
 {
     struct rb_reader reader = rb_reader_over(command->text);
     uint64_t done = 0;
+    if (consumer->inside->outbox.again_count > 0) { /* none may follow its ack's confirmation */
+        rb_js_outbox_flush(consumer, consumer->inside->applied.delivered.consumer_seq);
+    }
     if (rb_read_u8(&reader) == VERSION && is_current(consumer, command) &&
         !settle_runs(consumer, command->text, &done, SETTLED_AT_ONCE)) {
         /* Applying a run twice has no further effect. */

@@ -85,8 +85,8 @@ void rb_js_consumer_end_request(struct rb_js_consumer *consumer, struct rb_js_re
                        (unsigned long long)(request->sized ? request->bytes : 0));
     }
     if (line.len > 0) {
-        rb_js_send_status(consumer->stream->account, rb_js_request_reply(request), RB_S(""), line,
-                          rb_slice_of(fields, (size_t)len));
+        rb_js_outbox_status(consumer, rb_js_request_reply(request), RB_S(""), line,
+                            rb_slice_of(fields, (size_t)len), true);
     }
     free_request(consumer, request);
 }
@@ -105,6 +105,7 @@ void rb_js_consumer_end_requests(struct rb_js_consumer *consumer, struct rb_slic
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     bool rest = rb_slice_equal(line, RB_S("409 Server Shutdown"));
+    rb_js_outbox_end(consumer, line);
     while (!rb_list_empty(&in->requests)) {
         rb_js_consumer_end_request(
             consumer, RB_CONTAINER(in->requests.next, struct rb_js_request, link), line, rest);
@@ -459,8 +460,8 @@ static void beat(struct rb_js_consumer *consumer, struct rb_js_request *request)
         snprintf(fields, sizeof(fields), "Nats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n",
                  (unsigned long long)consumer->delivered.consumer_seq,
                  (unsigned long long)consumer->delivered.stream_seq);
-    rb_js_send_status(consumer->stream->account, rb_js_request_reply(request), RB_S(""),
-                      RB_S("100 Idle Heartbeat"), rb_slice_of(fields, (size_t)len));
+    rb_js_outbox_status(consumer, rb_js_request_reply(request), RB_S(""),
+                        RB_S("100 Idle Heartbeat"), rb_slice_of(fields, (size_t)len), false);
 }
 
 /* True if the heartbeat or the end of a request is due. */

@@ -176,8 +176,9 @@ static void ask(struct rb_js_consumer *consumer)
     char subject[SUBJECT_BYTES];
     random_token(rb_js_consumer_js(consumer)->env, flow->token);
     flow->asked = flow->sent > 0 ? flow->sent : 1;
-    rb_js_send_status(consumer->stream->account, consumer->config->deliver_subject,
-                      flow_subject(consumer, subject), RB_S("100 FlowControl Request"), RB_S(""));
+    rb_js_outbox_status(consumer, consumer->config->deliver_subject,
+                        flow_subject(consumer, subject), RB_S("100 FlowControl Request"), RB_S(""),
+                        false);
 }
 
 void rb_js_consumer_pushed(struct rb_js_consumer *consumer, uint64_t bytes)
@@ -249,8 +250,8 @@ static void beat(struct rb_js_consumer *consumer)
         len += snprintf(fields + len, sizeof(fields) - (size_t)len,
                         "Nats-Consumer-Stalled: %.*s\r\n", RB_S_ARG(stalled));
     }
-    rb_js_send_status(consumer->stream->account, consumer->config->deliver_subject, RB_S(""),
-                      RB_S("100 Idle Heartbeat"), rb_slice_of(fields, (size_t)len));
+    rb_js_outbox_status(consumer, consumer->config->deliver_subject, RB_S(""),
+                        RB_S("100 Idle Heartbeat"), rb_slice_of(fields, (size_t)len), false);
 }
 
 uint64_t rb_js_consumer_beat_due(struct rb_js_consumer *consumer)

@@ -2,7 +2,8 @@
  *
  * 1. A message has one sequence, however often it was sent.
  * 2. A delivery whose ack was confirmed never comes again, unless a leader sends it that has not heard yet
- *    of a later term. */
+ *    of a later term.
+ * 3. A delivery leaves when it is committed, so no two have the same count, whoever leads. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -165,6 +166,12 @@ static void take_delivery(struct home *home, const struct js_rig_message *messag
     world->totals->deliveries++;
     world->totals->redeliveries += count > 1;
     world->heard[seq] = true;
+    uint32_t bit = count <= 32 ? 1u << (count - 1) : 0;
+    if ((world->counts[seq] & bit) != 0 && !world->decides) { /* else it may be alone */
+        seed_fail(&world->seed, "home %u repeats delivery %llu of message %llu", home->number,
+                  (unsigned long long)count, (unsigned long long)seq);
+    }
+    world->counts[seq] |= bit;
     if (world->confirmed[seq] != 0 && home->lead_term >= world->confirmed[seq]) {
         seed_fail(&world->seed,
                   "home %u delivers message %llu in term %llu, although its ack was confirmed in "

@@ -86,6 +86,7 @@ struct world {
     uint64_t consumer_asked_ns;
     uint32_t inbox;
     bool heard[SEQS_MAX];
+    uint32_t counts[SEQS_MAX];    /* a bit for each count with which it was delivered */
     uint64_t confirmed[SEQS_MAX]; /* the term in which an ack was confirmed */
 
     char config[512];

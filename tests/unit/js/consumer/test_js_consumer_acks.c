@@ -443,6 +443,86 @@ static void acks_are_sampled(void **state)
                         "\"ack_time\":5000000,\"deliveries\":1}");
 }
 
+/* A consumer of a stream with several replicas and `count` messages; nothing is committed from here on. */
+static struct rb_js_consumer *replicated(struct rig *rig, uint32_t count)
+{
+    rig->replicated = true;
+    rig_publish_many(rig, "s.a", count);
+    struct rb_js_consumer *consumer = rig_consumer(
+        rig, "{\"durable_name\":\"C\",\"ack_policy\":\"explicit\",\"max_ack_pending\":-1}");
+    rig->seen = rig->sent_count;
+    rig->hold = true;
+    return consumer;
+}
+
+static void commit_all(struct rig *rig)
+{
+    rig->hold = false;
+    rig_turn(rig);
+    rig->hold = true;
+}
+
+static void with_replicas_deliveries_and_their_status_wait_for_the_commit(void **state)
+{
+    struct rig *rig = *state;
+    struct rb_js_consumer *consumer = replicated(rig, 2);
+    rig_pull(rig, consumer, "nobody", "1");
+    rig_pull(rig, consumer, "r.1", "{\"batch\":3,\"no_wait\":true}");
+    rig_expect_nothing(rig);
+    commit_all(rig);
+    rig_expect_message(rig, "r.1", 1, 1);
+    rig_expect_message(rig, "r.1", 2, 1);
+    rig_expect_status(rig, "r.1", "404 No Messages", NULL);
+    rig_expect_nothing(rig);
+}
+
+static void a_deposed_leader_sends_only_what_is_committed(void **state)
+{
+    struct rig *rig = *state;
+    struct rb_js_consumer *consumer = replicated(rig, 3);
+    rig_pull(rig, consumer, "r.1", "1");
+    rig_commit(rig);
+    rig_request(rig, consumer, "r.2", NULL, "2");
+    rig_turn(rig);
+    rb_js_consumer_shut(consumer);
+    rig_expect_message(rig, "r.1", 1, 1);
+    rig_expect_status(rig, "r.2", "409 Leadership Change", NULL);
+    rig_expect_nothing(rig);
+}
+
+/* Both commands are committed at once. */
+static void a_waiting_redelivery_precedes_the_confirmation_of_its_ack(void **state)
+{
+    struct rig *rig = *state;
+    struct rb_js_consumer *consumer = replicated(rig, 1);
+    rig_pull(rig, consumer, "r.1", "2");
+    commit_all(rig);
+    const struct rig_sent first = *rig_expect_message(rig, "r.1", 1, 1);
+    rig_ack(rig, consumer, &first, "-NAK", "");
+    rig_turn(rig);
+    rig_ack(rig, consumer, &first, "+ACK", "r.a");
+    rig_turn(rig);
+    rig_ack(rig, consumer, &first, "+TERM", "r.b");
+    rig_turn(rig);
+    rig_expect_nothing(rig);
+    commit_all(rig);
+    rig_expect_message(rig, "r.1", 1, 2);
+    assert_string_equal(rig_next(rig)->to, "r.a");
+    assert_string_equal(rig_next(rig)->to, "r.b");
+}
+
+static void deliveries_that_wait_are_bounded(void **state)
+{
+    struct rig *rig = *state;
+    struct rb_js_consumer *consumer = replicated(rig, 10000);
+    rig_pull(rig, consumer, "r.1", "10000");
+    assert_in_range(consumer->delivered.consumer_seq, 1000, 9000);
+    commit_all(rig);
+    for (uint64_t seq = 1; seq <= 10000; seq++) {
+        rig_expect_message(rig, "r.1", seq, 1);
+    }
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -464,6 +544,10 @@ int main(void)
         TEST(one_ack_settles_many),
         TEST(acks_may_come_within_a_delivery),
         TEST(acks_are_sampled),
+        TEST(with_replicas_deliveries_and_their_status_wait_for_the_commit),
+        TEST(a_deposed_leader_sends_only_what_is_committed),
+        TEST(a_waiting_redelivery_precedes_the_confirmation_of_its_ack),
+        TEST(deliveries_that_wait_are_bounded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
