@@ -100,6 +100,7 @@ struct rb_js_shared {
     _Atomic uint32_t batches, fast_batches;
     /* from when a log, a store or room.c finds the disk full until there is room */
     _Atomic bool out_of_space;
+    _Atomic uint64_t clock_error_ns; /* this server's clock less the cluster's time, modulo 2^64 */
     /**
      * Purges that the accounts' homes have yet to carry out: a random number mixed with the
      * account's name; 0: free.
@@ -255,7 +256,7 @@ struct rb_js {
     struct rb_js_home_read *home_read; /* recover.c: which ids were given out */
     /* id of the next stream's group; the log records ids below `reserved_group` as used */
     uint64_t next_group, reserved_group;
-    /* of this turn of the shard; wall_ns never goes back within one life of the server */
+    /* of this turn of the shard; wall_ns goes back only in a cluster, when it was seconds ahead */
     uint64_t now_ns, wall_ns;
     uint32_t opening;        /* stores and logs not ready yet */
     uint32_t asks;           /* of mirrors and sources in this turn (source.c) */

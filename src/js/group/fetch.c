@@ -113,6 +113,10 @@ static void feed_hungry(struct rb_js_peers *p)
 
 void rb_js_peers_was_read(struct rb_js_peers *p, struct rb_wal_read *read)
 {
+    if (read == &p->known.read) {
+        rb_js_known_was_read(p);
+        return;
+    }
     if (read->owner != NULL) {
         rb_js_voters_state_read(read->owner, read); /* of a group that is being opened */
         return;

@@ -4,7 +4,8 @@
  *   0   8  checksum of bytes 8 to 111          0   1  kind
  *   8   4  magic "RBJP"                        1   1  flags: 1 granted, 2 transfer, 4 quiet
  *   12  2  version, 1                          2   2  0
- *   14  2  flags: 1 full, 2 anew               4   4  number of entries
+ *   14  1  flags: 1 full, 2 anew               4   4  number of entries
+ *   15  1  clock: 1/256 s
  *   16  8  checksum of the payload             8   8  group
  *   24  8  cluster                             16  8  incarnation of the sender
  *   32  8  session                             24  8  of the receiver
@@ -18,7 +19,7 @@
  *   96  4  bytes of the payload
  *   100 4  piece_at
  *   104 4  piece_total
- *   108 4  0
+ *   108 4  clock: seconds since 1970
  *   112    payload: messages
  *
  * Checksums are XXH3-64. */
@@ -29,6 +30,7 @@
 
 #define MAGIC 0x504A4252u
 #define VERSION 1u
+#define TICK_NS (UINT64_C(1000000000) / 256)
 
 enum frame_flags { FRAME_FULL = 1, FRAME_ANEW = 2 };
 enum message_flags { MESSAGE_GRANTED = 1, MESSAGE_TRANSFER = 2, MESSAGE_QUIET = 4 };
@@ -38,8 +40,9 @@ void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_
     struct rb_writer writer = rb_writer_over(out + 8, RB_JS_FRAME_HEAD_BYTES - 8);
     rb_write_u32(&writer, MAGIC);
     rb_write_u16(&writer, VERSION);
-    rb_write_u16(&writer,
-                 (uint16_t)((frame->full ? FRAME_FULL : 0) | (frame->anew ? FRAME_ANEW : 0)));
+    rb_write_u8(&writer,
+                (uint8_t)((frame->full ? FRAME_FULL : 0) | (frame->anew ? FRAME_ANEW : 0)));
+    rb_write_u8(&writer, (uint8_t)(frame->wall_ns / TICK_NS));
     rb_write_u64(&writer, rb_slice_hash(frame->payload));
     rb_write_u64(&writer, frame->cluster);
     rb_write_u64(&writer, frame->session);
@@ -53,7 +56,7 @@ void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_
     rb_write_u32(&writer, (uint32_t)frame->payload.len);
     rb_write_u32(&writer, frame->piece_at);
     rb_write_u32(&writer, frame->piece_total);
-    rb_write_u32(&writer, 0);
+    rb_write_u32(&writer, (uint32_t)(frame->wall_ns / TICK_NS >> 8));
     rb_assert(writer.ok && writer.at == writer.end);
     struct rb_writer sum = rb_writer_over(out, 8);
     rb_write_u64(&sum, rb_slice_hash(rb_slice_of(out + 8, RB_JS_FRAME_HEAD_BYTES - 8)));
@@ -74,7 +77,8 @@ enum rb_err rb_js_frame_read(struct rb_slice bytes, struct rb_js_frame *ret_fram
     if (rb_read_u16(&reader) != VERSION) {
         return RB_ERR_UNSUPPORTED;
     }
-    uint16_t flags = rb_read_u16(&reader);
+    uint8_t flags = rb_read_u8(&reader);
+    uint8_t ticks = rb_read_u8(&reader);
     uint64_t payload_sum = rb_read_u64(&reader);
     frame.cluster = rb_read_u64(&reader);
     frame.session = rb_read_u64(&reader);
@@ -88,6 +92,7 @@ enum rb_err rb_js_frame_read(struct rb_slice bytes, struct rb_js_frame *ret_fram
     uint32_t len = rb_read_u32(&reader);
     frame.piece_at = rb_read_u32(&reader);
     frame.piece_total = rb_read_u32(&reader);
+    frame.wall_ns = ((uint64_t)rb_read_u32(&reader) << 8 | ticks) * TICK_NS;
     frame.full = (flags & FRAME_FULL) != 0;
     frame.anew = (flags & FRAME_ANEW) != 0;
     frame.payload = rb_slice_of(bytes.ptr + RB_JS_FRAME_HEAD_BYTES, len);

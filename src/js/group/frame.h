@@ -21,8 +21,9 @@ struct rb_js_frame {
     uint64_t known, known_session; /* how far it knew the receiver's to go, and in which session */
     /* the number that the sender drew when its log was made, and that of the log which it knew */
     uint64_t log, known_log;
-    bool full; /* no room for what makes a stream larger */
-    bool anew; /* replaces what was known: the log went back, and the groups have drawn new
+    uint64_t wall_ns; /* the sender's own clock, to 1/256 s; 0: not told */
+    bool full;        /* no room for what makes a stream larger */
+    bool anew;        /* replaces what was known: the log went back, and the groups have drawn new
                          incarnations */
     /** A message that is longer than a frame comes in pieces, one after the other: `payload` is
      * `piece_at` bytes behind its beginning. `piece_total` 0: whole messages. */

@@ -221,7 +221,7 @@ uint64_t rb_js_group_oldest(const struct rb_js_group *group)
         return group->suspended_entry->proposed_ns;
     }
     if (group_has_members(group)) {
-        return rb_list_empty(&group->pending) ? UINT64_MAX
+        return rb_list_empty(&group->pending) ? rb_js_voters_awaited(group->voters)
                                               : group_entry_of(group->pending.next)->proposed_ns;
     }
     if (!rb_js_group_busy(group) || group->pending_count == 0) {

@@ -42,6 +42,7 @@ enum rb_js_write_tag {
     RB_JS_WRITE_STREAM,    /* of struct rb_js_stream, the owner: creation, drop, drop of a prefix */
     RB_JS_WRITE_HOME,      /* states that concern all streams (recover.c) */
     RB_JS_WRITE_META,      /* the home's identity (meta/identity.c) */
+    RB_JS_WRITE_PEERS,     /* what the home knows of other homes' logs (peers_known.c) */
 };
 
 /** Embedded in the proposer of a command; `done` runs after apply(), or with an error. */
@@ -144,7 +145,7 @@ static inline bool rb_js_group_busy(const struct rb_js_group *group)
     return group->applied != rb_js_group_newest(group) || group->suspended;
 }
 /**
- * When the oldest such command was proposed (env's clock); UINT64_MAX: there is none. Needs
+ * When the oldest such command was proposed (env's clock), or came from the leader; UINT64_MAX: there is none. Needs
  * commit_ns.
  */
 uint64_t rb_js_group_oldest(const struct rb_js_group *group);

@@ -66,6 +66,7 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
     p->body_max = stats.body_max;
     p->durable = stats.durable;
     p->found = stats.found;
+    p->known.is_read = options->state_group == 0;
     *ret_peers = p;
     return RB_OK;
 }
@@ -124,6 +125,7 @@ void rb_js_peers_destroy(struct rb_js_peers *p)
                 p->nodes[i].link_count * sizeof(struct rb_js_link));
     }
     rb_js_fetch_free(p);
+    rb_js_known_free(p);
     if (p->spare != NULL) {
         rb_js_pools_give(p->options.pools, p->spare, p->spare->bytes);
     }
@@ -158,6 +160,39 @@ static struct rb_js_node *find_node(struct rb_js_peers *p, uint64_t node)
         }
     }
     return NULL;
+}
+
+/* Takes the place of a server that is gone when there is no other. NULL: all are connected. */
+static struct rb_js_node *add_node(struct rb_js_peers *p, uint64_t number)
+{
+    uint32_t at = p->node_count;
+    if (at < RB_RAFT_MEMBERS_MAX) {
+        p->node_count++;
+    } else {
+        for (at = 0; at < p->node_count && p->nodes[at].home_count > 0; at++) {
+        }
+        if (at == p->node_count) {
+            return NULL;
+        }
+        rb_free(p->options.budget, p->nodes[at].links,
+                p->nodes[at].link_count * sizeof(struct rb_js_link));
+    }
+    p->nodes[at] = (struct rb_js_node){ .node = number };
+    return &p->nodes[at];
+}
+
+struct rb_js_link *rb_js_peers_link_of(struct rb_js_peers *p, uint64_t number, uint64_t home)
+{
+    struct rb_js_node *node = find_node(p, number);
+    node = node != NULL ? node : add_node(p, number);
+    if (node == NULL || home >= HOMES_MAX) {
+        return NULL;
+    }
+    if (node->home_count == 0 && home >= node->link_count) {
+        set_links(p, node, (uint32_t)home + 1);
+        node->home_count = 0;
+    }
+    return home < node->link_count ? &node->links[home] : NULL;
 }
 
 struct rb_js_link *rb_js_peers_link(struct rb_js_peers *p, uint64_t home_key, uint64_t node)
@@ -195,6 +230,14 @@ void rb_js_peers_wake(struct rb_js_peers *p, uint64_t node)
     tell_groups(p, node, false);
 }
 
+void rb_js_peers_turn_all(struct rb_js_peers *p)
+{
+    uint32_t at = 0;
+    for (struct rb_js_voters *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
+        group_want_turn(v->group);
+    }
+}
+
 void rb_js_peers_went_back(struct rb_js_peers *p)
 {
     uint32_t at = 0;
@@ -217,12 +260,9 @@ static void changed(void *ctx, uint64_t number, uint32_t home_count)
     struct rb_js_node *node = find_node(p, number);
     home_count = home_count > HOMES_MAX ? HOMES_MAX : home_count;
     p->now_ns = rb_env_now(p->options.env);
+    node = node != NULL || home_count == 0 ? node : add_node(p, number);
     if (node == NULL) {
-        if (home_count == 0 || p->node_count == RB_RAFT_MEMBERS_MAX) {
-            return;
-        }
-        node = &p->nodes[p->node_count++];
-        *node = (struct rb_js_node){ .node = number };
+        return;
     }
     clear_links(p, node);
     node->home_count = 0;
@@ -353,11 +393,18 @@ static void look_at_log(struct rb_js_peers *p)
     struct rb_wal_stats stats;
     rb_wal_stats(p->options.log, &stats);
     p->durable = stats.durable > p->durable ? stats.durable : p->durable;
-    p->full = p->some_full = stats.full;
+    p->full = p->some_full = stats.full || p->spent;
     p->tight = 2 * stats.file_count > stats.files_max;
     p->room_ns = stats.full ? p->room_ns : p->now_ns;
-    p->ill = p->room_ns + ILL_NS < p->now_ns ||
-             (stats.oldest_write_ns != 0 && stats.oldest_write_ns + ILL_NS < p->now_ns);
+    bool stuck = stats.oldest_write_ns != 0 && stats.oldest_write_ns + ILL_NS < p->now_ns;
+    bool ill = stuck || p->spent || p->room_ns + ILL_NS < p->now_ns;
+    if (ill != p->ill && p->groups.count > 0 && p->options.text_log != NULL) {
+        rb_log_wrn(p->options.text_log, "JetStream cluster: the disk %s",
+                   !ill    ? "takes writes again"
+                   : stuck ? "has not ended a write for a second: other servers get the leads"
+                           : "is full: other servers that have room get the leads");
+    }
+    p->ill = ill;
 }
 
 /* Invariant 3. */
@@ -376,6 +423,8 @@ static void beat(struct rb_js_peers *p)
 {
     p->beat_ns = p->now_ns + p->options.heartbeat_ns;
     look_at_log(p);
+    rb_js_known_beat(p);
+    rb_js_clocks_beat(p);
     if (p->ill) {
         give_leads_away(p);
     }
@@ -391,6 +440,13 @@ static void beat(struct rb_js_peers *p)
 
 /* ---------------------------------------------------------------- the turn */
 
+void rb_js_peers_spent(struct rb_js_peers *p, bool spent)
+{
+    p->beat_ns =
+        spent && !p->spent ? 0 : p->beat_ns; /* publishers are refused until the lead moves */
+    p->spent = spent;
+}
+
 bool rb_js_peers_turn(struct rb_js_peers *p)
 {
     struct rb_pass pass = rb_pass_of(p->options.env, RB_CHORE_SLICE_STEPS);
@@ -398,6 +454,7 @@ bool rb_js_peers_turn(struct rb_js_peers *p)
     bool worked = false;
     p->now_ns = rb_env_now(p->options.env);
     p->turn++;
+    rb_js_known_read(p);
     for (struct rb_timer *timer; (timer = rb_wheel_expire(&p->wheel, p->now_ns)) != NULL;) {
         group_want_turn(RB_CONTAINER(timer, struct rb_js_voters, timer)->group);
     }

@@ -5,6 +5,7 @@
  *   lanes: take(), room(), changed()     rb_js_peers_user() has them
  *   log:   WRITTEN with RB_JS_WRITE_ENTRY -> rb_js_group_written()
  *          WAS_READ with RB_JS_READ_PEERS -> rb_js_peers_was_read()
+ *          WRITTEN with RB_JS_WRITE_PEERS -> nothing
  *          ROOM, STOPPED                  -> the groups, as without peers
  *   rb_js_peers_turn(), then the log's flush: what is sent and what is written leave together
  */
@@ -40,6 +41,8 @@ struct rb_js_peers_options {
      * So a home that lost its disk is not taken for what it was.
      */
     uint64_t incarnation;
+    /** The group of the log that keeps how far the logs of other homes went; 0: none does. */
+    uint64_t state_group;
     uint64_t heartbeat_ns, election_ns; /* 0: 100 ms, 1 s */
     uint64_t tail_bytes;                /* entries kept in memory for followers; 0: 64 MiB */
     /** Whoever carries snapshots gets the frames and the room of that lane, and what changes. */
@@ -64,6 +67,11 @@ bool rb_js_peers_end(struct rb_js_peers *peers, uint64_t home_key, uint64_t node
 struct rb_js_group *rb_js_peers_group(struct rb_js_peers *peers, uint64_t number);
 /** For whoever has the lanes. */
 struct rb_lanes_user rb_js_peers_user(struct rb_js_peers *peers);
+/**
+ * True: the owner refuses messages because the disk has only its reserve left. The home counts as
+ * full then, although its log still takes entries.
+ */
+void rb_js_peers_spent(struct rb_js_peers *peers, bool spent);
 /** Runs the groups that have work, then sends. Once a turn. True: there was work. */
 bool rb_js_peers_turn(struct rb_js_peers *peers);
 /** When the next turn has work though nothing happens; by the clock of `env`. */
@@ -74,6 +82,15 @@ void rb_js_peers_was_read(struct rb_js_peers *peers, struct rb_wal_read *read);
  * disk. As far as they are concerned the home may call rb_wal_damage_handled().
  */
 bool rb_js_peers_settled(const struct rb_js_peers *peers);
+/** Writes what it knows of other homes, before the log is closed. Call until it returns true. */
+bool rb_js_peers_close(struct rb_js_peers *peers);
+/**
+ * The time of day for commands: `wall_ns`, this server's own at `now_ns`, unless that is more than a
+ * second off the median of the servers' clocks. It is not less than `before_ns`, the last result,
+ * unless that was more than two seconds ahead.
+ */
+uint64_t rb_js_peers_time(const struct rb_js_peers *peers, uint64_t now_ns, uint64_t wall_ns,
+                          uint64_t before_ns);
 /** True while a read of the log is in flight. */
 bool rb_js_peers_reading(const struct rb_js_peers *peers);
 

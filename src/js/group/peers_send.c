@@ -109,7 +109,8 @@ static void send_votes(struct rb_js_peers *p, struct rb_js_link *link)
     if (link->votes_full || (link->votes_bytes == 0 && !link->beats)) {
         return;
     }
-    struct rb_js_frame frame = { .payload = rb_slice_of(link->votes, link->votes_bytes) };
+    struct rb_js_frame frame = { .payload = rb_slice_of(link->votes, link->votes_bytes),
+                                 .wall_ns = p->options.env->wall_ns(p->options.env->ctx) };
     enum rb_err err = send_frame(p, link, RB_LANE_VOTES, frame);
     link->votes_full = err == RB_ERR_FULL;
     if (err != RB_ERR_FULL) { /* without a lane they are lost */

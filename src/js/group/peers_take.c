@@ -76,6 +76,9 @@ static void take_head(struct rb_js_peers *p, struct rb_js_link *link,
     link->session = frame->session;
     if (frame->anew || frame->log != link->known_log || frame->session == link->known_session ||
         frame->found >= link->known) {
+        p->known.grew = p->known.grew || frame->durable > link->known;
+        p->known.replaced = p->known.replaced || frame->log != link->known_log ||
+                            (frame->session != link->known_session && frame->found < link->known);
         link->known = frame->durable;
         link->known_session = frame->session;
         link->known_log = frame->log;
@@ -103,9 +106,11 @@ void rb_js_peers_take(struct rb_js_peers *p, struct rb_lane_end from, enum rb_la
 {
     struct rb_js_frame frame;
     struct rb_js_link *link = NULL;
+    struct rb_js_clock *clock = NULL;
     for (uint32_t i = 0; i < p->node_count; i++) {
         if (p->nodes[i].node == from.node && from.home < p->nodes[i].home_count) {
             link = &p->nodes[i].links[from.home];
+            clock = &p->nodes[i].clock;
         }
     }
     enum rb_err err = rb_js_frame_read(bytes, &frame);
@@ -117,10 +122,13 @@ void rb_js_peers_take(struct rb_js_peers *p, struct rb_lane_end from, enum rb_la
         refuse(p, from, "it belongs to another cluster");
         return;
     }
-    if (link == NULL) {
-        return; /* it has just gone */
+    if (link == NULL || !p->known.is_read) {
+        return; /* it has just gone, or no group runs yet */
     }
     p->stats.frames_taken++;
+    if (frame.wall_ns != 0) {
+        rb_js_clock_take(p, clock, frame.wall_ns);
+    }
     take_head(p, link, &frame);
     if (frame.piece_total == 0) {
         take_messages(p, link, frame.payload);

@@ -423,6 +423,7 @@ enum rb_err rb_js_tail_write(struct rb_js_voters *v)
         while (tail->given < v->group->last && err == RB_OK) {
             err = write_entry(v, tail->given + 1);
             tail->given += err == RB_OK;
+            v->peers->known.entry_ns = v->peers->now_ns;
         }
         keep_mark(tail);
     }

@@ -236,6 +236,9 @@ void rb_js_voters_take(struct rb_js_voters *v, struct rb_js_message *message)
         return; /* the leader offers it to another one */
     }
     group_want_turn(v->group);
+    if (v->leader.node == 0) {
+        rb_js_voters_heard(v, raft->from);
+    }
     if ((raft->kind == RB_RAFT_APPEND || raft->kind == RB_RAFT_HEARTBEAT) &&
         raft->commit_index > v->told_commit) {
         v->told_commit = raft->commit_index;
@@ -289,10 +292,13 @@ enum rb_err rb_js_voters_refuse(struct rb_js_voters *v, uint8_t type, size_t byt
     if (bytes > v->peers->body_max) {
         return RB_ERR_LIMIT;
     }
-    return group_grows(type) &&
-                   (v->group->no_space || (v->peers->some_full && !majority_has_room(v)))
-               ? RB_ERR_SPACE
-               : RB_OK;
+    if (group_grows(type) && v->peers->some_full && !majority_has_room(v)) {
+        rb_js_peers_complain(v->peers,
+                             "group %llu takes no messages: the disks of a majority are full",
+                             (unsigned long long)v->number);
+        return RB_ERR_SPACE;
+    }
+    return group_grows(type) && v->group->no_space ? RB_ERR_SPACE : RB_OK;
 }
 
 /* The commands that go to raft together; they stay in the queue until raft has taken them. */
@@ -612,6 +618,7 @@ bool rb_js_voters_turn(struct rb_js_voters *v)
         tell_owner(v);
     }
     if (!v->group->stopped) {
+        rb_js_voters_watch(v);
         rb_js_tail_trim(v);
         arm(v);
     }

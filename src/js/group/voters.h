@@ -33,6 +33,10 @@ struct rb_js_voters_hooks {
     void (*want_snapshot)(void *owner, struct rb_raft_id from, uint64_t index);
     /** The group cannot go on here and has stopped; `why` is for the log. */
     void (*failed)(void *owner, const char *why);
+    /** The lead is about to be given away: the last moment for commands. May be NULL. */
+    void (*hand_over)(void *owner);
+    /** No leader could be elected for ten election times; `why` is for the log. May be NULL. */
+    void (*leaderless)(void *owner, const char *why);
 };
 
 struct rb_js_voters_options {

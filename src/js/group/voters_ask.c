@@ -134,8 +134,13 @@ static uint64_t best_member(struct rb_js_voters *v)
 
 enum rb_err rb_js_voters_move(struct rb_js_group *group, uint64_t node)
 {
-    if (group->voters != NULL && node == 0 && voters_run(group->voters)) {
-        node = best_member(group->voters);
+    struct rb_js_voters *v = group->voters;
+    if (v != NULL && node == 0 && voters_run(v)) {
+        node = best_member(v);
+    }
+    if (v != NULL && node != 0 && v->leads && voters_run(v) && v->hooks.hand_over != NULL) {
+        v->hooks.hand_over(group->options.owner);
+        rb_js_voters_propose(v); /* raft takes none during the transfer */
     }
     return node == 0 ? RB_ERR_MISSING
                      : ask(group, (struct rb_raft_event){ .kind = RB_RAFT_TRANSFER,
@@ -203,6 +208,20 @@ void rb_js_voters_give_way(struct rb_js_voters *v)
 }
 
 /* ---------------------------------------------------------------- reads */
+
+/* The leader may have acknowledged it already, and a client that reads here expects its own write. A
+ * member that is further behind does not let readers wait. */
+uint64_t rb_js_voters_awaited(struct rb_js_voters *v)
+{
+    struct rb_js_item item;
+    uint64_t index = v->group->applied + 1;
+    if (!voters_run(v) || v->role != RB_RAFT_FOLLOWER || v->leader.node == 0 ||
+        index < v->tail.first || rb_js_tail_item(v, index, &item) != RB_OK) {
+        return UINT64_MAX;
+    }
+    uint64_t came_ns = item.entry->proposed_ns;
+    return came_ns + v->peers->options.heartbeat_ns > v->peers->now_ns ? came_ns : UINT64_MAX;
+}
 
 enum rb_err rb_js_voters_read(struct rb_js_group *group, struct rb_js_read *read)
 {

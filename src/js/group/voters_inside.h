@@ -1,6 +1,6 @@
 /* voters_inside.h - a group of several members and the home that has it, as the files of src/js/group
  * see them: voters.c (steps of raft, commands applied), voters_open.c, voters_ask.c, tail.c (the log
- * of the group), fetch.c (reads), peers.c, peers_send.c, peers_take.c. */
+ * of the group), fetch.c (reads), peers.c, peers_send.c, peers_take.c, peers_clock.c, peers_known.c. */
 #pragma once
 
 #include "base/map.h"
@@ -19,6 +19,7 @@
 enum rb_js_voters_state {
     RB_JS_STATE_VOTE = 32,    /* key 0: number, term, vote, incarnation */
     RB_JS_STATE_MEMBERS = 33, /* key 0: index and term of their entry, its body */
+    RB_JS_STATE_KNOWN = 34,   /* of options.state_group, key 0: how far other homes' logs went */
 };
 
 /* ---------------------------------------------------------------- the log of a group: tail.c */
@@ -104,6 +105,8 @@ struct rb_js_voters {
     struct rb_list reads;       /* struct rb_js_read */
     uint32_t learner_count;     /* to be promoted */
     uint32_t voters_max;        /* 0: no limit */
+    uint64_t explain_ns;        /* voters_watch.c: when the owner is told why nobody leads */
+    uint32_t heard_members;     /* a bit for each that was heard of without a leader */
     uint64_t blocked_pass;      /* peers_send.c: its entries are being read */
     bool hungry;                /* fetch.c: waits for a reader */
 };
@@ -157,6 +160,8 @@ void rb_js_voters_fail(struct rb_js_voters *v, const char *why);
 void rb_js_voters_take(struct rb_js_voters *v, struct rb_js_message *message);
 /** An event without entries. RB_ERR_MEMORY, or as rb_raft_step. */
 enum rb_err rb_js_voters_step(struct rb_js_voters *v, struct rb_raft_event event);
+/** voters_ask.c: when the first entry came that a follower expects to apply at once; UINT64_MAX: none. */
+uint64_t rb_js_voters_awaited(struct rb_js_voters *v);
 /** voters_ask.c: another member votes, and can lead. */
 bool rb_js_voters_is_hurt(const struct rb_js_voters *v);
 /** Offers the lead of a hurt member to the others, one after the other. */
@@ -171,6 +176,12 @@ static inline bool voters_run(const struct rb_js_voters *v)
 {
     return v->phase == RB_JS_VOTERS_RUN && !v->renews && !v->group->stopped;
 }
+
+/* voters_watch.c */
+/** A message came while no leader is known. */
+void rb_js_voters_heard(struct rb_js_voters *v, struct rb_raft_id from);
+/** Once a turn. */
+void rb_js_voters_watch(struct rb_js_voters *v);
 
 /* voters_open.c */
 /** Goes on with opening; true: the group runs. */
@@ -215,8 +226,34 @@ struct rb_js_link {
     uint32_t in_bytes, in_at;
 };
 
+/** Another server's time of day. */
+struct rb_js_clock {
+    bool known;
+    int64_t offset_ns; /* from this server's monotonic clock */
+    uint64_t heard_ns;
+    uint64_t behind_ns; /* since when frames show an earlier time; 0: they do not */
+};
+
+struct rb_js_clocks {
+    uint32_t count;          /* that are known */
+    int64_t low_ns, high_ns; /* offsets between which this server's clock would be the median */
+    uint64_t warn_ns;        /* when the log says that it is wrong; 0: it is right */
+};
+
+/** The record of how far other homes' logs went. */
+struct rb_js_known {
+    struct rb_wal_read read;
+    struct rb_wal_record record;
+    struct rb_wal_write write;
+    bool is_read, closed;
+    bool grew, replaced; /* a link's `known`, since the last write */
+    uint64_t entry_ns;   /* when a group gave an entry to the log last */
+    uint64_t next_ns;
+};
+
 struct rb_js_node {
     uint64_t node;
+    struct rb_js_clock clock;
     uint32_t home_count; /* 0: not connected */
     uint32_t link_count;
     struct rb_js_link *links;
@@ -241,8 +278,11 @@ struct rb_js_peers {
     uint32_t node_count;
     uint64_t now_ns, turn, pass, beat_ns, session;
     uint64_t found, durable; /* how far the log went when it was opened, and goes */
+    struct rb_js_known known;
+    struct rb_js_clocks clocks;
     uint32_t body_max;
     bool full, some_full; /* no room for what makes a stream larger: here; here or elsewhere */
+    bool spent;           /* rb_js_peers_spent() */
     bool tight;           /* the log is half full: it keeps nothing for followers */
     bool ill;             /* the disk has been full, or has not answered, for a while */
     uint64_t room_ns;     /* when the log had room last */
@@ -264,6 +304,10 @@ struct rb_js_peers {
 
 /** NULL: that server is not connected. */
 struct rb_js_link *rb_js_peers_link(struct rb_js_peers *p, uint64_t home_key, uint64_t node);
+/** Also of a server that is not connected, for which it is made. NULL: there is no room for it. */
+struct rb_js_link *rb_js_peers_link_of(struct rb_js_peers *p, uint64_t node, uint64_t home);
+/** Gives each group a turn. */
+void rb_js_peers_turn_all(struct rb_js_peers *p);
 /** Wakes quiet groups that this server leads or belongs to. */
 void rb_js_peers_wake(struct rb_js_peers *p, uint64_t node);
 /** All groups of this home draw new incarnations: its log has less than it once said. */
@@ -286,6 +330,18 @@ void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_voters *v);
 /* peers_take.c */
 void rb_js_peers_take(struct rb_js_peers *p, struct rb_lane_end from, enum rb_lane lane,
                       struct rb_slice frame);
+
+/* peers_clock.c */
+/** A frame says that the clock of its server shows `wall_ns`. */
+void rb_js_clock_take(struct rb_js_peers *p, struct rb_js_clock *clock, uint64_t wall_ns);
+void rb_js_clocks_beat(struct rb_js_peers *p);
+
+/* peers_known.c */
+/** Goes on with reading the record, until `is_read`. */
+void rb_js_known_read(struct rb_js_peers *p);
+void rb_js_known_was_read(struct rb_js_peers *p);
+void rb_js_known_beat(struct rb_js_peers *p);
+void rb_js_known_free(struct rb_js_peers *p);
 
 /* fetch.c */
 /** An entry that is only in the log. RB_ERR_BUSY: it is being read, and the group gets a turn. */

@@ -288,7 +288,7 @@ static void read_next(struct rb_js_voters *v)
 
 bool rb_js_voters_opens(struct rb_js_voters *v)
 {
-    if (v->phase == RB_JS_VOTERS_READ) {
+    if (v->phase == RB_JS_VOTERS_READ && v->peers->known.is_read) {
         read_next(v);
     }
     if (v->phase == RB_JS_VOTERS_WRITE && rb_js_tail_write(v) == RB_OK &&

@@ -18,6 +18,8 @@ RB_MUST_CHECK enum rb_err rb_js_others_begin(struct rb_js *js);
 /** Once a turn, before the log's flush. True: there was work. */
 bool rb_js_others_turn(struct rb_js *js);
 uint64_t rb_js_others_due(struct rb_js *js);
+/** The time of day for commands, when this server's clock shows `wall_ns`. */
+uint64_t rb_js_others_time(struct rb_js *js, uint64_t wall_ns);
 /** True: it was their read of the log. */
 bool rb_js_others_read(struct rb_js *js, struct rb_wal_read *read);
 bool rb_js_others_busy(struct rb_js *js);

@@ -115,6 +115,8 @@ static void take_written(struct rb_js *js, struct rb_wal_write *write)
     case RB_JS_WRITE_META:
         rb_js_meta_written(js, write);
         break;
+    case RB_JS_WRITE_PEERS:
+        break; /* nobody waits for it */
     }
 }
 
@@ -292,9 +294,13 @@ void rb_js_begin(struct rb_js *js, uint64_t now_ns)
     js->now_ns = now_ns;
     js->asks = 0;
     uint64_t wall_ns = js->env->wall_ns(js->env->ctx);
+    if (js->peers != NULL) {
+        wall_ns = rb_js_others_time(js, wall_ns);
+    } else if (wall_ns < js->wall_ns) {
+        wall_ns = js->wall_ns;
+    }
     /* as exact as a store's index, because a stream's first_ts has to equal its message's time */
-    wall_ns -= wall_ns % 1000;
-    js->wall_ns = wall_ns > js->wall_ns ? wall_ns : js->wall_ns;
+    js->wall_ns = wall_ns - wall_ns % 1000;
 }
 
 bool rb_js_turn(struct rb_js *js)

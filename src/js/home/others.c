@@ -11,6 +11,7 @@
 #include "js/meta/asset.h"
 #include "js/meta/meta.h"
 #include "js/snapshot/snapshots.h"
+#include "js/stream/stream_inside.h"
 
 #define END_NS UINT64_C(1000000000)
 
@@ -35,6 +36,7 @@ enum rb_err rb_js_others_begin(struct rb_js *js)
     js->incarnation = options.incarnation;
     js->node = options.node;
     options.log = js->log;
+    options.state_group = RB_JS_HOME_GROUP;
     options.disk = js->disk;
     options.budget = js->budget;
     options.pools = &js->pools;
@@ -50,6 +52,7 @@ bool rb_js_others_turn(struct rb_js *js)
     if (!talks(js)) {
         return false;
     }
+    rb_js_peers_spent(js->peers, js->disk_full);
     bool worked = rb_js_snapshots_turn(js);
     worked |= rb_js_peers_turn(js->peers); /* records of a switch are before those of its group */
     if (js->hurt && rb_js_peers_settled(js->peers)) {
@@ -57,6 +60,21 @@ bool rb_js_others_turn(struct rb_js *js)
         rb_js_recover_decided(js);
     }
     return worked;
+}
+
+/* Home 0 has the meta group, so it hears all servers; another home may hear none. */
+uint64_t rb_js_others_time(struct rb_js *js, uint64_t wall_ns)
+{
+    _Atomic uint64_t *shared = &js->shared->clock_error_ns;
+    uint64_t error_ns = atomic_load_explicit(shared, memory_order_relaxed);
+    if (js->options.home != 0) {
+        return rb_js_peers_time(js->peers, js->now_ns, wall_ns - error_ns, js->wall_ns);
+    }
+    uint64_t found_ns = wall_ns - rb_js_peers_time(js->peers, js->now_ns, wall_ns, 0);
+    if (found_ns != error_ns) {
+        atomic_store_explicit(shared, found_ns, memory_order_relaxed);
+    }
+    return rb_js_peers_time(js->peers, js->now_ns, wall_ns, js->wall_ns);
 }
 
 uint64_t rb_js_others_due(struct rb_js *js)
@@ -79,7 +97,8 @@ bool rb_js_others_read(struct rb_js *js, struct rb_wal_read *read)
 
 bool rb_js_others_busy(struct rb_js *js)
 {
-    return js->peers != NULL && (!rb_js_snapshots_stop(js) || rb_js_peers_reading(js->peers));
+    return js->peers != NULL && (!rb_js_snapshots_stop(js) || !rb_js_peers_close(js->peers) ||
+                                 rb_js_peers_reading(js->peers));
 }
 
 /* What waits gets a second, since the other replicas may be unable to commit it. The lead goes to

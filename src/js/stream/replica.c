@@ -38,6 +38,21 @@ static void failed(void *owner, const char *why)
     rb_js_stream_go_offline(owner, why);
 }
 
+/* Consumers without acks log their place only once a second. */
+static void hand_over(void *owner)
+{
+    rb_js_stream_log_all(owner);
+}
+
+static void leaderless(void *owner, const char *why)
+{
+    const struct rb_js_stream *stream = owner;
+    rb_log_wrn(
+        stream->account->js->text_log,
+        "JetStream stream \"%.*s\" of account \"%.*s\" has no leader: %s", RB_S_ARG(stream->name),
+        RB_S_ARG(stream->account->hidden ? RB_S("$SYS") : stream->account->account->name), why);
+}
+
 uint64_t rb_js_replica_number(const struct rb_js_stream *stream)
 {
     struct rb_reader reader = rb_reader_over(stream->inside->replica);
@@ -67,7 +82,7 @@ enum rb_err rb_js_replica_open(struct rb_js_stream *stream)
         .first = &first,
         .needs_state = !stream->account->hidden, /* its configuration, to begin with */
         .leads = rb_js_stream_leads(stream),
-        .hooks = { lead, want_snapshot, failed },
+        .hooks = { lead, want_snapshot, failed, hand_over, leaderless },
     };
     struct rb_slice members = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
     if (options.peers == NULL) {

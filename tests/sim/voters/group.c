@@ -135,7 +135,7 @@ static void open_voters(struct group *group)
         .peers = group->home->peers,
         .number = group->number + 1000,
         .first = &members,
-        .hooks = { lead, want_snapshot, failed },
+        .hooks = { .lead = lead, .want_snapshot = want_snapshot, .failed = failed },
     };
     enum rb_err err = rb_js_voters_open(&group->group, &voters);
     rb_assert(err == RB_OK);

@@ -46,6 +46,7 @@ static size_t make_frame(uint8_t type, uint32_t entry_count)
         .known_session = 6,
         .log = 7,
         .known_log = 8,
+        .wall_ns = UINT64_C(1800000000751000000),
         .full = true,
         .payload = rb_slice_of(bytes + RB_JS_FRAME_HEAD_BYTES, rb_writer_len(&writer)),
     };
@@ -67,6 +68,7 @@ static void gives_back_what_was_written(void **state)
     assert_int_equal(frame.known_session, 6);
     assert_int_equal(frame.log, 7);
     assert_int_equal(frame.known_log, 8);
+    assert_int_equal(frame.wall_ns, UINT64_C(1800000000750000000));
     assert_true(frame.full && !frame.anew);
     struct rb_reader reader = rb_reader_over(frame.payload);
     assert_int_equal(rb_js_message_read(&reader, &message), RB_OK);

@@ -213,6 +213,66 @@ static void a_hanging_disk_gives_the_lead_away(void **state)
     end(world);
 }
 
+/* Its log still takes entries, but its owner refuses messages. */
+static void a_disk_with_only_its_reserve_gives_the_lead_away(void **state)
+{
+    struct world *world = make(3, false);
+    struct group *old = leader_of(world);
+    rb_js_peers_spent(old->home->peers, true);
+    run_for(world, 100);
+    assert_ptr_not_equal(wait_for_leader(world), old);
+    end(world);
+}
+
+#define SECOND_NS INT64_C(1000000000)
+#define DAY_NS (86400 * SECOND_NS)
+
+static int64_t clock_errors[HOMES_MAX];
+
+static uint64_t true_time(const struct world *world)
+{
+    return 20000 * DAY_NS + world->now_ns;
+}
+
+static uint64_t wrong_clock(void *ctx)
+{
+    const struct home *home = ctx;
+    return true_time(home->world) + (uint64_t)clock_errors[home->node - 1];
+}
+
+/* With these errors of their clocks, each home's time is `error_ns` off, give or take a second. */
+static void expect_time(struct world *world, const int64_t errors[3], int64_t error_ns)
+{
+    uint64_t before[3];
+    for (uint32_t i = 0; i < 3; i++) {
+        clock_errors[i] = errors[i];
+        world->homes[i].env.wall_ns = wrong_clock;
+        before[i] = wrong_clock(&world->homes[i]);
+    }
+    run_for(world, 1500);
+    for (uint32_t i = 0; i < 3; i++) {
+        struct home *home = &world->homes[i];
+        uint64_t wanted_ns = true_time(world) + (uint64_t)error_ns;
+        assert_in_range(
+            rb_js_peers_time(home->peers, rb_env_now(&home->env), wrong_clock(home), before[i]),
+            wanted_ns - SECOND_NS, wanted_ns + SECOND_NS);
+    }
+}
+
+static void time_is_the_median_of_the_clocks(void **state)
+{
+    struct world *world = make(3, false);
+    struct home *home = &world->homes[0];
+    expect_time(world, (int64_t[]){ DAY_NS, 0, 0 }, 0);
+    expect_time(world, (int64_t[]){ 0, -DAY_NS, DAY_NS }, 0);
+    expect_time(world, (int64_t[]){ -DAY_NS, -DAY_NS, 0 }, -DAY_NS);
+    expect_time(world, (int64_t[]){ SECOND_NS / 2, 0, 0 }, 0);
+    uint64_t now_ns = rb_env_now(&home->env), own_ns = wrong_clock(home);
+    assert_int_equal(rb_js_peers_time(home->peers, now_ns, own_ns, 0), own_ns);
+    assert_int_equal(rb_js_peers_time(home->peers, now_ns, own_ns, own_ns + 5), own_ns + 5);
+    end(world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -222,6 +282,8 @@ int main(void)
         cmocka_unit_test(a_removed_command_is_told),
         cmocka_unit_test(full_disks_refuse_only_growth),
         cmocka_unit_test(a_hanging_disk_gives_the_lead_away),
+        cmocka_unit_test(a_disk_with_only_its_reserve_gives_the_lead_away),
+        cmocka_unit_test(time_is_the_median_of_the_clocks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,137 @@
+/* peers_known.c - keeps in the home's log how far the logs of other homes went, so that an old backup
+ * is noticed also after a restart of all who knew better (invariant 4 of peers.c).
+ *
+ * 1. The record is read before any frame is taken and before any group runs.
+ * 2. It is written once a second at most, and nobody waits for it. Only entries of groups make it
+ *    due: the record itself moves this log on, and two idle homes would answer each other for ever.
+ * 3. When another home's log was replaced, or its groups have drawn new incarnations, the record is
+ *    written in any case: the old one would accuse that home once more. */
+#include "js/group/voters_inside.h"
+
+#define VERSION 1u
+#define LINK_BYTES 40u
+#define LINKS_MAX 400u
+#define BODY_MAX (8 + LINKS_MAX * LINK_BYTES)
+#define READ_BYTES 32768u
+#define INTERVAL_NS UINT64_C(1000000000)
+
+static void take_body(struct rb_js_peers *p, struct rb_slice body)
+{
+    struct rb_reader reader = rb_reader_over(body);
+    if (rb_read_u64(&reader) != VERSION) {
+        return;
+    }
+    while (reader.at != reader.end) {
+        uint64_t node = rb_read_u64(&reader), home = rb_read_u64(&reader);
+        uint64_t log = rb_read_u64(&reader), session = rb_read_u64(&reader);
+        uint64_t known = rb_read_u64(&reader);
+        if (!rb_reader_ok(&reader)) {
+            return;
+        }
+        struct rb_js_link *link = rb_js_peers_link_of(p, node, home);
+        if (link != NULL) {
+            link->known_log = log;
+            link->known_session = session;
+            link->known = known;
+        }
+    }
+}
+
+static void end_read(struct rb_js_peers *p)
+{
+    rb_js_known_free(p);
+    p->known.is_read = true;
+    rb_js_peers_turn_all(p);
+}
+
+/* A record that is damaged or cannot be read is done without: other homes know as much. */
+void rb_js_known_was_read(struct rb_js_peers *p)
+{
+    const struct rb_wal_read *read = &p->known.read;
+    if (read->err == RB_OK) {
+        take_body(p, read->records[0].body);
+    }
+    if (read->err != RB_ERR_STALE) { /* it was moved, and is read from its new place */
+        end_read(p);
+    }
+}
+
+void rb_js_known_read(struct rb_js_peers *p)
+{
+    struct rb_wal_read *read = &p->known.read;
+    if (p->known.is_read || read->in_flight) {
+        return;
+    }
+    read->bytes = read->bytes != NULL ? read->bytes : rb_disk_alloc(p->options.disk, READ_BYTES);
+    if (read->bytes == NULL) {
+        return;
+    }
+    read->len = READ_BYTES;
+    read->tag = RB_JS_READ_PEERS;
+    read->records = &p->known.record;
+    read->record_max = 1;
+    enum rb_err err =
+        rb_wal_read_state(p->options.log, read, p->options.state_group, RB_JS_STATE_KNOWN, 0);
+    if (err != RB_OK && err != RB_ERR_FULL && err != RB_ERR_BUSY) {
+        end_read(p);
+    }
+}
+
+static void write_known(struct rb_js_peers *p)
+{
+    struct rb_js_known *known = &p->known;
+    uint8_t body[BODY_MAX];
+    struct rb_writer writer =
+        rb_writer_over(body, p->body_max < sizeof(body) ? p->body_max : sizeof(body));
+    rb_write_u64(&writer, VERSION);
+    for (uint32_t i = 0; i < p->node_count; i++) {
+        for (uint32_t home = 0; home < p->nodes[i].link_count; home++) {
+            const struct rb_js_link *link = &p->nodes[i].links[home];
+            if (link->known != 0 && (size_t)(writer.end - writer.at) >= LINK_BYTES) {
+                rb_write_u64(&writer, p->nodes[i].node);
+                rb_write_u64(&writer, home);
+                rb_write_u64(&writer, link->known_log);
+                rb_write_u64(&writer, link->known_session);
+                rb_write_u64(&writer, link->known);
+            }
+        }
+    }
+    known->write = (struct rb_wal_write){ .owner = p, .tag = RB_JS_WRITE_PEERS };
+    known->next_ns = p->now_ns + INTERVAL_NS;
+    if (rb_wal_put_state(p->options.log, &known->write, p->options.state_group, RB_JS_STATE_KNOWN,
+                         0, rb_slice_of(body, rb_writer_len(&writer))) == RB_OK) {
+        known->grew = known->replaced = false;
+    }
+}
+
+static bool may_write(const struct rb_js_peers *p)
+{
+    const struct rb_js_known *known = &p->known;
+    return p->options.state_group != 0 && (known->grew || known->replaced) &&
+           !known->write.in_flight && !known->closed;
+}
+
+void rb_js_known_beat(struct rb_js_peers *p)
+{
+    const struct rb_js_known *known = &p->known;
+    bool works = known->entry_ns != 0 && known->entry_ns + 2 * INTERVAL_NS > p->now_ns;
+    if (may_write(p) && (known->replaced || (works && known->next_ns <= p->now_ns))) {
+        write_known(p);
+    }
+}
+
+bool rb_js_peers_close(struct rb_js_peers *p)
+{
+    struct rb_js_known *known = &p->known;
+    if (may_write(p)) {
+        write_known(p);
+        known->closed = true;
+    }
+    return !known->write.in_flight && !known->read.in_flight;
+}
+
+void rb_js_known_free(struct rb_js_peers *p)
+{
+    rb_disk_free(p->options.disk, p->known.read.bytes, READ_BYTES);
+    p->known.read.bytes = NULL;
+}
