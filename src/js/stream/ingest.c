@@ -124,7 +124,9 @@ void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enu
 {
     stream->inside->refused++;
     rb_counter_add(&stream->account->js->stats.refused, 1);
-    if (err == RB_ERR_SPACE) {
+    /* not for the disks of other replicas: nothing here would end that state */
+    if (err == RB_ERR_SPACE && (stream->group.voters == NULL || stream->group.no_space ||
+                                stream->account->js->disk_full)) {
         note_full(stream);
     } else if (err == RB_ERR_MEMORY) {
         rb_js_room_spent(stream->account->js);
@@ -133,6 +135,11 @@ void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enu
         err == RB_ERR_CORRUPT || err == RB_ERR_TIMEOUT) {
         /* the log failed, or another replica leads and did not say: whether the message is stored
          * is unknown, so there is no answer */
+        return;
+    }
+    if (err ==
+        RB_ERR_LEADER) { /* it is not stored; clients repeat a publish only after this status */
+        rb_js_send_status(stream->account, reply, RB_S(""), RB_S("503"), RB_S(""));
         return;
     }
     struct rb_js_error error;
