@@ -143,7 +143,7 @@ static bool set_asset(struct rb_js_meta *meta, struct rb_js_account *account,
         return true;
     }
     doc->number = doc->number == 0 ? record->number : doc->number;
-    if (record->time_ns < meta->begun_ns) {
+    if (record->time_ns + (meta->js->now_ns - meta->begun_ns) < meta->js->wall_ns) {
         doc->answer = NULL; /* asset.h */
     }
     if (rb_js_asset_set(account, doc, record->number, &asset) != RB_OK) {
@@ -481,7 +481,7 @@ enum rb_err rb_js_meta_create(struct rb_js *js)
     meta->js = js;
     meta->board = js->options.board;
     meta->home = js->options.home;
-    meta->begun_ns = js->env->wall_ns(js->env->ctx);
+    meta->begun_ns = js->now_ns;
     rb_list_init(&meta->pending);
     rb_list_init(&meta->untold);
     rb_list_init(&meta->drops);

@@ -356,7 +356,7 @@ struct rb_js_meta {
     struct rb_js *js;
     struct rb_js_board *board;
     uint32_t home;
-    uint64_t begun_ns; /* wall clock: when this server started */
+    uint64_t begun_ns; /* when this server started; monotonic, since its clock may be wrong */
     bool open;         /* the accounts of this home are known */
     bool more;         /* the board has more for this home */
     uint64_t retry_ns; /* memory was refused: try again then; 0: no */
