@@ -284,7 +284,8 @@ void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_
     if (stream->replicated && !ret_view->leads) {
         uint64_t allowed = status.quiet ? 0 : UNDERWAY_MAX;
         ret_view->behind = status.leader.node == 0 ? "its group has no leader"
-                           : status.told_commit_index > stream->group.applied + allowed
+                           : !status.voter || status.hurt ||
+                                   status.told_commit_index > stream->group.applied + allowed
                                ? "stream catching up"
                                : NULL;
     }
