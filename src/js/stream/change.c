@@ -1,6 +1,6 @@
 /* change.c - creates and deletes streams on request, step by step. update.c changes them.
  *
- *   make:  id -> store opens, state written -> both done: SERVING, answered
+ *   make:  id -> state written -> store opens -> SERVING, answered
  *   drop:  names removed -> two writes: "its files are to be removed", the drop
  *          -> durable: answered, consumers and files removed -> freed
  *
@@ -119,14 +119,15 @@ static enum rb_err make_step(struct rb_js_stream *stream)
     if (!memory && stream->group.options.id == 0) {
         err = rb_js_recover_next_group(stream->account->js, &stream->group.options.id);
     }
-    if (err == RB_OK && !progress->opening_store && !progress->store_ready) {
-        err = rb_js_stream_open_store(stream);
-    }
     if (err == RB_OK && memory) {
         progress->logged = true;
     } else if (err == RB_OK && !progress->logged && !progress->logging) {
         err = write_state(stream);
         progress->logging = err == RB_OK;
+    }
+    /* after the record, or a crash would leave a directory that no stream has */
+    if (err == RB_OK && progress->logged && !progress->opening_store && !progress->store_ready) {
+        err = rb_js_stream_open_store(stream);
     }
     return err;
 }

@@ -204,16 +204,6 @@ bool decide_rest(const struct world *world)
     return !world->decides || decided(world)->leaving == 0;
 }
 
-/* The power went while it made a replica. What it cannot name stays, and the log says so once. */
-static bool keeps_files(const struct home *home)
-{
-    bool said = home->rig.log_count == JS_RIG_LOGS; /* or it may have */
-    for (uint32_t i = 0; i < home->rig.log_count; i++) {
-        said = said || strstr(home->rig.logs[i], "its files stay") != NULL;
-    }
-    return said;
-}
-
 void decide_check_deleted(struct world *world)
 {
     if (!decide_rest(world)) {
@@ -221,9 +211,6 @@ void decide_check_deleted(struct world *world)
     }
     for (uint32_t i = 0; i < world->home_count; i++) {
         const char *name;
-        if (keeps_files(&world->homes[i])) {
-            continue;
-        }
         for (uint32_t at = 0; (name = rb_sim_disk_name(world->homes[i].rig.disk, at)) != NULL;
              at++) {
             if (strncmp(name, "streams/", 8) == 0) {
