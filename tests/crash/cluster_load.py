@@ -1,4 +1,4 @@
-"""Clients of a cluster that lose their servers, and what each may rely on; used by js_cluster.py.
+"""Clients of a cluster that lose their servers, and what each may rely on; used by js_cluster.py and js_matrix.py.
 
   Writer  numbered messages with ids, many at a time; without an answer one is sent again, perhaps through another server
   Reader  a consumer of them with explicit acks, each of which is confirmed
@@ -254,6 +254,7 @@ class Writer(Part):
                    first, max(there, default=0))
         expect(len(there) == min(LOG_KEEPS, len(self.acked)), "%s: %d messages are there, %d were acknowledged", where, len(there),
                len(self.acked))
+
 
 class Reader(Part):
     """Deliveries are counted by the consumer: one after a confirmed ack has a number above all that may have been given out before."""

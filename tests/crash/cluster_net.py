@@ -1,4 +1,4 @@
-"""Servers of a cluster, each with a network and a disk of its own, and what can happen to them; used by js_cluster.py.
+"""Servers of a cluster, each with a network and a disk of its own, and what can happen to them; used by js_cluster.py and js_matrix.py.
 
 Every server lives in a network namespace that a process of ours keeps, so that it outlives the server; all of them end with that process.
 Between each two there is one cable, and one to the clients. A direction of a cable is cut by a wrong address at the sender: frames leave, and
@@ -6,9 +6,12 @@ nobody takes them.
 """
 
 import contextlib
+import fcntl
+import glob
 import os
 import shutil
 import signal
+import struct
 import subprocess
 import sys
 import time
@@ -20,6 +23,7 @@ INSIDE = "RINGBUS_TEST_NAMESPACE"
 CLIENTS = 9
 DISK_BYTES = 1500 << 20
 READY_SECONDS = 60
+EXT4_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 
 
 def run(*command):
@@ -112,12 +116,13 @@ class Net:
 class Node(servers.Server):
     """One server: its store, on a file system of its own where that may be mounted, outlives its process."""
 
-    def __init__(self, net, binary, number, count, directory, jetstream=""):
+    def __init__(self, net, binary, number, count, directory, jetstream="", shards=None):
         self.net, self.number, self.name = net, number, "n%d" % number
         self.directory = os.path.join(directory, self.name)
         self.store = os.path.join(self.directory, "disk")
         self.ballast = os.path.join(self.store, "ballast")
-        self.past = []
+        self.data = os.path.join(self.store, "store")
+        self.past, self.environment, self.frozen = [], [], False
         os.makedirs(self.store)
         self.mounted = self.mount()
         routes = ", ".join('"nats://%s:6222"' % address(other) for other in range(1, count + 1))
@@ -131,7 +136,7 @@ accounts {
   A { jetstream: enabled, users: [{user: a, password: a}] }
   B { jetstream: enabled, users: [{user: b, password: b}] }
 }
-""" % (self.name, number, self.store, jetstream, address(number), routes))
+""" % (self.name, shards or number, self.store, jetstream, address(number), routes))
 
     def mount(self):
         image = os.path.join(self.directory, "image")
@@ -146,7 +151,7 @@ accounts {
         return True
 
     def run(self, argv):
-        return super().run([*self.net.inside(self.number), *argv])
+        return super().run([*self.net.inside(self.number), "env", *self.environment, *argv])
 
     def spawn(self):
         self.past += self.lines[-2000:]
@@ -179,13 +184,55 @@ accounts {
 
     def wipe(self):
         """The process is gone: so is all that it had."""
-        shutil.rmtree(os.path.join(self.store, "store"))
+        shutil.rmtree(self.data)
+
+    def need_disk(self):
+        if not self.mounted:
+            raise Skipped("no right to mount")
+
+    def freeze(self, does):
+        """No write ends while the file system is frozen."""
+        self.need_disk()
+        run("fsfreeze", "--freeze" if does else "--unfreeze", self.store)
+        self.frozen = does
+
+    def break_disk(self):
+        """Each write fails from here on, and what was not flushed is lost."""
+        self.need_disk()
+        folder = os.open(self.store, os.O_RDONLY)
+        try:
+            fcntl.ioctl(folder, EXT4_SHUTDOWN, struct.pack("I", WITHOUT_FLUSH))
+        finally:
+            os.close(folder)
+
+    def repair_disk(self):
+        """The process is gone; the kernel may still be closing its files."""
+        limit = time.monotonic() + READY_SECONDS
+        while subprocess.run(["umount", self.store], stderr=subprocess.DEVNULL, check=False).returncode != 0:
+            if time.monotonic() > limit:
+                raise servers.ServerError("%s: its disk stays busy" % self.name)
+            time.sleep(0.05)
+        subprocess.run(["mount", "-o", "loop", os.path.join(self.directory, "image"), self.store], check=True)
+
+    def set_clock(self, offset):
+        """The time of day, such as "+1d". The first call counts from the next start, later ones within a second."""
+        found = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+        if not found:
+            raise Skipped("libfaketime is not installed")
+        path = os.path.join(self.directory, "clock")
+        with open(path + ".new", "w", encoding="ascii") as file:
+            file.write(offset + "\n")
+        os.replace(path + ".new", path)
+        self.environment = ["LD_PRELOAD=" + found[0], "FAKETIME_TIMESTAMP_FILE=" + path, "FAKETIME_CACHE_DURATION=1",
+                            "DONT_FAKE_MONOTONIC=1", "FAKETIME_FORCE_MONOTONIC_FIX=0"]
 
     def keep_log(self):
         with open(os.path.join(self.directory, "log"), "w", encoding="utf-8") as file:
             file.write("\n".join([*self.past, *self.lines]))
 
     def end(self):
+        if self.frozen:
+            self.freeze(False)
         self.stop(signal.SIGKILL)
         self.keep_log()
         if self.mounted:

@@ -14,6 +14,7 @@ Needs the right to make network namespaces, else it is skipped; full disks need 
 
 import argparse
 import concurrent.futures
+import contextlib
 import json
 import os
 import random
@@ -36,12 +37,13 @@ HEAL_SECONDS = 90
 
 
 class Cluster:
-    def __init__(self, options, directory, seed):
-        self.chance = random.Random(seed)
+    def __init__(self, options, directory, seed, shards=None):
+        self.chance, self.streams = random.Random(seed), list(STREAMS)
         self.net = cluster_net.Net(SERVERS)
-        self.nodes = [cluster_net.Node(self.net, options.server, number, SERVERS, directory, options.jetstream)
+        self.nodes = [cluster_net.Node(self.net, options.server, number, SERVERS, directory, options.jetstream, shards)
                       for number in range(1, SERVERS + 1)]
         self.addresses = [(cluster_net.address(node.number), 4222) for node in self.nodes]
+        self.asked = self.addresses # those of them that get requests
         self.began = time.monotonic()
 
     def start(self):
@@ -147,7 +149,7 @@ class Cluster:
                 server = js.client.info["server_id"]
                 answer = js.request("$SYS.REQ.SERVER.%s.JSZ" % server, json.dumps(options), None, 3)
             if answer is not None and answer.body:
-                found[node.name] = json.loads(answer.body).get("data", {})
+                found[node.name] = json.loads(answer.body).get("data") or {}
         return found
 
     def states(self):
@@ -166,7 +168,7 @@ class Cluster:
             states = self.states()
             short = {name: {node: [state[key] for key in ("messages", "bytes", "first_seq", "last_seq")] for node, state in of.items()}
                      for name, of in states.items()}
-            equal = all(len(short.get(name, {})) == SERVERS and len({tuple(one) for one in short[name].values()}) == 1 for name in STREAMS)
+            equal = all(len(short.get(name, {})) == SERVERS and len({tuple(one) for one in short[name].values()}) == 1 for name in self.streams)
             if equal and short == before:
                 return
             before = short if equal else None
@@ -175,7 +177,7 @@ class Cluster:
 
     def behind(self):
         """The replicas that lack something, or do not vote; those of the meta group, too."""
-        groups = {name: self.call("STREAM.INFO." + name, {}).get("cluster", {}) for name in STREAMS}
+        groups = {name: self.call("STREAM.INFO." + name, {}).get("cluster", {}) for name in self.streams}
         metas = {name: jsz.get("meta_cluster", {}) for name, jsz in self.ask_all({}).items()}
         groups["meta"] = next((meta for name, meta in metas.items() if meta.get("leader") == name), {})
         whole = {(name, one["name"]) for name, group in groups.items() for one in group.get("replicas", []) if one["current"]}
@@ -190,11 +192,12 @@ class Cluster:
             missing = self.behind() if missing is None else missing & self.behind()
             time.sleep(0.05)
 
-    def call(self, subject, body, seconds=30):
-        """Asks until a server answers without an error that ends by itself; the subject ends with the stream's name."""
-        limit, document, login = time.monotonic() + seconds, None, load.LOGINS[subject.rsplit(".", 1)[1]]
+    def call(self, subject, body, seconds=30, login=None):
+        """Asks until a server answers without an error that ends by itself; without `login` the subject names the stream."""
+        limit, document = time.monotonic() + seconds, None
+        login = login or next(load.LOGINS[token] for token in subject.split(".") if token in load.LOGINS)
         while time.monotonic() < limit:
-            js = load.connect(self.chance.choice(self.addresses), **login)
+            js = load.connect(self.chance.choice(self.asked), **login)
             if js is not None:
                 with js:
                     one = js.request("$JS.API." + subject, json.dumps(body), None, 5)
@@ -209,14 +212,17 @@ class Cluster:
 
     def lead(self, stream, node):
         """The replica of this server leads."""
-        limit = time.monotonic() + HEAL_SECONDS
+        limit, again = time.monotonic() + HEAL_SECONDS, 0.0
         while self.leader(stream) != node.name:
             expect(time.monotonic() < limit, "%s does not get the lead of %s", node.name, stream)
-            self.call("STREAM.LEADER.STEPDOWN." + stream, {"placement": {"preferred": node.name}})
-            time.sleep(0.3)
+            if time.monotonic() > again:
+                with contextlib.suppress(Wrong): # it may have got the lead meanwhile
+                    self.call("STREAM.LEADER.STEPDOWN." + stream, {"placement": {"preferred": node.name}}, 0.5)
+                again = time.monotonic() + 0.3
+            time.sleep(0.01)
 
     def read(self, stream):
-        js = load.connect(self.chance.choice(self.addresses), **load.LOGINS[stream])
+        js = load.connect(self.chance.choice(self.asked), **load.LOGINS[stream])
         expect(js is not None, "a server that is ready takes no client")
         with js:
             return load.read_leader(js, stream)
@@ -228,8 +234,14 @@ def make_streams(cluster):
                                                **config})
 
 
-def prepare(part):
-    part.until(lambda: "config" in (part.prepare() or {}), "its consumer cannot be made")
+def make_parts(cluster):
+    """The clients, with their streams and consumers."""
+    make_streams(cluster)
+    parts = [kind(cluster.addresses, cluster.chance.randrange(1 << 32)) for kind in PARTS]
+    for part in parts:
+        if hasattr(part, "prepare"):
+            part.until(lambda part=part: "config" in (part.prepare() or {}), "its consumer cannot be made")
+    return parts
 
 
 def work(cluster, parts, chosen):
@@ -260,7 +272,8 @@ def check(cluster, parts):
     equal = time.monotonic()
     for name in STREAMS:
         there = {}
-        for node in cluster.nodes:
+        leader = cluster.leader(name)
+        for node in sorted(cluster.nodes, key=lambda node, first=leader: node.name != first):
             cluster.lead(name, node)
             there = cluster.read(name)
             for part in parts:
@@ -293,11 +306,7 @@ def run(options, directory, seed):
         print("SKIP js_cluster: no full disks: no right to mount")
     try:
         cluster.start()
-        make_streams(cluster)
-        parts = [kind(cluster.addresses, cluster.chance.randrange(1 << 32)) for kind in PARTS]
-        for part in parts:
-            if hasattr(part, "prepare"):
-                prepare(part)
+        parts = make_parts(cluster)
         while problem is None and (time.monotonic() - cluster.began < options.seconds if options.seconds else passed < options.rounds):
             problem = play(cluster, parts, faults)
             passed += problem is None

@@ -8,6 +8,8 @@ test('js_kill', find_program('python3'), suite: 'crash', timeout: 180, workdir: 
 test('cluster_faults', find_program('python3'), suite: 'crash', timeout: 180, workdir: meson.current_build_dir(),
   args: [files('cluster_faults.py'), '--server', meson.project_build_root() / 'ringbus'])
 # Three servers in network namespaces, where the rights for those are there.
+test('js_matrix', find_program('python3'), suite: 'crash', timeout: 600, workdir: meson.current_build_dir(), is_parallel: false,
+  args: [files('js_matrix.py'), '--short', '--server', meson.project_build_root() / 'ringbus'])
 test('js_cluster', find_program('python3'), suite: 'crash', timeout: 300, workdir: meson.current_build_dir(), is_parallel: false,
   args: [files('js_cluster.py'), '--seconds', '20', '--server', meson.project_build_root() / 'ringbus'])
 # Full and slow disks: file systems in images, where the rights for a mount are there.

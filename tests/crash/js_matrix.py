@@ -1,0 +1,592 @@
+#!/usr/bin/env python3
+"""What a JetStream cluster promises (docs/reliability.md), one check for each event, on three servers in network namespaces.
+
+  js_matrix.py --server PATH [--short] [--only TEXT] [--jobs N] [--directory PATH]
+
+Each check is a process with servers of its own (cluster_scene.py). Most end alike: all heals, each replica leads in turn, and has every
+acknowledged message. --short: about one check of each promise. Ends with "N passed, N failed, N skipped"; stores and logs of a failure are kept.
+
+Needs the right to make network namespaces; checks of disks need that to mount, and those of clocks libfaketime. Else they are skipped.
+"""
+
+import argparse
+import concurrent.futures
+import contextlib
+import datetime
+import functools
+import glob
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
+import cluster_load as load  # noqa: E402 pylint: disable=wrong-import-position
+import cluster_net  # noqa: E402 pylint: disable=wrong-import-position
+import js_cluster  # noqa: E402 pylint: disable=wrong-import-position
+import server as servers  # noqa: E402 pylint: disable=wrong-import-position
+from checks import Skipped  # noqa: E402 pylint: disable=wrong-import-position
+from cluster_load import S, Wrong, expect  # noqa: E402 pylint: disable=wrong-import-position
+from cluster_scene import STREAM, Scene, document, flip_bit, wait  # noqa: E402 pylint: disable=wrong-import-position
+
+CHECKS, SHORT = {}, set()
+SILENCE = 3.0 # seconds for what must not happen: longer than an election
+WENT_BACK = "has less than it once confirmed"
+
+
+def check(name, *args, short=False):
+    def register(run):
+        CHECKS[name] = lambda scene: run(scene, *args)
+        if short:
+            SHORT.add(name)
+        return run
+    return register
+
+
+def refuses(scene, node, why):
+    """For a while this server acknowledges nothing."""
+    limit = time.monotonic() + SILENCE
+    with scene.client(node) as js:
+        while time.monotonic() < limit:
+            answer = scene.offer(js, 0.5)
+            expect(not answer.get("seq"), "%s acknowledges a message %s: %s", node.name, why, answer)
+            time.sleep(0.05)
+
+
+def goes_on_without(scene, node):
+    """The other two take messages, and one of them leads."""
+    scene.ask_only(*(other for other in scene.nodes if other is not node))
+    scene.put(50)
+    wait(lambda: scene.leader(STREAM) not in (None, node.name), "%s keeps the lead", node.name)
+    scene.put(50)
+
+
+# ---- acknowledgements and crashes
+
+@check("acknowledgement: waits for the disks of a majority", short=True)
+def ack_waits(scene):
+    leader, one, other = scene.begin()
+    one.freeze(True)
+    scene.ask_only(leader)
+    scene.put(10)
+    other.freeze(True)
+    refuses(scene, leader, "that only its own disk has")
+    one.freeze(False)
+    other.freeze(False)
+    scene.verify()
+
+
+@check("power: all servers lose what they have not flushed", short=True)
+def power(scene):
+    scene.begin()
+    scene.consumer("C")
+    with scene.client() as js:
+        acked = take(js, "C", 60, lambda seq: True)
+    expect(acked, "the consumer delivers nothing")
+    scene.put(500)
+    for node in scene.nodes:
+        node.break_disk()
+    for node in scene.nodes:
+        node.kill()
+        node.repair_disk()
+    scene.restart(*scene.nodes)
+    scene.verify()
+    floor = scene.call("CONSUMER.INFO.%s.C" % STREAM, {})["ack_floor"]["stream_seq"]
+    expect(floor == max(acked), "acks up to %d were confirmed, the consumer knows of %d", max(acked), floor)
+
+
+@check("power: one server after the other is killed under load, then all", ("kill", "kill", "all killed"))
+@check("lost disk: under load", ("wipe",), short=True)
+def under_load(scene, faults):
+    scene.start()
+    parts = js_cluster.make_parts(scene)
+    js_cluster.work(scene, parts, faults)
+    js_cluster.check(scene, parts)
+
+
+# ---- a minority's disks
+
+@check("lost disk: the leader's")
+def lost_disk(scene):
+    leader, _, _ = scene.begin()
+    leader.kill()
+    leader.wipe()
+    goes_on_without(scene, leader)
+    scene.restart(leader)
+    scene.verify()
+
+
+@check("old copy: the others run")
+def old_copy(scene):
+    _, old, _ = scene.begin()
+    old.stop()
+    backup = scene.copy(old)
+    scene.restart(old)
+    scene.verify()
+    old.kill()
+    scene.restore(old, backup)
+    scene.restart(old)
+    scene.said(old, WENT_BACK)
+    scene.verify()
+
+
+@check("old copy: all servers were killed", cluster_net.Node.kill, short=True)
+@check("old copy: all servers were ended", cluster_net.Node.stop)
+def old_copy_alone(scene, end):
+    """`old` and `behind` are a majority, and neither has the last messages."""
+    leader, old, behind = scene.begin()
+    old.stop()
+    backup = scene.copy(old)
+    scene.restart(old)
+    scene.wait_whole()
+    limit = time.monotonic() + (2.5 if end is cluster_net.Node.kill else 0.5) # what is known of others is written once a second
+    while time.monotonic() < limit:
+        scene.put(5)
+    end(behind)
+    scene.ask_only(leader, old)
+    scene.put(50)
+    end(leader)
+    end(old)
+    scene.restore(old, backup)
+    scene.restart(old, behind)
+    refuses(scene, behind, "although the only server that has the last ones is away")
+    scene.said(old, WENT_BACK)
+    scene.restart(leader)
+    scene.verify()
+
+
+@check("old copy: a clone of another server's store")
+def clone(scene):
+    """The clone must not vote as the server that it replaces, nor as its original."""
+    leader, cloned, behind = scene.begin()
+    behind.stop()
+    scene.ask_only(leader, cloned)
+    scene.put(50)
+    leader.kill()
+    cloned.kill()
+    scene.restore(cloned, behind.data)
+    scene.restart(cloned, behind)
+    refuses(scene, behind, "although the only server that has the last ones is away")
+    scene.restart(leader)
+    scene.verify()
+
+
+# ---- changes of the leader, partitions, pauses, clocks
+
+@check("change of leader: a publisher is acknowledged, or told that nobody listens", short=True)
+def told_to_retry(scene):
+    """Clients repeat a publish after that status only; an error would reach the application."""
+    scene.begin()
+    for _ in range(3):
+        with scene.client(scene.by_role()[0]) as js:
+            js.publish("$JS.API.STREAM.LEADER.STEPDOWN." + STREAM, "", None, js.inbox())
+            sent = []
+            for _ in range(200):
+                scene.count += 1
+                sent.append((scene.count, scene.send(js, scene.count)))
+                time.sleep(0.0002)
+            for number, inbox in sent:
+                answer = scene.hear(js, number, inbox, SILENCE)
+                expect("error" not in answer, "a publish is refused while the lead moves: %s", answer)
+    scene.verify()
+
+
+@check("partition: the leader is cut off", "both", short=True)
+@check("partition: the leader hears nobody", "in")
+@check("partition: nobody hears the leader", "out")
+def partition(scene, directions):
+    leader, _, _ = scene.begin()
+    scene.isolate(leader, directions)
+    with scene.client(leader) as js:
+        scene.count += 1
+        number, inbox = scene.count, scene.send(js, scene.count)
+        goes_on_without(scene, leader)
+        answer = scene.hear(js, number, inbox, 0.1)
+        expect(not answer.get("seq"), "a leader without a majority acknowledges a message: %s", answer)
+        scene.net.heal()
+        scene.verify()
+        if scene.hear(js, number, inbox, 0.1).get("seq"):
+            scene.has_all("after a late acknowledgement")
+
+
+def seconds_old(text):
+    return time.time() - datetime.datetime.strptime(text[:19] + "+0000", "%Y-%m-%dT%H:%M:%S%z").timestamp()
+
+
+@check("clock: a day ahead from the start", "+1d", "+1d", short=True)
+@check("clock: jumps a day ahead while its server leads", "+0", "+1d")
+@check("clock: a day behind", "-1d", "-1d")
+def clock(scene, first, then):
+    """Its server follows, leads, and leads with only one other. Messages live for an hour, but for one that has two seconds."""
+    wrong = scene.nodes[0]
+    wrong.set_clock(first)
+    scene.begin(max_age=3600 * S, allow_msg_ttl=True)
+    for number in range(6): # its server leads some of them, and has to answer
+        scene.call("STREAM.CREATE.MORE%d" % number, {"name": "MORE%d" % number}, login=load.LOGINS[STREAM])
+    scene.lead(STREAM, scene.nodes[1])
+    scene.put(10)
+    scene.lead(STREAM, wrong)
+    wrong.set_clock(then)
+    scene.said(wrong, "this server's clock is")
+    scene.put(10)
+    scene.nodes[2].kill()
+    scene.ask_only(wrong)
+    with scene.client() as js:
+        began = time.monotonic()
+        seq = wait(lambda: document(js.request("log.brief", "brief", {"Nats-TTL": "2s"})).get("seq"), "a message with a TTL is refused")
+        age = seconds_old(scene.call("STREAM.INFO." + STREAM, {})["state"]["last_ts"])
+        expect(-5 < age < 60, "a message that was just stored is %d s old", age)
+        wait(lambda: js.message(STREAM, seq).get("error", {}).get("err_code") == load.NOT_FOUND, "a message outlives its TTL")
+        expect(time.monotonic() - began > 1, "a message with a TTL of 2 s is gone after %.1f s", time.monotonic() - began)
+    scene.restart(scene.nodes[2])
+    scene.verify()
+
+
+# ---- damage
+
+def flipped_bits(scene, node, seqs=(7, 50, 100)):
+    for seq in seqs:
+        scene.flip(scene.files(node, "*.seg"), seq)
+
+
+def torn_checkpoints(scene, node):
+    for path in scene.files(node, "*.ckpt"):
+        os.truncate(path, os.path.getsize(path) // 2)
+
+
+def flipped_checkpoints(scene, node):
+    for path in scene.files(node, "*.ckpt"):
+        flip_bit(path, 8192 + 16)
+
+
+def missing_segment(scene, node):
+    os.remove(scene.files(node, "*.seg")[0])
+
+
+@check("damage: flipped bits in the leader's messages", flipped_bits, None)
+@check("damage: torn checkpoints", torn_checkpoints, None)
+@check("damage: flipped bits in checkpoints", flipped_checkpoints, None)
+@check("damage: a missing segment", missing_segment, None)
+@check("damage: flipped bits in two replicas", flipped_bits, functools.partial(flipped_bits, seqs=(8, 50, 99)))
+@check("damage: flipped bits in one replica, a missing segment in another", flipped_bits, missing_segment, short=True)
+@check("damage: torn checkpoints in one replica, a missing segment in another", torn_checkpoints, missing_segment)
+def damage(scene, first, second):
+    """In the end the stream is served without the replica that was whole, so the others have been repaired."""
+    leader, one, whole = scene.begin()
+    for _ in range(2): # the log keeps what the older checkpoint lacks
+        scene.put(20)
+        scene.wait_equal()
+        for node in scene.nodes:
+            expect(node.stop() == 0, "%s does not end well", node.name)
+        scene.restart(*scene.nodes)
+    scene.wait_whole()
+    hurt = [(node, harm) for node, harm in ((leader, first), (one, second)) if harm]
+    for node in scene.nodes:
+        node.stop()
+    for node, harm in hurt:
+        harm(scene, node)
+    scene.restart(*scene.nodes)
+    scene.verify()
+    for node, _ in hurt:
+        scene.said(node, "damage")
+    whole.kill()
+    scene.ask_only(leader, one)
+    for node in (leader, one):
+        scene.lead(STREAM, node)
+        scene.has_all(node.name + " without " + whole.name)
+
+
+@check("damage: flipped bits in the logs of two replicas")
+def damaged_logs(scene):
+    """One after the other: a replica that lost entries does not vote until it has them."""
+    for node, seq in zip(scene.begin()[:2], (20, 70)):
+        scene.put(20)
+        node.kill()
+        scene.flip(glob.glob(node.data + "/**/*.wal", recursive=True), seq)
+        scene.restart(node)
+        scene.said(node, "damage")
+        scene.verify()
+
+
+# ---- full, failing and stuck disks
+
+def fill_until_refused(scene, nodes, refused):
+    """A log has room in files that it made earlier: large messages use that up."""
+    for node in nodes:
+        node.need_disk()
+        node.fill()
+    with scene.client(nodes[0]) as js:
+        wait(lambda: refused(document(js.request("log.large", "x" * 900_000, None, 2))), "full disks change nothing", seconds=120)
+
+
+def forget_large(scene):
+    scene.call("STREAM.PURGE." + STREAM, {"filter": "log.large"})
+
+
+@check("disk: the leader's is full")
+def full_disk(scene):
+    leader, _, _ = scene.begin()
+    fill_until_refused(scene, [leader], lambda _: "the disk is full" in leader.log())
+    goes_on_without(scene, leader)
+    fill = iter(range(150)) # more than its log has room for
+    with scene.client() as js:
+        wait(lambda: document(js.request("log.large", "x" * 900_000)).get("seq") and next(fill, None) is None, "the others take no more")
+    forget_large(scene)
+    leader.drain()
+    scene.verify()
+
+
+@check("disk: the leader's is stuck", short=True)
+def stuck_disk(scene):
+    leader, _, _ = scene.begin()
+    leader.freeze(True)
+    goes_on_without(scene, leader)
+    scene.said(leader, "has not ended a write")
+    leader.freeze(False)
+    scene.said(leader, "takes writes again")
+    scene.verify()
+
+
+@check("disk: the leader's fails")
+def failing_disk(scene):
+    """What a failed write left on the disk is unknown, so the server takes part after its next start."""
+    leader, _, _ = scene.begin()
+    leader.break_disk()
+    goes_on_without(scene, leader)
+    scene.said(leader, "the log cannot be written")
+    scene.ask_only(leader)
+    scene.put(10)
+    scene.has_all("through the server without a disk")
+    leader.kill()
+    leader.repair_disk()
+    scene.restart(leader)
+    scene.verify()
+
+
+@check("full disks: of the followers", slice(1, 3))
+@check("full disks: of the leader and a follower", slice(0, 2), short=True)
+@check("full disks: of all", slice(0, 3))
+def full_majority(scene, which):
+    full = scene.begin()[which]
+    scene.consumer("C")
+    fill_until_refused(scene, full, lambda answer: "error" in answer)
+    with scene.client() as js:
+        wait(lambda: "error" in scene.offer(js, 2), "small messages are not refused")
+        for seq in (1, 100):
+            expect(scene.call("STREAM.MSG.GET." + STREAM, {"seq": seq})["message"]["seq"] == seq, "message %d cannot be read", seq)
+        wait(lambda: take(js, "C", 10, lambda seq: True), "no delivery is made and its ack confirmed")
+    scene.call("STREAM.MSG.DELETE." + STREAM, {"seq": 50, "no_erase": True})
+    del scene.acked[50]
+    forget_large(scene)
+    state = scene.call("STREAM.INFO." + STREAM, {"subjects_filter": "log.large"})["state"]
+    expect(not state.get("subjects") and state["num_deleted"] > 0, "a delete and a purge were confirmed: %s", state)
+    for node in full:
+        node.drain()
+    scene.put(10)
+    scene.verify()
+
+
+@check("lost disks: of a majority", short=True)
+def lost_majority(scene):
+    kept, *lost = scene.begin()
+    kept.stop()
+    segments = {path: os.path.getsize(path) for path in scene.files(kept, "*.seg")}
+    for node in lost:
+        node.kill()
+        node.wipe()
+    scene.restart(*scene.nodes)
+    refuses(scene, kept, "after a majority has lost its disks")
+    with scene.client(lost[0]) as js:
+        answer = js.raw("STREAM.CREATE." + STREAM, {"name": STREAM, "subjects": ["log.>"], "num_replicas": 3}, seconds=1)
+        expect(not isinstance(answer, dict) or "config" not in answer, "the stream is made anew: %s", answer)
+    scene.said(kept, "a majority has lost its votes")
+    expect(kept.stop() == 0, "%s does not end well", kept.name)
+    expect(segments == {path: os.path.getsize(path) for path in scene.files(kept, "*.seg")}, "files of the last replica have changed")
+    scene.restart(kept)
+    state = wait(lambda: scene.states().get(STREAM, {}).get(kept.name), "the last replica is gone")
+    expect(state["messages"] == len(scene.acked), "the last replica has %d of %d messages", state["messages"], len(scene.acked))
+
+
+# ---- consumers and reads
+
+def numbers(one):
+    """(how often it was delivered, its sequence)"""
+    return tuple(int(token) for token in one.reply.split(".")[4:6])
+
+
+def take(js, consumer, batch, acks, got=None):
+    """One pull. Adds its deliveries to `got`, and acknowledges the sequences that `acks` likes; those that were confirmed."""
+    confirmed = []
+    for one in js.fetch(STREAM, consumer, {"batch": batch, "expires": S // 4}, batch, 0.5):
+        if one.reply:
+            if got is not None:
+                got.append(numbers(one))
+            answer = js.request(one.reply, "+ACK", None, 1) if acks(numbers(one)[1]) else None
+            if answer is not None and not answer.status:
+                confirmed.append(numbers(one)[1])
+    return confirmed
+
+
+@check("consumer: its leader is cut off", "cut", short=True)
+@check("consumer: its leader is killed", "kill")
+@check("consumer: its leader steps down", "step")
+def consumer(scene, fault):
+    """Odd messages are acknowledged, even ones never. The old leader is asked for messages as long as it takes requests."""
+    scene.begin()
+    scene.consumer("C", ack_wait=S // 2, max_deliver=3)
+    got, confirmed = [], {}
+
+    def pull(node, batch):
+        with scene.client(node) as js:
+            for seq in take(js, "C", batch, lambda seq: seq % 2, got):
+                confirmed.setdefault(seq, len(got))
+
+    for _ in range(2):
+        leader, one, _ = scene.by_role()
+        pull(leader, 30)
+        if fault == "cut":
+            scene.isolate(leader)
+            pull(leader, 30)
+        elif fault == "kill":
+            leader.kill()
+        else:
+            scene.lead(STREAM, one)
+        goes_on_without(scene, leader)
+        pull(one, 30)
+        scene.net.heal()
+        if fault == "kill":
+            scene.restart(leader)
+        scene.wait_whole()
+
+    def is_done():
+        pull(None, 500)
+        about = scene.call("CONSUMER.INFO.%s.C" % STREAM, {})
+        return about["num_pending"] + about["num_ack_pending"] == 0
+    wait(is_done, "the consumer does not come to an end")
+    times = {seq: [count for count, other in got if other == seq] for seq in scene.acked}
+    for seq, counts in times.items():
+        expect(counts, "message %d was never delivered", seq)
+        expect(max(counts) <= 3 and len(set(counts)) == len(counts), "max_deliver is 3, and message %d came as delivery %s", seq, counts)
+    expect(len(confirmed) > 100 and any(len(counts) == 3 for counts in times.values()), "too few acks, or no redeliveries")
+    late = [seq for at, (_, seq) in enumerate(got) if at >= confirmed.get(seq, len(got))]
+    expect(not late, "messages were delivered after their ack was confirmed: %s", late)
+
+
+@check("consumer: without acks it keeps its place when its leader steps down")
+def keeps_place(scene):
+    _, one, _ = scene.begin()
+    scene.consumer("C", ack_policy="none")
+    got = []
+    with scene.client() as js:
+        take(js, "C", 10, lambda seq: False, got)
+        scene.lead(STREAM, one)
+        wait(lambda: take(js, "C", 10, lambda seq: False, got) or len(got) > 10, "the new leader delivers nothing")
+    expect([seq for _, seq in got] == list(range(1, len(got) + 1)), "deliveries: %s", got)
+
+
+@check("pause: a leader that was suspended gives no old reads and deliveries", short=True)
+def suspended(scene):
+    """Its client's requests wait in the socket, and it stays cut off: it takes them for a leader's."""
+    leader, one, _ = scene.begin()
+    scene.consumer("C", ack_wait=3600 * S)
+    with scene.client(leader) as js:
+        inbox = js.inbox()
+        time.sleep(1) # the group goes quiet: a leader with a timer would step down before it reads the requests
+        leader.suspend(True)
+        scene.isolate(leader)
+        js.publish("$JS.API.CONSUMER.MSG.NEXT.%s.C" % STREAM, "10", None, inbox)
+        goes_on_without(scene, leader)
+        with scene.client(one) as other:
+            wait(lambda: take(other, "C", 10, lambda seq: True), "the new leader delivers nothing")
+        last, info, get = max(scene.acked), js.inbox(), js.inbox()
+        js.publish("$JS.API.STREAM.INFO." + STREAM, "", None, info)
+        js.publish("$JS.API.STREAM.MSG.GET." + STREAM, json.dumps({"seq": last}), None, get)
+        leader.suspend(False)
+        answer = document(js.take(load.is_answer(get), SILENCE))
+        expect(answer.get("error", {}).get("err_code") != load.NOT_FOUND, "an acknowledged message is not found")
+        answer = document(js.take(load.is_answer(info), 0.5))
+        expect(not answer.get("cluster", {}).get("leader") or answer["state"]["last_seq"] >= last, "a leader tells an old state: %s", answer)
+        stale = js.take(lambda one: isinstance(one, load.Message) and one.reply.startswith("$JS.ACK."), 0.1)
+        expect(stale is None, "a message is delivered after its ack was confirmed: %s", stale and stale.reply)
+    scene.net.heal()
+    scene.verify()
+
+
+@check("read: sees the last acknowledged message while the lead moves")
+def reads(scene):
+    scene.begin()
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(scene.client(node)) for node in scene.nodes]
+        leaders = set()
+        for turn in range(300):
+            if turn % 20 == 0:
+                clients[0].publish("$JS.API.STREAM.LEADER.STEPDOWN." + STREAM, "", None, clients[0].inbox())
+            seq = scene.offer(clients[turn % 3], 0.5).get("seq", 0)
+            about = document(clients[(turn + 1) % 3].request("$JS.API.STREAM.INFO." + STREAM, "", None, 2))
+            if seq and about.get("cluster", {}).get("leader"):
+                leaders.add(about["cluster"]["leader"])
+                expect(about["state"]["last_seq"] >= seq, "%d was acknowledged, the leader then has %d", seq, about["state"]["last_seq"])
+            found = document(clients[(turn + 2) % 3].request("$JS.API.STREAM.MSG.GET." + STREAM, json.dumps({"seq": seq or 1}), None, 2))
+            expect(found.get("error", {}).get("err_code") != load.NOT_FOUND, "%d was acknowledged, and is not found", seq)
+    expect(len(leaders) > 1, "the lead has not moved")
+    scene.verify()
+
+
+# ---- the program
+
+def run_one(options):
+    """In a process of its own: prints one line, which begins with ok, FAIL or SKIP."""
+    began, scene, directory = time.monotonic(), None, None
+    try:
+        cluster_net.enter()
+        servers.stop_servers_at_exit()
+        directory = tempfile.mkdtemp(prefix="js-matrix-", dir=options.directory or os.getcwd())
+        scene = Scene(options, directory, 1)
+        CHECKS[options.check](scene)
+        word, text = "ok  ", "%.1f s" % (time.monotonic() - began)
+    except Skipped as why:
+        word, text = "SKIP", str(why)
+    except (Wrong, servers.ServerError) as problem:
+        word, text = "FAIL", "%s (stores and logs are kept: %s)" % (problem, directory)
+    finally:
+        if scene is not None:
+            scene.end()
+    if word != "FAIL" and directory:
+        shutil.rmtree(directory, ignore_errors=True)
+    print("%s js_matrix %s: %s" % (word, options.check, text))
+    return 0
+
+
+def spawn(options, name):
+    done = subprocess.run([sys.executable, os.path.abspath(__file__), "--server", options.server, "--directory", options.directory, "--check", name],
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+    lines = [line for line in done.stdout.splitlines() if line.startswith(("ok   ", "SKIP "))]
+    failed = done.returncode != 0 or not lines
+    print(lines[-1] if not failed else done.stdout.rstrip() if done.returncode == 0 else "FAIL js_matrix %s:\n%s" % (name, done.stdout), flush=True)
+    return "FAIL" if failed else lines[-1][:4]
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--server", required=True)
+    parser.add_argument("--short", action="store_true")
+    parser.add_argument("--only", default="", help="checks whose name contains this")
+    parser.add_argument("--jobs", type=int, default=3, help="checks that run side by side")
+    parser.add_argument("--directory", default="", help="where to store (a real disk); default: here")
+    parser.add_argument("--check", help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    options.jetstream = ""
+    if options.check:
+        return run_one(options)
+    names = [name for name in CHECKS if options.only in name and (name in SHORT or not options.short)]
+    with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
+        words = list(pool.map(functools.partial(spawn, options), names))
+    print("%d passed, %d failed, %d skipped" % (words.count("ok  "), words.count("FAIL"), words.count("SKIP")))
+    return 1 if "FAIL" in words else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
