@@ -1,7 +1,7 @@
 #!/bin/sh
 # Interop tests: real clients and raw exchanges against a ringbus binary.
 #
-#   run.sh [--ringbus PATH] [--streams-ringbus PATH] [--only py|streams|c|js|go|etcd|clients] [--without-uring]
+#   run.sh [--ringbus PATH] [--streams-ringbus PATH] [--only py|streams|c|js|go|etcd|clients] [--without-uring] [--replicas]
 #
 # py  raw TCP exchanges compared byte by byte with the real nats-server where it is installed
 #     ($NATS_SERVER, PATH, ~/go/bin), else with the recorded bytes; logins, accounts, TLS and
@@ -16,6 +16,7 @@
 #
 # A binary with slow checks ends where a turn takes too many steps. --streams-ringbus: the one for "streams".
 # --without-uring starts each ringbus as in a container whose seccomp profile refuses io_uring: epoll serves.
+# --replicas runs only the JetStream programs of the clients and the nats tool, on three servers with three replicas.
 #
 # A part whose client cannot be had is skipped with a line that says why. Servers listen on loopback
 # ports of their own choice and are ended by pid. The last line is
@@ -27,9 +28,10 @@ ringbus=$here/../../build/ringbus
 streams_ringbus=
 only=
 without_uring=
+replicas=
 
 usage() {
-    echo "usage: $0 [--ringbus PATH] [--streams-ringbus PATH] [--only py|streams|c|js|go|etcd|clients] [--without-uring]" >&2
+    echo "usage: $0 [--ringbus PATH] [--streams-ringbus PATH] [--only py|streams|c|js|go|etcd|clients] [--without-uring] [--replicas]" >&2
     exit 2
 }
 
@@ -41,11 +43,12 @@ while [ $# -gt 0 ]; do
     --only) [ $# -ge 2 ] || usage; only=$2; shift 2 ;;
     --only=*) only=${1#*=}; shift ;;
     --without-uring) without_uring=1; shift ;;
+    --replicas) replicas=1; only=replicas; shift ;;
     *) usage ;;
     esac
 done
 [ "$only" != streams ] || ringbus=${streams_ringbus:-$ringbus}
-case $only in '' | py | streams | c | js | go | etcd | clients) ;; *) usage ;; esac
+case $only in '' | py | streams | c | js | go | etcd | clients | replicas) ;; *) usage ;; esac
 if [ ! -x "$ringbus" ] || [ -d "$ringbus" ]; then
     echo "$ringbus is no program; build first or use --ringbus PATH" >&2
     exit 2
@@ -105,6 +108,7 @@ add_counts() { # name, counts
 run() { # name, command...
     name=$1
     shift
+    [ -z "$replicas" ] || [ "${name#js_}" != "$name" ] || return 0
     mkfifo "$work/pipe" || exit 1
     tee "$work/output" <"$work/pipe" &
     tee_pid=$!
@@ -175,7 +179,7 @@ run_logins() { # name, program...
 run_jetstream() { # name, program...
     name=$1
     shift
-    run "$name" python3 "$here/py/js_clients.py" "$name" --server "$ringbus" -- "$@"
+    run "$name" python3 "$here/py/js_clients.py" "$name" --server "$ringbus" ${replicas:+--replicas --oracle none} -- "$@"
 }
 
 run_cli() {
@@ -342,6 +346,14 @@ clients)
     run_js
     run_go
     run_etcd
+    ;;
+replicas)
+    export PYTHONDONTWRITEBYTECODE=1
+    run_cli
+    run_nats_py
+    run_c
+    run_js
+    run_go
     ;;
 *) "run_$only" ;;
 esac

@@ -21,6 +21,7 @@ import argparse
 import base64
 import concurrent.futures
 import fnmatch
+import functools
 import itertools
 import json
 import os
@@ -38,6 +39,7 @@ import wire
 
 CONFIG = 'server_name: one\njetstream { store_dir: "STORE", %s }\n%s\n'
 AT_ONCE = 6
+RECORD_COUNTS = {}  # that are expected of each scenario
 REFUSAL = "not supported by ringbus yet"
 SILENCE = 0.35  # seconds; for answers that must not come
 ANSWER = 6.0    # for answers that must
@@ -324,11 +326,15 @@ def records(messages):
 
 def wait_for(question, seconds=ANSWER, step=0.05):
     """Asks until the answer is true; the last answer."""
-    limit = time.monotonic() + seconds
+    limit, first = time.monotonic() + seconds, True
     while True:
         answer = question()
         if answer or time.monotonic() > limit:
             return answer
+        if first:
+            began, first = time.monotonic(), False
+            replicas.while_waiting()
+            limit += time.monotonic() - began
         time.sleep(step)
 
 
@@ -344,14 +350,16 @@ def scenario(settings="", config="", **options):
     """settings: inside jetstream { }; config: further lines. run(js, rec) or run(js, rec, running)."""
     def register(run):
         def whole(running):
-            records = {}
+            records, login = {}, options.get("login", {})
+            mover = replicas.Mover(run.__name__, RECORD_COUNTS.get(run.__name__, 0), functools.partial(Js, running), login)
 
             def rec(label, record):
                 if label in records:
                     raise AssertionError("two records are called %r" % label)
                 records[label] = record
+                mover.after_record()
 
-            with Js(running, **options.get("login", {})) as js:
+            with Js(running, **login) as js:
                 try:
                     run(js, rec, *([running] if run.__code__.co_argcount == 3 else []))
                 except Refused as refused:
@@ -460,6 +468,7 @@ def main(name, doc, refused=(), differs=()):
     if os.path.exists(path):
         with open(path, encoding="utf-8") as file:
             expected = replicas.masked(json.load(file))
+    RECORD_COUNTS.update({scenario_name: len(one) for scenario_name, one in expected.items()})
     chosen = [item for item in compare.SCENARIOS if not options.only or options.only in item.name]
     why = has_jetstream(options.server)
     if why:

@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
 """A client's JetStream script against the server and nats-server: what the client saw, record by record.
 
-  js_clients.py NAME --server PATH [--oracle PATH|none] [--record] -- PROGRAM [ARGUMENT...]
+  js_clients.py NAME --server PATH [--oracle PATH|none] [--record] [--replicas] -- PROGRAM [ARGUMENT...]
 
 PROGRAM gets HOST and PORT, and prints a line of JSON for each thing it saw: ["label", value]. Its exit code must be 0. Values
 are compared without ids, times and names of the moment, with each other and with expected/NAME.json. When it prints "restart" the
 server is killed and started again on what it left, and the program is told its new port.
 """
 
+import contextlib
 import json
 import subprocess
 import sys
@@ -15,6 +16,8 @@ import tempfile
 import threading
 
 import jetstream
+import replicas
+import replicas_proxy
 from jetstream import scenario
 
 SECONDS = 120
@@ -28,8 +31,9 @@ def main():
 
     @scenario()
     def client(js, rec, running):
-        with tempfile.TemporaryFile() as errors, subprocess.Popen(
-                program + [running.server.host, str(running.server.port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+        proxy = replicas_proxy.before(running) if replicas.is_on() and running.ringbus else contextlib.nullcontext()
+        with proxy as port, tempfile.TemporaryFile() as errors, subprocess.Popen(
+                program + [running.server.host, str(port or running.server.port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                 stderr=errors) as process:
             timer = threading.Timer(SECONDS, process.kill)
             timer.start()
@@ -41,7 +45,7 @@ def main():
                     rec(label, jetstream.masked(value))
                 elif line == b"restart\n":
                     jetstream.restart(running)
-                    process.stdin.write(b"%d\n" % running.server.port)
+                    process.stdin.write(b"%d\n" % (port or running.server.port))
                     process.stdin.flush()
             code = process.wait()
             timer.cancel()

@@ -1,12 +1,16 @@
 """Runs scenarios of one server on a cluster of three, where each stream has three replicas (jetstream.py --replicas).
 
 Clients meet the servers in turn, so most requests and messages go through one that does not lead. What clients see must be what
-one server shows; only names of servers, and who leads, are left out.
+one server shows; only names of servers, and who leads, are left out. Between a scenario's records, and while it waits, the leads of its
+streams and that of the meta group go to other servers.
 """
 
 import fnmatch
+import functools
 import itertools
+import json
 import re
+import threading
 import time
 
 import compare
@@ -30,14 +34,35 @@ OTHER = (
     "life/*created*", "life/created*", "*/restore", "with_domain/*", "across_accounts/*",  # more advisories, and another order
     "traced/*",  # messages come through other servers
     "pinned/advisories", "pin/advisories",  # there is one more, about the leader
+    "client/account info*", "client/* info as text", "client/* report", "client/kv add", "client/kv status", "client/add stream",  # show replicas
     "shutdown/told",  # the others go on
 )
+# Scenarios that rely on what only a leader knows, or count requests: the lead of their streams stays.
+STILL = (
+    "commits", "configured_limits", "configured_total", "flow", "pings", "gaps", "refused", "subjects",  # batches that are open
+    "flow_control_policy",  # a request of flow control that is open
+    "max_ack_pending", "acks_in_force", "ends_when_full_before", "overflow", "stale_requests",  # pull requests that wait
+    "pin", "pinned", "passed_over", "acks", "nobody_listens",  # pins, NAKs, a backup under way
+    "consumer_life",  # counts requests
+)
+# Scenarios whose records have to follow each other within a second: leads move only while they wait.
+TIMED = (
+    "deduplication", "markers", "made_by_others",
+)
+MOVES = 4  # in a scenario after records, and as many while it waits
+STREAMS_MAX = 12  # whose leads move
+SYSTEM = {"user": "sys", "pass": "sys"}
 _on = []
+_thread = threading.local()
 
 
 def begin():
     _on.append(True)
     compare.SERVERS["start"] = Three
+
+
+def is_on():
+    return bool(_on)
 
 
 def at_once(servers_at_once):
@@ -55,7 +80,7 @@ def asked(subject, body):
 def comparable(name, records):
     """Without those in which a cluster differs."""
     return {label: one for label, one in records.items()
-            if not _on or not any(fnmatch.fnmatch("%s/%s" % (name, label), pattern) for pattern in OTHER)}
+            if not _on or not matches("%s/%s" % (name, label), OTHER)}
 
 
 def masked(value):
@@ -64,8 +89,79 @@ def masked(value):
         return value
     if isinstance(value, dict):
         return {key: 1 if key == "num_replicas" and one == 3 else masked(one) for key, one in value.items()
-                if key not in ("cluster", "server", "leader", "replicas")}
+                if key not in ("cluster", "server", "leader", "replicas") and (key, one) != ("user", "nats-nobody")}
     return [masked(one) for one in value] if isinstance(value, list) else value
+
+
+def matches(name, patterns):
+    return any(fnmatch.fnmatch(name, pattern) for pattern in patterns)
+
+
+class Mover:
+    """Moves leads in the scenario of this thread; connect(**login) makes a Js."""
+
+    def __init__(self, name, record_count, connect, login):
+        self.name, self.connect, self.login = name, connect, login
+        self.stride, self.records, self.waits = record_count // MOVES + 1, 0, 0
+        _thread.mover = self
+
+    def after_record(self):
+        self.records += 1
+        if self.records % self.stride == 0 and not matches(self.name, TIMED):
+            self.move()
+
+    def move(self):
+        if not _on or self.name == "client":  # a client's program goes on meanwhile, and repeats no request
+            return
+        with self.connect(**SYSTEM) as js:
+            if "PONG" in js.said:  # else the scenario has accounts of its own
+                move_all(js, {"META.LEADER.STEPDOWN": functools.partial(meta_leader, js)})
+        if not matches(self.name, STILL):
+            with self.connect(**self.login) as js:
+                names = (ask(js, "STREAM.NAMES").get("streams") or [])[:STREAMS_MAX]
+                move_all(js, {"STREAM.LEADER.STEPDOWN." + name: functools.partial(stream_leader, js, name) for name in names})
+        time.sleep(SETTLE_SECONDS / 5)  # until all servers know where the streams' subjects are heard
+
+
+def move_all(js, groups):
+    """`groups`: {request: function that names the leader}. Returns when each has another one."""
+    before = {subject: leader for subject, leader_of in groups.items() if (leader := leader_of())}
+    limit, next_request = time.monotonic() + MEET_SECONDS, 0.0
+    while before:
+        if time.monotonic() > limit:
+            raise AssertionError("leads do not move: %s" % before)
+        if time.monotonic() > next_request:
+            next_request = time.monotonic() + 5
+            for subject in before:
+                ask(js, subject)
+        time.sleep(0.02)
+        before = {subject: leader for subject, leader in before.items() if groups[subject]() in ("", leader)}
+
+
+def while_waiting():
+    """The scenario of this thread waits for something that its server does by itself: another leader has to do that."""
+    mover = getattr(_thread, "mover", None)
+    if mover is not None and mover.waits < MOVES:
+        mover.waits += 1
+        mover.move()
+
+
+def ask(js, subject, prefix="$JS.API."):
+    one = js.request(prefix + subject, seconds=1)
+    return json.loads(one.body) if one is not None and one.body else {}
+
+
+def meta_leader(js):
+    about = ask(js, js.client.info["server_id"] + ".JSZ", "$SYS.REQ.SERVER.").get("data") or {}
+    return about.get("meta_cluster", {}).get("leader", "")
+
+
+def stream_leader(js, name):
+    """Empty: not known. None: the stream has one replica, or is gone."""
+    about = ask(js, "STREAM.INFO." + name)
+    if about.get("error", {}).get("code") == 404 or about.get("config", {}).get("num_replicas") == 1:
+        return None
+    return about.get("cluster", {}).get("leader", "")
 
 
 class Three(servers.Server):
@@ -78,7 +174,9 @@ class Three(servers.Server):
         for name, port in zip(NAMES, ports):
             text = config.replace("server_name: one", "server_name: " + name)
             text = re.sub(r'store_dir: "([^"]*)"', r'store_dir: "\1/%s"' % name, text)
-            texts.append(text + '\ncluster { name: C, listen: "127.0.0.1:%d", routes: [%s] }\n' % (port, routes))
+            if not re.search(r"accounts|authorization", text):
+                text += "\naccounts { $SYS { users: [{user: %(user)s, password: %(pass)s}] } }" % SYSTEM
+            texts.append(text + '\ncluster { name: C, no_advertise: true, listen: "127.0.0.1:%d", routes: [%s] }\n' % (port, routes))
         super().__init__(binary, config=texts[0], args=args)
         self.others = [servers.Server(binary, config=text, args=args) for text in texts[1:]]
         self.turn = itertools.count()
