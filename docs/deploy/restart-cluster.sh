@@ -30,7 +30,7 @@ examine() {
     done
 }
 
-patience=10 # seconds: a cluster that has just begun, or has changed its leader, is soon healthy
+patience=$((limit < 10 ? limit : 10)) # seconds: a cluster that has just begun, or has changed its leader, is soon healthy
 while wrong=$(examine "$@") && [ -n "$wrong" ] && [ "$patience" -gt 0 ]; do
     patience=$((patience - 1))
     sleep 1

@@ -1,16 +1,20 @@
 #!/usr/bin/env python3
-"""Restarts three servers with docs/deploy/restart-cluster.sh while a client publishes into a stream with three replicas.
+"""The runbooks of docs/cluster.md while a client publishes: from one server with a store of release 51561d7 to three replicas of its
+streams, then restarts with docs/deploy/restart-cluster.sh.
 
   restart.py --server PATH
 
-Each message that was acknowledged must be there once. The script must not touch a cluster that is not healthy, and must stop at a
-server that does not return. This program is the script's "ssh", too: restart.py MACHINE COMMAND, with the folder in RINGBUS_TEST.
+Each message that was acknowledged must be there once, and all that the old release stored, also without the first server. The script must not
+touch a cluster that is not healthy, and must stop at a server whose replicas do not become current. This program is the script's "ssh", too:
+restart.py MACHINE COMMAND, with the folder in RINGBUS_TEST.
 """
 
 import json
 import os
+import signal
 import subprocess
 import sys
+import tarfile
 import tempfile
 import threading
 import time
@@ -19,11 +23,16 @@ import urllib.request
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "interop", "py"))
+sys.path.insert(0, os.path.join(HERE, "..", "compat"))
+import check_store  # noqa: E402 pylint: disable=wrong-import-position
+import kit  # noqa: E402 pylint: disable=wrong-import-position
 import natsclient  # noqa: E402 pylint: disable=wrong-import-position
 import server as servers  # noqa: E402 pylint: disable=wrong-import-position
 from ports import free_ports  # noqa: E402 pylint: disable=wrong-import-position
 
 SCRIPT = os.path.join(HERE, "..", "..", "docs", "deploy", "restart-cluster.sh")
+OLD_STORE = os.path.join(HERE, "..", "compat", "store-51561d7-kill.tar.gz")
+LOADED = "MANY"  # the stream of that store that gets the messages
 NAMES = ("n1", "n2", "n3")
 CONFIG = """
 server_name: %s
@@ -31,24 +40,29 @@ http: "127.0.0.1:%d"
 lame_duck_duration: "30s"
 lame_duck_grace_period: "1s"
 jetstream { store_dir: "%s" }
-cluster { name: C, listen: "127.0.0.1:%d", routes: [%s] }
 """
+CLUSTER = 'cluster { name: C, listen: "127.0.0.1:%d", routes: [%s] }'
+GROW_SECONDS = 120.0
 ANSWER_SECONDS = 2.0
 LOST_SECONDS = 20.0
+
+
+def health(folder, machine):
+    with open(os.path.join(folder, machine), encoding="ascii") as file:
+        port = int(file.read())
+    try:
+        with urllib.request.urlopen("http://127.0.0.1:%d/healthz" % port, timeout=10) as answer:
+            return answer.read().decode().strip()
+    except urllib.error.HTTPError as error:
+        return error.read().decode()
+    except OSError as error:
+        return str(error)
 
 
 def run_command(folder, machine, command):
     """What ssh would do."""
     if command.startswith("curl"):
-        with open(os.path.join(folder, machine), encoding="ascii") as file:
-            port = int(file.read())
-        try:
-            with urllib.request.urlopen("http://127.0.0.1:%d/healthz" % port, timeout=10) as answer:
-                print(answer.read().decode())
-        except urllib.error.HTTPError as error:
-            print(error.read().decode())
-        except OSError as error:
-            print(error)
+        print(health(folder, machine))
         return 0
     order = os.path.join(folder, "restart-" + machine)
     with open(order, "w", encoding="ascii"):
@@ -59,32 +73,37 @@ def run_command(folder, machine, command):
 
 
 class Cluster:
-    """Three servers, restarted when the script says so."""
+    """Three servers, restarted when the script says so. At first only n1 runs, without a cluster."""
 
     def __init__(self, binary, folder):
         self.folder, self.ended = folder, False
         routes, monitors = free_ports(3), free_ports(3)
         urls = ", ".join('"nats://127.0.0.1:%d"' % port for port in routes)
         self.ports = dict(zip(NAMES, free_ports(3)))
-        self.servers = {}
+        self.servers, self.configs, self.asker = {}, {}, Publisher(list(self.ports.values()))
         for name, route, monitor in zip(NAMES, routes, monitors):
-            config = CONFIG % (name, monitor, os.path.join(folder, "store-" + name), route, urls)
+            config = CONFIG % (name, monitor, os.path.join(folder, "store-" + name))
+            self.configs[name] = config + CLUSTER % (route, urls)
+            config = config if name == "n1" else self.configs[name]
             self.servers[name] = servers.Server(binary, config=config, base_args=("-a", "127.0.0.1", "-p", str(self.ports[name])))
             with open(os.path.join(folder, name), "w", encoding="ascii") as file:
                 file.write(str(monitor))
-        for one in self.servers.values():
-            one.start()
+        self.servers["n1"].start()
         self.thread = threading.Thread(target=self.obey, daemon=True)
         self.thread.start()
+
+    def restart(self, name, config):
+        one = self.servers[name]
+        one.stop(signal.SIGUSR2)  # as the unit does
+        one.lines, one.config = [], config
+        one.start()
 
     def obey(self):
         while not self.ended:
             for name, one in self.servers.items():
                 order = os.path.join(self.folder, "restart-" + name)
                 if os.path.exists(order):
-                    one.stop(12)  # SIGUSR2, as the unit does
-                    one.lines = []
-                    one.start()
+                    self.restart(name, one.config)
                     os.unlink(order)
             time.sleep(0.02)
 
@@ -101,7 +120,8 @@ class Publisher(threading.Thread):
     def __init__(self, ports):
         super().__init__(daemon=True)
         self.ports, self.ended, self.count, self.longest = ports, False, 0, 0.0
-        self.client, self.at = None, 0
+        self.heard = b""  # in place of the last answer that was wanted
+        self.client, self.at, self.inbox = None, 0, b"_INBOX.%d" % id(self)
 
     def connect(self):
         while True:
@@ -109,7 +129,7 @@ class Publisher(threading.Thread):
             try:
                 self.client = natsclient.Client(("127.0.0.1", self.ports[self.at % len(self.ports)]))
                 self.client.connect(headers=True, no_responders=True)
-                self.client.send(b"SUB _INBOX.p 1\r\n")
+                self.client.send(b"SUB %s 1\r\n" % self.inbox)
                 return
             except (OSError, AssertionError):
                 time.sleep(0.05)
@@ -126,6 +146,7 @@ class Publisher(threading.Thread):
                 self.client.receive(0.1)
             return True
         except OSError:
+            self.heard = self.client.stream
             self.client.sock.close()
             time.sleep(0.05)
             self.connect()
@@ -133,7 +154,7 @@ class Publisher(threading.Thread):
 
     def publish(self, number):
         head = b"NATS/1.0\r\nNats-Msg-Id: %d\r\n\r\n" % number
-        return b"HPUB s _INBOX.p %d %d\r\n%s%d\r\n" % (len(head), len(head) + len(b"%d" % number), head, number)
+        return b"HPUB many.load %s %d %d\r\n%s%d\r\n" % (self.inbox, len(head), len(head) + len(b"%d" % number), head, number)
 
     def run(self):
         while not self.ended:
@@ -149,14 +170,14 @@ def api(publisher, subject, body):
     """An answer of the JetStream API that is no error, within several attempts: a new cluster needs a moment."""
     text = json.dumps(body).encode()
     for _ in range(100):
-        if publisher.ask(b"PUB $JS.API.%s _INBOX.p %d\r\n%s\r\n" % (subject.encode(), len(text), text), b'"type"'):
+        if publisher.ask(b"PUB $JS.API.%s %s %d\r\n%s\r\n" % (subject.encode(), publisher.inbox, len(text), text), b'"type"'):
             while not publisher.client.stream.endswith(b"}\r\n"):
                 publisher.client.receive(0.1)
             answer = json.loads(publisher.client.stream.split(b"\r\n", 1)[1])
             if "error" not in answer:
                 return answer
             time.sleep(0.1)
-    raise AssertionError("no answer to " + subject)
+    raise AssertionError("no answer to %s: %r" % (subject, publisher.heard))
 
 
 def run_script(folder, *args):
@@ -165,27 +186,101 @@ def run_script(folder, *args):
     return done.returncode, (done.stdout + done.stderr).decode()
 
 
+def stored(port):
+    """All streams with their messages and consumers, but for where they are."""
+    client = kit.Client(port)
+    streams = check_store.observe(client)
+    client.close()
+    for one in streams.values():
+        for part in (one, *one["consumers"].values()):
+            part.pop("cluster", None)
+            part["config"].pop("num_replicas", None)
+    return streams
+
+
+def grow(cluster, publisher, streams):
+    """The runbook "From one server to three"."""
+    for name in NAMES[1:]:
+        cluster.servers[name].start()
+    cluster.restart("n1", cluster.configs["n1"])
+    for name in streams:
+        api(cluster.asker, "STREAM.UPDATE." + name, {**api(cluster.asker, "STREAM.INFO." + name, {})["config"], "num_replicas": 3})
+    limit, before = time.monotonic() + GROW_SECONDS, publisher.count
+    for name in streams:
+        while [one["current"] for one in api(cluster.asker, "STREAM.INFO." + name, {})["cluster"].get("replicas", [])] != [True, True]:
+            assert time.monotonic() < limit, "the replicas of %s do not become current" % name
+            time.sleep(0.05)
+    while publisher.count == before:
+        assert publisher.is_alive(), "no message is acknowledged"
+        time.sleep(0.05)
+
+
+def compare(cluster, publisher, before):
+    """n1 is gone, with the only disk that the old release has written."""
+    for name in before:
+        limit = time.monotonic() + GROW_SECONDS
+        while api(cluster.asker, "STREAM.INFO." + name, {})["cluster"].get("leader") not in NAMES[1:]:
+            assert time.monotonic() < limit, "%s has no leader" % name
+            time.sleep(0.05)
+    after = stored(cluster.ports["n2"])
+    old, new = before.pop(LOADED), after.pop(LOADED)
+    assert new["state"]["messages"] == old["state"]["messages"] + publisher.count, "%d messages were there, %d were acknowledged, %d are there" % (
+        old["state"]["messages"], publisher.count, new["state"]["messages"])
+    assert old["messages"].items() <= new["messages"].items(), "messages of the old release have changed"
+    for name, one in old["consumers"].items():
+        for key in ("delivered", "ack_floor", "num_ack_pending"):
+            assert one[key] == new["consumers"][name][key], "consumer %s: %s was %s, and is %s" % (name, key, one[key], new["consumers"][name][key])
+    wrong = check_store.compare(before, after, "streams")
+    assert not wrong, "\n".join(wrong)
+
+
+def check_stops(cluster):
+    """n1 is gone. It returns, and is cut off from the others by its next restart."""
+    code, text = run_script(cluster.folder, "-t", "2")
+    assert code == 1 and "nothing was restarted" in text and "n1: " in text, text
+    cluster.restart("n1", cluster.configs["n1"])
+    cluster.servers["n1"].config = cluster.configs["n1"].replace("name: C,", "name: C, authorization { user: other, password: other },")
+    wait_healthy(cluster)
+    pid = cluster.servers["n2"].pid
+    code, text = run_script(cluster.folder, "-t", "2")
+    assert code == 1 and "stopped after n1" in text and "n1: " in text and "JetStream" in text, text
+    assert cluster.servers["n2"].pid == pid, "the next server was restarted"
+
+
+def wait_healthy(cluster):
+    limit = time.monotonic() + GROW_SECONDS
+    while wrong := [text for name in NAMES if (text := health(cluster.folder, name)) != '{"status":"ok"}']:
+        assert time.monotonic() < limit, wrong
+        time.sleep(0.1)
+
+
 def main():
     binary = sys.argv[sys.argv.index("--server") + 1]
     servers.stop_servers_at_exit()
     with tempfile.TemporaryDirectory() as folder:
+        with tarfile.open(OLD_STORE) as packed:
+            packed.extractall(folder)
+        os.rename(os.path.join(folder, "store"), os.path.join(folder, "store-n1"))
         cluster = Cluster(binary, folder)
+        cluster.asker.connect()
+        api(cluster.asker, "STREAM.DELETE.LAZY", {})  # persist_mode async is for one replica
+        before = stored(cluster.ports["n1"])
         publisher = Publisher(list(cluster.ports.values()))
         publisher.connect()
-        api(publisher, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3, "storage": "file"})
         publisher.start()
+        grow(cluster, publisher, before)
+        growing, publisher.longest = publisher.longest, 0.0
         code, text = run_script(folder, "-t", "60")
         assert code == 0 and "restarted: n1 n2 n3" in text, text
+        assert publisher.is_alive(), "a message was not acknowledged within %d s" % LOST_SECONDS
         publisher.ended = True
         publisher.join()
-        state = api(publisher, "STREAM.INFO.S", {})["state"]
-        assert state["messages"] == publisher.count > 0, "%r, but %d were acknowledged" % (state, publisher.count)
-        cluster.servers["n2"].stop()
-        code, text = run_script(folder)
-        assert code == 1 and "nothing was restarted" in text and "n2: " in text, text
-        cluster.servers["n2"].start()
+        cluster.servers["n1"].stop(signal.SIGKILL)
+        compare(cluster, publisher, before)
+        check_stops(cluster)
         cluster.stop()
-    print("deploy restart: passed; %d messages, the longest wait %.1f s" % (publisher.count, publisher.longest))
+    print("deploy restart: passed; %d messages, the longest wait %.1f s on the way to a cluster, %.1f s during restarts" % (
+        publisher.count, growing, publisher.longest))
 
 
 if "RINGBUS_TEST" in os.environ:
