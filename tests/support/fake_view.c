@@ -543,9 +543,24 @@ static enum rb_err collect(void *ctx, const struct rb_snapshot_request *request,
     return RB_OK;
 }
 
+/* Traffic that rises and falls. */
+static void sample(void *ctx, struct rb_history_sample *ret_sample)
+{
+    struct fake_view *fake = ctx;
+    uint64_t number = atomic_fetch_add(&fake->sample_count, 1);
+    uint64_t msgs = number * 1000 + number % 5 * 150;
+    *ret_sample = (struct rb_history_sample){ .in_msgs = msgs,
+                                              .out_msgs = 2 * msgs,
+                                              .in_bytes = 128 * msgs,
+                                              .out_bytes = 256 * msgs,
+                                              .js_published = msgs / 2,
+                                              .js_delivered = msgs / 3,
+                                              .conns = 3 };
+}
+
 struct rb_monitor_source fake_source(struct fake_view *fake)
 {
     return (struct rb_monitor_source){
-        .ctx = fake, .open = open_view, .collect = collect, .close = close_view
+        .ctx = fake, .open = open_view, .collect = collect, .close = close_view, .sample = sample
     };
 }

@@ -27,6 +27,7 @@ struct fake_view {
     bool port;                     /* the first shard has a DPDK port */
     bool stream_broken;            /* the second one is offline */
     uint32_t open_count;           /* views that were opened and not closed */
+    _Atomic uint32_t sample_count; /* samples taken for the history */
     uint32_t many_conns;           /* connections in addition to the usual ones */
 };
 

@@ -211,6 +211,7 @@ unit_tests = {
     'docs': [lib_server, files('../support/docs_rig.c', '../support/fake_view.c')],
     'docs_options': [lib_server, files('../support/docs_rig.c', '../support/fake_view.c')],
     'metrics_text': [lib_server, files('../support/fake_view.c')],
+    'history': [lib_server, []],
     'http_server': [lib_server, []],
     'monitor': [lib_server, files('../support/fake_view.c', '../support/tls_pair.c')],
     'probe': [lib_server, files('../support/fake_view.c')],

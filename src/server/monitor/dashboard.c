@@ -126,6 +126,10 @@ bool rb_doc_dashboardz(const struct rb_monitor_view *view, struct rb_json_out *j
     rb_json_out_array_end(json);
     set_top(view, json);
     rb_doc_js_glance(view, json);
+    if (view->history != NULL) {
+        rb_json_out_key(json, "history");
+        rb_history_write(view->history, json);
+    }
     rb_json_out_object_end(json);
     return true;
 }

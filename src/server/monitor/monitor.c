@@ -5,7 +5,9 @@
  * 2. A second thread makes the pages, one at a time; shards are only asked for snapshots. /healthz
  *    is made on the first one, so that a probe is answered while a page of many connections takes
  *    its time.
- * 3. The transport lives on the thread; only its factory's wake() is called from outside.
+ * 3. Between pages the second thread samples the counters for the history, which no other thread
+ *    reads.
+ * 4. The transport lives on the thread; only its factory's wake() is called from outside.
  */
 #include "server/monitor/monitor.h"
 
@@ -13,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "base/list.h"
 #include "ringbus/check.h"
@@ -22,12 +25,14 @@
 
 #define PORT_TRIES 16 /* to find a free port that both addresses have */
 #define PATH_MAX_BYTES 512
+#define NS_PER_S 1000000000
 
 /* The state of a thread that makes pages; each has its own. */
 struct reader {
     struct rb_monitor *monitor;
     struct rb_monitor_source source;
     struct rb_process_usage usage;
+    const struct rb_history *history; /* NULL: another thread has it */
 };
 
 /* A request for the second thread. */
@@ -47,6 +52,7 @@ struct rb_monitor {
     struct rb_transport *transport;
     struct rb_http_server *server;
     struct reader pages, health;
+    struct rb_history history;
     struct rb_counter requests[RB_PAGE_COUNTED];
     pthread_t thread, maker;
     pthread_mutex_t lock;
@@ -139,6 +145,7 @@ static bool open_view(struct reader *reader, struct rb_monitor_view *view,
     view->https_port = monitor->secure ? monitor->port : 0;
     rb_monitor_requests(monitor, counts);
     view->http_requests = counts;
+    view->history = reader->history;
     return true;
 }
 
@@ -257,16 +264,32 @@ static void make_page(struct reader *reader, const struct page *page, struct rb_
     reader->source.close(reader->source.ctx, &view);
 }
 
-/* The second thread: makes pages. */
+/* Returns the time of the next sample. */
+static uint64_t take_sample(struct rb_monitor *monitor)
+{
+    struct rb_history_sample sample;
+    monitor->pages.source.sample(monitor->pages.source.ctx, &sample);
+    sample.at_ns = rb_env_now(&monitor->env);
+    rb_history_add(&monitor->history, &sample);
+    return sample.at_ns + RB_HISTORY_PERIOD_NS;
+}
+
+/* The second thread: makes pages and keeps the history. */
 static void *make_pages(void *arg)
 {
     struct rb_monitor *monitor = arg;
+    uint64_t sample_due_ns = 0;
     (void)pthread_setname_np(pthread_self(), "monitor-pages");
     pthread_mutex_lock(&monitor->lock);
     while (!atomic_load(&monitor->stopping)) {
+        if (rb_env_now(&monitor->env) >= sample_due_ns) {
+            sample_due_ns = take_sample(monitor);
+        }
         struct rb_list *link = rb_list_pop(&monitor->asked);
         if (link == NULL) {
-            pthread_cond_wait(&monitor->changed, &monitor->lock);
+            struct timespec due = { .tv_sec = (time_t)(sample_due_ns / NS_PER_S),
+                                    .tv_nsec = (long)(sample_due_ns % NS_PER_S) };
+            (void)pthread_cond_timedwait(&monitor->changed, &monitor->lock, &due);
             continue;
         }
         monitor->asked_count--;
@@ -549,13 +572,19 @@ enum rb_err rb_monitor_start(const struct rb_monitor_options *options,
     monitor->options = *options;
     monitor->secure = options->tls != NULL;
     monitor->tls = monitor->secure ? rb_tls_context_hold(options->tls) : NULL;
-    monitor->pages = (struct reader){ .monitor = monitor, .source = options->source };
+    monitor->pages = (struct reader){ .monitor = monitor,
+                                      .source = options->source,
+                                      .history = &monitor->history };
     monitor->health = (struct reader){ .monitor = monitor, .source = options->health };
     rb_list_init(&monitor->asked);
     rb_list_init(&monitor->made);
     rb_env_init_system(&monitor->env);
     (void)pthread_mutex_init(&monitor->lock, NULL);
-    (void)pthread_cond_init(&monitor->changed, NULL);
+    pthread_condattr_t attributes;
+    (void)pthread_condattr_init(&attributes);
+    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC); /* as monitor->env */
+    (void)pthread_cond_init(&monitor->changed, &attributes);
+    (void)pthread_condattr_destroy(&attributes);
     enum rb_err err = RB_OK;
     if (!copy_texts(monitor, options)) {
         (void)snprintf(error, RB_MONITOR_ERROR_MAX, "http monitor: host or base path is too long");

@@ -20,6 +20,7 @@
 #include "ringbus/transport.h"
 #include "server/config/config.h"
 #include "server/jetstream/jetstream.h"
+#include "server/monitor/history.h"
 #include "server/shard/driver.h"
 #include "server/shard/snapshot.h"
 
@@ -107,7 +108,8 @@ struct rb_monitor_view {
     const struct rb_monitor_shard *shards;
     uint32_t shard_count;
     struct rb_jetstream_totals jetstream;
-    const uint64_t *http_requests; /* RB_PAGE_COUNTED counters; NULL: no monitor runs */
+    const uint64_t *http_requests;    /* RB_PAGE_COUNTED counters; NULL: no monitor runs */
+    const struct rb_history *history; /* NULL: the reader has none */
     /* The snapshot from `collect`; NULL before. Accounts are one entry per shard and account. */
     const struct rb_snapshot *snapshot;
 };
@@ -127,6 +129,8 @@ struct rb_monitor_source {
     enum rb_err (*collect)(void *ctx, const struct rb_snapshot_request *request,
                            const struct rb_snapshot **ret_snapshot);
     void (*close)(void *ctx, struct rb_monitor_view *view);
+    /** Reads the counters of a sample, all but its time. Needs no view, and wakes no shard. */
+    void (*sample)(void *ctx, struct rb_history_sample *ret_sample);
 };
 
 /** Sums over shards. */

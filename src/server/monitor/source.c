@@ -305,6 +305,24 @@ static enum rb_err source_collect(void *ctx, const struct rb_snapshot_request *r
     return RB_OK;
 }
 
+static void source_sample(void *ctx, struct rb_history_sample *ret_sample)
+{
+    const struct source *source = ctx;
+    *ret_sample = (struct rb_history_sample){ 0 };
+    for (uint32_t i = 0; i < source->shard_count; i++) {
+        struct rb_monitor_shard shard;
+        fill_counters(rb_node_shard_stats(source->node, i), &shard);
+        fill_jetstream(rb_node_jetstream(source->node, i), &shard);
+        ret_sample->in_msgs += shard.in_msgs + shard.routes.in_msgs;
+        ret_sample->out_msgs += shard.out_msgs + shard.routes.out_msgs;
+        ret_sample->in_bytes += shard.in_bytes + shard.routes.in_bytes;
+        ret_sample->out_bytes += shard.out_bytes + shard.routes.out_bytes;
+        ret_sample->js_published += shard.js_publishes;
+        ret_sample->js_delivered += shard.js_delivered;
+        ret_sample->conns += shard.conns;
+    }
+}
+
 enum rb_err rb_node_source(struct rb_node *node, struct rb_monitor_source *ret_source)
 {
     struct source *source = calloc(1, sizeof(*source));
@@ -317,9 +335,11 @@ enum rb_err rb_node_source(struct rb_node *node, struct rb_monitor_source *ret_s
     source->shards = calloc(source->shard_count, sizeof(*source->shards));
     source->tops = calloc(source->shard_count, sizeof(*source->tops));
     source->glances = calloc(source->shard_count, sizeof(*source->glances));
-    *ret_source = (struct rb_monitor_source){
-        .ctx = source, .open = source_open, .collect = source_collect, .close = source_close
-    };
+    *ret_source = (struct rb_monitor_source){ .ctx = source,
+                                              .open = source_open,
+                                              .collect = source_collect,
+                                              .close = source_close,
+                                              .sample = source_sample };
     if (source->shards == NULL || source->tops == NULL || source->glances == NULL) {
         rb_node_source_free(ret_source);
         return RB_ERR_MEMORY;

@@ -221,6 +221,22 @@ static void counts_requests(void **state)
     assert_int_equal(counts[RB_PAGE_METRICS], 0);
 }
 
+/* The history grows while nobody asks for a page, and by time, not by requests. */
+static void keeps_a_history(void **state)
+{
+    struct fixture *f = *state;
+    start(f, "", "");
+    for (int waited_ms = 0; atomic_load(&f->fake.sample_count) < 2; waited_ms += 10) {
+        assert_true(waited_ms < 30000);
+        (void)usleep(10000);
+    }
+    assert_non_null(strstr(get(f, "/dashboardz"), "\"in_msgs\": [\n      0,\n      1150"));
+    for (int i = 0; i < 50; i++) {
+        (void)get(f, "/varz");
+    }
+    assert_in_range(atomic_load(&f->fake.sample_count), 2, 25);
+}
+
 static void serves_below_a_base_path(void **state)
 {
     struct fixture *f = *state;
@@ -483,6 +499,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(gives_each_page),
         TEST(counts_requests),
+        TEST(keeps_a_history),
         TEST(serves_below_a_base_path),
         TEST(is_pinned_to_loopback),
         TEST(asked_loopback_is_not_warned_of),
