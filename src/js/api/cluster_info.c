@@ -163,6 +163,28 @@ void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream)
     rb_js_servers_close(js, &servers);
 }
 
+uint32_t rb_js_replica_states(const struct rb_js_stream *stream, struct rb_js_replica_state *out,
+                              uint32_t max)
+{
+    const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
+    struct rb_slice names[2 * RB_JS_MEMBERS_MAX];
+    struct rb_js_servers servers;
+    if (asset == NULL || !rb_js_servers_open(stream->account->js, &servers)) {
+        return 0;
+    }
+    uint32_t count = list_names(asset, names, 2 * RB_JS_MEMBERS_MAX);
+    count = count < max ? count : max;
+    for (uint32_t i = 0; i < count; i++) {
+        struct replica replica = look_at(stream, &servers, names[i]);
+        out[i] = (struct rb_js_replica_state){ .server = replica.server,
+                                               .current = replica.current,
+                                               .offline = replica.offline,
+                                               .lag = replica.lag };
+    }
+    rb_js_servers_close(stream->account->js, &servers);
+    return count;
+}
+
 void rb_js_write_meta_replicas(struct rb_out *out, struct rb_js *js)
 {
     struct rb_js_servers servers;

@@ -119,6 +119,12 @@ struct rb_origin_snapshot {
     uint64_t lag;
     int64_t active_ns; /* time since its last sign of life; -1: never */
 };
+/** A server that has a replica of a stream. Only the stream's leader knows `current` and `lag`. */
+struct rb_replica_snapshot {
+    struct rb_slice server;
+    bool current, offline;
+    uint64_t lag; /* committed entries that it lacks */
+};
 /**
  * One stream; `config` and `state` are JSON objects, `origins` members of one; empty when they were
  * not requested.
@@ -136,6 +142,8 @@ struct rb_stream_snapshot {
     struct rb_origin_snapshot *from; /* the sources of the stream, or the stream that it mirrors */
     uint32_t from_count;
     bool mirrors;
+    struct rb_replica_snapshot *replicas; /* in a cluster, when asked for; this server's too */
+    uint32_t replica_count;
     struct rb_consumer_snapshot *consumers;
     uint32_t listed_count; /* of `consumers` */
 };
@@ -168,7 +176,8 @@ struct rb_snapshot_request {
     bool route_subs;                      /* the interest of their peers, one by one */
     bool js;                              /* accounts with JetStream */
     bool js_streams, js_consumers;        /* their streams, and the consumers of these */
-    bool js_documents;                    /* config, state and info of these */
+    bool js_replicas;                     /* the servers of these streams */
+    bool js_documents;                    /* config, state and info of streams and consumers */
     char js_account[RB_ACCOUNT_NAME_MAX]; /* only this one; empty: all */
 };
 
