@@ -17,15 +17,16 @@ JOIN_SECONDS = 15.0
 
 
 class Node(servers.Server):
-    """A server with a route listener and a monitor."""
+    """A server with a monitor and, unless `cluster` is None, a route listener."""
 
     def __init__(self, binary, name, config, cluster, routes, port=-1):
+        block = "\n" if cluster is None else """cluster { name: C, listen: "127.0.0.1:%d", %s
+  routes: [%s] }""" % (port, cluster, ", ".join('"nats-route://127.0.0.1:%d"' % port for port in routes))
         super().__init__(binary, config="""
-server_name: %s
+server_name: "%s"
 http: "127.0.0.1:-1"
-cluster { name: C, listen: "127.0.0.1:%d", %s
-  routes: [%s] }
-%s""" % (name, port, cluster, ", ".join('"nats-route://127.0.0.1:%d"' % port for port in routes), config))
+%s
+%s""" % (name, block, config))
         self.name = name
         self.ringbus = servers.is_ringbus(binary)
 

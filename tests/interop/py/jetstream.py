@@ -122,7 +122,7 @@ class Js:
         self.running, self.inboxes, self.sids, self.got = running, 0, 1, []
         self.number = next(Js.numbers) # inboxes of one account are heard by all of it
         self.client = running.client()
-        self.said = self.client.connect(headers=True, no_responders=True, lang="py", version="1", name="probe", **login)
+        self.said = self.client.connect(headers=True, no_responders=True, lang="py", version="1", **{"name": "probe", **login})
         self.send(b"SUB _INBOX.r.%d.> 1\r\n" % self.number)
 
     def __enter__(self):
