@@ -399,6 +399,15 @@ static void fill_streams(const struct fake_view *fake, struct rb_snapshot *snaps
         streams[0].behind = rb_slice_text(fake->behind == NULL ? "" : fake->behind);
         account->led_streams = 1;
     }
+    if (fake->replicas && snapshot->request.js_replicas) {
+        static struct rb_replica_snapshot followed[] = { { RB_S("fake <1>"), true, false, 0 },
+                                                         { RB_S("two"), true, false, 0 } };
+        static struct rb_replica_snapshot led[] = { { RB_S("fake <1>"), true, false, 0 },
+                                                    { RB_S("two"), false, true, 17 } };
+        streams[0].replicas = followed;
+        streams[1].replicas = led;
+        streams[0].replica_count = streams[1].replica_count = 2;
+    }
     if (fake->stream_broken) {
         streams[1].offline = true;
         streams[1].why = RB_S("a command is unknown");

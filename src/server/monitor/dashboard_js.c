@@ -18,6 +18,11 @@ struct table {
     uint32_t count;
 };
 
+/* Sums over the consumers that this server leads, also those that no table shows. */
+struct backlog {
+    uint64_t pending, ack_pending, stalled;
+};
+
 static bool is_above(const struct row *a, const struct row *b)
 {
     return a->stuck != b->stuck ? a->stuck : a->amount > b->amount;
@@ -44,14 +49,25 @@ static struct rb_slice reason(const struct row *row)
                                       : row->stream->behind;
 }
 
-static void fill(const struct rb_snapshot *snapshot, struct table *streams, struct table *consumers)
+static bool has_offline_replica(const struct rb_stream_snapshot *stream)
+{
+    for (uint32_t i = 0; i < stream->replica_count; i++) {
+        if (stream->replicas[i].offline) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void fill(const struct rb_snapshot *snapshot, struct table *streams, struct table *consumers,
+                 struct backlog *backlog)
 {
     for (uint32_t i = 0; i < snapshot->js_account_count; i++) {
         const struct rb_js_account_snapshot *account = &snapshot->js_accounts[i];
         for (uint32_t k = 0; k < account->listed_count; k++) {
             const struct rb_stream_snapshot *stream = &account->streams[k];
             struct row row = { account, stream, NULL, false, stream->bytes };
-            row.stuck = reason(&row).len > 0;
+            row.stuck = reason(&row).len > 0 || has_offline_replica(stream);
             offer(streams, row);
             for (uint32_t n = 0; n < stream->listed_count; n++) {
                 const struct rb_consumer_snapshot *one = &stream->consumers[n];
@@ -59,10 +75,34 @@ static void fill(const struct rb_snapshot *snapshot, struct table *streams, stru
                 /* only the leader knows what a consumer has to deliver */
                 if (stream->leads && !one->direct && one->pending + one->ack_pending > 0) {
                     offer(consumers, row);
+                    backlog->pending += one->pending;
+                    backlog->ack_pending += one->ack_pending;
+                    backlog->stalled += row.stuck;
                 }
             }
         }
     }
+}
+
+static void add_replicas(const struct rb_stream_snapshot *stream, struct rb_json_out *json)
+{
+    if (stream->replica_count == 0) {
+        return;
+    }
+    rb_json_out_key(json, "replicas");
+    rb_json_out_array(json);
+    for (uint32_t i = 0; i < stream->replica_count; i++) {
+        const struct rb_replica_snapshot *replica = &stream->replicas[i];
+        rb_json_out_object(json);
+        rb_json_out_set_string(json, "name", replica->server);
+        rb_json_out_opt_bool(json, "offline", replica->offline);
+        if (stream->leads) {
+            rb_json_out_set_bool(json, "current", replica->current);
+            rb_json_out_set_uint(json, "lag", replica->lag);
+        }
+        rb_json_out_object_end(json);
+    }
+    rb_json_out_array_end(json);
 }
 
 static void add_row(const struct row *row, struct rb_json_out *json)
@@ -75,6 +115,7 @@ static void add_row(const struct row *row, struct rb_json_out *json)
         rb_json_out_set_uint(json, "bytes", row->stream->bytes);
         rb_json_out_set_uint(json, "consumers", row->stream->consumer_count);
         rb_json_out_set_string(json, "leader", row->stream->leader);
+        add_replicas(row->stream, json);
     } else {
         rb_json_out_set_string(json, "name", row->consumer->name);
         rb_json_out_set_uint(json, "pending", row->consumer->pending);
@@ -99,10 +140,11 @@ void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_json_out *js
 {
     const struct rb_jetstream_totals *js = &view->jetstream;
     struct table streams = { .count = 0 }, consumers = { .count = 0 };
+    struct backlog backlog = { 0 };
     if (!js->enabled || view->snapshot == NULL) {
         return;
     }
-    fill(view->snapshot, &streams, &consumers);
+    fill(view->snapshot, &streams, &consumers, &backlog);
     rb_json_out_key(json, "jetstream");
     rb_json_out_object(json);
     rb_json_out_set_uint(json, "streams", js->streams);
@@ -111,6 +153,10 @@ void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_json_out *js
     rb_json_out_set_uint(json, "storage", js->storage);
     rb_json_out_set_int(json, "max_storage", js->max_storage);
     rb_json_out_set_uint(json, "memory", js->memory);
+    rb_json_out_set_uint(json, "pending", backlog.pending);
+    rb_json_out_set_uint(json, "ack_pending", backlog.ack_pending);
+    rb_json_out_set_uint(json, "stalled", backlog.stalled);
+    rb_json_out_opt_string(json, "failure", view->snapshot->js_failure);
     rb_doc_js_meta(&js->meta, "meta", json);
     add_table(&streams, "largest", json);
     add_table(&consumers, "waiting", json);

@@ -275,6 +275,7 @@ bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
         return request->routes;
     case RB_DOC_DASHBOARDZ:
         request->js = request->js_streams = request->js_consumers = view->jetstream.enabled;
+        request->js_replicas = true;
         return request->js;
     default:
         return false;

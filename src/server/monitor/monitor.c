@@ -236,7 +236,8 @@ static void serve_page(const struct reader *reader, const struct page *page,
                                               .routes = view->cluster_name[0] != '\0',
                                               .js = view->jetstream.enabled,
                                               .js_streams = true,
-                                              .js_consumers = true };
+                                              .js_consumers = true,
+                                              .js_replicas = true };
         if (collect(reader, view, &wanted, response)) {
             response->content_type = "text/plain; version=0.0.4; charset=utf-8";
             rb_page_metrics(view, &response->body);

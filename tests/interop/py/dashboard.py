@@ -1,106 +1,149 @@
 #!/usr/bin/env python3
-"""The dashboard in headless Chromium: does it show what the server says?
+"""The dashboard in headless Chromium, on one server and on three, on a desktop and on a phone, with names that look like HTML.
 
-  dashboard.py --demo BUILD/tests/unit/monitor_demo [--screenshot FILE] [--dark]
-  dashboard.py --server PATH|URL [--screenshot FILE] [--dark]
+  dashboard.py --server PATH [--only TEXT]
 
-With --demo a server that does not exist is watched, and what the page must show is known; with --server
-only that it runs. Skipped visibly when Chromium is not installed. The last line printed is
-"dashboard: N passed, N failed, N skipped".
+With SCREENSHOTS=DIRECTORY in the environment it leaves pictures there. Skipped visibly when Chromium is not installed. The last line
+printed is "dashboard: N passed, N failed, N skipped".
 """
 
-import argparse
-import atexit
+import json
+import os
 import re
-import shutil
-import subprocess
+import signal
 import sys
-import tempfile
-import urllib.request
 
-import server as servers
+import browser
+from checks import expect, run_checks
+from jetstream import wait_for
+from watched import Names, Watched, monitor_of
 
-STARTED = re.compile(r"Starting http monitor on (\S+)")
-SIMULATED_MS = 60000  # of the page's clock: it does not take that long
-
-
-def start(argv):
-    """Starts a server with a monitor on a free port; its base URL."""
-    process = subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
-    atexit.register(process.kill)
-    for line in process.stderr:
-        found = STARTED.search(line)
-        if found:
-            return "http://" + found.group(1)
-    raise servers.ServerError("%s ended before it listened" % argv[0])
+DESKTOP, PHONE = 1400, 360
+MARKUP = Names(servers=("<u>one</u>", "<u>two</u>", "<u>three</u>"), account="<s>A</s>", user="<em>a</em>",
+               client='<img src=x onerror="alert(1)">' + "-long" * 12, stream='<b&amp;"S"', consumer="<script&lt;C",
+               subject="<marquee>" + "long" * 15 + "</marquee>.new", queue="<q>w</q>")
+INJECTED = "document.querySelectorAll('u, s, em, img, marquee, q, td b').length + document.scripts.length - 1"
+# Whatever reaches beyond the screen, or has more text than it shows.
+CUT_OFF = """[...document.querySelectorAll('header *, main *, dialog[open] *')].filter(e => !e.closest('svg') &&
+  (e.getBoundingClientRect().right > %d || e.clientWidth && e.scrollWidth > e.clientWidth + 1)).map(e => e.outerHTML.slice(0, 120))"""
 
 
-def chromium(binary, profile, url, dark, *more):
-    argv = [binary, "--headless", "--no-sandbox", "--disable-gpu", "--hide-scrollbars",
-            "--user-data-dir=" + profile, "--window-size=1400,1700", "--enable-logging=stderr",
-            "--virtual-time-budget=%d" % SIMULATED_MS]
-    if dark:
-        argv.append("--blink-settings=preferredColorScheme=0")
-    done = subprocess.run(argv + list(more) + [url], capture_output=True, text=True, timeout=120,
-                          check=False)
-    return done.stdout, [l for l in done.stderr.splitlines() if "CONSOLE" in l]
+def rows(tab, table):
+    """The rows of a table, each by the names of its columns."""
+    return tab.value("[...document.querySelectorAll('#%s tbody tr')].map(row => "
+                     "Object.fromEntries([...row.cells].map(cell => [cell.dataset.label, cell.textContent])))" % table)
 
 
-def check(page, console, demo):
-    faults = ["the page complained: %s" % line for line in console]
-    state = re.search(r'<span id="state"[^>]*>([^<]*)<', page)
-    if not state or state.group(1) != "running":
-        faults.append("state is %r" % (state and state.group(1)))
-    tiles = re.findall(r'<div class="tile[^"]*"><b>([^<]*)</b><small>([^<]*)</small>', page)
-    values = {label: value for value, label in tiles}
-    for label in ("messages in / s", "messages out / s", "in / s", "out / s", "connections",
-                  "subscriptions", "memory", "slow consumers"):
-        if values.get(label, "–") == "–":
-            faults.append("tile %r shows nothing" % label)
-    if page.count("<polyline") != 4:
-        faults.append("%d curves are drawn, should be 4" % page.count("<polyline"))
-    if demo:
-        for text in ("fake &lt;1&gt;", "orders.eu.created", "25 busiest of 43", "&lt;cli&gt;&amp;",
-                     "with.many.tokens.&lt;b&gt;&amp;", "pending bytes", "ws tls", "118 MiB", "cluster C, 1 other server",
-                     "2 streams, 1 consumers, 3 messages", "nobody asks for &lt;messages&gt;", "led by two"):
-            if text not in page:
-                faults.append("%r is not shown" % text)
-    return faults
+def expect_row(tab, table, wanted):
+    """Waits for a row with these cells, and returns it."""
+    found = wait_for(lambda: [row for row in rows(tab, table) if wanted.items() <= row.items()], browser.SECONDS)
+    expect(found, "%s has no row with %s: %s" % (table, wanted, rows(tab, table)))
+    return found[0]
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--demo", help="the monitor_demo binary")
-    parser.add_argument("--server", help="program, or base URL of its monitor")
-    parser.add_argument("--screenshot", help="PNG file to write, to be looked at")
-    parser.add_argument("--dark", action="store_true", help="as a browser that prefers dark pages")
-    args = parser.parse_args()
-    if bool(args.demo) == bool(args.server):
-        parser.error("give --demo or --server")
-    binary = shutil.which("chromium") or shutil.which("chromium-browser")
-    if binary is None:
-        print("SKIP dashboard: chromium is not installed")
-        print("dashboard: 0 passed, 0 failed, 1 skipped")
-        return 0
-    if args.demo:
-        base = start([args.demo, "-1", "120"])
-    elif "://" in args.server:
-        base = args.server.rstrip("/")
-    else:
-        base = start([args.server, "-a", "127.0.0.1", "-p", "-1", "-m", "-1"])
-    with urllib.request.urlopen(base + "/dashboardz", timeout=10):
-        pass
-    with tempfile.TemporaryDirectory(prefix="dashboard-") as profile:
-        url = base + "/dashboard"
-        page, console = chromium(binary, profile, url, args.dark, "--dump-dom")
-        faults = check(page, console, args.demo)
-        if args.screenshot:
-            chromium(binary, profile, url, args.dark, "--screenshot=" + args.screenshot)
-    for fault in faults:
-        print("FAIL %s" % fault)
-    print("dashboard: %d passed, %d failed, 0 skipped" % (not faults, bool(faults)))
-    return 1 if faults else 0
+def expect_tiles(tab, group, wanted):
+    tiles = tab.value("Object.fromEntries([...document.querySelectorAll('#%s .tile')].map(tile => "
+                      "[tile.lastChild.textContent, tile.firstChild.textContent]))" % group)
+    expect(wanted.items() <= tiles.items() and "–" not in tiles.values(), "tiles are %s, wanted %s" % (tiles, wanted))
+
+
+def show(tab, node, width):
+    tab.open(monitor_of(node) + "/dashboard", width, dark=width == PHONE)
+    tab.wait("document.getElementById('state').textContent == 'running'")
+
+
+def look(tab, name, width):
+    """What must hold for every view of the page."""
+    if os.environ.get("SCREENSHOTS"):
+        tab.screenshot(os.path.join(os.environ["SCREENSHOTS"], "%s-%d.png" % (name, width)), whole=name != "connection")
+    expect(tab.value(INJECTED) == 0, "a name became markup")
+    expect(not tab.complaints, "the page complained: %s" % tab.complaints)
+    expect(tab.value("document.documentElement.scrollWidth") <= width, "the page is wider than the screen")
+    if width == PHONE:
+        cut_off = tab.value(CUT_OFF % width)
+        expect(not cut_off, "cut off on a phone: %s" % cut_off[:5])
+
+
+def expect_past(tab):
+    """Each curve has the traffic that ended before the page was opened."""
+    for graph in ("msgs", "bytes", "stored", "clients"):
+        points = tab.value("[...document.querySelector('#%s polyline').points].map(point => point.y)" % graph)
+        expect(len(points) >= 2 and min(points) < max(points), "graph %s begins with %s" % (graph, points))
+
+
+def expect_connection(tab, width):
+    expect_row(tab, "conns", {"Connection": MARKUP.client, "Account": MARKUP.account, "Client": "py 1", "Subs": "2"})
+    tab.value("[...document.querySelectorAll('#conns a')].find(a => a.textContent == %s).click()" % json.dumps(MARKUP.client))
+    tab.wait("document.getElementById('detail').open")
+    expect_row(tab, "subs", {"Subject": "seen." + MARKUP.subject, "Queue": MARKUP.queue})
+    expect(MARKUP.user in tab.value("document.getElementById('facts').innerText"), "the user is not shown")
+    look(tab, "connection", width)
+    tab.value("location.hash = 'cid=999999'")
+    tab.wait("document.getElementById('subs').innerText.includes('does not remember')")
+    tab.value("document.querySelector('#detail button').click()")
+    tab.wait("!document.getElementById('detail').open && location.hash == ''")
+
+
+def expect_consumer(tab):
+    expect_row(tab, "waiting", {"Consumer": MARKUP.consumer, "Stream": MARKUP.stream, "To deliver": "15", "To ack": "5",
+                                "Why it stands still": "max_ack_pending of 5 is reached"})
+    expect_tiles(tab, "totals", {"to deliver": "15", "to acknowledge": "5", "consumers stand still": "1"})
+
+
+def one_server(binary):
+    chromium = browser.find()
+    with Watched([binary], MARKUP) as watched, browser.Browser(chromium) as tab:
+        node = watched.nodes[0]
+        for _ in range(2000):
+            watched.js.publish("heard." + MARKUP.subject, "x" * 100)
+        watched.js.flush()
+        expect(wait_for(lambda: len(node.page("/dashboardz")["history"]["age_ms"]) >= 3, 30), "the server keeps no history")
+        for width in (DESKTOP, PHONE):
+            show(tab, node, width)
+            expect_past(tab)
+            expect_tiles(tab, "tiles", {"connections": "1", "slow consumers": "0"})
+            expect_tiles(tab, "totals", {"streams": "3", "messages": "60"})
+            expect_row(tab, "subjects", {"Subject": "heard." + MARKUP.subject})
+            expect_row(tab, "streams", {"Stream": MARKUP.stream, "Account": MARKUP.account, "Messages": "20", "What is wrong": ""})
+            expect_consumer(tab)
+            expect(tab.value("['members', 'cluster', 'replication'].every(id => !document.getElementById(id).offsetHeight)"),
+                   "a single server shows a cluster")
+            look(tab, "one", width)
+            expect_connection(tab, width)
+        node.stop()
+        tab.wait("document.getElementById('state').textContent.startsWith('no answer')")
+
+
+def three_servers(binary):
+    chromium = browser.find()
+    with Watched([binary] * 3, MARKUP) as watched, browser.Browser(chromium) as tab:
+        leader = watched.leader()
+        follower, lost = (node for node in watched.nodes if node is not leader)
+        names = sorted(MARKUP.servers)
+        for node in (follower, leader):
+            show(tab, node, DESKTOP)
+            expect_row(tab, "streams", {"Stream": MARKUP.stream, "Leader": leader.name, "Replicas": ", ".join(names)})
+            expect_row(tab, "servers", {"Server": lost.name, "State": "current", "Lacks": "0"})
+            expect_row(tab, "routes", {"Server": lost.name, "Account": "$SYS"})
+            expect_row(tab, "lanes", {"Server": lost.name, "Kind": "entries"})
+            expect(tab.value("document.getElementById('meta').textContent").startswith("led by <u>"), "no meta leader is shown")
+        expect_consumer(tab)
+        lost.stop(signal.SIGKILL)
+        js = watched.connect(leader)
+        for _ in range(7):
+            expect('"seq"' in js.store(MARKUP.subject, "more"), "two servers of three store nothing")
+        expect_row(tab, "servers", {"Server": lost.name, "State": "offline"})
+        replicas = expect_row(tab, "streams", {"Stream": MARKUP.stream, "Messages": "27"})["Replicas"]
+        lacks = re.search(re.escape(lost.name) + r" \(offline, lacks (\d+)\)", replicas)
+        expect(lacks and int(lacks.group(1)) >= 7, "the replicas are shown as " + replicas)  # commands of consumers count too
+        look(tab, "three", DESKTOP)
+        show(tab, leader, PHONE)
+        look(tab, "three", PHONE)
+
+
+def cases(binary):
+    return [("one server", lambda: one_server(binary)), ("three servers", lambda: three_servers(binary))]
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(run_checks("dashboard", __doc__, cases))

@@ -498,6 +498,24 @@ static void dashboard_shows_jetstream(void **state)
     assert_non_null(strstr(text, "\"why\":\"a command is unknown\""));
 }
 
+/* A stream with a replica that is offline comes first; only a leader says who lags. */
+static void dashboard_shows_replicas_and_backlog(void **state)
+{
+    struct fixture *f = *state;
+    f->fake.jetstream = true;
+    const char *text = ask_json(f, RB_DOC_DASHBOARDZ, "");
+    assert_non_null(strstr(text, "\"pending\":2,\"ack_pending\":0,\"stalled\":1,"));
+    assert_null(strstr(text, "\"replicas\""));
+    f->fake.replicas = true;
+    text = ask_json(f, RB_DOC_DASHBOARDZ, "");
+    assert_non_null(strstr(text, "\"pending\":0,\"ack_pending\":0,\"stalled\":0,"));
+    assert_non_null(strstr(text, "\"largest\":[{\"account\":\"A\",\"stream\":\"SPARE\""));
+    assert_non_null(
+        strstr(text, "{\"name\":\"two\",\"offline\":true,\"current\":false,\"lag\":17}]"));
+    assert_non_null(strstr(text, "\"leader\":\"two\",\"replicas\":[{\"name\":\"fake "
+                                 "\\u003c1\\u003e\"},{\"name\":\"two\"}]"));
+}
+
 static void varz_tells_of_jetstream(void **state)
 {
     struct fixture *f = *state;
@@ -527,6 +545,7 @@ int main(void)
         TEST(meta_group_is_shown),
         TEST(replicas_are_shown),
         TEST(dashboard_shows_jetstream),
+        TEST(dashboard_shows_replicas_and_backlog),
         TEST(varz_tells_of_jetstream),
         TEST(routes_are_shown),
         TEST(clusters_pages_are_truly_empty),

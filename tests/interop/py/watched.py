@@ -1,0 +1,115 @@
+"""One server, or a cluster of three, with JetStream and something to show; for tests of what watches servers.
+
+The account has a stream with 20 messages and two consumers, one of which stands still at its max_ack_pending of 5, a mirror of that
+stream, a stream that has it as a source, and a client with subscriptions. In a cluster the first stream has three replicas.
+"""
+
+import dataclasses
+import shutil
+import tempfile
+
+import server as servers
+from checks import expect
+from clusters import MONITOR, Node, eventually
+from jetstream import Js
+from ports import free_ports
+
+READY_SECONDS = 60.0
+CONFIG = """
+jetstream { store_dir: "%s", max_mem: 64M, max_file: 1G }
+accounts {
+  $SYS { users: [{user: admin, password: pw}] }
+  '%s' { jetstream: enabled, users: [{user: '%s', password: a}] }
+}
+"""
+
+
+@dataclasses.dataclass(frozen=True)
+class Names:
+    """What operators and users have named."""
+
+    servers: tuple[str, ...] = ("one", "two", "three")
+    account: str = "A"
+    user: str = "a"
+    client: str = "worker"
+    stream: str = "ORDERS"
+    consumer: str = "billing"
+    subject: str = "orders.new"
+    queue: str = "workers"
+
+
+PLAIN = Names()
+
+
+class Watched:
+    """`nodes` are the servers, `js` is a client on the first one."""
+
+    def __init__(self, binaries, names=PLAIN):
+        self.binaries, self.names, self.nodes, self.clients = binaries, names, [], []
+        self.store = tempfile.mkdtemp(prefix="watched-")
+
+    def __enter__(self):
+        try:
+            self.start()
+            self.fill()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *unused):
+        for client in self.clients:
+            client.client.sock.close()
+        for node in self.nodes:
+            node.stop()
+        shutil.rmtree(self.store, ignore_errors=True)
+
+    def start(self):
+        ports = free_ports(len(self.binaries))
+        for binary, name, port in zip(self.binaries, self.names.servers, ports):
+            config = CONFIG % ("%s/%d" % (self.store, port), self.names.account, self.names.user)
+            config += "shards: 2\n" if servers.is_ringbus(binary) else ""
+            self.nodes.append(Node(binary, name, config, "" if len(ports) > 1 else None, ports, port).start())
+        self.wait_healthy()
+
+    def wait_healthy(self):
+        def healthy(node):
+            try:
+                return node.page("/healthz")["status"] == "ok"
+            except OSError:
+                return False
+
+        expect(eventually(lambda: all(map(healthy, self.nodes)), READY_SECONDS), "not healthy:\n" + self.nodes[0].log())
+
+    def connect(self, node=None, system=False, **more):
+        login = {"user": "admin", "pass": "pw"} if system else {"user": self.names.user, "pass": "a"}
+        self.clients.append(Js(node or self.nodes[0], **login, **more))
+        return self.clients[-1]
+
+    def fill(self):
+        names = self.names
+        js = self.js = self.connect(name=names.client)
+        config = {"name": names.stream, "subjects": [names.subject], "num_replicas": len(self.nodes)}
+        # A new cluster needs a moment until it can place a stream.
+        expect(eventually(lambda: "config" in js.raw("STREAM.CREATE." + names.stream, config, seconds=2), READY_SECONDS), "no stream")
+        js.stream("COPY", subjects=None, mirror={"name": names.stream})
+        js.stream("ALL", subjects=None, sources=[{"name": names.stream}])
+        js.consumer(names.stream, names.consumer, max_ack_pending=5, ack_wait=3600 * 10**9)
+        js.consumer(names.stream, "audit")
+        for number in range(20):
+            expect('"seq"' in js.store(names.subject, "order %d" % number), "a message was not stored")
+        expect(len(js.fetch(names.stream, names.consumer, {"batch": 5}, until=5)) == 5, "the consumer did not deliver")
+        for message in js.fetch(names.stream, "audit", {"batch": 20}, until=20):
+            js.request(message.reply, "+ACK")
+        js.subscribe("seen." + names.subject, names.queue)
+        expect(eventually(lambda: all(js.state(name).get("messages") == 20 for name in ("COPY", "ALL")), READY_SECONDS), "no copies")
+        self.wait_healthy()
+
+    def leader(self):
+        """The server that leads the first stream."""
+        name = self.js.raw("STREAM.INFO." + self.names.stream).get("cluster", {}).get("leader")
+        return next((node for node in self.nodes if node.name == name), self.nodes[0])
+
+
+def monitor_of(node):
+    return "http://127.0.0.1:%d" % node.port_of(MONITOR)
