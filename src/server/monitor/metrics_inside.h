@@ -11,3 +11,5 @@ void rb_metric_family(struct rb_text *out, const char *name, const char *type, c
 void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_text *out);
 /** The jetstream_* families of the exporter. */
 void rb_metrics_js(const struct rb_monitor_view *view, struct rb_text *out);
+/** ringbus_stream_*, ringbus_consumer_* and ringbus_meta_*: what is stuck, and who lags. */
+void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_text *out);

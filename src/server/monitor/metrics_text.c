@@ -563,6 +563,7 @@ void rb_page_metrics(const struct rb_monitor_view *view, struct rb_text *out)
          i++) {
         add_shard_family(view, out, &jetstream_families[i]);
     }
+    rb_metrics_replicas(view, out);
     rb_metrics_routes(view, out);
     add_port(view, out);
     add_histograms(view, out);

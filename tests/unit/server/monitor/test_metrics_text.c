@@ -198,7 +198,8 @@ static struct reader scrape(struct fixture *f)
                                            .sub_account = -1,
                                            .js = f->fake.jetstream,
                                            .js_streams = true,
-                                           .js_consumers = true };
+                                           .js_consumers = true,
+                                           .js_replicas = true };
     assert_int_equal(f->source.open(f->source.ctx, &view), RB_OK);
     view.http_requests = f->requests;
     f->requests[RB_PAGE_ROOT] = 3;
@@ -328,6 +329,37 @@ static void values_are_the_pages(void **state)
     r = scrape(f);
     assert_true(value_of(&r, "gnatsd_healthz_status", "") == 1);
     assert_true(value_of(&r, "gnatsd_healthz_status_value", "value=\"error\"") == 0);
+    free(r.list);
+}
+
+/* Only a stream's leader speaks of its replicas and consumers. */
+static void leaders_tell_of_replicas(void **state)
+{
+    struct fixture *f = *state;
+    f->fake.jetstream = true;
+    struct reader r = scrape(f);
+    assert_true(value_of(&r, "ringbus_consumer_stalled",
+                         "account=\"A\",stream_name=\"ORDERS\",consumer_name=\"C\"") == 1);
+    assert_true(value_of(&r, "ringbus_stream_healthy", "stream_name=\"ORDERS\"") == 1);
+    assert_true(value_of(&r, "ringbus_jetstream_storage_failed", "") == 0);
+    assert_null(strstr(f->text.ptr, "ringbus_meta_"));
+    free(r.list);
+    f->fake.replicas = true;
+    f->fake.behind = "stream catching up";
+    f->fake.meta = (struct rb_jetstream_meta){
+        .cluster = "C", .leader = "two", .lag = 3, .others = { { .name = "two" } }, .other_count = 1
+    };
+    r = scrape(f);
+    assert_null(strstr(f->text.ptr, "ringbus_consumer_stalled{"));
+    assert_null(strstr(f->text.ptr, "stream_name=\"ORDERS\",peer="));
+    assert_true(value_of(&r, "ringbus_stream_healthy", "stream_name=\"ORDERS\"") == 0);
+    assert_true(value_of(&r, "ringbus_stream_replica_online", "\"SPARE\",peer=\"fake <1>\"") == 1);
+    assert_true(value_of(&r, "ringbus_stream_replica_online", "\"SPARE\",peer=\"two\"") == 0);
+    assert_true(value_of(&r, "ringbus_stream_replica_lag_entries", "\"SPARE\",peer=\"two\"") == 17);
+    assert_true(value_of(&r, "ringbus_meta_is_leader", "") == 0);
+    assert_true(value_of(&r, "ringbus_meta_has_leader", "") == 1);
+    assert_true(value_of(&r, "ringbus_meta_lag_entries", "") == 3);
+    assert_true(value_of(&r, "ringbus_meta_peer_online", "peer=\"two\"") == 0);
     free(r.list);
 }
 
@@ -508,7 +540,7 @@ int main(void)
         TEST(histograms_are_cumulative),     TEST(streams_have_their_series),
         TEST(names_with_quotes_are_escaped), TEST(missing_histograms_are_left_out),
         TEST(a_port_has_its_series),         TEST(routes_are_named),
-        TEST(a_port_has_its_series),         TEST(the_log_has_its_histograms),
+        TEST(leaders_tell_of_replicas),      TEST(the_log_has_its_histograms),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,121 @@
+/* metrics_replicas.c - what /metrics says about JetStream beyond the exporter's families: what is
+ * stuck, the replicas of streams, and the meta group.
+ *
+ * Only a stream's leader knows what its replicas lack and whether its consumers deliver, so only the
+ * leader writes those samples: a sum over all servers counts each replica and consumer once.
+ */
+#include "server/monitor/metrics_inside.h"
+
+/* The stream that a walk is at. */
+struct place {
+    struct rb_text *out;
+    const char *family;
+    struct rb_slice account;
+    const struct rb_stream_snapshot *stream;
+};
+
+/* `label` NULL: the sample is about the stream itself. */
+static void add_sample(const struct place *at, const char *label, struct rb_slice name,
+                       uint64_t value)
+{
+    rb_text_printf(at->out, "%s{", at->family);
+    rb_metric_label(at->out, "account", at->account, true);
+    rb_metric_label(at->out, "stream_name", at->stream->name, false);
+    if (label != NULL) {
+        rb_metric_label(at->out, label, name, false);
+    }
+    rb_text_printf(at->out, "} %llu\n", (unsigned long long)value);
+}
+
+static void add_healthy(const struct place *at)
+{
+    add_sample(at, NULL, RB_S(""), at->stream->why.len == 0 && at->stream->behind.len == 0);
+}
+
+static void add_stalled(const struct place *at)
+{
+    for (uint32_t i = 0; at->stream->leads && i < at->stream->listed_count; i++) {
+        const struct rb_consumer_snapshot *consumer = &at->stream->consumers[i];
+        if (!consumer->direct) {
+            add_sample(at, "consumer_name", consumer->name, consumer->why.len > 0);
+        }
+    }
+}
+
+static void add_online(const struct place *at)
+{
+    for (uint32_t i = 0; at->stream->leads && i < at->stream->replica_count; i++) {
+        add_sample(at, "peer", at->stream->replicas[i].server, !at->stream->replicas[i].offline);
+    }
+}
+
+static void add_lag(const struct place *at)
+{
+    for (uint32_t i = 0; at->stream->leads && i < at->stream->replica_count; i++) {
+        add_sample(at, "peer", at->stream->replicas[i].server, at->stream->replicas[i].lag);
+    }
+}
+
+static const struct family {
+    const char *name, *help;
+    void (*add)(const struct place *at);
+} families[] = {
+    { "ringbus_stream_healthy",
+      "0: the stream here is offline, takes no messages, has no leader or catches up.",
+      add_healthy },
+    { "ringbus_consumer_stalled", "1: the consumer has messages, but does not deliver them.",
+      add_stalled },
+    { "ringbus_stream_replica_online", "1: the stream's leader reaches the server of the replica.",
+      add_online },
+    { "ringbus_stream_replica_lag_entries", "Committed entries that the replica lacks.", add_lag },
+};
+
+static void add_family(const struct rb_snapshot *snapshot, const struct family *family,
+                       struct rb_text *out)
+{
+    rb_metric_family(out, family->name, "gauge", NULL, family->help);
+    for (uint32_t a = 0; a < snapshot->js_account_count; a++) {
+        const struct rb_js_account_snapshot *account = &snapshot->js_accounts[a];
+        for (uint32_t s = 0; s < account->listed_count && !out->failed; s++) {
+            family->add(&(struct place){ out, family->name, account->name, &account->streams[s] });
+        }
+    }
+}
+
+static void add_gauge(struct rb_text *out, const char *name, const char *help, uint64_t value)
+{
+    rb_metric_family(out, name, "gauge", NULL, help);
+    rb_text_printf(out, "%s %llu\n", name, (unsigned long long)value);
+}
+
+static void add_meta(const struct rb_jetstream_meta *meta, struct rb_text *out)
+{
+    add_gauge(out, "ringbus_meta_is_leader", "1: this server leads the meta group.", meta->leads);
+    add_gauge(out, "ringbus_meta_has_leader", "1: this server knows a leader of the meta group.",
+              meta->leader[0] != '\0');
+    add_gauge(out, "ringbus_meta_lag_entries", "Records of the meta group that this server lacks.",
+              meta->lag);
+    rb_metric_family(out, "ringbus_meta_peer_online", "gauge", NULL,
+                     "1: this server reaches the other member of the meta group.");
+    for (uint32_t i = 0; i < meta->other_count; i++) {
+        rb_text_puts(out, "ringbus_meta_peer_online{");
+        rb_metric_label(out, "peer", rb_slice_text(meta->others[i].name), true);
+        rb_text_printf(out, "} %d\n", meta->others[i].online);
+    }
+}
+
+void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_text *out)
+{
+    if (view->snapshot == NULL || !view->jetstream.enabled) {
+        return;
+    }
+    add_gauge(out, "ringbus_jetstream_storage_failed",
+              "1: a log has stopped after a failed write, or the disk is full.",
+              view->snapshot->js_failure.len > 0);
+    for (size_t i = 0; i < sizeof(families) / sizeof(families[0]); i++) {
+        add_family(view->snapshot, &families[i], out);
+    }
+    if (view->jetstream.meta.cluster != NULL) {
+        add_meta(&view->jetstream.meta, out);
+    }
+}
