@@ -1,7 +1,9 @@
 # Files that are installed beside the program and the library.
 install_man('ringbus.1')
-install_data('../../LICENSE', 'ringbus.conf', 'cluster.conf', 'ringbus-cluster.conf',
+install_data('../../LICENSE', 'ringbus.conf', 'cluster.conf', 'ringbus-cluster.conf', 'prometheus.yml',
   install_dir: get_option('datadir') / 'doc' / 'ringbus')
+install_data('grafana/server.json', 'grafana/jetstream.json', 'grafana/cluster.json',
+  install_dir: get_option('datadir') / 'ringbus' / 'grafana')
 if get_option('nats_server')
   install_symlink('nats-server', pointing_to: 'ringbus', install_dir: get_option('bindir'))
 endif

@@ -26,6 +26,8 @@ lib=$tree/$(sed -n 's/^libdir=${prefix}.//p' "$build/meson-private/ringbus.pc")
 documents() {
     "$tree/bin/ringbus" -t -c "$tree/share/doc/ringbus/ringbus.conf" &&
         grep -q 'Apache License' "$tree/share/doc/ringbus/LICENSE" &&
+        grep -q 'job_name: ringbus' "$tree/share/doc/ringbus/prometheus.yml" &&
+        diff -r "$source/docs/deploy/grafana" "$tree/share/ringbus/grafana" &&
         grep -qx "ExecStart=$prefix/bin/ringbus -c /etc/ringbus/ringbus.conf" "$tree/lib/systemd/system/ringbus.service"
 }
 

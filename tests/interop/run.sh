@@ -148,6 +148,7 @@ run_py() {
     run cluster_accounts python3 "$here/py/cluster_accounts.py" --server "$ringbus"
     run monitor python3 "$here/py/monitor.py" --server "$ringbus"
     run dashboard python3 "$here/py/dashboard.py" --server "$ringbus"
+    run boards python3 "$here/py/boards.py" --server "$ringbus"
     run advisories python3 "$here/py/advisories.py" --server "$ringbus"
     run advisories_js python3 "$here/py/advisories_js.py" --server "$ringbus"
     for name in logins accounts shares tls websocket trace wire_log monitor_totals; do

@@ -1,0 +1,84 @@
+#!/usr/bin/env python3
+"""The Grafana boards of docs/deploy/grafana: do their queries name only metrics and labels that a cluster of three exposes?
+
+  boards.py --server PATH
+
+observers.py evaluates the queries in a real Prometheus. The last line printed is "boards: N passed, N failed, N skipped".
+"""
+
+import functools
+import json
+import pathlib
+import re
+import sys
+
+import prom
+from checks import expect, run_checks
+from watched import Watched
+
+DEPLOY = pathlib.Path(__file__).resolve().parents[3] / "docs" / "deploy"
+BOARDS = [DEPLOY / "grafana" / (name + ".json") for name in ("server", "jetstream", "cluster")]
+OF_PROMETHEUS = {"job", "instance"}  # labels that it adds to every sample
+OF_GRAFANA = {"__rate_interval", "__range", "__all"}  # variables
+LABEL_VALUES = re.compile(r"label_values\((.*), (\w+)\)")
+
+
+@functools.cache
+def exposed(binary):
+    """The samples of all three servers."""
+    with Watched([binary] * 3) as watched:
+        return prom.samples("".join(node.page("/metrics") for node in watched.nodes))
+
+
+def variables(path):
+    """[(name, selector, label)] of the board's variables that are queries."""
+    return [(one["name"], *LABEL_VALUES.fullmatch(one["query"]).groups())
+            for one in json.loads(path.read_text())["templating"]["list"] if one["type"] == "query"]
+
+
+def faults_of(query, shown, samples):
+    """What a query, whose result must have the labels `shown`, asks for in vain."""
+    faults, common = [], None
+    for name, matchers in prom.selectors(query):
+        if name not in samples:
+            faults.append("no metric " + name)
+            continue
+        labels = OF_PROMETHEUS.union(*(one for one, _ in samples[name]))
+        common = labels if common is None else common & labels
+        for label, operator, value in matchers:
+            if label not in labels or (operator == "=" and all(one.get(label) != value for one, _ in samples[name])):
+                faults.append("%s has no %s%s%r" % (name, label, operator, value))
+    if common is None:
+        return faults or ["no metric is named"]
+    groupings = prom.groupings(query)
+    faults += ["cannot group by " + label for label in set().union(*groupings) - common]
+    return faults + ["the result lacks " + label for label in shown - (groupings[0] if groupings else common)]
+
+
+def check_board(path, binary):
+    board = json.loads(path.read_text())
+    queries = [(title, target["expr"], set(re.findall(r"\{\{(\w+)\}\}", target.get("legendFormat", ""))))
+               for title, target in prom.targets(path)]
+    expect({title for title, _, _ in queries} == {panel["title"] for panel in board["panels"]}, "a panel has no query")
+    expect(len({panel["id"] for panel in board["panels"]}) == len(board["panels"]), "two panels have one id")
+    queries += [(name, selector, {label}) for name, selector, label in variables(path)]
+    faults = ["%s: %s" % (title, fault) for title, query, shown in queries for fault in faults_of(query, shown, exposed(binary))]
+    known = OF_GRAFANA | {one["name"] for one in board["templating"]["list"]}
+    faults += ["no variable " + name for name in set(re.findall(r"\$\{?(\w+)", path.read_text())) - known]
+    expect(not faults, "\n  ".join(faults))
+
+
+def check_wrong_queries(binary):
+    for query, shown in (("sum(ringbus_conections)", ""), ('ringbus_connections{peer=~"x"}', ""), ("vector(0)", ""),
+                         ("sum by (peer) (ringbus_connections)", ""), ("sum by (job) (ringbus_connections)", "shard"),
+                         ('jetstream_stream_last_seq{is_stream_leader="yes"}', "")):
+        expect(faults_of(query, set(shown.split()), exposed(binary)), "%s is accepted" % query)
+
+
+def cases(binary):
+    return [(path.stem, functools.partial(check_board, path, binary)) for path in BOARDS] + \
+        [("wrong queries are found", lambda: check_wrong_queries(binary))]
+
+
+if __name__ == "__main__":
+    sys.exit(run_checks("boards", __doc__, cases))
