@@ -7,6 +7,7 @@
 #include "fake_view.h"
 
 static struct fake_view fake;
+static struct rb_counter requests[RB_PAGE_COUNTED];
 
 /* The monitor asks on its own thread only: what it changes here nobody else reads. */
 static enum rb_err (*open_before)(void *ctx, struct rb_monitor_view *view);
@@ -46,6 +47,7 @@ int main(int argc, char **argv)
     rb_log_init(&log);
     struct rb_monitor_options options = { .source = fake_source(&fake),
                                           .log = &log,
+                                          .requests = requests,
                                           .asked_host = "0.0.0.0",
                                           .port = atoi(argv[1]),
                                           .base_path = argc > 3 ? argv[3] : "/" };

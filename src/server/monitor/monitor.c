@@ -53,7 +53,6 @@ struct rb_monitor {
     struct rb_http_server *server;
     struct reader pages, health;
     struct rb_history history;
-    struct rb_counter requests[RB_PAGE_COUNTED];
     pthread_t thread, maker;
     pthread_mutex_t lock;
     pthread_cond_t changed;
@@ -359,7 +358,7 @@ static void handle(void *ctx, const struct rb_http_request *request,
         return;
     }
     if (page->page < RB_PAGE_COUNTED) {
-        rb_counter_add(&monitor->requests[page->page], 1);
+        rb_counter_add(&monitor->options.requests[page->page], 1);
     }
     if (page->page == RB_PAGE_HEALTHZ && monitor->health.source.open != NULL) {
         make_page(&monitor->health, page, request->query, response);
@@ -622,7 +621,7 @@ uint16_t rb_monitor_port(const struct rb_monitor *monitor)
 void rb_monitor_requests(const struct rb_monitor *monitor, uint64_t ret_counts[RB_PAGE_COUNTED])
 {
     for (uint32_t i = 0; i < RB_PAGE_COUNTED; i++) {
-        ret_counts[i] = rb_counter_get(&monitor->requests[i]);
+        ret_counts[i] = rb_counter_get(&monitor->options.requests[i]);
     }
 }
 

@@ -182,9 +182,11 @@ struct rb_monitor_options {
     struct rb_monitor_source health;
     struct rb_transport_factory factory; /* released by the monitor, also when it does not start */
     struct rb_log *log;
-    const char *asked_host;     /* host in configuration or flags; empty or NULL: none */
-    int32_t port;               /* -1: any free one */
-    const char *base_path;      /* "/", "" or "/base" */
+    struct rb_counter
+        *requests;          /* RB_PAGE_COUNTED, lent until stop: the monitor counts pages there */
+    const char *asked_host; /* host in configuration or flags; empty or NULL: none */
+    int32_t port;           /* -1: any free one */
+    const char *base_path;  /* "/", "" or "/base" */
     struct rb_tls_context *tls; /* NULL: http; else https, see rb_monitor_set_tls */
 };
 

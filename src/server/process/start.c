@@ -17,6 +17,7 @@
 #include "server/process/logout.h"
 #include "server/shard/shard.h"
 #include "server/system/events.h"
+#include "server/system/services.h"
 #include "tls/tls.h"
 
 #define PAYLOAD_WISE (8u * 1024 * 1024)
@@ -279,6 +280,7 @@ static enum rb_err start_monitor(struct rb_running *running, const struct rb_con
     if (err == RB_OK) {
         options.source = running->source;
         options.health = running->health;
+        options.requests = rb_services_page_requests(rb_node_shared(running->node)->services);
         err = rb_monitor_factory(&options.factory);
     }
     if (err != RB_OK) {

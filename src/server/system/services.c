@@ -201,6 +201,11 @@ enum rb_err rb_services_create(struct rb_node *node, struct rb_services **ret_se
     return RB_OK;
 }
 
+struct rb_counter *rb_services_page_requests(struct rb_services *services)
+{
+    return services->answerer.page_requests;
+}
+
 void rb_services_stop(struct rb_services *services)
 {
     pthread_mutex_lock(&services->lock);

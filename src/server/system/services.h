@@ -67,6 +67,8 @@ RB_MUST_CHECK enum rb_err rb_services_create(struct rb_node *node,
                                              struct rb_services **ret_services);
 /** Any thread. False: the queue is full, or the node stops; `request` stays the caller's. */
 bool rb_services_submit(struct rb_services *services, struct rb_request *request);
+/** Returns RB_PAGE_COUNTED counters for the HTTP monitor, which VARZ shows as http_req_stats. */
+struct rb_counter *rb_services_page_requests(struct rb_services *services);
 /** Ends the thread and drops waiting requests. Call while the shards still run. */
 void rb_services_stop(struct rb_services *services);
 /** Call after the shards have ended. NULL is allowed. */
@@ -77,6 +79,7 @@ struct rb_answerer {
     struct rb_node *node;
     struct rb_monitor_source source;
     struct rb_process_usage usage;
+    struct rb_counter page_requests[RB_PAGE_COUNTED]; /* written by the monitor's thread */
 };
 /**
  * Writes an answer; false: there is none (not meant for this server, or filtered). Thread: the

@@ -126,13 +126,18 @@ static bool build(struct answer *a, struct rb_monitor_view *view,
     return finish(a, &json);
 }
 
-static void fill_process(struct rb_answerer *by, struct rb_monitor_view *view)
+static void fill_process(struct rb_answerer *by, struct rb_monitor_view *view,
+                         uint64_t page_requests[RB_PAGE_COUNTED])
 {
     struct rb_env env;
     rb_env_init_system(&env);
     rb_process_usage_read(&by->usage, rb_env_now(&env));
     view->cpu_percent = by->usage.cpu_percent;
     view->rss_bytes = by->usage.rss_bytes;
+    for (uint32_t i = 0; i < RB_PAGE_COUNTED; i++) {
+        page_requests[i] = rb_counter_get(&by->page_requests[i]);
+    }
+    view->http_requests = page_requests;
 }
 
 static bool limit_to_account(struct answer *a, struct rb_doc_options *options)
@@ -193,6 +198,7 @@ static bool answer_doc(struct answer *a)
     struct rb_doc_options options;
     struct rb_doc_error error = { 0 };
     struct rb_monitor_view view;
+    uint64_t page_requests[RB_PAGE_COUNTED];
     if (!rb_doc_from_json(a->request->doc, a->request->body, &options, &error)) {
         return fail_options(a, &error);
     }
@@ -203,7 +209,7 @@ static bool answer_doc(struct answer *a)
     } else if ((err = a->by->source.open(a->by->source.ctx, &view)) != RB_OK) {
         answered = fail(a, 500, rb_err_text(err), true);
     } else {
-        fill_process(a->by, &view);
+        fill_process(a->by, &view, page_requests);
         answered = build(a, &view, &options);
         a->by->source.close(a->by->source.ctx, &view);
     }

@@ -24,6 +24,7 @@ struct fixture {
     struct rb_log log;
     pthread_mutex_t lock;
     char lines[4096];
+    struct rb_counter requests[RB_PAGE_COUNTED];
     struct rb_monitor *monitor;
     char answer[1 << 20];
 };
@@ -83,6 +84,7 @@ static enum rb_err start_on(struct fixture *f, const char *host, int32_t port, c
 {
     struct rb_monitor_options options = { .source = fake_source(&f->fake),
                                           .log = &f->log,
+                                          .requests = f->requests,
                                           .asked_host = host,
                                           .port = port,
                                           .base_path = base,
