@@ -136,6 +136,20 @@ static void add_table(const struct table *table, const char *key, struct rb_json
     rb_json_out_array_end(json);
 }
 
+/* Every server lists the other members here; in nats-server's documents only the leader does. */
+static void add_meta(const struct rb_jetstream_meta *meta, struct rb_json_out *json)
+{
+    if (meta->cluster == NULL) {
+        return;
+    }
+    rb_json_out_key(json, "meta");
+    rb_json_out_object(json);
+    rb_json_out_opt_text(json, "leader", meta->leader);
+    rb_json_out_set_uint(json, "lag", meta->lag);
+    rb_doc_js_members(meta, json);
+    rb_json_out_object_end(json);
+}
+
 void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_json_out *json)
 {
     const struct rb_jetstream_totals *js = &view->jetstream;
@@ -157,7 +171,7 @@ void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_json_out *js
     rb_json_out_set_uint(json, "ack_pending", backlog.ack_pending);
     rb_json_out_set_uint(json, "stalled", backlog.stalled);
     rb_json_out_opt_string(json, "failure", view->snapshot->js_failure);
-    rb_doc_js_meta(&js->meta, "meta", json);
+    add_meta(&js->meta, json);
     add_table(&streams, "largest", json);
     add_table(&consumers, "waiting", json);
     rb_json_out_object_end(json);

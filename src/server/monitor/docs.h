@@ -134,6 +134,8 @@ void rb_doc_js_varz(const struct rb_monitor_view *view, struct rb_json_out *json
 void rb_doc_js_stats(const struct rb_jetstream_totals *js, struct rb_json_out *json);
 void rb_doc_js_config(const struct rb_jetstream_totals *js,
                       const struct rb_config_jetstream *config, struct rb_json_out *json);
+/** Member "replicas": the other members of the meta group; nothing if there are none. */
+void rb_doc_js_members(const struct rb_jetstream_meta *meta, struct rb_json_out *json);
 /** Member `key`: the meta group of the cluster; nothing if there is no cluster. */
 void rb_doc_js_meta(const struct rb_jetstream_meta *meta, const char *key,
                     struct rb_json_out *json);

@@ -57,6 +57,18 @@ static void add_member(struct rb_json_out *json, const struct rb_jetstream_membe
     rb_json_out_object_end(json);
 }
 
+void rb_doc_js_members(const struct rb_jetstream_meta *meta, struct rb_json_out *json)
+{
+    if (meta->other_count > 0) {
+        rb_json_out_key(json, "replicas");
+        rb_json_out_array(json);
+        for (uint32_t i = 0; i < meta->other_count; i++) {
+            add_member(json, &meta->others[i]);
+        }
+        rb_json_out_array_end(json);
+    }
+}
+
 void rb_doc_js_meta(const struct rb_jetstream_meta *meta, const char *key, struct rb_json_out *json)
 {
     if (meta->cluster == NULL) {
@@ -69,13 +81,8 @@ void rb_doc_js_meta(const struct rb_jetstream_meta *meta, const char *key, struc
         rb_json_out_set_text(json, "leader", meta->leader);
         set_peer(json, meta->leader);
     }
-    if (meta->other_count > 0) {
-        rb_json_out_key(json, "replicas");
-        rb_json_out_array(json);
-        for (uint32_t i = 0; i < meta->other_count; i++) {
-            add_member(json, &meta->others[i]);
-        }
-        rb_json_out_array_end(json);
+    if (meta->leads) {
+        rb_doc_js_members(meta, json);
     }
     rb_json_out_set_uint(json, "cluster_size", meta->size);
     rb_json_out_set_uint(json, "quorum_needed", meta->quorum);
