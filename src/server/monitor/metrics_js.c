@@ -165,6 +165,36 @@ static void add_sample(const struct rb_monitor_view *view, const struct family *
     }
 }
 
+static bool same_labels(const struct rb_origin_snapshot *a, const struct rb_origin_snapshot *b)
+{
+    return rb_slice_equal(a->name, b->name) && rb_slice_equal(a->api, b->api) &&
+           rb_slice_equal(a->deliver, b->deliver);
+}
+
+/* Sources that differ only in their filters are one series: the sum of their lags, and the longest
+ * silence. False: an earlier source stands for this one. */
+static bool merge_origins(const struct rb_stream_snapshot *stream, uint32_t index,
+                          struct rb_origin_snapshot *ret_merged)
+{
+    struct rb_origin_snapshot merged = stream->from[index];
+    for (uint32_t i = 0; i < stream->from_count; i++) {
+        const struct rb_origin_snapshot *other = &stream->from[i];
+        if (i == index || !same_labels(other, &merged)) {
+            continue;
+        }
+        if (i < index) {
+            return false;
+        }
+        merged.lag += other->lag;
+        if (merged.active_ns >= 0 &&
+            (other->active_ns < 0 || other->active_ns > merged.active_ns)) {
+            merged.active_ns = other->active_ns;
+        }
+    }
+    *ret_merged = merged;
+    return true;
+}
+
 static void add_stream_samples(const struct rb_monitor_view *view, const struct family *family,
                                const struct family *table, struct item *item, struct rb_text *out)
 {
@@ -174,8 +204,13 @@ static void add_stream_samples(const struct rb_monitor_view *view, const struct 
     }
     if (table == (stream->mirrors ? mirror_families : source_families)) {
         for (uint32_t i = 0; i < stream->from_count; i++) {
-            item->from = &stream->from[i];
-            add_sample(view, family, item, item->from, out);
+            struct rb_origin_snapshot from;
+            if (merge_origins(stream, i, &from)) {
+                struct item of_origin = { .account = item->account,
+                                          .stream = stream,
+                                          .from = &from };
+                add_sample(view, family, &of_origin, &from, out);
+            }
         }
     }
     if (table == consumer_families) {

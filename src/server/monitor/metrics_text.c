@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "proto/json.h"
 #include "server/monitor/docs.h"
 #include "server/monitor/metrics_inside.h"
 
@@ -21,18 +22,25 @@
 
 /* Text */
 
+/* Prometheus drops a whole page for one byte that is not UTF-8. Such a byte is written as %FF, so
+ * that names which differ only there stay different series. */
 static void add_label_value(struct rb_text *out, struct rb_slice value)
 {
-    for (size_t i = 0; i < value.len; i++) {
+    for (size_t i = 0; i < value.len;) {
         char c = (char)value.ptr[i];
-        if (c == '\\' || c == '"') {
+        size_t len = value.ptr[i] < 0x80 ? 1 : rb_utf8_len(value.ptr + i, value.len - i);
+        if (len == 0) {
+            rb_text_printf(out, "%%%02X", value.ptr[i]);
+            len = 1;
+        } else if (c == '\\' || c == '"') {
             rb_text_add(out, "\\", 1);
             rb_text_add(out, &c, 1);
         } else if (c == '\n') {
             rb_text_puts(out, "\\n");
         } else {
-            rb_text_add(out, &c, 1);
+            rb_text_add(out, value.ptr + i, len);
         }
+        i += len;
     }
 }
 

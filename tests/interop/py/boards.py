@@ -75,9 +75,26 @@ def check_wrong_queries(binary):
         expect(faults_of(query, set(shown.split()), exposed(binary)), "%s is accepted" % query)
 
 
+def check_odd_names(binary):
+    """Prometheus drops a page that is not UTF-8, and samples that are there twice."""
+    with Watched([binary]) as watched:
+        js, body = watched.js, b'{"stream_name": "ORDERS", "config": {"inactive_threshold": 600000000000}}'
+        for name in (b"c\xff", b"c\xfe", "c\u00e9".encode()):
+            inbox = js.inbox()
+            js.send(b"PUB $JS.API.CONSUMER.CREATE.ORDERS.%s %s %d\r\n%s\r\n" % (name, inbox.encode(), len(body), body))
+            expect(b'"error"' not in js.collect(inbox, 1)[0].body, "no consumer %r" % name)
+        js.stream("TWICE", subjects=None, sources=[{"name": "ORDERS", "filter_subject": "orders." + one} for one in ("new", "old")])
+        text = watched.nodes[0].page("/metrics")
+    series = [match[:2] for match in prom.SAMPLE.findall(text)]
+    expect(len(series) == len(set(series)), "twice: %s" % {one for one in series if series.count(one) > 1})
+    names = {labels["consumer_name"] for labels, _ in prom.samples(text)["ringbus_consumer_stalled"]}
+    expect(names == {"billing", "audit", "c%FF", "c%FE", "c\u00e9"}, "consumers are %s" % names)
+    expect(any(labels["stream_name"] == "TWICE" for labels, _ in prom.samples(text)["jetstream_stream_source_lag"]), "no lag of sources")
+
+
 def cases(binary):
     return [(path.stem, functools.partial(check_board, path, binary)) for path in BOARDS] + \
-        [("wrong queries are found", lambda: check_wrong_queries(binary))]
+        [("wrong queries are found", lambda: check_wrong_queries(binary)), ("odd names", lambda: check_odd_names(binary))]
 
 
 if __name__ == "__main__":
