@@ -395,7 +395,6 @@ static void fill_streams(const struct fake_view *fake, struct rb_snapshot *snaps
         streams[0].leads = false;
         streams[0].leader = RB_S("two");
         streams[0].group = RB_S("S-R2F-x");
-        streams[0].consumer_group = RB_S("C-R2F-x");
         streams[0].behind = rb_slice_text(fake->behind == NULL ? "" : fake->behind);
         account->led_streams = 1;
     }
@@ -424,6 +423,7 @@ static void fill_streams(const struct fake_view *fake, struct rb_snapshot *snaps
         streams[0].consumers = rb_snapshot_take(snapshot, sizeof(*streams[0].consumers));
         streams[0].consumers[0] = (struct rb_consumer_snapshot){
             .name = RB_S("C"),
+            .group = fake->replicas ? RB_S("C-R2F-x") : RB_S(""),
             .description = RB_S("a \"quoted\" one"),
             .created_ns = FAKE_NOW_NS - 8 * S,
             .info = RB_S(

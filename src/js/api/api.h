@@ -39,11 +39,15 @@ void rb_js_api_timer(struct rb_js *js, struct rb_timer *timer);
 struct rb_js_replica_view {
     bool leads;         /* also the only replica */
     char leader[256];   /* a server's name; empty: not known */
-    char group[32];     /* as nats-server names it; empty: there is only one replica */
-    char consumers[32]; /* likewise, of the stream's consumers */
+    char group[32];     /* rb_js_group_name */
     const char *behind; /* reason why it does not have everything; NULL: it has */
 };
 void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_view *ret_view);
+/**
+ * Writes the name that nats-server's tools know the group of a stream by, or that of its `consumer`
+ * if that is not empty. Empty: the cluster has no record of the stream.
+ */
+void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consumer, char out[32]);
 /** One server that has a replica of a stream. Only the stream's leader knows `current` and `lag`. */
 struct rb_js_replica_state {
     struct rb_slice server; /* borrowed from the stream's record */

@@ -321,8 +321,9 @@ void rb_js_servers_close(struct rb_js *js, struct rb_js_servers *servers);
 /** NULL: not known. */
 const struct rb_js_server *rb_js_server_named(const struct rb_js_servers *servers,
                                               struct rb_slice name);
-/** Writes `,"cluster":{...}` for a stream ('S') or one of its consumers ('C'). */
-void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream, char kind);
+/** Writes `,"cluster":{...}` for a stream, or for its `consumer` if that is not empty. */
+void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
+                         struct rb_slice consumer);
 /** Writes `,"replicas":[...]` with this server among them, or nothing if there are none. */
 void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream);
 /** The same of the meta group. */

@@ -213,12 +213,25 @@ static bool has_others(const struct rb_js_asset *asset)
     return asset != NULL && asset->doc->members.count + asset->doc->leaving.count > 1;
 }
 
-/* nats-server names each group; here the name has the group's number. */
-static void name_group(const struct rb_js_asset *asset, char kind, char out[32])
+/* Tools tell streams and consumers apart by the names of their groups. So each has a name of its
+ * own, made of the group's number and the consumer's name, although they share the group. */
+void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consumer, char out[32])
 {
-    char hash[RB_NODE_HASH_LEN + 1];
-    rb_node_hash(rb_slice_of(&asset->doc->number, sizeof(asset->doc->number)), hash);
-    (void)snprintf(out, 32, "%c-R%" PRIu32 "%c-%s", kind, asset->doc->members.count,
+    const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
+    char hash[RB_NODE_HASH_LEN + 1], key[sizeof(asset->doc->number) + sizeof(hash)];
+    size_t key_len = sizeof(asset->doc->number);
+    if (asset == NULL) {
+        out[0] = '\0';
+        return;
+    }
+    memcpy(key, &asset->doc->number, key_len);
+    if (consumer.len > 0) {
+        rb_node_hash(consumer, key + key_len);
+        key_len += RB_NODE_HASH_LEN;
+    }
+    rb_node_hash(rb_slice_of(key, key_len), hash);
+    (void)snprintf(out, 32, "%c-R%" PRIu32 "%c-%s", consumer.len > 0 ? 'C' : 'S',
+                   asset->doc->members.count,
                    asset->doc->config.storage == RB_JS_MEMORY ? 'M' : 'F', hash);
 }
 
@@ -239,7 +252,8 @@ static struct rb_slice leader_of(const struct rb_js_stream *stream,
 }
 
 /* Writes the members of "cluster". */
-static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream, char kind)
+static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
+                        struct rb_slice consumer)
 {
     const struct rb_js *js = stream->account->js;
     const struct rb_policy *policy = js->core->settings->policy;
@@ -251,7 +265,7 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream, c
     rb_out_string(out, js->settings->cluster);
     if (has_others(asset)) {
         char group[32];
-        name_group(asset, kind, group);
+        rb_js_group_name(stream, consumer, group);
         rb_out_printf(out, ",\"raft_group\":\"%s\"", group);
     }
     if (leader.len > 0) {
@@ -272,17 +286,18 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream, c
     rb_js_servers_close(stream->account->js, &servers);
 }
 
-void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream, char kind)
+void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
+                         struct rb_slice consumer)
 {
     rb_out_put(out, RB_S(",\"cluster\":{"));
-    put_cluster(out, stream, kind);
+    put_cluster(out, stream, consumer);
     rb_out_put(out, RB_S("}"));
 }
 
 void rb_js_write_stream_cluster(struct rb_out *out, const struct rb_js_stream *stream)
 {
     if (rb_js_in_cluster(stream->account->js)) {
-        put_cluster(out, stream, 'S');
+        put_cluster(out, stream, RB_S(""));
     } else {
         rb_out_put(out, RB_S("\"leader\":"));
         rb_out_string(out, stream->account->js->settings->server_name);
@@ -291,7 +306,6 @@ void rb_js_write_stream_cluster(struct rb_out *out, const struct rb_js_stream *s
 
 void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_view *ret_view)
 {
-    const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
     struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
     struct rb_js_servers servers;
     (void)rb_js_servers_open(stream->account->js, &servers); /* else others' names are not known */
@@ -299,10 +313,7 @@ void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_
     (void)snprintf(ret_view->leader, sizeof(ret_view->leader), "%.*s",
                    RB_S_ARG(leader_of(stream, &servers)));
     rb_js_servers_close(stream->account->js, &servers);
-    if (has_others(asset)) {
-        name_group(asset, 'S', ret_view->group);
-        name_group(asset, 'C', ret_view->consumers);
-    }
+    rb_js_group_name(stream, RB_S(""), ret_view->group);
     if (stream->replicated && !ret_view->leads) {
         uint64_t allowed = status.quiet ? 0 : UNDERWAY_MAX;
         ret_view->behind = status.leader.node == 0 ? "its group has no leader"

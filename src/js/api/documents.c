@@ -143,7 +143,7 @@ void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
         put_text(out, "domain", js->settings->domain);
     }
     if (js->meta != NULL) {
-        rb_js_write_cluster(out, stream, 'S');
+        rb_js_write_cluster(out, stream, RB_S(""));
     } else if (options->cluster) {
         rb_out_put(out, RB_S(",\"cluster\":{\"leader\":"));
         rb_out_string(out, js->settings->server_name);
@@ -273,7 +273,7 @@ void rb_js_write_consumer_info(struct rb_out *out, struct rb_js_consumer *consum
     put_number(out, "num_waiting", info.waiting);
     put_number(out, "num_pending", info.pending);
     if (consumer->stream->account->js->meta != NULL) {
-        rb_js_write_cluster(out, consumer->stream, 'C');
+        rb_js_write_cluster(out, consumer->stream, consumer->name);
     }
     if (info.push_bound) {
         rb_out_put(out, RB_S(",\"push_bound\":true"));

@@ -186,7 +186,7 @@ static void add_groups(const struct rb_stream_snapshot *stream, bool consumers,
         if (!stream->consumers[i].direct) {
             rb_json_out_object(json);
             rb_json_out_set_string(json, "name", stream->consumers[i].name);
-            rb_json_out_opt_string(json, "raft_group", stream->consumer_group);
+            rb_json_out_opt_string(json, "raft_group", stream->consumers[i].group);
             rb_json_out_object_end(json);
         }
     }

@@ -59,6 +59,11 @@ static void copy_consumer(struct rb_snapshot *snapshot, struct rb_js *js,
         rb_js_write_consumer_why(&out, consumer);
         to->info = keep(snapshot, &out);
     }
+    if (snapshot->request.js_documents && js->meta != NULL) {
+        char group[32];
+        rb_js_group_name(consumer->stream, consumer->name, group);
+        to->group = rb_snapshot_text(snapshot, rb_slice_text(group));
+    }
 }
 
 static void copy_origins(struct rb_snapshot *snapshot, const struct rb_js_stream *stream,
@@ -110,7 +115,6 @@ static void copy_replica(struct rb_snapshot *snapshot, const struct rb_js_stream
     to->leads = view.leads;
     to->leader = rb_snapshot_text(snapshot, rb_slice_text(view.leader));
     to->group = rb_snapshot_text(snapshot, rb_slice_text(view.group));
-    to->consumer_group = rb_snapshot_text(snapshot, rb_slice_text(view.consumers));
     if (view.behind != NULL) {
         to->behind = rb_slice_text(view.behind);
     }

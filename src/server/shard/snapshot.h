@@ -107,6 +107,7 @@ struct rb_account_snapshot {
  */
 struct rb_consumer_snapshot {
     struct rb_slice name, description, info, why;
+    struct rb_slice group; /* in a cluster, with `info`: the name of its group */
     uint64_t created_ns;
     bool direct;
     uint64_t delivered_consumer_seq, delivered_stream_seq, floor_consumer_seq, floor_stream_seq;
@@ -131,9 +132,9 @@ struct rb_replica_snapshot {
  */
 struct rb_stream_snapshot {
     struct rb_slice name, config, state, cluster, origins;
-    /** In a cluster: the server that leads, as far as it is known; names of groups, empty for a stream
-     * with one replica; the reason why the replica here does not have everything. */
-    struct rb_slice leader, group, consumer_group, behind;
+    /** In a cluster: the server that leads, as far as it is known; the name of its group; the
+     * reason why the replica here does not have everything. */
+    struct rb_slice leader, group, behind;
     bool leads;          /* this server; always true outside a cluster */
     struct rb_slice why; /* reason why it is not served, or takes no messages; else empty */
     bool offline;
