@@ -1,7 +1,7 @@
 #!/bin/sh
 # Interop tests: real clients and raw exchanges against a ringbus binary.
 #
-#   run.sh [--ringbus PATH] [--streams-ringbus PATH] [--only py|streams|c|js|go|etcd|clients] [--without-uring] [--replicas]
+#   run.sh [--ringbus PATH] [--streams-ringbus PATH] [--only py|streams|c|js|go|etcd|clients|observers] [--without-uring] [--replicas]
 #
 # py  raw TCP exchanges compared byte by byte with the real nats-server where it is installed
 #     ($NATS_SERVER, PATH, ~/go/bin), else with the recorded bytes; logins, accounts, TLS and
@@ -13,6 +13,8 @@
 # go  nats.go with the extensions of orbit.go, built by the go command
 # etcd  src/raft and etcd's raft with the same schedules, built by the go command
 # clients: the last four. When nothing is said everything runs: py, streams and clients beside each other.
+# observers  only when it is named: prometheus-nats-exporter and nats-surveyor, built by the go command unless they
+#     are on the PATH, on both servers; the Grafana boards' queries in Prometheus, where that is installed
 #
 # A binary with slow checks ends where a turn takes too many steps. --streams-ringbus: the one for "streams".
 # --without-uring starts each ringbus as in a container whose seccomp profile refuses io_uring: epoll serves.
@@ -31,7 +33,7 @@ without_uring=
 replicas=
 
 usage() {
-    echo "usage: $0 [--ringbus PATH] [--streams-ringbus PATH] [--only py|streams|c|js|go|etcd|clients] [--without-uring] [--replicas]" >&2
+    echo "usage: $0 [--ringbus PATH] [--streams-ringbus PATH] [--only py|streams|c|js|go|etcd|clients|observers] [--without-uring] [--replicas]" >&2
     exit 2
 }
 
@@ -48,7 +50,7 @@ while [ $# -gt 0 ]; do
     esac
 done
 [ "$only" != streams ] || ringbus=${streams_ringbus:-$ringbus}
-case $only in '' | py | streams | c | js | go | etcd | clients | replicas) ;; *) usage ;; esac
+case $only in '' | py | streams | c | js | go | etcd | clients | observers | replicas) ;; *) usage ;; esac
 if [ ! -x "$ringbus" ] || [ -d "$ringbus" ]; then
     echo "$ringbus is no program; build first or use --ringbus PATH" >&2
     exit 2
@@ -149,6 +151,7 @@ run_py() {
     run monitor python3 "$here/py/monitor.py" --server "$ringbus"
     run dashboard python3 "$here/py/dashboard.py" --server "$ringbus"
     run boards python3 "$here/py/boards.py" --server "$ringbus"
+    run monitor_requests python3 "$here/py/monitor_requests.py" --server "$ringbus"
     run advisories python3 "$here/py/advisories.py" --server "$ringbus"
     run advisories_js python3 "$here/py/advisories_js.py" --server "$ringbus"
     for name in logins accounts shares tls websocket trace wire_log monitor_totals; do
@@ -164,7 +167,7 @@ run_streams() {
         return
     fi
     export PYTHONDONTWRITEBYTECODE=1
-    for name in js_api js_api_streams js_api_consumers js_accounts js_publish js_consumer js_acks js_pull js_priority js_monitor js_direct js_advisories js_batch js_fast_batch js_snapshot js_sources js_schedules; do
+    for name in js_api js_api_streams js_api_consumers js_accounts js_publish js_consumer js_acks js_pull js_priority js_monitor js_direct js_advisories js_batch js_fast_batch js_snapshot js_sources js_schedules js_pipelines; do
         run "$name" python3 "$here/py/$name.py" --server "$ringbus"
     done
 }
@@ -325,6 +328,20 @@ run_etcd() {
     fi
     "$schedule" 1 200 >"$work/schedules"
     run etcd_raft "$work/etcd-raft" "$work/schedules"
+}
+
+run_observers() {
+    if ! command -v python3 >/dev/null; then
+        skip observers "python3 is not installed"
+        return
+    fi
+    export PYTHONDONTWRITEBYTECODE=1 PATH="$PATH:$work/bin"
+    for module in prometheus-nats-exporter@v0.20.2 nats-surveyor@v0.9.11; do
+        # The checks of a program that is missing say that they are skipped.
+        command -v "${module%@*}" >/dev/null || GOBIN=$work/bin go install -p 1 "github.com/nats-io/$module" >"$work/go.log" 2>&1 ||
+            echo "$module could not be built: $(tail -n 1 "$work/go.log")"
+    done
+    run observers python3 "$here/py/observers.py" --server "$ringbus"
 }
 
 case $only in

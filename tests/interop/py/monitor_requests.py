@@ -1,0 +1,129 @@
+#!/usr/bin/env python3
+"""What prometheus-nats-exporter, nats-surveyor and the nats tool ask of a cluster of three with JetStream, without the first two.
+
+  monitor_requests.py --server PATH [--only TEXT]
+
+The answers must have the known figures, and each member that a cluster of nats-servers gives, where that is installed. observers.py
+runs the real programs. The last line printed is "monitor_requests: N passed, N failed, N skipped".
+"""
+
+import concurrent.futures
+import contextlib
+import fnmatch
+import json
+import os
+import subprocess
+import sys
+
+import server as servers
+from checks import expect, no_oracle, run_checks
+from system import find_cli
+from watched import Watched
+
+# The exporter's, with all its flags.
+PAGES = """/varz /connz?auth=true /subsz /routez /gatewayz /leafz /accstatz?unused=1 /accountz /accountz?acc=A /healthz
+/healthz?js-enabled-only=true /healthz?js-server-only=true /jsz?consumers=true&config=true&raft=true""".split()
+# The surveyor's.
+REQUESTS = {
+    "SERVER.PING": None,
+    "SERVER.PING.JSZ": {"accounts": True, "streams": True, "consumer": True, "config": True, "limit": 1024, "raft": True},
+    "SERVER.PING.GATEWAYZ": {},
+    "ACCOUNT.PING.STATZ": {"accounts": None, "include_unused": True},
+}
+# Members that ringbus lacks on purpose (docs/differences.md), and those that depend on the moment.
+LACKING = ("/varz.feature_flags*", "/varz.git_commit", "*.config.compress_ok", "*.meta*.snapshot*", "*.meta*.pending_*", "/accountz*.imports*",
+           "/accountz*.responses*", "*.http_req_stats.*", "*.replicas.lag", "*.api.inflight")
+
+
+def members(value, path):
+    """The paths of everything in a document."""
+    if isinstance(value, dict):
+        return {path}.union(*(members(one, path + "." + key) for key, one in value.items()))
+    return {path}.union(*(members(one, path) for one in value)) if isinstance(value, list) else {path}
+
+
+def ask_all(system, subject, body):
+    """The documents of the three servers."""
+    inbox = system.inbox()
+    system.publish("$SYS.REQ." + subject, "" if body is None else json.dumps(body), None, inbox)
+    answers = [json.loads(one.body) for one in system.collect(inbox, 3, 30)]
+    expect(len(answers) == 3 and not any("error" in one for one in answers), "%s: %s" % (subject, answers))
+    return answers
+
+
+def all_members(watched):
+    system, found = watched.connect(system=True), set()
+    for page in PAGES:
+        found |= members([node.page(page) for node in watched.nodes], page)
+    for subject, body in REQUESTS.items():
+        found |= members(ask_all(system, subject, body), subject)
+    return found
+
+
+def check_members(ours, theirs):
+    missing = all_members(theirs or no_oracle()) - all_members(ours)
+    missing = sorted(path for path in missing if not any(fnmatch.fnmatch(path, pattern) for pattern in LACKING))
+    expect(not missing, "only nats-server has %s" % missing)
+
+
+def check_statsz(watched):
+    """The surveyor's boards take each list of members for another group."""
+    metas = {one["server"]["name"]: one["statsz"]["jetstream"]["meta"] for one in ask_all(watched.connect(system=True), "SERVER.PING", None)}
+    listing = {name: len(meta["replicas"]) for name, meta in metas.items() if "replicas" in meta}
+    expect(listing == {metas["one"]["leader"]: 2}, "only the leader must list the others: %s" % metas)
+
+
+def check_jsz(watched):
+    """Tools tell streams and consumers apart by the names of their groups, and sum what servers have to deliver."""
+    answers = ask_all(watched.connect(system=True), "SERVER.PING.JSZ", REQUESTS["SERVER.PING.JSZ"])
+    streams = [stream for one in answers for account in one["data"]["account_details"] for stream in account.get("stream_detail", [])]
+    messages = sorted((stream["name"], stream["state"]["messages"]) for stream in streams)
+    expect(messages == [("ALL", 20), ("COPY", 20)] + [("ORDERS", 20)] * 3, "streams are %s" % messages)
+    consumers = [one for stream in streams for one in stream.get("consumer_detail", [])]
+    expect(sum(one["num_pending"] for one in consumers) == 15, "consumers are %s" % consumers)
+    groups = {(stream["name"], stream.get("stream_raft_group")) for stream in streams}
+    groups |= {(one["name"], one["raft_group"]) for stream in streams for one in stream.get("consumer_raft_groups", [])}
+    groups |= {(one["name"], one["cluster"]["raft_group"]) for one in consumers}
+    expect(len(groups) == 5 == len({group for _, group in groups if group}), "groups are %s" % groups)
+
+
+def check_page_requests(watched):
+    for node in watched.nodes:
+        node.page("/leafz")
+    paged = {node.name: node.page("/varz")["http_req_stats"]["/leafz"] for node in watched.nodes}
+    told = {one["server"]["name"]: one["data"]["http_req_stats"].get("/leafz")
+            for one in ask_all(watched.connect(system=True), "SERVER.PING.VARZ", None)}
+    expect(told == paged, "VARZ counts %s, /varz %s" % (told, paged))
+
+
+def check_tool(watched):
+    """The commands with which operators and Nagios look at a cluster; each text with the times that it must appear."""
+    tool = find_cli()
+    for user, line, wanted in (
+            ("admin:pw", "server stream-check", {"IN SYNC": 5}),
+            ("admin:pw", "server consumer-check", {" billing ": 3, " audit ": 3}),
+            ("admin:pw", "server report health", {"ok (200)": 3}),
+            ("admin:pw", "server check meta --expect 3 --lag-critical 10 --seen-critical 60s", {"OK:3 peers led by": 1}),
+            ("admin:pw", "server check server --name two --js-required --auth-required", {"OK two": 1}),
+            ("a:a", "server check jetstream --replica-seen-critical 60s", {" streams=3 ": 1, " replicas_ok=3 ": 1}),
+            ("a:a", "server check stream --stream ORDERS --peer-expect 3", {"OK:3 peers": 1}),
+            ("a:a", "server check consumer --stream ORDERS --consumer billing --unprocessed-critical 99", {" pending=15;": 1})):
+        done = subprocess.run([tool, "-s", "nats://%s@127.0.0.1:%d" % (user, watched.nodes[0].port), *line.split()], capture_output=True,
+                              text=True, timeout=60, check=False, stdin=subprocess.DEVNULL, env=dict(os.environ, HOME="/nonexistent"))
+        expect(done.returncode == 0 and {text: done.stdout.count(text) for text in wanted} == wanted,
+               "nats %s ended with %d:\n%s%s" % (line, done.returncode, done.stdout, done.stderr))
+
+
+def cases(binary):
+    oracle = servers.find_oracle()
+    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor() as pool:
+        ours, theirs = pool.map(lambda one: one and stack.enter_context(Watched([one] * 3)), (binary, oracle))
+        yield "members", lambda: check_members(ours, theirs)
+        yield "meta group", lambda: check_statsz(ours)
+        yield "streams and consumers", lambda: check_jsz(ours)
+        yield "requests of pages", lambda: check_page_requests(ours)
+        yield "nats tool", lambda: check_tool(ours)
+
+
+if __name__ == "__main__":
+    sys.exit(run_checks("monitor_requests", __doc__, cases))
