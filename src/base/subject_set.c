@@ -11,6 +11,8 @@
 
 #include <string.h>
 
+#include "ringbus/check.h"
+
 #define CAP_FIRST 64u
 #define NONE 0u         /* the root has no parent */
 #define TOKENS_USUAL 2u /* that a subject does not share with others */
@@ -178,6 +180,23 @@ bool rb_subject_set_add(struct rb_subject_set *set, struct rb_slice subject)
     }
     set->nodes[at].ends++;
     return true;
+}
+
+void rb_subject_set_remove(struct rb_subject_set *set, struct rb_slice subject)
+{
+    uint32_t at = 0;
+    set->nodes[0].members--;
+    while (subject.ptr != NULL) {
+        struct rb_slice token = next_token(&subject);
+        if (is(token, '>')) {
+            set->nodes[at].tails--;
+            return;
+        }
+        at = is(token, '*') ? set->nodes[at].star : *place_of(set, at, token);
+        rb_assert(at != NONE && set->nodes[at].members > 0);
+        set->nodes[at].members--;
+    }
+    set->nodes[at].ends--;
 }
 
 /* Counts members that end here or below and match the remaining tokens; pushes the other nodes to

@@ -32,6 +32,8 @@ bool rb_subject_set_reserve(struct rb_subject_set *set, uint32_t subject_count);
  * deinit. False: memory refused; then only deinit is left.
  */
 bool rb_subject_set_add(struct rb_subject_set *set, struct rb_slice subject);
+/** Removes a subject that was added, once. Its memory stays taken, and its bytes stay lent. */
+void rb_subject_set_remove(struct rb_subject_set *set, struct rb_slice subject);
 /**
  * How many members may match the same message as `subject`, which may be subscribed to; counted up
  * to `most`, which is also the answer when memory is refused. A member overlaps with itself.
