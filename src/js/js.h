@@ -318,6 +318,7 @@ struct rb_js_account {
     struct rb_map stream_map;
     struct rb_list assets; /* meta/asset.h: of the cluster; zero until there is one */
     struct rb_map asset_map;
+    struct rb_js_claims *claims; /* meta/claims.h: what the assets take; NULL: to be collected */
     struct rb_js_taken *taken; /* subjects that its streams capture; NULL: to be collected again */
     struct rb_map watches;     /* consumer_push.c: push consumers by deliver subject */
     uint32_t stream_count, consumer_count;
