@@ -307,12 +307,14 @@ void rb_js_write_stream_cluster(struct rb_out *out, const struct rb_js_stream *s
 void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_view *ret_view)
 {
     struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
-    struct rb_js_servers servers;
-    (void)rb_js_servers_open(stream->account->js, &servers); /* else others' names are not known */
+    const struct rb_js *js = stream->account->js;
     *ret_view = (struct rb_js_replica_view){ .leads = rb_js_stream_leads(stream) };
-    (void)snprintf(ret_view->leader, sizeof(ret_view->leader), "%.*s",
-                   RB_S_ARG(leader_of(stream, &servers)));
-    rb_js_servers_close(stream->account->js, &servers);
+    if (ret_view->leads) {
+        (void)snprintf(ret_view->leader, sizeof(ret_view->leader), "%.*s",
+                       RB_S_ARG(js->settings->server_name));
+    } else if (status.leader.node != 0) {
+        rb_js_board_name(js->options.board, status.leader.node, ret_view->leader);
+    }
     rb_js_group_name(stream, RB_S(""), ret_view->group);
     if (stream->replicated && !ret_view->leads) {
         uint64_t allowed = status.quiet ? 0 : UNDERWAY_MAX;

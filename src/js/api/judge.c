@@ -14,10 +14,9 @@
 #include <string.h>
 
 #include "base/nuid.h"
-#include "base/steps.h"
-#include "base/subject_set.h"
 #include "js/api/api_inside.h"
 #include "js/api/gather.h"
+#include "js/meta/claims.h"
 #include "js/meta/place.h"
 #include "js/source/source.h"
 #include "proto/node_hash.h"
@@ -62,45 +61,7 @@ static bool refuse(struct judged *j, uint16_t code)
     return false;
 }
 
-/* Streams and reserved bytes of the account without the stream itself. */
-struct others {
-    int64_t streams, reserved;
-    bool overlap;
-};
-
-static bool look_at_others(struct judged *j, struct others *others)
-{
-    const struct rb_js_account *account = j->request->account;
-    const struct rb_js_stream_config *config = j->config;
-    struct rb_subject_set set;
-    bool good = true;
-    rb_subject_set_init(&set, j->request->js->budget);
-    for (uint32_t i = 0; good && i < config->subjects.count; i++) {
-        good = rb_subject_set_add(&set, config->subjects.items[i]);
-    }
-    *others = (struct others){ .streams = 0 };
-    for (const struct rb_list *at = account->assets.next; at != NULL && at != &account->assets;
-         at = at->next) {
-        const struct rb_js_asset *asset = RB_CONTAINER(at, const struct rb_js_asset, link);
-        const struct rb_js_stream_config *other =
-            asset->doc->restored != NULL ? asset->doc->restored : &asset->doc->config;
-        if (asset == j->asset || asset->doc->deleted) {
-            continue;
-        }
-        rb_steps_take(1);
-        others->streams++;
-        if (other->storage == config->storage && other->max_bytes > 0) {
-            others->reserved += other->max_bytes;
-        }
-        for (uint32_t i = 0; good && !others->overlap && i < other->subjects.count; i++) {
-            others->overlap = rb_subject_set_overlaps(&set, other->subjects.items[i], 1) > 0;
-        }
-    }
-    rb_subject_set_deinit(&set);
-    return good;
-}
-
-static bool check_limits(struct judged *j, const struct others *others)
+static bool check_limits(struct judged *j, const struct rb_js_claimed *others)
 {
     const struct rb_js_limits *limits = &j->request->account->limits;
     const struct rb_js_stream_config *config = j->config;
@@ -115,7 +76,7 @@ static bool check_limits(struct judged *j, const struct others *others)
     }
     int64_t bytes = config->max_bytes > 0 ? config->max_bytes : j->asset == NULL;
     bool grows = j->asset == NULL || bytes > j->asset->doc->config.max_bytes;
-    if (grows && limit >= 0 && bytes > limit - others->reserved) {
+    if (grows && limit >= 0 && bytes > limit - others->reserved_bytes) {
         return refuse(j, memory ? 10028 : 10047);
     }
     return true;
@@ -123,8 +84,8 @@ static bool check_limits(struct judged *j, const struct others *others)
 
 static bool compare(struct judged *j)
 {
-    struct others others;
-    if (!look_at_others(j, &others)) {
+    struct rb_js_claimed others;
+    if (!rb_js_claims_compare(j->request->account, j->config, j->asset, &others)) {
         return refuse(j, 10023);
     }
     if (others.overlap) {

@@ -10,37 +10,25 @@
  * 3. A note may be lost. Streams without a record are told of in each round. */
 #include <string.h>
 
-#include "base/subject_set.h"
 #include "js/group/peers.h"
 #include "js/meta/assign_inside.h"
+#include "js/meta/claims.h"
 #include "js/meta/meta_inside.h"
 #include "js/meta/place.h"
 
 #define LOOKED_MAX 1000u
 #define ARENA_BYTES 4096
 #define ROUND_NS UINT64_C(5000000000)
-#define NEXT_NS                                                                                    \
-    UINT64_C(20000000) /* comparing takes some ms if the account has thousands of streams */
+#define NEXT_NS UINT64_C(20000000) /* between two streams that are offered */
 
 /* ---- the cluster's streams ---- */
 
-static bool overlaps(const struct rb_js_account *account, const struct rb_js_stream_config *config)
+/* Without memory the answer is `unknown`. */
+static bool overlaps(struct rb_js_account *account, const struct rb_js_stream_config *config,
+                     bool unknown)
 {
-    struct rb_subject_set set;
-    bool found = false;
-    rb_subject_set_init(&set, account->js->budget);
-    for (uint32_t i = 0; !found && i < config->subjects.count; i++) {
-        found = !rb_subject_set_add(&set, config->subjects.items[i]); /* no memory: not now */
-    }
-    for (const struct rb_list *at = account->assets.next;
-         !found && at != NULL && at != &account->assets; at = at->next) {
-        const struct rb_js_asset_doc *doc = RB_CONTAINER(at, const struct rb_js_asset, link)->doc;
-        for (uint32_t i = 0; !doc->deleted && !found && i < doc->config.subjects.count; i++) {
-            found = rb_subject_set_overlaps(&set, doc->config.subjects.items[i], 1) > 0;
-        }
-    }
-    rb_subject_set_deinit(&set);
-    return found;
+    struct rb_js_claimed claimed;
+    return rb_js_claims_compare(account, config, NULL, &claimed) ? claimed.overlap : unknown;
 }
 
 void rb_js_conflict(struct rb_js_stream *stream, const char *why)
@@ -121,7 +109,8 @@ void rb_js_adopt_take(struct rb_js_account *account, uint64_t node, uint64_t cre
     }
     if (doc != NULL &&
         rb_doc_read(arena, &rb_js_stream_config_type, config, false, &doc->config, text) &&
-        rb_js_asset_find(account, doc->config.name) == NULL && !overlaps(account, &doc->config)) {
+        rb_js_asset_find(account, doc->config.name) == NULL &&
+        !overlaps(account, &doc->config, true)) {
         propose(account, arena, doc, node);
     }
     rb_arena_destroy(arena);
@@ -142,7 +131,7 @@ static bool is_unknown(struct rb_js_stream *stream, struct rb_slice server)
 static void offer(struct rb_js_meta *meta, struct rb_js_stream *stream)
 {
     struct rb_out config;
-    if (overlaps(stream->account, stream->config)) {
+    if (overlaps(stream->account, stream->config, false)) {
         rb_js_conflict(stream, "a stream of the cluster has one of its subjects");
         return;
     }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "js/meta/assign.h"
+#include "js/meta/claims.h"
 #include "proto/node_hash.h"
 
 #define ARENA_BYTES 256 /* small, since every server keeps one for each stream */
@@ -139,14 +140,17 @@ enum rb_err rb_js_asset_set(struct rb_js_account *account, const struct rb_js_as
     }
     struct rb_js_asset_doc *copy = rb_arena_take(arena, sizeof(*copy));
     struct rb_js_asset *asset = NULL;
+    const struct rb_js_asset_doc *before = NULL;
     if (copy != NULL && rb_doc_copy(arena, &rb_js_asset_type, doc, copy)) {
         asset = rb_js_asset_any(account, doc->config.name);
+        before = asset == NULL ? NULL : asset->doc;
         asset = asset == NULL ? make(account, copy) : asset;
     }
     if (asset == NULL) {
         rb_arena_destroy(arena);
         return RB_ERR_MEMORY;
     }
+    rb_js_claims_change(account, before, copy);
     if (asset->arena != NULL) {
         rb_arena_destroy(asset->arena);
     }
@@ -169,6 +173,10 @@ void rb_js_asset_free(struct rb_js_asset *asset)
     rb_list_remove(&asset->untold);
     rb_list_remove(&asset->drop);
     rb_list_remove(&asset->round);
+    rb_js_claims_change(account, asset->doc, NULL);
+    if (rb_list_empty(&account->assets)) {
+        rb_js_claims_forget(account);
+    }
     rb_arena_destroy(asset->arena);
     rb_free(account->js->budget, asset, sizeof(*asset));
 }

@@ -338,6 +338,18 @@ uint32_t rb_js_board_servers(struct rb_js_board *board, struct rb_js_server *out
     return count;
 }
 
+void rb_js_board_name(struct rb_js_board *board, uint64_t number, char out[256])
+{
+    out[0] = '\0';
+    (void)pthread_mutex_lock(&board->lock);
+    for (uint32_t i = 0; i < board->server_count; i++) {
+        if (board->servers[i].number == number) {
+            put_text(out, sizeof(board->servers[i].name), rb_slice_text(board->servers[i].name));
+        }
+    }
+    (void)pthread_mutex_unlock(&board->lock);
+}
+
 void rb_js_board_set_gone(struct rb_js_board *board, const struct rb_js_gone_servers *gone)
 {
     (void)pthread_mutex_lock(&board->lock);

@@ -7,6 +7,7 @@
 #include "js/meta/meta.h"
 
 #include "js/group/peers.h"
+#include "js/meta/claims.h"
 #include "js/meta/meta_inside.h"
 #include "ringbus/check.h"
 
@@ -69,6 +70,7 @@ static void take_back(struct pending *pending)
     if (asset != NULL && pending->arena == NULL) {
         rb_js_asset_free(asset);
     } else if (asset != NULL) {
+        rb_js_claims_change(asset->account, asset->doc, pending->doc);
         rb_arena_destroy(asset->arena);
         asset->arena = pending->arena;
         asset->doc = pending->doc;

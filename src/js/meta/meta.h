@@ -65,6 +65,8 @@ RB_MUST_CHECK enum rb_err rb_js_board_create(const struct rb_js_board_options *o
 void rb_js_board_destroy(struct rb_js_board *board);
 /** Copies at most `max` servers, this one first; returns their number. */
 uint32_t rb_js_board_servers(struct rb_js_board *board, struct rb_js_server *out, uint32_t max);
+/** Copies the name of the server with that number; empty: it is not known. */
+void rb_js_board_name(struct rb_js_board *board, uint64_t number, char out[256]);
 
 struct rb_js_meta_status {
     bool formed;      /* this server belongs to a cluster's JetStream */

@@ -1,0 +1,206 @@
+/* claims.c - see claims.h.
+ *
+ * 1. Only a home that compares has claims. It collects them once, and keeps them up to date from then on.
+ * 2. A subject that is given up keeps its memory. The claims are forgotten when most of them are such, so
+ *    collecting costs each change a constant. */
+#include "js/meta/claims.h"
+
+#include <string.h>
+
+#include "base/steps.h"
+#include "base/subject_set.h"
+#include "js/stream/taken.h"
+
+#define ARENA_BYTES 4096
+#define GIVEN_UP_MIN 256u
+/* A subject with '*' may visit much of the set. A configuration with more of them is made a set itself. */
+#define STARS_MAX 16u
+
+struct rb_js_claims {
+    struct rb_subject_set set;
+    struct rb_arena *arena; /* holds this struct and the subjects' texts */
+    uint64_t subject_count, given_up_count;
+    int64_t streams;
+    uint64_t reserved_bytes[2]; /* by enum rb_js_storage */
+};
+
+/* NULL: the document claims nothing. */
+static const struct rb_js_stream_config *config_of(const struct rb_js_asset_doc *doc)
+{
+    return doc == NULL || doc->deleted ? NULL
+           : doc->restored != NULL     ? doc->restored
+                                       : &doc->config;
+}
+
+static const struct rb_doc_strings *subjects_of(const struct rb_js_asset_doc *doc)
+{
+    static const struct rb_doc_strings none;
+    return config_of(doc) == NULL ? &none : &config_of(doc)->subjects;
+}
+
+static bool same_subjects(const struct rb_doc_strings *a, const struct rb_doc_strings *b)
+{
+    bool same = a->count == b->count;
+    for (uint32_t i = 0; same && i < a->count; i++) {
+        same = rb_slice_equal(a->items[i], b->items[i]);
+    }
+    return same;
+}
+
+/* `sign`: 1 adds the stream, -1 takes it away. */
+static void count(struct rb_js_claims *claims, const struct rb_js_asset_doc *doc, int64_t sign)
+{
+    const struct rb_js_stream_config *config = config_of(doc);
+    if (config != NULL) {
+        claims->streams += sign;
+        claims->reserved_bytes[config->storage == RB_JS_MEMORY] +=
+            (uint64_t)(config->max_bytes > 0 ? sign * config->max_bytes : 0);
+    }
+}
+
+static bool add(struct rb_js_claims *claims, const struct rb_doc_strings *subjects)
+{
+    for (uint32_t i = 0; i < subjects->count; i++) {
+        struct rb_slice subject = subjects->items[i];
+        uint8_t *text = rb_arena_take(claims->arena, subject.len);
+        rb_steps_take(1);
+        if (text == NULL) {
+            return false;
+        }
+        memcpy(text, subject.ptr, subject.len);
+        if (!rb_subject_set_add(&claims->set, rb_slice_of(text, subject.len))) {
+            return false;
+        }
+    }
+    claims->subject_count += subjects->count;
+    return true;
+}
+
+static void give_up(struct rb_js_claims *claims, const struct rb_doc_strings *subjects)
+{
+    for (uint32_t i = 0; i < subjects->count; i++) {
+        rb_subject_set_remove(&claims->set, subjects->items[i]);
+    }
+}
+
+void rb_js_claims_forget(struct rb_js_account *account)
+{
+    struct rb_js_claims *claims = account->claims;
+    if (claims != NULL) {
+        rb_subject_set_deinit(&claims->set);
+        rb_arena_destroy(claims->arena);
+        account->claims = NULL;
+    }
+}
+
+void rb_js_claims_change(struct rb_js_account *account, const struct rb_js_asset_doc *before,
+                         const struct rb_js_asset_doc *doc)
+{
+    struct rb_js_claims *claims = account->claims;
+    if (claims == NULL) {
+        return;
+    }
+    count(claims, before, -1);
+    count(claims, doc, 1);
+    if (same_subjects(subjects_of(before), subjects_of(doc))) {
+        return;
+    }
+    give_up(claims, subjects_of(before));
+    claims->given_up_count += subjects_of(before)->count;
+    if (claims->given_up_count > GIVEN_UP_MIN + claims->subject_count / 2 || /* invariant 2 */
+        !add(claims, subjects_of(doc))) {
+        rb_js_claims_forget(account);
+    }
+}
+
+static bool collect(struct rb_js_account *account)
+{
+    struct rb_arena *arena;
+    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+        return false;
+    }
+    account->claims = rb_arena_take(arena, sizeof(*account->claims));
+    if (account->claims == NULL) {
+        rb_arena_destroy(arena);
+        return false;
+    }
+    *account->claims = (struct rb_js_claims){ .arena = arena };
+    rb_subject_set_init(&account->claims->set, account->js->budget);
+    for (const struct rb_list *at = account->assets.next; at != &account->assets; at = at->next) {
+        rb_js_claims_change(account, NULL, RB_CONTAINER(at, const struct rb_js_asset, link)->doc);
+    }
+    return account->claims != NULL;
+}
+
+static bool overlaps(struct rb_subject_set *set, const struct rb_doc_strings *subjects)
+{
+    bool found = false;
+    for (uint32_t i = 0; !found && i < subjects->count; i++) {
+        rb_steps_take(1);
+        found = rb_subject_set_overlaps(set, subjects->items[i], 1) > 0;
+    }
+    return found;
+}
+
+static bool has_many_stars(const struct rb_doc_strings *subjects)
+{
+    uint32_t stars = 0;
+    for (uint32_t i = 0; i < subjects->count; i++) {
+        stars += memchr(subjects->items[i].ptr, '*', subjects->items[i].len) != NULL;
+    }
+    return stars > STARS_MAX;
+}
+
+static bool look_at_each(const struct rb_js_account *account, const struct rb_doc_strings *subjects,
+                         const struct rb_js_asset *but, bool *ret_overlap)
+{
+    struct rb_subject_set set;
+    rb_subject_set_init(&set, account->js->budget);
+    bool good = rb_js_subjects_add(&set, subjects);
+    for (const struct rb_list *at = account->assets.next;
+         good && !*ret_overlap && at != &account->assets; at = at->next) {
+        const struct rb_js_asset *asset = RB_CONTAINER(at, const struct rb_js_asset, link);
+        *ret_overlap = asset != but && overlaps(&set, subjects_of(asset->doc));
+    }
+    rb_subject_set_deinit(&set);
+    return good;
+}
+
+/* The stream's own subjects leave the set for the look. Their nodes stay, with the texts that they had. */
+static void look_up(struct rb_js_account *account, const struct rb_doc_strings *subjects,
+                    const struct rb_doc_strings *own, bool *ret_overlap)
+{
+    struct rb_subject_set *set = &account->claims->set;
+    bool good = true;
+    give_up(account->claims, own);
+    *ret_overlap = overlaps(set, subjects);
+    for (uint32_t i = 0; good && i < own->count; i++) {
+        good = rb_subject_set_add(set, own->items[i]);
+    }
+    if (!good) {
+        rb_js_claims_forget(account);
+    }
+}
+
+bool rb_js_claims_compare(struct rb_js_account *account, const struct rb_js_stream_config *config,
+                          const struct rb_js_asset *but, struct rb_js_claimed *ret_claimed)
+{
+    const struct rb_js_asset_doc *own = but == NULL ? NULL : but->doc;
+    *ret_claimed = (struct rb_js_claimed){ .streams = 0 };
+    if (account->assets.next == NULL || rb_list_empty(&account->assets)) {
+        return true;
+    }
+    if (account->claims == NULL && !collect(account)) {
+        return false;
+    }
+    struct rb_js_claims others = *account->claims;
+    count(&others, own, -1);
+    uint64_t bytes = others.reserved_bytes[config->storage == RB_JS_MEMORY];
+    ret_claimed->streams = others.streams;
+    ret_claimed->reserved_bytes = bytes > INT64_MAX ? INT64_MAX : (int64_t)bytes;
+    if (has_many_stars(&config->subjects)) {
+        return look_at_each(account, &config->subjects, but, &ret_claimed->overlap);
+    }
+    look_up(account, &config->subjects, subjects_of(own), &ret_claimed->overlap);
+    return true;
+}

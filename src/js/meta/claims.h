@@ -1,0 +1,20 @@
+/* claims.h - what the streams of an account take in the whole cluster: subjects, reserved bytes, and their
+ * number. A request is compared with all of them at once. */
+#pragma once
+
+#include "js/meta/asset.h"
+
+/** The other streams of an account, as one configuration meets them. */
+struct rb_js_claimed {
+    int64_t streams;
+    int64_t reserved_bytes; /* by max_bytes, in the same kind of storage */
+    bool overlap;           /* one of them has a subject of the configuration */
+};
+/** Compares `config` with all streams but `but`, which may be NULL. False: memory was refused. */
+bool rb_js_claims_compare(struct rb_js_account *account, const struct rb_js_stream_config *config,
+                          const struct rb_js_asset *but, struct rb_js_claimed *ret_claimed);
+/** Call whenever an asset gets another document; NULL: it had none, or has none from now on. */
+void rb_js_claims_change(struct rb_js_account *account, const struct rb_js_asset_doc *before,
+                         const struct rb_js_asset_doc *doc);
+/** Frees them; the next comparison collects them from the assets. */
+void rb_js_claims_forget(struct rb_js_account *account);
