@@ -80,6 +80,22 @@ struct rb_js_voters_status {
 };
 /** Of a group of one: it leads. */
 struct rb_js_voters_status rb_js_voters_status(const struct rb_js_group *group);
+/** A member's log and vote. */
+struct rb_js_voters_log {
+    bool runs;      /* false: the member is being opened, or has stopped */
+    bool has_state; /* it runs, and needs no snapshot before it can apply its log */
+    enum rb_raft_role role;
+    struct rb_raft_id vote;
+    uint64_t first_index, last_index, last_term;
+};
+/** Of a group of one: all zero. */
+struct rb_js_voters_log rb_js_voters_log(const struct rb_js_group *group);
+/**
+ * This member becomes the only one of a group with another number, and keeps its whole log. Call it when the
+ * owner's record has that number, and this member as the only first one: then open() does the same after a
+ * crash. RB_ERR_BUSY: ask again soon; RB_ERR_MEMORY.
+ */
+RB_MUST_CHECK enum rb_err rb_js_voters_refound(struct rb_js_group *group, uint64_t number);
 /** The `i`th member; false: there are fewer. What they have confirmed is only known to the leader. */
 bool rb_js_voters_member(const struct rb_js_group *group, uint32_t i,
                          struct rb_raft_progress *ret_progress);

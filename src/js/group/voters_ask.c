@@ -25,6 +25,21 @@ struct rb_js_voters_status rb_js_voters_status(const struct rb_js_group *group)
     return status;
 }
 
+struct rb_js_voters_log rb_js_voters_log(const struct rb_js_group *group)
+{
+    struct rb_js_voters *v = group->voters;
+    if (v == NULL || !voters_run(v)) {
+        return (struct rb_js_voters_log){ .runs = false };
+    }
+    return (struct rb_js_voters_log){ .runs = true,
+                                      .has_state = !v->lacks_state,
+                                      .role = v->role,
+                                      .vote = v->vote,
+                                      .first_index = rb_js_tail_base(v) + 1,
+                                      .last_index = group->last,
+                                      .last_term = rb_js_tail_log.term(v, group->last) };
+}
+
 bool rb_js_voters_member(const struct rb_js_group *group, uint32_t i,
                          struct rb_raft_progress *ret_progress)
 {

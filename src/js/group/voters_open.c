@@ -8,7 +8,9 @@
  *    which no list of members has, and keeps only what it has applied. Its state is complete up to
  *    there; the leader sends the rest and makes it a learner.
  * 2. The record of members in the log is written before the entry that it names. When that entry is
- *    not there, the list before it counts. */
+ *    not there, the list before it counts.
+ * 3. A group that is refounded has its new number in the owner's record first. Of a vote with the former
+ *    number only the term counts. */
 #include "js/group/voters_inside.h"
 
 #define READ_BYTES 8192u
@@ -64,6 +66,24 @@ static bool take_vote(struct rb_js_voters *v, struct rb_slice body)
     v->vote.incarnation = rb_read_u64(&reader);
     v->self.incarnation = rb_read_u64(&reader);
     return rb_reader_ok(&reader) && version == VERSION && number == v->number;
+}
+
+/* Invariant 3. */
+static bool take_former_vote(struct rb_js_voters *v, struct rb_slice body)
+{
+    const struct rb_raft_members *first = &v->opening->members;
+    struct rb_reader reader = rb_reader_over(body);
+    uint64_t version = rb_read_u64(&reader);
+    uint64_t number = rb_read_u64(&reader);
+    uint64_t term = rb_read_u64(&reader);
+    if (!rb_reader_ok(&reader) || version != VERSION || number == v->number || first->count != 1 ||
+        !rb_raft_same(first->member[0].id, v->self)) {
+        return false;
+    }
+    v->term = term;
+    v->opening->known = false;
+    v->opening->next = 0;
+    return true;
 }
 
 /* Invariant 2. */
@@ -169,6 +189,35 @@ void rb_js_voters_renew(struct rb_js_voters *v)
     group_want_turn(v->group);
 }
 
+enum rb_err rb_js_voters_refound(struct rb_js_group *group, uint64_t number)
+{
+    struct rb_js_voters *v = group->voters;
+    struct rb_js_peers *p = v->peers;
+    if (!voters_run(v) || v->tail.given < group->last || v->tail.writes != v->tail.writes_done) {
+        return RB_ERR_BUSY;
+    }
+    struct rb_js_opening *opening = new_opening(v);
+    if (opening == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    bool found = rb_map_remove(&p->groups, rb_js_frame_mark(v->number, 0), v);
+    v->number = number;
+    enum rb_err err = rb_map_insert(&p->groups, rb_js_frame_mark(number, 0), v);
+    rb_assert(found && err == RB_OK); /* it takes the room that it had */
+    rb_js_peers_forget(p, v);
+    v->self = (struct rb_raft_id){ p->options.node, p->options.incarnation };
+    opening->members = (struct rb_raft_members){ .count = 1, .member = { { v->self, true } } };
+    v->opening = opening;
+    v->leader = v->vote = v->returned = (struct rb_raft_id){ 0 };
+    v->role = RB_RAFT_FOLLOWER;
+    v->leads = v->wants_snapshot = false;
+    v->told_commit = 0;
+    v->tail.vote_due = v->tail.members_due = true;
+    v->phase = RB_JS_VOTERS_WRITE;
+    group_want_turn(group);
+    return RB_OK;
+}
+
 /* ---------------------------------------------------------------- the beginning */
 
 static void run(struct rb_js_voters *v)
@@ -234,6 +283,11 @@ void rb_js_voters_state_read(struct rb_js_voters *v, struct rb_wal_read *read)
     struct rb_js_opening *opening = v->opening;
     v->group->pending_count--;
     if (v->group->stopped) {
+        return;
+    }
+    if (read->err == RB_OK && opening->next == RB_JS_STATE_VOTE &&
+        take_former_vote(v, read->records[0].body)) {
+        group_want_turn(v->group);
         return;
     }
     bool good = read->err == RB_OK &&
