@@ -353,6 +353,15 @@ void rb_js_scratch_close(struct rb_js_scratch *scratch)
     }
 }
 
+void rb_js_scratch_keep(struct rb_js *js, struct rb_js_scratch *scratch)
+{
+    struct orphan *orphan = scratch->orphan;
+    rb_msgstore_give(scratch->store, NULL, NULL);
+    rb_list_remove(&orphan->link);
+    rb_free(js->budget, orphan, sizeof(*orphan));
+    *scratch = (struct rb_js_scratch){ .store = NULL };
+}
+
 void rb_js_recover_orphan(struct rb_js *js, struct rb_js_store_owner *owner,
                           const struct rb_msgstore_event *event)
 {

@@ -4,6 +4,13 @@
  *   --> DRAIN: new commands wait in the queue until no write is in flight --> the group is one of
  *   several, has this member only, leads as before, and takes the queue
  *
+ * A stream in memory has neither files nor a record. It begins with
+ *
+ *   SPILL: spill.c --> SAVE: new commands wait in the queue, checkpoints have all others, and the log begins
+ *   behind those --> SECOND
+ *
+ * A replica that is refounded gets its record in the same way; then its group takes the new number.
+ *
  * 1. The first copy of the record is written last. Until then a restart finds a stream that is alone,
  *    and the growth begins anew; from then on it finds a replica, whose group opens with its start.
  * 2. The record keeps its configuration, with which a replay of the whole log begins.
@@ -18,7 +25,9 @@
 
 #define RETRY_NS UINT64_C(1000000000) /* wait after a checkpoint that failed */
 
-enum stage { RECORD, SECOND, FIRST, DRAIN };
+#define CHECKPOINTS_MAX 4u /* two are needed */
+
+enum stage { SPILL, SAVE, RECORD, SECOND, FIRST, DRAIN };
 
 struct rb_js_growth {
     enum stage stage;
@@ -26,7 +35,8 @@ struct rb_js_growth {
     struct rb_js_change *change;
     struct rb_wal_read read;
     struct rb_wal_record record;
-    uint64_t key; /* of the copy that is read */
+    uint32_t checkpoints; /* begun in SAVE */
+    uint64_t key;         /* of the copy that is read */
     uint8_t replica[RB_JS_REPLICA_BYTES];
     size_t replica_bytes;
     struct rb_out body; /* the new record */
@@ -45,6 +55,12 @@ static void end(struct rb_js_stream *stream, uint16_t code, const char *detail)
     struct rb_js_change *change = growth->change;
     struct rb_js_outcome outcome = { .seq = 0 };
     stream->inside->growth = NULL;
+    rb_js_spill_end(stream);
+    if (growth->stage == SAVE) { /* the log has nothing of it, so it goes on without */
+        stream->group.options.log = NULL;
+        stream->group.options.pace = NULL;
+        stream->group.options.must_wait = NULL;
+    }
     if (stream->group.held) {
         rb_js_group_hold(&stream->group, false);
     }
@@ -122,7 +138,8 @@ static bool make_record(struct rb_js_growth *growth, struct rb_slice body)
     struct rb_slice account = rb_js_get_text(&reader);
     struct rb_slice name = rb_js_get_text(&reader);
     struct rb_slice config = rb_js_get_text(&reader);
-    if (!rb_reader_ok(&reader) || version != RB_JS_STATE_VERSION) {
+    if (!rb_reader_ok(&reader) ||
+        (version != RB_JS_STATE_VERSION && version != RB_JS_STATE_REPLICA)) {
         return false;
     }
     rb_js_stream_put_record(&growth->body, created_ns, account, name, config,
@@ -165,10 +182,92 @@ void rb_js_grow_written(struct rb_js_stream *stream, enum rb_err err)
     rb_js_stream_step(stream);
 }
 
+/* ---------------------------------------------------------------- a stream in memory */
+
+static enum rb_err make_first_record(struct rb_js_stream *stream)
+{
+    struct rb_js_growth *growth = stream->inside->growth;
+    struct rb_out config;
+    rb_out_init(&config, stream->account->js->budget);
+    rb_doc_write(&config, &rb_js_stream_config_type, stream->config);
+    rb_out_deinit(&growth->body);
+    rb_out_init(&growth->body, stream->account->js->budget);
+    rb_js_stream_put_record(&growth->body, stream->created_ns, stream->account->account->name,
+                            stream->name, rb_out_slice(&config),
+                            rb_slice_of(growth->replica, growth->replica_bytes));
+    bool failed = config.failed || growth->body.failed;
+    rb_out_deinit(&config);
+    return failed ? RB_ERR_MEMORY : RB_OK;
+}
+
+/* RB_ERR_BUSY until the log can take the stream's record. */
+static enum rb_err save(struct rb_js_stream *stream)
+{
+    struct rb_js *js = stream->account->js;
+    struct rb_js_stream_inside *inside = stream->inside;
+    const struct rb_js_group *group = &stream->group;
+    if (group->options.log == NULL && !group->suspended) {
+        rb_js_stream_be_durable(stream);
+        rb_js_group_hold(&stream->group, true);
+    }
+    if (group->options.log == NULL || inside->checkpointing || inside->saving.wanted) {
+        return RB_ERR_BUSY;
+    }
+    if (rb_msgstore_durable_index(stream->store) < group->applied) {
+        rb_js_checkpoint(stream, true);
+        return ++inside->growth->checkpoints <= CHECKPOINTS_MAX ? RB_ERR_BUSY : RB_ERR_IO;
+    }
+    enum rb_err err = make_first_record(stream);
+    if (err == RB_OK && group->applied > 0) {
+        inside->prefix_write = (struct rb_wal_write){ .owner = stream, .tag = RB_JS_WRITE_STREAM };
+        err = rb_wal_drop_prefix(js->log, &inside->prefix_write, group->options.id, group->applied,
+                                 group->term);
+    }
+    if (err == RB_OK) {
+        rb_js_recover_dropped(js, group->options.id); /* its files stay from now on */
+    }
+    return err;
+}
+
+/* Goes on from SPILL to SECOND. RB_OK: it is there. */
+static enum rb_err leave_memory(struct rb_js_stream *stream)
+{
+    struct rb_js_growth *growth = stream->inside->growth;
+    enum rb_err err = stream->in_memory ? rb_js_spill_step(stream) : RB_OK;
+    if (err == RB_OK) {
+        growth->stage = SAVE;
+        err = save(stream);
+    }
+    if (err == RB_OK) {
+        growth->stage = SECOND;
+    }
+    return err;
+}
+
 /* ---------------------------------------------------------------- its group */
 
-/* As long as the stream was alone, the log did not get all that its consumers do. */
-static void log_consumers(struct rb_js_stream *stream)
+static enum rb_err refound_group(struct rb_js_stream *stream)
+{
+    struct rb_js *js = stream->account->js;
+    const struct rb_js_growth *growth = stream->inside->growth;
+    struct rb_slice before = stream->inside->replica;
+    struct rb_slice replica = rb_slice_of(growth->replica, growth->replica_bytes);
+    struct rb_reader reader = rb_reader_over(replica);
+    if (!rb_js_replica_set(stream, replica)) {
+        return RB_ERR_MEMORY;
+    }
+    enum rb_err err = rb_js_voters_refound(&stream->group, rb_read_u64(&reader));
+    struct rb_slice unused = err == RB_OK ? before : stream->inside->replica;
+    rb_free(js->budget, (void *)(uintptr_t)unused.ptr, unused.len);
+    if (err != RB_OK) {
+        stream->inside->replica = before;
+        return err;
+    }
+    rb_js_checkpoint(stream, true); /* which has the number, too */
+    return RB_OK;
+}
+
+void rb_js_grow_log_consumers(struct rb_js_stream *stream)
 {
     for (struct rb_list *at = stream->consumers.next; at != &stream->consumers; at = at->next) {
         rb_js_consumer_log_more(RB_CONTAINER(at, struct rb_js_consumer, of_stream));
@@ -212,6 +311,11 @@ bool rb_js_replica_may_add(struct rb_js_stream *stream)
 static enum rb_err step(struct rb_js_stream *stream)
 {
     switch (stream->inside->growth->stage) {
+    case SPILL:
+    case SAVE: {
+        enum rb_err err = leave_memory(stream);
+        return err == RB_OK ? write_record(stream, 1) : err;
+    }
     case RECORD:
         return read_record(stream);
     case SECOND:
@@ -221,7 +325,7 @@ static enum rb_err step(struct rb_js_stream *stream)
     case DRAIN:
         break;
     }
-    return open_group(stream);
+    return stream->group.voters != NULL ? refound_group(stream) : open_group(stream);
 }
 
 void rb_js_grow_step(struct rb_js_stream *stream)
@@ -243,22 +347,20 @@ void rb_js_grow_step(struct rb_js_stream *stream)
         end(stream, err == RB_ERR_MEMORY ? 10023 : 10049, rb_err_text(err));
     } else if (opens) {
         end(stream, 0, NULL);
-        log_consumers(stream);
+        rb_js_grow_log_consumers(stream);
     } else {
         progress->logging = true;
     }
 }
 
-void rb_js_replica_grow(struct rb_js_stream *stream, uint64_t number, struct rb_js_change *change)
+static void begin(struct rb_js_stream *stream, enum stage stage, uint64_t number,
+                  struct rb_js_change *change)
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_raft_members first = { .count = 1 };
-    if (stream->in_memory || js->peers == NULL || stream->phase != RB_JS_STREAM_SERVING ||
-        inside->growth != NULL) {
-        rb_js_change_refuse(change, stream, stream->in_memory ? 10052 : 10008,
-                            stream->in_memory ? "a stream in memory cannot get further replicas"
-                                              : NULL);
+    if (js->peers == NULL || stream->phase != RB_JS_STREAM_SERVING || inside->growth != NULL) {
+        rb_js_change_refuse(change, stream, 10008, NULL);
         return;
     }
     struct rb_js_growth *growth = rb_alloc(js->budget, sizeof(*growth));
@@ -268,10 +370,29 @@ void rb_js_replica_grow(struct rb_js_stream *stream, uint64_t number, struct rb_
     }
     growth->stream = stream;
     growth->change = change;
-    growth->stage = inside->replica.len > 0 ? DRAIN : RECORD; /* memory was refused before */
+    growth->stage = stage;
     first.member[0] = (struct rb_raft_member){ { js->node, js->incarnation }, true };
     growth->replica_bytes = rb_js_replica_encode(number, &first, growth->replica);
     rb_out_init(&growth->body, js->budget);
     inside->growth = growth;
     rb_js_grow_step(stream);
+}
+
+void rb_js_replica_grow(struct rb_js_stream *stream, uint64_t number, struct rb_js_change *change)
+{
+    enum stage stage = stream->group.options.log == NULL ? SPILL
+                       : stream->inside->replica.len > 0 ? DRAIN /* memory was refused before */
+                                                         : RECORD;
+    begin(stream, stage, number, change);
+}
+
+void rb_js_replica_refound(struct rb_js_stream *stream, uint64_t number,
+                           struct rb_js_change *change)
+{
+    const struct rb_js *js = stream->account->js;
+    rb_assert(stream->group.voters != NULL);
+    if (js->api.snapshots_end != NULL) {
+        js->api.snapshots_end(stream);
+    }
+    begin(stream, RECORD, number, change);
 }

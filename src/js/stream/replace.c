@@ -42,6 +42,14 @@ enum rb_err rb_js_stream_replace(struct rb_js_stream *stream, struct rb_msgstore
                                  uint64_t store_id, struct rb_msgstore **ret_old)
 {
     struct rb_slice blob;
+    (void)rb_msgstore_restored(store, &blob);
+    return rb_js_stream_replace_by(stream, store, store_id, blob, ret_old);
+}
+
+enum rb_err rb_js_stream_replace_by(struct rb_js_stream *stream, struct rb_msgstore *store,
+                                    uint64_t store_id, struct rb_slice blob,
+                                    struct rb_msgstore **ret_old)
+{
     rb_assert(stream->role == RB_JS_FOLLOWING && !stream->group.suspended &&
               !stream->inside->checkpointing);
     stream->reads = false; /* they are opened when it has caught up */
@@ -55,7 +63,6 @@ enum rb_err rb_js_stream_replace(struct rb_js_stream *stream, struct rb_msgstore
     stream->group.log_bytes = 0;
     rb_msgstore_give(store, &stream->inside->store_owner, rb_js_removed);
     rb_msgmend_offer(store, true);
-    (void)rb_msgstore_restored(store, &blob);
     enum rb_err err = rb_js_stream_load(stream, blob);
     if (err != RB_OK) {
         rb_js_stream_go_offline(stream, err == RB_ERR_MEMORY

@@ -202,9 +202,12 @@ void rb_js_replica_create(struct rb_js_account *account, const struct rb_js_stre
 uint64_t rb_js_replica_number(const struct rb_js_stream *stream);
 /**
  * A stream that is alone and leads becomes the first member of a group with this number, and serves
- * meanwhile (grow.c). Refused for a stream in memory.
+ * meanwhile (grow.c). A stream in memory moves into files first (spill.c).
  */
 void rb_js_replica_grow(struct rb_js_stream *stream, uint64_t number, struct rb_js_change *change);
+/** A replica becomes the only member of a group with another number, and keeps all that it has (grow.c). */
+void rb_js_replica_refound(struct rb_js_stream *stream, uint64_t number,
+                           struct rb_js_change *change);
 /** True if further members may join its group. False: ask again soon. */
 bool rb_js_replica_may_add(struct rb_js_stream *stream);
 /**

@@ -175,9 +175,10 @@ struct rb_js_stream_inside {
     /* the rest */
     struct rb_slice replica; /* replica.c: its group's number, first members; empty: it is alone */
     struct rb_js_growth *growth; /* grow.c: it becomes a replica; NULL: it does not */
-    uint64_t grown_index; /* grow.c: the last command that was applied before that; 0: saved */
-    uint64_t store_id;    /* of the directory of its store; 0: not opened yet */
-    uint64_t snapshot_ns; /* when it got its last one; 0: none since the start */
+    struct rb_js_spill *spill; /* spill.c: its messages are copied into files; NULL: they are not */
+    uint64_t grown_index;      /* grow.c: the last command that was applied before that; 0: saved */
+    uint64_t store_id;         /* of the directory of its store; 0: not opened yet */
+    uint64_t snapshot_ns;      /* when it got its last one; 0: none since the start */
     struct rb_list damaged_link; /* in js->snapshots: messages are looked for in other replicas */
     struct rb_js_voters_point *view_point; /* where a view of the store is; lent by its reader */
     uint64_t counted_bytes,
@@ -333,6 +334,22 @@ void rb_js_grow_written(struct rb_js_stream *stream, enum rb_err err);
 /** Its record was read: read->tag is RB_JS_READ_RECORD. */
 void rb_js_grow_was_read(struct rb_wal_read *read);
 void rb_js_grow_free(struct rb_js_stream *stream);
+/** Proposes what consumers have kept to themselves as long as the stream was alone. */
+void rb_js_grow_log_consumers(struct rb_js_stream *stream);
+
+/* spill.c */
+/**
+ * Goes on with moving a stream that is in memory into files. RB_ERR_BUSY: call again in the next turn. RB_OK: its
+ * store is in files, and its group is still without a log.
+ */
+RB_MUST_CHECK enum rb_err rb_js_spill_step(struct rb_js_stream *stream);
+/** Gives up a copy that is not complete. */
+void rb_js_spill_end(struct rb_js_stream *stream);
+/** replace.c: as rb_js_stream_replace(), with the state in `blob`. */
+RB_MUST_CHECK enum rb_err rb_js_stream_replace_by(struct rb_js_stream *stream,
+                                                  struct rb_msgstore *store, uint64_t store_id,
+                                                  struct rb_slice blob,
+                                                  struct rb_msgstore **ret_old);
 #define RB_JS_READ_RECORD 0x57524753u
 
 /* replace.c */
@@ -604,6 +621,8 @@ struct rb_js_scratch {
 /** True: `store` can be used. False: call again in the next turn, unless `err` is set. */
 bool rb_js_scratch_open(struct rb_js *js, struct rb_js_scratch *scratch);
 void rb_js_scratch_close(struct rb_js_scratch *scratch);
+/** The caller takes the store. The next start still removes its files, until rb_js_recover_dropped(). */
+void rb_js_scratch_keep(struct rb_js *js, struct rb_js_scratch *scratch);
 /** Takes an event of a temporary store. */
 void rb_js_recover_orphan(struct rb_js *js, struct rb_js_store_owner *owner,
                           const struct rb_msgstore_event *event);
