@@ -29,6 +29,8 @@
 
 /* Requests of the system account that only a cluster answers. */
 #define OF_CLUSTER (RB_JS_SYSTEM_ONLY | RB_JS_LATE | RB_JS_IN_CLUSTER | RB_JS_OF_META)
+/* Those that an account may also send about its own streams. */
+#define OF_OWN (RB_JS_LATE | RB_JS_IN_CLUSTER | RB_JS_OF_META | RB_JS_OF_ACCOUNT)
 
 static const struct rb_js_endpoint endpoints[] = {
     { "INFO", "account_info", "", RB_JS_QUERY | RB_JS_OF_META, rb_js_api_info },
@@ -55,6 +57,8 @@ static const struct rb_js_endpoint endpoints[] = {
       rb_js_api_peer_remove },
     { "STREAM.CANCEL_MOVE.*", "stream_cancel_move", "", RB_JS_CLUSTER_ONLY | RB_JS_OF_META,
       rb_js_api_cancel_move },
+    { "STREAM.RESCUE.*", "stream_rescue", "", RB_JS_CLUSTER_ONLY | RB_JS_OF_META,
+      rb_js_api_stream_rescue },
     { "CONSUMER.CREATE.*", "consumer_create", "", RB_JS_LATE, rb_js_api_consumer_create_legacy },
     { "CONSUMER.CREATE.*.*", "consumer_create", "", RB_JS_LATE, rb_js_api_consumer_create },
     { "CONSUMER.CREATE.*.*.>", "consumer_create", "", RB_JS_LATE, rb_js_api_consumer_create },
@@ -73,14 +77,26 @@ static const struct rb_js_endpoint endpoints[] = {
       RB_JS_LATE | RB_JS_SILENT_UNKNOWN | RB_JS_NO_AUDIT, rb_js_api_consumer_reset },
     { "CONSUMER.LEADER.STEPDOWN.*.*", "consumer_leader_stepdown", "", RB_JS_CLUSTER_ONLY,
       rb_js_api_consumer_stepdown },
+    { "CONSUMER.PEER.REMOVE.*.*", "consumer_remove_peer", "", RB_JS_CLUSTER_ONLY,
+      rb_js_api_consumer_peer_remove },
+    { "CONSUMER.PEER.EVACUATE.*.*", "consumer_evacuate_peer", "", RB_JS_CLUSTER_ONLY,
+      rb_js_api_consumer_peer_remove },
     { "ACCOUNT.PURGE.*", "account_purge", ",\"initiated\":false",
       RB_JS_SYSTEM_ONLY | RB_JS_LATE | RB_JS_OF_META, rb_js_api_account_purge },
     { "META.LEADER.STEPDOWN", "meta_leader_stepdown", "", OF_CLUSTER, rb_js_api_meta_stepdown },
     { "SERVER.REMOVE", "meta_server_remove", "", OF_CLUSTER, rb_js_api_server_remove },
     { "SERVER.EVACUATE", "meta_server_evacuate", "", OF_CLUSTER, rb_js_api_server_evacuate },
-    { "META.RESCUE", "meta_rescue", "", OF_CLUSTER, rb_js_api_not_yet },
-    { "ACCOUNT.STREAM.MOVE.*.*", "stream_update", "", OF_CLUSTER, rb_js_api_not_yet },
-    { "ACCOUNT.STREAM.CANCEL_MOVE.*.*", "stream_cancel_move", "", OF_CLUSTER, rb_js_api_not_yet },
+    { "META.RESCUE", "meta_rescue", "", (OF_CLUSTER & ~RB_JS_OF_META) | RB_JS_OF_EACH,
+      rb_js_api_meta_rescue },
+    { "ACCOUNT.STREAM.MOVE.*.*", "stream_update", "", OF_CLUSTER | RB_JS_OF_ACCOUNT,
+      rb_js_api_pass },
+    { "ACCOUNT.STREAM.CANCEL_MOVE.*.*", "stream_cancel_move", "", OF_CLUSTER | RB_JS_OF_ACCOUNT,
+      rb_js_api_pass },
+    { "ACCOUNT.STREAM.RESCUE.*.*", "stream_rescue", "", OF_CLUSTER | RB_JS_OF_ACCOUNT,
+      rb_js_api_pass },
+    { "ACCOUNT.STREAM.MOVE.*.*", "stream_update", "", OF_OWN, rb_js_api_move },
+    { "ACCOUNT.STREAM.CANCEL_MOVE.*.*", "stream_cancel_move", "", OF_OWN, rb_js_api_cancel_move },
+    { "ACCOUNT.STREAM.RESCUE.*.*", "stream_rescue", "", OF_OWN, rb_js_api_stream_rescue },
 };
 /* Endpoint of requests in the system account, which has no streams, for everything about another
  * account. */
@@ -108,6 +124,7 @@ static const char *const listened[] = {
     "CONSUMER.UNPIN.>",
     "CONSUMER.RESET.>",
     "CONSUMER.LEADER.>",
+    "CONSUMER.PEER.>",
     "META.>",
     "SERVER.>",
     "ACCOUNT.>",
@@ -177,6 +194,10 @@ static struct rb_slice client_of(const struct rb_msg *msg, uint8_t *out, size_t 
 static void split_names(struct rb_js_request *request, struct rb_slice path)
 {
     struct rb_slice *into[] = { &request->name, &request->consumer };
+    if ((request->endpoint->flags & RB_JS_OF_ACCOUNT) != 0) {
+        into[0] = &request->rest;
+        into[1] = &request->name;
+    }
     const char *pattern = request->endpoint->subject;
     struct rb_tokens tokens = rb_tokens_over(path);
     struct rb_tokens words = rb_tokens_over(rb_slice_text(pattern));
@@ -294,7 +315,9 @@ static void send(struct rb_js_request *request, struct rb_out *out, struct rb_sl
         return;
     }
     struct rb_slice body = rb_out_slice(out);
-    if (request->reply.len > 0 && headers.len == 0) {
+    if (request->of_system) {
+        rb_js_pass_answer(request, body);
+    } else if (request->reply.len > 0 && headers.len == 0) {
         (void)rb_js_send(account, request->reply, RB_S(""), RB_S(""), 0, body);
     } else if (request->reply.len > 0) {
         struct rb_out with;
@@ -308,7 +331,8 @@ static void send(struct rb_js_request *request, struct rb_out *out, struct rb_sl
         rb_out_deinit(&with);
     }
     uint32_t flags = request->endpoint->flags;
-    if ((flags & RB_JS_NO_AUDIT) == 0 || (failed && (flags & RB_JS_AUDIT_ERRORS) != 0)) {
+    if (!request->of_system &&
+        ((flags & RB_JS_NO_AUDIT) == 0 || (failed && (flags & RB_JS_AUDIT_ERRORS) != 0))) {
         struct rb_js *js = request->js;
         account->api_total++;
         atomic_fetch_add_explicit(&js->shared->api_total, 1, memory_order_relaxed);
@@ -515,6 +539,21 @@ static struct rb_js_request *receive(struct rb_js_api *api, const struct rb_js_e
                                            .header_len = msg->header_len });
 }
 
+static void begin(struct rb_js_request *request)
+{
+    request->barrier =
+        (struct rb_js_barrier){ .account = request->account,
+                                .stream = request->name,
+                                .changes = (request->endpoint->flags & RB_JS_QUERY) == 0,
+                                .run = dispatch };
+    rb_list_init(&request->barrier.link);
+    if (rb_js_in_cluster(request->js)) {
+        rb_js_who_answers(request);
+    } else {
+        rb_js_barrier_add(&request->barrier);
+    }
+}
+
 static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_api *api = ctx;
@@ -541,17 +580,30 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
         drop_request(api);
         return true;
     }
-    request->barrier = (struct rb_js_barrier){ .account = api->account,
-                                               .stream = request->name,
-                                               .changes = (endpoint->flags & RB_JS_QUERY) == 0,
-                                               .run = dispatch };
-    rb_list_init(&request->barrier.link);
-    if (clustered) {
-        rb_js_who_answers(request);
+    if (!system && (endpoint->flags & RB_JS_OF_ACCOUNT) != 0 &&
+        !rb_slice_equal(request->rest, account->name)) {
+        rb_js_request_free(request); /* about another account */
     } else {
-        rb_js_barrier_add(&request->barrier);
+        begin(request);
     }
     return true;
+}
+
+void rb_js_api_take_passed(struct rb_js_account *account, struct rb_slice subject,
+                           struct rb_slice reply, struct rb_slice client, struct rb_slice body)
+{
+    struct rb_js_api *api = rb_js_api_of(account);
+    const struct parts parts = { .path = behind_prefix(account->js, subject),
+                                 .reply = reply,
+                                 .payload = body,
+                                 .client = client };
+    const struct rb_js_endpoint *endpoint = find_endpoint(parts.path, false, true);
+    struct rb_js_request *request =
+        api != NULL && has_room(api, endpoint) ? request_create(api, endpoint, &parts) : NULL;
+    if (request != NULL) {
+        request->of_system = true;
+        begin(request);
+    }
 }
 
 /* ---- life ---- */

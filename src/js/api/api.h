@@ -64,6 +64,8 @@ void rb_js_write_stream_info(struct rb_out *out, struct rb_js_stream *stream);
 void rb_js_write_stream_state(struct rb_out *out, struct rb_js_stream *stream);
 /** Writes the members of "cluster": who leads, and where the replicas are. */
 void rb_js_write_stream_cluster(struct rb_out *out, const struct rb_js_stream *stream);
+/** Writes the state of a replica's group, for /raftz; nothing if the stream is alone. */
+void rb_js_write_raft_group(struct rb_out *out, const struct rb_js_stream *stream);
 /** Writes "mirror" or "sources" with their progress; nothing if the stream has none. */
 void rb_js_write_origins(struct rb_out *out, const struct rb_js_stream *stream);
 void rb_js_write_consumer_info(struct rb_out *out, struct rb_js_consumer *consumer,

@@ -54,8 +54,9 @@ struct rb_js_request {
     struct rb_js *js;
     struct rb_js_account *account; /* NULL: deleted while a change was under way */
     const struct rb_js_endpoint *endpoint;
-    struct rb_slice subject;              /* without a domain */
-    struct rb_slice name, consumer, rest; /* parts of the subject: stream, consumer, the rest */
+    struct rb_slice subject; /* without a domain */
+    struct rb_slice name, consumer,
+        rest; /* parts of the subject: stream, consumer, the rest or the account */
     struct rb_slice reply, headers, body; /* copies, as all slices here */
     struct rb_slice client;               /* ClientInfo as JSON; empty: not known */
     struct rb_arena *arena;               /* of documents; made when needed */
@@ -64,10 +65,12 @@ struct rb_js_request {
     struct rb_js_api_timed timed;
     struct rb_js_read read;
     uint64_t since_ns;
+    uint32_t last_looks;         /* since it has waited for long enough */
     struct rb_js_gather *gather; /* asks other servers; NULL: it does not */
     bool proposes;               /* to the meta group: it must not be freed before the outcome */
     bool elected;                /* who.c: this server was, when it came */
     bool leaderless;             /* about a stream without a leader: this replica answers */
+    bool of_system;              /* pass.c: the system account asked, and gets the answer */
     struct rb_js_change change;
     struct rb_js_body_wait wait;
     rb_js_finish finish;
@@ -91,6 +94,8 @@ enum rb_js_endpoint_flags {
     RB_JS_QUERY = 32,          /* changes nothing; has a limit of its own */
     RB_JS_OF_META = 128,       /* in a cluster, the leader of the meta group answers */
     RB_JS_IN_CLUSTER = 256,    /* a single server does not know it */
+    RB_JS_OF_ACCOUNT = 512,    /* its subject names an account before the stream */
+    RB_JS_OF_EACH = 1024,      /* each server of a cluster answers */
 };
 struct rb_js_endpoint {
     const char *subject; /* the part after "$JS.API."; '*' and a final '>' */
@@ -234,8 +239,16 @@ void rb_js_api_server_remove(struct rb_js_request *request);
 void rb_js_api_server_evacuate(struct rb_js_request *request);
 void rb_js_api_peer_remove(struct rb_js_request *request);
 void rb_js_api_cancel_move(struct rb_js_request *request);
-/** Refuses what this version does not do. */
-void rb_js_api_not_yet(struct rb_js_request *request);
+void rb_js_api_consumer_peer_remove(struct rb_js_request *request);
+void rb_js_api_move(struct rb_js_request *request);
+void rb_js_api_stream_rescue(struct rb_js_request *request);
+void rb_js_api_meta_rescue(struct rb_js_request *request);
+void rb_js_api_pass(struct rb_js_request *request);
+/** Sends the answer to a request that was passed on. */
+void rb_js_pass_answer(const struct rb_js_request *request, struct rb_slice answer);
+/** Begins a request that the system account's home has passed on (pass.c). */
+void rb_js_api_take_passed(struct rb_js_account *account, struct rb_slice subject,
+                           struct rb_slice reply, struct rb_slice client, struct rb_slice body);
 void rb_js_api_snapshot(struct rb_js_request *request);
 void rb_js_api_restore(struct rb_js_request *request);
 /**
@@ -301,6 +314,7 @@ void rb_js_cluster_account_info(struct rb_js_request *request);
 bool rb_js_all_offline(struct rb_js *js, const struct rb_js_asset *asset);
 /** who.c: begins a request that every server of the cluster received. One of them answers it. */
 void rb_js_who_answers(struct rb_js_request *request);
+
 
 /** follow.c: looks after replicas whose leader is not here, from now on. */
 void rb_js_follow(struct rb_js_api *api);

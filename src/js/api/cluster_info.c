@@ -251,6 +251,33 @@ static struct rb_slice leader_of(const struct rb_js_stream *stream,
     return RB_S("");
 }
 
+/* Writes `,"desired":{...}`: the servers that a stream is to have, and what a cancel goes back to. */
+static void put_desired(struct rb_out *out, const struct rb_js_asset *asset,
+                        const struct rb_js_servers *servers)
+{
+    const struct rb_js_asset_doc *doc = asset->doc;
+    rb_out_put(out, RB_S(",\"desired\":{\"created\":"));
+    rb_out_time(out, (int64_t)doc->origin->since);
+    rb_out_put(out, RB_S(",\"name\":"));
+    rb_out_string(out, asset->account->js->settings->cluster);
+    rb_out_put(out, RB_S(",\"replicas\":["));
+    for (uint32_t i = 0; i < doc->members.count; i++) {
+        const struct rb_js_server *server = rb_js_server_named(servers, doc->members.items[i]);
+        char hash[RB_NODE_HASH_LEN + 1];
+        rb_node_hash(doc->members.items[i], hash);
+        rb_out_put(out, i == 0 ? RB_S("{\"name\":") : RB_S(",{\"name\":"));
+        rb_out_string(out, doc->members.items[i]);
+        rb_out_printf(out, "%s,\"peer\":\"%s\"}",
+                      server == NULL || !server->online ? ",\"offline\":true" : "", hash);
+    }
+    rb_out_printf(out, "],\"origin\":{\"replicas\":%" PRId64, doc->origin->num_replicas);
+    if (doc->origin->placement != NULL) {
+        rb_out_put(out, RB_S(",\"placement\":"));
+        rb_doc_write(out, &rb_js_placement_type, doc->origin->placement);
+    }
+    rb_out_put(out, RB_S("}}"));
+}
+
 /* Writes the members of "cluster". */
 static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
                         struct rb_slice consumer)
@@ -282,6 +309,9 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
             rb_out_string(out, policy->accounts[policy->system_account].name);
         }
         put_replicas(out, stream, &servers, leader.len == 0);
+    }
+    if (consumer.len == 0 && asset != NULL && asset->doc->origin != NULL) {
+        put_desired(out, asset, &servers);
     }
     rb_js_servers_close(stream->account->js, &servers);
 }

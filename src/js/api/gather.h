@@ -13,10 +13,11 @@
 
 /** Each has its own payload, in question and answer. */
 enum rb_js_question {
-    RB_JS_ASK_INFOS, /* names of streams -> info of each that the server leads */
-    RB_JS_ASK_USAGE, /* - -> struct rb_js_usage of the streams that the server leads */
-    RB_JS_ASK_ENDED, /* a deleted stream -> nothing, once the server has ended its replica */
-    RB_JS_ASK_FITS,  /* limits for consumers of a stream -> who exceeds them; from its leader */
+    RB_JS_ASK_INFOS,   /* names of streams -> info of each that the server leads */
+    RB_JS_ASK_USAGE,   /* - -> struct rb_js_usage of the streams that the server leads */
+    RB_JS_ASK_ENDED,   /* a deleted stream -> nothing, once the server has ended its replica */
+    RB_JS_ASK_FITS,    /* limits for consumers of a stream -> who exceeds them; from its leader */
+    RB_JS_ASK_REMAINS, /* a stream's number and name -> the end of its log, and its voters */
     RB_JS_QUESTIONS
 };
 
@@ -55,5 +56,7 @@ enum rb_err rb_js_tell(const struct rb_js_asker *asker, struct rb_slice answer);
 /** Answers a question, at once or in slices. */
 void rb_js_answer_question(const struct rb_js_asker *asker, enum rb_js_question question,
                            struct rb_slice payload);
+/** judge_rescue.c: answers RB_JS_ASK_REMAINS. */
+void rb_js_tell_remains(const struct rb_js_asker *asker, struct rb_slice which);
 /** Ends all answers under way of an account. */
 void rb_js_tellers_end(struct rb_js_api *api);

@@ -114,6 +114,13 @@ void rb_js_advise_lost(struct rb_js_stream *stream, uint32_t *left)
     }
     if (follower->told_ns == 0 || (now_ns >= follower->told_ns + QUORUM_NS &&
                                    follower->told_consumers >= stream->consumer_count)) {
+        if (follower->told_ns < follower->alone_since_ns) {
+            rb_log_wrn(
+                stream->account->js->text_log,
+                "JetStream stream \"%.*s\" of account \"%.*s\" has no leader: no majority of "
+                "its replicas answers",
+                RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name));
+        }
         follower->told_ns = now_ns;
         follower->told_consumers = 0;
         (*left)--;

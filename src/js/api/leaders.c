@@ -105,8 +105,16 @@ static bool choose(struct rb_js_request *request, const struct rb_js_placement *
     return true;
 }
 
-/* Reads the request and moves the lead by `move`. */
+/* Tools that balance leads name both the cluster and the next leader, and go through the consumers one by one. But
+ * here those share the leader of their stream. */
+static bool balances(const struct rb_js_placement *placement)
+{
+    return placement != NULL && placement->cluster.len > 0 && placement->preferred.len > 0;
+}
+
+/* Reads the request and moves the lead by `move`. `rests`: not if the request only balances leads. */
 static void step_down(struct rb_js_request *request, const struct rb_doc_strings *members,
+                      bool rests,
                       enum rb_err (*move)(struct rb_js_request *request, struct rb_slice server))
 {
     struct stepdown_request doc;
@@ -121,14 +129,12 @@ static void step_down(struct rb_js_request *request, const struct rb_doc_strings
         return;
     }
     bool good = choose(request, doc.placement, &servers, members, &next, &error);
-    enum rb_err err = good ? move(request, next) : RB_OK;
+    enum rb_err err = good && !(rests && balances(doc.placement)) ? move(request, next) : RB_OK;
     rb_js_servers_close(request->js, &servers);
     if (!good) {
         rb_js_answer_error(request, &error);
     } else if (err == RB_OK) {
         rb_js_answer_success(request);
-    } else if (err == RB_ERR_UNSUPPORTED) {
-        rb_js_api_not_yet(request);
     } else {
         rb_js_answer_code(request, 10008,
                           NULL); /* no member could lead, or a change is under way */
@@ -143,38 +149,30 @@ static enum rb_err move_stream(struct rb_js_request *request, struct rb_slice se
 }
 
 static void move_lead_of(struct rb_js_request *request, const struct rb_js_stream *stream,
-                         enum rb_err (*move)(struct rb_js_request *request, struct rb_slice server))
+                         bool rests)
 {
     const struct rb_js_asset *asset = rb_js_asset_find(stream->account, stream->name);
     if (asset == NULL || asset->doc->members.count < 2) {
         rb_js_answer_success(request); /* as nats-server: nobody else could lead */
         return;
     }
-    step_down(request, &asset->doc->members, move);
+    step_down(request, &asset->doc->members, rests, move_stream);
 }
 
 void rb_js_api_stream_stepdown(struct rb_js_request *request)
 {
     struct rb_js_stream *stream = rb_js_request_stream(request);
     if (stream != NULL) {
-        move_lead_of(request, stream, move_stream);
+        move_lead_of(request, stream, false);
     }
-}
-
-/* Tools that balance leads name the next leader, and go through the consumers one by one. But here those share the
- * leader of their stream. */
-static enum rb_err move_consumer(struct rb_js_request *request, struct rb_slice server)
-{
-    const struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
-    bool moved = request->js->wall_ns < stream->led_since_ns + CONSUMER_MOVE_NS;
-    return moved && server.len > 0 ? RB_OK : move_stream(request, server);
 }
 
 void rb_js_api_consumer_stepdown(struct rb_js_request *request)
 {
     struct rb_js_consumer *consumer = rb_js_request_consumer(request);
     if (consumer != NULL) {
-        move_lead_of(request, consumer->stream, move_consumer);
+        move_lead_of(request, consumer->stream,
+                     request->js->wall_ns < consumer->stream->led_since_ns + CONSUMER_MOVE_NS);
     }
 }
 
@@ -187,7 +185,7 @@ static enum rb_err move_meta(struct rb_js_request *request, struct rb_slice serv
 
 void rb_js_api_meta_stepdown(struct rb_js_request *request)
 {
-    step_down(request, NULL, move_meta);
+    step_down(request, NULL, false, move_meta);
 }
 
 /* Some members are only known by number: those that were not heard of since this server started. */
@@ -273,22 +271,4 @@ void rb_js_api_server_remove(struct rb_js_request *request)
 void rb_js_api_server_evacuate(struct rb_js_request *request)
 {
     change_server(request, rb_js_meta_empty);
-}
-
-void rb_js_api_cancel_move(struct rb_js_request *request)
-{
-    const struct rb_js_asset *asset = rb_js_asset_find(request->account, request->name);
-    if (asset == NULL || asset->doc->leaving.count == 0) {
-        rb_js_answer_code(request, asset == NULL ? 10059 : 10129, NULL);
-    } else {
-        rb_js_api_not_yet(request);
-    }
-}
-
-void rb_js_api_not_yet(struct rb_js_request *request)
-{
-    struct rb_js_error error;
-    rb_js_error_format(&error, 10051, "%.*s is not supported by this server yet",
-                       RB_S_ARG(request->subject));
-    rb_js_answer_error(request, &error);
 }

@@ -13,6 +13,7 @@ void rb_js_answer_made(struct rb_js_account *account, struct rb_js_stream *strea
     if (request == NULL) {
         return; /* the client's request times out */
     }
+    request->of_system = answer->of_system;
     if (error->code != 0) {
         rb_js_answer_error(request, error);
         return;

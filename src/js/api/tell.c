@@ -178,6 +178,9 @@ void rb_js_answer_question(const struct rb_js_asker *asker, enum rb_js_question 
     case RB_JS_ASK_FITS:
         tell_fits(asker, payload);
         break;
+    case RB_JS_ASK_REMAINS:
+        rb_js_tell_remains(asker, payload);
+        break;
     case RB_JS_QUESTIONS:
         break;
     }

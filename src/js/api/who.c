@@ -14,6 +14,9 @@
  * 4. While the lead moves a request may have two answers. One that reaches one server before and another one
  *    after that is carried out by both, as in nats-server. One that waits at a server which has not heard of
  *    the leader yet, and then leads itself, is answered once more; clients have taken the first answer.
+ * 5. The member that speaks for a group without a leader is silent once it hears of one. So a server that is
+ *    elected answers by itself, and the others wait a little longer than that member, in case they are elected.
+ *    A member that has lost its store cannot speak: when a group has had no leader for long, each voter answers.
  */
 #include <string.h>
 
@@ -22,7 +25,9 @@
 #include "js/meta/meta.h"
 
 #define LOOK_NS UINT64_C(50000000)
+#define LAST_LOOKS 2u
 #define STREAM_WAIT_NS UINT64_C(500000000)
+#define LONG_NS UINT64_C(5000000000)
 #define META_WAIT_NS UINT64_C(10000000000)
 
 enum verdict {
@@ -161,8 +166,17 @@ static bool is_replica(struct rb_js_account *account, const struct rb_js_asset *
     return stream != NULL && stream->phase == RB_JS_STREAM_SERVING;
 }
 
-/* Nobody leads, and the request has waited for long enough. */
-static void give_up(struct rb_js_request *request)
+static bool is_long_alone(struct rb_js_account *account, const struct rb_js_asset *asset)
+{
+    uint64_t since_ns =
+        is_replica(account, asset)
+            ? rb_js_stream_find(account, asset->doc->config.name)->follower.alone_since_ns
+            : 0;
+    return since_ns != 0 && account->js->now_ns > since_ns + LONG_NS;
+}
+
+/* Nobody leads, and the request has waited for long enough. Rule 5. */
+static void give_up(struct rb_js_request *request, bool elected)
 {
     struct rb_js *js = request->js;
     const struct rb_js_asset *asset = (request->endpoint->flags & RB_JS_OF_META) != 0
@@ -171,7 +185,8 @@ static void give_up(struct rb_js_request *request)
     struct rb_js_servers servers;
     bool by_members = asset != NULL && !rb_js_all_offline(js, asset);
     bool ours = rb_js_servers_open(js, &servers) &&
-                speaks(&servers, by_members ? &asset->doc->members : NULL);
+                (elected || is_long_alone(request->account, asset) ||
+                 speaks(&servers, by_members ? &asset->doc->members : NULL));
     rb_js_servers_close(js, &servers);
     if (ours && request->endpoint->run == rb_js_api_stream_info &&
         is_replica(request->account, asset)) {
@@ -179,6 +194,8 @@ static void give_up(struct rb_js_request *request)
         rb_js_barrier_add(&request->barrier);
     } else if (ours) {
         rb_js_answer_code(request, 10008, NULL);
+    } else if (request->last_looks++ < LAST_LOOKS) {
+        wait_more(request);
     } else {
         rb_js_request_free(request);
     }
@@ -224,7 +241,7 @@ static void look(struct rb_js_request *request)
     case SOON:
     case NOBODY:
         if (enough) {
-            give_up(request);
+            give_up(request, verdict == SOON);
             return;
         }
         break;
@@ -246,6 +263,14 @@ static void fired(struct rb_js_api_timed *timed)
 
 void rb_js_who_answers(struct rb_js_request *request)
 {
+    if (rb_js_meta_set_aside(request->js)) {
+        rb_js_request_free(request);
+        return;
+    }
+    if ((request->endpoint->flags & RB_JS_OF_EACH) != 0) {
+        rb_js_barrier_add(&request->barrier);
+        return;
+    }
     if (request->since_ns == 0) {
         request->since_ns = request->js->now_ns;
         request->timed.fired = fired;

@@ -6,6 +6,7 @@
 
 #include "js/meta/assign.h"
 #include "js/meta/claims.h"
+#include "js/stream/stream.h"
 #include "proto/node_hash.h"
 
 #define ARENA_BYTES 256 /* small, since every server keeps one for each stream */
@@ -16,9 +17,28 @@ static const struct rb_doc_field answer_fields[] = {
     { "reply", RB_DOC_STRING, 0, offsetof(struct rb_js_asset_answer, reply) },
     { "client", RB_DOC_STRING, RB_DOC_OMIT, offsetof(struct rb_js_asset_answer, client) },
     { "existed", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_asset_answer, existed) },
+    { "of_system", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_asset_answer, of_system) },
 };
 static const struct rb_doc_type answer_type = { "AssetAnswer", sizeof(struct rb_js_asset_answer),
                                                 answer_fields, COUNT(answer_fields) };
+
+static const struct rb_doc_field origin_fields[] = {
+    { "since", RB_DOC_U64, 0, offsetof(struct rb_js_asset_origin, since) },
+    { "members", RB_DOC_STRINGS, 0, offsetof(struct rb_js_asset_origin, members) },
+    { "num_replicas", RB_DOC_INT, 0, offsetof(struct rb_js_asset_origin, num_replicas) },
+    { "placement", RB_DOC_OBJECT, RB_DOC_OMIT, offsetof(struct rb_js_asset_origin, placement), NULL,
+      &rb_js_placement_type },
+};
+static const struct rb_doc_type origin_type = { "AssetOrigin", sizeof(struct rb_js_asset_origin),
+                                                origin_fields, COUNT(origin_fields) };
+
+static const struct rb_doc_field rescue_fields[] = {
+    { "number", RB_DOC_U64, 0, offsetof(struct rb_js_asset_rescue, number) },
+    { "server", RB_DOC_STRING, 0, offsetof(struct rb_js_asset_rescue, server) },
+    { "compared", RB_DOC_STRINGS, RB_DOC_OMIT, offsetof(struct rb_js_asset_rescue, compared) },
+};
+static const struct rb_doc_type rescue_type = { "AssetRescue", sizeof(struct rb_js_asset_rescue),
+                                                rescue_fields, COUNT(rescue_fields) };
 
 static const struct rb_doc_field asset_fields[] = {
     { "account", RB_DOC_STRING, 0, offsetof(struct rb_js_asset_doc, account) },
@@ -32,6 +52,10 @@ static const struct rb_doc_field asset_fields[] = {
     { "first", RB_DOC_STRING, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, first) },
     { "first_config", RB_DOC_OBJECT, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, first_config),
       NULL, &rb_js_stream_config_type },
+    { "origin", RB_DOC_OBJECT, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, origin), NULL,
+      &origin_type },
+    { "rescue", RB_DOC_OBJECT, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, rescue), NULL,
+      &rescue_type },
     { "preferred", RB_DOC_STRING, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, preferred) },
     { "deleted", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, deleted) },
     { "restored", RB_DOC_OBJECT, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, restored), NULL,
@@ -81,6 +105,14 @@ bool rb_js_asset_drops(const struct rb_js_asset *asset, struct rb_slice server, 
 {
     char text[RB_JS_DROP_MAX];
     return rb_js_asset_names(&asset->doc->dropping, rb_js_asset_drop(text, server, created_ns));
+}
+
+bool rb_js_asset_outdates(const struct rb_js_asset *asset, const struct rb_js_stream *stream)
+{
+    const struct rb_js_asset_doc *doc = asset->doc;
+    uint64_t number = rb_js_replica_number(stream);
+    return doc->rescue != NULL && !doc->deleted && stream->created_ns == doc->created &&
+           number != 0 && number <= doc->rescue->number;
 }
 
 struct rb_slice rb_js_asset_drop(char out[RB_JS_DROP_MAX], struct rb_slice server,

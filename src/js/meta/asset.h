@@ -11,6 +11,23 @@ struct rb_js_asset_answer {
     struct rb_slice reply;  /* where to */
     struct rb_slice client; /* who asked, as JSON; empty: not known */
     bool existed;           /* "stream_create": the stream was there, just as requested */
+    bool of_system;         /* the system account asked, and gets the answer */
+};
+
+/** A stream as it was before its servers began to change: a cancel goes back there. */
+struct rb_js_asset_origin {
+    uint64_t since; /* ns since 1970 */
+    struct rb_doc_strings members;
+    int64_t num_replicas;
+    struct rb_js_placement *placement; /* NULL: none */
+};
+
+/** A person has let a stream go on without a majority of its group, under a new number. */
+struct rb_js_asset_rescue {
+    uint64_t number;        /* that the group had */
+    struct rb_slice server; /* its replica begins the new group */
+    /** Servers whose replica was compared with that one, and has no more: they make a new one. */
+    struct rb_doc_strings compared;
 };
 
 /** A record of the meta group: a stream as it is to be from now on. */
@@ -39,8 +56,11 @@ struct rb_js_asset_doc {
      * right with that one. rb_js_meta_propose() sets it. NULL: `config`.
      */
     const struct rb_js_stream_config *first_config;
-    struct rb_slice preferred; /* server that leads a new stream first; empty: any */
-    bool deleted;              /* kept until no server has a replica any more */
+    struct rb_js_asset_origin
+        *origin; /* until the members have everything; NULL: nothing to cancel */
+    struct rb_js_asset_rescue *rescue; /* the last one; NULL: there was none */
+    struct rb_slice preferred;         /* server that leads a new stream first; empty: any */
+    bool deleted;                      /* kept until no server has a replica any more */
     /**
      * The stream is being restored: its configuration once it has all messages. Until then no client can
      * publish to it. NULL: it is not.
@@ -50,6 +70,11 @@ struct rb_js_asset_doc {
     struct rb_js_asset_answer *answer;
 };
 extern const struct rb_doc_type rb_js_asset_type;
+/** True until the stream's leader has reported that the members have everything. */
+static inline bool rb_js_asset_moves(const struct rb_js_asset_doc *doc)
+{
+    return doc->leaving.count > 0 || doc->origin != NULL;
+}
 
 #define RB_JS_UNABLE_MAX 4
 struct rb_js_asset {
@@ -90,5 +115,7 @@ struct rb_slice rb_js_asset_drop(char out[RB_JS_DROP_MAX], struct rb_slice serve
 /** True if the replica of a stream that was created at this time has to go from this server. */
 bool rb_js_asset_drops(const struct rb_js_asset *asset, struct rb_slice server,
                        uint64_t created_ns);
+/** True if the local stream is a replica from before a rescue. It is set aside or replaced, and never dropped. */
+bool rb_js_asset_outdates(const struct rb_js_asset *asset, const struct rb_js_stream *stream);
 /** The number of a server in frames and lists of members. */
 uint64_t rb_js_server_number(struct rb_slice name);

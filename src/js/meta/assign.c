@@ -101,7 +101,10 @@ void rb_js_assign_end(struct rb_js_asset *asset)
 void rb_js_assign_led(struct rb_js_stream *stream)
 {
     struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
-    struct rb_js_duty *duty = asset == NULL || asset->version == 0 ? NULL : need_duty(asset);
+    /* After a start the record may be outdated, until rb_js_assign() is called for it. */
+    bool valid =
+        asset != NULL && asset->version != 0 && (asset->told || stream->account->js->meta == NULL);
+    struct rb_js_duty *duty = valid ? need_duty(asset) : NULL;
     if (duty != NULL) {
         duty->configured = false;
         duty->attempts = 0;
@@ -206,7 +209,7 @@ static uint64_t make(struct rb_js_duty *duty)
     bool begins =
         known && contains(&first, duty->js) && (!duty->js->unknown_groups || doc->answer != NULL);
     bool alone = doc->config.num_replicas <= 1 && doc->members.count == 1 &&
-                 doc->leaving.count == 0 &&
+                 doc->leaving.count == 0 && doc->rescue == NULL &&
                  (known ? begins && first.count == 1
                         : rb_js_duty_number(duty->asset) == duty->asset->version);
     struct rb_js_replica replica = { .number = alone ? 0 : rb_js_duty_number(duty->asset),
@@ -252,16 +255,42 @@ static uint64_t follow(struct rb_js_duty *duty, struct rb_js_stream *stream)
 }
 
 /* The local stream has the name, but is another one. */
-static uint64_t stay_away(struct rb_js_duty *duty, struct rb_js_stream *stream, bool listed)
+static uint64_t stay_away(struct rb_js_duty *duty, struct rb_js_stream *stream, bool listed,
+                          const char *why)
 {
     if (duty->asset->doc->deleted) {
         return RB_JS_DUTY_DONE;
     }
-    rb_js_conflict(stream, "the cluster has another stream with its name");
+    rb_js_conflict(stream, why);
     if (listed) {
         rb_js_meta_unable(duty->asset); /* until a newer record comes */
     }
     return listed ? SECOND_NS : RB_JS_DUTY_DONE;
+}
+
+/* The local replica is from before a rescue. Unless it was compared with the one that goes on, it may have
+ * acknowledged messages that nobody else has. */
+static uint64_t follow_rescue(struct rb_js_duty *duty, struct rb_js_stream *stream, bool listed)
+{
+    const struct rb_js_asset_rescue *rescue = duty->asset->doc->rescue;
+    struct rb_slice self = duty->js->settings->server_name;
+    struct rb_js_voters_log log = rb_js_voters_log(&stream->group);
+    bool last = rb_js_replica_number(stream) == rescue->number;
+    if (stream->phase == RB_JS_STREAM_SERVING && !log.runs && !stream->group.stopped) {
+        return 10 * MS_NS;
+    }
+    if (last && log.runs && rb_slice_equal(rescue->server, self)) {
+        rb_log_wrn(duty->js->text_log,
+                   "JetStream stream \"%.*s\" of account \"%.*s\" is rescued: it goes on with the "
+                   "replica of this server",
+                   RB_S_ARG(stream->name), RB_S_ARG(duty->asset->doc->account));
+        rb_js_replica_refound(stream, rb_js_duty_number(duty->asset), rb_js_duty_change(duty));
+        return RB_JS_DUTY_WAITS;
+    }
+    if ((last && rb_js_asset_names(&rescue->compared, self)) || (log.runs && log.last_index == 0)) {
+        return let_go(duty, stream);
+    }
+    return stay_away(duty, stream, listed, "the stream was rescued without this replica");
 }
 
 static bool is_its_own(const struct rb_js_asset *asset, const struct rb_js_stream *stream)
@@ -301,11 +330,14 @@ static uint64_t carry_out(struct rb_js_duty *duty)
     if (stream != NULL && stream->phase == RB_JS_STREAM_OPENING) {
         return 10 * MS_NS;
     }
+    if (stream != NULL && rb_js_asset_outdates(duty->asset, stream)) {
+        return follow_rescue(duty, stream, listed);
+    }
     if (stream != NULL && rb_js_asset_drops(duty->asset, self, stream->created_ns)) {
         return let_go(duty, stream);
     }
     if (stream != NULL && !is_its_own(duty->asset, stream)) {
-        return stay_away(duty, stream, listed);
+        return stay_away(duty, stream, listed, "the cluster has another stream with its name");
     }
     if (doc->deleted || !listed) {
         return let_go(duty, stream);

@@ -6,6 +6,7 @@
  *                                   removes, then rb_js_meta_settled()
  *   not a member, not leaving    -> removes its replica
  *   another configuration        -> the stream's leader changes it, then answers
+ *   rescued                      -> one replica begins a new group; others are replaced or set aside
  *   deleted                      -> removes its replica
  *
  * A local stream with the name that is not the record's (it has another number, or another time of

@@ -10,6 +10,13 @@
 #include "ringbus/check.h"
 
 #define RECORD_BYTES_MAX (UINT64_C(4) << 20)
+#define COUNTED_NS UINT64_C(3000000000) /* a home's tick and a server's facts take a second each */
+
+/* As in struct rb_js_server. */
+struct counts {
+    uint32_t replicas, streams;
+    uint64_t counted_ns;
+};
 
 struct item {
     struct item *next;
@@ -199,7 +206,7 @@ void rb_js_board_took(struct rb_js_board *board, uint32_t home)
     (void)pthread_mutex_unlock(&board->lock);
 }
 
-void rb_js_board_wake(struct rb_js_board *board)
+void rb_js_board_wake(struct rb_js_board *board, uint32_t caller)
 {
     bool wake[RB_SHARDS_MAX] = { false };
     (void)pthread_mutex_lock(&board->lock);
@@ -208,8 +215,8 @@ void rb_js_board_wake(struct rb_js_board *board)
         board->homes[i].wake = false;
     }
     (void)pthread_mutex_unlock(&board->lock);
-    for (uint32_t i = 1; i < board->options.home_count; i++) { /* home 0 calls this */
-        if (wake[i]) {
+    for (uint32_t i = 0; i < board->options.home_count; i++) {
+        if (wake[i] && i != caller) {
             board->options.wake(board->options.ctx, i);
         }
     }
@@ -306,24 +313,57 @@ bool rb_js_board_mended(struct rb_js_board *board, uint64_t version)
     return all;
 }
 
-void rb_js_board_set_servers(struct rb_js_board *board, const struct rb_js_server *servers,
-                             uint32_t count)
+/* What a server says of its replicas is late. A count that has changed here lately does not fall. */
+static void keep_counts(const struct rb_js_board *board, const struct rb_js_server *server,
+                        uint64_t now_ns, struct counts *ret_counts)
 {
+    *ret_counts = (struct counts){ server->replicas, server->streams, 0 };
+    for (uint32_t i = 0; i < board->server_count; i++) {
+        const struct rb_js_server *known = &board->servers[i];
+        if (known->number == server->number && known->counted_ns != 0 &&
+            now_ns < known->counted_ns + COUNTED_NS) {
+            ret_counts->replicas =
+                known->replicas > server->replicas ? known->replicas : server->replicas;
+            ret_counts->streams =
+                known->streams > server->streams ? known->streams : server->streams;
+            ret_counts->counted_ns = known->counted_ns;
+        }
+    }
+}
+
+void rb_js_board_set_servers(struct rb_js_board *board, const struct rb_js_server *servers,
+                             uint32_t count, uint64_t now_ns)
+{
+    struct counts counts[RB_PEERS_MAX + 1];
     rb_assert(count > 0 && count <= RB_PEERS_MAX + 1);
     (void)pthread_mutex_lock(&board->lock);
-    memcpy(board->servers, servers, count * sizeof(*servers));
+    for (uint32_t i = 0; i < count; i++) {
+        keep_counts(board, &servers[i], now_ns, &counts[i]);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        board->servers[i] = servers[i];
+        board->servers[i].replicas = counts[i].replicas;
+        board->servers[i].streams = counts[i].streams;
+        board->servers[i].counted_ns = counts[i].counted_ns;
+    }
     board->server_count = count;
     (void)pthread_mutex_unlock(&board->lock);
 }
 
-void rb_js_board_count(struct rb_js_board *board, const struct rb_doc_strings *members)
+void rb_js_board_count(struct rb_js_board *board, const struct rb_doc_strings *before,
+                       const struct rb_doc_strings *members, uint64_t now_ns)
 {
     (void)pthread_mutex_lock(&board->lock);
     for (uint32_t i = 0; i < board->server_count; i++) {
         struct rb_js_server *server = &board->servers[i];
-        if (rb_js_asset_names(members, rb_slice_text(server->name))) {
-            server->streams++;
-            server->replicas += members->count > 1;
+        struct rb_slice name = rb_slice_text(server->name);
+        bool had = before != NULL && rb_js_asset_names(before, name);
+        bool has = members != NULL && rb_js_asset_names(members, name);
+        bool shared = had && before->count > 1, shares = has && members->count > 1;
+        if (had != has || shared != shares) {
+            server->streams = server->streams + has - (had && server->streams > 0);
+            server->replicas = server->replicas + shares - (shared && server->replicas > 0);
+            server->counted_ns = now_ns;
         }
     }
     (void)pthread_mutex_unlock(&board->lock);
@@ -378,10 +418,11 @@ void rb_js_board_status(struct rb_js_board *board, struct rb_js_meta_status *ret
     (void)pthread_mutex_unlock(&board->lock);
 }
 
-uint64_t rb_js_board_cluster(struct rb_js_board *board)
+uint64_t rb_js_board_cluster(struct rb_js_board *board, bool *ret_set_aside)
 {
     (void)pthread_mutex_lock(&board->lock);
     uint64_t cluster = board->status.cluster;
+    *ret_set_aside = board->status.set_aside;
     (void)pthread_mutex_unlock(&board->lock);
     return cluster;
 }

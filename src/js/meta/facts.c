@@ -31,7 +31,8 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u64(&writer, facts->cluster);
     rb_write_u64(&writer, facts->term);
     rb_write_u64(&writer, facts->records);
-    rb_write_u8(&writer, (uint8_t)(facts->complete | facts->ends << 1));
+    rb_write_u8(&writer, (uint8_t)(facts->complete | facts->ends << 1 | facts->votes << 2 |
+                                   facts->rescues << 3));
     rb_write_u64(&writer, (uint64_t)server->storage_max);
     rb_write_u64(&writer, (uint64_t)server->storage_used);
     rb_write_u64(&writer, (uint64_t)server->storage_reserved);
@@ -43,6 +44,8 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     put_numbers(&writer, facts->founders.numbers, facts->founders.count);
     put_numbers(&writer, server->incarnations, server->home_count);
     put_text(&writer, server->id);
+    rb_write_u64(&writer, facts->log_term);
+    rb_write_u64(&writer, facts->log_index);
     rb_assert(writer.ok);
     return rb_writer_len(&writer);
 }
@@ -93,6 +96,8 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
     uint8_t flags = rb_read_u8(&reader);
     facts.complete = (flags & 1) != 0;
     facts.ends = (flags & 2) != 0;
+    facts.votes = (flags & 4) != 0;
+    facts.rescues = (flags & 8) != 0;
     server->storage_max = (int64_t)rb_read_u64(&reader);
     server->storage_used = (int64_t)rb_read_u64(&reader);
     server->storage_reserved = (int64_t)rb_read_u64(&reader);
@@ -104,6 +109,11 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
     if (!get_numbers(&reader, facts.founders.numbers, RB_RAFT_MEMBERS_MAX, &facts.founders.count) ||
         !get_numbers(&reader, server->incarnations, RB_SHARDS_MAX, &server->home_count) ||
         server->home_count == 0 || !get_text(&reader, server->id, sizeof(server->id))) {
+        return RB_ERR_CORRUPT;
+    }
+    facts.log_term = rb_read_u64(&reader);
+    facts.log_index = rb_read_u64(&reader);
+    if (!rb_reader_ok(&reader)) {
         return RB_ERR_CORRUPT;
     }
     server->number = rb_js_server_number(rb_slice_text(server->name));

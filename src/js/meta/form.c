@@ -4,7 +4,8 @@
  *   no cluster --OFFER, by any member--> joins it
  *
  * 1. A server belongs to a cluster when its log says so, and asks others only then.
- * 2. A server takes a cluster only while it has none. So clusters that meet stay apart. */
+ * 2. A server takes a cluster only while it has none, or when that came from its own by a rescue (rescue.c).
+ *    So clusters that meet stay apart. */
 #include <stdio.h>
 
 #include "js/group/peers.h"
@@ -86,6 +87,8 @@ static void learn_own(struct rb_js_meta *meta)
     own->cluster = meta->identity.cluster;
     own->term = meta->group.told_term;
     own->records = meta->group.posted;
+    own->ends = meta->identity.set_aside;
+    rb_js_rescue_facts(meta, own);
     (void)snprintf(server->id, sizeof(server->id), "%.*s", RB_S_ARG(js->settings->server_id));
     server->storage_max = js->settings->max_storage;
     server->storage_used = count_of(&js->shared->storage);
@@ -132,9 +135,9 @@ static void tell_servers(struct rb_js_meta *meta)
         count = rb_js_members_describe(meta, stream, servers, count, max);
     }
     for (uint32_t i = 0; i < count; i++) {
-        servers[i].empties = rb_js_members_empties(meta, servers[i].number);
+        servers[i].empties = rb_js_members_is(meta, servers[i].number, RB_JS_GONE_EMPTIES);
     }
-    rb_js_board_set_servers(meta->board, servers, count);
+    rb_js_board_set_servers(meta->board, servers, count, meta->js->now_ns);
     rb_js_members_tell_gone(meta);
     rb_free(meta->js->budget, servers, max * sizeof(*servers));
 }
@@ -184,7 +187,8 @@ static void offer(struct rb_js_meta *meta, uint64_t node)
     const struct rb_js_identity *own = &meta->identity;
     uint8_t bytes[OFFER_MAX];
     struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
-    if (own->phase != RB_JS_IDENTITY_KNOWN || own->founders.count == 0 || meta->form->removed) {
+    if (own->phase != RB_JS_IDENTITY_KNOWN || own->founders.count == 0 || meta->form->removed ||
+        own->set_aside) {
         return; /* invariant 1 */
     }
     rb_write_u8(&writer, RB_JS_META_OFFER);
@@ -200,10 +204,14 @@ static void take_offer(struct rb_js_meta *meta, struct rb_slice body)
     struct rb_raft_members founders;
     uint64_t cluster = rb_read_u64(&reader);
     struct rb_slice list = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
-    if (rb_reader_ok(&reader) && (cluster & RB_JS_META_BIT) != 0 &&
-        rb_raft_members_decode(list, &founders) == RB_OK &&
-        meta->identity.phase == RB_JS_IDENTITY_KNOWN && meta->identity.cluster == 0 &&
-        !find_in_stream(meta)) { /* invariant 2 */
+    if (!rb_reader_ok(&reader) || (cluster & RB_JS_META_BIT) == 0 ||
+        rb_raft_members_decode(list, &founders) != RB_OK ||
+        meta->identity.phase != RB_JS_IDENTITY_KNOWN || meta->identity.set_aside) {
+        return;
+    }
+    if (rb_js_rescued_from(cluster, meta->identity.cluster)) {
+        rb_js_rescue_take(meta, cluster, &founders);
+    } else if (meta->identity.cluster == 0 && !find_in_stream(meta)) { /* invariant 2 */
         rb_js_identity_join(meta, cluster, &founders);
         meta->form->due_ns = 0;
     }
@@ -216,10 +224,10 @@ static void answer(struct rb_js_meta *meta, struct rb_js_other *other)
 {
     const struct rb_js_facts *facts = &other->facts;
     uint64_t cluster = meta->identity.cluster;
-    if (cluster == 0) {
+    if (cluster == 0 || rb_js_rescued_from(facts->cluster, cluster)) {
         return;
     }
-    if (facts->cluster == 0) {
+    if (facts->cluster == 0 || rb_js_rescued_from(cluster, facts->cluster)) {
         offer(meta, other->node);
     } else if (facts->cluster != cluster && !other->told) {
         other->told = true;
@@ -230,10 +238,11 @@ static void answer(struct rb_js_meta *meta, struct rb_js_other *other)
             facts->server.name);
     } else if (facts->cluster == cluster &&
                rb_js_members_gone(meta, other->node, facts->server.incarnations[0])) {
-        uint8_t bytes[9];
+        uint8_t bytes[10];
         struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
         rb_write_u8(&writer, RB_JS_META_REMOVED);
         rb_write_u64(&writer, cluster);
+        rb_write_u8(&writer, rb_js_members_is(meta, other->node, RB_JS_GONE_LOST));
         send(meta, other->node, rb_slice_of(bytes, sizeof(bytes)));
     }
 }
@@ -249,7 +258,7 @@ static void take_facts(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
         return;
     }
     bool news = !other->heard || other->facts.cluster != facts.cluster ||
-                other->facts.complete != facts.complete;
+                other->facts.complete != facts.complete || other->facts.rescues != facts.rescues;
     other->facts = facts;
     other->heard = true;
     other->heard_ns = meta->js->now_ns;
@@ -262,8 +271,15 @@ static void take_facts(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
 static void take_removed(struct rb_js_meta *meta, struct rb_slice body)
 {
     struct rb_reader reader = rb_reader_over(body);
-    if (rb_read_u64(&reader) == meta->identity.cluster && rb_reader_ok(&reader) &&
-        meta->identity.cluster != 0 && !meta->form->removed) {
+    uint64_t cluster = rb_read_u64(&reader);
+    bool lost = rb_read_u8(&reader) != 0;
+    if (!rb_reader_ok(&reader) || cluster == 0 || cluster != meta->identity.cluster) {
+        return;
+    }
+    if (lost && !meta->identity.set_aside && meta->identity.phase == RB_JS_IDENTITY_KNOWN) {
+        rb_js_identity_set_aside(meta);
+    }
+    if (!meta->form->removed) {
         meta->form->removed = true;
         rb_log_err(meta->js->text_log,
                    "JetStream: this server was removed from its cluster. Its files stay; with an "
@@ -293,6 +309,15 @@ static const char *name_of(const struct rb_js_meta *meta, uint64_t node)
                                                  : other->facts.server.name;
 }
 
+/* A learner has no election timer, and would take a server for the leader until there is another one. */
+uint64_t rb_js_meta_leader(const struct rb_js_meta *meta, const struct rb_js_stream *stream)
+{
+    struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+    const struct rb_js_other *other = rb_js_other_of(meta, status.leader.node);
+    bool leads = other != NULL && rb_js_other_lives(meta, other) && other->facts.term != 0;
+    return status.voter || leads ? status.leader.node : 0;
+}
+
 void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *stream,
                             struct rb_js_meta_status *status)
 {
@@ -301,6 +326,7 @@ void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *
     struct rb_raft_progress member;
     if (stream != NULL) {
         group = rb_js_voters_status(&stream->group);
+        group.leader.node = rb_js_meta_leader(meta, stream);
         status->term = group.term;
         while (rb_js_voters_member(&stream->group, status->size, &member)) {
             status->size++;
@@ -310,6 +336,9 @@ void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *
     status->removed = form->removed;
     status->silent_ns = group.leader.node != 0 ? 0 : meta->js->now_ns - form->led_ns;
     if (group.leader.node == 0) {
+        status->has_records = form->own.log_index != 0 && form->own.log_index != RB_JS_LOG_UNKNOWN;
+        status->rescues = form->own.rescues;
+        memcpy(status->lacking, meta->rescue.lacking, sizeof(status->lacking));
         return;
     }
     const char *name = name_of(meta, group.leader.node);
@@ -356,6 +385,7 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     if (meta->group.told_term != 0 && stream != NULL) {
         rb_js_members_tend(meta, stream);
     }
+    rb_js_rescue_tend(meta);
     tell_servers(meta);
     return true;
 }

@@ -12,7 +12,9 @@
  *    board. A server that has not put it there by then begins anew with all records.
  * 4. After a start the store may be as it was some time ago, until the group has applied the rest.
  *    Nothing is carried out before the server has all records that a leader had since then: it would make
- *    replicas that were removed, or remove some that are needed. */
+ *    replicas that were removed, or remove some that are needed.
+ * 5. The group has the number of the cluster. After a rescue the new founder's replica takes the new number;
+ *    other servers replace theirs, and post nothing of the new one until it has all records. */
 #include "js/group/peers.h"
 #include "js/meta/meta_inside.h"
 #include "js/stream/publish.h"
@@ -87,6 +89,25 @@ static void make(struct rb_js_meta *meta)
         rb_js_replica_create(account, config, &replica, &meta->group.change);
     }
     rb_arena_destroy(arena);
+}
+
+/* Invariant 5. */
+static void renumber(struct rb_js_meta *meta, struct rb_js_stream *stream)
+{
+    struct rb_js_meta_group *group = &meta->group;
+    if (group->making || meta->identity.phase != RB_JS_IDENTITY_KNOWN) {
+        return;
+    }
+    group->making = true;
+    group->change = (struct rb_js_change){ .done = made };
+    if (first_members(meta).count > 0) {
+        rb_js_replica_refound(stream, meta->identity.cluster, &group->change);
+        return;
+    }
+    rb_js_meta_rebuild(meta->js);
+    group->rejoins = true;
+    group->current = group->passing = false;
+    rb_js_replica_remove(stream, false, &group->change);
 }
 
 /* ---- records ---- */
@@ -186,17 +207,29 @@ void rb_js_meta_rebuild(struct rb_js *js)
 
 /* Invariant 4. The leader said how far its records went, in a term that is not over as far as this server
  * knows. */
-static bool has_all(const struct rb_js_meta *meta, uint64_t term)
+static bool has_all(const struct rb_js_meta *meta, uint64_t term, uint64_t records)
 {
     const struct rb_js_meta_form *form = meta->form;
     for (uint32_t i = 0; i < form->other_count; i++) {
         const struct rb_js_facts *facts = &form->others[i]->facts;
         if (rb_js_other_lives(meta, form->others[i]) && facts->cluster == meta->identity.cluster &&
-            facts->term != 0 && facts->term >= term && facts->records <= meta->group.posted) {
+            facts->term != 0 && facts->term >= term && facts->records <= records) {
             return true;
         }
     }
     return false;
+}
+
+/* Invariant 5. */
+static bool may_post(struct rb_js_meta *meta, const struct rb_js_stream *stream)
+{
+    if (meta->group.rejoins) {
+        struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+        struct rb_msgstore_state state;
+        rb_msgstore_state(stream->store, &state);
+        meta->group.rejoins = !status.leads && !has_all(meta, status.term, state.last_seq);
+    }
+    return !meta->group.rejoins;
 }
 
 static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *stream)
@@ -206,7 +239,7 @@ static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *str
     }
     struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
     struct rb_js_posted posted = { .kind = RB_JS_POSTED_CURRENT, .home = RB_JS_ALL_HOMES };
-    if (status.leads || has_all(meta, status.term)) {
+    if (status.leads || has_all(meta, status.term, meta->group.posted)) {
         meta->group.current = rb_js_board_post(meta->board, &posted);
     }
 }
@@ -275,6 +308,10 @@ static bool give(struct rb_js_meta *meta, struct rb_js_stream *stream,
                                   .text = proposed->body };
     if (proposed->moves) {
         rb_js_members_move(meta, proposed->number);
+    } else if (proposed->rescues) {
+        rb_js_rescue_allow(meta, (uint32_t)proposed->number);
+    }
+    if (proposed->moves || proposed->rescues) {
         rb_list_remove(&proposed->link);
         rb_js_proposed_free(proposed);
         return true;
@@ -373,6 +410,11 @@ bool rb_js_meta_group_turn(struct rb_js_meta *meta)
     struct rb_js_meta_group *group = &meta->group;
     struct rb_js_stream *stream = rb_js_meta_stream(meta);
     bool worked = false;
+    if (stream != NULL &&
+        rb_js_rescued_from(meta->identity.cluster, rb_js_replica_number(stream))) {
+        renumber(meta, stream);
+        stream = NULL;
+    }
     if (stream == NULL && !group->making && meta->identity.cluster != 0 &&
         meta->identity.phase == RB_JS_IDENTITY_KNOWN) {
         make(meta);
@@ -382,7 +424,8 @@ bool rb_js_meta_group_turn(struct rb_js_meta *meta)
         rb_js_voters_limit(&stream->group, RB_JS_META_VOTERS_MAX);
         begin_lead(meta, stream);
     }
-    bool all_posted = stream != NULL && post_records(meta, stream, &worked);
+    bool all_posted =
+        stream != NULL && may_post(meta, stream) && post_records(meta, stream, &worked);
     if (all_posted) {
         tell_current(meta, stream);
     }

@@ -8,19 +8,20 @@
 #include "ringbus/check.h"
 
 #define VERSION 1u
+#define VERSION_SET_ASIDE 2u /* the same bytes */
 #define COPIES 2u
 #define BODY_MAX (2 * 8 + RB_RAFT_MEMBERS_BYTES)
 
 static void know(struct rb_js_meta *meta)
 {
     meta->identity.phase = RB_JS_IDENTITY_KNOWN;
-    rb_js_peers_join(meta->js->peers, meta->identity.cluster);
+    rb_js_peers_join(meta->js->peers, meta->identity.set_aside ? 0 : meta->identity.cluster);
 }
 
 static size_t encode(const struct rb_js_identity *own, uint8_t out[BODY_MAX])
 {
     struct rb_writer writer = rb_writer_over(out, BODY_MAX);
-    rb_write_u64(&writer, VERSION);
+    rb_write_u64(&writer, own->set_aside ? VERSION_SET_ASIDE : VERSION);
     rb_write_u64(&writer, own->cluster);
     size_t len = rb_writer_len(&writer);
     return own->founders.count == 0 ? len : len + rb_raft_members_encode(&own->founders, out + len);
@@ -34,15 +35,16 @@ static enum rb_err decode(struct rb_js_identity *own, struct rb_slice body)
     uint64_t version = rb_read_u64(&reader);
     uint64_t cluster = rb_read_u64(&reader);
     struct rb_slice list = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
-    if (rb_reader_ok(&reader) && version > VERSION) {
+    if (rb_reader_ok(&reader) && version > VERSION_SET_ASIDE) {
         return RB_ERR_UNSUPPORTED;
     }
-    if (!rb_reader_ok(&reader) || version != VERSION || cluster == 0 ||
+    if (!rb_reader_ok(&reader) || version < VERSION || cluster == 0 ||
         (list.len > 0 && rb_raft_members_decode(list, &founders) != RB_OK)) {
         return RB_ERR_CORRUPT;
     }
     own->cluster = cluster;
     own->founders = founders;
+    own->set_aside = version == VERSION_SET_ASIDE;
     return RB_OK;
 }
 
@@ -135,11 +137,23 @@ void rb_js_identity_join(struct rb_js_meta *meta, uint64_t cluster,
                          const struct rb_raft_members *founders)
 {
     struct rb_js_identity *own = &meta->identity;
-    rb_assert(own->phase == RB_JS_IDENTITY_KNOWN && own->cluster == 0 && cluster != 0);
+    rb_assert(own->phase == RB_JS_IDENTITY_KNOWN && cluster != 0 &&
+              (own->cluster == 0 || rb_js_rescued_from(cluster, own->cluster)));
     own->cluster = cluster;
     own->founders = *founders;
     own->phase = RB_JS_IDENTITY_WRITES;
     own->key = 0;
+}
+
+void rb_js_identity_set_aside(struct rb_js_meta *meta)
+{
+    struct rb_js_identity *own = &meta->identity;
+    rb_assert(own->phase == RB_JS_IDENTITY_KNOWN && own->cluster != 0);
+    own->set_aside = true;
+    own->phase = RB_JS_IDENTITY_WRITES;
+    own->key = 0;
+    meta->rescue.more = true;
+    rb_js_peers_join(meta->js->peers, 0); /* at once: its groups hear nobody any more */
 }
 
 void rb_js_identity_deinit(struct rb_js_meta *meta)

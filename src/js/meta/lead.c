@@ -97,7 +97,7 @@ static uint64_t change_members(struct rb_js_duty *duty, struct rb_js_stream *str
     if (rb_js_voters_status(group).changing) { /* a member that is removed may still be needed */
         return SOON_NS;
     }
-    if (doc->leaving.count > 0 && duty->js->settled != NULL) {
+    if (rb_js_asset_moves(doc) && duty->js->settled != NULL) {
         duty->js->settled(duty->asset);
         return 10 * LATER_NS;
     }

@@ -56,7 +56,7 @@ void rb_js_members_record(struct rb_js_meta *meta, struct rb_slice body)
     server.incarnation = rb_read_u64(&reader);
     server.kind = (enum rb_js_gone_kind)rb_read_u8(&reader);
     struct rb_js_gone_server *gone = gone_of(members, server.node);
-    if (!rb_reader_ok(&reader) || server.kind > RB_JS_GONE_EMPTIES) {
+    if (!rb_reader_ok(&reader) || server.kind > RB_JS_GONE_LOST) {
         return;
     }
     members->gone_version++;
@@ -77,14 +77,14 @@ void rb_js_members_record(struct rb_js_meta *meta, struct rb_slice body)
 bool rb_js_members_gone(struct rb_js_meta *meta, uint64_t node, uint64_t incarnation)
 {
     const struct rb_js_gone_server *gone = gone_of(&meta->members, node);
-    return gone != NULL && gone->kind == RB_JS_GONE_REMOVED &&
+    return gone != NULL && gone->kind != RB_JS_GONE_EMPTIES &&
            (incarnation == 0 || gone->incarnation == incarnation);
 }
 
-bool rb_js_members_empties(struct rb_js_meta *meta, uint64_t node)
+bool rb_js_members_is(struct rb_js_meta *meta, uint64_t node, enum rb_js_gone_kind kind)
 {
     const struct rb_js_gone_server *gone = gone_of(&meta->members, node);
-    return gone != NULL && gone->kind == RB_JS_GONE_EMPTIES;
+    return gone != NULL && gone->kind == kind;
 }
 
 void rb_js_members_tell_gone(const struct rb_js_meta *meta)
@@ -94,6 +94,7 @@ void rb_js_members_tell_gone(const struct rb_js_meta *meta)
                                        .count = members->gone_count };
     for (uint32_t i = 0; i < gone.count; i++) {
         gone.nodes[i] = members->gone[i].node;
+        gone.incarnations[i] = members->gone[i].incarnation;
         gone.empties[i] = members->gone[i].kind == RB_JS_GONE_EMPTIES;
     }
     rb_js_board_set_gone(meta->board, &gone);

@@ -157,6 +157,7 @@ static void propose(struct round *round, struct rb_js_asset *asset,
         }
     }
     doc.members = *members;
+    doc.origin = NULL; /* it may have servers that are gone */
     doc.preferred =
         rb_js_asset_names(members, doc.preferred) ? doc.preferred : rb_slice_of(NULL, 0);
     doc.answer = NULL;

@@ -15,7 +15,6 @@
 #define TAKEN_MAX 16u /* records per turn: each takes some 20 us */
 #define RETRY_NS UINT64_C(100000000)
 #define TICK_NS UINT64_C(1000000000)
-#define SERVERS_MAX (RB_PEERS_MAX + 1)
 
 /** A change that this home has proposed, and the asset as it was before. */
 struct pending {
@@ -233,6 +232,31 @@ static void take_result(struct rb_js_meta *meta, const struct rb_js_posted *resu
     }
 }
 
+/* Without memory it is lost, like a request that is dropped. */
+static void take_passed(struct rb_js_meta *meta, const struct rb_js_posted *passed)
+{
+    struct rb_js_account *account;
+    if (find_account(meta->js, passed->subject, &account) && account != NULL) {
+        passed->take(account, passed->body);
+    }
+}
+
+enum rb_err rb_js_meta_pass(struct rb_js *js, struct rb_slice account, rb_js_meta_take take,
+                            struct rb_slice body)
+{
+    const struct rb_js_posted posted = { .kind = RB_JS_POSTED_PASSED,
+                                         .home = RB_JS_ALL_HOMES,
+                                         .subject = account,
+                                         .body = body,
+                                         .take = take };
+    if (!rb_js_board_post(js->meta->board, &posted)) {
+        return RB_ERR_MEMORY;
+    }
+    js->meta->more = true;
+    rb_js_board_wake(js->meta->board, js->meta->home);
+    return RB_OK;
+}
+
 static bool take(struct rb_js_meta *meta, const struct rb_js_posted *posted)
 {
     switch (posted->kind) {
@@ -255,6 +279,9 @@ static bool take(struct rb_js_meta *meta, const struct rb_js_posted *posted)
         break;
     case RB_JS_POSTED_END:
         sweep(meta);
+        break;
+    case RB_JS_POSTED_PASSED:
+        take_passed(meta, posted);
         break;
     }
     return true;
@@ -362,9 +389,9 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
         return RB_ERR_MEMORY;
     }
     rb_list_append(&meta->pending, &pending->link);
-    if (asset == NULL) {
-        rb_js_board_count(meta->board, &doc.members);
-    }
+    rb_js_board_count(meta->board,
+                      asset == NULL || pending->doc->deleted ? NULL : &pending->doc->members,
+                      doc.deleted ? NULL : &doc.members, account->js->now_ns);
     return RB_OK;
 }
 
@@ -383,67 +410,6 @@ enum rb_err rb_js_meta_propose(struct rb_js_account *account, const struct rb_js
             : RB_ERR_MEMORY;
     rb_arena_destroy(arena);
     return err;
-}
-
-/* ---- members of the meta group ---- */
-
-static enum rb_err find_member(struct rb_js_meta *meta, uint64_t number,
-                               struct rb_js_server *ret_server)
-{
-    struct rb_js_server *servers = rb_alloc(meta->js->budget, SERVERS_MAX * sizeof(*servers));
-    if (servers == NULL) {
-        return RB_ERR_MEMORY;
-    }
-    uint32_t count = rb_js_board_servers(meta->board, servers, SERVERS_MAX);
-    enum rb_err err = RB_ERR_MISSING;
-    for (uint32_t i = 0; i < count; i++) {
-        if (servers[i].member && servers[i].number == number) {
-            *ret_server = servers[i];
-            err = RB_OK;
-        }
-    }
-    rb_free(meta->js->budget, servers, SERVERS_MAX * sizeof(*servers));
-    return err;
-}
-
-enum rb_err rb_js_meta_move(struct rb_js *js, struct rb_slice name)
-{
-    struct rb_js_server server = { .number = 0 };
-    if (!rb_js_meta_leads(js)) {
-        return RB_ERR_LEADER;
-    }
-    enum rb_err err =
-        name.len == 0 ? RB_OK : find_member(js->meta, rb_js_server_number(name), &server);
-    if (err != RB_OK) {
-        return err;
-    }
-    struct rb_js_proposed move = {
-        .home = js->meta->home, .moves = true, .number = server.number, .term = js->meta->term
-    };
-    return rb_js_board_propose(js->meta->board, &move) ? RB_OK : RB_ERR_MEMORY;
-}
-
-static enum rb_err record_server(struct rb_js *js, uint64_t number, enum rb_js_gone_kind kind)
-{
-    struct rb_js_server server = { .number = 0 };
-    if (!rb_js_meta_leads(js)) {
-        return RB_ERR_LEADER;
-    }
-    enum rb_err err = find_member(js->meta, number, &server);
-    const struct rb_js_gone_server gone = { number, server.incarnations[0], kind };
-    return err != RB_OK                                             ? err
-           : rb_js_members_propose(js->meta, js->meta->term, &gone) ? RB_OK
-                                                                    : RB_ERR_MEMORY;
-}
-
-enum rb_err rb_js_meta_remove(struct rb_js *js, uint64_t number)
-{
-    return record_server(js, number, RB_JS_GONE_REMOVED);
-}
-
-enum rb_err rb_js_meta_empty(struct rb_js *js, uint64_t number)
-{
-    return record_server(js, number, RB_JS_GONE_EMPTIES);
 }
 
 /* ---- begin, turn, end ---- */
@@ -515,10 +481,16 @@ void rb_js_meta_open(struct rb_js *js)
 static void look_at_cluster(struct rb_js_meta *meta)
 {
     struct rb_js_identity *own = &meta->identity;
-    uint64_t cluster = meta->home == 0 ? 0 : rb_js_board_cluster(meta->board);
-    if (cluster != 0 && own->cluster == 0 && own->phase == RB_JS_IDENTITY_KNOWN) {
+    bool set_aside = false;
+    uint64_t cluster = meta->home == 0 ? 0 : rb_js_board_cluster(meta->board, &set_aside);
+    if (cluster == 0 || own->phase != RB_JS_IDENTITY_KNOWN || own->set_aside) {
+        return;
+    }
+    if (own->cluster == 0 || rb_js_rescued_from(cluster, own->cluster)) {
         static const struct rb_raft_members unknown;
         rb_js_identity_join(meta, cluster, &unknown);
+    } else if (set_aside) {
+        rb_js_identity_set_aside(meta);
     }
 }
 
@@ -557,13 +529,16 @@ bool rb_js_meta_turn(struct rb_js *js)
     }
     look_at_cluster(meta);
     (void)rb_js_identity_step(meta);
+    if (meta->identity.set_aside) {
+        return rb_js_rescue_stand_aside(meta);
+    }
     if (js->now_ns >= meta->tick_ns) {
         tick(meta);
     }
     if (meta->home == 0) {
         worked |= rb_js_meta_form_turn(meta);
         worked |= rb_js_meta_group_turn(meta);
-        rb_js_board_wake(meta->board);
+        rb_js_board_wake(meta->board, 0);
     }
     worked |= take_posted(meta);
     worked |= tell_untold(meta);
@@ -576,6 +551,11 @@ uint64_t rb_js_meta_due(const struct rb_js *js)
     const struct rb_js_meta *meta = js->meta;
     if (meta == NULL || !js->ready_to_serve || js->closing) {
         return UINT64_MAX;
+    }
+    if (meta->identity.set_aside) {
+        return meta->rescue.more    ? js->now_ns
+               : meta->form != NULL ? meta->form->due_ns
+                                    : UINT64_MAX;
     }
     uint64_t due = rb_js_assign_due(js);
     due = meta->tick_ns < due ? meta->tick_ns : due;

@@ -31,8 +31,9 @@ struct rb_js_server {
     uint64_t heard_ns; /* core's clock */
     int64_t storage_max, storage_used, storage_reserved; /* used: at least what streams have */
     int64_t memory_max, memory_used, memory_reserved;
-    uint32_t replicas; /* of streams with several */
-    uint32_t streams;  /* with a replica there, also those with one */
+    uint32_t replicas;   /* of streams with several */
+    uint32_t streams;    /* with a replica there, also those with one */
+    uint64_t counted_ns; /* when this server last proposed a change of those two; core's clock */
     /** What each home drew when its log was made (group/peers.h). */
     uint32_t home_count;
     uint64_t incarnations[RB_SHARDS_MAX];
@@ -68,6 +69,7 @@ uint32_t rb_js_board_servers(struct rb_js_board *board, struct rb_js_server *out
 /** Copies the name of the server with that number; empty: it is not known. */
 void rb_js_board_name(struct rb_js_board *board, uint64_t number, char out[256]);
 
+#define RB_JS_LACKING_MAX 320
 struct rb_js_meta_status {
     bool formed;      /* this server belongs to a cluster's JetStream */
     bool removed;     /* this server was removed from it, and takes no part any more */
@@ -78,6 +80,11 @@ struct rb_js_meta_status {
     uint64_t silent_ns; /* how long there has been no leader */
     uint32_t size;      /* members of the meta group */
     uint32_t voters;    /* those of them that vote */
+    bool has_records;   /* this server's replica of the meta group is not empty */
+    bool rescues;       /* rb_js_meta_rescue() was called, and there is no leader yet */
+    bool set_aside;     /* the cluster went on without this server, which serves nothing any more */
+    /** Without a leader: which voters lack for a majority. Empty: none do. */
+    char lacking[RB_JS_LACKING_MAX];
 };
 void rb_js_board_status(struct rb_js_board *board, struct rb_js_meta_status *ret_status);
 
@@ -127,6 +134,14 @@ static inline bool rb_js_in_cluster(const struct rb_js *js)
 /** True if this server leads the meta group, and this home has all its records. */
 bool rb_js_meta_leads(const struct rb_js *js);
 
+/** True if the cluster went on without this server, which therefore answers nothing. */
+bool rb_js_meta_set_aside(const struct rb_js *js);
+/** Takes `body` for an account, on the thread of its home. */
+typedef void (*rb_js_meta_take)(struct rb_js_account *account, struct rb_slice body);
+/** Passes `body` (copied) to the home of that account on this server. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_js_meta_pass(struct rb_js *js, struct rb_slice account,
+                                          rb_js_meta_take take, struct rb_slice body);
+
 /** Embedded in whoever proposes; lent until done(). */
 struct rb_js_proposal {
     struct rb_list link;
@@ -164,3 +179,21 @@ RB_MUST_CHECK enum rb_err rb_js_meta_remove(struct rb_js *js, uint64_t number);
  * ones.
  */
 RB_MUST_CHECK enum rb_err rb_js_meta_empty(struct rb_js *js, uint64_t number);
+/** True if that server was removed for good. */
+bool rb_js_meta_removed(const struct rb_js *js, uint64_t number);
+
+/* Without a majority (docs/operations.md) */
+
+/**
+ * A person allows the meta group to go on without a majority, once `quorum` servers with records have been told
+ * so (rescue.c). On any home of each server that is left. RB_ERR_MEMORY.
+ */
+RB_MUST_CHECK enum rb_err rb_js_meta_rescue(struct rb_js *js, uint32_t quorum);
+/**
+ * On the server that leads: proposes a record with doc->rescue, which gives the stream's group a new number. `lost`:
+ * removed servers that had a replica; each is set aside when it returns. Errors as rb_js_meta_propose().
+ */
+RB_MUST_CHECK enum rb_err rb_js_meta_rescue_stream(struct rb_js_account *account,
+                                                   const struct rb_js_asset_doc *doc,
+                                                   const uint64_t *lost, uint32_t lost_count,
+                                                   struct rb_js_proposal *proposal);

@@ -10,6 +10,7 @@
  *   group.c      home 0: the group's stream; puts its records on the board
  *   form.c       home 0: the other servers, and the cluster to which this one belongs
  *   found.c      home 0: whether this server founds the cluster
+ *   rescue.c     the cluster goes on without a majority; servers that missed that are set aside
  *   facts.c      what home 0s tell each other
  *   members.c    home 0 of the server that leads: who belongs to the group
  *
@@ -37,6 +38,7 @@ enum rb_js_posted_kind {
     RB_JS_POSTED_RESULT, /* number: of the proposal; err */
     RB_JS_POSTED_BEGIN,  /* all records follow, from the first on */
     RB_JS_POSTED_END,    /* assets whose record did not come since then are gone */
+    RB_JS_POSTED_PASSED, /* rb_js_meta_pass(), by any home; subject: the account */
 };
 
 /** Something that home 0 tells the homes; they see all in one order. */
@@ -46,14 +48,16 @@ struct rb_js_posted {
     uint64_t number;
     enum rb_err err;
     struct rb_slice subject, body;
-    uint64_t time_ns; /* of a record: when it was proposed, since 1970 */
+    uint64_t time_ns;     /* of a record: when it was proposed, since 1970 */
+    rb_js_meta_take take; /* of what is passed */
 };
 
 /** A change that a home proposes; home 0 owns it when it has taken it. */
 struct rb_js_proposed {
     struct rb_list link;
     uint32_t home;
-    bool moves; /* no record: the lead is to go to the server `number`, 0: any */
+    bool moves;   /* no record: the lead is to go to the server `number`, 0: any */
+    bool rescues; /* no record: rb_js_meta_rescue() with the quorum `number` */
     uint64_t number, term;
     struct rb_slice subject, body;
     /* home 0 */
@@ -74,8 +78,8 @@ RB_MUST_CHECK bool rb_js_board_post(struct rb_js_board *board, const struct rb_j
 /** The next one for this home; valid until rb_js_board_took(). False: there is none. */
 bool rb_js_board_next(struct rb_js_board *board, uint32_t home, struct rb_js_posted *ret_posted);
 void rb_js_board_took(struct rb_js_board *board, uint32_t home);
-/** Wakes homes for which something was posted. Call without a lock. */
-void rb_js_board_wake(struct rb_js_board *board);
+/** Wakes homes for which something was posted, but the one that calls. Call without a lock. */
+void rb_js_board_wake(struct rb_js_board *board, uint32_t caller);
 
 /** Copies `proposed` for home 0 and wakes it. False: no memory. */
 RB_MUST_CHECK bool rb_js_board_propose(struct rb_js_board *board,
@@ -97,23 +101,24 @@ void rb_js_board_set_home(struct rb_js_board *board, uint32_t home,
 /** Name, tags, and what the homes told. False: some have not told their incarnation. */
 bool rb_js_board_self(struct rb_js_board *board, struct rb_js_server *ret_server);
 void rb_js_board_set_servers(struct rb_js_board *board, const struct rb_js_server *servers,
-                             uint32_t count);
+                             uint32_t count, uint64_t now_ns);
 /** Servers that are to have no replicas. */
 struct rb_js_gone_servers {
     uint64_t version; /* of this list, on this server */
     uint32_t count;
-    uint64_t nodes[RB_PEERS_MAX];
+    uint64_t nodes[RB_PEERS_MAX], incarnations[RB_PEERS_MAX];
     bool empties[RB_PEERS_MAX]; /* it is there, and gives its replicas away; else it was removed */
 };
 void rb_js_board_set_gone(struct rb_js_board *board, const struct rb_js_gone_servers *gone);
 void rb_js_board_gone(struct rb_js_board *board, struct rb_js_gone_servers *ret_gone);
 void rb_js_board_set_status(struct rb_js_board *board, const struct rb_js_meta_status *status);
-/** These servers get a replica each; counted until they say so themselves. */
-void rb_js_board_count(struct rb_js_board *board, const struct rb_doc_strings *members);
+/** A stream gets other servers; counted until they say so themselves. NULL: it has none. */
+void rb_js_board_count(struct rb_js_board *board, const struct rb_doc_strings *before,
+                       const struct rb_doc_strings *members, uint64_t now_ns);
 /** True if all homes have done what that version of the list demands. */
 bool rb_js_board_mended(struct rb_js_board *board, uint64_t version);
 /** The cluster to which this server belongs; 0: none yet. */
-uint64_t rb_js_board_cluster(struct rb_js_board *board);
+uint64_t rb_js_board_cluster(struct rb_js_board *board, bool *ret_set_aside);
 const struct rb_js_board_options *rb_js_board_options(const struct rb_js_board *board);
 
 /* ---- identity.c ---- */
@@ -129,6 +134,7 @@ struct rb_js_identity {
     enum rb_js_identity_phase phase;
     uint32_t key; /* of the copy that is to be read or written next */
     bool in_flight, failed;
+    bool set_aside;   /* that cluster went on without this server */
     uint64_t cluster; /* 0: none yet */
     struct rb_raft_members
         founders; /* home 0: the first members of the meta group; none: not known */
@@ -141,6 +147,8 @@ bool rb_js_identity_step(struct rb_js_meta *meta);
 /** Belongs to that cluster from now on; durable when step() returns true. */
 void rb_js_identity_join(struct rb_js_meta *meta, uint64_t cluster,
                          const struct rb_raft_members *founders);
+/** Takes no part from now on, also after a restart; call in the phase KNOWN. */
+void rb_js_identity_set_aside(struct rb_js_meta *meta);
 void rb_js_identity_deinit(struct rb_js_meta *meta);
 
 /* ---- home 0: group.c ---- */
@@ -148,6 +156,7 @@ void rb_js_identity_deinit(struct rb_js_meta *meta);
 struct rb_js_meta_group {
     struct rb_js_change change; /* the stream being made */
     bool making, passing;       /* passing: between BEGIN and END */
+    bool rejoins;               /* after a rescue: older records than homes have are not posted */
     bool anew;                  /* another pass is due */
     bool current;               /* the board knows that all records are there */
     uint64_t cleaned;           /* sequence up to which it looked for forgotten streams */
@@ -188,6 +197,7 @@ enum rb_js_meta_note {
     RB_JS_META_UNABLE,    /* likewise: rb_js_meta_unable() */
 };
 #define RB_JS_FACTS_MAX 4096
+#define RB_JS_LOG_UNKNOWN UINT64_MAX
 
 /** Tells the server that leads how the restore of a stream ended; repeated until a newer record comes. */
 void rb_js_report_restored(struct rb_js_asset *asset, bool complete);
@@ -200,6 +210,10 @@ struct rb_js_facts {
     uint64_t records; /* index of the newest record that it has */
     bool complete;    /* it has reached all founders */
     bool ends;
+    bool votes;   /* in the meta group */
+    bool rescues; /* rb_js_meta_rescue() was called there */
+    /** The end of its log of the meta group; index 0: it is empty; RB_JS_LOG_UNKNOWN: not open. */
+    uint64_t log_term, log_index;
     struct rb_js_founders founders; /* in any order */
 };
 /** Its length in `out`. */
@@ -241,6 +255,8 @@ void rb_js_meta_form_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_met
 /** Adds who leads and how many members there are. `stream` NULL: this server has no part in it yet. */
 void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *stream,
                             struct rb_js_meta_status *status);
+/** The server that leads the meta group; 0: none is known. */
+uint64_t rb_js_meta_leader(const struct rb_js_meta *meta, const struct rb_js_stream *stream);
 /** NULL: never heard of. */
 struct rb_js_other *rb_js_other_of(const struct rb_js_meta *meta, uint64_t node);
 /** Heard of lately, and not about to end. */
@@ -253,12 +269,38 @@ bool rb_js_other_lives(const struct rb_js_meta *meta, const struct rb_js_other *
 /** True: this server founds a cluster, whose group begins with these members. Call once a second. */
 bool rb_js_found(struct rb_js_meta *meta, struct rb_raft_members *ret_members);
 
+/* ---- rescue.c ---- */
+
+struct rb_js_rescue {
+    uint32_t quorum;
+    uint64_t until_ns; /* a rescue is allowed until then */
+    uint64_t told_ns;  /* when the log says next that a majority lacks */
+    char lacking[RB_JS_LACKING_MAX];
+    uint32_t lost_count; /* members that were away during the rescue, until a record says so */
+    struct rb_raft_id lost[RB_JS_MEMBERS_MAX];
+    bool told_aside, more; /* any home: it has begun to stand aside; some streams still serve */
+};
+/** True if `cluster` came from `former` by rescues. */
+bool rb_js_rescued_from(uint64_t cluster, uint64_t former);
+/** Home 0: takes rb_js_meta_rescue(). */
+void rb_js_rescue_allow(struct rb_js_meta *meta, uint32_t quorum);
+/** Home 0: adds what others have to know of this server's log. */
+void rb_js_rescue_facts(const struct rb_js_meta *meta, struct rb_js_facts *facts);
+/** Home 0, once a second: finds out whether a majority lacks, and goes on without if that is allowed. */
+void rb_js_rescue_tend(struct rb_js_meta *meta);
+/** Home 0: a server offers a cluster that came from this server's. */
+void rb_js_rescue_take(struct rb_js_meta *meta, uint64_t cluster,
+                       const struct rb_raft_members *founders);
+/** Once a turn, instead of all else, in a home that is set aside: its streams go offline. */
+bool rb_js_rescue_stand_aside(struct rb_js_meta *meta);
+
 /* ---- home 0: members.c ---- */
 
 enum rb_js_gone_kind {
     RB_JS_GONE_NOT,     /* neither; it may be back */
     RB_JS_GONE_REMOVED, /* for good */
     RB_JS_GONE_EMPTIES, /* it belongs to the group, and gives its replicas away */
+    RB_JS_GONE_LOST, /* removed, and a group went on without it: it is set aside when it returns */
 };
 /** Content of a record about a server, with its incarnation at that time. */
 struct rb_js_gone_server {
@@ -282,7 +324,7 @@ RB_MUST_CHECK bool rb_js_members_propose(struct rb_js_meta *meta, uint64_t term,
 void rb_js_members_record(struct rb_js_meta *meta, struct rb_slice body);
 /** True if it was removed. `incarnation` 0: any. */
 bool rb_js_members_gone(struct rb_js_meta *meta, uint64_t node, uint64_t incarnation);
-bool rb_js_members_empties(struct rb_js_meta *meta, uint64_t node);
+bool rb_js_members_is(struct rb_js_meta *meta, uint64_t node, enum rb_js_gone_kind kind);
 /** For the other homes. */
 void rb_js_members_tell_gone(const struct rb_js_meta *meta);
 /** Once a second on the server that leads: adds those that came, removes those that are to go. */
@@ -374,6 +416,7 @@ struct rb_js_meta {
     struct rb_js_adopts adopts;
     struct rb_js_meta_group group; /* home 0 */
     struct rb_js_meta_members members;
+    struct rb_js_rescue rescue;
     struct rb_js_meta_form *form; /* NULL: not home 0 */
 };
 

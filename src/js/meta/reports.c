@@ -1,7 +1,7 @@
 /* reports.c - what homes with replicas report to the home that judges: the account's, on the server that
  * leads the meta group.
  *
- *   SETTLED: the members have everything --> `leaving` is empty from now on
+ *   SETTLED: the members have everything --> `leaving` is empty from now on, and there is no `origin`
  *   DROPPED: no replica is left here that has to go --> the server is no longer in `dropping`
  *   OWNED:   a stream that no record names: adopt.c
  *
@@ -115,7 +115,8 @@ static bool has_to_drop(const struct rb_js_asset *asset, struct rb_slice server)
 {
     struct rb_js_account *account = asset->account;
     const struct rb_js_stream *stream = rb_js_stream_any(account, asset->doc->config.name);
-    if (stream != NULL && rb_js_asset_drops(asset, server, stream->created_ns)) {
+    if (stream != NULL && rb_js_asset_drops(asset, server, stream->created_ns) &&
+        !rb_js_asset_outdates(asset, stream)) {
         return true;
     }
     const struct rb_list *dropped = &account->js->dropped;
@@ -134,6 +135,7 @@ static void take_settled(struct rb_js_asset *asset)
 {
     struct rb_js_asset_doc doc = *asset->doc;
     doc.leaving = (struct rb_doc_strings){ .count = 0 };
+    doc.origin = NULL;
     doc.answer = NULL;
     (void)!rb_js_meta_propose(asset->account, &doc, NULL); /* invariant 1 */
 }
@@ -187,7 +189,7 @@ static void take(struct rb_js_asset *asset, enum rb_js_meta_note kind, uint64_t 
     if (asset->version != version || version == 0) {
         return; /* invariant 1 */
     }
-    if (kind == RB_JS_META_SETTLED && asset->doc->leaving.count > 0) {
+    if (kind == RB_JS_META_SETTLED && rb_js_asset_moves(asset->doc)) {
         take_settled(asset);
     } else if (kind == RB_JS_META_DROPPED && rb_js_asset_answered(asset)) {
         rb_js_drops_forget(asset, node);
@@ -275,7 +277,7 @@ void rb_js_report_owned(struct rb_js_meta *meta, const struct rb_js_stream *stre
 void rb_js_meta_settled(struct rb_js_asset *asset)
 {
     struct rb_js_meta *meta = asset->account->js->meta;
-    if (asset->version != 0 && asset->doc->leaving.count > 0) {
+    if (asset->version != 0 && rb_js_asset_moves(asset->doc)) {
         report(meta, asset, RB_JS_META_SETTLED);
     }
 }

@@ -1,0 +1,53 @@
+/* judge.h - a request that the meta leader judges, as judge.c, judge_members.c and judge_rescue.c share it. */
+#pragma once
+
+#include "js/api/api_inside.h"
+#include "js/meta/meta.h"
+
+/** A request and what is to be proposed for it; in the request's arena. */
+struct rb_js_judged {
+    struct rb_js_proposal proposal;
+    struct rb_js_request *request;
+    const struct rb_js_asset *asset; /* NULL: a new stream */
+    struct rb_js_stream_config *config;
+    struct rb_js_asset_doc doc;
+    struct rb_js_asset_answer answer;
+    struct rb_js_asset_origin origin;
+    struct rb_js_servers servers;
+    struct rb_js_error error;
+    uint64_t version; /* of the asset when its leader was asked */
+    uint32_t ended;   /* servers that have ended a deleted stream */
+    struct rb_slice members[RB_JS_MEMBERS_MAX], leaving[2 * RB_JS_MEMBERS_MAX],
+        kept[RB_JS_MEMBERS_MAX];
+};
+
+/**
+ * `doc` is a copy of the stream's record, with the request's answer. NULL: the request was answered, or waits for
+ * another change of its stream; then its handler runs again.
+ */
+struct rb_js_judged *rb_js_judged_begin(struct rb_js_request *request,
+                                        struct rb_js_stream_config *config);
+/** Proposes `doc`; done() follows, or the request is answered with an error. */
+void rb_js_judged_propose(struct rb_js_judged *j,
+                          void (*done)(struct rb_js_proposal *, enum rb_err));
+/** The done() of a request that the stream's leader answers. */
+void rb_js_judged_decided(struct rb_js_proposal *proposal, enum rb_err err);
+
+/* judge_members.c. False: `error` says why not. */
+
+/** Sets the members of `doc`, as `config` wants them: those of `keep`, and none of `without`. Both may be NULL. */
+bool rb_js_judged_choose(struct rb_js_judged *j, const struct rb_doc_strings *keep,
+                         const struct rb_doc_strings *without);
+/** Sets the members of a stream that exists, as its new configuration wants them. */
+bool rb_js_judged_members(struct rb_js_judged *j);
+
+static inline bool judged_refuse(struct rb_js_judged *j, uint16_t code)
+{
+    rb_js_error_set(&j->error, code, NULL);
+    return false;
+}
+
+static inline void judged_answer_refused(struct rb_js_judged *j)
+{
+    rb_js_answer_error(j->request, &j->error);
+}

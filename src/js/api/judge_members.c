@@ -1,0 +1,339 @@
+/* judge_members.c - requests that give a stream other servers: by its configuration, or by naming one.
+ *
+ * The record has the servers that the stream is to have, those that are leaving, and its origin. The stream's leader
+ * adds the first, then removes the others (meta/lead.c). A cancel is one more such change, back to the origin. */
+#include <string.h>
+
+#include "js/api/judge.h"
+#include "js/meta/place.h"
+#include "proto/node_hash.h"
+
+/* ---- servers ---- */
+
+bool rb_js_judged_choose(struct rb_js_judged *j, const struct rb_doc_strings *keep,
+                         const struct rb_doc_strings *without)
+{
+    const struct rb_js *js = j->request->js;
+    struct rb_js_place place = { .config = j->config,
+                                 .cluster = js->settings->cluster,
+                                 .keep = keep,
+                                 .without = without,
+                                 .replicas_max = js->settings->replicas_max,
+                                 .unique_tag = js->settings->unique_tag };
+    j->doc.members = (struct rb_doc_strings){ j->members, 0 };
+    return rb_js_place(&place, j->servers.items, j->servers.count, &j->doc.members, &j->error);
+}
+
+/* Servers with a replica that also suit the new placement. */
+static void keep_suitable(struct rb_js_judged *j, struct rb_doc_strings *keep)
+{
+    const struct rb_doc_strings *members = &j->asset->doc->members;
+    struct rb_js_stream_config one = *j->config;
+    struct rb_js_place place = { .config = &one, .cluster = j->request->js->settings->cluster };
+    struct rb_js_error ignored;
+    one.num_replicas = 1;
+    one.max_bytes = -1; /* that room is taken already */
+    *keep = (struct rb_doc_strings){ j->kept, 0 };
+    for (uint32_t i = 0; i < members->count && keep->count < RB_JS_MEMBERS_MAX; i++) {
+        const struct rb_js_server *server = rb_js_server_named(&j->servers, members->items[i]);
+        struct rb_slice chosen[RB_JS_MEMBERS_MAX];
+        struct rb_doc_strings list = { chosen, 0 };
+        if (server != NULL && rb_js_place(&place, server, 1, &list, &ignored)) {
+            j->kept[keep->count++] = members->items[i];
+        }
+    }
+}
+
+/* The members that stay when there are to be fewer: first those that are online. */
+static void keep_online(struct rb_js_judged *j, struct rb_doc_strings *keep)
+{
+    const struct rb_doc_strings *members = &j->asset->doc->members;
+    *keep = (struct rb_doc_strings){ j->kept, 0 };
+    for (uint32_t online = 2; online-- > 0;) {
+        for (uint32_t i = 0; i < members->count && i < RB_JS_MEMBERS_MAX; i++) {
+            const struct rb_js_server *server = rb_js_server_named(&j->servers, members->items[i]);
+            if ((server != NULL && server->online) == (online == 1)) {
+                j->kept[keep->count++] = members->items[i];
+            }
+        }
+    }
+}
+
+/* Those that have a replica, and shall have none. */
+static void list_leaving(struct rb_js_judged *j)
+{
+    const struct rb_js_asset_doc *now = j->asset->doc;
+    const struct rb_doc_strings *lists[] = { &now->members, &now->leaving };
+    j->doc.leaving = (struct rb_doc_strings){ j->leaving, 0 };
+    for (uint32_t k = 0; k < 2; k++) {
+        for (uint32_t i = 0; i < lists[k]->count; i++) {
+            struct rb_slice name = lists[k]->items[i];
+            if (!rb_js_asset_names(&j->doc.members, name) &&
+                !rb_js_asset_names(&j->doc.leaving, name) &&
+                j->doc.leaving.count < 2 * RB_JS_MEMBERS_MAX) {
+                j->leaving[j->doc.leaving.count++] = name;
+            }
+        }
+    }
+}
+
+/* The new members are chosen. A change during another one keeps the first origin. */
+static bool begin_change(struct rb_js_judged *j)
+{
+    struct rb_js_asset_doc *now = rb_arena_take(j->request->arena, sizeof(*now));
+    if (now == NULL || !rb_doc_copy(j->request->arena, &rb_js_asset_type, j->asset->doc, now)) {
+        return judged_refuse(j, 10023);
+    }
+    list_leaving(j);
+    if (now->origin == NULL &&
+        (j->doc.leaving.count > 0 || j->doc.members.count != now->members.count)) {
+        j->origin = (struct rb_js_asset_origin){ .since = j->request->js->wall_ns,
+                                                 .members = now->members,
+                                                 .num_replicas = now->config.num_replicas,
+                                                 .placement = now->config.placement };
+        j->doc.origin = &j->origin;
+    }
+    return true;
+}
+
+static bool same_placement(const struct rb_js_stream_config *a, const struct rb_js_stream_config *b)
+{
+    const struct rb_js_placement *x = a->placement, *y = b->placement;
+    bool same = x != NULL && y != NULL && rb_slice_equal(x->cluster, y->cluster) &&
+                x->tags.count == y->tags.count;
+    for (uint32_t i = 0; same && i < x->tags.count; i++) {
+        same = rb_slice_equal(x->tags.items[i], y->tags.items[i]);
+    }
+    return same || x == y;
+}
+
+bool rb_js_judged_members(struct rb_js_judged *j)
+{
+    const struct rb_js_asset_doc *now = j->asset->doc;
+    bool moves = j->config->placement != NULL && !same_placement(j->config, &now->config);
+    bool scales = j->config->num_replicas != now->config.num_replicas;
+    struct rb_doc_strings keep;
+    if (!moves && !scales) {
+        return true;
+    }
+    if (moves && (scales || j->config->retention != now->config.retention)) {
+        return judged_refuse(j, 10123);
+    }
+    if (now->leaving.count > 0) {
+        return judged_refuse(j, moves ? 10124 : 10226);
+    }
+    if (moves) {
+        keep_suitable(j, &keep);
+    } else {
+        keep_online(j, &keep);
+    }
+    if (!rb_js_judged_choose(j, &keep, NULL)) {
+        return false;
+    }
+    return begin_change(j);
+}
+
+/* ---- another server for a replica ---- */
+
+struct peer_request {
+    struct rb_slice peer; /* name or id */
+};
+static const struct rb_doc_field peer_fields[] = {
+    { "peer", RB_DOC_STRING, 0, offsetof(struct peer_request, peer) },
+};
+static const struct rb_doc_type peer_type = { "JSApiStreamRemovePeerRequest",
+                                              sizeof(struct peer_request), peer_fields, 1 };
+
+static void was_replaced(struct rb_js_proposal *proposal, enum rb_err err)
+{
+    struct rb_js_judged *j = RB_CONTAINER(proposal, struct rb_js_judged, proposal);
+    struct rb_js_request *request = j->request;
+    request->proposes = false;
+    if (request->account == NULL) {
+        rb_js_request_free(request);
+    } else if (err == RB_OK) {
+        rb_js_answer_success(request);
+    } else {
+        rb_js_answer_code(request, 10008, NULL);
+    }
+}
+
+static bool has_id(struct rb_slice server, struct rb_slice id)
+{
+    char hash[RB_NODE_HASH_LEN + 1];
+    rb_node_hash(server, hash);
+    return rb_slice_equal(rb_slice_text(hash), id);
+}
+
+static bool replace(struct rb_js_judged *j, struct rb_slice peer)
+{
+    const struct rb_doc_strings *members = &j->asset->doc->members;
+    struct rb_doc_strings keep = { j->kept, 0 }, without = { &peer, 1 };
+    for (uint32_t i = 0; i < members->count && i < RB_JS_MEMBERS_MAX; i++) {
+        if (rb_slice_equal(members->items[i], peer) || has_id(members->items[i], peer)) {
+            without.items[0] = members->items[i];
+        } else {
+            j->kept[keep.count++] = members->items[i];
+        }
+    }
+    if (keep.count == members->count) {
+        return judged_refuse(j, 10040);
+    }
+    j->config = &j->doc.config;
+    if (j->asset->doc->leaving.count > 0 || j->asset->doc->restored != NULL) {
+        return judged_refuse(j, 10226);
+    }
+    if (!rb_js_judged_choose(j, &keep, &without)) {
+        return judged_refuse(j, 10075);
+    }
+    return begin_change(j);
+}
+
+/* False: the request was answered. */
+static bool read_peer(struct rb_js_request *request, struct peer_request *ret_doc)
+{
+    bool empty = rb_js_body_is_empty(request->body);
+    if (!empty && !rb_js_request_read(request, &peer_type, false, ret_doc)) {
+        return false;
+    }
+    if (empty || ret_doc->peer.len == 0) {
+        rb_js_answer_code(request, 10003, NULL);
+        return false;
+    }
+    return true;
+}
+
+void rb_js_api_peer_remove(struct rb_js_request *request)
+{
+    struct peer_request doc;
+    struct rb_js_judged *j = read_peer(request, &doc) ? rb_js_judged_begin(request, NULL) : NULL;
+    if (j == NULL) {
+        return;
+    }
+    j->doc.answer = NULL;
+    if (j->asset == NULL ? judged_refuse(j, 10059) : replace(j, doc.peer)) {
+        rb_js_judged_propose(j, was_replaced);
+    } else {
+        judged_answer_refused(j);
+    }
+}
+
+/* A consumer is on all servers of its stream, so none is left that could take a server's place. */
+void rb_js_api_consumer_peer_remove(struct rb_js_request *request)
+{
+    struct peer_request doc;
+    if (!read_peer(request, &doc) || rb_js_request_consumer(request) == NULL) {
+        return;
+    }
+    const struct rb_js_asset *asset = rb_js_asset_find(request->account, request->name);
+    bool found = false;
+    for (uint32_t i = 0; asset != NULL && i < asset->doc->members.count; i++) {
+        struct rb_slice member = asset->doc->members.items[i];
+        found = found || rb_slice_equal(member, doc.peer) || has_id(member, doc.peer);
+    }
+    rb_js_answer_code(request, found ? 10075 : 10040, NULL);
+}
+
+/* ---- a move ---- */
+
+struct move_request {
+    struct rb_slice server, cluster, domain; /* the server that gives its replica away */
+    struct rb_doc_strings tags;              /* that the next one has, beside those of the stream */
+};
+static const struct rb_doc_field move_fields[] = {
+    { "server", RB_DOC_STRING, 0, offsetof(struct move_request, server) },
+    { "cluster", RB_DOC_STRING, 0, offsetof(struct move_request, cluster) },
+    { "domain", RB_DOC_STRING, 0, offsetof(struct move_request, domain) },
+    { "tags", RB_DOC_STRINGS, 0, offsetof(struct move_request, tags) },
+};
+static const struct rb_doc_type move_type = { "JSApiMetaServerStreamMoveRequest",
+                                              sizeof(struct move_request), move_fields, 4 };
+
+static bool is_known(const struct rb_js_judged *j, const struct move_request *doc)
+{
+    const struct rb_js_settings *settings = j->request->js->settings;
+    const struct rb_js_server *server = rb_js_server_named(&j->servers, doc->server);
+    return server != NULL && server->member &&
+           (doc->cluster.len == 0 || rb_slice_equal(doc->cluster, settings->cluster)) &&
+           (doc->domain.len == 0 || rb_slice_equal(doc->domain, settings->domain));
+}
+
+/* Sets j->config: the stream's, with further tags. */
+static bool add_tags(struct rb_js_judged *j, const struct rb_doc_strings *tags)
+{
+    struct rb_arena *arena = j->request->arena;
+    const struct rb_js_placement *own = j->doc.config.placement;
+    uint32_t count = own == NULL ? 0 : own->tags.count;
+    struct rb_js_placement *placement = rb_arena_take(arena, sizeof(*placement));
+    struct rb_slice *items = rb_arena_take(arena, (count + tags->count + 1) * sizeof(*items));
+    j->config = rb_arena_take(arena, sizeof(*j->config));
+    if (placement == NULL || items == NULL || j->config == NULL) {
+        return judged_refuse(j, 10023);
+    }
+    for (uint32_t i = 0; i < count + tags->count; i++) {
+        items[i] = i < count ? own->tags.items[i] : tags->items[i - count];
+    }
+    *placement = (struct rb_js_placement){ .tags = { items, count + tags->count } };
+    *j->config = j->doc.config;
+    j->config->placement = placement;
+    return true;
+}
+
+/* One replica moves: that of the server which is named, else the first. */
+static bool move(struct rb_js_judged *j, const struct move_request *doc)
+{
+    const struct rb_js_asset_doc *now = j->asset->doc;
+    struct rb_slice from = doc->server.len > 0 ? doc->server : now->members.items[0];
+    struct rb_doc_strings keep = { j->kept, 0 }, without = { &from, 1 };
+    if (doc->server.len > 0 && !is_known(j, doc)) {
+        return judged_refuse(j, 10044);
+    }
+    if (!rb_js_asset_names(&now->members, from)) {
+        return judged_refuse(j, 10040);
+    }
+    if (now->leaving.count > 0 || now->restored != NULL) {
+        return judged_refuse(j, now->restored != NULL ? 10226 : 10124);
+    }
+    for (uint32_t i = 0; i < now->members.count && i < RB_JS_MEMBERS_MAX; i++) {
+        if (!rb_slice_equal(now->members.items[i], from)) {
+            j->kept[keep.count++] = now->members.items[i];
+        }
+    }
+    return add_tags(j, &doc->tags) && rb_js_judged_choose(j, &keep, &without) && begin_change(j);
+}
+
+void rb_js_api_move(struct rb_js_request *request)
+{
+    struct move_request doc;
+    if (!rb_js_request_read_optional(request, &move_type, &doc) ||
+        !rb_js_request_fits(request, doc.tags.count, 0, "tags")) {
+        return;
+    }
+    struct rb_js_judged *j = rb_js_judged_begin(request, NULL);
+    if (j == NULL) {
+        return;
+    }
+    if (j->asset == NULL ? judged_refuse(j, 10059) : move(j, &doc)) {
+        rb_js_judged_propose(j, rb_js_judged_decided);
+    } else {
+        judged_answer_refused(j);
+    }
+}
+
+/* The origin stays until its members have everything, so a second cancel changes nothing. */
+void rb_js_api_cancel_move(struct rb_js_request *request)
+{
+    struct rb_js_judged *j = rb_js_judged_begin(request, NULL);
+    if (j == NULL) {
+        return;
+    }
+    if (j->asset == NULL || j->doc.origin == NULL) {
+        rb_js_answer_code(request, j->asset == NULL ? 10059 : 10129, NULL);
+        return;
+    }
+    j->doc.members = j->doc.origin->members;
+    j->doc.config.num_replicas = j->doc.origin->num_replicas;
+    j->doc.config.placement = j->doc.origin->placement;
+    list_leaving(j);
+    rb_js_judged_propose(j, rb_js_judged_decided);
+}

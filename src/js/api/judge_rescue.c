@@ -1,0 +1,263 @@
+/* judge_rescue.c - STREAM.RESCUE: a person lets a stream go on whose group has lost its majority for good
+ * (docs/operations.md).
+ *
+ *   all servers that are online tell what they have --> the most complete replica is chosen --> a record gives the
+ *   group a new number, and that replica as its only member --> meta/mend.c adds others
+ *
+ * 1. A rescue is refused while a replica knows a leader, and while a majority of the voters is there.
+ * 2. Each voter has answered, or was removed. One that has answered gets the record, and gives up its replica.
+ *    One that was removed is set aside as soon as it meets any server of the cluster (meta/rescue.c). */
+#include "js/api/gather.h"
+#include "js/api/judge.h"
+
+#define WAIT_NS UINT64_C(2000000000)
+#define ANSWER_MAX (3 * 8 + 4 + RB_JS_MEMBERS_MAX * 8)
+
+/* What a server has of the stream. */
+struct remains {
+    uint64_t node, last_term, last_index; /* index 0: nothing */
+    bool led, votes;
+    uint32_t voter_count;
+    uint64_t voters[RB_JS_MEMBERS_MAX];
+};
+
+/* In the request's arena. */
+struct inquiry {
+    struct rb_js_judged *judged;
+    struct rb_js_asset_rescue rescue;
+    uint32_t count;
+    struct remains found[RB_RAFT_MEMBERS_MAX];
+    struct rb_slice compared[RB_RAFT_MEMBERS_MAX];
+    uint32_t lost_count;
+    uint64_t lost[RB_JS_MEMBERS_MAX];
+};
+
+/* ---- each server ---- */
+
+void rb_js_tell_remains(const struct rb_js_asker *asker, struct rb_slice which)
+{
+    struct rb_reader in = rb_reader_over(which);
+    uint64_t number = rb_read_u64(&in);
+    const struct rb_js_stream *stream =
+        rb_js_stream_any(asker->account, rb_slice_of(in.at, (size_t)(in.end - in.at)));
+    struct rb_js_voters_log log = { .runs = false };
+    struct rb_js_voters_status status = { .leads = false };
+    struct rb_raft_progress member;
+    if (!rb_reader_ok(&in) || (stream != NULL && stream->phase == RB_JS_STREAM_OPENING)) {
+        return; /* the question is repeated */
+    }
+    if (stream != NULL && stream->phase == RB_JS_STREAM_SERVING &&
+        (rb_js_replica_number(stream) == number || rb_js_stream_leads(stream))) {
+        log = rb_js_voters_log(&stream->group);
+        status = rb_js_voters_status(&stream->group);
+        if (!log.runs && !status.leads && !stream->group.stopped) {
+            return;
+        }
+    }
+    uint8_t bytes[ANSWER_MAX];
+    struct rb_writer out = rb_writer_over(bytes, sizeof(bytes));
+    rb_write_u64(&out, asker->account->js->node);
+    rb_write_u64(&out, log.has_state ? log.last_term : 0);
+    rb_write_u64(&out, log.has_state ? log.last_index : 0);
+    rb_write_u8(&out, status.leads || (status.voter && status.leader.node != 0));
+    rb_write_u8(&out, log.has_state && status.voter);
+    for (uint32_t i = 0; log.has_state && rb_js_voters_member(&stream->group, i, &member); i++) {
+        if (member.member.voter) {
+            rb_write_u64(&out, member.member.id.node);
+        }
+    }
+    (void)rb_js_tell(asker, rb_slice_of(bytes, rb_writer_len(&out)));
+}
+
+/* ---- the meta leader ---- */
+
+static const struct rb_js_server *server_of(const struct rb_js_judged *j, uint64_t node)
+{
+    for (uint32_t i = 0; i < j->servers.count; i++) {
+        if (j->servers.items[i].number == node) {
+            return &j->servers.items[i];
+        }
+    }
+    return NULL;
+}
+
+/* A server that was removed gets no records, so its answer does not count. */
+static bool take_remains(struct rb_js_request *request, struct rb_slice answer)
+{
+    struct inquiry *inquiry = request->state;
+    struct rb_reader in = rb_reader_over(answer);
+    struct remains remains = { .node = rb_read_u64(&in) };
+    remains.last_term = rb_read_u64(&in);
+    remains.last_index = rb_read_u64(&in);
+    remains.led = rb_read_u8(&in) != 0;
+    remains.votes = rb_read_u8(&in) != 0;
+    while (rb_reader_ok(&in) && in.at != in.end && remains.voter_count < RB_JS_MEMBERS_MAX) {
+        remains.voters[remains.voter_count++] = rb_read_u64(&in);
+    }
+    const struct rb_js_server *server = server_of(inquiry->judged, remains.node);
+    if (rb_reader_ok(&in) && server != NULL && inquiry->count < RB_RAFT_MEMBERS_MAX &&
+        (server->member || remains.led)) {
+        inquiry->found[inquiry->count++] = remains;
+    }
+    return false;
+}
+
+static bool not_applied(struct rb_js_judged *j, const char *why)
+{
+    rb_js_error_set(&j->error, 10224, why);
+    return false;
+}
+
+static bool is_better(const struct remains *a, const struct remains *b)
+{
+    return a->last_term != b->last_term ? a->last_term > b->last_term
+                                        : a->last_index > b->last_index;
+}
+
+/* NULL: the error says why there is none. */
+static const struct remains *choose_best(struct inquiry *inquiry)
+{
+    struct rb_js_judged *j = inquiry->judged;
+    const struct remains *best = NULL;
+    for (uint32_t i = 0; i < inquiry->count; i++) {
+        const struct remains *remains = &inquiry->found[i];
+        if (remains->led) {
+            not_applied(j, "the stream has a leader");
+            return NULL;
+        }
+        struct rb_slice name = rb_slice_text(server_of(j, remains->node)->name);
+        bool listed = rb_js_asset_names(&j->doc.members, name) ||
+                      rb_js_asset_names(&j->doc.leaving, name); /* others drop their replica */
+        if (listed && remains->last_index > 0 && (best == NULL || is_better(remains, best))) {
+            best = remains;
+        }
+    }
+    if (best == NULL) {
+        not_applied(j, "no server that is online has a replica of the stream");
+    }
+    return best;
+}
+
+static const struct remains *remains_of(const struct inquiry *inquiry, uint64_t node)
+{
+    for (uint32_t i = 0; i < inquiry->count; i++) {
+        if (inquiry->found[i].node == node) {
+            return &inquiry->found[i];
+        }
+    }
+    return NULL;
+}
+
+static bool refuse_absent(struct rb_js_judged *j, uint64_t node)
+{
+    const struct rb_js_server *server = server_of(j, node);
+    struct rb_slice name =
+        server != NULL ? rb_slice_text(server->name) : rb_slice_of(&node, sizeof(node));
+    rb_js_error_format(&j->error, 10224,
+                       "server \"%.*s\" is away, and may have newer messages: start it, or remove "
+                       "it from the cluster",
+                       RB_S_ARG(name));
+    return false;
+}
+
+/* Rules 1 and 2. */
+static bool account_for_voters(struct inquiry *inquiry, const struct remains *best)
+{
+    struct rb_js_judged *j = inquiry->judged;
+    uint32_t there = 0;
+    for (uint32_t i = 0; i < best->voter_count; i++) {
+        uint64_t node = best->voters[i];
+        const struct remains *remains = remains_of(inquiry, node);
+        if (remains != NULL) {
+            there += remains->votes;
+        } else if (rb_js_meta_removed(j->request->js, node)) {
+            inquiry->lost[inquiry->lost_count++] = node;
+        } else {
+            return refuse_absent(j, node);
+        }
+    }
+    return there <= best->voter_count / 2 ||
+           not_applied(j, "a majority of the stream's replicas is there, and elects a leader");
+}
+
+static void describe(struct inquiry *inquiry, const struct remains *best)
+{
+    struct rb_js_judged *j = inquiry->judged;
+    struct rb_js_asset_rescue *rescue = &inquiry->rescue;
+    *rescue = (struct rb_js_asset_rescue){ .number = j->doc.number,
+                                           .server = rb_slice_text(server_of(j, best->node)->name),
+                                           .compared = { inquiry->compared, 0 } };
+    for (uint32_t i = 0; i < inquiry->count; i++) {
+        const struct remains *remains = &inquiry->found[i];
+        if (remains != best && remains->last_index > 0) {
+            inquiry->compared[rescue->compared.count++] =
+                rb_slice_text(server_of(j, remains->node)->name);
+        }
+    }
+    j->doc.rescue = rescue;
+    j->doc.number = 0;
+    j->doc.members = (struct rb_doc_strings){ &rescue->server, 1 };
+    j->doc.leaving.count = 0;
+    j->doc.origin = NULL;
+    j->doc.first = j->doc.preferred = rb_slice_of(NULL, 0);
+    j->doc.first_config = NULL;
+}
+
+static void have_remains(struct rb_js_request *request, bool complete)
+{
+    struct inquiry *inquiry = request->state;
+    struct rb_js_judged *j = inquiry->judged;
+    j->asset = rb_js_asset_find(request->account, request->name);
+    if (!complete || j->asset == NULL || j->asset->version != j->version) {
+        rb_js_answer_code(request, 10008, NULL);
+        return;
+    }
+    const struct remains *best = choose_best(inquiry);
+    if (best == NULL || !account_for_voters(inquiry, best)) {
+        judged_answer_refused(j);
+        return;
+    }
+    describe(inquiry, best);
+    j->proposal.done = rb_js_judged_decided;
+    request->proposes = true;
+    if (rb_js_meta_rescue_stream(request->account, &j->doc, inquiry->lost, inquiry->lost_count,
+                                 &j->proposal) != RB_OK) {
+        request->proposes = false;
+        rb_js_answer_code(request, 10008, NULL);
+    }
+}
+
+void rb_js_api_stream_rescue(struct rb_js_request *request)
+{
+    struct rb_js_judged *j =
+        rb_js_request_empty(request) ? rb_js_judged_begin(request, NULL) : NULL;
+    if (j == NULL) {
+        return;
+    }
+    struct inquiry *inquiry = rb_arena_take(request->arena, sizeof(*inquiry));
+    if (inquiry == NULL || j->asset == NULL || j->doc.restored != NULL) {
+        rb_js_answer_code(request,
+                          inquiry == NULL    ? 10023
+                          : j->asset == NULL ? 10059
+                                             : 10226,
+                          NULL);
+        return;
+    }
+    uint8_t which[8 + RB_JS_NAME_MAX];
+    struct rb_writer out = rb_writer_over(which, sizeof(which));
+    rb_write_u64(&out, j->doc.number);
+    rb_write_slice(&out, request->name);
+    const struct rb_js_gather_options options = { .question = RB_JS_ASK_REMAINS,
+                                                  .payload =
+                                                      rb_slice_of(which, rb_writer_len(&out)),
+                                                  .wait_ns = WAIT_NS,
+                                                  .again_ns = WAIT_NS / 8,
+                                                  .take = take_remains,
+                                                  .done = have_remains };
+    *inquiry = (struct inquiry){ .judged = j };
+    request->state = inquiry;
+    j->version = j->asset->version;
+    if (rb_js_gather_begin(request, &options) != RB_OK) {
+        rb_js_answer_code(request, 10023, NULL);
+    }
+}

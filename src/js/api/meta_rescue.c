@@ -1,0 +1,97 @@
+/* meta_rescue.c - META.RESCUE: each server that is left judges it, and answers for itself (meta/rescue.c). */
+#include <inttypes.h>
+
+#include "js/api/api_inside.h"
+#include "js/meta/meta.h"
+
+struct rescue_request {
+    int64_t quorum_needed;
+};
+static const struct rb_doc_field rescue_fields[] = {
+    { "quorum_needed", RB_DOC_INT, 0, offsetof(struct rescue_request, quorum_needed) },
+};
+static const struct rb_doc_type rescue_type = { "JSApiMetaRescueRequest",
+                                                sizeof(struct rescue_request), rescue_fields, 1 };
+
+/* NULL: the rescue is allowed here. */
+static const char *objection(const struct rb_js_meta_status *status, int64_t quorum)
+{
+    bool led = status->leads || status->leader[0] != '\0';
+    if (!led && !status->has_records) {
+        return "raft: log is empty";
+    }
+    if (quorum < 1 || quorum > status->voters / 2 + 1) {
+        return "raft: rescue quorum must be between 1 and current quorum";
+    }
+    if (led) {
+        return "raft: leader is known";
+    }
+    return status->removed ? "raft: not a voting member"
+           : status->lacking[0] == '\0'
+               ? "the voters may still elect a leader; ask again in some seconds"
+               : NULL;
+}
+
+static void put_server(struct rb_out *out, const struct rb_js *js)
+{
+    rb_out_put(out, RB_S("\"server\":"));
+    rb_out_string(out, js->settings->server_name);
+    rb_out_put(out, RB_S(",\"server_id\":"));
+    rb_out_string(out, js->settings->server_id);
+}
+
+static void put_quorums(struct rb_out *out, const struct rb_js_meta_status *status, int64_t quorum)
+{
+    rb_out_printf(out, ",\"prev_quorum\":%" PRIu32 ",\"new_quorum\":%" PRId64,
+                  status->voters / 2 + 1, quorum);
+}
+
+static void advise(struct rb_js *js, const struct rb_js_meta_status *status, int64_t quorum)
+{
+    struct rb_out members;
+    rb_out_init(&members, js->budget);
+    put_server(&members, js);
+    put_quorums(&members, status, quorum);
+    rb_out_put(&members, RB_S(",\"cluster\":"));
+    rb_out_string(&members, js->settings->cluster);
+    if (!members.failed) {
+        rb_js_advise_system(js, RB_S("$JS.EVENT.ADVISORY.SERVER.META_RESCUE"),
+                            RB_S("io.nats.jetstream.advisory.v1.meta_rescue"),
+                            rb_out_slice(&members));
+    }
+    rb_out_deinit(&members);
+}
+
+void rb_js_api_meta_rescue(struct rb_js_request *request)
+{
+    struct rb_js *js = request->js;
+    struct rescue_request doc = { .quorum_needed = 0 };
+    struct rb_js_meta_status status;
+    struct rb_js_error error = { .code = 0 };
+    struct rb_out out;
+    bool empty = rb_js_body_is_empty(request->body);
+    if (!empty && !rb_js_request_read(request, &rescue_type, false, &doc)) {
+        return;
+    }
+    rb_js_board_status(js->options.board, &status);
+    const char *why = objection(&status, doc.quorum_needed);
+    if (empty) {
+        rb_js_error_set(&error, 10003, NULL);
+    } else if (why != NULL) {
+        rb_js_error_set(&error, 10224, why);
+    } else if (rb_js_meta_rescue(js, (uint32_t)doc.quorum_needed) != RB_OK) {
+        rb_js_error_set(&error, 10023, NULL);
+    }
+    rb_js_answer_begin(request, &out);
+    if (error.code != 0) {
+        rb_out_put(&out, RB_S(",\"error\":"));
+        rb_js_error_write(&out, &error);
+    }
+    rb_out_put(&out, RB_S(","));
+    put_server(&out, js);
+    if (error.code == 0) {
+        put_quorums(&out, &status, doc.quorum_needed);
+        advise(js, &status, doc.quorum_needed);
+    }
+    rb_js_answer_send(request, &out, RB_S(""));
+}
