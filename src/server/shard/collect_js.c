@@ -59,7 +59,7 @@ static void copy_consumer(struct rb_snapshot *snapshot, struct rb_js *js,
         rb_js_write_consumer_why(&out, consumer);
         to->info = keep(snapshot, &out);
     }
-    if (snapshot->request.js_documents && js->meta != NULL) {
+    if ((snapshot->request.js_documents || snapshot->request.js_raft) && js->meta != NULL) {
         char group[32];
         rb_js_group_name(consumer->stream, consumer->name, group);
         to->group = rb_snapshot_text(snapshot, rb_slice_text(group));
@@ -101,6 +101,16 @@ static void copy_servers(struct rb_snapshot *snapshot, const struct rb_js_stream
     }
 }
 
+static struct rb_slice copy_raft(struct rb_snapshot *snapshot, const struct rb_js_stream *stream)
+{
+    struct rb_out out;
+    rb_out_init(&out, stream->account->js->budget);
+    if (snapshot->request.js_raft) {
+        rb_js_write_raft_group(&out, stream);
+    }
+    return keep(snapshot, &out);
+}
+
 static void copy_replica(struct rb_snapshot *snapshot, const struct rb_js_stream *stream,
                          struct rb_stream_snapshot *to)
 {
@@ -113,6 +123,7 @@ static void copy_replica(struct rb_snapshot *snapshot, const struct rb_js_stream
     }
     rb_js_replica_view(stream, &view);
     to->leads = view.leads;
+    to->raft = copy_raft(snapshot, stream);
     to->leader = rb_snapshot_text(snapshot, rb_slice_text(view.leader));
     to->group = rb_snapshot_text(snapshot, rb_slice_text(view.group));
     if (view.behind != NULL) {
@@ -352,6 +363,11 @@ static bool step_home(const struct rb_jetstream_part *part, struct rb_snapshot *
     struct rb_js *js = part == NULL ? NULL : rb_jetstream_part_js(part, collect->part_at++);
     if (js != NULL && !js->failed && !js->closing) {
         note_failure(snapshot, js);
+        const struct rb_js_stream *meta =
+            js->hidden == NULL ? NULL : rb_js_stream_find(js->hidden, RB_S(RB_JS_META_STREAM));
+        if (meta != NULL) {
+            snapshot->js_meta_raft = copy_raft(snapshot, meta);
+        }
         collect->js = js;
         collect->next = js->accounts.next;
     }
@@ -363,7 +379,8 @@ bool rb_shard_snapshot_js(void *shard, struct rb_snapshot *snapshot, struct rb_j
 {
     const struct rb_jetstream_part *part = rb_shard_jetstream(shard);
     struct rb_js_collect *collect = *ret_js;
-    uint32_t documents = snapshot->request.js_documents ? DOCUMENT_STEPS : 0;
+    uint32_t documents =
+        snapshot->request.js_documents || snapshot->request.js_raft ? DOCUMENT_STEPS : 0;
     if (collect == NULL) {
         collect = *ret_js = calloc(1, sizeof(*collect));
         snapshot->incomplete |= collect == NULL;

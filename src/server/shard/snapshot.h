@@ -107,7 +107,7 @@ struct rb_account_snapshot {
  */
 struct rb_consumer_snapshot {
     struct rb_slice name, description, info, why;
-    struct rb_slice group; /* in a cluster, with `info`: the name of its group */
+    struct rb_slice group; /* in a cluster, with documents or groups: the name of its group */
     uint64_t created_ns;
     bool direct;
     uint64_t delivered_consumer_seq, delivered_stream_seq, floor_consumer_seq, floor_stream_seq;
@@ -135,8 +135,9 @@ struct rb_stream_snapshot {
     /** In a cluster: the server that leads, as far as it is known; the name of its group; the
      * reason why the replica here does not have everything. */
     struct rb_slice leader, group, behind;
-    bool leads;          /* this server; always true outside a cluster */
-    struct rb_slice why; /* reason why it is not served, or takes no messages; else empty */
+    struct rb_slice raft; /* members of its group's object in /raftz; empty: it has no group */
+    bool leads;           /* this server; always true outside a cluster */
+    struct rb_slice why;  /* reason why it is not served, or takes no messages; else empty */
     bool offline;
     uint64_t created_ns, messages, bytes, first_seq, last_seq, consumer_count, subject_count;
     int64_t max_messages, max_bytes; /* -1: no limit */
@@ -179,6 +180,7 @@ struct rb_snapshot_request {
     bool js_streams, js_consumers;        /* their streams, and the consumers of these */
     bool js_replicas;                     /* the servers of these streams */
     bool js_documents;                    /* config, state and info of streams and consumers */
+    bool js_raft;                         /* the groups of these streams, and the meta group */
     char js_account[RB_ACCOUNT_NAME_MAX]; /* only this one; empty: all */
 };
 
@@ -200,6 +202,7 @@ struct rb_snapshot {
     uint32_t js_account_count, js_account_cap;
     /** Reason: the log has stopped, or the disk is full; empty: all is well. */
     struct rb_slice js_failure;
+    struct rb_slice js_meta_raft; /* as rb_stream_snapshot.raft */
     uint32_t conn_count, conn_cap, account_count, account_cap, sub_count, sub_cap;
     uint32_t route_count, route_cap, lane_count, lane_cap;
     struct rb_url_snapshot {
