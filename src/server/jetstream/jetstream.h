@@ -79,7 +79,9 @@ struct rb_jetstream_member {
 struct rb_jetstream_meta {
     const char *cluster; /* NULL: there is none */
     bool leads, current;
-    char leader[256]; /* empty: not known */
+    char leader[256];        /* empty: not known */
+    bool rescues, set_aside; /* these three as in struct rb_js_meta_status */
+    char lacking[320];
     uint32_t size, quorum;
     uint64_t lag;       /* records that this server lacks */
     uint32_t ha_assets; /* streams with several replicas, one of them here */

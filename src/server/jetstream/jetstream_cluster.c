@@ -155,6 +155,9 @@ void rb_jetstream_view_meta(const struct rb_jetstream *jetstream,
     ret_meta->cluster = jetstream->options.config->lists->cluster->name;
     ret_meta->leads = status.leads;
     memcpy(ret_meta->leader, status.leader, sizeof(ret_meta->leader));
+    ret_meta->rescues = status.rescues;
+    ret_meta->set_aside = status.set_aside;
+    (void)snprintf(ret_meta->lacking, sizeof(ret_meta->lacking), "%s", status.lacking);
     ret_meta->size = status.size;
     ret_meta->quorum = status.voters / 2 + 1;
     for (uint32_t i = 0; i < count; i++) {

@@ -269,6 +269,11 @@ bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
         request->js_consumers = options->consumer[0] != '\0';
         memcpy(request->js_account, options->account, sizeof(request->js_account));
         return request->js;
+    case RB_DOC_RAFTZ:
+        request->js = request->js_raft = view->jetstream.meta.cluster != NULL;
+        request->js_streams = options->account[0] != '\0';
+        memcpy(request->js_account, options->account, sizeof(request->js_account));
+        return request->js;
     case RB_DOC_ROUTEZ:
         request->routes = view->cluster_name[0] != '\0';
         request->route_subs = options->subs || options->subs_detail;
@@ -311,7 +316,7 @@ bool rb_doc_build(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
     case RB_DOC_IPQUEUESZ:
         return rb_doc_ipqueuesz(json);
     case RB_DOC_RAFTZ:
-        return rb_doc_raftz(system, json, error);
+        return rb_doc_raftz(view, options, system, json, error);
     case RB_DOC_EXPVARZ:
         return rb_doc_expvarz(view, json);
     case RB_DOC_DASHBOARDZ:

@@ -143,7 +143,8 @@ void rb_doc_js_limits(const struct rb_config_jetstream *config, struct rb_json_o
 /** Returns the result of /healthz without options: true is 200. */
 bool rb_doc_health_check(const struct rb_monitor_view *view);
 bool rb_doc_ipqueuesz(struct rb_json_out *json);
-bool rb_doc_raftz(bool system, struct rb_json_out *json, struct rb_doc_error *error);
+bool rb_doc_raftz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
+                  bool system, struct rb_json_out *json, struct rb_doc_error *error);
 bool rb_doc_expvarz(const struct rb_monitor_view *view, struct rb_json_out *json);
 /** Member "jetstream" of /dashboardz; nothing without JetStream. */
 void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_json_out *json);

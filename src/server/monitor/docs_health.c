@@ -121,9 +121,16 @@ static bool examine_meta(struct examination *e)
     if (meta->cluster == NULL || (meta->leader[0] != '\0' && meta->current)) {
         return true;
     }
-    (void)found(e, 503, "JETSTREAM", "%s",
-                meta->leader[0] == '\0' ? "JetStream has not established contact with a meta leader"
-                                        : "JetStream is not current with the meta leader");
+    if (meta->set_aside) {
+        (void)found(e, 503, "JETSTREAM",
+                    "JetStream is set aside: the cluster went on without this server");
+    } else if (meta->leader[0] == '\0') {
+        (void)found(e, 503, "JETSTREAM",
+                    "JetStream has not established contact with a meta leader%s%s",
+                    meta->lacking[0] == '\0' ? "" : ": ", meta->lacking);
+    } else {
+        (void)found(e, 503, "JETSTREAM", "JetStream is not current with the meta leader");
+    }
     return false;
 }
 

@@ -1,8 +1,9 @@
 /* docs_js.c - /jsz, /raftz, /ipqueuesz, and the JetStream parts of other documents. */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "js/js.h"
+#include "js/stream/stream.h"
 #include "proto/node_hash.h"
 #include "server/monitor/docs.h"
 
@@ -86,6 +87,7 @@ void rb_doc_js_meta(const struct rb_jetstream_meta *meta, const char *key, struc
     }
     rb_json_out_set_uint(json, "cluster_size", meta->size);
     rb_json_out_set_uint(json, "quorum_needed", meta->quorum);
+    rb_json_out_opt_bool(json, "rescue", meta->rescues);
     rb_json_out_set_uint(json, "pending", meta->lag);
     rb_json_out_object_end(json);
 }
@@ -398,12 +400,74 @@ bool rb_doc_jsz_account(const struct rb_monitor_view *view, const struct rb_doc_
                                                                      : "not jetstream enabled");
 }
 
-bool rb_doc_raftz(bool system, struct rb_json_out *json, struct rb_doc_error *error)
+/* The groups of one account in /raftz. Its object begins with the first of them. */
+struct raft_list {
+    struct rb_json_out *json;
+    const char *account, *only; /* only: the name of a group; empty: all */
+    bool begun;
+};
+
+static void add_raft_group(struct raft_list *list, struct rb_slice name, struct rb_slice members)
 {
-    if (!system) {
+    char key[64];
+    (void)snprintf(key, sizeof(key), "%.*s", RB_S_ARG(name));
+    if (name.len == 0 || members.len == 0 ||
+        (list->only[0] != '\0' && strcmp(list->only, key) != 0)) {
+        return;
+    }
+    if (!list->begun) {
+        list->begun = true;
+        rb_json_out_key(list->json, list->account);
+        rb_json_out_object(list->json);
+    }
+    rb_json_out_key(list->json, key);
+    rb_json_out_object(list->json);
+    rb_json_out_raw_members(list->json, members, NULL);
+    rb_json_out_object_end(list->json);
+}
+
+/* Consumers belong to their stream's group, which is therefore shown under the name that their infos have, too. */
+static void add_raft_groups(struct raft_list *list, const struct rb_js_account_snapshot *account)
+{
+    for (uint32_t i = 0; i < account->listed_count; i++) {
+        const struct rb_stream_snapshot *stream = &account->streams[i];
+        add_raft_group(list, stream->group, stream->raft);
+        if (stream->consumer_count > 0) {
+            add_raft_group(list, stream->consumer_group, stream->raft);
+        }
+    }
+}
+
+bool rb_doc_raftz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
+                  bool system, struct rb_json_out *json, struct rb_doc_error *error)
+{
+    bool clustered = view->jetstream.meta.cluster != NULL && view->snapshot != NULL;
+    if (!system && !clustered) {
         return rb_doc_fail(error, 404, "No Raft nodes registered");
     }
+    char system_name[RB_DOC_TEXT_MAX] = "";
+    if (clustered && view->config->policy->system_account >= 0) {
+        (void)snprintf(
+            system_name, sizeof(system_name), "%.*s",
+            RB_S_ARG(rb_doc_account_name(view, (uint32_t)view->config->policy->system_account)));
+    }
+    struct raft_list list = { .json = json,
+                              .account =
+                                  options->account[0] != '\0' ? options->account : system_name,
+                              .only = options->name };
+    if (!system && list.account[0] == '\0') {
+        return rb_doc_fail(error, 404, "No Raft nodes returned, check supplied filters");
+    }
     rb_json_out_object(json);
+    if (system_name[0] != '\0' && strcmp(list.account, system_name) == 0) {
+        add_raft_group(&list, RB_S(RB_JS_META_STREAM), view->snapshot->js_meta_raft);
+    }
+    for (uint32_t i = 0; clustered && i < account_count(view); i++) {
+        add_raft_groups(&list, &view->snapshot->js_accounts[i]);
+    }
+    if (list.begun) {
+        rb_json_out_object_end(json);
+    }
     rb_json_out_object_end(json);
     return true;
 }
