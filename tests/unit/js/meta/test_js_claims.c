@@ -1,0 +1,125 @@
+/* What the streams of an account claim: the index says what a look at each stream says. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "cluster_rig.h"
+#include "js/meta/claims.h"
+#include "proto/subject.h"
+
+#define NAMES 12u
+#define SUBJECTS_MAX 20u
+
+struct drawn {
+    struct rb_js_asset_doc doc;
+    char name[8], texts[SUBJECTS_MAX][16];
+    struct rb_slice subjects[SUBJECTS_MAX];
+};
+
+static void draw(struct seed *seed, struct drawn *drawn, uint32_t subject_count)
+{
+    struct rb_js_stream_config *config = &drawn->doc.config;
+    rb_doc_init(&rb_js_asset_type, &drawn->doc);
+    (void)snprintf(drawn->name, sizeof(drawn->name), "S%u", seed_below(seed, NAMES));
+    for (uint32_t i = 0; i < subject_count; i++) {
+        uint32_t first = seed_below(seed, 60), second = seed_below(seed, 4);
+        (void)snprintf(drawn->texts[i], sizeof(drawn->texts[i]), "a%u.%c", first,
+                       subject_count == SUBJECTS_MAX ? '*' : "xy*>"[second]);
+        drawn->subjects[i] = rb_slice_text(drawn->texts[i]);
+    }
+    config->name = rb_slice_text(drawn->name);
+    config->subjects = (struct rb_doc_strings){ drawn->subjects, subject_count };
+    config->storage = seed_chance(seed, 500) ? RB_JS_MEMORY : RB_JS_FILE;
+    config->max_bytes = (int64_t)seed_below(seed, 100) - 1;
+    drawn->doc.deleted = seed_chance(seed, 100);
+}
+
+static struct rb_js_claimed look_at_each(const struct rb_js_account *account,
+                                         const struct rb_js_stream_config *config,
+                                         const struct rb_js_asset *but)
+{
+    struct rb_js_claimed claimed = { .streams = 0 };
+    for (const struct rb_list *at = account->assets.next; at != &account->assets; at = at->next) {
+        const struct rb_js_asset *asset = RB_CONTAINER(at, const struct rb_js_asset, link);
+        const struct rb_js_stream_config *other = &asset->doc->config;
+        if (asset == but || asset->doc->deleted) {
+            continue;
+        }
+        claimed.streams++;
+        if (other->storage == config->storage && other->max_bytes > 0) {
+            claimed.reserved_bytes += other->max_bytes;
+        }
+        for (uint32_t i = 0; i < other->subjects.count; i++) {
+            for (uint32_t k = 0; k < config->subjects.count; k++) {
+                claimed.overlap |=
+                    rb_subject_overlap(other->subjects.items[i], config->subjects.items[k]);
+            }
+        }
+    }
+    return claimed;
+}
+
+static void as_a_look_at_each(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    struct rb_js_account *account = js_rig_js_account(&cluster_lead(w)->rig);
+    uint32_t overlaps = 0;
+    for (uint32_t i = 0; i < 5000; i++) {
+        struct drawn drawn;
+        struct rb_js_asset *asset;
+        struct rb_js_claimed found;
+        draw(&w->seed, &drawn, seed_below(&w->seed, 4));
+        assert_int_equal(rb_js_asset_set(account, &drawn.doc, i + 1, &asset), RB_OK);
+        if (seed_chance(&w->seed, 200)) {
+            rb_js_asset_free(asset);
+        }
+        draw(&w->seed, &drawn, seed_chance(&w->seed, 100) ? SUBJECTS_MAX : 2);
+        asset = rb_js_asset_find(account, drawn.doc.config.name);
+        struct rb_js_claimed wanted = look_at_each(account, &drawn.doc.config, asset);
+        assert_true(rb_js_claims_compare(account, &drawn.doc.config, asset, &found));
+        assert_int_equal(found.streams, wanted.streams);
+        assert_int_equal(found.reserved_bytes, wanted.reserved_bytes);
+        assert_int_equal(found.overlap, wanted.overlap);
+        overlaps += found.overlap;
+    }
+    assert_in_range(overlaps, 500, 4500);
+    cluster_end(w);
+}
+
+/* A proposal that is not decided gives its subjects back. */
+static void taken_back(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
+    struct server *leader = cluster_lead(w);
+    struct rb_js_account *account = js_rig_js_account(&leader->rig);
+    struct rb_js_stream_config config = cluster_asset(leader, "S")->doc->config;
+    struct rb_slice subject = RB_S("t");
+    struct rb_js_claimed claimed;
+    config.subjects = (struct rb_doc_strings){ &subject, 1 };
+    cluster_hold(w, (leader->number + 1) % 3);
+    cluster_hold(w, (leader->number + 2) % 3);
+    servers_publish(&w->servers, "$JS.API.STREAM.UPDATE.S", "in.x", NULL,
+                    "{\"name\":\"S\",\"subjects\":[\"t\"],\"num_replicas\":3}");
+    cluster_run(w, 10);
+    assert_true(rb_js_claims_compare(account, &config, NULL, &claimed) && claimed.overlap);
+    cluster_run(w, 5000);
+    assert_true(rb_js_claims_compare(account, &config, NULL, &claimed) && !claimed.overlap);
+    subject = RB_S("s");
+    assert_true(rb_js_claims_compare(account, &config, NULL, &claimed) && claimed.overlap);
+    cluster_end(w);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(as_a_look_at_each),
+        cmocka_unit_test(taken_back),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

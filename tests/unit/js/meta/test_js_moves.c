@@ -1,0 +1,209 @@
+/* Streams get other servers while they serve: those in memory, moves that are cancelled, and limits that count them. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "cluster_rig.h"
+#include "js/stream/stream_inside.h"
+
+#define MEMORY(replicas)                                                                           \
+    "{\"name\":\"S\",\"subjects\":[\"s.*\"],\"storage\":\"memory\",\"max_msgs_per_subject\":1,"    \
+    "\"num_replicas\":" #replicas "}"
+#define KEYS 6000u /* several slices */
+
+static void put(struct server *server, uint32_t key, uint32_t value)
+{
+    char subject[16], body[16];
+    (void)snprintf(subject, sizeof(subject), "s.%u", key);
+    (void)snprintf(body, sizeof(body), "%u", value);
+    server_wake(server);
+    js_rig_publish(&server->rig, subject, NULL, NULL, body);
+}
+
+static struct rb_msgstore_state state_of(struct server *server)
+{
+    struct rb_msgstore_state state;
+    rb_msgstore_state(js_rig_stream(&server->rig, "S")->store, &state);
+    return state;
+}
+
+static uint32_t wait_for_replicas(struct cluster_rig *w, uint32_t count)
+{
+    for (uint32_t i = 0; i < 200; i++) {
+        cluster_run(w, 100);
+        struct server *leader = servers_stream_leader(&w->servers, "S");
+        const struct rb_js_asset *asset = leader == NULL ? NULL : cluster_asset(leader, "S");
+        if (asset != NULL && !rb_js_asset_moves(asset->doc) && asset->doc->dropping.count == 0 &&
+            cluster_replicas(w, "S", state_of(leader).last_seq, UINT32_MAX) == count) {
+            return leader->number;
+        }
+    }
+    fail_msg("there are no %u replicas", count);
+    return 0;
+}
+
+/* Each new value removes a message that was copied already. */
+static void memory_changes_meanwhile(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    uint32_t seq = 0, during = 0;
+    cluster_expect(w, "$JS.API.STREAM.CREATE.S", MEMORY(1), "\"did_create\":true");
+    struct server *first = servers_stream_leader(&w->servers, "S");
+    while (seq < KEYS) {
+        put(first, seq % KEYS, seq + 1);
+        cluster_run(w, ++seq % 500 == 0);
+    }
+    cluster_expect(w, "$JS.API.CONSUMER.CREATE.S.C",
+                   "{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"C\",\"mem_storage\":true,"
+                   "\"ack_policy\":\"explicit\"}}",
+                   "\"num_pending\":6000");
+    cluster_expect(w, "$JS.API.CONSUMER.MSG.NEXT.S.C", "", "1");
+    servers_publish(&w->servers, "$JS.API.STREAM.UPDATE.S", "in.x", NULL, MEMORY(3));
+    for (uint32_t i = 0; i < 300; i++) {
+        const struct rb_js_stream *stream = js_rig_stream(&first->rig, "S");
+        during += stream->inside->spill != NULL;
+        put(first, 1 + 2 * i, ++seq);
+        cluster_run(w, 1);
+    }
+    assert_true(during > 0);
+    wait_for_replicas(w, 3);
+    for (uint32_t i = 0; i < 3; i++) {
+        struct server *server = &w->servers.server[i];
+        assert_int_equal(state_of(server).messages, KEYS);
+        assert_int_equal(state_of(server).last_seq, seq);
+        for (uint32_t at = 1; at <= seq; at++) {
+            struct rb_msgstore_entry entry;
+            assert_int_equal(rb_msgstore_find(js_rig_stream(&server->rig, "S")->store, at, &entry),
+                             at % 2 == 1 || at > 600);
+        }
+    }
+    cluster_hold(w, first->number);
+    cluster_run(w, 4000);
+    cluster_expect(w, "$JS.API.CONSUMER.INFO.S.C", "", "\"num_ack_pending\":1");
+    cluster_end(w);
+}
+
+/* Its server loses power at each step: the stream has all messages or, as any in memory, none; and it gets its replicas. */
+static void memory_loses_power(void **state)
+{
+    uint32_t kept = 0, rounds = 0;
+    for (uint32_t ms = 0; kept < 3; ms += 1 + ms / 20, rounds++) {
+        struct cluster_rig *w = cluster_serve(3);
+        cluster_expect(w, "$JS.API.STREAM.CREATE.S", MEMORY(1), "\"did_create\":true");
+        struct server *first = servers_stream_leader(&w->servers, "S");
+        for (uint32_t i = 0; i < 10; i++) {
+            put(first, i, i);
+        }
+        cluster_expect(w, "$JS.API.STREAM.UPDATE.S", MEMORY(3), "\"num_replicas\":3");
+        cluster_run(w, ms);
+        server_crash(first, true);
+        uint64_t messages = state_of(&w->servers.server[wait_for_replicas(w, 3)]).messages;
+        assert_true(messages == 0 || messages == 10);
+        kept += messages == 10;
+        cluster_expect(w, "s.new", "x", messages == 0 ? "\"seq\":1}" : "\"seq\":11}");
+        cluster_end(w);
+        assert_true(ms < 2000);
+    }
+    assert_true(rounds > kept);
+}
+
+static void memory_is_deleted_meanwhile(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    for (uint32_t ms = 0; ms < 40; ms++) {
+        cluster_expect(w, "$JS.API.STREAM.CREATE.S", MEMORY(1), "\"did_create\":true");
+        cluster_expect(w, "s.a", "x", "\"seq\":1}");
+        servers_publish(&w->servers, "$JS.API.STREAM.UPDATE.S", "in.x", NULL, MEMORY(3));
+        cluster_run(w, ms);
+        cluster_expect(w, "$JS.API.STREAM.DELETE.S", "", "\"success\":true");
+        cluster_run(w, 200);
+        for (uint32_t i = 0; i < 3; i++) {
+            assert_null(js_rig_stream(&w->servers.server[i].rig, "S"));
+        }
+    }
+    cluster_end(w);
+}
+
+/* Whenever a move is cancelled, the stream ends on the server where it began, with all messages. */
+static void cancelled(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    char move[64], wanted[32];
+    uint32_t seq = 1, late = 0;
+    cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(1), "\"did_create\":true");
+    cluster_expect(w, "s", "x", "\"seq\":1}");
+    (void)snprintf(move, sizeof(move), "$JS.API.ACCOUNT.STREAM.MOVE.%.*s.S",
+                   RB_S_ARG(js_rig_js_account(&cluster_lead(w)->rig)->account->name));
+    for (uint32_t ms = 0; late == 0; ms += 1 + ms / 4) {
+        uint32_t first = wait_for_replicas(w, 1);
+        (void)snprintf(wanted, sizeof(wanted), "\"seq\":%u}", ++seq);
+        cluster_expect(w, "s", "x", wanted);
+        cluster_expect(w, move, "", "\"desired\":");
+        cluster_run(w, ms);
+        assert_int_not_equal(servers_ask(&w->asker, "$JS.API.STREAM.CANCEL_MOVE.S", NULL, "", 5000),
+                             0);
+        late += strstr(w->asker.answer, "10129") != NULL;
+        assert_int_equal(wait_for_replicas(w, 1) == first, late == 0);
+        assert_int_equal(state_of(servers_stream_leader(&w->servers, "S")).messages, seq);
+    }
+    assert_true(seq > 5);
+    cluster_end(w);
+}
+
+/* What servers say of their replicas is up to two seconds old. */
+static void limit_holds_at_any_time(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    for (uint32_t i = 0; i < 3; i++) {
+        w->servers.server[i].rig.settings.replicas_max = 1;
+    }
+    for (uint32_t round = 0; round < 3; round++) {
+        cluster_run(w, 4300);
+        cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
+        for (uint32_t i = 0; i < 40; i++) {
+            cluster_expect(w, "$JS.API.STREAM.CREATE.T", "{\"name\":\"T\",\"num_replicas\":3}",
+                           "10005");
+            cluster_run(w, 100);
+        }
+        cluster_expect(w, "$JS.API.STREAM.DELETE.S", "", "\"success\":true");
+    }
+    cluster_end(w);
+}
+
+/* A request that comes after the leader's end is answered, whenever the next one is elected. */
+static void answered_during_election(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
+    for (uint32_t round = 0; round < 40; round++) {
+        struct server *leader = &w->servers.server[wait_for_replicas(w, 3)];
+        cluster_hold(w, leader->number);
+        for (uint32_t i = 0; i < 3; i++) {
+            if (i != leader->number) {
+                servers_break(&w->servers, i, leader->number, true);
+                server_hold_disk(&w->servers.server[i],
+                                 w->servers.now_ns + (300 + 8 * round) * SERVERS_MS);
+            }
+        }
+        cluster_run(w, 5);
+        assert_int_not_equal(servers_ask(&w->asker, "$JS.API.STREAM.INFO.S", NULL, "", 3000), 0);
+        server_start(leader);
+        cluster_run(w, 2000);
+    }
+    cluster_end(w);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(memory_changes_meanwhile),    cmocka_unit_test(memory_loses_power),
+        cmocka_unit_test(memory_is_deleted_meanwhile), cmocka_unit_test(cancelled),
+        cmocka_unit_test(limit_holds_at_any_time),     cmocka_unit_test(answered_during_election),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,135 @@
+/* A cluster and a stream go on without a majority, also when the server that is left loses power meanwhile. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "cluster_rig.h"
+
+static void allow(struct cluster_rig *w, uint32_t number, uint32_t quorum)
+{
+    struct server *server = &w->servers.server[number];
+    server_wake(server);
+    js_rig_begin(&server->rig);
+    assert_int_equal(rb_js_meta_rescue(server->rig.js, quorum), RB_OK);
+}
+
+/* "S" has two messages on three servers; then all but the first are down. */
+static struct cluster_rig *lose_two(void)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
+    cluster_expect(w, "s", "x", "\"seq\":1");
+    cluster_expect(w, "s", "y", "\"seq\":2");
+    cluster_run(w, 100);
+    cluster_hold(w, 1);
+    cluster_hold(w, 2);
+    cluster_run(w, 9000);
+    assert_non_null(strstr(cluster_status(w, 0).lacking, "1 of 3 voters"));
+    return w;
+}
+
+static void expect_whole_again(struct cluster_rig *w)
+{
+    cluster_expect(w, "s", "z", "\"seq\":3");
+    for (uint32_t i = 1; i < 3; i++) {
+        server_wipe(&w->servers.server[i]);
+        server_start(&w->servers.server[i]);
+    }
+    for (uint32_t i = 0; i < 300 && cluster_replicas(w, "S", 3, UINT32_MAX) < 3; i++) {
+        cluster_run(w, 100);
+    }
+    assert_int_equal(cluster_replicas(w, "S", 3, UINT32_MAX), 3);
+}
+
+/* A rescue that a crash has undone is asked for again. */
+static void power_goes_meanwhile(void **state)
+{
+    uint32_t undone = 0, done = 0;
+    for (uint32_t ms = 0; done < 12; ms++) {
+        struct cluster_rig *w = lose_two();
+        allow(w, 0, 1);
+        cluster_run(w, ms);
+        server_crash(&w->servers.server[0], true);
+        if (servers_lead(&w->servers, 12000) == NULL) {
+            undone++;
+            allow(w, 0, 1);
+        } else {
+            done++;
+        }
+        cluster_lead(w);
+        cluster_run(w, 3000);
+        servers_publish(&w->servers, "$JS.API.STREAM.RESCUE.S", "in.x", NULL, "");
+        cluster_run(w, ms);
+        server_crash(&w->servers.server[0], true);
+        cluster_lead(w);
+        cluster_run(w, 4000);
+        if (servers_stream_leader(&w->servers, "S") == NULL) {
+            cluster_expect(w, "$JS.API.STREAM.RESCUE.S", "", "\"messages\":2");
+        }
+        expect_whole_again(w);
+        cluster_end(w);
+    }
+    assert_true(undone > 0);
+}
+
+static void needs_its_quorum(void **state)
+{
+    struct cluster_rig *w = lose_two();
+    uint64_t cluster = cluster_status(w, 0).cluster;
+    allow(w, 0, 2);
+    assert_null(servers_lead(&w->servers, 5000));
+    server_start(&w->servers.server[1]);
+    cluster_lead(w);
+    cluster_run(w, 2000);
+    allow(w, 0, 1); /* there is a leader */
+    cluster_run(w, 2000);
+    cluster_hold(w, 1);
+    cluster_run(w, 3000);
+    assert_null(servers_lead(&w->servers, 10000));
+    assert_int_equal(cluster_status(w, 0).cluster, cluster);
+    cluster_end(w);
+}
+
+/* The two that return are a majority of both former groups. */
+static void returning_servers_never_lead(void **state)
+{
+    struct cluster_rig *w = lose_two();
+    allow(w, 0, 1);
+    cluster_lead(w);
+    cluster_run(w, 3000);
+    cluster_expect(w, "$JS.API.STREAM.RESCUE.S", "", "\"messages\":2");
+    for (uint32_t round = 0; round < 2; round++) {
+        server_start(&w->servers.server[1]);
+        server_start(&w->servers.server[2]);
+        for (uint32_t ms = 0; ms < 6000; ms++) {
+            cluster_run(w, 1);
+            const struct server *leader = servers_stream_leader(&w->servers, "S");
+            assert_true(leader == NULL || leader->number == 0);
+            assert_false(cluster_status(w, 1).leads || cluster_status(w, 2).leads);
+        }
+        assert_true(cluster_status(w, 1).set_aside && cluster_status(w, 2).set_aside);
+        for (uint32_t i = 0; i < 3; i++) {
+            cluster_hold(w, i); /* the second round is without the first server */
+        }
+    }
+    server_start(&w->servers.server[0]);
+    cluster_lead(w);
+    cluster_run(w, 4000);
+    expect_whole_again(w);
+    cluster_end(w);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(power_goes_meanwhile),
+        cmocka_unit_test(needs_its_quorum),
+        cmocka_unit_test(returning_servers_never_lead),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
