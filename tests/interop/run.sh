@@ -167,7 +167,7 @@ run_streams() {
         return
     fi
     export PYTHONDONTWRITEBYTECODE=1
-    for name in js_api js_api_streams js_api_consumers js_accounts js_publish js_consumer js_acks js_pull js_priority js_monitor js_direct js_advisories js_batch js_fast_batch js_snapshot js_sources js_schedules js_pipelines; do
+    for name in js_api js_api_streams js_api_consumers js_accounts js_publish js_consumer js_acks js_pull js_priority js_monitor js_direct js_advisories js_batch js_fast_batch js_snapshot js_sources js_schedules js_pipelines js_cluster_rescue; do
         run "$name" python3 "$here/py/$name.py" --server "$ringbus"
     done
 }
@@ -195,6 +195,7 @@ run_cli() {
     fi
     run_logins nats-tool python3 "$here/py/client_cli.py" "$tool"
     run_jetstream js_nats_tool python3 "$here/py/client_js_cli.py" "$tool"
+    run js_cluster_cli python3 "$here/py/js_cluster_cli.py" --server "$ringbus"
 }
 
 run_nats_py() {

@@ -167,6 +167,9 @@ unit_tests = {
     'js_assign': [lib_js_rig_real, []],
     'js_servers': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_mend': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
+    'js_claims': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
+    'js_moves': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
+    'js_rescue': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_replicas': [servers_rig, files('../support/servers_ask.c')],
   },
   'js/api': {
