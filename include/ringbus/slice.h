@@ -32,6 +32,14 @@ static inline bool rb_slice_equal(struct rb_slice a, struct rb_slice b)
     return a.len == b.len && (a.len == 0 || memcmp(a.ptr, b.ptr, a.len) == 0);
 }
 
+/** As memcmp; a prefix comes before what is longer. */
+static inline int rb_slice_order(struct rb_slice a, struct rb_slice b)
+{
+    size_t common = a.len < b.len ? a.len : b.len;
+    int order = common == 0 ? 0 : memcmp(a.ptr, b.ptr, common);
+    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+}
+
 static inline bool rb_slice_starts(struct rb_slice s, struct rb_slice prefix)
 {
     return s.len >= prefix.len && (prefix.len == 0 || memcmp(s.ptr, prefix.ptr, prefix.len) == 0);

@@ -51,13 +51,6 @@ static void set_name(struct listed *listed, struct rb_slice name)
     listed->name_len = (uint8_t)name.len;
 }
 
-static int compare_names(struct rb_slice a, struct rb_slice b)
-{
-    size_t common = a.len < b.len ? a.len : b.len;
-    int order = common == 0 ? 0 : memcmp(a.ptr, b.ptr, common);
-    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
-}
-
 /* The first asset after `name`; if the one with that name is gone, it is looked for from the begin. */
 static const struct rb_js_asset *asset_after(const struct rb_js_account *account,
                                              struct rb_slice name)
@@ -67,7 +60,7 @@ static const struct rb_js_asset *asset_after(const struct rb_js_account *account
     const struct rb_list *at = last == NULL ? account->assets.next : last->link.next;
     for (; at != NULL && at != &account->assets; at = at->next) {
         const struct rb_js_asset *asset = RB_CONTAINER(at, const struct rb_js_asset, link);
-        if (compare_names(asset->doc->config.name, name) > 0) {
+        if (rb_slice_order(asset->doc->config.name, name) > 0) {
             return asset;
         }
         rb_steps_take(1);
@@ -170,7 +163,7 @@ static struct listed *find(struct walk *walk, struct rb_slice name)
     uint64_t low = 0, high = walk->count;
     while (low < high) {
         uint64_t middle = (low + high) / 2;
-        int order = compare_names(name_of(&walk->page[middle]), name);
+        int order = rb_slice_order(name_of(&walk->page[middle]), name);
         if (order == 0) {
             return &walk->page[middle];
         }

@@ -73,13 +73,6 @@ uint64_t rb_js_server_number(struct rb_slice name)
     return rb_read_u64(&in);
 }
 
-static int compare(struct rb_slice a, struct rb_slice b)
-{
-    size_t common = a.len < b.len ? a.len : b.len;
-    int order = common == 0 ? 0 : memcmp(a.ptr, b.ptr, common);
-    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
-}
-
 struct rb_js_asset *rb_js_asset_any(const struct rb_js_account *account, struct rb_slice name)
 {
     return rb_map_find(&account->asset_map, rb_slice_hash(name), name);
@@ -155,8 +148,8 @@ static struct rb_js_asset *make(struct rb_js_account *account, const struct rb_j
     }
     struct rb_list *at = account->assets.prev;
     while (at != &account->assets &&
-           compare(RB_CONTAINER(at, struct rb_js_asset, link)->doc->config.name, doc->config.name) >
-               0) {
+           rb_slice_order(RB_CONTAINER(at, struct rb_js_asset, link)->doc->config.name,
+                          doc->config.name) > 0) {
         at = at->prev;
     }
     rb_list_append(at->next, &asset->link); /* before the one that follows */

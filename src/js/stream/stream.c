@@ -44,19 +44,12 @@ struct rb_js_stream *rb_js_stream_find(struct rb_js_account *account, struct rb_
     return made ? stream : NULL;
 }
 
-static int compare(struct rb_slice a, struct rb_slice b)
-{
-    size_t common = a.len < b.len ? a.len : b.len;
-    int order = memcmp(a.ptr, b.ptr, common);
-    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
-}
-
 struct rb_js_stream *rb_js_stream_after(struct rb_js_account *account, struct rb_slice name)
 {
     const struct rb_js_stream *there = rb_js_stream_any(account, name);
     struct rb_list *at = there != NULL ? there->link.next : account->streams.next;
     while (there == NULL && at != &account->streams &&
-           compare(RB_CONTAINER(at, struct rb_js_stream, link)->name, name) <= 0) {
+           rb_slice_order(RB_CONTAINER(at, struct rb_js_stream, link)->name, name) <= 0) {
         at = at->next; /* the stream was deleted */
     }
     return at == &account->streams ? NULL : RB_CONTAINER(at, struct rb_js_stream, link);
@@ -71,7 +64,7 @@ static enum rb_err name_stream(struct rb_js_stream *stream)
     }
     struct rb_list *at = account->streams.prev;
     while (at != &account->streams &&
-           compare(RB_CONTAINER(at, struct rb_js_stream, link)->name, stream->name) > 0) {
+           rb_slice_order(RB_CONTAINER(at, struct rb_js_stream, link)->name, stream->name) > 0) {
         at = at->prev;
     }
     rb_list_append(at->next, &stream->link); /* before the one that follows */

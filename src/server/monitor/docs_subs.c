@@ -9,13 +9,6 @@ static bool wanted(const struct rb_sub_snapshot *sub, const struct rb_doc_option
     return options->test[0] == '\0' || rb_subject_match(sub->subject, rb_slice_text(options->test));
 }
 
-static int compare_text(struct rb_slice a, struct rb_slice b)
-{
-    size_t len = a.len < b.len ? a.len : b.len;
-    int result = len == 0 ? 0 : memcmp(a.ptr, b.ptr, len);
-    return result != 0 ? result : a.len < b.len ? -1 : a.len > b.len;
-}
-
 /* The same order for every page of a list. */
 static int compare(const void *left, const void *right)
 {
@@ -24,8 +17,8 @@ static int compare(const void *left, const void *right)
     if (a->cid != b->cid) {
         return a->cid < b->cid ? -1 : 1;
     }
-    int result = compare_text(a->sid, b->sid);
-    return result != 0 ? result : compare_text(a->subject, b->subject);
+    int result = rb_slice_order(a->sid, b->sid);
+    return result != 0 ? result : rb_slice_order(a->subject, b->subject);
 }
 
 /* Returns the subscriptions that the options select, in order, and their number; NULL: no
