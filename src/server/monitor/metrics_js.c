@@ -5,6 +5,7 @@
  * of a walk is a `struct item`; the tables name the field that a family reads, and its conversion
  * to a number. Histograms of the log are in metrics_text.c.
  */
+#include <stdlib.h>
 #include <string.h>
 
 #include "server/monitor/metrics_inside.h"
@@ -165,34 +166,40 @@ static void add_sample(const struct rb_monitor_view *view, const struct family *
     }
 }
 
-static bool same_labels(const struct rb_origin_snapshot *a, const struct rb_origin_snapshot *b)
+static int by_labels(const void *left, const void *right)
 {
-    return rb_slice_equal(a->name, b->name) && rb_slice_equal(a->api, b->api) &&
-           rb_slice_equal(a->deliver, b->deliver);
+    const struct rb_origin_snapshot *a = left, *b = right;
+    int order = rb_slice_order(a->name, b->name);
+    order = order != 0 ? order : rb_slice_order(a->api, b->api);
+    return order != 0 ? order : rb_slice_order(a->deliver, b->deliver);
 }
 
 /* Sources that differ only in their filters are one series: the sum of their lags, and the longest
- * silence. False: an earlier source stands for this one. */
-static bool merge_origins(const struct rb_stream_snapshot *stream, uint32_t index,
-                          struct rb_origin_snapshot *ret_merged)
+ * silence. */
+static void add_origins(const struct rb_monitor_view *view, const struct family *family,
+                        const struct item *item, struct rb_text *out)
 {
-    struct rb_origin_snapshot merged = stream->from[index];
-    for (uint32_t i = 0; i < stream->from_count; i++) {
-        const struct rb_origin_snapshot *other = &stream->from[i];
-        if (i == index || !same_labels(other, &merged)) {
-            continue;
-        }
-        if (i < index) {
-            return false;
-        }
-        merged.lag += other->lag;
-        if (merged.active_ns >= 0 &&
-            (other->active_ns < 0 || other->active_ns > merged.active_ns)) {
-            merged.active_ns = other->active_ns;
-        }
+    uint32_t count = item->stream->from_count;
+    struct rb_origin_snapshot *from = count == 0 ? NULL : malloc(count * sizeof(*from));
+    if (from == NULL) {
+        out->failed |= count > 0;
+        return;
     }
-    *ret_merged = merged;
-    return true;
+    memcpy(from, item->stream->from, count * sizeof(*from));
+    qsort(from, count, sizeof(*from), by_labels);
+    for (uint32_t i = 0; i < count;) {
+        struct rb_origin_snapshot merged = from[i];
+        for (i++; i < count && by_labels(&from[i], &merged) == 0; i++) {
+            merged.lag += from[i].lag;
+            if (merged.active_ns >= 0 &&
+                (from[i].active_ns < 0 || from[i].active_ns > merged.active_ns)) {
+                merged.active_ns = from[i].active_ns;
+            }
+        }
+        struct item one = { .account = item->account, .stream = item->stream, .from = &merged };
+        add_sample(view, family, &one, &merged, out);
+    }
+    free(from);
 }
 
 static void add_stream_samples(const struct rb_monitor_view *view, const struct family *family,
@@ -203,15 +210,7 @@ static void add_stream_samples(const struct rb_monitor_view *view, const struct 
         add_sample(view, family, item, stream, out);
     }
     if (table == (stream->mirrors ? mirror_families : source_families)) {
-        for (uint32_t i = 0; i < stream->from_count; i++) {
-            struct rb_origin_snapshot from;
-            if (merge_origins(stream, i, &from)) {
-                struct item of_origin = { .account = item->account,
-                                          .stream = stream,
-                                          .from = &from };
-                add_sample(view, family, &of_origin, &from, out);
-            }
-        }
+        add_origins(view, family, item, out);
     }
     if (table == consumer_families) {
         for (uint32_t i = 0; i < stream->listed_count && !out->failed; i++) {
