@@ -271,7 +271,7 @@ bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
         return request->js;
     case RB_DOC_RAFTZ:
         request->js = request->js_raft = view->jetstream.meta.cluster != NULL;
-        request->js_streams = options->account[0] != '\0';
+        request->js_streams = request->js_consumers = options->account[0] != '\0';
         memcpy(request->js_account, options->account, sizeof(request->js_account));
         return request->js;
     case RB_DOC_ROUTEZ:

@@ -426,14 +426,16 @@ static void add_raft_group(struct raft_list *list, struct rb_slice name, struct 
     rb_json_out_object_end(list->json);
 }
 
-/* Consumers belong to their stream's group, which is therefore shown under the name that their infos have, too. */
+/* Consumers belong to their stream's group, which is therefore shown under the names that their infos have, too. */
 static void add_raft_groups(struct raft_list *list, const struct rb_js_account_snapshot *account)
 {
     for (uint32_t i = 0; i < account->listed_count; i++) {
         const struct rb_stream_snapshot *stream = &account->streams[i];
         add_raft_group(list, stream->group, stream->raft);
-        if (stream->consumer_count > 0) {
-            add_raft_group(list, stream->consumer_group, stream->raft);
+        for (uint32_t k = 0; k < stream->listed_count; k++) {
+            if (!stream->consumers[k].direct) {
+                add_raft_group(list, stream->consumers[k].group, stream->raft);
+            }
         }
     }
 }
