@@ -4,7 +4,8 @@
  * nothing is left to do. A look compares the record with what is there; so it does not matter what was
  * done before a restart, or by an earlier leader.
  *
- * 1. At most one change of the local replica is under way for an asset.
+ * 1. At most one change of the local replica is under way for an asset, but for a configuration that
+ *    waits for another leader.
  * 2. A replica is made with the record's first members only if this home is one of them and has never
  *    had another replica of the group, whose votes would be forgotten: asset.h says how long a record
  *    keeps them. Otherwise it joins, and the leader adds it.
@@ -157,7 +158,7 @@ struct rb_js_change *rb_js_duty_change(struct rb_js_duty *duty)
 {
     rb_assert(!duty->changing);
     duty->changing = true;
-    duty->removing = false;
+    duty->removing = duty->proposes = false;
     duty->change = (struct rb_js_change){ .done = changed };
     return &duty->change;
 }
@@ -357,8 +358,29 @@ static uint64_t carry_out(struct rb_js_duty *duty)
     return rb_js_stream_leads(stream) ? rb_js_duty_lead(duty, stream) : follow(duty, stream);
 }
 
+/* A configuration that a former leader proposed is decided by the next one, and there may never be one. So
+ * another duty goes on, and this one only awaits its change. */
+static void leave_behind(struct rb_js_duty *duty)
+{
+    struct rb_js_asset *asset = duty->asset;
+    const struct rb_js_stream *stream = rb_js_stream_any(asset->account, asset->doc->config.name);
+    if (stream == NULL || rb_js_stream_leads(stream)) {
+        rb_wheel_arm(&duty->js->wheel, &duty->alarm.timer, duty->js->now_ns + SECOND_NS);
+        return;
+    }
+    rb_js_assign_end(asset);
+    struct rb_js_duty *next = need_duty(asset);
+    if (next != NULL) {
+        next->answer_until_ns = duty->answer_until_ns;
+        wake(next);
+    }
+}
+
 static void look(struct rb_js_duty *duty)
 {
+    if (duty->changing && duty->proposes && duty->asset != NULL) {
+        leave_behind(duty);
+    }
     if (duty->changing) {
         return; /* its end brings the next look */
     }

@@ -19,6 +19,7 @@ struct rb_js_duty {
     struct rb_js_change change; /* of the local replica; lent while `changing` */
     bool changing;
     bool removing;            /* `change` removes the replica */
+    bool proposes;            /* `change` proposes the configuration */
     bool stuck;               /* that failed: the next start of the server tries again */
     bool configured;          /* the configuration was proposed */
     bool complained;          /* the log says what is in the way */

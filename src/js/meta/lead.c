@@ -110,7 +110,9 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
     if (!duty->configured &&
         !rb_doc_equal(&rb_js_stream_config_type, &doc->config, stream->config)) {
         duty->configured = true;
-        rb_js_replica_configure(stream, &doc->config, rb_js_duty_change(duty));
+        struct rb_js_change *change = rb_js_duty_change(duty);
+        duty->proposes = true;
+        rb_js_replica_configure(stream, &doc->config, change);
         return RB_JS_DUTY_WAITS;
     }
     rb_js_duty_answer(duty, stream, NULL); /* a restore begins with the answer */

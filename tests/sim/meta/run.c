@@ -178,6 +178,7 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
         draw_routes(world);
     }
     world->alone = seed_chance(&world->seed, 500) ? 400 : 0;
+    world->moves = seed % 4 == 3;
     user_begin(world);
     world->servers.lanes.delay_max_ns =
         seed_chance(&world->seed, 200) ? 20 * SERVERS_MS : SERVERS_MS;

@@ -1,4 +1,4 @@
-/* user.c - a client makes streams with one replica or three, publishes to them, and deletes them. Acknowledged messages are there
+/* user.c - a client makes streams with one replica or three, publishes to them, scales and moves them, and deletes them. Acknowledged messages are there
  * until the stream is deleted, whatever happens to the servers. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -63,6 +63,23 @@ static void publish(struct world *world, uint32_t slot)
     servers_publish(&world->servers, subject, reply, NULL, body);
 }
 
+/* Any answer will do, or none. */
+static void move(struct world *world, uint32_t slot)
+{
+    char subject[64], body[128] = "";
+    uint32_t kind = seed_below(&world->seed, 3);
+    if (kind == 0) {
+        (void)snprintf(subject, sizeof(subject), "$JS.API.STREAM.UPDATE.U%u", slot);
+        (void)snprintf(body, sizeof(body),
+                       "{\"name\":\"U%u\",\"subjects\":[\"u.%u\"],\"num_replicas\":%u}", slot, slot,
+                       1 + seed_below(&world->seed, 3));
+    } else {
+        (void)snprintf(subject, sizeof(subject), "$JS.API.ACCOUNT.STREAM.%s.A.U%u",
+                       kind == 1 ? "MOVE" : "CANCEL_MOVE", slot);
+    }
+    servers_publish(&world->servers, subject, "in.m", NULL, body);
+}
+
 /* ---- answers ---- */
 
 static void take_answer(struct world *world, uint32_t slot, uint32_t life, const char *body)
@@ -91,6 +108,10 @@ static void take_ack(struct world *world, uint32_t slot, uint32_t life, uint32_t
 {
     struct user_stream *stream = &world->streams[slot];
     const char *seq = strstr(body, "\"seq\":");
+    if (strstr(body, "\"error\"") != NULL) {
+        seed_trace(&world->seed, "a message for U%u is refused: %s", slot, body);
+        return;
+    }
     if (life == stream->life && stream->state == USER_HAS && seq != NULL &&
         stream->acked_count < ACKED_MAX) {
         stream->acked[stream->acked_count++] =
@@ -269,6 +290,8 @@ void user_turn(struct world *world)
             begin(world, slot, USER_DELETES);
         } else if (stream->state == USER_HAS && seed_chance(&world->seed, 20)) {
             publish(world, slot);
+        } else if (stream->state == USER_HAS && world->moves && seed_chance(&world->seed, 5)) {
+            move(world, slot);
         }
     }
 }
@@ -282,7 +305,7 @@ bool user_may_wipe(struct world *world, struct server *server)
         const struct user_stream *stream = &world->streams[slot];
         struct rb_js_stream *own = replica_of(server, slot);
         uint32_t complete = 0;
-        if (world->owners != 0) {
+        if (world->owners != 0 || world->moves) {
             return false;
         }
         for (uint32_t i = 0; own != NULL && i < world->servers.count; i++) {
@@ -315,8 +338,10 @@ static bool is_complete(struct world *world, uint32_t slot)
             asset != NULL && rb_js_asset_names(&asset->doc->members, rb_slice_text(server->name));
         if (listed != (stream != NULL) ||
             (asset != NULL) != (world->streams[slot].state == USER_HAS) ||
-            (asset != NULL && (asset->doc->members.count != world->streams[slot].replicas ||
-                               asset->doc->leaving.count > 0 || asset->doc->dropping.count > 0))) {
+            (asset != NULL &&
+             (asset->doc->members.count != (world->moves ? asset->doc->config.num_replicas
+                                                         : world->streams[slot].replicas) ||
+              rb_js_asset_moves(asset->doc) || asset->doc->dropping.count > 0))) {
             return false;
         }
         if (stream != NULL) {

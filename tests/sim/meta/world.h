@@ -53,6 +53,7 @@ struct world {
     uint32_t busy, trouble; /* permille per ms */
     uint32_t owners;        /* servers that had streams before the cluster, as bits */
     uint32_t alone; /* permille of streams with one replica: then hardly any disk may be lost */
+    bool moves;     /* streams are scaled and moved: then no disk may be lost */
     bool silent;    /* nothing new is proposed */
     uint32_t wiped;
     uint64_t cluster, last_value, last_term;
