@@ -220,7 +220,9 @@ static void change_server(struct rb_js_request *request,
     uint64_t number = 0;
     for (uint32_t i = 0; i < servers.count; i++) {
         const struct rb_js_server *server = &servers.items[i];
-        number = server->member && is_asked_for(server, &doc) ? server->number : number;
+        if (is_asked_for(server, &doc) && rb_js_meta_belongs(request->js, server)) {
+            number = server->number;
+        }
     }
     rb_js_servers_close(request->js, &servers);
     enum rb_err err = number == 0 ? RB_ERR_MISSING : change(request->js, number);

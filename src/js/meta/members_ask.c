@@ -13,7 +13,7 @@ static enum rb_err find_member(struct rb_js_meta *meta, uint64_t number,
     uint32_t count = rb_js_board_servers(meta->board, servers, SERVERS_MAX);
     enum rb_err err = RB_ERR_MISSING;
     for (uint32_t i = 0; i < count; i++) {
-        if (servers[i].member && servers[i].number == number) {
+        if (servers[i].number == number && rb_js_meta_belongs(meta->js, &servers[i])) {
             *ret_server = servers[i];
             err = RB_OK;
         }
@@ -72,4 +72,9 @@ bool rb_js_meta_removed(const struct rb_js *js, uint64_t number)
         }
     }
     return false;
+}
+
+bool rb_js_meta_belongs(const struct rb_js *js, const struct rb_js_server *server)
+{
+    return server->member || (!server->online && !rb_js_meta_removed(js, server->number));
 }

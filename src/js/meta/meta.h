@@ -181,6 +181,8 @@ RB_MUST_CHECK enum rb_err rb_js_meta_remove(struct rb_js *js, uint64_t number);
 RB_MUST_CHECK enum rb_err rb_js_meta_empty(struct rb_js *js, uint64_t number);
 /** True if that server was removed for good. */
 bool rb_js_meta_removed(const struct rb_js *js, uint64_t number);
+/** True for a member, and for a learner that left the group because it is away: it may still have replicas. */
+bool rb_js_meta_belongs(const struct rb_js *js, const struct rb_js_server *server);
 
 /* Without a majority (docs/operations.md) */
 

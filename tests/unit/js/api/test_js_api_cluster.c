@@ -88,7 +88,7 @@ static void refused(void **state)
         { "STREAM.UPDATE.S", CREATE("S", ",\"subjects\":[\"r\"]"), "\"err_code\":10065" },
         { "STREAM.UPDATE.S", CREATE("S", ",\"num_replicas\":2"), "\"err_code\":10005" },
         { "STREAM.UPDATE.M", CREATE("M", ",\"storage\":\"memory\",\"num_replicas\":2"),
-          "a stream in memory with one replica" },
+          "\"err_code\":10005" },
         { "STREAM.UPDATE.X", CREATE("X", ""), "\"err_code\":10059" },
         { "STREAM.PEER.REMOVE.S", "", "\"err_code\":10003" },
         { "STREAM.PEER.REMOVE.S", "{\"peer\":\"x\"}", "\"err_code\":10040" },

@@ -124,12 +124,36 @@ static void returning_servers_never_lead(void **state)
     cluster_end(w);
 }
 
+/* The meta group drops a learner that is away. Its streams go on without it only when a person removes it. */
+static void absent_learner_can_be_removed(void **state)
+{
+    struct cluster_rig *w = cluster_serve(6);
+    uint32_t learner = 0;
+    while (cluster_group(w, learner).voter) {
+        learner++;
+    }
+    cluster_hold(w, learner);
+    cluster_run(w, 15000);
+    struct server *leader = cluster_lead(w);
+    uint64_t node = w->servers.server[learner].node;
+    assert_int_equal(cluster_status(w, leader->number).size, 5);
+    for (uint32_t i = 0; i < 2; i++) {
+        server_wake(leader);
+        js_rig_begin(&leader->rig);
+        assert_int_equal(rb_js_meta_remove(leader->rig.js, node), i == 0 ? RB_OK : RB_ERR_MISSING);
+        cluster_run(w, 2000);
+        assert_true(rb_js_meta_removed(leader->rig.js, node));
+    }
+    cluster_end(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(power_goes_meanwhile),
         cmocka_unit_test(needs_its_quorum),
         cmocka_unit_test(returning_servers_never_lead),
+        cmocka_unit_test(absent_learner_can_be_removed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
