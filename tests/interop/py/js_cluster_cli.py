@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """What operators do with a JetStream of four servers, with the `nats` tool and the API: leaders, placement, moves, reports, checks.
 
-The checks hold for nats-server, too: give it as --server. They share one cluster, and each removes its streams.
+The checks hold for nats-server, too: give it as --server. They share one cluster, and each begins without streams.
+Those that wait for long run only with --all.
 """
 
 import contextlib
@@ -10,7 +11,9 @@ import re
 import sys
 
 import checks
+import clusters
 import js_servers
+import server as servers
 from checks import expect
 from js_servers import Publisher, error_of, until
 
@@ -331,9 +334,27 @@ def limits(binary):
         until("room for another", lambda: c.add("C"))
 
 
+def beside_nats_server(binary):
+    """A nats-server with JetStream joins: it is named, and gets no replica."""
+    oracle = servers.find_oracle()
+    if oracle is None or not servers.is_ringbus(binary):
+        checks.no_oracle()
+    with js_servers.Servers(binary, 3) as c:
+        c.add("S")
+        c.fill("S", 5)
+        config = js_servers.CONFIG % {"name": "stranger", "zone": 1, "store": c.store("stranger"), "jetstream": ""}
+        with clusters.Node(oracle, "stranger", config, "", c.ports.values()) as stranger:
+            for node in c.nodes.values():
+                expect(node.wait_line(lambda line: 'JetStream of "stranger" stays apart' in line, js_servers.PATIENCE), node.log())
+            c.fill("S", 5, 6)
+            equal((c.nodes["n1"].page("/jsz")["meta_cluster"]["cluster_size"], stranger.page("/jsz")["streams"]), (3, 0), "members, streams")
+        c.expect_messages("S", range(1, 11))
+
+
 SHARED = (stream_step_down, consumer_step_down, meta_step_down, balance, placement, ("scaling files", lambda c: scaling(c, "file")),
           ("scaling memory", lambda c: scaling(c, "memory")), move_by_placement, move_by_request, cancel_move, stream_peers, reports,
           health_checks, requests, raftz, server_leaves)
+LONG = ("consumer step down", "scaling files", "scaling memory", "health checks", "server leaves", "limits", "beside nats-server")
 
 
 def cases(binary):
@@ -352,7 +373,15 @@ def cases(binary):
             name, check = one if isinstance(one, tuple) else (one.__name__.replace("_", " "), one)
             yield name, lambda check=check: run(check)
     yield "limits", lambda: limits(binary)
+    yield "beside nats-server", lambda: beside_nats_server(binary)
+
+
+def short_cases(binary):
+    return ((name, check) for name, check in cases(binary) if name not in LONG)
 
 
 if __name__ == "__main__":
-    sys.exit(checks.run_checks("js_cluster_cli", __doc__, cases))
+    whole = "--all" in sys.argv
+    if whole:
+        sys.argv.remove("--all")
+    sys.exit(checks.run_checks("js_cluster_cli", __doc__, cases if whole else short_cases))
