@@ -102,8 +102,12 @@ struct rb_js_endpoint {
     const char *type;    /* without io.nats.jetstream.api.v1. and _response */
     const char *tail;    /* members that error responses have, too */
     uint32_t flags;
-    void (*run)(struct rb_js_request *request);
+    void (*run)(struct rb_js_request *request); /* NULL: the system account has no streams */
 };
+/** The endpoint for a subject behind "$JS.API."; NULL: there is none. */
+const struct rb_js_endpoint *rb_js_endpoint_find(struct rb_slice path, bool system, bool clustered);
+/** The endpoint with that type whose subject ends with a stream's name, and has no other; NULL: there is none. */
+const struct rb_js_endpoint *rb_js_endpoint_of_type(struct rb_slice type);
 
 /** Member of all requests for lists (embedded in Go). */
 struct rb_js_paged {
