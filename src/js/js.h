@@ -324,6 +324,7 @@ struct rb_js_account {
     uint32_t stream_count, consumer_count;
     uint32_t direct_count; /* consumers of mirrors and sources, which consumer_count leaves out */
     int64_t memory, storage, reserved_memory, reserved_storage;
+    int64_t replicated_memory, replicated_storage; /* each stream here times its replicas */
     uint64_t api_total, api_errors;
     uint64_t asked_ns;                 /* barrier.c: when a request last proposed something */
     void *api;                         /* api.c: its specials */

@@ -14,7 +14,7 @@
 /** Each has its own payload, in question and answer. */
 enum rb_js_question {
     RB_JS_ASK_INFOS,   /* names of streams -> info of each that the server leads */
-    RB_JS_ASK_USAGE,   /* - -> struct rb_js_usage of the streams that the server leads */
+    RB_JS_ASK_USAGE,   /* - -> struct rb_js_usage */
     RB_JS_ASK_ENDED,   /* a deleted stream -> nothing, once the server has ended its replica */
     RB_JS_ASK_FITS,    /* limits for consumers of a stream -> who exceeds them; from its leader */
     RB_JS_ASK_REMAINS, /* a stream's number and name -> the end of its log, and its voters */
@@ -40,7 +40,7 @@ void rb_js_gather_end(struct rb_js_request *request);
 
 /* For those who answer (tell.c) */
 
-/** Of the streams that a server leads, and of its API. */
+/** Bytes of a server's replicas, consumers of the streams that it leads, requests to its API. */
 struct rb_js_usage {
     uint64_t memory, storage, consumers, api_total, api_errors;
 };

@@ -51,8 +51,8 @@ static bool check_limits(struct rb_js_judged *j, const struct rb_js_claimed *oth
         config->max_consumers > limits->max_consumers) {
         return judged_refuse(j, 10026);
     }
-    int64_t bytes = config->max_bytes > 0 ? config->max_bytes : j->asset == NULL;
-    bool grows = j->asset == NULL || bytes > j->asset->doc->config.max_bytes;
+    int64_t bytes = config->max_bytes > 0 ? rb_js_claimed_bytes(config) : j->asset == NULL;
+    bool grows = j->asset == NULL || bytes > rb_js_claimed_bytes(&j->asset->doc->config);
     if (grows && limit >= 0 && bytes > limit - others->reserved_bytes) {
         return judged_refuse(j, memory ? 10028 : 10047);
     }

@@ -6,6 +6,7 @@
 
 #include "base/steps.h"
 #include "js/api/gather.h"
+#include "js/group/voters.h"
 #include "js/meta/asset.h"
 
 #define INFO_STEPS 8u
@@ -63,7 +64,8 @@ static bool is_known_here(const struct rb_js_stream *stream)
         return asset != NULL && asset->doc->members.count == 1;
     }
     return stream->phase == RB_JS_STREAM_SERVING &&
-           (rb_js_stream_leads(stream) || stream->follower.alone_since_ns != 0);
+           (rb_js_stream_leads(stream) || (stream->follower.alone_since_ns != 0 &&
+                                           rb_js_voters_status(&stream->group).leader.node == 0));
 }
 
 static bool tell_some(struct rb_chore *chore, uint32_t steps)
@@ -121,9 +123,9 @@ static void tell_usage(const struct rb_js_asker *asker)
         const struct rb_js_stream *stream = RB_CONTAINER(at, const struct rb_js_stream, link);
         struct rb_msgstore_state state;
         rb_steps_take(1);
-        if (stream->phase == RB_JS_STREAM_SERVING && rb_js_stream_leads(stream)) {
+        if (stream->phase == RB_JS_STREAM_SERVING) {
             rb_msgstore_state(stream->store, &state);
-            usage.consumers += stream->consumer_count;
+            usage.consumers += rb_js_stream_leads(stream) ? stream->consumer_count : 0;
             usage.memory += stream->config->storage == RB_JS_MEMORY ? state.bytes : 0;
             usage.storage += stream->config->storage == RB_JS_MEMORY ? 0 : state.bytes;
         }

@@ -1,5 +1,5 @@
-/* usage.c - $JS.API.INFO in a cluster: the leaders of the account's streams say what they use. A stream
- * counts once, whatever the number of its replicas, as nats-server counts it. */
+/* usage.c - $JS.API.INFO in a cluster: each server says what the account uses there. As in nats-server,
+ * each replica's bytes count, and what a stream reserves is shown once. */
 #include <string.h>
 
 #include "js/api/gather.h"

@@ -47,6 +47,14 @@ static bool same_subjects(const struct rb_doc_strings *a, const struct rb_doc_st
     return same;
 }
 
+int64_t rb_js_claimed_bytes(const struct rb_js_stream_config *config)
+{
+    int64_t replicas = config->num_replicas > 1 ? config->num_replicas : 1;
+    return config->max_bytes <= 0                     ? 0
+           : config->max_bytes > INT64_MAX / replicas ? INT64_MAX
+                                                      : config->max_bytes * replicas;
+}
+
 /* `sign`: 1 adds the stream, -1 takes it away. */
 static void count(struct rb_js_claims *claims, const struct rb_js_asset_doc *doc, int64_t sign)
 {
@@ -54,7 +62,7 @@ static void count(struct rb_js_claims *claims, const struct rb_js_asset_doc *doc
     if (config != NULL) {
         claims->streams += sign;
         claims->reserved_bytes[config->storage == RB_JS_MEMORY] +=
-            (uint64_t)(config->max_bytes > 0 ? sign * config->max_bytes : 0);
+            (uint64_t)(sign * rb_js_claimed_bytes(config));
     }
 }
 

@@ -4,10 +4,13 @@
 
 #include "js/meta/asset.h"
 
+/** What a stream takes of its account's limit: max_bytes for each replica. */
+int64_t rb_js_claimed_bytes(const struct rb_js_stream_config *config);
+
 /** The other streams of an account, as one configuration meets them. */
 struct rb_js_claimed {
     int64_t streams;
-    int64_t reserved_bytes; /* by max_bytes, in the same kind of storage */
+    int64_t reserved_bytes; /* rb_js_claimed_bytes(), in the same kind of storage */
     bool overlap;           /* one of them has a subject of the configuration */
 };
 /** Compares `config` with all streams but `but`, which may be NULL. False: memory was refused. */

@@ -206,7 +206,8 @@ void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command)
         rb_js_room_take(js, command->subject.len + command->text.len);
     }
     if (over(memory ? account->limits.max_memory : account->limits.max_storage,
-             memory ? account->memory : account->storage, more)) {
+             memory ? account->replicated_memory : account->replicated_storage,
+             more * (uint64_t)stream->config->num_replicas)) {
         command->flags |= RB_COMMAND_OVER_ACCOUNT;
     }
 }

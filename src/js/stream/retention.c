@@ -94,8 +94,12 @@ static void count_as(struct rb_js_stream *stream, uint64_t bytes, uint64_t messa
         return;
     }
     int64_t more = (int64_t)(bytes - inside->counted_bytes);
-    if (more != 0) {
+    uint64_t replicated_bytes = bytes == 0 ? 0 : bytes * (uint64_t)stream->config->num_replicas;
+    if (more != 0 || replicated_bytes != inside->counted_replicated_bytes) {
         bool memory = stream->config->storage == RB_JS_MEMORY;
+        *(memory ? &account->replicated_memory : &account->replicated_storage) +=
+            (int64_t)(replicated_bytes - inside->counted_replicated_bytes);
+        inside->counted_replicated_bytes = replicated_bytes;
         *(memory ? &account->memory : &account->storage) += more;
         atomic_fetch_add_explicit(memory ? &shared->memory : &shared->storage, more,
                                   memory_order_relaxed);

@@ -181,8 +181,8 @@ struct rb_js_stream_inside {
     uint64_t snapshot_ns;      /* when it got its last one; 0: none since the start */
     struct rb_list damaged_link; /* in js->snapshots: messages are looked for in other replicas */
     struct rb_js_voters_point *view_point; /* where a view of the store is; lent by its reader */
-    uint64_t counted_bytes,
-        counted_messages; /* the store's figures as last added to the sums of account and server */
+    /* the store's figures as last added to the sums of account and server */
+    uint64_t counted_bytes, counted_replicated_bytes, counted_messages;
     struct rb_js_gone *gone;
     uint32_t gone_count, gone_cap;
     bool gone_all;          /* too many for `gone`: all consumers recount */

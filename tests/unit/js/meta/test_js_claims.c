@@ -36,6 +36,7 @@ static void draw(struct seed *seed, struct drawn *drawn, uint32_t subject_count)
     config->subjects = (struct rb_doc_strings){ drawn->subjects, subject_count };
     config->storage = seed_chance(seed, 500) ? RB_JS_MEMORY : RB_JS_FILE;
     config->max_bytes = (int64_t)seed_below(seed, 100) - 1;
+    config->num_replicas = 1 + seed_below(seed, 3);
     drawn->doc.deleted = seed_chance(seed, 100);
 }
 
@@ -52,7 +53,7 @@ static struct rb_js_claimed look_at_each(const struct rb_js_account *account,
         }
         claimed.streams++;
         if (other->storage == config->storage && other->max_bytes > 0) {
-            claimed.reserved_bytes += other->max_bytes;
+            claimed.reserved_bytes += other->max_bytes * other->num_replicas;
         }
         for (uint32_t i = 0; i < other->subjects.count; i++) {
             for (uint32_t k = 0; k < config->subjects.count; k++) {
@@ -115,11 +116,36 @@ static void taken_back(void **state)
     cluster_end(w);
 }
 
+#define LIMITED(name, replicas, bytes)                                                             \
+    "{\"name\":\"" #name "\",\"num_replicas\":" #replicas ",\"max_bytes\":" #bytes "}"
+
+/* As in nats-server. A message "x" to "s" takes 32 bytes. */
+static void each_replica_counts_towards_the_accounts_limit(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    for (uint32_t i = 0; i < 3; i++) {
+        w->servers.server[i].rig.limits.max_storage = 200;
+        js_rig_accounts_changed(&w->servers.server[i].rig);
+    }
+    cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
+    cluster_expect(w, "$JS.API.STREAM.CREATE.T", LIMITED(T, 3, 67), "10047");
+    cluster_expect(w, "$JS.API.STREAM.CREATE.T", LIMITED(T, 2, 67), "\"did_create\":true");
+    cluster_expect(w, "$JS.API.STREAM.UPDATE.T", LIMITED(T, 3, 67), "10047");
+    cluster_expect(w, "$JS.API.STREAM.CREATE.U", LIMITED(U, 1, 67), "10047");
+    cluster_expect(w, "s", "x", "\"seq\":1}");
+    cluster_expect(w, "s", "x", "\"seq\":2}");
+    cluster_run(w, 200);
+    cluster_expect(w, "$JS.API.INFO", "", "\"storage\":192,");
+    cluster_expect(w, "s", "xxx", "10002");
+    cluster_end(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(as_a_look_at_each),
         cmocka_unit_test(taken_back),
+        cmocka_unit_test(each_replica_counts_towards_the_accounts_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
