@@ -47,11 +47,22 @@ static uint32_t wait_for_replicas(struct cluster_rig *w, uint32_t count)
     return 0;
 }
 
-/* Each new value removes a message that was copied already. */
+static uint32_t changed_count;
+
+/* Each new value removes a message that the first slice copies. */
+static void change_between_slices(void *ctx, struct server *server)
+{
+    const struct rb_js_stream *stream = js_rig_stream(&server->rig, "S");
+    for (uint32_t i = 0; i < 10 && stream != NULL && stream->inside->spill != NULL; i++) {
+        put(server, 1 + 2 * changed_count, changed_count);
+        changed_count++;
+    }
+}
+
 static void memory_changes_meanwhile(void **state)
 {
     struct cluster_rig *w = cluster_serve(3);
-    uint32_t seq = 0, during = 0;
+    uint32_t seq = 0;
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", MEMORY(1), "\"did_create\":true");
     struct server *first = servers_stream_leader(&w->servers, "S");
     while (seq < KEYS) {
@@ -64,14 +75,10 @@ static void memory_changes_meanwhile(void **state)
                    "\"num_pending\":6000");
     cluster_expect(w, "$JS.API.CONSUMER.MSG.NEXT.S.C", "", "1");
     servers_publish(&w->servers, "$JS.API.STREAM.UPDATE.S", "in.x", NULL, MEMORY(3));
-    for (uint32_t i = 0; i < 300; i++) {
-        const struct rb_js_stream *stream = js_rig_stream(&first->rig, "S");
-        during += stream->inside->spill != NULL;
-        put(first, 1 + 2 * i, ++seq);
-        cluster_run(w, 1);
-    }
-    assert_true(during > 0);
+    w->servers.turned = change_between_slices;
     wait_for_replicas(w, 3);
+    assert_in_range(changed_count, 20, 1000);
+    seq += changed_count;
     for (uint32_t i = 0; i < 3; i++) {
         struct server *server = &w->servers.server[i];
         assert_int_equal(state_of(server).messages, KEYS);
@@ -79,7 +86,7 @@ static void memory_changes_meanwhile(void **state)
         for (uint32_t at = 1; at <= seq; at++) {
             struct rb_msgstore_entry entry;
             assert_int_equal(rb_msgstore_find(js_rig_stream(&server->rig, "S")->store, at, &entry),
-                             at % 2 == 1 || at > 600);
+                             at % 2 == 1 || at > 2 * changed_count);
         }
     }
     cluster_hold(w, first->number);
