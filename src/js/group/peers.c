@@ -506,10 +506,6 @@ bool rb_js_peers_settled(const struct rb_js_peers *p)
 
 void rb_js_peers_stats(const struct rb_js_peers *p, struct rb_js_peers_stats *ret_stats)
 {
-    uint32_t at = 0;
     *ret_stats = p->stats;
     ret_stats->groups = p->groups.count;
-    for (const struct rb_js_voters *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        ret_stats->leads += v->leads;
-    }
 }
