@@ -141,6 +141,12 @@ function ratio_target(full, key,    scenario) {
     if (scenario == "service_rr") {
         return 1.0
     }
+    if (full == "pub16") {
+        return 0.2
+    }
+    if (full == "1to1_16" || full == "1to1_128") {
+        return 0.25
+    }
     sub(/^(tls|user|import|mapping|ws_deflate|ws)_/, "", scenario)
     if (scenario ~ /^pub/ || scenario ~ /^fan/) {
         return 0.25
