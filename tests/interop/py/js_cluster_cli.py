@@ -337,8 +337,10 @@ def limits(binary):
 def beside_nats_server(binary):
     """A nats-server with JetStream joins: it is named, and gets no replica."""
     oracle = servers.find_oracle()
-    if oracle is None or not servers.is_ringbus(binary):
+    if oracle is None:
         checks.no_oracle()
+    if not servers.is_ringbus(binary):
+        raise checks.Skipped("the server is a nats-server itself")
     with js_servers.Servers(binary, 3) as c:
         c.add("S")
         c.fill("S", 5)

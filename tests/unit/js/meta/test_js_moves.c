@@ -182,23 +182,32 @@ static void limit_holds_at_any_time(void **state)
     cluster_end(w);
 }
 
-/* A request that comes after the leader's end is answered, whenever the next one is elected. */
+static void hold_when_elected(void *ctx, struct server *server)
+{
+    const struct rb_js_stream *stream = js_rig_stream(&server->rig, "S");
+    if (rb_js_voters_log(&stream->group).role == RB_RAFT_LEADER) {
+        server_hold_disk(server, server->all->now_ns + 800 * SERVERS_MS);
+        server->all->turned = NULL;
+    }
+}
+
+/* A request that comes after the leader's end is answered, also when the next one is slow to take over. */
 static void answered_during_election(void **state)
 {
     struct cluster_rig *w = cluster_serve(3);
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
-    for (uint32_t round = 0; round < 40; round++) {
+    for (uint32_t round = 0; round < 12; round++) {
         struct server *leader = &w->servers.server[wait_for_replicas(w, 3)];
         cluster_hold(w, leader->number);
         for (uint32_t i = 0; i < 3; i++) {
             if (i != leader->number) {
                 servers_break(&w->servers, i, leader->number, true);
-                server_hold_disk(&w->servers.server[i],
-                                 w->servers.now_ns + (300 + 8 * round) * SERVERS_MS);
             }
         }
+        w->servers.turned = hold_when_elected;
         cluster_run(w, 5);
         assert_int_not_equal(servers_ask(&w->asker, "$JS.API.STREAM.INFO.S", NULL, "", 3000), 0);
+        w->servers.turned = NULL;
         server_start(leader);
         cluster_run(w, 2000);
     }
