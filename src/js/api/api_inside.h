@@ -319,7 +319,6 @@ bool rb_js_all_offline(struct rb_js *js, const struct rb_js_asset *asset);
 /** who.c: begins a request that every server of the cluster received. One of them answers it. */
 void rb_js_who_answers(struct rb_js_request *request);
 
-
 /** follow.c: looks after replicas whose leader is not here, from now on. */
 void rb_js_follow(struct rb_js_api *api);
 /**
