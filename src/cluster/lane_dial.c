@@ -50,7 +50,7 @@ void rb_lane_way_end(struct rb_lane_way *way)
     free_unused(way);
 }
 
-/* Dials again after a pause, if the user still sends. */
+/* Dials again after a pause, if the user still sends, or waits for room. */
 static void pause_way(struct rb_lane_way *way)
 {
     struct rb_core *core = way->home->cluster->core;
@@ -59,7 +59,7 @@ static void pause_way(struct rb_lane_way *way)
         pause *= 2;
     }
     pause = pause > PAUSE_MAX_NS ? PAUSE_MAX_NS : pause;
-    if (core->now_ns - way->used_ns < RB_LANE_IDLE_NS) {
+    if (way->waiting != 0 || core->now_ns - way->used_ns < RB_LANE_IDLE_NS) {
         rb_wheel_arm(&core->wheel, &way->timer,
                      core->now_ns + pause + rb_env_below(core->env, (uint32_t)(pause / 8)));
     }
