@@ -42,10 +42,14 @@ void rb_lane_offer(const struct rb_cluster *cluster, struct rb_route_info *info)
     }
 }
 
+static bool has_foreign_jetstream(const struct rb_route_info *info)
+{
+    return info->jetstream && info->ringbus_version.len == 0;
+}
+
 void rb_lane_warn(struct rb_route *route, const struct rb_route_info *info)
 {
-    if (info->jetstream && info->ringbus_version.len == 0 && route->slot == 0 &&
-        route->cluster->lanes->used) {
+    if (has_foreign_jetstream(info) && route->slot == 0 && route->cluster->lanes->used) {
         rb_conn_log(&route->conn, RB_LOG_WRN,
                     "JetStream of \"%s\" stays apart: that server is a nats-server. Requests about "
                     "streams may be answered by either, so switch one of them off",
@@ -61,6 +65,7 @@ void rb_lane_reach(const struct rb_route *route, const struct rb_route_info *inf
     bool takes = info->lanes >= RB_FRAME_VERSION && info->homes <= RB_SHARDS_MAX;
     *ret_reach = (struct rb_member_reach){ .homes = takes ? info->homes : 0,
                                            .port = info->port,
+                                           .foreign_jetstream = has_foreign_jetstream(info),
                                            .addr = conn->peer };
     if (route->dialer != NULL) {
         memcpy(ret_reach->host, route->dialer->host, sizeof(ret_reach->host));

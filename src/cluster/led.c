@@ -3,6 +3,7 @@
 #include "cluster/members_inside.h"
 
 #include <stdio.h>
+#include <string.h>
 #include <strings.h>
 
 static struct led *find(struct rb_members *members, const char *host, uint16_t port)
@@ -40,4 +41,19 @@ bool rb_members_end_of(struct rb_members *members, const char *host, uint16_t po
     }
     pthread_mutex_unlock(&members->lock);
     return led != NULL;
+}
+
+bool rb_members_foreign_jetstream(struct rb_members *members, char out[RB_MEMBER_TEXT_MAX])
+{
+    bool found = false;
+    pthread_mutex_lock(&members->lock);
+    for (uint32_t i = 0; i < RB_PEERS_MAX && !found; i++) {
+        const struct member *member = &members->members[i];
+        found = member->used && member->sure && member->reach.foreign_jetstream;
+        if (found) {
+            memcpy(out, member->name, RB_MEMBER_TEXT_MAX);
+        }
+    }
+    pthread_mutex_unlock(&members->lock);
+    return found;
 }

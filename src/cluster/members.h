@@ -59,6 +59,7 @@ struct rb_member_reach {
     uint32_t homes;                /* of the peer; 0: it takes no frames */
     char host[RB_MEMBER_TEXT_MAX]; /* as configured, or as the peer told */
     uint16_t port;
+    bool foreign_jetstream;            /* it is a nats-server with JetStream */
     char tls_host[RB_MEMBER_TEXT_MAX]; /* the name that its certificate must have */
     struct rb_addr addr;               /* port 0: `host` is still to be looked up */
 };
@@ -154,6 +155,8 @@ void rb_members_set_end(struct rb_members *members, const char *host, uint16_t p
 /** False: the address has led nowhere yet. */
 bool rb_members_end_of(struct rb_members *members, const char *host, uint16_t port,
                        struct rb_member_end *ret_end);
+/** Copies the name of a peer that is a nats-server with JetStream. False: there is none. */
+bool rb_members_foreign_jetstream(struct rb_members *members, char out[RB_MEMBER_TEXT_MAX]);
 
 /**
  * Returns the peers that left since this shard's last call. The shard must remove their interest

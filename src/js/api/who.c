@@ -66,7 +66,7 @@ static enum verdict of_meta(const struct rb_js_request *request)
     if (status.leads || rb_slice_equal(rb_slice_text(status.leader), js->settings->server_name)) {
         return SOON;
     }
-    return status.leader[0] == '\0' ? NOBODY : THEIRS;
+    return status.leader[0] == '\0' && !status.refuses ? NOBODY : THEIRS;
 }
 
 /* ---- streams ---- */

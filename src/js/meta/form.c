@@ -339,6 +339,11 @@ void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *
         status->has_records = form->own.log_index != 0 && form->own.log_index != RB_JS_LOG_UNKNOWN;
         status->rescues = form->own.rescues;
         memcpy(status->lacking, meta->rescue.lacking, sizeof(status->lacking));
+        status->refuses = meta->identity.cluster == 0 && form->foreign[0] != '\0';
+        if (status->refuses) {
+            (void)snprintf(status->lacking, sizeof(status->lacking),
+                           "\"%s\" is a nats-server with JetStream", form->foreign);
+        }
         return;
     }
     const char *name = name_of(meta, group.leader.node);

@@ -9,7 +9,9 @@
  *    smallest number does. Lists come from configurations and stay as they are, so no server is in two such
  *    circles; and servers whose routes lead to a circle, but none of it to them, join it later.
  * 3. A server without routes waits some seconds: it may be the one to which all others have theirs, and they
- *    may have a cluster. */
+ *    may have a cluster.
+ * 4. A server that has met a nats-server with JetStream founds none until its next start: both would answer the
+ *    same requests, and this one would say that the other's streams do not exist. */
 #include <stdio.h>
 #include <string.h>
 
@@ -151,12 +153,31 @@ static bool may_begin(const struct rb_js_meta *meta, struct circle *circle, stru
            (circle->count > 1 || meta->js->now_ns >= meta->form->begun_ns + ALONE_NS);
 }
 
+/* Invariant 4. */
+static bool has_met_foreign(struct rb_js_meta *meta)
+{
+    const struct rb_js_board_options *options = rb_js_board_options(meta->board);
+    char *name = meta->form->foreign;
+    if (name[0] == '\0' && options->foreign != NULL && options->foreign(options->ctx, name)) {
+        rb_log_err(meta->js->text_log,
+                   "JetStream does not start: \"%s\" in this cluster is a nats-server with "
+                   "JetStream, and replicas cannot be shared with it. Messages are routed. To move "
+                   "streams, set up a cluster of its own and use \"nats backup account\" and "
+                   "\"nats backup restore account\" (docs/operations.md)",
+                   name);
+    }
+    return name[0] != '\0';
+}
+
 bool rb_js_found(struct rb_js_meta *meta, struct rb_raft_members *ret_members)
 {
     struct rb_js_meta_form *form = meta->form;
     const struct rb_js *js = meta->js;
     struct circle circle;
     struct reason reason = { "the first server of the list has yet to found one" };
+    if (has_met_foreign(meta)) {
+        return false;
+    }
     if (may_begin(meta, &circle, &reason)) {
         list_members(meta, &circle, ret_members);
         if (ret_members->member[0].id.node == js->options.peers->node) {

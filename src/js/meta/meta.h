@@ -54,6 +54,8 @@ struct rb_js_board_options {
      * been reached yet.
      */
     bool (*founders)(void *ctx, struct rb_js_founders *ret_founders);
+    /** Copies the name of a nats-server with JetStream in the cluster. False: there is none. May be NULL. */
+    bool (*foreign)(void *ctx, char out[256]);
     /** Wakes the shard of a home. */
     void (*wake)(void *ctx, uint32_t home);
     void *ctx;
@@ -82,8 +84,10 @@ struct rb_js_meta_status {
     uint32_t voters;    /* those of them that vote */
     bool has_records;   /* this server's replica of the meta group is not empty */
     bool rescues;       /* rb_js_meta_rescue() was called, and there is no leader yet */
-    bool set_aside;     /* the cluster went on without this server, which serves nothing any more */
-    /** Without a leader: which voters lack for a majority. Empty: none do. */
+    bool
+        refuses; /* it founds no cluster beside a nats-server's JetStream, which answers all requests */
+    bool set_aside; /* the cluster went on without this server, which serves nothing any more */
+    /** Without a leader: which voters lack for a majority, or why it refuses. Empty: neither. */
     char lacking[RB_JS_LACKING_MAX];
 };
 void rb_js_board_status(struct rb_js_board *board, struct rb_js_meta_status *ret_status);

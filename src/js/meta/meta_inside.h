@@ -238,6 +238,7 @@ struct rb_js_meta_form {
     uint64_t waits_ns; /* when the log says next why there is no cluster yet */
     uint64_t led_ns;   /* when there was a leader last */
     uint64_t leader;   /* as the log says */
+    char foreign[256]; /* found.c: the nats-server beside which it founds none; empty: none */
     bool removed;
     bool offered; /* its cluster, to all that had none when it came to belong there */
     struct rb_js_facts own;

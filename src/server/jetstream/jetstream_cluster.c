@@ -9,6 +9,11 @@
 #include "js/meta/meta.h"
 #include "server/jetstream/jetstream_inside.h"
 
+static bool foreign(void *ctx, char out[256])
+{
+    return rb_members_foreign_jetstream(((const struct rb_jetstream *)ctx)->options.members, out);
+}
+
 /* The servers with JetStream to which the configured routes lead, and this one. */
 static bool founders(void *ctx, struct rb_js_founders *ret_founders)
 {
@@ -67,6 +72,7 @@ enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream)
     struct rb_js_board_options options = { .server_name = jetstream->options.server_name,
                                            .tags = jetstream->tags,
                                            .founders = founders,
+                                           .foreign = foreign,
                                            .wake = wake,
                                            .ctx = jetstream,
                                            .home_count = jetstream->options.shard_count };

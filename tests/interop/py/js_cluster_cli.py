@@ -353,10 +353,37 @@ def beside_nats_server(binary):
         c.expect_messages("S", range(1, 11))
 
 
+def among_nats_servers(binary):
+    """A server joins a JetStream of nats-servers: it says why it stays out, and answers nothing."""
+    oracle = servers.find_oracle() or checks.no_oracle()
+    if not servers.is_ringbus(binary):
+        raise checks.Skipped("the server is a nats-server itself")
+    with js_servers.Servers(oracle, 3) as c:
+        c.add("S")
+        c.fill("S", 5)
+        config = js_servers.CONFIG % {"name": "new", "zone": 1, "store": c.store("new"), "jetstream": ""}
+        with clusters.Node(binary, "new", config, "", c.ports.values()) as new:
+            expect(new.wait_line(lambda line: "JetStream does not start" in line, js_servers.PATIENCE), new.log())
+            c.nodes["new"] = new
+            try:
+                says(until("a finding", lambda: "nats-server" in c.health("new") and c.health("new")), r'"n\d" is a nats-server with JetStream')
+                with c.client(name="n1") as js:
+                    inbox = js.inbox()
+                    js.publish("$JS.API.STREAM.CREATE.T", json.dumps({"name": "T"}), reply=inbox)
+                    js.publish("$JS.API.STREAM.INFO.S", "", reply=inbox)
+                    answers = [json.loads(one.body) for one in js.collect(inbox, 3, 12)]  # longer than a wait for a meta leader
+                equal(sorted(one.get("config", {}).get("name", "") for one in answers), ["S", "T"], "answers")
+                equal(new.page("/jsz")["streams"], 0, "streams")
+            finally:
+                del c.nodes["new"]
+        c.expect_messages("S", range(1, 6))
+
+
 SHARED = (stream_step_down, consumer_step_down, meta_step_down, balance, placement, ("scaling files", lambda c: scaling(c, "file")),
           ("scaling memory", lambda c: scaling(c, "memory")), move_by_placement, move_by_request, cancel_move, stream_peers, reports,
           health_checks, requests, raftz, server_leaves)
-LONG = ("consumer step down", "scaling files", "scaling memory", "health checks", "server leaves", "limits", "beside nats-server")
+LONG = ("consumer step down", "scaling files", "scaling memory", "health checks", "server leaves", "limits", "beside nats-server",
+        "among nats-servers")
 
 
 def cases(binary):
@@ -376,6 +403,7 @@ def cases(binary):
             yield name, lambda check=check: run(check)
     yield "limits", lambda: limits(binary)
     yield "beside nats-server", lambda: beside_nats_server(binary)
+    yield "among nats-servers", lambda: among_nats_servers(binary)
 
 
 def short_cases(binary):
