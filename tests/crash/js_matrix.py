@@ -574,7 +574,7 @@ def main():
     parser.add_argument("--server", required=True)
     parser.add_argument("--short", action="store_true")
     parser.add_argument("--only", default="", help="checks whose name contains this")
-    parser.add_argument("--jobs", type=int, default=3, help="checks that run side by side")
+    parser.add_argument("--jobs", type=int, default=5, help="checks that run side by side")
     parser.add_argument("--directory", default="", help="where to store (a real disk); default: here")
     parser.add_argument("--check", help=argparse.SUPPRESS)
     options = parser.parse_args()

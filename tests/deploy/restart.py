@@ -9,7 +9,6 @@ touch a cluster that is not healthy, and must stop at a server whose replicas do
 restart.py MACHINE COMMAND, with the folder in RINGBUS_TEST.
 """
 
-import json
 import os
 import signal
 import subprocess
@@ -28,6 +27,8 @@ import check_store  # noqa: E402 pylint: disable=wrong-import-position
 import kit  # noqa: E402 pylint: disable=wrong-import-position
 import natsclient  # noqa: E402 pylint: disable=wrong-import-position
 import server as servers  # noqa: E402 pylint: disable=wrong-import-position
+from compare import Running  # noqa: E402 pylint: disable=wrong-import-position
+from jetstream import Js  # noqa: E402 pylint: disable=wrong-import-position
 from ports import free_ports  # noqa: E402 pylint: disable=wrong-import-position
 
 SCRIPT = os.path.join(HERE, "..", "..", "docs", "deploy", "restart-cluster.sh")
@@ -80,7 +81,7 @@ class Cluster:
         routes, monitors = free_ports(3), free_ports(3)
         urls = ", ".join('"nats://127.0.0.1:%d"' % port for port in routes)
         self.ports = dict(zip(NAMES, free_ports(3)))
-        self.servers, self.configs, self.asker = {}, {}, Publisher(list(self.ports.values()))
+        self.servers, self.configs = {}, {}
         for name, route, monitor in zip(NAMES, routes, monitors):
             config = CONFIG % (name, monitor, os.path.join(folder, "store-" + name))
             self.configs[name] = config + CLUSTER % (route, urls)
@@ -120,8 +121,7 @@ class Publisher(threading.Thread):
     def __init__(self, ports):
         super().__init__(daemon=True)
         self.ports, self.ended, self.count, self.longest = ports, False, 0, 0.0
-        self.heard = b""  # in place of the last answer that was wanted
-        self.client, self.at, self.inbox = None, 0, b"_INBOX.%d" % id(self)
+        self.client, self.at = None, 0
 
     def connect(self):
         while True:
@@ -129,7 +129,7 @@ class Publisher(threading.Thread):
             try:
                 self.client = natsclient.Client(("127.0.0.1", self.ports[self.at % len(self.ports)]))
                 self.client.connect(headers=True, no_responders=True)
-                self.client.send(b"SUB %s 1\r\n" % self.inbox)
+                self.client.send(b"SUB _INBOX.p 1\r\n")
                 return
             except (OSError, AssertionError):
                 time.sleep(0.05)
@@ -146,7 +146,6 @@ class Publisher(threading.Thread):
                 self.client.receive(0.1)
             return True
         except OSError:
-            self.heard = self.client.stream
             self.client.sock.close()
             time.sleep(0.05)
             self.connect()
@@ -154,7 +153,7 @@ class Publisher(threading.Thread):
 
     def publish(self, number):
         head = b"NATS/1.0\r\nNats-Msg-Id: %d\r\n\r\n" % number
-        return b"HPUB many.load %s %d %d\r\n%s%d\r\n" % (self.inbox, len(head), len(head) + len(b"%d" % number), head, number)
+        return b"HPUB many.load _INBOX.p %d %d\r\n%s%d\r\n" % (len(head), len(head) + len(b"%d" % number), head, number)
 
     def run(self):
         while not self.ended:
@@ -164,20 +163,20 @@ class Publisher(threading.Thread):
                     return
             self.longest = max(self.longest, time.monotonic() - begin)
             self.count += 1
+            time.sleep(0.002)
 
 
-def api(publisher, subject, body):
+def api(cluster, subject, body):
     """An answer of the JetStream API that is no error, within several attempts: a new cluster needs a moment."""
-    text = json.dumps(body).encode()
-    for _ in range(100):
-        if publisher.ask(b"PUB $JS.API.%s %s %d\r\n%s\r\n" % (subject.encode(), publisher.inbox, len(text), text), b'"type"'):
-            while not publisher.client.stream.endswith(b"}\r\n"):
-                publisher.client.receive(0.1)
-            answer = json.loads(publisher.client.stream.split(b"\r\n", 1)[1])
-            if "error" not in answer:
-                return answer
-            time.sleep(0.1)
-    raise AssertionError("no answer to %s: %r" % (subject, publisher.heard))
+    limit, answer = time.monotonic() + GROW_SECONDS, None
+    while time.monotonic() < limit:
+        running = next(one for one in cluster.servers.values() if one.process is not None and one.process.poll() is None)
+        with Js(Running(running, True, None, None)) as js:
+            answer = js.raw(subject, body, seconds=ANSWER_SECONDS)
+        if isinstance(answer, dict) and "type" in answer and "error" not in answer:
+            return answer
+        time.sleep(0.1)
+    raise AssertionError("%s: %s" % (subject, answer))
 
 
 def run_script(folder, *args):
@@ -204,10 +203,10 @@ def grow(cluster, publisher, streams):
         cluster.servers[name].start()
     cluster.restart("n1", cluster.configs["n1"])
     for name in streams:
-        api(cluster.asker, "STREAM.UPDATE." + name, {**api(cluster.asker, "STREAM.INFO." + name, {})["config"], "num_replicas": 3})
+        api(cluster, "STREAM.UPDATE." + name, {**api(cluster, "STREAM.INFO." + name, {})["config"], "num_replicas": 3})
     limit, before = time.monotonic() + GROW_SECONDS, publisher.count
     for name in streams:
-        while [one["current"] for one in api(cluster.asker, "STREAM.INFO." + name, {})["cluster"].get("replicas", [])] != [True, True]:
+        while [one["current"] for one in api(cluster, "STREAM.INFO." + name, {})["cluster"].get("replicas", [])] != [True, True]:
             assert time.monotonic() < limit, "the replicas of %s do not become current" % name
             time.sleep(0.05)
     while publisher.count == before:
@@ -215,11 +214,11 @@ def grow(cluster, publisher, streams):
         time.sleep(0.05)
 
 
-def compare(cluster, publisher, before):
+def check_stored(cluster, publisher, before):
     """n1 is gone, with the only disk that the old release has written."""
     for name in before:
         limit = time.monotonic() + GROW_SECONDS
-        while api(cluster.asker, "STREAM.INFO." + name, {})["cluster"].get("leader") not in NAMES[1:]:
+        while api(cluster, "STREAM.INFO." + name, {})["cluster"].get("leader") not in NAMES[1:]:
             assert time.monotonic() < limit, "%s has no leader" % name
             time.sleep(0.05)
     after = stored(cluster.ports["n2"])
@@ -257,13 +256,12 @@ def wait_healthy(cluster):
 def main():
     binary = sys.argv[sys.argv.index("--server") + 1]
     servers.stop_servers_at_exit()
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         with tarfile.open(OLD_STORE) as packed:
             packed.extractall(folder)
         os.rename(os.path.join(folder, "store"), os.path.join(folder, "store-n1"))
         cluster = Cluster(binary, folder)
-        cluster.asker.connect()
-        api(cluster.asker, "STREAM.DELETE.LAZY", {})  # persist_mode async is for one replica
+        api(cluster, "STREAM.DELETE.LAZY", {})  # persist_mode async is for one replica
         before = stored(cluster.ports["n1"])
         publisher = Publisher(list(cluster.ports.values()))
         publisher.connect()
@@ -276,7 +274,7 @@ def main():
         publisher.ended = True
         publisher.join()
         cluster.servers["n1"].stop(signal.SIGKILL)
-        compare(cluster, publisher, before)
+        check_stored(cluster, publisher, before)
         check_stops(cluster)
         cluster.stop()
     print("deploy restart: passed; %d messages, the longest wait %.1f s on the way to a cluster, %.1f s during restarts" % (

@@ -172,7 +172,7 @@ bool rb_js_outbox_send(struct rb_js_consumer *consumer, uint32_t max)
     const struct rb_js_consumer_inside *in = consumer->inside;
     const struct rb_core *core = rb_js_consumer_js(consumer)->core;
     uint64_t through = in->applied.delivered.consumer_seq;
-    for (uint32_t i = 0; i < max && !core->mail_tight && is_due(&in->outbox, through); i++) {
+    for (uint32_t i = 0; i < max && is_due(&in->outbox, through) && !core->mail_tight; i++) {
         send_first(consumer);
     }
     return is_due(&in->outbox, through);

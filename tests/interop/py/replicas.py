@@ -35,6 +35,7 @@ OTHER = (
     "traced/*",  # messages come through other servers
     "pinned/advisories", "pin/advisories",  # there is one more, about the leader
     "client/account info*", "client/* info as text", "client/* report", "client/kv add", "client/kv status", "client/add stream",  # show replicas
+    "configured_total/*",  # a limit of each server, and its streams may have different leaders
     "shutdown/told",  # the others go on
 )
 # Scenarios that rely on what only a leader knows, or count requests: the lead of their streams stays.
@@ -43,11 +44,12 @@ STILL = (
     "flow_control_policy",  # a request of flow control that is open
     "max_ack_pending", "acks_in_force", "ends_when_full_before", "overflow", "stale_requests",  # pull requests that wait
     "pin", "pinned", "passed_over", "acks", "nobody_listens",  # pins, NAKs, a backup under way
+    "said_missing",  # the error of a source's last request
     "consumer_life",  # counts requests
 )
 # Scenarios whose records have to follow each other within a second: leads move only while they wait.
 TIMED = (
-    "deduplication", "markers", "made_by_others",
+    "deduplication", "markers", "acks_in_force",
 )
 MOVES = 4  # in a scenario after records, and as many while it waits
 STREAMS_MAX = 12  # whose leads move
@@ -120,7 +122,8 @@ class Mover:
             with self.connect(**self.login) as js:
                 names = (ask(js, "STREAM.NAMES").get("streams") or [])[:STREAMS_MAX]
                 move_all(js, {"STREAM.LEADER.STEPDOWN." + name: functools.partial(stream_leader, js, name) for name in names})
-        time.sleep(SETTLE_SECONDS / 5)  # until all servers know where the streams' subjects are heard
+        # until all servers know where the streams' subjects are heard; a source that met an election asks half a second later
+        time.sleep(2 * SETTLE_SECONDS if self.name.startswith("made_by_others") else SETTLE_SECONDS / 5)
 
 
 def move_all(js, groups):

@@ -446,6 +446,8 @@ static void acks_are_sampled(void **state)
 /* A consumer of a stream with several replicas and `count` messages; nothing is committed from here on. */
 static struct rb_js_consumer *replicated(struct rig *rig, uint32_t count)
 {
+    static struct rb_core core; /* whose mail has room */
+    rig->js.core = &core;
     rig->replicated = true;
     rig_publish_many(rig, "s.a", count);
     struct rb_js_consumer *consumer = rig_consumer(
@@ -482,7 +484,7 @@ static void a_deposed_leader_sends_only_what_is_committed(void **state)
     struct rb_js_consumer *consumer = replicated(rig, 3);
     rig_pull(rig, consumer, "r.1", "1");
     rig_commit(rig);
-    rig_request(rig, consumer, "r.2", NULL, "2");
+    rig_request(rig, consumer, "r.2", "", "2");
     rig_turn(rig);
     rb_js_consumer_shut(consumer);
     rig_expect_message(rig, "r.1", 1, 1);

@@ -365,6 +365,7 @@ static void damaged_source(void **state)
     flip(leader, 50000);
     away->held = true;
     server_wipe(away);
+    servers_run_for(&w->all, 3000); /* it may have led since the flip */
     publish(w, MESSAGES + 1);
     trim(w, false);
     leader = servers_stream_leader(&w->all, "S");
