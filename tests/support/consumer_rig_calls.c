@@ -11,7 +11,6 @@
 #include <cmocka.h>
 
 #include "core/service.h"
-#include "js/group/voters.h"
 #include "js/stream/barrier.h"
 #include "js/stream/stream_inside.h"
 #include "proto/subject.h"
@@ -175,10 +174,9 @@ void rb_js_send_status(struct rb_js_account *account, struct rb_slice to, struct
     (void)rb_js_send(account, to, RB_S(""), reply, (uint32_t)status.len, status);
 }
 
-bool rb_js_voters_member(const struct rb_js_group *group, uint32_t i,
-                         struct rb_raft_progress *ret_progress)
+bool rb_js_replica_has_others(const struct rb_js_stream *stream)
 {
-    return rig_of(RB_CONTAINER(group, const struct rb_js_stream, group))->replicated && i < 2;
+    return rig_of(stream)->replicated;
 }
 
 void rb_js_advise(struct rb_js_account *account, struct rb_slice subject, struct rb_slice type,

@@ -15,7 +15,6 @@
 
 #include "base/chore.h"
 #include "js/consumer/consumer_inside.h"
-#include "js/group/voters.h"
 #include "ringbus/check.h"
 
 #define ACK_HEAD_MAX (16 + 2 * RB_JS_NAME_MAX)
@@ -53,12 +52,10 @@ static uint8_t *put(uint8_t *at, struct rb_slice text)
 static void begin(struct run *run, struct rb_js_consumer *consumer)
 {
     const struct rb_js_stream *stream = consumer->stream;
-    struct rb_raft_progress second;
     run->consumer = consumer;
     run->js = rb_js_consumer_js(consumer);
     run->push = rb_js_consumer_is_push(consumer);
-    run->commits_first =
-        rb_js_consumer_logs(consumer) && rb_js_voters_member(&stream->group, 1, &second);
+    run->commits_first = rb_js_consumer_logs(consumer) && rb_js_replica_has_others(stream);
     run->scratch = NULL;
     run->scratch_cap = 0;
     uint8_t *at = put(run->reply, RB_S("$JS.ACK."));

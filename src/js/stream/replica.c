@@ -53,6 +53,12 @@ static void leaderless(void *owner, const char *why)
         RB_S_ARG(stream->account->hidden ? RB_S("$SYS") : stream->account->account->name), why);
 }
 
+bool rb_js_replica_has_others(const struct rb_js_stream *stream)
+{
+    struct rb_raft_progress second;
+    return rb_js_voters_member(&stream->group, 1, &second);
+}
+
 uint64_t rb_js_replica_number(const struct rb_js_stream *stream)
 {
     struct rb_reader reader = rb_reader_over(stream->inside->replica);

@@ -268,6 +268,8 @@ void rb_js_stream_publish(struct rb_js_stream *stream, const struct rb_command *
 
 /* For consumers */
 
+/** True if the stream's group has a member on another server. */
+bool rb_js_replica_has_others(const struct rb_js_stream *stream);
 /** Latest time of an applied command; unlike a clock, the same on each replay. */
 uint64_t rb_js_stream_time(const struct rb_js_stream *stream);
 
