@@ -26,7 +26,7 @@ scenarios="$scenarios $jetstream $waits"
 cluster="cluster_1to1_16 cluster_1to1_128 cluster_1to1_16k cluster_latency cluster_fan60_128
 cluster_mem_subs cluster_join cluster_wait_far cluster_wait_lost
 cluster_js_pub_file_1 cluster_js_pub_file_500 cluster_js_pub_always_1 cluster_js_pub_always_500
-cluster_js_failover"
+cluster_js_pull cluster_js_failover"
 scenarios="$scenarios $cluster"
 count=
 store=
