@@ -221,11 +221,21 @@ class Cluster:
                 again = time.monotonic() + 0.3
             time.sleep(0.01)
 
-    def read(self, stream):
+    def routes_ended(self):
+        return sum(node.log().count("Router connection closed") for node in self.nodes)
+
+    def read(self, stream, may_repeat=True):
+        """A route that one side gave up during a cut may end only when it is used, and requests on it are lost."""
+        ended = self.routes_ended()
         js = load.connect(self.chance.choice(self.asked), **load.LOGINS[stream])
         expect(js is not None, "a server that is ready takes no client")
-        with js:
-            return load.read_leader(js, stream)
+        try:
+            with js:
+                return load.read_leader(js, stream)
+        except Wrong:
+            if not may_repeat or self.routes_ended() == ended:
+                raise
+        return self.read(stream, False)
 
 
 def make_streams(cluster):
