@@ -33,5 +33,7 @@ voters_world = declare_dependency(
   include_directories: include_directories('../sim', '../sim/voters'), dependencies: [lib_js, lib_raft, lib_storage])
 
 # Several servers of a cluster, each with a whole JetStream, in one thread.
-servers_rig = declare_dependency(sources: files('../sim/seed.c', 'js_lanes.c', 'servers_rig.c'),
+servers_rig_static = static_library('serversrig', '../sim/seed.c', 'js_lanes.c', 'servers_rig.c',
+  include_directories: include_directories('../sim'), dependencies: lib_js_rig_real)
+servers_rig = declare_dependency(link_with: servers_rig_static,
   include_directories: include_directories('../sim'), dependencies: lib_js_rig_real)
