@@ -387,14 +387,18 @@ static void clean(struct rb_js_meta *meta, struct rb_js_stream *stream)
 
 /* ---- the turn ---- */
 
-/* At most once a ms: turns under load are short. */
+/* At most once a ms, unless the leader changes: turns under load are short. */
 static void tell_status(struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
     struct rb_js_meta_group *group = &meta->group;
-    if (meta->js->now_ns < group->status_ns) {
-        group->due_ns = group->due_ns < group->status_ns ? group->due_ns : group->status_ns;
+    /* What is left out here is told in a later turn, which the heartbeat brings. */
+    uint64_t leader = stream == NULL ? 0 : rb_js_meta_leader(meta, stream);
+    if (meta->js->now_ns < group->status_ns && leader == group->status_leader &&
+        group->told_term == group->status_term) {
         return;
     }
+    group->status_leader = leader;
+    group->status_term = group->told_term;
     group->status_ns = meta->js->now_ns + STATUS_NS;
     struct rb_js_meta_status status = { .formed = stream != NULL,
                                         .leads = meta->group.told_term != 0,

@@ -165,12 +165,13 @@ struct rb_js_meta_group {
     struct rb_js_waiter cleaner;
     uint32_t campaigns; /* of a founder, for the lead of the new group */
     uint64_t campaign_ns;
-    uint64_t due_ns;         /* records wait for the disk, or for room on the board */
-    uint64_t status_ns;      /* from when on the board gets the status again */
-    uint64_t posted;         /* sequence up to which records are on the board */
-    uint64_t told_term;      /* as the board has it; 0: this server does not lead */
-    struct rb_list proposed; /* struct rb_js_proposed: not given to the stream yet */
-    struct rb_list waiting;  /* the same: given, and not answered */
+    uint64_t due_ns;                     /* records wait for the disk, or for room on the board */
+    uint64_t status_ns;                  /* from when on the board gets the status again */
+    uint64_t status_leader, status_term; /* as the board has them */
+    uint64_t posted;                     /* sequence up to which records are on the board */
+    uint64_t told_term;                  /* as the board has it; 0: this server does not lead */
+    struct rb_list proposed;             /* struct rb_js_proposed: not given to the stream yet */
+    struct rb_list waiting;              /* the same: given, and not answered */
     struct rb_msgstore_wait wait;
 };
 void rb_js_meta_group_init(struct rb_js_meta *meta);
