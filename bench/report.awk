@@ -282,7 +282,7 @@ function print_rows(server, scenario) {
     } else if (scenario ~ /^(cluster_)?js_pub/) {
         print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, ns", scenario ~ /always/)
         print_row(server, scenario, "us_per_msg", "time per acknowledged message, us",
-                  scenario !~ /(file|always)_[0-9][0-9]/)
+                  scenario !~ /(file|always)_[0-9][0-9]|^cluster_js_pub_always/)
         print_row(server, scenario, "disk_write_p50_us", "the disk, a durable 4 KiB, us", 1)
         if (scenario ~ /_1$/) {
             print_row(server, scenario, "ack_p50_us", "acknowledgement, p50, us", 1)
