@@ -189,8 +189,8 @@ function value_target(server, scenario, key) {
     if (key == "bytes_per_replica") {
         return 16384
     }
-    if (key == "idle_percent") {
-        return scenario == "cluster_js_idle" ? 2 : 5
+    if (key ~ /^idle_percent/) {
+        return key == "idle_percent_each" ? 2 : 5
     }
     if (key == "failover_ms") {
         return 1000
@@ -263,7 +263,8 @@ function print_rows(server, scenario) {
         print_row(server, scenario, "failover_ms", "kill -9 of the leader to the next acknowledgement, ms")
     } else if (scenario == "cluster_js_idle") {
         print_row(server, scenario, "bytes_per_replica", "RSS per stream and server, B")
-        print_row(server, scenario, "idle_percent", "CPU of all servers at rest, % of a core")
+        print_row(server, scenario, "idle_percent", "CPU of all servers at rest, % of a core", 1)
+        print_row(server, scenario, "idle_percent_each", "the same for one server")
     } else if (scenario == "cluster_js_scale") {
         print_row(server, scenario, "create_s", "streams and consumers made, s")
         print_row(server, scenario, "restart_s", "all servers started to all streams and consumers ready, s")

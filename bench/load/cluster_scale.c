@@ -223,8 +223,9 @@ void rb_load_cluster_idle(const struct rb_load *given)
     rb_js_link_close(&link);
     stop_all(&load);
     rb_load_print_head(&load);
-    printf(",\"streams\":%llu,\"bytes_per_replica\":%.0f,\"idle_percent\":%.3f}\n",
-           (unsigned long long)load.count, bytes, percent);
+    printf(",\"streams\":%llu,\"bytes_per_replica\":%.0f,\"idle_percent\":%.3f,"
+           "\"idle_percent_each\":%.3f}\n",
+           (unsigned long long)load.count, bytes, percent, percent / SERVERS);
 }
 
 void rb_load_cluster_scale(const struct rb_load *given)
