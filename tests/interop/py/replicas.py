@@ -36,6 +36,7 @@ OTHER = (
     "pinned/advisories", "pin/advisories",  # there is one more, about the leader
     "client/account info*", "client/* info as text", "client/* report", "client/kv add", "client/kv status", "client/add stream",  # show replicas
     "configured_total/*",  # a limit of each server, and its streams may have different leaders
+    "consumer_life/account",  # each replica's bytes count
     "shutdown/told",  # the others go on
 )
 # Scenarios that rely on what only a leader knows, or count requests: the lead of their streams stays.
