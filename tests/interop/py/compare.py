@@ -28,6 +28,9 @@ import server as servers
 import wire
 
 HERE = os.path.dirname(os.path.abspath(__file__))
+# nats-server has races of its own: on a busy machine it drops the advisory of a deleted stream, say. That is no fault of the
+# server under test, so it counts as a failure only when --oracle names the program, to check the recordings.
+UNCONFIRMED = "the server does what is recorded, nats-server did not"
 AT_ONCE = 6
 SCENARIOS = []
 SERVERS = {"start": servers.Server}  # what starts a scenario's server: another one may start several
@@ -142,7 +145,7 @@ def difference(want, got, path=""):
 
 def check(item, target, oracle, shared, expected):
     """(problems, reason of a skip or None)"""
-    problems = []
+    problems = {"server": [], "nats-server": []}
     want = expected.get(item.name)
     if want is None:
         return ["nothing is recorded for it"], None
@@ -152,11 +155,10 @@ def check(item, target, oracle, shared, expected):
         got, wrong = attempt(item, binary, servers.is_ringbus(binary), shared)
         if isinstance(wrong, SkipError):
             return [], str(wrong)
-        if wrong:
-            problems.append("%s: %s" % (label, wrong))
-        else:
-            problems += ["%s: %s" % (label, line) for line in difference(want, got)]
-    return problems, None
+        problems[label] = ["%s: %s" % (label, line) for line in ([wrong] if wrong else difference(want, got))]
+    if problems["nats-server"] and not problems["server"] and not shared["oracle_counts"]:
+        return [], "\n    ".join([UNCONFIRMED, *problems["nats-server"]])
+    return problems["server"] + problems["nats-server"], None
 
 
 def make_certs(directory):
@@ -193,7 +195,7 @@ def main(name, doc):
     if oracle and os.path.realpath(oracle) == os.path.realpath(options.server):
         oracle = None
     own = None if options.certs else tempfile.mkdtemp(prefix="interop-certs-")
-    shared = {"certs": options.certs or own, "tools": Tools(options.server, options.nkey_tool)}
+    shared = {"certs": options.certs or own, "tools": Tools(options.server, options.nkey_tool), "oracle_counts": bool(options.oracle)}
     try:
         why = None if options.certs else make_certs(own)
         if why:

@@ -444,6 +444,8 @@ def check(exchange, target, oracle):
         if mode != MODES[0] and exchange.oracle_whole:
             continue
         reference = run(exchange, oracle.address(exchange.group), mode)
+        if reference.problems:  # nats-server has races of its own
+            reference = run(exchange, oracle.address(exchange.group), mode)
         problems += ["%s, %s: %s" % (oracle.label, mode, p) for p in reference.problems]
         if not result.problems and result.key() != reference.key():
             problems.append("%s and %s differ, %s" % (target.label, oracle.label, mode))

@@ -413,8 +413,7 @@ def compare_records(name, want, got, patterns, label, differs=()):
 
 
 def ask_oracle(item, oracle, shared, want):
-    """What it says differently now than when it was recorded. Asked a second time before it counts: nats-server does some
-    things, advisories of what it deletes among them, in its own time, or on a busy machine not at all."""
+    """What it says differently than when it was recorded, in the second of two tries."""
     for _ in range(2):
         got, wrong = compare.attempt(item, oracle, False, shared)
         lines = ["nats-server: %s" % wrong] if wrong else compare_records(item.name, want, got, (), "nats-server")[1]
@@ -439,17 +438,20 @@ def ask_target(item, target, shared, want):
 
 
 def check(item, target, oracle, shared, expected):
-    """Many records are about times, and a busy machine stands still for seconds: what differs twice counts, the first time is shown."""
+    """(passed, failed, lines of what differs, refused labels, lines of what only nats-server did differently).
+
+    Many records are about times, and a busy machine stands still for seconds: what differs twice counts, the first time is shown."""
     want = expected.get(item.name)
     if want is None:
-        return 0, 1, ["nothing is recorded for it"], []
-    problems = ask_oracle(item, oracle, shared, want) if oracle else []
-    failures = 1 if problems else 0
+        return 0, 1, ["nothing is recorded for it"], [], []
+    theirs, problems = ask_oracle(item, oracle, shared, want) if oracle else [], []
     passed, failed, lines, refused = ask_target(item, target, shared, want)
     if failed:
         problems += ["the first time, " + line for line in lines]
         passed, failed, lines, refused = ask_target(item, target, shared, want)
-    return passed, failed + failures, problems + lines, refused
+    if theirs and (failed or shared["oracle_counts"]):
+        return passed, failed + 1, theirs + problems + lines, refused, []
+    return passed, failed, problems + lines, refused, theirs
 
 
 def main(name, doc, refused=(), differs=()):
@@ -480,7 +482,7 @@ def main(name, doc, refused=(), differs=()):
     if oracle and os.path.realpath(oracle) == os.path.realpath(options.server):
         oracle = None
     directory = tempfile.mkdtemp(prefix="interop-js-")
-    shared = {"certs": directory, "tools": None, "refused": refused, "differs": differs}
+    shared = {"certs": directory, "tools": None, "refused": refused, "differs": differs, "oracle_counts": bool(options.oracle)}
     try:
         if options.record:
             return compare.record(chosen, options.server, shared, expected, path)
@@ -493,8 +495,8 @@ def report(name, chosen, target, oracle, shared, expected):
     totals = [0, 0, 0]
     with concurrent.futures.ThreadPoolExecutor(replicas.at_once(AT_ONCE)) as pool:
         results = pool.map(lambda item: check(item, target, oracle, shared, expected), chosen)
-        for item, (passed, failed, problems, refused) in zip(chosen, results):
-            totals[0], totals[1], totals[2] = totals[0] + passed, totals[1] + failed, totals[2] + len(refused)
+        for item, (passed, failed, problems, refused, theirs) in zip(chosen, results):
+            totals[0], totals[1], totals[2] = totals[0] + passed, totals[1] + failed, totals[2] + len(refused) + bool(theirs)
             print("%s %s %s: %d of %d records" % ("FAIL" if failed else "ok  ", name, item.name, passed,
                                                   len(expected.get(item.name, {}))))
             for line in problems[:60]:
@@ -503,6 +505,8 @@ def report(name, chosen, target, oracle, shared, expected):
                 print("    ... and %d more" % (len(problems) - 60))
             for one in refused:
                 print("    refused on purpose: " + one)
+            if theirs:
+                print("\n    ".join(["SKIP %s %s: %s" % (name, item.name, compare.UNCONFIRMED), *theirs[:60]]))
             sys.stdout.flush()
     print("%s: %d passed, %d failed, %d skipped" % (name, *totals))
     return 1 if totals[1] else 0
