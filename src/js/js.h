@@ -90,6 +90,10 @@ struct rb_js_settings {
     uint64_t cache_bytes;          /* 0: 64 MiB */
     uint64_t index_bytes;          /* 0: a quarter of the memory budget */
     uint64_t snapshot_bytes_per_s; /* that a home sends to other servers; 0: 120 MiB */
+    /* These three are for simulators, whose streams are small. */
+    uint32_t segment_bytes;       /* 0: 32 MiB */
+    uint32_t stage_message_bytes; /* stream/staging.c; 0: 32 KiB */
+    uint32_t stage_backlog_bytes; /* 0: 2 MiB */
 };
 /** Counters that all shards of a node share; any thread reads and adds. */
 struct rb_js_shared {
@@ -149,6 +153,7 @@ struct rb_js_options {
 struct rb_js_stats {
     struct rb_counter publishes, acks, refused, delivered, redelivered, consumer_acks, api_total,
         api_errors;
+    struct rb_counter staged;      /* messages that the log has only by their place */
     struct rb_histogram commit_ns; /* from proposal to durable */
 };
 
@@ -243,6 +248,8 @@ struct rb_js {
     /* requests of deleted accounts that still wait for an outcome (api.c) */
     struct rb_list orphans;
     struct rb_list braking;  /* struct rb_js_brake.link: streams that hold clients back */
+    struct rb_list stagings; /* stream/staging.c: streams for which it is not OFF */
+    uint32_t stage_message_bytes, stage_backlog_bytes; /* of the settings, or their defaults */
     struct rb_list stepping; /* streams being made or dropped that go on next turn */
     /* struct rb_js_barrier.link: requests that wait for earlier commands */
     struct rb_list barriers;

@@ -30,7 +30,7 @@ void rb_checkpoint_encode(uint8_t *out, const struct checkpoint_header *header)
     struct rb_writer writer = rb_writer_over(out, CHECKPOINT_HEADER_BYTES);
     memset(out, 0, CHECKPOINT_HEADER_BYTES);
     rb_write_u32(&writer, CHECKPOINT_MAGIC);
-    rb_write_u16(&writer, CHECKPOINT_VERSION);
+    rb_write_u16(&writer, header->staged ? CHECKPOINT_VERSION_STAGED : CHECKPOINT_VERSION);
     rb_write_u16(&writer, CHECKPOINT_HEADER_BYTES);
     rb_write_u64(&writer, header->seed);
     rb_write_u64(&writer, header->generation);
@@ -78,7 +78,7 @@ enum rb_err rb_checkpoint_decode(struct rb_slice bytes, struct checkpoint_header
         return RB_ERR_CORRUPT;
     }
     uint16_t version = rb_read_u16(&reader);
-    if (version == 0 || version > CHECKPOINT_VERSION ||
+    if (version == 0 || version > CHECKPOINT_VERSION_STAGED ||
         rb_read_u16(&reader) != CHECKPOINT_HEADER_BYTES) {
         return RB_ERR_UNSUPPORTED;
     }
@@ -95,11 +95,12 @@ enum rb_err rb_checkpoint_decode(struct rb_slice bytes, struct checkpoint_header
     header.page_count = rb_read_u32(&reader);
     header.segment_count = rb_read_u32(&reader);
     header.blob_bytes = rb_read_u32(&reader);
-    uint32_t flags = version == CHECKPOINT_VERSION         ? rb_read_u32(&reader)
+    uint32_t flags = version >= CHECKPOINT_VERSION         ? rb_read_u32(&reader)
                      : version == CHECKPOINT_VERSION_PACKS ? FLAG_PACKS
                                                            : 0;
     header.packs = (flags & FLAG_PACKS) != 0;
     header.marks = (flags & FLAG_MARKS) != 0;
+    header.staged = version == CHECKPOINT_VERSION_STAGED;
     if (!header_sound(&header)) {
         return RB_ERR_CORRUPT;
     }

@@ -18,7 +18,8 @@
 #define CHECKPOINT_MAGIC 0x4B434252u /* "RBCK" */
 /* earlier versions have no flags, and no tails of postings (postings.h) */
 #define CHECKPOINT_VERSION 3
-#define CHECKPOINT_VERSION_PACKS 2 /* like 1, with the first flag */
+#define CHECKPOINT_VERSION_STAGED 4 /* like 3; later entries of the log may name places in files */
+#define CHECKPOINT_VERSION_PACKS 2  /* like 1, with the first flag */
 #define CHECKPOINT_HEADER_BYTES 128u
 #define CHECKPOINT_COPY_BYTES 4096u
 #define CHECKPOINT_PAGES_AT (2 * CHECKPOINT_COPY_BYTES)
@@ -43,6 +44,7 @@ struct checkpoint_header {
     uint64_t table_offset, table_bytes, table_checksum;
     uint32_t page_count, segment_count, blob_bytes;
     bool packs, marks;
+    bool staged; /* the mark of msgstage.h */
 };
 
 /**

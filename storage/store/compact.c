@@ -330,8 +330,8 @@ void rb_store_erase(struct store_segment *segment, uint32_t offset)
     struct rb_msgstore *store = segment->store;
     if (store->memory) {
         struct store_block *block = segment->blocks[0];
-        rb_store_erase_record(rb_store_block_bytes(store->home, block) + (offset - block->start),
-                              false, 0);
+        rb_store_blank_record(rb_store_block_bytes(store->home, block) + (offset - block->start),
+                              STORE_RECORD_ERASED, false, 0);
         return;
     }
     if (segment->erase_count == segment->erase_cap) {
@@ -355,11 +355,14 @@ void rb_store_erase(struct store_segment *segment, uint32_t offset)
     rb_store_wake(store);
 }
 
-/* Marks a segment with erased text in a run, which is removed only with its file. */
+/* Marks a segment with text that is removed only with its file. */
 static void expose(struct store_segment *segment)
 {
     if (!segment->exposed && !segment->dead) {
         segment->exposed = true;
+        if (segment == segment->store->open) {
+            rb_store_stage_void(segment->store);
+        }
         rb_store_segment_seal(segment);
     }
 }
@@ -374,7 +377,7 @@ static void erase_in(struct store_block *block, uint32_t offset)
     if (!rb_store_decode_record(rb_slice_of(bytes + at, block->used - at), &record)) {
         return; /* damaged: its length is unknown */
     }
-    rb_store_erase_record(bytes + at, true,
+    rb_store_blank_record(bytes + at, STORE_RECORD_ERASED, true,
                           rb_store_place_key(store->seed, segment->serial, offset));
     if (at >= block->written) {
         return;
@@ -489,7 +492,7 @@ bool rb_store_dead_step(struct rb_msgstore *store)
     for (struct rb_list *at = store->dead.next; at != &store->dead; at = next) {
         struct store_segment *segment = RB_CONTAINER(at, struct store_segment, dead_link);
         next = at->next;
-        bool held = segment->op_count > 0 || segment->erase_count > 0;
+        bool held = segment->op_count > 0 || segment->erase_count > 0 || segment->staged_count > 0;
         for (uint32_t i = 0; i < segment->block_count && !held; i++) {
             struct store_block *block = segment->blocks[i];
             if (block != NULL && block->mark == 0 && block->redo_end == 0) {

@@ -22,14 +22,34 @@ uint64_t rb_store_counted(const struct rb_msgstore *store, const struct rb_messa
 
 /* ---- appending and removing ---- */
 
+enum rb_err rb_store_index_message(struct rb_msgstore *store, const struct rb_message *message,
+                                   uint32_t offset)
+{
+    struct rb_index_message entry = { .seq = message->seq,
+                                      .time_us = rb_index_us(message->time_ns),
+                                      .place = offset,
+                                      .bytes = (uint32_t)rb_store_counted(store, message),
+                                      .subject = message->subject };
+    enum rb_err err = rb_index_append(store->index, &entry);
+    if (err == RB_OK) {
+        store->last_seq = message->seq;
+        store->appended += rb_store_record_bytes(message->subject.len, message->payload.len);
+        store->changes++;
+    }
+    return err;
+}
+
 enum rb_err rb_msgstore_append(struct rb_msgstore *store, const struct rb_message *message)
 {
     rb_assert(store->state == STORE_READY);
-    if (message->seq <= store->last_seq || message->subject.len == 0 ||
-        message->subject.len > RB_MSGSTORE_SUBJECT_MAX ||
-        message->payload.len > RB_MSGSTORE_BYTES_MAX - message->subject.len ||
-        message->header_len > message->payload.len) {
+    if (message->seq <= store->last_seq || !rb_store_message_fits(message)) {
         return RB_ERR_INVALID;
+    }
+    if (store->stage != NULL) {
+        enum rb_err err = rb_store_stage_take(store, message);
+        if (err != RB_ERR_MISSING) {
+            return err;
+        }
     }
     uint32_t bytes = rb_store_record_bytes(message->subject.len, message->payload.len);
     struct store_segment *segment = store->open;
@@ -42,26 +62,19 @@ enum rb_err rb_msgstore_append(struct rb_msgstore *store, const struct rb_messag
         segment = store->open;
     }
     uint32_t offset = rb_store_put(segment, message, 0);
-    uint64_t counts = rb_store_counted(store, message);
-    struct rb_index_message entry = { .seq = message->seq,
-                                      .time_us = rb_index_us(message->time_ns),
-                                      .place = offset,
-                                      .bytes = (uint32_t)counts,
-                                      .subject = message->subject };
-    enum rb_err err = rb_index_append(store->index, &entry);
+    enum rb_err err = rb_store_index_message(store, message, offset);
     if (err != RB_OK) {
         return err; /* the next record overwrites the one just written */
     }
-    rb_store_put_done(segment, offset, bytes, rb_store_cost(store, counts));
-    store->last_seq = message->seq;
-    store->appended += bytes;
-    store->changes++;
+    rb_store_put_done(segment, offset, bytes,
+                      rb_store_cost(store, rb_store_counted(store, message)));
     return RB_OK;
 }
 
 void rb_msgstore_skip(struct rb_msgstore *store, uint64_t seq)
 {
     if (seq > store->last_seq) {
+        rb_store_stage_void(store);
         rb_index_skip(store->index, seq);
         store->last_seq = seq;
         store->changes++;

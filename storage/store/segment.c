@@ -92,11 +92,11 @@ void rb_store_encode_record(uint8_t *out, const struct rb_message *message, uint
     put_u64(out, check ? checksum_of(out, used, key) : 0);
 }
 
-void rb_store_erase_record(uint8_t *record, bool check, uint64_t key)
+void rb_store_blank_record(uint8_t *record, enum store_record_flags flag, bool check, uint64_t key)
 {
     uint32_t subject_len = record[32] | (uint32_t)record[33] << 8;
     uint32_t payload_len = (uint32_t)get_u64(record + 24);
-    record[34] |= STORE_RECORD_ERASED;
+    record[34] |= (uint8_t)flag;
     memset(record + STORE_RECORD_BYTES, 0, (size_t)subject_len + payload_len);
     put_u64(record,
             check ? checksum_of(record, STORE_RECORD_BYTES + subject_len + payload_len, key) : 0);
@@ -127,6 +127,11 @@ bool rb_store_decode_record(struct rb_slice bytes, struct store_record *ret_reco
         .payload = rb_slice_of(bytes.ptr + STORE_RECORD_BYTES + subject_len, payload_len),
     };
     return true;
+}
+
+uint64_t rb_store_record_checksum(const uint8_t *record)
+{
+    return get_u64(record);
 }
 
 bool rb_store_record_holds(const uint8_t *record, uint64_t key)

@@ -22,7 +22,7 @@
 
 enum store_record_flags {
     STORE_RECORD_ERASED = 1, /* subject and payload are zeroes */
-    /* the body was found damaged when the record was copied: there is none */
+    /* the body was found damaged when the record was copied: there is none, or zeroes */
     STORE_RECORD_LOST = 2,
 };
 
@@ -66,8 +66,10 @@ static inline uint64_t rb_store_place_key(uint64_t seed, uint64_t serial, uint64
  */
 void rb_store_encode_record(uint8_t *out, const struct rb_message *message, uint32_t flags,
                             bool check, uint64_t key);
-/** Overwrites subject and payload of an existing record. */
-void rb_store_erase_record(uint8_t *record, bool check, uint64_t key);
+/** Overwrites subject and payload of an existing record with zeroes; `flag` says why. */
+void rb_store_blank_record(uint8_t *record, enum store_record_flags flag, bool check, uint64_t key);
+/** The checksum as it stands in the record. */
+uint64_t rb_store_record_checksum(const uint8_t *record);
 /**
  * Decodes a record without checking its checksum; false: it does not fit into `bytes`. Slices point
  * into `bytes`.

@@ -198,6 +198,7 @@ static enum rb_err begin(struct rb_msgstore *store, uint64_t index, struct rb_sl
         return fail_begin(store, w, err);
     }
     store->generation++;
+    w->header.staged = !viewing && rb_store_stage_mark(store);
     w->changes = store->changes;
     mark_data(store, w);
     store->writing = w;
@@ -270,7 +271,6 @@ static void finish(struct rb_msgstore *store, struct store_writing *w)
         w->file = NULL;
     }
     if (w->viewing) {
-        rb_assert(w->marks == 0);
         store->writing = NULL;
         rb_store_view_written(store, &w->header, w->listed, w->err);
         free_writing(store, w);
@@ -301,7 +301,9 @@ static void finish(struct rb_msgstore *store, struct store_writing *w)
         store->reported_index = w->header.index;
         store->reported_err = w->err;
         store->home->checkpoints += good;
-        rb_assert(w->marks == 0); /* no step can fail before marks are written */
+        if (good) {
+            rb_store_stage_marked(store, w->header.staged);
+        }
         rb_store_tell(store, TELL_CHECKPOINTED);
     }
     free_writing(store, w);
@@ -326,6 +328,9 @@ void rb_store_checkpoint_block(struct rb_msgstore *store)
 
 static void condemn(struct rb_msgstore *store, struct store_segment *segment)
 {
+    if (segment->staged_count > 0) {
+        rb_store_stage_void(store);
+    }
     if (segment->dead || segment->condemned) {
         return;
     }
@@ -339,18 +344,23 @@ static void condemn(struct rb_msgstore *store, struct store_segment *segment)
     rb_store_compact_consider(segment);
 }
 
+void rb_store_sync_failed(struct rb_msgstore *store, struct store_segment *segment, enum rb_err err)
+{
+    store->home->write_errors++;
+    condemn(store, segment);
+    if (store->writing != NULL) {
+        rb_store_writing_fail(store, store->writing, err);
+    }
+}
+
 void rb_store_checkpoint_synced(struct rb_msgstore *store, struct store_segment *segment,
                                 enum rb_err err)
 {
     if (err != RB_OK) {
-        store->home->write_errors++;
-        condemn(store, segment);
+        rb_store_sync_failed(store, segment, err);
     }
     if (store->writing != NULL) {
         store->writing->syncs--;
-        if (err != RB_OK) {
-            rb_store_writing_fail(store, store->writing, err);
-        }
     }
 }
 
@@ -559,7 +569,7 @@ static bool step_of(struct rb_msgstore *store, struct store_writing *w)
             w->step += err == RB_ERR_MISSING;
         }
     }
-    bool idle = !w->started && w->pages_in_flight == 0 && w->syncs == 0;
+    bool idle = !w->started && w->marks == 0 && w->pages_in_flight == 0 && w->syncs == 0;
     if (idle && (w->err != RB_OK || w->step == WRITE_DONE)) {
         finish(store, w);
         return true;

@@ -306,12 +306,15 @@ static bool step(struct rb_msgstore *store)
         return rb_store_open_step(store);
     case STORE_READY: {
         if (rb_index_lost(store->index)) { /* a lost index allows nothing else */
+            rb_store_stage_fail(store);
             return rb_store_checkpoint_step(store);
         }
         bool again = rb_store_erase_step(store);
         again = rb_store_clear_step(store) || again;
         again = rb_store_compact_step(store) || again;
         again = rb_store_checkpoint_step(store) || again;
+        again =
+            rb_store_stage_step(store) || again; /* after the checkpoint, whose syncs go first */
         again = rb_store_view_step(store) || again;
         return rb_store_dead_step(store) || again;
     }

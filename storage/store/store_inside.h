@@ -11,7 +11,8 @@
  *   store_mark.c        pages valid in both files   store_clear.c    removing all messages
  *   compact.c           compaction, erasing         store_life.c     creation and end
  *   store_view.c        files for another server    store_mend.c     texts from another one
- *   store_rest.c        memory of idle stores
+ *   store_rest.c        memory of idle stores       store_stage.c    records ahead of the index
+ *   store_replay.c      those, read after a restart
  *
  *   store -> segments, by sequence -> blocks, by offset -> records
  *   home:  all blocks in memory, all open files
@@ -119,6 +120,7 @@ enum store_segment_busy {
     SEGMENT_OPENING,
     SEGMENT_RESIZING,
     SEGMENT_SYNCING,
+    SEGMENT_STAGE_SYNCING, /* the file or its directory, for staged records */
     SEGMENT_REMOVING
 };
 
@@ -143,15 +145,18 @@ struct store_segment {
     bool sealed; /* accepts no new messages */
     bool fresh;  /* its file has nothing after `bytes` */
     bool dead, missing;
-    bool condemned;    /* a sync failed: its messages are moved to another segment */
-    bool created;      /* its file exists */
-    bool shy;          /* a read failed: only requested data is read */
-    bool packs;        /* may have runs (packed.h): blocks are read whole */
-    bool exposed;      /* has erased text in a run: its messages are moved to another segment */
-    bool viewed;       /* a view refers to it (store_view.c) */
-    uint32_t rewrites; /* how often bytes on the disk were overwritten */
-    uint32_t tries;    /* attempts to open its file */
-    uint64_t referred; /* newest checkpoint that refers to the segment; 0: none */
+    bool condemned; /* a sync failed: its messages are moved to another segment */
+    bool created;   /* its file exists */
+    bool shy;       /* a read failed: only requested data is read */
+    bool packs;     /* may have runs (packed.h): blocks are read whole */
+    /* has erased text in a run, or void records: its messages are moved to another segment */
+    bool exposed;
+    bool named;            /* store_stage.c has synced the directory since the file was created */
+    bool viewed;           /* a view refers to it (store_view.c) */
+    uint32_t rewrites;     /* how often bytes on the disk were overwritten */
+    uint32_t tries;        /* attempts to open its file */
+    uint32_t staged_count; /* staged records that have not ended */
+    uint64_t referred;     /* newest checkpoint that refers to the segment; 0: none */
     uint64_t file_bytes;
     uint64_t room_bytes; /* allocated size of its file; UINT64_MAX: not allocated ahead */
     uint32_t hole_bytes; /* holes within file_bytes */
@@ -209,6 +214,7 @@ struct store_damaged {
 };
 
 struct store_opening;
+struct store_stage;
 struct store_view;
 struct store_writing;
 
@@ -218,8 +224,11 @@ struct rb_msgstore {
     void *owner;
     void (*removed)(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice subject);
     bool subjects, memory;
-    bool packs; /* new blocks are compressed */
-    bool lacks; /* rb_msgstore_lacks() */
+    bool packs;  /* new blocks are compressed */
+    bool lacks;  /* rb_msgstore_lacks() */
+    bool stages; /* rb_msgstage_want() */
+    /* slots that are known to have a checkpoint with the mark of msgstage.h; known to have none */
+    uint8_t staged_slots, unstaged_slots;
     enum store_state state;
     enum rb_err opened_err;
     uint32_t told;
@@ -229,7 +238,8 @@ struct rb_msgstore {
     struct store_segment **segments; /* by first_seq */
     uint32_t segment_count, segment_cap;
     struct store_segment *open; /* receives the next message */
-    /* receives messages that compaction moves; only these two have a tail */
+    struct store_stage *stage;  /* NULL: no record was ever staged */
+    /* receives messages that compaction moves; in the table only this and `open` have a tail */
     struct store_segment *target;
     /* result of the last search for a segment, for sequences memo_from .. memo_to - 1 */
     struct store_segment *memo;
@@ -368,6 +378,8 @@ uint32_t rb_store_segment_number(const struct rb_msgstore *store,
                                  const struct store_segment *segment);
 /** Removes a segment from the table; its file is removed later. */
 void rb_store_segment_die(struct store_segment *segment);
+/** The same for a segment of a file store that is not in the table. */
+void rb_store_segment_bury(struct store_segment *segment);
 /** Frees a segment and its blocks; no operation is in flight. */
 void rb_store_segment_free(struct store_segment *segment);
 /** Begins a new block of `cap` bytes at the end of the segment. */
@@ -392,7 +404,11 @@ void rb_store_segment_flush(struct store_segment *segment);
  */
 uint32_t rb_store_put(struct store_segment *segment, const struct rb_message *message,
                       uint32_t flags);
-/** Call after rb_store_put if the message stays: counts it. */
+/** Call after rb_store_put if the record stays: the next one follows it. */
+void rb_store_put_bytes(struct store_segment *segment, uint32_t offset, uint32_t bytes);
+/** Counts a message of the segment. */
+void rb_store_segment_more(struct store_segment *segment, uint32_t cost);
+/** Both of these. */
 void rb_store_put_done(struct store_segment *segment, uint32_t offset, uint32_t bytes,
                        uint32_t cost);
 /** Estimated size of a message in its segment, if the index counts it as `bytes`. */
@@ -402,6 +418,16 @@ static inline uint32_t rb_store_cost(const struct rb_msgstore *store, uint64_t b
 }
 /** The bytes that the index counts for a message. */
 uint64_t rb_store_counted(const struct rb_msgstore *store, const struct rb_message *message);
+/** True if the message has a subject, and is not too long. */
+static inline bool rb_store_message_fits(const struct rb_message *message)
+{
+    return message->subject.len > 0 && message->subject.len <= RB_MSGSTORE_SUBJECT_MAX &&
+           message->payload.len <= RB_MSGSTORE_BYTES_MAX - message->subject.len &&
+           message->header_len <= message->payload.len;
+}
+/** Makes the message, whose record is at `offset`, the last one of the index. */
+RB_MUST_CHECK enum rb_err rb_store_index_message(struct rb_msgstore *store,
+                                                 const struct rb_message *message, uint32_t offset);
 /** Uncounts a removed message. */
 void rb_store_segment_less(struct store_segment *segment, uint32_t cost);
 /**
@@ -553,6 +579,23 @@ void rb_store_mend_done(struct rb_msgstore *store, uint64_t seq);
 void rb_store_mend_removed(struct rb_msgstore *store);
 void rb_store_mend_free(struct rb_msgstore *store);
 
+/* ---- store_stage.c ---- */
+
+/** Call when a checkpoint begins. True: it is marked. */
+bool rb_store_stage_mark(struct rb_msgstore *store);
+/** Call when that checkpoint is written. */
+void rb_store_stage_marked(struct rb_msgstore *store, bool marked);
+/** Appends a message by its staged record. RB_ERR_MISSING: it has none, and no record waits any more. */
+RB_MUST_CHECK enum rb_err rb_store_stage_take(struct rb_msgstore *store,
+                                              const struct rb_message *message);
+/** Makes all staged records that wait void. */
+void rb_store_stage_void(struct rb_msgstore *store);
+/** Call after an error of the disk: nobody waits for records that are not durable yet. */
+void rb_store_stage_fail(struct rb_msgstore *store);
+void rb_store_stage_synced(struct store_segment *segment);
+/** Frees all staged records; segments that are not in the table join the dead ones. */
+void rb_store_stage_free(struct rb_msgstore *store);
+
 /* ---- store_rest.c ---- */
 
 /** Looks at some stores, if a round is due. Call only at the beginning of a poll. */
@@ -600,12 +643,16 @@ void rb_store_checkpoint_piece(struct rb_msgstore *store, struct store_piece *pi
 void rb_store_checkpoint_block(struct rb_msgstore *store);
 void rb_store_checkpoint_synced(struct rb_msgstore *store, struct store_segment *segment,
                                 enum rb_err err);
+/** After a failed sync: the segment's messages move, and a checkpoint that is being written fails. */
+void rb_store_sync_failed(struct rb_msgstore *store, struct store_segment *segment,
+                          enum rb_err err);
 /** Writes a checkpoint into the view's slot; the arguments as those of rb_msgstore_checkpoint. */
 RB_MUST_CHECK enum rb_err rb_store_write_view(struct rb_msgstore *store, uint64_t index,
                                               struct rb_slice blob);
 /** The view's checkpoint has ended; `listed`: its segments. */
 void rb_store_view_written(struct rb_msgstore *store, const struct checkpoint_header *header,
                            struct store_segment **listed, enum rb_err err);
+bool rb_store_stage_step(struct rb_msgstore *store);
 bool rb_store_view_step(struct rb_msgstore *store);
 void rb_store_view_done(struct rb_disk_op *op);
 /** Frees the view; nothing of it is in flight. `live`: its file is still open. */

@@ -74,6 +74,7 @@ static void give_up_file(struct store_segment *segment, enum rb_err err)
     char file[STORE_FILE_BYTES];
     rb_store_serial_name(file, segment->serial);
     segment->missing = true;
+    rb_store_stage_fail(segment->store);
     segment->store->lacks = segment->store->lacks || segment->live_count > 0;
     rb_store_damage(segment->store, file, "%s, with %u messages",
                     err == RB_ERR_MISSING ? "the file is missing" : "the file cannot be opened",
@@ -104,6 +105,7 @@ static void opened(struct rb_msgstore_home *home, struct store_segment *segment)
     if (!segment->created) {
         home->write_errors++;
         rb_store_hold_writes(home, segment->op.err);
+        rb_store_stage_fail(store);
     } else if (segment->op.err == RB_ERR_MISSING || ++segment->tries >= STORE_READ_TRIES) {
         give_up_file(segment, segment->op.err);
     }
@@ -127,6 +129,12 @@ void rb_store_segment_completed(struct rb_msgstore_home *home, struct store_segm
         segment->busy = SEGMENT_IDLE;
         if (store->state == STORE_READY) {
             rb_store_checkpoint_synced(store, segment, segment->op.err);
+        }
+        break;
+    case SEGMENT_STAGE_SYNCING:
+        segment->busy = SEGMENT_IDLE;
+        if (store->state == STORE_READY) {
+            rb_store_stage_synced(segment);
         }
         break;
     case SEGMENT_REMOVING:
@@ -261,6 +269,7 @@ static void write_failed(struct rb_msgstore_home *home, struct store_block *bloc
 {
     home->write_errors++;
     rb_store_hold_writes(home, block->op.err);
+    rb_store_stage_fail(block->segment->store);
     if (block->redoing) {
         uint32_t begin = (uint32_t)(block->op.offset - block->start);
         block->redo = block->redo_end == 0 || begin < block->redo ? begin : block->redo;
@@ -347,7 +356,8 @@ void rb_store_block_completed(struct rb_msgstore_home *home, struct store_block 
     } else if (write) {
         block->state = BLOCK_OPEN;
         rb_store_block_changed(block);
-        if (store->erase_count > 0 || block->redoing || segment->dead) {
+        if (store->erase_count > 0 || block->redoing || segment->dead ||
+            segment->staged_count > 0) {
             rb_store_wake(store);
         }
     } else {

@@ -32,6 +32,7 @@ static void init_store(struct rb_msgstore *store, struct rb_msgstore_home *home,
     store->next_serial = 1;
     store->generation = 1;
     store->newest = -1;
+    store->unstaged_slots = 2;
     rb_store_own(home, &store->op, STORE_OP_STORE);
     rb_list_append(&home->stores, &store->link);
     rb_list_append(&home->seen, &store->round_link);
@@ -186,6 +187,7 @@ static void begin_end(struct rb_msgstore *store, bool destroy)
     rb_assert(store->state != STORE_CLOSING && store->state != STORE_CLOSED);
     store->state = STORE_CLOSING;
     store->destroying = destroy && !store->memory;
+    rb_store_stage_free(store);
     for (uint32_t i = 0; i < store->segment_count; i++) {
         shed(store->segments[i]);
     }
@@ -235,6 +237,7 @@ void rb_store_free(struct rb_msgstore *store)
     struct rb_msgstore_home *home = store->home;
     rb_store_opening_free(store);
     rb_store_writing_free(store);
+    rb_store_stage_free(store);
     free_segments(store);
     for (int i = 0; i < 3; i++) {
         home->disk_bytes -= store->slots[i].file_bytes;

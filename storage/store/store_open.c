@@ -13,11 +13,15 @@
  *    durable, so its existence tells the next opening that this was done.
  * 4. Damaged slots are renamed, durably, before anything is written. Files that no checkpoint lists
  *    are removed, or renamed if damage was found.
+ * 5. With a marked checkpoint (msgstage.h) the log may name places in any file: none is cut, and none
+ *    is removed before both checkpoints are replaced. The last one may end with records that the index
+ *    lacks, so it is treated as one with void records (store_stage.c).
  */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "ringbus/msgstage.h"
 #include "storage/store/store_opening.h"
 
 #define NAMES_BYTES (16u << 10)
@@ -223,6 +227,9 @@ static int newest_table(const struct store_opening *o)
 static enum rb_err choose(struct rb_msgstore *store)
 {
     struct store_opening *o = store->opening;
+    if (o->views[0].header.staged || o->views[1].header.staged) {
+        store->unstaged_slots = 0;
+    }
     o->chosen = newest_valid(o);
     if (o->chosen < 0) {
         if (o->serial_count > 0) {
@@ -384,6 +391,10 @@ static bool look_at_last(struct rb_msgstore *store)
 {
     struct store_segment *last =
         store->segment_count == 0 ? NULL : store->segments[store->segment_count - 1];
+    if (last != NULL && rb_msgstage_marked(store)) { /* invariant 5 */
+        last->exposed = true;
+        return false;
+    }
     if (last == NULL || last->missing ||
         last->bytes >= store->home->options.segment_bytes / 8 * 7) {
         return false;

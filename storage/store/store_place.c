@@ -3,7 +3,7 @@
  *
  * 1. The table of segments is ordered by first_seq; a sequence belongs to the last segment whose
  *    first_seq is not above it.
- * 2. Only store->open and store->target have a tail. Its bytes up to `written` are on disk, those
+ * 2. In the table only store->open and store->target have a tail. Its bytes up to `written` are on disk, those
  *    up to flight_end are being written; neither change.
  * 3. behind_bytes is the sum of used - written of all blocks of file stores.
  */
@@ -278,6 +278,17 @@ static void shed_blocks(struct store_segment *segment)
     }
 }
 
+void rb_store_segment_bury(struct store_segment *segment)
+{
+    segment->dead = segment->sealed = true;
+    segment->tail = NULL;
+    segment->bytes = pad(segment->bytes); /* the unwritten part is not needed */
+    shed_blocks(segment);
+    rb_store_parts_shed(segment);
+    rb_list_append(&segment->store->dead, &segment->dead_link);
+    rb_store_wake(segment->store);
+}
+
 void rb_store_segment_die(struct store_segment *segment)
 {
     struct rb_msgstore *store = segment->store;
@@ -290,18 +301,12 @@ void rb_store_segment_die(struct store_segment *segment)
     store->target = store->target == segment ? NULL : store->target;
     store->moving = store->moving == segment ? NULL : store->moving;
     rb_list_remove(&segment->candidate);
-    segment->dead = segment->sealed = true;
     store->condemned_count -= segment->condemned;
     if (store->memory) {
         rb_store_segment_free(segment);
-        return;
+    } else {
+        rb_store_segment_bury(segment);
     }
-    segment->tail = NULL;
-    segment->bytes = pad(segment->bytes); /* the unwritten part is not needed */
-    shed_blocks(segment);
-    rb_store_parts_shed(segment);
-    rb_list_append(&store->dead, &segment->dead_link);
-    rb_store_wake(store);
 }
 
 void rb_store_segment_less(struct store_segment *segment, uint32_t cost)
@@ -438,8 +443,7 @@ uint32_t rb_store_put(struct store_segment *segment, const struct rb_message *me
     return offset;
 }
 
-void rb_store_put_done(struct store_segment *segment, uint32_t offset, uint32_t bytes,
-                       uint32_t cost)
+void rb_store_put_bytes(struct store_segment *segment, uint32_t offset, uint32_t bytes)
 {
     struct rb_msgstore *store = segment->store;
     struct store_block *block = segment->tail;
@@ -456,9 +460,20 @@ void rb_store_put_done(struct store_segment *segment, uint32_t offset, uint32_t 
     }
     block->used += bytes;
     segment->bytes = offset + bytes;
+}
+
+void rb_store_segment_more(struct store_segment *segment, uint32_t cost)
+{
     segment->live_bytes += cost;
     segment->live_count++;
-    store->live_bytes += cost;
+    segment->store->live_bytes += cost;
+}
+
+void rb_store_put_done(struct store_segment *segment, uint32_t offset, uint32_t bytes,
+                       uint32_t cost)
+{
+    rb_store_put_bytes(segment, offset, bytes);
+    rb_store_segment_more(segment, cost);
 }
 
 static uint32_t power_below(uint64_t value, uint32_t least)

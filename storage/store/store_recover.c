@@ -47,6 +47,8 @@ static void take_listed(struct rb_msgstore *store, const struct slot_view *view)
                     (size_t)view->header.table_bytes - skip - view->header.blob_bytes));
     struct checkpoint_segment before = { 0 };
     uint32_t count = 0;
+    /* staged records may follow the last message */
+    uint64_t below = view->header.last_seq + (view->header.last_seq < UINT64_MAX);
     for (uint32_t i = 0; i < view->header.segment_count && count < r->count; i++) {
         struct checkpoint_segment entry;
         if (rb_checkpoint_read_segment(&reader, &before, &entry) != RB_OK) {
@@ -58,7 +60,7 @@ static void take_listed(struct rb_msgstore *store, const struct slot_view *view)
         }
         if (rb_store_serial_place(o, entry.serial) != UINT32_MAX) {
             r->files[count++] =
-                (struct scan_file){ entry.serial, entry.first_seq, entry.bytes, UINT64_MAX, true };
+                (struct scan_file){ entry.serial, entry.first_seq, entry.bytes, below, true };
         }
     }
     for (uint32_t i = count; i < r->count; i++) {

@@ -6,7 +6,7 @@ if dep_dpdk.found()
 endif
 
 # A message store in arrays, with the symbols of the real one. Whole, so that it comes before storage's.
-lib_msgstore_model_static = static_library('msgstoremodel', 'msgstore_model.c', 'msgstore_model_messages.c',
+lib_msgstore_model_static = static_library('msgstoremodel', 'msgstore_model.c', 'msgstore_model_messages.c', 'msgstore_model_stage.c',
   include_directories: [inc_public, inc_proto], dependencies: [lib_proto, lib_base])
 lib_msgstore_model = declare_dependency(link_whole: lib_msgstore_model_static,
   include_directories: [inc_public, include_directories('.')], dependencies: [lib_proto, lib_base])

@@ -11,16 +11,16 @@
  */
 #include "js/group/command.h"
 
-#include "ringbus/check.h"
+#include <string.h>
 
-#define HEAD_BYTES 36u
+#include "ringbus/check.h"
 
 size_t rb_command_bytes(const struct rb_command *command)
 {
-    return HEAD_BYTES + command->name.len + command->subject.len + command->text.len;
+    return RB_COMMAND_HEAD_BYTES + command->name.len + command->subject.len + command->text.len;
 }
 
-void rb_command_encode(const struct rb_command *command, uint8_t *out)
+uint8_t *rb_command_encode_head(const struct rb_command *command, uint8_t *out)
 {
     rb_assert(command->name.len <= UINT8_MAX && command->text.len <= UINT32_MAX &&
               command->header_len <= command->text.len);
@@ -36,13 +36,21 @@ void rb_command_encode(const struct rb_command *command, uint8_t *out)
     rb_write_u32(&writer, (uint32_t)command->text.len);
     rb_write_slice(&writer, command->name);
     rb_write_slice(&writer, command->subject);
-    rb_write_slice(&writer, command->text);
-    rb_assert(writer.ok && writer.at == writer.end);
+    rb_assert(writer.ok && writer.at + command->text.len == writer.end);
+    return writer.at;
+}
+
+void rb_command_encode(const struct rb_command *command, uint8_t *out)
+{
+    uint8_t *text = rb_command_encode_head(command, out);
+    if (command->text.len > 0) {
+        memcpy(text, command->text.ptr, command->text.len);
+    }
 }
 
 enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_command *ret_command)
 {
-    if (type < RB_COMMAND_PUBLISH || type > RB_COMMAND_SKIP || body.len < HEAD_BYTES) {
+    if (type < RB_COMMAND_PUBLISH || type > RB_COMMAND_SKIP || body.len < RB_COMMAND_HEAD_BYTES) {
         return RB_ERR_CORRUPT;
     }
     struct rb_command command = { .type = type };
@@ -56,7 +64,7 @@ enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_comm
     command.seq = rb_read_u64(&reader);
     command.value = rb_read_u64(&reader);
     size_t text_len = rb_read_u32(&reader);
-    size_t left = body.len - HEAD_BYTES;
+    size_t left = body.len - RB_COMMAND_HEAD_BYTES;
     if (reserved != 0 || name_len > left || text_len > left - name_len ||
         command.header_len > text_len) {
         return RB_ERR_CORRUPT;

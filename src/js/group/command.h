@@ -63,9 +63,11 @@ enum rb_command_flags {
 };
 #define RB_COMMAND_PAYLOAD_SHIFT 32
 
-/** Entries that the members of a group write for themselves. To an older server they are unknown
- * commands. */
+#define RB_COMMAND_HEAD_BYTES 36u
+
+/** Entries that a group writes for itself. To an older server they are unknown commands. */
 enum rb_js_own_entry {
+    RB_JS_ENTRY_STAGED = 253,  /* a PUBLISH whose body is in a segment (stage.h) */
     RB_JS_ENTRY_TERM = 254,    /* empty: the first record of a leader's term */
     RB_JS_ENTRY_MEMBERS = 255, /* rb_raft_members_decode */
 };
@@ -79,6 +81,8 @@ struct rb_command {
 size_t rb_command_bytes(const struct rb_command *command);
 /** Writes the command into out[rb_command_bytes()]. */
 void rb_command_encode(const struct rb_command *command, uint8_t *out);
+/** The same without the bytes of `text`; returns where they belong. */
+uint8_t *rb_command_encode_head(const struct rb_command *command, uint8_t *out);
 /** Slices of the command point into `body`. RB_ERR_CORRUPT: malformed. */
 RB_MUST_CHECK enum rb_err rb_command_decode(uint8_t type, struct rb_slice body,
                                             struct rb_command *ret_command);

@@ -77,9 +77,13 @@ static enum rb_err send(struct rb_js_group *group, struct rb_js_entry *entry, ui
     if (group_grows(entry->type) && group_has_to_wait(group, entry)) {
         return RB_ERR_FULL;
     }
-    enum rb_err err = (group_grows(entry->type) ? rb_wal_append : rb_wal_append_urgent)(
-        group->options.log, &entry->write, group->options.id, group->term, group->last + 1,
-        entry->type, rb_slice_of(entry->body, entry->body_bytes));
+    enum rb_err err =
+        group_has_staged(group, entry) ? rb_js_stage_send(group, entry) : RB_ERR_MISSING;
+    if (err == RB_ERR_MISSING) {
+        err = (group_grows(entry->type) ? rb_wal_append : rb_wal_append_urgent)(
+            group->options.log, &entry->write, group->options.id, group->term, group->last + 1,
+            entry->type, rb_slice_of(entry->body, entry->body_bytes));
+    }
     if (err != RB_OK) {
         return err;
     }
@@ -115,9 +119,9 @@ static void queue(struct rb_js_group *group, struct rb_js_entry *entry)
 }
 
 /* Sends a new entry to the log, or queues it; RB_ERR_FULL of the log is not an error here. */
-static enum rb_err first_send(struct rb_js_group *group, struct rb_js_entry *entry)
+static enum rb_err first_send(struct rb_js_group *group, struct rb_js_entry *entry, bool stages)
 {
-    if (group->options.log == NULL || group_has_members(group)) {
+    if (group->options.log == NULL || group_has_members(group) || stages) {
         queue(group, entry);
         group_want_turn(group);
         return RB_OK;
@@ -163,7 +167,8 @@ static enum rb_err propose(struct rb_js_group *group, const struct rb_command *c
     if (entry == NULL) {
         return RB_ERR_MEMORY;
     }
-    enum rb_err err = first_send(group, entry);
+    bool stages = group->stage != NULL && rb_js_stage_takes(group, entry);
+    enum rb_err err = first_send(group, entry, stages);
     if (err != RB_OK) {
         group_free(group, entry);
         return err == RB_ERR_INVALID ? RB_ERR_LIMIT : err; /* the log was opened with less */
@@ -171,6 +176,9 @@ static enum rb_err propose(struct rb_js_group *group, const struct rb_command *c
     rb_list_append(&group->pending, &entry->link);
     group->pending_count++;
     group->pending_bytes += entry->body_bytes;
+    if (stages) {
+        rb_js_stage_more(group);
+    }
     *ret_entry = entry;
     return RB_OK;
 }
@@ -273,6 +281,8 @@ void rb_js_group_stop(struct rb_js_group *group, enum rb_err err)
     group->stopped = true;
     group->paused = false;
     group->stopped_by = err;
+    group->stage =
+        NULL; /* the log may name its staged records, so they last as long as the store */
     if (group_has_members(group)) {
         rb_js_voters_stop(group->voters);
         return;
@@ -303,6 +313,7 @@ void rb_js_group_abandon(struct rb_js_group *group)
     group->stopped = true;
     group->paused = false;
     group->stopped_by = RB_ERR_CANCELED;
+    group->stage = NULL;
     if (group_has_members(group)) {
         rb_js_voters_abandon(group->voters);
         return;

@@ -34,6 +34,7 @@
 
 struct rb_js_entry;
 struct rb_js_group;
+struct rb_js_stage;
 struct rb_js_voters;
 
 /** Values of write->tag for writes to the log. */
@@ -101,10 +102,11 @@ struct rb_js_group {
     bool held;                           /* new commands stay in the queue */
     struct rb_js_entry *suspended_entry; /* of that command, while it is applied */
     uint32_t backlog_count; /* entries that became durable meanwhile, first in `pending` */
-    /* `unsent` waits for the log's writes; rb_js_group_turn() can do nothing before */
+    /* `unsent` waits for the disk's writes; rb_js_group_turn() can do nothing before */
     bool log_busy;
     enum rb_err stopped_by;
     struct rb_js_voters *voters; /* of a group of several members; NULL: this one is alone */
+    struct rb_js_stage *stage;   /* stage.h; NULL: all commands are logged whole */
 };
 
 void rb_js_group_init(struct rb_js_group *group, const struct rb_js_group_options *options);

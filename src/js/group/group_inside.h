@@ -10,12 +10,16 @@
 
 #define RB_JS_RECORD_BYTES 40u /* bytes that the log adds to a command */
 
+struct rb_msgstage;
+
 struct rb_js_entry {
     struct rb_list link; /* in group->pending */
     struct rb_wal_write write;
     struct rb_js_group *group;
     struct rb_js_waiter *waiter; /* may be &replier.waiter; NULL: no waiter */
     struct rb_js_replier replier;
+    struct rb_msgstage
+        *staged;    /* its message in the store, while group->stage is set; NULL: none */
     uint64_t index; /* 0: not in the log yet */
     uint64_t proposed_ns;
     uint64_t sent_ns;           /* when it went to a log with a pace; 0: not yet */
@@ -27,6 +31,26 @@ struct rb_js_entry {
     bool kept;      /* the same: the group's tail has it (tail.c) */
     uint8_t body[]; /* the command, then the reply subject */
 };
+
+/* stage.c; only while group->stage is set */
+/** True if a new entry is to be queued, and rb_js_stage_more() called when it is pending. */
+bool rb_js_stage_takes(struct rb_js_group *group, const struct rb_js_entry *entry);
+void rb_js_stage_more(struct rb_js_group *group);
+/**
+ * Offers the place of a staged entry to the log. RB_ERR_FULL also while its record is not durable;
+ * RB_ERR_MISSING: it is to be logged whole.
+ */
+RB_MUST_CHECK enum rb_err rb_js_stage_send(struct rb_js_group *group, struct rb_js_entry *entry);
+/** Call before an entry leaves `pending`. */
+void rb_js_stage_unlink(struct rb_js_group *group, const struct rb_js_entry *entry);
+/** Call before a staged entry is freed. */
+void rb_js_stage_end(struct rb_js_group *group, struct rb_js_entry *entry);
+
+static inline bool group_has_staged(const struct rb_js_group *group,
+                                    const struct rb_js_entry *entry)
+{
+    return __builtin_expect(group->stage != NULL, 0) && entry->staged != NULL;
+}
 
 /* Most groups have one; the compiler takes a pointer for set. */
 static inline bool group_has_members(const struct rb_js_group *group)
@@ -59,6 +83,9 @@ static inline struct rb_js_entry *group_next(struct rb_js_group *group, struct r
 
 static inline void group_unlink(struct rb_js_group *group, struct rb_js_entry *entry)
 {
+    if (__builtin_expect(group->stage != NULL, 0)) {
+        rb_js_stage_unlink(group, entry);
+    }
     rb_list_remove(&entry->link);
     group->pending_count--;
     group->pending_bytes -= entry->body_bytes;
@@ -76,6 +103,9 @@ static inline bool group_grows(uint8_t type)
 
 static inline void group_free(struct rb_js_group *group, struct rb_js_entry *entry)
 {
+    if (group_has_staged(group, entry)) {
+        rb_js_stage_end(group, entry);
+    }
     rb_js_pools_give(group->options.pools, entry, entry->bytes);
 }
 
@@ -111,6 +141,7 @@ static inline struct rb_js_entry *group_new_entry(struct rb_js_group *group, uin
     }
     entry->group = group;
     entry->waiter = NULL;
+    entry->staged = NULL;
     entry->index = 0;
     entry->proposed_ns = group->options.commit_ns == NULL ? 0 : rb_env_now(group->options.env);
     entry->body_bytes = (uint32_t)body_bytes;

@@ -399,6 +399,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     rb_list_init(&js->duties);
     rb_list_init(&js->close_left);
     rb_list_init(&js->close_begun);
+    rb_js_staging_init(js);
     rb_js_pools_init(&js->pools, js->budget);
     rb_zones_init(&js->zones, js->budget);
     rb_js_begin(js, rb_env_now(js->env));
@@ -427,6 +428,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
         .env = js->env,
         .budget = js->budget,
         .cache_bytes = js->settings->cache_bytes == 0 ? CACHE_BYTES : js->settings->cache_bytes,
+        .segment_bytes = js->settings->segment_bytes,
         .index_bytes = js->settings->index_bytes,
     };
     enum rb_err err =

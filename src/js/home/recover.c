@@ -298,6 +298,7 @@ static void finish(struct rb_js *js)
                  * shorter than it. For others, a checkpoint after a long replay avoids a second
                  * one. */
                 rb_js_checkpoint(stream, stream->inside->damaged);
+                (void)rb_js_staging_end(stream);
             }
         }
     }

@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "js/group/saved.h"
+#include "js/group/stage.h"
 #include "js/group/voters.h"
 #include "js/home/home_inside.h"
 #include "js/stream/stream_inside.h"
@@ -18,6 +19,7 @@
 
 #define READ_BYTES (512u << 10)
 #define READ_BYTES_MAX (48u << 20)
+#define STAGED_BYTES (1u << 20) /* read from segments in one turn, or one message */
 
 static bool need_bytes(struct rb_js *js, struct rb_js_piece *piece, uint32_t bytes)
 {
@@ -300,7 +302,8 @@ static void pass_lost(struct rb_js_recovery *job)
             rb_wal_lost(job->js->log, job->info.id, group->applied + 1, &type))) {
         rb_js_group_pass(group, group->applied + 1);
         job->lost_count++;
-        if (type != 0 && type != RB_COMMAND_PUBLISH && type != RB_COMMAND_BATCH) {
+        if (type != 0 && type != RB_COMMAND_PUBLISH && type != RB_COMMAND_BATCH &&
+            type != RB_JS_ENTRY_STAGED) {
             continue;
         }
         struct rb_msgstore_state state;
@@ -471,23 +474,63 @@ static void mend_record(struct rb_js_recovery *job, struct rb_slice body)
     }
 }
 
+/* A message whose body is damaged keeps its sequence and its size, so that later commands have the
+ * effects that they had. */
+static enum rb_err replay_staged(struct rb_js_stream *stream, const struct rb_wal_record *staged)
+{
+    struct rb_js_pools *pools = &stream->account->js->pools;
+    struct rb_js_unstaged found;
+    enum rb_err err = rb_js_stage_read(pools, stream->store, staged, &found);
+    if (err != RB_OK) {
+        return err;
+    }
+    struct rb_wal_record record = *staged;
+    struct rb_msgstore_state before;
+    record.type = RB_COMMAND_PUBLISH;
+    record.body = rb_slice_of(found.body, found.body_bytes);
+    rb_msgstore_state(stream->store, &before);
+    err = rb_js_group_replay(&stream->group, &record);
+    if (found.lost) {
+        rb_msgstage_lose(stream->store, before.last_seq + 1);
+    }
+    rb_js_pools_give(pools, found.body, found.body_bytes);
+    return err;
+}
+
+/* How many of the entries are applied in this turn; the others are read once more. */
+static uint32_t count_for_turn(const struct rb_wal_read *read)
+{
+    uint32_t count = 0;
+    for (uint64_t bytes = 0; count < read->record_count && bytes < STAGED_BYTES; count++) {
+        bytes += rb_js_stage_bytes(&read->records[count]);
+    }
+    return count;
+}
+
 /* Applies entries while the next ones are being read. */
 static void replay(struct rb_js_recovery *job, const struct rb_wal_read *read)
 {
-    uint64_t next = read->index + read->record_count;
+    uint32_t count = count_for_turn(read);
+    uint64_t next = read->index + count;
     if (next <= job->info.last) {
         /* after an error: tried again when these are applied, and the error is handled then */
         (void)!try_read(job, next);
     }
-    for (uint32_t i = 0; i < read->record_count; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         struct rb_js_group *group = &job->stream->group;
         if (read->records[i].index <= job->unsure_until && names_sequences(&read->records[i])) {
             rb_js_group_pass(group, read->records[i].index);
             job->lost_count++;
             continue;
         }
-        enum rb_err err = rb_js_group_replay(group, &read->records[i]);
+        enum rb_err err = read->records[i].type == RB_JS_ENTRY_STAGED
+                              ? replay_staged(job->stream, &read->records[i])
+                              : rb_js_group_replay(group, &read->records[i]);
         job->js->start->done++;
+        if (err != RB_OK && err != RB_ERR_CORRUPT) {
+            end_unreadable(job, read->records[i].index, err);
+            return;
+        }
         if (err != RB_OK) {
             char why[160];
             (void)snprintf(why, sizeof(why), "entry %llu of its log is not known to this version",

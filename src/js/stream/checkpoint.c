@@ -6,6 +6,7 @@
  *   bounds the writing;
  * - when its entries keep the log's oldest file from being reused: from PINNED_FILES_CHEAP files on
  *   when that costs little, from PINNED_FILES on in any case;
+ * - when it begins and ends to stage large messages (staging.c);
  * - at the end.
  * The state of a stream beside its messages may be long; then it is written in slices, and
  * meanwhile no command is applied. The log drops entries up to the checkpoint before the newest
@@ -165,14 +166,18 @@ enum rb_err rb_js_checkpoint_view(struct rb_js_stream *stream, struct rb_js_vote
     return RB_OK;
 }
 
+static bool failed_lately(const struct rb_js_stream *stream)
+{
+    uint64_t failed_ns = stream->inside->checkpoint_failed_ns;
+    return failed_ns != 0 && stream->account->js->now_ns < failed_ns + RETRY_NS;
+}
+
 /* Called with every command, so it has to be cheap. */
 static bool is_worth_it(struct rb_js_stream *stream)
 {
     struct rb_js_stream_inside *inside = stream->inside;
     uint64_t log_bytes = stream->group.log_bytes;
-    uint64_t failed_ns = inside->checkpoint_failed_ns;
-    if (log_bytes < LOG_BYTES || log_bytes < inside->look_bytes ||
-        (failed_ns != 0 && stream->account->js->now_ns < failed_ns + RETRY_NS)) {
+    if (log_bytes < LOG_BYTES || log_bytes < inside->look_bytes || failed_lately(stream)) {
         return false;
     }
     inside->look_bytes = log_bytes + LOOK_BYTES;
@@ -186,6 +191,13 @@ void rb_js_checkpoint(struct rb_js_stream *stream, bool force)
     }
     if (may_begin(stream) && (force || is_worth_it(stream))) {
         begin(stream);
+    }
+}
+
+void rb_js_checkpoint_unless_failed(struct rb_js_stream *stream)
+{
+    if (!failed_lately(stream)) {
+        rb_js_checkpoint(stream, true);
     }
 }
 
@@ -242,6 +254,7 @@ void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_ev
         inside->checkpoint_again = false;
         rb_js_checkpoint(stream, true);
     }
+    rb_js_staging_step(stream);
 }
 
 void rb_js_viewed(struct rb_js_stream *stream, enum rb_err err)
@@ -322,6 +335,9 @@ void rb_js_checkpoint_timer(struct rb_js *js)
     }
     if (!js->closing && js->disk_full) {
         give_back(js);
+    }
+    if (!js->closing) {
+        rb_js_stagings_timer(js);
     }
     rb_js_room_ask(js);
     rb_js_pools_trim(&js->pools);

@@ -1,6 +1,6 @@
 /* grow.c - a stream that is alone becomes the first of several replicas, and serves meanwhile.
  *
- *   RECORD: read from the log --> SECOND, FIRST copy written with the group's number
+ *   RECORD: staging ends, the record is read from the log --> SECOND, FIRST copy written with the group's number
  *   --> DRAIN: new commands wait in the queue until no write is in flight --> the group is one of
  *   several, has this member only, leads as before, and takes the queue
  *
@@ -22,8 +22,6 @@
 #include "js/consumer/consumer.h"
 #include "js/group/voters.h"
 #include "js/stream/stream_inside.h"
-
-#define RETRY_NS UINT64_C(1000000000) /* wait after a checkpoint that failed */
 
 #define CHECKPOINTS_MAX 4u /* two are needed */
 
@@ -301,10 +299,7 @@ bool rb_js_replica_may_add(struct rb_js_stream *stream)
         inside->grown_index = 0;
         return true;
     }
-    uint64_t failed_ns = inside->checkpoint_failed_ns;
-    if (failed_ns == 0 || failed_ns + RETRY_NS < stream->account->js->now_ns) {
-        rb_js_checkpoint(stream, true);
-    }
+    rb_js_checkpoint_unless_failed(stream);
     return false;
 }
 
@@ -317,7 +312,7 @@ static enum rb_err step(struct rb_js_stream *stream)
         return err == RB_OK ? write_record(stream, 1) : err;
     }
     case RECORD:
-        return read_record(stream);
+        return rb_js_staging_end(stream) ? read_record(stream) : RB_ERR_BUSY;
     case SECOND:
         return write_record(stream, 1);
     case FIRST:

@@ -242,7 +242,12 @@ static void take_message(struct rb_js_stream *stream, struct rb_slice subject,
         .type = RB_COMMAND_PUBLISH, .subject = subject, .text = payload, .header_len = header_len
     };
     enum rb_err err = may_propose(stream);
+    const struct rb_js *js = stream->account->js;
     if (err == RB_OK) {
+        if (payload.len >= js->stage_message_bytes &&
+            stream->group.pending_bytes >= js->stage_backlog_bytes) {
+            rb_js_staging_use(stream);
+        }
         rb_js_stream_stamp(stream, &command);
         bool answer = reply.len > 0 && !stream->config->no_ack;
         err = answer ? rb_js_group_propose_reply(&stream->group, &command, published, stream, reply)

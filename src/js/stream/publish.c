@@ -659,7 +659,7 @@ void rb_js_publish_apply(struct rb_js_stream *stream, const struct rb_command *c
     struct rb_js_headers headers;
     rb_js_headers_scan(rb_slice_of(command->text.ptr, command->header_len), &headers);
     (void)rb_js_stream_clock(stream, command);
-    rb_counter_add(&stream->account->js->stats.publishes, 1);
+    rb_counter_add(&stream->account->js->stats.publishes, !stream->account->hidden);
     if ((command->flags & RB_COMMAND_FAST) != 0) {
         rb_js_fast_apply(stream, command, &headers, outcome);
     } else if ((command->flags & RB_COMMAND_KEEP_SEQ) != 0) {

@@ -252,6 +252,7 @@ static void free_inside(struct rb_js_stream *stream)
     rb_js_sources_free(stream);
     rb_js_expiry_deinit(&inside->expiry);
     rb_js_grow_free(stream);
+    rb_js_staging_free(stream);
     rb_free(js->budget, (void *)(uintptr_t)inside->replica.ptr, inside->replica.len);
     rb_free(js->budget, inside->gone, inside->gone_cap * sizeof(*inside->gone));
     rb_free(js->budget, inside, sizeof(*inside));
@@ -309,11 +310,15 @@ static enum rb_err fill(struct rb_js_stream *stream, const struct rb_js_stream_c
 
 /* Messages that are not in their segment yet stay in memory, so further commands wait until they
  * are. */
-static bool stores_are_behind(const void *owner)
+static bool stores_are_behind(const struct rb_msgstore_home *home)
 {
-    const struct rb_msgstore_home *home =
-        ((const struct rb_js_stream *)owner)->account->js->store_home;
     return rb_msgstore_home_pressure(home) && !rb_msgstore_home_full(home);
+}
+
+static bool must_wait(const void *owner)
+{
+    const struct rb_js_stream *stream = owner;
+    return stores_are_behind(stream->account->js->store_home) || rb_js_staging_holds(stream);
 }
 
 enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uint64_t created_ns,
@@ -372,7 +377,7 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
         .id = group,
         .owner = stream,
         .apply = rb_js_stream_apply,
-        .must_wait = memory ? NULL : stores_are_behind,
+        .must_wait = memory ? NULL : must_wait,
         .pending_max = js->settings->max_buffered_msgs,
         .pending_bytes_max = js->settings->max_buffered_bytes,
     };
@@ -400,7 +405,7 @@ void rb_js_stream_be_durable(struct rb_js_stream *stream)
     stream->in_memory = options->lazy = false;
     options->log = js->log;
     options->pace = &js->pace;
-    options->must_wait = stores_are_behind;
+    options->must_wait = must_wait;
 }
 
 enum rb_err rb_js_stream_open_store(struct rb_js_stream *stream)

@@ -176,9 +176,10 @@ struct rb_js_stream_inside {
     struct rb_slice replica; /* replica.c: its group's number, first members; empty: it is alone */
     struct rb_js_growth *growth; /* grow.c: it becomes a replica; NULL: it does not */
     struct rb_js_spill *spill; /* spill.c: its messages are copied into files; NULL: they are not */
-    uint64_t grown_index;      /* grow.c: the last command that was applied before that; 0: saved */
-    uint64_t store_id;         /* of the directory of its store; 0: not opened yet */
-    uint64_t snapshot_ns;      /* when it got its last one; 0: none since the start */
+    struct rb_js_staging *staging; /* staging.c; NULL: it is OFF */
+    uint64_t grown_index; /* grow.c: the last command that was applied before that; 0: saved */
+    uint64_t store_id;    /* of the directory of its store; 0: not opened yet */
+    uint64_t snapshot_ns; /* when it got its last one; 0: none since the start */
     struct rb_list damaged_link; /* in js->snapshots: messages are looked for in other replicas */
     struct rb_js_voters_point *view_point; /* where a view of the store is; lent by its reader */
     /* the store's figures as last added to the sums of account and server */
@@ -629,10 +630,26 @@ void rb_js_recover_orphan(struct rb_js *js, struct rb_js_store_owner *owner,
 bool rb_js_home_idle(const struct rb_js *js);
 void rb_js_home_deinit(struct rb_js *js);
 
+/* staging.c */
+void rb_js_staging_init(struct rb_js *js);
+/** Call when a large message comes while many wait: begins to stage, or goes on with it. */
+void rb_js_staging_use(struct rb_js_stream *stream);
+/** Call after a checkpoint. */
+void rb_js_staging_step(struct rb_js_stream *stream);
+/** True if publishes are to wait for it to begin. */
+bool rb_js_staging_holds(const struct rb_js_stream *stream);
+/** Begins to end it. True: it is OFF. */
+bool rb_js_staging_end(struct rb_js_stream *stream);
+/** Once a second. */
+void rb_js_stagings_timer(struct rb_js *js);
+void rb_js_staging_free(struct rb_js_stream *stream);
+
 /* checkpoint.c */
 void rb_js_checkpoint_timer(struct rb_js *js);
 /** Begins a checkpoint if it is due; `force`: in any case. */
 void rb_js_checkpoint(struct rb_js_stream *stream, bool force);
+/** Forces one, unless one has failed in the last seconds. */
+void rb_js_checkpoint_unless_failed(struct rb_js_stream *stream);
 void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_event *event);
 void rb_js_saving_init(struct rb_js_saving *saving);
 /**

@@ -70,7 +70,7 @@ struct rb_monitor_shard {
     uint64_t slow_routes, stale_routes, broken_frames;
     uint64_t memory_used_bytes, memory_limit_bytes;                   /* limit 0: none */
     const struct rb_histogram *turn_ns, *delivery_ns, *pending_bytes; /* NULL: not measured */
-    uint64_t js_publishes, js_refused, js_delivered, js_redelivered, js_consumer_acks;
+    uint64_t js_publishes, js_staged, js_refused, js_delivered, js_redelivered, js_consumer_acks;
     uint64_t log_batches, log_records, log_bytes, log_carried, log_files;
     uint64_t index_bytes, index_limit_bytes, index_loads; /* of message stores */
     bool has_port;                                        /* a DPDK port belongs to this shard */

@@ -137,6 +137,7 @@ static void fill_jetstream(const struct rb_jetstream_part *part, struct rb_monit
         out->js_publishes += rb_counter_get(&js->stats.publishes);
         out->js_refused += rb_counter_get(&js->stats.refused);
         out->js_delivered += rb_counter_get(&js->stats.delivered);
+        out->js_staged += rb_counter_get(&js->stats.staged);
         out->js_redelivered += rb_counter_get(&js->stats.redelivered);
         out->js_consumer_acks += rb_counter_get(&js->stats.consumer_acks);
         if (i == 0) {

@@ -17,7 +17,7 @@ static void report(const void *totals)
            "deliveries (%llu again), %llu acks confirmed, %llu power cuts, %llu kills, %llu "
            "closes, %llu cut while "
            "starting, %llu starts on a full disk, %llu holds, %llu flips, %llu streams offline, "
-           "%llu unreadable\n",
+           "%llu unreadable, %llu staged\n",
            (unsigned long long)t->sessions, (unsigned long long)t->publishes,
            (unsigned long long)t->confirmed, (unsigned long long)t->refused,
            (unsigned long long)t->changes, (unsigned long long)t->deliveries,
@@ -25,7 +25,8 @@ static void report(const void *totals)
            (unsigned long long)t->cuts, (unsigned long long)t->kills, (unsigned long long)t->closes,
            (unsigned long long)t->early, (unsigned long long)t->full_starts,
            (unsigned long long)t->holds, (unsigned long long)t->flips,
-           (unsigned long long)t->offline, (unsigned long long)t->unreadable);
+           (unsigned long long)t->offline, (unsigned long long)t->unreadable,
+           (unsigned long long)t->staged);
 }
 
 int main(int argc, char **argv)

@@ -254,6 +254,7 @@ static void end(struct run *r, enum trouble trouble)
 {
     struct rb_wal_stats stats;
     rb_wal_stats(r->rig.js->log, &stats);
+    r->totals->staged += rb_counter_get(&r->rig.js->stats.staged);
     bool closes =
         !r->held && trouble != WRITES_STUCK && !stats.stopped && seed_chance(&r->seed, 350);
     if (closes && trouble == SMALL_DISK) { /* somebody makes room: all goes on by itself */
@@ -324,6 +325,11 @@ bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *r
     js_rig_init(&r->rig, seed ^ 0x5EED);
     rb_chores_cut_short(&r->rig.core.chores, seed);
     r->rig.turn_steps_max = TURN_STEPS_MAX;
+    if (seed * UINT64_C(0x9E3779B97F4A7C15) >> 63 == 1) { /* half, none of which compress */
+        r->rig.settings.segment_bytes = 64u << 10;
+        r->rig.settings.stage_message_bytes = 120;
+        r->rig.settings.stage_backlog_bytes = 1 + (uint32_t)(seed % 3);
+    }
     draw_plan(r);
     js_rig_listen(&r->rig, "_INBOX.sim.>");
     js_rig_listen(&r->rig, "push.*");

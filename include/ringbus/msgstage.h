@@ -1,0 +1,68 @@
+/* msgstage.h - messages that are written to their segment before they are appended, so that the log
+ * needs only their place (docs/storage.md).
+ *
+ *   want() -> two checkpoints -> ready()
+ *   put() -> WRITING -> DURABLE: the log may name its place -> rb_msgstore_append() -> end()
+ *
+ * 1. put() guesses the sequence: the one after the last message that was appended or put.
+ * 2. rb_msgstore_append() takes the oldest staged record in place of a copy if it gets the same
+ *    message: sequence, time, and the slices that put() got. Any other append, or the end() of a
+ *    record that was not taken, makes all staged records void. Their messages are appended as usual.
+ * 3. A place that was DURABLE stays readable by read(), also when its record is void and after a
+ *    power cut, until both checkpoints were begun after end().
+ * 4. Checkpoints that are begun while staging is wanted, or while a record has not ended, are marked.
+ *    A store with a marked checkpoint is opened without cutting or removing files.
+ */
+#pragma once
+
+#include "ringbus/msgstore.h"
+
+struct rb_msgstage;
+
+enum rb_msgstage_state {
+    RB_MSGSTAGE_WRITING, /* a poll of the store's home ends this */
+    RB_MSGSTAGE_DURABLE,
+    RB_MSGSTAGE_FAILED, /* void, or the disk did not take it: do not name its place */
+};
+
+struct rb_msgstage_place {
+    uint64_t serial, checksum; /* of the segment; of the record */
+    uint32_t offset;
+    uint32_t subject_bytes, payload_bytes;
+};
+
+/** Rule 4. Only for file stores. */
+void rb_msgstage_want(struct rb_msgstore *store, bool wanted);
+/** True if staging is wanted and both checkpoints are marked. */
+bool rb_msgstage_ready(const struct rb_msgstore *store);
+/** False: no checkpoint is marked, so no replay reads a place. */
+bool rb_msgstage_marked(const struct rb_msgstore *store);
+/** True while a record has not ended. */
+bool rb_msgstage_busy(const struct rb_msgstore *store);
+
+/**
+ * Copies a message to the end of the store; message->seq is ignored. *ret_staged is valid until
+ * end(), or until the store is closed; the addresses of the message's slices stay the caller's for as long.
+ * RB_ERR_BUSY: not ready, or void records have not ended, or the home is under pressure, or the
+ * store compresses; RB_ERR_INVALID; RB_ERR_MEMORY.
+ */
+RB_MUST_CHECK enum rb_err rb_msgstage_put(struct rb_msgstore *store,
+                                          const struct rb_message *message,
+                                          struct rb_msgstage **ret_staged);
+enum rb_msgstage_state rb_msgstage_state(const struct rb_msgstage *staged);
+struct rb_msgstage_place rb_msgstage_place(const struct rb_msgstage *staged);
+/** Call when the message was appended, or never will be. False: its record was not taken. */
+bool rb_msgstage_end(struct rb_msgstage *staged);
+
+/**
+ * After a restart: reads the payload at a place into payload[place->payload_bytes]. Waits for the
+ * disk. RB_ERR_CORRUPT: it was erased, or is damaged, which a DAMAGED event says. RB_ERR_IO,
+ * RB_ERR_LIMIT, RB_ERR_MEMORY: a later attempt may succeed.
+ */
+RB_MUST_CHECK enum rb_err rb_msgstage_read(struct rb_msgstore *store,
+                                           const struct rb_msgstage_place *place, uint8_t *payload);
+/**
+ * Call right after `seq` was appended with a substitute for a payload that could not be read: the
+ * message counts like any other, and rb_msgstore_get() returns RB_ERR_CORRUPT for it.
+ */
+void rb_msgstage_lose(struct rb_msgstore *store, uint64_t seq);

@@ -1,0 +1,197 @@
+/* stage.c - see stage.h.
+ *
+ *   entry: serial (8), checksum (8), offset (4), bytes of the payload (4), the command without the
+ *          payload's body
+ *
+ * 1. The store takes staged records in order, so all messages that wait before a large one are staged
+ *    too, whether or not the log has them. Each large proposal goes on with that for a bounded time.
+ * 2. A message that is refused spoils the sequences of the staged ones behind it, which are then
+ *    written twice. Staging pauses after that.
+ * 3. A staged message waits for three writes in a row, not for one. So staging is for publishers that
+ *    do not wait: it begins with a backlog, and outlasts it a little, since their pace is uneven.
+ */
+#include "js/group/stage.h"
+
+#include "js/group/group_inside.h"
+
+#define PLACE_BYTES 24u
+#define HEADERS_MAX 2048u       /* a message with more is logged whole */
+#define ENTRIES_MAX 256u        /* invariant 1: looked at for one proposal, */
+#define BYTES_MORE (512u << 10) /* and copied beyond its own size */
+#define PAUSE_BACKLOGS 128u
+#define CREDIT_BACKLOGS 32u
+
+/* ---- staging ---- */
+
+static struct rb_command command_of(const struct rb_js_entry *entry)
+{
+    struct rb_command command;
+    enum rb_err err =
+        rb_command_decode(entry->type, rb_slice_of(entry->body, entry->body_bytes), &command);
+    rb_assert(err == RB_OK);
+    return command;
+}
+
+/* False: nothing behind it can be staged for now. */
+static bool stage_entry(struct rb_js_stage *stage, struct rb_js_entry *entry)
+{
+    if (entry->applied || entry->type != RB_COMMAND_PUBLISH) {
+        return entry->applied ||
+               (entry->type != RB_COMMAND_BATCH && entry->type != RB_COMMAND_SKIP);
+    }
+    struct rb_command command = command_of(entry);
+    struct rb_message message = {
+        .time_ns = command.time_ns > *stage->clock_ns ? command.time_ns : *stage->clock_ns,
+        .subject = command.subject,
+        .payload = command.text,
+        .header_len = command.header_len,
+    };
+    uint8_t unforeseen = RB_COMMAND_KEEP_SEQ | RB_COMMAND_NO_ROOM | RB_COMMAND_OVER_ACCOUNT;
+    return (command.flags & unforeseen) == 0 &&
+           rb_msgstage_put(stage->store, &message, &entry->staged) == RB_OK;
+}
+
+/* False: nothing was left. */
+static bool spend(uint64_t *left, uint64_t bytes)
+{
+    bool had = *left > 0;
+    *left -= bytes < *left ? bytes : *left;
+    return had;
+}
+
+bool rb_js_stage_takes(struct rb_js_group *group, const struct rb_js_entry *entry)
+{
+    struct rb_js_stage *stage = group->stage;
+    if (entry->type != RB_COMMAND_PUBLISH || entry->body_bytes < stage->message_bytes ||
+        group->no_space) {
+        return false;
+    }
+    if (spend(&stage->pause_bytes, entry->body_bytes)) {
+        return false;
+    }
+    if (group->pending_bytes >= stage->backlog_bytes) { /* invariant 3 */
+        stage->credit_bytes = CREDIT_BACKLOGS * stage->backlog_bytes;
+    }
+    return spend(&stage->credit_bytes, entry->body_bytes);
+}
+
+void rb_js_stage_more(struct rb_js_group *group)
+{
+    struct rb_js_stage *stage = group->stage;
+    uint64_t bytes = 0, bytes_max = group_entry_of(group->pending.prev)->body_bytes + BYTES_MORE;
+    struct rb_js_entry *entry =
+        stage->last == NULL ? group_entry_of(group->pending.next) : group_next(group, stage->last);
+    for (uint32_t count = 0;
+         entry != NULL && count < ENTRIES_MAX && bytes < bytes_max && stage_entry(stage, entry);
+         count++, entry = group_next(group, entry)) {
+        bytes += entry->body_bytes;
+        stage->last = entry;
+    }
+}
+
+void rb_js_stage_unlink(struct rb_js_group *group, const struct rb_js_entry *entry)
+{
+    struct rb_js_stage *stage = group->stage;
+    if (stage->last == entry) {
+        struct rb_list *before = entry->link.prev;
+        stage->last = before == &group->pending ? NULL : group_entry_of(before);
+    }
+}
+
+void rb_js_stage_end(struct rb_js_group *group, struct rb_js_entry *entry)
+{
+    if (!rb_msgstage_end(entry->staged)) { /* invariant 2 */
+        group->stage->pause_bytes = PAUSE_BACKLOGS * group->stage->backlog_bytes;
+    }
+}
+
+/* ---- the log's entry ---- */
+
+enum rb_err rb_js_stage_send(struct rb_js_group *group, struct rb_js_entry *entry)
+{
+    struct rb_command command = command_of(entry);
+    enum rb_msgstage_state state = rb_msgstage_state(entry->staged);
+    if (state == RB_MSGSTAGE_FAILED || entry->body_bytes < group->stage->message_bytes ||
+        command.header_len > HEADERS_MAX) {
+        return RB_ERR_MISSING;
+    }
+    if (state == RB_MSGSTAGE_WRITING) {
+        return RB_ERR_FULL;
+    }
+    uint8_t body[PLACE_BYTES + RB_COMMAND_HEAD_BYTES + UINT8_MAX + RB_MSGSTORE_SUBJECT_MAX +
+                 HEADERS_MAX];
+    struct rb_msgstage_place place = rb_msgstage_place(entry->staged);
+    struct rb_writer writer = rb_writer_over(body, PLACE_BYTES);
+    rb_write_u64(&writer, place.serial);
+    rb_write_u64(&writer, place.checksum);
+    rb_write_u32(&writer, place.offset);
+    rb_write_u32(&writer, place.payload_bytes);
+    command.text.len = command.header_len;
+    rb_command_encode(&command, body + PLACE_BYTES);
+    enum rb_err err = rb_wal_append(group->options.log, &entry->write, group->options.id,
+                                    group->term, group->last + 1, RB_JS_ENTRY_STAGED,
+                                    rb_slice_of(body, PLACE_BYTES + rb_command_bytes(&command)));
+    rb_counter_add(group->stage->sent, err == RB_OK);
+    return err;
+}
+
+static enum rb_err decode(struct rb_slice body, struct rb_msgstage_place *ret_place,
+                          struct rb_command *ret_command)
+{
+    struct rb_reader reader = rb_reader_over(body);
+    struct rb_msgstage_place place;
+    struct rb_command command;
+    place.serial = rb_read_u64(&reader);
+    place.checksum = rb_read_u64(&reader);
+    place.offset = rb_read_u32(&reader);
+    place.payload_bytes = rb_read_u32(&reader);
+    if (!rb_reader_ok(&reader) ||
+        rb_command_decode(RB_COMMAND_PUBLISH, rb_read_slice(&reader, body.len - PLACE_BYTES),
+                          &command) != RB_OK ||
+        command.subject.len > RB_MSGSTORE_SUBJECT_MAX || command.text.len != command.header_len ||
+        command.header_len > place.payload_bytes || place.payload_bytes > RB_MSGSTORE_BYTES_MAX) {
+        return RB_ERR_CORRUPT;
+    }
+    place.subject_bytes = (uint32_t)command.subject.len;
+    *ret_place = place;
+    *ret_command = command;
+    return RB_OK;
+}
+
+uint64_t rb_js_stage_bytes(const struct rb_wal_record *record)
+{
+    struct rb_msgstage_place place;
+    struct rb_command command;
+    return record->type == RB_JS_ENTRY_STAGED && decode(record->body, &place, &command) == RB_OK
+               ? place.payload_bytes
+               : 0;
+}
+
+enum rb_err rb_js_stage_read(struct rb_js_pools *pools, struct rb_msgstore *store,
+                             const struct rb_wal_record *record,
+                             struct rb_js_unstaged *ret_unstaged)
+{
+    struct rb_msgstage_place place;
+    struct rb_command command;
+    if (decode(record->body, &place, &command) != RB_OK) {
+        return RB_ERR_CORRUPT;
+    }
+    struct rb_slice headers = command.text;
+    command.text.len = place.payload_bytes;
+    size_t bytes = rb_command_bytes(&command);
+    uint8_t *body = rb_js_pools_take(pools, bytes);
+    if (body == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    uint8_t *payload = rb_command_encode_head(&command, body);
+    enum rb_err err = rb_msgstage_read(store, &place, payload);
+    if (err == RB_ERR_CORRUPT) {
+        memset(payload, 0, place.payload_bytes);
+        memcpy(payload, headers.ptr, headers.len);
+    } else if (err != RB_OK) {
+        rb_js_pools_give(pools, body, bytes);
+        return err;
+    }
+    *ret_unstaged = (struct rb_js_unstaged){ body, bytes, err == RB_ERR_CORRUPT };
+    return RB_OK;
+}

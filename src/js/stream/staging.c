@@ -1,0 +1,173 @@
+/* staging.c - decides when a stream writes large messages only to its segments (js/group/stage.h).
+ *
+ *   OFF --large messages queue up--> MARKING --two marked checkpoints--> ON
+ *    ^                                                                    | idle, or told to end
+ *    `--two unmarked checkpoints-- ENDING <-------------------------------'
+ *
+ * 1. Only streams that are alone and acknowledge from the disk stage. Other replicas and earlier
+ *    versions cannot follow a place, so a stream is OFF before it grows and after a clean stop.
+ * 2. A stream stages only once the log has dropped its first entries. Until then a store without
+ *    checkpoints is thrown away and rebuilt from the log, which needs every body there.
+ * 3. Publishes wait for the checkpoints of MARKING, for HOLD_NS at most: beside a burst that goes
+ *    through the log these take ten times as long.
+ */
+#include "js/group/stage.h"
+#include "js/stream/stream_inside.h"
+
+#define MESSAGE_BYTES (32u << 10)
+#define BACKLOG_BYTES (2u << 20)
+#define HOLD_NS UINT64_C(50000000)
+#define IDLE_NS UINT64_C(10000000000)
+
+struct rb_js_staging {
+    struct rb_list link; /* in js->stagings */
+    struct rb_js_stream *stream;
+    struct rb_js_stage stage;
+    bool wanted;        /* MARKING or ON */
+    uint64_t wanted_ns; /* since when */
+    uint64_t used_ns;   /* when large messages last queued up */
+};
+
+void rb_js_staging_init(struct rb_js *js)
+{
+    const struct rb_js_settings *settings = js->settings;
+    js->stage_message_bytes =
+        settings->stage_message_bytes == 0 ? MESSAGE_BYTES : settings->stage_message_bytes;
+    js->stage_backlog_bytes =
+        settings->stage_backlog_bytes == 0 ? BACKLOG_BYTES : settings->stage_backlog_bytes;
+    rb_list_init(&js->stagings);
+}
+
+/* NULL: no memory. */
+static struct rb_js_staging *staging_of(struct rb_js_stream *stream)
+{
+    struct rb_js *js = stream->account->js;
+    struct rb_js_stream_inside *inside = stream->inside;
+    if (inside->staging != NULL) {
+        return inside->staging;
+    }
+    struct rb_js_staging *staging = rb_alloc(js->budget, sizeof(*staging));
+    if (staging != NULL) {
+        staging->stream = stream;
+        staging->stage = (struct rb_js_stage){ .store = stream->store,
+                                               .clock_ns = &inside->clock_ns,
+                                               .sent = &js->stats.staged,
+                                               .message_bytes = js->stage_message_bytes,
+                                               .backlog_bytes = js->stage_backlog_bytes };
+        rb_list_append(&js->stagings, &staging->link);
+    }
+    inside->staging = staging;
+    return staging;
+}
+
+void rb_js_staging_free(struct rb_js_stream *stream)
+{
+    struct rb_js_staging *staging = stream->inside->staging;
+    if (staging != NULL) {
+        rb_list_remove(&staging->link);
+        rb_free(stream->account->js->budget, staging, sizeof(*staging));
+        stream->inside->staging = NULL;
+        stream->group.stage = NULL;
+    }
+}
+
+static void want(struct rb_js_staging *staging, bool wanted)
+{
+    staging->wanted_ns =
+        staging->wanted ? staging->wanted_ns : staging->stream->account->js->now_ns;
+    staging->wanted = wanted;
+    rb_msgstage_want(staging->stream->store, wanted);
+}
+
+void rb_js_staging_step(struct rb_js_stream *stream)
+{
+    const struct rb_js_staging *staging = stream->inside->staging;
+    if (staging == NULL || stream->phase != RB_JS_STREAM_SERVING || stream->store == NULL) {
+        return;
+    }
+    const struct rb_msgstore *store = stream->store;
+    if (staging->wanted) {
+        /* invariant 2 */
+        bool keeps_all = rb_msgstore_durable_index(store) == 0 && stream->group.applied > 0;
+        if (!rb_msgstage_ready(store) || keeps_all) {
+            rb_js_checkpoint_unless_failed(stream);
+        }
+    } else if (rb_msgstage_busy(store)) {
+        return;
+    } else if (rb_msgstage_marked(store)) {
+        rb_js_checkpoint_unless_failed(stream);
+    } else {
+        rb_js_staging_free(stream);
+    }
+}
+
+/* Invariant 1. Counters and schedules store other messages than they get. */
+static bool may_stage(const struct rb_js_stream *stream)
+{
+    const struct rb_js_group *group = &stream->group;
+    const struct rb_js_stream_config *config = stream->config;
+    return group->options.log != NULL && !group->options.lazy && !group->stopped &&
+           !stream->replicated && stream->inside->growth == NULL &&
+           config->compression != RB_JS_COMPRESSION_S2 && !config->allow_msg_counter &&
+           !config->allow_msg_schedules;
+}
+
+void rb_js_staging_use(struct rb_js_stream *stream)
+{
+    struct rb_js *js = stream->account->js;
+    struct rb_js_group *group = &stream->group;
+    bool applies = group->suspended_entry != NULL; /* no time for a checkpoint */
+    struct rb_js_staging *staging = !applies && may_stage(stream) ? staging_of(stream) : NULL;
+    struct rb_wal_group_info info;
+    if (staging == NULL) {
+        return;
+    }
+    staging->used_ns = js->now_ns;
+    if (group->stage != NULL && staging->wanted) {
+        return;
+    }
+    want(staging, true);
+    rb_js_staging_step(stream);
+    if (rb_wal_group(js->log, group->options.id, &info) && info.base > 0) { /* invariant 2 */
+        group->stage = &staging->stage;
+    }
+}
+
+/* Invariant 3. */
+bool rb_js_staging_holds(const struct rb_js_stream *stream)
+{
+    const struct rb_js_staging *staging = stream->inside->staging;
+    return staging != NULL && staging->wanted && stream->inside->checkpointing &&
+           (stream->group.stage == NULL || !rb_msgstage_ready(stream->store)) &&
+           stream->account->js->now_ns - staging->wanted_ns < HOLD_NS;
+}
+
+bool rb_js_staging_end(struct rb_js_stream *stream)
+{
+    if (stream->store == NULL ||
+        !(stream->inside->staging != NULL || rb_msgstage_marked(stream->store))) {
+        return true;
+    }
+    struct rb_js_staging *staging = staging_of(stream);
+    if (staging == NULL) {
+        return false;
+    }
+    want(staging, false);
+    rb_js_staging_step(stream);
+    return stream->inside->staging == NULL;
+}
+
+void rb_js_stagings_timer(struct rb_js *js)
+{
+    struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
+    struct rb_list now;
+    rb_list_init(&now);
+    rb_list_splice(&now, &js->stagings);
+    for (struct rb_list *link; (link = rb_pass_next(&pass, &now, &js->stagings)) != NULL;) {
+        struct rb_js_staging *staging = RB_CONTAINER(link, struct rb_js_staging, link);
+        rb_list_append(&js->stagings, link);
+        if (!staging->wanted || js->now_ns - staging->used_ns >= IDLE_NS) {
+            (void)rb_js_staging_end(staging->stream);
+        }
+    }
+}
