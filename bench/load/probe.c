@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "load.h"
 
@@ -101,4 +102,16 @@ uint64_t rb_probe_written_bytes(pid_t pid)
     char path[64];
     snprintf(path, sizeof(path), "/proc/%d/io", (int)pid);
     return read_number(path, "write_bytes:");
+}
+
+uint64_t rb_probe_stolen_ns(void)
+{
+    unsigned long long ticks = 0;
+    FILE *file = fopen("/proc/stat", "r");
+    if (file == NULL) {
+        return 0;
+    }
+    bool found = fscanf(file, "cpu %*u %*u %*u %*u %*u %*u %*u %llu", &ticks) == 1;
+    fclose(file);
+    return found ? ticks * (1000000000u / (uint64_t)sysconf(_SC_CLK_TCK)) : 0;
 }

@@ -20,3 +20,5 @@ uint64_t rb_probe_thread_cpu_ns(pthread_t thread);
 uint64_t rb_probe_rss_bytes(pid_t pid);
 /** Bytes that `pid` has written to disks, or to the page cache on their way there. */
 uint64_t rb_probe_written_bytes(pid_t pid);
+/** Time for which the host of a virtual machine has kept its cores waiting, in steps of 10 ms. */
+uint64_t rb_probe_stolen_ns(void);

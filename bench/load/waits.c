@@ -4,6 +4,7 @@
  *
  * A thread sends PINGs on a few connections all the time, one after the other, and keeps the longest wait for a PONG of each phase. Several
  * connections, because a server spreads them over its threads. The wait of QUIET is what the machine and this program make.
+ * The host of a virtual machine takes its cores away for many ms at times, so QUIET is repeated until it has not for a while.
  */
 #include <pthread.h>
 #include <signal.h>
@@ -20,6 +21,8 @@
 #define PAUSE_NS 200000u
 #define SETTLE_NS 500000000u
 #define QUIET_NS 500000000u
+#define QUIET_PARTS 2u /* in a row without stolen time */
+#define QUIET_PARTS_MAX 240u
 #define REST_NS 100000000u     /* the server rests when it had little to do for so long, */
 #define REST_PARTS 3u          /* so many times in a row; */
 #define REST_CPU_NS 15000000u  /* the PINGs alone take less */
@@ -36,7 +39,7 @@ struct prober {
     const struct rb_load *load;
     pthread_t thread;
     atomic_int phase;
-    uint64_t longest_ns[PHASES];
+    _Atomic uint64_t longest_ns[PHASES];
     uint64_t longest_cpu_ns[PHASES]; /* of the server, between a PING and its PONG */
 };
 
@@ -75,6 +78,17 @@ static void rest(const struct rb_load *load, uint32_t parts)
         uint64_t cpu_ns = rb_probe_cpu_ns(load->server_pid);
         rb_probe_sleep_until(rb_probe_now_ns() + REST_NS);
         idle = rb_probe_cpu_ns(load->server_pid) - cpu_ns < REST_CPU_NS ? idle + 1 : 0;
+    }
+}
+
+static void await_quiet(struct prober *prober)
+{
+    atomic_store(&prober->phase, QUIET);
+    for (uint32_t quiet = 0, parts = 0; quiet < QUIET_PARTS && parts < QUIET_PARTS_MAX; parts++) {
+        uint64_t stolen_ns = rb_probe_stolen_ns();
+        prober->longest_ns[QUIET] = 0;
+        rb_probe_sleep_until(rb_probe_now_ns() + QUIET_NS);
+        quiet = rb_probe_stolen_ns() == stolen_ns ? quiet + 1 : 0;
     }
 }
 
@@ -288,15 +302,16 @@ static const struct {
 };
 
 static void print(const struct rb_load *load, const struct prober *prober, uint64_t took_ns,
-                  uint64_t cpu_ns)
+                  uint64_t cpu_ns, uint64_t stolen_ns)
 {
     double longest_us = (double)prober->longest_ns[WORK] / 1e3;
     rb_load_print_head(load);
     printf(",\"longest_wait_ms\":%.2f,\"longest_wait_us\":%.0f,\"quiet_wait_us\":%.0f,"
-           "\"longest_cpu_us\":%.0f,\"work_ms\":%.1f,\"cpu_ms\":%.1f,\"items\":%llu}\n",
+           "\"longest_cpu_us\":%.0f,\"work_ms\":%.1f,\"cpu_ms\":%.1f,\"stolen_ms\":%.0f,\"items\":%"
+           "llu}\n",
            longest_us / 1e3, longest_us, (double)prober->longest_ns[QUIET] / 1e3,
            (double)prober->longest_cpu_ns[WORK] / 1e3, (double)took_ns / 1e6, (double)cpu_ns / 1e6,
-           (unsigned long long)load->count);
+           (double)stolen_ns / 1e6, (unsigned long long)load->count);
 }
 
 bool rb_load_waits(const struct rb_load *load)
@@ -313,8 +328,8 @@ bool rb_load_waits(const struct rb_load *load)
             rb_load_die("no thread");
         }
         rest(load, REST_BEFORE_PARTS);
-        atomic_store(&prober.phase, QUIET);
-        rb_probe_sleep_until(rb_probe_now_ns() + QUIET_NS);
+        await_quiet(&prober);
+        uint64_t stolen_ns = rb_probe_stolen_ns();
         uint64_t cpu_ns = rb_probe_cpu_ns(load->server_pid), start_ns = rb_probe_now_ns();
         atomic_store(&prober.phase, WORK);
         works[i].work(load, &link);
@@ -323,7 +338,7 @@ bool rb_load_waits(const struct rb_load *load)
         atomic_store(&prober.phase, ENDED);
         cpu_ns = rb_probe_cpu_ns(load->server_pid) - cpu_ns;
         (void)pthread_join(prober.thread, NULL);
-        print(load, &prober, took_ns, cpu_ns);
+        print(load, &prober, took_ns, cpu_ns, rb_probe_stolen_ns() - stolen_ns);
         rb_js_link_close(&link);
         return true;
     }

@@ -20,7 +20,7 @@
 #include "base/list.h"
 #include "ringbus/env.h"
 
-#define RB_CHORE_TURN_NS 500000u
+#define RB_CHORE_TURN_NS 250000u
 #define RB_CHORE_TURN_STEPS 16384u
 #define RB_CHORE_SLICE_STEPS 512u
 

@@ -32,8 +32,9 @@
 
 #define LAST_WORD_NS UINT64_C(1000000000)
 #define TURN_OUTPUT_BYTES (16 << 20) /* a few ms; later, the cache has lost what a fan-out shares */
-#define TURN_MUCH_BYTES (1 << 20)    /* the same where single connections get much output */
-#define LARGE_OUTPUT_BYTES 4096      /* of one connection: less is sent at once */
+#define SEND_CROWDED_BYTES (256u << 10) /* of one send, while CROWD_COUNT others are postponed */
+#define CROWD_COUNT 64u
+#define LARGE_OUTPUT_BYTES 4096       /* of one connection: less is sent at once */
 #define MUCH_OUTPUT_BYTES (640 << 10) /* more than the runs of a turn */
 #define END_STEPS 10                  /* for the last output of a connection and its removal */
 #define LEAVE_STEPS 64 /* subscriptions of one ended connection before the next has its turn */
@@ -265,7 +266,7 @@ static void step_end(struct rb_conn *conn)
         if (conn->failed || conn->drop_output || rb_conn_pending(conn) == 0) {
             begin_close(conn);
         } else {
-            rb_conn_flush(conn);
+            rb_conn_flush(conn, RB_CONN_SEND_BYTES);
         }
     }
     if (conn->subs.count > 0) {
@@ -438,11 +439,12 @@ void rb_conn_timer(struct rb_core *core, struct rb_timer *timer)
 }
 
 /* True if a send is left for a later turn. The kernel copies the bytes while this thread waits, so
- * some of much output is postponed: short answers to others need not wait for all of it. */
-static bool sends_later(const struct rb_conn *conn, uint64_t *turn_bytes)
+ * some of much output is postponed: short answers to others need not wait for all of it. Connections
+ * that have much share the size of one send in a turn. */
+static bool sends_later(const struct rb_conn *conn, uint32_t send_bytes, uint64_t *turn_bytes)
 {
     uint64_t pending = rb_conn_pending(conn);
-    uint64_t most = pending >= MUCH_OUTPUT_BYTES ? TURN_MUCH_BYTES : TURN_OUTPUT_BYTES;
+    uint64_t most = pending >= MUCH_OUTPUT_BYTES ? send_bytes : TURN_OUTPUT_BYTES;
     if (pending >= LARGE_OUTPUT_BYTES && *turn_bytes >= most) {
         return true;
     }
@@ -453,6 +455,9 @@ static bool sends_later(const struct rb_conn *conn, uint64_t *turn_bytes)
 void rb_conn_effects(struct rb_core *core)
 {
     uint64_t turn_bytes = 0;
+    uint32_t send_bytes =
+        core->postponed_count >= CROWD_COUNT ? SEND_CROWDED_BYTES : RB_CONN_SEND_BYTES;
+    core->postponed_count = 0;
     struct rb_effects now; /* requests made meanwhile wait for the next turn */
     rb_effects_init(&now);
     for (struct rb_list *link; (link = rb_list_pop(&core->effects.wanted)) != NULL;) {
@@ -463,10 +468,11 @@ void rb_conn_effects(struct rb_core *core)
         struct rb_conn *conn = RB_CONTAINER(effect, struct rb_conn, effect);
         if ((bits & RB_CONN_WANT_END) != 0) {
             step_end(conn);
-        } else if (!conn->sending && sends_later(conn, &turn_bytes)) {
+        } else if (!conn->sending && sends_later(conn, send_bytes, &turn_bytes)) {
             rb_effects_want(&core->effects, effect, bits);
+            core->postponed_count++;
         } else {
-            rb_conn_flush(conn);
+            rb_conn_flush(conn, send_bytes);
         }
     }
 }

@@ -244,8 +244,9 @@ static inline void rb_conn_ok_if_verbose(struct rb_conn *conn)
 }
 /** Withdraws at most `count` subscriptions, fewer when the mail is tight. True: none is left. */
 bool rb_conn_drop_subs(struct rb_conn *conn, uint32_t count);
-/** Queues as much output as fits as one gathered send. */
-void rb_conn_flush(struct rb_conn *conn);
+#define RB_CONN_SEND_BYTES (1u << 20)
+/** Queues output as one gathered send, which ends with the piece that reaches `bytes_max`. */
+void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max);
 uint64_t rb_conn_write_deadline(const struct rb_conn *conn);
 /** Removes the bytes of a finished send from the output. */
 void rb_conn_sent(struct rb_conn *conn);

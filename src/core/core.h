@@ -479,8 +479,9 @@ struct rb_core {
     uint32_t turn; /* number of this turn */
     /** Messages to clients in this turn: with many, a publisher waits for the next turn. */
     uint32_t delivered;
-    uint32_t run_bytes; /* bytes made for fan-outs in this turn: limits publishers, too */
-    bool mail_tight;    /* a ring to another shard is nearly full: stop reading */
+    uint32_t postponed_count; /* sends that the last turn left for later */
+    uint32_t run_bytes;       /* bytes made for fan-outs in this turn: limits publishers, too */
+    bool mail_tight;          /* a ring to another shard is nearly full: stop reading */
     /**
      * Another shard has interest records to take: clients that change more interest wait. 0: none;
      * else a number for each such time.

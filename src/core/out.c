@@ -16,7 +16,6 @@
 
 #define BLOCK_SMALL_BYTES 1024
 #define BLOCK_LARGE_BYTES (32 * 1024)
-#define SEND_BYTES_MAX (1024 * 1024)
 #define RUN_AFTER_BYTES 512
 
 static struct rb_seg *append_seg(struct rb_conn *conn, struct rb_buf *buf, bool own)
@@ -140,7 +139,7 @@ uint64_t rb_conn_write_deadline(const struct rb_conn *conn)
                                                  : conn->core->options.write_deadline_ns;
 }
 
-void rb_conn_flush(struct rb_conn *conn)
+void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max)
 {
     if (conn->sending || conn->failed || conn->state == RB_CONN_CLOSING) {
         return;
@@ -156,11 +155,12 @@ void rb_conn_flush(struct rb_conn *conn)
     struct rb_slice slices[RB_SEND_SLICES_MAX];
     uint32_t count = 0;
     uint64_t bytes = 0;
-    for (struct rb_seg *seg = head;
-         seg != NULL && count < RB_SEND_SLICES_MAX && bytes < SEND_BYTES_MAX; seg = seg->next) {
+    for (struct rb_seg *seg = head; seg != NULL && count < RB_SEND_SLICES_MAX && bytes < bytes_max;
+         seg = seg->next) {
         if (seg->len > 0) {
-            slices[count++] = rb_slice_of(seg->buf->data + seg->offset, seg->len);
-            bytes += seg->len;
+            uint32_t len = seg->len < bytes_max ? seg->len : bytes_max;
+            slices[count++] = rb_slice_of(seg->buf->data + seg->offset, len);
+            bytes += len;
         }
     }
     if (count == 0) {

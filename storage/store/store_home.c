@@ -420,7 +420,7 @@ static void give_ready(struct rb_msgstore_home *home, uint32_t *count)
 uint32_t rb_msgstore_home_poll(struct rb_msgstore_home *home, struct rb_msgstore_event **ret_events)
 {
     uint32_t count = 0;
-    home->work_bytes = STORE_WORK_BYTES;
+    home->work_given = home->work_bytes = STORE_WORK_BYTES;
     home->pack_bytes = STORE_PACK_BYTES;
     rb_store_evict(home);
     rb_store_relieve(home);

@@ -52,8 +52,10 @@
 #define STORE_READ_TRIES 4u
 #define STORE_OPEN_TRIES 8u /* attempts to open files that everything depends on */
 #define STORE_RETRY_NS UINT64_C(100000000)
-#define STORE_DAMAGES_MAX 1024u     /* reports of damage waiting for their events */
-#define STORE_WORK_BYTES (1u << 20) /* bytes moved by compaction in a turn, all stores */
+#define STORE_DAMAGES_MAX 1024u /* reports of damage waiting for their events */
+/* bytes moved by compaction in a turn, all stores: at rest, and while messages come */
+#define STORE_WORK_BYTES (128u << 10)
+#define STORE_WORK_BYTES_MAX (1u << 20)
 /* limit for compressed bytes per turn, all stores; a longer block stays uncompressed */
 #define STORE_PACK_BYTES (2u << 20)
 #define STORE_PIECE_BYTES (1u << 20)
@@ -246,6 +248,7 @@ struct rb_msgstore {
     uint64_t memo_from, memo_to;
     /* bytes of live messages; bytes appended since the store was opened */
     uint64_t live_bytes, appended;
+    uint64_t compacted_at; /* `appended` at the last step of compaction */
     uint64_t clear_below;  /* segments that begin below this may be empty (store_clear.c) */
     uint64_t behind_bytes; /* sum for all its segments */
     struct rb_list dead, unsynced, candidates, erasing;
@@ -311,7 +314,8 @@ struct rb_msgstore_home {
     uint32_t damage_count, dying_count;
     uint32_t file_count, write_count, load_count;
     uint64_t turn;
-    uint32_t work_bytes; /* bytes that compaction may still move in this turn */
+    uint32_t work_given,
+        work_bytes;      /* bytes that compaction may move in this turn; may still move */
     uint32_t pack_bytes; /* bytes that may still be compressed in this turn */
     uint64_t clean_bytes, behind_bytes, disk_bytes;
     struct rb_pages_home index; /* pages of all indexes */

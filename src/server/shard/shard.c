@@ -40,6 +40,8 @@
 #include "server/shard/settings.h"
 
 #define TURN_LONG_NS 100000000 /* other clients notice such a turn: the log names the work */
+/* Between turns that only chores need: other threads get the core, and events end the pause. */
+#define CHORE_PAUSE_NS 30000
 #define CLOSE_POLL_NS 5000000
 /* For the end of JetStream, and anew after each checkpoint of a stream that it waits for. */
 #define CLOSE_NS (10 * UINT64_C(1000000000))
@@ -109,7 +111,7 @@ static int64_t earlier(int64_t a_ns, int64_t b_ns)
 static int64_t wait_ns(struct rb_shard *shard, int64_t max_ns)
 {
     struct rb_core *core = &shard->core;
-    if (!rb_list_empty(&core->effects.wanted) || rb_chores_wait(&core->chores) ||
+    if (!rb_list_empty(&core->effects.wanted) ||
         (!core->mail_tight && !rb_list_empty(&core->stalled)) ||
         (!shard->stopping && atomic_load(&shard->options.shared->stopping) != 0) ||
         atomic_load(&shard->tasks_wait)) {
@@ -119,6 +121,9 @@ static int64_t wait_ns(struct rb_shard *shard, int64_t max_ns)
     int64_t wait = rb_wheel_wait_ns(&core->wheel, now_ns);
     if (shard->jetstream != NULL && !core->mail_tight) {
         wait = earlier(wait, until_ns(rb_jetstream_part_due(shard->jetstream), now_ns));
+    }
+    if (rb_chores_wait(&core->chores)) {
+        wait = earlier(wait, CHORE_PAUSE_NS);
     }
     if (shard->stopping && !shard->ends) {
         wait = earlier(wait, CLOSE_POLL_NS);
