@@ -195,6 +195,12 @@ function value_target(server, scenario, key) {
     if (key == "failover_ms") {
         return 1000
     }
+    if (key == "beyond_disk_us") {
+        return 30
+    }
+    if (key == "written_per_byte") {
+        return 1.2
+    }
     if (key == "depth_ratio") {
         return 1.2
     }
@@ -243,6 +249,7 @@ function print_rows(server, scenario) {
     if (scenario ~ /wait_/) {
         print_row(server, scenario, "longest_wait_ms", "longest wait of others, ms")
         print_row(server, scenario, "longest_wait_us", "the same beside nats-server, us")
+        print_row(server, scenario, "quiet_wait_us", "the same at rest, us", 1)
     } else if (scenario ~ /^(cluster_)?latency/) {
         print_row(server, scenario, "p50_us", "p50, us")
         print_row(server, scenario, "p99_us", "p99, us")
@@ -271,7 +278,7 @@ function print_rows(server, scenario) {
         print_row(server, scenario, "idle_percent", "CPU of all servers at rest, % of a core")
     } else if (scenario == "js_object") {
         print_row(server, scenario, "put_s", "object put, s")
-        print_row(server, scenario, "written_per_byte", "bytes written to the disk for each byte", 1)
+        print_row(server, scenario, "written_per_byte", "bytes written to the disk for each byte")
     } else if (scenario ~ /mem_subs$/) {
         print_row(server, scenario, "bytes_per_sub", "RSS per subscription, B")
     } else if (scenario == "conns") {
@@ -281,13 +288,16 @@ function print_rows(server, scenario) {
         print_row(server, scenario, "ping_round_ms", "PING to each, ms")
         print_row(server, scenario, "deliver_ms", "message to each, ms")
     } else if (scenario ~ /^(cluster_)?js_pub/) {
-        print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, ns", scenario ~ /always/)
+        print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, ns", scenario ~ /always|^js_pub_file_1$/)
         print_row(server, scenario, "us_per_msg", "time per acknowledged message, us",
                   scenario !~ /(file|always)_[0-9][0-9]|^cluster_js_pub_always/)
         print_row(server, scenario, "disk_write_p50_us", "the disk, a durable 4 KiB, us", 1)
         if (scenario ~ /_1$/) {
             print_row(server, scenario, "ack_p50_us", "acknowledgement, p50, us", 1)
             print_row(server, scenario, "ack_p99_us", "acknowledgement, p99, us", 1)
+        }
+        if (scenario ~ /^js_pub_(file|always)_1$/) {
+            print_row(server, scenario, "beyond_disk_us", "p50 beyond the disk's, us")
         }
     } else if (scenario == "js_depth") {
         print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, full, ns")

@@ -116,7 +116,9 @@ void rb_load_js_pub(const struct rb_load *load)
     uint64_t count = rb_js_publish(load, &link, &publish);
     end(load, &from, count);
     if (publish.sample_count > 0) {
-        printf(",\"ack_p50_us\":%.1f", rb_js_percentile_us(samples, publish.sample_count, 50));
+        double p50_us = rb_js_percentile_us(samples, publish.sample_count, 50);
+        printf(",\"ack_p50_us\":%.1f", p50_us);
+        rb_js_print_beyond_disk(p50_us);
         printf(",\"ack_p99_us\":%.1f", rb_js_percentile_us(samples, publish.sample_count, 99));
     }
     printf("}\n");

@@ -381,6 +381,13 @@ void rb_js_measure_disk(const struct rb_load *load)
     disk_measured = true;
 }
 
+void rb_js_print_beyond_disk(double us)
+{
+    if (disk_measured) {
+        printf(",\"beyond_disk_us\":%.1f", us - rb_js_percentile_us(disk_samples, DISK_WRITES, 50));
+    }
+}
+
 void rb_js_print_disk(void)
 {
     if (disk_measured) {

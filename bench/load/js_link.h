@@ -74,3 +74,5 @@ double rb_js_percentile_us(uint64_t *samples_ns, uint32_t count, double percent)
 void rb_js_measure_disk(const struct rb_load *load);
 /** What was measured, as members. */
 void rb_js_print_disk(void);
+/** Prints by how much `us` exceeds the median of those writes. */
+void rb_js_print_beyond_disk(double us);

@@ -63,7 +63,9 @@ void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
         answer_error(stream, reply, &outcome->error);
         return;
     }
-    rb_counter_add(&stream->account->js->stats.acks, 1);
+    struct rb_js *js = stream->account->js;
+    rb_counter_add(&js->stats.acks, 1);
+    js->lockstep.answered_ns = js->now_ns;
     if (outcome->total.len > 0 && batch.len == 0) {
         answer_total(stream, reply, outcome);
         return;
@@ -431,6 +433,9 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
         take_fast(stream, subject, msg->reply, msg->payload, 0, NULL);
     } else {
         take_message(stream, subject, msg->reply, msg->payload, 0);
+    }
+    if (stream->group.pending_count == 1) {
+        rb_js_lockstep_publish(stream, msg);
     }
     rb_js_brake_publisher(stream, msg);
     return true;

@@ -151,6 +151,7 @@ static const struct rb_option top_options[] = {
     /* ringbus's own */
     { "unix_socket", TEXT(unix_socket) },
     { "pin_shards", BOOL(pin_shards) },
+    { "busy_poll", BOOL(busy_poll) },
     { "shards", CALL(rb_load_set_shards) },
     { "transport", CALL(rb_load_transport) },
     { "memory_budget", CALL(rb_load_set_memory_budget) },

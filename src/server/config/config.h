@@ -159,7 +159,8 @@ struct rb_config {
     uint32_t ping_max;
     uint64_t write_deadline_ns;
     bool no_header_support;
-    bool pin_shards;              /* pin each shard to a core of its own, when there are enough */
+    bool pin_shards; /* pin each shard to a core of its own, when there are enough */
+    bool busy_poll;  /* shards may poll for a publisher that waits for each acknowledgement */
     uint64_t memory_budget_bytes; /* of the whole server; 0: 3/4 of the machine or container */
     struct rb_config_jetstream jetstream;
 };
