@@ -117,9 +117,7 @@ static struct replica look_at(const struct rb_js_stream *stream,
 
 static int by_name(const void *a, const void *b)
 {
-    const struct rb_slice *x = a, *y = b;
-    int order = memcmp(x->ptr, y->ptr, x->len < y->len ? x->len : y->len);
-    return order != 0 ? order : (x->len > y->len) - (x->len < y->len);
+    return rb_slice_order(*(const struct rb_slice *)a, *(const struct rb_slice *)b);
 }
 
 /* The servers with a replica, by name. */

@@ -68,20 +68,8 @@ static void count(struct rb_js_claims *claims, const struct rb_js_asset_doc *doc
 
 static bool add(struct rb_js_claims *claims, const struct rb_doc_strings *subjects)
 {
-    for (uint32_t i = 0; i < subjects->count; i++) {
-        struct rb_slice subject = subjects->items[i];
-        uint8_t *text = rb_arena_take(claims->arena, subject.len);
-        rb_steps_take(1);
-        if (text == NULL) {
-            return false;
-        }
-        memcpy(text, subject.ptr, subject.len);
-        if (!rb_subject_set_add(&claims->set, rb_slice_of(text, subject.len))) {
-            return false;
-        }
-    }
     claims->subject_count += subjects->count;
-    return true;
+    return rb_js_subjects_copy(&claims->set, claims->arena, subjects);
 }
 
 static void give_up(struct rb_js_claims *claims, const struct rb_doc_strings *subjects)

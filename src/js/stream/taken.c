@@ -19,21 +19,27 @@ struct rb_js_taken {
     struct rb_arena *arena; /* holds this struct and the subjects' texts */
 };
 
-static bool add(struct rb_js_taken *taken, const struct rb_doc_strings *subjects)
+bool rb_js_subjects_copy(struct rb_subject_set *set, struct rb_arena *arena,
+                         const struct rb_doc_strings *subjects)
 {
     for (uint32_t i = 0; i < subjects->count; i++) {
         struct rb_slice subject = subjects->items[i];
-        uint8_t *text = rb_arena_take(taken->arena, subject.len);
+        uint8_t *text = rb_arena_take(arena, subject.len);
         rb_steps_take(1);
         if (text == NULL) {
             return false;
         }
         memcpy(text, subject.ptr, subject.len);
-        if (!rb_subject_set_add(&taken->set, rb_slice_of(text, subject.len))) {
+        if (!rb_subject_set_add(set, rb_slice_of(text, subject.len))) {
             return false;
         }
     }
     return true;
+}
+
+static bool add(struct rb_js_taken *taken, const struct rb_doc_strings *subjects)
+{
+    return rb_js_subjects_copy(&taken->set, taken->arena, subjects);
 }
 
 static bool make(struct rb_js_account *account)

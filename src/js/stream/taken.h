@@ -14,6 +14,9 @@ struct rb_subject_set;
 
 /** Adds subjects to a set, which lends them. False: memory refused. */
 bool rb_js_subjects_add(struct rb_subject_set *set, const struct rb_doc_strings *subjects);
+/** The same with copies of their texts in `arena`. */
+bool rb_js_subjects_copy(struct rb_subject_set *set, struct rb_arena *arena,
+                         const struct rb_doc_strings *subjects);
 /** Adds the subjects of a new stream. */
 void rb_js_taken_add(const struct rb_js_stream *stream);
 void rb_js_taken_forget(struct rb_js_account *account);

@@ -334,13 +334,16 @@ def limits(binary):
         until("room for another", lambda: c.add("C"))
 
 
-def beside_nats_server(binary):
-    """A nats-server with JetStream joins: it is named, and gets no replica."""
-    oracle = servers.find_oracle()
-    if oracle is None:
-        checks.no_oracle()
+def other_kind(binary):
+    """nats-server, for a check that needs both kinds."""
     if not servers.is_ringbus(binary):
         raise checks.Skipped("the server is a nats-server itself")
+    return servers.find_oracle() or checks.no_oracle()
+
+
+def beside_nats_server(binary):
+    """A nats-server with JetStream joins: it is named, and gets no replica."""
+    oracle = other_kind(binary)
     with js_servers.Servers(binary, 3) as c:
         c.add("S")
         c.fill("S", 5)
@@ -355,9 +358,7 @@ def beside_nats_server(binary):
 
 def among_nats_servers(binary):
     """A server joins a JetStream of nats-servers: it says why it stays out, and answers nothing."""
-    oracle = servers.find_oracle() or checks.no_oracle()
-    if not servers.is_ringbus(binary):
-        raise checks.Skipped("the server is a nats-server itself")
+    oracle = other_kind(binary)
     with js_servers.Servers(oracle, 3) as c:
         c.add("S")
         c.fill("S", 5)
