@@ -185,6 +185,7 @@ struct rb_js_taking {
     struct rb_msgstore *store;
     uint64_t read_seq; /* up to here its messages were read */
     struct rb_msgstore_wait wait, old_wait;
+    bool loads;     /* the stream has tables that are read from the store's state (tables.h) */
     bool destroyed; /* the store, whose files go with it */
 };
 
@@ -248,6 +249,8 @@ void rb_js_mending_forget(struct rb_js_stream *stream);
 bool rb_js_files_step(struct rb_js_taking *taking);
 
 /* install.c */
+/** Call before the store goes, or the taking forgets its stream. */
+void rb_js_install_drop(struct rb_js_taking *taking);
 /** Reads some messages of the copy. True: there was work. */
 bool rb_js_read_step(struct rb_js_taking *taking);
 /** The store is open: the stream moves there as soon as it can. True: there was work. */

@@ -1,5 +1,5 @@
 /* install.c - reads each message of a snapshot, since the replica that sent it may have damage that nobody has
- * found yet; then the stream switches to it, in one turn:
+ * found yet, and the tables of its state; then the stream switches to it, in one turn:
  *
  *   the log: "this directory is to be removed", "that one has the store" --> the group moves there --> the
  *   stream has the new store and its state --> durable: the old files are removed
@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "js/snapshot/inside.h"
+#include "js/stream/tables.h"
 
 /* Per turn, below a millisecond. */
 #define READS_MAX 1024u
@@ -35,7 +36,7 @@ static void switch_store(struct rb_js_taking *taking)
     rb_js_sendings_end(stream);
     rb_js_mending_forget(stream);
     taking->store = NULL;
-    taking->marked = false;
+    taking->marked = taking->loads = false;
     enum rb_err err = rb_js_stream_replace(stream, store, taking->id, &old);
     rb_js_recover_dropped(js, taking->id);
     rb_js_store_leave(js, stream->group.options.id, from, old);
@@ -57,15 +58,43 @@ static void switch_store(struct rb_js_taking *taking)
     taking->state = TAKING_ENDS;
 }
 
+void rb_js_install_drop(struct rb_js_taking *taking)
+{
+    if (taking->loads) {
+        taking->loads = false;
+        rb_js_tables_drop(taking->stream);
+    }
+}
+
+/* RB_ERR_BUSY until the tables are read. */
+static enum rb_err load(struct rb_js_taking *taking)
+{
+    if (!taking->loads) {
+        struct rb_slice blob;
+        (void)rb_msgstore_restored(taking->store, &blob);
+        enum rb_err err = rb_js_stream_load_begin(taking->stream, blob);
+        if (err != RB_OK) {
+            return err;
+        }
+        taking->loads = true;
+    }
+    return rb_js_tables_state(taking->stream);
+}
+
 bool rb_js_install_step(struct rb_js_taking *taking)
 {
     struct rb_js *js = taking->js;
     struct rb_js_stream *stream = taking->stream;
     uint64_t group = stream->group.options.id;
-    if (!is_quiet(stream)) {
+    enum rb_err err = load(taking);
+    if (err != RB_OK && err != RB_ERR_BUSY) {
+        rb_js_taking_end(taking, rb_err_text(err));
+        return true;
+    }
+    if (err != RB_OK || !is_quiet(stream)) {
         return false;
     }
-    enum rb_err err = rb_js_voters_restorable(&stream->group, &taking->point);
+    err = rb_js_voters_restorable(&stream->group, &taking->point);
     if (err == RB_ERR_STALE) {
         rb_js_taking_end(taking, NULL); /* entries were faster, or its log has gone on without it */
         return true;

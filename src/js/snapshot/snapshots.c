@@ -191,6 +191,7 @@ void rb_js_snapshots_end(struct rb_js_stream *stream)
         struct rb_js_taking *taking = RB_CONTAINER(at, struct rb_js_taking, link);
         next = at->next;
         if (taking->stream == stream) {
+            rb_js_install_drop(taking);
             taking->stream = NULL;
             rb_js_taking_end(taking, NULL);
         }

@@ -112,6 +112,7 @@ void rb_js_taking_end(struct rb_js_taking *taking, const char *why)
 static bool end_step(struct rb_js_taking *taking)
 {
     struct rb_js *js = taking->js;
+    rb_js_install_drop(taking);
     rb_msgstore_forget(&taking->wait);
     rb_msgstore_forget(&taking->old_wait);
     if (taking->op.in_flight || taking->sync_count > 0) {

@@ -13,6 +13,7 @@
 #include "js/group/saved.h"
 #include "js/source/source.h"
 #include "js/stream/stream_inside.h"
+#include "js/stream/tables.h"
 #include "ringbus/check.h"
 
 #define ARENA_BYTES 1024
@@ -320,7 +321,7 @@ static void end_store(struct rb_js_stream *stream)
     stream->store = NULL;
 }
 
-/* A stream may have thousands of sources, and have remembered millions of ids and totals. */
+/* A stream may have thousands of sources, and have remembered millions of ids, totals and schedules. */
 static bool free_some(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_stream_inside *inside =
@@ -330,7 +331,9 @@ static bool free_some(struct rb_chore *chore, uint32_t steps)
     }
     rb_steps_take(steps);
     if (rb_js_dedup_forget(&inside->dedup, UINT64_MAX, steps) ||
-        rb_js_counters_free(&inside->counters, steps)) {
+        rb_js_counters_free(&inside->counters, steps) ||
+        rb_js_schedule_set_free(&inside->schedules.set, steps) ||
+        rb_js_tables_free(inside->stream, steps)) {
         return true;
     }
     rb_js_stream_free(inside->stream);

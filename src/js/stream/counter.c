@@ -540,20 +540,14 @@ bool rb_js_counters_save(const struct rb_js_counters *counters, const struct rb_
     return false;
 }
 
-enum rb_err rb_js_counters_load(struct rb_js_counters *counters, struct rb_reader *reader)
+enum rb_err rb_js_counter_load(struct rb_js_counters *counters, struct rb_reader *reader)
 {
-    uint64_t count = rb_read_u64(reader);
-    for (uint64_t i = 0; i < count; i++) {
-        uint64_t seq = rb_read_u64(reader);
-        struct rb_slice subject = rb_js_get_text(reader);
-        struct rb_js_counter_value value = { .total = rb_js_get_text(reader) };
-        value.sources = rb_js_get_text(reader);
-        if (!rb_reader_ok(reader) || subject.len > RB_MSGSTORE_SUBJECT_MAX) {
-            return RB_ERR_CORRUPT;
-        }
-        if (!put(counters, subject, seq, &value)) {
-            return RB_ERR_MEMORY;
-        }
+    uint64_t seq = rb_read_u64(reader);
+    struct rb_slice subject = rb_js_get_text(reader);
+    struct rb_js_counter_value value = { .total = rb_js_get_text(reader) };
+    value.sources = rb_js_get_text(reader);
+    if (!rb_reader_ok(reader) || subject.len > RB_MSGSTORE_SUBJECT_MAX) {
+        return RB_ERR_CORRUPT;
     }
-    return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
+    return put(counters, subject, seq, &value) ? RB_OK : RB_ERR_MEMORY;
 }

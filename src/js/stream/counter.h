@@ -87,5 +87,6 @@ bool rb_js_counter_read(struct rb_arena *arena, struct rb_slice payload, uint32_
 /** Writes at most *steps totals, and subtracts them from *steps. False: there are more. */
 bool rb_js_counters_save(const struct rb_js_counters *counters, const struct rb_js_stream *stream,
                          struct rb_js_saved_place *place, struct rb_out *out, uint32_t *steps);
-RB_MUST_CHECK enum rb_err rb_js_counters_load(struct rb_js_counters *counters,
-                                              struct rb_reader *reader);
+/** Reads one of them. */
+RB_MUST_CHECK enum rb_err rb_js_counter_load(struct rb_js_counters *counters,
+                                             struct rb_reader *reader);

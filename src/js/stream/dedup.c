@@ -126,16 +126,26 @@ bool rb_js_dedup_save(const struct rb_js_dedup *dedup, struct rb_js_saved_place 
 
 enum rb_err rb_js_dedup_load(struct rb_js_dedup *dedup, struct rb_reader *reader)
 {
-    uint64_t count = rb_read_u64(reader);
-    for (uint64_t i = 0; i < count && rb_reader_ok(reader); i++) {
-        uint64_t time_ns = rb_read_u64(reader), seq = rb_read_u64(reader);
-        struct rb_slice id = rb_js_get_text(reader);
-        if (!rb_reader_ok(reader) || rb_js_dedup_find(dedup, id) != 0) {
-            return RB_ERR_CORRUPT;
-        }
-        if (!rb_js_dedup_add(dedup, id, seq, time_ns)) {
-            return RB_ERR_MEMORY;
-        }
+    uint64_t time_ns = rb_read_u64(reader), seq = rb_read_u64(reader);
+    struct rb_slice id = rb_js_get_text(reader);
+    if (!rb_reader_ok(reader) || rb_js_dedup_find(dedup, id) != 0) {
+        return RB_ERR_CORRUPT;
     }
-    return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
+    return rb_js_dedup_add(dedup, id, seq, time_ns) ? RB_OK : RB_ERR_MEMORY;
+}
+
+/* `to` has nothing. */
+static void move(struct rb_js_dedup *to, struct rb_js_dedup *from)
+{
+    *to = *from;
+    rb_list_init(&to->order);
+    rb_list_splice(&to->order, &from->order);
+}
+
+void rb_js_dedup_swap(struct rb_js_dedup *a, struct rb_js_dedup *b)
+{
+    struct rb_js_dedup was;
+    move(&was, a);
+    move(a, b);
+    move(b, &was);
 }

@@ -314,35 +314,21 @@ bool rb_js_expiry_save(const struct rb_js_expiry *expiry, uint32_t *list,
     return true;
 }
 
-static enum rb_err load_seqs(struct rb_js_expiry *expiry, struct rb_js_seqs *seqs,
-                             struct rb_reader *reader)
+enum rb_err rb_js_expiry_load_seq(struct rb_js_expiry *expiry, struct rb_js_seqs *seqs,
+                                  struct rb_reader *reader)
 {
-    uint64_t count = rb_read_u64(reader), last = 0;
-    for (uint64_t i = 0; i < count; i++) {
-        uint64_t seq = rb_read_u64(reader);
-        if (!rb_reader_ok(reader) || seq <= last) {
-            return RB_ERR_CORRUPT;
-        }
-        last = seq;
-        if (!add_seq(expiry, seqs, seq)) {
-            return RB_ERR_MEMORY;
-        }
+    uint64_t seq = rb_read_u64(reader), last = seqs->end == 0 ? 0 : seqs->items[seqs->end - 1];
+    if (!rb_reader_ok(reader) || seq <= last) {
+        return RB_ERR_CORRUPT;
     }
-    return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
+    return add_seq(expiry, seqs, seq) ? RB_OK : RB_ERR_MEMORY;
 }
 
-enum rb_err rb_js_expiry_load(struct rb_js_expiry *expiry, struct rb_reader *reader)
+enum rb_err rb_js_expiry_load_due(struct rb_js_expiry *expiry, struct rb_reader *reader)
 {
-    uint64_t count = rb_read_u64(reader);
-    for (uint64_t i = 0; i < count; i++) {
-        uint64_t due_ns = rb_read_u64(reader), seq = rb_read_u64(reader);
-        if (!rb_reader_ok(reader)) {
-            return RB_ERR_CORRUPT;
-        }
-        if (!rb_js_expiry_add(expiry, due_ns, seq)) {
-            return RB_ERR_MEMORY;
-        }
+    uint64_t due_ns = rb_read_u64(reader), seq = rb_read_u64(reader);
+    if (!rb_reader_ok(reader)) {
+        return RB_ERR_CORRUPT;
     }
-    enum rb_err err = load_seqs(expiry, &expiry->forever, reader);
-    return err == RB_OK ? load_seqs(expiry, &expiry->quiet, reader) : err;
+    return rb_js_expiry_add(expiry, due_ns, seq) ? RB_OK : RB_ERR_MEMORY;
 }

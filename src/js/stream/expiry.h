@@ -60,4 +60,9 @@ void rb_js_expiry_purged(struct rb_js_expiry *expiry, const struct rb_msgstore *
  */
 bool rb_js_expiry_save(const struct rb_js_expiry *expiry, uint32_t *list,
                        struct rb_js_saved_place *place, struct rb_out *out, uint32_t *steps);
-RB_MUST_CHECK enum rb_err rb_js_expiry_load(struct rb_js_expiry *expiry, struct rb_reader *reader);
+/** Reads one entry of the first list that was written. */
+RB_MUST_CHECK enum rb_err rb_js_expiry_load_due(struct rb_js_expiry *expiry,
+                                                struct rb_reader *reader);
+/** The same for the other two: `seqs` is expiry->forever or expiry->quiet. */
+RB_MUST_CHECK enum rb_err rb_js_expiry_load_seq(struct rb_js_expiry *expiry,
+                                                struct rb_js_seqs *seqs, struct rb_reader *reader);

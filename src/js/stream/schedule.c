@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/steps.h"
 #include "js/doc/cron.h"
 #include "js/group/saved.h"
 #include "js/stream/publish.h"
@@ -24,9 +25,16 @@ struct rb_js_schedule {
     uint64_t base_ns; /* when its message was stored */
     /* next due time, from the message that the schedule produced last; 0: none yet */
     uint64_t next_ns;
+    uint32_t opening; /* of the schedules, when its timer was armed */
     bool in_flight;
     uint32_t subject_len, pattern_len, zone_len;
     uint8_t text[]; /* subject, pattern, zone */
+};
+
+struct rb_js_arming {
+    struct rb_chore chore;
+    struct rb_map_walk walk;
+    struct rb_js_stream *stream;
 };
 
 static struct rb_slice subject_of(const struct rb_js_schedule *schedule)
@@ -57,7 +65,7 @@ static uint64_t schedule_hash(const void *item)
 
 static struct rb_js_schedule *find(const struct rb_js_stream *stream, struct rb_slice subject)
 {
-    return rb_map_find(&stream->inside->schedules.map, rb_slice_hash(subject), subject);
+    return rb_map_find(&stream->inside->schedules.set.map, rb_slice_hash(subject), subject);
 }
 
 static void free_schedule(struct rb_js_schedule *schedule)
@@ -72,25 +80,33 @@ static void free_schedule(struct rb_js_schedule *schedule)
 
 static void drop(struct rb_js_schedule *schedule)
 {
-    (void)rb_map_remove(&schedule->stream->inside->schedules.map, schedule_hash(schedule),
+    (void)rb_map_remove(&schedule->stream->inside->schedules.set.map, schedule_hash(schedule),
                         schedule);
     free_schedule(schedule);
 }
 
-void rb_js_schedules_init(struct rb_js_stream *stream)
+void rb_js_schedule_set_init(struct rb_js_schedule_set *set, struct rb_budget *budget)
 {
-    rb_map_init(&stream->inside->schedules.map, stream->account->js->budget, 0, schedule_equal,
-                schedule_hash);
+    *set = (struct rb_js_schedule_set){ 0 };
+    rb_map_init(&set->map, budget, 0, schedule_equal, schedule_hash);
 }
 
-void rb_js_schedules_deinit(struct rb_js_stream *stream)
+bool rb_js_schedule_set_free(struct rb_js_schedule_set *set, uint32_t most)
 {
-    struct rb_map *map = &stream->inside->schedules.map;
-    struct rb_js_schedule *schedule;
-    for (uint32_t at = 0; (schedule = rb_map_next(map, &at)) != NULL;) {
+    for (; most > 0; most--) {
+        struct rb_js_schedule *schedule = rb_map_next(&set->map, &set->freed);
+        if (schedule == NULL) {
+            return false;
+        }
         free_schedule(schedule);
     }
-    rb_map_deinit(map);
+    return true;
+}
+
+void rb_js_schedule_set_deinit(struct rb_js_schedule_set *set)
+{
+    (void)rb_js_schedule_set_free(set, UINT32_MAX);
+    rb_map_deinit(&set->map);
 }
 
 /* ---- when ---- */
@@ -108,11 +124,23 @@ static uint64_t due_ns(const struct rb_js_schedule *schedule)
     return rb_cron_next(&cron, rb_zone_find(zones, zone_of(schedule)), schedule->base_ns);
 }
 
+static bool is_armed(const struct rb_js_schedule *schedule)
+{
+    const struct rb_js_schedules *schedules = &schedule->stream->inside->schedules;
+    return schedules->open && schedule->opening == schedules->opening;
+}
+
 static void arm(struct rb_js_schedule *schedule, uint64_t least_ns)
 {
     struct rb_js *js = schedule->stream->account->js;
+    const struct rb_js_schedules *schedules = &schedule->stream->inside->schedules;
+    if (!schedules->open) {
+        return;
+    }
     uint64_t due = due_ns(schedule);
-    if (!schedule->stream->inside->schedules.open || due == UINT64_MAX) {
+    schedule->opening = schedules->opening;
+    schedule->in_flight = false;
+    if (due == UINT64_MAX) {
         return;
     }
     uint64_t wait_ns = due > js->wall_ns ? due - js->wall_ns : 0;
@@ -120,25 +148,68 @@ static void arm(struct rb_js_schedule *schedule, uint64_t least_ns)
     rb_wheel_arm(&js->wheel, &schedule->alarm.timer, js->now_ns + wait_ns);
 }
 
-void rb_js_schedules_open(struct rb_js_stream *stream)
+/* True: there are more. */
+static bool arm_some(struct rb_map_walk *walk, uint32_t steps)
 {
-    struct rb_js_schedules *schedules = &stream->inside->schedules;
-    struct rb_js_schedule *schedule;
-    schedules->open = true;
-    for (uint32_t at = 0; (schedule = rb_map_next(&schedules->map, &at)) != NULL;) {
-        schedule->in_flight = false;
-        arm(schedule, 0);
+    for (struct rb_js_schedule *schedule; (schedule = rb_map_walk_next(walk, &steps)) != NULL;) {
+        rb_steps_take(1);
+        if (!is_armed(schedule)) {
+            arm(schedule, 0);
+        }
     }
+    return walk->map != NULL;
 }
 
+static void end_arming(struct rb_js_stream *stream)
+{
+    struct rb_js_schedules *schedules = &stream->inside->schedules;
+    rb_map_walk_end(&schedules->arming->walk);
+    rb_free(stream->account->js->budget, schedules->arming, sizeof(*schedules->arming));
+    schedules->arming = NULL;
+}
+
+static bool run_arming(struct rb_chore *chore, uint32_t steps)
+{
+    struct rb_js_arming *arming = RB_CONTAINER(chore, struct rb_js_arming, chore);
+    if (arm_some(&arming->walk, steps)) {
+        return true;
+    }
+    end_arming(arming->stream);
+    return false;
+}
+
+void rb_js_schedules_open(struct rb_js_stream *stream)
+{
+    struct rb_js *js = stream->account->js;
+    struct rb_js_schedules *schedules = &stream->inside->schedules;
+    struct rb_map *map = &schedules->set.map;
+    rb_js_schedules_stop(stream);
+    schedules->open = true;
+    schedules->opening++;
+    bool many = map->count > js->core->chores.slice_steps;
+    struct rb_js_arming *arming = many ? rb_alloc(js->budget, sizeof(*arming)) : NULL;
+    if (arming == NULL) {
+        struct rb_map_walk walk;
+        rb_map_walk_begin(&walk, map);
+        while (arm_some(&walk, UINT32_MAX)) {
+        }
+        return;
+    }
+    arming->stream = stream;
+    schedules->arming = arming;
+    rb_map_walk_begin(&arming->walk, map);
+    rb_chore_init(&arming->chore, "arming a stream's schedules", run_arming);
+    rb_chores_add(&js->core->chores, &arming->chore);
+}
+
+/* Timers stay armed, and do nothing when they fire. */
 void rb_js_schedules_stop(struct rb_js_stream *stream)
 {
     struct rb_js_schedules *schedules = &stream->inside->schedules;
-    struct rb_js_schedule *schedule;
     schedules->open = false;
-    for (uint32_t at = 0; (schedule = rb_map_next(&schedules->map, &at)) != NULL;) {
-        rb_wheel_disarm(&stream->account->js->wheel, &schedule->alarm.timer);
-        rb_msgstore_forget(&schedule->wait);
+    if (schedules->arming != NULL) {
+        rb_chore_cancel(&schedules->arming->chore);
+        end_arming(stream);
     }
 }
 
@@ -148,34 +219,34 @@ void rb_js_schedules_stop(struct rb_js_stream *stream)
  * ever due, so each new schedule checks some old ones. */
 static void tidy(struct rb_js_stream *stream)
 {
-    struct rb_js_schedules *schedules = &stream->inside->schedules;
+    struct rb_js_schedule_set *set = &stream->inside->schedules.set;
     struct rb_msgstore_entry there;
     for (int i = 0; i < LOOKS; i++) {
-        uint32_t before = schedules->tidy_at;
-        struct rb_js_schedule *schedule = rb_map_next(&schedules->map, &schedules->tidy_at);
+        uint32_t before = set->tidy_at;
+        struct rb_js_schedule *schedule = rb_map_next(&set->map, &set->tidy_at);
         if (schedule == NULL) {
-            schedules->tidy_at = 0;
+            set->tidy_at = 0;
         } else if (!rb_msgstore_find(stream->store, schedule->seq, &there)) {
             drop(schedule);
-            schedules->tidy_at = before; /* another one may have moved there */
+            set->tidy_at = before; /* another one may have moved there */
         }
     }
 }
 
-/* False: memory refused. */
-static bool put(struct rb_js_stream *stream, struct rb_slice subject, struct rb_slice pattern,
-                struct rb_slice zone, uint64_t seq, uint64_t base_ns, uint64_t next_ns)
+/* NULL: memory refused. */
+static struct rb_js_schedule *make(struct rb_js_stream *stream, struct rb_slice subject,
+                                   struct rb_slice pattern, struct rb_slice zone, uint64_t seq,
+                                   uint64_t base_ns)
 {
     struct rb_js *js = stream->account->js;
     size_t text_len = subject.len + pattern.len + zone.len;
     struct rb_js_schedule *schedule = rb_js_pools_take(&js->pools, sizeof(*schedule) + text_len);
     if (schedule == NULL) {
-        return false;
+        return NULL;
     }
     *schedule = (struct rb_js_schedule){ .stream = stream,
                                          .seq = seq,
                                          .base_ns = base_ns,
-                                         .next_ns = next_ns,
                                          .subject_len = (uint32_t)subject.len,
                                          .pattern_len = (uint32_t)pattern.len,
                                          .zone_len = (uint32_t)zone.len };
@@ -187,13 +258,30 @@ static bool put(struct rb_js_stream *stream, struct rb_slice subject, struct rb_
     schedule->alarm.owner = schedule;
     schedule->wait.owner = schedule;
     schedule->wait.tag = RB_JS_WAIT_SCHEDULE;
-    tidy(stream);
-    struct rb_js_schedule *old = find(stream, subject_of(schedule));
+    return schedule;
+}
+
+/* Takes the schedule, in place of one with its subject. False: memory refused. */
+static bool insert(struct rb_js_schedule_set *set, struct rb_js_schedule *schedule)
+{
+    uint64_t hash = schedule_hash(schedule);
+    struct rb_js_schedule *old = rb_map_find(&set->map, hash, subject_of(schedule));
     if (old != NULL) {
-        drop(old);
+        (void)rb_map_remove(&set->map, hash, old);
+        free_schedule(old);
     }
-    if (rb_map_insert(&stream->inside->schedules.map, schedule_hash(schedule), schedule) != RB_OK) {
+    if (rb_map_insert(&set->map, hash, schedule) != RB_OK) {
         free_schedule(schedule);
+        return false;
+    }
+    return true;
+}
+
+/* Likewise; `schedule` may be NULL. */
+static bool put(struct rb_js_stream *stream, struct rb_js_schedule *schedule)
+{
+    tidy(stream);
+    if (schedule == NULL || !insert(&stream->inside->schedules.set, schedule)) {
         return false;
     }
     arm(schedule, 0);
@@ -385,7 +473,6 @@ static void follow(struct rb_js_stream *stream, const struct rb_js_headers *head
         (void)rb_msgstore_remove(stream->store, seq, false);
     } else if (rb_go_time(headers->value[RB_JS_H_SCHEDULE_NEXT], &next_ns, error) && next_ns > 0) {
         schedule->next_ns = (uint64_t)next_ns;
-        schedule->in_flight = false;
         arm(schedule, 0);
     }
 }
@@ -401,8 +488,8 @@ void rb_js_schedule_end(struct rb_js_stream *stream, struct rb_js_scheduled *sch
         bool kept = (command->flags & RB_COMMAND_KEEP_SEQ) != 0;
         uint64_t stored_ns = kept ? command->time_ns : stream->inside->clock_ns;
         if (rb_js_headers_has(&headers, RB_JS_H_SCHEDULE)) {
-            if (!put(stream, command->subject, headers.value[RB_JS_H_SCHEDULE],
-                     rb_header_get(block, ZONE_HEADER), outcome->seq, stored_ns, 0)) {
+            if (!put(stream, make(stream, command->subject, headers.value[RB_JS_H_SCHEDULE],
+                                  rb_header_get(block, ZONE_HEADER), outcome->seq, stored_ns))) {
                 rb_js_stream_go_offline(stream, "memory was refused for a schedule");
                 (void)refuse(outcome, 10023);
             }
@@ -526,8 +613,7 @@ static void produced(struct rb_js_waiter *waiter, enum rb_err err, const void *o
     struct rb_js_stream *stream = replier->ctx;
     struct rb_js_schedule *schedule = find(stream, replier->reply);
     if (err == RB_OK && schedule != NULL && schedule->in_flight) {
-        schedule->in_flight = false; /* the command was refused */
-        arm(schedule, SECOND_NS);
+        arm(schedule, SECOND_NS); /* the command was refused */
     }
 }
 
@@ -548,7 +634,6 @@ static void propose(struct rb_js_schedule *schedule, const struct rb_message *ow
     schedule->in_flight = true;
     if (out.failed || rb_js_group_propose_reply(&stream->group, &command, produced, stream,
                                                 subject_of(schedule)) != RB_OK) {
-        schedule->in_flight = false;
         arm(schedule, SECOND_NS);
     }
     rb_out_deinit(&out);
@@ -591,7 +676,7 @@ void rb_js_schedule_timer(struct rb_js_schedule *schedule)
 {
     struct rb_js_stream *stream = schedule->stream;
     struct rb_js *js = stream->account->js;
-    if (!stream->inside->schedules.open || stream->phase != RB_JS_STREAM_SERVING || js->closing ||
+    if (!is_armed(schedule) || stream->phase != RB_JS_STREAM_SERVING || js->closing ||
         schedule->in_flight) {
         return;
     }
@@ -611,35 +696,44 @@ void rb_js_schedule_loaded(struct rb_js_schedule *schedule)
 
 /* ---- checkpoints ---- */
 
-void rb_js_schedules_save(const struct rb_js_stream *stream, struct rb_out *out)
+bool rb_js_schedules_save(const struct rb_js_stream *stream, struct rb_js_saved_place *place,
+                          struct rb_out *out, uint32_t *steps)
 {
-    const struct rb_map *map = &stream->inside->schedules.map;
-    const struct rb_js_schedule *schedule;
-    rb_js_put_number(out, map->count);
-    for (uint32_t at = 0; (schedule = rb_map_next(map, &at)) != NULL;) {
+    (void)rb_js_saved_begin(place, out);
+    for (; *steps > 0; (*steps)--) {
+        uint32_t at = (uint32_t)place->index;
+        const struct rb_js_schedule *schedule =
+            rb_map_next(&stream->inside->schedules.set.map, &at);
+        place->index = at;
+        if (schedule == NULL) {
+            rb_js_saved_end(place, out);
+            return true;
+        }
         rb_js_put_number(out, schedule->seq);
         rb_js_put_number(out, schedule->base_ns);
         rb_js_put_number(out, schedule->next_ns);
         rb_js_put_text(out, subject_of(schedule));
         rb_js_put_text(out, pattern_of(schedule));
         rb_js_put_text(out, zone_of(schedule));
+        place->count++;
     }
+    return false;
 }
 
-enum rb_err rb_js_schedules_load(struct rb_js_stream *stream, struct rb_reader *reader)
+enum rb_err rb_js_schedule_load(struct rb_js_stream *stream, struct rb_js_schedule_set *set,
+                                struct rb_reader *reader)
 {
-    uint64_t count = rb_read_u64(reader);
-    for (uint64_t i = 0; i < count; i++) {
-        uint64_t seq = rb_read_u64(reader), base_ns = rb_read_u64(reader);
-        uint64_t next_ns = rb_read_u64(reader);
-        struct rb_slice subject = rb_js_get_text(reader), pattern = rb_js_get_text(reader);
-        struct rb_slice zone = rb_js_get_text(reader);
-        if (!rb_reader_ok(reader) || subject.len > RB_MSGSTORE_SUBJECT_MAX) {
-            return RB_ERR_CORRUPT;
-        }
-        if (!put(stream, subject, pattern, zone, seq, base_ns, next_ns)) {
-            return RB_ERR_MEMORY;
-        }
+    uint64_t seq = rb_read_u64(reader), base_ns = rb_read_u64(reader);
+    uint64_t next_ns = rb_read_u64(reader);
+    struct rb_slice subject = rb_js_get_text(reader), pattern = rb_js_get_text(reader);
+    struct rb_slice zone = rb_js_get_text(reader);
+    if (!rb_reader_ok(reader) || subject.len > RB_MSGSTORE_SUBJECT_MAX) {
+        return RB_ERR_CORRUPT;
     }
-    return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
+    struct rb_js_schedule *schedule = make(stream, subject, pattern, zone, seq, base_ns);
+    if (schedule == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    schedule->next_ns = next_ns;
+    return insert(set, schedule) ? RB_OK : RB_ERR_MEMORY;
 }

@@ -18,20 +18,30 @@
 #include "js/group/command.h"
 
 struct rb_js;
+struct rb_js_arming;
 struct rb_js_headers;
 struct rb_js_outcome;
+struct rb_js_saved_place;
 struct rb_js_schedule;
 struct rb_js_stream;
 
-struct rb_js_schedules {
+struct rb_js_schedule_set {
     struct rb_map map; /* struct rb_js_schedule, by subject */
-    bool open;         /* timers run */
-    uint32_t tidy_at;  /* place in `map` that is checked next for a message that is gone */
+    /* place in `map` that is checked next for a message that is gone; up to which they are freed */
+    uint32_t tidy_at, freed;
+};
+struct rb_js_schedules {
+    struct rb_js_schedule_set set;
+    bool open;                   /* timers run */
+    uint32_t opening;            /* counts how often they were opened: older timers mean nothing */
+    struct rb_js_arming *arming; /* arms many timers in slices; NULL: all are armed */
 };
 
-void rb_js_schedules_init(struct rb_js_stream *stream);
-void rb_js_schedules_deinit(struct rb_js_stream *stream);
-/** Arms the timers; called when the stream serves. */
+void rb_js_schedule_set_init(struct rb_js_schedule_set *set, struct rb_budget *budget);
+/** Call before deinit(), since there may be many: frees `most` at most. True: there are more. */
+bool rb_js_schedule_set_free(struct rb_js_schedule_set *set, uint32_t most);
+void rb_js_schedule_set_deinit(struct rb_js_schedule_set *set);
+/** Arms the timers, many of them in slices; called when the stream leads. */
 void rb_js_schedules_open(struct rb_js_stream *stream);
 void rb_js_schedules_stop(struct rb_js_stream *stream);
 /**
@@ -61,6 +71,10 @@ bool rb_js_schedule_is(const struct rb_js_stream *stream, const struct rb_js_hea
                        uint64_t seq);
 void rb_js_schedule_timer(struct rb_js_schedule *schedule);
 void rb_js_schedule_loaded(struct rb_js_schedule *schedule);
-void rb_js_schedules_save(const struct rb_js_stream *stream, struct rb_out *out);
-RB_MUST_CHECK enum rb_err rb_js_schedules_load(struct rb_js_stream *stream,
-                                               struct rb_reader *reader);
+/** Writes at most *steps schedules, and subtracts them from *steps. False: there are more. */
+bool rb_js_schedules_save(const struct rb_js_stream *stream, struct rb_js_saved_place *place,
+                          struct rb_out *out, uint32_t *steps);
+/** Reads one of them into a set, which is or will be the stream's. */
+RB_MUST_CHECK enum rb_err rb_js_schedule_load(struct rb_js_stream *stream,
+                                              struct rb_js_schedule_set *set,
+                                              struct rb_reader *reader);

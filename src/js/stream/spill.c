@@ -107,13 +107,13 @@ static enum rb_err take_copy(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_scratch *copy = &stream->inside->spill->copy;
-    struct rb_js_saving saving = { .part = RB_JS_SAVE_HEAD };
     struct rb_msgstore *store = copy->store, *old;
+    struct rb_out consumers;
     uint64_t id = copy->group;
-    uint32_t steps = UINT32_MAX;
-    rb_out_init(&saving.out, js->budget);
-    if (!rb_js_stream_save(stream, &saving, &steps) || saving.out.failed) {
-        rb_out_deinit(&saving.out);
+    rb_out_init(&consumers, js->budget);
+    rb_js_stream_save_consumers(stream, &consumers);
+    if (consumers.failed) {
+        rb_out_deinit(&consumers);
         return RB_ERR_MEMORY;
     }
     rb_js_scratch_keep(js, copy);
@@ -121,8 +121,8 @@ static enum rb_err take_copy(struct rb_js_stream *stream)
     rb_js_stream_follow(stream);
     stream->in_memory = false;
     stream->group.options.id = id;
-    enum rb_err err = rb_js_stream_replace_by(stream, store, id, rb_out_slice(&saving.out), &old);
-    rb_out_deinit(&saving.out);
+    enum rb_err err = rb_js_stream_move(stream, store, id, rb_out_slice(&consumers), &old);
+    rb_out_deinit(&consumers);
     rb_msgstore_give(old, NULL, NULL);
     rb_msgstore_close(old);
     rb_js_stream_lead(stream);

@@ -1,14 +1,14 @@
 /* staging.c - decides when a stream writes large messages only to its segments (js/group/stage.h).
  *
- *   OFF --large messages queue up--> MARKING --two marked checkpoints--> ON
+ *   OFF --large messages queue up--> BEGINS --two flagged checkpoints--> ON
  *    ^                                                                    | idle, or told to end
- *    `--two unmarked checkpoints-- ENDING <-------------------------------'
+ *    `--two checkpoints without the flag-- ENDS <-------------------------'
  *
  * 1. Only streams that are alone and acknowledge from the disk stage. Other replicas and earlier
  *    versions cannot follow a place, so a stream is OFF before it grows and after a clean stop.
  * 2. A stream stages only once the log has dropped its first entries. Until then a store without
  *    checkpoints is thrown away and rebuilt from the log, which needs every body there.
- * 3. Publishes wait for the checkpoints of MARKING, for HOLD_NS at most: beside a burst that goes
+ * 3. Publishes wait for the first two checkpoints, for HOLD_NS at most: beside a burst that goes
  *    through the log these take ten times as long.
  */
 #include "js/group/stage.h"
@@ -23,7 +23,7 @@ struct rb_js_staging {
     struct rb_list link; /* in js->stagings */
     struct rb_js_stream *stream;
     struct rb_js_stage stage;
-    bool wanted;        /* MARKING or ON */
+    bool wanted;        /* BEGINS or ON */
     uint64_t wanted_ns; /* since when */
     uint64_t used_ns;   /* when large messages last queued up */
 };
@@ -94,7 +94,7 @@ void rb_js_staging_step(struct rb_js_stream *stream)
         }
     } else if (rb_msgstage_busy(store)) {
         return;
-    } else if (rb_msgstage_marked(store)) {
+    } else if (rb_msgstage_flagged(store)) {
         rb_js_checkpoint_unless_failed(stream);
     } else {
         rb_js_staging_free(stream);
@@ -145,7 +145,7 @@ bool rb_js_staging_holds(const struct rb_js_stream *stream)
 bool rb_js_staging_end(struct rb_js_stream *stream)
 {
     if (stream->store == NULL ||
-        !(stream->inside->staging != NULL || rb_msgstage_marked(stream->store))) {
+        !(stream->inside->staging != NULL || rb_msgstage_flagged(stream->store))) {
         return true;
     }
     struct rb_js_staging *staging = staging_of(stream);

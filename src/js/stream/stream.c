@@ -12,6 +12,7 @@
 
 #include "js/consumer/consumer.h"
 #include "js/stream/stream_inside.h"
+#include "js/stream/tables.h"
 #include "js/stream/taken.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
@@ -247,7 +248,9 @@ static void free_inside(struct rb_js_stream *stream)
     rb_js_dedup_deinit(&inside->dedup);
     rb_js_counters_deinit(&inside->counters);
     rb_js_places_deinit(&inside->places);
-    rb_js_schedules_deinit(stream);
+    rb_js_schedules_stop(stream);
+    rb_js_schedule_set_deinit(&inside->schedules.set);
+    (void)rb_js_tables_free(stream, UINT32_MAX);
     rb_js_fast_deinit(stream);
     rb_js_sources_free(stream);
     rb_js_expiry_deinit(&inside->expiry);
@@ -356,7 +359,7 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
     rb_js_dedup_init(&inside->dedup, &js->pools);
     rb_js_counters_init(&inside->counters, &js->pools);
     rb_js_places_init(&inside->places, js->budget);
-    rb_js_schedules_init(stream);
+    rb_js_schedule_set_init(&inside->schedules.set, js->budget);
     rb_js_sources_init(stream);
     rb_js_expiry_init(&inside->expiry, js->budget);
     rb_timer_init(&inside->alarm.timer, RB_JS_TIMER_STREAM);

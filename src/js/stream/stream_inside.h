@@ -145,6 +145,7 @@ struct rb_js_saving {
         RB_JS_SAVE_HEAD,
         RB_JS_SAVE_IDS,
         RB_JS_SAVE_LIFETIMES,
+        RB_JS_SAVE_SCHEDULES,
         RB_JS_SAVE_COUNTERS,
     } part;
     uint32_t list; /* number of the list within `part` */
@@ -176,6 +177,7 @@ struct rb_js_stream_inside {
     struct rb_slice replica; /* replica.c: its group's number, first members; empty: it is alone */
     struct rb_js_growth *growth; /* grow.c: it becomes a replica; NULL: it does not */
     struct rb_js_spill *spill; /* spill.c: its messages are copied into files; NULL: they are not */
+    struct rb_js_tables *tables; /* tables.h: those of a snapshot, or the former ones; NULL: none */
     struct rb_js_staging *staging; /* staging.c; NULL: it is OFF */
     uint64_t grown_index; /* grow.c: the last command that was applied before that; 0: saved */
     uint64_t store_id;    /* of the directory of its store; 0: not opened yet */
@@ -346,22 +348,21 @@ void rb_js_grow_log_consumers(struct rb_js_stream *stream);
 RB_MUST_CHECK enum rb_err rb_js_spill_step(struct rb_js_stream *stream);
 /** Gives up a copy that is not complete. */
 void rb_js_spill_end(struct rb_js_stream *stream);
-/** replace.c: as rb_js_stream_replace(), with the state in `blob`. */
-RB_MUST_CHECK enum rb_err rb_js_stream_replace_by(struct rb_js_stream *stream,
-                                                  struct rb_msgstore *store, uint64_t store_id,
-                                                  struct rb_slice blob,
-                                                  struct rb_msgstore **ret_old);
 #define RB_JS_READ_RECORD 0x57524753u
 
 /* replace.c */
 /**
- * The stream's messages and state are those of `store` from now on, whose checkpoint another replica made. The
- * stream follows, and no command of it is under way. Returns the store that it had. An error: the stream
- * is offline.
+ * The stream's messages and state are those of `store` from now on, whose checkpoint another replica made;
+ * rb_js_stream_load_begin() has read its tables. The stream follows, and no command of it is under way.
+ * Returns the store that it had. An error: the stream is offline.
  */
 RB_MUST_CHECK enum rb_err rb_js_stream_replace(struct rb_js_stream *stream,
                                                struct rb_msgstore *store, uint64_t store_id,
                                                struct rb_msgstore **ret_old);
+/** The same for a copy of its own store: the state stays. `consumers`: of rb_js_stream_save_consumers(). */
+RB_MUST_CHECK enum rb_err rb_js_stream_move(struct rb_js_stream *stream, struct rb_msgstore *store,
+                                            uint64_t store_id, struct rb_slice consumers,
+                                            struct rb_msgstore **ret_old);
 
 /* role.c */
 void rb_js_role_init(struct rb_js_stream *stream);

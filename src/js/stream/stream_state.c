@@ -13,6 +13,7 @@
 #include "js/consumer/consumer.h"
 #include "js/group/saved.h"
 #include "js/stream/stream_inside.h"
+#include "js/stream/tables.h"
 
 #define VERSION 3u
 #define VERSION_WITHOUT_FAST 2u
@@ -32,10 +33,9 @@ static void save_head(const struct rb_js_stream *stream, struct rb_out *out)
     rb_out_deinit(&config);
 }
 
-static void save_rest(const struct rb_js_stream *stream, struct rb_out *out)
+void rb_js_stream_save_consumers(const struct rb_js_stream *stream, struct rb_out *out)
 {
     uint64_t count = 0;
-    rb_js_fast_save(stream, out);
     rb_js_put_number(out, stream->next_consumer_id);
     for (struct rb_list *link = stream->consumers.next; link != &stream->consumers;
          link = link->next) {
@@ -46,6 +46,12 @@ static void save_rest(const struct rb_js_stream *stream, struct rb_out *out)
          link = link->next) {
         rb_js_consumer_save(RB_CONTAINER(link, struct rb_js_consumer, of_stream), out);
     }
+}
+
+static void save_rest(const struct rb_js_stream *stream, struct rb_out *out)
+{
+    rb_js_fast_save(stream, out);
+    rb_js_stream_save_consumers(stream, out);
     struct rb_slice account = stream->account->account->name, replica = stream->inside->replica;
     if (replica.len > 0) {
         rb_out_put(out, replica);
@@ -78,7 +84,12 @@ bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_saving *s
             return false;
         }
         rb_js_places_save(&inside->places, out);
-        rb_js_schedules_save(stream, out);
+        saving->part = RB_JS_SAVE_SCHEDULES;
+    }
+    if (saving->part == RB_JS_SAVE_SCHEDULES) {
+        if (!rb_js_schedules_save(stream, place, out, steps)) {
+            return false;
+        }
         saving->part = RB_JS_SAVE_COUNTERS;
     }
     if (!rb_js_counters_save(&inside->counters, stream, place, out, steps)) {
@@ -177,52 +188,72 @@ static enum rb_err load_id(struct rb_js_stream *stream, struct rb_slice id)
     return RB_OK;
 }
 
-enum rb_err rb_js_stream_load(struct rb_js_stream *stream, struct rb_slice blob)
+enum rb_err rb_js_stream_load_consumers(struct rb_js_stream *stream, struct rb_reader *reader)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
-    struct rb_reader reader = rb_reader_over(blob);
-    uint64_t version = rb_read_u64(&reader);
-    if (version != VERSION && version != VERSION_WITHOUT_FAST) {
-        return RB_ERR_UNSUPPORTED;
-    }
-    inside->clock_ns = rb_read_u64(&reader);
-    struct rb_slice id = rb_js_get_text(&reader);
-    struct rb_slice json = rb_js_get_text(&reader);
-    if (!rb_reader_ok(&reader)) {
-        return RB_ERR_CORRUPT;
-    }
-    enum rb_err err = load_config(stream, json);
-    if (err == RB_OK) {
-        err = load_id(stream, id);
-    }
-    if (err == RB_OK) {
-        err = rb_js_dedup_load(&inside->dedup, &reader);
-    }
-    if (err == RB_OK) {
-        err = rb_js_expiry_load(&inside->expiry, &reader);
-    }
-    if (err == RB_OK) {
-        err = rb_js_places_load(&inside->places, &reader);
-    }
-    if (err == RB_OK) {
-        err = rb_js_schedules_load(stream, &reader);
-    }
-    if (err == RB_OK) {
-        err = rb_js_counters_load(&inside->counters, &reader);
-    }
-    if (err == RB_OK && version != VERSION_WITHOUT_FAST) {
-        err = rb_js_fast_load(stream, &reader);
-    }
-    if (err != RB_OK) {
-        return err;
-    }
-    stream->next_consumer_id = (uint32_t)rb_read_u64(&reader);
-    uint64_t count = rb_read_u64(&reader);
-    for (uint64_t i = 0; i < count && rb_reader_ok(&reader); i++) {
-        err = rb_js_consumer_load(stream, &reader);
+    stream->next_consumer_id = (uint32_t)rb_read_u64(reader);
+    uint64_t count = rb_read_u64(reader);
+    for (uint64_t i = 0; i < count && rb_reader_ok(reader); i++) {
+        enum rb_err err = rb_js_consumer_load(stream, reader);
         if (err != RB_OK) {
             return err;
         }
     }
+    return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
+}
+
+struct head {
+    uint64_t version, clock_ns;
+    struct rb_slice id, config, rest;
+};
+
+static enum rb_err read_head(struct rb_slice blob, struct head *head)
+{
+    struct rb_reader reader = rb_reader_over(blob);
+    head->version = rb_read_u64(&reader);
+    head->clock_ns = rb_read_u64(&reader);
+    head->id = rb_js_get_text(&reader);
+    head->config = rb_js_get_text(&reader);
+    head->rest = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
+    if (head->version != VERSION && head->version != VERSION_WITHOUT_FAST) {
+        return RB_ERR_UNSUPPORTED;
+    }
     return rb_reader_ok(&reader) ? RB_OK : RB_ERR_CORRUPT;
+}
+
+enum rb_err rb_js_stream_load_begin(struct rb_js_stream *stream, struct rb_slice blob)
+{
+    struct head head;
+    enum rb_err err = read_head(blob, &head);
+    return err == RB_OK ? rb_js_tables_begin(stream, head.rest) : err;
+}
+
+enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice blob)
+{
+    struct head head;
+    enum rb_err err = read_head(blob, &head);
+    struct rb_reader reader = rb_reader_over(rb_js_tables_swap(stream));
+    stream->inside->clock_ns = head.clock_ns;
+    if (err == RB_OK) {
+        err = load_config(stream, head.config);
+    }
+    if (err == RB_OK) {
+        err = load_id(stream, head.id);
+    }
+    if (err == RB_OK && head.version != VERSION_WITHOUT_FAST) {
+        err = rb_js_fast_load(stream, &reader);
+    }
+    return err == RB_OK ? rb_js_stream_load_consumers(stream, &reader) : err;
+}
+
+enum rb_err rb_js_stream_load(struct rb_js_stream *stream, struct rb_slice blob)
+{
+    enum rb_err err = rb_js_stream_load_begin(stream, blob);
+    if (err == RB_OK) {
+        err = rb_js_tables_finish(stream);
+    }
+    if (err != RB_OK) {
+        rb_js_tables_drop(stream);
+        return err;
+    }
+    return rb_js_stream_load_end(stream, blob);
 }

@@ -78,7 +78,8 @@ static uint64_t schedules(const struct rb_js_stream *stream)
     struct rb_out out;
     uint64_t sum = 0;
     rb_out_init(&out, NULL);
-    rb_js_schedules_save(stream, &out);
+    (void)rb_js_schedules_save(stream, &(struct rb_js_saved_place){ 0 }, &out,
+                               &(uint32_t){ UINT32_MAX });
     struct rb_reader reader = rb_reader_over(rb_out_slice(&out));
     for (uint64_t count = rb_read_u64(&reader); count > 0; count--) {
         uint64_t seq = rb_read_u64(&reader), base_ns = rb_read_u64(&reader);

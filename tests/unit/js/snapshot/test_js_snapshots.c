@@ -169,6 +169,47 @@ static void was_away(void **state)
     check_whole(w, away, 3 * MESSAGES - 1);
 }
 
+#define IDS 3000u
+
+static void publish_ids(struct world *w, uint32_t first)
+{
+    char id[40];
+    for (uint32_t i = first; i < first + IDS; i++) {
+        (void)snprintf(id, sizeof(id), "Nats-Msg-Id: %u\r\n", i);
+        servers_publish(&w->all, "s.id", NULL, id, "");
+        servers_run_for(&w->all, i % 100 == 0 ? 20 : 0);
+    }
+    servers_run_for(&w->all, 500);
+}
+
+static uint32_t reading_turns;
+
+static void count_reading(void *ctx, struct server *server)
+{
+    reading_turns += replica(server) != NULL && replica(server)->inside->tables != NULL;
+}
+
+/* The ids of the snapshot are read in slices, and the replica's own are freed so. */
+static void many_ids(void **state)
+{
+    struct world *w = *state;
+    publish_ids(w, 1);
+    struct server *away = follower(w);
+    stop(away);
+    publish_ids(w, IDS + 1);
+    trim(w, false);
+    server_start(away);
+    rb_chores_cut_short(&away->rig.core.chores, 20);
+    w->all.turned = count_reading;
+    servers_run_for(&w->all, 8000);
+    assert_true(came_as_snapshot(away));
+    assert_true(reading_turns > IDS / 10);
+    const struct rb_js_stream_inside *inside = replica(away)->inside;
+    assert_null(inside->tables);
+    assert_int_equal(inside->dedup.map.count, 2 * IDS);
+    assert_int_equal(rb_js_dedup_find(&inside->dedup, RB_S("4000")), 4000);
+}
+
 /* The server that sends ends, and comes back much later: the next leader sends another snapshot. */
 static void sender_ends(void **state)
 {
@@ -573,6 +614,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(was_away, begin, end),
+        cmocka_unit_test_setup_teardown(many_ids, begin, end),
         cmocka_unit_test_setup_teardown(sender_ends, begin, end),
         cmocka_unit_test_setup_teardown(links_break, begin, end),
         cmocka_unit_test_setup_teardown(log_goes_on, begin, end),

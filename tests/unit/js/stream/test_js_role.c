@@ -215,7 +215,7 @@ static void follow(void **state)
         ask(pair, "CONSUMER.PAUSE.S.pull", "{\"pause_until\":\"2030-01-01T00:00:00Z\"}");
         ask(pair, "STREAM.MSG.DELETE.S", "{\"seq\":5}");
         js_rig_advance(pair->rig, 10 * SECOND_NS); /* a lifetime ends, a schedule is carried out */
-        assert_int_equal(pair->follower->inside->schedules.map.count, 1);
+        assert_int_equal(pair->follower->inside->schedules.set.map.count, 1);
         expect_same(pair, "time");
         char update[256];
         (void)snprintf(update, sizeof(update),

@@ -10,6 +10,7 @@
 
 #include "js/api/api_inside.h"
 #include "js/doc/cron.h"
+#include "js/stream/stream_inside.h"
 #include "js_rig.h"
 #include "proto/gotime.h"
 
@@ -243,6 +244,48 @@ static void rules(void **state)
                   "10212");
 }
 
+#define MANY 3000u
+
+/* They are saved, armed and freed in slices, and each one fires once. */
+static void many(void **state)
+{
+    struct js_rig *rig = *state;
+    char subject[16];
+    make(rig);
+    for (uint32_t i = 0; i < MANY; i++) {
+        (void)snprintf(subject, sizeof(subject), "c.s%u", i);
+        js_rig_publish(rig, subject, NULL,
+                       "Nats-Schedule: @at 2023-11-14T22:14:00Z\r\nNats-Schedule-Target: c.t\r\n",
+                       "");
+    }
+    js_rig_settle(rig);
+    rb_chores_cut_short(&rig->core.chores, 5);
+    struct rb_js_stream *stream = js_rig_stream(rig, "C");
+    rb_js_checkpoint(stream, true);
+    assert_true(stream->inside->saving.wanted);
+    js_rig_settle(rig);
+    js_rig_cut(rig, true);
+    js_rig_open(rig);
+    stream = js_rig_stream(rig, "C");
+    assert_int_equal(stream->inside->schedules.set.map.count, MANY);
+    for (uint32_t turns = 0; turns < 200; turns += 50) { /* each time some more are armed */
+        rb_js_stream_follow(stream);
+        rb_js_stream_lead(stream);
+        for (uint32_t i = 0; i < turns; i++) {
+            (void)js_rig_turn(rig);
+        }
+        assert_non_null(stream->inside->schedules.arming);
+    }
+    js_rig_settle(rig);
+    rb_js_stream_follow(stream);
+    js_rig_advance(rig, 60 * SECOND_NS);
+    assert_int_equal(count_of(rig, "c.t"), 0);
+    rb_js_stream_lead(stream);
+    js_rig_advance(rig, 5 * SECOND_NS);
+    assert_int_equal(count_of(rig, "c.t"), MANY);
+    assert_int_equal(stream->inside->schedules.set.map.count, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -252,6 +295,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(repeats, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(sources_of_bodies, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(rules, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(many, setup, js_rig_free),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
