@@ -3,12 +3,13 @@
 
   js_kill.py --server PATH [--rounds N] [--seed N] [--directory PATH] [--jetstream TEXT] [--parts LIST]
 
-Five clients at once, each with a stream of its own and a model of it:
+Six clients at once, each with a stream of its own and a model of it:
   log    64 publishes in flight with ids, and a consumer with explicit acks
   queue  a work queue: jobs in, jobs out, double acks
   del    one operation after the other: publish, delete, purge of a subject
   kv     one after the other: put, delete, purge of a key
   batch  atomic batches of three
+  chunks bursts of large messages, whose bodies are not in the log
 
 After each kill: what was acknowledged is there once and in order; what was refused or deleted is not; an ack that was
 confirmed is never delivered again; ids are remembered; the one operation in flight happened wholly or not at all. A fifth of the
@@ -380,6 +381,41 @@ class Batch(Serial):
         self.settle(rows)
 
 
+class Chunks(Part):
+    stream, config = "CHUNKS", {"max_msgs": 200}
+    BURST = 48
+
+    def __init__(self, seed):
+        super().__init__(seed)
+        self.last, self.sent = 0, 0 # the last sequence that was acknowledged; that was published
+
+    @staticmethod
+    def chunk(seq):
+        return "%07d," % seq * 16384
+
+    def work(self, js):
+        inbox = js.inbox()
+        first, self.sent = self.last + 1, self.last + self.BURST
+        js.client.send(b"".join(b"PUB chunks.x %s 131072\r\n%s\r\n" % (inbox.encode(), self.chunk(seq).encode())
+                                for seq in range(first, self.sent + 1)))
+        while self.last < self.sent:
+            one = js.take(lambda one: isinstance(one, Message) and one.subject == inbox, 20)
+            if one is None:
+                raise Gone
+            expect(json.loads(one.body).get("seq") == self.last + 1, "chunks: %d was answered %s", self.last + 1, one.body)
+            self.last += 1
+            self.done_count += 1
+
+    def check(self, js):
+        there = read_all(js, "CHUNKS", 50)
+        last = max(there, default=0)
+        expect(self.last <= last <= self.sent, "chunks: the last one is %d; %d was acknowledged, %d published", last, self.last, self.sent)
+        expect(list(there) == list(range(max(1, last - 199), last + 1)), "chunks: some are missing: %s", list(there))
+        for seq, (_, _, body) in there.items():
+            expect(body == self.chunk(seq), "chunks: the body at %d is damaged: %r", seq, body[:40])
+        self.last = self.sent = last
+
+
 def start(server):
     server.lines, server.host, server.port = [], None, None
     server.start()
@@ -422,7 +458,7 @@ def main():
     parser.add_argument("--seed", type=int, default=None)
     parser.add_argument("--directory", metavar="PATH", default=None, help="where to store (a real disk); default: here")
     parser.add_argument("--jetstream", metavar="TEXT", default="")
-    parser.add_argument("--parts", metavar="LIST", default="log,queue,del,kv,batch")
+    parser.add_argument("--parts", metavar="LIST", default="log,queue,del,kv,batch,chunks")
     options = parser.parse_args()
     servers.stop_servers_at_exit()
     why = jetstream.has_jetstream(options.server)
@@ -436,7 +472,7 @@ def main():
     directory = tempfile.mkdtemp(prefix="js-kill-", dir=options.directory or os.getcwd())
     config = jetstream.CONFIG.replace("STORE", directory) % (options.jetstream, "")
     passed, failed = 0, 0
-    kinds = {"log": Log, "queue": Queue, "del": Del, "kv": Kv, "batch": Batch}
+    kinds = {"log": Log, "queue": Queue, "del": Del, "kv": Kv, "batch": Batch, "chunks": Chunks}
     parts = [kinds[name](chance.randrange(1 << 32)) for name in options.parts.split(",")]
     server = servers.Server(options.server, config=config)
     running = compare.Running(server, servers.is_ringbus(options.server), directory, None)

@@ -11,7 +11,7 @@ bool rb_msgstage_ready(const struct rb_msgstore *store)
     return true;
 }
 
-bool rb_msgstage_marked(const struct rb_msgstore *store)
+bool rb_msgstage_flagged(const struct rb_msgstore *store)
 {
     return false;
 }

@@ -142,6 +142,7 @@ unit_tests = {
     'js_batch': [lib_js_rig, []],
     'js_brake': [lib_js_rig, []],
     'js_lockstep': [lib_js_rig, []],
+    'js_staging': [lib_js_rig_real, []],
     'js_fast_batch': [lib_js_rig, []],
     'js_retention': [lib_js_rig, []],
     'js_role': [lib_js_rig, []],

@@ -10,6 +10,7 @@
 
 #include "cluster_rig.h"
 #include "js/stream/stream_inside.h"
+#include "ringbus/msgstage.h"
 
 #define MEMORY(replicas)                                                                           \
     "{\"name\":\"S\",\"subjects\":[\"s.*\"],\"storage\":\"memory\",\"max_msgs_per_subject\":1,"    \
@@ -214,12 +215,54 @@ static void answered_during_election(void **state)
     cluster_end(w);
 }
 
+#define LARGE_BYTES 100000u
+
+static void put_large(struct server *server, uint32_t count)
+{
+    static char body[LARGE_BYTES + 1];
+    memset(body, 'x', LARGE_BYTES);
+    server_wake(server);
+    for (uint32_t i = 0; i < count; i++) {
+        js_rig_publish(&server->rig, "s", NULL, NULL, body);
+    }
+}
+
+/* Other replicas cannot follow places in this server's files, and neither can this one once it is a replica. */
+static void staging_ends_before_growth(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(1), "\"did_create\":true");
+    struct server *first = servers_stream_leader(&w->servers, "S");
+    for (int i = 0; i < 2; i++) {
+        put_large(first, 30);
+        cluster_run(w, 300);
+    }
+    assert_true(rb_counter_get(&first->rig.js->stats.staged) > 0);
+    servers_publish(&w->servers, "$JS.API.STREAM.UPDATE.S", "in.x", NULL, STREAM(3));
+    const struct rb_js_stream *stream = js_rig_stream(&first->rig, "S");
+    uint32_t count = 60;
+    for (; stream->group.voters == NULL; count++) {
+        assert_true(count < 300);
+        put_large(first, 1);
+        cluster_run(w, 1);
+    }
+    assert_false(rb_msgstage_flagged(stream->store));
+    cluster_run(w, 200);
+    server_crash(first, true);
+    wait_for_replicas(w, 3);
+    for (uint32_t i = 0; i < 3; i++) {
+        assert_int_equal(state_of(&w->servers.server[i]).messages, count);
+    }
+    cluster_end(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(memory_changes_meanwhile),    cmocka_unit_test(memory_loses_power),
         cmocka_unit_test(memory_is_deleted_meanwhile), cmocka_unit_test(cancelled),
         cmocka_unit_test(limit_holds_at_any_time),     cmocka_unit_test(answered_during_election),
+        cmocka_unit_test(staging_ends_before_growth),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
