@@ -10,8 +10,8 @@
  *    record that was not taken, makes all staged records void. Their messages are appended as usual.
  * 3. A place that was DURABLE stays readable by read(), also when its record is void and after a
  *    power cut, until both checkpoints were begun after end().
- * 4. Checkpoints that are begun while staging is wanted, or while a record has not ended, are marked.
- *    A store with a marked checkpoint is opened without cutting or removing files.
+ * 4. Checkpoints that are begun while staging is wanted, or while a record has not ended, are flagged.
+ *    A store with a flagged checkpoint is opened without cutting or removing files.
  */
 #pragma once
 
@@ -33,10 +33,10 @@ struct rb_msgstage_place {
 
 /** Rule 4. Only for file stores. */
 void rb_msgstage_want(struct rb_msgstore *store, bool wanted);
-/** True if staging is wanted and both checkpoints are marked. */
+/** True if staging is wanted and both checkpoints are flagged. */
 bool rb_msgstage_ready(const struct rb_msgstore *store);
-/** False: no checkpoint is marked, so no replay reads a place. */
-bool rb_msgstage_marked(const struct rb_msgstore *store);
+/** False: no checkpoint is flagged, so no replay reads a place. */
+bool rb_msgstage_flagged(const struct rb_msgstore *store);
 /** True while a record has not ended. */
 bool rb_msgstage_busy(const struct rb_msgstore *store);
 

@@ -44,7 +44,7 @@ struct checkpoint_header {
     uint64_t table_offset, table_bytes, table_checksum;
     uint32_t page_count, segment_count, blob_bytes;
     bool packs, marks;
-    bool staged; /* the mark of msgstage.h */
+    bool staged; /* the flag of msgstage.h */
 };
 
 /**

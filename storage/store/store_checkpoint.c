@@ -198,7 +198,7 @@ static enum rb_err begin(struct rb_msgstore *store, uint64_t index, struct rb_sl
         return fail_begin(store, w, err);
     }
     store->generation++;
-    w->header.staged = !viewing && rb_store_stage_mark(store);
+    w->header.staged = !viewing && rb_store_stage_flag(store);
     w->changes = store->changes;
     mark_data(store, w);
     store->writing = w;
@@ -302,7 +302,7 @@ static void finish(struct rb_msgstore *store, struct store_writing *w)
         store->reported_err = w->err;
         store->home->checkpoints += good;
         if (good) {
-            rb_store_stage_marked(store, w->header.staged);
+            rb_store_stage_flagged(store, w->header.staged);
         }
         rb_store_tell(store, TELL_CHECKPOINTED);
     }

@@ -189,7 +189,8 @@ enum rb_err rb_store_keep_others(struct rb_msgstore *store, const struct slot_vi
             return err;
         }
         o->used[place] = 1;
-        segment->referred = rb_msgstage_marked(store) ? store->generation : view->header.generation;
+        segment->referred =
+            rb_msgstage_flagged(store) ? store->generation : view->header.generation;
         segment->dead = true;
         segment->live_bytes = segment->live_count = 0;
         rb_list_append(&store->dead, &segment->dead_link);
@@ -205,7 +206,7 @@ static enum rb_err discard(struct rb_msgstore *store, uint64_t serial)
     enum rb_err err = rb_store_segment_create(store, serial, 1, &segment);
     if (err == RB_OK) {
         segment->dead = segment->created = segment->sealed = true;
-        segment->referred = rb_msgstage_marked(store) ? store->generation : 0;
+        segment->referred = rb_msgstage_flagged(store) ? store->generation : 0;
         rb_list_append(&store->dead, &segment->dead_link);
     }
     return err;

@@ -229,7 +229,7 @@ struct rb_msgstore {
     bool packs;  /* new blocks are compressed */
     bool lacks;  /* rb_msgstore_lacks() */
     bool stages; /* rb_msgstage_want() */
-    /* slots that are known to have a checkpoint with the mark of msgstage.h; known to have none */
+    /* slots that are known to have a checkpoint with the flag of msgstage.h; known to have none */
     uint8_t staged_slots, unstaged_slots;
     enum store_state state;
     enum rb_err opened_err;
@@ -585,10 +585,10 @@ void rb_store_mend_free(struct rb_msgstore *store);
 
 /* ---- store_stage.c ---- */
 
-/** Call when a checkpoint begins. True: it is marked. */
-bool rb_store_stage_mark(struct rb_msgstore *store);
+/** Call when a checkpoint begins. True: it is flagged. */
+bool rb_store_stage_flag(struct rb_msgstore *store);
 /** Call when that checkpoint is written. */
-void rb_store_stage_marked(struct rb_msgstore *store, bool marked);
+void rb_store_stage_flagged(struct rb_msgstore *store, bool marked);
 /** Appends a message by its staged record. RB_ERR_MISSING: it has none, and no record waits any more. */
 RB_MUST_CHECK enum rb_err rb_store_stage_take(struct rb_msgstore *store,
                                               const struct rb_message *message);

@@ -13,7 +13,7 @@
  *    durable, so its existence tells the next opening that this was done.
  * 4. Damaged slots are renamed, durably, before anything is written. Files that no checkpoint lists
  *    are removed, or renamed if damage was found.
- * 5. With a marked checkpoint (msgstage.h) the log may name places in any file: none is cut, and none
+ * 5. With a flagged checkpoint (msgstage.h) the log may name places in any file: none is cut, and none
  *    is removed before both checkpoints are replaced. The last one may end with records that the index
  *    lacks, so it is treated as one with void records (store_stage.c).
  */
@@ -391,7 +391,7 @@ static bool look_at_last(struct rb_msgstore *store)
 {
     struct store_segment *last =
         store->segment_count == 0 ? NULL : store->segments[store->segment_count - 1];
-    if (last != NULL && rb_msgstage_marked(store)) { /* invariant 5 */
+    if (last != NULL && rb_msgstage_flagged(store)) { /* invariant 5 */
         last->exposed = true;
         return false;
     }

@@ -56,7 +56,7 @@ static uint32_t bytes_of(const struct rb_message *message)
     return rb_store_record_bytes(message->subject.len, message->payload.len);
 }
 
-/* ---- marks ---- */
+/* ---- flags ---- */
 
 void rb_msgstage_want(struct rb_msgstore *store, bool wanted)
 {
@@ -69,7 +69,7 @@ bool rb_msgstage_ready(const struct rb_msgstore *store)
     return store->stages && store->staged_slots == 2;
 }
 
-bool rb_msgstage_marked(const struct rb_msgstore *store)
+bool rb_msgstage_flagged(const struct rb_msgstore *store)
 {
     return store->unstaged_slots < 2;
 }
@@ -82,16 +82,16 @@ bool rb_msgstage_busy(const struct rb_msgstore *store)
 }
 
 /* A checkpoint that fails may be on the disk nevertheless, so its beginning counts against the other kind. */
-bool rb_store_stage_mark(struct rb_msgstore *store)
+bool rb_store_stage_flag(struct rb_msgstore *store)
 {
-    bool marked = store->stages || rb_msgstage_busy(store);
-    *(marked ? &store->unstaged_slots : &store->staged_slots) = 0;
-    return marked;
+    bool flagged = store->stages || rb_msgstage_busy(store);
+    *(flagged ? &store->unstaged_slots : &store->staged_slots) = 0;
+    return flagged;
 }
 
-void rb_store_stage_marked(struct rb_msgstore *store, bool marked)
+void rb_store_stage_flagged(struct rb_msgstore *store, bool flagged)
 {
-    uint8_t *slots = marked ? &store->staged_slots : &store->unstaged_slots;
+    uint8_t *slots = flagged ? &store->staged_slots : &store->unstaged_slots;
     *slots += *slots < 2;
 }
 
