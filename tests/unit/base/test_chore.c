@@ -77,7 +77,7 @@ static void slow_steps_end_the_turn(void **state)
     f.first.step_ns = 1000;
     rb_chores_add(&f.chores, &f.first.chore);
     assert_true(rb_chores_run(&f.chores, &f.env, &f.laps));
-    assert_true(f.clock_ns < 2 * RB_CHORE_TURN_NS);
+    assert_true(f.clock_ns < RB_CHORE_TURN_NS + RB_CHORE_SLICE_STEPS * f.first.step_ns);
     assert_string_equal(f.laps.longest, "first");
     assert_int_equal(f.laps.longest_ns, RB_CHORE_SLICE_STEPS * f.first.step_ns);
     rb_chore_cancel(&f.first.chore);
