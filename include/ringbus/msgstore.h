@@ -44,6 +44,10 @@
 /** A message: subject, headers and body together. */
 #define RB_MSGSTORE_BYTES_MAX (32u << 20)
 
+/** The caller's state in a checkpoint; the largest one that is copied. */
+#define RB_MSGSTORE_BLOB_MAX (2u << 30)
+#define RB_MSGSTORE_BLOB_COPIED (1u << 20)
+
 struct rb_msgstore;
 struct rb_msgstore_home;
 struct rb_msgstore_cursor;
@@ -123,6 +127,8 @@ uint64_t rb_msgstore_home_due(const struct rb_msgstore_home *home);
 /** Starts the reads and writes that were asked for since the poll. At the end of each turn, else
  * they wait for the next one. */
 void rb_msgstore_home_flush(struct rb_msgstore_home *home);
+/** rb_free() with the home's budget; large memory is freed over several polls. */
+void rb_msgstore_home_discard(struct rb_msgstore_home *home, void *ptr, size_t bytes);
 /** True when too many bytes wait for the disk, or the disk is full: append no more for now. */
 bool rb_msgstore_home_pressure(const struct rb_msgstore_home *home);
 /** The first of the two, in bytes. */
@@ -185,9 +191,10 @@ void rb_msgstore_destroy(struct rb_msgstore *store);
  * borrowed until the next checkpoint. */
 uint64_t rb_msgstore_restored(const struct rb_msgstore *store, struct rb_slice *ret_blob);
 /**
- * Writes a checkpoint of the store's present state and the caller's `blob` (copied). CHECKPOINTED
- * follows; one at a time: RB_ERR_BUSY. Memory stores: RB_ERR_INVALID. `index` is not below that of
- * the last one.
+ * Writes a checkpoint of the store's present state and the caller's `blob`. CHECKPOINTED follows; a
+ * blob above RB_MSGSTORE_BLOB_COPIED is lent until then, and is not the restored one. One at a time:
+ * RB_ERR_BUSY. Memory stores: RB_ERR_INVALID. Above RB_MSGSTORE_BLOB_MAX: RB_ERR_LIMIT. `index` is not
+ * below that of the last one.
  */
 RB_MUST_CHECK enum rb_err rb_msgstore_checkpoint(struct rb_msgstore *store, uint64_t index,
                                                  struct rb_slice blob);

@@ -29,7 +29,7 @@ struct rb_msgview_file {
 /**
  * Begins a view of the store's present state, as rb_msgstore_checkpoint() does; RB_MSGSTORE_VIEWED
  * follows. RB_ERR_BUSY: there is one, or a checkpoint is being written. RB_ERR_MISSING: the store has
- * no checkpoint yet. RB_ERR_INVALID: a memory store. RB_ERR_MEMORY. RB_ERR_IO: the store has yet to
+ * no checkpoint yet. RB_ERR_INVALID: a memory store. RB_ERR_LIMIT. RB_ERR_MEMORY. RB_ERR_IO: the store has yet to
  * move messages out of a file that failed.
  */
 RB_MUST_CHECK enum rb_err rb_msgview_begin(struct rb_msgstore *store, uint64_t index,

@@ -15,6 +15,7 @@
 #define MARK_MAGIC 0x4D434252u /* "RBCM" */
 #define FLAG_PACKS 1u
 #define FLAG_MARKS 2u
+#define FLAG_STAGED 4u
 #define CHECKSUM_AT (CHECKPOINT_HEADER_BYTES - 8)
 #define BLOCK_COUNT_AT 28u /* offset in the entry of a segment */
 
@@ -30,7 +31,8 @@ void rb_checkpoint_encode(uint8_t *out, const struct checkpoint_header *header)
     struct rb_writer writer = rb_writer_over(out, CHECKPOINT_HEADER_BYTES);
     memset(out, 0, CHECKPOINT_HEADER_BYTES);
     rb_write_u32(&writer, CHECKPOINT_MAGIC);
-    rb_write_u16(&writer, header->staged ? CHECKPOINT_VERSION_STAGED : CHECKPOINT_VERSION);
+    bool more = header->staged || header->blob_bytes > CHECKPOINT_BLOB_SHORT;
+    rb_write_u16(&writer, more ? CHECKPOINT_VERSION_MORE : CHECKPOINT_VERSION);
     rb_write_u16(&writer, CHECKPOINT_HEADER_BYTES);
     rb_write_u64(&writer, header->seed);
     rb_write_u64(&writer, header->generation);
@@ -45,7 +47,8 @@ void rb_checkpoint_encode(uint8_t *out, const struct checkpoint_header *header)
     rb_write_u32(&writer, header->page_count);
     rb_write_u32(&writer, header->segment_count);
     rb_write_u32(&writer, header->blob_bytes);
-    rb_write_u32(&writer, (header->packs ? FLAG_PACKS : 0) | (header->marks ? FLAG_MARKS : 0));
+    rb_write_u32(&writer, (header->packs ? FLAG_PACKS : 0) | (header->marks ? FLAG_MARKS : 0) |
+                              (header->staged ? FLAG_STAGED : 0));
     writer = rb_writer_over(out + CHECKSUM_AT, 8);
     rb_write_u64(&writer, XXH3_64bits(out, CHECKSUM_AT) ^ HEADER_KEY);
 }
@@ -59,7 +62,7 @@ static bool header_sound(const struct checkpoint_header *h)
     return h->generation > 0 && h->before_index <= h->index && h->next_serial > 0 &&
            h->first_seq > 0 && h->first_seq <= h->last_seq + 1 &&
            h->page_count <= CHECKPOINT_PAGES_MAX && h->segment_count <= CHECKPOINT_SEGMENTS_MAX &&
-           h->blob_bytes <= CHECKPOINT_BLOB_MAX && h->table_bytes >= least &&
+           h->blob_bytes <= RB_MSGSTORE_BLOB_MAX && h->table_bytes >= least &&
            h->table_bytes <= most && h->table_bytes < UINT64_C(1) << 40 &&
            h->table_offset % RB_DISK_ALIGN == 0 && h->table_offset >= CHECKPOINT_PAGES_AT &&
            h->table_offset <= pages_end && h->table_offset + RB_PAGE_BYTES >= pages_end;
@@ -78,7 +81,7 @@ enum rb_err rb_checkpoint_decode(struct rb_slice bytes, struct checkpoint_header
         return RB_ERR_CORRUPT;
     }
     uint16_t version = rb_read_u16(&reader);
-    if (version == 0 || version > CHECKPOINT_VERSION_STAGED ||
+    if (version == 0 || version > CHECKPOINT_VERSION_MORE ||
         rb_read_u16(&reader) != CHECKPOINT_HEADER_BYTES) {
         return RB_ERR_UNSUPPORTED;
     }
@@ -100,7 +103,7 @@ enum rb_err rb_checkpoint_decode(struct rb_slice bytes, struct checkpoint_header
                                                            : 0;
     header.packs = (flags & FLAG_PACKS) != 0;
     header.marks = (flags & FLAG_MARKS) != 0;
-    header.staged = version == CHECKPOINT_VERSION_STAGED;
+    header.staged = (flags & FLAG_STAGED) != 0;
     if (!header_sound(&header)) {
         return RB_ERR_CORRUPT;
     }
@@ -158,6 +161,32 @@ bool rb_checkpoint_decode_mark(const uint8_t *bytes, struct checkpoint_mark *ret
 uint64_t rb_checkpoint_table_checksum(const struct checkpoint_header *header, struct rb_slice table)
 {
     return XXH3_64bits(table.ptr, table.len) ^ mix(header->seed + header->generation);
+}
+
+struct checkpoint_sum *rb_checkpoint_sum_create(void)
+{
+    return (struct checkpoint_sum *)XXH3_createState();
+}
+
+void rb_checkpoint_sum_destroy(struct checkpoint_sum *sum)
+{
+    (void)XXH3_freeState((XXH3_state_t *)sum);
+}
+
+void rb_checkpoint_sum_begin(struct checkpoint_sum *sum)
+{
+    (void)XXH3_64bits_reset((XXH3_state_t *)sum);
+}
+
+void rb_checkpoint_sum_add(struct checkpoint_sum *sum, struct rb_slice piece)
+{
+    (void)XXH3_64bits_update((XXH3_state_t *)sum, piece.ptr, piece.len);
+}
+
+uint64_t rb_checkpoint_sum_end(const struct checkpoint_sum *sum,
+                               const struct checkpoint_header *header)
+{
+    return XXH3_64bits_digest((const XXH3_state_t *)sum) ^ mix(header->seed + header->generation);
 }
 
 uint32_t rb_checkpoint_page_len(const uint8_t *page)

@@ -18,18 +18,19 @@
 #define CHECKPOINT_MAGIC 0x4B434252u /* "RBCK" */
 /* earlier versions have no flags, and no tails of postings (postings.h) */
 #define CHECKPOINT_VERSION 3
-#define CHECKPOINT_VERSION_STAGED 4 /* like 3; later entries of the log may name places in files */
-#define CHECKPOINT_VERSION_PACKS 2  /* like 1, with the first flag */
+/* like 3; only where the log may name places in files, or the blob is above CHECKPOINT_BLOB_SHORT */
+#define CHECKPOINT_VERSION_MORE 4
+#define CHECKPOINT_VERSION_PACKS 2 /* like 1, with the first flag */
 #define CHECKPOINT_HEADER_BYTES 128u
 #define CHECKPOINT_COPY_BYTES 4096u
 #define CHECKPOINT_PAGES_AT (2 * CHECKPOINT_COPY_BYTES)
 #define CHECKPOINT_PAGE_ENTRY_BYTES 16u
 #define CHECKPOINT_SEGMENT_BYTES 40u
-/** Limits: pages (64 GiB of index), segments, blocks of a segment, bytes of a blob. */
+/** Limits: pages (64 GiB of index), segments, blocks of a segment, bytes of a blob up to version 3. */
 #define CHECKPOINT_PAGES_MAX (1u << 20)
 #define CHECKPOINT_SEGMENTS_MAX (1u << 22)
 #define CHECKPOINT_BLOCKS_MAX (1u << 20)
-#define CHECKPOINT_BLOB_MAX (64u << 20)
+#define CHECKPOINT_BLOB_SHORT (64u << 20)
 /**
  * From this number of pages on, a checkpoint has the other file marked; fewer pages are soon
  * written.
@@ -84,6 +85,14 @@ void rb_checkpoint_encode_mark(uint8_t *out, const struct checkpoint_mark *mark)
 bool rb_checkpoint_decode_mark(const uint8_t *bytes, struct checkpoint_mark *ret_mark);
 uint64_t rb_checkpoint_table_checksum(const struct checkpoint_header *header,
                                       struct rb_slice table);
+/** The same for a table that comes in pieces. create() returns NULL without memory; destroy() takes NULL. */
+struct checkpoint_sum;
+struct checkpoint_sum *rb_checkpoint_sum_create(void);
+void rb_checkpoint_sum_destroy(struct checkpoint_sum *sum);
+void rb_checkpoint_sum_begin(struct checkpoint_sum *sum);
+void rb_checkpoint_sum_add(struct checkpoint_sum *sum, struct rb_slice piece);
+uint64_t rb_checkpoint_sum_end(const struct checkpoint_sum *sum,
+                               const struct checkpoint_header *header);
 /** Bytes of a page without the zeroes at its end. */
 uint32_t rb_checkpoint_page_len(const uint8_t *page);
 uint64_t rb_checkpoint_page_checksum(uint64_t seed, uint32_t number, struct rb_slice page);

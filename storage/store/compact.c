@@ -302,8 +302,8 @@ bool rb_store_compact_step(struct rb_msgstore *store)
     struct rb_msgstore_home *home = store->home;
     bool again = false;
     /* Compaction keeps up with the messages that came, and is slow enough for other clients without any. */
-    uint64_t more = 2 * (store->appended - store->compacted_at),
-             room = STORE_WORK_BYTES_MAX - home->work_given;
+    uint64_t more = 2 * (store->appended - store->compacted_at);
+    uint64_t room = STORE_WORK_BYTES_MAX - home->work_given;
     more = more < room ? more : room;
     store->compacted_at = store->appended;
     home->work_given += (uint32_t)more;

@@ -23,7 +23,7 @@
 #include "storage/store/store_opening.h"
 #include "storage/store/store_writing.h"
 
-#define TABLE_WRITE_BYTES (4u << 20)
+#define TABLE_WRITE_BYTES (512u << 10)
 #define SYNCS_MAX 32u
 
 /* ---- memory ---- */
@@ -46,7 +46,9 @@ static void free_writing(struct rb_msgstore *store, struct store_writing *w)
         rb_store_give_aligned(home, w->pieces[i].bytes, w->pieces[i].cap);
     }
     rb_free(home->budget, w->listed, w->header.segment_count * sizeof(*w->listed));
-    rb_store_give_aligned(home, w->table, w->table_cap);
+    rb_free(home->budget, w->table, w->table_len);
+    rb_store_give_aligned(home, w->piece, w->piece_cap);
+    rb_checkpoint_sum_destroy(w->sum);
     rb_store_give_aligned(home, w->block, CHECKPOINT_PAGES_AT);
     rb_free(home->budget, w, sizeof(*w));
 }
@@ -75,7 +77,8 @@ static struct store_writing *create_writing(struct rb_msgstore *store)
         rb_store_own(home, &w->pieces[i].op, STORE_OP_PIECE);
     }
     w->block = rb_store_take_aligned(home, CHECKPOINT_PAGES_AT);
-    if (w->block == NULL) {
+    w->sum = rb_checkpoint_sum_create();
+    if (w->block == NULL || w->sum == NULL) {
         free_writing(store, w);
         return NULL;
     }
@@ -120,21 +123,25 @@ static enum rb_err build_table(struct rb_msgstore *store, struct store_writing *
     }
     w->header.blob_bytes = (uint32_t)blob.len;
     w->header.table_bytes = bytes;
-    w->table_cap = rb_store_pad(bytes);
-    w->table = bytes == 0 ? NULL : rb_store_take_aligned(store->home, w->table_cap);
+    w->lent = blob.len > RB_MSGSTORE_BLOB_COPIED ? blob : rb_slice_of(NULL, 0);
+    w->table_len = (size_t)bytes - w->lent.len;
+    w->table = w->table_len == 0 ? NULL : rb_alloc(store->home->budget, w->table_len);
+    w->piece_cap = bytes < TABLE_WRITE_BYTES ? rb_store_pad(bytes) : TABLE_WRITE_BYTES;
+    w->piece = bytes == 0 ? NULL : rb_store_take_aligned(store->home, w->piece_cap);
     w->listed = rb_alloc(store->home->budget, w->header.segment_count * sizeof(*w->listed));
-    if ((w->table == NULL && bytes > 0) || (w->listed == NULL && w->header.segment_count > 0)) {
+    if ((w->table == NULL && w->table_len > 0) || (w->piece == NULL && bytes > 0) ||
+        (w->listed == NULL && w->header.segment_count > 0)) {
         return RB_ERR_MEMORY;
     }
     size_t skip = (size_t)w->header.page_count * CHECKPOINT_PAGE_ENTRY_BYTES;
-    struct rb_writer writer = rb_writer_over(w->table + skip, (size_t)bytes - skip);
+    struct rb_writer writer = rb_writer_over(w->table + skip, w->table_len - skip);
     for (uint32_t i = 0, n = 0; i < store->segment_count; i++) {
         if (belongs(store->segments[i])) {
             write_segment(&writer, store->segments[i]);
             w->listed[n++] = store->segments[i];
         }
     }
-    rb_write_slice(&writer, blob);
+    rb_write_slice(&writer, rb_slice_of(blob.ptr, blob.len - w->lent.len));
     rb_assert(writer.ok);
     return RB_OK;
 }
@@ -209,8 +216,8 @@ static enum rb_err begin(struct rb_msgstore *store, uint64_t index, struct rb_sl
 enum rb_err rb_msgstore_checkpoint(struct rb_msgstore *store, uint64_t index, struct rb_slice blob)
 {
     rb_assert(store->state == STORE_READY && index >= store->last_index);
-    if (store->memory || blob.len > CHECKPOINT_BLOB_MAX) {
-        return RB_ERR_INVALID;
+    if (store->memory || blob.len > RB_MSGSTORE_BLOB_MAX) {
+        return store->memory ? RB_ERR_INVALID : RB_ERR_LIMIT;
     }
     if (store->writing != NULL || (store->told & TELL_CHECKPOINTED) != 0) {
         return RB_ERR_BUSY;
@@ -222,15 +229,19 @@ enum rb_err rb_msgstore_checkpoint(struct rb_msgstore *store, uint64_t index, st
         return RB_OK;
     }
     enum rb_err err = begin(store, index, blob, false);
-    store->last_index = err == RB_OK ? index : store->last_index;
+    if (err == RB_OK) {
+        store->last_index = index;
+        store->saved_blob_bytes = (uint32_t)blob.len;
+        rb_store_forget_blob(store);
+    }
     return err;
 }
 
 enum rb_err rb_store_write_view(struct rb_msgstore *store, uint64_t index, struct rb_slice blob)
 {
     rb_assert(store->state == STORE_READY && index >= store->last_index);
-    if (store->memory || blob.len > CHECKPOINT_BLOB_MAX) {
-        return RB_ERR_INVALID;
+    if (store->memory || blob.len > RB_MSGSTORE_BLOB_MAX) {
+        return store->memory ? RB_ERR_INVALID : RB_ERR_LIMIT;
     }
     if (store->writing != NULL || (store->told & TELL_CHECKPOINTED) != 0) {
         return RB_ERR_BUSY;
@@ -404,14 +415,6 @@ static bool sync_segments(struct rb_msgstore *store, struct store_writing *w, bo
 
 /* ---- steps ---- */
 
-static enum rb_err write_table(struct rb_msgstore *store, struct store_writing *w)
-{
-    uint64_t left = w->table_cap - w->table_at;
-    return rb_disk_write(store->home->disk, &store->op, w->file,
-                         w->header.table_offset + w->table_at, w->table + w->table_at,
-                         left < TABLE_WRITE_BYTES ? (uint32_t)left : TABLE_WRITE_BYTES);
-}
-
 static enum rb_err begin_slot(struct rb_msgstore *store, struct store_writing *w)
 {
     w->slot = w->viewing ? STORE_VIEW_SLOT : store->newest == 0 ? 1 : 0;
@@ -481,7 +484,7 @@ static enum rb_err start_step(struct rb_msgstore *store, struct store_writing *w
     case WRITE_PARENT:
         return sync_names(store, &store->parent_changed, store->parent);
     case WRITE_TABLE:
-        return w->table_at < w->table_cap ? write_table(store, w) : RB_ERR_MISSING;
+        return rb_store_write_table(store, w);
     case WRITE_SLOT_SYNC:
     case WRITE_HEADER_SYNC:
     case WRITE_COPY_SYNC:

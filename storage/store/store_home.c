@@ -55,7 +55,7 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
                                 &home->clean,   &home->dying,         &home->files,
                                 &home->damages, &home->damages_given, &home->parts,
                                 &home->scanned, &home->part_loads,    &home->fresh,
-                                &home->seen,    &home->unseen };
+                                &home->seen,    &home->unseen,        &home->discarded };
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         rb_list_init(lists[i]);
     }
@@ -100,6 +100,7 @@ void rb_msgstore_home_destroy(struct rb_msgstore_home *home)
         }
     }
     rb_store_part_spares_free(home);
+    rb_store_discard_step(home, true);
     free_damages(home, &home->damages);
     free_damages(home, &home->damages_given);
     rb_store_give_aligned(home, home->page_room, RB_PAGE_BYTES);
@@ -313,8 +314,8 @@ static bool step(struct rb_msgstore *store)
         again = rb_store_clear_step(store) || again;
         again = rb_store_compact_step(store) || again;
         again = rb_store_checkpoint_step(store) || again;
-        again =
-            rb_store_stage_step(store) || again; /* after the checkpoint, whose syncs go first */
+        /* after the checkpoint, whose syncs go first */
+        again = rb_store_stage_step(store) || again;
         again = rb_store_view_step(store) || again;
         return rb_store_dead_step(store) || again;
     }
@@ -423,6 +424,7 @@ uint32_t rb_msgstore_home_poll(struct rb_msgstore_home *home, struct rb_msgstore
     home->work_given = home->work_bytes = STORE_WORK_BYTES;
     home->pack_bytes = STORE_PACK_BYTES;
     rb_store_evict(home);
+    rb_store_discard_step(home, false);
     rb_store_relieve(home);
     rb_store_rest(home);
     step_busy(home);
@@ -443,7 +445,8 @@ uint64_t rb_msgstore_home_due(const struct rb_msgstore_home *home)
 {
     uint64_t now_ns = rb_env_now(home->env), due_ns = rb_store_fresh_due(home);
     if (!rb_list_empty(&home->damages) || !rb_list_empty(&home->told) || home->ready != NULL ||
-        home->dying_count > 0 || !rb_list_empty(&home->unseen)) {
+        home->dying_count > 0 || !rb_list_empty(&home->unseen) ||
+        !rb_list_empty(&home->discarded)) {
         return now_ns;
     }
     if (home->retry_ns != 0 && home->retry_ns < due_ns) {

@@ -12,7 +12,7 @@
  *   compact.c           compaction, erasing         store_life.c     creation and end
  *   store_view.c        files for another server    store_mend.c     texts from another one
  *   store_rest.c        memory of idle stores       store_stage.c    records ahead of the index
- *   store_replay.c      those, read after a restart
+ *   store_replay.c      those, after a restart      store_discard.c  freeing large memory
  *
  *   store -> segments, by sequence -> blocks, by offset -> records
  *   home:  all blocks in memory, all open files
@@ -269,10 +269,12 @@ struct rb_msgstore {
     bool founded;
     bool names_changed, parent_changed; /* since the directory was synced */
     uint64_t restored_index, before_index, last_index;
-    uint8_t *blob;
-    uint32_t blob_bytes;
-    uint64_t changes;  /* number of changes since the newest checkpoint */
-    uint64_t retry_ns; /* time of the next attempt after an error */
+    struct rb_slice blob; /* of the checkpoint that was opened; lies in blob_memory */
+    uint8_t *blob_memory;
+    size_t blob_memory_bytes;
+    uint32_t saved_blob_bytes; /* of the newest checkpoint */
+    uint64_t changes;          /* number of changes since the newest checkpoint */
+    uint64_t retry_ns;         /* time of the next attempt after an error */
     struct store_opening *opening;
     struct store_writing *writing, *founding;
     struct store_view *view; /* NULL: there is none */
@@ -311,11 +313,12 @@ struct rb_msgstore_home {
     /* blocks in state BLOCK_CLEAN, by clean_ns; fresh: not requested yet */
     struct rb_list clean, fresh;
     struct rb_list damages, damages_given;
+    struct rb_list discarded; /* store_discard.c */
     uint32_t damage_count, dying_count;
     uint32_t file_count, write_count, load_count;
     uint64_t turn;
-    uint32_t work_given,
-        work_bytes;      /* bytes that compaction may move in this turn; may still move */
+    uint32_t work_given; /* bytes that compaction may move in this turn */
+    uint32_t work_bytes; /* what is left of them */
     uint32_t pack_bytes; /* bytes that may still be compressed in this turn */
     uint64_t clean_bytes, behind_bytes, disk_bytes;
     struct rb_pages_home index; /* pages of all indexes */
@@ -600,6 +603,11 @@ void rb_store_stage_synced(struct store_segment *segment);
 /** Frees all staged records; segments that are not in the table join the dead ones. */
 void rb_store_stage_free(struct rb_msgstore *store);
 
+/* ---- store_discard.c ---- */
+
+/** Frees a piece of the discarded memory, or `all`. */
+void rb_store_discard_step(struct rb_msgstore_home *home, bool all);
+
 /* ---- store_rest.c ---- */
 
 /** Looks at some stores, if a round is due. Call only at the beginning of a poll. */
@@ -674,5 +682,7 @@ bool rb_store_dead_step(struct rb_msgstore *store);
 bool rb_store_clear_step(struct rb_msgstore *store);
 bool rb_store_end_step(struct rb_msgstore *store);
 void rb_store_end_done(struct rb_msgstore *store, struct rb_disk_op *op);
+/** Frees the blob that was restored. */
+void rb_store_forget_blob(struct rb_msgstore *store);
 /** Frees a store, which has nothing in flight. */
 void rb_store_free(struct rb_msgstore *store);

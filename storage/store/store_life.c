@@ -115,8 +115,15 @@ void rb_msgstore_want_subjects(struct rb_msgstore *store, bool subjects)
 
 uint64_t rb_msgstore_restored(const struct rb_msgstore *store, struct rb_slice *ret_blob)
 {
-    *ret_blob = rb_slice_of(store->blob, store->blob_bytes);
+    *ret_blob = store->blob;
     return store->restored_index;
+}
+
+void rb_store_forget_blob(struct rb_msgstore *store)
+{
+    rb_msgstore_home_discard(store->home, store->blob_memory, store->blob_memory_bytes);
+    store->blob_memory = NULL;
+    store->blob = rb_slice_of(NULL, 0);
 }
 
 uint64_t rb_msgstore_durable_index(const struct rb_msgstore *store)
@@ -132,7 +139,7 @@ uint64_t rb_msgstore_checkpoint_bytes(const struct rb_msgstore *store)
     uint64_t pages = rb_index_changed_bytes(store->index, since);
     uint64_t changed = store->changes * RB_DISK_ALIGN; /* a small store has barely filled a page */
     uint64_t bytes = 4 * RB_DISK_ALIGN;                /* headers, table */
-    bytes += (uint64_t)store->segment_count * CHECKPOINT_SEGMENT_BYTES;
+    bytes += (uint64_t)store->segment_count * CHECKPOINT_SEGMENT_BYTES + store->saved_blob_bytes;
     return bytes + 2 * (changed < pages ? changed : pages);
 }
 
@@ -247,7 +254,7 @@ void rb_store_free(struct rb_msgstore *store)
     rb_free(home->budget, store->segments, store->segment_cap * sizeof(*store->segments));
     rb_store_mend_free(store);
     rb_free(home->budget, store->damaged, store->damaged_cap * sizeof(*store->damaged));
-    rb_free(home->budget, store->blob, store->blob_bytes);
+    rb_store_forget_blob(store);
     rb_free(home->budget, store->names, store->names_cap);
     if (store->index != NULL) {
         rb_index_destroy(store->index);

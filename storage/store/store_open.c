@@ -27,14 +27,15 @@
 #define NAMES_BYTES (16u << 10)
 #define NAMES_BYTES_MAX (64u << 20)
 #define BLOCK_BYTES (2 * CHECKPOINT_COPY_BYTES)
-#define TABLE_READ_BYTES (8u << 20)
+#define TABLE_READ_BYTES (1u << 20)
 
 static size_t pad(size_t bytes)
 {
     return (bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
 }
 
-void *rb_store_take_aligned(struct rb_msgstore_home *home, size_t bytes)
+/* Not zeroed, so that large memory is touched only piece by piece. */
+static void *take_untouched(struct rb_msgstore_home *home, size_t bytes)
 {
     void *ptr = NULL;
     if (!rb_budget_take(home->budget, bytes)) {
@@ -44,7 +45,13 @@ void *rb_store_take_aligned(struct rb_msgstore_home *home, size_t bytes)
         rb_budget_give(home->budget, bytes);
         return NULL;
     }
-    return memset(ptr, 0, bytes);
+    return ptr;
+}
+
+void *rb_store_take_aligned(struct rb_msgstore_home *home, size_t bytes)
+{
+    void *ptr = take_untouched(home, bytes);
+    return ptr == NULL ? NULL : memset(ptr, 0, bytes);
 }
 
 void rb_store_give_aligned(struct rb_msgstore_home *home, void *ptr, size_t bytes)
@@ -69,7 +76,8 @@ enum rb_err rb_store_open_begin(struct rb_msgstore *store)
         rb_store_own(home, &o->pieces[i].op, STORE_OP_PIECE);
     }
     o->block = rb_store_take_aligned(home, BLOCK_BYTES);
-    return o->block == NULL ? RB_ERR_MEMORY : RB_OK;
+    o->sum = rb_checkpoint_sum_create();
+    return o->block == NULL || o->sum == NULL ? RB_ERR_MEMORY : RB_OK;
 }
 
 static void close_views(struct rb_msgstore *store)
@@ -126,8 +134,11 @@ void rb_store_opening_free(struct rb_msgstore *store)
     free_pages(store);
     rb_store_recovery_free(store);
     for (int i = 0; i < 2; i++) {
-        rb_store_give_aligned(home, o->views[i].table, o->views[i].table_cap);
+        if (!o->views[i].table_kept) {
+            rb_msgstore_home_discard(home, o->views[i].table, o->views[i].table_cap);
+        }
     }
+    rb_checkpoint_sum_destroy(o->sum);
     rb_store_give_aligned(home, o->block, BLOCK_BYTES);
     rb_free(home->budget, o->names, o->names_cap);
     rb_free(home->budget, o->serials, o->serial_count * sizeof(*o->serials));
@@ -179,10 +190,9 @@ static enum rb_err judge_header(struct store_opening *o, struct slot_view *view)
     return RB_OK;
 }
 
-static void judge_table(struct slot_view *view)
+static void judge_table(const struct store_opening *o, struct slot_view *view)
 {
-    struct rb_slice table = rb_slice_of(view->table, (size_t)view->header.table_bytes);
-    if (rb_checkpoint_table_checksum(&view->header, table) != view->header.table_checksum) {
+    if (rb_checkpoint_sum_end(o->sum, &view->header) != view->header.table_checksum) {
         spoil(view, "the checksum of its table is wrong");
     }
 }
@@ -294,20 +304,24 @@ static enum rb_err number_pages(struct rb_msgstore *store)
     return RB_OK;
 }
 
-enum rb_err rb_store_take_blob(struct rb_msgstore *store, const struct slot_view *view)
+enum rb_err rb_store_take_blob(struct rb_msgstore *store, struct slot_view *view)
 {
     uint32_t bytes = view->header.blob_bytes;
     store->restored_index = store->last_index = view->header.index;
     store->before_index = view->header.before_index;
+    store->saved_blob_bytes = bytes;
     if (bytes == 0) {
         return RB_OK;
     }
-    store->blob = rb_alloc(store->home->budget, bytes);
-    if (store->blob == NULL) {
+    const uint8_t *blob = view->table + view->header.table_bytes - bytes;
+    view->table_kept = bytes > RB_MSGSTORE_BLOB_COPIED;
+    store->blob_memory = view->table_kept ? view->table : rb_alloc(store->home->budget, bytes);
+    if (store->blob_memory == NULL) {
         return RB_ERR_MEMORY;
     }
-    store->blob_bytes = bytes;
-    memcpy(store->blob, view->table + view->header.table_bytes - bytes, bytes);
+    store->blob_memory_bytes = view->table_kept ? view->table_cap : bytes;
+    store->blob =
+        rb_slice_of(view->table_kept ? blob : memcpy(store->blob_memory, blob, bytes), bytes);
     return RB_OK;
 }
 
@@ -469,14 +483,17 @@ static enum rb_err start_table(struct rb_msgstore *store)
         return RB_ERR_MISSING;
     }
     if (view->table == NULL && cap > 0) {
-        view->table = rb_store_take_aligned(store->home, cap);
+        view->table = take_untouched(store->home, cap);
         if (view->table == NULL) {
             return RB_ERR_MEMORY;
         }
         view->table_cap = cap;
     }
+    if (o->table_at == 0) {
+        rb_checkpoint_sum_begin(o->sum);
+    }
     if (o->table_at >= cap) {
-        judge_table(view);
+        judge_table(o, view);
         return RB_ERR_MISSING;
     }
     uint64_t left = cap - o->table_at;
@@ -579,6 +596,9 @@ static void after_read(struct store_opening *o, const struct rb_disk_op *op)
         if (++o->tries >= STORE_OPEN_TRIES) {
             o->tries = 0;
             spoil(view, "it cannot be read");
+            if (o->step == OPEN_TABLE) {
+                memset(op->bytes, 0, view->table_cap - (size_t)o->table_at);
+            }
             next_slot(o);
         }
         return;
@@ -588,6 +608,10 @@ static void after_read(struct store_opening *o, const struct rb_disk_op *op)
         o->err = judge_header(o, view);
         o->step++;
     } else {
+        uint64_t left = view->header.table_bytes - o->table_at;
+        memset(op->bytes + op->size, 0, op->len - op->size);
+        rb_checkpoint_sum_add(o->sum,
+                              rb_slice_of(op->bytes, left < op->len ? (size_t)left : op->len));
         o->table_at += op->len;
     }
 }

@@ -35,6 +35,7 @@ struct slot_view {
     struct checkpoint_header header;
     uint8_t *table;
     size_t table_cap;
+    bool table_kept; /* the store's blob lies in it */
 };
 
 struct scan_file {
@@ -77,6 +78,7 @@ struct store_opening {
     uint8_t *block;
     struct checkpoint_mark mark; /* of the last file read that has one */
     uint64_t table_at;
+    struct checkpoint_sum *sum; /* of the table up to there */
     struct rb_index *index;
     struct checkpoint_page *pages;
     uint32_t page, in_flight;
@@ -109,8 +111,7 @@ RB_MUST_CHECK enum rb_err rb_store_next_aside(struct rb_msgstore *store);
 /** Starts reads of pages; true: some could not be started, or memory is short (opening->err). */
 bool rb_store_read_pages(struct rb_msgstore *store);
 /** Log index and blob of a checkpoint. */
-RB_MUST_CHECK enum rb_err rb_store_take_blob(struct rb_msgstore *store,
-                                             const struct slot_view *view);
+RB_MUST_CHECK enum rb_err rb_store_take_blob(struct rb_msgstore *store, struct slot_view *view);
 void rb_store_recover_begin(struct rb_msgstore *store, int bounded_by);
 void rb_store_recover_done(struct rb_msgstore *store, struct rb_disk_op *op);
 void rb_store_recovery_free(struct rb_msgstore *store);

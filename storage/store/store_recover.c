@@ -237,7 +237,7 @@ static enum rb_err recovered(struct rb_msgstore *store)
     store->founded = store->segment_count > 0;
     enum rb_err err = RB_OK;
     if (r->bounded >= 0) {
-        const struct slot_view *view = &o->views[r->bounded];
+        struct slot_view *view = &o->views[r->bounded];
         if (view->header.last_seq > store->last_seq) {
             rb_index_skip(store->index, view->header.last_seq);
         }

@@ -157,21 +157,52 @@ void rb_store_complete_table(struct rb_msgstore *store, struct store_writing *w)
     for (uint32_t i = 0; i < h->page_count; i++) {
         rb_checkpoint_write_page(&writer, &slot->pages[i]);
     }
-    struct rb_slice segments =
-        rb_slice_of(writer.at, (size_t)h->table_bytes - rb_writer_len(&writer));
+    struct rb_slice segments = rb_slice_of(writer.at, w->table_len - rb_writer_len(&writer));
     /* holes are known after the data was written */
     for (uint32_t i = 0; i < h->segment_count; i++) {
         rb_checkpoint_set_holes(&segments, w->listed[i]->hole_bytes - w->listed[i]->late_holes);
     }
     h->table_offset = table_offset(slot, h->page_count);
-    h->table_checksum =
-        rb_checkpoint_table_checksum(h, rb_slice_of(w->table, (size_t)h->table_bytes));
     h->before_index = store->newest >= 0 ? store->slots[store->newest].index : 0;
-    memset(w->block, 0, RB_DISK_ALIGN);
-    rb_checkpoint_encode(w->block, h);
-    uint64_t end = h->table_offset + w->table_cap;
+    rb_checkpoint_sum_begin(w->sum);
+    uint64_t end = h->table_offset + rb_store_pad((size_t)h->table_bytes);
     if (end > slot->file_bytes) {
         store->home->disk_bytes += end - slot->file_bytes;
         slot->file_bytes = end;
     }
+}
+
+/* Copies the next `len` bytes of the table into the piece. */
+static void fill_piece(struct store_writing *w, size_t len)
+{
+    size_t at = (size_t)w->table_at, own = at < w->table_len ? w->table_len - at : 0;
+    own = own < len ? own : len;
+    if (own > 0) {
+        memcpy(w->piece, w->table + at, own);
+    }
+    if (len > own) {
+        memcpy(w->piece + own, w->lent.ptr + (at + own - w->table_len), len - own);
+    }
+    memset(w->piece + len, 0, rb_store_pad(len) - len);
+}
+
+enum rb_err rb_store_write_table(struct rb_msgstore *store, struct store_writing *w)
+{
+    struct checkpoint_header *h = &w->header;
+    if (w->table_at >= h->table_bytes) {
+        h->table_checksum = rb_checkpoint_sum_end(w->sum, h);
+        memset(w->block, 0, RB_DISK_ALIGN);
+        rb_checkpoint_encode(w->block, h);
+        return RB_ERR_MISSING;
+    }
+    uint64_t left = h->table_bytes - w->table_at;
+    size_t len = left < w->piece_cap ? (size_t)left : w->piece_cap;
+    fill_piece(w, len);
+    enum rb_err err =
+        rb_disk_write(store->home->disk, &store->op, w->file, h->table_offset + w->table_at,
+                      w->piece, (uint32_t)rb_store_pad(len));
+    if (err == RB_OK) {
+        rb_checkpoint_sum_add(w->sum, rb_slice_of(w->piece, len));
+    }
+    return err;
 }

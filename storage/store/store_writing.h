@@ -47,10 +47,13 @@ struct store_writing {
     struct store_piece pieces[PIECES];
     /* segments in the table; they stay until the checkpoint is written */
     struct store_segment **listed;
-    uint8_t *table; /* aligned and padded */
-    size_t table_cap;
+    /* the table is `table`, then `lent`; it is written piece by piece from `piece` */
+    uint8_t *table, *piece;
+    size_t table_len, piece_cap;
+    struct rb_slice lent;
     uint64_t table_at;
-    uint8_t *block; /* for the header */
+    struct checkpoint_sum *sum; /* of the table up to table_at, and of the piece in flight */
+    uint8_t *block;             /* for the header */
     struct rb_disk_file *file;
 };
 
@@ -68,5 +71,7 @@ enum rb_err rb_store_room_for_pages(struct rb_msgstore *store, struct store_slot
 bool rb_store_page_needed(struct rb_msgstore *store, struct store_writing *w, uint32_t page);
 /** Writes the next pages. True: all are written. `*ret_again`: call once more in this turn. */
 bool rb_store_write_pages(struct rb_msgstore *store, struct store_writing *w, bool *ret_again);
-/** Fills in the table and the header when every page has its place. */
+/** Fills in the table when every page has its place. */
 void rb_store_complete_table(struct rb_msgstore *store, struct store_writing *w);
+/** Starts to write its next piece. RB_ERR_MISSING: all are written, and w->block has the header. */
+enum rb_err rb_store_write_table(struct rb_msgstore *store, struct store_writing *w);

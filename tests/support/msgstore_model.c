@@ -272,6 +272,11 @@ void rb_msgstore_home_flush(struct rb_msgstore_home *home)
     (void)home; /* no operation waits for a disk here */
 }
 
+void rb_msgstore_home_discard(struct rb_msgstore_home *home, void *ptr, size_t bytes)
+{
+    rb_free(home->options.budget, ptr, bytes);
+}
+
 bool rb_msgstore_home_pressure(const struct rb_msgstore_home *home)
 {
     return home->pressure;

@@ -40,6 +40,7 @@ unit_tests = {
     'msgstore_index': [lib_storage, files('../support/store_rig.c')],
     'msgstore_mark': [lib_storage, files('../support/store_rig.c')],
     'msgstore_rest': [lib_storage, files('../support/store_rig.c')],
+    'msgstore_blob': [lib_storage, files('../support/store_rig.c', '../support/msgstore_rig.c')],
     'msgstore_clear': [lib_storage, files('../support/store_rig.c', '../support/msgstore_rig.c')],
     'msgstore_grow': [lib_storage, files('../support/store_rig.c')],
     'msgstore_mend': [lib_storage, files('../support/store_rig.c', '../support/msgstore_rig.c')],
@@ -243,7 +244,8 @@ inc_support = include_directories('../support')
 # ThreadSanitizer makes these slow and has nothing to find in them.
 one_thread = ['index', 'index_edges', 'index_images', 'js_api_restore', 'js_api_servers', 'js_assign', 'js_claims', 'js_damage', 'js_mend',
   'js_moves', 'js_power_cuts', 'js_recover', 'js_replicas', 'js_rescue', 'js_servers', 'js_snapshots', 'js_stream', 'js_trim', 'js_voters',
-  'map', 'msgstore', 'msgstore_clear', 'msgstore_index', 'msgstore_mark', 'msgstore_packed', 'raft_search', 's2_pack']
+  'map', 'msgstore', 'msgstore_blob', 'msgstore_clear', 'msgstore_index', 'msgstore_mark', 'msgstore_packed',
+  'raft_search', 's2_pack']
 
 # Those that take longest begin first, so that none is left alone on one core at the end.
 long_tests = ['js_damage', 'js_power_cuts', 'js_stream', 'msgstore_mark']

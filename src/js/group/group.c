@@ -281,8 +281,8 @@ void rb_js_group_stop(struct rb_js_group *group, enum rb_err err)
     group->stopped = true;
     group->paused = false;
     group->stopped_by = err;
-    group->stage =
-        NULL; /* the log may name its staged records, so they last as long as the store */
+    /* The log may name its staged records, so they last as long as the store. */
+    group->stage = NULL;
     if (group_has_members(group)) {
         rb_js_voters_stop(group->voters);
         return;

@@ -18,8 +18,8 @@ struct rb_js_entry {
     struct rb_js_group *group;
     struct rb_js_waiter *waiter; /* may be &replier.waiter; NULL: no waiter */
     struct rb_js_replier replier;
-    struct rb_msgstage
-        *staged;    /* its message in the store, while group->stage is set; NULL: none */
+    /* its message in the store, while group->stage is set; NULL: none */
+    struct rb_msgstage *staged;
     uint64_t index; /* 0: not in the log yet */
     uint64_t proposed_ns;
     uint64_t sent_ns;           /* when it went to a log with a pace; 0: not yet */

@@ -27,6 +27,25 @@
 #define RETRY_NS UINT64_C(5000000000) /* wait after a failed checkpoint */
 #define PERIOD_NS UINT64_C(1000000000)
 
+/* The store has taken the blob. */
+static void lend(struct rb_js_saving *saving)
+{
+    if (saving->out.len > RB_MSGSTORE_BLOB_COPIED) {
+        saving->lent = saving->out.bytes;
+        saving->lent_bytes = saving->out.cap;
+        rb_out_init(&saving->out, saving->out.budget);
+    }
+}
+
+void rb_js_saving_written(struct rb_js_stream *stream)
+{
+    struct rb_js_saving *saving = &stream->inside->saving;
+    if (saving->lent != NULL) {
+        rb_msgstore_home_discard(stream->account->js->store_home, saving->lent, saving->lent_bytes);
+        saving->lent = NULL;
+    }
+}
+
 /* A view keeps other checkpoints away while it is written. */
 static void write_view(struct rb_js_stream *stream)
 {
@@ -36,6 +55,9 @@ static void write_view(struct rb_js_stream *stream)
     enum rb_err err = out->failed ? RB_ERR_MEMORY : rb_js_voters_point(&stream->group, point);
     if (err == RB_OK) {
         err = rb_msgview_begin(stream->store, point->index, rb_out_slice(out));
+    }
+    if (err == RB_OK) {
+        lend(&inside->saving);
     }
     rb_js_saving_stop(stream);
     inside->checkpointing = err == RB_OK;
@@ -56,16 +78,22 @@ static void write_out(struct rb_js_stream *stream)
     enum rb_err err = out->failed ? RB_ERR_MEMORY
                                   : rb_msgstore_checkpoint(stream->store, stream->group.applied,
                                                            rb_out_slice(out));
-    rb_js_saving_stop(stream);
     if (err == RB_OK) {
+        lend(&inside->saving);
         inside->checkpointing = true;
         inside->look_bytes = 0;
         inside->log_bytes_before = stream->group.log_bytes;
         stream->group.log_bytes = 0;
     } else if (err != RB_ERR_BUSY) {
+        inside->checkpoint_failed_ns = js->now_ns;
         rb_log_err(js->text_log, "JetStream stream \"%.*s\": checkpoint failed: %s",
-                   RB_S_ARG(stream->name), rb_err_text(err));
+                   RB_S_ARG(stream->name),
+                   err == RB_ERR_LIMIT
+                       ? "its message ids, lifetimes and consumers take more than 2 GiB; "
+                         "shorten its duplicate_window"
+                       : rb_err_text(err));
     }
+    rb_js_saving_stop(stream);
 }
 
 void rb_js_saving_stop(struct rb_js_stream *stream)
@@ -238,6 +266,7 @@ void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_ev
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_js *js = stream->account->js;
     inside->checkpointing = false;
+    rb_js_saving_written(stream);
     if (stream->phase == RB_JS_STREAM_DELETING) {
         rb_js_stream_step(stream);
         return;
@@ -262,6 +291,7 @@ void rb_js_viewed(struct rb_js_stream *stream, enum rb_err err)
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_js *js = stream->account->js;
     inside->checkpointing = false;
+    rb_js_saving_written(stream);
     if (stream->phase == RB_JS_STREAM_DELETING) {
         rb_js_stream_step(stream);
         return;

@@ -243,8 +243,8 @@ static void take_message(struct rb_js_stream *stream, struct rb_slice subject,
     struct rb_command command = {
         .type = RB_COMMAND_PUBLISH, .subject = subject, .text = payload, .header_len = header_len
     };
-    enum rb_err err = may_propose(stream);
     const struct rb_js *js = stream->account->js;
+    enum rb_err err = may_propose(stream);
     if (err == RB_OK) {
         if (payload.len >= js->stage_message_bytes &&
             stream->group.pending_bytes >= js->stage_backlog_bytes) {

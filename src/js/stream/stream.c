@@ -273,6 +273,7 @@ void rb_js_stream_free(struct rb_js_stream *stream)
     rb_chore_cancel(&stream->inside->saving.chore);
     rb_chore_cancel(&stream->inside->role_chore);
     rb_js_saving_stop(stream);
+    rb_js_saving_written(stream);
     rb_assert(rb_list_empty(&stream->consumers));
     rb_js_group_deinit(&stream->group);
     free_inside(stream);

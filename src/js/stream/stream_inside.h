@@ -140,6 +140,8 @@ struct rb_js_saving {
     bool wanted, paused; /* a blob is to be written; writing has begun */
     bool viewing;        /* for a snapshot: js->api.viewed() follows */
     struct rb_out out;
+    uint8_t *lent; /* a large blob, while the store writes it; NULL: none */
+    size_t lent_bytes;
     struct rb_js_saved_place place;
     enum {
         RB_JS_SAVE_HEAD,
@@ -655,6 +657,8 @@ void rb_js_checkpoint_timer(struct rb_js *js);
 void rb_js_checkpoint(struct rb_js_stream *stream, bool force);
 /** Forces one, unless one has failed in the last seconds. */
 void rb_js_checkpoint_unless_failed(struct rb_js_stream *stream);
+/** Frees a blob that the store does not need any more. */
+void rb_js_saving_written(struct rb_js_stream *stream);
 void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_event *event);
 void rb_js_saving_init(struct rb_js_saving *saving);
 /**
