@@ -165,7 +165,8 @@ static void remove_file(struct wal *w, enum rb_wal_files_step step, uint16_t slo
 /* Turns the oldest files without live records into spares, as far as invariant 2 allows. */
 static void reuse_oldest(struct wal *w)
 {
-    while (w->order_count > 1) {
+    /* A file that is being removed stays the first until that is done, and must not become a spare. */
+    while (w->order_count > 1 && w->files_step != FILES_REMOVE) {
         uint16_t slot = w->order[0];
         struct wal_file *file = &w->files[slot];
         if (lives(file) || file->read_count > 0 || file->serial >= w->durable_oldest) {
@@ -376,6 +377,7 @@ void rb_wal_files_complete(struct wal *w)
         w->next_ready = true;
         return;
     } else if (step == FILES_REMOVE || step == FILES_SET_ASIDE) {
+        rb_assert(w->order[0] == w->files_slot);
         drop_first(w);
         rb_wal_slot_give(w, w->files_slot);
         return;
