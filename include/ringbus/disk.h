@@ -17,7 +17,8 @@
  *     old or new.
  *  6. Names (open with RB_DISK_CREATE, make_directory, rename, remove, remove_directory) survive a
  *     power cut once a later sync_directory() of the directory they are in has completed.
- *  7. After a failed write or sync the lost bytes are unknown; the caller must not retry and hope.
+ *  7. After a failed write or sync the lost bytes are unknown until they are written again; a second
+ *     sync proves nothing.
  *  8. read_now() alone waits for the disk, for index pages that have left memory and are needed at
  *     once.
  */

@@ -12,7 +12,7 @@
  *     that need durability (votes, acknowledgements) wait for the event.
  *  4. A write that failed stops the log: RB_WAL_STOPPED, then every waiting write ends with
  *     RB_ERR_IO. Their bytes are unknown: after a restart they may be there or not. Reads of what
- *     was durable go on, writes are refused with RB_ERR_IO.
+ *     was durable go on, writes are refused with RB_ERR_IO. But see rb_wal_repeat_failed().
  *  5. Room: a write is accepted only when its place on the disk is allocated. RB_ERR_FULL: the
  *     queue is full, try again after the next events. RB_ERR_SPACE: the disk or the log's limit is
  *     used up; RB_WAL_ROOM comes when it is worth trying again. A reserve is kept for all writes
@@ -119,7 +119,9 @@ struct rb_wal_group_info {
     uint64_t last, last_term; /* base when the group holds no entries */
     uint32_t state_count;
     uint64_t lost_count; /* entries that were damaged; reading them gives RB_ERR_CORRUPT */
-    bool damaged;        /* records of this group were lost: it has less than it acknowledged */
+    /* If `damaged`: all that was lost lay at or before this position (rb_wal_stats). */
+    uint64_t damaged_at;
+    bool damaged;  /* records of this group were lost: it has less than it acknowledged */
     bool in_doubt; /* damage was found, and no later record shows that this group lost nothing */
 };
 
@@ -136,19 +138,21 @@ struct rb_wal_stats {
     uint64_t torn_batches;            /* cut from the tail when it was opened: never acknowledged */
     uint64_t damages;                 /* damaged places found since open */
     uint64_t recovered_records, scanned_bytes;
-    uint64_t
-        log_bytes;    /* that are to be scanned, once it is known; changes until the log is open */
-    uint64_t carried; /* states written again so that their file could be reused */
+    uint64_t log_bytes; /* to be scanned, once that is known; changes until the log is open */
+    uint64_t carried;   /* states written again so that their file could be reused */
     uint64_t recycled, created; /* files */
     uint64_t waiting;           /* writes without their event */
     uint64_t durable; /* number of the last batch with records that is durable: only grows... */
     uint64_t found; /* ...and the same when the log was opened. Less than `durable` was before: the
                          log went back */
+    uint64_t
+        position; /* where the durable records end; later ones have this position or a higher one */
     uint64_t oldest_write_ns; /* when the oldest write in flight was started; 0: none */
     uint64_t entry_count, state_bytes, index_bytes;
     uint64_t file_bytes; /* of all files that are used or ready */
     uint32_t file_count, files_max, damaged_files;
-    uint32_t body_max; /* longest body that this log takes */
+    uint32_t body_max;   /* longest body that this log takes */
+    enum rb_err failure; /* of an operation that is being repeated; RB_OK: none */
     bool stopped, full;
 };
 
@@ -170,6 +174,7 @@ struct rb_wal_ops {
     uint32_t (*pinned_by)(struct rb_wal *log, uint64_t *ret_groups, uint32_t max);
     void (*stats)(struct rb_wal *log, struct rb_wal_stats *ret_stats);
     void (*damage_handled)(struct rb_wal *log);
+    void (*repeat_failed)(struct rb_wal *log, bool repeats);
     void (*close)(struct rb_wal *log);
     void (*destroy)(struct rb_wal *log);
 };
@@ -368,6 +373,16 @@ static inline void rb_wal_stats(struct rb_wal *log, struct rb_wal_stats *ret_sta
 static inline void rb_wal_damage_handled(struct rb_wal *log)
 {
     log->ops->damage_handled(log);
+}
+
+/**
+ * While `repeats`, a failed write does not stop the log: the same bytes are written to the same place
+ * until that succeeds, and meanwhile the log is like one on a disk that hangs. A failed sync of its
+ * directory cannot be repeated. Turning it off stops a log that has a failure. Off at first.
+ */
+static inline void rb_wal_repeat_failed(struct rb_wal *log, bool repeats)
+{
+    log->ops->repeat_failed(log, repeats);
 }
 
 /** Writes what is queued and a seal, then RB_WAL_CLOSED. No call but complete, poll and destroy is

@@ -18,7 +18,7 @@
  *    first.
  * 6. One operation about files is in flight at a time (files_op). A failure stops the log, except
  *    on a full disk, which is tried again after retry_ns; some file systems need room even for a
- *    new name.
+ *    new name. A log that repeats failed writes also repeats these operations, but for a sync.
  * 7. Files become free in bursts. A log that fills a file in less than BUSY_NS keeps more of them as
  *    spares, since it would have to write new ones full of zeroes a moment later. It removes those
  *    when it has not been that fast for BUSY_NS.
@@ -216,7 +216,7 @@ static void refuse_space(struct wal *w)
     w->retry_due_ns = rb_wal_now(w) + w->options.retry_ns;
 }
 
-/* Repeats an operation that had no room; files_op still has its kind and names. */
+/* Repeats an operation that had no room, or failed; files_op still has its kind and names. */
 static void start_again(struct wal *w)
 {
     uint64_t now = rb_wal_now(w);
@@ -322,7 +322,7 @@ static void add_spare(struct wal *w)
     w->spares[w->spare_count++] = w->files_slot;
 }
 
-/* Removes a new file for which there was not enough space. */
+/* Removes a new file that could not be filled. */
 static void drop_failed(struct wal *w)
 {
     rb_disk_close(w->options.disk, w->files[w->files_slot].file);
@@ -337,11 +337,27 @@ static bool is_space(enum rb_err err)
     return err == RB_ERR_SPACE || err == RB_ERR_LIMIT || err == RB_ERR_MEMORY;
 }
 
+/* A name that is missing was changed by an attempt that seemed to fail. A second sync may succeed
+ * although the first one has lost changes. */
+static bool is_repeated(const struct wal *w, enum rb_err err)
+{
+    return w->repeats && err != RB_OK && !is_space(err) && err != RB_ERR_MISSING &&
+           w->files_step != FILES_SYNC_NAME;
+}
+
 /* Continues after the step that has completed. */
 void rb_wal_files_complete(struct wal *w)
 {
     enum rb_wal_files_step step = w->files_step;
     enum rb_err err = w->files_op.err;
+    bool repeated = is_repeated(w, err);
+    if (repeated || step != FILES_DROP_FAILED) {
+        w->files_failure = repeated ? err : RB_OK;
+    }
+    if (repeated && step != FILES_ALLOCATE) {
+        w->files_again_ns = rb_wal_now(w) + w->options.retry_ns;
+        return;
+    }
     if (err == RB_ERR_SPACE && step != FILES_CREATE && step != FILES_ALLOCATE) {
         refuse_space(w);
         w->files_again_ns = w->retry_due_ns;
@@ -357,7 +373,7 @@ void rb_wal_files_complete(struct wal *w)
         began(w, FILES_ALLOCATE, w->files_slot,
               rb_disk_preallocate(w->options.disk, &w->files_op, w->files_op.file,
                                   w->options.file_bytes));
-    } else if (step == FILES_ALLOCATE && is_space(err)) {
+    } else if (step == FILES_ALLOCATE && (repeated || is_space(err))) {
         drop_failed(w);
     } else if (err != RB_OK) {
         rb_wal_stop(w, err);

@@ -11,19 +11,20 @@
 /* ---- records ---- */
 
 /* Fits an entry into its group, whose preceding entries are missing. */
-static enum rb_err fit_entry(struct wal *w, const struct rb_wal_record *record)
+static enum rb_err fit_entry(struct wal *w, const struct rb_wal_record *record, uint64_t position)
 {
     struct wal_group *g = rb_wal_group_find(w, record->group);
     bool first = !g->entry_seen;
     g->entry_seen = true;
+    if (record->index == g->last + 1) {
+        return RB_OK;
+    }
+    g->damaged_at = position;
     if (first && record->index > g->last + 1) {
         /* older ones were in reused files; a prefix record will confirm that */
         g->guessed = true;
         g->base = g->last = record->index - 1;
         g->base_term = 0;
-        return RB_OK;
-    }
-    if (record->index == g->last + 1) {
         return RB_OK;
     }
     g->damaged = true; /* a record in between was lost */
@@ -60,12 +61,14 @@ static enum rb_err apply_record(struct wal *w, struct found *f, const struct wal
     const struct rb_wal_record *record = &found->record;
     struct wal_group *g = rb_wal_group_find(w, record->group);
     bool added = g == NULL;
+    uint64_t position = wal_position(f->serial, offset);
     if (!added && g->guessed && record->index <= g->base &&
         (record->kind == RB_WAL_ENTRY || record->kind == RB_WAL_TRUNCATE)) {
         lower_guess(w, g, record->index - 1);
     }
     if (!added && record->kind == RB_WAL_ENTRY && record->index <= g->base) {
         g->damaged = true;
+        g->damaged_at = position;
         return RB_OK;
     }
     enum rb_err err = rb_wal_index_reserve(w, record);
@@ -74,12 +77,15 @@ static enum rb_err apply_record(struct wal *w, struct found *f, const struct wal
     }
     g = rb_wal_group_find(w, record->group);
     if (g != NULL) {
-        g->damaged = g->damaged || (!added && found->chain != g->chain);
+        if (!added && found->chain != g->chain) {
+            g->damaged = true;
+            g->damaged_at = position;
+        }
         g->in_doubt = false;
         g->chain = found->chain + 1;
     }
     if (record->kind == RB_WAL_ENTRY) {
-        err = fit_entry(w, record);
+        err = fit_entry(w, record, position);
         err = err == RB_OK ? rb_wal_index_reserve(w, record) : err;
         if (err != RB_OK) {
             return err;
@@ -159,6 +165,7 @@ static enum rb_err take_remains(struct wal *w, const struct found *f, uint8_t *b
         g->entry_seen = true;
         g->in_doubt = false;
         g->chain++;
+        g->damaged_at = wal_position(f->serial, offset);
         rb_wal_index_add_lost(w, g, &found.record);
     }
     return err;

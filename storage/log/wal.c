@@ -5,10 +5,12 @@
  *   -> RB_WAL_WRITTEN
  *
  * 1. A record gets its place when it is accepted: the open batch has a file and an offset, whose
- *    space is allocated. So only a failing disk can refuse it later, which stops the log.
+ *    space is allocated. So only a failing disk can refuse it later, which stops the log or, if its
+ *    owner wants that, holds it up.
  * 2. Batches fly and are released in log order, in whatever order the disk completes them. Only
  *    release() moves a waiter to the done list with RB_OK: all acknowledgements come from there.
- * 3. A batch is written once, at a place never written under this serial before, and never again.
+ * 3. A batch goes to a place never written under this serial before. Once it is durable, that place
+ *    is never written again.
  * 4. A header's `durable` is `released` at the time it is sealed.
  * 5. Once stopped, no batch starts and none is released; reads of released places go on.
  */
@@ -103,12 +105,37 @@ static void release(struct wal *w)
     }
 }
 
-/* Waits until the disk has room for a batch. File systems that copy on write, or share blocks
- * between files, need room even for a write inside a file full of zeroes. The same bytes are
- * written to the same place later, which is allowed because no caller was told that they are
- * durable.
+enum rb_err rb_wal_failure(const struct wal *w)
+{
+    for (uint32_t i = 0; i < w->flying_count; i++) {
+        const struct wal_batch *batch = w->flying[(w->flying_head + i) % RB_WAL_WRITES_MAX];
+        if (batch->failure != RB_OK) {
+            return batch->failure;
+        }
+    }
+    return w->files_step != FILES_IDLE || w->full ? w->files_failure : RB_OK;
+}
+
+bool rb_wal_lacks_room(const struct wal *w)
+{
+    return w->stuck_count > 0 && rb_wal_failure(w) == RB_OK;
+}
+
+static void wal_repeat_failed(struct rb_wal *log, bool repeats)
+{
+    struct wal *w = wal_of(log);
+    w->repeats = repeats;
+    if (!repeats && rb_wal_failure(w) != RB_OK) {
+        rb_wal_stop(w, rb_wal_failure(w));
+        release(w);
+    }
+}
+
+/* The same bytes are written to the same place later, which is allowed because no caller was told that
+ * they are durable. File systems that copy on write, or share blocks between files, need room even for a
+ * write inside a file full of zeroes.
  */
-static void wait_for_room(struct wal *w, struct wal_batch *batch)
+static void write_later(struct wal *w, struct wal_batch *batch)
 {
     batch->state = BATCH_STUCK;
     w->stuck_count++;
@@ -135,8 +162,11 @@ static void write_stuck(struct wal *w, uint64_t now)
 static void batch_complete(struct wal *w, struct wal_batch *batch)
 {
     rb_assert(batch->state == BATCH_FLYING);
-    if (batch->op.err == RB_ERR_SPACE && !w->stopped && !w->close_wanted) {
-        wait_for_room(w, batch);
+    bool no_room = batch->op.err == RB_ERR_SPACE;
+    batch->failure = RB_OK;
+    if (batch->op.err != RB_OK && (no_room || w->repeats) && !w->stopped && !w->close_wanted) {
+        batch->failure = no_room ? RB_OK : batch->op.err;
+        write_later(w, batch);
         return;
     }
     batch->state = BATCH_DONE;
@@ -175,6 +205,7 @@ static void open_batch(struct wal *w)
     struct wal_batch *batch = free_batch(w);
     rb_assert(w->open == NULL && batch != NULL);
     batch->state = BATCH_OPEN;
+    batch->failure = RB_OK;
     batch->used = WAL_HEADER_BYTES;
     batch->record_count = 0;
     batch->flags = w->next_flags;
@@ -265,7 +296,7 @@ static uint64_t room_known(struct wal *w)
 static enum rb_err refuse(struct wal *w)
 {
     w->refused = true;
-    return w->full || w->limited || w->stuck_count > 0 ? RB_ERR_SPACE : RB_ERR_FULL;
+    return w->full || w->limited || rb_wal_lacks_room(w) ? RB_ERR_SPACE : RB_ERR_FULL;
 }
 
 /* Room that a record leaves free: entries leave some for states, states for drops and truncations,
@@ -307,7 +338,7 @@ static enum rb_err make_room(struct wal *w, uint64_t bytes, const struct rb_wal_
 {
     enum rb_wal_record_kind kind = record->kind;
     uint64_t keep = RB_DISK_ALIGN + reserve_from(w, kind);
-    if (w->stuck_count > 0 && kind == RB_WAL_ENTRY && !record->urgent) {
+    if (rb_wal_lacks_room(w) && kind == RB_WAL_ENTRY && !record->urgent) {
         return refuse(w);
     }
     if (for_urgent(w, bytes, record)) {
@@ -455,6 +486,7 @@ static void seal_when_idle(struct wal *w, uint64_t now)
 static void wal_close(struct rb_wal *log)
 {
     struct wal *w = wal_of(log);
+    wal_repeat_failed(log, false);
     w->close_wanted = true;
 }
 
@@ -469,8 +501,8 @@ static void close_step(struct wal *w)
     if (w->phase == WAL_OPENING || w->phase == WAL_CLOSED) {
         return; /* while opening: when that has ended */
     }
-    if (w->stuck_count >
-        0) { /* closing does not wait for room: writes without room end with an error */
+    /* closing does not wait for room: writes without room end with an error */
+    if (w->stuck_count > 0) {
         rb_wal_stop(w, RB_ERR_SPACE);
         release(w);
     }
@@ -653,6 +685,7 @@ static const struct rb_wal_ops wal_ops = {
     .pinned_by = rb_wal_info_pinned_by,
     .stats = rb_wal_info_stats,
     .damage_handled = rb_wal_info_damage_handled,
+    .repeat_failed = wal_repeat_failed,
     .close = wal_close,
     .destroy = wal_destroy,
 };

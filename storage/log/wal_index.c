@@ -286,6 +286,7 @@ void rb_wal_index_lose_entry(struct wal *w, struct wal_group *g, uint64_t index)
     *place = 0;
     g->lost_count++;
     g->damaged = true;
+    g->damaged_at = UINT64_MAX;
     w->stats.entry_count++;
 }
 
@@ -325,7 +326,9 @@ void rb_wal_index_lose_state(struct wal *w, struct wal_state *state)
     w->stats.state_bytes -= wal_record_bytes(wal_place_body(state->place)) - wal_record_bytes(0);
     state->place = 0;
     rb_list_remove(&state->in_file);
-    rb_wal_group_find(w, state->group)->damaged = true;
+    struct wal_group *g = rb_wal_group_find(w, state->group);
+    g->damaged = true;
+    g->damaged_at = UINT64_MAX;
 }
 
 static void free_group_memory(struct wal *w, struct wal_group *g)

@@ -18,6 +18,7 @@ static void fill_info(const struct wal_group *g, struct rb_wal_group_info *info)
         .last_term = rb_wal_index_term(g, g->last),
         .state_count = g->state_count,
         .lost_count = g->lost_count,
+        .damaged_at = g->damaged_at,
         .damaged = g->damaged,
         .in_doubt = g->in_doubt,
     };
@@ -116,6 +117,7 @@ void rb_wal_info_stats(struct rb_wal *log, struct rb_wal_stats *ret_stats)
     ret_stats->waiting = w->waiting;
     ret_stats->durable = w->recorded;
     ret_stats->found = w->found;
+    ret_stats->position = wal_position(w->released_serial, w->released_end);
     ret_stats->oldest_write_ns = w->flying_count == 0 ? 0 : w->flying[w->flying_head]->started_ns;
     ret_stats->index_bytes = w->index_bytes;
     ret_stats->file_count = w->order_count + w->spare_count + (w->next != SLOT_NONE);
@@ -125,7 +127,8 @@ void rb_wal_info_stats(struct rb_wal *log, struct rb_wal_stats *ret_stats)
     uint32_t body_max = w->options.batch_bytes - WAL_HEADER_BYTES - WAL_RECORD_BYTES;
     ret_stats->body_max = body_max < RB_WAL_BODY_MAX ? body_max : RB_WAL_BODY_MAX;
     ret_stats->stopped = w->stopped;
-    ret_stats->full = w->full || w->limited || w->stuck_count > 0;
+    ret_stats->failure = w->stopped ? RB_OK : rb_wal_failure(w);
+    ret_stats->full = w->full || w->limited || rb_wal_lacks_room(w);
 }
 
 void rb_wal_info_damage_handled(struct rb_wal *log)

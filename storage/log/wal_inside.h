@@ -37,6 +37,12 @@ static inline wal_place wal_place_of(uint16_t slot, uint64_t offset, uint64_t bo
     return (uint64_t)slot << 54 | offset / 8 << 25 | wal_align8(body_bytes) / 8;
 }
 
+/* Unlike places, positions are in the order of the log. */
+static inline uint64_t wal_position(uint64_t serial, uint64_t offset)
+{
+    return (serial << 32) + offset;
+}
+
 static inline uint16_t wal_place_slot(wal_place place)
 {
     return (uint16_t)(place >> 54);
@@ -65,11 +71,11 @@ struct wal_group {
     struct wal_run *runs;
     uint32_t run_count, run_cap;
     uint64_t known_base, known_term; /* during recovery: from the last prefix record */
-    uint64_t lost_count;
+    uint64_t lost_count, damaged_at;
     uint16_t chain; /* number of the group's next record */
     bool damaged, in_doubt;
-    bool entry_seen,
-        guessed; /* during recovery; guessed: `base` comes from the first entry found */
+    /* during recovery; guessed: `base` comes from the first entry found */
+    bool entry_seen, guessed;
     struct rb_list states;
     uint32_t state_count;
     wal_place prefix;       /* place of the newest prefix record; 0: none */
@@ -97,7 +103,7 @@ struct wal_file {
         marked; /* handled: rb_wal_damage_handled was called since; marked: the name has .damaged */
 };
 
-/* STUCK: the disk had no room for the batch, which is written again at stuck_due_ns. */
+/* STUCK: the disk had no room for the batch, or failed; it is written again at stuck_due_ns. */
 enum wal_batch_state { BATCH_FREE, BATCH_OPEN, BATCH_FLYING, BATCH_STUCK, BATCH_DONE };
 
 struct wal_batch {
@@ -105,6 +111,7 @@ struct wal_batch {
     uint8_t *bytes;
     uint32_t used, record_count, flags;
     uint16_t slot;
+    enum rb_err failure; /* of its last write, which is repeated; not for lack of room */
     uint64_t offset, sequence, oldest, started_ns;
     struct rb_wal_write *first, *last; /* writes that wait for the batch */
     struct rb_disk_op op;
@@ -167,7 +174,8 @@ struct wal {
     enum rb_wal_files_step files_step;
     uint16_t files_slot; /* the file of files_op */
     struct rb_disk_op files_op;
-    uint64_t files_again_ns; /* when files_op is repeated after a full disk; 0: never */
+    uint64_t files_again_ns;   /* when files_op is repeated; 0: never */
+    enum rb_err files_failure; /* of the last operation, if it is repeated */
     char files_from[NAME_BYTES], files_to[NAME_BYTES];
     uint32_t kept_damaged; /* files with the suffix .damaged or .aside */
 
@@ -178,6 +186,7 @@ struct wal {
     struct wal_batch *flying[RB_WAL_WRITES_MAX]; /* in log order, a ring */
     uint32_t flying_head, flying_count;
     uint32_t stuck_count; /* number of these that are STUCK */
+    bool repeats;         /* rb_wal_repeat_failed() */
     uint64_t stuck_due_ns;
     uint64_t log_seed, epoch;
     uint64_t sequence;        /* of the next batch */
@@ -261,6 +270,10 @@ void rb_wal_carry_step(struct wal *w);
 
 /* wal.c */
 void rb_wal_stop(struct wal *w, enum rb_err err);
+/** The error of an operation that is being repeated; RB_OK: none. */
+enum rb_err rb_wal_failure(const struct wal *w);
+/** True if a batch waits for room on the disk. */
+bool rb_wal_lacks_room(const struct wal *w);
 void rb_wal_damage(struct wal *w, const struct rb_wal_damage *damage);
 uint64_t rb_wal_now(struct wal *w);
 enum rb_err rb_wal_put(struct wal *w, struct rb_wal_write *write,

@@ -24,6 +24,7 @@ CLIENTS = 9
 DISK_BYTES = 1500 << 20
 READY_SECONDS = 60
 EXT4_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
+GET_FLAGS, SET_FLAGS, IMMUTABLE = 0x80086601, 0x40086602, 0x10 # as chattr(1)
 
 
 def run(*command):
@@ -113,6 +114,17 @@ class Net:
             keeper.wait()
 
 
+def set_immutable(path, immutable):
+    file = os.open(path, os.O_RDONLY)
+    try:
+        flags, = struct.unpack("I", fcntl.ioctl(file, GET_FLAGS, bytes(4)))
+        fcntl.ioctl(file, SET_FLAGS, struct.pack("I", flags | IMMUTABLE if immutable else flags & ~IMMUTABLE))
+    except PermissionError as error:
+        raise Skipped("no right to make files immutable") from error
+    finally:
+        os.close(file)
+
+
 class Node(servers.Server):
     """One server: its store, on a file system of its own where that may be mounted, outlives its process."""
 
@@ -195,6 +207,14 @@ accounts {
         self.need_disk()
         run("fsfreeze", "--freeze" if does else "--unfreeze", self.store)
         self.frozen = does
+
+    def refuse_writes(self, does):
+        """Each write of the store fails meanwhile, also to open files."""
+        self.need_disk()
+        for folder, _, names in os.walk(self.data):
+            for path in [folder, *(os.path.join(folder, name) for name in names)]:
+                with contextlib.suppress(FileNotFoundError):
+                    set_immutable(path, does)
 
     def break_disk(self):
         """Each write fails from here on, and what was not flushed is lost."""

@@ -299,9 +299,10 @@ def damage(scene, first, second):
         scene.has_all(node.name + " without " + whole.name)
 
 
-@check("damage: flipped bits in the logs of two replicas")
+@check("damage: flipped bits in the logs of two replicas", short=True)
 def damaged_logs(scene):
-    """One after the other: a replica that lost entries does not vote until it has them."""
+    """One after the other: a replica that lost entries does not vote until it has them. From then on it does,
+    although each start finds the damaged file."""
     for node, seq in zip(scene.begin()[:2], (20, 70)):
         scene.put(20)
         node.kill()
@@ -309,6 +310,10 @@ def damaged_logs(scene):
         scene.restart(node)
         scene.said(node, "damage")
         scene.verify()
+    for node in scene.nodes:
+        node.kill()
+    scene.restart(*scene.nodes)
+    scene.verify()
 
 
 # ---- full, failing and stuck disks
@@ -350,9 +355,24 @@ def stuck_disk(scene):
     scene.verify()
 
 
-@check("disk: the leader's fails")
+@check("disk: the leader's fails for a while", short=True)
 def failing_disk(scene):
-    """What a failed write left on the disk is unknown, so the server takes part after its next start."""
+    leader, _, _ = scene.begin()
+    leader.refuse_writes(True)
+    goes_on_without(scene, leader)
+    scene.said(leader, "the log cannot be written")
+    leader.refuse_writes(False)
+    scene.said(leader, "takes writes again")
+    scene.verify()
+    for node in scene.nodes:
+        node.kill()
+    scene.restart(*scene.nodes)
+    scene.verify()
+
+
+@check("disk: the leader's file system fails")
+def failed_file_system(scene):
+    """It has to be mounted anew, which needs its files closed."""
     leader, _, _ = scene.begin()
     leader.break_disk()
     goes_on_without(scene, leader)

@@ -24,6 +24,7 @@ unit_tests = {
   'storage/log': {
     'wal': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
     'wal_damage': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
+    'wal_repeat': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
     'wal_room': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
   },
   'storage/index': {

@@ -4,8 +4,8 @@
  * 2. A quiet group has no timer. Each heartbeat of a home therefore has a sum over the groups that it
  *    leads; one that differs for long from what its followers count wakes them, and so do a home that
  *    restarted and one that is not heard of.
- * 3. A home whose disk is full or does not answer for a second gives its leads away, some in each
- *    heartbeat.
+ * 3. A home whose disk fails, is full or does not answer for a second gives its leads away, some in
+ *    each heartbeat.
  * 4. A log only grows while it lives, also from one start to the next. A home that hears that its log
  *    went further in an earlier session than it did when it was opened has lost what it confirmed (an
  *    old backup, a clone): its groups draw new incarnations. */
@@ -397,14 +397,23 @@ static void look_at_log(struct rb_js_peers *p)
     p->tight = 2 * stats.file_count > stats.files_max;
     p->room_ns = stats.full ? p->room_ns : p->now_ns;
     bool stuck = stats.oldest_write_ns != 0 && stats.oldest_write_ns + ILL_NS < p->now_ns;
-    bool ill = stuck || p->spent || p->room_ns + ILL_NS < p->now_ns;
-    if (ill != p->ill && p->groups.count > 0 && p->options.text_log != NULL) {
+    bool fails = stats.failure != RB_OK;
+    bool ill = fails || stuck || p->spent || p->room_ns + ILL_NS < p->now_ns;
+    if (fails && !p->fails && p->options.text_log != NULL) {
+        rb_log_err(
+            p->options.text_log,
+            "JetStream cluster: the log cannot be written (%s): other servers get the leads, "
+            "and the write is repeated until it succeeds",
+            rb_err_text(stats.failure));
+    } else if (ill != p->ill && !stats.stopped && (p->groups.count > 0 || p->fails) &&
+               p->options.text_log != NULL) {
         rb_log_wrn(p->options.text_log, "JetStream cluster: the disk %s",
                    !ill    ? "takes writes again"
                    : stuck ? "has not ended a write for a second: other servers get the leads"
                            : "is full: other servers that have room get the leads");
     }
     p->ill = ill;
+    p->fails = fails;
 }
 
 /* Invariant 3. */

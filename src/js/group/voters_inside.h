@@ -90,9 +90,11 @@ struct rb_js_voters {
     uint64_t term, commit;
     uint64_t told_commit; /* what leaders said is committed; this member may lack it */
     uint64_t own_index;   /* the first record of the term that this member leads */
-    bool leads, told;     /* may propose; the owner was told so */
-    bool renews;          /* lost something: returns under a new incarnation */
-    bool needs_state;     /* options.needs_state */
+    /* when it drew its incarnation: the position of the log, and the last entry that it kept */
+    uint64_t renewed_at, renewed_index;
+    bool leads, told; /* may propose; the owner was told so */
+    bool renews;      /* lost something: returns under a new incarnation */
+    bool needs_state; /* options.needs_state */
     bool lacks_state; /* its checkpoint is older than its log: it needs a snapshot first of all */
     bool queue_waits; /* for the log's next writes */
     bool wants_snapshot, short_of_memory;
@@ -284,7 +286,8 @@ struct rb_js_peers {
     bool full, some_full; /* no room for what makes a stream larger: here; here or elsewhere */
     bool spent;           /* rb_js_peers_spent() */
     bool tight;           /* the log is half full: it keeps nothing for followers */
-    bool ill;             /* the disk has been full, or has not answered, for a while */
+    bool fails;           /* the log repeats a failed write */
+    bool ill;             /* that, or the disk has been full or has not answered for a while */
     uint64_t room_ns;     /* when the log had room last */
     bool sums_due, went_back;
     uint64_t group_turns;

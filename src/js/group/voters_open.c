@@ -10,7 +10,9 @@
  * 2. The record of members in the log is written before the entry that it names. When that entry is
  *    not there, the list before it counts.
  * 3. A group that is refounded has its new number in the owner's record first. Of a vote with the former
- *    number only the term counts. */
+ *    number only the term counts.
+ * 4. Each opening of the log finds a damaged file until it is reused. What was lost before the
+ *    incarnation was drawn is nothing that this incarnation confirmed, and costs no second one. */
 #include "js/group/voters_inside.h"
 
 #define READ_BYTES 8192u
@@ -53,6 +55,8 @@ size_t rb_js_voters_vote_encode(const struct rb_js_voters *v, uint8_t out[64])
     rb_write_u64(&writer, v->vote.node);
     rb_write_u64(&writer, v->vote.incarnation);
     rb_write_u64(&writer, v->self.incarnation);
+    rb_write_u64(&writer, v->renewed_at);
+    rb_write_u64(&writer, v->renewed_index);
     return rb_writer_len(&writer);
 }
 
@@ -65,6 +69,10 @@ static bool take_vote(struct rb_js_voters *v, struct rb_slice body)
     v->vote.node = rb_read_u64(&reader);
     v->vote.incarnation = rb_read_u64(&reader);
     v->self.incarnation = rb_read_u64(&reader);
+    if (reader.at != reader.end) {
+        v->renewed_at = rb_read_u64(&reader);
+        v->renewed_index = rb_read_u64(&reader);
+    }
     return rb_reader_ok(&reader) && version == VERSION && number == v->number;
 }
 
@@ -160,8 +168,12 @@ static void begin_anew(struct rb_js_voters *v)
     } else if (applied > group->last) {
         rb_js_tail_install(v, applied, term);
     }
+    struct rb_wal_stats stats;
+    rb_wal_stats(group->options.log, &stats);
     group->committed = group->applied;
     v->self.incarnation = draw(v);
+    v->renewed_at = stats.position;
+    v->renewed_index = applied;
     v->vote = (struct rb_raft_id){ 0 };
     v->tail.vote_due = v->tail.members_due = true;
     v->phase = RB_JS_VOTERS_WRITE;
@@ -260,7 +272,10 @@ static void judge(struct rb_js_voters *v)
     struct rb_js_opening *opening = v->opening;
     struct rb_wal_group_info info = { 0 };
     (void)rb_wal_group(group->options.log, group->options.id, &info);
-    bool hurt = info.damaged || info.in_doubt || info.lost_count > 0 || opening->lost;
+    /* invariant 4 */
+    bool repaired = info.damaged_at < v->renewed_at && v->renewed_index <= group->applied;
+    bool hurt =
+        ((info.damaged || info.lost_count > 0) && !repaired) || info.in_doubt || opening->lost;
     bool whole = !hurt && info.base <= group->applied && group->applied <= info.last;
     bool alone = opening->members.count == 1 && !opening->known; /* a group of one until here */
     v->term = info.last_term > v->term ? info.last_term : v->term;

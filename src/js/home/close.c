@@ -120,6 +120,7 @@ static void end_listening(struct rb_js *js)
 void rb_js_close(struct rb_js *js)
 {
     if (js->close_stage == RB_JS_CLOSE_NONE) {
+        rb_wal_repeat_failed(js->log, false);
         begin_stage(js, RB_JS_CLOSE_LISTENING);
         end_listening(js);
     }

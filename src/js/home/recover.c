@@ -315,6 +315,7 @@ static void finish(struct rb_js *js)
     rb_free(js->budget, start, sizeof(*start));
     js->start = NULL;
     js->ready_to_serve = true;
+    rb_wal_repeat_failed(js->log, js->peers != NULL);
     rb_js_checkpoint_timer(js);
 }
 

@@ -110,7 +110,7 @@ void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_text *out
         return;
     }
     add_gauge(out, "ringbus_jetstream_storage_failed",
-              "1: a log has stopped after a failed write, or the disk is full.",
+              "1: a write of a log has failed, or the disk is full.",
               view->snapshot->js_failure.len > 0);
     for (size_t i = 0; i < sizeof(families) / sizeof(families[0]); i++) {
         add_family(view->snapshot, &families[i], out);

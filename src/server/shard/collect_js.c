@@ -206,6 +206,8 @@ static void note_failure(struct rb_snapshot *snapshot, const struct rb_js *js)
     rb_wal_stats(js->log, &stats);
     if (stats.stopped) {
         snapshot->js_failure = RB_S("the log has stopped after a failed write");
+    } else if (stats.failure != RB_OK) {
+        snapshot->js_failure = RB_S("writes to the disk fail");
     } else if (snapshot->js_failure.len == 0 && stats.full) {
         snapshot->js_failure = RB_S("no space left on the disk");
     }

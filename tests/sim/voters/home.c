@@ -97,6 +97,7 @@ static void opened(struct home *home)
     };
     enum rb_err err = rb_js_peers_create(&options, &home->peers);
     rb_assert(err == RB_OK);
+    rb_wal_repeat_failed(home->log, seed_chance(&world->seed, 700));
     home->opened = true;
     for (uint32_t i = 0; i < world->group_count; i++) {
         group_make(home, i);
@@ -203,6 +204,7 @@ void home_crash(struct home *home, bool power)
                power ? "loses its power" : "is killed");
     for (uint32_t i = 0; i < world->home_count; i++) {
         lanes_break(world, (uint32_t)home->node - 1, i, true);
+        world->heard_at[i][home->node - 1] = 0;
     }
     if (power) {
         rb_sim_disk_cut(home->disk);

@@ -92,6 +92,8 @@ struct world {
     struct home *hurt; /* this one lost something; until all groups are whole again */
     uint32_t plot_stage, plot_victim; /* hurt.c: the worst moment for it */
     uint64_t plot_until;
+    /* when the newest frame from a home to another was due; 0: none since that one's start */
+    uint64_t heard_at[HOMES_MAX][HOMES_MAX];
     bool backup_is_old;
     struct backup *backup; /* of an earlier disk */
     struct totals *totals;

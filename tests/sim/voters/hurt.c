@@ -190,7 +190,13 @@ static bool is_old(struct world *world)
     if (backup->moved_at == 0 && stats.durable > backup->durable) {
         backup->moved_at = world->now_ns;
     }
-    return backup->moved_at != 0 && world->now_ns > backup->moved_at + 100000000;
+    uint32_t from = (uint32_t)backup->home->node - 1;
+    for (uint32_t to = 0; to < world->home_count; to++) {
+        if (to != from && world->heard_at[from][to] <= backup->moved_at + 100000000) {
+            return false;
+        }
+    }
+    return backup->moved_at != 0;
 }
 
 /* The home's past is gone, wholly or in part. It is back at once. */

@@ -120,6 +120,7 @@ void lanes_deliver(struct world *world, struct home *home)
             while (lane->first != NULL && lane->first->at <= world->now_ns) {
                 struct packet *packet = take(lane);
                 seed_stir(&world->seed, packet->len);
+                world->heard_at[from][to] = packet->at;
                 user.take(user.ctx, (struct rb_lane_end){ from + 1, 0 }, (enum rb_lane)i,
                           rb_slice_of(packet->bytes, packet->len));
                 free(packet);

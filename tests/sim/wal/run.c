@@ -505,6 +505,7 @@ static void work(struct run *r)
 {
     uint32_t turns = seed_below(&r->seed, seed_chance(&r->seed, 300) ? 30 : 600);
     faults(r, true);
+    rb_wal_repeat_failed(r->rig.log, seed_chance(&r->seed, 500));
     for (uint32_t i = 0; i < turns && !r->seed.failed && !r->rig.stopped; i++) {
         for (uint32_t n = seed_chance(&r->seed, r->busy_permille) ? seed_below(&r->seed, 40)
                                                                   : seed_below(&r->seed, 3);
