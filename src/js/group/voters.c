@@ -515,6 +515,17 @@ static bool has_enough(const struct rb_js_voters *v)
     return v->voters_max != 0 && count >= v->voters_max;
 }
 
+/* The group goes quiet without a learner that does not answer. Nothing else would wake it for one whose
+ * server is there, and whose last answer was lost. */
+static void wake_for(struct rb_js_voters *v, const struct rb_raft_progress *learner)
+{
+    const struct rb_js_link *link =
+        rb_js_peers_link(v->peers, v->home_key, learner->member.id.node);
+    if (learner->match_index < v->group->last && link != NULL && !link->silent) {
+        (void)!rb_js_voters_step(v, (struct rb_raft_event){ .kind = RB_RAFT_WAKE });
+    }
+}
+
 /* Learners become voters as soon as raft allows it. A replica that lost something comes back as one. */
 static void tend_members(struct rb_js_voters *v)
 {
@@ -541,6 +552,7 @@ static void tend_members(struct rb_js_voters *v)
             if (rb_js_voters_step(v, event) == RB_OK) {
                 return;
             }
+            wake_for(v, &member);
         }
     }
 }

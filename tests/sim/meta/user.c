@@ -155,6 +155,12 @@ static void trace_stream(struct world *world, struct server *server, const char 
         seed_trace(&world->seed, "  made at %llu, phase %u, applied %llu, voter %d, leads %d",
                    (unsigned long long)stream->created_ns, stream->phase,
                    (unsigned long long)stream->group.applied, status.voter, status.leads);
+        struct rb_raft_progress member;
+        for (uint32_t i = 0; status.leads && rb_js_voters_member(&stream->group, i, &member); i++) {
+            seed_trace(&world->seed, "  member %.8s, voter %d, has %llu",
+                       (const char *)&member.member.id.node, member.member.voter,
+                       (unsigned long long)member.match_index);
+        }
     }
 }
 
@@ -168,6 +174,10 @@ void user_trace(struct world *world)
             trace_stream(world, server, name);
         }
         trace_stream(world, server, "O");
+        for (uint32_t owner = 0; owner < world->servers.count; owner++) {
+            (void)snprintf(name, sizeof(name), "O%u", owner);
+            trace_stream(world, server, name);
+        }
     }
 }
 

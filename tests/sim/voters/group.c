@@ -142,12 +142,15 @@ static void open_voters(struct group *group)
     group->alone = false;
 }
 
-/* A snapshot counts from when the log is there. */
+/* A snapshot, and the checkpoints made from it, count from when the log is there. */
 static void choose_state(struct group *group, uint64_t last)
 {
     if (group->fetched.index != 0 && group->fetched.index <= last &&
         group->fetched.index > group->saved.index) {
         group->saved = group->fetched;
+    }
+    if (group->fetched.index > last) {
+        group->saved = group->replaced;
     }
     group->fetched = (struct state){ 0 };
     group->state = group->saved;
@@ -318,6 +321,7 @@ static void fetch(struct group *group)
     if (rb_js_voters_restorable(&group->group, &point) == RB_OK) {
         rb_js_voters_restore(&group->group, &point);
         group->state = group->fetched;
+        group->replaced = group->saved;
         group->saved_at = 0; /* what was being written is older */
         world->totals->snapshots++;
     } else {

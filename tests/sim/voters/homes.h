@@ -27,10 +27,11 @@ struct group {
     bool made;  /* rb_js_group_init was called */
     bool alone; /* still a group of one */
     struct state state;
-    struct state saved;   /* the checkpoint on the disk */
-    struct state fetched; /* a snapshot that the log does not know yet; index 0: none */
-    struct state saving;  /* being written */
-    uint64_t saved_at;    /* when that ends; 0: none is written */
+    struct state saved;    /* the checkpoint on the disk */
+    struct state fetched;  /* a snapshot that the log does not know yet; index 0: none */
+    struct state replaced; /* what was saved when that came */
+    struct state saving;   /* being written */
+    uint64_t saved_at;     /* when that ends; 0: none is written */
     uint64_t snapshot_at, snapshot_from; /* one that is on its way */
     uint64_t resume_at;                  /* of a suspended command */
     uint64_t outcome;

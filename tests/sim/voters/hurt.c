@@ -21,7 +21,7 @@ struct backup {
     uint64_t moved_at; /* when the log had more; 0: not yet */
     struct copy files[FILES_MAX];
     uint32_t file_count;
-    struct state saved[GROUPS_MAX], fetched[GROUPS_MAX];
+    struct state saved[GROUPS_MAX], fetched[GROUPS_MAX], replaced[GROUPS_MAX];
 };
 
 bool all_whole(struct world *world)
@@ -92,6 +92,7 @@ static void make_backup(struct world *world, struct home *home)
     for (uint32_t i = 0; i < GROUPS_MAX; i++) {
         backup->saved[i] = home->groups[i].saved;
         backup->fetched[i] = home->groups[i].fetched;
+        backup->replaced[i] = home->groups[i].replaced;
     }
     world->backup = backup;
 }
@@ -108,6 +109,7 @@ static void use_backup(struct world *world, struct home *home)
     for (uint32_t i = 0; i < GROUPS_MAX; i++) {
         home->groups[i].saved = backup->saved[i];
         home->groups[i].fetched = backup->fetched[i];
+        home->groups[i].replaced = backup->replaced[i];
     }
     drop_backup(world);
 }
@@ -257,7 +259,8 @@ bool plot_goes_on(struct world *world)
     if (world->plot_stage == 0 || world->now_ns < world->plot_until) {
         return world->plot_stage != 0;
     }
-    if (world->plot_stage == 1) {
+    if (world->plot_stage == 1 &&
+        world->homes[world->plot_victim].up) { /* a failed write ends it */
         world->plot_stage = 2;
         cut_between(world, with_the_victim);
         hurt(world, &world->homes[world->plot_victim]);

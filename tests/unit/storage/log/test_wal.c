@@ -294,8 +294,9 @@ static void options_are_checked(void **state)
 static void memory_is_bounded(void **state)
 {
     struct fixture *f = *state;
-    uint64_t index = 1;
+    uint64_t index = 2;
     enum rb_err err = RB_OK;
+    append_some(f, 1, 1, 1, 1); /* makes the group */
     f->rig.budget.limit_bytes = f->rig.budget.used_bytes + 4096;
     while (err == RB_OK || err == RB_ERR_FULL) {
         f->write_count = 0;
