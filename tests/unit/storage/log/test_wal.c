@@ -297,7 +297,7 @@ static void memory_is_bounded(void **state)
     uint64_t index = 2;
     enum rb_err err = RB_OK;
     append_some(f, 1, 1, 1, 1); /* makes the group */
-    f->rig.budget.limit_bytes = f->rig.budget.used_bytes + 4096;
+    f->rig.budget.limit_bytes = f->rig.budget.used_bytes + 2048;
     while (err == RB_OK || err == RB_ERR_FULL) {
         f->write_count = 0;
         err = append(f, 1, 1, index, 1);
