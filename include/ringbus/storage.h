@@ -145,8 +145,8 @@ struct rb_wal_stats {
     uint64_t durable; /* number of the last batch with records that is durable: only grows... */
     uint64_t found; /* ...and the same when the log was opened. Less than `durable` was before: the
                          log went back */
-    uint64_t
-        position; /* where the durable records end; later ones have this position or a higher one */
+    /* where the durable records end; later ones have this position or a higher one */
+    uint64_t position;
     uint64_t oldest_write_ns; /* when the oldest write in flight was started; 0: none */
     uint64_t entry_count, state_bytes, index_bytes;
     uint64_t file_bytes; /* of all files that are used or ready */
