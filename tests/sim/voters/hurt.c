@@ -47,7 +47,7 @@ bool all_whole(struct world *world)
             }
             count++;
         }
-        if (count != world->home_count) {
+        if (count != world->home_count || rb_js_voters_status(&leader->group).changing) {
             return false;
         }
     }
