@@ -530,6 +530,9 @@ static void wake_for(struct rb_js_voters *v, const struct rb_raft_progress *lear
 static void tend_members(struct rb_js_voters *v)
 {
     struct rb_raft_progress member;
+    if (v->role != RB_RAFT_LEADER) {
+        v->returned = nobody; /* by this member's next lead it may be a voter */
+    }
     if (!v->leads || v->group->unsent != NULL) {
         return; /* commands in the queue know their indexes already */
     }
