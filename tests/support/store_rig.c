@@ -217,6 +217,16 @@ void store_rig_deinit(struct store_rig *rig)
     }
 }
 
+bool store_rig_damage_named(const struct store_rig *rig, const char *text)
+{
+    for (uint32_t i = 0; i < rig->damage_count && i < STORE_RIG_DAMAGES; i++) {
+        if (strstr(rig->damages[i], text) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool store_rig_on_disk(const struct store_rig *rig, const char *text)
 {
     const char *name;

@@ -51,6 +51,8 @@ enum rb_err store_rig_get(struct store_rig *rig, struct rb_msgstore *store, uint
 void store_rig_cut(struct store_rig *rig, bool power);
 /** Takes turns while the disk has events. */
 void store_rig_settle(struct store_rig *rig);
+/** True if one of the kept reports of damage contains this text. */
+bool store_rig_damage_named(const struct store_rig *rig, const char *text);
 /** True if a file contains these bytes. */
 bool store_rig_on_disk(const struct store_rig *rig, const char *text);
 void store_rig_deinit(struct store_rig *rig);

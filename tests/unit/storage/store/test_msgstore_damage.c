@@ -12,16 +12,6 @@
 
 /* ---- damage ---- */
 
-static bool named(const struct fixture *f, const char *what)
-{
-    for (uint32_t i = 0; i < f->rig.damage_count && i < STORE_RIG_DAMAGES; i++) {
-        if (strstr(f->rig.damages[i], what) != NULL) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void damaged_body_is_named_and_refused(void **state)
 {
     struct fixture *f = *state;
@@ -46,7 +36,7 @@ static void damaged_body_is_named_and_refused(void **state)
     char text[64];
     snprintf(text, sizeof(text), DIRECTORY "/0000000000000001.seg: message %llu at",
              (unsigned long long)which);
-    assert_true(named(f, text));
+    assert_true(store_rig_damage_named(&f->rig, text));
     assert_int_equal(store_rig_get(&f->rig, f->store, which, &found), RB_ERR_CORRUPT);
     store_rig_turn(&f->rig);
     assert_int_equal(f->rig.damage_count, 1); /* once */
@@ -75,7 +65,7 @@ static void the_other_checkpoint_takes_over(void **state)
     assert_int_equal(rb_msgstore_restored(f->store, &blob), 10);
     assert_true(rb_slice_equal(blob, RB_S("ten")));
     store_rig_turn(&f->rig);
-    assert_true(named(f, "0.ckpt"));
+    assert_true(store_rig_damage_named(&f->rig, "0.ckpt"));
     assert_non_null(rb_sim_disk_bytes(f->rig.disk, DIRECTORY "/0.ckpt.damaged1", NULL));
     check_many(f, 1, 50, 100);
     append_many(f, 51, 60, 300); /* in another file than those that were lost */
@@ -105,7 +95,8 @@ static void segments_are_scanned_without_checkpoints(void **state)
     open_store(f, DIRECTORY);
     assert_int_equal(rb_msgstore_restored(f->store, &blob), 0);
     store_rig_turn(&f->rig);
-    assert_true(named(f, "80 messages, up to 80")); /* removed messages are back */
+    assert_true(
+        store_rig_damage_named(&f->rig, "80 messages, up to 80")); /* removed messages are back */
     check_many(f, 1, 80, 100);
     append_many(f, 81, 90, 100);
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 30, RB_S("")), RB_OK);
@@ -124,7 +115,7 @@ static void pages_that_are_bad_leave_the_table(void **state)
     assert_int_equal(rb_msgstore_restored(f->store, &blob), 20);
     assert_true(rb_slice_equal(blob, RB_S("twenty")));
     store_rig_turn(&f->rig);
-    assert_true(named(f, "built again"));
+    assert_true(store_rig_damage_named(&f->rig, "built again"));
     check_many(f, 1, 80, 100);
 }
 

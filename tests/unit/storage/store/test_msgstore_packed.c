@@ -133,16 +133,6 @@ static void any_size(void **state)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
-static bool named(const struct fixture *f, const char *text)
-{
-    for (uint32_t i = 0; i < f->rig.damage_count && i < STORE_RIG_DAMAGES; i++) {
-        if (strstr(f->rig.damages[i], text) != NULL) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* A flipped bit costs its run, and each message of it has its name. */
 static void damage_stays_in_its_run(void **state)
 {
@@ -171,7 +161,7 @@ static void damage_stays_in_its_run(void **state)
     store_rig_turn(&f->rig);
     char text[64];
     (void)snprintf(text, sizeof(text), "message %u at", first);
-    assert_true(named(f, text));
+    assert_true(store_rig_damage_named(&f->rig, text));
 }
 
 static void files_are_scanned(void **state)
@@ -187,7 +177,7 @@ static void files_are_scanned(void **state)
     assert_true(rb_sim_disk_unlink(f->rig.disk, DIRECTORY "/0.ckpt"));
     assert_true(rb_sim_disk_unlink(f->rig.disk, DIRECTORY "/1.ckpt"));
     open_store(f, true);
-    assert_true(named(f, "3010 messages, up to 3010"));
+    assert_true(store_rig_damage_named(&f->rig, "3010 messages, up to 3010"));
     check(f, 1, 3000, 400);
     check(f, 3001, 3001, 700000);
     check(f, 3002, 3010, 400);
