@@ -591,7 +591,7 @@ void rb_store_mend_free(struct rb_msgstore *store);
 /** Call when a checkpoint begins. True: it is flagged. */
 bool rb_store_stage_flag(struct rb_msgstore *store);
 /** Call when that checkpoint is written. */
-void rb_store_stage_flagged(struct rb_msgstore *store, bool marked);
+void rb_store_stage_flagged(struct rb_msgstore *store, bool flagged);
 /** Appends a message by its staged record. RB_ERR_MISSING: it has none, and no record waits any more. */
 RB_MUST_CHECK enum rb_err rb_store_stage_take(struct rb_msgstore *store,
                                               const struct rb_message *message);
