@@ -19,17 +19,22 @@ static struct rb_mail_pair *pair_of(struct rb_mail *mail, uint32_t from, uint32_
 
 enum rb_err rb_mail_init(struct rb_mail *mail, uint32_t shard_count)
 {
+    rb_assert(shard_count > 0);
     size_t pairs = (size_t)shard_count * shard_count;
     mail->count = shard_count;
+    mail->record_share = RB_MAIL_RECORDS_MAX / (shard_count > 1 ? shard_count - 1 : 1);
     mail->pairs = aligned_alloc(64, pairs * sizeof(*mail->pairs));
     mail->bells = aligned_alloc(64, shard_count * sizeof(*mail->bells));
-    if (mail->pairs == NULL || mail->bells == NULL) {
+    mail->backlogs = aligned_alloc(64, shard_count * sizeof(*mail->backlogs));
+    if (mail->pairs == NULL || mail->bells == NULL || mail->backlogs == NULL) {
         free(mail->pairs);
         free(mail->bells);
+        free(mail->backlogs);
         return RB_ERR_MEMORY;
     }
     memset(mail->pairs, 0, pairs * sizeof(*mail->pairs));
     memset(mail->bells, 0, shard_count * sizeof(*mail->bells));
+    memset(mail->backlogs, 0, shard_count * sizeof(*mail->backlogs));
     for (size_t i = 0; i < pairs; i++) {
         if (i / shard_count == i % shard_count) {
             continue; /* a shard has no ring to itself */
@@ -88,6 +93,7 @@ void rb_mail_deinit(struct rb_mail *mail)
     }
     free(mail->pairs);
     free(mail->bells);
+    free(mail->backlogs);
 }
 
 static void collect(struct rb_mail_pair *pair)
@@ -96,6 +102,7 @@ static void collect(struct rb_mail_pair *pair)
         struct rb_mail_block *block = rb_spsc_pop(&pair->back);
         rb_assert(pair->out_count > 0);
         pair->out_count--;
+        pair->record_count -= block->record_count;
         if (block->cap == RB_MAIL_BLOCK_BYTES && pair->spare_count < RB_MAIL_SPARES) {
             pair->spare[pair->spare_count++] = block;
         } else {
@@ -104,19 +111,30 @@ static void collect(struct rb_mail_pair *pair)
     }
 }
 
+static inline bool has_room(struct rb_mail *mail, const struct rb_mail_pair *pair, uint32_t to,
+                            uint32_t blocks)
+{
+    return pair->out_count + blocks <= RB_MAIL_BLOCKS_MAX &&
+           (pair->record_count < mail->record_share ||
+            atomic_load(&mail->backlogs[to].record_count) < RB_MAIL_RECORDS_MAX);
+}
+
 bool rb_mail_room(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t blocks)
 {
     struct rb_mail_pair *pair = pair_of(mail, from, to);
-    if (pair->out_count + blocks <= RB_MAIL_BLOCKS_MAX) {
+    if (has_room(mail, pair, to, blocks)) {
         return true;
     }
     collect(pair);
-    return pair->out_count + blocks <= RB_MAIL_BLOCKS_MAX;
+    return has_room(mail, pair, to, blocks);
 }
 
-static bool hand_over(struct rb_mail_pair *pair)
+static bool hand_over(struct rb_mail_pair *pair, struct rb_mail_backlog *backlog)
 {
+    uint32_t record_count = pair->current->record_count;
+    atomic_fetch_add(&backlog->record_count, record_count); /* before the consumer can subtract */
     if (!rb_spsc_push(&pair->mail, pair->current)) {
+        atomic_fetch_sub(&backlog->record_count, record_count);
         return false;
     }
     pair->out_count++;
@@ -130,7 +148,7 @@ uint8_t *rb_mail_record(struct rb_mail *mail, uint32_t from, uint32_t to, uint32
     struct rb_mail_block *block = pair->current;
     if (block != NULL &&
         (block->cap - block->len < len || block->attached_bytes >= RB_MAIL_ATTACHED_MAX)) {
-        if (!hand_over(pair)) {
+        if (!hand_over(pair, &mail->backlogs[to])) {
             return NULL;
         }
         block = NULL;
@@ -150,13 +168,15 @@ uint8_t *rb_mail_record(struct rb_mail *mail, uint32_t from, uint32_t to, uint32
             }
             block->cap = cap;
         }
-        block->len = 0;
+        block->len = block->record_count = 0;
         block->attached_bytes = 0;
         block->attached = block->attached_tail = NULL;
         pair->current = block;
     }
     uint8_t *out = block->data + block->len;
     block->len += len;
+    block->record_count++;
+    pair->record_count++;
     return out;
 }
 
@@ -183,7 +203,7 @@ bool rb_mail_publish(struct rb_mail *mail, uint32_t from, uint32_t to)
 {
     struct rb_mail_pair *pair = pair_of(mail, from, to);
     if (pair->current != NULL) {
-        bool handed = hand_over(pair);
+        bool handed = hand_over(pair, &mail->backlogs[to]);
         rb_assert(handed); /* rb_mail_record keeps one place */
     }
     return ring_bell(&mail->bells[to]);
@@ -202,6 +222,7 @@ struct rb_mail_block *rb_mail_take(struct rb_mail *mail, uint32_t from, uint32_t
 bool rb_mail_return(struct rb_mail *mail, uint32_t from, uint32_t to, struct rb_mail_block *block)
 {
     rb_assert(block->attached == NULL);
+    atomic_fetch_sub(&mail->backlogs[to].record_count, block->record_count);
     bool pushed = rb_spsc_push(&pair_of(mail, from, to)->back, block);
     rb_assert(pushed); /* the ring has as many places as blocks can be out */
     struct rb_mail_bell *bell = &mail->bells[from];

@@ -10,6 +10,9 @@
  * 3. Blocks belong to the producer; the consumer only reads and returns.
  * 4. Large payloads are not copied into blocks: an exported rb_buf is attached and changes its
  *    owner.
+ * 5. A consumer takes all its mail in one turn, and a block holds thousands of small records. So a
+ *    producer also has no room while RB_MAIL_RECORDS_MAX records wait for the consumer and at least
+ *    `record_share` of its own are out. The consumer wakes it when it returns those blocks.
  */
 #pragma once
 
@@ -24,7 +27,7 @@
 #include "ringbus/slice.h"
 
 struct rb_mail_block {
-    uint32_t cap, len;
+    uint32_t cap, len, record_count;
     uint64_t attached_bytes;
     struct rb_buf *attached, *attached_tail; /* exported blocks that records speak of, in order */
     uint8_t data[];
@@ -41,6 +44,7 @@ struct rb_mail_pair {
     struct rb_mail_block *current;
     struct rb_mail_block *spare[RB_MAIL_SPARES];
     uint32_t spare_count, out_count;
+    uint32_t record_count; /* in `current` and in the blocks that are out */
 };
 
 /** One per shard, shared: consumers sleep here, and producers wake them. */
@@ -49,10 +53,17 @@ struct rb_mail_bell {
     _Atomic uint32_t wants_room; /* the shard waits, as a producer, for blocks to be given back */
 };
 
+/** One per shard, shared: the records of all blocks that wait for it. */
+struct rb_mail_backlog {
+    _Alignas(64) _Atomic uint32_t record_count;
+};
+
 struct rb_mail {
-    struct rb_mail_pair *pairs; /* [from * count + to] */
-    struct rb_mail_bell *bells; /* [shard] */
+    struct rb_mail_pair *pairs;       /* [from * count + to] */
+    struct rb_mail_bell *bells;       /* [shard] */
+    struct rb_mail_backlog *backlogs; /* [shard] */
     uint32_t count;
+    uint32_t record_share; /* RB_MAIL_RECORDS_MAX divided by the number of other shards */
 };
 
 RB_MUST_CHECK enum rb_err rb_mail_init(struct rb_mail *mail, uint32_t shard_count);
@@ -60,7 +71,8 @@ RB_MUST_CHECK enum rb_err rb_mail_init(struct rb_mail *mail, uint32_t shard_coun
 void rb_mail_deinit(struct rb_mail *mail);
 
 /**
- * Producer `from`: takes returned blocks back; true when at least `blocks` more may go out to `to`.
+ * Producer `from`: takes returned blocks back; true when at least `blocks` more may go out to `to`
+ * (invariants 1 and 5).
  */
 bool rb_mail_room(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t blocks);
 /**

@@ -6,6 +6,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/steps.h"
 #include "server/shard/mailbox.h"
 
 struct fixture {
@@ -90,6 +91,61 @@ static void room_ends_and_returns(void **state)
     (void)rb_mail_return(&f->mail, 0, 1, block);
     assert_true(rb_mail_room(&f->mail, 0, 1, 1));
     assert_false(rb_mail_room(&f->mail, 0, 1, 2));
+}
+
+enum { SMALL_BYTES = 24 }; /* the smallest record of a message */
+
+/* Sends small records to shard 0 for as long as there is room; returns their number. */
+static uint32_t flood(struct rb_mail *mail, uint32_t from)
+{
+    uint32_t count = 0;
+    for (; rb_mail_room(mail, from, 0, 1); count++) {
+        assert_non_null(rb_mail_record(mail, from, 0, SMALL_BYTES));
+    }
+    (void)rb_mail_publish(mail, from, 0);
+    return count;
+}
+
+static void take_all(struct rb_mail *mail, uint32_t from)
+{
+    for (struct rb_mail_block *block; (block = rb_mail_take(mail, from, 0)) != NULL;) {
+        (void)rb_mail_return(mail, from, 0, block);
+    }
+}
+
+/* What all other shards send to one that is late fits into one turn; a lone sender gets the whole limit. */
+static void small_records_fit_into_a_turn(void **state)
+{
+    for (uint32_t shard_count = 2; shard_count <= 16; shard_count *= 2) {
+        struct rb_mail mail;
+        assert_int_equal(rb_mail_init(&mail, shard_count), RB_OK);
+        for (int round = 0; round < 2; round++) {
+            uint32_t count = flood(&mail, 1);
+            assert_true(count >= RB_MAIL_RECORDS_MAX);
+            for (uint32_t from = 2; from < shard_count; from++) {
+                count += flood(&mail, from);
+            }
+            assert_true(count < RB_TURN_STEPS_MAX);
+            for (uint32_t from = 1; from < shard_count; from++) {
+                take_all(&mail, from);
+            }
+        }
+        rb_mail_deinit(&mail);
+    }
+}
+
+/* One shard's flood does not stop another that sends little, and a sender's own blocks give it room. */
+static void room_depends_on_the_own_share(void **state)
+{
+    struct fixture *f = *state;
+    (void)flood(&f->mail, 1);
+    put_number(&f->mail, 2, 0, 1);
+    (void)rb_mail_publish(&f->mail, 2, 0);
+    assert_true(rb_mail_room(&f->mail, 2, 0, 1));
+    assert_int_equal(1 + flood(&f->mail, 2), RB_MAIL_RECORDS_MAX / 2);
+    take_all(&f->mail, 2);
+    assert_true(rb_mail_room(&f->mail, 2, 0, 1));
+    assert_false(rb_mail_room(&f->mail, 1, 0, 1));
 }
 
 /* Far beyond the agreement a record is refused, not lost and not written over another. */
@@ -180,6 +236,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(published_records_arrive_in_order, set_up, tear_down),
         cmocka_unit_test_setup_teardown(large_record_keeps_its_place, set_up, tear_down),
         cmocka_unit_test_setup_teardown(room_ends_and_returns, set_up, tear_down),
+        cmocka_unit_test(small_records_fit_into_a_turn),
+        cmocka_unit_test_setup_teardown(room_depends_on_the_own_share, set_up, tear_down),
         cmocka_unit_test_setup_teardown(record_refuses_without_bound, set_up, tear_down),
         cmocka_unit_test_setup_teardown(bell_rings_once_per_sleep, set_up, tear_down),
         cmocka_unit_test_setup_teardown(numbers_cross_threads, set_up, tear_down),
