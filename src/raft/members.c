@@ -209,9 +209,10 @@ static void propose_members(struct step *step, const struct rb_raft_members *mem
 static bool is_current(const struct step *step, const struct slot *slot)
 {
     const struct rb_raft *raft = step->raft;
-    return slot->feed == FEED_STREAM && slot->match >= raft->own_index &&
-           (raft->quiet ? slot->match == raft->last
-                        : slot->heard_ns + raft->election_ns > step->now_ns);
+    /* The leader sends no probe to a member that has all entries, so it may stay in FEED_PROBE. */
+    bool has_all = slot->match == raft->last;
+    return (slot->feed == FEED_STREAM || has_all) && slot->match >= raft->own_index &&
+           (raft->quiet ? has_all : slot->heard_ns + raft->election_ns > step->now_ns);
 }
 
 /* All of them before the first is promoted: a group of two stands still when one dies. */

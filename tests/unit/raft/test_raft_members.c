@@ -66,6 +66,23 @@ static void learner_becomes_voter(void **state)
     assert_int_equal(voters_of(rig, 4), 4);
 }
 
+/* Its answer to the entries was lost. The leader has nothing left to send, and so gets no other such answer. */
+static void learner_that_confirms_by_heartbeat_becomes_voter(void **state)
+{
+    struct rig *rig = *state;
+    rig->away[4] = true;
+    assert_int_equal(change(rig, 1, 4, 1, false), RB_OK);
+    rig_wait(rig, 60);
+    struct rb_raft_message answer = { .kind = RB_RAFT_HEARTBEAT_ANSWER,
+                                      .from = { 4, 1 },
+                                      .to = { 1, 1 },
+                                      .term = rig_status(rig, 1).term,
+                                      .index = rig->commit[1],
+                                      .received_index = rig->commit[1] };
+    assert_int_equal(rig_hear(rig, 1, answer), RB_OK);
+    assert_int_equal(change(rig, 1, 4, 1, true), RB_OK);
+}
+
 /* Between one member and three lies a group of two: it should be short. */
 static void learners_are_promoted_together(void **state)
 {
@@ -208,6 +225,7 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         TEST(learner_becomes_voter),
+        TEST(learner_that_confirms_by_heartbeat_becomes_voter),
         TEST(learners_are_promoted_together),
         TEST(change_counts_from_the_log),
         TEST(truncated_change_is_undone),
