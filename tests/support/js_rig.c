@@ -420,6 +420,16 @@ static bool hear(struct rb_account *account, void *ctx, const struct rb_msg *msg
     return true;
 }
 
+bool js_rig_logged(const struct js_rig *rig, const char *text)
+{
+    for (uint32_t i = 0; i < rig->log_count; i++) {
+        if (strstr(rig->logs[i], text) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void js_rig_listen(struct js_rig *rig, const char *subject)
 {
     rb_assert(rig->listener_count < JS_RIG_LISTENERS);

@@ -94,6 +94,9 @@ struct js_rig *js_rig_new(uint64_t seed);
 /** A test's teardown: closes the rig in *state if it is open, and frees it. */
 int js_rig_free(void **state);
 
+/** Whether one of the warnings and errors that were kept contains `text`. */
+bool js_rig_logged(const struct js_rig *rig, const char *text);
+
 /** Subscribes a client, and keeps its messages. */
 void js_rig_listen(struct js_rig *rig, const char *subject);
 /** `headers`: lines with CRLF ("A: b\r\n"), NULL: none. Does not settle. */

@@ -187,7 +187,7 @@ unit_tests = {
   'js/home': {
     'js_power_cuts': [lib_js_rig, []],
     'js_recover': [lib_js_rig, []],
-    'js_damage': [lib_js_rig_real, []],
+    'js_damage': [lib_js_rig_real, files('../support/disk_copy.c')],
   },
   'server/text': {
     'json_out': [lib_server, []],

@@ -332,22 +332,12 @@ void check_found(struct run *r)
     r->extra_there = extra != NULL;
 }
 
-static bool was_logged(const struct run *r, const char *text)
-{
-    for (uint32_t i = 0; i < r->rig.log_count; i++) {
-        if (strstr(r->rig.logs[i], text) != NULL) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* What was confirmed and is not there must have been named as damage. Only an index that was made again from the files, both
  * checkpoints being damaged, has messages again that were removed one by one. */
 static void look_for_loss(struct run *r, struct sim_stream *s)
 {
     const struct model *m = &s->model;
-    bool rebuilt = was_logged(r, "the index was built again");
+    bool rebuilt = js_rig_logged(&r->rig, "the index was built again");
     for (uint64_t seq = 1; seq <= m->last && s->op_first == s->op_count; seq++) {
         uint32_t there = r->actual[seq];
         if (there != 0 && there != m->at[seq] && !(rebuilt && there == m->was[seq])) {

@@ -11,21 +11,15 @@
 
 #include "js/consumer/consumer.h"
 #include "js/stream/stream_inside.h"
+#include "disk_copy.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
 
-#define FILES_MAX 64
 #define MESSAGES 40
 #define PLACES 150 /* spread over all bytes that are used */
 
-struct kept_file {
-    char name[128];
-    uint8_t *bytes;
-    uint64_t size;
-};
 struct kept {
-    struct kept_file files[FILES_MAX];
-    uint32_t count;
+    struct disk_copy copy;
     uint64_t used; /* bytes that are not zero, in all files */
 };
 
@@ -64,50 +58,22 @@ static void fill(struct js_rig *rig)
 
 static void keep(struct js_rig *rig, struct kept *kept)
 {
-    const char *name;
-    memset(kept, 0, sizeof(*kept));
-    for (uint32_t i = 0; (name = rb_sim_disk_name(rig->disk, i)) != NULL; i++) {
-        uint64_t size;
-        const uint8_t *bytes = rb_sim_disk_bytes(rig->disk, name, &size);
-        if (bytes == NULL) {
-            continue; /* a directory */
+    disk_copy_take(&kept->copy, rig->disk);
+    kept->used = 0;
+    for (uint32_t i = 0; i < kept->copy.count; i++) {
+        const struct disk_copy_file *file = &kept->copy.files[i];
+        for (uint64_t k = 0; k < file->size; k++) {
+            kept->used += file->bytes[k] != 0;
         }
-        assert_true(kept->count < FILES_MAX);
-        struct kept_file *file = &kept->files[kept->count++];
-        (void)snprintf(file->name, sizeof(file->name), "%s", name);
-        file->bytes = malloc(size + 1);
-        assert_non_null(file->bytes);
-        memcpy(file->bytes, bytes, size);
-        file->size = size;
-        for (uint64_t k = 0; k < size; k++) {
-            kept->used += bytes[k] != 0;
-        }
-    }
-}
-
-static void put_back(struct js_rig *rig, const struct kept *kept)
-{
-    const char *name;
-    for (uint32_t i = 0; (name = rb_sim_disk_name(rig->disk, i)) != NULL;) {
-        if (rb_sim_disk_bytes(rig->disk, name, NULL) == NULL) {
-            i++;
-        } else {
-            char copy[128];
-            (void)snprintf(copy, sizeof(copy), "%s", name);
-            assert_true(rb_sim_disk_unlink(rig->disk, copy));
-        }
-    }
-    for (uint32_t i = 0; i < kept->count; i++) {
-        rb_sim_disk_plant(rig->disk, kept->files[i].name, kept->files[i].bytes,
-                          kept->files[i].size);
     }
 }
 
 /* The place of the n-th byte that is used. */
-static const struct kept_file *find_place(const struct kept *kept, uint64_t n, uint64_t *ret_at)
+static const struct disk_copy_file *find_place(const struct kept *kept, uint64_t n,
+                                               uint64_t *ret_at)
 {
-    for (uint32_t i = 0; i < kept->count; i++) {
-        const struct kept_file *file = &kept->files[i];
+    for (uint32_t i = 0; i < kept->copy.count; i++) {
+        const struct disk_copy_file *file = &kept->copy.files[i];
         for (uint64_t k = 0; k < file->size; k++) {
             if (file->bytes[k] != 0 && n-- == 0) {
                 *ret_at = k;
@@ -176,7 +142,7 @@ struct damage {
     bool block;   /* 4 KiB are zeroes; else one bit is wrong */
 };
 
-static void spoil(struct js_rig *rig, const struct kept_file *file, uint64_t at, bool block)
+static void spoil(struct js_rig *rig, const struct disk_copy_file *file, uint64_t at, bool block)
 {
     if (!block) {
         assert_true(rb_sim_disk_flip(rig->disk, file->name, at, (uint8_t)(1u << at % 8)));
@@ -192,8 +158,8 @@ static bool try_place(struct js_rig *rig, const struct kept *kept, uint64_t n,
                       const struct damage *damage)
 {
     uint64_t at = 0;
-    const struct kept_file *file = find_place(kept, n, &at);
-    put_back(rig, kept);
+    const struct disk_copy_file *file = find_place(kept, n, &at);
+    disk_copy_put_back(&kept->copy, rig->disk);
     spoil(rig, file, at, damage->block);
     rig->log_count = 0;
     js_rig_open(rig);
@@ -237,9 +203,7 @@ static void damage_everywhere(void **state)
     for (uint64_t i = 0; i < PLACES; i++) {
         wrong += !try_place(rig, kept, i * kept->used / PLACES, damage);
     }
-    for (uint32_t i = 0; i < kept->count; i++) {
-        free(kept->files[i].bytes);
-    }
+    disk_copy_free(&kept->copy);
     free(kept);
     js_rig_deinit(rig);
     free(rig);

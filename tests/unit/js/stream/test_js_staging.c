@@ -158,16 +158,6 @@ static const char *slot_name(struct world *w, int slot, char name[256])
     return name;
 }
 
-static bool has_line(const struct world *w, const char *text)
-{
-    for (uint32_t i = 0; i < w->rig.log_count && i < JS_RIG_LOGS; i++) {
-        if (strstr(w->rig.logs[i], text) != NULL) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void bodies_are_written_once(void **state)
 {
     struct world *w = *state;
@@ -283,7 +273,7 @@ static void a_damaged_body_costs_only_itself(void **state)
     assert_true(rb_sim_disk_flip(w->rig.disk, name, offset + 100, 1));
     restart(w);
     js_rig_settle(&w->rig);
-    assert_true(has_line(w, "the message that the log names"));
+    assert_true(js_rig_logged(&w->rig, "the message that the log names"));
     assert_int_equal(check_one(w, seq), RB_ERR_CORRUPT);
     check_all(w, seq);
     js_rig_close(&w->rig);
@@ -323,7 +313,7 @@ static void one_damaged_checkpoint_loses_nothing(void **state)
         assert_true(rb_sim_disk_flip(w->rig.disk, slot_name(w, slot, name), 30, 1));
         assert_true(rb_sim_disk_flip(w->rig.disk, name, 4096 + 30, 1));
         restart(w);
-        assert_true(has_line(w, "both headers are damaged"));
+        assert_true(js_rig_logged(&w->rig, "both headers are damaged"));
         check_all(w, 0);
         end_world(w);
     }
