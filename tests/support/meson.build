@@ -29,8 +29,8 @@ lib_js_rig_real = declare_dependency(link_with: lib_js_rig_real_static,
 
 # Homes of several servers with groups of several members, for their simulator and tests.
 voters_world = declare_dependency(
-  sources: files('../sim/seed.c', '../sim/voters/group.c', '../sim/voters/home.c', '../sim/voters/hurt.c', '../sim/voters/lanes.c'),
-  include_directories: include_directories('../sim', '../sim/voters'), dependencies: [lib_js, lib_raft, lib_storage])
+  sources: files('disk_copy.c', '../sim/seed.c', '../sim/voters/group.c', '../sim/voters/home.c', '../sim/voters/hurt.c', '../sim/voters/lanes.c'),
+  include_directories: include_directories('.', '../sim', '../sim/voters'), dependencies: [lib_js, lib_raft, lib_storage])
 
 # Several servers of a cluster, each with a whole JetStream, in one thread.
 servers_rig_static = static_library('serversrig', '../sim/seed.c', 'js_lanes.c', 'servers_rig.c',

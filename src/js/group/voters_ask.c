@@ -343,6 +343,13 @@ uint64_t rb_js_voters_trim(const struct rb_js_group *group, uint64_t through)
     if (v != NULL && v->hurt && !v->peers->tight) {
         return 0; /* a snapshot may be older than what is applied */
     }
+    /* A snapshot may be ahead of the log. A log trimmed that far would refuse the records that wait. */
+    if (v != NULL && v->tail.install_index != 0) {
+        return 0;
+    }
+    if (v != NULL && v->tail.given < through) {
+        through = v->tail.given;
+    }
     if (v != NULL && v->kept != 0 && v->kept < through && !v->peers->tight) {
         through = v->kept;
     }

@@ -253,6 +253,8 @@ void home_faults(struct home *home, bool on)
     rb_sim_disk_hold(home->disk, false);
     if (on && seed_chance(&world->seed, 300)) {
         options.delay_max_ns = 1 + seed_below(&world->seed, 50000000);
+        options.delay_max_ns +=
+            options.delay_max_ns < options.delay_min_ns ? options.delay_min_ns : 0;
     } else if (on && seed_chance(&world->seed, 300)) {
         options.capacity_bytes = 1; /* no new files */
         world->totals->full_disks++;

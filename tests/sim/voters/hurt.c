@@ -5,22 +5,14 @@
 #include <string.h>
 
 #include "ringbus/check.h"
+#include "disk_copy.h"
 #include "homes.h"
-
-#define FILES_MAX 80
-
-struct copy {
-    char name[64];
-    uint8_t *bytes;
-    uint64_t size;
-};
 
 struct backup {
     struct home *home;
     uint64_t durable;  /* batches of its log */
     uint64_t moved_at; /* when the log had more; 0: not yet */
-    struct copy files[FILES_MAX];
-    uint32_t file_count;
+    struct disk_copy copy;
     struct state saved[GROUPS_MAX], fetched[GROUPS_MAX], replaced[GROUPS_MAX];
 };
 
@@ -58,8 +50,8 @@ bool all_whole(struct world *world)
 
 void drop_backup(struct world *world)
 {
-    for (uint32_t i = 0; world->backup != NULL && i < world->backup->file_count; i++) {
-        free(world->backup->files[i].bytes);
+    if (world->backup != NULL) {
+        disk_copy_free(&world->backup->copy);
     }
     free(world->backup);
     world->backup = NULL;
@@ -74,21 +66,7 @@ static void make_backup(struct world *world, struct home *home)
     rb_wal_stats(home->log, &stats);
     backup->home = home;
     backup->durable = stats.durable;
-    const char *name;
-    for (uint32_t i = 0; (name = rb_sim_disk_name(home->disk, i)) != NULL; i++) {
-        uint64_t size = 0;
-        const uint8_t *bytes = rb_sim_disk_bytes(home->disk, name, &size);
-        if (bytes == NULL || size == 0) {
-            continue; /* a directory, or a file that is being made */
-        }
-        struct copy *copy = &backup->files[backup->file_count++];
-        rb_assert(backup->file_count <= FILES_MAX && strlen(name) < sizeof(copy->name));
-        memcpy(copy->name, name, strlen(name) + 1);
-        copy->size = size;
-        copy->bytes = malloc(size);
-        rb_assert(copy->bytes != NULL);
-        memcpy(copy->bytes, bytes, size);
-    }
+    disk_copy_take(&backup->copy, home->disk);
     for (uint32_t i = 0; i < GROUPS_MAX; i++) {
         backup->saved[i] = home->groups[i].saved;
         backup->fetched[i] = home->groups[i].fetched;
@@ -102,10 +80,7 @@ static void use_backup(struct world *world, struct home *home)
     struct backup *backup = world->backup;
     rb_disk_destroy(home->disk);
     home_new_disk(home);
-    for (uint32_t i = 0; i < backup->file_count; i++) {
-        rb_sim_disk_plant(home->disk, backup->files[i].name, backup->files[i].bytes,
-                          backup->files[i].size);
-    }
+    disk_copy_put_back(&backup->copy, home->disk);
     for (uint32_t i = 0; i < GROUPS_MAX; i++) {
         home->groups[i].saved = backup->saved[i];
         home->groups[i].fetched = backup->fetched[i];
