@@ -74,6 +74,7 @@ static enum rb_err sim_start(struct rb_disk *base, struct rb_disk_op *op)
         rb_assert(op->file->inode != NULL);
         op->file->op_count++;
     }
+    rb_assert(d->options.delay_max_ns >= d->options.delay_min_ns);
     uint64_t spread = d->options.delay_max_ns - d->options.delay_min_ns;
     uint64_t delay = d->options.delay_min_ns;
     if (spread > 0) {

@@ -196,7 +196,9 @@ struct mending {
     uint64_t seq;            /* 0: none */
     uint32_t member, tries;  /* of the group: the one that is asked, and how often */
     uint64_t node, asked_ns; /* likewise */
-    uint64_t without;        /* members that don't have it, as bits */
+    /* Servers that don't have it. By their number, since places in the list of members change. */
+    uint64_t without[RB_JS_MEMBERS_MAX];
+    uint32_t without_count; /* the oldest is replaced when there are more */
     uint8_t *text;
     uint32_t text_bytes, text_at;
     uint64_t count; /* of messages of the stream that are whole again */

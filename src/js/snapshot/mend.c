@@ -130,9 +130,21 @@ static enum rb_err take_text(struct rb_js_stream *stream, const struct mending *
     return rb_reader_ok(&reader) ? rb_msgmend_put(stream->store, &message) : RB_ERR_INVALID;
 }
 
+static bool has_refused(const struct mending *mending, uint64_t node)
+{
+    for (uint32_t i = 0; i < RB_JS_MEMBERS_MAX; i++) {
+        if (mending->without[i] == node) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void refused(struct mending *mending)
 {
-    mending->without |= UINT64_C(1) << mending->member;
+    if (!has_refused(mending, mending->node)) {
+        mending->without[mending->without_count++ % RB_JS_MEMBERS_MAX] = mending->node;
+    }
     mending->tries = 0;
     mending->asked_ns = 0;
 }
@@ -205,8 +217,8 @@ static enum rb_err choose_member(struct mending *mending, const struct rb_js_gro
 {
     struct rb_raft_progress member;
     uint64_t self = rb_js_voters_status(group).self.node;
-    bool next = mending->node == 0 || mending->tries >= TRIES_MAX ||
-                (mending->without >> mending->member & 1) != 0;
+    bool next =
+        mending->node == 0 || mending->tries >= TRIES_MAX || has_refused(mending, mending->node);
     uint32_t count = 0;
     while (rb_js_voters_member(group, count, &member)) {
         count++;
@@ -215,7 +227,7 @@ static enum rb_err choose_member(struct mending *mending, const struct rb_js_gro
         mending->member = (mending->member + 1) % count;
         bool found = rb_js_voters_member(group, mending->member, &member);
         if (found && member.member.id.node != self &&
-            (mending->without >> mending->member & 1) == 0) {
+            !has_refused(mending, member.member.id.node)) {
             mending->node = member.member.id.node;
             mending->tries = mending->text_at = 0;
             return RB_OK;

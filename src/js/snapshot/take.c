@@ -90,6 +90,8 @@ static void free_pieces(struct rb_js_taking *taking)
 
 void rb_js_taking_free(struct rb_js_taking *taking)
 {
+    rb_msgstore_forget(&taking->wait);
+    rb_msgstore_forget(&taking->old_wait);
     free_pieces(taking);
     rb_list_remove(&taking->link);
     rb_free(taking->js->budget, taking, sizeof(*taking));

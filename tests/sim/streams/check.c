@@ -131,6 +131,9 @@ void check_end(struct world *world)
         seed_fail(&world->seed, "%u messages are not acknowledged although all has healed",
                   world->open_count);
     }
+    if (world->noisy && !world->silent) {
+        seed_fail(&world->seed, "a purge is not answered although all has healed");
+    }
     for (uint32_t i = 0; i < world->home_count && !world->seed.failed; i++) {
         struct home *home = &world->homes[i];
         if (!is_member(world, i)) {

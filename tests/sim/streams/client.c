@@ -107,7 +107,7 @@ void client_turn(struct world *world)
 {
     char reply[32];
     publish_some(world);
-    if (seed_chance(&world->seed, world->busy)) {
+    if (seed_chance(&world->seed, world->busy) || world->ends) {
         make_noise(world);
     }
     if (seed_chance(&world->seed, 5)) {

@@ -7,7 +7,10 @@
 #include "js/meta/assign.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
+#include "ringbus/msgmend.h"
 #include "storage/disk/sim.h"
+
+#define MEND_NS (300 * MS) /* until a text from another replica is in a checkpoint */
 
 static void start(struct home *home)
 {
@@ -142,6 +145,9 @@ static void look_at_stream(struct home *home)
                    (unsigned long long)stream->group.applied);
     }
     home->applied = stream->group.applied;
+    if (rb_msgmend_next(stream->store, 1) != 0) {
+        home->mends_until = world->now_ns + MEND_NS;
+    }
     if (home->files != stream->inside->store_id) {
         world->totals->snapshots += home->files != 0;
         home->files = stream->inside->store_id;
@@ -163,6 +169,7 @@ static void look_at_stream(struct home *home)
 static void down(struct home *home)
 {
     struct world *world = home->world;
+    world->spread |= world->now_ns < home->mends_until && world->flipped != home->number + 1;
     home->up = false;
     home->stream = NULL;
     home->up_at = world->now_ns + 1 + seed_below(&world->seed, 1500000000);
@@ -218,7 +225,8 @@ static bool all_vote(const struct world *world)
     for (uint32_t i = 0; i < world->home_count; i++) {
         const struct home *home = &world->homes[i];
         leaders += home_leads(home);
-        if (home_leads(home) && rb_js_voters_point(&home->stream->group, &point) != RB_OK) {
+        if (home_leads(home) && (rb_js_voters_status(&home->stream->group).changing ||
+                                 rb_js_voters_point(&home->stream->group, &point) != RB_OK)) {
             return false;
         }
     }
@@ -239,14 +247,16 @@ void home_harm(struct home *home)
     struct world *world = home->world;
     char begin[64];
     const char *name;
-    if (!all_vote(world)) {
+    if (!all_vote(world) || world->spread) {
         return;
     }
     for (uint32_t i = 0; i < world->home_count; i++) {
-        if (rb_js_voters_status(&world->homes[i].stream->group).hurt) {
+        if (rb_js_voters_status(&world->homes[i].stream->group).hurt ||
+            world->homes[i].applied < world->homes[i].harmed_at) {
             return;
         }
     }
+    home->harmed_at = home->applied;
     (void)snprintf(begin, sizeof(begin), "streams/%llu/", (unsigned long long)home->files);
     home_crash(home, true);
     bool flips = seed_chance(&world->seed, 500) &&
@@ -350,6 +360,10 @@ static void turn(struct home *home)
         client_hear(home);
     }
     set_due(home, worked);
+    if (world->slow_ns > 0 && !world->ends && home->held_until == 0) {
+        home->held_until = world->now_ns + 1 + seed_below(&world->seed, world->slow_ns);
+        rb_sim_disk_hold(home->rig.disk, true);
+    }
 }
 
 void homes_run(struct world *world)

@@ -29,8 +29,10 @@ struct home {
     uint64_t clock_ns; /* its clock is ahead by this */
     uint64_t up_at, paused_until, due;
     uint64_t held_until;   /* its disk hangs; 0: no */
+    uint64_t mends_until;  /* an end before this may make it forget a damaged message */
     uint64_t lead_term;    /* in which it led last */
     uint64_t applied;      /* by its replica, which is durable */
+    uint64_t harmed_at;    /* what it had applied when its files were harmed last */
     uint64_t files;        /* directory of its store */
     uint32_t told_version; /* the newest decision that it was told of since it started */
 };
@@ -64,6 +66,7 @@ struct world {
     struct js_lanes lanes;
     uint32_t busy, trouble; /* permille per millisecond */
     uint32_t stride;        /* states are compared before each so many commands */
+    uint32_t slow_ns;       /* disks take up to this long for a write; 0: no time to speak of */
     bool noisy;             /* noise.c */
     bool ends, silent;      /* nothing new is published; all noise is removed */
     bool queue;             /* acknowledged messages are removed */
@@ -71,8 +74,9 @@ struct world {
     uint32_t wiped;         /* how often one did */
     bool harms;             /* files of homes are damaged */
     uint32_t flipped;       /* the home whose messages have flipped bits, from 1 */
-    bool decides;           /* which homes have a replica changes (decide.c) */
-    bool mute;              /* and nobody hears of that */
+    bool spread;  /* another home got them in a snapshot, and ended before it had mended them */
+    bool decides; /* which homes have a replica changes (decide.c) */
+    bool mute;    /* and nobody hears of that */
     struct decision decisions[DECISIONS_MAX];
     uint32_t decision_count;
     uint64_t decided_ns;

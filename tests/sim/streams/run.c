@@ -122,6 +122,16 @@ static void run_for(struct world *world, uint64_t ms, bool broken)
     }
 }
 
+static bool has_leader(const struct world *world)
+{
+    for (uint32_t i = 0; i < world->home_count; i++) {
+        if (home_leads(&world->homes[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* All homes restart, and hear of no record for a while: nothing may be deleted because of that. */
 static void forget_records(struct world *world)
 {
@@ -132,6 +142,9 @@ static void forget_records(struct world *world)
         world->homes[i].up_at = world->now_ns;
     }
     run_for(world, MUTE_MS, false);
+    for (uint32_t i = 0; i < HEAL_MS && !has_leader(world) && !world->seed.failed; i++) {
+        run_for(world, 1, false); /* votes may be split several times */
+    }
     for (uint32_t i = 0; i < world->home_count && !world->seed.failed; i++) {
         leaders += home_leads(&world->homes[i]);
         if (is_member(world, i) && world->homes[i].stream == NULL) {
@@ -160,6 +173,7 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
     world->wipes = seed_chance(&world->seed, 400);
     world->busy = 50 + seed_below(&world->seed, 300);
     world->trouble = seed_chance(&world->seed, 500) ? 1000 : 200;
+    world->slow_ns = seed % 10 != 5 ? 0 : world->busy % 2 == 1 ? 2 * MS : 12 * MS;
     world->stride = 1 + seed_below(&world->seed, 30);
     world->harms = !world->wipes && seed_chance(&world->seed, 700);
     world->decides = seed_chance(&world->seed, 400);
