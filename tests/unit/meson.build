@@ -173,6 +173,7 @@ unit_tests = {
     'js_mend': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_claims': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_moves': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
+    'js_outdated': [servers_rig, files('../support/cluster_rig.c', '../support/disk_copy.c', '../support/servers_ask.c')],
     'js_rescue': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_replicas': [servers_rig, files('../support/servers_ask.c')],
   },
@@ -244,7 +245,7 @@ inc_support = include_directories('../support')
 
 # ThreadSanitizer makes these slow and has nothing to find in them.
 one_thread = ['index', 'index_edges', 'index_images', 'js_api_restore', 'js_api_servers', 'js_assign', 'js_claims', 'js_damage', 'js_mend',
-  'js_moves', 'js_power_cuts', 'js_recover', 'js_replicas', 'js_rescue', 'js_servers', 'js_snapshots', 'js_stream', 'js_trim', 'js_voters',
+  'js_moves', 'js_outdated', 'js_power_cuts', 'js_recover', 'js_replicas', 'js_rescue', 'js_servers', 'js_snapshots', 'js_stream', 'js_trim', 'js_voters',
   'map', 'msgstore', 'msgstore_blob', 'msgstore_clear', 'msgstore_index', 'msgstore_mark', 'msgstore_packed',
   'raft_search', 's2_pack']
 

@@ -238,6 +238,11 @@ void rb_js_peers_turn_all(struct rb_js_peers *p)
     }
 }
 
+bool rb_js_peers_is_outdated(const struct rb_js_peers *p)
+{
+    return p != NULL && p->went_back;
+}
+
 void rb_js_peers_went_back(struct rb_js_peers *p)
 {
     uint32_t at = 0;

@@ -82,6 +82,8 @@ void rb_js_peers_was_read(struct rb_js_peers *peers, struct rb_wal_read *read);
  * disk. As far as they are concerned the home may call rb_wal_damage_handled().
  */
 bool rb_js_peers_settled(const struct rb_js_peers *peers);
+/** True once another home has shown that this one's log had more: an old backup. Accepts NULL. */
+bool rb_js_peers_is_outdated(const struct rb_js_peers *peers);
 /** Writes what it knows of other homes, before the log is closed. Call until it returns true. */
 bool rb_js_peers_close(struct rb_js_peers *peers);
 /**

@@ -10,9 +10,12 @@
  * 2. The record of members in the log is written before the entry that it names. When that entry is
  *    not there, the list before it counts.
  * 3. A group that is refounded has its new number in the owner's record first. Of a vote with the former
- *    number only the term counts.
+ *    number only the term and the last renewal count.
  * 4. Each opening of the log finds a damaged file until it is reused. What was lost before the
- *    incarnation was drawn is nothing that this incarnation confirmed, and costs no second one. */
+ *    incarnation was drawn is nothing that this incarnation confirmed, and costs no second one.
+ * 5. The log does not notice that a group lost records before its oldest surviving one. So in a
+ *    damaged log a missing vote or list of members counts as lost: with its first members a group
+ *    that began with one would lead alone. */
 #include "js/group/voters_inside.h"
 
 #define READ_BYTES 8192u
@@ -25,6 +28,7 @@ struct rb_js_opening {
     struct rb_raft_members members;
     enum rb_js_voters_state next; /* to be read */
     bool known, lost;             /* the log has the vote; one of the records is damaged */
+    bool missing;                 /* the log lacks one of them */
     bool begun;                   /* the writes of this stage were given to the log */
 };
 
@@ -60,6 +64,15 @@ size_t rb_js_voters_vote_encode(const struct rb_js_voters *v, uint8_t out[64])
     return rb_writer_len(&writer);
 }
 
+/* The end of a vote; older ones lack it. */
+static void take_renewal(struct rb_js_voters *v, struct rb_reader *reader)
+{
+    if (reader->at != reader->end) {
+        v->renewed_at = rb_read_u64(reader);
+        v->renewed_index = rb_read_u64(reader);
+    }
+}
+
 static bool take_vote(struct rb_js_voters *v, struct rb_slice body)
 {
     struct rb_reader reader = rb_reader_over(body);
@@ -69,10 +82,7 @@ static bool take_vote(struct rb_js_voters *v, struct rb_slice body)
     v->vote.node = rb_read_u64(&reader);
     v->vote.incarnation = rb_read_u64(&reader);
     v->self.incarnation = rb_read_u64(&reader);
-    if (reader.at != reader.end) {
-        v->renewed_at = rb_read_u64(&reader);
-        v->renewed_index = rb_read_u64(&reader);
-    }
+    take_renewal(v, &reader);
     return rb_reader_ok(&reader) && version == VERSION && number == v->number;
 }
 
@@ -89,6 +99,8 @@ static bool take_former_vote(struct rb_js_voters *v, struct rb_slice body)
         return false;
     }
     v->term = term;
+    (void)rb_read_slice(&reader, 3 * sizeof(uint64_t)); /* the vote and the incarnation */
+    take_renewal(v, &reader);
     v->opening->known = false;
     v->opening->next = 0;
     return true;
@@ -272,12 +284,17 @@ static void judge(struct rb_js_voters *v)
     struct rb_js_opening *opening = v->opening;
     struct rb_wal_group_info info = { 0 };
     (void)rb_wal_group(group->options.log, group->options.id, &info);
+    struct rb_wal_stats stats;
+    rb_wal_stats(group->options.log, &stats);
+    bool may_lack = stats.damages > 0 && !v->leads; /* invariant 5 */
+    opening->lost |= may_lack && opening->missing && (info.last > 0 || group->applied > 0);
     /* invariant 4 */
     bool repaired = info.damaged_at < v->renewed_at && v->renewed_index <= group->applied;
     bool hurt =
         ((info.damaged || info.lost_count > 0) && !repaired) || info.in_doubt || opening->lost;
     bool whole = !hurt && info.base <= group->applied && group->applied <= info.last;
-    bool alone = opening->members.count == 1 && !opening->known; /* a group of one until here */
+    /* a group of one until here */
+    bool alone = opening->members.count == 1 && !opening->known && !may_lack;
     v->term = info.last_term > v->term ? info.last_term : v->term;
     if (!whole && !alone) {
         v->renews = false;
@@ -329,7 +346,8 @@ static void read_next(struct rb_js_voters *v)
         return;
     }
     if (opening->next != 0 && !has_state(log, v->group->options.id, opening->next)) {
-        opening->next = 0; /* a member that was never in a list */
+        opening->next = 0; /* a member that was never in a list, or invariant 5 */
+        opening->missing = true;
     }
     if (opening->next == 0) {
         judge(v);
@@ -388,6 +406,7 @@ static void take_first(struct rb_js_voters *v, const struct rb_raft_members *fir
     v->opening->members = *first;
     v->opening->members.index = 0;
     v->opening->known = rb_js_voters_known(v->group->options.log, v->group->options.id);
+    v->opening->missing = !v->opening->known;
     v->opening->next = v->opening->known ? RB_JS_STATE_VOTE : 0;
     v->renews = v->opening->known && v->peers->went_back;
     v->self = (struct rb_raft_id){ v->peers->options.node, v->peers->options.incarnation };

@@ -57,6 +57,7 @@ static const struct rb_doc_field asset_fields[] = {
     { "rescue", RB_DOC_OBJECT, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, rescue), NULL,
       &rescue_type },
     { "preferred", RB_DOC_STRING, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, preferred) },
+    { "shared", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, shared) },
     { "deleted", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, deleted) },
     { "restored", RB_DOC_OBJECT, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, restored), NULL,
       &rb_js_stream_config_type },
@@ -98,6 +99,15 @@ bool rb_js_asset_drops(const struct rb_js_asset *asset, struct rb_slice server, 
 {
     char text[RB_JS_DROP_MAX];
     return rb_js_asset_names(&asset->doc->dropping, rb_js_asset_drop(text, server, created_ns));
+}
+
+bool rb_js_asset_outgrew(const struct rb_js_asset *asset, const struct rb_js_stream *stream)
+{
+    const struct rb_js_asset_doc *doc = asset->doc;
+    bool last = doc->members.count == 1 && doc->leaving.count == 0 &&
+                rb_js_asset_names(&doc->members, asset->account->js->settings->server_name);
+    return doc->shared && !last && !doc->deleted && stream->created_ns == doc->created &&
+           rb_js_replica_number(stream) == 0;
 }
 
 bool rb_js_asset_outdates(const struct rb_js_asset *asset, const struct rb_js_stream *stream)

@@ -47,8 +47,9 @@ struct rb_js_asset_doc {
     /**
      * Members with which the group begins, each with the incarnation of its home at that time:
      * rb_js_first_members() writes them, also for a stream with one replica. Later records keep them
-     * until one lets a server go (it is neither in `members` nor in `leaving` any more). That record
-     * has none: the server could come back without its votes. rb_js_meta_propose() sees to that.
+     * until one lets a server go (it is neither in `members` nor in `leaving` any more), or makes
+     * the stream `shared`. That record has none: a server could come back without its votes.
+     * rb_js_meta_propose() sees to that.
      */
     struct rb_slice first;
     /**
@@ -60,7 +61,9 @@ struct rb_js_asset_doc {
         *origin; /* until the members have everything; NULL: nothing to cancel */
     struct rb_js_asset_rescue *rescue; /* the last one; NULL: there was none */
     struct rb_slice preferred;         /* server that leads a new stream first; empty: any */
-    bool deleted;                      /* kept until no server has a replica any more */
+    /** Several replicas have caught up. From then on a copy that is in no raft group is outdated. */
+    bool shared;
+    bool deleted; /* kept until no server has a replica any more */
     /**
      * The stream is being restored: its configuration once it has all messages. Until then no client can
      * publish to it. NULL: it is not.
@@ -117,5 +120,10 @@ bool rb_js_asset_drops(const struct rb_js_asset *asset, struct rb_slice server,
                        uint64_t created_ns);
 /** True if the local stream is a replica from before a rescue. It is set aside or replaced, and never dropped. */
 bool rb_js_asset_outdates(const struct rb_js_asset *asset, const struct rb_js_stream *stream);
+/**
+ * True if damage or an old backup has made this server forget that the local stream got other
+ * replicas. It is set aside, and never dropped.
+ */
+bool rb_js_asset_outgrew(const struct rb_js_asset *asset, const struct rb_js_stream *stream);
 /** The number of a server in frames and lists of members. */
 uint64_t rb_js_server_number(struct rb_slice name);

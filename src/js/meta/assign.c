@@ -9,11 +9,14 @@
  * 2. A replica is made with the record's first members only if this home is one of them and has never
  *    had another replica of the group, whose votes would be forgotten: asset.h says how long a record
  *    keeps them. Otherwise it joins, and the leader adds it.
+ * 3. A duty rests while its asset is a proposal of this home (version 0): that may be refused, and a new
+ *    stream has no number for its group yet.
  */
 #include "js/meta/assign.h"
 
 #include <stdio.h>
 
+#include "js/group/peers.h"
 #include "js/group/voters.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/place.h"
@@ -24,6 +27,7 @@
 #define LOOKS_MAX 64u /* per turn */
 #define CAMPAIGNS_MAX 8u
 #define CAMPAIGN_NS (50 * MS_NS)
+#define UNDECIDED_NS (50 * MS_NS) /* a record wakes the duty at once; a refusal does not */
 
 uint64_t rb_js_duty_number(const struct rb_js_asset *asset)
 {
@@ -103,8 +107,7 @@ void rb_js_assign_led(struct rb_js_stream *stream)
 {
     struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
     /* After a start the record may be outdated, until rb_js_assign() is called for it. */
-    bool valid =
-        asset != NULL && asset->version != 0 && (asset->told || stream->account->js->meta == NULL);
+    bool valid = asset != NULL && (asset->told || stream->account->js->meta == NULL);
     struct rb_js_duty *duty = valid ? need_duty(asset) : NULL;
     if (duty != NULL) {
         duty->configured = false;
@@ -142,7 +145,7 @@ static void changed(struct rb_js_change *change, struct rb_js_stream *stream,
                 RB_S_ARG(name), RB_S_ARG(duty->asset->doc->account), outcome->error.text);
         }
         duty->configured = false;
-        if (stream == NULL &&
+        if (stream == NULL && duty->asset->version != 0 &&
             duty->asset->doc->members.count == 1) { /* else another may do better */
             rb_js_duty_answer(duty, NULL, &outcome->error);
         }
@@ -199,16 +202,31 @@ static bool contains(const struct rb_raft_members *first, const struct rb_js *js
     return false;
 }
 
-/* Invariant 2. */
+bool rb_js_assign_forgot(const struct rb_js *js)
+{
+    return js->unknown_groups || rb_js_peers_is_outdated(js->peers);
+}
+
+/* Invariant 2. A home that may have forgotten a replica is no first member. Two exceptions: this
+ * record makes the stream and a client still waits for it; or the stream has one replica in memory,
+ * which is empty after any start. */
+static bool is_first(const struct rb_js_duty *duty)
+{
+    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    struct rb_raft_members first = { .count = 0 };
+    bool keeps_nothing =
+        doc->config.storage == RB_JS_MEMORY && doc->members.count == 1 && doc->leaving.count == 0;
+    bool is_new = doc->answer != NULL && rb_js_duty_number(duty->asset) == duty->asset->version;
+    return rb_js_first_read(doc->first, &first) && contains(&first, duty->js) &&
+           (!rb_js_assign_forgot(duty->js) || keeps_nothing || is_new);
+}
+
 static uint64_t make(struct rb_js_duty *duty)
 {
     const struct rb_js_asset_doc *doc = duty->asset->doc;
     struct rb_raft_members first = { .count = 0 };
     bool known = rb_js_first_read(doc->first, &first);
-    /* A group of the log whose stream nobody knows could be this one; a request that still waits for
-     * its answer is newer. */
-    bool begins =
-        known && contains(&first, duty->js) && (!duty->js->unknown_groups || doc->answer != NULL);
+    bool begins = is_first(duty);
     bool alone = doc->config.num_replicas <= 1 && doc->members.count == 1 &&
                  doc->leaving.count == 0 && doc->rescue == NULL &&
                  (known ? begins && first.count == 1
@@ -315,7 +333,7 @@ void rb_js_assign_early(const struct rb_js_asset *asset)
     struct rb_slice self = asset->account->js->settings->server_name;
     struct rb_js_stream *stream = rb_js_stream_any(asset->account, doc->config.name);
     if (stream != NULL && !doc->deleted && rb_js_asset_names(&doc->members, self) &&
-        is_its_own(asset, stream)) {
+        is_its_own(asset, stream) && !rb_js_asset_outgrew(asset, stream)) {
         serve_alone(stream);
     }
 }
@@ -334,6 +352,9 @@ static uint64_t carry_out(struct rb_js_duty *duty)
     if (stream != NULL && rb_js_asset_outdates(duty->asset, stream)) {
         return follow_rescue(duty, stream, listed);
     }
+    if (stream != NULL && rb_js_asset_outgrew(duty->asset, stream)) {
+        return stay_away(duty, stream, listed, "this copy is from before it got other replicas");
+    }
     if (stream != NULL && rb_js_asset_drops(duty->asset, self, stream->created_ns)) {
         return let_go(duty, stream);
     }
@@ -343,8 +364,8 @@ static uint64_t carry_out(struct rb_js_duty *duty)
     if (doc->deleted || !listed) {
         return let_go(duty, stream);
     }
-    if (stream == NULL) {
-        return member ? make(duty) : RB_JS_DUTY_DONE;
+    if (stream == NULL) { /* the first election may need the vote of one that is leaving */
+        return member || is_first(duty) ? make(duty) : RB_JS_DUTY_DONE;
     }
     if (stream->phase != RB_JS_STREAM_SERVING) {
         struct rb_js_error error;
@@ -384,7 +405,7 @@ static void look(struct rb_js_duty *duty)
     if (duty->changing) {
         return; /* its end brings the next look */
     }
-    uint64_t wait_ns = carry_out(duty);
+    uint64_t wait_ns = duty->asset->version == 0 ? UNDECIDED_NS : carry_out(duty); /* invariant 3 */
     if (wait_ns == RB_JS_DUTY_DONE) {
         free_duty(duty);
     } else if (wait_ns != RB_JS_DUTY_WAITS && rb_list_empty(&duty->link)) {

@@ -2,6 +2,7 @@
  * (docs/jetstream-cluster.md).
  *
  *   a member has no replica      -> makes one: with the first members, or as one that joins
+ *   a first member is leaving    -> the same, since the group may not have begun yet
  *   members differ from the list -> the stream's leader adds, waits until all have everything,
  *                                   removes, then rb_js_meta_settled()
  *   not a member, not leaving    -> removes its replica
@@ -29,6 +30,8 @@ void rb_js_assign(struct rb_js_asset *asset, uint64_t before);
  * single replica here begins to serve, so that it need not wait for the meta group to have a leader.
  */
 void rb_js_assign_early(const struct rb_js_asset *asset);
+/** True if damage or an old backup may have made this home forget a replica, and the votes it gave. */
+bool rb_js_assign_forgot(const struct rb_js *js);
 /** The asset is about to be freed or forgotten. */
 void rb_js_assign_end(struct rb_js_asset *asset);
 /** Once a turn: goes on with what had to wait. True: there was work. */

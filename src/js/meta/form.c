@@ -178,6 +178,7 @@ static void begin_cluster(struct rb_js_meta *meta)
     if (meta->identity.phase == RB_JS_IDENTITY_KNOWN && meta->identity.cluster == 0 &&
         !find_in_stream(meta) && rb_js_found(meta, &founders)) {
         rb_js_identity_join(meta, draw(meta), &founders);
+        meta->form->founded = true;
         rb_log_inf(meta->js->text_log, "JetStream cluster: founded by %u servers", founders.count);
     }
 }

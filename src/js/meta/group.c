@@ -14,8 +14,11 @@
  *    Nothing is carried out before the server has all records that a leader had since then: it would make
  *    replicas that were removed, or remove some that are needed.
  * 5. The group has the number of the cluster. After a rescue the new founder's replica takes the new number;
- *    other servers replace theirs, and post nothing of the new one until it has all records. */
+ *    other servers replace theirs, and post nothing of the new one until it has all records.
+ * 6. A founder that may have had a replica and forgotten it joins like any other server. With its former
+ *    votes it would elect one that lacks records. */
 #include "js/group/peers.h"
+#include "js/meta/assign.h"
 #include "js/meta/meta_inside.h"
 #include "js/stream/publish.h"
 #include "js/stream/stream_inside.h"
@@ -81,8 +84,9 @@ static void make(struct rb_js_meta *meta)
     if (config != NULL &&
         rb_doc_read(arena, &rb_js_stream_config_type, RB_S(CONFIG), true, config, text)) {
         struct rb_raft_members first = first_members(meta);
+        bool forgot = rb_js_assign_forgot(meta->js) && !meta->form->founded; /* invariant 6 */
         struct rb_js_replica replica = { .number = meta->identity.cluster,
-                                         .first = &first,
+                                         .first = forgot ? NULL : &first,
                                          .created_ns = meta->js->wall_ns };
         meta->group.making = true;
         meta->group.change = (struct rb_js_change){ .done = made };

@@ -241,6 +241,7 @@ struct rb_js_meta_form {
     uint64_t leader;   /* as the log says */
     char foreign[256]; /* found.c: the nats-server beside which it founds none; empty: none */
     bool removed;
+    bool founded; /* it drew the cluster's number since it started */
     bool offered; /* its cluster, to all that had none when it came to belong there */
     struct rb_js_facts own;
     uint32_t other_count;

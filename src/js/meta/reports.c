@@ -1,7 +1,7 @@
 /* reports.c - what homes with replicas report to the home that judges: the account's, on the server that
  * leads the meta group.
  *
- *   SETTLED: the members have everything --> `leaving` is empty from now on, and there is no `origin`
+ *   SETTLED: the members have everything --> no `leaving` and no `origin`; `shared` if there are several
  *   DROPPED: no replica is left here that has to go --> the server is no longer in `dropping`
  *   OWNED:   a stream that no record names: adopt.c
  *
@@ -78,7 +78,7 @@ static void keep_first(const struct rb_js_asset_doc *before, struct rb_js_asset_
     if (!rb_slice_equal(before->first, doc->first)) { /* no server could begin: mend.c */
         return;
     }
-    if (lets_go(before, doc)) {
+    if (lets_go(before, doc) || doc->shared) {
         doc->first = rb_slice_of(NULL, 0);
     } else if (doc->first.len > 0) {
         bool same = rb_doc_equal(&rb_js_stream_config_type, &before->config, &doc->config);
@@ -116,7 +116,7 @@ static bool has_to_drop(const struct rb_js_asset *asset, struct rb_slice server)
     struct rb_js_account *account = asset->account;
     const struct rb_js_stream *stream = rb_js_stream_any(account, asset->doc->config.name);
     if (stream != NULL && rb_js_asset_drops(asset, server, stream->created_ns) &&
-        !rb_js_asset_outdates(asset, stream)) {
+        !rb_js_asset_outdates(asset, stream) && !rb_js_asset_outgrew(asset, stream)) {
         return true;
     }
     const struct rb_list *dropped = &account->js->dropped;
@@ -136,6 +136,7 @@ static void take_settled(struct rb_js_asset *asset)
     struct rb_js_asset_doc doc = *asset->doc;
     doc.leaving = (struct rb_doc_strings){ .count = 0 };
     doc.origin = NULL;
+    doc.shared = doc.members.count > 1;
     doc.answer = NULL;
     (void)!rb_js_meta_propose(asset->account, &doc, NULL); /* invariant 1 */
 }

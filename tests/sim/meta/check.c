@@ -61,6 +61,9 @@ void check_turn(void *ctx, struct server *server)
                    (unsigned long long)status.term);
     }
     check_asset(world, server, seed_below(&world->seed, NAMES_MAX));
+    if (world->hurries && !world->silent && server->disk_until == 0) {
+        server_hold_disk(server, world->servers.now_ns + seed_below(&world->seed, 2000000) + 1);
+    }
 }
 
 /* ---------------------------------------------------------------- the end */

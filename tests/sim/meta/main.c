@@ -18,12 +18,14 @@ static void report(const void *totals)
         "unknown outcome; %llu records "
         "compared; %llu streams with %llu messages; %llu leads, %llu crashes, %llu closes, %llu "
         "lost disks (%llu "
-        "servers removed), %llu servers emptied, %llu breaks\n",
+        "servers removed), %llu damaged logs, %llu old backups, %llu servers emptied, %llu "
+        "breaks\n",
         (unsigned long long)t->founded, (unsigned long long)t->proposed,
         (unsigned long long)t->decided, (unsigned long long)t->refused, (unsigned long long)t->lost,
         (unsigned long long)t->compared, (unsigned long long)t->streams,
         (unsigned long long)t->acked, (unsigned long long)t->leads, (unsigned long long)t->crashes,
         (unsigned long long)t->closes, (unsigned long long)t->wipes, (unsigned long long)t->removed,
+        (unsigned long long)t->damages, (unsigned long long)t->restores,
         (unsigned long long)t->emptied, (unsigned long long)t->breaks);
 }
 

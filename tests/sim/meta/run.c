@@ -3,12 +3,16 @@
 #include <string.h>
 
 #include "js/group/voters.h"
+#include "log_pages.h"
 #include "ringbus/check.h"
+#include "storage/disk/sim.h"
 #include "world.h"
 
 #define FAULTS_MS 6000u
+#define SPARED_PAGES 8u
+#define WIPES_MAX 2u
 #define HEAL_MS 4000u
-#define REST_MS 20000u
+#define REST_MS 60000u /* servers that are emptied take replicas anew one by one, seconds apart */
 
 static struct server *some_server(struct world *world)
 {
@@ -56,6 +60,52 @@ static void wipe(struct world *world, struct server *server)
     world->totals->wipes++;
 }
 
+/* Overwrites some runs of pages. The last ones of a file stay, since damage there is a torn write. */
+static void damage_file(struct world *world, uint8_t *bytes, uint64_t size)
+{
+    uint32_t pages = log_pages_used(bytes, size);
+    pages = pages > SPARED_PAGES ? pages - SPARED_PAGES : 0;
+    for (uint32_t runs = 1 + seed_below(&world->seed, 3); runs > 0 && pages > 0; runs--) {
+        uint32_t from = seed_below(&world->seed, pages);
+        uint32_t count =
+            1 + seed_below(&world->seed, seed_chance(&world->seed, 500) ? 1 : pages - from);
+        log_pages_damage(bytes, from, count);
+        seed_trace(&world->seed, "%u pages from %u of %u are damaged", count, from, pages);
+    }
+}
+
+static void damage_log(struct world *world, struct server *server)
+{
+    const char *name;
+    server_crash(server, true);
+    for (uint32_t i = 0; (name = rb_sim_disk_name(server->rig.disk, i)) != NULL; i++) {
+        uint64_t size;
+        uint8_t *bytes = rb_sim_disk_bytes(server->rig.disk, name, &size);
+        if (bytes != NULL && strncmp(name, "log/", 4) == 0) {
+            damage_file(world, bytes, size);
+        }
+    }
+    world->wiped++;
+    world->totals->damages++;
+}
+
+static void back_up(struct world *world, struct server *server)
+{
+    server_crash(server, true);
+    seed_trace(&world->seed, "%s is backed up", server->name);
+    disk_copy_take(&world->backup, server->rig.disk);
+    world->backed_up = server;
+}
+
+static void restore(struct world *world, struct server *server)
+{
+    server_crash(server, true);
+    seed_trace(&world->seed, "%s gets its backup", server->name);
+    disk_copy_put_back(&world->backup, server->rig.disk);
+    world->wiped = WIPES_MAX;
+    world->totals->restores++;
+}
+
 /* Its streams go to others, one by one. */
 static void empty(struct world *world, struct server *server)
 {
@@ -88,9 +138,13 @@ static void break_servers(struct world *world)
         server_crash(server, seed_chance(seed, 600));
         world->totals->crashes++;
     }
-    if (world->wiped < 2 && seed_chance(seed, 5) && may_be_wiped(world, server) &&
+    if (world->restores && world->backed_up == NULL && seed_chance(seed, 10)) {
+        back_up(world, server);
+    }
+    if (world->wiped < WIPES_MAX && (!world->restores || world->backed_up == server) &&
+        seed_chance(seed, world->restores ? 20 : 5) && may_be_wiped(world, server) &&
         user_may_wipe(world, server)) {
-        wipe(world, server);
+        (world->restores ? restore : world->damages ? damage_log : wipe)(world, server);
     }
     if (seed_chance(seed, 3)) {
         empty(world, server);
@@ -179,6 +233,10 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
     }
     world->alone = seed_chance(&world->seed, 500) ? 400 : 0;
     world->moves = seed % 4 == 3;
+    world->damages = seed % 4 == 0;
+    world->restores = seed % 8 == 6;
+    world->alone = world->restores ? 0 : world->alone;
+    world->hurries = seed % 7 >= 5;
     user_begin(world);
     world->servers.lanes.delay_max_ns =
         seed_chance(&world->seed, 200) ? 20 * SERVERS_MS : SERVERS_MS;
@@ -195,6 +253,7 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
     bool good = !world->seed.failed;
     *ret_digest = world->seed.digest;
     servers_end(&world->servers);
+    disk_copy_free(&world->backup);
     free(world);
     return good;
 }

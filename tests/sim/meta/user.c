@@ -114,8 +114,14 @@ static void take_ack(struct world *world, uint32_t slot, uint32_t life, uint32_t
     }
     if (life == stream->life && stream->state == USER_HAS && seq != NULL &&
         stream->acked_count < ACKED_MAX) {
-        stream->acked[stream->acked_count++] =
-            (struct user_ack){ strtoull(seq + 6, NULL, 10), value };
+        struct user_ack ack = { strtoull(seq + 6, NULL, 10), value };
+        for (uint32_t i = 0; i < stream->acked_count; i++) {
+            if (stream->acked[i].seq == ack.seq && stream->acked[i].value != value) {
+                seed_fail(&world->seed, "U%u acknowledges two messages as %llu", slot,
+                          (unsigned long long)ack.seq);
+            }
+        }
+        stream->acked[stream->acked_count++] = ack;
         world->totals->acked++;
     }
 }
@@ -294,11 +300,12 @@ void user_turn(struct world *world)
         if (waits || world->silent) {
             continue;
         }
-        if (stream->state == USER_NONE && seed_chance(&world->seed, 5)) {
+        if (stream->state == USER_NONE && (seed_chance(&world->seed, 5) || world->hurries)) {
             begin(world, slot, USER_CREATES);
-        } else if (stream->state == USER_HAS && seed_chance(&world->seed, 1)) {
+        } else if (stream->state == USER_HAS && seed_chance(&world->seed, world->hurries ? 4 : 1)) {
             begin(world, slot, USER_DELETES);
-        } else if (stream->state == USER_HAS && seed_chance(&world->seed, 20)) {
+        } else if (stream->state == USER_HAS &&
+                   seed_chance(&world->seed, world->hurries ? 100 : 20)) {
             publish(world, slot);
         } else if (stream->state == USER_HAS && world->moves && seed_chance(&world->seed, 5)) {
             move(world, slot);
@@ -332,6 +339,30 @@ bool user_may_wipe(struct world *world, struct server *server)
     return true;
 }
 
+/* Damage to the log or an old backup has brought a deleted stream back. It stays offline until a person removes it. */
+static bool is_set_aside(struct world *world, struct server *server, uint32_t slot)
+{
+    char name[16];
+    name_of(slot, name);
+    const struct rb_js_stream *stream = replica_of(server, slot);
+    const struct rb_js_asset *asset =
+        rb_js_asset_find(js_rig_js_account(&server->rig), rb_slice_text(name));
+    return (world->damages || world->restores) && stream != NULL &&
+           stream->phase == RB_JS_STREAM_OFFLINE && asset != NULL &&
+           stream->created_ns < asset->doc->created;
+}
+
+static uint32_t replicas_wanted(struct world *world, uint32_t slot, const struct rb_js_asset *asset)
+{
+    uint32_t wanted =
+        world->moves ? (uint32_t)asset->doc->config.num_replicas : world->streams[slot].replicas;
+    uint32_t able = 0;
+    for (uint32_t i = 0; i < world->servers.count; i++) {
+        able += !is_set_aside(world, &world->servers.server[i], slot);
+    }
+    return wanted < able ? wanted : able;
+}
+
 /* Each server that is to have a replica has all of it, and no other server has one. */
 static bool is_complete(struct world *world, uint32_t slot)
 {
@@ -342,16 +373,15 @@ static bool is_complete(struct world *world, uint32_t slot)
         struct server *server = &world->servers.server[i];
         const struct rb_js_asset *asset =
             rb_js_asset_find(js_rig_js_account(&server->rig), rb_slice_text(name));
-        struct rb_js_stream *stream = replica_of(server, slot);
+        struct rb_js_stream *stream =
+            is_set_aside(world, server, slot) ? NULL : replica_of(server, slot);
         struct rb_msgstore_state state;
         bool listed =
             asset != NULL && rb_js_asset_names(&asset->doc->members, rb_slice_text(server->name));
         if (listed != (stream != NULL) ||
             (asset != NULL) != (world->streams[slot].state == USER_HAS) ||
-            (asset != NULL &&
-             (asset->doc->members.count != (world->moves ? asset->doc->config.num_replicas
-                                                         : world->streams[slot].replicas) ||
-              rb_js_asset_moves(asset->doc) || asset->doc->dropping.count > 0))) {
+            (asset != NULL && (asset->doc->members.count != replicas_wanted(world, slot, asset) ||
+                               rb_js_asset_moves(asset->doc) || asset->doc->dropping.count > 0))) {
             return false;
         }
         if (stream != NULL) {
@@ -403,7 +433,8 @@ void user_check(struct world *world)
         const struct user_stream *own = &world->streams[slot];
         for (uint32_t i = 0; own->state == USER_HAS && i < world->servers.count; i++) {
             struct server *server = &world->servers.server[i];
-            struct rb_js_stream *stream = replica_of(server, slot);
+            struct rb_js_stream *stream =
+                is_set_aside(world, server, slot) ? NULL : replica_of(server, slot);
             for (uint32_t k = 0; stream != NULL && k < own->acked_count && !world->seed.failed;
                  k++) {
                 check_message(world, slot, server, stream, &own->acked[k]);

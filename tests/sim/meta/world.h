@@ -2,6 +2,7 @@
  * hold). */
 #pragma once
 
+#include "disk_copy.h"
 #include "servers_rig.h"
 
 #define NAMES_MAX 12 /* streams */
@@ -43,7 +44,7 @@ struct user_stream {
 
 struct totals {
     uint64_t proposed, decided, refused, lost, leads, founded, crashes, closes, wipes, breaks,
-        compared, streams, acked, removed, emptied;
+        compared, streams, acked, removed, emptied, damages, restores;
 };
 
 struct world {
@@ -54,8 +55,13 @@ struct world {
     uint32_t owners;        /* servers that had streams before the cluster, as bits */
     uint32_t alone; /* permille of streams with one replica: then hardly any disk may be lost */
     bool moves;     /* streams are scaled and moved: then no disk may be lost */
+    bool damages;   /* a server's log is damaged where else it would lose its disk */
+    bool restores;  /* or it gets an old backup */
+    bool hurries;   /* disks are slow; streams live briefly, and are made anew at once */
     bool silent;    /* nothing new is proposed */
     uint32_t wiped;
+    struct server *backed_up; /* NULL: none yet */
+    struct disk_copy backup;
     uint64_t cluster, last_value, last_term;
     struct change changes[NAMES_MAX];
     struct user_stream streams[STREAMS_MAX];

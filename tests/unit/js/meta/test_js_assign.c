@@ -257,6 +257,41 @@ static void hears_late(void **state)
     assert_int_equal(js_rig_stream(&w->rig, "S")->config->max_msgs, -1);
 }
 
+static bool votes(struct world *w)
+{
+    return rb_js_voters_status(&js_rig_stream(&w->rig, "S")->group).voter;
+}
+
+/* The stream moves before this first member heard of it: the other one cannot be elected without it. */
+static void first_member_that_is_leaving(void **state)
+{
+    struct world *w = *state;
+    apply(w, &(struct record){ THREE, "b c d", SELF, .number = 1, .silent = true });
+    run(w, 100);
+    assert_null(js_rig_stream(&w->rig, "S"));
+    apply(w, &(struct record){ THREE, "b c d", SELF, SELF " b", .number = 1, .silent = true });
+    run(w, 100);
+    assert_non_null(js_rig_stream(&w->rig, "S"));
+    assert_true(votes(w));
+}
+
+/* After damage only the record that makes a stream shows that this home has had no replica of it. */
+static void damage_and_a_waiting_client(void **state)
+{
+    struct world *w = *state;
+    w->rig.js->unknown_groups = true;
+    apply(w, &(struct record){ THREE, SELF " b c", .first = SELF " b c" });
+    run(w, 100);
+    assert_true(votes(w));
+    apply(w, &(struct record){ THREE, SELF " b c", .number = 1, .deleted = true, .silent = true });
+    run(w, 100);
+    w->version++; /* it never sees the record that makes the next stream, only a change of it */
+    apply(w,
+          &(struct record){ THREE, SELF " b c", .first = SELF " b c", .number = 3, .created = 6 });
+    run(w, 100);
+    assert_false(votes(w));
+}
+
 struct publisher {
     struct rb_js_waiter waiter[200];
     uint32_t proposed, acked;
@@ -349,6 +384,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(disk_lost, begin, end),
         cmocka_unit_test_setup_teardown(first_of_three, begin, end),
         cmocka_unit_test_setup_teardown(hears_late, begin, end),
+        cmocka_unit_test_setup_teardown(first_member_that_is_leaving, begin, end),
+        cmocka_unit_test_setup_teardown(damage_and_a_waiting_client, begin, end),
         cmocka_unit_test_setup_teardown(grows, begin, end),
         cmocka_unit_test_setup_teardown(another_stream, begin, end),
     };

@@ -240,6 +240,30 @@ static void first_configuration(void **state)
     assert_null(record(w)->first_config);
 }
 
+/* One server leads the meta group and the stream, which waits for a new replica. It proposes a deletion that nobody hears of. */
+static void undecided_deletion_removes_nothing(void **state)
+{
+    struct world *w = *state;
+    struct server *leader = servers_leader(&w->all);
+    struct server *down = &w->all.server[(leader->number + 1) % SERVERS];
+    for (uint32_t i = 0; i < 50 && replica(w, leader->number, "S") == NULL; i++) {
+        (void)servers_ask(&w->asker, "$JS.API.STREAM.DELETE.S", NULL, "", 1000);
+        expect(w, "STREAM.CREATE.S", S(1), "\"did_create\":true");
+    }
+    assert_non_null(replica(w, leader->number, "S"));
+    uint32_t next = publish_for(w, 1, 100);
+    down->paused_until = UINT64_MAX;
+    expect(w, "STREAM.UPDATE.S", S(3), "\"num_replicas\":3");
+    servers_run_for(&w->all, 100);
+    for (uint32_t i = 0; i < SERVERS; i++) {
+        w->all.lanes.cut[leader->number][i] = true;
+    }
+    servers_publish(&w->all, "$JS.API.STREAM.DELETE.S", "in.lost", NULL, "");
+    servers_run_for(&w->all, 2000);
+    assert_non_null(replica(w, leader->number, "S"));
+    check_messages(w, "S", next - 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -247,6 +271,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(consumer_replicas, begin, end),
         cmocka_unit_test_setup_teardown(in_memory, begin, end),
         cmocka_unit_test_setup_teardown(first_configuration, begin, end),
+        cmocka_unit_test_setup_teardown(undecided_deletion_removes_nothing, begin, end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
