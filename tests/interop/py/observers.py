@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Real programs that watch servers: prometheus-nats-exporter and nats-surveyor on ringbus and on nats-server, alone and as a cluster of
-three, and Prometheus with the boards of docs/deploy.
+"""Real programs that watch servers: prometheus-nats-exporter, nats-surveyor and Telegraf on ringbus and on nats-server, alone and as a
+cluster of three, and Prometheus with the boards of docs/deploy.
 
   observers.py --server PATH [--only TEXT]
 
-Each program is looked for on the PATH, and a check is skipped without it; "run.sh --only observers" builds the first two. Their published
-Grafana boards are read from Go's module cache. The last line printed is "observers: N passed, N failed, N skipped".
+Each program is looked for on the PATH, and a check is skipped without it; "run.sh --only observers" builds the first three. The published
+Grafana boards of the first two are read from Go's module cache. The last line printed is "observers: N passed, N failed, N skipped".
 """
 
 import fnmatch
@@ -23,6 +23,7 @@ import urllib.parse
 import boards
 import prom
 import server as servers
+import telegraf
 from checks import Skipped, expect, no_oracle, run_checks
 from clusters import eventually
 from ports import free_ports
@@ -158,11 +159,19 @@ def check_prometheus(binary):
             expect(eventually(lambda: values(dict(queries)["Largest lag of a replica"])[0] > 0, 60), "no lag is shown")
 
 
+def check_telegraf(binary, count):
+    path = program("telegraf")
+    theirs, ours = (telegraf.observe(path, [one] * count) for one in (servers.find_oracle() or no_oracle(), binary))
+    expect(ours == theirs, "Telegraf saw\n  %s\nand with nats-server\n  %s" % (ours, theirs))
+
+
 def cases(binary):
     for name in (EXPORTER, SURVEYOR):
         yield name + ", one server", functools.partial(check_metrics, name, binary, 1)
         yield name + ", three servers", functools.partial(check_metrics, name, binary, 3)
         yield name + ", its boards", functools.partial(check_published, name, name, binary)
+    yield "telegraf, one server", functools.partial(check_telegraf, binary, 1)
+    yield "telegraf, three servers", functools.partial(check_telegraf, binary, 3)
     yield "the exporter's boards on /metrics", functools.partial(check_published, EXPORTER, "/metrics", binary)
     yield "our boards in Prometheus", functools.partial(check_prometheus, binary)
 
