@@ -1,7 +1,7 @@
 #!/bin/sh
 # Interop tests: real clients and raw exchanges against a ringbus binary.
 #
-#   run.sh [--ringbus PATH] [--streams-ringbus PATH] [--only py|streams|c|js|go|etcd|clients|observers] [--without-uring] [--replicas]
+#   run.sh [--ringbus PATH] [--streams-ringbus PATH] [--only py|streams|c|js|go|etcd|clients|observers] [--without-uring] [--stalls] [--replicas]
 #
 # py  raw TCP exchanges compared byte by byte with the real nats-server where it is installed
 #     ($NATS_SERVER, PATH, ~/go/bin), else with the recorded bytes; logins, accounts, TLS and
@@ -13,11 +13,12 @@
 # go  nats.go with the extensions of orbit.go, built by the go command
 # etcd  src/raft and etcd's raft with the same schedules, built by the go command
 # clients: the last four. When nothing is said everything runs: py, streams and clients beside each other.
-# observers  only when it is named: prometheus-nats-exporter and nats-surveyor, built by the go command unless they
-#     are on the PATH, on both servers; the Grafana boards' queries in Prometheus, where that is installed
+# observers  only when it is named: prometheus-nats-exporter, nats-surveyor and Telegraf, built by the go command unless
+#     they are on the PATH, on both servers; the Grafana boards' queries in Prometheus, where that is installed
 #
 # A binary with slow checks ends where a turn takes too many steps. --streams-ringbus: the one for "streams".
 # --without-uring starts each ringbus as in a container whose seccomp profile refuses io_uring: epoll serves.
+# --stalls starts each ringbus with threads that pause at random (tests/support/stalls.c).
 # --replicas runs only the JetStream programs of the clients and the nats tool, on three servers with three replicas.
 #
 # A part whose client cannot be had is skipped with a line that says why. Servers listen on loopback
@@ -30,10 +31,11 @@ ringbus=$here/../../build/ringbus
 streams_ringbus=
 only=
 without_uring=
+stalls=
 replicas=
 
 usage() {
-    echo "usage: $0 [--ringbus PATH] [--streams-ringbus PATH] [--only py|streams|c|js|go|etcd|clients|observers] [--without-uring] [--replicas]" >&2
+    echo "usage: $0 [--ringbus PATH] [--streams-ringbus PATH] [--only py|streams|c|js|go|etcd|clients|observers] [--without-uring] [--stalls] [--replicas]" >&2
     exit 2
 }
 
@@ -45,6 +47,7 @@ while [ $# -gt 0 ]; do
     --only) [ $# -ge 2 ] || usage; only=$2; shift 2 ;;
     --only=*) only=${1#*=}; shift ;;
     --without-uring) without_uring=1; shift ;;
+    --stalls) stalls=1; shift ;;
     --replicas) replicas=1; only=replicas; shift ;;
     *) usage ;;
     esac
@@ -72,15 +75,19 @@ trap 'exit 130' INT
 trap 'exit 143' TERM HUP
 
 # A program in the place of ringbus, beside the tools that tests look for there.
-if [ -n "$without_uring" ]; then
+if [ -n "$without_uring$stalls" ]; then
     build=$(dirname -- "$ringbus")
-    refuser=$build/tests/support/without_uring
-    if [ ! -x "$refuser" ]; then
-        echo "$refuser is no program; build it first" >&2
-        exit 2
-    fi
+    refuser=${without_uring:+$build/tests/support/without_uring}
+    preload=${stalls:+$build/tests/support/libstalls.so}
+    for file in "$refuser" "$preload"; do
+        if [ -n "$file" ] && [ ! -f "$file" ]; then
+            echo "$file is missing; build it first" >&2
+            exit 2
+        fi
+    done
     mkdir "$work/build" && ln -s "$build/tests" "$work/build/tests" || exit 1
-    printf '#!/bin/sh\nexec "%s" "%s" "$@"\n' "$refuser" "$ringbus" >"$work/build/ringbus"
+    printf '#!/bin/sh\n%s exec %s "%s" "$@"\n' "${preload:+LD_PRELOAD=\"$preload\"}" "${refuser:+\"$refuser\"}" "$ringbus" \
+        >"$work/build/ringbus"
     chmod +x "$work/build/ringbus"
     ringbus=$work/build/ringbus
 fi
@@ -337,9 +344,11 @@ run_observers() {
         return
     fi
     export PYTHONDONTWRITEBYTECODE=1 PATH="$PATH:$work/bin"
-    for module in prometheus-nats-exporter@v0.20.2 nats-surveyor@v0.9.11; do
+    plugins=custom,inputs.nats,inputs.nats_consumer,outputs.nats,outputs.file,parsers.influx,serializers.influx # of Telegraf
+    for module in nats-io/prometheus-nats-exporter@v0.20.2 nats-io/nats-surveyor@v0.9.11 influxdata/telegraf/cmd/telegraf@v1.37.2; do
         # The checks of a program that is missing say that they are skipped.
-        command -v "${module%@*}" >/dev/null || GOBIN=$work/bin go install -p 1 "github.com/nats-io/$module" >"$work/go.log" 2>&1 ||
+        command -v "$(basename "${module%@*}")" >/dev/null ||
+            GOBIN=$work/bin go install -p 1 -tags "$plugins" "github.com/$module" >"$work/go.log" 2>&1 ||
             echo "$module could not be built: $(tail -n 1 "$work/go.log")"
     done
     run observers python3 "$here/py/observers.py" --server "$ringbus"

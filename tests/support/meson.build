@@ -1,6 +1,7 @@
 # Programs that tests call.
 nkey_tool = executable('nkey_tool', 'nkey_tool.c', include_directories: [inc_public], dependencies: [lib_auth])
 executable('without_uring', 'without_uring.c')
+shared_module('stalls', 'stalls.c')
 if dep_dpdk.found()
   executable('lossy_ringbus', 'lossy_ringbus.c', include_directories: [inc_public], dependencies: lib_server)
 endif

@@ -22,9 +22,10 @@ import server as servers
 from checkclient import Client, round_trip
 from checks import Skipped, expect, run_checks
 from ports import free_ports
-from server import Server, wait_for
+from server import Server, text_of, wait_for
 
 LOG_LINE = r"\[\d+\] \d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{6} \[%s\] "
+RECOVERY_TRIES = 10  # a recovery takes milliseconds: on a busy machine a signal can come after its end
 
 
 def command(binary, *args):
@@ -119,13 +120,7 @@ def check_log_file(binary):
             path = os.path.join(directory, "server.log")
             server = Server(binary, [flag, path]).spawn()
             try:
-                limit = time.monotonic() + servers.START_SECONDS
-                text = ""
-                while servers.READY not in text and time.monotonic() < limit:
-                    time.sleep(0.02)
-                    if os.path.exists(path):
-                        with open(path, encoding="utf-8") as file:
-                            text = file.read()
+                text = wait_for(path, lambda text: servers.READY in text)
                 expect(servers.READY in text, "%s: the file does not say it is ready" % flag)
                 found = re.search(r"client connections on (\S+):(\d+)", text)
                 expect(found, "%s: no address in the file" % flag)
@@ -163,21 +158,26 @@ def check_log_reopen(binary):
             expect('Trapped "user defined signal 1" signal' in file.read(), "the old file ends early")
 
 
+def text_of_all(directory):
+    """The text of the files in it; one that is renamed meanwhile is left out."""
+    return "".join(text_of(os.path.join(directory, name)) or "" for name in sorted(os.listdir(directory)))
+
+
 def check_log_rotation(binary):
     with tempfile.TemporaryDirectory() as directory:
         path = os.path.join(directory, "server.log")
         server = Server(binary, ["-l", path, "-log_size_limit", "300"]).spawn()
         try:
-            wait_for(path, lambda text: "Rotated log" in text)
+            # The first rotation comes during the start, which a signal would cancel.
+            limit = time.monotonic() + servers.START_SECONDS
+            while servers.READY not in text_of_all(directory) and time.monotonic() < limit:
+                time.sleep(0.02)
         finally:
             server.stop()
         old = sorted(name for name in os.listdir(directory) if name != "server.log")
         expect(old and all(re.fullmatch(r"server\.log(\.\d+){7}", name) for name in old),
                "the files are %r" % os.listdir(directory))
-        lines = ""
-        for name in old + ["server.log"]:
-            with open(os.path.join(directory, name), encoding="utf-8") as file:
-                lines += file.read()
+        lines = text_of_all(directory)
         for text in ("Starting ", servers.READY, "Rotated log, backup saved as", "Server Exiting.."):
             expect(text in lines, "%r is lost" % text)
 
@@ -199,10 +199,10 @@ def check_signal_flag(binary):
             for target in (str(server.pid), path):
                 code, out, err = command(binary, "--signal", "reopen=" + target)
                 expect((code, out, err) == (0, "", ""), "%r" % ((code, out, err),))
+            expect(server.wait_line(lambda line: "re-open ignored, not a file logger" in line, 10), "no reopen in the log")
             code, _, err = command(binary, "-sl=quit=%d" % server.pid)
             expect(code == 0, "exit code %d: %s" % (code, err))
             expect(server.wait_exit() == 0, "the server does not end")
-            expect("re-open ignored, not a file logger" in server.log(), "no reopen in the log")
     for args, wanted in ((["--signal", "quit=abc"], "invalid pid: abc"),
                          (["--signal", "quit=1=2"], "invalid signal parameters: [2]"),
                          (["--signal", "frob=%d" % os.getpid()], 'unknown signal "frob"'),
@@ -353,30 +353,41 @@ def while_recovering(binary, directory, *signals):
     expect(server.wait_line(lambda line: "Store Directory" in line, 10), "no line of JetStream")
     for number in signals:
         os.kill(server.pid, number)
-        time.sleep(0.01)
     return server
+
+
+def ended_while_recovering(binary, number):
+    """Whether the signal cancelled the start."""
+    with tempfile.TemporaryDirectory() as directory:
+        server = while_recovering(binary, directory, number)
+        code = server.wait_exit()
+        server.stop()
+        expect(code == 0, "exit code %s" % code)
+        return servers.READY not in server.log()
 
 
 def check_end_while_recovering(binary):
     for number in (signal.SIGTERM, signal.SIGINT):
-        with tempfile.TemporaryDirectory() as directory:
-            server = while_recovering(binary, directory, number)
-            code = server.wait_exit()
-            expect(code == 0, "exit code %s" % code)
-            expect(servers.READY not in server.log(), "it started to the end:\n" + server.log())
+        expect(any(ended_while_recovering(binary, number) for _ in range(RECOVERY_TRIES)), "it started to the end each time")
+
+
+def reopened_while_recovering(binary):
+    """Whether both signals were heard during the start. The log is opened at once; the reload waits."""
+    with tempfile.TemporaryDirectory() as directory:
+        server = while_recovering(binary, directory, signal.SIGUSR1, signal.SIGHUP)
+        try:
+            for text in ("File log re-open", "server configuration"):
+                expect(server.wait_line(lambda line, text=text: text in line, 10), "no %r in:\n%s" % (text, server.log()))
+            log = server.log()
+            expect(log.index(servers.READY) < log.index("server configuration"), log)
+            round_trip(server.address)
+            return max(log.index("File log re-open"), log.index('Trapped "hangup"')) < log.index(servers.READY)
+        finally:
             server.stop()
 
 
 def check_signals_while_recovering(binary):
-    with tempfile.TemporaryDirectory() as directory:
-        server = while_recovering(binary, directory, signal.SIGUSR1, signal.SIGHUP)
-        try:
-            expect(server.wait_line(lambda line: "server configuration" in line, 10), "no reload:\n" + server.log())
-            log = server.log()
-            expect(log.index("File log re-open") < log.index(servers.READY) < log.index("server configuration"), log)
-            round_trip(server.address)
-        finally:
-            server.stop()
+    expect(any(reopened_while_recovering(binary) for _ in range(RECOVERY_TRIES)), "the signals waited for the start each time")
 
 
 def check_killed(binary):

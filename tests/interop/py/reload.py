@@ -11,6 +11,7 @@ printed is "reload: N passed, N failed, N skipped".
 import json
 import os
 import re
+import select
 import shutil
 import signal
 import socket
@@ -27,6 +28,7 @@ from checkclient import Client
 from checks import Failed, Skipped, expect, no_oracle, run_checks
 from server import Server
 
+ANSWER_SECONDS = 5.0
 LISTEN = 'listen: "127.0.0.1:-1"\n'
 
 
@@ -74,20 +76,33 @@ class Running:
 
 
 def seen_by(client, seconds=0.4):
-    """What a client is sent from now on until PONG, its end, or silence: names of operations and errors."""
+    """Sends a PING, and returns the operations and errors that come until the connection ends, or is silent after the PONG."""
     seen = []
-    client.sock.settimeout(seconds)
+    client.sock.settimeout(ANSWER_SECONDS)
     try:
         client.send(b"PING\r\n")
         while True:
             line = client.line()
             seen.append(line.decode().split(" ")[0] if line.startswith((b"INFO", b"PONG"))
                         else line.decode())
+            if seen[-1] == "PONG":
+                client.sock.settimeout(seconds)
     except socket.timeout:
         pass
     except OSError:
         seen.append("closed")
     return seen
+
+
+def wait_told(clients, count):
+    """Until so many of the clients have something to read.
+
+    New INFOs, and the ends of connections above a limit, go out in slices after the reload: a PING could overtake them."""
+    untold = {client.sock for client in clients}
+    while len(clients) - len(untold) < count:
+        told = select.select(list(untold), [], [], ANSWER_SECONDS)[0]
+        expect(told, "%d clients were told, not %d" % (len(clients) - len(untold), count))
+        untold -= set(told)
 
 
 ONE = 'authorization { user: a, password: b }'
@@ -96,6 +111,7 @@ AS_A = '{"verbose":false,"user":"a","pass":"b"}'
 NOBODY = '{"verbose":false}'
 TOKEN = '{"verbose":false,"auth_token":"t"}'
 VIOLATION = "-ERR 'Authorization Violation'"
+TOO_MANY = "-ERR 'maximum connections exceeded'"
 ACCOUNTS = "accounts {\n A { users [ {user: %s, password: b} ] }\n B { users [ {user: %s, password: b} ] }\n}"
 
 # name, before, after, CONNECT, what ringbus' client sees, what nats-server's sees when that is another thing.
@@ -121,15 +137,14 @@ CASES = (
      USERS.replace("password: b", 'password: b, permissions: {subscribe: "x"}'), AS_A,
      ['-ERR \'Permissions Violation for Subscription to "foo" (sid "1")\'', "PONG"], None),
     ("a smaller max_payload", "", "max_payload: 10", NOBODY, ["PONG"], None),
-    ("no connections", "", "max_connections: 0", NOBODY,
-     ["-ERR 'maximum connections exceeded'", "closed"], None),
+    ("no connections", "", "max_connections: 0", NOBODY, [TOO_MANY, "closed"], None),
     # nats-server tells only in a cluster
     ("client_advertise", "", 'client_advertise: "h.example:99"', '{"verbose":false,"protocol":1}',
      ["INFO", "PONG"], ["PONG"]),
 )
 
 
-def outcome(binary, before, after, connect):
+def outcome(binary, before, after, connect, wanted):
     with Running(binary, before) as running:
         with Client(running.server.address, connect) as client:
             client.send(b"SUB foo 1\r\n")
@@ -139,15 +154,17 @@ def outcome(binary, before, after, connect):
                 expect(client.line().startswith(b"INFO"), "no INFO after the first PONG")
             done, line = running.reload(after)
             expect(done, line)
+            if wanted[0] in ("INFO", TOO_MANY):
+                wait_told([client], 1)
             return seen_by(client)
 
 
 def check_case(binary, oracle, case):
     _, before, after, connect, wanted, other = case
-    seen = outcome(binary, before, after, connect)
+    seen = outcome(binary, before, after, connect, wanted)
     expect(seen == wanted, "the client saw %r instead of %r" % (seen, wanted))
     if oracle is not None:
-        seen = outcome(oracle, before, after, connect)
+        seen = outcome(oracle, before, after, connect, other or wanted)
         expect(seen == (other or wanted), "nats-server's client saw %r" % seen)
 
 
@@ -186,6 +203,8 @@ def check_cluster(binary, oracle):
             told = []
             for one in filter(None, (binary, oracle)):
                 with Running(one, 'cluster { name: c, listen: "127.0.0.1:-1" }') as running:
+                    # nats-server may be ready before it has this port, and refuses a reload that crosses the two.
+                    expect(running.server.wait_line(lambda text: "Listening for route" in text, 10), running.server.log())
                     done, line = running.reload('cluster { name: c, listen: "127.0.0.1:-1"\n%s }' % change)
                     expect(done, line)
                     told.append(sorted(text for text in running.lines() if "Reloaded: cluster" in text))
@@ -291,10 +310,11 @@ def check_max_connections(binary, oracle):
             client.flush()
         done, line = running.reload("max_connections: 8")
         expect(done, line)
+        wait_told(clients, 12)
         seen = [seen_by(client, 0.2) for client in clients]
         closed = [one for one in seen if one != ["PONG"]]
         expect(len(closed) == 12, "%d of 20 were closed" % len(closed))
-        expect(all(one == ["-ERR 'maximum connections exceeded'", "closed"] for one in closed), repr(closed))
+        expect(all(one == [TOO_MANY, "closed"] for one in closed), repr(closed))
         for client in clients:
             client.sock.close()
 

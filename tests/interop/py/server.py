@@ -7,6 +7,7 @@ the log line every NATS server prints: "Listening for client connections on HOST
 import atexit
 import os
 import re
+import select
 import shutil
 import signal
 import socket
@@ -20,6 +21,7 @@ LISTENING = re.compile(r"Listening for client connections on (.+):(\d+)\s*$")
 READY = "Server is ready"
 START_SECONDS = 15.0
 STOP_SECONDS = 10.0
+PIPE_BYTES_MAX = 1 << 16  # what a pipe holds: one read empties it
 
 
 _running = set()  # the Server objects whose process may still run
@@ -54,6 +56,7 @@ class Server:
         self.lines = []
         self._changed = threading.Condition()
         self._reader = None
+        self._unfinished = b""  # the start of a line
         self._directory = None
 
     def __enter__(self):
@@ -71,7 +74,10 @@ class Server:
         return self.process.pid
 
     def log(self):
+        """Every line that the server has written before this call, also those that the reading thread has not come to."""
         with self._changed:
+            if self.process is not None:
+                self._take_lines(self.process.stdout)
             return "\n".join(self.lines)
 
     def spawn(self):
@@ -83,9 +89,11 @@ class Server:
             with open(path, "w", encoding="utf-8") as file:
                 file.write(self.config)
             argv += ["-c", path]
-        self.process = self.run(argv)
+        process = self.run(argv)
+        os.set_blocking(process.stdout.fileno(), False)
+        self.process = process
         _running.add(self)
-        self._reader = threading.Thread(target=self._read, daemon=True)
+        self._reader = threading.Thread(target=self._read, args=(process.stdout,), daemon=True)
         self._reader.start()
         return self
 
@@ -100,19 +108,34 @@ class Server:
             raise ServerError("%s did not become ready:\n%s" % (self.binary, log))
         return self
 
-    def _read(self):
-        for raw in self.process.stdout:
-            line = raw.decode("utf-8", "replace").rstrip("\n")
+    def _take_lines(self, pipe):
+        """Moves what is in the pipe to `lines`; False when the pipe has ended. The caller holds the lock."""
+        if pipe.closed:
+            return False
+        try:
+            data = os.read(pipe.fileno(), PIPE_BYTES_MAX)
+        except BlockingIOError:
+            return True
+        *whole, self._unfinished = (self._unfinished + data).split(b"\n")
+        for raw in whole:
+            line = raw.decode("utf-8", "replace")
+            self.lines.append(line)
+            found = LISTENING.search(line)
+            if found:
+                self.host, self.port = found.group(1), int(found.group(2))
+        self._changed.notify_all()
+        return bool(data)
+
+    def _read(self, pipe):
+        waiting = select.poll()
+        waiting.register(pipe, select.POLLIN)
+        while not pipe.closed:
+            waiting.poll()
             with self._changed:
-                self.lines.append(line)
-                found = LISTENING.search(line)
-                if found:
-                    self.host, self.port = found.group(1), int(found.group(2))
-                self._changed.notify_all()
-        self.process.stdout.close()
-        with self._changed:
-            self.lines.append("")
-            self._changed.notify_all()
+                if not self._take_lines(pipe):
+                    pipe.close()
+                    self.lines.append(self._unfinished.decode("utf-8", "replace"))
+                    self._unfinished = b""
 
     def wait_line(self, wanted, seconds):
         """True as soon as a log line satisfies `wanted`; False when the time is over."""
@@ -189,18 +212,23 @@ def find_oracle():
     return path if os.access(path, os.X_OK) else None
 
 
+def text_of(path):
+    """The text of a file; None when there is none."""
+    try:
+        with open(path, encoding="utf-8") as file:
+            return file.read()
+    except FileNotFoundError:
+        return None
+
+
 def wait_for(path, test):
     """The text of a file once `test` likes it, or what it holds after a while."""
     limit = time.monotonic() + START_SECONDS
-    text = ""
-    while time.monotonic() < limit:
-        if os.path.exists(path):
-            with open(path, encoding="utf-8") as file:
-                text = file.read()
-            if test(text):
-                break
+    while True:
+        text = text_of(path)
+        if (text is not None and test(text)) or time.monotonic() >= limit:
+            return text or ""
         time.sleep(0.02)
-    return text
 
 
 def connect(address, seconds=5.0, receive_bytes=None):

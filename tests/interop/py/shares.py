@@ -104,6 +104,11 @@ def collect(clients, quiet=0.4):
     return [received(c) for c in clients]
 
 
+def wait_delivery(c):
+    """Until a whole message has come."""
+    c.receive_until(lambda stream: any(map(wire.is_delivery, wire.split(stream)[:-1])))
+
+
 def heard(messages):
     """Lists of one receiver: the order of different publishers does not count."""
     return sorted("%s %s%s" % (sid, subject, " " + body if body else "") for subject, sid, _, body in messages)
@@ -261,8 +266,10 @@ def responses(s):
     requestor.ping()
     for kind, (name, answer) in itertools.product(KINDS, ANSWERS.items()):
         requestor.send(b"PUB %s back.%s 1\r\n?\r\n" % (kind.encode(), kind.encode()))
-        reply = collect([responder], 0.2)[0][0][2].encode()
+        wait_delivery(responder)
+        reply = received(responder)[0][2].encode()
         responder.send(answer % reply * 2 + ANSWERS["text"] % reply)
+        wait_delivery(requestor)
         result["%s: %s" % (kind, name)] = heard(collect([requestor], 0.2)[0])
     return result
 
@@ -292,6 +299,8 @@ def responder_among_importers(s):
     responder.send(b"SUB help q 1\r\n")
     responder.ping()
     requestor.send(b"SUB back 1\r\n" + b"PUB help back 1\r\n?\r\n" * 500)
+    requestor.ping()
+    wait_delivery(responder)
     return [len(messages) for messages in collect([responder, requestor] + importers)]
 
 
@@ -320,7 +329,7 @@ def stored(s):
 
     def api(request, text=""):
         owner.send(b"PUB $JS.API.%s back.api %d\r\n%s\r\n" % (request.encode(), len(text), text.encode()))
-        owner.receive_until(lambda stream: any(map(wire.is_delivery, wire.split(stream)[:-1])))
+        wait_delivery(owner)
         return json.loads(received(owner)[0][3])
 
     for name, subjects in (("ALL", '"far.temp.>", "e.*.v", "asked"'), ("SYS", '"$SYS.ACCOUNT.*.CONNECT"')):

@@ -116,8 +116,8 @@ class Conn:
         finally:
             self.sock.settimeout(5)
 
-    def subscribe(self, subject):
-        self.send("SUB %s 1\r\nPING\r\n" % subject)
+    def subscribe(self, *subjects):
+        self.send("".join("SUB %s %d\r\n" % (subject, sid) for sid, subject in enumerate(subjects, 1)) + "PING\r\n")
         while self.line() != b"PONG":
             pass
 
@@ -180,8 +180,7 @@ def events(server):
     """Connect, disconnect, refused login, accounts' connections."""
     with Conn(server.address, "admin", "pw") as system:
         sid = server_id_of(system)
-        system.subscribe("$SYS.ACCOUNT.>")
-        system.send("SUB $SYS.SERVER.ACCOUNT.> 2\r\nSUB $SYS.SERVER.*.CLIENT.AUTH.ERR 3\r\nPING\r\n")
+        system.subscribe("$SYS.ACCOUNT.>", "$SYS.SERVER.ACCOUNT.>", "$SYS.SERVER.*.CLIENT.AUTH.ERR")
         with Conn(server.address, "a", "a") as client:
             client.send("PUB x 3\r\nabc\r\nPING\r\n")
             client.line()

@@ -17,22 +17,22 @@ import wire
 TRACED = re.compile(r"(?:<<-|->>|<->) .*$")
 LINE = re.compile(r"\[\d+\] \d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{6} \[[A-Z]{3}\] ")
 LABEL = re.compile(r"127\.0\.0\.1:\d+ - cid:\d+ - ")
+LONG_TURN = "clients waited"  # what the server says when a busy machine holds it up
 
 
 def session(s, *operations, connect=None):
-    """The traced lines of one client that sends the operations one by one."""
+    """The traced lines of one client that sends the operations one by one.
+
+    A server logs an operation before it answers the PING behind it, so the log is whole at the last PONG."""
     with natsclient.Client(s.address) as client:
         for data in (connect or b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\n', *operations):
             client.send(data + b"PING\r\n")
             if not client.receive_until(lambda stream: b"PONG\r\n" in wire.split(stream)):
                 break
             client.take()
-        last = "the.end.%d" % client.sock.getsockname()[1]
-        client.send(b"PUB %s 0\r\n\r\n" % last.encode())
-    s.logged(re.escape(last) if not client.error else r"->> \[-ERR")
     lines = [TRACED.search(line) for line in s.server.log().split("\n")]
     lines = [found.group() for found in lines if found]
-    lines = [line for line in lines if "PING]" not in line and "PONG]" not in line and "the.end" not in line]
+    lines = [line for line in lines if "PING]" not in line and "PONG]" not in line]
     while lines and "DELSUB" in lines[-1] and "UNSUB" not in lines[-2]:
         lines.pop() # its end, which may come later
     return lines
@@ -86,7 +86,7 @@ def refused_logins(s):
             with natsclient.Client(s.address) as client:
                 client.connect(**field)
         time.sleep(1.2) # what was left out is said by then
-        return [LABEL.sub("", LINE.sub("", line)) for line in s.server.log()[before:].split("\n") if line]
+        return [LABEL.sub("", LINE.sub("", line)) for line in s.server.log()[before:].split("\n") if line and LONG_TURN not in line]
     few = errors({"user": "a", "pass": "x"}, {"user": "b", "pass": "secret"}, {"auth_token": "secret"}, {})
     many = errors(*[{"user": "a", "pass": "x"}] * 200)
     left_out = sum(int(found) for found in re.findall(r"(\d+) more refused", "\n".join(many)))
@@ -107,7 +107,6 @@ def text_of_others(s):
         client.connect(user="a", **{"pass": "p"}, name=forged)
         client.send(b"SUB a\x1b[2J\x00b 1\r\nSUB ok \x1b[31mq 2\r\nPUB a\x1b[2J\x00b \x07r 1\r\n\x1b\r\n")
         client.ping()
-    s.logged(r"\\x07r")
     log = s.server.log().split("\n")
     return {"other lines": [line for line in log if line and not LINE.match(line)],
             "secrets": [line for line in log if "secret" in line],

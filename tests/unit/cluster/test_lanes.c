@@ -196,10 +196,12 @@ static void join(struct lane_server *server, const char *name, uint32_t home_cou
         (void)snprintf(route, sizeof(route), "\"nats://route:%s@127.0.0.1:%u\"", password,
                        lane_server_port(servers));
     }
+    /* Long timeouts: a connection that a slow machine breaks loses frames. */
     (void)snprintf(cluster, sizeof(cluster),
-                   "authorization { user: route, password: secret }, routes [ %s ]\n"
+                   "authorization { user: route, password: secret, timeout: 60 }, routes [ %s ]\n"
+                   "ping_max: 30, write_deadline: \"60s\"\n"
                    "tls { cert_file: \"%s/peer.pem\", key_file: \"%s/peer-key.pem\", ca_file: "
-                   "\"%s/ca.pem\" }",
+                   "\"%s/ca.pem\", timeout: 60 }",
                    route, certs, certs, certs);
     lane_server_start(server, name, home_count, cluster, with);
 }

@@ -147,13 +147,14 @@ static void pause_ms(int ms)
     (void)nanosleep(&pause, NULL);
 }
 
-/* An ended thread's entry may outlive its join by a moment. */
-static void settles(const char *path, int count)
+/* Waits until the folder has at most `most` entries. An ended thread's entry may outlive its join
+ * by a moment, so an earlier count of threads may be too high: for threads `least` is 0. */
+static void settles(const char *path, int least, int most)
 {
-    for (int i = 0; i < 500 && count_entries(path) != count; i++) {
+    for (int i = 0; i < 500 && count_entries(path) > most; i++) {
         pause_ms(10);
     }
-    assert_int_equal(count_entries(path), count);
+    assert_in_range(count_entries(path), least, most);
 }
 
 static void refused(const struct rb_server_options *options, const char *why)
@@ -164,8 +165,8 @@ static void refused(const struct rb_server_options *options, const char *why)
     if (strstr(error, why) == NULL) {
         fail_msg("\"%s\" is not in \"%s\"", why, error);
     }
-    settles("/proc/self/task", threads);
-    settles("/proc/self/fd", fds);
+    settles("/proc/self/task", 0, threads);
+    settles("/proc/self/fd", fds, fds);
 }
 
 /* What cannot start says why and leaves nothing behind: no thread, no descriptor. */
@@ -239,8 +240,8 @@ static void slow_start_is_given_up(void **state)
     assert_true(fd >= 0);
     assert_int_equal(write(fd, "host: 127.0.0.1\n", 16), 16);
     (void)close(fd);
-    settles("/proc/self/task", threads);
-    settles("/proc/self/fd", fds);
+    settles("/proc/self/task", 0, threads);
+    settles("/proc/self/fd", fds, fds);
     (void)unlink(path);
     (void)rmdir(dir);
 }
@@ -297,7 +298,7 @@ static void no_callback_after_giving_up(void **state)
     assert_null(rb_server_start(&options, error, sizeof(error)));
     atomic_store(&seen->over, true);
     assert_non_null(strstr(error, "in time"));
-    settles("/proc/self/task", threads);
+    settles("/proc/self/task", 0, threads);
     assert_int_equal(atomic_load(&seen->late), 0);
     (void)pthread_mutex_destroy(&seen->lock);
     free(seen);
@@ -395,8 +396,8 @@ static void many_servers(void **state)
     for (int i = 0; i < COUNT; i++) {
         (void)close(fds[i]);
     }
-    settles("/proc/self/task", threads);
-    settles("/proc/self/fd", files);
+    settles("/proc/self/task", 0, threads);
+    settles("/proc/self/fd", files, files);
 }
 
 /* A program's signals are its own: no thread of a server takes them. */
@@ -422,6 +423,9 @@ static void signals_stay_the_programs(void **state)
         FILE *file =
             entry->d_name[0] == '.' || atoi(entry->d_name) == getpid() ? NULL : fopen(path, "r");
         while (file != NULL && fgets(line, sizeof(line), file) != NULL) {
+            if (strcmp(line, "Threads:\t0\n") == 0) {
+                break; /* it has ended: its masks read as empty */
+            }
             if (strncmp(line, "SigBlk:", 7) == 0) {
                 assert_int_not_equal(strtoull(line + 7, NULL, 16) & (1ULL << (SIGUSR2 - 1)), 0);
             }
@@ -597,7 +601,7 @@ static void late_start_leaves_nothing(void **state)
         rb_server_stop(start_with(&options));
     }
     assert_true(late > 0);
-    settles("/proc/self/task", threads);
+    settles("/proc/self/task", 0, threads);
     (void)snprintf(command, sizeof(command), "rm -rf %s", directory);
     assert_int_equal(system(command), 0);
 }
