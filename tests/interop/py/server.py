@@ -1,10 +1,12 @@
 """Starts and stops a NATS server for the interop tests; used by exchange.py and process.py.
 
-Everything runs on 127.0.0.1 with a port the server picks itself (-p -1). The address is read from
-the log line every NATS server prints: "Listening for client connections on HOST:PORT".
+A server that crashes, reports a sanitizer finding or does not stop with exit code 0 fails the whole program, whatever its
+checks catch. Everything runs on 127.0.0.1 with a port the server picks itself (-p -1).
+The address is read from the log line every NATS server prints: "Listening for client connections on HOST:PORT".
 """
 
 import atexit
+import contextlib
 import os
 import re
 import select
@@ -17,19 +19,27 @@ import tempfile
 import threading
 import time
 
+import timing
+
 LISTENING = re.compile(r"Listening for client connections on (.+):(\d+)\s*$")
 READY = "Server is ready"
-START_SECONDS = 15.0
-STOP_SECONDS = 10.0
+START_SECONDS = STOP_SECONDS = timing.LIMIT
+CRASH = re.compile(r"(?:ERROR|WARNING): \w+Sanitizer|: runtime error: |broken rule: ")
+CRASH_SIGNALS = (signal.SIGABRT, signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP)
 PIPE_BYTES_MAX = 1 << 16  # what a pipe holds: one read empties it
 
 
 _running = set()  # the Server objects whose process may still run
+crashes = []  # the text of every ServerCrashed
 
 
 def _kill_running():
     for server in list(_running):
-        server.stop(signal.SIGKILL)
+        with contextlib.suppress(ServerCrashed):
+            server.stop(signal.SIGKILL)
+    if crashes:
+        print("\n".join("FAIL " + text for text in crashes), flush=True)
+        os._exit(1)  # an exit handler has no other way to change the exit code
 
 
 def stop_servers_at_exit():
@@ -41,6 +51,10 @@ def stop_servers_at_exit():
 
 class ServerError(Exception):
     """The server did not start; the text holds what it printed."""
+
+
+class ServerCrashed(ServerError):
+    """The server ended in a way that no test asks for. No check is repeated after this."""
 
 
 class Server:
@@ -58,6 +72,7 @@ class Server:
         self._reader = None
         self._unfinished = b""  # the start of a line
         self._directory = None
+        self._exit_seen = False  # a test has the exit code, and judges it
 
     def __enter__(self):
         return self.start()
@@ -92,6 +107,7 @@ class Server:
         process = self.run(argv)
         os.set_blocking(process.stdout.fileno(), False)
         self.process = process
+        self._exit_seen = False
         _running.add(self)
         self._reader = threading.Thread(target=self._read, args=(process.stdout,), daemon=True)
         self._reader.start()
@@ -104,6 +120,7 @@ class Server:
         self.spawn()
         if not self.wait_line(lambda line: READY in line, START_SECONDS) or self.port is None:
             log = self.log()
+            self._exit_seen = True  # a start may be refused
             self.stop(signal.SIGKILL)
             raise ServerError("%s did not become ready:\n%s" % (self.binary, log))
         return self
@@ -159,14 +176,19 @@ class Server:
         except subprocess.TimeoutExpired:
             return None
         self._reader.join(STOP_SECONDS)
+        self._exit_seen = True
         return code
 
     def stop(self, sig=signal.SIGTERM):
-        """Ends the process by its pid and returns its exit code."""
+        """Ends the process by its pid and returns its exit code. Raises ServerCrashed unless ringbus ended cleanly or was killed."""
         if self.process is None:
             return None
+        first, any_code = self in _running, self._exit_seen
         if self.process.poll() is None:
             self.process.send_signal(sig)
+            self.process.send_signal(signal.SIGCONT)  # a test may have suspended it
+        elif self.process.returncode == -signal.SIGKILL:
+            sig = signal.SIGKILL  # the test has sent it
         code = self.wait_exit()
         if code is None:
             self.process.kill()
@@ -175,6 +197,10 @@ class Server:
         if self._directory is not None:
             shutil.rmtree(self._directory, ignore_errors=True)
             self._directory = None
+        clean = any_code or code == 0 or code == -sig == -signal.SIGKILL
+        if first and (not clean or -code in CRASH_SIGNALS or CRASH.search(self.log())) and is_ringbus(self.binary):
+            crashes.append("the server ended with code %d:\n%s" % (code, self.log()[-6000:]))
+            raise ServerCrashed(crashes[-1])
         return code
 
     def rss_bytes(self):
@@ -191,7 +217,7 @@ class Server:
 
 def version_text(binary):
     """What `binary -v` prints."""
-    done = subprocess.run([binary, "-v"], capture_output=True, timeout=10, check=False)
+    done = subprocess.run([binary, "-v"], capture_output=True, timeout=timing.LIMIT, check=False)
     return (done.stdout + done.stderr).decode("utf-8", "replace").strip()
 
 
@@ -201,15 +227,11 @@ def is_ringbus(binary):
 
 
 def find_oracle():
-    """The real nats-server: $NATS_SERVER, the PATH, ~/go/bin; None when it is not installed."""
+    """The nats-server that $NATS_SERVER names, as in ./dev sweep; None without it."""
     named = os.environ.get("NATS_SERVER")
-    if named:
-        return named if os.access(named, os.X_OK) else None
-    found = shutil.which("nats-server")
-    if found:
-        return found
-    path = os.path.expanduser("~/go/bin/nats-server")
-    return path if os.access(path, os.X_OK) else None
+    if named and not os.access(named, os.X_OK):
+        raise SystemExit("NATS_SERVER names %s, which is no program" % named)
+    return named or None
 
 
 def text_of(path):
@@ -231,7 +253,7 @@ def wait_for(path, test):
         time.sleep(0.02)
 
 
-def connect(address, seconds=5.0, receive_bytes=None):
+def connect(address, seconds=timing.LIMIT, receive_bytes=None):
     """A TCP connection without Nagle's delay."""
     family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
     sock = socket.socket(family, socket.SOCK_STREAM)

@@ -1,0 +1,46 @@
+"""How tests with real processes wait, and which of them may depend on time (docs/testing.md).
+
+A check in the gate waits for conditions and has one upper bound, LIMIT. A check that needs a pause or a shorter bound is *timed*.
+RINGBUS_CHECKS selects: "untimed" (the default, and the gate), "timed" (./dev test system) or "all" (./dev sweep).
+"""
+
+import os
+import time
+
+LIMIT = 120.0  # seconds for anything that must happen
+POLL = 0.02
+CHECKS = os.environ.get("RINGBUS_CHECKS") or "untimed"
+if CHECKS not in ("untimed", "timed", "all"):
+    raise SystemExit('RINGBUS_CHECKS is "%s", not untimed, timed or all' % CHECKS)
+
+
+def timed(check):
+    """Marks a check or a scenario as timed."""
+    check.timed = True
+    return check
+
+
+def is_timed(check):
+    return getattr(check, "timed", False)
+
+
+def selected(check):
+    """Whether this run includes the check. One that is left out belongs to another run, and is no skip."""
+    return CHECKS == "all" or is_timed(check) == (CHECKS == "timed")
+
+
+def until(condition, seconds=LIMIT):
+    """Calls `condition` until its result is true or the time is over, and returns the last result."""
+    end = time.monotonic() + seconds
+    while True:
+        result = condition()
+        if result or time.monotonic() >= end:
+            return result
+        time.sleep(POLL)
+
+
+def pause(seconds):
+    """A fixed pause, which only timed checks may make."""
+    if CHECKS == "untimed":
+        raise AssertionError("a check of the gate pauses: wait for a condition, or mark the check as timed")
+    time.sleep(seconds)
