@@ -294,7 +294,9 @@ static bool ping_needed(const struct rb_conn *conn)
     if (core->now_ns - conn->last_in_ns >= ping_interval(conn)) {
         return true;
     }
-    return conn->rtt_ns == 0 || core->now_ns - conn->ping_sent_ns > RTT_FRESH_NS;
+    /* The clock begins with the machine, so "never" can be less than RTT_FRESH_NS ago. */
+    return conn->rtt_ns == 0 || conn->ping_sent_ns == 0 ||
+           core->now_ns - conn->ping_sent_ns > RTT_FRESH_NS;
 }
 
 static void fire_client(struct rb_conn *conn)
