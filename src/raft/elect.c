@@ -60,6 +60,10 @@ void rb_raft_campaign(struct step *step, bool transfer)
     if (!rb_raft_is_voter(raft, raft->self)) {
         return;
     }
+    if (step->event->passive) {
+        rb_raft_role_set(step, RB_RAFT_FOLLOWER, nobody);
+        return;
+    }
     raft->by_transfer = transfer;
     if (transfer || rb_raft_quorum(raft) == 1) {
         begin_term(step);

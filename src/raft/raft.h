@@ -147,6 +147,7 @@ struct rb_raft_event {
     enum rb_raft_event_kind kind;
     uint64_t now_ns; /* monotonic */
     uint32_t random; /* any number: spreads elections */
+    bool passive;    /* the member follows and votes, but does not campaign */
     const struct rb_raft_message *message;
     struct rb_raft_entry *entries;
     uint32_t entry_count;

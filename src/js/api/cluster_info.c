@@ -344,7 +344,9 @@ void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_
         rb_js_board_name(js->options.board, status.leader.node, ret_view->leader);
     }
     rb_js_group_name(stream, RB_S(""), ret_view->group);
-    if (stream->replicated && !ret_view->leads) {
+    if (stream->unconfirmed) {
+        ret_view->behind = "the meta group has not confirmed it since the start";
+    } else if (stream->replicated && !ret_view->leads) {
         uint64_t allowed = status.quiet ? 0 : UNDERWAY_MAX;
         ret_view->behind = status.leader.node == 0 ? "its group has no leader"
                            : !status.voter || status.hurt ||

@@ -84,6 +84,11 @@ void rb_js_peers_was_read(struct rb_js_peers *peers, struct rb_wal_read *read);
 bool rb_js_peers_settled(const struct rb_js_peers *peers);
 /** True once another home has shown that this one's log had more: an old backup. Accepts NULL. */
 bool rb_js_peers_is_outdated(const struct rb_js_peers *peers);
+/**
+ * True if a leader has sent a heartbeat for this group while this home had no member of it. Another
+ * such group can displace it until the next heartbeat.
+ */
+bool rb_js_peers_heard_leader(const struct rb_js_peers *peers, uint64_t number);
 /** Writes what it knows of other homes, before the log is closed. Call until it returns true. */
 bool rb_js_peers_close(struct rb_js_peers *peers);
 /**

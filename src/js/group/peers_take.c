@@ -21,7 +21,14 @@ static void take_message(struct rb_js_peers *p, const struct rb_js_link *link)
     message->raft.to.node = p->options.node;
     if (v != NULL) {
         rb_js_voters_take(v, message);
+    } else if (message->raft.kind == RB_RAFT_HEARTBEAT) {
+        p->led_elsewhere[message->group % RB_JS_LED_ELSEWHERE] = message->group;
     }
+}
+
+bool rb_js_peers_heard_leader(const struct rb_js_peers *p, uint64_t number)
+{
+    return p->led_elsewhere[number % RB_JS_LED_ELSEWHERE] == number;
 }
 
 static void take_messages(struct rb_js_peers *p, struct rb_js_link *link, struct rb_slice payload)

@@ -137,6 +137,7 @@ static enum rb_err step(struct rb_js_voters *v, struct rb_raft_event event,
         return RB_ERR_MEMORY;
     }
     event.now_ns = v->peers->now_ns;
+    event.passive = v->passive;
     event.random = (uint32_t)rb_env_random(v->peers->options.env);
     enum rb_err err = rb_raft_step(v->raft, &event, effects);
     if (err != RB_OK) {

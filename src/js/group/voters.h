@@ -56,6 +56,7 @@ struct rb_js_voters_options {
      * its queue stay. `first` names this member only. The owner is not told that it leads.
      */
     bool leads;
+    bool passive; /* it follows and votes, but does not campaign until rb_js_voters_activate() */
     struct rb_js_voters_hooks hooks;
 };
 
@@ -121,6 +122,10 @@ RB_MUST_CHECK enum rb_err rb_js_voters_move(struct rb_js_group *group, uint64_t 
  * Others that are about to lead are disturbed.
  */
 void rb_js_voters_campaign(struct rb_js_group *group);
+/** Lets a passive member campaign. The only voter of a group does so at once. */
+void rb_js_voters_activate(struct rb_js_group *group);
+/** True if the member runs, and knows of no voter on another server. */
+bool rb_js_voters_alone(const struct rb_js_group *group);
 
 /** Embedded in whoever reads; lent until done(). */
 struct rb_js_read {

@@ -170,20 +170,36 @@ void rb_js_voters_campaign(struct rb_js_group *group)
     }
 }
 
+bool rb_js_voters_alone(const struct rb_js_group *group)
+{
+    const struct rb_js_voters *v = group->voters;
+    struct rb_raft_progress member;
+    if (v == NULL || !voters_run(v)) {
+        return false;
+    }
+    for (uint32_t i = 0; rb_raft_progress(v->raft, i, &member); i++) {
+        if (member.member.voter && member.member.id.node != v->self.node) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void rb_js_voters_activate(struct rb_js_group *group)
+{
+    if (group->voters != NULL) {
+        group->voters->passive = false;
+    }
+    if (rb_js_voters_alone(group)) {
+        rb_js_voters_campaign(group);
+    }
+}
+
 /* ---------------------------------------------------------------- a state that lacks something */
 
 bool rb_js_voters_is_hurt(const struct rb_js_voters *v)
 {
-    struct rb_raft_progress member;
-    if (!v->hurt || !voters_run(v)) {
-        return v->hurt;
-    }
-    for (uint32_t i = 0; rb_raft_progress(v->raft, i, &member); i++) {
-        if (member.member.voter && member.member.id.node != v->self.node) {
-            return true;
-        }
-    }
-    return false;
+    return v->hurt && !rb_js_voters_alone(v->group);
 }
 
 void rb_js_voters_hurt(struct rb_js_group *group)

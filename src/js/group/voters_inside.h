@@ -94,6 +94,7 @@ struct rb_js_voters {
     uint64_t renewed_at, renewed_index;
     bool leads, told; /* may propose; the owner was told so */
     bool renews;      /* lost something: returns under a new incarnation */
+    bool passive;     /* options.passive, until rb_js_voters_activate() */
     bool needs_state; /* options.needs_state */
     bool lacks_state; /* its checkpoint is older than its log: it needs a snapshot first of all */
     bool queue_waits; /* for the log's next writes */
@@ -270,6 +271,8 @@ struct rb_js_reader { /* fetch.c: consecutive entries of one group */
     struct rb_wal_record records[RB_JS_READ_RECORDS];
 };
 
+#define RB_JS_LED_ELSEWHERE 64u
+
 struct rb_js_peers {
     struct rb_js_peers_options options;
     struct rb_map groups; /* struct rb_js_voters by number */
@@ -290,6 +293,7 @@ struct rb_js_peers {
     bool ill;             /* that, or the disk has been full or has not answered for a while */
     uint64_t room_ns;     /* when the log had room last */
     bool sums_due, went_back;
+    uint64_t led_elsewhere[RB_JS_LED_ELSEWHERE]; /* numbers of groups: rb_js_peers_heard_leader() */
     uint64_t group_turns;
     uint64_t tail_bytes;
     struct rb_js_entry *spare; /* for an entry that raft makes in a step */

@@ -447,6 +447,7 @@ enum rb_err rb_js_voters_open(struct rb_js_group *group, const struct rb_js_vote
     *v = (struct rb_js_voters){ .group = group, .peers = p, .hooks = options->hooks };
     v->number = options->number;
     v->home_key = options->home_key;
+    v->passive = options->passive;
     v->needs_state = options->needs_state && options->first->count == 0;
     rb_timer_init(&v->timer, 0);
     rb_list_init(&v->undone);

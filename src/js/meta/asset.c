@@ -101,15 +101,6 @@ bool rb_js_asset_drops(const struct rb_js_asset *asset, struct rb_slice server, 
     return rb_js_asset_names(&asset->doc->dropping, rb_js_asset_drop(text, server, created_ns));
 }
 
-bool rb_js_asset_outgrew(const struct rb_js_asset *asset, const struct rb_js_stream *stream)
-{
-    const struct rb_js_asset_doc *doc = asset->doc;
-    bool last = doc->members.count == 1 && doc->leaving.count == 0 &&
-                rb_js_asset_names(&doc->members, asset->account->js->settings->server_name);
-    return doc->shared && !last && !doc->deleted && stream->created_ns == doc->created &&
-           rb_js_replica_number(stream) == 0;
-}
-
 bool rb_js_asset_outdates(const struct rb_js_asset *asset, const struct rb_js_stream *stream)
 {
     const struct rb_js_asset_doc *doc = asset->doc;

@@ -120,10 +120,5 @@ bool rb_js_asset_drops(const struct rb_js_asset *asset, struct rb_slice server,
                        uint64_t created_ns);
 /** True if the local stream is a replica from before a rescue. It is set aside or replaced, and never dropped. */
 bool rb_js_asset_outdates(const struct rb_js_asset *asset, const struct rb_js_stream *stream);
-/**
- * True if damage or an old backup has made this server forget that the local stream got other
- * replicas. It is set aside, and never dropped.
- */
-bool rb_js_asset_outgrew(const struct rb_js_asset *asset, const struct rb_js_stream *stream);
 /** The number of a server in frames and lists of members. */
 uint64_t rb_js_server_number(struct rb_slice name);

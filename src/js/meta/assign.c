@@ -11,6 +11,8 @@
  *    keeps them. Otherwise it joins, and the leader adds it.
  * 3. A duty rests while its asset is a proposal of this home (version 0): that may be refused, and a new
  *    stream has no number for its group yet.
+ * 4. A stream that the start found does not lead until a current record confirms it. The store may be an
+ *    old backup, from before the stream moved, grew or was deleted.
  */
 #include "js/meta/assign.h"
 
@@ -19,6 +21,7 @@
 #include "js/group/peers.h"
 #include "js/group/voters.h"
 #include "js/meta/assign_inside.h"
+#include "js/meta/meta_inside.h"
 #include "js/meta/place.h"
 #include "ringbus/check.h"
 
@@ -27,6 +30,7 @@
 #define LOOKS_MAX 64u /* per turn */
 #define CAMPAIGNS_MAX 8u
 #define CAMPAIGN_NS (50 * MS_NS)
+#define LEADER_NS (100 * MS_NS)
 #define UNDECIDED_NS (50 * MS_NS) /* a record wakes the duty at once; a refusal does not */
 
 uint64_t rb_js_duty_number(const struct rb_js_asset *asset)
@@ -202,9 +206,15 @@ static bool contains(const struct rb_raft_members *first, const struct rb_js *js
     return false;
 }
 
+/* Other servers only watch the logs of homes that share a group with them. Home 0 always does. */
+static bool is_restored(const struct rb_js *js)
+{
+    return rb_js_peers_is_outdated(js->peers) || (js->meta != NULL && js->meta->restored);
+}
+
 bool rb_js_assign_forgot(const struct rb_js *js)
 {
-    return js->unknown_groups || rb_js_peers_is_outdated(js->peers);
+    return js->unknown_groups || is_restored(js);
 }
 
 /* Invariant 2. A home that may have forgotten a replica is no first member. Two exceptions: this
@@ -319,23 +329,38 @@ static bool is_its_own(const struct rb_js_asset *asset, const struct rb_js_strea
                        : number == rb_js_duty_number(asset);
 }
 
-/* After a start a stream that has no other replicas waits for a record that names it. */
-static void serve_alone(struct rb_js_stream *stream)
+/* Invariant 4: true if the local stream would lead alone, although the cluster has given it other
+ * replicas. */
+static bool is_outgrown(const struct rb_js_duty *duty, const struct rb_js_stream *stream)
 {
-    if (!stream->replicated) {
-        rb_js_stream_lead(stream); /* if it does not lead already */
+    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    bool restored = is_restored(duty->js);
+    if (!stream->unconfirmed || doc->members.count + doc->leaving.count == 1) {
+        return false;
     }
+    return rb_js_replica_number(stream) == 0
+               ? restored || doc->shared
+               : restored &&
+                     (!rb_js_voters_log(&stream->group).runs || rb_js_voters_alone(&stream->group));
 }
 
-void rb_js_assign_early(const struct rb_js_asset *asset)
+/* A member of a raft group follows its leader by itself. A copy outside the group is replaced by a
+ * new replica, but only once a leader has shown that a majority has the stream. */
+static uint64_t rejoin(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
-    const struct rb_js_asset_doc *doc = asset->doc;
-    struct rb_slice self = asset->account->js->settings->server_name;
-    struct rb_js_stream *stream = rb_js_stream_any(asset->account, doc->config.name);
-    if (stream != NULL && !doc->deleted && rb_js_asset_names(&doc->members, self) &&
-        is_its_own(asset, stream) && !rb_js_asset_outgrew(asset, stream)) {
-        serve_alone(stream);
+    if (rb_js_replica_number(stream) != 0) {
+        return LEADER_NS;
     }
+    if (!duty->complained) {
+        duty->complained = true;
+        rb_log_wrn(duty->js->text_log,
+                   "JetStream stream \"%.*s\" of account \"%.*s\" is from before it got other "
+                   "replicas (an old backup?): this copy is not served, and is replaced as soon as "
+                   "the other replicas have a leader",
+                   RB_S_ARG(stream->name), RB_S_ARG(duty->asset->doc->account));
+    }
+    bool has_leader = rb_js_peers_heard_leader(duty->js->peers, rb_js_duty_number(duty->asset));
+    return has_leader ? let_go(duty, stream) : LEADER_NS;
 }
 
 /* Returns as rb_js_duty_lead(). */
@@ -351,9 +376,6 @@ static uint64_t carry_out(struct rb_js_duty *duty)
     }
     if (stream != NULL && rb_js_asset_outdates(duty->asset, stream)) {
         return follow_rescue(duty, stream, listed);
-    }
-    if (stream != NULL && rb_js_asset_outgrew(duty->asset, stream)) {
-        return stay_away(duty, stream, listed, "this copy is from before it got other replicas");
     }
     if (stream != NULL && rb_js_asset_drops(duty->asset, self, stream->created_ns)) {
         return let_go(duty, stream);
@@ -375,7 +397,10 @@ static uint64_t carry_out(struct rb_js_duty *duty)
         }
         return RB_JS_DUTY_DONE;
     }
-    serve_alone(stream);
+    if (is_outgrown(duty, stream)) {
+        return rejoin(duty, stream);
+    }
+    rb_js_stream_confirm(stream);
     return rb_js_stream_leads(stream) ? rb_js_duty_lead(duty, stream) : follow(duty, stream);
 }
 

@@ -9,6 +9,9 @@
  *   another configuration        -> the stream's leader changes it, then answers
  *   rescued                      -> one replica begins a new group; others are replaced or set aside
  *   deleted                      -> removes its replica
+ *   a copy from before it grew   -> is replaced by a new replica when the stream has a leader
+ *
+ * After a start no stream leads before its record has been carried out.
  *
  * A local stream with the name that is not the record's (it has another number, or another time of
  * creation) is never deleted: it goes offline, the log and an advisory say so, and this server has
@@ -25,11 +28,6 @@
  * asset->version is 0, asset->doc is a proposal that may vanish: nothing of it must be carried out.
  */
 void rb_js_assign(struct rb_js_asset *asset, uint64_t before);
-/**
- * The record may be outdated: newer ones are yet to come since the server started. Only a stream that has its
- * single replica here begins to serve, so that it need not wait for the meta group to have a leader.
- */
-void rb_js_assign_early(const struct rb_js_asset *asset);
 /** True if damage or an old backup may have made this home forget a replica, and the votes it gave. */
 bool rb_js_assign_forgot(const struct rb_js *js);
 /** The asset is about to be freed or forgotten. */

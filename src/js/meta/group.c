@@ -242,7 +242,9 @@ static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *str
         return;
     }
     struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
-    struct rb_js_posted posted = { .kind = RB_JS_POSTED_CURRENT, .home = RB_JS_ALL_HOMES };
+    struct rb_js_posted posted = { .kind = RB_JS_POSTED_CURRENT,
+                                   .home = RB_JS_ALL_HOMES,
+                                   .number = rb_js_peers_is_outdated(meta->js->peers) };
     if (status.leads || has_all(meta, status.term, meta->group.posted)) {
         meta->group.current = rb_js_board_post(meta->board, &posted);
     }

@@ -162,11 +162,8 @@ static bool set_asset(struct rb_js_meta *meta, struct rb_js_account *account,
         rb_list_remove(&asset->untold);
         rb_js_assign(asset, asset->told ? before : 0);
         asset->told = true;
-    } else {
-        rb_js_assign_early(asset);
-        if (rb_list_empty(&asset->untold)) {
-            rb_list_append(&meta->untold, &asset->untold);
-        }
+    } else if (rb_list_empty(&asset->untold)) {
+        rb_list_append(&meta->untold, &asset->untold);
     }
     return true;
 }
@@ -262,6 +259,7 @@ static bool take(struct rb_js_meta *meta, const struct rb_js_posted *posted)
     switch (posted->kind) {
     case RB_JS_POSTED_CURRENT:
         meta->current = true;
+        meta->restored = posted->number != 0;
         break;
     case RB_JS_POSTED_RECORD:
         return take_record(meta, posted);

@@ -31,7 +31,8 @@
 /* ---- board.c: any thread ---- */
 
 enum rb_js_posted_kind {
-    /* all records that a leader had since this server started have come: they may be carried out */
+    /* All records that a leader had since this server started have come: they may be carried out.
+     * number: 1 if the log of home 0 is an old backup */
     RB_JS_POSTED_CURRENT,
     RB_JS_POSTED_RECORD, /* number: its index; empty `body`: the stream is forgotten */
     RB_JS_POSTED_LEAD,   /* number: the term in which this server leads; 0: it does not */
@@ -411,6 +412,7 @@ struct rb_js_meta {
     struct rb_list pending; /* changes that this home has proposed */
     struct rb_js_identity identity;
     bool current;          /* assets are carried out: assign.h */
+    bool restored;         /* home 0 has found that the store is an old backup */
     struct rb_list untold; /* struct rb_js_asset.untold: rb_js_assign() has not heard of it */
     struct rb_list
         drops; /* struct rb_js_asset.drop: this server may have a replica that has to go */

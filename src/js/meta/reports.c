@@ -116,7 +116,7 @@ static bool has_to_drop(const struct rb_js_asset *asset, struct rb_slice server)
     struct rb_js_account *account = asset->account;
     const struct rb_js_stream *stream = rb_js_stream_any(account, asset->doc->config.name);
     if (stream != NULL && rb_js_asset_drops(asset, server, stream->created_ns) &&
-        !rb_js_asset_outdates(asset, stream) && !rb_js_asset_outgrew(asset, stream)) {
+        !rb_js_asset_outdates(asset, stream)) {
         return true;
     }
     const struct rb_list *dropped = &account->js->dropped;

@@ -88,6 +88,7 @@ enum rb_err rb_js_replica_open(struct rb_js_stream *stream)
         .first = &first,
         .needs_state = !stream->account->hidden, /* its configuration, to begin with */
         .leads = rb_js_stream_leads(stream),
+        .passive = stream->unconfirmed,
         .hooks = { lead, want_snapshot, failed, hand_over, leaderless },
     };
     struct rb_slice members = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));

@@ -12,6 +12,7 @@
  * commands of another leader find nothing of this one.
  */
 #include "js/consumer/consumer.h"
+#include "js/group/voters.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 
@@ -114,15 +115,16 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
 
 void rb_js_stream_opened(struct rb_js_stream *stream)
 {
+    const struct rb_js *js = stream->account->js;
     stream->phase = RB_JS_STREAM_SERVING;
+    stream->unconfirmed = js->start != NULL && js->meta != NULL && !stream->account->hidden;
     rb_js_stream_settle(stream);
     if (stream->replicated) {
         stream->role = RB_JS_FOLLOWING;
         if (stream->inside->replica.len > 0 && rb_js_replica_open(stream) != RB_OK) {
             rb_js_stream_go_offline(stream, "memory was refused for its group");
         }
-    } else if (stream->account->js->start != NULL && stream->account->js->meta != NULL) {
-        /* The cluster may have another stream by now that captures the same: meta/assign.h decides. */
+    } else if (stream->unconfirmed) {
         stream->role = RB_JS_FOLLOWING;
     } else {
         lead(stream, UINT32_MAX); /* a group of one; no client waits for the server yet */
@@ -149,6 +151,17 @@ void rb_js_stream_lead(struct rb_js_stream *stream)
         end_walk(stream);
     }
     lead(stream, stream->account->js->core->chores.slice_steps);
+}
+
+void rb_js_stream_confirm(struct rb_js_stream *stream)
+{
+    if (stream->unconfirmed) {
+        stream->unconfirmed = false;
+        rb_js_voters_activate(&stream->group);
+    }
+    if (!stream->replicated) {
+        rb_js_stream_lead(stream); /* if it does not lead already */
+    }
 }
 
 void rb_js_stream_follow(struct rb_js_stream *stream)

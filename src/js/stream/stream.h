@@ -140,6 +140,8 @@ struct rb_js_stream {
     /* the group has other replicas: the stream follows until rb_js_stream_lead(), and consumers in
      * memory are logged, too */
     bool replicated;
+    /* found at the start of a server in a cluster: it does not lead until rb_js_stream_confirm() */
+    bool unconfirmed;
     /* the server keeps none of it: a stream with memory storage, unless it is replicated */
     bool in_memory;
     struct rb_js_stream_inside *inside; /* stream.c: ingest, dedup, expiry, timers, batches */
@@ -303,6 +305,8 @@ void rb_js_stream_opened(struct rb_js_stream *stream);
  * of the leader's own term is applied, so that it begins with all that earlier leaders committed.
  */
 void rb_js_stream_lead(struct rb_js_stream *stream);
+/** A current record of the meta group assigns the stream to this server: it may lead from now on. */
+void rb_js_stream_confirm(struct rb_js_stream *stream);
 /**
  * Loses the lead, at any time but in a callback of rb_js_send: pull requests and proposals that
  * wait end with an error, and all that the log does not have is forgotten.

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <string.h>
 #include <cmocka.h>
 
@@ -14,6 +15,13 @@
 
 #define FIRST_LOG "log/0000000000000001.wal"
 #define MESSAGES 12u
+#define MORE 20u
+
+static struct rb_js_stream *stream_of(struct server *server)
+{
+    struct rb_js_account *account = server->serves ? js_rig_js_account(&server->rig) : NULL;
+    return account == NULL ? NULL : rb_js_stream_any(account, RB_S("S"));
+}
 
 static struct server *make(struct cluster_rig *w)
 {
@@ -41,17 +49,22 @@ static void publish_and_hold(struct cluster_rig *w, const struct server *first)
     cluster_expect(w, "s", "last", "\"seq\":12");
 }
 
-/* True: it has all messages. False: it has set its stream aside. */
+/* Publishers go on from the first moment. Each sequence is given out once. True: the server has
+ * become a replica with all messages. False: its stream is offline. */
 static bool returns(struct cluster_rig *w, struct server *first)
 {
     server_start(first);
+    for (uint32_t seq = MESSAGES + 1; seq <= MESSAGES + MORE; seq++) {
+        char wanted[32];
+        (void)snprintf(wanted, sizeof(wanted), "\"seq\":%u}", seq);
+        cluster_expect(w, "s", "next", wanted); /* and no second answer */
+        const struct rb_js_stream *stream = stream_of(first);
+        assert_true(stream == NULL || !rb_js_stream_leads(stream) ||
+                    rb_js_replica_has_others(stream));
+    }
     cluster_run(w, 8000);
-    const struct rb_js_stream *stream = rb_js_stream_any(js_rig_js_account(&first->rig), RB_S("S"));
-    assert_non_null(stream);
-    bool serves = stream->phase == RB_JS_STREAM_SERVING;
-    assert_int_equal(cluster_replicas(w, "S", MESSAGES, UINT32_MAX), serves ? 3 : 2);
-    cluster_expect(w, "s", "next", "\"seq\":13"); /* and no second answer */
-    assert_true(serves || js_rig_logged(&first->rig, "\"S\" of account \"A\" is offline"));
+    bool serves = stream_of(first)->phase == RB_JS_STREAM_SERVING;
+    assert_int_equal(cluster_replicas(w, "S", MESSAGES + MORE, UINT32_MAX), serves ? 3 : 2);
     return serves;
 }
 
@@ -76,7 +89,7 @@ static bool try_damage(uint32_t from, uint32_t count)
     for (uint32_t page = begin; page < begin + count && page <= end; page++) {
         log_pages_damage(log, page, 1);
     }
-    (void)returns(w, first);
+    assert_true(returns(w, first) || js_rig_logged(&first->rig, "is offline: damaged"));
     cluster_end(w);
     return begin < end;
 }
@@ -126,12 +139,12 @@ static void founder_that_forgot_does_not_vote(void **state)
     }
 }
 
-static struct disk_copy backups[3];
+static struct disk_copy backups[SERVERS_RIG_MAX];
 
 static void back_up_all(struct cluster_rig *w)
 {
     cluster_run(w, 100);
-    for (uint32_t i = 0; i < 3; i++) {
+    for (uint32_t i = 0; i < w->servers.count; i++) {
         disk_copy_take(&backups[i], w->servers.server[i].rig.disk);
     }
 }
@@ -139,34 +152,108 @@ static void back_up_all(struct cluster_rig *w)
 static void restore(struct server *server)
 {
     disk_copy_put_back(&backups[server->number], server->rig.disk);
-    for (uint32_t i = 0; i < 3; i++) {
+    for (uint32_t i = 0; i < server->all->count; i++) {
         disk_copy_free(&backups[i]);
     }
 }
 
-static bool returns_with_backup(bool has_stream)
+/* The backup is made before, and the stream grows afterwards. */
+static void grows_and_returns(struct cluster_rig *w, struct server *first)
 {
-    struct cluster_rig *w = cluster_serve(3);
-    struct server *first = has_stream ? make(w) : NULL;
-    back_up_all(w);
-    first = has_stream ? first : make(w);
     grow(w);
     publish_and_hold(w, first);
     restore(first);
-    bool serves = returns(w, first);
+    assert_true(returns(w, first));
     cluster_end(w);
-    return serves;
 }
 
-/* It serves its stream until it hears of the others, so that may have messages of its own. */
-static void backup_with_one_replica_is_set_aside(void **state)
+static void backup_with_one_replica_joins(void **state)
 {
-    assert_false(returns_with_backup(true));
+    struct cluster_rig *w = cluster_serve(3);
+    struct server *first = make(w);
+    back_up_all(w);
+    grows_and_returns(w, first);
 }
 
 static void backup_without_the_stream_joins(void **state)
 {
-    assert_true(returns_with_backup(false));
+    struct cluster_rig *w = cluster_serve(3);
+    back_up_all(w);
+    grows_and_returns(w, make(w));
+}
+
+/* In the backup the stream is a raft group with one voter, which needs nobody to be elected. */
+static void backup_of_a_shrunk_stream_joins(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    (void)make(w);
+    grow(w);
+    cluster_expect(w, "$JS.API.STREAM.UPDATE.S", STREAM(1), "\"num_replicas\":1");
+    cluster_run(w, 3000);
+    struct server *first = servers_stream_leader(&w->servers, "S");
+    assert_false(rb_js_replica_has_others(stream_of(first)));
+    back_up_all(w);
+    grows_and_returns(w, first);
+}
+
+/* The meta group has a majority, the stream has none: the old copy may be the last one. */
+static void old_copy_stays_until_the_stream_has_a_leader(void **state)
+{
+    struct cluster_rig *w = cluster_serve(5);
+    cluster_run(w, 5000);
+    struct server *first = make(w);
+    back_up_all(w);
+    grow(w);
+    publish_and_hold(w, first);
+    restore(first);
+    struct server *leader = servers_stream_leader(&w->servers, "S");
+    cluster_hold(w, leader->number);
+    cluster_run(w, 3000);
+    server_start(first);
+    cluster_run(w, 8000);
+    assert_true(js_rig_logged(&first->rig, "is from before it got other replicas"));
+    assert_int_equal(rb_js_replica_number(stream_of(first)), 0);
+    assert_null(servers_stream_leader(&w->servers, "S"));
+    server_start(leader);
+    cluster_run(w, 8000);
+    assert_int_equal(cluster_replicas(w, "S", MESSAGES, UINT32_MAX), 3);
+    cluster_end(w);
+}
+
+/* Restarts all five servers, first only `count` of those that have the stream. */
+static void waits_for_the_meta_group(const char *config, uint32_t count)
+{
+    struct cluster_rig *w = cluster_serve(5);
+    struct server *early[2];
+    cluster_run(w, 5000);
+    cluster_expect(w, "$JS.API.STREAM.CREATE.S", config, "\"did_create\":true");
+    cluster_expect(w, "s", "one", "\"seq\":1");
+    cluster_run(w, 1000);
+    for (uint32_t i = 0, found = 0; i < 5; i++) {
+        if (found < count && stream_of(&w->servers.server[i]) != NULL) {
+            early[found++] = &w->servers.server[i];
+        }
+        cluster_hold(w, i);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        server_start(early[i]);
+    }
+    for (uint32_t i = 0; i < 500; i++) {
+        cluster_run(w, 10);
+        assert_null(servers_stream_leader(&w->servers, "S"));
+    }
+    for (uint32_t i = 0; i < 5; i++) {
+        server_start(&w->servers.server[i]);
+    }
+    cluster_run(w, 3000);
+    cluster_expect(w, "s", "two", "\"seq\":2");
+    cluster_end(w);
+}
+
+static void no_stream_leads_before_the_meta_group_confirms_it(void **state)
+{
+    waits_for_the_meta_group(STREAM(1), 1);
+    waits_for_the_meta_group(STREAM(3), 2);
 }
 
 static void restart_with_backup(struct cluster_rig *w, struct server *server)
@@ -207,7 +294,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(damage_of_the_growth),
         cmocka_unit_test(founder_that_forgot_does_not_vote),
-        cmocka_unit_test(backup_with_one_replica_is_set_aside),
+        cmocka_unit_test(backup_with_one_replica_joins),
+        cmocka_unit_test(backup_of_a_shrunk_stream_joins),
+        cmocka_unit_test(old_copy_stays_until_the_stream_has_a_leader),
+        cmocka_unit_test(no_stream_leads_before_the_meta_group_confirms_it),
         cmocka_unit_test(backup_without_the_stream_joins),
         cmocka_unit_test(backup_without_the_only_replica_makes_none),
         cmocka_unit_test(stream_in_memory_begins_anew),
