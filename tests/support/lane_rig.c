@@ -13,10 +13,9 @@
 
 #include "cluster/members.h"
 #include "lane_rig.h"
+#include "limit.h"
 #include "server/shard/snapshot.h"
 #include "server/system/events.h"
-
-#define CALL_NS INT64_C(20000000000)
 
 static struct lane_server *starting; /* one at a time */
 static _Thread_local struct rb_shard *making;
@@ -102,6 +101,6 @@ void lane_home_call(struct lane_home *home, void (*run)(struct lane_home *home, 
                     void *arg)
 {
     struct call call = { home, run, arg };
-    assert_int_equal(rb_node_ask(home->server->node, home->index, run_call, &call, NULL, CALL_NS),
+    assert_int_equal(rb_node_ask(home->server->node, home->index, run_call, &call, NULL, LIMIT_NS),
                      RB_OK);
 }

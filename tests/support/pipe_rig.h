@@ -6,11 +6,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "limit.h"
 #include "ringbus/mem.h"
 #include "ringbus/transport.h"
 
 #define MS 1000000L
-#define ROUNDS_MAX 5000
+#define ROUNDS_MAX LIMIT_MS
 #define PIPES_MAX 600
 
 struct shard {

@@ -5,10 +5,11 @@
 #include <stdint.h>
 #include <time.h>
 
+#include "limit.h"
 #include "ringbus/bounds.h"
 #include "socket_suite.h"
 
-#define ROUNDS_MAX 5000
+#define ROUNDS_MAX LIMIT_MS
 #define MS 1000000L
 #define CROWD (RB_EVENTS_MAX + 200) /* more connections than one turn has events for */
 

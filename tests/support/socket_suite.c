@@ -17,6 +17,7 @@
 
 #include <cmocka.h>
 
+#include "limit.h"
 #include "ringbus/bounds.h"
 #include "socket_rig.h"
 
@@ -255,7 +256,7 @@ static void a_silent_peer_is_closed_in_bounded_time(void **state)
     double begin = seconds(CLOCK_MONOTONIC);
     assert_int_equal(rb_transport_close(raw.member.t, raw.last), RB_OK);
     POLL_UNTIL(&raw, raw.closed_count == 1);
-    assert_true(seconds(CLOCK_MONOTONIC) - begin < 1.0);
+    assert_timed(seconds(CLOCK_MONOTONIC) - begin < 1.0);
     assert_int_equal(raw.failed_count, 0);
     close(fd);
     shut_raw(&raw);
@@ -263,7 +264,7 @@ static void a_silent_peer_is_closed_in_bounded_time(void **state)
 
 /* A client that is refused in the middle of a slow payload may send all of it, and reads the
  * reason. */
-static void a_slow_peer_may_finish_what_it_says(void **state)
+static void timed_a_slow_peer_may_finish_what_it_says(void **state)
 {
     static const uint8_t part[10000];
     struct raw raw;
@@ -379,7 +380,7 @@ static void accept_survives_a_shortage_of_descriptors(void **state)
     assert_int_equal(connect(late, (struct sockaddr *)&in, sizeof(in)), 0);
     double begin = seconds(CLOCK_MONOTONIC);
     uint32_t polls = 0;
-    for (; seconds(CLOCK_MONOTONIC) - begin < 0.3; polls++) {
+    for (; raw.accept_failed_count < 6 && polls < 100; polls++) {
         poll_raw(&raw, 20 * MS);
     }
     while (other_count > 0) {
@@ -387,7 +388,7 @@ static void accept_survives_a_shortage_of_descriptors(void **state)
     }
     setrlimit(RLIMIT_NOFILE, &before);
     assert_int_equal(raw.accept_failed_err, RB_ERR_LIMIT);
-    assert_in_range(raw.accept_failed_count, 2, 8); /* at 0, 10, 30, 70, 150, 310 ms */
+    assert_true(seconds(CLOCK_MONOTONIC) - begin >= 0.3); /* at 0, 10, 30, 70, 150, 310 ms */
     assert_true(polls < 100);
     POLL_UNTIL(&raw, raw.accepted_count == 2);
     close(late);
@@ -464,7 +465,7 @@ static void idle_is_asleep(void **state)
     double cpu_begin = seconds(CLOCK_THREAD_CPUTIME_ID), begin = seconds(CLOCK_MONOTONIC);
     poll_raw(&raw, 200 * MS);
     assert_true(seconds(CLOCK_MONOTONIC) - begin >= 0.19);
-    assert_true(seconds(CLOCK_THREAD_CPUTIME_ID) - cpu_begin < 0.1);
+    assert_timed(seconds(CLOCK_THREAD_CPUTIME_ID) - cpu_begin < 0.1);
     for (int i = 0; i < 10; i++) {
         close(fds[i]);
     }
@@ -480,11 +481,12 @@ int peer_suite_run(const struct socket_driver *driver)
         cmocka_unit_test(a_reset_is_told_as_reset),
         cmocka_unit_test(sends_work_after_the_peers_orderly_end),
         cmocka_unit_test(a_silent_peer_is_closed_in_bounded_time),
-        cmocka_unit_test(a_slow_peer_may_finish_what_it_says),
+        cmocka_unit_test(timed_a_slow_peer_may_finish_what_it_says),
         cmocka_unit_test(few_buffers_serve_many_connections),
         cmocka_unit_test(a_crowd_is_served_over_several_turns),
     };
     socket_running = driver;
+    SELECT_TESTS();
     return cmocka_run_group_tests_name(driver->name, cases, NULL, NULL);
 }
 

@@ -14,6 +14,7 @@
 
 #include <cmocka.h>
 
+#include "limit.h"
 #include "socket_suite.h"
 
 /* ---- several members, a thread each ---- */
@@ -106,7 +107,7 @@ void spread_deals_connections_to_every_member(void **state)
     for (int i = 0; i < SPREAD_CONNS; i++) {
         char hello[8];
         struct pollfd readable = { .fd = fds[i], .events = POLLIN };
-        assert_int_equal(poll(&readable, 1, 5000), 1);
+        assert_int_equal(poll(&readable, 1, LIMIT_MS), 1);
         assert_int_equal(read(fds[i], hello, sizeof(hello)), 5);
         if (i % 2 == 0) {
             close(fds[i]); /* the others are open when the members end */
@@ -192,8 +193,8 @@ static void *run_baton(void *arg)
             continue;
         }
         double begin = seconds(CLOCK_MONOTONIC);
-        rb_transport_poll(member.t, 5000 * MS, &events);
-        runner->late_count += seconds(CLOCK_MONOTONIC) - begin > 4.0;
+        rb_transport_poll(member.t, LIMIT_NS, &events);
+        runner->late_count += seconds(CLOCK_MONOTONIC) - begin > LIMIT_S - 1;
     }
     rb_transport_wake(member.t, runner->index); /* itself: the poll returns at once */
     rb_transport_poll(member.t, -1, &events);
@@ -253,8 +254,8 @@ void wakes_from_outside_are_not_lost(void **state)
     socket_running->group_wake(group, 0); /* a wake before the member exists counts */
     socket_running->member_open(&member, group, 0, 0);
     double begin = seconds(CLOCK_MONOTONIC);
-    rb_transport_poll(member.t, 5000 * MS, &events);
-    assert_true(seconds(CLOCK_MONOTONIC) - begin < 4.0);
+    rb_transport_poll(member.t, LIMIT_NS, &events);
+    assert_true(seconds(CLOCK_MONOTONIC) - begin < LIMIT_S - 1);
     _Atomic uint32_t asked = 0, answered = 0;
     struct outsider outsiders[OUTSIDERS];
     for (int i = 0; i < OUTSIDERS; i++) {
@@ -264,8 +265,8 @@ void wakes_from_outside_are_not_lost(void **state)
     uint32_t late_count = 0;
     while (answered < OUTSIDERS * OUTSIDE_WAKES) {
         begin = seconds(CLOCK_MONOTONIC);
-        assert_int_equal(rb_transport_poll(member.t, 3000 * MS, &events), 0);
-        late_count += seconds(CLOCK_MONOTONIC) - begin > 2.5;
+        assert_int_equal(rb_transport_poll(member.t, LIMIT_NS, &events), 0);
+        late_count += seconds(CLOCK_MONOTONIC) - begin > LIMIT_S - 1;
         answered = asked;
     }
     for (int i = 0; i < OUTSIDERS; i++) {

@@ -6,11 +6,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "limit.h"
 #include "transport_suite.h"
 
 #define RECORDS_MAX 4096
 #define SLOTS_MAX 4096
-#define ROUNDS_MAX 20000
+#define ROUNDS_MAX (2 * LIMIT_MS) /* of two polls that wait a quarter of a ms */
 #define QUIET_ROUNDS 60
 #define KIND_COUNT (RB_EVENT_ACCEPT_FAILED + 1)
 

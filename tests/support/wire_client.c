@@ -13,7 +13,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#define WAIT_MS 20000
+#include "limit.h"
 
 struct wire_client *wire_client_dial(uint16_t port, const char *user, const char *pass,
                                      const char *more)
@@ -44,7 +44,7 @@ void wire_client_expect(struct wire_client *c, const char *text, char *seen)
     char *found;
     while ((found = strstr(c->text, text)) == NULL) {
         struct pollfd pfd = { .fd = c->fd, .events = POLLIN };
-        if (poll(&pfd, 1, WAIT_MS) != 1) {
+        if (poll(&pfd, 1, LIMIT_MS) != 1) {
             fail_msg("\"%s\" did not come; there is: %s", text, c->text);
         }
         ssize_t got = read(c->fd, c->text + c->len, sizeof(c->text) - 1 - c->len);

@@ -7,6 +7,7 @@ int main()
     options.host = "127.0.0.1";
     options.port = -1;
     options.shards = 1;
+    options.start_timeout_ns = -1;
     char error[256];
     rb_server *server = rb_server_start(&options, error, sizeof(error));
     if (server == nullptr) {

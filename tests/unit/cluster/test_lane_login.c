@@ -17,8 +17,8 @@
 #include "cluster/lane_frame.h"
 #include "cluster/members.h"
 #include "lane_rig.h"
+#include "limit.h"
 
-#define WAIT_MS 20000
 #define LANE RB_LANE_SNAPSHOTS /* the other server sends nothing on it */
 
 static struct lane_server own, other, plain;
@@ -58,10 +58,7 @@ static void log_line(void *ctx, enum rb_log_level level, const char *message)
 
 static void wait_for(_Atomic uint32_t *value, uint32_t wanted)
 {
-    for (uint32_t i = 0; i < WAIT_MS && atomic_load(value) != wanted; i++) {
-        usleep(1000);
-    }
-    assert_int_equal(atomic_load(value), wanted);
+    WAIT_UNTIL(atomic_load(value) == wanted);
 }
 
 static int setup(void **state)
@@ -70,9 +67,10 @@ static int setup(void **state)
     char cluster[256];
     (void)state;
     own.log.sink = log_line;
-    lane_server_start(&own, "own", 2, "authorization { user: route, password: secret }", &user);
+    lane_server_start(&own, "own", 2,
+                      "authorization { user: route, password: secret, " LIMIT_TIMEOUT " }", &user);
     (void)snprintf(cluster, sizeof(cluster),
-                   "authorization { user: route, password: secret }, routes [ "
+                   "authorization { user: route, password: secret, " LIMIT_TIMEOUT " }, routes [ "
                    "\"nats://route:secret@127.0.0.1:%u\" ]",
                    lane_server_port(&own));
     lane_server_start(&other, "other", 2, cluster, &user);
@@ -98,7 +96,7 @@ static int dial(const struct lane_server *server)
     struct sockaddr_in addr = { .sin_family = AF_INET,
                                 .sin_port = htons((uint16_t)lane_server_port(server)),
                                 .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
-    struct timeval limit = { .tv_sec = WAIT_MS / 1000 };
+    struct timeval limit = { .tv_sec = LIMIT_MS / 1000 };
     int fd = socket(AF_INET, SOCK_STREAM, 0);
     assert_int_equal(connect(fd, (struct sockaddr *)&addr, sizeof(addr)), 0);
     assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit)), 0);
@@ -325,7 +323,7 @@ static void send_frame(struct lane_home *home, void *arg)
 static void reaches(struct lane_server *from, const struct lane_server *to)
 {
     struct attempt attempt = { .node = to->number, .err = RB_ERR_STALE };
-    for (uint32_t i = 0; i < WAIT_MS && attempt.err == RB_ERR_STALE; i++) {
+    for (uint32_t i = 0; i < LIMIT_MS && attempt.err == RB_ERR_STALE; i++) {
         lane_home_call(&from->homes[0], send_frame, &attempt);
         usleep(1000);
     }
@@ -346,7 +344,7 @@ static void hashed_passwords(void **state)
                    hash, lane_server_port(&own));
     lane_server_start(&hashed, "hashed", 1, cluster, own.user);
     (void)snprintf(cluster, sizeof(cluster),
-                   "authorization { user: route, password: secret }, routes [ "
+                   "authorization { user: route, password: secret, " LIMIT_TIMEOUT " }, routes [ "
                    "\"nats://route:secret@127.0.0.1:%u\" ]",
                    lane_server_port(&hashed));
     lane_server_start(&late, "late", 1, cluster, own.user);

@@ -11,12 +11,12 @@
 
 #include "cluster/lane_inside.h"
 #include "lane_rig.h"
+#include "limit.h"
 #include "tls_pair.h"
 
 #define SERVERS 3
 #define FRAMES 120 /* per lane from home to home */
 #define BREAKS 12
-#define WAIT_MS 60000
 #define BURST 16
 #define LONG_NUMBER 7 /* its frame is as long as allowed */
 
@@ -182,10 +182,7 @@ static const struct rb_lanes_user stranger = { .take = stranger_take,
 
 static void wait_for(_Atomic uint32_t *value, uint32_t wanted)
 {
-    for (uint32_t i = 0; i < WAIT_MS && atomic_load(value) != wanted; i++) {
-        usleep(1000);
-    }
-    assert_int_equal(atomic_load(value), wanted);
+    WAIT_UNTIL(atomic_load(value) == wanted);
 }
 
 static void join(struct lane_server *server, const char *name, uint32_t home_count,
@@ -271,7 +268,7 @@ static void break_some(struct lane_home *home, void *arg)
 static void exchange(uint32_t breaks)
 {
     uint32_t broken = 0;
-    for (uint32_t i = 0; i < WAIT_MS / 2 && count_flows(is_short) > 0; i++) {
+    for (uint32_t i = 0; i < LIMIT_MS / 2 && count_flows(is_short) > 0; i++) {
         for (uint32_t at = 0; at < SERVERS; at++) {
             for (uint32_t home = 0; home < servers[at].home_count; home++) {
                 lane_home_call(&servers[at].homes[home], push_all, NULL);
@@ -357,6 +354,7 @@ static void fill(struct lane_home *home, void *arg)
     while ((filling->err = lanes->send(lanes->ctx, to, RB_LANE_ENTRIES, &part, 1)) == RB_OK) {
         filling->sent++;
     }
+    atomic_store(&rooms, 0); /* on the shard that calls room(), so earlier calls do not count */
 }
 
 /* Too much waits for a server that does not read: refused, then room() follows. */
@@ -367,18 +365,14 @@ static void full_then_room(void **state)
     (void)state;
     atomic_store(&goal, 0);
     enum rb_err err = RB_ERR_STALE;
-    for (uint32_t i = 0; i < WAIT_MS && err != RB_OK; i++) { /* it may just have been broken */
+    for (uint32_t i = 0; i < LIMIT_MS && err != RB_OK; i++) { /* it may just have been broken */
         lane_home_call(&servers[1].homes[1], try_one, &err);
         usleep(1000);
     }
     assert_int_equal(err, RB_OK);
     atomic_store(&held, true);
     assert_true(rb_node_post(servers[0].node, 0, &task));
-    while (atomic_load(&holds) == 0) { /* it could read some frames before */
-        usleep(1000);
-    }
-    usleep(20000); /* room() for what was refused before */
-    atomic_store(&rooms, 0);
+    WAIT_UNTIL(atomic_load(&holds) > 0); /* it could read some frames before */
     lane_home_call(&servers[1].homes[1], fill, &filling);
     atomic_store(&held, false); /* also if the test fails here */
     assert_int_equal(filling.too_long, RB_ERR_LIMIT);

@@ -18,6 +18,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "limit.h"
 #include "ringbus/ringbus.h"
 
 enum { PUBLISHERS = 4, CHURNERS = 4, RECEIVERS = 4, MESSAGES = 3000, BATCH = 100 };
@@ -61,7 +62,7 @@ static bool say(int fd, const char *text, size_t len)
     return true;
 }
 
-/* One line without its end; false at the end of the stream or after 20 s of silence. */
+/* One line without its end; false at the end of the stream or when it is silent beyond the limit. */
 static bool hear_line(FILE *in, char *line, int cap)
 {
     if (fgets(line, cap, in) == NULL) {
@@ -88,7 +89,7 @@ static FILE *open_client(uint16_t port, const char *first)
     if (fd < 0) {
         return NULL;
     }
-    struct timeval limit = { .tv_sec = 20 };
+    struct timeval limit = { .tv_sec = LIMIT_S };
     (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
     FILE *in = fdopen(fd, "r");
     if (in == NULL || !say(fd, first, strlen(first)) || !await_pong(in)) {
@@ -188,9 +189,12 @@ static void *receive(void *arg)
 
 static void settled_receivers_hear_everything_in_order(void **state)
 {
-    struct rb_server_options options = { .struct_bytes = sizeof(options),
-                                         .config_text = "host: 127.0.0.1, shards: 4\n",
-                                         .port = -1 };
+    struct rb_server_options options = {
+        .struct_bytes = sizeof(options),
+        .config_text = "host: 127.0.0.1, shards: 4, write_deadline: \"60s\"\n",
+        .port = -1,
+        .start_timeout_ns = LIMIT_NS
+    };
     char error[512] = "";
     struct rb_server *server = rb_server_start(&options, error, sizeof(error));
     if (server == NULL) {

@@ -11,15 +11,16 @@
 
 #include "core/account.h"
 #include "core/service.h"
+#include "limit.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"
 #include "server/shard/snapshot.h"
 #include "server/system/events.h"
 #include "transport/pipe/pipe.h"
 
-#define WAIT_NS INT64_C(10000000000)
 #define CLIENTS 6
 #define ACCOUNTS                                                                                   \
+    "authorization { " LIMIT_TIMEOUT " }\n"                                                        \
     "accounts { A { users: [{user: a, password: a}], exports: [{stream: \"to.>\"},"                \
     " {service: \"ask\", response: Stream}] }\n"                                                   \
     " B { users: [{user: b, password: b}], imports: ["                                             \
@@ -35,7 +36,7 @@ struct fixture {
 
 static void say(struct rb_pipe *pipe, const char *text)
 {
-    assert_int_equal(rb_pipe_write(pipe, text, strlen(text), WAIT_NS, NULL), RB_OK);
+    assert_int_equal(rb_pipe_write(pipe, text, strlen(text), LIMIT_NS, NULL), RB_OK);
 }
 
 /* Everything that comes until `text` has, in `seen`. */
@@ -43,7 +44,7 @@ static void hear(struct rb_pipe *pipe, const char *text, char *seen, size_t cap)
 {
     size_t len = 0, wanted = strlen(text), got;
     while (len + 1 < cap) {
-        assert_int_equal(rb_pipe_read(pipe, seen + len, 1, WAIT_NS, &got), RB_OK);
+        assert_int_equal(rb_pipe_read(pipe, seen + len, 1, LIMIT_NS, &got), RB_OK);
         assert_int_equal(got, 1);
         len++;
         if (len >= wanted && memcmp(seen + len - wanted, text, wanted) == 0) {
@@ -67,7 +68,7 @@ static void expect(struct rb_pipe *pipe, const char *text)
 static void take(struct rb_pipe *pipe, size_t wanted, char *seen, size_t cap)
 {
     for (size_t got; wanted > 0; wanted -= got < wanted ? got : wanted) {
-        assert_int_equal(rb_pipe_read(pipe, seen, cap, WAIT_NS, &got), RB_OK);
+        assert_int_equal(rb_pipe_read(pipe, seen, cap, LIMIT_NS, &got), RB_OK);
         assert_in_range(got, 1, wanted + strlen("PING\r\n"));
     }
 }
@@ -100,7 +101,7 @@ static void settle_shards(struct fixture *f)
 {
     for (uint32_t round = 0; round < 2; round++) {
         for (uint32_t i = 0; i < f->config.shards; i++) {
-            assert_int_equal(rb_node_ask(f->node, i, nothing, NULL, NULL, WAIT_NS), RB_OK);
+            assert_int_equal(rb_node_ask(f->node, i, nothing, NULL, NULL, LIMIT_NS), RB_OK);
         }
     }
 }
@@ -158,7 +159,7 @@ static void deliver_here(void *shard, void *arg)
 
 static bool deliver(struct fixture *f, uint32_t shard, struct order order)
 {
-    assert_int_equal(rb_node_ask(f->node, shard, deliver_here, &order, NULL, WAIT_NS), RB_OK);
+    assert_int_equal(rb_node_ask(f->node, shard, deliver_here, &order, NULL, LIMIT_NS), RB_OK);
     return order.delivered;
 }
 
@@ -285,7 +286,7 @@ static int wanted_by(struct fixture *f, const char *reply)
     struct wanted wanted = { .reply = reply };
     settle_shards(f);
     for (uint32_t i = 0; i < f->config.shards; i++) {
-        assert_int_equal(rb_node_ask(f->node, i, ask_wanted, &wanted, NULL, WAIT_NS), RB_OK);
+        assert_int_equal(rb_node_ask(f->node, i, ask_wanted, &wanted, NULL, LIMIT_NS), RB_OK);
     }
     return wanted.count;
 }
@@ -341,7 +342,7 @@ static void interest_is_watched(void **state)
     struct fixture *f = *state;
     bool on = true;
     for (uint32_t i = 0; i < f->config.shards; i++) {
-        assert_int_equal(rb_node_ask(f->node, i, watch_here, &on, NULL, WAIT_NS), RB_OK);
+        assert_int_equal(rb_node_ask(f->node, i, watch_here, &on, NULL, LIMIT_NS), RB_OK);
     }
     atomic_store(&seen_count, 0);
     say(f->pipes[0], "SUB watched.it 1\r\n");
@@ -362,7 +363,7 @@ static void interest_is_watched(void **state)
     assert_int_equal(atomic_load(&seen_count), 9);
     on = false;
     for (uint32_t i = 0; i < f->config.shards; i++) {
-        assert_int_equal(rb_node_ask(f->node, i, watch_here, &on, NULL, WAIT_NS), RB_OK);
+        assert_int_equal(rb_node_ask(f->node, i, watch_here, &on, NULL, LIMIT_NS), RB_OK);
     }
     say(f->pipes[0], "UNSUB 4\r\n");
     settle(f->pipes[0]);
@@ -421,7 +422,7 @@ static uint32_t shards_that_want(struct fixture *f)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < f->config.shards; i++) {
-        assert_int_equal(rb_node_ask(f->node, i, count_wanted, &count, NULL, WAIT_NS), RB_OK);
+        assert_int_equal(rb_node_ask(f->node, i, count_wanted, &count, NULL, LIMIT_NS), RB_OK);
     }
     return count;
 }
@@ -446,7 +447,7 @@ static void watch_many_go(struct fixture *f, void (*end)(struct fixture *f, stru
     settle_shards(f);
     assert_int_equal(shards_that_want(f), 3);
     for (uint32_t i = 0; i < 3; i++) {
-        assert_int_equal(rb_node_ask(f->node, i, begin_watch, &watches[i], NULL, WAIT_NS), RB_OK);
+        assert_int_equal(rb_node_ask(f->node, i, begin_watch, &watches[i], NULL, LIMIT_NS), RB_OK);
     }
     end(f, pipe);
     while (shards_that_want(f) > 0) {
@@ -474,7 +475,8 @@ static void many_subscriptions_go_by_and_by(void **state)
 
 static void forbid(struct fixture *f, struct rb_pipe *pipe)
 {
-    static const char text[] = "accounts { A { users: [{user: a, password: a, permissions: "
+    static const char text[] = "authorization { " LIMIT_TIMEOUT " }\n"
+                               "accounts { A { users: [{user: a, password: a, permissions: "
                                "{subscribe: {deny: \"many.>\"}}}] } }";
     char error[RB_CONFIG_ERROR_MAX];
     struct rb_config config;
@@ -489,7 +491,7 @@ static void forbid(struct fixture *f, struct rb_pipe *pipe)
     rb_config_deinit(&config);
     static char seen[1 << 20];
     for (size_t got = 1; got > 0 && shards_that_want(f) > 0;) { /* it is told of each */
-        assert_int_equal(rb_pipe_read(pipe, seen, sizeof(seen), WAIT_NS, &got), RB_OK);
+        assert_int_equal(rb_pipe_read(pipe, seen, sizeof(seen), LIMIT_NS, &got), RB_OK);
     }
     rb_pipe_close(pipe);
 }
@@ -515,7 +517,7 @@ static void much_output_takes_turns(void **state)
     }
     settle_shards(f);
     for (uint32_t i = 0; i < 3; i++) {
-        assert_int_equal(rb_node_ask(f->node, i, begin_watch, &watches[i], NULL, WAIT_NS), RB_OK);
+        assert_int_equal(rb_node_ask(f->node, i, begin_watch, &watches[i], NULL, LIMIT_NS), RB_OK);
     }
     settle_shards(f);
     memset(payload, 'p', BYTES);
@@ -523,7 +525,7 @@ static void much_output_takes_turns(void **state)
     for (uint32_t i = 0; i < RECEIVERS; i++) {
         expect(pipes[i], "MSG large 1 1000000\r\n");
         for (size_t len = 0, got; len < sizeof(seen); len += got) {
-            assert_int_equal(rb_pipe_read(pipes[i], seen + len, sizeof(seen) - len, WAIT_NS, &got),
+            assert_int_equal(rb_pipe_read(pipes[i], seen + len, sizeof(seen) - len, LIMIT_NS, &got),
                              RB_OK);
             assert_true(got > 0);
         }
@@ -569,7 +571,7 @@ static void many_deliveries_take_turns(void **state)
     say(pipe, "PING\r\n");
     hear(pipe, "PONG\r\n", seen, sizeof(seen));
     for (uint32_t i = 0; i < 3; i++) {
-        assert_int_equal(rb_node_ask(f->node, i, begin_watch, &watches[i], NULL, WAIT_NS), RB_OK);
+        assert_int_equal(rb_node_ask(f->node, i, begin_watch, &watches[i], NULL, LIMIT_NS), RB_OK);
     }
     len = 0;
     for (uint32_t i = 0; i < MESSAGES; i++) {
@@ -593,7 +595,7 @@ static void fan_outs_take_turns(void **state)
     say(pipe, "PUB fan 1\r\na\r\nPING\r\n"); /* counters that are 0 are not compared */
     hear(pipe, "PONG\r\n", seen, sizeof(seen));
     for (uint32_t i = 0; i < 3; i++) {
-        assert_int_equal(rb_node_ask(f->node, i, begin_watch, &watches[i], NULL, WAIT_NS), RB_OK);
+        assert_int_equal(rb_node_ask(f->node, i, begin_watch, &watches[i], NULL, LIMIT_NS), RB_OK);
     }
     size_t len = 0;
     for (uint32_t i = 0; i < MESSAGES; i++) {
@@ -647,7 +649,7 @@ static void peers_share(void **state)
 {
     struct fixture *f = *state;
     struct far far = { 0 };
-    assert_int_equal(rb_node_ask(f->node, 0, deliver_far, &far, NULL, WAIT_NS), RB_OK);
+    assert_int_equal(rb_node_ask(f->node, 0, deliver_far, &far, NULL, LIMIT_NS), RB_OK);
     assert_int_equal(far.count, 2);
     assert_int_equal(far.peers[0], 5);
     assert_int_equal(far.queue_count[0], 0);

@@ -9,12 +9,12 @@
 #include <cmocka.h>
 
 #include "core/account.h"
+#include "limit.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"
 #include "server/shard/snapshot.h"
 #include "server/system/events.h"
 
-#define WAIT_NS INT64_C(10000000000)
 #define SHARDS 3
 #define PAYLOAD_BYTES 20000
 
@@ -69,7 +69,7 @@ static void nothing(void *shard, void *arg)
 static void settle(struct rb_node *node)
 {
     for (uint32_t i = 0; i < 2 * SHARDS; i++) {
-        assert_int_equal(rb_node_ask(node, i % SHARDS, nothing, NULL, NULL, WAIT_NS), RB_OK);
+        assert_int_equal(rb_node_ask(node, i % SHARDS, nothing, NULL, NULL, LIMIT_NS), RB_OK);
     }
 }
 
@@ -90,17 +90,17 @@ static void shards_share_a_payload(void **state)
     };
     assert_int_equal(rb_node_start(&options, &node, error), RB_OK);
     for (uint32_t i = 0; i < SHARDS; i++) {
-        assert_int_equal(rb_node_ask(node, i, listen_here, &listeners[i], NULL, WAIT_NS), RB_OK);
+        assert_int_equal(rb_node_ask(node, i, listen_here, &listeners[i], NULL, LIMIT_NS), RB_OK);
     }
     settle(node);
-    assert_int_equal(rb_node_ask(node, 1, publish_here, NULL, NULL, WAIT_NS), RB_OK);
+    assert_int_equal(rb_node_ask(node, 1, publish_here, NULL, NULL, LIMIT_NS), RB_OK);
     settle(node);
     for (uint32_t i = 0; i < SHARDS; i++) {
         assert_non_null(atomic_load(&listeners[i].payload));
         assert_ptr_equal(atomic_load(&listeners[i].payload), atomic_load(&listeners[0].payload));
     }
     for (uint32_t i = 0; i < SHARDS; i++) {
-        assert_int_equal(rb_node_ask(node, i, end_here, &listeners[i], NULL, WAIT_NS), RB_OK);
+        assert_int_equal(rb_node_ask(node, i, end_here, &listeners[i], NULL, LIMIT_NS), RB_OK);
     }
     rb_node_stop(node);
     rb_config_deinit(&config);

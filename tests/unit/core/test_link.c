@@ -16,10 +16,10 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "limit.h"
 #include "ringbus/ringbus.h"
 #include "tls_pair.h"
 
-#define WAIT_MS 5000
 #define PAUSE_NS 200000 /* between two pieces: the server has mostly taken the first */
 #define UPGRADE                                                                                    \
     "GET / HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"           \
@@ -66,11 +66,12 @@ static int remove_certs(void **state)
 static struct rb_server *start(const char *format)
 {
     char text[4096], tls[1024], error[512];
-    (void)snprintf(tls, sizeof(tls), "cert_file: '%s', key_file: '%s'",
+    (void)snprintf(tls, sizeof(tls), "cert_file: '%s', key_file: '%s', " LIMIT_TIMEOUT,
                    cert_path(certs, "server-ecdsa.pem"), cert_path(certs, "server-ecdsa-key.pem"));
     (void)snprintf(text, sizeof(text), format, tls, tls, tls);
     struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
     options.config_text = text;
+    options.start_timeout_ns = LIMIT_NS;
     options.jetstream = RB_JETSTREAM_OFF;
     struct rb_server *server = rb_server_start(&options, error, sizeof(error));
     if (server == NULL) {
@@ -128,7 +129,7 @@ static bool receive(struct client *c)
 {
     uint8_t bytes[8192];
     struct pollfd pfd = { .fd = c->fd, .events = POLLIN };
-    ssize_t got = poll(&pfd, 1, WAIT_MS) == 1 ? read(c->fd, bytes, sizeof(bytes)) : 0;
+    ssize_t got = poll(&pfd, 1, LIMIT_MS) == 1 ? read(c->fd, bytes, sizeof(bytes)) : 0;
     return got > 0 && wire_sink(&c->in, bytes, (size_t)got);
 }
 
@@ -217,9 +218,10 @@ static void visit_all_ways(uint16_t port, const struct visit *how)
 
 static void plain(void **state)
 {
-    struct rb_server *server = start("listen: '127.0.0.1:-1', proxy_protocol: true\n"
-                                     "http: '127.0.0.1:-1'\n"
-                                     "websocket { listen: '127.0.0.1:-1', no_tls: true }\n");
+    struct rb_server *server =
+        start("listen: '127.0.0.1:-1', proxy_protocol: true\n"
+              "http: '127.0.0.1:-1'\n"
+              "websocket { listen: '127.0.0.1:-1', handshake_timeout: '60s', no_tls: true }\n");
     const struct visit with_header = { .before = RB_S(PROXY),
                                        .request = RB_S(CONNECT),
                                        .answer = "PONG" };
@@ -237,7 +239,7 @@ static void tls_first(void **state)
     struct rb_server *server =
         start("listen: '127.0.0.1:-1', proxy_protocol: true, https: '127.0.0.1:-1'\n"
               "tls { %s, handshake_first: true }\n"
-              "websocket { listen: '127.0.0.1:-1', tls { %s } }\n");
+              "websocket { listen: '127.0.0.1:-1', handshake_timeout: '60s', tls { %s } }\n");
     const struct visit client = { .tls = true, .request = RB_S(CONNECT), .answer = "PONG" };
     const struct visit short_one = {
         .tls = true, .ends = true, .request = RB_S(CONNECT), .answer = "PONG"
@@ -296,9 +298,10 @@ static void visit_with(uint16_t port, struct visit visit_one, struct rb_slice re
 static void long_inputs(void **state)
 {
     static uint8_t header[16 + 65535] = "\r\n\r\n\0\r\nQUIT\n\x21\x11\xff\xff\xc0\0\2\1\xc0\0\2\2";
-    struct rb_server *server = start("listen: '127.0.0.1:-1', proxy_protocol: true\n"
-                                     "tls { %s, handshake_first: true }\n"
-                                     "websocket { listen: '127.0.0.1:-1', tls { %s } }\n");
+    struct rb_server *server =
+        start("listen: '127.0.0.1:-1', proxy_protocol: true\n"
+              "tls { %s, handshake_first: true }\n"
+              "websocket { listen: '127.0.0.1:-1', handshake_timeout: '60s', tls { %s } }\n");
     uint16_t port = rb_server_port(server), ws = port_of(rb_server_websocket_url(server));
     struct visit client = { .tls = true, .request = RB_S(CONNECT), .answer = "PONG" };
     visit_with(

@@ -12,12 +12,12 @@
 #include <cmocka.h>
 
 #include "base/steps.h"
+#include "limit.h"
 #include "server/node/node.h"
 #include "server/shard/snapshot.h"
 #include "server/system/events.h"
 #include "transport/pipe/pipe.h"
 
-#define WAIT_NS INT64_C(20000000000)
 #define SUBS 40000u
 #define IMPORTS 3000u
 #define TURN_STEPS 20000u /* fewer than subscriptions */
@@ -32,14 +32,14 @@ struct fixture {
 
 static void say(struct rb_pipe *pipe, const char *text, size_t len)
 {
-    assert_int_equal(rb_pipe_write(pipe, text, len, WAIT_NS, NULL), RB_OK);
+    assert_int_equal(rb_pipe_write(pipe, text, len, LIMIT_NS, NULL), RB_OK);
 }
 
 /* Reads one line that is not the server's PING. */
 static void hear(struct rb_pipe *pipe, char *line, size_t cap)
 {
     for (size_t len = 0, got; len + 1 < cap;) {
-        if (rb_pipe_read(pipe, line + len, 1, WAIT_NS, &got) != RB_OK || got != 1) {
+        if (rb_pipe_read(pipe, line + len, 1, LIMIT_NS, &got) != RB_OK || got != 1) {
             fail_msg("nothing comes behind \"%.*s\"", (int)len, line);
         }
         line[++len] = '\0';
@@ -76,6 +76,7 @@ static void load(struct fixture *f, struct rb_config *config, uint32_t more)
     char *text = malloc(cap);
     assert_non_null(text);
     len = (size_t)snprintf(text, cap,
+                           "authorization { " LIMIT_TIMEOUT " }\n"
                            "accounts { A { users: [{user: a, password: p}], exports: [{stream: "
                            "\"to.>\"}, {service: \"ask.>\"}] }\n"
                            "B { users: [{user: b, password: p}], imports: [{stream: {account: A, "
@@ -104,7 +105,7 @@ static void limit_steps(void *shard, void *arg)
 static void limit_all(struct fixture *f, uint64_t steps)
 {
     for (uint32_t i = 0; i < 2; i++) {
-        assert_int_equal(rb_node_ask(f->node, i, limit_steps, &steps, NULL, WAIT_NS), RB_OK);
+        assert_int_equal(rb_node_ask(f->node, i, limit_steps, &steps, NULL, LIMIT_NS), RB_OK);
     }
 }
 
@@ -116,7 +117,7 @@ static void *publish(void *arg)
         char text[128];
         last = atomic_load(&f->end);
         int len = snprintf(text, sizeof(text), "PUB to.77 8\r\n%08u\r\n", f->sent);
-        if (rb_pipe_write(f->exporter, text, (size_t)len, WAIT_NS, NULL) != RB_OK) {
+        if (rb_pipe_write(f->exporter, text, (size_t)len, LIMIT_NS, NULL) != RB_OK) {
             abort();
         }
         (void)nanosleep(&(struct timespec){ .tv_nsec = 50000 }, NULL); /* nobody reads meanwhile */

@@ -9,13 +9,13 @@
 #include <cmocka.h>
 
 #include "core/visit.h"
+#include "limit.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"
 #include "server/shard/snapshot.h"
 #include "server/system/events.h"
 #include "transport/pipe/pipe.h"
 
-#define WAIT_NS INT64_C(10000000000)
 #define CLIENTS 8
 #define SUBS 600
 
@@ -35,11 +35,11 @@ static void say(struct rb_pipe *pipe, const char *text)
 {
     char c = 0, before = 0;
     size_t got;
-    assert_int_equal(rb_pipe_write(pipe, text, strlen(text), WAIT_NS, NULL), RB_OK);
-    assert_int_equal(rb_pipe_write(pipe, "PING\r\n", 6, WAIT_NS, NULL), RB_OK);
+    assert_int_equal(rb_pipe_write(pipe, text, strlen(text), LIMIT_NS, NULL), RB_OK);
+    assert_int_equal(rb_pipe_write(pipe, "PING\r\n", 6, LIMIT_NS, NULL), RB_OK);
     while (before != 'O' || c != 'N') { /* of PONG */
         before = c;
-        assert_int_equal(rb_pipe_read(pipe, &c, 1, WAIT_NS, &got), RB_OK);
+        assert_int_equal(rb_pipe_read(pipe, &c, 1, LIMIT_NS, &got), RB_OK);
         assert_int_equal(got, 1);
     }
 }
@@ -52,7 +52,7 @@ static void join(struct fixture *f, uint32_t subs)
     say(*pipe, "CONNECT {\"verbose\":false}\r\n");
     for (uint32_t i = 0; i < subs; i++) {
         (void)snprintf(text, sizeof(text), "SUB s.%u %u\r\n", i, i);
-        assert_int_equal(rb_pipe_write(*pipe, text, strlen(text), WAIT_NS, NULL), RB_OK);
+        assert_int_equal(rb_pipe_write(*pipe, text, strlen(text), LIMIT_NS, NULL), RB_OK);
     }
     say(*pipe, "");
 }
@@ -134,7 +134,7 @@ static void count_kept(void *shard, void *arg)
 
 static void ask(struct fixture *f, rb_ask what, void *arg)
 {
-    assert_int_equal(rb_node_ask(f->node, 0, what, arg, NULL, WAIT_NS), RB_OK);
+    assert_int_equal(rb_node_ask(f->node, 0, what, arg, NULL, LIMIT_NS), RB_OK);
 }
 
 /* Each client drops the odd ones and takes new ones, a few per slice; the third leaves, others come. */
@@ -186,7 +186,7 @@ static void snapshots_are_whole(void **state)
                                            .sub_account = -1 };
     struct rb_snapshot snapshot;
     rb_snapshot_init(&snapshot, &request);
-    assert_int_equal(rb_node_ask_some(f->node, 0, rb_shard_snapshot, &snapshot, NULL, WAIT_NS),
+    assert_int_equal(rb_node_ask_some(f->node, 0, rb_shard_snapshot, &snapshot, NULL, LIMIT_NS),
                      RB_OK);
     assert_false(snapshot.incomplete);
     assert_int_equal(snapshot.conn_count, 4);

@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "limit.h"
 #include "ringbus/bounds.h"
 #include "pipe_rig.h"
 #include "transport/mux/mux.h"
@@ -28,7 +29,7 @@ static void an_idle_pipe_lets_the_base_sleep(void **state)
     clock_gettime(CLOCK_THREAD_CPUTIME_ID, &cpu_end);
     int64_t cpu_ns =
         (cpu_end.tv_sec - cpu_begin.tv_sec) * 1000 * MS + cpu_end.tv_nsec - cpu_begin.tv_nsec;
-    assert_true(cpu_ns < 50 * MS);
+    assert_timed(cpu_ns < 50 * MS);
     assert_int_equal(h.shard.wake_count, wakes);
     /* The shard sleeps, or would: the first write wakes it, the next ones find it awake. */
     for (int i = 0; i < 100; i++) {

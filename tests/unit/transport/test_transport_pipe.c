@@ -9,6 +9,7 @@
 
 #include <cmocka.h>
 
+#include "limit.h"
 #include "pipe_client.h"
 #include "pipe_rig.h"
 #include "transport/epoll/epoll.h"
@@ -132,7 +133,7 @@ static void a_read_without_bytes_times_out(void **state)
     assert_int_equal(rb_pipe_read(pipe, &byte, 1, 30 * MS, &len), RB_ERR_TIMEOUT);
     clock_gettime(CLOCK_MONOTONIC, &end);
     int64_t passed_ns = (end.tv_sec - begin.tv_sec) * 1000 * MS + end.tv_nsec - begin.tv_nsec;
-    assert_in_range(passed_ns, 29 * MS, 5000 * MS);
+    assert_in_range(passed_ns, 29 * MS, runs_timed_checks() ? 5000 * MS : LIMIT_NS);
     assert_int_equal(rb_pipe_read(pipe, &byte, 1, 0, &len), RB_ERR_TIMEOUT);
     rb_pipe_close(pipe);
     shut_hand(&h);

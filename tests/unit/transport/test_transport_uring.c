@@ -12,6 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "limit.h"
 #include "ringbus/bounds.h"
 #include "ringbus/ring.h"
 #include "transport/slot.h"
@@ -220,10 +221,10 @@ static void ring_waits_asleep_until_the_timeout(void **state)
     double begin = seconds(CLOCK_MONOTONIC), cpu_begin = seconds(CLOCK_THREAD_CPUTIME_ID);
     assert_int_equal(rb_ring_wait(ring, 100 * MS, 10), 0);
     assert_true(seconds(CLOCK_MONOTONIC) - begin >= 0.099);
-    assert_true(seconds(CLOCK_THREAD_CPUTIME_ID) - cpu_begin < 0.05);
+    assert_timed(seconds(CLOCK_THREAD_CPUTIME_ID) - cpu_begin < 0.05);
     begin = seconds(CLOCK_MONOTONIC);
     assert_int_equal(rb_ring_wait(ring, 0, 10), 0);
-    assert_true(seconds(CLOCK_MONOTONIC) - begin < 0.05);
+    assert_timed(seconds(CLOCK_MONOTONIC) - begin < 0.05);
     rb_ring_destroy(ring);
 }
 

@@ -18,11 +18,12 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "limit.h"
 #include "ringbus/ring.h"
 #include "transport/epoll/epoll.h"
 
 #define MS 1000000L
-#define ROUNDS_MAX 1000
+#define ROUNDS_MAX LIMIT_MS
 
 /* Exit codes of the children, beside enum rb_err. */
 enum { CHILD_NO_FILTER = 100, CHILD_UNCLEAR, CHILD_NOT_SERVED, CHILD_NO_WAIT };
@@ -115,7 +116,8 @@ static bool waits_for(struct rb_transport *t, int64_t timeout_ns)
     clock_gettime(CLOCK_MONOTONIC, &end);
     int64_t passed_ns =
         (end.tv_sec - begin.tv_sec) * 1000 * MS + (int64_t)(end.tv_nsec - begin.tv_nsec);
-    return count == 0 && passed_ns >= timeout_ns && passed_ns < timeout_ns + 2000 * MS;
+    return count == 0 && passed_ns >= timeout_ns &&
+           passed_ns < timeout_ns + (runs_timed_checks() ? 2000 * MS : LIMIT_NS);
 }
 
 /* `error` 0: only io_uring is refused. */

@@ -11,10 +11,12 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "limit.h"
 #include "ringbus/ringbus.h"
 #include "wire_client.h"
 
 #define BASE                                                                                       \
+    "authorization { " LIMIT_TIMEOUT " }\n"                                                        \
     "host: 127.0.0.1, port: -1, server_name: one\njetstream {max_mem: 1048576, max_file: "         \
     "33554432}\n"
 #define ACCOUNTS                                                                                   \
@@ -62,7 +64,7 @@ static void start_text(struct fixture *f, uint32_t shards, const char *text)
     options.config_text = text;
     options.shards = shards;
     options.store_dir = f->directory;
-    options.start_timeout_ns = INT64_C(60000000000);
+    options.start_timeout_ns = LIMIT_NS;
     f->server = rb_server_start(&options, error, sizeof(error));
     if (f->server == NULL) {
         fail_msg("start: %s", error);
@@ -222,7 +224,7 @@ static void the_servers_limits(void **state)
 }
 
 /* What comes to a server that did nothing for a while is stored with the time when it came, not with that of its last turn. */
-static void time_after_idleness(void **state)
+static void timed_time_after_idleness(void **state)
 {
     struct fixture *f = *state;
     start(f, 1, "uring");
@@ -249,6 +251,7 @@ static void more_than_the_disk_takes(void **state)
     struct fixture *f = *state;
     start_text(f, 2,
                "host: 127.0.0.1, port: -1\njetstream {max_file: 1GB, max_buffered_size: 16MB}\n"
+               "authorization { " LIMIT_TIMEOUT " }\n"
                "accounts { A { jetstream: enabled, users: [{user: a, password: a}] } }");
     struct wire_client *clients[CLIENTS];
     static char message[BODY + 64];
@@ -322,9 +325,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(streams_outlive_servers, setup, teardown),
         cmocka_unit_test_setup_teardown(who_may_use_it, setup, teardown),
         cmocka_unit_test_setup_teardown(the_servers_limits, setup, teardown),
-        cmocka_unit_test_setup_teardown(time_after_idleness, setup, teardown),
+        cmocka_unit_test_setup_teardown(timed_time_after_idleness, setup, teardown),
         cmocka_unit_test_setup_teardown(more_than_the_disk_takes, setup, teardown),
         cmocka_unit_test_setup_teardown(many_accounts, setup, teardown),
     };
+    SELECT_TESTS();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

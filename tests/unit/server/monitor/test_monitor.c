@@ -15,6 +15,7 @@
 #include <cmocka.h>
 
 #include "fake_view.h"
+#include "limit.h"
 #include "server/text/text.h"
 #include "tls/tls.h"
 #include "tls_pair.h"
@@ -112,7 +113,7 @@ static int dial(const char *ip, uint16_t port)
     assert_true(is4 || inet_pton(AF_INET6, ip, &addr6.sin6_addr) == 1);
     int fd = socket(is4 ? AF_INET : AF_INET6, SOCK_STREAM, 0);
     assert_true(fd >= 0);
-    struct timeval limit = { .tv_sec = 5 };
+    struct timeval limit = { .tv_sec = LIMIT_S };
     (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
     int result = is4 ? connect(fd, (struct sockaddr *)&addr4, sizeof(addr4))
                      : connect(fd, (struct sockaddr *)&addr6, sizeof(addr6));
@@ -227,16 +228,14 @@ static void counts_requests(void **state)
 static void keeps_a_history(void **state)
 {
     struct fixture *f = *state;
+    const time_t begin = time(NULL);
     start(f, "", "");
-    for (int waited_ms = 0; atomic_load(&f->fake.sample_count) < 2; waited_ms += 10) {
-        assert_true(waited_ms < 30000);
-        (void)usleep(10000);
-    }
+    WAIT_UNTIL(atomic_load(&f->fake.sample_count) >= 2);
     assert_non_null(strstr(get(f, "/dashboardz"), "\"in_msgs\": [\n      0,\n      1150"));
     for (int i = 0; i < 50; i++) {
         (void)get(f, "/varz");
     }
-    assert_in_range(atomic_load(&f->fake.sample_count), 2, 25);
+    assert_in_range(atomic_load(&f->fake.sample_count), 2, time(NULL) - begin + 3);
 }
 
 static void serves_below_a_base_path(void **state)

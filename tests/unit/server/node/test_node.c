@@ -8,12 +8,11 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "limit.h"
 #include "server/node/node.h"
 #include "server/shard/snapshot.h"
 #include "server/system/events.h"
 #include "transport/pipe/pipe.h"
-
-#define WAIT_NS INT64_C(10000000000)
 
 struct fixture {
     struct rb_config config;
@@ -24,7 +23,7 @@ struct fixture {
 
 static void say(struct rb_pipe *pipe, const char *text)
 {
-    assert_int_equal(rb_pipe_write(pipe, text, strlen(text), WAIT_NS, NULL), RB_OK);
+    assert_int_equal(rb_pipe_write(pipe, text, strlen(text), LIMIT_NS, NULL), RB_OK);
 }
 
 /* True when `text` came, false when the server ended the connection first. */
@@ -32,7 +31,7 @@ static bool hears(struct rb_pipe *pipe, const char *text)
 {
     char buf[8192];
     size_t len = 0, wanted = strlen(text), got;
-    while (len < sizeof(buf) && rb_pipe_read(pipe, buf + len, 1, WAIT_NS, &got) == RB_OK &&
+    while (len < sizeof(buf) && rb_pipe_read(pipe, buf + len, 1, LIMIT_NS, &got) == RB_OK &&
            got > 0) {
         len++;
         if (len >= wanted && memcmp(buf + len - wanted, text, wanted) == 0) {
@@ -110,7 +109,7 @@ static void ended(void **state)
     char error[RB_NODE_ERROR_MAX];
     int calls = 0;
     struct rb_pipe *pipe;
-    assert_int_equal(rb_node_ask(f->node, 1, count, &calls, NULL, WAIT_NS), RB_OK);
+    assert_int_equal(rb_node_ask(f->node, 1, count, &calls, NULL, LIMIT_NS), RB_OK);
     assert_int_equal(calls, 1);
     assert_true(rb_node_accepting(f->node));
     assert_int_equal(rb_node_kick(f->node, 1, error), RB_OK);
@@ -120,10 +119,10 @@ static void ended(void **state)
     }
     assert_int_equal(rb_node_wait(f->node, 0), RB_ERR_TIMEOUT);
     assert_true(rb_node_lame_duck(f->node)); /* nobody is there: it ends at once */
-    assert_int_equal(rb_node_wait(f->node, WAIT_NS), RB_OK);
+    assert_int_equal(rb_node_wait(f->node, LIMIT_NS), RB_OK);
     assert_true(rb_node_ended(f->node));
     assert_false(rb_node_accepting(f->node));
-    assert_int_equal(rb_node_ask(f->node, 1, count, &calls, NULL, WAIT_NS), RB_ERR_CANCELED);
+    assert_int_equal(rb_node_ask(f->node, 1, count, &calls, NULL, LIMIT_NS), RB_ERR_CANCELED);
     assert_int_equal(rb_node_connect(f->node, &pipe), RB_ERR_CANCELED);
     assert_int_equal(rb_node_reload(f->node, &f->config, error), RB_ERR_CANCELED);
     assert_false(rb_node_lame_duck(f->node));

@@ -22,7 +22,15 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "limit.h"
 #include "ringbus/ringbus.h"
+
+static struct rb_server_options patient_options(void)
+{
+    struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
+    options.start_timeout_ns = LIMIT_NS;
+    return options;
+}
 
 static struct rb_server *start_with(const struct rb_server_options *options)
 {
@@ -36,7 +44,7 @@ static struct rb_server *start_with(const struct rb_server_options *options)
 
 static struct rb_server *start(const char *text, int32_t port)
 {
-    struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
+    struct rb_server_options options = patient_options();
     options.config_text = text;
     options.port = port;
     return start_with(&options);
@@ -52,23 +60,24 @@ static int dial(uint16_t port)
     return fd;
 }
 
-/* Reads until `text` was seen, at most 5 s between bytes. */
-static void expect(int fd, const char *text)
+/* Reads until `text` was seen, within the limit for each byte. Returns what it has read. */
+static const char *expect(int fd, const char *text)
 {
-    char buf[8192];
+    static char buf[8192];
     size_t len = 0;
     while (len < sizeof(buf) - 1) {
         struct pollfd pfd = { .fd = fd, .events = POLLIN };
-        assert_int_equal(poll(&pfd, 1, 5000), 1);
+        assert_int_equal(poll(&pfd, 1, LIMIT_MS), 1);
         ssize_t got = read(fd, buf + len, 1); /* byte by byte: nothing after `text` is taken */
         assert_true(got > 0);
         len += (size_t)got;
         buf[len] = '\0';
         if (len >= strlen(text) && strcmp(buf + len - strlen(text), text) == 0) {
-            return;
+            return buf;
         }
     }
     fail_msg("\"%s\" did not come", text);
+    return "";
 }
 
 static void say(int fd, const char *text)
@@ -96,12 +105,12 @@ static void messages_cross_shards(void **state)
             expect(fds[k], expected);
         }
     }
-    say(fds[0], "PUB group 0\r\n\r\n");
-    struct pollfd pfds[4];
+    say(fds[0], "PUB group 0\r\n\r\nPUB all 3\r\nend\r\n");
+    int members = 0;
     for (int i = 0; i < 4; i++) {
-        pfds[i] = (struct pollfd){ .fd = fds[i], .events = POLLIN };
+        members += strstr(expect(fds[i], "MSG all 1 3\r\nend\r\n"), "MSG group 2 0") != NULL;
     }
-    assert_int_equal(poll(pfds, 4, 5000), 1); /* one member got it */
+    assert_int_equal(members, 1);
     for (int i = 0; i < 4; i++) {
         (void)close(fds[i]);
     }
@@ -151,9 +160,7 @@ static void pause_ms(int ms)
  * by a moment, so an earlier count of threads may be too high: for threads `least` is 0. */
 static void settles(const char *path, int least, int most)
 {
-    for (int i = 0; i < 500 && count_entries(path) > most; i++) {
-        pause_ms(10);
-    }
+    WAIT_UNTIL(count_entries(path) <= most);
     assert_in_range(count_entries(path), least, most);
 }
 
@@ -173,7 +180,7 @@ static void refused(const struct rb_server_options *options, const char *why)
 static void failure_names_its_cause(void **state)
 {
     struct rb_server *server = start("host: 127.0.0.1, shards: 1\n", -1);
-    struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
+    struct rb_server_options options = patient_options();
     options.config_text = "host: 127.0.0.1, shards: 2\n";
     options.port = rb_server_port(server);
     refused(&options, "address already in use");
@@ -199,7 +206,7 @@ static void options_of_other_versions(void **state)
     struct {
         struct rb_server_options options;
         uint64_t added;
-    } newer = { .options = RB_SERVER_OPTIONS_INIT };
+    } newer = { .options = patient_options() };
     newer.options.struct_bytes = sizeof(newer);
     newer.options.host = "127.0.0.1";
     newer.options.port = -1;
@@ -224,7 +231,7 @@ static void slow_start_is_given_up(void **state)
     assert_int_equal(mkfifo(path, 0600), 0);
     (void)snprintf(text, sizeof(text), "include \"%s\"\n", path);
     int threads = count_entries("/proc/self/task"), fds = count_entries("/proc/self/fd");
-    struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
+    struct rb_server_options options = patient_options();
     options.config_text = text;
     options.port = -1;
     options.start_timeout_ns = 200000000;
@@ -235,7 +242,7 @@ static void slow_start_is_given_up(void **state)
     (void)clock_gettime(CLOCK_MONOTONIC, &end);
     assert_null(server);
     assert_non_null(strstr(error, "in time"));
-    assert_true(end.tv_sec - begin.tv_sec < 3);
+    assert_timed(end.tv_sec - begin.tv_sec < 3);
     int fd = open(path, O_WRONLY | O_CLOEXEC); /* lets it go on: a configuration that starts */
     assert_true(fd >= 0);
     assert_int_equal(write(fd, "host: 127.0.0.1\n", 16), 16);
@@ -282,13 +289,13 @@ static bool was_seen(struct seen *seen, const char *text)
 }
 
 /* A program that is slow in its own log callback; once the start was given up no line comes. */
-static void no_callback_after_giving_up(void **state)
+static void timed_no_callback_after_giving_up(void **state)
 {
     struct seen *seen = calloc(1, sizeof(*seen));
     (void)pthread_mutex_init(&seen->lock, NULL);
     seen->sleep_ms = 300;
     int threads = count_entries("/proc/self/task");
-    struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
+    struct rb_server_options options = patient_options();
     options.host = "127.0.0.1";
     options.port = -1;
     options.start_timeout_ns = 100000000;
@@ -309,7 +316,7 @@ static void log_and_facts(void **state)
 {
     struct seen *seen = calloc(1, sizeof(*seen));
     (void)pthread_mutex_init(&seen->lock, NULL);
-    struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
+    struct rb_server_options options = patient_options();
     options.config_text = "host: 127.0.0.1, debug: true, log_file: \"/nowhere/log\"\n"
                           "ping_interval: 100\n"
                           "websocket { listen: \"127.0.0.1:-1\", no_tls: true }\n";
@@ -357,7 +364,7 @@ static void unix_socket(void **state)
     struct sockaddr_un addr = { .sun_family = AF_UNIX };
     assert_non_null(mkdtemp(dir));
     (void)snprintf(addr.sun_path, sizeof(addr.sun_path), "%s/nats", dir);
-    struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
+    struct rb_server_options options = patient_options();
     options.host = "127.0.0.1";
     options.port = -1;
     options.unix_socket = addr.sun_path;
@@ -488,10 +495,12 @@ static void lame_duck(void **state)
     assert_false(rb_server_lame_duck(server));
     for (int i = 0; i < COUNT; i++) {
         expect(fds[i], "\"ldm\":true");
-        say(fds[i], "PING\r\n");
-        expect(fds[i], "PONG\r\n");
+        if (runs_timed_checks()) { /* within the grace period */
+            say(fds[i], "PING\r\n");
+            expect(fds[i], "PONG\r\n");
+        }
     }
-    assert_true(rb_server_wait(server, INT64_C(20000000000)));
+    assert_true(rb_server_wait(server, LIMIT_NS));
     for (int i = 0; i < COUNT; i++) {
         char byte;
         while (read(fds[i], &byte, 1) > 0) { /* a PING, perhaps */
@@ -508,13 +517,14 @@ static void lame_duck(void **state)
 /* Stop does not wait for the end of lame duck mode. */
 static void stop_in_lame_duck(void **state)
 {
-    struct rb_server *server = start("host: 127.0.0.1\n", -1);
+    struct rb_server *server = start(
+        "host: 127.0.0.1, lame_duck_duration: \"20m\", lame_duck_grace_period: \"10m\"\n", -1);
     int fd = dial(rb_server_port(server));
     expect(fd, " \r\n");
     assert_true(rb_server_lame_duck(server));
     time_t begin = time(NULL);
     rb_server_stop(server);
-    assert_true(time(NULL) - begin < 5);
+    assert_true(time(NULL) - begin < (runs_timed_checks() ? 5 : LIMIT_S));
     (void)close(fd);
 }
 
@@ -534,7 +544,7 @@ static void switches_are_pure(void **state)
 static void jetstream_is_on(void **state)
 {
     (void)state;
-    struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
+    struct rb_server_options options = patient_options();
     char path[512], error[512];
     options.port = -1;
     options.shards = 2;
@@ -576,7 +586,7 @@ static void late_start_leaves_nothing(void **state)
 {
     char directory[] = "/tmp/ringbus-test-XXXXXX", command[64], error[512];
     assert_non_null(mkdtemp(directory));
-    struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
+    struct rb_server_options options = patient_options();
     options.host = "127.0.0.1";
     options.port = -1;
     options.monitor_port = -1;
@@ -600,7 +610,7 @@ static void late_start_leaves_nothing(void **state)
         options.start_timeout_ns = -1;
         rb_server_stop(start_with(&options));
     }
-    assert_true(late > 0);
+    assert_timed(late > 0); /* a starved caller finds the server ready */
     settles("/proc/self/task", 0, threads);
     (void)snprintf(command, sizeof(command), "rm -rf %s", directory);
     assert_int_equal(system(command), 0);
@@ -614,7 +624,7 @@ int main(void)
         cmocka_unit_test(failure_names_its_cause),
         cmocka_unit_test(options_of_other_versions),
         cmocka_unit_test(slow_start_is_given_up),
-        cmocka_unit_test(no_callback_after_giving_up),
+        cmocka_unit_test(timed_no_callback_after_giving_up),
         cmocka_unit_test(log_and_facts),
         cmocka_unit_test(unix_socket),
         cmocka_unit_test(many_servers),
@@ -626,5 +636,6 @@ int main(void)
         cmocka_unit_test(jetstream_is_on),
         cmocka_unit_test(late_start_leaves_nothing),
     };
+    SELECT_TESTS();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

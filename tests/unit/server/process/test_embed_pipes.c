@@ -13,9 +13,10 @@
 #include <time.h>
 #include <cmocka.h>
 
+#include "limit.h"
 #include "ringbus/ringbus.h"
 
-#define WAIT_NS INT64_C(20000000000)
+#define PATIENT "authorization { " LIMIT_TIMEOUT " }\n"
 
 static struct rb_server *start(const char *text, rb_auth_decide decide, void *ctx)
 {
@@ -26,6 +27,7 @@ static struct rb_server *start(const char *text, rb_auth_decide decide, void *ct
     options.port = -1;
     options.shards = 2;
     options.in_process = true;
+    options.start_timeout_ns = LIMIT_NS;
     options.decide = decide;
     options.decide_ctx = ctx;
     struct rb_server *server = rb_server_start(&options, error, sizeof(error));
@@ -45,7 +47,7 @@ static struct rb_connection *join(struct rb_server *server)
 static void say(struct rb_connection *connection, const char *text)
 {
     size_t written;
-    assert_int_equal(rb_connection_write(connection, text, strlen(text), WAIT_NS, &written),
+    assert_int_equal(rb_connection_write(connection, text, strlen(text), LIMIT_NS, &written),
                      RB_IO_OK);
     assert_int_equal(written, strlen(text));
 }
@@ -57,7 +59,7 @@ static enum rb_io await(struct rb_connection *connection, const char *text)
     size_t len = 0, wanted = strlen(text);
     while (len < sizeof(buf)) {
         size_t got;
-        enum rb_io io = rb_connection_read(connection, buf + len, 1, WAIT_NS, &got);
+        enum rb_io io = rb_connection_read(connection, buf + len, 1, LIMIT_NS, &got);
         if (io != RB_IO_OK || got == 0) {
             return io == RB_IO_OK ? RB_IO_CLOSED : io;
         }
@@ -97,7 +99,7 @@ static void they_are_clients(void **state)
     say(connections[3], "PUB all 5\r\nhello\r\n");
     for (int i = 0; i < 4; i++) {
         struct pollfd fd = { .fd = rb_connection_fd(connections[i]), .events = POLLIN };
-        assert_int_equal(poll(&fd, 1, 20000), 1);
+        assert_int_equal(poll(&fd, 1, LIMIT_MS), 1);
         expect(connections[i], "MSG all 1 5\r\nhello\r\n");
     }
     struct rb_server_metrics metrics;
@@ -111,6 +113,7 @@ static void they_are_clients(void **state)
     struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
     options.host = "127.0.0.1";
     options.port = -1;
+    options.start_timeout_ns = LIMIT_NS;
     server = rb_server_start(&options, NULL, 0);
     assert_non_null(server);
     assert_int_equal(rb_server_connect(server, &connections[0]), RB_IO_OFF);
@@ -121,7 +124,7 @@ static void they_are_clients(void **state)
 static void they_have_a_type(void **state)
 {
     struct rb_server *server =
-        start("authorization { users [\n"
+        start("authorization { " LIMIT_TIMEOUT ", users [\n"
               "  { user: in, password: p, allowed_connection_types: [IN_PROCESS] }\n"
               "  { user: out, password: p, allowed_connection_types: [STANDARD] }\n] }\n",
               NULL, NULL);
@@ -144,7 +147,7 @@ static void *publish(void *arg)
     for (int i = 0; i < LOAD; i++) {
         int head = snprintf(text, sizeof(text), "PUB load %d\r\n", PAYLOAD);
         (void)snprintf(text + head, sizeof(text) - (size_t)head, "%0*d\r\n", PAYLOAD, i);
-        if (rb_connection_write(connection, text, (size_t)head + PAYLOAD + 2, WAIT_NS, NULL) !=
+        if (rb_connection_write(connection, text, (size_t)head + PAYLOAD + 2, LIMIT_NS, NULL) !=
             RB_IO_OK) {
             return arg;
         }
@@ -168,7 +171,7 @@ static void load(void **state)
     size_t len = 0;
     while (len < one * LOAD) {
         size_t count;
-        assert_int_equal(rb_connection_read(to, got + len, one * LOAD - len, WAIT_NS, &count),
+        assert_int_equal(rb_connection_read(to, got + len, one * LOAD - len, LIMIT_NS, &count),
                          RB_IO_OK);
         assert_int_not_equal(count, 0);
         len += count;
@@ -188,7 +191,7 @@ static void load(void **state)
 static void *publish_for_ever(void *arg)
 {
     struct rb_connection *connection = arg;
-    while (rb_connection_write(connection, "PUB busy 4\r\nbusy\r\n", 18, WAIT_NS, NULL) ==
+    while (rb_connection_write(connection, "PUB busy 4\r\nbusy\r\n", 18, LIMIT_NS, NULL) ==
            RB_IO_OK) {
     }
     return NULL;
@@ -198,9 +201,16 @@ static void *read_for_ever(void *arg)
 {
     char buf[4096];
     size_t count = 1;
-    while (rb_connection_read(arg, buf, sizeof(buf), WAIT_NS, &count) == RB_IO_OK && count > 0) {
+    while (rb_connection_read(arg, buf, sizeof(buf), LIMIT_NS, &count) == RB_IO_OK && count > 0) {
     }
     return NULL;
+}
+
+static uint64_t delivered(struct rb_server *server)
+{
+    struct rb_server_metrics metrics;
+    rb_server_metrics(server, &metrics, sizeof(metrics));
+    return metrics.out_messages;
 }
 
 /* The server ends under busy connections: calls come back, the connections stay valid until they are closed. */
@@ -215,12 +225,11 @@ static void stop_while_busy(void **state)
         pthread_t writer, reader;
         assert_int_equal(pthread_create(&writer, NULL, publish_for_ever, from), 0);
         assert_int_equal(pthread_create(&reader, NULL, read_for_ever, to), 0);
-        const struct timespec pause = { .tv_nsec = 20000000 };
-        (void)nanosleep(&pause, NULL);
+        WAIT_UNTIL(delivered(server) > 1000);
         rb_server_stop(server);
         assert_int_equal(pthread_join(writer, NULL), 0);
         assert_int_equal(pthread_join(reader, NULL), 0);
-        assert_int_not_equal(rb_connection_write(from, "PING\r\n", 6, WAIT_NS, NULL), RB_IO_OK);
+        assert_int_not_equal(rb_connection_write(from, "PING\r\n", 6, LIMIT_NS, NULL), RB_IO_OK);
         rb_connection_shutdown(to);
         rb_connection_close(from);
         rb_connection_close(to);
@@ -231,20 +240,8 @@ static void stop_while_busy(void **state)
 
 struct judge {
     _Atomic int calls, late, answered;
-    pthread_t thread;
-    struct rb_auth_ticket *kept;
+    struct rb_auth_ticket *_Atomic kept;
 };
-
-static void *answer_later(void *arg)
-{
-    struct judge *judge = arg;
-    const struct timespec pause = { .tv_nsec = 50000000 };
-    (void)nanosleep(&pause, NULL);
-    struct rb_auth_grant grant = { .user = "late" };
-    (void)rb_auth_ticket_accept(judge->kept, &grant);
-    rb_auth_ticket_drop(judge->kept);
-    return NULL;
-}
 
 /* What is done is the user's name. */
 static void decide(void *ctx, const struct rb_auth_offer *offer, struct rb_auth_ticket *ticket)
@@ -258,11 +255,7 @@ static void decide(void *ctx, const struct rb_auth_offer *offer, struct rb_auth_
         enum rb_auth_result second = rb_auth_ticket_refuse(ticket, "changed my mind");
         atomic_fetch_add(&judge->answered, first == RB_AUTH_ANSWERED);
         atomic_fetch_add(&judge->late, second == RB_AUTH_LATE);
-    } else if (strcmp(offer->user, "later") == 0) {
-        rb_auth_ticket_keep(ticket);
-        judge->kept = ticket;
-        (void)pthread_create(&judge->thread, NULL, answer_later, judge);
-    } else if (strcmp(offer->user, "never") == 0) {
+    } else if (strcmp(offer->user, "later") == 0 || strcmp(offer->user, "never") == 0) {
         rb_auth_ticket_keep(ticket);
         judge->kept = ticket;
     } else if (strcmp(offer->user, "account") == 0) {
@@ -288,38 +281,48 @@ static struct rb_connection *login(struct rb_server *server, const char *user)
 static void callbacks(void **state)
 {
     struct judge judge = { 0 };
-    struct rb_server *server = start("authorization { timeout: 1 }\n", decide, &judge);
+    struct rb_server *server = start(PATIENT, decide, &judge);
     struct rb_connection *twice = login(server, "twice"), *later = login(server, "later");
     expect(twice, "PONG\r\n");
+    WAIT_UNTIL(judge.kept != NULL);
+    assert_int_equal(rb_auth_ticket_accept(judge.kept, &(struct rb_auth_grant){ .user = "late" }),
+                     RB_AUTH_ANSWERED);
+    rb_auth_ticket_drop(judge.kept);
     expect(later, "PONG\r\n");
-    assert_int_equal(pthread_join(judge.thread, NULL), 0);
-    assert_int_equal(judge.late, 1);
+    WAIT_UNTIL(judge.late == 1);
     assert_int_equal(judge.answered, 1);
     struct rb_connection *silent = login(server, "silent"), *account = login(server, "account");
     expect(silent, "-ERR 'Authorization Violation'\r\n");
     expect(account, "-ERR 'Authorization Violation'\r\n");
     assert_int_equal(judge.answered, 2);
-    struct rb_connection *never = login(server, "never"); /* costs its time, then it is refused */
-    expect(never, "-ERR 'Authentication Timeout'\r\n");
-    rb_auth_ticket_drop(judge.kept);
-    struct rb_connection *all[] = { twice, later, silent, account, never };
-    for (int i = 0; i < 5; i++) {
+    struct rb_connection *all[] = { twice, later, silent, account };
+    for (int i = 0; i < 4; i++) {
         rb_connection_close(all[i]);
     }
     rb_server_stop(server);
-    assert_int_equal(judge.calls, 5);
+    assert_int_equal(judge.calls, 4);
+}
+
+/* A callback that never answers costs the login its time. Timed: CONNECT has to come within it. */
+static void timed_no_answer(void **state)
+{
+    struct judge judge = { 0 };
+    struct rb_server *server = start("authorization { timeout: 1 }\n", decide, &judge);
+    struct rb_connection *never = login(server, "never");
+    expect(never, "-ERR 'Authentication Timeout'\r\n");
+    assert_int_equal(judge.calls, 1);
+    rb_auth_ticket_drop(judge.kept);
+    rb_connection_close(never);
+    rb_server_stop(server);
 }
 
 /* A ticket that outlives its server: the answer is late, the memory valid. */
 static void answer_after_the_end(void **state)
 {
     struct judge judge = { 0 };
-    struct rb_server *server = start(NULL, decide, &judge);
+    struct rb_server *server = start(PATIENT, decide, &judge);
     struct rb_connection *never = login(server, "never");
-    while (atomic_load(&judge.calls) == 0) {
-        const struct timespec pause = { .tv_nsec = 1000000 };
-        (void)nanosleep(&pause, NULL);
-    }
+    WAIT_UNTIL(judge.kept != NULL);
     rb_server_stop(server);
     struct rb_auth_grant grant = { .user = "x" };
     assert_int_equal(rb_auth_ticket_accept(judge.kept, &grant), RB_AUTH_LATE);
@@ -341,7 +344,7 @@ static void lame_duck(void **state)
     expect(connection, "\"ldm\":true");
     assert_int_equal(rb_server_connect(server, &second), RB_IO_OFF);
     assert_int_equal(await(connection, "never"), RB_IO_CLOSED);
-    assert_true(rb_server_wait(server, WAIT_NS));
+    assert_true(rb_server_wait(server, LIMIT_NS));
     rb_connection_close(connection);
     rb_server_stop(server);
 }
@@ -354,8 +357,10 @@ int main(void)
         cmocka_unit_test(load),
         cmocka_unit_test(stop_while_busy),
         cmocka_unit_test(callbacks),
+        cmocka_unit_test(timed_no_answer),
         cmocka_unit_test(answer_after_the_end),
         cmocka_unit_test(lame_duck),
     };
+    SELECT_TESTS();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,6 +2,7 @@
 #include <arpa/inet.h>
 #include <dirent.h>
 #include <netinet/in.h>
+#include <poll.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <signal.h>
@@ -19,6 +20,7 @@
 
 #include <cmocka.h>
 
+#include "limit.h"
 #include "server/process/logout.h"
 #include "server/process/syslog.h"
 
@@ -396,9 +398,10 @@ static void syslog_over_tcp(void **state)
     assert_non_null(strstr(line, " tag["));
     assert_non_null(strstr(line, "]: hello\n"));
     close(peer);
-    for (int i = 0; i < 300; i++) { /* the next second's line connects again */
+    struct pollfd dialled = { .fd = listener, .events = POLLIN };
+    for (int waited_ms = 0; poll(&dialled, 1, 10) != 1; waited_ms += 10) {
+        assert_true(waited_ms < LIMIT_MS); /* the next second's line connects again */
         rb_syslog_write(syslog, RB_LOG_INF, RB_S("again"));
-        usleep(10000);
     }
     peer = accept(listener, NULL, NULL);
     assert_true(peer >= 0);

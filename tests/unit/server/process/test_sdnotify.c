@@ -14,6 +14,8 @@
 
 #include <cmocka.h>
 
+#include "limit.h"
+
 #define NONE rb_slice_of(NULL, 0)
 
 /* The manager's end: a socket at a path in a directory of its own. */
@@ -195,7 +197,8 @@ static void a_busy_manager(void **state)
     assert_int_equal(rb_sdnotify_watchdog(f->path), RB_ERR_TIMEOUT);
     (void)clock_gettime(CLOCK_MONOTONIC, &after);
     int64_t ms = (after.tv_sec - before.tv_sec) * 1000 + (after.tv_nsec - before.tv_nsec) / 1000000;
-    assert_in_range(ms, RB_SDNOTIFY_WAIT_MS - 100, RB_SDNOTIFY_WAIT_MS + 4000);
+    assert_in_range(ms, RB_SDNOTIFY_WAIT_MS - 100, LIMIT_MS);
+    assert_timed(ms <= RB_SDNOTIFY_WAIT_MS + 4000);
     (void)close(sender);
 }
 

@@ -17,6 +17,7 @@
 #include <cmocka.h>
 
 #include "base/list.h"
+#include "limit.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"
 #include "server/system/events.h"
@@ -104,20 +105,17 @@ static void signs_stop_with_one_shard(void **state)
     static struct block block;
     assert_int_equal(rb_watchdog_start(f->node, f->path, INTERVAL_USEC, &f->log, &watchdog), RB_OK);
     for (uint32_t i = 0; i < 5; i++) {
-        assert_true(hears(f, 20000000)); /* far less, unless the machine is busy */
+        assert_true(hears(f, LIMIT_MS * 1000L));
     }
     block = (struct block){ .task = { .run = hang } };
     assert_true(rb_node_post(f->node, 1, &block.task));
-    while (!atomic_load(&block.entered)) {
-        (void)nanosleep(&(struct timespec){ .tv_nsec = 1000000 }, NULL);
-    }
-    /* At most one more, for answers that were given before. */
-    uint32_t late = 0;
-    while (hears(f, 3 * INTERVAL_USEC)) {
-        assert_in_range(++late, 1, 2);
+    WAIT_UNTIL(atomic_load(&block.entered));
+    /* At most one more, for answers that were given before. Only time can show the silence. */
+    for (uint32_t late = 1; hears(f, runs_timed_checks() ? 3 * INTERVAL_USEC : 1); late++) {
+        assert_timed(late <= 2);
     }
     atomic_store(&block.go_on, true);
-    assert_true(hears(f, 20000000));
+    assert_true(hears(f, LIMIT_MS * 1000L));
     rb_watchdog_stop(watchdog);
     rb_node_stop(f->node);
     rb_watchdog_free(watchdog);

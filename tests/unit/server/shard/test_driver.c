@@ -12,12 +12,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "limit.h"
 #include "refuse_uring.h"
 #include "ringbus/ringbus.h"
 #include "server/config/config.h"
 #include "server/shard/driver.h"
-
-#define WAIT_NS INT64_C(20000000000)
 
 /* Exit codes of the child. */
 enum { CHILD_GOOD, CHILD_NO_FILTER, CHILD_NO_SERVER, CHILD_WRONG_DRIVER, CHILD_SILENT, CHILD_DEAF };
@@ -29,31 +28,38 @@ static void count_warnings(void *ctx, int level, const char *line)
         level == RB_LINE_WRN && strstr(line, "epoll") != NULL && strstr(line, "io_uring") != NULL;
 }
 
+static bool hears(struct rb_connection *connection, const char *text)
+{
+    char buf[4096] = "";
+    for (size_t len = 0, count; strstr(buf, text) == NULL; len += count) {
+        if (len == sizeof(buf) - 1 ||
+            rb_connection_read(connection, buf + len, sizeof(buf) - 1 - len, LIMIT_NS, &count) !=
+                RB_IO_OK ||
+            count == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static bool talks(struct rb_server *server)
 {
     struct rb_connection *connections[2];
-    char buf[4096] = "";
-    size_t len = 0, count;
     for (int i = 0; i < 2; i++) { /* one on each shard */
         if (rb_server_connect(server, &connections[i]) != RB_IO_OK) {
             return false;
         }
     }
     const char *subscribe = "CONNECT {\"verbose\":false}\r\nSUB a 1\r\nPING\r\n";
-    (void)rb_connection_write(connections[0], subscribe, strlen(subscribe), WAIT_NS, NULL);
-    while (len < sizeof(buf) - 1 && strstr(buf, "PONG\r\n") == NULL) {
-        if (rb_connection_read(connections[0], buf + len, sizeof(buf) - 1 - len, WAIT_NS, &count) !=
-            RB_IO_OK) {
-            return false;
-        }
-        len += count;
-        buf[len] = '\0';
+    (void)rb_connection_write(connections[0], subscribe, strlen(subscribe), LIMIT_NS, NULL);
+    if (!hears(connections[0], "PONG\r\n")) {
+        return false;
     }
-    (void)rb_connection_write(connections[1], "PUB a 2\r\nhi\r\n", 13, WAIT_NS, NULL);
-    bool heard = rb_connection_read(connections[0], buf, 17, WAIT_NS, &count) == RB_IO_OK;
+    (void)rb_connection_write(connections[1], "PUB a 2\r\nhi\r\n", 13, LIMIT_NS, NULL);
+    bool heard = hears(connections[0], "MSG a 1 2\r\nhi\r\n");
     rb_connection_close(connections[0]);
     rb_connection_close(connections[1]);
-    return heard && memcmp(buf, "MSG a 1 2", 9) == 0;
+    return heard;
 }
 
 static int serve(const char *text, const char *transport, int warnings)
@@ -61,6 +67,7 @@ static int serve(const char *text, const char *transport, int warnings)
     int seen = 0;
     struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
     options.config_text = text;
+    options.start_timeout_ns = LIMIT_NS;
     options.host = "127.0.0.1";
     options.port = -1;
     options.shards = 2;

@@ -8,18 +8,22 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "limit.h"
 #include "ringbus/ringbus.h"
 #include "wire_client.h"
 
 #define USERS                                                                                      \
     "accounts { $SYS { users: [{user: admin, password: pw}] }\n"                                   \
     " A { users: [{user: a, password: a}] }\n B { users: [{user: b, password: b}] } }\n"
-#define BASE "host: 127.0.0.1, port: -1, shards: 3, server_name: one, server_tags: [\"east\"]\n"
+#define BASE                                                                                       \
+    "authorization { " LIMIT_TIMEOUT " }\n"                                                        \
+    "host: 127.0.0.1, port: -1, shards: 3, server_name: one, server_tags: [\"east\"]\n"
 
 static struct rb_server *start(const char *text)
 {
     struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
     options.config_text = text;
+    options.start_timeout_ns = LIMIT_NS;
     char error[512] = "";
     struct rb_server *server = rb_server_start(&options, error, sizeof(error));
     if (server == NULL) {
