@@ -3,7 +3,7 @@
 
   manifests.py --server PATH
 
-What checks schemas comes from PyPI; without it only the configurations are tried, and the rest is skipped visibly.
+The programs that check schemas are in tests/requirements-system.txt.
 """
 
 import os
@@ -13,9 +13,7 @@ import sys
 import tempfile
 
 DEPLOY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "docs", "deploy")
-PACKAGES = ("check-jsonschema==0.33.0", "kubernetes-validate==1.34.1")
 VARIABLES = {"NAME": "n1", "PASSWORD": "secret", **{"ROUTE_%d" % i: "nats://route:secret@ringbus-%d.ringbus-cluster:6222" % i for i in range(3)}}
-SKIPPED = 77
 
 
 def block(name, key):
@@ -30,20 +28,12 @@ def check_config(binary, text, directory):
     path = os.path.join(directory, "ringbus.conf")
     with open(path, "w", encoding="utf-8") as file:
         file.write(text.replace("/var/lib/ringbus", directory))
-    done = subprocess.run([binary, "-t", "-c", path], env={**os.environ, **VARIABLES}, capture_output=True, timeout=20, check=False)
+    done = subprocess.run([binary, "-t", "-c", path], env={**os.environ, **VARIABLES}, capture_output=True, timeout=120, check=False)
     assert done.returncode == 0, (done.stdout + done.stderr).decode()
 
 
-def install(directory):
-    """The folder with the programs; None when they cannot be had."""
-    for command in ([sys.executable, "-m", "venv", directory], [directory + "/bin/pip", "install", "-q", "--retries", "1", *PACKAGES]):
-        if subprocess.run(command, capture_output=True, timeout=240, check=False).returncode != 0:
-            return None
-    return directory + "/bin/"
-
-
 def check_schema(*command):
-    done = subprocess.run(command, capture_output=True, timeout=60, check=False)
+    done = subprocess.run(command, capture_output=True, timeout=120, check=False)
     assert done.returncode == 0, (done.stdout + done.stderr).decode()
 
 
@@ -52,12 +42,8 @@ def main():
     with tempfile.TemporaryDirectory() as directory:
         check_config(binary, block("kubernetes.yaml", "ringbus.conf"), directory)
         check_config(binary, block("compose.yaml", "content").replace("$$", "$"), directory)
-        programs = install(os.path.join(directory, "venv"))
-        if programs is None:
-            print("deploy manifests: the configurations are fine; SKIPPED: schemas, whose programs cannot be installed")
-            return SKIPPED
-        check_schema(programs + "check-jsonschema", "--builtin-schema", "vendor.compose-spec", os.path.join(DEPLOY, "compose.yaml"))
-        check_schema(programs + "kubernetes-validate", "--strict", "-k", "1.34", os.path.join(DEPLOY, "kubernetes.yaml"))
+    check_schema("check-jsonschema", "--builtin-schema", "vendor.compose-spec", os.path.join(DEPLOY, "compose.yaml"))
+    check_schema("kubernetes-validate", "--strict", "-k", "1.34", os.path.join(DEPLOY, "kubernetes.yaml"))
     print("deploy manifests: passed")
     return 0
 

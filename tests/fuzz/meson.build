@@ -1,50 +1,49 @@
-# libFuzzer targets. Each takes its corpus/<name> directory; "-runs=0" only replays what is there.
-if get_option('fuzz')
-  if cc.get_id() != 'clang'
-    error('the fuzz targets need Clang: CC=clang meson setup -Dfuzz=true')
-  endif
-  fuzz_targets = {
-    'parse': lib_proto,
-    'route': lib_proto,
-    'lane': lib_cluster,
-    'connect': lib_proto,
-    'header': lib_proto,
-    'proxy': lib_proto,
-    'subject': lib_proto,
-    'transform': lib_proto,
-    'perms': lib_core,
-    'http': lib_proto,
-    'ws': lib_proto,
-    'trace_header': lib_proto,
-    'nkey': lib_auth,
-    'conf': lib_server,
-    'monitor': lib_server,
-    'gojson': [lib_proto, dep_jansson],
-    's2': lib_proto,
-    'archive': lib_js,
-    'js_doc': lib_js,
-    'js_api': lib_js_rig_real,
-    'peers': voters_world,
-    'wal': lib_storage,
-    'segment': lib_storage,
-    'checkpoint': lib_storage,
-  }
-  fuzz_support = {
-    'wal': files('../support/log_rig.c'),
-    'segment': files('../support/store_rig.c'),
-    'checkpoint': files('../support/store_rig.c'),
-    'monitor': files('../support/fake_view.c'),
-  }
-  fuzzers = []
-  foreach name, lib : fuzz_targets
-    exe = executable('fuzz_' + name, 'fuzz_' + name + '.c', fuzz_support.get(name, []),
-      include_directories: [inc_public, include_directories('../support')],
-      dependencies: lib,
-      c_args: '-fsanitize=fuzzer',
-      link_args: '-fsanitize=fuzzer')
-    test('fuzz_' + name, exe, suite: 'fuzz', timeout: 60,
-      args: ['-runs=0', meson.current_source_dir() / 'corpus' / name])
-    fuzzers += exe
-  endforeach
-  alias_target('fuzzers', fuzzers)
+# Fuzz targets, each with a folder in corpus/. With -Dfuzz libFuzzer drives them; else replay.c runs what the folder has.
+if get_option('fuzz') and cc.get_id() != 'clang'
+  error('libFuzzer needs Clang: CC=clang meson setup -Dfuzz=true')
 endif
+fuzz_targets = {
+  'parse': lib_proto,
+  'route': lib_proto,
+  'lane': lib_cluster,
+  'connect': lib_proto,
+  'header': lib_proto,
+  'proxy': lib_proto,
+  'subject': lib_proto,
+  'transform': lib_proto,
+  'perms': lib_core,
+  'http': lib_proto,
+  'ws': lib_proto,
+  'trace_header': lib_proto,
+  'nkey': lib_auth,
+  'conf': lib_server,
+  'monitor': lib_server,
+  'gojson': [lib_proto, dep_jansson],
+  's2': lib_proto,
+  'archive': lib_js,
+  'js_doc': lib_js,
+  'js_api': lib_js_rig_real,
+  'peers': voters_world,
+  'wal': lib_storage,
+  'segment': lib_storage,
+  'checkpoint': lib_storage,
+}
+fuzz_support = {
+  'wal': files('../support/log_rig.c'),
+  'segment': files('../support/store_rig.c'),
+  'checkpoint': files('../support/store_rig.c'),
+  'monitor': files('../support/fake_view.c'),
+}
+if get_option('fuzz')
+  fuzz_driver = declare_dependency(compile_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
+else
+  fuzz_driver = declare_dependency(link_whole: static_library('replay', 'replay.c', include_directories: inc_public),
+    dependencies: lib_base)
+endif
+fuzzers = []
+foreach name, lib : fuzz_targets
+  fuzzers += executable('fuzz_' + name, 'fuzz_' + name + '.c', fuzz_support.get(name, []),
+    include_directories: [inc_public, include_directories('../support')], dependencies: [lib, fuzz_driver],
+    build_by_default: get_option('sanitizers') == 'address')
+endforeach
+alias_target('fuzzers', fuzzers)

@@ -4,8 +4,6 @@ ringbus_sim = executable('ringbus_sim',
   'acct_model.c', 'acct_policy.c', 'acct_client.c', 'acct_hear.c', 'acct_answer.c', 'acct_check.c', 'acct_plan.c', 'acct_run.c',
   dependencies: [lib_server, lib_transport, lib_core, lib_base])
 
-test('sim_seeds', ringbus_sim, args: ['--file', files('seeds.txt')], suite: 'sim', timeout: 300)
-test('sim_sweep', ringbus_sim, args: ['--seconds', '10'], suite: 'sim', timeout: 120)
 subdir('wal')
 subdir('store')
 subdir('js')

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""tidy.py BUILD_DIR: clang-tidy on every C file that meson builds there; exit code 1 when one has a finding.
+"""tidy.py BUILD_DIR [CHECKS]: clang-tidy on every C file that meson builds there; exit code 1 when one has a finding.
 
-.clang-tidy says what it looks for. A file without findings is remembered by its preprocessed text, its compiler options, the
-checks and the version of clang-tidy, and is not looked at until one of them changes.
+.clang-tidy says what it looks for, and CHECKS is added to its list. A file without findings is remembered by its preprocessed text,
+its compiler options, the checks and the version of clang-tidy, and is not looked at until one of them changes.
 """
 import concurrent.futures
 import hashlib
@@ -39,13 +39,13 @@ def fingerprint(build, command, common):
     return hashlib.sha256(whole.replace(os.fsencode(ROOT), b"")).hexdigest()
 
 
-def look(build, path, command, common):
+def look(build, path, command, common, checks):
     """The findings in one file, or nothing."""
     mark = CLEAN / fingerprint(build, command, common)
     if mark.exists():
         mark.touch()
         return ""
-    done = subprocess.run(["clang-tidy", "-p", str(build), "--quiet", str(path)], stdout=subprocess.PIPE,
+    done = subprocess.run(["clang-tidy", "-p", str(build), "--quiet", "--checks=" + checks, str(path)], stdout=subprocess.PIPE,
                           stderr=subprocess.PIPE, text=True, errors="replace", check=False)
     if done.returncode == 0:
         mark.touch()
@@ -54,15 +54,16 @@ def look(build, path, command, common):
 
 
 def main():
-    if len(sys.argv) != 2:
+    if len(sys.argv) not in (2, 3):
         sys.exit(__doc__)
     build = pathlib.Path(sys.argv[1]).resolve()
     version = subprocess.run(["clang-tidy", "--version"], stdout=subprocess.PIPE, check=True).stdout
-    common = version + b"".join((ROOT / name).read_bytes() for name in CHECKS)
+    checks = "".join(sys.argv[2:])
+    common = version + checks.encode() + b"".join((ROOT / name).read_bytes() for name in CHECKS)
     CLEAN.mkdir(parents=True, exist_ok=True)
     found = 0
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-        for text in pool.map(lambda item: look(build, item[0], item[1], common), sources(build).items()):
+        for text in pool.map(lambda item: look(build, item[0], item[1], common, checks), sources(build).items()):
             if text:
                 print(text, flush=True)
                 found += 1

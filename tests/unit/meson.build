@@ -243,11 +243,9 @@ unit_tests = {
 dep_cmocka = dependency('cmocka')
 inc_support = include_directories('../support')
 
-# ThreadSanitizer makes these slow and has nothing to find in them.
-one_thread = ['index', 'index_edges', 'index_images', 'js_api_restore', 'js_api_servers', 'js_assign', 'js_claims', 'js_damage', 'js_mend',
-  'js_moves', 'js_outdated', 'js_power_cuts', 'js_recover', 'js_replicas', 'js_rescue', 'js_servers', 'js_snapshots', 'js_stream', 'js_trim', 'js_voters',
-  'map', 'msgstore', 'msgstore_blob', 'msgstore_clear', 'msgstore_index', 'msgstore_mark', 'msgstore_packed',
-  'raft_search', 's2_pack']
+# Tests in these folders and in server/ have threads or use the kernel's I/O: they also run under TSan, and without io_uring.
+with_threads = ['base', 'storage', 'auth', 'cluster', 'core', 'transport']
+threaded_tests = []
 
 # Those that take longest begin first, so that none is left alone on one core at the end.
 long_tests = ['js_damage', 'js_power_cuts', 'js_stream', 'msgstore_mark']
@@ -258,7 +256,9 @@ foreach folder, tests : unit_tests
       include_directories: [inc_public, inc_support],
       c_args: '-DRB_SOURCE_DIR="' + meson.project_source_root() + '"',
       dependencies: [needs[0], dep_cmocka])
-    test(name, exe, suite: name in one_thread ? ['unit', 'one_thread'] : 'unit', timeout: 120, priority: name in long_tests ? 1 : 0)
+    threaded = folder in with_threads or folder.startswith('server/')
+    test(name, exe, suite: threaded ? ['unit', 'threads'] : 'unit', timeout: 0, priority: name in long_tests ? 1 : 0)
+    threaded_tests += threaded ? [exe] : []
   endforeach
 endforeach
 
@@ -273,6 +273,7 @@ if dep_dpdk.found()
   test_dpdk_neighbours = executable('test_dpdk_neighbours', 'transport/test_dpdk_neighbours.c', '../support/veth.c',
     include_directories: [inc_public, inc_support], dependencies: [lib_transport, dep_cmocka])
   test('dpdk_neighbours', test_dpdk_neighbours, suite: 'dpdk', timeout: 120)
+  alias_target('dpdk_tests', test_transport_dpdk, test_dpdk_frames, test_dpdk_neighbours)
 endif
 
 # The streams' tests once more, over the real message store.
@@ -280,7 +281,7 @@ foreach name, folder : {'js_api_transfer': 'js/api', 'js_stream': 'js/stream', '
   'js_update': 'js/stream'}
   exe = executable('test_' + name + '_real', [folder / 'test_' + name + '.c'] + (name == 'js_api_transfer' ? ['../support/old_archive.c'] : []), include_directories: [inc_public, inc_support],
     c_args: '-DJS_RIG_REAL', dependencies: [lib_js_rig_real, dep_cmocka])
-  test(name + '_real', exe, suite: name in one_thread ? ['unit', 'one_thread'] : 'unit', timeout: 240, priority: name in long_tests ? 1 : 0)
+  test(name + '_real', exe, suite: 'unit', timeout: 0, priority: name in long_tests ? 1 : 0)
 endforeach
 
 # Not a test: the monitor over a server that does not exist, for the dashboard and tests/interop/py/monitor.py.
@@ -290,13 +291,14 @@ executable('monitor_demo', 'monitor_demo.c', '../support/fake_view.c',
 # docs/examples as a user would build them, and an unmodified client of one.
 nkey_auth = executable('nkey_auth', '../../docs/examples/nkey_auth.c', include_directories: [inc_public],
   dependencies: lib_server)
-test('embed_example', find_program('embed_example.py'), args: [nkey_auth, nkey_tool], suite: 'unit', timeout: 120)
+test('embed_example', find_program('embed_example.py'), args: [nkey_auth, nkey_tool], suite: ['unit', 'threads'], timeout: 0)
 cluster_example = executable('cluster', '../../docs/examples/cluster.c', include_directories: [inc_public],
   dependencies: lib_server)
-test('embed_cluster', find_program('embed_cluster.py'), args: [cluster_example, files('../support/certs.sh')], suite: 'unit',
-  timeout: 120)
+test('embed_cluster', find_program('embed_cluster.py'), args: [cluster_example, files('../support/certs.sh')],
+  suite: ['unit', 'threads'], timeout: 0)
+alias_target('threaded_tests', threaded_tests, nkey_auth, nkey_tool, cluster_example)
 if add_languages('cpp', required: false, native: false)
   cxx_header = executable('cxx_header', 'cxx_header.cc', include_directories: [inc_public],
     override_options: ['cpp_std=c++11'], cpp_args: ['-pedantic'], link_args: link_args, dependencies: lib_server)
-  test('cxx_header', cxx_header, suite: 'unit')
+  test('cxx_header', cxx_header, suite: 'unit', timeout: 0)
 endif

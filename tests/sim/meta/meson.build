@@ -2,6 +2,3 @@
 ringbus_sim_meta = executable('ringbus_sim_meta', 'main.c', '../sweep.c', 'run.c', 'client.c', 'check.c', 'user.c', '../../support/disk_copy.c',
   include_directories: include_directories('..'),
   dependencies: servers_rig)
-
-test('sim_meta_seeds', ringbus_sim_meta, args: ['--file', files('seeds.txt')], suite: 'sim', timeout: 300)
-test('sim_meta_sweep', ringbus_sim_meta, args: ['--seconds', '10'], suite: 'sim', timeout: 120)

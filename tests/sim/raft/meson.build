@@ -2,9 +2,6 @@
 ringbus_sim_raft = executable('ringbus_sim_raft', 'main.c', '../sweep.c', '../seed.c', 'run.c', 'node.c', 'net.c', 'check.c', '../../support/raft_owner.c',
   include_directories: include_directories('..', '../../support'), dependencies: lib_raft)
 
-test('sim_raft_seeds', ringbus_sim_raft, args: ['--file', files('seeds.txt')], suite: 'sim', timeout: 300)
-test('sim_raft_sweep', ringbus_sim_raft, args: ['--seconds', '10'], suite: 'sim', timeout: 120)
-
-# Schedules for etcd's raft (tests/interop/run.sh --only etcd). Time for elections never passes in them.
+# Schedules for etcd's raft (tests/interop/etcd-raft). Time for elections never passes in them.
 executable('ringbus_raft_schedule', 'schedule.c', '../seed.c', '../../support/raft_owner.c', '../../support/raft_rig.c',
   include_directories: include_directories('..', '../../support'), c_args: '-DOWNER_ELECTION=1000000000', dependencies: lib_raft)

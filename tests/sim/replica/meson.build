@@ -1,6 +1,3 @@
 # Two replicas of a stream, fed one log (docs/testing.md).
 ringbus_sim_replica = executable('ringbus_sim_replica', 'main.c', '../sweep.c', '../seed.c', 'run.c', 'replica.c', 'digest.c', 'ask.c', 'hear.c',
   include_directories: include_directories('..'), dependencies: lib_js_rig_real)
-
-test('sim_replica_seeds', ringbus_sim_replica, args: ['--file', files('seeds.txt')], suite: 'sim', timeout: 300)
-test('sim_replica_sweep', ringbus_sim_replica, args: ['--seconds', '10'], suite: 'sim', timeout: 120)

@@ -1,6 +1,3 @@
 # Message stores alone, on the simulated disk (docs/testing.md).
 ringbus_sim_store = executable('ringbus_sim_store', 'main.c', '../sweep.c', '../seed.c', 'run.c', 'run_calls.c', 'run_open.c', 'run_view.c', 'run_mend.c', 'model.c', '../../support/store_rig.c',
   include_directories: include_directories('..', '../../support'), dependencies: lib_storage)
-
-test('sim_store_seeds', ringbus_sim_store, args: ['--file', files('seeds.txt')], suite: 'sim', timeout: 300)
-test('sim_store_sweep', ringbus_sim_store, args: ['--seconds', '10'], suite: 'sim', timeout: 120)

@@ -1,6 +1,3 @@
 # The log alone, on the simulated disk (docs/testing.md).
 ringbus_sim_wal = executable('ringbus_sim_wal', 'main.c', '../sweep.c', '../seed.c', 'run.c', 'model.c', '../../support/log_rig.c',
   include_directories: include_directories('..', '../../support'), dependencies: lib_storage)
-
-test('sim_wal_seeds', ringbus_sim_wal, args: ['--file', files('seeds.txt')], suite: 'sim', timeout: 300)
-test('sim_wal_sweep', ringbus_sim_wal, args: ['--seconds', '10'], suite: 'sim', timeout: 120)

@@ -1,0 +1,270 @@
+#!/usr/bin/env python3
+"""Which test runs in which suite (docs/testing.md). ./dev calls this after its set-up, in the top folder.
+
+  run.py gate|system|sweep [PART...]
+
+RINGBUS_SEED: the first seed of a sweep (default: the time). RINGBUS_SECONDS: how long it runs each simulator and fuzz target (30).
+"""
+
+import json
+import os
+import pathlib
+import re
+import shutil
+import signal
+import sys
+import time
+
+from support import jobs
+from support.jobs import Job
+
+ROOT = pathlib.Path.cwd()
+CORES = len(os.sched_getaffinity(0))
+PY = "tests/interop/py/"
+TOOLS = str(ROOT / "build-tools" / "bin")
+ASAN, RELEASE, CHECKS = (str(ROOT / name / "ringbus") for name in ("build-asan", "build", "build-checks"))
+TIMED, ALL = {"RINGBUS_CHECKS": "timed"}, {"RINGBUS_CHECKS": "all"}
+LIVE = {**ALL, "NATS_SERVER": TOOLS + "/nats-server"}
+SEED = os.environ.get("RINGBUS_SEED") or str(int(time.time()))
+SECONDS = os.environ.get("RINGBUS_SECONDS") or "30"
+
+# The gate may skip only what a machine can lack: Go 1.21, or io_uring under a container's seccomp profile.
+GATE_SKIPS = re.compile(r"^etcd_raft: needs Go|io_uring|^disk: \w*uring")
+
+# name: folder below tests/sim, seeds in the gate, further fixed seeds in the sweep
+SIMULATORS = {
+    "system": ("system", "1..12", "13..60"),
+    "cluster": ("cluster", "1..10", "11..60"),
+    "meta": ("meta", "1..15", "16..60"),
+    "streams": ("streams", "1..15", "16..60"),
+    "voters": ("voters", "1..10", "11..35"),
+    "node": ("", "1..100", "101..700"),
+    "accounts": ("", "a1..100", "a101..700"),
+    "raft": ("raft", "1..60", "61..300"),
+    "js": ("js", "1..10", "11..50"),
+    "replica": ("replica", "1..15", "16..70"),
+    "store": ("store", "1..30", "31..150"),
+    "wal": ("wal", "1..200", "201..1000"),
+}
+CORE_SCRIPTS = """exchange process hard_clients reload lameduck routes route_rules route_reloads configs system cluster_system
+    cluster_accounts monitor boards monitor_requests advisories advisories_js logins accounts shares tls websocket trace wire_log
+    monitor_totals""".split()
+REPLICATED_SCRIPTS = """js_publish js_consumer js_acks js_pull js_priority js_direct js_batch js_fast_batch js_sources js_schedules
+    js_api_streams js_api_consumers js_snapshot""".split()
+SCRIPTS = CORE_SCRIPTS + REPLICATED_SCRIPTS + "js_api js_accounts js_monitor js_advisories js_pipelines".split()
+
+
+def lacks(tool, what="Go 1.21 or later"):
+    return "" if shutil.which(tool) else "needs " + what
+
+
+def script(path, server, *words, env=None, directory=".", skip=""):
+    return Job(pathlib.Path(path).stem, ["python3", str(ROOT / path), "--server", server, *words], env or {}, directory, True, skip)
+
+
+def meson_tests(build, suite, env=None, wrapper=()):
+    tests = json.loads(pathlib.Path(build, "meson-info", "intro-tests.json").read_text(encoding="utf-8"))
+    return [Job(test["name"], [*wrapper, *test["cmd"]], env or {}, build)
+            for test in sorted(tests, key=lambda test: -test["priority"]) if "ringbus:" + suite in test["suite"]]
+
+
+def wrapped(name, prefix):
+    """A program that starts the release build behind `prefix`, beside the tools that tests look for there."""
+    folder = ROOT / "build" / name
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    (folder / "tests").symlink_to("../tests")
+    (folder / "ringbus").write_text('#!/bin/sh\nexec %s "%s" "$@"\n' % (prefix, RELEASE), encoding="utf-8")
+    (folder / "ringbus").chmod(0o755)
+    return str(folder / "ringbus")
+
+
+def simulator(name, label, *words):
+    folder = SIMULATORS[name][0]
+    return Job(label, [os.path.join("build-asan/tests/sim", folder, "ringbus_sim" + (folder and "_" + folder)), *words], summary=True)
+
+
+def fuzz_targets():
+    return sorted(path.stem for path in pathlib.Path("tests/fuzz").glob("fuzz_*.c"))
+
+
+def corpus_of(target):
+    return "tests/fuzz/corpus/" + target.removeprefix("fuzz_")
+
+
+def interop(server, env=None):
+    return [script(PY + name + ".py", server, env=env) for name in SCRIPTS]
+
+
+def libraries(build):
+    """(name, command of its program for logins, that for JetStream, why it cannot run)"""
+    programs = str(ROOT / build / "tests" / "interop")
+    return [("nats_c", [programs + "/login"], [programs + "/jetstream"], ""),
+            ("nats_js", ["node", "tests/interop/js/login.mjs"], ["node", "tests/interop/js/jetstream.mjs"], lacks("node", "Node.js")),
+            ("nats_py", ["python3", PY + "client_nats_py.py"], ["python3", PY + "client_js_nats_py.py"], ""),
+            ("nats_go", None, ["interop"], lacks("interop")),
+            ("nats_tool", ["python3", PY + "client_cli.py", "nats"], ["python3", PY + "client_js_cli.py", "nats"], lacks("nats"))]
+
+
+def library_jobs(server, build, env, *words, only=""):
+    """Each library's logins and JetStream script; with `words` only the script."""
+    for name, logins, streams, skip in libraries(build):
+        if only in name and logins and not words:
+            yield Job(name + "_logins", ["python3", PY + "clients.py", name, "--server", server, "--", *logins], env, ".", True, skip)
+        if only in name:
+            yield Job("js_" + name, ["python3", PY + "js_clients.py", "js_" + name, "--server", server, *words, "--", *streams], env,
+                      ".", True, skip)
+
+
+def clients(server, build, env):
+    return [Job("nats_c", [build + "/tests/interop/interop", server], env, summary=True),
+            Job("nats_js", ["node", "tests/interop/js/interop.mjs", server], env, ".", True, lacks("node", "Node.js")),
+            *library_jobs(server, build, env), script(PY + "js_cluster_cli.py", server, env=env, skip=lacks("nats"))]
+
+
+def crash(name, *words, env=ALL):
+    """In the build folder, which is on a real disk rather than on a tmpfs."""
+    return script("tests/crash/%s.py" % name, RELEASE, *words, env=env, directory="build")
+
+
+def wal_kill(*words):
+    return Job("wal_kill", ["tests/crash/wal_kill", *words], directory="build", summary=True)
+
+
+def compat(env=None):
+    return [Job("compat", ["sh", "tests/compat/check.sh", "build"], env or {}, summary=True)]
+
+
+def simulations():
+    for name, (folder, seeds, _) in SIMULATORS.items():
+        yield simulator(name, name, "--seeds", seeds)
+        if name != "accounts":  # its seeds are in the list of "node"
+            yield simulator(name, name + "_kept", "--file", os.path.join("tests/sim", folder, "seeds.txt"))
+    schedules = "build-asan/tests/sim/raft/ringbus_raft_schedule 1 200 >build-asan/schedules && etcdraft build-asan/schedules"
+    yield Job("etcd_raft", ["sh", "-c", schedules], summary=True, skip=lacks("etcdraft"))
+
+
+def tsan():
+    """TSan's shadow memory needs an address layout that newer kernels leave only without randomisation. It does not see the atomics
+    of libraries that are built without it, so what OpenSSL does to its own objects is left out."""
+    options = "halt_on_error=1 allocator_may_return_null=1 second_deadlock_stack=1 ignore_noninstrumented_modules=1"
+    return meson_tests("build-tsan", "threads", {"TSAN_OPTIONS": options}, ["setarch", "-R"])
+
+
+def epoll():
+    """As in a container whose seccomp profile refuses io_uring."""
+    refuser = str(ROOT / "build/tests/support/without_uring")
+    server = wrapped("without-uring", '"%s"' % refuser)
+    return [*meson_tests("build", "threads", ALL, [refuser]), Job("nats_c", ["build/tests/interop/interop", server], ALL, summary=True),
+            *library_jobs(server, "build", ALL, only="nats_c"), script(PY + "exchange.py", server)]
+
+
+def dpdk():
+    return [*meson_tests("build-dpdk", "dpdk", ALL),
+            script("tests/interop/dpdk/run.py", "build-dpdk/ringbus", "--lossy", "build-dpdk/tests/support/lossy_ringbus", env=ALL)]
+
+
+def new_seeds():
+    for name, (_, _, seeds) in SIMULATORS.items():
+        yield simulator(name, name, "--seeds", seeds)
+        if name != "accounts":  # a timed run of "node" has both kinds
+            yield simulator(name, name + "_new", "--seed", SEED, "--seconds", SECONDS)
+
+
+def fuzz():
+    """New inputs go to build-fuzz/corpus, and those that fail to build-fuzz."""
+    for target in fuzz_targets():
+        os.makedirs("build-fuzz/corpus/" + target, exist_ok=True)
+        yield Job(target, ["build-fuzz/tests/fuzz/" + target, "-max_total_time=" + SECONDS, "-timeout=60", "-rss_limit_mb=2048",
+                           "-verbosity=0", "-artifact_prefix=build-fuzz/", "build-fuzz/corpus/" + target, corpus_of(target)])
+
+
+def live():
+    found = [*interop(CHECKS, LIVE), *clients(CHECKS, "build-checks", LIVE), crash("cluster_faults", "--peer", LIVE["NATS_SERVER"], env=LIVE)]
+    return [Job("live", [], skip=lacks("nats-server"))] if lacks("nats-server") else found
+
+
+def replicas():
+    return [*(script(PY + name + ".py", RELEASE, "--replicas", env=ALL) for name in REPLICATED_SCRIPTS),
+            *library_jobs(RELEASE, "build", ALL, "--replicas")]
+
+
+# suite: {part: (the variants of "./dev build" that it needs, a function that returns its jobs)}
+SUITES = {
+    "gate": {
+        "lint": ([], lambda: [Job("lint", ["./dev", "lint", "--no-analyzer"])]),
+        "compat": (["shipped"], compat),
+        "smoke": (["asan"], lambda: [script("tests/crash/smoke.py", ASAN, directory="build-asan")]),
+        "interop": (["asan"], lambda: interop(ASAN)),
+        "sim": (["asan"], simulations),
+        "unit": (["asan"], lambda: meson_tests("build-asan", "unit")),
+        "corpus": (["asan"], lambda: [Job(name, ["build-asan/tests/fuzz/" + name, corpus_of(name)], summary=True) for name in fuzz_targets()]),
+    },
+    "system": {
+        "release": (["release"], lambda: meson_tests("build", "unit", ALL) + compat(ALL)),
+        "timed": (["checks"], lambda: interop(CHECKS, TIMED)),
+        "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL), script(PY + "dashboard.py", CHECKS, env=ALL)]),
+        "crash": (["release"], lambda: [wal_kill("--rounds", "20"), crash("js_kill", "--rounds", "6"), crash("cluster_faults"),
+                                        crash("js_matrix", "--short"), crash("js_disk"), crash("js_memory"),
+                                        script(PY + "js_cluster_rescue.py", RELEASE, env=ALL)]),
+        "deploy": (["release"], lambda: meson_tests("build", "deploy", ALL)),
+        "epoll": (["release"], epoll),
+        "tsan": (["tsan"], tsan),
+        "dpdk": (["dpdk-tests"], dpdk),
+        "analyzer": ([], lambda: [Job("lint", ["./dev", "lint"])]),
+    },
+    "sweep": {
+        "live": (["checks", "release"], live),
+        "rolling": (["shipped", "last-release"],
+                    lambda: [Job("rolling", ["python3", "tests/compat/check_rolling.py", "build-last/build/ringbus", RELEASE], ALL)]),
+        "seeds": (["asan"], new_seeds),
+        "fuzz": (["fuzz"], fuzz),
+        "faults": (["release"], lambda: [wal_kill("--rounds", "100", "--seed", SEED), crash("js_kill", "--rounds", "20", "--seed", SEED),
+                                         crash("js_matrix"), crash("js_cluster", "--rounds", "10", "--seed", SEED)]),
+        "replicas": (["release"], replicas),
+        "stalls": (["release"], lambda: interop(wrapped("stalls", 'env "LD_PRELOAD=%s"' % (ROOT / "build/tests/support/libstalls.so")))),
+        "package": (["package"], lambda: [Job("package", ["tests/deploy/package.sh", "build/package"], summary=True)]),
+        "observers": (["release"], lambda: [script(PY + "observers.py", RELEASE, env=LIVE, skip=lacks("nats-server"))]),
+    },
+}
+ONE_THREAD_EACH = ("seeds", "fuzz")  # parts outside the gate whose jobs may share the machine
+
+
+def build(variants, done, results, logs):
+    """Builds those that are not in `done` yet. False: one of them has failed, now or before."""
+    for variant in variants:
+        if variant not in done:
+            print("==> building " + variant, flush=True)
+            results += jobs.run([("build", Job(variant, ["./dev", "build", variant]))], 1, logs)
+            done[variant] = not results[-1].failed
+    return all(done[variant] for variant in variants)
+
+
+def main():
+    suite, *chosen = sys.argv[1:] or [""]
+    if suite not in SUITES:
+        sys.exit(__doc__)
+    parts = SUITES[suite]
+    for name in chosen:
+        if name not in parts:
+            sys.exit('%s has no part "%s"; its parts are: %s' % (suite, name, " ".join(parts)))
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, jobs.interrupt)
+    for name in ("NATS_SERVER", "RINGBUS_CHECKS"):  # the caller's environment does not choose the checks
+        os.environ.pop(name, None)
+    os.environ["PATH"] = TOOLS + os.pathsep + os.environ["PATH"]
+    logs, began, built, results, together = pathlib.Path("build-logs", suite), time.monotonic(), {}, [], []
+    for name in chosen or parts:
+        variants, make_jobs = parts[name]
+        if build(variants, built, results, logs):
+            found = [(name, job) for job in make_jobs()]
+            if suite == "gate":
+                together += found
+            else:
+                results += jobs.run(found, CORES if name in ONE_THREAD_EACH else 1, logs)
+    results += jobs.run(together, 2 * CORES, logs)  # programs with real processes mostly wait
+    return 0 if jobs.summarize(results, time.monotonic() - began, GATE_SKIPS if suite == "gate" else re.compile("")) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,146 @@
+"""Runs test programs, counts their results and prints the summary; tests/run.py says which programs.
+
+A program reports with a last line "[NAME: ]N passed, N failed[, N skipped]", with cmocka's lines, or with its exit code alone
+(77: skipped). It names each skip in a line that begins with "SKIP". Nothing is repeated.
+"""
+
+import concurrent.futures
+import contextlib
+import dataclasses
+import os
+import pathlib
+import re
+import shlex
+import signal
+import subprocess
+import time
+from collections.abc import Mapping, Sequence
+
+JOB_SECONDS_MAX = 3600  # only ends a program that hangs
+EXIT_SKIPPED = 77
+SHOWN_LINES = 60
+SUMMARY = re.compile(r"^(?:\S+: )?(\d+) passed, (\d+) failed(?:, (\d+) skipped)?$", re.M)
+CMOCKA = re.compile(r"^\[ +(OK|FAILED|SKIPPED) +\] (\w+)$", re.M)
+SKIP = re.compile(r"^SKIP:? (.*)", re.M)
+SANITIZER = re.compile(r"(?:ERROR|WARNING): \w+Sanitizer|: runtime error: ")
+TROUBLE = re.compile(r"FAIL|ERROR|LINE +\]|SUMMARY|runtime error|broken rule|^seed |^repeat: ")
+
+_running: set[int] = set()  # process groups
+
+
+@dataclasses.dataclass(frozen=True)
+class Job:
+    name: str
+    command: Sequence[str]
+    env: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    directory: str = "."
+    summary: bool = False  # the program must end with its counts
+    skip: str = ""  # why it cannot run on this machine
+
+
+@dataclasses.dataclass
+class Result:
+    part: str
+    name: str
+    passed: int = 0
+    failed: int = 0
+    skips: list[str] = dataclasses.field(default_factory=list)
+    seconds: float = 0.0
+    cpu_seconds: float = 0.0
+    report: str = ""  # of a failure
+
+
+def end_group(pid: int) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(pid, signal.SIGKILL)
+
+
+def interrupt(number: int, _frame: object) -> None:
+    """Lets the programs remove their servers, mounts and namespaces, and ends this one."""
+    for pid in list(_running):
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(pid, signal.SIGTERM)
+    os._exit(128 + number)
+
+
+def count(result: Result, job: Job, text: str, code: int) -> None:
+    """Fills in the counts from a program's output and exit code. Every sign of trouble counts as a failure."""
+    summaries, cases = SUMMARY.findall(text), dict.fromkeys(CMOCKA.findall(text))
+    result.skips = SKIP.findall(text)
+    if summaries:
+        result.passed, result.failed, skipped = (int(number or 0) for number in summaries[-1])
+        result.skips += ["%s: without a name" % job.name] * (skipped - len(result.skips))
+    elif cases:
+        result.passed, result.failed = (sum(outcome == wanted for outcome, _ in cases) for wanted in ("OK", "FAILED"))
+        result.skips = ["%s: %s" % (job.name, name) for outcome, name in cases if outcome == "SKIPPED"]
+    elif code == EXIT_SKIPPED:
+        result.skips = ["%s: %s" % (job.name, text.strip().rpartition("\n")[2])]
+    else:
+        result.passed = int(code == 0 and not job.summary)
+    if code not in (0, EXIT_SKIPPED) or SANITIZER.search(text) or (job.summary and not summaries):
+        result.failed = max(result.failed, 1)
+
+
+def execute(job: Job, log: pathlib.Path, result: Result) -> int:
+    """Runs the program in a process group of its own, which ends with it. Returns its exit code."""
+    began = time.monotonic()
+    with log.open("wb") as output:
+        process = subprocess.Popen(["timeout", "-k", "60", str(JOB_SECONDS_MAX), *job.command], cwd=job.directory,
+                                   env={**os.environ, **job.env}, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
+                                   process_group=0)
+    _running.add(process.pid)
+    _, status, usage = os.wait4(process.pid, 0)
+    process.returncode = os.waitstatus_to_exitcode(status)
+    end_group(process.pid)
+    _running.discard(process.pid)
+    result.seconds, result.cpu_seconds = time.monotonic() - began, usage.ru_utime + usage.ru_stime
+    return process.returncode
+
+
+def run_one(part: str, job: Job, logs: pathlib.Path) -> Result:
+    result = Result(part, job.name)
+    if job.skip:
+        result.skips = ["%s: %s" % (job.name, job.skip)]
+        return result
+    log = logs / ("%s-%s.log" % (part, job.name))
+    code = execute(job, log, result)
+    text = log.read_text(errors="replace")
+    count(result, job, text, code)
+    shown = ""
+    if result.failed:
+        lines = [line[:400] for line in text.splitlines() if not line.startswith(("ok ", "[ RUN", "[       OK"))]
+        first = next((at for at, line in enumerate(lines) if TROUBLE.search(line)), max(len(lines) - SHOWN_LINES, 0))
+        command = shlex.join([*("%s=%s" % pair for pair in job.env.items()), *job.command])
+        result.report = "FAILED %s %s, exit code %d\n  in %s: %s\n  log: %s\n%s\n" % (
+            part, job.name, code, job.directory, command, log, "\n".join("    " + line for line in lines[first:][:SHOWN_LINES]))
+        shown = "\n" + result.report
+    print("%-4s %-9s %-28s %5d passed %6.1f s%s" % ("FAIL" if result.failed else "ok", part, job.name, result.passed,
+                                                   result.seconds, shown), flush=True)
+    return result
+
+
+def run(jobs: Sequence[tuple[str, Job]], at_once: int, logs: pathlib.Path) -> list[Result]:
+    """Runs (part, job) pairs in their order, so many at a time."""
+    logs.mkdir(parents=True, exist_ok=True)
+    with concurrent.futures.ThreadPoolExecutor(at_once) as pool:
+        return list(pool.map(lambda item: run_one(*item, logs), jobs))
+
+
+def summarize(results: Sequence[Result], seconds: float, allowed_skips: re.Pattern[str]) -> bool:
+    """Prints failures, the counts of each part, every skip and the totals. True: nothing failed, and something passed."""
+    print()
+    for result in results:
+        print(result.report, end="")
+    for part in dict.fromkeys(result.part for result in results):
+        own = [result for result in results if result.part == part]
+        print("  %-9s %6d passed %4d failed %4d skipped %6.0f s of CPU" % (
+            part, sum(one.passed for one in own), sum(one.failed for one in own), sum(len(one.skips) for one in own),
+            sum(one.cpu_seconds for one in own)))
+    print("  %d min %02d s, set-up aside" % divmod(seconds, 60))
+    skips = [skip for result in results for skip in result.skips]
+    forbidden = [skip for skip in skips if not allowed_skips.search(skip)]
+    for skip in skips:
+        print("%s %s" % ("FAILED, must not be skipped:" if skip in forbidden else "skipped:", skip))
+    passed, failed = sum(result.passed for result in results), sum(result.failed for result in results) + len(forbidden)
+    print("%d passed, %d failed, %d skipped" % (passed, failed, len(skips) - len(forbidden)))
+    return failed == 0 and passed + len(skips) > 0
