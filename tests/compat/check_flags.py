@@ -8,24 +8,25 @@
   file NAME PATTERN    starts; this file in @DIR@ has this
   udp PATTERN          starts; a syslog server at @UDP@ hears this
   login OPTIONS        starts; lets in who connects with these options, and nobody without
+  exits CODE           ends with this code
+  varz PATH VALUE      starts; /varz has this value, at a path like cluster.name
+  route KEY VALUE      starts; who dials the port @PORT@ is told this value
+  joins ARGUMENTS      starts; a second server with these arguments gets its messages, and each tells clients of the other
+  joins quietly ARGUMENTS   the same, but the first tells clients of no server
   other log PATTERN    ends with code 0, and the server that runs as @PID@ logs this
   other ends CODE      the same, and that server ends with this code
 """
 import glob, json, os, re, shutil, socket, subprocess, sys, time
 
-from kit import HERE, Client, Refused, Server
+from kit import HERE, LIMIT, Client, Refused, Server, expect, held_port, until
 
 GOOD = 'max_payload: 5000\n'
-
-
-def expect(good, text):
-    if not good:
-        raise Refused(text)
+OTHERS = {"changed.conf": 'max_payload: 6000\n', "renamed.conf": GOOD + 'server_name: renamed\n'}  # in @DIR@, beside good.conf
 
 
 def has(path, pattern):
     """Waits until a file has what the pattern says."""
-    end = time.monotonic() + 5
+    end = time.monotonic() + LIMIT
     while True:
         found = ""
         if os.path.exists(path):
@@ -37,45 +38,63 @@ def has(path, pattern):
         time.sleep(0.02)
 
 
-def run(binary, arguments, folder):
+def run(binary, arguments, folder, code=0):
     program = binary
     if arguments[0] == "nats-server":
         program, arguments = os.path.join(folder, "nats-server"), arguments[1:]
         if not os.path.lexists(program):
             os.symlink(binary, program)
-    done = subprocess.run([program, *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=20, check=False)
+    done = subprocess.run([program, *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=LIMIT, check=False)
     text = done.stdout.decode(errors="replace")
-    expect(done.returncode == 0, "exit code %d: %s" % (done.returncode, text[-300:]))
+    expect(done.returncode == code, "exit code %d: %s" % (done.returncode, text[-300:]))
     return text
 
 
-def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+def told(port):
+    """The INFO that a server says first."""
+    with socket.create_connection(("127.0.0.1", port), LIMIT) as s, s.makefile("rb") as lines:
+        return json.loads(lines.readline()[5:])
+
+
+def joins(binary, first, arguments):
+    quietly = arguments[0] == "quietly"
+    with Server(binary, None, arguments[quietly:]) as second, Client(first.port) as speaker, Client(second.port) as listener:
+        sid = listener.subscribe("across")
+
+        def arrives():
+            speaker.publish("across", "hello")
+            expect(listener.wait(sid, 1, 0.05), "no message reaches the second server: " + second.tail())
+
+        until(arrives)
+        if quietly:
+            expect("connect_urls" not in told(first.port), "clients are told of servers")
+        else:
+            until(lambda: expect("127.0.0.1:%d" % second.port in told(first.port).get("connect_urls", []), "clients are not told of the second server"))
 
 
 def case(binary, other, line):
     """One line of the file; `other` is a server that runs."""
     arguments, what = line.split(" => ")
     word, rest = what.split(" ", 1)
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as syslog:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as syslog, held_port() as holder:
         syslog.bind(("127.0.0.1", 0))
-        syslog.settimeout(5)
-        known = {"KIT": HERE, "DIR": other.dir, "PID": str(other.process.pid), "PORT": str(free_port()), "UDP": str(syslog.getsockname()[1])}
+        syslog.settimeout(LIMIT)
+        known = {"KIT": HERE, "DIR": other.dir, "PID": str(other.process.pid), "PORT": str(holder.getsockname()[1]), "UDP": str(syslog.getsockname()[1])}
         def fill(text):
             return re.sub("@([A-Z]+)@", lambda m: known[m[1]], text)
         words = [fill(a) for a in arguments.split()]
         if word == "prints":
             text = run(binary, words, other.dir)
             return expect(rest in text, 'prints no "%s": %s' % (rest, text[:300]))
+        if word == "exits":
+            return run(binary, words, other.dir, int(rest))
         if word == "other":
             run(binary, words, other.dir)
             kind, wanted = rest.split(" ", 1)
             if kind == "log":
                 return has(other.log, wanted)
-            return expect(other.process.wait(10) == int(wanted), "ended with %s" % other.process.returncode)
-        with Server(binary, None, words, timeout=10) as server:
+            return expect(other.process.wait(LIMIT) == int(wanted), "ended with %s" % other.process.returncode)
+        with Server(binary, None, words) as server:
             key, _, wanted = fill(rest).partition(" ")
             if word == "login":
                 options = json.loads(rest)
@@ -85,6 +104,16 @@ def case(binary, other, line):
                 except (Refused, EOFError, OSError):
                     return None
                 raise Refused("lets in who has no login")
+            if word == "joins":
+                return joins(binary, server, fill(rest).split())
+            if word == "route":
+                value = told(holder.getsockname()[1]).get(key)
+                return expect(str(value) == wanted, "%s is %s" % (key, value))
+            if word == "varz":
+                value = server.document("/varz")
+                for part in key.split("."):
+                    value = (value or {}).get(part)
+                return expect(str(value) == wanted, "%s is %s" % (key, value))
             if word == "url":
                 return expect(wanted in str(server.urls.get(key)), "addresses are %s" % server.urls)
             if word == "file":
@@ -93,7 +122,7 @@ def case(binary, other, line):
                 while not re.search(rest, syslog.recv(65536).decode(errors="replace")):
                     pass
                 return None
-            with socket.create_connection(("127.0.0.1", server.port), 5) as s:
+            with socket.create_connection(("127.0.0.1", server.port), LIMIT) as s:
                 info = json.loads(s.recv(65536)[5:].split(b"\r\n")[0])
                 if word == "info":
                     return expect(str(info.get(key)) == wanted, "%s is %s" % (key, info.get(key)))
@@ -113,6 +142,9 @@ def check(binary, path):
                     other.__exit__()
                 other = Server(binary, GOOD, ("-l", "@DIR@/server.log", "-P", "@DIR@/other.pid"))
                 shutil.copy(os.path.join(other.dir, "server.conf"), os.path.join(other.dir, "good.conf"))
+                for name, text in OTHERS.items():
+                    with open(os.path.join(other.dir, name), "w") as f:
+                        f.write(text)
             try:
                 case(binary, other, line)
             except (Refused, OSError, ValueError, EOFError, subprocess.TimeoutExpired) as e:

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #define SECOND 1000000000ll
+#define LIMIT (120 * SECOND)
 #define SEED "SUAAAAICAMCAKBQHBAEQUCYMBUHA6EARCIJRIFIWC4MBSGQ3DQOR4H776Y"
 #define CHECK(rule) check((rule), #rule, __LINE__)
 
@@ -49,8 +50,8 @@ static bool hears(struct client *c, const char *text)
         }
         size_t got = 0;
         if (c->len + 1 == sizeof(c->said) ||
-            rb_connection_read(c->connection, c->said + c->len, sizeof(c->said) - 1 - c->len,
-                               5 * SECOND, &got) != RB_IO_OK ||
+            rb_connection_read(c->connection, c->said + c->len, sizeof(c->said) - 1 - c->len, LIMIT,
+                               &got) != RB_IO_OK ||
             got == 0) {
             printf("waited for \"%s\", heard \"%.300s\"\n", text, c->said);
             return false;
@@ -62,8 +63,7 @@ static bool hears(struct client *c, const char *text)
 static bool says(struct client *c, const char *text)
 {
     size_t written = 0;
-    return rb_connection_write(c->connection, text, strlen(text), 5 * SECOND, &written) ==
-               RB_IO_OK &&
+    return rb_connection_write(c->connection, text, strlen(text), LIMIT, &written) == RB_IO_OK &&
            written == strlen(text);
 }
 
@@ -147,8 +147,9 @@ static void serve(const char *scratch)
     snprintf(path, sizeof(path), "%s/socket", scratch);
     struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
     CHECK(options.struct_bytes == sizeof(options) && options.jetstream == RB_JETSTREAM_DEFAULT);
-    options.config_text = "debug: true\ntrace: true\nmax_payload: 2000\nwebsocket { port: -1, "
-                          "host: 127.0.0.1, no_tls: true }\n";
+    options.config_text =
+        "debug: true\ntrace: true\nlame_duck_grace_period: \"100s\"\nmax_payload: 2000\nwebsocket "
+        "{ port: -1, host: 127.0.0.1, no_tls: true }\n";
     options.host = "127.0.0.1";
     options.port = -1;
     options.server_name = "embedded";
@@ -156,7 +157,7 @@ static void serve(const char *scratch)
     options.monitor_port = -1;
     options.shards = 2;
     options.in_process = true;
-    options.start_timeout_ns = 20 * SECOND;
+    options.start_timeout_ns = LIMIT;
     options.log = take_line;
     options.log_ctx = &lines;
     options.jetstream = RB_JETSTREAM_ON;
@@ -196,7 +197,7 @@ static void serve(const char *scratch)
         join(server, "CONNECT {\"verbose\":false}\r\nPUB greet.joe 5\r\nhello\r\nPING\r\n");
     CHECK(hears(speaker, "PONG\r\n"));
     struct pollfd ready = { .fd = rb_connection_fd(listener->connection), .events = POLLIN };
-    CHECK(ready.fd >= 0 && poll(&ready, 1, 5000) == 1);
+    CHECK(ready.fd >= 0 && poll(&ready, 1, LIMIT / 1000000) == 1);
     CHECK(hears(listener, "MSG greet.joe 1 5\r\nhello\r\n"));
     size_t got = 7;
     CHECK(rb_connection_read(listener->connection, found, sizeof(found), 0, &got) == RB_IO_TIMEOUT);
@@ -218,6 +219,7 @@ static void serve(const char *scratch)
 
     /* An older size of the options is taken, one that is not known refused. A port in use and a store in use are errors. */
     struct rb_server_options other = RB_SERVER_OPTIONS_INIT;
+    other.start_timeout_ns = LIMIT;
     other.host = "127.0.0.1";
     other.port = port;
     other.jetstream = RB_JETSTREAM_OFF;
@@ -241,10 +243,11 @@ static void serve(const char *scratch)
 
     CHECK(!rb_server_reload(server, "nonsense: 1", error, sizeof(error)) &&
           strstr(error, "nonsense") != NULL);
-    CHECK(rb_server_reload(server,
-                           "debug: true\ntrace: true\nmax_payload: 3000\nwebsocket { port: -1, "
-                           "host: 127.0.0.1, no_tls: true }\n",
-                           error, sizeof(error)));
+    CHECK(
+        rb_server_reload(server,
+                         "debug: true\ntrace: true\nlame_duck_grace_period: \"100s\"\nmax_payload: "
+                         "3000\nwebsocket { port: -1, host: 127.0.0.1, no_tls: true }\n",
+                         error, sizeof(error)));
     struct client *later = join(server, NULL);
     CHECK(hears(later, "\"max_payload\":3000"));
     CHECK(rb_server_reload(server, NULL, error, sizeof(error)));
@@ -280,7 +283,7 @@ static void serve(const char *scratch)
                            "$JS.API.STREAM.MSG.GET.S answers 9\r\n{\"seq\":1}\r\n");
     CHECK(hears(speaker, "\"data\":\"a2VwdA==\""));
     leave(speaker);
-    CHECK(rb_server_lame_duck(server) && rb_server_wait(server, 20 * SECOND));
+    CHECK(rb_server_lame_duck(server) && rb_server_wait(server, LIMIT));
     rb_server_stop(server);
     rb_server_stop(NULL);
     rb_connection_close(NULL);
@@ -365,7 +368,7 @@ static void decide(void *ctx, const struct rb_auth_offer *offer, struct rb_auth_
 
 static struct rb_auth_ticket *kept_ticket(struct door *door, int which)
 {
-    for (int i = 0; i < 500; i++) {
+    for (int i = 0; i < LIMIT / 10000000; i++) {
         pthread_mutex_lock(&door->lock);
         struct rb_auth_ticket *ticket = door->kept[which];
         pthread_mutex_unlock(&door->lock);
@@ -389,12 +392,15 @@ static void guard(const char *kit)
     static struct door door = { .lines.lock = PTHREAD_MUTEX_INITIALIZER,
                                 .lock = PTHREAD_MUTEX_INITIALIZER };
     char error[512] = "", text[4096], said[1024] = "";
+    /* Only a timed run waits for a login to time out: all others have to be faster than that. */
+    const char *checks = getenv("RINGBUS_CHECKS");
+    const bool timed = checks != NULL && strcmp(checks, "untimed") != 0;
     snprintf(
         text, sizeof(text),
-        "debug: true\naccounts { GUESTS {} }\nauthorization { timeout: 4.5 }\nallow_non_tls: true\n"
+        "debug: true\naccounts { GUESTS {} }\nauthorization { timeout: %d }\nallow_non_tls: true\n"
         "tls { cert_file: \"%s/tls/server.pem\", key_file: \"%s/tls/server-key.pem\", ca_file: "
-        "\"%s/tls/ca.pem\", verify: true }\n",
-        kit, kit, kit);
+        "\"%s/tls/ca.pem\", verify: true, timeout: 60 }\n",
+        timed ? 5 : 60, kit, kit, kit);
     struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
     options.config_text = text;
     options.host = "127.0.0.1";
@@ -403,6 +409,7 @@ static void guard(const char *kit)
     options.log = take_line;
     options.log_ctx = &door.lines;
     options.decide = decide;
+    options.start_timeout_ns = LIMIT;
     options.decide_ctx = &door;
     struct rb_server *server = rb_server_start(&options, error, sizeof(error));
     CHECK(server != NULL);
@@ -471,7 +478,11 @@ static void guard(const char *kit)
     CHECK(run_peer(text, said, sizeof(said)) && strcmp(said, "PONG\n") == 0 && door.certificate);
 
     ticket = kept_ticket(&door, 1);
-    CHECK(ticket != NULL && hears(never, "-ERR 'Authentication Timeout'"));
+    CHECK(ticket != NULL && (!timed || hears(never, "-ERR 'Authentication Timeout'")));
+    if (!timed) {
+        rb_server_stop(server);
+        server = NULL;
+    }
     CHECK(rb_auth_ticket_accept(ticket, &(struct rb_auth_grant){ 0 }) == RB_AUTH_LATE);
     rb_auth_ticket_drop(ticket);
     leave(never);

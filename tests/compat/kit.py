@@ -1,8 +1,10 @@
-"""What the checks share: start a server, speak the NATS protocol to it, read its store through the API."""
-import base64, collections, hashlib, itertools, json, os, shutil, signal, socket, subprocess, sys, tempfile, time
+"""What the checks share: start a server or three, speak the NATS protocol to them, read their monitors."""
+import base64, collections, contextlib, hashlib, http.client, itertools, json, os, shutil, signal, socket, subprocess, sys, tempfile, time
 
-RELEASE = "51561d7"
+RELEASE = "6f508f9"
 HERE = os.path.dirname(os.path.abspath(__file__))
+LIMIT = 120  # seconds for anything that must happen; shorter times only say when a request is sent again
+TIMED = os.environ.get("RINGBUS_CHECKS") in ("timed", "all")  # docs/testing.md
 Message = collections.namedtuple("Message", "subject reply headers body")
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that servers are ended and folders removed
@@ -15,7 +17,7 @@ class Refused(Exception):
 class Server:
     """A server on loopback. `text` is its configuration; @DIR@ in it and in `args` is its folder."""
 
-    def __init__(self, binary, text="", args=(), folder=None, timeout=30):
+    def __init__(self, binary, text="", args=(), folder=None, timeout=LIMIT):
         self.own = folder is None
         self.dir = folder or tempfile.mkdtemp(prefix="compat-")
         self.binary, self.timeout = binary, timeout
@@ -29,8 +31,8 @@ class Server:
             self.args += ["-c", path]
         try:
             self.start()
-        except BaseException:
-            self.__exit__()
+        except BaseException as error:
+            self.__exit__(error)
             raise
 
     def start(self):
@@ -58,32 +60,53 @@ class Server:
             lines = f.read().splitlines()
         return " / ".join([l for l in lines if "[FTL]" in l or "[ERR]" in l][-3:] or lines[-3:])
 
+    def runs(self):
+        return self.process.poll() is None
+
+    def get(self, page):
+        """Status, content type and body of a page of the monitor."""
+        connection = http.client.HTTPConnection("127.0.0.1", int(self.urls["monitoring"][0].rsplit(":", 1)[1]), timeout=LIMIT)
+        try:
+            connection.request("GET", page)
+            answer = connection.getresponse()
+            return answer.status, (answer.getheader("Content-Type") or "").split(";")[0], answer.read().decode()
+        finally:
+            connection.close()
+
+    def document(self, page):
+        return json.loads(self.get(page)[2])
+
     def end(self, how=signal.SIGTERM):
         if self.process.poll() is None:
             self.process.send_signal(how)
             try:
-                self.process.wait(30)
+                self.process.wait(LIMIT)
             except subprocess.TimeoutExpired:
                 self.process.kill()
-                self.process.wait(10)
-                raise Refused("the server did not end within 30 s of signal %d" % how) from None
+                self.process.wait(LIMIT)
+                raise Refused("the server did not end within %d s of signal %d" % (LIMIT, how)) from None
+        expect(self.process.returncode in (0, -signal.SIGKILL), "the server ended with code %d: %s" % (self.process.returncode, self.tail()))
         return self.process.returncode
 
     def __enter__(self):
         return self
 
-    def __exit__(self, *_):
-        if self.process and self.process.poll() is None:
-            self.process.kill()
-            self.process.wait(10)
-        if self.own:
-            shutil.rmtree(self.dir, ignore_errors=True)
+    def __exit__(self, error=None, *_):
+        try:
+            if self.process and error is None:
+                self.end()
+        finally:
+            if self.process and self.process.poll() is None:
+                self.process.kill()
+                self.process.wait(LIMIT)
+            if self.own:
+                shutil.rmtree(self.dir, ignore_errors=True)
 
 
 class Client:
-    def __init__(self, port, timeout=20, **connect):
+    def __init__(self, port, timeout=LIMIT, **connect):
         self.socket = socket.create_connection(("127.0.0.1", port), timeout)
-        self.buffer, self.at = b"", 0
+        self.buffer, self.at, self.timeout = b"", 0, timeout
         self.info = json.loads(self.line()[5:])
         options = dict(verbose=False, pedantic=False, lang="compat", version="1", protocol=1, headers=True, no_responders=True, echo=True)
         options.update(connect)
@@ -95,6 +118,12 @@ class Client:
 
     def close(self):
         self.socket.close()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()
 
     def send(self, data):
         self.socket.sendall(data)
@@ -168,7 +197,7 @@ class Client:
         self.send(b"UNSUB %s\r\n" % sid.encode())
         return self.queues.pop(sid)
 
-    def wait(self, sid, count, seconds=5):
+    def wait(self, sid, count, seconds=LIMIT):
         """What came for a subscription, `count` messages at least unless time is up."""
         end = time.monotonic() + seconds
         queue = self.queues[sid]
@@ -180,7 +209,7 @@ class Client:
                 except socket.timeout:
                     break
         finally:
-            self.socket.settimeout(20)
+            self.socket.settimeout(self.timeout)
         return list(queue)
 
     def ask(self, requests, window=256):
@@ -223,6 +252,136 @@ class Client:
                 raise Refused("publish: %s" % ack["error"].get("description"))
             acks.append(ack)
         return acks
+
+
+def expect(good, text):
+    if not good:
+        raise Refused(text)
+
+
+def until(attempt, seconds=LIMIT):
+    """Repeats `attempt` until it raises nothing; when time is up, its last error is raised."""
+    end = time.monotonic() + seconds
+    while True:
+        try:
+            return attempt()
+        except (Refused, OSError, EOFError):
+            if time.monotonic() >= end:
+                raise
+        time.sleep(0.05)
+
+
+def held_port():
+    """A socket that is bound and does not listen: a server may listen at its port, and the kernel gives the port to nobody else."""
+    holder = socket.socket()
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    return holder
+
+
+class Cluster:
+    """Three servers on loopback, each in a folder of its name below `folder`. In `text`, @NAME@, @PORT@ and @ROUTES@ are filled in."""
+
+    SHARDS = {"n1": 1, "n2": 2, "n3": 2}
+    TEXT = """server_name: @NAME@
+server_tags: [ @NAME@ ]
+http: "127.0.0.1:-1"
+jetstream { store_dir: "@DIR@/store" }
+cluster { name: C, listen: "127.0.0.1:@PORT@", authorization { user: route, password: secret, timeout: 20 }, routes: [ @ROUTES@ ] }
+authorization { timeout: 60 }
+accounts {
+  APP { jetstream: enabled, users: [ { user: app, password: app } ] }
+  TEAM { jetstream { max_mem: 64M, max_file: 1G }, users: [ { user: team, password: team } ] }
+  SYS { users: [ { user: sys, password: sys } ] }
+}
+system_account: SYS
+"""
+
+    def __init__(self, binary, text=TEXT, folder=None, shards=SHARDS):
+        self.own = folder is None
+        self.dir = folder or tempfile.mkdtemp(prefix="compat-")
+        self.holders, self.servers = {name: held_port() for name in shards}, {}
+        ports = {name: str(holder.getsockname()[1]) for name, holder in self.holders.items()}
+        routes = ", ".join('"nats://route:secret@127.0.0.1:%s"' % port for port in ports.values())
+        try:
+            for name, count in shards.items():
+                os.makedirs(os.path.join(self.dir, name), exist_ok=True)
+                filled = text.replace("@NAME@", name).replace("@PORT@", ports[name]).replace("@ROUTES@", routes)
+                self.servers[name] = Server(binary, filled, ("-shards", str(count)), os.path.join(self.dir, name))
+        except BaseException as error:
+            self.__exit__(error)
+            raise
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, error=None, *_):
+        with contextlib.ExitStack() as later:  # each step runs, whichever fails
+            if self.own:
+                later.callback(shutil.rmtree, self.dir, ignore_errors=True)
+            for holder in self.holders.values():
+                later.callback(holder.close)
+            for server in self.servers.values():
+                later.callback(server.__exit__, error)
+
+    def client(self, name, user="app", timeout=LIMIT):
+        return Client(self.servers[name].port, timeout, user=user, **{"pass": user})
+
+    def js(self, name, what, body=None, user="app"):
+        """A request that may be repeated, until a leader answers it."""
+        def attempt():
+            with self.client(name, user, 2) as c:
+                return c.js(what, body)
+        return until(attempt)
+
+    def replicas(self):
+        """What each server says of its own replicas: {(account, stream): {server: its entry in /jsz}}."""
+        found = {}
+        for name, server in self.servers.items():
+            for account in server.document("/jsz?accounts=1&streams=1&config=1").get("account_details") or []:
+                for one in account.get("stream_detail") or []:
+                    found.setdefault((account["name"], one["name"]), {})[name] = one
+        return found
+
+    def whole(self, busy=False):
+        """Raises unless all servers are healthy and each stream has a leader and its replicas; these agree, unless clients are `busy`."""
+        for name, server in self.servers.items():
+            expect(server.runs(), "%s has ended: %s" % (name, server.tail()))
+            status, _, body = server.get("/healthz")
+            expect(status == 200, "%s is not healthy: %s" % (name, body.strip()))
+        replicas = self.replicas()
+        for key, held in replicas.items():
+            where = " > ".join(key)
+            leaders = {(one.get("cluster") or {}).get("leader") for one in held.values()}
+            expect(len(leaders) == 1 and leaders <= set(held), "%s: its replicas name the leaders %s" % (where, sorted(leaders, key=str)))
+            leader = held[leaders.pop()]
+            expect(len(held) == leader["config"]["num_replicas"], "%s has replicas on %s" % (where, sorted(held)))
+            expect(all(r.get("current") for r in leader["cluster"].get("replicas") or []), "%s: a replica is not current" % where)
+            states = {name: [one["state"][k] for k in ("messages", "first_seq", "last_seq", "consumer_count")] for name, one in held.items()}
+            expect(busy or len(set(map(tuple, states.values()))) == 1, "%s: messages, first, last, consumers are %s" % (where, states))
+        return replicas
+
+    def settle(self, busy=False):
+        return until(lambda: self.whole(busy))
+
+    def lead(self, name, busy=False):
+        """Makes this server the leader of each stream of which it has a replica."""
+        def attempt():
+            others = [key for key, held in self.whole(busy).items() if name in held and held[name]["cluster"]["leader"] != name]
+            for account, stream in others:
+                with self.client(name, account.lower(), 2) as c:
+                    c.js("STREAM.LEADER.STEPDOWN." + stream, dict(placement=dict(preferred=name)))
+            expect(not others, "%s does not become the leader of %s" % (name, others))
+        until(attempt)
+
+    def end(self, how=signal.SIGTERM):
+        """Ends all servers at the same time."""
+        for server in self.servers.values():
+            if server.runs():
+                server.process.send_signal(how)
+        for server in self.servers.values():
+            server.process.wait(LIMIT)
+            server.end()
 
 
 def names(client, what, key):

@@ -1,0 +1,109 @@
+#!/usr/bin/env python3
+"""check_cluster.py RINGBUS [--record] [ARCHIVE...]: do three of this server form the cluster whose stores an earlier release left, and serve it whole?
+
+Each cluster-*.tar.gz beside this file is unpacked and opened by three servers, at other ports than before. Each of them in turn leads all streams
+that it has, and all is compared with expected-*-cluster.json. Then the cluster goes on: publishes, fetches, a new stream, a stream with more
+replicas, a publish while a server is away. All is read again after a restart of all three. Differences are printed; exit code 1 when there is one.
+An election changes what fetches give, so unless RINGBUS_CHECKS is "timed" or "all" the cluster goes on with that last publish alone.
+--record writes the expected file instead: only with the release that made the archives.
+"""
+import signal, sys, tempfile
+
+import check_store, make_store
+from check_store import compare
+from kit import TIMED, Cluster, until
+
+
+def observe(cluster, name, users):
+    """All that the accounts have stored, and on which servers, as a client of this server sees it. Where TAIL ends depends on who is elected."""
+    def read(user):
+        with cluster.client(name, user, 5) as c:
+            return check_store.observe(c)
+
+    replicas, seen = cluster.settle(), {}
+    for user in users:
+        seen[user] = until(lambda: read(user))  # on a busy machine an election may come between
+        seen[user].pop("TAIL", None)
+        for one in seen[user].values():
+            one.get("mirror", {}).pop("error", None)  # there for a while after its origin's server was away
+            for consumer in one["consumers"].values():
+                consumer.pop("cluster", None)  # who leads, and since when
+        for (account, stream), held in replicas.items():  # also one that no list has
+            if account == user.upper() and stream != "TAIL":
+                seen[user].setdefault(stream, {})["servers"] = sorted(held)
+    return seen
+
+
+def differences(wanted, got, where):
+    return [line for user in wanted for line in compare(wanted[user], got[user], "%s, account of %s" % (where, user))]
+
+
+def tail_kept(cluster, name, description):
+    """What was confirmed in the last moment and is not there, in words."""
+    def read():
+        with cluster.client(name, timeout=5) as c:
+            return list(make_store.kept(c, {int(seq): body for seq, body in description["confirmed"].items()}, description["acknowledged"]))[:5]
+
+    return until(read)
+
+
+def go_on(cluster, plans, stored, before):
+    """As one server goes on; then what needs the meta group, and a majority without n1."""
+    more = {}
+    for user, plan in plans.items():
+        with cluster.client("n2", user) as c:
+            more[user] = check_store.go_on(c, plan, stored[user], before and before[user])
+    with cluster.client("n3") as c:
+        make_store.stream(c, "DELETED", num_replicas=3)
+        c.js("STREAM.UPDATE.ONLY_n2", dict(c.js("STREAM.INFO.ONLY_n2")["config"], num_replicas=3, placement=None))
+        c.js("STREAM.DELETE.AGAIN")
+        cluster.settle()
+        more["app"]["new"] = c.store([("deleted.new", "the first"), ("only_n2.1", "on three")])
+    more["app"]["without n1"] = publish_without_n1(cluster)
+    return more
+
+
+def publish_without_n1(cluster):
+    """The sequence that n2 and n3 give a message while n1 is away."""
+    cluster.lead("n1")
+    cluster.servers["n1"].end(signal.SIGKILL)
+
+    def publish():
+        with cluster.client("n2", timeout=1) as c:
+            return c.store([("three.1", "without n1", {"Nats-Msg-Id": "without-n1"})])[0]["seq"]
+
+    seq = until(publish)
+    cluster.servers["n1"].start()
+    return seq
+
+
+def use(binary, archive, wanted):
+    """Opens one archive and goes on with it. Gives what was seen, and in words what is not as `wanted` (None: nothing is expected)."""
+    with tempfile.TemporaryDirectory(prefix="compat-") as folder:
+        description = check_store.unpack(archive, folder)
+        plans, wrong = description["publish"], []
+        stored = wanted and wanted["stored"]
+        with Cluster(binary, description["configuration"], folder, description["shards"]) as cluster:
+            for name in cluster.servers:
+                cluster.lead(name)
+                seen = observe(cluster, name, plans)
+                stored = stored or seen
+                wrong += tail_kept(cluster, name, description) + differences(stored, seen, "led by " + name)
+                if wrong:
+                    return None, wrong
+            more = go_on(cluster, plans, stored, wanted and wanted["more"]) if TIMED or not wanted else None
+            if more is None and publish_without_n1(cluster) != stored["app"]["THREE"]["state"]["last_seq"] + 1:
+                wrong.append("THREE does not go on at its next sequence")
+            last = observe(cluster, "n1", plans)
+            for user in more or ():
+                more[user]["counts"] = check_store.counts(last[user])
+            wrong += differences(wanted["more"], more, "going on") if wanted and more else []
+            cluster.end()
+            for server in cluster.servers.values():
+                server.start()
+            wrong += differences(last, observe(cluster, "n3", plans), "restarted")
+    return dict(stored=stored, more=more), wrong
+
+
+if __name__ == "__main__":
+    sys.exit(check_store.main(use, "cluster-*.tar.gz", __doc__))
