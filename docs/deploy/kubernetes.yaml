@@ -81,7 +81,7 @@ spec:
             matchLabels: {app: ringbus}
       containers:
         - name: ringbus
-          image: ringbus:0.1.0   # from "./dev package", pushed to a registry of yours
+          image: ringbus:0.3.0   # from "./dev package", pushed to a registry of yours
           env:
             - name: NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The runbooks of docs/cluster.md while a client publishes: from one server with a store of release 51561d7 to three replicas of its
+"""The runbooks of docs/cluster.md while a client publishes: from one server with a store of release 0.1.0 to three replicas of its
 streams, then restarts with docs/deploy/restart-cluster.sh.
 
   restart.py --server PATH

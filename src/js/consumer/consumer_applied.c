@@ -1,7 +1,7 @@
 /* consumer_applied.c - what DELIVERED commands make of a consumer: the same on each replica.
  *
  * 1. A delivery counts once: consumer sequences that are known already are skipped. A checkpoint of
- *    release 51561d7 has deliveries that its log has only behind it.
+ *    release 0.1.0 has deliveries that its log has only behind it.
  * 2. On the leader, the table of unacked messages has the delivery since it was sent, so applying
  *    it needs no memory. If it is not there, the message was removed meanwhile.
  */

@@ -301,7 +301,7 @@ struct rb_command rb_js_consumer_command(const struct rb_js_consumer *consumer, 
 /**
  * Decides at apply whether a CONSUMER command is allowed; uses nothing that may differ between
  * restarts. `server_max`: consumers per stream that the server allowed when the command was
- * proposed; 0: release 51561d7 wrote the command without that, and the setting in force decides.
+ * proposed; 0: release 0.1.0 wrote the command without that, and the setting in force decides.
  * `filters`: those of `config`, already compared with others; NULL: compared here.
  */
 bool rb_js_consumer_may_create(struct rb_js_stream *stream,

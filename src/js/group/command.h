@@ -43,7 +43,7 @@ enum rb_command_flags {
     /**
      * Of CONFIG, which has no other flags. Set: a stream with `discard: new` keeps messages beyond
      * lowered limits, and this command removes messages that a shorter max_age expires. Not set
-     * (release 51561d7): the stream loses its oldest messages to the limits.
+     * (release 0.1.0): the stream loses its oldest messages to the limits.
      */
     RB_COMMAND_LIMITS_AS_DISCARD = 1,
     /** Of CONSUMER: its filters have not been checked for one that contains another. */

@@ -462,7 +462,7 @@ void rb_js_counter_stamp(const struct rb_js_stream *stream, struct rb_command *c
     }
 }
 
-/* Commands of release 51561d7 do not have the limit. */
+/* Commands of release 0.1.0 do not have the limit. */
 static uint32_t payload_max(const struct rb_js_stream *stream, const struct rb_command *command)
 {
     uint32_t max = (uint32_t)(command->seq >> RB_COMMAND_PAYLOAD_SHIFT);

@@ -297,7 +297,7 @@ static void lowered_limits(void **state)
     }
 }
 
-/* Updates in logs of release 51561d7 have no flag: there the stream lost what exceeded its limits, and later commands rely on it. */
+/* Updates in logs of release 0.1.0 have no flag: there the stream lost what exceeded its limits, and later commands rely on it. */
 static void old_updates_trim(void **state)
 {
     struct js_rig *rig = *state;

@@ -598,7 +598,7 @@ static void line_ends(void **state)
         "or EOF, but got 'c' instead.' (t.conf:2:6)");
 }
 
-/* Release 51561d7 took such files, so the text stays as it is. */
+/* Release 0.1.0 took such files, so the text stays as it is. */
 static void bytes_that_are_no_utf8_give_a_warning(void **state)
 {
     (void)state;

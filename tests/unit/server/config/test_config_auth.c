@@ -455,7 +455,7 @@ static void imports_are_checked(void **state)
     }
 }
 
-/* Release 51561d7 took such files: the start goes on, and the warning names the later import. */
+/* Release 0.1.0 took such files: the start goes on, and the warning names the later import. */
 static void a_stream_may_have_several_names(void **state)
 {
     (void)state;
