@@ -13,6 +13,7 @@ import re
 import shutil
 import signal
 import sys
+import tempfile
 import time
 
 from support import jobs
@@ -27,6 +28,8 @@ TIMED, ALL = {"RINGBUS_CHECKS": "timed"}, {"RINGBUS_CHECKS": "all"}
 LIVE = {**ALL, "NATS_SERVER": TOOLS + "/nats-server"}
 SEED = os.environ.get("RINGBUS_SEED") or str(int(time.time()))
 SECONDS = os.environ.get("RINGBUS_SECONDS") or "30"
+
+GATE_SCRATCH_BYTES = 4 << 30
 
 # The gate may skip only what a machine can lack: Go 1.21, or io_uring under a container's seccomp profile.
 GATE_SKIPS = re.compile(r"^etcd_raft: needs Go|io_uring|^disk: \w*uring")
@@ -240,6 +243,13 @@ def build(variants, done, results, logs):
     return all(done[variant] for variant in variants)
 
 
+def scratch_folder():
+    """For the stores of the gate, in memory where there is room: a shared disk can stall for seconds, and leads then move."""
+    memory = os.statvfs("/dev/shm") if os.access("/dev/shm", os.W_OK) else None
+    fits = memory and memory.f_bavail * memory.f_frsize >= GATE_SCRATCH_BYTES and not memory.f_flag & os.ST_NOEXEC
+    return tempfile.TemporaryDirectory(prefix="rb-", dir="/dev/shm" if fits else None, ignore_cleanup_errors=True)
+
+
 def main():
     suite, *chosen = sys.argv[1:] or [""]
     if suite not in SUITES:
@@ -262,7 +272,8 @@ def main():
                 together += found
             else:
                 results += jobs.run(found, CORES if name in ONE_THREAD_EACH else 1, logs)
-    results += jobs.run(together, 2 * CORES, logs)  # programs with real processes mostly wait
+    with scratch_folder() as os.environ["TMPDIR"]:
+        results += jobs.run(together, 2 * CORES, logs)  # programs with real processes mostly wait
     return 0 if jobs.summarize(results, time.monotonic() - began, GATE_SKIPS if suite == "gate" else re.compile("")) else 1
 
 

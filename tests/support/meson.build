@@ -1,7 +1,9 @@
 # Programs that tests call.
 nkey_tool = executable('nkey_tool', 'nkey_tool.c', include_directories: [inc_public], dependencies: [lib_auth])
 executable('without_uring', 'without_uring.c')
-shared_module('stalls', 'stalls.c')
+if get_option('sanitizers') == 'none'
+  shared_module('stalls', 'stalls.c')
+endif
 if dep_dpdk.found()
   executable('lossy_ringbus', 'lossy_ringbus.c', include_directories: [inc_public], dependencies: lib_server)
 endif
