@@ -7,11 +7,10 @@ import select
 import shutil
 import subprocess
 import tempfile
-import time
 
+import timing
 from checks import Failed, Skipped
 
-SECONDS = 60.0
 FLAGS = ("--headless", "--no-sandbox", "--disable-gpu", "--hide-scrollbars", "--remote-debugging-pipe", "--no-first-run",
          "--disable-background-networking", "--disable-component-update", "--no-proxy-server",
          "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
@@ -51,7 +50,7 @@ class Browser:
     def __exit__(self, *unused):
         self.process.stdin.close()  # Chromium ends with its pipe
         try:
-            self.process.wait(SECONDS)
+            self.process.wait(timing.LIMIT)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
@@ -60,7 +59,7 @@ class Browser:
 
     def receive(self):
         while b"\0" not in self.buffer:
-            ready = select.select([self.process.stdout], [], [], SECONDS)[0]
+            ready = select.select([self.process.stdout], [], [], timing.LIMIT)[0]
             data = os.read(self.process.stdout.fileno(), 1 << 20) if ready else b""
             if not data:
                 raise Failed("chromium does not answer")
@@ -89,11 +88,8 @@ class Browser:
 
     def wait(self, expression):
         """Returns when the expression is true."""
-        limit = time.monotonic() + SECONDS
-        while not self.value(expression):
-            if time.monotonic() > limit:
-                raise Failed("never true: %s\n%s\n%s" % (expression, self.value("document.body.innerText"), self.complaints))
-            time.sleep(0.05)
+        if not timing.until(lambda: self.value(expression)):
+            raise Failed("never true: %s\n%s\n%s" % (expression, self.value("document.body.innerText"), self.complaints))
 
     def open(self, url, width, dark=False):
         """Loads a page anew; a screen below 500 pixels is a phone's."""

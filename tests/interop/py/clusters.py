@@ -1,19 +1,18 @@
 """Servers of one cluster on loopback, of any mixture of binaries; used by the tests of clusters."""
 
-import concurrent.futures
+import functools
 import json
 import re
-import time
 import urllib.request
 
 import natsclient
 import server as servers
-from checks import expect, no_oracle
+import timing
+from checks import expect, expect_recorded
 
 ROUTES = re.compile(r"Listening for route connections on 127\.0\.0\.1:(\d+)")
 MONITOR = re.compile(r"Starting http monitor on 127\.0\.0\.1:(\d+)")
 NAMES = ("one", "two", "three")
-JOIN_SECONDS = 15.0
 
 
 class Node(servers.Server):
@@ -26,12 +25,12 @@ class Node(servers.Server):
 server_name: "%s"
 http: "127.0.0.1:-1"
 %s
-%s""" % (name, block, config))
+%s""" % (name, block, servers.patient(config)))
         self.name = name
         self.ringbus = servers.is_ringbus(binary)
 
     def port_of(self, pattern):
-        if not self.wait_line(pattern.search, 5):  # nats-server is ready before it listens for routes
+        if not self.wait_line(pattern.search):  # nats-server is ready before it listens for routes
             raise AssertionError("no line %r in the log:\n%s" % (pattern.pattern, self.log()))
         return int(pattern.search(self.log()).group(1))
 
@@ -41,7 +40,7 @@ http: "127.0.0.1:-1"
     def page(self, path):
         """A page of the monitor as a document."""
         url = "http://127.0.0.1:%d%s" % (self.port_of(MONITOR), path)
-        with urllib.request.urlopen(url, timeout=5) as answer:
+        with urllib.request.urlopen(url, timeout=timing.LIMIT) as answer:
             text = answer.read().decode()
         return json.loads(text) if text.startswith(("{", "[")) else text
 
@@ -82,77 +81,41 @@ class Cluster:
             self.marks += 1
             wanted.add("known.%d" % self.marks)
             client.sock.sendall(b"SUB known.%d known%d\r\n" % (self.marks, self.marks))
-        limit = time.monotonic() + JOIN_SECONDS
-        while time.monotonic() < limit:
+
+        def known():
             # A subject is seen by all servers but the one that the client is on.
             seen = [subject for node in self.nodes for route in node.page("/routez?subs=1")["routes"]
                     for subject in set(route.get("subscriptions_list", []))]
-            if all(seen.count(subject) >= len(self.nodes) - 1 for subject in wanted):
-                return
-            time.sleep(0.01)
-        raise AssertionError("other servers do not know all subscriptions")
+            return all(seen.count(subject) >= len(self.nodes) - 1 for subject in wanted)
+
+        expect(timing.until(known), "other servers do not know all subscriptions")
 
     def wait_joined(self, count=None):
         """Returns when each server that runs has all routes to `count` others: those of its pool, and that of "$SYS"."""
         peers = len(self.nodes) - 1 if count is None else count
         routes = peers * (1 if "pool_size: -1" in self.cluster else 4)
-        limit = time.monotonic() + JOIN_SECONDS
-        while time.monotonic() < limit:
+
+        def joined():
             pages = [node.page("/varz") for node in self.nodes if node.process.poll() is None]
-            if all((page["remotes"], page["routes"]) == (peers, routes) for page in pages):
-                return
-            time.sleep(0.05)
-        raise AssertionError("no cluster after %d s:\n%s" % (JOIN_SECONDS, "\n---\n".join(node.log() for node in self.nodes)))
+            return all((page["remotes"], page["routes"]) == (peers, routes) for page in pages)
+
+        expect(timing.until(joined), "no cluster:\n" + "\n---\n".join(node.log() for node in self.nodes))
 
 
-# --- comparisons: scenarios yield (label, comparable) ---------------------------------------------
-
-def difference(want, got, path=""):
-    """Where two documents differ first."""
-    if want == got:
-        return None
-    if isinstance(want, (list, tuple)) and isinstance(got, (list, tuple)) and len(want) == len(got):
-        name = want[0] if isinstance(want, tuple) and want[0] == got[0] else ""
-        found = (difference(a, b, "%s/%s" % (path, name or number)) for number, (a, b) in enumerate(zip(want, got)))
-        return next(filter(None, found))
-    return "at %s\n  nats-server: %r\n  ringbus:     %r" % (path or "/", want, got)
-
-
-def check(wanted, found):
-    for label, value in wanted.items():
-        wrong = difference(value, found.get(label))
-        expect(wrong is None, "%s differs %s" % (label, wrong))
-    expect(list(found) == list(wanted), "more than nats-server says: %s" % sorted(set(found) - set(wanted)))
-
-
-def compared(binary, scenarios, config, cluster=""):
-    """Checks that run each scenario in a cluster of nats-servers, in one of `binary`, and in a mixed one. All start with the first check
-    and go through all scenarios beside each other: they mostly wait."""
+def compared(title, binary, scenarios, config, cluster=""):
+    """Checks that compare what each scenario yields, (label, comparable), with expected/TITLE.json: in a cluster of two of `binary`, and
+    with $NATS_SERVER in a mixed one and in one of nats-servers. Each check has a cluster of its own."""
     oracle = servers.find_oracle()
-    mixtures = {"nats-server": (oracle, oracle), "alone": (binary, binary), "mixed": (binary, oracle)}
-    pool = concurrent.futures.ThreadPoolExecutor(len(mixtures))
-    outcomes: dict[str, concurrent.futures.Future] = {}
+    mixtures = {"alone": (binary, binary)} | ({"mixed": (binary, oracle), "nats-server": (oracle, oracle)} if oracle else {})
 
-    def outcome(binaries):
+    def check(name, scenario, binaries):
         with Cluster(binaries, config, cluster, "shards: 2\n") as running:
-            return {name: dict(scenario(running)) for name, scenario in scenarios}
+            expect_recorded(title, name, dict(scenario(running)))
 
-    def run(label, name):
-        if oracle is None:
-            no_oracle()
-        if not outcomes:
-            outcomes.update((key, pool.submit(outcome, binaries)) for key, binaries in mixtures.items())
-        check(outcomes["nats-server"].result()[name], outcomes[label].result()[name])
-
-    return [("%s, %s" % (name, label), lambda label=label, name=name: run(label, name))
-            for name, _ in scenarios for label in ("alone", "mixed")]
+    return [("%s, %s" % (name, label), functools.update_wrapper(functools.partial(check, name, scenario, binaries), scenario))
+            for name, scenario in scenarios for label, binaries in mixtures.items()]
 
 
-def eventually(condition, seconds=10.0):
+def eventually(condition, seconds=timing.LIMIT):
     """Whether the condition came true in time."""
-    limit = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > limit:
-            return False
-        time.sleep(0.02)
-    return True
+    return bool(timing.until(condition, seconds))

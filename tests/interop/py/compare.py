@@ -7,7 +7,7 @@
     if __name__ == "__main__":
         sys.exit(compare.main("tls", __doc__))
 
-Each scenario runs on the server under test and, where it is installed, on the real nats-server. Both documents must be the one
+Each scenario runs on the server under test and, with $NATS_SERVER, on the real nats-server. Both documents must be the one
 in expected/NAME.json, which was recorded from nats-server (--record) and reviewed. A scenario that is marked `differs` runs on
 ringbus only; its docstring says what nats-server does.
 """
@@ -25,6 +25,7 @@ import traceback
 
 import natsclient
 import server as servers
+import timing
 import wire
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -87,7 +88,7 @@ class Running:
     def client(self, **options):
         return natsclient.Client(self.address, **options)
 
-    def logged(self, pattern, seconds=2.0):
+    def logged(self, pattern, seconds=timing.LIMIT):
         """Whether a line that matches comes."""
         return self.server.wait_line(lambda line: re.search(pattern, line), seconds)
 
@@ -102,7 +103,7 @@ class Tools:
         if not os.access(self.nkey_tool, os.X_OK):
             raise SkipError("there is no nkey_tool beside the server")
         done = subprocess.run([self.nkey_tool, *args], input=data, capture_output=True, check=True,
-                              timeout=20)
+                              timeout=timing.LIMIT)
         return done.stdout.decode().split()
 
 
@@ -113,7 +114,7 @@ def run_one(item, binary, ringbus, shared):
     for word, make in CONFIG_WORDS.items():
         if word in config:
             config = config.replace(word, make(shared))
-    with (SERVERS["start"] if ringbus else servers.Server)(binary, config=config, args=item.args) as server:
+    with (SERVERS["start"] if ringbus else servers.Server)(binary, config=servers.patient(config), args=item.args) as server:
         running = Running(server, ringbus, shared["certs"], shared["tools"])
         document = item.run(running)
         if server.process.poll() is not None:
@@ -166,7 +167,7 @@ def make_certs(directory):
     script = os.path.join(HERE, "..", "..", "support", "certs.sh")
     if shutil.which("openssl") is None:
         return "openssl is not installed"
-    done = subprocess.run(["sh", script, directory], capture_output=True, timeout=120, check=False)
+    done = subprocess.run(["sh", script, directory], capture_output=True, timeout=timing.LIMIT, check=False)
     return None if done.returncode == 0 else done.stderr.decode("utf-8", "replace")
 
 
@@ -190,14 +191,14 @@ def main(name, doc):
     if os.path.exists(path):
         with open(path, encoding="utf-8") as file:
             expected = json.load(file)
-    chosen = [item for item in SCENARIOS if not options.only or options.only in item.name]
+    chosen = [item for item in SCENARIOS if (options.only or "") in item.name and timing.selected(item.run)]
     oracle = None if options.oracle == "none" else options.oracle or servers.find_oracle()
     if oracle and os.path.realpath(oracle) == os.path.realpath(options.server):
         oracle = None
     own = None if options.certs else tempfile.mkdtemp(prefix="interop-certs-")
     shared = {"certs": options.certs or own, "tools": Tools(options.server, options.nkey_tool), "oracle_counts": bool(options.oracle)}
     try:
-        why = None if options.certs else make_certs(own)
+        why = make_certs(own) if own and any("CERTS" in item.config for item in chosen) else None
         if why:
             print("SKIP %s: %s" % (name, why))
             print("%s: 0 passed, 0 failed, %d skipped" % (name, len(chosen)))

@@ -3,11 +3,11 @@
 import itertools
 import json
 import select
-import socket
 import ssl
 import time
 
 import server as servers
+import timing
 import wire
 
 
@@ -17,7 +17,7 @@ class Client:
     What comes back is kept in .stream; .error is what ended it, in few words that are the same for every server.
     """
 
-    def __init__(self, address, tls=None, first=False, name="localhost", seconds=3.0, before=b"",
+    def __init__(self, address, tls=None, first=False, name="localhost", seconds=timing.LIMIT, before=b"",
                  receive_bytes=None):
         self.sock = servers.connect(address, seconds, receive_bytes)
         self.stream, self.error, self.info = b"", None, None
@@ -84,13 +84,13 @@ class Client:
         self.stream += data
         return True
 
-    def receive_until(self, enough, seconds=3.0):
+    def receive_until(self, enough, seconds=timing.LIMIT):
         while not enough(self.stream):
             if not self.receive(seconds):
                 return False
         return True
 
-    def pump(self, data, want, seconds=10.0):
+    def pump(self, data, want, seconds=timing.LIMIT):
         """Sends `data` in pieces of many sizes and reads meanwhile, until `want` bytes came."""
         limit = time.monotonic() + seconds
         sizes = itertools.chain((1, 2, 3, 100, 5000, 40000), itertools.repeat(1 << 18))
@@ -117,7 +117,7 @@ class Client:
                 select.select([self.sock], [self.sock] if at < len(data) else [], [], 0.01)
         self.sock.setblocking(True)
 
-    def ping(self, seconds=3.0):
+    def ping(self, seconds=timing.LIMIT):
         """PING, and all that came up to its PONG; what ended the connection when there is none."""
         self.send(b"PING\r\n")
         self.receive_until(lambda stream: b"PONG\r\n" in wire.split(stream), seconds)
@@ -128,7 +128,7 @@ class Client:
         text = wire.normal(stream).decode("latin-1")
         return text + " [%s]" % self.error if self.error else text
 
-    def connect(self, seconds=3.0, **fields):
+    def connect(self, seconds=timing.LIMIT, **fields):
         """CONNECT and PING: what came."""
         fields.setdefault("verbose", False)
         fields.setdefault("pedantic", False)
@@ -138,11 +138,29 @@ class Client:
                                               for message in wire.split(stream)), seconds)
         return self.take()
 
-    def rest(self, seconds=3.0):
+    def rest(self, seconds=timing.LIMIT):
         """All that comes until the server closes or nothing came for so long."""
         while self.receive(seconds):
             pass
         return self.take()
+
+
+def settle(clients, between=lambda: None):
+    """Returns when all that these clients have caused so far is in their streams.
+
+    A shard knows all that another one did before it answered a client (docs/ARCHITECTURE.md, "Order"). So each round of PINGs takes a
+    message one shard further: from the publisher to a receiver, back with a report or an answer, and to whoever listens for that.
+    `between` does the same for the routes of a cluster."""
+    for _ in range(4):
+        clients = [client for client in clients if client.error is None and client.sock.fileno() >= 0]
+        for client in clients:
+            client.send(b"PING\r\n")
+        for client in clients:
+            if client.receive_until(lambda stream: b"PONG\r\n" in wire.split(stream)):
+                client.stream = b"".join(message for message in wire.split(client.stream) if message != b"PONG\r\n")
+        between()
+        if any("ringbus" not in client.info for client in clients):
+            timing.let_oracle_catch_up()
 
 
 def tls(ca=None, cert=None, key=None, low=None, high=None, ciphers=None):
@@ -161,22 +179,3 @@ def tls(ca=None, cert=None, key=None, low=None, high=None, ciphers=None):
     if ciphers:
         context.set_ciphers(ciphers)
     return context
-
-
-def closed_at_once(address, data, seconds=3.0):
-    """What a server says to `data` and whether it closes."""
-    sock = servers.connect(address, seconds)
-    stream = b""
-    try:
-        sock.sendall(data)
-        while True:
-            part = sock.recv(65536)
-            if not part:
-                return wire.normal(stream).decode("latin-1"), "closed"
-            stream += part
-    except socket.timeout:
-        return wire.normal(stream).decode("latin-1"), "open"
-    except OSError:
-        return wire.normal(stream).decode("latin-1"), "closed"
-    finally:
-        sock.close()

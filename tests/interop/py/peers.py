@@ -13,12 +13,14 @@ import time
 import compare
 import natsclient
 import server as servers
+import timing
 import wire
-from checks import Failed, Skipped, outcome_of
+from checks import arguments, expect, given, outcome_of
 from ports import free_ports
 
-AT_ONCE = 8
-MEET_SECONDS = 20.0
+AT_ONCE, TIMED_AT_ONCE = 4, 2
+QUIET_SECONDS = 2.0
+RELOADED = "Reloaded server configuration"
 ACCOUNTS = """
 accounts {
   A { users: [{ user: a, password: a }] }
@@ -27,25 +29,26 @@ accounts {
 """
 
 
-def tls_block(certs, name="peer"):
-    return "tls { cert_file: '%s/%s.pem', key_file: '%s/%s-key.pem', ca_file: '%s/ca.pem', timeout: 5 }" % (
-        certs, name, certs, name, certs)
+def tls_block(certs, name="peer", more=""):
+    return "tls { cert_file: '%s/%s.pem', key_file: '%s/%s-key.pem', ca_file: '%s/ca.pem'%s }" % (certs, name, certs, name, certs, more and ", " + more)
 
 
 class Node(servers.Server):
     """One server of a cluster."""
 
     def __init__(self, binary, name, port, text, client_port=-1):
-        super().__init__(binary, config="server_name: %s\n%s" % (name, text), # also in rewrite()
+        super().__init__(binary, config="server_name: %s\n%s" % (name, servers.patient(text)), # also in rewrite()
                          base_args=("-a", "127.0.0.1", "-p", str(client_port)))
         self.name, self.route_port = name, port
         self.ringbus = servers.is_ringbus(binary)
 
     def rewrite(self, text):
-        """Another configuration, while it runs."""
+        """Another configuration, while it runs; returns when it is in force."""
+        before = self.log().count(RELOADED)
         with open(os.path.join(self._directory, "server.conf"), "w", encoding="utf-8") as file:
-            file.write("server_name: %s\n%s" % (self.name, text))
+            file.write("server_name: %s\n%s" % (self.name, servers.patient(text)))
         self.process.send_signal(signal.SIGHUP)
+        expect(timing.until(lambda: self.log().count(RELOADED) > before), "no reload:\n" + self.log())
 
     def spawn(self):
         self.lines = [] # of a process before
@@ -77,10 +80,9 @@ cluster { name: C, listen: "127.0.0.1:%d", routes: [%s]
     def __getitem__(self, at):
         return self.nodes[at]
 
-    def start(self, order=None, pause=0.0):
+    def start(self, order=None):
         for at in order or range(len(self.nodes)):
             self.nodes[at].start()
-            time.sleep(pause)
         return self
 
     def connections(self):
@@ -89,17 +91,22 @@ cluster { name: C, listen: "127.0.0.1:%d", routes: [%s]
             lines = [line.split() for line in file.readlines()[1:]]
         return sum(int(line[1].rpartition(":")[2], 16) in self.ports and line[3] == "01" for line in lines)
 
-    def wait_quiet(self, count, seconds=10.0):
-        """Returns when there are `count` connections between the nodes, and no others came for two seconds."""
-        limit = time.monotonic() + seconds
-        made, since = None, 0.0
-        while made is None or time.monotonic() - since < 2:
-            if time.monotonic() > limit:
-                raise AssertionError("%d connections, not %d, or others come and go\n%s" % (self.connections(), count, self.log()))
-            before, made = made, sum(node.log().count("Route connection created") for node in self.nodes)
-            if before != made or all(self.connections() != count for _ in range(5)): # the kernel's list changes while it is read
-                since = time.monotonic()
-            time.sleep(0.05)
+    def routes_made(self):
+        return sum(node.log().count("Route connection created") for node in self.nodes)
+
+    def wait_quiet(self, count):
+        """Returns when there are `count` connections between the nodes; outside the gate, when no others have come for a while, too."""
+        def quiet():
+            if self.connections() != count:
+                return False
+            if timing.GATE:
+                return True
+            made = self.routes_made()
+            timing.pause(QUIET_SECONDS)
+            return made == self.routes_made() and self.connections() == count
+
+        expect(timing.until(quiet, min(timing.LIMIT, timing.bound(20))),
+               "%d connections, not %d, or others come and go\n%s" % (self.connections(), count, self.log()))
 
     def log(self):
         return "\n---\n".join("%s (%s)\n%s" % (node.name, node.binary, node.log()) for node in self.nodes if node.process)
@@ -110,7 +117,7 @@ cluster { name: C, listen: "127.0.0.1:%d", routes: [%s]
         for user in accounts:
             clients = [Client(node, user) for node in nodes]
             try:
-                sync(clients, MEET_SECONDS)
+                sync(clients)
             except AssertionError as error:
                 raise AssertionError("%s\n%s" % (error, self.log())) from None
             finally:
@@ -152,7 +159,7 @@ class Client(natsclient.Client):
             else:
                 self.got.setdefault(sid, []).append((subject, reply, body))
 
-    def wait(self, enough, seconds=5.0):
+    def wait(self, enough, seconds=timing.LIMIT):
         """Reads until enough(self); False when the time is over or the connection ended."""
         limit = time.monotonic() + seconds
         self.take_all()
@@ -164,7 +171,7 @@ class Client(natsclient.Client):
             self.take_all()
         return True
 
-    def flush(self, seconds=5.0):
+    def flush(self, seconds=timing.LIMIT):
         self.marks.discard("pong")
         self.send(b"PING\r\n")
         if not self.wait(lambda client: "pong" in client.marks, seconds):
@@ -184,7 +191,7 @@ class Client(natsclient.Client):
 _rounds = itertools.count()
 
 
-def sync(clients, seconds=5.0):
+def sync(clients, seconds=timing.LIMIT):
     """Everything that each client asked of its node is known to all nodes, and what they published has arrived. Clients of one account."""
     number = next(_rounds)
     for client in clients:
@@ -203,34 +210,27 @@ def sync(clients, seconds=5.0):
         missing = {(at, to) for at, to in missing if "mark.%d.%d" % (number, at) not in clients[to].marks}
 
 
-def skipped():
-    raise Skipped("nats-server is not installed")
+def mixtures(name, check, ringbus, oracle, all_kinds, *args, **options):
+    """The check for each mixture of "r" (ringbus) and "n" (nats-server) that can be had; `name` has a place for the mixture."""
+    for kinds in all_kinds.split():
+        if oracle or "n" not in kinds:
+            yield name % kinds, given(check, [ringbus if kind == "r" else oracle for kind in kinds], *args, **options)
 
 
-def caught(check):
-    """What this file finds wrong, as a failure of the check."""
-    def run_check():
-        try:
-            check()
-        except AssertionError as error:
-            raise Failed(str(error)) from None
-    return run_check
-
-
-def run(title, cases):
+def run(title, cases, with_certs=True):
     """The whole program, as checks.run_checks; cases(ringbus, oracle or None, folder of certificates). Most of it is waiting: some at a time."""
-    ringbus = sys.argv[sys.argv.index("--server") + 1]
-    only = sys.argv[sys.argv.index("--only") + 1] if "--only" in sys.argv else ""
+    options = arguments(sys.modules["__main__"].__doc__, "--all")
     servers.stop_servers_at_exit()
     counts = {"passed": 0, "failed": 0, "skipped": 0}
     with tempfile.TemporaryDirectory(prefix="interop-routes-") as certs:
-        why = compare.make_certs(certs)
+        why = with_certs and compare.make_certs(certs)
         if why:
             print("SKIP %s: %s\n%s: 0 passed, 0 failed, 1 skipped" % (title, why, title))
             return 0
-        chosen = [(name, check) for name, check in cases(ringbus, servers.find_oracle(), certs) if only in name]
-        with concurrent.futures.ThreadPoolExecutor(AT_ONCE) as pool:
-            for outcome in pool.map(lambda item: outcome_of(title, item[0], caught(item[1])), chosen):
+        chosen = [(name, check) for name, check in cases(options.server, servers.find_oracle(), certs)
+                  if options.only in name and timing.selected(check)]
+        with concurrent.futures.ThreadPoolExecutor(AT_ONCE if timing.GATE else TIMED_AT_ONCE) as pool:
+            for outcome in pool.map(lambda item: outcome_of(title, *item), chosen):
                 counts[outcome] += 1
                 sys.stdout.flush()
     print("%s: %d passed, %d failed, %d skipped" % (title, counts["passed"], counts["failed"], counts["skipped"]))

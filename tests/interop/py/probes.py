@@ -1,15 +1,16 @@
 """What the advisories programs share: servers that may lack something, raw WebSocket connections, and the growth of memory."""
 
 import base64
+import contextlib
 import http.client
 import re
 import socket
 import struct
 import threading
-import time
 import zlib
 
 import server as servers
+import timing
 import wire
 from checkclient import Client
 from checks import Skipped, expect
@@ -29,7 +30,7 @@ class Running(Server):
 def start(binary, config=None, args=None):
     """A running server; Skipped when ringbus says that it lacks something."""
     try:
-        return Running(binary, config=config, args=args).start()
+        return Running(binary, config=None if config is None else servers.patient(config), args=args).start()
     except ServerError as error:
         missing = NOT_YET.search(str(error))
         if missing:
@@ -66,14 +67,14 @@ def login(server, user, more=""):
 
 
 def collect(client):
-    """Everything the server sent up to the answer to a PING of ours, as messages."""
+    """Everything the server sent up to the answer to a PING of ours, as messages, without its PINGs."""
     client.send(b"PING\r\n")
     while b"PONG\r\n" not in wire.split(client.buffer):
         client.fill()
     messages = wire.split(client.buffer)
     at = messages.index(b"PONG\r\n")
     client.buffer = b"".join(messages[at + 1:])
-    return messages[:at]
+    return [message for message in messages[:at] if message != b"PING\r\n"]
 
 
 def hpub(subject, headers, payload=b"x", reply=""):
@@ -127,7 +128,7 @@ class Growth:
 
 def fetch(address, path):
     """(status, body) of a monitor page."""
-    http_conn = http.client.HTTPConnection(address[0], address[1], timeout=10)
+    http_conn = http.client.HTTPConnection(address[0], address[1], timeout=timing.LIMIT)
     try:
         http_conn.request("GET", path)
         answer = http_conn.getresponse()
@@ -139,8 +140,8 @@ def fetch(address, path):
 class WebSocket:
     """A raw WebSocket connection: frames as they are told, right or wrong."""
 
-    def __init__(self, address, path="/", deflate=False, seconds=10.0):
-        self.sock = servers.connect(address, seconds)
+    def __init__(self, address, path="/", deflate=False):
+        self.sock = servers.connect(address)
         lines = ["GET %s HTTP/1.1" % path, "Host: x", "Upgrade: websocket",
                  "Connection: Upgrade", "Sec-WebSocket-Version: 13",
                  "Sec-WebSocket-Key: " + base64.b64encode(bytes(16)).decode()]
@@ -175,19 +176,20 @@ class WebSocket:
     def send(self, payload, **how):
         self.sock.sendall(self.header(len(payload), **how) + payload)
 
-    def closed_within(self, seconds):
+    def closed(self):
         """Whether the server ends the connection; what it sends before is dropped."""
-        limit = time.monotonic() + seconds
-        while time.monotonic() < limit:
-            self.sock.settimeout(max(0.05, limit - time.monotonic()))
-            try:
-                if not self.sock.recv(65536):
-                    return True
-            except socket.timeout:
-                return False
-            except OSError:
-                return True
-        return False
+        try:
+            while self.sock.recv(65536):
+                pass
+        except OSError as error:
+            return not isinstance(error, TimeoutError)
+        return True
+
+    def finish(self):
+        """Returns when the server has dealt with all that was sent."""
+        with contextlib.suppress(OSError):
+            self.sock.shutdown(socket.SHUT_WR)
+        expect(self.closed(), "the connection stays open behind its end")
 
 
 def deflate(data):

@@ -7,6 +7,7 @@ import subprocess
 import tempfile
 import urllib.request
 
+import timing
 from checks import expect
 from clusters import eventually
 
@@ -15,11 +16,10 @@ LABEL = re.compile(r'(\w+)\s*(=~|!~|!=|=)\s*"((?:[^"\\]|\\.)*)"')
 GROUPING = re.compile(r"\b(?:by|on|without|ignoring)\s*\(([^)]*)\)")
 SELECTOR = re.compile(r'(?<![\w$.])([a-zA-Z_]\w*)\b(?!\s*\()(?:\{((?:[^}"]|"[^"]*")*)\})?')
 OPERATORS = {"and", "or", "unless", "bool", "offset"}
-START_SECONDS = 60.0
 
 
 def get(url):
-    with urllib.request.urlopen(url, timeout=30) as answer:
+    with urllib.request.urlopen(url, timeout=timing.LIMIT) as answer:
         return answer.read().decode()
 
 
@@ -70,7 +70,7 @@ def serving(argv, url):
     with tempfile.NamedTemporaryFile() as output, \
             subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output) as process:
         try:
-            expect(eventually(answers, START_SECONDS) and process.poll() is None, "%s did not start:\n%s" % (argv[0], log()))
+            expect(eventually(answers) and process.poll() is None, "%s did not start:\n%s" % (argv[0], log()))
             yield log
         finally:
             process.kill()

@@ -7,6 +7,7 @@ The address is read from the log line every NATS server prints: "Listening for c
 
 import atexit
 import contextlib
+import functools
 import os
 import re
 import select
@@ -154,7 +155,7 @@ class Server:
                     self.lines.append(self._unfinished.decode("utf-8", "replace"))
                     self._unfinished = b""
 
-    def wait_line(self, wanted, seconds):
+    def wait_line(self, wanted, seconds=timing.LIMIT):
         """True as soon as a log line satisfies `wanted`; False when the time is over."""
         limit = time.monotonic() + seconds
         seen = 0
@@ -221,6 +222,7 @@ def version_text(binary):
     return (done.stdout + done.stderr).decode("utf-8", "replace").strip()
 
 
+@functools.cache
 def is_ringbus(binary):
     """Whether `binary` takes ringbus' own options (shards)."""
     return "ringbus" in os.path.basename(binary) or "ringbus" in version_text(binary)
@@ -245,12 +247,18 @@ def text_of(path):
 
 def wait_for(path, test):
     """The text of a file once `test` likes it, or what it holds after a while."""
-    limit = time.monotonic() + START_SECONDS
-    while True:
-        text = text_of(path)
-        if (text is not None and test(text)) or time.monotonic() >= limit:
-            return text or ""
-        time.sleep(0.02)
+    timing.until(lambda: (text := text_of(path)) is not None and test(text))
+    return text_of(path) or ""
+
+
+def patient(config):
+    """A configuration whose times for logins and handshakes outlast every test. Times that it names itself stay: the later key counts."""
+    seconds = 5 * timing.LIMIT
+    config = re.sub(r"\b(authorization|tls) \{", r"\g<0> timeout: %d," % seconds, config)
+    config = re.sub(r"\bwebsocket \{", r'\g<0> handshake_timeout: "%ds",' % seconds, config)
+    if "SYS" in config and config.count("users") == 1:
+        return config  # only the system account has users: an authorization block would shut out the clients without a login
+    return "authorization { timeout: %d }\n%s" % (seconds, config)
 
 
 def connect(address, seconds=timing.LIMIT, receive_bytes=None):

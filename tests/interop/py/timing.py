@@ -1,9 +1,11 @@
 """How tests with real processes wait, and which of them may depend on time (docs/testing.md).
 
 A check in the gate waits for conditions and has one upper bound, LIMIT. A check that needs a pause or a shorter bound is *timed*.
+A *bounded* check is both: the gate runs it without its bounds, the other runs with them.
 RINGBUS_CHECKS selects: "untimed" (the default, and the gate), "timed" (./dev test system) or "all" (./dev sweep).
 """
 
+import math
 import os
 import time
 
@@ -12,6 +14,7 @@ POLL = 0.02
 CHECKS = os.environ.get("RINGBUS_CHECKS") or "untimed"
 if CHECKS not in ("untimed", "timed", "all"):
     raise SystemExit('RINGBUS_CHECKS is "%s", not untimed, timed or all' % CHECKS)
+GATE = CHECKS == "untimed"
 
 
 def timed(check):
@@ -20,13 +23,24 @@ def timed(check):
     return check
 
 
+def bounded(check):
+    """Marks a check or a scenario that uses bound(): every run includes it."""
+    check.bounded = True
+    return check
+
+
+def bound(seconds):
+    """An upper bound on real time. The gate has none."""
+    return math.inf if GATE else seconds
+
+
 def is_timed(check):
     return getattr(check, "timed", False)
 
 
 def selected(check):
     """Whether this run includes the check. One that is left out belongs to another run, and is no skip."""
-    return CHECKS == "all" or is_timed(check) == (CHECKS == "timed")
+    return CHECKS == "all" or getattr(check, "bounded", False) or is_timed(check) == (CHECKS == "timed")
 
 
 def until(condition, seconds=LIMIT):
@@ -41,6 +55,11 @@ def until(condition, seconds=LIMIT):
 
 def pause(seconds):
     """A fixed pause, which only timed checks may make."""
-    if CHECKS == "untimed":
+    if GATE:
         raise AssertionError("a check of the gate pauses: wait for a condition, or mark the check as timed")
     time.sleep(seconds)
+
+
+def let_oracle_catch_up():
+    """nats-server does some work behind its answers, which no marker follows. The gate has no nats-server."""
+    time.sleep(0.05)

@@ -14,7 +14,6 @@ from clusters import MONITOR, Node, eventually
 from jetstream import Js
 from ports import free_ports
 
-READY_SECONDS = 60.0
 CONFIG = """
 jetstream { store_dir: "%s", max_mem: 64M, max_file: 1G }
 accounts {
@@ -79,7 +78,7 @@ class Watched:
             except OSError:
                 return False
 
-        expect(eventually(lambda: all(map(healthy, self.nodes)), READY_SECONDS), "not healthy:\n" + self.nodes[0].log())
+        expect(eventually(lambda: all(map(healthy, self.nodes))), "not healthy:\n" + self.nodes[0].log())
 
     def connect(self, node=None, system=False, **more):
         login = {"user": "admin", "pass": "pw"} if system else {"user": self.names.user, "pass": "a"}
@@ -91,7 +90,7 @@ class Watched:
         js = self.js = self.connect(name=names.client)
         config = {"name": names.stream, "subjects": [names.subject], "num_replicas": len(self.nodes)}
         # A new cluster needs a moment until it can place a stream.
-        expect(eventually(lambda: "config" in js.raw("STREAM.CREATE." + names.stream, config, seconds=2), READY_SECONDS), "no stream")
+        expect(eventually(lambda: "config" in js.raw("STREAM.CREATE." + names.stream, config, seconds=2)), "no stream")
         js.stream("COPY", subjects=None, mirror={"name": names.stream})
         js.stream("ALL", subjects=None, sources=[{"name": names.stream}])
         js.consumer(names.stream, names.consumer, max_ack_pending=5, ack_wait=3600 * 10**9)
@@ -102,7 +101,7 @@ class Watched:
         for message in js.fetch(names.stream, "audit", {"batch": 20}, until=20):
             js.request(message.reply, "+ACK")
         js.subscribe("seen." + names.subject, names.queue)
-        expect(eventually(lambda: all(js.state(name).get("messages") == 20 for name in ("COPY", "ALL")), READY_SECONDS), "no copies")
+        expect(eventually(lambda: all(js.state(name).get("messages") == 20 for name in ("COPY", "ALL"))), "no copies")
         self.wait_healthy()
 
     def leader(self):

@@ -1,4 +1,4 @@
-"""A small WebSocket client for the interop tests: standard library only, and as rude as a test wants it to be.
+"""A small WebSocket client for the interop tests: as rude as a test wants it to be.
 
     with wsclient.connect(port, deflate=True) as ws:      # or Client(...).upgrade(...) by hand
         ws.send(b"CONNECT {}\\r\\nPING\\r\\n")
@@ -10,14 +10,16 @@
 import base64
 import collections
 import hashlib
-import os
 import socket
 import ssl
 import struct
 import zlib
 
+import timing
+
 GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 CONTINUE, TEXT, BINARY, CLOSE, PING, PONG = 0, 1, 2, 8, 9, 10
+MASK = b"\x37\xfa\x21\x3d"
 TAIL = b"\x00\x00\xff\xff"
 
 Frame = collections.namedtuple("Frame", "opcode fin rsv masked payload")
@@ -48,10 +50,10 @@ def mask_bytes(data, mask):
 
 
 def frame(opcode, payload=b"", fin=True, rsv=0, mask=True, length=None, form=None):
-    """One frame. mask: True (random), False, or 4 bytes. length: announced instead of the true one. form: bytes of the
+    """One frame. mask: True (MASK), False, or 4 bytes. length: announced instead of the true one. form: bytes of the
     length field (0, 2, 8), else the shortest."""
     if mask is True:
-        mask = os.urandom(4)
+        mask = MASK
     announced = len(payload) if length is None else length
     if form is None:
         form = 0 if announced < 126 else 2 if announced < 65536 else 8
@@ -79,7 +81,7 @@ def inflate(data):
 class Client:
     """One connection. tls: None, or an ssl.SSLContext (see insecure_tls)."""
 
-    def __init__(self, port, host="127.0.0.1", timeout=5.0, tls=None, server_name=None):
+    def __init__(self, port, host="127.0.0.1", timeout=timing.LIMIT, tls=None, server_name=None):
         self.host, self.port = host, port
         self.socket = socket.create_connection((host, port), timeout)
         if tls is not None:
@@ -116,7 +118,7 @@ class Client:
             "Host": f"{self.host}:{self.port}",
             "Upgrade": "websocket",
             "Connection": "Upgrade",
-            "Sec-WebSocket-Key": base64.b64encode(os.urandom(16)).decode(),
+            "Sec-WebSocket-Key": base64.b64encode(b"the sample nonce").decode(),
             "Sec-WebSocket-Version": "13",
         }
         if deflate:
@@ -301,7 +303,7 @@ class Client:
         except ClosedError as closed:
             return closed.code, closed.reason
 
-    def at_end(self, timeout=2.0):
+    def at_end(self, timeout=timing.LIMIT):
         """True when the server closes the socket (or resets it) and nothing else comes."""
         self.socket.settimeout(timeout)
         try:
@@ -321,7 +323,7 @@ def insecure_tls():
     return context
 
 
-def connect(port, host="127.0.0.1", timeout=5.0, tls=None, server_name=None, **request):
+def connect(port, host="127.0.0.1", timeout=timing.LIMIT, tls=None, server_name=None, **request):
     """Connected and upgraded; the keywords of Client and of Client.request_lines."""
     client = Client(port, host, timeout, tls, server_name)
     try:
