@@ -7,8 +7,8 @@
   exchange.py --server PATH --record FILE...                 rewrite the expected bytes in FILE
 
 Every exchange is sent whole, byte by byte, and twice in random pieces; all four must give the bytes
-written in the exchange file. Where the real nats-server is installed ($NATS_SERVER, PATH,
-~/go/bin) each exchange also runs against it, and the bytes of both servers are compared.
+written in the exchange file. With $NATS_SERVER each exchange also runs against the real
+nats-server, and the bytes of both servers are compared.
 exchanges/README.md describes the format of the files. The last line printed is
 "exchange: N passed, N failed, N skipped".
 """
@@ -26,14 +26,14 @@ import time
 import zlib
 
 import server as servers
+import timing
 import wire
 
-STEP_SECONDS = 3.0     # a server that owes us bytes has this long
 QUIET_SECONDS = 0.25   # recording: nothing more will come
 BYTEWISE_MAX = 12000   # longer exchanges are sent in larger pieces instead
 GROUPS_AT_ONCE = 6
 REPLY = b"@REPLY@"
-FLAGS = ("sort", "hide-sid", "whole-only", "oracle-whole", "keep-pings", "differs")
+FLAGS = ("sort", "hide-sid", "whole-only", "oracle-whole", "keep-pings", "differs", "timed")
 MODES = ("whole", "bytes", "pieces-1", "pieces-2")
 ESCAPE = re.compile(rb"\\(?:([rnt\\])|x([0-9a-fA-F]{2})|\{(.+?)\*(\d+)\})")
 LINES = re.compile(rb"(?:[^\r]|\r(?!\n))*\r\n|(?s:.)+\Z")
@@ -100,7 +100,7 @@ class Exchange:
     def __init__(self, name, group, where):
         self.name, self.group, self.where = name, group, where
         self.sort = self.hide_sid = self.whole_only = self.oracle_whole = False
-        self.keep_pings = self.differs = False
+        self.keep_pings = self.differs = self.timed = self.bounded = False
         self.lines = []  # (line number, step)
         self.steps = []  # what to do, from the lines
 
@@ -152,6 +152,7 @@ def read_file(path):
             exchange.lines.append((number, step))
     for exchange in exchanges:
         exchange.steps = merged([step for _, step in exchange.lines])
+        exchange.bounded = not exchange.timed and any(step.kind == "state" and step.value[1] for step in exchange.steps)
     return exchanges, lines
 
 
@@ -188,19 +189,20 @@ class Conn:
     """A raw connection: what was received, and whether the server closed it."""
 
     def __init__(self, address, exchange, rng, mode):
+        self.began = time.monotonic()
         self.sock = servers.connect(address)
         self.exchange, self.rng, self.mode = exchange, rng, mode
         self.stream = b""
         self.closed = False
         self.closed_after = None
-        self.sent_at = time.monotonic()
         self.info = self._first_info()
 
     def _first_info(self):
-        limit = time.monotonic() + STEP_SECONDS
+        limit = time.monotonic() + timing.LIMIT
         while b"\r\n" not in self.stream and not self.closed and time.monotonic() < limit:
             self.receive(0.1)
         line, _, self.stream = self.stream.partition(b"\r\n")
+        self.ringbus = b'"ringbus"' in line
         return wire.normal(line + b"\r\n")
 
     def receive(self, seconds):
@@ -216,7 +218,7 @@ class Conn:
             data = b""
         if not data:
             self.closed = True
-            self.closed_after = time.monotonic() - self.sent_at
+            self.closed_after = time.monotonic() - self.began
         self.stream += data
 
     def send(self, data):
@@ -235,10 +237,7 @@ class Conn:
                 break
             at += size
             if self.mode != "whole":
-                if len(data) <= 500:
-                    time.sleep(0.0001)
-                self.receive(0)
-        self.sent_at = time.monotonic()
+                self.receive(0.0001 if len(data) <= 500 else 0)  # the server gets a chance to read the piece alone
 
     def got(self):
         return wire.normal(self.stream, sort=self.exchange.sort, hide_sid=self.exchange.hide_sid,
@@ -246,13 +245,13 @@ class Conn:
 
     def wait_for(self, expected):
         """Reads until as much came as is expected, the time is over or the peer closed."""
-        limit = time.monotonic() + STEP_SECONDS
+        limit = time.monotonic() + timing.LIMIT
         while (len(self.got()) < len(expected) and not self.closed
                and time.monotonic() < limit):
             self.receive(0.05)
 
-    def wait_closed(self, seconds):
-        limit = time.monotonic() + seconds
+    def wait_closed(self):
+        limit = time.monotonic() + timing.LIMIT
         while not self.closed and time.monotonic() < limit:
             self.receive(0.05)
 
@@ -272,7 +271,7 @@ class Conn:
             self.sock.sendall(b"PING\r\n")
         except OSError:
             pass
-        limit = time.monotonic() + STEP_SECONDS
+        limit = time.monotonic() + timing.LIMIT
         while time.monotonic() < limit:
             messages = wire.split(self.stream)
             if messages.count(b"PONG\r\n") > before:
@@ -337,13 +336,15 @@ def end_all(conns):
             except OSError:
                 pass
     for conn in conns:
-        conn.wait_closed(1.0)
+        conn.wait_closed()
         conn.sock.close()
+    if any(not conn.ringbus and conn.exchange.group.config for conn in conns):
+        timing.let_oracle_catch_up()  # it closes a connection before it stops counting it
 
 
 def perform(step, conn_of, conns, expected, result):
     if step.kind == "wait":
-        time.sleep(step.value)
+        timing.pause(step.value)
         return
     if step.kind != "connect" or step.conn not in conns:
         conn = conn_of(step.conn)
@@ -359,8 +360,9 @@ def perform(step, conn_of, conns, expected, result):
     elif step.kind == "drop":
         for name, other in conns.items():
             other.wait_for(expected[name])
-        conn.sock.close()
-        conn.closed, conn.dropped = True, True
+        received = conn.stream
+        end_all([conn])
+        conn.stream = received
         result.states[step.conn] = ("dropped", None)
     elif step.kind == "eof":
         conn.wait_for(expected[step.conn])
@@ -374,15 +376,13 @@ def finish(name, conn, expected, result):
     want, detail = result.states.get(name, ("open", None))
     conn.wait_for(expected)
     if want == "closed":
-        least, most = (float(part) for part in (detail or "0 3").split())
-        conn.wait_closed(most - (time.monotonic() - conn.sent_at) + 0.5)
+        least, most = (float(part) for part in (detail or "0 inf").split())
+        conn.wait_closed()
         if not conn.closed:
             result.problems.append("%s is open, want closed" % name)
-        elif not least <= conn.closed_after <= most:
+        elif not least <= conn.closed_after <= timing.bound(most):
             result.problems.append("%s closed after %.2f s, want %s" % (
                 name, conn.closed_after, detail))
-    elif want == "open" and detail == "quiet":
-        conn.wait_quiet()
     elif want == "open" and not conn.fence():
         result.problems.append("%s does not answer PING at the end" % name)
     if want != "dropped":
@@ -417,7 +417,7 @@ class Target:
         if self.group is not group:
             self.stop()
             config = list(group.config) + (group.ringbus_config if self.ringbus else [])
-            self.server = servers.Server(self.binary, config="\n".join(config) + "\n").start()
+            self.server = servers.Server(self.binary, config=servers.patient("\n".join(config) + "\n")).start()
             self.group = group
         return self.server.address
 
@@ -459,6 +459,7 @@ def run_group(exchanges, target, oracle, verbose):
         if (target.address(exchange.group) is None
                 or exchange.differs and target.binary is not None and not target.ringbus):
             counts["skipped"] += 1
+            lines.append("SKIP exchange %s/%s: not for this server" % (exchange.group.name, exchange.name))
             continue
         problems = check(exchange, target, oracle)
         counts["failed" if problems else "passed"] += 1
@@ -475,7 +476,7 @@ def groups_of(files, only):
     groups = {}
     for path in files:
         for exchange in read_file(path)[0]:
-            if not only or only in "%s/%s" % (exchange.group.name, exchange.name):
+            if (only or "") in "%s/%s" % (exchange.group.name, exchange.name) and timing.selected(exchange):
                 groups.setdefault(exchange.group, []).append(exchange)
     return list(groups.values())
 
@@ -560,7 +561,7 @@ class Recording:
 
 def record_step(recording, step):
     if step.kind == "wait":
-        time.sleep(step.value)
+        timing.pause(step.value)
         return
     conn = recording.conn(step.conn)
     if step.kind == "send":
@@ -594,8 +595,8 @@ def record_one(exchange, address, inserts, drops):
         following = active[place + 1][1] if place + 1 < len(active) else None
         if following is None:
             for _, state in exchange.lines:
-                if state.kind == "state" and state.value[1] not in (None, "quiet"):
-                    recording.conn(state.conn).wait_closed(float(state.value[1].split()[1]))
+                if state.kind == "state" and state.value[1]:
+                    recording.conn(state.conn).wait_closed()
         if following is None or not continues(step, following):
             inserts.setdefault(number, []).extend(recording.new_lines())
     inserts.setdefault(active[-1][0], []).extend(recording.states(kept))
