@@ -4,7 +4,8 @@
   route_reloads.py --server PATH [--only TEXT]
 
 Two servers of each kind name each other; the first one reloads. A nats-server closes and dials again after a second where servers must negotiate
-anew, so that only ringbus as the one that reloads is held to less. The last line printed is "route_reloads: N passed, N failed, N skipped".
+anew, so that only ringbus as the one that reloads is held to less. The gate checks that nothing comes twice or out of order, and
+that nothing is lost where that is promised; the other runs also check how long a loss lasts. The last line printed is "route_reloads: N passed, N failed, N skipped".
 """
 
 import itertools
@@ -12,15 +13,15 @@ import sys
 import threading
 import time
 
-import compare
 import peers
 import route_rules
 import server as servers
+import timing
 from checks import expect
-from peers import Client, Cluster, skipped, sync
+from peers import Client, Cluster, mixtures, sync
 
 PACE = 0.001
-STREAM_SECONDS = 2.5
+MARGIN = 100  # messages before a reload, and after its end
 NOTHING, BRIEF = 0, 0.5  # seconds without messages: on a busy machine a new route takes some
 
 POOL, ALONE = "pool_size: 3", "pool_size: 3, accounts: [B]"
@@ -43,32 +44,37 @@ def block(cluster, at, more):
 
 
 class Stream(threading.Thread):
-    """Numbers from each node to the other, in one account, for a while."""
+    """Numbers from each node to the other, in one account, until `over` is set."""
 
     def __init__(self, cluster, user):
         super().__init__(daemon=True)
         self.senders = [Client(node, user) for node in cluster.nodes]
         self.takers = [Client(node, user) for node in cluster.nodes]
-        self.user, self.times, self.wrong = user, [], []
+        self.user, self.times, self.over = user, [], threading.Event()
         for at, taker in enumerate(self.takers):
             taker.sub("numbers", "a.%d" % (1 - at))
-        sync(self.senders + self.takers, 15)
+        sync(self.senders + self.takers)
 
     def run(self):
-        end = time.monotonic() + STREAM_SECONDS
-        while time.monotonic() < end:
+        while not self.over.wait(PACE):
             for at, sender in enumerate(self.senders):
                 sender.pub("a.%d" % at, b"%d" % len(self.times))
             self.times.append(time.monotonic())
-            time.sleep(PACE)
+
+    def wait_more(self):
+        count = len(self.times) + MARGIN
+        expect(timing.until(lambda: len(self.times) >= count), "the publishers stand still")
 
     def longest_gap(self):
         """Seconds without a message, in either direction; each must come once and in order."""
-        sync(self.senders + self.takers, 15)
+        self.over.set()
+        self.join()
+        sync(self.senders + self.takers)
         longest = 0
         for at, taker in enumerate(self.takers):
             got = [int(body) for _, _, body in taker.got.get("numbers", ())]
-            expect(got == sorted(set(got)), "%s: messages to n%d come twice, or in another order" % (self.user, at))
+            wrong = [pair for pair in itertools.pairwise(got) if pair[0] >= pair[1]]
+            expect(not wrong, "%s: %d messages to n%d come twice; out of order: %s" % (self.user, len(got) - len(set(got)), at, wrong[:5]))
             missing = sorted(set(range(len(self.times))) - set(got))
             longest = max(longest, self.times[missing[-1]] - self.times[missing[0]] + PACE if missing else 0)
         for client in self.senders + self.takers:
@@ -82,28 +88,33 @@ def connections(step):
     return 1 if size < 0 else max(size, 3) + 1
 
 
+@timing.bounded
 def check_change(binaries, steps, allowed):
     with Cluster(binaries, cluster=(steps[0], POOL)) as cluster:
         cluster.start()
         cluster.wait_met()
         cluster.wait_quiet(4)
-        for step in steps[1:]:
-            streams = [Stream(cluster, user) for user in "ab"]
+        for at, step in enumerate(steps[1:]):
+            streams, made = [Stream(cluster, user) for user in "ab"], cluster.routes_made()
             for stream in streams:
                 stream.start()
-            time.sleep(STREAM_SECONDS / 5)
+            streams[-1].wait_more()
             cluster[0].rewrite(block(cluster, 0, step))
+            if allowed["a"] == BRIEF or ALONE in steps and at == 0:  # there are new routes
+                expect(timing.until(lambda: cluster.routes_made() > made), "%s: no new route\n%s" % (step, cluster.log()))
+            if all(node.ringbus for node in cluster.nodes):
+                cluster.wait_quiet(5 if ALONE in steps else connections(step))  # the old routes are gone
+            else:
+                timing.pause(peers.QUIET_SECONDS)  # a nats-server can go on dialling for a pool that has become smaller
+            cluster.wait_met()
+            streams[-1].wait_more()
             for stream in streams:
-                stream.join()
-                gap = stream.longest_gap()
-                expect(gap <= allowed[stream.user], "%s: no messages of account %s for %.0f ms\n%s" % (step, stream.user, gap * 1000, cluster.log()))
-            if "accounts" not in step and allowed["a"] == BRIEF:
-                if all(node.ringbus for node in cluster.nodes):
-                    cluster.wait_quiet(connections(step))  # the old routes are gone
-                else:
-                    cluster.wait_met()  # a nats-server can go on dialling for a pool that has become smaller
+                gap, most = stream.longest_gap(), allowed[stream.user]
+                expect(gap <= (most and timing.bound(most)),
+                       "%s: no messages of account %s for %.0f ms\n%s" % (step, stream.user, gap * 1000, cluster.log()))
 
 
+@timing.bounded
 def check_own_route(binaries):
     """An account that one server's reload moves gets a connection of its own, whoever has dialled; the other server's configuration does not name it."""
     for routes in (((0, 1), ()), ((), (0, 1))):
@@ -121,29 +132,21 @@ def check_own_route(binaries):
                 cluster.wait_met(accounts=("b",))
 
 
-def check_permissions(reference, binaries):
+def check_permissions(binaries):
     """Permissions that come and go with a reload end and begin what passes, for subscriptions that exist, as if they had been there from the start."""
-    for before, after in (("", route_rules.PERMISSIONS), (route_rules.PERMISSIONS, "")):
-        if before and not servers.is_ringbus(binaries[0]):
-            continue  # a nats-server can keep a deny that its reload removed
-        wrong = compare.difference(route_rules.permitted([reference] * 2, after), route_rules.permitted(binaries, before, after))
-        expect(not wrong, "%s\n    %s" % ("they go" if before else "they come", "\n    ".join(wrong)))
+    route_rules.check_permissions(binaries, "", route_rules.PERMISSIONS)
+    if servers.is_ringbus(binaries[0]):  # a nats-server can keep a deny that its reload removed
+        route_rules.check_permissions(binaries, route_rules.PERMISSIONS, "")
 
 
 def cases(ringbus, oracle, certs):
     del certs
-    named = {"r": ringbus, "n": oracle}
-    for kinds, (name, steps, allowed) in itertools.product(("rr", "rn", "nr"), CHANGES):
-        if kinds == "nr" and name != "accounts":
-            continue  # what a nats-server does alone
-        yield "%s %s" % (name, kinds), skipped if "n" in kinds and oracle is None else lambda kinds=kinds, steps=steps, allowed=allowed: check_change(
-            [named[kind] for kind in kinds], steps, allowed)
-    for kinds in ("rr", "rn", "nr"):
-        yield "an account's own route " + kinds, skipped if "n" in kinds and oracle is None else lambda kinds=kinds: check_own_route(
-            [named[kind] for kind in kinds])
-        yield "permissions in force " + kinds, skipped if "n" in kinds and oracle is None else lambda kinds=kinds: check_permissions(
-            oracle or ringbus, [named[kind] for kind in kinds])
+    for name, steps, allowed in CHANGES:  # the other changes are what a nats-server does alone
+        yield from mixtures(name + " %s", check_change, ringbus, not timing.GATE and oracle, "rr rn nr" if name == "accounts" else "rr rn",
+                            steps, allowed)
+    yield from mixtures("an account's own route %s", check_own_route, ringbus, oracle, "rr rn nr")
+    yield from mixtures("permissions in force %s", check_permissions, ringbus, oracle, "rr rn nr")
 
 
 if __name__ == "__main__":
-    sys.exit(peers.run("route_reloads", cases))
+    sys.exit(peers.run("route_reloads", cases, with_certs=False))

@@ -1,24 +1,26 @@
 #!/usr/bin/env python3
 """What a server of a cluster takes and tells: logins, certificates, INFO, permissions, reloads, addresses for clients, lame duck mode.
 
-  route_rules.py --server PATH [--only TEXT]
+  route_rules.py --server PATH [--only TEXT] [--record]
 
-ringbus is compared with nats-server where that is installed. The last line printed is "route_rules: N passed, N failed, N skipped".
+ringbus is compared with nats-server's results in expected/route_rules.json; mixed clusters need $NATS_SERVER.
+The last line printed is "route_rules: N passed, N failed, N skipped".
 """
 
 import itertools
 import json
+import re
 import signal
 import subprocess
 import sys
 import time
 
-import compare
 import natsclient
 import peers
 import server as servers
-from checks import expect
-from peers import Client, Cluster, skipped, sync
+import timing
+from checks import Failed, expect, expect_recorded, given
+from peers import Client, Cluster, mixtures, sync
 from server import Server
 
 # Addresses that clients are told, and lame duck mode.
@@ -34,7 +36,7 @@ def check_addresses(binaries):
 
         def told(nodes):
             wanted = sorted("127.0.0.1:%d" % node.port for node in nodes)
-            found = client.wait(lambda client: sorted(client.infos[-1].get("connect_urls", ())) == wanted, 10)
+            found = client.wait(lambda client: sorted(client.infos[-1].get("connect_urls", ())) == wanted)
             expect(found, "%r, not %r\n%s" % (client.infos[-1], wanted, cluster.log()))
 
         expect("connect_urls" not in client.infos[-1], "addresses of nobody: %r" % client.infos[-1])
@@ -51,6 +53,7 @@ def check_addresses(binaries):
         expect(other.infos[-1].get("connect_urls") == ["127.0.0.1:%d" % cluster[0].port], repr(other.infos[-1]))
 
 
+@timing.timed
 def check_lame_duck(binaries):
     """Requests go on to be answered, each once, while one of the servers sends its responders away."""
     with Cluster(binaries, cluster="pool_size: 3", text=peers.ACCOUNTS + LAME_DUCK) as cluster:
@@ -87,6 +90,7 @@ def check_lame_duck(binaries):
             len(answers), len(set(answers)), asked))
 
 
+@timing.bounded
 def check_reload(binaries):
     """A server takes new routes, compression, permissions and a new pool while it runs."""
     with Cluster(binaries, cluster="pool_size: 3", routes=((), (), ())) as cluster:
@@ -107,20 +111,57 @@ def check_reload(binaries):
 
 
 def changes(ringbus, oracle):
-    for check, kinds in ((check_reload, "rrr"), (check_addresses, "rrr"), (check_addresses, "rnr"), (check_addresses, "nrn"), (check_lame_duck, "rrr"),
-                         (check_lame_duck, "nrn")):
-        name = "%s %s" % (check.__name__[len("check_"):].replace("_", " "), kinds)
-        yield name, skipped if "n" in kinds and oracle is None else lambda check=check, kinds=kinds: check(
-            [ringbus if kind == "r" else oracle for kind in kinds])
+    yield from mixtures("reload %s", check_reload, ringbus, oracle, "rrr")
+    yield from mixtures("addresses %s", check_addresses, ringbus, oracle, "rrr rnr nrn")
+    yield from mixtures("lame duck %s", check_lame_duck, ringbus, oracle, "rrr nrn")
 
 
 # Permissions of routes.
 
 PERMISSIONS = """permissions { import: { allow: ["in.>", "both.>"], deny: ["both.no"] }, export: { allow: ["out.>", "both.>"], deny: ["both.no"] } }"""
 SUBJECTS = ("in.a", "in.a.b", "out.a", "out.a.b", "both.a", "both.no", "other")
+MARKS = itertools.count()
 
 
-def permitted(binaries, rules=PERMISSIONS, reloaded=None):
+def passes(check, *args):
+    try:
+        check(*args)
+    except Failed:
+        return False
+    return True
+
+
+def passing(clients):
+    """What each subscription gets when both clients publish on all subjects."""
+    for client in clients:
+        client.got.clear()
+    for at, client in enumerate(clients):
+        for subject in SUBJECTS:
+            client.pub(subject, b"%d" % at)
+    mark(clients)
+    result = {}
+    for at, client in enumerate(clients):
+        for sid, messages in client.got.items():
+            name = sid if sid == "in.queue" else "%s at %d" % (sid, at) # any member may have got it
+            result.setdefault(name, []).extend((subject, body) for subject, _, body in messages if subject in SUBJECTS)
+    return {name: sorted(messages) for name, messages in result.items() if messages}
+
+
+def mark(clients):
+    """As peers.sync, on subjects that the permissions let pass."""
+    number = next(MARKS)
+    for at, word in enumerate(("out", "in")):
+        subject = "%s.mark.%d" % (word, number)
+
+        def arrived():
+            clients[at].pub(subject)
+            return clients[1 - at].wait(lambda client: subject in client.marks, 0.2)
+        expect(timing.until(arrived), "no message on " + subject)
+    for client in clients:
+        client.flush()
+
+
+def check_permissions(binaries, rules, reloaded=None):
     """Which messages pass in both directions between a server with permissions and one without. `reloaded`: permissions that it takes later."""
     ports = peers.free_ports(2)
 
@@ -134,50 +175,28 @@ accounts { A { users: [{ user: a, password: a }] } }
     nodes = [peers.Node(binary, "n%d" % at, ports[at], text(at, rules)) for at, binary in enumerate(binaries)]
     try:
         clients = [Client(node.start()) for node in nodes]
+        for client, word in zip(clients, ("in", "out")):
+            client.send(b"UNSUB mark\r\nSUB %s.mark.* mark\r\n" % word.encode())
+        mark(clients)
         for client in clients:
             for sid in ("in.a", "in.*", "in.>", "out.*", "out.>", "both.>", "both.*", "both.no", "other", "*", ">"):
                 client.sub(sid, sid)
             client.sub("in.queue", "in.>", "q")
-        for client in clients:
-            client.flush()
-        limit = time.monotonic() + 15
-        for at, subject in ((0, "out.*"), (1, "in.*")): # until interest came over
-            while not clients[1 - at].got.get(subject):
-                expect(time.monotonic() < limit, "they do not meet")
-                clients[at].pub(subject.replace("*", "ready"))
-                clients[1 - at].wait(lambda client, subject=subject: client.got.get(subject), 0.2)
+        mark(clients)
+        name = "permissions" if (rules if reloaded is None else reloaded) else "no permissions"
         if reloaded is not None:
             nodes[0].rewrite(text(0, reloaded))
-            expect(nodes[0].wait_line(lambda line: "Reloaded server configuration" in line, 5), nodes[0].log())
-            time.sleep(1) # the other server is told
-        for at, client in enumerate(clients):
-            for subject in SUBJECTS:
-                client.pub(subject, b"%d" % at)
-            client.flush()
-        clients[0].pub("out.end")
-        clients[1].pub("in.end")
-        result = {}
-        for at, client in enumerate(clients):
-            end = ("in.>", "in.end") if at == 0 else ("out.>", "out.end")
-            expect(client.wait(lambda client, end=end: any(subject == end[1] for subject, _, _ in client.got.get(end[0], ()))), "no end")
-            for sid, messages in client.got.items():
-                name = sid if sid == "in.queue" else "%s at %d" % (sid, at) # any member may have got it
-                result.setdefault(name, []).extend((subject, body) for subject, _, body in messages if subject in SUBJECTS)
-        return {name: sorted(messages) for name, messages in result.items()}
+            # Interest is told in slices after the reload.
+            timing.until(lambda: passes(expect_recorded, "route_rules", name, passing(clients)))
+        expect_recorded("route_rules", name, passing(clients))
     finally:
         for node in nodes:
             node.stop()
 
 
-def check_permissions(oracle, binaries):
-    wrong = compare.difference(permitted([oracle, oracle]), permitted(binaries))
-    expect(not wrong, "\n    ".join(wrong))
-
-
 def permissions(ringbus, oracle):
-    for kinds in ("rr", "rn", "nr"):
-        yield "permissions " + kinds, skipped if oracle is None else lambda kinds=kinds: check_permissions(
-            oracle, [ringbus if kind == "r" else oracle for kind in kinds])
+    yield from mixtures("permissions %s", check_permissions, ringbus, oracle, "rr rn nr nn", PERMISSIONS)
+    yield from mixtures("no permissions %s", check_permissions, ringbus, oracle, "rr nn", "")
 
 
 # Logins at the route port. Each server is asked, and must give the same answer.
@@ -213,13 +232,13 @@ def said(port, data, context=None):
 def check_logins(binary):
     text = """port: -1
 cluster { name: C, listen: "127.0.0.1:%d", pool_size: -1, compression: off
-  authorization { user: peer, password: "%s", timeout: 2 } }
+  authorization { user: peer, password: "%s" } }
 authorization { users: [{ user: client, password: client }] }
 """
     port, = peers.free_ports(1)
-    with Server(binary, config=text % (port, HASH)) as server:
+    with Server(binary, config=servers.patient(text % (port, HASH))) as server:
         log = server.log
-        expect(server.wait_line(lambda line: "Listening for route connections" in line, 5), log())
+        expect(server.wait_line(lambda line: "Listening for route connections" in line), log())
         for name, fields, answer, logged in (
                 ("right", {"user": "peer", "pass": "secret"}, "PONG|", None),
                 ("wrong password", {"user": "peer", "pass": "wrong"}, "-ERR 'Authorization Violation'|", "authentication error"),
@@ -235,7 +254,7 @@ authorization { users: [{ user: client, password: client }] }
             got = said(port, peer_connect(**fields))
             expect(got == answer, "%s: %r" % (name, got))
             if logged is not None:
-                found = server.wait_line(lambda line, logged=logged: logged in line and "127.0.0.1:" in line, 2)
+                found = server.wait_line(lambda line, logged=logged: logged in line and "127.0.0.1:" in line)
                 expect(found, "%s: no line with the address in\n%s" % (name, log()))
         expect(said(port, b"SUB a 1\r\nPING\r\n") == "-ERR 'Authorization Violation'|", "an operation before CONNECT")
         client = natsclient.Client(server.address)
@@ -255,22 +274,29 @@ listen: "127.0.0.1:%d"
 websocket { listen: "127.0.0.1:%d", no_tls: true }
 cluster { name: C, listen: "127.0.0.1:%d"
   %s }""" % (client, websocket, route, block)) as server:
-        expect(server.wait_line(lambda line: "Listening for route connections" in line, 5), server.log())
+        expect(server.wait_line(lambda line: "Listening for route connections" in line), server.log())
         sock = servers.connect(("127.0.0.1", route))
         line = b""
         while not line.endswith(b"\r\n"):
             line += sock.recv(65536)
         sock.close()
     for port, name in zip(ports, ("CLIENT", "WEBSOCKET", "ROUTE")):
-        line = line.replace(b"%d" % port, name.encode() if b':%d"' % port in line else b'"%s"' % name.encode())
+        line = re.sub(rb':%d(?=[,}])' % port, b':"%s"' % name.encode(), line)
+        line = re.sub(rb':%d(?=["/])' % port, b":" + name.encode(), line)
     return {key: value for key, value in json.loads(line[5:]).items() if key not in INFO_OWN}
 
 
-def check_info(ringbus, oracle):
-    for block in ("", "pool_size: -1, compression: off, no_advertise: true", PERMISSIONS, 'compression: s2_auto, accounts: ["$G"]',
-                  'cluster_advertise: "10.1.2.3:7777"', "authorization { user: a, password: b }"):
-        wrong = compare.difference(info_of(oracle, block), info_of(ringbus, block))
-        expect(not wrong, "%s\n    %s" % (block, "\n    ".join(wrong)))
+def check_info(binary):
+    blocks = {"plain": "", "no pool": "pool_size: -1, compression: off, no_advertise: true", "permissions": PERMISSIONS,
+              "an account": 'compression: s2_auto, accounts: ["$G"]', "advertised": 'cluster_advertise: "10.1.2.3:7777"',
+              "login": "authorization { user: a, password: b }"}
+    expect_recorded("route_rules", "INFO", {name: info_of(binary, block) for name, block in blocks.items()})
+
+
+def listening(binary, port, block):
+    """A server with this in its cluster block, which gives whoever dials all the time for handshake and login."""
+    return Server(binary, config=servers.patient(
+        'cluster { name: C, listen: "127.0.0.1:%d", pool_size: -1, compression: off, authorization { }\n%s }\n' % (port, block)))
 
 
 def check_certificates(binary, certs):
@@ -278,21 +304,26 @@ def check_certificates(binary, certs):
                          shell=True, capture_output=True, check=True).stdout.split()[0].decode()
     for pinned in ("", pin, "0" * 64):
         port, = peers.free_ports(1)
-        block = peers.tls_block(certs)
-        if pinned:
-            block = block.replace("timeout", 'pinned_certs: ["%s"], timeout' % pinned)
-        with Server(binary, config='cluster { name: C, listen: "127.0.0.1:%d", pool_size: -1, %s }\n' % (port, block)) as server:
-            expect(server.wait_line(lambda line: "Listening for route connections" in line, 5), server.log())
+        with listening(binary, port, peers.tls_block(certs, more=pinned and 'pinned_certs: ["%s"]' % pinned)) as server:
+            expect(server.wait_line(lambda line: "Listening for route connections" in line), server.log())
             for cert, fits in ((certs + "/peer.pem", pinned in ("", pin)), (certs + "/other-client.pem", False),
                                (certs + "/client.pem", not pinned), (None, False)):
                 got = said(port, peer_connect(), natsclient.tls(ca=certs + "/ca.pem", cert=cert))
                 expect((got == "PONG|") == fits, "%s, pinned %r: %r\n%s" % (cert, pinned, got, server.log()))
-            expect(server.wait_line(lambda line: "127.0.0.1:" in line and "TLS route handshake error" in line, 2), server.log())
+            expect(server.wait_line(lambda line: "127.0.0.1:" in line and "TLS route handshake error" in line), server.log())
 
 
 MAPPED = "verify_and_map: true"
 KNOWN = "verify_cert_and_check_known_urls: true"
-PEER, CLIENT = "peer", "client"  # certificates: for localhost; of derek, with many names
+PEER, CLIENT, NAMED = "peer", "client", "named"  # certificates: for localhost; of derek, with many names; for NAME
+NAME = "127.0.0.3"  # as a DNS name: servers dial their routes, and must not look for a host elsewhere
+
+
+def make_named(certs):
+    subprocess.run(["openssl", "req", "-x509", "-CA", certs + "/ca.pem", "-CAkey", certs + "/ca-key.pem", "-newkey", "ec", "-pkeyopt",
+                    "ec_paramgen_curve:P-256", "-nodes", "-keyout", NAMED + "-key.pem", "-out", NAMED + ".pem", "-subj", "/CN=named",
+                    "-addext", "subjectAltName=DNS:" + NAME, "-addext", "basicConstraints=critical,CA:FALSE"],
+                   cwd=certs, capture_output=True, check=True)
 
 
 def check_identity(binary, certs):
@@ -300,15 +331,15 @@ def check_identity(binary, certs):
     for rule, user, routes, fitting in (
             (MAPPED, "localhost", "", (PEER,)), (MAPPED, "derek@example.org", "", (CLIENT,)), (MAPPED, "client.example.org", "", (CLIENT,)),
             (MAPPED, "spiffe://example.org/client", "", (CLIENT,)), (MAPPED, "CN=peer,O=ringbus tests", "", (PEER,)),
-            (MAPPED, "peer", "", ()), (MAPPED, "", "", ()), (KNOWN, "secret", "nats-route://LOCALHOST:1", (PEER,)),
-            (KNOWN, "secret", "nats-route://127.0.0.1:1", ()), (KNOWN, "localhost", "nats-route://client.example.org:1", (CLIENT,)),
-            (MAPPED + ", " + KNOWN, "localhost", "nats-route://client.example.org:1", (PEER, CLIENT))):
-        port, = peers.free_ports(1)
+            (MAPPED, "peer", "", ()), (MAPPED, "", "", ()), (KNOWN, "secret", "LOCALHOST", (PEER,)),
+            (KNOWN, "secret", "127.0.0.1", ()), (KNOWN, "localhost", NAME, (NAMED,)),
+            (MAPPED + ", " + KNOWN, "localhost", NAME, (PEER, NAMED))):
+        port, nobody = peers.free_ports(2)
         login = 'authorization { user: "%s", password: secret }' % user if user else ""
-        with Server(binary, config='cluster { name: C, listen: "127.0.0.1:%d", pool_size: -1, compression: off, routes: [%s], %s\n%s }\n' % (
-                port, '"%s"' % routes if routes else "", peers.tls_block(certs).replace("timeout", rule + ", timeout"), login)) as server:
-            expect(server.wait_line(lambda line: "Listening for route connections" in line, 5), server.log())
-            for name in (PEER, CLIENT):
+        url = routes and '"nats-route://%s:%d"' % (routes, nobody)
+        with listening(binary, port, "routes: [%s], %s\n%s" % (url, peers.tls_block(certs, more=rule), login)) as server:
+            expect(server.wait_line(lambda line: "Listening for route connections" in line), server.log())
+            for name in (PEER, CLIENT, NAMED):
                 got = said(port, peer_connect(user="wrong", **{"pass": "wrong"}), natsclient.tls(ca=certs + "/ca.pem", cert="%s/%s.pem" % (certs, name)))
                 wanted = "PONG|" if name in fitting else "-ERR 'Authorization Violation'|"
                 expect(got == wanted, "%s, user %r, routes %r, certificate of %s: %r\n%s" % (rule, user, routes, name, got, server.log()))
@@ -322,54 +353,54 @@ def check_insecure(binary, other, certs):
         tls = peers.tls_block(certs)  # its certificate is not valid for 127.0.0.2
         dialled = peers.Node(other, "dialled", ports[1], text % ("127.0.0.2", ports[1], "", tls))
         dials = peers.Node(binary, "dials", ports[0], text % ("127.0.0.1", ports[0], '"nats-route://127.0.0.2:%d"' % ports[1],
-                                                              tls.replace("timeout", "insecure: %s, timeout" % str(insecure).lower())))
+                                                              peers.tls_block(certs, more="insecure: %s" % str(insecure).lower())))
         try:
             dialled.start()
             dials.start()
             warning = "certificate chain and hostname of solicited routes will not be verified"
             if insecure:
-                expect(dials.wait_line(lambda line: warning in line, 5), dials.log())
-                sync([Client(dials), Client(dialled)], 10)
+                expect(dials.wait_line(lambda line: warning in line), dials.log())
+                sync([Client(dials), Client(dialled)])
             else:
-                expect(dials.wait_line(lambda line: "TLS route handshake error" in line, 5), dials.log())
+                expect(dials.wait_line(lambda line: "TLS route handshake error" in line), dials.log())
                 expect(warning not in dials.log(), dials.log())
         finally:
             dials.stop()
             dialled.stop()
 
 
+@timing.bounded
 def check_stuck(binary, policy):
     """A peer that joins, wants everything and then reads nothing costs two deadlines, or one with `close`, and no client waits."""
     port, = peers.free_ports(1)
-    text = 'cluster { name: C, listen: "127.0.0.1:%d", pool_size: -1, compression: off, write_deadline: "1s"%s }\n'
-    with Server(binary, config=text % (port, policy)) as server:
-        expect(server.wait_line(lambda line: "Listening for route connections" in line, 5), server.log())
+    with listening(binary, port, 'write_deadline: "1s"' + policy) as server:
+        expect(server.wait_line(lambda line: "Listening for route connections" in line), server.log())
         sock = servers.connect(("127.0.0.1", port), receive_bytes=4096)
         info = {"server_id": "PEER", "server_name": "peer", "cluster": "C", "host": "127.0.0.1", "port": 1, "headers": True,
                 "max_payload": 1 << 20, "proto": 1}
         sock.sendall(peer_connect() + b"INFO " + json.dumps(info).encode() + b"\r\nRS+ $G stuck\r\n")
         client = natsclient.Client(server.address)
         client.connect()
-        begin, ended = time.monotonic(), None
-        while ended is None and time.monotonic() - begin < 15:
-            client.send(b"PUB stuck 100000\r\n" + bytes(100000) + b"\r\n")
+        begin = time.monotonic()
+
+        def ended():
+            client.send(b"PUB stuck 200000\r\n" + bytes(200000) + b"\r\n")
             asked = time.monotonic()
             expect("PONG" in client.ping(), "the client's connection ended")
-            expect(time.monotonic() - asked < 1, "a client waited for the peer")
-            if "Slow Consumer (Write Deadline)" in server.log():
-                ended = time.monotonic() - begin
-            time.sleep(0.01)
+            expect(time.monotonic() - asked < timing.bound(1), "a client waited for the peer")
+            return "Slow Consumer (Write Deadline)" in server.log()
+        expect(timing.until(ended) and time.monotonic() - begin < timing.bound(15), "the peer stays\n" + server.log())
         sock.close()
-        expect(ended is not None, "the peer stays\n" + server.log())
         expect(server.log().count("Slow Consumer Detected") == 1, server.log())
 
 
 def logins(ringbus, oracle, certs):
-    yield "INFO", skipped if oracle is None else lambda: check_info(ringbus, oracle)
+    make_named(certs)
     for policy in ("", ", write_timeout: close"):
-        yield "a stuck peer%s" % policy, lambda policy=policy: check_stuck(ringbus, policy)
+        yield "a stuck peer%s" % policy, given(check_stuck, ringbus, policy)
     for name, binary in (("ringbus", ringbus), ("nats-server", oracle)):
         if binary is not None:
+            yield "INFO (%s)" % name, lambda binary=binary: check_info(binary)
             yield "logins (%s)" % name, lambda binary=binary: check_logins(binary)
             yield "certificates (%s)" % name, lambda binary=binary: check_certificates(binary, certs)
             yield "certificates as identity (%s)" % name, lambda binary=binary: check_identity(binary, certs)

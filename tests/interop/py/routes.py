@@ -1,22 +1,25 @@
 #!/usr/bin/env python3
 """Clusters of ringbus, of nats-server, and of both: the same story of clients must give the same deliveries, however the servers meet.
 
-  routes.py --server PATH [--only TEXT] [--all]
+  routes.py --server PATH [--only TEXT] [--all] [--record]
 
+The deliveries of a cluster of nats-servers are in expected/routes.json; mixed clusters need $NATS_SERVER.
 --all tells the story with every mixture of servers, pool size, dedicated accounts, TLS and start order; that takes some minutes. The last
 line printed is "routes: N passed, N failed, N skipped".
 """
 
+import contextlib
 import itertools
 import socket
 import sys
 import threading
 import time
 
-import compare
 import peers
-from checks import Failed, expect
-from peers import Client, Cluster, skipped, sync
+import server as servers
+import timing
+from checks import Failed, expect, expect_recorded, given
+from peers import Client, Cluster, mixtures, sync
 
 HASH = "$2a$04$Vw0zKhCqDwHGKuMCeFdzFO7rJmXkzlfWsR1MJ74BLix2rKSl4WKkm"  # of "secret"
 HEADERS = b"NATS/1.0\r\nKind: story\r\n\r\n"
@@ -102,31 +105,15 @@ def story(cluster, user):
             client.sock.close()
 
 
-def run_story(binaries, order=None, pause=0.0, **options):
+def check_story(binaries, order=None, **options):
     with Cluster(binaries, **options) as cluster:
-        cluster.start(order, pause)
+        cluster.start(order)
         cluster.wait_met()
         try:
-            return [story(cluster, user) for user in ("a", "b")]
+            for user in ("a", "b"):
+                expect_recorded("routes", "story", story(cluster, user))
         except (AssertionError, Failed) as error:
             raise Failed("%s\n%s" % (error, cluster.log())) from None
-
-
-_expected = []
-_lock = threading.Lock()
-
-
-def check_story(reference, binaries, **options):
-    with _lock:
-        if not _expected:
-            _expected.append(run_story([reference] * 3, cluster="pool_size: -1"))
-    try:
-        got = run_story(binaries, **options)
-    except AssertionError as error:
-        raise Failed(str(error)) from None
-    wrong = ["%s: %s" % (user, line) for user, want, have in zip("ab", _expected[0], got)
-             for line in compare.difference(want, have)]
-    expect(not wrong, "\n    ".join(wrong[:20]))
 
 
 POOLS = {"pool -1": "pool_size: -1", "pool 1": "pool_size: 1", "pool 3": "pool_size: 3",
@@ -137,42 +124,38 @@ def few(certs):
     """What a whole test run has time for: each pool, each mixture, once."""
     yield "rrr", "pool 3", (0, 1, 2), ""
     yield "rrr", "pool -1", (2, 1, 0), certs
+    yield "rrr", "account alone", (1, 0, 2), certs
+    yield "rrr", "pool 1", (0, 2, 1), ""
     yield "rnr", "account alone", (1, 0, 2), certs
     yield "nrn", "pool 3", (0, 2, 1), ""
     yield "nrr", "pool -1", (2, 0, 1), ""
     yield "rnn", "pool 1", (0, 1, 2), ""
 
 
-COMPRESSED = (("rrr", "s2_fast", ""), ("rnr", "s2_best", "TLS"), ("nrn", "s2_auto", ""), ("rrn", "s2_better", ""))
+COMPRESSED = (("rrr", "s2_fast", ""), ("rrr rnr", "s2_best", "TLS"), ("rrr nrn", "s2_auto", ""), ("rrn", "s2_better", ""))
 
 
 def compressed(ringbus, oracle, certs):
     for kinds, mode, secret in COMPRESSED:
-        name = "compressed %s, %s%s" % (kinds, mode, secret and ", " + secret)
         block = "pool_size: 3, compression: %s%s" % (mode, ", " + peers.tls_block(certs) if secret else "")
-        yield name, skipped if "n" in kinds and oracle is None else lambda kinds=kinds, block=block: check_story(
-            oracle or ringbus, [ringbus if kind == "r" else oracle for kind in kinds], cluster=block)
-    for kinds in ("rrr", "rnr", "nrn"):
-        yield "pools differ " + kinds, skipped if "n" in kinds and oracle is None else lambda kinds=kinds: check_story(
-            oracle or ringbus, [ringbus if kind == "r" else oracle for kind in kinds],
-            cluster=("pool_size: 1", "pool_size: 5", "pool_size: 3"))
-    for kinds in ("rr", "nr", "rn"):
-        yield "shrinks " + kinds, skipped if "n" in kinds and oracle is None else lambda kinds=kinds: check_shrinks(
-            [ringbus if kind == "r" else oracle for kind in kinds])
+        yield from mixtures("compressed %s, " + mode + (secret and ", " + secret), check_story, ringbus, oracle, kinds, cluster=block)
+    yield from mixtures("pools differ %s", check_story, ringbus, oracle, "rrr rnr nrn", cluster=("pool_size: 1", "pool_size: 5", "pool_size: 3"))
+    yield from mixtures("shrinks %s", check_shrinks, ringbus, oracle, "rr nr rn")
 
 
 class Relay(threading.Thread):
-    """Passes connections on to a port and counts the bytes that come from there."""
+    """Passes connections on to a port and counts them, and the bytes that come from there."""
 
     def __init__(self, port):
         super().__init__(daemon=True)
-        self.target, self.bytes = port, 0
+        self.target, self.connections, self.bytes = port, 0, 0
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
 
     def run(self):
         while True:
             near = self.listener.accept()[0]
+            self.connections += 1
             far = socket.create_connection(("127.0.0.1", self.target))
             for source, target in ((near, far), (far, near)):
                 threading.Thread(target=self.copy, args=(source, target, source is far), daemon=True).start()
@@ -187,8 +170,9 @@ class Relay(threading.Thread):
                 target.sendall(data)
         except OSError:
             pass
-        for sock in (source, target):
-            sock.close()
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_RDWR)  # which ends the other direction, too
+        source.close()
 
 
 def check_shrinks(binaries):
@@ -203,7 +187,7 @@ cluster { name: C, listen: "127.0.0.1:%d", compression: s2_fast, no_advertise: t
     try:
         clients = [Client(node.start()) for node in reversed(nodes)]
         clients[1].sub("text", "text")
-        sync(clients, 15)
+        sync(clients)
         before = relay.bytes
         for _ in range(100):
             clients[0].pub("text", text)
@@ -225,44 +209,35 @@ def every(certs):
 
 def stories(ringbus, oracle, certs, everything):
     for kinds, pool, order, secret in (every if everything else few)(certs):
-        name = "story %s, %s, %s, started as %s" % (kinds, pool, "TLS" if secret else "plain", "".join(map(str, order)))
-        if "n" in kinds and oracle is None:
-            yield name, skipped
-            continue
+        name = "story %%s, %s, %s, started as %s" % (pool, "TLS" if secret else "plain", "".join(map(str, order)))
         block = POOLS[pool] + (", " + peers.tls_block(secret) if secret else "")
-        yield name, lambda kinds=kinds, order=order, block=block: check_story(
-            oracle or ringbus, [ringbus if kind == "r" else oracle for kind in kinds], order=order, cluster=block)
+        yield from mixtures(name, check_story, ringbus, oracle, kinds, order=order, cluster=block)
 
 
+@timing.bounded
 def check_quiet(binaries, count, **options):
     """All nodes dial each other at once: so many connections stay, and nobody tries again."""
-    try:
-        with Cluster(binaries, **options) as cluster:
-            for node in cluster.nodes:
-                node.spawn()
-            cluster.wait_quiet(count)
-            cluster.wait_met()
-            cluster[1].stop()
-            cluster[1].start() # with another id
-            cluster.wait_quiet(count)
-            cluster.wait_met()
-    except AssertionError as error:
-        raise Failed(str(error)) from None
+    with Cluster(binaries, **options) as cluster:
+        for node in cluster.nodes:
+            node.spawn()
+        for node in cluster.nodes:
+            expect(node.wait_line(lambda line: servers.READY in line), node.log())
+        cluster.wait_quiet(count)
+        cluster.wait_met()
+        cluster[1].stop()
+        cluster[1].start() # with another id
+        cluster.wait_quiet(count)
+        cluster.wait_met()
 
 
 def meetings(ringbus, oracle):
-    for kinds, pool, count in (("rrr", "pool 3", 12), ("rrr", "pool -1", 3), ("rnr", "pool 3", 12), ("nrn", "pool -1", 3),
-                               ("rrn", "account alone", 15)):
-        name = "all dial at once %s, %s" % (kinds, pool)
-        if "n" in kinds and oracle is None:
-            yield name, skipped
-            continue
-        yield name, lambda kinds=kinds, pool=pool, count=count: check_quiet(
-            [ringbus if kind == "r" else oracle for kind in kinds], count, cluster=POOLS[pool])
+    for kinds, pool, count in (("rrr rnr", "pool 3", 12), ("rrr nrn", "pool -1", 3), ("rrr rrn", "account alone", 15)):
+        yield from mixtures("all dial at once %s, " + pool, check_quiet, ringbus, oracle, kinds, count, cluster=POOLS[pool])
 
 
 # Who meets whom.
 
+@timing.bounded
 def check_gossip(binaries):
     """All name one server only, and meet each other; also when that one is gone and another one returns."""
     with Cluster(binaries, cluster="pool_size: 3", routes=((), (0,), (0,), (0,))[:len(binaries)]) as cluster:
@@ -293,19 +268,20 @@ def check_names(binaries):
     try:
         clients = [Client(node.start()) for node in nodes]
         try:
-            sync(clients, 20)
+            sync(clients)
         except AssertionError as error:
             raise Failed("%s\n%s" % (error, "\n--\n".join(node.log() for node in nodes))) from None
         twin = peers.Node(binaries[1], "n0", 0, text % ("name: GIVEN, ", peers.free_ports(1)[0], '"nats-route://127.0.0.1:%d"' % ports[0]))
         nodes.append(twin)
         twin.start()
-        expect(nodes[0].wait_line(lambda line: 'duplicate name: "n0"' in line, 5), nodes[0].log())
+        expect(nodes[0].wait_line(lambda line: 'duplicate name: "n0"' in line), nodes[0].log())
         sync(clients)
     finally:
         for node in nodes:
             node.stop()
 
 
+@timing.timed
 def check_move(ringbus, oracle):
     """A cluster of nats-servers becomes one of ringbus, a node at a time; clients of the others miss nothing."""
     with Cluster([oracle] * 3, cluster="pool_size: 3") as cluster:
@@ -324,7 +300,7 @@ def check_move(ringbus, oracle):
             while time.monotonic() < limit:
                 sender.pub("all", b"%d" % sent)
                 sent += 1
-                time.sleep(0.002)
+                timing.pause(0.002)
             sync([sender, receiver])
             got = [int(body) for _, _, body in receiver.got.get("all", ())]
             expect(got == list(range(sent)), "node %d: %d of %d messages, or in another order" % (at, len(got), sent))
@@ -334,17 +310,14 @@ def check_move(ringbus, oracle):
 
 
 def meets(ringbus, oracle, certs):
-    for check, kinds in ((check_gossip, "rrrr"), (check_gossip, "nrrn"), (check_gossip, "rnrn"), (check_names, "rrr"), (check_names, "nrr"),
-                         (check_names, "rnn")):
-        name = "%s %s" % (check.__name__[len("check_"):], kinds)
-        yield name, skipped if "n" in kinds and oracle is None else lambda check=check, kinds=kinds: check(
-            [ringbus if kind == "r" else oracle for kind in kinds])
-    for kinds in ("rrr", "nrr"):
-        yield "strangers, hashed password " + kinds, skipped if "n" in kinds and oracle is None else lambda kinds=kinds: check_strangers(
-            [ringbus if kind == "r" else oracle for kind in kinds], 'authorization { user: peer, password: "%s" }' % HASH, login="peer:secret@")
-        yield "strangers, certificates without addresses " + kinds, skipped if "n" in kinds and oracle is None else lambda kinds=kinds: check_strangers(
-            [ringbus if kind == "r" else oracle for kind in kinds], peers.tls_block(certs, "peer-name"), host="localhost")
-    yield "move node by node", skipped if oracle is None else lambda: check_move(ringbus, oracle)
+    yield from mixtures("gossip %s", check_gossip, ringbus, oracle, "rrrr nrrn rnrn")
+    yield from mixtures("names %s", check_names, ringbus, oracle, "rrr nrr rnn")
+    yield from mixtures("strangers, hashed password %s", check_strangers, ringbus, oracle, "rrr nrr",
+                        'authorization { user: peer, password: "%s" }' % HASH, login="peer:secret@")
+    yield from mixtures("strangers, certificates without addresses %s", check_strangers, ringbus, oracle, "rrr nrr",
+                        peers.tls_block(certs, "peer-name"), host="localhost")
+    if oracle:
+        yield "move node by node", given(check_move, ringbus, oracle)
 
 
 # A nats-server with a leaf node: interest in one subject for two reasons.
@@ -361,7 +334,7 @@ leafnodes { remotes: [{ url: "nats-leaf://a:a@127.0.0.1:%d", account: A }] }
 %s""" % (ports[2], leaf_cluster))
     try:
         sender, plain, far = Client(node.start()), Client(hub.start()), Client(leaf.start())
-        sync([sender, plain, far], 15)
+        sync([sender, plain, far])
         for client in (plain, far):
             client.sub("same", "same")
             client.sub("team", "team", "team")
@@ -383,12 +356,12 @@ leafnodes { remotes: [{ url: "nats-leaf://a:a@127.0.0.1:%d", account: A }] }
 
 def leaves(ringbus, oracle):
     for name, text in (("without a cluster", ""), ("of a cluster", 'cluster { name: L, listen: "127.0.0.1:-1" }')):
-        yield "a leaf node " + name, skipped if oracle is None else lambda text=text: check_leaf(ringbus, oracle, text)
+        if oracle:
+            yield "a leaf node " + name, given(check_leaf, ringbus, oracle, text)
 
 
 # Much like others, and long: for --all.
-LONG = ("all dial at once rrr, pool -1", "all dial at once rnr, pool 3", "gossip nrrn", "names rnn", "pools differ rrr", "pools differ nrn",
-        "compressed rrn, s2_better")
+LONG = ("all dial at once rrr, pool -1", "all dial at once rnr, pool 3", "gossip nrrn", "names rnn", "pools differ nrn", "compressed rrn, s2_better")
 
 
 def cases(ringbus, oracle, certs):
