@@ -10,9 +10,10 @@ import re
 import subprocess
 import sys
 import tempfile
-import time
 
 import compare
+import natsclient
+import timing
 import wire
 from compare import scenario
 
@@ -36,9 +37,9 @@ def stable(value, key=""):
     return value
 
 
-def deliveries(c, count, seconds=2.0):
+def deliveries(c, count):
     """[subject, reply there?, headers, body] of the next messages."""
-    c.receive_until(lambda stream: sum(map(wire.is_delivery, wire.split(stream)[:-1])) >= count, seconds)
+    c.receive_until(lambda stream: sum(map(wire.is_delivery, wire.split(stream)[:-1])) >= count)
     messages = [one for one in wire.split(c.stream) if wire.is_delivery(one)]
     result = []
     for message in messages:
@@ -119,10 +120,10 @@ LATENCY = """accounts {
 }"""
 
 
-def metric(c, seconds=2.0):
+def metric(c, count=1):
     """The latency messages that came."""
     documents = []
-    for one in deliveries(c, 1, seconds):
+    for one in deliveries(c, count):
         document = stable(json.loads(one[3]))
         documents.append([one[0], one[2], document])
     return documents
@@ -156,19 +157,22 @@ def latency(s):
                            ("other", b"X: 1")):
             block = b"NATS/1.0\r\n" + head + b"\r\n\r\n"
             data = b"HPUB head inbox %d %d\r\n" % (len(block), len(block) + 1) + block + b"q\r\n"
-            result[name] = [request(a, b, data), metric(watch, 0.25)]
-        result["no answer in time"] = [request(a, b, b"PUB late inbox 1\r\nq\r\n", None), metric(watch, 2.0)]
+            asked = request(a, b, data)
+            natsclient.settle([a, b, watch])
+            result[name] = [asked, metric(watch, 0)]
+        result["no answer in time"] = [request(a, b, b"PUB late inbox 1\r\nq\r\n", None), metric(watch)]
         b.send(b"PUB lost inbox 1\r\nq\r\n")
+        natsclient.settle([b])
         result["nobody there"] = [metric(watch), deliveries(b, 1)[-1:]]
         b.send(b"PUB all 1\r\nq\r\n")
-        result["no reply"] = [metric(watch, 0.5), len(deliveries(a, 1))]
+        result["no reply"] = [metric(watch), len(deliveries(a, 1))]
         b.send(b"PUB all inbox 1\r\nq\r\n")
         deliveries(a, 1)
         b.send(b"UNSUB 1\r\n")
         b.ping()
         a.send(b"PUB %s 1\r\nr\r\n" % reply_of(a))
         a.ping()
-        result["nobody waits any more"] = metric(watch, 0.5)
+        result["nobody waits any more"] = metric(watch)
     return result
 
 
@@ -187,7 +191,7 @@ def weights(s):
         c.send(b"SUB > 1\r\n")
         for _ in range(4):
             c.send(b"PUB half 0\r\n\r\nPUB some 0\r\n\r\nPUB lossy 0\r\n\r\n" * 1000)
-            c.receive_until(lambda stream: False, 0.15)
+            natsclient.settle([c])
         for message in wire.split(c.stream):
             if wire.is_delivery(message):
                 name = message.split(b" ")[1].decode()
@@ -208,9 +212,9 @@ def queue_responders(s):
         b.send(b"SUB inbox 1\r\n")
         b.send(b"PUB open inbox 1\r\nq\r\n" * 400)
         b.ping()
+        natsclient.settle(workers)
         counts = []
         for c in workers:
-            c.receive_until(lambda stream: False, 0.2)
             counts.append(sum(map(wire.is_delivery, wire.split(c.stream))))
             c.sock.close()
         return {"all": sum(counts), "shared": all(40 < count < 180 for count in counts) or counts}
@@ -227,9 +231,9 @@ def queue_subscribers(s):
             c.ping()
         a.send(b"PUB s 1\r\nm\r\n" * 400)
         a.ping()
+        natsclient.settle(workers)
         counts = []
         for c in workers:
-            c.receive_until(lambda stream: False, 0.2)
             counts.append(sum(map(wire.is_delivery, wire.split(c.stream))))
             c.sock.close()
         return {"all": sum(counts), "shared": all(40 < count < 180 for count in counts) or counts}
@@ -244,14 +248,14 @@ def many_requests(s):
         b.send(b"SUB inbox.* 1\r\n")
         b.ping()
         b.send(b"".join(b"PUB shared inbox.%d %d\r\n%d\r\n" % (i, len(str(i)), i) for i in range(2000)))
-        deliveries(a, 2000, 3)
+        deliveries(a, 2000)
         requests = a.last
         out = b""
         for one in reversed(requests):
             body = one[3].encode()
             out += b"PUB %s %d\r\n%s\r\n" % (one[4][3].encode(), len(body), body)
         a.send(out)
-        deliveries(b, 2000, 3)
+        deliveries(b, 2000)
         right = sum(one[0] == "inbox." + one[3] for one in b.last)
         return [len(requests), len(b.last), right]
 
@@ -296,7 +300,7 @@ def refused_files(s):
         with tempfile.NamedTemporaryFile("w", suffix=".conf") as file:
             file.write(text + "\n")
             file.flush()
-            done = subprocess.run([s.server.binary, "-t", "-c", file.name], capture_output=True, timeout=10, check=False)
+            done = subprocess.run([s.server.binary, "-t", "-c", file.name], capture_output=True, timeout=timing.LIMIT, check=False)
             said = (done.stdout + done.stderr).decode()
             said = re.sub(r"^\S+: ", "", said.strip().split("\n")[0]).replace(file.name, "FILE").replace(os.path.basename(file.name), "FILE")
             result[name] = [done.returncode, re.sub(r" \(?sha256.*", "", said)]
@@ -312,8 +316,8 @@ def system_account(s):
         sys_user.send(b"PUB $SYS.test 1\r\nx\r\n")
         sys_user.ping()
         a.send(b"PUB $SYS.REQ.SERVER.PING inbox 0\r\n\r\n")
-        time.sleep(0.2)
-        return {"info": info, "outside": [one[:2] for one in deliveries(a, 1, 0.3)]}
+        natsclient.settle([a, sys_user])
+        return {"info": info, "outside": [one[:2] for one in deliveries(a, 1)]}
 
 
 if __name__ == "__main__":

@@ -1,31 +1,24 @@
 #!/usr/bin/env python3
 """Accounts in a cluster, compared with a cluster of real nats-servers: what crosses accounts and servers at once.
 
-  cluster_accounts.py --server PATH [--only TEXT]
+  cluster_accounts.py --server PATH [--only TEXT] [--record]
 
-The same steps run in a cluster of nats-servers, in one of the server under test, and in a mixed one. Without nats-server everything is
-skipped. The last line printed is "cluster_accounts: N passed, N failed, N skipped".
+Their results are in expected/cluster_accounts.json. With $NATS_SERVER the steps also run in a mixed cluster and in one of nats-servers.
+The last line printed is "cluster_accounts: N passed, N failed, N skipped".
 """
 
-import json
-import os
+import contextlib
 import re
 import sys
 
 import shares
 from accounts import deliveries, metric, request, user
-from checks import run_checks
+from checks import expect, recording, run_checks
 from clusters import compared, eventually
-from trace import ACCOUNTS, ONLY, Peer, dest
+from trace import ACCOUNTS, ONLY, PEERS, Peer, Peers, dest
 
 EVERY = 12  # of the forms that shares.py tries on one server
 GROUP_MESSAGES = 2000
-
-
-def recorded():
-    path = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "expected", "shares.json")
-    with open(path, encoding="utf-8") as file:
-        return json.load(file)
 
 
 def forms(expected):
@@ -52,25 +45,52 @@ def numbered(text, number):
     return text
 
 
-FORMS = forms(recorded())
-TOGETHER = list(together(recorded()))
+FORMS = forms(recording("shares"))
+TOGETHER = list(together(recording("shares")))
 CONFIG = ACCOUNTS.strip()[:-1] + "%s%s%s}\n" % (
     "".join(shares.accounts(i, *form[1:]) for i, form in enumerate(FORMS)),
     "".join(numbered(text, len(FORMS) + i) for i, (_, text) in enumerate(TOGETHER)), """
 M { users: [{user: m, password: m}]
     mappings: { "old.*": "new.{{wildcard(1)}}", here: [{ destination: "there", weight: 100%, cluster: C }],
                 away: [{ destination: "nowhere", weight: 100%, cluster: D }] } }
+K { users: [{user: k, password: k}] }
 E { users: [{user: e, password: e}], exports: [{ service: timed, latency: { sampling: 100%, subject: lat } }] }
 I { users: [{user: i, password: i}], imports: [{ service: { account: E, subject: timed }, share: true }] }
 """)
 
 
+@contextlib.contextmanager
+def route_marker(cluster):
+    """Gives a function that returns when all that is on the one route between the servers has arrived."""
+    with user(cluster[0], "k", echo=False) as one, user(cluster[1], "k", echo=False) as two:
+        for client in (one, two):
+            client.send(b"SUB marker 1\r\n")
+        cluster.wait_known(one, two)
+
+        def cross():
+            for sender, receiver in ((one, two), (two, one)):
+                sender.send(b"PUB marker 0\r\n\r\n")
+                expect(deliveries(receiver, 1), "no marker comes")
+        yield cross
+
+
+def across(scenario):
+    """A scenario whose Peers count as clients of one server: each waits for what the others have caused."""
+    def run(cluster):
+        with route_marker(cluster) as cross:
+            PEERS[cluster[0]] = PEERS[cluster[1]] = Peers(cross)
+            yield from scenario(cluster)
+    return run
+
+
 def exchanged(cluster):
     """Exporters on one server, importers on the other."""
     names = [form[0] for form in FORMS] + [name for name, _ in TOGETHER]
-    return list(zip(names, json.loads(json.dumps(shares.exchange(cluster[0], len(names), cluster[1], cluster.wait_known)))))
+    with route_marker(cluster) as cross:
+        return list(zip(names, shares.exchange(cluster[0], len(names), cluster[1], cluster.wait_known, cross)))
 
 
+@across
 def mapped(cluster):
     with Peer(cluster[0], "near", "m") as near, Peer(cluster[1], "far", "m") as far:
         far.subscribe(">")
@@ -80,6 +100,7 @@ def mapped(cluster):
         yield "subjects", far.documents(5)
 
 
+@across
 def own_messages(cluster):
     """`echo: false` keeps a client's own messages from it, nobody else's."""
     with Peer(cluster[0], "quiet", "m", echo=False) as quiet, Peer(cluster[1], "far", "m") as far:
@@ -116,6 +137,7 @@ def groups(cluster):
             peer.__exit__()
 
 
+@across
 def traced(cluster):
     """Each server that a message comes to tells of its part."""
     with Peer(cluster[0], "watch", "m") as watch, Peer(cluster[0], "near", "m") as near, Peer(cluster[1], "far", "m") as far, \
@@ -138,6 +160,7 @@ def blanked(documents):
     return sorted(re.sub(r'"msgsize": \d+', '"msgsize": 0', re.sub(r'("Nats-Request-Info": \[").*?"\]', r'\1*"]', text)) for text in documents)
 
 
+@across
 def traced_across(cluster):
     """Traces of messages into other accounts whose receivers are on the other server."""
     with Peer(cluster[0], "watch b", "b") as watch, Peer(cluster[0], "watch a", "a") as watch_a, Peer(cluster[0], "ask", "b") as ask, \
@@ -158,7 +181,7 @@ def traced_across(cluster):
                           read_c.documents(0)]
 
 
-def timed(cluster):
+def latency(cluster):
     """Latency of a service whose responder is on the other server: both measure their part."""
     with user(cluster[0], "i", name="requestor") as requestor, user(cluster[1], "e", name="responder") as responder, \
             user(cluster[0], "e") as near, user(cluster[1], "e") as far:
@@ -176,11 +199,11 @@ def timed(cluster):
 
 
 SCENARIOS = (("exchanged", exchanged), ("mapped", mapped), ("own messages", own_messages), ("groups", groups), ("traced", traced),
-             ("traced across", traced_across), ("timed", timed))
+             ("traced across", traced_across), ("latency", latency))
 
 
 def cases(binary):
-    return compared(binary, SCENARIOS, CONFIG, "pool_size: -1")
+    return compared("cluster_accounts", binary, SCENARIOS, CONFIG, "pool_size: -1")
 
 
 if __name__ == "__main__":

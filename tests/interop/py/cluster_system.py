@@ -1,24 +1,24 @@
 #!/usr/bin/env python3
 """The system account, monitoring and accounts of a cluster, compared with a cluster of real nats-servers.
 
-  cluster_system.py --server PATH [--only TEXT]
+  cluster_system.py --server PATH [--only TEXT] [--record]
 
-The same steps run in a cluster of nats-servers, in one of the server under test, and in a mixed one; what comes back is compared as in
-system.py. Without nats-server everything is skipped. The last line printed is "cluster_system: N passed, N failed, N skipped".
+What comes back is compared as in system.py, with expected/cluster_system.json. With $NATS_SERVER the steps also run in a mixed cluster and in
+one of nats-servers. The last line printed is "cluster_system: N passed, N failed, N skipped".
 """
 
 import concurrent.futures
+import contextlib
 import json
 import os
 import re
 import signal
-import socket
 import subprocess
 import sys
-import time
 
 import server as servers
-from checks import expect, no_oracle, run_checks
+import timing
+from checks import expect, given, run_checks
 from clusters import ROUTES, Cluster, Node, compared, eventually
 from ports import free_ports
 from system import Conn, document, find_cli
@@ -34,8 +34,6 @@ accounts {
 KINDS = "IDZ STATSZ VARZ SUBSZ CONNZ ROUTEZ GATEWAYZ LEAFZ ACCOUNTZ JSZ HEALTHZ EXPVARZ".split()
 ELSEWHERE = {"http_req_stats"}  # members of documents
 ROUTE_KEYS = "remote_id remote_name did_solicit is_configured compression".split()
-ANSWER_SECONDS = 2.0
-MORE_SECONDS = 0.2
 
 
 def ids_of(cluster):
@@ -52,21 +50,22 @@ def plain(ids, text):
 
 def ask(conn, requests):
     """The answers to requests made all at once: {label: [payload]} for {label: (subject, number of answers, body)}. Waits for all, and
-    a moment longer for more."""
-    found: dict[str, list[bytes]] = {label: [] for label in requests}
-    inboxes = {}
-    for label, (subject, _, body) in requests.items():
-        conn.count += 1
-        inboxes["_INBOX.cluster.%d" % conn.count] = label
-        conn.send("SUB _INBOX.cluster.%d c%d\r\nPUB %s _INBOX.cluster.%d %d\r\n%s\r\n"
-                  % (conn.count, conn.count, subject, conn.count, len(body), body))
-    while True:
-        complete = all(len(found[label]) >= count for label, (_, count, _) in requests.items())
-        message = conn.message(MORE_SECONDS if complete else ANSWER_SECONDS)
-        if message is None:
-            return found
-        if message[0] in inboxes:
-            found[inboxes[message[0]]].append(message[2])
+    then for any that come before both servers have answered a marker."""
+    inboxes = {label: conn.ask(subject, body) for label, (subject, _, body) in requests.items()}
+    messages = []
+
+    def answers(label):
+        return [payload for subject, _, payload in messages if subject == inboxes[label]]
+
+    while any(len(answers(label)) < count for label, (_, count, _) in requests.items()):
+        messages.append(conn.message())
+    messages += conn.rest(2)
+    return {label: answers(label) for label in requests}
+
+
+def heard_all(conn):
+    """Returns when the connection's server has acted on all that it has delivered so far."""
+    conn.request("$SYS.REQ.SERVER.%s.CONNZ" % conn.info["server_id"])
 
 
 def documents(ids, payloads):
@@ -89,8 +88,7 @@ def pages(cluster):
     """What each server shows of the others."""
     with Conn(cluster[1].address, "a", "a") as client:
         client.subscribe("orders.eu")
-        client.send("SUB orders.* workers 2\r\nPING\r\n")
-        client.line()
+        client.flush("SUB orders.* workers 2\r\n")
         cluster.wait_known(client)
         ids = ids_of(cluster)
         for node in cluster.nodes:
@@ -124,8 +122,17 @@ def requests(cluster):
             Conn(cluster[1].address, "a", "a") as far:
         near.subscribe("orders")
         far.subscribe("orders")
+        cluster.wait_known(near, far)
         for label, payloads in ask(system, wanted).items():
             yield label, len(payloads) if "EXPVARZ" in label else documents(ids, payloads)
+
+
+def last_words(conn):
+    """What comes until the server ends the connection."""
+    with contextlib.suppress(ConnectionError):
+        while True:
+            conn.fill()
+    return conn.buffer
 
 
 def commands(cluster):
@@ -137,20 +144,19 @@ def commands(cluster):
         for label, wanted in (("reload", (subject + "RELOAD", 1, "")), ("unknown", (subject + "KICK", 1, '{"cid":999999}')),
                               ("kick", (subject + "KICK", 1, body))):
             yield label, documents(ids, ask(system, {"": wanted})[""])
-        client.sock.settimeout(ANSWER_SECONDS)
-        yield "ended", not client.sock.recv(4096).endswith(b"PING\r\n")
+        last_words(client)
 
 
+@timing.timed
 def counted(cluster):
-    """Subscribers of a subject on all servers."""
+    """Subscribers of a subject on all servers: those of servers that answer within half a second."""
     one, two = cluster.nodes
     with Conn(one.address, "admin", "pw") as near, Conn(two.address, "admin", "pw") as far:
         for conn in (near, far):
             conn.subscribe("count.me")
-            conn.send("SUB count.* group 2\r\nPING\r\n")
-            conn.line()
+            conn.flush("SUB count.* group 2\r\n")
         cluster.wait_known(near, far)
-        time.sleep(0.1)  # until each has heard that the other has connections of the account
+        timing.pause(0.5)  # until each has heard that the other has connections of the account
         for body in ("count.me", "count.me group", "count.>", "none"):
             yield body, ask(near, {"": ("$SYS.DEBUG.SUBSCRIBERS", 1, body)})[""]
 
@@ -162,6 +168,7 @@ def own_account(cluster):
     with Conn(cluster[0].address, "a", "a") as near, Conn(cluster[1].address, "a", "a") as far, \
             Conn(cluster[1].address, "b", "b"):
         far.subscribe("orders")
+        cluster.wait_known(near, far)
         for label, payloads in ask(near, {subject: (subject, 2, '{"acc":"B"}') for subject in subjects}).items():
             yield label, documents(ids, payloads)
         yield "USER.INFO", documents(ids, ask(near, {"": ("$SYS.REQ.USER.INFO", 1, "")})[""])
@@ -197,12 +204,10 @@ def wait_told(watchers, wanted):
     for conn in watchers:
         counts: dict[str, int] = {}
         while counts != wanted:
-            message = conn.message(10)
-            expect(message, "only %r was told" % counts)
-            event = json.loads(message[2])
+            event = json.loads(conn.message()[2])
             counts[event["server"]["name"]] = event["conns"]
             counts = {name: count for name, count in counts.items() if count}
-    time.sleep(0.05)
+        heard_all(conn)
 
 
 def limits(cluster):
@@ -223,28 +228,24 @@ def limits(cluster):
 
 
 def events(cluster):
-    """What happens on one server is told on the other; the last one to run, since it stops a server."""
+    """What happens on one server is told on the other."""
     ids = ids_of(cluster)
     with Conn(cluster[0].address, "admin", "pw") as system:
         system.subscribe("$SYS.ACCOUNT.B.>")
-        system.send("SUB $SYS.SERVER.ACCOUNT.B.> 2\r\nSUB $SYS.SERVER.*.SHUTDOWN 3\r\nSUB $SYS.SERVER.*.LAMEDUCK 4\r\nPING\r\n")
-        system.line()
+        system.flush("SUB $SYS.SERVER.ACCOUNT.B.> 2\r\nSUB $SYS.SERVER.*.SHUTDOWN 3\r\nSUB $SYS.SERVER.*.LAMEDUCK 4\r\n")
         cluster.wait_known(system)
         found = []
 
         def gather(last):
             while True:
-                message = system.message(ANSWER_SECONDS)
-                if message is None:
-                    break
+                message = system.message()
                 found.append((plain(ids, message[0]), documents(ids, [message[2]])))
                 if found[-1][0].endswith(last):
                     break
 
         with Conn(cluster[1].address, "b", "b") as client:
             gather(".CONNECT")
-            client.send("PUB x 3\r\nabc\r\nPING\r\n")
-            client.line()
+            client.flush("PUB x 3\r\nabc\r\n")
         gather(".DISCONNECT")
         os.kill(cluster[1].pid, signal.SIGUSR2)  # lame duck mode, which ends at once without clients
         gather(".SHUTDOWN")
@@ -256,17 +257,14 @@ SCENARIOS = (("pages", pages), ("requests", requests), ("commands", commands), (
 
 
 def closed(conn):
-    """Whether the server ended the connection, and said why."""
-    text = b""
-    conn.sock.settimeout(0.05)
+    """Whether the server has ended the connection, and said why."""
+    conn.sock.setblocking(False)
     try:
-        while True:
-            data = conn.sock.recv(4096)
-            if not data:
-                return b"maximum account active connections exceeded" in text
-            text += data
-    except TimeoutError:
+        return b"maximum account active connections exceeded" in last_words(conn)
+    except BlockingIOError:
         return False
+    finally:
+        conn.sock.settimeout(timing.LIMIT)
 
 
 def check_limits_meet(binary):
@@ -277,16 +275,17 @@ def check_limits_meet(binary):
     conns = []
     try:
         conns += [Conn(two.address, "l", "l") for _ in range(2)]
+        two.process.send_signal(signal.SIGSTOP)  # it dials only when both are full
         one.start()
         conns += [Conn(one.address, "l", "l") for _ in range(2)]
-        limit = time.monotonic() + 5
-        left = list(conns)
-        while len(left) > 2 and time.monotonic() < limit:
-            left = [conn for conn in left if not closed(conn)]
-        expect(len(left) <= 2, "%d connections are left" % len(left))
-        for conn in left:
-            conn.sock.close()
+        two.process.send_signal(signal.SIGCONT)
+        expect(timing.until(lambda: sum(map(closed, conns)) >= 2), "more than two connections are left")
+        for conn in conns:
+            conn.__exit__()
         watch = Conn(one.address, "admin", "pw")
+        # Each has heard that the other is empty: an older number would end the next clients.
+        expect(timing.until(lambda: not watch.request("$SYS.REQ.SERVER.%s.CONNZ" % conns[0].info["server_id"])[0]), "no route")
+        heard_all(watch)
         watch.subscribe("$SYS.SERVER.ACCOUNT.L.CONNS")
         conns += [watch] + [log_in(two, "l") for _ in range(2)]
         wait_told([watch], {"two": 2})
@@ -301,11 +300,10 @@ def check_limits_meet(binary):
         two.stop()
 
 
-def check_compression(binary):
+def check_compression(binary, other):
     """Servers that want the same compression, or know of none, join and say so."""
-    oracle = servers.find_oracle() or no_oracle()
     for mode in ("s2_fast", "not supported"):
-        with Cluster((binary, oracle), CONFIG, 'pool_size: -1, compression: "%s"' % mode) as cluster:
+        with Cluster((binary, other), CONFIG, 'pool_size: -1, compression: "%s"' % mode) as cluster:
             shown = [route["compression"] for node in cluster.nodes for route in node.page("/routez")["routes"]]
             expect(shown == [mode, mode], "compression %s is shown as %s" % (mode, shown))
 
@@ -313,14 +311,13 @@ def check_compression(binary):
 def check_passed_on(binary):
     """A server that is chosen for a queue group whose members have just left it passes the message on to one that has some."""
     hello = b'CONNECT {"name":"X","cluster":"C","headers":true}\r\nINFO {"server_id":"X","server_name":"X","cluster":"C","headers":true}\r\n'
-    with Cluster((binary, binary), CONFIG, "pool_size: -1", "shards: 2\n") as cluster, Conn(cluster[1].address, "a", "a") as member, \
-            socket.create_connection(("127.0.0.1", cluster[0].port_of(ROUTES))) as route:
-        member.send("SUB asked members 1\r\nPING\r\n")
-        member.line()
+    with Cluster((binary, binary), CONFIG, "pool_size: -1, authorization { timeout: 600 }", "shards: 2\n") as cluster, Conn(cluster[1].address, "a", "a") as member:
+        member.flush("SUB asked members 1\r\n")
         cluster.wait_known(member)
-        route.sendall(hello + b"RMSG A asked | members 2\r\nhi\r\n")
-        found = member.message(5)
-        expect(found is not None and found[0] == "asked", "the member got %r" % (found,))
+        with servers.connect(("127.0.0.1", cluster[0].port_of(ROUTES))) as route:
+            route.sendall(hello + b"RMSG A asked | members 2\r\nhi\r\n")
+            found = member.message()
+        expect(found[0] == "asked", "the member got %r" % (found,))
 
 
 # Commands of the nats tool, and what each must show of a cluster of three.
@@ -334,11 +331,11 @@ COMMANDS = [
 ]
 
 
+@timing.timed
 def check_tool(binary):
     """The nats tool sees the whole cluster from any of its servers; a trace leads through all."""
     tool = find_cli()
-    oracle = servers.find_oracle() or no_oracle()
-    with Cluster((binary, oracle, binary), CONFIG, own="shards: 2\n") as cluster, \
+    with Cluster((binary, servers.find_oracle() or binary, binary), CONFIG, own="shards: 2\n") as cluster, \
             Conn(cluster[0].address, "a", "a"), Conn(cluster[1].address, "a", "a") as two, Conn(cluster[2].address, "a", "a") as three:
         for conn in (two, three):
             conn.subscribe("orders")
@@ -346,7 +343,7 @@ def check_tool(binary):
 
         def run(line, wanted, user="admin:pw"):
             done = subprocess.run([tool, "-s", "nats://%s@127.0.0.1:%d" % (user, cluster[0].port), *line.split()], capture_output=True,
-                                  timeout=30, check=False, stdin=subprocess.DEVNULL, env=dict(os.environ, HOME="/nonexistent"))
+                                  timeout=timing.LIMIT, check=False, stdin=subprocess.DEVNULL, env=dict(os.environ, HOME="/nonexistent"))
             text = (done.stdout + done.stderr).decode("utf-8", "replace")
             expect(done.returncode == 0, "nats %s ended with %d: %s" % (line, done.returncode, text[-400:]))
             for word in wanted:
@@ -360,10 +357,13 @@ def check_tool(binary):
 
 
 def cases(binary):
-    return compared(binary, SCENARIOS, CONFIG) + [("limits meet", lambda: check_limits_meet(binary)),
-                                                  ("compression", lambda: check_compression(binary)),
-                                                  ("passed on", lambda: check_passed_on(binary)),
-                                                  ("nats tool", lambda: check_tool(binary))]
+    yield from compared("cluster_system", binary, SCENARIOS, CONFIG)
+    yield "limits meet", given(check_limits_meet, binary)
+    yield "compression", given(check_compression, binary, binary)
+    if servers.find_oracle():
+        yield "compression, mixed", given(check_compression, binary, servers.find_oracle())
+    yield "passed on", given(check_passed_on, binary)
+    yield "nats tool", given(check_tool, binary)
 
 
 if __name__ == "__main__":

@@ -1,15 +1,16 @@
 #!/usr/bin/env python3
 """Configuration files against the real nats-server's -t: the same verdict, text, place and digest.
 
-  configs.py --server PATH [--nats-server PATH] [--only TEXT] [--show]
+  configs.py --server PATH [--only TEXT] [--show] [--record]
 
 The files are the records of configs/*.txt, separated by lines of "---". A record that is meant to differ begins with
 "#! TEXT": ringbus must then say TEXT (or "valid"). Where nats-server's message has no place, ringbus's place is not
-compared. Without nats-server only the records with "#!" are tried, and the rest is counted as skipped. The last
-line printed is "configs: N passed, N failed, N skipped".
+compared. nats-server's answers are in expected/configs.json, under a digest of the file; with $NATS_SERVER it is asked
+instead, and --record writes its answers there. The last line printed is "configs: N passed, N failed, N skipped".
 """
 
 import argparse
+import hashlib
 import os
 import pathlib
 import re
@@ -18,19 +19,15 @@ import subprocess
 import sys
 import tempfile
 
+import checks
+import server as servers
+import timing
+
 HERE = pathlib.Path(__file__).resolve().parent.parent
 PLACE = re.compile(r"^t\.conf:\d+:\d+: ")
 PARSE_PLACE = re.compile(r" \(t\.conf:\d+:\d+\)$")
 ORACLE_TRIES = 20
 DIGEST = re.compile(r"is valid \((sha256:[0-9a-f]{64})\)")
-
-
-def find_oracle(given):
-    for path in (given, os.environ.get("NATS_SERVER"), shutil.which("nats-server"),
-                 os.path.expanduser("~/go/bin/nats-server")):
-        if path and os.access(path, os.X_OK):
-            return path
-    return None
 
 
 def records():
@@ -43,9 +40,11 @@ def records():
 
 def check(binary, folder):
     """Exit code, digest, and the lines of the complaint."""
-    done = subprocess.run([binary, "-t", "-c", "t.conf"], capture_output=True, timeout=20,
+    done = subprocess.run([binary, "-t", "-c", "t.conf"], capture_output=True, timeout=timing.LIMIT,
                           check=False, cwd=folder, stdin=subprocess.DEVNULL)
     output = done.stderr.decode("utf-8", "replace")
+    if done.returncode not in (0, 1) or servers.CRASH.search(output):
+        raise SystemExit("FAIL configs: code %d with\n%s\n%s" % (done.returncode, pathlib.Path(folder, "t.conf").read_text(), output))
     digest = DIGEST.search(output)
     lines = [line for line in output.split(": ", 1)[-1].splitlines() if line]
     return done.returncode, digest.group(1) if digest else "", [] if digest else lines
@@ -91,37 +90,45 @@ def make_certificate(folder):
     return done.returncode == 0
 
 
+def key_of(text):
+    return hashlib.sha256(text.encode()).hexdigest()[:10]
+
+
+def ask_oracle(oracle, folder, text, ours):
+    """Which of several faults nats-server names depends on the order of a map: its answer that is like ours, or its last one."""
+    for _ in range(ORACLE_TRIES):
+        theirs = check(oracle, folder)
+        if compare(text, ours, theirs) is None:
+            break
+    return theirs
+
+
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--server", required=True)
-    parser.add_argument("--nats-server")
     parser.add_argument("--only", default="")
     parser.add_argument("--show", action="store_true")
+    parser.add_argument("--record", action="store_true")
     args = parser.parse_args()
-    oracle = find_oracle(args.nats_server)
+    oracle, answers = servers.find_oracle(), checks.recording("configs")
+    if args.record and not oracle:
+        parser.error("--record needs $NATS_SERVER")
     passed = failed = skipped = 0
-    if oracle is None:
-        print("SKIP configs: nats-server is not installed, only what differs on purpose is tried")
     with tempfile.TemporaryDirectory() as folder:
         have_certificate = make_certificate(folder)
-        if not have_certificate:
-            print("SKIP configs: openssl is not installed, files with certificates are left out")
         for name, text in records():
-            if args.only not in name + text:
+            if args.only not in name + text or not timing.selected(check):
                 continue
-            if (oracle is None and not text.startswith("#! ")) or \
-                    ("cert.pem" in text and not have_certificate):
+            if "cert.pem" in text and not have_certificate:
+                print(f"SKIP configs {name}: openssl is not installed")
                 skipped += 1
                 continue
             pathlib.Path(folder, "t.conf").write_text(text)
             ours = check(os.path.abspath(args.server), folder)
-            theirs = check(oracle, folder) if oracle else (0, "", [])
-            problem = compare(text, ours, theirs)
-            for _ in range(ORACLE_TRIES if oracle and problem else 0):
-                theirs = check(oracle, folder)  # what it names depends on the order of a map
-                problem = compare(text, ours, theirs)
-                if not problem:
-                    break
+            if oracle and not text.startswith("#! "):
+                answers[key_of(text)] = ask_oracle(oracle, folder, text, ours)
+            theirs = answers.get(key_of(text))
+            problem = compare(text, ours, theirs) if theirs or text.startswith("#! ") else "nothing is recorded for it"
             if args.show:
                 print(name, repr(text), ours, theirs, sep="\n    ")
             if problem:
@@ -129,6 +136,8 @@ def main():
                 failed += 1
             else:
                 passed += 1
+    if args.record:
+        checks.write_recording("configs", {key: answers[key] for _, text in records() if (key := key_of(text)) in answers})
     print(f"configs: {passed} passed, {failed} failed, {skipped} skipped")
     return 1 if failed else 0
 

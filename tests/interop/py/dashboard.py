@@ -3,8 +3,8 @@
 
   dashboard.py --server PATH [--only TEXT]
 
-With SCREENSHOTS=DIRECTORY in the environment it leaves pictures there. Skipped visibly when Chromium is not installed. The last line
-printed is "dashboard: N passed, N failed, N skipped".
+With SCREENSHOTS=DIRECTORY in the environment it leaves pictures there. The checks are timed: the page has timers of its own.
+Skipped visibly when Chromium is not installed. The last line printed is "dashboard: N passed, N failed, N skipped".
 """
 
 import json
@@ -14,8 +14,8 @@ import signal
 import sys
 
 import browser
-from checks import expect, run_checks
-from jetstream import wait_for
+import timing
+from checks import expect, given, run_checks
 from watched import Names, Watched, monitor_of
 
 DESKTOP, PHONE = 1400, 360
@@ -36,7 +36,7 @@ def rows(tab, table):
 
 def expect_row(tab, table, wanted):
     """Waits for a row with these cells, and returns it."""
-    found = wait_for(lambda: [row for row in rows(tab, table) if wanted.items() <= row.items()], browser.SECONDS)
+    found = timing.until(lambda: [row for row in rows(tab, table) if wanted.items() <= row.items()])
     expect(found, "%s has no row with %s: %s" % (table, wanted, rows(tab, table)))
     return found[0]
 
@@ -90,6 +90,7 @@ def expect_consumer(tab):
     expect_tiles(tab, "totals", {"to deliver": "15", "to acknowledge": "5", "consumers stand still": "1"})
 
 
+@timing.timed
 def one_server(binary):
     chromium = browser.find()
     with Watched([binary], MARKUP) as watched, browser.Browser(chromium) as tab:
@@ -97,7 +98,7 @@ def one_server(binary):
         for _ in range(2000):
             watched.js.publish("heard." + MARKUP.subject, "x" * 100)
         watched.js.flush()
-        expect(wait_for(lambda: len(node.page("/dashboardz")["history"]["age_ms"]) >= 3, 30), "the server keeps no history")
+        expect(timing.until(lambda: len(node.page("/dashboardz")["history"]["age_ms"]) >= 3), "the server keeps no history")
         for width in (DESKTOP, PHONE):
             show(tab, node, width)
             expect_past(tab)
@@ -114,6 +115,7 @@ def one_server(binary):
         tab.wait("document.getElementById('state').textContent.startsWith('no answer')")
 
 
+@timing.timed
 def three_servers(binary):
     chromium = browser.find()
     with Watched([binary] * 3, MARKUP) as watched, browser.Browser(chromium) as tab:
@@ -142,7 +144,7 @@ def three_servers(binary):
 
 
 def cases(binary):
-    return [("one server", lambda: one_server(binary)), ("three servers", lambda: three_servers(binary))]
+    return [("one server", given(one_server, binary)), ("three servers", given(three_servers, binary))]
 
 
 if __name__ == "__main__":

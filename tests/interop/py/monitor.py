@@ -1,25 +1,28 @@
 #!/usr/bin/env python3
 """Monitoring pages of a server side by side with nats-server's.
 
-  monitor.py --server PATH|URL [--oracle URL] [--only TEXT]
+  monitor.py --server PATH|URL [--oracle URL] [--only TEXT] [--record]
 
 Fetches every page, with its options and with wrong ones, from both and compares: status, content type,
 CORS header, error texts, and of JSON documents the keys, their order and the types of values. A server
-given as a program is started. Without --oracle the real nats-server is started (skipped visibly when it is not installed). Both should be
-configured alike; clients are connected to both, at the host and port that /varz names, so that /connz
+given as a program is started. nats-server's answers are in expected/monitor.json, which --record makes from --server; with --oracle
+or $NATS_SERVER a live one is asked as well. Both should be configured alike; clients are connected to both, at the host and port that /varz names, so that /connz
 has something to tell. The last line printed is "monitor: N passed, N failed, N skipped".
 """
 
 import argparse
 import contextlib
 import json
+import os
 import re
 import sys
-import time
+import types
 import urllib.error
 import urllib.request
 
 import server as servers
+import timing
+from checks import recording, write_recording
 
 # What only one of them has, and why.
 ONLY_NATS = {
@@ -36,7 +39,7 @@ OPTIONAL = re.compile(r"\.(imports|exports|subscriptions_list|subscriptions_list
                       r"qgroup|stop|reason|lang|version|name|authorized_user|account|tls_[a-z_]+)$")
 SAME_VALUES = ["proto", "max_connections", "ping_interval", "ping_max", "http_base_path",
                "https_port", "auth_timeout", "max_control_line", "max_payload", "max_pending",
-               "tls_timeout", "write_deadline", "cores", "system_account", "stalled_clients"]
+               "tls_timeout", "write_deadline", "system_account", "stalled_clients"]
 
 JSON_PAGES = [
     "/varz", "/connz", "/connz?subs=1&auth=1", "/connz?subs=detail", "/connz?state=closed&auth=1",
@@ -67,7 +70,7 @@ class Answer:
     def __init__(self, base, path, method="GET"):
         request = urllib.request.Request(base + path.replace("$", "%24"), method=method)
         try:
-            with urllib.request.urlopen(request, timeout=10) as reply:
+            with urllib.request.urlopen(request, timeout=timing.LIMIT) as reply:
                 self._take(reply.status, reply.headers, reply.read())
         except urllib.error.HTTPError as error:
             self._take(error.code, error.headers, error.read())
@@ -78,6 +81,28 @@ class Answer:
         self.cors = headers.get("Access-Control-Allow-Origin")
         self.sniff = headers.get("X-Content-Type-Options")
         self.body = body.decode("utf-8", "replace")
+        self.indent = indent_of(self.body)
+
+    def record(self, path):
+        """For the recording: of a JSON page only what is compared."""
+        if path not in JSON_PAGES or not (self.type or "").startswith("application/json"):
+            return vars(self)
+        document = json.loads(self.body)
+        same = {key: document[key] for key in SAME_VALUES if path == "/varz" and key in document}
+        return vars(self) | {"body": json.dumps(blank(where_of(path), document) | same, separators=(",", ":"))}
+
+
+def where_of(path):
+    return path.partition("?")[0].replace("/subscriptionsz", "/subsz")
+
+
+def blank(where, value):
+    """Keys, their order and the types of values; elements of a list that are alike only once."""
+    if isinstance(value, dict):
+        return {} if where in MAPS or ONLY_NATS.get(where, ()) is None else {key: blank(where + "." + key, one) for key, one in value.items()}
+    if isinstance(value, list):
+        return [json.loads(text) for text in sorted({json.dumps(blank(where + "[]", one)) for one in value})]
+    return {"bool": False, "number": 0, "str": ""}.get(kind(value))
 
 
 def kind(value):
@@ -144,14 +169,16 @@ def check_json(path, ours, theirs):
     if faults or not (ours.type or "").startswith("application/json"):
         return faults or check_exact(ours, theirs)
     ours_doc, theirs_doc = json.loads(ours.body), json.loads(theirs.body)
-    where = path.partition("?")[0].replace("/subscriptionsz", "/subsz")
+    where = where_of(path)
     compare(where, ours_doc, theirs_doc, faults)
-    if where not in ("/debug/vars", "/ipqueuesz") and indent_of(ours.body) != indent_of(theirs.body):
-        faults.append("indented by %d here, %d there" % (indent_of(ours.body), indent_of(theirs.body)))
+    if where not in ("/debug/vars", "/ipqueuesz") and ours.indent != theirs.indent:
+        faults.append("indented by %d here, %d there" % (ours.indent, theirs.indent))
     if path == "/varz":
         for key in SAME_VALUES:
             if ours_doc.get(key) != theirs_doc.get(key):
                 faults.append("%s: %r here, %r there" % (key, ours_doc.get(key), theirs_doc.get(key)))
+        if ours_doc["cores"] != len(os.sched_getaffinity(0)):
+            faults.append("cores: %r" % ours_doc["cores"])
     return faults
 
 
@@ -164,7 +191,7 @@ def check_exact(ours, theirs):
 
 
 class Clients:
-    """The same clients on a server; None when it has no client listener we can reach."""
+    """The same clients on a server."""
 
     def __init__(self, base):
         varz = json.loads(Answer(base, "/varz").body)
@@ -176,10 +203,10 @@ class Clients:
         self.open(host, varz["port"], '{"verbose":false}', b"SUB > 9\r\n")
         self.open(host, varz["port"], '{"verbose":false,"name":"gone"}', b"SUB z 1\r\n")
         self.socks.pop().close()
-        time.sleep(0.2)
+        timing.until(lambda: json.loads(Answer(base, "/connz?state=closed&cid=%d" % self.cids[-1]).body)["connections"])
 
     def open(self, host, port, options, lines):
-        sock = servers.connect((host, port), seconds=3)
+        sock = servers.connect((host, port))
         info = json.loads(sock.recv(65536).split(b"\r\n")[0][5:])
         self.cids.append(info["client_id"])
         sock.sendall(b"CONNECT " + options.encode() + b"\r\n" + lines + b"PING\r\n")
@@ -257,7 +284,7 @@ class Report:
         self.passed = self.failed = self.skipped = 0
 
     def wants(self, name):
-        return not self.only or self.only in name
+        return self.only in name and timing.selected(self)
 
     def add(self, name, faults):
         if faults:
@@ -269,10 +296,6 @@ class Report:
             self.passed += 1
             print("ok   %s" % name)
 
-    def skip(self, name, why):
-        self.skipped += 1
-        print("SKIP %s: %s" % (name, why))
-
 
 def own_checks(report, base):
     for name, check in (("metrics", check_metrics), ("methods", check_methods)):
@@ -280,24 +303,20 @@ def own_checks(report, base):
             report.add(name, check(base))
 
 
-def side_by_side(report, base, oracle):
-    clients = []
-    for url in (base, oracle):
-        try:
-            clients.append(Clients(url))
-        except OSError as error:
-            report.skip("clients of %s" % url, "cannot be connected: %s" % error)
-    if report.wants("counters") and len(clients) == 2:
-        report.add("counters after a flush", check_counters(base, clients[0].cids[0]))
-        report.add("counters after a flush (nats-server)", check_counters(oracle, clients[1].cids[0]))
-    for path in JSON_PAGES:
-        if report.wants(path):
-            report.add(path, check_json(path, Answer(base, path), Answer(oracle, path)))
-    for path in EXACT_PAGES:
-        if report.wants(path):
-            report.add(path, check_exact(Answer(base, path), Answer(oracle, path)))
-    for some in clients:
-        some.close()
+def answers_of(report, base, label=""):
+    """All pages, while the clients are connected."""
+    with contextlib.closing(Clients(base)) as clients:
+        if report.wants("counters"):
+            report.add("counters after a flush" + label, check_counters(base, clients.cids[0]))
+        return {path: Answer(base, path) for path in JSON_PAGES + EXACT_PAGES if report.wants(path)}
+
+
+def side_by_side(report, ours, theirs, label=""):
+    for path, answer in ours.items():
+        if path not in theirs:
+            report.add(path + label, ["nothing is recorded for it"])
+        else:
+            report.add(path + label, check_json(path, answer, theirs[path]) if path in JSON_PAGES else check_exact(answer, theirs[path]))
 
 
 def start(stack, binary):
@@ -310,8 +329,9 @@ def start(stack, binary):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--server", required=True, help="program, or base URL of its monitor")
-    parser.add_argument("--oracle", help="base URL of a nats-server's monitor; default: start one")
+    parser.add_argument("--oracle", help="base URL of a nats-server's monitor")
     parser.add_argument("--only", default="", help="only checks whose name holds this text")
+    parser.add_argument("--record", action="store_true", help="--server is nats-server: its answers are written to expected/")
     args = parser.parse_args()
     servers.stop_servers_at_exit()
     report = Report(args.only)
@@ -319,14 +339,15 @@ def main():
         base = args.server.rstrip("/")
         if "://" not in base:
             base = start(stack, base)
+        ours = answers_of(report, base)
+        if args.record:
+            write_recording("monitor", recording("monitor") | {path: answer.record(path) for path, answer in ours.items()})
+            return 0
         own_checks(report, base)
-        binary = servers.find_oracle()
-        if args.oracle:
-            side_by_side(report, base, args.oracle.rstrip("/"))
-        elif binary is None:
-            report.skip("side by side", "nats-server is not installed")
-        else:
-            side_by_side(report, base, start(stack, binary))
+        side_by_side(report, ours, {path: types.SimpleNamespace(**fields) for path, fields in recording("monitor").items()})
+        if args.oracle or servers.find_oracle():
+            oracle = args.oracle.rstrip("/") if args.oracle else start(stack, servers.find_oracle())
+            side_by_side(report, ours, answers_of(report, oracle, " (nats-server)"), " (nats-server)")
     print("monitor: %d passed, %d failed, %d skipped" % (report.passed, report.failed, report.skipped))
     return 1 if report.failed else 0
 

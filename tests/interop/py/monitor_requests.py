@@ -1,14 +1,12 @@
 #!/usr/bin/env python3
 """What prometheus-nats-exporter, nats-surveyor and the nats tool ask of a cluster of three with JetStream, without the first two.
 
-  monitor_requests.py --server PATH [--only TEXT]
+  monitor_requests.py --server PATH [--only TEXT] [--record]
 
-The answers must have the known figures, and each member that a cluster of nats-servers gives, where that is installed. observers.py
-runs the real programs. The last line printed is "monitor_requests: N passed, N failed, N skipped".
+The answers must have the known figures, and each member that a cluster of nats-servers gives: expected/monitor_requests.json, and
+with $NATS_SERVER a live one. observers.py runs the real programs. The last line printed is "monitor_requests: N passed, N failed, N skipped".
 """
 
-import concurrent.futures
-import contextlib
 import fnmatch
 import json
 import os
@@ -16,7 +14,8 @@ import subprocess
 import sys
 
 import server as servers
-from checks import expect, no_oracle, run_checks
+import timing
+from checks import RECORD, expect, given, recording, run_checks, write_recording
 from system import find_cli
 from watched import Watched
 
@@ -46,7 +45,7 @@ def ask_all(system, subject, body):
     """The documents of the three servers."""
     inbox = system.inbox()
     system.publish("$SYS.REQ." + subject, "" if body is None else json.dumps(body), None, inbox)
-    answers = [json.loads(one.body) for one in system.collect(inbox, 3, 30)]
+    answers = [json.loads(one.body) for one in system.collect(inbox, 3, timing.LIMIT)]
     expect(len(answers) == 3 and not any("error" in one for one in answers), "%s: %s" % (subject, answers))
     return answers
 
@@ -60,10 +59,34 @@ def all_members(watched):
     return found
 
 
-def check_members(ours, theirs):
-    missing = all_members(theirs or no_oracle()) - all_members(ours)
-    missing = sorted(path for path in missing if not any(fnmatch.fnmatch(path, pattern) for pattern in LACKING))
-    expect(not missing, "only nats-server has %s" % missing)
+def needed(watched):
+    return {path for path in all_members(watched) if not any(fnmatch.fnmatch(path, pattern) for pattern in LACKING)}
+
+
+def by_parent(paths):
+    """The short form for the recording."""
+    found = {}
+    for parent, _, name in sorted(path.rpartition(".") for path in paths):
+        found.setdefault(parent, []).append(name)
+    return found
+
+
+def check_members(watched, wanted):
+    missing = wanted - all_members(watched)
+    expect(not missing, "only nats-server has %s" % sorted(missing))
+
+
+def check_recorded(watched):
+    if RECORD:
+        write_recording("monitor_requests", by_parent(needed(watched)))
+    wanted = {(parent + "." + name).lstrip(".") for parent, names in recording("monitor_requests").items() for name in names}
+    expect(wanted, "nothing is recorded")
+    check_members(watched, wanted)
+
+
+def check_live(watched, oracle):
+    with Watched([oracle] * 3) as theirs:
+        check_members(watched, needed(theirs))
 
 
 def check_statsz(watched):
@@ -96,6 +119,7 @@ def check_page_requests(watched):
     expect(told == paged, "VARZ counts %s, /varz %s" % (told, paged))
 
 
+@timing.timed
 def check_tool(watched):
     """The commands with which operators and Nagios look at a cluster; each text with the times that it must appear."""
     tool = find_cli()
@@ -109,20 +133,20 @@ def check_tool(watched):
             ("a:a", "server check stream --stream ORDERS --peer-expect 3", {"OK:3 peers": 1}),
             ("a:a", "server check consumer --stream ORDERS --consumer billing --unprocessed-critical 99", {" pending=15;": 1})):
         done = subprocess.run([tool, "-s", "nats://%s@127.0.0.1:%d" % (user, watched.nodes[0].port), *line.split()], capture_output=True,
-                              text=True, timeout=60, check=False, stdin=subprocess.DEVNULL, env=dict(os.environ, HOME="/nonexistent"))
+                              text=True, timeout=timing.LIMIT, check=False, stdin=subprocess.DEVNULL, env=dict(os.environ, HOME="/nonexistent"))
         expect(done.returncode == 0 and {text: done.stdout.count(text) for text in wanted} == wanted,
                "nats %s ended with %d:\n%s%s" % (line, done.returncode, done.stdout, done.stderr))
 
 
 def cases(binary):
-    oracle = servers.find_oracle()
-    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor() as pool:
-        ours, theirs = pool.map(lambda one: one and stack.enter_context(Watched([one] * 3)), (binary, oracle))
-        yield "members", lambda: check_members(ours, theirs)
-        yield "meta group", lambda: check_statsz(ours)
-        yield "streams and consumers", lambda: check_jsz(ours)
-        yield "requests of pages", lambda: check_page_requests(ours)
-        yield "nats tool", lambda: check_tool(ours)
+    with Watched([binary] * 3) as ours:
+        yield "members", given(check_recorded, ours)
+        if servers.find_oracle():
+            yield "members (nats-server)", given(check_live, ours, servers.find_oracle())
+        yield "meta group", given(check_statsz, ours)
+        yield "streams and consumers", given(check_jsz, ours)
+        yield "requests of pages", given(check_page_requests, ours)
+        yield "nats tool", given(check_tool, ours)
 
 
 if __name__ == "__main__":

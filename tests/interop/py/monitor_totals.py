@@ -6,10 +6,12 @@
 
 import json
 import sys
-import time
+import tempfile
 import urllib.request
 
 import compare
+import natsclient
+import timing
 
 CONFIG = """
 http: "127.0.0.1:-1"
@@ -23,7 +25,7 @@ system_account: SYS
 """
 PLAIN = CONFIG.replace(", JETSTREAM", "")
 STREAMS = CONFIG.replace("JETSTREAM", "jetstream: enabled") + 'jetstream { store_dir: "STORE" }'
-compare.CONFIG_WORDS["STORE"] = lambda shared: shared["certs"] + "/js-%d" % time.monotonic_ns()
+compare.CONFIG_WORDS["STORE"] = lambda shared: tempfile.mkdtemp(prefix="store-", dir=shared["certs"])
 
 
 class Clients:
@@ -34,7 +36,7 @@ class Clients:
         self.closed = [self.log_in(user) for user in ("a1", "a2", "b")]
         for client in self.closed:
             client.sock.close()
-        time.sleep(0.3)
+        timing.until(lambda: [get(s, "/connz?state=" + state)["total"] for state in ("open", "closed")] == [0, 3])
         self.open = [self.log_in(user) for user in ("a1", "a1", "a2", "b", "c")]
 
     def log_in(self, user):
@@ -53,7 +55,7 @@ class Clients:
 
 
 def get(s, path):
-    with urllib.request.urlopen("http://127.0.0.1:%d%s" % (s.monitor_port, path), timeout=5) as page:
+    with urllib.request.urlopen("http://127.0.0.1:%d%s" % (s.monitor_port, path), timeout=timing.LIMIT) as page:
         return json.load(page)
 
 
@@ -110,6 +112,7 @@ def accounts(s):
         for client in clients.open:
             client.send(b"PUB all.1 2\r\nhi\r\n")
             client.ping()
+        natsclient.settle(clients.open)
         for query in ("", "unused=1"):
             stats = get(s, "/accstatz?" + query)["account_statz"]
             result["accstatz " + query] = {

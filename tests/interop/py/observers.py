@@ -4,6 +4,7 @@ cluster of three, and Prometheus with the boards of docs/deploy.
 
   observers.py --server PATH [--only TEXT]
 
+All checks are timed, and those that compare need $NATS_SERVER.
 Each program is looked for on the PATH, and a check is skipped without it; "run.sh --only observers" builds the first three. The published
 Grafana boards of the first two are read from Go's module cache. The last line printed is "observers: N passed, N failed, N skipped".
 """
@@ -24,7 +25,8 @@ import boards
 import prom
 import server as servers
 import telegraf
-from checks import Skipped, expect, no_oracle, run_checks
+import timing
+from checks import Skipped, expect, given, run_checks
 from clusters import eventually
 from ports import free_ports
 from watched import Watched, monitor_of
@@ -78,9 +80,10 @@ def labels_of(samples):
     return {label for labels, _ in samples for label, value in labels.items() if value}
 
 
+@timing.timed
 def check_metrics(name, binary, count):
     program(name)
-    theirs, ours = observed(name, servers.find_oracle() or no_oracle(), count), observed(name, binary, count)
+    theirs, ours = observed(name, servers.find_oracle(), count), observed(name, binary, count)
     faults, compared = [], 0
     for metric in sorted(one for one in theirs if not matches(one, LACKING)):
         if metric not in ours:
@@ -97,7 +100,7 @@ def check_metrics(name, binary, count):
 def published_boards(name):
     """The Grafana boards in the module from which a program was built."""
     def go(*args):
-        return subprocess.run([program("go"), *args], capture_output=True, text=True, timeout=60, check=False).stdout
+        return subprocess.run([program("go"), *args], capture_output=True, text=True, timeout=timing.LIMIT, check=False).stdout
 
     module = re.search(r"^\s*mod\s+(\S+)\s+(\S+)", go("version", "-m", program(name)), re.M)
     source = pathlib.Path(go("env", "GOMODCACHE").strip(), "@".join(module.groups()) if module else "none")
@@ -107,10 +110,11 @@ def published_boards(name):
     return found
 
 
+@timing.timed
 def check_published(name, through, binary):
     """Each metric of a program's boards that a cluster of nats-servers has is there for ringbus too."""
     used = {metric for path in published_boards(name) for _, target in prom.targets(path) for metric, _ in prom.selectors(target["expr"])}
-    used &= set(observed(name, servers.find_oracle() or no_oracle(), 3))
+    used &= set(observed(name, servers.find_oracle(), 3))
     missing = sorted(metric for metric in used - set(observed(through, binary, 3)) if not matches(metric, LACKING))
     expect(not missing and len(used) >= 10, "of %d metrics these are missing: %s" % (len(used), missing))
 
@@ -124,6 +128,7 @@ def prometheus_config(watched):
         for node in watched.nodes)
 
 
+@timing.timed
 def check_prometheus(binary):
     """Each query of our boards has a result; a lost server shows in the figures."""
     prometheus, (port,) = program("prometheus"), free_ports(1)
@@ -140,7 +145,7 @@ def check_prometheus(binary):
         def shown():
             return {title: values(next(query for name, query in queries if name == title)) for title in wanted}
 
-        expect(eventually(lambda: shown() == wanted, 60), "the boards show %s" % shown())
+        expect(eventually(lambda: shown() == wanted), "the boards show %s" % shown())
 
     with Watched([binary] * 3) as watched, tempfile.TemporaryDirectory() as directory:
         config = os.path.join(directory, "prometheus.yml")
@@ -149,31 +154,34 @@ def check_prometheus(binary):
                            "--web.listen-address", "127.0.0.1:%d" % port], base + "/-/ready"):
             expect_figures({"Servers": [3], "Streams": [3], "Messages": [60], "Messages to deliver": [15], "Consumers that stand still": [1],
                             "Streams without a leader": [0], "Replicas offline": [0], "Servers without a meta leader": [0]})
-            expect(eventually(lambda: len(values("rate(ringbus_build_info[1m])")) == 3, 60), "no second scrape")
+            expect(eventually(lambda: len(values("rate(ringbus_build_info[1m])")) == 3), "no second scrape")
             empty = [title for title, query in queries if not values(query)]
             expect(empty == ["Replicas that are offline"], "of %d queries these have no result: %s" % (len(queries), empty))
             leader = watched.leader()
             next(node for node in watched.nodes if node is not leader).stop()
             expect('"seq"' in watched.connect(leader).store(watched.names.subject), "two servers of three store nothing")
             expect_figures({"Servers": [2], "Replicas offline": [1], "Replicas that are offline": [0], "Members of the meta group": [3]})
-            expect(eventually(lambda: values(dict(queries)["Largest lag of a replica"])[0] > 0, 60), "no lag is shown")
+            expect(eventually(lambda: values(dict(queries)["Largest lag of a replica"])[0] > 0), "no lag is shown")
 
 
+@timing.timed
 def check_telegraf(binary, count):
     path = program("telegraf")
-    theirs, ours = (telegraf.observe(path, [one] * count) for one in (servers.find_oracle() or no_oracle(), binary))
+    theirs, ours = (telegraf.observe(path, [one] * count) for one in (servers.find_oracle(), binary))
     expect(ours == theirs, "Telegraf saw\n  %s\nand with nats-server\n  %s" % (ours, theirs))
 
 
 def cases(binary):
+    yield "our boards in Prometheus", given(check_prometheus, binary)
+    if not servers.find_oracle():
+        return
     for name in (EXPORTER, SURVEYOR):
-        yield name + ", one server", functools.partial(check_metrics, name, binary, 1)
-        yield name + ", three servers", functools.partial(check_metrics, name, binary, 3)
-        yield name + ", its boards", functools.partial(check_published, name, name, binary)
-    yield "telegraf, one server", functools.partial(check_telegraf, binary, 1)
-    yield "telegraf, three servers", functools.partial(check_telegraf, binary, 3)
-    yield "the exporter's boards on /metrics", functools.partial(check_published, EXPORTER, "/metrics", binary)
-    yield "our boards in Prometheus", functools.partial(check_prometheus, binary)
+        yield name + ", one server", given(check_metrics, name, binary, 1)
+        yield name + ", three servers", given(check_metrics, name, binary, 3)
+        yield name + ", its boards", given(check_published, name, name, binary)
+    yield "telegraf, one server", given(check_telegraf, binary, 1)
+    yield "telegraf, three servers", given(check_telegraf, binary, 3)
+    yield "the exporter's boards on /metrics", given(check_published, EXPORTER, "/metrics", binary)
 
 
 if __name__ == "__main__":

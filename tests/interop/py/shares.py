@@ -17,6 +17,8 @@ import tempfile
 
 import compare
 import natsclient
+import server as servers
+import timing
 import wire
 from compare import scenario
 
@@ -43,7 +45,8 @@ def tried(binary, text):
     with tempfile.NamedTemporaryFile("w", suffix=".conf") as file:
         file.write(text + "\n")
         file.flush()
-        done = subprocess.run([binary, "-t", "-c", file.name], capture_output=True, timeout=20, check=False)
+        done = subprocess.run([binary, "-t", "-c", file.name], capture_output=True, timeout=timing.LIMIT, check=False)
+        assert done.returncode in (0, 1) and not servers.CRASH.search(done.stderr.decode()), done
         return None if done.returncode == 0 else refusal((done.stdout + done.stderr).decode())
 
 
@@ -93,14 +96,9 @@ def received(c):
     return result
 
 
-def collect(clients, quiet=0.4):
-    """What came to each; a client is asked until nothing came to any of them for a while."""
-    more = True
-    while more:
-        more = False
-        for at, c in enumerate(clients):
-            while c.receive(quiet if at == 0 else 0.0001):
-                more = True
+def collect(clients, between=lambda: None):
+    """What these clients have caused to come to each of them."""
+    natsclient.settle(clients, between)
     return [received(c) for c in clients]
 
 
@@ -114,9 +112,10 @@ def heard(messages):
     return sorted("%s %s%s" % (sid, subject, " " + body if body else "") for subject, sid, _, body in messages)
 
 
-def exchange(running, count, far=None, known=None):
+def exchange(running, count, far=None, known=None, between=lambda: None):
     """For each pair: what the exporter heard, what the importer heard, and answers that found back. `far`: the importers' server, another
-    one of the cluster; known(clients) returns when all servers know what they have subscribed to."""
+    one of the cluster; known(clients) returns when all servers know what they have subscribed to;
+    `between` is for natsclient.settle."""
     froms = [user(running, "f%d" % i) for i in range(count)]
     tos = [user(far or running, "t%d" % i) for i in range(count)]
     for c in froms:
@@ -129,14 +128,14 @@ def exchange(running, count, far=None, known=None):
         known(*froms, *tos)
     for c in froms:
         c.send(b"".join(b"PUB %s 1\r\nf\r\n" % one.encode() for one in PUBLISHED))
-    exported = collect(froms + tos)
+    exported = collect(froms + tos, between)
     for c in tos:
         c.send(b"".join(b"PUB %s back.%s 1\r\nt\r\n" % (one.encode(), one.encode()) for one in PUBLISHED))
-    asked = collect(froms + tos)
+    asked = collect(froms + tos, between)
     for c, messages in zip(froms, asked):
         c.send(b"".join(b"PUB %s %d\r\n%s\r\n" % (reply.encode(), len(subject), subject.encode())
                         for subject, sid, reply, _ in messages if sid == "1" and reply))
-    answers = collect(tos)
+    answers = collect(froms + tos, between)[count:]
     return [{"published there": [heard(exported[i]), heard(exported[count + i])],
              "published here": [heard(asked[i]), heard(asked[count + i])],
              "answered": heard(answers[i])} for i in range(count)]
@@ -166,7 +165,7 @@ def matrix(s, kind, names):
     taken = [("none", '{ stream: "none" }', '{ stream: { account: FROM, subject: "none" } }')]
     taken += [form for form, why in zip(tried_forms, words) if why is None]
     text = "accounts {\n" + "".join(accounts(i, *form[1:]) for i, form in enumerate(taken)) + "}\n"
-    with compare.servers.Server(s.server.binary, config=text + (SHARDS if s.ringbus else "")) as server:
+    with servers.Server(s.server.binary, config=servers.patient(text + (SHARDS if s.ringbus else ""))) as server:
         documents = exchange(server, len(taken))
         for form, document in zip(taken[1:], documents[1:]):
             result[form[0]] = short(document, documents[0])
@@ -221,7 +220,7 @@ def together(s):
                 (", ".join(exports), import_back, ", ".join(imports).replace("FROM", "F0"), export_back))
         why = tried(s.server.binary, text)
         if why is None:
-            with compare.servers.Server(s.server.binary, config=text + (SHARDS if s.ringbus else "")) as server:
+            with servers.Server(s.server.binary, config=servers.patient(text + (SHARDS if s.ringbus else ""))) as server:
                 result[name] = exchange(server, 1)[0]
         else:
             result[name] = why
@@ -241,7 +240,7 @@ def two_names(s):
     result = {}
     for name, (exports, imports) in TWO_NAMES.items():
         text = "accounts {\n" + accounts(0, ", ".join(exports), ", ".join(imports)) + "}\n"
-        with compare.servers.Server(s.server.binary, config=text + SHARDS) as server:
+        with servers.Server(s.server.binary, config=servers.patient(text + SHARDS)) as server:
             result[name] = exchange(server, 1)[0]
     heard_there = result["to"]["published there"][1]
     heard_there[:] = sorted("9 b.x or c.x f" if line in ("9 b.x f", "9 c.x f") else line for line in heard_there)
@@ -270,7 +269,7 @@ def responses(s):
         reply = received(responder)[0][2].encode()
         responder.send(answer % reply * 2 + ANSWERS["text"] % reply)
         wait_delivery(requestor)
-        result["%s: %s" % (kind, name)] = heard(collect([requestor], 0.2)[0])
+        result["%s: %s" % (kind, name)] = heard(collect([requestor, responder])[0])
     return result
 
 
@@ -340,10 +339,11 @@ def stored(s):
         c.send(b"PUB temp.oven own 1\r\n%d\r\nPUB ev.%d 1\r\nx\r\nPUB ask 1\r\na\r\nPUB far.temp.x 1\r\nn\r\n" % (number, number))
         c.ping()
     owner.send(b"PUB far.temp.here back.ack 1\r\nh\r\nPUB ask 1\r\ns\r\n")
+    wait_delivery(owner)
     acks = heard(collect([owner] + publishers)[0])
     last = user(s, "f0")
     state = api("STREAM.INFO.ALL", '{"subjects_filter": ">"}')["state"]
-    events = api("STREAM.INFO.SYS")["state"]["messages"]
+    events = timing.until(lambda: api("STREAM.INFO.SYS")["state"]["messages"])
     last.sock.close()
     return {"subjects": state["subjects"], "messages": state["messages"], "acks": len(acks), "system events": events}
 

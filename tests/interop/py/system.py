@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """The system account, compared with the real nats-server: every event and every request service.
 
-  system.py --server PATH [--only TEXT]
+  system.py --server PATH [--only TEXT] [--record]
 
-The same steps run against both servers; what comes back is compared: headers, keys, their order, the types of
-values, and the texts that do not vary by nature. Without nats-server the comparisons are skipped, without the
-`nats` tool its commands. The last line printed is "system: N passed, N failed, N skipped".
+What comes back is compared with nats-server's answers in expected/system.json: headers, keys, their order, the types of
+values, and the texts that do not vary by nature. With $NATS_SERVER the steps run against it, too. The checks with the `nats`
+tool, which has time limits of its own, are timed. The last line printed is "system: N passed, N failed, N skipped".
 """
 
 import contextlib
@@ -17,10 +17,11 @@ import shutil
 import socket
 import subprocess
 import sys
-import time
+import tempfile
 
 import server as servers
-from checks import Skipped, expect, run_checks
+import timing
+from checks import Skipped, expect, expect_recorded, given, run_checks
 from server import Server, ServerError
 
 CONFIG = """
@@ -51,15 +52,14 @@ OPAQUE = {"feature_flags", "memstats", "cmdline", "subscriptions_list", "account
 # Members of documents that ringbus does not have: imports that nats-server gives every account, switches between its
 # own versions.
 ABSENT = {"imports", "feature_flags"}
-REQUEST_SECONDS = 2.0
-SILENCE_SECONDS = 0.3
+MARKER = "$SYS.REQ.ACCOUNT.PING.CONNZ"  # every user may ask it, and every shard has a part in its answer
 
 
 class Conn:
     """A client that understands MSG and HMSG."""
 
     def __init__(self, address, user, password):
-        self.sock = socket.create_connection(address, 5)
+        self.sock = servers.connect(address)
         self.buffer = b""
         self.count = 0
         self.info = json.loads(self.line()[len(b"INFO "):])
@@ -95,47 +95,58 @@ class Conn:
         line, _, self.buffer = self.buffer.partition(b"\r\n")
         return line
 
-    def message(self, seconds):
-        """(subject, headers, payload) of the next message; None when none comes in time."""
-        self.sock.settimeout(seconds)
-        try:
-            while True:
-                line = self.line()
-                if line == b"PING":
-                    self.send("PONG\r\n")
-                if not line.startswith((b"MSG ", b"HMSG ")):
-                    continue
-                parts = line.split(b" ")
-                size, head = int(parts[-1]), int(parts[-2]) if parts[0] == b"HMSG" else 0
-                while len(self.buffer) < size + 2:
-                    self.fill()
-                data, self.buffer = self.buffer[:size], self.buffer[size + 2:]
-                return parts[1].decode(), data[:head], data[head:]
-        except (socket.timeout, TimeoutError):
-            return None
-        finally:
-            self.sock.settimeout(5)
+    def message(self):
+        """(subject, headers, payload) of the next message."""
+        while True:
+            line = self.line()
+            if line == b"PING":
+                self.send("PONG\r\n")
+            if line.startswith((b"MSG ", b"HMSG ")):
+                break
+        parts = line.split(b" ")
+        size, head = int(parts[-1]), int(parts[-2]) if parts[0] == b"HMSG" else 0
+        while len(self.buffer) < size + 2:
+            self.fill()
+        data, self.buffer = self.buffer[:size], self.buffer[size + 2:]
+        return parts[1].decode(), data[:head], data[head:]
 
-    def subscribe(self, *subjects):
-        self.send("".join("SUB %s %d\r\n" % (subject, sid) for sid, subject in enumerate(subjects, 1)) + "PING\r\n")
+    def flush(self, text=""):
+        """Sends `text` and waits until the server has dealt with it."""
+        self.send(text + "PING\r\n")
         while self.line() != b"PONG":
             pass
 
-    def request(self, subject, body="", headers="", silent=False):
-        """(headers, payload) of the answer, or None."""
+    def subscribe(self, *subjects):
+        self.flush("".join("SUB %s %d\r\n" % (subject, sid) for sid, subject in enumerate(subjects, 1)))
+
+    def ask(self, subject, body="", headers=""):
+        """Sends a request; the subject of its answers."""
         self.count += 1
-        inbox = "_INBOX.system.%d" % self.count
-        self.send("SUB %s i%d\r\nUNSUB i%d 1\r\n" % (inbox, self.count, self.count))
+        inbox = "_INBOX.system.%d.%d" % (self.sock.getsockname()[1], self.count)
+        self.send("SUB %s i%d\r\n" % (inbox, self.count))
         if headers:
             head = "NATS/1.0\r\n%s\r\n\r\n" % headers
             self.send("HPUB %s %s %d %d\r\n%s%s\r\n"
                       % (subject, inbox, len(head), len(head) + len(body), head, body))
         else:
             self.send("PUB %s %s %d\r\n%s\r\n" % (subject, inbox, len(body), body))
-        while True:
-            found = self.message(SILENCE_SECONDS if silent else REQUEST_SECONDS)
-            if found is None or found[0] == inbox:
-                return found and found[1:]
+        return inbox
+
+    def rest(self, count=1):
+        """The messages that come before `count` servers have answered a marker request."""
+        if "ringbus" not in self.info:
+            timing.let_oracle_catch_up()
+        marker, found = self.ask(MARKER), []
+        while sum(message[0] == marker for message in found) < count:
+            found.append(self.message())
+        return [message for message in found if message[0] != marker]
+
+    def request(self, subject, body="", headers="", silent=False):
+        """(headers, payload) of the answer. `silent`: none is expected, and the result is None unless one comes."""
+        inbox = self.ask(subject, body, headers)
+        answer = next((message[1:] for message in (self.rest() if silent else iter(self.message, None)) if message[0] == inbox), None)
+        self.send("UNSUB %s\r\n" % ("i" + inbox.rpartition(".")[2]))
+        return answer
 
 
 # --- comparable forms ----------------------------------------------------------------------------
@@ -166,10 +177,6 @@ def document(payload, server_id):
         return text
 
 
-def compare(label, ours, theirs):
-    expect(ours == theirs, "%s differs:\n  nats-server: %r\n  ringbus:     %r" % (label, theirs, ours))
-
-
 # --- scenarios: each yields (label, comparable) ---------------------------------------------------
 
 def server_id_of(conn):
@@ -181,21 +188,20 @@ def events(server):
     with Conn(server.address, "admin", "pw") as system:
         sid = server_id_of(system)
         system.subscribe("$SYS.ACCOUNT.>", "$SYS.SERVER.ACCOUNT.>", "$SYS.SERVER.*.CLIENT.AUTH.ERR")
+        messages = []
+
+        def gather(*ends):
+            while not all(any(message[0].endswith(end) for message in messages) for end in ends):
+                messages.append(system.message())
+
         with Conn(server.address, "a", "a") as client:
-            client.send("PUB x 3\r\nabc\r\nPING\r\n")
-            client.line()
-        try:
+            gather(".A.CONNECT")
+            client.flush("PUB x 3\r\nabc\r\n")
+        with contextlib.suppress(ConnectionError):
             Conn(server.address, "a", "wrong")
-        except ConnectionError:
-            pass
-        found = []
-        while True:
-            message = system.message(1.0)
-            if message is None:
-                break
-            if ".$SYS." in message[0]:
-                continue  # our own: nats-server tells of it before or after we listen
-            found.append((message[0].replace(sid, "ID"), document(message[2], sid)))
+        gather(".A.DISCONNECT", ".$G.DISCONNECT", ".AUTH.ERR")
+        found = [(subject.replace(sid, "ID"), document(payload, sid)) for subject, _, payload in messages + system.rest()
+                 if ".$SYS." not in subject]  # our own: nats-server tells of it before or after we listen
         # Events of different connections may cross.
         for subject in sorted({subject for subject, _ in found}):
             yield subject, [doc for name, doc in found if name == subject]
@@ -207,10 +213,10 @@ def statsz(server):
     with Conn(server.address, "admin", "pw") as system:
         sid = server_id_of(system)
         system.subscribe("$SYS.SERVER.*.STATSZ")
-        yield "heartbeat", [system.message(11)[0].replace(sid, "ID")]
+        yield "heartbeat", [system.message()[0].replace(sid, "ID")]
         system.send("PUB $SYS.REQ.SERVER.PING 0\r\n\r\n")  # no reply: broadcast now
-        message = system.message(2)
-        yield "broadcast", message and document(message[2], sid)
+        message = system.message()
+        yield "broadcast", document(message[2], sid)
 
 
 def requests(server):
@@ -230,18 +236,20 @@ def requests(server):
         yield "PING", (head, document(payload, sid))
         for account in ("A", "nope", "PING"):
             for name in "SUBSZ CONNZ LEAFZ JSZ INFO STATZ CONNS".split():
-                silent = account != "A" and name in ("STATZ", "CONNS")
+                silent = (account, name) in (("nope", "STATZ"), ("nope", "CONNS"), ("PING", "CONNS"))
                 answer = system.request("$SYS.REQ.ACCOUNT.%s.%s" % (account, name), silent=silent)
                 found = answer and document(answer[1], sid)
                 yield "ACCOUNT.%s.%s" % (account, name), found
+
+
+FOR_OTHERS = ('{"server_name":"on","exact_match":true}', '{"tags":["east","west"]}', '{"cluster":"c"}', '{"domain":"d"}')
 
 
 def options(server):
     bodies = [("STATSZ", body) for body in (
         "null", "{", "x", "[]", "1", '"a"', " ", "tru", '{"a":}', '{"a" 1}', '{"a":1,}', '{"a":"\\x"}',
         '{"server_name":1}', '{"tags":"a"}', '{"tags":[1]}', '{"exact_match":1}', '{"server_name":"one"} x',
-        '{"server_name":"on"}', '{"server_name":"on","exact_match":true}', '{"SERVER_NAME":"one"}',
-        '{"tags":["EAST"]}', '{"tags":["east","west"]}', '{"host":"127"}', '{"cluster":"c"}', '{"domain":"d"}')]
+        '{"server_name":"on"}', '{"SERVER_NAME":"one"}', '{"tags":["EAST"]}', '{"host":"127"}', *FOR_OTHERS)]
     bodies += [("CONNZ", body) for body in (
         "{", "[]", '{"server_name":1}', '{"limit":"a"}', '{"cid":-1}', '{"sort":"zz"}', '{"sort":1}',
         '{"limit":1}', '{"acc":"A"}', '{"user":"admin","auth":true}', '{"state":1}')]
@@ -250,7 +258,7 @@ def options(server):
     with Conn(server.address, "admin", "pw") as system:
         sid = server_id_of(system)
         for name, body in bodies:
-            answer = system.request("$SYS.REQ.SERVER.PING." + name, body, silent=True)
+            answer = system.request("$SYS.REQ.SERVER.PING." + name, body, silent=body in FOR_OTHERS)
             yield "%s %s" % (name, body), answer and (answer[0], document(answer[1], sid))
 
 
@@ -259,12 +267,11 @@ def commands(server):
         sid = server_id_of(system)
         for name in ("KICK", "LDM"):
             for body in ("", "{", '{"cid":999}', '{"cid":"a"}', '{"cid":999,"server_name":"zz"}'):
-                answer = system.request("$SYS.REQ.SERVER.%s.%s" % (sid, name), body, silent=True)
+                answer = system.request("$SYS.REQ.SERVER.%s.%s" % (sid, name), body, silent=body != '{"cid":999}')
                 yield "%s %s" % (name, body), answer and document(answer[1], sid)
         with Conn(server.address, "a", "a") as client:
             body = '{"cid":%d}' % client.info["client_id"]
-            client.send("PING\r\n")
-            time.sleep(0.2)
+            client.flush()
             answer = system.request("$SYS.REQ.SERVER.%s.LDM" % sid, body)
             yield "LDM", document(answer[1], sid)
             client.send("PING\r\n")  # nats-server sends the INFO along with something else
@@ -291,7 +298,7 @@ def imported(server):
         for subject in ("$SYS.REQ.ACCOUNT.PING.CONNZ", "$SYS.REQ.SERVER.PING.CONNZ",
                         "$SYS.REQ.ACCOUNT.PING.STATZ"):
             for body in ("", '{"acc":"B","accounts":["B"]}', "{", '{"server_name":"zz"}'):
-                answer = a.request(subject, body, silent=True)
+                answer = a.request(subject, body, silent="zz" in body)
                 yield "%s %s" % (subject, body), answer and document(answer[1], sid)
         for subject in ("$SYS.REQ.SERVER.PING", "$SYS.REQ.ACCOUNT.A.CONNZ", "$SYS.REQ.SERVER.PING.VARZ",
                         "$SYS.REQ.USER.A.INFO", "$SYS.DEBUG.SUBSCRIBERS", "$SYS.REQ.SERVER.%s.KICK" % sid):
@@ -303,13 +310,12 @@ def counted(server):
             Conn(server.address, "admin", "pw") as system:
         for conn in (a, p):
             conn.subscribe("orders.eu")
-            conn.send("SUB orders.* workers 2\r\nPING\r\n")
-            conn.line()
+            conn.flush("SUB orders.* workers 2\r\n")
         for body in ('{"acc":"A","subject":"orders.eu"}', '{"acc":"A","subject":"orders.>"}',
                      '{"acc":"A","subject":"orders.us"}',
                      '{"acc":"A","subject":"orders.eu","queue":"d29ya2Vycw=="}', '{"acc":"nope","subject":"a"}',
                      "", "{"):
-            yield "NSUBS " + body, system.request("$SYS.REQ.ACCOUNT.NSUBS", body, silent=True)
+            yield "NSUBS " + body, system.request("$SYS.REQ.ACCOUNT.NSUBS", body, silent='"A"' not in body)
         for body in ("", "orders.eu", "_INBOX.none", "a b"):
             yield "SUBSCRIBERS " + body, system.request("$SYS.DEBUG.SUBSCRIBERS", body)
 
@@ -339,11 +345,8 @@ def shutdown(server):
     system.subscribe("$SYS.SERVER.>")
     server.stop()
     try:
-        while True:
-            message = system.message(3)
-            if message is None or "SHUTDOWN" in message[0]:
-                break
-        yield "SHUTDOWN", message and (message[0].replace(sid, "ID"), document(message[2], sid))
+        message = next(message for message in iter(system.message, None) if "SHUTDOWN" in message[0])
+        yield "SHUTDOWN", (message[0].replace(sid, "ID"), document(message[2], sid))
     except ConnectionError:
         if servers.is_ringbus(server.binary):
             raise
@@ -360,7 +363,7 @@ SCENARIOS = [("events", events), ("statsz", statsz), ("requests", requests), ("o
 def start(binary):
     """A running server, ended afterwards."""
     config = CONFIG + ("shards: 3\n" if servers.is_ringbus(binary) else "")
-    server = Server(binary, config=config)
+    server = Server(binary, config=servers.patient(config))
     try:
         server.start()
     except ServerError as error:
@@ -374,18 +377,9 @@ def start(binary):
         server.stop()
 
 
-def scenario(steps, binary):
-    oracle = servers.find_oracle()
-    if oracle is None:
-        raise Skipped("nats-server is not installed")
-    results = []
-    for path in (binary, oracle):
-        with start(path) as server:
-            results.append(list(steps(server)))
-    ours, theirs = dict(results[0]), dict(results[1])
-    for label, wanted in theirs.items():
-        compare(label, ours.get(label), wanted)
-    expect(list(ours) == list(theirs), "more than nats-server says: %s" % sorted(set(ours) - set(theirs)))
+def scenario(name, steps, binary):
+    with start(binary) as server:
+        expect_recorded("system", name, dict(steps(server)))
 
 
 # --- the nats tool -------------------------------------------------------------------------------
@@ -415,42 +409,44 @@ def find_cli():
     return found
 
 
+@timing.timed
 def cli(binary):
     tool = find_cli()
     with start(binary) as server, Conn(server.address, "a", "a"):
         base = [tool, "-s", "nats://admin:pw@127.0.0.1:%d" % server.port]
         for line, wanted in COMMANDS:
-            done = subprocess.run(base + line.split(), capture_output=True, timeout=20, check=False,
+            done = subprocess.run(base + line.split(), capture_output=True, timeout=timing.LIMIT, check=False,
                                   stdin=subprocess.DEVNULL, env=dict(os.environ, HOME="/nonexistent"))
             text = (done.stdout + done.stderr).decode("utf-8", "replace")
             expect(done.returncode == 0, "nats %s ended with %d: %s" % (line, done.returncode, text[-400:]))
             expect(wanted in text, "nats %s: %r is not in %s" % (line, wanted, text[:600]))
 
 
+@timing.timed
 def cli_events(binary):
     tool = find_cli()
-    with start(binary) as server:
+    with start(binary) as server, tempfile.NamedTemporaryFile() as output:
         watch = subprocess.Popen([tool, "-s", "nats://admin:pw@127.0.0.1:%d" % server.port, "events", "--all"],
-                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL,
-                                 env=dict(os.environ, HOME="/nonexistent"))
-        try:
-            time.sleep(1.0)
+                                 stdout=output, stderr=output, stdin=subprocess.DEVNULL, env=dict(os.environ, HOME="/nonexistent"))
+
+        def shown():
             with Conn(server.address, "a", "a"):
-                pass
-            time.sleep(1.0)
+                return all(wanted in servers.text_of(output.name) for wanted in ("Client Connection", "Client Disconnect"))
+        try:
+            expect(timing.until(shown), "nats events does not show a client come and go: " + servers.text_of(output.name)[:800])
         finally:
-            watch.terminate()
-        text = watch.communicate(timeout=10)[0].decode("utf-8", "replace")
-        for wanted in ("Client Connection", "Client Disconnect"):
-            expect(wanted in text, "nats events did not show %r: %s" % (wanted, text[:800]))
-
-
-CHECKS = [("compare " + name, lambda binary, steps=steps: scenario(steps, binary))
-          for name, steps in SCENARIOS] + [("nats tool", cli), ("nats events", cli_events)]
+            watch.kill()
+            watch.wait()
 
 
 def cases(binary):
-    return [(name, lambda check=check: check(binary)) for name, check in CHECKS]
+    oracle = servers.find_oracle()
+    for name, steps in SCENARIOS:
+        yield "compare " + name, given(scenario, name, steps, binary)
+        if oracle:
+            yield "compare %s (nats-server)" % name, given(scenario, name, steps, oracle)
+    yield "nats tool", given(cli, binary)
+    yield "nats events", given(cli_events, binary)
 
 
 if __name__ == "__main__":

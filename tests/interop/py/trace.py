@@ -12,10 +12,10 @@ import json
 import re
 import socket
 import sys
-import time
 
 import compare
 import natsclient
+import timing
 import wire
 from checks import expect
 
@@ -38,6 +38,17 @@ accounts {
 """
 
 
+class Peers(list):
+    """The clients of a server or of a cluster; `between` is for natsclient.settle."""
+
+    def __init__(self, between=lambda: None):
+        super().__init__()
+        self.between = between
+
+
+PEERS: dict[object, Peers] = {}  # by server
+
+
 class Peer(natsclient.Client):
     """A client whose messages are kept as documents."""
 
@@ -45,6 +56,8 @@ class Peer(natsclient.Client):
         super().__init__(s.address)
         login = {"user": user, "pass": user} if user else {}
         self.seen = []
+        self.others = PEERS.setdefault(s, Peers())
+        self.others.append(self)
         self.connect(name=name, headers=True, no_responders=True, **login, **fields)
 
     def __exit__(self, *about):
@@ -77,15 +90,14 @@ class Peer(natsclient.Client):
                   b"\r\n")
         return self.settle()
 
-    def documents(self, count, seconds=3.0):
-        """All that comes until there are `count` messages, and a moment longer."""
-        limit = time.monotonic() + seconds
-        while True:
+    def documents(self, count):
+        """All that comes until there are `count` messages, and all else that the clients of this server have caused."""
+        def enough():
             self.seen += self.settle()
-            if len(self.seen) >= count or time.monotonic() > limit:
-                break
-            time.sleep(0.01)
-        time.sleep(0.05)
+            return len(self.seen) >= count or self.error
+
+        timing.until(enough)
+        natsclient.settle(self.others, self.others.between)
         self.seen += self.settle()
         seen, self.seen = self.seen, []
         return seen
@@ -261,7 +273,7 @@ def permissions(s):
         steps = {}
 
         def step(name, who, *args, **fields):
-            steps[name] = [who.publish(*args, **fields), watch.documents(1, 0.5)]
+            steps[name] = [who.publish(*args, **fields), watch.documents(0)]
 
         step("subject", user, "no.way", dest())
         step("destination", user, "ok", [b"Nats-Trace-Dest: secret.x"])
@@ -302,8 +314,6 @@ def disabled(s):
                 ("behind a line without colon", [b"odd", b"Nats-Trace-Dest: trace"]),
                 ("behind a key without value", [b"odd:", b"Nats-Trace-Dest: trace"])):
             steps[name] = [pub.publish("foo", headers), watch.documents(0), one.documents(0)]
-            if "Nats-Trace-Dest" in str(headers) and not steps[name][1]:
-                steps[name][1] = watch.documents(1, 0.1)
         return steps
 
 
@@ -363,11 +373,11 @@ def traceparent(s):
             result[name.decode()] = watch.documents(2)
         for flags in (b"00", b"03", b"7f", b"81", b"ff", b"0x", b"1", b"001", b"+1", b"_1"):
             pub.publish("foo", [b"traceparent: " + PARENT + flags])
-            result[flags.decode()] = watch.documents(1, 0.1)
+            result[flags.decode()] = watch.documents(1)
         pub.publish("foo", [b"traceparent: " + PARENT + b"01", ONLY])
         result["only"] = watch.documents(2)
         pub.publish("foo", [b"traceparent: " + PARENT + b"01", b"Nats-Trace-Dest: other", ONLY])
-        result["both"] = watch.documents(0, 0.1)
+        result["both"] = watch.documents(0)
         pub.publish("foo", [b"traceparent: x-y-01"])
         result["short"] = watch.documents(1)
         other.publish("foo", [b"traceparent: " + PARENT + b"01"])
@@ -400,7 +410,7 @@ def crossing(s, user, subject, *headers, reply=""):
         third.settle(), near.settle()
         pub.subscribe("answer")
         said = pub.publish(subject, list(headers), reply=reply)
-        return {"pub": said, "trace": watch.documents(1, 0.5), "far": far.documents(0),
+        return {"pub": said, "trace": watch.documents(0), "far": far.documents(0),
                 "near": near.documents(0), "third": third.documents(0)}
 
 
