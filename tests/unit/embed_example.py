@@ -3,7 +3,7 @@
 
   embed_example.py EXAMPLE NKEY_TOOL
 
-Speaks the protocol itself; where the `nats` tool is installed, that is tried as an unmodified client, too.
+Speaks the protocol itself; outside the gate the `nats` tool, which has time limits of its own, is tried as an unmodified client, too.
 """
 
 import json
@@ -14,15 +14,18 @@ import subprocess
 import sys
 import tempfile
 
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
+import timing  # noqa: E402 pylint: disable=wrong-import-position
+
 
 def tool(nkey_tool, *args, data=b""):
-    done = subprocess.run([nkey_tool, *args], input=data, capture_output=True, check=True, timeout=20)
+    done = subprocess.run([nkey_tool, *args], input=data, capture_output=True, check=True, timeout=timing.LIMIT)
     return done.stdout.decode().split()
 
 
 def attempt(address, connect):
     """What the server answers to CONNECT and PING."""
-    with socket.create_connection(address, 10) as sock:
+    with socket.create_connection(address, timing.LIMIT) as sock:
         file = sock.makefile("rb")
         info = json.loads(file.readline()[len("INFO "):])
         assert info["auth_required"] and info["nonce"], info
@@ -58,18 +61,18 @@ def main():
             answer = attempt(address, connect).strip()
             assert answer == wanted, "%s: %r" % (what, answer)
         nats = shutil.which("nats") or os.path.expanduser("~/go/bin/nats")
-        if os.access(nats, os.X_OK):
+        if not timing.GATE and os.access(nats, os.X_OK):
             for with_seed, good in ((seed, True), (other_seed, False)):
                 with tempfile.NamedTemporaryFile("w") as file:
                     file.write(with_seed)
                     file.flush()
                     done = subprocess.run([nats, "--server", url, "--nkey", file.name, "pub", "a", "b"],
-                                          capture_output=True, timeout=30, check=False)
+                                          capture_output=True, timeout=timing.LIMIT, check=False)
                     assert (done.returncode == 0) == good, done
-        else:
-            print("the nats tool is not installed: its part is skipped")
+        elif not timing.GATE:
+            print("SKIP embed_example, nats tool: it is not installed")
         server.stdin.close()
-        assert server.wait(20) == 0
+        assert server.wait(timing.LIMIT) == 0
     finally:
         if server.poll() is None:
             server.kill()

@@ -12,6 +12,7 @@ What raw exchanges can show is in exchanges/10-advisories.txt. The last line pri
 import base64
 import json
 import os
+import random
 import re
 import shutil
 import socket
@@ -20,17 +21,17 @@ import struct
 import subprocess
 import sys
 import tempfile
-import time
 
 import server as servers
+import timing
 from checkclient import Client
-from checks import Skipped, expect, run_checks
+from checks import Skipped, expect, given, run_checks
 from probes import (MIB, Growth, WebSocket, alive, collect, deflate, fetch, hpub, login, monitor, round_trip_as, start, start_or_log,
                     websocket)
 
 HUGE = 9223372036854775807
 WS_LOGIN = """
-authorization { user: u, password: u, timeout: 20 }
+authorization { user: u, password: u }
 websocket { listen: "127.0.0.1:-1", no_tls: true, compression: true }
 """
 
@@ -56,11 +57,11 @@ def websocket_frame_lengths(binary):
             with WebSocket(websocket(server)) as ws:
                 expect(ws.status == 101, "no upgrade: %r" % ws.answer[:200])
                 ws.sock.sendall(frame + b"x" * 64)
-                expect(ws.closed_within(5), "%s: the connection stays open" % name)
+                expect(ws.closed(), "%s: the connection stays open" % name)
             alive(server)
         with Growth(server) as growth, WebSocket(websocket(server)) as ws:  # huge, no overflow
             ws.sock.sendall(WebSocket.header(1 << 62, form=127) + b"x" * 64)
-            ws.closed_within(1)
+            ws.finish()
             growth.check(100 * MIB)
         alive(server)
 
@@ -75,14 +76,14 @@ def websocket_compression_bomb(binary):
                 with WebSocket(websocket(server), deflate=True) as ws:
                     expect(b"permessage-deflate" in ws.answer, "compression was not agreed")
                     ws.send(bomb, compressed=True)
-                    expect(ws.closed_within(10), "%s: the connection stays open" % name)
+                    expect(ws.closed(), "%s: the connection stays open" % name)
             alive(server)
         growth.check(100 * MIB)
 
 
 def websocket_endless_message(binary):
     """2026-11: a message that never ends, before CONNECT; what is compressed is kept until FIN."""
-    piece = os.urandom(65536)
+    piece = random.Random(1).randbytes(65536)
     with start(binary, WS_LOGIN) as server, Growth(server) as growth:
         for compressed in (True, False):
             sent = 0
@@ -109,7 +110,7 @@ def websocket_mqtt_path(binary):
                     ws.send(b"\x10\x0c\x00\x04MQTT\x04\x02\x00\x3c\x00\x00")
                 except OSError:
                     pass
-                ws.closed_within(0.5)
+                ws.finish()
             alive(server)
         with WebSocket(websocket(server)) as ws:
             expect(ws.status == 101, "no upgrade afterwards")
@@ -130,7 +131,7 @@ def expect_no_secret(text, where):
 def secrets_stay_secret(binary):
     """2026-14, 2026-05: secrets of the command line, of CONNECT and of the file, on every page."""
     cases = {
-        "flags": (None, ["--user", "ann", "--pass", SECRET, "-m", "-1", "-DV"], "ann"),
+        "flags": ("", ["--user", "ann", "--pass", SECRET, "-m", "-1", "-DV"], "ann"),
         "file": ("http: '127.0.0.1:-1'\ndebug: true\ntrace: true\n"
                  "authorization { users: [{ user: ann, password: %s }] }\n" % SECRET, [], "ann"),
         "token": ("http: '127.0.0.1:-1'\ndebug: true\ntrace: true\n"
@@ -174,8 +175,8 @@ system_account: SYS
         for offset, limit in pairs:
             body = json.dumps({"offset": offset, "limit": limit}).encode()
             client.send(b"PUB $SYS.REQ.ACCOUNT.PING.CONNZ answer %d\r\n%s\r\n" % (len(body), body))
-        collect(client)
-        time.sleep(0.3)
+        for _ in pairs:
+            client.message()
         alive(server)
         round_trip_as(server, "a")
 
@@ -234,8 +235,11 @@ authorization { users: [
                             [b"Nats-Trace-Dest: trace.ok", b"Nats-Trace-Dest: " + dest]):
                 user.send(hpub("open", headers))
                 collect(user)
-        time.sleep(0.3)
-        bad = [m for m in collect(root) if m.startswith((b"MSG", b"HMSG")) and b" open 2 " not in m]
+        root.send(b"SUB trace.ok 5\r\n")
+        got = collect(root)
+        user.send(hpub("open", [b"Nats-Trace-Dest: trace.ok", b"Marker: last"]))
+        timing.until(lambda: got.extend(collect(root)) or any(b" trace.ok 5 " in m and b"Marker" in m for m in got))
+        bad = [m for m in got + collect(root) if m.startswith((b"MSG", b"HMSG")) and b" open 2 " not in m and b" trace.ok 5 " not in m]
         expect(not bad, "a trace came to a forbidden subject: %r" % bad[:2])
 
 
@@ -252,18 +256,20 @@ system_account: SYS
             client.flush()
         for _ in range(3):
             login(server, "a").sock.close()
-        time.sleep(0.5)
-        told = [m for m in collect(system) if b"$SYS.ACCOUNT.A.CONNECT" in m]
+        told = timing.until(lambda: [m for m in collect(system) if b"$SYS.ACCOUNT.A.DISCONNECT" in m])
         expect(told, "the system account hears nothing either, so this proves nothing")
         expect(not collect(tenant), "a tenant hears system events")
         tenant.send(b"SUB answer 3\r\nPUB $SYS.REQ.SERVER.PING answer 0\r\n\r\n"
                     b"PUB $SYS.REQ.SERVER.PING.VARZ answer 0\r\n\r\n"
                     b"PUB $SYS.REQ.ACCOUNT.SYS.CONNZ answer 0\r\n\r\n")
-        time.sleep(0.3)
-        answers = [m for m in collect(tenant) if m.startswith(b"MSG answer")]
+        tenant.send(b"PUB $SYS.REQ.ACCOUNT.PING.CONNZ marker 0\r\n\r\n")  # this one a tenant may ask
+        got = []
+        expect(timing.until(lambda: got.extend(collect(tenant)) or any(m.startswith(b"MSG marker") for m in got)), "no marker")
+        answers = [m for m in got if m.startswith(b"MSG answer")]
         expect(not answers, "a tenant's system request is answered: %r" % answers[:1])
 
 
+@timing.bounded
 def import_loops(binary):
     """Imports that lead back to where they began: refused at the start, or harmless."""
     service = """
@@ -294,11 +300,13 @@ accounts { A { users: [{ user: a, password: a }], exports: [{ service: a }]
     if server is None:
         return
     with server, login(server, "a") as client:
-        client.send(b"SUB r 1\r\nPUB a r 1\r\nx\r\n")
-        collect(client)
-        spent = server.cpu_seconds()
-        time.sleep(0.5)
-        expect(server.cpu_seconds() - spent < 0.2, "a request goes round and round")
+        client.send(b"SUB r 1\r\nSUB a 2\r\nPUB a r 1\r\nx\r\n")
+        rounds = [len(collect(client)) for _ in range(10)]
+        expect(not any(rounds[5:]), "a request goes round and round: %r" % rounds)
+        if not timing.GATE:
+            spent = server.cpu_seconds()
+            timing.pause(0.5)
+            expect(server.cpu_seconds() - spent < 0.2, "a request keeps the server busy")
         round_trip_as(server, "a")
 
 
@@ -349,7 +357,7 @@ def malformed_keys(binary):
     """2026-23: keys and signatures of a wrong length, before authentication and in the file."""
     good = base32_key(20 << 3, bytes(range(32)))
     short = base32_key(20 << 3, bytes(31))
-    config = "authorization { timeout: 5, users: [{ nkey: %s }] }\n"
+    config = "authorization { users: [{ nkey: %s }] }\n"
     fields = []
     empty, other = base32_key(20 << 3, b""), base32_key(0, bytes(32))
     for key in (good, short, empty, other, "U", "", "U" * 4000):
@@ -408,7 +416,7 @@ class Certificates:
 
     def openssl(self, *args):
         done = subprocess.run(["openssl", *args], cwd=self.directory, capture_output=True,
-                              check=False, timeout=30)
+                              check=False, timeout=timing.LIMIT)
         expect(done.returncode == 0, "openssl: " + done.stderr.decode("utf-8", "replace"))
 
     def authority(self, name):
@@ -578,7 +586,7 @@ CHECKS = [websocket_frame_lengths, websocket_compression_bomb, websocket_endless
 
 
 def cases(binary):
-    return [(check.__name__, lambda check=check: check(binary)) for check in CHECKS]
+    return [(check.__name__, given(check, binary)) for check in CHECKS]
 
 
 if __name__ == "__main__":

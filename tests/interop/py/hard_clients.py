@@ -14,18 +14,19 @@ import socket
 import struct
 import sys
 import threading
-import time
 
+import timing
 from checkclient import Client, round_trip
-from checks import expect, run_checks
+from checks import expect, given, run_checks
 from server import Server, connect
 
 MIB = 1024 * 1024
+NO_DEADLINE = 'write_deadline: "10m"\n'
 
 
 def check_slow_consumer(binary):
     """A client that never reads is dropped; memory stays bounded; nobody else notices."""
-    config = 'max_pending: 4194304\nmax_payload: 262144\nwrite_deadline: "10s"\n'
+    config = 'max_pending: 4194304\nmax_payload: 262144\n' + NO_DEADLINE
     payload = bytes(range(256)) * 256  # 64 KiB
     batch, batches = 16, 64            # 1 MiB at a time, 64 MiB in all
     with Server(binary, config=config) as server, \
@@ -45,7 +46,7 @@ def check_slow_consumer(binary):
         sender.flush()
         good.flush()
         expect(peak - base < 64 * MIB, "memory grew by %d MiB" % ((peak - base) // MIB))
-        expect(server.wait_line(lambda text: "Slow Consumer" in text, 5),
+        expect(server.wait_line(lambda text: "Slow Consumer" in text),
                "no line about a slow consumer in the log")
         got = 0
         try:
@@ -72,14 +73,15 @@ def check_write_deadline(binary):
         for _ in range(20):  # 20 MiB: more than the kernel takes, less than max_pending
             sender.send((b"PUB load 65536\r\n" + payload + b"\r\n") * 16)
             sender.flush()
-        expect(server.wait_line(lambda text: "Slow Consumer" in text, 8),
+        expect(server.wait_line(lambda text: "Slow Consumer" in text),
                "no line about a slow consumer in the log")
         round_trip(server.address)
 
 
-def check_byte_a_second(binary):
-    """A client that reads one byte a second keeps its messages and disturbs nobody."""
-    with Server(binary) as server, Client(server.address, receive_bytes=4096) as crawler, \
+@timing.bounded
+def check_crawler(binary):
+    """A client that reads a byte at a time keeps its messages and disturbs nobody."""
+    with Server(binary, config=NO_DEADLINE) as server, Client(server.address, receive_bytes=4096) as crawler, \
             Client(server.address) as sender:
         crawler.send(b"SUB crawl 1\r\n")
         crawler.flush()
@@ -92,8 +94,9 @@ def check_byte_a_second(binary):
         got = b""
         for _ in range(4):
             got += crawler.sock.recv(1)
-            expect(round_trip(server.address) < 0.9, "others wait for the crawler")
-            time.sleep(1)
+            expect(round_trip(server.address) < timing.bound(0.9), "others wait for the crawler")
+            if not timing.GATE:
+                timing.pause(1)
         while len(got.replace(b"PING\r\n", b"")) < len(wanted):
             data = crawler.sock.recv(4096)
             expect(data, "the crawler was dropped")
@@ -113,7 +116,7 @@ def check_death_in_payload(binary):
             sock.sendall(b'CONNECT {"verbose":false}\r\nSUB half 1\r\nPUB half 100000\r\n'
                          + b"x" * (number * 1900))
             if number % 3 == 0:
-                time.sleep(0.005)
+                receiver.flush()  # the server has a turn before the end
             sock.close()
         with Client(server.address) as sender:
             sender.send(b"PUB half 5\r\nwhole\r\n")
@@ -123,6 +126,7 @@ def check_death_in_payload(binary):
         round_trip(server.address)
 
 
+@timing.bounded
 def check_silent_connections(binary):
     """1000 connections that say nothing cost little and are all served with INFO."""
     count = 1000
@@ -141,7 +145,7 @@ def check_silent_connections(binary):
                 expect(data.startswith(b"INFO {"), "connection %d got %r" % (number, data[:60]))
             growth = server.rss_bytes() - base
             expect(growth < 64 * MIB, "memory grew by %d MiB" % (growth // MIB))
-            expect(round_trip(server.address) < 1, "a working client waits longer than a second")
+            expect(round_trip(server.address) < timing.bound(1), "a working client waits longer than a second")
             for sock in socks[::100]:
                 sock.sendall(b"PING\r\n")
                 expect(sock.recv(100) == b"PONG\r\n", "a silent connection does not work")
@@ -156,17 +160,12 @@ def check_connection_churn(binary):
     with Server(binary) as server:
         def descriptors():
             return len(os.listdir("/proc/%d/fd" % server.pid))
-        round_trip(server.address)
-        time.sleep(0.3)
         before = descriptors()
         for _ in range(500):
             with Client(server.address) as client:
                 client.send(b"SUB churn 1\r\nPUB churn 1\r\nx\r\nPING\r\n")
                 expect(client.message() == b"x", "a damaged message")
-        limit = time.monotonic() + 5
-        while descriptors() > before + 2 and time.monotonic() < limit:
-            time.sleep(0.05)
-        expect(descriptors() <= before + 2, "%d descriptors, %d before" % (descriptors(), before))
+        expect(timing.until(lambda: descriptors() <= before + 2), "%d descriptors, %d before" % (descriptors(), before))
 
 
 def check_many_senders(binary):
@@ -204,7 +203,7 @@ def check_large_payloads(binary):
     for _ in range(12):  # about 30 MiB, more than may stay there; bursts of small messages come in between
         payloads += [chance.randbytes(chance.choice((16383, 16384, 20000, 70000, 300000))) for _ in range(30)]
         payloads += [chance.randbytes(chance.randrange(200)) for _ in range(100)]
-    with Server(binary, config="shards: 2\n") as server, Client(server.address) as sender, \
+    with Server(binary, config="shards: 2\n" + NO_DEADLINE) as server, Client(server.address) as sender, \
             Client(server.address) as quick, Client(server.address, receive_bytes=65536) as near, \
             Client(server.address, receive_bytes=65536) as far:
         for client in (quick, near, far):
@@ -221,7 +220,7 @@ def check_large_payloads(binary):
 CHECKS = (
     ("slow consumer", check_slow_consumer),
     ("write deadline", check_write_deadline),
-    ("a byte a second", check_byte_a_second),
+    ("a byte at a time", check_crawler),
     ("death in the middle of a payload", check_death_in_payload),
     ("1000 silent connections", check_silent_connections),
     ("connections that come and go", check_connection_churn),
@@ -239,7 +238,7 @@ def raise_limits():
 
 def cases(binary):
     raise_limits()
-    return [(name, lambda check=check: check(binary)) for name, check in CHECKS]
+    return [(name, given(check, binary)) for name, check in CHECKS]
 
 
 if __name__ == "__main__":

@@ -3,25 +3,27 @@
 
   lameduck.py --server PATH [--only TEXT]
 
-Each check runs against the server named and, where it is installed, against the real nats-server, which must do the same. The
+Each check runs against the server named and, with $NATS_SERVER, against the real nats-server, which must do the same. The
 last line printed is "lameduck: N passed, N failed, N skipped".
 """
 
+import contextlib
 import json
-import re
 import signal
-import socket
 import subprocess
 import sys
 import time
 
 import server as servers
+import timing
 from checkclient import Client
-from checks import Failed, expect, no_oracle, run_checks
+from checks import Failed, expect, given, run_checks
+from ports import free_ports
 from server import Server, connect
 
 # 30 s is the least that nats-server takes; clients are at most a second apart.
-TIMES = 'lame_duck_duration: "30s"\nlame_duck_grace_period: "%s"\n'
+SHORT = 'lame_duck_duration: "30s"\nlame_duck_grace_period: "1s"\n'
+LONG = 'lame_duck_duration: "20m"\nlame_duck_grace_period: "10m"\n'  # no test sees the end of it
 TOLD = '{"verbose":false,"protocol":1}'
 
 
@@ -29,26 +31,27 @@ def ready(address, options=TOLD):
     client = Client(address, options)
     client.flush()
     if "protocol" in options:
-        client.sock.settimeout(5)
-        expect(client.line().startswith(b"INFO"), "no INFO after the first PONG")
+        expect(client.control().startswith(b"INFO"), "no INFO after the first PONG")
     return client
 
 
-def ended(client, seconds):
-    """What came until the end, and how long it took; None: it did not end."""
-    begin = time.monotonic()
-    client.sock.settimeout(seconds)
-    data = client.buffer
-    try:
+def last_words(client):
+    """What comes until the end of the connection."""
+    with contextlib.suppress(ConnectionError):
         while True:
-            more = client.sock.recv(4096)
-            if not more:
-                return data, time.monotonic() - begin
-            data += more
-    except socket.timeout:
-        return None, seconds
-    except ConnectionError:
-        return data, time.monotonic() - begin
+            client.fill()
+    return client.buffer
+
+
+def expect_refused(port, text):
+    with contextlib.suppress(ConnectionRefusedError):
+        connect(("127.0.0.1", port)).close()
+        raise Failed(text)
+
+
+def interrupt(server):
+    server.process.send_signal(signal.SIGINT)
+    expect(server.wait_exit() == 0, "the exit code is not 0")
 
 
 def texts(server, *wanted):
@@ -60,96 +63,98 @@ LINES = ('Trapped "user defined signal 2" signal', "Entering lame duck mode, sto
          "Closing existing clients", "Initiating Shutdown...", "Server Exiting..")
 
 
-def check_all_of_it(binary):
-    with Server(binary, config=TIMES % "1s") as server:
-        told, plain = [ready(server.address) for _ in range(3)], ready(server.address, '{"verbose":false}')
+def check_grace(binary):
+    port, = free_ports(1)  # no other program can listen there afterwards
+    with Server(binary, config=LONG, base_args=("-a", "127.0.0.1", "-p", str(port))) as server:
+        told = [ready(server.address) for _ in range(3)]
         server.process.send_signal(signal.SIGUSR2)
         for client in told:
-            line = client.line()
+            line = client.control()
             info = json.loads(line[len(b"INFO "):])
             expect(info["ldm"] is True, "INFO is %r" % line)
             expect(not info.get("connect_urls"), "urls of a server that ends: %r" % line)
-        try:
-            connect(server.address).close()
-            raise Failed("a new client is still taken")
-        except ConnectionRefusedError:
-            pass
+        expect_refused(port, "a new client is still taken")
         told[0].send(b"SUB a 1\r\n")
         told[0].flush()
         told[1].send(b"PUB a 2\r\nhi\r\n")
         expect(told[0].message() == b"hi", "messages do not go on")
-        times = []
-        begin = time.monotonic()
+        interrupt(server)
+
+
+@timing.bounded
+def check_all_of_it(binary):
+    with Server(binary, config=SHORT) as server:
+        told, plain = [ready(server.address) for _ in range(3)], ready(server.address, '{"verbose":false}')
+        times, begin = [], time.monotonic()
+        server.process.send_signal(signal.SIGUSR2)
         for client in told + [plain]:
-            data, _ = ended(client, 15)
-            expect(data is not None, "a client was not closed")
-            expect(b"-ERR" not in data and b"INFO" not in data, "last words: %r" % data)
+            data = last_words(client)
+            expect(b"-ERR" not in data and data.count(b"INFO") == data.count(b'"ldm":true') == (client in told), "last words: %r" % data)
             times.append(time.monotonic() - begin)
-        expect(times[0] < 12 and max(times) > 0.4, "closed after %r" % times)
+        expect(0.9 < times[0] and times[-1] < timing.bound(12), "closed after %r" % times)
         expect(server.wait_exit() == 0, "the exit code is not 0")
         expect(texts(server, *LINES) == list(LINES), "the log is\n" + server.log())
 
 
+@timing.bounded
 def check_nobody(binary):
-    with Server(binary, config=TIMES % "10s") as server:
+    with Server(binary, config=LONG) as server:
         begin = time.monotonic()
         server.process.send_signal(signal.SIGUSR2)
         expect(server.wait_exit() == 0, "the exit code is not 0")
-        expect(time.monotonic() - begin < 3, "it waits for nobody")
+        expect(time.monotonic() - begin < timing.bound(3), "it waits for nobody")
         expect("Closing existing clients" not in server.log(), server.log())
 
 
 def check_sigterm(binary):
-    with Server(binary, config=TIMES % "1s") as server:
+    with Server(binary, config=LONG) as server:
         client = ready(server.address)
         server.process.send_signal(signal.SIGUSR2)
-        expect(b'"ldm":true' in client.line(), "no INFO")
+        expect(b'"ldm":true' in client.control(), "no INFO")
         server.process.send_signal(signal.SIGTERM)
-        expect(server.wait_line(lambda line: 'Trapped "terminated"' in line, 3), "SIGTERM is not logged")
-        expect(server.wait_exit(0.4) is None, "SIGTERM ended it")
+        expect(server.wait_line(lambda line: 'Trapped "terminated"' in line), "SIGTERM is not logged")
         client.flush()
-        expect(server.wait_exit() == 0, "the exit code is not 0")
+        interrupt(server)
+        order = ['Trapped "terminated"', 'Trapped "interrupt"', "Initiating Shutdown..."]
+        expect(texts(server, *order) == order, "SIGTERM ended it:\n" + server.log())
 
 
+@timing.bounded
 def check_sigint(binary):
-    with Server(binary, config=TIMES % "10s") as server:
+    with Server(binary, config=LONG) as server:
         client = ready(server.address)
         server.process.send_signal(signal.SIGUSR2)
-        expect(b'"ldm":true' in client.line(), "no INFO")
+        expect(b'"ldm":true' in client.control(), "no INFO")
         begin = time.monotonic()
-        server.process.send_signal(signal.SIGINT)
-        expect(server.wait_exit() == 0, "the exit code is not 0")
-        expect(time.monotonic() - begin < 4, "SIGINT waited")
+        interrupt(server)
+        expect(time.monotonic() - begin < timing.bound(4), "SIGINT waited")
 
 
 def check_signal_flag(binary):
-    with Server(binary, config=TIMES % "10s") as server:
+    with Server(binary, config=LONG) as server:
         client = ready(server.address)
         done = subprocess.run([binary, "--signal", "ldm=%d" % server.pid], capture_output=True,
-                              timeout=10, check=False)
+                              timeout=timing.LIMIT, check=False)
         expect(done.returncode == 0, repr(done))
-        expect(b'"ldm":true' in client.line(), "no INFO")
+        expect(b'"ldm":true' in client.control(), "no INFO")
         done = subprocess.run([binary, "--signal", "quit=%d" % server.pid], capture_output=True,
-                              timeout=10, check=False)
+                              timeout=timing.LIMIT, check=False)
         expect(done.returncode == 0 and server.wait_exit() == 0, repr(done))
 
 
 def check_websocket(binary):
-    config = TIMES % "10s" + 'websocket { listen: "127.0.0.1:-1", no_tls: true }\n'
-    with Server(binary, config=config) as server:
-        found = re.search(r"websocket clients on ws://127\.0\.0\.1:(\d+)", server.log())
-        expect(found, server.log())
+    port, = free_ports(1)
+    with Server(binary, config=LONG + 'websocket { listen: "127.0.0.1:%d", no_tls: true }\n' % port) as server:
+        connect(("127.0.0.1", port)).close()
         client = ready(server.address)
         server.process.send_signal(signal.SIGUSR2)
-        expect(b'"ldm":true' in client.line(), "no INFO")
-        try:
-            connect(("127.0.0.1", int(found.group(1)))).close()
-            raise Failed("the websocket listener is still there")
-        except ConnectionRefusedError:
-            pass
+        expect(b'"ldm":true' in client.control(), "no INFO")
+        expect_refused(port, "the websocket listener is still there")
+        interrupt(server)
 
 
 CHECKS = (
+    ("clients are told, and messages go on", check_grace),
     ("from SIGUSR2 to the end", check_all_of_it),
     ("without clients it ends at once", check_nobody),
     ("SIGTERM is ignored", check_sigterm),
@@ -161,12 +166,10 @@ CHECKS = (
 
 def cases(binary):
     oracle = servers.find_oracle()
-    if oracle is None:
-        yield "comparison", no_oracle
     for name, check in CHECKS:
-        yield name + " (ringbus)", lambda check=check: check(binary)
+        yield name + " (ringbus)", given(check, binary)
         if oracle is not None:
-            yield name + " (nats-server)", lambda check=check: check(oracle)
+            yield name + " (nats-server)", given(check, oracle)
 
 
 if __name__ == "__main__":

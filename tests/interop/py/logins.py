@@ -12,6 +12,7 @@ import time
 import urllib.request
 
 import compare
+import timing
 from compare import scenario
 
 # Made for these tests with nkey_tool; they open nothing else.
@@ -84,11 +85,12 @@ def nkey_for_everybody(s):
 
 
 @scenario("authorization { users: [{ user: slow, password: \"%s\" }, { user: fast, password: fast }] }" % HASH)
+@timing.timed
 def hashes_hold_nobody_up(s):
     """Eight logins with a costly hash at once; another connection's PING is answered meanwhile."""
     with s.client() as other:
         said = [other.connect(user="fast", **{"pass": "fast"})]
-        clients = [s.client(seconds=15) for _ in range(8)]
+        clients = [s.client() for _ in range(8)]
         for c in clients:
             c.send(b'CONNECT {"verbose":false,"user":"slow","pass":"secret"}\r\nPING\r\n')
         waits = []
@@ -96,10 +98,10 @@ def hashes_hold_nobody_up(s):
             at = time.monotonic()
             said.append(other.ping())
             waits.append(time.monotonic() - at)
-            time.sleep(0.01)
+            timing.pause(0.01)
         results = []
         for c in clients:
-            c.receive_until(lambda stream: b"PONG" in stream or b"-ERR" in stream, 15)
+            c.receive_until(lambda stream: b"PONG" in stream or b"-ERR" in stream)
             results.append(c.take())
             c.sock.close()
         waits.sort()
@@ -143,9 +145,8 @@ def labels(s):
         c.connect(nkey=KEY, sig=signed(s, c), name="n")
     with s.client() as c:
         c.send(b"FOO\r\n")
-        c.rest(1)
-    s.logged(r"Authentication Failure", 2)
-    time.sleep(0.1)
+        c.rest()
+    timing.until(lambda: len(plain_lines(s, "onnection closed")) >= 9)
     result["errors"] = plain_lines(s, r"authentication error( - |$)|Violation -|Authorization")
     result["closed"] = sorted(plain_lines(s, "onnection closed"))
     return result
@@ -170,7 +171,7 @@ def secrets_stay_secret(s):
                 b"CONNECT pass-9Kq\r\n"):
         with s.client() as c:
             c.send(raw)
-            seen += c.rest(0.3)
+            seen += c.ping()
     nonces = []
     with s.client() as c:
         nonces.append(c.info["nonce"])
@@ -190,12 +191,13 @@ def secrets_in_connz(s):
         raise compare.SkipError("no monitor is listening") from error
     with s.client() as c:
         c.connect(user="ann", **{"pass": "pass-9Kq"})
-        with urllib.request.urlopen("http://127.0.0.1:%d/connz?auth=1&subs=1&state=all" % port, timeout=3) as page:
+        with urllib.request.urlopen("http://127.0.0.1:%d/connz?auth=1&subs=1&state=all" % port, timeout=timing.LIMIT) as page:
             text = page.read().decode()
     return ["pass-9Kq" in text, json.loads(text)["connections"][0].get("authorized_user")]
 
 
 @scenario("authorization { timeout: 0.3, user: a, password: \"%s\" }" % HASH)
+@timing.timed
 def a_hash_takes_part_of_the_time(s):
     """The time to log in ends with CONNECT, not with the hash."""
     return [login(s, lambda c: {"user": "a", "pass": "secret"})]

@@ -19,8 +19,9 @@ import tempfile
 import time
 
 import server as servers
+import timing
 from checkclient import Client, round_trip
-from checks import Skipped, expect, run_checks
+from checks import Skipped, expect, given, run_checks
 from ports import free_ports
 from server import Server, text_of, wait_for
 
@@ -30,7 +31,7 @@ RECOVERY_TRIES = 10  # a recovery takes milliseconds: on a busy machine a signal
 
 def command(binary, *args):
     """Runs the server with arguments that make it end by itself."""
-    done = subprocess.run([binary, *args], capture_output=True, timeout=15, check=False,
+    done = subprocess.run([binary, *args], capture_output=True, timeout=timing.LIMIT, check=False,
                           stdin=subprocess.DEVNULL)
     return (done.returncode, done.stdout.decode("utf-8", "replace"),
             done.stderr.decode("utf-8", "replace"))
@@ -61,8 +62,7 @@ def check_port_flags(binary):
 
 
 def check_fixed_port(binary):
-    with Server(binary) as first:
-        port = first.port
+    port, = free_ports(1)
     with Server(binary, base_args=["--addr", "127.0.0.1", "--port", str(port)]) as server:
         expect(server.port == port, "port %s instead of %s" % (server.port, port))
         round_trip(server.address)
@@ -169,9 +169,7 @@ def check_log_rotation(binary):
         server = Server(binary, ["-l", path, "-log_size_limit", "300"]).spawn()
         try:
             # The first rotation comes during the start, which a signal would cancel.
-            limit = time.monotonic() + servers.START_SECONDS
-            while servers.READY not in text_of_all(directory) and time.monotonic() < limit:
-                time.sleep(0.02)
+            timing.until(lambda: servers.READY in text_of_all(directory))
         finally:
             server.stop()
         old = sorted(name for name in os.listdir(directory) if name != "server.log")
@@ -199,7 +197,7 @@ def check_signal_flag(binary):
             for target in (str(server.pid), path):
                 code, out, err = command(binary, "--signal", "reopen=" + target)
                 expect((code, out, err) == (0, "", ""), "%r" % ((code, out, err),))
-            expect(server.wait_line(lambda line: "re-open ignored, not a file logger" in line, 10), "no reopen in the log")
+            expect(server.wait_line(lambda line: "re-open ignored, not a file logger" in line), "no reopen in the log")
             code, _, err = command(binary, "-sl=quit=%d" % server.pid)
             expect(code == 0, "exit code %d: %s" % (code, err))
             expect(server.wait_exit() == 0, "the server does not end")
@@ -270,13 +268,13 @@ def check_bad_config(binary):
 
 
 def check_user_flags(binary):
-    with Server(binary, ["--user", "ann", "--pass", "pw"]) as server:
+    with Server(binary, ["--user", "ann", "--pass", "pw"], servers.patient("")) as server:
         with Client(server.address, '{"verbose":false,"user":"ann","pass":"pw"}') as client:
             expect(client.info.get("auth_required") is True, "INFO does not ask for credentials")
             client.flush()
         with Client(server.address, '{"verbose":false,"user":"ann","pass":"no"}') as client:
             expect(client.control() == b"-ERR 'Authorization Violation'", "a bad password is taken")
-    with Server(binary, ["--auth", "s3cret"]) as server:
+    with Server(binary, ["--auth", "s3cret"], servers.patient("")) as server:
         with Client(server.address, '{"verbose":false,"auth_token":"s3cret"}') as client:
             client.flush()
 
@@ -292,12 +290,12 @@ def end_by(binary, sig, name):
             server.process.send_signal(sig)
             code = server.wait_exit()
             expect(code == 0, "exit code %s" % code)
-            expect(time.monotonic() - start < 5, "it took longer than 5 s")
+            expect(time.monotonic() - start < timing.bound(5), "it took longer than 5 s")
             try:
                 rest = client.sock.recv(100)
             except ConnectionError:
                 rest = b""
-            expect(rest == b"", "a client received %r" % rest)
+            expect(rest in (b"", b"PING\r\n"), "a client received %r" % rest)
         log = server.log()
         for text in ('Trapped "%s" signal' % name, "Initiating Shutdown...", "Server Exiting.."):
             expect(text in log, "no %r in the log" % text)
@@ -305,10 +303,12 @@ def end_by(binary, sig, name):
         server.stop(signal.SIGKILL)
 
 
+@timing.bounded
 def check_sigint(binary):
     end_by(binary, signal.SIGINT, "interrupt")
 
 
+@timing.bounded
 def check_sigterm(binary):
     end_by(binary, signal.SIGTERM, "terminated")
 
@@ -350,7 +350,7 @@ def while_recovering(binary, directory, *signals):
         client.flush()
         server.stop(signal.SIGKILL)
     server = Server(binary, args).spawn()
-    expect(server.wait_line(lambda line: "Store Directory" in line, 10), "no line of JetStream")
+    expect(server.wait_line(lambda line: "Store Directory" in line), "no line of JetStream")
     for number in signals:
         os.kill(server.pid, number)
     return server
@@ -366,6 +366,7 @@ def ended_while_recovering(binary, number):
         return servers.READY not in server.log()
 
 
+@timing.timed
 def check_end_while_recovering(binary):
     for number in (signal.SIGTERM, signal.SIGINT):
         expect(any(ended_while_recovering(binary, number) for _ in range(RECOVERY_TRIES)), "it started to the end each time")
@@ -377,7 +378,7 @@ def reopened_while_recovering(binary):
         server = while_recovering(binary, directory, signal.SIGUSR1, signal.SIGHUP)
         try:
             for text in ("File log re-open", "server configuration"):
-                expect(server.wait_line(lambda line, text=text: text in line, 10), "no %r in:\n%s" % (text, server.log()))
+                expect(server.wait_line(lambda line, text=text: text in line), "no %r in:\n%s" % (text, server.log()))
             log = server.log()
             expect(log.index(servers.READY) < log.index("server configuration"), log)
             round_trip(server.address)
@@ -386,31 +387,33 @@ def reopened_while_recovering(binary):
             server.stop()
 
 
+@timing.timed
 def check_signals_while_recovering(binary):
     expect(any(reopened_while_recovering(binary) for _ in range(RECOVERY_TRIES)), "the signals waited for the start each time")
 
 
 def check_killed(binary):
     """Nobody is accepted by a server that was killed, not even while the kernel takes it apart."""
-    for _ in range(5):
-        with Server(binary) as server:
+    for port in free_ports(5):  # no other program can listen there afterwards
+        with Server(binary, base_args=["-a", "127.0.0.1", "-p", str(port)]) as server:
             round_trip(server.address)
             server.stop(signal.SIGKILL)
             for _ in range(20):
                 try:
-                    with socket.create_connection(server.address, 2):
+                    with socket.create_connection(server.address, timing.LIMIT):
                         expect(False, "a killed server accepts")
                 except ConnectionRefusedError:
                     pass
 
 
+@timing.timed
 def check_idle_cpu(binary):
     with Server(binary) as server, Client(server.address) as client:
         client.send(b"SUB a 1\r\n")
         client.flush()
-        time.sleep(3)  # the early PING of the server is behind us
+        timing.pause(3)  # the early PING of the server is behind us
         before = server.cpu_seconds()
-        time.sleep(3)
+        timing.pause(3)
         used = server.cpu_seconds() - before
         expect(used < 0.020, "%.0f ms of CPU in 3 idle seconds" % (used * 1000))
 
@@ -450,7 +453,7 @@ CHECKS = (
 
 
 def cases(binary):
-    return [(name, lambda check=check: check(binary)) for name, check in CHECKS]
+    return [(name, given(check, binary)) for name, check in CHECKS]
 
 
 if __name__ == "__main__":

@@ -1,17 +1,17 @@
 #!/usr/bin/env python3
 """SIGHUP: what happens to connections, log, files and certificates; compared with the real nats-server.
 
-  reload.py --server PATH [--only TEXT]
+  reload.py --server PATH [--only TEXT] [--record]
 
-Each case starts a server, connects a client, replaces the configuration and sends SIGHUP. Where nats-server is installed
-the same is done to it, and what the client saw must be the same, but for the differences that the table names. The last line
+Each case starts a server, connects a client, replaces the configuration and sends SIGHUP. With $NATS_SERVER
+the same is done to nats-server, and what the client saw must be the same, but for the differences that the table names. The last line
 printed is "reload: N passed, N failed, N skipped".
 """
 
+import contextlib
 import json
 import os
 import re
-import select
 import shutil
 import signal
 import socket
@@ -20,15 +20,14 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 import urllib.request
 
 import server as servers
+import timing
 from checkclient import Client
-from checks import Failed, Skipped, expect, no_oracle, run_checks
+from checks import Failed, Skipped, expect, expect_recorded, run_checks
 from server import Server
 
-ANSWER_SECONDS = 5.0
 LISTEN = 'listen: "127.0.0.1:-1"\n'
 
 
@@ -52,7 +51,7 @@ class Running:
 
     def write(self, text):
         with open(self.path, "w", encoding="utf-8") as file:
-            file.write(LISTEN + text)
+            file.write(LISTEN + servers.patient(text))
 
     def lines(self):
         """What was logged, without the head of the lines."""
@@ -68,41 +67,29 @@ class Running:
         def over():
             return [line for line in self.lines() if "Reloaded server configuration" in line or
                     "Failed to reload" in line]
-        limit = time.monotonic() + 10
-        while len(over()) < self.count and time.monotonic() < limit:
-            time.sleep(0.01)
-        expect(len(over()) >= self.count, "no word of the reload in:\n" + self.server.log())
+        expect(timing.until(lambda: len(over()) >= self.count), "no word of the reload in:\n" + self.server.log())
         return "Reloaded" in over()[-1], over()[-1]
 
 
-def seen_by(client, seconds=0.4):
-    """Sends a PING, and returns the operations and errors that come until the connection ends, or is silent after the PONG."""
+def seen_by(client, unasked=0):
+    """The operations and errors that come until the connection ends, or until a second PONG shows that nothing follows the first.
+
+    New INFOs, and the ends of connections above a limit, go out in slices after the reload, and a PING could overtake them: `unasked`
+    lines are waited for first."""
     seen = []
-    client.sock.settimeout(ANSWER_SECONDS)
     try:
-        client.send(b"PING\r\n")
-        while True:
-            line = client.line()
-            seen.append(line.decode().split(" ")[0] if line.startswith((b"INFO", b"PONG"))
-                        else line.decode())
-            if seen[-1] == "PONG":
-                client.sock.settimeout(seconds)
-    except socket.timeout:
-        pass
-    except OSError:
+        for _ in range(unasked):
+            seen.append(client.control().decode())
+        for _ in range(2):
+            with contextlib.suppress(ConnectionError):  # its last words are still there to be read
+                client.send(b"PING\r\n")
+            seen.append(client.control().decode())
+            while seen[-1] != "PONG":
+                seen.append(client.control().decode())
+        seen.pop()
+    except ConnectionError:
         seen.append("closed")
-    return seen
-
-
-def wait_told(clients, count):
-    """Until so many of the clients have something to read.
-
-    New INFOs, and the ends of connections above a limit, go out in slices after the reload: a PING could overtake them."""
-    untold = {client.sock for client in clients}
-    while len(clients) - len(untold) < count:
-        told = select.select(list(untold), [], [], ANSWER_SECONDS)[0]
-        expect(told, "%d clients were told, not %d" % (len(clients) - len(untold), count))
-        untold -= set(told)
+    return ["INFO" if line.startswith("INFO ") else line for line in seen]
 
 
 ONE = 'authorization { user: a, password: b }'
@@ -150,13 +137,10 @@ def outcome(binary, before, after, connect, wanted):
             client.send(b"SUB foo 1\r\n")
             client.flush()
             if "protocol" in connect:
-                client.sock.settimeout(2)
-                expect(client.line().startswith(b"INFO"), "no INFO after the first PONG")
+                expect(client.control().startswith(b"INFO"), "no INFO after the first PONG")
             done, line = running.reload(after)
             expect(done, line)
-            if wanted[0] in ("INFO", TOO_MANY):
-                wait_told([client], 1)
-            return seen_by(client)
+            return seen_by(client, 1 if wanted[0] in ("INFO", TOO_MANY) else 0)
 
 
 def check_case(binary, oracle, case):
@@ -178,18 +162,17 @@ REFUSED = (
 
 def check_refused(binary, oracle):
     """One change that cannot be made refuses all; the words are nats-server's."""
-    for before, after in REFUSED:
-        with Running(binary, before) as running:
-            done, line = running.reload(after + "\ndebug: true")
-            expect(not done, "%r was accepted" % after)
-            expect(not any("Reloaded: debug" in text for text in running.lines()), "half was done")
-            with Client(running.server.address) as client:
-                client.flush()
-        if oracle is not None:
-            with Running(oracle, before) as running:
-                _, other = running.reload(after + "\ndebug: true")
-                wanted = re.sub(r"(old|new)=.*", r"\1", other)
-                expect(re.sub(r"(old|new)=.*", r"\1", line) == wanted, "%r is not %r" % (line, other))
+    for one in filter(None, (binary, oracle)):
+        words = {}
+        for before, after in REFUSED:
+            with Running(one, before) as running:
+                done, line = running.reload(after + "\ndebug: true")
+                expect(not done, "%r was accepted" % after)
+                expect(not any("Reloaded: debug" in text for text in running.lines()), "half was done")
+                with Client(running.server.address) as client:
+                    client.flush()
+            words[after] = re.sub(r"(old|new)=.*", r"\1", line)
+        expect_recorded("reload", "refused", words)
 
 
 def check_cluster(binary, oracle):
@@ -204,7 +187,7 @@ def check_cluster(binary, oracle):
             for one in filter(None, (binary, oracle)):
                 with Running(one, 'cluster { name: c, listen: "127.0.0.1:-1" }') as running:
                     # nats-server may be ready before it has this port, and refuses a reload that crosses the two.
-                    expect(running.server.wait_line(lambda text: "Listening for route" in text, 10), running.server.log())
+                    expect(running.server.wait_line(lambda text: "Listening for route" in text), running.server.log())
                     done, line = running.reload('cluster { name: c, listen: "127.0.0.1:-1"\n%s }' % change)
                     expect(done, line)
                     told.append(sorted(text for text in running.lines() if "Reloaded: cluster" in text))
@@ -224,7 +207,7 @@ def check_bad_file(binary, oracle):
         expect(done, "a good file after bad ones")
     with Server(binary) as server: # no file at all
         server.process.send_signal(signal.SIGHUP)
-        expect(server.wait_line(lambda text: "can only reload config when a file is provided" in text, 5),
+        expect(server.wait_line(lambda text: "can only reload config when a file is provided" in text),
                server.log())
 
 
@@ -242,7 +225,7 @@ def check_log_and_files(binary, oracle):
         expect(len(os.listdir(ports)) == 1, "no ports file")
         with Client(running.server.address) as client:
             client.flush()
-        expect(running.server.wait_line(lambda text: "[DBG]" in text, 5), "no debug lines")
+        expect(running.server.wait_line(lambda text: "[DBG]" in text), "no debug lines")
         running.write('log_file: "%s"\n' % one)
         running.server.process.send_signal(signal.SIGHUP)
         text = servers.wait_for(one, lambda text: "Reloaded server configuration" in text)
@@ -267,7 +250,7 @@ def certificate(directory, name):
 
 def served_by(address):
     """The certificate's bytes."""
-    with socket.create_connection(address, 5) as sock:
+    with socket.create_connection(address, timing.LIMIT) as sock:
         sock.recv(4096)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
@@ -310,11 +293,15 @@ def check_max_connections(binary, oracle):
             client.flush()
         done, line = running.reload("max_connections: 8")
         expect(done, line)
-        wait_told(clients, 12)
-        seen = [seen_by(client, 0.2) for client in clients]
-        closed = [one for one in seen if one != ["PONG"]]
+        seen = {client: ["PONG"] for client in clients}
+
+        def ended():
+            seen.update((client, seen_by(client)) for client in clients if seen[client] == ["PONG"])
+            return [one for one in seen.values() if one != ["PONG"]]
+        timing.until(lambda: len(ended()) >= 12)
+        closed = ended()
         expect(len(closed) == 12, "%d of 20 were closed" % len(closed))
-        expect(all(one == [TOO_MANY, "closed"] for one in closed), repr(closed))
+        expect(all(one in ([TOO_MANY, "closed"], ["PONG", TOO_MANY, "closed"]) for one in closed), repr(closed))
         for client in clients:
             client.sock.close()
 
@@ -325,7 +312,7 @@ def check_load_time(binary, oracle):
         expect(found, "no monitor")
 
         def varz():
-            with urllib.request.urlopen("http://127.0.0.1:%s/varz" % found.group(1), timeout=5) as answer:
+            with urllib.request.urlopen("http://127.0.0.1:%s/varz" % found.group(1), timeout=timing.LIMIT) as answer:
                 return json.load(answer)
         before = varz()
         done, line = running.reload('http: "127.0.0.1:-1"\nmax_payload: 5000\n')
@@ -337,6 +324,7 @@ def check_load_time(binary, oracle):
 
 FLOW = """
 shards: 2
+write_deadline: "10m"
 accounts {
   EXP { users [ {user: e, password: p} ]
     exports [ {stream: "s.>"}, {service: "req"} ] }
@@ -365,19 +353,19 @@ def check_flow(binary, oracle):
         responder.flush()
         asker.send(b"SUB answer 1\r\nSUB new.* 2\r\n")
         asker.flush()
-        count, stop, failures = 300, threading.Event(), []
+        sent, stop, failures = [0, 0], threading.Event(), []
 
         def publish(number, client):
-            for i in range(count):
-                client.send(b"PUB s.%d 4\r\n%04d\r\n" % (number, i))
-                time.sleep(0.002)
-            client.flush()
+            while not stop.is_set():
+                client.send(b"PUB s.%d 8\r\n%08d\r\n" % (number, sent[number]))
+                client.flush()
+                sent[number] += 1
 
         def ask():
             try:
                 while not stop.is_set():
                     asker.send(b"PUB ask answer 1\r\nx\r\n")
-                    line = responder.line()
+                    line = responder.control()
                     expect(line.startswith(b"MSG req "), "the responder got %r" % line)
                     size = int(line.split()[-1])
                     while len(responder.buffer) < size + 2:
@@ -393,21 +381,22 @@ def check_flow(binary, oracle):
         threads.append(threading.Thread(target=ask))
         for thread in threads:
             thread.start()
-        for i in range(15):
-            # accounts come and go, an import changes; the ones in use stay as they are
-            extra = "" if i % 3 == 0 else "X%d { users [ {user: x, password: y} ]" % i + (
-                " }" if i % 3 == 1 else ' \n imports [ {stream: {account: EXP, subject: "s.1"}} ] }')
-            done, line = running.reload(FLOW % extra)
-            expect(done, line)
-            time.sleep(0.02)
-        for thread in threads[:2]:
-            thread.join()
-        stop.set()
-        threads[2].join(10)
-        expect(not failures and not threads[2].is_alive(), "requests: %r" % failures)
+        try:
+            for i in range(15):
+                # accounts come and go, an import changes; the ones in use stay as they are
+                extra = "" if i % 3 == 0 else "X%d { users [ {user: x, password: y} ]" % i + (
+                    " }" if i % 3 == 1 else ' \n imports [ {stream: {account: EXP, subject: "s.1"}} ] }')
+                done, line = running.reload(FLOW % extra)
+                expect(done, line)
+                expect(timing.until(lambda: min(sent) >= 20 * (i + 1)), "the publishers stand still")
+        finally:
+            stop.set()
+            for thread in threads:
+                thread.join()
+        expect(not failures, "requests: %r" % failures)
         for client in subs:
             got = {0: [], 1: []}
-            for _ in range(2 * count):
+            for _ in range(sum(sent)):
                 line = client.control()
                 size = int(line.rsplit(b" ", 1)[1])
                 while len(client.buffer) < size + 2:
@@ -415,7 +404,7 @@ def check_flow(binary, oracle):
                 got[int(line.split()[1].rsplit(b".", 1)[1])].append(int(client.buffer[:size]))
                 client.buffer = client.buffer[size + 2:]
             for number in got:
-                expect(got[number] == list(range(count)), "lost or out of order: %r" % got[number][:50])
+                expect(got[number] == list(range(sent[number])), "lost or out of order: %r" % got[number][:50])
             client.flush()
 
 
@@ -514,8 +503,6 @@ CHECKS = tuple((case[0], lambda binary, oracle, case=case: check_case(binary, or
 
 def cases(binary):
     oracle = servers.find_oracle()
-    if oracle is None:
-        yield "comparison", no_oracle
     for name, check in CHECKS:
         yield name, lambda check=check: check(binary, oracle)
 

@@ -12,6 +12,8 @@ import time
 
 import compare
 import natsclient
+import timing
+import wire
 from compare import scenario
 
 V12, V13 = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
@@ -51,9 +53,9 @@ def echo(s, c, size):
     """Payloads there and back; True when what came is what was sent."""
     body = bytes(range(256)) * (size // 256) + b"x" * (size % 256)
     c.send(b"SUB e 1\r\nPUB e %d\r\n" % size + body + b"\r\n")
-    head = b"MSG e 1 %d\r\n" % size
-    c.receive_until(lambda stream: len(stream) >= len(head) + size + 2)
-    good = c.stream == head + body + b"\r\n"
+    wanted = b"MSG e 1 %d\r\n" % size + body + b"\r\n"
+    c.receive_until(lambda stream: len(wire.normal(stream)) >= len(wanted))
+    good = wire.normal(c.stream) == wanted
     c.stream = b""
     return good
 
@@ -72,7 +74,7 @@ def required(s):
     return result
 
 
-@scenario("tls { %s, timeout: 1 }" % SERVER, args=["-D"])
+@scenario("tls { %s }" % SERVER, args=["-D"])
 def plain_client(s):
     with s.client() as c:
         c.send(b'CONNECT {"verbose":false}\r\nPING\r\n')
@@ -105,28 +107,45 @@ def allow_non_tls(s):
 
 
 @scenario("tls { %s, timeout: 0.5 }\nallow_non_tls: true" % SERVER)
+@timing.timed
 def allow_non_tls_silence(s):
     with s.client() as c:
         early = c.rest(0.8)
         return [early, c.connect()]
 
 
-@scenario("tls { %s, handshake_first: true, timeout: 0.5 }" % SERVER)
+@scenario("tls { %s, handshake_first: true }" % SERVER)
 def handshake_first(s):
-    with s.client(seconds=2) as c:
-        late = [c.info, c.rest(), c.error]
     return {"first": outcome(s, tls=context(s), first=True, connect={"protocol": 1}),
-            "classic": late[0] is None and late[2] == "closed",
             "1.2": outcome(s, tls=context(s, high=V12), first=True)}
 
 
+@scenario("tls { %s, handshake_first: true, timeout: 0.5 }" % SERVER)
+def handshake_first_and_a_classic_client(s):
+    with s.client() as c:
+        return [c.info, c.rest()]
+
+
+@scenario('tls { %s, handshake_first: "10m" }\nallow_non_tls: true' % SERVER)
+def handshake_first_before_the_fallback(s):
+    return outcome(s, tls=context(s), first=True, connect={"protocol": 1})
+
+
+@scenario('tls { %s, handshake_first: "300ms" }\nallow_non_tls: true' % SERVER)
+def handshake_first_falls_back(s):
+    begin = time.monotonic()
+    return {"plain": outcome(s), "not earlier": time.monotonic() - begin > 0.25, "classic": outcome(s, tls=context(s))}
+
+
 @scenario("tls { %s, handshake_first: auto }" % SERVER)
+@timing.timed
 def handshake_first_auto(s):
     return {"first": outcome(s, tls=context(s), first=True, connect={"protocol": 1}),
             "classic": outcome(s, tls=context(s), connect={"protocol": 1})}
 
 
 @scenario('tls { %s, handshake_first: "300ms" }' % SERVER)
+@timing.timed
 def handshake_first_after_a_while(s):
     begin = time.monotonic()
     classic = outcome(s, tls=context(s))
@@ -135,6 +154,7 @@ def handshake_first_after_a_while(s):
 
 
 @scenario('tls { %s, handshake_first: "200ms" }\nallow_non_tls: true' % SERVER)
+@timing.timed
 def handshake_first_and_plain(s):
     return {"plain": outcome(s), "classic": outcome(s, tls=context(s)),
             "first": outcome(s, tls=context(s), first=True, connect={"protocol": 1})}
@@ -320,12 +340,28 @@ def curves(s):
     return result
 
 
+UNFINISHED = (b"", b"\x16", b"\x16\x03\x01\x40\x00", b"\x16\x03\x01\x02\x00" + b"\x01" * 100)
+
+
+@scenario("tls { %s, timeout: 0.3 }" % SERVER, args=["-D"])
+def handshakes_are_cut_off(s):
+    ends = []
+    for data in UNFINISHED:
+        begin = time.monotonic()
+        with s.client() as c:
+            c.send(data)
+            c.rest()
+            ends.append([c.error, time.monotonic() - begin > 0.25])
+    return {"ends": ends, "logged": s.logged(r"\[DBG\].*TLS handshake (error|timeout)")}
+
+
 @scenario("tls { %s, timeout: 0.7 }" % SERVER, args=["-D"])
+@timing.timed
 def a_handshake_that_never_ends(s):
     """Others do not notice, and it is cut off in time."""
     begin = time.monotonic()
     stuck = []
-    for data in (b"", b"\x16", b"\x16\x03\x01\x40\x00", b"\x16\x03\x01\x02\x00" + b"\x01" * 100):
+    for data in UNFINISHED:
         c = s.client()
         c.send(data)
         stuck.append(c)
@@ -336,10 +372,10 @@ def a_handshake_that_never_ends(s):
             at = time.monotonic()
             said += other.ping()
             slowest = max(slowest, time.monotonic() - at)
-            time.sleep(0.02)
+            timing.pause(0.02)
         ends = []
         for c in stuck:
-            c.rest(3)
+            c.rest()
             ends.append([c.error, 0.5 < time.monotonic() - begin < 2.5])
             c.sock.close()
     return {"said": said, "no pause": slowest < 0.2, "ends": ends,
@@ -347,6 +383,7 @@ def a_handshake_that_never_ends(s):
 
 
 @scenario("tls { %s, connection_rate_limit: 2 }" % SERVER)
+@timing.timed
 def connection_rate_limit(s):
     result = []
     for _ in range(8):
@@ -356,7 +393,7 @@ def connection_rate_limit(s):
                 continue
             c.handshake(context(s), "localhost")
             result.append(c.error or c.connect())
-    time.sleep(1.1)
+    timing.pause(1.1)
     # a slow machine may get into the next second
     return {"first": result[:2], "refused": "handshake refused" in result, "later": outcome(s, tls=context(s))}
 
@@ -371,9 +408,9 @@ def slow_consumer(s):
         body = b"x" * 500000
         for _ in range(20):
             fast.send(b"PUB big 500000\r\n" + body + b"\r\n")
-        said = fast.ping(6)
-        logged = s.logged(r"\[(WRN|INF)\].*Slow Consumer", 4)
-        slow.rest(3)
+        said = fast.ping()
+        logged = s.logged(r"\[(WRN|INF)\].*Slow Consumer")
+        slow.rest()
         return {"begun": begun, "fast": said, "logged": logged, "slow": slow.error is not None}
 
 
@@ -382,7 +419,7 @@ def both_ways_at_once(s):
     """Megabytes in both directions over one connection, in small and large writes."""
     result = []
     for version in (V12, V13):
-        with s.client(tls=context(s, low=version, high=version), seconds=10) as c:
+        with s.client(tls=context(s, low=version, high=version)) as c:
             result.append(c.connect())
             sent = b"".join(b"PUB e %d\r\n" % size + b"y" * size + b"\r\n"
                             for size in (1, 70000, 5, 300000, 16384, 900000, 0, 3) * 3)
@@ -390,21 +427,25 @@ def both_ways_at_once(s):
                        for size in (1, 70000, 5, 300000, 16384, 900000, 0, 3) * 3)
             c.send(b"SUB e 1\r\n")
             c.pump(sent, want)
-            result.append(len(c.stream) == want)
+            natsclient.settle([c])
+            result.append(len(wire.normal(c.stream)) == want)
             c.stream = b""
             result.append(c.ping())
     return result
 
 
-@scenario("tls { %s }\nauthorization { user: a, password: b, timeout: 0.6 }" % SERVER)
+@scenario("tls { %s }\nauthorization { user: a, password: b }" % SERVER)
 def login_over_tls(s):
+    return {"right": outcome(s, tls=context(s), connect={"user": "a", "pass": "b"}),
+            "wrong": outcome(s, tls=context(s), connect={"user": "a", "pass": "c"})}
+
+
+@scenario("tls { %s }\nauthorization { user: a, password: b, timeout: 0.6 }" % SERVER)
+@timing.timed
+def no_login_over_tls(s):
     with s.client(tls=context(s)) as c:
         begin = time.monotonic()
-        silent = c.rest()
-        took = time.monotonic() - begin
-    return {"right": outcome(s, tls=context(s), connect={"user": "a", "pass": "b"}),
-            "wrong": outcome(s, tls=context(s), connect={"user": "a", "pass": "c"}),
-            "silent": silent, "in time": 0.4 < took < 1.6}
+        return {"silent": c.rest(), "in time": 0.4 < time.monotonic() - begin < 1.6}
 
 
 @scenario("tls { %s }" % SERVER)
@@ -413,13 +454,14 @@ def ends(s):
     result = {}
     with s.client(tls=context(s)) as c:
         result["before"] = c.connect()
+        c.receive_until(lambda stream: b"PING" in stream)  # the server's early one must not cross the goodbye
         raw = c.sock.unwrap() if hasattr(c.sock, "unwrap") else c.sock
         raw.close()
     with s.client(tls=context(s)) as c:
         c.connect()
         raw = c.sock.detach()
         sock = socket.socket(fileno=raw)
-        sock.settimeout(3)
+        sock.settimeout(timing.LIMIT)
         sock.sendall(b"\x17\x03\x03\x00\x20" + b"z" * 32)
         data = b""
         try:

@@ -4,6 +4,7 @@
   websocket.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
 """
 
+import contextlib
 import json
 import socket
 import struct
@@ -12,6 +13,8 @@ import time
 
 import compare
 import natsclient
+import server as servers
+import timing
 import wire
 import wsclient
 from compare import scenario
@@ -29,7 +32,8 @@ def text(data):
 
 def connect(s, **request):
     """Upgraded, its INFO read and normal in .first."""
-    ws = wsclient.connect(s.websocket_port, timeout=3.0, **request)
+    ws = wsclient.connect(s.websocket_port, **request)
+    ws.pinged = False
     ws.first = text(ws.receive_until(b"\r\n"))
     return ws
 
@@ -52,12 +56,19 @@ def until_pong(ws):
         return "%s [closed %s %s]" % (text(data), closed.code, closed.reason)
     except TimeoutError:
         return text(data) + " [nothing more]"
+    ws.pinged |= b"PING\r\n" in wire.split(data)
     return text(data)
+
+
+def after_first_ping(ws):
+    """The server's early PING must not get between frames that are looked at. The next one comes after minutes."""
+    if not ws.pinged:
+        ws.receive_until(b"PING\r\n")
 
 
 def refused(s, raw=None, **request):
     """What an upgrade is answered with."""
-    ws = wsclient.Client(s.websocket_port, timeout=3.0)
+    ws = wsclient.Client(s.websocket_port)
     try:
         if raw is None:
             ws.upgrade(**request)
@@ -172,7 +183,7 @@ def no_masking(s):
 def big(ws, size):
     ws.send(b"SUB big 9\r\nPUB big %d\r\n" % size + b"b" * size + b"\r\nUNSUB 9\r\nPING\r\n")
     data = ws.receive_until(b"PONG\r\n")
-    return data == b"MSG big 9 %d\r\n" % size + b"b" * size + b"\r\nPONG\r\n"
+    return wire.normal(data) == b"MSG big 9 %d\r\n" % size + b"b" * size + b"\r\nPONG\r\n"
 
 
 @scenario(PLAIN % ", compression: true")
@@ -181,6 +192,7 @@ def compression(s):
     with connect(s, deflate=True) as ws:
         result["extension"] = ws.headers.get("sec-websocket-extensions")
         result["connect"] = login(ws)
+        after_first_ping(ws)
         for size in (0, 10, 64, 65, 1000, 100000):
             body = b"c" * size
             ws.send(b"SUB a 1\r\nPUB a %d\r\n" % size + body + b"\r\nUNSUB 1\r\nPING\r\n",
@@ -218,7 +230,7 @@ def compressed_rubbish(s):
     with connect(s, deflate=True) as ws:
         login(ws)
         ws.send(b"PUB a 99000000\r\n" + b"\0" * 12000000)
-        result["a bomb"] = ws.receive_close(5)
+        result["a bomb"] = ws.receive_close()
     return result
 
 
@@ -227,7 +239,7 @@ def closes(s, data):
     with connect(s) as ws:
         login(ws)
         ws.raw(data)
-        return [*ws.receive_close(1.0), ws.at_end()]
+        return [*ws.receive_close(), ws.at_end()]
 
 
 @scenario(PLAIN % "", differs=True)
@@ -266,9 +278,10 @@ def control_frames(s):
     result = {}
     with connect(s) as ws:
         login(ws)
+        after_first_ping(ws)
         for name, body in (("ping", b"abc"), ("empty ping", b""), ("long ping", b"x" * 125)):
             ws.ping(body)
-            got = ws.receive_frame(2.0)
+            got = ws.receive_frame()
             result[name] = [got.opcode == PONG, got.payload == body, got.fin, got.masked]
         ws.pong(b"nobody asked")
         ws.send(b"PING\r\n")
@@ -279,23 +292,26 @@ def control_frames(s):
 @scenario(PLAIN % ", compression: true")
 def browsers(s):
     """Frames for browsers have at most 4096 bytes; Safari's are not compressed when they are several."""
-    result = {}
+    result, kinds = {}, {}
     for name, agent in (("browser", BROWSER), ("safari", SAFARI), ("none", {})):
         for deflate in (False, True):
-            with connect(s, headers=agent, deflate=deflate) as ws, s.client() as tcp:
-                login(ws)
-                ws.send(b"SUB a 1\r\nPING\r\n")
-                until_pong(ws)
-                tcp.connect()
-                body = bytes((i * 7919 >> 3) & 0xff for i in range(20000))
-                tcp.send(b"PUB a 20000\r\n" + body + b"\r\n")
-                data, sizes, packed = b"", [], False
-                while len(data) < 20000:
-                    got = ws.receive_frame()
-                    sizes.append(len(got.payload))
-                    packed = packed or got.rsv == 4
-                    data += got.payload if not packed else b"x" * 20000 if got.fin else b""
-                result["%s %s" % (name, deflate)] = [packed, max(sizes) <= 4096]
+            ws = kinds["%s %s" % (name, deflate)] = connect(s, headers=agent, deflate=deflate)
+            login(ws)
+    for name, ws in kinds.items():
+        with ws, s.client() as tcp:
+            after_first_ping(ws)
+            ws.send(b"SUB a 1\r\nPING\r\n")
+            until_pong(ws)
+            tcp.connect()
+            body = bytes((i * 7919 >> 3) & 0xff for i in range(20000))
+            tcp.send(b"PUB a 20000\r\n" + body + b"\r\n")
+            data, sizes, packed = b"", [], False
+            while len(data) < 20000:
+                got = ws.receive_frame()
+                sizes.append(len(got.payload))
+                packed = packed or got.rsv == 4
+                data += got.payload if not packed else b"x" * 20000 if got.fin else b""
+            result[name] = [packed, max(sizes) <= 4096]
     return result
 
 
@@ -349,18 +365,23 @@ def token_cookie(s):
     return result
 
 
-@scenario("websocket { listen: \"127.0.0.1:-1\", no_tls: true, authorization { username: w, password: p, timeout: 0.5 } }\n")
+@scenario("websocket { listen: \"127.0.0.1:-1\", no_tls: true, authorization { username: w, password: p } }\n")
 def own_login(s):
     result = {}
     for name, fields in (("right", ',"user":"w","pass":"p"'), ("wrong", ',"user":"w","pass":"x"'), ("none", "")):
         with connect(s) as ws:
             result[name] = [ws.first, login(ws, fields)]
-    with connect(s) as ws:
-        begin = time.monotonic()
-        result["silent"] = [until_pong(ws), 0.3 < time.monotonic() - begin < 1.5]
     with s.client() as tcp:
         result["tcp"] = tcp.connect()
     return result
+
+
+@scenario(PLAIN % ", authorization { username: w, password: p, timeout: 0.5 }")
+@timing.bounded
+def no_login(s):
+    begin = time.monotonic()
+    with wsclient.connect(s.websocket_port) as ws:
+        return [until_pong(ws), 0.3 < time.monotonic() - begin < timing.bound(1.5)]
 
 
 @scenario("websocket { listen: \"127.0.0.1:-1\", no_tls: true, no_auth_user: guest }\n"
@@ -397,18 +418,22 @@ def forwarded_for(s):
     return result
 
 
-@scenario('websocket { listen: "127.0.0.1:-1", no_tls: true, handshake_timeout: "400ms" }\n')
+@scenario(PLAIN % ', handshake_timeout: "400ms"')
+@timing.bounded
 def slow_upgrade(s):
-    sock = socket.create_connection(("127.0.0.1", s.websocket_port), 3.0)
-    begin = time.monotonic()
-    sock.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n")
-    try:
+    begin, got = time.monotonic(), b""
+    with servers.connect(("127.0.0.1", s.websocket_port)) as sock, contextlib.suppress(ConnectionError):
+        sock.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n")
         got = sock.recv(100)
-    except OSError:
-        got = b""
-    sock.close()
+    return [got.decode(), 0.2 < time.monotonic() - begin < timing.bound(1.5)]
+
+
+@scenario(PLAIN % ', handshake_timeout: "400ms"')
+@timing.timed
+def upgrade_in_time(s):
     with connect(s) as ws:
-        return [got.decode(), 0.2 < time.monotonic() - begin < 1.5, login(ws)]
+        timing.pause(0.6)
+        return login(ws)
 
 
 TLS = ('websocket { listen: "127.0.0.1:-1", tls { cert_file: "CERTS/server-ecdsa.pem", key_file: '
@@ -422,7 +447,7 @@ def over_tls(s):
     for deflate in (False, True):
         with connect(s, tls=tls, deflate=deflate) as ws:
             result["deflate %s" % deflate] = [ws.first, login(ws, ',"protocol":1'), big(ws, 1000000)]
-    sock = socket.create_connection(("127.0.0.1", s.websocket_port), 3.0)
+    sock = socket.create_connection(("127.0.0.1", s.websocket_port), timing.LIMIT)
     sock.sendall(wsclient.Client.request_lines(type("x", (), {"host": "h", "port": 1})()))
     try:
         got = sock.recv(100)
@@ -456,19 +481,19 @@ def certificates(s):
 
 
 @scenario(PLAIN % "" + "ping_interval: \"300ms\"\nping_max: 1")
+@timing.bounded
 def stale(s):
     with connect(s) as ws:
-        login(ws)
         begin = time.monotonic()
-        code = ws.receive_close(4.0)
-        return [*code, time.monotonic() - begin < 4.0]
+        ws.send(b'CONNECT {"verbose":false}\r\n')
+        return [*ws.receive_close(), time.monotonic() - begin < timing.bound(4.0)]
 
 
 @scenario(PLAIN % "" + "max_connections: 1")
 def too_many(s):
     with connect(s) as first:
         said = login(first)
-        ws = wsclient.connect(s.websocket_port, timeout=3.0)
+        ws = wsclient.connect(s.websocket_port)
         with ws:
             data = b""
             try:

@@ -8,10 +8,10 @@ The protocol trace (`trace: true`), and who was refused, without it. Compared is
 
 import re
 import sys
-import time
 
 import compare
 import natsclient
+import timing
 import wire
 
 TRACED = re.compile(r"(?:<<-|->>|<->) .*$")
@@ -78,19 +78,30 @@ def mapping(s):
 
 
 @compare.scenario("authorization { user: a, password: p }", differs=True)
+@timing.bounded
 def refused_logins(s):
     """Each with its reason, and without debug; nats-server says only who. Of many, some, and how many more there were."""
-    def errors(*fields):
+    def errors(enough, *fields):
         before = len(s.server.log())
         for field in fields:
             with natsclient.Client(s.address) as client:
                 client.connect(**field)
-        time.sleep(1.2) # what was left out is said by then
-        return [LABEL.sub("", LINE.sub("", line)) for line in s.server.log()[before:].split("\n") if line and LONG_TURN not in line]
-    few = errors({"user": "a", "pass": "x"}, {"user": "b", "pass": "secret"}, {"auth_token": "secret"}, {})
-    many = errors(*[{"user": "a", "pass": "x"}] * 200)
-    left_out = sum(int(found) for found in re.findall(r"(\d+) more refused", "\n".join(many)))
-    return {"few": few, "of 200": many.count('authentication error - User "a"') + left_out, "left out": left_out > 0}
+
+        def lines():
+            return [LABEL.sub("", LINE.sub("", line)) for line in s.server.log()[before:].split("\n") if line and LONG_TURN not in line]
+        timing.until(lambda: enough(lines()))
+        return lines()
+
+    def left_out(lines):
+        return sum(int(found) for found in re.findall(r"(\d+) more refused", "\n".join(lines)))
+
+    def told(lines):
+        return lines.count('authentication error - User "a"') + left_out(lines)
+
+    few = errors(lambda lines: len(lines) >= 8, {"user": "a", "pass": "x"}, {"user": "b", "pass": "secret"}, {"auth_token": "secret"}, {})
+    many = errors(lambda lines: told(lines) >= 200, *[{"user": "a", "pass": "x"}] * 200)
+    # Lines are left out only when the logins come fast enough.
+    return {"few": few, "of 200": told(many), "left out": 200 - left_out(many) < timing.bound(200)}
 
 
 @compare.scenario("trace: true, debug: true\nauthorization { user: a, password: p }", differs=True)
