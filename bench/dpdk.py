@@ -13,6 +13,7 @@ import datetime
 import json
 import os
 import re
+import shutil
 import signal
 import statistics
 import subprocess
@@ -189,7 +190,7 @@ def main():
     parser.add_argument("-n", "--name", default="dpdk")
     parser.add_argument("--ringbus", default=os.path.join(ROOT, "build-dpdk", "ringbus"))
     parser.add_argument("--load", default=os.path.join(ROOT, "build-dpdk", "bench", "ringbus_load"))
-    parser.add_argument("--nats", default=servers.find_oracle())
+    parser.add_argument("--nats", default=servers.find_oracle() or shutil.which("nats-server") or os.path.expanduser("~/go/bin/nats-server"))
     parser.add_argument("--no-profile", action="store_true")
     options = parser.parse_args()
     labels, scenarios = options.labels.split(","), options.scenarios.split(",")
