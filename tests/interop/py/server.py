@@ -186,8 +186,9 @@ class Server:
             return None
         first, any_code = self in _running, self._exit_seen
         if self.process.poll() is None:
+            # A test may have suspended it. Later this signal could cancel the stop that LeakSanitizer waits for at the exit.
+            self.process.send_signal(signal.SIGCONT)
             self.process.send_signal(sig)
-            self.process.send_signal(signal.SIGCONT)  # a test may have suspended it
         elif self.process.returncode == -signal.SIGKILL:
             sig = signal.SIGKILL  # the test has sent it
         code = self.wait_exit()
@@ -214,6 +215,18 @@ class Server:
         with open("/proc/%d/stat" % self.pid, encoding="ascii") as file:
             fields = file.read().rpartition(")")[2].split()
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def try_config(binary, path, folder=None):
+    """The exit code and the words of `binary -t`. The gate tries more than a thousand files: a search for leaks would cost half as much again."""
+    env = dict(os.environ, LSAN_OPTIONS="detect_leaks=0") if timing.GATE else None
+    done = subprocess.run([binary, "-t", "-c", path], stdin=subprocess.DEVNULL, capture_output=True, timeout=timing.LIMIT, check=False,
+                          cwd=folder, env=env)
+    words = done.stderr.decode("utf-8", "replace")
+    if done.returncode not in (0, 1) or CRASH.search(words):
+        crashes.append("-t ended with code %d:\n%s\n%s" % (done.returncode, text_of(os.path.join(folder or "", path)), words[-6000:]))
+        raise ServerCrashed(crashes[-1])
+    return done.returncode, words
 
 
 def version_text(binary):
@@ -254,11 +267,11 @@ def wait_for(path, test):
 def patient(config):
     """A configuration whose times for logins and handshakes outlast every test. Times that it names itself stay: the later key counts."""
     seconds = 5 * timing.LIMIT
-    config = re.sub(r"\b(authorization|tls) \{", r"\g<0> timeout: %d," % seconds, config)
+    config = re.sub(r"\b(authorization|tls) \{", r'\g<0> timeout: "%ds",' % seconds, config)
     config = re.sub(r"\bwebsocket \{", r'\g<0> handshake_timeout: "%ds",' % seconds, config)
     if "SYS" in config and config.count("users") == 1:
         return config  # only the system account has users: an authorization block would shut out the clients without a login
-    return "authorization { timeout: %d }\n%s" % (seconds, config)
+    return 'authorization { timeout: "%ds" }\n%s' % (seconds, config)
 
 
 def connect(address, seconds=timing.LIMIT, receive_bytes=None):
