@@ -117,30 +117,50 @@ static bool send_far(const struct rb_cluster *cluster, uint64_t peers, struct rb
     return sent;
 }
 
+/* Sends on this shard's routes. `ret_far`: the peers to which another shard has the way. */
+static bool send_near(const struct rb_cluster *cluster, uint64_t peers, struct rb_account *account,
+                      const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count,
+                      uint64_t *ret_far)
+{
+    bool sent = false;
+    *ret_far = 0;
+    for (uint64_t rest = peers; rest != 0; rest &= rest - 1) {
+        uint32_t peer = (uint32_t)__builtin_ctzll(rest);
+        struct rb_route *route = cluster->ways[peer][rb_cluster_way(cluster, peer, account)];
+        if (route == NULL) {
+            *ret_far |= rest & -rest;
+        } else if (!rb_route_is_past(route, account)) {
+            sent |= rb_route_send(route, account, msg, queues, queue_count);
+        }
+    }
+    return sent;
+}
+
 static bool send_to_peers(void *ctx, uint64_t peers, struct rb_account *account,
                           const struct rb_msg *msg, const struct rb_slice *queues,
                           uint32_t queue_count)
 {
     const struct rb_cluster *cluster = ctx;
-    uint64_t far = 0;
-    bool sent = false;
+    uint64_t far;
     struct rb_msg named;
     struct rb_buf *buf = rb_service_name_sender(cluster->core, msg, &named);
     msg = buf == NULL ? msg : &named;
-    for (uint64_t rest = peers; rest != 0; rest &= rest - 1) {
-        uint32_t peer = (uint32_t)__builtin_ctzll(rest);
-        struct rb_route *route = cluster->ways[peer][rb_cluster_way(cluster, peer, account)];
-        if (route != NULL) {
-            sent |= rb_route_send(route, account, msg, queues, queue_count);
-        } else {
-            far |= rest & -rest;
-        }
-    }
+    bool sent = send_near(cluster, peers, account, msg, queues, queue_count, &far);
     sent = (far != 0 && send_far(cluster, far, account, msg, queues, queue_count)) || sent;
     if (buf != NULL) {
         rb_buf_release(buf);
     }
     return sent;
+}
+
+/* If the way has moved to a third shard meanwhile, the message is lost: the publisher's next ones
+ * go there directly, and would overtake it. */
+static void send_mailed(void *ctx, uint64_t peers, struct rb_account *account,
+                        const struct rb_msg *msg, const struct rb_slice *queues,
+                        uint32_t queue_count)
+{
+    uint64_t far;
+    (void)send_near(ctx, peers, account, msg, queues, queue_count, &far);
 }
 
 static bool about_peer(void *ctx, uint32_t peer, const struct rb_account *account,
@@ -453,6 +473,7 @@ enum rb_err rb_cluster_create(struct rb_core *core, struct rb_members *members,
     rb_cluster_take_accounts(cluster);
     cluster->terms = terms_of(cluster);
     core->cluster = (struct rb_core_cluster){ .msg = send_to_peers,
+                                              .mailed = send_mailed,
                                               .about = about_peer,
                                               .accept = rb_route_accept,
                                               .interest = tell,

@@ -88,6 +88,7 @@ struct rb_route {
     struct rb_buf *kept;        /* NULL: none */
     /* Of the shared route: accounts that wait, and the PONG that answers for its messages. */
     uint64_t fences;
+    uint64_t past; /* accounts whose last message was sent here */
     uint32_t pings, pongs, fence_pong;
     uint32_t last_pong; /* answers for everything that was sent (renew.c); 0: not asked */
 };
@@ -280,6 +281,8 @@ void rb_route_ask_again(struct rb_route *route);
 bool rb_route_may_dedicate(const struct rb_route *route);
 /** The peer refused the account's own route. */
 void rb_route_return_account(struct rb_route *route);
+/** True if the PING behind the last message of the account on this route has been sent. */
+bool rb_route_is_past(const struct rb_route *route, const struct rb_account *account);
 /** True if the operation waits until the peer's interest so far is forgotten. */
 bool rb_route_takes_later(struct rb_route *route, const struct rb_route_op *op);
 /** The peer has answered on the route; `pong`: to a PING. */

@@ -13,7 +13,8 @@
  *    one is forgotten before the first interest from the new one is taken, because the end of a
  *    subscription between the two is never told. The route's input waits meanwhile. Until then
  *    messages take the way that they took before. They take the new one when the peer has confirmed
- *    the last of them, so none overtakes another.
+ *    the last of them, so none overtakes another. What a slow shard sends the old way after that
+ *    last one is dropped.
  * 3. An account returns to the shared routes when the peer tells interest in it there, refuses its
  *    own route, or ends it while the others stay. Between ringbus servers a configured account is
  *    asked for again later.
@@ -404,9 +405,19 @@ static void look_at_fences(struct rb_route *route)
     uint64_t more = carried(route, fenced & ~route->fences);
     if (more != 0) {
         route->fences |= more;
+        route->past |= more;
         rb_route_ping(route);
         route->fence_pong = route->pings;
     }
+}
+
+bool rb_route_is_past(const struct rb_route *route, const struct rb_account *account)
+{
+    return route->last_pong != 0 ||
+           (route->past != 0 &&
+            rb_dedicated_find(route->cluster->dedicated,
+                              route->past & atomic_load(&accounts_of(route)->alone),
+                              account->id) != 0);
 }
 
 void rb_route_return_account(struct rb_route *route)
@@ -435,6 +446,7 @@ void rb_route_look_at_accounts(struct rb_route *route)
     uint64_t alone = atomic_load(&state->alone), came = alone & ~route->alone;
     uint64_t returned = route->alone & ~alone, known = returned & route->awaits;
     route->alone = alone;
+    route->past &= alone;
     route->awaits = (route->awaits | came) & alone;
     if ((came != 0 && route->telling) || carried(route, returned) != 0) {
         rb_route_tell_all(route); /* without those that came, with those that returned */

@@ -117,7 +117,7 @@ struct rb_core_peers {
                    const struct rb_trace_tag *tag);
     /**
      * Sends `msg` to shard `to`, which has the routes to `peers` for this account and calls
-     * cluster.msg. False: not sent.
+     * cluster.mailed. False: not sent.
      */
     bool (*to_peers)(void *ctx, uint32_t to, uint64_t peers, uint32_t account,
                      const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count);
@@ -157,6 +157,9 @@ struct rb_core_cluster {
      */
     bool (*msg)(void *ctx, uint64_t peers, struct rb_account *account, const struct rb_msg *msg,
                 const struct rb_slice *queues, uint32_t queue_count);
+    /** As msg, for what another shard has passed to this one (rb_core_peers.to_peers). */
+    void (*mailed)(void *ctx, uint64_t peers, struct rb_account *account, const struct rb_msg *msg,
+                   const struct rb_slice *queues, uint32_t queue_count);
     /** Describes a peer. False: the peer is gone. */
     bool (*about)(void *ctx, uint32_t peer, const struct rb_account *account,
                   struct rb_peer_about *ret_about);

@@ -448,8 +448,8 @@ static void step_msg(struct rb_shard *shard, uint32_t from, struct rb_mail_block
         rb_counter_add(&shard->core.stats.mail_dropped, 1);
     } else if (record.head.type == RECORD_PEERS) {
         const struct rb_core_cluster *cluster = &shard->core.cluster;
-        (void)cluster->msg(cluster->ctx, record.sender.silent_cid, account, &msg, queues,
-                           record.queue_count);
+        cluster->mailed(cluster->ctx, record.sender.silent_cid, account, &msg, queues,
+                        record.queue_count);
     } else {
         rb_deliver_mail(account, &msg, queues, record.queue_count);
     }
