@@ -7,12 +7,12 @@
 import json
 import os
 import re
-import subprocess
 import sys
 import tempfile
 
 import compare
 import natsclient
+import server as servers
 import timing
 import wire
 from compare import scenario
@@ -85,7 +85,7 @@ def request_info(s):
         for name, data in (("shared", b"PUB shared inbox 1\r\nq\r\n"), ("private", b"PUB private inbox 1\r\nq\r\n"),
                            ("open", b"PUB open inbox 1\r\nq\r\n"), ("no reply", b"PUB shared 1\r\nq\r\n"),
                            ("headers", b"HPUB shared inbox 18 19\r\nNATS/1.0\r\nA: b\r\n\r\nq\r\n"),
-                           ("own info", b"HPUB shared inbox 34 35\r\nNATS/1.0\r\nNats-Request-Info: x\r\n\r\n\r\nq\r\n")):
+                           ("own info", b"HPUB shared inbox 34 35\r\nNATS/1.0\r\nNats-Request-Info: x\r\n\r\nq\r\n")):
             b.send(data)
             got = deliveries(a, 1)
             for one in got:
@@ -300,17 +300,18 @@ def refused_files(s):
         with tempfile.NamedTemporaryFile("w", suffix=".conf") as file:
             file.write(text + "\n")
             file.flush()
-            done = subprocess.run([s.server.binary, "-t", "-c", file.name], capture_output=True, timeout=timing.LIMIT, check=False)
-            said = (done.stdout + done.stderr).decode()
+            code, said = servers.try_config(s.server.binary, file.name)
             said = re.sub(r"^\S+: ", "", said.strip().split("\n")[0]).replace(file.name, "FILE").replace(os.path.basename(file.name), "FILE")
-            result[name] = [done.returncode, re.sub(r" \(?sha256.*", "", said)]
+            result[name] = [code, re.sub(r" \(?sha256.*", "", said)]
     return result
 
 
 @scenario("accounts { A { users: [{ user: a, password: a }] }, SYS { users: [{ user: b, password: b }] } }\nsystem_account: SYS")
 def system_account(s):
     with user(s, "a") as a, user(s, "b", protocol=1) as sys_user:
-        info = sys_user.connect(user="b", protocol=1, **{"pass": "b"})
+        sys_user.send(b'CONNECT {"verbose":false,"protocol":1,"user":"b","pass":"b"}\r\n')
+        natsclient.settle([sys_user])
+        info = sys_user.ping()
         a.send(b"SUB $SYS.> 1\r\nSUB inbox 2\r\n")
         a.ping()
         sys_user.send(b"PUB $SYS.test 1\r\nx\r\n")

@@ -311,7 +311,7 @@ def check_compression(binary, other):
 def check_passed_on(binary):
     """A server that is chosen for a queue group whose members have just left it passes the message on to one that has some."""
     hello = b'CONNECT {"name":"X","cluster":"C","headers":true}\r\nINFO {"server_id":"X","server_name":"X","cluster":"C","headers":true}\r\n'
-    with Cluster((binary, binary), CONFIG, "pool_size: -1, authorization { timeout: 600 }", "shards: 2\n") as cluster, Conn(cluster[1].address, "a", "a") as member:
+    with Cluster((binary, binary), CONFIG, 'pool_size: -1, authorization { timeout: "10m" }', "shards: 2\n") as cluster, Conn(cluster[1].address, "a", "a") as member:
         member.flush("SUB asked members 1\r\n")
         cluster.wait_known(member)
         with servers.connect(("127.0.0.1", cluster[0].port_of(ROUTES))) as route:

@@ -40,14 +40,10 @@ def records():
 
 def check(binary, folder):
     """Exit code, digest, and the lines of the complaint."""
-    done = subprocess.run([binary, "-t", "-c", "t.conf"], capture_output=True, timeout=timing.LIMIT,
-                          check=False, cwd=folder, stdin=subprocess.DEVNULL)
-    output = done.stderr.decode("utf-8", "replace")
-    if done.returncode not in (0, 1) or servers.CRASH.search(output):
-        raise SystemExit("FAIL configs: code %d with\n%s\n%s" % (done.returncode, pathlib.Path(folder, "t.conf").read_text(), output))
+    code, output = servers.try_config(binary, "t.conf", folder)
     digest = DIGEST.search(output)
     lines = [line for line in output.split(": ", 1)[-1].splitlines() if line]
-    return done.returncode, digest.group(1) if digest else "", [] if digest else lines
+    return code, digest.group(1) if digest else "", [] if digest else lines
 
 
 def same_lines(ours, theirs):
@@ -110,6 +106,7 @@ def main():
     parser.add_argument("--show", action="store_true")
     parser.add_argument("--record", action="store_true")
     args = parser.parse_args()
+    servers.stop_servers_at_exit()
     oracle, answers = servers.find_oracle(), checks.recording("configs")
     if args.record and not oracle:
         parser.error("--record needs $NATS_SERVER")

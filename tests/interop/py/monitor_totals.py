@@ -131,8 +131,8 @@ def jsz(s):
         for client, streams in ((clients.open[0], ("S1", "S2")), (clients.open[3], ("S3",))):
             for name in streams:
                 config = json.dumps({"name": name, "subjects": [name + ".>"], "storage": "memory"}).encode()
-                client.send(b"SUB r.%s 9\r\nPUB $JS.API.STREAM.CREATE.%s r.%s %d\r\n%s\r\n" % (
-                    name.encode(), name.encode(), name.encode(), len(config), config))
+                client.send(b"SUB r.%s %s\r\nPUB $JS.API.STREAM.CREATE.%s r.%s %d\r\n%s\r\n" % (
+                    name.encode(), name.encode(), name.encode(), name.encode(), len(config), config))
                 client.receive_until(lambda stream: b"stream_create_response" in stream)
                 client.take()
                 consumer = json.dumps({"stream_name": name, "config": {"durable_name": "D", "ack_policy": "explicit"}}).encode()

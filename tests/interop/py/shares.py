@@ -7,11 +7,9 @@ A form is the text of an export and of an import. Each is tried alone with -t. T
 two accounts of its own; the same subjects are published in both, and answered in the exporting one.
 """
 
-import concurrent.futures
 import itertools
 import json
 import re
-import subprocess
 import sys
 import tempfile
 
@@ -45,9 +43,8 @@ def tried(binary, text):
     with tempfile.NamedTemporaryFile("w", suffix=".conf") as file:
         file.write(text + "\n")
         file.flush()
-        done = subprocess.run([binary, "-t", "-c", file.name], capture_output=True, timeout=timing.LIMIT, check=False)
-        assert done.returncode in (0, 1) and not servers.CRASH.search(done.stderr.decode()), done
-        return None if done.returncode == 0 else refusal((done.stdout + done.stderr).decode())
+        code, words = servers.try_config(binary, file.name)
+        return None if code == 0 else refusal(words)
 
 
 def covers(exported, imported):
@@ -159,8 +156,7 @@ def short(document, usual):
 
 def matrix(s, kind, names):
     tried_forms = list(forms(kind, names))
-    with concurrent.futures.ThreadPoolExecutor(4) as pool:
-        words = list(pool.map(lambda form: tried(s.server.binary, "accounts {\n" + accounts(0, *form[1:]) + "}"), tried_forms))
+    words = [tried(s.server.binary, "accounts {\n" + accounts(0, *form[1:]) + "}") for form in tried_forms]
     result = {form[0]: why for form, why in zip(tried_forms, words) if why is not None}
     taken = [("none", '{ stream: "none" }', '{ stream: { account: FROM, subject: "none" } }')]
     taken += [form for form, why in zip(tried_forms, words) if why is None]
