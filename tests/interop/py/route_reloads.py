@@ -65,16 +65,17 @@ class Stream(threading.Thread):
         count = len(self.times) + MARGIN
         expect(timing.until(lambda: len(self.times) >= count), "the publishers stand still")
 
-    def longest_gap(self):
-        """Seconds without a message, in either direction; each must come once and in order."""
+    def longest_gap(self, step, ordered):
+        """Seconds without a message, in either direction; each must come once, and in order to the nodes named by `ordered`."""
         self.over.set()
         self.join()
         sync(self.senders + self.takers)
         longest = 0
         for at, taker in enumerate(self.takers):
             got = [int(body) for _, _, body in taker.got.get("numbers", ())]
-            wrong = [pair for pair in itertools.pairwise(got) if pair[0] >= pair[1]]
-            expect(not wrong, "%s: %d messages to n%d come twice; out of order: %s" % (self.user, len(got) - len(set(got)), at, wrong[:5]))
+            wrong = [pair for pair in itertools.pairwise(got) if pair[0] > pair[1] and at in ordered]
+            expect(len(got) == len(set(got)), "%s: messages of %s to n%d come twice" % (step, self.user, at))
+            expect(not wrong, "%s: messages of %s to n%d come in another order: %s" % (step, self.user, at, wrong[:5]))
             missing = sorted(set(range(len(self.times))) - set(got))
             longest = max(longest, self.times[missing[-1]] - self.times[missing[0]] + PACE if missing else 0)
         for client in self.senders + self.takers:
@@ -109,7 +110,10 @@ def check_change(binaries, steps, allowed):
             cluster.wait_met()
             streams[-1].wait_more()
             for stream in streams:
-                gap, most = stream.longest_gap(), allowed[stream.user]
+                # A nats-server that takes an account's route away asks for its messages on the shared one while it still delivers
+                # those that it has read from the closed one.
+                returns = not cluster[0].ringbus and stream.user == "b" and ALONE in steps and step == POOL
+                gap, most = stream.longest_gap(step, (1,) if returns else (0, 1)), allowed[stream.user]
                 expect(gap <= (most and timing.bound(most)),
                        "%s: no messages of account %s for %.0f ms\n%s" % (step, stream.user, gap * 1000, cluster.log()))
 
