@@ -6,20 +6,21 @@
 As advisories.py, which has what concerns the rest. The last line printed is "advisories_js: N passed, N failed, N skipped".
 """
 
+import itertools
 import json
 import os
 import re
 import shutil
 import sys
 import tempfile
-import time
 
 import old_archive
+import timing
 from checks import expect, run_checks
 from probes import alive, collect, login, start
 
-ANSWER = 3.0
-SILENCE = 0.3
+NUMBERS = itertools.count(100)
+NO_RESPONDERS = ',"no_responders":true'
 
 
 class Store:
@@ -36,30 +37,30 @@ class Store:
         return 'jetstream { store_dir: "%s/store" }\n%s' % (self.directory, rest)
 
 
-def ask(client, subject, body="", seconds=ANSWER):
-    """The first answer to a request, parsed when it is a document; None: nobody answered."""
+def ask(client, subject, body="", silent=False):
+    """The first answer to a request, parsed when it is a document. `silent`: None, unless one comes before that to a later request."""
     body = json.dumps(body).encode() if isinstance(body, (dict, list)) else body
     body = body.encode() if isinstance(body, str) else body
-    ask.count += 1
-    inbox = b"_INBOX.%d" % ask.count
-    client.send(b"SUB %s %d\r\nPUB %s %s %d\r\n%s\r\n"
-                % (inbox, ask.count, subject.encode(), inbox, len(body), body))
-    limit = time.monotonic() + seconds
-    while True:
+    inbox = next(NUMBERS)
+    marker = next(NUMBERS) if silent else inbox
+    client.send(b"SUB _INBOX.%d %d\r\nPUB %s _INBOX.%d %d\r\n%s\r\n" % (inbox, inbox, subject.encode(), inbox, len(body), body))
+    if silent:
+        client.send(b"SUB _INBOX.%d %d\r\nPUB $JS.API.STREAM.NAMES _INBOX.%d 0\r\n\r\n" % (marker, marker, marker))
+    answers = {}
+
+    def is_answered():
         for one in collect(client):
-            if one.startswith((b"MSG " + inbox, b"HMSG " + inbox)):
-                text = one.split(b"\r\n", 1)[1]
-                return json.loads(text) if text.startswith(b"{") else text
-        if time.monotonic() > limit:
-            return None
-        time.sleep(0.01)
+            found = re.match(rb"H?MSG \S+ (\d+) ", one)
+            if found:
+                answers.setdefault(int(found.group(1)), one.split(b"\r\n", 1)[1])
+        return marker in answers
+    expect(timing.until(is_answered), "no answer to " + subject)
+    text = answers.get(inbox)
+    return json.loads(text) if text and text.startswith(b"{") else text
 
 
-ask.count = 100
-
-
-def api(client, subject, body="", seconds=ANSWER):
-    return ask(client, "$JS.API." + subject, body, seconds)
+def api(client, subject, body="", silent=False):
+    return ask(client, "$JS.API." + subject, body, silent)
 
 
 def make(client, name, subjects, messages=3, **config):
@@ -103,7 +104,7 @@ accounts {
         api(owner, "CONSUMER.CREATE.S.c", create)
         before = [api(owner, subject) for subject in ("STREAM.INFO.S", "CONSUMER.INFO.S.c")]
         for subject, body in requests:
-            answer = api(other, subject, body, SILENCE)
+            answer = api(other, subject, body, silent=True)
             refused = answer is None or b"503" in answer if not isinstance(answer, dict) else "error" in answer
             expect(refused, "%s of another account: %r" % (subject, answer))
         after = [api(owner, subject) for subject in ("STREAM.INFO.S", "CONSUMER.INFO.S.c")]
@@ -121,7 +122,7 @@ def restore(client, name, config, archive):
         return begun
     for at in range(0, len(archive), 65536):
         ask(client, begun["deliver_subject"], archive[at:at + 65536])
-    return ask(client, begun["deliver_subject"], "", 10)
+    return ask(client, begun["deliver_subject"], "")
 
 
 def config_of(name, subjects):
@@ -146,7 +147,7 @@ accounts { A { jetstream: enabled, users: [
       publish: { allow: ["$JS.API.STREAM.RESTORE.MINE", "$JS.SNAPSHOT.RESTORE.>"] } } } ] } }
 """
     with Store() as store, start(binary, store.config(users)) as server, \
-            login(server, "a") as owner, login(server, "r") as restorer:
+            login(server, "a") as owner, login(server, "r", NO_RESPONDERS) as restorer:
         make(owner, "KEPT", ["kept"])
         for inside in ("MINE", "GONE", "KEPT"):
             for named in ("GONE", "KEPT", "MINE"):
@@ -192,7 +193,9 @@ accounts {
                                                                                  "ack_policy": "explicit"}})
 
         def expect_kept(what):
-            time.sleep(0.1)
+            for client in (reader, service, alias):
+                collect(client)
+            ask(owner, "open.marker") # stored behind all that was begun before
             expect(messages_of(owner, "KEPT") == 3, "%s was carried out" % what)
 
         make(owner, "KEPT", ["kept"])
@@ -218,7 +221,7 @@ accounts {
         answerer.send(b"SUB work 1\r\n")
         answerer.flush()
         owner.send(b"PUB work _INBOX.w 1\r\nx\r\n")
-        owner.flush()
+        expect(answerer.message() == b"x", "the request is damaged")
         answerer.send(b"PUB _INBOX.w 1\r\nx\r\nPUB $JS.API.STREAM.DELETE.KEPT 0\r\n\r\n")
         said = b"".join(collect(answerer))
         expect(said.count(b"Permissions Violation") == 1, "an answer, and a request: %r" % said)
@@ -226,10 +229,9 @@ accounts {
         # under the name that an import gave to the request
         alias.send(b"PUB svc kill 1\r\nx\r\n")
         alias.flush()
-        for one in collect(service):
-            found = re.match(rb"H?MSG svc 1 (\S+) ", one)
-            if found:
-                service.send(b"PUB %s 1\r\nx\r\n" % found.group(1))
+        request = timing.until(lambda: re.search(rb"MSG svc 1 (\S+) ", b"".join(collect(service))))
+        expect(request, "the service is not asked")
+        service.send(b"PUB %s 1\r\nx\r\n" % request.group(1))
         service.flush()
         expect_kept("an answer to an alias of a request")
         expect(ask(alias, "kill").get("success"), "the alias does not work for requests that are meant")
@@ -241,7 +243,7 @@ def archives_write_nowhere(binary):
     """CVE-2022-26652: names of an archive that lead out of the server's directory."""
     names = ["../../../../escaped", "msgs/../../../../escaped.blk", "obs/../../../../escaped/meta.inf", "%s/escaped",
              "obs/%s/escaped/meta.inf", "..", "msgs/..", "obs/../meta.inf", "\\..\\escaped"]
-    with Store() as store, start(binary, store.config("")) as server, login(server, "none") as client:
+    with Store() as store, start(binary, store.config("")) as server, login(server, "none", NO_RESPONDERS) as client:
         for at, name in enumerate(names):
             archive = archive_of("R%d" % at, ["r%d" % at])
             name = name % store.directory if "%s" in name else name
@@ -249,7 +251,7 @@ def archives_write_nowhere(binary):
             archive.consumer("../../../escaped", {"durable_name": "../../../escaped", "ack_policy": "explicit"}, (0, 0), (0, 0))
             restore(client, "R%d" % at, config_of("R%d" % at, ["r%d" % at]), archive.bytes())
             alive(server)
-        time.sleep(SILENCE)
+        server.stop() # nothing is written after this
         found = [os.path.join(where, one) for where, folders, files in os.walk(store.directory) for one in folders + files
                  if "escaped" in one]
         expect(not found, "a restore wrote %r" % found)

@@ -5,14 +5,14 @@
         rec("none", js.api("STREAM.NAMES"))
 
     if __name__ == "__main__":
-        sys.exit(jetstream.main("js_api", __doc__, REFUSED))
+        sys.exit(jetstream.main("js_api", __doc__, DIFFERS))
 
-Each scenario runs on the server under test and, where it is installed, on the real nats-server, in the same run. The records of
-both must be those in expected/NAME.json, which was recorded from nats-server (--record) and reviewed. What is counted is records.
+Each scenario runs once on the server under test and, where $NATS_SERVER names one, on the real nats-server. The records of both must
+be those in expected/NAME.json, which was recorded from nats-server (--record) and reviewed. What is counted is records.
 
-REFUSED names the records (patterns "scenario/label") that ringbus may refuse with "not supported by ringbus yet": they are
-counted as skipped and printed when it does, and compared like any other when it does not. In a scenario that is named as a
-whole ("counters/*"), what comes after a refusal may differ as well.
+A scenario waits for the number of messages that must come, and proves with a marker (Js.sync) that no more do. Timers that must not fire
+are set to LONG; others are waited for. A scenario that needs a timer not to have fired yet is marked with @timing.timed, below
+@scenario(), and leaves a second or more on each side of every timer.
 
 DIFFERS holds records ("scenario/label") in which ringbus is another on purpose: what it must say then, and a comment why.
 """
@@ -20,7 +20,6 @@ DIFFERS holds records ("scenario/label") in which ringbus is another on purpose:
 import argparse
 import base64
 import concurrent.futures
-import fnmatch
 import functools
 import itertools
 import json
@@ -35,16 +34,17 @@ import time
 import compare
 import replicas
 import server as servers
+import timing
 import wire
 
 CONFIG = 'server_name: one\njetstream { store_dir: "STORE", %s }\n%s\n'
 AT_ONCE = 6
 RECORD_COUNTS = {}  # that are expected of each scenario
-REFUSAL = "not supported by ringbus yet"
-SILENCE = 0.35  # seconds; for answers that must not come
-ANSWER = 6.0    # for answers that must
+ANSWER = timing.LIMIT
 S = 1_000_000_000 # what documents count in
 MS = 1_000_000
+LONG = 3600 * S # for timers that must not fire
+MARKER = b"marker.of.sync"
 
 compare.CONFIG_WORDS["STORE"] = lambda shared: tempfile.mkdtemp(prefix="store-", dir=shared["certs"])
 
@@ -75,10 +75,6 @@ def masked(value, key=""):
         for pattern, text in MASKS:
             value = pattern.sub(text, value)
     return value
-
-
-class Refused(Exception):
-    """ringbus does not have what a scenario begins with."""
 
 
 class Message:
@@ -166,10 +162,10 @@ class Js:
         for one in messages:
             if one == b"PING\r\n":
                 self.send(b"PONG\r\n")
-            elif wire.is_delivery(one):
-                self.got.append(Message(one))
-            else:
+            elif not wire.is_delivery(one):
                 self.got.append(one)
+            elif MARKER not in one: # the audit of a marker is no part of a scenario
+                self.got.append(Message(one))
         return came
 
     def take(self, want, seconds=ANSWER):
@@ -194,34 +190,59 @@ class Js:
         self.inboxes += 1
         return "_INBOX.r.%d.%d" % (self.number, self.inboxes)
 
-    def request(self, subject, body=b"", headers=None, seconds=ANSWER):
+    def linger(self, seconds):
+        """Gives time to nats-server or a cluster, which do not work in the order of the requests. One ringbus gets none."""
+        if not self.running.ringbus or replicas.is_on():
+            self.take(lambda one: False, seconds)
+
+    def sync(self):
+        """Returns when all has come that earlier requests of this connection cause without a timer.
+
+        The marker goes through the account's home, which answers it when all earlier commands are applied. The second one lets the
+        consumers run that these have woken."""
+        for _ in range(2):
+            if self.request("$JS.API.STREAM.NAMES", b'{"subject":"%s"}' % MARKER) is None:
+                raise AssertionError("the marker was not answered")
+        self.linger(0.35)
+
+    def answer(self, inbox, seconds=ANSWER, silent=False):
+        """The next message to `inbox`; None: none came. `silent`: none is expected, so it has until a marker is answered."""
+        if silent:
+            self.sync()
+        return self.take(lambda one: isinstance(one, Message) and one.subject == inbox, 0 if silent else seconds)
+
+    def request(self, subject, body=b"", headers=None, seconds=ANSWER, silent=False):
         """The first answer; None: none came."""
         inbox = self.inbox()
         self.publish(subject, body, headers, inbox)
-        return self.take(lambda one: isinstance(one, Message) and one.subject == inbox, seconds)
+        return self.answer(inbox, seconds, silent)
 
-    def collect(self, subject, count, seconds=ANSWER, rest=0.0):
-        """Up to `count` messages that were sent to `subject` (or came for a sid); `rest`: how long to wait for more."""
+    def next(self, subject, seconds=ANSWER):
+        """The next message that was sent to `subject` (or came for a sid)."""
+        return self.take(lambda one: isinstance(one, Message) and subject in (one.subject, one.sid), seconds)
+
+    def came(self, subject):
+        """The messages for `subject` that have been read already."""
+        return list(iter(lambda: self.next(subject, 0), None))
+
+    def collect(self, subject, count, seconds=ANSWER, rest=False, last=lambda one: False):
+        """`count` messages for `subject`, or those up to the `last`; `rest`: and all others that come before a marker's answer."""
         found = []
         limit = time.monotonic() + seconds
-        while len(found) < count:
-            one = self.take(lambda one: isinstance(one, Message) and subject in (one.subject, one.sid),
-                            limit - time.monotonic())
+        while len(found) < count and not (found and last(found[-1])):
+            one = self.next(subject, limit - time.monotonic())
             if one is None:
                 break
             found.append(one)
         if rest:
-            while True:
-                one = self.take(lambda one: isinstance(one, Message) and subject in (one.subject, one.sid), rest)
-                if one is None:
-                    break
-                found.append(one)
+            self.sync()
+            found += self.came(subject)
         return found
 
-    def fetch(self, stream, consumer, body=b"", until=1, seconds=ANSWER, rest=0.0, headers=None):
-        """A pull request and what came for it."""
+    def fetch(self, stream, consumer, body=b"", until=1, seconds=ANSWER, rest=False, headers=None):
+        """A pull request and what came for it: `until` messages, or those up to the status that ends it."""
         pull = self.begin(stream, consumer, body, headers)
-        found = self.collect(pull, until, seconds, rest)
+        found = self.collect(pull, until, seconds, rest, lambda one: one.status[:1] not in ("", "1"))
         self.unsubscribe(pull)
         return found
 
@@ -236,15 +257,16 @@ class Js:
 
     # ---- the API
 
-    def raw(self, subject, body=b"", headers=None, seconds=ANSWER, prefix="$JS.API."):
+    def raw(self, subject, body=b"", headers=None, seconds=ANSWER, prefix="$JS.API.", silent=False):
         """The answer as it came: a document, or what was no document."""
         body = replicas.asked(subject, body)
         body = json.dumps(body) if isinstance(body, (dict, list)) else body
-        for _ in range(10):
-            reply = self.request(prefix + subject, body, headers, seconds)
-            if reply is None or b'"error creating store for stream"' not in reply.body:
+        reply = self.request(prefix + subject, body, headers, seconds, silent)
+        for _ in range(10): # nats-server fails while it removes the files of a stream that was deleted
+            if reply is None or b'"error creating store for stream"' not in reply.body or self.running.ringbus:
                 break
-            time.sleep(0.1) # nats-server, while it removes the files of a stream that was deleted
+            self.linger(0.1)
+            reply = self.request(prefix + subject, body, headers, seconds)
         if reply is None:
             return "nothing came"
         try:
@@ -256,7 +278,7 @@ class Js:
         return masked(self.raw(*args, **options))
 
     def silent(self, subject, body=b"", headers=None):
-        return self.api(subject, body, headers, SILENCE)
+        return self.api(subject, body, headers, silent=True)
 
     def stream(self, name, **config):
         """Makes it; asserts that it was made."""
@@ -265,23 +287,22 @@ class Js:
         if config["subjects"] is None:
             del config["subjects"]
         answer = self.raw("STREAM.CREATE." + name, config)
-        if REFUSAL in json.dumps(answer):
-            raise Refused(json.dumps(answer))
         if "error" in answer or "config" not in answer:
             raise AssertionError("stream %s: %r" % (name, answer))
         return answer
 
     def consumer(self, stream, name, **config):
-        config.setdefault("durable_name", name)
-        config.setdefault("ack_policy", "explicit")
+        """Makes or updates a durable one, whose ack wait is LONG unless it is given. None leaves a member out."""
+        waits = config.get("ack_policy") not in ("none", "flow_control") and "backoff" not in config
+        config = consumer_config({"durable_name": name, "ack_wait": LONG if waits else None, **config})
         answer = self.raw("CONSUMER.CREATE.%s.%s" % (stream, name), {"stream_name": stream, "config": config})
         if "error" in answer or "config" not in answer:
             raise AssertionError("consumer %s: %r" % (name, answer))
         return answer
 
-    def store(self, subject, body="", headers=None, seconds=ANSWER):
+    def store(self, subject, body="", headers=None, seconds=ANSWER, silent=False):
         """A publish and its acknowledgement as text: "nothing came", a status line, or the bytes of the body."""
-        reply = self.request(subject, body, headers, seconds)
+        reply = self.request(subject, body, headers, seconds, silent)
         if reply is None:
             return "nothing came"
         return masked((reply.status + " " if reply.status else "") + reply.body.decode("utf-8", "replace"))
@@ -324,18 +345,18 @@ def records(messages):
     return [one.record(True) for one in messages]
 
 
-def wait_for(question, seconds=ANSWER, step=0.05):
+def wait_for(question, seconds=ANSWER):
     """Asks until the answer is true; the last answer."""
-    limit, first = time.monotonic() + seconds, True
-    while True:
-        answer = question()
-        if answer or time.monotonic() > limit:
-            return answer
-        if first:
-            began, first = time.monotonic(), False
-            replicas.while_waiting()
-            limit += time.monotonic() - began
-        time.sleep(step)
+    answer = question()
+    if answer:
+        return answer
+    replicas.while_waiting()
+    return timing.until(question, seconds)
+
+
+def store_anew(js, subject, body, headers):
+    """Publishes until the message's id has left the duplicate window; the acknowledgement."""
+    return wait_for(lambda: "duplicate" not in (answer := js.store(subject, body, headers)) and answer)
 
 
 def restart(running, sig=signal.SIGKILL):
@@ -347,7 +368,9 @@ def restart(running, sig=signal.SIGKILL):
 
 
 def scenario(settings="", config="", **options):
-    """settings: inside jetstream { }; config: further lines. run(js, rec) or run(js, rec, running)."""
+    """settings: inside jetstream { }; config: further lines. run(js, rec) or run(js, rec, running).
+
+    Options: login, the fields of CONNECT; live, for a scenario that starts a nats-server itself."""
     def register(run):
         def whole(running):
             records, login = {}, options.get("login", {})
@@ -360,26 +383,13 @@ def scenario(settings="", config="", **options):
                 mover.after_record()
 
             with Js(running, **login) as js:
-                try:
-                    run(js, rec, *([running] if run.__code__.co_argcount == 3 else []))
-                except Refused as refused:
-                    rec("(refused)", str(refused))
+                run(js, rec, *([running] if run.__code__.co_argcount == 3 else []))
             return records
         whole.__name__, whole.__doc__ = run.__name__, run.__doc__
+        whole.timed, whole.live = timing.is_timed(run), options.get("live", False)
         compare.scenario(CONFIG % (settings, config))(whole)
         return run
     return register
-
-
-def has_jetstream(binary):
-    """None, or why JetStream scenarios cannot run with this program."""
-    with tempfile.TemporaryDirectory(prefix="interop-js-") as directory:
-        try:
-            with servers.Server(binary, config=CONFIG.replace("STORE", directory) % ("", "")):
-                return None
-        except servers.ServerError as error:
-            text = str(error)
-            return text.strip().split("\n")[-1] if 'option "jetstream" is ' + REFUSAL in text else None
 
 
 def difference(want, got, path):
@@ -393,68 +403,50 @@ def difference(want, got, path):
     return [line for key, one, two in pairs for line in difference(one, two, path + "/" + key)]
 
 
-def compare_records(name, want, got, patterns, label, differs=()):
-    """(passed, lines of what differs, refused labels) of one scenario on one server."""
-    passed, lines, refused = 0, [], []
-    whole = name + "/*" in patterns and REFUSAL in json.dumps(got)
-    for key in sorted(set(want) | set(got)):
-        path = "%s/%s" % (name, key)
-        if path in differs:
-            want = {**want, key: differs[path]}
-        found = difference(want.get(key, "(nothing)"), got.get(key, "(nothing)"), "/" + key)
-        listed = any(fnmatch.fnmatch(path, pattern) for pattern in patterns)
-        if found and label == "server" and listed and (whole or REFUSAL in json.dumps(got.get(key))):
-            refused.append(path)
-        elif found:
-            lines += ["%s: %s" % (label, one) for one in found]
-        else:
-            passed += 1
-    return passed, lines, refused
+def compare_records(want, got, label):
+    """(passed, failed, lines of what differs) of one scenario on one server."""
+    found = [difference(want.get(key, "(nothing)"), got.get(key, "(nothing)"), "/" + key) for key in sorted(set(want) | set(got))]
+    passed = found.count([])
+    return passed, len(found) - passed, ["%s: %s" % (label, line) for lines in found for line in lines]
 
 
 def ask_oracle(item, oracle, shared, want):
-    """What it says differently than when it was recorded, in the second of two tries."""
+    """What nats-server says differently than when it was recorded, in the second of two tries: it has races of its own."""
     for _ in range(2):
         got, wrong = compare.attempt(item, oracle, False, shared)
-        lines = ["nats-server: %s" % wrong] if wrong else compare_records(item.name, want, got, (), "nats-server")[1]
+        lines = ["nats-server: %s" % wrong] if wrong else compare_records(want, got, "nats-server")[2]
         if not lines:
             break
     return lines
 
 
 def ask_target(item, target, shared, want):
-    """(passed, failed, lines of what differs, refused labels)."""
+    """(passed, failed, lines of what differs)."""
     ringbus = servers.is_ringbus(target)
+    if ringbus:
+        want = {label: shared["differs"].get("%s/%s" % (item.name, label), one) for label, one in want.items()}
     want = replicas.comparable(item.name, want)
     if not want:
-        return 0, 0, [], []
+        return 0, 0, []
     got, wrong = compare.attempt(item, target, ringbus, shared)
     if wrong:
-        return 0, len(want), ["server: %s" % wrong], []
-    got = replicas.comparable(item.name, got)
-    own = (shared["refused"], "server", shared["differs"]) if ringbus else ((), "server")
-    passed, lines, refused = compare_records(item.name, want, got, *own)
-    return passed, len(set(want) | set(got)) - passed - len(refused), lines, refused
+        return 0, len(want), ["server: %s" % wrong]
+    return compare_records(want, replicas.comparable(item.name, got), "server")
 
 
 def check(item, target, oracle, shared, expected):
-    """(passed, failed, lines of what differs, refused labels, lines of what only nats-server did differently).
-
-    Many records are about times, and a busy machine stands still for seconds: what differs twice counts, the first time is shown."""
+    """(passed, failed, lines of what differs, lines of what only nats-server did differently)."""
     want = expected.get(item.name)
-    if want is None:
-        return 0, 1, ["nothing is recorded for it"], [], []
-    theirs, problems = ask_oracle(item, oracle, shared, want) if oracle else [], []
-    passed, failed, lines, refused = ask_target(item, target, shared, want)
-    if failed:
-        problems += ["the first time, " + line for line in lines]
-        passed, failed, lines, refused = ask_target(item, target, shared, want)
+    if not want:
+        return 0, 1, ["nothing is recorded for it"], []
+    theirs = ask_oracle(item, oracle, shared, want) if oracle else []
+    passed, failed, lines = ask_target(item, target, shared, want)
     if theirs and (failed or shared["oracle_counts"]):
-        return passed, failed + 1, theirs + problems + lines, refused, []
-    return passed, failed, problems + lines, refused, theirs
+        return passed, failed + 1, theirs + lines, []
+    return passed, failed, lines, theirs
 
 
-def main(name, doc, refused=(), differs=()):
+def main(name, doc, differs=None):
     parser = argparse.ArgumentParser(description=doc, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--server", metavar="PATH", required=True)
     parser.add_argument("--oracle", metavar="PATH|none")
@@ -463,6 +455,8 @@ def main(name, doc, refused=(), differs=()):
     parser.add_argument("--replicas", action="store_true", help="on a cluster of three servers, each stream with a replica on all")
     options = parser.parse_args()
     servers.stop_servers_at_exit()
+    if options.record or options.replicas:
+        timing.CHECKS = "all"
     if options.replicas:
         replicas.begin()
     path = os.path.join(compare.HERE, "..", "expected", name + ".json")
@@ -471,18 +465,13 @@ def main(name, doc, refused=(), differs=()):
         with open(path, encoding="utf-8") as file:
             expected = replicas.masked(json.load(file))
     RECORD_COUNTS.update({scenario_name: len(one) for scenario_name, one in expected.items()})
-    chosen = [item for item in compare.SCENARIOS if not options.only or options.only in item.name]
-    why = has_jetstream(options.server)
-    if why:
-        records = sum(len(expected.get(item.name, {})) for item in chosen)
-        print("SKIP %s: the server has no JetStream: %s" % (name, why))
-        print("%s: 0 passed, 0 failed, %d skipped" % (name, records))
-        return 0
+    chosen = [item for item in compare.SCENARIOS if (options.only or "") in item.name and timing.selected(item.run)
+              and (servers.find_oracle() or not getattr(item.run, "live", False))]
     oracle = None if options.oracle == "none" else options.oracle or servers.find_oracle()
     if oracle and os.path.realpath(oracle) == os.path.realpath(options.server):
         oracle = None
     directory = tempfile.mkdtemp(prefix="interop-js-")
-    shared = {"certs": directory, "tools": None, "refused": refused, "differs": differs, "oracle_counts": bool(options.oracle)}
+    shared = {"certs": directory, "tools": None, "differs": differs or {}, "oracle_counts": bool(options.oracle)}
     try:
         if options.record:
             return compare.record(chosen, options.server, shared, expected, path)
@@ -495,16 +484,14 @@ def report(name, chosen, target, oracle, shared, expected):
     totals = [0, 0, 0]
     with concurrent.futures.ThreadPoolExecutor(replicas.at_once(AT_ONCE)) as pool:
         results = pool.map(lambda item: check(item, target, oracle, shared, expected), chosen)
-        for item, (passed, failed, problems, refused, theirs) in zip(chosen, results):
-            totals[0], totals[1], totals[2] = totals[0] + passed, totals[1] + failed, totals[2] + len(refused) + bool(theirs)
+        for item, (passed, failed, problems, theirs) in zip(chosen, results):
+            totals[0], totals[1], totals[2] = totals[0] + passed, totals[1] + failed, totals[2] + bool(theirs)
             print("%s %s %s: %d of %d records" % ("FAIL" if failed else "ok  ", name, item.name, passed,
                                                   len(expected.get(item.name, {}))))
             for line in problems[:60]:
                 print("    " + line)
             if len(problems) > 60:
                 print("    ... and %d more" % (len(problems) - 60))
-            for one in refused:
-                print("    refused on purpose: " + one)
             if theirs:
                 print("\n    ".join(["SKIP %s %s: %s" % (name, item.name, compare.UNCONFIRMED), *theirs[:60]]))
             sys.stdout.flush()

@@ -8,9 +8,8 @@ users who may do only a part.
 import sys
 
 import jetstream
-from jetstream import Js, scenario
+from jetstream import LONG, Js, scenario
 
-S = 1_000_000_000
 ACCOUNTS = """system_account: SYS
 accounts {
   SYS { users: [{user: sys, password: p}] }
@@ -53,7 +52,6 @@ def limits(js, rec):
                       for name, pending in (("x", 0), ("y", 11), ("y", 10), ("z", 0))])
     rec("info in the end", js.api("INFO"))
 
-
 @scenario("", """accounts { A { jetstream: { max_mem: 1000, max_file: 1000, max_streams: 4, max_consumers: 3 }, users: [{user: a, password: p}] } }
 no_auth_user: a
 """)
@@ -86,7 +84,7 @@ def imported(js, rec, running):
         for request, body in (("INFO", b""), ("STREAM.NAMES", b""), ("STREAM.INFO.A", b""), ("STREAM.MSG.GET.A", {"seq": 1})):
             rec(request, app.api(request, body, prefix="HUB.API."))
         rec("publish", app.store("orders.1", "from there"))
-        pull = app.begin("A", "x", {"batch": 1, "expires": 5 * S}, prefix="HUB.API.")
+        pull = app.begin("A", "x", {"batch": 1, "expires": LONG}, prefix="HUB.API.")
         got = app.collect(pull, 1)
         rec("pull", [one.record() for one in got])
         rec("ack", app.request(got[0].reply, "+ACK").record())
@@ -101,12 +99,16 @@ def permitted(js, rec, running):
     with Js(running, **user("reader")) as reader:
         rec("reader", [reader.api("INFO")["streams"], reader.api("STREAM.NAMES"), reader.api("DIRECT.GET.S.s.1")])
         rec("reader creates", reader.silent("STREAM.CREATE.X", {"name": "X"}))
-        rec("reader publishes", reader.store("s.1", "z", seconds=jetstream.SILENCE))
+        rec("reader publishes", reader.store("s.1", "z", silent=True))
         rec("reader is told", [one.decode() for one in reader.got])
     with Js(running, **user("worker")) as worker:
         got = worker.fetch("S", "C", {"batch": 1})
         rec("worker", [got[0].record(), worker.request(got[0].reply, "+ACK").record()])
-        rec("worker looks", worker.silent("CONSUMER.INFO.S.C"))
+        inbox = worker.inbox()
+        worker.publish("$JS.API.CONSUMER.INFO.S.C", reply=inbox)
+        refusal = worker.take(lambda one: isinstance(one, bytes) and b"Permissions Violation" in one)
+        worker.fetch("S", "C", {"no_wait": True}) # the only marker that it may send
+        rec("worker looks", jetstream.records(worker.came(inbox)) or refusal and "nothing came")
     rec("consumer", js.about("S", "C"))
 
 

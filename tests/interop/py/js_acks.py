@@ -10,7 +10,8 @@ import sys
 import time
 
 import jetstream
-from jetstream import MS, S, filled, masked, records, scenario, wait_for
+import timing
+from jetstream import LONG, MS, S, filled, masked, records, scenario
 
 
 def account_hash(name):
@@ -22,13 +23,14 @@ def account_hash(name):
 @scenario()
 def acks(js, rec):
     filled(js, 12, subjects=1)
-    js.consumer("S", "C", ack_wait=30 * S)
+    js.consumer("S", "C")
     sid = js.subscribe("$JS.EVENT.ADVISORY.CONSUMER.>")
-    got = js.fetch("S", "C", {"batch": 12, "expires": S}, 12)
+    got = js.fetch("S", "C", {"batch": 12, "expires": LONG}, 12)
     rec("replies", [masked(one.reply) for one in got])
 
     def answer(label, message, payload, headers=None, reply=None):
-        reply = js.request(message.reply if reply is None else reply, payload, headers, 0.5)
+        reply = js.request(message.reply if reply is None else reply, payload, headers,
+                           silent=label in ("beyond what was delivered", "text for a number"))
         rec(label, (None if reply is None else reply.record(), js.about("S", "C")["ack_floor"],
                     js.about("S", "C")["num_ack_pending"]))
 
@@ -44,12 +46,12 @@ def acks(js, rec):
     answer("with headers", got[3], "+ACK", {"A": "b"})
     answer("out of order", got[7], "+ACK")
     answer("of the gap", got[6], "+ACK")
-    answer("-NAK with delay", got[8], '-NAK {"delay": 60000000000}')
-    answer("-NAK with text", got[9], "-NAK 60s")
+    answer("-NAK with delay", got[8], '-NAK {"delay": 3600000000000}')
+    answer("-NAK with text", got[9], "-NAK 3600s")
     answer("-NAK with nonsense", got[10], "-NAK whatever")
-    rec("redelivered", records(js.fetch("S", "C", {"batch": 1, "expires": S})))
+    rec("redelivered", records(js.fetch("S", "C", {"batch": 1, "expires": LONG})))
     answer("-NAK", got[11], "-NAK")
-    rec("redelivered at once", records(js.fetch("S", "C", {"batch": 1, "expires": S})))
+    rec("redelivered at once", records(js.fetch("S", "C", {"batch": 1, "expires": LONG})))
     parts = got[0].reply.split(".")
     for label, reply in (("beyond what was delivered", ".".join(parts[:4] + ["1", "500", "500"] + parts[7:])),
                          ("sequence 0", ".".join(parts[:4] + ["1", "0", "0"] + parts[7:])),
@@ -61,20 +63,20 @@ def acks(js, rec):
                          ("new form, sequence 9", "$JS.ACK._.%s.S.C.1.9.9." % account_hash("$G") + ".".join(parts[7:])),
                          ("new form, another domain", "$JS.ACK.hub.%s.S.C." % account_hash("$G") + ".".join(parts[4:]))):
         answer(label, got[0], "+ACK", None, reply)
-    rec("+NXT", records(js_next(js, got[8].reply, "+NXT")))
+    rec("+NXT", records(js_next(js, got[8].reply, "+NXT", 0)))
     js.store("s.x", "13")
     js.store("s.x", "14")
-    rec("+NXT with batch", records(js_next(js, got[9].reply, '+NXT {"batch": 2}', 2)))
+    rec("+NXT with batch", records(js_next(js, got[9].reply, '+NXT {"batch": 2}', 1)))
     rec("info", js.about("S", "C"))
-    advisories = sorted(js.collect(sid, 99, 0.5), key=lambda one: one.body.split(b"timestamp")[-1])
+    advisories = sorted(js.collect(sid, 6, rest=True), key=lambda one: one.body.split(b"timestamp")[-1])
     rec("advisories", [(one.subject, masked(json.loads(one.body))) for one in advisories])
 
 
-def js_next(js, reply, payload, count=1):
+def js_next(js, reply, payload, count):
     inbox = "_INBOX.next." + payload[4:].strip(' {"}:').replace('"', "").replace(": ", "_").replace(" ", "_") + "x"
     sid = js.subscribe(inbox)
     js.publish(reply, payload, None, inbox)
-    return js.collect(sid, count, 1.0)
+    return js.collect(sid, count, rest=True)
 
 
 @scenario()
@@ -82,80 +84,97 @@ def ack_all(js, rec):
     filled(js, 10)
     js.consumer("S", "C", ack_policy="all")
     js.consumer("S", "N", ack_policy="none")
-    got = js.fetch("S", "C", {"batch": 8, "expires": S}, 8)
+    got = js.fetch("S", "C", {"batch": 8, "expires": LONG}, 8)
     rec("5", (js.request(got[4].reply, "+ACK").record(), js.about("S", "C")))
     rec("3 after 5", js.about("S", "C") if js.request(got[2].reply, "+ACK") else None)
     rec("8", js.about("S", "C") if js.request(got[7].reply, "+ACK") else None)
-    rec("nak of acked", (js.request(got[1].reply, "-NAK", seconds=0.5) is not None, js.about("S", "C")["num_ack_pending"]))
-    none = js.fetch("S", "N", {"batch": 3, "expires": S}, 3)
+    rec("nak of acked", (js.request(got[1].reply, "-NAK") is not None, js.about("S", "C")["num_ack_pending"]))
+    none = js.fetch("S", "N", {"batch": 3, "expires": LONG}, 3)
     rec("none, replies", [masked(one.reply) for one in none])
-    rec("none, ack", js.request(none[0].reply, "+ACK", seconds=0.5) and "answered")
+    rec("none, ack", js.request(none[0].reply, "+ACK") and "answered")
     rec("none, info", js.about("S", "N"))
 
 
 @scenario()
 def redelivery(js, rec):
     filled(js, 4, subjects=1)
-    js.consumer("S", "C", ack_wait=300 * MS, max_deliver=2)
+    js.consumer("S", "C", max_deliver=2)
     sid = js.subscribe("$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.>")
-    first = js.fetch("S", "C", {"batch": 2, "expires": S}, 2)
+    first = js.fetch("S", "C", {"batch": 2, "expires": LONG}, 2)
     rec("first", records(first))
-    again = js.fetch("S", "C", {"batch": 4, "expires": 2 * S}, 4)
+    again = js.fetch("S", "C", {"batch": 2, "expires": LONG}, 2)
+    js.consumer("S", "C", ack_wait=300 * MS, max_deliver=2)
+    again += js.fetch("S", "C", {"batch": 2, "expires": LONG}, 2)
     rec("again", sorted(masked(one.reply) for one in again))
-    wait_for(lambda: js.raw("CONSUMER.INFO.S.C")["num_ack_pending"] == 0)
-    rest = js.fetch("S", "C", {"batch": 4, "expires": 1500 * MS}, 4, 2.5)
+    rest = js.fetch("S", "C", {"batch": 2, "expires": LONG}, 2) + js.fetch("S", "C", {"batch": 2, "expires": 1000 * MS})
     rec("the rest", sorted(masked(one.reply) or one.status for one in rest))
-    found = js.collect(sid, 4, 3.0)
+    found = js.collect(sid, 4)
     rec("advisories", sorted(json.dumps(masked(json.loads(one.body)), sort_keys=True) for one in found))
     rec("info", js.about("S", "C"))
     rec("stream", js.state("S"))
 
 
+def delivery_times(js, backoff):
+    """Seconds from before the first of four deliveries to the arrival of each."""
+    filled(js, 1)
+    js.consumer("S", "C", backoff=backoff, max_deliver=4)
+    times, start = [], time.monotonic()
+    for _ in range(4):
+        js.fetch("S", "C", {"batch": 1, "expires": LONG})
+        times.append(time.monotonic() - start)
+    return times
+
+
 @scenario()
 def backoff(js, rec):
-    filled(js, 1)
-    js.consumer("S", "C", backoff=[200 * MS, 600 * MS], max_deliver=4)
-    times = []
-    start = time.monotonic()
-    for _ in range(4):
-        js.fetch("S", "C", {"batch": 1, "expires": 4 * S})
-        times.append(time.monotonic() - start)
-    gaps = [b - a for a, b in zip(times, times[1:])]
-    rec("gaps are 0.2, 0.6, 0.6 s", [0.1 < gaps[0] < 0.5, 0.5 < gaps[1] < 1.1, 0.5 < gaps[2] < 1.1])
-    rec("no more", [one.status for one in js.fetch("S", "C", {"batch": 1, "expires": 1000 * MS}, 1, 2)])
+    times = delivery_times(js, [200 * MS, 600 * MS])
+    rec("not before 0.2, 0.8, 1.4 s", [times[1] > 0.19, times[2] > 0.79, times[3] > 1.39])
+    rec("no more", [one.status for one in js.fetch("S", "C", {"batch": 1, "expires": 1000 * MS})])
+    js.consumer("S", "D")
+    reply, start = js.fetch("S", "D")[0].reply, time.monotonic()
+    js.request(reply, "-NAK 300ms")
+    rec("NAK, not before its delay", (masked(js.fetch("S", "D")[0].reply), time.monotonic() - start > 0.29))
 
 
 @scenario()
+@timing.timed
+def backoff_in_time(js, rec):
+    times = delivery_times(js, [S, 3 * S])
+    rec("within 1.5 s of 1, 4, 7 s", [due - 0.01 < at < due + 1.5 for at, due in zip(times[1:], (1, 4, 7))])
+
+
+@scenario()
+@timing.timed
 def working(js, rec):
     """+WPI keeps it; a NAK with delay comes when it is due."""
     filled(js, 2, subjects=1)
-    js.consumer("S", "C", ack_wait=500 * MS)
+    js.consumer("S", "C", ack_wait=2500 * MS)
     one = js.fetch("S", "C")[0]
     for _ in range(5):
-        time.sleep(0.2)
+        timing.pause(0.7)
         js.request(one.reply, "+WPI")
-    rec("not redelivered", [masked(two.reply) or two.status for two in js.fetch("S", "C", {"batch": 2, "expires": 200 * MS}, 2, 1)])
+    rec("not redelivered", [masked(two.reply) or two.status for two in js.fetch("S", "C", {"batch": 2, "expires": 1000 * MS}, 2)])
     js.request(one.reply, "+ACK")
-    start = time.monotonic()
-    js.request(js.fetch("S", "C", {"batch": 1, "expires": 2 * S})[0].reply, '-NAK {"delay": 900000000}')
-    got = js.fetch("S", "C", {"batch": 1, "expires": 4 * S})
-    rec("delayed", (masked(got[0].reply), 0.5 < time.monotonic() - start < 2.5))
+    reply, start = js.fetch("S", "C", {"batch": 1, "expires": LONG})[0].reply, time.monotonic()
+    js.request(reply, '-NAK {"delay": 3500000000}')
+    got = js.fetch("S", "C", {"batch": 1, "expires": LONG})
+    rec("delayed", (masked(got[0].reply), 3.4 < time.monotonic() - start < 5.5))
 
 
 @scenario()
 def max_ack_pending(js, rec):
     filled(js, 10, subjects=1)
     js.consumer("S", "C", max_ack_pending=3)
-    sid = js.begin("S", "C", {"batch": 10, "expires": 10 * S})
-    first = js.collect(sid, 3, rest=0.3)
+    sid = js.begin("S", "C", {"batch": 10, "expires": LONG})
+    first = js.collect(sid, 3, rest=True)
     rec("three", [one.body.decode() for one in first])
     rec("info", js.about("S", "C"))
     js.request(first[1].reply, "+ACK")
-    rec("one more", [one.body.decode() for one in js.collect(sid, 1, rest=0.3)])
+    rec("one more", [one.body.decode() for one in js.collect(sid, 1, rest=True)])
     js.request(first[0].reply, "-NAK")
-    rec("redelivery is not held", [one.body.decode() for one in js.collect(sid, 1, rest=0.3)])
-    js.raw("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit", "max_ack_pending": 5}})
-    rec("raised", [one.body.decode() for one in js.collect(sid, 2, rest=0.3)])
+    rec("redelivery is not held", [one.body.decode() for one in js.collect(sid, 1, rest=True)])
+    js.consumer("S", "C", max_ack_pending=5)
+    rec("raised", [one.body.decode() for one in js.collect(sid, 2, rest=True)])
 
 
 POLICIES = ("none", "all", "explicit", "flow_control")
@@ -198,21 +217,23 @@ def acks_within_the_server(js, rec):
 
 
 @scenario()
+@timing.timed
 def acks_in_force(js, rec):
     """What of it counts for messages."""
     filled(js, 5, subjects=1)
-    sids = []
+    names = []
     for policy in POLICIES[:3]:
-        for label, fields in (("plain", {"ack_wait": 700 * MS}), ("full", {"ack_wait": 700 * MS, "max_ack_pending": 2}),
-                              ("often", {"ack_wait": 700 * MS, "max_deliver": 2}), ("steps", {"backoff": [300 * MS, 5 * S]}),
-                              ("full and steps", {"backoff": [300 * MS, 5 * S], "max_ack_pending": 2, "max_deliver": 2})):
+        for label, fields in (("plain", {"ack_wait": 3 * S}), ("full", {"ack_wait": 3 * S, "max_ack_pending": 2}),
+                              ("often", {"ack_wait": 3 * S, "max_deliver": 2}), ("steps", {"backoff": [S, LONG]}),
+                              ("full and steps", {"backoff": [S, LONG], "max_ack_pending": 2, "max_deliver": 2})):
             name = "%s-%s" % (policy, label.replace(" ", "-"))
             js.consumer("S", name, ack_policy=policy, **fields)
-            sids.append((name, js.begin("S", name, {"batch": 12, "expires": 5 * S})))
-    time.sleep(1)
+            names.append(name)
+    sids = [(name, js.begin("S", name, {"batch": 12, "expires": LONG})) for name in names]
+    timing.pause(4.3)
     js.flush()
     for name, sid in sids:
-        rec(name, [one.status or "%s %s" % (one.body.decode(), one.reply.split(".")[4]) for one in js.collect(sid, 99, 0.01)])
+        rec(name, [one.status or "%s %s" % (one.body.decode(), one.reply.split(".")[4]) for one in js.came(sid)])
 
 
 if __name__ == "__main__":

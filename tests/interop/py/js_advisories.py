@@ -6,22 +6,15 @@
 
 import json
 import sys
-import time
 
 import jetstream
-from jetstream import Js, masked, scenario, wait_for
-
-# Records that ringbus refuses on purpose so far.
-REFUSED = ()
-
-S = 1_000_000_000
-MS = 1_000_000
+from jetstream import LONG, MS, Js, masked, scenario, wait_for
 
 
-def heard(js, sid, count, rest=0.3):
+def heard(js, sid, count):
     """[subject, document] of what came; documents inside of documents are read as well."""
     found = []
-    for one in js.collect(sid, count, 4, rest):
+    for one in js.collect(sid, count, rest=True):
         document = json.loads(one.body)
         for member in ("request", "response"):
             if document.get(member, "").startswith("{"):
@@ -41,13 +34,13 @@ def life(js, rec):
     js.raw("STREAM.UPDATE.S", {"name": "S", "subjects": ["s.>"], "max_msgs": 9})
     rec("updated", heard(js, sid, 1))
     js.raw("STREAM.UPDATE.S", {"name": "S", "subjects": ["s.>"], "max_msgs": 9})
-    rec("updated to the same", heard(js, sid, 0, 0.5))
+    rec("updated to the same", heard(js, sid, 1))
     js.raw("STREAM.CREATE.S", {"name": "S", "subjects": ["t.>"]})
     rec("refused", heard(js, sid, 0))
     js.consumer("S", "C")
     rec("consumer created", heard(js, consumers, 1))
     js.consumer("S", "C", max_deliver=7)
-    rec("consumer updated", heard(js, consumers, 0, 0.5))
+    rec("consumer updated", heard(js, consumers, 0))
     js.raw("CONSUMER.PAUSE.S.C", {"pause_until": "2060-01-01T00:00:00Z"})
     rec("paused", heard(js, consumers, 1))
     js.raw("CONSUMER.PAUSE.S.C", {})
@@ -60,7 +53,7 @@ def life(js, rec):
     rec("purged", heard(js, sid, 0))
     js.raw("STREAM.DELETE.S")
     rec("deleted", heard(js, sid, 1))
-    rec("consumers of a deleted stream", heard(js, consumers, 1, 0.5))
+    rec("consumers of a deleted stream", heard(js, consumers, 1))
 
 
 @scenario()
@@ -76,7 +69,7 @@ def audit(js, rec):
                                  ("pause", "CONSUMER.PAUSE.S.C", {}), ("consumer delete", "CONSUMER.DELETE.S.C", ""),
                                  ("purge", "STREAM.PURGE.S", ""), ("delete", "STREAM.DELETE.S", "")):
         js.raw(subject, body)
-        rec(label, heard(js, sid, 1, 0.15))
+        rec(label, heard(js, sid, 1))
 
 
 @scenario()
@@ -88,14 +81,14 @@ def samples(js, rec):
     js.consumer("S", "N", sample_freq="0")
     js.consumer("S", "A", sample_freq="100", ack_policy="all")
     sid = js.subscribe("$JS.EVENT.METRIC.>")
-    got = js.fetch("S", "C", {"batch": 5, "expires": S}, 5)
+    got = js.fetch("S", "C", {"batch": 5, "expires": LONG}, 5)
     js.request(got[0].reply, "+ACK")
     rec("ack", heard(js, sid, 1))
     js.request(got[1].reply, "+TERM")
     rec("term", heard(js, sid, 0))
     js.request(got[2].reply, "-NAK")
     rec("nak", heard(js, sid, 0))
-    again = js.fetch("S", "C", {"batch": 1, "expires": S})
+    again = js.fetch("S", "C", {"batch": 1, "expires": LONG})
     js.request(again[0].reply, "+ACK")
     rec("second delivery", heard(js, sid, 1))
     js.publish(got[3].reply, "+NXT", None, js.inbox())
@@ -104,7 +97,7 @@ def samples(js, rec):
     rec("acked again", heard(js, sid, 0))
     js.request(js.fetch("S", "N")[0].reply, "+ACK")
     rec("not sampled", heard(js, sid, 0))
-    js.request(js.fetch("S", "A", {"batch": 3, "expires": S}, 3)[2].reply, "+ACK")
+    js.request(js.fetch("S", "A", {"batch": 3, "expires": LONG}, 3)[2].reply, "+ACK")
     rec("ack all", heard(js, sid, 0))
 
 
@@ -116,9 +109,9 @@ def deliveries(js, rec):
     js.consumer("S", "C", max_deliver=1, ack_wait=300 * MS)
     js.consumer("S", "D")
     sid = js.subscribe("$JS.EVENT.ADVISORY.CONSUMER.>")
-    js.fetch("S", "C", {"batch": 2, "expires": S}, 2)
+    js.fetch("S", "C", {"batch": 2, "expires": LONG}, 2)
     rec("max deliver", sorted(heard(js, sid, 2), key=json.dumps))
-    got = js.fetch("S", "D", {"batch": 4, "expires": S}, 4)
+    got = js.fetch("S", "D", {"batch": 4, "expires": LONG}, 4)
     js.request(got[0].reply, "-NAK")
     rec("nak", heard(js, sid, 1))
     js.request(got[1].reply, '-NAK {"delay": 1000000000}')
@@ -134,7 +127,6 @@ def with_domain(js, rec):
     sid = js.subscribe("$JS.EVENT.>")
     js.stream("S")
     rec("create", sorted(heard(js, sid, 2), key=json.dumps))
-
 
 @scenario("", """accounts { A { jetstream: enabled, users: [{ user: a, password: a }] }, B { jetstream: enabled, users: [{ user: b, password: b }] }
     $SYS { users: [{ user: sys, password: sys }] } }
@@ -153,7 +145,7 @@ def across_accounts(js, rec, running):
 def audit_without_listener(js, rec):
     js.stream("S")
     js.raw("STREAM.INFO.S")
-    time.sleep(0.1)
+    js.linger(0.1)
     sid = js.subscribe("$JS.EVENT.>")
     rec("nothing from before", heard(js, sid, 0))
     js.stream("KEEP", subjects=["$JS.EVENT.ADVISORY.>"])
@@ -162,4 +154,4 @@ def audit_without_listener(js, rec):
 
 
 if __name__ == "__main__":
-    sys.exit(jetstream.main("js_advisories", __doc__, REFUSED))
+    sys.exit(jetstream.main("js_advisories", __doc__))

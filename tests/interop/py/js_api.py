@@ -6,13 +6,9 @@
 
 import json
 import sys
-import time
 
 import jetstream
-from jetstream import S, consumer_config, scenario
-
-# Records that ringbus refuses on purpose so far.
-REFUSED = ()
+from jetstream import LONG, S, consumer_config, scenario
 
 # Records in which ringbus is another on purpose.
 DIFFERS = {
@@ -70,14 +66,14 @@ def plumbing(js, rec):
     rec("info, no body", js.api("INFO"))
     rec("info, body", js.api("INFO", "{}"))
     rec("info, text", js.api("INFO", "what?"))
-    rec("unknown subject", js.silent("NOPE"))
-    rec("unknown stream verb", js.silent("STREAM.NOPE.S"))
-    rec("create without name token", js.silent("STREAM.CREATE"))
-    rec("create with two tokens", js.silent("STREAM.CREATE.A.B", {"name": "A"}))
     rec("level too high", js.api("INFO", headers={"Nats-Required-Api-Level": "99"}))
     rec("level as text", js.api("INFO", headers={"Nats-Required-Api-Level": "x"}))
     rec("level 0", js.api("INFO", headers={"Nats-Required-Api-Level": "0"}))
     rec("level at create", js.api("STREAM.CREATE.S", {"name": "S"}, headers={"Nats-Required-Api-Level": "100"}))
+    rec("unknown subject", js.silent("NOPE"))
+    rec("unknown stream verb", js.silent("STREAM.NOPE.S"))
+    rec("create without name token", js.silent("STREAM.CREATE"))
+    rec("create with two tokens", js.silent("STREAM.CREATE.A.B", {"name": "A"}))
     rec("direct get of no stream", js.api("DIRECT.GET.S", {"seq": 1}))
     rec("next of no stream", js.api("CONSUMER.MSG.NEXT.S.C"))
     rec("reset of no stream", js.silent("CONSUMER.RESET.S.C"))
@@ -121,14 +117,14 @@ def unknown_things(js, rec):
                 "CONSUMER.CREATE.X.C": {"stream_name": "X", "config": {"name": "C"}},
                 "CONSUMER.DURABLE.CREATE.X.C": {"stream_name": "X", "config": {"durable_name": "C"}},
                 "CONSUMER.CREATE.X": {"stream_name": "X", "config": {}}, "CONSUMER.UNPIN.X.C": {"group": "A"}}.get(subject, b"")
-        rec(subject, js.api(subject, body, seconds=2))
+        rec(subject, js.api(subject, body))
     js.stream("S")
     for subject in ("CONSUMER.INFO.S.C", "CONSUMER.DELETE.S.C", "CONSUMER.PAUSE.S.C", "CONSUMER.MSG.NEXT.S.C",
                     "STREAM.LEADER.STEPDOWN.S", "CONSUMER.LEADER.STEPDOWN.S.C"):
-        rec("S: " + subject, js.api(subject, seconds=2))
+        rec("S: " + subject, js.api(subject))
     rec("S: unpin", js.api("CONSUMER.UNPIN.S.C", {"group": "A"}))
     rec("S: peer remove", js.api("STREAM.PEER.REMOVE.S", {"peer": "p"}))
-    rec("S: cancel move", js.api("STREAM.CANCEL_MOVE.S", seconds=1))
+    rec("S: cancel move", js.api("STREAM.CANCEL_MOVE.S"))
     rec("S: reset", js.silent("CONSUMER.RESET.S.C"))
     for subject in ("STREAM.DELETE.S", "CONSUMER.INFO.S.C", "CONSUMER.DELETE.S.C"):
         for label, body in (("text", "x"), ("object with member", '{"a":1}'), ("array", "[1]"), ("blank", " ")):
@@ -228,17 +224,17 @@ def accounts(js, rec, running):
         rec("B: enough", b.api("STREAM.CREATE.S", {"name": "S", "max_bytes": 1000, "storage": "memory"}))
         rec("B: update without", b.api("STREAM.UPDATE.S", {"name": "S", "storage": "memory"}))
     with jetstream.Js(running, user="n", **{"pass": "n"}) as n:
-        rec("N: info", n.api("INFO", seconds=2))
-        rec("N: create", n.api("STREAM.CREATE.S", {"name": "S"}, seconds=2))
-        rec("N: names", n.api("STREAM.NAMES", seconds=2))
-        rec("N: direct", n.api("DIRECT.GET.S", {"seq": 1}, seconds=2))
+        rec("N: info", n.api("INFO"))
+        rec("N: create", n.api("STREAM.CREATE.S", {"name": "S"}))
+        rec("N: names", n.api("STREAM.NAMES"))
+        rec("N: direct", n.api("DIRECT.GET.S", {"seq": 1}))
     with jetstream.Js(running, user="sys", **{"pass": "sys"}) as admin:
-        rec("SYS: info", admin.api("INFO", seconds=2))
-        rec("SYS: names", admin.api("STREAM.NAMES", seconds=2))
-        rec("SYS: step down", admin.api("META.LEADER.STEPDOWN", seconds=2))
-        rec("SYS: remove", admin.api("SERVER.REMOVE", {"peer": "x"}, seconds=2))
-        rec("SYS: purge of none", admin.api("ACCOUNT.PURGE.NOPE", seconds=2))
-        rec("SYS: purge", admin.api("ACCOUNT.PURGE.A", seconds=2))
+        rec("SYS: info", admin.api("INFO"))
+        rec("SYS: names", admin.api("STREAM.NAMES"))
+        rec("SYS: step down", admin.silent("META.LEADER.STEPDOWN"))
+        rec("SYS: remove", admin.silent("SERVER.REMOVE", {"peer": "x"}))
+        rec("SYS: purge of none", admin.api("ACCOUNT.PURGE.NOPE"))
+        rec("SYS: purge", admin.api("ACCOUNT.PURGE.A"))
         jetstream.wait_for(lambda: js.raw("STREAM.NAMES")["total"] == 0)
         rec("A: names after the purge", js.api("STREAM.NAMES"))
 
@@ -256,14 +252,14 @@ def after_restart(js, rec, running):
     js.store("m.x", "memory")
     js.raw("STREAM.DELETE.GONE")
     js.raw("STREAM.MSG.DELETE.S", {"seq": 8})
-    js.consumer("S", "C", filter_subject="s.1", max_deliver=5)
+    js.consumer("S", "C", filter_subject="s.1", max_deliver=5, ack_wait=None)
     js.consumer("W", "Q")
-    js.consumer("S", "P", pause_until="2060-01-01T00:00:00Z")
-    for one in js.fetch("W", "Q", {"batch": 4, "expires": S}, 4):
+    js.consumer("S", "P", pause_until="2060-01-01T00:00:00Z", ack_wait=None)
+    for one in js.fetch("W", "Q", {"batch": 4, "expires": LONG}, 4):
         js.request(one.reply, "+ACK")
-    for one in js.fetch("S", "C", {"batch": 2, "expires": S}, 2)[:1]:
+    for one in js.fetch("S", "C", {"batch": 2, "expires": LONG}, 2)[:1]:
         js.request(one.reply, "+ACK")
-    time.sleep(0.3)
+    js.linger(0.3)
     jetstream.restart(running)
     with jetstream.Js(running) as again:
         rec("names", again.api("STREAM.NAMES"))
@@ -289,7 +285,6 @@ def at_once(js, *requests):
             found = js.collect(inbox, 1)
             codes.append(json.loads(found[0].body).get("error", {}).get("err_code", "ok") if found and found[0].body else "no answer")
     return codes
-
 
 @scenario("", """accounts { A { jetstream { max_file: 1000000, max_streams: 6 }, users: [{ user: a, password: a }] } }
 no_auth_user: a""")
@@ -329,4 +324,4 @@ def requests_at_once(js, rec):
 
 
 if __name__ == "__main__":
-    sys.exit(jetstream.main("js_api", __doc__, REFUSED, DIFFERS))
+    sys.exit(jetstream.main("js_api", __doc__, DIFFERS))

@@ -8,10 +8,8 @@ import json
 import sys
 
 import jetstream
-from jetstream import MS, S, consumer_config, masked, scenario
-
-# Records that ringbus refuses on purpose so far.
-REFUSED = ()
+import timing
+from jetstream import LONG, MS, S, consumer_config, masked, scenario
 
 # Records in which ringbus is another on purpose.
 DIFFERS = {
@@ -213,7 +211,7 @@ def consumer_subjects(js, rec):
             ("action update of none", "CREATE.S.C", {"name": "C"}, {"action": "update"}),
             ("action unknown", "CREATE.S.C", {"name": "C"}, {"action": "remake"}),
             ("action empty", "CREATE.S.C", {"name": "C"}, {"action": ""})):
-        answer = js.raw("CONSUMER." + subject, {"stream_name": "S", "config": config, **more}, seconds=2)
+        answer = js.raw("CONSUMER." + subject, {"stream_name": "S", "config": config, **more}, silent=label == "old durable, no token")
         if isinstance(answer, dict) and "name" in answer:
             js.api("CONSUMER.DELETE.S." + answer["name"])
             if len(answer["name"]) == 8 and answer["name"] not in json.dumps(config):
@@ -235,7 +233,7 @@ CONSUMER_UPDATES = (
     ("replay", {}, {"replay_policy": "original"}), ("max waiting", {}, {"max_waiting": 3}),
     ("max ack pending", {}, {"max_ack_pending": 3}), ("sample", {}, {"sample_freq": "10"}),
     ("headers only", {}, {"headers_only": True}), ("max batch", {}, {"max_batch": 3}), ("max bytes", {}, {"max_bytes": 30}),
-    ("max expires", {}, {"max_expires": S}), ("inactive", {}, {"inactive_threshold": 10 * S}), ("memory", {}, {"mem_storage": True}),
+    ("max expires", {}, {"max_expires": S}), ("memory", {}, {"mem_storage": True}),
     ("metadata", {"metadata": {"a": "b"}}, {"metadata": {"c": "d"}}), ("replicas", {}, {"num_replicas": 1}),
     ("pull to push", {}, {"deliver_subject": "d"}), ("push to pull", {"deliver_subject": "d"}, {"deliver_subject": None}),
     ("deliver subject", {"deliver_subject": "d"}, {"deliver_subject": "e"}),
@@ -246,22 +244,31 @@ CONSUMER_UPDATES = (
     ("priority", {}, {"priority_policy": "overflow", "priority_groups": ["A"]}),
     ("priority off", {"priority_policy": "overflow", "priority_groups": ["A"]}, {"priority_policy": None, "priority_groups": None}),
     ("pause in update", {}, {"pause_until": "2060-01-01T00:00:00Z"}),
-    ("durable to name", {}, {"durable_name": None, "name": "C"}),
 )
 
 
-@scenario()
-def consumer_updates(js, rec):
+def updates(js, rec, cases):
     js.stream("S")
     for i in range(6):
         js.store("s.%d" % (i % 3), "message %d" % i)
-    for label, made, changed in CONSUMER_UPDATES:
+    for label, made, changed in cases:
         config = consumer_config(made)
         js.raw("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": config})
         for action in ("update", "create", ""):
             rec("%s, action %r" % (label, action), js.api("CONSUMER.CREATE.S.C", {
                 "stream_name": "S", "config": consumer_config({**made, **changed}), "action": action}))
         js.raw("CONSUMER.DELETE.S.C")
+
+
+@scenario()
+def consumer_updates(js, rec):
+    updates(js, rec, CONSUMER_UPDATES)
+
+
+@scenario()
+@timing.timed
+def updates_before_inactivity(js, rec):
+    updates(js, rec, (("inactive", {}, {"inactive_threshold": 10 * S}), ("durable to name", {}, {"durable_name": None, "name": "C"})))
 
 
 @scenario()
@@ -289,7 +296,7 @@ def consumer_retention(js, rec):
     rec("W2: second with filter", js.api("CONSUMER.CREATE.W2.b", {"stream_name": "W2", "config": {
         "durable_name": "b", "ack_policy": "explicit", "filter_subject": "w2.x"}}))
     js.stream("M", max_consumers=1)
-    js.consumer("M", "a")
+    js.consumer("M", "a", ack_wait=None)
     rec("one too many", js.api("CONSUMER.CREATE.M.b", {"stream_name": "M", "config": {"durable_name": "b"}}))
     rec("the same again", js.api("CONSUMER.CREATE.M.a", {"stream_name": "M", "config": {
         "durable_name": "a", "ack_policy": "explicit"}}))
@@ -325,7 +332,7 @@ def consumer_life(js, rec):
         js.store("s.x", "message %d" % i)
     rec("create", js.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": consumer_config({})}))
     rec("info", js.api("CONSUMER.INFO.S.C"))
-    js.fetch("S", "C", {"batch": 2, "expires": S}, 2)
+    js.fetch("S", "C", {"batch": 2, "expires": LONG}, 2)
     rec("info after two", js.api("CONSUMER.INFO.S.C"))
     rec("pause", js.api("CONSUMER.PAUSE.S.C", {"pause_until": "2060-01-01T00:00:00Z"}))
     rec("info, paused", js.api("CONSUMER.INFO.S.C"))
@@ -338,10 +345,10 @@ def consumer_life(js, rec):
     rec("reset to 3", js.api("CONSUMER.RESET.S.C", {"seq": 3}))
     rec("info after reset", js.api("CONSUMER.INFO.S.C"))
     rec("reset beyond", js.api("CONSUMER.RESET.S.C", {"seq": 300}))
-    js.consumer("S", "N", deliver_policy="new")
+    js.consumer("S", "N", deliver_policy="new", ack_wait=None)
     rec("reset of new", js.api("CONSUMER.RESET.S.N", {"seq": 1}))
     rec("reset of new to its floor", js.api("CONSUMER.RESET.S.N"))
-    js.consumer("S", "F", deliver_policy="by_start_sequence", opt_start_seq=3)
+    js.consumer("S", "F", deliver_policy="by_start_sequence", opt_start_seq=3, ack_wait=None)
     rec("reset below start", js.api("CONSUMER.RESET.S.F", {"seq": 2}))
     rec("reset at start", js.api("CONSUMER.RESET.S.F", {"seq": 3}))
     rec("delete", js.api("CONSUMER.DELETE.S.C"))
@@ -350,4 +357,4 @@ def consumer_life(js, rec):
 
 
 if __name__ == "__main__":
-    sys.exit(jetstream.main("js_api_consumers", __doc__, REFUSED, DIFFERS))
+    sys.exit(jetstream.main("js_api_consumers", __doc__, DIFFERS))

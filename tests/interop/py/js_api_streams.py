@@ -8,10 +8,7 @@ import json
 import sys
 
 import jetstream
-from jetstream import MS, S, scenario
-
-# Records that ringbus refuses on purpose so far.
-REFUSED = ()
+from jetstream import LONG, MS, S, scenario
 
 # Records in which ringbus is another on purpose.
 DIFFERS = {
@@ -178,7 +175,7 @@ def stream_names(js, rec):
                                  ("star", "S", "*"), ("slash in both", "a/b", "a/b"), ("backslash in both", "a\\b", "a\\b"),
                                  ("long", "n" * 256, "n" * 256), ("longest", "n" * 255, "n" * 255), ("star in subject", "*", "*"),
                                  ("more in subject", ">", ">"), ("unicode", "\u00e4\u20ac", "\u00e4\u20ac")):
-        answer = js.api("STREAM.CREATE." + subject, {"name": name, "subjects": ["x"]}, seconds=1)
+        answer = js.api("STREAM.CREATE." + subject, {"name": name, "subjects": ["x"]})
         rec(label, answer)
         if isinstance(answer, dict) and "config" in answer:
             rec(label + ", delete", js.api("STREAM.DELETE." + subject))
@@ -231,8 +228,8 @@ def names_and_lists(js, rec):
     rec("consumer names, none", js.api("CONSUMER.NAMES.A"))
     rec("consumer list, none", js.api("CONSUMER.LIST.A"))
     for name in ("z", "m", "a"):
-        js.consumer("A", name)
-    js.raw("CONSUMER.CREATE.A", {"stream_name": "A", "config": {"name": "eph", "deliver_subject": "d", "inactive_threshold": 60 * S}})
+        js.consumer("A", name, ack_wait=None)
+    js.raw("CONSUMER.CREATE.A", {"stream_name": "A", "config": {"name": "eph", "deliver_subject": "d", "inactive_threshold": LONG}})
     rec("consumer names", js.api("CONSUMER.NAMES.A"))
     rec("consumer list", js.api("CONSUMER.LIST.A"))
     for offset in (1, 4, 40, -1):
@@ -254,7 +251,7 @@ UPDATES = (
     ("storage", {}, {"storage": "memory"}),
     ("limits", {}, {"max_msgs": 3, "max_bytes": 1000, "max_msgs_per_subject": 2, "max_msg_size": 100, "max_consumers": 2}),
     ("limits off", {"max_msgs": 3, "max_bytes": 1000}, {"max_msgs": -1, "max_bytes": -1}),
-    ("max age", {}, {"max_age": 60 * S}),
+    ("max age", {}, {"max_age": LONG}),
     ("max age bad", {}, {"max_age": 1}),
     ("window", {}, {"duplicate_window": 10 * S}),
     ("window above age", {"max_age": 60 * S, "duplicate_window": 10 * S}, {"duplicate_window": 100 * S}),
@@ -270,7 +267,7 @@ UPDATES = (
     ("deny purge off", {"deny_purge": True}, {"deny_purge": False}),
     ("rollup on", {}, {"allow_rollup_hdrs": True}),
     ("rollup off", {"allow_rollup_hdrs": True}, {"allow_rollup_hdrs": False}),
-    ("seal", {"max_age": 60 * S, "allow_rollup_hdrs": True}, {"sealed": True}),
+    ("seal", {"max_age": LONG, "allow_rollup_hdrs": True}, {"sealed": True}),
     ("ttl on", {}, {"allow_msg_ttl": True}),
     ("ttl off", {"allow_msg_ttl": True}, {"allow_msg_ttl": False}),
     ("marker on", {}, {"subject_delete_marker_ttl": 5 * S}),
@@ -316,7 +313,7 @@ def stream_updates(js, rec):
     rec("purge a sealed one", js.api("STREAM.PURGE.SEALED"))
     rec("delete from a sealed one", js.api("STREAM.MSG.DELETE.SEALED", {"seq": 1}))
     rec("delete a sealed one", js.api("STREAM.DELETE.SEALED"))
-    js.consumer("S", "C", max_ack_pending=100, inactive_threshold=100 * S)
+    js.consumer("S", "C", max_ack_pending=100, inactive_threshold=LONG)
     rec("consumer limits below a consumer", js.api("STREAM.UPDATE.S", {
         "name": "S", "subjects": ["s.>"], "consumer_limits": {"max_ack_pending": 10, "inactive_threshold": S}}))
 
@@ -445,4 +442,4 @@ def purge(js, rec):
 
 
 if __name__ == "__main__":
-    sys.exit(jetstream.main("js_api_streams", __doc__, REFUSED, DIFFERS))
+    sys.exit(jetstream.main("js_api_streams", __doc__, DIFFERS))

@@ -10,7 +10,7 @@ import sys
 import jetstream
 from jetstream import masked, scenario, wait_for
 
-S = 1_000_000_000
+PATIENT = "limits { batch { timeout: 1h } }"
 ID, SEQ, COMMIT = "Nats-Batch-Id", "Nats-Batch-Sequence", "Nats-Batch-Commit"
 
 
@@ -18,10 +18,10 @@ def send(js, batch, seq, subject="s.x", body="", commit=None, **more):
     headers = {ID: batch, SEQ: seq, **{name.replace("_", "-"): value for name, value in more.items()}}
     if commit is not None:
         headers[COMMIT] = commit
-    return js.store(subject, body or "message %s" % seq, headers, 2)
+    return js.store(subject, body or "message %s" % seq, headers)
 
 
-@scenario()
+@scenario(PATIENT)
 def commits(js, rec):
     js.stream("S", allow_atomic=True)
     js.store("s.x", "before")
@@ -46,7 +46,7 @@ def commits(js, rec):
     rec("state at the end", js.state("S"))
 
 
-@scenario()
+@scenario(PATIENT)
 def refusals(js, rec):
     js.stream("S", allow_atomic=True)
     js.stream("OFF")
@@ -77,12 +77,12 @@ def refusals(js, rec):
         js.publish("s.x", "m", {ID: "large", SEQ: seq})
     js.flush()
     rec("too large", send(js, "large", 1001, commit="1"))
-    found = [masked(json.loads(one.body)) for one in js.collect(events, 9, 2, 0.3)]
+    found = [masked(json.loads(one.body)) for one in js.collect(events, 6, rest=True)]
     rec("advisories", found)
     rec("state", js.state("S"))
 
 
-@scenario()
+@scenario(PATIENT)
 def checks_at_commit(js, rec):
     js.stream("S", allow_atomic=True, max_msg_size=300, allow_rollup_hdrs=True)
     js.store("s.x", "before", {"Nats-Msg-Id": "known"})
@@ -113,12 +113,16 @@ def checks_at_commit(js, rec):
             headers = {ID: label, SEQ: seq, **fields}
             if seq == len(members):
                 headers[COMMIT] = "1"
-            answers.append(js.store(subject, "m", headers, 1))
+            answers.append(js.store(subject, "m", headers))
         rec(label, answers)
         rec(label + ", last seq", js.state("S")["last_seq"])
 
 
-@scenario("limits { batch { max_inflight_per_stream: 2, max_msgs: 3, timeout: 1s } }")
+def abandoned(js, events, count):
+    return sorted(json.dumps(masked(json.loads(one.body)), sort_keys=True) for one in js.collect(events, count, rest=True))
+
+
+@scenario("limits { batch { max_inflight_per_stream: 2, max_msgs: 3, timeout: 1h } }")
 def configured_limits(js, rec):
     js.stream("S", allow_atomic=True)
     events = js.subscribe("$JS.EVENT.ADVISORY.STREAM.BATCH_ABANDONED.>")
@@ -126,12 +130,23 @@ def configured_limits(js, rec):
     rec("four of three", [send(js, "b", seq, commit="1" if seq == 4 else None) for seq in (1, 2, 3, 4)])
     rec("two open", [send(js, "c", 1), send(js, "d", 1)])
     rec("third", send(js, "e", 1))
-    rec("abandoned", sorted(json.dumps(masked(json.loads(one.body)), sort_keys=True) for one in js.collect(events, 3, 4, 0.3)))
+    rec("abandoned", abandoned(js, events, 1))
+
+
+@scenario("limits { batch { max_inflight_per_stream: 2, timeout: 1s } }")
+def configured_timeout(js, rec):
+    js.stream("S", allow_atomic=True)
+    for _ in range(3):
+        js.store("s.x", "before")
+    events = js.subscribe("$JS.EVENT.ADVISORY.STREAM.BATCH_ABANDONED.>")
+    send(js, "c", 1)
+    send(js, "d", 1)
+    rec("abandoned", abandoned(js, events, 2))
     rec("after the timeout", send(js, "c", 2, commit="1"))
     rec("room again", send(js, "f", 1, commit="1"))
 
 
-@scenario()
+@scenario(PATIENT)
 def delivered(js, rec, running):
     """Consumers hear of it at commit; a restart forgets what was not committed."""
     js.stream("S", allow_atomic=True)
@@ -139,7 +154,7 @@ def delivered(js, rec, running):
     sid = js.subscribe("push")
     send(js, "a", 1)
     send(js, "a", 2)
-    rec("before", len(js.collect(sid, 1, 0.4)))
+    rec("before", len(js.collect(sid, 0, rest=True)))
     send(js, "a", 3, commit="1")
     rec("after", [one.body.decode() for one in js.collect(sid, 3)])
     send(js, "b", 1)
@@ -148,16 +163,16 @@ def delivered(js, rec, running):
     rec("last", wait_for(lambda: js.state("S")["last_seq"]))
 
 
-@scenario()
+@scenario(PATIENT)
 def fast(js, rec):
     js.stream("S", allow_batched=True)
     sid = js.subscribe("_INBOX.fast.>")
     for seq in (1, 2):
         js.publish("s.x", "m%d" % seq, None, "_INBOX.fast.id.10.fail.%d.%d.$FI" % (seq, 0 if seq == 1 else 1))
     js.publish("s.x", "m3", None, "_INBOX.fast.id.10.fail.3.2.$FI")
-    rec("answers", [masked(one.body.decode()) for one in js.collect(sid, 2, 2, 0.3)])
+    rec("answers", [masked(one.body.decode()) for one in js.collect(sid, 2, rest=True)])
     rec("last", js.state("S")["last_seq"])
 
 
 if __name__ == "__main__":
-    sys.exit(jetstream.main("js_batch", __doc__, ()))
+    sys.exit(jetstream.main("js_batch", __doc__))

@@ -10,9 +10,6 @@ import sys
 import jetstream
 from jetstream import scenario, wait_for
 
-# Records that ringbus refuses on purpose so far.
-REFUSED = ()
-
 OLD, FUTURE = "2001-01-01T00:00:00Z", "2060-01-01T00:00:00Z"
 
 
@@ -24,7 +21,7 @@ def get(js, stream, body=b"", subject=""):
     many = isinstance(body, dict) and ("batch" in body or "multi_last" in body)
     found = []
     while True:
-        one = js.take(lambda one: isinstance(one, jetstream.Message) and one.subject == inbox, 3)
+        one = js.answer(inbox, silent=bool(found) and body.get("batch") == 0) # that is no batch, and has no end
         if one is None:
             return found + ["nothing came"]
         found.append(one.record())
@@ -130,7 +127,6 @@ def multi(js, rec):
     page = get(js, "MANY", {"multi_last": ["many.>"], "batch": 100})
     rec("too many, by pages", (len(page), page[0], page[-1]))
 
-
 @scenario("", """accounts { A { jetstream: enabled, users: [{ user: a, password: a }, { user: r, password: r, permissions: {
     publish: ["$JS.API.DIRECT.GET.S.s.1", "$JS.API.DIRECT.GET.OTHER"] } }] } }
 no_auth_user: a
@@ -142,9 +138,9 @@ def permissions(js, rec, running):
         rec("allowed", get(reader, "S", b"", ".s.1"))
         inbox = reader.inbox()
         reader.publish("$JS.API.DIRECT.GET.S.s.2", "", None, inbox)
-        error = reader.take(lambda one: isinstance(one, bytes) and one.startswith(b"-ERR"), 3)
+        error = reader.take(lambda one: isinstance(one, bytes) and one.startswith(b"-ERR"))
         rec("not allowed", error and error.decode())
 
 
 if __name__ == "__main__":
-    sys.exit(jetstream.main("js_direct", __doc__, REFUSED))
+    sys.exit(jetstream.main("js_direct", __doc__))

@@ -5,12 +5,23 @@
 """
 
 import sys
-import time
 
 import jetstream
+import timing
 from jetstream import masked, scenario
 
 FIRST, NEXT, LAST, END, PING = range(5)
+PATIENT = "limits { batch { timeout: 1h } }"
+
+
+def told(js, sid):
+    """Everything that was told so far: a message of another publisher is stored behind what was sent."""
+    if '"error"' in js.store("s.sync", "behind"): # a refusal does not wait for the disk: another stream of the same log does
+        js.stream("MARK")
+        js.store("mark.x")
+        js.sync()
+    js.linger(0.02)
+    return js.came(sid)
 
 
 class Fast:
@@ -30,16 +41,14 @@ class Fast:
         self.js.publish(subject, "message %s" % seq if body is None else body, headers, self.reply(seq, operation))
 
     def said(self):
-        """Everything that was told so far: a message of another publisher is stored behind what was sent."""
-        self.js.store("s.sync", "behind")
-        return [masked([one.subject[len(self.prefix) + 1:], one.body.decode()]) for one in self.js.collect(self.sid, 5000, 0.02)]
+        return [masked([one.subject[len(self.prefix) + 1:], one.body.decode()]) for one in told(self.js, self.sid)]
 
     def ask(self, *arguments, **more):
         self.send(*arguments, **more)
         return self.said()
 
 
-@scenario()
+@scenario(PATIENT)
 def ends(js, rec):
     js.stream("S", allow_batched=True)
     a = Fast(js, "a")
@@ -67,7 +76,7 @@ def ends(js, rec):
     rec("state", js.state("S"))
 
 
-@scenario()
+@scenario(PATIENT)
 def flow(js, rec):
     js.stream("S", allow_batched=True)
     for size in ("1", "3", "10", "0", "-1", "x", "70000"):
@@ -83,7 +92,7 @@ def flow(js, rec):
     rec("ends", [one.ask(99, END) for one in (slow, other, third)])
 
 
-@scenario()
+@scenario(PATIENT)
 def pings(js, rec):
     js.stream("S", allow_batched=True)
     rec("unknown", Fast(js, "u").ask(1, PING))
@@ -103,7 +112,7 @@ def pings(js, rec):
     rec("end", b.ask(9, END))
 
 
-@scenario()
+@scenario(PATIENT)
 def gaps(js, rec):
     js.stream("S", allow_batched=True)
     for mode in ("fail", "ok"):
@@ -137,7 +146,7 @@ def gaps(js, rec):
     rec("state", js.state("S"))
 
 
-@scenario()
+@scenario(PATIENT)
 def refused(js, rec):
     js.stream("S", allow_batched=True, max_msg_size=300, allow_rollup_hdrs=False)
     for mode in ("fail", "ok"):
@@ -173,7 +182,7 @@ def refused(js, rec):
     rec("level is not kept", js.api("STREAM.MSG.GET.S", {"last_by_subj": "s.x"}))
 
 
-@scenario()
+@scenario(PATIENT)
 def duplicates(js, rec):
     js.stream("S", allow_batched=True)
     js.store("s.x", "before", {"Nats-Msg-Id": "known"})
@@ -197,7 +206,7 @@ def duplicates(js, rec):
     rec("state", js.state("S"))
 
 
-@scenario()
+@scenario(PATIENT)
 def subjects(js, rec):
     js.stream("S", allow_batched=True)
     js.stream("OFF")
@@ -208,15 +217,14 @@ def subjects(js, rec):
                   "_INBOX.p.10.fail.1.0.$FI", "_INBOX.p.fail.1.0.$FI", "_INBOX.p.1.0.$FI", "_INBOX.p.$FI", "_INBOX.p.a.10.fail.1.0.FI",
                   "_INBOX.p." + "i" * 64 + ".10.fail.1.2.$FI", "_INBOX.p." + "i" * 65 + ".10.fail.1.2.$FI"):
         js.publish("s.x", "m", None, reply)
-        js.store("s.sync", "behind")
-        rec(reply, [[one.subject, one.body.decode()] for one in js.collect(sid, 10, 0.02)])
+        rec(reply, [[one.subject, one.body.decode()] for one in told(js, sid)])
     js.publish("off.x", "m", None, "_INBOX.p.a.10.fail.1.0.$FI")
     js.publish("off.x", "m", None, "_INBOX.p.a.$FI")
     rec("off", [one.body.decode() for one in js.collect(sid, 2)])
     rec("off, last seq", js.state("OFF")["last_seq"])
 
 
-@scenario()
+@scenario(PATIENT)
 def streams(js, rec):
     rec("config", js.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"], "allow_batched": True}))
     rec("mirror", js.api("STREAM.CREATE.M", {"name": "M", "mirror": {"name": "S"}, "allow_batched": True}))
@@ -234,7 +242,7 @@ def streams(js, rec):
     rec("into a sealed one", b.ask(2))
 
 
-@scenario()
+@scenario(PATIENT)
 def kinds(js, rec):
     """Memory, counters, interest, transforms, limits that refuse, no_ack."""
     js.raw("STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"], "allow_batched": True, "storage": "memory", "discard": "new", "max_msgs": 5})
@@ -257,15 +265,15 @@ def kinds(js, rec):
     js.raw("STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"], "allow_batched": True, "no_ack": True})
     sid = js.subscribe("_INBOX.n.>")
     answers = []
-    for seq, operation in ((1, 0), (2, 1), (7, 4), (1, 4)):
+    for seq, operation, count in ((1, 0, 1), (2, 1, 1), (7, 4, 2), (1, 4, 1)):
         js.publish("s.x", "m", None, "_INBOX.n.e.1.ok.%d.%d.$FI" % (seq, operation))
-        answers.append([one.body.decode() for one in js.collect(sid, 4, 0.5)])
+        answers.append([one.body.decode() for one in js.collect(sid, count, rest=True)])
     js.publish("s.x", "m", None, "_INBOX.n.e.1.ok.8.3.$FI")
     answers.append([one.body.decode() for one in js.collect(sid, 1)])
     rec("no acks", answers)
 
 
-@scenario("limits { batch { max_inflight_per_stream: 2, timeout: 1s } }")
+@scenario("limits { batch { max_inflight_per_stream: 2, timeout: 1h } }")
 def configured_limits(js, rec):
     js.stream("S", allow_batched=True)
     a, b, c = Fast(js, "a"), Fast(js, "b"), Fast(js, "c")
@@ -273,14 +281,23 @@ def configured_limits(js, rec):
     rec("third", c.ask(1))
     rec("one ends", a.ask(2, END))
     rec("room again", c.ask(1))
-    time.sleep(0.7)
+
+
+@scenario("limits { batch { timeout: 3s } }")
+@timing.timed
+def configured_timeout(js, rec):
+    js.stream("S", allow_batched=True)
+    b, c = Fast(js, "b"), Fast(js, "c")
+    b.ask(1)
+    c.ask(1)
+    timing.pause(2)
     c.send(2)
-    time.sleep(0.7)
+    timing.pause(2)
     rec("silent too long", b.ask(2))
     rec("not silent", c.ask(3, LAST))
 
 
-@scenario("limits { batch { max_inflight_total: 1 } }")
+@scenario("limits { batch { max_inflight_total: 1, timeout: 1h } }")
 def configured_total(js, rec):
     js.stream("S", allow_batched=True)
     js.stream("T", allow_batched=True)
@@ -292,4 +309,4 @@ def configured_total(js, rec):
 
 
 if __name__ == "__main__":
-    sys.exit(jetstream.main("js_fast_batch", __doc__, ()))
+    sys.exit(jetstream.main("js_fast_batch", __doc__))

@@ -12,7 +12,7 @@ import urllib.request
 
 import compare
 import jetstream
-from jetstream import S, Js, masked, scenario, wait_for
+from jetstream import LONG, S, Js, masked, scenario, wait_for
 
 CONFIG = """http: "127.0.0.1:-1"
 accounts {
@@ -45,7 +45,7 @@ def normal(value, key=""):
 def page(running, path):
     """[status, document or text]"""
     try:
-        with urllib.request.urlopen("http://127.0.0.1:%d%s" % (running.monitor_port, path), timeout=5) as reply:
+        with urllib.request.urlopen("http://127.0.0.1:%d%s" % (running.monitor_port, path), timeout=jetstream.ANSWER) as reply:
             status, body = reply.status, reply.read()
     except urllib.error.HTTPError as error:
         status, body = error.code, error.read()
@@ -63,10 +63,10 @@ def fill(js, running):
     for i in range(5):
         js.store("s.%d" % i, "x")
         js.store("t.%d" % i, "x")
-    js.consumer("S", "C")
-    js.consumer("S", "P", deliver_subject="p", idle_heartbeat=S)
+    js.consumer("S", "C", ack_wait=None)
+    js.consumer("S", "P", deliver_subject="p", idle_heartbeat=S, ack_wait=None)
     js.consumer("T", "D", ack_policy="none")
-    js.fetch("S", "C", {"batch": 2, "expires": S}, 2)
+    js.fetch("S", "C", {"batch": 2, "expires": LONG}, 2)
     with Js(running, user="b", **{"pass": "b"}) as other:
         other.stream("BS")
         other.store("bs.x", "1")

@@ -2,7 +2,8 @@
 """What Telegraf 1.39, Bento 1.20 (Benthos) and Vector 0.58 ask of a server when they are configured with their defaults.
 
 The requests are those that their client libraries, nats.go and async-nats, make for the calls in their sources; the programs do not
-run. Their key-value and object stores are those of nats.go, which ../go tries. See jetstream.py for the options.
+run. Their key-value and object stores are those of nats.go, which ../go tries. Ack waits and the expiry of pull requests
+are longer than theirs. See jetstream.py for the options.
 """
 
 import json
@@ -10,7 +11,7 @@ import sys
 import urllib.request
 
 import jetstream
-from jetstream import S
+from jetstream import LONG
 
 # Telegraf's input "nats" takes these from /varz, and the uptime from "now" and "start".
 VARZ_COUNTED = "in_msgs out_msgs in_bytes out_bytes connections total_connections routes remotes slow_consumers".split()
@@ -35,7 +36,7 @@ def telegraf_monitor(js, rec, running):
     js.publish("telegraf", "cpu usage=1")
     rec("queue group", jetstream.records(js.collect("telegraf", 1)))
     js.flush()
-    with urllib.request.urlopen("http://127.0.0.1:%d/varz" % running.monitor_port, timeout=10) as answer:
+    with urllib.request.urlopen("http://127.0.0.1:%d/varz" % running.monitor_port, timeout=jetstream.ANSWER) as answer:
         varz = json.load(answer)
     rec("counted", {key: varz[key] for key in VARZ_COUNTED})
     rec("measured", {key: isinstance(varz[key], int) and varz[key] > 0 for key in VARZ_MEASURED})
@@ -54,7 +55,7 @@ def telegraf_streams(js, rec):
     rec("input: stream", js.api("STREAM.NAMES", {"subject": "telegraf"}))
     rec("input: no consumer", js.api("CONSUMER.INFO.telegraf.telegraf_consumers"))
     sid = js.subscribe("_INBOX.pushed", "telegraf_consumers")
-    consumer = pushed("telegraf", durable_name="telegraf_consumers", deliver_group="telegraf_consumers")
+    consumer = pushed("telegraf", durable_name="telegraf_consumers", deliver_group="telegraf_consumers", ack_wait=LONG)
     created = js.api("CONSUMER.CREATE.telegraf.telegraf_consumers.telegraf", {"stream_name": "telegraf", "config": consumer})
     rec("input: consumer", created["config"])
     messages = js.collect(sid, 2)
@@ -73,7 +74,7 @@ def benthos(js, rec):
     rec("output", js.store("s.a", "one", {"Content-Type": "text/plain"}))
     rec("push: stream", js.api("STREAM.NAMES", {"subject": "s.*"}))
     sid = js.subscribe("_INBOX.pushed")
-    consumer = pushed("s.*", ack_wait=30 * S, max_ack_pending=1024)
+    consumer = pushed("s.*", ack_wait=LONG, max_ack_pending=1024)
     rec("push: consumer", js.api("CONSUMER.CREATE.S.E.s.*", {"stream_name": "S", "config": consumer})["config"])
     for verdict in ("-NAK", "+ACK"):
         messages = js.collect(sid, 1)
@@ -82,7 +83,7 @@ def benthos(js, rec):
     rec("push: settled", settled(js, "S", "E"))
     js.consumer("S", "P")
     rec("pull: bind", js.api("CONSUMER.INFO.S.P"))
-    rec("pull: message", jetstream.records(js.fetch("S", "P", {"expires": 4499976313, "batch": 1})))
+    rec("pull: message", jetstream.records(js.fetch("S", "P", {"expires": LONG - 23687, "batch": 1})))
 
 
 @jetstream.scenario()
@@ -93,7 +94,7 @@ def vector(js, rec):
     rec("sink", [js.store("s.a", "event " + name, {"Nats-Msg-Id": name}) for name in "aba"])
     rec("source: stream", js.api("STREAM.INFO.S", "null"))
     rec("source: consumer", js.api("CONSUMER.INFO.S.C", "{}"))
-    pull = {"batch": 200, "expires": 30 * S, "max_bytes": 0, "min_pending": None, "min_ack_pending": None, "group": None, "priority": None}
+    pull = {"batch": 200, "expires": LONG, "max_bytes": 0, "min_pending": None, "min_ack_pending": None, "group": None, "priority": None}
     sid = js.begin("S", "C", pull)
     messages = js.collect(sid, 2)
     js.store("s.a", "later")

@@ -6,13 +6,10 @@
 
 import json
 import sys
-import time
 
 import jetstream
-from jetstream import scenario, wait_for
-
-# Records that ringbus refuses on purpose so far.
-REFUSED = ()
+import timing
+from jetstream import LONG, MS, S, scenario, wait_for
 
 # Records in which ringbus is another on purpose.
 DIFFERS = {
@@ -26,9 +23,6 @@ DIFFERS = {
                   'TTL"},"stream":"S","seq":0}'}],
 }
 
-S = 1_000_000_000
-MS = 1_000_000
-
 
 @scenario()
 def acknowledgements(js, rec):
@@ -40,8 +34,9 @@ def acknowledgements(js, rec):
     rec("headers", js.store("s.x", "m", {"A": "b"}))
     rec("no colon in headers", js.store("s.x", "m", b"NATS/1.0\r\nnonsense\r\n\r\n"))
     rec("memory", js.store("m.x", "m"))
-    rec("no ack", js.store("q.x", "m", seconds=jetstream.SILENCE))
-    rec("no ack, error", js.store("q.x", "m", {"Nats-Expected-Stream": "X"}, seconds=jetstream.SILENCE))
+    rec("no ack", js.store("q.x", "m", silent=True))
+    rec("no ack, error", js.store("q.x", "m", {"Nats-Expected-Stream": "X"}, silent=True))
+    wait_for(lambda: js.state("Q")["messages"])
     rec("no ack, stored", js.state("Q"))
     rec("no stream", js.store("t.x", "m"))
     js.publish("s.x", "without reply")
@@ -53,6 +48,7 @@ def acknowledgements(js, rec):
     sid = js.subscribe("m.reply")
     js.publish("s.x", "m", None, "m.reply")
     rec("acknowledged into a stream", [one.record(True) for one in js.collect(sid, 1)])
+    wait_for(lambda: js.state("M")["messages"] == 2)
     rec("acknowledgement is stored", js.message("M", 2))
     watch = js.subscribe("s.>")
     rec("acknowledged with a listener", js.store("s.x", "m"))
@@ -73,7 +69,7 @@ def wildcards_as_text(js, rec):
                  for subject in ("s.*", "s.a", "t.*.b")})
     rec("expected", js.store("s.*", "m", {"Nats-Expected-Last-Subject-Sequence": 8}))
     js.consumer("S", "C", filter_subject="s.*", ack_policy="none")
-    got = js.fetch("S", "C", {"batch": 9, "no_wait": True}, 9, rest=0.2)
+    got = js.fetch("S", "C", {"batch": 9, "no_wait": True}, 9, rest=True)
     rec("filtered", [one.subject for one in got if not one.status])
     rec("limited", js.state("S"))
 
@@ -222,7 +218,7 @@ def discard_new(js, rec):
 
 @scenario()
 def deduplication(js, rec):
-    js.stream("S", duplicate_window=1 * S)
+    js.stream("S", duplicate_window=LONG)
     js.stream("OFF", duplicate_window=0, max_age=0)
     js.stream("I", retention="interest")
     rec("first", js.store("s.x", "m", {"Nats-Msg-Id": "a"}))
@@ -236,8 +232,8 @@ def deduplication(js, rec):
     rec("empty before another", [js.store("s.x", "m", b"NATS/1.0\r\nNats-Msg-Id:\r\nNats-Msg-Id: a\r\n\r\n") for _ in range(2)])
     rec("deleted and again", (js.raw("STREAM.MSG.DELETE.S", {"seq": 1})["success"], js.store("s.x", "m", {"Nats-Msg-Id": "a"})))
     rec("purged and again", (js.raw("STREAM.PURGE.S")["success"], js.store("s.x", "m", {"Nats-Msg-Id": "a"})))
-    time.sleep(1.6)
-    rec("after the window", js.store("s.x", "m", {"Nats-Msg-Id": "a"}))
+    js.raw("STREAM.UPDATE.S", {"name": "S", "subjects": ["s.>"], "duplicate_window": 100 * MS})
+    rec("after the window", jetstream.store_anew(js, "s.x", "m", {"Nats-Msg-Id": "a"}))
     rec("state", js.state("S"))
     rec("without interest", [js.store("i.x", "m", {"Nats-Msg-Id": "z"}) for _ in range(2)])
     rec("rejected is not remembered", [js.store("s.x", "m", {"Nats-Msg-Id": "r", "Nats-Expected-Last-Sequence": "1"}),
@@ -263,19 +259,29 @@ def rollup(js, rec):
     rec("stored", js.message("S", js.raw("STREAM.INFO.S")["state"]["last_seq"]))
 
 
-@scenario()
-def age(js, rec):
-    js.stream("A", max_age=S)
-    js.stream("M", max_age=S, storage="memory")
-    js.stream("K", max_age=S, allow_msg_ttl=True)
+def aging(js, max_age):
+    js.stream("A", max_age=max_age)
+    js.stream("M", max_age=max_age, storage="memory")
+    js.stream("K", max_age=max_age, allow_msg_ttl=True)
     for i in range(3):
         js.store("a.%d" % i, "m")
         js.store("m.%d" % i, "m")
     js.store("k.keep", "m", {"Nats-TTL": "never"})
     js.store("k.go", "m")
+
+
+@scenario()
+@timing.timed
+def before_the_age(js, rec):
+    aging(js, 3 * S)
     rec("before", [js.state(name)["messages"] for name in "AMK"])
+
+
+@scenario()
+def age(js, rec):
+    aging(js, S)
     wait_for(lambda: all(js.raw("STREAM.INFO." + name)["state"]["messages"] == left
-                         for name, left in (("A", 0), ("M", 0), ("K", 1))), 5)
+                         for name, left in (("A", 0), ("M", 0), ("K", 1))))
     for name in "AMK":
         rec("after, " + name, js.state(name))
     rec("next", js.store("a.x", "m"))
@@ -283,24 +289,34 @@ def age(js, rec):
         "config"]["max_age"])
 
 
+TTLS = ("1", "0", "5s", "1500ms", "1h", "never", "NEVER", "-1", "500ms", "soon", "", "1.5", "99999999999", "-5s", " 7 ", "+7")
+
+
+@scenario()
+@timing.timed
+def ttl_as_stored(js, rec):
+    """Each message is read before it expires."""
+    js.stream("S", allow_msg_ttl=True)
+    headers = []
+    for value in TTLS:
+        if '"error"' not in js.store("s.x", "m", {"Nats-TTL": value}):
+            headers.append(js.message("S", len(headers) + 1).get("hdrs"))
+    rec("stored headers", headers[:8])
+
+
 @scenario()
 def ttl(js, rec):
     js.stream("S", allow_msg_ttl=True)
     js.stream("OFF")
-    headers = []
-    for value in ("1", "0", "5s", "1500ms", "1h", "never", "NEVER", "-1", "500ms", "soon", "", "1.5", "99999999999", "-5s", " 7 ", "+7"):
-        answer = js.store("s.x", "m", {"Nats-TTL": value})
-        if '"error"' not in answer: # looked at before it may expire
-            headers.append(js.message("S", len(headers) + 1).get("hdrs"))
-        rec("value %r" % value, answer)
+    for value in TTLS:
+        rec("value %r" % value, js.store("s.x", "m", {"Nats-TTL": value}))
         rec("value %r where it is off" % value, js.store("off.x", "m", {"Nats-TTL": value}))
-    rec("stored headers", headers[:8])
     js.stream("T", allow_msg_ttl=True)
     js.store("t.a", "m", {"Nats-TTL": "1"})
     js.store("t.b", "m", {"Nats-TTL": "1"})
-    js.store("t.c", "m", {"Nats-TTL": "60"})
+    js.store("t.c", "m", {"Nats-TTL": "1h"})
     js.store("t.d", "m")
-    wait_for(lambda: js.raw("STREAM.INFO.T")["state"]["messages"] == 2, 5)
+    wait_for(lambda: js.raw("STREAM.INFO.T")["state"]["messages"] == 2)
     rec("after a second", js.state("T"))
     rec("gone", js.api("STREAM.MSG.GET.T", {"seq": 1}))
 
@@ -309,25 +325,33 @@ def ttl(js, rec):
 def markers(js, rec):
     for storage, name in (("file", "F"), ("memory", "M")):
         subject = name.lower()
-        js.stream(name, storage=storage, subject_delete_marker_ttl=60 * S, max_msgs_per_subject=3)
+        js.stream(name, storage=storage, subject_delete_marker_ttl=LONG, max_msgs_per_subject=3)
         rec("%s: ttl is raised" % storage, js.store(subject + ".raised", "m", {"Nats-TTL": "1"}))
         rec("%s: ttl as stored" % storage, js.message(name, 1))
+    js.stream("AGE", subject_delete_marker_ttl=LONG, max_age=LONG)
+    js.store("age.x", "m")
+    js.store("age.x", "m")
+    js.raw("STREAM.UPDATE.AGE", {"name": "AGE", "subjects": ["age.>"], "subject_delete_marker_ttl": LONG, "max_age": S})
+    wait_for(lambda: js.state("AGE")["first_seq"] >= 3 and js.state("AGE")["last_seq"] >= 3)
+    js.sync()
+    rec("marker by age", js.message("AGE", 3))
+    rec("marker by age, state", js.state("AGE"))
+
+
+@scenario()
+@timing.timed
+def markers_of_ttls(js, rec):
+    """All four are stored before the first expires."""
     js.stream("ONE", subject_delete_marker_ttl=60 * S, max_msgs_per_subject=1)
-    for subject, headers in (("one.a", {"Nats-TTL": "1"}), ("one.b", {"Nats-TTL": "1", "KV-Operation": "PURGE"}),
-                             ("one.c", {"Nats-TTL": "1", "KV-Operation": "DEL"}),
-                             ("one.d", {"Nats-TTL": "1", "Nats-Marker-Reason": "MaxAge"})):
-        rec("publish " + subject, js.store(subject, "m", headers))
-        time.sleep(0.05)
-    js.stream("AGE", subject_delete_marker_ttl=60 * S, max_age=S)
-    js.store("age.x", "m")
-    js.store("age.x", "m")
-    wait_for(lambda: js.raw("STREAM.INFO.ONE")["state"]["last_seq"] >= 6 and js.raw("STREAM.INFO.AGE")["state"]["last_seq"] >= 3, 6)
-    time.sleep(0.5)
+    for subject, headers in (("one.a", {}), ("one.b", {"KV-Operation": "PURGE"}), ("one.c", {"KV-Operation": "DEL"}),
+                             ("one.d", {"Nats-Marker-Reason": "MaxAge"})):
+        rec("publish " + subject, js.store(subject, "m", {"Nats-TTL": "2", **headers}))
+        timing.pause(0.05)
+    wait_for(lambda: js.state("ONE")["first_seq"] >= 5 and js.state("ONE")["last_seq"] >= 6)
+    js.sync()
     rec("state", js.state("ONE"))
     rec("left", sorted(str(js.raw("STREAM.MSG.GET.ONE", {"seq": seq}).get("message", {}).get("subject")) for seq in range(5, 9)))
     rec("marker", js.api("STREAM.MSG.GET.ONE", {"last_by_subj": "one.a"})["message"]["hdrs"])
-    rec("marker by age", js.message("AGE", 3))
-    rec("marker by age, state", js.state("AGE"))
     rec("publish over a marker", js.store("one.a", "m", {"Nats-Expected-Last-Subject-Sequence": "0"}))
 
 
@@ -343,7 +367,7 @@ def retention(js, rec):
     js.consumer("I", "D")
     rec("interest, two", [js.store("i.a", "m"), js.store("i.b", "m")])
     for consumer in "CD":
-        for one in js.fetch("I", consumer, {"batch": 5, "no_wait": True}, 5, 1):
+        for one in js.fetch("I", consumer, {"batch": 5, "no_wait": True}, 5):
             js.request(one.reply, "+ACK") if one.reply else None
         rec("interest, %s acked" % consumer, js.state("I"))
     rec("work, nobody", [js.store("w.x", "m"), js.state("W")])
@@ -362,7 +386,7 @@ def retention(js, rec):
     js.consumer("L", "C")
     for _ in range(4):
         js.store("l.x", "m")
-    for one in js.fetch("L", "C", {"batch": 2, "expires": S}, 2):
+    for one in js.fetch("L", "C", {"batch": 2, "expires": LONG}, 2):
         js.request(one.reply, "+ACK")
     rec("limits to interest", js.api("STREAM.UPDATE.L", {"name": "L", "subjects": ["l.>"], "retention": "interest"})["state"])
     rec("limits to interest, state", wait_for(lambda: js.raw("STREAM.INFO.L")["state"]["messages"] == 2) and js.state("L"))
@@ -394,9 +418,9 @@ def republish(js, rec):
     js.store("h.a", "seven bytes", {"A": "b"})
     js.store("p.y.z", "not")
     js.store("p.x.z", "yes")
-    rec("whole", [one.record(True) for one in js.collect(sid, 3, rest=0.2)])
-    rec("heads", [one.record(True) for one in js.collect(heads, 1, rest=0.2)])
-    rec("some", [one.record(True) for one in js.collect(some, 1, rest=0.2)])
+    rec("whole", [one.record(True) for one in js.collect(sid, 3, rest=True)])
+    rec("heads", [one.record(True) for one in js.collect(heads, 1, rest=True)])
+    rec("some", [one.record(True) for one in js.collect(some, 1, rest=True)])
 
 
 @scenario()
@@ -420,13 +444,13 @@ def schedules(js, rec):
                            ("every", {"Nats-Schedule": "@every 3600s", "Nats-Schedule-Target": "c.target"})):
         rec(label, js.store("c." + label.replace(" ", "_"), "m", headers))
     js.store("c.now", "fired", {"Nats-Schedule": "@at 2001-01-01T00:00:00Z", "Nats-Schedule-Target": "c.fired"})
-    rec("fired", wait_for(lambda: "message" in js.raw("STREAM.MSG.GET.C", {"last_by_subj": "c.fired"}), 3))
+    rec("fired", wait_for(lambda: "message" in js.raw("STREAM.MSG.GET.C", {"last_by_subj": "c.fired"})))
 
 
 @scenario()
 def traced(js, rec):
     """What a trace says of streams, that a message which is only traced is not stored, and that what is stored is traced no more."""
-    js.stream("S", max_msg_size=150, duplicate_window=60 * S)
+    js.stream("S", max_msg_size=150, duplicate_window=LONG)
     js.stream("I", retention="interest")
     js.stream("NA", no_ack=True)
     js.stream("T", subject_transform={"src": "t.*", "dest": "tt.{{wildcard(1)}}"})
@@ -442,16 +466,15 @@ def traced(js, rec):
             inbox = js.inbox()
             js.publish(subject, body, {"Nats-Trace-Dest": "told", **headers, **only}, inbox)
             trace = js.collect(told, 1)
-            js.flush()
-            answer = js.take(lambda one, to=inbox: isinstance(one, jetstream.Message) and one.subject == to,
-                             0.2 if only or label == "no ack" else 2)
+            unanswered = ("stored", "nobody", "transformed") + (() if js.running.ringbus else ("ttl",))
+            answer = js.answer(inbox, silent=label == "no ack" or bool(only) and label in unanswered)
             events = [{key: value for key, value in one.items() if key not in ("ts", "cid")}
                       for one in json.loads(trace[0].body)["events"]]
             rec(label + (", only" if only else ""), (events, answer and answer.record()))
-    rec("pushed", [one.record() for one in js.collect(push, 2, rest=0.3)])
+    rec("pushed", [one.record() for one in js.collect(push, 2, rest=True)])
     rec("request", js.request("$JS.API.DIRECT.GET.S", json.dumps({"seq": 1}), {"Nats-Trace-Dest": "told"}).record())
     rec("request, only", js.request("$JS.API.DIRECT.GET.S", json.dumps({"seq": 1}), {
-        "Nats-Trace-Dest": "told", "Nats-Trace-Only": "1"}, 0.3) is not None)
+        "Nats-Trace-Dest": "told", "Nats-Trace-Only": "1"}) is not None)
     rec("last", [js.state(name)["last_seq"] for name in ("S", "I", "NA", "T")])
 
 
@@ -505,4 +528,4 @@ def lowered_limits(js, rec):
 
 
 if __name__ == "__main__":
-    sys.exit(jetstream.main("js_publish", __doc__, REFUSED, DIFFERS))
+    sys.exit(jetstream.main("js_publish", __doc__, DIFFERS))

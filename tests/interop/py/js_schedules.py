@@ -9,12 +9,9 @@ import sys
 import time
 
 import jetstream
+import timing
 from jetstream import scenario, wait_for
 
-# Records that ringbus refuses on purpose so far.
-REFUSED = ()
-
-S = 1_000_000_000
 FAR = "@at 2060-01-01T00:00:00Z"
 
 
@@ -23,8 +20,21 @@ def last(js, subject, stream="C"):
     return js.message(stream, answer["message"]["seq"]) if "message" in answer else None
 
 
-def when_there(js, subject, seconds=6):
-    return wait_for(lambda: last(js, subject), seconds)
+def when_there(js, subject):
+    return wait_for(lambda: last(js, subject))
+
+
+def soon(js, subject, body, target):
+    """Schedules a message for one to two seconds from now, and returns that time."""
+    due = int(time.time()) + 2
+    js.store(subject, body, {"Nats-Schedule": time.strftime("@at %Y-%m-%dT%H:%M:%SZ", time.gmtime(due)), "Nats-Schedule-Target": target})
+    return due
+
+
+def early(js, subject, due):
+    """Waits for a message, and returns it if it was there before its time."""
+    found = when_there(js, subject)
+    return found if time.time() < due else None
 
 
 @scenario()
@@ -95,7 +105,12 @@ def rules(js, rec):
             ("target alone", target),
             ("expected", {"Nats-Schedule": FAR, "Nats-Expected-Last-Sequence": "999", **target}),
     ):
-        rec(label, js.store("c.s", "m", headers))
+        if label not in ("cron", "cron, names", "cron, steps", "hourly", "daily", "yearly", "zone"):
+            rec(label, js.store("c.s", "m", headers))
+        else: # it may be due at any moment, and its message would take a sequence: it gets a stream of its own
+            js.stream("R", allow_msg_schedules=True, allow_msg_ttl=True)
+            rec(label, js.store("r.s", "m", {name: value.replace("c.target", "r.target") for name, value in headers.items()}))
+            js.raw("STREAM.DELETE.R")
     rec("no ttl", js.store("n.s", "m", {"Nats-Schedule": FAR, "Nats-Schedule-Target": "n.t", "Nats-Schedule-TTL": "5m"}))
     rec("off", js.store("d.s", "m", {"Nats-Schedule": FAR, "Nats-Schedule-Target": "d.t"}))
     rec("off, next", js.store("d.s", "m", {"Nats-Schedule-Next": "purge", "Nats-Scheduler": "d.x"}))
@@ -125,13 +140,10 @@ def once(js, rec):
                              "Own": "x"})
     rec("of a source", when_there(js, "c.t3"))
     js.store("c.by2", "own", {"Nats-Schedule": "@at 2001-01-01T00:00:00Z", "Nats-Schedule-Target": "c.t4", "Nats-Schedule-Source": "c.none"})
-    time.sleep(1.5)
+    wait_for(lambda: last(js, "c.by2") is None)
     rec("of a source without messages", last(js, "c.t4"))
     rec("its schedule", last(js, "c.by2") is not None)
-    at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 2))
-    js.store("c.soon", "body", {"Nats-Schedule": "@at " + at, "Nats-Schedule-Target": "c.t5"})
-    time.sleep(0.5)
-    rec("not yet", last(js, "c.t5"))
+    rec("not yet", early(js, "c.t5", soon(js, "c.soon", "body", "c.t5")))
     rec("then", when_there(js, "c.t5") is not None)
 
 
@@ -140,8 +152,8 @@ def repeated(js, rec):
     js.stream("C", allow_msg_schedules=True, allow_msg_ttl=True)
     js.store("c.e", "every", {"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "c.t"})
     js.store("c.c", "cron", {"Nats-Schedule": "* * * * * *", "Nats-Schedule-Target": "c.u", "Nats-Schedule-Time-Zone": "Asia/Tokyo"})
-    wait_for(lambda: js.raw("STREAM.INFO.C", {"subjects_filter": "c.t"})["state"].get("subjects", {}).get("c.t", 0) >= 2, 8)
-    wait_for(lambda: js.raw("STREAM.INFO.C", {"subjects_filter": "c.u"})["state"].get("subjects", {}).get("c.u", 0) >= 2, 8)
+    wait_for(lambda: js.raw("STREAM.INFO.C", {"subjects_filter": "c.t"})["state"].get("subjects", {}).get("c.t", 0) >= 2)
+    wait_for(lambda: js.raw("STREAM.INFO.C", {"subjects_filter": "c.u"})["state"].get("subjects", {}).get("c.u", 0) >= 2)
     found = [last(js, "c.t"), last(js, "c.u")]
     for one in found:
         one.pop("seq")
@@ -152,13 +164,15 @@ def repeated(js, rec):
     rec("cancelled", last(js, "c.e"))
     rec("cancelled again", "error" in js.store("c.cancel", "", {"Nats-Schedule-Next": "purge", "Nats-Scheduler": "c.e"}))
     js.raw("STREAM.PURGE.C", {"filter": "c.c"})
-    time.sleep(0.3)
+    js.linger(0.3)
     before = js.state("C")["last_seq"]
-    time.sleep(2.2)
-    rec("no more", js.state("C")["last_seq"] - before)
+    soon(js, "c.marker", "", "c.marked") # both would be due before it
+    when_there(js, "c.marked")
+    rec("no more", js.state("C")["last_seq"] - before - 2)
 
 
 @scenario()
+@timing.timed
 def replaced(js, rec):
     js.stream("C", allow_msg_schedules=True)
     js.store("c.s", "first", {"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "c.t"})
@@ -171,15 +185,14 @@ def replaced(js, rec):
 @scenario()
 def restarts(js, rec, running):
     js.stream("C", allow_msg_schedules=True)
-    at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3))
-    js.store("c.s", "once", {"Nats-Schedule": "@at " + at, "Nats-Schedule-Target": "c.t"})
+    due = soon(js, "c.s", "once", "c.t")
     js.store("c.e", "every", {"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "c.u"})
     jetstream.restart(running, jetstream.signal.SIGTERM)
     with jetstream.Js(running) as js:
-        rec("not yet", last(js, "c.t"))
-        rec("once", when_there(js, "c.t", 8)["data"])
-        rec("every", when_there(js, "c.u", 8)["data"])
+        rec("not yet", early(js, "c.t", due))
+        rec("once", when_there(js, "c.t")["data"])
+        rec("every", when_there(js, "c.u")["data"])
 
 
 if __name__ == "__main__":
-    sys.exit(jetstream.main("js_schedules", __doc__, REFUSED))
+    sys.exit(jetstream.main("js_schedules", __doc__))

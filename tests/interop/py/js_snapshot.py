@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Snapshot and restore, compared with nats-server: the exchange, its refusals, and that what was saved comes back. Where
-nats-server is installed, archives also cross over: each server restores what the other one saved.
+$NATS_SERVER names one, archives also cross over: each server restores what the other one saved.
 
   js_snapshot.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
 """
@@ -16,10 +16,8 @@ import time
 import jetstream
 import old_archive
 import server as servers
-from jetstream import Js, masked, scenario
-
-# Records that ringbus refuses on purpose so far.
-REFUSED = ()
+import timing
+from jetstream import LONG, S, Js, masked, scenario
 
 # Records in which ringbus is another on purpose.
 DIFFERS = {
@@ -72,7 +70,7 @@ PACKED = {"last": {"data": "message 24", "seq": 24, "subject": "p.0", "time": "2
                     "last_ts": "<last_ts>", "messages": 23, "num_deleted": 1, "num_subjects": 2}}
 DIFFERS.update({"packed_again/" + label: PACKED for label in ("with its folders", "GNU, with its folders", "headers for all files")})
 
-S = 1_000_000_000
+IDLE_SECONDS = 5 # a server abandons a transfer whose client is silent for so long
 
 
 def fill(js, name="S", **config):
@@ -84,27 +82,44 @@ def fill(js, name="S", **config):
         js.raw("STREAM.MSG.DELETE." + name, {"seq": seq})
     js.consumer(name, "C", filter_subject="%s.1" % name.lower())
     js.consumer(name, "D")
-    got = js.fetch(name, "D", {"batch": 6, "expires": S}, 6)
+    got = js.fetch(name, "D", {"batch": 6, "expires": LONG}, 6)
     for one in got[:3]:
         js.request(one.reply, "+ACK")
-    time.sleep(0.3)
+    js.linger(0.3)
 
 
 def remove(js, stream):
-    """And waits a moment: nats-server removes its files in the background, and a restore may meet them."""
+    """nats-server removes its files in the background, and a restore may meet them."""
     js.raw("STREAM.DELETE." + stream)
-    time.sleep(0.6)
+    js.linger(0.6)
+
+
+def unabandoned(transfer, is_whole):
+    """The result of a transfer. One that failed after so long that the server had to abandon it is begun anew."""
+    def result():
+        began = time.monotonic()
+        found = transfer()
+        return (is_whole(found) or time.monotonic() - began < IDLE_SECONDS) and [found]
+    return timing.until(result)[0]
 
 
 def save(js, stream, **options):
     """(answer, archive, the status at its end, shapes of replies)"""
+    return unabandoned(lambda: receive_archive(js, stream, options), lambda found: found[2] == "")
+
+
+def restore(js, stream, answer, archive):
+    return unabandoned(lambda: send_archive(js, stream, answer, archive), lambda found: isinstance(found, dict) and "config" in found)
+
+
+def receive_archive(js, stream, options):
     sid = js.subscribe("save.here")
     answer = js.raw("STREAM.SNAPSHOT." + stream, {"deliver_subject": "save.here", **options})
     data, shapes, status = b"", set(), None
     if "error" in answer:
         return answer, data, status, shapes
     while True:
-        one = js.take(lambda one: isinstance(one, jetstream.Message) and one.sid == sid, 6)
+        one = js.next(sid)
         if one is None:
             status = "nothing more came"
             break
@@ -119,17 +134,17 @@ def save(js, stream, **options):
     return answer, data, status, shapes
 
 
-def restore(js, stream, answer, archive, size=64 * 1024):
+def send_archive(js, stream, answer, archive, size=64 * 1024):
     request = {"config": dict(answer["config"], name=stream), "state": answer["state"]}
     begun = js.raw("STREAM.RESTORE." + stream, request)
     if "error" in begun:
         return masked(begun)
     for at in range(0, len(archive), size):
         reply = js.request(begun["deliver_subject"], archive[at:at + size])
-        if reply is None or reply.body:
+        if reply is None or reply.body or reply.status:
             return "chunk: %r" % (reply and reply.record())
-    last = js.request(begun["deliver_subject"], "", seconds=10)
-    return masked(json.loads(last.body)) if last else "nothing came at the end"
+    last = js.request(begun["deliver_subject"], "")
+    return masked(json.loads(last.body)) if last and last.body else "nothing came at the end"
 
 
 @scenario()
@@ -233,7 +248,8 @@ def refusals(js, rec):
     rec("cut", result if isinstance(result, str) else (result["error"]["err_code"], result["error"]["description"].split(":")[0]))
     result = restore(js, "S", answer, b"no archive at all")
     rec("nonsense", result if isinstance(result, str) else (result["error"]["err_code"], result["error"]["description"].split(":")[0]))
-    time.sleep(1) # nats-server removes what it began in the background
+    js.linger(1) # nats-server removes what it began in the background
+    jetstream.wait_for(lambda: js.raw("STREAM.NAMES")["total"] == 0)
     rec("nothing is left of them", js.api("STREAM.NAMES"))
     rec("and it can still be restored", restore(js, "S", answer, archive).get("state"))
 
@@ -244,20 +260,22 @@ def nobody_listens(js, rec):
     sid = js.subscribe("$JS.EVENT.ADVISORY.STREAM.SNAPSHOT_COMPLETE.>")
     rec("answer", js.api("STREAM.SNAPSHOT.S", {"deliver_subject": "nobody.there"}))
     rec("the stream serves on", js.store("s.x", "m"))
-    rec("complete", [one.subject for one in js.collect(sid, 1, 5)])
+    rec("complete", [one.subject for one in js.collect(sid, 1)])
 
 
 @scenario()
+@timing.timed
 def advisories(js, rec):
+    """No transfer may be abandoned, which has advisories of its own."""
     fill(js)
     sid = js.subscribe("$JS.EVENT.ADVISORY.STREAM.>")
     answer, archive, _, _ = save(js, "S")
-    rec("snapshot", [(one.subject, masked(json.loads(one.body))) for one in js.collect(sid, 2, 3, 0.3)])
+    rec("snapshot", [(one.subject, masked(json.loads(one.body))) for one in js.collect(sid, 2, rest=True)])
     remove(js, "S")
     js.collect(sid, 1)
     restore(js, "S", answer, archive)
     found = []
-    for one in js.collect(sid, 3, 3, 0.3):
+    for one in js.collect(sid, 3, rest=True):
         document = masked(json.loads(one.body))
         if "bytes" in document:
             document["bytes"] = document["bytes"] == len(archive)
@@ -265,25 +283,23 @@ def advisories(js, rec):
     rec("restore", sorted(found, key=json.dumps))
 
 
-@scenario()
+@scenario(live=True)
 def crossing(js, rec, running):
     """What the server under test saved is restored by nats-server, and the other way."""
     fill(js)
     oracle = servers.find_oracle()
     answer, archive, _, _ = save(js, "S")
-    state = masked(js.raw("STREAM.INFO.S", {"deleted_details": True, "subjects_filter": ">"})["state"])
-    results = {"to nats-server": state, "back": state}
-    if oracle:
-        config = jetstream.CONFIG.replace("STORE", jetstream.compare.CONFIG_WORDS["STORE"]({"certs": running.certs})) % ("", "")
-        with servers.Server(oracle, config=config) as other, Js(jetstream.compare.Running(other, False, running.certs, None)) as far:
-            there = restore(far, "S", answer, archive)
-            results["to nats-server"] = masked(far.raw("STREAM.INFO.S", {"deleted_details": True, "subjects_filter": ">"})["state"]) \
-                if isinstance(there, dict) and "error" not in there else there
-            answer, archive, _, _ = save(far, "S")
-        remove(js, "S")
-        back = restore(js, "S", answer, archive)
-        results["back"] = masked(js.raw("STREAM.INFO.S", {"deleted_details": True, "subjects_filter": ">"})["state"]) \
-            if isinstance(back, dict) and "error" not in back else back
+    results = {}
+    config = jetstream.CONFIG.replace("STORE", jetstream.compare.CONFIG_WORDS["STORE"]({"certs": running.certs})) % ("", "")
+    with servers.Server(oracle, config=config) as other, Js(jetstream.compare.Running(other, False, running.certs, None)) as far:
+        there = restore(far, "S", answer, archive)
+        results["to nats-server"] = masked(far.raw("STREAM.INFO.S", {"deleted_details": True, "subjects_filter": ">"})["state"]) \
+            if isinstance(there, dict) and "error" not in there else there
+        answer, archive, _, _ = save(far, "S")
+    remove(js, "S")
+    back = restore(js, "S", answer, archive)
+    results["back"] = masked(js.raw("STREAM.INFO.S", {"deleted_details": True, "subjects_filter": ">"})["state"]) \
+        if isinstance(back, dict) and "error" not in back else back
     rec("messages", [js.message("S", seq) for seq in (3, 8, 49)])
     for label, result in results.items():
         rec(label, result)
@@ -384,4 +400,4 @@ def packed_again(js, rec):
 
 
 if __name__ == "__main__":
-    sys.exit(jetstream.main("js_snapshot", __doc__, REFUSED, DIFFERS))
+    sys.exit(jetstream.main("js_snapshot", __doc__, DIFFERS))

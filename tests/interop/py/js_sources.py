@@ -7,20 +7,14 @@
 import json
 import re
 import sys
-import time
 import urllib.request
 
 import jetstream
-from jetstream import scenario, wait_for
-
-# Records that ringbus refuses on purpose so far.
-REFUSED = ()
-
-S = 1_000_000_000
+from jetstream import LONG, S, scenario, wait_for
 
 
-def settle(js, name, messages, seconds=8):
-    wait_for(lambda: js.raw("STREAM.INFO." + name).get("state", {}).get("messages") == messages, seconds)
+def settle(js, name, count, member="messages"):
+    wait_for(lambda: js.raw("STREAM.INFO." + name).get("state", {}).get(member) == count)
 
 
 def times_equal(js, one, other, seqs):
@@ -43,6 +37,18 @@ def about(js, name):
     """Mirror and sources of the info."""
     info = js.api("STREAM.INFO." + name)
     return {key: info[key] for key in ("mirror", "sources") if key in info}
+
+
+def copies(info):
+    return [info["mirror"]] if "mirror" in info else info["sources"]
+
+
+def current(js, name):
+    """Mirror and sources of the info, once each has heard from its origin and has all of it."""
+    def caught_up():
+        info = about(js, name)
+        return all(one["active"] != -1 and not one["lag"] for one in copies(info)) and info
+    return wait_for(caught_up)
 
 
 def create(js, name, **config):
@@ -96,7 +102,7 @@ def mirror_rules(js, rec):
     rec("plain", create(js, "M", mirror={"name": "O"}))
     rec("again", create(js, "M", mirror={"name": "O"}))
     rec("other origin", js.api("STREAM.UPDATE.M", {"name": "M", "mirror": {"name": "D"}}))
-    rec("publish to its name", js.store("M", "m", seconds=jetstream.SILENCE))
+    rec("publish to its name", js.store("M", "m"))
 
 
 @scenario()
@@ -153,7 +159,7 @@ def mirrors(js, rec):
     rec("state", js.state("M"))
     rec("stored", stored(js, "M", 1, 5))
     rec("times", times_equal(js, "M", "O", (1, 2, 4, 5)))
-    rec("info", wait_for(lambda: about(js, "M")["mirror"].get("active") != -1) and about(js, "M"))
+    rec("info", current(js, "M"))
     rec("consumers of the origin", [js.raw("CONSUMER.NAMES.O")["total"], js.raw("STREAM.INFO.O")["state"]["consumer_count"]])
     js.store("o.9", "later")
     settle(js, "M", 5)
@@ -163,7 +169,7 @@ def mirrors(js, rec):
     settle(js, "M", 6)
     rec("purges are not followed", js.state("M"))
     js.consumer("M", "C")
-    rec("consumer", [one.body.decode() for one in js.fetch("M", "C", {"batch": 3, "expires": S}, 3)])
+    rec("consumer", [one.body.decode() for one in js.fetch("M", "C", {"batch": 3, "expires": LONG}, 3)])
     answer = js.request("$JS.API.DIRECT.GET.O", '{"seq":7}').record()
     answer["headers"] = answer["headers"][1:]  # a mirror that has caught up may answer as well, and says so in the first
     rec("direct get of the origin", answer)
@@ -186,6 +192,7 @@ def mirror_options(js, rec):
     create(js, "TIME", mirror={"name": "O", "opt_start_time": "2099-01-01T00:00:00Z"})
     create(js, "LIMIT", mirror={"name": "O"}, max_msgs=3)
     create(js, "OWN", mirror={"name": "O", "subject_transforms": [{"src": "o.a", "dest": "t.a"}]}, subject_transform={"src": "t.>", "dest": "u.>"})
+    settle(js, "LIMIT", 10, member="last_seq")
     for name, count in (("SEQ", 7), ("F", 5), ("T", 5), ("T2", 10), ("LIMIT", 3), ("OWN", 5)):
         settle(js, name, count)
         rec(name, js.state(name))
@@ -194,7 +201,7 @@ def mirror_options(js, rec):
     rec("two transforms", stored(js, "T2", 1, 2))
     rec("transformed by itself as well", stored(js, "OWN", 1, 2))
     for name in ("F", "T", "T2", "SEQ", "TIME"):
-        rec("info of " + name, about(js, name))
+        rec("info of " + name, current(js, name))
     js.store("o.a", "one more")
     settle(js, "SEQ", 8)
     rec("SEQ after", js.state("SEQ"))
@@ -211,7 +218,7 @@ def promotion(js, rec):
     rec("promoted", answer.get("error") or answer["config"])
     rec("publish", js.store("m.x", "own"))
     js.store("o.x", "not any more")
-    time.sleep(0.3)
+    js.sync()
     rec("state", js.state("M"))
     rec("info", about(js, "M"))
     rec("back", js.api("STREAM.UPDATE.M", {"name": "M", "mirror": {"name": "O"}}))
@@ -240,11 +247,11 @@ def sources(js, rec):
         js.store("b.y", "b%d" % i)
     settle(js, "S", 6)
     rec("from both", stored(js, "S", 4, 6))
-    rec("info", wait_for(lambda: all(one["active"] != -1 for one in about(js, "S")["sources"])) and about(js, "S"))
+    rec("info", current(js, "S"))
     rec("state", js.state("S"))
     js.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s.>"], "sources": [{"name": "B", "filter_subject": "b.x"}]})
     js.store("a.9", "not any more")
-    time.sleep(0.3)
+    js.sync()
     js.store("b.x", "still")
     settle(js, "S", 7)
     rec("without the first", stored(js, "S", 7, 7))
@@ -265,9 +272,10 @@ def source_options(js, rec):
     create(js, "SEQ", sources=[{"name": "O", "opt_start_seq": 8}])
     create(js, "T", sources=[{"name": "O", "subject_transforms": [{"src": "o.a", "dest": "t.a"}]}])
     create(js, "T2", sources=[{"name": "O", "subject_transforms": [{"src": "o.a", "dest": "t.a"}, {"src": "o.b", "dest": "u.b"}]}])
-    create(js, "D", sources=[{"name": "O"}], duplicate_window=60 * S)
+    create(js, "D", sources=[{"name": "O"}], duplicate_window=LONG)
     create(js, "LIMIT", sources=[{"name": "O"}], max_msgs=3)
     create(js, "ST", sources=[{"name": "O"}], subject_transform={"src": "o.>", "dest": "st.>"})
+    settle(js, "LIMIT", 10, member="last_seq")
     for name, count in (("SEQ", 3), ("T", 5), ("T2", 10), ("D", 10), ("LIMIT", 3), ("ST", 10)):
         settle(js, name, count)
         rec(name, js.state(name))
@@ -276,12 +284,11 @@ def source_options(js, rec):
     rec("two transforms", stored(js, "T2", 1, 2))
     rec("stream's transform", stored(js, "ST", 1, 1))
     for name in ("SEQ", "T", "T2"):
-        rec("info of " + name, about(js, name))
+        rec("info of " + name, current(js, name))
     js.store("o.a", "one", {"Nats-Msg-Id": "same"})
     settle(js, "D", 11)
     js.raw("STREAM.UPDATE.O", {"name": "O", "subjects": ["o.>"], "duplicate_window": S // 10})
-    time.sleep(0.3)
-    rec("duplicate at the origin's end", js.store("o.a", "two", {"Nats-Msg-Id": "same"}))
+    rec("duplicate at the origin's end", jetstream.store_anew(js, "o.a", "two", {"Nats-Msg-Id": "same"}))
     js.store("o.a", "three")
     settle(js, "D", 12)
     rec("deduplicated", [js.state("D"), stored(js, "D", 12, 12)])
@@ -294,11 +301,11 @@ def discard_new(js, rec):
         js.store("o.x", "message %d" % i)
     create(js, "S", sources=[{"name": "O"}], discard="new", max_msgs=3)
     settle(js, "S", 3)
-    time.sleep(0.5)
+    js.sync()
     rec("full", js.state("S"))
     js.raw("STREAM.MSG.DELETE.S", {"seq": 1})
     js.raw("STREAM.MSG.DELETE.S", {"seq": 2})
-    wait_for(lambda: js.raw("STREAM.INFO.S")["state"]["last_seq"] == 5, 20)
+    wait_for(lambda: js.raw("STREAM.INFO.S")["state"]["last_seq"] == 5)
     rec("nothing is lost", stored(js, "S", 4, 5))
 
 
@@ -306,11 +313,14 @@ def discard_new(js, rec):
 def missing(js, rec):
     rec("mirror", create(js, "M", mirror={"name": "O"}))
     rec("source", create(js, "S", sources=[{"name": "O"}]))
-    rec("info", [about(js, "M"), about(js, "S")])
+    infos = [about(js, "M"), about(js, "S")]
+    for info in infos:
+        copies(info)[0].pop("error", None) # it comes sooner or later: see said_missing
+    rec("info", infos)
     js.stream("O")
     js.store("o.x", "m")
-    settle(js, "M", 1, 40)
-    settle(js, "S", 1, 40)
+    settle(js, "M", 1)
+    settle(js, "S", 1)
     rec("appeared", [js.state("M"), js.state("S")])
 
 
@@ -325,7 +335,7 @@ def recreated(js, rec):
     js.stream("O")
     for i in range(2):
         js.store("o.x", "new %d" % i)
-    settle(js, "S", 5, 40)
+    settle(js, "S", 5)
     rec("both", [one.get("data") for one in stored(js, "S", 1, 5)])
 
 
@@ -342,9 +352,9 @@ def restarts(js, rec, running):
     with jetstream.Js(running) as js:
         for i in range(3, 5):
             js.store("o.x", "message %d" % i)
-        settle(js, "M", 5, 40)
-        settle(js, "S", 5, 40)
-        time.sleep(0.3)
+        settle(js, "M", 5)
+        settle(js, "S", 5)
+        js.sync()
         rec("mirror", [js.state("M"), [one["data"] for one in stored(js, "M", 1, 5)]])
         rec("source", [js.state("S"), [one["data"] for one in stored(js, "S", 1, 5)]])
 
@@ -358,14 +368,14 @@ def queues(js, rec):
         js.store("w.x", "message %d" % i)
     create(js, "SW", sources=[{"name": "W"}])
     create(js, "SI", sources=[{"name": "I"}])
-    settle(js, "SW", 3, 20)
-    wait_for(lambda: js.raw("STREAM.INFO.I")["state"]["consumer_count"] > 0, 10)
+    settle(js, "SW", 3)
+    wait_for(lambda: js.raw("STREAM.INFO.I")["state"]["consumer_count"] > 0)
     for i in range(3):
         js.store("i.x", "message %d" % i)
-    settle(js, "SI", 3, 20)
+    settle(js, "SI", 3)
     rec("copied", [[one.get("data") for one in stored(js, name, 1, 3)] for name in ("SW", "SI")])
-    settle(js, "W", 0, 20)
-    settle(js, "I", 0, 20)
+    settle(js, "W", 0)
+    settle(js, "I", 0)
     rec("work queue", js.state("W")["messages"])
     rec("interest", js.state("I")["messages"])
     rec("consumers", [js.raw("STREAM.INFO." + name)["state"]["consumer_count"] for name in "WI"])
@@ -373,9 +383,9 @@ def queues(js, rec):
     create(js, "ML", mirror={"name": "L"})
     for i in range(3):
         js.store("l.x", "message %d" % i)
-    settle(js, "ML", 3, 20)
+    settle(js, "ML", 3)
     rec("mirrored", [one.get("data") for one in stored(js, "ML", 1, 3)])
-    settle(js, "L", 0, 20)
+    settle(js, "L", 0)
     rec("mirrored work queue", js.state("L")["messages"])
 
 
@@ -412,7 +422,7 @@ def keeper(js, stream, name, **config):
 
 
 def confirmed(js, stream, name, seq):
-    wait_for(lambda: (kept(js, stream, name)["ack_floor"] or {}).get("stream_seq") == seq, 20)
+    wait_for(lambda: (kept(js, stream, name)["ack_floor"] or {}).get("stream_seq") == seq)
 
 
 @scenario()
@@ -429,8 +439,8 @@ def made_by_others(js, rec):
     rec("source", create(js, "S", sources=[
         {"name": "O", "consumer": {"name": "CS", "deliver_subject": "to.CS"}},
         {"name": "O", "consumer": {"name": "CL", "deliver_subject": "to.CL"}, "subject_transforms": [{"src": "o.*", "dest": "late.$1"}]}]))
-    settle(js, "M", 4, 20)
-    settle(js, "S", 4, 20)
+    settle(js, "M", 4)
+    settle(js, "S", 4)
     rec("mirrored", [js.state("M"), stored(js, "M", 1, 5)])
     rec("sourced", sorted((stored(js, "S", seq, seq)[0] for seq in range(1, 5)), key=lambda one: (one["hdrs"], one.pop("seq"))))
     for name, seq in (("CM", 5), ("CS", 4), ("CL", 5)):
@@ -440,10 +450,10 @@ def made_by_others(js, rec):
     settle(js, "M", 5)
     settle(js, "S", 6)
     rec("later", [js.state("M"), js.state("S")["messages"]])
-    rec("info", wait_for(lambda: all(one["active"] != -1 for one in about(js, "S")["sources"])) and [about(js, "M"), about(js, "S")])
+    rec("info", [current(js, "M"), current(js, "S")])
     for name in "MS":
         js.raw("STREAM.DELETE." + name)
-    time.sleep(0.3)
+    js.sync()
     rec("they stay", js.raw("CONSUMER.NAMES.O")["consumers"])
 
 
@@ -455,13 +465,13 @@ def made_by_others_refused(js, rec):
     consumer = {"name": "C", "deliver_subject": "to.C"}
     create(js, "M", mirror={"name": "O", "consumer": consumer})
     create(js, "S", sources=[{"name": "O", "consumer": consumer}])
-    wait_for(lambda: "error" in about(js, "M")["mirror"] and "error" in about(js, "S")["sources"][0], 10)
+    wait_for(lambda: "error" in about(js, "M")["mirror"] and "error" in about(js, "S")["sources"][0])
     rec("policy", [about(js, "M")["mirror"].get("error"), about(js, "S")["sources"][0].get("error")])
     rec("nothing came", [js.state("M")["messages"], js.state("S")["messages"]])
     js.raw("CONSUMER.DELETE.O.C")
     keeper(js, "O", "C")
     js.raw("STREAM.DELETE.M")
-    settle(js, "S", 1, 40)
+    settle(js, "S", 1)
     rec("replaced", stored(js, "S", 1, 1))
 
 
@@ -484,14 +494,14 @@ def external(js, rec, running):
         outside = {"api": "JS.X.API", "deliver": "deliver"}
         rec("mirror", create(other, "M", mirror={"name": "O", "external": outside}))
         rec("source", create(other, "S", sources=[{"name": "O", "external": outside}]))
-        settle(other, "M", 3, 30)
-        settle(other, "S", 3, 30)
+        settle(other, "M", 3)
+        settle(other, "S", 3)
         rec("stored", [stored(other, name, 1, 3) for name in "MS"])
         js.store("o.x", "later")
         settle(other, "M", 4)
         settle(other, "S", 4)
         rec("state", [other.state(name) for name in "MS"])
-        rec("info", [about(other, name) for name in "MS"])
+        rec("info", [current(other, name) for name in "MS"])
 
 
 @scenario()
@@ -529,6 +539,8 @@ def monitored(js, rec, running):
     create(js, "S", sources=[{"name": "O", "filter_subject": "o.*"}])
     settle(js, "M", 3)
     settle(js, "S", 3)
+    for name in "MS":
+        current(js, name)
     with urllib.request.urlopen("http://127.0.0.1:%d/jsz?accounts=true&streams=true" % running.monitor_port) as page:
         streams = json.load(page)["account_details"][0]["stream_detail"]
     rec("page", {one["name"]: jetstream.masked([one.get("mirror"), one.get("sources")]) for one in streams})
@@ -549,4 +561,4 @@ def overlapping_transforms(js, rec):
 
 
 if __name__ == "__main__":
-    sys.exit(jetstream.main("js_sources", __doc__, REFUSED))
+    sys.exit(jetstream.main("js_sources", __doc__))

@@ -15,10 +15,11 @@ import time
 
 import compare
 import server as servers
+import timing
 from ports import free_ports
 
 NAMES = ("one", "two", "three")
-MEET_SECONDS = 30.0
+MEET_SECONDS = timing.LIMIT
 SETTLE_SECONDS = 0.5
 # Records in which a cluster says something else: patterns "scenario/label".
 OTHER = (
@@ -33,7 +34,7 @@ OTHER = (
     "switches/*", "crossing/*", "refusals/restore: overlap", "variants/memory*",
     "life/*created*", "life/created*", "*/restore", "with_domain/*", "across_accounts/*",  # more advisories, and another order
     "traced/*",  # messages come through other servers
-    "pinned/advisories", "pin/advisories",  # there is one more, about the leader
+    "pinned/advisories", "pin/advisories", "pin_timeout/advisories",  # there is one more, about the leader
     "client/account info*", "client/* info as text", "client/* report", "client/kv add", "client/kv status", "client/add stream",  # show replicas
     "configured_total/*",  # a limit of each server, and its streams may have different leaders
     "consumer_life/account",  # each replica's bytes count
@@ -41,16 +42,16 @@ OTHER = (
 )
 # Scenarios that rely on what only a leader knows, or count requests: the lead of their streams stays.
 STILL = (
-    "commits", "configured_limits", "configured_total", "flow", "pings", "gaps", "refused", "subjects",  # batches that are open
+    "commits", "configured_limits", "configured_timeout", "configured_total", "flow", "pings", "gaps", "refused", "subjects",  # batches that are open
     "flow_control_policy",  # a request of flow control that is open
     "max_ack_pending", "acks_in_force", "ends_when_full_before", "overflow", "stale_requests",  # pull requests that wait
-    "pin", "pinned", "passed_over", "acks", "nobody_listens",  # pins, NAKs, a backup under way
+    "pin", "pinned", "pin_timeout", "passed_over", "acks", "nobody_listens",  # pins, NAKs, a backup under way
     "said_missing",  # the error of a source's last request
     "consumer_life",  # counts requests
 )
 # Scenarios whose records have to follow each other within a second: leads move only while they wait.
 TIMED = (
-    "deduplication", "markers", "acks_in_force",
+    "markers_of_ttls", "acks_in_force",
 )
 MOVES = 4  # in a scenario after records, and as many while it waits
 STREAMS_MAX = 12  # whose leads move
@@ -124,7 +125,7 @@ class Mover:
                 names = (ask(js, "STREAM.NAMES").get("streams") or [])[:STREAMS_MAX]
                 move_all(js, {"STREAM.LEADER.STEPDOWN." + name: functools.partial(stream_leader, js, name) for name in names})
         # until all servers know where the streams' subjects are heard; a source that met an election asks half a second later
-        time.sleep(2 * SETTLE_SECONDS if self.name.startswith("made_by_others") else SETTLE_SECONDS / 5)
+        timing.pause(2 * SETTLE_SECONDS if self.name.startswith("made_by_others") else SETTLE_SECONDS / 5)
 
 
 def move_all(js, groups):
@@ -138,7 +139,7 @@ def move_all(js, groups):
             next_request = time.monotonic() + 5
             for subject in before:
                 ask(js, subject)
-        time.sleep(0.02)
+        timing.pause(0.02)
         before = {subject: leader for subject, leader in before.items() if groups[subject]() in ("", leader)}
 
 
@@ -200,7 +201,7 @@ class Three(servers.Server):
         while not self.wait_line(lambda line: "JetStream cluster new metadata leader" in line, 1):
             if time.monotonic() > limit:
                 raise servers.ServerError("the servers founded no cluster:\n" + self.log())
-        time.sleep(SETTLE_SECONDS)  # until the leader's accounts know it
+        timing.pause(SETTLE_SECONDS)  # until the leader's accounts know it
         return self
 
     def stop(self, sig=15):
