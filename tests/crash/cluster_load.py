@@ -16,6 +16,7 @@ import threading
 import time
 
 import natsclient
+import timing
 from jetstream import Js, Message
 
 S = 1_000_000_000
@@ -24,7 +25,6 @@ ANSWER = 3.0 # seconds after which a client tries something else
 LOG_KEEPS = 2000
 HISTORY = 5
 BATCH = 50
-QUIET = 10.0
 NOT_FOUND = 10037
 LOGINS = {stream: {"user": user, "pass": user} for stream, user in (("LOG", "a"), ("QUEUE", "a"), ("KV_k", "b"))}
 
@@ -126,7 +126,7 @@ class Part(threading.Thread):
         if self.js is None:
             self.js = connect(self.random.choice(self.addresses), **LOGINS[self.stream])
             if self.js is None:
-                time.sleep(0.05)
+                timing.pause(0.05)
         return self.js is not None
 
     def lost(self):
@@ -157,16 +157,16 @@ class Part(threading.Thread):
             self.lost()
             return None
         if one.status:
-            time.sleep(0.02)
+            timing.pause(0.02)
             return {"error": {"description": one.status, "err_code": 503}}
         return json.loads(one.body) if one.body else {}
 
     def until(self, step, text):
         """Repeats a step until it returns true."""
-        limit = time.monotonic() + QUIET * 3
+        limit = time.monotonic() + timing.LIMIT
         while not (self.attach() and step()):
             expect(time.monotonic() < limit, "%s: %s; %s", self.stream, text, self.hint)
-            time.sleep(0.01)
+            timing.pause(0.01)
 
     def work(self):
         raise NotImplementedError
@@ -220,7 +220,7 @@ class Writer(Part):
             why = one.status or document.get("error", {}).get("description", "?")
             self.refused[why] = self.refused.get(why, 0) + 1
             self.todo.append(number)
-            time.sleep(0.01)
+            timing.pause(0.01)
             return
         seq = document["seq"]
         expect(self.acked.get(seq, number) == number, "log: %d and %d were both acknowledged as %d", number, self.acked.get(seq, 0), seq)
@@ -230,7 +230,7 @@ class Writer(Part):
     def work(self):
         self.send(True)
         self.hear()
-        time.sleep(0.001)
+        timing.pause(0.001)
 
     def settle(self):
         def step():
@@ -297,7 +297,7 @@ class Reader(Part):
         elif one.sid == self.pulled:
             self.end_pull()
             if one.status.startswith("503"):
-                time.sleep(0.02)
+                timing.pause(0.02)
 
     def take(self, one):
         count, seq, number = (int(token) for token in one.reply.split(".")[4:7])
@@ -356,7 +356,7 @@ class Keys(Part):
             expect(compare and key in self.maybe, "kv: %s has not revision %d: %s", key, self.last.get(key, 0), document)
         elif code != 503:
             self.maybe.setdefault(key, set()).add(value)
-        time.sleep(0.002)
+        timing.pause(0.002)
 
     def check(self, there, where):
         of_key = {}

@@ -17,12 +17,13 @@ import sys
 import time
 
 import server as servers
+import timing
 from checks import Skipped
 
 INSIDE = "RINGBUS_TEST_NAMESPACE"
 CLIENTS = 9
 DISK_BYTES = 1500 << 20
-READY_SECONDS = 60
+READY_SECONDS = timing.LIMIT
 EXT4_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 GET_FLAGS, SET_FLAGS, IMMUTABLE = 0x80086601, 0x40086602, 0x10 # as chattr(1)
 
@@ -68,11 +69,11 @@ class Net:
     def __init__(self, count):
         self.keepers = {number: keep_namespace() for number in range(1, count + 1)}
         self.ends = [*self.keepers, CLIENTS]
-        limit = time.monotonic() + 10
+        limit = time.monotonic() + READY_SECONDS
         while any(os.readlink("/proc/%d/ns/net" % keeper.pid) == os.readlink("/proc/self/ns/net") for keeper in self.keepers.values()):
             if time.monotonic() > limit:
                 raise Skipped("unshare makes no network namespace")
-            time.sleep(0.01)
+            timing.pause(0.01)
         for number in self.ends:
             self.ip(number, "link set lo up", "address add %s/32 dev lo" % address(number))
         for number in self.ends:
@@ -231,7 +232,7 @@ accounts {
         while subprocess.run(["umount", self.store], stderr=subprocess.DEVNULL, check=False).returncode != 0:
             if time.monotonic() > limit:
                 raise servers.ServerError("%s: its disk stays busy" % self.name)
-            time.sleep(0.05)
+            timing.pause(0.05)
         subprocess.run(["mount", "-o", "loop", os.path.join(self.directory, "image"), self.store], check=True)
 
     def set_clock(self, offset):
@@ -253,7 +254,8 @@ accounts {
     def end(self):
         if self.frozen:
             self.freeze(False)
-        self.stop(signal.SIGKILL)
+        with contextlib.suppress(servers.ServerCrashed): # it fails the program at its exit
+            self.kill()
         self.keep_log()
         if self.mounted:
             subprocess.run(["umount", "--lazy", self.store], check=False)

@@ -9,18 +9,18 @@ import time
 
 import cluster_load as load
 import js_cluster
+import timing
 from cluster_load import expect
 
 STREAM = "LOG"
-PATIENCE = 60.0
 
 
-def wait(question, text, *values, seconds=PATIENCE):
+def wait(question, text, *values, seconds=timing.LIMIT):
     """Asks until the answer is true; that answer."""
     limit = time.monotonic() + seconds
     while not (answer := question()):
         expect(time.monotonic() < limit, "after %d s: " + text, seconds, *values)
-        time.sleep(0.02)
+        timing.pause(0.02)
     return answer
 
 

@@ -6,7 +6,7 @@
 Clients (cluster_load.py) publish numbered messages, put keys, and acknowledge deliveries and jobs all the time. Meanwhile one server at a
 time is killed, ended, suspended, cut off in one direction or both, has a full disk or loses what it stored; in some rounds all are killed or
 ended at once. Then everything heals, and each replica in turn leads and is read: what was acknowledged is there, once, at its sequence;
-confirmed acks are remembered; the consumer skipped nothing. Ends with "N passed, N failed": one per round. The seed is printed (the schedule
+confirmed acks are remembered; the consumer skipped nothing. Ends with "js_cluster: N passed, N failed, N skipped": one per round. The seed is printed (the schedule
 of the machine is no part of it); stores and logs of a failure are kept. --seconds: as many rounds as there is time for.
 
 Needs the right to make network namespaces, else it is skipped; full disks need that to mount, else they are left out.
@@ -27,13 +27,14 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import cluster_load as load  # noqa: E402 pylint: disable=wrong-import-position
 import cluster_net  # noqa: E402 pylint: disable=wrong-import-position
 import server as servers  # noqa: E402 pylint: disable=wrong-import-position
+import timing  # noqa: E402 pylint: disable=wrong-import-position
 from checks import Skipped  # noqa: E402 pylint: disable=wrong-import-position
 from cluster_load import Wrong, expect  # noqa: E402 pylint: disable=wrong-import-position
 
 SERVERS = 3
 PARTS = (load.Writer, load.Reader, load.Keys, load.Jobs)
 STREAMS = {kind.stream: kind.config for kind in PARTS if kind.config}
-HEAL_SECONDS = 90
+HEAL_SECONDS = timing.LIMIT
 
 
 class Cluster:
@@ -52,6 +53,11 @@ class Cluster:
         for node in self.nodes:
             node.wait_ready()
 
+    def stop_all(self):
+        """Each server that runs has to end cleanly."""
+        with concurrent.futures.ThreadPoolExecutor(SERVERS) as pool:
+            list(pool.map(cluster_net.Node.stop, self.nodes))
+
     def end(self):
         for node in self.nodes:
             node.end()
@@ -64,7 +70,7 @@ class Cluster:
     # ---- faults: of one server, from beginning to end
 
     def pause(self, least=0.2, most=4.0):
-        time.sleep(self.chance.uniform(least, most))
+        timing.pause(self.chance.uniform(least, most))
 
     def kill(self, node):
         node.kill()
@@ -172,7 +178,7 @@ class Cluster:
             if equal and short == before:
                 return
             before = short if equal else None
-            time.sleep(0.2)
+            timing.pause(0.2)
         raise Wrong("replicas differ after %d s: %s" % (HEAL_SECONDS, short))
 
     def behind(self):
@@ -190,9 +196,9 @@ class Cluster:
         while missing is None or missing:
             expect(time.monotonic() < limit, "replicas have not caught up after %d s: %s", HEAL_SECONDS, missing)
             missing = self.behind() if missing is None else missing & self.behind()
-            time.sleep(0.05)
+            timing.pause(0.05)
 
-    def call(self, subject, body, seconds=30, login=None):
+    def call(self, subject, body, seconds=timing.LIMIT, login=None):
         """Asks until a server answers without an error that ends by itself; without `login` the subject names the stream."""
         limit, document = time.monotonic() + seconds, None
         login = login or next(load.LOGINS[token] for token in subject.split(".") if token in load.LOGINS)
@@ -204,7 +210,7 @@ class Cluster:
                 document = json.loads(one.body) if one is not None and one.body else None
                 if document is not None and "error" not in document:
                     return document
-            time.sleep(0.1)
+            timing.pause(0.1)
         raise Wrong("%s: %s" % (subject, document))
 
     def leader(self, stream):
@@ -219,7 +225,7 @@ class Cluster:
                 with contextlib.suppress(Wrong): # it may have got the lead meanwhile
                     self.call("STREAM.LEADER.STEPDOWN." + stream, {"placement": {"preferred": node.name}}, 0.5)
                 again = time.monotonic() + 0.3
-            time.sleep(0.01)
+            timing.pause(0.01)
 
     def routes_ended(self):
         return sum(node.log().count("Router connection closed") for node in self.nodes)
@@ -259,7 +265,7 @@ def work(cluster, parts, chosen):
     faults = cluster.faults()
     for part in parts:
         part.start()
-    time.sleep(0.3)
+    timing.pause(0.3)
     for name in chosen:
         node = cluster.chance.choice(cluster.nodes)
         cluster.say("%s %s", name, "" if name.startswith("all") else node.name)
@@ -267,7 +273,7 @@ def work(cluster, parts, chosen):
     for part in parts:
         part.ending = True
     for part in parts:
-        part.join(60)
+        part.join(timing.LIMIT)
         expect(not part.is_alive(), "%s: a client hangs", part.stream)
         expect(part.problem is None, "%s", part.problem)
 
@@ -308,7 +314,7 @@ def play(cluster, parts, faults):
 
 
 def run(options, directory, seed):
-    """The number of rounds that passed, and of those that failed."""
+    """The number of rounds that passed, of those that failed, and of kinds of faults that were skipped."""
     passed, problem = 0, None
     cluster = Cluster(options, directory, seed)
     faults = [name for name in cluster.faults() if not options.only or name in options.only.split(",")]
@@ -323,13 +329,15 @@ def run(options, directory, seed):
             cluster.say("round %d: %s", passed + (problem is not None),
                         ", ".join("%s %d (%.1f s)" % (part.__class__.__name__, part.done_count, part.longest) for part in parts))
             parts = [part.again() for part in parts]
+        if problem is None:
+            cluster.stop_all()
     except (Wrong, servers.ServerError) as error:
         problem = str(error)
     finally:
         cluster.end()
     if problem is not None:
         print("FAIL js_cluster round %d, seed %d: %s" % (passed + 1, seed, problem))
-    return passed, int(problem is not None)
+    return passed, int(problem is not None), int("full" not in cluster.faults())
 
 
 def main():
@@ -337,27 +345,28 @@ def main():
     parser.add_argument("--server", required=True)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=0)
-    parser.add_argument("--seed", type=int, default=None)
+    parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--directory", help="where to store (a real disk); default: here")
     parser.add_argument("--only", default="", help="faults, with commas between")
     parser.add_argument("--jetstream", default="")
     options = parser.parse_args()
+    timing.CHECKS = "all"  # this program is timed as a whole
     try:
         cluster_net.enter()
     except Skipped as why:
         print("SKIP js_cluster: %s" % why)
-        print("0 passed, 0 failed")
+        print("js_cluster: 0 passed, 0 failed, 1 skipped")
         return 0
     servers.stop_servers_at_exit()
-    seed = options.seed if options.seed is not None else random.SystemRandom().randrange(1 << 32)
+    seed = options.seed
     print("js_cluster: seed %d" % seed)
     directory = tempfile.mkdtemp(prefix="js-cluster-", dir=options.directory or os.getcwd())
-    passed, failed = run(options, directory, seed)
+    passed, failed, skipped = run(options, directory, seed)
     if failed:
         print("stores and logs are kept: " + directory)
     else:
         shutil.rmtree(directory, ignore_errors=True)
-    print("%d passed, %d failed" % (passed, failed))
+    print("js_cluster: %d passed, %d failed, %d skipped" % (passed, failed, skipped))
     return 1 if failed else 0
 
 

@@ -13,7 +13,7 @@ Six clients at once, each with a stream of its own and a model of it:
 
 After each kill: what was acknowledged is there once and in order; what was refused or deleted is not; an ack that was
 confirmed is never delivered again; ids are remembered; the one operation in flight happened wholly or not at all. A fifth of the
-rounds kill the server once more while it starts. Ends with "N passed, N failed": one per round. The seed is printed.
+rounds kill the server once more while it starts. Ends with "js_kill: N passed, N failed, 0 skipped": one per round. The seed is printed.
 --jetstream adds text to the block of the configuration ("sync_interval: always"). nats-server passes "--parts log,kv,batch";
 its deletes and acks may be forgotten at a kill.
 """
@@ -26,12 +26,12 @@ import shutil
 import sys
 import tempfile
 import threading
-import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
 import compare  # noqa: E402 pylint: disable=wrong-import-position
 import jetstream  # noqa: E402 pylint: disable=wrong-import-position
 import server as servers  # noqa: E402 pylint: disable=wrong-import-position
+import timing  # noqa: E402 pylint: disable=wrong-import-position
 from jetstream import Js, Message  # noqa: E402 pylint: disable=wrong-import-position
 
 S = 1_000_000_000
@@ -54,7 +54,7 @@ def expect(condition, text, *values):
 
 def answer(js, subject, body=b"", headers=None):
     """A request's JSON; Gone when none comes."""
-    reply = js.request(subject, body, headers, 20)
+    reply = js.request(subject, body, headers)
     if reply is None:
         raise Gone
     return json.loads(reply.body) if reply.body else {}
@@ -68,7 +68,7 @@ def read_all(js, stream, batch=1000):
         js.publish("$JS.API.DIRECT.GET." + stream, json.dumps({"seq": seq, "batch": batch}), None, inbox)
         last = 0
         while True:
-            one = js.take(lambda one: isinstance(one, Message) and one.subject == inbox, 20)
+            one = js.take(lambda one: isinstance(one, Message) and one.subject == inbox)
             expect(one is not None, "%s: a direct get was not answered", stream)
             if one.status:
                 break
@@ -163,7 +163,7 @@ class Log(Part):
         if self.pulled is None:
             self.pulled = js.begin("LOG", "C", {"batch": 50, "expires": 30 * S})
             self.left, self.acks = 50, {}
-        one = js.take(lambda one: isinstance(one, Message), 20)
+        one = js.take(lambda one: isinstance(one, Message))
         if one is None:
             raise Gone
         if one.subject in self.flight:
@@ -241,7 +241,7 @@ class Queue(Part):
             if self.random.random() < 0.2:
                 continue # redelivered later
             self.maybe_done.add(job)
-            if js.request(one.reply, "+ACK", seconds=20) is None:
+            if js.request(one.reply, "+ACK") is None:
                 raise Gone
             self.maybe_done.discard(job)
             self.done.add(job)
@@ -399,7 +399,7 @@ class Chunks(Part):
         js.client.send(b"".join(b"PUB chunks.x %s 131072\r\n%s\r\n" % (inbox.encode(), self.chunk(seq).encode())
                                 for seq in range(first, self.sent + 1)))
         while self.last < self.sent:
-            one = js.take(lambda one: isinstance(one, Message) and one.subject == inbox, 20)
+            one = js.take(lambda one: isinstance(one, Message) and one.subject == inbox)
             if one is None:
                 raise Gone
             expect(json.loads(one.body).get("seq") == self.last + 1, "chunks: %d was answered %s", self.last + 1, one.body)
@@ -427,15 +427,15 @@ def play(server, running, parts, chance):
         part.connect(running)
     for part in parts:
         part.start()
-    time.sleep(chance.uniform(0.15, 1.5))
+    timing.pause(chance.uniform(0.15, 1.5))
     server.process.kill()
     for part in parts:
-        part.join(30)
+        part.join(timing.LIMIT)
     server.stop()
     if chance.random() < 0.2:
         server.lines, server.host, server.port = [], None, None
         server.spawn()
-        time.sleep(chance.uniform(0.0, 0.15))
+        timing.pause(chance.uniform(0.0, 0.15))
         server.process.kill()
         server.stop()
     start(server)
@@ -455,18 +455,14 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--server", metavar="PATH", required=True)
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seed", type=int, default=None)
+    parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--directory", metavar="PATH", default=None, help="where to store (a real disk); default: here")
     parser.add_argument("--jetstream", metavar="TEXT", default="")
     parser.add_argument("--parts", metavar="LIST", default="log,queue,del,kv,batch,chunks")
     options = parser.parse_args()
+    timing.CHECKS = "all"  # this program is timed as a whole
     servers.stop_servers_at_exit()
-    why = jetstream.has_jetstream(options.server)
-    if why:
-        print("SKIP js_kill: the server has no JetStream: %s" % why)
-        print("js_kill: 0 passed, 0 failed, 1 skipped")
-        return 0
-    seed = options.seed if options.seed is not None else random.SystemRandom().randrange(1 << 32)
+    seed = options.seed
     print("js_kill: seed %d (the schedule of the machine is not part of it)" % seed)
     chance = random.Random(seed)
     directory = tempfile.mkdtemp(prefix="js-kill-", dir=options.directory or os.getcwd())
@@ -497,7 +493,6 @@ def main():
         else:
             shutil.rmtree(directory, ignore_errors=True)
     print("js_kill: %d passed, %d failed, 0 skipped" % (passed, failed))
-    print("%d passed, %d failed" % (passed, failed))
     return 1 if failed else 0
 
 

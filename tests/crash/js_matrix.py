@@ -4,7 +4,7 @@
   js_matrix.py --server PATH [--short] [--only TEXT] [--jobs N] [--directory PATH]
 
 Each check is a process with servers of its own (cluster_scene.py). Most end alike: all heals, each replica leads in turn, and has every
-acknowledged message. --short: about one check of each promise. Ends with "N passed, N failed, N skipped"; stores and logs of a failure are kept.
+acknowledged message. --short: about one check of each promise. Ends with "js_matrix: N passed, N failed, N skipped"; stores and logs of a failure are kept.
 
 Needs the right to make network namespaces; checks of disks need that to mount, and those of clocks libfaketime. Else they are skipped.
 """
@@ -28,12 +28,14 @@ import cluster_load as load  # noqa: E402 pylint: disable=wrong-import-position
 import cluster_net  # noqa: E402 pylint: disable=wrong-import-position
 import js_cluster  # noqa: E402 pylint: disable=wrong-import-position
 import server as servers  # noqa: E402 pylint: disable=wrong-import-position
+import timing  # noqa: E402 pylint: disable=wrong-import-position
 from checks import Skipped  # noqa: E402 pylint: disable=wrong-import-position
 from cluster_load import S, Wrong, expect  # noqa: E402 pylint: disable=wrong-import-position
 from cluster_scene import STREAM, Scene, document, flip_bit, wait  # noqa: E402 pylint: disable=wrong-import-position
 
 CHECKS, SHORT = {}, set()
 SILENCE = 3.0 # seconds for what must not happen: longer than an election
+LOST = 6.0 # seconds after which a request that can be repeated counts as lost
 WENT_BACK = "has less than it once confirmed"
 
 
@@ -53,7 +55,7 @@ def refuses(scene, node, why):
         while time.monotonic() < limit:
             answer = scene.offer(js, 0.5)
             expect(not answer.get("seq"), "%s acknowledges a message %s: %s", node.name, why, answer)
-            time.sleep(0.05)
+            timing.pause(0.05)
 
 
 def goes_on_without(scene, node):
@@ -84,7 +86,7 @@ def power(scene):
     scene.begin()
     scene.consumer("C")
     with scene.client() as js:
-        acked = take(js, "C", 60, lambda seq: True)
+        acked = take(js, "C", 60, lambda seq: True, patience=timing.LIMIT)
     expect(acked, "the consumer delivers nothing")
     scene.put(500)
     for node in scene.nodes:
@@ -187,7 +189,7 @@ def told_to_retry(scene):
             for _ in range(200):
                 scene.count += 1
                 sent.append((scene.count, scene.send(js, scene.count)))
-                time.sleep(0.0002)
+                timing.pause(0.0002)
             for number, inbox in sent:
                 answer = scene.hear(js, number, inbox, SILENCE)
                 expect("error" not in answer, "a publish is refused while the lead moves: %s", answer)
@@ -236,10 +238,11 @@ def clock(scene, first, then):
     scene.ask_only(wrong)
     with scene.client() as js:
         began = time.monotonic()
-        seq = wait(lambda: document(js.request("log.brief", "brief", {"Nats-TTL": "2s"})).get("seq"), "a message with a TTL is refused")
+        seq = wait(lambda: document(js.request("log.brief", "brief", {"Nats-TTL": "2s"}, LOST)).get("seq"), "a message with a TTL is refused")
         age = seconds_old(scene.call("STREAM.INFO." + STREAM, {})["state"]["last_ts"])
         expect(-5 < age < 60, "a message that was just stored is %d s old", age)
-        wait(lambda: js.message(STREAM, seq).get("error", {}).get("err_code") == load.NOT_FOUND, "a message outlives its TTL")
+        wait(lambda: document(js.request("$JS.API.STREAM.MSG.GET." + STREAM, json.dumps({"seq": seq}), None, LOST))
+             .get("error", {}).get("err_code") == load.NOT_FOUND, "a message outlives its TTL")
         expect(time.monotonic() - began > 1, "a message with a TTL of 2 s is gone after %.1f s", time.monotonic() - began)
     scene.restart(scene.nodes[2])
     scene.verify()
@@ -324,7 +327,7 @@ def fill_until_refused(scene, nodes, refused):
         node.need_disk()
         node.fill()
     with scene.client(nodes[0]) as js:
-        wait(lambda: refused(document(js.request("log.large", "x" * 900_000, None, 2))), "full disks change nothing", seconds=120)
+        wait(lambda: refused(document(js.request("log.large", "x" * 900_000, None, 2))), "full disks change nothing")
 
 
 def forget_large(scene):
@@ -338,7 +341,7 @@ def full_disk(scene):
     goes_on_without(scene, leader)
     fill = iter(range(150)) # more than its log has room for
     with scene.client() as js:
-        wait(lambda: document(js.request("log.large", "x" * 900_000)).get("seq") and next(fill, None) is None, "the others take no more")
+        wait(lambda: document(js.request("log.large", "x" * 900_000, None, LOST)).get("seq") and next(fill, None) is None, "the others take no more")
     forget_large(scene)
     leader.drain()
     scene.verify()
@@ -437,14 +440,14 @@ def numbers(one):
     return tuple(int(token) for token in one.reply.split(".")[4:6])
 
 
-def take(js, consumer, batch, acks, got=None):
+def take(js, consumer, batch, acks, got=None, patience=0.5):
     """One pull. Adds its deliveries to `got`, and acknowledges the sequences that `acks` likes; those that were confirmed."""
     confirmed = []
-    for one in js.fetch(STREAM, consumer, {"batch": batch, "expires": S // 4}, batch, 0.5):
+    for one in js.fetch(STREAM, consumer, {"batch": batch, "expires": int(patience * S) // 2}, batch, patience):
         if one.reply:
             if got is not None:
                 got.append(numbers(one))
-            answer = js.request(one.reply, "+ACK", None, 1) if acks(numbers(one)[1]) else None
+            answer = js.request(one.reply, "+ACK", None, 2 * patience) if acks(numbers(one)[1]) else None
             if answer is not None and not answer.status:
                 confirmed.append(numbers(one)[1])
     return confirmed
@@ -501,7 +504,7 @@ def keeps_place(scene):
     scene.consumer("C", ack_policy="none")
     got = []
     with scene.client() as js:
-        take(js, "C", 10, lambda seq: False, got)
+        take(js, "C", 10, lambda seq: False, got, timing.LIMIT)
         scene.lead(STREAM, one)
         wait(lambda: take(js, "C", 10, lambda seq: False, got) or len(got) > 10, "the new leader delivers nothing")
     expect([seq for _, seq in got] == list(range(1, len(got) + 1)), "deliveries: %s", got)
@@ -514,7 +517,7 @@ def suspended(scene):
     scene.consumer("C", ack_wait=3600 * S)
     with scene.client(leader) as js:
         inbox = js.inbox()
-        time.sleep(1) # the group goes quiet: a leader with a timer would step down before it reads the requests
+        timing.pause(1) # the group goes quiet: a leader with a timer would step down before it reads the requests
         leader.suspend(True)
         scene.isolate(leader)
         js.publish("$JS.API.CONSUMER.MSG.NEXT.%s.C" % STREAM, "10", None, inbox)
@@ -566,6 +569,7 @@ def run_one(options):
         directory = tempfile.mkdtemp(prefix="js-matrix-", dir=options.directory or os.getcwd())
         scene = Scene(options, directory, 1)
         CHECKS[options.check](scene)
+        scene.stop_all()
         word, text = "ok  ", "%.1f s" % (time.monotonic() - began)
     except Skipped as why:
         word, text = "SKIP", str(why)
@@ -594,17 +598,18 @@ def main():
     parser.add_argument("--server", required=True)
     parser.add_argument("--short", action="store_true")
     parser.add_argument("--only", default="", help="checks whose name contains this")
-    parser.add_argument("--jobs", type=int, default=5, help="checks that run side by side")
+    parser.add_argument("--jobs", type=int, default=2, help="checks that run side by side")
     parser.add_argument("--directory", default="", help="where to store (a real disk); default: here")
     parser.add_argument("--check", help=argparse.SUPPRESS)
     options = parser.parse_args()
+    timing.CHECKS = "all"  # this program is timed as a whole
     options.jetstream = ""
     if options.check:
         return run_one(options)
     names = [name for name in CHECKS if options.only in name and (name in SHORT or not options.short)]
     with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
         words = list(pool.map(functools.partial(spawn, options), names))
-    print("%d passed, %d failed, %d skipped" % (words.count("ok  "), words.count("FAIL"), words.count("SKIP")))
+    print("js_matrix: %d passed, %d failed, %d skipped" % (words.count("ok  "), words.count("FAIL"), words.count("SKIP")))
     return 1 if "FAIL" in words else 0
 
 

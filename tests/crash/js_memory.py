@@ -26,6 +26,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
 import compare  # noqa: E402 pylint: disable=wrong-import-position
 import server as servers  # noqa: E402 pylint: disable=wrong-import-position
+import timing  # noqa: E402 pylint: disable=wrong-import-position
 from jetstream import Js  # noqa: E402 pylint: disable=wrong-import-position
 from js_disk import MB, Publisher, Skipped, expect_refusal, make, until_refused, until_taken  # noqa: E402 pylint: disable=wrong-import-position
 from js_kill import Gone, Wrong, answer, expect, start  # noqa: E402 pylint: disable=wrong-import-position
@@ -74,7 +75,7 @@ class Cgroup:
             except FileNotFoundError:
                 return
             except OSError:
-                time.sleep(0.1) # its last process is still going
+                timing.pause(0.1) # its last process is still going
 
     def enter(self):
         self.put("cgroup.procs", "0" if not self.old else str(os.getpid()))
@@ -111,7 +112,7 @@ def memory(_server, running, _limit):
         for js in clients:
             expect(answer(js, "$JS.API.STREAM.PURGE.MEM").get("success"), "MEM is not purged")
         for js, publisher in zip(clients, publishers):
-            until_taken(js, publisher, 10)
+            until_taken(js, publisher)
     finally:
         for js in clients:
             js.client.sock.close()
@@ -124,7 +125,7 @@ def flood(server, lines, count):
         for at in range(0, count, 1000):
             sock.sendall("".join(lines(number) for number in range(at, at + 1000)).encode())
         sock.sendall(b"PING\r\n")
-        sock.settimeout(120)
+        sock.settimeout(timing.LIMIT)
         got = b""
         while b"PONG" not in got:
             piece = sock.recv(65536)
@@ -138,7 +139,7 @@ def subjects(server, running, _limit):
         with Js(running) as js:
             make(js, name, storage=storage)
             flood(server, lambda n, name=name: "PUB %s.%d.subject.of.its.own 5\r\nhello\r\n" % (name.lower(), n), 1_000_000)
-            time.sleep(1)
+            timing.pause(1)
             state = answer(js, "$JS.API.STREAM.INFO." + name).get("state")
             expect(state, "%s: no information: %s", name, answer(js, "$JS.API.STREAM.INFO." + name))
             print("     %s: %d messages, %d subjects" % (name, state["messages"], state["num_subjects"]))
@@ -152,7 +153,7 @@ def subjects(server, running, _limit):
             now = answer(js, "$JS.API.STREAM.INFO." + name).get("state", {})
             expect(now.get("messages", 0) >= state["messages"], "%s: %s after a restart, %s before", name, now, state)
             expect(answer(js, "$JS.API.STREAM.PURGE." + name).get("success"), "%s is not purged", name)
-            until_taken(js, Publisher(name.lower() + ".next", "x"), 10)
+            until_taken(js, Publisher(name.lower() + ".next", "x"))
 
 
 def file(_server, running, limit):
@@ -190,7 +191,7 @@ def connections(server, running, _limit):
     finally:
         for sock in opened:
             sock.close()
-    time.sleep(1)
+    timing.pause(1)
     with Js(running) as js:
         expect("error" not in answer(js, "$JS.API.INFO"), "no answer after the others left")
 
@@ -233,6 +234,7 @@ def main():
     parser.add_argument("--config", metavar="TEXT", default="", help="added to the configuration")
     parser.add_argument("--verbose", action="store_true", help="print what the server said last")
     options = parser.parse_args()
+    timing.CHECKS = "all"  # this program is timed as a whole
     servers.stop_servers_at_exit()
     passed, failed, skipped = 0, 0, 0
     for limit in options.limits.split(","):
@@ -250,7 +252,6 @@ def main():
                 print("FAIL js_memory %s %s: %s" % (name, limit, wrong))
             sys.stdout.flush()
     print("js_memory: %d passed, %d failed, %d skipped" % (passed, failed, skipped))
-    print("%d passed, %d failed" % (passed, failed))
     return 1 if failed else 0
 
 

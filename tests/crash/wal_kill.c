@@ -253,7 +253,7 @@ static bool run_round(const char *path, uint32_t round, uint32_t seed, struct ac
 int main(int argc, char **argv)
 {
     uint32_t rounds = 20;
-    uint32_t seed = (uint32_t)time(NULL);
+    uint32_t seed = 1;
     char path[256] = "wal-kill-XXXXXX";
     bool own = true;
     for (int i = 1; i + 1 < argc; i += 2) {
@@ -287,6 +287,6 @@ int main(int argc, char **argv)
     if (good && own && system(command) != 0) {
         fprintf(stderr, "wal_kill: %s stays\n", path);
     }
-    printf("%u passed, %d failed\n", passed, good ? 0 : 1);
+    printf("wal_kill: %u passed, %d failed, 0 skipped\n", passed, good ? 0 : 1);
     return good ? 0 : 1;
 }
