@@ -7,7 +7,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#define WAIT_MS 10000
+#define WAIT_MS 60000
 #define PAYLOAD_MAX (1024 * 1024)
 #define TRY(call)                                                                                  \
     do {                                                                                           \

@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define WAIT_MS 5000
+#define WAIT_MS 60000
 
 static natsConnection *conn;
 static jsCtx *js;

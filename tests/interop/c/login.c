@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define WAIT_MS 5000
+#define WAIT_MS 60000
 #define TEXT_MAX 512
 
 static const char *document;

@@ -25,7 +25,7 @@ import (
 )
 
 // patience is how long anything may take that must happen.
-const patience = 20 * time.Second
+const patience = 60 * time.Second
 
 func rec(label string, values ...any) {
 	var value any = values

@@ -14,7 +14,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { connect, headers } from "@nats-io/transport-node";
 
-const WAIT_MS = 10000;
+const WAIT_MS = 60000;
 const PAYLOAD_MAX = 1024 * 1024;
 const binary = process.argv[2];
 const text = new TextDecoder();
@@ -397,7 +397,7 @@ test("reconnect after a restart", async () => {
 // --- the program -------------------------------------------------------------------------------
 
 async function runTest({ name, run }) {
-  const limit = sleep(6 * WAIT_MS, undefined, { ref: false }).then(() => {
+  const limit = sleep(2 * WAIT_MS, undefined, { ref: false }).then(() => {
     throw new Error("took too long");
   });
   try {

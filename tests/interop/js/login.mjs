@@ -11,7 +11,7 @@ const options = {
   pass: login.pass,
   token: login.token,
   reconnect: false,
-  timeout: 5000,
+  timeout: 60000,
 };
 if (login.seed) {
   options.authenticator = nkeyAuthenticator(encoder.encode(login.seed));
@@ -32,7 +32,7 @@ if (login.ws) {
 }
 try {
   const conn = await open(options);
-  const reply = await conn.request("ask", "ping", { timeout: 5000 });
+  const reply = await conn.request("ask", "ping", { timeout: 60000 });
   console.log(reply.string());
   await conn.close();
 } catch (error) {

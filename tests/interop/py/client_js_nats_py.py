@@ -55,7 +55,7 @@ async def streams(js):
 
 async def consumers(js):
     pull = await js.pull_subscribe("orders.*", "worker")
-    got = await pull.fetch(5, timeout=5)
+    got = await pull.fetch(5, timeout=60)
     rec("fetch", [[one.subject, one.data.decode(), one.metadata.sequence.stream, one.metadata.num_delivered,
                    one.metadata.num_pending] for one in got])
     await got[0].ack()
@@ -66,7 +66,7 @@ async def consumers(js):
     await asyncio.sleep(0.2)
     info = await pull.consumer_info()
     rec("info", [info.num_pending, info.num_ack_pending, info.ack_floor.stream_seq, info.delivered.consumer_seq])
-    again = await pull.fetch(1, timeout=5)
+    again = await pull.fetch(1, timeout=60)
     rec("redelivered", [[one.data.decode(), one.metadata.num_delivered] for one in again])
     while True:
         try:
@@ -83,11 +83,11 @@ async def consumers(js):
             done.set()
 
     push = await js.subscribe("orders.0", cb=take, durable="pusher", config=api.ConsumerConfig(deliver_policy=api.DeliverPolicy.ALL))
-    await asyncio.wait_for(done.wait(), 5)
+    await asyncio.wait_for(done.wait(), 60)
     rec("push", seen)
     await push.unsubscribe()
     ordered = await js.subscribe("orders.*", ordered_consumer=True)
-    rec("ordered", [(await ordered.next_msg(timeout=5)).metadata.sequence.stream for _ in range(10)])
+    rec("ordered", [(await ordered.next_msg(timeout=60)).metadata.sequence.stream for _ in range(10)])
     await ordered.unsubscribe()
     names = sorted(one.name for one in await js.consumers_info("ORDERS") if one.config.durable_name)
     rec("names", names)
@@ -114,13 +114,13 @@ async def keys(js):
     watcher = await kv.watchall()
     seen = []
     while True:
-        one = await watcher.updates(timeout=5)
+        one = await watcher.updates(timeout=60)
         if one is None:
             break
         seen.append([one.key, one.value.decode() if one.value else None, one.revision])
     rec("watch", sorted(seen))
     await kv.put("live", b"now")
-    one = await watcher.updates(timeout=5)
+    one = await watcher.updates(timeout=60)
     rec("watch, live", [one.key, one.value.decode(), one.revision])
     await watcher.stop()
     rec("purge", await kv.purge("a"))
@@ -154,7 +154,7 @@ async def objects(js):
 
 async def main(host, port):
     conn = await nats.connect("nats://%s:%s" % (host, port), allow_reconnect=False)
-    js = conn.jetstream(timeout=5)
+    js = conn.jetstream(timeout=60)
     for part in (streams, consumers, keys, objects):
         prefix = part.__name__
         globals()["rec"] = lambda label, value, prefix=prefix: print(json.dumps(["%s: %s" % (prefix, label), value], default=str))

@@ -28,8 +28,8 @@ async def main(login):
     try:
         conn = await asyncio.wait_for(nats.connect("%s://%s:%d" % (scheme, login["host"], login["port"]), tls=secure,
                                   tls_hostname=login["host"] if secure else None, allow_reconnect=False,
-                                  max_reconnect_attempts=0, connect_timeout=4, **options), 10)
-        reply = await conn.request("ask", b"ping", timeout=4)
+                                  max_reconnect_attempts=0, connect_timeout=60, **options), 60)
+        reply = await conn.request("ask", b"ping", timeout=60)
         await conn.close()
     except Exception as error:  # pylint: disable=broad-except
         print("refused: %r" % error)

@@ -17,6 +17,7 @@ import threading
 import compare
 import natsclient
 import server as servers
+import timing
 import wire
 
 SEED = "SUAHDHSTJZLCESZZGTUHC5FTMLRPNRS7X5SUMFAYCP2JRZEBXYYWVB53SM"  # made for these tests; it opens nothing else
@@ -84,7 +85,7 @@ class Responder(threading.Thread):
 
 def run_case(program, document):
     try:
-        done = subprocess.run(program + [json.dumps(document)], capture_output=True, timeout=40, check=False)
+        done = subprocess.run(program + [json.dumps(document)], capture_output=True, timeout=timing.LIMIT, check=False)
     except subprocess.TimeoutExpired:
         return "took too long"
     lines = (done.stdout or done.stderr).decode("utf-8", "replace").strip().split("\n")
@@ -130,6 +131,8 @@ def run_cases(name, binary, program, certs, tools):
         sys.stdout.flush()
     for responder in responders:
         responder.ended = True
+    for server in running.values():
+        server.stop()
     return counts
 
 

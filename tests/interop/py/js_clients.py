@@ -18,9 +18,8 @@ import threading
 import jetstream
 import replicas
 import replicas_proxy
+import timing
 from jetstream import scenario
-
-SECONDS = 120
 
 
 def main():
@@ -35,7 +34,7 @@ def main():
         with proxy as port, tempfile.TemporaryFile() as errors, subprocess.Popen(
                 program + [running.server.host, str(port or running.server.port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                 stderr=errors) as process:
-            timer = threading.Timer(SECONDS, process.kill)
+            timer = threading.Timer(timing.LIMIT, process.kill)
             timer.start()
             said = []
             for line in process.stdout:

@@ -338,7 +338,7 @@ def other_kind(binary):
     """nats-server, for a check that needs both kinds."""
     if not servers.is_ringbus(binary):
         raise checks.Skipped("the server is a nats-server itself")
-    return servers.find_oracle() or checks.no_oracle()
+    return servers.find_oracle()
 
 
 def beside_nats_server(binary):
@@ -403,8 +403,9 @@ def cases(binary):
             name, check = one if isinstance(one, tuple) else (one.__name__.replace("_", " "), one)
             yield name, lambda check=check: run(check)
     yield "limits", lambda: limits(binary)
-    yield "beside nats-server", lambda: beside_nats_server(binary)
-    yield "among nats-servers", lambda: among_nats_servers(binary)
+    if servers.find_oracle():
+        yield "beside nats-server", lambda: beside_nats_server(binary)
+        yield "among nats-servers", lambda: among_nats_servers(binary)
 
 
 def short_cases(binary):

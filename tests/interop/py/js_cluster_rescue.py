@@ -13,6 +13,7 @@ import time
 
 import checks
 import js_servers
+import timing
 from checks import expect
 from js_servers import Servers, error_of, until
 
@@ -40,7 +41,7 @@ def takes_nothing(c, stream, name, seconds=1.0):
         while time.monotonic() < limit:
             answer = js.request(stream, "0", seconds=0.5)
             expect(answer is None or not answer.body or "error" in json.loads(answer.body), "%s acknowledges a message" % stream)
-            time.sleep(0.05)
+            timing.pause(0.05)
 
 
 def rescue_meta(c, quorum, count):
@@ -51,7 +52,7 @@ def rescue_meta(c, quorum, count):
         with c.client("sys") as js:
             inbox = js.inbox()
             js.publish("$JS.API.META.RESCUE", json.dumps({"quorum_needed": quorum}), reply=inbox)
-            answers = [json.loads(one.body) for one in js.collect(inbox, len(c.nodes))]
+            answers = [json.loads(one.body) for one in js.collect(inbox, len(c.nodes), js_servers.LOST)]
         expect(len(answers) == len(c.nodes), "not each server answers: %s" % answers)
         allowed.update(one["server"] for one in answers if one.get("new_quorum") == quorum)
         return len(allowed) == count
@@ -211,4 +212,5 @@ def cases(binary):
 
 
 if __name__ == "__main__":
+    timing.CHECKS = "all"  # this program is timed as a whole
     sys.exit(checks.run_checks("js_cluster_rescue", __doc__, cases))

@@ -19,6 +19,7 @@ import time
 
 import jetstream
 import server as servers
+import timing
 from stories import KINDS, NAMES, REPUBLISHED_TO, story
 
 CONFIG = 'server_name: one\njetstream { store_dir: "%s"\n%s\n}\n'
@@ -165,7 +166,7 @@ class Pair:
         if step[0] == "restart":
             return [one.restart() for one in self.servers]
         if step[0] == "sleep":
-            time.sleep(step[2])
+            timing.pause(step[2])
             return ["", ""]
         if step[0] == "take":
             return [one.take(step, self.serial) for one in self.servers]
@@ -183,7 +184,7 @@ class Pair:
         for _ in range(20):
             if "error creating store for stream" not in oracle[0]:
                 break
-            time.sleep(0.05) # it removes the files of deleted streams in its own time
+            timing.pause(0.05) # it removes the files of deleted streams in its own time
             self.servers[1].ask(step, self.serial)
             oracle = self.servers[1].hear(self.serial)
         return [target, oracle]
@@ -198,7 +199,7 @@ class Pair:
                 answers = self.say(step)
                 if answers[0] == answers[1] or time.monotonic() > limit:
                     break
-                time.sleep(0.1)
+                timing.pause(0.1)
             if answers[0] != answers[1]:
                 return step, answers
             if '"error"' in answers[0][0]:
@@ -288,8 +289,11 @@ def main():
     parser.add_argument("--all", action="store_true")
     parser.add_argument("--settings", metavar="TEXT", default="", help="lines for jetstream { } of both servers")
     options = parser.parse_args()
+    timing.CHECKS = "all"  # this program is timed as a whole
     servers.stop_servers_at_exit()
     oracle = options.oracle or servers.find_oracle()
+    if not oracle:
+        parser.error("it needs a nats-server: --oracle or $NATS_SERVER")
     with tempfile.TemporaryDirectory(prefix="interop-random-") as directory:
         pair = Pair(Server(options.server, directory + "/target", options.settings), Server(oracle, directory + "/oracle", options.settings),
                     options.kind != "configs")

@@ -10,16 +10,17 @@ import signal
 import subprocess
 import tempfile
 import threading
-import time
 import urllib.error
 
 import clusters
 import jetstream
 import server as servers
+import timing
 from checks import Failed, Skipped, expect
 from ports import free_ports
 
-PATIENCE = 90.0  # seconds; nats-server elects within nine, and the machine may be busy
+PATIENCE = timing.LIMIT
+LOST = 20.0  # seconds after which a request counts as lost, so that until() can repeat it
 CONFIG = """
 server_tags: [%(name)s, "az:%(zone)d"]
 jetstream { store_dir: "%(store)s", max_file_store: 1G, max_memory_store: 256M, %(jetstream)s }
@@ -32,18 +33,19 @@ system_account: SYS
 
 def until(what, condition, seconds=PATIENCE):
     """The first value of `condition` that is true. A Failed in it means "not yet"."""
-    limit = time.monotonic() + seconds
-    while True:
+    seen = None
+
+    def look():
+        nonlocal seen
         try:
-            value = condition()
+            seen = condition()
         except Failed as error:
-            value, seen = None, error
-        else:
-            seen = value
-        if value:
-            return value
-        expect(time.monotonic() < limit, "waited in vain for %s; last: %s" % (what, seen))
-        time.sleep(0.1)
+            seen = error
+            return None
+        return seen
+    value = timing.until(look, seconds)
+    expect(value, "waited in vain for %s; last: %s" % (what, seen))
+    return value
 
 
 def error_of(answer):
@@ -73,13 +75,16 @@ class Servers:
             self.start(*self.names)
             self.wait_whole()
         except BaseException:
-            self.__exit__()
+            self.__exit__(True)
             raise
         return self
 
-    def __exit__(self, *unused):
-        self.kill(*self.nodes)
-        shutil.rmtree(self.directory, ignore_errors=True)
+    def __exit__(self, failed, *unused):
+        try:
+            for node in self.nodes.values():
+                node.stop(signal.SIGKILL if failed or not self.ringbus else signal.SIGTERM)
+        finally:
+            shutil.rmtree(self.directory, ignore_errors=True)
 
     def store(self, name):
         return os.path.join(self.directory, name)
@@ -133,7 +138,7 @@ class Servers:
     def client(self, user="app", name=None):
         return jetstream.Js(self.nodes[name or min(self.nodes)], user=user, **{"pass": user})
 
-    def ask(self, subject, body=None, user="app", name=None, seconds=jetstream.ANSWER):
+    def ask(self, subject, body=None, user="app", name=None, seconds=LOST):
         """The answer to a request of the API."""
         with self.client(user, name) as js:
             answer = js.request("$JS.API." + subject, b"" if body is None else json.dumps(body), seconds=seconds)
