@@ -328,10 +328,19 @@ def markers(js, rec):
         js.stream(name, storage=storage, subject_delete_marker_ttl=LONG, max_msgs_per_subject=3)
         rec("%s: ttl is raised" % storage, js.store(subject + ".raised", "m", {"Nats-TTL": "1"}))
         rec("%s: ttl as stored" % storage, js.message(name, 1))
-    js.stream("AGE", subject_delete_marker_ttl=LONG, max_age=LONG)
+    js.stream("ONE", subject_delete_marker_ttl=LONG, max_msgs_per_subject=1)
+    js.store("one.a", "m", {"Nats-TTL": "1"})
+    wait_for(lambda: js.state("ONE")["last_seq"] == 2)
+    rec("marker by ttl", js.message("ONE", 2))
+
+
+@scenario()
+@timing.timed
+def markers_by_age(js, rec):
+    """The marker is read before it has that age itself."""
+    js.stream("AGE", subject_delete_marker_ttl=60 * S, max_age=3 * S)
     js.store("age.x", "m")
     js.store("age.x", "m")
-    js.raw("STREAM.UPDATE.AGE", {"name": "AGE", "subjects": ["age.>"], "subject_delete_marker_ttl": LONG, "max_age": S})
     wait_for(lambda: js.state("AGE")["first_seq"] >= 3 and js.state("AGE")["last_seq"] >= 3)
     js.sync()
     rec("marker by age", js.message("AGE", 3))

@@ -51,7 +51,7 @@ STILL = (
 )
 # Scenarios whose records have to follow each other within a second: leads move only while they wait.
 TIMED = (
-    "markers_of_ttls", "acks_in_force",
+    "markers_*", "acks_in_force",
 )
 MOVES = 4  # in a scenario after records, and as many while it waits
 STREAMS_MAX = 12  # whose leads move
