@@ -24,6 +24,7 @@ from checks import Failed, expect, run_checks  # noqa: E402
 from ports import free_ports  # noqa: E402
 
 COUNT = 20  # messages of each step
+NO_PEERS = 10005  # a server has not joined yet, or was silent for a while
 NO_ANSWER = (asyncio.TimeoutError, nats.errors.NoRespondersError, nats.js.errors.NoStreamResponseError, nats.js.errors.ServiceUnavailableError)
 
 
@@ -39,7 +40,9 @@ async def answered(what, request):
             last = error
             seconds = min(2 * seconds, timing.LIMIT / 4) if isinstance(error, asyncio.TimeoutError) else seconds
         except nats.errors.Error as error:
-            raise Failed("%s: %r" % (what, error)) from error
+            if getattr(error, "err_code", None) != NO_PEERS:
+                raise Failed("%s: %s" % (what, error)) from error
+            last = error
         await asyncio.sleep(timing.POLL)
     raise Failed("%s: no answer; last: %r" % (what, last))
 
@@ -151,7 +154,7 @@ def run(binary, count):
             config = 'server_name: n%d\nshards: 2\njetstream { store_dir: "%s/n%d" }\n' % (at, directory, at)
             if count > 1:
                 config += 'cluster { name: C, listen: "127.0.0.1:%d", routes: [%s] }\n' % (ports[count + at], routes)
-            nodes["n%d" % at] = servers.Server(binary, config=config, base_args=("-a", "127.0.0.1", "-p", str(ports[at])))
+            nodes["n%d" % at] = servers.Server(binary, config=servers.patient(config), base_args=("-a", "127.0.0.1", "-p", str(ports[at])))
         try:
             start(nodes.values())
             asyncio.run(story(nodes))
