@@ -19,6 +19,7 @@ import argparse
 import contextlib
 import json
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -194,8 +195,7 @@ def full(server, running, disk):
         deleted = sorted(first.acked)[5:10]
         for seq in deleted:
             expect(answer(js, "$JS.API.STREAM.MSG.DELETE.FULL", json.dumps({"seq": seq})).get("success"), "%d was not deleted", seq)
-    server.process.kill()
-    server.stop()
+    server.stop(signal.SIGKILL)
     start(server)
     with Js(running) as js:
         first.check(js, "FULL", deleted)

@@ -23,6 +23,7 @@ import json
 import os
 import random
 import shutil
+import signal
 import sys
 import tempfile
 import threading
@@ -428,16 +429,14 @@ def play(server, running, parts, chance):
     for part in parts:
         part.start()
     timing.pause(chance.uniform(0.15, 1.5))
-    server.process.kill()
+    server.stop(signal.SIGKILL)
     for part in parts:
         part.join(timing.LIMIT)
-    server.stop()
     if chance.random() < 0.2:
         server.lines, server.host, server.port = [], None, None
         server.spawn()
         timing.pause(chance.uniform(0.0, 0.15))
-        server.process.kill()
-        server.stop()
+        server.stop(signal.SIGKILL)
     start(server)
     problems = [part.problem for part in parts if part.problem]
     with Js(running) as js:

@@ -17,6 +17,7 @@ import argparse
 import json
 import os
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -146,8 +147,7 @@ def subjects(server, running, _limit):
             refused = Publisher(name.lower() + ".last", "x").publish(js, 20)
             expect_refusal(refused, 503, 10023)
         if storage == "file":
-            server.process.kill()
-            server.stop()
+            server.stop(signal.SIGKILL)
             start(server)
         with Js(running) as js:
             now = answer(js, "$JS.API.STREAM.INFO." + name).get("state", {})
