@@ -121,7 +121,9 @@ def pin(js, rec):
     rec("in time", 1.9 < time.monotonic() - start < 4)
     second = after[0].header("Nats-Pin-Id")
     rec("second", (told(after), second not in (None, first)))
-    advisories = js.collect(events, 5) # the last: the second pin has ended, too
+    advisories = []
+    for _ in range(2): # until the second pin has ended, too
+        advisories += js.collect(events, 9, last=lambda one: ".UNPINNED." in one.subject)
     rec("stale id", told(fetch(js, batch=3, expires=LONG, id=first, max_bytes=1000)))
     rec("its id", told(fetch(js, batch=1, expires=LONG, id=second)))
     js.raw("CONSUMER.UNPIN.S.C", {"group": "A"})
