@@ -298,7 +298,7 @@ def main():
     parser.add_argument("--peer")
     parser.add_argument("--only", default="")
     options = parser.parse_args()
-    timing.CHECKS = "all"  # this program is timed as a whole
+    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
     servers.stop_servers_at_exit()
     counts = {"passed": 0, "failed": 0}
     with Nodes(options.server, options.peer or options.server) as nodes:

@@ -350,7 +350,7 @@ def main():
     parser.add_argument("--only", default="", help="faults, with commas between")
     parser.add_argument("--jetstream", default="")
     options = parser.parse_args()
-    timing.CHECKS = "all"  # this program is timed as a whole
+    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
     try:
         cluster_net.enter()
     except Skipped as why:

@@ -437,7 +437,7 @@ def main():
     parser.add_argument("--parts", metavar="LIST", default=",".join(PARTS))
     parser.add_argument("--verbose", action="store_true", help="print what the server said last")
     options = parser.parse_args()
-    timing.CHECKS = "all"  # this program is timed as a whole
+    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
     servers.stop_servers_at_exit()
     passed, failed, skipped = 0, 0, 0
     for name in options.parts.split(","):

@@ -459,7 +459,7 @@ def main():
     parser.add_argument("--jetstream", metavar="TEXT", default="")
     parser.add_argument("--parts", metavar="LIST", default="log,queue,del,kv,batch,chunks")
     options = parser.parse_args()
-    timing.CHECKS = "all"  # this program is timed as a whole
+    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
     servers.stop_servers_at_exit()
     seed = options.seed
     print("js_kill: seed %d (the schedule of the machine is not part of it)" % seed)

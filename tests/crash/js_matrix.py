@@ -602,7 +602,7 @@ def main():
     parser.add_argument("--directory", default="", help="where to store (a real disk); default: here")
     parser.add_argument("--check", help=argparse.SUPPRESS)
     options = parser.parse_args()
-    timing.CHECKS = "all"  # this program is timed as a whole
+    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
     options.jetstream = ""
     if options.check:
         return run_one(options)

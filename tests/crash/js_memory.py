@@ -234,7 +234,7 @@ def main():
     parser.add_argument("--config", metavar="TEXT", default="", help="added to the configuration")
     parser.add_argument("--verbose", action="store_true", help="print what the server said last")
     options = parser.parse_args()
-    timing.CHECKS = "all"  # this program is timed as a whole
+    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
     servers.stop_servers_at_exit()
     passed, failed, skipped = 0, 0, 0
     for limit in options.limits.split(","):

@@ -456,7 +456,7 @@ def main(name, doc, differs=None):
     options = parser.parse_args()
     servers.stop_servers_at_exit()
     if options.record or options.replicas:
-        timing.CHECKS = "all"
+        timing.CHECKS, timing.GATE = "all", False
     if options.replicas:
         replicas.begin()
     path = os.path.join(compare.HERE, "..", "expected", name + ".json")

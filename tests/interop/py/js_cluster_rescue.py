@@ -212,5 +212,5 @@ def cases(binary):
 
 
 if __name__ == "__main__":
-    timing.CHECKS = "all"  # this program is timed as a whole
+    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
     sys.exit(checks.run_checks("js_cluster_rescue", __doc__, cases))

@@ -289,7 +289,7 @@ def main():
     parser.add_argument("--all", action="store_true")
     parser.add_argument("--settings", metavar="TEXT", default="", help="lines for jetstream { } of both servers")
     options = parser.parse_args()
-    timing.CHECKS = "all"  # this program is timed as a whole
+    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
     servers.stop_servers_at_exit()
     oracle = options.oracle or servers.find_oracle()
     if not oracle:

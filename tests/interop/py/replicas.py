@@ -10,6 +10,7 @@ import functools
 import itertools
 import json
 import re
+import signal
 import threading
 import time
 
@@ -193,6 +194,13 @@ class Three(servers.Server):
         return (one.host, one.port)
 
     def start(self):
+        try:
+            return self.meet()
+        except BaseException:
+            self.stop(signal.SIGKILL)
+            raise
+
+    def meet(self):
         for one in self.others:
             if one.process is None:
                 one.start()
