@@ -163,7 +163,7 @@ static void changed(void *ctx, uint64_t number, uint32_t home_count)
 
 void lanes_use(struct node *node, uint32_t shard)
 {
-    struct lane_home *home = &node->homes[shard];
+    struct lane_home *home = &node->world->homes[node->index][shard];
     const struct rb_core_cluster *cluster = &rb_shard_core(node->shards[shard])->cluster;
     const struct rb_lanes_user user = {
         .ctx = home, .take = take, .room = room, .changed = changed
@@ -186,7 +186,7 @@ void lanes_act(struct world *w)
     if (node->state != NODE_UP || from == to || w->now_ns < node->paused_until_ns) {
         return;
     }
-    struct lane_home *home = &node->homes[draw(w, node->shard_count)];
+    struct lane_home *home = &w->homes[from][draw(w, node->shard_count)];
     for (uint32_t i = 1 + draw(w, 5); i > 0 && home->homes[to] > 0; i--) {
         uint32_t filler = draw(w, 30) == 0 ? draw(w, 30000) : draw(w, 200);
         send_one(home, to, draw(w, home->homes[to]), (enum rb_lane)draw(w, RB_LANE_COUNT), filler);
@@ -203,8 +203,8 @@ static void each_track(struct world *w, void (*look)(struct world *w, struct lan
         for (uint32_t to = 0; to < w->plan.node_count; to++) {
             uint32_t homes = w->nodes[from].shard_count, others = w->nodes[to].shard_count;
             for (uint32_t i = 0; from != to && i < homes * others * RB_LANE_COUNT; i++) {
-                look(w, &w->nodes[from].homes[i / RB_LANE_COUNT / others], to,
-                     i / RB_LANE_COUNT % others, i % RB_LANE_COUNT);
+                look(w, &w->homes[from][i / RB_LANE_COUNT / others], to, i / RB_LANE_COUNT % others,
+                     i % RB_LANE_COUNT);
             }
         }
     }

@@ -53,7 +53,7 @@ static void draw_plan(struct world *w)
     plan->action_count = PICK(w, 20, 60, 150);
     struct terms terms = draw_terms(w);
     for (uint32_t i = 0; i < NODES_MAX; i++) {
-        w->nodes[i].terms = terms;
+        w->terms[i] = terms;
     }
     plan->fault_permille = PICK(w, 10, 40, 100);
     plan->bulk_max = PICK(w, 0, 20, BULK_MAX);
@@ -74,6 +74,30 @@ static void draw_plan(struct world *w)
 
 /* ---- time ---- */
 
+static bool start_node(struct world *w, struct node *node)
+{
+    char config[CONFIG_BYTES];
+    node_write_config(node, config, sizeof(config));
+    node->shard_count = 1 + seed_below(&w->seed, SHARDS_MAX);
+    if (!node_start(node, config)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < node->shard_count && w->plan.lanes; i++) {
+        lanes_use(node, i);
+    }
+    w->totals.nodes++;
+    return true;
+}
+
+static bool turn_node(struct world *w, struct node *node)
+{
+    bool ends = node->state == NODE_ENDING, work = node_turn(node);
+    if (ends && node->state == NODE_DOWN && w->lost_power[node->index]) {
+        node_cut_off(node, false);
+    }
+    return work;
+}
+
 static bool turn_all(struct world *w)
 {
     bool work = false;
@@ -81,9 +105,9 @@ static bool turn_all(struct world *w)
     for (uint32_t i = 0; i < w->plan.node_count && !w->seed.failed; i++) {
         struct node *node = &w->nodes[(first + i) % w->plan.node_count];
         if (node->state == NODE_DOWN && node->start_ns <= w->now_ns) {
-            work |= node_start(node);
+            work |= start_node(w, node);
         }
-        work |= node_turn(node);
+        work |= turn_node(w, node);
     }
     for (uint32_t i = 0; i < w->client_count && !w->seed.failed; i++) {
         work |= client_read(&w->clients[i]);
@@ -117,7 +141,7 @@ static void heal(struct world *w)
         node->paused_until_ns = 0;
         node->start_ns = 0;
         for (uint32_t to = 0; to < w->plan.node_count; to++) {
-            if (to != i && !node->lost_power && !w->nodes[to].lost_power) {
+            if (to != i && !w->lost_power[i] && !w->lost_power[to]) {
                 rb_sim_net_set_link(w->net, i, to, (struct rb_sim_link){ 0 });
             }
         }
@@ -250,7 +274,7 @@ static void change_link(struct world *w, uint32_t a, uint32_t b)
     struct rb_sim_link whole = { 0 }, cut = { .cut = true },
                        slow = { .delay_ns = seed_below(&w->seed, 200) * MS };
     bool brief = seed_chance(&w->seed, 300), both = seed_chance(&w->seed, 500);
-    if (w->nodes[a].lost_power || w->nodes[b].lost_power) {
+    if (w->lost_power[a] || w->lost_power[b]) {
         return;
     }
     if (seed_chance(&w->seed, 300)) {
@@ -283,6 +307,8 @@ static void change_link(struct world *w, uint32_t a, uint32_t b)
     }
 }
 
+/* Of a node that loses power its peers hear nothing until it is down, then that the connections
+ * are gone. */
 static void end_node(struct world *w, struct node *node)
 {
     bool lost_power = seed_chance(&w->seed, 500);
@@ -291,13 +317,18 @@ static void end_node(struct world *w, struct node *node)
     seed_trace(&w->seed, "n%u %s", node->index, lost_power ? "loses power" : "is stopped");
     hurt_all(w, node->index);
     node->start_ns = w->now_ns + seed_below(&w->seed, 5000) * MS;
-    node_end(node, lost_power);
+    w->lost_power[node->index] = lost_power;
+    if (lost_power) {
+        node_cut_off(node, true);
+    }
+    node_end(node);
 }
 
 /* Most reloads change one thing. */
 static void reload(struct world *w, struct node *node)
 {
-    struct terms terms = node->terms, drawn = draw_terms(w);
+    char config[CONFIG_BYTES];
+    struct terms terms = w->terms[node->index], drawn = draw_terms(w);
     uint32_t draw = seed_below(&w->seed, 4);
     if (draw == 0) {
         terms = drawn;
@@ -307,7 +338,12 @@ static void reload(struct world *w, struct node *node)
         terms.pinned = terms.pool_size > 0 && !terms.pinned;
     }
     hurt_all(w, node->index);
-    node_reload(node, &terms);
+    w->terms[node->index] = terms;
+    w->totals.reloads++;
+    seed_trace(&w->seed, "n%u reloads: pool_size %d, compression %s%s", node->index,
+               terms.pool_size, terms.compression, terms.pinned ? ", A1 alone" : "");
+    node_write_config(node, config, sizeof(config));
+    node_reload(node, config);
 }
 
 static void fault(struct world *w)
@@ -369,7 +405,8 @@ static void stop_all(struct world *w)
     bool up = true;
     for (uint32_t i = 0; i < w->plan.node_count && !w->seed.failed; i++) {
         w->nodes[i].start_ns = UINT64_MAX;
-        node_end(&w->nodes[i], false);
+        w->lost_power[i] = false;
+        node_end(&w->nodes[i]);
         pass_time(w, seed_below(&w->seed, 2) * SECOND);
     }
     while (up && !w->seed.failed) {
@@ -426,8 +463,13 @@ bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_
     }
     w->now_ns = rb_sim_net_now(w->net);
     for (uint32_t i = 0; i < w->plan.node_count; i++) {
-        w->nodes[i].world = w;
-        w->nodes[i].index = i; /* turn_all starts it */
+        struct node *node = &w->nodes[i]; /* turn_all starts it */
+        node->world = w;
+        node->seed = &w->seed;
+        node->net = w->net;
+        node->seed_number = number;
+        node->index = i;
+        node->log_all = w->plan.log_all;
     }
     run(w);
     *totals = w->totals;

@@ -12,17 +12,9 @@
 #include <stdint.h>
 
 #include "core/lanes.h"
-#include "ringbus/env.h"
-#include "ringbus/log.h"
-#include "seed.h"
-#include "server/config/config.h"
-#include "server/node/account_ids.h"
-#include "server/shard/mailbox.h"
-#include "server/shard/shard.h"
-#include "transport/sim/sim.h"
+#include "node.h"
 
 #define NODES_MAX 5
-#define SHARDS_MAX 4
 #define ACCOUNTS 3
 #define QUEUES 2
 #define CLIENTS_MAX 256
@@ -30,10 +22,6 @@
 #define PATTERNS 12
 #define PLAIN UINT32_MAX /* not in a queue group */
 #define BULK_MAX 400     /* subscriptions that nobody publishes to */
-#define CLIENT_PORT 4222
-#define ROUTE_PORT 6222
-#define MS 1000000ull
-#define SECOND (1000 * MS)
 
 extern const char *const subjects[SUBJECTS], *const patterns[PATTERNS], *const queues[QUEUES];
 bool pattern_takes(uint32_t pattern, uint32_t subject);
@@ -89,38 +77,12 @@ struct client {
     size_t in_len, in_cap;
 };
 
-enum node_state { NODE_DOWN, NODE_UP, NODE_ENDING };
-
-/** A server: made anew by each start. */
-struct node {
-    struct world *world;
-    uint32_t index, start_count, shard_count;
-    enum node_state state;
-    bool lost_power;                    /* its links are cut until it is down */
-    uint64_t paused_until_ns, start_ns; /* while it is up, down */
-    struct terms terms;
-    struct rb_config config;
-    /* A reload: the shards apply the settings one after the other. */
-    struct rb_core_settings *reload; /* NULL: there is none */
-    struct rb_config reload_config;
-    uint32_t reload_shard;
-    bool reload_applied;
-    struct rb_node_shared shared;
-    struct rb_mail mail;
-    struct rb_account_table accounts;
-    struct rb_account_ids ids;
-    struct rb_work *work;
-    struct rb_log log;
-    struct rb_env envs[SHARDS_MAX];
-    struct rb_budget budgets[SHARDS_MAX];
-    struct rb_transport *transports[SHARDS_MAX];
-    struct rb_shard *shards[SHARDS_MAX];
-    struct lane_home {
-        struct node *node;
-        uint32_t index;
-        struct rb_lanes lanes;
-        uint32_t homes[NODES_MAX]; /* of the nodes that are there; 0: is not */
-    } homes[SHARDS_MAX];
+/** A shard as a user of lanes. */
+struct lane_home {
+    struct node *node;
+    uint32_t index;
+    struct rb_lanes lanes;
+    uint32_t homes[NODES_MAX]; /* of the nodes that are there; 0: is not */
 };
 
 /** For the summary: proof that a sweep reaches what it is meant to reach. */
@@ -146,6 +108,9 @@ struct world {
     struct plan plan;
     struct rb_sim_net *net;
     struct node nodes[NODES_MAX];
+    struct terms terms[NODES_MAX];
+    bool lost_power[NODES_MAX]; /* the node's links are cut until it is down */
+    struct lane_home homes[NODES_MAX][SHARDS_MAX];
     struct client clients[CLIENTS_MAX];
     uint32_t client_count;
     struct publication *pubs;
@@ -160,16 +125,10 @@ struct world {
     struct totals totals;
 };
 
-/* node.c */
-bool node_start(struct node *node);
-/** Begins to end: in order, or for its peers as if power had gone. */
-void node_end(struct node *node, bool lost_power);
-/** Begins to take other options, while it is up. */
-void node_reload(struct node *node, const struct terms *terms);
-/** Its shards, in any order. True if they did something. */
-bool node_turn(struct node *node);
-/** Something waits for it. */
-bool node_ready(const struct node *node);
+/* routes.c */
+void node_write_config(const struct node *node, char *out, size_t cap);
+/** Cuts or restores all its links. */
+void node_cut_off(struct node *node, bool cut);
 /** It has all routes to all other nodes that are up. */
 bool node_whole(const struct node *node);
 /** Traces what it has of them. */

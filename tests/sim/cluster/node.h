@@ -1,0 +1,66 @@
+/* node.h - a simulated server: real shards over simulated transports. The simulators in cluster/
+ * and system/ share it. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "ringbus/env.h"
+#include "ringbus/log.h"
+#include "seed.h"
+#include "server/config/config.h"
+#include "server/node/account_ids.h"
+#include "server/shard/mailbox.h"
+#include "server/shard/shard.h"
+#include "transport/sim/sim.h"
+
+#define SHARDS_MAX 4
+#define CONFIG_BYTES 2048
+#define CLIENT_PORT 4222
+#define ROUTE_PORT 6222
+#define MS 1000000ull
+#define SECOND (1000 * MS)
+
+enum node_state { NODE_DOWN, NODE_UP, NODE_ENDING };
+
+/** A server: made anew by each start. */
+struct node {
+    /* The simulator sets these. */
+    struct world *world; /* its own; node.c does not look inside */
+    struct seed *seed;
+    struct rb_sim_net *net;
+    uint64_t seed_number;
+    uint32_t index, shard_count;
+    bool log_all;
+    uint64_t paused_until_ns, start_ns; /* while it is up, down */
+
+    uint32_t start_count;
+    enum node_state state;
+    struct rb_config config;
+    /* A reload: the shards apply the settings one after the other. */
+    struct rb_core_settings *reload; /* NULL: there is none */
+    struct rb_config reload_config;
+    uint32_t reload_shard;
+    bool reload_applied;
+    struct rb_node_shared shared;
+    struct rb_mail mail;
+    struct rb_account_table accounts;
+    struct rb_account_ids ids;
+    struct rb_work *work;
+    struct rb_log log;
+    struct rb_env envs[SHARDS_MAX];
+    struct rb_budget budgets[SHARDS_MAX];
+    struct rb_transport *transports[SHARDS_MAX];
+    struct rb_shard *shards[SHARDS_MAX];
+};
+
+/** `config` is the text of a configuration file with a `server_name`. False: the seed has failed. */
+bool node_start(struct node *node, const char *config);
+/** Begins to end in order. */
+void node_end(struct node *node);
+/** Begins to take other options. The node is up, and no reload is under way. */
+void node_reload(struct node *node, const char *config);
+/** Turns its shards, in any order. True if they did something. */
+bool node_turn(struct node *node);
+/** Something waits for it. */
+bool node_ready(const struct node *node);
