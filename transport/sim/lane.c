@@ -7,6 +7,8 @@
 
 #include "ringbus/check.h"
 
+#define LIMITED_CHUNK_BYTES 8192u /* on a limited link a long send arrives piece by piece */
+
 void *rb_sim_take_memory(size_t bytes)
 {
     void *memory = calloc(1, bytes);
@@ -33,7 +35,7 @@ static void put_chunk(struct rb_sim_net *net, struct rb_sim_lane *lane, const ui
                       size_t len)
 {
     struct rb_sim_chunk *chunk = rb_sim_take_memory(sizeof(*chunk) + len);
-    lane->last_due_ns = rb_sim_arrival(net, lane);
+    lane->last_due_ns = rb_sim_arrival(net, lane) + rb_sim_transfer_ns(lane, len);
     chunk->due_ns = lane->link.cut ? RB_SIM_HELD : lane->last_due_ns;
     chunk->len = len;
     memcpy(chunk->data, bytes, len);
@@ -51,6 +53,10 @@ void rb_sim_put_bytes(struct rb_sim_net *net, struct rb_sim_cable *cable, struct
 {
     if (lane->reader_gone) {
         return;
+    }
+    for (; lane->link.bytes_per_s != 0 && len > LIMITED_CHUNK_BYTES; len -= LIMITED_CHUNK_BYTES) {
+        put_chunk(net, lane, bytes, LIMITED_CHUNK_BYTES);
+        bytes += LIMITED_CHUNK_BYTES;
     }
     if (len > 1 && rb_sim_chance(net, net->options.split_permille)) {
         size_t part = rb_sim_draw_part(net, len - 1);

@@ -13,6 +13,12 @@ uint64_t rb_sim_arrival(struct rb_sim_net *net, const struct rb_sim_lane *lane)
                          net->now_ns + rb_sim_draw_delay(net) + lane->link.delay_ns);
 }
 
+uint64_t rb_sim_transfer_ns(const struct rb_sim_lane *lane, size_t len)
+{
+    uint64_t rate = lane->link.bytes_per_s;
+    return rate == 0 || lane->link.cut ? 0 : len * UINT64_C(1000000000) / rate;
+}
+
 bool rb_sim_is_cut(const struct rb_sim_cable *cable)
 {
     return cable->lane[0].link.cut || cable->lane[1].link.cut;
@@ -32,7 +38,8 @@ static void release_lane(struct rb_sim_net *net, struct rb_sim_lane *lane)
 {
     for (struct rb_sim_chunk *chunk = lane->first; chunk != NULL; chunk = chunk->next) {
         if (chunk->due_ns == RB_SIM_HELD) {
-            chunk->due_ns = lane->last_due_ns = rb_sim_arrival(net, lane);
+            chunk->due_ns = lane->last_due_ns =
+                rb_sim_arrival(net, lane) + rb_sim_transfer_ns(lane, chunk->len);
         }
     }
     if (lane->end_ns == RB_SIM_HELD) {

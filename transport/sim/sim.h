@@ -38,7 +38,8 @@ struct rb_addr rb_sim_addr(uint32_t node, uint16_t port);
 struct rb_sim_link {
     /* nothing arrives until the link is restored; then all bytes do, since TCP sends them again */
     bool cut;
-    uint64_t delay_ns; /* added to the delay of the network */
+    uint64_t delay_ns;    /* added to the delay of the network */
+    uint64_t bytes_per_s; /* bandwidth of each connection; 0: no limit */
 };
 /** Sets the link from node `from` to node `to`, not the reverse one. Links are whole at first. */
 void rb_sim_net_set_link(struct rb_sim_net *net, uint32_t from, uint32_t to,

@@ -136,6 +136,8 @@ static inline uint64_t rb_sim_min_ns(uint64_t a, uint64_t b)
 /* link.c */
 /** Arrival time of bytes that are put on the lane now. */
 uint64_t rb_sim_arrival(struct rb_sim_net *net, const struct rb_sim_lane *lane);
+/** Time for which `len` bytes occupy the lane; 0 without a limit, and while the link is cut. */
+uint64_t rb_sim_transfer_ns(const struct rb_sim_lane *lane, size_t len);
 /** True if a link of the cable is cut, in one direction or both. */
 bool rb_sim_is_cut(const struct rb_sim_cable *cable);
 
