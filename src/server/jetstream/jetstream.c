@@ -26,6 +26,7 @@
 #define FILE_BYTES (UINT64_C(16) << 20)
 #define FILES_MAX 256
 #define TEMPORARY_FILE_BYTES (UINT64_C(4) << 20)
+#define SIMULATED_BATCH_BYTES (64u * 1024)
 #define PROGRESS_FIRST_NS UINT64_C(1000000000)
 #define PROGRESS_NS UINT64_C(5000000000)
 #define PATH_BYTES (RB_CONFIG_TEXT_MAX * 4 + 64)
@@ -130,6 +131,10 @@ static enum rb_err open_log(struct home *home, char why[128])
                                       .file_bytes =
                                           file < 4 * (uint64_t)batch ? 4 * (uint64_t)batch : file,
                                       .files_max = FILES_MAX };
+    if (home->part->jetstream->options.simulated) {
+        options.batch_bytes = SIMULATED_BATCH_BYTES;
+        options.file_bytes = 4 * (uint64_t)SIMULATED_BATCH_BYTES;
+    }
     enum rb_err err = rb_wal_create(&options, &home->log);
     if (err != RB_OK) {
         (void)snprintf(why, 128, "JetStream home %u: log: %s", home->number, rb_err_text(err));

@@ -49,6 +49,8 @@ struct rb_jetstream_options {
     /** Wakes a shard. Any thread. */
     void (*wake)(void *ctx, uint32_t shard);
     void *ctx;
+    /** The homes' disks are simulated: there is no store directory, and log files are small. */
+    bool simulated;
 };
 /**
  * Makes or finds the directories, takes the lock, logs nats-server's block of lines. `error` holds

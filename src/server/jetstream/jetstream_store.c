@@ -166,6 +166,19 @@ static enum rb_err find_homes(struct rb_jetstream *jetstream, char *error)
     return RB_OK;
 }
 
+static enum rb_err open_store(struct rb_jetstream *jetstream, char *error)
+{
+    if (jetstream->options.simulated) {
+        jetstream->home_count = jetstream->options.shard_count;
+        return RB_OK;
+    }
+    enum rb_err err = set_directory(jetstream, error);
+    if (err == RB_OK) {
+        err = take_lock(jetstream, error);
+    }
+    return err == RB_OK ? find_homes(jetstream, error) : err;
+}
+
 /* Sizes */
 
 static int64_t memory_of_machine(void)
@@ -349,13 +362,7 @@ enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
     jetstream->lock_fd = -1;
     (void)pthread_mutex_init(&jetstream->lock, NULL);
     rb_log_inf(options->log, "Starting JetStream");
-    enum rb_err err = set_directory(jetstream, error);
-    if (err == RB_OK) {
-        err = take_lock(jetstream, error);
-    }
-    if (err == RB_OK) {
-        err = find_homes(jetstream, error);
-    }
+    enum rb_err err = open_store(jetstream, error);
     if (err != RB_OK) {
         rb_jetstream_destroy(jetstream);
         return err;
