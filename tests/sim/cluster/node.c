@@ -9,14 +9,20 @@
 
 #include "cluster/members.h"
 #include "core/gates.h"
+#include "js/js.h"
+#include "server/jetstream/jetstream.h"
 #include "server/shard/settings.h"
 #include "server/system/events.h"
+#include "storage/disk/sim.h"
 
 static void log_sink(void *ctx, enum rb_log_level level, const char *message)
 {
     static const char *const names[] = { "FTL", "ERR", "WRN", "INF", "DBG", "TRC" };
     struct node *node = ctx;
     seed_trace(node->seed, "n%u [%s] %s", node->index, names[level], message);
+    if (node->logged != NULL) {
+        node->logged(node, message);
+    }
 }
 
 static bool load_config(struct node *node, const char *text, struct rb_config *config)
@@ -32,11 +38,9 @@ static bool load_config(struct node *node, const char *text, struct rb_config *c
 
 /* ---- start ---- */
 
-/* Every shard gets its turns anyway. */
 static void wake(void *ctx, uint32_t shard)
 {
-    (void)ctx;
-    (void)shard;
+    ((struct node *)ctx)->woken = true;
 }
 
 static bool share(struct node *node)
@@ -68,8 +72,50 @@ static bool share(struct node *node)
                                           .server_id = shared->server_id,
                                           .server_name = shared->server_name,
                                           .cluster = shared->settings->cluster->name,
-                                          .wake = wake };
+                                          .wake = wake,
+                                          .ctx = node };
     return rb_members_create(&members, &shared->members) == RB_OK;
+}
+
+static uint32_t account_id(void *ctx, struct rb_slice name)
+{
+    struct node *node = ctx;
+    uint32_t id;
+    return rb_account_ids_name(&node->ids, &node->accounts, name, &id) == RB_OK ? id : UINT32_MAX;
+}
+
+/* `shared.jetstream` stays NULL: only statistics read it, and they need a whole rb_node. */
+static bool start_jetstream(struct node *node)
+{
+    char error[RB_JETSTREAM_ERROR_MAX];
+    struct rb_jetstream_options options = { .config = &node->config,
+                                            .log = &node->log,
+                                            .shard_count = node->shard_count,
+                                            .server_name = rb_slice_text(node->shared.server_name),
+                                            .server_id = rb_slice_text(node->shared.server_id),
+                                            .members = node->shared.members,
+                                            .account_id = account_id,
+                                            .wake = wake,
+                                            .ctx = node,
+                                            .simulated = true };
+    return !node->config.jetstream.enabled ||
+           rb_jetstream_create(&options, &node->jetstream, error) == RB_OK;
+}
+
+static enum rb_err open_disk(void *disk, const char *path, struct rb_disk **ret_disk, char why[128])
+{
+    *ret_disk = disk;
+    return RB_OK;
+}
+
+static bool start_home(struct node *node, uint32_t index)
+{
+    char why[128];
+    enum rb_err err =
+        rb_jetstream_part_create(node->jetstream, rb_shard_core(node->shards[index]), open_disk,
+                                 node->disks[index], &node->parts[index], why);
+    rb_shard_set_jetstream(node->shards[index], node->parts[index]);
+    return err == RB_OK;
 }
 
 static bool start_shard(struct node *node, uint32_t index)
@@ -90,27 +136,39 @@ static bool start_shard(struct node *node, uint32_t index)
         return false;
     }
     rb_chores_cut_short(&rb_shard_core(node->shards[index])->chores, node->seed_number);
-    return true;
+    return node->jetstream == NULL || start_home(node, index);
+}
+
+static void listen_when_ready(struct node *node)
+{
+    struct rb_addr clients = { .port = CLIENT_PORT }, routes = { .port = ROUTE_PORT }, bound;
+    char error[RB_JETSTREAM_ERROR_MAX];
+    if (node->jetstream != NULL && rb_jetstream_failed(node->jetstream, error)) {
+        seed_fail(node->seed, "n%u does not start: %.200s", node->index, error);
+    } else if (node->jetstream == NULL || rb_jetstream_ready(node->jetstream)) {
+        node->listens = true;
+        if (rb_shard_listen(node->shards[0], &clients, NULL, RB_TYPE_STANDARD, &bound) != RB_OK ||
+            rb_shard_listen(node->shards[0], &routes, NULL, RB_TYPE_ROUTE, &bound) != RB_OK) {
+            seed_fail(node->seed, "n%u does not listen", node->index);
+        }
+    }
 }
 
 bool node_start(struct node *node, const char *config)
 {
-    struct rb_addr clients = { .port = CLIENT_PORT }, routes = { .port = ROUTE_PORT }, bound;
     node->start_count++;
     node->log = (struct rb_log){ .fd = -1, .sink = log_sink, .sink_ctx = node };
     node->log.debug = node->seed->trace;
     node->log.trace = node->log_all;
-    bool good = load_config(node, config, &node->config) && share(node);
+    bool good = load_config(node, config, &node->config) && share(node) && start_jetstream(node);
     for (uint32_t i = 0; i < node->shard_count && good; i++) {
         good = start_shard(node, i);
     }
-    good = good &&
-           rb_shard_listen(node->shards[0], &clients, NULL, RB_TYPE_STANDARD, &bound) == RB_OK &&
-           rb_shard_listen(node->shards[0], &routes, NULL, RB_TYPE_ROUTE, &bound) == RB_OK;
     if (!good) {
         seed_fail(node->seed, "n%u does not start", node->index);
         return false;
     }
+    listen_when_ready(node);
     node->state = NODE_UP;
     node->paused_until_ns = 0;
     seed_trace(node->seed, "n%u starts with %u shards", node->index, node->shard_count);
@@ -167,14 +225,31 @@ static void go_on_reloading(struct node *node)
 void node_end(struct node *node)
 {
     node->state = NODE_ENDING;
+    node->listens = false;
     node->paused_until_ns = 0;
     atomic_store(&node->shared.stopping, 1);
+}
+
+void node_crash(struct node *node, bool lost_power)
+{
+    for (uint32_t i = 0; i < node->shard_count && node->parts[i] != NULL; i++) {
+        struct rb_js *js = rb_jetstream_part_js(node->parts[i], 0);
+        struct rb_msgstore_home *stores = js->store_home;
+        (lost_power ? rb_sim_disk_cut : rb_sim_disk_kill)(node->disks[i]);
+        js->store_home = NULL; /* as rb_js_destroy() asks */
+        rb_shard_set_jetstream(node->shards[i], NULL);
+        rb_jetstream_part_destroy(node->parts[i]);
+        rb_msgstore_home_destroy(stores);
+        node->parts[i] = NULL;
+    }
+    atomic_store(&node->shared.jetstreams, 0);
+    node_end(node);
 }
 
 static bool all_stopped(const struct node *node)
 {
     for (uint32_t i = 0; i < node->shard_count; i++) {
-        if (!rb_shard_stopped(node->shards[i])) {
+        if (!rb_shard_stopped(node->shards[i]) || rb_shard_gave_up(node->shards[i])) {
             return false;
         }
     }
@@ -187,8 +262,14 @@ static void destroy(struct node *node)
         (void)rb_shard_turn(node->shards[i], 0); /* mail of the last turn */
     }
     for (uint32_t i = 0; i < node->shard_count; i++) {
+        if (node->parts[i] != NULL) {
+            rb_jetstream_part_destroy(node->parts[i]);
+            node->parts[i] = NULL;
+        }
         rb_shard_destroy(node->shards[i]);
     }
+    rb_jetstream_destroy(node->jetstream);
+    node->jetstream = NULL;
     rb_mail_deinit(&node->mail);
     rb_work_destroy(node->work);
     rb_members_destroy(node->shared.members);
@@ -220,6 +301,9 @@ bool node_turn(struct node *node)
         uint32_t at = (first + i) % node->shard_count;
         (void)rb_sim_transport_woken(node->transports[at]);
         work |= rb_shard_turn(node->shards[at], 0);
+    }
+    if (node->state == NODE_UP && !node->listens) {
+        listen_when_ready(node);
     }
     go_on_reloading(node);
     if (node->state == NODE_ENDING && all_stopped(node)) {

@@ -1,4 +1,4 @@
-/* node.h - a simulated server: real shards over simulated transports. The simulators in cluster/
+/* node.h - a simulated server: real shards over simulated transports and disks. The simulators in cluster/
  * and system/ share it. */
 #pragma once
 
@@ -32,10 +32,14 @@ struct node {
     uint64_t seed_number;
     uint32_t index, shard_count;
     bool log_all;
+    void (*logged)(struct node *node, const char *line); /* NULL: lines are only traced */
+    struct rb_disk *disks[SHARDS_MAX];  /* simulated, one for each shard, if JetStream is on */
     uint64_t paused_until_ns, start_ns; /* while it is up, down */
 
     uint32_t start_count;
     enum node_state state;
+    bool listens; /* with JetStream: from when its streams are recovered */
+    bool woken;   /* a shard has work for another one; the simulator may clear it */
     struct rb_config config;
     /* A reload: the shards apply the settings one after the other. */
     struct rb_core_settings *reload; /* NULL: there is none */
@@ -52,12 +56,19 @@ struct node {
     struct rb_budget budgets[SHARDS_MAX];
     struct rb_transport *transports[SHARDS_MAX];
     struct rb_shard *shards[SHARDS_MAX];
+    struct rb_jetstream *jetstream;              /* NULL: it is off */
+    struct rb_jetstream_part *parts[SHARDS_MAX]; /* NULL: it is off, or has crashed */
 };
 
 /** `config` is the text of a configuration file with a `server_name`. False: the seed has failed. */
 bool node_start(struct node *node, const char *config);
 /** Begins to end in order. */
 void node_end(struct node *node);
+/**
+ * Ends JetStream at once, and leaves the disks as a kill or a power loss does. Then begins to end
+ * the rest in order: the caller keeps clients and other nodes from hearing that.
+ */
+void node_crash(struct node *node, bool lost_power);
 /** Begins to take other options. The node is up, and no reload is under way. */
 void node_reload(struct node *node, const char *config);
 /** Turns its shards, in any order. True if they did something. */

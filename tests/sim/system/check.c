@@ -1,0 +1,224 @@
+/* check.c - what the servers have at a quiet point.
+ *
+ * 1. All servers vote in one meta group with a leader, and have the same record of each stream.
+ * 2. A stream has a leader and as many replicas as clients asked for. Each replica votes, and has
+ *    exactly the acknowledged messages.
+ * 3. No other server has a replica, and none has one of a deleted stream.
+ */
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "js/group/voters.h"
+#include "js/meta/asset.h"
+#include "js/meta/meta.h"
+#include "js/stream/stream.h"
+#include "server/jetstream/jetstream.h"
+#include "world.h"
+
+#define READ_NS (2 * SECOND)
+
+__attribute__((format(printf, 1, 2))) static const char *because(const char *format, ...)
+{
+    static char text[160];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    return text;
+}
+
+/* ---- inside a server that listens ---- */
+
+static struct rb_js *home_of(const struct world *w, uint32_t server, uint32_t shard)
+{
+    return rb_jetstream_part_js(w->servers[server].node.parts[shard], 0);
+}
+
+static struct rb_js_account *account_of(const struct world *w, uint32_t server)
+{
+    for (uint32_t shard = 0; shard < w->servers[server].node.shard_count; shard++) {
+        struct rb_js *js = home_of(w, server, shard);
+        for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
+            struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
+            if (!account->hidden &&
+                rb_slice_equal(account->account->name, rb_slice_text(w->account))) {
+                return account;
+            }
+        }
+    }
+    return NULL;
+}
+
+static struct rb_js_stream *replica_of(const struct world *w, uint32_t server,
+                                       const struct stream *stream)
+{
+    struct rb_js_account *account = account_of(w, server);
+    return account == NULL ? NULL : rb_js_stream_any(account, rb_slice_text(stream->name));
+}
+
+static const struct rb_js_asset *record_of(const struct world *w, uint32_t server,
+                                           const struct stream *stream)
+{
+    const struct rb_js_account *account = account_of(w, server);
+    return account == NULL ? NULL : rb_js_asset_find(account, rb_slice_text(stream->name));
+}
+
+static bool is_member(const struct world *w, uint32_t server, const struct rb_js_asset *record)
+{
+    return record != NULL &&
+           rb_js_asset_names(&record->doc->members, rb_slice_text(w->servers[server].name));
+}
+
+uint32_t check_only_replica(struct world *w, const struct stream *stream)
+{
+    for (uint32_t i = 0; i < w->server_count && stream->replicas == 1; i++) {
+        if (is_member(w, i, record_of(w, i, stream))) {
+            return i;
+        }
+    }
+    return NO_SERVER;
+}
+
+/* ---- health ---- */
+
+/* Rule 1. */
+static const char *meta_unhealthy(const struct world *w)
+{
+    struct rb_js_meta_status first, status;
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        if (!w->servers[i].node.listens) {
+            return because("n%u does not listen", i);
+        }
+        rb_js_board_status(home_of(w, i, 0)->options.board, &status);
+        first = i == 0 ? status : first;
+        if (status.leader[0] == '\0' || strcmp(status.leader, first.leader) != 0 ||
+            status.cluster != first.cluster) {
+            return because("n%u has no meta leader, or another one than n0", i);
+        }
+        if (status.size != w->server_count || status.voters != w->server_count) {
+            return because("the meta group of n%u has %u members and %u voters", i, status.size,
+                           status.voters);
+        }
+    }
+    return NULL;
+}
+
+/* Rule 2, of one member. */
+static const char *replica_unhealthy(const struct stream *stream, uint32_t server,
+                                     const struct rb_js_stream *replica)
+{
+    struct rb_msgstore_state state;
+    if (replica == NULL || replica->phase != RB_JS_STREAM_SERVING) {
+        return because("%s has no replica in service on n%u", stream->name, server);
+    }
+    if (replica->replicated && !rb_js_voters_status(&replica->group).voter) {
+        return because("the replica of %s on n%u does not vote", stream->name, server);
+    }
+    rb_msgstore_state(replica->store, &state);
+    if (state.messages != stream->message_count || state.last_seq != stream->message_count) {
+        return because("%s has %llu messages on n%u; %u were acknowledged", stream->name,
+                       (unsigned long long)state.messages, server, stream->message_count);
+    }
+    return NULL;
+}
+
+static const char *stream_unhealthy(const struct world *w, const struct stream *stream)
+{
+    const struct rb_js_asset *first = record_of(w, 0, stream);
+    uint32_t members = 0, leaders = 0;
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        const struct rb_js_asset *record = record_of(w, i, stream);
+        const struct rb_js_stream *replica = replica_of(w, i, stream);
+        if (record == NULL || record->version != first->version || rb_js_asset_moves(record->doc)) {
+            return because("n%u has no settled record of %s, or another one than n0", i,
+                           stream->name);
+        }
+        if (is_member(w, i, record)) {
+            const char *why = replica_unhealthy(stream, i, replica);
+            if (why != NULL) {
+                return why;
+            }
+            members++;
+            leaders += rb_js_stream_leads(replica);
+        } else if (replica != NULL) {
+            return because("n%u has a replica of %s, and is no member", i, stream->name);
+        }
+    }
+    if (leaders != 1 || members != stream->replicas) {
+        return because("%s has %u leaders and %u of %u replicas", stream->name, leaders, members,
+                       stream->replicas);
+    }
+    return NULL;
+}
+
+/* Rule 3. */
+static const char *deleted_unhealthy(const struct world *w, const struct stream *stream)
+{
+    for (const struct stream *later = stream + 1; later < w->streams + w->stream_count; later++) {
+        if (strcmp(later->name, stream->name) == 0) {
+            return NULL; /* what has the name is checked as that one */
+        }
+    }
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        if (record_of(w, i, stream) != NULL || replica_of(w, i, stream) != NULL) {
+            return because("n%u has the deleted stream %s", i, stream->name);
+        }
+    }
+    return NULL;
+}
+
+const char *check_unhealthy(struct world *w)
+{
+    const char *why = meta_unhealthy(w);
+    why = why != NULL ? why : workload_unfinished(w);
+    for (uint32_t i = 0; i < w->stream_count && why == NULL; i++) {
+        const struct stream *stream = &w->streams[i];
+        why = stream->state == STREAM_LIVE ? stream_unhealthy(w, stream)
+                                           : deleted_unhealthy(w, stream);
+    }
+    return why;
+}
+
+/* ---- messages ---- */
+
+static void check_message(struct world *w, uint32_t server, uint32_t index, uint32_t number)
+{
+    const struct stream *stream = &w->streams[index];
+    const struct message *acked = &stream->messages[number];
+    struct rb_msgstore *store = replica_of(w, server, stream)->store;
+    struct rb_msgstore_wait wait = { .tag = RB_JS_WAIT_STREAM };
+    struct rb_message found;
+    char subject[32], body[BODY_BYTES_MAX + 1];
+    uint64_t end_ns = w->now_ns + READ_NS;
+    enum rb_err err;
+    while ((err = rb_msgstore_get(store, acked->seq, &wait, &found)) == RB_ERR_BUSY &&
+           w->now_ns < end_ns && !w->seed.failed) {
+        w->servers[server].turn_ns = 0;
+        servers_run(w, MS);
+    }
+    rb_msgstore_forget(&wait);
+    (void)snprintf(subject, sizeof(subject), "s.%u.%u", index, number);
+    workload_body(body, number, acked->body_len);
+    if (err != RB_OK || !rb_slice_equal(found.subject, rb_slice_text(subject)) ||
+        found.payload.len != found.header_len + acked->body_len ||
+        memcmp(found.payload.ptr + found.header_len, body, acked->body_len) != 0) {
+        seed_fail(&w->seed, "sequence %llu of %s on n%u is not the acknowledged message: %s",
+                  (unsigned long long)acked->seq, stream->name, server,
+                  err == RB_OK ? "it is another one" : rb_err_text(err));
+    }
+    w->totals->compared++;
+}
+
+void check_replicas(struct world *w)
+{
+    for (uint32_t index = 0; index < w->stream_count; index++) {
+        const struct stream *stream = &w->streams[index];
+        for (uint32_t i = 0; i < w->server_count && stream->state == STREAM_LIVE; i++) {
+            bool member = is_member(w, i, record_of(w, i, stream));
+            for (uint32_t k = 0; member && k < stream->message_count && !w->seed.failed; k++) {
+                check_message(w, i, index, k);
+            }
+        }
+    }
+}

@@ -1,0 +1,191 @@
+/* servers.c - starts, turns and ends of the servers, their links, and the passing of time. */
+#include <stdio.h>
+#include <string.h>
+
+#include "server/jetstream/jetstream.h"
+#include "storage/disk/sim.h"
+#include "world.h"
+
+#define TURN_NS (MS / 5)  /* a turn with work takes so long; the next one finds several events */
+#define IDLE_NS (50 * MS) /* between turns that only the timers of connections may need */
+#define END_NS (30 * SECOND)
+
+static uint64_t earlier(uint64_t a_ns, uint64_t b_ns)
+{
+    return a_ns < b_ns ? a_ns : b_ns;
+}
+
+/* ---- links ---- */
+
+void set_link(struct world *w, uint32_t from, uint32_t to, struct rb_sim_link link)
+{
+    w->links[from][to] = link;
+    link.cut |= w->servers[from].unreachable || w->servers[to].unreachable;
+    rb_sim_net_set_link(w->net, from, to, link);
+}
+
+/* `resets`: the other ends of its connections learn that those are gone. */
+static void set_reachable(struct world *w, uint32_t host, bool reachable, bool resets)
+{
+    w->servers[host].unreachable = !reachable;
+    for (uint32_t other = 0; other <= w->server_count; other++) {
+        if (resets) {
+            rb_sim_net_break(w->net, host, other);
+        }
+        set_link(w, host, other, w->links[host][other]);
+        set_link(w, other, host, w->links[other][host]);
+    }
+}
+
+/* ---- start ---- */
+
+static void count_line(struct node *node, const char *line)
+{
+    struct totals *totals = node->world->totals;
+    totals->backups_noticed += strstr(line, "log has less than it once confirmed") != NULL;
+    totals->clones_refused += strstr(line, "has a duplicate name") != NULL;
+    totals->snapshots += strstr(line, "has its snapshot") != NULL;
+}
+
+static void start(struct world *w, struct server *server)
+{
+    char routes[256], config[CONFIG_BYTES];
+    size_t len = 0;
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        len += (size_t)snprintf(routes + len, sizeof(routes) - len,
+                                " \"nats-route://10.0.0.%u:%u\",", i + 1, ROUTE_PORT);
+    }
+    (void)snprintf(
+        config, sizeof(config),
+        "server_name: %s\n"
+        "jetstream { max_memory_store: 1GB, max_file_store: 1GB }\n"
+        "accounts {\n"
+        "  %s { jetstream: enabled, users [{ user: user, password: secret }] }\n"
+        "  SYS { users [{ user: admin, password: secret }] }\n"
+        "}\n"
+        "system_account: SYS\n"
+        "cluster { name: sim, port: %u, pool_size: 1, ping_interval: 2s, routes [%s ] }\n",
+        server->name, w->account, ROUTE_PORT, routes);
+    if (server->unreachable) {
+        set_reachable(w, server->node.index, true, true);
+    }
+    server->turn_ns = 0;
+    (void)node_start(&server->node, config);
+}
+
+void servers_begin(struct world *w, uint64_t seed_number)
+{
+    for (uint32_t i = 0; i <= w->server_count; i++) {
+        struct server *server = &w->servers[i];
+        struct node *node = &server->node;
+        node->world = w;
+        node->seed = &w->seed;
+        node->net = w->net;
+        node->seed_number = seed_number;
+        node->index = i;
+        node->shard_count = 1 + seed_below(&w->seed, 2);
+        node->logged = count_line;
+        node->start_ns = UINT64_MAX;
+        if (i < w->server_count) {
+            (void)snprintf(server->name, sizeof(server->name), "n%u", i);
+            disks_create(w, node->disks);
+            node->start_ns = w->now_ns + seed_below(&w->seed, 500) * MS;
+        }
+    }
+}
+
+/* ---- turns ---- */
+
+static uint64_t idle_until(const struct world *w, const struct node *node)
+{
+    uint64_t due_ns = w->now_ns + IDLE_NS;
+    for (uint32_t i = 0; i < node->shard_count && node->parts[i] != NULL; i++) {
+        due_ns = earlier(due_ns, rb_jetstream_part_due(node->parts[i]));
+        due_ns = earlier(due_ns, rb_sim_disk_due(node->disks[i]));
+    }
+    return due_ns;
+}
+
+/* Returns the time of the server's next turn. */
+static uint64_t turn(struct world *w, struct server *server)
+{
+    struct node *node = &server->node;
+    if (node->state == NODE_DOWN && w->now_ns >= node->start_ns) {
+        start(w, server);
+    }
+    if (node->state == NODE_DOWN) {
+        return node->start_ns;
+    }
+    if (w->now_ns < node->paused_until_ns) {
+        return node->paused_until_ns;
+    }
+    if (w->now_ns >= server->turn_ns || node_ready(node)) {
+        node->woken = false;
+        server->turn_ns = node_turn(node) || node->woken ? w->now_ns : idle_until(w, node);
+    }
+    return server->turn_ns;
+}
+
+void servers_run(struct world *w, uint64_t ns)
+{
+    uint32_t hosts = w->server_count + 1;
+    for (uint64_t end_ns = w->now_ns + ns; w->now_ns < end_ns && !w->seed.failed;) {
+        uint64_t next_ns = end_ns;
+        uint32_t first = seed_below(&w->seed, hosts);
+        for (uint32_t i = 0; i < hosts && !w->seed.failed; i++) {
+            next_ns = earlier(next_ns, turn(w, &w->servers[(first + i) % hosts]));
+        }
+        next_ns = clients_turn(w) ? w->now_ns : earlier(next_ns, rb_sim_net_due(w->net));
+        next_ns = next_ns > w->now_ns + TURN_NS ? next_ns : w->now_ns + TURN_NS;
+        while (w->now_ns < next_ns) {
+            w->now_ns = rb_sim_net_advance(w->net, next_ns - w->now_ns);
+        }
+    }
+}
+
+/* ---- the end ---- */
+
+void server_end(struct world *w, struct server *server, enum fault how, uint64_t down_ns)
+{
+    struct node *node = &server->node;
+    node->start_ns = down_ns == UINT64_MAX ? UINT64_MAX : w->now_ns + down_ns;
+    if (node->state == NODE_DOWN) {
+        return;
+    }
+    seed_trace(&w->seed, "n%u %s", node->index,
+               how == FAULT_STOP   ? "is stopped"
+               : how == FAULT_KILL ? "is killed"
+                                   : "loses power");
+    server->turn_ns = 0;
+    if (how == FAULT_STOP) {
+        node_end(node);
+        return;
+    }
+    client_close(&server->client);
+    set_reachable(w, node->index, false, how == FAULT_KILL);
+    node_crash(node, how == FAULT_POWER_LOSS);
+}
+
+void server_take_down(struct world *w, struct server *server, enum fault how)
+{
+    uint64_t end_ns = w->now_ns + END_NS;
+    server_end(w, server, how, UINT64_MAX);
+    while (server->node.state != NODE_DOWN && !w->seed.failed) {
+        servers_run(w, MS);
+        if (w->now_ns > end_ns) {
+            seed_fail(&w->seed, "n%u does not end", server->node.index);
+        }
+    }
+}
+
+void servers_end(struct world *w)
+{
+    for (uint32_t i = 0; i <= w->server_count && !w->seed.failed; i++) {
+        server_take_down(w, &w->servers[i], FAULT_STOP);
+    }
+    for (uint32_t i = 0; i <= w->server_count && !w->seed.failed; i++) {
+        client_close(&w->servers[i].client);
+        disks_destroy(w->servers[i].node.disks);
+    }
+    client_close(&w->admin);
+}

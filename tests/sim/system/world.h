@@ -1,0 +1,224 @@
+/* world.h - whole servers with JetStream, their clients, and what those may expect
+ * (tests/sim/README.md).
+ *
+ *   run.c: rounds --> faults.c, disks.c --> servers.c <--NATS protocol--> client.c
+ *     |                                                     workload.c --^  `--> answers.c
+ *     `--heal, quiet point--> check.c: what every server has
+ *
+ * A round is the time between two quiet points, at which every request is answered or lost for good.
+ */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "cluster/node.h"
+
+#define SERVERS_MAX 5
+#define HOSTS_MAX (SERVERS_MAX + 1) /* the host after the last server is the clone's */
+#define STREAMS_MAX 32
+#define MESSAGES_MAX 1024 /* of a stream */
+#define BODY_BYTES_MAX 16384
+#define NO_SERVER UINT32_MAX
+
+enum fault {
+    FAULT_KILL,
+    FAULT_POWER_LOSS,
+    FAULT_STOP,
+    FAULT_PAUSE,
+    FAULT_CUT,
+    FAULT_ONE_WAY_CUT,
+    FAULT_SLOW_LINK,
+    FAULT_LOST_DISK,
+    FAULT_OLD_BACKUP,
+    FAULT_CLONE,
+    FAULT_RENAME,
+    FAULT_COUNT,
+};
+
+/** For the summary: proof that a sweep reaches what it is meant to reach. */
+struct totals {
+    uint64_t faults[FAULT_COUNT];
+    uint64_t backups_noticed, clones_refused, snapshots; /* by the servers' logs */
+    uint64_t created, grown, shrunk, deleted, lost;
+    uint64_t acked, delivered, confirmed, read, compared;
+    uint64_t heal_ns; /* the longest time until a quiet point */
+};
+
+struct client {
+    struct rb_sim_peer *peer; /* NULL: not connected */
+    char in[4 * BODY_BYTES_MAX];
+    size_t in_len;
+};
+
+/** A message that arrived; the texts end with a NUL. */
+struct reply {
+    char subject[96], reply_to[160];
+    uint32_t sid;
+    const char *body;
+    bool is_status; /* such as "no responders" */
+};
+
+struct server {
+    struct node node;
+    char name[16];
+    struct client client;
+    uint64_t turn_ns; /* its next turn, unless the network has an event for it before */
+    bool unreachable; /* it has crashed: its links carry nothing until it starts */
+};
+
+/** Published to "s.<stream>.<number>", with its number as the message id. */
+struct message {
+    uint64_t seq; /* 0: no client has seen one */
+    uint64_t sent_ns;
+    uint32_t body_len;
+    uint32_t confirmed_pull; /* pulls from this one on began after its ack was confirmed; 0: none */
+    bool acked, delivered;
+};
+
+/*  CREATING --> LIVE <--> UPDATING
+ *                `--> DELETING --> DELETED --quiet point--> GONE */
+enum stream_state {
+    STREAM_CREATING,
+    STREAM_LIVE,
+    STREAM_UPDATING,
+    STREAM_DELETING,
+    STREAM_DELETED,
+    STREAM_GONE,
+};
+
+/** What a fault has done to the only replica of a stream. */
+enum stream_loss {
+    LOSS_NONE,
+    LOSS_WHOLE,       /* no server has the stream: none may acknowledge a message for it */
+    LOSS_ROLLED_BACK, /* an old backup has a part of it: nothing is promised */
+};
+
+/** One stream from its creation on; a later one may have the same name. */
+struct stream {
+    char name[8];
+    enum stream_state state;
+    enum stream_loss loss;
+    uint32_t replicas;
+    uint32_t changed_round;
+    uint32_t
+        closed_count; /* LOSS_WHOLE, GONE: messages from this one on must not be acknowledged */
+    bool has_consumer, shrunk;
+    uint64_t asked_ns, pulled_ns;
+    uint32_t pull_sid, pull_host; /* of the last pull */
+    uint32_t message_count;
+    struct message messages[MESSAGES_MAX];
+    uint32_t at_seq[MESSAGES_MAX + 1]; /* 1 + the number of the message; 0: not known */
+};
+
+/** What clients begin. They always repeat what has no answer. */
+struct load {
+    bool publishes, creates, updates, deletes;
+    bool creates_single; /* also streams with one replica */
+    bool regrows;        /* also grows a stream that was shrunk in the round before */
+};
+
+struct world {
+    struct seed seed;
+    uint64_t now_ns;
+    struct rb_sim_net *net;
+    char account[4];
+    uint32_t server_count, round;
+    uint64_t disk_delay_ns;
+    struct server servers[HOSTS_MAX];
+    struct rb_sim_link links[HOSTS_MAX][HOSTS_MAX]; /* [from][to] */
+    struct rb_disk *backup[SHARDS_MAX];             /* NULL: there is none */
+    uint32_t backup_count; /* streams that clients had begun to create when it was taken */
+    struct client admin;   /* of the system account */
+    uint32_t renamed_count,
+        removed_count;   /* names "other<n>" that were used; that the admin removed */
+    uint64_t removal_ns; /* when the admin last asked for that */
+    struct load load;
+    struct stream streams[STREAMS_MAX];
+    uint32_t stream_count, pull_count;
+    struct totals *totals;
+};
+
+/* run.c */
+bool run_seed(uint64_t number, bool trace, bool open_faults, struct totals *totals,
+              uint64_t *ret_digest, char failure[256]);
+
+/* servers.c */
+void servers_begin(struct world *w, uint64_t seed_number);
+/** Runs servers and network for `ns`; clients hear what arrives. */
+void servers_run(struct world *w, uint64_t ns);
+/** Stops all servers in order, and frees their disks. */
+void servers_end(struct world *w);
+void set_link(struct world *w, uint32_t from, uint32_t to, struct rb_sim_link link);
+/** `how`: FAULT_KILL, FAULT_POWER_LOSS or FAULT_STOP. The server starts again after `down_ns`. */
+void server_end(struct world *w, struct server *server, enum fault how, uint64_t down_ns);
+/** The same, but returns when the server is down; it stays down until `node.start_ns` is set. */
+void server_take_down(struct world *w, struct server *server, enum fault how);
+
+/* disks.c: each call is about the disks of all shards of a server */
+/** Replaces `disks` with empty ones. */
+void disks_create(struct world *w, struct rb_disk *disks[SHARDS_MAX]);
+/** Replaces `to` with a copy of `from` at this instant; a server may be running on `from`. */
+void disks_copy(struct world *w, struct rb_disk *const from[SHARDS_MAX],
+                struct rb_disk *to[SHARDS_MAX]);
+void disks_destroy(struct rb_disk *disks[SHARDS_MAX]);
+
+/* faults.c */
+/** Ends or pauses a server, or cuts, slows or heals links. */
+void fault_any(struct world *w);
+void fault_slow_links(struct world *w, uint32_t server, uint64_t bytes_per_s, uint64_t delay_ns);
+/** Makes all links whole, and lets all servers run. */
+void faults_heal(struct world *w);
+/** Copies its disks to `w->backup`. */
+void fault_back_up(struct world *w, uint32_t server);
+/* These four begin at a quiet point. */
+void fault_lose_disk(struct world *w, uint32_t server);
+/** Puts `w->backup` in place of its disks. */
+void fault_restore(struct world *w, uint32_t server);
+void fault_clone(struct world *w, uint32_t server);
+void fault_rename(struct world *w, uint32_t server, const char *name);
+
+/* client.c */
+/** Connects the clients of servers that listen, and reads. True if something arrived. */
+bool clients_turn(struct world *w);
+void client_close(struct client *client);
+/** Sends protocol text, if the client is connected. */
+__attribute__((format(printf, 2, 3))) void client_say(struct client *client, const char *format,
+                                                      ...);
+/** Publishes; the answer goes to "r.<host>.<kind>.<stream>.<number>". */
+void client_request(struct world *w, uint32_t host, const char *subject, char kind, uint32_t stream,
+                    uint32_t number, const char *body);
+
+/* workload.c */
+/** The kinds of requests, as their reply subjects name them. */
+enum request {
+    REQUEST_CREATE = 'c',
+    REQUEST_UPDATE = 'u',
+    REQUEST_DELETE = 'd',
+    REQUEST_CONSUMER = 'n',
+    REQUEST_PUBLISH = 'p',
+    REQUEST_ACK = 'a',
+    REQUEST_GET = 'g',
+    REQUEST_REMOVE = 'r',
+};
+void workload_step(struct world *w);
+void workload_create(struct world *w, uint32_t replicas);
+/** Call before any other change of streams in the round. */
+void workload_scale_all(struct world *w, uint32_t replicas);
+void workload_publish(struct world *w, struct stream *stream, uint32_t body_len);
+/** Writes the body of a message. */
+void workload_body(char *out, uint32_t number, uint32_t len);
+/** What clients still wait for; NULL: nothing. */
+const char *workload_unfinished(const struct world *w);
+
+/* answers.c */
+/** Checks a message that the client of `host` got, and notes it. */
+void answers_take(struct world *w, uint32_t host, const struct reply *reply);
+
+/* check.c */
+/** The server that the meta group gave the only replica of a stream; NO_SERVER: there are several. */
+uint32_t check_only_replica(struct world *w, const struct stream *stream);
+/** What keeps the cluster from being healthy; NULL: nothing. */
+const char *check_unhealthy(struct world *w);
+/** At a quiet point: reads every message of every replica. */
+void check_replicas(struct world *w);
