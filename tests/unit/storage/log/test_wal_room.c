@@ -66,6 +66,45 @@ static void a_busy_log_makes_no_file_twice(void **state)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
+static void set_disk_delay(struct fixture *f, uint64_t delay_ns)
+{
+    struct rb_sim_disk_options options = { .delay_min_ns = delay_ns, .delay_max_ns = delay_ns };
+    rb_sim_disk_set(f->rig.disk, &options);
+}
+
+/* A log that turns busy keeps more spares, but not the file that it is removing: the end of the
+ * removal would drop the next file, which has live records. */
+static void a_file_being_removed_is_no_spare(void **state)
+{
+    struct fixture *f = *state;
+    const uint64_t per_file = 20, dead = 4 * per_file, calm_last = 8 * per_file;
+    const uint64_t last = calm_last + per_file;
+    append_some(f, 1, 1, calm_last - per_file, 3000);
+    f->rig.now_ns += UINT64_C(2000000000);
+    append_some(f, 1, calm_last - per_file + 1, calm_last, 3000); /* begins one file, calmly */
+    while (rig_turn(&f->rig)) {
+    }
+    set_disk_delay(f, 1000000);
+    assert_int_equal(rb_wal_drop_prefix(f->rig.log, next_write(f), 1, dead, 1), RB_OK);
+    rig_settle(&f->rig);
+    assert_int_equal(rb_sim_disk_in_flight(f->rig.disk), 1); /* the removal */
+    uint64_t recycled = stats_of(f).recycled, removed_ns = rb_sim_disk_due(f->rig.disk);
+
+    set_disk_delay(f, 10000);
+    append_some(f, 1, calm_last + 1, last, 3000); /* begins another within a second */
+    assert_true(f->rig.now_ns < removed_ns);
+    while (rig_turn(&f->rig)) {
+    }
+    assert_true(stats_of(f).recycled > recycled); /* only a busy log keeps further spares */
+    append_some(f, 1, last + 1, last + 1, 3000);  /* a batch names the oldest file that counts */
+
+    reopen(f);
+    assert_int_equal(f->rig.damage_count, 0);
+    for (uint64_t i = dead + 1; i <= last + 1; i++) {
+        expect_entry(f, 1, i, 3000);
+    }
+}
+
 /* Appends from `i` on until there is no space; the next index. */
 static uint64_t fill(struct fixture *f, uint64_t i)
 {
@@ -282,6 +321,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WITH(files_are_reused),
         WITH(a_busy_log_makes_no_file_twice),
+        WITH(a_file_being_removed_is_no_spare),
         WITH(a_full_log_refuses_entries_and_resumes),
         WITH(a_full_disk_refuses_entries_and_resumes),
         WITH(a_write_without_room_waits),
