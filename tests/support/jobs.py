@@ -114,8 +114,8 @@ def run_one(part: str, job: Job, logs: pathlib.Path) -> Result:
         result.report = "FAILED %s %s, exit code %d\n  in %s: %s\n  log: %s\n%s\n" % (
             part, job.name, code, job.directory, command, log, "\n".join("    " + line for line in lines[first:][:SHOWN_LINES]))
         shown = "\n" + result.report
-    print("%-4s %-9s %-28s %5d passed %6.1f s%s" % ("FAIL" if result.failed else "ok", part, job.name, result.passed,
-                                                   result.seconds, shown), flush=True)
+    print("%-4s %-9s %-28s %5d passed %6.1f s (CPU %.1f s)%s" % (
+        "FAIL" if result.failed else "ok", part, job.name, result.passed, result.seconds, result.cpu_seconds, shown), flush=True)
     return result
 
 
