@@ -126,7 +126,7 @@ class Mover:
                 names = (ask(js, "STREAM.NAMES").get("streams") or [])[:STREAMS_MAX]
                 move_all(js, {"STREAM.LEADER.STEPDOWN." + name: functools.partial(stream_leader, js, name) for name in names})
         # until all servers know where the streams' subjects are heard; a source that met an election asks half a second later
-        timing.pause(2 * SETTLE_SECONDS if self.name.startswith("made_by_others") else SETTLE_SECONDS / 5)
+        timing.pause(2 * SETTLE_SECONDS if self.name.startswith("made_by_others") else SETTLE_SECONDS / 2)
 
 
 def move_all(js, groups):
@@ -142,6 +142,16 @@ def move_all(js, groups):
                 ask(js, subject)
         timing.pause(0.02)
         before = {subject: leader for subject, leader in before.items() if groups[subject]() in ("", leader)}
+
+
+def wait_for_leaders(js):
+    """After a start, streams elect later than the meta group."""
+    def are_led():
+        answer = ask(js, "STREAM.NAMES")
+        return "total" in answer and "error" not in answer and all(stream_leader(js, name) != "" for name in answer["streams"] or [])
+    if not timing.until(are_led):
+        raise AssertionError("a stream has no leader after a start")
+    timing.pause(SETTLE_SECONDS / 2)  # until all servers know where the streams' subjects are heard
 
 
 def while_waiting():
