@@ -13,7 +13,6 @@ import tempfile
 import compare
 import natsclient
 import server as servers
-import timing
 import wire
 from compare import scenario
 
