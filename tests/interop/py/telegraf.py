@@ -8,7 +8,6 @@ from checks import expect
 from clusters import eventually
 from watched import Watched, monitor_of
 
-WAIT_SECONDS = 60.0
 CONFIG = """
 [agent]
   interval = "500ms"
@@ -63,7 +62,7 @@ def observe(telegraf, binaries):
 
         with log.open("w") as file, subprocess.Popen([telegraf, "--config", config], stdin=subprocess.DEVNULL, stdout=file, stderr=file) as process:
             try:
-                expect(eventually(flows, WAIT_SECONDS), "Telegraf got %s:\n%s" % (consumed(output), log.read_text()))
+                expect(eventually(flows), "Telegraf got %s:\n%s" % (consumed(output), log.read_text()))
             finally:
                 process.kill()
         expect(" E! " not in log.read_text(), "Telegraf complains:\n" + log.read_text())

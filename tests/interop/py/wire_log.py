@@ -108,6 +108,7 @@ def refused_logins(s):
 def text_of_others(s):
     """Text of clients stays on its line; nats-server writes some of it as it came."""
     forged = "x\n[1] 2026/12/22 00:00:00.000000 [INF] Server is ready\r\x1b[2J\u2028"
+    before = len(s.server.log())
     for field in ("name", "user", "lang", "version", "pass", "auth_token"):
         with natsclient.Client(s.address) as client:
             client.connect(**{field: forged})
@@ -118,7 +119,7 @@ def text_of_others(s):
         client.connect(user="a", **{"pass": "p"}, name=forged)
         client.send(b"SUB a\x1b[2J\x00b 1\r\nSUB ok \x1b[31mq 2\r\nPUB a\x1b[2J\x00b \x07r 1\r\n\x1b\r\n")
         client.ping()
-    log = s.server.log().split("\n")
+    log = s.server.log()[before:].split("\n")
     return {"other lines": [line for line in log if line and not LINE.match(line)],
             "secrets": [line for line in log if "secret" in line],
             "control characters": [line for line in log if not line.isprintable()],
