@@ -16,6 +16,7 @@ exchanges/README.md describes the format of the files. The last line printed is
 import argparse
 import concurrent.futures
 import glob
+import json
 import os
 import random
 import re
@@ -25,6 +26,7 @@ import sys
 import time
 import zlib
 
+import probes
 import server as servers
 import timing
 import wire
@@ -203,6 +205,7 @@ class Conn:
             self.receive(0.1)
         line, _, self.stream = self.stream.partition(b"\r\n")
         self.ringbus = b'"ringbus"' in line
+        self.cids = {int(cid) for cid in re.findall(rb'"client_id":(\d+)', line)}
         return wire.normal(line + b"\r\n")
 
     def receive(self, seconds):
@@ -298,8 +301,11 @@ class Result:
         return (self.streams, self.states)
 
 
-def run(exchange, address, mode):
+def run(exchange, target, mode):
     """Runs one exchange; every difference from the file is a problem."""
+    address = target.address(exchange.group)
+    if any(step.kind == "expect" and b" 503" in step.value for step in exchange.steps):
+        target.wait_forgotten()  # a subscription of an earlier exchange would count as a responder
     rng = random.Random(zlib.crc32((exchange.name + mode).encode()))
     result, conns, expected = Result(), {}, {}
 
@@ -315,10 +321,14 @@ def run(exchange, address, mode):
     try:
         for step in exchange.steps:
             perform(step, conn_of, conns, expected, result)
+            if step.kind == "drop":
+                target.ended |= conns[step.conn].cids
+                target.wait_forgotten()
         for name, conn in conns.items():
             finish(name, conn, expected[name], result)
     finally:
         end_all(conns.values())
+        target.ended.update(*(conn.cids for conn in conns.values()))
     return result
 
 
@@ -405,6 +415,7 @@ class Target:
         self.label, self.binary, self.fixed = label, binary, address
         self.ringbus = binary is not None and servers.is_ringbus(binary)
         self.group, self.server = None, None
+        self.ended = set()  # client ids
 
     def another(self):
         """The same program or address, with servers of its own."""
@@ -417,9 +428,20 @@ class Target:
         if self.group is not group:
             self.stop()
             config = list(group.config) + (group.ringbus_config if self.ringbus else [])
-            self.server = servers.Server(self.binary, config=servers.patient("\n".join(config) + "\n")).start()
-            self.group = group
+            self.server = servers.Server(self.binary, ["-m", "-1"], servers.patient("\n".join(config) + "\n")).start()
+            self.group, self.ended = group, set()
         return self.server.address
+
+    def wait_forgotten(self):
+        """Until the subscriptions of ended connections are gone: a shard closes a connection first, and tells the others then."""
+        def gone():
+            page = json.loads(probes.fetch(probes.monitor(self.server), "/subsz?subs=1&limit=100000")[1])
+            return not any(sub["cid"] in self.ended for sub in page.get("subscriptions_list") or ())
+
+        if self.fixed:
+            timing.let_oracle_catch_up()  # its monitor is not known
+        elif not timing.until(gone):
+            raise servers.ServerError("subscriptions of ended connections stay")
 
     def stop(self):
         if self.server is not None:
@@ -437,15 +459,15 @@ def check(exchange, target, oracle):
     """All modes against all servers; the problems, each with the server and mode it belongs to."""
     problems = []
     for mode in modes_of(exchange, target):
-        result = run(exchange, target.address(exchange.group), mode)
+        result = run(exchange, target, mode)
         problems += ["%s, %s: %s" % (target.label, mode, p) for p in result.problems]
         if oracle is None or exchange.differs or oracle.address(exchange.group) is None:
             continue
         if mode != MODES[0] and exchange.oracle_whole:
             continue
-        reference = run(exchange, oracle.address(exchange.group), mode)
+        reference = run(exchange, oracle, mode)
         if reference.problems:  # nats-server has races of its own
-            reference = run(exchange, oracle.address(exchange.group), mode)
+            reference = run(exchange, oracle, mode)
         problems += ["%s, %s: %s" % (oracle.label, mode, p) for p in reference.problems]
         if not result.problems and result.key() != reference.key():
             problems.append("%s and %s differ, %s" % (target.label, oracle.label, mode))

@@ -36,7 +36,7 @@ class Clients:
         self.closed = [self.log_in(user) for user in ("a1", "a2", "b")]
         for client in self.closed:
             client.sock.close()
-        timing.until(lambda: [get(s, "/connz?state=" + state)["total"] for state in ("open", "closed")] == [0, 3])
+        timing.until(lambda: [get(s, page)["total"] for page in ("/connz", "/connz?state=closed", "/subsz?subs=1&test=all.1")] == [0, 3, 0])
         self.open = [self.log_in(user) for user in ("a1", "a1", "a2", "b", "c")]
 
     def log_in(self, user):
