@@ -171,13 +171,18 @@ static void regrowth_on_backup(struct world *w, enum form form)
     uint32_t server = some_server(w);
     fault_back_up(w, server);
     workload_scale_all(w, 1);
+    live(w, SECOND, messages_only, false);
+    for (uint32_t i = 0; i < w->server_count;
+         i++) { /* trims the meta log: a snapshot takes longer */
+        server_end(w, &w->servers[i], FAULT_STOP, 0);
+    }
     if (!heal(w)) {
         return;
     }
     w->disk_delay_ns = 10 * MS;
     fault_restore(w, server);
     w->servers[server].node.start_ns = 0;
-    live(w, seed_below(&w->seed, 1500) * MS, messages_only, false);
+    live(w, seed_below(&w->seed, 1000) * MS, messages_only, false);
     workload_scale_all(w, 3);
     heal_after_loss(w);
 }
