@@ -110,8 +110,11 @@ bool rb_js_voters_find(const struct rb_js_group *group, uint64_t node,
 /** A new member on this node; it becomes a voter when it has everything. */
 RB_MUST_CHECK enum rb_err rb_js_voters_add(struct rb_js_group *group, uint64_t node);
 RB_MUST_CHECK enum rb_err rb_js_voters_remove(struct rb_js_group *group, uint64_t node);
-/** True if the group can go on without this member: of the other voters a majority is heard of. */
-bool rb_js_voters_can_spare(const struct rb_js_group *group, uint64_t node);
+/**
+ * True if the group can go on without this member: of the other voters a majority is heard of, and
+ * has confirmed the entry at `index`.
+ */
+bool rb_js_voters_can_spare(const struct rb_js_group *group, uint64_t node, uint64_t index);
 /** Further members stay learners while that many vote. */
 void rb_js_voters_limit(struct rb_js_group *group, uint32_t voters_max);
 /** The lead goes to this node; 0: to the member that is best off. */

@@ -107,7 +107,7 @@ void rb_js_voters_limit(struct rb_js_group *group, uint32_t voters_max)
     }
 }
 
-bool rb_js_voters_can_spare(const struct rb_js_group *group, uint64_t node)
+bool rb_js_voters_can_spare(const struct rb_js_group *group, uint64_t node, uint64_t index)
 {
     const struct rb_js_voters *v = group->voters;
     struct rb_raft_progress member;
@@ -123,7 +123,7 @@ bool rb_js_voters_can_spare(const struct rb_js_group *group, uint64_t node)
                       member.heard_ns + 3 * v->peers->options.heartbeat_ns > v->peers->now_ns);
         bool counts = member.member.voter && member.member.id.node != node;
         others += counts;
-        heard += counts && lives;
+        heard += counts && lives && member.match_index >= index;
     }
     return heard > others / 2;
 }

@@ -58,7 +58,7 @@ static uint64_t give_away(struct rb_js_duty *duty, struct rb_js_group *group)
 }
 
 /* Members that are gone for good leave first: a group of two with one of them would commit nothing, not
- * even their removal. */
+ * even their removal. One that ended a moment ago still counts as heard of, but lacks the mark. */
 static uint64_t remove_next(const struct rb_js_duty *duty, struct rb_js_group *group, bool voters)
 {
     struct rb_raft_progress progress;
@@ -67,7 +67,7 @@ static uint64_t remove_next(const struct rb_js_duty *duty, struct rb_js_group *g
         uint64_t node = progress.member.id.node;
         if (!is_member(duty->asset->doc, node) && (voters || !progress.member.voter)) {
             wait_ns = LATER_NS;
-            if (rb_js_voters_can_spare(group, node)) {
+            if (rb_js_voters_can_spare(group, node, duty->mark)) {
                 return rb_js_voters_remove(group, node) == RB_OK ? SOON_NS : LATER_NS;
             }
         }
