@@ -153,7 +153,9 @@ static enum rb_err step(struct rb_js_voters *v, struct rb_raft_event event,
     if (effects->role_changed) {
         take_role(v, effects);
     }
-    for (uint32_t i = 0; i < effects->message_count; i++) {
+    /* A passive learner is silent: its owner may yet remove it, so it must not be promoted. */
+    bool silent = v->passive && !rb_raft_status(v->raft).voter;
+    for (uint32_t i = 0; i < effects->message_count && !silent; i++) {
         rb_js_peers_send(v->peers, v, &effects->messages[i]);
     }
     if (effects->snapshot_wanted) {

@@ -338,10 +338,12 @@ static bool is_outgrown(const struct rb_js_duty *duty, const struct rb_js_stream
     if (!stream->unconfirmed || doc->members.count + doc->leaving.count == 1) {
         return false;
     }
-    return rb_js_replica_number(stream) == 0
-               ? restored || doc->shared
-               : restored &&
-                     (!rb_js_voters_log(&stream->group).runs || rb_js_voters_alone(&stream->group));
+    if (rb_js_replica_number(stream) == 0) {
+        return restored || doc->shared;
+    }
+    const struct rb_js_group *group = &stream->group;
+    return restored && (!rb_js_voters_log(group).runs ||
+                        (rb_js_voters_alone(group) && rb_js_voters_status(group).voter));
 }
 
 /* A member of a raft group follows its leader by itself. A copy outside the group is replaced by a

@@ -16,12 +16,12 @@
 #define HEAL_NS (40 * SECOND) /* within it the cluster is healthy */
 #define STAYS_NS (2 * SECOND) /* and remains so */
 #define FAULT_PERMILLE 15u    /* of steps */
+#define REGROWTH_EVERY 11u    /* seeds */
 #define BURST_COUNT 100u
 
 /** Forms of the scenarios that the server does not withstand; only --open-faults runs them. */
 enum form {
     OPEN_DELETE_AFTER_BACKUP,
-    OPEN_REGROW_ON_BACKUP,
     OPEN_CREATE_ON_LOST_DISK,
     OPEN_CLONE_AMONG_CRASHES,
     OPEN_RENAME_ONLY_REPLICA,
@@ -138,8 +138,8 @@ static void lost_disk(struct world *w, enum form form)
     struct load load = everything;
     load.creates_single = form == OPEN_CREATE_ON_LOST_DISK;
     fault_lose_disk(w, some_server(w));
-    for (uint32_t i = 0; i < w->server_count && load.creates_single;
-         i++) { /* the meta leader may still count on that server */
+    /* The meta leader may still count on that server. */
+    for (uint32_t i = 0; i < w->server_count && load.creates_single; i++) {
         workload_create(w, 1);
     }
     live(w, ROUND_NS, load, true);
@@ -172,8 +172,8 @@ static void regrowth_on_backup(struct world *w, enum form form)
     fault_back_up(w, server);
     workload_scale_all(w, 1);
     live(w, SECOND, messages_only, false);
-    for (uint32_t i = 0; i < w->server_count;
-         i++) { /* trims the meta log: a snapshot takes longer */
+    /* A stop trims the meta log, and a snapshot takes longer than its entries. */
+    for (uint32_t i = 0; i < w->server_count; i++) {
         server_end(w, &w->servers[i], FAULT_STOP, 0);
     }
     if (!heal(w)) {
@@ -263,17 +263,16 @@ static void slow_links(struct world *w, enum form form)
 
 /* ---- the run ---- */
 
-static void run(struct world *w, enum form form)
+static void run(struct world *w, uint64_t number, enum form form)
 {
     static const scenario usual[] = {
         crashes_and_cuts, lost_disk,      old_backup, old_backup,
         clone_beside,     renamed_server, slow_links,
     };
     static const scenario open[OPEN_COUNT] = {
-        [OPEN_DELETE_AFTER_BACKUP] = old_backup,     [OPEN_REGROW_ON_BACKUP] = regrowth_on_backup,
-        [OPEN_CREATE_ON_LOST_DISK] = lost_disk,      [OPEN_CLONE_AMONG_CRASHES] = clone_beside,
-        [OPEN_RENAME_ONLY_REPLICA] = renamed_server, [OPEN_RENAME_TWO] = renamed_server,
-        [OPEN_BURST_ON_SLOW_LINKS] = slow_links,
+        [OPEN_DELETE_AFTER_BACKUP] = old_backup,   [OPEN_CREATE_ON_LOST_DISK] = lost_disk,
+        [OPEN_CLONE_AMONG_CRASHES] = clone_beside, [OPEN_RENAME_ONLY_REPLICA] = renamed_server,
+        [OPEN_RENAME_TWO] = renamed_server,        [OPEN_BURST_ON_SLOW_LINKS] = slow_links,
     };
     workload_create(w, 3);
     workload_create(w, 1);
@@ -281,6 +280,7 @@ static void run(struct world *w, enum form form)
     (void)heal(w);
     for (uint32_t i = 0; i < SCENARIO_COUNT && !w->seed.failed; i++) {
         scenario drawn = usual[seed_below(&w->seed, sizeof(usual) / sizeof(usual[0]))];
+        drawn = number % REGROWTH_EVERY == REGROWTH_EVERY - 1 ? regrowth_on_backup : drawn;
         (form == USUAL_FORM ? drawn : open[form])(w, form);
     }
     servers_end(w);
@@ -314,7 +314,7 @@ bool run_seed(uint64_t number, bool trace, bool open_faults, struct totals *tota
     w->totals = totals;
     draw_plan(w);
     servers_begin(w, number);
-    run(w, open_faults ? (enum form)(number % OPEN_COUNT) : USUAL_FORM);
+    run(w, number, open_faults ? (enum form)(number % OPEN_COUNT) : USUAL_FORM);
     *ret_digest = w->seed.digest;
     if (w->seed.failed) {
         return false;

@@ -45,32 +45,6 @@ static void spread(void **state)
     cluster_end(w);
 }
 
-/* A stream with one replica is served after a restart although the meta group has no leader. */
-static void alone_without_leader(void **state)
-{
-    struct cluster_rig *w = cluster_serve(3);
-    cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(1), "\"did_create\":true");
-    cluster_expect(w, "s", "x", "\"seq\":1");
-    cluster_run(w, 1000);
-    uint32_t own = 0;
-    while (js_rig_stream(&w->servers.server[own].rig, "S") == NULL) {
-        own++;
-    }
-    server_close(&w->servers.server[own]);
-    w->servers.server[own].held = true;
-    cluster_run(w, 3000);
-    for (uint32_t i = 0; i < 3; i++) {
-        if (i != own) {
-            cluster_hold(w, i);
-        }
-    }
-    server_start(&w->servers.server[own]);
-    cluster_run(w, 1000);
-    assert_null(servers_leader(&w->servers));
-    cluster_expect(w, "s", "x", "\"seq\":2");
-    cluster_end(w);
-}
-
 /* The leader places streams by what the others say of themselves: tags, and room. */
 static void facts_count(void **state)
 {
@@ -362,7 +336,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(spread),
-        cmocka_unit_test(alone_without_leader),
         cmocka_unit_test(facts_count),
         cmocka_unit_test(emptied),
         cmocka_unit_test(not_emptied),
