@@ -3,8 +3,11 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 
 #include "ringbus/check.h"
+
+#define HUGE_PAGE_BYTES (2u << 20)
 
 void rb_sim_disk_drop_inode(struct rb_sim_disk_inode *inode)
 {
@@ -30,20 +33,31 @@ uint64_t rb_sim_disk_page_up(uint64_t bytes)
     return (bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
 }
 
+/* Log files are mostly zeroes. Touching them page by page would be half of a simulator's time. */
+static void *grow_zeroed(void *old, uint64_t old_bytes, uint64_t bytes)
+{
+    uint8_t *grown = calloc(1, bytes);
+    rb_assert(grown != NULL);
+    if (bytes >= HUGE_PAGE_BYTES) {
+        (void)madvise(grown - (uintptr_t)grown % RB_DISK_ALIGN, bytes, MADV_HUGEPAGE);
+    }
+    if (old_bytes > 0) {
+        memcpy(grown, old, old_bytes);
+    }
+    free(old);
+    return grown;
+}
+
 static void rb_sim_disk_grow_inode(struct rb_sim_disk_inode *inode, uint64_t size)
 {
     if (size <= inode->cap) {
         return;
     }
     uint64_t cap = rb_sim_disk_page_up(inode->cap * 2 > size ? inode->cap * 2 : size);
-    inode->bytes = realloc(inode->bytes, cap);
-    inode->stable = realloc(inode->stable, cap);
-    inode->held = realloc(inode->held, cap / RB_DISK_ALIGN * sizeof(*inode->held));
-    rb_assert(inode->bytes != NULL && inode->stable != NULL && inode->held != NULL);
-    memset(inode->held + inode->cap / RB_DISK_ALIGN, 0,
-           (cap - inode->cap) / RB_DISK_ALIGN * sizeof(*inode->held));
-    memset(inode->bytes + inode->cap, 0, cap - inode->cap);
-    memset(inode->stable + inode->cap, 0, cap - inode->cap);
+    inode->bytes = grow_zeroed(inode->bytes, inode->cap, cap);
+    inode->stable = grow_zeroed(inode->stable, inode->cap, cap);
+    inode->held = grow_zeroed(inode->held, inode->cap / RB_DISK_ALIGN * sizeof(*inode->held),
+                              cap / RB_DISK_ALIGN * sizeof(*inode->held));
     inode->cap = cap;
 }
 

@@ -101,9 +101,11 @@ static enum rb_err do_preallocate(struct rb_sim_disk *d, struct rb_disk_op *op)
         inode->stable_size = 0;
         return RB_ERR_SPACE;
     }
+    if (inode->cap > 0) { /* what the file grows by is zero already */
+        memset(inode->stable, 0, op->size < inode->cap ? op->size : inode->cap);
+    }
     rb_sim_disk_inode_resize(inode, op->size);
     rb_sim_disk_hold_pages(inode, 0, op->size, true);
-    memset(inode->stable, 0, op->size);
     inode->stable_size = op->size;
     return RB_OK;
 }

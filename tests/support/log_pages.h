@@ -9,6 +9,11 @@
 /** The number of whole pages before the zeroes at the file's end. */
 static inline uint32_t log_pages_used(const uint8_t *bytes, uint64_t size)
 {
+    static const uint8_t zeroes[LOG_PAGE_BYTES];
+    while (size >= LOG_PAGE_BYTES &&
+           memcmp(bytes + size - LOG_PAGE_BYTES, zeroes, LOG_PAGE_BYTES) == 0) {
+        size -= LOG_PAGE_BYTES;
+    }
     while (size > 0 && bytes[size - 1] == 0) {
         size--;
     }

@@ -72,8 +72,9 @@ static void remove_at(struct rb_msgstore *store, size_t i)
                        store->subjects ? subject_of(&gone) : (struct rb_slice){ 0 });
     }
     store->now.count--;
-    memmove(&store->now.messages[i], &store->now.messages[i + 1],
-            (store->now.count - i) * sizeof(gone));
+    for (size_t at = i; at < store->now.count; at++) { /* ASan's memmove goes byte by byte */
+        store->now.messages[at] = store->now.messages[at + 1];
+    }
     store->now.subjects -= first_place(store, subject_of(&gone)) == store->now.count;
     store->now.bytes -= gone.bytes;
     rb_budget_give(store->home->options.budget, gone.bytes);
