@@ -96,7 +96,7 @@ static void on_abort(int number)
     raise(number);
 }
 
-/* NOLINTNEXTLINE(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the sanitizer's own */
+/* NOLINTNEXTLINE(clang-diagnostic-reserved-identifier): the sanitizer's own */
 __attribute__((weak)) void __sanitizer_set_death_callback(void (*callback)(void));
 
 static void add_totals(struct sim_totals *sum, const struct sim_totals *totals)

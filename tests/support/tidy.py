@@ -30,10 +30,8 @@ def sources(build):
     return found
 
 
-def fingerprint(build, command, common):
+def fingerprint(build, words, common):
     """What the findings depend on, wherever the tree is."""
-    words = shlex.split(command)
-    words = words[:words.index("-MD")] + words[words.index("-c"):]  # without the files that it writes
     text = subprocess.run([*words, "-E", "-P", "-C", "-o", "-"], cwd=build, stdout=subprocess.PIPE, check=False).stdout
     whole = common + shlex.join(words).encode() + text
     return hashlib.sha256(whole.replace(os.fsencode(ROOT), b"")).hexdigest()
@@ -41,12 +39,14 @@ def fingerprint(build, command, common):
 
 def look(build, path, command, common, checks):
     """The findings in one file, or nothing."""
-    mark = CLEAN / fingerprint(build, command, common)
+    words = shlex.split(command)
+    words = words[words.index("clang"):words.index("-MD")]  # without a compiler cache, and the files that it writes
+    mark = CLEAN / fingerprint(build, [*words, os.path.relpath(path, build)], common)
     if mark.exists():
         mark.touch()
         return ""
-    done = subprocess.run(["clang-tidy", "-p", str(build), "--quiet", "--checks=" + checks, str(path)], stdout=subprocess.PIPE,
-                          stderr=subprocess.PIPE, text=True, errors="replace", check=False)
+    done = subprocess.run(["clang-tidy", "--quiet", "--checks=" + checks, str(path), "--", *words[1:]], cwd=build,
+                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, errors="replace", check=False)
     if done.returncode == 0:
         mark.touch()
         return ""
