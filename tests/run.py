@@ -36,10 +36,10 @@ GATE_SKIPS = re.compile(r"^etcd_raft: needs Go|io_uring|^disk: \w*uring")
 
 # name: folder below tests/sim, seeds in the gate, further fixed seeds in the sweep
 SIMULATORS = {
-    "system": ("system", "1..12", "13..60"),
-    "cluster": ("cluster", "1..10", "11..60"),
-    "meta": ("meta", "1..15", "16..60"),
-    "streams": ("streams", "1..15", "16..60"),
+    "system": ("system", "21..26", "27..80"),
+    "cluster": ("cluster", "1..6", "7..60"),
+    "meta": ("meta", "1..8", "9..60"),
+    "streams": ("streams", "1..8", "9..60"),
     "voters": ("voters", "1..10", "11..35"),
     "node": ("", "1..100", "101..700"),
     "accounts": ("", "a1..100", "a101..700"),

@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 
 JOB_SECONDS_MAX = 3600  # only ends a program that hangs
 EXIT_SKIPPED = 77
-SHOWN_LINES = 60
+SHOWN_LINES = 40
 SUMMARY = re.compile(r"^(?:\S+: )?(\d+) passed, (\d+) failed(?:, (\d+) skipped)?$", re.M)
 CMOCKA = re.compile(r"^\[ +(OK|FAILED|SKIPPED) +\] (\w+)$", re.M)
 SKIP = re.compile(r"^SKIP:? (.*)", re.M)
@@ -106,16 +106,14 @@ def run_one(part: str, job: Job, logs: pathlib.Path) -> Result:
     code = execute(job, log, result)
     text = log.read_text(errors="replace")
     count(result, job, text, code)
-    shown = ""
     if result.failed:
         lines = [line[:400] for line in text.splitlines() if not line.startswith(("ok ", "[ RUN", "[       OK"))]
         first = next((at for at, line in enumerate(lines) if TROUBLE.search(line)), max(len(lines) - SHOWN_LINES, 0))
         command = shlex.join([*("%s=%s" % pair for pair in job.env.items()), *job.command])
         result.report = "FAILED %s %s, exit code %d\n  in %s: %s\n  log: %s\n%s\n" % (
             part, job.name, code, job.directory, command, log, "\n".join("    " + line for line in lines[first:][:SHOWN_LINES]))
-        shown = "\n" + result.report
-    print("%-4s %-9s %-28s %5d passed %6.1f s (CPU %.1f s)%s" % (
-        "FAIL" if result.failed else "ok", part, job.name, result.passed, result.seconds, result.cpu_seconds, shown), flush=True)
+    print("%-4s %-9s %-28s %5d passed %6.1f s (CPU %.1f s)" % (
+        "FAIL" if result.failed else "ok", part, job.name, result.passed, result.seconds, result.cpu_seconds), flush=True)
     return result
 
 
@@ -123,7 +121,7 @@ def run(jobs: Sequence[tuple[str, Job]], at_once: int, logs: pathlib.Path) -> li
     """Runs (part, job) pairs in their order, so many at a time."""
     logs.mkdir(parents=True, exist_ok=True)
     with concurrent.futures.ThreadPoolExecutor(at_once) as pool:
-        return list(pool.map(lambda item: run_one(*item, logs), jobs))
+        return list(pool.map(lambda item: run_one(item[0], item[1], logs), jobs))
 
 
 def summarize(results: Sequence[Result], seconds: float, allowed_skips: re.Pattern[str]) -> bool:
