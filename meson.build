@@ -16,14 +16,16 @@ if meson.is_subproject()
 endif
 if get_option('sanitizers') == 'address'
   args += ['-fsanitize=address,undefined', '-fno-sanitize-recover=all', '-DRB_SLOW_CHECKS']
-  # At -O1 GCC loses the ranges that these warnings need; the optimised builds have them.
-  args += cc.get_supported_arguments('-Wno-format-truncation', '-Wno-format-overflow')
   link_args += ['-fsanitize=address,undefined']
 elif get_option('sanitizers') == 'thread'
   args += ['-fsanitize=thread', '-DRB_SLOW_CHECKS']
   link_args += ['-fsanitize=thread']
 elif get_option('slow_checks')
   args += '-DRB_SLOW_CHECKS'
+endif
+if get_option('sanitizers') != 'none'
+  # At -O1 GCC loses the ranges that these warnings need; the optimised builds have them.
+  args += cc.get_supported_arguments('-Wno-format-truncation', '-Wno-format-overflow')
 endif
 if get_option('fuzz')
   args += ['-fsanitize=fuzzer-no-link']
