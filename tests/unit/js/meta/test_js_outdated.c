@@ -224,7 +224,7 @@ static void old_copy_stays_until_the_stream_has_a_leader(void **state)
 static void waits_for_the_meta_group(const char *config, uint32_t count)
 {
     struct cluster_rig *w = cluster_serve(5);
-    struct server *early[2];
+    struct server *early[2] = { NULL };
     cluster_run(w, 5000);
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", config, "\"did_create\":true");
     cluster_expect(w, "s", "one", "\"seq\":1");
