@@ -31,8 +31,8 @@ SECONDS = os.environ.get("RINGBUS_SECONDS") or "30"
 
 GATE_SCRATCH_BYTES = 4 << 30
 
-# The gate may skip only what a machine can lack: Go 1.21, or io_uring under a container's seccomp profile.
-GATE_SKIPS = re.compile(r"^etcd_raft: needs Go|io_uring|^disk: \w*uring")
+# The gate may skip only what a machine can lack: Go, Node.js, or io_uring under a container's seccomp profile.
+GATE_SKIPS = re.compile(r": needs (Go|Node)|io_uring|^disk: \w*uring")
 
 # name: folder below tests/sim, seeds in the gate, further fixed seeds in the sweep
 SIMULATORS = {
