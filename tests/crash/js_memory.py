@@ -184,8 +184,8 @@ def connections(server, running, _limit):
                 try:
                     for _ in range(100):
                         js.publish("all", "x" * 100_000)
-                    answer(js, "$JS.API.INFO")
-                except (Gone, OSError):
+                    js.request("$JS.API.INFO", seconds=6)  # without memory it may get no answer
+                except OSError:
                     pass
         print("     %d connections" % len(opened))
     finally:
