@@ -96,7 +96,9 @@ static void on_abort(int number)
     raise(number);
 }
 
-/* NOLINTNEXTLINE(clang-diagnostic-reserved-identifier): the sanitizer's own */
+#ifdef __clang__
+#pragma clang diagnostic ignored "-Wreserved-identifier" /* the name is the sanitizer's own */
+#endif
 __attribute__((weak)) void __sanitizer_set_death_callback(void (*callback)(void));
 
 static void add_totals(struct sim_totals *sum, const struct sim_totals *totals)
