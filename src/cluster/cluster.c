@@ -297,6 +297,16 @@ static void drain(struct rb_route *route)
     }
 }
 
+/* Gives the new routes a whole ping interval: the old route's next timer abandons the renewal. */
+static void await_renewal(struct rb_route *route)
+{
+    struct rb_core *core = route->conn.core;
+    if (rb_conn_open(&route->conn) && !route->leaves) {
+        rb_wheel_arm(&core->wheel, &route->conn.timer,
+                     core->now_ns + rb_cluster_options(route->cluster)->ping_interval_ns);
+    }
+}
+
 /* Ends routes whose peer left, or whose slot belongs to another route. */
 static void look_at_routes(struct rb_cluster *cluster)
 {
@@ -305,6 +315,7 @@ static void look_at_routes(struct rb_cluster *cluster)
         struct rb_joined joined = rb_route_joined(route);
         if (route->joined && !route->renewed && rb_members_renews(cluster->members, route->ref)) {
             route->renewed = true;
+            await_renewal(route);
             rb_dial_again(route);
             if (!route->ringbus) { /* it refuses new routes while it has the old ones */
                 rb_conn_want_end(&route->conn, RB_CLOSE_ROUTE_REMOVED, false);
@@ -362,6 +373,9 @@ static void look_at_terms(struct rb_cluster *cluster)
 {
     struct rb_terms before = cluster->terms, now = terms_of(cluster);
     bool permits = now.import != before.import || now.export != before.export;
+    if (now.pool_size != before.pool_size || now.compression != before.compression) {
+        rb_dial_end_pauses(cluster);
+    }
     for (struct rb_list *link = cluster->routes.next; link != &cluster->routes; link = link->next) {
         struct rb_route *route = RB_CONTAINER(link, struct rb_route, conn.link_all);
         if (!rb_conn_open(&route->conn) || route->leaves) {

@@ -390,6 +390,21 @@ static void begin_renewal(struct rb_dialer *dialer)
     arm(dialer, 0);
 }
 
+void rb_dial_end_pauses(struct rb_cluster *cluster)
+{
+    for (struct rb_list *at = cluster->dialers.next; at != &cluster->dialers; at = at->next) {
+        struct rb_dialer *dialer = RB_CONTAINER(at, struct rb_dialer, link);
+        if (!dialer->configured || dialer->parked || dialer->route != NULL) {
+            continue;
+        }
+        if (dialer->looking) {
+            dialer->renews = RENEW_ATTEMPTS; /* it dials when it has the addresses */
+        } else {
+            begin_renewal(dialer);
+        }
+    }
+}
+
 void rb_dial_look(struct rb_cluster *cluster)
 {
     for (uint32_t peer = 0; peer < RB_PEERS_MAX && !cluster->stopping; peer++) {

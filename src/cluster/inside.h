@@ -331,6 +331,11 @@ void rb_dial_back(const struct rb_route *route);
 const char *rb_dial_tls_host(const struct rb_dialer *dialer);
 /** Makes a route anew after a reload changed its terms: dials at once. */
 void rb_dial_again(struct rb_route *route);
+/**
+ * Dials configured routes that pause after a failed attempt, as renewals. Their server may have
+ * dialled this one meanwhile, and must get its new routes before the old ones are given up.
+ */
+void rb_dial_end_pauses(struct rb_cluster *cluster);
 /** Handles the end of the dialer's route: dials again later if useful. */
 void rb_dial_ended(struct rb_dialer *dialer, const struct rb_route *route);
 void rb_dial_timer(struct rb_timer *timer);

@@ -9,6 +9,7 @@ that nothing is lost where that is promised; the other runs also check how long 
 """
 
 import itertools
+import signal
 import sys
 import threading
 import time
@@ -118,6 +119,29 @@ def check_change(binaries, steps, allowed):
                        "%s: no messages of account %s for %.0f ms\n%s" % (step, stream.user, gap * 1000, cluster.log()))
 
 
+@timing.timed
+def check_early_reload(binaries, stall):
+    """The first server reloads within a second of its start: its dialer pauses after a failed attempt, and the first timers of its
+    routes have not fired. The second server stands still for `stall` seconds from then on."""
+    with Cluster(binaries, cluster=POOL) as cluster:
+        cluster[0].start()
+        expect(cluster[0].wait_line(lambda line: "Error trying to connect to route" in line), "n0 does not dial")
+        cluster[1].start()
+        cluster.wait_met()
+        stream = Stream(cluster, "a")
+        stream.start()
+        cluster[1].process.send_signal(signal.SIGSTOP)
+        cluster[0].rewrite(block(cluster, 0, "pool_size: 5"))
+        timing.pause(stall)
+        cluster[1].process.send_signal(signal.SIGCONT)
+        cluster.wait_quiet(6)
+        stream.wait_more()
+        gap = stream.longest_gap("early reload", (0, 1))
+        expect(gap <= BRIEF, "no messages for %.0f ms\n%s" % (gap * 1000, cluster.log()))
+        # One duplicate is n1's own: it dials again when its old route has ended.
+        expect(cluster[1].log().count("Duplicate Route - Remote: n0") <= 1, "n1 does not see a renewal\n" + cluster.log())
+
+
 @timing.bounded
 def check_own_route(binaries):
     """An account that one server's reload moves gets a connection of its own, whoever has dialled; the other server's configuration does not name it."""
@@ -148,6 +172,8 @@ def cases(ringbus, oracle, certs):
     for name, steps, allowed in CHANGES:  # the other changes are what a nats-server does alone
         yield from mixtures(name + " %s", check_change, ringbus, not timing.GATE and oracle, "rr rn nr" if name == "accounts" else "rr rn",
                             steps, allowed)
+    yield from mixtures("an early reload %s", check_early_reload, ringbus, oracle, "rr", 0)
+    yield from mixtures("an early reload beside a slow peer %s", check_early_reload, ringbus, oracle, "rr", 2)
     yield from mixtures("an account's own route %s", check_own_route, ringbus, oracle, "rr rn nr")
     yield from mixtures("permissions in force %s", check_permissions, ringbus, oracle, "rr rn nr")
 
