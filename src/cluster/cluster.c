@@ -153,8 +153,8 @@ static bool send_to_peers(void *ctx, uint64_t peers, struct rb_account *account,
     return sent;
 }
 
-/* If the way has moved to a third shard meanwhile, the message is lost: the publisher's next ones
- * go there directly, and would overtake it. */
+/* Sends a message that another shard has mailed. Drops it if the route is on a third shard by now:
+ * the publisher's shard mails later messages there directly, and they would overtake this one. */
 static void send_mailed(void *ctx, uint64_t peers, struct rb_account *account,
                         const struct rb_msg *msg, const struct rb_slice *queues,
                         uint32_t queue_count)

@@ -13,8 +13,8 @@
  *    one is forgotten before the first interest from the new one is taken, because the end of a
  *    subscription between the two is never told. The route's input waits meanwhile. Until then
  *    messages take the way that they took before. They take the new one when the peer has confirmed
- *    the last of them, so none overtakes another. What a slow shard sends the old way after that
- *    last one is dropped.
+ *    the last of them, so none overtakes another. The old route drops a message that a slow shard
+ *    passes to it after that last one.
  * 3. An account returns to the shared routes when the peer tells interest in it there, refuses its
  *    own route, or ends it while the others stay. Between ringbus servers a configured account is
  *    asked for again later.

@@ -82,7 +82,7 @@ void rb_js_peers_was_read(struct rb_js_peers *peers, struct rb_wal_read *read);
  * disk. As far as they are concerned the home may call rb_wal_damage_handled().
  */
 bool rb_js_peers_settled(const struct rb_js_peers *peers);
-/** True once another home has shown that this one's log had more: an old backup. Accepts NULL. */
+/** True if another home has seen this log longer than it is: it is an old backup. Accepts NULL. */
 bool rb_js_peers_is_outdated(const struct rb_js_peers *peers);
 /**
  * True if a leader has sent a heartbeat for this group while this home had no member of it. Another

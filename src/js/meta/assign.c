@@ -9,8 +9,8 @@
  * 2. A replica is made with the record's first members only if this home is one of them and has never
  *    had another replica of the group, whose votes would be forgotten: asset.h says how long a record
  *    keeps them. Otherwise it joins, and the leader adds it.
- * 3. A duty rests while its asset is a proposal of this home (version 0): that may be refused, and a new
- *    stream has no number for its group yet.
+ * 3. A duty waits while its asset is a proposal of this home (version 0): the meta group may refuse it,
+ *    and a new stream has no number for its group yet.
  * 4. A stream that the start found does not lead until a current record confirms it. The store may be an
  *    old backup, from before the stream moved, grew or was deleted.
  */
@@ -206,7 +206,8 @@ static bool contains(const struct rb_raft_members *first, const struct rb_js *js
     return false;
 }
 
-/* Other servers only watch the logs of homes that share a group with them. Home 0 always does. */
+/* True if the store is an old backup. Another server notices that only in a home that shares a group
+ * with it, so the result of home 0, which has the meta group, counts for all homes. */
 static bool is_restored(const struct rb_js *js)
 {
     return rb_js_peers_is_outdated(js->peers) || (js->meta != NULL && js->meta->restored);

@@ -15,8 +15,8 @@
  *    replicas that were removed, or remove some that are needed.
  * 5. The group has the number of the cluster. After a rescue the new founder's replica takes the new number;
  *    other servers replace theirs, and post nothing of the new one until it has all records.
- * 6. A founder that may have had a replica and forgotten it joins like any other server. With its former
- *    votes it would elect one that lacks records. */
+ * 6. A founder that may have had a replica and forgotten it joins like any other server. As a voter it
+ *    could help to elect a leader that lacks records. */
 #include "js/group/peers.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta_inside.h"
