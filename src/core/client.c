@@ -171,9 +171,6 @@ void rb_client_accept(struct rb_core *core, const struct rb_event *event)
     } else if (!rb_link_begin(conn)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     }
-    if (core->ends) {
-        rb_conn_want_end(conn, RB_CLOSE_SHUTDOWN, false);
-    }
 }
 
 static void open_client(struct rb_conn *conn, bool send_info)

@@ -186,7 +186,6 @@ static bool end_some(struct rb_chore *chore, uint32_t steps)
 void rb_order_end_all(struct rb_shard *shard)
 {
     struct rb_core *core = rb_shard_core(shard);
-    core->ends = true;
     rb_visit_begin(core, &core->end_visit);
     rb_chore_init(&core->end, "ending all connections", end_some);
     rb_chores_add(&core->chores, &core->end);

@@ -169,6 +169,10 @@ static void step_event(struct rb_shard *shard, const struct rb_event *event)
 {
     struct rb_core *core = &shard->core;
     if (event->kind == RB_EVENT_ACCEPTED) {
+        if (shard->stopping) { /* the shard may count as stopped already */
+            (void)rb_transport_close(core->transport, event->conn);
+            return;
+        }
         set_ports(shard);
     }
     if (event->kind != RB_EVENT_ACCEPT_FAILED) {

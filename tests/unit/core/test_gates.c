@@ -342,9 +342,36 @@ static void tickets(void **state)
     rb_gates_destroy(gates);
 }
 
+/* The node ends as soon as each shard has counted as stopped once. */
+static void a_stopped_shard_stays_stopped_when_a_client_arrives(void **state)
+{
+    struct fixture *f = *state;
+    struct rb_sim_peer *late[SHARDS];
+    rb_sim_peer_close(f->peers[1], true);
+    f->peers[1] = NULL;
+    pass(f, 1000);
+    atomic_store(&f->shared.stopping, 1);
+    (void)rb_shard_turn(f->shards[1], 0);
+    assert_true(rb_shard_stopped(f->shards[1]));
+    for (uint32_t i = 0; i < SHARDS; i++) {
+        assert_int_equal(rb_sim_peer_connect(f->net, 0, PORT, &late[i]), RB_OK);
+    }
+    for (uint32_t i = 0; i < 10; i++) {
+        (void)rb_sim_net_advance(f->net, 1000);
+        (void)rb_shard_turn(f->shards[1], 0);
+        assert_true(rb_shard_stopped(f->shards[1]));
+    }
+    assert_true(rb_sim_peer_ended(late[0]) || rb_sim_peer_ended(late[1]));
+    for (uint32_t i = 0; i < SHARDS; i++) {
+        rb_sim_peer_close(late[i], true);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(a_stopped_shard_stays_stopped_when_a_client_arrives, setup,
+                                        teardown),
         cmocka_unit_test(tickets),
         cmocka_unit_test_setup_teardown(held_on_the_same_shard, setup, teardown),
         cmocka_unit_test_setup_teardown(held_on_another_shard, setup, teardown),
