@@ -56,6 +56,17 @@ void rb_budget_give(struct rb_budget *budget, uint64_t bytes);
 /** Counts them whatever the limit says: for the little that must be there to go on at all. */
 void rb_budget_force(struct rb_budget *budget, uint64_t bytes);
 
+/** Bytes that may still be counted; `budget` has a limit. */
+static inline uint64_t rb_budget_left(const struct rb_budget *budget)
+{
+    return budget->used_bytes < budget->limit_bytes ? budget->limit_bytes - budget->used_bytes : 0;
+}
+/** True if less than one of so many `parts` is left. `budget` may be NULL. */
+static inline bool rb_budget_is_short(const struct rb_budget *budget, uint32_t parts)
+{
+    return budget != NULL && rb_budget_left(budget) < budget->limit_bytes / parts;
+}
+
 /** Zeroed heap memory counted against `budget` (may be NULL). NULL when refused. */
 void *rb_alloc(struct rb_budget *budget, size_t bytes);
 /** `bytes` must be what rb_alloc got. `ptr` may be NULL. */

@@ -15,6 +15,7 @@
 #include "cluster/inside.h"
 #include "core/deliver.h"
 #include "core/link.h"
+#include "core/stall.h"
 #include "core/trace.h"
 #include "proto/encode.h"
 #include "ringbus/check.h"
@@ -216,6 +217,7 @@ static void take_msg(struct rb_route *route, const struct rb_route_op *op)
                           .buf = op->buf,
                           .flags = RB_MSG_ROUTED,
                           .peer = (uint8_t)route->ref.peer,
+                          .route_cid = route->conn.cid,
                           .published_ns = core->now_ns };
     route->conn.in_msgs++;
     route->conn.in_bytes += op->payload.len;
@@ -481,7 +483,7 @@ bool rb_route_send(struct rb_route *route, struct rb_account *account, const str
     if (conn->queued_ns == 0) {
         conn->queued_ns = msg->published_ns;
     }
-    rb_conn_written(conn);
+    rb_conn_written_msg(conn, msg);
     return true;
 }
 

@@ -23,6 +23,7 @@
 #include "core/link.h"
 #include "core/perms.h"
 #include "core/service.h"
+#include "core/stall.h"
 #include "core/trace.h"
 #include "core/visit.h"
 #include "core/wire_log.h"
@@ -235,6 +236,7 @@ static void begin_end(struct rb_conn *conn)
                     rb_close_reason_text((enum rb_close_reason)conn->end_reason));
     }
     rb_conn_drop_held(conn);
+    rb_stall_review(conn);
     rb_list_remove(&conn->stalled_link);
     conn->kind->end(conn);
     rb_link_finish(conn);
@@ -310,6 +312,7 @@ bool rb_conn_leave_some(struct rb_chore *chore, uint32_t steps)
 static void finish_send(struct rb_conn *conn, enum rb_err err)
 {
     rb_conn_sent(conn);
+    rb_stall_review(conn);
     if (conn->queued_ns != 0) {
         rb_histogram_add(&conn->core->stats.delivery_ns, conn->core->now_ns - conn->queued_ns);
         conn->queued_ns = 0;
@@ -402,6 +405,7 @@ static void fire_write(struct rb_conn *conn)
     uint64_t due = conn->send_started_ns + deadline_ns;
     if (due > core->now_ns) {
         rb_wheel_arm(&core->wheel, &conn->write_timer, due);
+        rb_stall_review(conn);
         return;
     }
     conn->kind->stuck(conn);
@@ -424,6 +428,9 @@ void rb_conn_timer(struct rb_core *core, struct rb_timer *timer)
         break;
     case RB_TIMER_LOG:
         rb_core_say_skipped(core);
+        break;
+    case RB_TIMER_PACE:
+        rb_list_splice(&core->stalled, &core->gated);
         break;
     case RB_TIMER_CLUSTER:
     case RB_TIMER_LANE:

@@ -65,6 +65,15 @@ struct rb_conn_about {
     bool offered_nkey, offered_token;
 };
 
+/** A connection's part in back-pressure from receivers (stall.h). */
+struct rb_stall {
+    uint64_t ticket;        /* of the gate that it has closed as a receiver; 0: none */
+    uint64_t shards;        /* with publishers that it has named there */
+    uint64_t excused_bytes; /* of its output, which do not count against its limit */
+    uint64_t count;         /* times that it held a publisher back */
+    uint64_t free_ns;       /* as a publisher: when the floor has caught up with its input */
+};
+
 struct rb_link;
 struct rb_responses;
 
@@ -162,6 +171,7 @@ struct rb_conn {
     struct rb_match_hint hint; /* where the last publish was matched */
     uint64_t gate;             /* the ticket of the last gate that closed for it (gates.h) */
     uint32_t gate_bytes;       /* bytes sent since */
+    struct rb_stall stall;
     /* Input that waits: for room in the mail, for a gate, or for a verdict. */
     struct rb_buf *held_head, *held_tail;
     struct rb_buf *again; /* a repeated CONNECT: subscriptions from before it are withdrawn first */
@@ -280,6 +290,12 @@ bool rb_conn_write_ref(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset
  * per burst: they continue the last segment, or nothing is pending. False: copy them instead.
  */
 bool rb_conn_write_run(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset, uint32_t len);
+/** True if the output is so small that no limit concerns it. */
+static inline bool rb_conn_has_little(const struct rb_conn *conn)
+{
+    return conn->link == NULL && conn->pending_bytes <= RB_UNKNOWN_PENDING_MAX &&
+           conn->pending_bytes <= conn->core->options.max_pending / 2;
+}
 /** Checks limits and requests a flush; call after adding output. */
 void rb_conn_written(struct rb_conn *conn);
 /** Requests the end of the connection at the end of the turn. The first reason stays. */

@@ -12,6 +12,7 @@
 #include "core/gates.h"
 #include "core/identity.h"
 #include "core/link.h"
+#include "core/stall.h"
 #include "ringbus/check.h"
 
 /* Receives without a large payload, after which a connection goes back to small buffers. The largest
@@ -74,10 +75,12 @@ void rb_conn_drop_held(struct rb_conn *conn)
 static bool is_gated(struct rb_conn *conn, size_t bytes)
 {
     const struct rb_core *core = conn->core;
-    uint64_t ticket =
-        core->gates == NULL ? 0 : rb_gates_ask(core->gates, core->options.shard_index, conn->cid);
-    if (ticket == 0) {
+    if (core->gates == NULL) {
         return false;
+    }
+    uint64_t ticket = rb_gates_ask(core->gates, core->options.shard_index, conn->cid);
+    if (ticket == 0) {
+        return rb_stall_paces(conn, bytes);
     }
     if (conn->gate != ticket) {
         conn->gate = ticket;

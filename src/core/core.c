@@ -112,6 +112,7 @@ enum rb_err rb_core_init(struct rb_core *core)
     core->err_limit = core->login_limit =
         (struct rb_log_limit){ .interval_ns = LOG_INTERVAL_NS, .burst = LOG_BURST };
     rb_timer_init(&core->log_timer, RB_TIMER_LOG);
+    rb_timer_init(&core->pace_timer, RB_TIMER_PACE);
     take_options(core);
     rb_chore_init(&core->turnover.chore, "a reload", turn_over);
     core->turnover.settling = rb_alloc(core->budget, sizeof(struct rb_settling));

@@ -63,7 +63,10 @@ struct rb_msg {
     struct rb_buf *buf;   /* owner of the payload's bytes, or NULL */
     struct rb_conn *from; /* the client of this shard that published it, or NULL */
     uint64_t far_cid;     /* the publishing client, on shard `far_shard`; 0: none */
-    uint64_t silent_cid;  /* the publisher, if it set echo to false; else 0 */
+    union {
+        uint64_t silent_cid; /* the publisher, if it set echo to false; else 0 */
+        uint64_t route_cid;  /* RB_MSG_ROUTED: the route that brought it; 0: unknown */
+    };
     /** Monotonic, of the publishing shard's turn: for the delivery histogram. */
     uint64_t published_ns;
     /**
@@ -227,6 +230,7 @@ enum {
     RB_TIMER_RESPONSE,
     RB_TIMER_TRACE,
     RB_TIMER_LOG,
+    RB_TIMER_PACE,
     RB_TIMER_CLUSTER,
     RB_TIMER_LANE,
     RB_TIMER_HOOK
@@ -261,7 +265,7 @@ struct rb_core_options {
     uint32_t max_control_line, max_payload, max_subs, max_sub_tokens, ping_max;
     uint64_t max_pending, ping_interval_ns, write_deadline_ns, auth_timeout_ns;
     int64_t max_connections; /* below 0: none may come */
-    bool headers;
+    bool headers, no_fast_producer_stall;
     uint32_t max_traced_msg_bytes;
     bool trace_headers;
     bool proxy_protocol, allow_non_tls;
@@ -317,7 +321,7 @@ struct rb_traffic {
 struct rb_core_stats {
     struct rb_counter conns, conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes;
     struct rb_counter slow_consumers, stale_conns, queue_dropped, mail_dropped;
-    struct rb_counter stalled; /* times that a client had to wait at a gate */
+    struct rb_counter stalled; /* times that a connection had to wait at a gate */
     struct rb_traffic routes; /* the part of other servers; the counters above count clients only */
     struct rb_counter slow_routes, stale_routes;
     struct rb_counter broken_frames; /* of other servers: each has ended its connection */
@@ -455,18 +459,18 @@ struct rb_core {
     uint64_t shed_skip;
     struct rb_visit end_visit; /* ends all connections when the server stops: orders.c */
     struct rb_chore end;
-    bool ends;                     /* ends connections that arrive during the stop, too */
     struct rb_chore shed_accounts; /* the same for accounts with a limit */
     uint32_t shed_account_at;
-    struct rb_chore leave;   /* withdraws subscriptions of `leaving` */
-    struct rb_chore check;   /* asks new permissions about subscriptions of `checking` */
-    struct rb_list conns;    /* every connection */
-    struct rb_list stalled;  /* waiting for room towards other shards */
-    struct rb_list behind;   /* with many SUB or UNSUB, until interest_behind ends */
-    struct rb_list leaving;  /* ended, with subscriptions still to be withdrawn */
-    struct rb_list checking; /* with unchecked subscriptions */
-    struct rb_list gated;    /* waiting for a gate to open */
-    struct rb_gates *gates;  /* of the node; NULL: clients are never held back */
+    struct rb_chore leave;      /* withdraws subscriptions of `leaving` */
+    struct rb_chore check;      /* asks new permissions about subscriptions of `checking` */
+    struct rb_list conns;       /* every connection */
+    struct rb_list stalled;     /* waiting for room towards other shards */
+    struct rb_list behind;      /* with many SUB or UNSUB, until interest_behind ends */
+    struct rb_list leaving;     /* ended, with subscriptions still to be withdrawn */
+    struct rb_list checking;    /* with unchecked subscriptions */
+    struct rb_list gated;       /* waiting for a gate to open */
+    struct rb_gates *gates;     /* of the node; NULL: clients are never held back */
+    struct rb_timer pace_timer; /* armed while one of `gated` is only paced (stall.h) */
     /* of the node, by shard: it does not sleep before this time; NULL: shards always may */
     _Atomic uint64_t *poll_until_ns;
     uint32_t openings; /* of gates, when `gated` was looked at */

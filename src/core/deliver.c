@@ -30,6 +30,7 @@
 #include "core/perms.h"
 #include "core/service.h"
 #include "core/trace.h"
+#include "proto/route.h"
 #include "ringbus/check.h"
 
 /* Ends the delivery: removes subscriptions that reached their maximum, and runs the server's own
@@ -298,18 +299,59 @@ INLINE uint32_t deliver_group(struct delivery *d, const struct rb_match_group *g
 /* The queue groups in which other destinations must choose a member. */
 struct routed {
     struct rb_dests dests; /* with a queue group to decide */
-    uint32_t count;
-    uint8_t dest[QUEUES_MAX];
-    struct rb_slice queue[QUEUES_MAX];
+    uint32_t count, cap;
+    uint8_t *dest;
+    struct rb_slice *queue;
+    struct rb_slice *of_one; /* filled by queues_for() */
 };
 
-static uint32_t queues_for(const struct routed *routed, uint32_t dest,
-                           struct rb_slice queues[QUEUES_MAX])
+/* Declares `name` with room for `room` groups on the stack. */
+#define ROUTED(name, room)                                                                         \
+    uint8_t name##_dest[room];                                                                     \
+    struct rb_slice name##_queue[room], name##_of_one[room];                                       \
+    struct routed name = {                                                                         \
+        .cap = (room), .dest = name##_dest, .queue = name##_queue, .of_one = name##_of_one         \
+    }
+#define QUEUES_FEW 256
+
+/* Puts the groups of `dest` into routed->of_one; returns their number. */
+static uint32_t queues_for(const struct routed *routed, uint32_t dest)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < routed->count; i++) {
         if (routed->dest[i] == dest) {
-            queues[count++] = routed->queue[i];
+            routed->of_one[count++] = routed->queue[i];
+        }
+    }
+    return count;
+}
+
+__attribute__((noinline, cold)) static void drop_groups(struct rb_core *core,
+                                                        struct rb_slice subject, uint32_t count)
+{
+    rb_counter_add(&core->stats.queue_dropped, count);
+    if (rb_core_may_log(core, &core->err_limit)) {
+        uint8_t text[256];
+        size_t len = rb_format_quoted(text, sizeof(text), subject);
+        rb_log_wrn(core->log,
+                   "A message on \"%.*s\" does not reach all queue groups of other servers: it can "
+                   "name %u groups, in a line of %u times max_control_line",
+                   (int)len, (const char *)text, RB_MAIL_QUEUES_MAX, RB_ROUTE_LINE_FACTOR);
+    }
+}
+
+/* Returns how many of the groups fit into a route's line; a longer one would end the route. */
+static uint32_t fit_line(const struct delivery *d, const struct rb_slice *queues, uint32_t count)
+{
+    const struct rb_msg *msg = d->msg;
+    uint64_t max = (uint64_t)d->core->options.max_control_line * RB_ROUTE_LINE_FACTOR;
+    uint64_t bytes = RB_ROUTE_LINE_EXTRA + d->account->name.len + msg->subject.len +
+                     msg->reply.len + msg->shown.len;
+    for (uint32_t i = 0; i < count; i++) {
+        bytes += queues[i].len + 1;
+        if (bytes > max) {
+            drop_groups(d->core, msg->subject, count - i);
+            return i;
         }
     }
     return count;
@@ -337,9 +379,10 @@ __attribute__((noinline)) static bool send_to_peers(struct delivery *d, uint64_t
         sent = cluster->msg(cluster->ctx, peers & ~apart, account, msg, NULL, 0);
     }
     for (uint64_t rest = apart; rest != 0; rest &= rest - 1) {
-        struct rb_slice queues[QUEUES_MAX];
+        const struct rb_slice *queues = routed == NULL ? NULL : routed->of_one;
         uint32_t peer = (uint32_t)__builtin_ctzll(rest);
-        uint32_t count = routed == NULL ? 0 : queues_for(routed, RB_DEST_PEERS + peer, queues);
+        uint32_t count =
+            routed == NULL ? 0 : fit_line(d, queues, queues_for(routed, RB_DEST_PEERS + peer));
         sent |= msg->trace != NULL
                     ? rb_trace_send_peer(account, msg, peer, queues, count)
                     : cluster->msg(cluster->ctx, rest & -rest, account, msg, queues, count);
@@ -350,20 +393,19 @@ __attribute__((noinline)) static bool send_to_peers(struct delivery *d, uint64_t
 INLINE void send_to_shards(struct rb_core *core, uint32_t account, const struct rb_msg *msg,
                            uint64_t plain, const struct routed *routed, bool traced)
 {
-    struct rb_slice queues[QUEUES_MAX];
     for (uint64_t rest = plain | routed->dests.shards; rest != 0; rest &= rest - 1) {
         uint32_t shard = (uint32_t)__builtin_ctzll(rest);
-        uint32_t count = queues_for(routed, shard, queues);
-        (void)mail_to(core, shard, account, msg, queues, count, traced);
+        (void)mail_to(core, shard, account, msg, routed->of_one, queues_for(routed, shard), traced);
     }
 }
 
 /* Adds a group to the message for `dest`. That message also reaches plain subscribers, so groups
- * beyond QUEUES_MAX are sent in messages of their own, for the queue group only. */
+ * beyond its room are sent in messages of their own, for the queue group only. Routes have no such
+ * message. */
 INLINE void route_group(struct rb_account *account, const struct rb_msg *msg, struct routed *routed,
                         uint32_t dest, struct rb_slice queue, bool traced)
 {
-    if (routed->count < QUEUES_MAX) {
+    if (routed->count < routed->cap) {
         routed->dest[routed->count] = (uint8_t)dest;
         routed->queue[routed->count++] = queue;
         routed->dests = rb_dests_both(routed->dests, rb_dests_one(dest));
@@ -372,7 +414,7 @@ INLINE void route_group(struct rb_account *account, const struct rb_msg *msg, st
         extra.flags |= RB_MSG_QUEUES_ONLY;
         (void)mail_to(account->core, dest, account->id, &extra, &queue, 1, traced);
     } else {
-        rb_counter_add(&account->core->stats.queue_dropped, 1);
+        drop_groups(account->core, msg->subject, 1);
     }
 }
 
@@ -401,14 +443,12 @@ deliver_imports(struct delivery *d, const struct rb_match_group *group, bool tra
     return delivered;
 }
 
-INLINE bool deliver_groups(struct delivery *d, const struct rb_match *match, bool traced)
+INLINE bool deliver_groups_with(struct delivery *d, const struct rb_match *match,
+                                struct routed *routed, bool traced)
 {
     const struct rb_msg *msg = d->msg;
     bool delivered = false;
     uint64_t plain = match->remote.shards;
-    struct routed routed;
-    routed.dests = (struct rb_dests){ 0 };
-    routed.count = 0;
     for (uint32_t i = 0; i < match->group_count; i++) {
         const struct rb_match_group *group = &match->groups[i];
         if (is_local(group->queue)) {
@@ -424,12 +464,28 @@ INLINE bool deliver_groups(struct delivery *d, const struct rb_match *match, boo
         }
         uint32_t dest = deliver_group(d, group, &delivered, traced);
         if (dest != DEST_NONE) {
-            route_group(d->account, msg, &routed, dest, group->queue, traced);
+            route_group(d->account, msg, routed, dest, group->queue, traced);
         }
     }
-    send_to_shards(d->core, d->account->id, msg, plain, &routed, traced);
-    uint64_t peers = match->remote.peers | routed.dests.peers;
-    return (peers != 0 && send_to_peers(d, peers, &routed)) || delivered;
+    send_to_shards(d->core, d->account->id, msg, plain, routed, traced);
+    uint64_t peers = match->remote.peers | routed->dests.peers;
+    return (peers != 0 && send_to_peers(d, peers, routed)) || delivered;
+}
+
+__attribute__((noinline, cold)) static bool
+deliver_many_groups(struct delivery *d, const struct rb_match *match, bool traced)
+{
+    ROUTED(routed, RB_MAIL_QUEUES_MAX);
+    return deliver_groups_with(d, match, &routed, traced);
+}
+
+INLINE bool deliver_groups(struct delivery *d, const struct rb_match *match, bool traced)
+{
+    if (match->group_count > QUEUES_FEW) {
+        return deliver_many_groups(d, match, traced);
+    }
+    ROUTED(routed, QUEUES_FEW);
+    return deliver_groups_with(d, match, &routed, traced);
 }
 
 /* Makes one block of a large payload for other shards and for this one; a copy, unless the input can
@@ -527,7 +583,7 @@ pass_on(struct delivery *d, const struct rb_match *match, const struct rb_match_
             dest = rb_env_below(d->core->env, weight) < remote->weight ? remote->dest : dest;
         }
     }
-    struct routed routed;
+    ROUTED(routed, 1);
     routed.dests = dest == DEST_NONE ? (struct rb_dests){ 0 } : rb_dests_one(dest);
     routed.count = 1;
     routed.dest[0] = (uint8_t)dest;
@@ -664,9 +720,7 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
     for (uint32_t i = 0; i < match->plain_count; i++) {
         (void)give(&d, sub_of(match->plain[i]), traced);
     }
-    struct routed routed;
-    routed.dests = (struct rb_dests){ 0 };
-    routed.count = 0;
+    ROUTED(routed, QUEUES_FEW);
     uint64_t plain = match->remote.shards;
     for (uint32_t i = 0; i < match->group_count; i++) {
         const struct rb_match_group *group = &match->groups[i];

@@ -5,7 +5,6 @@
 #include "core/account.h"
 #include "core/deliver.h"
 
-#define QUEUES_MAX 256        /* groups sent to other shards in one batch */
 #define REFERENCE_BYTES 16384 /* payloads from here on are referenced, not copied */
 #define LINE_SMALL 512
 #define RUN_RECEIVERS 3 /* from so many plain receivers on, equal output is made once */

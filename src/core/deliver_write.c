@@ -4,6 +4,7 @@
 
 #include "core/conn.h"
 #include "core/perms.h"
+#include "core/stall.h"
 #include "core/wire_log.h"
 #include "proto/line.h"
 #include "ringbus/check.h"
@@ -295,7 +296,7 @@ bool rb_delivery_write_to(struct delivery *d, struct rb_sub *sub)
         rb_wire_log_sent(conn, parts, 3);
         rb_wire_log_payload(conn, true, payload, skip > 0 ? 0 : msg->header_len);
     }
-    rb_conn_written(conn);
+    rb_conn_written_msg(conn, msg);
     count_delivery(d, conn, sub, payload.len);
     if (conn->perms != NULL && msg->reply.len > 0 && !rb_perms_publish(conn->perms, msg->reply)) {
         rb_conn_allow_response(conn, msg->reply);

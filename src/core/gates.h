@@ -1,4 +1,4 @@
-/* gates.h - back-pressure from the disk: a shard that has more to store than its disk takes holds
+/* gates.h - back-pressure: a shard that gets more than its disk or a receiver (stall.h) takes holds
  * back the clients that send it, on whatever shard they are connected.
  *
  *   home:   closes a gate -> names it for each client that still sends -> opens it, wakes shards
@@ -13,6 +13,8 @@
  *    the gate open, or looks again.
  * 4. A named client may still send `free_bytes`, so a client with little under way never waits.
  *    That also covers the few that share an entry of the table with a client that floods.
+ * 5. A paced gate only slows its clients down. It has a table of its own, so that it never keeps
+ *    another gate from stopping them; that table is the node's, since cids are.
  */
 #pragma once
 
@@ -22,6 +24,7 @@
 #include "ringbus/errors.h"
 
 #define RB_GATES_OF_SHARD 64 /* gates that a shard can close at once */
+#define RB_GATES_PACED_OF_SHARD 1024
 #define RB_GATES_FREE_BYTES (64u << 10)
 
 struct rb_gates; /* of a node; any thread */
@@ -35,6 +38,9 @@ void rb_gates_destroy(struct rb_gates *gates); /* NULL is allowed */
  * back.
  */
 uint64_t rb_gates_close(struct rb_gates *gates, uint32_t home);
+/** The same for a paced gate. */
+uint64_t rb_gates_close_paced(struct rb_gates *gates, uint32_t home);
+bool rb_gates_is_paced(uint64_t ticket);
 /**
  * Opens a gate, on the thread that closed it. The caller then wakes the shards with clients that it
  * named.
@@ -44,6 +50,11 @@ void rb_gates_open(struct rb_gates *gates, uint64_t ticket);
 void rb_gates_name(struct rb_gates *gates, uint64_t ticket, uint32_t shard, uint64_t cid);
 /** Returns the ticket that `cid` of `shard` waits for; 0: none that is closed. */
 uint64_t rb_gates_ask(const struct rb_gates *gates, uint32_t shard, uint64_t cid);
+/** The same for paced gates. */
+uint64_t rb_gates_ask_paced(const struct rb_gates *gates, uint64_t cid);
+/** The time at which a receiver last named `cid`. */
+void rb_gates_set_named_ns(struct rb_gates *gates, uint64_t cid, uint64_t now_ns);
+uint64_t rb_gates_named_ns(const struct rb_gates *gates, uint64_t cid);
 /** Bytes that a client may still send after it was named. */
 uint32_t rb_gates_free_bytes(const struct rb_gates *gates);
 /** Number of gates opened so far: while it is unchanged, waiting clients still wait. */

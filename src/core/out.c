@@ -107,17 +107,28 @@ uint64_t rb_conn_pending(const struct rb_conn *conn)
     return conn->pending_bytes + (conn->link == NULL ? 0 : rb_link_wire_bytes(conn->link));
 }
 
-/* Ends a connection with too much pending output. True: it ends. */
+/* Ends a connection with too much pending output, or with more than is left of a budget that is
+ * nearly spent: else a publisher would be the one that gets no memory. True: it ends. */
 __attribute__((noinline)) static bool end_slow(struct rb_conn *conn)
 {
-    uint64_t max = conn->kind->pending_max(conn);
-    if (rb_conn_pending(conn) <= max || conn->end_reason != RB_CLOSE_NONE) {
+    const struct rb_budget *budget = conn->core->budget;
+    uint64_t max = conn->kind->pending_max(conn), pending = rb_conn_pending(conn);
+    bool exceeds = pending > max + conn->stall.excused_bytes;
+    bool takes_rest = rb_budget_is_short(budget, 16) && pending > rb_budget_left(budget) &&
+                      pending > conn->core->options.max_payload + (uint64_t)RB_CONN_SEND_BYTES;
+    if (!(exceeds || takes_rest) || conn->end_reason != RB_CLOSE_NONE) {
         return false;
     }
     rb_counter_add(&conn->core->stats.slow_consumers, 1);
     rb_counter_add(&conn->account->slow_consumers, 1);
-    rb_conn_log(conn, RB_LOG_INF, "Slow Consumer Detected: MaxPending of %llu Exceeded",
-                (unsigned long long)max);
+    if (exceeds) {
+        rb_conn_log(conn, RB_LOG_INF, "Slow Consumer Detected: MaxPending of %llu Exceeded",
+                    (unsigned long long)max);
+    } else {
+        rb_conn_log(conn, RB_LOG_INF,
+                    "Slow Consumer Detected: %llu pending bytes take the rest of memory_budget",
+                    (unsigned long long)pending);
+    }
     rb_conn_want_end(conn, RB_CLOSE_SLOW_PENDING, true);
     return true;
 }
@@ -125,9 +136,7 @@ __attribute__((noinline)) static bool end_slow(struct rb_conn *conn)
 void rb_conn_written(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
-    bool little = conn->link == NULL && conn->pending_bytes <= RB_UNKNOWN_PENDING_MAX &&
-                  conn->pending_bytes <= core->options.max_pending;
-    if (!little && end_slow(conn)) {
+    if (!rb_conn_has_little(conn) && end_slow(conn)) {
         return;
     }
     rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_FLUSH);
@@ -151,6 +160,11 @@ void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max)
     }
     if (head == NULL) {
         return;
+    }
+    /* Bytes count as pending until their send ends, and a paced publisher goes on meanwhile. */
+    uint64_t share = conn->core->options.max_pending / 8;
+    if (share < bytes_max && conn->type != RB_TYPE_ROUTE) {
+        bytes_max = share > BLOCK_LARGE_BYTES ? (uint32_t)share : BLOCK_LARGE_BYTES;
     }
     struct rb_slice slices[RB_SEND_SLICES_MAX];
     uint32_t count = 0;

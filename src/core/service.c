@@ -428,7 +428,7 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
     struct rb_latency *latency =
         only ? NULL
              : rb_latency_begin(core, service, exporter, msg->from, msg->payload, msg->header_len);
-    request.silent_cid = 0;
+    request.route_cid = (msg->flags & RB_MSG_ROUTED) != 0 ? msg->route_cid : 0; /* no silent_cid */
     request.import_count++;
     if (has_js_reply(msg)) {
         request.flags |= RB_MSG_JS_REPLY;

@@ -1,6 +1,8 @@
 # One binary per module, named after it, in the folder of its module: what it links, and further files.
 
 consumer_rig = files('../support/consumer_rig.c', '../support/consumer_rig_calls.c')
+simulated_nodes = declare_dependency(sources: files('../sim/cluster/node.c', '../sim/seed.c'),
+  include_directories: include_directories('../sim', '../sim/cluster'), dependencies: lib_server)
 
 unit_tests = {
   'base': {
@@ -105,6 +107,7 @@ unit_tests = {
     'settle': [lib_server, []],
     'large': [lib_server, []],
     'gates': [lib_server, []],
+    'stall': [simulated_nodes, []],
     'churn': [lib_server, []],
     'visit': [lib_server, []],
     'link': [lib_server, files('../support/tls_pair.c')],

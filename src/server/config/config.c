@@ -130,7 +130,7 @@ static const struct rb_option top_options[] = {
     { "ping_max", CALL(rb_load_set_ping_max) },
     { "write_deadline", CALL(rb_load_set_write_deadline) },
     { "write_timeout", CALL(rb_load_set_write_timeout) },
-    { "no_fast_producer_stall", CALL(rb_load_set_no_fast_producer_stall) },
+    { "no_fast_producer_stall", BOOL(no_fast_producer_stall) },
     { "lame_duck_duration", CALL(rb_load_set_lame_duck_duration) },
     { "lame_duck_grace_period", CALL(rb_load_set_lame_duck_grace) },
     { "proxy_protocol", BOOL(proxy_protocol) },

@@ -434,8 +434,8 @@ static void note_fields(const struct rb_config *a, const struct rb_config *b,
         }
     }
     if (a->no_fast_producer_stall != b->no_fast_producer_stall) {
-        /* ringbus never stalls producers */
-        note(changes, 0, "Reloaded: fast producers will not be stalled");
+        note(changes, RB_CHANGE_LIMITS, "Reloaded: fast producers will %sbe stalled",
+             b->no_fast_producer_stall ? "not " : "");
     }
 }
 

@@ -128,19 +128,6 @@ void rb_load_set_write_timeout(struct rb_load *load, const struct rb_conf_entry 
     }
 }
 
-void rb_load_set_no_fast_producer_stall(struct rb_load *load, const struct rb_conf_entry *entry,
-                                        void *base)
-{
-    struct rb_config *config = base;
-    if (rb_load_bool(load, entry, &config->no_fast_producer_stall) &&
-        !config->no_fast_producer_stall) {
-        rb_load_error(load, entry,
-                      "option \"%.*s\" can not be false: ringbus never stalls a publisher, a "
-                      "receiver that falls behind is disconnected",
-                      RB_KEY(entry));
-    }
-}
-
 /* ------------------------------------------------------------------ lame duck mode */
 
 /** Reads a duration as text; a number is refused, as in nats-server. */

@@ -260,8 +260,8 @@ rb_load_setter rb_load_set_max_connections, rb_load_set_max_subscriptions,
     rb_load_set_max_sub_tokens, rb_load_set_max_control_line, rb_load_set_max_payload,
     rb_load_set_ping_max, rb_load_set_max_closed_clients, rb_load_set_max_pending,
     rb_load_set_ping_interval, rb_load_set_write_deadline, rb_load_set_write_timeout,
-    rb_load_set_no_fast_producer_stall, rb_load_set_lame_duck_duration, rb_load_set_lame_duck_grace,
-    rb_load_set_shards, rb_load_set_memory_budget;
+    rb_load_set_lame_duck_duration, rb_load_set_lame_duck_grace, rb_load_set_shards,
+    rb_load_set_memory_budget;
 
 /* config_accounts.c */
 /** Compares by bytes, a name before those that it begins. */

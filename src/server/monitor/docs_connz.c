@@ -185,6 +185,7 @@ static void add_conn(const struct rb_monitor_view *view, struct rb_json_out *jso
     rb_json_out_set_uint(json, "out_msgs", conn->out_msgs);
     rb_json_out_set_uint(json, "in_bytes", conn->in_bytes);
     rb_json_out_set_uint(json, "out_bytes", conn->out_bytes);
+    rb_json_out_opt_uint(json, "stalls", conn->stalls);
     rb_json_out_set_uint(json, "subscriptions", conn->sub_count);
     rb_json_out_opt_string(json, "name", conn->name);
     rb_json_out_opt_string(json, "lang", conn->lang);

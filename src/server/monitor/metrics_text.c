@@ -344,7 +344,7 @@ static const struct shard_family shard_families[] = {
     { "ringbus_stale_connections_total", "counter", NULL,
       "Connections closed because they did not answer PING.", OF(stale_conns) },
     { "ringbus_stalled_clients_total", "counter", NULL,
-      "Times that a client waited because its stream's disk was behind.", OF(stalled) },
+      "Times that a client waited for a receiver, or for its stream's disk.", OF(stalled) },
     { "ringbus_queue_dropped_messages_total", "counter", NULL,
       "Messages that no member of their queue group could take.", OF(queue_dropped) },
     { "ringbus_mail_dropped_messages_total", "counter", NULL,

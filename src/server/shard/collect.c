@@ -63,6 +63,7 @@ void rb_conn_describe(const struct rb_conn *conn, struct rb_conn_snapshot *out)
         .last_wall_ns = wall_ns > idle_ns ? wall_ns - idle_ns : wall_ns,
         .rtt_ns = conn->rtt_ns,
         .pending_bytes = rb_conn_pending(conn),
+        .stalls = conn->stall.count,
         .in_msgs = conn->in_msgs,
         .in_bytes = conn->in_bytes,
         .out_msgs = conn->out_msgs,

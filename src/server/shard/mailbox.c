@@ -103,6 +103,7 @@ static void collect(struct rb_mail_pair *pair)
         rb_assert(pair->out_count > 0);
         pair->out_count--;
         pair->record_count -= block->record_count;
+        pair->attached_bytes -= block->attached_bytes;
         if (block->cap == RB_MAIL_BLOCK_BYTES && pair->spare_count < RB_MAIL_SPARES) {
             pair->spare[pair->spare_count++] = block;
         } else {
@@ -115,6 +116,7 @@ static inline bool has_room(struct rb_mail *mail, const struct rb_mail_pair *pai
                             uint32_t blocks)
 {
     return pair->out_count + blocks <= RB_MAIL_BLOCKS_MAX &&
+           pair->attached_bytes < RB_MAIL_LARGE_BYTES_MAX &&
            (pair->record_count < mail->record_share ||
             atomic_load(&mail->backlogs[to].record_count) < RB_MAIL_RECORDS_MAX);
 }
@@ -182,7 +184,8 @@ uint8_t *rb_mail_record(struct rb_mail *mail, uint32_t from, uint32_t to, uint32
 
 void rb_mail_attach(struct rb_mail *mail, uint32_t from, uint32_t to, struct rb_buf *buf)
 {
-    struct rb_mail_block *block = pair_of(mail, from, to)->current;
+    struct rb_mail_pair *pair = pair_of(mail, from, to);
+    struct rb_mail_block *block = pair->current;
     buf->next = NULL;
     if (block->attached == NULL) {
         block->attached = buf;
@@ -191,6 +194,7 @@ void rb_mail_attach(struct rb_mail *mail, uint32_t from, uint32_t to, struct rb_
     }
     block->attached_tail = buf;
     block->attached_bytes += buf->cap;
+    pair->attached_bytes += buf->cap;
 }
 
 /* True when the shard slept; for all other producers it is awake from here on. */

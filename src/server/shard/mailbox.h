@@ -9,7 +9,7 @@
  * 2. A record never spans blocks; one larger than a block gets a block of its own size.
  * 3. Blocks belong to the producer; the consumer only reads and returns.
  * 4. Large payloads are not copied into blocks: an exported rb_buf is attached and changes its
- *    owner.
+ *    owner. RB_MAIL_LARGE_BYTES_MAX of them leave the producer no room either.
  * 5. A consumer takes all its mail in one turn, and a block holds thousands of small records. So a
  *    producer also has no room while RB_MAIL_RECORDS_MAX records wait for the consumer and at least
  *    `record_share` of its own are out. The consumer wakes it when it returns those blocks.
@@ -41,6 +41,7 @@ struct rb_mail_block {
 struct rb_mail_pair {
     struct rb_spsc mail, back;
     /* producer's: */
+    uint64_t attached_bytes; /* of the blocks that are out, and of `current` */
     struct rb_mail_block *current;
     struct rb_mail_block *spare[RB_MAIL_SPARES];
     uint32_t spare_count, out_count;

@@ -25,7 +25,7 @@
 
 #define TIGHT_BLOCKS 4 /* an operation needs at most one record per shard; this leaves a margin */
 #define INTEREST_BLOCKS 2 /* interest under way to one shard: a few ms of its time */
-#define QUEUES_MAX 256
+#define QUEUES_FEW 256
 #define WAIT_NS 100000
 #define ATTACH_BYTES 16384 /* payloads from here on are attached */
 
@@ -404,19 +404,18 @@ static void step_more(struct rb_shard *shard, uint32_t from, const uint8_t *at)
     }
 }
 
-static void step_msg(struct rb_shard *shard, uint32_t from, struct rb_mail_block *block,
-                     const uint8_t *at)
+/* `queues`: room for the record's queue groups. */
+static void step_msg_with(struct rb_shard *shard, uint32_t from, struct rb_mail_block *block,
+                          const uint8_t *at, struct rb_slice *queues)
 {
     struct msg_record record;
     struct rb_trace_tag tag = { 0 };
-    struct rb_slice queues[QUEUES_MAX];
     memcpy(&record, at, sizeof(record));
     at += sizeof(record);
     if (record.head.type == RECORD_TRACED) {
         memcpy(&tag, at, sizeof(tag));
         at += sizeof(tag);
     }
-    rb_assert(record.queue_count <= QUEUES_MAX);
     const uint8_t *lens = at;
     at += record.queue_count * sizeof(uint16_t);
     for (uint32_t i = 0; i < record.queue_count; i++) {
@@ -455,6 +454,27 @@ static void step_msg(struct rb_shard *shard, uint32_t from, struct rb_mail_block
     }
     if (msg.buf != NULL) {
         rb_buf_release(msg.buf);
+    }
+}
+
+__attribute__((noinline, cold)) static void
+step_wide_msg(struct rb_shard *shard, uint32_t from, struct rb_mail_block *block, const uint8_t *at)
+{
+    struct rb_slice queues[RB_MAIL_QUEUES_MAX];
+    step_msg_with(shard, from, block, at, queues);
+}
+
+static void step_msg(struct rb_shard *shard, uint32_t from, struct rb_mail_block *block,
+                     const uint8_t *at)
+{
+    struct rb_slice queues[QUEUES_FEW];
+    uint16_t queue_count;
+    memcpy(&queue_count, at + offsetof(struct msg_record, queue_count), sizeof(queue_count));
+    rb_assert(queue_count <= RB_MAIL_QUEUES_MAX);
+    if (queue_count > QUEUES_FEW) {
+        step_wide_msg(shard, from, block, at);
+    } else {
+        step_msg_with(shard, from, block, at, queues);
     }
 }
 

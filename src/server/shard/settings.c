@@ -170,6 +170,7 @@ static void set_options(struct rb_core_settings *settings, const struct rb_confi
         .max_sub_tokens = config->max_sub_tokens,
         .ping_max = config->ping_max,
         .max_pending = config->max_pending_bytes,
+        .no_fast_producer_stall = config->no_fast_producer_stall,
         .ping_interval_ns = config->ping_interval_ns,
         .write_deadline_ns = config->write_deadline_ns,
         .auth_timeout_ns = config->auth_timeout_ns,

@@ -52,7 +52,7 @@ struct rb_conn_snapshot {
     struct rb_addr peer;
     uint64_t start_wall_ns, last_wall_ns, stop_wall_ns; /* stop: of closed connections */
     const char *reason;                                 /* of closed connections; static */
-    uint64_t rtt_ns, pending_bytes;
+    uint64_t rtt_ns, pending_bytes, stalls;
     uint64_t in_msgs, in_bytes, out_msgs, out_bytes;
     uint32_t sub_count, account; /* account id */
     struct rb_slice name, lang, version, account_name;

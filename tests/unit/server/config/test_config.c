@@ -267,9 +267,6 @@ static void known_options_are_refused_by_name(void **state)
                                          "\"retry\" is not supported by ringbus yet");
     expect_error("write_timeout: x",
                  "t.conf:1:0: write_timeout must be 'default', 'close' or 'retry'");
-    expect_error("no_fast_producer_stall: false",
-                 "t.conf:1:0: option \"no_fast_producer_stall\" can not be false: ringbus never "
-                 "stalls a publisher, a receiver that falls behind is disconnected");
     expect_error("transport: carrier_pigeon",
                  "t.conf:1:0: transport \"carrier_pigeon\" is not supported by ringbus yet");
 }
