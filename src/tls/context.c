@@ -79,10 +79,24 @@ static enum rb_err read_stream(FILE *stream, struct text_file *file)
     return RB_OK;
 }
 
-/* Reads all of `path`. RB_ERR_INVALID: `reason` says why not. */
-static enum rb_err read_file(const char *path, struct text_file *ret_file, char *reason)
+static bool is_text(const char *path)
 {
-    FILE *stream = fopen(path, "re");
+    return path[0] == RB_TLS_TEXT_MARK[0];
+}
+
+/* For messages, which must not show a key. */
+static const char *name_of(const char *path)
+{
+    return is_text(path) ? "the PEM text" : path;
+}
+
+/* Reads all of `source`. RB_ERR_INVALID: `reason` says why not. */
+static enum rb_err read_file(const char *source, struct text_file *ret_file, char *reason)
+{
+    const char *path = name_of(source);
+    FILE *stream = is_text(source)
+                       ? fmemopen((char *)(uintptr_t)source + 1, strlen(source) - 1, "r")
+                       : fopen(source, "re");
     if (stream == NULL) {
         format_errno("open", path, errno, reason);
         return RB_ERR_INVALID;
@@ -290,7 +304,7 @@ static enum rb_err load_pair(struct rb_tls_context *context, const char *cert_pa
     if (err != RB_OK) {
         return err;
     }
-    err = parse_key(&file, key_path, &pair->key, reason);
+    err = parse_key(&file, name_of(key_path), &pair->key, reason);
     free_file(&file);
     return err == RB_OK ? check_pair(context, pair, reason) : err;
 }

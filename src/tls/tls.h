@@ -19,6 +19,9 @@ struct rb_tls;
 
 #define RB_TLS_CERTS_MAX 16
 
+/** A file's name that begins with this is the file's text, which follows. */
+#define RB_TLS_TEXT_MARK "\x01"
+
 /** The options of a `tls {}` block. Strings are borrowed during the call; NULL or 0: not given. */
 struct rb_tls_options {
     const char *cert_file, *key_file, *ca_file;

@@ -237,6 +237,7 @@ unit_tests = {
     'signal_target': [lib_server, []],
     'switches': [lib_server, []],
     'embed': [lib_server, []],
+    'embed_options': [lib_server, files('../support/tls_pair.c', '../support/tls_rig.c')],
     'embed_config': [lib_server, files('../support/tls_pair.c')],
     'embed_pipes': [lib_server, []],
     'sdnotify': [lib_server, []],

@@ -8,6 +8,12 @@
 #include "ringbus/errors.h"
 #include "server/config/config.h"
 
+/** Values that override a `tls` block; NULL, "" or 0: the block's. */
+struct rb_tls_overlay {
+    const char *cert_file, *key_file, *ca_file; /* the first two replace the block's certificates */
+    int64_t timeout_ns;
+};
+
 /**
  * Options that override the block; NULL or 0: the block's value stays. An empty text counts as
  * none, except in `listen`.
@@ -20,7 +26,7 @@ struct rb_cluster_overlay {
     const char *listen;
     const char *routes; /* URLs with commas between; they replace the block's */
     const char *name, *host, *user, *pass, *advertise;
-    const char *cert_file, *key_file, *ca_file; /* the first two replace the block's certificates */
+    struct rb_tls_overlay tls;
     int32_t port, pool_size;
     const bool *no_advertise;
     const int64_t *connect_retries;
@@ -34,9 +40,13 @@ RB_MUST_CHECK enum rb_err rb_config_lay_cluster(struct rb_config *config,
                                                 char error[RB_CONFIG_ERROR_MAX]);
 /** True if the server has a port for other servers. */
 bool rb_config_has_cluster(const struct rb_config *config);
-/** rb_config_load_text with `overlay` between the text (NULL: none) and the seal. */
+/**
+ * rb_config_load_text with the overlays between the text (NULL: none) and the seal. An authority in
+ * `clients` makes clients show a certificate.
+ */
 RB_MUST_CHECK enum rb_err rb_config_load_over(struct rb_config *config, const char *path,
                                               const char *text,
+                                              const struct rb_tls_overlay *clients,
                                               const struct rb_cluster_overlay *overlay,
                                               char error[RB_CONFIG_ERROR_MAX]);
 

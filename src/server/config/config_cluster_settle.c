@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "auth/password.h"
 #include "cluster/options.h"
 #include "ringbus/bounds.h"
 #include "server/config/config_cluster.h"
@@ -118,16 +119,26 @@ static bool lay_text(struct rb_config *config, const char *text, const char **fi
     return true;
 }
 
-static enum rb_err lay_tls(struct rb_config *config, const struct rb_cluster_overlay *overlay,
-                           char error[RB_CONFIG_ERROR_MAX])
+static bool has_text(const char *text)
 {
-    struct rb_tls_config *tls = &rb_config_own_lists(config)->cluster_tls;
-    if (overlay->cert_file == NULL && overlay->key_file == NULL && overlay->ca_file == NULL) {
-        return RB_OK;
+    return text != NULL && text[0] != 0;
+}
+
+static enum rb_err lay_tls(struct rb_config *config, const struct rb_tls_overlay *overlay,
+                           struct rb_tls_config *tls, char error[RB_CONFIG_ERROR_MAX])
+{
+    tls->timeout_ns = overlay->timeout_ns != 0 ? overlay->timeout_ns : tls->timeout_ns;
+    if (!has_text(overlay->cert_file) && !has_text(overlay->key_file) &&
+        !has_text(overlay->ca_file)) {
+        if (overlay->timeout_ns == 0 || tls->set) {
+            return RB_OK;
+        }
+        snprintf(error, RB_CONFIG_ERROR_MAX, "a TLS timeout needs a certificate and its key");
+        return RB_ERR_INVALID;
     }
     tls->set = true;
     tls->timeout_ns = tls->timeout_ns == 0 ? RB_TLS_TIMEOUT_DEFAULT_NS : tls->timeout_ns;
-    if (overlay->cert_file != NULL) {
+    if (has_text(overlay->cert_file)) {
         tls->cert_count = 0; /* replaces the block's pairs */
     }
     if (!lay_text(config, overlay->cert_file, &tls->cert_file) ||
@@ -160,7 +171,7 @@ enum rb_err rb_config_lay_cluster(struct rb_config *config,
         err = lay_routes(config, options, overlay->routes, error);
     }
     if (err == RB_OK) {
-        err = lay_tls(config, overlay, error);
+        err = lay_tls(config, &overlay->tls, &rb_config_own_lists(config)->cluster_tls, error);
     }
     if (err != RB_OK) {
         return err;
@@ -185,6 +196,7 @@ enum rb_err rb_config_lay_cluster(struct rb_config *config,
 }
 
 enum rb_err rb_config_load_over(struct rb_config *config, const char *path, const char *text,
+                                const struct rb_tls_overlay *clients,
                                 const struct rb_cluster_overlay *overlay,
                                 char error[RB_CONFIG_ERROR_MAX])
 {
@@ -200,7 +212,12 @@ enum rb_err rb_config_load_over(struct rb_config *config, const char *path, cons
     if (err != RB_OK) {
         return err;
     }
-    err = rb_config_lay_cluster(config, overlay, sealing);
+    struct rb_tls_config *tls = &rb_config_own_lists(config)->tls;
+    tls->verify |= has_text(clients->ca_file) && !tls->verify_optional;
+    err = lay_tls(config, clients, tls, sealing);
+    if (err == RB_OK) {
+        err = rb_config_lay_cluster(config, overlay, sealing);
+    }
     if (err == RB_OK) {
         err = rb_config_seal(config, sealing);
     }
@@ -248,6 +265,21 @@ static bool pin_system_account(struct rb_config *config, struct rb_cluster_optio
     return true;
 }
 
+/** Routes without a login get the cluster's, so that a password need not fit into a URL. */
+static void lend_login(const struct rb_cluster_options *options)
+{
+    struct rb_cluster_route *routes = (struct rb_cluster_route *)(uintptr_t)options->routes;
+    if (options->user == NULL || rb_password_is_hash(rb_slice_text(options->pass))) {
+        return;
+    }
+    for (uint32_t i = 0; i < options->route_count; i++) {
+        if (routes[i].user == NULL) {
+            routes[i].user = options->user;
+            routes[i].pass = options->pass;
+        }
+    }
+}
+
 bool rb_config_settle_cluster(struct rb_config *config)
 {
     struct rb_config_lists *lists = rb_config_own_lists(config);
@@ -265,6 +297,7 @@ bool rb_config_settle_cluster(struct rb_config *config)
     if (options->user != NULL && options->pass == NULL) {
         options->pass = "";
     }
+    lend_login(options);
     if (tls->set) { /* servers always verify each other's certificates */
         tls->verify = true;
         tls->verify_optional = false;

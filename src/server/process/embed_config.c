@@ -8,6 +8,7 @@
 
 #include "server/config/config_cluster.h"
 #include "server/process/switches.h"
+#include "tls/tls.h"
 
 #define TEXT_COUNT (sizeof(text_offsets) / sizeof(text_offsets[0]))
 
@@ -21,7 +22,11 @@ static const size_t text_offsets[] = {
     TEXT(cluster_user),      TEXT(cluster_pass),
     TEXT(cluster_cert_file), TEXT(cluster_key_file),
     TEXT(cluster_ca_file),   TEXT(cluster_advertise),
+    TEXT(cluster_cert_pem),  TEXT(cluster_key_pem),
+    TEXT(cluster_ca_pem),    TEXT(tls_cert_pem),
+    TEXT(tls_key_pem),       TEXT(tls_ca_pem),
 };
+#define FIRST_PEM TEXT(cluster_cert_pem) /* copies of these begin with RB_TLS_TEXT_MARK */
 
 static const char **text_at(struct rb_server_options *options, size_t i)
 {
@@ -34,10 +39,14 @@ bool rb_embed_copy(struct rb_server_options *copy, const struct rb_server_option
     *copy = *options;
     for (size_t i = 0; i < TEXT_COUNT; i++) {
         const char **text = text_at(copy, i);
-        if (*text != NULL) {
-            *text = strdup(*text);
-            done &= *text != NULL;
+        char *kept = NULL;
+        bool pem = text_offsets[i] >= FIRST_PEM;
+        if (*text != NULL && !(pem && **text == '\0') &&
+            asprintf(&kept, "%s%s", pem ? RB_TLS_TEXT_MARK : "", *text) < 0) {
+            kept = NULL;
+            done = false;
         }
+        *text = kept;
     }
     return done;
 }
@@ -47,6 +56,11 @@ void rb_embed_free(struct rb_server_options *copy)
     for (size_t i = 0; i < TEXT_COUNT; i++) {
         free((void *)(uintptr_t)*text_at(copy, i));
     }
+}
+
+static bool both(const char *file, const char *pem)
+{
+    return file != NULL && file[0] != '\0' && pem != NULL && pem[0] != '\0';
 }
 
 const char *rb_embed_read(const struct rb_server_options *given,
@@ -67,7 +81,13 @@ const char *rb_embed_read(const struct rb_server_options *given,
         }
     }
     memcpy(ret_options, given, bytes < sizeof(*ret_options) ? bytes : sizeof(*ret_options));
-    return NULL;
+    if (both(ret_options->cluster_cert_file, ret_options->cluster_cert_pem) ||
+        both(ret_options->cluster_key_file, ret_options->cluster_key_pem) ||
+        both(ret_options->cluster_ca_file, ret_options->cluster_ca_pem)) {
+        return "options: a cluster_*_file and its cluster_*_pem are both set";
+    }
+    return ret_options->cluster_tls_timeout_ns < 0 ? "options: cluster_tls_timeout_ns is negative"
+                                                   : NULL;
 }
 
 struct rb_log_opts rb_embed_switches(void)
@@ -122,6 +142,11 @@ static enum rb_err override(const struct rb_server_options *options, struct rb_c
     return rb_config_check(config, error);
 }
 
+static const char *pem_or(const char *pem, const char *file)
+{
+    return pem != NULL ? pem : file != NULL && file[0] != '\0' ? file : NULL;
+}
+
 static struct rb_cluster_overlay cluster_of(const struct rb_server_options *options)
 {
     return (struct rb_cluster_overlay){
@@ -131,9 +156,10 @@ static struct rb_cluster_overlay cluster_of(const struct rb_server_options *opti
         .routes = options->cluster_routes,
         .user = options->cluster_user,
         .pass = options->cluster_pass,
-        .cert_file = options->cluster_cert_file,
-        .key_file = options->cluster_key_file,
-        .ca_file = options->cluster_ca_file,
+        .tls = { .cert_file = pem_or(options->cluster_cert_pem, options->cluster_cert_file),
+                 .key_file = pem_or(options->cluster_key_pem, options->cluster_key_file),
+                 .ca_file = pem_or(options->cluster_ca_pem, options->cluster_ca_file),
+                 .timeout_ns = options->cluster_tls_timeout_ns },
         .pool_size = options->cluster_pool_size,
         .advertise = options->cluster_advertise,
         .no_advertise = options->cluster_no_advertise ? &options->cluster_no_advertise : NULL,
@@ -157,8 +183,11 @@ enum rb_err rb_embed_load(const struct rb_server_options *options, const char *t
 {
     char problem[RB_CONFIG_ERROR_MAX] = "";
     struct rb_cluster_overlay cluster = cluster_of(options);
+    const struct rb_tls_overlay clients = { .cert_file = options->tls_cert_pem,
+                                            .key_file = options->tls_key_pem,
+                                            .ca_file = options->tls_ca_pem };
     rb_config_defaults(config);
-    enum rb_err err = rb_config_load_over(config, "config", text, &cluster, error);
+    enum rb_err err = rb_config_load_over(config, "config", text, &clients, &cluster, error);
     if (err == RB_OK) {
         err = check_cluster(&cluster, config, problem) ? override(options, config, problem)
                                                        : RB_ERR_INVALID;

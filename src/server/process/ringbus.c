@@ -26,6 +26,8 @@
 #include <unistd.h>
 
 #include "auth/custom.h"
+#include "cluster/members.h"
+#include "server/config/config_cluster.h"
 #include "server/jetstream/jetstream.h"
 #include "server/process/embed_config.h"
 #include "server/process/logout.h"
@@ -193,11 +195,12 @@ static bool names_log(const struct rb_config *config)
     return config->log_file[0] != '\0' || config->syslog || config->remote_syslog[0] != '\0';
 }
 
-/* Sends the log to the callback; without one to the target in the configuration; else nowhere. */
+/* Sends the log to the callback; without one to the target in the configuration, or to standard
+ * error if the environment asks for a debug log; else nowhere. */
 static enum rb_err open_log(struct rb_server *server, const struct rb_config *config)
 {
     struct rb_log *log = &server->log;
-    if (server->options.log == NULL && names_log(config)) {
+    if (server->options.log == NULL && (names_log(config) || rb_embed_switches().debug)) {
         return rb_logout_open(config, "ringbus", log, &server->logout, server->error,
                               sizeof(server->error));
     }
@@ -231,6 +234,11 @@ static bool start(struct rb_server *server)
         if (server->error[0] != '\0') { /* warnings */
             rb_log_wrn(&server->log, "%s", server->error);
             server->error[0] = '\0';
+        }
+        if (config.jetstream.temporary && rb_config_has_cluster(&config)) {
+            rb_log_wrn(
+                &server->log,
+                "JetStream of this cluster member has no store_dir: its data ends with the server");
         }
         pthread_mutex_lock(&server->lock);
         server->opening = !atomic_load(&server->cancel);
@@ -420,6 +428,12 @@ const char *rb_server_client_url(const struct rb_server *server)
 uint16_t rb_server_port(const struct rb_server *server)
 {
     return rb_node_addr(server->node)->port;
+}
+
+uint16_t rb_server_cluster_port(const struct rb_server *server)
+{
+    const struct rb_members *members = rb_node_shared(server->node)->members;
+    return members == NULL ? 0 : rb_members_port(members);
 }
 
 const char *rb_server_websocket_url(const struct rb_server *server)

@@ -85,7 +85,8 @@ static void every_key_has_its_effect(void **state)
     assert_int_equal(c->export.deny_count, 0);
     assert_int_equal(c->route_count, 2);
     assert_string_equal(c->routes[0].host, "r1");
-    assert_null(c->routes[0].user);
+    assert_string_equal(c->routes[0].user, c->user);
+    assert_string_equal(c->routes[0].pass, c->pass);
     assert_string_equal(c->routes[1].host, "::1");
     assert_int_equal(c->routes[1].port, 6223);
     assert_string_equal(c->routes[1].user, "x");

@@ -1,0 +1,3 @@
+module ringbus-example
+
+go 1.19
