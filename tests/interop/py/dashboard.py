@@ -49,7 +49,7 @@ def expect_tiles(tab, group, wanted):
 
 def show(tab, node, width):
     tab.open(monitor_of(node) + "/dashboard", width, dark=width == PHONE)
-    tab.wait("document.getElementById('state').textContent == 'running'")
+    tab.wait("document.getElementById('state').textContent.startsWith('running')")
 
 
 def look(tab, name, width):
@@ -130,12 +130,14 @@ def three_servers(binary):
             expect_row(tab, "lanes", {"Server": lost.name, "Kind": "entries"})
             expect(tab.value("document.getElementById('meta').textContent").startswith("led by <u>"), "no meta leader is shown")
         expect_consumer(tab)
+        tab.wait("document.getElementById('state').textContent == 'running'")
         lost.stop(signal.SIGKILL)
         js = watched.connect(leader)
         for _ in range(7):
             expect('"seq"' in js.store(MARKUP.subject, "more"), "two servers of three store nothing")
         expect_row(tab, "servers", {"Server": lost.name, "State": "offline"})
-        replicas = expect_row(tab, "streams", {"Stream": MARKUP.stream, "Messages": "27"})["Replicas"]
+        tab.wait("/ is away; [0-9] groups? lacks? a replica/.test(document.querySelector('#state.bad').textContent)")
+        replicas = expect_row(tab, "streams", {"Stream": MARKUP.stream, "Messages": "27", "What is wrong": lost.name + " is away"})["Replicas"]
         lacks = re.search(re.escape(lost.name) + r" \(offline, lacks (\d+)\)", replicas)
         expect(lacks and int(lacks.group(1)) >= 7, "the replicas are shown as " + replicas)  # commands of consumers count too
         look(tab, "three", DESKTOP)
