@@ -69,6 +69,7 @@ class Layer:
 def fill(layer: Layer, program: Path, config: Path, licence: Path) -> None:
     """Everything that the program needs to run as a user without rights."""
     layer.add('usr/bin/ringbus', program.read_bytes(), 0o755)
+    layer.add('usr/bin/nats-server', kind=tarfile.SYMTYPE, mode=0o777, link='ringbus')  # the Helm chart calls it before a stop
     layer.add('usr/share/doc/ringbus/copyright', licence.read_bytes())
     for library in libraries(program):
         layer.add(str(library), library.resolve().read_bytes(), 0o755)
@@ -107,7 +108,7 @@ def main() -> None:
         'architecture': args.arch, 'os': 'linux',
         'config': {'User': f'{USER}:{USER}', 'Entrypoint': ['/usr/bin/ringbus'], 'Cmd': ['-c', '/etc/ringbus/ringbus.conf'],
                    'ExposedPorts': {'4222/tcp': {}, '6222/tcp': {}, '8223/tcp': {}}, 'Volumes': {'/var/lib/ringbus': {}},
-                   'WorkingDir': '/var/lib/ringbus', 'StopSignal': 'SIGUSR2',
+                   'Env': ['PATH=/usr/bin'], 'WorkingDir': '/var/lib/ringbus', 'StopSignal': 'SIGUSR2',
                    'Labels': {'org.opencontainers.image.title': 'ringbus', 'org.opencontainers.image.version': args.version,
                               'org.opencontainers.image.licenses': 'Apache-2.0'}},
         'rootfs': {'type': 'layers', 'diff_ids': ['sha256:' + digest(plain)]},
@@ -118,15 +119,16 @@ def main() -> None:
         'config': {'mediaType': kind + 'config.v1+json', 'digest': 'sha256:' + digest(image), 'size': len(image)},
         'layers': [{'mediaType': kind + 'layer.v1.tar+gzip', 'digest': 'sha256:' + digest(packed), 'size': len(packed)}]}).encode()
     tag = f'ringbus:{args.version}'
+    reference = 'localhost/' + tag  # containerd takes a name as it is, and the kubelet asks for one with a host
     index = json.dumps({
         'schemaVersion': 2, 'mediaType': kind + 'index.v1+json',
         'manifests': [{'mediaType': kind + 'manifest.v1+json', 'digest': 'sha256:' + digest(manifest), 'size': len(manifest),
                        'platform': {'architecture': args.arch, 'os': 'linux'},
-                       'annotations': {'org.opencontainers.image.ref.name': args.version, 'io.containerd.image.name': tag}}]}).encode()
+                       'annotations': {'org.opencontainers.image.ref.name': args.version, 'io.containerd.image.name': reference}}]}).encode()
     file = Layer()
     file.add('oci-layout', b'{"imageLayoutVersion":"1.0.0"}')
     file.add('index.json', index)
-    file.add('manifest.json', json.dumps([{'Config': 'blobs/sha256/' + digest(image), 'RepoTags': [tag],
+    file.add('manifest.json', json.dumps([{'Config': 'blobs/sha256/' + digest(image), 'RepoTags': [reference, tag],
                                            'Layers': ['blobs/sha256/' + digest(packed)]}]).encode())
     for blob in (image, packed, manifest):
         file.add('blobs/sha256/' + digest(blob), blob)

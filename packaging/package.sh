@@ -6,6 +6,8 @@ build=$1 out=$2
 here=$(cd "$(dirname "$0")" && pwd)
 source=$(dirname "$here")
 version=$(sed -n 's/^Version: *//p' "$build/meson-private/ringbus.pc")
+# Debian's variables name whoever builds the package.
+maintainer="${DEBFULLNAME:-ringbus} <${DEBEMAIL:-root@localhost}>"
 arch=$(dpkg --print-architecture)
 rm -rf "$out"
 mkdir -p "$out/stage"
@@ -30,6 +32,7 @@ fi | gzip -9n >"$out/$name.tar.gz"
 root=$stage/root
 DESTDIR=$root meson install -C "$build" --no-rebuild --strip >/dev/null
 install -D -m 0644 "$source/docs/deploy/ringbus.conf" "$root/etc/ringbus/ringbus.conf"
+cp "$source/LICENSE" "$root/usr/share/doc/ringbus/copyright"
 mkdir -p "$stage/deb/debian" "$root/DEBIAN"
 # Which packages have the libraries, and from which version on.
 printf 'Source: ringbus\n\nPackage: ringbus\nArchitecture: any\n' >"$stage/deb/debian/control"
@@ -39,19 +42,20 @@ cat >"$root/DEBIAN/control" <<END
 Package: ringbus
 Version: $version
 Architecture: $arch
-Maintainer: ringbus
+Maintainer: $maintainer
 Section: net
 Priority: optional
 Installed-Size: $(du -sk "$root/usr" | cut -f 1)
-Depends: $depends, passwd
+Depends: $depends, init-system-helpers (>= 1.54), passwd
 Recommends: tzdata
+Suggests: curl, openssh-client
 Description: messaging server compatible with NATS, with JetStream
  Unchanged NATS clients publish, subscribe, and store streams that survive a
  crash of the machine. The package has the program, a systemd unit, and the
  library libringbus with its header.
 END
 echo /etc/ringbus/ringbus.conf >"$root/DEBIAN/conffiles"
-install -m 0755 "$here/postinst" "$here/prerm" "$root/DEBIAN/"
+install -m 0755 "$here/postinst" "$here/prerm" "$here/postrm" "$root/DEBIAN/"
 dpkg-deb --root-owner-group --build "$root" "$out/ringbus_${version}_$arch.deb" >/dev/null
 
 # ---------------------------------------------------------------- the container image

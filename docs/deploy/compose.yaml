@@ -2,7 +2,7 @@
 # The image: "./dev package", then "docker load -i build/package/ringbus-*.oci.tar". Clients connect to ports 4222, 4223 and 4224.
 name: ringbus
 x-server: &server
-  image: ringbus:0.3.0
+  image: localhost/ringbus:0.3.0
   restart: unless-stopped
   stop_grace_period: 3m   # clients move away first
   configs:
@@ -31,6 +31,7 @@ configs:
       server_name: $$NAME
       listen: "0.0.0.0:4222"
       http_port: 8222
+      shards: 2
       jetstream { store_dir: "/var/lib/ringbus" }
       cluster {
         name: "ringbus"

@@ -5,7 +5,7 @@ kind: Secret
 metadata:
   name: ringbus-cluster
 stringData:
-  password: "change me"
+  password: "change me"   # any text without a single quote
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -17,6 +17,7 @@ data:
     listen: "0.0.0.0:4222"
     http_port: 8222              # inside the pod only
     health: "0.0.0.0:8223"       # for the probes
+    shards: 2                    # a store in a cluster keeps its number, on whatever node the pod runs
 
     jetstream {
       store_dir: "/var/lib/ringbus"
@@ -24,8 +25,12 @@ data:
     cluster {
       name: "ringbus"
       listen: "0.0.0.0:6222"
-      authorization { user: route, password: $PASSWORD, timeout: 5 }
-      routes: [$ROUTE_0, $ROUTE_1, $ROUTE_2]
+      authorization { user: route, password: $QUOTED_PASSWORD, timeout: 5 }
+      routes: [
+        "nats://ringbus-0.ringbus-cluster:6222"
+        "nats://ringbus-1.ringbus-cluster:6222"
+        "nats://ringbus-2.ringbus-cluster:6222"
+      ]
     }
 ---
 apiVersion: v1
@@ -81,15 +86,14 @@ spec:
             matchLabels: {app: ringbus}
       containers:
         - name: ringbus
-          image: ringbus:0.3.0   # from "./dev package", pushed to a registry of yours
+          image: localhost/ringbus:0.3.0   # from "./dev package": import it on each node, or name your registry
           env:
             - name: NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: PASSWORD
               valueFrom: {secretKeyRef: {name: ringbus-cluster, key: password}}
-            - {name: ROUTE_0, value: "nats://route:$(PASSWORD)@ringbus-0.ringbus-cluster:6222"}
-            - {name: ROUTE_1, value: "nats://route:$(PASSWORD)@ringbus-1.ringbus-cluster:6222"}
-            - {name: ROUTE_2, value: "nats://route:$(PASSWORD)@ringbus-2.ringbus-cluster:6222"}
+            # The server reads a variable as configuration, so the password gets quotes.
+            - {name: QUOTED_PASSWORD, value: "'$(PASSWORD)'"}
           ports:
             - {name: clients, containerPort: 4222}
             - {name: cluster, containerPort: 6222}

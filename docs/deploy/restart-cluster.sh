@@ -1,6 +1,7 @@
 #!/bin/sh
 # restart-cluster.sh [options] MACHINE...: restarts the servers of a cluster, one after the other, without a pause for clients. The next
-# one follows only when all are healthy: each stream then has all its replicas, and they are current. Otherwise it stops and says why.
+# one follows only when every server of the cluster is there, named here or not, and every follower of every group is current (2 of 2 with
+# three replicas). Otherwise it stops and says why.
 #   -c COMMAND   restarts a server; default: systemctl restart ringbus. A new release, for example:
 #                'apt-get install -y ./ringbus.deb && systemctl restart ringbus'
 #   -m URL       the monitor, seen from the machine itself; default: http://127.0.0.1:8222
@@ -19,12 +20,41 @@ done
 shift $((OPTIND - 1))
 [ $# -gt 0 ] || { sed -n '2,/^set/s/^# //p' "$0" >&2; exit 2; }
 
-# Prints what is wrong; nothing if all servers are healthy.
+# fetch MACHINE PATH
+fetch() {
+    "${RINGBUS_RUN:-ssh}" "$1" "curl -sS -m 10 '$monitor$2'" 2>&1 || :
+}
+
+# Reads /varz and /jsz of one server, and prints what the cluster lacks. A server lists the followers of the groups that it leads; of
+# other groups it knows how many lack one.
+lacking() {
+    tr ',{}[]' '[\n*]' | awk -v machine="$1" '
+        function value() { sub(/^[^:]*: *"?/, ""); sub(/"? *$/, ""); return $0 }
+        /^ *"remotes":/ && remotes == "" { remotes = value() }
+        /^ *"now":/ { pages++ }
+        /^ *"cluster_size":/ { size = value() }
+        /^ *"incomplete_groups":/ { groups = value() }
+        /^ *"name":/ { name = value() }
+        /^ *"current": *false/ { behind[name]++ }
+        END {
+            if (pages < 2) print machine ": /varz or /jsz gave no answer"
+            else if (remotes + 1 < size + 0) print machine ": it reaches " remotes " of " size - 1 " other servers"
+            for (name in behind) print machine ": " name " is not current in " behind[name] " of the groups that it leads"
+            if (groups > 0) print machine ": " groups " groups of the cluster lack a current follower"
+        }'
+}
+
+# Prints what is wrong; nothing if any one server can be spared.
 examine() {
     for machine; do
-        answer=$("${RINGBUS_RUN:-ssh}" "$machine" "curl -sS -m 10 $monitor/healthz" 2>&1) || :
+        answer=$(fetch "$machine" /healthz)
         case $answer in
-        '{"status":"ok"}') ;;
+        '{"status":"ok"}')
+            {
+                fetch "$machine" /varz
+                fetch "$machine" '/jsz?accounts=true&streams=true&stream-leader-only=true&limit=1000000'
+            } | lacking "$machine"
+            ;;
         *) echo "$machine: ${answer:-no answer}" ;;
         esac
     done

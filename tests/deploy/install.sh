@@ -27,6 +27,8 @@ documents() {
     "$tree/bin/ringbus" -t -c "$tree/share/doc/ringbus/ringbus.conf" &&
         grep -q 'Apache License' "$tree/share/doc/ringbus/LICENSE" &&
         grep -q 'job_name: ringbus' "$tree/share/doc/ringbus/prometheus.yml" &&
+        [ -x "$tree/share/ringbus/restart-cluster.sh" ] && [ -f "$tree/share/doc/ringbus/operations.md" ] &&
+        "$tree/share/ringbus/activate-monitor.sh" --dry-run --ssh false n1 | grep -q '^STOP n1' &&
         diff -r "$source/docs/deploy/grafana" "$tree/share/ringbus/grafana" &&
         grep -qx "ExecStart=$prefix/bin/ringbus -c /etc/ringbus/ringbus.conf" "$tree/lib/systemd/system/ringbus.service"
 }
@@ -55,7 +57,20 @@ shared() {
     by_pkg_config -lringbus && LD_LIBRARY_PATH=$lib "$scratch/program"
 }
 static() {
-    by_pkg_config "$lib/libringbus.a" --static && "$scratch/program"
+    by_pkg_config -l:libringbus.a --static && "$scratch/program"
+}
+
+examples=$tree/share/doc/ringbus/examples
+# The installed ringbus.pc names the prefix without the folder that stands before it here.
+in_go() {
+    mkdir -p "$scratch/pc" && sed "s|^prefix=.*|prefix=$tree|" "$lib/pkgconfig/ringbus.pc" >"$scratch/pc/ringbus.pc" &&
+        (cd "$examples/go" && PKG_CONFIG_PATH=$scratch/pc go vet && PKG_CONFIG_PATH=$scratch/pc go build -buildvcs=false -o "$scratch/go") &&
+        LD_LIBRARY_PATH=$lib "$scratch/go" | tee "$scratch/out" &&
+        grep -qx 'a wrong password is refused' "$scratch/out" && [ "$(grep -c '^n[23] got hello' "$scratch/out")" -eq 2 ]
+}
+in_python() {
+    LD_LIBRARY_PATH=$lib python3 "$examples/embed.py" | tee "$scratch/out" &&
+        grep -qx 'a wrong password is refused' "$scratch/out" && grep -qx 'got hello' "$scratch/out"
 }
 
 by_cmake() {
@@ -85,6 +100,8 @@ check "documents" documents
 check "manual page" manual
 check "C program, shared library by pkg-config" shared
 check "C program, static library by pkg-config" static
+if command -v go >/dev/null; then check "Go example" in_go; else echo "SKIP Go example: needs Go"; fi
+check "Python example" in_python
 check "C program by CMake" by_cmake
 check "subproject of meson from a git repository" subproject
 echo "$passed passed, $failed failed"

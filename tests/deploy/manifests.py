@@ -13,7 +13,7 @@ import sys
 import tempfile
 
 DEPLOY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "docs", "deploy")
-VARIABLES = {"NAME": "n1", "PASSWORD": "secret", **{"ROUTE_%d" % i: "nats://route:secret@ringbus-%d.ringbus-cluster:6222" % i for i in range(3)}}
+PASSWORDS = ("8203945517", "Zk3/q+Vb9w0=", 'a "b" $c \\ #%')
 
 
 def block(name, key):
@@ -24,11 +24,21 @@ def block(name, key):
     return "".join(line[indent:] or "\n" for line in found.group(2).splitlines(True))
 
 
-def check_config(binary, text, directory):
+def variables(password):
+    """The container's environment in kubernetes.yaml; `password` None: the manifest's own."""
+    with open(os.path.join(DEPLOY, "kubernetes.yaml"), encoding="utf-8") as file:
+        text = file.read()
+    found = {"NAME": "ringbus-0", "PASSWORD": password or re.search(r'^  password: "(.*)"', text, re.M).group(1)}
+    for name, value in re.findall(r'\{name: (\w+), value: "(.*)"\}', text):
+        found[name] = re.sub(r"\$\((\w+)\)", lambda used: found[used.group(1)], value)
+    return found
+
+
+def check_config(binary, text, directory, password=None):
     path = os.path.join(directory, "ringbus.conf")
     with open(path, "w", encoding="utf-8") as file:
         file.write(text.replace("/var/lib/ringbus", directory))
-    done = subprocess.run([binary, "-t", "-c", path], env={**os.environ, **VARIABLES}, capture_output=True, timeout=120, check=False)
+    done = subprocess.run([binary, "-t", "-c", path], env={**os.environ, **variables(password)}, capture_output=True, timeout=120, check=False)
     assert done.returncode == 0, (done.stdout + done.stderr).decode()
 
 
@@ -40,7 +50,8 @@ def check_schema(*command):
 def main():
     binary = sys.argv[sys.argv.index("--server") + 1]
     with tempfile.TemporaryDirectory() as directory:
-        check_config(binary, block("kubernetes.yaml", "ringbus.conf"), directory)
+        for password in (None, *PASSWORDS):
+            check_config(binary, block("kubernetes.yaml", "ringbus.conf"), directory, password)
         check_config(binary, block("compose.yaml", "content").replace("$$", "$"), directory)
     check_schema("check-jsonschema", "--builtin-schema", "vendor.compose-spec", os.path.join(DEPLOY, "compose.yaml"))
     check_schema("kubernetes-validate", "--strict", "-k", "1.34", os.path.join(DEPLOY, "kubernetes.yaml"))

@@ -56,7 +56,9 @@ image() {
         for blob in "$scratch"/oci/blobs/sha256/*; do
             [ "$(sha256sum "$blob" | cut -d ' ' -f 1)" = "$(basename "$blob")" ] || return 1
         done &&
-        serves "$scratch/image" 65532:65532 /usr/bin/ringbus -c /etc/ringbus/ringbus.conf
+        name=$(sed -n 's/^ *image: \([^ ]*\).*/\1/p' "$(dirname "$0")/../../docs/deploy/kubernetes.yaml") &&
+        grep -q "\"io.containerd.image.name\": \"$name\"" "$scratch/oci/index.json" &&
+        serves "$scratch/image" 65532:65532 /usr/bin/nats-server -c /etc/ringbus/ringbus.conf
 }
 
 debian() {
@@ -68,15 +70,26 @@ debian() {
         chroot "$scratch/debian" apt-get update -q
 }
 
+install_package() {
+    chroot "$scratch/debian" env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends /ringbus.deb
+}
+
+# A removed package comes back as it was: enabled, and without the file that was deleted meanwhile.
+comes_back() {
+    chroot "$scratch/debian" apt-get remove -y -q ringbus && rm "$scratch/debian/etc/ringbus/ringbus.conf" &&
+        install_package && [ -L "$enabled" ] && [ ! -L "$scratch/debian/etc/systemd/system/ringbus.service" ]
+}
+
 package() {
-    cp "$packages"/ringbus_*.deb "$scratch/debian/ringbus.deb" &&
-        chroot "$scratch/debian" env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends /ringbus.deb &&
+    enabled=$scratch/debian/etc/systemd/system/multi-user.target.wants/ringbus.service
+    cp "$packages"/ringbus_*.deb "$scratch/debian/ringbus.deb" && install_package && [ -L "$enabled" ] &&
+        [ -x "$scratch/debian/usr/share/ringbus/restart-cluster.sh" ] && [ -x "$scratch/debian/usr/share/ringbus/activate-monitor.sh" ] &&
         chroot "$scratch/debian" ringbus -t -c /etc/ringbus/ringbus.conf &&
         install -d -o "$(chroot "$scratch/debian" id -u ringbus)" "$scratch/debian/var/lib/ringbus" &&
         sed 's|^jetstream|health: 8223\n&|' "$scratch/debian/etc/ringbus/ringbus.conf" >"$scratch/debian/tmp/probed.conf" &&
         chmod 0644 "$scratch/debian/tmp/probed.conf" &&
         serves "$scratch/debian" ringbus:ringbus /usr/bin/ringbus -c /tmp/probed.conf &&
-        chroot "$scratch/debian" apt-get purge -y -q ringbus &&
+        comes_back && chroot "$scratch/debian" apt-get purge -y -q ringbus && [ ! -L "$enabled" ] &&
         [ ! -e "$scratch/debian/usr/bin/ringbus" ] && [ -d "$scratch/debian/var/lib/ringbus" ]
 }
 

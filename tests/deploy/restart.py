@@ -48,11 +48,11 @@ ANSWER_SECONDS = 2.0
 LOST_SECONDS = 20.0
 
 
-def health(folder, machine):
+def health(folder, machine, path="/healthz"):
     with open(os.path.join(folder, machine), encoding="ascii") as file:
         port = int(file.read())
     try:
-        with urllib.request.urlopen("http://127.0.0.1:%d/healthz" % port, timeout=10) as answer:
+        with urllib.request.urlopen("http://127.0.0.1:%d%s" % (port, path), timeout=10) as answer:
             return answer.read().decode().strip()
     except urllib.error.HTTPError as error:
         return error.read().decode()
@@ -63,7 +63,7 @@ def health(folder, machine):
 def run_command(folder, machine, command):
     """What ssh would do."""
     if command.startswith("curl"):
-        print(health(folder, machine))
+        print(health(folder, machine, command.split(":8222")[1].rstrip("'")))
         return 0
     order = os.path.join(folder, "restart-" + machine)
     with open(order, "w", encoding="ascii"):
@@ -179,9 +179,9 @@ def api(cluster, subject, body):
     raise AssertionError("%s: %s" % (subject, answer))
 
 
-def run_script(folder, *args):
+def run_script(folder, *args, names=NAMES):
     environment = {**os.environ, "RINGBUS_RUN": os.path.abspath(__file__), "RINGBUS_TEST": folder}
-    done = subprocess.run([SCRIPT, *args, *NAMES], env=environment, capture_output=True, timeout=150, check=False)
+    done = subprocess.run([SCRIPT, *args, *names], env=environment, capture_output=True, timeout=150, check=False)
     return done.returncode, (done.stdout + done.stderr).decode()
 
 
@@ -237,6 +237,9 @@ def check_stops(cluster):
     """n1 is gone. It returns, and is cut off from the others by its next restart."""
     code, text = run_script(cluster.folder, "-t", "2")
     assert code == 1 and "nothing was restarted" in text and "n1: " in text, text
+    for name in NAMES[1:]:  # their /healthz is fine
+        code, text = run_script(cluster.folder, "-t", "2", names=[name])
+        assert code == 1 and "nothing was restarted" in text and "reaches 1 of 2" in text, text
     cluster.restart("n1", cluster.configs["n1"])
     cluster.servers["n1"].config = cluster.configs["n1"].replace("name: C,", "name: C, authorization { user: other, password: other },")
     wait_healthy(cluster)
