@@ -7,6 +7,7 @@ Every check starts its own server on a loopback port and ends it by pid. The las
 "hard_clients: N passed, N failed, N skipped".
 """
 
+import json
 import os
 import random
 import resource
@@ -14,8 +15,12 @@ import socket
 import struct
 import sys
 import threading
+import time
+import urllib.request
 
+import probes
 import timing
+import wsclient
 from checkclient import Client, round_trip
 from checks import expect, given, run_checks
 from server import Server, connect
@@ -217,8 +222,28 @@ def check_large_payloads(binary):
         thread.join()
 
 
+@timing.timed
+def check_burst_to_websocket(binary):
+    """A burst of several times max_pending reaches a subscriber that reads 30 MB/s, and the monitor names who held it up."""
+    config = 'max_pending: 16MB, shards: 4, http: "127.0.0.1:-1", websocket { listen: "127.0.0.1:-1", no_tls: true }\n'
+    count, one = 1000, b"PUB feed 65536\r\n%s#\r\n" % (b"x" * 65535)
+    with Server(binary, config=config) as server, Client(server.address) as sender, \
+            wsclient.connect(probes.websocket(server)[1]) as reader:
+        reader.send(b'CONNECT {"verbose":false}\r\nSUB feed 1\r\nPING\r\n')
+        reader.receive_until(b"PONG\r\n")
+        threading.Thread(target=sender.send, args=(one * count,), daemon=True).start()
+        got, began = 0, time.monotonic()
+        while got < count:
+            got += reader.receive().data.count(b"#")
+            timing.pause(max(0, began + got * len(one) / 30e6 - time.monotonic()))
+        with urllib.request.urlopen("http://%s:%d/connz" % probes.monitor(server), timeout=timing.LIMIT) as page:
+            stalled = [conn["type"] for conn in json.load(page)["connections"] if conn.get("stalls")]
+        expect(stalled == ["websocket"], "/connz has stalls for %s" % stalled)
+
+
 CHECKS = (
     ("slow consumer", check_slow_consumer),
+    ("a burst to a WebSocket", check_burst_to_websocket),
     ("write deadline", check_write_deadline),
     ("a byte at a time", check_crawler),
     ("death in the middle of a payload", check_death_in_payload),
