@@ -331,6 +331,7 @@ static void look_at_routes(struct rb_cluster *cluster)
                 drain(route);
             }
         } else if (route->joined) {
+            rb_claim_ask(route);
             rb_route_look_at_accounts(route);
             if (route->news != UINT64_MAX) {
                 rb_route_send_news(route);
@@ -445,7 +446,7 @@ void rb_cluster_turn(struct rb_cluster *cluster)
     }
 }
 
-/* Timers and jobs of dialers */
+/* Timers of dialers */
 
 static void take_timer(struct rb_timer *timer)
 {
@@ -453,13 +454,6 @@ static void take_timer(struct rb_timer *timer)
         rb_lane_timer(timer);
     } else {
         rb_dial_timer(timer);
-    }
-}
-
-static void take_job(struct rb_job *job)
-{
-    if (!rb_lane_job(job)) {
-        rb_dial_job(job);
     }
 }
 
@@ -485,6 +479,7 @@ enum rb_err rb_cluster_create(struct rb_core *core, struct rb_members *members,
     rb_chore_init(&cluster->sweep, "forgetting what a peer wanted", sweep_some);
     rb_pool_init(&cluster->route_pool, core->budget, sizeof(struct rb_route), 4);
     rb_cluster_take_accounts(cluster);
+    rb_led_set_routes(members, rb_cluster_options(cluster));
     cluster->terms = terms_of(cluster);
     core->cluster = (struct rb_core_cluster){ .msg = send_to_peers,
                                               .mailed = send_mailed,
@@ -493,7 +488,7 @@ enum rb_err rb_cluster_create(struct rb_core *core, struct rb_members *members,
                                               .interest = tell,
                                               .lame_duck = enter_lame_duck,
                                               .relieve = relieve,
-                                              .job = take_job,
+                                              .job = rb_lookup_job,
                                               .timer = take_timer,
                                               .use_lanes = rb_lanes_use,
                                               .frame = rb_lanes_mail,
@@ -524,6 +519,7 @@ void rb_cluster_destroy(struct rb_cluster *cluster)
 
 void rb_cluster_changed(struct rb_cluster *cluster)
 {
+    rb_led_set_routes(cluster->members, rb_cluster_options(cluster));
     if (cluster->core->options.shard_index == cluster->core->options.shard_count - 1) {
         rb_cluster_take_accounts(cluster); /* shards apply settings one after the other */
         rb_members_reload(cluster->members);

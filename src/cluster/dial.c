@@ -4,20 +4,22 @@
  *    that a peer told of, connect_retries times more. The pause between two attempts is a second,
  *    then twice the time before, up to 4 s, or with connect_backoff up to 30 s; a random part is
  *    added, so that two servers that dial each other do not do so in step.
- * 2. A failure is logged once, and again each hour; so is the first success after it.
+ * 2. A failure is logged once, again when its reason changes, and every few hours; so is the first
+ *    success after it.
  * 3. A configured route whose server is there already, because it dialled this one, waits until
  *    that server leaves.
  * 4. The other routes to a peer that this server dialled are spread over the shards (look_at_peer).
  *    They are dialled as long as the peer is there.
  * 5. Routes that a reload makes anew are dialled at once. The server may still have the old ones and
  *    refuse the new one: further attempts follow quickly, for a while.
- * 6. Names are looked up on a helper thread. Addresses are tried in a random order.
+ * 6. All addresses of a configured name are dialled (targets.c); of another name, one at random.
+ * 7. No dialer keeps a password: a reload may change it.
  */
-#include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
 
+#include "auth/password.h"
 #include "cluster/inside.h"
 #include "ringbus/check.h"
 
@@ -31,7 +33,7 @@
 #define RENEW_ATTEMPTS 100u
 #define RENEW_NS (SECOND_NS / 200)
 
-static void arm(struct rb_dialer *dialer, uint64_t after_ns)
+void rb_dialer_arm(struct rb_dialer *dialer, uint64_t after_ns)
 {
     struct rb_core *core = dialer->cluster->core;
     rb_wheel_arm(&core->wheel, &dialer->timer, core->now_ns + after_ns);
@@ -40,22 +42,24 @@ static void arm(struct rb_dialer *dialer, uint64_t after_ns)
 static void free_dialer(struct rb_dialer *dialer)
 {
     struct rb_core *core = dialer->cluster->core;
-    rb_assert(!dialer->looking && dialer->route == NULL);
+    rb_assert(dialer->lookup == NULL && dialer->route == NULL);
     rb_wheel_disarm(&core->wheel, &dialer->timer);
     rb_list_remove(&dialer->link);
     rb_free(core->budget, dialer, sizeof(*dialer));
 }
 
-/* Ends a dialer, which dials nothing any more. */
-static void end_dialer(struct rb_dialer *dialer)
+void rb_dialer_end(struct rb_dialer *dialer)
 {
     dialer->ended = true;
-    if (!dialer->looking && dialer->route == NULL) {
+    if (dialer->lookup != NULL && rb_lookup_cancel(dialer->lookup)) {
+        dialer->lookup = NULL;
+    }
+    if (dialer->lookup == NULL && dialer->route == NULL) {
         free_dialer(dialer);
     }
 }
 
-static struct rb_dialer *add_dialer(struct rb_cluster *cluster, const char *host, uint16_t port)
+struct rb_dialer *rb_dialer_add(struct rb_cluster *cluster, const char *host, uint16_t port)
 {
     struct rb_dialer *dialer = rb_alloc(cluster->core->budget, sizeof(*dialer));
     if (dialer == NULL) {
@@ -64,6 +68,9 @@ static struct rb_dialer *add_dialer(struct rb_cluster *cluster, const char *host
     dialer->cluster = cluster;
     dialer->port = port;
     (void)snprintf(dialer->host, sizeof(dialer->host), "%s", host);
+    if (rb_host_is_number(host) && rb_addr_parse(host, port, &dialer->addr) != RB_OK) {
+        dialer->addr = (struct rb_addr){ 0 };
+    }
     rb_timer_init(&dialer->timer, RB_TIMER_CLUSTER);
     rb_list_append(&cluster->dialers, &dialer->link);
     return dialer;
@@ -71,12 +78,34 @@ static struct rb_dialer *add_dialer(struct rb_cluster *cluster, const char *host
 
 /* Attempts */
 
+static void set_why(const struct rb_dialer *dialer, const char *why)
+{
+    struct rb_led_at at = rb_dialer_at(dialer);
+    if (dialer->configured && !dialer->ended) {
+        rb_led_set_why(dialer->cluster->members, &at, why);
+    }
+}
+
+/* True if the name does without this address, as "localhost" does without "::1". That shows once the
+ * others were tried. */
+static bool is_spare(const struct rb_dialer *dialer)
+{
+    return dialer->has_siblings && dialer->server_id[0] == '\0' &&
+           (dialer->attempts == 1 ||
+            rb_led_is_complete(dialer->cluster->members, dialer->host, dialer->port));
+}
+
 static void say_failure(struct rb_dialer *dialer, const char *why)
 {
-    if (dialer->attempts % SAY_EACH == 1) {
+    struct rb_led_at at = rb_dialer_at(dialer);
+    char place[RB_LED_PLACE_MAX];
+    uint64_t hash = rb_slice_hash(rb_slice_text(why));
+    set_why(dialer, why);
+    if ((hash != dialer->said || dialer->attempts % SAY_EACH == 0) && !is_spare(dialer)) {
+        dialer->said = hash;
         rb_log_err(dialer->cluster->core->log,
-                   "Error trying to connect to route (attempt %u): %s:%u: %s", dialer->attempts,
-                   dialer->host, dialer->port, why);
+                   "Error trying to connect to route (attempt %u): %s: %s", dialer->attempts,
+                   rb_led_place(&at, place), why);
     }
 }
 
@@ -87,7 +116,7 @@ static void try_again(struct rb_dialer *dialer, const char *why)
     dialer->attempts++;
     say_failure(dialer, why);
     if (!dialer->configured && !dialer->further && dialer->attempts > options->connect_retries) {
-        end_dialer(dialer);
+        rb_dialer_end(dialer);
         return;
     }
     uint64_t pause = DIAL_NS, max = options->connect_backoff ? BACKOFF_MAX_NS : PAUSE_MAX_NS;
@@ -95,15 +124,14 @@ static void try_again(struct rb_dialer *dialer, const char *why)
         pause *= 2;
     }
     pause = pause > max ? max : pause;
-    arm(dialer, pause + rb_env_below(core->env, (uint32_t)(pause / 8)));
+    rb_dialer_arm(dialer, pause + rb_env_below(core->env, (uint32_t)(pause / 8)));
 }
 
-static void dial_now(struct rb_dialer *dialer)
+static void dial_now(struct rb_dialer *dialer, const struct rb_addr *addr)
 {
     struct rb_cluster *cluster = dialer->cluster;
     struct rb_core *core = cluster->core;
     struct rb_conn_id id;
-    const struct rb_addr *addr = &dialer->addrs[rb_env_below(core->env, dialer->addr_count)];
     enum rb_err err = rb_transport_connect(core->transport, addr, &id);
     if (err != RB_OK) {
         try_again(dialer, rb_err_text(err));
@@ -115,42 +143,30 @@ static void dial_now(struct rb_dialer *dialer)
         try_again(dialer, rb_err_text(RB_ERR_MEMORY));
         return;
     }
-    dialer->route->conn.quiet |= dialer->renews > 0 && dialer->renews < RENEW_ATTEMPTS;
+    dialer->is_self = false;
+    dialer->route->conn.quiet |= dialer->searching || dialer->astray > 0 ||
+                                 (dialer->renews > 0 && dialer->renews < RENEW_ATTEMPTS);
     rb_wheel_arm(&core->wheel, &dialer->route->conn.timer, core->now_ns + CONNECT_NS);
 }
 
 /* Names */
 
-uint32_t rb_dial_look_up(const char *host, uint16_t port, struct rb_addr addrs[RB_DIAL_ADDRS_MAX])
+static void take_addrs(void *owner, const struct rb_addr *addrs, uint32_t count)
 {
-    const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
-    struct addrinfo *found = NULL;
-    uint32_t count = 0;
-    if (getaddrinfo(host, NULL, &hints, &found) != 0) {
-        return 0;
+    struct rb_dialer *dialer = owner;
+    dialer->lookup = NULL;
+    if (dialer->ended) {
+        free_dialer(dialer);
+        return;
     }
-    for (const struct addrinfo *at = found; at != NULL && count < RB_DIAL_ADDRS_MAX;
-         at = at->ai_next) {
-        char text[RB_ADDR_TEXT_MAX];
-        if (getnameinfo(at->ai_addr, at->ai_addrlen, text, sizeof(text), NULL, 0, NI_NUMERICHOST) ==
-                0 &&
-            rb_addr_parse(text, port, &addrs[count]) == RB_OK) {
-            count++;
-        }
+    if (dialer->configured) {
+        rb_targets_take(dialer, addrs, count);
+    } else if (count > 0) {
+        dial_now(dialer, &addrs[rb_env_below(dialer->cluster->core->env, count)]);
     }
-    freeaddrinfo(found);
-    return count;
-}
-
-static void look_up(struct rb_job *job)
-{
-    struct rb_dialer *dialer = RB_CONTAINER(job, struct rb_dialer, job);
-    dialer->addr_count = rb_dial_look_up(dialer->host, dialer->port, dialer->addrs);
-}
-
-bool rb_dial_is_number(const char *host)
-{
-    return strspn(host, "0123456789.") == strlen(host) || strchr(host, ':') != NULL;
+    if (count == 0) {
+        try_again(dialer, "the name has no address");
+    }
 }
 
 /* Returns the first name among the configured routes; NULL: there are only addresses. */
@@ -158,7 +174,7 @@ static const char *first_name(const struct rb_cluster *cluster)
 {
     const struct rb_cluster_options *options = rb_cluster_options(cluster);
     for (uint32_t i = 0; i < options->route_count; i++) {
-        if (!rb_dial_is_number(options->routes[i].host)) {
+        if (!rb_host_is_number(options->routes[i].host)) {
             return options->routes[i].host;
         }
     }
@@ -168,7 +184,7 @@ static const char *first_name(const struct rb_cluster *cluster)
 const char *rb_dial_tls_host(const struct rb_dialer *dialer)
 {
     const char *name =
-        dialer->by_address || !rb_dial_is_number(dialer->host) ? NULL : first_name(dialer->cluster);
+        dialer->by_address || !rb_host_is_number(dialer->host) ? NULL : first_name(dialer->cluster);
     return name == NULL ? dialer->host : name;
 }
 
@@ -194,43 +210,48 @@ static void dial(struct rb_dialer *dialer)
 {
     struct rb_core *core = dialer->cluster->core;
     if (dialer->further && !is_wanted(dialer)) {
-        end_dialer(dialer);
+        rb_dialer_end(dialer);
         return;
     }
-    if (rb_dial_is_number(dialer->host)) {
-        dialer->addr_count = rb_addr_parse(dialer->host, dialer->port, dialer->addrs) == RB_OK;
-        if (dialer->addr_count == 0) {
-            try_again(dialer, "not an address");
-        } else {
-            dial_now(dialer);
+    if (dialer->addr.family != 0) {
+        if (dialer->configured) {
+            rb_targets_doubt(dialer);
         }
-        return;
-    }
-    dialer->job = (struct rb_job){ .run = look_up,
-                                   .home = core->options.shard_index,
-                                   .kind = RB_JOB_CLUSTER };
-    dialer->looking = rb_work_submit(core->work, &dialer->job);
-    if (!dialer->looking) {
-        try_again(dialer, "too many jobs wait");
-    }
-}
-
-void rb_dial_job(struct rb_job *job)
-{
-    struct rb_dialer *dialer = RB_CONTAINER(job, struct rb_dialer, job);
-    dialer->looking = false;
-    if (dialer->ended) {
-        free_dialer(dialer);
-    } else if (dialer->addr_count == 0) {
-        try_again(dialer, "the name has no address");
+        dial_now(dialer, &dialer->addr);
+    } else if (rb_host_is_number(dialer->host)) {
+        try_again(dialer, "not an address");
     } else {
-        dial_now(dialer);
+        dialer->lookup = rb_lookup_begin(core, dialer->host, dialer->port, take_addrs, dialer);
+        if (dialer->lookup == NULL) {
+            try_again(dialer, "no thread to look the name up");
+        }
     }
 }
 
 void rb_dial_timer(struct rb_timer *timer)
 {
-    dial(RB_CONTAINER(timer, struct rb_dialer, timer));
+    struct rb_dialer *dialer = RB_CONTAINER(timer, struct rb_dialer, timer);
+    if (dialer->doubt == 0 || rb_claim_is_won(dialer)) {
+        dial(dialer);
+    }
+}
+
+/* Handles a configured route that has led to this server, or to one that is there already. */
+static void park(struct rb_dialer *dialer)
+{
+    dialer->attempts = 0;
+    dialer->parked = !rb_targets_search(dialer); /* until rb_dial_look() */
+    dialer->said = dialer->parked ? 0 : dialer->said;
+    set_why(dialer, "");
+    rb_members_set_explicit(dialer->cluster->members, rb_slice_text(dialer->server_id));
+}
+
+static const char *why_ended(const struct rb_route *route)
+{
+    return route->why[0] != '\0' ? route->why
+           : route->state == RB_ROUTE_DIALLING
+               ? "no connection: refused or unreachable"
+               : rb_close_reason_text((enum rb_close_reason)route->conn.end_reason);
 }
 
 void rb_dial_ended(struct rb_dialer *dialer, const struct rb_route *route)
@@ -239,28 +260,28 @@ void rb_dial_ended(struct rb_dialer *dialer, const struct rb_route *route)
     struct rb_members *members = dialer->cluster->members;
     bool duplicate = conn->end_reason == RB_CLOSE_DUPLICATE_ROUTE;
     dialer->route = NULL;
-    if (dialer->ended || dialer->is_self || (duplicate && !dialer->configured) ||
+    if (dialer->ended || (duplicate && !dialer->configured) ||
         (dialer->further && !rb_members_is_there(members, dialer->ref))) {
-        end_dialer(dialer);
-    } else if (duplicate && rb_members_has(members, rb_slice_text(dialer->server_id))) {
-        dialer->attempts = 0;
-        dialer->parked = true; /* until rb_dial_look() */
-        rb_members_set_explicit(members, rb_slice_text(dialer->server_id));
+        rb_dialer_end(dialer);
+    } else if (route->astray && ++dialer->astray < RB_ASTRAY_ATTEMPTS) {
+        rb_dialer_arm(dialer, rb_env_below(dialer->cluster->core->env, RB_ASTRAY_NS));
+    } else if (duplicate &&
+               (dialer->is_self || rb_members_has(members, rb_slice_text(dialer->server_id)))) {
+        park(dialer);
     } else if (conn->end_reason == RB_CLOSE_TLS && rb_dial_tls_host(dialer) != dialer->host) {
         dialer->by_address = true;
-        arm(dialer, 0);
+        rb_dialer_arm(dialer, 0);
     } else if (dialer->renews > 0) {
         dialer->renews--;
-        arm(dialer, RENEW_NS);
+        rb_dialer_arm(dialer, RENEW_NS);
     } else if (route->answered) {
         dialer->attempts = 0;
-        arm(dialer, (dialer->configured ? DIAL_NS : 0) +
-                        rb_env_below(dialer->cluster->core->env, AGAIN_NS));
+        set_why(dialer, why_ended(route));
+        rb_dialer_arm(dialer, (dialer->configured ? DIAL_NS : 0) +
+                                  rb_env_below(dialer->cluster->core->env, AGAIN_NS));
     } else {
         dialer->by_address = false;
-        try_again(dialer, route->state == RB_ROUTE_DIALLING
-                              ? "no connection"
-                              : rb_close_reason_text((enum rb_close_reason)conn->end_reason));
+        try_again(dialer, why_ended(route));
     }
 }
 
@@ -268,25 +289,26 @@ void rb_dial_ended(struct rb_dialer *dialer, const struct rb_route *route)
 
 static void dial_configured(struct rb_cluster *cluster, const struct rb_cluster_route *route)
 {
-    struct rb_dialer *dialer = add_dialer(cluster, route->host, route->port);
+    struct rb_dialer *dialer = rb_dialer_add(cluster, route->host, route->port);
     if (dialer == NULL) {
         rb_log_err(cluster->core->log, "memory budget spent: route %s is not dialled",
                    route->shown);
         return;
     }
     dialer->configured = true;
-    (void)snprintf(dialer->user, sizeof(dialer->user), "%s",
-                   route->user == NULL ? "" : route->user);
-    (void)snprintf(dialer->pass, sizeof(dialer->pass), "%s",
-                   route->pass == NULL ? "" : route->pass);
-    arm(dialer, 0);
+    if (dialer->addr.family != 0) {
+        rb_led_set_addrs(cluster->members, dialer->host, dialer->port, &dialer->addr, 1);
+    }
+    rb_dialer_arm(dialer, 0);
 }
 
-static bool is_dialled(const struct rb_cluster *cluster, const char *host, uint16_t port)
+static bool is_dialled(const struct rb_cluster *cluster, const char *host, uint16_t port,
+                       bool configured)
 {
     for (const struct rb_list *at = cluster->dialers.next; at != &cluster->dialers; at = at->next) {
         const struct rb_dialer *dialer = RB_CONTAINER(at, const struct rb_dialer, link);
-        if (!dialer->ended && !dialer->further && dialer->port == port &&
+        if (!dialer->ended && !dialer->further && dialer->doubt == 0 &&
+            dialer->configured == configured && dialer->port == port &&
             strcmp(dialer->host, host) == 0) {
             return true;
         }
@@ -301,21 +323,26 @@ void rb_dial_begin(struct rb_cluster *cluster)
     for (uint32_t i = 0; options != NULL && i < options->route_count; i++) {
         const struct rb_cluster_route *route = &options->routes[i];
         if (i % core->shard_count == core->shard_index &&
-            !is_dialled(cluster, route->host, route->port)) {
+            !is_dialled(cluster, route->host, route->port, true)) {
             dial_configured(cluster, route);
         }
     }
 }
 
-static bool is_configured(const struct rb_cluster *cluster, const char *host, uint16_t port)
+const struct rb_cluster_route *rb_dial_configured(const struct rb_cluster_options *options,
+                                                  const char *host, uint16_t port)
 {
-    const struct rb_cluster_options *options = rb_cluster_options(cluster);
     for (uint32_t i = 0; options != NULL && i < options->route_count; i++) {
         if (options->routes[i].port == port && strcasecmp(options->routes[i].host, host) == 0) {
-            return true;
+            return &options->routes[i];
         }
     }
-    return false;
+    return NULL;
+}
+
+static bool is_configured(const struct rb_cluster *cluster, const char *host, uint16_t port)
+{
+    return rb_dial_configured(rb_cluster_options(cluster), host, port) != NULL;
 }
 
 void rb_dial_changed(struct rb_cluster *cluster)
@@ -327,7 +354,7 @@ void rb_dial_changed(struct rb_cluster *cluster)
             if (dialer->route != NULL) {
                 rb_conn_want_end(&dialer->route->conn, RB_CLOSE_ROUTE_REMOVED, false);
             }
-            end_dialer(dialer);
+            rb_dialer_end(dialer);
         }
     }
     rb_dial_begin(cluster);
@@ -355,7 +382,7 @@ static void look_at_slot(struct rb_cluster *cluster, const struct rb_member_dial
         is_dialling(cluster, dial->ref, slot)) {
         return;
     }
-    struct rb_dialer *dialer = add_dialer(cluster, dial->host, dial->port);
+    struct rb_dialer *dialer = rb_dialer_add(cluster, dial->host, dial->port);
     if (dialer == NULL) {
         return; /* tried again with the next change */
     }
@@ -363,9 +390,10 @@ static void look_at_slot(struct rb_cluster *cluster, const struct rb_member_dial
     dialer->ref = dial->ref;
     dialer->slot = slot;
     dialer->by_address = dial->by_address;
-    memcpy(dialer->user, dial->user, sizeof(dialer->user));
-    memcpy(dialer->pass, dial->pass, sizeof(dialer->pass));
-    arm(dialer, 0);
+    dialer->anonymous = dial->anonymous;
+    dialer->addr = dial->addr.family != 0 ? dial->addr : dialer->addr;
+    memcpy(dialer->server_id, dial->server_id, sizeof(dialer->server_id));
+    rb_dialer_arm(dialer, 0);
 }
 
 static void look_at_peer(struct rb_cluster *cluster, uint32_t peer)
@@ -387,17 +415,17 @@ static void begin_renewal(struct rb_dialer *dialer)
 {
     dialer->attempts = 0;
     dialer->renews = RENEW_ATTEMPTS;
-    arm(dialer, 0);
+    rb_dialer_arm(dialer, 0);
 }
 
 void rb_dial_end_pauses(struct rb_cluster *cluster)
 {
     for (struct rb_list *at = cluster->dialers.next; at != &cluster->dialers; at = at->next) {
         struct rb_dialer *dialer = RB_CONTAINER(at, struct rb_dialer, link);
-        if (!dialer->configured || dialer->parked || dialer->route != NULL) {
+        if (!dialer->configured || dialer->ended || dialer->parked || dialer->route != NULL) {
             continue;
         }
-        if (dialer->looking) {
+        if (dialer->lookup != NULL) {
             dialer->renews = RENEW_ATTEMPTS; /* it dials when it has the addresses */
         } else {
             begin_renewal(dialer);
@@ -413,12 +441,16 @@ void rb_dial_look(struct rb_cluster *cluster)
     for (struct rb_list *at = cluster->dialers.next; at != &cluster->dialers; at = at->next) {
         struct rb_dialer *dialer = RB_CONTAINER(at, struct rb_dialer, link);
         struct rb_slice server_id = rb_slice_text(dialer->server_id);
-        if (dialer->parked && rb_members_renews_server(cluster->members, server_id)) {
+        rb_targets_look(dialer);
+        if (!dialer->parked || dialer->is_self) {
+            continue;
+        }
+        if (rb_members_renews_server(cluster->members, server_id)) {
             dialer->parked = false;
             begin_renewal(dialer);
-        } else if (dialer->parked && !rb_members_has(cluster->members, server_id)) {
+        } else if (!rb_members_has(cluster->members, server_id)) {
             dialer->parked = false;
-            arm(dialer, DIAL_NS + rb_env_below(cluster->core->env, AGAIN_NS));
+            rb_dialer_arm(dialer, DIAL_NS + rb_env_below(cluster->core->env, AGAIN_NS));
         }
     }
 }
@@ -427,7 +459,7 @@ void rb_dial_stop(struct rb_cluster *cluster)
 {
     for (struct rb_list *at = cluster->dialers.next, *next; at != &cluster->dialers; at = next) {
         next = at->next;
-        end_dialer(RB_CONTAINER(at, struct rb_dialer, link));
+        rb_dialer_end(RB_CONTAINER(at, struct rb_dialer, link));
     }
 }
 
@@ -454,24 +486,26 @@ bool rb_dial_read_url(struct rb_slice url, char host[RB_MEMBER_TEXT_MAX], uint16
     return host[0] != '\0' && *port != 0;
 }
 
-/* Sets the login for an address that another server told: the cluster's. Its password may be known
- * as a hash only; then the URL of a configured route has it. */
-static void set_login(const struct rb_cluster *cluster, char user[RB_MEMBER_TEXT_MAX],
-                      char pass[RB_MEMBER_TEXT_MAX])
+/* The login is that of the server's configured route, else this server's own. That one may be hashed;
+ * then the URLs of other routes have the same user's password. */
+void rb_dial_login(const struct rb_cluster_options *options, const char *host, uint16_t port,
+                   struct rb_route_connect *connect)
 {
-    const struct rb_cluster_options *options = rb_cluster_options(cluster);
-    const char *secret = options->pass == NULL ? "" : options->pass;
-    if (options->user == NULL) {
-        return;
-    }
-    for (uint32_t i = 0; i < options->route_count; i++) {
-        const struct rb_cluster_route *route = &options->routes[i];
-        if (route->user != NULL && route->pass != NULL && strcmp(route->user, options->user) == 0) {
-            secret = route->pass;
+    const struct rb_cluster_route *route = rb_dial_configured(options, host, port);
+    bool named = route != NULL && route->user != NULL;
+    const char *user = named ? route->user : options->user;
+    const char *pass = named ? route->pass : options->pass;
+    bool hashed =
+        !named && user != NULL && pass != NULL && rb_password_is_hash(rb_slice_text(pass));
+    for (uint32_t i = 0; hashed && i < options->route_count; i++) {
+        route = &options->routes[i];
+        if (route->user != NULL && route->pass != NULL && strcmp(route->user, user) == 0) {
+            pass = route->pass;
+            hashed = false;
         }
     }
-    (void)snprintf(user, RB_MEMBER_TEXT_MAX, "%s", options->user);
-    (void)snprintf(pass, RB_MEMBER_TEXT_MAX, "%s", secret);
+    connect->user = rb_slice_text(user);
+    connect->pass = rb_slice_text(pass);
 }
 
 void rb_dial_told(struct rb_cluster *cluster, const struct rb_route_info *info)
@@ -484,18 +518,16 @@ void rb_dial_told(struct rb_cluster *cluster, const struct rb_route_info *info)
         rb_members_has(cluster->members, info->server_id) ||
         rb_slice_equal(info->server_id, cluster->core->options.info.server_id) ||
         !rb_dial_read_url(info->ip, host, &port) || is_configured(cluster, host, port) ||
-        is_dialled(cluster, host, port)) {
+        is_dialled(cluster, host, port, false)) {
         return;
     }
-    struct rb_dialer *dialer = add_dialer(cluster, host, port);
+    struct rb_dialer *dialer = rb_dialer_add(cluster, host, port);
     if (dialer == NULL) {
         return;
     }
     dialer->gossip_mode = info->gossip_mode;
-    if (info->auth_required) {
-        set_login(cluster, dialer->user, dialer->pass);
-    }
-    arm(dialer, 0);
+    dialer->anonymous = !info->auth_required;
+    rb_dialer_arm(dialer, 0);
 }
 
 /* Dials a peer that had dialled this server, and that no configured route leads to. */
@@ -506,12 +538,11 @@ static void dial_address(const struct rb_route *route)
     uint16_t port;
     if (!rb_members_address(cluster->members, route->ref, address) ||
         !rb_dial_read_url(rb_slice_text(address), host, &port) ||
-        is_configured(cluster, host, port) || is_dialled(cluster, host, port)) {
+        is_configured(cluster, host, port) || is_dialled(cluster, host, port, false)) {
         return;
     }
-    struct rb_dialer *dialer = add_dialer(cluster, host, port);
+    struct rb_dialer *dialer = rb_dialer_add(cluster, host, port);
     if (dialer != NULL) {
-        set_login(cluster, dialer->user, dialer->pass);
         begin_renewal(dialer);
     }
 }
@@ -529,7 +560,7 @@ void rb_dial_again(struct rb_route *route)
     route->dialer = NULL;
     dialer->route = NULL;
     if (dialer->ended || dialer->further) {
-        end_dialer(dialer);
+        rb_dialer_end(dialer);
     } else {
         begin_renewal(dialer);
     }
@@ -546,22 +577,29 @@ void rb_dial_back(const struct rb_route *route)
     if (!rb_members_dial(members, route->ref.peer, &dial) &&
         rb_members_address(members, route->ref, address) &&
         rb_dial_read_url(rb_slice_text(address), dial.host, &dial.port)) {
-        set_login(route->cluster, dial.user, dial.pass);
+        memcpy(dial.server_id, route->peer_id, sizeof(dial.server_id));
         rb_members_set_dial(members, &dial);
     }
 }
 
-void rb_dial_others(const struct rb_route *route)
+void rb_dial_answered(const struct rb_route *route)
 {
-    const struct rb_dialer *dialer = route->dialer;
-    struct rb_member_dial dial = {
-        .port = dialer->port,
-        .by_address = dialer->by_address,
-        .first_shard = route->conn.core->options.shard_index,
-        .ref = route->ref,
-    };
-    memcpy(dial.host, dialer->host, sizeof(dial.host));
-    memcpy(dial.user, dialer->user, sizeof(dial.user));
-    memcpy(dial.pass, dialer->pass, sizeof(dial.pass));
-    rb_members_set_dial(route->cluster->members, &dial);
+    struct rb_dialer *dialer = route->dialer;
+    dialer->renews = dialer->astray = 0;
+    dialer->said = 0;
+    set_why(dialer, "");
+    if (route->slot == 0) {
+        struct rb_member_dial dial = {
+            .port = dialer->port,
+            .addr = route->conn.peer,
+            .anonymous = dialer->anonymous,
+            .by_address = dialer->by_address,
+            .first_shard = route->conn.core->options.shard_index,
+            .ref = route->ref,
+        };
+        memcpy(dial.host, dialer->host, sizeof(dial.host));
+        memcpy(dial.server_id, route->peer_id, sizeof(dial.server_id));
+        rb_members_set_dial(route->cluster->members, &dial);
+    }
+    rb_targets_look(dialer);
 }

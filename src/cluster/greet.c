@@ -21,8 +21,6 @@
 #define LOOK_NS UINT64_C(1000000000) /* after the start: are all routes there? */
 #define PROTO_LEVEL 3                /* accounts, and traces of messages */
 #define PROTO_TRACES 3
-#define GOSSIP_DISABLED 1u
-#define GOSSIP_OVERRIDE 2u
 #define URL_BYTES (RB_ADDR_TEXT_MAX + 32)
 #define TAIL_BYTES 2048
 #define INFO_END 4 /* "} \r\n" */
@@ -126,8 +124,12 @@ void rb_route_send_info(struct rb_route *route)
 void rb_route_send_connect(struct rb_route *route)
 {
     const struct rb_dialer *dialer = route->dialer;
-    struct rb_route_connect connect = { .user = rb_slice_text(dialer->user),
-                                        .pass = rb_slice_text(dialer->pass) };
+    const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
+    const struct rb_cluster_route *url = rb_dial_configured(options, dialer->host, dialer->port);
+    struct rb_route_connect connect = { 0 };
+    if (url != NULL ? url->user != NULL : !dialer->anonymous) {
+        rb_dial_login(options, dialer->host, dialer->port, &connect);
+    }
     rb_route_write_connect(route, &connect);
 }
 
@@ -207,8 +209,8 @@ void rb_route_send_news(struct rb_route *route)
         bool override =
             news.explicit || (news.accepted && rb_members_is_explicit(members, route->ref.peer));
         tell_of_all(route, rb_slice_of(buf->data, news.len),
-                    override        ? GOSSIP_OVERRIDE
-                    : news.accepted ? GOSSIP_DISABLED
+                    override        ? RB_GOSSIP_OVERRIDE
+                    : news.accepted ? RB_GOSSIP_DISABLED
                                     : 0);
     }
     if (buf != NULL) {
@@ -242,8 +244,8 @@ static size_t gossip_of(const struct rb_route *route, const struct rb_route_info
     struct rb_route_info told = *info;
     struct rb_cluster_name name; /* the peer may still have to take this name */
     rb_members_name(route->cluster->members, &name);
-    if (info->gossip_mode == GOSSIP_DISABLED ||
-        (dialer != NULL && !dialer->configured && dialer->gossip_mode != GOSSIP_OVERRIDE)) {
+    if (info->gossip_mode == RB_GOSSIP_DISABLED ||
+        (dialer != NULL && !dialer->configured && dialer->gossip_mode != RB_GOSSIP_OVERRIDE)) {
         return 0;
     }
     told.nonce = told.route_account = told.compression = RB_S("");
@@ -269,7 +271,10 @@ static void refuse_join(struct rb_route *route, enum rb_join_result result)
     case RB_JOIN_NAME:
         rb_conn_log(conn, RB_LOG_ERR, "Remote server has a duplicate name: \"%s\"",
                     route->peer_name);
-        rb_conn_want_end(conn, RB_CLOSE_DUPLICATE_NAME, false);
+        (void)snprintf(route->why, sizeof(route->why), "another server has its name \"%.100s\"",
+                       route->peer_name);
+        rb_route_refuse(route, route->dialer == NULL ? "Duplicate Server Name" : NULL,
+                        RB_CLOSE_DUPLICATE_NAME);
         break;
     case RB_JOIN_FULL:
         rb_conn_log(conn, RB_LOG_ERR, "more than %u other servers in the cluster", RB_PEERS_MAX);
@@ -382,6 +387,7 @@ static void join(struct rb_route *route, const struct rb_route_info *info)
         .server_id = rb_slice_text(route->peer_id),
         .server_name = rb_slice_text(route->peer_name),
         .address = address,
+        .from = conn->peer,
         .info = rb_slice_of(buf->data, gossip_of(route, info, address, buf->data, buf->cap)),
         .pool_size = pool,
         .spread = pool == 0 ? 0 : (uint32_t)options->pool_size,
@@ -395,20 +401,24 @@ static void join(struct rb_route *route, const struct rb_route_info *info)
         .renews = info->renews && dialer == NULL,
     };
     struct rb_joined joined;
+    join.from.port = 0;
     rb_lane_reach(route, info, &join.reach);
     enum rb_join_result result = rb_members_join(cluster->members, &join, &joined);
     rb_buf_release(buf);
     if (result == RB_JOIN_DUPLICATE && dialer != NULL) {
         rb_members_set_reach(cluster->members, join.server_id, &join.reach);
     }
-    if (join.explicit && result != RB_JOIN_NAME) {
-        struct rb_member_end end = { .homes = join.reach.homes };
-        (void)snprintf(end.name, sizeof(end.name), "%s", route->peer_name);
-        rb_members_set_end(cluster->members, dialer->host, dialer->port, &end);
+    if (result == RB_JOIN_NAME) {
+        rb_claim_begin(route, address);
+    } else if (join.explicit) {
+        rb_targets_reached(route, join.reach.homes > 0, result);
     }
     if (result != RB_JOIN_OK) {
         refuse_join(route, result);
         return;
+    }
+    if (dialer == NULL) { /* not earlier: it may have been a connection for frames */
+        rb_conn_log(conn, RB_LOG_INF, "Route connection created");
     }
     route->joined = true;
     route->ref = joined.ref;
@@ -458,6 +468,9 @@ static bool check_cluster(struct rb_route *route, struct rb_slice theirs, bool d
                    "Rejecting connection, cluster name \"%.*s\" does not match \"%s\"",
                    (int)(theirs.len < RB_MEMBER_TEXT_MAX ? theirs.len : RB_MEMBER_TEXT_MAX),
                    (const char *)theirs.ptr, name.text);
+    (void)snprintf(route->why, sizeof(route->why),
+                   "its cluster name \"%.60s\" does not match \"%.60s\"", route->peer_cluster,
+                   name.text);
     rb_conn_log(&route->conn, RB_LOG_ERR, "%s", text);
     rb_route_refuse(route, tell_peer ? text : NULL, RB_CLOSE_CLUSTER_NAME);
     return false;
@@ -487,6 +500,9 @@ static bool dedicate(struct rb_route *route, struct rb_slice name)
 
 void rb_route_refused(struct rb_route *route, struct rb_slice text)
 {
+    char line[RB_LED_WHY_MAX - 32];
+    size_t len = rb_format_line((uint8_t *)line, sizeof(line), text);
+    (void)snprintf(route->why, sizeof(route->why), "the server answers: %.*s", (int)len, line);
     if (route->dialer != NULL) {
         route->dialer->renews = 0; /* the reason does not pass by itself */
     }
@@ -509,6 +525,14 @@ static void take_first_info(struct rb_route *route, const struct rb_route_info *
     (void)snprintf(route->peer_id, sizeof(route->peer_id), "%.*s", RB_S_ARG(info->server_id));
     (void)snprintf(route->peer_name, sizeof(route->peer_name), "%.*s", RB_S_ARG(info->server_name));
     route->got_info = true;
+    if (route->dialer != NULL && route->dialer->further &&
+        strcmp(route->dialer->server_id, route->peer_id) != 0) {
+        route->astray = route->conn.quiet = true;
+        (void)snprintf(route->why, sizeof(route->why), "another server answers at its address");
+        rb_led_share(route->cluster->members, &route->conn.peer);
+        rb_conn_want_end(&route->conn, RB_CLOSE_ROUTE_REMOVED, false);
+        return;
+    }
     if (route->dialer != NULL) {
         (void)snprintf(route->dialer->server_id, sizeof(route->dialer->server_id), "%s",
                        route->peer_id);

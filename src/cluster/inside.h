@@ -9,6 +9,8 @@
  *   origins.c   interest of a peer's leaf nodes beside that of its clients
  *   move.c      accounts that get a route of their own, or return, while servers run
  *   dial.c      targets of the routes, and when to dial them
+ *   targets.c   configured routes that stand for several servers
+ *   claim.c     a server that claims the name of a peer
  *   urls.c      addresses for clients, of this server and of all
  *   report.c    routes for monitoring
  *
@@ -19,6 +21,8 @@
 #include "base/chore.h"
 #include "base/list.h"
 #include "cluster/cluster.h"
+#include "cluster/led.h"
+#include "cluster/lookup.h"
 #include "core/account.h"
 #include "core/conn.h"
 #include "proto/route.h"
@@ -28,7 +32,13 @@ struct rb_dialer;
 struct rb_lane_conn;
 struct rb_lane_home;
 
-#define RB_DIAL_ADDRS_MAX 8 /* of one name */
+/* `gossip_mode` of INFO: other peers are not told of the server, or are told in any case. */
+#define RB_GOSSIP_DISABLED 1u
+#define RB_GOSSIP_OVERRIDE 2u
+
+/** Attempts in quick succession to reach a certain server at an address that several share. */
+#define RB_ASTRAY_ATTEMPTS 200u
+#define RB_ASTRAY_NS UINT32_C(10000000)
 
 /*   DIALLING --connected--> OPENING --TLS done--> GREETING --INFO and CONNECT in order--> READY
  *       `------------------------`---------------------`--error, refused, time out--`--> (ends)
@@ -43,15 +53,19 @@ struct rb_route {
     struct rb_route_parser parser;
     struct rb_dialer *dialer; /* NULL: the other side dialled */
     bool got_connect, got_info, sent_info;
-    bool no_headers; /* the peer accepts no headers */
-    bool traces;     /* the peer traces messages itself */
-    bool ringbus;    /* the peer is a ringbus server */
-    bool joined;     /* registered as `ref`, `slot` and `serial` */
-    bool yields;     /* the peer has dialled, too, and is about to end this route */
-    bool answered;   /* the peer has registered the route, too */
-    bool renewed;    /* another one is dialled in its place */
-    bool told;       /* the peer has told all its interest */
-    bool looked;     /* for routes that are missing, a while after the start */
+    bool is_local;            /* it was dialled from the address that it goes to */
+    bool astray;              /* it has led to another server than the one that was meant */
+    uint32_t doubt;           /* claim.c: input ends this doubt of the peer; 0: none */
+    char why[RB_LED_WHY_MAX]; /* it ends, where that says more than the reason of the close */
+    bool no_headers;          /* the peer accepts no headers */
+    bool traces;              /* the peer traces messages itself */
+    bool ringbus;             /* the peer is a ringbus server */
+    bool joined;              /* registered as `ref`, `slot` and `serial` */
+    bool yields;              /* the peer has dialled, too, and is about to end this route */
+    bool answered;            /* the peer has registered the route, too */
+    bool renewed;             /* another one is dialled in its place */
+    bool told;                /* the peer has told all its interest */
+    bool looked;              /* for routes that are missing, a while after the start */
     bool leaves;   /* the peer has left: only its messages are still taken, until the route ends */
     bool switched; /* compression began: input that the parser still holds is compressed */
     enum rb_compression compression; /* ACCEPT until negotiated */
@@ -101,25 +115,39 @@ struct rb_dialer {
     struct rb_list link;
     struct rb_timer timer; /* RB_TIMER_CLUSTER */
     struct rb_cluster *cluster;
-    struct rb_route *route; /* under way, or registered; NULL: none */
-    struct rb_job job;      /* looks the name up */
-    bool looking, ended;
+    struct rb_route *route;   /* under way, or registered; NULL: none */
+    struct rb_lookup *lookup; /* NULL: none is under way */
+    bool ended;
     bool configured; /* one of `routes` */
-    bool is_self;    /* the address is this server's */
+    bool is_self;    /* the last attempt has led to this server */
+    bool anonymous;  /* the server that told of the address said that no login is needed */
     bool by_address; /* the certificate must have the address (rb_dial_tls_host) */
     uint32_t renews; /* attempts left to replace the routes of before a reload; 0: it does not */
     bool parked;     /* the peer is there already: dialled again when it leaves */
-    char host[RB_MEMBER_TEXT_MAX], user[RB_MEMBER_TEXT_MAX], pass[RB_MEMBER_TEXT_MAX];
-    char server_id[RB_MEMBER_TEXT_MAX]; /* the server reached last; empty: none yet */
+    char host[RB_MEMBER_TEXT_MAX];
+    struct rb_addr addr;                /* family 0: `host` is looked up for each attempt */
+    char server_id[RB_MEMBER_TEXT_MAX]; /* the server reached last, or meant if `further` */
     bool further;                       /* for `slot` of the peer `ref` */
     struct rb_member_ref ref;
     uint32_t slot;
     uint32_t gossip_mode; /* as received with the address */
     uint16_t port;
     uint32_t attempts; /* failed attempts in a row */
-    struct rb_addr addrs[RB_DIAL_ADDRS_MAX];
-    uint32_t addr_count;
+    uint32_t astray;   /* attempts in a row that have led to another server */
+    uint64_t said;     /* hash of the failure that the log has; 0: none */
+    /* targets.c */
+    bool has_siblings; /* the name has other addresses */
+    bool searching;    /* a shared address for further servers */
+    uint32_t searches; /* attempts in a row that found none, while the peers were `live` */
+    uint64_t live, looked_ns;
+    /* claim.c: the address is dialled if the peer `ref` stays silent. */
+    uint32_t doubt, silent_seconds;
 };
+
+static inline struct rb_led_at rb_dialer_at(const struct rb_dialer *dialer)
+{
+    return (struct rb_led_at){ dialer->host, dialer->port, dialer->addr };
+}
 
 struct rb_url_list;
 
@@ -309,6 +337,12 @@ bool rb_cluster_renew_urls(struct rb_cluster *cluster);
 void rb_cluster_drop_urls(struct rb_cluster *cluster);
 
 /* dial.c */
+/** NULL: memory refused. */
+struct rb_dialer *rb_dialer_add(struct rb_cluster *cluster, const char *host, uint16_t port);
+/** Sets the time of the next attempt. */
+void rb_dialer_arm(struct rb_dialer *dialer, uint64_t after_ns);
+/** Ends a dialer, which dials nothing any more. It is freed when its route has ended. */
+void rb_dialer_end(struct rb_dialer *dialer);
 void rb_dial_begin(struct rb_cluster *cluster);
 void rb_dial_changed(struct rb_cluster *cluster);
 /** Looks for routes to dial after peers came or left. */
@@ -316,8 +350,14 @@ void rb_dial_look(struct rb_cluster *cluster);
 void rb_dial_stop(struct rb_cluster *cluster);
 /** Handles a peer's INFO about a server at host:port. */
 void rb_dial_told(struct rb_cluster *cluster, const struct rb_route_info *info);
-/** Makes every shard dial its part of the other routes, once the first route to a peer works. */
-void rb_dial_others(const struct rb_route *route);
+/** The dialled route works. After the first one to a peer every shard dials its part of the others. */
+void rb_dial_answered(const struct rb_route *route);
+/** Returns the configured route with that host and port; NULL: there is none. */
+const struct rb_cluster_route *rb_dial_configured(const struct rb_cluster_options *options,
+                                                  const char *host, uint16_t port);
+/** Sets the user and password for a server, from the options of this moment. */
+void rb_dial_login(const struct rb_cluster_options *options, const char *host, uint16_t port,
+                   struct rb_route_connect *connect);
 /**
  * Lets this server dial a peer that has dialled it. A nats-server dials no route for an account
  * that only the other side's configuration names.
@@ -339,13 +379,31 @@ void rb_dial_end_pauses(struct rb_cluster *cluster);
 /** Handles the end of the dialer's route: dials again later if useful. */
 void rb_dial_ended(struct rb_dialer *dialer, const struct rb_route *route);
 void rb_dial_timer(struct rb_timer *timer);
-void rb_dial_job(struct rb_job *job);
-/** Looks a name up, which takes long: on a helper thread. Returns the number of addresses. */
-uint32_t rb_dial_look_up(const char *host, uint16_t port, struct rb_addr addrs[RB_DIAL_ADDRS_MAX]);
-/** True for an address, which need not be looked up. */
-bool rb_dial_is_number(const char *host);
 /** Reads "nats-route://host:port/". */
 bool rb_dial_read_url(struct rb_slice url, char host[RB_MEMBER_TEXT_MAX], uint16_t *port);
+
+/* targets.c */
+/** Takes the addresses of a configured name; `count` 0: it has none. */
+void rb_targets_take(struct rb_dialer *name, const struct rb_addr *addrs, uint32_t count);
+/** An address is dialled: looks its name up, unless that was just done. */
+void rb_targets_doubt(const struct rb_dialer *dialer);
+/** Notes the server that has answered on a configured route. */
+void rb_targets_reached(const struct rb_route *route, bool takes_frames,
+                        enum rb_join_result result);
+/** The dialer has met a server that is there. True: its address is shared, and it dials again. */
+bool rb_targets_search(struct rb_dialer *dialer);
+/** Makes sure that the dialer's address is searched, if it is shared. */
+void rb_targets_look(struct rb_dialer *dialer);
+
+/* claim.c */
+/** The server on this route, which others reach at `address`, is refused for its name. */
+void rb_claim_begin(const struct rb_route *route, struct rb_slice address);
+/** Sends a PING if the route's peer has come under doubt. */
+void rb_claim_ask(struct rb_route *route);
+/** The doubted peer has sent something. */
+void rb_claim_heard(struct rb_route *route);
+/** Handles the timer of a claimant's dialer. True: the name is free. False: it waits, or has ended. */
+bool rb_claim_is_won(struct rb_dialer *dialer);
 
 /* lanes.c */
 RB_MUST_CHECK enum rb_err rb_lanes_create(struct rb_cluster *cluster);
@@ -371,6 +429,4 @@ void rb_lane_warn(struct rb_route *route, const struct rb_route_info *info);
 void rb_lane_accept(struct rb_route *route);
 
 /* lane_dial.c */
-/** False: the job belongs to a dialer of routes. */
-bool rb_lane_job(struct rb_job *job);
 void rb_lane_timer(struct rb_timer *timer);

@@ -162,7 +162,7 @@ static struct rb_slice parse_lane(struct rb_conn *conn, struct rb_slice input)
 
 /* Opening, of a connection that this home dialled */
 
-static void connected(struct rb_conn *conn)
+static void connected(struct rb_conn *conn, const struct rb_addr *local)
 {
     struct rb_lane_conn *lane = lane_of(conn);
     const struct rb_core_settings *settings = conn->core->settings;

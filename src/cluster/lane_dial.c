@@ -6,7 +6,8 @@
  *    that lasted sets it back.
  * 2. A peer is dialled where its routes go: at the address that this server dialled, else at the
  *    one that the peer's INFO has, or that it connected from (lane_login.c).
- * 3. A way outlives its peer until its connection has ended and its helper thread is back.
+ * 3. A way outlives its peer until its connection has ended, and the result of a lookup that was
+ *    on the way has come.
  */
 #include "cluster/lane_inside.h"
 #include "ringbus/check.h"
@@ -35,7 +36,7 @@ struct rb_lane_way *rb_lane_way_make(struct rb_lane_home *home, struct rb_lane_p
 /* Frees a way without a peer, if nothing else uses it. */
 static void free_unused(struct rb_lane_way *way)
 {
-    if (way->peer == NULL && way->conn == NULL && !way->looking) {
+    if (way->peer == NULL && way->conn == NULL && way->lookup == NULL) {
         rb_free(way->home->cluster->core->budget, way, sizeof(*way));
     }
 }
@@ -44,6 +45,10 @@ void rb_lane_way_end(struct rb_lane_way *way)
 {
     rb_wheel_disarm(&way->home->cluster->core->wheel, &way->timer);
     way->peer = NULL;
+    if (way->lookup != NULL && rb_lookup_cancel(way->lookup)) {
+        way->lookup = NULL;
+        way->home->looking--;
+    }
     if (way->conn != NULL) {
         rb_conn_want_end(&way->conn->route->conn, RB_CLOSE_ROUTE_REMOVED, true);
     }
@@ -80,11 +85,10 @@ static void try_again(struct rb_lane_way *way, const char *why)
     pause_way(way);
 }
 
-static void dial_now(struct rb_lane_way *way)
+static void dial_now(struct rb_lane_way *way, const struct rb_addr *addr)
 {
     struct rb_cluster *cluster = way->home->cluster;
     struct rb_core *core = cluster->core;
-    const struct rb_addr *addr = &way->addrs[rb_env_below(core->env, way->addr_count)];
     struct rb_conn_id id;
     enum rb_err err = rb_transport_connect(core->transport, addr, &id);
     if (err != RB_OK) {
@@ -97,7 +101,8 @@ static void dial_now(struct rb_lane_way *way)
         try_again(way, rb_err_text(RB_ERR_MEMORY));
         return;
     }
-    route->conn.quiet = way->attempts != SAY_FROM - 1; /* the log has the details once */
+    route->conn.quiet =
+        way->attempts != SAY_FROM - 1 || way->astray > 0; /* the log has the details once */
     way->conn = rb_lane_attach(way->home, route);
     if (way->conn == NULL) {
         rb_conn_want_end(&route->conn, RB_CLOSE_MEMORY, true);
@@ -109,17 +114,25 @@ static void dial_now(struct rb_lane_way *way)
     rb_wheel_arm(&core->wheel, &route->conn.timer, core->now_ns + CONNECT_NS);
 }
 
-static void look_up(struct rb_job *job)
+static void take_addrs(void *owner, const struct rb_addr *addrs, uint32_t count)
 {
-    struct rb_lane_way *way = RB_CONTAINER(job, struct rb_lane_way, job);
-    way->addr_count = rb_dial_look_up(way->reach.host, way->reach.port, way->addrs);
+    struct rb_lane_way *way = owner;
+    way->lookup = NULL;
+    way->home->looking--;
+    if (way->peer == NULL) {
+        free_unused(way);
+    } else if (count == 0) {
+        try_again(way, "the name has no address");
+    } else {
+        dial_now(way, &addrs[rb_env_below(way->home->cluster->core->env, count)]);
+    }
 }
 
 void rb_lane_way_dial(struct rb_lane_way *way)
 {
     struct rb_cluster *cluster = way->home->cluster;
     struct rb_member_about about;
-    if (way->conn != NULL || way->looking || rb_timer_armed(&way->timer)) {
+    if (way->conn != NULL || way->lookup != NULL || rb_timer_armed(&way->timer)) {
         return;
     }
     if (!rb_members_describe(cluster->members, way->peer->ref.peer, &about) ||
@@ -128,37 +141,15 @@ void rb_lane_way_dial(struct rb_lane_way *way)
     }
     way->reach = about.reach;
     if (way->reach.addr.port != 0) {
-        way->addrs[0] = way->reach.addr;
-        way->addr_count = 1;
-        dial_now(way);
+        dial_now(way, &way->reach.addr);
         return;
     }
-    way->job = (struct rb_job){ .run = look_up,
-                                .home = cluster->core->options.shard_index,
-                                .kind = RB_JOB_CLUSTER };
-    way->looking = rb_work_submit(cluster->core->work, &way->job);
-    way->home->looking += way->looking;
-    if (!way->looking) {
-        try_again(way, "too many jobs wait");
-    }
-}
-
-bool rb_lane_job(struct rb_job *job)
-{
-    if (job->run != look_up) {
-        return false;
-    }
-    struct rb_lane_way *way = RB_CONTAINER(job, struct rb_lane_way, job);
-    way->looking = false;
-    way->home->looking--;
-    if (way->peer == NULL) {
-        free_unused(way);
-    } else if (way->addr_count == 0) {
-        try_again(way, "the name has no address");
+    way->lookup = rb_lookup_begin(cluster->core, way->reach.host, way->reach.port, take_addrs, way);
+    if (way->lookup == NULL) {
+        try_again(way, "no thread to look the name up");
     } else {
-        dial_now(way);
+        way->home->looking++;
     }
-    return true;
 }
 
 void rb_lane_timer(struct rb_timer *timer)
@@ -172,12 +163,16 @@ void rb_lane_way_lost(struct rb_lane_way *way, const struct rb_lane_conn *lane)
     way->conn = NULL;
     if (way->peer == NULL) {
         free_unused(way);
+    } else if (lane->route->astray && ++way->astray < RB_ASTRAY_ATTEMPTS) {
+        rb_wheel_arm(&conn->core->wheel, &way->timer,
+                     conn->core->now_ns + rb_env_below(conn->core->env, RB_ASTRAY_NS));
     } else if (lane->state != RB_LANE_READY) {
         try_again(way, lane->state == RB_LANE_DIALLING
                            ? "no connection"
                            : rb_close_reason_text((enum rb_close_reason)conn->end_reason));
     } else {
         bool lasted = conn->core->now_ns - lane->ready_ns >= LASTED_NS;
+        way->astray = 0;
         way->attempts = lasted ? 1 : way->attempts + 1;
         pause_way(way);
     }

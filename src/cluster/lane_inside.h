@@ -48,11 +48,9 @@ struct rb_lane_way {
     uint64_t used_ns;          /* time of the last send() */
     struct rb_timer timer;     /* RB_TIMER_LANE: until the next attempt */
     uint32_t attempts;         /* failed ones in a row */
-    struct rb_job job;         /* looks the name up */
-    bool looking;
+    uint32_t astray;           /* attempts in a row that have led to another server */
+    struct rb_lookup *lookup;  /* NULL: none is under way */
     struct rb_member_reach reach;
-    struct rb_addr addrs[RB_DIAL_ADDRS_MAX];
-    uint32_t addr_count;
 };
 
 /** Another server, as this home knows it. */

@@ -9,9 +9,7 @@
  * no frames, never gets a CONNECT that it would take for a route's.
  */
 #include <stdio.h>
-#include <strings.h>
 
-#include "auth/password.h"
 #include "cluster/lane_inside.h"
 #include "core/link.h"
 #include "proto/encode.h"
@@ -79,7 +77,7 @@ void rb_lane_reach(const struct rb_route *route, const struct rb_route_info *inf
         (void)snprintf(ret_reach->host, sizeof(ret_reach->host), "%s",
                        rb_addr_format_ip(&conn->peer, ip));
         ret_reach->port = ret_reach->addr.port = info->port;
-    } else if (!rb_dial_is_number(ret_reach->host)) {
+    } else if (!rb_host_is_number(ret_reach->host)) {
         name = rb_slice_text(ret_reach->host);
         ret_reach->addr.port = 0;
     } else if (rb_addr_parse(ret_reach->host, ret_reach->port, &ret_reach->addr) != RB_OK) {
@@ -87,32 +85,6 @@ void rb_lane_reach(const struct rb_route *route, const struct rb_route_info *inf
     }
     name = name.len == 0 ? rb_slice_text(ret_reach->host) : name;
     (void)snprintf(ret_reach->tls_host, sizeof(ret_reach->tls_host), "%.*s", RB_S_ARG(name));
-}
-
-/* Finds the login for a peer: that of its configured route, else this server's own. That one may be
- * hashed; then the URLs of other routes have the same user's password. */
-static void find_login(const struct rb_cluster_options *options,
-                       const struct rb_member_reach *reach, struct rb_route_connect *connect)
-{
-    const char *user = options->user, *pass = options->pass;
-    bool hashed = user != NULL && pass != NULL && rb_password_is_hash(rb_slice_text(pass));
-    for (uint32_t i = 0; i < options->route_count; i++) {
-        const struct rb_cluster_route *route = &options->routes[i];
-        if (route->user == NULL) {
-            continue;
-        }
-        if (route->port == reach->port && strcasecmp(route->host, reach->host) == 0) {
-            user = route->user;
-            pass = route->pass;
-            break;
-        }
-        if (hashed && strcmp(route->user, options->user) == 0) {
-            pass = route->pass;
-            hashed = false;
-        }
-    }
-    connect->user = rb_slice_text(user);
-    connect->pass = rb_slice_text(pass);
 }
 
 /* The side that dialled */
@@ -135,11 +107,16 @@ static void take_info(struct rb_lane_conn *lane, struct rb_slice json)
         return;
     }
     if (way->peer == NULL || !rb_slice_equal(info.server_id, rb_slice_text(way->peer->id))) {
+        /* Behind a load balancer it is a server of this cluster, and the next attempt may do. */
+        lane->route->astray =
+            rb_members_has(lane->home->cluster->members, info.server_id) ||
+            rb_slice_equal(info.server_id, lane->route->conn.core->options.info.server_id);
         fail_login(lane, "another server answers at its address");
     } else if (info.lanes < RB_FRAME_VERSION) {
         fail_login(lane, "it takes no frames");
     } else {
-        find_login(rb_cluster_options(lane->home->cluster), &way->reach, &connect);
+        rb_dial_login(rb_cluster_options(lane->home->cluster), way->reach.host, way->reach.port,
+                      &connect);
         connect.hello = (struct rb_lane_hello){
             .version = RB_FRAME_VERSION,
             .home = lane->home->cluster->core->options.shard_index,

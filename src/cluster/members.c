@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/lookup.h"
 #include "ringbus/check.h"
 
 #define NAME_LEN 22
@@ -80,6 +81,9 @@ void rb_members_destroy(struct rb_members *members)
         drop_urls(&members->members[i]);
         free(members->members[i].info);
     }
+    for (uint32_t i = 0; i < members->led_count; i++) {
+        free(members->led[i].addrs);
+    }
     (void)pthread_mutex_destroy(&members->dedicated.lock);
     (void)pthread_mutex_destroy(&members->lock);
     free(members);
@@ -103,7 +107,7 @@ void rb_members_leave(struct rb_members *members, struct member *member)
 }
 
 /* True if another peer has the name. One with the same address is the same server before a restart,
- * whose end was not noticed yet. */
+ * whose end was not noticed yet. A clone may advertise that address, too, but connects from another. */
 static bool name_taken(struct rb_members *members, const struct rb_join *join)
 {
     bool taken = !join->dialled && /* the accepting side refuses a taken name */
@@ -114,7 +118,7 @@ static bool name_taken(struct rb_members *members, const struct rb_join *join)
             is_text(member->id, join->server_id)) {
             continue;
         }
-        if (is_text(member->address, join->address)) {
+        if (is_text(member->address, join->address) && rb_addr_same(&member->from, &join->from)) {
             rb_members_leave(members, member);
         } else {
             taken = true;
@@ -141,6 +145,8 @@ static struct member *begin_member(struct rb_members *members, const struct rb_j
     atomic_store(&member->ends, false);
     member->accepted = !join->dialled;
     member->reach = join->reach;
+    member->from = join->from;
+    atomic_store(&member->doubt, 0);
     copy_text(member->id, join->server_id);
     copy_text(member->name, join->server_name);
     copy_text(member->address, join->address);

@@ -68,6 +68,7 @@ struct rb_member_reach {
 struct rb_join {
     struct rb_slice server_id, server_name;
     struct rb_slice address; /* URL at which other servers reach the peer */
+    struct rb_addr from;     /* the other end of the connection, without its port */
     struct rb_slice info;    /* INFO for other peers; empty: they are not told */
     uint32_t pool_size;      /* routes that share the accounts; 0: one, for all of them */
     uint32_t spread;         /* of those, routes on which this server tells its interest */
@@ -117,8 +118,10 @@ bool rb_members_holds(const struct rb_members *members, const struct rb_joined *
 
 /** The address at which this server dialled a peer: for the other routes to it. */
 struct rb_member_dial {
-    char host[RB_MEMBER_TEXT_MAX], user[RB_MEMBER_TEXT_MAX], pass[RB_MEMBER_TEXT_MAX];
+    char host[RB_MEMBER_TEXT_MAX], server_id[RB_MEMBER_TEXT_MAX];
     uint16_t port;
+    struct rb_addr addr;  /* family 0: `host` is still to be looked up */
+    bool anonymous;       /* no login is sent */
     bool by_address;      /* how its certificate was verified (rb_dial_tls_host) */
     uint32_t first_shard; /* shard of the first route */
     struct rb_member_ref ref;
@@ -144,17 +147,6 @@ void rb_members_set_reach(struct rb_members *members, struct rb_slice server_id,
 void rb_members_set_explicit(struct rb_members *members, struct rb_slice server_id);
 bool rb_members_is_explicit(struct rb_members *members, uint32_t peer);
 
-/** The server to which an address of the configuration leads. */
-struct rb_member_end {
-    char name[RB_MEMBER_TEXT_MAX];
-    uint32_t homes; /* 0: it takes no frames */
-};
-/** Notes that; the server may be this one, or one that is there already. */
-void rb_members_set_end(struct rb_members *members, const char *host, uint16_t port,
-                        const struct rb_member_end *end);
-/** False: the address has led nowhere yet. */
-bool rb_members_end_of(struct rb_members *members, const char *host, uint16_t port,
-                       struct rb_member_end *ret_end);
 /** Copies the name of a peer that is a nats-server with JetStream. False: there is none. */
 bool rb_members_foreign_jetstream(struct rb_members *members, char out[RB_MEMBER_TEXT_MAX]);
 
@@ -213,7 +205,7 @@ void rb_members_complete(struct rb_members *members, const struct rb_joined *joi
 bool rb_members_ends(const struct rb_members *members, struct rb_member_ref ref);
 /** Notes that it has, for one of them. */
 void rb_members_confirm(struct rb_members *members, const struct rb_joined *joined);
-/** The new routes were not made: the peer leaves, and dials itself if it can. */
+/** The new routes were not made, or the peer is silent: it leaves, and dials itself if it can. */
 void rb_members_give_up(struct rb_members *members, struct rb_member_ref ref);
 /** Copies the URL at which other servers reach a peer that is there or just left. */
 bool rb_members_address(struct rb_members *members, struct rb_member_ref ref,

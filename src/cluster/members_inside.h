@@ -1,9 +1,11 @@
-/* members_inside.h - shared by members.c, renew.c and led.c. */
+/* members_inside.h - shared by members.c, renew.c, reach.c, claim.c and led.c. */
 #pragma once
 
 #include "cluster/members.h"
 
 #include <pthread.h>
+
+#include "cluster/led.h"
 
 #define FIGURES (sizeof(struct rb_route_figures) / sizeof(uint64_t))
 
@@ -21,6 +23,8 @@ struct member {
     _Atomic bool ends;
     uint64_t confirmed[2]; /* slots */
     char id[RB_MEMBER_TEXT_MAX], name[RB_MEMBER_TEXT_MAX], address[RB_MEMBER_TEXT_MAX];
+    struct rb_addr from;
+    _Atomic uint32_t doubt; /* its number (claim.c); 0: nobody claims the peer's name */
     struct rb_member_dial dial;
     struct rb_member_reach reach;
     char *urls[2]; /* for clients, and for those by websocket: a NUL behind each */
@@ -38,11 +42,12 @@ struct member {
     _Atomic uint32_t serials[RB_ROUTE_SLOTS_MAX];
 };
 
-/** A configured address, and the server that answered there last. */
+/** A configured route (led.c). */
 struct led {
-    char host[RB_MEMBER_TEXT_MAX];
+    char host[RB_MEMBER_TEXT_MAX], why[RB_LED_WHY_MAX]; /* the name has no address */
     uint16_t port;
-    struct rb_member_end end;
+    uint32_t count;
+    struct led_addr *addrs;
 };
 
 struct rb_members {

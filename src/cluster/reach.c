@@ -32,3 +32,18 @@ void rb_members_set_reach(struct rb_members *members, struct rb_slice server_id,
     }
     pthread_mutex_unlock(&members->lock);
 }
+
+bool rb_members_foreign_jetstream(struct rb_members *members, char out[RB_MEMBER_TEXT_MAX])
+{
+    bool found = false;
+    pthread_mutex_lock(&members->lock);
+    for (uint32_t i = 0; i < RB_PEERS_MAX && !found; i++) {
+        const struct member *member = &members->members[i];
+        found = member->used && member->sure && member->reach.foreign_jetstream;
+        if (found) {
+            memcpy(out, member->name, RB_MEMBER_TEXT_MAX);
+        }
+    }
+    pthread_mutex_unlock(&members->lock);
+    return found;
+}

@@ -109,12 +109,12 @@ void rb_route_accept(void *ctx, const struct rb_event *event)
         (void)rb_transport_close(core->transport, event->conn);
         return;
     }
-    rb_conn_log(&route->conn, RB_LOG_INF, "Route connection created");
     open_link(route);
 }
 
-static void connected(struct rb_conn *conn)
+static void connected(struct rb_conn *conn, const struct rb_addr *local)
 {
+    route_of(conn)->is_local = memcmp(local->ip, conn->peer.ip, sizeof(local->ip)) == 0;
     rb_conn_log(conn, RB_LOG_INF, "Route connection created");
     open_link(route_of(conn));
 }
@@ -249,10 +249,7 @@ static void note_answer(struct rb_route *route)
         rb_conn_log(conn, RB_LOG_INF, "Route connection created");
     }
     if (route->dialer != NULL) {
-        route->dialer->renews = 0;
-        if (route->slot == 0) {
-            rb_dial_others(route);
-        }
+        rb_dial_answered(route);
     }
 }
 
@@ -350,6 +347,9 @@ static struct rb_slice parse_route(struct rb_conn *conn, struct rb_slice input)
     struct rb_route *route = route_of(conn);
     struct rb_route_op op;
     conn->last_in_ns = conn->core->now_ns;
+    if (route->doubt != 0) {
+        rb_claim_heard(route);
+    }
     while (rb_conn_open(conn) && !rb_conn_must_wait(conn) && !rb_route_is_moving(route) &&
            route->lane == NULL) {
         switch (rb_route_parse_next(&route->parser, &input, &op)) {
@@ -498,7 +498,10 @@ static void fire_route(struct rb_conn *conn)
         rb_conn_want_end(conn, RB_CLOSE_ROUTE_REMOVED, false);
         return;
     }
-    if (route->yields || route->state == RB_ROUTE_DIALLING) { /* no server answers at the address */
+    if (route->state == RB_ROUTE_DIALLING) {
+        (void)snprintf(route->why, sizeof(route->why), "no connection: timed out");
+    }
+    if (route->yields || route->state == RB_ROUTE_DIALLING) {
         rb_conn_want_end(conn, route->yields ? RB_CLOSE_DUPLICATE_ROUTE : RB_CLOSE_READ, true);
         return;
     }
@@ -564,7 +567,10 @@ static void end_route(struct rb_conn *conn)
     struct rb_route *route = route_of(conn);
     struct rb_cluster *cluster = route->cluster;
     if (route->state != RB_ROUTE_DIALLING) { /* dial.c logs the failed attempt */
-        rb_conn_log(conn, RB_LOG_INF, "Router connection closed: %s%s%s",
+        /* Who dialled has seen in INFO that it needs no such route, or only tried the port. */
+        bool unused = route->dialer == NULL && route->state != RB_ROUTE_READY &&
+                      (conn->end_reason == RB_CLOSE_CLIENT || conn->end_reason == RB_CLOSE_READ);
+        rb_conn_log(conn, unused ? RB_LOG_DBG : RB_LOG_INF, "Router connection closed: %s%s%s",
                     rb_close_reason_text((enum rb_close_reason)conn->end_reason),
                     route->peer_name[0] == '\0' ? "" : " - Remote: ", route->peer_name);
     }

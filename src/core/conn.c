@@ -363,7 +363,7 @@ void rb_conn_event(struct rb_core *core, const struct rb_event *event)
         rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);
         break;
     case RB_EVENT_CONNECTED:
-        conn->kind->connected(conn);
+        conn->kind->connected(conn, &event->local);
         break;
     case RB_EVENT_ACCEPTED:
     case RB_EVENT_ACCEPT_FAILED:

@@ -83,7 +83,7 @@ struct rb_responses;
  */
 struct rb_conn_kind {
     /** The peer has accepted a dialled connection. */
-    void (*connected)(struct rb_conn *conn);
+    void (*connected)(struct rb_conn *conn, const struct rb_addr *local);
     /** The link is open: send the first words. `greet`: nothing was sent before. */
     void (*open)(struct rb_conn *conn, bool greet);
     /**

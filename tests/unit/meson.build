@@ -91,6 +91,7 @@ unit_tests = {
   'cluster': {
     'dedicated': [lib_cluster, []],
     'members': [lib_cluster, []],
+    'led': [lib_cluster, []],
     'lane_frame': [lib_cluster, []],
     'lane_login': [lib_server, files('../support/lane_rig.c')],
     'lanes': [lib_server, files('../support/lane_rig.c', '../support/tls_pair.c')],

@@ -186,7 +186,13 @@ bool rb_js_found(struct rb_js_meta *meta, struct rb_raft_members *ret_members)
     }
     if (js->now_ns >= form->waits_ns) {
         form->waits_ns = js->now_ns + TELL_NS;
-        rb_log_wrn(js->text_log, "JetStream belongs to no cluster yet: %s", reason.text);
+        const struct rb_js_board_options *options = rb_js_board_options(meta->board);
+        char routes[512] = "";
+        if (options->missing != NULL) {
+            options->missing(options->ctx, routes, sizeof(routes));
+        }
+        rb_log_wrn(js->text_log, "JetStream belongs to no cluster yet: %s%s%s", reason.text,
+                   routes[0] == '\0' ? "" : "; ", routes);
     }
     return false;
 }

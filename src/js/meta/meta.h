@@ -54,6 +54,8 @@ struct rb_js_board_options {
      * been reached yet.
      */
     bool (*founders)(void *ctx, struct rb_js_founders *ret_founders);
+    /** Writes which explicit routes are missing, and why; "": none. May be NULL. */
+    void (*missing)(void *ctx, char *out, size_t cap);
     /** Copies the name of a nats-server with JetStream in the cluster. False: there is none. May be NULL. */
     bool (*foreign)(void *ctx, char out[256]);
     /** Wakes the shard of a home. */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/led.h"
 #include "cluster/members.h"
 #include "cluster/options.h"
 #include "js/meta/meta.h"
@@ -14,29 +15,34 @@ static bool foreign(void *ctx, char out[256])
     return rb_members_foreign_jetstream(((const struct rb_jetstream *)ctx)->options.members, out);
 }
 
+static void add_founder(void *ctx, const char *name)
+{
+    struct rb_js_founders *found = ctx;
+    uint64_t number = rb_js_server_number(rb_slice_text(name));
+    bool known = false;
+    for (uint32_t k = 0; k < found->count; k++) {
+        known |= found->numbers[k] == number;
+    }
+    if (!known && found->count < RB_RAFT_MEMBERS_MAX) {
+        found->numbers[found->count++] = number;
+    }
+}
+
 /* The servers with JetStream to which the configured routes lead, and this one. */
 static bool founders(void *ctx, struct rb_js_founders *ret_founders)
 {
     const struct rb_jetstream_options *options = &((const struct rb_jetstream *)ctx)->options;
-    const struct rb_cluster_options *cluster = options->config->lists->cluster;
     struct rb_js_founders found = { 1, { rb_js_server_number(options->server_name) } };
-    for (uint32_t i = 0; i < cluster->route_count; i++) {
-        struct rb_member_end end;
-        if (!rb_members_end_of(options->members, cluster->routes[i].host, cluster->routes[i].port,
-                               &end)) {
-            return false;
-        }
-        uint64_t number = rb_js_server_number(rb_slice_text(end.name));
-        bool known = end.homes == 0;
-        for (uint32_t k = 0; k < found.count; k++) {
-            known |= found.numbers[k] == number;
-        }
-        if (!known && found.count < RB_RAFT_MEMBERS_MAX) {
-            found.numbers[found.count++] = number;
-        }
+    if (!rb_led_founders(options->members, add_founder, &found)) {
+        return false;
     }
     *ret_founders = found;
     return true;
+}
+
+static void missing(void *ctx, char *out, size_t cap)
+{
+    rb_led_missing(((const struct rb_jetstream *)ctx)->options.members, out, cap);
 }
 
 /* Those that do not fit are left out. */
@@ -72,6 +78,7 @@ enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream)
     struct rb_js_board_options options = { .server_name = jetstream->options.server_name,
                                            .tags = jetstream->tags,
                                            .founders = founders,
+                                           .missing = missing,
                                            .foreign = foreign,
                                            .wake = wake,
                                            .ctx = jetstream,

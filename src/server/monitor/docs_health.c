@@ -118,6 +118,7 @@ static void examine_named(struct examination *e, bool account_seen, bool stream_
 static bool examine_meta(struct examination *e)
 {
     const struct rb_jetstream_meta *meta = &e->view->jetstream.meta;
+    const char *routes = e->view->missing_routes;
     if (meta->cluster == NULL || (meta->leader[0] != '\0' && meta->current)) {
         return true;
     }
@@ -126,8 +127,9 @@ static bool examine_meta(struct examination *e)
                     "JetStream is set aside: the cluster went on without this server");
     } else if (meta->leader[0] == '\0') {
         (void)found(e, 503, "JETSTREAM",
-                    "JetStream has not established contact with a meta leader%s%s",
-                    meta->lacking[0] == '\0' ? "" : ": ", meta->lacking);
+                    "JetStream has not established contact with a meta leader%s%s%s%s",
+                    meta->lacking[0] == '\0' ? "" : ": ", meta->lacking,
+                    routes[0] == '\0' ? "" : "; missing: ", routes);
     } else {
         (void)found(e, 503, "JETSTREAM", "JetStream is not current with the meta leader");
     }

@@ -97,6 +97,7 @@ struct rb_monitor_view {
     char cluster_name[RB_MEMBER_TEXT_MAX]; /* empty: there is none */
     uint16_t cluster_port;                 /* bound */
     uint32_t peer_count, route_count;
+    char missing_routes[512]; /* configured ones, and why; empty: none */
     int64_t cluster_tls_not_after_s;
     bool accepting; /* the client listener accepts connections (false: starting, lame duck) */
     int64_t tls_not_after_s, ws_tls_not_after_s; /* 0: no certificate */

@@ -252,6 +252,9 @@ static void lets_a_restarted_server_in(void **state)
     after.server_name = before.server_name;
     refused(members, &after, RB_JOIN_NAME); /* another address: another server */
     after.address = before.address;
+    after.from.family = 4; /* a clone that advertises the same address */
+    refused(members, &after, RB_JOIN_NAME);
+    after.from = before.from;
     struct rb_joined young = joins(members, &after);
     assert_false(rb_members_holds(members, &old));
     assert_true(rb_members_holds(members, &young));
@@ -306,32 +309,6 @@ static void describes_those_that_are_sure(void **state)
     assert_false(rb_members_describe(members, joined.ref.peer, &about));
 }
 
-static void set_end(struct rb_members *members, const char *host, const char *name, uint32_t homes)
-{
-    struct rb_member_end end = { .homes = homes };
-    (void)snprintf(end.name, sizeof(end.name), "%s", name);
-    rb_members_set_end(members, host, 6222, &end);
-}
-
-/* Who founds a cluster has to know them, also after they are gone. */
-static void notes_where_addresses_lead(void **state)
-{
-    struct rb_members *members = *state;
-    struct rb_member_end end;
-    assert_false(rb_members_end_of(members, "one", 6222, &end));
-    set_end(members, "one", "A", 2);
-    set_end(members, "two", "B", 1);
-    assert_true(rb_members_end_of(members, "ONE", 6222, &end));
-    assert_string_equal(end.name, "A");
-    assert_int_equal(end.homes, 2);
-    assert_false(rb_members_end_of(members, "one", 6223, &end));
-    set_end(members, "one", "C", 0); /* another server took its place */
-    assert_true(rb_members_end_of(members, "one", 6222, &end));
-    assert_string_equal(end.name, "C");
-    assert_true(rb_members_end_of(members, "two", 6222, &end));
-    assert_string_equal(end.name, "B");
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -348,7 +325,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(lets_a_restarted_server_in, setup, teardown),
         cmocka_unit_test_setup_teardown(tells_of_those_that_came_later, setup, teardown),
         cmocka_unit_test_setup_teardown(describes_those_that_are_sure, setup, teardown),
-        cmocka_unit_test_setup_teardown(notes_where_addresses_lead, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
