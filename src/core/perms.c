@@ -10,9 +10,8 @@
  *    An entry that matches a subject begins like it, so a lookup looks for the whole subject and
  *    for its beginnings of those depths that occur in the list; entries found are then matched in
  *    full.
- * 2. Subscriptions: an allow entry must cover the whole subscription ("a.*" does not permit "a.>");
- *    a deny entry is matched token by token with '*' and '>' as text, so that "a.*" denies "a.>" as
- *    nats-server does. A deny that overlaps otherwise filters each delivery.
+ * 2. Subscriptions: an entry must cover the whole subscription: "a.*" neither permits nor denies
+ *    "a.>". A deny that covers a part filters each delivery.
  * 3. Publish answers are cached by subject text, each in the one place its hash gives. The cache
  *    begins small, with the first lookup, and doubles when it has replaced as many answers as it
  *    holds, up to CACHE_MAX. Without memory for it every lookup reads the lists, and growth is
@@ -398,9 +397,9 @@ static bool subscribe_allowed(const struct list *allow, struct rb_slice subject,
 }
 
 static bool subscribe_denied(const struct list *deny, struct rb_slice subject,
-                             struct rb_slice queue)
+                             struct rb_slice queue, enum how how)
 {
-    struct hits hits = ask_list(deny, subject, queue, AS_TEXT);
+    struct hits hits = ask_list(deny, subject, queue, how);
     return hits.plain || hits.queue_matched;
 }
 
@@ -425,7 +424,7 @@ enum rb_perms_sub rb_perms_subscribe(struct rb_perms *perms, struct rb_slice sub
         return RB_SUB_ALLOWED;
     }
     if (!subscribe_allowed(&perms->subscribe_allow, subject, queue) ||
-        subscribe_denied(&perms->subscribe_deny, subject, queue)) {
+        subscribe_denied(&perms->subscribe_deny, subject, queue, COVERED)) {
         return RB_SUB_DENIED;
     }
     return rb_subject_has_wildcard(subject) && deny_overlaps(&perms->subscribe_deny, subject, queue)
@@ -435,7 +434,7 @@ enum rb_perms_sub rb_perms_subscribe(struct rb_perms *perms, struct rb_slice sub
 
 bool rb_perms_deliver(struct rb_perms *perms, struct rb_slice subject, struct rb_slice queue)
 {
-    return perms == NULL || !subscribe_denied(&perms->subscribe_deny, subject, queue);
+    return perms == NULL || !subscribe_denied(&perms->subscribe_deny, subject, queue, AS_TEXT);
 }
 
 /* Source */

@@ -109,11 +109,12 @@ static struct rb_perm_list parse_list(struct rb_slice line, struct rb_perm_entry
     return list;
 }
 
-static bool denied(const struct rb_perm_list *deny, struct rb_slice subject, struct rb_slice queue)
+static bool denied(const struct rb_perm_list *deny, struct rb_slice subject, struct rb_slice queue,
+                   bool covered)
 {
     for (uint32_t i = 0; i < deny->count; i++) {
         const struct rb_perm_entry *entry = &deny->entries[i];
-        if (matches(entry->subject, subject, false) &&
+        if (matches(entry->subject, subject, covered) &&
             (entry->queue.len == 0 || (queue.len > 0 && matches(entry->queue, queue, false)))) {
             return true;
         }
@@ -128,7 +129,7 @@ static bool may_publish(const struct rb_permissions *p, struct rb_slice subject)
         const struct rb_perm_entry *entry = &p->publish_allow.entries[i];
         allowed = allowed || (entry->queue.len == 0 && matches(entry->subject, subject, false));
     }
-    return allowed && !denied(&p->publish_deny, subject, RB_S(""));
+    return allowed && !denied(&p->publish_deny, subject, RB_S(""), false);
 }
 
 static enum rb_perms_sub may_subscribe(const struct rb_permissions *p, struct rb_slice subject,
@@ -143,7 +144,7 @@ static enum rb_perms_sub may_subscribe(const struct rb_permissions *p, struct rb
         fits = fits || (hit && entry->queue.len > 0 && matches(entry->queue, queue, false));
     }
     bool allowed = queue.len > 0 && queued ? fits : plain;
-    if ((p->subscribe_allow.set && !allowed) || denied(&p->subscribe_deny, subject, queue)) {
+    if ((p->subscribe_allow.set && !allowed) || denied(&p->subscribe_deny, subject, queue, true)) {
         return RB_SUB_DENIED;
     }
     for (uint32_t i = 0; i < p->subscribe_deny.count; i++) {
@@ -174,7 +175,7 @@ static void ask(struct rb_perms *perms, const struct rb_permissions *p, struct r
         rb_assert(rb_perms_subscribe(perms, subject, queue) == may_subscribe(p, subject, queue));
     }
     rb_assert(rb_perms_deliver(perms, subject, queue) ==
-              !denied(&p->subscribe_deny, subject, queue));
+              !denied(&p->subscribe_deny, subject, queue, false));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

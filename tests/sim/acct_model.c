@@ -164,12 +164,13 @@ bool acct_may_publish(const struct acct_perms *perms, const char *subject)
     return allowed;
 }
 
+/* No deny covers `subject`, which may be a pattern. */
 bool acct_may_hear(const struct acct_perms *perms, const char *subject, const char *queue)
 {
     for (uint32_t i = 0; perms != NULL && i < perms->sub_deny.count; i++) {
         const char *denied = perms->sub_deny.entries[i].queue;
         bool applies = denied[0] == '\0' || (queue[0] != '\0' && acct_match(denied, queue));
-        if (applies && acct_match(perms->sub_deny.entries[i].subject, subject)) {
+        if (applies && covers(perms->sub_deny.entries[i].subject, subject)) {
             return false;
         }
     }
@@ -197,7 +198,7 @@ bool acct_may_subscribe(const struct acct_perms *perms, const char *pattern, con
     if (perms->sub_allow.set && !(queued ? matched : plain)) {
         return false;
     }
-    return acct_may_hear(perms, pattern, queue); /* deny lists take wildcards as words */
+    return acct_may_hear(perms, pattern, queue);
 }
 
 /* ---- where ---- */

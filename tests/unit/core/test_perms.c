@@ -103,7 +103,7 @@ static void publish_agrees_with_the_table(void **state)
     }
 }
 
-/* As nats-server 2.15.2 answers, but for "a.>" under an allow of "a.*": that would be more than was allowed. */
+/* As nats-server 2.15.4 answers. */
 static void subscribe_agrees_with_the_table(void **state)
 {
     enum { NO = RB_SUB_DENIED, YES = RB_SUB_ALLOWED, SOME = RB_SUB_FILTERED };
@@ -166,7 +166,7 @@ static void subscribe_agrees_with_the_table(void **state)
         { NULL, "foo q*,bar q.*,baz >", "baz", "q", NO },
         { NULL, "foo q*,bar q.*,baz >", "baz", "", YES },
         { NULL, "a.*", "a.*", "", NO },
-        { NULL, "a.*", "a.>", "", NO },
+        { NULL, "a.*", "a.>", "", SOME },
         { NULL, "a.*", "*.b", "", SOME },
         { NULL, "a.*", ">", "", SOME },
         { NULL, "a.*", "*.*", "", SOME },
@@ -176,7 +176,7 @@ static void subscribe_agrees_with_the_table(void **state)
         { "a.*", NULL, "*.b", "", NO },
         { "a.*", "a.>", "a.b", "", NO },
         { ">", "*", "*", "", NO },
-        { ">", "*", ">", "", NO },
+        { ">", "*", ">", "", SOME },
         { ">", "*", "*.*", "", YES },
         { "a.*.>", "a.*.c", "a.b.*", "", SOME },
         { "a.*.>", "a.*.c", "a.>", "", NO },
