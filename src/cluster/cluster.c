@@ -512,6 +512,7 @@ void rb_cluster_destroy(struct rb_cluster *cluster)
                 sizeof(struct lost));
     }
     rb_cluster_drop_urls(cluster);
+    rb_permits_drop(cluster);
     rb_pool_deinit(&cluster->route_pool);
     rb_free(core->budget, cluster, sizeof(*cluster));
     core->cluster = (struct rb_core_cluster){ 0 };
@@ -519,6 +520,7 @@ void rb_cluster_destroy(struct rb_cluster *cluster)
 
 void rb_cluster_changed(struct rb_cluster *cluster)
 {
+    rb_permits_drop(cluster); /* later options may get the address of the old ones */
     rb_led_set_routes(cluster->members, rb_cluster_options(cluster));
     if (cluster->core->options.shard_index == cluster->core->options.shard_count - 1) {
         rb_cluster_take_accounts(cluster); /* shards apply settings one after the other */
@@ -536,6 +538,7 @@ void rb_cluster_stop(struct rb_cluster *cluster)
 {
     if (!cluster->stopping) {
         cluster->stopping = true;
+        rb_members_stop(cluster->members);
         rb_dial_stop(cluster);
         rb_lanes_stop(cluster);
         for (struct rb_list *link = cluster->routes.next; link != &cluster->routes;

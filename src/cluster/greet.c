@@ -16,7 +16,7 @@
 #include "proto/json.h"
 #include "ringbus/check.h"
 
-#define INFO_BYTES_MAX 32768
+#define INFO_BYTES_MAX 32768 /* without the permissions */
 #define YIELD_NS UINT64_C(2000000000)
 #define LOOK_NS UINT64_C(1000000000) /* after the start: are all routes there? */
 #define PROTO_LEVEL 3                /* accounts, and traces of messages */
@@ -79,7 +79,8 @@ static void fill_info(struct rb_route *route, struct rb_route_info *info,
 void rb_route_write_info(struct rb_route *route, const struct rb_route_info *info)
 {
     struct rb_conn *conn = &route->conn;
-    struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, INFO_BYTES_MAX);
+    uint32_t cap = INFO_BYTES_MAX + (uint32_t)rb_cluster_options(route->cluster)->permissions_bytes;
+    struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, cap);
     size_t len = buf == NULL ? 0 : rb_route_info_format(buf->data, buf->cap, info);
     if (len == 0) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
@@ -250,6 +251,7 @@ static size_t gossip_of(const struct rb_route *route, const struct rb_route_info
     }
     told.nonce = told.route_account = told.compression = RB_S("");
     told.pool_index = told.gossip_mode = 0;
+    told.has_import = told.has_export = false; /* long, and told by the peer itself */
     told.cluster = rb_slice_text(name.text);
     told.cluster_dynamic = name.dynamic;
     told.ip = address;

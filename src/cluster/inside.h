@@ -6,6 +6,7 @@
  *   cert.c      servers that are identified by their certificates
  *   compress.c  compression of a route
  *   interest.c  this node's interest, told to a peer: all of it at first, then every change
+ *   permits.c   what the permissions let pass
  *   origins.c   interest of a peer's leaf nodes beside that of its clients
  *   move.c      accounts that get a route of their own, or return, while servers run
  *   dial.c      targets of the routes, and when to dial them
@@ -76,6 +77,8 @@ struct rb_route {
     struct rb_account *account; /* the only account of the route; NULL: all accounts of its slot */
     uint64_t own;               /* its bit (dedicated.h) */
     struct rb_account *last;    /* the last operation's; NULL: none yet */
+    struct rb_account *foreign; /* the last one that this server does not have; NULL: none yet */
+    char foreign_name[4 * RB_MEMBER_TEXT_MAX];
     char peer_id[RB_MEMBER_TEXT_MAX], peer_name[RB_MEMBER_TEXT_MAX];
     char peer_cluster[RB_MEMBER_TEXT_MAX]; /* of CONNECT or INFO */
     bool peer_cluster_dynamic;
@@ -168,6 +171,8 @@ struct rb_cluster {
     uint64_t seen;                                           /* members' changes seen so far */
     uint64_t reloads;                                        /* members' reloads seen so far */
     struct rb_terms terms;
+    struct rb_perms *perms; /* permits.c: made of `perms_of`; NULL: not made */
+    const struct rb_cluster_options *perms_of;
     struct rb_dedicated *dedicated; /* the members' */
     bool started, stopping;
     bool relieved; /* lame duck mode: queue groups with members elsewhere are withdrawn */
@@ -282,13 +287,18 @@ void rb_route_tell_on(struct rb_route *route);
  */
 void rb_cluster_tell(struct rb_cluster *cluster, struct rb_account *account,
                      struct rb_slice subject, struct rb_slice queue);
-/**
- * True if no deny of the exports forbids the message; a peer's wildcard interest may include such
- * subjects.
- */
-bool rb_route_may_send(const struct rb_cluster_options *options, struct rb_slice subject);
 /** Takes a change of interest from a peer. */
 void rb_route_take_interest(struct rb_route *route, const struct rb_route_op *op);
+
+/* permits.c */
+/** True if peers may be told of this node's interest in `subject`. */
+bool rb_permits_import(struct rb_cluster *cluster, struct rb_slice subject);
+/** True if a peer's interest in `subject` is taken. */
+bool rb_permits_export(struct rb_cluster *cluster, struct rb_slice subject);
+/** True if no deny of the exports, of which there are some, forbids the message. */
+bool rb_permits_send(struct rb_cluster *cluster, struct rb_slice subject);
+/** Frees the lists; they are made anew when they are needed. */
+void rb_permits_drop(struct rb_cluster *cluster);
 
 /* move.c */
 /** Takes over the configured accounts after a reload; peers are asked for routes. */

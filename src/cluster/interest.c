@@ -11,9 +11,13 @@
  * 4. After a reload that changed the permissions, the full list is told once more: forbidden
  *    subjects as "RS-", which is harmless for those that the peer does not know. In the same walk
  *    forbidden interest of the peer is removed.
- * 5. Functions of the server that every shard has (RB_SERVER_QUEUE), and imports of streams, are
+ * 5. Interest in an account that this server does not have is kept like any other: a reload may add
+ *    the account, and the peer does not tell it again.
+ * 6. Functions of the server that every shard has (RB_SERVER_QUEUE), and imports of streams, are
  *    plain interest to a peer.
  */
+#include <stdio.h>
+
 #include "base/steps.h"
 #include "cluster/inside.h"
 #include "proto/subject.h"
@@ -53,35 +57,6 @@ static uint32_t plain_weight(struct rb_account *account, struct rb_slice subject
            rb_sublist_node_weight(account->sublist, subject, RB_SERVER_QUEUE);
 }
 
-/* Matches wildcards of a subscription like other tokens: ">" is not part of "in.>". */
-static bool is_permitted(const struct rb_cluster_subjects *subjects, struct rb_slice subject)
-{
-    bool allowed = subjects->allow_count == 0;
-    for (uint32_t i = 0; i < subjects->allow_count && !allowed; i++) {
-        allowed = rb_subject_match(subjects->allow[i], subject);
-    }
-    for (uint32_t i = 0; i < subjects->deny_count && allowed; i++) {
-        allowed = !rb_subject_match(subjects->deny[i], subject);
-    }
-    return allowed;
-}
-
-static bool may_tell(const struct rb_cluster *cluster, struct rb_slice subject)
-{
-    const struct rb_cluster_options *options = rb_cluster_options(cluster);
-    return !options->has_import || is_permitted(&options->import, subject);
-}
-
-bool rb_route_may_send(const struct rb_cluster_options *options, struct rb_slice subject)
-{
-    for (uint32_t i = 0; options->has_export && i < options->export.deny_count; i++) {
-        if (rb_subject_match(options->export.deny[i], subject)) {
-            return false;
-        }
-    }
-    return true;
-}
-
 /* Changes */
 
 void rb_cluster_tell(struct rb_cluster *cluster, struct rb_account *account,
@@ -100,7 +75,7 @@ void rb_cluster_tell(struct rb_cluster *cluster, struct rb_account *account,
         rb_sublist_peers_weight(account->sublist, subject, queue) > 0) {
         weight = 0;
     }
-    if (weight > 0 && !may_tell(cluster, subject)) {
+    if (weight > 0 && !rb_permits_import(cluster, subject)) {
         return; /* an end is told: before a reload the subject may have been permitted */
     }
     for (struct rb_list *link = cluster->routes.next; link != &cluster->routes; link = link->next) {
@@ -124,7 +99,7 @@ static void tell_own(const struct teller *teller, struct rb_slice subject, struc
                      uint32_t weight, const uint32_t *remote_weight)
 {
     struct rb_route *route = teller->route;
-    bool own = is_own(queue), permitted = may_tell(route->cluster, subject);
+    bool own = is_own(queue), permitted = rb_permits_import(route->cluster, subject);
     if (rb_slice_equal(queue, RB_LOCAL_QUEUE) || (!permitted && !route->reviews)) {
         return;
     }
@@ -140,17 +115,16 @@ static void tell_one(void *ctx, struct rb_slice subject, struct rb_slice queue, 
 {
     const struct teller *teller = ctx;
     struct rb_route *route = teller->route;
-    const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
     uint32_t weight = local;
     rb_steps_take(SUBJECT_STEPS);
     for (uint32_t shard = 0; shard < route->conn.core->options.shard_count; shard++) {
         weight += remote_weight[shard];
     }
-    if (weight > 0) {
+    if (weight > 0 && teller->account->name.len > 0) {
         tell_own(teller, subject, queue, weight, remote_weight);
     }
     if (route->reviews && remote_weight[RB_DEST_PEERS + route->ref.peer] > 0 &&
-        options->has_export && !is_permitted(&options->export, subject)) {
+        !rb_permits_export(route->cluster, subject)) {
         rb_cluster_forget(teller->account, subject, queue, route->ref.peer);
         rb_conn_count_change(&route->conn);
     }
@@ -162,7 +136,8 @@ static struct rb_account *next_account(struct rb_route *route)
     struct rb_core *core = route->conn.core;
     while (route->account_at < core->account_cap) {
         struct rb_account *account = core->accounts[route->account_at];
-        if (account != NULL && account->sublist != NULL && account->name.len > 0 &&
+        if (account != NULL && account->sublist != NULL &&
+            (account->name.len > 0 || route->reviews) &&
             rb_cluster_slot(route->cluster, route->ref.peer, account) == route->slot) {
             return account;
         }
@@ -230,16 +205,33 @@ void rb_route_tell_stop(struct rb_route *route)
 
 /* Interest of a peer */
 
+/* Returns an account that the configuration lacks (invariant 5); NULL: no id or memory is left. */
+static struct rb_account *foreign_account(struct rb_route *route, struct rb_slice name)
+{
+    if (route->foreign == NULL || !rb_slice_equal(rb_slice_text(route->foreign_name), name)) {
+        uint32_t id = name.len < sizeof(route->foreign_name)
+                          ? rb_members_account_id(route->cluster->members, name)
+                          : UINT32_MAX;
+        route->foreign = rb_account_get(route->conn.core, id);
+        (void)snprintf(route->foreign_name, sizeof(route->foreign_name), "%.*s", RB_S_ARG(name));
+    }
+    return route->foreign;
+}
+
 void rb_route_take_interest(struct rb_route *route, const struct rb_route_op *op)
 {
     struct rb_core *core = route->conn.core;
-    const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
     struct rb_account *account = rb_route_account(route, op);
     uint32_t dest = RB_DEST_PEERS + route->ref.peer;
     uint32_t weight = op->kind == RB_ROUTE_UNSUB ? 0 : op->queue.len == 0 ? 1 : op->weight;
+    account = account != NULL ? account : foreign_account(route, op->account);
     if (account == NULL) {
-        rb_conn_log(&route->conn, RB_LOG_DBG, "Unknown account \"%.*s\" for subject \"%.*s\"",
-                    RB_S_ARG(op->account), RB_S_ARG(op->subject));
+        if (rb_core_may_log(core, &core->err_limit)) {
+            rb_conn_log(&route->conn, RB_LOG_WRN,
+                        "no room for interest in unknown account \"%.*s\": add that account by a "
+                        "restart, not by a reload",
+                        RB_S_ARG(op->account));
+        }
         return;
     }
     if (!rb_subject_valid_sub(op->subject) || is_own(op->queue)) {
@@ -247,7 +239,7 @@ void rb_route_take_interest(struct rb_route *route, const struct rb_route_op *op
         return;
     }
     weight = rb_route_merge_interest(route, account, op, weight);
-    if (options->has_export && !is_permitted(&options->export, op->subject)) {
+    if (!rb_permits_export(route->cluster, op->subject)) {
         return;
     }
     rb_account_remote(core, account->id, op->subject, op->queue, dest, weight);

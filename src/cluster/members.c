@@ -89,12 +89,19 @@ void rb_members_destroy(struct rb_members *members)
     free(members);
 }
 
+uint32_t rb_members_account_id(const struct rb_members *members, struct rb_slice name)
+{
+    return members->options.account_id(members->options.ctx, name);
+}
+
 /* Registration */
 
 void rb_members_leave(struct rb_members *members, struct member *member)
 {
     uint32_t peer = (uint32_t)(member - members->members);
-    drop_urls(member);
+    if (!members->stopping) {
+        drop_urls(member);
+    }
     member->leaving = true;
     member->sweeping = members->options.shard_count;
     member->told = 0;
@@ -606,6 +613,13 @@ void rb_members_set_urls(struct rb_members *members, struct rb_member_ref ref, b
     if (changed) {
         rb_members_tell(members);
     }
+}
+
+void rb_members_stop(struct rb_members *members)
+{
+    pthread_mutex_lock(&members->lock);
+    members->stopping = true;
+    pthread_mutex_unlock(&members->lock);
 }
 
 static bool has_url(const char *all, size_t bytes, const char *url)

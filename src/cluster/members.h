@@ -48,11 +48,16 @@ struct rb_members_options {
     uint64_t random;                     /* for the random name */
     /** Wakes a shard. Any thread. */
     void (*wake)(void *ctx, uint32_t shard);
+    /** Returns the id of an account that the configuration lacks; UINT32_MAX: none. Any thread. */
+    uint32_t (*account_id)(void *ctx, struct rb_slice name);
     void *ctx;
 };
 RB_MUST_CHECK enum rb_err rb_members_create(const struct rb_members_options *options,
                                             struct rb_members **ret_members);
 void rb_members_destroy(struct rb_members *members); /* NULL is allowed */
+
+/** Calls the function of the options. */
+uint32_t rb_members_account_id(const struct rb_members *members, struct rb_slice name);
 
 /** How this server reaches a peer with connections for frames (lane_dial.c). */
 struct rb_member_reach {
@@ -259,6 +264,8 @@ bool rb_members_same_cluster(struct rb_members *members, struct rb_slice server_
  */
 void rb_members_set_urls(struct rb_members *members, struct rb_member_ref ref, bool websocket,
                          const struct rb_slice *urls, uint32_t count);
+/** This server ends its routes: peers that leave from now on live, and keep their addresses. */
+void rb_members_stop(struct rb_members *members);
 /**
  * Writes the addresses of all peers, each once, with a NUL behind each; as many as fit. Returns the
  * bytes.

@@ -56,6 +56,7 @@ struct rb_members {
     struct rb_cluster_name name;
     uint64_t joined;
     uint32_t serial;
+    bool stopping;
     _Atomic uint64_t changes, live, reloads;
     _Atomic uint16_t port;
     struct rb_dedicated dedicated;

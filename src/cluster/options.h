@@ -70,7 +70,8 @@ struct rb_cluster_options {
     uint32_t account_count;
     struct rb_cluster_subjects import, export;
     bool has_import, has_export;
-    uint64_t ping_interval_ns; /* at most 30 s */
+    uint64_t permissions_bytes; /* that they add to INFO */
+    uint64_t ping_interval_ns;  /* at most 30 s */
     uint32_t ping_max;
     uint64_t write_deadline_ns;
     /** write_timeout: close; else a route stays while its peer takes any output. */

@@ -459,7 +459,8 @@ bool rb_route_send(struct rb_route *route, struct rb_account *account, const str
     struct rb_slice reply;
     uint8_t *text;
     if (!rb_conn_open(conn) || (route->account != NULL && route->account != account) ||
-        !rb_route_may_send(rb_cluster_options(route->cluster), msg->subject)) {
+        (rb_cluster_options(route->cluster)->export.deny_count > 0 &&
+         !rb_permits_send(route->cluster, msg->subject))) {
         return false;
     }
     bool written = join_reply(route, msg, &text, &reply) &&

@@ -2,7 +2,8 @@
  * server's clients when they change.
  *
  * As in nats-server, INFO has no list until another server sends addresses; then this server's own
- * come first. A server in lame duck mode omits its own, and the others remove them.
+ * come first. A server in lame duck mode omits its own, and the others remove them. A server that
+ * stops goes on listing the others: its clients are about to need them.
  */
 #include <stdio.h>
 

@@ -11,9 +11,12 @@
 #include <sys/un.h>
 
 #include "cluster/options.h"
+#include "proto/route.h"
 #include "ringbus/bounds.h"
 #include "server/config/config_cluster.h"
 #include "server/config/config_load.h"
+
+#define INFO_REST_BYTES 4096 /* of a route's INFO, beside the permissions */
 
 /** False, with the text in `error`. */
 __attribute__((format(printf, 2, 3))) static bool refuse(char *error, const char *format, ...)
@@ -279,6 +282,18 @@ static bool check_cluster_jetstream(const struct rb_config *config,
            refuse(error, "jetstream cluster requires `cluster.name` to be set");
 }
 
+/** They are part of INFO, which other servers read as one line. */
+static bool check_cluster_permissions(const struct rb_config *config,
+                                      const struct rb_cluster_options *cluster, char *error)
+{
+    uint64_t line = (cluster->permissions_bytes + INFO_REST_BYTES) / RB_ROUTE_LINE_FACTOR + 1;
+    return line <= RB_CONTROL_LINE_DEFAULT || line <= config->max_control_line ||
+           refuse(error,
+                  "the cluster's permissions take %llu bytes, more than other servers read: use "
+                  "wildcards, or set max_control_line to %llu or more on all servers",
+                  (unsigned long long)cluster->permissions_bytes, (unsigned long long)line);
+}
+
 static bool check_cluster(const struct rb_config *config, char *error)
 {
     const struct rb_cluster_options *cluster =
@@ -309,6 +324,7 @@ static bool check_cluster(const struct rb_config *config, char *error)
                              "server would be let in");
     }
     return check_cluster_jetstream(config, cluster, error) &&
+           check_cluster_permissions(config, cluster, error) &&
            check_pinned(config, cluster, error) && check_cluster_tls(config->lists, error);
 }
 

@@ -280,6 +280,26 @@ static void lend_login(const struct rb_cluster_options *options)
     }
 }
 
+/** At least what JSON needs for the list: an escaped byte takes six. */
+static uint64_t list_bytes(const struct rb_slice *subjects, uint32_t count)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        bytes += sizeof("\"\",") - 1;
+        for (size_t k = 0; k < subjects[i].len; k++) {
+            uint8_t byte = subjects[i].ptr[k];
+            bytes += byte < ' ' || byte > '~' || strchr("<>&\"\\", byte) != NULL ? 6 : 1;
+        }
+    }
+    return bytes;
+}
+
+static uint64_t subjects_bytes(const struct rb_cluster_subjects *subjects)
+{
+    return list_bytes(subjects->allow, subjects->allow_count) +
+           list_bytes(subjects->deny, subjects->deny_count);
+}
+
 bool rb_config_settle_cluster(struct rb_config *config)
 {
     struct rb_config_lists *lists = rb_config_own_lists(config);
@@ -319,6 +339,8 @@ bool rb_config_settle_cluster(struct rb_config *config)
     if (options->write_deadline_ns == 0) {
         options->write_deadline_ns = config->write_deadline_ns;
     }
+    options->permissions_bytes =
+        subjects_bytes(&options->import) + subjects_bytes(&options->export);
     options->pool_size = options->pool_size == 0 ? POOL_SIZE_DEFAULT : options->pool_size;
     return pin_system_account(config, options);
 }

@@ -79,7 +79,7 @@ enum rb_err rb_account_ids_assign(struct rb_account_ids *ids, struct rb_account_
 }
 
 enum rb_err rb_account_ids_name(struct rb_account_ids *ids, struct rb_account_table *table,
-                                struct rb_slice name, uint32_t *ret_id)
+                                struct rb_slice name, uint32_t count_max, uint32_t *ret_id)
 {
     for (uint32_t id = 0; id < ids->count; id++) {
         if (rb_slice_equal(ids->names[id], name)) {
@@ -87,7 +87,7 @@ enum rb_err rb_account_ids_name(struct rb_account_ids *ids, struct rb_account_ta
             return RB_OK;
         }
     }
-    return give_id(ids, table, name, ret_id);
+    return ids->count < count_max ? give_id(ids, table, name, ret_id) : RB_ERR_FULL;
 }
 
 void rb_account_ids_deinit(struct rb_account_ids *ids, struct rb_account_table *table)

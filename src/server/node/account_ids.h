@@ -19,8 +19,11 @@ struct rb_account_ids {
 RB_MUST_CHECK enum rb_err rb_account_ids_assign(struct rb_account_ids *ids,
                                                 struct rb_account_table *table,
                                                 const struct rb_policy *policy);
-/** Returns the id of a name that is in no policy, or not in the latest one. Errors as above. */
+/**
+ * Returns the id of a name that is in no policy, or not in the latest one. Errors as above; a new name
+ * is refused when `count_max` have ids.
+ */
 RB_MUST_CHECK enum rb_err rb_account_ids_name(struct rb_account_ids *ids,
                                               struct rb_account_table *table, struct rb_slice name,
-                                              uint32_t *ret_id);
+                                              uint32_t count_max, uint32_t *ret_id);
 void rb_account_ids_deinit(struct rb_account_ids *ids, struct rb_account_table *table);

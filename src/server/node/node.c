@@ -114,6 +114,26 @@ static void wake_shard(void *ctx, uint32_t home)
     rb_driver_wake(node->driver, home);
 }
 
+static uint32_t id_of(struct rb_node *node, struct rb_slice name, uint32_t count_max)
+{
+    uint32_t id = UINT32_MAX;
+    pthread_mutex_lock(&node->ids_lock);
+    enum rb_err err = rb_account_ids_name(&node->ids, &node->accounts, name, count_max, &id);
+    pthread_mutex_unlock(&node->ids_lock);
+    return err == RB_OK ? id : UINT32_MAX;
+}
+
+static uint32_t account_id(void *ctx, struct rb_slice name)
+{
+    return id_of(ctx, name, RB_ACCOUNTS_MAX);
+}
+
+/* Ids are never given back: other servers must leave some for reloads. */
+static uint32_t foreign_account_id(void *ctx, struct rb_slice name)
+{
+    return id_of(ctx, name, RB_ACCOUNTS_MAX / 2);
+}
+
 static enum rb_err make_shared(struct rb_node *node, const struct rb_node_options *options,
                                uint32_t count, char error[RB_NODE_ERROR_MAX])
 {
@@ -159,6 +179,7 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
                                               .cluster = cluster->name,
                                               .random = rb_env_random(&env),
                                               .wake = wake_shard,
+                                              .account_id = foreign_account_id,
                                               .ctx = node };
         err = rb_members_create(&members, &shared->members);
         if (err != RB_OK) {
@@ -313,16 +334,6 @@ enum rb_err rb_node_assign_ids(struct rb_node *node, const struct rb_policy *pol
     enum rb_err err = rb_account_ids_assign(&node->ids, &node->accounts, policy);
     pthread_mutex_unlock(&node->ids_lock);
     return err;
-}
-
-static uint32_t account_id(void *ctx, struct rb_slice name)
-{
-    struct rb_node *node = ctx;
-    uint32_t id = UINT32_MAX;
-    pthread_mutex_lock(&node->ids_lock);
-    enum rb_err err = rb_account_ids_name(&node->ids, &node->accounts, name, &id);
-    pthread_mutex_unlock(&node->ids_lock);
-    return err == RB_OK ? id : UINT32_MAX;
 }
 
 static enum rb_err start_jetstream(struct rb_node *node, char error[RB_NODE_ERROR_MAX])

@@ -169,7 +169,7 @@ static bool next_account(const struct rb_core *core, struct rb_route_collect *co
 {
     while (collect->account_at < core->account_cap) {
         struct rb_account *account = core->accounts[collect->account_at++];
-        if (account != NULL && account->sublist != NULL) {
+        if (account != NULL && account->sublist != NULL && account->name.len > 0) {
             collect->in = account;
             rb_sublist_walk_begin(&collect->walk, account->sublist);
             return true;

@@ -194,7 +194,59 @@ accounts { A { users: [{ user: a, password: a }] } }
             node.stop()
 
 
+def check_wider(binary, count):
+    """An allow must cover a peer's whole subscription; a deny that covers a part holds back that part. `count`: further subjects in each list."""
+    more = "".join(', "tenant.%d.>"' % at for at in range(count))
+    rules = 'permissions { import: ["mark.>"%s], export: { allow: ["mark.>", "a.*", "b.>"%s], deny: ["b.*"] } }' % (more, more)
+    with Cluster([binary] * 3, cluster=[rules, "", ""], routes=((), (0,), (0,)), own="shards: 2") as cluster:
+        near, far, third = (Client(node) for node in cluster.start().nodes)
+        for subject in ("a.*", "a.>", "b.*", "b.>"):
+            far.sub(subject, subject)
+        sync([near, far, third])
+        for subject in ("a.open", "a.secret.plan", "b.denied", "b.open.plan"):
+            near.pub(subject)
+        sync([near, far])
+        got = {subject for messages in far.got.values() for subject, _, _ in messages}
+        expect(got == {"a.open", "b.open.plan"}, repr(got))
+
+
+def check_added_account(binary):
+    """Interest of a peer in an account counts when a reload has added the account, unless it ended or was forbidden meanwhile."""
+    with Cluster([binary] * 2, cluster="pool_size: -1", routes=((), (0,)), own="shards: 2") as cluster:
+        early, late = cluster.start().nodes
+        accounts = peers.ACCOUNTS.replace("  B {", "  NEW { users: [{ user: new, password: new }] }\n  B {")
+
+        def reload(node, text, rules=""):
+            node.rewrite('shards: 2\ncluster { name: C, listen: "127.0.0.1:%d", pool_size: -1, routes: ["nats://127.0.0.1:%d"]\n%s }\n%s' % (
+                node.route_port, early.route_port, rules, text))
+
+        reload(early, accounts)
+        subscriber = Client(early, "new")
+        for subject in ("stays", "ends", "forbidden"):
+            subscriber.sub(subject, subject)
+        subscriber.send(b"UNSUB ends\r\n")
+        subscriber.flush()
+        cluster.wait_met(accounts="a")  # on the same route, behind the interest
+        rules = 'permissions { export: ["mark.>", "stays", "ends"] }'
+        reload(late, peers.ACCOUNTS, rules)
+        reload(late, accounts, rules)
+        publisher = Client(late, "new")
+        publisher.sub("inbox", "inbox")
+
+        def is_unwanted(subject):
+            publisher.got.clear()
+            publisher.pub(subject, reply="inbox")
+            publisher.flush()
+            return "inbox" in publisher.got
+
+        expect(timing.until(lambda: is_unwanted("forbidden")) and is_unwanted("ends") and not is_unwanted("stays"), cluster.log())
+        expect(subscriber.wait(lambda client: "stays" in client.got), cluster.log())
+
+
 def permissions(ringbus, oracle):
+    yield "wider than permitted", given(check_wider, ringbus, 0)
+    yield "long permissions", given(check_wider, ringbus, 1200)
+    yield "an account is added", given(check_added_account, ringbus)
     yield from mixtures("permissions %s", check_permissions, ringbus, oracle, "rr rn nr nn", PERMISSIONS)
     yield from mixtures("no permissions %s", check_permissions, ringbus, oracle, "rr nn", "")
 

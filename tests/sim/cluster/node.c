@@ -43,6 +43,15 @@ static void wake(void *ctx, uint32_t shard)
     ((struct node *)ctx)->woken = true;
 }
 
+static uint32_t account_id(void *ctx, struct rb_slice name)
+{
+    struct node *node = ctx;
+    uint32_t id;
+    return rb_account_ids_name(&node->ids, &node->accounts, name, RB_ACCOUNTS_MAX, &id) == RB_OK
+               ? id
+               : UINT32_MAX;
+}
+
 static bool share(struct node *node)
 {
     struct rb_node_shared *shared = &node->shared;
@@ -73,15 +82,9 @@ static bool share(struct node *node)
                                           .server_name = shared->server_name,
                                           .cluster = shared->settings->cluster->name,
                                           .wake = wake,
+                                          .account_id = account_id,
                                           .ctx = node };
     return rb_members_create(&members, &shared->members) == RB_OK;
-}
-
-static uint32_t account_id(void *ctx, struct rb_slice name)
-{
-    struct node *node = ctx;
-    uint32_t id;
-    return rb_account_ids_name(&node->ids, &node->accounts, name, &id) == RB_OK ? id : UINT32_MAX;
 }
 
 /* `shared.jetstream` stays NULL: only statistics read it, and they need a whole rb_node. */

@@ -309,10 +309,27 @@ static void describes_those_that_are_sure(void **state)
     assert_false(rb_members_describe(members, joined.ref.peer, &about));
 }
 
+/* Clients of a server that stops are about to need the others. */
+static void keeps_addresses_while_it_stops(void **state)
+{
+    struct rb_members *members = *state;
+    struct rb_join first = join_of("A", -1, true), second = join_of("B", -1, true);
+    struct rb_joined a = joins(members, &first), b = joins(members, &second);
+    char text[16];
+    rb_members_set_urls(members, a.ref, false, &RB_S("a:1"), 1);
+    rb_members_set_urls(members, b.ref, false, &RB_S("b:1"), 1);
+    rb_members_lose(members, &a);
+    rb_members_stop(members);
+    rb_members_lose(members, &b);
+    assert_int_equal(rb_members_urls(members, false, text, sizeof(text)), sizeof("b:1"));
+    assert_string_equal(text, "b:1");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(gives_slots, setup, teardown),
+        cmocka_unit_test_setup_teardown(keeps_addresses_while_it_stops, setup, teardown),
         cmocka_unit_test_setup_teardown(keeps_the_route_of_the_smaller_id, setup, teardown),
         cmocka_unit_test_setup_teardown(gives_way_to_nats_server, setup, teardown),
         cmocka_unit_test_setup_teardown(leaves_with_any_route, setup, teardown),
