@@ -13,20 +13,26 @@
 #include <string.h>
 #include <unistd.h>
 
-/* The number in a file; UINT64_MAX: no such file, or "max". */
-static uint64_t read_limit(const char *directory, const char *name)
+/* One shard holds all streams of an account, and a receiver that falls behind may take 64 MiB. */
+#define SHARD_BYTES_MIN (UINT64_C(256) << 20)
+
+/* The number in a file, behind `skip` others; UINT64_MAX: no such file, "max" or -1. */
+static uint64_t read_limit(const char *directory, const char *name, uint32_t skip)
 {
-    char path[PATH_MAX + 64], text[32];
+    char path[PATH_MAX + 64], text[64];
     (void)snprintf(path, sizeof(path), "%s/%s", directory, name);
     FILE *file = fopen(path, "re");
     if (file == NULL) {
         return UINT64_MAX;
     }
-    bool read = fgets(text, sizeof(text), file) != NULL;
+    const char *at = fgets(text, sizeof(text), file);
     (void)fclose(file);
-    char *end = text;
-    uint64_t limit = read ? strtoull(text, &end, 10) : 0;
-    return end == text ? UINT64_MAX : limit;
+    for (; at != NULL && skip > 0; skip--) {
+        at = strchr(at + 1, ' ');
+    }
+    char *end = NULL;
+    uint64_t limit = at == NULL ? 0 : strtoull(at, &end, 10);
+    return end == at ? UINT64_MAX : limit;
 }
 
 static uint64_t lowest(uint64_t a, uint64_t b)
@@ -34,8 +40,27 @@ static uint64_t lowest(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
+/* Returns the limit of one cgroup; UINT64_MAX: none. */
+typedef uint64_t limit_reader(const char *directory, bool unified);
+
+static uint64_t read_memory(const char *directory, bool unified)
+{
+    return unified ? lowest(read_limit(directory, "memory.max", 0),
+                            read_limit(directory, "memory.high", 0))
+                   : read_limit(directory, "memory.limit_in_bytes", 0);
+}
+
+static uint64_t read_cores(const char *directory, bool unified)
+{
+    uint64_t quota = read_limit(directory, unified ? "cpu.max" : "cpu.cfs_quota_us", 0);
+    uint64_t period = read_limit(directory, unified ? "cpu.max" : "cpu.cfs_period_us", unified);
+    return quota == UINT64_MAX || quota == 0 || period == UINT64_MAX || period == 0
+               ? UINT64_MAX
+               : (quota - 1) / period + 1;
+}
+
 /* The lowest limit from `path` below `mount` up to `mount` itself. */
-static uint64_t limit_of(const char *mount, const char *path, bool unified)
+static uint64_t limit_of(const char *mount, const char *path, limit_reader *read, bool unified)
 {
     char directory[PATH_MAX];
     uint64_t limit = UINT64_MAX;
@@ -48,56 +73,72 @@ static uint64_t limit_of(const char *mount, const char *path, bool unified)
         if (strlen(directory) < strlen(mount)) {
             break;
         }
-        if (unified) {
-            limit = lowest(limit, read_limit(directory, "memory.max"));
-            limit = lowest(limit, read_limit(directory, "memory.high"));
-        } else {
-            limit = lowest(limit, read_limit(directory, "memory.limit_in_bytes"));
-        }
+        limit = lowest(limit, read(directory, unified));
     }
     return limit;
 }
 
-/* "memory" among names with commas between them. */
-static bool names_memory(const char *names)
+/* True if `controller` is among names with commas between them. */
+static bool is_named(const char *names, const char *controller)
 {
-    const char *found = strstr(names, "memory");
-    return found != NULL && (found == names || found[-1] == ',') &&
-           (found[6] == '\0' || found[6] == ',');
+    size_t len = strlen(controller);
+    for (const char *at = names; (at = strstr(at, controller)) != NULL; at++) {
+        if ((at == names || at[-1] == ',') && (at[len] == '\0' || at[len] == ',')) {
+            return true;
+        }
+    }
+    return false;
 }
 
-static uint64_t limit_of_line(const char *root, char *line)
+static uint64_t limit_of_line(const char *root, char *line, const char *controller,
+                              limit_reader *read)
 {
     char mount[PATH_MAX];
-    char *names = strchr(line, ':'), *path = names == NULL ? NULL : strchr(names + 1, ':');
+    char *names = strchr(line, ':'), *path = names == NULL ? NULL : strchr(++names, ':');
     if (path == NULL) {
         return UINT64_MAX;
     }
     *path++ = '\0';
     path[strcspn(path, "\n")] = '\0';
-    if (names_memory(names + 1)) {
-        (void)snprintf(mount, sizeof(mount), "%s/sys/fs/cgroup/memory", root);
-        return limit_of(mount, path, false);
+    if (names[0] == '\0') {
+        (void)snprintf(mount, sizeof(mount), "%s/sys/fs/cgroup", root);
+        return limit_of(mount, path, read, true);
     }
-    if (names[1] != '\0') {
+    if (!is_named(names, controller)) {
         return UINT64_MAX;
     }
-    (void)snprintf(mount, sizeof(mount), "%s/sys/fs/cgroup", root);
-    return limit_of(mount, path, true);
+    /* A hierarchy of several controllers is mounted under all their names, or has a link for each. */
+    (void)snprintf(mount, sizeof(mount), "%s/sys/fs/cgroup/%s", root, names);
+    uint64_t limit = limit_of(mount, path, read, false);
+    (void)snprintf(mount, sizeof(mount), "%s/sys/fs/cgroup/%s", root, controller);
+    return lowest(limit, limit_of(mount, path, read, false));
+}
+
+static uint64_t cgroup_limit(const char *root, const char *controller, limit_reader *read)
+{
+    uint64_t limit = UINT64_MAX;
+    char path[PATH_MAX], line[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/proc/self/cgroup", root);
+    FILE *file = fopen(path, "re");
+    if (file == NULL) {
+        return limit;
+    }
+    while (fgets(line, sizeof(line), file) != NULL) {
+        limit = lowest(limit, limit_of_line(root, line, controller, read));
+    }
+    (void)fclose(file);
+    return limit;
 }
 
 uint64_t rb_machine_memory(const char *root)
 {
     uint64_t memory = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    char path[PATH_MAX], line[PATH_MAX];
-    (void)snprintf(path, sizeof(path), "%s/proc/self/cgroup", root);
-    FILE *file = fopen(path, "re");
-    if (file == NULL) {
-        return memory;
-    }
-    while (fgets(line, sizeof(line), file) != NULL) {
-        memory = lowest(memory, limit_of_line(root, line));
-    }
-    (void)fclose(file);
-    return memory;
+    return lowest(memory, cgroup_limit(root, "memory", read_memory));
+}
+
+uint32_t rb_machine_shards(const char *root, uint32_t cores, uint64_t budget_bytes)
+{
+    uint64_t count = lowest(cores, cgroup_limit(root, "cpu", read_cores));
+    count = lowest(count, budget_bytes / SHARD_BYTES_MIN);
+    return count == 0 ? 1 : (uint32_t)count;
 }

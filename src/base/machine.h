@@ -1,4 +1,4 @@
-/* machine.h - how much memory this process may use. */
+/* machine.h - how much memory and CPU time this process may use. */
 #pragma once
 
 #include <stdint.h>
@@ -8,3 +8,8 @@
  * when that is less. `root` stands before /proc and /sys: "" but in tests.
  */
 uint64_t rb_machine_memory(const char *root);
+/**
+ * The default number of shards: one for each of `cores`, but no more than the CPU quota of the
+ * process's cgroups, rounded up, and no more than get 256 MiB of the budget each. At least one.
+ */
+uint32_t rb_machine_shards(const char *root, uint32_t cores, uint64_t budget_bytes);

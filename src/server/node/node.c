@@ -299,7 +299,9 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     int cpus[RB_SHARDS_MAX];
     uint32_t cpu_count = usable_cpus(cpus);
     uint32_t count = config->shards == 0 ? rb_jetstream_shards(config) : config->shards;
-    count = count == 0 ? cpu_count : count;
+    uint64_t memory =
+        config->memory_budget_bytes == 0 ? default_budget() : config->memory_budget_bytes;
+    count = count == 0 ? rb_machine_shards("", cpu_count, memory) : count;
     enum rb_err err = make_shared(node, options, count, error);
     if (err == RB_OK) {
         node->shards = calloc(count, sizeof(*node->shards));
@@ -312,10 +314,6 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     if (err != RB_OK) {
         free_node(node);
         return err;
-    }
-    uint64_t memory = config->memory_budget_bytes;
-    if (memory == 0) {
-        memory = default_budget();
     }
     for (uint32_t i = 0; i < count; i++) {
         node->shards[i] =

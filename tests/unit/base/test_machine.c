@@ -87,6 +87,35 @@ static void container(void **state)
     assert_int_equal(rb_machine_memory(root), 64 * MIB);
 }
 
+static void shards_follow_the_quota(void **state)
+{
+    const uint64_t plenty = 65536 * MIB;
+    assert_int_equal(rb_machine_shards(root, 64, plenty), 64);
+    put("proc/self/cgroup", "0::/pod/container\n");
+    put("sys/fs/cgroup/pod/container/cpu.max", "max 100000\n");
+    assert_int_equal(rb_machine_shards(root, 64, plenty), 64);
+    put("sys/fs/cgroup/pod/cpu.max", "125000 50000\n");
+    assert_int_equal(rb_machine_shards(root, 64, plenty), 3);
+    assert_int_equal(rb_machine_shards(root, 2, plenty), 2);
+    put("sys/fs/cgroup/pod/container/cpu.max", "10000 100000\n");
+    assert_int_equal(rb_machine_shards(root, 64, plenty), 1);
+
+    put("proc/self/cgroup", "5:cpuset:/x\n4:cpuacct,cpu:/docker/0123\n");
+    put("sys/fs/cgroup/cpu/x/cpu.cfs_quota_us", "100000\n");
+    put("sys/fs/cgroup/cpu/x/cpu.cfs_period_us", "100000\n");
+    put("sys/fs/cgroup/cpu/cpu.cfs_quota_us", "-1\n");
+    put("sys/fs/cgroup/cpu/cpu.cfs_period_us", "100000\n");
+    assert_int_equal(rb_machine_shards(root, 64, plenty), 64);
+    put("sys/fs/cgroup/cpu/cpu.cfs_quota_us", "400000\n");
+    assert_int_equal(rb_machine_shards(root, 64, plenty), 4);
+}
+
+static void shards_have_room(void **state)
+{
+    assert_int_equal(rb_machine_shards(root, 64, 1500 * MIB), 5);
+    assert_int_equal(rb_machine_shards(root, 64, 60 * MIB), 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -94,6 +123,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(version_2, make_root, remove_root),
         cmocka_unit_test_setup_teardown(version_1, make_root, remove_root),
         cmocka_unit_test_setup_teardown(container, make_root, remove_root),
+        cmocka_unit_test_setup_teardown(shards_follow_the_quota, make_root, remove_root),
+        cmocka_unit_test_setup_teardown(shards_have_room, make_root, remove_root),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
