@@ -212,6 +212,7 @@ unit_tests = {
     'mailbox': [lib_server, []],
     'driver': [lib_server, []],
     'route_tls': [lib_server, files('../support/tls_pair.c')],
+    'advertise': [lib_server, []],
   },
   'server/jetstream': {
     'jetstream': [lib_server, files('../support/wire_client.c')],

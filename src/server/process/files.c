@@ -15,6 +15,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "server/shard/advertise.h"
+
 #define TEXT_BYTES_MAX 65536 /* of a ports file: some thousand addresses */
 
 static enum rb_err say(const char *what, const char *path, char *error, size_t error_cap)
@@ -195,10 +197,20 @@ enum rb_err rb_ports_file_write(const char *dir, const char *program, const stru
     if (!ok) {
         errno = ENAMETOOLONG;
     }
-    ok = ok && getifaddrs(&all) == 0;
+    bool any = false;
+    for (size_t i = 0; i < port_count; i++) {
+        any |= is_any(&ports[i].addr);
+    }
+    if (ok && any && getifaddrs(&all) != 0) {
+        snprintf(error, error_cap, RB_NO_INTERFACES_TEXT, strerror(errno));
+        free(text.bytes);
+        return RB_ERR_IO;
+    }
     if (ok) {
         add_ports(&text, ports, port_count, all);
-        freeifaddrs(all);
+        if (all != NULL) {
+            freeifaddrs(all);
+        }
         snprintf(temporary, sizeof(temporary), "%s.tmp", path);
         ok = !text.full && write_file(temporary, 0640, text.bytes, text.len, &what);
         if (ok && rename(temporary, path) != 0) {

@@ -2,6 +2,7 @@
 #include "server/shard/advertise.h"
 
 #include <arpa/inet.h>
+#include <errno.h>
 #include <ifaddrs.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -58,11 +59,15 @@ static bool format_global(const struct sockaddr *addr, char out[INET6_ADDRSTRLEN
     return false;
 }
 
-static uint32_t list_machine(struct rb_arena *arena, struct rb_slice *hosts)
+static uint32_t list_machine(struct rb_arena *arena, struct rb_log *log, struct rb_slice *hosts)
 {
     struct ifaddrs *all;
     uint32_t count = 0;
     if (getifaddrs(&all) != 0) {
+        rb_log_err(
+            log,
+            "Clients of the cluster are told no address of this server: " RB_NO_INTERFACES_TEXT,
+            strerror(errno));
         return 0;
     }
     for (const struct ifaddrs *at = all; at != NULL && count < HOSTS_MAX; at = at->ifa_next) {
@@ -75,8 +80,8 @@ static uint32_t list_machine(struct rb_arena *arena, struct rb_slice *hosts)
     return count;
 }
 
-void rb_advertise_hosts(struct rb_arena *arena, const char *advertise, const char *host,
-                        struct rb_advertised *ret_advertised)
+void rb_advertise_hosts(struct rb_arena *arena, struct rb_log *log, const char *advertise,
+                        const char *host, struct rb_advertised *ret_advertised)
 {
     uint32_t port = 0, count = 1;
     bool any = host[0] == '\0' || strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0;
@@ -88,7 +93,7 @@ void rb_advertise_hosts(struct rb_arena *arena, const char *advertise, const cha
     if (advertise[0] != '\0') {
         hosts[0] = rb_advertise_split(arena, advertise, &port);
     } else if (any) {
-        count = list_machine(arena, hosts);
+        count = list_machine(arena, log, hosts);
     } else {
         hosts[0] = keep_text(arena, host);
     }

@@ -9,7 +9,13 @@
 struct rb_slice rb_advertise_split(struct rb_arena *arena, const char *text, uint32_t *ret_port);
 /**
  * Lists `advertise` if given, else `host`; for an unspecified one every global address of this
- * machine. Texts lie in `arena`. Without memory there are fewer.
+ * machine. Texts lie in `arena`. Without memory there are fewer; if the interfaces cannot be listed none,
+ * and the log says so.
  */
-void rb_advertise_hosts(struct rb_arena *arena, const char *advertise, const char *host,
-                        struct rb_advertised *ret_advertised);
+void rb_advertise_hosts(struct rb_arena *arena, struct rb_log *log, const char *advertise,
+                        const char *host, struct rb_advertised *ret_advertised);
+
+/** For a getifaddrs() that failed, with strerror(). */
+#define RB_NO_INTERFACES_TEXT                                                                      \
+    "cannot list the network interfaces: %s. Allow AF_NETLINK (RestrictAddressFamilies of "        \
+    "systemd), or listen on one address"

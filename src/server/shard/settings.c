@@ -190,7 +190,7 @@ static void set_options(struct rb_core_settings *settings, const struct rb_confi
 }
 
 static enum rb_err set_cluster(struct rb_core_settings *settings, const struct rb_config *config,
-                               char error[RB_CONFIG_ERROR_MAX])
+                               struct rb_log *log, char error[RB_CONFIG_ERROR_MAX])
 {
     const struct rb_cluster_options *options = config->lists->cluster;
     struct rb_route_tls tls = { 0 };
@@ -205,10 +205,10 @@ static enum rb_err set_cluster(struct rb_core_settings *settings, const struct r
     settings->route_host = rb_advertise_split(
         settings->arena, options->advertise == NULL ? options->host : options->advertise, &port);
     settings->route_port = (uint16_t)port;
-    rb_advertise_hosts(settings->arena, config->client_advertise, config->host,
+    rb_advertise_hosts(settings->arena, log, config->client_advertise, config->host,
                        &settings->client_advertised);
     if (config->ws_set) {
-        rb_advertise_hosts(settings->arena, config->ws_advertise, config->ws_host,
+        rb_advertise_hosts(settings->arena, log, config->ws_advertise, config->ws_host,
                            &settings->ws_advertised);
     }
     return err;
@@ -238,7 +238,7 @@ enum rb_err rb_settings_make(const struct rb_config *config, const struct rb_nod
         err = make_tls(&config->lists->websocket_tls, &settings->ws_tls, error);
     }
     if (err == RB_OK) {
-        err = set_cluster(settings, config, error);
+        err = set_cluster(settings, config, shared->log, error);
     }
     if (err != RB_OK) {
         rb_core_settings_release(settings);

@@ -1,0 +1,44 @@
+#include "server/shard/advertise.h"
+
+#include <errno.h>
+#include <ifaddrs.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+/* Takes the place of the C library's: as under systemd without AF_NETLINK. */
+int getifaddrs(struct ifaddrs **ifap)
+{
+    errno = EAFNOSUPPORT;
+    return -1;
+}
+
+static void keep_line(void *ctx, enum rb_log_level level, const char *message)
+{
+    (void)snprintf(ctx, 512, "%s", message);
+}
+
+static void says_that_it_cannot_list_interfaces(void **state)
+{
+    char line[512] = "";
+    struct rb_log log = { .fd = -1, .sink = keep_line, .sink_ctx = line };
+    struct rb_advertised advertised;
+    struct rb_arena *arena;
+    assert_int_equal(rb_arena_create(4096, &arena), RB_OK);
+    rb_advertise_hosts(arena, &log, "", "10.0.0.1", &advertised);
+    assert_int_equal(advertised.host_count, 1);
+    assert_string_equal(line, "");
+    rb_advertise_hosts(arena, &log, "", "0.0.0.0", &advertised);
+    assert_int_equal(advertised.host_count, 0);
+    assert_non_null(strstr(line, "AF_NETLINK"));
+    rb_arena_destroy(arena);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = { cmocka_unit_test(says_that_it_cannot_list_interfaces) };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
