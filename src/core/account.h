@@ -9,6 +9,7 @@
 #include "core/core.h"
 
 struct rb_mappings;
+struct rb_passage;
 struct rb_transform;
 
 /**
@@ -71,6 +72,8 @@ struct rb_account {
     struct rb_mappings *mappings; /* NULL: none */
     /** "_R_.<shard>.>", once this shard called a service of the account. */
     struct rb_special *responses;
+    const struct rb_passage
+        *passage;        /* innermost request under way through an export (service.c) */
     bool watch_interest; /* hooks.interest is called */
     bool stale; /* `policy` is new, imports and mappings are still those of the one before */
     bool up;    /* hooks.account_up was called */

@@ -12,7 +12,7 @@
  * 3. At most RESPONSES_MAX answers are awaited per shard; beyond that a request finds no
  *    responders.
  * 4. A request passes at most IMPORTS_MAX imports, so a cycle ends even if the configuration check
- *    missed it.
+ *    missed it. An account's import of its own service takes no request that has just passed that export.
  */
 #include "core/service.h"
 
@@ -554,6 +554,21 @@ static bool asks_for_another(const struct rb_msg *msg, struct rb_slice target)
     return rb_reserved_js(target) && !rb_reserved_js(msg->subject);
 }
 
+/* A request that is being delivered in the exporter's account. */
+struct rb_passage {
+    const struct rb_passage *outer;
+    const struct rb_export *exported;
+};
+
+static bool has_passed(const struct rb_account *exporter, const struct rb_export *exported)
+{
+    const struct rb_passage *passage = exporter->passage;
+    while (passage != NULL && passage->exported != exported) {
+        passage = passage->outer;
+    }
+    return passage != NULL;
+}
+
 static bool take_request(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_service_import *service = ctx;
@@ -562,7 +577,8 @@ static bool take_request(struct rb_account *account, void *ctx, const struct rb_
         return false;
     }
     struct rb_account *exporter = rb_account_get(account->core, service->to);
-    if (exporter == NULL) {
+    if (exporter == NULL ||
+        (exporter == account && msg->import_count > 0 && has_passed(exporter, service->exported))) {
         return false;
     }
     uint8_t first[SUBJECT_MAX], second[SUBJECT_MAX];
@@ -571,9 +587,13 @@ static bool take_request(struct rb_account *account, void *ctx, const struct rb_
     if (request.subject.len == 0 || asks_for_another(msg, request.subject)) {
         return false;
     }
-    return msg->trace == NULL
-               ? rb_service_request(account, service, exporter, &request)
-               : send_traced_request(account, service, exporter, &request, msg->subject);
+    struct rb_passage passage = { exporter->passage, service->exported };
+    exporter->passage = &passage;
+    bool delivered = msg->trace == NULL
+                         ? rb_service_request(account, service, exporter, &request)
+                         : send_traced_request(account, service, exporter, &request, msg->subject);
+    exporter->passage = passage.outer;
+    return delivered;
 }
 
 void rb_service_init(struct rb_service_import *service)

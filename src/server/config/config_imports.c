@@ -5,7 +5,8 @@
  * 2. An import leads from its subject in the exporter to its local subject in the importer.
  *    Following such steps must never form a cycle: next(i) are the imports of i's exporter, of the
  *    same kind, whose local subject overlaps i's subject. Found by a walk with an explicit stack,
- *    which enters each import once.
+ *    which enters each import once. An import from its own account does not lead to itself: no
+ *    message passes it twice (core/service.c).
  */
 #include "server/config/config_load.h"
 
@@ -194,7 +195,7 @@ static bool find_next(const struct walk *walk, struct step *step, struct step *r
     const struct rb_policy_account *exporter = &walk->load->accounts[import->account];
     while (step->next < exporter->import_count) {
         uint32_t at = step->next++;
-        if (exporter->imports[at].service == import->service &&
+        if (&exporter->imports[at] != import && exporter->imports[at].service == import->service &&
             rb_subject_overlap(walk->local[walk->first[import->account] + at], import->subject)) {
             *ret_next = (struct step){ .account = import->account, .import = at };
             return true;
