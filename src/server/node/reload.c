@@ -47,6 +47,7 @@ static void applied(void *ctx, enum rb_err err)
     if (apply->shed_count > 0) {
         rb_order_shed(shard, apply->conn_limit, apply->shed_count);
     }
+    rb_order_shed_accounts(shard);
     pthread_mutex_lock(&node->lock);
     apply->done = true;
     pthread_cond_broadcast(&node->changed);

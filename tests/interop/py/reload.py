@@ -152,6 +152,34 @@ def check_case(binary, oracle, case):
         expect(seen == (other or wanted), "nats-server's client saw %r" % seen)
 
 
+def check_account_limit(binary, oracle):
+    """A lowered max_connections of an account closes as many of its clients as are too many, and no others."""
+    text = "accounts { A { users [{user: a, password: b}], limits { max_connections: %d } }, B { users [{user: x, password: b}] } }"
+    for one in filter(None, (binary, oracle)):
+        with Running(one, text % 9) as running, contextlib.ExitStack() as stack:
+            other, *clients = (stack.enter_context(Client(running.server.address, connect)) for connect in [AS_A.replace('"a"', '"x"')] + [AS_A] * 6)
+            for client in (other, *clients):
+                client.flush()
+            expect(*running.reload(text % 2))
+
+            def left(clients=clients):
+                return sum(seen_by(client)[-1] == "PONG" for client in clients)
+
+            expect(timing.until(lambda: left() <= 2) and left() == 2 and seen_by(other) == ["PONG"], "%d are left" % left())
+
+
+def check_account_subs(binary, oracle):
+    """A lowered max_subs of an account closes the clients that have more, and no others."""
+    text = "accounts { A { users [{user: a, password: b}], limits { max_subs: %d } } }"
+    with Running(binary, text % 9) as running, Client(running.server.address, AS_A) as few, Client(running.server.address, AS_A) as many:
+        for client, count in ((few, 2), (many, 3)):
+            client.send(b"".join(b"SUB foo %d\r\n" % sid for sid in range(count)))
+            client.flush()
+        expect(*running.reload(text % 2))
+        seen = seen_by(few), seen_by(many, 1)
+        expect(seen == (["PONG"], ["-ERR 'maximum subscriptions exceeded'", "closed"]), repr(seen))
+
+
 REFUSED = (
     ("max_pending: 1000000\nmax_payload: 1000", "max_pending: 2000000\nmax_payload: 1000"),
     ("", "max_subs: 5"), ("", 'server_name: "n"'), ("", "http_port: -1"),
@@ -494,6 +522,8 @@ CHECKS = tuple((case[0], lambda binary, oracle, case=case: check_case(binary, or
     ("log, pid file, ports file", check_log_and_files),
     ("certificates", check_certificates),
     ("max_connections lowered", check_max_connections),
+    ("max_connections of an account lowered", check_account_limit),
+    ("max_subs of an account lowered", check_account_subs),
     ("config_load_time", check_load_time),
     ("messages go on", check_flow),
     ("imports come and go", check_import_changes),
