@@ -132,6 +132,7 @@ static void init_client(struct rb_core *core, struct rb_conn *conn, const struct
     rb_list_append(&core->conns, &conn->link_all);
     rb_parser_init(&conn->parser, &core->bufs);
     conn->parser.max_control_line = core->options.max_control_line;
+    conn->parser.max_connect_line = core->options.max_connect_line;
     conn->parser.max_payload = core->options.max_payload;
     if (conn->parser.max_payload > RB_UNKNOWN_PAYLOAD_MAX) {
         conn->parser.max_payload = RB_UNKNOWN_PAYLOAD_MAX;

@@ -263,6 +263,7 @@ struct rb_account_table {
 struct rb_core_options {
     uint32_t shard_index, shard_count;
     uint32_t max_control_line, max_payload, max_subs, max_sub_tokens, ping_max;
+    uint32_t max_connect_line; /* 0: as max_control_line */
     uint64_t max_pending, ping_interval_ns, write_deadline_ns, auth_timeout_ns;
     int64_t max_connections; /* below 0: none may come */
     bool headers, no_fast_producer_stall;

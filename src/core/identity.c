@@ -163,6 +163,7 @@ void rb_conn_take_limits(struct rb_conn *conn)
         conn->no_subs = policy->limits.subscriptions == 0;
     }
     conn->parser.max_control_line = options->max_control_line;
+    conn->parser.max_connect_line = options->max_connect_line;
     if (conn->connected) {
         conn->parser.max_payload = conn->max_payload;
     }

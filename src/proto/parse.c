@@ -455,7 +455,8 @@ static enum step step_args(struct rb_parser *parser, struct cursor *cursor, stru
     size_t len = held + added;
     uint8_t last = added != 0 ? end[-1] : parser->hold->data[held - 1];
     size_t counted = last == '\r' ? len - 1 : len;
-    if (counted > parser->max_control_line) {
+    bool own_limit = parser->verb == VERB_CONNECT && parser->max_connect_line != 0;
+    if (counted > (own_limit ? parser->max_connect_line : parser->max_control_line)) {
         struct rb_slice line =
             held != 0 ? rb_slice_of(parser->hold->data, held) : rb_slice_of(begin, added);
         line.len = parser->verb == VERB_CONNECT ? 0 : line.len; /* may hold a password */

@@ -50,10 +50,11 @@ enum rb_parse_fail {
 struct rb_parser {
     struct rb_bufpool *pool;
     uint32_t max_control_line, max_payload;
-    bool headers;           /* HPUB allowed */
-    bool require_connect;   /* only CONNECT may come */
-    uint8_t state;          /* private: which part of an operation comes next */
-    uint8_t verb, verb_len; /* private: the verb in hand, and how many of its letters came */
+    uint32_t max_connect_line; /* 0: as max_control_line */
+    bool headers;              /* HPUB allowed */
+    bool require_connect;      /* only CONNECT may come */
+    uint8_t state;             /* private: which part of an operation comes next */
+    uint8_t verb, verb_len;    /* private: the verb in hand, and how many of its letters came */
     enum rb_parse_fail fail;
     char fail_text[96];     /* for the log: what was wrong and the first bytes of it */
     struct rb_buf *hold;    /* private: partial arguments, or arguments and partial payload */

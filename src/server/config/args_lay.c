@@ -345,6 +345,14 @@ static enum rb_args_action configure_into(struct rb_args *args, struct rb_config
         len += snprintf(args->output + len, args->output_cap - (size_t)len,
                         "%s: configuration file %s can be reloaded\n", args->program, next);
     }
+    for (uint32_t i = 0; i < config->lists->tuning_count; i++) {
+        char line[128];
+        int more =
+            snprintf(line, sizeof(line), RB_CONFIG_TUNING_TEXT "\n", config->lists->tuning[i]);
+        if ((size_t)len + (size_t)more + 1 < args->output_cap) {
+            len += snprintf(args->output + len, args->output_cap - (size_t)len, "%s", line);
+        }
+    }
     rb_assert(len >= 0 && (size_t)len + 1 < args->output_cap);
     args->output[len + 1] = 0; /* nothing for stdout */
     return RB_ARGS_CHECKED;

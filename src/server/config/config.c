@@ -1,9 +1,9 @@
 /* config.c - the options of a configuration: their names, and how a file or a text becomes a struct
  * rb_config.
  *
- * 1. Every key is one of three: an option in force, a name that nats-server knows and ringbus does
- *    not support yet (refused, except with a value that means "off"), or unknown. The last two are
- *    errors. No key is ignored.
+ * 1. Every key is one of four: an option in force, one that only tunes nats-server (the log says that
+ *    it has no effect), a name that nats-server knows and ringbus does not support yet (refused, except
+ *    with a value that means "off"), or unknown. The last two are errors. No key is ignored in silence.
  * 2. Loading continues after an error, so that one run shows them all; the result is used only if
  *    there was none.
  * 3. A value is checked where it is read, with its position; rules between options are in
@@ -20,6 +20,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "server/config/config_load.h"
 
@@ -86,6 +87,52 @@ static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, voi
     load->blocks.tls_without_cert = bare ? entry : NULL;
 }
 
+/* ------------------------------------------------------------------ options supported in part */
+
+/** Two flags concern nats-server's replication only; the others change what clients see. */
+static void set_feature_flags(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    static const struct rb_option tuning[] = {
+        { "js_raft_delete_range js_snapshot_sources", RB_OPTION_TUNING_BOOL },
+        { NULL },
+    };
+    if (entry->value->kind != RB_CONF_MAP) {
+        if (entry->value->kind != RB_CONF_ARRAY || !rb_load_is_nothing(entry->value)) {
+            rb_load_refuse(load, entry);
+        }
+        return;
+    }
+    for (const struct rb_conf_entry *flag = entry->value->map.first; flag != NULL;
+         flag = flag->next) {
+        if (!rb_load_option(load, flag, tuning, base) && !rb_load_is_nothing(flag->value)) {
+            rb_load_refuse(load, entry);
+            return;
+        }
+    }
+}
+
+/** Keys are Ed25519, so a list that allows just that is in force. */
+static void set_allowed_algorithms(struct rb_load *load, const struct rb_conf_entry *entry,
+                                   void *base)
+{
+    const char **names;
+    uint32_t count;
+    if (!rb_load_strings(load, entry, &names, &count)) {
+        return;
+    }
+    if (count == 0) {
+        rb_load_error(load, entry, "allowed_algorithms cannot be empty");
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        if (strcasecmp(names[i], "ed25519") != 0 && strcasecmp(names[i], "ed25519-nkey") != 0) {
+            rb_load_error(load, entry,
+                          "option \"%.*s\" with the value \"%s\" is not supported by ringbus yet: "
+                          "only ed25519 is",
+                          RB_KEY(entry), names[i]);
+        }
+    }
+}
+
 /* ------------------------------------------------------------------ the names */
 
 #define BOOL(field) RB_OPTION_BOOL, offsetof(struct rb_config, field)
@@ -123,6 +170,7 @@ static const struct rb_option top_options[] = {
     { "max_subscriptions max_subs", CALL(rb_load_set_max_subscriptions) },
     { "max_sub_tokens max_subscription_tokens", CALL(rb_load_set_max_sub_tokens) },
     { "max_control_line", CALL(rb_load_set_max_control_line) },
+    { "max_connect_line", CALL(rb_load_set_max_connect_line) },
     { "max_payload", CALL(rb_load_set_max_payload) },
     { "max_pending", CALL(rb_load_set_max_pending) },
     { "max_closed_clients", CALL(rb_load_set_max_closed_clients) },
@@ -156,10 +204,13 @@ static const struct rb_option top_options[] = {
     { "transport", CALL(rb_load_transport) },
     { "memory_budget", CALL(rb_load_set_memory_budget) },
     /* known to nats-server 2.15 */
-    { "disable_sublist_cache no_sublist_cache ocsp ocsp_cache", RB_OPTION_OFF_BOOL },
-    { "prof_port prof_block_rate connect_error_reports reconnect_error_reports",
-      RB_OPTION_OFF_ZERO },
-    { "gateway leafnodes leaf mqtt feature_flags default_js_domain", RB_OPTION_OFF_EMPTY },
+    { "disable_sublist_cache no_sublist_cache", RB_OPTION_TUNING_BOOL },
+    { "prof_block_rate connect_error_reports reconnect_error_reports", RB_OPTION_TUNING_INT },
+    { "feature_flags", CALL(set_feature_flags) },
+    { "allowed_algorithms", CALL(set_allowed_algorithms) },
+    { "ocsp ocsp_cache", RB_OPTION_OFF_BOOL },
+    { "prof_port", RB_OPTION_OFF_ZERO },
+    { "gateway leafnodes leaf mqtt default_js_domain", RB_OPTION_OFF_EMPTY },
     { "operator operators root roots root_operator root_operators trusted_keys trusted",
       RB_OPTION_OFF_EMPTY },
     { "default_sentinel", RB_OPTION_OFF_TEXT },

@@ -65,6 +65,9 @@ struct rb_config_dpdk {
 struct rb_flags; /* args.c: what the command line gave */
 struct rb_cluster_options;
 
+#define RB_CONFIG_TUNING_MAX 16 /* more than there are names */
+#define RB_CONFIG_TUNING_TEXT "option \"%s\" has no effect here: it only tunes nats-server"
+
 /** Data without a fixed size. Lies in the policy's arena and lives as long. */
 struct rb_config_lists {
     const struct rb_flags *flags; /* flags that override the file again at a reload; NULL: none */
@@ -76,6 +79,9 @@ struct rb_config_lists {
     const char **tags;
     struct rb_text_pair *metadata;
     uint32_t tag_count, metadata_count;
+    /** Options of the file that only tune nats-server, each once; for RB_CONFIG_TUNING_TEXT. */
+    const char *tuning[RB_CONFIG_TUNING_MAX];
+    uint32_t tuning_count;
     /* websocket block */
     const char **ws_origins;
     struct rb_text_pair *ws_headers;
@@ -154,6 +160,7 @@ struct rb_config {
     uint32_t max_subscriptions;    /* per connection; 0: no limit */
     uint32_t max_sub_tokens;       /* 0: no limit */
     uint32_t max_control_line, max_payload;
+    uint32_t max_connect_line; /* 0: as max_control_line */
     uint64_t max_pending_bytes;
     uint64_t ping_interval_ns;
     uint32_t ping_max;

@@ -259,12 +259,6 @@ static bool check_cluster_tls(const struct rb_config_lists *lists, char *error)
         return refuse(error, "missing '%s' in TLS configuration of the cluster",
                       rb_config_tls_has_cert(tls) ? "key_file" : "cert_file");
     }
-    for (uint32_t i = 0; i < lists->cluster->route_count && !tls->set; i++) {
-        if (strncasecmp(lists->cluster->routes[i].shown, "tls:", 4) == 0) {
-            return refuse(error, "route %s needs a tls block in the cluster's",
-                          lists->cluster->routes[i].shown);
-        }
-    }
     return true;
 }
 

@@ -91,6 +91,7 @@ static const struct field live_fields[] = {
     LIVE("ports_file_dir", KIND_TEXT, ports_file_dir, RB_CHANGE_FILES),
     LIVE("max_connections", KIND_INT64, max_connections, RB_CHANGE_CONNECTIONS),
     LIVE("max_control_line", KIND_UINT32, max_control_line, RB_CHANGE_LIMITS),
+    LIVE("max_connect_line", KIND_UINT32, max_connect_line, RB_CHANGE_LIMITS),
     LIVE("max_payload", KIND_UINT32, max_payload, RB_CHANGE_LIMITS),
     LIVE("ping_interval", KIND_NS, ping_interval_ns, RB_CHANGE_LIMITS),
     LIVE("ping_max", KIND_UINT32, ping_max, RB_CHANGE_LIMITS),

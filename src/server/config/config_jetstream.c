@@ -311,6 +311,15 @@ static void set_limits(struct rb_load *load, const struct rb_conf_entry *entry, 
     rb_load_options(load, entry->value, limit_options, block_of(base));
 }
 
+static void set_tuning_size(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    int64_t bytes;
+    if (read_storage(load, entry, (const char *)rb_load_copy(load, entry->key).ptr, &bytes) &&
+        bytes != 0) {
+        rb_load_tuning(load, entry);
+    }
+}
+
 static const struct rb_option block_options[] = {
     { "enabled enable", RB_OPTION_CALL, .set = set_enabled },
     { "strict", RB_OPTION_CALL, .set = set_strict },
@@ -327,12 +336,13 @@ static const struct rb_option block_options[] = {
     { "request_queue_limit", RB_OPTION_CALL, .set = set_request_queue_limit },
     { "info_queue_limit", RB_OPTION_CALL, .set = set_info_queue_limit },
     /* known to nats-server 2.15 */
-    { "key ek encryption_key prev_key prev_ek prev_encryption_key extension_hint",
-      RB_OPTION_OFF_TEXT },
+    { "max_outstanding_catchup meta_compact_size", RB_OPTION_CALL, .set = set_tuning_size },
+    { "meta_compact max_concurrent_io", RB_OPTION_TUNING_INT },
+    { "meta_compact_sync", RB_OPTION_TUNING_BOOL },
+    { "extension_hint", RB_OPTION_TUNING_TEXT },
+    { "key ek encryption_key prev_key prev_ek prev_encryption_key", RB_OPTION_OFF_TEXT },
     { "tpm", RB_OPTION_OFF_EMPTY },
-    { "cipher max_outstanding_catchup meta_compact meta_compact_size meta_compact_sync "
-      "max_concurrent_io",
-      RB_OPTION_REFUSED },
+    { "cipher", RB_OPTION_REFUSED },
     { NULL },
 };
 
@@ -393,7 +403,7 @@ static void account_cluster_traffic(struct rb_load *load, const struct rb_conf_e
                       "Expected either 'system' or 'owner' string value for \"%.*s\", got %s",
                       RB_KEY(entry), rb_load_show(value, shown));
     } else if (rb_slice_equal(value->text, RB_S("owner"))) {
-        rb_load_refuse(load, entry);
+        rb_load_tuning(load, entry);
     } else if (value->text.len > 0 && !rb_slice_equal(value->text, RB_S("system"))) {
         rb_load_error(load, entry,
                       "Expected 'system' or 'owner' string value for \"%.*s\", got %.*s",

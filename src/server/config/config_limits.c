@@ -76,6 +76,12 @@ void rb_load_set_max_control_line(struct rb_load *load, const struct rb_conf_ent
     set_bytes(load, entry, RB_CONTROL_LINE_DEFAULT, &((struct rb_config *)base)->max_control_line);
 }
 
+void rb_load_set_max_connect_line(struct rb_load *load, const struct rb_conf_entry *entry,
+                                  void *base)
+{
+    set_bytes(load, entry, 0, &((struct rb_config *)base)->max_connect_line);
+}
+
 void rb_load_set_max_payload(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     set_bytes(load, entry, PAYLOAD_DEFAULT, &((struct rb_config *)base)->max_payload);

@@ -61,11 +61,14 @@ struct rb_load {
 typedef void rb_load_setter(struct rb_load *load, const struct rb_conf_entry *entry, void *base);
 
 enum rb_option_kind {
-    RB_OPTION_CALL,      /* `set` reads it */
-    RB_OPTION_BOOL,      /* bool */
-    RB_OPTION_TEXT,      /* char[cap] */
-    RB_OPTION_STRING,    /* const char *, in the arena */
-    RB_OPTION_SLICE,     /* struct rb_slice, in the arena */
+    RB_OPTION_CALL,        /* `set` reads it */
+    RB_OPTION_BOOL,        /* bool */
+    RB_OPTION_TEXT,        /* char[cap] */
+    RB_OPTION_STRING,      /* const char *, in the arena */
+    RB_OPTION_SLICE,       /* struct rb_slice, in the arena */
+    RB_OPTION_TUNING_BOOL, /* only tunes nats-server: accepted, and the log says so */
+    RB_OPTION_TUNING_INT,
+    RB_OPTION_TUNING_TEXT,
     RB_OPTION_REFUSED,   /* known, not supported yet */
     RB_OPTION_OFF_BOOL,  /* the same, but for `false` */
     RB_OPTION_OFF_ZERO,  /* the same, but for 0 */
@@ -92,6 +95,8 @@ rb_load_error(struct rb_load *load, const struct rb_conf_entry *entry, const cha
 __attribute__((format(printf, 3, 4))) void
 rb_load_warning(struct rb_load *load, const struct rb_conf_entry *entry, const char *format, ...);
 void rb_load_refuse(struct rb_load *load, const struct rb_conf_entry *entry);
+/** Notes an option that only tunes nats-server, for rb_config_lists.tuning. */
+void rb_load_tuning(struct rb_load *load, const struct rb_conf_entry *entry);
 void rb_load_unknown(struct rb_load *load, const struct rb_conf_entry *entry);
 
 #define RB_SHOWN_MAX 64
@@ -105,6 +110,8 @@ struct rb_slice rb_load_copy(struct rb_load *load, struct rb_slice text);
 struct rb_conf_entry rb_load_item(const struct rb_conf_entry *array,
                                   const struct rb_conf_item *item);
 
+/** True if the value switches nothing on: false, 0, "", or a list or block of those. */
+bool rb_load_is_nothing(const struct rb_conf_value *value);
 /** Adds an error unless the value is of this kind. */
 bool rb_load_kind(struct rb_load *load, const struct rb_conf_entry *entry, enum rb_conf_kind kind);
 bool rb_load_bool(struct rb_load *load, const struct rb_conf_entry *entry, bool *ret_value);
@@ -257,11 +264,11 @@ rb_load_setter rb_load_set_port, rb_load_set_host, rb_load_set_listen, rb_load_s
 
 /* config_limits.c */
 rb_load_setter rb_load_set_max_connections, rb_load_set_max_subscriptions,
-    rb_load_set_max_sub_tokens, rb_load_set_max_control_line, rb_load_set_max_payload,
-    rb_load_set_ping_max, rb_load_set_max_closed_clients, rb_load_set_max_pending,
-    rb_load_set_ping_interval, rb_load_set_write_deadline, rb_load_set_write_timeout,
-    rb_load_set_lame_duck_duration, rb_load_set_lame_duck_grace, rb_load_set_shards,
-    rb_load_set_memory_budget;
+    rb_load_set_max_sub_tokens, rb_load_set_max_control_line, rb_load_set_max_connect_line,
+    rb_load_set_max_payload, rb_load_set_ping_max, rb_load_set_max_closed_clients,
+    rb_load_set_max_pending, rb_load_set_ping_interval, rb_load_set_write_deadline,
+    rb_load_set_write_timeout, rb_load_set_lame_duck_duration, rb_load_set_lame_duck_grace,
+    rb_load_set_shards, rb_load_set_memory_budget;
 
 /* config_accounts.c */
 /** Compares by bytes, a name before those that it begins. */

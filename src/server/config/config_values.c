@@ -108,6 +108,18 @@ void rb_load_refuse(struct rb_load *load, const struct rb_conf_entry *entry)
     rb_load_error(load, entry, "option \"%.*s\" is not supported by ringbus yet", RB_KEY(entry));
 }
 
+void rb_load_tuning(struct rb_load *load, const struct rb_conf_entry *entry)
+{
+    struct rb_config_lists *lists = load->lists;
+    bool known = false;
+    for (uint32_t i = 0; i < lists->tuning_count; i++) {
+        known |= rb_slice_equal_fold(entry->key, rb_slice_text(lists->tuning[i]));
+    }
+    if (!known && lists->tuning_count < RB_CONFIG_TUNING_MAX) {
+        lists->tuning[lists->tuning_count++] = (const char *)rb_load_copy(load, entry->key).ptr;
+    }
+}
+
 void rb_load_unknown(struct rb_load *load, const struct rb_conf_entry *entry)
 {
     if (!entry->is_variable) {
@@ -168,11 +180,38 @@ struct rb_conf_entry rb_load_item(const struct rb_conf_entry *array,
 
 /* ------------------------------------------------------------------ simple values */
 
+static const char *kind_word(enum rb_conf_kind kind)
+{
+    static const char *const words[] = {
+        [RB_CONF_BOOL] = "true or false", [RB_CONF_INT] = "a whole number",
+        [RB_CONF_FLOAT] = "a fraction",   [RB_CONF_TIME] = "a date",
+        [RB_CONF_TEXT] = "a text",        [RB_CONF_ARRAY] = "a list",
+        [RB_CONF_MAP] = "a block",
+    };
+    return words[kind];
+}
+
+static const char *cure_of(const struct rb_conf_value *value, enum rb_conf_kind wanted)
+{
+    if (value->kind != RB_CONF_TEXT) {
+        bool simple = value->kind != RB_CONF_ARRAY && value->kind != RB_CONF_MAP;
+        return simple && wanted == RB_CONF_TEXT ? "; put it in quotes" : "";
+    }
+    struct rb_slice text = value->text;
+    bool fits = wanted == RB_CONF_INT
+                    ? text.len > 0 && strchr("-0123456789", text.ptr[0]) != NULL &&
+                          memchr(text.ptr, ':', text.len) == NULL
+                    : wanted == RB_CONF_BOOL && (rb_slice_equal_fold(text, RB_S("true")) ||
+                                                 rb_slice_equal_fold(text, RB_S("false")));
+    return fits ? "; write it without quotes" : "";
+}
+
+/* The value is not shown: it may be a secret. */
 bool rb_load_kind(struct rb_load *load, const struct rb_conf_entry *entry, enum rb_conf_kind kind)
 {
     if (entry->value->kind != kind) {
-        rb_load_error(load, entry, "interface conversion: interface {} is %s, not %s",
-                      rb_conf_kind_text(entry->value->kind), rb_conf_kind_text(kind));
+        rb_load_error(load, entry, "\"%.*s\" takes %s, not %s%s", RB_KEY(entry), kind_word(kind),
+                      kind_word(entry->value->kind), cure_of(entry->value, kind));
         return false;
     }
     return true;
@@ -587,8 +626,7 @@ static bool names_match(const char *names, struct rb_slice key)
     return false;
 }
 
-/** True if the value switches nothing on. */
-static bool is_nothing(const struct rb_conf_value *value)
+bool rb_load_is_nothing(const struct rb_conf_value *value)
 {
     bool nothing = true;
     switch (value->kind) {
@@ -600,16 +638,24 @@ static bool is_nothing(const struct rb_conf_value *value)
         return value->text.len == 0;
     case RB_CONF_ARRAY:
         for (const struct rb_conf_item *i = value->array.first; i != NULL && nothing; i = i->next) {
-            nothing = is_nothing(i->value);
+            nothing = rb_load_is_nothing(i->value);
         }
         return nothing;
     case RB_CONF_MAP:
         for (const struct rb_conf_entry *e = value->map.first; e != NULL && nothing; e = e->next) {
-            nothing = is_nothing(e->value);
+            nothing = rb_load_is_nothing(e->value);
         }
         return nothing;
     default:
         return false;
+    }
+}
+
+static void read_tuning(struct rb_load *load, const struct rb_conf_entry *entry,
+                        enum rb_conf_kind kind)
+{
+    if (rb_load_kind(load, entry, kind) && !rb_load_is_nothing(entry->value)) {
+        rb_load_tuning(load, entry);
     }
 }
 
@@ -637,6 +683,15 @@ static void read_option(struct rb_load *load, const struct rb_conf_entry *entry,
     case RB_OPTION_SLICE:
         (void)rb_load_slice(load, entry, (struct rb_slice *)(void *)field);
         break;
+    case RB_OPTION_TUNING_BOOL:
+        read_tuning(load, entry, RB_CONF_BOOL);
+        break;
+    case RB_OPTION_TUNING_INT:
+        read_tuning(load, entry, RB_CONF_INT);
+        break;
+    case RB_OPTION_TUNING_TEXT:
+        read_tuning(load, entry, RB_CONF_TEXT);
+        break;
     case RB_OPTION_OFF_BOOL:
         if (value->kind != RB_CONF_BOOL || value->boolean) {
             rb_load_refuse(load, entry);
@@ -653,7 +708,8 @@ static void read_option(struct rb_load *load, const struct rb_conf_entry *entry,
         }
         break;
     case RB_OPTION_OFF_EMPTY:
-        if ((value->kind != RB_CONF_MAP && value->kind != RB_CONF_ARRAY) || !is_nothing(value)) {
+        if ((value->kind != RB_CONF_MAP && value->kind != RB_CONF_ARRAY) ||
+            !rb_load_is_nothing(value)) {
             rb_load_refuse(load, entry);
         }
         break;

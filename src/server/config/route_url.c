@@ -4,24 +4,22 @@
  *     nats://  user : password @ host : port  /
  *     scheme   `--- authority: up to the first of "/?#" ---'
  *
- * User and password end at the last "@" of the authority, so that a password may hold one.
+ * User and password end at the last "@" of the authority, so that a password may hold one. What
+ * follows the authority means nothing, unless it shows that a password was not escaped.
  */
 #include "server/config/route_url.h"
 
 #include <ctype.h>
 #include <string.h>
-#include <strings.h>
 
 #include "cluster/options.h"
 #include "server/config/config_load.h"
 
 #define HOST_LEN_MAX 253
 #define NO_MEMORY "out of memory"
-#define NO_SCHEME "it must begin with nats://, nats-route:// or tls://"
+#define NO_SCHEME "it must begin with a scheme, as in nats://host:6222"
 #define NO_PORT "it needs a host and a port, as in nats://host:6222"
-#define NO_PATH                                                                                    \
-    "nothing may follow the port; /, ? and # in a user or password are written as %2F, %3F and "   \
-    "%23"
+#define NO_PATH "/, ? and # in a user or password are written as %2F, %3F and %23"
 
 static char *copy(struct rb_arena *arena, const char *text, size_t len)
 {
@@ -37,10 +35,10 @@ static char *copy(struct rb_arena *arena, const char *text, size_t len)
 static char *copy_trimmed(struct rb_arena *arena, struct rb_slice text)
 {
     size_t begin = 0, end = text.len;
-    while (begin < end && text.ptr[begin] == ' ') {
+    while (begin < end && isspace(text.ptr[begin])) {
         begin++;
     }
-    while (end > begin && text.ptr[end - 1] == ' ') {
+    while (end > begin && isspace(text.ptr[end - 1])) {
         end--;
     }
     return copy(arena, (const char *)text.ptr + begin, end - begin);
@@ -73,16 +71,20 @@ static bool decode(char *text)
     return true;
 }
 
-/** Returns the begin of the authority; 0: no scheme of a route. */
+/** Returns the begin of the authority; 0: there is none. The scheme means nothing, and may be left out. */
 static size_t skip_scheme(const char *text)
 {
-    static const char *const schemes[] = { "nats://", "nats-route://", "tls://" };
-    for (size_t i = 0; i < sizeof(schemes) / sizeof(schemes[0]); i++) {
-        if (strncasecmp(text, schemes[i], strlen(schemes[i])) == 0) {
-            return strlen(schemes[i]);
+    size_t len = 0;
+    if (isalpha((unsigned char)text[0])) {
+        while (isalnum((unsigned char)text[len]) || text[len] == '+' || text[len] == '-' ||
+               text[len] == '.') {
+            len++;
+        }
+        if (text[len++] != ':') {
+            return 0;
         }
     }
-    return 0;
+    return strncmp(text + len, "//", 2) == 0 ? len + 2 : 0;
 }
 
 static const char *read_login(struct rb_arena *arena, const char *login, size_t len,
@@ -125,6 +127,10 @@ static const char *read_address(struct rb_arena *arena, const char *address,
     if (host.len > HOST_LEN_MAX || strspn(name, allowed) != host.len) {
         return "its host is neither a name nor an address";
     }
+    char *zone = strstr(name, "%25"); /* of an IPv6 address */
+    if (zone != NULL && zone[3] != 0) {
+        memmove(zone + 1, zone + 3, strlen(zone + 3) + 1);
+    }
     url->host = name;
     url->port = (int32_t)port;
     return NULL;
@@ -143,7 +149,7 @@ const char *rb_route_url_read(struct rb_arena *arena, struct rb_slice text,
         return NO_SCHEME;
     }
     char *authority = all + scheme, *end = authority + strcspn(authority, "/?#");
-    if (*end != 0 && strcmp(end, "/") != 0) {
+    if (strchr(end, '@') != NULL) {
         return NO_PATH;
     }
     *end = 0;

@@ -234,6 +234,7 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
     struct source *source = ctx;
     struct rb_node *node = source->node;
     uint64_t load_wall_ns;
+    rb_node_await_quick_start(node);
     source->config = rb_node_config_hold(node, &load_wall_ns);
     source->settings = rb_node_settings_hold(node);
     const struct rb_info *info = &source->settings->options.info;

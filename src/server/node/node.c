@@ -23,6 +23,7 @@
 #define WORK_THREADS_MIN 2 /* one password hash must not hold up the next */
 #define WORK_THREADS_MAX 4
 #define ANNOUNCE_NS INT64_C(1000000000)
+#define QUICK_START_NS INT64_C(2000000000)
 #define CANCEL_POLL_NS INT64_C(20000000)
 #define UNCOUNTED_BYTES (UINT64_C(48) << 20)
 
@@ -424,6 +425,7 @@ enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
     if (err == RB_OK) {
         err = start_threads(node, error);
     }
+    node->quick_start = rb_node_deadline(QUICK_START_NS);
     if (err == RB_OK && node->host.up != NULL) {
         err = node->host.up(node->host.ctx, error);
     }

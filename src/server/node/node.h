@@ -142,6 +142,13 @@ RB_MUST_CHECK enum rb_err rb_node_connect(struct rb_node *node, struct rb_pipe *
 
 /** The address that the WebSocket listener is bound to; port 0: none. */
 const struct rb_addr *rb_node_ws_addr(const struct rb_node *node);
+/** The address that the listener for routes is bound to; port 0: there is no cluster. */
+const struct rb_addr *rb_node_route_addr(const struct rb_node *node);
+/**
+ * Waits until clients are let in, but only during the first two seconds of a start: who has an answer
+ * from the monitor can connect, unless there is much to recover. Any thread but a shard's.
+ */
+void rb_node_await_quick_start(struct rb_node *node);
 struct rb_node_shared *rb_node_shared(struct rb_node *node);
 /**
  * Publishes `event` in the system account; returns when every shard has delivered it. Thread: any

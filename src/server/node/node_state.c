@@ -20,6 +20,11 @@ const struct rb_addr *rb_node_ws_addr(const struct rb_node *node)
     return &node->ws_bound;
 }
 
+const struct rb_addr *rb_node_route_addr(const struct rb_node *node)
+{
+    return &node->route_bound;
+}
+
 struct rb_node_shared *rb_node_shared(struct rb_node *node)
 {
     return &node->shared;
@@ -48,6 +53,15 @@ void rb_node_config_release(const struct rb_config *config)
         rb_config_deinit(&held->config);
         free(held);
     }
+}
+
+void rb_node_await_quick_start(struct rb_node *node)
+{
+    pthread_mutex_lock(&node->lock);
+    while (!node->listened && (node->cancel == NULL || !atomic_load(node->cancel)) &&
+           pthread_cond_timedwait(&node->changed, &node->lock, &node->quick_start) == 0) {
+    }
+    pthread_mutex_unlock(&node->lock);
 }
 
 bool rb_node_accepting(struct rb_node *node)

@@ -200,9 +200,8 @@ static enum rb_err listen_routes(struct node_shard *s)
     struct rb_node *node = s->node;
     const struct rb_cluster_options *options = node->current->config.lists->cluster;
     struct rb_cluster_name name;
-    struct rb_addr bound;
     char text[RB_ADDR_TEXT_MAX];
-    enum rb_err err = listen_at(s, options->host, options->port, RB_TYPE_ROUTE, &bound);
+    enum rb_err err = listen_at(s, options->host, options->port, RB_TYPE_ROUTE, &node->route_bound);
     if (err == RB_OK) {
         rb_members_name(node->shared.members, &name);
         rb_log_inf(node->log, "Cluster name is %s", name.text);
@@ -210,7 +209,7 @@ static enum rb_err listen_routes(struct node_shard *s)
             rb_log_wrn(node->log, "Cluster name was dynamically generated, consider setting one");
         }
         rb_log_inf(node->log, "Listening for route connections on %s",
-                   rb_addr_format(&bound, text));
+                   rb_addr_format(&node->route_bound, text));
     }
     rb_node_warn_insecure(node, &node->current->config);
     return err;

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <unistd.h>
 
 #include "server/monitor/monitor.h"
@@ -74,6 +75,14 @@ static size_t list_ports(struct rb_running *running, const struct rb_config *con
                                            .tls = config->https_port != 0,
                                            .addr = addr };
     }
+    const struct rb_addr *routes = rb_node_route_addr(running->node);
+    if (routes->port != 0) {
+        both = routes->family == 4 && memcmp(routes->ip, any, sizeof(any)) == 0;
+        ports[count++] = (struct rb_port){ .kind = RB_PORT_CLUSTER,
+                                           .tls = config->lists->cluster_tls.set,
+                                           .addr = *routes,
+                                           .both = both };
+    }
     if (ws->port != 0) {
         both = ws->family == 4 && memcmp(ws->ip, any, sizeof(any)) == 0;
         ports[count++] = (struct rb_port){ .kind = RB_PORT_WEBSOCKET,
@@ -101,6 +110,21 @@ static enum rb_err write_ports(struct rb_running *running, const struct rb_confi
         (void)snprintf(error, RB_NODE_ERROR_MAX, "Error writing ports file: %s", why);
     }
     return err;
+}
+
+/* Says what the configuration asks for in vain. */
+static void log_no_effect(struct rb_log *log, const struct rb_config_lists *lists)
+{
+    for (uint32_t i = 0; i < lists->tuning_count; i++) {
+        rb_log_inf(log, RB_CONFIG_TUNING_TEXT, lists->tuning[i]);
+    }
+    for (uint32_t i = 0; lists->cluster != NULL && i < lists->cluster->route_count; i++) {
+        const char *url = lists->cluster->routes[i].shown;
+        if (!lists->cluster_tls.set && strncasecmp(url, "tls:", 4) == 0) {
+            rb_log_wrn(log, "route %s is not encrypted: that needs a tls block in the cluster's",
+                       url);
+        }
+    }
 }
 
 /* Reload */
@@ -163,6 +187,7 @@ static void applied(void *ctx, const struct rb_config *before, const struct rb_c
                     const struct rb_config_changes *changes)
 {
     struct rb_running *running = ctx;
+    log_no_effect(running->log, now->lists);
     if (running->next_tls != NULL) {
         rb_monitor_set_tls(running->monitor, running->next_tls);
         rb_tls_context_release(running->next_tls);
@@ -209,6 +234,7 @@ static void log_name(struct rb_running *running, const struct rb_config *config)
         rb_log_inf(log, "Using configuration file: %s (%s)", config->config_file,
                    config->config_digest);
     }
+    log_no_effect(log, config->lists);
     if (config->max_payload > PAYLOAD_WISE) {
         rb_log_wrn(log, "Maximum payloads over 8.00 MB are generally discouraged and could lead to "
                         "poor performance");
@@ -344,7 +370,7 @@ static void stop_monitor(struct rb_running *running)
 }
 
 /* Starts the monitor before the listeners: /healthz says that the server is not ready while
- * JetStream recovers. */
+ * JetStream recovers for long (rb_node_await_quick_start). */
 static enum rb_err up(void *ctx, char error[RB_NODE_ERROR_MAX])
 {
     struct rb_running *running = ctx;

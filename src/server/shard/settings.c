@@ -165,6 +165,7 @@ static void set_options(struct rb_core_settings *settings, const struct rb_confi
     settings->options = (struct rb_core_options){
         .shard_count = shared->shard_count,
         .max_control_line = config->max_control_line,
+        .max_connect_line = config->max_connect_line,
         .max_payload = config->max_payload,
         .max_subs = config->max_subscriptions,
         .max_sub_tokens = config->max_sub_tokens,

@@ -26,6 +26,9 @@ import timing
 HERE = pathlib.Path(__file__).resolve().parent.parent
 PLACE = re.compile(r"^t\.conf:\d+:\d+: ")
 PARSE_PLACE = re.compile(r" \(t\.conf:\d+:\d+\)$")
+KINDS = {"true or false": "bool", "a whole number": "int64", "a fraction": "float64", "a date": "time.Time", "a text": "string",
+         "a list": "[]interface {}", "a block": "map[string]interface {}"}
+WRONG_KIND = re.compile(r'"[^"]*" takes (%s), not (%s)(; [a-z ]+ quotes)?$' % (("|".join(KINDS),) * 2))
 ORACLE_TRIES = 20
 DIGEST = re.compile(r"is valid \((sha256:[0-9a-f]{64})\)")
 
@@ -46,10 +49,15 @@ def check(binary, folder):
     return code, digest.group(1) if digest else "", [] if digest else lines
 
 
+def as_go_says(line):
+    """A value of the wrong kind: nats-server has the words of Go's failed type assertion, without the option."""
+    return WRONG_KIND.sub(lambda found: "interface conversion: interface {} is %s, not %s" % (KINDS[found[2]], KINDS[found[1]]), line)
+
+
 def same_lines(ours, theirs):
     if len(ours) != len(theirs):
         return False
-    left = [PARSE_PLACE.sub("", line) for line in ours]
+    left = [as_go_says(PARSE_PLACE.sub("", line)) for line in ours]
     for line in theirs:
         match = [mine for mine in left if mine == line or
                  (not PLACE.match(line) and PLACE.sub("", mine) == line)]

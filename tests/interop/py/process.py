@@ -190,6 +190,73 @@ def check_ports_file(binary):
         expect(os.listdir(directory) == [], "it stays: %r" % os.listdir(directory))
 
 
+def check_route_port(binary):
+    with tempfile.TemporaryDirectory() as directory, Server(binary, ["--ports_file_dir", directory, "--cluster", "nats://127.0.0.1:-1"]) as server:
+        text = wait_for(os.path.join(directory, "%s_%d.ports" % (os.path.basename(binary), server.pid)), lambda text: text.endswith("}"))
+        address = re.findall(r"Listening for route connections on (\S+)", server.log())[0]
+        expect(json.loads(text).get("cluster") == ["nats://" + address], "the file holds %r" % text)
+
+
+def check_monitor_waits(binary):
+    """Who has an answer from the monitor can connect, unless the start has taken more than two seconds."""
+    port, monitor = free_ports(2)
+    with tempfile.TemporaryDirectory() as directory:
+        begin = time.monotonic()
+        server = Server(binary, ["-p", str(port), "-m", str(monitor), "-js", "-sd", directory]).spawn()
+        try:
+            expect(server.wait_line(lambda line: "Starting http monitor" in line), server.log())
+            with servers.connect(("127.0.0.1", monitor)) as sock:
+                sock.sendall(b"GET /healthz?js-server-only=true HTTP/1.0\r\n\r\n")
+                answer = sock.recv(4096)
+            expect(b" 200 " in answer or time.monotonic() - begin >= 2, repr(answer))
+            expect(server.wait_line(lambda line: servers.READY in line), server.log())
+        finally:
+            server.stop()
+
+
+def check_tuning(binary):
+    """Options that only tune nats-server, and a scheme that does not encrypt, get a line each."""
+    config = """connect_error_reports: 10, prof_block_rate: 0, jetstream { enabled: false, max_outstanding_catchup: "64M" }
+cluster { listen: "127.0.0.1:-1", routes: ["tls://a:hidden@127.0.0.1:%d"] }""" % free_ports(1)[0]
+    with Server(binary, config=config) as server:
+        said = re.findall(r'option "(\w+)" has no effect here', server.log())
+        expect(said == ["connect_error_reports", "max_outstanding_catchup"], server.log())
+        expect("is not encrypted" in server.log() and "hidden" not in server.log(), server.log())
+
+
+def check_connect_line(binary):
+    """max_connect_line holds for CONNECT, and for nothing else."""
+    with Server(binary, config=servers.patient("max_control_line: 100, max_connect_line: 200")) as server:
+        for lines, wanted in ((b'CONNECT {"verbose":false,"name":"%s"}' % (b"n" * 150), b"PONG"), (b'CONNECT {"name":"%s"}' % (b"n" * 200), b"-ERR"),
+                              (b'CONNECT {"verbose":false}\r\nSUB %s 1' % (b"s" * 150), b"-ERR")):
+            with servers.connect(server.address) as sock, sock.makefile("rb") as answers:
+                answers.readline()
+                sock.sendall(lines + b"\r\nPING\r\n")
+                answer = next(line for line in answers if line != b"PING\r\n")
+                expect(answer.startswith(wanted), "%r to %r" % (answer, lines))
+
+
+class Behind(Server):
+    """Started by another program."""
+    prefix: list[str] = []
+
+    def run(self, argv):
+        return super().run(self.prefix + argv)
+
+
+@timing.timed
+def check_young_machine(binary):
+    """The first PING comes also when the machine has just been started."""
+    server = Behind(binary)
+    server.prefix = ["unshare", "--map-root-user", "--time", "--monotonic=%d" % (60 - time.monotonic())]
+    if subprocess.run([*server.prefix, "true"], capture_output=True, check=False).returncode != 0:
+        raise Skipped("needs a time namespace")
+    with server, servers.connect(server.address, 10) as sock, sock.makefile("rb") as answers:
+        answers.readline()
+        sock.sendall(b'CONNECT {"verbose":false}\r\n')
+        expect(answers.readline() == b"PING\r\n", "no PING")
+
+
 def check_signal_flag(binary):
     with tempfile.TemporaryDirectory() as directory:
         path = os.path.join(directory, "server.pid")
@@ -443,6 +510,11 @@ CHECKS = (
     ("--user, --pass, --auth", check_user_flags),
     ("SIGINT", check_sigint),
     ("SIGTERM", check_sigterm),
+    ("the route port in the ports file", check_route_port),
+    ("the monitor waits for a quick start", check_monitor_waits),
+    ("options without effect", check_tuning),
+    ("max_connect_line", check_connect_line),
+    ("first PING on a young machine", check_young_machine),
     ("port in use", check_port_in_use),
     ("restart at once", check_restart_at_once),
     ("SIGTERM and SIGINT while recovering", check_end_while_recovering),

@@ -169,9 +169,9 @@ def wait_one(nodes, jetstream):
 
 def check_name(site, jetstream):
     """The name has the first server's own address only, then all three, of which one does not answer yet."""
-    port, = peers.free_ports(1)
+    port, nobody = peers.free_ports(2)
     hosts, route = ["127.0.0.%d" % at for at in (2, 3, 4)], "bus.test:%d" % port
-    advertise = 'advertise: "127.0.0.1:1"'  # what servers tell each other is of no use
+    advertise = 'advertise: "127.0.0.1:%d"' % nobody  # what servers tell each other is of no use
     site.name("bus.test", hosts[:1])
     nodes = [site.start("n0", hosts[0], port, [route], advertise, jetstream=jetstream)]
     if jetstream:

@@ -163,21 +163,23 @@ static void bare_seconds_warn(void **state)
     expect_error("foo: 1\nping_interval: true",
                  "t.conf:2:1: invalid use of field \"ping_interval\": ping_interval should be "
                  "converted to a duration\nt.conf:1:0: unknown field \"foo\"\n"
-                 "t.conf:2:1: interface conversion: interface {} is bool, not int64");
+                 "t.conf:2:1: \"ping_interval\" takes a whole number, not true or false");
 }
 
 static void wrong_types(void **state)
 {
     (void)state;
-    expect_error("port: abc",
-                 "t.conf:1:0: interface conversion: interface {} is string, not int64");
-    expect_error("\ndebug: 1", "t.conf:2:1: interface conversion: interface {} is int64, not bool");
-    expect_error("host: 5", "t.conf:1:0: interface conversion: interface {} is int64, not string");
-    expect_error("max_payload: 1.5",
-                 "t.conf:1:0: interface conversion: interface {} is float64, not int64");
+    expect_error("port: abc", "t.conf:1:0: \"port\" takes a whole number, not a text");
     expect_error(
-        "authorization: 1",
-        "t.conf:1:0: interface conversion: interface {} is int64, not map[string]interface {}");
+        "http_port: \"8222\"",
+        "t.conf:1:0: \"http_port\" takes a whole number, not a text; write it without quotes");
+    expect_error("\ndebug: 1", "t.conf:2:1: \"debug\" takes true or false, not a whole number");
+    expect_error("host: 5",
+                 "t.conf:1:0: \"host\" takes a text, not a whole number; put it in quotes");
+    expect_error("max_payload: 1.5",
+                 "t.conf:1:0: \"max_payload\" takes a whole number, not a fraction");
+    expect_error("authorization: 1",
+                 "t.conf:1:0: \"authorization\" takes a block, not a whole number");
     expect_error("host: \"a\\x00b\"", "t.conf:1:0: host contains a zero byte");
 }
 
@@ -228,11 +230,6 @@ static void known_options_are_refused_by_name(void **state)
     static const char *const names[] = {
         "feature_flags",
         "prof_port",
-        "prof_block_rate",
-        "disable_sublist_cache",
-        "no_sublist_cache",
-        "connect_error_reports",
-        "reconnect_error_reports",
         "ocsp",
         "ocsp_cache",
         "default_sentinel",
@@ -483,11 +480,12 @@ static void later_options_are_checked(void **state)
     expect_error("server_metadata: a",
                  "t.conf:1:0: error parsing metadata: unsupported type string");
     expect_error("server_metadata: {a: 1}",
-                 "t.conf:1:18: interface conversion: interface {} is int64, not string");
+                 "t.conf:1:18: \"a\" takes a text, not a whole number; put it in quotes");
     expect_error("lame_duck_duration: \"10s\"",
                  "t.conf:1:0: invalid lame_duck_duration of 10s, minimum is 30 seconds");
-    expect_error("lame_duck_duration: 31",
-                 "t.conf:1:0: interface conversion: interface {} is int64, not string");
+    expect_error(
+        "lame_duck_duration: 31",
+        "t.conf:1:0: \"lame_duck_duration\" takes a text, not a whole number; put it in quotes");
     expect_error("lame_duck_grace_period: \"-1s\"",
                  "t.conf:1:0: invalid lame_duck_grace_period, needs to be positive");
     expect_error("lame_duck_grace_period: x",
@@ -510,8 +508,6 @@ static void off_is_accepted(void **state)
     (void)load("jetstream: disabled");
     (void)load("jetstream: {enabled: false}");
     (void)load("jetstream {enabled: false, max_mem: 1}");
-    expect_error("disable_sublist_cache: true",
-                 "t.conf:1:0: option \"disable_sublist_cache\" is not supported by ringbus yet");
     expect_error("prof_port: 1",
                  "t.conf:1:0: option \"prof_port\" is not supported by ringbus yet");
 }

@@ -208,8 +208,6 @@ static void tls_is_mutual(void **state)
     c = cluster("cluster {port: 1, tls {cert_file: c, key_file: k, "
                 "verify_cert_and_check_known_urls: true, insecure: true}}");
     assert_true(c->tls_known_urls && config.lists->cluster_tls.insecure);
-    expect_error("cluster {port: 1, routes: [\"tls://a:b@h:5\"]}",
-                 "route tls://a:[REDACTED]@h:5 needs a tls block in the cluster's");
     (void)cluster("cluster {port: 1, tls {cert_file: c, key_file: k}, routes: [\"tls://h:5\"]}");
 }
 
@@ -219,11 +217,9 @@ static void malformed_routes_are_named(void **state)
     static const struct {
         const char *url, *shown, *problem;
     } rows[] = {
-        { "h:5", "h:5", "it must begin with nats://, nats-route:// or tls://" },
+        { "h:5", "h:5", "it must begin with a scheme, as in nats://host:6222" },
         { "nats:u:pw@h:5", "nats:[REDACTED]@h:5",
-          "it must begin with nats://, nats-route:// or tls://" },
-        { "http://u:pw@h:5", "http://u:[REDACTED]@h:5",
-          "it must begin with nats://, nats-route:// or tls://" },
+          "it must begin with a scheme, as in nats://host:6222" },
         { "nats://h", "nats://h", "it needs a host and a port, as in nats://host:6222" },
         { "nats://:5", "nats://:5", "it needs a host and a port, as in nats://host:6222" },
         { "nats://u:pw@h:x", "nats://u:[REDACTED]@h:x",
@@ -237,8 +233,7 @@ static void malformed_routes_are_named(void **state)
         { "nats://u:p%00w@h:5", "nats://u:[REDACTED]@h:5",
           "a % in a user or password is written as %25" },
         { "nats://u:p/w@h:5", "nats://u:[REDACTED]@h:5",
-          "nothing may follow the port; /, ? and # in a user or password are written as %2F, %3F "
-          "and %23" },
+          "/, ? and # in a user or password are written as %2F, %3F and %23" },
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         char text[256], wanted[512];
@@ -253,6 +248,39 @@ static void malformed_routes_are_named(void **state)
     assert_string_equal(c->routes[0].shown, "nats://u:[REDACTED]@h:5/");
     assert_string_equal(c->routes[1].user, "v");
     assert_null(c->routes[1].pass);
+}
+
+/* As nats-server reads them: only login, host and port count. */
+static void schemes_and_paths_mean_nothing(void **state)
+{
+    const struct rb_cluster_options *c = cluster(
+        "cluster {port: 1, routes: [\"nats-router://u:p@h:5\", \"nats-routes://h:5/x?y#z\", "
+        "\"tls://h:5\", \"\\t//h:5\\n\", \"nats://[fe80::1%25eth0]:6\"]}");
+    for (uint32_t i = 0; i < 4; i++) {
+        assert_string_equal(c->routes[i].host, "h");
+        assert_int_equal(c->routes[i].port, 5);
+    }
+    assert_string_equal(c->routes[0].pass, "p");
+    assert_string_equal(c->routes[4].host, "fe80::1%eth0");
+}
+
+static void permissions_fit_into_info(void **state)
+{
+    static char text[80000];
+    char error[RB_CONFIG_ERROR_MAX];
+    struct rb_config refused;
+    size_t len = (size_t)snprintf(text, sizeof(text), "cluster {port: 1, permissions {export: [");
+    for (uint32_t i = 0; i < 4000; i++) {
+        len += (size_t)snprintf(text + len, sizeof(text) - len, "\"tenant.%04u.>\",", i);
+    }
+    len += (size_t)snprintf(text + len, sizeof(text) - len, "]}}\n");
+    rb_config_defaults(&refused);
+    assert_true(rb_config_load_closed(&refused, "t.conf", rb_slice_text(text), error) != RB_OK ||
+                rb_config_check(&refused, error) != RB_OK);
+    assert_non_null(strstr(error, "set max_control_line to 5507 or more"));
+    rb_config_deinit(&refused);
+    (void)snprintf(text + len, sizeof(text) - len, "max_control_line: 5507");
+    (void)cluster(text);
 }
 
 static void rules_between_options(void **state)
@@ -302,6 +330,8 @@ int main(void)
         cmocka_unit_test(compression),
         cmocka_unit_test(tls_is_mutual),
         cmocka_unit_test(malformed_routes_are_named),
+        cmocka_unit_test(schemes_and_paths_mean_nothing),
+        cmocka_unit_test(permissions_fit_into_info),
         cmocka_unit_test(rules_between_options),
         cmocka_unit_test(warnings_do_not_stop_a_start),
     };

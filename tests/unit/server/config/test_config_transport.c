@@ -90,8 +90,7 @@ static void names_and_blocks(void **state)
     expect_error("transport { }", "t.conf:1:0: transport is an empty block: it names no driver");
     expect_error("transport { uring { } }", "t.conf:1:12: unknown field \"uring\"");
     expect_error("transport { dpdk: true }",
-                 "t.conf:1:12: interface conversion: interface {} is bool, not "
-                 "map[string]interface {}");
+                 "t.conf:1:12: \"dpdk\" takes a block, not true or false");
     expect_error("transport { dpdk { } }",
                  "t.conf:1:12: dpdk needs an address, as in address: \"10.0.0.2/24\"");
     expect_error(BLOCK("\n colour: red"), "t.conf:2:2: unknown field \"colour\"");
