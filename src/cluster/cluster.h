@@ -26,7 +26,7 @@ RB_MUST_CHECK enum rb_err rb_cluster_create(struct rb_core *core, struct rb_memb
 void rb_cluster_destroy(struct rb_cluster *cluster); /* NULL is allowed */
 /**
  * Handles changes made by other shards; call before events are stepped. Dials once the listener is
- * bound (rb_members_set_port).
+ * bound (rb_members_set_listener).
  */
 void rb_cluster_turn(struct rb_cluster *cluster);
 /** True if rb_cluster_turn has something to do. */

@@ -514,10 +514,21 @@ struct rb_members_count rb_members_count(struct rb_members *members)
     return count;
 }
 
-void rb_members_set_port(struct rb_members *members, uint16_t port)
+void rb_members_set_listener(struct rb_members *members, const struct rb_addr *bound)
 {
-    atomic_store(&members->port, port);
+    pthread_mutex_lock(&members->lock);
+    members->listener = *bound;
+    pthread_mutex_unlock(&members->lock);
+    atomic_store(&members->port, bound->port);
     rb_members_tell(members);
+}
+
+struct rb_addr rb_members_listener(struct rb_members *members)
+{
+    pthread_mutex_lock(&members->lock);
+    struct rb_addr listener = members->listener;
+    pthread_mutex_unlock(&members->lock);
+    return listener;
 }
 
 uint16_t rb_members_port(const struct rb_members *members)

@@ -238,8 +238,10 @@ struct rb_members_count {
 };
 struct rb_members_count rb_members_count(struct rb_members *members);
 
-/** Sets the port that the route listener is bound to; 0: none yet. Any thread. */
-void rb_members_set_port(struct rb_members *members, uint16_t port);
+/** Sets the address that the route listener is bound to. Any thread. */
+void rb_members_set_listener(struct rb_members *members, const struct rb_addr *bound);
+struct rb_addr rb_members_listener(struct rb_members *members);
+/** Its port; 0: none yet. */
 uint16_t rb_members_port(const struct rb_members *members);
 
 /** The cluster's name; `dynamic`: a random one, not configured. */

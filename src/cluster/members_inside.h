@@ -58,6 +58,7 @@ struct rb_members {
     uint32_t serial;
     bool stopping;
     _Atomic uint64_t changes, live, reloads;
+    struct rb_addr listener;
     _Atomic uint16_t port;
     struct rb_dedicated dedicated;
     struct member members[RB_PEERS_MAX];

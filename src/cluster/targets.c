@@ -7,7 +7,6 @@
  * 3. A shared address always has one dialer without a route, which searches it for further servers:
  *    quickly after servers came or left, then seldom.
  */
-#include <stdio.h>
 #include <strings.h>
 
 #include "cluster/inside.h"
@@ -98,13 +97,10 @@ void rb_targets_doubt(const struct rb_dialer *dialer)
 /* True if the dialled address is the one that this server listens on, without a relay between. */
 static bool is_listener(const struct rb_route *route)
 {
-    const struct rb_cluster *cluster = route->cluster;
     const struct rb_addr *dialled = &route->conn.peer;
-    static const uint8_t any[sizeof(dialled->ip)];
-    struct rb_addr own;
-    if (rb_addr_parse(rb_cluster_options(cluster)->host, rb_members_port(cluster->members), &own) !=
-            RB_OK ||
-        own.port != dialled->port) {
+    const struct rb_addr own = rb_members_listener(route->cluster->members);
+    static const uint8_t any[sizeof(own.ip)];
+    if (own.port != dialled->port) {
         return false;
     }
     return memcmp(own.ip, any, sizeof(any)) == 0 ? rb_addr_is_loopback(dialled) || route->is_local

@@ -508,7 +508,7 @@ enum rb_err rb_shard_listen(struct rb_shard *shard, const struct rb_addr *addr,
     shard->listeners[shard->listener_count++] = listener;
     if (unix_path == NULL) {
         if (type == RB_TYPE_ROUTE) {
-            rb_members_set_port(shared->members, ret_addr->port);
+            rb_members_set_listener(shared->members, ret_addr);
         } else {
             atomic_store(type == RB_TYPE_WEBSOCKET ? &shared->ws_port : &shared->port,
                          ret_addr->port);
