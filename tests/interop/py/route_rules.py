@@ -53,6 +53,20 @@ def check_addresses(binaries):
         expect(other.infos[-1].get("connect_urls") == ["127.0.0.1:%d" % cluster[0].port], repr(other.infos[-1]))
 
 
+def check_stop(binary):
+    """The last INFO of a server that stops still has the others."""
+    with Cluster([binary] * 2, text=peers.ACCOUNTS, own="shards: 4") as cluster:
+        cluster.start().wait_met()
+        other = "127.0.0.1:%d" % cluster[1].port
+        clients = [Client(cluster[0]) for _ in range(16)]
+        for client in clients:
+            expect(client.wait(lambda client: other in client.infos[-1].get("connect_urls", ())), cluster.log())
+        cluster[0].stop()
+        for client in clients:
+            client.wait(lambda client: False)  # until the connection ends
+            expect(other in client.infos[-1].get("connect_urls", ()), repr(client.infos[-1]))
+
+
 @timing.timed
 def check_lame_duck(binaries):
     """Requests go on to be answered, each once, while one of the servers sends its responders away."""
@@ -111,6 +125,7 @@ def check_reload(binaries):
 
 
 def changes(ringbus, oracle):
+    yield "addresses at a stop", given(check_stop, ringbus)
     yield from mixtures("reload %s", check_reload, ringbus, oracle, "rrr")
     yield from mixtures("addresses %s", check_addresses, ringbus, oracle, "rrr rnr nrn")
     yield from mixtures("lame duck %s", check_lame_duck, ringbus, oracle, "rrr nrn")
