@@ -116,6 +116,7 @@ exe_ringbus = executable('ringbus', 'src/server/process/main.c', 'src/server/pro
   include_directories: [inc_base, inc_core], install: installed, build_by_default: installed)
 if get_option('sanitizers') == 'none' and not get_option('fuzz')
   lib_ringbus = both_libraries('ringbus', link_whole: all_objects, dependencies: all_deps,
+    link_args: '-Wl,-z,nodelete', # a name lookup may outlive its server, so dlclose() must leave the code
     version: meson.project_version(), soversion: '0', install: installed, build_by_default: installed)
   # A parent project links the static library: its program needs nothing of ours where it is installed.
   meson.override_dependency('ringbus', declare_dependency(link_with: lib_ringbus.get_static_lib(),
