@@ -118,6 +118,7 @@ bool rb_doc_dashboardz(const struct rb_monitor_view *view, struct rb_json_out *j
     rb_doc_head(view, json);
     rb_json_out_set_text(json, "ringbus_version", view->ringbus_version);
     rb_json_out_set_bool(json, "accepting", view->accepting);
+    rb_json_out_opt_text(json, "missing_routes", view->missing_routes);
     rb_json_out_key(json, "shards");
     rb_json_out_array(json);
     for (uint32_t i = 0; i < view->shard_count; i++) {
