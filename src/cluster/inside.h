@@ -56,6 +56,7 @@ struct rb_route {
     bool got_connect, got_info, sent_info;
     bool is_local;            /* it was dialled from the address that it goes to */
     bool astray;              /* it has led to another server than the one that was meant */
+    uint64_t pinged_in_msgs;  /* conn.in_msgs at the last PING of its timer */
     uint32_t doubt;           /* claim.c: input ends this doubt of the peer; 0: none */
     char why[RB_LED_WHY_MAX]; /* it ends, where that says more than the reason of the close */
     bool no_headers;          /* the peer accepts no headers */

@@ -24,6 +24,7 @@
 #define REFERENCE_BYTES 16384   /* payloads from here on are referenced, not copied */
 #define PENDING_FACTOR 4        /* of max_pending: a route carries what many clients publish */
 #define PENDING_MIN (64u << 20) /* and at least this many bytes */
+#define BUSY_BYTES 65536        /* of output: the link does not take all at once */
 #define ACK_DOTS 8              /* of an ack subject with a domain */
 
 static struct rb_route *route_of(struct rb_conn *conn)
@@ -490,6 +491,14 @@ bool rb_route_send(struct rb_route *route, struct rb_account *account, const str
 
 /* Timers and the end */
 
+/* True if messages have moved since the last PING, behind which that or its PONG may wait. */
+static bool is_busy(const struct rb_route *route)
+{
+    const struct rb_conn *conn = &route->conn;
+    return conn->in_msgs != route->pinged_in_msgs ||
+           (rb_conn_pending(conn) > BUSY_BYTES && conn->send_started_ns > conn->ping_sent_ns);
+}
+
 static void fire_route(struct rb_conn *conn)
 {
     struct rb_route *route = route_of(conn);
@@ -520,6 +529,8 @@ static void fire_route(struct rb_conn *conn)
         rb_wheel_arm(&core->wheel, &conn->timer, core->now_ns + options->ping_interval_ns);
         return;
     }
+    conn->pings_out = is_busy(route) ? 0 : conn->pings_out;
+    route->pinged_in_msgs = conn->in_msgs;
     if (conn->pings_out + 1u > options->ping_max) {
         rb_counter_add(&core->stats.stale_routes, 1);
         rb_conn_log(conn, RB_LOG_INF, "Stale Client Connection - Closing");

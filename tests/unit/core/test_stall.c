@@ -68,15 +68,16 @@ static void run(struct world *w, uint32_t ms)
 static const char *config_of(uint32_t index, const char *more)
 {
     static char text[CONFIG_BYTES];
-    (void)snprintf(text, sizeof(text),
-                   "server_name: n%u\n%s\n"
-                   "accounts { A { users [{ user: a, password: p }], imports [{ stream: { account: "
-                   "B, subject: 'b.stream' } },"
-                   " { service: { account: B, subject: 'b.service' } }] }\n"
-                   " B { users [{ user: b, password: p }], exports [{ stream: 'b.stream' }, { "
-                   "service: 'b.service' }] } }\n"
-                   "cluster { name: sim, port: %u, compression: off, routes [%s] }\n",
-                   index, more, ROUTE_PORT, index == 0 ? "" : "'nats-route://10.0.0.1:6222'");
+    (void)snprintf(
+        text, sizeof(text),
+        "server_name: n%u\nPING: '30s'\n%s\n"
+        "accounts { A { users [{ user: a, password: p }], imports [{ stream: { account: "
+        "B, subject: 'b.stream' } },"
+        " { service: { account: B, subject: 'b.service' } }] }\n"
+        " B { users [{ user: b, password: p }], exports [{ stream: 'b.stream' }, { "
+        "service: 'b.service' }] } }\n"
+        "cluster { name: sim, port: %u, compression: off, ping_interval: $PING, routes [%s] }\n",
+        index, more, ROUTE_PORT, index == 0 ? "" : "'nats-route://10.0.0.1:6222'");
     return text;
 }
 
@@ -296,18 +297,18 @@ static void short_memory_slows_the_publisher_and_never_ends_it(void **state)
     end(w);
 }
 
-/* The link is slower than the floor. */
+/* The link is slower than the floor, and a PONG takes longer than two PINGs may stay unanswered. */
 static void a_slow_route_stops_its_publisher_and_stays(void **state)
 {
-    struct world *w = begin("max_pending: 1MB");
+    struct world *w = begin("max_pending: 4MB, PING: '300ms'");
     struct client *sub = join(w, 1, "a", "SUB x 1\r\n", UNLIMITED);
     rb_sim_net_set_link(w->net, 0, 1,
                         (struct rb_sim_link){ .bytes_per_s = 2 * MB, .delay_ns = 10 * MS });
-    publish(join(w, 0, "a", "", UNLIMITED), "x", 4000, 1000);
-    for (uint32_t ms = 0; sub->got < 1000; ms++) {
+    publish(join(w, 0, "a", "", UNLIMITED), "x", 4000, 2000);
+    for (uint32_t ms = 0; sub->got < 2000; ms++) {
         run(w, 1);
-        assert_in_range(ms, 0, 2300);
-        assert_in_range((SUM(&w->nodes[0], in_msgs) - sub->got) * 4000, 0, MAX_PENDING * 3 / 2);
+        assert_in_range(ms, 0, 4500);
+        assert_in_range((SUM(&w->nodes[0], in_msgs) - sub->got) * 4000, 0, MAX_PENDING * 4);
     }
     end(w);
 }
