@@ -177,6 +177,12 @@ void rb_js_recover_put_record(struct rb_js *js, uint64_t group, uint64_t key, st
     }
 }
 
+void rb_js_recover_put_note(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
+                            struct rb_slice body)
+{
+    (void)!write_state(js, RECORD, group, type, key, body);
+}
+
 void rb_js_recover_decided(struct rb_js *js)
 {
     struct rb_js_home_writes *home = home_of(js);

@@ -184,6 +184,10 @@ static bool remove_dropped(struct rb_js *js)
         if (rb_js_store_used(js, keys[i])) {
             rb_js_recover_dropped(js, keys[i]);
         } else {
+            rb_log_inf(js->text_log,
+                       "JetStream: the files in streams/%llu are removed: they were given up "
+                       "before the last stop",
+                       (unsigned long long)keys[i]);
             good &= rb_js_recover_remove_files(js, keys[i]) == RB_OK;
         }
     }

@@ -3,8 +3,8 @@
  *   a stream that no record names --OWNED--> the home that judges --record: its only replica is there--> carried out
  *   its name or a subject is taken --> offline, with its files; the log and an advisory say so
  *
- * 1. Streams are looked at when all records are known here. Those with a number belonged to a group of the cluster, and
- *    stay as they are.
+ * 1. Streams are looked at when all records are known here. Those that the cluster has deleted are removed (listed.c).
+ *    Others with a number belonged to a group of the cluster, and stay as they are.
  * 2. Both homes compare the stream with those of the cluster: the first one to see what others have proposed, the
  *    second one because of what is not decided yet.
  * 3. A note may be lost. Streams without a record are told of in each round. */
@@ -143,6 +143,19 @@ static void offer(struct rb_js_meta *meta, struct rb_js_stream *stream)
     rb_out_deinit(&config);
 }
 
+static void removed(struct rb_js_change *change, struct rb_js_stream *stream,
+                    const struct rb_js_outcome *outcome)
+{
+    RB_CONTAINER(change, struct rb_js_adopts, change)->removing = false;
+}
+
+/* With a record of its name, that record's duty does this. */
+static bool has_come_back(const struct rb_js_stream *stream)
+{
+    return stream->phase != RB_JS_STREAM_OPENING &&
+           rb_js_asset_any(stream->account, stream->name) == NULL && rb_js_listed_no_more(stream);
+}
+
 static struct rb_js_account *account_at(const struct rb_js *js, uint32_t place)
 {
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
@@ -171,7 +184,18 @@ static bool look(struct rb_js_meta *meta, struct rb_js_account *account, uint32_
     while (stream != NULL && *left > 0) {
         (*left)--;
         keep_place(own, stream);
-        if (is_unknown(stream, server)) {
+        const struct rb_js_asset *asset = rb_js_asset_any(account, stream->name);
+        if (asset != NULL) {
+            rb_js_listed_note(asset);
+        }
+        if (has_come_back(stream)) {
+            own->due_ns = meta->js->now_ns + NEXT_NS;
+            own->removing = true;
+            own->change = (struct rb_js_change){ .done = removed };
+            rb_js_assign_remove(stream, false, RB_JS_WAS_DELETED, &own->change);
+            return true;
+        }
+        if (is_unknown(stream, server) && !rb_js_listed_no_more(stream)) {
             own->due_ns = meta->js->now_ns + NEXT_NS;
             offer(meta, stream);
             return true;
@@ -190,7 +214,7 @@ void rb_js_adopt_turn(struct rb_js_meta *meta)
     if (!meta->current || !rb_list_empty(&meta->untold) || meta->js->now_ns < own->due_ns) {
         return;
     }
-    own->due_ns = meta->js->now_ns;
+    own->due_ns = meta->js->now_ns + (own->removing ? NEXT_NS : 0);
     for (struct rb_js_account *account; left > 0 && own->due_ns <= meta->js->now_ns;) {
         account = account_at(meta->js, own->account);
         if (account == NULL) { /* a round is over */

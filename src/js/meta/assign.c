@@ -258,14 +258,26 @@ static uint64_t make(struct rb_js_duty *duty)
     return RB_JS_DUTY_WAITS;
 }
 
-static uint64_t let_go(struct rb_js_duty *duty, struct rb_js_stream *stream)
+void rb_js_assign_remove(struct rb_js_stream *stream, bool all, const char *why,
+                         struct rb_js_change *change)
+{
+    const struct rb_js_account *account = stream->account;
+    rb_log_inf(account->js->text_log,
+               "JetStream stream \"%.*s\" of account \"%.*s\": its replica on this server is "
+               "removed: %s",
+               RB_S_ARG(stream->name),
+               RB_S_ARG(account->hidden ? RB_S(RB_JS_META_ACCOUNT) : account->account->name), why);
+    rb_js_replica_remove(stream, all, change);
+}
+
+static uint64_t let_go(struct rb_js_duty *duty, struct rb_js_stream *stream, const char *why)
 {
     if (stream == NULL || duty->stuck) {
         return RB_JS_DUTY_DONE;
     }
     struct rb_js_change *change = rb_js_duty_change(duty);
     duty->removing = true;
-    rb_js_replica_remove(stream, duty->asset->doc->deleted, change);
+    rb_js_assign_remove(stream, duty->asset->doc->deleted, why, change);
     return RB_JS_DUTY_WAITS;
 }
 
@@ -318,7 +330,7 @@ static uint64_t follow_rescue(struct rb_js_duty *duty, struct rb_js_stream *stre
         return RB_JS_DUTY_WAITS;
     }
     if ((last && rb_js_asset_names(&rescue->compared, self)) || (log.runs && log.last_index == 0)) {
-        return let_go(duty, stream);
+        return let_go(duty, stream, "the stream was rescued with a replica that has no less");
     }
     return stay_away(duty, stream, listed, "the stream was rescued without this replica");
 }
@@ -363,7 +375,8 @@ static uint64_t rejoin(struct rb_js_duty *duty, struct rb_js_stream *stream)
                    RB_S_ARG(stream->name), RB_S_ARG(duty->asset->doc->account));
     }
     bool has_leader = rb_js_peers_heard_leader(duty->js->peers, rb_js_duty_number(duty->asset));
-    return has_leader ? let_go(duty, stream) : LEADER_NS;
+    return has_leader ? let_go(duty, stream, "it is outdated, and the leader sends a new one")
+                      : LEADER_NS;
 }
 
 /* Returns as rb_js_duty_lead(). */
@@ -374,6 +387,9 @@ static uint64_t carry_out(struct rb_js_duty *duty)
     struct rb_js_stream *stream = rb_js_stream_any(duty->asset->account, doc->config.name);
     bool member = rb_js_asset_names(&doc->members, self);
     bool listed = member || rb_js_asset_names(&doc->leaving, self);
+    const char *deleted = "the stream was deleted";
+    const char *why =
+        doc->deleted ? deleted : "the cluster has assigned the stream to other servers";
     if (stream != NULL && stream->phase == RB_JS_STREAM_OPENING) {
         return 10 * MS_NS;
     }
@@ -381,13 +397,16 @@ static uint64_t carry_out(struct rb_js_duty *duty)
         return follow_rescue(duty, stream, listed);
     }
     if (stream != NULL && rb_js_asset_drops(duty->asset, self, stream->created_ns)) {
-        return let_go(duty, stream);
+        return let_go(duty, stream, stream->created_ns == doc->created ? why : deleted);
+    }
+    if (stream != NULL && rb_js_listed_no_more(stream)) {
+        return let_go(duty, stream, RB_JS_WAS_DELETED);
     }
     if (stream != NULL && !is_its_own(duty->asset, stream)) {
         return stay_away(duty, stream, listed, "the cluster has another stream with its name");
     }
     if (doc->deleted || !listed) {
-        return let_go(duty, stream);
+        return let_go(duty, stream, why);
     }
     if (stream == NULL) { /* the first election may need the vote of one that is leaving */
         return member || is_first(duty) ? make(duty) : RB_JS_DUTY_DONE;
@@ -403,6 +422,7 @@ static uint64_t carry_out(struct rb_js_duty *duty)
     if (is_outgrown(duty, stream)) {
         return rejoin(duty, stream);
     }
+    rb_js_listed_note(duty->asset);
     rb_js_stream_confirm(stream);
     return rb_js_stream_leads(stream) ? rb_js_duty_lead(duty, stream) : follow(duty, stream);
 }

@@ -8,14 +8,14 @@
  *   not a member, not leaving    -> removes its replica
  *   another configuration        -> the stream's leader changes it, then answers
  *   rescued                      -> one replica begins a new group; others are replaced or set aside
- *   deleted                      -> removes its replica
+ *   deleted                      -> removes its replica, also one that a backup brings back later
  *   a copy from before it grew   -> is replaced by a new replica when the stream has a leader
  *
  * After a start no stream leads before its record has been carried out.
  *
  * A local stream with the name that is not the record's (it has another number, or another time of
- * creation) is never deleted: it goes offline, the log and an advisory say so, and this server has
- * no replica. */
+ * creation) stays, unless the cluster has deleted it (listed.c): it goes offline, the log and an
+ * advisory say so, and this server has no replica. */
 #pragma once
 
 #include "js/meta/asset.h"

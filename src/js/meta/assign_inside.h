@@ -36,6 +36,18 @@ void rb_js_duty_answer(struct rb_js_duty *duty, struct rb_js_stream *stream,
 /** The number of the stream's group. */
 uint64_t rb_js_duty_number(const struct rb_js_asset *asset);
 
+/** Removes a replica, and logs why. `all`, `change`: as rb_js_replica_remove(). */
+void rb_js_assign_remove(struct rb_js_stream *stream, bool all, const char *why,
+                         struct rb_js_change *change);
+#define RB_JS_WAS_DELETED                                                                          \
+    "the stream was deleted, and an old backup or damage has brought this replica back"
+
+/* listed.c */
+/** Notes in the log that the cluster has a record of the local stream, if that is the asset's. */
+void rb_js_listed_note(const struct rb_js_asset *asset);
+/** True if the cluster has deleted this stream and forgotten it. Call when all records are here. */
+bool rb_js_listed_no_more(const struct rb_js_stream *stream);
+
 /* adopt.c */
 /** The cluster has another stream in its place: it goes offline, and an advisory tells of it. */
 void rb_js_conflict(struct rb_js_stream *stream, const char *why);

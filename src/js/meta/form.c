@@ -385,6 +385,7 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     form->due_ns = now_ns + PERIOD_NS;
     learn_own(meta);
     begin_cluster(meta);
+    rb_js_name_record(meta);
     form->own.cluster = meta->identity.cluster;
     tell_facts(meta);
     struct rb_js_stream *stream = rb_js_meta_stream(meta);

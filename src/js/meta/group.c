@@ -18,7 +18,7 @@
  * 6. A founder that may have had a replica and forgotten it joins like any other server. As a voter it
  *    could help to elect a leader that lacks records. */
 #include "js/group/peers.h"
-#include "js/meta/assign.h"
+#include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
 #include "js/stream/publish.h"
 #include "js/stream/stream_inside.h"
@@ -111,7 +111,8 @@ static void renumber(struct rb_js_meta *meta, struct rb_js_stream *stream)
     rb_js_meta_rebuild(meta->js);
     group->rejoins = true;
     group->current = group->passing = false;
-    rb_js_replica_remove(stream, false, &group->change);
+    rb_js_assign_remove(stream, false, "the cluster goes on with the records of another server",
+                        &group->change);
 }
 
 /* ---- records ---- */
@@ -143,6 +144,20 @@ static bool begin_pass(struct rb_js_meta *meta)
     return true;
 }
 
+static bool post_gap(struct rb_js_meta *meta)
+{
+    const struct rb_js_posted posted = { .kind = RB_JS_POSTED_GAP, .home = RB_JS_ALL_HOMES };
+    return rb_js_board_post(meta->board, &posted);
+}
+
+/* Tells the homes if records may be lost here. What the only voter has lost nobody sends again, so it never
+ * knows. False: no memory. */
+static bool post_doubt(struct rb_js_meta *meta, const struct rb_js_stream *stream)
+{
+    return !(rb_msgstore_lacks(stream->store) || rb_js_voters_alone(&stream->group)) ||
+           post_gap(meta);
+}
+
 /* RB_ERR_BUSY: it has to be read, or the board has no room. */
 static enum rb_err post_record(struct rb_js_meta *meta, struct rb_js_stream *stream, uint64_t seq)
 {
@@ -153,7 +168,7 @@ static enum rb_err post_record(struct rb_js_meta *meta, struct rb_js_stream *str
                    "JetStream cluster: record %llu is damaged here: its stream is not known until "
                    "it changes",
                    (unsigned long long)seq);
-        return RB_OK;
+        return post_gap(meta) ? RB_OK : RB_ERR_BUSY;
     }
     if (err != RB_OK) {
         return RB_ERR_BUSY;
@@ -193,7 +208,7 @@ static bool post_records(struct rb_js_meta *meta, struct rb_js_stream *stream, b
     }
     if (group->passing) {
         struct rb_js_posted posted = { .kind = RB_JS_POSTED_END, .home = RB_JS_ALL_HOMES };
-        group->passing = !rb_js_board_post(meta->board, &posted);
+        group->passing = !post_doubt(meta, stream) || !rb_js_board_post(meta->board, &posted);
         *worked = true;
     }
     return !group->passing && !group->anew;
@@ -244,9 +259,10 @@ static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *str
     struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
     struct rb_js_posted posted = { .kind = RB_JS_POSTED_CURRENT,
                                    .home = RB_JS_ALL_HOMES,
-                                   .number = rb_js_peers_is_outdated(meta->js->peers) };
+                                   .number = meta->group.posted,
+                                   .restored = rb_js_peers_is_outdated(meta->js->peers) };
     if (status.leads || has_all(meta, status.term, meta->group.posted)) {
-        meta->group.current = rb_js_board_post(meta->board, &posted);
+        meta->group.current = post_doubt(meta, stream) && rb_js_board_post(meta->board, &posted);
     }
 }
 

@@ -83,6 +83,10 @@ static void begin_read(struct rb_js_meta *meta)
 void rb_js_meta_was_read(struct rb_js *js, struct rb_wal_read *read)
 {
     struct rb_js_identity *own = &js->meta->identity;
+    if (read != &own->read) {
+        rb_js_name_was_read(js->meta);
+        return;
+    }
     enum rb_err err = read->err == RB_OK ? decode(own, read->records[0].body) : read->err;
     own->in_flight = false;
     if (err == RB_OK) {

@@ -7,6 +7,7 @@
 #include "js/meta/meta.h"
 
 #include "js/group/peers.h"
+#include "js/meta/assign_inside.h"
 #include "js/meta/claims.h"
 #include "js/meta/meta_inside.h"
 #include "ringbus/check.h"
@@ -134,6 +135,7 @@ static bool set_asset(struct rb_js_meta *meta, struct rb_js_account *account,
         rb_log_err(js->text_log,
                    "JetStream: record %llu of the meta group is not known to this version: %s",
                    (unsigned long long)record->number, text);
+        meta->gap_pass = meta->pass;
         return true;
     }
     struct rb_js_asset *asset = rb_js_asset_any(account, doc->config.name);
@@ -154,6 +156,7 @@ static bool set_asset(struct rb_js_meta *meta, struct rb_js_account *account,
         let_go(pending);
     }
     asset->pass = meta->pass;
+    rb_js_listed_note(asset); /* a backup from 0.2.0 has the record, and no note */
     rb_js_drops_note(meta, asset);
     if (rb_list_empty(&asset->round)) {
         rb_list_append(&meta->rounds.assets, &asset->round);
@@ -259,7 +262,8 @@ static bool take(struct rb_js_meta *meta, const struct rb_js_posted *posted)
     switch (posted->kind) {
     case RB_JS_POSTED_CURRENT:
         meta->current = true;
-        meta->restored = posted->number != 0;
+        meta->restored = posted->restored;
+        meta->given_out = posted->number;
         break;
     case RB_JS_POSTED_RECORD:
         return take_record(meta, posted);
@@ -277,6 +281,10 @@ static bool take(struct rb_js_meta *meta, const struct rb_js_posted *posted)
         break;
     case RB_JS_POSTED_END:
         sweep(meta);
+        meta->gap_pass = meta->gap_pass == meta->pass ? meta->pass : 0;
+        break;
+    case RB_JS_POSTED_GAP:
+        meta->gap_pass = meta->pass;
         break;
     case RB_JS_POSTED_PASSED:
         take_passed(meta, posted);
@@ -465,7 +473,7 @@ enum rb_err rb_js_meta_create(struct rb_js *js)
 bool rb_js_meta_known(struct rb_js *js, bool *ret_failed)
 {
     *ret_failed = js->meta != NULL && js->meta->identity.failed;
-    return js->meta == NULL || rb_js_identity_step(js->meta);
+    return js->meta == NULL || (rb_js_identity_step(js->meta) && rb_js_name_fits(js->meta));
 }
 
 void rb_js_meta_open(struct rb_js *js)
@@ -522,7 +530,7 @@ bool rb_js_meta_turn(struct rb_js *js)
 {
     struct rb_js_meta *meta = js->meta;
     bool worked = false;
-    if (meta == NULL || !js->ready_to_serve || js->closing) {
+    if (meta == NULL || !js->ready_to_serve || js->closing || !rb_js_meta_named(js)) {
         return false;
     }
     look_at_cluster(meta);
@@ -547,7 +555,7 @@ bool rb_js_meta_turn(struct rb_js *js)
 uint64_t rb_js_meta_due(const struct rb_js *js)
 {
     const struct rb_js_meta *meta = js->meta;
-    if (meta == NULL || !js->ready_to_serve || js->closing) {
+    if (meta == NULL || !js->ready_to_serve || js->closing || js->failed) {
         return UINT64_MAX;
     }
     if (meta->identity.set_aside) {
@@ -582,7 +590,7 @@ void rb_js_meta_close(struct rb_js *js)
 
 bool rb_js_meta_busy(const struct rb_js *js)
 {
-    return js->meta != NULL && js->meta->identity.in_flight;
+    return js->meta != NULL && (js->meta->identity.in_flight || js->meta->name.read.in_flight);
 }
 
 void rb_js_meta_end(struct rb_js *js)
@@ -602,6 +610,7 @@ void rb_js_meta_destroy(struct rb_js *js)
     if (js->meta != NULL) {
         rb_js_meta_group_deinit(js->meta);
         rb_js_identity_deinit(js->meta);
+        rb_js_name_deinit(js->meta);
         if (js->meta->form != NULL) {
             rb_js_meta_form_deinit(js->meta);
             rb_free(js->budget, js->meta->form, sizeof(*js->meta->form));

@@ -108,6 +108,11 @@ RB_MUST_CHECK enum rb_err rb_js_meta_create(struct rb_js *js);
  * in no cluster. Then groups may be opened.
  */
 bool rb_js_meta_known(struct rb_js *js, bool *ret_failed);
+/**
+ * Call once the home is ready to serve. True: the store is this server's. False: that is not known yet,
+ * or js->failed says whose it is.
+ */
+bool rb_js_meta_named(struct rb_js *js);
 /** Takes a read of the log whose tag is RB_JS_READ_META, or a write with RB_JS_WRITE_META. */
 void rb_js_meta_was_read(struct rb_js *js, struct rb_wal_read *read);
 void rb_js_meta_written(struct rb_js *js, struct rb_wal_write *write);

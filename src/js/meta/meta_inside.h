@@ -1,9 +1,11 @@
 /* meta_inside.h - the meta group as the files of src/js/meta see it.
  *
  *   identity.c   each home: the cluster to which it belongs, as its log has it
+ *   name.c       home 0: the server to which the store belongs
  *   board.c      between the homes of a server
  *   meta.c       each home: takes records off the board, proposes
  *   adopt.c      each home: streams that the server had before it belonged to the cluster
+ *   listed.c     each home: streams that the cluster has deleted and forgotten
  *   mend.c       each home of the server that leads: gives streams the replicas that they lack
  *   record.c     subjects of records
  *   reports.c    each home: tells the one that judges what became of replicas
@@ -32,13 +34,14 @@
 
 enum rb_js_posted_kind {
     /* All records that a leader had since this server started have come: they may be carried out.
-     * number: 1 if the log of home 0 is an old backup */
+     * number: index of the last one */
     RB_JS_POSTED_CURRENT,
     RB_JS_POSTED_RECORD, /* number: its index; empty `body`: the stream is forgotten */
     RB_JS_POSTED_LEAD,   /* number: the term in which this server leads; 0: it does not */
     RB_JS_POSTED_RESULT, /* number: of the proposal; err */
     RB_JS_POSTED_BEGIN,  /* all records follow, from the first on */
     RB_JS_POSTED_END,    /* assets whose record did not come since then are gone */
+    RB_JS_POSTED_GAP,    /* records may be missing here, until all have come anew */
     RB_JS_POSTED_PASSED, /* rb_js_meta_pass(), by any home; subject: the account */
 };
 
@@ -51,6 +54,7 @@ struct rb_js_posted {
     struct rb_slice subject, body;
     uint64_t time_ns;     /* of a record: when it was proposed, since 1970 */
     rb_js_meta_take take; /* of what is passed */
+    bool restored;        /* of CURRENT: the log of home 0 is an old backup */
 };
 
 /** A change that a home proposes; home 0 owns it when it has taken it. */
@@ -151,6 +155,20 @@ void rb_js_identity_join(struct rb_js_meta *meta, uint64_t cluster,
 /** Takes no part from now on, also after a restart; call in the phase KNOWN. */
 void rb_js_identity_set_aside(struct rb_js_meta *meta);
 void rb_js_identity_deinit(struct rb_js_meta *meta);
+
+/* ---- name.c ---- */
+
+struct rb_js_name {
+    bool checked; /* the store is this server's, or nobody's yet */
+    struct rb_wal_read read;
+    struct rb_wal_record record;
+};
+/** Call before groups are opened. False: the log has another name; the start fails once that is read. */
+bool rb_js_name_fits(struct rb_js_meta *meta);
+void rb_js_name_was_read(struct rb_js_meta *meta);
+/** Home 0, once a second: records the name if that is due. */
+void rb_js_name_record(struct rb_js_meta *meta);
+void rb_js_name_deinit(struct rb_js_meta *meta);
 
 /* ---- home 0: group.c ---- */
 
@@ -371,6 +389,8 @@ struct rb_js_adopts {
     uint32_t account; /* its place in js->accounts */
     uint32_t name_len;
     uint8_t name[RB_JS_NAME_MAX];
+    bool removing; /* `change` is lent */
+    struct rb_js_change change;
 };
 /** Once a turn. */
 void rb_js_adopt_turn(struct rb_js_meta *meta);
@@ -408,9 +428,12 @@ struct rb_js_meta {
     uint64_t retry_ns; /* memory was refused: try again then; 0: no */
     uint64_t term;     /* in which this server leads; 0: it does not, or records are missing here */
     uint32_t pass;     /* counts RB_JS_POSTED_BEGIN */
+    uint32_t gap_pass; /* the last one in which a record was missing; 0: all are here */
+    uint64_t given_out; /* index of the last record when the home became current */
     uint64_t last_number;
     struct rb_list pending; /* changes that this home has proposed */
     struct rb_js_identity identity;
+    struct rb_js_name name;
     bool current;          /* assets are carried out: assign.h */
     bool restored;         /* home 0 has found that the store is an old backup */
     struct rb_list untold; /* struct rb_js_asset.untold: rb_js_assign() has not heard of it */

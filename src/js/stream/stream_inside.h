@@ -25,6 +25,8 @@ enum rb_js_state_type {
     RB_JS_STATE_HOME = 6,     /* of RB_JS_HOME_GROUP, key: the home's incarnation */
     RB_JS_STATE_CLUSTER = 7,  /* of RB_JS_HOME_GROUP, keys 0 and 1: meta/identity.c */
     RB_JS_STATE_STORE = 8,    /* key: directory of its store, which came from another replica */
+    RB_JS_STATE_NAME = 9,     /* of RB_JS_HOME_GROUP, key: the server's number; meta/name.c */
+    RB_JS_STATE_LISTED = 10,  /* key: a cluster whose records had the stream; meta/listed.c */
 };
 /** The group with states that concern all streams of the log. */
 #define RB_JS_HOME_GROUP 1u
@@ -590,6 +592,9 @@ void rb_js_recover_put_passed(struct rb_js *js, uint64_t group, uint64_t index);
  */
 void rb_js_recover_put_record(struct rb_js *js, uint64_t group, uint64_t key, struct rb_slice body,
                               bool lost);
+/** Writes a state for which nobody waits. After an error it is missing, and the caller tries again. */
+void rb_js_recover_put_note(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
+                            struct rb_slice body);
 /** Removes the record that a group is offline. */
 void rb_js_recover_remove_offline(struct rb_js *js, uint64_t group);
 /** Call when all decisions about the damage found are recorded. */

@@ -16,7 +16,7 @@
 
 #include "core/lanes.h"
 #include "js/group/peers.h"
-#include "js/meta/asset.h"
+#include "js/meta/meta.h"
 #include "ringbus/check.h"
 #include "storage/log/wal.h"
 
@@ -290,7 +290,8 @@ static bool all_serve(struct rb_jetstream_part *part)
 {
     bool serve = true;
     for (uint32_t i = 0; i < part->count; i++) {
-        const struct rb_js *js = part->homes[i].js;
+        struct rb_js *js = part->homes[i].js;
+        serve &= js->ready_to_serve && rb_js_meta_named(js);
         if (js->failed && !part->failed) {
             char why[RB_JETSTREAM_ERROR_MAX];
             (void)snprintf(why, sizeof(why), "home %u: %s", part->homes[i].number, js->failure);
@@ -298,7 +299,6 @@ static bool all_serve(struct rb_jetstream_part *part)
             rb_jetstream_fail(part->jetstream, why);
             wake_others(part);
         }
-        serve &= js->ready_to_serve;
     }
     return serve;
 }
