@@ -275,8 +275,7 @@ static void refuse_join(struct rb_route *route, enum rb_join_result result)
                     route->peer_name);
         (void)snprintf(route->why, sizeof(route->why), "another server has its name \"%.100s\"",
                        route->peer_name);
-        rb_route_refuse(route, route->dialer == NULL ? "Duplicate Server Name" : NULL,
-                        RB_CLOSE_DUPLICATE_NAME);
+        rb_route_refuse(route, "Duplicate Server Name", RB_CLOSE_DUPLICATE_NAME);
         break;
     case RB_JOIN_FULL:
         rb_conn_log(conn, RB_LOG_ERR, "more than %u other servers in the cluster", RB_PEERS_MAX);
@@ -507,6 +506,9 @@ void rb_route_refused(struct rb_route *route, struct rb_slice text)
     (void)snprintf(route->why, sizeof(route->why), "the server answers: %.*s", (int)len, line);
     if (route->dialer != NULL) {
         route->dialer->renews = 0; /* the reason does not pass by itself */
+    }
+    if (rb_slice_equal(text, RB_S("Duplicate Server Name"))) {
+        rb_members_set_refuser(route->cluster->members, route->peer_name);
     }
     if (route->dialer != NULL &&
         rb_slice_starts(text, RB_S("Rejecting connection, cluster name"))) {

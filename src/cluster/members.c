@@ -313,6 +313,27 @@ bool rb_members_holds(const struct rb_members *members, const struct rb_joined *
            atomic_load(&members->members[joined->ref.peer].serials[joined->slot]) == joined->serial;
 }
 
+void rb_members_set_refuser(struct rb_members *members, const char *name)
+{
+    pthread_mutex_lock(&members->lock);
+    copy_text(members->refuser, rb_slice_text(name));
+    atomic_store(&members->refused, true);
+    pthread_mutex_unlock(&members->lock);
+    rb_members_tell(members);
+}
+
+bool rb_members_take_refuser(struct rb_members *members, char out[RB_MEMBER_TEXT_MAX])
+{
+    if (!atomic_load(&members->refused)) {
+        return false;
+    }
+    pthread_mutex_lock(&members->lock);
+    memcpy(out, members->refuser, RB_MEMBER_TEXT_MAX);
+    atomic_store(&members->refused, false);
+    pthread_mutex_unlock(&members->lock);
+    return true;
+}
+
 /* Dialling */
 
 void rb_members_set_dial(struct rb_members *members, const struct rb_member_dial *dial)

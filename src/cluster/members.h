@@ -152,6 +152,10 @@ void rb_members_set_reach(struct rb_members *members, struct rb_slice server_id,
 void rb_members_set_explicit(struct rb_members *members, struct rb_slice server_id);
 bool rb_members_is_explicit(struct rb_members *members, uint32_t peer);
 
+/** That server (empty: not known) has refused a route, since another one has this server's name. */
+void rb_members_set_refuser(struct rb_members *members, const char *name);
+/** Copies its name. False: there was no such refusal since the last call. */
+bool rb_members_take_refuser(struct rb_members *members, char out[RB_MEMBER_TEXT_MAX]);
 /** Copies the name of a peer that is a nats-server with JetStream. False: there is none. */
 bool rb_members_foreign_jetstream(struct rb_members *members, char out[RB_MEMBER_TEXT_MAX]);
 

@@ -60,6 +60,8 @@ struct rb_members {
     _Atomic uint64_t changes, live, reloads;
     struct rb_addr listener;
     _Atomic uint16_t port;
+    _Atomic bool refused; /* `refuser` is news */
+    char refuser[RB_MEMBER_TEXT_MAX];
     struct rb_dedicated dedicated;
     struct member members[RB_PEERS_MAX];
     uint32_t led_count;

@@ -76,6 +76,11 @@ void rb_js_peers_join(struct rb_js_peers *p, uint64_t cluster)
     p->options.cluster = cluster;
 }
 
+void rb_js_peers_mute(struct rb_js_peers *p, bool muted)
+{
+    p->muted = muted;
+}
+
 uint64_t rb_js_peers_cluster(const struct rb_js_peers *p)
 {
     return p->options.cluster;

@@ -53,6 +53,8 @@ RB_MUST_CHECK enum rb_err rb_js_peers_create(const struct rb_js_peers_options *o
                                              struct rb_js_peers **ret_peers);
 /** Sets the cluster that was not known before. */
 void rb_js_peers_join(struct rb_js_peers *peers, uint64_t cluster);
+/** While muted it sends no frame, and of those that come it reads only what they say of this log. */
+void rb_js_peers_mute(struct rb_js_peers *peers, bool muted);
 /** 0: not known yet. */
 uint64_t rb_js_peers_cluster(const struct rb_js_peers *peers);
 /** Call when its groups are gone and no read is in flight, or the simulated disk lost its power. */

@@ -79,7 +79,7 @@ static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_link *link, en
                               struct rb_js_frame frame)
 {
     uint8_t head[RB_JS_FRAME_HEAD_BYTES];
-    if (p->options.cluster == 0) {
+    if (p->options.cluster == 0 || p->muted) {
         return RB_ERR_STALE;
     }
     frame.cluster = p->options.cluster;

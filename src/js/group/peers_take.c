@@ -137,6 +137,9 @@ void rb_js_peers_take(struct rb_js_peers *p, struct rb_lane_end from, enum rb_la
         rb_js_clock_take(p, clock, frame.wall_ns);
     }
     take_head(p, link, &frame);
+    if (p->muted) {
+        return;
+    }
     if (frame.piece_total == 0) {
         take_messages(p, link, frame.payload);
     } else if (lane == RB_LANE_ENTRIES) {

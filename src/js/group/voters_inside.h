@@ -292,7 +292,7 @@ struct rb_js_peers {
     bool fails;           /* the log repeats a failed write */
     bool ill;             /* that, or the disk has been full or has not answered for a while */
     uint64_t room_ns;     /* when the log had room last */
-    bool sums_due, went_back;
+    bool sums_due, went_back, muted;
     uint64_t led_elsewhere[RB_JS_LED_ELSEWHERE]; /* numbers of groups: rb_js_peers_heard_leader() */
     uint64_t group_turns;
     uint64_t tail_bytes;

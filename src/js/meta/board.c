@@ -418,11 +418,12 @@ void rb_js_board_status(struct rb_js_board *board, struct rb_js_meta_status *ret
     (void)pthread_mutex_unlock(&board->lock);
 }
 
-uint64_t rb_js_board_cluster(struct rb_js_board *board, bool *ret_set_aside)
+uint64_t rb_js_board_cluster(struct rb_js_board *board, bool *ret_set_aside, bool *ret_doubted)
 {
     (void)pthread_mutex_lock(&board->lock);
     uint64_t cluster = board->status.cluster;
     *ret_set_aside = board->status.set_aside;
+    *ret_doubted = board->status.doubted;
     (void)pthread_mutex_unlock(&board->lock);
     return cluster;
 }

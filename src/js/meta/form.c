@@ -87,7 +87,7 @@ static void learn_own(struct rb_js_meta *meta)
     own->cluster = meta->identity.cluster;
     own->term = meta->group.told_term;
     own->records = meta->group.posted;
-    own->ends = meta->identity.set_aside;
+    own->ends = meta->identity.set_aside || meta->doubted;
     rb_js_rescue_facts(meta, own);
     (void)snprintf(server->id, sizeof(server->id), "%.*s", RB_S_ARG(js->settings->server_id));
     server->storage_max = js->settings->max_storage;
@@ -259,7 +259,8 @@ static void take_facts(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
         return;
     }
     bool news = !other->heard || other->facts.cluster != facts.cluster ||
-                other->facts.complete != facts.complete || other->facts.rescues != facts.rescues;
+                other->facts.ends != facts.ends || other->facts.complete != facts.complete ||
+                other->facts.rescues != facts.rescues;
     other->facts = facts;
     other->heard = true;
     other->heard_ns = meta->js->now_ns;
@@ -335,6 +336,10 @@ void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *
         }
     }
     status->removed = form->removed;
+    if (meta->doubted) {
+        rb_js_clone_status(meta, status);
+        return;
+    }
     status->silent_ns = group.leader.node != 0 ? 0 : meta->js->now_ns - form->led_ns;
     if (group.leader.node == 0) {
         status->has_records = form->own.log_index != 0 && form->own.log_index != RB_JS_LOG_UNKNOWN;

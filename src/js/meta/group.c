@@ -253,7 +253,7 @@ static bool may_post(struct rb_js_meta *meta, const struct rb_js_stream *stream)
 
 static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
-    if (meta->group.current) {
+    if (meta->group.current || meta->doubted) {
         return;
     }
     struct rb_js_voters_status status = rb_js_voters_status(&stream->group);

@@ -488,7 +488,11 @@ static void look_at_cluster(struct rb_js_meta *meta)
 {
     struct rb_js_identity *own = &meta->identity;
     bool set_aside = false;
-    uint64_t cluster = meta->home == 0 ? 0 : rb_js_board_cluster(meta->board, &set_aside);
+    if (meta->home == 0) {
+        return;
+    }
+    uint64_t cluster = rb_js_board_cluster(meta->board, &set_aside, &meta->doubted);
+    rb_js_peers_mute(meta->js->peers, meta->doubted);
     if (cluster == 0 || own->phase != RB_JS_IDENTITY_KNOWN || own->set_aside) {
         return;
     }
@@ -542,6 +546,7 @@ bool rb_js_meta_turn(struct rb_js *js)
         tick(meta);
     }
     if (meta->home == 0) {
+        rb_js_clone_turn(meta);
         worked |= rb_js_meta_form_turn(meta);
         worked |= rb_js_meta_group_turn(meta);
         rb_js_board_wake(meta->board, 0);

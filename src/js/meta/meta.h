@@ -89,6 +89,7 @@ struct rb_js_meta_status {
     bool
         refuses; /* it founds no cluster beside a nats-server's JetStream, which answers all requests */
     bool set_aside; /* the cluster went on without this server, which serves nothing any more */
+    bool doubted;   /* it may be a clone, and serves nothing meanwhile */
     /** Without a leader: which voters lack for a majority, or why it refuses. Empty: neither. */
     char lacking[RB_JS_LACKING_MAX];
 };
@@ -118,6 +119,8 @@ void rb_js_meta_was_read(struct rb_js *js, struct rb_wal_read *read);
 void rb_js_meta_written(struct rb_js *js, struct rb_wal_write *write);
 /** For whoever has the lanes: a server has come (`home_count` homes) or gone (0). */
 void rb_js_meta_changed(struct rb_js *js, uint64_t node, uint32_t home_count);
+/** For home 0, once it serves: `server` (empty: not known) has refused a route, since another one has this server's name. */
+void rb_js_meta_refused(struct rb_js *js, struct rb_slice server);
 /** Call when js->options.is_home() answers for all accounts; only then the home takes records. */
 void rb_js_meta_open(struct rb_js *js);
 /** Once a turn. True: there was work. */
@@ -145,7 +148,7 @@ static inline bool rb_js_in_cluster(const struct rb_js *js)
 /** True if this server leads the meta group, and this home has all its records. */
 bool rb_js_meta_leads(const struct rb_js *js);
 
-/** True if the cluster went on without this server, which therefore answers nothing. */
+/** True if this server answers nothing: the cluster went on without it, or it may be a clone. */
 bool rb_js_meta_set_aside(const struct rb_js *js);
 /** Takes `body` for an account, on the thread of its home. */
 typedef void (*rb_js_meta_take)(struct rb_js_account *account, struct rb_slice body);

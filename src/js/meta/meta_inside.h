@@ -2,6 +2,7 @@
  *
  *   identity.c   each home: the cluster to which it belongs, as its log has it
  *   name.c       home 0: the server to which the store belongs
+ *   clone.c      home 0: whether another server runs with this name and store
  *   board.c      between the homes of a server
  *   meta.c       each home: takes records off the board, proposes
  *   adopt.c      each home: streams that the server had before it belonged to the cluster
@@ -123,7 +124,7 @@ void rb_js_board_count(struct rb_js_board *board, const struct rb_doc_strings *b
 /** True if all homes have done what that version of the list demands. */
 bool rb_js_board_mended(struct rb_js_board *board, uint64_t version);
 /** The cluster to which this server belongs; 0: none yet. */
-uint64_t rb_js_board_cluster(struct rb_js_board *board, bool *ret_set_aside);
+uint64_t rb_js_board_cluster(struct rb_js_board *board, bool *ret_set_aside, bool *ret_doubted);
 const struct rb_js_board_options *rb_js_board_options(const struct rb_js_board *board);
 
 /* ---- identity.c ---- */
@@ -241,6 +242,18 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
 /** `body`: behind the note's first byte. RB_ERR_CORRUPT, RB_ERR_UNSUPPORTED. */
 RB_MUST_CHECK enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts);
 
+/* ---- home 0: clone.c ---- */
+
+struct rb_js_doubt {
+    uint64_t refuser; /* the server that refused this one last */
+    uint64_t refused_ns;
+    uint64_t accepted_ns; /* since when that server is heard; 0: it is not */
+    bool proven;
+};
+void rb_js_clone_turn(struct rb_js_meta *meta);
+/** Adds why a server that is doubted has no leader. */
+void rb_js_clone_status(const struct rb_js_meta *meta, struct rb_js_meta_status *status);
+
 /* ---- home 0: form.c ---- */
 
 /** Another server, since it was heard of. */
@@ -262,6 +275,7 @@ struct rb_js_meta_form {
     bool removed;
     bool founded; /* it drew the cluster's number since it started */
     bool offered; /* its cluster, to all that had none when it came to belong there */
+    struct rb_js_doubt doubt;
     struct rb_js_facts own;
     uint32_t other_count;
     struct rb_js_other *others[RB_PEERS_MAX];
@@ -436,6 +450,7 @@ struct rb_js_meta {
     struct rb_js_name name;
     bool current;          /* assets are carried out: assign.h */
     bool restored;         /* home 0 has found that the store is an old backup */
+    bool doubted;          /* clone.c */
     struct rb_list untold; /* struct rb_js_asset.untold: rb_js_assign() has not heard of it */
     struct rb_list
         drops; /* struct rb_js_asset.drop: this server may have a replica that has to go */

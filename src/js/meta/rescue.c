@@ -35,7 +35,7 @@ bool rb_js_rescued_from(uint64_t cluster, uint64_t former)
 
 bool rb_js_meta_set_aside(const struct rb_js *js)
 {
-    return js->meta != NULL && js->meta->identity.set_aside;
+    return js->meta != NULL && (js->meta->identity.set_aside || js->meta->doubted);
 }
 
 /* ---- requests ---- */
@@ -233,7 +233,7 @@ void rb_js_rescue_tend(struct rb_js_meta *meta)
     uint64_t now_ns = meta->js->now_ns;
     rescue->lacking[0] = '\0';
     if (stream == NULL || meta->identity.phase != RB_JS_IDENTITY_KNOWN || meta->form->removed ||
-        rb_js_replica_number(stream) != meta->identity.cluster) {
+        meta->doubted || rb_js_replica_number(stream) != meta->identity.cluster) {
         return;
     }
     if (rb_js_meta_leader(meta, stream) != 0) {

@@ -14,6 +14,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "cluster/members.h"
 #include "core/lanes.h"
 #include "js/group/peers.h"
 #include "js/meta/meta.h"
@@ -396,6 +397,17 @@ void rb_jetstream_part_begin(struct rb_jetstream_part *part, uint64_t now_ns)
     }
 }
 
+/* For home 0, which decides whether this server may be a clone. */
+static void tell_refusal(struct rb_jetstream_part *part)
+{
+    char name[RB_MEMBER_TEXT_MAX];
+    if (part->takes_frames && !part->closing && part->homes[0].number == 0 &&
+        part->jetstream->board != NULL &&
+        rb_members_take_refuser(part->jetstream->options.members, name)) {
+        rb_js_meta_refused(part->homes[0].js, rb_slice_text(name));
+    }
+}
+
 bool rb_jetstream_part_turn(struct rb_jetstream_part *part)
 {
     bool worked = false;
@@ -404,6 +416,7 @@ bool rb_jetstream_part_turn(struct rb_jetstream_part *part)
             worked |= complete_all(&part->homes[i]);
         }
     }
+    tell_refusal(part);
     if (part->changed && part->phase == SERVES && !part->closing) {
         tell_accounts(part);
     }
