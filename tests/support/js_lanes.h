@@ -5,7 +5,7 @@
 #include "js_rig.h"
 #include "seed.h"
 
-#define JS_LANES_MAX 7
+#define JS_LANES_MAX 9
 
 struct js_packet;
 /** One direction of a lane between two ends. */

@@ -110,6 +110,9 @@ bool rb_js_voters_find(const struct rb_js_group *group, uint64_t node,
 /** A new member on this node; it becomes a voter when it has everything. */
 RB_MUST_CHECK enum rb_err rb_js_voters_add(struct rb_js_group *group, uint64_t node);
 RB_MUST_CHECK enum rb_err rb_js_voters_remove(struct rb_js_group *group, uint64_t node);
+/** Promotes a learner, also beyond rb_js_voters_limit(), or makes a voter a learner. */
+RB_MUST_CHECK enum rb_err rb_js_voters_set(struct rb_js_group *group, struct rb_raft_id id,
+                                           bool voter);
 /**
  * True if the group can go on without this member: of the other voters a majority is heard of, and
  * has confirmed the entry at `index`.

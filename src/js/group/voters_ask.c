@@ -100,6 +100,11 @@ enum rb_err rb_js_voters_remove(struct rb_js_group *group, uint64_t node)
     return err;
 }
 
+enum rb_err rb_js_voters_set(struct rb_js_group *group, struct rb_raft_id id, bool voter)
+{
+    return ask(group, (struct rb_raft_event){ .kind = RB_RAFT_CHANGE, .member = { id, voter } });
+}
+
 void rb_js_voters_limit(struct rb_js_group *group, uint32_t voters_max)
 {
     if (group->voters != NULL) {

@@ -4,8 +4,8 @@
  *   no cluster --OFFER, by any member--> joins it
  *
  * 1. A server belongs to a cluster when its log says so, and asks others only then.
- * 2. A server takes a cluster only while it has none, or when that came from its own by a rescue (rescue.c).
- *    So clusters that meet stay apart. */
+ * 2. A server takes a cluster only while it has none, when that came from its own by a rescue (rescue.c), or when
+ *    its own holds nothing (found.c). Other clusters that meet stay apart. */
 #include <stdio.h>
 
 #include "js/group/peers.h"
@@ -14,8 +14,11 @@
 #include "ringbus/check.h"
 
 #define PERIOD_NS UINT64_C(1000000000)
+#define REMEMBERED_MAX 32u /* other servers; beyond that, new ones displace those that are gone */
 #define SILENT_NS UINT64_C(3500000000)    /* three facts were lost */
+#define CHANGE_NS UINT64_C(20000000)      /* between two changes of members */
 #define PATIENCE_NS UINT64_C(10000000000) /* before the log says why there is no cluster */
+#define APART_NS UINT64_C(2500000000)     /* one of two clusters may still give way */
 #define OFFER_MAX (1 + 8 + RB_RAFT_MEMBERS_BYTES)
 
 /* ---- other servers ---- */
@@ -31,10 +34,42 @@ struct rb_js_other *rb_js_other_of(const struct rb_js_meta *meta, uint64_t node)
     return NULL;
 }
 
+/* Of two servers that are away, the one with replicas may have to be removed by its name. */
+static bool matters_less(struct rb_js_meta *meta, const struct rb_js_other *a,
+                         const struct rb_js_other *b)
+{
+    bool a_holds = a->facts.server.streams > 0 && !rb_js_members_gone(meta, a->node, 0);
+    bool b_holds = b->facts.server.streams > 0 && !rb_js_members_gone(meta, b->node, 0);
+    return a_holds != b_holds ? b_holds : a->heard_ns < b->heard_ns;
+}
+
+/* A server that is neither connected nor a member, to be forgotten; NULL: there is none. */
+static struct rb_js_other *find_stale(struct rb_js_meta *meta)
+{
+    const struct rb_js_stream *stream = rb_js_meta_stream(meta);
+    struct rb_js_other *stale = NULL;
+    struct rb_raft_progress member;
+    for (uint32_t i = 0; i < meta->form->other_count; i++) {
+        struct rb_js_other *other = meta->form->others[i];
+        if (!other->connected &&
+            (stream == NULL || !rb_js_voters_find(&stream->group, other->node, &member)) &&
+            (stale == NULL || matters_less(meta, other, stale))) {
+            stale = other;
+        }
+    }
+    return stale;
+}
+
 static struct rb_js_other *need(struct rb_js_meta *meta, uint64_t node)
 {
     struct rb_js_meta_form *form = meta->form;
     struct rb_js_other *other = rb_js_other_of(meta, node);
+    if (other == NULL && form->other_count >= REMEMBERED_MAX) {
+        other = find_stale(meta);
+        if (other != NULL) {
+            *other = (struct rb_js_other){ .node = node };
+        }
+    }
     if (other == NULL && form->other_count < RB_PEERS_MAX) {
         other = rb_alloc(meta->js->budget, sizeof(*other));
         if (other != NULL) {
@@ -58,6 +93,7 @@ void rb_js_meta_changed(struct rb_js *js, uint64_t node, uint32_t home_count)
     if (other != NULL) { /* a server that comes back may have lost its disk */
         other->connected = home_count > 0;
         other->heard = other->told = false;
+        other->met_ns = js->now_ns;
         meta->form->due_ns = 0;
     }
 }
@@ -99,13 +135,24 @@ static void learn_own(struct rb_js_meta *meta)
     server->heard_ns = js->now_ns;
 }
 
+/* Tells a server to whose cluster this one gives way that it has none, and so gets an offer. */
+static void ask_for_offer(struct rb_js_meta *meta, uint64_t node)
+{
+    struct rb_js_facts facts = meta->form->own;
+    uint8_t bytes[RB_JS_FACTS_MAX];
+    facts.cluster = facts.term = 0;
+    send(meta, node, rb_slice_of(bytes, rb_js_facts_write(&facts, bytes)));
+}
+
 static void tell_facts(struct rb_js_meta *meta)
 {
     const struct rb_js_meta_form *form = meta->form;
     uint8_t bytes[RB_JS_FACTS_MAX];
     size_t len = rb_js_facts_write(&form->own, bytes);
     for (uint32_t i = 0; i < form->other_count; i++) {
-        if (form->others[i]->connected) {
+        if (rb_js_found_gives_way(meta, form->others[i])) {
+            ask_for_offer(meta, form->others[i]->node);
+        } else if (form->others[i]->connected) {
             send(meta, form->others[i]->node, rb_slice_of(bytes, len));
         }
     }
@@ -199,8 +246,9 @@ static void offer(struct rb_js_meta *meta, uint64_t node)
     send(meta, node, rb_slice_of(bytes, len));
 }
 
-static void take_offer(struct rb_js_meta *meta, struct rb_slice body)
+static void take_offer(struct rb_js_meta *meta, uint64_t node, struct rb_slice body)
 {
+    const struct rb_js_other *other = rb_js_other_of(meta, node);
     struct rb_reader reader = rb_reader_over(body);
     struct rb_raft_members founders;
     uint64_t cluster = rb_read_u64(&reader);
@@ -215,6 +263,15 @@ static void take_offer(struct rb_js_meta *meta, struct rb_slice body)
     } else if (meta->identity.cluster == 0 && !find_in_stream(meta)) { /* invariant 2 */
         rb_js_identity_join(meta, cluster, &founders);
         meta->form->due_ns = 0;
+    } else if (other != NULL && other->facts.cluster == cluster &&
+               rb_js_found_gives_way(meta, other)) {
+        rb_log_wrn(meta->js->text_log,
+                   "JetStream cluster: this server's cluster holds nothing, so it joins that of "
+                   "server \"%s\"",
+                   other->facts.server.name);
+        rb_js_identity_join(meta, cluster, &founders);
+        meta->form->founded = false;
+        meta->form->leader = meta->form->due_ns = 0;
     }
 }
 
@@ -230,7 +287,8 @@ static void answer(struct rb_js_meta *meta, struct rb_js_other *other)
     }
     if (facts->cluster == 0 || rb_js_rescued_from(cluster, facts->cluster)) {
         offer(meta, other->node);
-    } else if (facts->cluster != cluster && !other->told) {
+    } else if (facts->cluster != cluster && !other->told &&
+               meta->js->now_ns >= other->met_ns + APART_NS) {
         other->told = true;
         rb_log_err(
             meta->js->text_log,
@@ -295,7 +353,7 @@ void rb_js_meta_form_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_met
     if (kind == RB_JS_META_FACTS) {
         take_facts(meta, node, body);
     } else if (kind == RB_JS_META_OFFER) {
-        take_offer(meta, body);
+        take_offer(meta, node, body);
     } else if (kind == RB_JS_META_REMOVED) {
         take_removed(meta, body);
     }
@@ -395,7 +453,7 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     tell_facts(meta);
     struct rb_js_stream *stream = rb_js_meta_stream(meta);
     if (meta->group.told_term != 0 && stream != NULL) {
-        rb_js_members_tend(meta, stream);
+        form->due_ns = rb_js_members_tend(meta, stream) ? now_ns + CHANGE_NS : form->due_ns;
     }
     rb_js_rescue_tend(meta);
     tell_servers(meta);

@@ -11,7 +11,9 @@
  * 3. A server without routes waits some seconds: it may be the one to which all others have theirs, and they
  *    may have a cluster.
  * 4. A server that has met a nats-server with JetStream founds none until its next start: both would answer the
- *    same requests, and this one would say that the other's streams do not exist. */
+ *    same requests, and this one would say that the other's streams do not exist.
+ * 5. That wait may have been too short: a seed that lost its disk can start long before the others. So a cluster
+ *    that one server founded, and that holds nothing, gives way to another. Of two such, only one does. */
 #include <stdio.h>
 #include <string.h>
 
@@ -167,6 +169,32 @@ static bool has_met_foreign(struct rb_js_meta *meta)
                    name);
     }
     return name[0] != '\0';
+}
+
+static bool holds_nothing(const struct rb_js_meta *meta, const struct rb_js_stream *stream)
+{
+    struct rb_msgstore_state state;
+    rb_msgstore_state(stream->store, &state);
+    return state.messages == 0 && stream->group.applied == stream->group.last &&
+           meta->form->own.server.streams == 0;
+}
+
+/* Invariant 5. A server that does not lead has others in its cluster, or gives no way itself. */
+bool rb_js_found_gives_way(const struct rb_js_meta *meta, const struct rb_js_other *other)
+{
+    const struct rb_js_identity *own = &meta->identity;
+    const struct rb_js_facts *theirs = &other->facts;
+    const struct rb_js_stream *stream = rb_js_meta_stream(meta);
+    if (theirs->cluster == 0 || theirs->cluster == own->cluster || own->founders.count != 1 ||
+        own->phase != RB_JS_IDENTITY_KNOWN || stream == NULL || !rb_js_other_lives(meta, other) ||
+        rb_js_replica_number(stream) != own->cluster ||
+        rb_js_rescued_from(theirs->cluster, own->cluster) ||
+        rb_js_rescued_from(own->cluster, theirs->cluster) || !holds_nothing(meta, stream)) {
+        return false;
+    }
+    bool alone = meta->group.told_term != 0 && !rb_js_replica_has_others(stream);
+    return theirs->server.streams > 0 ||
+           (alone && (theirs->term == 0 || theirs->cluster < own->cluster));
 }
 
 bool rb_js_found(struct rb_js_meta *meta, struct rb_raft_members *ret_members)

@@ -14,7 +14,7 @@
  *    Nothing is carried out before the server has all records that a leader had since then: it would make
  *    replicas that were removed, or remove some that are needed.
  * 5. The group has the number of the cluster. After a rescue the new founder's replica takes the new number;
- *    other servers replace theirs, and post nothing of the new one until it has all records.
+ *    other servers, and those that give way, replace theirs, and post nothing of the new one until it has all records.
  * 6. A founder that may have had a replica and forgotten it joins like any other server. As a voter it
  *    could help to elect a leader that lacks records. */
 #include "js/group/peers.h"
@@ -415,6 +415,11 @@ static void tell_status(struct rb_js_meta *meta, const struct rb_js_stream *stre
     struct rb_js_meta_group *group = &meta->group;
     /* What is left out here is told in a later turn, which the heartbeat brings. */
     uint64_t leader = stream == NULL ? 0 : rb_js_meta_leader(meta, stream);
+    bool ready = stream != NULL && rb_js_members_ready(meta, stream);
+    if (ready != group->ready) { /* /healthz and placement need not wait for the next facts */
+        group->ready = ready;
+        meta->form->due_ns = 0;
+    }
     if (meta->js->now_ns < group->status_ns && leader == group->status_leader &&
         group->told_term == group->status_term) {
         return;
@@ -436,8 +441,8 @@ bool rb_js_meta_group_turn(struct rb_js_meta *meta)
     struct rb_js_meta_group *group = &meta->group;
     struct rb_js_stream *stream = rb_js_meta_stream(meta);
     bool worked = false;
-    if (stream != NULL &&
-        rb_js_rescued_from(meta->identity.cluster, rb_js_replica_number(stream))) {
+    if (stream != NULL && meta->identity.cluster != 0 &&
+        meta->identity.cluster != rb_js_replica_number(stream)) {
         renumber(meta, stream);
         stream = NULL;
     }

@@ -141,8 +141,7 @@ void rb_js_identity_join(struct rb_js_meta *meta, uint64_t cluster,
                          const struct rb_raft_members *founders)
 {
     struct rb_js_identity *own = &meta->identity;
-    rb_assert(own->phase == RB_JS_IDENTITY_KNOWN && cluster != 0 &&
-              (own->cluster == 0 || rb_js_rescued_from(cluster, own->cluster)));
+    rb_assert(own->phase == RB_JS_IDENTITY_KNOWN && cluster != 0);
     own->cluster = cluster;
     own->founders = *founders;
     own->phase = RB_JS_IDENTITY_WRITES;

@@ -1,9 +1,9 @@
 /* members.c - which servers belong to the meta group. Only the one that leads changes that.
  *
- * 1. Each server that belongs to the cluster is added, and votes when it has all records, unless five do. A
+ * 1. Each server that belongs to the cluster is added, and votes when it has all records, unless seven do. A
  *    voter that is gone for ten minutes gives its place to a learner, if there is one.
  * 2. A learner that is gone would keep others from being promoted: it is removed, and added again when it
- *    is back.
+ *    is back. It has ten seconds, unless another server waits.
  * 3. A record removes a server, and the leader then removes it from the group. The record has the server's
  *    incarnation: with a new disk it is another one, and may come back. */
 #include <stdio.h>
@@ -16,7 +16,8 @@
 #define GONE_NS UINT64_C(10000000000)
 #define VOTER_GONE_NS UINT64_C(600000000000)
 #define RECORD_BYTES 17
-#define LAG_MAX 256u /* entries on their way */
+#define VOTERS_OF_0_2 5u /* a leader of that release promotes no more */
+#define LAG_MAX 256u     /* entries on their way */
 
 /* ---- records about servers ---- */
 
@@ -148,6 +149,38 @@ static bool has_learner(const struct rb_js_meta *meta, const struct rb_js_stream
     return false;
 }
 
+/* True if this server belongs to the cluster, and is there. */
+static bool is_wanted(struct rb_js_meta *meta, const struct rb_js_other *other)
+{
+    return rb_js_other_lives(meta, other) && other->facts.cluster == meta->identity.cluster &&
+           !rb_js_members_gone(meta, other->node, other->facts.server.incarnations[0]);
+}
+
+static uint32_t count_voters(const struct rb_js_stream *stream)
+{
+    struct rb_raft_progress member;
+    uint32_t count = 0;
+    for (uint32_t i = 0; rb_js_voters_member(&stream->group, i, &member); i++) {
+        count += member.member.voter;
+    }
+    return count;
+}
+
+/* True if a server that is there has yet to join, or to get its vote. */
+static bool some_wait(struct rb_js_meta *meta, const struct rb_js_stream *stream)
+{
+    struct rb_raft_progress member;
+    for (uint32_t i = 0; i < meta->form->other_count; i++) {
+        const struct rb_js_other *other = meta->form->others[i];
+        if (is_wanted(meta, other) &&
+            (!rb_js_voters_find(&stream->group, other->node, &member) ||
+             (!member.member.voter && count_voters(stream) < RB_JS_META_VOTERS_MAX))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool has_to_go(struct rb_js_meta *meta, const struct rb_js_stream *stream,
                       const struct rb_raft_progress *member)
 {
@@ -161,28 +194,31 @@ static bool has_to_go(struct rb_js_meta *meta, const struct rb_js_stream *stream
         return false;
     }
     uint64_t silence_ns = silence_of(meta, node);
-    return member->member.voter ? silence_ns > VOTER_GONE_NS && has_learner(meta, stream)
-                                : silence_ns > GONE_NS; /* invariant 2 */
+    if (member->member.voter) {
+        return silence_ns > VOTER_GONE_NS && has_learner(meta, stream);
+    }
+    bool cut_off = other != NULL && !other->connected;
+    return silence_ns > GONE_NS || (cut_off && some_wait(meta, stream)); /* invariant 2 */
 }
 
-/* True: the list was changed, or cannot be changed now. */
-static bool remove_one(struct rb_js_meta *meta, struct rb_js_stream *stream)
+/* RB_ERR_MISSING: nobody has to go. */
+static enum rb_err remove_one(struct rb_js_meta *meta, struct rb_js_stream *stream)
 {
     struct rb_raft_progress member;
     for (uint32_t i = 0; rb_js_voters_member(&stream->group, i, &member); i++) {
         uint64_t node = member.member.id.node;
         if (has_to_go(meta, stream, &member)) {
-            (void)!(
-                node == meta->js->options.peers->node
-                    ? rb_js_voters_move(&stream->group, 0) /* the next leader removes this one */
-                    : rb_js_voters_remove(&stream->group, node));
-            return true;
+            if (node != meta->js->options.peers->node) {
+                return rb_js_voters_remove(&stream->group, node);
+            }
+            (void)!rb_js_voters_move(&stream->group, 0); /* the next leader removes this one */
+            return RB_ERR_LEADER;
         }
     }
-    return false;
+    return RB_ERR_MISSING;
 }
 
-void rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
+bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
 {
     const struct rb_js_meta_form *form = meta->form;
     struct rb_js_meta_members *members = &meta->members;
@@ -191,32 +227,42 @@ void rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
         rb_js_voters_move(&stream->group, members->move_to) != RB_ERR_BUSY) {
         members->move_ns = 0;
     }
-    if (members->move_ns > meta->js->now_ns || remove_one(meta, stream)) {
-        return;
+    if (members->move_ns > meta->js->now_ns) {
+        return true;
+    }
+    enum rb_err err = remove_one(meta, stream);
+    if (err != RB_ERR_MISSING) {
+        return err == RB_OK || err == RB_ERR_BUSY;
     }
     end_emptying(meta);
     for (uint32_t i = 0; i < form->other_count; i++) {
         const struct rb_js_other *other = form->others[i];
-        if (!rb_js_other_lives(meta, other) || other->facts.cluster != meta->identity.cluster ||
-            rb_js_members_gone(meta, other->node, other->facts.server.incarnations[0])) {
+        if (!is_wanted(meta, other)) {
             continue;
         }
         if (rb_js_members_gone(meta, other->node, 0)) {
             forget(meta, other->node); /* or another leader would remove it again */
-            return;
+            return false;
         }
         if (rb_js_voters_find(&stream->group, other->node, &member)) {
             continue;
         }
-        enum rb_err err = rb_js_voters_add(&stream->group, other->node);
+        err = rb_js_voters_add(&stream->group, other->node);
         if (err == RB_ERR_FULL && !members->told_full) {
             members->told_full = true;
             rb_log_err(meta->js->text_log,
                        "JetStream cluster: server \"%s\" cannot join: there are %u already",
                        other->facts.server.name, RB_JS_MEMBERS_MAX);
         }
-        return; /* one at a time */
+        return err == RB_OK || err == RB_ERR_BUSY; /* one at a time */
     }
+    return rb_js_spread_voters(meta, &stream->group);
+}
+
+bool rb_js_members_ready(const struct rb_js_meta *meta, const struct rb_js_stream *stream)
+{
+    return meta->group.current &&
+           (rb_js_voters_status(&stream->group).voter || count_voters(stream) >= VOTERS_OF_0_2);
 }
 
 void rb_js_members_move(struct rb_js_meta *meta, uint64_t node)
@@ -235,7 +281,7 @@ static void describe(const struct rb_js_meta *meta, const struct rb_js_voters_st
     uint64_t match = self || !status->leads ? status->commit_index : member->match_index;
     server->member = true;
     server->lag = status->commit_index > match ? status->commit_index - match : 0;
-    server->current = server->online && (self ? meta->group.current : server->lag <= LAG_MAX);
+    server->current = server->online && (self ? meta->group.ready : server->lag <= LAG_MAX);
 }
 
 uint32_t rb_js_members_describe(const struct rb_js_meta *meta, const struct rb_js_stream *stream,

@@ -483,6 +483,16 @@ void rb_js_meta_open(struct rb_js *js)
     }
 }
 
+static uint32_t count_streams(const struct rb_js *js)
+{
+    uint32_t count = 0;
+    for (const struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
+        const struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
+        count += account->hidden ? 0 : account->stream_count;
+    }
+    return count;
+}
+
 /* The other homes of the server learn the cluster's number from home 0. */
 static void look_at_cluster(struct rb_js_meta *meta)
 {
@@ -496,7 +506,8 @@ static void look_at_cluster(struct rb_js_meta *meta)
     if (cluster == 0 || own->phase != RB_JS_IDENTITY_KNOWN || own->set_aside) {
         return;
     }
-    if (own->cluster == 0 || rb_js_rescued_from(cluster, own->cluster)) {
+    if (own->cluster == 0 || rb_js_rescued_from(cluster, own->cluster) ||
+        (cluster != own->cluster && count_streams(meta->js) == 0)) {
         static const struct rb_raft_members unknown;
         rb_js_identity_join(meta, cluster, &unknown);
     } else if (set_aside) {
@@ -514,11 +525,8 @@ static void tick(struct rb_js_meta *meta)
     uint32_t hidden = js->hidden == NULL ? 0 : js->hidden->stream_count;
     struct rb_js_home_facts facts = { .incarnation = js->incarnation,
                                       .replicas = stats.groups - hidden,
+                                      .streams = count_streams(js),
                                       .mended = meta->rounds.mended };
-    for (const struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        const struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        facts.streams += account->hidden ? 0 : account->stream_count;
-    }
     rb_js_board_set_home(meta->board, meta->home, &facts);
     rb_js_drops_report(meta);
     struct rb_js_meta_status status;

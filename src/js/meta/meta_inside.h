@@ -16,6 +16,7 @@
  *   rescue.c     the cluster goes on without a majority; servers that missed that are set aside
  *   facts.c      what home 0s tell each other
  *   members.c    home 0 of the server that leads: who belongs to the group
+ *   spread.c     likewise: which of them vote, where there are zones
  *
  * Home 0 reads records from the stream's store and not from the commands that it applies. So a start, a
  * board that is full and a snapshot need nothing of their own: home 0 goes on where it stood, or begins
@@ -179,6 +180,7 @@ struct rb_js_meta_group {
     bool rejoins;               /* after a rescue: older records than homes have are not posted */
     bool anew;                  /* another pass is due */
     bool current;               /* the board knows that all records are there */
+    bool ready;                 /* rb_js_members_ready() in the last turn */
     uint64_t cleaned;           /* sequence up to which it looked for forgotten streams */
     bool cleaning;              /* one of them is being deleted */
     uint64_t clean_ns;          /* when it goes on with that */
@@ -261,7 +263,7 @@ struct rb_js_other {
     uint64_t node;
     bool connected, heard; /* heard: `facts` are there */
     bool told;             /* the log says that it belongs to another cluster */
-    uint64_t heard_ns;
+    uint64_t heard_ns, met_ns;
     struct rb_js_facts facts;
 };
 
@@ -301,9 +303,11 @@ bool rb_js_other_lives(const struct rb_js_meta *meta, const struct rb_js_other *
 /* ---- home 0: found.c ---- */
 
 /** Voters of the meta group; all other servers are learners. */
-#define RB_JS_META_VOTERS_MAX 5u
+#define RB_JS_META_VOTERS_MAX 7u
 /** True: this server founds a cluster, whose group begins with these members. Call once a second. */
 bool rb_js_found(struct rb_js_meta *meta, struct rb_raft_members *ret_members);
+/** True if this server would leave its cluster for that of the other one. */
+bool rb_js_found_gives_way(const struct rb_js_meta *meta, const struct rb_js_other *other);
 
 /* ---- rescue.c ---- */
 
@@ -363,13 +367,23 @@ bool rb_js_members_gone(struct rb_js_meta *meta, uint64_t node, uint64_t incarna
 bool rb_js_members_is(struct rb_js_meta *meta, uint64_t node, enum rb_js_gone_kind kind);
 /** For the other homes. */
 void rb_js_members_tell_gone(const struct rb_js_meta *meta);
-/** Once a second on the server that leads: adds those that came, removes those that are to go. */
-void rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream);
+/**
+ * Once a second on the server that leads: adds those that came, removes those that are to go. True: a
+ * change is under way, and the next one may be due soon.
+ */
+bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream);
+/** True if this server has all records, and votes unless five others do: the cluster can lose another one. */
+bool rb_js_members_ready(const struct rb_js_meta *meta, const struct rb_js_stream *stream);
 /** The lead goes to that server, or (0) to any, as soon as it can. */
 void rb_js_members_move(struct rb_js_meta *meta, uint64_t node);
 /** Adds to `servers` what the list of members says; their new number. */
 uint32_t rb_js_members_describe(const struct rb_js_meta *meta, const struct rb_js_stream *stream,
                                 struct rb_js_server *servers, uint32_t count, uint32_t max);
+
+/* ---- home 0: spread.c ---- */
+
+/** On the server that leads: the next step towards voters in all zones. True: it has changed the list. */
+bool rb_js_spread_voters(struct rb_js_meta *meta, struct rb_js_group *group);
 
 /* ---- reports.c ---- */
 

@@ -1,0 +1,75 @@
+/* spread.c - home 0 of the server that leads: the voters of the meta group are spread over the zones that
+ * `unique_tag` names, so that the loss of a zone leaves a majority.
+ *
+ * Where there are more servers than voters, a learner from a zone with few voters is promoted. Then there is one
+ * voter too many, and one from the zone with most becomes a learner. Nothing changes while a member is away. */
+#include <string.h>
+
+#include "js/meta/meta_inside.h"
+
+struct seat {
+    struct rb_raft_member member;
+    struct rb_slice zone; /* empty: the server has no such tag */
+    uint32_t voters;      /* in that zone */
+};
+
+static struct rb_slice zone_of(const char *tags, struct rb_slice prefix)
+{
+    while (*tags != '\0') {
+        size_t len = strcspn(tags, " ");
+        if (len >= prefix.len && rb_slice_equal_fold(rb_slice_of(tags, prefix.len), prefix)) {
+            return rb_slice_of(tags, len);
+        }
+        tags += len + (tags[len] == ' ');
+    }
+    return RB_S("");
+}
+
+/* Returns their number; 0: a member is away. */
+static uint32_t list_seats(const struct rb_js_meta *meta, const struct rb_js_group *group,
+                           struct seat seats[RB_JS_MEMBERS_MAX])
+{
+    struct rb_slice prefix = meta->js->settings->unique_tag;
+    struct rb_raft_progress progress;
+    uint32_t count = 0;
+    for (; count < RB_JS_MEMBERS_MAX && rb_js_voters_member(group, count, &progress); count++) {
+        const struct rb_js_other *other = rb_js_other_of(meta, progress.member.id.node);
+        bool self = progress.member.id.node == meta->js->node;
+        if (!self && (other == NULL || !rb_js_other_lives(meta, other))) {
+            return 0;
+        }
+        const char *tags = self ? meta->form->own.server.tags : other->facts.server.tags;
+        seats[count] =
+            (struct seat){ progress.member, prefix.len == 0 ? RB_S("") : zone_of(tags, prefix), 0 };
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        for (uint32_t k = 0; k < count; k++) {
+            seats[i].voters +=
+                seats[k].member.voter && rb_slice_equal_fold(seats[i].zone, seats[k].zone);
+        }
+    }
+    return count;
+}
+
+bool rb_js_spread_voters(struct rb_js_meta *meta, struct rb_js_group *group)
+{
+    struct seat seats[RB_JS_MEMBERS_MAX];
+    const struct seat *crowded = NULL, *sparse = NULL;
+    uint32_t count = list_seats(meta, group, seats), voters = 0;
+    for (const struct seat *seat = seats; seat < seats + count; seat++) {
+        voters += seat->member.voter;
+        if (!seat->member.voter) {
+            sparse = sparse == NULL || seat->voters < sparse->voters ? seat : sparse;
+        } else if (seat->member.id.node != meta->js->node) {
+            crowded = crowded == NULL || seat->voters > crowded->voters ? seat : crowded;
+        }
+    }
+    const struct seat *next = NULL;
+    if (voters > RB_JS_META_VOTERS_MAX) {
+        next = crowded;
+    } else if (voters == RB_JS_META_VOTERS_MAX && sparse != NULL && crowded != NULL &&
+               sparse->voters + 1 < crowded->voters) {
+        next = sparse;
+    }
+    return next != NULL && rb_js_voters_set(group, next->member.id, !next->member.voter) == RB_OK;
+}
