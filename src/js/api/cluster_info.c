@@ -8,6 +8,7 @@
 #include "core/account.h"
 #include "js/api/api_inside.h"
 #include "js/group/voters.h"
+#include "js/meta/assign.h"
 #include "js/meta/meta.h"
 #include "proto/node_hash.h"
 
@@ -344,8 +345,11 @@ void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_
         rb_js_board_name(js->options.board, status.leader.node, ret_view->leader);
     }
     rb_js_group_name(stream, RB_S(""), ret_view->group);
+    const struct rb_js_asset *asset = rb_js_asset_find(stream->account, stream->name);
     if (stream->unconfirmed) {
         ret_view->behind = "the meta group has not confirmed it since the start";
+    } else if (asset != NULL && rb_js_assign_lost(asset, stream)) {
+        ret_view->behind = RB_JS_ONLY_REPLICA_LOST;
     } else if (stream->replicated && !ret_view->leads) {
         uint64_t allowed = status.quiet ? 0 : UNDERWAY_MAX;
         ret_view->behind = status.leader.node == 0 ? "its group has no leader"

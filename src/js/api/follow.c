@@ -3,11 +3,12 @@
  *
  *   has all that is committed, allow_direct --> answers direct gets; all replicas are one queue group, so one of
  *                                               them gets each request. Answers may be a little older than the leader's
- *   no leader for a while                   --> advisories say so, until there is one (lead_advisories.c) */
+ *   no leader for a while                   --> advisories say so, until there is one (lead_advisories.c); the meta leader is asked
+ *                                               whether the group may go on without a majority (judge_rescue.c) */
 #include <string.h>
 
 #include "base/steps.h"
-#include "js/api/api_inside.h"
+#include "js/api/gather.h"
 #include "js/group/peers.h"
 #include "js/meta/meta.h"
 
@@ -15,6 +16,8 @@
 #define LOOKS_MAX 4096u    /* streams at a time */
 #define ADVISORIES_MAX 64u /* likewise */
 #define CALM_ROUNDS 3u     /* after the last turn of a group: has_all() needs two whole ones */
+#define STRANDED_NS UINT64_C(2000000000) /* longer than an election */
+#define STRANDED_ROUNDS 4u               /* from one request to the next */
 #define LOST_NS UINT64_C(5000000000)
 
 /* True twice in a row: the first message of a leader may tell too little. */
@@ -26,6 +29,18 @@ static bool has_all(struct rb_js_follower *follower, const struct rb_js_stream *
                           status->told_commit_index > 0 &&
                           stream->group.applied >= status->told_commit_index;
     return before && follower->caught_up;
+}
+
+/* Streams take turns by their names, so that those which wait in vain do not crowd out the others. */
+static void ask_for_rescue(const struct rb_js_stream *stream, uint32_t *advisories)
+{
+    const struct rb_js *js = stream->account->js;
+    uint64_t rounds = STRANDED_ROUNDS + stream->account->stream_count / (ADVISORIES_MAX / 2);
+    if (*advisories > 0 && (js->now_ns / LOOK_NS + rb_slice_hash(stream->name)) % rounds == 0 &&
+        rb_js_rescue_may_be_due(stream)) {
+        (*advisories)--;
+        rb_js_tell_stranded(stream);
+    }
 }
 
 static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
@@ -41,8 +56,11 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
         follower->alone_since_ns = 0;
     } else if (follower->alone_since_ns == 0) {
         follower->alone_since_ns = now_ns;
-    } else if (status.voter && now_ns >= follower->alone_since_ns + LOST_NS) {
-        rb_js_advise_lost(stream, advisories);
+    } else if (status.voter && now_ns >= follower->alone_since_ns + STRANDED_NS) {
+        ask_for_rescue(stream, advisories);
+        if (now_ns >= follower->alone_since_ns + LOST_NS) {
+            rb_js_advise_lost(stream, advisories);
+        }
     }
     bool reads = has_all(follower, stream, &status) && stream->config->allow_direct && !status.hurt;
     if (reads && !stream->reads) {

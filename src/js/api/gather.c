@@ -11,6 +11,8 @@
 #include "js/meta/meta.h"
 
 #define ANSWER RB_JS_QUESTIONS /* the first byte of an answer */
+#define STRANDED (ANSWER + 1)  /* of rb_js_tell_stranded(); release 0.2.0 drops it */
+#define HURRY_NS UINT64_C(1000000)
 #define HEAD_BYTES (1 + 8 + 2)
 
 struct asked {
@@ -110,13 +112,25 @@ enum rb_err rb_js_tell(const struct rb_js_asker *asker, struct rb_slice answer)
     return send(asker->account, asker->node, ANSWER, asker->ticket, answer);
 }
 
+void rb_js_tell_stranded(const struct rb_js_stream *stream)
+{
+    struct rb_js_meta_status status;
+    rb_js_board_status(stream->account->js->options.board, &status);
+    if (rb_js_meta_leads(stream->account->js)) {
+        rb_js_rescue_stranded(stream->account, stream->name);
+    } else if (status.leader[0] != '\0') {
+        (void)send(stream->account, rb_js_server_number(rb_slice_text(status.leader)), STRANDED, 0,
+                   stream->name);
+    }
+}
+
 void rb_js_api_note(struct rb_js *js, struct rb_lane_end from, struct rb_slice body)
 {
     struct rb_reader in = rb_reader_over(body);
     uint8_t kind = rb_read_u8(&in);
     uint64_t ticket = rb_read_u64(&in);
     struct rb_slice name = rb_read_slice(&in, rb_read_u16(&in));
-    if (!rb_reader_ok(&in) || kind > ANSWER || js->closing || !js->ready_to_serve) {
+    if (!rb_reader_ok(&in) || kind > STRANDED || js->closing || !js->ready_to_serve) {
         return;
     }
     struct rb_account *account = rb_account_find(js->core, name);
@@ -124,6 +138,8 @@ void rb_js_api_note(struct rb_js *js, struct rb_lane_end from, struct rb_slice b
     struct rb_slice payload = rb_slice_of(in.at, (size_t)(in.end - in.at));
     if (own != NULL && kind == ANSWER) {
         take_answer(own, from.node, ticket, payload);
+    } else if (own != NULL && kind == STRANDED) {
+        rb_js_rescue_stranded(own, payload);
     } else if (own != NULL) {
         rb_js_answer_question(&(struct rb_js_asker){ own, from.node, ticket },
                               (enum rb_js_question)kind, payload);
@@ -163,7 +179,11 @@ static void fired(struct rb_js_api_timed *timed)
         done(request, false);
         return;
     }
-    uint64_t next_ns = js->now_ns + gather->options.again_ns;
+    const struct rb_js_gather_options *options = &gather->options;
+    uint64_t soon_ns = HURRY_NS + (js->now_ns + options->wait_ns - gather->until_ns) / 4;
+    uint64_t next_ns =
+        js->now_ns +
+        (options->hurries && soon_ns < options->again_ns ? soon_ns : options->again_ns);
     rb_wheel_arm(&js->wheel, &gather->timed.timer,
                  next_ns < gather->until_ns ? next_ns : gather->until_ns);
     ask_all(gather);

@@ -27,6 +27,7 @@ struct rb_js_gather_options {
     struct rb_slice payload;              /* copied */
     const struct rb_doc_strings *servers; /* NULL: all that are online */
     uint64_t wait_ns, again_ns;           /* until it ends; until a question is repeated */
+    bool hurries; /* the first repetitions come sooner, since servers are about to know */
     /** An answer. True: no further ones are needed. */
     bool (*take)(struct rb_js_request *request, struct rb_slice answer);
     /** All have answered, take() was true, or time is up. */
@@ -58,5 +59,11 @@ void rb_js_answer_question(const struct rb_js_asker *asker, enum rb_js_question 
                            struct rb_slice payload);
 /** judge_rescue.c: answers RB_JS_ASK_REMAINS. */
 void rb_js_tell_remains(const struct rb_js_asker *asker, struct rb_slice which);
+/** Asks the meta leader to let the stream go on without a majority. It may be lost. */
+void rb_js_tell_stranded(const struct rb_js_stream *stream);
+/** judge_rescue.c: true if the meta leader might do that for this voter, which has no leader. */
+bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream);
+/** judge_rescue.c: takes rb_js_tell_stranded(). */
+void rb_js_rescue_stranded(struct rb_js_account *account, struct rb_slice name);
 /** Ends all answers under way of an account. */
 void rb_js_tellers_end(struct rb_js_api *api);

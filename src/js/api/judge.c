@@ -7,7 +7,8 @@
  *
  * 1. All streams of the cluster count, and what was proposed here and is not decided yet.
  * 2. While a change of a stream is not decided, further requests about it wait: what they are compared
- *    with could vanish.
+ *    with could vanish. Those with a configuration also wait for its answer, which their record would replace.
+ * 3. A request that the stream's leader does not answer in time gets an error from here.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,7 +27,8 @@
 #define ENDED_NS UINT64_C(4000000000)
 #define FITS_NS UINT64_C(2000000000)
 #define ENDED_AGAIN_NS UINT64_C(20000000)
-#define BUSY_NS UINT64_C(4000000000) /* a change that is not decided by then refuses the next one */
+#define BUSY_NS UINT64_C(4000000000)   /* a request that has no answer by then gets an error */
+#define ANSWER_NS UINT64_C(2000000000) /* a leader of release 0.2.0 does not report its answer */
 
 const struct rb_js_stream_config *rb_js_config_of(const struct rb_js_account *account,
                                                   struct rb_slice name)
@@ -73,13 +75,29 @@ static bool compare(struct rb_js_judged *j)
 
 /* ---- proposals ---- */
 
+/* Rule 3. If the record was decided after all, the stream's leader has answered. */
+static void look_for_record(struct rb_js_api_timed *timed)
+{
+    struct rb_js_request *request = RB_CONTAINER(timed, struct rb_js_request, timed);
+    const struct rb_js_asset *asset = rb_js_asset_any(request->account, request->name);
+    if (asset != NULL && asset->doc->answer != NULL &&
+        rb_slice_equal(asset->doc->answer->reply, request->reply)) {
+        rb_js_request_free(request);
+    } else {
+        rb_js_answer_code(request, 10008, NULL);
+    }
+}
+
 void rb_js_judged_decided(struct rb_js_proposal *proposal, enum rb_err err)
 {
     struct rb_js_judged *j = RB_CONTAINER(proposal, struct rb_js_judged, proposal);
     struct rb_js_request *request = j->request;
     request->proposes = false;
-    if (request->account == NULL || err == RB_OK || err == RB_ERR_LEADER) {
-        rb_js_request_free(request); /* the stream's leader answers, if the record is decided */
+    if (request->account == NULL || err == RB_OK || request->js->closing) {
+        rb_js_request_free(request);
+    } else if (err == RB_ERR_LEADER) {
+        request->timed.fired = look_for_record;
+        rb_wheel_arm(&request->js->wheel, &request->timed.timer, request->since_ns + BUSY_NS);
     } else {
         rb_js_answer_code(request, err == RB_ERR_SPACE ? 10047 : 10008, NULL);
     }
@@ -104,10 +122,12 @@ static void run_again(struct rb_js_api_timed *timed)
 }
 
 /* Rule 2. True: the request waits, or was refused. */
-static bool must_wait(struct rb_js_request *request)
+static bool must_wait(struct rb_js_request *request, bool has_config)
 {
     const struct rb_js_asset *asset = rb_js_asset_any(request->account, request->name);
-    if (asset == NULL || asset->version != 0) {
+    if (asset == NULL ||
+        (asset->version != 0 && (!has_config || rb_js_asset_answered(asset) ||
+                                 request->js->now_ns >= asset->known_ns + ANSWER_NS))) {
         return false;
     }
     if (request->js->now_ns > request->since_ns + BUSY_NS) {
@@ -143,7 +163,8 @@ static bool list_servers(struct rb_js_judged *j)
 struct rb_js_judged *rb_js_judged_begin(struct rb_js_request *request,
                                         struct rb_js_stream_config *config)
 {
-    struct rb_arena *arena = must_wait(request) ? NULL : rb_js_request_arena(request);
+    struct rb_arena *arena =
+        must_wait(request, config != NULL) ? NULL : rb_js_request_arena(request);
     if (arena == NULL) {
         return NULL;
     }
@@ -152,7 +173,8 @@ struct rb_js_judged *rb_js_judged_begin(struct rb_js_request *request,
         rb_js_answer_code(request, 10023, NULL);
         return NULL;
     }
-    *j = (struct rb_js_judged){ .request = request,
+    *j = (struct rb_js_judged){ .proposal = { .until_ns = request->since_ns + BUSY_NS },
+                                .request = request,
                                 .asset = rb_js_asset_find(request->account, request->name),
                                 .config = config };
     j->answer = (struct rb_js_asset_answer){ .type = rb_slice_text(request->endpoint->type),
@@ -378,6 +400,7 @@ static enum rb_err wait_for_end(struct rb_js_judged *j)
                                                   .servers = &j->doc.members,
                                                   .wait_ns = ENDED_NS,
                                                   .again_ns = ENDED_AGAIN_NS,
+                                                  .hurries = true,
                                                   .take = count_ended,
                                                   .done = has_ended };
     j->request->state = j;

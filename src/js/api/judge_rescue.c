@@ -1,16 +1,20 @@
-/* judge_rescue.c - STREAM.RESCUE: a person lets a stream go on whose group has lost its majority for good
- * (docs/operations.md).
+/* judge_rescue.c - lets a stream go on whose group has lost its majority for good: on STREAM.RESCUE
+ * (docs/operations.md), or when a voter without a leader asks for it and no person has to decide.
  *
  *   all servers that are online tell what they have --> the most complete replica is chosen --> a record gives the
  *   group a new number, and that replica as its only member --> meta/mend.c adds others
  *
  * 1. A rescue is refused while a replica knows a leader, and while a majority of the voters is there.
  * 2. Each voter has answered, or was removed. One that has answered gets the record, and gives up its replica.
- *    One that was removed is set aside as soon as it meets any server of the cluster (meta/rescue.c). */
+ *    One that was removed is set aside as soon as it meets any server of the cluster (meta/rescue.c).
+ * 3. Without a person, each server of the record has answered or was removed, the best replica is a voter, and one of
+ *    these holds: the group has two voters, so each has all that was acknowledged; a person has removed all voters
+ *    that lack; the stream is in memory. */
 #include "js/api/gather.h"
 #include "js/api/judge.h"
 
 #define WAIT_NS UINT64_C(2000000000)
+#define OFFLINE UINT64_MAX /* as last_term: the server has a replica, and cannot read it now */
 #define ANSWER_MAX (3 * 8 + 4 + RB_JS_MEMBERS_MAX * 8)
 
 /* What a server has of the stream. */
@@ -24,6 +28,7 @@ struct remains {
 /* In the request's arena. */
 struct inquiry {
     struct rb_js_judged *judged;
+    bool unasked; /* rule 3 */
     struct rb_js_asset_rescue rescue;
     uint32_t count;
     struct remains found[RB_RAFT_MEMBERS_MAX];
@@ -57,7 +62,9 @@ void rb_js_tell_remains(const struct rb_js_asker *asker, struct rb_slice which)
     uint8_t bytes[ANSWER_MAX];
     struct rb_writer out = rb_writer_over(bytes, sizeof(bytes));
     rb_write_u64(&out, asker->account->js->node);
-    rb_write_u64(&out, log.has_state ? log.last_term : 0);
+    bool offline =
+        stream != NULL && (stream->phase == RB_JS_STREAM_OFFLINE || stream->group.stopped);
+    rb_write_u64(&out, log.has_state ? log.last_term : offline ? OFFLINE : 0);
     rb_write_u64(&out, log.has_state ? log.last_index : 0);
     rb_write_u8(&out, status.leads || (status.voter && status.leader.node != 0));
     rb_write_u8(&out, log.has_state && status.voter);
@@ -180,6 +187,43 @@ static bool account_for_voters(struct inquiry *inquiry, const struct remains *be
            not_applied(j, "a majority of the stream's replicas is there, and elects a leader");
 }
 
+/* True if the server is online, or was removed and is not: one that still runs may give its replica to others. */
+static bool is_accounted_for(const struct rb_js *js, const struct rb_js_servers *servers,
+                             const struct rb_doc_strings *names)
+{
+    for (uint32_t i = 0; i < names->count; i++) {
+        const struct rb_js_server *server = rb_js_server_named(servers, names->items[i]);
+        if ((server != NULL && server->online) ==
+            rb_js_meta_removed(js, rb_js_server_number(names->items[i]))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Rule 3. Returns why the stream may go on; NULL: a person has to decide. */
+static const char *reason_of(const struct inquiry *inquiry, const struct remains *best)
+{
+    const struct rb_js_judged *j = inquiry->judged;
+    uint32_t emptied = 0;
+    for (uint32_t i = 0; i < best->voter_count; i++) {
+        const struct remains *remains = remains_of(inquiry, best->voters[i]);
+        const struct rb_js_server *server = server_of(j, best->voters[i]);
+        if (remains != NULL ? remains->last_term == OFFLINE : server != NULL && server->online) {
+            return NULL;
+        }
+        emptied += remains != NULL && !remains->votes;
+    }
+    if (!best->votes || !is_accounted_for(j->request->js, &j->servers, &j->doc.members) ||
+        !is_accounted_for(j->request->js, &j->servers, &j->doc.leaving)) {
+        return NULL;
+    }
+    return emptied == 0                            ? "the servers that it lacks were removed"
+           : best->voter_count == 2                ? "the other one of two replicas is lost"
+           : j->doc.config.storage == RB_JS_MEMORY ? "it is a stream in memory"
+                                                   : NULL;
+}
+
 static void describe(struct inquiry *inquiry, const struct remains *best)
 {
     struct rb_js_judged *j = inquiry->judged;
@@ -203,17 +247,44 @@ static void describe(struct inquiry *inquiry, const struct remains *best)
     j->doc.first_config = NULL;
 }
 
+/* Nobody waits for an answer; the voter asks again. */
+static void rescue_unasked(struct inquiry *inquiry, const struct remains *best)
+{
+    struct rb_js_judged *j = inquiry->judged;
+    struct rb_js_account *account = j->request->account;
+    const char *reason = reason_of(inquiry, best);
+    if (reason == NULL) {
+        return;
+    }
+    describe(inquiry, best);
+    j->doc.answer = NULL;
+    if (rb_js_meta_rescue_stream(account, &j->doc, inquiry->lost, inquiry->lost_count, NULL) ==
+        RB_OK) {
+        rb_log_wrn(account->js->text_log,
+                   "JetStream stream \"%.*s\" of account \"%.*s\" goes on with the replica of "
+                   "server \"%.*s\": %s",
+                   RB_S_ARG(j->doc.config.name), RB_S_ARG(j->doc.account),
+                   RB_S_ARG(inquiry->rescue.server), reason);
+    }
+}
+
 static void have_remains(struct rb_js_request *request, bool complete)
 {
     struct inquiry *inquiry = request->state;
     struct rb_js_judged *j = inquiry->judged;
     j->asset = rb_js_asset_find(request->account, request->name);
-    if (!complete || j->asset == NULL || j->asset->version != j->version) {
-        rb_js_answer_code(request, 10008, NULL);
+    bool current = (complete && j->asset != NULL && j->asset->version == j->version) ||
+                   judged_refuse(j, 10008);
+    const struct remains *best = current ? choose_best(inquiry) : NULL;
+    bool possible = best != NULL && account_for_voters(inquiry, best);
+    if (inquiry->unasked) {
+        if (possible) {
+            rescue_unasked(inquiry, best);
+        }
+        rb_js_request_free(request);
         return;
     }
-    const struct remains *best = choose_best(inquiry);
-    if (best == NULL || !account_for_voters(inquiry, best)) {
+    if (!possible) {
         judged_answer_refused(j);
         return;
     }
@@ -227,10 +298,9 @@ static void have_remains(struct rb_js_request *request, bool complete)
     }
 }
 
-void rb_js_api_stream_rescue(struct rb_js_request *request)
+static void inquire(struct rb_js_request *request, bool unasked)
 {
-    struct rb_js_judged *j =
-        rb_js_request_empty(request) ? rb_js_judged_begin(request, NULL) : NULL;
+    struct rb_js_judged *j = rb_js_judged_begin(request, NULL);
     if (j == NULL) {
         return;
     }
@@ -254,10 +324,51 @@ void rb_js_api_stream_rescue(struct rb_js_request *request)
                                                   .again_ns = WAIT_NS / 8,
                                                   .take = take_remains,
                                                   .done = have_remains };
-    *inquiry = (struct inquiry){ .judged = j };
+    *inquiry = (struct inquiry){ .judged = j, .unasked = unasked };
     request->state = inquiry;
     j->version = j->asset->version;
     if (rb_js_gather_begin(request, &options) != RB_OK) {
         rb_js_answer_code(request, 10023, NULL);
     }
+}
+
+void rb_js_api_stream_rescue(struct rb_js_request *request)
+{
+    if (rb_js_request_empty(request)) {
+        inquire(request, false);
+    }
+}
+
+void rb_js_rescue_stranded(struct rb_js_account *account, struct rb_slice name)
+{
+    const struct rb_js_asset *asset = rb_js_asset_find(account, name);
+    struct rb_js_request *request =
+        !rb_js_meta_leads(account->js) || asset == NULL || asset->version == 0 ||
+                asset->doc->restored != NULL
+            ? NULL
+            : rb_js_request_judged(account, RB_S("stream_rescue"), name, RB_S(""), RB_S(""));
+    if (request != NULL) {
+        inquire(request, true);
+    }
+}
+
+/* A part of rule 3, which spares the question while servers are merely away. */
+bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream)
+{
+    struct rb_js *js = stream->account->js;
+    const struct rb_js_asset *asset = rb_js_asset_find(stream->account, stream->name);
+    struct rb_raft_progress member;
+    struct rb_js_servers servers;
+    uint32_t voters = 0, removed = 0;
+    for (uint32_t i = 0; rb_js_voters_member(&stream->group, i, &member); i++) {
+        voters += member.member.voter;
+        removed += member.member.voter && rb_js_meta_removed(js, member.member.id.node);
+    }
+    if (asset == NULL || (voters != 2 && removed == 0 && stream->config->storage != RB_JS_MEMORY)) {
+        return false;
+    }
+    bool due =
+        rb_js_servers_open(js, &servers) && is_accounted_for(js, &servers, &asset->doc->members);
+    rb_js_servers_close(js, &servers);
+    return due;
 }

@@ -7,7 +7,7 @@
 #include "base/steps.h"
 #include "js/api/gather.h"
 #include "js/group/voters.h"
-#include "js/meta/asset.h"
+#include "js/meta/assign.h"
 
 #define INFO_STEPS 8u
 #define TELLERS_MAX 64u /* lists being answered for one account; others wait for a repetition */
@@ -42,13 +42,15 @@ void rb_js_tellers_end(struct rb_js_api *api)
 static enum rb_err tell_info(const struct rb_js_asker *asker, struct rb_js_stream *stream)
 {
     struct rb_out out;
-    bool offline = stream->phase == RB_JS_STREAM_OFFLINE;
+    const struct rb_js_asset *asset = rb_js_asset_find(stream->account, stream->name);
+    bool lost = asset != NULL && rb_js_assign_lost(asset, stream);
+    bool offline = lost || stream->phase == RB_JS_STREAM_OFFLINE;
     const uint8_t head[] = { offline, (uint8_t)stream->name.len };
     rb_out_init(&out, asker->account->js->budget);
     rb_out_put(&out, rb_slice_of(head, sizeof(head)));
     rb_out_put(&out, stream->name);
     if (offline) {
-        rb_out_put(&out, rb_slice_text(stream->why));
+        rb_out_put(&out, rb_slice_text(lost ? RB_JS_ONLY_REPLICA_LOST : stream->why));
     } else {
         rb_js_write_stream_info(&out, stream);
     }

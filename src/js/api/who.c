@@ -16,12 +16,13 @@
  *    the leader yet, and then leads itself, is answered once more; clients have taken the first answer.
  * 5. The member that speaks for a group without a leader is silent once it hears of one. So a server that is
  *    elected answers by itself, and the others wait a little longer than that member, in case they are elected.
- *    A member that has lost its store cannot speak: when a group has had no leader for long, each voter answers.
+ *    A member that has lost its store cannot speak: when a group has had no leader for long, each replica answers.
  */
 #include <string.h>
 
 #include "js/api/api_inside.h"
 #include "js/group/voters.h"
+#include "js/meta/assign.h"
 #include "js/meta/meta.h"
 
 #define LOOK_NS UINT64_C(50000000)
@@ -37,6 +38,7 @@ enum verdict {
     NOBODY,  /* there is no leader, and this server could tell the client so */
     UNKNOWN, /* this server will know soon */
     GONE,    /* all servers with the stream are offline; this one leads the meta group */
+    LOST,    /* the only replica is lost; this server was to have it, or leads the meta group */
 };
 
 /* ---- the meta group ---- */
@@ -97,6 +99,9 @@ static enum verdict of_replica(const struct rb_js_asset *asset, struct rb_js_str
     if (rb_js_stream_leads(stream)) {
         return OURS;
     }
+    if (rb_js_assign_lost(asset, stream)) {
+        return LOST;
+    }
     struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
     if (status.leader.node != 0) {
         return status.leader.node == status.self.node ? SOON : THEIRS;
@@ -123,7 +128,10 @@ static enum verdict judge(const struct rb_js_request *request)
         return THEIRS;
     }
     enum verdict verdict = of_meta(request);
-    return verdict == OURS ? GONE : verdict;
+    const struct rb_doc_strings *members = &asset->doc->members;
+    bool removed =
+        members->count == 1 && rb_js_meta_removed(js, rb_js_server_number(members->items[0]));
+    return verdict != OURS ? verdict : removed ? LOST : GONE;
 }
 
 /* ---- requests ---- */
@@ -232,7 +240,15 @@ static void look(struct rb_js_request *request)
     case THEIRS:
         rb_js_request_free(request);
         return;
+    case LOST:
+        rb_js_answer_code(request, 10194, RB_JS_ONLY_REPLICA_LOST);
+        return;
     case UNKNOWN:
+        if (enough &&
+            is_long_alone(request->account, rb_js_asset_find(request->account, request->name))) {
+            rb_js_answer_code(request, 10008, NULL); /* rule 5 */
+            return;
+        }
         if (enough) {
             rb_js_request_free(request);
             return;

@@ -79,6 +79,13 @@ static inline bool rb_js_asset_moves(const struct rb_js_asset_doc *doc)
     return doc->leaving.count > 0 || doc->origin != NULL;
 }
 
+/** True for one replica in memory. It is empty after any start, so it may begin anew on any disk. */
+static inline bool rb_js_asset_keeps_nothing(const struct rb_js_asset_doc *doc)
+{
+    return doc->config.storage == RB_JS_MEMORY && doc->config.num_replicas <= 1 &&
+           doc->members.count == 1 && doc->leaving.count == 0;
+}
+
 #define RB_JS_UNABLE_MAX 4
 struct rb_js_asset {
     struct rb_list link; /* in account->assets, by name */
@@ -87,8 +94,11 @@ struct rb_js_asset {
     const struct rb_js_asset_doc *doc;
     uint64_t version;  /* index of its newest record; 0: proposed by this home, not decided yet */
     uint64_t known_ns; /* core's clock: when that came */
-    uint32_t pass;     /* these are meta.c's: when its record came last */
-    bool told;         /* rb_js_assign() knows it */
+    uint64_t answered; /* newest version of which the stream's leader has said that it answered */
+    /* The term in which this server made the stream, until it may have begun; else 0. mend.c */
+    uint64_t fresh_term;
+    uint32_t pass; /* these are meta.c's: when its record came last */
+    bool told;     /* rb_js_assign() knows it */
     struct rb_list untold, drop, round;
     uint32_t round_number; /* mend.c, like the next two: servers that cannot have a replica */
     uint64_t unable[RB_JS_UNABLE_MAX], unable_ns;

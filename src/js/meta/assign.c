@@ -176,10 +176,14 @@ void rb_js_duty_answer(struct rb_js_duty *duty, struct rb_js_stream *stream,
     static const struct rb_js_error none;
     struct rb_js *js = duty->js;
     const struct rb_js_asset_answer *answer = duty->asset->doc->answer;
-    bool waits = answer != NULL && js->now_ns < duty->answer_until_ns;
+    bool waits = answer != NULL && js->now_ns < duty->answer_until_ns &&
+                 duty->asset->answered < duty->asset->version;
     duty->answer_until_ns = 0;
     if (!waits) {
         return;
+    }
+    if (js->meta != NULL) {
+        rb_js_report_answered(duty->asset);
     }
     if (error == NULL && stream->replicated && !answer->existed &&
         rb_slice_equal(answer->type, RB_S("stream_create"))) {
@@ -218,18 +222,27 @@ bool rb_js_assign_forgot(const struct rb_js *js)
     return js->unknown_groups || is_restored(js);
 }
 
-/* Invariant 2. A home that may have forgotten a replica is no first member. Two exceptions: this
- * record makes the stream and a client still waits for it; or the stream has one replica in memory,
- * which is empty after any start. */
+static bool has_one_replica(const struct rb_js_asset_doc *doc)
+{
+    return doc->members.count == 1 && doc->leaving.count == 0;
+}
+
+bool rb_js_assign_lost(const struct rb_js_asset *asset, const struct rb_js_stream *stream)
+{
+    struct rb_js_voters_log log = rb_js_voters_log(&stream->group);
+    return has_one_replica(asset->doc) && stream->phase == RB_JS_STREAM_SERVING && log.runs &&
+           !log.has_state && rb_js_voters_status(&stream->group).leader.node == 0;
+}
+
+/* Invariant 2. A home that may have forgotten a replica is no first member, unless this record makes
+ * the stream and a client still waits for it. */
 static bool is_first(const struct rb_js_duty *duty)
 {
     const struct rb_js_asset_doc *doc = duty->asset->doc;
     struct rb_raft_members first = { .count = 0 };
-    bool keeps_nothing =
-        doc->config.storage == RB_JS_MEMORY && doc->members.count == 1 && doc->leaving.count == 0;
     bool is_new = doc->answer != NULL && rb_js_duty_number(duty->asset) == duty->asset->version;
     return rb_js_first_read(doc->first, &first) && contains(&first, duty->js) &&
-           (!rb_js_assign_forgot(duty->js) || keeps_nothing || is_new);
+           (!rb_js_assign_forgot(duty->js) || is_new);
 }
 
 static uint64_t make(struct rb_js_duty *duty)
@@ -238,14 +251,14 @@ static uint64_t make(struct rb_js_duty *duty)
     struct rb_raft_members first = { .count = 0 };
     bool known = rb_js_first_read(doc->first, &first);
     bool begins = is_first(duty);
-    bool alone = doc->config.num_replicas <= 1 && doc->members.count == 1 &&
-                 doc->leaving.count == 0 && doc->rescue == NULL &&
-                 (known ? begins && first.count == 1
-                        : rb_js_duty_number(duty->asset) == duty->asset->version);
+    bool alone = rb_js_asset_keeps_nothing(doc) ||
+                 (doc->config.num_replicas <= 1 && has_one_replica(doc) && doc->rescue == NULL &&
+                  (known ? begins && first.count == 1
+                         : rb_js_duty_number(duty->asset) == duty->asset->version));
     struct rb_js_replica replica = { .number = alone ? 0 : rb_js_duty_number(duty->asset),
                                      .first = begins ? &first : NULL,
                                      .created_ns = doc->created };
-    if (doc->members.count == 1 && doc->leaving.count == 0 && !alone && !begins) {
+    if (has_one_replica(doc) && !alone && !begins) {
         rb_log_err(
             duty->js->text_log,
             "JetStream stream \"%.*s\" of account \"%.*s\" had its only replica on this server, "
@@ -253,7 +266,8 @@ static uint64_t make(struct rb_js_duty *duty)
             RB_S_ARG(doc->config.name), RB_S_ARG(doc->account));
     }
     const struct rb_js_stream_config *config =
-        begins && doc->first_config != NULL ? doc->first_config : &doc->config;
+        begins && !rb_js_asset_keeps_nothing(doc) && doc->first_config != NULL ? doc->first_config
+                                                                               : &doc->config;
     rb_js_replica_create(duty->asset->account, config, &replica, rb_js_duty_change(duty));
     return RB_JS_DUTY_WAITS;
 }
@@ -279,6 +293,20 @@ static uint64_t let_go(struct rb_js_duty *duty, struct rb_js_stream *stream, con
     duty->removing = true;
     rb_js_assign_remove(stream, duty->asset->doc->deleted, why, change);
     return RB_JS_DUTY_WAITS;
+}
+
+/* The answer of a record that makes the stream is left to the meta leader, which may place it anew. */
+static uint64_t lack_state(struct rb_js_duty *duty, struct rb_js_stream *stream)
+{
+    struct rb_js_error error;
+    if (rb_js_asset_keeps_nothing(duty->asset->doc)) {
+        return let_go(duty, stream, "it has no state, and a stream in memory begins anew");
+    }
+    if (rb_js_duty_number(duty->asset) != duty->asset->version) {
+        rb_js_error_set(&error, 10194, RB_JS_ONLY_REPLICA_LOST);
+        rb_js_duty_answer(duty, stream, &error);
+    }
+    return RB_JS_DUTY_DONE;
 }
 
 /* Asks for the lead of a new group at once, instead of waiting for an election. */
@@ -424,6 +452,9 @@ static uint64_t carry_out(struct rb_js_duty *duty)
     }
     rb_js_listed_note(duty->asset);
     rb_js_stream_confirm(stream);
+    if (rb_js_assign_lost(duty->asset, stream)) {
+        return lack_state(duty, stream);
+    }
     return rb_js_stream_leads(stream) ? rb_js_duty_lead(duty, stream) : follow(duty, stream);
 }
 

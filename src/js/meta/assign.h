@@ -30,6 +30,11 @@
 void rb_js_assign(struct rb_js_asset *asset, uint64_t before);
 /** True if damage or an old backup may have made this home forget a replica, and the votes it gave. */
 bool rb_js_assign_forgot(const struct rb_js *js);
+/** Why requests about a stream fail whose only replica is lost. */
+#define RB_JS_ONLY_REPLICA_LOST                                                                    \
+    "its only replica is lost; delete the stream, or bring its server's store back"
+/** True if `stream` is to be the only replica, and waits for a state that nobody has. */
+bool rb_js_assign_lost(const struct rb_js_asset *asset, const struct rb_js_stream *stream);
 /** The asset is about to be freed or forgotten. */
 void rb_js_assign_end(struct rb_js_asset *asset);
 /** Once a turn: goes on with what had to wait. True: there was work. */

@@ -4,11 +4,14 @@
  * 1. Each second it looks at some streams, in turn. So nothing is forgotten when the lead moves, or when there is
  *    no suitable server yet.
  * 2. Servers take the place of removed ones; if there are none, the stream goes on with fewer replicas.
- * 3. A stream that had its only replica on a removed server stays as it is: nothing else has its messages.
+ * 3. A stream that had its only replica on a removed server stays as it is: nothing else has its messages. One in
+ *    memory begins anew elsewhere, once that server has ended.
  * 4. A server that is to have none gives a replica away only if another server takes it, and keeps it until that has
  *    everything. After a round in which no stream had to change, all is done that can be.
  * 5. A server may be unable to have a replica: it has another stream with that name, from before the cluster. Then
- *    others are asked, and the server once more after some minutes. */
+ *    others are asked, and the server once more after some minutes.
+ * 6. A new stream with one replica may be given to a server that has just lost its disk. It is made anew, unless it
+ *    may have begun: its leader has answered, or the server was heard of with that disk since the record. */
 #include <string.h>
 
 #include "js/group/voters.h"
@@ -202,21 +205,38 @@ static void move_elsewhere(struct round *round, struct rb_js_asset *asset)
     }
 }
 
-/* No server could make its replica of a new stream: others begin. While the record has the first members, no
- * server was let go. */
+/* No server could make its replica of a new stream. While the record has the first members, none was let go. */
+static bool has_not_begun(const struct round *round, const struct rb_js_asset_doc *doc)
+{
+    for (uint32_t i = 0; i < doc->members.count; i++) {
+        if (!is_unable(round, rb_js_server_number(doc->members.items[i]))) {
+            return false;
+        }
+    }
+    return doc->first.len > 0;
+}
+
+static bool has_ended_in_memory(struct round *round, const struct rb_js_asset_doc *doc)
+{
+    if (!rb_js_asset_keeps_nothing(doc) || !need_servers(round)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < round->server_count; i++) {
+        if (rb_js_asset_names(&doc->members, rb_slice_text(round->servers[i].name))) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static void begin_elsewhere(struct round *round, struct rb_js_asset *asset)
 {
     struct rb_js_asset_doc doc = *asset->doc;
     struct rb_slice items[RB_JS_MEMBERS_MAX];
     const struct rb_doc_strings none = { items, 0 };
     struct rb_arena *arena;
-    if (doc.first.len == 0) {
-        return;
-    }
-    for (uint32_t i = 0; i < doc.members.count; i++) {
-        if (!is_unable(round, rb_js_server_number(doc.members.items[i]))) {
-            return; /* invariant 3 */
-        }
+    if (!has_not_begun(round, &doc) && !has_ended_in_memory(round, &doc)) {
+        return; /* invariant 3 */
     }
     if (!need_servers(round) || rb_arena_create(1024, &arena) != RB_OK) {
         return;
@@ -229,6 +249,37 @@ static void begin_elsewhere(struct round *round, struct rb_js_asset *asset)
     doc.answer = NULL;
     if (doc.members.count > 0 && doc.first.len > 0) {
         round->mended += rb_js_meta_propose(asset->account, &doc, NULL) == RB_OK;
+    }
+    rb_arena_destroy(arena);
+}
+
+/* Invariant 6. Another time of creation lets the server drop the empty replica that waits there. */
+static void look_at_fresh(struct round *round, struct rb_js_asset *asset)
+{
+    struct rb_js_asset_doc doc = *asset->doc;
+    struct rb_raft_members first;
+    struct rb_arena *arena;
+    if (doc.members.count != 1 || !rb_js_first_read(doc.first, &first) || first.count != 1) {
+        asset->fresh_term = 0;
+        return;
+    }
+    if (!need_servers(round) || rb_arena_create(1024, &arena) != RB_OK) {
+        return;
+    }
+    for (uint32_t i = 0; i < round->server_count; i++) {
+        const struct rb_js_server *server = &round->servers[i];
+        if (server->number != first.member[0].id.node || server->heard_ns <= asset->known_ns) {
+            continue;
+        }
+        doc.first = rb_js_first_members(arena, doc.account, &doc.members, server, 1);
+        doc.first_config = NULL;
+        doc.number = 0;
+        doc.created = round->meta->js->wall_ns;
+        asset->fresh_term = 0;
+        if (doc.first.len > 0 && !rb_slice_equal(doc.first, asset->doc->first)) {
+            round->mended += rb_js_meta_propose(asset->account, &doc, NULL) == RB_OK;
+        }
+        break;
     }
     rb_arena_destroy(arena);
 }
@@ -266,6 +317,9 @@ static void look(struct round *round, struct rb_js_asset *asset)
     const struct rb_doc_strings *dropping = &asset->doc->dropping;
     struct rb_js_rounds *rounds = &round->meta->rounds;
     round->asset = asset;
+    if (asset->version != 0 && asset->fresh_term == round->meta->term && !asset->doc->deleted) {
+        look_at_fresh(round, asset);
+    }
     if (asset->version == 0 || !asset->told || !rb_js_asset_answered(asset)) {
         rounds->busy = true;
         return;

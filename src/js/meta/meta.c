@@ -2,6 +2,7 @@
  *
  *   propose --asset changed at once, version 0--> board --> home 0: group.c
  *       decided:  its record comes, then RESULT --> done(RB_OK)
+ *                 with a time for its answer: --the stream's leader has answered, or time is up--> done()
  *       refused:  RESULT with an error --> the asset as it was, done(err)
  *       the lead is lost: the same for all, done(RB_ERR_LEADER) */
 #include "js/meta/meta.h"
@@ -15,6 +16,7 @@
 #define ARENA_BYTES 1024
 #define TAKEN_MAX 16u /* records per turn: each takes some 20 us */
 #define RETRY_NS UINT64_C(100000000)
+#define ANSWER_MIN_NS UINT64_C(1000000000) /* left for the leader; else it gets its whole time */
 #define TICK_NS UINT64_C(1000000000)
 
 /** A change that this home has proposed, and the asset as it was before. */
@@ -26,6 +28,9 @@ struct pending {
     struct rb_arena *arena;          /* of `doc`; NULL: there was no asset */
     const struct rb_js_asset_doc *doc;
     uint64_t version;
+    uint64_t record;   /* its index; 0: that has not come */
+    uint64_t until_ns; /* for the record's answer; 0: none is awaited */
+    bool decided;      /* only that answer is awaited */
 };
 
 /* ---- assets ---- */
@@ -100,7 +105,34 @@ static void end_all(struct rb_js_meta *meta)
         take_back(RB_CONTAINER(at, struct pending, link));
     }
     while (!rb_list_empty(&ended)) {
-        end_pending(meta, RB_CONTAINER(ended.next, struct pending, link), RB_ERR_LEADER);
+        struct pending *pending = RB_CONTAINER(ended.next, struct pending, link);
+        end_pending(meta, pending, pending->decided ? RB_OK : RB_ERR_LEADER);
+    }
+}
+
+void rb_js_meta_answered(struct rb_js_meta *meta, uint64_t version)
+{
+    for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
+        struct pending *pending = RB_CONTAINER(at, struct pending, link);
+        if (pending->record == version) {
+            pending->until_ns = 0;
+            if (pending->decided) {
+                end_pending(meta, pending, RB_OK);
+            }
+            return;
+        }
+    }
+}
+
+/* The home's heartbeat brings a turn often enough. */
+static void end_unanswered(struct rb_js_meta *meta)
+{
+    for (struct rb_list *at = meta->pending.next, *next; at != &meta->pending; at = next) {
+        struct pending *pending = RB_CONTAINER(at, struct pending, link);
+        next = at->next;
+        if (pending->decided && meta->js->now_ns >= pending->until_ns) {
+            end_pending(meta, pending, RB_ERR_TIMEOUT);
+        }
     }
 }
 
@@ -153,7 +185,11 @@ static bool set_asset(struct rb_js_meta *meta, struct rb_js_account *account,
         return false;
     }
     if (pending != NULL) {
+        pending->record = record->number;
         let_go(pending);
+    }
+    if (pending != NULL && doc->answer != NULL && doc->number == record->number) {
+        asset->fresh_term = meta->term;
     }
     asset->pass = meta->pass;
     rb_js_listed_note(asset); /* a backup from 0.2.0 has the record, and no note */
@@ -226,7 +262,12 @@ static void take_result(struct rb_js_meta *meta, const struct rb_js_posted *resu
     for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
         struct pending *pending = RB_CONTAINER(at, struct pending, link);
         if (pending->number == result->number) {
-            end_pending(meta, pending, result->err);
+            pending->decided = result->err == RB_OK && pending->until_ns != 0;
+            if (!pending->decided) {
+                end_pending(meta, pending, result->err);
+            } else if (pending->until_ns < meta->js->now_ns + ANSWER_MIN_NS) {
+                pending->until_ns = meta->js->now_ns + RB_JS_PATIENCE_NS;
+            }
             return;
         }
     }
@@ -376,6 +417,7 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
         return RB_ERR_MEMORY;
     }
     *pending = (struct pending){ .number = ++meta->last_number, .proposal = proposal };
+    pending->until_ns = proposal != NULL && doc.answer != NULL ? proposal->until_ns : 0;
     if (asset != NULL) {
         pending->arena = asset->arena;
         pending->doc = asset->doc;
@@ -561,6 +603,7 @@ bool rb_js_meta_turn(struct rb_js *js)
     }
     worked |= take_posted(meta);
     worked |= tell_untold(meta);
+    end_unanswered(meta);
     rb_js_adopt_turn(meta);
     return rb_js_assign_turn(js) || worked;
 }

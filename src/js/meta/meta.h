@@ -159,8 +159,11 @@ RB_MUST_CHECK enum rb_err rb_js_meta_pass(struct rb_js *js, struct rb_slice acco
 /** Embedded in whoever proposes; lent until done(). */
 struct rb_js_proposal {
     struct rb_list link;
+    /** Not 0: done() waits until the stream's leader has given the record's answer, until then; longer if
+ * the decision itself took nearly that long. */
+    uint64_t until_ns;
     /**
-     * RB_OK: decided, and this home has the asset. RB_ERR_LEADER: perhaps decided, perhaps not. Others:
+     * RB_OK: decided, and this home has the asset. RB_ERR_TIMEOUT: decided, but not answered. RB_ERR_LEADER: perhaps decided, perhaps not. Others:
      * refused, as rb_js_group_propose() has them (RB_ERR_SPACE: disks are full).
      */
     void (*done)(struct rb_js_proposal *proposal, enum rb_err err);
@@ -173,6 +176,8 @@ struct rb_js_proposal {
 RB_MUST_CHECK enum rb_err rb_js_meta_propose(struct rb_js_account *account,
                                              const struct rb_js_asset_doc *doc,
                                              struct rb_js_proposal *proposal);
+/** False: a newer record would take the answer away before the stream's leader has given it. */
+bool rb_js_asset_answered(const struct rb_js_asset *asset);
 /**
  * The leader of a stream tells the meta leader that its members have everything: those that are
  * `leaving` may go. Called each second until a newer record says so.

@@ -218,6 +218,7 @@ enum rb_js_meta_note {
     RB_JS_META_RESTORED,  /* likewise: the stream has all messages of its archive */
     RB_JS_META_ABANDONED, /* likewise: nobody restores the stream any more */
     RB_JS_META_UNABLE,    /* likewise: rb_js_meta_unable() */
+    RB_JS_META_ANSWERED,  /* likewise, and on the stream's servers: the record's answer is given */
 };
 #define RB_JS_FACTS_MAX 4096
 #define RB_JS_LOG_UNKNOWN UINT64_MAX
@@ -395,8 +396,8 @@ bool rb_js_drops_set(struct rb_arena *arena, const struct rb_js_asset_doc *befor
 struct rb_slice rb_js_drop_server(struct rb_slice drop);
 /** The asset has a new record. */
 void rb_js_drops_note(struct rb_js_meta *meta, struct rb_js_asset *asset);
-/** False: a newer record would take the answer away before the stream's leader has given it. */
-bool rb_js_asset_answered(const struct rb_js_asset *asset);
+/** Tells the meta leader and the other replicas that the record's answer is given. */
+void rb_js_report_answered(struct rb_js_asset *asset);
 /** Replicas on that server need not go any more. */
 void rb_js_drops_forget(struct rb_js_asset *asset, uint64_t node);
 /** Once a second. */
@@ -484,6 +485,9 @@ struct rb_js_meta {
 RB_MUST_CHECK enum rb_err rb_js_meta_change(struct rb_js_account *account,
                                             const struct rb_js_asset_doc *doc, bool forgotten,
                                             struct rb_js_proposal *proposal);
+
+/** Ends the proposal that waits for the answer of this record. */
+void rb_js_meta_answered(struct rb_js_meta *meta, uint64_t version);
 
 /* ---- record.c ---- */
 

@@ -3,9 +3,10 @@
  *
  *   SETTLED: the members have everything --> no `leaving` and no `origin`; `shared` if there are several
  *   DROPPED: no replica is left here that has to go --> the server is no longer in `dropping`
+ *   ANSWERED: the client has its answer --> the next change may follow; no later leader answers again
  *   OWNED:   a stream that no record names: adopt.c
  *
- * 1. Both say which record they are about, and are repeated until another one came. So they may be lost.
+ * 1. The first two say which record they are about, and are repeated until another one came. So they may be lost.
  * 2. A server is in `dropping` from the record that takes its replica away until it has reported. A deleted
  *    stream is forgotten when nobody is left there. */
 #include "js/group/peers.h"
@@ -180,8 +181,16 @@ static void take_restored(struct rb_js_asset *asset, bool complete)
 
 bool rb_js_asset_answered(const struct rb_js_asset *asset)
 {
-    return asset->doc->answer == NULL ||
+    return asset->doc->answer == NULL || asset->answered >= asset->version ||
            asset->account->js->now_ns >= asset->known_ns + RB_JS_PATIENCE_NS;
+}
+
+/* This server may not have the record yet. */
+static void take_answered(struct rb_js_asset *asset, uint64_t version)
+{
+    asset->answered = version > asset->answered ? version : asset->answered;
+    asset->fresh_term = 0;
+    rb_js_meta_answered(asset->account->js->meta, version);
 }
 
 static void take(struct rb_js_asset *asset, enum rb_js_meta_note kind, uint64_t version,
@@ -221,7 +230,7 @@ void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
     uint64_t number = rb_read_u64(&reader);
     struct rb_slice account_name = rb_read_slice(&reader, rb_read_u16(&reader));
     struct rb_slice text = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
-    if (!rb_reader_ok(&reader) || !rb_js_meta_leads(meta->js)) {
+    if (!rb_reader_ok(&reader) || (kind != RB_JS_META_ANSWERED && !rb_js_meta_leads(meta->js))) {
         return;
     }
     struct rb_js_account *account = account_of(meta->js, account_name);
@@ -230,19 +239,30 @@ void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
         return;
     }
     struct rb_js_asset *asset = account == NULL ? NULL : rb_js_asset_any(account, text);
-    if (asset != NULL) {
+    if (asset != NULL && kind == RB_JS_META_ANSWERED) {
+        take_answered(asset, number);
+    } else if (asset != NULL) {
         take(asset, kind, number, node);
     }
 }
 
 /* ---- homes with replicas ---- */
 
-/* To the home that judges; lost when there is none. */
-static void send(struct rb_js_meta *meta, enum rb_js_meta_note kind, uint64_t number,
+/* The server that judges; 0: none is known. */
+static uint64_t judge_of(const struct rb_js_meta *meta)
+{
+    struct rb_js_meta_status status;
+    rb_js_board_status(meta->board, &status);
+    return rb_js_meta_leads(meta->js) ? meta->js->node
+           : status.leader[0] == '\0' ? 0
+                                      : rb_js_server_number(rb_slice_text(status.leader));
+}
+
+/* To the account's home on that server; it may be lost. */
+static void send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_note kind, uint64_t number,
                  struct rb_slice account, struct rb_slice text)
 {
     struct rb_js *js = meta->js;
-    struct rb_js_meta_status status;
     size_t len = 1 + 8 + 2 + account.len + text.len;
     uint8_t *bytes = rb_alloc(js->budget, len);
     if (bytes == NULL) {
@@ -254,25 +274,40 @@ static void send(struct rb_js_meta *meta, enum rb_js_meta_note kind, uint64_t nu
     rb_write_u16(&writer, (uint16_t)account.len);
     rb_write_slice(&writer, account);
     rb_write_slice(&writer, text);
-    rb_js_board_status(meta->board, &status);
-    if (rb_js_meta_leads(js)) {
-        rb_js_report_take(meta, js->options.peers->node, kind, rb_slice_of(bytes + 1, len - 1));
-    } else if (status.leader[0] != '\0') {
-        (void)!rb_js_note_send(js, rb_js_server_number(rb_slice_text(status.leader)),
-                               rb_slice_hash(account), RB_JS_NOTE_META, rb_slice_of(bytes, len));
+    if (node == js->node) {
+        rb_js_report_take(meta, node, kind, rb_slice_of(bytes + 1, len - 1));
+    } else {
+        (void)!rb_js_note_send(js, node, rb_slice_hash(account), RB_JS_NOTE_META,
+                               rb_slice_of(bytes, len));
     }
     rb_free(js->budget, bytes, len);
 }
 
 static void report(struct rb_js_meta *meta, struct rb_js_asset *asset, enum rb_js_meta_note kind)
 {
-    send(meta, kind, asset->version, asset->account->account->name, asset->doc->config.name);
+    send(meta, judge_of(meta), kind, asset->version, asset->account->account->name,
+         asset->doc->config.name);
 }
 
 void rb_js_report_owned(struct rb_js_meta *meta, const struct rb_js_stream *stream,
                         struct rb_slice config)
 {
-    send(meta, RB_JS_META_OWNED, stream->created_ns, stream->account->account->name, config);
+    send(meta, judge_of(meta), RB_JS_META_OWNED, stream->created_ns, stream->account->account->name,
+         config);
+}
+
+void rb_js_report_answered(struct rb_js_asset *asset)
+{
+    struct rb_js_meta *meta = asset->account->js->meta;
+    const struct rb_js_asset_doc *doc = asset->doc;
+    uint64_t judge = judge_of(meta);
+    for (uint32_t i = 0; i < doc->members.count; i++) {
+        uint64_t node = rb_js_server_number(doc->members.items[i]);
+        if (node != judge) {
+            send(meta, node, RB_JS_META_ANSWERED, asset->version, doc->account, doc->config.name);
+        }
+    }
+    report(meta, asset, RB_JS_META_ANSWERED);
 }
 
 void rb_js_meta_settled(struct rb_js_asset *asset)

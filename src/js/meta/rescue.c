@@ -12,6 +12,7 @@
  * 3. The new number is a little above the former one. So each server can tell that it has missed a rescue, or
  *    several, and of two rescues that knew nothing of each other one prevails. Numbers of unrelated clusters are
  *    that close once in 2^27 cases.
+ * 4. Of two members each has all records. When one is back with an empty disk, the other goes on without a person.
  *
  * A stream's group is rescued by a record (api/judge_rescue.c); its lost servers are set aside in the same way. */
 #include <stdio.h>
@@ -177,6 +178,18 @@ static bool founds(const struct rb_js_meta *meta)
     return count >= meta->rescue.quorum;
 }
 
+/* Invariant 4. */
+static bool is_left_of_two(const struct rb_js_meta *meta, const struct rb_js_stream *stream)
+{
+    struct rb_raft_progress member;
+    uint32_t count = 0, empty = 0;
+    for (; rb_js_voters_member(&stream->group, count, &member); count++) {
+        const struct rb_js_facts *facts = facts_of(meta, member.member.id.node);
+        empty += member.member.voter && facts != NULL && !facts->votes && facts->log_index == 0;
+    }
+    return count == 2 && empty == 1 && meta->form->own.votes && meta->form->own.log_index != 0;
+}
+
 /* ---- the new cluster ---- */
 
 static void join(struct rb_js_meta *meta, uint64_t cluster, const struct rb_raft_members *founders)
@@ -247,7 +260,7 @@ void rb_js_rescue_tend(struct rb_js_meta *meta)
         return;
     }
     find_lacking(meta, stream);
-    if (rescue->lacking[0] != '\0' && founds(meta)) {
+    if (rescue->lacking[0] != '\0' && (founds(meta) || is_left_of_two(meta, stream))) {
         found(meta, stream);
     } else if (rescue->lacking[0] != '\0' && now_ns >= rescue->told_ns) {
         rescue->told_ns = now_ns + TELL_NS;
