@@ -12,7 +12,6 @@
 
 #define ANSWER RB_JS_QUESTIONS /* the first byte of an answer */
 #define STRANDED (ANSWER + 1)  /* of rb_js_tell_stranded(); release 0.2.0 drops it */
-#define HURRY_NS UINT64_C(1000000)
 #define HEAD_BYTES (1 + 8 + 2)
 
 struct asked {
@@ -180,10 +179,9 @@ static void fired(struct rb_js_api_timed *timed)
         return;
     }
     const struct rb_js_gather_options *options = &gather->options;
-    uint64_t soon_ns = HURRY_NS + (js->now_ns + options->wait_ns - gather->until_ns) / 4;
-    uint64_t next_ns =
-        js->now_ns +
-        (options->hurries && soon_ns < options->again_ns ? soon_ns : options->again_ns);
+    uint64_t waited_ns = js->now_ns + options->wait_ns - gather->until_ns;
+    uint64_t next_ns = js->now_ns + (options->hurries ? rb_js_pause_ns(waited_ns, options->again_ns)
+                                                      : options->again_ns);
     rb_wheel_arm(&js->wheel, &gather->timed.timer,
                  next_ns < gather->until_ns ? next_ns : gather->until_ns);
     ask_all(gather);

@@ -21,6 +21,13 @@ enum rb_js_question {
     RB_JS_QUESTIONS
 };
 
+/** The pause before another look at what may happen any moment: short at first, at most `max_ns`. */
+static inline uint64_t rb_js_pause_ns(uint64_t waited_ns, uint64_t max_ns)
+{
+    uint64_t pause_ns = UINT64_C(1000000) + waited_ns / 4;
+    return pause_ns < max_ns ? pause_ns : max_ns;
+}
+
 struct rb_js_gather;
 struct rb_js_gather_options {
     enum rb_js_question question;

@@ -17,6 +17,7 @@
 #include "base/nuid.h"
 #include "js/api/gather.h"
 #include "js/api/judge.h"
+#include "js/meta/assign.h"
 #include "js/meta/claims.h"
 #include "js/meta/place.h"
 #include "js/source/source.h"
@@ -139,7 +140,9 @@ static bool must_wait(struct rb_js_request *request, bool has_config)
         request->arena = NULL;
     }
     request->timed.fired = run_again;
-    rb_wheel_arm(&request->js->wheel, &request->timed.timer, request->js->now_ns + AGAIN_NS);
+    uint64_t now_ns = request->js->now_ns;
+    rb_wheel_arm(&request->js->wheel, &request->timed.timer,
+                 now_ns + rb_js_pause_ns(now_ns - request->since_ns, AGAIN_NS));
     return true;
 }
 
@@ -192,6 +195,16 @@ struct rb_js_judged *rb_js_judged_begin(struct rb_js_request *request,
     return j;
 }
 
+/* No server would answer the record. */
+static bool refuse_lost(struct rb_js_judged *j)
+{
+    bool lost = j->asset != NULL && rb_js_lost_with_server(j->request->js, j->asset);
+    if (lost) {
+        rb_js_answer_code(j->request, 10194, RB_JS_ONLY_REPLICA_LOST);
+    }
+    return lost;
+}
+
 /* ---- create ---- */
 
 static bool describe_new(struct rb_js_judged *j)
@@ -213,7 +226,7 @@ static bool describe_new(struct rb_js_judged *j)
 void rb_js_judge_create(struct rb_js_request *request, struct rb_js_stream_config *config)
 {
     struct rb_js_judged *j = rb_js_judged_begin(request, config);
-    if (j == NULL) {
+    if (j == NULL || refuse_lost(j)) {
         return;
     }
     bool good =
@@ -354,7 +367,7 @@ static enum rb_err ask_leader(struct rb_js_judged *j)
 void rb_js_judge_update(struct rb_js_request *request, struct rb_js_stream_config *config)
 {
     struct rb_js_judged *j = rb_js_judged_begin(request, config);
-    if (j == NULL) {
+    if (j == NULL || refuse_lost(j)) {
         return;
     }
     if (j->asset == NULL || j->asset->doc->restored != NULL ||

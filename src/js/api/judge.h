@@ -33,6 +33,9 @@ void rb_js_judged_propose(struct rb_js_judged *j,
 /** The done() of a request that the stream's leader answers. */
 void rb_js_judged_decided(struct rb_js_proposal *proposal, enum rb_err err);
 
+/** who.c: the stream had its only replica on a server that was removed, and has ended. */
+bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_asset *asset);
+
 /* judge_members.c. False: `error` says why not. */
 
 /** Sets the members of `doc`, as `config` wants them: those of `keep`, and none of `without`. Both may be NULL. */

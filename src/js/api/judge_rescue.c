@@ -230,7 +230,8 @@ static void describe(struct inquiry *inquiry, const struct remains *best)
     struct rb_js_asset_rescue *rescue = &inquiry->rescue;
     *rescue = (struct rb_js_asset_rescue){ .number = j->doc.number,
                                            .server = rb_slice_text(server_of(j, best->node)->name),
-                                           .compared = { inquiry->compared, 0 } };
+                                           .compared = { inquiry->compared, 0 },
+                                           .unasked = inquiry->unasked };
     for (uint32_t i = 0; i < inquiry->count; i++) {
         const struct remains *remains = &inquiry->found[i];
         if (remains != best && remains->last_index > 0) {
@@ -268,6 +269,16 @@ static void rescue_unasked(struct inquiry *inquiry, const struct remains *best)
     }
 }
 
+static bool has_gone_on(const struct inquiry *inquiry)
+{
+    const struct rb_js_asset_rescue *last = inquiry->judged->doc.rescue;
+    bool led = false;
+    for (uint32_t i = 0; i < inquiry->count; i++) {
+        led |= inquiry->found[i].led;
+    }
+    return led && last != NULL && last->unasked;
+}
+
 static void have_remains(struct rb_js_request *request, bool complete)
 {
     struct inquiry *inquiry = request->state;
@@ -282,6 +293,11 @@ static void have_remains(struct rb_js_request *request, bool complete)
             rescue_unasked(inquiry, best);
         }
         rb_js_request_free(request);
+        return;
+    }
+    if (current && has_gone_on(inquiry)) { /* a person who comes too late has what was asked for */
+        j->doc.rescue->unasked = false;
+        rb_js_judged_propose(j, rb_js_judged_decided);
         return;
     }
     if (!possible) {

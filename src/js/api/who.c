@@ -20,7 +20,8 @@
  */
 #include <string.h>
 
-#include "js/api/api_inside.h"
+#include "js/api/gather.h"
+#include "js/api/judge.h"
 #include "js/group/voters.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
@@ -86,6 +87,14 @@ bool rb_js_all_offline(struct rb_js *js, const struct rb_js_asset *asset)
     return !found;
 }
 
+bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_asset *asset)
+{
+    const struct rb_js_asset_doc *doc = asset->doc;
+    return doc->members.count == 1 && doc->leaving.count == 0 &&
+           rb_js_meta_removed(js, rb_js_server_number(doc->members.items[0])) &&
+           rb_js_all_offline(js, asset);
+}
+
 /* This server has a replica of the stream, or is to make one. */
 static enum verdict of_replica(const struct rb_js_asset *asset, struct rb_js_stream *stream)
 {
@@ -128,17 +137,17 @@ static enum verdict judge(const struct rb_js_request *request)
         return THEIRS;
     }
     enum verdict verdict = of_meta(request);
-    const struct rb_doc_strings *members = &asset->doc->members;
-    bool removed =
-        members->count == 1 && rb_js_meta_removed(js, rb_js_server_number(members->items[0]));
-    return verdict != OURS ? verdict : removed ? LOST : GONE;
+    return verdict != OURS ? verdict : rb_js_lost_with_server(js, asset) ? LOST : GONE;
 }
 
 /* ---- requests ---- */
 
 static void wait_more(struct rb_js_request *request)
 {
-    rb_wheel_arm(&request->js->wheel, &request->timed.timer, request->js->now_ns + LOOK_NS);
+    uint64_t now_ns = request->js->now_ns;
+    uint64_t pause_ns =
+        request->last_looks > 0 ? LOOK_NS : rb_js_pause_ns(now_ns - request->since_ns, LOOK_NS);
+    rb_wheel_arm(&request->js->wheel, &request->timed.timer, now_ns + pause_ns);
 }
 
 static void confirmed(struct rb_js_read *read, enum rb_err err)

@@ -387,6 +387,7 @@ static void compare_leads(struct rb_js_peers *p, struct rb_js_link *link)
 static void watch(struct rb_js_peers *p, struct rb_js_link *link)
 {
     p->some_full = p->some_full || link->full;
+    link->votes_full = link->appends_full = false; /* only a frame dials a lane again */
     if (link->shares == 0) {
         return;
     }

@@ -101,7 +101,8 @@ static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_link *link, en
         p->stats.frames_sent++;
         p->stats.bytes_sent += sizeof(head) + frame.payload.len;
     }
-    return err;
+    /* The first frame makes its lane. It waits for that, or a new group would wait for a timer. */
+    return err == RB_ERR_STALE && !link->silent ? RB_ERR_FULL : err;
 }
 
 static void send_votes(struct rb_js_peers *p, struct rb_js_link *link)

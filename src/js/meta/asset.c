@@ -36,6 +36,7 @@ static const struct rb_doc_field rescue_fields[] = {
     { "number", RB_DOC_U64, 0, offsetof(struct rb_js_asset_rescue, number) },
     { "server", RB_DOC_STRING, 0, offsetof(struct rb_js_asset_rescue, server) },
     { "compared", RB_DOC_STRINGS, RB_DOC_OMIT, offsetof(struct rb_js_asset_rescue, compared) },
+    { "unasked", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_asset_rescue, unasked) },
 };
 static const struct rb_doc_type rescue_type = { "AssetRescue", sizeof(struct rb_js_asset_rescue),
                                                 rescue_fields, COUNT(rescue_fields) };

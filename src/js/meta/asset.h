@@ -22,12 +22,13 @@ struct rb_js_asset_origin {
     struct rb_js_placement *placement; /* NULL: none */
 };
 
-/** A person has let a stream go on without a majority of its group, under a new number. */
+/** A stream has gone on without a majority of its group, under a new number. */
 struct rb_js_asset_rescue {
     uint64_t number;        /* that the group had */
     struct rb_slice server; /* its replica begins the new group */
     /** Servers whose replica was compared with that one, and has no more: they make a new one. */
     struct rb_doc_strings compared;
+    bool unasked; /* the meta leader decided it, and no person has asked for it since */
 };
 
 /** A record of the meta group: a stream as it is to be from now on. */

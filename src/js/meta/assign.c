@@ -276,11 +276,11 @@ void rb_js_assign_remove(struct rb_js_stream *stream, bool all, const char *why,
                          struct rb_js_change *change)
 {
     const struct rb_js_account *account = stream->account;
-    rb_log_inf(account->js->text_log,
-               "JetStream stream \"%.*s\" of account \"%.*s\": its replica on this server is "
-               "removed: %s",
-               RB_S_ARG(stream->name),
-               RB_S_ARG(account->hidden ? RB_S(RB_JS_META_ACCOUNT) : account->account->name), why);
+    rb_log_line(account->js->text_log, stream->unconfirmed ? RB_LOG_WRN : RB_LOG_INF,
+                "JetStream stream \"%.*s\" of account \"%.*s\": its replica on this server is "
+                "removed: %s",
+                RB_S_ARG(stream->name),
+                RB_S_ARG(account->hidden ? RB_S(RB_JS_META_ACCOUNT) : account->account->name), why);
     rb_js_replica_remove(stream, all, change);
 }
 
@@ -317,6 +317,9 @@ static uint64_t follow(struct rb_js_duty *duty, struct rb_js_stream *stream)
     struct rb_slice preferred = doc->preferred.len > 0 ? doc->preferred : doc->members.items[0];
     if (status.leader.node == 0 && status.commit_index == 0 && duty->attempts < CAMPAIGNS_MAX &&
         rb_slice_equal(preferred, duty->js->settings->server_name)) {
+        if (!rb_js_voters_log(&stream->group).runs && !stream->group.stopped) {
+            return MS_NS; /* its first vote is being written */
+        }
         rb_js_voters_campaign(&stream->group);
         return ++duty->attempts * CAMPAIGN_NS; /* a slow disk needs more time to vote */
     }

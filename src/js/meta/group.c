@@ -299,7 +299,8 @@ static void begin_lead(struct rb_js_meta *meta, struct rb_js_stream *stream)
         return;
     }
     struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
-    if (status.leader.node == 0 && status.commit_index == 0) {
+    if (status.leader.node == 0 && status.commit_index == 0 &&
+        rb_js_voters_log(&stream->group).runs) {
         group->campaign_ns = meta->js->now_ns + ++group->campaigns * CAMPAIGN_NS;
         rb_js_voters_campaign(&stream->group);
     }
