@@ -9,7 +9,9 @@
  *    One that was removed is set aside as soon as it meets any server of the cluster (meta/rescue.c).
  * 3. Without a person, each server of the record has answered or was removed, the best replica is a voter, and one of
  *    these holds: the group has two voters, so each has all that was acknowledged; a person has removed all voters
- *    that lack; the stream is in memory. */
+ *    that lack; the stream is in memory.
+ * 4. Of two voters one may be away, if it is to leave the stream. It has nothing that the other lacks, and gives up
+ *    its replica when it returns. */
 #include "js/api/gather.h"
 #include "js/api/judge.h"
 
@@ -167,6 +169,20 @@ static bool refuse_absent(struct rb_js_judged *j, uint64_t node)
     return false;
 }
 
+/* Rule 4. Returns the name of that voter; empty: there is none. */
+static struct rb_slice dismissed_of(const struct inquiry *inquiry, const struct remains *best)
+{
+    const struct rb_doc_strings *leaving = &inquiry->judged->doc.leaving;
+    for (uint32_t i = 0; i < leaving->count && best->voter_count == 2 && best->votes; i++) {
+        uint64_t node = rb_js_server_number(leaving->items[i]);
+        if ((best->voters[0] == node || best->voters[1] == node) &&
+            remains_of(inquiry, node) == NULL) {
+            return leaving->items[i];
+        }
+    }
+    return RB_S("");
+}
+
 /* Rules 1 and 2. */
 static bool account_for_voters(struct inquiry *inquiry, const struct remains *best)
 {
@@ -179,7 +195,7 @@ static bool account_for_voters(struct inquiry *inquiry, const struct remains *be
             there += remains->votes;
         } else if (rb_js_meta_removed(j->request->js, node)) {
             inquiry->lost[inquiry->lost_count++] = node;
-        } else {
+        } else if (dismissed_of(inquiry, best).len == 0) {
             return refuse_absent(j, node);
         }
     }
@@ -187,7 +203,7 @@ static bool account_for_voters(struct inquiry *inquiry, const struct remains *be
            not_applied(j, "a majority of the stream's replicas is there, and elects a leader");
 }
 
-/* True if the server is online, or was removed and is not: one that still runs may give its replica to others. */
+/* True if each server is online, or was removed and is not: one that still runs may give its replica to others. */
 static bool is_accounted_for(const struct rb_js *js, const struct rb_js_servers *servers,
                              const struct rb_doc_strings *names)
 {
@@ -214,8 +230,13 @@ static const char *reason_of(const struct inquiry *inquiry, const struct remains
         }
         emptied += remains != NULL && !remains->votes;
     }
-    if (!best->votes || !is_accounted_for(j->request->js, &j->servers, &j->doc.members) ||
-        !is_accounted_for(j->request->js, &j->servers, &j->doc.leaving)) {
+    if (!best->votes || !is_accounted_for(j->request->js, &j->servers, &j->doc.members)) {
+        return NULL;
+    }
+    if (j->doc.leaving.count == 1 && dismissed_of(inquiry, best).len > 0) {
+        return "the other one of two replicas is away, and is to leave";
+    }
+    if (!is_accounted_for(j->request->js, &j->servers, &j->doc.leaving)) {
         return NULL;
     }
     return emptied == 0                            ? "the servers that it lacks were removed"
@@ -238,6 +259,10 @@ static void describe(struct inquiry *inquiry, const struct remains *best)
             inquiry->compared[rescue->compared.count++] =
                 rb_slice_text(server_of(j, remains->node)->name);
         }
+    }
+    struct rb_slice dismissed = dismissed_of(inquiry, best);
+    if (dismissed.len > 0) {
+        inquiry->compared[rescue->compared.count++] = dismissed;
     }
     j->doc.rescue = rescue;
     j->doc.number = 0;

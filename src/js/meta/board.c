@@ -313,6 +313,17 @@ bool rb_js_board_mended(struct rb_js_board *board, uint64_t version)
     return all;
 }
 
+bool rb_js_board_outdated(struct rb_js_board *board)
+{
+    bool some = false;
+    (void)pthread_mutex_lock(&board->lock);
+    for (uint32_t i = 0; i < board->options.home_count; i++) {
+        some = some || board->homes[i].facts.outdated;
+    }
+    (void)pthread_mutex_unlock(&board->lock);
+    return some;
+}
+
 /* What a server says of its replicas is late. A count that has changed here lately does not fall. */
 static void keep_counts(const struct rb_js_board *board, const struct rb_js_server *server,
                         uint64_t now_ns, struct counts *ret_counts)

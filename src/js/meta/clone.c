@@ -16,7 +16,7 @@
 #include "js/meta/meta_inside.h"
 
 #define SECOND_NS UINT64_C(1000000000)
-#define ACCEPTED_NS SECOND_NS         /* heartbeats tell meanwhile how far this log went */
+#define ACCEPTED_NS (2 * SECOND_NS)   /* for a heartbeat, and for each home's tick after it */
 #define FORGOTTEN_NS (35 * SECOND_NS) /* longer than a pause between two dials */
 
 void rb_js_meta_refused(struct rb_js *js, struct rb_slice server)
@@ -46,7 +46,7 @@ void rb_js_clone_turn(struct rb_js_meta *meta)
     if (!meta->doubted || doubt->proven) {
         return;
     }
-    if (rb_js_peers_is_outdated(js->peers)) {
+    if (rb_js_board_outdated(meta->board)) {
         doubt->proven = true;
         rb_log_err(js->text_log,
                    "JetStream is set aside: this server is a clone of another one with its "

@@ -60,5 +60,6 @@ bool rb_js_listed_no_more(const struct rb_js_stream *stream)
     }
     enum note note = note_of(meta, stream);
     uint64_t number = rb_js_replica_number(stream);
-    return note == NOTE_OF_THIS || (note == NOTE_NONE && number != 0 && number <= meta->given_out);
+    return number <= meta->given_out &&
+           (note == NOTE_OF_THIS || (note == NOTE_NONE && number != 0));
 }

@@ -568,7 +568,8 @@ static void tick(struct rb_js_meta *meta)
     struct rb_js_home_facts facts = { .incarnation = js->incarnation,
                                       .replicas = stats.groups - hidden,
                                       .streams = count_streams(js),
-                                      .mended = meta->rounds.mended };
+                                      .mended = meta->rounds.mended,
+                                      .outdated = rb_js_peers_is_outdated(js->peers) };
     rb_js_board_set_home(meta->board, meta->home, &facts);
     rb_js_drops_report(meta);
     struct rb_js_meta_status status;

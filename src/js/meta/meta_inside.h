@@ -102,6 +102,7 @@ struct rb_js_home_facts {
     uint32_t streams;     /* with a replica there */
     /* version of the list of servers for which nothing is left to do: mend.c */
     uint64_t mended;
+    bool outdated; /* rb_js_peers_is_outdated() */
 };
 void rb_js_board_set_home(struct rb_js_board *board, uint32_t home,
                           const struct rb_js_home_facts *facts);
@@ -122,6 +123,8 @@ void rb_js_board_set_status(struct rb_js_board *board, const struct rb_js_meta_s
 /** A stream gets other servers; counted until they say so themselves. NULL: it has none. */
 void rb_js_board_count(struct rb_js_board *board, const struct rb_doc_strings *before,
                        const struct rb_doc_strings *members, uint64_t now_ns);
+/** True if another server has seen the log of some home longer than it is. */
+bool rb_js_board_outdated(struct rb_js_board *board);
 /** True if all homes have done what that version of the list demands. */
 bool rb_js_board_mended(struct rb_js_board *board, uint64_t version);
 /** The cluster to which this server belongs; 0: none yet. */

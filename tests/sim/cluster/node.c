@@ -147,7 +147,11 @@ static void listen_when_ready(struct node *node)
     struct rb_addr clients = { .port = CLIENT_PORT }, routes = { .port = ROUTE_PORT }, bound;
     char error[RB_JETSTREAM_ERROR_MAX];
     if (node->jetstream != NULL && rb_jetstream_failed(node->jetstream, error)) {
-        seed_fail(node->seed, "n%u does not start: %.200s", node->index, error);
+        if (node->misnamed) {
+            node_end(node);
+        } else {
+            seed_fail(node->seed, "n%u does not start: %.200s", node->index, error);
+        }
     } else if (node->jetstream == NULL || rb_jetstream_ready(node->jetstream)) {
         node->listens = true;
         if (rb_shard_listen(node->shards[0], &clients, NULL, RB_TYPE_STANDARD, &bound) != RB_OK ||

@@ -32,6 +32,7 @@ struct node {
     uint64_t seed_number;
     uint32_t index, shard_count;
     bool log_all;
+    bool misnamed; /* JetStream has to refuse the start; the node then ends */
     void (*logged)(struct node *node, const char *line); /* NULL: lines are only traced */
     struct rb_disk *disks[SHARDS_MAX];  /* simulated, one for each shard, if JetStream is on */
     uint64_t paused_until_ns, start_ns; /* while it is up, down */
