@@ -102,6 +102,13 @@ static void take_answer(struct world *w, enum request kind, uint32_t index, uint
             stream->state = STREAM_LIVE;
             stream->asked_ns = 0; /* the consumer is next */
             w->totals->created++;
+        } else if (stream->state == STREAM_CREATING && w->disk_lost_round == w->round &&
+                   has(reply->body, "only replica is lost")) {
+            /* It was given to the lost disk, and another meta leader cannot know that it never began. */
+            stream->state = STREAM_LIVE;
+            stream->loss = LOSS_WHOLE;
+            stream->changed_round = w->round - 1;
+            w->totals->lost++;
         }
         break;
     case REQUEST_UPDATE:
@@ -132,10 +139,7 @@ static void take_answer(struct world *w, enum request kind, uint32_t index, uint
     case REQUEST_GET:
         take_read(w, index, number, reply->body);
         break;
-    case REQUEST_REMOVE: /* "not a member": likewise, or the name never joined */
-        if (number == w->removed_count && (success || has(reply->body, "\"err_code\":10044"))) {
-            w->removed_count++;
-        }
+    case REQUEST_ADMIN:
         break;
     }
 }

@@ -31,7 +31,7 @@ void client_request(struct world *w, uint32_t host, const char *subject, char ki
                     uint32_t number, const char *body)
 {
     char headers[64] = "NATS/1.0\r\n\r\n";
-    host = kind == REQUEST_REMOVE ? ADMIN : host;
+    host = kind == REQUEST_ADMIN ? ADMIN : host;
     if (kind == REQUEST_PUBLISH) {
         (void)snprintf(headers, sizeof(headers), "NATS/1.0\r\nNats-Msg-Id: %u\r\n\r\n", number);
     }

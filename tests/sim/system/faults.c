@@ -105,6 +105,7 @@ void faults_heal(struct world *w)
 
 static void lose_only_replicas(struct world *w, uint32_t server, bool backup)
 {
+    w->disk_lost_round = w->round;
     for (uint32_t i = 0; i < w->stream_count; i++) {
         struct stream *stream = &w->streams[i];
         if (stream->state == STREAM_LIVE && check_only_replica(w, stream) == server) {
@@ -158,11 +159,16 @@ void fault_clone(struct world *w, uint32_t server)
     w->totals->faults[FAULT_CLONE]++;
 }
 
-void fault_rename(struct world *w, uint32_t server, const char *name)
+void fault_rename(struct world *w, struct server *server, const char *name)
 {
-    struct server *renamed = &w->servers[server];
-    server_take_down(w, renamed, some_end(w));
-    seed_trace(&w->seed, "n%u has the name %s", server, name);
-    (void)snprintf(renamed->name, sizeof(renamed->name), "%s", name);
-    renamed->node.start_ns = w->now_ns + some_ms(w, 1000);
+    server_take_down(w, server, some_end(w));
+    if (name == NULL) {
+        (void)snprintf(server->name, sizeof(server->name), "other%u", w->renamed_count++);
+        w->totals->faults[FAULT_RENAME]++;
+    } else {
+        (void)snprintf(server->name, sizeof(server->name), "%s", name);
+    }
+    seed_trace(&w->seed, "n%u has the name %s", server->node.index, server->name);
+    server->node.misnamed = false;
+    server->node.start_ns = w->now_ns + some_ms(w, 1000);
 }

@@ -17,23 +17,12 @@
 #define STAYS_NS (2 * SECOND) /* and remains so */
 #define FAULT_PERMILLE 15u    /* of steps */
 #define REGROWTH_EVERY 11u    /* seeds */
+#define FIRST_CREATE_NS (200 * MS)
 #define BURST_COUNT 100u
 
-/** Forms of the scenarios that the server does not withstand; only --open-faults runs them. */
-enum form {
-    OPEN_DELETE_AFTER_BACKUP,
-    OPEN_CREATE_ON_LOST_DISK,
-    OPEN_CLONE_AMONG_CRASHES,
-    OPEN_RENAME_ONLY_REPLICA,
-    OPEN_RENAME_TWO,
-    OPEN_BURST_ON_SLOW_LINKS,
-    OPEN_COUNT,
-    USUAL_FORM = OPEN_COUNT,
-};
+typedef void (*scenario)(struct world *w);
 
-typedef void (*scenario)(struct world *w, enum form form);
-
-static const struct load everything = { true, true, true, true, true, true };
+static const struct load everything = { true, true, true, true, true };
 static const struct load messages_only = { .publishes = true };
 
 /* ---- rounds ---- */
@@ -102,71 +91,64 @@ static uint32_t some_server(struct world *w)
     return seed_below(&w->seed, w->server_count);
 }
 
-/* A server that has, or has not, the only replica of some stream; NO_SERVER: there is none. */
-static uint32_t server_with_only_replica(struct world *w, bool has)
+static bool has_only_replica(struct world *w, uint32_t server)
 {
-    uint32_t holders = 0, first = some_server(w);
     for (uint32_t i = 0; i < w->stream_count; i++) {
-        const struct stream *stream = &w->streams[i];
-        uint32_t holder = stream->state == STREAM_LIVE ? check_only_replica(w, stream) : NO_SERVER;
-        holders |= holder == NO_SERVER ? 0 : 1u << holder;
-    }
-    for (uint32_t i = 0; i < w->server_count; i++) {
-        uint32_t server = (first + i) % w->server_count;
-        if (((holders >> server & 1) != 0) == has) {
-            return server;
+        if (w->streams[i].state == STREAM_LIVE && check_only_replica(w, &w->streams[i]) == server) {
+            return true;
         }
     }
-    return NO_SERVER;
+    return false;
 }
 
 /* Most often one that has the only replica of a stream. */
 static uint32_t server_at_risk(struct world *w)
 {
-    uint32_t server = server_with_only_replica(w, true);
-    return server == NO_SERVER || seed_chance(&w->seed, 300) ? some_server(w) : server;
+    uint32_t first = some_server(w), count = seed_chance(&w->seed, 300) ? 0 : w->server_count;
+    for (uint32_t i = 0; i < count; i++) {
+        if (has_only_replica(w, (first + i) % count)) {
+            return (first + i) % count;
+        }
+    }
+    return first;
 }
 
-static void crashes_and_cuts(struct world *w, enum form form)
+static void crashes_and_cuts(struct world *w)
 {
     live(w, 2 * ROUND_NS, everything, true);
     (void)heal(w);
 }
 
-static void lost_disk(struct world *w, enum form form)
+static void lost_disk(struct world *w)
 {
-    struct load load = everything;
-    load.creates_single = form == OPEN_CREATE_ON_LOST_DISK;
     fault_lose_disk(w, some_server(w));
     /* The meta leader may still count on that server. */
-    for (uint32_t i = 0; i < w->server_count && load.creates_single; i++) {
+    for (uint32_t i = 0; i < w->server_count; i++) {
         workload_create(w, 1);
     }
-    live(w, ROUND_NS, load, true);
+    live(w, ROUND_NS, everything, true);
     heal_after_loss(w);
 }
 
 /* The backup is of a running server, and comes back a round later. */
-static void old_backup(struct world *w, enum form form)
+static void old_backup(struct world *w)
 {
     struct load load = everything;
     uint32_t server = server_at_risk(w);
     live(w, seed_below(&w->seed, 1000) * MS, messages_only, true);
     fault_back_up(w, server);
-    load.deletes = form == OPEN_DELETE_AFTER_BACKUP;
     live(w, ROUND_NS, load, seed_chance(&w->seed, 500));
     if (!heal(w)) {
         return;
     }
-    load.creates_single = false; /* as after a lost disk */
-    load.regrows = false;        /* regrowth_on_backup() */
+    load.regrows = false; /* regrowth_on_backup() */
     fault_restore(w, server);
     live(w, ROUND_NS, load, seed_chance(&w->seed, 700));
     heal_after_loss(w);
 }
 
 /* Streams leave a server after its backup, and return while it catches up from that on a slow disk. */
-static void regrowth_on_backup(struct world *w, enum form form)
+static void regrowth_on_backup(struct world *w)
 {
     uint32_t server = some_server(w);
     fault_back_up(w, server);
@@ -187,38 +169,68 @@ static void regrowth_on_backup(struct world *w, enum form form)
     heal_after_loss(w);
 }
 
-/* Servers that stay connected to the original refuse the clone. Clients use it, too. */
-static void clone_beside(struct world *w, enum form form)
+/* Servers that crash may meet the clone first. Clients use it, too. A copy that starts while its original is away
+ * cannot be told from an old backup, so other faults begin later. */
+static void clone_beside(struct world *w)
 {
-    bool crashes = form == OPEN_CLONE_AMONG_CRASHES;
-    fault_clone(w, server_at_risk(w));
-    live(w, crashes ? 3 * ROUND_NS : ROUND_NS, everything, crashes);
+    uint32_t original = server_at_risk(w);
+    fault_clone(w, original);
+    live(w, ROUND_NS, everything, false);
+    if (seed_chance(&w->seed, 500)) { /* long enough for all to accept the clone */
+        server_take_down(w, &w->servers[original], FAULT_KILL);
+        live(w, 2 * ROUND_NS, messages_only, false);
+        w->servers[original].node.start_ns = 0;
+    }
+    live(w, 2 * ROUND_NS, everything, true);
     server_take_down(w, &w->servers[w->server_count], FAULT_KILL);
     (void)heal(w);
 }
 
-/* A server runs under another name, then under its own; the admin removes the other name. */
-static void renamed_server(struct world *w, enum form form)
+/* One server or two are started under another name, which they refuse; then under their own. */
+static void misnamed_servers(struct world *w)
 {
-    char name[16];
-    uint32_t count = form == OPEN_RENAME_TWO ? 2 : 1;
-    uint32_t first = server_with_only_replica(w, form == OPEN_RENAME_ONLY_REPLICA);
-    if (first == NO_SERVER) {
-        return;
-    }
+    uint32_t first = server_at_risk(w), count = 1 + seed_below(&w->seed, 2);
+    char names[2][sizeof(w->servers[0].name)];
     for (uint32_t i = 0; i < count; i++) {
-        (void)snprintf(name, sizeof(name), "other%u", w->renamed_count++);
-        fault_rename(w, (first + i) % w->server_count, name);
-        w->totals->faults[FAULT_RENAME]++;
-        live(w, ROUND_NS, messages_only, seed_chance(&w->seed, 500));
+        struct server *server = &w->servers[(first + i) % w->server_count];
+        memcpy(names[i], server->name, sizeof(names[i]));
+        fault_rename(w, server, NULL);
+        server->node.misnamed = true;
+        live(w, ROUND_NS / 2, messages_only, seed_chance(&w->seed, 500));
         faults_heal(w);
     }
     for (uint32_t i = 0; i < count; i++) {
-        uint32_t server = (first + i) % w->server_count;
-        (void)snprintf(name, sizeof(name), "n%u", server);
-        fault_rename(w, server, name);
+        fault_rename(w, &w->servers[(first + i) % w->server_count], names[i]);
     }
     live(w, ROUND_NS / 2, messages_only, seed_chance(&w->seed, 500));
+    (void)heal(w);
+}
+
+/* As docs/operations.md says: evacuate, stop, remove, start empty under the new name. */
+static void renamed_server(struct world *w)
+{
+    uint32_t index = server_at_risk(w);
+    struct server *server = &w->servers[index];
+    char body[48];
+    (void)snprintf(body, sizeof(body), "{\"peer\":\"%s\"}", server->name);
+    client_request(w, 0, "$JS.API.SERVER.EVACUATE", REQUEST_ADMIN, 0, 0, body);
+    live(w, ROUND_NS, messages_only, false);
+    settle(w);
+    if (has_only_replica(w, index)) {
+        seed_fail(&w->seed, "n%u is not evacuated", index);
+    }
+    server_take_down(w, server, FAULT_STOP);
+    live(w, ROUND_NS / 2, messages_only, false);
+    if (index != 0) { /* the admin is a client of the first server */
+        client_request(w, 0, "$JS.API.SERVER.REMOVE", REQUEST_ADMIN, 0, 0, body);
+    }
+    live(w, seed_below(&w->seed, 2000) * MS, messages_only, false);
+    disks_create(w, server->node.disks);
+    fault_rename(w, server, NULL);
+    live(w, ROUND_NS, messages_only, false);
+    if (index == 0) {
+        client_request(w, 0, "$JS.API.SERVER.REMOVE", REQUEST_ADMIN, 0, 0, body);
+    }
     (void)heal(w);
 }
 
@@ -239,7 +251,7 @@ static void publish_burst(struct world *w, struct stream *stream, uint64_t bytes
 }
 
 /* The cluster has to get healthy while the links are still slow. */
-static void slow_links(struct world *w, enum form form)
+static void slow_links(struct world *w)
 {
     uint64_t bytes_per_s = 200000 + seed_below(&w->seed, 300000);
     uint64_t delay_ns = (10 + seed_below(&w->seed, 70)) * MS;
@@ -251,7 +263,7 @@ static void slow_links(struct world *w, enum form form)
     }
     live(w, ROUND_NS, everything, false);
     settle(w);
-    for (uint32_t i = 0; i < w->stream_count && form == OPEN_BURST_ON_SLOW_LINKS; i++) {
+    for (uint32_t i = 0; i < w->stream_count && w->open_faults; i++) {
         if (w->streams[i].state == STREAM_LIVE && w->streams[i].replicas == 3 && !w->seed.failed) {
             publish_burst(w, &w->streams[i], bytes_per_s);
             (void)heal(w);
@@ -263,25 +275,37 @@ static void slow_links(struct world *w, enum form form)
 
 /* ---- the run ---- */
 
-static void run(struct world *w, uint64_t number, enum form form)
+/* A new group waits for no timer, though its servers have yet to connect their lanes. */
+static void create_first(struct world *w)
+{
+    if (!heal(w)) {
+        return;
+    }
+    workload_create(w, 3);
+    servers_run(w, FIRST_CREATE_NS);
+    if (w->is_fast && w->streams[0].state != STREAM_LIVE) {
+        seed_fail(&w->seed, "the first stream is not created within %llu ms", FIRST_CREATE_NS / MS);
+    }
+}
+
+static void run(struct world *w, uint64_t number)
 {
     static const scenario usual[] = {
-        crashes_and_cuts, lost_disk,      old_backup, old_backup,
-        clone_beside,     renamed_server, slow_links,
+        crashes_and_cuts, lost_disk,        old_backup,     old_backup,
+        clone_beside,     misnamed_servers, renamed_server, slow_links,
     };
-    static const scenario open[OPEN_COUNT] = {
-        [OPEN_DELETE_AFTER_BACKUP] = old_backup,   [OPEN_CREATE_ON_LOST_DISK] = lost_disk,
-        [OPEN_CLONE_AMONG_CRASHES] = clone_beside, [OPEN_RENAME_ONLY_REPLICA] = renamed_server,
-        [OPEN_RENAME_TWO] = renamed_server,        [OPEN_BURST_ON_SLOW_LINKS] = slow_links,
-    };
-    workload_create(w, 3);
+    if (seed_chance(&w->seed, 500)) {
+        create_first(w);
+    } else {
+        workload_create(w, 3);
+    }
     workload_create(w, 1);
     live(w, ROUND_NS, everything, seed_chance(&w->seed, 300));
     (void)heal(w);
     for (uint32_t i = 0; i < SCENARIO_COUNT && !w->seed.failed; i++) {
         scenario drawn = usual[seed_below(&w->seed, sizeof(usual) / sizeof(usual[0]))];
         drawn = number % REGROWTH_EVERY == REGROWTH_EVERY - 1 ? regrowth_on_backup : drawn;
-        (form == USUAL_FORM ? drawn : open[form])(w, form);
+        (w->open_faults ? slow_links : drawn)(w);
     }
     servers_end(w);
 }
@@ -299,6 +323,7 @@ static void draw_plan(struct world *w)
     w->now_ns = rb_sim_net_now(w->net);
     w->server_count = seed_chance(seed, 200) ? 5 : 3;
     w->disk_delay_ns = seed_chance(seed, 300) ? 10 * MS : MS / 5;
+    w->is_fast = net.delay_max_ns < MS && w->disk_delay_ns < MS;
     /* The name decides whether the account shares its home with the meta group. */
     (void)snprintf(w->account, sizeof(w->account), "A%u", seed_below(seed, 10));
 }
@@ -312,9 +337,10 @@ bool run_seed(uint64_t number, bool trace, bool open_faults, struct totals *tota
     seed_begin(&w->seed, number, trace, failure, &w->now_ns);
 
     w->totals = totals;
+    w->open_faults = open_faults;
     draw_plan(w);
     servers_begin(w, number);
-    run(w, number, open_faults ? (enum form)(number % OPEN_COUNT) : USUAL_FORM);
+    run(w, number);
     *ret_digest = w->seed.digest;
     if (w->seed.failed) {
         return false;

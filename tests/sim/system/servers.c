@@ -70,6 +70,7 @@ static void start(struct world *w, struct server *server)
         set_reachable(w, server->node.index, true, true);
     }
     server->turn_ns = 0;
+    server->node.start_ns = UINT64_MAX; /* a start that is refused is not repeated */
     (void)node_start(&server->node, config);
 }
 
@@ -122,6 +123,9 @@ static uint64_t turn(struct world *w, struct server *server)
     if (w->now_ns >= server->turn_ns || node_ready(node)) {
         node->woken = false;
         server->turn_ns = node_turn(node) || node->woken ? w->now_ns : idle_until(w, node);
+    }
+    if (node->misnamed && node->listens) {
+        seed_fail(&w->seed, "n%u starts under the name %s", node->index, server->name);
     }
     return server->turn_ns;
 }

@@ -223,9 +223,8 @@ static void use(struct world *w, struct stream *stream)
 
 void workload_step(struct world *w)
 {
-    char body[48];
     if (w->load.creates && seed_chance(&w->seed, 8)) {
-        create(w, w->load.creates_single && seed_chance(&w->seed, 400) ? 1 : 3, LIVE_MAX);
+        create(w, seed_chance(&w->seed, 400) ? 1 : 3, LIVE_MAX);
     }
     for (uint32_t i = 0; i < w->stream_count; i++) {
         struct stream *stream = &w->streams[i];
@@ -240,12 +239,6 @@ void workload_step(struct world *w)
         } else if (stream->state != STREAM_CREATING && stream->state != STREAM_DELETED) {
             use(w, stream);
         }
-    }
-    if (!w->load.publishes && w->removed_count < w->renamed_count &&
-        w->now_ns >= w->removal_ns + REPEAT_NS) {
-        w->removal_ns = w->now_ns;
-        (void)snprintf(body, sizeof(body), "{\"peer\":\"other%u\"}", w->removed_count);
-        client_request(w, 0, "$JS.API.SERVER.REMOVE", REQUEST_REMOVE, 0, w->removed_count, body);
     }
 }
 
@@ -278,5 +271,5 @@ const char *workload_unfinished(const struct world *w)
             return text;
         }
     }
-    return w->removed_count < w->renamed_count ? "a server's other name is not removed" : NULL;
+    return NULL;
 }

@@ -114,8 +114,7 @@ struct stream {
 /** What clients begin. They always repeat what has no answer. */
 struct load {
     bool publishes, creates, updates, deletes;
-    bool creates_single; /* also streams with one replica */
-    bool regrows;        /* also grows a stream that was shrunk in the round before */
+    bool regrows; /* also grows a stream that was shrunk in the round before */
 };
 
 struct world {
@@ -124,15 +123,16 @@ struct world {
     struct rb_sim_net *net;
     char account[4];
     uint32_t server_count, round;
+    uint32_t disk_lost_round; /* the last one with a lost disk or an old backup; 0: none */
     uint64_t disk_delay_ns;
+    bool is_fast; /* network and disks take less than a ms */
+    bool open_faults;
     struct server servers[HOSTS_MAX];
     struct rb_sim_link links[HOSTS_MAX][HOSTS_MAX]; /* [from][to] */
     struct rb_disk *backup[SHARDS_MAX];             /* NULL: there is none */
-    uint32_t backup_count; /* streams that clients had begun to create when it was taken */
-    struct client admin;   /* of the system account */
-    uint32_t renamed_count,
-        removed_count;   /* names "other<n>" that were used; that the admin removed */
-    uint64_t removal_ns; /* when the admin last asked for that */
+    uint32_t backup_count;  /* streams that clients had begun to create when it was taken */
+    struct client admin;    /* of the system account */
+    uint32_t renamed_count; /* names "other<n>" that were used */
     struct load load;
     struct stream streams[STREAMS_MAX];
     uint32_t stream_count, pull_count;
@@ -176,7 +176,8 @@ void fault_lose_disk(struct world *w, uint32_t server);
 /** Puts `w->backup` in place of its disks. */
 void fault_restore(struct world *w, uint32_t server);
 void fault_clone(struct world *w, uint32_t server);
-void fault_rename(struct world *w, uint32_t server, const char *name);
+/** `name` NULL: a new one. */
+void fault_rename(struct world *w, struct server *server, const char *name);
 
 /* client.c */
 /** Connects the clients of servers that listen, and reads. True if something arrived. */
@@ -199,7 +200,7 @@ enum request {
     REQUEST_PUBLISH = 'p',
     REQUEST_ACK = 'a',
     REQUEST_GET = 'g',
-    REQUEST_REMOVE = 'r',
+    REQUEST_ADMIN = 'r', /* of the system account; any answer will do */
 };
 void workload_step(struct world *w);
 void workload_create(struct world *w, uint32_t replicas);

@@ -289,6 +289,43 @@ static void stream_in_memory_begins_anew(void **state)
     cluster_end(w);
 }
 
+/* The backup of the stream's leader returns when the cluster has forgotten the stream. `anew`: another one has its
+ * name by then. */
+static void check_deleted(const char *config, bool anew)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    cluster_expect(w, "$JS.API.STREAM.CREATE.S", config, "\"did_create\":true");
+    cluster_expect(w, "s", "one", "\"seq\":1");
+    struct server *server = servers_stream_leader(&w->servers, "S");
+    back_up_all(w);
+    cluster_expect(w, "$JS.API.STREAM.DELETE.S", "", "\"success\":true");
+    cluster_run(w, 6000);
+    assert_null(cluster_asset(server, "S"));
+    if (anew) {
+        cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
+    }
+    restart_with_backup(w, server);
+    assert_true(
+        js_rig_logged(&server->rig, "is removed: the stream was deleted, and an old backup"));
+    if (anew) {
+        cluster_expect(w, "s", "new", "\"seq\":1");
+        cluster_run(w, 200);
+        assert_int_equal(cluster_replicas(w, "S", 1, UINT32_MAX), 3);
+    } else {
+        assert_null(stream_of(server));
+        cluster_expect(w, "$JS.API.STREAM.INFO.S", "", "10059");
+    }
+    cluster_end(w);
+}
+
+static void deleted_stream_stays_deleted(void **state)
+{
+    check_deleted(STREAM(3), false);
+    check_deleted(STREAM(1), false);
+    check_deleted(STREAM(3), true);
+    check_deleted(STREAM(1), true);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -301,6 +338,7 @@ int main(void)
         cmocka_unit_test(backup_without_the_stream_joins),
         cmocka_unit_test(backup_without_the_only_replica_makes_none),
         cmocka_unit_test(stream_in_memory_begins_anew),
+        cmocka_unit_test(deleted_stream_stays_deleted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

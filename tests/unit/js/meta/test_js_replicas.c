@@ -73,7 +73,10 @@ static uint32_t publish_for(struct world *w, uint32_t first, uint32_t ms)
         (void)snprintf(wanted, sizeof(wanted), "\"seq\":%u", first);
         for (uint32_t i = 0; i < 100 && answers == 0; i++) {
             answers = servers_ask(&w->asker, "s", id, "x", 100);
-            answers = strstr(w->asker.answer, "\"error\"") != NULL ? 0 : answers;
+            /* Without a body it is the status 503 of a leader that hands over. */
+            bool refused =
+                w->asker.answer[0] == '\0' || strstr(w->asker.answer, "\"error\"") != NULL;
+            answers = refused ? 0 : answers;
         }
         if (answers != 1 || strstr(w->asker.answer, wanted) == NULL) {
             fail_msg("message %u: %u answers, %s", first, answers, w->asker.answer);

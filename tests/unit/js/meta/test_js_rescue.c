@@ -127,7 +127,7 @@ static void returning_servers_never_lead(void **state)
 /* The meta group drops a learner that is away. Its streams go on without it only when a person removes it. */
 static void absent_learner_can_be_removed(void **state)
 {
-    struct cluster_rig *w = cluster_serve(6);
+    struct cluster_rig *w = cluster_serve(8);
     uint32_t learner = 0;
     while (cluster_group(w, learner).voter) {
         learner++;
@@ -136,7 +136,7 @@ static void absent_learner_can_be_removed(void **state)
     cluster_run(w, 15000);
     struct server *leader = cluster_lead(w);
     uint64_t node = w->servers.server[learner].node;
-    assert_int_equal(cluster_status(w, leader->number).size, 5);
+    assert_int_equal(cluster_status(w, leader->number).size, 7);
     for (uint32_t i = 0; i < 2; i++) {
         server_wake(leader);
         js_rig_begin(&leader->rig);
@@ -147,6 +147,100 @@ static void absent_learner_can_be_removed(void **state)
     cluster_end(w);
 }
 
+/* ---- without a person ---- */
+
+static void remove_server(struct cluster_rig *w, uint32_t number)
+{
+    struct server *leader = cluster_lead(w);
+    server_wake(leader);
+    js_rig_begin(&leader->rig);
+    assert_int_equal(rb_js_meta_remove(leader->rig.js, w->servers.server[number].node), RB_OK);
+}
+
+enum loss { AWAY, WIPED, REMOVED, REPLACED /* in this stream only */ };
+
+/* "S" has one message; its leader and `count` - 1 other replicas are lost. True: it goes on with all replicas. */
+static bool goes_on(const char *config, uint32_t replicas, uint32_t count, enum loss loss)
+{
+    struct cluster_rig *w = cluster_serve(5);
+    uint32_t lost[2];
+    cluster_expect(w, "$JS.API.STREAM.CREATE.S", config, "\"did_create\":true");
+    cluster_expect(w, "s", "x", "\"seq\":1");
+    cluster_run(w, 100);
+    for (uint32_t i = 0; i < count; i++) {
+        lost[i] = cluster_holder(w, i == 0);
+        cluster_hold(w, lost[i]);
+    }
+    cluster_run(w, 2000);
+    for (uint32_t i = 0; i < count; i++) {
+        if (loss == WIPED) {
+            server_wipe(&w->servers.server[lost[i]]);
+            server_start(&w->servers.server[lost[i]]);
+        } else if (loss == REMOVED) {
+            remove_server(w, lost[i]);
+        } else if (loss == REPLACED) {
+            char body[32];
+            (void)snprintf(body, sizeof(body), "{\"peer\":\"%s\"}",
+                           w->servers.server[lost[i]].name);
+            cluster_expect(w, "$JS.API.STREAM.PEER.REMOVE.S", body, "\"success\":true");
+        }
+    }
+    cluster_run(w, 12000);
+    bool leads = servers_stream_leader(&w->servers, "S") != NULL;
+    if (leads) {
+        cluster_expect(w, "s", "y", "\"seq\":2");
+        cluster_run(w, 200);
+        assert_int_equal(cluster_replicas(w, "S", 2, UINT32_MAX), replicas);
+    }
+    if (loss == REPLACED) {
+        server_start(&w->servers.server[lost[0]]);
+        cluster_run(w, 3000);
+        assert_null(js_rig_stream(&w->servers.server[lost[0]].rig, "S"));
+    }
+    cluster_end(w);
+    return leads;
+}
+
+static void one_of_two_is_enough(void **state)
+{
+    assert_true(goes_on(STREAM(2), 2, 1, WIPED));
+    assert_true(goes_on(STREAM(2), 2, 1, REMOVED));
+    assert_true(goes_on(STREAM(2), 2, 1, REPLACED));
+    assert_false(goes_on(STREAM(2), 2, 1, AWAY));
+}
+
+static void one_of_three_needs_a_decision(void **state)
+{
+    assert_true(goes_on(STREAM(3), 3, 2, REMOVED));
+    assert_false(goes_on(STREAM(3), 3, 2, WIPED));
+}
+
+static void in_memory_it_goes_on_with_what_is_left(void **state)
+{
+    static const char config[] =
+        "{\"name\":\"S\",\"subjects\":[\"s\"],\"num_replicas\":3,\"storage\":\"memory\"}";
+    assert_true(goes_on(config, 3, 2, WIPED));
+    assert_false(goes_on(config, 3, 2, AWAY));
+}
+
+static void one_of_two_servers_is_enough(void **state)
+{
+    struct cluster_rig *w = cluster_serve(2);
+    cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(2), "\"did_create\":true");
+    cluster_expect(w, "s", "x", "\"seq\":1");
+    cluster_hold(w, 1);
+    cluster_run(w, 8000);
+    assert_null(servers_leader(&w->servers));
+    server_wipe(&w->servers.server[1]);
+    server_start(&w->servers.server[1]);
+    cluster_run(w, 15000);
+    cluster_expect(w, "s", "y", "\"seq\":2");
+    cluster_run(w, 200);
+    assert_int_equal(cluster_replicas(w, "S", 2, UINT32_MAX), 2);
+    assert_int_equal(cluster_voters(w), 2);
+    cluster_end(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -154,6 +248,10 @@ int main(void)
         cmocka_unit_test(needs_its_quorum),
         cmocka_unit_test(returning_servers_never_lead),
         cmocka_unit_test(absent_learner_can_be_removed),
+        cmocka_unit_test(one_of_two_is_enough),
+        cmocka_unit_test(one_of_three_needs_a_decision),
+        cmocka_unit_test(in_memory_it_goes_on_with_what_is_left),
+        cmocka_unit_test(one_of_two_servers_is_enough),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,191 @@
+/* Each request about a stream of a cluster gets one answer, be it an error. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "cluster_rig.h"
+
+#define CREATE "$JS.API.STREAM.CREATE.S"
+#define UPDATE "$JS.API.STREAM.UPDATE.S"
+#define MADE "\"did_create\":true"
+#define LOST "its only replica is lost"
+#define IN_MEMORY "{\"name\":\"S\",\"subjects\":[\"s\"],\"storage\":\"memory\"}"
+#define LIMITED "{\"name\":\"S\",\"subjects\":[\"s\"],\"num_replicas\":3,\"max_msgs\":5}"
+
+/* Messages to that subject, from all servers, that have `wanted`. */
+static uint32_t heard(struct cluster_rig *w, const char *to, const char *wanted)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < w->servers.count; i++) {
+        const struct js_rig_message *message;
+        for (uint32_t n = 0; (message = js_rig_nth(&w->servers.server[i].rig, to, n)) != NULL;
+             n++) {
+            count += strstr(message->body, wanted) != NULL;
+        }
+    }
+    return count;
+}
+
+static void changes_at_once(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    for (uint32_t i = 0; i < 10; i++) {
+        servers_publish(&w->servers, CREATE, "in.create", NULL, STREAM(3));
+        servers_publish(&w->servers, UPDATE, "in.update", NULL, STREAM(3));
+    }
+    cluster_run(w, 1000);
+    for (uint32_t i = 0; i < 10; i++) {
+        servers_publish(&w->servers, "$JS.API.CONSUMER.CREATE.S.C", "in.consumer", NULL,
+                        "{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"C\"}}");
+    }
+    cluster_run(w, 6000);
+    assert_int_equal(heard(w, "in.create", MADE), 1);
+    static const char *const inboxes[] = { "in.create", "in.update", "in.consumer" };
+    for (uint32_t i = 0; i < 3; i++) {
+        assert_int_equal(heard(w, inboxes[i], "\"config\""), 10);
+        assert_int_equal(heard(w, inboxes[i], "\"error\""), 0);
+    }
+    cluster_end(w);
+}
+
+static void next_leader_repeats_nothing(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    for (uint32_t i = 0; i < 3; i++) {
+        js_rig_listen(&w->servers.server[i].rig, "$JS.EVENT.ADVISORY.STREAM.>");
+    }
+    for (uint32_t i = 0; i < 2; i++) {
+        servers_publish(&w->servers, i == 0 ? CREATE : UPDATE, "in.change", NULL,
+                        i == 0 ? STREAM(3) : LIMITED);
+        cluster_run(w, 500);
+        cluster_expect(w, "$JS.API.STREAM.LEADER.STEPDOWN.S", "", "\"success\":true");
+        cluster_run(w, 1000);
+    }
+    assert_int_equal(heard(w, "in.change", ""), 2);
+    assert_int_equal(heard(w, "$JS.EVENT.ADVISORY.STREAM.CREATED.S", ""), 1);
+    assert_int_equal(heard(w, "$JS.EVENT.ADVISORY.STREAM.UPDATED.S", ""), 1);
+    cluster_end(w);
+}
+
+/* Clients wait for five seconds. */
+static void change_without_a_leader(void **state)
+{
+    struct cluster_rig *w = cluster_serve(5);
+    cluster_expect(w, CREATE, STREAM(3), MADE);
+    cluster_hold(w, cluster_holder(w, true));
+    cluster_hold(w, cluster_holder(w, false));
+    cluster_run(w, 2000);
+    assert_int_equal(servers_ask(&w->asker, UPDATE, NULL, LIMITED, 4500), 1);
+    assert_non_null(strstr(w->asker.answer, "10008"));
+    cluster_end(w);
+}
+
+/* The meta leader is cut off when it proposes. */
+static void change_that_is_not_decided(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    uint32_t leader = cluster_lead(w)->number;
+    for (uint32_t i = 0; i < 3; i++) {
+        w->servers.lanes.cut[leader][i] = w->servers.lanes.cut[i][leader] = true;
+    }
+    assert_int_equal(servers_ask(&w->asker, CREATE, NULL, STREAM(3), 4500), 1);
+    assert_non_null(strstr(w->asker.answer, "10008"));
+    cluster_end(w);
+}
+
+/* "S" has its only replica on the server that is returned, which is down. */
+static struct server *hold_only_replica(struct cluster_rig *w, const char *config)
+{
+    cluster_expect(w, CREATE, config, MADE);
+    cluster_expect(w, "s", "x", "\"seq\":1");
+    struct server *server = servers_stream_leader(&w->servers, "S");
+    cluster_hold(w, server->number);
+    cluster_run(w, 1000);
+    return server;
+}
+
+static void lose(struct cluster_rig *w, struct server *server, bool removed)
+{
+    if (removed) {
+        struct server *leader = cluster_lead(w);
+        server_wake(leader);
+        js_rig_begin(&leader->rig);
+        assert_int_equal(rb_js_meta_remove(leader->rig.js, server->node), RB_OK);
+    } else {
+        server_wipe(server);
+        server_start(server);
+    }
+    cluster_run(w, 6000);
+}
+
+static void only_replica_is_lost(void **state)
+{
+    for (uint32_t removed = 0; removed < 2; removed++) {
+        struct cluster_rig *w = cluster_serve(3);
+        lose(w, hold_only_replica(w, STREAM(1)), removed);
+        cluster_expect(w, "$JS.API.STREAM.INFO.S", "", LOST);
+        cluster_expect(w, "$JS.API.CONSUMER.INFO.S.C", "", LOST);
+        cluster_expect(w, "$JS.API.STREAM.PURGE.S", "", LOST);
+        cluster_expect(w, CREATE, STREAM(1), LOST);
+        cluster_expect(w, UPDATE, STREAM(1), LOST);
+        assert_null(servers_stream_leader(&w->servers, "S"));
+        assert_int_equal(servers_ask(&w->asker, "$JS.API.STREAM.DELETE.S", NULL, "", 4500), 1);
+        cluster_expect(w, CREATE, STREAM(1), MADE);
+        cluster_end(w);
+    }
+}
+
+static void only_replica_in_memory_begins_anew(void **state)
+{
+    for (uint32_t removed = 0; removed < 2; removed++) {
+        struct cluster_rig *w = cluster_serve(3);
+        lose(w, hold_only_replica(w, IN_MEMORY), removed);
+        cluster_expect(w, "s", "y", "\"seq\":1");
+        cluster_end(w);
+    }
+}
+
+/* The meta leader has not noticed that the only server with the tag has lost its disk. */
+static void stream_that_never_began_is_not_lost(void **state)
+{
+    struct cluster_rig *w = cluster_begin(3);
+    static const char *const tags[] = { "t0", "t1", "t2" };
+    char config[128];
+    for (uint32_t i = 0; i < 3; i++) {
+        w->servers.server[i].tags = tags[i];
+        js_rig_listen(&w->servers.server[i].rig, "in.>");
+    }
+    cluster_lead(w);
+    cluster_run(w, 3000);
+    uint32_t leader = cluster_lead(w)->number, other = (leader + 1) % 3;
+    (void)snprintf(config, sizeof(config),
+                   "{\"name\":\"S\",\"subjects\":[\"s\"],\"placement\":{\"tags\":[\"t%u\"]}}",
+                   other);
+    w->servers.server[other].paused_until = UINT64_MAX;
+    servers_publish(&w->servers, CREATE, "in.first", NULL, config);
+    cluster_run(w, 100);
+    w->servers.server[other].paused_until = 0;
+    server_wipe(&w->servers.server[other]);
+    cluster_run(w, 8000);
+    cluster_expect(w, CREATE, config, "\"config\"");
+    cluster_expect(w, "s", "x", "\"seq\":1");
+    cluster_end(w);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(changes_at_once),
+        cmocka_unit_test(next_leader_repeats_nothing),
+        cmocka_unit_test(change_without_a_leader),
+        cmocka_unit_test(change_that_is_not_decided),
+        cmocka_unit_test(only_replica_is_lost),
+        cmocka_unit_test(only_replica_in_memory_begins_anew),
+        cmocka_unit_test(stream_that_never_began_is_not_lost),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
