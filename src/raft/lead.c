@@ -12,8 +12,12 @@
  * 3. A leader that no majority answered for an election's time gives up.
  * 4. The group goes quiet when all voters have confirmed all of it, and that they know: no timer,
  *    no heartbeat.
+ * 5. Entries are sent again only after a refusal. Silence proves no loss: heartbeats overtake entries
+ *    on a slow link. So an empty message follows those in doubt, and is refused if they are lost.
  * Source: Ongaro's thesis, 3.6.2, 3.10, 6.2, 6.4 and 10.2.1. */
 #include "raft/raft_inside.h"
+
+#define STALLS_MAX 2u
 
 static const struct rb_raft_id nobody;
 
@@ -31,7 +35,7 @@ static void probe(struct slot *slot, uint64_t next)
 {
     slot->feed = FEED_PROBE;
     slot->next = next;
-    slot->retry_ns = 0;
+    slot->retry_ns = slot->probed = 0;
     slot->stalls = 0;
     clear_flights(slot);
 }
@@ -39,6 +43,7 @@ static void probe(struct slot *slot, uint64_t next)
 void rb_raft_slot_begin(struct rb_raft *raft, struct slot *slot, uint64_t now_ns)
 {
     slot->match = slot->received = slot->round = slot->quiet_index = slot->told_commit = 0;
+    slot->mark_index = slot->mark_ns = slot->gained = 0;
     slot->vote = false;
     slot->heard_ns = now_ns;
     probe(slot, raft->last + 1);
@@ -115,19 +120,32 @@ void rb_raft_lead_count(struct step *step)
 
 /* ---------------------------------------------------------------- answers */
 
-static void confirm(struct rb_raft *raft, struct slot *slot, uint64_t index, bool of_append)
+/* Only a stream of entries shows a speed: a snapshot or a probe moves `match` in one step. */
+static void measure(const struct step *step, struct slot *slot)
 {
+    uint64_t periods = (step->now_ns - slot->mark_ns) / step->raft->election_ns;
+    if (slot->feed != FEED_STREAM || periods > 0) {
+        slot->gained = slot->feed == FEED_STREAM ? (slot->match - slot->mark_index) / periods : 0;
+        slot->mark_index = slot->match;
+        slot->mark_ns = step->now_ns;
+    }
+}
+
+static void confirm(const struct step *step, struct slot *slot, uint64_t index, bool of_append)
+{
+    const struct rb_raft *raft = step->raft;
     slot->match = raft_max(slot->match, index);
     while (slot->flight_count > 0 && slot->flight_last[slot->flight_head] <= slot->match) {
         slot->flight_bytes -= slot->flight_size[slot->flight_head];
         slot->flight_head = (slot->flight_head + 1) % RB_RAFT_IN_FLIGHT_MAX;
         slot->flight_count--;
     }
+    measure(step, slot);
     bool fed = slot->match + 1 >= raft->log->first(raft->log_ctx);
     if (slot->feed == FEED_SNAPSHOT ? fed : slot->feed == FEED_PROBE && of_append) {
         slot->feed = FEED_STREAM;
-        slot->stalls = 0;
-        slot->next = slot->match + 1;
+        slot->stalls = slot->probed > slot->match ? STALLS_MAX : 0;
+        slot->next = raft_max(slot->match, slot->probed) + 1;
     }
     slot->next = raft_max(slot->next, slot->match + 1);
 }
@@ -143,13 +161,13 @@ static void on_refusal(struct rb_raft *raft, struct slot *slot,
     probe(slot, raft_max(next, slot->match + 1));
 }
 
-/* Entries that were sent and did not arrive between two heartbeats are lost. */
+/* Entries that were sent and did not arrive between two heartbeats may be lost. */
 static void watch_losses(struct slot *slot, uint64_t received)
 {
     if (slot->feed != FEED_STREAM || received + 1 >= slot->next || received > slot->received) {
         slot->stalls = 0;
-    } else if (++slot->stalls >= 2) {
-        probe(slot, raft_max(received, slot->match) + 1);
+    } else if (slot->stalls < STALLS_MAX) {
+        slot->stalls++;
     }
     slot->received = received;
 }
@@ -170,7 +188,7 @@ enum rb_err rb_raft_on_answer(struct step *step, const struct rb_raft_message *m
         on_refusal(raft, slot, message);
         return RB_OK;
     }
-    confirm(raft, slot, message->index, message->kind == RB_RAFT_APPEND_ANSWER);
+    confirm(step, slot, message->index, message->kind == RB_RAFT_APPEND_ANSWER);
     if (message->kind == RB_RAFT_HEARTBEAT_ANSWER) {
         slot->round = raft_max(slot->round, message->round);
         slot->quiet_index = message->quiet ? message->index : 0;
@@ -182,14 +200,21 @@ enum rb_err rb_raft_on_answer(struct step *step, const struct rb_raft_message *m
 
 /* ---------------------------------------------------------------- sending */
 
-static void send_entries(struct step *step, struct slot *slot)
+static struct rb_raft_message *send_empty(struct step *step, const struct slot *slot)
 {
-    struct rb_raft *raft = step->raft;
+    const struct rb_raft *raft = step->raft;
     struct rb_raft_message *message = rb_raft_send(step, RB_RAFT_APPEND, slot->member.id);
     message->index = slot->next - 1;
     message->log_term = raft_term_at(raft, slot->next - 1);
     message->commit_index = raft->commit;
-    if (slot->next > raft->last) {
+    return message;
+}
+
+static void send_entries(struct step *step, struct slot *slot)
+{
+    struct rb_raft *raft = step->raft;
+    struct rb_raft_message *message = send_empty(step, slot);
+    if (slot->next > raft->last || (slot->feed == FEED_PROBE && slot->probed != 0)) {
         return;
     }
     uint32_t bytes = 0;
@@ -201,6 +226,8 @@ static void send_entries(struct step *step, struct slot *slot)
         slot->flight_last[at] = slot->next - 1;
         slot->flight_size[at] = bytes;
         slot->flight_bytes += bytes;
+    } else {
+        slot->probed = message->index + message->entry_count;
     }
 }
 
@@ -235,6 +262,9 @@ static void feed(struct step *step, struct slot *slot)
         if (has_room(raft, slot)) {
             send_entries(step, slot);
             step->effects->more = step->effects->more || has_room(raft, slot);
+        } else if (slot->stalls == STALLS_MAX) {
+            (void)send_empty(step, slot); /* invariant 5 */
+            slot->stalls = 0;
         }
         break;
     }

@@ -204,6 +204,13 @@ static void propose_members(struct step *step, const struct rb_raft_members *mem
 
 /* ---------------------------------------------------------------- one change */
 
+/* At its speed it has what is committed within an election's time, so commits would not wait long
+ * for it (thesis, 4.2.1). */
+static bool is_near(const struct rb_raft *raft, const struct slot *slot)
+{
+    return slot->match + raft_max(slot->gained, slot->match - slot->mark_index) >= raft->commit;
+}
+
 /* Has all but the latest entries, and is there. A quiet group has heard nothing for long, but its
  * owner hears when a node is gone. */
 static bool is_current(const struct step *step, const struct slot *slot)
@@ -212,6 +219,7 @@ static bool is_current(const struct step *step, const struct slot *slot)
     /* The leader sends no probe to a member that has all entries, so it may stay in FEED_PROBE. */
     bool has_all = slot->match == raft->last;
     return (slot->feed == FEED_STREAM || has_all) && slot->match >= raft->own_index &&
+           is_near(raft, slot) &&
            (raft->quiet ? has_all : slot->heard_ns + raft->election_ns > step->now_ns);
 }
 

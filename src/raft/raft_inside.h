@@ -19,6 +19,9 @@ struct slot {
     uint32_t flight_head, flight_count, flight_bytes;
     uint64_t match, next; /* durable there; to be sent next */
     uint64_t received;
+    uint64_t probed; /* the last entry that went with a probe; 0: none did */
+    /* Its speed: `match` at mark_ns, and by how much that grew in the election's time before. */
+    uint64_t mark_index, mark_ns, gained;
     uint64_t told_commit; /* what it knows to be committed, unless the message was lost */
     uint64_t quiet_index; /* its last entry when it went quiet */
     uint64_t heard_ns, retry_ns;

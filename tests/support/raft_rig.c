@@ -35,6 +35,7 @@ static void send_packet(struct rig *rig, uint32_t node, const struct rb_raft_mes
     rb_assert(broken == NULL && rig->packet_count < RIG_PACKETS &&
               message->entry_count <= RIG_ENTRIES);
     rig->sent_count[message->kind]++;
+    rig->entries_sent[message->to.node] += message->entry_count;
     struct rig_packet *packet = &rig->packets[rig->packet_count++];
     packet->message = *message;
     for (uint32_t i = 0; i < message->entry_count; i++) {
@@ -79,7 +80,8 @@ static void deliver(struct rig *rig, const struct rig_packet *packet)
     }
     message.entries = entries;
     uint32_t to = (uint32_t)message.to.node;
-    if (!rig->away[to] && !rig->away[message.from.node]) {
+    if (!rig->away[to] && !rig->away[message.from.node] &&
+        !(rig->no_appends[to] && message.kind == RB_RAFT_APPEND)) {
         enum rb_err err = rig_step(
             rig, to, (struct rb_raft_event){ .kind = RB_RAFT_MESSAGE, .message = &message });
         rb_assert(err == RB_OK);

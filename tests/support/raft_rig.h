@@ -20,9 +20,11 @@ struct rig {
     uint64_t now_ms;
     uint64_t timer_at[RIG_NODES + 1], commit[RIG_NODES + 1], read_confirmed[RIG_NODES + 1];
     struct rb_raft_id returned;
-    uint64_t snapshot_wanted; /* the index, of any member */
+    uint64_t snapshot_wanted;       /* the index, of any member */
+    bool no_appends[RIG_NODES + 1]; /* it gets the other kinds of messages only */
     /* away: neither receives nor sends messages */
     bool away[RIG_NODES + 1], disk_stuck[RIG_NODES + 1];
+    uint32_t entries_sent[RIG_NODES + 1]; /* to that node */
     uint32_t packet_count, sent_count[RB_RAFT_MESSAGE_KINDS];
     struct rb_raft_message sent[OWNER_MESSAGES_MAX];
     struct rb_raft_effects effects; /* of the last step */

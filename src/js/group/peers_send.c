@@ -7,7 +7,8 @@
  *    that a slow lane costs no memory for bodies. They are dropped when this member does not lead in
  *    their term any more: then its log may be another one.
  * 3. A message whose entries are being read holds back the later ones of its group, not of others.
- * 4. An entry that is longer than a frame goes alone, in pieces. */
+ * 4. An entry that is longer than a frame goes alone, in pieces.
+ * 5. Groups take turns on a full lane, so one that catches up does not hold up the others. */
 #include "js/group/voters_inside.h"
 
 #define APPENDS_MAX 65536u
@@ -235,6 +236,21 @@ static bool put_long(struct rb_js_peers *p, struct rb_js_link *link, struct rb_j
     return true;
 }
 
+/* Invariant 5. The messages of the group keep their order. */
+static void queue_last(struct rb_js_link *link, const struct rb_js_voters *v)
+{
+    struct rb_list own;
+    rb_list_init(&own);
+    for (struct rb_list *at = link->appends.next, *next; at != &link->appends; at = next) {
+        next = at->next;
+        if (RB_CONTAINER(at, struct rb_js_append, link)->voters == v) {
+            rb_list_remove(at);
+            rb_list_append(&own, at);
+        }
+    }
+    rb_list_splice(&link->appends, &own);
+}
+
 /* Fills one frame; its length. */
 static size_t fill_frame(struct rb_js_peers *p, struct rb_js_link *link)
 {
@@ -277,9 +293,17 @@ static void keep_frame(struct rb_js_peers *p, struct rb_js_link *link, size_t le
 static void send_appends(struct rb_js_peers *p, struct rb_js_link *link)
 {
     for (uint32_t i = 0; i < PASSES_MAX && !link->appends_full && send_out(p, link); i++) {
-        size_t len = rb_list_empty(&link->appends) ? 0 : fill_frame(p, link);
+        if (rb_list_empty(&link->appends)) {
+            return;
+        }
+        const struct rb_js_voters *first =
+            RB_CONTAINER(link->appends.next, struct rb_js_append, link)->voters;
+        size_t len = fill_frame(p, link);
         if (len == 0 && link->out == NULL) {
             return;
+        }
+        if (i == 0) {
+            queue_last(link, first);
         }
         struct rb_js_frame frame = { .payload = rb_slice_of(p->frame, len) };
         if (len > 0 && send_frame(p, link, RB_LANE_ENTRIES, frame) == RB_ERR_FULL) {

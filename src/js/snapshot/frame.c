@@ -96,7 +96,7 @@ bool rb_js_copy_frame_read(struct rb_slice bytes, uint64_t cluster, struct frame
         }
     }
     if (!rb_reader_ok(&reader) || version != VERSION || of != cluster || frame.kind < FRAME_ASK ||
-        frame.kind > FRAME_NONE) {
+        frame.kind > FRAME_IDLE) {
         return false;
     }
     frame.rest = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));

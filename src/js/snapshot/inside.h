@@ -32,7 +32,7 @@
  */
 #define SEND_BYTES_PER_S (UINT64_C(120) << 20)
 #define ASK_NS UINT64_C(250000000)        /* without an answer: asks for a view again */
-#define SILENCE_NS UINT64_C(1000000000)   /* without a piece: asks for it again */
+#define SILENCE_NS UINT64_C(1000000000)   /* without a piece: asks whether some are lost */
 #define PATIENCE_NS UINT64_C(10000000000) /* without one for so long: asks whoever leads */
 #define IDLE_NS UINT64_C(30000000000)     /* a view that nobody reads ends */
 /*
@@ -53,15 +53,17 @@ enum frame_kind {
      * Else for `count` pieces from `file`, `offset` on; `bytes`: number of this request.
      */
     FRAME_ASK = 1,
-    FRAME_VIEW, /* there is one: its place, files and bytes */
+    FRAME_VIEW, /* there is one: its place, files and bytes; `file` 1: the sender knows IDLE */
     FRAME_PIECE,
     FRAME_GONE, /* there is no such view; or nobody needs it any more */
-    FRAME_MORE, /* `count` more pieces, behind those that were asked for */
+    /* `count` more pieces, behind those that were asked for. `bytes` not 0: IDLE is wanted. */
+    FRAME_MORE,
     FRAME_LAST, /* there are no more */
     /* mend.c; `offset` is the message's sequence, `file` where the piece of its text begins */
     FRAME_WANT, /* bytes: the replica has applied the log up to here */
     FRAME_TEXT, /* count: bytes of the whole text */
     FRAME_NONE, /* this replica does not have it */
+    FRAME_IDLE, /* all pieces that were asked for went before this frame; `bytes`: as in MORE */
 };
 
 struct frame {
@@ -168,6 +170,9 @@ struct rb_js_taking {
     bool all_here;    /* the last piece, too */
     uint64_t request; /* number of the last one */
     uint32_t came;    /* pieces since the last request */
+    uint64_t asks;    /* frames that asked for pieces */
+    bool tells_idle;  /* the other server; 0.2.0 does not */
+    uint64_t lane_ns; /* of the last frame from that server, for any stream */
     uint64_t bytes, taken_bytes, begun_ns, heard_ns, asked_ns, told_ns, told_bytes;
     /* the next piece expected, and how many are on their way */
     uint32_t file, left;
@@ -204,12 +209,19 @@ struct mending {
     uint64_t count; /* of messages of the stream that are whole again */
 };
 
+/** The last piece of a text that went to another replica, which asks until it has it. */
+struct told {
+    uint64_t node, number, seq, at_ns;
+    uint32_t from;
+};
+
 struct rb_js_snapshots {
     struct rb_js *js;
     struct rb_list sendings, takings;
     struct rb_list
         damaged; /* struct rb_js_stream_inside.damaged_link; the first one is being mended */
     struct mending mending;
+    struct told told;
     uint64_t send_ns; /* the next piece is read then */
 };
 

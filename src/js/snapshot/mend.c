@@ -16,8 +16,10 @@
 
 #define TEXT_HEAD_BYTES 16u
 #define TEXT_BYTES_MAX (TEXT_HEAD_BYTES + RB_MSGSTORE_SUBJECT_MAX + RB_MSGSTORE_BYTES_MAX)
-#define AGAIN_NS UINT64_C(25000000) /* the other replica may have to read it first */
-#define TRIES_MAX 40u               /* then the next one is asked */
+#define AGAIN_NS UINT64_C(25000000)    /* the other replica may have to read it first */
+#define TRIES_MAX 40u                  /* then the next one is asked */
+#define TRIES_BEGUN_MAX 400u           /* likewise, of one that has sent a part of the text */
+#define REPEAT_NS UINT64_C(3000000000) /* a piece that was sent is on its way for so long */
 
 static struct rb_js_stream *stream_of(const struct rb_js_snapshots *snapshots)
 {
@@ -88,8 +90,18 @@ static void tell_text(struct rb_js *js, struct rb_lane_end to, struct frame *fra
     frame->kind = FRAME_TEXT;
     frame->count = (uint32_t)total;
     frame->rest = rb_slice_of(bytes, len);
-    (void)!rb_js_copy_frame_send(js, to, frame);
+    if (rb_js_copy_frame_send(js, to, frame) == RB_OK) {
+        js->snapshots->told =
+            (struct told){ to.node, frame->number, frame->offset, js->now_ns, frame->file };
+    }
     rb_free(js->budget, bytes, len);
+}
+
+static bool is_on_its_way(const struct rb_js *js, struct rb_lane_end to, const struct frame *asked)
+{
+    const struct told *told = &js->snapshots->told;
+    return told->node == to.node && told->number == asked->number && told->seq == asked->offset &&
+           told->from == asked->file && js->now_ns < told->at_ns + REPEAT_NS;
 }
 
 void rb_js_mending_asked(struct rb_js *js, struct rb_lane_end from, const struct frame *asked)
@@ -100,7 +112,7 @@ void rb_js_mending_asked(struct rb_js *js, struct rb_lane_end from, const struct
         .kind = FRAME_NONE, .number = asked->number, .offset = asked->offset, .file = asked->file
     };
     struct rb_message message;
-    if (stream == NULL || stream->phase != RB_JS_STREAM_SERVING) {
+    if (stream == NULL || stream->phase != RB_JS_STREAM_SERVING || is_on_its_way(js, from, asked)) {
         return;
     }
     uint64_t seq = asked->offset;
@@ -154,8 +166,13 @@ void rb_js_mending_heard(struct rb_js *js, struct rb_lane_end from, const struct
     struct mending *mending = &js->snapshots->mending;
     struct rb_js_stream *stream = stream_of(js->snapshots);
     if (stream == NULL || frame->number != rb_js_replica_number(stream) ||
-        frame->offset != mending->seq || from.node != mending->node ||
-        frame->file != mending->text_at) {
+        frame->offset != mending->seq || frame->file != mending->text_at) {
+        return;
+    }
+    if (frame->kind == FRAME_TEXT && frame->file == 0 && !has_refused(mending, from.node)) {
+        mending->node = from.node; /* it may come after the next replica was asked */
+    }
+    if (from.node != mending->node) {
         return;
     }
     if (frame->kind == FRAME_NONE) {
@@ -217,8 +234,9 @@ static enum rb_err choose_member(struct mending *mending, const struct rb_js_gro
 {
     struct rb_raft_progress member;
     uint64_t self = rb_js_voters_status(group).self.node;
+    uint32_t tries_max = mending->text_at > 0 ? TRIES_BEGUN_MAX : TRIES_MAX;
     bool next =
-        mending->node == 0 || mending->tries >= TRIES_MAX || has_refused(mending, mending->node);
+        mending->node == 0 || mending->tries >= tries_max || has_refused(mending, mending->node);
     uint32_t count = 0;
     while (rb_js_voters_member(group, count, &member)) {
         count++;
@@ -269,7 +287,7 @@ bool rb_js_mending_turn(struct rb_js *js)
                                .bytes = stream->group.applied };
         (void)!rb_js_copy_frame_send(js, end, &frame);
     } else {
-        mending->tries = TRIES_MAX; /* the next one */
+        mending->tries = TRIES_BEGUN_MAX; /* the next one */
     }
     return false;
 }

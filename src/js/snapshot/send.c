@@ -166,6 +166,7 @@ static void tell_view(struct sending *sending, struct rb_lane_end end)
     struct frame frame = { .kind = FRAME_VIEW,
                            .number = sending->number,
                            .view = sending->view,
+                           .file = 1,
                            .count = rb_msgview_files(sending->stream->store),
                            .offset = sending->point.members.index,
                            .bytes = sending->bytes,
@@ -204,6 +205,13 @@ void rb_js_sending_asked(struct rb_js *js, struct rb_lane_end from, const struct
     if (frame->kind == FRAME_MORE) {
         reader->left += frame->count;
         reader->left = reader->left < PIECES_MAX ? reader->left : PIECES_MAX;
+        if (frame->bytes != 0 && reader->left == 0) {
+            struct frame idle = { .kind = FRAME_IDLE,
+                                  .number = frame->number,
+                                  .view = frame->view,
+                                  .bytes = frame->bytes };
+            (void)!rb_js_copy_frame_send(js, from, &idle); /* it asks again */
+        }
     } else if (frame->view == 0) {
         sending->hurries = sending->hurries || frame->count > 0;
         reader->left = 0;

@@ -58,6 +58,11 @@ static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct r
         !rb_js_copy_frame_read(bytes, cluster, &frame)) {
         return;
     }
+    for (struct rb_list *at = js->snapshots->takings.next; at != &js->snapshots->takings;
+         at = at->next) {
+        struct rb_js_taking *taking = RB_CONTAINER(at, struct rb_js_taking, link);
+        taking->lane_ns = taking->from == from.node ? js->now_ns : taking->lane_ns;
+    }
     switch (frame.kind) {
     case FRAME_ASK:
     case FRAME_MORE:
@@ -66,6 +71,7 @@ static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct r
     case FRAME_VIEW:
     case FRAME_PIECE:
     case FRAME_LAST:
+    case FRAME_IDLE:
         rb_js_taking_heard(js, from, &frame);
         break;
     case FRAME_GONE:

@@ -192,6 +192,17 @@ static void ask(struct rb_js_taking *taking, uint32_t more)
         frame.bytes = ++taking->request;
         taking->came = 0;
     }
+    taking->asks++;
+    taking->asked_ns = taking->js->now_ns;
+    send(taking, &frame);
+}
+
+/* Pieces may be late or lost. The answer comes behind them, so those that are missing then are lost. */
+static void ask_if_idle(struct rb_js_taking *taking)
+{
+    struct frame frame = {
+        .kind = FRAME_MORE, .number = taking->number, .view = taking->view, .bytes = taking->asks
+    };
     taking->asked_ns = taking->js->now_ns;
     send(taking, &frame);
 }
@@ -219,6 +230,7 @@ static void take_view(struct rb_js_taking *taking, const struct frame *frame)
     members.index = frame->offset;
     taking->view = frame->view;
     taking->bytes = frame->bytes;
+    taking->tells_idle = frame->file == 1;
     taking->point = (struct rb_js_voters_point){ frame->index, frame->term, members };
     taking->state = first ? TAKING_PLACE : TAKING_FILES;
     taking->rounds += !first;
@@ -272,6 +284,7 @@ static void take_last(struct rb_js_taking *taking, const struct frame *frame)
         taking->left = 0;
     }
 }
+
 void rb_js_taking_heard(struct rb_js *js, struct rb_lane_end from, const struct frame *frame)
 {
     struct rb_js_taking *taking = find(js, frame->number);
@@ -287,6 +300,8 @@ void rb_js_taking_heard(struct rb_js *js, struct rb_lane_end from, const struct 
         take_piece(taking, frame);
     } else if (frame->kind == FRAME_LAST) {
         take_last(taking, frame);
+    } else if (frame->kind == FRAME_IDLE) {
+        taking->left = frame->bytes == taking->asks ? 0 : taking->left;
     } else if (taking->state == TAKING_FILES) {
         rb_js_taking_end(taking, "that server does not have it any more");
     }
@@ -338,10 +353,17 @@ static uint64_t silent_since(const struct rb_js_taking *taking)
     return taking->heard_ns > taking->asked_ns ? taking->heard_ns : taking->asked_ns;
 }
 
+/* The answer may wait behind the pieces of other streams. */
+static bool is_unanswered(const struct rb_js_taking *taking)
+{
+    uint64_t last_ns = taking->heard_ns > taking->lane_ns ? taking->heard_ns : taking->lane_ns;
+    return taking->js->now_ns > last_ns + PATIENCE_NS;
+}
+
 static bool ask_for_view(struct rb_js_taking *taking)
 {
     uint64_t now_ns = taking->js->now_ns;
-    if (now_ns > taking->heard_ns + PATIENCE_NS) {
+    if (is_unanswered(taking)) {
         rb_js_taking_end(taking, "no answer");
         return true;
     }
@@ -366,6 +388,7 @@ static bool look_for_newer(struct rb_js_taking *taking)
     ask_view(taking);
     return true;
 }
+
 static bool ask_for_pieces(struct rb_js_taking *taking)
 {
     uint64_t now_ns = taking->js->now_ns;
@@ -375,13 +398,15 @@ static bool ask_for_pieces(struct rb_js_taking *taking)
         taking->heard_ns = now_ns; /* its own disk is slow */
         return false;
     }
-    if (now_ns > taking->heard_ns + PATIENCE_NS) {
+    if (is_unanswered(taking)) {
         rb_js_taking_end(taking, "no answer");
         return true;
     }
     bool silent = now_ns > silent_since(taking) + SILENCE_NS && taking->count < allowed;
-    if (taking->left == 0 || silent) {
+    if (taking->left == 0 || (silent && !taking->tells_idle)) {
         ask(taking, 0);
+    } else if (silent) {
+        ask_if_idle(taking);
     } else if (room >= PIECES_MORE || (room > 0 && allowed < 2 * PIECES_MORE)) {
         ask(taking, room);
     } else {

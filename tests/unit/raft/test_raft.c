@@ -235,6 +235,31 @@ static void silent_follower_gets_a_window(void **state)
     assert_int_equal(rig->nodes[3].disk.last, begin + 100);
 }
 
+/* Heartbeats overtake entries on a slow link. Only a refusal shows that entries are lost. */
+static void late_entries_are_not_repeated(void **state)
+{
+    struct rig *rig = *state;
+    rig->no_appends[2] = true; /* while the leader probes */
+    rig_elect(rig, 1);
+    rig_wait(rig, 500);
+    assert_int_equal(rig->entries_sent[2], 1);
+    rig->no_appends[2] = false;
+    rig_wait(rig, 200);
+    assert_int_equal(rig->commit[2], rig->commit[1]);
+
+    rig->no_appends[3] = true; /* while it streams */
+    rig->entries_sent[3] = 0;
+    for (uint64_t i = 0; i < 5; i++) {
+        assert_int_equal(rig_propose(rig, 1, i), RB_OK);
+    }
+    rig_wait(rig, 500);
+    assert_int_equal(rig->entries_sent[3], 5);
+    rig->no_appends[3] = false;
+    rig_wait(rig, 200);
+    assert_int_equal(rig->entries_sent[3], 10);
+    assert_int_equal(rig->commit[3], rig->commit[1]);
+}
+
 static void trimmed_entries_need_a_snapshot(void **state)
 {
     struct rig *rig = *state;
@@ -405,6 +430,7 @@ int main(void)
         TEST(transfer_moves_the_lead),
         TEST(reads_need_a_majority),
         TEST(silent_follower_gets_a_window),
+        TEST(late_entries_are_not_repeated),
         TEST(trimmed_entries_need_a_snapshot),
         TEST(followers_hear_of_the_last_commit),
         TEST(idle_group_goes_quiet),

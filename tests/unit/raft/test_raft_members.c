@@ -83,6 +83,23 @@ static void learner_that_confirms_by_heartbeat_becomes_voter(void **state)
     assert_int_equal(change(rig, 1, 4, 1, true), RB_OK);
 }
 
+/* It answers heartbeats and has entries of this term, but what is committed would take it long. */
+static void learner_that_lags_stays_learner(void **state)
+{
+    struct rig *rig = *state;
+    assert_int_equal(change(rig, 1, 4, 1, false), RB_OK);
+    rig_wait(rig, 100);
+    rig->no_appends[4] = true;
+    for (uint64_t i = 0; i < 30; i++) {
+        assert_int_equal(rig_propose(rig, 1, i), RB_OK);
+    }
+    rig_wait(rig, 20);
+    assert_int_equal(change(rig, 1, 4, 1, true), RB_ERR_BUSY);
+    rig->no_appends[4] = false;
+    rig_wait(rig, 200);
+    assert_int_equal(change(rig, 1, 4, 1, true), RB_OK);
+}
+
 /* Between one member and three lies a group of two: it should be short. */
 static void learners_are_promoted_together(void **state)
 {
@@ -225,6 +242,7 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         TEST(learner_becomes_voter),
+        TEST(learner_that_lags_stays_learner),
         TEST(learner_that_confirms_by_heartbeat_becomes_voter),
         TEST(learners_are_promoted_together),
         TEST(change_counts_from_the_log),

@@ -323,6 +323,32 @@ static void log_goes_on_and_erases(void **state)
 {
     another_round(*state, true);
 }
+
+/* Pieces that are late are not asked for again: after a pause each of them crosses the link once. */
+static void pause_repeats_nothing(void **state)
+{
+    struct world *w = *state;
+    const struct rb_js_taking *taking;
+    struct server *away = follower(w), *leader = servers_stream_leader(&w->all, "S");
+    stop(away);
+    publish(w, 1);
+    trim(w, false);
+    server_start(away);
+    for (uint32_t ms = 0; (taking = taking_of(away)) == NULL || taking->left == 0; ms++) {
+        assert_true(ms < 10000);
+        servers_run(&w->all);
+    }
+    uint64_t request = taking->request;
+    w->all.lanes.cut[leader->number][away->number] = true;
+    servers_run_for(&w->all, 4000);
+    w->all.lanes.cut[leader->number][away->number] = false;
+    assert_ptr_equal(taking_of(away), taking);
+    assert_int_equal(taking->request, request);
+    servers_run_for(&w->all, 5000);
+    assert_true(came_as_snapshot(away));
+    check_whole(w, away, MESSAGES);
+}
+
 /* The records of the meta group come the same way: a server learns which streams there are. */
 static void records(void **state)
 {
@@ -606,7 +632,7 @@ static void bad_pieces(void **state)
     frame.pages[0] = 1; /* one more came */
     write_and_refuse(frame);
     frame = good;
-    frame.kind = FRAME_NONE + 1;
+    frame.kind = FRAME_IDLE + 1;
     write_and_refuse(frame);
 }
 
@@ -619,6 +645,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(links_break, begin, end),
         cmocka_unit_test_setup_teardown(log_goes_on, begin, end),
         cmocka_unit_test_setup_teardown(log_goes_on_and_erases, begin, end),
+        cmocka_unit_test_setup_teardown(pause_repeats_nothing, begin, end),
         cmocka_unit_test_setup_teardown(records, begin, end),
         cmocka_unit_test_setup_teardown(flipped_bits, begin, end),
         cmocka_unit_test_setup_teardown(damaged_source, begin, end),
