@@ -122,7 +122,8 @@ struct rb_wal_group_info {
     /* If `damaged`: all that was lost lay at or before this position (rb_wal_stats). */
     uint64_t damaged_at;
     bool damaged;  /* records of this group were lost: it has less than it acknowledged */
-    bool in_doubt; /* damage was found, and no later record shows that this group lost nothing */
+    bool forgot;   /* some of them were not entries with a known index and term */
+    bool in_doubt; /* damage was found, and nothing shows that this group lost nothing there */
 };
 
 /** Where rb_wal_state_next stands. */
@@ -333,7 +334,7 @@ static inline bool rb_wal_group_next(struct rb_wal *log, uint32_t *at,
     return log->ops->group_next(log, at, ret_info);
 }
 
-/** Of entries and of the base. RB_ERR_MISSING, RB_ERR_CORRUPT (lost). */
+/** Of entries and of the base. RB_ERR_MISSING, RB_ERR_CORRUPT (lost, and the group `forgot`). */
 RB_MUST_CHECK static inline enum rb_err rb_wal_term(struct rb_wal *log, uint64_t group,
                                                     uint64_t index, uint64_t *ret_term)
 {

@@ -200,6 +200,8 @@ struct rb_js_api_hooks {
                                                    struct rb_slice name);
     /** The replica lacks entries up to `index`, which the server `from` has no longer one by one. */
     void (*want_snapshot)(struct rb_js_stream *stream, uint64_t from, uint64_t index);
+    /** Messages that the store found damaged are to be fetched from other replicas. */
+    void (*mend)(struct rb_js_stream *stream);
     /** A view of the stream's store is there, or has failed. */
     void (*viewed)(struct rb_js_stream *stream, enum rb_err err);
     /** The stream ends. */

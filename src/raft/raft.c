@@ -416,6 +416,13 @@ static enum rb_err dispatch(struct step *step)
             rb_raft_campaign(step, true);
         }
         return RB_OK;
+    case RB_RAFT_RESIGN:
+        if (step->raft->role != RB_RAFT_LEADER) {
+            return RB_ERR_STALE;
+        }
+        rb_raft_role_set(step, RB_RAFT_FOLLOWER, nobody);
+        rb_raft_wait_election(step);
+        return RB_OK;
     }
     rb_unreachable("no such event");
 }

@@ -141,6 +141,7 @@ enum rb_raft_event_kind {
     RB_RAFT_WAKE,           /* ends the quiet: see above */
     RB_RAFT_GONE,     /* the leader is gone, as far as this node knows: elect another one soon */
     RB_RAFT_CAMPAIGN, /* the leader's node is known to be gone: do not wait for the timer */
+    RB_RAFT_RESIGN,   /* a leader becomes a follower, though nobody takes over */
 };
 
 struct rb_raft_event {

@@ -33,6 +33,7 @@ void rb_wal_encode_header(uint8_t *out, const struct wal_batch_header *header)
     rb_write_u32(&writer, header->record_count);
     rb_write_u32(&writer, header->flags);
     rb_write_u64(&writer, header->file_bytes);
+    rb_write_u64(&writer, header->first_record);
     writer = rb_writer_over(out + CHECKSUM_AT, 8);
     rb_write_u64(&writer, XXH3_64bits_withSeed(out, CHECKSUM_AT, HEADER_SEED));
 }
@@ -84,6 +85,7 @@ enum rb_err rb_wal_decode_header(struct rb_slice bytes, struct wal_batch_header 
     header.record_count = rb_read_u32(&reader);
     header.flags = rb_read_u32(&reader);
     header.file_bytes = rb_read_u64(&reader);
+    header.first_record = rb_read_u64(&reader);
     if (!header_sound(&header)) {
         return RB_ERR_CORRUPT;
     }

@@ -47,7 +47,8 @@ struct wal_batch_header {
     uint64_t file_first;     /* sequence of the first batch of this file */
     uint32_t bytes, record_count; /* header and records, without padding */
     uint32_t flags;
-    uint64_t file_bytes; /* size of the file; a shorter file was truncated */
+    uint64_t file_bytes;   /* size of the file; a shorter file was truncated */
+    uint64_t first_record; /* of the batch; counts the records of the epoch from 1. 0: not told */
 };
 
 struct wal_record {

@@ -264,9 +264,14 @@ static void report_lost(struct wal *w)
 
 static void settle_groups(struct wal *w)
 {
+    const struct wal_recover *r = w->recover;
+    /* Each lost record is known to be of some group: so the others have lost none. */
+    bool explained = r->counted_damages == w->stats.damages && r->unclaimed_count == 0;
     uint32_t at = 0;
     struct wal_group *g;
     while ((g = rb_map_next(&w->groups, &at)) != NULL) {
+        g->in_doubt = g->in_doubt && !explained;
+        g->forgot = g->forgot || g->guessed || g->unknown_count != 0;
         g->damaged = g->damaged || g->guessed;
         g->guessed = false;
     }

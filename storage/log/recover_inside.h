@@ -92,6 +92,11 @@ struct wal_recover {
     bool closing; /* the gap ends before `behind_gap`, at the present position */
     struct wal_batch_header behind_gap;
     bool cut;
+
+    /* Damaged places whose number of records is known, and those records that no group has or misses. */
+    uint64_t counted_damages;
+    int64_t unclaimed_count;
+    uint64_t next_record, next_epoch; /* behind the last accepted batch; next_record 0: not told */
 };
 
 static inline struct found *chain_file(struct wal_recover *r, uint32_t at)

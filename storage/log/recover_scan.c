@@ -28,6 +28,11 @@ static enum rb_err fit_entry(struct wal *w, const struct rb_wal_record *record, 
         return RB_OK;
     }
     g->damaged = true; /* a record in between was lost */
+    /* Between two entries of one term there are only entries of that term. */
+    bool known = record->index > g->last && record->index - g->last <= SKIP_MAX &&
+                 record->term == rb_wal_index_term(g, g->last);
+    g->unknown_count -= known ? (int64_t)(record->index - g->last - 1) : 0;
+    g->forgot = g->forgot || !known;
     if (record->index <= g->last) {
         rb_wal_index_truncate(w, g, record->index);
         return RB_OK;
@@ -67,7 +72,7 @@ static enum rb_err apply_record(struct wal *w, struct found *f, const struct wal
         lower_guess(w, g, record->index - 1);
     }
     if (!added && record->kind == RB_WAL_ENTRY && record->index <= g->base) {
-        g->damaged = true;
+        g->damaged = g->forgot = true;
         g->damaged_at = position;
         return RB_OK;
     }
@@ -78,6 +83,9 @@ static enum rb_err apply_record(struct wal *w, struct found *f, const struct wal
     g = rb_wal_group_find(w, record->group);
     if (g != NULL) {
         if (!added && found->chain != g->chain) {
+            uint16_t missed = (uint16_t)(found->chain - g->chain);
+            w->recover->unclaimed_count -= missed;
+            g->unknown_count += missed;
             g->damaged = true;
             g->damaged_at = position;
         }
@@ -162,6 +170,9 @@ static enum rb_err take_remains(struct wal *w, const struct found *f, uint8_t *b
     found.record.type = true_type(w, f, bytes, len, offset);
     enum rb_err err = rb_wal_index_reserve(w, &found.record);
     if (err == RB_OK) {
+        w->recover->unclaimed_count--;
+        /* A term that differs from the one before may be the damaged part. */
+        g->forgot = g->forgot || found.record.term != rb_wal_index_term(g, g->last);
         g->entry_seen = true;
         g->in_doubt = false;
         g->chain++;
@@ -181,6 +192,7 @@ static enum rb_err apply_all(struct wal *w, struct found *f, uint8_t *bytes, uin
         struct wal_record record;
         if (rb_wal_decode_record(rb_slice_of(bytes + at, len - at), w->log_seed, f->serial,
                                  offset + at, &record) == RB_OK) {
+            w->recover->unclaimed_count--;
             err = apply_record(w, f, &record, offset + at);
             at += wal_record_bytes(record.record.body.len);
         } else {
@@ -256,6 +268,10 @@ static bool close_gap(struct wal *w)
     } else {
         rb_recover_name_damage(w, f, r->gap_from, end, r->expect, header->sequence - r->expect);
     }
+    if (r->next_record != 0 && header->epoch == r->next_epoch) {
+        r->counted_damages++;
+        r->unclaimed_count += (int64_t)(header->first_record - r->next_record);
+    }
     r->in_gap = r->closing = false;
     r->expect = header->sequence;
     return true;
@@ -266,6 +282,8 @@ static void accepted(struct wal_recover *r, struct found *f, const struct wal_ba
     f->last_sequence = header->sequence;
     r->last_records = header->record_count > 0 ? header->sequence : r->last_records;
     r->expect = header->sequence + 1;
+    r->next_record = header->first_record == 0 ? 0 : header->first_record + header->record_count;
+    r->next_epoch = header->epoch;
     f->oldest = header->oldest;
     r->offset += wal_pad(header->bytes);
     if (header->epoch > r->epoch) {
@@ -294,6 +312,8 @@ static bool take_batch(struct wal *w, struct found *f, const struct wal_batch_he
         }
         rb_recover_name_damage(w, f, r->offset, r->offset + wal_pad(header->bytes),
                                header->sequence, 1);
+        r->counted_damages++;
+        r->unclaimed_count += header->record_count;
     }
     enum rb_err err = whole
                           ? apply_batch(w, f, bytes, header)
@@ -381,6 +401,7 @@ static void next_file(struct wal_recover *r)
     struct found *f = chain_file(r, r->chain_at);
     if (f->missing_before != 0 && f->header.file_first > r->expect) {
         r->expect = f->header.file_first;
+        r->next_record = 0;
         r->in_gap = false;
     }
 }

@@ -236,6 +236,7 @@ static void fill_header(struct wal *w, struct wal_batch *batch)
         .record_count = batch->record_count,
         .flags = batch->flags,
         .file_bytes = file->size,
+        .first_record = w->stats.records + 1,
     };
     rb_wal_encode_header(batch->bytes, &header);
 }

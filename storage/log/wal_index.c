@@ -327,7 +327,7 @@ void rb_wal_index_lose_state(struct wal *w, struct wal_state *state)
     state->place = 0;
     rb_list_remove(&state->in_file);
     struct wal_group *g = rb_wal_group_find(w, state->group);
-    g->damaged = true;
+    g->damaged = g->forgot = true;
     g->damaged_at = UINT64_MAX;
 }
 

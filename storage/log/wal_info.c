@@ -20,6 +20,7 @@ static void fill_info(const struct wal_group *g, struct rb_wal_group_info *info)
         .lost_count = g->lost_count,
         .damaged_at = g->damaged_at,
         .damaged = g->damaged,
+        .forgot = g->forgot,
         .in_doubt = g->in_doubt,
     };
 }
@@ -52,7 +53,7 @@ enum rb_err rb_wal_info_term(struct rb_wal *log, uint64_t group, uint64_t index,
     if (g == NULL || index < g->base || index > g->last) {
         return RB_ERR_MISSING;
     }
-    if (index > g->base && wal_place_lost(rb_wal_index_place(g, index))) {
+    if (g->forgot && index > g->base && wal_place_lost(rb_wal_index_place(g, index))) {
         return RB_ERR_CORRUPT;
     }
     *ret_term = rb_wal_index_term(g, index);

@@ -73,7 +73,9 @@ struct wal_group {
     uint64_t known_base, known_term; /* during recovery: from the last prefix record */
     uint64_t lost_count, damaged_at;
     uint16_t chain; /* number of the group's next record */
-    bool damaged, in_doubt;
+    bool damaged, in_doubt, forgot;
+    /* during recovery: records that its chain misses, less the entries that were found missing */
+    int64_t unknown_count;
     /* during recovery; guessed: `base` comes from the first entry found */
     bool entry_seen, guessed;
     struct rb_list states;

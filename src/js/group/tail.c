@@ -49,7 +49,7 @@ static uint64_t log_last(void *ctx)
     return ((struct rb_js_voters *)ctx)->group->last;
 }
 
-/* Of an entry that is lost the term of the next one is given. No other member can have an entry of
+/* Of an entry whose term is lost that of the next one is given. No other member can have an entry of
  * that term at its place: all entries of a term have one order. */
 static uint64_t log_term(void *ctx, uint64_t index)
 {
@@ -187,6 +187,7 @@ void rb_js_tail_cut(struct rb_js_voters *v, uint64_t from)
         tail->cut_from = tail->cut_from == 0 || from < tail->cut_from ? from : tail->cut_from;
         tail->given = from - 1;
     }
+    v->hole = from <= v->hole ? 0 : v->hole;
     tail->members_due = tail->members_due || from <= tail->members_index;
     rb_js_fetch_forget(v);
 }
@@ -201,7 +202,7 @@ void rb_js_tail_install(struct rb_js_voters *v, uint64_t index, uint64_t term)
     rb_js_tail_begin(v, index);
     tail->install_term = term;
     tail->cut_from = 0;
-    tail->lost = 0;
+    tail->lost = v->hole = 0;
     tail->members_due = true;
     rb_js_fetch_forget(v);
 }

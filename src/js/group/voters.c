@@ -137,7 +137,7 @@ static enum rb_err step(struct rb_js_voters *v, struct rb_raft_event event,
         return RB_ERR_MEMORY;
     }
     event.now_ns = v->peers->now_ns;
-    event.passive = v->passive;
+    event.passive = v->passive || (v->hole != 0 && event.now_ns < v->yield_ns);
     event.random = (uint32_t)rb_env_random(v->peers->options.env);
     enum rb_err err = rb_raft_step(v->raft, &event, effects);
     if (err != RB_OK) {
@@ -399,8 +399,11 @@ static bool apply_next(struct rb_js_voters *v)
     struct rb_js_item item;
     uint64_t index = group->applied + 1;
     enum rb_err err = rb_js_tail_item(v, index, &item);
+    if (err == RB_ERR_CORRUPT) {
+        v->hole = index;
+        v->renews = v->renews || rb_js_voters_alone(group);
+    }
     if (err != RB_OK) {
-        v->renews = v->renews || err == RB_ERR_CORRUPT;
         return false;
     }
     if (item.type >= RB_JS_ENTRY_TERM) {
@@ -494,7 +497,9 @@ static void tell_owner(struct rb_js_voters *v)
         v->hooks.lead(group->options.owner, true);
     }
     end_reads(v, RB_OK);
-    if (hurt && !v->wants_snapshot) {
+    /* An entry that is not committed may yet be replaced. */
+    bool stands = v->hole == group->applied + 1 && v->hole <= v->commit;
+    if (hurt && (v->hurt || stands) && !v->wants_snapshot) {
         v->wants_snapshot = true;
         v->snapshot_index = group->applied;
     }

@@ -10,6 +10,7 @@
  *    removed them (RB_ERR_LEADER); when a snapshot took their place, nobody knows (RB_ERR_TIMEOUT).
  * 3. A member that lost votes or entries returns by itself: under a new incarnation it gets what it
  *    lacks, and the leader makes it a voter again.
+ *    One that only cannot read an entry keeps its vote, and gets a snapshot before it leads.
  * 4. All calls belong to the home's thread. Those with an error change nothing then.
  */
 #pragma once
@@ -75,7 +76,8 @@ struct rb_js_voters_status {
     uint64_t term, commit_index;
     uint64_t
         told_commit_index; /* by leaders since the start; more than commit_index: this member lacks some */
-    bool voter, quiet;
+    bool voter;            /* and its log has no damaged entry that is still to be applied */
+    bool quiet;
     bool hurt;     /* rb_js_voters_hurt() */
     bool changing; /* the last change of members is not committed: another leader may not have it */
 };
@@ -87,12 +89,12 @@ struct rb_js_voters_log {
     bool has_state; /* it runs, and needs no snapshot before it can apply its log */
     enum rb_raft_role role;
     struct rb_raft_id vote;
-    uint64_t first_index, last_index, last_term;
+    uint64_t first_index, last_index, last_term; /* as far as it can be applied */
 };
 /** Of a group of one: all zero. */
 struct rb_js_voters_log rb_js_voters_log(const struct rb_js_group *group);
 /**
- * This member becomes the only one of a group with another number, and keeps its whole log. Call it when the
+ * This member becomes the only one of a group with another number, and keeps its log up to the first damaged entry. Call it when the
  * owner's record has that number, and this member as the only first one: then open() does the same after a
  * crash. RB_ERR_BUSY: ask again soon; RB_ERR_MEMORY.
  */

@@ -1,6 +1,10 @@
 /* voters_ask.c - what the owner of a group asks of it: who leads, members, reads, snapshots. */
 #include "js/group/voters_inside.h"
 
+/* A member with a hole waits so long before it campaigns, and twice as long after each lead in vain. */
+#define YIELD_ELECTIONS UINT64_C(3)
+#define RESIGNS_MAX 6u
+
 struct rb_js_voters_status rb_js_voters_status(const struct rb_js_group *group)
 {
     const struct rb_js_voters *v = group->voters;
@@ -17,11 +21,11 @@ struct rb_js_voters_status rb_js_voters_status(const struct rb_js_group *group)
                                           .told_commit_index = v->told_commit };
     if (voters_run(v)) {
         struct rb_raft_status raft = rb_raft_status(v->raft);
-        status.voter = raft.voter;
+        status.voter = raft.voter && v->hole == 0;
         status.quiet = raft.quiet;
         status.changing = raft.changing;
     }
-    status.hurt = rb_js_voters_is_hurt(v);
+    status.hurt = v->hurt && rb_js_voters_is_hurt(v);
     return status;
 }
 
@@ -31,13 +35,14 @@ struct rb_js_voters_log rb_js_voters_log(const struct rb_js_group *group)
     if (v == NULL || !voters_run(v)) {
         return (struct rb_js_voters_log){ .runs = false };
     }
+    uint64_t last = v->hole != 0 ? v->hole - 1 : group->last;
     return (struct rb_js_voters_log){ .runs = true,
                                       .has_state = !v->lacks_state,
                                       .role = v->role,
                                       .vote = v->vote,
                                       .first_index = rb_js_tail_base(v) + 1,
-                                      .last_index = group->last,
-                                      .last_term = rb_js_tail_log.term(v, group->last) };
+                                      .last_index = last,
+                                      .last_term = rb_js_tail_log.term(v, last) };
 }
 
 bool rb_js_voters_member(const struct rb_js_group *group, uint32_t i,
@@ -204,7 +209,21 @@ void rb_js_voters_activate(struct rb_js_group *group)
 
 bool rb_js_voters_is_hurt(const struct rb_js_voters *v)
 {
-    return v->hurt && !rb_js_voters_alone(v->group);
+    return (v->hurt || v->hole != 0) && !rb_js_voters_alone(v->group);
+}
+
+void rb_js_voters_find_hole(struct rb_js_voters *v)
+{
+    const struct rb_js_group *group = v->group;
+    struct rb_wal_group_info info = { 0 };
+    uint8_t type;
+    (void)rb_wal_group(group->options.log, group->options.id, &info);
+    v->hole = v->resigns = 0;
+    for (uint64_t index = group->applied + 1;
+         info.lost_count > 0 && v->hole == 0 && index < v->tail.first; index++) {
+        v->hole = rb_wal_lost(group->options.log, group->options.id, index, &type) ? index : 0;
+    }
+    v->yield_ns = v->peers->now_ns + YIELD_ELECTIONS * v->peers->options.election_ns;
 }
 
 void rb_js_voters_hurt(struct rb_js_group *group)
@@ -212,6 +231,23 @@ void rb_js_voters_hurt(struct rb_js_group *group)
     if (group->voters != NULL && !group->voters->hurt) {
         group->voters->hurt = true;
         group_want_turn(group);
+    }
+}
+
+/* No transfer ends while the others lack the entry that this leader cannot read. They may elect one
+ * of themselves, who replaces it; or each one's snapshot gets another past its hole. */
+static void resign(struct rb_js_voters *v)
+{
+    if (rb_js_voters_step(v, (struct rb_raft_event){ .kind = RB_RAFT_RESIGN }) == RB_OK) {
+        v->resigns += v->resigns < RESIGNS_MAX;
+        v->moves = 0;
+        v->yield_ns =
+            v->peers->now_ns + (YIELD_ELECTIONS << v->resigns) * v->peers->options.election_ns;
+        rb_js_peers_complain(v->peers,
+                             "group %llu is not served: entry %llu of its log is damaged here, and "
+                             "no other server takes the lead. If none has it, a rescue goes on "
+                             "without it and the later ones",
+                             (unsigned long long)v->number, (unsigned long long)v->hole);
     }
 }
 
@@ -226,6 +262,10 @@ void rb_js_voters_give_way(struct rb_js_voters *v)
     v->change_ns = v->peers->now_ns + v->peers->options.election_ns;
     while (rb_raft_progress(v->raft, count, &member)) {
         count++;
+    }
+    if (v->hole != 0 && v->moves >= count) {
+        resign(v);
+        return;
     }
     for (uint32_t i = 0; i < count; i++) {
         (void)rb_raft_progress(v->raft, v->moves++ % count, &member);
@@ -343,6 +383,7 @@ void rb_js_voters_restore(struct rb_js_group *group, const struct rb_js_voters_p
     group->committed = point->index > group->committed ? point->index : group->committed;
     v->wants_snapshot = v->lacks_state = v->hurt = false;
     v->moves = 0;
+    rb_js_voters_find_hole(v);
     end_covered(v);
     group_want_turn(group);
 }

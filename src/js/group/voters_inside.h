@@ -90,7 +90,7 @@ struct rb_js_voters {
     uint64_t term, commit;
     uint64_t told_commit; /* what leaders said is committed; this member may lack it */
     uint64_t own_index;   /* the first record of the term that this member leads */
-    /* when it drew its incarnation: the position of the log, and the last entry that it kept */
+    /* when it drew its incarnation, or outlived damage: the position of the log, and the last entry that it kept */
     uint64_t renewed_at, renewed_index;
     bool leads, told; /* may propose; the owner was told so */
     bool renews;      /* lost something: returns under a new incarnation */
@@ -102,6 +102,9 @@ struct rb_js_voters {
     uint64_t kept;  /* rb_js_voters_keep() */
     bool hurt;      /* the owner's state lacks something */
     uint32_t moves; /* how often another member was asked to take the lead for that */
+    uint64_t hole;  /* the first entry that is not applied and that the log cannot read; 0: none */
+    uint64_t yield_ns; /* with a hole: until then it does not campaign */
+    uint32_t resigns;  /* how often it gave up a lead for that */
     uint64_t snapshot_index;
     struct rb_raft_id returned; /* to be made a learner */
     struct rb_list undone;      /* own commands that the next leader removed */
@@ -165,8 +168,10 @@ void rb_js_voters_take(struct rb_js_voters *v, struct rb_js_message *message);
 enum rb_err rb_js_voters_step(struct rb_js_voters *v, struct rb_raft_event event);
 /** voters_ask.c: when the first entry came that a follower expects to apply at once; UINT64_MAX: none. */
 uint64_t rb_js_voters_awaited(struct rb_js_voters *v);
-/** voters_ask.c: another member votes, and can lead. */
+/** voters_ask.c: it lacks a part of its state or an entry; another member votes, and can lead. */
 bool rb_js_voters_is_hurt(const struct rb_js_voters *v);
+/** Sets `hole`. Members without one get the first chance to lead. */
+void rb_js_voters_find_hole(struct rb_js_voters *v);
 /** Offers the lead of a hurt member to the others, one after the other. */
 void rb_js_voters_give_way(struct rb_js_voters *v);
 /** Gives raft the memory for the most members. False: refused. */

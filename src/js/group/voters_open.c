@@ -15,7 +15,9 @@
  *    incarnation was drawn is nothing that this incarnation confirmed, and costs no second one.
  * 5. The log does not notice that a group lost records before its oldest surviving one. So in a
  *    damaged log a missing vote or list of members counts as lost: with its first members a group
- *    that began with one would lead alone. */
+ *    that began with one would lead alone.
+ * 6. An entry that cannot be read, but whose index and term are known, costs no vote: raft's promises
+ *    rest on those two. Otherwise one flipped bit in each of two logs would stop a group of three. */
 #include "js/group/voters_inside.h"
 
 #define READ_BYTES 8192u
@@ -229,6 +231,10 @@ enum rb_err rb_js_voters_refound(struct rb_js_group *group, uint64_t number)
     enum rb_err err = rb_map_insert(&p->groups, rb_js_frame_mark(number, 0), v);
     rb_assert(found && err == RB_OK); /* it takes the room that it had */
     rb_js_peers_forget(p, v);
+    if (v->hole != 0) {
+        rb_js_tail_cut(v, v->hole);
+        group->committed = group->applied;
+    }
     v->self = (struct rb_raft_id){ p->options.node, p->options.incarnation };
     opening->members = (struct rb_raft_members){ .count = 1, .member = { { v->self, true } } };
     v->opening = opening;
@@ -273,6 +279,7 @@ static void run(struct rb_js_voters *v)
     v->tail.mark_count = 0;
     v->tail.marked_writes = v->tail.writes;
     v->phase = RB_JS_VOTERS_RUN;
+    rb_js_voters_find_hole(v);
     rb_js_opening_free(v);
     p->sums_due = true;
 }
@@ -290,8 +297,7 @@ static void judge(struct rb_js_voters *v)
     opening->lost |= may_lack && opening->missing && (info.last > 0 || group->applied > 0);
     /* invariant 4 */
     bool repaired = info.damaged_at < v->renewed_at && v->renewed_index <= group->applied;
-    bool hurt =
-        ((info.damaged || info.lost_count > 0) && !repaired) || info.in_doubt || opening->lost;
+    bool hurt = (info.forgot && !repaired) || info.in_doubt || opening->lost; /* invariant 6 */
     bool whole = !hurt && info.base <= group->applied && group->applied <= info.last;
     /* a group of one until here */
     bool alone = opening->members.count == 1 && !opening->known && !may_lack;
@@ -302,7 +308,12 @@ static void judge(struct rb_js_voters *v)
     } else if (v->renews) {
         v->renews = false;
         begin_anew(v);
-    } else if (!opening->known || v->tail.members_due) {
+    } else if (!opening->known || v->tail.members_due || may_lack) {
+        /* When older files are reused, an opening cannot tell any more what the damage has cost. */
+        if (info.damaged && !info.forgot && info.damaged_at >= v->renewed_at) {
+            v->renewed_at = stats.position;
+            v->renewed_index = info.last;
+        }
         v->tail.vote_due = v->tail.members_due = true;
         v->phase = RB_JS_VOTERS_WRITE;
     } else {

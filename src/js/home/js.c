@@ -415,6 +415,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
                                         .config_of = rb_js_config_of,
                                         .lead_changed = rb_js_lead_changed,
                                         .want_snapshot = rb_js_snapshots_want,
+                                        .mend = rb_js_snapshots_damaged,
                                         .viewed = rb_js_snapshots_viewed,
                                         .snapshots_end = rb_js_snapshots_end,
                                         .server_name = rb_js_others_name,

@@ -101,6 +101,9 @@ enum rb_err rb_js_replica_open(struct rb_js_stream *stream)
         rb_js_stream_go_offline(stream, "the list of its replicas is not known to this version");
     } else {
         rb_msgmend_offer(stream->store, true);
+        if (rb_msgmend_next(stream->store, 1) != 0) { /* found during the start */
+            stream->account->js->api.mend(stream);
+        }
         enum rb_err err = rb_js_voters_open(&stream->group, &options);
         rb_js_replica_look(stream);
         return err;

@@ -11,6 +11,7 @@
 
 #include "js/meta/meta_inside.h"
 #include "js/snapshot/inside.h"
+#include "ringbus/msgmend.h"
 #include "servers_ask.h"
 #include "storage/disk/sim.h"
 
@@ -460,6 +461,125 @@ static void damaged_everywhere(void **state)
     assert_int_equal(bad, 1);
 }
 
+/* Damages the entry with this text in the log of a server that is down: one bit, or its whole block. */
+static void damage_entry(struct server *server, const char *text, bool block)
+{
+    const char *name;
+    for (uint32_t i = 0; (name = rb_sim_disk_name(server->rig.disk, i)) != NULL; i++) {
+        uint64_t size = 0;
+        uint8_t *file = rb_sim_disk_bytes(server->rig.disk, name, &size);
+        uint8_t *at = strstr(name, ".wal") == NULL ? NULL : memmem(file, size, text, strlen(text));
+        if (at != NULL) {
+            *at ^= 1;
+            memset(file + (at - file) / 4096 * 4096, 0, block ? 4096 : 0);
+            return;
+        }
+    }
+    fail();
+}
+
+/* After a power cut each of so many logs has damage in the entry with the given subject. */
+static void damage_logs(struct world *w, const char *const *subjects, uint32_t count, bool block)
+{
+    publish(w, 1);
+    servers_run_for(&w->all, 500);
+    for (uint32_t i = 0; i < SERVERS; i++) {
+        stop(&w->all.server[i]);
+    }
+    for (uint32_t i = 0; i < SERVERS; i++) {
+        if (i < count) {
+            damage_entry(&w->all.server[i], subjects[i], block);
+        }
+        server_start(&w->all.server[i]);
+    }
+    servers_run_for(&w->all, 30000);
+}
+
+static void logs_heal(struct world *w, uint32_t count, bool block)
+{
+    damage_logs(w, (const char *const[]){ "s.15", "s.45", "s.30" }, count, block);
+    for (uint32_t round = 0; round < 2; round++) { /* the next start finds the damage again */
+        assert_non_null(servers_leader(&w->all));
+        publish(w, (round + 1) * MESSAGES + 1);
+        servers_run_for(&w->all, 500);
+        for (uint32_t i = 0; i < SERVERS; i++) {
+            check_whole(w, &w->all.server[i], (round + 2) * MESSAGES);
+        }
+        for (uint32_t i = 0; i < SERVERS; i++) {
+            stop(&w->all.server[i]);
+            server_start(&w->all.server[i]);
+        }
+        servers_run_for(&w->all, 5000);
+    }
+}
+
+static void two_logs_damaged(void **state)
+{
+    logs_heal(*state, 2, false);
+}
+
+static void all_logs_lose_a_block(void **state)
+{
+    logs_heal(*state, SERVERS, true);
+}
+
+/* No sequence is given out again unless a person decides so. */
+static void entry_damaged_everywhere(void **state)
+{
+    struct world *w = *state;
+    damage_logs(w, (const char *const[]){ "s.30", "s.30", "s.30" }, SERVERS, false);
+    assert_null(servers_stream_leader(&w->all, "S"));
+    servers_expect(&w->asker, "$JS.API.STREAM.RESCUE.S", NULL, "", "\"last_seq\":29,");
+    servers_run_for(&w->all, 10000);
+    servers_expect(&w->asker, "s.next", NULL, "", "\"seq\":30");
+}
+
+/* Only the leader had the entry, so nobody was told of it: the others go on without it. */
+static void uncommitted_entry_damaged(void **state)
+{
+    struct world *w = *state;
+    publish(w, 1);
+    struct server *leader = servers_stream_leader(&w->all, "S"), *late = follower(w);
+    cut(w, leader, true);
+    servers_publish(&w->all, "s.alone", NULL, NULL, "");
+    servers_run_for(&w->all, 400);
+    for (uint32_t i = 0; i < SERVERS; i++) {
+        stop(&w->all.server[i]);
+    }
+    damage_entry(leader, "s.alone", false);
+    cut(w, leader, false);
+    for (uint32_t i = 0; i < SERVERS; i++) {
+        if (&w->all.server[i] != late) {
+            server_start(&w->all.server[i]);
+        }
+    }
+    servers_run_for(&w->all, 6000); /* its log is the longer one, so it is elected */
+    server_start(late);
+    servers_run_for(&w->all, 15000);
+    publish(w, MESSAGES + 1);
+    servers_run_for(&w->all, 500);
+    check_whole(w, leader, 2 * MESSAGES);
+}
+
+/* The store knows of the damage before the stream is opened as a replica. */
+static void damage_found_before_the_group_opens(void **state)
+{
+    struct world *w = *state;
+    struct server *server = follower(w);
+    publish(w, 1);
+    trim(w, false);
+    flip(server, 50000);
+    struct rb_js_stream *stream = replica(server);
+    rb_msgmend_offer(stream->store, false);
+    uint64_t seq = 1;
+    while (read_message(w, server, seq) == RB_OK) {
+        seq++;
+    }
+    servers_run_for(&w->all, 100);
+    assert_int_equal(rb_js_replica_open(stream), RB_ERR_BUSY); /* its group is open */
+    check_whole(w, server, MESSAGES);
+}
+
 enum harm { NO_FILE, NO_CHECKPOINT, TORN_CHECKPOINT, NOTHING_LEFT };
 
 /* Harms the files of a replica while its server is down. */
@@ -650,6 +770,11 @@ int main(void)
         cmocka_unit_test_setup_teardown(flipped_bits, begin, end),
         cmocka_unit_test_setup_teardown(damaged_source, begin, end),
         cmocka_unit_test_setup_teardown(damaged_everywhere, begin, end),
+        cmocka_unit_test_setup_teardown(two_logs_damaged, begin, end),
+        cmocka_unit_test_setup_teardown(all_logs_lose_a_block, begin, end),
+        cmocka_unit_test_setup_teardown(entry_damaged_everywhere, begin, end),
+        cmocka_unit_test_setup_teardown(uncommitted_entry_damaged, begin, end),
+        cmocka_unit_test_setup_teardown(damage_found_before_the_group_opens, begin, end),
         cmocka_unit_test_setup_teardown(file_missing, begin, end),
         cmocka_unit_test_setup_teardown(file_of_leader_missing, begin, end),
         cmocka_unit_test_setup_teardown(checkpoints_damaged, begin, end),

@@ -62,6 +62,37 @@ static void damage_in_the_middle_is_named(void **state)
     assert_non_null(rb_sim_disk_bytes(f->rig.disk, "wal/0000000000000001.wal.aside", NULL));
 }
 
+/* Group 2 has one record, before the damage; the entries 1 to 5 of group 1 are in the blocks 2 to 6. */
+static void zero_block(struct fixture *f, size_t block)
+{
+    append_some(f, 2, 1, 1, 100);
+    for (uint64_t i = 1; i <= 5; i++) {
+        append_some(f, 1, i, i, 100);
+    }
+    append_some(f, 3, 1, 1, 100);
+    rig_close(&f->rig);
+    memset(rb_sim_disk_bytes(f->rig.disk, first_file(f), NULL) + block * 4096, 0, 4096);
+    assert_int_equal(rig_open(&f->rig), RB_OK);
+}
+
+static void a_claimed_loss_leaves_no_doubt(void **state)
+{
+    struct fixture *f = *state;
+    zero_block(f, 4);
+    assert_int_equal(info_of(f, 1).lost_count, 1);
+    assert_false(info_of(f, 1).forgot);
+    assert_false(info_of(f, 2).in_doubt);
+}
+
+/* No later record of its group misses the last one, so it may be of any group that has none later. */
+static void an_unclaimed_loss_leaves_doubt(void **state)
+{
+    struct fixture *f = *state;
+    zero_block(f, 6);
+    assert_true(info_of(f, 1).in_doubt && info_of(f, 2).in_doubt);
+    assert_false(info_of(f, 3).in_doubt);
+}
+
 static void a_damaged_header_loses_its_batch_only(void **state)
 {
     struct fixture *f = *state;
@@ -176,6 +207,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WITH(damage_in_the_middle_is_named),
+        WITH(a_claimed_loss_leaves_no_doubt),
+        WITH(an_unclaimed_loss_leaves_doubt),
         WITH(a_damaged_header_loses_its_batch_only),
         WITH(a_lost_first_block_loses_its_batch_only),
         WITH(damage_found_by_a_read_is_named),
