@@ -117,6 +117,7 @@ static void answer(struct rb_js_request *request, const struct lists *lists)
     const struct rb_js_info_options options = {
         .dynamic_metadata = true,
         .cluster = true,
+        .alternates = true,
         .subjects = rb_out_slice(&request->lists[0]),
         .deleted = rb_out_slice(&request->lists[1]),
     };

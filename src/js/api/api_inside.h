@@ -277,6 +277,7 @@ void rb_js_transfers_end(struct rb_js_api *api, const struct rb_js_stream *strea
 struct rb_js_info_options {
     bool dynamic_metadata, cluster;    /* in a cluster, all infos have the latter */
     bool no_domain;                    /* leaves out the domain, as answers to CREATE do */
+    bool alternates;                   /* as STREAM.INFO has them */
     struct rb_slice subjects, deleted; /* lists as JSON; empty: without */
 };
 void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
@@ -341,6 +342,8 @@ const struct rb_js_server *rb_js_server_named(const struct rb_js_servers *server
 /** Writes `,"cluster":{...}` for a stream, or for its `consumer` if that is not empty. */
 void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
                          struct rb_slice consumer);
+/** Writes `,"alternates":[...]`: the stream and its mirrors in the cluster; nothing without mirrors. */
+void rb_js_write_alternates(struct rb_out *out, const struct rb_js_stream *stream);
 /** Writes `,"replicas":[...]` with this server among them, or nothing if there are none. */
 void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream);
 /** The same of the meta group. */

@@ -41,8 +41,9 @@ struct walk {
     uint64_t offset, total, written;
     uint8_t name[RB_JS_NAME_MAX]; /* name of the last stream visited; empty: none */
     size_t name_len;
-    uint64_t group; /* group of the stream whose subjects are being compared */
-    uint32_t at;    /* the next of these subjects */
+    /* The stream whose subjects are being compared, and the next of them. Never dereferenced. */
+    const struct rb_js_stream *compared;
+    uint32_t at;
 };
 
 /* Compares the subjects of a stream with the request's. False: the slice ended first. */
@@ -50,8 +51,8 @@ static bool compare(struct walk *walk, const struct rb_js_stream *stream, uint32
                     bool *ret_matches)
 {
     const struct rb_doc_strings *subjects = &stream->config->subjects;
-    if (walk->group != stream->group.options.id) {
-        walk->group = stream->group.options.id;
+    if (walk->compared != stream) {
+        walk->compared = stream;
         walk->at = 0;
     }
     bool matches = walk->subject.len == 0;
@@ -145,6 +146,7 @@ static bool go_on(struct rb_chore *chore, uint32_t steps)
         steps = steps > taken ? steps - taken : 0;
         memcpy(walk->name, stream->name.ptr, stream->name.len);
         walk->name_len = stream->name.len;
+        walk->compared = NULL;
     }
     answer(request, walk);
     return false;

@@ -7,6 +7,7 @@
 
 #include "core/account.h"
 #include "js/api/api_inside.h"
+#include "js/consumer/consumer.h"
 #include "js/group/voters.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
@@ -135,15 +136,15 @@ static uint32_t list_names(const struct rb_js_asset *asset, struct rb_slice *out
     return count;
 }
 
-/* Writes `,"replicas":[...]`, or nothing if there are none. */
+/* Writes `,"replicas":[...]` with `max` of them at most, or nothing if there are none. */
 static void put_replicas(struct rb_out *out, const struct rb_js_stream *stream,
-                         const struct rb_js_servers *servers, bool with_self)
+                         const struct rb_js_servers *servers, bool with_self, uint32_t max)
 {
     const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
     struct rb_slice names[2 * RB_JS_MEMBERS_MAX];
     uint32_t written = 0;
     uint32_t count = asset == NULL ? 0 : list_names(asset, names, 2 * RB_JS_MEMBERS_MAX);
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count && written < max; i++) {
         if (with_self || !rb_slice_equal(names[i], stream->account->js->settings->server_name)) {
             struct replica replica = look_at(stream, servers, names[i]);
             rb_out_put(out, written++ == 0 ? RB_S(",\"replicas\":[") : RB_S(","));
@@ -158,7 +159,7 @@ void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream)
     struct rb_js *js = stream->account->js;
     struct rb_js_servers servers;
     out->failed = !rb_js_servers_open(js, &servers) || out->failed;
-    put_replicas(out, stream, &servers, true);
+    put_replicas(out, stream, &servers, true, UINT32_MAX);
     rb_js_servers_close(js, &servers);
 }
 
@@ -212,6 +213,16 @@ static bool has_others(const struct rb_js_asset *asset)
     return asset != NULL && asset->doc->members.count + asset->doc->leaving.count > 1;
 }
 
+/* Each replica of a stream has its consumers. But one that asked for fewer shows as many as it asked
+ * for, which tools compare with its configuration. UINT32_MAX: all. */
+static uint32_t replicas_shown(const struct rb_js_stream *stream, struct rb_slice name)
+{
+    const struct rb_js_consumer *consumer =
+        name.len == 0 ? NULL : rb_js_consumer_find((struct rb_js_stream *)(uintptr_t)stream, name);
+    int64_t asked = consumer == NULL ? 0 : consumer->config->num_replicas;
+    return asked > 0 && asked < stream->config->num_replicas ? (uint32_t)asked : UINT32_MAX;
+}
+
 /* Tools tell streams and consumers apart by the names of their groups. So each has a name of its
  * own, made of the group's number and the consumer's name, although they share the group. */
 void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consumer, char out[32])
@@ -229,8 +240,9 @@ void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consume
         key_len += RB_NODE_HASH_LEN;
     }
     rb_node_hash(rb_slice_of(key, key_len), hash);
+    uint32_t shown = replicas_shown(stream, consumer);
     (void)snprintf(out, 32, "%c-R%" PRIu32 "%c-%s", consumer.len > 0 ? 'C' : 'S',
-                   asset->doc->members.count,
+                   shown < asset->doc->members.count ? shown : asset->doc->members.count,
                    asset->doc->config.storage == RB_JS_MEMORY ? 'M' : 'F', hash);
 }
 
@@ -287,9 +299,11 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
     struct rb_js_servers servers;
     out->failed = !rb_js_servers_open(stream->account->js, &servers) || out->failed;
     struct rb_slice leader = leader_of(stream, &servers);
+    uint32_t shown = replicas_shown(stream, consumer);
+    bool several = has_others(asset) && shown > 1;
     rb_out_put(out, RB_S("\"name\":"));
     rb_out_string(out, js->settings->cluster);
-    if (has_others(asset)) {
+    if (several) {
         char group[32];
         rb_js_group_name(stream, consumer, group);
         rb_out_printf(out, ",\"raft_group\":\"%s\"", group);
@@ -298,7 +312,7 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
         rb_out_put(out, RB_S(",\"leader\":"));
         rb_out_string(out, leader);
     }
-    if (has_others(asset)) {
+    if (several) {
         if (rb_js_stream_leads(stream)) {
             rb_out_put(out, RB_S(",\"leader_since\":"));
             rb_out_time(out, (int64_t)stream->led_since_ns);
@@ -307,7 +321,7 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
             rb_out_put(out, RB_S(",\"system_account\":true,\"traffic_account\":"));
             rb_out_string(out, policy->accounts[policy->system_account].name);
         }
-        put_replicas(out, stream, &servers, leader.len == 0);
+        put_replicas(out, stream, &servers, leader.len == 0, shown - (leader.len > 0));
     }
     if (consumer.len == 0 && asset != NULL && asset->doc->origin != NULL) {
         put_desired(out, asset, &servers);
@@ -321,6 +335,41 @@ void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
     rb_out_put(out, RB_S(",\"cluster\":{"));
     put_cluster(out, stream, consumer);
     rb_out_put(out, RB_S("}"));
+}
+
+static void put_alternate(struct rb_out *out, const struct rb_js *js, struct rb_slice name)
+{
+    rb_out_put(out, RB_S("{\"name\":"));
+    rb_out_string(out, name);
+    if (js->settings->domain.len > 0) {
+        rb_out_put(out, RB_S(",\"domain\":"));
+        rb_out_string(out, js->settings->domain);
+    }
+    rb_out_put(out, RB_S(",\"cluster\":"));
+    rb_out_string(out, js->settings->cluster);
+    rb_out_put(out, RB_S("}"));
+}
+
+void rb_js_write_alternates(struct rb_out *out, const struct rb_js_stream *stream)
+{
+    const struct rb_js_account *account = stream->account;
+    bool any = false;
+    for (const struct rb_list *at = account->assets.next; at != &account->assets; at = at->next) {
+        const struct rb_js_asset_doc *doc = RB_CONTAINER(at, struct rb_js_asset, link)->doc;
+        if (doc->deleted || doc->config.mirror == NULL ||
+            !rb_slice_equal(doc->config.mirror->name, stream->name) ||
+            rb_slice_equal(doc->config.name, stream->name)) {
+            continue;
+        }
+        if (!any) {
+            rb_out_put(out, RB_S(",\"alternates\":["));
+            put_alternate(out, account->js, stream->name);
+        }
+        any = true;
+        rb_out_put(out, RB_S(","));
+        put_alternate(out, account->js, doc->config.name);
+    }
+    rb_out_put(out, any ? RB_S("]") : RB_S(""));
 }
 
 void rb_js_write_stream_cluster(struct rb_out *out, const struct rb_js_stream *stream)

@@ -153,6 +153,9 @@ void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
         rb_out_put(out, RB_S(","));
         rb_js_write_origins(out, stream);
     }
+    if (options->alternates && js->meta != NULL) {
+        rb_js_write_alternates(out, stream);
+    }
     put_time(out, "ts", js->wall_ns);
 }
 

@@ -26,7 +26,8 @@
 #define INACTIVE_DEFAULT (5 * (int64_t)1000000000)
 #define PIN_TIMEOUT_DEFAULT (120 * (int64_t)1000000000)
 #define HEARTBEAT_MIN 100000000
-#define FLOW_HEARTBEAT 1000000000
+#define FLOW_HEARTBEAT 1000000000 /* the default, and the least */
+#define FLOW_HEARTBEAT_MAX (60 * (int64_t)1000000000)
 #define EXPIRES_MIN 1000000
 #define GROUP_NAME_MAX 16
 
@@ -184,7 +185,8 @@ static bool fill_in(struct check *c)
     }
     if (config->ack_policy == RB_JS_ACK_FLOW_CONTROL && !c->pedantic) {
         config->flow_control = true;
-        config->idle_heartbeat = FLOW_HEARTBEAT;
+        config->idle_heartbeat =
+            config->idle_heartbeat == 0 ? FLOW_HEARTBEAT : config->idle_heartbeat;
     }
     if (!fill_acks(c)) {
         return false;
@@ -266,8 +268,10 @@ static bool check_acks(struct check *c)
         if (!config->flow_control) {
             return refuse(c, 10219, NULL);
         }
-        if (config->idle_heartbeat != FLOW_HEARTBEAT) {
-            return refuse(c, 10052, "flow control ack policy heartbeat needs to be 1s");
+        if (config->idle_heartbeat < FLOW_HEARTBEAT ||
+            config->idle_heartbeat > FLOW_HEARTBEAT_MAX) {
+            return refuse(c, 10052,
+                          "flow control ack policy heartbeat needs to be between 1s and 1m0s");
         }
         if (config->max_ack_pending <= 0) {
             return refuse(c, 10220, NULL);

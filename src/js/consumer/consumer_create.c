@@ -77,7 +77,7 @@ static bool queue_rules(struct rb_js_stream *stream, const struct rb_js_consumer
     } else if (existing == NULL && !has_filter(config) && !rb_list_empty(&stream->consumers)) {
         code = 10099;
     } else if (filters != NULL ? filters->shared : overlaps_others(stream, config, existing)) {
-        code = 10100;
+        code = has_filter(config) ? 10100 : 10099;
     }
     if (code != 0) {
         rb_js_error_set(error, code, NULL);

@@ -21,6 +21,8 @@
 
 #define CACHE_BYTES (64u << 20)
 #define RUN_MAX 256u /* messages that one consumer delivers in a turn */
+/* Between the steps of a stream that is made or dropped. Not 0, since a step may wait for the log. */
+#define STEP_NS UINT64_C(250000)
 
 /* ---- events ---- */
 
@@ -351,6 +353,9 @@ uint64_t rb_js_due(struct rb_js *js)
         return now_ns;
     }
     uint64_t due = js->log_closed ? UINT64_MAX : rb_wal_due(js->log);
+    if (!rb_list_empty(&js->stepping) && now_ns + STEP_NS < due) {
+        due = now_ns + STEP_NS;
+    }
     uint64_t store_due = rb_msgstore_home_due(js->store_home);
     due = store_due < due ? store_due : due;
     uint64_t others_due = rb_js_others_due(js);

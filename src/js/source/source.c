@@ -15,6 +15,8 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 #define SILENCE_NS (10 * SECOND_NS)
+#define HEARTBEAT_MAX_NS (60 * SECOND_NS)
+#define HEARTBEATS_MISSED 3u
 #define ANSWER_NS (5 * SECOND_NS)
 #define BACKOFF_NS (SECOND_NS / 2)
 #define BACKOFF_MAX_NS (30 * SECOND_NS)
@@ -100,6 +102,13 @@ static void expect_sign(struct rb_js_source *source, uint64_t patience_ns)
     }
 }
 
+static uint64_t silence_ns(const struct rb_js_source *source)
+{
+    uint64_t beat_ns = (uint64_t)source->heartbeat_ns;
+    uint64_t beats_ns = HEARTBEATS_MISSED * (beat_ns > HEARTBEAT_MAX_NS ? 0 : beat_ns);
+    return beats_ns > SILENCE_NS ? beats_ns : SILENCE_NS;
+}
+
 void rb_js_source_timer(struct rb_js_source *source)
 {
     if (rb_js_source_js(source)->closing || source->stream->phase != RB_JS_STREAM_SERVING) {
@@ -125,10 +134,10 @@ void rb_js_source_timer(struct rb_js_source *source)
             rb_js_source_failed(source);
             break;
         }
-        expect_sign(source, SILENCE_NS);
+        expect_sign(source, silence_ns(source));
         break;
     case RB_JS_SOURCE_PULLING:
-        expect_sign(source, SILENCE_NS);
+        expect_sign(source, silence_ns(source));
         break;
     case RB_JS_SOURCE_ENDED:
         break;

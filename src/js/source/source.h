@@ -44,6 +44,8 @@ bool rb_js_source_rules(struct rb_js_account *account, struct rb_js_stream_confi
                         struct rb_js_error *error);
 /** Checks the filters of sources of a new stream, after all other checks. */
 bool rb_js_source_filters(const struct rb_js_stream_config *config, struct rb_js_error *error);
+/** The same for an update, which has another error. */
+bool rb_js_source_new_filters(const struct rb_js_stream_config *config, struct rb_js_error *error);
 
 /* source_place.c: positions of sources */
 struct rb_js_places {

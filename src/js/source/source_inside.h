@@ -46,6 +46,7 @@ struct rb_js_source {
     uint64_t stalled_on;       /* hash of the flow control request that the consumer waits for */
     uint32_t stalled_count;    /* heartbeats that repeated it after it was answered */
     uint64_t try_ns, heard_ns; /* monotonic */
+    int64_t heartbeat_ns;      /* of the consumer, as the origin says */
     bool heard;
     uint64_t lag;
     uint32_t failures;

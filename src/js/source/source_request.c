@@ -208,12 +208,14 @@ static const struct rb_doc_type error_type = { "ApiError", sizeof(struct answer_
                                                error_fields, 3 };
 struct answer_config {
     struct rb_slice ack_policy;
+    int64_t idle_heartbeat;
 };
 static const struct rb_doc_field config_fields[] = {
     { "ack_policy", RB_DOC_STRING, 0, offsetof(struct answer_config, ack_policy) },
+    { "idle_heartbeat", RB_DOC_INT, 0, offsetof(struct answer_config, idle_heartbeat) },
 };
 static const struct rb_doc_type config_type = { "ConsumerConfig", sizeof(struct answer_config),
-                                                config_fields, 1 };
+                                                config_fields, 2 };
 struct answer_delivered {
     uint64_t consumer_seq, stream_seq;
 };
@@ -324,6 +326,7 @@ static void granted(struct rb_js_source *source, const struct answer *answer,
     }
     source->heard_ns = rb_js_source_js(source)->now_ns;
     source->heard = true;
+    source->heartbeat_ns = answer->config == NULL ? 0 : answer->config->idle_heartbeat;
     source->error.code = 0;
     if (source->consumer_seq == 0) {
         source->lag = answer->pending;

@@ -568,6 +568,19 @@ bool rb_js_source_filters(const struct rb_js_stream_config *config, struct rb_js
     return true;
 }
 
+bool rb_js_source_new_filters(const struct rb_js_stream_config *config, struct rb_js_error *error)
+{
+    for (uint32_t i = 0; i < config->sources.count; i++) {
+        struct rb_slice filter = source_at(config, i)->filter_subject;
+        if (filter.len > 0 && !rb_subject_valid(filter)) {
+            rb_js_error_format(error, source_codes.transform_source, "invalid subject %.*s",
+                               RB_S_ARG(filter));
+            return false;
+        }
+    }
+    return true;
+}
+
 bool rb_js_source_rules(struct rb_js_account *account, struct rb_js_stream_config *config,
                         struct rb_js_error *error)
 {

@@ -367,6 +367,12 @@ static bool try_traced(struct rb_js_stream *stream, struct rb_slice subject,
                                   .text = msg->payload,
                                   .header_len = msg->header_len };
     rb_js_headers_scan(rb_slice_of(msg->payload.ptr, msg->header_len), &headers);
+    if (rb_trace_only(msg->trace) &&
+        (rb_js_fast_is(msg->reply) || rb_js_headers_has(&headers, RB_JS_H_BATCH_ID))) {
+        rb_trace_stream(msg->trace, stream->name, rb_slice_of(NULL, 0), false,
+                        RB_S("batch publish does not support trace-only messages"));
+        return false; /* its batch has a gap */
+    }
     enum rb_err err = may_propose(stream);
     if (err == RB_OK) {
         rb_js_stream_stamp(stream, &command);

@@ -16,6 +16,7 @@
 #define RETRY_NS (SECOND_NS / 4)
 #define ZONE_HEADER RB_S("Nats-Schedule-Time-Zone")
 #define LOOKS 2
+#define REPLACED UINT64_MAX /* next_ns: never due */
 
 struct rb_js_schedule {
     struct rb_js_alarm alarm;
@@ -471,9 +472,20 @@ static void follow(struct rb_js_stream *stream, const struct rb_js_headers *head
         uint64_t seq = schedule->seq;
         drop(schedule);
         (void)rb_msgstore_remove(stream->store, seq, false);
-    } else if (rb_go_time(headers->value[RB_JS_H_SCHEDULE_NEXT], &next_ns, error) && next_ns > 0) {
+    } else if (rb_go_time(headers->value[RB_JS_H_SCHEDULE_NEXT], &next_ns, error) && next_ns > 0 &&
+               schedule->next_ns != REPLACED) {
         schedule->next_ns = (uint64_t)next_ns;
         arm(schedule, 0);
+    }
+}
+
+/* Any later message on its subject ends a schedule. The schedule stays known while its message is
+ * there: what a leader of 0.2.0 produces from it must be stored by each replica alike. */
+static void replace(struct rb_js_stream *stream, struct rb_slice subject)
+{
+    struct rb_js_schedule *schedule = find(stream, subject);
+    if (schedule != NULL) {
+        schedule->next_ns = REPLACED;
     }
 }
 
@@ -493,9 +505,12 @@ void rb_js_schedule_end(struct rb_js_stream *stream, struct rb_js_scheduled *sch
                 rb_js_stream_go_offline(stream, "memory was refused for a schedule");
                 (void)refuse(outcome, 10023);
             }
-        } else if (!kept && rb_js_headers_has(&headers, RB_JS_H_SCHEDULER) &&
-                   rb_js_headers_has(&headers, RB_JS_H_SCHEDULE_NEXT)) {
-            follow(stream, &headers);
+        } else {
+            replace(stream, command->subject);
+            if (!kept && rb_js_headers_has(&headers, RB_JS_H_SCHEDULER) &&
+                rb_js_headers_has(&headers, RB_JS_H_SCHEDULE_NEXT)) {
+                follow(stream, &headers);
+            }
         }
     }
     if (scheduled->bytes != NULL) {

@@ -585,7 +585,7 @@ bool rb_js_stream_change_check(struct rb_js_account *account, struct rb_js_strea
 {
     struct check c = { account, config, arena, update, error };
     if (update != NULL
-            ? !check_update(&c)
+            ? !rb_js_source_new_filters(config, error) || !check_update(&c)
             : account->js->meta == NULL && config->num_replicas > 1 && !refused(&c, 10074)) {
         return false;
     }

@@ -655,6 +655,40 @@ static void streams_are_listed_in_slices(void **state)
     assert_non_null(strstr(js_rig_nth(rig, "in", 0)->body, "\"total\":3,"));
 }
 
+/* Each step of a create is due by itself, and needs no other event to bring a turn. */
+static void streams_in_memory_are_made_and_found(void **state)
+{
+    struct js_rig *rig = *state;
+    js_rig_make(rig, "{\"name\":\"A\",\"subjects\":[\"a\"],\"storage\":\"memory\"}");
+    js_rig_listen(rig, "in");
+    js_rig_publish(rig, "$JS.API.STREAM.CREATE.B", "in", NULL,
+                   "{\"name\":\"B\",\"subjects\":[\"b\"],\"storage\":\"memory\"}");
+    while (rb_list_empty(&rig->js->stepping)) {
+        assert_true(js_rig_turn(rig));
+    }
+    assert_true(rb_js_due(rig->js) < rig->now_ns + 1000000);
+    js_rig_settle(rig);
+    js_rig_expect(rig, "$JS.API.STREAM.NAMES", NULL, "{\"subject\":\"b\"}", "\"streams\":[\"B\"]");
+}
+
+static void updates_are_checked_like_creates(void **state)
+{
+    struct js_rig *rig = *state;
+    js_rig_make(rig, "{\"name\":\"W\",\"subjects\":[\"w.*\"],\"retention\":\"workqueue\"}");
+    js_rig_expect(rig, "$JS.API.STREAM.UPDATE.W", NULL,
+                  "{\"name\":\"W\",\"subjects\":[\"w.*\"],\"retention\":\"workqueue\","
+                  "\"sources\":[{\"name\":\"O\",\"filter_subject\":\"a..b\"}]}",
+                  "\"err_code\":10145");
+#define WORKER(name, more)                                                                         \
+    "{\"stream_name\":\"W\",\"config\":{\"durable_name\":\"" name                                  \
+    "\",\"ack_policy\":\"explicit\"" more "}}"
+    js_rig_expect(rig, "$JS.API.CONSUMER.CREATE.W.a", NULL,
+                  WORKER("a", ",\"filter_subject\":\"w.a\""), "\"created\"");
+    js_rig_expect(rig, "$JS.API.CONSUMER.CREATE.W.b", NULL,
+                  WORKER("b", ",\"filter_subject\":\"w.b\""), "\"created\"");
+    js_rig_expect(rig, "$JS.API.CONSUMER.CREATE.W.b", NULL, WORKER("b", ""), "\"err_code\":10099");
+}
+
 /* A consumer may filter a hundred thousand subjects: they are read, compared with each other and with
  * those of other consumers, and added, over many turns. */
 static void many_filters_are_added_in_slices(void **state)
@@ -705,6 +739,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(details_are_paged, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(details_are_made_in_slices, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(streams_are_listed_in_slices, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(streams_in_memory_are_made_and_found, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(updates_are_checked_like_creates, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(consumers_are_made_by_name, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(identities_tell_streams_apart, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(audits_say_who_asked_what, setup, js_rig_free),

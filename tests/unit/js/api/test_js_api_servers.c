@@ -189,6 +189,35 @@ static void replicas_are_named(void **state)
     }
 }
 
+#define CONSUMER(name, replicas)                                                                   \
+    "{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"" name                                  \
+    "\",\"ack_policy\":\"explicit\","                                                              \
+    "\"num_replicas\":" #replicas "}}"
+
+static void consumers_show_the_replicas_they_asked_for(void **state)
+{
+    struct world *w = *state;
+    expect(w, "STREAM.CREATE.S", STREAM("S", 3), "\"did_create\":true");
+    expect(w, "CONSUMER.CREATE.S.one", CONSUMER("one", 1), "\"leader\":");
+    assert_null(strstr(w->answer, "\"peer\""));
+    expect(w, "CONSUMER.CREATE.S.two", CONSUMER("two", 2), "\"raft_group\":\"C-R2F-");
+    const char *peer = strstr(w->answer, "\"peer\"");
+    assert_true(peer != NULL && strstr(peer + 1, "\"peer\"") == NULL);
+}
+
+static void mirrors_are_alternates(void **state)
+{
+    struct world *w = *state;
+    expect(w, "STREAM.CREATE.S", STREAM("S", 1), "\"did_create\":true");
+    expect(w, "STREAM.CREATE.M", "{\"name\":\"M\",\"mirror\":{\"name\":\"S\"}}",
+           "\"did_create\":true");
+    expect(
+        w, "STREAM.INFO.S", "",
+        "\"alternates\":[{\"name\":\"S\",\"cluster\":\"C\"},{\"name\":\"M\",\"cluster\":\"C\"}]");
+    expect(w, "STREAM.INFO.M", "", "\"mirror\"");
+    assert_null(strstr(w->answer, "alternates"));
+}
+
 /* The lead moves, also to a certain server. */
 static void leads_move(void **state)
 {
@@ -430,6 +459,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(one_answers, begin, end),
         cmocka_unit_test_setup_teardown(replicas_are_named, begin, end),
+        cmocka_unit_test_setup_teardown(consumers_show_the_replicas_they_asked_for, begin, end),
+        cmocka_unit_test_setup_teardown(mirrors_are_alternates, begin, end),
         cmocka_unit_test_setup_teardown(leads_move, begin, end),
         cmocka_unit_test_setup_teardown(nobody_leads, begin, end),
         cmocka_unit_test_setup_teardown(leaders_are_announced, begin, end),

@@ -263,6 +263,25 @@ static void consumers_made_by_others(void **state)
     expect_info(rig, "O", "\"consumer_count\":2");
 }
 
+/* A consumer with a long heartbeat is not reset for the silence between two of them. */
+static void consumer_with_a_long_heartbeat(void **state)
+{
+    struct js_rig *rig = *state;
+    js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"]}");
+    js_rig_expect(rig, "$JS.API.CONSUMER.CREATE.O.c", NULL,
+                  "{\"stream_name\":\"O\",\"config\":{\"durable_name\":\"c\",\"deliver_subject\":"
+                  "\"to.c\",\"ack_policy\":\"flow_control\",\"idle_heartbeat\":20000000000}}",
+                  "\"idle_heartbeat\":20000000000");
+    js_rig_make(rig, "{\"name\":\"M\",\"mirror\":{\"name\":\"O\",\"consumer\":{\"name\":\"c\","
+                     "\"deliver_subject\":\"to.c\"}}}");
+    publish(rig, "o.x", 0, 5);
+    wait_for(rig, "M", 5);
+    js_rig_listen(rig, "$JS.API.CONSUMER.RESET.>");
+    js_rig_forget(rig);
+    js_rig_advance(rig, 70 * SECOND_NS);
+    assert_int_equal(js_rig_heard(rig, NULL), 0);
+}
+
 /* One that does not wait for the copy would lose what is under way. */
 static void consumers_that_do_not_confirm(void **state)
 {
@@ -419,6 +438,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(origins_come_and_go, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(queues_are_emptied, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(consumers_made_by_others, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(consumer_with_a_long_heartbeat, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(consumers_that_do_not_confirm, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(consumer_of_a_stream_made_again, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(promotion, setup, js_rig_free),

@@ -193,6 +193,27 @@ static void repeats(void **state)
     assert_int_equal(count_of(rig, "c.u"), 1);
 }
 
+/* A client's message on its subject ends a schedule, and so does one that another schedule produced. */
+static void replaced_by_any_message(void **state)
+{
+    struct js_rig *rig = *state;
+    make(rig);
+    js_rig_expect(rig, "c.a", "Nats-Schedule: @every 20s\r\nNats-Schedule-Target: c.t\r\n", "",
+                  "\"seq\":1}");
+    js_rig_expect(rig, "c.b", "Nats-Schedule: @every 20s\r\nNats-Schedule-Target: c.t\r\n", "",
+                  "\"seq\":2}");
+    js_rig_expect(rig, "c.c", "Nats-Schedule: @every 5s\r\nNats-Schedule-Target: c.b\r\n", "",
+                  "\"seq\":3}");
+    js_rig_expect(rig, "c.a", NULL, "plain", "\"seq\":4}");
+    js_rig_expect(rig, "$JS.API.STREAM.MSG.DELETE.C", NULL, "{\"seq\":4}", "\"success\":true");
+    js_rig_advance(rig, 30 * SECOND_NS);
+    js_rig_close(rig);
+    js_rig_open(rig);
+    js_rig_advance(rig, 30 * SECOND_NS);
+    assert_true(count_of(rig, "c.b") > 5);
+    assert_int_equal(count_of(rig, "c.t"), 0);
+}
+
 static void sources_of_bodies(void **state)
 {
     struct js_rig *rig = *state;
@@ -293,6 +314,7 @@ int main(void)
         cmocka_unit_test(cron_times),
         cmocka_unit_test_setup_teardown(once, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(repeats, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(replaced_by_any_message, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(sources_of_bodies, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(rules, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(many, setup, js_rig_free),
