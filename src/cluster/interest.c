@@ -62,7 +62,7 @@ static uint32_t plain_weight(struct rb_account *account, struct rb_slice subject
 void rb_cluster_tell(struct rb_cluster *cluster, struct rb_account *account,
                      struct rb_slice subject, struct rb_slice queue)
 {
-    if (rb_list_empty(&cluster->routes)) {
+    if (rb_list_empty(&cluster->routes) || rb_slice_equal(queue, RB_LATE_QUEUE)) {
         return;
     }
     bool plain = queue.len == 0 || is_own(queue);
@@ -100,7 +100,8 @@ static void tell_own(const struct teller *teller, struct rb_slice subject, struc
 {
     struct rb_route *route = teller->route;
     bool own = is_own(queue), permitted = rb_permits_import(route->cluster, subject);
-    if (rb_slice_equal(queue, RB_LOCAL_QUEUE) || (!permitted && !route->reviews)) {
+    if (rb_slice_equal(queue, RB_LOCAL_QUEUE) || rb_slice_equal(queue, RB_LATE_QUEUE) ||
+        (!permitted && !route->reviews)) {
         return;
     }
     for (uint32_t dest = RB_DEST_PEERS;

@@ -27,6 +27,12 @@ struct rb_transform;
  * none that came by a service import.
  */
 #define RB_IMPORT_QUEUE RB_S("  ")
+/**
+ * Queue name of specials that draw no messages, since other servers are not told of them. They get
+ * what another server or shard has sent for interest that has ended meanwhile, and what
+ * plain subscribers get.
+ */
+#define RB_LATE_QUEUE RB_S("    ")
 
 /** A stream that this account imports. */
 struct rb_stream_import {

@@ -455,6 +455,10 @@ INLINE bool deliver_groups_with(struct delivery *d, const struct rb_match *match
             note_local(d, group);
             continue;
         }
+        if (rb_slice_equal(group->queue, RB_LATE_QUEUE) && match->plain_count == 0 &&
+            !rb_dests_any(match->remote)) {
+            continue; /* there are no responders */
+        }
         if (rb_slice_equal(group->queue, RB_IMPORT_QUEUE)) {
             if (msg->import_count == 0) { /* invariant 6 */
                 delivered |= deliver_imports(d, group, traced) || group->remote_count > 0;
@@ -649,6 +653,10 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
         if (imports != NULL) {
             (void)deliver_imports(&d, imports, traced);
         }
+        const struct rb_match_group *late = find_group(match, RB_LATE_QUEUE);
+        if (late != NULL && match->plain_count + queue_count == 0) {
+            note_local(&d, late);
+        }
     }
     for (uint32_t i = 0; i < queue_count; i++) {
         deliver_chosen(&d, match, queues[i], traced);
@@ -729,6 +737,8 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
         } else if (rb_slice_equal(group->queue, RB_IMPORT_QUEUE)) {
             (void)deliver_imports(&d, group, traced);
             plain |= shards_of(group);
+        } else if (rb_slice_equal(group->queue, RB_LATE_QUEUE)) {
+            choose_here(&d, match, group, &routed, traced);
         }
     }
     for (uint32_t i = 0; i < queue_count; i++) {

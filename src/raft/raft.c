@@ -95,10 +95,15 @@ struct rb_raft_status rb_raft_status(const struct rb_raft *raft)
         voter = voter ||
                 (rb_raft_same(raft->slots[i].member.id, raft->self) && raft->slots[i].member.voter);
     }
-    return (struct rb_raft_status){ raft->role,    raft->leader,
-                                    raft->term,    raft->commit,
-                                    raft->durable, voter,
-                                    raft->quiet,   raft->members_index > raft->commit };
+    return (struct rb_raft_status){ raft->role,
+                                    raft->leader,
+                                    raft->term,
+                                    raft->commit,
+                                    raft->durable,
+                                    voter,
+                                    raft->quiet,
+                                    raft->members_index > raft->commit,
+                                    raft->role == RB_RAFT_LEADER && raft->transfer.node != 0 };
 }
 
 /* ---------------------------------------------------------------- for the other files */

@@ -290,7 +290,8 @@ struct rb_raft_status {
     struct rb_raft_id leader;
     uint64_t term, commit_index, durable_index;
     bool voter, quiet;
-    bool changing; /* the last change of members is not committed yet */
+    bool changing;  /* the last change of members is not committed yet */
+    bool transfers; /* it leads, and is giving the lead away */
 };
 struct rb_raft_status rb_raft_status(const struct rb_raft *raft);
 

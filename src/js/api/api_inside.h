@@ -69,6 +69,7 @@ struct rb_js_request {
     struct rb_js_gather *gather; /* asks other servers; NULL: it does not */
     bool proposes;               /* to the meta group: it must not be freed before the outcome */
     bool elected;                /* who.c: this server was, when it came */
+    bool left_here;              /* who.c: the others may take this server for the leader */
     bool leaderless;             /* about a stream without a leader: this replica answers */
     bool of_system;              /* pass.c: the system account asked, and gets the answer */
     struct rb_js_change change;
@@ -270,6 +271,8 @@ void rb_js_message_gets_end(struct rb_js_api *api, const struct rb_js_stream *st
 void rb_js_direct_request(struct rb_js_stream *stream, struct rb_slice subject,
                           const struct rb_msg *msg);
 void rb_js_directs_init(struct rb_js_api *api);
+/** Lets a mirror begin or cease to answer for its origin, if that has gone or come. */
+void rb_js_direct_stand_in(struct rb_js_stream *stream);
 void rb_js_directs_close(struct rb_js_api *api);
 void rb_js_transfers_end(struct rb_js_api *api, const struct rb_js_stream *stream);
 

@@ -1,5 +1,5 @@
-/* direct_listen.c - subscriptions for $JS.API.DIRECT.GET: those of a stream, and those of a missing
- * origin for which a mirror answers. */
+/* direct_listen.c - subscriptions for $JS.API.DIRECT.GET: those of a stream, and those of a missing or
+ * offline origin for which a mirror answers. */
 #include <stdio.h>
 #include <string.h>
 
@@ -162,16 +162,34 @@ static void close_all(struct rb_js_api *api, const struct rb_js_stream *stream, 
     }
 }
 
-/* True if a mirror answers for its origin, because that does not exist. */
+/* True if a mirror answers for its origin, because that does not exist or its servers are down. */
 static bool stands_in(const struct rb_js_stream *stream)
 {
     const struct rb_js_source_config *mirror = stream->config->mirror;
     if (mirror == NULL || mirror->external != NULL || !stream->config->mirror_direct) {
         return false;
     }
-    return rb_js_in_cluster(stream->account->js)
-               ? rb_js_config_of(stream->account, mirror->name) == NULL
-               : rb_js_stream_any(stream->account, mirror->name) == NULL;
+    if (!rb_js_in_cluster(stream->account->js)) {
+        return rb_js_stream_any(stream->account, mirror->name) == NULL;
+    }
+    const struct rb_js_asset *origin = rb_js_asset_find(stream->account, mirror->name);
+    return origin == NULL || rb_js_all_offline(stream->account->js, origin);
+}
+
+void rb_js_direct_stand_in(struct rb_js_stream *stream)
+{
+    struct rb_js_api *api = stream->account->api;
+    if (!stream->reads || stream->config->mirror == NULL) {
+        return;
+    }
+    struct direct *direct = find(api, stream->config->mirror->name);
+    bool stands = stands_in(stream);
+    if (direct == NULL && stands) {
+        (void)open_as(api, stream, stream->config->mirror->name); /* or at the next look */
+    } else if (direct != NULL && direct->stream == stream && !stands &&
+               !rb_slice_equal(direct->name, stream->name)) {
+        close_direct(api, direct);
+    }
 }
 
 enum rb_err rb_js_direct_open(struct rb_js_stream *stream)

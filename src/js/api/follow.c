@@ -4,7 +4,9 @@
  *   has all that is committed, allow_direct --> answers direct gets; all replicas are one queue group, so one of
  *                                               them gets each request. Answers may be a little older than the leader's
  *   no leader for a while                   --> advisories say so, until there is one (lead_advisories.c); the meta leader is asked
- *                                               whether the group may go on without a majority (judge_rescue.c) */
+ *                                               whether the group may go on without a majority (judge_rescue.c);
+ *                                               its consumers hear no pull requests
+ *   any mirror that answers direct gets     --> answers for its origin, too, while that is offline */
 #include <string.h>
 
 #include "base/steps.h"
@@ -46,6 +48,7 @@ static void ask_for_rescue(const struct rb_js_stream *stream, uint32_t *advisori
 static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
 {
     struct rb_js_follower *follower = &stream->follower;
+    rb_js_direct_stand_in(stream);
     if (stream->phase != RB_JS_STREAM_SERVING || stream->role != RB_JS_FOLLOWING) {
         *follower = (struct rb_js_follower){ .caught_up = false };
         return; /* role.c opens and closes the direct gets of a leader */
@@ -62,6 +65,8 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
             rb_js_advise_lost(stream, advisories);
         }
     }
+    rb_js_stream_overhear(stream, follower->alone_since_ns == 0 ||
+                                      now_ns < follower->alone_since_ns + LOST_NS);
     bool reads = has_all(follower, stream, &status) && stream->config->allow_direct && !status.hurt;
     if (reads && !stream->reads) {
         (void)!rb_js_direct_open(stream); /* without memory the others answer */
@@ -71,12 +76,26 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
     }
 }
 
+/* Changes when a server comes or goes. */
+static uint64_t sum_online(struct rb_js *js)
+{
+    struct rb_js_servers servers;
+    uint64_t sum = 0;
+    (void)rb_js_servers_open(js, &servers);
+    for (uint32_t i = 0; i < servers.count; i++) {
+        sum += servers.items[i].online ? servers.items[i].number : 0;
+    }
+    rb_js_servers_close(js, &servers);
+    return sum;
+}
+
 /* True if a round would find nothing new, since all groups of the home are quiet. A group without a
  * leader is never quiet. */
 static bool is_calm(struct rb_js_api *api)
 {
     const struct rb_js_peers *peers = api->account->js->peers;
     uint64_t turns = peers == NULL ? 0 : rb_js_peers_group_turns(peers);
+    turns += sum_online(api->account->js);
     api->calm_rounds = turns == api->followed_turns ? api->calm_rounds : 0;
     api->followed_turns = turns;
     if (api->followed_len > 0) {

@@ -17,6 +17,8 @@
  * 5. The member that speaks for a group without a leader is silent once it hears of one. So a server that is
  *    elected answers by itself, and the others wait a little longer than that member, in case they are elected.
  *    A member that has lost its store cannot speak: when a group has had no leader for long, each replica answers.
+ * 6. The others may have left a request to a leader that has lost the lead meanwhile. That one answers with
+ *    E10008, late enough for an answer of the next leader to come first.
  */
 #include <string.h>
 
@@ -29,6 +31,7 @@
 #define LOOK_NS UINT64_C(50000000)
 #define LAST_LOOKS 2u
 #define STREAM_WAIT_NS UINT64_C(500000000)
+#define LED_NS UINT64_C(25000000)
 #define LONG_NS UINT64_C(5000000000)
 #define META_WAIT_NS UINT64_C(10000000000)
 
@@ -247,7 +250,14 @@ static void look(struct rb_js_request *request)
         }
         return;
     case THEIRS:
-        rb_js_request_free(request);
+        if (request->left_here && !enough) {
+            break;
+        }
+        if (request->left_here) {
+            rb_js_answer_code(request, 10008, NULL); /* rule 6 */
+        } else {
+            rb_js_request_free(request);
+        }
         return;
     case LOST:
         rb_js_answer_code(request, 10194, RB_JS_ONLY_REPLICA_LOST);
@@ -281,6 +291,17 @@ static void look(struct rb_js_request *request)
     wait_more(request);
 }
 
+/* Rule 6: this server leads the request's stream, or did so a moment ago. */
+static bool has_led(const struct rb_js_request *request)
+{
+    const struct rb_js_stream *stream = (request->endpoint->flags & RB_JS_OF_META) != 0
+                                            ? NULL
+                                            : rb_js_stream_find(request->account, request->name);
+    return stream != NULL && stream->replicated &&
+           (rb_js_stream_leads(stream) ||
+            (stream->led_until_ns != 0 && request->since_ns < stream->led_until_ns + LED_NS));
+}
+
 static void fired(struct rb_js_api_timed *timed)
 {
     look(RB_CONTAINER(timed, struct rb_js_request, timed));
@@ -299,6 +320,7 @@ void rb_js_who_answers(struct rb_js_request *request)
     if (request->since_ns == 0) {
         request->since_ns = request->js->now_ns;
         request->timed.fired = fired;
+        request->left_here = has_led(request);
     }
     look(request);
 }

@@ -245,6 +245,8 @@ struct rb_js_consumer *rb_js_consumer_make(struct rb_js_stream *stream, struct r
     }
     link_to_stream(stream, consumer);
     count_consumer(consumer, 1);
+    rb_list_init(&consumer->inside->overheard);
+    rb_js_consumer_overhear(consumer);
     return consumer;
 }
 
@@ -270,6 +272,7 @@ void rb_js_consumer_free(struct rb_js_consumer *consumer)
     struct rb_js *js = rb_js_consumer_js(consumer);
     rb_assert(!in->running && rb_list_empty(&in->requests) && in->outbox.count == 0);
     unlisten(consumer);
+    rb_js_consumer_end_overheard(consumer, false);
     rb_js_consumer_unwatch(consumer);
     rb_wheel_disarm(&js->wheel, &in->alarm.timer);
     rb_msgstore_forget(&in->wait);
@@ -327,6 +330,9 @@ static void listen_all(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
+    if (in->next.take != NULL) {
+        return;
+    }
     enum rb_err err = listen_next(consumer, &in->next, RB_S(""));
     if (err == RB_OK && js->settings->domain.len > 0) {
         in->next_domain = rb_alloc(js->budget, sizeof(*in->next_domain));
@@ -431,27 +437,41 @@ void rb_js_consumer_opened(struct rb_js_consumer *consumer)
     }
     rb_js_consumer_recount(consumer);
     listen_all(consumer);
+    rb_js_consumer_end_overheard(consumer, true);
     rb_js_consumer_take_config(consumer);
     rb_js_consumer_want(consumer, js->now_ns);
     rb_js_consumer_ready(consumer);
+}
+
+void rb_js_consumer_overhear(struct rb_js_consumer *consumer)
+{
+    const struct rb_js_stream *stream = consumer->stream;
+    if (stream->replicated && !rb_js_stream_leads(stream) && !stream->deaf &&
+        !rb_js_consumer_is_push(consumer)) {
+        listen_all(consumer);
+    } else {
+        unlisten(consumer);
+        rb_js_consumer_end_overheard(consumer, true);
+    }
 }
 
 void rb_js_consumer_shut(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
+    rb_js_consumer_overhear(consumer);
     if (!in->opened) {
         return;
     }
     rb_assert(!in->running);
     rb_js_consumer_end_requests(consumer, RB_S("409 Leadership Change"));
-    unlisten(consumer);
     rb_js_consumer_unwatch(consumer);
     rb_wheel_disarm(&js->wheel, &in->alarm.timer);
     rb_msgstore_forget(&in->wait);
     rb_list_remove(&consumer->link);
     rb_js_record_clear(&in->deliveries, js->budget);
     if (in->batch != NULL) {
+        rb_js_acks_refuse(in->batch);
         rb_js_acks_free(in->batch);
         in->batch = NULL;
     }

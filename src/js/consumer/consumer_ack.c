@@ -73,11 +73,22 @@ static void answer_all(struct rb_js_acks *acks)
     }
 }
 
+void rb_js_acks_refuse(const struct rb_js_acks *acks)
+{
+    struct rb_reader reader = rb_reader_over(rb_slice_of(acks->replies, acks->replies_len));
+    while (reader.at < reader.end) {
+        rb_js_send_status(acks->account, rb_read_slice(&reader, rb_read_u16(&reader)), RB_S(""),
+                          RB_S("503"), RB_S(""));
+    }
+}
+
 static void acks_done(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome)
 {
     struct rb_js_acks *acks = RB_CONTAINER(waiter, struct rb_js_acks, waiter);
     if (err == RB_OK) {
         answer_all(acks);
+    } else if (err == RB_ERR_LEADER) {
+        rb_js_acks_refuse(acks);
     }
     rb_js_acks_free(acks);
 }
@@ -164,6 +175,9 @@ bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer)
     if (err == RB_ERR_FULL || err == RB_ERR_SPACE || err == RB_ERR_MEMORY) {
         in->batch = acks;
         return false;
+    }
+    if (err == RB_ERR_LEADER) {
+        rb_js_acks_refuse(acks);
     }
     if (err != RB_OK) {
         in->batch = acks;

@@ -126,6 +126,8 @@ struct rb_js_consumer_inside {
     struct rb_js_alarm alarm;
     struct rb_special next; /* MSG.NEXT */
     struct rb_special *next_domain;
+    struct rb_list overheard; /* consumer_overhear.c */
+    uint32_t overheard_count;
     struct rb_js_consumer_config *config; /* the consumer's configuration, writable */
     struct rb_js_filter *filters;         /* one per subject of `subjects` */
     const struct rb_slice *subjects;      /* filters; one ">" when there are none */
@@ -437,6 +439,8 @@ void rb_js_consumer_drop(struct rb_js_consumer *consumer, struct rb_js_pending_e
 /** The same, and tells those who watch. */
 void rb_js_consumer_lost(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry);
 void rb_js_acks_free(struct rb_js_acks *acks);
+/** Answers with status 503: the acks are not stored, since another replica leads. */
+void rb_js_acks_refuse(const struct rb_js_acks *acks);
 /**
  * Queues overdue messages for redelivery. Returns when to check again (monotonic); UINT64_MAX:
  * never.
@@ -451,6 +455,13 @@ static inline uint64_t rb_js_consumer_unacked(const struct rb_js_consumer *consu
 /** Takes a pull request; its messages go to `reply`. */
 void rb_js_consumer_request(struct rb_js_consumer *consumer, struct rb_slice reply,
                             struct rb_slice body);
+/** Lets a consumer that is not open listen for pull requests or not, as its stream's role demands. */
+void rb_js_consumer_overhear(struct rb_js_consumer *consumer);
+/** Keeps the reply subject of a request that the leader may hold for `wait_ns`. */
+void rb_js_consumer_overheard(struct rb_js_consumer *consumer, struct rb_slice reply,
+                              uint64_t wait_ns);
+/** Forgets them; `tell`: with a status for each that may be open. */
+void rb_js_consumer_end_overheard(struct rb_js_consumer *consumer, bool tell);
 /** Function of the special MSG.NEXT. */
 bool rb_js_consumer_take_next(struct rb_account *account, void *ctx, const struct rb_msg *msg);
 /** The request to serve next; NULL: none can be served now. */

@@ -20,6 +20,7 @@
 #include "ringbus/check.h"
 
 #define LINE_MAX 600
+#define NO_WAIT_NS (5 * RB_JS_SECOND_NS)
 
 struct body {
     int64_t batch, expires, max_bytes, idle_heartbeat;
@@ -349,22 +350,43 @@ static bool level_too_high(const struct rb_msg *msg)
            (!rb_slice_decimal(level, 9, &needed) || needed > RB_JS_API_LEVEL);
 }
 
+/* A request that does not wait is answered at once, but not by a leader that has just gone. */
+static void overhear(struct rb_js_consumer *consumer, struct rb_slice reply, struct rb_slice text)
+{
+    struct rb_arena *arena;
+    struct body body = { 0 };
+    char error[RB_DOC_ERROR_MAX];
+    if (rb_arena_create(512, &arena) != RB_OK) {
+        return;
+    }
+    if (text.len == 0 || text.ptr[0] != '{' ||
+        rb_doc_read(arena, &body_type, text, false, &body, error)) {
+        rb_js_consumer_overheard(consumer, reply,
+                                 body.expires > 0 ? (uint64_t)body.expires
+                                 : body.no_wait   ? NO_WAIT_NS
+                                                  : UINT64_MAX);
+    }
+    rb_arena_destroy(arena);
+}
+
 bool rb_js_consumer_take_next(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_consumer *consumer = ctx;
     if (msg->reply.len == 0 || consumer->inside->doomed) {
         return true;
     }
-    if (!rb_js_stream_leads(consumer->stream)) { /* it will be shut */
+    struct rb_slice text =
+        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+    if (!consumer->inside->opened) {
+        overhear(consumer, msg->reply, text);
+    } else if (!rb_js_stream_leads(consumer->stream)) { /* it will be shut */
         status(consumer, msg->reply, RB_S("409 Leadership Change"));
     } else if (rb_js_consumer_is_push(consumer)) {
         status(consumer, msg->reply, RB_S("409 Consumer is push based"));
     } else if (level_too_high(msg)) {
         status(consumer, msg->reply, RB_S("412 Required Api Level"));
     } else {
-        rb_js_consumer_request(
-            consumer, msg->reply,
-            rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len));
+        rb_js_consumer_request(consumer, msg->reply, text);
     }
     return true;
 }

@@ -238,6 +238,10 @@ void rb_js_voters_take(struct rb_js_voters *v, struct rb_js_message *message)
     if (raft->kind == RB_RAFT_CAMPAIGN_NOW && rb_js_voters_is_hurt(v)) {
         return; /* the leader offers it to another one */
     }
+    if (raft->kind == RB_RAFT_CAMPAIGN_NOW && raft->term >= v->term) {
+        v->given_ns = v->peers->now_ns;
+        v->given_term = raft->term + 1;
+    }
     group_want_turn(v->group);
     if (v->leader.node == 0) {
         rb_js_voters_heard(v, raft->from);
@@ -601,6 +605,9 @@ static void arm(struct rb_js_voters *v)
     if (v->leads && v->learner_count > 0 && v->change_ns < due) {
         due = v->change_ns;
     }
+    if (v->heir != 0 && v->heir_ns < due) {
+        due = v->heir_ns;
+    }
     if (rb_js_voters_is_hurt(v) && p->now_ns + p->options.election_ns < due) {
         due = p->now_ns + p->options.election_ns;
     }
@@ -627,6 +634,7 @@ bool rb_js_voters_turn(struct rb_js_voters *v)
         return true;
     }
     v->queue_waits = false;
+    rb_js_voters_pass_on(v);
     step_raft(v);
     if (rb_js_tail_write(v) == RB_ERR_INVALID) {
         rb_js_voters_fail(v, "an entry is longer than this server's log takes");

@@ -34,6 +34,11 @@ struct rb_js_voters_hooks {
     void (*want_snapshot)(void *owner, struct rb_raft_id from, uint64_t index);
     /** The group cannot go on here and has stopped; `why` is for the log. */
     void (*failed)(void *owner, const char *why);
+    /**
+     * The lead is to be given away. True: that waits for a quarter of a heartbeat's interval, in which others
+     * hear that the owner listens no more. The owner is not told when it fails. May be NULL.
+     */
+    bool (*withdraw)(void *owner);
     /** The lead is about to be given away: the last moment for commands. May be NULL. */
     void (*hand_over)(void *owner);
     /** No leader could be elected for ten election times; `why` is for the log. May be NULL. */
@@ -77,6 +82,7 @@ struct rb_js_voters_status {
     uint64_t
         told_commit_index; /* by leaders since the start; more than commit_index: this member lacks some */
     bool voter;            /* and its log has no damaged entry that is still to be applied */
+    uint64_t given_ns; /* when the leader before gave it the lead of this term; 0: none did */
     bool quiet;
     bool hurt;     /* rb_js_voters_hurt() */
     bool changing; /* the last change of members is not committed: another leader may not have it */

@@ -25,6 +25,7 @@ struct rb_js_voters_status rb_js_voters_status(const struct rb_js_group *group)
         status.quiet = raft.quiet;
         status.changing = raft.changing;
     }
+    status.given_ns = v->given_term == v->term ? v->given_ns : 0;
     status.hurt = v->hurt && rb_js_voters_is_hurt(v);
     return status;
 }
@@ -157,19 +158,48 @@ static uint64_t best_member(struct rb_js_voters *v)
     return node;
 }
 
-enum rb_err rb_js_voters_move(struct rb_js_group *group, uint64_t node)
+static enum rb_err transfer(struct rb_js_group *group, uint64_t node)
 {
     struct rb_js_voters *v = group->voters;
-    if (v != NULL && node == 0 && voters_run(v)) {
-        node = best_member(v);
-    }
-    if (v != NULL && node != 0 && v->leads && voters_run(v) && v->hooks.hand_over != NULL) {
+    if (v != NULL && v->leads && voters_run(v) && v->hooks.hand_over != NULL) {
         v->hooks.hand_over(group->options.owner);
         rb_js_voters_propose(v); /* raft takes none during the transfer */
     }
-    return node == 0 ? RB_ERR_MISSING
-                     : ask(group, (struct rb_raft_event){ .kind = RB_RAFT_TRANSFER,
-                                                          .member = { { node, 0 }, true } });
+    return ask(group,
+               (struct rb_raft_event){ .kind = RB_RAFT_TRANSFER, .member = { { node, 0 }, true } });
+}
+
+enum rb_err rb_js_voters_move(struct rb_js_group *group, uint64_t node)
+{
+    struct rb_js_voters *v = group->voters;
+    struct rb_raft_progress member;
+    if (v != NULL && node == 0 && voters_run(v)) {
+        node = best_member(v);
+    }
+    if (node == 0) {
+        return RB_ERR_MISSING;
+    }
+    if (v != NULL && v->leads && v->heir != 0) {
+        return RB_ERR_BUSY;
+    }
+    if (!rb_js_voters_find(group, node, &member) || !member.member.voter || !v->leads ||
+        node == v->self.node || rb_raft_status(v->raft).transfers || v->hooks.withdraw == NULL ||
+        !v->hooks.withdraw(group->options.owner)) {
+        return transfer(group, node);
+    }
+    v->heir = node;
+    v->heir_ns = v->peers->now_ns + v->peers->options.heartbeat_ns / 4;
+    group_want_turn(group);
+    return RB_OK;
+}
+
+void rb_js_voters_pass_on(struct rb_js_voters *v)
+{
+    uint64_t heir = v->heir;
+    if (heir != 0 && (!v->leads || v->peers->now_ns >= v->heir_ns)) {
+        v->heir = 0;
+        (void)transfer(v->group, heir);
+    }
 }
 
 void rb_js_voters_campaign(struct rb_js_group *group)

@@ -103,8 +103,10 @@ struct rb_js_voters {
     bool hurt;      /* the owner's state lacks something */
     uint32_t moves; /* how often another member was asked to take the lead for that */
     uint64_t hole;  /* the first entry that is not applied and that the log cannot read; 0: none */
-    uint64_t yield_ns; /* with a hole: until then it does not campaign */
-    uint32_t resigns;  /* how often it gave up a lead for that */
+    uint64_t yield_ns;             /* with a hole: until then it does not campaign */
+    uint32_t resigns;              /* how often it gave up a lead for that */
+    uint64_t heir, heir_ns;        /* the node that gets the lead at that time; 0: none */
+    uint64_t given_ns, given_term; /* of the last transfer to this member */
     uint64_t snapshot_index;
     struct rb_raft_id returned; /* to be made a learner */
     struct rb_list undone;      /* own commands that the next leader removed */
@@ -170,6 +172,8 @@ enum rb_err rb_js_voters_step(struct rb_js_voters *v, struct rb_raft_event event
 uint64_t rb_js_voters_awaited(struct rb_js_voters *v);
 /** voters_ask.c: it lacks a part of its state or an entry; another member votes, and can lead. */
 bool rb_js_voters_is_hurt(const struct rb_js_voters *v);
+/** Gives the lead to `heir` when that is due. */
+void rb_js_voters_pass_on(struct rb_js_voters *v);
 /** Sets `hole`. Members without one get the first chance to lead. */
 void rb_js_voters_find_hole(struct rb_js_voters *v);
 /** Offers the lead of a hurt member to the others, one after the other. */

@@ -548,7 +548,7 @@ static void unlisten_one(struct rb_js_stream *stream, struct rb_special *special
     }
 }
 
-static void unlisten_subjects(struct rb_js_stream *stream)
+void rb_js_stream_unlisten_subjects(struct rb_js_stream *stream)
 {
     struct rb_js_stream_inside *inside = stream->inside;
     for (uint32_t i = 0; i < inside->capture_count; i++) {
@@ -593,7 +593,7 @@ static enum rb_err listen_subjects(struct rb_js_stream *stream)
 enum rb_err rb_js_stream_listen(struct rb_js_stream *stream)
 {
     struct rb_js_stream_inside *inside = stream->inside;
-    unlisten_subjects(stream);
+    rb_js_stream_unlisten_subjects(stream);
     enum rb_err err = listen_subjects(stream);
     if (err == RB_OK && !inside->listening) {
         inside->listening = true;
@@ -619,7 +619,7 @@ enum rb_err rb_js_stream_listen(struct rb_js_stream *stream)
 void rb_js_stream_unlisten(struct rb_js_stream *stream)
 {
     struct rb_js_stream_inside *inside = stream->inside;
-    unlisten_subjects(stream);
+    rb_js_stream_unlisten_subjects(stream);
     rb_js_brake_release(stream);
     if (inside->listening) {
         inside->listening = false;

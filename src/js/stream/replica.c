@@ -38,6 +38,11 @@ static void failed(void *owner, const char *why)
     rb_js_stream_go_offline(owner, why);
 }
 
+static bool withdraw(void *owner)
+{
+    return rb_js_late_withdraw(owner);
+}
+
 /* Consumers without acks log their place only once a second. */
 static void hand_over(void *owner)
 {
@@ -89,7 +94,7 @@ enum rb_err rb_js_replica_open(struct rb_js_stream *stream)
         .needs_state = !stream->account->hidden, /* its configuration, to begin with */
         .leads = rb_js_stream_leads(stream),
         .passive = stream->unconfirmed,
-        .hooks = { lead, want_snapshot, failed, hand_over, leaderless },
+        .hooks = { lead, want_snapshot, failed, withdraw, hand_over, leaderless },
     };
     struct rb_slice members = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
     if (options.peers == NULL) {

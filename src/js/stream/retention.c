@@ -377,6 +377,10 @@ void rb_js_stream_timer(struct rb_js_stream *stream, struct rb_timer *timer)
 {
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_js *js = stream->account->js;
+    if (timer != &inside->alarm.timer) {
+        rb_js_late_timer(stream);
+        return;
+    }
     if (stream->phase != RB_JS_STREAM_SERVING || stream->store == NULL || js->closing) {
         return;
     }

@@ -98,6 +98,8 @@ void rb_js_role_init(struct rb_js_stream *stream)
 static void lead(struct rb_js_stream *stream, uint32_t steps)
 {
     stream->role = RB_JS_LEADING;
+    stream->deaf = false;
+    rb_js_late_end(stream);
     stream->led_since_ns = stream->account->js->wall_ns;
     if (stream->account->hidden) {
         return; /* its commands come from the meta group alone */
@@ -171,6 +173,8 @@ void rb_js_stream_follow(struct rb_js_stream *stream)
         return;
     }
     stream->role = RB_JS_FOLLOWING;
+    stream->led_until_ns = stream->account->js->now_ns;
+    rb_js_late_begin(stream);
     rb_js_stream_unlisten(stream);
     rb_js_sources_stop(stream);
     rb_js_schedules_stop(stream);
@@ -185,6 +189,15 @@ void rb_js_stream_follow(struct rb_js_stream *stream)
         change(stream, stream->account->js->core->chores.slice_steps);
     }
     rb_js_group_yield(&stream->group, RB_ERR_CANCELED);
+}
+
+void rb_js_stream_overhear(struct rb_js_stream *stream, bool hears)
+{
+    if (stream->deaf == hears && stream->inside->changing == NULL) {
+        stream->deaf = !hears;
+        rb_chore_cancel(&stream->inside->role_chore);
+        change(stream, stream->account->js->core->chores.slice_steps);
+    }
 }
 
 void rb_js_stream_log_all(struct rb_js_stream *stream)

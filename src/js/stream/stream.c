@@ -101,6 +101,7 @@ void rb_js_stream_unname(struct rb_js_stream *stream)
         return;
     }
     rb_js_stream_unlisten(stream);
+    rb_js_late_end(stream);
     if (account->js->closing) {
         rb_js_sources_stop(stream); /* otherwise sources end in slices, when the stream is freed */
     }

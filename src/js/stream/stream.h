@@ -133,7 +133,9 @@ struct rb_js_stream {
     /* of struct rb_js_filter, plain: finds the consumers that match a message */
     struct rb_sublist *filters;
     enum rb_js_role role;
-    bool reads; /* answers direct gets; js->api.direct_open() sets it */
+    bool deaf;             /* rb_js_stream_overhear() */
+    uint64_t led_until_ns; /* monotonic: when it lost the lead last; 0: never */
+    bool reads;            /* answers direct gets; js->api.direct_open() sets it */
     struct rb_js_follower follower;
     enum rb_js_refill refill;
     uint64_t led_since_ns; /* wall clock; for documents */
@@ -312,6 +314,8 @@ void rb_js_stream_confirm(struct rb_js_stream *stream);
  * wait end with an error, and all that the log does not have is forgotten.
  */
 void rb_js_stream_follow(struct rb_js_stream *stream);
+/** Whether the consumers of a follower hear pull requests (consumer_overhear.c). At first they do. */
+void rb_js_stream_overhear(struct rb_js_stream *stream, bool hears);
 /**
  * Logs what the log gets only now and then: places of consumers without acks. Call before a planned
  * change of the leader, and before the server closes.

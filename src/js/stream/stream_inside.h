@@ -165,6 +165,7 @@ struct rb_js_stream_inside {
     uint32_t capture_count;
     struct rb_special acks[2], flows[2]; /* both forms of their subjects */
     bool listening;
+    struct rb_js_late *late;                    /* late.c; NULL: it has not lost the lead lately */
     struct rb_transform *transform, *republish; /* NULL: none */
     struct rb_slice ack_head;                   /* of a PubAck, up to the number; allocated */
     int64_t reserved;                           /* bytes counted in the account */
@@ -374,6 +375,15 @@ void rb_js_role_init(struct rb_js_stream *stream);
 /* ingest.c */
 RB_MUST_CHECK enum rb_err rb_js_stream_listen(struct rb_js_stream *stream);
 void rb_js_stream_unlisten(struct rb_js_stream *stream);
+/** Ends the subscriptions for messages only. */
+void rb_js_stream_unlisten_subjects(struct rb_js_stream *stream);
+/* late.c */
+/** Call while the stream that loses the lead still listens. */
+void rb_js_late_begin(struct rb_js_stream *stream);
+/** A leader ceases to listen for messages before it gives the lead away. False: it has none. */
+bool rb_js_late_withdraw(struct rb_js_stream *stream);
+void rb_js_late_timer(struct rb_js_stream *stream);
+void rb_js_late_end(struct rb_js_stream *stream);
 /** Sends the PubAck of an outcome. `batch` empty: none. */
 void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
                          const struct rb_js_outcome *outcome, struct rb_slice batch,

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "core/deliver.h"
 #include "js/api/api_inside.h"
 #include "js/group/voters.h"
 #include "js/meta/meta.h"
@@ -389,6 +390,158 @@ static void replicas_answer_gets(void **state)
     }
 }
 
+/* ---- across a change of leader ---- */
+
+static uint32_t statuses(struct world *w, const char *to, const char *status)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < SERVERS; i++) {
+        const struct js_rig_message *message;
+        for (uint32_t n = 0; (message = js_rig_nth(&w->all.server[i].rig, to, n)) != NULL; n++) {
+            count += strstr((const char *)message->payload, status) != NULL;
+        }
+    }
+    return count;
+}
+
+static struct server *make_with_consumer(struct world *w)
+{
+    expect(w, "STREAM.CREATE.S", STREAM("S", 3), "\"did_create\":true");
+    expect(w, "CONSUMER.CREATE.S.c", CONSUMER("c", 0), "\"created\"");
+    return servers_stream_leader(&w->all, "S");
+}
+
+/* What only this server gets, from a route. */
+static void route_to(struct server *server, const char *subject, const char *reply)
+{
+    struct rb_match_hint hint = { 0 };
+    const struct rb_msg msg = { .subject = rb_slice_text(subject),
+                                .reply = rb_slice_text(reply),
+                                .payload = RB_S(""),
+                                .flags = RB_MSG_ROUTED };
+    server_wake(server);
+    js_rig_begin(&server->rig);
+    (void)rb_deliver_routed(server->rig.account, &msg, NULL, 0, &hint);
+}
+
+/* Messages and acks reach the former leader only, at any moment of the change: each has one answer. */
+static void late_messages_are_answered(void **state)
+{
+    struct world *w = *state;
+    struct server *before = make_with_consumer(w);
+    publish(w, "S.a", "first");
+    assert_int_equal(ask(w, "CONSUMER.MSG.NEXT.S.c", "", 100), 1);
+    (void)ask(w, "STREAM.LEADER.STEPDOWN.S", "", 0);
+    for (uint32_t ms = 0; ms < 200; ms++) {
+        route_to(before, "S.a", "in.pub");
+        route_to(before, "$JS.ACK.S.c.1.1.1.1.0", "in.ack");
+        run(w, 1);
+    }
+    run(w, 1000);
+    assert_ptr_not_equal(leader_of(w, "S"), before);
+    assert_int_equal(js_rig_heard(&before->rig, "in.pub"), 200);
+    assert_int_equal(js_rig_heard(&before->rig, "in.ack"), 200);
+    struct rb_msgstore_state stored;
+    rb_msgstore_state(js_rig_stream(&before->rig, "S")->store, &stored);
+    assert_int_equal(stored.messages + statuses(w, "in.pub", "503"), 201);
+}
+
+/* The heir does not take over, so the leader listens again. */
+static void failed_stepdown_ends_the_refusals(void **state)
+{
+    struct world *w = *state;
+    struct server *leader = make_with_consumer(w);
+    struct server *heir = &w->all.server[(leader->number + 1) % SERVERS];
+    w->all.lanes.cut[leader->number][heir->number] = true;
+    server_wake(leader);
+    assert_int_equal(rb_js_voters_move(&js_rig_stream(&leader->rig, "S")->group, heir->node),
+                     RB_OK);
+    run(w, 1500);
+    route_to(leader, "S.a", "in.pub");
+    run(w, 100);
+    assert_int_equal(statuses(w, "in.pub", "\"seq\":1}"), 1);
+}
+
+/* The leader has the request, and loses the lead before a majority has confirmed it. */
+static void request_left_to_the_leader_is_answered(void **state)
+{
+    struct world *w = *state;
+    struct server *before = make_with_consumer(w);
+    (void)ask(w, "STREAM.LEADER.STEPDOWN.S", "", 0);
+    uint32_t count = 0;
+    for (; servers_stream_leader(&w->all, "S") == before; count++) {
+        route_to(before, "$JS.API.STREAM.INFO.S", "in.info");
+        run(w, 1);
+    }
+    route_to(before, "$JS.API.STREAM.INFO.S", "in.info");
+    run(w, 1000);
+    assert_int_equal(js_rig_heard(&before->rig, "in.info"), count + 1);
+}
+
+static void pull(struct world *w, const char *reply)
+{
+    servers_publish(&w->all, "$JS.API.CONSUMER.MSG.NEXT.S.c", reply, NULL,
+                    "{\"expires\":120000000000}");
+}
+
+/* One pull is open when the leader begins to hang, another one comes afterwards. */
+static void next_leader_ends_open_pulls(void **state)
+{
+    struct world *w = *state;
+    struct server *leader = make_with_consumer(w);
+    pull(w, "in.open");
+    run(w, 1000);
+    leader->paused_until = w->all.now_ns + 10000 * SERVERS_MS;
+    run(w, 100);
+    pull(w, "in.later");
+    run(w, 5000);
+    assert_int_equal(statuses(w, "in.open", "409 Leadership Change"), 1);
+    assert_int_equal(statuses(w, "in.later", "409 Leadership Change"), 1);
+}
+
+/* Once by the leader that steps down; and by the last replica, when no leader can be elected. */
+static void open_pulls_end_without_a_next_leader(void **state)
+{
+    struct world *w = *state;
+    (void)make_with_consumer(w);
+    pull(w, "in.planned");
+    run(w, 500);
+    expect(w, "STREAM.LEADER.STEPDOWN.S", "", "\"success\":true");
+    assert_int_equal(statuses(w, "in.planned", "409 Leadership Change"), 1);
+    pull(w, "in.open");
+    run(w, 100);
+    uint32_t leader = servers_stream_leader(&w->all, "S")->number;
+    for (uint32_t i = 0; i < 2; i++) {
+        w->all.server[(leader + i) % SERVERS].held = true;
+        server_crash(&w->all.server[(leader + i) % SERVERS], true);
+    }
+    run(w, 10000);
+    assert_int_equal(statuses(w, "in.open", "409 Leadership Change"), 1);
+    assert_false(rb_account_wanted(w->all.server[(leader + 2) % SERVERS].rig.account,
+                                   RB_S("$JS.API.CONSUMER.MSG.NEXT.S.c")));
+}
+
+static void mirror_answers_while_its_origin_is_down(void **state)
+{
+    struct world *w = *state;
+    expect(w, "STREAM.CREATE.O", "{\"name\":\"O\",\"allow_direct\":true}", "\"did_create\":true");
+    expect(w, "STREAM.CREATE.M",
+           "{\"name\":\"M\",\"mirror\":{\"name\":\"O\"},\"mirror_direct\":true,"
+           "\"allow_direct\":true,\"num_replicas\":3}",
+           "\"did_create\":true");
+    struct server *origin = servers_stream_leader(&w->all, "O");
+    struct rb_account *other = w->all.server[(origin->number + 1) % SERVERS].rig.account;
+    run(w, 2000);
+    assert_false(rb_account_wanted(other, RB_S("$JS.API.DIRECT.GET.O")));
+    origin->held = true;
+    server_crash(origin, true);
+    run(w, 5000);
+    assert_true(rb_account_wanted(other, RB_S("$JS.API.DIRECT.GET.O")));
+    server_start(origin);
+    run(w, 5000);
+    assert_false(rb_account_wanted(other, RB_S("$JS.API.DIRECT.GET.O")));
+}
+
 #define ROUNDS 150
 
 /* Servers end and come back while requests arrive: one answers, also in the end. Only while the lead moves two of
@@ -467,6 +620,12 @@ int main(void)
         cmocka_unit_test_setup_teardown(queries_wait, begin, end),
         cmocka_unit_test_setup_teardown(lists_have_gaps, begin, end),
         cmocka_unit_test_setup_teardown(replicas_answer_gets, begin, end),
+        cmocka_unit_test_setup_teardown(late_messages_are_answered, begin, end),
+        cmocka_unit_test_setup_teardown(failed_stepdown_ends_the_refusals, begin, end),
+        cmocka_unit_test_setup_teardown(request_left_to_the_leader_is_answered, begin, end),
+        cmocka_unit_test_setup_teardown(next_leader_ends_open_pulls, begin, end),
+        cmocka_unit_test_setup_teardown(open_pulls_end_without_a_next_leader, begin, end),
+        cmocka_unit_test_setup_teardown(mirror_answers_while_its_origin_is_down, begin, end),
         cmocka_unit_test_setup_teardown(replicas_move, begin, end),
         cmocka_unit_test_setup_teardown(one_answers_while_servers_end, begin, end),
     };
