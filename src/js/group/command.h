@@ -37,6 +37,9 @@ enum rb_command_type {
     /* text: PUBLISH commands, each with its length before it; all take effect or none */
     RB_COMMAND_BATCH = 12,
     RB_COMMAND_SKIP = 13, /* seq: used up without a message (mirrors, restore) */
+    /* text: the next bytes of a BATCH that no record of the log holds; seq: parts before it; value:
+     * all parts. The last one applies the batch, if nothing else stands between them */
+    RB_COMMAND_BATCH_PART = 14,
 };
 enum rb_command_flags {
     RB_COMMAND_ERASE = 1,

@@ -140,6 +140,15 @@ static enum rb_err first_send(struct rb_js_group *group, struct rb_js_entry *ent
     return err;
 }
 
+static bool is_full(const struct rb_js_group *group, uint8_t type, size_t bytes)
+{
+    return group->pending_count >= group->options.pending_max ||
+           (group->pending_count > 0 &&
+            group->pending_bytes + bytes > group->options.pending_bytes_max) ||
+           (group->pending_count > 0 && group->options.pace != NULL && group_grows(type) &&
+            rb_js_pace_refuses(group->options.pace, group->pending_bytes + bytes));
+}
+
 static enum rb_err propose(struct rb_js_group *group, const struct rb_command *command,
                            struct rb_slice reply, struct rb_js_entry **ret_entry)
 {
@@ -156,11 +165,8 @@ static enum rb_err propose(struct rb_js_group *group, const struct rb_command *c
             return refused;
         }
     }
-    if (group->pending_count >= group->options.pending_max ||
-        (group->pending_count > 0 &&
-         group->pending_bytes + bytes > group->options.pending_bytes_max) ||
-        (group->pending_count > 0 && group->options.pace != NULL && group_grows(command->type) &&
-         rb_js_pace_refuses(group->options.pace, group->pending_bytes + bytes))) {
+    bool goes_on = command->type == RB_COMMAND_BATCH_PART && command->seq > 0;
+    if (!goes_on && is_full(group, command->type, bytes)) {
         return RB_ERR_FULL;
     }
     struct rb_js_entry *entry = make_entry(group, command, reply);

@@ -98,7 +98,7 @@ static inline void group_unlink(struct rb_js_group *group, struct rb_js_entry *e
 static inline bool group_grows(uint8_t type)
 {
     return type == RB_COMMAND_PUBLISH || type == RB_COMMAND_BATCH || type == RB_COMMAND_SKIP ||
-           type == RB_COMMAND_CONSUMER;
+           type == RB_COMMAND_CONSUMER || type == RB_COMMAND_BATCH_PART;
 }
 
 static inline void group_free(struct rb_js_group *group, struct rb_js_entry *entry)

@@ -94,6 +94,7 @@ static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_link *link, en
     frame.known_log = link->known_log;
     frame.full = p->full;
     frame.anew = p->went_back;
+    frame.parts = true;
     rb_js_frame_write(&frame, head);
     struct rb_slice parts[2] = { rb_slice_of(head, sizeof(head)), frame.payload };
     enum rb_err err = p->options.lanes.send(p->options.lanes.ctx, link->end, lane, parts,

@@ -37,7 +37,8 @@ static bool stage_entry(struct rb_js_stage *stage, struct rb_js_entry *entry)
 {
     if (entry->applied || entry->type != RB_COMMAND_PUBLISH) {
         return entry->applied ||
-               (entry->type != RB_COMMAND_BATCH && entry->type != RB_COMMAND_SKIP);
+               (entry->type != RB_COMMAND_BATCH && entry->type != RB_COMMAND_BATCH_PART &&
+                entry->type != RB_COMMAND_SKIP);
     }
     struct rb_command command = command_of(entry);
     struct rb_message message = {

@@ -227,6 +227,7 @@ struct rb_js_link {
     uint64_t follows;              /* of groups that follow it */
     uint64_t differs_ns, differs_sum, patience_ns; /* since when that is not `told_leads` */
     bool full, silent;
+    bool lacks_parts;              /* rb_js_frame.parts */
     bool votes_full, appends_full; /* the lane has no room */
     bool beats;                    /* a frame is due, with or without messages */
     uint8_t *votes;

@@ -303,7 +303,7 @@ static void pass_lost(struct rb_js_recovery *job)
         rb_js_group_pass(group, group->applied + 1);
         job->lost_count++;
         if (type != 0 && type != RB_COMMAND_PUBLISH && type != RB_COMMAND_BATCH &&
-            type != RB_JS_ENTRY_STAGED) {
+            type != RB_COMMAND_BATCH_PART && type != RB_JS_ENTRY_STAGED) {
             continue;
         }
         struct rb_msgstore_state state;

@@ -1,5 +1,5 @@
 /* batch.c - atomic batches: messages are staged here until the last one arrives, then proposed as
- * one command. Staged messages exist only on the proposer and are invisible; a restart loses them,
+ * one command, or as its parts. Staged messages exist only on the proposer and are invisible; a restart loses them,
  * as if the publisher had been too slow. */
 #include <string.h>
 
@@ -11,6 +11,7 @@
 #define PER_STREAM 50u
 #define TOTAL 1000u
 #define TIMEOUT_NS UINT64_C(10000000000)
+#define PART_BYTES (512u << 10)
 #define BYTES_MAX ((32u << 20) - 4096)
 
 struct rb_js_batch {
@@ -18,7 +19,8 @@ struct rb_js_batch {
     struct rb_js_stream *stream;
     struct rb_out commands; /* each with its length before it, 4 bytes */
     uint64_t touched_ns;
-    size_t last; /* where the last command begins */
+    uint64_t bytes; /* that its messages take in the stream */
+    size_t last;    /* where the last command begins */
     uint32_t count, id_len;
     uint8_t id[ID_MAX];
 };
@@ -207,6 +209,31 @@ static void committed(struct rb_js_waiter *waiter, enum rb_err err, const void *
     rb_js_pools_give(&commit->stream->account->js->pools, commit, commit->bytes);
 }
 
+/* All parts enter the log one behind the other. After an error those before it have no effect. */
+static enum rb_err propose_text(struct rb_js_stream *stream, struct rb_slice text,
+                                struct rb_js_waiter *waiter)
+{
+    struct rb_js *js = stream->account->js;
+    struct rb_command command = { .type = RB_COMMAND_BATCH, .time_ns = js->wall_ns, .text = text };
+    struct rb_wal_stats stats;
+    rb_wal_stats(js->log, &stats);
+    if (stream->in_memory || rb_command_bytes(&command) <= stats.body_max) {
+        return rb_js_stream_propose(stream, &command, waiter);
+    }
+    size_t each = stats.body_max - RB_COMMAND_HEAD_BYTES;
+    enum rb_err err = RB_OK;
+    each = each < PART_BYTES ? each : PART_BYTES;
+    command.type = RB_COMMAND_BATCH_PART;
+    command.value = (text.len + each - 1) / each;
+    for (; command.seq < command.value && err == RB_OK; command.seq++) {
+        size_t at = command.seq * each;
+        bool last = command.seq + 1 == command.value;
+        command.text = rb_slice_of(text.ptr + at, last ? text.len - at : each);
+        err = rb_js_stream_propose(stream, &command, last ? waiter : NULL);
+    }
+    return err;
+}
+
 static enum rb_err propose(struct rb_js_batch *batch, struct rb_slice reply)
 {
     struct rb_js_stream *stream = batch->stream;
@@ -226,10 +253,7 @@ static enum rb_err propose(struct rb_js_batch *batch, struct rb_slice reply)
     if (reply.len > 0) {
         memcpy(commit->text + batch->id_len, reply.ptr, reply.len);
     }
-    struct rb_command command = { .type = RB_COMMAND_BATCH,
-                                  .time_ns = stream->account->js->wall_ns,
-                                  .text = rb_out_slice(&batch->commands) };
-    enum rb_err err = rb_js_stream_propose(stream, &command, &commit->waiter);
+    enum rb_err err = propose_text(stream, rb_out_slice(&batch->commands), &commit->waiter);
     if (err != RB_OK) {
         rb_js_pools_give(pools, commit, bytes);
     }
@@ -239,6 +263,12 @@ static enum rb_err propose(struct rb_js_batch *batch, struct rb_slice reply)
 static void commit(struct rb_js_batch *batch, struct rb_slice reply, bool marker)
 {
     struct rb_js_stream *stream = batch->stream;
+    uint8_t flags = rb_js_stream_room_flags(stream, batch->bytes, batch->bytes);
+    if (flags != 0) {
+        drop(batch);
+        refuse(stream, reply, (flags & RB_COMMAND_NO_ROOM) != 0 ? 10023 : 10002, NULL);
+        return;
+    }
     enum rb_err err = marker && !mark_last(batch) ? RB_ERR_MEMORY : propose(batch, reply);
     drop(batch);
     if (err != RB_OK) {
@@ -379,10 +409,11 @@ void rb_js_batch_take(struct rb_js_stream *stream, struct rb_slice subject, stru
     };
     if (!stage_message(batch, &command, headers)) {
         abandon(batch, "large");
-        refuse(stream, reply, 10199, "1000");
+        refuse(stream, reply, 10199, "32 MiB, or more than the memory that is left");
         return;
     }
     batch->count++;
+    batch->bytes += rb_js_message_bytes(stream, subject.len, payload.len, header_len);
     if (kind == COMMIT_STORED) {
         commit(batch, reply, false);
         return;

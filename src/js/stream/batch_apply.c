@@ -1,6 +1,6 @@
 /* batch_apply.c - applies a batch: checks every message against the stream and the messages before
  * it in the batch, then stores all or none. The order of checks differs from that for single
- * messages. */
+ * messages. A long batch comes in parts, and is stored in slices. */
 #include "js/stream/publish.h"
 
 #include <string.h>
@@ -8,6 +8,7 @@
 #define MSGS_MAX 1000u
 
 #define ARENA_BYTES 4096
+#define SLICE_BYTES (2u << 20)
 
 /* The new total of a counter. */
 struct total {
@@ -295,6 +296,32 @@ static void store(struct rb_js_stream *stream, const struct rb_command *command,
     rb_js_counted_stored(stream, &counted, outcome);
 }
 
+/* `work->at`: where the next message begins. */
+static bool store_some(struct rb_js_stream *stream, struct rb_js_work *work,
+                       struct rb_js_outcome *outcome, uint32_t steps)
+{
+    struct rb_slice commands = work->command.text;
+    uint64_t *at = &work->at;
+    struct rb_reader reader = rb_reader_over(rb_slice_of(commands.ptr + *at, commands.len - *at));
+    struct rb_command one;
+    struct rb_js_headers headers;
+    uint64_t end = *at + SLICE_BYTES;
+    stream->inside->batching = true;
+    while (*at < end && reader.at < reader.end && next_command(&reader, &one) &&
+           stream->phase != RB_JS_STREAM_OFFLINE) {
+        rb_js_headers_scan(rb_slice_of(one.text.ptr, one.header_len), &headers);
+        store(stream, &one, &headers, outcome);
+        rb_counter_add(&stream->account->js->stats.publishes, 1);
+        *at = (uint64_t)(reader.at - commands.ptr);
+    }
+    stream->inside->batching = false;
+    if (*at >= end && *at < commands.len) {
+        return true;
+    }
+    rb_js_parts_drop(stream);
+    return false;
+}
+
 void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command *command,
                          struct rb_js_outcome *outcome)
 {
@@ -312,20 +339,50 @@ void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command *c
     if (view.arena != NULL) {
         rb_arena_destroy(view.arena);
     }
-    if (!good) {
+    if (good) {
+        rb_js_stream_go_on(stream, command, "storing a batch", store_some);
+    }
+}
+
+void rb_js_parts_drop(struct rb_js_stream *stream)
+{
+    struct rb_js_parts *parts = &stream->inside->parts;
+    rb_out_deinit(&parts->text);
+    rb_out_init(&parts->text, stream->account->js->budget);
+    parts->count = 0;
+}
+
+uint64_t rb_js_parts_open(const struct rb_js_stream *stream)
+{
+    const struct rb_js_parts *parts = &stream->inside->parts;
+    return parts->index == stream->group.applied ? parts->count : 0;
+}
+
+void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command *command,
+                        uint64_t index, struct rb_js_outcome *outcome)
+{
+    struct rb_js_parts *parts = &stream->inside->parts;
+    if (command->seq != parts->count || index != parts->index + 1) {
+        rb_js_parts_drop(stream);
+    }
+    if (command->seq != parts->count) { /* a damaged log has lost one */
+        rb_js_error_set(&outcome->error, 10176, NULL);
         return;
     }
-    struct rb_reader reader = rb_reader_over(command->text);
-    struct rb_command one;
-    struct rb_js_headers headers;
-    stream->inside->batching = true;
-    while (reader.at < reader.end && next_command(&reader, &one) &&
-           stream->phase != RB_JS_STREAM_OFFLINE) {
-        rb_js_headers_scan(rb_slice_of(one.text.ptr, one.header_len), &headers);
-        store(stream, &one, &headers, outcome);
-        rb_counter_add(&stream->account->js->stats.publishes, 1);
+    rb_out_put(&parts->text, command->text);
+    parts->count++;
+    parts->index = index;
+    if (parts->text.failed) {
+        rb_js_stream_go_offline(stream, "memory was refused for a batch");
+        rb_js_error_set(&outcome->error, 10023, NULL);
+    } else if (parts->count == command->value) {
+        struct rb_command whole = *command;
+        whole.text = rb_out_slice(&parts->text);
+        rb_js_publish_batch(stream, &whole, outcome);
+        if (stream->inside->work.step == NULL) { /* refused */
+            rb_js_parts_drop(stream);
+        }
     }
-    stream->inside->batching = false;
 }
 
 void rb_js_publish_alone(struct rb_js_stream *stream, const struct rb_command *command,

@@ -52,7 +52,9 @@ static void write_view(struct rb_js_stream *stream)
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_out *out = &inside->saving.out;
     struct rb_js_voters_point *point = inside->view_point;
-    enum rb_err err = out->failed ? RB_ERR_MEMORY : rb_js_voters_point(&stream->group, point);
+    enum rb_err err = out->failed                    ? RB_ERR_MEMORY
+                      : rb_js_parts_open(stream) > 0 ? RB_ERR_BUSY
+                                                     : rb_js_voters_point(&stream->group, point);
     if (err == RB_OK) {
         err = rb_msgview_begin(stream->store, point->index, rb_out_slice(out));
     }
@@ -75,9 +77,10 @@ static void write_out(struct rb_js_stream *stream)
         write_view(stream);
         return;
     }
+    /* Parts of a batch have changed nothing yet, and a replay needs them all. */
+    uint64_t index = stream->group.applied - rb_js_parts_open(stream);
     enum rb_err err = out->failed ? RB_ERR_MEMORY
-                                  : rb_msgstore_checkpoint(stream->store, stream->group.applied,
-                                                           rb_out_slice(out));
+                                  : rb_msgstore_checkpoint(stream->store, index, rb_out_slice(out));
     if (err == RB_OK) {
         lend(&inside->saving);
         inside->checkpointing = true;
@@ -185,7 +188,7 @@ static bool may_begin(const struct rb_js_stream *stream)
 
 enum rb_err rb_js_checkpoint_view(struct rb_js_stream *stream, struct rb_js_voters_point *point)
 {
-    if (!may_begin(stream)) {
+    if (!may_begin(stream) || rb_js_parts_open(stream) > 0) {
         return RB_ERR_BUSY;
     }
     stream->inside->view_point = point;

@@ -184,33 +184,43 @@ static bool over(int64_t limit, int64_t used, uint64_t more)
     return limit >= 0 && used + (int64_t)more > limit;
 }
 
+uint8_t rb_js_stream_room_flags(const struct rb_js_stream *stream, uint64_t server_bytes,
+                                uint64_t account_bytes)
+{
+    const struct rb_js_account *account = stream->account;
+    const struct rb_js *js = account->js;
+    bool memory = stream->config->storage == RB_JS_MEMORY;
+    uint64_t more = stream->group.pending_bytes + account_bytes;
+    uint8_t flags = 0;
+    int64_t server = atomic_load_explicit(memory ? &js->shared->memory : &js->shared->storage,
+                                          memory_order_relaxed);
+    bool full =
+        !stream->in_memory && atomic_load_explicit(&js->shared->out_of_space, memory_order_relaxed);
+    if (full || over(memory ? js->settings->max_memory : js->settings->max_storage, server,
+                     stream->group.pending_bytes + server_bytes)) {
+        flags |= RB_COMMAND_NO_ROOM;
+    }
+    if (over(memory ? account->limits.max_memory : account->limits.max_storage,
+             memory ? account->replicated_memory : account->replicated_storage,
+             more * (uint64_t)stream->config->num_replicas)) {
+        flags |= RB_COMMAND_OVER_ACCOUNT;
+    }
+    return flags;
+}
+
 void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command)
 {
-    struct rb_js_account *account = stream->account;
-    struct rb_js *js = account->js;
-    bool memory = stream->config->storage == RB_JS_MEMORY;
-    uint64_t more = stream->group.pending_bytes + command->subject.len + command->text.len;
+    struct rb_js *js = stream->account->js;
+    uint64_t bytes = command->subject.len + command->text.len;
     command->time_ns = js->wall_ns;
     rb_js_counter_stamp(stream, command);
     if (command->header_len > 0) {
         command->flags |=
             rb_js_schedule_flags(stream, rb_slice_of(command->text.ptr, command->header_len));
     }
-    int64_t server = atomic_load_explicit(memory ? &js->shared->memory : &js->shared->storage,
-                                          memory_order_relaxed);
-    bool full =
-        !stream->in_memory && atomic_load_explicit(&js->shared->out_of_space, memory_order_relaxed);
-    if (full || over(memory ? js->settings->max_memory : js->settings->max_storage, server,
-                     stream->group.pending_bytes)) {
-        command->flags |= RB_COMMAND_NO_ROOM;
-    }
+    command->flags |= rb_js_stream_room_flags(stream, 0, bytes);
     if (!stream->in_memory) {
-        rb_js_room_take(js, command->subject.len + command->text.len);
-    }
-    if (over(memory ? account->limits.max_memory : account->limits.max_storage,
-             memory ? account->replicated_memory : account->replicated_storage,
-             more * (uint64_t)stream->config->num_replicas)) {
-        command->flags |= RB_COMMAND_OVER_ACCOUNT;
+        rb_js_room_take(js, bytes);
     }
 }
 

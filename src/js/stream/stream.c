@@ -253,6 +253,7 @@ static void free_inside(struct rb_js_stream *stream)
     rb_js_schedule_set_deinit(&inside->schedules.set);
     (void)rb_js_tables_free(stream, UINT32_MAX);
     rb_js_fast_deinit(stream);
+    rb_js_parts_drop(stream);
     rb_js_sources_free(stream);
     rb_js_expiry_deinit(&inside->expiry);
     rb_js_grow_free(stream);
@@ -368,6 +369,7 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
     rb_js_work_init(&inside->work);
     rb_js_saving_init(&inside->saving);
     rb_js_role_init(stream);
+    rb_out_init(&inside->parts.text, js->budget);
     inside->alarm.owner = stream;
     bool memory = stream->in_memory = config->storage == RB_JS_MEMORY;
     struct rb_js_group_options options = {
@@ -485,12 +487,18 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
         rb_js_error_format(&outcome->error, 10194, "%s", stream->why);
         return;
     }
+    if (stream->inside->parts.count > 0 && command->type != RB_COMMAND_BATCH_PART) {
+        rb_js_parts_drop(stream);
+    }
     switch ((enum rb_command_type)command->type) {
     case RB_COMMAND_PUBLISH:
         rb_js_publish_apply(stream, command, outcome);
         break;
     case RB_COMMAND_BATCH:
         rb_js_publish_batch(stream, command, outcome);
+        break;
+    case RB_COMMAND_BATCH_PART:
+        rb_js_publish_part(stream, command, index, outcome);
         break;
     case RB_COMMAND_DELETE:
         rb_js_delete_apply(stream, command, outcome);

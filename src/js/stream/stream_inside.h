@@ -155,6 +155,13 @@ struct rb_js_saving {
     uint32_t list; /* number of the list within `part` */
 };
 
+/** The parts of a batch that were applied so far. No checkpoint has them (batch_apply.c). */
+struct rb_js_parts {
+    struct rb_out text;
+    uint64_t count; /* 0: none */
+    uint64_t index; /* of the last one's entry */
+};
+
 struct rb_js_stream_inside {
     bool damaged;      /* the store reported damage since it was opened */
     bool ends_restore; /* the next configuration ends a restore: no advisory */
@@ -231,6 +238,7 @@ struct rb_js_stream_inside {
     /* batches */
     struct rb_list batches; /* struct rb_js_batch, oldest activity first */
     uint32_t batch_count;
+    struct rb_js_parts parts;
     struct rb_list fast;       /* struct rb_js_fast, oldest activity first */
     struct rb_list fast_ended; /* ended batches with commands not yet applied */
     struct rb_map fast_map;
@@ -377,6 +385,15 @@ RB_MUST_CHECK enum rb_err rb_js_stream_listen(struct rb_js_stream *stream);
 void rb_js_stream_unlisten(struct rb_js_stream *stream);
 /** Ends the subscriptions for messages only. */
 void rb_js_stream_unlisten_subjects(struct rb_js_stream *stream);
+/** RB_COMMAND_NO_ROOM and RB_COMMAND_OVER_ACCOUNT, if so many bytes came behind those that wait. */
+uint8_t rb_js_stream_room_flags(const struct rb_js_stream *stream, uint64_t server_bytes,
+                                uint64_t account_bytes);
+/* batch_apply.c */
+void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command *command,
+                        uint64_t index, struct rb_js_outcome *outcome);
+void rb_js_parts_drop(struct rb_js_stream *stream);
+/** How many of the last applied entries are parts of a batch that is not complete. */
+uint64_t rb_js_parts_open(const struct rb_js_stream *stream);
 /* late.c */
 /** Call while the stream that loses the lead still listens. */
 void rb_js_late_begin(struct rb_js_stream *stream);

@@ -478,6 +478,37 @@ static void request_left_to_the_leader_is_answered(void **state)
     assert_int_equal(js_rig_heard(&before->rig, "in.info"), count + 1);
 }
 
+/* The leader dies at various moments of a batch that needs many entries. */
+static void long_batch_survives_its_leader_whole(void **state)
+{
+    struct world *w = *state;
+    static char body[10001];
+    char headers[128];
+    struct rb_msgstore_state stored[SERVERS];
+    memset(body, 'x', sizeof(body) - 1);
+    expect(w, "STREAM.CREATE.S", "{\"name\":\"S\",\"allow_atomic\":true,\"num_replicas\":3}",
+           "\"did_create\":true");
+    for (uint32_t ms = 2; statuses(w, "in.batch", "\"count\":200}") == 0; ms *= 2) {
+        struct server *leader = servers_stream_leader(&w->all, "S");
+        assert_true(leader != NULL && ms < 5000);
+        for (uint32_t i = 1; i <= 200; i++) {
+            (void)snprintf(headers, sizeof(headers),
+                           "Nats-Batch-Id: l\r\nNats-Batch-Sequence: %u\r\n%s", i,
+                           i == 200 ? "Nats-Batch-Commit: 1\r\n" : "");
+            servers_publish(&w->all, "S", i == 200 ? "in.batch" : NULL, headers, body);
+        }
+        run(w, ms);
+        server_crash(leader, true);
+        server_start(leader);
+        run(w, 5000);
+        for (uint32_t i = 0; i < SERVERS; i++) {
+            rb_msgstore_state(js_rig_stream(&w->all.server[i].rig, "S")->store, &stored[i]);
+            assert_true(stored[i].messages % 200 == 0 && stored[i].messages == stored[0].messages);
+        }
+    }
+    assert_true(stored[0].messages >= 200);
+}
+
 static void pull(struct world *w, const char *reply)
 {
     servers_publish(&w->all, "$JS.API.CONSUMER.MSG.NEXT.S.c", reply, NULL,
@@ -623,6 +654,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(late_messages_are_answered, begin, end),
         cmocka_unit_test_setup_teardown(failed_stepdown_ends_the_refusals, begin, end),
         cmocka_unit_test_setup_teardown(request_left_to_the_leader_is_answered, begin, end),
+        cmocka_unit_test_setup_teardown(long_batch_survives_its_leader_whole, begin, end),
         cmocka_unit_test_setup_teardown(next_leader_ends_open_pulls, begin, end),
         cmocka_unit_test_setup_teardown(open_pulls_end_without_a_next_leader, begin, end),
         cmocka_unit_test_setup_teardown(mirror_answers_while_its_origin_is_down, begin, end),

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "js/stream/stream_inside.h"
 #include "js_rig.h"
 
 #define CREATE "{\"name\":\"B\",\"subjects\":[\"b.>\"],\"allow_atomic\":true,\"max_msg_size\":600}"
@@ -164,6 +165,69 @@ static void limits(void **state)
     assert_int_equal(rig->shared.batches, 1);
 }
 
+/* Sends a batch of messages of 10 KB, and does not wait; its answer goes to "in". */
+static void send_long(struct js_rig *rig, unsigned count)
+{
+    static char body[10001];
+    char headers[128];
+    memset(body, 'x', sizeof(body) - 1);
+    for (unsigned i = 1; i <= count; i++) {
+        (void)snprintf(headers, sizeof(headers),
+                       "Nats-Batch-Id: l\r\nNats-Batch-Sequence: %u\r\n%s", i,
+                       i == count ? "Nats-Batch-Commit: 1\r\n" : "");
+        js_rig_publish(rig, "l", i == count ? "in" : NULL, headers, body);
+    }
+}
+
+static uint64_t long_messages(struct js_rig *rig)
+{
+    struct rb_msgstore_state store;
+    rb_msgstore_state(js_rig_stream(rig, "L")->store, &store);
+    return store.messages;
+}
+
+#define LONG "{\"name\":\"L\",\"subjects\":[\"l\"],\"allow_atomic\":true}"
+
+/* Checkpoints come between its parts, and the power fails after more and more turns. */
+static void long_batch_is_whole_or_absent(void **state)
+{
+    struct js_rig *rig = *state;
+    js_rig_make(rig, LONG);
+    js_rig_listen(rig, "in");
+    uint64_t before = 0;
+    for (uint32_t turns = 1; js_rig_heard(rig, "in") == 0; turns += 1 + turns / 2) {
+        before = long_messages(rig);
+        send_long(rig, 300);
+        for (uint32_t i = 0; i < turns; i++) {
+            rb_js_checkpoint(js_rig_stream(rig, "L"), true);
+            (void)js_rig_turn(rig);
+            rig->now_ns += 100000;
+        }
+        js_rig_cut(rig, true);
+        js_rig_open(rig);
+        assert_int_equal(long_messages(rig) % 300, 0);
+    }
+    assert_non_null(strstr(js_rig_nth(rig, "in", 0)->body, "\"count\":300}"));
+    assert_int_equal(long_messages(rig), before + 300);
+}
+
+static void batch_counts_whole_against_limits(void **state)
+{
+    struct js_rig *rig = *state;
+    js_rig_make(rig, LONG);
+    js_rig_listen(rig, "in");
+    rig->settings.max_storage = 200000;
+    send_long(rig, 21);
+    rig->limits.max_storage = 100000;
+    js_rig_accounts_changed(rig);
+    send_long(rig, 11);
+    send_long(rig, 9);
+    js_rig_settle(rig);
+    assert_non_null(strstr(js_rig_nth(rig, "in", 0)->body, "\"err_code\":10023"));
+    assert_non_null(strstr(js_rig_nth(rig, "in", 1)->body, "\"err_code\":10002"));
+    assert_int_equal(long_messages(rig), 9);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -171,6 +235,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(refused_at_commit, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(broken, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(limits, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(long_batch_is_whole_or_absent, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(batch_counts_whole_against_limits, setup, js_rig_free),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
