@@ -219,3 +219,7 @@ void rb_account_unlisten(struct rb_account *account, struct rb_special *special)
     assert_int_equal(special->sub.sid_len, 1);
     special->sub.sid_len = 0;
 }
+
+void rb_js_kept_changed(const struct rb_js_consumer *consumer)
+{
+}

@@ -270,6 +270,7 @@ static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
         rb_js_stream_refiltered(consumer->stream, consumer);
     }
     rb_js_pending_reorder(&in->acks);
+    rb_js_kept_changed(consumer);
     in->full_ns = 0;
     if (in->opened) {
         if (moved) {
@@ -301,6 +302,7 @@ static void created(struct rb_js_consumer *consumer, const struct rb_command *co
     }
     outcome->consumer = consumer;
     outcome->created = true;
+    rb_js_kept_changed(consumer);
     if (rb_js_stream_leads(stream)) {
         rb_js_consumer_opened(consumer);
         if (!consumer->config->direct) {
@@ -428,6 +430,7 @@ static void apply_delete(struct rb_js_consumer *consumer)
     if (rb_js_stream_leads(stream) && !consumer->config->direct) {
         rb_js_advise_consumer(consumer, "delete");
     }
+    rb_js_kept_changed(consumer);
     rb_js_stream_released(stream, consumer);
 }
 
@@ -437,6 +440,7 @@ static void apply_pause(struct rb_js_consumer *consumer, uint64_t until_ns)
     struct rb_js *js = rb_js_consumer_js(consumer);
     int64_t was = in->config->pause_until;
     rb_js_consumer_set_pause(in->config, until_ns == 0 ? RB_DOC_NO_TIME : (int64_t)until_ns);
+    rb_js_kept_changed(consumer);
     if (!in->opened) {
         return;
     }

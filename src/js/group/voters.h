@@ -75,6 +75,16 @@ RB_MUST_CHECK enum rb_err rb_js_voters_open(struct rb_js_group *group,
                                             const struct rb_js_voters_options *options);
 /** The log has this group as one of several members. */
 bool rb_js_voters_known(struct rb_wal *log, uint64_t group);
+/* For a server that is in no cluster: whether a group has any member but this one. */
+/** Reads the record of the group's vote, or of its `members`. Errors as rb_wal_read_state(). */
+RB_MUST_CHECK enum rb_err rb_js_voters_read_state(struct rb_wal *log, struct rb_wal_read *read,
+                                                  uint64_t group, bool members);
+/** The member's incarnation in a record of its vote. */
+uint64_t rb_js_voters_incarnation(struct rb_slice vote);
+/** True if that incarnation is the only one in a record of members, and the log has lost nothing. */
+bool rb_js_voters_only(struct rb_wal *log, const struct rb_wal_group_info *info,
+                       struct rb_slice members, uint64_t incarnation);
+
 struct rb_js_voters_status {
     bool leads;                     /* may propose */
     struct rb_raft_id self, leader; /* all zero: not known */

@@ -108,10 +108,10 @@ static bool take_former_vote(struct rb_js_voters *v, struct rb_slice body)
     return true;
 }
 
-/* Invariant 2. */
-static bool take_members(struct rb_js_voters *v, struct rb_slice body)
+/* Invariant 2. `*ret_there`: the log has the entry that the record names. */
+static bool read_members(struct rb_wal *log, uint64_t group, struct rb_slice body,
+                         struct rb_raft_members *members, bool *ret_there)
 {
-    struct rb_raft_members *members = &v->opening->members;
     struct rb_reader reader = rb_reader_over(body);
     uint64_t index = rb_read_u64(&reader);
     uint64_t term = rb_read_u64(&reader);
@@ -122,21 +122,54 @@ static bool take_members(struct rb_js_voters *v, struct rb_slice body)
     }
     struct rb_wal_group_info info = { 0 };
     uint64_t found = 0;
-    (void)rb_wal_group(v->group->options.log, v->group->options.id, &info);
-    bool there = index <= info.base || (index <= info.last &&
-                                        rb_wal_term(v->group->options.log, v->group->options.id,
-                                                    index, &found) == RB_OK &&
-                                        found == term);
+    (void)rb_wal_group(log, group, &info);
+    *ret_there =
+        index <= info.base ||
+        (index <= info.last && rb_wal_term(log, group, index, &found) == RB_OK && found == term);
     members->index = index;
-    if (!there) {
+    if (!*ret_there) {
         members->index = 0;
         members->count = members->before_count;
         memcpy(members->member, members->before, sizeof(members->before));
         members->before_count = 0;
-        v->tail.members_due = true;
     }
+    return true;
+}
+
+static bool take_members(struct rb_js_voters *v, struct rb_slice body)
+{
+    struct rb_raft_members *members = &v->opening->members;
+    bool there;
+    if (!read_members(v->group->options.log, v->group->options.id, body, members, &there)) {
+        return false;
+    }
+    v->tail.members_due = v->tail.members_due || !there;
     v->tail.members_index = members->index;
     return true;
+}
+
+enum rb_err rb_js_voters_read_state(struct rb_wal *log, struct rb_wal_read *read, uint64_t group,
+                                    bool members)
+{
+    return rb_wal_read_state(log, read, group, members ? RB_JS_STATE_MEMBERS : RB_JS_STATE_VOTE, 0);
+}
+
+uint64_t rb_js_voters_incarnation(struct rb_slice vote)
+{
+    struct rb_reader reader = rb_reader_over(vote);
+    uint64_t version = rb_read_u64(&reader);
+    (void)rb_read_slice(&reader, 4 * sizeof(uint64_t)); /* number, term, vote */
+    return version == VERSION ? rb_read_u64(&reader) : 0;
+}
+
+bool rb_js_voters_only(struct rb_wal *log, const struct rb_wal_group_info *info,
+                       struct rb_slice members, uint64_t incarnation)
+{
+    struct rb_raft_members list;
+    bool there;
+    return !info->forgot && !info->in_doubt &&
+           read_members(log, info->id, members, &list, &there) && list.count == 1 &&
+           list.member[0].id.incarnation == incarnation;
 }
 
 void rb_js_voters_members(const struct rb_js_voters *v, struct rb_raft_members *ret_members)

@@ -50,6 +50,8 @@ RB_MUST_CHECK enum rb_err rb_js_home_draw(struct rb_js *js);
 enum rb_js_job_stage {
     RB_JS_JOB_STATE,
     RB_JS_JOB_FIND,
+    RB_JS_JOB_VOTE, /* these two: of a replica on a server that is in no cluster */
+    RB_JS_JOB_MEMBERS,
     RB_JS_JOB_STORE,
     RB_JS_JOB_CLEAR,
     RB_JS_JOB_ENTRIES,
@@ -68,11 +70,12 @@ struct rb_js_recovery {
     struct rb_js *js;
     struct rb_wal_group_info info;
     enum rb_js_job_stage stage;
-    bool retry;          /* the log was busy: again in the next turn */
-    bool ended;          /* ended; the log or a store still uses its memory */
-    uint64_t record_key; /* of RB_JS_STATE_STREAM: which of the two is read */
-    bool offline;        /* an earlier version gave the stream up */
-    uint64_t lost_count; /* lost entries that the replay passed */
+    bool retry;           /* the log was busy: again in the next turn */
+    bool ended;           /* ended; the log or a store still uses its memory */
+    uint64_t record_key;  /* of RB_JS_STATE_STREAM: which of the two is read */
+    bool offline;         /* an earlier version gave the stream up */
+    uint64_t incarnation; /* of the replica, as its vote says */
+    uint64_t lost_count;  /* lost entries that the replay passed */
     /* commands up to this index may refer to other sequences than they name; 0: none */
     uint64_t unsure_until;
     struct rb_js_find find;

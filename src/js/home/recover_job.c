@@ -6,7 +6,8 @@
  *     `--none--> FIND -----'  `--without checkpoints, and the log has everything--> CLEAR --> STORE
  *
  * A replica has no stage ENTRIES: its group says which entries are committed, and applies them
- * (stream/replica.c).
+ * (stream/replica.c). On a server that is in no cluster its VOTE and MEMBERS are read before STORE: the
+ * only member of its group goes on as a stream that is alone.
  */
 #include <stdio.h>
 
@@ -90,6 +91,11 @@ static void end_unknown(struct rb_js_recovery *job, const char *why)
     end_job(job);
 }
 
+static bool reads_group(const struct rb_js_recovery *job)
+{
+    return job->stage == RB_JS_JOB_VOTE || job->stage == RB_JS_JOB_MEMBERS;
+}
+
 /* Reads the state, or entries from `index` on, into the next piece. */
 static enum rb_err try_read(struct rb_js_recovery *job, uint64_t index)
 {
@@ -103,10 +109,11 @@ static enum rb_err try_read(struct rb_js_recovery *job, uint64_t index)
         piece->read.len = piece->cap;
         piece->read.records = piece->records;
         piece->read.record_max = RB_JS_RECORDS_MAX;
-        err = job->stage == RB_JS_JOB_STATE
-                  ? rb_wal_read_state(js->log, &piece->read, job->info.id, RB_JS_STATE_STREAM,
-                                      job->record_key)
-                  : rb_wal_read_entries(js->log, &piece->read, job->info.id, index);
+        err = job->stage == RB_JS_JOB_STATE ? rb_wal_read_state(js->log, &piece->read, job->info.id,
+                                                                RB_JS_STATE_STREAM, job->record_key)
+              : reads_group(job) ? rb_js_voters_read_state(js->log, &piece->read, job->info.id,
+                                                           job->stage == RB_JS_JOB_MEMBERS)
+                                 : rb_wal_read_entries(js->log, &piece->read, job->info.id, index);
         if (err != RB_ERR_INVALID || piece->cap >= READ_BYTES_MAX) {
             break;
         }
@@ -127,6 +134,8 @@ static void find_record(struct rb_js_recovery *job)
     }
 }
 
+static void open_store(struct rb_js_recovery *job);
+
 static void begin_read(struct rb_js_recovery *job)
 {
     uint64_t index = job->stage == RB_JS_JOB_STATE ? 0 : job->stream->group.applied + 1;
@@ -137,6 +146,8 @@ static void begin_read(struct rb_js_recovery *job)
     }
     if (err == RB_ERR_MEMORY) {
         rb_js_start_fail(job->js, "no memory to read the log", err);
+    } else if (reads_group(job)) {
+        open_store(job);
     } else if (job->stage == RB_JS_JOB_STATE && job->record_key == 0) {
         job->record_key = 1;
         begin_read(job);
@@ -244,6 +255,9 @@ static void make_stream(struct rb_js_recovery *job, struct rb_slice body)
             rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
         } else if (replica.len == 0 && rb_js_voters_known(js->log, job->info.id)) {
             end_offline(job, "damaged: its record does not name its other replicas");
+        } else if (replica.len > 0 && js->options.peers == NULL && !account->hidden) {
+            job->stage = RB_JS_JOB_VOTE;
+            begin_read(job);
         } else {
             open_store(job);
         }
@@ -415,7 +429,7 @@ void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err)
     } else if (stream->config->first_seq > 1) {
         rb_msgstore_skip(stream->store, stream->config->first_seq - 1);
     }
-    if (stream->inside->replica.len > 0) {
+    if (stream->inside->replica.len > 0 && stream->replicated) {
         rb_js_group_pass(&stream->group, restored);
         rb_js_stream_settle(stream);
         replayed(job);
@@ -545,13 +559,29 @@ static void replay(struct rb_js_recovery *job, const struct rb_wal_read *read)
     go_on(job);
 }
 
+static void take_group(struct rb_js_recovery *job, const struct rb_wal_read *read)
+{
+    if (read->err == RB_OK && job->stage == RB_JS_JOB_VOTE) {
+        job->incarnation = rb_js_voters_incarnation(read->records[0].body);
+        job->stage = RB_JS_JOB_MEMBERS;
+        begin_read(job);
+        return;
+    }
+    job->stream->replicated =
+        read->err != RB_OK ||
+        !rb_js_voters_only(job->js->log, &job->info, read->records[0].body, job->incarnation);
+    open_store(job);
+}
+
 void rb_js_job_take(struct rb_js_recovery *job, struct rb_wal_read *read)
 {
     if (job->ended) {
         end_job(job);
         return;
     }
-    if (read->err == RB_OK) {
+    if (reads_group(job)) {
+        take_group(job, read);
+    } else if (read->err == RB_OK) {
         if (job->stage == RB_JS_JOB_ENTRIES) {
             replay(job, read);
         } else {

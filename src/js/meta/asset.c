@@ -58,6 +58,7 @@ static const struct rb_doc_field asset_fields[] = {
     { "rescue", RB_DOC_OBJECT, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, rescue), NULL,
       &rescue_type },
     { "preferred", RB_DOC_STRING, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, preferred) },
+    { "consumers", RB_DOC_STRING, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, consumers) },
     { "shared", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, shared) },
     { "deleted", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, deleted) },
     { "restored", RB_DOC_OBJECT, RB_DOC_OMIT, offsetof(struct rb_js_asset_doc, restored), NULL,

@@ -62,6 +62,8 @@ struct rb_js_asset_doc {
         *origin; /* until the members have everything; NULL: nothing to cancel */
     struct rb_js_asset_rescue *rescue; /* the last one; NULL: there was none */
     struct rb_slice preferred;         /* server that leads a new stream first; empty: any */
+    /** Of a stream with one replica in memory: what comes back with it (stream/kept.c). */
+    struct rb_slice consumers;
     /** Several replicas have caught up. From then on a copy that is in no raft group is outdated. */
     bool shared;
     bool deleted; /* kept until no server has a replica any more */

@@ -104,6 +104,27 @@ static uint64_t change_members(struct rb_js_duty *duty, struct rb_js_stream *str
     return RB_JS_DUTY_DONE;
 }
 
+/* The record has the consumers of a stream whose only replica is in memory. */
+static uint64_t keep_consumers(struct rb_js_duty *duty, struct rb_js_stream *stream)
+{
+    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    struct rb_out now;
+    if (doc->config.storage != RB_JS_MEMORY || doc->members.count != 1 || duty->js->meta == NULL) {
+        return RB_JS_DUTY_DONE;
+    }
+    if (!rb_js_kept_restore(stream, doc->consumers)) {
+        return MS_NS;
+    }
+    rb_out_init(&now, duty->js->budget);
+    rb_js_kept_write(stream, &now);
+    bool kept = !now.failed && rb_slice_equal(rb_out_slice(&now), doc->consumers);
+    if (!kept && !now.failed) {
+        rb_js_report_consumers(duty->asset, rb_out_slice(&now));
+    }
+    rb_out_deinit(&now);
+    return kept ? RB_JS_DUTY_DONE : 10 * LATER_NS;
+}
+
 uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
     const struct rb_js_asset_doc *doc = duty->asset->doc;
@@ -123,10 +144,15 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
         return LATER_NS;
     }
     if (stream->group.voters != NULL) {
-        return rb_js_voters_status(&stream->group).leads ? change_members(duty, stream) : LATER_NS;
+        uint64_t wait_ns =
+            rb_js_voters_status(&stream->group).leads ? change_members(duty, stream) : LATER_NS;
+        return wait_ns == RB_JS_DUTY_DONE ? keep_consumers(duty, stream) : wait_ns;
     }
     if (doc->members.count == 1 && doc->leaving.count == 0) {
-        return RB_JS_DUTY_DONE;
+        return keep_consumers(duty, stream);
+    }
+    if (!rb_js_kept_restore(stream, doc->consumers)) {
+        return MS_NS;
     }
     rb_js_replica_grow(stream, rb_js_duty_number(duty->asset), rb_js_duty_change(duty));
     return RB_JS_DUTY_WAITS;

@@ -223,6 +223,8 @@ enum rb_js_meta_note {
     RB_JS_META_UNABLE,    /* likewise: rb_js_meta_unable() */
     RB_JS_META_ANSWERED,  /* likewise, and on the stream's servers: the record's answer is given */
 };
+/** Likewise: the stream's name, a blank, and its `consumers` as they are now. */
+#define RB_JS_META_CONSUMERS ((enum rb_js_meta_note)32)
 #define RB_JS_FACTS_MAX 4096
 #define RB_JS_LOG_UNKNOWN UINT64_MAX
 
@@ -409,6 +411,8 @@ void rb_js_drops_report(struct rb_js_meta *meta);
 void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_note kind,
                        struct rb_slice body);
 
+/** Tells of the consumers that the record is to have; repeated until a newer record comes. */
+void rb_js_report_consumers(struct rb_js_asset *asset, struct rb_slice consumers);
 /** Tells of a stream that no record names; `config` is JSON. */
 void rb_js_report_owned(struct rb_js_meta *meta, const struct rb_js_stream *stream,
                         struct rb_slice config);

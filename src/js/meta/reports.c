@@ -4,6 +4,7 @@
  *   SETTLED: the members have everything --> no `leaving` and no `origin`; `shared` if there are several
  *   DROPPED: no replica is left here that has to go --> the server is no longer in `dropping`
  *   ANSWERED: the client has its answer --> the next change may follow; no later leader answers again
+ *   CONSUMERS: those of a stream with one replica in memory --> `consumers`
  *   OWNED:   a stream that no record names: adopt.c
  *
  * 1. The first two say which record they are about, and are repeated until another one came. So they may be lost.
@@ -211,6 +212,19 @@ static void take(struct rb_js_asset *asset, enum rb_js_meta_note kind, uint64_t 
     }
 }
 
+static void take_consumers(struct rb_js_account *account, uint64_t version, struct rb_slice text)
+{
+    const uint8_t *blank = text.len == 0 ? NULL : memchr(text.ptr, ' ', text.len);
+    size_t len = blank == NULL ? 0 : (size_t)(blank - text.ptr);
+    const struct rb_js_asset *asset = rb_js_asset_find(account, rb_slice_of(text.ptr, len));
+    if (asset != NULL && asset->version == version && version != 0) {
+        struct rb_js_asset_doc doc = *asset->doc;
+        doc.consumers = rb_slice_of(blank + 1, text.len - len - 1);
+        doc.answer = NULL;
+        (void)!rb_js_meta_propose(account, &doc, NULL); /* invariant 1 */
+    }
+}
+
 static struct rb_js_account *account_of(const struct rb_js *js, struct rb_slice name)
 {
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
@@ -234,6 +248,10 @@ void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
         return;
     }
     struct rb_js_account *account = account_of(meta->js, account_name);
+    if (account != NULL && kind == RB_JS_META_CONSUMERS) {
+        take_consumers(account, number, text);
+        return;
+    }
     if (account != NULL && kind == RB_JS_META_OWNED) {
         rb_js_adopt_take(account, node, number, text);
         return;
@@ -324,6 +342,20 @@ void rb_js_report_restored(struct rb_js_asset *asset, bool complete)
         report(asset->account->js->meta, asset,
                complete ? RB_JS_META_RESTORED : RB_JS_META_ABANDONED);
     }
+}
+
+void rb_js_report_consumers(struct rb_js_asset *asset, struct rb_slice consumers)
+{
+    struct rb_js *js = asset->account->js;
+    struct rb_out text;
+    rb_out_init(&text, js->budget);
+    rb_out_printf(&text, "%.*s ", RB_S_ARG(asset->doc->config.name));
+    rb_out_put(&text, consumers);
+    if (!text.failed) {
+        send(js->meta, RB_JS_META_CONSUMERS, asset->version, asset->account->account->name,
+             rb_out_slice(&text));
+    }
+    rb_out_deinit(&text);
 }
 
 void rb_js_meta_unable(struct rb_js_asset *asset)

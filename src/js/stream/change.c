@@ -427,7 +427,8 @@ void rb_js_stream_delete(struct rb_js_stream *stream, struct rb_js_change *chang
         rb_js_change_refuse(change, stream, 10023, NULL);
         return;
     }
-    if (stream->inside->replica.len > 0) { /* it would go on without this replica */
+    if (stream->replicated &&
+        stream->inside->replica.len > 0) { /* it would go on without this replica */
         rb_js_change_refuse(change, stream, 10009, NULL);
         return;
     }

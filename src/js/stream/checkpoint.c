@@ -173,7 +173,8 @@ static void begin(struct rb_js_stream *stream)
 /* A checkpoint would hide from the next start that messages are missing. */
 static bool waits_for_snapshot(const struct rb_js_stream *stream)
 {
-    return stream->inside->replica.len > 0 && rb_msgstore_lacks(stream->store) &&
+    return stream->replicated && stream->inside->replica.len > 0 &&
+           rb_msgstore_lacks(stream->store) &&
            (stream->group.voters == NULL || rb_js_voters_status(&stream->group).hurt);
 }
 

@@ -98,9 +98,9 @@ enum rb_err rb_js_replica_open(struct rb_js_stream *stream)
     };
     struct rb_slice members = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
     if (options.peers == NULL) {
-        rb_js_stream_go_offline(stream,
-                                "its other replicas are in a cluster, and this server is in "
-                                "none");
+        rb_js_stream_go_offline(
+            stream, "its other replicas are in a cluster, and this server is in "
+                    "none: start it in the cluster, and scale the stream to one replica first");
     } else if (!rb_reader_ok(&reader) ||
                (members.len > 0 && rb_raft_members_decode(members, &first) != RB_OK)) {
         rb_js_stream_go_offline(stream, "the list of its replicas is not known to this version");

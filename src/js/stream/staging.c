@@ -107,9 +107,9 @@ static bool may_stage(const struct rb_js_stream *stream)
     const struct rb_js_group *group = &stream->group;
     const struct rb_js_stream_config *config = stream->config;
     return group->options.log != NULL && !group->options.lazy && !group->stopped &&
-           !stream->replicated && stream->inside->growth == NULL &&
-           config->compression != RB_JS_COMPRESSION_S2 && !config->allow_msg_counter &&
-           !config->allow_msg_schedules;
+           !stream->replicated && stream->inside->replica.len == 0 &&
+           stream->inside->growth == NULL && config->compression != RB_JS_COMPRESSION_S2 &&
+           !config->allow_msg_counter && !config->allow_msg_schedules;
 }
 
 void rb_js_staging_use(struct rb_js_stream *stream)

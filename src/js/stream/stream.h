@@ -314,6 +314,12 @@ void rb_js_stream_confirm(struct rb_js_stream *stream);
  * wait end with an error, and all that the log does not have is forgotten.
  */
 void rb_js_stream_follow(struct rb_js_stream *stream);
+/* kept.c: the consumers of a stream with one replica in memory, in a cluster */
+/** Call when a command creates, changes or deletes the consumer. */
+void rb_js_kept_changed(const struct rb_js_consumer *consumer);
+void rb_js_kept_write(struct rb_js_stream *stream, struct rb_out *out);
+/** Gives a stream that was made anew those of `text`, once. False: call again, with the same text. */
+bool rb_js_kept_restore(struct rb_js_stream *stream, struct rb_slice text);
 /** Whether the consumers of a follower hear pull requests (consumer_overhear.c). At first they do. */
 void rb_js_stream_overhear(struct rb_js_stream *stream, bool hears);
 /**

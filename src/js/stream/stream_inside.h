@@ -239,6 +239,9 @@ struct rb_js_stream_inside {
     struct rb_list batches; /* struct rb_js_batch, oldest activity first */
     uint32_t batch_count;
     struct rb_js_parts parts;
+    /* kept.c: the next consumer to restore, SIZE_MAX: all are; the command of the last one */
+    size_t kept_at;
+    uint64_t kept_index;
     struct rb_list fast;       /* struct rb_js_fast, oldest activity first */
     struct rb_list fast_ended; /* ended batches with commands not yet applied */
     struct rb_map fast_map;

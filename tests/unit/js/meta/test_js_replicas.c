@@ -215,10 +215,72 @@ static void in_memory(void **state)
     assert_int_equal(replicas(w, "S"), 1);
 }
 
+#define DURABLE(name)                                                                              \
+    "{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"" name "\",\"ack_policy\":"             \
+    "\"explicit\"}}"
+
+/* The only replica is back empty, with the consumers that it had last. */
+static void in_memory_keeps_consumers(void **state)
+{
+    struct world *w = *state;
+    expect(w, "STREAM.CREATE.S", M(1), "\"did_create\":true");
+    expect(w, "CONSUMER.CREATE.S.C", DURABLE("C"), "\"created\"");
+    expect(w, "CONSUMER.CREATE.S.D", DURABLE("D"), "\"created\"");
+    expect(w, "CONSUMER.CREATE.S.P", DURABLE("P"), "\"created\"");
+    expect(w, "CONSUMER.DELETE.S.D", "", "\"success\":true");
+    expect(w, "CONSUMER.PAUSE.S.P", "{\"pause_until\":\"2040-01-01T00:00:00Z\"}",
+           "\"paused\":true");
+    publish_for(w, 1, 200);
+    take_next(w, 1);
+    for (int round = 0; round < 2; round++) {
+        cut_power(w);
+        publish_for(w, 1, 10);
+        take_next(w, 1);
+        expect(w, "CONSUMER.NAMES.S", "", "[\"C\",\"P\"]");
+        expect(w, "CONSUMER.INFO.S.P", "", "\"paused\":true");
+    }
+}
+
 static const struct rb_js_asset_doc *record(struct world *w)
 {
     struct rb_js_account *account = js_rig_js_account(&w->all.server[0].rig);
     return rb_js_asset_find(account, RB_S("S"))->doc;
+}
+
+/* Starts a server on its disk, in no cluster. */
+static struct js_rig *start_alone(struct server *server)
+{
+    server->held = true;
+    server_crash(server, true);
+    server->rig.peers = NULL;
+    server->rig.board = NULL;
+    js_rig_open(&server->rig);
+    return &server->rig;
+}
+
+static void back_to_one_server(void **state)
+{
+    struct world *w = *state;
+    expect(w, "STREAM.CREATE.S", S(3), "\"did_create\":true");
+    expect(w, "STREAM.CREATE.T", "{\"name\":\"T\",\"num_replicas\":3}", "\"did_create\":true");
+    expect(w, "CONSUMER.CREATE.S.C", DURABLE("C"), "\"created\"");
+    expect(w, "STREAM.UPDATE.S", S(1), "\"num_replicas\":1");
+    uint32_t next = publish_for(w, 1, 2000);
+    take_next(w, 1);
+    servers_run_for(&w->all, 100);
+    struct js_rig *rig = start_alone(servers_stream_leader(&w->all, "S"));
+    for (int round = 0; round < 2; round++) {
+        char wanted[32];
+        (void)snprintf(wanted, sizeof(wanted), "\"seq\":%u}", next++);
+        js_rig_expect(rig, "s", NULL, "x", wanted);
+        js_rig_expect(rig, "$JS.API.CONSUMER.INFO.S.C", NULL, "",
+                      "\"ack_floor\":{\"consumer_seq\":1,");
+        js_rig_expect(rig, "$JS.API.STREAM.INFO.T", NULL, "", "\"err_code\":10194");
+        js_rig_cut(rig, true);
+        js_rig_open(rig);
+    }
+    js_rig_expect(rig, "$JS.API.STREAM.DELETE.S", NULL, "", "\"success\":true");
+    js_rig_close(rig);
 }
 
 /* Records keep the configuration with which the first members begin, as long as these may be new. */
@@ -273,6 +335,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(scaled, begin, end),
         cmocka_unit_test_setup_teardown(consumer_replicas, begin, end),
         cmocka_unit_test_setup_teardown(in_memory, begin, end),
+        cmocka_unit_test_setup_teardown(in_memory_keeps_consumers, begin, end),
+        cmocka_unit_test_setup_teardown(back_to_one_server, begin, end),
         cmocka_unit_test_setup_teardown(first_configuration, begin, end),
         cmocka_unit_test_setup_teardown(undecided_deletion_removes_nothing, begin, end),
     };
