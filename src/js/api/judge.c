@@ -9,6 +9,8 @@
  * 2. While a change of a stream is not decided, further requests about it wait: what they are compared
  *    with could vanish. Those with a configuration also wait for its answer, which their record would replace.
  * 3. A request that the stream's leader does not answer in time gets an error from here.
+ * 4. A new stream whose servers have just died would have no leader until they return. So its record is held until
+ *    they have answered a question. If one of them turns out to be offline, the request is judged anew.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,6 +28,7 @@
 /* After that time a delete stands, though nobody knows of a majority that has ended the stream. Most clients wait
  * for five seconds. */
 #define ENDED_NS UINT64_C(4000000000)
+#define PROBE_NS UINT64_C(200000000) /* the connections of a killed server end within that */
 #define FITS_NS UINT64_C(2000000000)
 #define ENDED_AGAIN_NS UINT64_C(20000000)
 #define BUSY_NS UINT64_C(4000000000)   /* a request that has no answer by then gets an error */
@@ -76,6 +79,23 @@ static bool compare(struct rb_js_judged *j)
 
 /* ---- proposals ---- */
 
+static void run_again(struct rb_js_api_timed *timed)
+{
+    rb_js_barrier_add(&RB_CONTAINER(timed, struct rb_js_request, timed)->barrier);
+}
+
+static void judge_again(struct rb_js_request *request)
+{
+    if (request->arena != NULL) { /* it reads its document once more */
+        rb_arena_destroy(request->arena);
+        request->arena = NULL;
+    }
+    request->timed.fired = run_again;
+    uint64_t now_ns = request->js->now_ns;
+    rb_wheel_arm(&request->js->wheel, &request->timed.timer,
+                 now_ns + rb_js_pause_ns(now_ns - request->since_ns, AGAIN_NS));
+}
+
 /* Rule 3. If the record was decided after all, the stream's leader has answered. */
 static void look_for_record(struct rb_js_api_timed *timed)
 {
@@ -94,8 +114,11 @@ void rb_js_judged_decided(struct rb_js_proposal *proposal, enum rb_err err)
     struct rb_js_judged *j = RB_CONTAINER(proposal, struct rb_js_judged, proposal);
     struct rb_js_request *request = j->request;
     request->proposes = false;
+    rb_js_gather_end(request);
     if (request->account == NULL || err == RB_OK || request->js->closing) {
         rb_js_request_free(request);
+    } else if (err == RB_ERR_STALE && j->withdrawn) {
+        judge_again(request);
     } else if (err == RB_ERR_LEADER) {
         request->timed.fired = look_for_record;
         rb_wheel_arm(&request->js->wheel, &request->timed.timer, request->since_ns + BUSY_NS);
@@ -117,11 +140,6 @@ void rb_js_judged_propose(struct rb_js_judged *j,
     }
 }
 
-static void run_again(struct rb_js_api_timed *timed)
-{
-    rb_js_barrier_add(&RB_CONTAINER(timed, struct rb_js_request, timed)->barrier);
-}
-
 /* Rule 2. True: the request waits, or was refused. */
 static bool must_wait(struct rb_js_request *request, bool has_config)
 {
@@ -135,14 +153,7 @@ static bool must_wait(struct rb_js_request *request, bool has_config)
         rb_js_answer_code(request, 10008, NULL);
         return true;
     }
-    if (request->arena != NULL) { /* it reads its document once more */
-        rb_arena_destroy(request->arena);
-        request->arena = NULL;
-    }
-    request->timed.fired = run_again;
-    uint64_t now_ns = request->js->now_ns;
-    rb_wheel_arm(&request->js->wheel, &request->timed.timer,
-                 now_ns + rb_js_pause_ns(now_ns - request->since_ns, AGAIN_NS));
+    judge_again(request);
     return true;
 }
 
@@ -223,6 +234,50 @@ static bool describe_new(struct rb_js_judged *j)
     return j->doc.first.len > 0 || judged_refuse(j, 10023);
 }
 
+static bool take_probe(struct rb_js_request *request, struct rb_slice answer)
+{
+    return false;
+}
+
+static void have_probed(struct rb_js_request *request, bool complete)
+{
+    struct rb_js_judged *j = request->state;
+    struct rb_js_servers servers;
+    if (!complete && rb_js_servers_open(request->js, &servers)) {
+        for (uint32_t i = 0; i < j->probed.count; i++) {
+            const struct rb_js_server *server = rb_js_server_named(&servers, j->probed.items[i]);
+            j->withdrawn |= server != NULL && !server->online;
+        }
+        rb_js_servers_close(request->js, &servers);
+    }
+    rb_js_meta_release(request->js, &j->proposal, j->withdrawn);
+}
+
+/* Rule 4. The question is whether a stream that never existed has ended: each release answers that at once. */
+static void propose_new(struct rb_js_judged *j)
+{
+    static const uint8_t never[8];
+    j->probed = (struct rb_doc_strings){ j->kept, 0 };
+    for (uint32_t i = 1; i < j->servers.count; i++) {
+        struct rb_slice name = rb_slice_text(j->servers.items[i].name);
+        if (j->servers.items[i].online && rb_js_asset_names(&j->doc.members, name)) {
+            j->kept[j->probed.count++] = name;
+        }
+    }
+    const struct rb_js_gather_options options = { .question = RB_JS_ASK_ENDED,
+                                                  .payload = rb_slice_of(never, sizeof(never)),
+                                                  .servers = &j->probed,
+                                                  .wait_ns = PROBE_NS,
+                                                  .again_ns = PROBE_NS,
+                                                  .take = take_probe,
+                                                  .done = have_probed };
+    j->request->state = j;
+    if (j->probed.count > 0 && rb_js_gather_begin(j->request, &options) == RB_OK) {
+        j->proposal.held_ns = j->request->js->now_ns + 2 * PROBE_NS;
+    }
+    rb_js_judged_propose(j, rb_js_judged_decided);
+}
+
 void rb_js_judge_create(struct rb_js_request *request, struct rb_js_stream_config *config)
 {
     struct rb_js_judged *j = rb_js_judged_begin(request, config);
@@ -238,7 +293,9 @@ void rb_js_judge_create(struct rb_js_request *request, struct rb_js_stream_confi
                judged_refuse(j, 10058);
         j->answer.existed = true;
     }
-    if (good) {
+    if (good && j->asset == NULL) {
+        propose_new(j);
+    } else if (good) {
         rb_js_judged_propose(j, rb_js_judged_decided);
     } else {
         judged_answer_refused(j);
@@ -287,7 +344,7 @@ void rb_js_judge_restore(struct rb_js_request *request, const struct rb_js_strea
         rb_js_stream_config_check(request->account, config, request->arena, NULL, &j->error) &&
         describe_new(j) && prepare(j, &j->doc.config)) {
         j->doc.restored = config;
-        rb_js_judged_propose(j, rb_js_judged_decided);
+        propose_new(j);
     } else {
         judged_answer_refused(j);
     }

@@ -15,8 +15,10 @@ struct rb_js_judged {
     struct rb_js_asset_origin origin;
     struct rb_js_servers servers;
     struct rb_js_error error;
-    uint64_t version; /* of the asset when its leader was asked */
-    uint32_t ended;   /* servers that have ended a deleted stream */
+    uint64_t version;             /* of the asset when its leader was asked */
+    struct rb_doc_strings probed; /* of a new stream: its other servers that were online */
+    bool withdrawn;               /* one of those is not */
+    uint32_t ended;               /* servers that have ended a deleted stream */
     struct rb_slice members[RB_JS_MEMBERS_MAX], leaving[2 * RB_JS_MEMBERS_MAX],
         kept[RB_JS_MEMBERS_MAX];
 };

@@ -11,7 +11,7 @@
  *    these holds: the group has two voters, so each has all that was acknowledged; a person has removed all voters
  *    that lack; the stream is in memory.
  * 4. Of two voters one may be away, if it is to leave the stream. It has nothing that the other lacks, and gives up
- *    its replica when it returns. */
+ *    its replica when it returns. The other asks for that only if it knows that the list of the two is committed. */
 #include "js/api/gather.h"
 #include "js/api/judge.h"
 
@@ -173,7 +173,8 @@ static bool refuse_absent(struct rb_js_judged *j, uint64_t node)
 static struct rb_slice dismissed_of(const struct inquiry *inquiry, const struct remains *best)
 {
     const struct rb_doc_strings *leaving = &inquiry->judged->doc.leaving;
-    for (uint32_t i = 0; i < leaving->count && best->voter_count == 2 && best->votes; i++) {
+    bool of_two = inquiry->unasked && best->voter_count == 2 && best->votes;
+    for (uint32_t i = 0; i < leaving->count && of_two; i++) {
         uint64_t node = rb_js_server_number(leaving->items[i]);
         if ((best->voters[0] == node || best->voters[1] == node) &&
             remains_of(inquiry, node) == NULL) {
@@ -408,8 +409,10 @@ bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream)
     if (asset == NULL || (voters != 2 && removed == 0 && stream->config->storage != RB_JS_MEMORY)) {
         return false;
     }
-    bool due =
-        rb_js_servers_open(js, &servers) && is_accounted_for(js, &servers, &asset->doc->members);
+    bool due = rb_js_servers_open(js, &servers) &&
+               is_accounted_for(js, &servers, &asset->doc->members) &&
+               (!rb_js_voters_status(&stream->group).changing ||
+                is_accounted_for(js, &servers, &asset->doc->leaving));
     rb_js_servers_close(js, &servers);
     return due;
 }

@@ -28,6 +28,7 @@ struct pending {
     struct rb_arena *arena;          /* of `doc`; NULL: there was no asset */
     const struct rb_js_asset_doc *doc;
     uint64_t version;
+    uint64_t held_ns;  /* home 0 gets it then at the latest; 0: it has it */
     uint64_t record;   /* its index; 0: that has not come */
     uint64_t until_ns; /* for the record's answer; 0: none is awaited */
     bool decided;      /* only that answer is awaited */
@@ -120,18 +121,6 @@ void rb_js_meta_answered(struct rb_js_meta *meta, uint64_t version)
                 end_pending(meta, pending, RB_OK);
             }
             return;
-        }
-    }
-}
-
-/* The home's heartbeat brings a turn often enough. */
-static void end_unanswered(struct rb_js_meta *meta)
-{
-    for (struct rb_list *at = meta->pending.next, *next; at != &meta->pending; at = next) {
-        struct pending *pending = RB_CONTAINER(at, struct pending, link);
-        next = at->next;
-        if (pending->decided && meta->js->now_ns >= pending->until_ns) {
-            end_pending(meta, pending, RB_ERR_TIMEOUT);
         }
     }
 }
@@ -431,7 +420,8 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
         rb_free(account->js->budget, pending, sizeof(*pending));
         return RB_ERR_MEMORY;
     }
-    if (!post(meta, pending->number, &doc, forgotten)) {
+    pending->held_ns = proposal == NULL ? 0 : proposal->held_ns;
+    if (pending->held_ns == 0 && !post(meta, pending->number, &doc, forgotten)) {
         take_back(pending);
         rb_free(account->js->budget, pending, sizeof(*pending));
         return RB_ERR_MEMORY;
@@ -441,6 +431,46 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
                       asset == NULL || pending->doc->deleted ? NULL : &pending->doc->members,
                       doc.deleted ? NULL : &doc.members, account->js->now_ns);
     return RB_OK;
+}
+
+static void release(struct rb_js_meta *meta, struct pending *pending)
+{
+    pending->held_ns = 0;
+    if (pending->asset == NULL || !post(meta, pending->number, pending->asset->doc, false)) {
+        end_pending(meta, pending, RB_ERR_MEMORY);
+    }
+}
+
+void rb_js_meta_release(struct rb_js *js, const struct rb_js_proposal *proposal, bool withdraws)
+{
+    struct rb_js_meta *meta = js->meta;
+    for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
+        struct pending *pending = RB_CONTAINER(at, struct pending, link);
+        if (pending->proposal != proposal || pending->held_ns == 0) {
+            continue;
+        }
+        if (withdraws) {
+            end_pending(meta, pending, RB_ERR_STALE);
+        } else {
+            release(meta, pending);
+        }
+        return;
+    }
+}
+
+/* The home's heartbeat brings a turn often enough. */
+static void look_at_pending(struct rb_js_meta *meta)
+{
+    uint64_t now_ns = meta->js->now_ns;
+    for (struct rb_list *at = meta->pending.next, *next; at != &meta->pending; at = next) {
+        struct pending *pending = RB_CONTAINER(at, struct pending, link);
+        next = at->next;
+        if (pending->held_ns != 0 && now_ns >= pending->held_ns) {
+            release(meta, pending);
+        } else if (pending->decided && now_ns >= pending->until_ns) {
+            end_pending(meta, pending, RB_ERR_TIMEOUT);
+        }
+    }
 }
 
 enum rb_err rb_js_meta_propose(struct rb_js_account *account, const struct rb_js_asset_doc *doc,
@@ -604,7 +634,7 @@ bool rb_js_meta_turn(struct rb_js *js)
     }
     worked |= take_posted(meta);
     worked |= tell_untold(meta);
-    end_unanswered(meta);
+    look_at_pending(meta);
     rb_js_adopt_turn(meta);
     return rb_js_assign_turn(js) || worked;
 }

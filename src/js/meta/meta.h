@@ -159,6 +159,8 @@ RB_MUST_CHECK enum rb_err rb_js_meta_pass(struct rb_js *js, struct rb_slice acco
 /** Embedded in whoever proposes; lent until done(). */
 struct rb_js_proposal {
     struct rb_list link;
+    /** Not 0: the change counts here at once, but is proposed by rb_js_meta_release(), or at this time. */
+    uint64_t held_ns;
     /** Not 0: done() waits until the stream's leader has given the record's answer, until then; longer if
  * the decision itself took nearly that long. */
     uint64_t until_ns;
@@ -176,6 +178,8 @@ struct rb_js_proposal {
 RB_MUST_CHECK enum rb_err rb_js_meta_propose(struct rb_js_account *account,
                                              const struct rb_js_asset_doc *doc,
                                              struct rb_js_proposal *proposal);
+/** Proposes a change that is held. `withdraws`: takes it back instead, and calls done() with RB_ERR_STALE. */
+void rb_js_meta_release(struct rb_js *js, const struct rb_js_proposal *proposal, bool withdraws);
 /** False: a newer record would take the answer away before the stream's leader has given it. */
 bool rb_js_asset_answered(const struct rb_js_asset *asset);
 /**

@@ -167,11 +167,37 @@ static void stream_that_never_began_is_not_lost(void **state)
                    other);
     w->servers.server[other].paused_until = UINT64_MAX;
     servers_publish(&w->servers, CREATE, "in.first", NULL, config);
-    cluster_run(w, 100);
+    cluster_run(w, 500);
     w->servers.server[other].paused_until = 0;
     server_wipe(&w->servers.server[other]);
     cluster_run(w, 8000);
     cluster_expect(w, CREATE, config, "\"config\"");
+    cluster_expect(w, "s", "x", "\"seq\":1");
+    cluster_end(w);
+}
+
+/* The meta leader hears of the end of the chosen servers only after the request. */
+static void new_stream_avoids_servers_that_just_died(void **state)
+{
+    struct cluster_rig *w = cluster_serve(7);
+    struct server *leader = cluster_lead(w);
+    uint32_t dying = 0;
+    servers_publish(&w->servers, CREATE, "in.create", NULL, STREAM(3));
+    while (cluster_asset(leader, "S") == NULL) {
+        js_rig_begin(&leader->rig);
+        (void)js_rig_turn(&leader->rig);
+    }
+    for (uint32_t i = 0; i < 7; i++) {
+        struct server *server = &w->servers.server[i];
+        if (server != leader && rb_js_asset_names(&cluster_asset(leader, "S")->doc->members,
+                                                  rb_slice_text(server->name))) {
+            cluster_hold(w, i);
+            dying++;
+        }
+    }
+    assert_true(dying >= 2);
+    cluster_run(w, 1000);
+    assert_int_equal(heard(w, "in.create", MADE), 1);
     cluster_expect(w, "s", "x", "\"seq\":1");
     cluster_end(w);
 }
@@ -186,6 +212,7 @@ int main(void)
         cmocka_unit_test(only_replica_is_lost),
         cmocka_unit_test(only_replica_in_memory_begins_anew),
         cmocka_unit_test(stream_that_never_began_is_not_lost),
+        cmocka_unit_test(new_stream_avoids_servers_that_just_died),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
