@@ -222,9 +222,9 @@ enum rb_js_meta_note {
     RB_JS_META_ABANDONED, /* likewise: nobody restores the stream any more */
     RB_JS_META_UNABLE,    /* likewise: rb_js_meta_unable() */
     RB_JS_META_ANSWERED,  /* likewise, and on the stream's servers: the record's answer is given */
+    RB_JS_META_CONSUMERS, /* to the account's home on the server that leads: the stream's name, a blank, and its
+                             `consumers` as they are now */
 };
-/** Likewise: the stream's name, a blank, and its `consumers` as they are now. */
-#define RB_JS_META_CONSUMERS ((enum rb_js_meta_note)32)
 #define RB_JS_FACTS_MAX 4096
 #define RB_JS_LOG_UNKNOWN UINT64_MAX
 

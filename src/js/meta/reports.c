@@ -217,7 +217,7 @@ static void take_consumers(struct rb_js_account *account, uint64_t version, stru
     const uint8_t *blank = text.len == 0 ? NULL : memchr(text.ptr, ' ', text.len);
     size_t len = blank == NULL ? 0 : (size_t)(blank - text.ptr);
     const struct rb_js_asset *asset = rb_js_asset_find(account, rb_slice_of(text.ptr, len));
-    if (asset != NULL && asset->version == version && version != 0) {
+    if (asset != NULL && asset->version == version && version != 0 && rb_js_asset_answered(asset)) {
         struct rb_js_asset_doc doc = *asset->doc;
         doc.consumers = rb_slice_of(blank + 1, text.len - len - 1);
         doc.answer = NULL;
@@ -352,8 +352,8 @@ void rb_js_report_consumers(struct rb_js_asset *asset, struct rb_slice consumers
     rb_out_printf(&text, "%.*s ", RB_S_ARG(asset->doc->config.name));
     rb_out_put(&text, consumers);
     if (!text.failed) {
-        send(js->meta, RB_JS_META_CONSUMERS, asset->version, asset->account->account->name,
-             rb_out_slice(&text));
+        send(js->meta, judge_of(js->meta), RB_JS_META_CONSUMERS, asset->version,
+             asset->account->account->name, rb_out_slice(&text));
     }
     rb_out_deinit(&text);
 }
