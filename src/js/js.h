@@ -339,7 +339,14 @@ struct rb_js_account {
     uint32_t stream_count, consumer_count;
     uint32_t direct_count; /* consumers of mirrors and sources, which consumer_count leaves out */
     int64_t memory, storage, reserved_memory, reserved_storage;
-    int64_t replicated_memory, replicated_storage; /* each stream here times its replicas */
+    /** Counts against the limits: each stream here times its replicas, and what other servers report. */
+    int64_t replicated_memory, replicated_storage;
+    struct rb_js_remote_usage *remote_usage; /* meta/remote_usage.c: those reports */
+    struct {
+        uint64_t at_ns;
+        int64_t bytes; /* memory and storage then */
+        bool some;     /* of them counted on another server */
+    } reported;        /* this server's last one */
     uint64_t api_total, api_errors;
     uint64_t asked_ns;                 /* barrier.c: when a request last proposed something */
     void *api;                         /* api.c: its specials */

@@ -131,7 +131,6 @@ static void no_wake(void *ctx, uint32_t home)
 void js_rig_cluster(struct js_rig *rig)
 {
     struct rb_js_board_options options = { .server_name = rig->settings.server_name,
-                                           .tags = "",
                                            .founders = only_founder,
                                            .wake = no_wake,
                                            .ctx = rig,

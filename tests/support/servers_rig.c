@@ -40,13 +40,13 @@ void server_wake(struct server *server)
 static void start(struct server *server)
 {
     struct rb_js_board_options options = { .server_name = rb_slice_text(server->name),
-                                           .tags = server->tags == NULL ? "" : server->tags,
                                            .founders = founders,
                                            .wake = wake,
                                            .ctx = server,
                                            .home_count = 1 };
     enum rb_err err = rb_js_board_create(&options, &server->rig.board);
     rb_assert(err == RB_OK);
+    rb_js_board_set_tags(server->rig.board, server->tags == NULL ? "" : server->tags);
     server_wake(server);
     js_rig_start(&server->rig);
     server->up = true;

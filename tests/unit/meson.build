@@ -175,6 +175,7 @@ unit_tests = {
     'js_assign': [lib_js_rig_real, []],
     'js_servers': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_answers': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
+    'js_placement': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_mend': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_claims': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_moves': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],

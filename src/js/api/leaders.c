@@ -89,7 +89,7 @@ static bool choose(struct rb_js_request *request, const struct rb_js_placement *
                     rb_slice_equal(placement->cluster, request->js->settings->cluster);
         for (uint32_t i = 1; here && i < servers->count; i++) {
             const struct rb_js_server *server = &servers->items[i];
-            if (server->online && is_member(server, members) &&
+            if (server->online && !server->lame_duck && is_member(server, members) &&
                 has_tags(server, &placement->tags)) {
                 suitable[count++] = server;
             }

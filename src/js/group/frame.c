@@ -4,7 +4,8 @@
  *   0   8  checksum of bytes 8 to 111          0   1  kind
  *   8   4  magic "RBJP"                        1   1  flags: 1 granted, 2 transfer, 4 quiet
  *   12  2  version, 1                          2   2  0
- *   14  1  flags: 1 full, 2 anew, 4 parts      4   4  number of entries
+ *   14  1  flags: 1 full, 2 anew, 4 parts,     4   4  number of entries
+ *          8 lame duck
  *   15  1  clock: 1/256 s
  *   16  8  checksum of the payload             8   8  group
  *   24  8  cluster                             16  8  incarnation of the sender
@@ -32,7 +33,7 @@
 #define VERSION 1u
 #define TICK_NS (UINT64_C(1000000000) / 256)
 
-enum frame_flags { FRAME_FULL = 1, FRAME_ANEW = 2, FRAME_PARTS = 4 };
+enum frame_flags { FRAME_FULL = 1, FRAME_ANEW = 2, FRAME_PARTS = 4, FRAME_LAME_DUCK = 8 };
 enum message_flags { MESSAGE_GRANTED = 1, MESSAGE_TRANSFER = 2, MESSAGE_QUIET = 4 };
 
 void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_HEAD_BYTES])
@@ -41,7 +42,8 @@ void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_
     rb_write_u32(&writer, MAGIC);
     rb_write_u16(&writer, VERSION);
     rb_write_u8(&writer, (uint8_t)((frame->full ? FRAME_FULL : 0) | (frame->anew ? FRAME_ANEW : 0) |
-                                   (frame->parts ? FRAME_PARTS : 0)));
+                                   (frame->parts ? FRAME_PARTS : 0) |
+                                   (frame->lame_duck ? FRAME_LAME_DUCK : 0)));
     rb_write_u8(&writer, (uint8_t)(frame->wall_ns / TICK_NS));
     rb_write_u64(&writer, rb_slice_hash(frame->payload));
     rb_write_u64(&writer, frame->cluster);
@@ -95,6 +97,7 @@ enum rb_err rb_js_frame_read(struct rb_slice bytes, struct rb_js_frame *ret_fram
     frame.wall_ns = ((uint64_t)rb_read_u32(&reader) << 8 | ticks) * TICK_NS;
     frame.full = (flags & FRAME_FULL) != 0;
     frame.anew = (flags & FRAME_ANEW) != 0;
+    frame.lame_duck = (flags & FRAME_LAME_DUCK) != 0;
     frame.parts = (flags & FRAME_PARTS) != 0;
     frame.payload = rb_slice_of(bytes.ptr + RB_JS_FRAME_HEAD_BYTES, len);
     if (len != bytes.len - RB_JS_FRAME_HEAD_BYTES || payload_sum != rb_slice_hash(frame.payload) ||

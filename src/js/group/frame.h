@@ -23,6 +23,7 @@ struct rb_js_frame {
     uint64_t log, known_log;
     uint64_t wall_ns; /* the sender's own clock, to 1/256 s; 0: not told */
     bool full;        /* no room for what makes a stream larger */
+    bool lame_duck;   /* the sender wants no leads */
     bool parts;       /* the sender knows RB_COMMAND_BATCH_PART; 0.2.0 does not */
     bool anew;        /* replaces what was known: the log went back, and the groups have drawn new
                          incarnations */

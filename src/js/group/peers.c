@@ -5,7 +5,7 @@
  *    leads; one that differs for long from what its followers count wakes them, and so do a home that
  *    restarted and one that is not heard of.
  * 3. A home whose disk fails, is full or does not answer for a second gives its leads away, some in
- *    each heartbeat.
+ *    each heartbeat. So does one in lame duck mode.
  * 4. A log only grows while it lives, also from one start to the next. A home that hears that its log
  *    went further in an earlier session than it did when it was opened has lost what it confirmed (an
  *    old backup, a clone): its groups draw new incarnations. */
@@ -74,6 +74,11 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
 void rb_js_peers_join(struct rb_js_peers *p, uint64_t cluster)
 {
     p->options.cluster = cluster;
+}
+
+void rb_js_peers_lame_duck(struct rb_js_peers *p, bool lame_duck)
+{
+    p->lame_duck = lame_duck;
 }
 
 void rb_js_peers_mute(struct rb_js_peers *p, bool muted)
@@ -445,7 +450,7 @@ static void beat(struct rb_js_peers *p)
     look_at_log(p);
     rb_js_known_beat(p);
     rb_js_clocks_beat(p);
-    if (p->ill) {
+    if (p->ill || p->lame_duck) {
         give_leads_away(p);
     }
     if (p->sums_due) {
@@ -522,6 +527,36 @@ bool rb_js_peers_settled(const struct rb_js_peers *p)
         }
     }
     return true;
+}
+
+static bool lacks_follower(struct rb_js_voters *v)
+{
+    struct rb_raft_progress member;
+    for (uint32_t i = 0; rb_raft_progress(v->raft, i, &member); i++) {
+        uint64_t node = member.member.id.node;
+        if (node == v->self.node) {
+            continue;
+        }
+        const struct rb_js_link *link = rb_js_peers_link(v->peers, v->home_key, node);
+        if (link == NULL || link->silent || !member.member.voter ||
+            member.match_index < v->counted_commit) {
+            return true;
+        }
+    }
+    return false;
+}
+
+uint32_t rb_js_peers_incomplete(struct rb_js_peers *p, uint64_t without)
+{
+    uint32_t at = 0;
+    uint32_t count = 0;
+    for (struct rb_js_voters *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
+        if (voters_run(v) && v->leads && v->number != without) {
+            count += lacks_follower(v);
+        }
+        v->counted_commit = v->commit;
+    }
+    return count;
 }
 
 void rb_js_peers_stats(const struct rb_js_peers *p, struct rb_js_peers_stats *ret_stats)

@@ -74,6 +74,8 @@ struct rb_lanes_user rb_js_peers_user(struct rb_js_peers *peers);
  * full then, although its log still takes entries.
  */
 void rb_js_peers_spent(struct rb_js_peers *peers, bool spent);
+/** True: the home gives its leads away, and other homes give it none. */
+void rb_js_peers_lame_duck(struct rb_js_peers *peers, bool lame_duck);
 /** Runs the groups that have work, then sends. Once a turn. True: there was work. */
 bool rb_js_peers_turn(struct rb_js_peers *peers);
 /** When the next turn has work though nothing happens; by the clock of `env`. */
@@ -105,6 +107,12 @@ bool rb_js_peers_reading(const struct rb_js_peers *peers);
 
 /** Counts the turns of all groups: while it stays, no group has changed. */
 uint64_t rb_js_peers_group_turns(const struct rb_js_peers *peers);
+
+/**
+ * How many groups that this home leads have a member that is away, does not vote, or lacks what was
+ * committed at the call before. The group with the number `without` does not count.
+ */
+uint32_t rb_js_peers_incomplete(struct rb_js_peers *peers, uint64_t without);
 
 struct rb_js_peers_stats {
     uint64_t frames_sent, frames_taken, frames_refused, messages_sent, messages_dropped,

@@ -93,6 +93,7 @@ static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_link *link, en
     frame.log = p->options.incarnation;
     frame.known_log = link->known_log;
     frame.full = p->full;
+    frame.lame_duck = p->lame_duck;
     frame.anew = p->went_back;
     frame.parts = true;
     rb_js_frame_write(&frame, head);

@@ -93,6 +93,7 @@ static void take_head(struct rb_js_peers *p, struct rb_js_link *link,
     link->told_leads = frame->leads;
     p->some_full = p->some_full || frame->full;
     link->full = frame->full;
+    link->lame_duck = frame->lame_duck;
     link->lacks_parts = !frame->parts;
     if (restarted || link->silent) {
         rb_js_peers_wake(p, link->end.node);

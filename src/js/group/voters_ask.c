@@ -139,7 +139,7 @@ bool rb_js_voters_can_spare(const struct rb_js_group *group, uint64_t node, uint
     return heard > others / 2;
 }
 
-/* The voter that has most, on a home that is there and has room. */
+/* The voter that has most, on a home that is there, stays and has room. */
 static uint64_t best_member(struct rb_js_voters *v)
 {
     struct rb_raft_progress member;
@@ -150,7 +150,7 @@ static uint64_t best_member(struct rb_js_voters *v)
         const struct rb_js_link *link =
             other == v->self.node ? NULL : rb_js_peers_link(v->peers, v->home_key, other);
         if (link != NULL && member.member.voter && !link->full && !link->silent &&
-            member.match_index >= match) {
+            !link->lame_duck && member.match_index >= match) {
             node = other;
             match = member.match_index;
         }

@@ -88,8 +88,9 @@ struct rb_js_voters {
     struct rb_raft_id self, leader, vote;
     enum rb_raft_role role;
     uint64_t term, commit;
-    uint64_t told_commit; /* what leaders said is committed; this member may lack it */
-    uint64_t own_index;   /* the first record of the term that this member leads */
+    uint64_t told_commit;    /* what leaders said is committed; this member may lack it */
+    uint64_t counted_commit; /* `commit` at the last rb_js_peers_incomplete() */
+    uint64_t own_index;      /* the first record of the term that this member leads */
     /* when it drew its incarnation, or outlived damage: the position of the log, and the last entry that it kept */
     uint64_t renewed_at, renewed_index;
     bool leads, told; /* may propose; the owner was told so */
@@ -226,7 +227,7 @@ struct rb_js_link {
     uint64_t leads, told_leads;    /* of groups led here, and there (rb_js_frame.leads) */
     uint64_t follows;              /* of groups that follow it */
     uint64_t differs_ns, differs_sum, patience_ns; /* since when that is not `told_leads` */
-    bool full, silent;
+    bool full, silent, lame_duck;
     bool lacks_parts;              /* rb_js_frame.parts */
     bool votes_full, appends_full; /* the lane has no room */
     bool beats;                    /* a frame is due, with or without messages */
@@ -298,6 +299,7 @@ struct rb_js_peers {
     uint32_t body_max;
     bool full, some_full; /* no room for what makes a stream larger: here; here or elsewhere */
     bool spent;           /* rb_js_peers_spent() */
+    bool lame_duck;       /* rb_js_peers_lame_duck() */
     bool tight;           /* the log is half full: it keeps nothing for followers */
     bool fails;           /* the log repeats a failed write */
     bool ill;             /* that, or the disk has been full or has not answered for a while */

@@ -42,6 +42,7 @@ struct rb_js_board {
     struct home homes[RB_SHARDS_MAX];
     struct rb_list proposals;
     struct rb_js_meta_status status;
+    char tags[RB_JS_TAGS_MAX];
     uint32_t server_count;
     struct rb_js_server servers[RB_PEERS_MAX + 1];
     struct rb_js_gone_servers gone;
@@ -281,6 +282,13 @@ static void put_text(char *out, size_t cap, struct rb_slice text)
     out[len] = '\0';
 }
 
+void rb_js_board_set_tags(struct rb_js_board *board, const char *tags)
+{
+    (void)pthread_mutex_lock(&board->lock);
+    put_text(board->tags, sizeof(board->tags), rb_slice_text(tags));
+    (void)pthread_mutex_unlock(&board->lock);
+}
+
 bool rb_js_board_self(struct rb_js_board *board, struct rb_js_server *ret_server)
 {
     const struct rb_js_board_options *options = &board->options;
@@ -289,13 +297,14 @@ bool rb_js_board_self(struct rb_js_board *board, struct rb_js_server *ret_server
                                          .online = true,
                                          .home_count = options->home_count };
     put_text(ret_server->name, sizeof(ret_server->name), options->server_name);
-    put_text(ret_server->tags, sizeof(ret_server->tags), rb_slice_text(options->tags));
     (void)pthread_mutex_lock(&board->lock);
+    memcpy(ret_server->tags, board->tags, sizeof(ret_server->tags));
     for (uint32_t i = 0; i < options->home_count; i++) {
         const struct rb_js_home_facts *facts = &board->homes[i].facts;
         ret_server->incarnations[i] = facts->incarnation;
         ret_server->replicas += facts->replicas;
         ret_server->streams += facts->streams;
+        ret_server->incomplete += facts->incomplete;
         complete = complete && facts->incarnation != 0;
     }
     (void)pthread_mutex_unlock(&board->lock);
@@ -385,6 +394,19 @@ uint32_t rb_js_board_servers(struct rb_js_board *board, struct rb_js_server *out
     (void)pthread_mutex_lock(&board->lock);
     uint32_t count = board->server_count < max ? board->server_count : max;
     memcpy(out, board->servers, count * sizeof(*out));
+    (void)pthread_mutex_unlock(&board->lock);
+    return count;
+}
+
+uint32_t rb_js_board_others(struct rb_js_board *board, uint64_t nodes[RB_PEERS_MAX])
+{
+    uint32_t count = 0;
+    (void)pthread_mutex_lock(&board->lock);
+    for (uint32_t i = 1; i < board->server_count; i++) {
+        if (board->servers[i].online) {
+            nodes[count++] = board->servers[i].number;
+        }
+    }
     (void)pthread_mutex_unlock(&board->lock);
     return count;
 }

@@ -133,6 +133,7 @@ static void learn_own(struct rb_js_meta *meta)
     server->memory_used = count_of(&js->shared->memory);
     server->memory_reserved = count_of(&js->shared->reserved_memory);
     server->heard_ns = js->now_ns;
+    server->lame_duck = js->core->lame_duck;
 }
 
 /* Tells a server to whose cluster this one gives way that it has none, and so gets an offer. */
@@ -318,7 +319,9 @@ static void take_facts(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
     }
     bool news = !other->heard || other->facts.cluster != facts.cluster ||
                 other->facts.ends != facts.ends || other->facts.complete != facts.complete ||
-                other->facts.rescues != facts.rescues;
+                other->facts.rescues != facts.rescues ||
+                other->facts.server.lame_duck != facts.server.lame_duck ||
+                strcmp(other->facts.server.tags, facts.server.tags) != 0;
     other->facts = facts;
     other->heard = true;
     other->heard_ns = meta->js->now_ns;
@@ -442,7 +445,7 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     struct rb_js_meta_form *form = meta->form;
     uint64_t now_ns = meta->js->now_ns;
     offer_all(meta);
-    if (now_ns < form->due_ns) {
+    if (now_ns < form->due_ns && form->own.server.lame_duck == meta->js->core->lame_duck) {
         return false;
     }
     form->due_ns = now_ns + PERIOD_NS;

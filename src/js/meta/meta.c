@@ -555,6 +555,13 @@ void rb_js_meta_open(struct rb_js *js)
     }
 }
 
+void rb_js_meta_reloaded(struct rb_js *js)
+{
+    if (js->meta != NULL && js->meta->form != NULL) {
+        js->meta->form->due_ns = 0;
+    }
+}
+
 static uint32_t count_streams(const struct rb_js *js)
 {
     uint32_t count = 0;
@@ -598,6 +605,8 @@ static void tick(struct rb_js_meta *meta)
     struct rb_js_home_facts facts = { .incarnation = js->incarnation,
                                       .replicas = stats.groups - hidden,
                                       .streams = count_streams(js),
+                                      .incomplete =
+                                          rb_js_peers_incomplete(js->peers, meta->identity.cluster),
                                       .mended = meta->rounds.mended,
                                       .outdated = rb_js_peers_is_outdated(js->peers) };
     rb_js_board_set_home(meta->board, meta->home, &facts);
@@ -619,6 +628,7 @@ bool rb_js_meta_turn(struct rb_js *js)
         return false;
     }
     look_at_cluster(meta);
+    rb_js_peers_lame_duck(js->peers, js->core->lame_duck);
     (void)rb_js_identity_step(meta);
     if (meta->identity.set_aside) {
         return rb_js_rescue_stand_aside(meta);
@@ -636,6 +646,7 @@ bool rb_js_meta_turn(struct rb_js *js)
     worked |= tell_untold(meta);
     look_at_pending(meta);
     rb_js_adopt_turn(meta);
+    rb_js_remote_usage_turn(meta);
     return rb_js_assign_turn(js) || worked;
 }
 
@@ -686,6 +697,7 @@ void rb_js_meta_end(struct rb_js *js)
     for (struct rb_list *at = js->accounts.next; js->meta != NULL && at != &js->accounts;
          at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
+        rb_js_remote_usage_expire(account, UINT64_MAX);
         while (account->assets.next != NULL && !rb_list_empty(&account->assets)) {
             forget(js->meta, RB_CONTAINER(account->assets.next, struct rb_js_asset, link));
         }

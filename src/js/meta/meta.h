@@ -17,14 +17,17 @@
 
 struct rb_js_board;
 
+#define RB_JS_TAGS_MAX 1024
+
 /** What a server says of itself, for placement and monitoring. */
 struct rb_js_server {
     char name[256];
-    uint64_t number;   /* rb_js_server_number(name) */
-    char id[64];       /* of this life of it; empty: not known */
-    char tags[1024];   /* separated by blanks, in lower case */
-    bool online;       /* heard of lately, and not about to end */
-    bool empties;      /* it gets no new replicas: rb_js_meta_empty() */
+    uint64_t number;           /* rb_js_server_number(name) */
+    char id[64];               /* of this life of it; empty: not known */
+    char tags[RB_JS_TAGS_MAX]; /* separated by blanks, in lower case */
+    bool online;               /* heard of lately, and not about to end */
+    bool empties;              /* it gets no new replicas: rb_js_meta_empty() */
+    bool lame_duck;    /* it gets no leads, and new replicas only as one that is offline does */
     bool member;       /* of the meta group */
     bool current;      /* has all records; only the leader knows it of others */
     uint64_t lag;      /* records that it lacks; likewise */
@@ -33,6 +36,7 @@ struct rb_js_server {
     int64_t memory_max, memory_used, memory_reserved;
     uint32_t replicas;   /* of streams with several */
     uint32_t streams;    /* with a replica there, also those with one */
+    uint32_t incomplete; /* groups that it leads and that lack a current follower */
     uint64_t counted_ns; /* when this server last proposed a change of those two; core's clock */
     /** What each home drew when its log was made (group/peers.h). */
     uint32_t home_count;
@@ -48,7 +52,6 @@ struct rb_js_founders {
 
 struct rb_js_board_options {
     struct rb_slice server_name; /* must outlive the board */
-    const char *tags;            /* likewise */
     /**
      * The servers that found the cluster: all that its explicit routes name. False: some have not
      * been reached yet.
@@ -68,6 +71,8 @@ RB_MUST_CHECK enum rb_err rb_js_board_create(const struct rb_js_board_options *o
                                              struct rb_js_board **ret_board);
 /** Call when all homes are gone. NULL is allowed. */
 void rb_js_board_destroy(struct rb_js_board *board);
+/** This server's tags, as in struct rb_js_server; it has none before. */
+void rb_js_board_set_tags(struct rb_js_board *board, const char *tags);
 /** Copies at most `max` servers, this one first; returns their number. */
 uint32_t rb_js_board_servers(struct rb_js_board *board, struct rb_js_server *out, uint32_t max);
 /** Copies the name of the server with that number; empty: it is not known. */
@@ -123,6 +128,8 @@ void rb_js_meta_changed(struct rb_js *js, uint64_t node, uint32_t home_count);
 void rb_js_meta_refused(struct rb_js *js, struct rb_slice server);
 /** Call when js->options.is_home() answers for all accounts; only then the home takes records. */
 void rb_js_meta_open(struct rb_js *js);
+/** The server's tags or limits may have changed: the others are told in the next turn. */
+void rb_js_meta_reloaded(struct rb_js *js);
 /** Once a turn. True: there was work. */
 bool rb_js_meta_turn(struct rb_js *js);
 uint64_t rb_js_meta_due(const struct rb_js *js);

@@ -10,6 +10,7 @@
  *   mend.c       each home of the server that leads: gives streams the replicas that they lack
  *   record.c     subjects of records
  *   reports.c    each home: tells the one that judges what became of replicas
+ *   remote_usage.c  each home: what accounts with a limit store on other servers
  *   group.c      home 0: the group's stream; puts its records on the board
  *   form.c       home 0: the other servers, and the cluster to which this one belongs
  *   found.c      home 0: whether this server founds the cluster
@@ -100,6 +101,7 @@ struct rb_js_home_facts {
     uint64_t incarnation; /* 0: not known yet */
     uint32_t replicas;    /* of streams with several */
     uint32_t streams;     /* with a replica there */
+    uint32_t incomplete;  /* rb_js_peers_incomplete() */
     /* version of the list of servers for which nothing is left to do: mend.c */
     uint64_t mended;
     bool outdated; /* rb_js_peers_is_outdated() */
@@ -110,6 +112,8 @@ void rb_js_board_set_home(struct rb_js_board *board, uint32_t home,
 bool rb_js_board_self(struct rb_js_board *board, struct rb_js_server *ret_server);
 void rb_js_board_set_servers(struct rb_js_board *board, const struct rb_js_server *servers,
                              uint32_t count, uint64_t now_ns);
+/** Copies the numbers of the other servers that are online; returns how many. */
+uint32_t rb_js_board_others(struct rb_js_board *board, uint64_t nodes[RB_PEERS_MAX]);
 /** Servers that are to have no replicas. */
 struct rb_js_gone_servers {
     uint64_t version; /* of this list, on this server */
@@ -224,6 +228,7 @@ enum rb_js_meta_note {
     RB_JS_META_ANSWERED,  /* likewise, and on the stream's servers: the record's answer is given */
     RB_JS_META_CONSUMERS, /* to the account's home on the server that leads: the stream's name, a blank, and its
                              `consumers` as they are now */
+    RB_JS_META_USAGE, /* to the account's home on every server: bytes in memory and on disk */
 };
 #define RB_JS_FACTS_MAX 4096
 #define RB_JS_LOG_UNKNOWN UINT64_MAX
@@ -478,6 +483,7 @@ struct rb_js_meta {
         drops; /* struct rb_js_asset.drop: this server may have a replica that has to go */
     struct rb_js_rounds rounds; /* mend.c */
     uint64_t tick_ns;           /* when it looks at those again, and counts its replicas */
+    uint64_t usage_ns;          /* when remote_usage.c looks at the accounts again */
     struct rb_js_adopts adopts;
     struct rb_js_meta_group group; /* home 0 */
     struct rb_js_meta_members members;
@@ -495,6 +501,20 @@ RB_MUST_CHECK enum rb_err rb_js_meta_change(struct rb_js_account *account,
 
 /** Ends the proposal that waits for the answer of this record. */
 void rb_js_meta_answered(struct rb_js_meta *meta, uint64_t version);
+
+/** Sends a note to the account's home on that server; it may be lost. */
+void rb_js_report_send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_note kind,
+                       uint64_t number, struct rb_slice account, struct rb_slice text);
+
+/* ---- remote_usage.c ---- */
+
+/** Takes a note RB_JS_META_USAGE. */
+void rb_js_remote_usage_take(struct rb_js_account *account, uint64_t node, uint64_t memory,
+                             struct rb_slice rest);
+/** Forgets reports that are too old at `now_ns`; UINT64_MAX: all. */
+void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns);
+/** The home's heartbeat brings a turn often enough. */
+void rb_js_remote_usage_turn(struct rb_js_meta *meta);
 
 /* ---- record.c ---- */
 

@@ -1,9 +1,9 @@
 /* place.c - chooses servers: first those that may have a replica, then the best of them.
  *
- * May: heard of, tags, room for max_bytes, max_ha_assets, a unique tag of its own. Best: online, then
+ * May: heard of, tags, room for max_bytes, max_ha_assets. Best: online and no lame duck, then
  * with all records of the meta group, then with few replicas of streams that have several (if this
  * one has), then with much free room (roughly), then with few streams. Servers that are equal in all that get
- * their turn by a hash with the stream's name, so that streams are spread. */
+ * their turn by a hash with the stream's name, so that streams are spread. Of those with the same unique tag, only the best counts. */
 #include "js/meta/place.h"
 
 #include <string.h>
@@ -196,13 +196,8 @@ static void look_at(struct choice *c, const struct rb_js_server *server)
         c->reasons.other = true;
         return;
     }
-    if (!take_unique(c, server)) {
-        c->reasons.not_unique = true;
-        return;
-    }
     uint64_t lot = (rb_slice_hash(config->name) ^ server->number) * UINT64_C(0x9E3779B97F4A7C15);
     c->candidates[c->count++] = (struct candidate){ server, room, lot ^ lot >> 32 };
-    c->online += server->online;
 }
 
 /* The highest four bits: servers with nearly the same room get streams in turn, instead of one that has some
@@ -213,9 +208,14 @@ static uint64_t roughly(uint64_t bytes)
     return bytes >> low << low;
 }
 
+static bool serves(const struct rb_js_server *server)
+{
+    return server->online && !server->lame_duck;
+}
+
 static int rank(const struct rb_js_server *server)
 {
-    return !server->online ? 2 : !server->current;
+    return !serves(server) ? 2 : !server->current;
 }
 
 static bool is_better(const struct candidate *a, const struct candidate *b, bool several)
@@ -243,6 +243,21 @@ static void sort(struct choice *c)
         }
         c->candidates[at] = moved;
     }
+}
+
+/* Of the sorted candidates, the best one for each unique tag stays. */
+static void keep_unique(struct choice *c)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (take_unique(c, c->candidates[i].server)) {
+            c->online += serves(c->candidates[i].server);
+            c->candidates[count++] = c->candidates[i];
+        } else {
+            c->reasons.not_unique = true;
+        }
+    }
+    c->count = count;
 }
 
 /* ---------------------------------------------------------------- the answer */
@@ -335,6 +350,8 @@ bool rb_js_place(const struct rb_js_place *place, const struct rb_js_server *ser
             look_at(&c, &servers[i]);
         }
     }
+    sort(&c);
+    keep_unique(&c);
     bool too_few = c.count < c.wanted - c.kept;
     bool no_majority = c.online + c.kept < c.wanted / 2 + 1;
     if (too_few || no_majority) {
@@ -342,7 +359,6 @@ bool rb_js_place(const struct rb_js_place *place, const struct rb_js_server *ser
         explain(&c.reasons, member_count == 0, error);
         return false;
     }
-    sort(&c);
     answer(&c, ret_members);
     return true;
 }

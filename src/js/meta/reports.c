@@ -244,10 +244,15 @@ void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
     uint64_t number = rb_read_u64(&reader);
     struct rb_slice account_name = rb_read_slice(&reader, rb_read_u16(&reader));
     struct rb_slice text = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
-    if (!rb_reader_ok(&reader) || (kind != RB_JS_META_ANSWERED && !rb_js_meta_leads(meta->js))) {
+    bool for_all = kind == RB_JS_META_ANSWERED || kind == RB_JS_META_USAGE;
+    if (!rb_reader_ok(&reader) || (!for_all && !rb_js_meta_leads(meta->js))) {
         return;
     }
     struct rb_js_account *account = account_of(meta->js, account_name);
+    if (account != NULL && kind == RB_JS_META_USAGE) {
+        rb_js_remote_usage_take(account, node, number, text);
+        return;
+    }
     if (account != NULL && kind == RB_JS_META_CONSUMERS) {
         take_consumers(account, number, text);
         return;
@@ -276,9 +281,8 @@ static uint64_t judge_of(const struct rb_js_meta *meta)
                                       : rb_js_server_number(rb_slice_text(status.leader));
 }
 
-/* To the account's home on that server; it may be lost. */
-static void send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_note kind, uint64_t number,
-                 struct rb_slice account, struct rb_slice text)
+void rb_js_report_send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_note kind,
+                       uint64_t number, struct rb_slice account, struct rb_slice text)
 {
     struct rb_js *js = meta->js;
     size_t len = 1 + 8 + 2 + account.len + text.len;
@@ -303,15 +307,15 @@ static void send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_note ki
 
 static void report(struct rb_js_meta *meta, struct rb_js_asset *asset, enum rb_js_meta_note kind)
 {
-    send(meta, judge_of(meta), kind, asset->version, asset->account->account->name,
-         asset->doc->config.name);
+    rb_js_report_send(meta, judge_of(meta), kind, asset->version, asset->account->account->name,
+                      asset->doc->config.name);
 }
 
 void rb_js_report_owned(struct rb_js_meta *meta, const struct rb_js_stream *stream,
                         struct rb_slice config)
 {
-    send(meta, judge_of(meta), RB_JS_META_OWNED, stream->created_ns, stream->account->account->name,
-         config);
+    rb_js_report_send(meta, judge_of(meta), RB_JS_META_OWNED, stream->created_ns,
+                      stream->account->account->name, config);
 }
 
 void rb_js_report_answered(struct rb_js_asset *asset)
@@ -322,7 +326,8 @@ void rb_js_report_answered(struct rb_js_asset *asset)
     for (uint32_t i = 0; i < doc->members.count; i++) {
         uint64_t node = rb_js_server_number(doc->members.items[i]);
         if (node != judge) {
-            send(meta, node, RB_JS_META_ANSWERED, asset->version, doc->account, doc->config.name);
+            rb_js_report_send(meta, node, RB_JS_META_ANSWERED, asset->version, doc->account,
+                              doc->config.name);
         }
     }
     report(meta, asset, RB_JS_META_ANSWERED);
@@ -352,8 +357,8 @@ void rb_js_report_consumers(struct rb_js_asset *asset, struct rb_slice consumers
     rb_out_printf(&text, "%.*s ", RB_S_ARG(asset->doc->config.name));
     rb_out_put(&text, consumers);
     if (!text.failed) {
-        send(js->meta, judge_of(js->meta), RB_JS_META_CONSUMERS, asset->version,
-             asset->account->account->name, rb_out_slice(&text));
+        rb_js_report_send(js->meta, judge_of(js->meta), RB_JS_META_CONSUMERS, asset->version,
+                          asset->account->account->name, rb_out_slice(&text));
     }
     rb_out_deinit(&text);
 }

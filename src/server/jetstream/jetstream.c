@@ -344,6 +344,9 @@ static void tell_accounts(struct rb_jetstream_part *part)
     part->home_at = part->account_at = 0;
     for (uint32_t i = 0; i < part->count; i++) {
         part->homes[i].settings = settings;
+        if (part->homes[i].js != NULL) {
+            rb_js_meta_reloaded(part->homes[i].js);
+        }
     }
     if (tell_some(&part->tell, part->core->chores.slice_steps)) {
         rb_chores_add(&part->core->chores, &part->tell);

@@ -87,6 +87,8 @@ struct rb_jetstream_meta {
     uint32_t size, quorum;
     uint64_t lag;       /* records that this server lacks */
     uint32_t ha_assets; /* streams with several replicas, one of them here */
+    uint32_t
+        incomplete_groups; /* of streams in the whole cluster: their leader lacks a current follower */
     struct rb_jetstream_member others[RB_PEERS_MAX];
     uint32_t other_count;
 };
@@ -102,7 +104,7 @@ struct rb_jetstream_totals {
 /** Computes the sums over all shards. `policy`: the one in force. Any thread. */
 void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_policy *policy,
                        struct rb_jetstream_totals *ret_view);
-/** Sets the limits of a reload; the parts take them with rb_jetstream_part_changed. */
+/** Sets the limits and tags of a reload; the parts take them with rb_jetstream_part_changed. */
 void rb_jetstream_reload(struct rb_jetstream *jetstream, const struct rb_config *config);
 /** True if every shard has recovered and told its homes of the accounts. */
 bool rb_jetstream_ready(const struct rb_jetstream *jetstream);

@@ -45,19 +45,28 @@ static void missing(void *ctx, char *out, size_t cap)
     rb_led_missing(((const struct rb_jetstream *)ctx)->options.members, out, cap);
 }
 
-/* Those that do not fit are left out. */
-static void join_tags(const struct rb_config_lists *lists, char *out, size_t cap)
+void rb_jetstream_set_tags(struct rb_jetstream *jetstream, const struct rb_config_lists *lists)
 {
+    char out[RB_JS_TAGS_MAX] = "";
     size_t len = 0;
+    if (jetstream->board == NULL) {
+        return;
+    }
     for (uint32_t i = 0; i < lists->tag_count; i++) {
         size_t more = strlen(lists->tags[i]);
-        if (len + more + 2 <= cap) {
+        if (len + more + 2 <= sizeof(out)) {
             out[len] = ' ';
             len += len > 0;
             memcpy(out + len, lists->tags[i], more + 1);
             len += more;
+        } else {
+            rb_log_wrn(jetstream->options.log,
+                       "server_tags: placement ignores the tag \"%.64s\": all tags together may "
+                       "have %u bytes",
+                       lists->tags[i], RB_JS_TAGS_MAX - 1);
         }
     }
+    rb_js_board_set_tags(jetstream->board, out);
 }
 
 static void wake(void *ctx, uint32_t home)
@@ -74,16 +83,16 @@ enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream)
     }
     jetstream->settings.cluster = rb_slice_text(config->lists->cluster->name);
     jetstream->settings.unique_tag = rb_slice_text(config->jetstream.unique_tag);
-    join_tags(config->lists, jetstream->tags, sizeof(jetstream->tags));
     struct rb_js_board_options options = { .server_name = jetstream->options.server_name,
-                                           .tags = jetstream->tags,
                                            .founders = founders,
                                            .missing = missing,
                                            .foreign = foreign,
                                            .wake = wake,
                                            .ctx = jetstream,
                                            .home_count = jetstream->options.shard_count };
-    return rb_js_board_create(&options, &jetstream->board);
+    enum rb_err err = rb_js_board_create(&options, &jetstream->board);
+    rb_jetstream_set_tags(jetstream, config->lists);
+    return err;
 }
 
 void rb_jetstream_leave(struct rb_jetstream *jetstream)
@@ -174,6 +183,7 @@ void rb_jetstream_view_meta(const struct rb_jetstream *jetstream,
     ret_meta->size = status.size;
     ret_meta->quorum = status.voters / 2 + 1;
     for (uint32_t i = 0; i < count; i++) {
+        ret_meta->incomplete_groups += servers[i].online ? servers[i].incomplete : 0;
         if (i == 0) {
             ret_meta->current = servers[i].current;
             ret_meta->lag = servers[i].lag;

@@ -252,6 +252,7 @@ void rb_jetstream_reload(struct rb_jetstream *jetstream, const struct rb_config 
     pthread_mutex_lock(&jetstream->lock);
     set_limits(&jetstream->settings, &config->jetstream);
     pthread_mutex_unlock(&jetstream->lock);
+    rb_jetstream_set_tags(jetstream, config->lists);
 }
 
 struct rb_js_settings rb_jetstream_settings(const struct rb_jetstream *jetstream)

@@ -146,6 +146,7 @@ static void add_meta(const struct rb_jetstream_meta *meta, struct rb_json_out *j
     rb_json_out_object(json);
     rb_json_out_opt_text(json, "leader", meta->leader);
     rb_json_out_set_uint(json, "lag", meta->lag);
+    rb_json_out_opt_uint(json, "incomplete_groups", meta->incomplete_groups);
     rb_doc_js_members(meta, json);
     rb_json_out_object_end(json);
 }

@@ -89,6 +89,7 @@ void rb_doc_js_meta(const struct rb_jetstream_meta *meta, const char *key, struc
     rb_json_out_set_uint(json, "quorum_needed", meta->quorum);
     rb_json_out_opt_bool(json, "rescue", meta->rescues);
     rb_json_out_set_uint(json, "pending", meta->lag);
+    rb_json_out_opt_uint(json, "incomplete_groups", meta->incomplete_groups);
     rb_json_out_object_end(json);
 }
 
