@@ -1,6 +1,6 @@
 /* main.c - ringbus_sim_system: whole servers with JetStream (tests/sim/README.md).
  *
- *   ringbus_sim_system [--open-faults] <options of sweep.c>
+ *   ringbus_sim_system <options of sweep.c>
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -10,11 +10,9 @@
 #include "sweep.h"
 #include "world.h"
 
-static bool open_faults;
-
 static bool run(uint64_t seed, bool trace, void *totals, uint64_t *ret_digest, char failure[256])
 {
-    return run_seed(seed, trace, open_faults, totals, ret_digest, failure);
+    return run_seed(seed, trace, totals, ret_digest, failure);
 }
 
 static void report(const void *totals)
@@ -50,16 +48,7 @@ static void report(const void *totals)
 int main(int argc, char **argv)
 {
     static struct sweep sweep = { "ringbus_sim_system", sizeof(struct totals), run, report };
-    int kept = 1;
-    for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--open-faults") == 0) {
-            open_faults = true;
-            sweep.name = "ringbus_sim_system --open-faults"; /* for the line that repeats a seed */
-        } else {
-            argv[kept++] = argv[i];
-        }
-    }
-    int status = sweep_main(&sweep, kept, argv);
+    int status = sweep_main(&sweep, argc, argv);
     if (status != 0) { /* a failed seed leaves its servers running: a leak report would hide why */
         (void)fflush(stdout);
         _exit(status);

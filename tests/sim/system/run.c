@@ -263,7 +263,7 @@ static void slow_links(struct world *w)
     }
     live(w, ROUND_NS, everything, false);
     settle(w);
-    for (uint32_t i = 0; i < w->stream_count && w->open_faults; i++) {
+    for (uint32_t i = 0; i < w->stream_count; i++) {
         if (w->streams[i].state == STREAM_LIVE && w->streams[i].replicas == 3 && !w->seed.failed) {
             publish_burst(w, &w->streams[i], bytes_per_s);
             (void)heal(w);
@@ -305,7 +305,7 @@ static void run(struct world *w, uint64_t number)
     for (uint32_t i = 0; i < SCENARIO_COUNT && !w->seed.failed; i++) {
         scenario drawn = usual[seed_below(&w->seed, sizeof(usual) / sizeof(usual[0]))];
         drawn = number % REGROWTH_EVERY == REGROWTH_EVERY - 1 ? regrowth_on_backup : drawn;
-        (w->open_faults ? slow_links : drawn)(w);
+        drawn(w);
     }
     servers_end(w);
 }
@@ -328,8 +328,8 @@ static void draw_plan(struct world *w)
     (void)snprintf(w->account, sizeof(w->account), "A%u", seed_below(seed, 10));
 }
 
-bool run_seed(uint64_t number, bool trace, bool open_faults, struct totals *totals,
-              uint64_t *ret_digest, char failure[256])
+bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_digest,
+              char failure[256])
 {
     static struct world world;
     struct world *w = &world;
@@ -337,7 +337,6 @@ bool run_seed(uint64_t number, bool trace, bool open_faults, struct totals *tota
     seed_begin(&w->seed, number, trace, failure, &w->now_ns);
 
     w->totals = totals;
-    w->open_faults = open_faults;
     draw_plan(w);
     servers_begin(w, number);
     run(w, number);

@@ -126,7 +126,6 @@ struct world {
     uint32_t disk_lost_round; /* the last one with a lost disk or an old backup; 0: none */
     uint64_t disk_delay_ns;
     bool is_fast; /* network and disks take less than a ms */
-    bool open_faults;
     struct server servers[HOSTS_MAX];
     struct rb_sim_link links[HOSTS_MAX][HOSTS_MAX]; /* [from][to] */
     struct rb_disk *backup[SHARDS_MAX];             /* NULL: there is none */
@@ -140,8 +139,8 @@ struct world {
 };
 
 /* run.c */
-bool run_seed(uint64_t number, bool trace, bool open_faults, struct totals *totals,
-              uint64_t *ret_digest, char failure[256]);
+bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_digest,
+              char failure[256]);
 
 /* servers.c */
 void servers_begin(struct world *w, uint64_t seed_number);
