@@ -168,12 +168,15 @@ struct rb_js_proposal {
     struct rb_list link;
     /** Not 0: the change counts here at once, but is proposed by rb_js_meta_release(), or at this time. */
     uint64_t held_ns;
-    /** Not 0: done() waits until the stream's leader has given the record's answer, until then; longer if
- * the decision itself took nearly that long. */
+    /**
+     * Not 0: done() waits for the stream's leader to give the record's answer, until this time; longer if the
+     * decision itself took nearly that long.
+     */
     uint64_t until_ns;
     /**
-     * RB_OK: decided, and this home has the asset. RB_ERR_TIMEOUT: decided, but not answered. RB_ERR_LEADER: perhaps decided, perhaps not. Others:
-     * refused, as rb_js_group_propose() has them (RB_ERR_SPACE: disks are full).
+     * RB_OK: decided, and this home has the asset. RB_ERR_TIMEOUT: decided, but not answered. RB_ERR_LEADER:
+     * perhaps decided, perhaps not. Others: refused, as rb_js_group_propose() has them (RB_ERR_SPACE: disks are
+     * full).
      */
     void (*done)(struct rb_js_proposal *proposal, enum rb_err err);
 };
