@@ -14,7 +14,6 @@
 #include <string.h>
 
 #include "js/consumer/consumer_inside.h"
-#include "js/group/voters.h"
 
 #define UNDERWAY_NS UINT64_C(100000000)
 
@@ -78,7 +77,7 @@ void rb_js_consumer_end_overheard(struct rb_js_consumer *consumer, bool tell)
     if (in->overheard_count == 0) {
         return;
     }
-    uint64_t given_ns = tell ? rb_js_voters_status(&stream->group).given_ns : 0;
+    uint64_t given_ns = rb_js_stream_leads(stream) ? stream->given_ns : 0;
     while (in->overheard_count > 0) {
         struct overheard *one = of_link(in->overheard.next);
         if (tell && one->heard_ns + UNDERWAY_NS >= given_ns && may_be_open(consumer, one)) {

@@ -133,7 +133,8 @@ struct rb_js_stream {
     /* of struct rb_js_filter, plain: finds the consumers that match a message */
     struct rb_sublist *filters;
     enum rb_js_role role;
-    bool deaf;             /* rb_js_stream_overhear() */
+    bool deaf;         /* rb_js_stream_overhear() */
+    uint64_t given_ns; /* monotonic: when the leader before gave it the lead; 0: it was elected */
     uint64_t led_until_ns; /* monotonic: when it lost the lead last; 0: never */
     bool reads;            /* answers direct gets; js->api.direct_open() sets it */
     struct rb_js_follower follower;
