@@ -122,7 +122,7 @@ struct rb_wal_group_info {
     /* If `damaged`: all that was lost lay at or before this position (rb_wal_stats). */
     uint64_t damaged_at;
     bool damaged;  /* records of this group were lost: it has less than it acknowledged */
-    bool forgot;   /* some of them were not entries with a known index and term */
+    bool forgot;   /* of some of them it is not known what they were */
     bool in_doubt; /* damage was found, and nothing shows that this group lost nothing there */
 };
 

@@ -7,6 +7,7 @@
 
 /* entries lost in succession; after more than these the group begins anew */
 #define SKIP_MAX 65536u
+#define SEARCH_BYTES 1024u /* of a longer record only the header is searched for a flipped bit */
 
 /* ---- records ---- */
 
@@ -153,13 +154,55 @@ static uint8_t true_type(const struct wal *w, const struct found *f, uint8_t *by
     return type;
 }
 
-/* Uses the header of a record with a wrong checksum if it has exactly the fields that its group's
- * next entry must have. Then that entry is lost, and nothing else of the group. */
-static enum rb_err take_remains(struct wal *w, const struct found *f, uint8_t *bytes, uint64_t len,
-                                uint64_t offset)
+/* True if one flipped bit is all that is wrong with the record; then its header is certain. */
+static bool find_flip(const struct wal *w, const struct found *f, uint8_t *bytes, uint64_t len,
+                      uint64_t offset, struct wal_record *ret_record)
+{
+    rb_wal_decode_checked(bytes, ret_record);
+    uint64_t said = WAL_RECORD_BYTES + ret_record->record.body.len;
+    uint64_t searched = said <= SEARCH_BYTES && said <= len ? said : WAL_RECORD_BYTES;
+    bool found = false;
+    for (uint64_t bit = 0; bit < 8 * searched && !found; bit++) {
+        bytes[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        found = rb_wal_decode_record(rb_slice_of(bytes, len), w->log_seed, f->serial, offset,
+                                     ret_record) == RB_OK;
+        bytes[bit / 8] ^= (uint8_t)(1u << bit % 8);
+    }
+    return found;
+}
+
+/* A state with a certain header takes the place of the one before it, and reads as lost. */
+static enum rb_err take_lost_state(struct wal *w, struct found *f, const struct wal_record *found,
+                                   uint64_t offset)
+{
+    const struct rb_wal_record *record = &found->record;
+    enum rb_err err = apply_record(w, f, found, offset);
+    if (err == RB_OK) {
+        struct wal_group *g = rb_wal_group_find(w, record->group);
+        bool forgot = g->forgot;
+        rb_wal_index_lose_state(w,
+                                rb_wal_state_find(w, record->group, record->type, record->index));
+        g->forgot = forgot;
+        g->damaged_at = wal_position(f->serial, offset);
+        w->recover->unclaimed_count--;
+    }
+    return err;
+}
+
+/* Uses the header of a record with a wrong checksum if it is certain, or has exactly the fields that
+ * its group's next entry must have. Then that record is lost, and nothing else of the group.
+ * `expected`: a record is known to begin here. */
+static enum rb_err take_remains(struct wal *w, struct found *f, uint8_t *bytes, uint64_t len,
+                                uint64_t offset, bool expected)
 {
     struct wal_record found;
-    rb_wal_decode_checked(bytes, &found);
+    bool certain = expected && find_flip(w, f, bytes, len, offset, &found);
+    if (certain && found.record.kind == RB_WAL_STATE) {
+        return take_lost_state(w, f, &found, offset);
+    }
+    if (!certain) {
+        rb_wal_decode_checked(bytes, &found);
+    }
     found.record.body = rb_slice_of(NULL, 0);
     struct wal_group *g =
         found.record.kind == RB_WAL_ENTRY ? rb_wal_group_find(w, found.record.group) : NULL;
@@ -167,12 +210,12 @@ static enum rb_err take_remains(struct wal *w, const struct found *f, uint8_t *b
         found.record.term == 0) {
         return RB_OK;
     }
-    found.record.type = true_type(w, f, bytes, len, offset);
+    found.record.type = certain ? found.record.type : true_type(w, f, bytes, len, offset);
     enum rb_err err = rb_wal_index_reserve(w, &found.record);
     if (err == RB_OK) {
         w->recover->unclaimed_count--;
         /* A term that differs from the one before may be the damaged part. */
-        g->forgot = g->forgot || found.record.term != rb_wal_index_term(g, g->last);
+        g->forgot = g->forgot || (!certain && found.record.term != rb_wal_index_term(g, g->last));
         g->entry_seen = true;
         g->in_doubt = false;
         g->chain++;
@@ -186,7 +229,7 @@ static enum rb_err take_remains(struct wal *w, const struct found *f, uint8_t *b
 static enum rb_err apply_all(struct wal *w, struct found *f, uint8_t *bytes, uint64_t offset,
                              uint64_t len)
 {
-    uint64_t at = 0;
+    uint64_t at = 0, expected_at = 0;
     enum rb_err err = RB_OK;
     while (at + WAL_RECORD_BYTES <= len && err == RB_OK) {
         struct wal_record record;
@@ -195,8 +238,9 @@ static enum rb_err apply_all(struct wal *w, struct found *f, uint8_t *bytes, uin
             w->recover->unclaimed_count--;
             err = apply_record(w, f, &record, offset + at);
             at += wal_record_bytes(record.record.body.len);
+            expected_at = at;
         } else {
-            err = take_remains(w, f, bytes + at, len - at, offset + at);
+            err = take_remains(w, f, bytes + at, len - at, offset + at, at == expected_at);
             at += 8;
         }
     }

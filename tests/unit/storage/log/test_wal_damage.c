@@ -93,6 +93,22 @@ static void an_unclaimed_loss_leaves_doubt(void **state)
     assert_false(info_of(f, 3).in_doubt);
 }
 
+/* A flipped bit in the group's field of a last record leaves nothing in doubt. */
+static void a_flipped_bit_in_a_header_is_found(void **state)
+{
+    struct fixture *f = *state;
+    append_some(f, 2, 1, 1, 100);
+    append_some(f, 1, 1, 1, 100);
+    append_some(f, 1, 2, 2, 100);
+    append_some(f, 3, 1, 1, 100);
+    rig_close(&f->rig);
+    assert_true(rb_sim_disk_flip(f->rig.disk, first_file(f), 3 * 4096 + 128 + 16, 0x40));
+    assert_int_equal(rig_open(&f->rig), RB_OK);
+    assert_int_equal(info_of(f, 1).last, 2);
+    assert_int_equal(info_of(f, 1).lost_count, 1);
+    assert_false(info_of(f, 1).forgot || info_of(f, 1).in_doubt || info_of(f, 2).in_doubt);
+}
+
 static void a_damaged_header_loses_its_batch_only(void **state)
 {
     struct fixture *f = *state;
@@ -209,6 +225,7 @@ int main(void)
         WITH(damage_in_the_middle_is_named),
         WITH(a_claimed_loss_leaves_no_doubt),
         WITH(an_unclaimed_loss_leaves_doubt),
+        WITH(a_flipped_bit_in_a_header_is_found),
         WITH(a_damaged_header_loses_its_batch_only),
         WITH(a_lost_first_block_loses_its_batch_only),
         WITH(damage_found_by_a_read_is_named),
