@@ -38,7 +38,7 @@ enum rb_command_type {
     RB_COMMAND_BATCH = 12,
     RB_COMMAND_SKIP = 13, /* seq: used up without a message (mirrors, restore) */
     /* text: the next bytes of a BATCH that no record of the log holds; seq: parts before it; value:
-     * all parts. The last one applies the batch, if nothing else stands between them */
+     * 1 in the last one, which applies the batch, if nothing else stands between them */
     RB_COMMAND_BATCH_PART = 14,
 };
 enum rb_command_flags {

@@ -149,30 +149,22 @@ static bool is_full(const struct rb_js_group *group, uint8_t type, size_t bytes)
             rb_js_pace_refuses(group->options.pace, group->pending_bytes + bytes));
 }
 
-static enum rb_err propose(struct rb_js_group *group, const struct rb_command *command,
-                           struct rb_slice reply, struct rb_js_entry **ret_entry)
+static enum rb_err admit(struct rb_js_group *group, uint8_t type, size_t bytes)
 {
     if (group->stopped) {
         return RB_ERR_IO;
     }
-    size_t bytes = rb_command_bytes(command);
     if (bytes > RB_WAL_BODY_MAX) {
         return RB_ERR_LIMIT;
     }
-    if (group_has_members(group)) {
-        enum rb_err refused = rb_js_voters_refuse(group->voters, command->type, bytes);
-        if (refused != RB_OK) {
-            return refused;
-        }
-    }
-    bool goes_on = command->type == RB_COMMAND_BATCH_PART && command->seq > 0;
-    if (!goes_on && is_full(group, command->type, bytes)) {
-        return RB_ERR_FULL;
-    }
-    struct rb_js_entry *entry = make_entry(group, command, reply);
-    if (entry == NULL) {
-        return RB_ERR_MEMORY;
-    }
+    enum rb_err err =
+        group_has_members(group) ? rb_js_voters_refuse(group->voters, type, bytes) : RB_OK;
+    return err == RB_OK && is_full(group, type, bytes) ? RB_ERR_FULL : err;
+}
+
+/* Takes the entry, also after an error. */
+static enum rb_err enter(struct rb_js_group *group, struct rb_js_entry *entry)
+{
     bool stages = group->stage != NULL && rb_js_stage_takes(group, entry);
     enum rb_err err = first_send(group, entry, stages);
     if (err != RB_OK) {
@@ -185,8 +177,50 @@ static enum rb_err propose(struct rb_js_group *group, const struct rb_command *c
     if (stages) {
         rb_js_stage_more(group);
     }
-    *ret_entry = entry;
     return RB_OK;
+}
+
+static enum rb_err propose(struct rb_js_group *group, const struct rb_command *command,
+                           struct rb_slice reply, struct rb_js_entry **ret_entry)
+{
+    enum rb_err err = admit(group, command->type, rb_command_bytes(command));
+    if (err != RB_OK) {
+        return err;
+    }
+    *ret_entry = make_entry(group, command, reply);
+    return *ret_entry == NULL ? RB_ERR_MEMORY : enter(group, *ret_entry);
+}
+
+enum rb_err rb_js_group_prepare(struct rb_js_group *group, const struct rb_command *command,
+                                struct rb_list *prepared)
+{
+    struct rb_js_entry *entry = make_entry(group, command, rb_slice_of(NULL, 0));
+    if (entry == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    rb_list_append(prepared, &entry->link);
+    return RB_OK;
+}
+
+void rb_js_group_discard(struct rb_js_group *group, struct rb_list *prepared)
+{
+    for (struct rb_list *link; (link = rb_list_pop(prepared)) != NULL;) {
+        group_free(group, group_entry_of(link));
+    }
+}
+
+enum rb_err rb_js_group_propose_prepared(struct rb_js_group *group, struct rb_list *prepared,
+                                         struct rb_js_waiter *waiter)
+{
+    const struct rb_js_entry *first = group_entry_of(prepared->next);
+    enum rb_err err = admit(group, first->type, first->body_bytes);
+    while (err == RB_OK && !rb_list_empty(prepared)) {
+        struct rb_js_entry *entry = group_entry_of(rb_list_pop(prepared));
+        entry->proposed_ns = rb_env_now(group->options.env);
+        entry->waiter = rb_list_empty(prepared) ? waiter : NULL;
+        err = enter(group, entry);
+    }
+    return err;
 }
 
 enum rb_err rb_js_group_propose(struct rb_js_group *group, const struct rb_command *command,

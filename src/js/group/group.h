@@ -128,6 +128,18 @@ RB_MUST_CHECK enum rb_err rb_js_group_propose_reply(
     struct rb_js_group *group, const struct rb_command *command,
     void (*done)(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome), void *ctx,
     struct rb_slice reply);
+/** Encodes a command and adds it to the list `prepared`; the group is not changed. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_js_group_prepare(struct rb_js_group *group,
+                                              const struct rb_command *command,
+                                              struct rb_list *prepared);
+/**
+ * Proposes them one behind the other, if the first would be accepted; `waiter` is for the last. After
+ * an error some may be proposed, and the rest is still in the list.
+ */
+RB_MUST_CHECK enum rb_err rb_js_group_propose_prepared(struct rb_js_group *group,
+                                                       struct rb_list *prepared,
+                                                       struct rb_js_waiter *waiter);
+void rb_js_group_discard(struct rb_js_group *group, struct rb_list *prepared);
 /**
  * True if more waits than the log writes in a moment, or more than half of what may wait; with
  * `part` 2, more than half of that. Always false for a group without a pace.

@@ -18,6 +18,9 @@ struct rb_js_batch {
     struct rb_list link; /* in stream->inside->batches, longest silent first */
     struct rb_js_stream *stream;
     struct rb_out commands; /* each with its length before it, 4 bytes */
+    /* Of a long batch, what came before `commands`. Made early, so that the commit copies little. */
+    struct rb_list parts;
+    uint64_t part_count, parts_bytes;
     uint64_t touched_ns;
     uint64_t bytes; /* that its messages take in the stream */
     size_t last;    /* where the last command begins */
@@ -58,6 +61,7 @@ static void drop(struct rb_js_batch *batch)
     stream->inside->batch_count--;
     atomic_fetch_sub_explicit(&js->shared->batches, 1, memory_order_relaxed);
     rb_out_deinit(&batch->commands);
+    rb_js_group_discard(&stream->group, &batch->parts);
     rb_free(js->budget, batch, sizeof(*batch));
 }
 
@@ -135,6 +139,7 @@ static struct rb_js_batch *make(struct rb_js_stream *stream, struct rb_slice id)
     batch->id_len = (uint32_t)id.len;
     memcpy(batch->id, id.ptr, id.len);
     rb_out_init(&batch->commands, js->budget);
+    rb_list_init(&batch->parts);
     rb_list_append(&stream->inside->batches, &batch->link);
     stream->inside->batch_count++;
     atomic_fetch_add_explicit(&js->shared->batches, 1, memory_order_relaxed);
@@ -146,7 +151,7 @@ static bool stage(struct rb_js_batch *batch, const struct rb_command *command)
 {
     struct rb_js_pools *pools = &batch->stream->account->js->pools;
     size_t bytes = rb_command_bytes(command);
-    if (batch->commands.len + bytes + 4 > BYTES_MAX) {
+    if (batch->parts_bytes + batch->commands.len + bytes + 4 > BYTES_MAX) {
         return false;
     }
     uint8_t *copy = rb_js_pools_take(pools, bytes + 4);
@@ -160,6 +165,48 @@ static bool stage(struct rb_js_batch *batch, const struct rb_command *command)
     rb_out_put(&batch->commands, rb_slice_of(copy, bytes + 4));
     rb_js_pools_give(pools, copy, bytes + 4);
     return !batch->commands.failed;
+}
+
+/* The longest text of a command that the log takes. */
+static size_t text_max(const struct rb_js_batch *batch)
+{
+    struct rb_wal_stats stats;
+    rb_wal_stats(batch->stream->account->js->log, &stats);
+    return stats.body_max - RB_COMMAND_HEAD_BYTES;
+}
+
+static bool needs_parts(const struct rb_js_batch *batch)
+{
+    return batch->part_count > 0 ||
+           (!batch->stream->in_memory && batch->commands.len > text_max(batch));
+}
+
+/* Moves bytes before `end` from `commands` into parts: all if the batch `ends`, else as many as fill
+ * parts. False: memory refused. */
+static bool make_parts(struct rb_js_batch *batch, size_t end, bool ends)
+{
+    struct rb_out *commands = &batch->commands;
+    size_t each = text_max(batch), at = 0;
+    each = each < PART_BYTES ? each : PART_BYTES;
+    while (ends ? at < end : at + each <= end) {
+        size_t len = end - at < each ? end - at : each;
+        const struct rb_command part = { .type = RB_COMMAND_BATCH_PART,
+                                         .time_ns = batch->stream->account->js->wall_ns,
+                                         .seq = batch->part_count++,
+                                         .value = ends && at + len == end,
+                                         .text = rb_slice_of(commands->bytes + at, len) };
+        if (rb_js_group_prepare(&batch->stream->group, &part, &batch->parts) != RB_OK) {
+            return false;
+        }
+        at += len;
+    }
+    if (at > 0 && !ends) {
+        memmove(commands->bytes, commands->bytes + at, commands->len - at);
+        commands->len -= at;
+        batch->last -= at;
+        batch->parts_bytes += at;
+    }
+    return true;
 }
 
 /* Turns the last staged message into the one that commits. */
@@ -209,29 +256,19 @@ static void committed(struct rb_js_waiter *waiter, enum rb_err err, const void *
     rb_js_pools_give(&commit->stream->account->js->pools, commit, commit->bytes);
 }
 
-/* All parts enter the log one behind the other. After an error those before it have no effect. */
-static enum rb_err propose_text(struct rb_js_stream *stream, struct rb_slice text,
-                                struct rb_js_waiter *waiter)
+/* Parts before an error have no effect. */
+static enum rb_err propose_text(struct rb_js_batch *batch, struct rb_js_waiter *waiter)
 {
-    struct rb_js *js = stream->account->js;
-    struct rb_command command = { .type = RB_COMMAND_BATCH, .time_ns = js->wall_ns, .text = text };
-    struct rb_wal_stats stats;
-    rb_wal_stats(js->log, &stats);
-    if (stream->in_memory || rb_command_bytes(&command) <= stats.body_max) {
+    struct rb_js_stream *stream = batch->stream;
+    if (!needs_parts(batch)) {
+        const struct rb_command command = { .type = RB_COMMAND_BATCH,
+                                            .time_ns = stream->account->js->wall_ns,
+                                            .text = rb_out_slice(&batch->commands) };
         return rb_js_stream_propose(stream, &command, waiter);
     }
-    size_t each = stats.body_max - RB_COMMAND_HEAD_BYTES;
-    enum rb_err err = RB_OK;
-    each = each < PART_BYTES ? each : PART_BYTES;
-    command.type = RB_COMMAND_BATCH_PART;
-    command.value = (text.len + each - 1) / each;
-    for (; command.seq < command.value && err == RB_OK; command.seq++) {
-        size_t at = command.seq * each;
-        bool last = command.seq + 1 == command.value;
-        command.text = rb_slice_of(text.ptr + at, last ? text.len - at : each);
-        err = rb_js_stream_propose(stream, &command, last ? waiter : NULL);
-    }
-    return err;
+    return make_parts(batch, batch->commands.len, true)
+               ? rb_js_group_propose_prepared(&stream->group, &batch->parts, waiter)
+               : RB_ERR_MEMORY;
 }
 
 static enum rb_err propose(struct rb_js_batch *batch, struct rb_slice reply)
@@ -253,7 +290,7 @@ static enum rb_err propose(struct rb_js_batch *batch, struct rb_slice reply)
     if (reply.len > 0) {
         memcpy(commit->text + batch->id_len, reply.ptr, reply.len);
     }
-    enum rb_err err = propose_text(stream, rb_out_slice(&batch->commands), &commit->waiter);
+    enum rb_err err = propose_text(batch, &commit->waiter);
     if (err != RB_OK) {
         rb_js_pools_give(pools, commit, bytes);
     }
@@ -407,7 +444,8 @@ void rb_js_batch_take(struct rb_js_stream *stream, struct rb_slice subject, stru
     struct rb_command command = {
         .type = RB_COMMAND_PUBLISH, .subject = subject, .text = payload, .header_len = header_len
     };
-    if (!stage_message(batch, &command, headers)) {
+    if (!stage_message(batch, &command, headers) ||
+        (needs_parts(batch) && !make_parts(batch, batch->last, false))) {
         abandon(batch, "large");
         refuse(stream, reply, 10199, "32 MiB, or more than the memory that is left");
         return;

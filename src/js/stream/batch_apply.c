@@ -375,7 +375,7 @@ void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command *co
     if (parts->text.failed) {
         rb_js_stream_go_offline(stream, "memory was refused for a batch");
         rb_js_error_set(&outcome->error, 10023, NULL);
-    } else if (parts->count == command->value) {
+    } else if (command->value == 1) {
         struct rb_command whole = *command;
         whole.text = rb_out_slice(&parts->text);
         rb_js_publish_batch(stream, &whole, outcome);
