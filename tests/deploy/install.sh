@@ -69,7 +69,7 @@ in_go() {
         grep -qx 'a wrong password is refused' "$scratch/out" && [ "$(grep -c '^n[23] got hello' "$scratch/out")" -eq 2 ]
 }
 in_python() {
-    LD_LIBRARY_PATH=$lib python3 "$examples/embed.py" | tee "$scratch/out" &&
+    LD_LIBRARY_PATH=$lib python3 "$examples/embedded.py" | tee "$scratch/out" &&
         grep -qx 'a wrong password is refused' "$scratch/out" && grep -qx 'got hello' "$scratch/out"
 }
 

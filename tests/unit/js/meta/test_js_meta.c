@@ -243,7 +243,8 @@ static void facts(void **state)
     (void)snprintf(good.server.name, sizeof(good.server.name), "n1");
     memset(good.server.tags, 't', sizeof(good.server.tags) - 1);
     (void)snprintf(good.server.id, sizeof(good.server.id), "ID");
-    good.complete = true;
+    good.complete = good.server.lame_duck = true;
+    good.server.incomplete = 9;
     good.founders = (struct rb_js_founders){ .count = 2, .numbers = { 5, 6 } };
     size_t len = rb_js_facts_write(&good, bytes) - 1; /* the first byte is the note's kind */
     assert_int_equal(rb_js_facts_read(rb_slice_of(bytes + 1, len), &read), RB_OK);
@@ -252,11 +253,13 @@ static void facts(void **state)
     assert_int_equal(read.server.streams, 3);
     assert_string_equal(read.server.id, "ID");
     assert_int_equal(read.founders.numbers[1], 6);
-    assert_true(read.complete && !read.ends);
+    assert_true(read.complete && read.server.lame_duck && !read.ends);
+    assert_int_equal(read.server.incomplete, 9);
     for (size_t i = 0; i < len; i++) {
         uint8_t *copy = malloc(i + 1); /* so that a sanitizer sees its end */
         memcpy(copy, bytes + 1, i);
-        assert_int_equal(rb_js_facts_read(rb_slice_of(copy, i), &read), RB_ERR_CORRUPT);
+        assert_int_equal(rb_js_facts_read(rb_slice_of(copy, i), &read),
+                         i == len - 4 ? RB_OK : RB_ERR_CORRUPT); /* those of 0.2.0 end there */
         free(copy);
         bytes[1 + i] ^= 0xff;
         (void)!rb_js_facts_read(rb_slice_of(bytes + 1, len), &read);

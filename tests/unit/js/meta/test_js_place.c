@@ -142,8 +142,8 @@ static void unique_tags(void **state)
     struct fixture f;
     begin(&f, 3);
     f.place.unique_tag = RB_S("az:");
-    f.servers[0].storage_used = 9 * GIB; /* as good as d, which has the same tag and comes later */
-    expect(&f, "bca");
+    f.servers[0].storage_used = 9 * GIB; /* d has the same tag and more room */
+    expect(&f, "bcd");
     f.config.num_replicas = 4;
     expect(&f, NOBODY ", server tag not unique");
     ask_for_tag(&f, "az:0"); /* asked for by name, they may share it */
