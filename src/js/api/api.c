@@ -600,6 +600,8 @@ static void end_requests(struct rb_js_api *api)
             request->account = NULL;
             uncount(api, request);
             rb_list_append(&request->js->orphans, at);
+        } else if (request->left_here && request->js->closing) {
+            rb_js_answer_code(request, 10008, NULL); /* no other server will answer */
         } else {
             rb_js_request_free(request);
         }

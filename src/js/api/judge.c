@@ -115,8 +115,10 @@ void rb_js_judged_decided(struct rb_js_proposal *proposal, enum rb_err err)
     struct rb_js_request *request = j->request;
     request->proposes = false;
     rb_js_gather_end(request);
-    if (request->account == NULL || err == RB_OK || request->js->closing) {
+    if (request->account == NULL || err == RB_OK) {
         rb_js_request_free(request);
+    } else if (request->js->closing) {
+        rb_js_answer_code(request, 10008, NULL);
     } else if (err == RB_ERR_STALE && j->withdrawn) {
         judge_again(request);
     } else if (err == RB_ERR_LEADER) {

@@ -18,7 +18,7 @@
  *    elected answers by itself, and the others wait a little longer than that member, in case they are elected.
  *    A member that has lost its store cannot speak: when a group has had no leader for long, each replica answers.
  * 6. The others may have left a request to a leader that has lost the lead meanwhile. That one answers with
- *    E10008, late enough for an answer of the next leader to come first.
+ *    E10008, late enough for an answer of the next leader to come first, or when it ends.
  */
 #include <string.h>
 
@@ -250,7 +250,7 @@ static void look(struct rb_js_request *request)
         }
         return;
     case THEIRS:
-        if (request->left_here && !enough) {
+        if (request->left_here && request->js->now_ns < request->since_ns + STREAM_WAIT_NS) {
             break;
         }
         if (request->left_here) {
@@ -291,12 +291,14 @@ static void look(struct rb_js_request *request)
     wait_more(request);
 }
 
-/* Rule 6: this server leads the request's stream, or did so a moment ago. */
+/* Rule 6: this server leads the group that the request is for, or did so a moment ago. */
 static bool has_led(const struct rb_js_request *request)
 {
-    const struct rb_js_stream *stream = (request->endpoint->flags & RB_JS_OF_META) != 0
-                                            ? NULL
-                                            : rb_js_stream_find(request->account, request->name);
+    if ((request->endpoint->flags & RB_JS_OF_META) != 0 ||
+        rb_js_asset_find(request->account, request->name) == NULL) {
+        return rb_js_meta_led(request->js, LED_NS);
+    }
+    const struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
     return stream != NULL && stream->replicated &&
            (rb_js_stream_leads(stream) ||
             (stream->led_until_ns != 0 && request->since_ns < stream->led_until_ns + LED_NS));

@@ -372,13 +372,15 @@ static const char *name_of(const struct rb_js_meta *meta, uint64_t node)
                                                  : other->facts.server.name;
 }
 
-/* A learner has no election timer, and would take a server for the leader until there is another one. */
+/* A learner has no election timer, and would take a server for the leader until there is another one.
+ * A leader that ends answers no request, so requests wait for the next one. */
 uint64_t rb_js_meta_leader(const struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
     struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
     const struct rb_js_other *other = rb_js_other_of(meta, status.leader.node);
     bool leads = other != NULL && rb_js_other_lives(meta, other) && other->facts.term != 0;
-    return status.voter || leads ? status.leader.node : 0;
+    bool ends = other != NULL && other->heard && other->facts.ends;
+    return (status.voter && !ends) || leads ? status.leader.node : 0;
 }
 
 void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *stream,

@@ -298,6 +298,7 @@ static bool take(struct rb_js_meta *meta, const struct rb_js_posted *posted)
     case RB_JS_POSTED_RECORD:
         return take_record(meta, posted);
     case RB_JS_POSTED_LEAD:
+        meta->led_until_ns = meta->term != 0 ? meta->js->now_ns : meta->led_until_ns;
         meta->term = posted->number;
         if (meta->term == 0) {
             end_all(meta);
@@ -362,6 +363,12 @@ static bool tell_untold(struct rb_js_meta *meta)
 bool rb_js_meta_leads(const struct rb_js *js)
 {
     return js->meta != NULL && js->meta->term != 0;
+}
+
+bool rb_js_meta_led(const struct rb_js *js, uint64_t ns)
+{
+    const struct rb_js_meta *meta = js->meta;
+    return meta->term != 0 || (meta->led_until_ns != 0 && js->now_ns < meta->led_until_ns + ns);
 }
 
 /* `forgotten`: the stream's record goes. */

@@ -154,6 +154,8 @@ static inline bool rb_js_in_cluster(const struct rb_js *js)
 }
 /** True if this server leads the meta group, and this home has all its records. */
 bool rb_js_meta_leads(const struct rb_js *js);
+/** True also if that was so less than `ns` ago. Call it in a cluster only. */
+bool rb_js_meta_led(const struct rb_js *js, uint64_t ns);
 
 /** True if this server answers nothing: the cluster went on without it, or it may be a clone. */
 bool rb_js_meta_set_aside(const struct rb_js *js);

@@ -468,9 +468,10 @@ struct rb_js_meta {
     bool more;         /* the board has more for this home */
     uint64_t retry_ns; /* memory was refused: try again then; 0: no */
     uint64_t term;     /* in which this server leads; 0: it does not, or records are missing here */
-    uint32_t pass;     /* counts RB_JS_POSTED_BEGIN */
-    uint32_t gap_pass; /* the last one in which a record was missing; 0: all are here */
-    uint64_t given_out; /* index of the last record when the home became current */
+    uint64_t led_until_ns; /* when it ceased to lead last; 0: never */
+    uint32_t pass;         /* counts RB_JS_POSTED_BEGIN */
+    uint32_t gap_pass;     /* the last one in which a record was missing; 0: all are here */
+    uint64_t given_out;    /* index of the last record when the home became current */
     uint64_t last_number;
     struct rb_list pending; /* changes that this home has proposed */
     struct rb_js_identity identity;

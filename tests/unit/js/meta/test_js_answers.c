@@ -97,6 +97,42 @@ static void change_that_is_not_decided(void **state)
     cluster_end(w);
 }
 
+/* The others get the request while the server leads, and the server gets it afterwards. */
+static void meta_leader_steps_down(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    struct server *leader = cluster_lead(w);
+    for (uint32_t i = 0; i < 3; i++) {
+        if (&w->servers.server[i] != leader) {
+            server_wake(&w->servers.server[i]);
+            js_rig_publish(&w->servers.server[i].rig, "$JS.API.INFO", "in.info", NULL, "");
+        }
+    }
+    assert_int_equal(rb_js_meta_move(leader->rig.js, RB_S("")), RB_OK);
+    for (uint32_t i = 0; i < 1000 && rb_js_meta_leads(leader->rig.js); i++) {
+        cluster_run(w, 1);
+    }
+    cluster_run(w, 20);
+    server_wake(leader);
+    js_rig_publish(&leader->rig, "$JS.API.INFO", "in.info", NULL, "");
+    cluster_run(w, 1000);
+    assert_int_equal(heard(w, "in.info", "10008"), 1);
+    cluster_end(w);
+}
+
+static void meta_leader_ends(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    struct server *leader = cluster_lead(w);
+    servers_publish(&w->servers, CREATE, "in.create", NULL, STREAM(3));
+    servers_publish(&w->servers, "$JS.API.INFO", "in.info", NULL, "");
+    rb_js_close(leader->rig.js);
+    assert_int_equal(heard(w, "in.create", "10008"), 1);
+    assert_int_equal(heard(w, "in.info", "10008"), 1);
+    server_close(leader);
+    cluster_end(w);
+}
+
 /* "S" has its only replica on the server that is returned, which is down. */
 static struct server *hold_only_replica(struct cluster_rig *w, const char *config)
 {
@@ -209,6 +245,8 @@ int main(void)
         cmocka_unit_test(next_leader_repeats_nothing),
         cmocka_unit_test(change_without_a_leader),
         cmocka_unit_test(change_that_is_not_decided),
+        cmocka_unit_test(meta_leader_steps_down),
+        cmocka_unit_test(meta_leader_ends),
         cmocka_unit_test(only_replica_is_lost),
         cmocka_unit_test(only_replica_in_memory_begins_anew),
         cmocka_unit_test(stream_that_never_began_is_not_lost),
