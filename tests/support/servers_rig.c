@@ -177,13 +177,14 @@ void servers_end(struct servers *all)
 
 /* ---- turns ---- */
 
-static void set_due(struct server *server, bool worked)
+/* As on a shard, a turn that had work is no reason for another one. */
+static void set_due(struct server *server)
 {
     const struct servers *all = server->all;
     uint64_t now_ns = server->rig.now_ns, due = rb_js_due(server->rig.js);
     uint64_t disk = rb_sim_disk_due(server->rig.disk);
     due = disk < due ? disk : due;
-    if (worked || due <= now_ns) {
+    if (rb_chores_wait(&server->rig.core.chores) || due <= now_ns) {
         server->due = all->now_ns + 2000 + seed_below(all->seed, 20000);
     } else {
         server->due = due == UINT64_MAX ? due : all->now_ns + (due - now_ns);
@@ -196,7 +197,7 @@ static void turn(struct server *server)
     server_wake(server);
     js_rig_begin(&server->rig);
     js_lanes_deliver(&all->lanes, server->number);
-    bool worked = js_rig_turn(&server->rig);
+    (void)js_rig_turn(&server->rig);
     const struct rb_js *js = server->rig.js;
     if (js->failed) {
         seed_fail(all->seed, "%s does not start: %s", server->name, js->failure);
@@ -219,7 +220,7 @@ static void turn(struct server *server)
             all->turned(all->ctx, server);
         }
     }
-    set_due(server, worked);
+    set_due(server);
 }
 
 /* Servers that lost each other dial until they meet. */

@@ -109,6 +109,9 @@ void rb_js_assign_end(struct rb_js_asset *asset)
 
 void rb_js_assign_led(struct rb_js_stream *stream)
 {
+    if (stream->account->hidden) {
+        stream->account->js->meta->group.due_ns = 0;
+    }
     struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
     /* After a start the record may be outdated, until rb_js_assign() is called for it. */
     bool valid = asset != NULL && (asset->told || stream->account->js->meta == NULL);

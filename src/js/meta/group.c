@@ -126,6 +126,7 @@ static void apply(void *owner, const struct rb_command *command, uint64_t index,
     if (command->type == RB_COMMAND_DELETE && command->seq > meta->group.posted) {
         meta->group.anew = true;
     }
+    meta->group.due_ns = 0; /* this turn has passed the meta group's part already */
     rb_js_stream_apply(owner, command, index, ret_outcome);
 }
 

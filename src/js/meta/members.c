@@ -36,7 +36,7 @@ bool rb_js_members_propose(struct rb_js_meta *meta, uint64_t term,
                                      .term = term,
                                      .subject = rb_slice_text(subject),
                                      .body = rb_slice_of(body, rb_writer_len(&writer)) };
-    return rb_js_board_propose(meta->board, &record);
+    return rb_js_meta_submit(meta, &record);
 }
 
 static struct rb_js_gone_server *gone_of(struct rb_js_meta_members *members, uint64_t node)

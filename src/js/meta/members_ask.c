@@ -36,7 +36,7 @@ enum rb_err rb_js_meta_move(struct rb_js *js, struct rb_slice name)
     struct rb_js_proposed move = {
         .home = js->meta->home, .moves = true, .number = server.number, .term = js->meta->term
     };
-    return rb_js_board_propose(js->meta->board, &move) ? RB_OK : RB_ERR_MEMORY;
+    return rb_js_meta_submit(js->meta, &move) ? RB_OK : RB_ERR_MEMORY;
 }
 
 static enum rb_err record_server(struct rb_js *js, uint64_t number, enum rb_js_gone_kind kind)

@@ -371,6 +371,12 @@ bool rb_js_meta_led(const struct rb_js *js, uint64_t ns)
     return meta->term != 0 || (meta->led_until_ns != 0 && js->now_ns < meta->led_until_ns + ns);
 }
 
+bool rb_js_meta_submit(struct rb_js_meta *meta, const struct rb_js_proposed *proposed)
+{
+    meta->group.due_ns = 0; /* if this is home 0 */
+    return rb_js_board_propose(meta->board, proposed);
+}
+
 /* `forgotten`: the stream's record goes. */
 static bool post(struct rb_js_meta *meta, uint64_t number, const struct rb_js_asset_doc *doc,
                  bool forgotten)
@@ -389,8 +395,7 @@ static bool post(struct rb_js_meta *meta, uint64_t number, const struct rb_js_as
             rb_slice_of(subject, rb_js_record_subject(doc->account, doc->config.name, subject)),
         .body = rb_out_slice(&out),
     };
-    bool good =
-        !out.failed && proposed.subject.len > 0 && rb_js_board_propose(meta->board, &proposed);
+    bool good = !out.failed && proposed.subject.len > 0 && rb_js_meta_submit(meta, &proposed);
     rb_out_deinit(&out);
     return good;
 }

@@ -89,7 +89,7 @@ void rb_js_board_took(struct rb_js_board *board, uint32_t home);
 /** Wakes homes for which something was posted, but the one that calls. Call without a lock. */
 void rb_js_board_wake(struct rb_js_board *board, uint32_t caller);
 
-/** Copies `proposed` for home 0 and wakes it. False: no memory. */
+/** Copies `proposed` for home 0, and wakes it unless it is the caller. False: no memory. */
 RB_MUST_CHECK bool rb_js_board_propose(struct rb_js_board *board,
                                        const struct rb_js_proposed *proposed);
 /** Moves all proposals behind those of `list`. */
@@ -194,7 +194,7 @@ struct rb_js_meta_group {
     struct rb_js_waiter cleaner;
     uint32_t campaigns; /* of a founder, for the lead of the new group */
     uint64_t campaign_ns;
-    uint64_t due_ns;                     /* records wait for the disk, or for room on the board */
+    uint64_t due_ns;                     /* of the next turn for records and proposals */
     uint64_t status_ns;                  /* from when on the board gets the status again */
     uint64_t status_leader, status_term; /* as the board has them */
     uint64_t posted;                     /* sequence up to which records are on the board */
@@ -499,6 +499,10 @@ struct rb_js_meta {
 RB_MUST_CHECK enum rb_err rb_js_meta_change(struct rb_js_account *account,
                                             const struct rb_js_asset_doc *doc, bool forgotten,
                                             struct rb_js_proposal *proposal);
+
+/** Gives home 0 a copy of `proposed`, and a turn for it. False: no memory. */
+RB_MUST_CHECK bool rb_js_meta_submit(struct rb_js_meta *meta,
+                                     const struct rb_js_proposed *proposed);
 
 /** Ends the proposal that waits for the answer of this record. */
 void rb_js_meta_answered(struct rb_js_meta *meta, uint64_t version);

@@ -46,7 +46,7 @@ enum rb_err rb_js_meta_rescue(struct rb_js *js, uint32_t quorum)
     const struct rb_js_proposed rescue = { .home = js->meta->home,
                                            .rescues = true,
                                            .number = quorum };
-    return rb_js_board_propose(js->meta->board, &rescue) ? RB_OK : RB_ERR_MEMORY;
+    return rb_js_meta_submit(js->meta, &rescue) ? RB_OK : RB_ERR_MEMORY;
 }
 
 void rb_js_rescue_allow(struct rb_js_meta *meta, uint32_t quorum)

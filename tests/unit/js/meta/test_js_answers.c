@@ -71,6 +71,34 @@ static void next_leader_repeats_nothing(void **state)
     cluster_end(w);
 }
 
+/* Heartbeats come every 100 ms; each round begins at another moment between two. */
+static void no_answer_waits_for_a_heartbeat(void **state)
+{
+    static const char *const requests[][2] = {
+        { CREATE, STREAM(3) },
+        { UPDATE, LIMITED },
+        { "$JS.API.CONSUMER.CREATE.S.C",
+          "{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"C\"}}" },
+        { "$JS.API.STREAM.PURGE.S", "" },
+        { "$JS.API.STREAM.LIST", "" },
+        { "$JS.API.STREAM.DELETE.S", "" },
+        { CREATE, IN_MEMORY },
+        { "$JS.API.STREAM.DELETE.S", "" },
+    };
+    struct cluster_rig *w = cluster_serve(3);
+    for (uint32_t round = 0; round < 8; round++) {
+        for (size_t i = 0; i < sizeof(requests) / sizeof(requests[0]); i++) {
+            cluster_run(w, 113);
+            if (servers_ask(&w->asker, requests[i][0], NULL, requests[i][1], 15) != 1 ||
+                strstr(w->asker.answer, "\"error\"") != NULL) {
+                fail_msg("round %u, %s: \"%s\" after 15 ms", round, requests[i][0],
+                         w->asker.answer);
+            }
+        }
+    }
+    cluster_end(w);
+}
+
 /* Clients wait for five seconds. */
 static void change_without_a_leader(void **state)
 {
@@ -243,6 +271,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(changes_at_once),
         cmocka_unit_test(next_leader_repeats_nothing),
+        cmocka_unit_test(no_answer_waits_for_a_heartbeat),
         cmocka_unit_test(change_without_a_leader),
         cmocka_unit_test(change_that_is_not_decided),
         cmocka_unit_test(meta_leader_steps_down),
