@@ -59,9 +59,10 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
         follower->alone_since_ns = 0;
     } else if (follower->alone_since_ns == 0) {
         follower->alone_since_ns = now_ns;
-    } else if (status.voter && now_ns >= follower->alone_since_ns + STRANDED_NS) {
+    } else if ((status.voter || stream->config->storage == RB_JS_MEMORY) &&
+               now_ns >= follower->alone_since_ns + STRANDED_NS) {
         ask_for_rescue(stream, advisories);
-        if (now_ns >= follower->alone_since_ns + LOST_NS) {
+        if (status.voter && now_ns >= follower->alone_since_ns + LOST_NS) {
             rb_js_advise_lost(stream, advisories);
         }
     }

@@ -11,7 +11,8 @@
  *    these holds: the group has two voters, so each has all that was acknowledged; a person has removed all voters
  *    that lack; the stream is in memory.
  * 4. Of two voters one may be away, if it is to leave the stream. It has nothing that the other lacks, and gives up
- *    its replica when it returns. The other asks for that only if it knows that the list of the two is committed. */
+ *    its replica when it returns. The other asks for that only if it knows that the list of the two is committed.
+ * 5. A stream in memory begins anew when none of its servers has anything of it. */
 #include "js/api/gather.h"
 #include "js/api/judge.h"
 
@@ -295,6 +296,24 @@ static void rescue_unasked(struct inquiry *inquiry, const struct remains *best)
     }
 }
 
+/* Rule 5. The first members of a new stream have no entries either, but vote. */
+static bool is_lost_in_memory(const struct inquiry *inquiry)
+{
+    const struct rb_js_judged *j = inquiry->judged;
+    const struct rb_doc_strings *members = &j->doc.members;
+    bool lost = j->doc.config.storage == RB_JS_MEMORY &&
+                is_accounted_for(j->request->js, &j->servers, &j->doc.leaving);
+    for (uint32_t i = 0; i < members->count; i++) {
+        lost = lost && remains_of(inquiry, rb_js_server_number(members->items[i])) != NULL;
+    }
+    for (uint32_t i = 0; i < inquiry->count; i++) {
+        const struct remains *remains = &inquiry->found[i];
+        lost = lost && !remains->led && !remains->votes && remains->last_term == 0 &&
+               remains->last_index == 0;
+    }
+    return lost;
+}
+
 static bool has_gone_on(const struct inquiry *inquiry)
 {
     const struct rb_js_asset_rescue *last = inquiry->judged->doc.rescue;
@@ -317,6 +336,10 @@ static void have_remains(struct rb_js_request *request, bool complete)
     if (inquiry->unasked) {
         if (possible) {
             rescue_unasked(inquiry, best);
+        } else if (current &&
+                   is_lost_in_memory(inquiry)) { /* after an error a replica asks again */
+            (void)!rb_js_meta_begin_anew(j->asset, &j->doc.members, j->servers.items,
+                                         j->servers.count);
         }
         rb_js_request_free(request);
         return;

@@ -4,8 +4,8 @@
  * 1. Each second it looks at some streams, in turn. So nothing is forgotten when the lead moves, or when there is
  *    no suitable server yet.
  * 2. Servers take the place of removed ones; if there are none, the stream goes on with fewer replicas.
- * 3. A stream that had its only replica on a removed server stays as it is: nothing else has its messages. One in
- *    memory begins anew elsewhere, once that server has ended.
+ * 3. A stream that had all its replicas on removed servers stays as it is: nothing else has its messages. One in
+ *    memory begins anew elsewhere, once those servers have ended.
  * 4. A server that is to have none gives a replica away only if another server takes it, and keeps it until that has
  *    everything. After a round in which no stream had to change, all is done that can be.
  * 5. A server may be unable to have a replica: it has another stream with that name, from before the cluster. Then
@@ -218,7 +218,7 @@ static bool has_not_begun(const struct round *round, const struct rb_js_asset_do
 
 static bool has_ended_in_memory(struct round *round, const struct rb_js_asset_doc *doc)
 {
-    if (!rb_js_asset_keeps_nothing(doc) || !need_servers(round)) {
+    if (doc->config.storage != RB_JS_MEMORY || !need_servers(round)) {
         return false;
     }
     for (uint32_t i = 0; i < round->server_count; i++) {
@@ -229,20 +229,54 @@ static bool has_ended_in_memory(struct round *round, const struct rb_js_asset_do
     return true;
 }
 
+enum rb_err rb_js_meta_begin_anew(const struct rb_js_asset *asset,
+                                  const struct rb_doc_strings *members,
+                                  const struct rb_js_server *servers, uint32_t server_count)
+{
+    struct rb_js *js = asset->account->js;
+    const struct rb_js_asset_doc *before = asset->doc;
+    struct rb_js_asset_doc doc = { .account = before->account,
+                                   .config = before->config,
+                                   .created = js->wall_ns,
+                                   .members = *members };
+    struct rb_arena *arena;
+    if (rb_arena_create(1024, &arena) != RB_OK) {
+        return RB_ERR_MEMORY;
+    }
+    doc.first = rb_js_first_members(arena, doc.account, members, servers, server_count);
+    enum rb_err err =
+        doc.first.len > 0 ? rb_js_meta_propose(asset->account, &doc, NULL) : RB_ERR_MEMORY;
+    if (err == RB_OK) {
+        rb_log_wrn(
+            js->text_log,
+            "JetStream stream \"%.*s\" of account \"%.*s\" begins anew, without messages and "
+            "consumers: it is in memory, and all its replicas are lost",
+            RB_S_ARG(asset->doc->config.name), RB_S_ARG(asset->doc->account));
+    }
+    rb_arena_destroy(arena);
+    return err;
+}
+
 static void begin_elsewhere(struct round *round, struct rb_js_asset *asset)
 {
     struct rb_js_asset_doc doc = *asset->doc;
     struct rb_slice items[RB_JS_MEMBERS_MAX];
     const struct rb_doc_strings none = { items, 0 };
     struct rb_arena *arena;
-    if (!has_not_begun(round, &doc) && !has_ended_in_memory(round, &doc)) {
+    bool begun = !has_not_begun(round, &doc);
+    if ((begun && !has_ended_in_memory(round, &doc)) || !need_servers(round)) {
         return; /* invariant 3 */
-    }
-    if (!need_servers(round) || rb_arena_create(1024, &arena) != RB_OK) {
-        return;
     }
     doc.members = (struct rb_doc_strings){ items, 0 };
     choose(round, &doc.config, &none, &doc.members);
+    if (begun && doc.members.count > 0 && !rb_js_asset_keeps_nothing(asset->doc)) {
+        round->mended += rb_js_meta_begin_anew(asset, &doc.members, round->servers,
+                                               round->server_count) == RB_OK;
+        return;
+    }
+    if (rb_arena_create(1024, &arena) != RB_OK) {
+        return;
+    }
     doc.first =
         rb_js_first_members(arena, doc.account, &doc.members, round->servers, round->server_count);
     doc.preferred = rb_slice_of(NULL, 0);

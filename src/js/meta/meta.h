@@ -219,6 +219,15 @@ bool rb_js_meta_removed(const struct rb_js *js, uint64_t number);
 /** True for a member, and for a learner that left the group because it is away: it may still have replicas. */
 bool rb_js_meta_belongs(const struct rb_js *js, const struct rb_js_server *server);
 
+/**
+ * On the server that leads: proposes that a stream in memory, of which no replica is left, begins empty on
+ * `members`. Errors as rb_js_meta_propose().
+ */
+RB_MUST_CHECK enum rb_err rb_js_meta_begin_anew(const struct rb_js_asset *asset,
+                                                const struct rb_doc_strings *members,
+                                                const struct rb_js_server *servers,
+                                                uint32_t server_count);
+
 /* Without a majority (docs/operations.md) */
 
 /**

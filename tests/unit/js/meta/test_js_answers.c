@@ -213,6 +213,41 @@ static void only_replica_in_memory_begins_anew(void **state)
     }
 }
 
+/* Both lose their disks; one does and the other is removed; both are removed. On disk the stream waits for a person. */
+static void all_replicas_in_memory_are_lost(void **state)
+{
+    for (uint32_t form = 0; form < 4; form++) {
+        struct cluster_rig *w = cluster_serve(5);
+        struct server *holders[2];
+        uint32_t count = 0;
+        cluster_expect(w, CREATE,
+                       form == 3 ? STREAM(2)
+                                 : "{\"name\":\"S\",\"subjects\":[\"s\"],\"storage\":\"memory\","
+                                   "\"num_replicas\":2}",
+                       MADE);
+        cluster_expect(w, "s", "x", "\"seq\":1");
+        for (uint32_t i = 0; i < 5; i++) {
+            if (js_rig_stream(&w->servers.server[i].rig, "S") != NULL) {
+                holders[count++] = &w->servers.server[i];
+                cluster_hold(w, i);
+            }
+        }
+        cluster_run(w, 4000);
+        lose(w, holders[0], form == 2);
+        assert_null(servers_stream_leader(&w->servers, "S")); /* the other one may return */
+        lose(w, holders[1], form == 1 || form == 2);
+        cluster_run(w, 4000);
+        if (form == 3) {
+            assert_null(servers_stream_leader(&w->servers, "S"));
+        } else {
+            cluster_expect(w, "s", "y", "\"seq\":1");
+            cluster_run(w, 500);
+            assert_int_equal(cluster_replicas(w, "S", 1, UINT32_MAX), 2);
+        }
+        cluster_end(w);
+    }
+}
+
 /* The meta leader has not noticed that the only server with the tag has lost its disk. */
 static void stream_that_never_began_is_not_lost(void **state)
 {
@@ -278,6 +313,7 @@ int main(void)
         cmocka_unit_test(meta_leader_ends),
         cmocka_unit_test(only_replica_is_lost),
         cmocka_unit_test(only_replica_in_memory_begins_anew),
+        cmocka_unit_test(all_replicas_in_memory_are_lost),
         cmocka_unit_test(stream_that_never_began_is_not_lost),
         cmocka_unit_test(new_stream_avoids_servers_that_just_died),
     };
