@@ -205,6 +205,7 @@ static void groups_without_a_follower(void **state)
     cluster_run(w, 6000);
     assert_int_equal(incomplete_groups(w, 2), 0);
 
+    cluster_expect(w, "$JS.API.STREAM.DELETE.T", "", "\"success\":true");
     uint32_t slow = (servers_stream_leader(&w->servers, "S")->number + 1) % 3;
     server_hold_disk(&w->servers.server[slow], UINT64_MAX);
     cluster_expect(w, "S", "x", "\"seq\":401");
