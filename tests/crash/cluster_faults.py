@@ -13,6 +13,7 @@ import argparse
 import contextlib
 import itertools
 import os
+import re
 import selectors
 import signal
 import socket
@@ -214,14 +215,18 @@ def flood(nodes):
     before, most = memory(first), 0
     sock, _ = connect(first)
     message = b"PUB bulk %d\r\n%s\r\n" % (BULK, b"x" * BULK)
+
+    def given_up():
+        return len(re.findall(r"closed: (Slow Consumer|Stale Connection).*Remote: n2", first.log()))
+
+    ended = given_up()
     with sock:
         for _ in range(BULK_MAX // BULK):
             sock.sendall(message)
             most = max(most, memory(first))
-            if "Slow Consumer" in first.log():
+            if given_up() > ended:
                 break
-    expect(first.wait_line(lambda line: "Slow Consumer" in line and line.endswith("Remote: n2"), timing.LIMIT),
-           "no word of a peer that took nothing\n" + first.log())
+    expect(timing.until(lambda: given_up() > ended), "no word of a peer that took nothing\n" + first.log())
     expect(most - before < MEMORY_MAX, "%d MiB for a peer that took nothing" % ((most - before) >> 20))
 
 

@@ -241,14 +241,13 @@ static bool put_long(struct rb_js_peers *p, struct rb_js_link *link, struct rb_j
 /* Invariant 5. The messages of the group keep their order. */
 static void queue_last(struct rb_js_link *link, const struct rb_js_voters *v)
 {
-    struct rb_list own;
+    struct rb_list all, own;
+    rb_list_init(&all);
     rb_list_init(&own);
-    for (struct rb_list *at = link->appends.next, *next; at != &link->appends; at = next) {
-        next = at->next;
-        if (RB_CONTAINER(at, struct rb_js_append, link)->voters == v) {
-            rb_list_remove(at);
-            rb_list_append(&own, at);
-        }
+    rb_list_splice(&all, &link->appends);
+    for (struct rb_list *at; (at = rb_list_pop(&all)) != NULL;) {
+        bool is_own = RB_CONTAINER(at, struct rb_js_append, link)->voters == v;
+        rb_list_append(is_own ? &own : &link->appends, at);
     }
     rb_list_splice(&link->appends, &own);
 }

@@ -320,7 +320,7 @@ static void a_route_that_stands_still_does_not_stop_the_subject(void **state)
                   *near = join(w, 0, "a", "SUB x 1\r\n", UNLIMITED);
     rb_sim_net_set_link(w->net, 0, 1, (struct rb_sim_link){ .cut = true });
     publish(join(w, 0, "a", "", UNLIMITED), "x", 4000, 1000);
-    run(w, 2600);
+    run(w, 1350);
     assert_int_equal(near->got, 1000);
     rb_sim_net_set_link(w->net, 0, 1, (struct rb_sim_link){ 0 });
     run(w, 200);
