@@ -160,7 +160,8 @@ static void pass(struct world *w, uint64_t ns)
 static bool is_goodbye(const struct js_rig_message *message)
 {
     return (strcmp(message->to, "in.r") == 0 && strstr(message->body, "\"error\"") != NULL) ||
-           strncmp((const char *)message->payload, "NATS/1.0 409", 12) == 0;
+           strncmp((const char *)message->payload, "NATS/1.0 409", 12) == 0 ||
+           strncmp((const char *)message->payload, "NATS/1.0 503", 12) == 0;
 }
 
 /* Only a leader sends. */
