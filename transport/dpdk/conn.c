@@ -30,7 +30,6 @@
 #define WRITE_BYTES_MAX 0xF000                      /* of one tcp_write() */
 #define LINGER_TICK_NS 100000000U                   /* one lingers one to two of them */
 #define FIRST_WAIT_TICKS (1000 / TCP_SLOW_INTERVAL) /* for the answer to a SYN: RFC 6298 */
-#define FIRST_DEVIATION_TICKS (300 / TCP_SLOW_INTERVAL)
 
 static struct dpdk_conn *find(struct rb_transport *base, struct rb_conn_id id)
 {
@@ -335,9 +334,8 @@ void rb_dpdk_conn_bind(struct dpdk_conn *conn, struct tcp_pcb *pcb)
     tcp_err(pcb, on_error);
     tcp_poll(pcb, on_poll, 1);
     tcp_nagle_disable(pcb);
-    /* In slow ticks. lwIP begins with 3 s, and needs many round trips to find that it is less. */
-    pcb->sv = FIRST_DEVIATION_TICKS;
-    pcb->rto = pcb->state == SYN_SENT ? FIRST_WAIT_TICKS : FIRST_DEVIATION_TICKS;
+    pcb->sv = DPDK_FIRST_DEVIATION_TICKS;
+    pcb->rto = pcb->state == SYN_SENT ? FIRST_WAIT_TICKS : DPDK_FIRST_DEVIATION_TICKS;
 }
 
 /* ---- events ---- */

@@ -37,7 +37,8 @@ _Static_assert(BUCKETS % 256 != 0, "invariant 2");
 #define CLASS_FIRST_BYTES 64
 #define CLASS_SLAB_BYTES 65536
 #define BLOCK_HEAD_BYTES 8
-#define HANDSHAKE_TICKS (3000 / TCP_SLOW_INTERVAL)
+#define HANDSHAKE_TICKS (15000 / TCP_SLOW_INTERVAL)
+#define HANDSHAKE_CROWDED_TICKS (3000 / TCP_SLOW_INTERVAL)
 
 struct bucket {
     struct tcp_pcb *active, *waiting;
@@ -355,15 +356,23 @@ void tcp_timer_needed(void)
     /* lwIP says that it has connections; ours run always. */
 }
 
-/* lwIP remembers a SYN for 20 s. With BACKLOG_MAX of them a listener accepts nothing, so unknown
- * peers could block it. */
-static void forget_handshakes(void)
+/* A client whose last segment of the handshake was lost waits for the server to speak, so only the
+ * listener can notice the loss: it repeats its SYN early, and sends a reset when it gives up. A
+ * listener with a full backlog accepts nothing, so it gives up sooner once half of that is used. */
+static void watch_handshakes(void)
 {
     struct tcp_pcb *next;
     for (struct tcp_pcb *pcb = tcp_active_pcbs; pcb != NULL; pcb = next) {
         next = pcb->next;
-        if (pcb->state == SYN_RCVD && tcp_ticks - pcb->tmr > HANDSHAKE_TICKS) {
-            tcp_abandon(pcb, 0);
+        if (pcb->state != SYN_RCVD) {
+            continue;
+        }
+        const struct tcp_pcb_listen *listener = pcb->listener;
+        bool crowded = listener == NULL || listener->accepts_pending > listener->backlog / 2;
+        if (tcp_ticks - pcb->tmr > (crowded ? HANDSHAKE_CROWDED_TICKS : HANDSHAKE_TICKS)) {
+            tcp_abort(pcb);
+        } else if (pcb->nrtx == 0) {
+            pcb->rto = pcb->sv = DPDK_FIRST_DEVIATION_TICKS;
         }
     }
 }
@@ -379,7 +388,7 @@ static void run_tcp_timers(void)
     for (uint32_t i = 0; i < BUCKETS && stack.round % 2 == 0; i++) {
         rb_dpdk_enter(i);
         tcp_ticks = ticks;
-        forget_handshakes();
+        watch_handshakes();
         rb_dpdk_mend_queues();
         tcp_slowtmr();
     }

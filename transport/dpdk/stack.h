@@ -5,6 +5,9 @@
 #include "ringbus/env.h"
 #include "transport/dpdk/inside.h"
 
+/* Of the round trip. lwIP begins with 3 s, and needs many round trips to find that it is less. */
+#define DPDK_FIRST_DEVIATION_TICKS (300 / TCP_SLOW_INTERVAL)
+
 /* Errors: RB_ERR_MEMORY. */
 enum rb_err rb_dpdk_stack_start(struct rb_dpdk_port *port, struct rb_budget *budget);
 /* Resets every remaining connection, without callbacks. Listeners are closed, frames and pbufs

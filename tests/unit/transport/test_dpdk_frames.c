@@ -3,6 +3,7 @@
  * A third of them are for nobody, a third for the listener, a third for a connection that is open:
  * near its sequence numbers, with any flags, options and lengths, and mostly with checksums that are
  * right, so that they come far. Afterwards the port still serves. An argument is another seed.
+ * Frames made by hand also show what the port does when a handshake loses segments.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -44,6 +45,7 @@ struct cable {
     int client;            /* a connection of the kernel's */
     uint32_t next, heard;  /* its sequence numbers, as the last frame from the port told them */
     uint32_t closed_count; /* by the frames */
+    uint32_t accepted_count;
     uint64_t received_bytes;
 };
 
@@ -56,6 +58,7 @@ static void poll_port(struct cable *cable)
             assert_int_equal(rb_transport_close(cable->t, events[i].conn), RB_OK);
         }
         cable->closed_count += events[i].kind == RB_EVENT_CLOSED;
+        cable->accepted_count += events[i].kind == RB_EVENT_ACCEPTED;
         cable->received_bytes += events[i].bytes.len;
     }
 }
@@ -110,6 +113,20 @@ static uint16_t sum_up(const void *ptr, size_t len, uint32_t sum)
     return htons((uint16_t) ~(sum + (sum >> 16)));
 }
 
+static void seal(uint8_t *frame, size_t len)
+{
+    struct iphdr *ip = (struct iphdr *)(frame + ETH_HLEN);
+    struct tcphdr *tcp = (struct tcphdr *)(ip + 1);
+    ip->check = 0;
+    ip->check = sum_up(ip, sizeof(*ip), 0);
+    uint32_t pseudo = IPPROTO_TCP + (uint32_t)len - ETH_HLEN - (uint32_t)sizeof(*ip);
+    for (size_t i = 12; i < 20; i += 2) {
+        pseudo += (uint32_t)frame[ETH_HLEN + i] << 8 | frame[ETH_HLEN + i + 1];
+    }
+    tcp->check = 0;
+    tcp->check = sum_up(tcp, len - ETH_HLEN - sizeof(*ip), pseudo);
+}
+
 static size_t draw_frame(struct cable *cable, uint8_t *frame)
 {
     struct rb_env *draw = &cable->draw;
@@ -148,14 +165,7 @@ static size_t draw_frame(struct cable *cable, uint8_t *frame)
         tcp->syn = rb_env_below(draw, 20) == 0;
     }
     tcp->doff = rb_env_below(draw, 10) == 0 ? rb_env_below(draw, 16) : 5 + rb_env_below(draw, 4);
-    ip->check = 0;
-    ip->check = sum_up(ip, sizeof(*ip), 0);
-    uint32_t pseudo = IPPROTO_TCP + (uint32_t)len - ETH_HLEN - (uint32_t)sizeof(*ip);
-    for (size_t i = 12; i < 20; i += 2) {
-        pseudo += (uint32_t)frame[ETH_HLEN + i] << 8 | frame[ETH_HLEN + i + 1];
-    }
-    tcp->check = 0;
-    tcp->check = sum_up(tcp, len - ETH_HLEN - sizeof(*ip), pseudo);
+    seal(frame, len);
     return len;
 }
 
@@ -181,6 +191,69 @@ static void any_frame_does_no_harm(void **state)
     struct rb_dpdk_stats stats;
     rb_dpdk_stats(cable->t, &stats);
     assert_true(stats.frames_in > FRAME_COUNT / 2);
+}
+
+/* The port sees a machine 10.79.0.9, of which the kernel knows nothing. */
+#define STRANGER_MAC 2, 0, 0, 0, 0, 9
+#define STRANGER_IP 10, 79, 0, 9
+
+static void send_as_stranger(struct cable *cable, struct tcphdr segment)
+{
+    static const uint8_t head[] = { STRANGER_MAC, 8, 0, 0x45,        0,  0,  40, 0, 0, 0, 0, 64,
+                                    IPPROTO_TCP,  0, 0, STRANGER_IP, 10, 79, 0,  2 };
+    _Alignas(4) uint8_t room[SHIFT + 54];
+    uint8_t *frame = room + SHIFT;
+    segment.source = htons(9999);
+    segment.dest = htons(cable->bound.port);
+    segment.doff = 5;
+    segment.window = htons(1000);
+    memcpy(frame, cable->port_mac, ETH_ALEN);
+    memcpy(frame + ETH_ALEN, head, sizeof(head));
+    memcpy(frame + ETH_ALEN + sizeof(head), &segment, sizeof(segment));
+    seal(frame, 54);
+    assert_int_equal(send(cable->fd, frame, 54, 0), 54);
+}
+
+/* Returns the port's next segment for the stranger. */
+static struct tcphdr hear_as_stranger(struct cable *cable)
+{
+    _Alignas(4) uint8_t room[2048];
+    uint8_t *frame = room + SHIFT;
+    const struct iphdr *ip = (const struct iphdr *)(frame + ETH_HLEN);
+    const struct tcphdr *tcp = (const struct tcphdr *)(ip + 1);
+    for (time_t end = time(NULL) + 60;; poll_port(cable)) {
+        assert_true(time(NULL) < end);
+        if (recv(cable->fd, frame, sizeof(room) - SHIFT, MSG_DONTWAIT) >= 54 &&
+            ip->protocol == IPPROTO_TCP && tcp->dest == htons(9999)) {
+            return *tcp;
+        }
+    }
+}
+
+/* The client's acknowledgement of the SYN is lost four times in a row. */
+static void handshake_outlasts_losses(void **state)
+{
+    static const uint8_t who_has[] = {
+        255, 255, 255, 255, 255, 255,          STRANGER_MAC, 8, 6, 0, 1, 8,
+        0,   6,   4,   0,   1,   STRANGER_MAC, STRANGER_IP,  0, 0, 0, 0, 0,
+        0,   10,  79,  0,   2
+    };
+    struct cable *cable = *state;
+    struct tcphdr answer;
+    dial(cable);
+    uint32_t before = cable->accepted_count;
+    assert_int_equal(send(cable->fd, who_has, sizeof(who_has), 0), sizeof(who_has));
+    send_as_stranger(cable, (struct tcphdr){ .syn = 1, .seq = htonl(100) });
+    for (uint32_t i = 0; i < 5; i++) {
+        answer = hear_as_stranger(cable);
+        assert_true(answer.syn && answer.ack);
+    }
+    send_as_stranger(
+        cable,
+        (struct tcphdr){ .ack = 1, .seq = htonl(101), .ack_seq = htonl(ntohl(answer.seq) + 1) });
+    for (time_t end = time(NULL) + 60; cable->accepted_count == before; poll_port(cable)) {
+        assert_true(time(NULL) < end);
+    }
 }
 
 static int tap_cable(const char *name)
@@ -217,7 +290,10 @@ int main(int argc, char **argv)
         return 1;
     }
     rb_env_seed(&cable.draw, argc > 1 ? strtoull(argv[1], NULL, 10) : SEED);
-    const struct CMUnitTest cases[] = { cmocka_unit_test_prestate(any_frame_does_no_harm, &cable) };
+    const struct CMUnitTest cases[] = {
+        cmocka_unit_test_prestate(handshake_outlasts_losses, &cable),
+        cmocka_unit_test_prestate(any_frame_does_no_harm, &cable),
+    };
     int failed_count = cmocka_run_group_tests_name("dpdk: frames", cases, NULL, NULL);
     rb_transport_destroy(cable.t);
     rb_dpdk_close(port);
