@@ -272,13 +272,19 @@ void rb_js_answer_send(struct rb_js_request *request, struct rb_out *out, struct
     send(request, out, headers, false);
 }
 
+static void begin_error(struct rb_js_request *request, const struct rb_js_error *error,
+                        struct rb_out *out)
+{
+    rb_js_answer_begin(request, out);
+    rb_out_put(out, RB_S(",\"error\":"));
+    rb_js_error_write(out, error);
+    rb_out_put(out, rb_slice_text(request->endpoint->tail));
+}
+
 void rb_js_answer_error(struct rb_js_request *request, const struct rb_js_error *error)
 {
     struct rb_out out;
-    rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(",\"error\":"));
-    rb_js_error_write(&out, error);
-    rb_out_put(&out, rb_slice_text(request->endpoint->tail));
+    begin_error(request, error, &out);
     send(request, &out, RB_S(""), true);
 }
 
@@ -589,6 +595,21 @@ enum rb_err rb_js_api_open(struct rb_js_account *account)
     return err;
 }
 
+/* Answers with E10008, and keeps the request: its client stays connected to another server. */
+static void tell_unknown_outcome(struct rb_js_request *request)
+{
+    struct rb_js_error error;
+    struct rb_out out;
+    rb_js_error_set(&error, 10008, NULL);
+    begin_error(request, &error, &out);
+    rb_out_put(&out, RB_S("}"));
+    if (!out.failed && !request->of_system && request->reply.len > 0) {
+        (void)rb_js_send(request->account, request->reply, RB_S(""), RB_S(""), 0,
+                         rb_out_slice(&out));
+    }
+    rb_out_deinit(&out);
+}
+
 /* Frees the account's requests; those with a change under way are freed when its outcome comes. */
 static void end_requests(struct rb_js_api *api)
 {
@@ -596,6 +617,9 @@ static void end_requests(struct rb_js_api *api)
     while ((at = rb_list_pop(&api->requests)) != NULL) {
         struct rb_js_request *request = RB_CONTAINER(at, struct rb_js_request, link);
         if (request->finish != NULL || request->proposes) {
+            if (request->js->closing && rb_js_in_cluster(request->js)) {
+                tell_unknown_outcome(request);
+            }
             rb_js_gather_end(request);
             request->account = NULL;
             uncount(api, request);

@@ -164,7 +164,9 @@ void rb_js_message_gets_end(struct rb_js_api *api, const struct rb_js_stream *st
         struct rb_js_request *request = RB_CONTAINER(at, struct rb_js_request, link);
         next = at->next;
         if (request->reading == stream) {
-            rb_js_answer_code(request, 10059, NULL);
+            bool stays =
+                !rb_js_stream_leads(stream) || stream->account->js->close_stage != RB_JS_CLOSE_NONE;
+            rb_js_answer_code(request, stays ? 10008 : 10059, NULL);
         }
     }
 }

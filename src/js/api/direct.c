@@ -414,6 +414,7 @@ void rb_js_gets_end(struct rb_js_api *api, const struct rb_js_stream *stream)
         struct get *get = RB_CONTAINER(at, struct get, link);
         next = at->next;
         if (stream == NULL || get->stream == stream) {
+            send_status(get, "503", RB_S(""));
             free_get(get);
         }
     }

@@ -192,7 +192,9 @@ void rb_js_deferred_end(struct rb_js_account *account)
         struct rb_js_barrier *barrier = RB_CONTAINER(at, struct rb_js_barrier, link);
         next = at->next;
         if (barrier->account == account && barrier->run == run_deferred) {
-            free_deferred(RB_CONTAINER(barrier, struct deferred, barrier));
+            struct deferred *deferred = RB_CONTAINER(barrier, struct deferred, barrier);
+            rb_js_send_status(account, deferred->msg.reply, RB_S(""), RB_S("503"), RB_S(""));
+            free_deferred(deferred);
         }
     }
 }

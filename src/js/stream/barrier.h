@@ -59,5 +59,5 @@ typedef void (*rb_js_deferred_take)(struct rb_js_account *account, struct rb_js_
  */
 bool rb_js_defer(struct rb_js_stream *stream, struct rb_slice name, const struct rb_msg *msg,
                  rb_js_deferred_take take);
-/** Forgets the deferred messages of an account that is turned off. */
+/** Refuses the deferred messages of an account that is turned off, with status 503. */
 void rb_js_deferred_end(struct rb_js_account *account);

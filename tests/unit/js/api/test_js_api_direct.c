@@ -165,7 +165,7 @@ static void messages_are_found_by_wildcards(void **state)
     assert_non_null(strstr(got, "\"err_code\":10037"));
 }
 
-/* What is still looked up ends with its stream. */
+/* What is still looked up ends with its stream, and gets an error. */
 static void a_stream_goes_meanwhile(void **state)
 {
     struct js_rig *rig = *state;
@@ -182,8 +182,11 @@ static void a_stream_goes_meanwhile(void **state)
     assert_int_equal(js_rig_heard(rig, "in"), 0);
     assert_true(js_rig_delete(rig, "S", NULL));
     js_rig_settle(rig);
-    assert_int_equal(js_rig_heard(rig, "in"), 1);
-    assert_non_null(strstr(js_rig_nth(rig, "in", 0)->body, "\"err_code\":10059"));
+    assert_int_equal(js_rig_heard(rig, "in"), 4);
+    for (uint32_t i = 0; i < 3; i++) {
+        assert_non_null(strstr((const char *)js_rig_nth(rig, "in", i)->payload, "NATS/1.0 503"));
+    }
+    assert_non_null(strstr(js_rig_nth(rig, "in", 3)->body, "\"err_code\":10059"));
 }
 
 static void the_last_of_many_subjects(void **state)
