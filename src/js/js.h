@@ -164,6 +164,7 @@ struct rb_js_stats {
 
 enum rb_js_close_stage {
     RB_JS_CLOSE_NONE,
+    RB_JS_CLOSE_LEADS,     /* serves on, and gives its leads away */
     RB_JS_CLOSE_LISTENING, /* `closing` is set at its end */
     RB_JS_CLOSE_WRITES,
     RB_JS_CLOSE_CHECKPOINTS,
@@ -280,7 +281,8 @@ struct rb_js {
     enum rb_js_close_stage close_stage;
     struct rb_list close_left, close_begun; /* close.c: streams that the stage has yet to end */
     bool close_goes_on, close_waits; /* another turn is due at once; a replica cannot leave yet */
-    uint64_t close_ns;               /* when closing began */
+    uint64_t close_ns;               /* when the stage LEADS, then WRITES, began */
+    uint64_t close_linger_ns;        /* the stage lasts until then at least; 0: it need not */
     uint64_t close_progress_ns;
     bool hurt; /* replicas that damage concerns have yet to write their new identity */
     bool
@@ -383,11 +385,16 @@ void rb_js_interest(struct rb_js *js, struct rb_account *account, struct rb_slic
 /** "recovering 1,200,000 of 3,000,000 messages" or empty once it serves. */
 struct rb_slice rb_js_progress(struct rb_js *js, char *out, size_t cap);
 /**
- * Writes a checkpoint of every stream and closes; rb_js_closed() tells when that is done. Streams stop
- * listening first, in slices; from then on proposals are refused.
+ * Writes a checkpoint of every stream and closes; rb_js_closed() tells when that is done. Streams give
+ * their leads away first. Then they stop listening, in slices; from then on proposals are refused.
  */
 void rb_js_close(struct rb_js *js);
 bool rb_js_closed(const struct rb_js *js);
+/** True in lame duck mode, and after rb_js_close(): the home wants no leads and no new replicas. */
+static inline bool rb_js_leaves(const struct rb_js *js)
+{
+    return js->core->lame_duck || js->close_stage != RB_JS_CLOSE_NONE;
+}
 /** When the disk last finished a stream's checkpoint, or its store, for the end; 0: not yet. */
 uint64_t rb_js_close_progress_ns(const struct rb_js *js);
 /**

@@ -1,10 +1,12 @@
 /* close.c - the end of a shard's JetStream.
  *
- *   serving --close--> streams stop listening --> pending writes done --> checkpoints
- *     --> stores closed --> log closed
+ *   serving --close--> leads given away --> streams stop listening --> pending writes done
+ *     --> checkpoints --> stores closed --> log closed
  *
  * Clients are served meanwhile, so each stage takes some streams in a turn: they go from
  * js->close_left to js->close_begun, and leave that list when the stage is done with them.
+ * After the last lead has moved, and after the streams have stopped listening, the home lingers: it
+ * answers what other servers sent before they heard of that.
  */
 #include "js/js.h"
 
@@ -18,6 +20,8 @@
 #include "ringbus/check.h"
 
 #define BEGUN_MAX 64u /* streams whose checkpoints are written, or stores closed, at a time */
+#define LEADS_NS UINT64_C(1000000000) /* to give the leads away */
+#define LINGER_NS UINT64_C(25000000)
 
 typedef void (*stream_visit)(struct rb_js_stream *stream, void *ctx);
 
@@ -96,6 +100,7 @@ static void log_all(struct rb_js_stream *stream, void *ctx)
 
 static void unlisten(struct rb_js_stream *stream, void *ctx)
 {
+    rb_js_late_begin(stream);
     rb_js_stream_unlisten(stream);
 }
 
@@ -110,6 +115,7 @@ static void end_listening(struct rb_js *js)
     js->closing = true;
     js->close_stage = RB_JS_CLOSE_WRITES;
     js->close_ns = js->now_ns;
+    js->close_linger_ns = js->core->cluster.live != 0 ? js->now_ns + LINGER_NS : 0;
     rb_js_meta_close(js);
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
         rb_js_account_turn_off(RB_CONTAINER(at, struct rb_js_account, link));
@@ -117,12 +123,52 @@ static void end_listening(struct rb_js *js)
     each_stream(js, stop_listening, NULL);
 }
 
-void rb_js_close(struct rb_js *js)
+static bool lingers(struct rb_js *js)
 {
-    if (js->close_stage == RB_JS_CLOSE_NONE) {
+    js->close_linger_ns = js->now_ns < js->close_linger_ns ? js->close_linger_ns : 0;
+    return js->close_linger_ns != 0;
+}
+
+static void give_lead(struct rb_js_stream *stream, void *ctx)
+{
+    stream->account->js->close_waits |= rb_js_others_give_lead(stream);
+}
+
+/* Goes through all streams in rounds, until no lead moves any more. Home 0 moves that of the meta
+ * group, for which all homes answer requests. */
+static bool end_leads(struct rb_js *js)
+{
+    if (js->peers == NULL || !js->ready_to_serve) {
+        return true;
+    }
+    if (rb_list_empty(&js->close_left)) {
+        js->close_waits = rb_js_meta_leads(js) && js->options.home != 0;
+        begin_stage(js, RB_JS_CLOSE_LEADS);
+    }
+    if (!run_stage(js, give_lead, NULL)) {
+        return false;
+    }
+    if (js->close_waits && js->now_ns < js->close_ns + LEADS_NS) {
+        js->close_linger_ns = js->now_ns + LINGER_NS;
+    }
+    return !lingers(js);
+}
+
+static void stop_serving(struct rb_js *js)
+{
+    if (end_leads(js)) {
         rb_wal_repeat_failed(js->log, false);
         begin_stage(js, RB_JS_CLOSE_LISTENING);
         end_listening(js);
+    }
+}
+
+void rb_js_close(struct rb_js *js)
+{
+    if (js->close_stage == RB_JS_CLOSE_NONE) {
+        js->close_stage = RB_JS_CLOSE_LEADS;
+        js->close_ns = js->now_ns;
+        stop_serving(js);
     }
 }
 
@@ -148,7 +194,7 @@ static bool end_writes(struct rb_js *js)
     if (!run_stage(js, leave_others, NULL)) {
         return false;
     }
-    bool busy = js->close_waits;
+    bool busy = lingers(js) || js->close_waits;
     each_stream(js, look_unwritten, &busy);
     return !busy && !rb_js_others_busy(js) && !rb_js_meta_busy(js) && rb_list_empty(&js->dropped) &&
            rb_js_recover_idle(js);
@@ -189,6 +235,9 @@ bool rb_js_close_turn(struct rb_js *js)
     switch (js->close_stage) {
     case RB_JS_CLOSE_NONE:
         return false;
+    case RB_JS_CLOSE_LEADS:
+        stop_serving(js);
+        return js->close_goes_on || js->close_stage != RB_JS_CLOSE_LEADS;
     case RB_JS_CLOSE_LISTENING:
         end_listening(js);
         return true;

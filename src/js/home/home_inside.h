@@ -23,6 +23,8 @@ uint64_t rb_js_others_time(struct rb_js *js, uint64_t wall_ns);
 /** True: it was their read of the log. */
 bool rb_js_others_read(struct rb_js *js, struct rb_wal_read *read);
 bool rb_js_others_busy(struct rb_js *js);
+/** Moves the stream's lead away, so that clients need not wait for an election. True: it is moving. */
+bool rb_js_others_give_lead(struct rb_js_stream *stream);
 /** While the home closes: true when the stream's group has ended, or has no other members. */
 bool rb_js_others_leave(struct rb_js_stream *stream);
 /** js->api.server_name */

@@ -356,6 +356,7 @@ uint64_t rb_js_due(struct rb_js *js)
     if (!rb_list_empty(&js->stepping) && now_ns + STEP_NS < due) {
         due = now_ns + STEP_NS;
     }
+    due = js->close_linger_ns != 0 && js->close_linger_ns < due ? js->close_linger_ns : due;
     uint64_t store_due = rb_msgstore_home_due(js->store_home);
     due = store_due < due ? store_due : due;
     uint64_t others_due = rb_js_others_due(js);

@@ -101,8 +101,17 @@ bool rb_js_others_busy(struct rb_js *js)
                                  rb_js_peers_reading(js->peers));
 }
 
-/* What waits gets a second, since the other replicas may be unable to commit it. The lead goes to
- * another one before, so that clients need not wait for an election. */
+bool rb_js_others_give_lead(struct rb_js_stream *stream)
+{
+    struct rb_js_group *group = &stream->group;
+    if (group->voters == NULL || group->stopped || !rb_js_voters_status(group).leads) {
+        return false;
+    }
+    enum rb_err err = rb_js_voters_move(group, 0);
+    return err == RB_OK || err == RB_ERR_BUSY;
+}
+
+/* What waits gets a second, since the other replicas may be unable to commit it. */
 bool rb_js_others_leave(struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
@@ -113,11 +122,9 @@ bool rb_js_others_leave(struct rb_js_stream *stream)
     if (group->suspended) {
         return false; /* a checkpoint must not have half a command */
     }
-    if (js->now_ns < js->close_ns + END_NS && rb_js_voters_status(group).leads) {
-        enum rb_err err = group->pending_count > 0 ? RB_ERR_BUSY : rb_js_voters_move(group, 0);
-        if (err == RB_OK || err == RB_ERR_BUSY) {
-            return false;
-        }
+    if (js->now_ns < js->close_ns + END_NS && rb_js_voters_status(group).leads &&
+        group->pending_count > 0) {
+        return false;
     }
     rb_js_group_stop(group, RB_ERR_CANCELED);
     return true;

@@ -133,7 +133,7 @@ static void learn_own(struct rb_js_meta *meta)
     server->memory_used = count_of(&js->shared->memory);
     server->memory_reserved = count_of(&js->shared->reserved_memory);
     server->heard_ns = js->now_ns;
-    server->lame_duck = js->core->lame_duck;
+    server->lame_duck = rb_js_leaves(js);
 }
 
 /* Tells a server to whose cluster this one gives way that it has none, and so gets an offer. */
@@ -447,7 +447,7 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     struct rb_js_meta_form *form = meta->form;
     uint64_t now_ns = meta->js->now_ns;
     offer_all(meta);
-    if (now_ns < form->due_ns && form->own.server.lame_duck == meta->js->core->lame_duck) {
+    if (now_ns < form->due_ns && form->own.server.lame_duck == rb_js_leaves(meta->js)) {
         return false;
     }
     form->due_ns = now_ns + PERIOD_NS;

@@ -490,6 +490,10 @@ void rb_js_meta_group_init(struct rb_js_meta *meta)
 void rb_js_meta_group_close(struct rb_js_meta *meta)
 {
     rb_msgstore_forget(&meta->group.wait);
+    if (meta->js->closing && meta->group.told_term != 0) { /* the other homes wait for that */
+        tell_lead(meta, NULL, false);
+        rb_js_board_wake(meta->board, 0);
+    }
 }
 
 void rb_js_meta_group_deinit(struct rb_js_meta *meta)

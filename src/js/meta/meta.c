@@ -640,7 +640,7 @@ bool rb_js_meta_turn(struct rb_js *js)
         return false;
     }
     look_at_cluster(meta);
-    rb_js_peers_lame_duck(js->peers, js->core->lame_duck);
+    rb_js_peers_lame_duck(js->peers, rb_js_leaves(js));
     (void)rb_js_identity_step(meta);
     if (meta->identity.set_aside) {
         return rb_js_rescue_stand_aside(meta);

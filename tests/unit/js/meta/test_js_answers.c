@@ -148,16 +148,45 @@ static void meta_leader_steps_down(void **state)
     cluster_end(w);
 }
 
+/* It serves on until another one leads. Cut off, it gives up after a second. */
 static void meta_leader_ends(void **state)
 {
+    for (uint32_t cut = 0; cut < 2; cut++) {
+        struct cluster_rig *w = cluster_serve(3);
+        struct server *leader = cluster_lead(w);
+        for (uint32_t i = 0; i < 3; i++) {
+            w->servers.lanes.cut[leader->number][i] = w->servers.lanes.cut[i][leader->number] = cut;
+        }
+        servers_publish(&w->servers, CREATE, "in.create", NULL, STREAM(3));
+        servers_publish(&w->servers, "$JS.API.INFO", "in.info", NULL, "");
+        server_close(leader);
+        uint32_t creates = 0, infos = 0, ms = 0;
+        for (; leader->up && ms < 5000; ms++) {
+            creates = heard(w, "in.create", cut ? "10008" : "");
+            infos = heard(w, "in.info", cut ? "" : "\"limits\"");
+            cluster_run(w, 1);
+        }
+        assert_in_range(ms, 1, cut ? 2200 : 200);
+        assert_true(creates > 0 && infos > 0);
+        cluster_end(w);
+    }
+}
+
+static void only_replica_ends_amid_a_change(void **state)
+{
     struct cluster_rig *w = cluster_serve(3);
-    struct server *leader = cluster_lead(w);
-    servers_publish(&w->servers, CREATE, "in.create", NULL, STREAM(3));
-    servers_publish(&w->servers, "$JS.API.INFO", "in.info", NULL, "");
-    rb_js_close(leader->rig.js);
-    assert_int_equal(heard(w, "in.create", "10008"), 1);
-    assert_int_equal(heard(w, "in.info", "10008"), 1);
-    server_close(leader);
+    cluster_expect(w, CREATE, STREAM(1), MADE);
+    struct server *server = servers_stream_leader(&w->servers, "S");
+    if (server == cluster_lead(w)) {
+        assert_int_equal(rb_js_meta_move(server->rig.js, RB_S("")), RB_OK);
+        cluster_run(w, 500);
+    }
+    servers_publish(&w->servers, "$JS.API.STREAM.PURGE.S", "in.purge", NULL, "");
+    js_rig_begin(&server->rig);
+    (void)js_rig_turn(&server->rig);
+    assert_int_equal(heard(w, "in.purge", ""), 0);
+    server_close(server);
+    assert_int_equal(heard(w, "in.purge", "10008"), 1);
     cluster_end(w);
 }
 
@@ -311,6 +340,7 @@ int main(void)
         cmocka_unit_test(change_that_is_not_decided),
         cmocka_unit_test(meta_leader_steps_down),
         cmocka_unit_test(meta_leader_ends),
+        cmocka_unit_test(only_replica_ends_amid_a_change),
         cmocka_unit_test(only_replica_is_lost),
         cmocka_unit_test(only_replica_in_memory_begins_anew),
         cmocka_unit_test(all_replicas_in_memory_are_lost),
