@@ -430,6 +430,7 @@ static void join(struct rb_route *route, const struct rb_route_info *info)
     route->parser.unsub_no_origin = !info->leaf_origin_unsub && !info->leaf_no_cluster;
     route->traces = info->headers && info->proto >= PROTO_TRACES;
     route->ringbus = join.ringbus;
+    route->knows_handover = join.ringbus && !rb_slice_equal(info->ringbus_version, RB_S("0.2.0"));
     rb_lane_warn(route, info);
     (void)note_export(route, info);
     const struct rb_dedicated_peer *accounts = &cluster->dedicated->peers[joined.ref.peer];

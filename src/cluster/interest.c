@@ -35,6 +35,9 @@ static bool is_own(struct rb_slice queue)
 static void write_interest(struct rb_route *route, const struct rb_account *account,
                            struct rb_slice subject, struct rb_slice queue, uint32_t weight)
 {
+    if (!route->knows_handover && rb_queue_is_handover(queue)) {
+        return;
+    }
     struct rb_conn *conn = &route->conn;
     struct rb_slice name = route->account != NULL ? RB_S("") : account->name;
     size_t bytes = name.len + subject.len + queue.len + RB_ROUTE_LINE_EXTRA;
@@ -238,6 +241,9 @@ void rb_route_take_interest(struct rb_route *route, const struct rb_route_op *op
     if (!rb_subject_valid_sub(op->subject) || is_own(op->queue)) {
         rb_conn_send_err(&route->conn, "Invalid Subscription");
         return;
+    }
+    if (!route->knows_handover && rb_queue_is_handover(op->queue)) {
+        return; /* a client of that server has chosen the name */
     }
     weight = rb_route_merge_interest(route, account, op, weight);
     if (!rb_permits_export(route->cluster, op->subject)) {

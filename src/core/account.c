@@ -462,6 +462,9 @@ void rb_account_remote(struct rb_core *core, uint32_t id, struct rb_slice subjec
     struct rb_account *account = rb_account_get(core, id);
     if (account != NULL && need_sublist(account) == RB_OK &&
         rb_sublist_remote(account->sublist, subject, queue, dest, weight) == RB_OK) {
+        if (weight > 0 && rb_slice_equal(queue, RB_REFUSING_QUEUE)) {
+            core->refuses_until_ns[dest] = core->now_ns + RB_REFUSING_NS;
+        }
         watch(account, subject);
         if (dest < RB_DEST_PEERS) {
             tell_cluster(account, subject, queue);

@@ -33,6 +33,25 @@ struct rb_transform;
  * plain subscribers get.
  */
 #define RB_LATE_QUEUE RB_S("    ")
+/**
+ * Queue names for a change of a stream's leader (js/stream/late.c); routes carry them, so they have
+ * no blanks, and clients may not use them. A member of RB_REFUSING_QUEUE gets a request in place of RB_LATE_QUEUE if the request has
+ * other receivers, and RB_LEADING_QUEUE has no member for it. Members of that one get nothing; the
+ * other receivers of such a request get its name, which tells their streams not to store the message.
+ */
+#define RB_REFUSING_QUEUE RB_S("_rb_refusing_")
+#define RB_LEADING_QUEUE RB_S("_rb_leading_")
+#define RB_REFUSING_NS UINT64_C(2000000000) /* so long a member on another shard or server counts */
+
+static inline bool rb_queue_is_handover(struct rb_slice queue)
+{
+    return rb_slice_equal(queue, RB_REFUSING_QUEUE) || rb_slice_equal(queue, RB_LEADING_QUEUE);
+}
+
+static inline bool rb_queue_is_about_leader(struct rb_slice queue)
+{
+    return rb_slice_equal(queue, RB_LATE_QUEUE) || rb_queue_is_handover(queue);
+}
 
 /** A stream that this account imports. */
 struct rb_stream_import {

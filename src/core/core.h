@@ -484,6 +484,8 @@ struct rb_core {
     _Atomic uint64_t *next_cid;     /* shared by the node's shards */
     _Atomic int64_t *conn_count;    /* same */
     uint64_t now_ns;                /* of this turn */
+    /** Until when each destination's part in RB_REFUSING_QUEUE counts: one that hangs never ends it. */
+    uint64_t refuses_until_ns[RB_DESTS_MAX];
     /** Functions still to be called by deliveries under way, innermost first. */
     struct rb_special_run *special_runs;
     uint32_t turn; /* number of this turn */

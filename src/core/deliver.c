@@ -20,7 +20,7 @@
  *    list of functions still to run.
  * 8. A message from another server reaches only this node's clients: plain subscribers on all
  *    shards, and one member of each queue group that it names. If this node has no member any more,
- *    a third server takes the message for that group.
+ *    another server takes the message for that group.
  */
 #include "core/deliver_inside.h"
 
@@ -443,11 +443,72 @@ deliver_imports(struct delivery *d, const struct rb_match_group *group, bool tra
     return delivered;
 }
 
+static const struct rb_match_group *find_group(const struct rb_match *match, struct rb_slice queue)
+{
+    for (uint32_t i = 0; i < match->group_count; i++) {
+        if (rb_slice_equal(match->groups[i].queue, queue)) {
+            return &match->groups[i];
+        }
+    }
+    return NULL;
+}
+
+static bool is_named(const struct rb_slice *queues, uint32_t queue_count, struct rb_slice queue)
+{
+    for (uint32_t i = 0; i < queue_count; i++) {
+        if (rb_slice_equal(queues[i], queue)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Tells these destinations that a former leader refuses the request: no stream may store it. */
+static void mark_refused(struct delivery *d, struct routed *routed, struct rb_dests dests)
+{
+    for (uint64_t rest = dests.shards; rest != 0; rest &= rest - 1) {
+        route_group(d->account, d->msg, routed, (uint32_t)__builtin_ctzll(rest), RB_LEADING_QUEUE,
+                    false);
+    }
+    for (uint64_t rest = dests.peers; rest != 0; rest &= rest - 1) {
+        route_group(d->account, d->msg, routed, RB_DEST_PEERS + (uint32_t)__builtin_ctzll(rest),
+                    RB_LEADING_QUEUE, false);
+    }
+}
+
+/* Gives a request to a stream's former leader, unless the next one is known to listen. `others`: the
+ * destinations that get the request anyway. */
+__attribute__((noinline)) static void tell_former_leader(struct delivery *d,
+                                                         const struct rb_match *match,
+                                                         struct routed *routed,
+                                                         struct rb_dests others)
+{
+    if (find_group(match, RB_LEADING_QUEUE) != NULL) {
+        return;
+    }
+    const struct rb_match_group *refusing = find_group(match, RB_REFUSING_QUEUE);
+    const struct rb_match_group *group =
+        refusing != NULL ? refusing : find_group(match, RB_LATE_QUEUE);
+    bool delivered = false;
+    uint32_t dest = deliver_group(d, group, &delivered, false);
+    if (dest != DEST_NONE) {
+        if (refusing != NULL && d->core->now_ns >= d->core->refuses_until_ns[dest]) {
+            return;
+        }
+        route_group(d->account, d->msg, routed, dest, group->queue, false);
+        others.shards &= ~rb_dests_one(dest).shards;
+        others.peers &= ~rb_dests_one(dest).peers;
+    }
+    if (delivered && refusing != NULL) {
+        mark_refused(d, routed, others);
+    }
+}
+
 INLINE bool deliver_groups_with(struct delivery *d, const struct rb_match *match,
                                 struct routed *routed, bool traced)
 {
     const struct rb_msg *msg = d->msg;
-    bool delivered = false;
+    bool delivered = false, leader_moves = false;
     uint64_t plain = match->remote.shards;
     for (uint32_t i = 0; i < match->group_count; i++) {
         const struct rb_match_group *group = &match->groups[i];
@@ -455,9 +516,9 @@ INLINE bool deliver_groups_with(struct delivery *d, const struct rb_match *match
             note_local(d, group);
             continue;
         }
-        if (rb_slice_equal(group->queue, RB_LATE_QUEUE) && match->plain_count == 0 &&
-            !rb_dests_any(match->remote)) {
-            continue; /* there are no responders */
+        if (rb_queue_is_about_leader(group->queue)) {
+            leader_moves = true;
+            continue;
         }
         if (rb_slice_equal(group->queue, RB_IMPORT_QUEUE)) {
             if (msg->import_count == 0) { /* invariant 6 */
@@ -470,6 +531,11 @@ INLINE bool deliver_groups_with(struct delivery *d, const struct rb_match *match
         if (dest != DEST_NONE) {
             route_group(d->account, msg, routed, dest, group->queue, traced);
         }
+    }
+    if (leader_moves && msg->reply.len > 0 &&
+        (delivered || match->plain_count > 0 || rb_dests_any(match->remote))) {
+        struct rb_dests others = { .shards = plain, .peers = match->remote.peers };
+        tell_former_leader(d, match, routed, rb_dests_both(others, routed->dests));
     }
     send_to_shards(d->core, d->account->id, msg, plain, routed, traced);
     uint64_t peers = match->remote.peers | routed->dests.peers;
@@ -559,26 +625,21 @@ bool rb_deliver_traced(struct rb_account *account, const struct rb_msg *msg)
     return publish_in(account, msg, true);
 }
 
-static const struct rb_match_group *find_group(const struct rb_match *match, struct rb_slice queue)
+static void count_dropped(struct rb_core *core, struct rb_slice queue)
 {
-    for (uint32_t i = 0; i < match->group_count; i++) {
-        if (rb_slice_equal(match->groups[i].queue, queue)) {
-            return &match->groups[i];
-        }
-    }
-    return NULL;
+    rb_counter_add(&core->stats.queue_dropped, !rb_queue_is_about_leader(queue));
 }
 
 /* Passes a message on to another server with members of the group, when this node was chosen and
  * its members have left. Servers with plain subscribers are left out: these would get the message
- * twice. */
+ * twice. It does not come here again, since the route has told of the members' end before. */
 __attribute__((noinline, cold)) static void
 pass_on(struct delivery *d, const struct rb_match *match, const struct rb_match_group *group)
 {
-    uint64_t able = d->core->cluster.live & ~match->remote.peers;
-    if ((d->msg->flags & RB_MSG_ROUTED) != 0) {
-        able &= ~(UINT64_C(1) << d->msg->peer);
+    if (rb_queue_is_about_leader(group->queue)) {
+        return; /* this server may lead again, and have stored the message */
     }
+    uint64_t able = d->core->cluster.live & ~match->remote.peers;
     uint32_t weight = 0, dest = DEST_NONE;
     for (uint32_t i = 0; i < group->remote_count; i++) {
         const struct rb_remote_weight *remote = &group->remotes[i];
@@ -614,13 +675,34 @@ INLINE void deliver_chosen(struct delivery *d, const struct rb_match *match, str
         return;
     }
     if (next == DEST_NONE || d->msg->hop_count > core->options.shard_count) {
-        rb_counter_add(&core->stats.queue_dropped, 1);
+        count_dropped(core, queue);
         return;
     }
     struct rb_msg onward = *d->msg;
     onward.hop_count++;
     onward.flags |= RB_MSG_QUEUES_ONLY;
     (void)mail_to(core, next, d->account->id, &onward, &queue, 1, traced);
+}
+
+/* True if the sender chose this node to refuse the request, and it still does. */
+static bool is_refused_here(const struct rb_match *match, const struct rb_slice *queues,
+                            uint32_t queue_count)
+{
+    return is_named(queues, queue_count, RB_REFUSING_QUEUE) &&
+           find_group(match, RB_REFUSING_QUEUE) != NULL;
+}
+
+/* Delivers a message from another shard or server to the plain subscribers; a stream does not get one
+ * that is `refused`. */
+INLINE void give_plain(struct delivery *d, const struct rb_match *match, bool refused, bool traced)
+{
+    for (uint32_t i = 0; i < match->plain_count; i++) {
+        struct rb_sub *sub = sub_of(match->plain[i]);
+        if (!refused || (sub->flags & RB_SUB_SPECIAL) == 0 ||
+            !RB_CONTAINER(sub, struct rb_special, sub)->imports) {
+            (void)give(d, sub, traced);
+        }
+    }
 }
 
 /* Notes a request whose latency another server measures: that server is told the responder's
@@ -646,15 +728,15 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
         note_measured(account, msg);
     }
     if ((msg->flags & RB_MSG_QUEUES_ONLY) == 0) {
-        for (uint32_t i = 0; i < match->plain_count; i++) {
-            (void)give(&d, sub_of(match->plain[i]), traced);
-        }
+        bool refused = is_named(queues, queue_count, RB_LEADING_QUEUE);
+        give_plain(&d, match, refused, traced);
         const struct rb_match_group *imports = find_group(match, RB_IMPORT_QUEUE);
         if (imports != NULL) {
             (void)deliver_imports(&d, imports, traced);
         }
         const struct rb_match_group *late = find_group(match, RB_LATE_QUEUE);
-        if (late != NULL && match->plain_count + queue_count == 0) {
+        if (late != NULL && !refused && !is_named(queues, queue_count, RB_LATE_QUEUE) &&
+            !is_refused_here(match, queues, queue_count)) {
             note_local(&d, late);
         }
     }
@@ -705,7 +787,7 @@ INLINE void choose_here(struct delivery *d, const struct rb_match *match,
         }
         pick -= remote->weight;
     }
-    rb_counter_add(&d->core->stats.queue_dropped, 1);
+    count_dropped(d->core, group->queue);
 }
 
 INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
@@ -725,9 +807,8 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
     }
     begin_delivery(&d, account, msg, match);
     note_measured(account, msg);
-    for (uint32_t i = 0; i < match->plain_count; i++) {
-        (void)give(&d, sub_of(match->plain[i]), traced);
-    }
+    bool refused = is_named(queues, queue_count, RB_LEADING_QUEUE);
+    give_plain(&d, match, refused, traced);
     ROUTED(routed, QUEUES_FEW);
     uint64_t plain = match->remote.shards;
     for (uint32_t i = 0; i < match->group_count; i++) {
@@ -737,7 +818,8 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
         } else if (rb_slice_equal(group->queue, RB_IMPORT_QUEUE)) {
             (void)deliver_imports(&d, group, traced);
             plain |= shards_of(group);
-        } else if (rb_slice_equal(group->queue, RB_LATE_QUEUE)) {
+        } else if (rb_slice_equal(group->queue, RB_LATE_QUEUE) && !refused &&
+                   !is_refused_here(match, queues, queue_count)) {
             choose_here(&d, match, group, &routed, traced);
         }
     }
@@ -746,8 +828,11 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
         if (group != NULL) {
             choose_here(&d, match, group, &routed, traced);
         } else {
-            rb_counter_add(&account->core->stats.queue_dropped, 1);
+            count_dropped(account->core, queues[i]);
         }
+    }
+    if (refused) {
+        mark_refused(&d, &routed, (struct rb_dests){ .shards = plain | routed.dests.shards });
     }
     send_to_shards(account->core, account->id, msg, plain, &routed, traced);
     bool taken = end_delivery(&d);

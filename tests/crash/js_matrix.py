@@ -15,6 +15,7 @@ import contextlib
 import datetime
 import functools
 import glob
+import itertools
 import json
 import os
 import shutil
@@ -194,6 +195,60 @@ def told_to_retry(scene):
                 answer = scene.hear(js, number, inbox, SILENCE)
                 expect("error" not in answer, "a publish is refused while the lead moves: %s", answer)
     scene.verify()
+
+
+def answers_during(scene, via, subject, body, event):
+    """Sends requests before, during and after the event, which moves the lead; their answers, a list for each."""
+    with scene.client(via) as js:
+        inboxes, leader = [], scene.leader(STREAM)
+        while len(inboxes) < 600 or len(inboxes) % 200 != 0 or (scene.leader(STREAM) in (leader, None) and len(inboxes) < 20000):
+            inboxes.append(js.inbox())
+            js.publish(subject, body, None, inboxes[-1])
+            if len(inboxes) == 100:
+                event()
+            timing.pause(0.0002)
+        answers = {inbox: [] for inbox in inboxes}
+        while one := js.take(lambda one: isinstance(one, load.Message), 0.2 if all(answers.values()) else LOST):
+            answers[one.subject].append(one)
+    silent = sum(not found for found in answers.values())
+    expect(silent == 0, "%d of %d requests to %s get no answer", silent, len(answers), subject)
+    return list(answers.values())
+
+
+@check("change of leader: publishes are answered once, though others subscribe to their subject", short=True)
+def beside_subscribers(scene):
+    nodes = scene.begin()
+    stored = scene.call("STREAM.INFO." + STREAM, {})["state"]["last_seq"]
+    for queue, watched, via in itertools.product((b"", b"workers"), range(3), range(3)):
+        with scene.client(nodes[watched]) as watcher, scene.client(nodes[0]) as admin:
+            watcher.client.send(b"SUB log.> %s 77\r\n" % queue)
+            watcher.request("$JS.API.STREAM.INFO." + STREAM, "", None, LOST)
+            order = json.dumps({"placement": {"preferred": nodes[1].name}})
+            move = functools.partial(admin.publish, "$JS.API.STREAM.LEADER.STEPDOWN." + STREAM, order, None, admin.inbox())
+            answers = answers_during(scene, nodes[via], "log.0", "", move)
+        expect(all(len(found) == 1 for found in answers), "a publish has two answers; subscriber on %d, publisher on %d", watched, via)
+        stored += sum("seq" in document(found[0]) for found in answers)
+        last = scene.call("STREAM.INFO." + STREAM, {})["state"]["last_seq"]
+        expect(last == stored, "%d publishes were acknowledged, and %d are stored", stored, last)
+        nodes = scene.by_role()
+
+
+@check("change of leader: a leader that is stopped answers each request first", short=True)
+def stop_answers(scene):
+    scene.begin(allow_direct=True)
+    scene.consumer("C")
+    with scene.client() as js:
+        expect(take(js, "C", 1, lambda seq: True, patience=timing.LIMIT), "the consumer delivers nothing")
+    for subject, body in (("log.0", ""), ("$JS.API.DIRECT.GET." + STREAM, '{"seq":1}'), ("$JS.ACK.%s.C.1.1.1.1.0" % STREAM, "+ACK"),
+                          ("$JS.API.STREAM.INFO." + STREAM, ""), ("$JS.API.STREAM.NAMES", "")):
+        leader = next(node for node in scene.nodes if node.name == next(iter(scene.ask_all({}).values()))["meta_cluster"]["leader"])
+        scene.lead(STREAM, leader)
+        others = [node for node in scene.nodes if node is not leader]
+        scene.ask_only(*others)
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            answers_during(scene, others[0], subject, body, functools.partial(pool.submit, leader.stop))
+        scene.restart(leader)
+        scene.wait_whole()
 
 
 @check("partition: the leader is cut off", "both", short=True)

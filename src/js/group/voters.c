@@ -291,10 +291,11 @@ static bool majority_has_room(struct rb_js_voters *v)
     return voters - full > voters / 2;
 }
 
-static bool some_lacks_parts(struct rb_js_voters *v)
+bool rb_js_voters_has_old_member(const struct rb_js_group *group)
 {
+    const struct rb_js_voters *v = group->voters;
     struct rb_raft_progress member;
-    for (uint32_t i = 0; voters_run(v) && rb_raft_progress(v->raft, i, &member); i++) {
+    for (uint32_t i = 0; v != NULL && voters_run(v) && rb_raft_progress(v->raft, i, &member); i++) {
         const struct rb_js_link *link =
             rb_js_peers_link(v->peers, v->home_key, member.member.id.node);
         if (link != NULL && link->lacks_parts) {
@@ -312,7 +313,7 @@ enum rb_err rb_js_voters_refuse(struct rb_js_voters *v, uint8_t type, size_t byt
     if (bytes > v->peers->body_max) {
         return RB_ERR_LIMIT;
     }
-    if (type == RB_COMMAND_BATCH_PART && some_lacks_parts(v)) {
+    if (type == RB_COMMAND_BATCH_PART && rb_js_voters_has_old_member(v->group)) {
         rb_js_peers_complain(v->peers,
                              "group %llu takes no atomic batch above max_payload until all its "
                              "servers are newer than 0.2.0",

@@ -150,6 +150,8 @@ void rb_js_voters_campaign(struct rb_js_group *group);
 void rb_js_voters_activate(struct rb_js_group *group);
 /** True if the member runs, and knows of no voter on another server. */
 bool rb_js_voters_alone(const struct rb_js_group *group);
+/** True if a connected member runs release 0.2.0. */
+bool rb_js_voters_has_old_member(const struct rb_js_group *group);
 
 /** Embedded in whoever reads; lent until done(). */
 struct rb_js_read {

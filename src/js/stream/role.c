@@ -100,7 +100,7 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
     stream->role = RB_JS_LEADING;
     stream->deaf = false;
     stream->given_ns = rb_js_voters_status(&stream->group).given_ns;
-    rb_js_late_end(stream);
+    rb_js_late_lead(stream);
     stream->led_since_ns = stream->account->js->wall_ns;
     if (stream->account->hidden) {
         return; /* its commands come from the meta group alone */

@@ -172,7 +172,8 @@ struct rb_js_stream_inside {
     uint32_t capture_count;
     struct rb_special acks[2], flows[2]; /* both forms of their subjects */
     bool listening;
-    struct rb_js_late *late;                    /* late.c; NULL: it has not lost the lead lately */
+    struct rb_js_late *late; /* late.c; NULL: its role has not changed lately */
+    uint64_t led_term;       /* late.c: the last term in which this replica led */
     struct rb_transform *transform, *republish; /* NULL: none */
     struct rb_slice ack_head;                   /* of a PubAck, up to the number; allocated */
     int64_t reserved;                           /* bytes counted in the account */
@@ -398,7 +399,9 @@ void rb_js_parts_drop(struct rb_js_stream *stream);
 /** How many of the last applied entries are parts of a batch that is not complete. */
 uint64_t rb_js_parts_open(const struct rb_js_stream *stream);
 /* late.c */
-/** Call while the stream that loses the lead still listens. */
+/** Call before the stream that takes the lead listens. */
+void rb_js_late_lead(struct rb_js_stream *stream);
+/** Call while the stream that loses the lead, or closes, still listens. */
 void rb_js_late_begin(struct rb_js_stream *stream);
 /** A leader ceases to listen for messages before it gives the lead away. False: it has none. */
 bool rb_js_late_withdraw(struct rb_js_stream *stream);

@@ -612,6 +612,7 @@ static void fan_outs_take_turns(void **state)
 struct far {
     uint64_t peers[4];
     uint32_t queue_count[4];
+    bool marked[4]; /* as refused */
     const struct rb_buf *buf[4];
     uint32_t count;
 };
@@ -623,6 +624,7 @@ static bool send_far(void *ctx, uint64_t peers, struct rb_account *account,
     assert_true(far->count < 4);
     far->peers[far->count] = peers;
     far->queue_count[far->count] = queue_count;
+    far->marked[far->count] = queue_count > 0 && rb_slice_equal(queues[0], RB_LEADING_QUEUE);
     far->buf[far->count++] = msg->buf;
     return true;
 }
@@ -659,6 +661,44 @@ static void peers_share(void **state)
     assert_ptr_equal(far.buf[0], far.buf[1]);
 }
 
+/* Peer 0 has a subscriber, and peer 1 has given a stream's lead away. */
+static void request_during_handover(void *shard, void *arg)
+{
+    struct far *far = arg;
+    struct rb_core *core = rb_shard_core(shard);
+    struct rb_account *account = rb_account_find(core, RB_S("A"));
+    rb_account_remote(core, account->id, RB_S("s"), RB_REFUSING_QUEUE, RB_DEST_PEERS + 1, 1);
+    for (uint32_t step = 0; step < 4; step++) {
+        uint64_t later_ns = step == 3 ? RB_REFUSING_NS : 0;
+        rb_account_remote(core, account->id, RB_S("s"), RB_S(""), RB_DEST_PEERS, step > 0);
+        rb_account_remote(core, account->id, RB_S("s"), RB_LEADING_QUEUE, RB_DEST_PEERS + 2,
+                          step == 2);
+        core->cluster = (struct rb_core_cluster){ .live = 7, .msg = send_far, .ctx = &far[step] };
+        core->now_ns += later_ns;
+        (void)rb_account_publish(account, RB_S("s"), RB_S("inbox"), 0, RB_S(""));
+        core->now_ns -= later_ns;
+    }
+    core->cluster = (struct rb_core_cluster){ 0 };
+}
+
+static void former_leader_refuses(void **state)
+{
+    struct fixture *f = *state;
+    struct far far[4] = { 0 };
+    assert_int_equal(rb_node_ask(f->node, 0, request_during_handover, far, NULL, LIMIT_NS), RB_OK);
+    assert_int_equal(far[0].count, 0); /* there are no responders */
+    assert_int_equal(far[1].count, 2);
+    assert_true(far[1].peers[0] == 1 && far[1].marked[0]);
+    assert_true(far[1].peers[1] == 2 && far[1].queue_count[1] == 1 && !far[1].marked[1]);
+    for (uint32_t step = 2; step < 4; step++) { /* the next leader listens; the former one hangs */
+        assert_true(far[step].count == 1 && far[step].peers[0] == 1 && !far[step].marked[0]);
+    }
+    say(f->pipes[0], "SUB s _rb_refusing_ 1\r\n");
+    expect(
+        f->pipes[0],
+        "-ERR 'Permissions Violation for Subscription to \"s\" using queue \"_rb_refusing_\"'\r\n");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -674,6 +714,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(many_deliveries_take_turns, setup, teardown),
         cmocka_unit_test_setup_teardown(fan_outs_take_turns, setup, teardown),
         cmocka_unit_test_setup_teardown(peers_share, setup, teardown),
+        cmocka_unit_test_setup_teardown(former_leader_refuses, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
