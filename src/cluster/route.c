@@ -455,6 +455,10 @@ static bool write_msg(struct rb_route *route, struct rb_slice account, const str
 bool rb_route_send(struct rb_route *route, struct rb_account *account, const struct rb_msg *msg,
                    const struct rb_slice *queues, uint32_t queue_count)
 {
+    if (queue_count > 0 && !route->knows_handover &&
+        rb_queue_is_handover(queues[queue_count - 1])) {
+        queue_count--; /* such a name comes last */
+    }
     struct rb_conn *conn = &route->conn;
     struct rb_core *core = conn->core;
     struct rb_slice reply;

@@ -33,11 +33,14 @@ struct rb_transform;
  * plain subscribers get.
  */
 #define RB_LATE_QUEUE RB_S("    ")
+/** The replicas of a stream that answer direct gets; nats-server's name, which clients may not use. */
+#define RB_REPLICA_QUEUE RB_S("_sys_")
 /**
- * Queue names for a change of a stream's leader (js/stream/late.c); routes carry them, so they have
- * no blanks, and clients may not use them. A member of RB_REFUSING_QUEUE gets a request in place of RB_LATE_QUEUE if the request has
- * other receivers, and RB_LEADING_QUEUE has no member for it. Members of that one get nothing; the
- * other receivers of such a request get its name, which tells their streams not to store the message.
+ * Queue names for a change of a stream's leader (js/stream/late.c). Their members get no messages.
+ * The publisher's shard answers a request with 503 if RB_REFUSING_QUEUE has a member for it and
+ * RB_LEADING_QUEUE has none. On its way to subscribers the request names the group that decided:
+ * RB_LATE_QUEUE then does not get it, nor does a stream if it was refused. Routes carry the names, so
+ * they have no blanks; clients may not use them.
  */
 #define RB_REFUSING_QUEUE RB_S("_rb_refusing_")
 #define RB_LEADING_QUEUE RB_S("_rb_leading_")

@@ -463,44 +463,88 @@ static bool is_named(const struct rb_slice *queues, uint32_t queue_count, struct
     return false;
 }
 
-/* Tells these destinations that a former leader refuses the request: no stream may store it. */
-static void mark_refused(struct delivery *d, struct routed *routed, struct rb_dests dests)
+static bool say_no_responders(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    const struct rb_slice status = RB_S("NATS/1.0 503\r\n\r\n");
+    return rb_account_publish(account, msg->reply, RB_S(""), (uint32_t)status.len, status);
+}
+
+static struct rb_special no_responders = { .take = say_no_responders };
+
+/* Makes the message name a queue group on its way to each of `dests`. */
+static void name_to_all(struct delivery *d, struct routed *routed, struct rb_dests dests,
+                        struct rb_slice queue)
 {
     for (uint64_t rest = dests.shards; rest != 0; rest &= rest - 1) {
-        route_group(d->account, d->msg, routed, (uint32_t)__builtin_ctzll(rest), RB_LEADING_QUEUE,
-                    false);
+        route_group(d->account, d->msg, routed, (uint32_t)__builtin_ctzll(rest), queue, false);
     }
     for (uint64_t rest = dests.peers; rest != 0; rest &= rest - 1) {
         route_group(d->account, d->msg, routed, RB_DEST_PEERS + (uint32_t)__builtin_ctzll(rest),
-                    RB_LEADING_QUEUE, false);
+                    queue, false);
     }
 }
 
-/* Gives a request to a stream's former leader, unless the next one is known to listen. `others`: the
- * destinations that get the request anyway. */
-__attribute__((noinline)) static void tell_former_leader(struct delivery *d,
-                                                         const struct rb_match *match,
-                                                         struct routed *routed,
-                                                         struct rb_dests others)
+/* Keeps a request that was refused from the streams of this shard. */
+static void keep_from_streams(struct delivery *d)
 {
-    if (find_group(match, RB_LEADING_QUEUE) != NULL) {
-        return;
-    }
-    const struct rb_match_group *refusing = find_group(match, RB_REFUSING_QUEUE);
-    const struct rb_match_group *group =
-        refusing != NULL ? refusing : find_group(match, RB_LATE_QUEUE);
-    bool delivered = false;
-    uint32_t dest = deliver_group(d, group, &delivered, false);
-    if (dest != DEST_NONE) {
-        if (refusing != NULL && d->core->now_ns >= d->core->refuses_until_ns[dest]) {
-            return;
+    for (uint32_t i = 0; i < d->special_count; i++) {
+        const struct rb_sub *sub = d->specials[i];
+        if ((sub->flags & RB_SUB_SHADOW) == 0 &&
+            RB_CONTAINER(sub, const struct rb_special, sub)->imports) {
+            d->specials[i] = NULL;
         }
-        route_group(d->account, d->msg, routed, dest, group->queue, false);
-        others.shards &= ~rb_dests_one(dest).shards;
-        others.peers &= ~rb_dests_one(dest).peers;
     }
-    if (delivered && refusing != NULL) {
-        mark_refused(d, routed, others);
+}
+
+/* Returns the name by which the sender says that the request gets its answer elsewhere; empty: it
+ * does not say so. Call it when the plain subscriptions are noted. */
+static struct rb_slice obey_handover(struct delivery *d, const struct rb_slice *queues,
+                                     uint32_t queue_count)
+{
+    for (uint32_t i = 0; i < queue_count; i++) {
+        if (rb_queue_is_handover(queues[i])) {
+            if (rb_slice_equal(queues[i], RB_REFUSING_QUEUE)) {
+                keep_from_streams(d);
+            }
+            return queues[i];
+        }
+    }
+    return RB_S("");
+}
+
+static bool is_refusing(const struct rb_core *core, const struct rb_match *match)
+{
+    const struct rb_match_group *group = find_group(match, RB_REFUSING_QUEUE);
+    bool found = group != NULL && group->sub_count > 0;
+    for (uint32_t i = 0; group != NULL && i < group->remote_count; i++) {
+        found |= core->now_ns < core->refuses_until_ns[group->remotes[i].dest];
+    }
+    return found;
+}
+
+/* Sees to the answer of a request that has receivers (`dests` among them) while the lead of its
+ * stream moves. */
+__attribute__((noinline)) static void answer_for_leader(struct delivery *d,
+                                                        const struct rb_match *match,
+                                                        struct routed *routed,
+                                                        struct rb_dests dests)
+{
+    const struct rb_match_group *leading = find_group(match, RB_LEADING_QUEUE);
+    const struct rb_match_group *late = find_group(match, RB_LATE_QUEUE);
+    if (leading != NULL) {
+        for (uint32_t i = 0; i < leading->remote_count; i++) {
+            dests.shards &= ~rb_dests_one(leading->remotes[i].dest).shards;
+            dests.peers &= ~rb_dests_one(leading->remotes[i].dest).peers;
+        }
+        name_to_all(d, routed, dests, RB_LEADING_QUEUE);
+    } else if (is_refusing(d->core, match)) {
+        keep_from_streams(d);
+        name_to_all(d, routed, dests, RB_REFUSING_QUEUE);
+        rb_delivery_note_special(d, &no_responders.sub);
+    } else if (late != NULL && late->sub_count > 0) {
+        note_local(d, late);
+    } else if (late != NULL) {
+        route_group(d->account, d->msg, routed, late->remotes[0].dest, RB_LATE_QUEUE, false);
     }
 }
 
@@ -535,7 +579,7 @@ INLINE bool deliver_groups_with(struct delivery *d, const struct rb_match *match
     if (leader_moves && msg->reply.len > 0 &&
         (delivered || match->plain_count > 0 || rb_dests_any(match->remote))) {
         struct rb_dests others = { .shards = plain, .peers = match->remote.peers };
-        tell_former_leader(d, match, routed, rb_dests_both(others, routed->dests));
+        answer_for_leader(d, match, routed, rb_dests_both(others, routed->dests));
     }
     send_to_shards(d->core, d->account->id, msg, plain, routed, traced);
     uint64_t peers = match->remote.peers | routed->dests.peers;
@@ -625,9 +669,14 @@ bool rb_deliver_traced(struct rb_account *account, const struct rb_msg *msg)
     return publish_in(account, msg, true);
 }
 
-static void count_dropped(struct rb_core *core, struct rb_slice queue)
+/* Gives up on a queue group whose members have left. A request for a replica gets an answer. */
+__attribute__((noinline, cold)) static void drop_for(struct delivery *d, struct rb_slice queue)
 {
-    rb_counter_add(&core->stats.queue_dropped, !rb_queue_is_about_leader(queue));
+    if (rb_slice_equal(queue, RB_REPLICA_QUEUE) && d->msg->reply.len > 0) {
+        rb_delivery_note_special(d, &no_responders.sub);
+    } else if (!rb_queue_is_about_leader(queue)) {
+        rb_counter_add(&d->core->stats.queue_dropped, 1);
+    }
 }
 
 /* Passes a message on to another server with members of the group, when this node was chosen and
@@ -636,9 +685,6 @@ static void count_dropped(struct rb_core *core, struct rb_slice queue)
 __attribute__((noinline, cold)) static void
 pass_on(struct delivery *d, const struct rb_match *match, const struct rb_match_group *group)
 {
-    if (rb_queue_is_about_leader(group->queue)) {
-        return; /* this server may lead again, and have stored the message */
-    }
     uint64_t able = d->core->cluster.live & ~match->remote.peers;
     uint32_t weight = 0, dest = DEST_NONE;
     for (uint32_t i = 0; i < group->remote_count; i++) {
@@ -654,7 +700,7 @@ pass_on(struct delivery *d, const struct rb_match *match, const struct rb_match_
     routed.dest[0] = (uint8_t)dest;
     routed.queue[0] = group->queue;
     if (dest == DEST_NONE || !send_to_peers(d, routed.dests.peers, &routed)) {
-        rb_counter_add(&d->core->stats.queue_dropped, 1);
+        drop_for(d, group->queue);
     }
 }
 
@@ -675,34 +721,13 @@ INLINE void deliver_chosen(struct delivery *d, const struct rb_match *match, str
         return;
     }
     if (next == DEST_NONE || d->msg->hop_count > core->options.shard_count) {
-        count_dropped(core, queue);
+        drop_for(d, queue);
         return;
     }
     struct rb_msg onward = *d->msg;
     onward.hop_count++;
     onward.flags |= RB_MSG_QUEUES_ONLY;
     (void)mail_to(core, next, d->account->id, &onward, &queue, 1, traced);
-}
-
-/* True if the sender chose this node to refuse the request, and it still does. */
-static bool is_refused_here(const struct rb_match *match, const struct rb_slice *queues,
-                            uint32_t queue_count)
-{
-    return is_named(queues, queue_count, RB_REFUSING_QUEUE) &&
-           find_group(match, RB_REFUSING_QUEUE) != NULL;
-}
-
-/* Delivers a message from another shard or server to the plain subscribers; a stream does not get one
- * that is `refused`. */
-INLINE void give_plain(struct delivery *d, const struct rb_match *match, bool refused, bool traced)
-{
-    for (uint32_t i = 0; i < match->plain_count; i++) {
-        struct rb_sub *sub = sub_of(match->plain[i]);
-        if (!refused || (sub->flags & RB_SUB_SPECIAL) == 0 ||
-            !RB_CONTAINER(sub, struct rb_special, sub)->imports) {
-            (void)give(d, sub, traced);
-        }
-    }
 }
 
 /* Notes a request whose latency another server measures: that server is told the responder's
@@ -728,20 +753,23 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
         note_measured(account, msg);
     }
     if ((msg->flags & RB_MSG_QUEUES_ONLY) == 0) {
-        bool refused = is_named(queues, queue_count, RB_LEADING_QUEUE);
-        give_plain(&d, match, refused, traced);
+        for (uint32_t i = 0; i < match->plain_count; i++) {
+            (void)give(&d, sub_of(match->plain[i]), traced);
+        }
         const struct rb_match_group *imports = find_group(match, RB_IMPORT_QUEUE);
         if (imports != NULL) {
             (void)deliver_imports(&d, imports, traced);
         }
         const struct rb_match_group *late = find_group(match, RB_LATE_QUEUE);
-        if (late != NULL && !refused && !is_named(queues, queue_count, RB_LATE_QUEUE) &&
-            !is_refused_here(match, queues, queue_count)) {
+        if (obey_handover(&d, queues, queue_count).len == 0 && late != NULL &&
+            !is_named(queues, queue_count, RB_LATE_QUEUE)) {
             note_local(&d, late);
         }
     }
     for (uint32_t i = 0; i < queue_count; i++) {
-        deliver_chosen(&d, match, queues[i], traced);
+        if (!rb_queue_is_handover(queues[i])) {
+            deliver_chosen(&d, match, queues[i], traced);
+        }
     }
     (void)end_delivery(&d);
 }
@@ -787,7 +815,7 @@ INLINE void choose_here(struct delivery *d, const struct rb_match *match,
         }
         pick -= remote->weight;
     }
-    count_dropped(d->core, group->queue);
+    drop_for(d, group->queue);
 }
 
 INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
@@ -807,8 +835,10 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
     }
     begin_delivery(&d, account, msg, match);
     note_measured(account, msg);
-    bool refused = is_named(queues, queue_count, RB_LEADING_QUEUE);
-    give_plain(&d, match, refused, traced);
+    for (uint32_t i = 0; i < match->plain_count; i++) {
+        (void)give(&d, sub_of(match->plain[i]), traced);
+    }
+    struct rb_slice handover = obey_handover(&d, queues, queue_count);
     ROUTED(routed, QUEUES_FEW);
     uint64_t plain = match->remote.shards;
     for (uint32_t i = 0; i < match->group_count; i++) {
@@ -818,21 +848,21 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
         } else if (rb_slice_equal(group->queue, RB_IMPORT_QUEUE)) {
             (void)deliver_imports(&d, group, traced);
             plain |= shards_of(group);
-        } else if (rb_slice_equal(group->queue, RB_LATE_QUEUE) && !refused &&
-                   !is_refused_here(match, queues, queue_count)) {
+        } else if (rb_slice_equal(group->queue, RB_LATE_QUEUE) && handover.len == 0) {
             choose_here(&d, match, group, &routed, traced);
         }
     }
     for (uint32_t i = 0; i < queue_count; i++) {
         const struct rb_match_group *group = find_group(match, queues[i]);
-        if (group != NULL) {
+        if (group != NULL && !rb_queue_is_handover(queues[i])) {
             choose_here(&d, match, group, &routed, traced);
         } else {
-            count_dropped(account->core, queues[i]);
+            drop_for(&d, queues[i]);
         }
     }
-    if (refused) {
-        mark_refused(&d, &routed, (struct rb_dests){ .shards = plain | routed.dests.shards });
+    if (handover.len > 0) {
+        name_to_all(&d, &routed, (struct rb_dests){ .shards = plain | routed.dests.shards },
+                    handover);
     }
     send_to_shards(account->core, account->id, msg, plain, &routed, traced);
     bool taken = end_delivery(&d);

@@ -308,7 +308,7 @@ static void do_subscribe(struct rb_conn *conn, const struct rb_op *op)
 {
     const struct rb_core_options *options = &conn->core->options;
     rb_wire_log_op(conn, op);
-    if (rb_slice_equal(op->queue, RB_S("_sys_")) || rb_queue_is_handover(op->queue)) {
+    if (rb_slice_equal(op->queue, RB_REPLICA_QUEUE) || rb_queue_is_handover(op->queue)) {
         rb_conn_violation(conn, "Subscription to", op->subject, op->queue, "");
         return;
     }

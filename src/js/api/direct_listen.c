@@ -8,8 +8,7 @@
 #include "js/meta/meta.h"
 #include "js/stream/stream_inside.h"
 
-#define REPLICAS RB_S("_sys_") /* nats-server's name for the queue group */
-#define SUBJECTS 4             /* with and without a subject at the end, with and without domain */
+#define SUBJECTS 4 /* with and without a subject at the end, with and without domain */
 
 /* The subjects of one stream. */
 struct direct {
@@ -107,7 +106,7 @@ static enum rb_err listen(struct rb_js_api *api, struct direct *direct)
         struct rb_special *special = &direct->specials[i];
         special->take = take;
         special->ctx = direct;
-        special->queue = rb_js_in_cluster(api->account->js) ? REPLICAS : RB_S("");
+        special->queue = rb_js_in_cluster(api->account->js) ? RB_REPLICA_QUEUE : RB_S("");
         enum rb_err err = len >= (int)sizeof(subject)
                               ? RB_ERR_INVALID
                               : rb_account_listen(api->account->account,

@@ -503,6 +503,9 @@ void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, ui
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_slice rest;
     if (!rb_js_consumer_hears_acks(consumer) || !in->opened || in->doomed) {
+        if (reply.len > 0) { /* a new leader opens its consumers in slices */
+            rb_js_send_status(consumer->stream->account, reply, RB_S(""), RB_S("503"), RB_S(""));
+        }
         return;
     }
     in->active_ns = rb_js_consumer_js(consumer)->now_ns;

@@ -111,7 +111,7 @@ bool rb_js_others_give_lead(struct rb_js_stream *stream)
     return err == RB_OK || err == RB_ERR_BUSY;
 }
 
-/* What waits gets a second, since the other replicas may be unable to commit it. */
+/* What it proposed gets a second, since the other replicas may be unable to commit it. */
 bool rb_js_others_leave(struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
@@ -122,8 +122,9 @@ bool rb_js_others_leave(struct rb_js_stream *stream)
     if (group->suspended) {
         return false; /* a checkpoint must not have half a command */
     }
-    if (js->now_ns < js->close_ns + END_NS && rb_js_voters_status(group).leads &&
-        group->pending_count > 0) {
+    bool proposed = rb_js_voters_status(group).leads ? group->pending_count > 0
+                                                     : group->applied < stream->inside->led_index;
+    if (proposed && js->now_ns < js->close_ns + END_NS) {
         return false;
     }
     rb_js_group_stop(group, RB_ERR_CANCELED);

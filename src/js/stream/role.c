@@ -100,7 +100,6 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
     stream->role = RB_JS_LEADING;
     stream->deaf = false;
     stream->given_ns = rb_js_voters_status(&stream->group).given_ns;
-    rb_js_late_lead(stream);
     stream->led_since_ns = stream->account->js->wall_ns;
     if (stream->account->hidden) {
         return; /* its commands come from the meta group alone */
@@ -111,6 +110,7 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
         rb_js_stream_go_offline(stream, "memory budget spent: its subjects are not subscribed");
         return;
     }
+    rb_js_late_lead(stream);
     rb_js_sources_wake(stream->account, stream->name);
     rb_js_schedules_open(stream);
     change(stream, steps);
@@ -175,6 +175,7 @@ void rb_js_stream_follow(struct rb_js_stream *stream)
     }
     stream->role = RB_JS_FOLLOWING;
     stream->led_until_ns = stream->account->js->now_ns;
+    inside->led_index = rb_js_group_newest(&stream->group);
     rb_js_late_begin(stream);
     rb_js_stream_unlisten(stream);
     rb_js_sources_stop(stream);

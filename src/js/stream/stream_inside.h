@@ -174,6 +174,7 @@ struct rb_js_stream_inside {
     bool listening;
     struct rb_js_late *late; /* late.c; NULL: its role has not changed lately */
     uint64_t led_term;       /* late.c: the last term in which this replica led */
+    uint64_t led_index;      /* the last entry that it had when it lost the lead */
     struct rb_transform *transform, *republish; /* NULL: none */
     struct rb_slice ack_head;                   /* of a PubAck, up to the number; allocated */
     int64_t reserved;                           /* bytes counted in the account */
@@ -399,7 +400,7 @@ void rb_js_parts_drop(struct rb_js_stream *stream);
 /** How many of the last applied entries are parts of a batch that is not complete. */
 uint64_t rb_js_parts_open(const struct rb_js_stream *stream);
 /* late.c */
-/** Call before the stream that takes the lead listens. */
+/** Call when the stream that takes the lead listens. */
 void rb_js_late_lead(struct rb_js_stream *stream);
 /** Call while the stream that loses the lead, or closes, still listens. */
 void rb_js_late_begin(struct rb_js_stream *stream);

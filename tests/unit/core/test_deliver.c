@@ -612,7 +612,7 @@ static void fan_outs_take_turns(void **state)
 struct far {
     uint64_t peers[4];
     uint32_t queue_count[4];
-    bool marked[4]; /* as refused */
+    struct rb_slice queue[4]; /* the first */
     const struct rb_buf *buf[4];
     uint32_t count;
 };
@@ -624,7 +624,7 @@ static bool send_far(void *ctx, uint64_t peers, struct rb_account *account,
     assert_true(far->count < 4);
     far->peers[far->count] = peers;
     far->queue_count[far->count] = queue_count;
-    far->marked[far->count] = queue_count > 0 && rb_slice_equal(queues[0], RB_LEADING_QUEUE);
+    far->queue[far->count] = queue_count > 0 ? queues[0] : RB_S("");
     far->buf[far->count++] = msg->buf;
     return true;
 }
@@ -681,19 +681,21 @@ static void request_during_handover(void *shard, void *arg)
     core->cluster = (struct rb_core_cluster){ 0 };
 }
 
-static void former_leader_refuses(void **state)
+static void refused_while_a_lead_moves(void **state)
 {
     struct fixture *f = *state;
     struct far far[4] = { 0 };
+    say(f->pipes[0], "SUB inbox 1\r\n");
+    settle(f->pipes[0]);
+    settle_shards(f);
     assert_int_equal(rb_node_ask(f->node, 0, request_during_handover, far, NULL, LIMIT_NS), RB_OK);
     assert_int_equal(far[0].count, 0); /* there are no responders */
-    assert_int_equal(far[1].count, 2);
-    assert_true(far[1].peers[0] == 1 && far[1].marked[0]);
-    assert_true(far[1].peers[1] == 2 && far[1].queue_count[1] == 1 && !far[1].marked[1]);
-    for (uint32_t step = 2; step < 4; step++) { /* the next leader listens; the former one hangs */
-        assert_true(far[step].count == 1 && far[step].peers[0] == 1 && !far[step].marked[0]);
-    }
-    say(f->pipes[0], "SUB s _rb_refusing_ 1\r\n");
+    assert_true(far[1].count == 1 && far[1].peers[0] == 1 &&
+                rb_slice_equal(far[1].queue[0], RB_REFUSING_QUEUE));
+    expect(f->pipes[0], "HMSG inbox 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n");
+    assert_true(far[2].count == 1 && rb_slice_equal(far[2].queue[0], RB_LEADING_QUEUE));
+    assert_true(far[3].count == 1 && far[3].queue_count[0] == 0); /* the former leader hangs */
+    say(f->pipes[0], "SUB s _rb_refusing_ 2\r\n");
     expect(
         f->pipes[0],
         "-ERR 'Permissions Violation for Subscription to \"s\" using queue \"_rb_refusing_\"'\r\n");
@@ -714,7 +716,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(many_deliveries_take_turns, setup, teardown),
         cmocka_unit_test_setup_teardown(fan_outs_take_turns, setup, teardown),
         cmocka_unit_test_setup_teardown(peers_share, setup, teardown),
-        cmocka_unit_test_setup_teardown(former_leader_refuses, setup, teardown),
+        cmocka_unit_test_setup_teardown(refused_while_a_lead_moves, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
