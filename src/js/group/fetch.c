@@ -2,11 +2,13 @@
  * and to apply them here.
  *
  * A home has a few readers. Each has consecutive entries of one group, which stay until another group
- * needs the reader. A group that finds none free is hungry and gets a turn when a read ends. */
+ * needs the reader. A group that finds none free waits in line, and gets a turn when one is: a quiet
+ * group has no timer and gets no message that would give it one. */
 #include "js/group/voters_inside.h"
 
 #define READ_BYTES (256u << 10)
 #define READ_BYTES_MAX (RB_WAL_BODY_MAX + (64u << 10))
+#define RETRY_NS UINT64_C(10000000) /* after the log or the budget has refused a read */
 
 static bool has(const struct rb_js_reader *reader, uint64_t index)
 {
@@ -14,15 +16,22 @@ static bool has(const struct rb_js_reader *reader, uint64_t index)
            index < reader->read.index + reader->read.record_count;
 }
 
-/* One that this group has finished with, or that no group used in this turn. */
+/* A group keeps what it has read until it had its turn, which may be many turns of the home away. */
+static bool is_free(const struct rb_js_reader *reader, uint64_t turn)
+{
+    const struct rb_js_voters *owner = reader->voters;
+    bool kept = owner != NULL && owner->fetched && !owner->group->stopped;
+    return !reader->read.in_flight && reader->used_turn < turn && !kept;
+}
+
+/* The free one that was used longest ago. */
 static struct rb_js_reader *free_reader(struct rb_js_voters *v)
 {
     struct rb_js_peers *p = v->peers;
     struct rb_js_reader *best = NULL;
     for (uint32_t i = 0; i < RB_JS_READERS_MAX; i++) {
         struct rb_js_reader *reader = &p->readers[i];
-        if (!reader->read.in_flight && reader->used_turn < p->turn &&
-            (best == NULL || reader->used_turn < best->used_turn)) {
+        if (is_free(reader, p->turn) && (best == NULL || reader->used_turn < best->used_turn)) {
             best = reader;
         }
     }
@@ -91,24 +100,36 @@ enum rb_err rb_js_fetch(struct rb_js_voters *v, uint64_t index,
     }
     struct rb_js_reader *reader = free_reader(v);
     enum rb_err err = reader == NULL ? RB_ERR_FULL : begin(v, reader, index);
-    if ((err == RB_ERR_FULL || err == RB_ERR_MEMORY) && !v->hungry) {
-        v->hungry = true;
-        p->hungry_count++;
+    if (err == RB_ERR_FULL || err == RB_ERR_MEMORY) {
+        p->read_retry_ns = reader != NULL ? p->now_ns + RETRY_NS : p->read_retry_ns;
+        if (rb_list_empty(&v->fetch_link)) {
+            rb_list_append(&p->fetch_waiters, &v->fetch_link);
+        }
     }
     return err == RB_ERR_CORRUPT || err == RB_ERR_MISSING || err == RB_ERR_IO ? err : RB_ERR_BUSY;
 }
 
-static void feed_hungry(struct rb_js_peers *p)
+void rb_js_fetch_wake(struct rb_js_peers *p)
 {
-    uint32_t at = 0;
-    for (struct rb_js_voters *v;
-         p->hungry_count > 0 && (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (v->hungry) {
-            v->hungry = false;
-            p->hungry_count--;
-            group_want_turn(v->group);
+    if (rb_js_fetch_due(p) > p->now_ns) {
+        return;
+    }
+    for (uint32_t i = 0; i < RB_JS_READERS_MAX && !rb_list_empty(&p->fetch_waiters); i++) {
+        if (is_free(&p->readers[i], p->turn)) {
+            struct rb_list *first = rb_list_pop(&p->fetch_waiters);
+            group_want_turn(RB_CONTAINER(first, struct rb_js_voters, fetch_link)->group);
         }
     }
+}
+
+uint64_t rb_js_fetch_due(const struct rb_js_peers *p)
+{
+    for (uint32_t i = 0; i < RB_JS_READERS_MAX && !rb_list_empty(&p->fetch_waiters); i++) {
+        if (is_free(&p->readers[i], UINT64_MAX)) {
+            return p->read_retry_ns;
+        }
+    }
+    return UINT64_MAX;
 }
 
 void rb_js_peers_was_read(struct rb_js_peers *p, struct rb_wal_read *read)
@@ -123,11 +144,11 @@ void rb_js_peers_was_read(struct rb_js_peers *p, struct rb_wal_read *read)
     }
     struct rb_js_reader *reader = RB_CONTAINER(read, struct rb_js_reader, read);
     reader->good = read->err == RB_OK && reader->voters != NULL;
-    reader->used_turn = p->turn + 1; /* its group uses it before another one may have it */
+    reader->used_turn = p->turn + 1; /* for the frames of the next turn */
     if (reader->voters != NULL && !reader->voters->group->stopped) {
+        reader->voters->fetched = true;
         group_want_turn(reader->voters->group);
     }
-    feed_hungry(p);
 }
 
 void rb_js_fetch_forget(struct rb_js_voters *v)

@@ -55,6 +55,7 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
     p->refused_limit = p->trouble_limit = (struct rb_log_limit){ .interval_ns = ELECTION_NS };
     rb_map_init(&p->groups, options->budget, 0, same_group, hash_group);
     rb_list_init(&p->ready);
+    rb_list_init(&p->fetch_waiters);
     rb_pool_init(&p->appends, options->budget, sizeof(struct rb_js_append), 64);
     p->now_ns = p->room_ns = rb_env_now(options->env);
     rb_wheel_init(&p->wheel, p->now_ns);
@@ -486,6 +487,7 @@ bool rb_js_peers_turn(struct rb_js_peers *p)
     if (p->now_ns >= p->beat_ns) {
         beat(p);
     }
+    rb_js_fetch_wake(p);
     rb_list_init(&groups);
     rb_list_splice(&groups, &p->ready);
     for (struct rb_list *link; (link = rb_pass_next(&pass, &groups, &p->ready)) != NULL;) {
@@ -510,6 +512,8 @@ uint64_t rb_js_peers_due(struct rb_js_peers *p)
     }
     int64_t wait_ns = rb_wheel_wait_ns(&p->wheel, now_ns);
     uint64_t due = wait_ns < 0 ? UINT64_MAX : now_ns + (uint64_t)wait_ns;
+    uint64_t fetch_ns = rb_js_fetch_due(p);
+    due = fetch_ns < due ? fetch_ns : due;
     return due < p->beat_ns ? due : p->beat_ns;
 }
 

@@ -646,6 +646,7 @@ static void arm(struct rb_js_voters *v)
 
 bool rb_js_voters_turn(struct rb_js_voters *v)
 {
+    v->fetched = false;
     if (v->phase != RB_JS_VOTERS_RUN && !rb_js_voters_opens(v)) {
         return true;
     }
@@ -746,7 +747,7 @@ void rb_js_voters_free(struct rb_js_voters *v)
     rb_wheel_disarm(&p->wheel, &v->timer);
     rb_js_fetch_forget(v);
     rb_js_peers_forget(p, v);
-    p->hungry_count -= v->hungry;
+    rb_list_remove(&v->fetch_link);
     bool found = rb_map_remove(&p->groups, rb_js_frame_mark(v->number, 0), v);
     rb_assert(found);
     rb_js_tail_free(v, false);

@@ -117,7 +117,8 @@ struct rb_js_voters {
     uint64_t explain_ns;        /* voters_watch.c: when the owner is told why nobody leads */
     uint32_t heard_members;     /* a bit for each that was heard of without a leader */
     uint64_t blocked_pass;      /* peers_send.c: its entries are being read */
-    bool hungry;                /* fetch.c: waits for a reader */
+    struct rb_list fetch_link;  /* in rb_js_peers.fetch_waiters */
+    bool fetched;               /* fetch.c: a read has ended since its last turn */
 };
 
 /** Memory for `count` more entries, before raft is asked. RB_ERR_MEMORY. */
@@ -315,7 +316,8 @@ struct rb_js_peers {
     struct rb_js_entry *made[RB_JS_MESSAGE_ENTRIES_MAX];
     struct rb_js_message taken;
     struct rb_js_reader readers[RB_JS_READERS_MAX];
-    uint32_t hungry_count;
+    struct rb_list fetch_waiters; /* groups that found no free reader */
+    uint64_t read_retry_ns;
     uint8_t *frame; /* RB_JS_FRAME_PAYLOAD_MAX */
     struct rb_log_limit refused_limit, trouble_limit;
     struct rb_js_peers_stats stats;
@@ -366,6 +368,10 @@ void rb_js_known_free(struct rb_js_peers *p);
 /** An entry that is only in the log. RB_ERR_BUSY: it is being read, and the group gets a turn. */
 enum rb_err rb_js_fetch(struct rb_js_voters *v, uint64_t index,
                         const struct rb_wal_record **ret_record);
+/** At the start of a turn: gives a turn to one waiting group for each free reader. */
+void rb_js_fetch_wake(struct rb_js_peers *p);
+/** When that has something to do; UINT64_MAX: no group waits, or no reader is free. */
+uint64_t rb_js_fetch_due(const struct rb_js_peers *p);
 /** What was read of the group is not valid any more. */
 void rb_js_fetch_forget(struct rb_js_voters *v);
 void rb_js_fetch_free(struct rb_js_peers *p);

@@ -496,6 +496,7 @@ enum rb_err rb_js_voters_open(struct rb_js_group *group, const struct rb_js_vote
     rb_timer_init(&v->timer, 0);
     rb_list_init(&v->undone);
     rb_list_init(&v->reads);
+    rb_list_init(&v->fetch_link);
     rb_list_init(&v->tail.orphans);
     v->opening = new_opening(v);
     if (v->opening == NULL ||

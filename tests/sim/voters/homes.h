@@ -9,7 +9,7 @@
 #include "storage/log/wal.h"
 
 #define HOMES_MAX 5
-#define GROUPS_MAX 10
+#define GROUPS_MAX 128
 #define INDEX_MAX 32768
 #define VALUES_MAX 65536
 #define TERMS_MAX 4096

@@ -10,6 +10,7 @@
 #define FAULTS_MS 6000u
 #define HEAL_MS 6000u
 #define REST_MS 3000u
+#define SEED_GROUPS_MAX 10u
 
 static struct home *some_home(struct world *world)
 {
@@ -160,7 +161,7 @@ static void run_for(struct world *world, uint64_t ms, bool broken, bool busy)
 static void begin(struct world *world)
 {
     world->home_count = seed_chance(&world->seed, 700) ? 3 : 5;
-    world->group_count = 1 + seed_below(&world->seed, GROUPS_MAX);
+    world->group_count = 1 + seed_below(&world->seed, SEED_GROUPS_MAX);
     world->delay_max_ns = seed_chance(&world->seed, 200) ? 30 * MS : MS;
     world->busy = 5 + seed_below(&world->seed, seed_chance(&world->seed, 200) ? 200 : 40);
     world->trouble = seed_chance(&world->seed, 500) ? 1000 : 200;

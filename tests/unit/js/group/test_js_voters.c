@@ -40,7 +40,7 @@ static struct group *wait_for_leader(struct world *world)
     return leader_of(world);
 }
 
-static struct world *make(uint32_t home_count, bool large)
+static struct world *make_groups(uint32_t home_count, uint32_t group_count, bool large)
 {
     struct world *world = calloc(1, sizeof(*world));
     assert_non_null(world);
@@ -49,7 +49,7 @@ static struct world *make(uint32_t home_count, bool large)
     world->now_ns = 1000000;
     world->totals = &totals;
     world->home_count = home_count;
-    world->group_count = 1;
+    world->group_count = group_count;
     world->delay_max_ns = 100000;
     world->body_max = 200;
     world->large = large;
@@ -60,6 +60,11 @@ static struct world *make(uint32_t home_count, bool large)
     wait_for_leader(world);
     run_for(world, 100);
     return world;
+}
+
+static struct world *make(uint32_t home_count, bool large)
+{
+    return make_groups(home_count, 1, large);
 }
 
 static void end(struct world *world)
@@ -273,6 +278,43 @@ static void time_is_the_median_of_the_clocks(void **state)
     end(world);
 }
 
+/* After a start each group reads its entries from the log, and they share a few readers. A quiet
+ * group gets no message that would give it another turn. */
+static void groups_that_wait_for_a_reader_get_one(void **state)
+{
+    struct world *world = make_groups(3, GROUPS_MAX, false);
+    struct home *home = &world->homes[0];
+    run_for(world, 1000);
+    for (uint32_t i = 0; i < GROUPS_MAX; i++) { /* no checkpoint covers the next entries */
+        home->groups[i].saved_at = UINT64_MAX;
+    }
+    for (uint32_t i = 0; i < 3 * GROUPS_MAX; i++) {
+        struct group *group = &world->homes[i % 3].groups[i / 3];
+        if (group_leads(group)) {
+            group_propose(group);
+        }
+    }
+    run_for(world, 100);
+    assert_true(totals.acknowledged >= GROUPS_MAX);
+    home_crash(home, false);
+    home->up_at = UINT64_MAX;
+    run_for(world, 1000);
+    home->disk_options.delay_min_ns = home->disk_options.delay_max_ns = 40000000;
+    rb_sim_disk_set(home->disk, &home->disk_options);
+    home_start(home);
+    for (uint32_t i = 0; i < 50; i++) { /* after a pause all reads end in one turn */
+        home->paused_until = world->now_ns + 50000000;
+        run_for(world, 100);
+    }
+    for (uint32_t i = 0; i < GROUPS_MAX; i++) {
+        assert_int_equal(home->groups[i].group.applied, home->groups[i].group.last);
+    }
+    struct rb_js_peers_stats stats;
+    rb_js_peers_stats(home->peers, &stats);
+    assert_in_range(stats.reads, GROUPS_MAX / 2, 3 * GROUPS_MAX);
+    end(world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -284,6 +326,7 @@ int main(void)
         cmocka_unit_test(a_hanging_disk_gives_the_lead_away),
         cmocka_unit_test(a_disk_with_only_its_reserve_gives_the_lead_away),
         cmocka_unit_test(time_is_the_median_of_the_clocks),
+        cmocka_unit_test(groups_that_wait_for_a_reader_get_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
