@@ -6,6 +6,8 @@
  *    (`transfer`).
  * 3. A quiet member cannot know whether its leader lives: the first question wakes it, a later one
  *    is answered.
+ * 4. A quiet leader sends nothing, so a follower that its owner wakes asks the leader first. Two
+ *    that only waited for a heartbeat would replace a leader that lives.
  * Source: Ongaro's thesis, 3.4, 3.6, 3.10, 4.2.3 and 9.6. */
 #include "raft/raft_inside.h"
 
@@ -72,6 +74,15 @@ void rb_raft_campaign(struct step *step, bool transfer)
     rb_raft_role_set(step, RB_RAFT_PRE_CANDIDATE, nobody);
     clear_votes(raft);
     ask_voters(step, RB_RAFT_PRE_VOTE, raft->term + 1);
+}
+
+/* Invariant 4. A pre-vote for the present term wakes the leader, and nobody grants it. */
+void rb_raft_ask_leader(struct step *step)
+{
+    struct rb_raft *raft = step->raft;
+    if (raft->quiet && raft->role == RB_RAFT_FOLLOWER && rb_raft_is_voter(raft, raft->self)) {
+        (void)rb_raft_send(step, RB_RAFT_PRE_VOTE, raft->leader);
+    }
 }
 
 void rb_raft_vote_durable(struct step *step)

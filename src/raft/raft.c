@@ -411,6 +411,7 @@ static enum rb_err dispatch(struct step *step)
     case RB_RAFT_SNAPSHOT_READY:
         return rb_raft_snapshot_ready(step);
     case RB_RAFT_WAKE:
+        rb_raft_ask_leader(step);
         rb_raft_wake(step);
         return RB_OK;
     case RB_RAFT_GONE:

@@ -118,6 +118,7 @@ enum rb_err rb_raft_change(struct step *step);
 
 /* elect.c */
 void rb_raft_campaign(struct step *step, bool transfer);
+void rb_raft_ask_leader(struct step *step);
 void rb_raft_vote_durable(struct step *step);
 void rb_raft_on_vote_message(struct step *step, const struct rb_raft_message *message);
 

@@ -326,6 +326,25 @@ static void idle_group_goes_quiet(void **state)
     assert_int_equal(rig_status(rig, 2).role, RB_RAFT_LEADER);
 }
 
+/* The owners of both followers doubt the leader, whose own owner has no reason to wake it. */
+static void woken_followers_keep_a_quiet_leader(void **state)
+{
+    struct rig *rig = *state;
+    rig_elect(rig, 1);
+    rig_wait(rig, 100);
+    uint64_t term = rig_status(rig, 1).term;
+    for (uint32_t round = 0; round < 20; round++) {
+        for (uint32_t i = 2; i <= 3; i++) {
+            assert_true(rig_status(rig, i).quiet);
+            assert_int_equal(rig_step(rig, i, (struct rb_raft_event){ .kind = RB_RAFT_WAKE }),
+                             RB_OK);
+        }
+        rig_wait(rig, 500);
+        assert_int_equal(rig_leader(rig), 1);
+        assert_int_equal(rig_status(rig, 1).term, term);
+    }
+}
+
 /* Two members whose connections to the leader end elect another one within half an election's time. A
  * member that is alone with that changes nothing. */
 static void lost_leader_is_replaced_at_once(void **state)
@@ -434,6 +453,7 @@ int main(void)
         TEST(trimmed_entries_need_a_snapshot),
         TEST(followers_hear_of_the_last_commit),
         TEST(idle_group_goes_quiet),
+        TEST(woken_followers_keep_a_quiet_leader),
         TEST(lost_leader_is_replaced_at_once),
         TEST(group_of_one_needs_its_disk_only),
         TEST(write_before_a_cut_confirms_nothing),
