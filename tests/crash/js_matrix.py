@@ -310,6 +310,26 @@ def clock(scene, first, then):
     scene.verify()
 
 
+@check("many streams: they keep their leaders, and a server that returns applies all it missed", short=True)
+def many_streams(scene):
+    scene.start()
+    call = functools.partial(scene.call, login=load.LOGINS[STREAM])
+    leaders, limit = {}, time.monotonic() + 2 * SILENCE
+    while len(leaders) < 500 or (len(leaders) < 2000 and time.monotonic() < limit):
+        name = "M%d" % len(leaders)
+        leaders[name] = call("STREAM.CREATE." + name, {"name": name, "num_replicas": 3})["cluster"]["leader"]
+    timing.pause(SILENCE)
+    moved = [name for name, leader in leaders.items() if call("STREAM.INFO." + name, {})["cluster"].get("leader") != leader]
+    expect(not moved, "%d of %d streams have another leader, although nothing failed", len(moved), len(leaders))
+    away = scene.nodes[1]
+    away.stop()
+    with scene.client(scene.nodes[0]) as js:
+        for name in leaders:
+            wait(lambda name=name: document(js.request(name, "x", {"Nats-Msg-Id": "1"}, LOST)).get("seq"), "%s takes no message", name)
+    scene.restart(away)
+    wait(lambda: scene.ask_all({}).get(away.name, {}).get("messages") == len(leaders), "%s lacks messages", away.name)
+
+
 # ---- damage
 
 def flipped_bits(scene, node, seqs=(7, 50, 100)):
