@@ -567,6 +567,7 @@ static void end_session(struct run *r)
     if (seed_chance(&r->seed, r->clean ? 400 : 100)) {
         flip(r);
     }
+    r->clean = r->clean && !r->rig.stopped; /* a log whose write fails as it closes has no seal */
 }
 
 static void draw_plan(struct run *r)
