@@ -161,9 +161,9 @@ def old_copy_alone(scene, end):
     scene.verify()
 
 
-@check("old copy: a clone of another server's store")
+@check("old copy: a clone of another server's store", short=True)
 def clone(scene):
-    """The clone must not vote as the server that it replaces, nor as its original."""
+    """The server refuses the clone. With an empty store instead it must not vote as if it had lost nothing."""
     leader, cloned, behind = scene.begin()
     behind.stop()
     scene.ask_only(leader, cloned)
@@ -171,6 +171,11 @@ def clone(scene):
     leader.kill()
     cloned.kill()
     scene.restore(cloned, behind.data)
+    cloned.spawn()
+    expect(cloned.wait_exit() == 1, "%s starts with the store of %s", cloned.name, behind.name)
+    scene.said(cloned, 'the store belongs to the server "%s", but server_name is "%s"' % (behind.name, cloned.name))
+    cloned.kill()
+    cloned.wipe()
     scene.restart(cloned, behind)
     refuses(scene, behind, "although the only server that has the last ones is away")
     scene.restart(leader)
