@@ -10,10 +10,9 @@
 
 #include "js/group/voters_inside.h"
 
-#define APPLY_MAX 1024u /* commands per turn */
-#define TURNS_MAX 64u   /* of raft, per turn */
-#define BATCHES_MAX 16u /* proposals of RB_JS_MESSAGE_ENTRIES_MAX commands per turn */
-#define RETRY_NS UINT64_C(10000000)
+#define APPLY_MAX 1024u  /* commands per turn */
+#define TURNS_MAX 64u    /* of raft, per turn */
+#define BATCHES_MAX 16u  /* proposals of RB_JS_MESSAGE_ENTRIES_MAX commands per turn */
 #define BEHIND_MAX 4096u /* entries that the log has not taken: then no more are accepted */
 
 static const struct rb_raft_id nobody;
@@ -632,8 +631,8 @@ static void arm(struct rb_js_voters *v)
     if (rb_js_voters_is_hurt(v) && p->now_ns + p->options.election_ns < due) {
         due = p->now_ns + p->options.election_ns;
     }
-    if (v->short_of_memory && p->now_ns + RETRY_NS < due) {
-        due = p->now_ns + RETRY_NS;
+    if (v->short_of_memory && p->now_ns + RB_JS_RETRY_NS < due) {
+        due = p->now_ns + RB_JS_RETRY_NS;
     }
     v->short_of_memory = false;
     if (due == RB_RAFT_NO_TIMER) {
