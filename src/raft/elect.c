@@ -6,8 +6,8 @@
  *    (`transfer`).
  * 3. A quiet member cannot know whether its leader lives: the first question wakes it, a later one
  *    is answered.
- * 4. A quiet leader sends nothing, so a follower that its owner wakes asks the leader first. Two
- *    that only waited for a heartbeat would replace a leader that lives.
+ * 4. When the owner wakes a follower, the follower wakes its leader. A quiet leader sends no
+ *    heartbeats, so two followers would otherwise time out and replace a healthy leader.
  * Source: Ongaro's thesis, 3.4, 3.6, 3.10, 4.2.3 and 9.6. */
 #include "raft/raft_inside.h"
 

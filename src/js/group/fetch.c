@@ -2,8 +2,8 @@
  * and to apply them here.
  *
  * A home has a few readers. Each has consecutive entries of one group, which stay until another group
- * needs the reader. A group that finds none free waits in line, and gets a turn when one is: a quiet
- * group has no timer and gets no message that would give it one. */
+ * needs the reader. A group that finds no free reader joins a queue. The home gives it a turn when a
+ * reader is free, because a quiet group has no timer and receives no messages. */
 #include "js/group/voters_inside.h"
 
 #define READ_BYTES (256u << 10)
@@ -15,7 +15,7 @@ static bool has(const struct rb_js_reader *reader, uint64_t index)
            index < reader->read.index + reader->read.record_count;
 }
 
-/* A group keeps what it has read until it had its turn, which may be many turns of the home away. */
+/* A group keeps its reader until it has run; a busy home may need many turns to reach it. */
 static bool is_free(const struct rb_js_reader *reader, uint64_t turn)
 {
     const struct rb_js_voters *owner = reader->voters;
@@ -23,7 +23,7 @@ static bool is_free(const struct rb_js_reader *reader, uint64_t turn)
     return !reader->read.in_flight && reader->used_turn < turn && !kept;
 }
 
-/* The free one that was used longest ago. */
+/* The least recently used of the free readers. */
 static struct rb_js_reader *free_reader(struct rb_js_voters *v)
 {
     struct rb_js_peers *p = v->peers;
@@ -143,7 +143,7 @@ void rb_js_peers_was_read(struct rb_js_peers *p, struct rb_wal_read *read)
     }
     struct rb_js_reader *reader = RB_CONTAINER(read, struct rb_js_reader, read);
     reader->good = read->err == RB_OK && reader->voters != NULL;
-    reader->used_turn = p->turn + 1; /* for the frames of the next turn */
+    reader->used_turn = p->turn + 1; /* the next turn may send these entries to a follower */
     if (reader->voters != NULL && !reader->voters->group->stopped) {
         reader->voters->fetched = true;
         group_want_turn(reader->voters->group);

@@ -372,7 +372,7 @@ enum rb_err rb_js_fetch(struct rb_js_voters *v, uint64_t index,
                         const struct rb_wal_record **ret_record);
 /** At the start of a turn: gives a turn to one waiting group for each free reader. */
 void rb_js_fetch_wake(struct rb_js_peers *p);
-/** When that has something to do; UINT64_MAX: no group waits, or no reader is free. */
+/** When rb_js_fetch_wake() can wake a group; UINT64_MAX: none waits, or no reader is free. */
 uint64_t rb_js_fetch_due(const struct rb_js_peers *p);
 /** What was read of the group is not valid any more. */
 void rb_js_fetch_forget(struct rb_js_voters *v);

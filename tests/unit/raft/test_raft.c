@@ -326,7 +326,7 @@ static void idle_group_goes_quiet(void **state)
     assert_int_equal(rig_status(rig, 2).role, RB_RAFT_LEADER);
 }
 
-/* The owners of both followers doubt the leader, whose own owner has no reason to wake it. */
+/* The owners wake both followers, but not the leader. */
 static void woken_followers_keep_a_quiet_leader(void **state)
 {
     struct rig *rig = *state;
