@@ -100,7 +100,7 @@ enum rb_err rb_js_fetch(struct rb_js_voters *v, uint64_t index,
     struct rb_js_reader *reader = free_reader(v);
     enum rb_err err = reader == NULL ? RB_ERR_FULL : begin(v, reader, index);
     if (err == RB_ERR_FULL || err == RB_ERR_MEMORY) {
-        p->read_retry_ns = reader != NULL ? p->now_ns + RB_JS_RETRY_NS : p->read_retry_ns;
+        p->read_retry_ns = reader != NULL ? p->now_ns + RB_JS_GROUP_RETRY_NS : p->read_retry_ns;
         if (rb_list_empty(&v->fetch_link)) {
             rb_list_append(&p->fetch_waiters, &v->fetch_link);
         }

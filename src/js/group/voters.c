@@ -631,8 +631,8 @@ static void arm(struct rb_js_voters *v)
     if (rb_js_voters_is_hurt(v) && p->now_ns + p->options.election_ns < due) {
         due = p->now_ns + p->options.election_ns;
     }
-    if (v->short_of_memory && p->now_ns + RB_JS_RETRY_NS < due) {
-        due = p->now_ns + RB_JS_RETRY_NS;
+    if (v->short_of_memory && p->now_ns + RB_JS_GROUP_RETRY_NS < due) {
+        due = p->now_ns + RB_JS_GROUP_RETRY_NS;
     }
     v->short_of_memory = false;
     if (due == RB_RAFT_NO_TIMER) {

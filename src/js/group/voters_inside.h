@@ -14,8 +14,8 @@
 #define RB_JS_OWN_BODY_MAX (4 + 2 * RB_JS_MEMBERS_MAX * 17) /* of an entry that raft makes */
 #define RB_JS_READERS_MAX 8u
 #define RB_JS_READ_RECORDS 256u
-#define RB_JS_RETRY_NS                                                                             \
-    UINT64_C(10000000) /* a group waits this long after a refusal of memory or a read */
+/** A group waits this long after a refusal of memory or of a read. */
+#define RB_JS_GROUP_RETRY_NS UINT64_C(10000000)
 
 /** States of a group in the log (docs/ondisk.md), beside those of its stream. */
 enum rb_js_voters_state {
