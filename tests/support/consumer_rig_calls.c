@@ -174,7 +174,7 @@ void rb_js_send_status(struct rb_js_account *account, struct rb_slice to, struct
     (void)rb_js_send(account, to, RB_S(""), reply, (uint32_t)status.len, status);
 }
 
-bool rb_js_replica_has_others(const struct rb_js_stream *stream)
+bool rb_js_stream_has_other_replicas(const struct rb_js_stream *stream)
 {
     return rig_of(stream)->replicated;
 }

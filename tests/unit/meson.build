@@ -137,12 +137,12 @@ unit_tests = {
   'js/group': {
     'js_frame': [lib_js, []],
     'js_group': [lib_js, files('../support/log_rig.c')],
-    'js_voters': [voters_world, []],
+    'js_replica': [voters_world, []],
   },
   'js/stream': {
     'js_stream': [lib_js_rig, []],
     'js_counter': [lib_js_rig, []],
-    'js_replica': [lib_js_rig_real, []],
+    'js_replicated': [lib_js_rig_real, []],
     'js_schedule': [lib_js_rig, []],
     'js_barrier': [lib_js_rig, []],
     'js_batch': [lib_js_rig, []],

@@ -49,14 +49,14 @@ void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_
  */
 void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consumer, char out[32]);
 /** One server that has a replica of a stream. Only the stream's leader knows `current` and `lag`. */
-struct rb_js_replica_state {
+struct rb_js_member_state {
     struct rb_slice server; /* borrowed from the stream's record */
     bool current, offline;
     uint64_t lag; /* committed entries that it lacks */
 };
 /** Writes at most `max` servers of a stream in a cluster, sorted by name; returns their number. */
-uint32_t rb_js_replica_states(const struct rb_js_stream *stream, struct rb_js_replica_state *out,
-                              uint32_t max);
+uint32_t rb_js_member_states(const struct rb_js_stream *stream, struct rb_js_member_state *out,
+                             uint32_t max);
 
 /* Documents for the API, advisories and the monitor. Each function writes members without braces
  * and without a leading comma. */

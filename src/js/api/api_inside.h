@@ -16,7 +16,7 @@
 #include "base/chore.h"
 #include "base/wheel.h"
 #include "js/api/api.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/stream/barrier.h"
 
 /**

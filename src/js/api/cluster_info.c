@@ -8,7 +8,7 @@
 #include "core/account.h"
 #include "js/api/api_inside.h"
 #include "js/consumer/consumer.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
 #include "proto/node_hash.h"
@@ -90,7 +90,7 @@ static struct replica look_at(const struct rb_js_stream *stream,
 {
     const struct rb_js *js = stream->account->js;
     const struct rb_js_server *server = rb_js_server_named(servers, name);
-    struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     struct replica replica = { .server = name, .offline = server == NULL || !server->online };
     struct rb_raft_progress member;
     if (rb_slice_equal(name, js->settings->server_name)) {
@@ -98,7 +98,7 @@ static struct replica look_at(const struct rb_js_stream *stream,
         replica.current = true;
         return replica;
     }
-    if (!rb_js_voters_find(&stream->group, rb_js_server_number(name), &member)) {
+    if (!rb_js_replica_find(&stream->group, rb_js_server_number(name), &member)) {
         replica.pending = true;
         return replica;
     }
@@ -163,8 +163,8 @@ void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream)
     rb_js_servers_close(js, &servers);
 }
 
-uint32_t rb_js_replica_states(const struct rb_js_stream *stream, struct rb_js_replica_state *out,
-                              uint32_t max)
+uint32_t rb_js_member_states(const struct rb_js_stream *stream, struct rb_js_member_state *out,
+                             uint32_t max)
 {
     const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
     struct rb_slice names[2 * RB_JS_MEMBERS_MAX];
@@ -176,10 +176,10 @@ uint32_t rb_js_replica_states(const struct rb_js_stream *stream, struct rb_js_re
     count = count < max ? count : max;
     for (uint32_t i = 0; i < count; i++) {
         struct replica replica = look_at(stream, &servers, names[i]);
-        out[i] = (struct rb_js_replica_state){ .server = replica.server,
-                                               .current = replica.current,
-                                               .offline = replica.offline,
-                                               .lag = replica.lag };
+        out[i] = (struct rb_js_member_state){ .server = replica.server,
+                                              .current = replica.current,
+                                              .offline = replica.offline,
+                                              .lag = replica.lag };
     }
     rb_js_servers_close(stream->account->js, &servers);
     return count;
@@ -250,7 +250,7 @@ void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consume
 static struct rb_slice leader_of(const struct rb_js_stream *stream,
                                  const struct rb_js_servers *servers)
 {
-    uint64_t node = rb_js_voters_status(&stream->group).leader.node;
+    uint64_t node = rb_js_replica_status(&stream->group).leader.node;
     if (rb_js_stream_leads(stream)) {
         return stream->account->js->settings->server_name;
     }
@@ -384,7 +384,7 @@ void rb_js_write_stream_cluster(struct rb_out *out, const struct rb_js_stream *s
 
 void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_view *ret_view)
 {
-    struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     const struct rb_js *js = stream->account->js;
     *ret_view = (struct rb_js_replica_view){ .leads = rb_js_stream_leads(stream) };
     if (ret_view->leads) {

@@ -24,7 +24,7 @@
 
 /* True twice in a row: the first message of a leader may tell too little. */
 static bool has_all(struct rb_js_follower *follower, const struct rb_js_stream *stream,
-                    const struct rb_js_voters_status *status)
+                    const struct rb_js_replica_status *status)
 {
     bool before = follower->caught_up;
     follower->caught_up = status->voter && status->leader.node != 0 &&
@@ -53,7 +53,7 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
         *follower = (struct rb_js_follower){ .caught_up = false };
         return; /* role.c opens and closes the direct gets of a leader */
     }
-    struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     uint64_t now_ns = stream->account->js->now_ns;
     if (status.leader.node != 0) {
         follower->alone_since_ns = 0;

@@ -48,16 +48,16 @@ void rb_js_tell_remains(const struct rb_js_asker *asker, struct rb_slice which)
     uint64_t number = rb_read_u64(&in);
     const struct rb_js_stream *stream =
         rb_js_stream_any(asker->account, rb_slice_of(in.at, (size_t)(in.end - in.at)));
-    struct rb_js_voters_log log = { .runs = false };
-    struct rb_js_voters_status status = { .leads = false };
+    struct rb_js_replica_log log = { .runs = false };
+    struct rb_js_replica_status status = { .leads = false };
     struct rb_raft_progress member;
     if (!rb_reader_ok(&in) || (stream != NULL && stream->phase == RB_JS_STREAM_OPENING)) {
         return; /* the question is repeated */
     }
     if (stream != NULL && stream->phase == RB_JS_STREAM_SERVING &&
-        (rb_js_replica_number(stream) == number || rb_js_stream_leads(stream))) {
-        log = rb_js_voters_log(&stream->group);
-        status = rb_js_voters_status(&stream->group);
+        (rb_js_stream_group_number(stream) == number || rb_js_stream_leads(stream))) {
+        log = rb_js_replica_log(&stream->group);
+        status = rb_js_replica_status(&stream->group);
         if (!log.runs && !status.leads && !stream->group.stopped) {
             return;
         }
@@ -71,7 +71,7 @@ void rb_js_tell_remains(const struct rb_js_asker *asker, struct rb_slice which)
     rb_write_u64(&out, log.has_state ? log.last_index : 0);
     rb_write_u8(&out, status.leads || (status.voter && status.leader.node != 0));
     rb_write_u8(&out, log.has_state && status.voter);
-    for (uint32_t i = 0; log.has_state && rb_js_voters_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; log.has_state && rb_js_replica_member(&stream->group, i, &member); i++) {
         if (member.member.voter) {
             rb_write_u64(&out, member.member.id.node);
         }
@@ -425,7 +425,7 @@ bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream)
     struct rb_raft_progress member;
     struct rb_js_servers servers;
     uint32_t voters = 0, removed = 0;
-    for (uint32_t i = 0; rb_js_voters_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
         voters += member.member.voter;
         removed += member.member.voter && rb_js_meta_removed(js, member.member.id.node);
     }
@@ -434,7 +434,7 @@ bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream)
     }
     bool due = rb_js_servers_open(js, &servers) &&
                is_accounted_for(js, &servers, &asset->doc->members) &&
-               (!rb_js_voters_status(&stream->group).changing ||
+               (!rb_js_replica_status(&stream->group).changing ||
                 is_accounted_for(js, &servers, &asset->doc->leaving));
     rb_js_servers_close(js, &servers);
     return due;

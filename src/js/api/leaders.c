@@ -145,7 +145,7 @@ static enum rb_err move_stream(struct rb_js_request *request, struct rb_slice se
 {
     struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
     rb_js_stream_log_all(stream);
-    return rb_js_voters_move(&stream->group, server.len == 0 ? 0 : rb_js_server_number(server));
+    return rb_js_replica_move(&stream->group, server.len == 0 ? 0 : rb_js_server_number(server));
 }
 
 static void move_lead_of(struct rb_js_request *request, const struct rb_js_stream *stream,

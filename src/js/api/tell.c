@@ -6,7 +6,7 @@
 
 #include "base/steps.h"
 #include "js/api/gather.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/meta/assign.h"
 
 #define INFO_STEPS 8u
@@ -67,7 +67,7 @@ static bool is_known_here(const struct rb_js_stream *stream)
     }
     return stream->phase == RB_JS_STREAM_SERVING &&
            (rb_js_stream_leads(stream) || (stream->follower.alone_since_ns != 0 &&
-                                           rb_js_voters_status(&stream->group).leader.node == 0));
+                                           rb_js_replica_status(&stream->group).leader.node == 0));
 }
 
 static bool tell_some(struct rb_chore *chore, uint32_t steps)

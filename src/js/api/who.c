@@ -24,7 +24,7 @@
 
 #include "js/api/gather.h"
 #include "js/api/judge.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
 
@@ -114,7 +114,7 @@ static enum verdict of_replica(const struct rb_js_asset *asset, struct rb_js_str
     if (rb_js_assign_lost(asset, stream)) {
         return LOST;
     }
-    struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     if (status.leader.node != 0) {
         return status.leader.node == status.self.node ? SOON : THEIRS;
     }
@@ -174,7 +174,7 @@ static void confirm(struct rb_js_request *request)
         return;
     }
     request->read.done = confirmed;
-    if (rb_js_voters_read(&stream->group, &request->read) != RB_OK) {
+    if (rb_js_replica_read(&stream->group, &request->read) != RB_OK) {
         wait_more(request);
     }
 }

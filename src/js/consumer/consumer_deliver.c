@@ -55,7 +55,7 @@ static void begin(struct run *run, struct rb_js_consumer *consumer)
     run->consumer = consumer;
     run->js = rb_js_consumer_js(consumer);
     run->push = rb_js_consumer_is_push(consumer);
-    run->commits_first = rb_js_consumer_logs(consumer) && rb_js_replica_has_others(stream);
+    run->commits_first = rb_js_consumer_logs(consumer) && rb_js_stream_has_other_replicas(stream);
     run->scratch = NULL;
     run->scratch_cap = 0;
     uint8_t *at = put(run->reply, RB_S("$JS.ACK."));

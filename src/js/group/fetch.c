@@ -4,7 +4,7 @@
  * A home has a few readers. Each has consecutive entries of one group, which stay until another group
  * needs the reader. A group that finds no free reader joins a queue. The home gives it a turn when a
  * reader is free, because a quiet group has no timer and receives no messages. */
-#include "js/group/voters_inside.h"
+#include "js/group/replica_inside.h"
 
 #define READ_BYTES (256u << 10)
 #define READ_BYTES_MAX (RB_WAL_BODY_MAX + (64u << 10))
@@ -18,13 +18,13 @@ static bool has(const struct rb_js_reader *reader, uint64_t index)
 /* A group keeps its reader until it has run; a busy home may need many turns to reach it. */
 static bool is_free(const struct rb_js_reader *reader, uint64_t turn)
 {
-    const struct rb_js_voters *owner = reader->voters;
+    const struct rb_js_replica *owner = reader->replica;
     bool kept = owner != NULL && owner->fetched && !owner->group->stopped;
     return !reader->read.in_flight && reader->used_turn < turn && !kept;
 }
 
 /* The least recently used of the free readers. */
-static struct rb_js_reader *free_reader(struct rb_js_voters *v)
+static struct rb_js_reader *free_reader(struct rb_js_replica *v)
 {
     struct rb_js_peers *p = v->peers;
     struct rb_js_reader *best = NULL;
@@ -52,11 +52,11 @@ static bool make_room(struct rb_js_peers *p, struct rb_js_reader *reader, uint32
     return true;
 }
 
-static enum rb_err begin(struct rb_js_voters *v, struct rb_js_reader *reader, uint64_t index)
+static enum rb_err begin(struct rb_js_replica *v, struct rb_js_reader *reader, uint64_t index)
 {
     struct rb_js_peers *p = v->peers;
     enum rb_err err = RB_ERR_INVALID;
-    reader->voters = NULL;
+    reader->replica = NULL;
     reader->good = false;
     for (uint32_t bytes = READ_BYTES; err == RB_ERR_INVALID && bytes <= 2 * READ_BYTES_MAX;
          bytes *= 2) {
@@ -71,20 +71,20 @@ static enum rb_err begin(struct rb_js_voters *v, struct rb_js_reader *reader, ui
             rb_wal_read_entries(v->group->options.log, &reader->read, v->group->options.id, index);
     }
     if (err == RB_OK) {
-        reader->voters = v;
+        reader->replica = v;
         reader->used_turn = p->turn;
         p->stats.reads++;
     }
     return err;
 }
 
-enum rb_err rb_js_fetch(struct rb_js_voters *v, uint64_t index,
+enum rb_err rb_js_fetch(struct rb_js_replica *v, uint64_t index,
                         const struct rb_wal_record **ret_record)
 {
     struct rb_js_peers *p = v->peers;
     for (uint32_t i = 0; i < RB_JS_READERS_MAX; i++) {
         struct rb_js_reader *reader = &p->readers[i];
-        if (reader->voters != v) {
+        if (reader->replica != v) {
             continue;
         }
         if (reader->read.in_flight) {
@@ -116,7 +116,7 @@ void rb_js_fetch_wake(struct rb_js_peers *p)
     for (uint32_t i = 0; i < RB_JS_READERS_MAX && !rb_list_empty(&p->fetch_waiters); i++) {
         if (is_free(&p->readers[i], p->turn)) {
             struct rb_list *first = rb_list_pop(&p->fetch_waiters);
-            group_want_turn(RB_CONTAINER(first, struct rb_js_voters, fetch_link)->group);
+            group_want_turn(RB_CONTAINER(first, struct rb_js_replica, fetch_link)->group);
         }
     }
 }
@@ -138,24 +138,24 @@ void rb_js_peers_was_read(struct rb_js_peers *p, struct rb_wal_read *read)
         return;
     }
     if (read->owner != NULL) {
-        rb_js_voters_state_read(read->owner, read); /* of a group that is being opened */
+        rb_js_replica_state_read(read->owner, read); /* of a group that is being opened */
         return;
     }
     struct rb_js_reader *reader = RB_CONTAINER(read, struct rb_js_reader, read);
-    reader->good = read->err == RB_OK && reader->voters != NULL;
+    reader->good = read->err == RB_OK && reader->replica != NULL;
     reader->used_turn = p->turn + 1; /* the next turn may send these entries to a follower */
-    if (reader->voters != NULL && !reader->voters->group->stopped) {
-        reader->voters->fetched = true;
-        group_want_turn(reader->voters->group);
+    if (reader->replica != NULL && !reader->replica->group->stopped) {
+        reader->replica->fetched = true;
+        group_want_turn(reader->replica->group);
     }
 }
 
-void rb_js_fetch_forget(struct rb_js_voters *v)
+void rb_js_fetch_forget(struct rb_js_replica *v)
 {
     for (uint32_t i = 0; i < RB_JS_READERS_MAX; i++) {
         struct rb_js_reader *reader = &v->peers->readers[i];
-        if (reader->voters == v) {
-            reader->voters = NULL;
+        if (reader->replica == v) {
+            reader->replica = NULL;
             reader->good = false;
         }
     }

@@ -9,7 +9,7 @@
  *    suspended, commands that become durable stay in `pending` after it: the backlog. The backlog
  *    is applied in order, BACKLOG_MAX commands a turn, before all that become durable later.
  * 3. applied <= committed <= last. None of them ever goes back, but `applied` when a snapshot takes the place of a
- *    damaged state (voters.h).
+ *    damaged state (replica.h).
  * 4. apply() and done() may propose, and may stop this group; the group's memory stays valid during
  *    both, and entries leave the list before.
  */
@@ -19,7 +19,7 @@
 
 #include "js/group/group_inside.h"
 #include "js/group/pace.h"
-#include "js/group/voters_inside.h"
+#include "js/group/replica_inside.h"
 #include "ringbus/check.h"
 
 #define PENDING_MAX 100000u
@@ -45,7 +45,7 @@ void rb_js_group_deinit(struct rb_js_group *group)
 {
     rb_assert(rb_list_empty(&group->pending) && group->pending_count == 0);
     if (group_has_members(group)) {
-        rb_js_voters_free(group->voters);
+        rb_js_replica_free(group->replica);
     }
     rb_list_remove(&group->link);
 }
@@ -158,7 +158,7 @@ static enum rb_err admit(struct rb_js_group *group, uint8_t type, size_t bytes)
         return RB_ERR_LIMIT;
     }
     enum rb_err err =
-        group_has_members(group) ? rb_js_voters_refuse(group->voters, type, bytes) : RB_OK;
+        group_has_members(group) ? rb_js_replica_refuse(group->replica, type, bytes) : RB_OK;
     return err == RB_OK && is_full(group, type, bytes) ? RB_ERR_FULL : err;
 }
 
@@ -269,7 +269,7 @@ uint64_t rb_js_group_oldest(const struct rb_js_group *group)
         return group->suspended_entry->proposed_ns;
     }
     if (group_has_members(group)) {
-        return rb_list_empty(&group->pending) ? rb_js_voters_awaited(group->voters)
+        return rb_list_empty(&group->pending) ? rb_js_replica_awaited(group->replica)
                                               : group_entry_of(group->pending.next)->proposed_ns;
     }
     if (!rb_js_group_busy(group) || group->pending_count == 0) {
@@ -324,7 +324,7 @@ void rb_js_group_stop(struct rb_js_group *group, enum rb_err err)
     /* The log may name its staged records, so they last as long as the store. */
     group->stage = NULL;
     if (group_has_members(group)) {
-        rb_js_voters_stop(group->voters);
+        rb_js_replica_stop(group->replica);
         return;
     }
     struct rb_js_entry *unfinished = group->suspended ? group->suspended_entry : NULL;
@@ -339,7 +339,7 @@ void rb_js_group_stop(struct rb_js_group *group, enum rb_err err)
 
 void rb_js_group_yield(struct rb_js_group *group, enum rb_err err)
 {
-    if (group->voters != NULL) {
+    if (group->replica != NULL) {
         return; /* raft decides what becomes of the commands */
     }
     rb_js_group_fail_unsent(group, err);
@@ -355,7 +355,7 @@ void rb_js_group_abandon(struct rb_js_group *group)
     group->stopped_by = RB_ERR_CANCELED;
     group->stage = NULL;
     if (group_has_members(group)) {
-        rb_js_voters_abandon(group->voters);
+        rb_js_replica_abandon(group->replica);
         return;
     }
     group->unsent = group->suspended_entry = NULL;
@@ -372,7 +372,7 @@ void rb_js_group_abandon(struct rb_js_group *group)
 void rb_js_group_room(struct rb_js_group *group)
 {
     group->no_space = group->log_busy = false;
-    if (group->unsent != NULL || group->voters != NULL) {
+    if (group->unsent != NULL || group->replica != NULL) {
         group_want_turn(group);
     }
 }
@@ -441,7 +441,7 @@ void rb_js_group_resume(struct rb_js_group *group, const void *outcome)
     struct rb_js_entry *entry = group->suspended_entry;
     rb_assert(group->suspended);
     if (group_has_members(group)) {
-        rb_js_voters_resume(group->voters, outcome);
+        rb_js_replica_resume(group->replica, outcome);
         return;
     }
     bool written = entry->waits; /* in a lazy group its write may still be in flight */
@@ -463,7 +463,7 @@ void rb_js_group_written(struct rb_wal_write *write)
     struct rb_js_entry *entry = write->owner;
     struct rb_js_group *group = entry->group;
     if (group_has_members(group)) {
-        rb_js_voters_written(group->voters, entry);
+        rb_js_replica_written(group->replica, entry);
         return;
     }
     /* invariant 2 */
@@ -554,7 +554,7 @@ bool rb_js_group_turn(struct rb_js_group *group)
         return false;
     }
     if (group_has_members(group)) {
-        return rb_js_voters_turn(group->voters);
+        return rb_js_replica_turn(group->replica);
     }
     if (group->options.log == NULL) {
         commit_memory(group);

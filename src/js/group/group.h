@@ -1,6 +1,6 @@
 /* group.h - one raft group: commands in, committed commands out, in order.
  *
- * A group begins with a single voter: a durable command is committed. rb_js_voters_open() (voters.h)
+ * A group begins with a single voter: a durable command is committed. rb_js_replica_open() (replica.h)
  * makes it one of several members; then a command is committed when a majority has it. Code above
  * this header need not know which it is: only the leader's rb_js_group_propose() succeeds.
  *
@@ -35,7 +35,7 @@
 struct rb_js_entry;
 struct rb_js_group;
 struct rb_js_stage;
-struct rb_js_voters;
+struct rb_js_replica;
 
 /** Values of write->tag for writes to the log. */
 enum rb_js_write_tag {
@@ -105,8 +105,8 @@ struct rb_js_group {
     /* `unsent` waits for the disk's writes; rb_js_group_turn() can do nothing before */
     bool log_busy;
     enum rb_err stopped_by;
-    struct rb_js_voters *voters; /* of a group of several members; NULL: this one is alone */
-    struct rb_js_stage *stage;   /* stage.h; NULL: all commands are logged whole */
+    struct rb_js_replica *replica; /* of a group of several members; NULL: this one is alone */
+    struct rb_js_stage *stage;     /* stage.h; NULL: all commands are logged whole */
 };
 
 void rb_js_group_init(struct rb_js_group *group, const struct rb_js_group_options *options);
@@ -117,7 +117,7 @@ void rb_js_group_deinit(struct rb_js_group *group);
  * RB_ERR_FULL: too much waits (pending_max, and for commands that enlarge the stream also the
  * pace). RB_ERR_SPACE: the disk has no room for entries, or a majority's disks have not. RB_ERR_IO:
  * the group has stopped. RB_ERR_MEMORY. RB_ERR_LIMIT: longer than the log accepts. RB_ERR_LEADER:
- * another member leads (voters.h); done() gets this as well when the next leader removed the
+ * another member leads (replica.h); done() gets this as well when the next leader removed the
  * command.
  */
 RB_MUST_CHECK enum rb_err rb_js_group_propose(struct rb_js_group *group,
@@ -191,7 +191,7 @@ bool rb_js_group_turn(struct rb_js_group *group);
 void rb_js_group_pause(struct rb_js_group *group, bool paused);
 /**
  * True: new commands stay in the queue, so that no write is in flight after a while. That ends with
- * false, or when rb_js_voters_open() makes the group one of several.
+ * false, or when rb_js_replica_open() makes the group one of several.
  */
 void rb_js_group_hold(struct rb_js_group *group, bool held);
 /**

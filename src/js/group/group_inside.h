@@ -55,7 +55,7 @@ static inline bool group_has_staged(const struct rb_js_group *group,
 /* Most groups have one; the compiler takes a pointer for set. */
 static inline bool group_has_members(const struct rb_js_group *group)
 {
-    return __builtin_expect(group->voters != NULL, 0);
+    return __builtin_expect(group->replica != NULL, 0);
 }
 
 /* True if no command may be applied now. */

@@ -15,7 +15,7 @@
 #include <stdio.h>
 
 #include "base/chore.h"
-#include "js/group/voters_inside.h"
+#include "js/group/replica_inside.h"
 
 #define HEARTBEAT_NS UINT64_C(100000000)
 #define ELECTION_NS UINT64_C(1000000000)
@@ -27,12 +27,12 @@
 
 static bool same_group(const void *item, struct rb_slice key)
 {
-    return memcmp(&((const struct rb_js_voters *)item)->number, key.ptr, sizeof(uint64_t)) == 0;
+    return memcmp(&((const struct rb_js_replica *)item)->number, key.ptr, sizeof(uint64_t)) == 0;
 }
 
 static uint64_t hash_group(const void *item)
 {
-    return rb_js_frame_mark(((const struct rb_js_voters *)item)->number, 0);
+    return rb_js_frame_mark(((const struct rb_js_replica *)item)->number, 0);
 }
 
 enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
@@ -226,10 +226,10 @@ bool rb_js_peers_end(struct rb_js_peers *p, uint64_t home_key, uint64_t node,
 static void tell_groups(struct rb_js_peers *p, uint64_t node, bool gone)
 {
     uint32_t at = 0;
-    for (struct rb_js_voters *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
+    for (struct rb_js_replica *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
         bool follows = v->leader.node == node && v->role != RB_RAFT_LEADER;
-        if (voters_run(v) && (v->role == RB_RAFT_LEADER || follows)) {
-            (void)!rb_js_voters_step(
+        if (replica_run(v) && (v->role == RB_RAFT_LEADER || follows)) {
+            (void)!rb_js_replica_step(
                 v, (struct rb_raft_event){ .kind = gone && follows ? RB_RAFT_GONE : RB_RAFT_WAKE });
             group_want_turn(v->group);
         }
@@ -244,7 +244,7 @@ void rb_js_peers_wake(struct rb_js_peers *p, uint64_t node)
 void rb_js_peers_turn_all(struct rb_js_peers *p)
 {
     uint32_t at = 0;
-    for (struct rb_js_voters *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
+    for (struct rb_js_replica *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
         group_want_turn(v->group);
     }
 }
@@ -264,7 +264,7 @@ void rb_js_peers_went_back(struct rb_js_peers *p)
             "JetStream cluster: this server's log has less than it once confirmed (an old "
             "backup, or a clone?): its replicas are compared with the others before they count");
     }
-    for (struct rb_js_voters *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
+    for (struct rb_js_replica *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
         v->renews = true;
         group_want_turn(v->group);
     }
@@ -324,8 +324,8 @@ static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct r
 
 struct rb_js_group *rb_js_peers_group(struct rb_js_peers *peers, uint64_t number)
 {
-    const struct rb_js_voters *v = rb_map_find(&peers->groups, rb_js_frame_mark(number, 0),
-                                               rb_slice_of(&number, sizeof(number)));
+    const struct rb_js_replica *v = rb_map_find(&peers->groups, rb_js_frame_mark(number, 0),
+                                                rb_slice_of(&number, sizeof(number)));
     return v == NULL ? NULL : v->group;
 }
 
@@ -336,7 +336,7 @@ struct rb_lanes_user rb_js_peers_user(struct rb_js_peers *peers)
 
 /* ---------------------------------------------------------------- the heartbeat */
 
-static void add_sums(struct rb_js_peers *p, const struct rb_js_voters *v)
+static void add_sums(struct rb_js_peers *p, const struct rb_js_replica *v)
 {
     struct rb_raft_progress member;
     uint64_t mark = rb_js_frame_mark(v->number, v->term);
@@ -361,8 +361,8 @@ static void count_sums(struct rb_js_peers *p)
             link->leads = link->follows = 0;
         }
     }
-    for (const struct rb_js_voters *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (voters_run(v)) {
+    for (const struct rb_js_replica *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
+        if (replica_run(v)) {
             add_sums(p, v);
         }
     }
@@ -438,9 +438,10 @@ static void give_leads_away(struct rb_js_peers *p)
 {
     uint32_t at = 0;
     uint32_t count = 0;
-    for (struct rb_js_voters *v; count < MOVES_MAX && (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (voters_run(v) && v->role == RB_RAFT_LEADER) {
-            count += rb_js_voters_move(v->group, 0) == RB_OK;
+    for (struct rb_js_replica *v;
+         count < MOVES_MAX && (v = rb_map_next(&p->groups, &at)) != NULL;) {
+        if (replica_run(v) && v->role == RB_RAFT_LEADER) {
+            count += rb_js_replica_move(v->group, 0) == RB_OK;
         }
     }
 }
@@ -482,7 +483,7 @@ bool rb_js_peers_turn(struct rb_js_peers *p)
     p->turn++;
     rb_js_known_read(p);
     for (struct rb_timer *timer; (timer = rb_wheel_expire(&p->wheel, p->now_ns)) != NULL;) {
-        group_want_turn(RB_CONTAINER(timer, struct rb_js_voters, timer)->group);
+        group_want_turn(RB_CONTAINER(timer, struct rb_js_replica, timer)->group);
     }
     if (p->now_ns >= p->beat_ns) {
         beat(p);
@@ -525,15 +526,15 @@ uint64_t rb_js_peers_group_turns(const struct rb_js_peers *p)
 bool rb_js_peers_settled(const struct rb_js_peers *p)
 {
     uint32_t at = 0;
-    for (const struct rb_js_voters *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (!v->group->stopped && !voters_run(v)) {
+    for (const struct rb_js_replica *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
+        if (!v->group->stopped && !replica_run(v)) {
             return false;
         }
     }
     return true;
 }
 
-static bool lacks_follower(struct rb_js_voters *v)
+static bool lacks_follower(struct rb_js_replica *v)
 {
     struct rb_raft_progress member;
     for (uint32_t i = 0; rb_raft_progress(v->raft, i, &member); i++) {
@@ -554,8 +555,8 @@ uint32_t rb_js_peers_incomplete(struct rb_js_peers *p, uint64_t without)
 {
     uint32_t at = 0;
     uint32_t count = 0;
-    for (struct rb_js_voters *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (voters_run(v) && v->leads && v->number != without) {
+    for (struct rb_js_replica *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
+        if (replica_run(v) && v->leads && v->number != without) {
             count += lacks_follower(v);
         }
         v->counted_commit = v->commit;

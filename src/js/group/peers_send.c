@@ -9,7 +9,7 @@
  * 3. A message whose entries are being read holds back the later ones of its group, not of others.
  * 4. An entry that is longer than a frame goes alone, in pieces.
  * 5. Groups take turns on a full lane, so one that catches up does not hold up the others. */
-#include "js/group/voters_inside.h"
+#include "js/group/replica_inside.h"
 
 #define APPENDS_MAX 65536u
 #define VOTES_FIRST 4096u
@@ -44,7 +44,7 @@ static bool add_vote(struct rb_js_peers *p, struct rb_js_link *link, uint64_t gr
     return true;
 }
 
-static bool add_append(struct rb_js_peers *p, struct rb_js_link *link, struct rb_js_voters *v,
+static bool add_append(struct rb_js_peers *p, struct rb_js_link *link, struct rb_js_replica *v,
                        const struct rb_raft_message *message)
 {
     struct rb_js_append *append =
@@ -52,12 +52,12 @@ static bool add_append(struct rb_js_peers *p, struct rb_js_link *link, struct rb
     if (append == NULL) {
         return false;
     }
-    *append = (struct rb_js_append){ .voters = v, .message = *message };
+    *append = (struct rb_js_append){ .replica = v, .message = *message };
     rb_list_append(&link->appends, &append->link);
     return true;
 }
 
-void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_voters *v,
+void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *v,
                       const struct rb_raft_message *message)
 {
     struct rb_js_link *link = rb_js_peers_link(p, v->home_key, message->to.node);
@@ -170,7 +170,7 @@ static size_t room_in(const struct rb_writer *writer)
 }
 
 /* The entries that are at hand and fit; those after them stay in the message. */
-static enum put put_entries(struct rb_js_voters *v, struct rb_raft_message *message,
+static enum put put_entries(struct rb_js_replica *v, struct rb_raft_message *message,
                             struct rb_writer *writer, bool first)
 {
     struct rb_raft_message part = *message;
@@ -207,8 +207,8 @@ static enum put put_entries(struct rb_js_voters *v, struct rb_raft_message *mess
 
 static enum put put_append(struct rb_js_append *append, struct rb_writer *writer)
 {
-    struct rb_js_voters *v = append->voters;
-    if (!voters_run(v) || v->role != RB_RAFT_LEADER || v->term != append->message.term) {
+    struct rb_js_replica *v = append->replica;
+    if (!replica_run(v) || v->role != RB_RAFT_LEADER || v->term != append->message.term) {
         return PUT_GONE; /* invariant 2 */
     }
     if (room_in(writer) < RB_JS_MESSAGE_BYTES) {
@@ -222,7 +222,7 @@ static bool put_long(struct rb_js_peers *p, struct rb_js_link *link, struct rb_j
 {
     struct rb_js_item item;
     uint64_t index = append->message.index + 1;
-    if (rb_js_tail_item(append->voters, index, &item) != RB_OK) {
+    if (rb_js_tail_item(append->replica, index, &item) != RB_OK) {
         return false;
     }
     uint32_t bytes = RB_JS_MESSAGE_BYTES + RB_JS_MESSAGE_ENTRY_BYTES + (uint32_t)item.body.len;
@@ -233,20 +233,20 @@ static bool put_long(struct rb_js_peers *p, struct rb_js_link *link, struct rb_j
     link->out_bytes = bytes;
     link->out_at = 0;
     struct rb_writer writer = rb_writer_over(link->out, bytes);
-    (void)put_entries(append->voters, &append->message, &writer, false);
+    (void)put_entries(append->replica, &append->message, &writer, false);
     rb_assert(writer.at == writer.end);
     return true;
 }
 
 /* Invariant 5. The messages of the group keep their order. */
-static void queue_last(struct rb_js_link *link, const struct rb_js_voters *v)
+static void queue_last(struct rb_js_link *link, const struct rb_js_replica *v)
 {
     struct rb_list all, own;
     rb_list_init(&all);
     rb_list_init(&own);
     rb_list_splice(&all, &link->appends);
     for (struct rb_list *at; (at = rb_list_pop(&all)) != NULL;) {
-        bool is_own = RB_CONTAINER(at, struct rb_js_append, link)->voters == v;
+        bool is_own = RB_CONTAINER(at, struct rb_js_append, link)->replica == v;
         rb_list_append(is_own ? &own : &link->appends, at);
     }
     rb_list_splice(&link->appends, &own);
@@ -260,12 +260,12 @@ static size_t fill_frame(struct rb_js_peers *p, struct rb_js_link *link)
     for (struct rb_list *at = link->appends.next, *next; at != &link->appends; at = next) {
         struct rb_js_append *append = RB_CONTAINER(at, struct rb_js_append, link);
         next = at->next;
-        if (append->voters->blocked_pass == p->pass) {
+        if (append->replica->blocked_pass == p->pass) {
             continue; /* invariant 3 */
         }
         enum put put = put_append(append, &writer);
         if (put == PUT_WAITS) {
-            append->voters->blocked_pass = p->pass;
+            append->replica->blocked_pass = p->pass;
         } else if (put == PUT_ROOM) {
             break;
         } else if (put != PUT_LONG || !put_long(p, link, append) ||
@@ -297,8 +297,8 @@ static void send_appends(struct rb_js_peers *p, struct rb_js_link *link)
         if (rb_list_empty(&link->appends)) {
             return;
         }
-        const struct rb_js_voters *first =
-            RB_CONTAINER(link->appends.next, struct rb_js_append, link)->voters;
+        const struct rb_js_replica *first =
+            RB_CONTAINER(link->appends.next, struct rb_js_append, link)->replica;
         size_t len = fill_frame(p, link);
         if (len == 0 && link->out == NULL) {
             return;
@@ -334,7 +334,7 @@ void rb_js_link_clear(struct rb_js_peers *p, struct rb_js_link *link)
     link->votes_bytes = link->votes_cap = link->in_bytes = link->in_at = 0;
 }
 
-void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_voters *v)
+void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_replica *v)
 {
     for (uint32_t i = 0; i < p->node_count; i++) {
         for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
@@ -342,7 +342,7 @@ void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_voters *v)
             for (struct rb_list *at = link->appends.next, *next; at != &link->appends; at = next) {
                 struct rb_js_append *append = RB_CONTAINER(at, struct rb_js_append, link);
                 next = at->next;
-                if (append->voters == v) {
+                if (append->replica == v) {
                     drop_append(p, append);
                 }
             }

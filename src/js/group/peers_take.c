@@ -1,6 +1,6 @@
 /* peers_take.c - takes the frames of other homes apart. What is malformed is named in the log and
  * dropped; the groups go on as if it had been lost. */
-#include "js/group/voters_inside.h"
+#include "js/group/replica_inside.h"
 
 /* Longest message in pieces: one entry, as long as a log may take them. */
 #define LONG_MAX (RB_WAL_BODY_MAX + RB_JS_MESSAGE_BYTES + RB_JS_MESSAGE_ENTRY_BYTES)
@@ -15,12 +15,12 @@ static void refuse(struct rb_js_peers *p, struct rb_lane_end from, const char *w
 static void take_message(struct rb_js_peers *p, const struct rb_js_link *link)
 {
     struct rb_js_message *message = &p->taken;
-    struct rb_js_voters *v = rb_map_find(&p->groups, rb_js_frame_mark(message->group, 0),
-                                         rb_slice_of(&message->group, sizeof(message->group)));
+    struct rb_js_replica *v = rb_map_find(&p->groups, rb_js_frame_mark(message->group, 0),
+                                          rb_slice_of(&message->group, sizeof(message->group)));
     message->raft.from.node = link->end.node;
     message->raft.to.node = p->options.node;
     if (v != NULL) {
-        rb_js_voters_take(v, message);
+        rb_js_replica_take(v, message);
     } else if (message->raft.kind == RB_RAFT_HEARTBEAT) {
         p->led_elsewhere[message->group % RB_JS_LED_ELSEWHERE] = message->group;
     }

@@ -11,7 +11,7 @@
  *    that are not applied yet.
  * 3. An entry is freed when three have let go of it: `pending` (mine), the tail (kept), and the write.
  */
-#include "js/group/voters_inside.h"
+#include "js/group/replica_inside.h"
 
 #define GROUP_BYTES_MAX (4u << 20) /* kept for followers that are behind, per group */
 #define SPAN_READ 256u             /* entries of one message that are to be read */
@@ -22,14 +22,14 @@ static struct rb_js_tail_slot *slot_at(const struct rb_js_tail *tail, uint64_t i
     return &tail->slots[index & (tail->cap - 1)];
 }
 
-static struct rb_wal *log_of(const struct rb_js_voters *v)
+static struct rb_wal *log_of(const struct rb_js_replica *v)
 {
     return v->group->options.log;
 }
 
 /* ---------------------------------------------------------------- what raft asks */
 
-uint64_t rb_js_tail_base(const struct rb_js_voters *v)
+uint64_t rb_js_tail_base(const struct rb_js_replica *v)
 {
     struct rb_wal_group_info info;
     if (v->tail.install_index != 0) {
@@ -46,14 +46,14 @@ static uint64_t log_first(void *ctx)
 
 static uint64_t log_last(void *ctx)
 {
-    return ((struct rb_js_voters *)ctx)->group->last;
+    return ((struct rb_js_replica *)ctx)->group->last;
 }
 
 /* Of an entry whose term is lost that of the next one is given. No other member can have an entry of
  * that term at its place: all entries of a term have one order. */
 static uint64_t log_term(void *ctx, uint64_t index)
 {
-    const struct rb_js_voters *v = ctx;
+    const struct rb_js_replica *v = ctx;
     const struct rb_js_tail *tail = &v->tail;
     if (index >= tail->first && index <= v->group->last) {
         return slot_at(tail, index)->term;
@@ -74,7 +74,7 @@ static uint64_t log_term(void *ctx, uint64_t index)
 
 static uint32_t log_span(void *ctx, uint64_t index, uint32_t bytes_max, uint32_t *ret_bytes)
 {
-    const struct rb_js_voters *v = ctx;
+    const struct rb_js_replica *v = ctx;
     uint32_t count = 0;
     uint64_t bytes = 0;
     if (index < v->tail.first) {
@@ -99,13 +99,13 @@ const struct rb_raft_log rb_js_tail_log = { log_first, log_last, log_term, log_s
 
 /* ---------------------------------------------------------------- entries in memory */
 
-void rb_js_tail_begin(struct rb_js_voters *v, uint64_t last)
+void rb_js_tail_begin(struct rb_js_replica *v, uint64_t last)
 {
     v->group->last = v->tail.given = last;
     v->tail.first = last + 1;
 }
 
-enum rb_err rb_js_tail_reserve(struct rb_js_voters *v, uint32_t count)
+enum rb_err rb_js_tail_reserve(struct rb_js_replica *v, uint32_t count)
 {
     struct rb_js_tail *tail = &v->tail;
     uint64_t need = v->group->last + 1 - tail->first + count;
@@ -130,7 +130,7 @@ enum rb_err rb_js_tail_reserve(struct rb_js_voters *v, uint32_t count)
     return RB_OK;
 }
 
-void rb_js_tail_add(struct rb_js_voters *v, struct rb_js_entry *entry, uint64_t term)
+void rb_js_tail_add(struct rb_js_replica *v, struct rb_js_entry *entry, uint64_t term)
 {
     struct rb_js_tail *tail = &v->tail;
     rb_assert(v->group->last + 1 - tail->first < tail->cap);
@@ -141,7 +141,7 @@ void rb_js_tail_add(struct rb_js_voters *v, struct rb_js_entry *entry, uint64_t 
     v->peers->tail_bytes += entry->bytes;
 }
 
-void rb_js_tail_release(struct rb_js_voters *v, struct rb_js_entry *entry)
+void rb_js_tail_release(struct rb_js_replica *v, struct rb_js_entry *entry)
 {
     if (entry->mine || entry->kept || entry == v->group->suspended_entry) {
         return;
@@ -156,21 +156,21 @@ void rb_js_tail_release(struct rb_js_voters *v, struct rb_js_entry *entry)
     group_free(v->group, entry);
 }
 
-static void let_go(struct rb_js_voters *v, uint64_t index)
+static void let_go(struct rb_js_replica *v, uint64_t index)
 {
     struct rb_js_entry *entry = slot_at(&v->tail, index)->entry;
     entry->kept = false;
     v->tail.bytes -= entry->bytes;
     v->peers->tail_bytes -= entry->bytes;
     if (entry->mine && index > v->group->applied) { /* it was removed, or a snapshot may have it */
-        voters_unlink(v, entry);
+        replica_unlink(v, entry);
         entry->waits = v->tail.install_index != 0;
         rb_list_append(&v->undone, &entry->link);
     }
     rb_js_tail_release(v, entry);
 }
 
-void rb_js_tail_cut(struct rb_js_voters *v, uint64_t from)
+void rb_js_tail_cut(struct rb_js_replica *v, uint64_t from)
 {
     struct rb_js_tail *tail = &v->tail;
     rb_assert(from > v->group->applied);
@@ -192,7 +192,7 @@ void rb_js_tail_cut(struct rb_js_voters *v, uint64_t from)
     rb_js_fetch_forget(v);
 }
 
-void rb_js_tail_install(struct rb_js_voters *v, uint64_t index, uint64_t term)
+void rb_js_tail_install(struct rb_js_replica *v, uint64_t index, uint64_t term)
 {
     struct rb_js_tail *tail = &v->tail;
     tail->install_index = index;
@@ -208,7 +208,7 @@ void rb_js_tail_install(struct rb_js_voters *v, uint64_t index, uint64_t term)
 }
 
 /* The first index that a follower has not confirmed; UINT64_MAX: none follows. */
-static uint64_t needed_from(const struct rb_js_voters *v)
+static uint64_t needed_from(const struct rb_js_replica *v)
 {
     struct rb_raft_progress member;
     uint64_t from = UINT64_MAX;
@@ -218,7 +218,7 @@ static uint64_t needed_from(const struct rb_js_voters *v)
     return from;
 }
 
-void rb_js_tail_trim(struct rb_js_voters *v)
+void rb_js_tail_trim(struct rb_js_replica *v)
 {
     struct rb_js_tail *tail = &v->tail;
     if (tail->first > v->group->last) {
@@ -239,7 +239,7 @@ void rb_js_tail_trim(struct rb_js_voters *v)
     }
 }
 
-enum rb_err rb_js_tail_item(struct rb_js_voters *v, uint64_t index, struct rb_js_item *ret_item)
+enum rb_err rb_js_tail_item(struct rb_js_replica *v, uint64_t index, struct rb_js_item *ret_item)
 {
     if (index <= rb_js_tail_base(v) || index > v->group->last) {
         return RB_ERR_MISSING;
@@ -263,7 +263,7 @@ enum rb_err rb_js_tail_item(struct rb_js_voters *v, uint64_t index, struct rb_js
 
 /* ---------------------------------------------------------------- to the log */
 
-static enum rb_err give(struct rb_js_voters *v, struct rb_js_entry *entry,
+static enum rb_err give(struct rb_js_replica *v, struct rb_js_entry *entry,
                         const struct rb_wal_record *record)
 {
     struct rb_wal *log = log_of(v);
@@ -277,7 +277,7 @@ static enum rb_err give(struct rb_js_voters *v, struct rb_js_entry *entry,
 }
 
 /* A record that is no entry of the group; an entry without a body carries its write. */
-static enum rb_err give_record(struct rb_js_voters *v, struct rb_wal_record record)
+static enum rb_err give_record(struct rb_js_replica *v, struct rb_wal_record record)
 {
     struct rb_js_entry *entry = group_new_entry(v->group, 0, 0, 0);
     if (entry == NULL) {
@@ -294,14 +294,14 @@ static enum rb_err give_record(struct rb_js_voters *v, struct rb_wal_record reco
     return err;
 }
 
-static enum rb_err give_state(struct rb_js_voters *v, enum rb_js_voters_state type,
+static enum rb_err give_state(struct rb_js_replica *v, enum rb_js_replica_state type,
                               struct rb_slice body)
 {
     return give_record(
         v, (struct rb_wal_record){ .kind = RB_WAL_STATE, .type = (uint8_t)type, .body = body });
 }
 
-static enum rb_err give_members(struct rb_js_voters *v, uint64_t index, uint64_t term,
+static enum rb_err give_members(struct rb_js_replica *v, uint64_t index, uint64_t term,
                                 struct rb_slice body)
 {
     uint8_t bytes[16 + RB_RAFT_MEMBERS_BYTES];
@@ -318,7 +318,7 @@ static enum rb_err give_members(struct rb_js_voters *v, uint64_t index, uint64_t
     return err;
 }
 
-static enum rb_err give_install(struct rb_js_voters *v)
+static enum rb_err give_install(struct rb_js_replica *v)
 {
     struct rb_js_tail *tail = &v->tail;
     struct rb_wal_group_info info = { 0 };
@@ -336,7 +336,7 @@ static enum rb_err give_install(struct rb_js_voters *v)
     return err;
 }
 
-static enum rb_err write_records(struct rb_js_voters *v)
+static enum rb_err write_records(struct rb_js_replica *v)
 {
     struct rb_js_tail *tail = &v->tail;
     enum rb_err err = RB_OK;
@@ -350,13 +350,14 @@ static enum rb_err write_records(struct rb_js_voters *v)
     }
     if (err == RB_OK && tail->vote_due) {
         uint8_t vote[64];
-        err = give_state(v, RB_JS_STATE_VOTE, rb_slice_of(vote, rb_js_voters_vote_encode(v, vote)));
+        err =
+            give_state(v, RB_JS_STATE_VOTE, rb_slice_of(vote, rb_js_replica_vote_encode(v, vote)));
         tail->vote_due = err != RB_OK;
     }
     if (err == RB_OK && tail->members_due) {
         struct rb_raft_members members;
         uint8_t body[RB_RAFT_MEMBERS_BYTES];
-        rb_js_voters_members(v, &members);
+        rb_js_replica_members(v, &members);
         if (members.count > 0) {
             size_t len = rb_raft_members_encode(&members, body);
             err =
@@ -368,7 +369,7 @@ static enum rb_err write_records(struct rb_js_voters *v)
 }
 
 /* True if a command that may free space waits behind `index`. */
-static bool frees_later(const struct rb_js_voters *v, uint64_t index)
+static bool frees_later(const struct rb_js_replica *v, uint64_t index)
 {
     while (++index <= v->group->last) {
         if (!group_grows(slot_at(&v->tail, index)->entry->type)) {
@@ -380,7 +381,7 @@ static bool frees_later(const struct rb_js_voters *v, uint64_t index)
 
 /* On a full disk entries go into the room that is kept for urgent ones, if one that may free space
  * waits behind them. */
-static enum rb_err write_entry(struct rb_js_voters *v, uint64_t index)
+static enum rb_err write_entry(struct rb_js_replica *v, uint64_t index)
 {
     const struct rb_js_tail_slot *slot = slot_at(&v->tail, index);
     struct rb_js_entry *entry = slot->entry;
@@ -416,7 +417,7 @@ static void keep_mark(struct rb_js_tail *tail)
     tail->marks[at].mark = rb_raft_mark_until(tail->mark, tail->given);
 }
 
-enum rb_err rb_js_tail_write(struct rb_js_voters *v)
+enum rb_err rb_js_tail_write(struct rb_js_replica *v)
 {
     struct rb_js_tail *tail = &v->tail;
     enum rb_err err = write_records(v);
@@ -436,7 +437,7 @@ enum rb_err rb_js_tail_write(struct rb_js_voters *v)
     return err;
 }
 
-void rb_js_tail_written(struct rb_js_voters *v, struct rb_js_entry *entry)
+void rb_js_tail_written(struct rb_js_replica *v, struct rb_js_entry *entry)
 {
     struct rb_js_tail *tail = &v->tail;
     rb_assert(tail->writes_done < tail->writes);
@@ -452,7 +453,7 @@ void rb_js_tail_written(struct rb_js_voters *v, struct rb_js_entry *entry)
     rb_js_tail_release(v, entry);
 }
 
-bool rb_js_tail_durable(struct rb_js_voters *v, struct rb_raft_mark *ret_mark)
+bool rb_js_tail_durable(struct rb_js_replica *v, struct rb_raft_mark *ret_mark)
 {
     struct rb_js_tail *tail = &v->tail;
     uint32_t count = 0;
@@ -470,7 +471,7 @@ bool rb_js_tail_durable(struct rb_js_voters *v, struct rb_raft_mark *ret_mark)
 
 /* ---------------------------------------------------------------- the end */
 
-void rb_js_tail_free(struct rb_js_voters *v, bool power_lost)
+void rb_js_tail_free(struct rb_js_replica *v, bool power_lost)
 {
     struct rb_js_tail *tail = &v->tail;
     for (; tail->first <= v->group->last; tail->first++) {

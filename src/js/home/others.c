@@ -6,7 +6,7 @@
  */
 #include "core/lanes.h"
 #include "js/group/peers.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/home/home_inside.h"
 #include "js/meta/asset.h"
 #include "js/meta/meta.h"
@@ -104,10 +104,10 @@ bool rb_js_others_busy(struct rb_js *js)
 bool rb_js_others_give_lead(struct rb_js_stream *stream)
 {
     struct rb_js_group *group = &stream->group;
-    if (group->voters == NULL || group->stopped || !rb_js_voters_status(group).leads) {
+    if (group->replica == NULL || group->stopped || !rb_js_replica_status(group).leads) {
         return false;
     }
-    enum rb_err err = rb_js_voters_move(group, 0);
+    enum rb_err err = rb_js_replica_move(group, 0);
     return err == RB_OK || err == RB_ERR_BUSY;
 }
 
@@ -116,14 +116,14 @@ bool rb_js_others_leave(struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
     struct rb_js_group *group = &stream->group;
-    if (group->voters == NULL || group->stopped) {
+    if (group->replica == NULL || group->stopped) {
         return true;
     }
     if (group->suspended) {
         return false; /* a checkpoint must not have half a command */
     }
-    bool proposed = rb_js_voters_status(group).leads ? group->pending_count > 0
-                                                     : group->applied < stream->inside->led_index;
+    bool proposed = rb_js_replica_status(group).leads ? group->pending_count > 0
+                                                      : group->applied < stream->inside->led_index;
     if (proposed && js->now_ns < js->close_ns + END_NS) {
         return false;
     }

@@ -6,14 +6,14 @@
  *     `--none--> FIND -----'  `--without checkpoints, and the log has everything--> CLEAR --> STORE
  *
  * A replica has no stage ENTRIES: its group says which entries are committed, and applies them
- * (stream/replica.c). On a server that is in no cluster its VOTE and MEMBERS are read before STORE: the
+ * (stream/replicated.c). On a server that is in no cluster its VOTE and MEMBERS are read before STORE: the
  * only member of its group goes on as a stream that is alone.
  */
 #include <stdio.h>
 
 #include "js/group/saved.h"
 #include "js/group/stage.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/home/home_inside.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
@@ -111,8 +111,8 @@ static enum rb_err try_read(struct rb_js_recovery *job, uint64_t index)
         piece->read.record_max = RB_JS_RECORDS_MAX;
         err = job->stage == RB_JS_JOB_STATE ? rb_wal_read_state(js->log, &piece->read, job->info.id,
                                                                 RB_JS_STATE_STREAM, job->record_key)
-              : reads_group(job) ? rb_js_voters_read_state(js->log, &piece->read, job->info.id,
-                                                           job->stage == RB_JS_JOB_MEMBERS)
+              : reads_group(job) ? rb_js_replica_read_state(js->log, &piece->read, job->info.id,
+                                                            job->stage == RB_JS_JOB_MEMBERS)
                                  : rb_wal_read_entries(js->log, &piece->read, job->info.id, index);
         if (err != RB_ERR_INVALID || piece->cap >= READ_BYTES_MAX) {
             break;
@@ -251,9 +251,9 @@ static void make_stream(struct rb_js_recovery *job, struct rb_slice body)
         job->stream->replicated = js->options.is_replicated != NULL &&
                                   js->options.is_replicated(js->options.ctx, job->info.id);
         job->stream->inside->recovery = job;
-        if (replica.len > 0 && !rb_js_replica_set(job->stream, replica)) {
+        if (replica.len > 0 && !rb_js_stream_set_origin(job->stream, replica)) {
             rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
-        } else if (replica.len == 0 && rb_js_voters_known(js->log, job->info.id)) {
+        } else if (replica.len == 0 && rb_js_replica_known(js->log, job->info.id)) {
             end_offline(job, "damaged: its record does not name its other replicas");
         } else if (replica.len > 0 && js->options.peers == NULL && !account->hidden) {
             job->stage = RB_JS_JOB_VOTE;
@@ -562,14 +562,14 @@ static void replay(struct rb_js_recovery *job, const struct rb_wal_read *read)
 static void take_group(struct rb_js_recovery *job, const struct rb_wal_read *read)
 {
     if (read->err == RB_OK && job->stage == RB_JS_JOB_VOTE) {
-        job->incarnation = rb_js_voters_incarnation(read->records[0].body);
+        job->incarnation = rb_js_replica_incarnation(read->records[0].body);
         job->stage = RB_JS_JOB_MEMBERS;
         begin_read(job);
         return;
     }
     job->stream->replicated =
         read->err != RB_OK ||
-        !rb_js_voters_only(job->js->log, &job->info, read->records[0].body, job->incarnation);
+        !rb_js_replica_only(job->js->log, &job->info, read->records[0].body, job->incarnation);
     open_store(job);
 }
 

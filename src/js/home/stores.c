@@ -72,7 +72,7 @@ static void take_store_event(struct rb_js *js, const struct rb_msgstore_event *e
         rb_log_err(js->text_log, "JetStream stream \"%.*s\" of account \"%.*s\" is damaged: %s",
                    RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name), event->text);
         rb_js_snapshots_damaged(stream);
-        rb_js_replica_look(stream);
+        rb_js_stream_look_at_replica(stream);
         break;
     case RB_MSGSTORE_CLOSED:
         store_closed(stream);

@@ -120,7 +120,7 @@ void rb_js_adopt_take(struct rb_js_account *account, uint64_t node, uint64_t cre
 
 static bool is_unknown(struct rb_js_stream *stream, struct rb_slice server)
 {
-    if (stream->phase != RB_JS_STREAM_SERVING || rb_js_replica_number(stream) != 0) {
+    if (stream->phase != RB_JS_STREAM_SERVING || rb_js_stream_group_number(stream) != 0) {
         return false;
     }
     const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);

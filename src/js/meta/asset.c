@@ -106,7 +106,7 @@ bool rb_js_asset_drops(const struct rb_js_asset *asset, struct rb_slice server, 
 bool rb_js_asset_outdates(const struct rb_js_asset *asset, const struct rb_js_stream *stream)
 {
     const struct rb_js_asset_doc *doc = asset->doc;
-    uint64_t number = rb_js_replica_number(stream);
+    uint64_t number = rb_js_stream_group_number(stream);
     return doc->rescue != NULL && !doc->deleted && stream->created_ns == doc->created &&
            number != 0 && number <= doc->rescue->number;
 }

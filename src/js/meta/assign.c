@@ -19,7 +19,7 @@
 #include <stdio.h>
 
 #include "js/group/peers.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
 #include "js/meta/place.h"
@@ -232,9 +232,9 @@ static bool has_one_replica(const struct rb_js_asset_doc *doc)
 
 bool rb_js_assign_lost(const struct rb_js_asset *asset, const struct rb_js_stream *stream)
 {
-    struct rb_js_voters_log log = rb_js_voters_log(&stream->group);
+    struct rb_js_replica_log log = rb_js_replica_log(&stream->group);
     return has_one_replica(asset->doc) && stream->phase == RB_JS_STREAM_SERVING && log.runs &&
-           !log.has_state && rb_js_voters_status(&stream->group).leader.node == 0;
+           !log.has_state && rb_js_replica_status(&stream->group).leader.node == 0;
 }
 
 /* Invariant 2. A home that may have forgotten a replica is no first member, unless this record makes
@@ -258,9 +258,9 @@ static uint64_t make(struct rb_js_duty *duty)
                  (doc->config.num_replicas <= 1 && has_one_replica(doc) && doc->rescue == NULL &&
                   (known ? begins && first.count == 1
                          : rb_js_duty_number(duty->asset) == duty->asset->version));
-    struct rb_js_replica replica = { .number = alone ? 0 : rb_js_duty_number(duty->asset),
-                                     .first = begins ? &first : NULL,
-                                     .created_ns = doc->created };
+    struct rb_js_group_origin replica = { .number = alone ? 0 : rb_js_duty_number(duty->asset),
+                                          .first = begins ? &first : NULL,
+                                          .created_ns = doc->created };
     if (has_one_replica(doc) && !alone && !begins) {
         rb_log_err(
             duty->js->text_log,
@@ -271,7 +271,7 @@ static uint64_t make(struct rb_js_duty *duty)
     const struct rb_js_stream_config *config =
         begins && !rb_js_asset_keeps_nothing(doc) && doc->first_config != NULL ? doc->first_config
                                                                                : &doc->config;
-    rb_js_replica_create(duty->asset->account, config, &replica, rb_js_duty_change(duty));
+    rb_js_stream_create_replica(duty->asset->account, config, &replica, rb_js_duty_change(duty));
     return RB_JS_DUTY_WAITS;
 }
 
@@ -284,7 +284,7 @@ void rb_js_assign_remove(struct rb_js_stream *stream, bool all, const char *why,
                 "removed: %s",
                 RB_S_ARG(stream->name),
                 RB_S_ARG(account->hidden ? RB_S(RB_JS_META_ACCOUNT) : account->account->name), why);
-    rb_js_replica_remove(stream, all, change);
+    rb_js_stream_remove_replica(stream, all, change);
 }
 
 static uint64_t let_go(struct rb_js_duty *duty, struct rb_js_stream *stream, const char *why)
@@ -316,14 +316,14 @@ static uint64_t lack_state(struct rb_js_duty *duty, struct rb_js_stream *stream)
 static uint64_t follow(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
     const struct rb_js_asset_doc *doc = duty->asset->doc;
-    struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     struct rb_slice preferred = doc->preferred.len > 0 ? doc->preferred : doc->members.items[0];
     if (status.leader.node == 0 && status.commit_index == 0 && duty->attempts < CAMPAIGNS_MAX &&
         rb_slice_equal(preferred, duty->js->settings->server_name)) {
-        if (!rb_js_voters_log(&stream->group).runs && !stream->group.stopped) {
+        if (!rb_js_replica_log(&stream->group).runs && !stream->group.stopped) {
             return MS_NS; /* its first vote is being written */
         }
-        rb_js_voters_campaign(&stream->group);
+        rb_js_replica_campaign(&stream->group);
         return ++duty->attempts * CAMPAIGN_NS; /* a slow disk needs more time to vote */
     }
     return duty->js->now_ns < duty->answer_until_ns ? duty->answer_until_ns - duty->js->now_ns
@@ -350,8 +350,8 @@ static uint64_t follow_rescue(struct rb_js_duty *duty, struct rb_js_stream *stre
 {
     const struct rb_js_asset_rescue *rescue = duty->asset->doc->rescue;
     struct rb_slice self = duty->js->settings->server_name;
-    struct rb_js_voters_log log = rb_js_voters_log(&stream->group);
-    bool last = rb_js_replica_number(stream) == rescue->number;
+    struct rb_js_replica_log log = rb_js_replica_log(&stream->group);
+    bool last = rb_js_stream_group_number(stream) == rescue->number;
     if (stream->phase == RB_JS_STREAM_SERVING && !log.runs && !stream->group.stopped) {
         return 10 * MS_NS;
     }
@@ -360,7 +360,7 @@ static uint64_t follow_rescue(struct rb_js_duty *duty, struct rb_js_stream *stre
                    "JetStream stream \"%.*s\" of account \"%.*s\" is rescued: it goes on with the "
                    "replica of this server",
                    RB_S_ARG(stream->name), RB_S_ARG(duty->asset->doc->account));
-        rb_js_replica_refound(stream, rb_js_duty_number(duty->asset), rb_js_duty_change(duty));
+        rb_js_stream_refound(stream, rb_js_duty_number(duty->asset), rb_js_duty_change(duty));
         return RB_JS_DUTY_WAITS;
     }
     if ((last && rb_js_asset_names(&rescue->compared, self)) || (log.runs && log.last_index == 0)) {
@@ -371,7 +371,7 @@ static uint64_t follow_rescue(struct rb_js_duty *duty, struct rb_js_stream *stre
 
 static bool is_its_own(const struct rb_js_asset *asset, const struct rb_js_stream *stream)
 {
-    uint64_t number = rb_js_replica_number(stream);
+    uint64_t number = rb_js_stream_group_number(stream);
     return number == 0 ? stream->created_ns == asset->doc->created
                        : number == rb_js_duty_number(asset);
 }
@@ -385,19 +385,19 @@ static bool is_outgrown(const struct rb_js_duty *duty, const struct rb_js_stream
     if (!stream->unconfirmed || doc->members.count + doc->leaving.count == 1) {
         return false;
     }
-    if (rb_js_replica_number(stream) == 0) {
+    if (rb_js_stream_group_number(stream) == 0) {
         return restored || doc->shared;
     }
     const struct rb_js_group *group = &stream->group;
-    return restored && (!rb_js_voters_log(group).runs ||
-                        (rb_js_voters_alone(group) && rb_js_voters_status(group).voter));
+    return restored && (!rb_js_replica_log(group).runs ||
+                        (rb_js_replica_alone(group) && rb_js_replica_status(group).voter));
 }
 
 /* A member of a raft group follows its leader by itself. A copy outside the group is replaced by a
  * new replica, but only once a leader has shown that a majority has the stream. */
 static uint64_t rejoin(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
-    if (rb_js_replica_number(stream) != 0) {
+    if (rb_js_stream_group_number(stream) != 0) {
         return LEADER_NS;
     }
     if (!duty->complained) {

@@ -36,7 +36,7 @@ void rb_js_duty_answer(struct rb_js_duty *duty, struct rb_js_stream *stream,
 /** The number of the stream's group. */
 uint64_t rb_js_duty_number(const struct rb_js_asset *asset);
 
-/** Removes a replica, and logs why. `all`, `change`: as rb_js_replica_remove(). */
+/** Removes a replica, and logs why. `all`, `change`: as rb_js_stream_remove_replica(). */
 void rb_js_assign_remove(struct rb_js_stream *stream, bool all, const char *why,
                          struct rb_js_change *change);
 #define RB_JS_WAS_DELETED                                                                          \

@@ -187,12 +187,12 @@ bool rb_js_found_gives_way(const struct rb_js_meta *meta, const struct rb_js_oth
     const struct rb_js_stream *stream = rb_js_meta_stream(meta);
     if (theirs->cluster == 0 || theirs->cluster == own->cluster || own->founders.count != 1 ||
         own->phase != RB_JS_IDENTITY_KNOWN || stream == NULL || !rb_js_other_lives(meta, other) ||
-        rb_js_replica_number(stream) != own->cluster ||
+        rb_js_stream_group_number(stream) != own->cluster ||
         rb_js_rescued_from(theirs->cluster, own->cluster) ||
         rb_js_rescued_from(own->cluster, theirs->cluster) || !holds_nothing(meta, stream)) {
         return false;
     }
-    bool alone = meta->group.told_term != 0 && !rb_js_replica_has_others(stream);
+    bool alone = meta->group.told_term != 0 && !rb_js_stream_has_other_replicas(stream);
     return theirs->server.streams > 0 ||
            (alone && (theirs->term == 0 || theirs->cluster < own->cluster));
 }

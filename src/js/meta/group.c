@@ -85,12 +85,12 @@ static void make(struct rb_js_meta *meta)
         rb_doc_read(arena, &rb_js_stream_config_type, RB_S(CONFIG), true, config, text)) {
         struct rb_raft_members first = first_members(meta);
         bool forgot = rb_js_assign_forgot(meta->js) && !meta->form->founded; /* invariant 6 */
-        struct rb_js_replica replica = { .number = meta->identity.cluster,
-                                         .first = forgot ? NULL : &first,
-                                         .created_ns = meta->js->wall_ns };
+        struct rb_js_group_origin replica = { .number = meta->identity.cluster,
+                                              .first = forgot ? NULL : &first,
+                                              .created_ns = meta->js->wall_ns };
         meta->group.making = true;
         meta->group.change = (struct rb_js_change){ .done = made };
-        rb_js_replica_create(account, config, &replica, &meta->group.change);
+        rb_js_stream_create_replica(account, config, &replica, &meta->group.change);
     }
     rb_arena_destroy(arena);
 }
@@ -105,7 +105,7 @@ static void renumber(struct rb_js_meta *meta, struct rb_js_stream *stream)
     group->making = true;
     group->change = (struct rb_js_change){ .done = made };
     if (first_members(meta).count > 0) {
-        rb_js_replica_refound(stream, meta->identity.cluster, &group->change);
+        rb_js_stream_refound(stream, meta->identity.cluster, &group->change);
         return;
     }
     rb_js_meta_rebuild(meta->js);
@@ -155,7 +155,7 @@ static bool post_gap(struct rb_js_meta *meta)
  * knows. False: no memory. */
 static bool post_doubt(struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
-    return !(rb_msgstore_lacks(stream->store) || rb_js_voters_alone(&stream->group)) ||
+    return !(rb_msgstore_lacks(stream->store) || rb_js_replica_alone(&stream->group)) ||
            post_gap(meta);
 }
 
@@ -244,7 +244,7 @@ static bool has_all(const struct rb_js_meta *meta, uint64_t term, uint64_t recor
 static bool may_post(struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
     if (meta->group.rejoins) {
-        struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+        struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
         struct rb_msgstore_state state;
         rb_msgstore_state(stream->store, &state);
         meta->group.rejoins = !status.leads && !has_all(meta, status.term, state.last_seq);
@@ -257,7 +257,7 @@ static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *str
     if (meta->group.current || meta->doubted) {
         return;
     }
-    struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     struct rb_js_posted posted = { .kind = RB_JS_POSTED_CURRENT,
                                    .home = RB_JS_ALL_HOMES,
                                    .number = meta->group.posted,
@@ -271,9 +271,9 @@ static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *str
 static void tell_lead(struct rb_js_meta *meta, const struct rb_js_stream *stream, bool all_posted)
 {
     struct rb_js_meta_group *group = &meta->group;
-    struct rb_js_voters_status status = { .leads = false };
+    struct rb_js_replica_status status = { .leads = false };
     if (stream != NULL && rb_js_stream_leads(stream)) {
-        status = rb_js_voters_status(&stream->group);
+        status = rb_js_replica_status(&stream->group);
     }
     uint64_t term = status.leads ? status.term : 0;
     struct rb_js_posted posted = { .kind = RB_JS_POSTED_LEAD, .home = RB_JS_ALL_HOMES };
@@ -299,11 +299,11 @@ static void begin_lead(struct rb_js_meta *meta, struct rb_js_stream *stream)
         founders->member[0].id.node != meta->js->options.peers->node) {
         return;
     }
-    struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     if (status.leader.node == 0 && status.commit_index == 0 &&
-        rb_js_voters_log(&stream->group).runs) {
+        rb_js_replica_log(&stream->group).runs) {
         group->campaign_ns = meta->js->now_ns + ++group->campaigns * CAMPAIGN_NS;
-        rb_js_voters_campaign(&stream->group);
+        rb_js_replica_campaign(&stream->group);
     }
 }
 
@@ -444,7 +444,7 @@ bool rb_js_meta_group_turn(struct rb_js_meta *meta)
     struct rb_js_stream *stream = rb_js_meta_stream(meta);
     bool worked = false;
     if (stream != NULL && meta->identity.cluster != 0 &&
-        meta->identity.cluster != rb_js_replica_number(stream)) {
+        meta->identity.cluster != rb_js_stream_group_number(stream)) {
         renumber(meta, stream);
         stream = NULL;
     }
@@ -454,7 +454,7 @@ bool rb_js_meta_group_turn(struct rb_js_meta *meta)
     }
     if (stream != NULL) {
         stream->group.options.apply = apply;
-        rb_js_voters_limit(&stream->group, RB_JS_META_VOTERS_MAX);
+        rb_js_replica_limit(&stream->group, RB_JS_META_VOTERS_MAX);
         begin_lead(meta, stream);
     }
     bool all_posted =

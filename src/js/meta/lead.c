@@ -9,7 +9,7 @@
  *
  * A member is removed when all that are to stay have everything that was committed when the last of
  * them had joined. So what was acknowledged by then is on each of them. */
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
 
@@ -35,14 +35,14 @@ static uint64_t complete(struct rb_js_duty *duty, struct rb_js_group *group)
     bool waits = false;
     for (uint32_t i = 0; i < doc->members.count; i++) {
         uint64_t node = rb_js_server_number(doc->members.items[i]);
-        if (!rb_js_voters_find(group, node, &progress)) {
+        if (!rb_js_replica_find(group, node, &progress)) {
             duty->mark = 0;
-            return rb_js_voters_add(group, node) == RB_OK ? SOON_NS : LATER_NS;
+            return rb_js_replica_add(group, node) == RB_OK ? SOON_NS : LATER_NS;
         }
         waits = waits || !progress.member.voter || progress.match_index < duty->mark;
     }
     if (duty->mark == 0) {
-        duty->mark = rb_js_voters_status(group).commit_index;
+        duty->mark = rb_js_replica_status(group).commit_index;
         return SOON_NS;
     }
     return waits ? LATER_NS : 0;
@@ -53,7 +53,7 @@ static uint64_t give_away(struct rb_js_duty *duty, struct rb_js_group *group)
 {
     const struct rb_js_asset_doc *doc = duty->asset->doc;
     uint32_t at = duty->attempts++ % doc->members.count;
-    enum rb_err err = rb_js_voters_move(group, rb_js_server_number(doc->members.items[at]));
+    enum rb_err err = rb_js_replica_move(group, rb_js_server_number(doc->members.items[at]));
     return err == RB_OK || err == RB_ERR_BUSY ? 10 * LATER_NS : SOON_NS;
 }
 
@@ -63,12 +63,12 @@ static uint64_t remove_next(const struct rb_js_duty *duty, struct rb_js_group *g
 {
     struct rb_raft_progress progress;
     uint64_t wait_ns = 0;
-    for (uint32_t i = 0; rb_js_voters_member(group, i, &progress); i++) {
+    for (uint32_t i = 0; rb_js_replica_member(group, i, &progress); i++) {
         uint64_t node = progress.member.id.node;
         if (!is_member(duty->asset->doc, node) && (voters || !progress.member.voter)) {
             wait_ns = LATER_NS;
-            if (rb_js_voters_can_spare(group, node, duty->mark)) {
-                return rb_js_voters_remove(group, node) == RB_OK ? SOON_NS : LATER_NS;
+            if (rb_js_replica_can_spare(group, node, duty->mark)) {
+                return rb_js_replica_remove(group, node) == RB_OK ? SOON_NS : LATER_NS;
             }
         }
     }
@@ -79,7 +79,7 @@ static uint64_t change_members(struct rb_js_duty *duty, struct rb_js_stream *str
 {
     const struct rb_js_asset_doc *doc = duty->asset->doc;
     struct rb_js_group *group = &stream->group;
-    if (!rb_js_replica_may_add(stream)) {
+    if (!rb_js_stream_may_add_replica(stream)) {
         return SOON_NS;
     }
     uint64_t wait_ns = remove_next(duty, group, false);
@@ -94,7 +94,7 @@ static uint64_t change_members(struct rb_js_duty *duty, struct rb_js_stream *str
     if (wait_ns != 0) {
         return wait_ns;
     }
-    if (rb_js_voters_status(group).changing) { /* a member that is removed may still be needed */
+    if (rb_js_replica_status(group).changing) { /* a member that is removed may still be needed */
         return SOON_NS;
     }
     if (rb_js_asset_moves(doc) && duty->js->settled != NULL) {
@@ -133,7 +133,7 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
         duty->configured = true;
         struct rb_js_change *change = rb_js_duty_change(duty);
         duty->proposes = true;
-        rb_js_replica_configure(stream, &doc->config, change);
+        rb_js_stream_configure_replica(stream, &doc->config, change);
         return RB_JS_DUTY_WAITS;
     }
     rb_js_duty_answer(duty, stream, NULL); /* a restore begins with the answer */
@@ -143,9 +143,9 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
         }
         return LATER_NS;
     }
-    if (stream->group.voters != NULL) {
+    if (stream->group.replica != NULL) {
         uint64_t wait_ns =
-            rb_js_voters_status(&stream->group).leads ? change_members(duty, stream) : LATER_NS;
+            rb_js_replica_status(&stream->group).leads ? change_members(duty, stream) : LATER_NS;
         return wait_ns == RB_JS_DUTY_DONE ? keep_consumers(duty, stream) : wait_ns;
     }
     if (doc->members.count == 1 && doc->leaving.count == 0) {
@@ -154,6 +154,6 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
     if (!rb_js_kept_restore(stream, doc->consumers)) {
         return MS_NS;
     }
-    rb_js_replica_grow(stream, rb_js_duty_number(duty->asset), rb_js_duty_change(duty));
+    rb_js_stream_replicate(stream, rb_js_duty_number(duty->asset), rb_js_duty_change(duty));
     return RB_JS_DUTY_WAITS;
 }

@@ -59,7 +59,7 @@ bool rb_js_listed_no_more(const struct rb_js_stream *stream)
         return false;
     }
     enum note note = note_of(meta, stream);
-    uint64_t number = rb_js_replica_number(stream);
+    uint64_t number = rb_js_stream_group_number(stream);
     return number <= meta->given_out &&
            (note == NOTE_OF_THIS || (note == NOTE_NONE && number != 0));
 }

@@ -141,7 +141,7 @@ static uint64_t silence_of(const struct rb_js_meta *meta, uint64_t node)
 static bool has_learner(const struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
     struct rb_raft_progress member;
-    for (uint32_t i = 0; rb_js_voters_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
         if (!member.member.voter && silence_of(meta, member.member.id.node) == 0) {
             return true;
         }
@@ -160,7 +160,7 @@ static uint32_t count_voters(const struct rb_js_stream *stream)
 {
     struct rb_raft_progress member;
     uint32_t count = 0;
-    for (uint32_t i = 0; rb_js_voters_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
         count += member.member.voter;
     }
     return count;
@@ -173,7 +173,7 @@ static bool some_wait(struct rb_js_meta *meta, const struct rb_js_stream *stream
     for (uint32_t i = 0; i < meta->form->other_count; i++) {
         const struct rb_js_other *other = meta->form->others[i];
         if (is_wanted(meta, other) &&
-            (!rb_js_voters_find(&stream->group, other->node, &member) ||
+            (!rb_js_replica_find(&stream->group, other->node, &member) ||
              (!member.member.voter && count_voters(stream) < RB_JS_META_VOTERS_MAX))) {
             return true;
         }
@@ -205,13 +205,13 @@ static bool has_to_go(struct rb_js_meta *meta, const struct rb_js_stream *stream
 static enum rb_err remove_one(struct rb_js_meta *meta, struct rb_js_stream *stream)
 {
     struct rb_raft_progress member;
-    for (uint32_t i = 0; rb_js_voters_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
         uint64_t node = member.member.id.node;
         if (has_to_go(meta, stream, &member)) {
             if (node != meta->js->options.peers->node) {
-                return rb_js_voters_remove(&stream->group, node);
+                return rb_js_replica_remove(&stream->group, node);
             }
-            (void)!rb_js_voters_move(&stream->group, 0); /* the next leader removes this one */
+            (void)!rb_js_replica_move(&stream->group, 0); /* the next leader removes this one */
             return RB_ERR_LEADER;
         }
     }
@@ -224,7 +224,7 @@ bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
     struct rb_js_meta_members *members = &meta->members;
     struct rb_raft_progress member;
     if (members->move_ns > meta->js->now_ns &&
-        rb_js_voters_move(&stream->group, members->move_to) != RB_ERR_BUSY) {
+        rb_js_replica_move(&stream->group, members->move_to) != RB_ERR_BUSY) {
         members->move_ns = 0;
     }
     if (members->move_ns > meta->js->now_ns) {
@@ -244,10 +244,10 @@ bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
             forget(meta, other->node); /* or another leader would remove it again */
             return false;
         }
-        if (rb_js_voters_find(&stream->group, other->node, &member)) {
+        if (rb_js_replica_find(&stream->group, other->node, &member)) {
             continue;
         }
-        err = rb_js_voters_add(&stream->group, other->node);
+        err = rb_js_replica_add(&stream->group, other->node);
         if (err == RB_ERR_FULL && !members->told_full) {
             members->told_full = true;
             rb_log_err(meta->js->text_log,
@@ -262,7 +262,7 @@ bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
 bool rb_js_members_ready(const struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
     return meta->group.current &&
-           (rb_js_voters_status(&stream->group).voter || count_voters(stream) >= VOTERS_OF_0_2);
+           (rb_js_replica_status(&stream->group).voter || count_voters(stream) >= VOTERS_OF_0_2);
 }
 
 void rb_js_members_move(struct rb_js_meta *meta, uint64_t node)
@@ -274,7 +274,7 @@ void rb_js_members_move(struct rb_js_meta *meta, uint64_t node)
 
 /* ---- what others want to know ---- */
 
-static void describe(const struct rb_js_meta *meta, const struct rb_js_voters_status *status,
+static void describe(const struct rb_js_meta *meta, const struct rb_js_replica_status *status,
                      const struct rb_raft_progress *member, struct rb_js_server *server)
 {
     bool self = member->member.id.node == meta->js->options.peers->node;
@@ -287,9 +287,9 @@ static void describe(const struct rb_js_meta *meta, const struct rb_js_voters_st
 uint32_t rb_js_members_describe(const struct rb_js_meta *meta, const struct rb_js_stream *stream,
                                 struct rb_js_server *servers, uint32_t count, uint32_t max)
 {
-    struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     struct rb_raft_progress member;
-    for (uint32_t i = 0; rb_js_voters_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
         struct rb_raft_id id = member.member.id;
         uint32_t at = 0;
         while (at < count && servers[at].number != id.node) {

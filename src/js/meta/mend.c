@@ -14,7 +14,7 @@
  *    may have begun: its leader has answered, or the server was heard of with that disk since the record. */
 #include <string.h>
 
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/meta/meta_inside.h"
 #include "js/meta/place.h"
 
@@ -422,7 +422,7 @@ void rb_js_mend_give_away(struct rb_js_meta *meta)
              link = link->next) {
             struct rb_js_stream *stream = RB_CONTAINER(link, struct rb_js_stream, link);
             if (stream->replicated && rb_js_stream_leads(stream)) {
-                (void)!rb_js_voters_move(&stream->group, 0); /* tried each second */
+                (void)!rb_js_replica_move(&stream->group, 0); /* tried each second */
             }
         }
     }

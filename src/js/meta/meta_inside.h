@@ -24,7 +24,7 @@
  * anew, and of records that replaced each other meanwhile homes see the last. */
 #pragma once
 
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
 #include "js/stream/stream.h"

@@ -87,11 +87,11 @@ enum rb_err rb_js_meta_rescue_stream(struct rb_js_account *account,
 void rb_js_rescue_facts(const struct rb_js_meta *meta, struct rb_js_facts *facts)
 {
     const struct rb_js_stream *stream = rb_js_meta_stream(meta);
-    struct rb_js_voters_log log = { .runs = false };
+    struct rb_js_replica_log log = { .runs = false };
     if (stream != NULL) {
-        log = rb_js_voters_log(&stream->group);
+        log = rb_js_replica_log(&stream->group);
     }
-    facts->votes = log.has_state && rb_js_voters_status(&stream->group).voter;
+    facts->votes = log.has_state && rb_js_replica_status(&stream->group).voter;
     facts->rescues = meta->js->now_ns < meta->rescue.until_ns;
     facts->log_term = log.last_term;
     facts->log_index = log.has_state ? log.last_index : RB_JS_LOG_UNKNOWN;
@@ -129,7 +129,7 @@ static void find_lacking(struct rb_js_meta *meta, const struct rb_js_stream *str
     struct rb_out names;
     uint32_t voters = 0, there = 0;
     rb_out_init(&names, meta->js->budget);
-    for (uint32_t i = 0; rb_js_voters_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
         const struct rb_js_facts *facts = facts_of(meta, member.member.id.node);
         bool votes = facts != NULL && facts->votes;
         voters += member.member.voter;
@@ -183,7 +183,7 @@ static bool is_left_of_two(const struct rb_js_meta *meta, const struct rb_js_str
 {
     struct rb_raft_progress member;
     uint32_t count = 0, empty = 0;
-    for (; rb_js_voters_member(&stream->group, count, &member); count++) {
+    for (; rb_js_replica_member(&stream->group, count, &member); count++) {
         const struct rb_js_facts *facts = facts_of(meta, member.member.id.node);
         empty += member.member.voter && facts != NULL && !facts->votes && facts->log_index == 0;
     }
@@ -210,7 +210,7 @@ static void found(struct rb_js_meta *meta, const struct rb_js_stream *stream)
     struct rb_raft_progress member;
     uint64_t step = 0;
     rescue->lost_count = 0;
-    for (uint32_t i = 0; rb_js_voters_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
         if (facts_of(meta, member.member.id.node) == NULL) {
             rescue->lost[rescue->lost_count++] = member.member.id;
         }
@@ -246,7 +246,7 @@ void rb_js_rescue_tend(struct rb_js_meta *meta)
     uint64_t now_ns = meta->js->now_ns;
     rescue->lacking[0] = '\0';
     if (stream == NULL || meta->identity.phase != RB_JS_IDENTITY_KNOWN || meta->form->removed ||
-        meta->doubted || rb_js_replica_number(stream) != meta->identity.cluster) {
+        meta->doubted || rb_js_stream_group_number(stream) != meta->identity.cluster) {
         return;
     }
     if (rb_js_meta_leader(meta, stream) != 0) {
@@ -277,9 +277,9 @@ void rb_js_rescue_take(struct rb_js_meta *meta, uint64_t cluster,
     struct rb_js_account *hidden = meta->js->hidden;
     const struct rb_js_stream *stream =
         hidden == NULL ? NULL : rb_js_stream_any(hidden, RB_S(RB_JS_META_STREAM));
-    struct rb_js_voters_log log = { .runs = false };
+    struct rb_js_replica_log log = { .runs = false };
     if (stream != NULL) {
-        log = rb_js_voters_log(&stream->group);
+        log = rb_js_replica_log(&stream->group);
     }
     if (meta->js->now_ns < meta->rescue.until_ns || (log.has_state && log.last_index == 0)) {
         rb_log_wrn(meta->js->text_log, "JetStream cluster: rescued by another server");

@@ -32,7 +32,7 @@ static uint32_t list_seats(const struct rb_js_meta *meta, const struct rb_js_gro
     struct rb_slice prefix = meta->js->settings->unique_tag;
     struct rb_raft_progress progress;
     uint32_t count = 0;
-    for (; count < RB_JS_MEMBERS_MAX && rb_js_voters_member(group, count, &progress); count++) {
+    for (; count < RB_JS_MEMBERS_MAX && rb_js_replica_member(group, count, &progress); count++) {
         const struct rb_js_other *other = rb_js_other_of(meta, progress.member.id.node);
         bool self = progress.member.id.node == meta->js->node;
         if (!self && (other == NULL || !rb_js_other_lives(meta, other))) {
@@ -71,5 +71,5 @@ bool rb_js_spread_voters(struct rb_js_meta *meta, struct rb_js_group *group)
                sparse->voters + 1 < crowded->voters) {
         next = sparse;
     }
-    return next != NULL && rb_js_voters_set(group, next->member.id, !next->member.voter) == RB_OK;
+    return next != NULL && rb_js_replica_set(group, next->member.id, !next->member.voter) == RB_OK;
 }

@@ -4,7 +4,7 @@
 #pragma once
 
 #include "base/list.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/js.h"
 #include "js/snapshot/snapshots.h"
 #include "js/stream/stream_inside.h"
@@ -113,7 +113,7 @@ struct sending {
     struct rb_js_stream *stream;
     uint64_t number, view;
     enum sending_state state;
-    struct rb_js_voters_point point;
+    struct rb_js_replica_point point;
     uint64_t bytes, asked_ns;
     /* The view before this one, which some readers have. Its files are left out unless they changed. */
     uint64_t before_view;
@@ -162,7 +162,7 @@ struct rb_js_taking {
     struct rb_js_stream *stream; /* NULL: gone */
     uint64_t number, home_key, from, view;
     enum taking_state state;
-    struct rb_js_voters_point point;
+    struct rb_js_replica_point point;
     uint64_t id;      /* of its directory; 0: none yet */
     bool marked;      /* the log says that it is to be removed */
     bool done;        /* the view is not needed any more */

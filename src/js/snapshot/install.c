@@ -6,7 +6,7 @@
  *
  * The records are before those of the group in the log, and each of them leaves the stream with one whole
  * store. If a crash leaves only the first ones, the group finds that its log and the store don't meet, and
- * returns as a learner (voters_open.c).
+ * returns as a learner (replica_open.c).
  */
 #include "ringbus/msgmend.h"
 
@@ -94,7 +94,7 @@ bool rb_js_install_step(struct rb_js_taking *taking)
     if (err != RB_OK || !is_quiet(stream)) {
         return false;
     }
-    err = rb_js_voters_restorable(&stream->group, &taking->point);
+    err = rb_js_replica_restorable(&stream->group, &taking->point);
     if (err == RB_ERR_STALE) {
         rb_js_taking_end(taking, NULL); /* entries were faster, or its log has gone on without it */
         return true;
@@ -103,7 +103,7 @@ bool rb_js_install_step(struct rb_js_taking *taking)
         rb_js_store_move(js, group, rb_js_stream_files(stream), taking->id) != RB_OK) {
         return false;
     }
-    rb_js_voters_restore(&stream->group, &taking->point);
+    rb_js_replica_restore(&stream->group, &taking->point);
     switch_store(taking);
     return true;
 }

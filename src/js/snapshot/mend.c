@@ -165,7 +165,7 @@ void rb_js_mending_heard(struct rb_js *js, struct rb_lane_end from, const struct
 {
     struct mending *mending = &js->snapshots->mending;
     struct rb_js_stream *stream = stream_of(js->snapshots);
-    if (stream == NULL || frame->number != rb_js_replica_number(stream) ||
+    if (stream == NULL || frame->number != rb_js_stream_group_number(stream) ||
         frame->offset != mending->seq || frame->file != mending->text_at) {
         return;
     }
@@ -233,17 +233,17 @@ static bool choose(struct rb_js *js, struct rb_js_stream *stream)
 static enum rb_err choose_member(struct mending *mending, const struct rb_js_group *group)
 {
     struct rb_raft_progress member;
-    uint64_t self = rb_js_voters_status(group).self.node;
+    uint64_t self = rb_js_replica_status(group).self.node;
     uint32_t tries_max = mending->text_at > 0 ? TRIES_BEGUN_MAX : TRIES_MAX;
     bool next =
         mending->node == 0 || mending->tries >= tries_max || has_refused(mending, mending->node);
     uint32_t count = 0;
-    while (rb_js_voters_member(group, count, &member)) {
+    while (rb_js_replica_member(group, count, &member)) {
         count++;
     }
     for (uint32_t i = 0; next && i < count; i++) {
         mending->member = (mending->member + 1) % count;
-        bool found = rb_js_voters_member(group, mending->member, &member);
+        bool found = rb_js_replica_member(group, mending->member, &member);
         if (found && member.member.id.node != self &&
             !has_refused(mending, member.member.id.node)) {
             mending->node = member.member.id.node;
@@ -279,9 +279,9 @@ bool rb_js_mending_turn(struct rb_js *js)
     struct rb_lane_end end;
     mending->tries++;
     if (err == RB_OK &&
-        rb_js_peers_end(js->peers, rb_js_replica_home_key(stream), mending->node, &end)) {
+        rb_js_peers_end(js->peers, rb_js_stream_home_key(stream), mending->node, &end)) {
         struct frame frame = { .kind = FRAME_WANT,
-                               .number = rb_js_replica_number(stream),
+                               .number = rb_js_stream_group_number(stream),
                                .file = mending->text_at,
                                .offset = mending->seq,
                                .bytes = stream->group.applied };

@@ -53,7 +53,7 @@ static void forget_point(struct sending *sending)
 void rb_js_sending_free(struct sending *sending)
 {
     struct rb_js *js = sending->stream->account->js;
-    rb_js_voters_keep(&sending->stream->group, 0);
+    rb_js_replica_keep(&sending->stream->group, 0);
     free_before(sending);
     rb_list_remove(&sending->link);
     rb_free(js->budget, sending, sizeof(*sending));
@@ -74,7 +74,7 @@ static bool can_send(const struct rb_js_stream *stream)
 {
     return stream->phase == RB_JS_STREAM_SERVING && stream->store != NULL &&
            !rb_msgstore_lost(stream->store) && !stream->group.stopped &&
-           !rb_js_voters_status(&stream->group).hurt;
+           !rb_js_replica_status(&stream->group).hurt;
 }
 
 static void draw_view(struct sending *sending)
@@ -275,7 +275,7 @@ void rb_js_snapshots_viewed(struct rb_js_stream *stream, enum rb_err err)
         return;
     }
     sending->state = SENDING_READY;
-    rb_js_voters_keep(&stream->group, sending->point.index);
+    rb_js_replica_keep(&stream->group, sending->point.index);
     for (uint32_t i = 0; i < rb_msgview_files(stream->store); i++) {
         sending->bytes += rb_msgview_file(stream->store, i).bytes;
     }

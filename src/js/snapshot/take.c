@@ -43,7 +43,7 @@ void rb_js_snapshots_want(struct rb_js_stream *stream, uint64_t from, uint64_t i
          at = at->next) {
         count++;
     }
-    uint64_t number = rb_js_replica_number(stream);
+    uint64_t number = rb_js_stream_group_number(stream);
     struct rb_js_taking *taking = find(js, number);
     if (taking != NULL && taking->state == TAKING_ASKS) {
         taking->from = from; /* whoever leads at present */
@@ -58,13 +58,13 @@ void rb_js_snapshots_want(struct rb_js_stream *stream, uint64_t from, uint64_t i
     taking->js = js;
     taking->stream = stream;
     taking->number = number;
-    taking->home_key = rb_js_replica_home_key(stream);
+    taking->home_key = rb_js_stream_home_key(stream);
     taking->from = from;
     taking->op.owner = js->snapshots;
     taking->owner.taking = taking;
     taking->begun_ns = taking->heard_ns = js->now_ns;
     rb_list_append(&js->snapshots->takings, &taking->link);
-    if (rb_js_voters_status(&stream->group).hurt) {
+    if (rb_js_replica_status(&stream->group).hurt) {
         rb_log_wrn(
             js->text_log,
             "JetStream stream \"%.*s\" of account \"%.*s\" lost messages to damage: it gets a "
@@ -231,7 +231,7 @@ static void take_view(struct rb_js_taking *taking, const struct frame *frame)
     taking->view = frame->view;
     taking->bytes = frame->bytes;
     taking->tells_idle = frame->file == 1;
-    taking->point = (struct rb_js_voters_point){ frame->index, frame->term, members };
+    taking->point = (struct rb_js_replica_point){ frame->index, frame->term, members };
     taking->state = first ? TAKING_PLACE : TAKING_FILES;
     taking->rounds += !first;
     taking->file = taking->left = 0;
@@ -418,7 +418,7 @@ static bool ask_for_pieces(struct rb_js_taking *taking)
 bool rb_js_taking_turn(struct rb_js_taking *taking)
 {
     bool caught_up = taking->stream != NULL && taking->view != 0 &&
-                     !rb_js_voters_status(&taking->stream->group).hurt &&
+                     !rb_js_replica_status(&taking->stream->group).hurt &&
                      taking->stream->group.applied >= taking->point.index;
     if (taking->state < TAKING_ENDS &&
         (caught_up || taking->stream == NULL || taking->stream->phase != RB_JS_STREAM_SERVING)) {

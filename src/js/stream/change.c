@@ -435,7 +435,7 @@ void rb_js_stream_delete(struct rb_js_stream *stream, struct rb_js_change *chang
     delete (stream, change);
 }
 
-void rb_js_replica_remove(struct rb_js_stream *stream, bool all, struct rb_js_change *change)
+void rb_js_stream_remove_replica(struct rb_js_stream *stream, bool all, struct rb_js_change *change)
 {
     rb_assert(stream->phase == RB_JS_STREAM_SERVING || stream->phase == RB_JS_STREAM_OFFLINE);
     if (stream->account->js->closing) {

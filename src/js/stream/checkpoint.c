@@ -13,7 +13,7 @@
  * (msgstore.h, rule 3), so a stream that pins the log is checkpointed twice.
  */
 #include "base/steps.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/msgview.h"
 
@@ -51,10 +51,10 @@ static void write_view(struct rb_js_stream *stream)
 {
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_out *out = &inside->saving.out;
-    struct rb_js_voters_point *point = inside->view_point;
+    struct rb_js_replica_point *point = inside->view_point;
     enum rb_err err = out->failed                    ? RB_ERR_MEMORY
                       : rb_js_parts_open(stream) > 0 ? RB_ERR_BUSY
-                                                     : rb_js_voters_point(&stream->group, point);
+                                                     : rb_js_replica_point(&stream->group, point);
     if (err == RB_OK) {
         err = rb_msgview_begin(stream->store, point->index, rb_out_slice(out));
     }
@@ -175,7 +175,7 @@ static bool waits_for_snapshot(const struct rb_js_stream *stream)
 {
     return stream->replicated && stream->inside->replica.len > 0 &&
            rb_msgstore_lacks(stream->store) &&
-           (stream->group.voters == NULL || rb_js_voters_status(&stream->group).hurt);
+           (stream->group.replica == NULL || rb_js_replica_status(&stream->group).hurt);
 }
 
 static bool may_begin(const struct rb_js_stream *stream)
@@ -187,7 +187,7 @@ static bool may_begin(const struct rb_js_stream *stream)
            !waits_for_snapshot(stream);
 }
 
-enum rb_err rb_js_checkpoint_view(struct rb_js_stream *stream, struct rb_js_voters_point *point)
+enum rb_err rb_js_checkpoint_view(struct rb_js_stream *stream, struct rb_js_replica_point *point)
 {
     if (!may_begin(stream) || rb_js_parts_open(stream) > 0) {
         return RB_ERR_BUSY;
@@ -239,16 +239,16 @@ static void drop_prefix(struct rb_js_stream *stream)
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_js *js = stream->account->js;
     struct rb_wal_group_info info;
-    uint64_t through = rb_js_voters_trim(&stream->group, rb_msgstore_durable_index(stream->store));
+    uint64_t through = rb_js_replica_trim(&stream->group, rb_msgstore_durable_index(stream->store));
     uint64_t term;
     /* while the home closes, nobody knows any more what other replicas need */
-    bool needed = stream->group.voters != NULL && stream->group.stopped;
+    bool needed = stream->group.replica != NULL && stream->group.stopped;
     if (needed || inside->prefix_write.in_flight ||
         !rb_wal_group(js->log, stream->group.options.id, &info) || through <= info.base) {
         return;
     }
     if (rb_wal_term(js->log, stream->group.options.id, through, &term) != RB_OK) {
-        if (stream->group.voters != NULL) {
+        if (stream->group.replica != NULL) {
             return; /* its group decides what becomes of a log that has less */
         }
         /* a lazy group: the entry is not in the log yet, or it was lost */

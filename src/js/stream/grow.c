@@ -20,7 +20,7 @@
 #include <string.h>
 
 #include "js/consumer/consumer.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/stream/stream_inside.h"
 
 #define CHECKPOINTS_MAX 4u /* two are needed */
@@ -251,10 +251,10 @@ static enum rb_err refound_group(struct rb_js_stream *stream)
     struct rb_slice before = stream->inside->replica;
     struct rb_slice replica = rb_slice_of(growth->replica, growth->replica_bytes);
     struct rb_reader reader = rb_reader_over(replica);
-    if (!rb_js_replica_set(stream, replica)) {
+    if (!rb_js_stream_set_origin(stream, replica)) {
         return RB_ERR_MEMORY;
     }
-    enum rb_err err = rb_js_voters_refound(&stream->group, rb_read_u64(&reader));
+    enum rb_err err = rb_js_replica_refound(&stream->group, rb_read_u64(&reader));
     struct rb_slice unused = err == RB_OK ? before : stream->inside->replica;
     rb_free(js->budget, (void *)(uintptr_t)unused.ptr, unused.len);
     if (err != RB_OK) {
@@ -283,16 +283,16 @@ static enum rb_err open_group(struct rb_js_stream *stream)
         return RB_ERR_FULL;
     }
     if (stream->inside->replica.len == 0 &&
-        !rb_js_replica_set(stream, rb_slice_of(growth->replica, growth->replica_bytes))) {
+        !rb_js_stream_set_origin(stream, rb_slice_of(growth->replica, growth->replica_bytes))) {
         return RB_ERR_MEMORY;
     }
-    enum rb_err err = rb_js_replica_open(stream);
+    enum rb_err err = rb_js_stream_open_replica(stream);
     stream->inside->grown_index = err == RB_OK ? group->applied : 0;
     return err;
 }
 
 /* Invariant 3. A replica that was restarted has the state of its replay, also after the next restart. */
-bool rb_js_replica_may_add(struct rb_js_stream *stream)
+bool rb_js_stream_may_add_replica(struct rb_js_stream *stream)
 {
     struct rb_js_stream_inside *inside = stream->inside;
     if (rb_msgstore_durable_index(stream->store) >= inside->grown_index) {
@@ -320,7 +320,7 @@ static enum rb_err step(struct rb_js_stream *stream)
     case DRAIN:
         break;
     }
-    return stream->group.voters != NULL ? refound_group(stream) : open_group(stream);
+    return stream->group.replica != NULL ? refound_group(stream) : open_group(stream);
 }
 
 void rb_js_grow_step(struct rb_js_stream *stream)
@@ -367,13 +367,14 @@ static void begin(struct rb_js_stream *stream, enum stage stage, uint64_t number
     growth->change = change;
     growth->stage = stage;
     first.member[0] = (struct rb_raft_member){ { js->node, js->incarnation }, true };
-    growth->replica_bytes = rb_js_replica_encode(number, &first, growth->replica);
+    growth->replica_bytes = rb_js_group_origin_encode(number, &first, growth->replica);
     rb_out_init(&growth->body, js->budget);
     inside->growth = growth;
     rb_js_grow_step(stream);
 }
 
-void rb_js_replica_grow(struct rb_js_stream *stream, uint64_t number, struct rb_js_change *change)
+void rb_js_stream_replicate(struct rb_js_stream *stream, uint64_t number,
+                            struct rb_js_change *change)
 {
     enum stage stage = stream->group.options.log == NULL ? SPILL
                        : stream->inside->replica.len > 0 ? DRAIN /* memory was refused before */
@@ -381,11 +382,10 @@ void rb_js_replica_grow(struct rb_js_stream *stream, uint64_t number, struct rb_
     begin(stream, stage, number, change);
 }
 
-void rb_js_replica_refound(struct rb_js_stream *stream, uint64_t number,
-                           struct rb_js_change *change)
+void rb_js_stream_refound(struct rb_js_stream *stream, uint64_t number, struct rb_js_change *change)
 {
     const struct rb_js *js = stream->account->js;
-    rb_assert(stream->group.voters != NULL);
+    rb_assert(stream->group.replica != NULL);
     if (js->api.snapshots_end != NULL) {
         js->api.snapshots_end(stream);
     }

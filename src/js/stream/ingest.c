@@ -127,7 +127,7 @@ void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enu
     stream->inside->refused++;
     rb_counter_add(&stream->account->js->stats.refused, 1);
     /* not for the disks of other replicas: nothing here would end that state */
-    if (err == RB_ERR_SPACE && (stream->group.voters == NULL || stream->group.no_space ||
+    if (err == RB_ERR_SPACE && (stream->group.replica == NULL || stream->group.no_space ||
                                 stream->account->js->disk_full)) {
         note_full(stream);
     } else if (err == RB_ERR_MEMORY) {

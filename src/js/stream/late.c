@@ -19,7 +19,7 @@
  */
 #include <stdio.h>
 
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/stream/stream_inside.h"
 
 #define LATE_NS UINT64_C(5000000000)
@@ -63,7 +63,7 @@ static bool has_others(const struct rb_match *match, const struct rb_msg *msg)
 static bool take_late(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_stream *stream = ctx;
-    struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     bool succeeded = (status.leader.node != 0 && status.leader.node != status.self.node) ||
                      status.term > stream->inside->led_term + 1;
     bool listens = stream->inside->capture_count > 0; /* again, after an update */
@@ -116,7 +116,7 @@ static bool begin(struct rb_js_stream *stream, enum stage stage)
     } else {
         join(stream, late, RB_LATE_QUEUE, take_late);
     }
-    if (planned && !rb_js_voters_has_old_member(&stream->group)) { /* it lacks invariant 3 */
+    if (planned && !rb_js_replica_has_old_member(&stream->group)) { /* it lacks invariant 3 */
         join(stream, late, RB_REFUSING_QUEUE, take_nothing);
     }
     rb_timer_init(&late->alarm.timer, RB_JS_TIMER_STREAM);
@@ -129,7 +129,7 @@ static bool begin(struct rb_js_stream *stream, enum stage stage)
 
 void rb_js_late_lead(struct rb_js_stream *stream)
 {
-    stream->inside->led_term = rb_js_voters_status(&stream->group).term;
+    stream->inside->led_term = rb_js_replica_status(&stream->group).term;
     if (stream->replicated && stream->inside->led_term > 1) {
         (void)begin(stream, LEADS);
     } else {

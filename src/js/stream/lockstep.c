@@ -17,7 +17,7 @@ void rb_js_lockstep_publish(struct rb_js_stream *stream, const struct rb_msg *ms
     struct rb_js_lockstep *lockstep = &js->lockstep;
     const struct rb_js_group *group = &stream->group;
     _Atomic uint64_t *until_ns = js->core->poll_until_ns;
-    bool alone = group->voters == NULL && group->options.log != NULL && !group->options.lazy &&
+    bool alone = group->replica == NULL && group->options.log != NULL && !group->options.lazy &&
                  js->pace.waiting_bytes == group->pending_bytes;
     bool in_step = alone && js->now_ns - lockstep->answered_ns <= GAP_NS &&
                    js->now_ns - lockstep->published_ns <= PERIOD_NS;

@@ -12,7 +12,7 @@
  * commands of another leader find nothing of this one.
  */
 #include "js/consumer/consumer.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 
@@ -99,7 +99,7 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
 {
     stream->role = RB_JS_LEADING;
     stream->deaf = false;
-    stream->given_ns = rb_js_voters_status(&stream->group).given_ns;
+    stream->given_ns = rb_js_replica_status(&stream->group).given_ns;
     stream->led_since_ns = stream->account->js->wall_ns;
     if (stream->account->hidden) {
         return; /* its commands come from the meta group alone */
@@ -124,7 +124,7 @@ void rb_js_stream_opened(struct rb_js_stream *stream)
     rb_js_stream_settle(stream);
     if (stream->replicated) {
         stream->role = RB_JS_FOLLOWING;
-        if (stream->inside->replica.len > 0 && rb_js_replica_open(stream) != RB_OK) {
+        if (stream->inside->replica.len > 0 && rb_js_stream_open_replica(stream) != RB_OK) {
             rb_js_stream_go_offline(stream, "memory was refused for its group");
         }
     } else if (stream->unconfirmed) {
@@ -160,7 +160,7 @@ void rb_js_stream_confirm(struct rb_js_stream *stream)
 {
     if (stream->unconfirmed) {
         stream->unconfirmed = false;
-        rb_js_voters_activate(&stream->group);
+        rb_js_replica_activate(&stream->group);
     }
     if (!stream->replicated) {
         rb_js_stream_lead(stream); /* if it does not lead already */

@@ -82,7 +82,7 @@ struct rb_js_filter {
 struct rb_raft_members;
 
 /** What all replicas of a stream have in common from the start. */
-struct rb_js_replica {
+struct rb_js_group_origin {
     uint64_t number; /* of its group in the cluster, never used twice; 0: it is the only one */
     /** None (`count` 0) for one that joins later: it waits until the leader adds its server. */
     const struct rb_raft_members *first;
@@ -201,28 +201,33 @@ struct rb_js_change {
  * when the disk has it. `config` is copied: valid, complete, and the same on all. Nobody compares it
  * with other streams and limits again.
  */
-void rb_js_replica_create(struct rb_js_account *account, const struct rb_js_stream_config *config,
-                          const struct rb_js_replica *replica, struct rb_js_change *change);
+void rb_js_stream_create_replica(struct rb_js_account *account,
+                                 const struct rb_js_stream_config *config,
+                                 const struct rb_js_group_origin *replica,
+                                 struct rb_js_change *change);
 /** The number of the stream's group in the cluster; 0: it is the only replica, without a number. */
-uint64_t rb_js_replica_number(const struct rb_js_stream *stream);
+uint64_t rb_js_stream_group_number(const struct rb_js_stream *stream);
 /**
  * A stream that is alone and leads becomes the first member of a group with this number, and serves
  * meanwhile (grow.c). A stream in memory moves into files first (spill.c).
  */
-void rb_js_replica_grow(struct rb_js_stream *stream, uint64_t number, struct rb_js_change *change);
+void rb_js_stream_replicate(struct rb_js_stream *stream, uint64_t number,
+                            struct rb_js_change *change);
 /** A replica becomes the only member of a group with another number, and keeps all that it has (grow.c). */
-void rb_js_replica_refound(struct rb_js_stream *stream, uint64_t number,
-                           struct rb_js_change *change);
+void rb_js_stream_refound(struct rb_js_stream *stream, uint64_t number,
+                          struct rb_js_change *change);
 /** True if further members may join its group. False: ask again soon. */
-bool rb_js_replica_may_add(struct rb_js_stream *stream);
+bool rb_js_stream_may_add_replica(struct rb_js_stream *stream);
 /**
  * Deletes this server's replica; the others go on. `all`: they are being deleted, too, so the one that
  * leads tells of it.
  */
-void rb_js_replica_remove(struct rb_js_stream *stream, bool all, struct rb_js_change *change);
+void rb_js_stream_remove_replica(struct rb_js_stream *stream, bool all,
+                                 struct rb_js_change *change);
 /** Proposes a configuration that the cluster decided on. */
-void rb_js_replica_configure(struct rb_js_stream *stream, const struct rb_js_stream_config *config,
-                             struct rb_js_change *change);
+void rb_js_stream_configure_replica(struct rb_js_stream *stream,
+                                    const struct rb_js_stream_config *config,
+                                    struct rb_js_change *change);
 /**
  * Each function checks, then proposes a command. done() follows exactly once, maybe before return
  * when the outcome is known already (an error, an equal stream). `config` is copied.
@@ -274,7 +279,7 @@ void rb_js_stream_publish(struct rb_js_stream *stream, const struct rb_command *
 /* For consumers */
 
 /** True if the stream's group has a member on another server. */
-bool rb_js_replica_has_others(const struct rb_js_stream *stream);
+bool rb_js_stream_has_other_replicas(const struct rb_js_stream *stream);
 /** Latest time of an applied command; unlike a clock, the same on each replay. */
 uint64_t rb_js_stream_time(const struct rb_js_stream *stream);
 

@@ -197,7 +197,7 @@ struct rb_js_stream_inside {
     uint64_t store_id;    /* of the directory of its store; 0: not opened yet */
     uint64_t snapshot_ns; /* when it got its last one; 0: none since the start */
     struct rb_list damaged_link; /* in js->snapshots: messages are looked for in other replicas */
-    struct rb_js_voters_point *view_point; /* where a view of the store is; lent by its reader */
+    struct rb_js_replica_point *view_point; /* where a view of the store is; lent by its reader */
     /* the store's figures as last added to the sums of account and server */
     uint64_t counted_bytes, counted_replicated_bytes, counted_messages;
     struct rb_js_gone *gone;
@@ -331,20 +331,20 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
 
 /* replica.c */
 /** Marks the stream as a replica; `replica` is a part of its record, and is copied. */
-RB_MUST_CHECK bool rb_js_replica_set(struct rb_js_stream *stream, struct rb_slice replica);
+RB_MUST_CHECK bool rb_js_stream_set_origin(struct rb_js_stream *stream, struct rb_slice replica);
 /** Call when the store reported damage: if it lost messages, a snapshot takes its place. */
-void rb_js_replica_look(struct rb_js_stream *stream);
+void rb_js_stream_look_at_replica(struct rb_js_stream *stream);
 /** Which home of each server has its replicas (group/peers.h). */
-uint64_t rb_js_replica_home_key(const struct rb_js_stream *stream);
+uint64_t rb_js_stream_home_key(const struct rb_js_stream *stream);
 #define RB_JS_REPLICA_BYTES (8 + RB_RAFT_MEMBERS_BYTES)
 /** Writes that part of the record; returns its length. `first` may be NULL. */
-size_t rb_js_replica_encode(uint64_t number, const struct rb_raft_members *first,
-                            uint8_t out[RB_JS_REPLICA_BYTES]);
+size_t rb_js_group_origin_encode(uint64_t number, const struct rb_raft_members *first,
+                                 uint8_t out[RB_JS_REPLICA_BYTES]);
 /**
  * Joins the group, when the store has all that the newest checkpoint has. Errors as of
- * rb_js_voters_open(); for others the stream goes offline.
+ * rb_js_replica_open(); for others the stream goes offline.
  */
-RB_MUST_CHECK enum rb_err rb_js_replica_open(struct rb_js_stream *stream);
+RB_MUST_CHECK enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream);
 
 /* grow.c */
 struct rb_js_growth;
@@ -705,7 +705,7 @@ void rb_js_saving_init(struct rb_js_saving *saving);
  * `point` is lent until then. RB_ERR_BUSY: a checkpoint is being written, or a command is under way.
  */
 RB_MUST_CHECK enum rb_err rb_js_checkpoint_view(struct rb_js_stream *stream,
-                                                struct rb_js_voters_point *point);
+                                                struct rb_js_replica_point *point);
 void rb_js_viewed(struct rb_js_stream *stream, enum rb_err err);
 /** Abandons a checkpoint whose blob is being written. */
 void rb_js_saving_stop(struct rb_js_stream *stream);

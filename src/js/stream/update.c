@@ -226,8 +226,9 @@ static void update(struct rb_js_stream *stream, struct rb_arena *arena,
     write_config(stream, arena, config, change);
 }
 
-void rb_js_replica_configure(struct rb_js_stream *stream, const struct rb_js_stream_config *given,
-                             struct rb_js_change *change)
+void rb_js_stream_configure_replica(struct rb_js_stream *stream,
+                                    const struct rb_js_stream_config *given,
+                                    struct rb_js_change *change)
 {
     struct rb_arena *arena;
     struct rb_js_stream_config *config;

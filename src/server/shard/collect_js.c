@@ -3,7 +3,7 @@
 
 #include "base/steps.h"
 #include "js/api/api.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/meta/asset.h"
 #include "js/source/source.h"
 #include "server/jetstream/jetstream.h"
@@ -88,8 +88,8 @@ static void copy_origins(struct rb_snapshot *snapshot, const struct rb_js_stream
 static void copy_servers(struct rb_snapshot *snapshot, const struct rb_js_stream *stream,
                          struct rb_stream_snapshot *to)
 {
-    struct rb_js_replica_state states[2 * RB_JS_MEMBERS_MAX];
-    uint32_t count = rb_js_replica_states(stream, states, 2 * RB_JS_MEMBERS_MAX);
+    struct rb_js_member_state states[2 * RB_JS_MEMBERS_MAX];
+    uint32_t count = rb_js_member_states(stream, states, 2 * RB_JS_MEMBERS_MAX);
     to->replicas = count == 0 ? NULL : rb_snapshot_take(snapshot, count * sizeof(*to->replicas));
     for (uint32_t i = 0; to->replicas != NULL && i < count; i++) {
         to->replicas[to->replica_count++] = (struct rb_replica_snapshot){

@@ -1,4 +1,4 @@
-/* replica.c - the replicas of the stream and the log between them.
+/* replicated.c - the replicas of the stream and the log between them.
  *
  *   leader: commands become durable, are applied, and thus committed --> world.log
  *   follower: gets them from there, some at a time, and may be far behind

@@ -110,10 +110,12 @@ static void make(struct home *home)
     rb_assert(err == RB_OK);
     const struct rb_js_stream_config *config =
         home_read_config(home, arena, 0, home->world->home_count);
-    struct rb_js_replica replica = { .number = 1000, .first = &first, .created_ns = 1700000000 };
+    struct rb_js_group_origin replica = { .number = 1000,
+                                          .first = &first,
+                                          .created_ns = 1700000000 };
     home->making = true;
     home->change = (struct rb_js_change){ .done = made };
-    rb_js_replica_create(js_rig_js_account(&home->rig), config, &replica, &home->change);
+    rb_js_stream_create_replica(js_rig_js_account(&home->rig), config, &replica, &home->change);
     rb_arena_destroy(arena);
 }
 
@@ -154,7 +156,7 @@ static void look_at_stream(struct home *home)
         seed_trace(&world->seed, "home %u has its files in %llu, at %llu", home->number,
                    (unsigned long long)home->files, (unsigned long long)home->applied);
     }
-    struct rb_js_voters_status status = rb_js_voters_status(&stream->group);
+    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     if (home_leads(home) && status.leads && status.term != home->lead_term) {
         home->lead_term = status.term;
         world->totals->leads++;
@@ -220,13 +222,13 @@ void home_crash(struct home *home, bool power)
 /* Every replica is a voter, by what is committed and by what it says of itself. */
 static bool all_vote(const struct world *world)
 {
-    struct rb_js_voters_point point = { 0 };
+    struct rb_js_replica_point point = { 0 };
     uint32_t leaders = 0;
     for (uint32_t i = 0; i < world->home_count; i++) {
         const struct home *home = &world->homes[i];
         leaders += home_leads(home);
-        if (home_leads(home) && (rb_js_voters_status(&home->stream->group).changing ||
-                                 rb_js_voters_point(&home->stream->group, &point) != RB_OK)) {
+        if (home_leads(home) && (rb_js_replica_status(&home->stream->group).changing ||
+                                 rb_js_replica_point(&home->stream->group, &point) != RB_OK)) {
             return false;
         }
     }
@@ -236,7 +238,7 @@ static bool all_vote(const struct world *world)
         const struct home *home = &world->homes[home_of(world, member->id.node)];
         count +=
             member->voter && home->stream != NULL && !home->closing &&
-            rb_js_voters_status(&home->stream->group).self.incarnation == member->id.incarnation;
+            rb_js_replica_status(&home->stream->group).self.incarnation == member->id.incarnation;
     }
     return leaders == 1 && count >= 3 && count == point.members.count;
 }
@@ -251,7 +253,7 @@ void home_harm(struct home *home)
         return;
     }
     for (uint32_t i = 0; i < world->home_count; i++) {
-        if (rb_js_voters_status(&world->homes[i].stream->group).hurt ||
+        if (rb_js_replica_status(&world->homes[i].stream->group).hurt ||
             world->homes[i].applied < world->homes[i].harmed_at) {
             return;
         }

@@ -4,7 +4,7 @@
 
 #include "digest.h"
 #include "js/group/peers.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js_lanes.h"
 
 #define HOMES_MAX 5

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/meta/asset.h"
 #include "js/meta/meta.h"
 #include "js/stream/stream.h"
@@ -112,7 +112,7 @@ static const char *replica_unhealthy(const struct stream *stream, uint32_t serve
     if (replica == NULL || replica->phase != RB_JS_STREAM_SERVING) {
         return because("%s has no replica in service on n%u", stream->name, server);
     }
-    if (replica->replicated && !rb_js_voters_status(&replica->group).voter) {
+    if (replica->replicated && !rb_js_replica_status(&replica->group).voter) {
         return because("the replica of %s on n%u does not vote", stream->name, server);
     }
     rb_msgstore_state(replica->store, &state);

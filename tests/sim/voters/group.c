@@ -64,7 +64,7 @@ static void lead(void *owner, bool leads)
 {
     struct group *group = owner;
     struct world *world = group->home->world;
-    struct rb_js_voters_status status = rb_js_voters_status(&group->group);
+    struct rb_js_replica_status status = rb_js_replica_status(&group->group);
     seed_trace(&world->seed, "home %llu %s group %u in term %llu",
                (unsigned long long)group->home->node, leads ? "leads" : "gives up", group->number,
                (unsigned long long)status.term);
@@ -131,13 +131,13 @@ static void open_voters(struct group *group)
 {
     struct rb_raft_members members;
     first_members(group, &members);
-    struct rb_js_voters_options voters = {
+    struct rb_js_replica_options voters = {
         .peers = group->home->peers,
         .number = group->number + 1000,
         .first = &members,
         .hooks = { .lead = lead, .want_snapshot = want_snapshot, .failed = failed },
     };
-    enum rb_err err = rb_js_voters_open(&group->group, &voters);
+    enum rb_err err = rb_js_replica_open(&group->group, &voters);
     rb_assert(err == RB_OK);
     group->alone = false;
 }
@@ -269,7 +269,7 @@ void group_read(struct group *group)
     *reader = (struct reader){ .read = { .done = read_done },
                                .group = group,
                                .must_see = group->home->world->acknowledged[group->number] };
-    if (rb_js_voters_read(&group->group, &reader->read) != RB_OK) {
+    if (rb_js_replica_read(&group->group, &reader->read) != RB_OK) {
         free(reader);
     }
 }
@@ -281,7 +281,7 @@ static void trim_log(struct group *group)
     struct home *home = group->home;
     struct rb_wal_group_info info;
     uint64_t term = 0;
-    uint64_t through = rb_js_voters_trim(&group->group, group->saved.index);
+    uint64_t through = rb_js_replica_trim(&group->group, group->saved.index);
     if (!group->prefix.in_flight && rb_wal_group(home->log, group->number + 100, &info) &&
         through > info.base) {
         if (rb_wal_term(home->log, info.id, through, &term) != RB_OK) {
@@ -310,16 +310,16 @@ static void fetch(struct group *group)
 {
     struct world *world = group->home->world;
     const struct group *from = &world->homes[group->snapshot_from - 1].groups[group->number];
-    struct rb_js_voters_point point;
+    struct rb_js_replica_point point;
     group->snapshot_at = 0;
     if (!world->homes[group->snapshot_from - 1].up || !from->made || from->group.stopped ||
         world->cut[group->snapshot_from - 1][group->home->node - 1] ||
-        rb_js_voters_point(&from->group, &point) != RB_OK) {
+        rb_js_replica_point(&from->group, &point) != RB_OK) {
         return;
     }
     group->fetched = (struct state){ point.index, from->state.sum };
-    if (rb_js_voters_restorable(&group->group, &point) == RB_OK) {
-        rb_js_voters_restore(&group->group, &point);
+    if (rb_js_replica_restorable(&group->group, &point) == RB_OK) {
+        rb_js_replica_restore(&group->group, &point);
         group->state = group->fetched;
         group->replaced = group->saved;
         group->saved_at = 0; /* what was being written is older */

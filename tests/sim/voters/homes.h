@@ -3,7 +3,7 @@
 #pragma once
 
 #include "js/group/peers.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "seed.h"
 #include "storage/disk/sim.h"
 #include "storage/log/wal.h"
@@ -148,7 +148,7 @@ void group_forget(struct group *group);
 static inline bool group_leads(const struct group *group)
 {
     return group->made && group->home->up && !group->alone &&
-           rb_js_voters_status(&group->group).leads;
+           rb_js_replica_status(&group->group).leads;
 }
 
 /* run.c */

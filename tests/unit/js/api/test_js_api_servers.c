@@ -10,7 +10,7 @@
 
 #include "core/deliver.h"
 #include "js/api/api_inside.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/meta/meta.h"
 #include "servers_rig.h"
 
@@ -454,7 +454,7 @@ static void failed_stepdown_ends_the_refusals(void **state)
     struct server *heir = &w->all.server[(leader->number + 1) % SERVERS];
     w->all.lanes.cut[leader->number][heir->number] = true;
     server_wake(leader);
-    assert_int_equal(rb_js_voters_move(&js_rig_stream(&leader->rig, "S")->group, heir->node),
+    assert_int_equal(rb_js_replica_move(&js_rig_stream(&leader->rig, "S")->group, heir->node),
                      RB_OK);
     run(w, 1500);
     route_to(leader, "S.a", "in.pub");

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "js/group/peers.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/meta/assign.h"
 #include "js/meta/place.h"
 #include "js/stream/stream_inside.h"
@@ -233,7 +233,7 @@ static void first_of_three(void **state)
     apply(w, &(struct record){ THREE, SELF " b c", .first = SELF " b c" });
     run(w, 3000);
     struct rb_js_stream *stream = js_rig_stream(&w->rig, "S");
-    assert_int_equal(rb_js_replica_number(stream), 1);
+    assert_int_equal(rb_js_stream_group_number(stream), 1);
     assert_false(rb_js_stream_leads(stream));
     assert_int_equal(w->answers, 0);
     apply(w, &(struct record){ THREE, "b c", SELF, .number = 1, .silent = true });
@@ -259,7 +259,7 @@ static void hears_late(void **state)
 
 static bool votes(struct world *w)
 {
-    return rb_js_voters_status(&js_rig_stream(&w->rig, "S")->group).voter;
+    return rb_js_replica_status(&js_rig_stream(&w->rig, "S")->group).voter;
 }
 
 /* The stream moves before this first member heard of it: the other one cannot be elected without it. */
@@ -338,8 +338,8 @@ static void grows(void **state)
             propose(w);
             turn(w);
         }
-        alone += js_rig_stream(&w->rig, "S")->group.voters == NULL;
-        several += js_rig_stream(&w->rig, "S")->group.voters != NULL;
+        alone += js_rig_stream(&w->rig, "S")->group.replica == NULL;
+        several += js_rig_stream(&w->rig, "S")->group.replica != NULL;
         js_rig_cut(&w->rig, true);
         open(w);
         js_rig_advance(&w->rig, SECOND_NS / 10);
@@ -352,7 +352,7 @@ static void grows(void **state)
               &(struct record){ THREE, SELF " b c", .first = SELF, .number = 1, .silent = true });
         run(w, 100);
         assert_true(stream->replicated && rb_js_stream_leads(stream));
-        assert_int_equal(rb_js_replica_number(stream), 1);
+        assert_int_equal(rb_js_stream_group_number(stream), 1);
         publish(w, messages.last_seq + 1);
         js_rig_close(&w->rig);
         js_rig_new_disk(&w->rig, turns);

@@ -186,7 +186,7 @@ static void limit_holds_at_any_time(void **state)
 static void hold_when_elected(void *ctx, struct server *server)
 {
     const struct rb_js_stream *stream = js_rig_stream(&server->rig, "S");
-    if (rb_js_voters_log(&stream->group).role == RB_RAFT_LEADER) {
+    if (rb_js_replica_log(&stream->group).role == RB_RAFT_LEADER) {
         server_hold_disk(server, server->all->now_ns + 800 * SERVERS_MS);
         server->all->turned = NULL;
     }
@@ -241,7 +241,7 @@ static void staging_ends_before_growth(void **state)
     servers_publish(&w->servers, "$JS.API.STREAM.UPDATE.S", "in.x", NULL, STREAM(3));
     const struct rb_js_stream *stream = js_rig_stream(&first->rig, "S");
     uint32_t count = 60;
-    for (; stream->group.voters == NULL; count++) {
+    for (; stream->group.replica == NULL; count++) {
         assert_true(count < 300);
         put_large(first, 1);
         cluster_run(w, 1);

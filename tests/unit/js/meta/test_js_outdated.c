@@ -60,7 +60,7 @@ static bool returns(struct cluster_rig *w, struct server *first)
         cluster_expect(w, "s", "next", wanted); /* and no second answer */
         const struct rb_js_stream *stream = stream_of(first);
         assert_true(stream == NULL || !rb_js_stream_leads(stream) ||
-                    rb_js_replica_has_others(stream));
+                    rb_js_stream_has_other_replicas(stream));
     }
     cluster_run(w, 8000);
     bool serves = stream_of(first)->phase == RB_JS_STREAM_SERVING;
@@ -191,7 +191,7 @@ static void backup_of_a_shrunk_stream_joins(void **state)
     cluster_expect(w, "$JS.API.STREAM.UPDATE.S", STREAM(1), "\"num_replicas\":1");
     cluster_run(w, 3000);
     struct server *first = servers_stream_leader(&w->servers, "S");
-    assert_false(rb_js_replica_has_others(stream_of(first)));
+    assert_false(rb_js_stream_has_other_replicas(stream_of(first)));
     back_up_all(w);
     grows_and_returns(w, first);
 }
@@ -212,7 +212,7 @@ static void old_copy_stays_until_the_stream_has_a_leader(void **state)
     server_start(first);
     cluster_run(w, 8000);
     assert_true(js_rig_logged(&first->rig, "is from before it got other replicas"));
-    assert_int_equal(rb_js_replica_number(stream_of(first)), 0);
+    assert_int_equal(rb_js_stream_group_number(stream_of(first)), 0);
     assert_null(servers_stream_leader(&w->servers, "S"));
     server_start(leader);
     cluster_run(w, 8000);

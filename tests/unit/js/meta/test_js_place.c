@@ -7,7 +7,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/meta/place.h"
 
 #define SERVERS 5

@@ -296,7 +296,7 @@ static void another_round(struct world *w, bool erases)
     }
     servers_run_for(&w->all, 2000); /* until it is taken for lost */
     /* as if the log were half full */
-    rb_js_voters_keep(&replica(servers_stream_leader(&w->all, "S"))->group, 0);
+    rb_js_replica_keep(&replica(servers_stream_leader(&w->all, "S"))->group, 0);
     trim(w, false);
     cut(w, away, false);
     uint32_t rounds = 0;
@@ -576,7 +576,7 @@ static void damage_found_before_the_group_opens(void **state)
         seq++;
     }
     servers_run_for(&w->all, 100);
-    assert_int_equal(rb_js_replica_open(stream), RB_ERR_BUSY); /* its group is open */
+    assert_int_equal(rb_js_stream_open_replica(stream), RB_ERR_BUSY); /* its group is open */
     check_whole(w, server, MESSAGES);
 }
 

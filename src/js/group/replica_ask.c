@@ -1,62 +1,62 @@
-/* voters_ask.c - what the owner of a group asks of it: who leads, members, reads, snapshots. */
-#include "js/group/voters_inside.h"
+/* replica_ask.c - what the owner of a group asks of it: who leads, members, reads, snapshots. */
+#include "js/group/replica_inside.h"
 
 /* A member with a hole waits so long before it campaigns, and twice as long after each lead in vain. */
 #define YIELD_ELECTIONS UINT64_C(3)
 #define RESIGNS_MAX 6u
 
-struct rb_js_voters_status rb_js_voters_status(const struct rb_js_group *group)
+struct rb_js_replica_status rb_js_replica_status(const struct rb_js_group *group)
 {
-    const struct rb_js_voters *v = group->voters;
+    const struct rb_js_replica *v = group->replica;
     if (v == NULL) {
-        return (struct rb_js_voters_status){
+        return (struct rb_js_replica_status){
             .leads = true, .term = group->term, .commit_index = group->committed, .voter = true
         };
     }
-    struct rb_js_voters_status status = { .leads = v->leads,
-                                          .self = v->self,
-                                          .leader = v->leader,
-                                          .term = v->term,
-                                          .commit_index = v->commit,
-                                          .told_commit_index = v->told_commit };
-    if (voters_run(v)) {
+    struct rb_js_replica_status status = { .leads = v->leads,
+                                           .self = v->self,
+                                           .leader = v->leader,
+                                           .term = v->term,
+                                           .commit_index = v->commit,
+                                           .told_commit_index = v->told_commit };
+    if (replica_run(v)) {
         struct rb_raft_status raft = rb_raft_status(v->raft);
         status.voter = raft.voter && v->hole == 0;
         status.quiet = raft.quiet;
         status.changing = raft.changing;
     }
     status.given_ns = v->given_term == v->term ? v->given_ns : 0;
-    status.hurt = v->hurt && rb_js_voters_is_hurt(v);
+    status.hurt = v->hurt && rb_js_replica_is_hurt(v);
     return status;
 }
 
-struct rb_js_voters_log rb_js_voters_log(const struct rb_js_group *group)
+struct rb_js_replica_log rb_js_replica_log(const struct rb_js_group *group)
 {
-    struct rb_js_voters *v = group->voters;
-    if (v == NULL || !voters_run(v)) {
-        return (struct rb_js_voters_log){ .runs = false };
+    struct rb_js_replica *v = group->replica;
+    if (v == NULL || !replica_run(v)) {
+        return (struct rb_js_replica_log){ .runs = false };
     }
     uint64_t last = v->hole != 0 ? v->hole - 1 : group->last;
-    return (struct rb_js_voters_log){ .runs = true,
-                                      .has_state = !v->lacks_state,
-                                      .role = v->role,
-                                      .vote = v->vote,
-                                      .first_index = rb_js_tail_base(v) + 1,
-                                      .last_index = last,
-                                      .last_term = rb_js_tail_log.term(v, last) };
+    return (struct rb_js_replica_log){ .runs = true,
+                                       .has_state = !v->lacks_state,
+                                       .role = v->role,
+                                       .vote = v->vote,
+                                       .first_index = rb_js_tail_base(v) + 1,
+                                       .last_index = last,
+                                       .last_term = rb_js_tail_log.term(v, last) };
 }
 
-bool rb_js_voters_member(const struct rb_js_group *group, uint32_t i,
-                         struct rb_raft_progress *ret_progress)
+bool rb_js_replica_member(const struct rb_js_group *group, uint32_t i,
+                          struct rb_raft_progress *ret_progress)
 {
-    return group->voters != NULL && voters_run(group->voters) &&
-           rb_raft_progress(group->voters->raft, i, ret_progress);
+    return group->replica != NULL && replica_run(group->replica) &&
+           rb_raft_progress(group->replica->raft, i, ret_progress);
 }
 
-bool rb_js_voters_find(const struct rb_js_group *group, uint64_t node,
-                       struct rb_raft_progress *ret_progress)
+bool rb_js_replica_find(const struct rb_js_group *group, uint64_t node,
+                        struct rb_raft_progress *ret_progress)
 {
-    for (uint32_t i = 0; rb_js_voters_member(group, i, ret_progress); i++) {
+    for (uint32_t i = 0; rb_js_replica_member(group, i, ret_progress); i++) {
         if (ret_progress->member.id.node == node) {
             return true;
         }
@@ -68,62 +68,62 @@ bool rb_js_voters_find(const struct rb_js_group *group, uint64_t node,
 
 static enum rb_err ask(struct rb_js_group *group, struct rb_raft_event event)
 {
-    struct rb_js_voters *v = group->voters;
+    struct rb_js_replica *v = group->replica;
     if (v == NULL || !v->leads) {
         return RB_ERR_LEADER;
     }
     bool adds_entry = event.kind == RB_RAFT_CHANGE || event.kind == RB_RAFT_REMOVE;
-    if (adds_entry && group->unsent != NULL && voters_run(v)) {
-        rb_js_voters_propose(v);
+    if (adds_entry && group->unsent != NULL && replica_run(v)) {
+        rb_js_replica_propose(v);
     }
-    if (!voters_run(v) || (adds_entry && group->unsent != NULL)) {
+    if (!replica_run(v) || (adds_entry && group->unsent != NULL)) {
         return RB_ERR_BUSY; /* commands in the queue know their indexes already */
     }
-    enum rb_err err = rb_js_voters_step(v, event);
+    enum rb_err err = rb_js_replica_step(v, event);
     group_want_turn(group);
     return err == RB_ERR_STALE ? RB_ERR_LEADER : err;
 }
 
 /* Its incarnation is not known here: it says so when the first message reaches it. */
-enum rb_err rb_js_voters_add(struct rb_js_group *group, uint64_t node)
+enum rb_err rb_js_replica_add(struct rb_js_group *group, uint64_t node)
 {
     struct rb_raft_event event = { .kind = RB_RAFT_CHANGE, .member = { { node, 0 }, false } };
     enum rb_err err = ask(group, event);
     if (err == RB_OK) {
-        group->voters->learner_count++;
+        group->replica->learner_count++;
     }
     return err;
 }
 
 /* A learner may take its place. */
-enum rb_err rb_js_voters_remove(struct rb_js_group *group, uint64_t node)
+enum rb_err rb_js_replica_remove(struct rb_js_group *group, uint64_t node)
 {
     struct rb_raft_event event = { .kind = RB_RAFT_REMOVE, .member = { { node, 0 }, false } };
     enum rb_err err = ask(group, event);
     if (err == RB_OK) {
-        group->voters->learner_count++;
+        group->replica->learner_count++;
     }
     return err;
 }
 
-enum rb_err rb_js_voters_set(struct rb_js_group *group, struct rb_raft_id id, bool voter)
+enum rb_err rb_js_replica_set(struct rb_js_group *group, struct rb_raft_id id, bool voter)
 {
     return ask(group, (struct rb_raft_event){ .kind = RB_RAFT_CHANGE, .member = { id, voter } });
 }
 
-void rb_js_voters_limit(struct rb_js_group *group, uint32_t voters_max)
+void rb_js_replica_limit(struct rb_js_group *group, uint32_t voters_max)
 {
-    if (group->voters != NULL) {
-        group->voters->voters_max = voters_max;
+    if (group->replica != NULL) {
+        group->replica->voters_max = voters_max;
     }
 }
 
-bool rb_js_voters_can_spare(const struct rb_js_group *group, uint64_t node, uint64_t index)
+bool rb_js_replica_can_spare(const struct rb_js_group *group, uint64_t node, uint64_t index)
 {
-    const struct rb_js_voters *v = group->voters;
+    const struct rb_js_replica *v = group->replica;
     struct rb_raft_progress member;
     uint32_t others = 0, heard = 0;
-    if (v == NULL || !voters_run(v)) {
+    if (v == NULL || !replica_run(v)) {
         return false;
     }
     bool quiet = rb_raft_status(v->raft).quiet; /* nobody is heard of, and nobody was missed */
@@ -140,7 +140,7 @@ bool rb_js_voters_can_spare(const struct rb_js_group *group, uint64_t node, uint
 }
 
 /* The voter that has most, on a home that is there, stays and has room. */
-static uint64_t best_member(struct rb_js_voters *v)
+static uint64_t best_member(struct rb_js_replica *v)
 {
     struct rb_raft_progress member;
     uint64_t node = 0;
@@ -160,20 +160,20 @@ static uint64_t best_member(struct rb_js_voters *v)
 
 static enum rb_err transfer(struct rb_js_group *group, uint64_t node)
 {
-    struct rb_js_voters *v = group->voters;
-    if (v != NULL && v->leads && voters_run(v) && v->hooks.hand_over != NULL) {
+    struct rb_js_replica *v = group->replica;
+    if (v != NULL && v->leads && replica_run(v) && v->hooks.hand_over != NULL) {
         v->hooks.hand_over(group->options.owner);
-        rb_js_voters_propose(v); /* raft takes none during the transfer */
+        rb_js_replica_propose(v); /* raft takes none during the transfer */
     }
     return ask(group,
                (struct rb_raft_event){ .kind = RB_RAFT_TRANSFER, .member = { { node, 0 }, true } });
 }
 
-enum rb_err rb_js_voters_move(struct rb_js_group *group, uint64_t node)
+enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node)
 {
-    struct rb_js_voters *v = group->voters;
+    struct rb_js_replica *v = group->replica;
     struct rb_raft_progress member;
-    if (v != NULL && node == 0 && voters_run(v)) {
+    if (v != NULL && node == 0 && replica_run(v)) {
         node = best_member(v);
     }
     if (node == 0) {
@@ -182,7 +182,7 @@ enum rb_err rb_js_voters_move(struct rb_js_group *group, uint64_t node)
     if (v != NULL && v->leads && v->heir != 0) {
         return RB_ERR_BUSY;
     }
-    if (!rb_js_voters_find(group, node, &member) || !member.member.voter || !v->leads ||
+    if (!rb_js_replica_find(group, node, &member) || !member.member.voter || !v->leads ||
         node == v->self.node || rb_raft_status(v->raft).transfers || v->hooks.withdraw == NULL ||
         !v->hooks.withdraw(group->options.owner)) {
         return transfer(group, node);
@@ -193,7 +193,7 @@ enum rb_err rb_js_voters_move(struct rb_js_group *group, uint64_t node)
     return RB_OK;
 }
 
-void rb_js_voters_pass_on(struct rb_js_voters *v)
+void rb_js_replica_pass_on(struct rb_js_replica *v)
 {
     uint64_t heir = v->heir;
     if (heir != 0 && (!v->leads || v->peers->now_ns >= v->heir_ns)) {
@@ -202,19 +202,20 @@ void rb_js_voters_pass_on(struct rb_js_voters *v)
     }
 }
 
-void rb_js_voters_campaign(struct rb_js_group *group)
+void rb_js_replica_campaign(struct rb_js_group *group)
 {
-    if (group->voters != NULL && voters_run(group->voters)) {
-        (void)!rb_js_voters_step(group->voters, (struct rb_raft_event){ .kind = RB_RAFT_CAMPAIGN });
+    if (group->replica != NULL && replica_run(group->replica)) {
+        (void)!rb_js_replica_step(group->replica,
+                                  (struct rb_raft_event){ .kind = RB_RAFT_CAMPAIGN });
         group_want_turn(group);
     }
 }
 
-bool rb_js_voters_alone(const struct rb_js_group *group)
+bool rb_js_replica_alone(const struct rb_js_group *group)
 {
-    const struct rb_js_voters *v = group->voters;
+    const struct rb_js_replica *v = group->replica;
     struct rb_raft_progress member;
-    if (v == NULL || !voters_run(v)) {
+    if (v == NULL || !replica_run(v)) {
         return false;
     }
     for (uint32_t i = 0; rb_raft_progress(v->raft, i, &member); i++) {
@@ -225,24 +226,24 @@ bool rb_js_voters_alone(const struct rb_js_group *group)
     return true;
 }
 
-void rb_js_voters_activate(struct rb_js_group *group)
+void rb_js_replica_activate(struct rb_js_group *group)
 {
-    if (group->voters != NULL) {
-        group->voters->passive = false;
+    if (group->replica != NULL) {
+        group->replica->passive = false;
     }
-    if (rb_js_voters_alone(group)) {
-        rb_js_voters_campaign(group);
+    if (rb_js_replica_alone(group)) {
+        rb_js_replica_campaign(group);
     }
 }
 
 /* ---------------------------------------------------------------- a state that lacks something */
 
-bool rb_js_voters_is_hurt(const struct rb_js_voters *v)
+bool rb_js_replica_is_hurt(const struct rb_js_replica *v)
 {
-    return (v->hurt || v->hole != 0) && !rb_js_voters_alone(v->group);
+    return (v->hurt || v->hole != 0) && !rb_js_replica_alone(v->group);
 }
 
-void rb_js_voters_find_hole(struct rb_js_voters *v)
+void rb_js_replica_find_hole(struct rb_js_replica *v)
 {
     const struct rb_js_group *group = v->group;
     struct rb_wal_group_info info = { 0 };
@@ -256,19 +257,19 @@ void rb_js_voters_find_hole(struct rb_js_voters *v)
     v->yield_ns = v->peers->now_ns + YIELD_ELECTIONS * v->peers->options.election_ns;
 }
 
-void rb_js_voters_hurt(struct rb_js_group *group)
+void rb_js_replica_hurt(struct rb_js_group *group)
 {
-    if (group->voters != NULL && !group->voters->hurt) {
-        group->voters->hurt = true;
+    if (group->replica != NULL && !group->replica->hurt) {
+        group->replica->hurt = true;
         group_want_turn(group);
     }
 }
 
 /* No transfer ends while the others lack the entry that this leader cannot read. They may elect one
  * of themselves, who replaces it; or each one's snapshot gets another past its hole. */
-static void resign(struct rb_js_voters *v)
+static void resign(struct rb_js_replica *v)
 {
-    if (rb_js_voters_step(v, (struct rb_raft_event){ .kind = RB_RAFT_RESIGN }) == RB_OK) {
+    if (rb_js_replica_step(v, (struct rb_raft_event){ .kind = RB_RAFT_RESIGN }) == RB_OK) {
         v->resigns += v->resigns < RESIGNS_MAX;
         v->moves = 0;
         v->yield_ns =
@@ -281,7 +282,7 @@ static void resign(struct rb_js_voters *v)
     }
 }
 
-void rb_js_voters_give_way(struct rb_js_voters *v)
+void rb_js_replica_give_way(struct rb_js_replica *v)
 {
     struct rb_raft_progress member;
     uint32_t count = 0;
@@ -301,7 +302,7 @@ void rb_js_voters_give_way(struct rb_js_voters *v)
         (void)rb_raft_progress(v->raft, v->moves++ % count, &member);
         if (member.member.voter && member.member.id.node != v->self.node) {
             struct rb_raft_event event = { .kind = RB_RAFT_TRANSFER, .member = member.member };
-            (void)!rb_js_voters_step(v, event);
+            (void)!rb_js_replica_step(v, event);
             break;
         }
     }
@@ -317,11 +318,11 @@ void rb_js_voters_give_way(struct rb_js_voters *v)
 
 /* The leader may have acknowledged it already, and a client that reads here expects its own write. A
  * member that is further behind does not let readers wait. */
-uint64_t rb_js_voters_awaited(struct rb_js_voters *v)
+uint64_t rb_js_replica_awaited(struct rb_js_replica *v)
 {
     struct rb_js_item item;
     uint64_t index = v->group->applied + 1;
-    if (!voters_run(v) || v->role != RB_RAFT_FOLLOWER || v->leader.node == 0 ||
+    if (!replica_run(v) || v->role != RB_RAFT_FOLLOWER || v->leader.node == 0 ||
         index < v->tail.first || rb_js_tail_item(v, index, &item) != RB_OK) {
         return UINT64_MAX;
     }
@@ -329,11 +330,11 @@ uint64_t rb_js_voters_awaited(struct rb_js_voters *v)
     return came_ns + v->peers->options.heartbeat_ns > v->peers->now_ns ? came_ns : UINT64_MAX;
 }
 
-enum rb_err rb_js_voters_read(struct rb_js_group *group, struct rb_js_read *read)
+enum rb_err rb_js_replica_read(struct rb_js_group *group, struct rb_js_read *read)
 {
-    struct rb_js_voters *v = group->voters;
+    struct rb_js_replica *v = group->replica;
     if (v == NULL ||
-        (v->leads && !voters_run(v))) { /* it is the only member, and becomes one of several */
+        (v->leads && !replica_run(v))) { /* it is the only member, and becomes one of several */
         read->done(read, RB_OK);
         return RB_OK;
     }
@@ -348,16 +349,16 @@ enum rb_err rb_js_voters_read(struct rb_js_group *group, struct rb_js_read *read
 
 /* ---------------------------------------------------------------- snapshots */
 
-enum rb_err rb_js_voters_point(const struct rb_js_group *group,
-                               struct rb_js_voters_point *ret_point)
+enum rb_err rb_js_replica_point(const struct rb_js_group *group,
+                                struct rb_js_replica_point *ret_point)
 {
-    const struct rb_js_voters *v = group->voters;
-    if (v == NULL || !voters_run(v) || v->lacks_state || group->suspended) {
+    const struct rb_js_replica *v = group->replica;
+    if (v == NULL || !replica_run(v) || v->lacks_state || group->suspended) {
         return RB_ERR_BUSY;
     }
     struct rb_raft_members *members = &ret_point->members;
     ret_point->index = group->applied;
-    ret_point->term = rb_js_tail_log.term(group->voters, group->applied);
+    ret_point->term = rb_js_tail_log.term(group->replica, group->applied);
     rb_raft_members_get(v->raft, members);
     if (members->index > group->applied) { /* the list before it is committed, and will do */
         members->index = 0;
@@ -369,25 +370,25 @@ enum rb_err rb_js_voters_point(const struct rb_js_group *group,
 }
 
 /* The snapshot has what own commands up to there did, if it was done at all. */
-static void end_covered(struct rb_js_voters *v)
+static void end_covered(struct rb_js_replica *v)
 {
     struct rb_js_group *group = v->group;
     for (struct rb_list *at = group->pending.next, *next; at != &group->pending; at = next) {
         struct rb_js_entry *entry = group_entry_of(at);
         next = at->next;
         if (entry->index != 0 && entry->index <= group->applied) {
-            voters_unlink(v, entry);
+            replica_unlink(v, entry);
             entry->waits = true;
             rb_list_append(&v->undone, at);
         }
     }
 }
 
-enum rb_err rb_js_voters_restorable(struct rb_js_group *group,
-                                    const struct rb_js_voters_point *point)
+enum rb_err rb_js_replica_restorable(struct rb_js_group *group,
+                                     const struct rb_js_replica_point *point)
 {
-    struct rb_js_voters *v = group->voters;
-    if (v == NULL || !voters_run(v) || group->suspended) {
+    struct rb_js_replica *v = group->replica;
+    if (v == NULL || !replica_run(v) || group->suspended) {
         return RB_ERR_BUSY;
     }
     if (v->role == RB_RAFT_LEADER || point->index < rb_js_tail_base(v) ||
@@ -395,41 +396,41 @@ enum rb_err rb_js_voters_restorable(struct rb_js_group *group,
          (!v->hurt || rb_js_tail_log.term(v, point->index) != point->term))) {
         return RB_ERR_STALE;
     }
-    return rb_js_voters_may_step(v) ? RB_OK : RB_ERR_MEMORY;
+    return rb_js_replica_may_step(v) ? RB_OK : RB_ERR_MEMORY;
 }
 
-void rb_js_voters_restore(struct rb_js_group *group, const struct rb_js_voters_point *point)
+void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica_point *point)
 {
-    struct rb_js_voters *v = group->voters;
+    struct rb_js_replica *v = group->replica;
     if (point->index > group->applied) {
         enum rb_err err =
-            rb_js_voters_step(v, (struct rb_raft_event){ .kind = RB_RAFT_SNAPSHOT_READY,
-                                                         .index = point->index,
-                                                         .term = point->term,
-                                                         .members = &point->members });
+            rb_js_replica_step(v, (struct rb_raft_event){ .kind = RB_RAFT_SNAPSHOT_READY,
+                                                          .index = point->index,
+                                                          .term = point->term,
+                                                          .members = &point->members });
         rb_assert(err == RB_OK);
     } /* else the log has all that follows, which is applied again */
     group->applied = point->index;
     group->committed = point->index > group->committed ? point->index : group->committed;
     v->wants_snapshot = v->lacks_state = v->hurt = false;
     v->moves = 0;
-    rb_js_voters_find_hole(v);
+    rb_js_replica_find_hole(v);
     end_covered(v);
     group_want_turn(group);
 }
 
-void rb_js_voters_keep(struct rb_js_group *group, uint64_t index)
+void rb_js_replica_keep(struct rb_js_group *group, uint64_t index)
 {
-    if (group->voters != NULL) {
-        group->voters->kept = index;
+    if (group->replica != NULL) {
+        group->replica->kept = index;
     }
 }
 
-uint64_t rb_js_voters_trim(const struct rb_js_group *group, uint64_t through)
+uint64_t rb_js_replica_trim(const struct rb_js_group *group, uint64_t through)
 {
-    const struct rb_js_voters *v = group->voters;
+    const struct rb_js_replica *v = group->replica;
     struct rb_raft_progress member;
-    if (v != NULL && !voters_run(v)) {
+    if (v != NULL && !replica_run(v)) {
         return 0; /* whether the log has all that it once had is not decided */
     }
     if (v != NULL && v->hurt && !v->peers->tight) {

@@ -1,4 +1,4 @@
-/* voters.c - a member's turn: what became durable -> new commands -> raft -> the log -> committed
+/* replica.c - a member's turn: what became durable -> new commands -> raft -> the log -> committed
  * commands applied -> the owner is told.
  *
  * 1. The effects of a step are carried out before the next one. Memory that they may need is there
@@ -6,9 +6,9 @@
  * 2. A command is applied when it is committed and durable here. So a checkpoint never has more than
  *    the log, and a leader's slow disk delays its own group only until the lead is given away.
  * 3. Hooks and done() run outside of steps. They may propose, and may stop the group. */
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 
-#include "js/group/voters_inside.h"
+#include "js/group/replica_inside.h"
 
 #define APPLY_MAX 1024u  /* commands per turn */
 #define TURNS_MAX 64u    /* of raft, per turn */
@@ -19,7 +19,7 @@ static const struct rb_raft_id nobody;
 
 /* ---------------------------------------------------------------- steps */
 
-static bool resize(struct rb_js_voters *v, size_t bytes)
+static bool resize(struct rb_js_replica *v, size_t bytes)
 {
     if (bytes == v->raft_bytes) {
         return true;
@@ -36,18 +36,18 @@ static bool resize(struct rb_js_voters *v, size_t bytes)
     return true;
 }
 
-bool rb_js_voters_grow(struct rb_js_voters *v)
+bool rb_js_replica_grow(struct rb_js_replica *v)
 {
     return resize(v, rb_raft_bytes(RB_JS_MEMBERS_MAX));
 }
 
-void rb_js_voters_shrink(struct rb_js_voters *v)
+void rb_js_replica_shrink(struct rb_js_replica *v)
 {
     (void)resize(v, rb_raft_bytes_used(v->raft));
 }
 
 /* Invariant 1. */
-static bool may_step(struct rb_js_voters *v, uint32_t entry_count)
+static bool may_step(struct rb_js_replica *v, uint32_t entry_count)
 {
     struct rb_js_peers *p = v->peers;
     if (p->spare == NULL) {
@@ -58,7 +58,7 @@ static bool may_step(struct rb_js_voters *v, uint32_t entry_count)
     return may;
 }
 
-static struct rb_js_entry *own_entry(struct rb_js_voters *v, const struct rb_raft_entry *own)
+static struct rb_js_entry *own_entry(struct rb_js_replica *v, const struct rb_raft_entry *own)
 {
     struct rb_js_entry *entry = v->peers->spare;
     v->peers->spare = NULL;
@@ -76,7 +76,7 @@ static struct rb_js_entry *own_entry(struct rb_js_voters *v, const struct rb_raf
 
 /* `made`: the entries of the event, one for each of event->entries; those that are taken become
  * NULL. */
-static void take_writes(struct rb_js_voters *v, const struct rb_raft_effects *effects,
+static void take_writes(struct rb_js_replica *v, const struct rb_raft_effects *effects,
                         const struct rb_raft_entry *event_entries, struct rb_js_entry **made)
 {
     struct rb_js_tail *tail = &v->tail;
@@ -104,7 +104,7 @@ static void take_writes(struct rb_js_voters *v, const struct rb_raft_effects *ef
     v->peers->sums_due = v->peers->sums_due || members; /* each member has a part in them */
 }
 
-static void take_role(struct rb_js_voters *v, const struct rb_raft_effects *effects)
+static void take_role(struct rb_js_replica *v, const struct rb_raft_effects *effects)
 {
     if (effects->role == RB_RAFT_LEADER && effects->entries == &effects->own_entry) {
         v->own_index = effects->first_index;
@@ -116,7 +116,7 @@ static void take_role(struct rb_js_voters *v, const struct rb_raft_effects *effe
 }
 
 /* The state must have all that was committed when the majority answered. */
-static void confirm_reads(struct rb_js_voters *v, const struct rb_raft_effects *effects)
+static void confirm_reads(struct rb_js_replica *v, const struct rb_raft_effects *effects)
 {
     for (struct rb_list *at = v->reads.next; at != &v->reads; at = at->next) {
         struct rb_js_read *read = RB_CONTAINER(at, struct rb_js_read, link);
@@ -126,13 +126,13 @@ static void confirm_reads(struct rb_js_voters *v, const struct rb_raft_effects *
     }
 }
 
-static enum rb_err step(struct rb_js_voters *v, struct rb_raft_event event,
+static enum rb_err step(struct rb_js_replica *v, struct rb_raft_event event,
                         struct rb_js_entry **made)
 {
     struct rb_raft_effects *effects = &v->peers->effects;
     const struct rb_raft_entry *entries =
         event.kind == RB_RAFT_MESSAGE ? event.message->entries : event.entries;
-    if (rb_raft_may_grow(&event) && !rb_js_voters_grow(v)) {
+    if (rb_raft_may_grow(&event) && !rb_js_replica_grow(v)) {
         return RB_ERR_MEMORY;
     }
     event.now_ns = v->peers->now_ns;
@@ -170,12 +170,12 @@ static enum rb_err step(struct rb_js_voters *v, struct rb_raft_event event,
     return RB_OK;
 }
 
-bool rb_js_voters_may_step(struct rb_js_voters *v)
+bool rb_js_replica_may_step(struct rb_js_replica *v)
 {
-    return may_step(v, 0) && rb_js_voters_grow(v);
+    return may_step(v, 0) && rb_js_replica_grow(v);
 }
 
-enum rb_err rb_js_voters_step(struct rb_js_voters *v, struct rb_raft_event event)
+enum rb_err rb_js_replica_step(struct rb_js_replica *v, struct rb_raft_event event)
 {
     return may_step(v, 0) ? step(v, event, NULL) : RB_ERR_MEMORY;
 }
@@ -183,7 +183,7 @@ enum rb_err rb_js_voters_step(struct rb_js_voters *v, struct rb_raft_event event
 /* ---------------------------------------------------------------- messages */
 
 /* Makes entries of those that the log may lack. False: no memory. */
-static bool make_entries(struct rb_js_voters *v, const struct rb_js_message *message)
+static bool make_entries(struct rb_js_replica *v, const struct rb_js_message *message)
 {
     struct rb_js_entry **made = v->peers->made;
     const struct rb_raft_message *raft = &message->raft;
@@ -214,7 +214,7 @@ static bool make_entries(struct rb_js_voters *v, const struct rb_js_message *mes
 
 /* Without its state a member must not be promoted, let alone lead. So it answers nobody, and only
  * learns who has a snapshot. */
-static void ask_for_state(struct rb_js_voters *v, const struct rb_raft_message *message)
+static void ask_for_state(struct rb_js_replica *v, const struct rb_raft_message *message)
 {
     if (message->kind == RB_RAFT_HEARTBEAT || message->kind == RB_RAFT_APPEND) {
         v->leader = message->from;
@@ -224,17 +224,17 @@ static void ask_for_state(struct rb_js_voters *v, const struct rb_raft_message *
     }
 }
 
-void rb_js_voters_take(struct rb_js_voters *v, struct rb_js_message *message)
+void rb_js_replica_take(struct rb_js_replica *v, struct rb_js_message *message)
 {
     const struct rb_raft_message *raft = &message->raft;
-    if (voters_run(v) && v->lacks_state) {
+    if (replica_run(v) && v->lacks_state) {
         ask_for_state(v, raft);
         return;
     }
-    if (!voters_run(v) || !may_step(v, raft->entry_count)) {
+    if (!replica_run(v) || !may_step(v, raft->entry_count)) {
         return; /* lost, as on the way */
     }
-    if (raft->kind == RB_RAFT_CAMPAIGN_NOW && rb_js_voters_is_hurt(v)) {
+    if (raft->kind == RB_RAFT_CAMPAIGN_NOW && rb_js_replica_is_hurt(v)) {
         return; /* the leader offers it to another one */
     }
     if (raft->kind == RB_RAFT_CAMPAIGN_NOW && raft->term >= v->term) {
@@ -243,7 +243,7 @@ void rb_js_voters_take(struct rb_js_voters *v, struct rb_js_message *message)
     }
     group_want_turn(v->group);
     if (v->leader.node == 0) {
-        rb_js_voters_heard(v, raft->from);
+        rb_js_replica_heard(v, raft->from);
     }
     if ((raft->kind == RB_RAFT_APPEND || raft->kind == RB_RAFT_HEARTBEAT) &&
         raft->commit_index > v->told_commit) {
@@ -275,7 +275,7 @@ void rb_js_voters_take(struct rb_js_voters *v, struct rb_js_message *message)
 
 /* Whether a majority of the voters has room for what makes a stream larger: a purge behind an entry
  * that nobody can store would never be committed. */
-static bool majority_has_room(struct rb_js_voters *v)
+static bool majority_has_room(struct rb_js_replica *v)
 {
     struct rb_raft_progress member;
     uint32_t voters = 0;
@@ -290,11 +290,12 @@ static bool majority_has_room(struct rb_js_voters *v)
     return voters - full > voters / 2;
 }
 
-bool rb_js_voters_has_old_member(const struct rb_js_group *group)
+bool rb_js_replica_has_old_member(const struct rb_js_group *group)
 {
-    const struct rb_js_voters *v = group->voters;
+    const struct rb_js_replica *v = group->replica;
     struct rb_raft_progress member;
-    for (uint32_t i = 0; v != NULL && voters_run(v) && rb_raft_progress(v->raft, i, &member); i++) {
+    for (uint32_t i = 0; v != NULL && replica_run(v) && rb_raft_progress(v->raft, i, &member);
+         i++) {
         const struct rb_js_link *link =
             rb_js_peers_link(v->peers, v->home_key, member.member.id.node);
         if (link != NULL && link->lacks_parts) {
@@ -304,7 +305,7 @@ bool rb_js_voters_has_old_member(const struct rb_js_group *group)
     return false;
 }
 
-enum rb_err rb_js_voters_refuse(struct rb_js_voters *v, uint8_t type, size_t bytes)
+enum rb_err rb_js_replica_refuse(struct rb_js_replica *v, uint8_t type, size_t bytes)
 {
     if (!v->leads) {
         return RB_ERR_LEADER;
@@ -312,7 +313,7 @@ enum rb_err rb_js_voters_refuse(struct rb_js_voters *v, uint8_t type, size_t byt
     if (bytes > v->peers->body_max) {
         return RB_ERR_LIMIT;
     }
-    if (type == RB_COMMAND_BATCH_PART && rb_js_voters_has_old_member(v->group)) {
+    if (type == RB_COMMAND_BATCH_PART && rb_js_replica_has_old_member(v->group)) {
         rb_js_peers_complain(v->peers,
                              "group %llu takes no atomic batch above max_payload until all its "
                              "servers are newer than 0.2.0",
@@ -329,7 +330,7 @@ enum rb_err rb_js_voters_refuse(struct rb_js_voters *v, uint8_t type, size_t byt
 }
 
 /* The commands that go to raft together; they stay in the queue until raft has taken them. */
-static uint32_t collect(struct rb_js_voters *v)
+static uint32_t collect(struct rb_js_replica *v)
 {
     struct rb_js_group *group = v->group;
     struct rb_js_peers *p = v->peers;
@@ -354,7 +355,7 @@ static uint32_t collect(struct rb_js_voters *v)
     return count;
 }
 
-void rb_js_voters_propose(struct rb_js_voters *v)
+void rb_js_replica_propose(struct rb_js_replica *v)
 {
     struct rb_js_group *group = v->group;
     for (uint32_t i = 0; i < BATCHES_MAX && v->leads && group->unsent != NULL; i++) {
@@ -380,7 +381,7 @@ void rb_js_voters_propose(struct rb_js_voters *v)
 
 /* ---------------------------------------------------------------- commands applied */
 
-static void end_entry(struct rb_js_voters *v, struct rb_js_entry *entry)
+static void end_entry(struct rb_js_replica *v, struct rb_js_entry *entry)
 {
     if (entry->mine) {
         struct rb_js_group *group = v->group;
@@ -389,19 +390,19 @@ static void end_entry(struct rb_js_voters *v, struct rb_js_entry *entry)
                                                            ? v->peers->now_ns - entry->proposed_ns
                                                            : 0);
         }
-        voters_unlink(v, entry);
+        replica_unlink(v, entry);
         entry->mine = false;
     }
     rb_js_tail_release(v, entry);
 }
 
 /* An entry that was read back, as one that can be suspended. NULL: no memory, or not known. */
-static struct rb_js_entry *copy_item(struct rb_js_voters *v, uint64_t index,
+static struct rb_js_entry *copy_item(struct rb_js_replica *v, uint64_t index,
                                      const struct rb_js_item *item)
 {
     struct rb_command command;
     if (rb_command_decode(item->type, item->body, &command) != RB_OK) {
-        rb_js_voters_fail(v, "an entry of its log is not known to this version");
+        rb_js_replica_fail(v, "an entry of its log is not known to this version");
         return NULL;
     }
     struct rb_js_entry *entry = group_new_entry(v->group, item->type, item->body.len, 0);
@@ -417,7 +418,7 @@ static struct rb_js_entry *copy_item(struct rb_js_voters *v, uint64_t index,
 }
 
 /* False: the next command has to wait. */
-static bool apply_next(struct rb_js_voters *v)
+static bool apply_next(struct rb_js_replica *v)
 {
     struct rb_js_group *group = v->group;
     struct rb_js_item item;
@@ -425,7 +426,7 @@ static bool apply_next(struct rb_js_voters *v)
     enum rb_err err = rb_js_tail_item(v, index, &item);
     if (err == RB_ERR_CORRUPT) {
         v->hole = index;
-        v->renews = v->renews || rb_js_voters_alone(group);
+        v->renews = v->renews || rb_js_replica_alone(group);
     }
     if (err != RB_OK) {
         return false;
@@ -446,7 +447,7 @@ static bool apply_next(struct rb_js_voters *v)
 }
 
 /* Invariant 2. */
-static void apply_committed(struct rb_js_voters *v)
+static void apply_committed(struct rb_js_replica *v)
 {
     struct rb_js_group *group = v->group;
     uint64_t durable = rb_raft_status(v->raft).durable_index;
@@ -463,7 +464,7 @@ static void apply_committed(struct rb_js_voters *v)
     }
 }
 
-void rb_js_voters_resume(struct rb_js_voters *v, const void *outcome)
+void rb_js_replica_resume(struct rb_js_replica *v, const void *outcome)
 {
     struct rb_js_group *group = v->group;
     struct rb_js_entry *entry = group->suspended_entry;
@@ -476,7 +477,7 @@ void rb_js_voters_resume(struct rb_js_voters *v, const void *outcome)
 
 /* ---------------------------------------------------------------- the owner is told */
 
-static void end_undone(struct rb_js_voters *v, enum rb_err err)
+static void end_undone(struct rb_js_replica *v, enum rb_err err)
 {
     for (struct rb_list *link; (link = rb_list_pop(&v->undone)) != NULL;) {
         struct rb_js_entry *entry = group_entry_of(link);
@@ -487,7 +488,7 @@ static void end_undone(struct rb_js_voters *v, enum rb_err err)
 }
 
 /* Reads whose state is there, or all of them with an error. */
-static void end_reads(struct rb_js_voters *v, enum rb_err err)
+static void end_reads(struct rb_js_replica *v, enum rb_err err)
 {
     struct rb_list ended;
     rb_list_init(&ended);
@@ -504,7 +505,7 @@ static void end_reads(struct rb_js_voters *v, enum rb_err err)
     }
 }
 
-static void tell_owner(struct rb_js_voters *v)
+static void tell_owner(struct rb_js_replica *v)
 {
     struct rb_js_group *group = v->group;
     end_undone(v, RB_ERR_LEADER);
@@ -514,7 +515,7 @@ static void tell_owner(struct rb_js_voters *v)
         end_reads(v, RB_ERR_LEADER);
         v->hooks.lead(group->options.owner, false);
     }
-    bool hurt = rb_js_voters_is_hurt(v);
+    bool hurt = rb_js_replica_is_hurt(v);
     if (!group->stopped && !v->leads && v->role == RB_RAFT_LEADER && !v->renews && !hurt &&
         group->applied >= v->own_index) {
         v->leads = v->told = true;
@@ -537,7 +538,7 @@ static void tell_owner(struct rb_js_voters *v)
 
 /* ---------------------------------------------------------------- members */
 
-static bool has_enough(const struct rb_js_voters *v)
+static bool has_enough(const struct rb_js_replica *v)
 {
     struct rb_raft_progress member;
     uint32_t count = 0;
@@ -549,17 +550,17 @@ static bool has_enough(const struct rb_js_voters *v)
 
 /* The group goes quiet without a learner that does not answer. Nothing else would wake it for one whose
  * server is there, and whose last answer was lost. */
-static void wake_for(struct rb_js_voters *v, const struct rb_raft_progress *learner)
+static void wake_for(struct rb_js_replica *v, const struct rb_raft_progress *learner)
 {
     const struct rb_js_link *link =
         rb_js_peers_link(v->peers, v->home_key, learner->member.id.node);
     if (learner->match_index < v->group->last && link != NULL && !link->silent) {
-        (void)!rb_js_voters_step(v, (struct rb_raft_event){ .kind = RB_RAFT_WAKE });
+        (void)!rb_js_replica_step(v, (struct rb_raft_event){ .kind = RB_RAFT_WAKE });
     }
 }
 
 /* Learners become voters as soon as raft allows it. A replica that lost something comes back as one. */
-static void tend_members(struct rb_js_voters *v)
+static void tend_members(struct rb_js_replica *v)
 {
     struct rb_raft_progress member;
     if (v->role != RB_RAFT_LEADER) {
@@ -571,7 +572,7 @@ static void tend_members(struct rb_js_voters *v)
     if (v->returned.node != 0) {
         struct rb_raft_event event = { .kind = RB_RAFT_CHANGE, .member = { v->returned, false } };
         v->learner_count +=
-            rb_js_voters_step(v, event) == RB_OK; /* else its next answer names it */
+            rb_js_replica_step(v, event) == RB_OK; /* else its next answer names it */
         v->returned = nobody;
     }
     if (v->peers->now_ns < v->change_ns) {
@@ -584,7 +585,7 @@ static void tend_members(struct rb_js_voters *v)
             v->learner_count++;
             member.member.voter = true;
             struct rb_raft_event event = { .kind = RB_RAFT_CHANGE, .member = member.member };
-            if (rb_js_voters_step(v, event) == RB_OK) {
+            if (rb_js_replica_step(v, event) == RB_OK) {
                 return;
             }
             wake_for(v, &member);
@@ -594,7 +595,7 @@ static void tend_members(struct rb_js_voters *v)
 
 /* ---------------------------------------------------------------- the turn */
 
-static void step_raft(struct rb_js_voters *v)
+static void step_raft(struct rb_js_replica *v)
 {
     struct rb_raft_mark mark;
     if (!may_step(v, 0)) {
@@ -603,10 +604,10 @@ static void step_raft(struct rb_js_voters *v)
     if (rb_js_tail_durable(v, &mark)) {
         (void)!step(v, (struct rb_raft_event){ .kind = RB_RAFT_DURABLE, .mark = mark }, NULL);
     }
-    rb_js_voters_propose(v);
+    rb_js_replica_propose(v);
     tend_members(v);
     for (uint32_t i = 0; i < TURNS_MAX; i++) {
-        if (rb_js_voters_step(v, (struct rb_raft_event){ .kind = RB_RAFT_TURN }) != RB_OK ||
+        if (rb_js_replica_step(v, (struct rb_raft_event){ .kind = RB_RAFT_TURN }) != RB_OK ||
             !v->peers->effects.more) {
             return;
         }
@@ -614,7 +615,7 @@ static void step_raft(struct rb_js_voters *v)
     group_want_turn(v->group);
 }
 
-static void arm(struct rb_js_voters *v)
+static void arm(struct rb_js_replica *v)
 {
     struct rb_js_peers *p = v->peers;
     uint64_t due = v->timer_ns;
@@ -628,7 +629,7 @@ static void arm(struct rb_js_voters *v)
     if (v->heir != 0 && v->heir_ns < due) {
         due = v->heir_ns;
     }
-    if (rb_js_voters_is_hurt(v) && p->now_ns + p->options.election_ns < due) {
+    if (rb_js_replica_is_hurt(v) && p->now_ns + p->options.election_ns < due) {
         due = p->now_ns + p->options.election_ns;
     }
     if (v->short_of_memory && p->now_ns + RB_JS_GROUP_RETRY_NS < due) {
@@ -637,47 +638,47 @@ static void arm(struct rb_js_voters *v)
     v->short_of_memory = false;
     if (due == RB_RAFT_NO_TIMER) {
         rb_wheel_disarm(&p->wheel, &v->timer);
-        rb_js_voters_shrink(v);
+        rb_js_replica_shrink(v);
     } else {
         rb_wheel_arm(&p->wheel, &v->timer, due);
     }
 }
 
-bool rb_js_voters_turn(struct rb_js_voters *v)
+bool rb_js_replica_turn(struct rb_js_replica *v)
 {
     v->fetched = false;
-    if (v->phase != RB_JS_VOTERS_RUN && !rb_js_voters_opens(v)) {
+    if (v->phase != RB_JS_REPLICA_RUN && !rb_js_replica_opens(v)) {
         return true;
     }
     if (v->renews) {
-        rb_js_voters_renew(v);
+        rb_js_replica_renew(v);
         tell_owner(v);
         return true;
     }
     v->queue_waits = false;
-    rb_js_voters_pass_on(v);
+    rb_js_replica_pass_on(v);
     step_raft(v);
     if (rb_js_tail_write(v) == RB_ERR_INVALID) {
-        rb_js_voters_fail(v, "an entry is longer than this server's log takes");
+        rb_js_replica_fail(v, "an entry is longer than this server's log takes");
         return true;
     }
     v->group->log_busy = v->group->log_busy || v->queue_waits;
-    if (rb_js_voters_is_hurt(v)) {
-        rb_js_voters_give_way(v);
+    if (rb_js_replica_is_hurt(v)) {
+        rb_js_replica_give_way(v);
     }
     apply_committed(v);
     if (!v->group->stopped) {
         tell_owner(v);
     }
     if (!v->group->stopped) {
-        rb_js_voters_watch(v);
+        rb_js_replica_watch(v);
         rb_js_tail_trim(v);
         arm(v);
     }
     return true;
 }
 
-void rb_js_voters_written(struct rb_js_voters *v, struct rb_js_entry *entry)
+void rb_js_replica_written(struct rb_js_replica *v, struct rb_js_entry *entry)
 {
     enum rb_err err = entry->write.err;
     rb_js_tail_written(v, entry);
@@ -694,7 +695,7 @@ void rb_js_voters_written(struct rb_js_voters *v, struct rb_js_entry *entry)
 /* ---------------------------------------------------------------- the end */
 
 /* group->stopped is set: nothing is applied any more, and raft gets no event. */
-void rb_js_voters_stop(struct rb_js_voters *v)
+void rb_js_replica_stop(struct rb_js_replica *v)
 {
     struct rb_js_group *group = v->group;
     enum rb_err err = group->stopped_by;
@@ -711,7 +712,7 @@ void rb_js_voters_stop(struct rb_js_voters *v)
         rb_js_tail_release(v, unfinished);
     }
     for (struct rb_list *link; (link = group->pending.next) != &group->pending;) {
-        voters_unlink(v, group_entry_of(link));
+        replica_unlink(v, group_entry_of(link));
         rb_list_append(&v->undone, link);
     }
     end_undone(v, err);
@@ -721,7 +722,7 @@ void rb_js_voters_stop(struct rb_js_voters *v)
     }
 }
 
-void rb_js_voters_fail(struct rb_js_voters *v, const char *why)
+void rb_js_replica_fail(struct rb_js_replica *v, const char *why)
 {
     if (!v->group->stopped) {
         rb_js_group_stop(v->group, RB_ERR_CORRUPT);
@@ -730,17 +731,17 @@ void rb_js_voters_fail(struct rb_js_voters *v, const char *why)
 }
 
 /* The power is lost: writes in flight get no event. */
-void rb_js_voters_abandon(struct rb_js_voters *v)
+void rb_js_replica_abandon(struct rb_js_replica *v)
 {
     v->told = false; /* nobody is there to be told */
-    rb_js_voters_stop(v);
+    rb_js_replica_stop(v);
     rb_js_tail_free(v, true);
     v->tail.first = v->group->last + 1;
     v->group->pending_count = 0;
     v->tail.writes_done = v->tail.writes;
 }
 
-void rb_js_voters_free(struct rb_js_voters *v)
+void rb_js_replica_free(struct rb_js_replica *v)
 {
     struct rb_js_peers *p = v->peers;
     rb_wheel_disarm(&p->wheel, &v->timer);
@@ -752,7 +753,7 @@ void rb_js_voters_free(struct rb_js_voters *v)
     rb_js_tail_free(v, false);
     rb_js_opening_free(v);
     p->sums_due = true;
-    v->group->voters = NULL;
+    v->group->replica = NULL;
     rb_free(p->options.budget, v->raft, v->raft_bytes);
     rb_free(p->options.budget, v, sizeof(*v));
 }

@@ -1,15 +1,15 @@
-/* voters_watch.c - says why a group has no leader, when that lasts.
+/* replica_watch.c - says why a group has no leader, when that lasts.
  *
  * A voter without a leader asks the others for their votes after each election time. Who does not
  * answer as the member that it was is either away, or has lost its votes with its disk. */
 #include <stdio.h>
 
-#include "js/group/voters_inside.h"
+#include "js/group/replica_inside.h"
 
 #define ELECTIONS_FIRST 10u /* before the first line */
 #define ELECTIONS_NEXT 60u
 
-void rb_js_voters_heard(struct rb_js_voters *v, struct rb_raft_id from)
+void rb_js_replica_heard(struct rb_js_replica *v, struct rb_raft_id from)
 {
     struct rb_raft_progress member;
     for (uint32_t i = 0; rb_raft_progress(v->raft, i, &member); i++) {
@@ -17,7 +17,7 @@ void rb_js_voters_heard(struct rb_js_voters *v, struct rb_raft_id from)
     }
 }
 
-static void explain(struct rb_js_voters *v)
+static void explain(struct rb_js_replica *v)
 {
     struct rb_raft_progress member;
     uint32_t voters = 0, away = 0, mute = 0;
@@ -41,7 +41,7 @@ static void explain(struct rb_js_voters *v)
     v->hooks.leaderless(v->group->options.owner, why);
 }
 
-void rb_js_voters_watch(struct rb_js_voters *v)
+void rb_js_replica_watch(struct rb_js_replica *v)
 {
     struct rb_js_peers *p = v->peers;
     uint64_t skipped;

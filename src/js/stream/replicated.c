@@ -1,4 +1,4 @@
-/* replica.c - one of several replicas of a stream, each on another server (docs/raft.md).
+/* replicated.c - one of several replicas of a stream, each on another server (docs/raft.md).
  *
  *   made:    record with the group's number and first members -> store opened -> follows
  *   started: checkpoint loaded -> follows; its group says which entries behind that are committed
@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "js/group/peers.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/msgmend.h"
 
@@ -58,38 +58,38 @@ static void leaderless(void *owner, const char *why)
         RB_S_ARG(stream->account->hidden ? RB_S("$SYS") : stream->account->account->name), why);
 }
 
-bool rb_js_replica_has_others(const struct rb_js_stream *stream)
+bool rb_js_stream_has_other_replicas(const struct rb_js_stream *stream)
 {
     struct rb_raft_progress second;
-    return rb_js_voters_member(&stream->group, 1, &second);
+    return rb_js_replica_member(&stream->group, 1, &second);
 }
 
-uint64_t rb_js_replica_number(const struct rb_js_stream *stream)
+uint64_t rb_js_stream_group_number(const struct rb_js_stream *stream)
 {
     struct rb_reader reader = rb_reader_over(stream->inside->replica);
     return rb_read_u64(&reader);
 }
 
-uint64_t rb_js_replica_home_key(const struct rb_js_stream *stream)
+uint64_t rb_js_stream_home_key(const struct rb_js_stream *stream)
 {
     return stream->account->hidden ? 0 : rb_slice_hash(stream->account->account->name);
 }
 
-void rb_js_replica_look(struct rb_js_stream *stream)
+void rb_js_stream_look_at_replica(struct rb_js_stream *stream)
 {
     if (stream->store != NULL && rb_msgstore_lacks(stream->store)) {
-        rb_js_voters_hurt(&stream->group);
+        rb_js_replica_hurt(&stream->group);
     }
 }
 
-enum rb_err rb_js_replica_open(struct rb_js_stream *stream)
+enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
 {
     struct rb_reader reader = rb_reader_over(stream->inside->replica);
     struct rb_raft_members first = { 0 };
-    struct rb_js_voters_options options = {
+    struct rb_js_replica_options options = {
         .peers = stream->account->js->peers,
         .number = rb_read_u64(&reader),
-        .home_key = rb_js_replica_home_key(stream),
+        .home_key = rb_js_stream_home_key(stream),
         .first = &first,
         .needs_state = !stream->account->hidden, /* its configuration, to begin with */
         .leads = rb_js_stream_leads(stream),
@@ -109,22 +109,22 @@ enum rb_err rb_js_replica_open(struct rb_js_stream *stream)
         if (rb_msgmend_next(stream->store, 1) != 0) { /* found during the start */
             stream->account->js->api.mend(stream);
         }
-        enum rb_err err = rb_js_voters_open(&stream->group, &options);
-        rb_js_replica_look(stream);
+        enum rb_err err = rb_js_replica_open(&stream->group, &options);
+        rb_js_stream_look_at_replica(stream);
         return err;
     }
     return RB_OK;
 }
 
-size_t rb_js_replica_encode(uint64_t number, const struct rb_raft_members *first,
-                            uint8_t out[RB_JS_REPLICA_BYTES])
+size_t rb_js_group_origin_encode(uint64_t number, const struct rb_raft_members *first,
+                                 uint8_t out[RB_JS_REPLICA_BYTES])
 {
     struct rb_writer writer = rb_writer_over(out, 8);
     rb_write_u64(&writer, number);
     return 8 + (first == NULL || first->count == 0 ? 0 : rb_raft_members_encode(first, out + 8));
 }
 
-bool rb_js_replica_set(struct rb_js_stream *stream, struct rb_slice replica)
+bool rb_js_stream_set_origin(struct rb_js_stream *stream, struct rb_slice replica)
 {
     uint8_t *copy = rb_alloc(stream->account->js->budget, replica.len);
     if (copy == NULL) {
@@ -140,24 +140,26 @@ bool rb_js_replica_set(struct rb_js_stream *stream, struct rb_slice replica)
 /* NULL: `code` says why. */
 static struct rb_js_stream *make(struct rb_js_account *account,
                                  const struct rb_js_stream_config *config,
-                                 const struct rb_js_replica *replica, uint16_t *code)
+                                 const struct rb_js_group_origin *replica, uint16_t *code)
 {
     struct rb_js_stream *stream;
     uint8_t bytes[RB_JS_REPLICA_BYTES];
-    size_t len = rb_js_replica_encode(replica->number, replica->first, bytes);
+    size_t len = rb_js_group_origin_encode(replica->number, replica->first, bytes);
     *code = 10023;
     if (rb_js_stream_make(account, 0, replica->created_ns, config, &stream) != RB_OK) {
         return NULL;
     }
-    if (replica->number == 0 || rb_js_replica_set(stream, rb_slice_of(bytes, len))) {
+    if (replica->number == 0 || rb_js_stream_set_origin(stream, rb_slice_of(bytes, len))) {
         return stream;
     }
     rb_js_stream_free(stream);
     return NULL;
 }
 
-void rb_js_replica_create(struct rb_js_account *account, const struct rb_js_stream_config *config,
-                          const struct rb_js_replica *replica, struct rb_js_change *change)
+void rb_js_stream_create_replica(struct rb_js_account *account,
+                                 const struct rb_js_stream_config *config,
+                                 const struct rb_js_group_origin *replica,
+                                 struct rb_js_change *change)
 {
     const struct rb_js *js = account->js;
     struct rb_js_stream *stream = NULL;

@@ -1,4 +1,4 @@
-/* voters.h - a group of several members: what its stream needs beside group.h (docs/raft.md).
+/* replica.h - a group of several members: what its stream needs beside group.h (docs/raft.md).
  *
  *   open() -> follower --the first record of its own term is applied--> lead(true): may propose
  *                ^------------------------- lead(false) ---------------------------'
@@ -24,12 +24,12 @@ struct rb_js_peers;
 #define RB_JS_MEMBERS_MAX 12u
 
 /** What the group's owner (options.owner of the group) is told, in a turn. */
-struct rb_js_voters_hooks {
+struct rb_js_replica_hooks {
     /** True: this member leads and has applied all that earlier leaders committed. */
     void (*lead)(void *owner, bool leads);
     /**
      * Entries up to `index` are gone at the leader `from`, and this member needs them: a snapshot
-     * has to take their place, then rb_js_voters_restore(). Asked again until then.
+     * has to take their place, then rb_js_replica_restore(). Asked again until then.
      */
     void (*want_snapshot)(void *owner, struct rb_raft_id from, uint64_t index);
     /** The group cannot go on here and has stopped; `why` is for the log. */
@@ -45,7 +45,7 @@ struct rb_js_voters_hooks {
     void (*leaderless)(void *owner, const char *why);
 };
 
-struct rb_js_voters_options {
+struct rb_js_replica_options {
     struct rb_js_peers *peers; /* of this home */
     uint64_t number;           /* the group's in the whole cluster, never used twice */
     uint64_t home_key;         /* on each server it is in the home of this number (peers.h) */
@@ -62,8 +62,8 @@ struct rb_js_voters_options {
      * its queue stay. `first` names this member only. The owner is not told that it leads.
      */
     bool leads;
-    bool passive; /* it follows and votes, but does not campaign until rb_js_voters_activate() */
-    struct rb_js_voters_hooks hooks;
+    bool passive; /* it follows and votes, but does not campaign until rb_js_replica_activate() */
+    struct rb_js_replica_hooks hooks;
 };
 
 /**
@@ -71,21 +71,21 @@ struct rb_js_voters_options {
  * waits in it; what the log has behind it is applied once it is known to be committed. Errors:
  * RB_ERR_BUSY: commands wait (see rb_js_group_hold()); RB_ERR_UNSUPPORTED: a memory stream or a lazy one; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_voters_open(struct rb_js_group *group,
-                                            const struct rb_js_voters_options *options);
+RB_MUST_CHECK enum rb_err rb_js_replica_open(struct rb_js_group *group,
+                                             const struct rb_js_replica_options *options);
 /** The log has this group as one of several members. */
-bool rb_js_voters_known(struct rb_wal *log, uint64_t group);
+bool rb_js_replica_known(struct rb_wal *log, uint64_t group);
 /* For a server that is in no cluster: whether a group has any member but this one. */
 /** Reads the record of the group's vote, or of its `members`. Errors as rb_wal_read_state(). */
-RB_MUST_CHECK enum rb_err rb_js_voters_read_state(struct rb_wal *log, struct rb_wal_read *read,
-                                                  uint64_t group, bool members);
+RB_MUST_CHECK enum rb_err rb_js_replica_read_state(struct rb_wal *log, struct rb_wal_read *read,
+                                                   uint64_t group, bool members);
 /** The member's incarnation in a record of its vote. */
-uint64_t rb_js_voters_incarnation(struct rb_slice vote);
+uint64_t rb_js_replica_incarnation(struct rb_slice vote);
 /** True if that incarnation is the only one in a record of members, and the log has lost nothing. */
-bool rb_js_voters_only(struct rb_wal *log, const struct rb_wal_group_info *info,
-                       struct rb_slice members, uint64_t incarnation);
+bool rb_js_replica_only(struct rb_wal *log, const struct rb_wal_group_info *info,
+                        struct rb_slice members, uint64_t incarnation);
 
-struct rb_js_voters_status {
+struct rb_js_replica_status {
     bool leads;                     /* may propose */
     struct rb_raft_id self, leader; /* all zero: not known */
     uint64_t term, commit_index;
@@ -94,13 +94,13 @@ struct rb_js_voters_status {
     bool voter;            /* and its log has no damaged entry that is still to be applied */
     uint64_t given_ns; /* when the leader before gave it the lead of this term; 0: none did */
     bool quiet;
-    bool hurt;     /* rb_js_voters_hurt() */
+    bool hurt;     /* rb_js_replica_hurt() */
     bool changing; /* the last change of members is not committed: another leader may not have it */
 };
 /** Of a group of one: it leads. */
-struct rb_js_voters_status rb_js_voters_status(const struct rb_js_group *group);
+struct rb_js_replica_status rb_js_replica_status(const struct rb_js_group *group);
 /** A member's log and vote. */
-struct rb_js_voters_log {
+struct rb_js_replica_log {
     bool runs;      /* false: the member is being opened, or has stopped */
     bool has_state; /* it runs, and needs no snapshot before it can apply its log */
     enum rb_raft_role role;
@@ -108,50 +108,50 @@ struct rb_js_voters_log {
     uint64_t first_index, last_index, last_term; /* as far as it can be applied */
 };
 /** Of a group of one: all zero. */
-struct rb_js_voters_log rb_js_voters_log(const struct rb_js_group *group);
+struct rb_js_replica_log rb_js_replica_log(const struct rb_js_group *group);
 /**
  * This member becomes the only one of a group with another number, and keeps its log up to the first damaged entry. Call it when the
  * owner's record has that number, and this member as the only first one: then open() does the same after a
  * crash. RB_ERR_BUSY: ask again soon; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_voters_refound(struct rb_js_group *group, uint64_t number);
+RB_MUST_CHECK enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number);
 /** The `i`th member; false: there are fewer. What they have confirmed is only known to the leader. */
-bool rb_js_voters_member(const struct rb_js_group *group, uint32_t i,
-                         struct rb_raft_progress *ret_progress);
+bool rb_js_replica_member(const struct rb_js_group *group, uint32_t i,
+                          struct rb_raft_progress *ret_progress);
 /** The member on that node; false: there is none. */
-bool rb_js_voters_find(const struct rb_js_group *group, uint64_t node,
-                       struct rb_raft_progress *ret_progress);
+bool rb_js_replica_find(const struct rb_js_group *group, uint64_t node,
+                        struct rb_raft_progress *ret_progress);
 
 /* Requests to the leader. RB_ERR_LEADER: it is elsewhere. RB_ERR_BUSY: another change or a transfer
  * is under way. The others as RB_RAFT_CHANGE has them. */
 
 /** A new member on this node; it becomes a voter when it has everything. */
-RB_MUST_CHECK enum rb_err rb_js_voters_add(struct rb_js_group *group, uint64_t node);
-RB_MUST_CHECK enum rb_err rb_js_voters_remove(struct rb_js_group *group, uint64_t node);
-/** Promotes a learner, also beyond rb_js_voters_limit(), or makes a voter a learner. */
-RB_MUST_CHECK enum rb_err rb_js_voters_set(struct rb_js_group *group, struct rb_raft_id id,
-                                           bool voter);
+RB_MUST_CHECK enum rb_err rb_js_replica_add(struct rb_js_group *group, uint64_t node);
+RB_MUST_CHECK enum rb_err rb_js_replica_remove(struct rb_js_group *group, uint64_t node);
+/** Promotes a learner, also beyond rb_js_replica_limit(), or makes a voter a learner. */
+RB_MUST_CHECK enum rb_err rb_js_replica_set(struct rb_js_group *group, struct rb_raft_id id,
+                                            bool voter);
 /**
  * True if the group can go on without this member: of the other voters a majority is heard of, and
  * has confirmed the entry at `index`.
  */
-bool rb_js_voters_can_spare(const struct rb_js_group *group, uint64_t node, uint64_t index);
+bool rb_js_replica_can_spare(const struct rb_js_group *group, uint64_t node, uint64_t index);
 /** Further members stay learners while that many vote. */
-void rb_js_voters_limit(struct rb_js_group *group, uint32_t voters_max);
+void rb_js_replica_limit(struct rb_js_group *group, uint32_t voters_max);
 /** The lead goes to this node; 0: to the member that is best off. */
-RB_MUST_CHECK enum rb_err rb_js_voters_move(struct rb_js_group *group, uint64_t node);
+RB_MUST_CHECK enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node);
 
 /**
  * Asks for the lead at once; for one member of a new group, so that it need not wait for an election.
  * Others that are about to lead are disturbed.
  */
-void rb_js_voters_campaign(struct rb_js_group *group);
+void rb_js_replica_campaign(struct rb_js_group *group);
 /** Lets a passive member campaign. The only voter of a group does so at once. */
-void rb_js_voters_activate(struct rb_js_group *group);
+void rb_js_replica_activate(struct rb_js_group *group);
 /** True if the member runs, and knows of no voter on another server. */
-bool rb_js_voters_alone(const struct rb_js_group *group);
+bool rb_js_replica_alone(const struct rb_js_group *group);
 /** True if a connected member runs release 0.2.0. */
-bool rb_js_voters_has_old_member(const struct rb_js_group *group);
+bool rb_js_replica_has_old_member(const struct rb_js_group *group);
 
 /** Embedded in whoever reads; lent until done(). */
 struct rb_js_read {
@@ -161,39 +161,39 @@ struct rb_js_read {
     void (*done)(struct rb_js_read *read, enum rb_err err);
 };
 /** A majority confirms that this member still leads. In a group of one done() comes at once. */
-RB_MUST_CHECK enum rb_err rb_js_voters_read(struct rb_js_group *group, struct rb_js_read *read);
+RB_MUST_CHECK enum rb_err rb_js_replica_read(struct rb_js_group *group, struct rb_js_read *read);
 
 /** The place of a snapshot: the state that a member has applied. */
-struct rb_js_voters_point {
+struct rb_js_replica_point {
     uint64_t index, term;
     struct rb_raft_members members;
 };
 /** RB_ERR_BUSY: a command is suspended, or the group is being opened. */
-RB_MUST_CHECK enum rb_err rb_js_voters_point(const struct rb_js_group *group,
-                                             struct rb_js_voters_point *ret_point);
+RB_MUST_CHECK enum rb_err rb_js_replica_point(const struct rb_js_group *group,
+                                              struct rb_js_replica_point *ret_point);
 /**
  * The owner's state lacks something that commands made, because of damage. The member still votes and
  * confirms. But it does not lead, unless no other one votes, and wants a snapshot until restore().
  */
-void rb_js_voters_hurt(struct rb_js_group *group);
+void rb_js_replica_hurt(struct rb_js_group *group);
 /**
  * Whether a snapshot can take the place of the group's state. RB_ERR_STALE: the group has applied more, or needs a
  * newer one; RB_ERR_BUSY: a command is suspended, or the group is being opened; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_voters_restorable(struct rb_js_group *group,
-                                                  const struct rb_js_voters_point *point);
+RB_MUST_CHECK enum rb_err rb_js_replica_restorable(struct rb_js_group *group,
+                                                   const struct rb_js_replica_point *point);
 /**
  * The owner's state is that of the snapshot, complete and durable; `applied` moves there. Call it only after
  * restorable() has returned RB_OK in the same turn.
  */
-void rb_js_voters_restore(struct rb_js_group *group, const struct rb_js_voters_point *point);
+void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica_point *point);
 /**
  * A member takes a snapshot with the place `index`, and will need all entries behind it. They are kept until the
  * log is half full. 0: no member does.
  */
-void rb_js_voters_keep(struct rb_js_group *group, uint64_t index);
+void rb_js_replica_keep(struct rb_js_group *group, uint64_t index);
 /**
  * How far the log may be trimmed when a checkpoint has everything up to `through`: less while members
  * that are heard of fetch entries, unless the log is half full.
  */
-uint64_t rb_js_voters_trim(const struct rb_js_group *group, uint64_t through);
+uint64_t rb_js_replica_trim(const struct rb_js_group *group, uint64_t through);

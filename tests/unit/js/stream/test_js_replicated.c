@@ -11,7 +11,7 @@
 
 #include "js/doc/doc.h"
 #include "js/group/peers.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 #include "js/stream/stream_inside.h"
 #include "js_rig.h"
 
@@ -62,7 +62,7 @@ static void make(struct js_rig *rig, const char *json, uint32_t members, struct 
     for (uint32_t i = 0; i < members; i++) {
         first.member[i] = (struct rb_raft_member){ { i + 1, 1 }, true };
     }
-    struct rb_js_replica replica = { .number = 1000, .first = &first, .created_ns = 5 };
+    struct rb_js_group_origin replica = { .number = 1000, .first = &first, .created_ns = 5 };
     assert_int_equal(rb_arena_create(4096, &arena), RB_OK);
     struct rb_js_stream_config *config = rb_arena_take(arena, sizeof(*config));
     struct rb_js_account *account = js_rig_js_account(rig);
@@ -70,7 +70,7 @@ static void make(struct js_rig *rig, const char *json, uint32_t members, struct 
         rb_doc_read(arena, &rb_js_stream_config_type, rb_slice_text(json), true, config, text));
     assert_true(rb_js_stream_config_valid(account, config, arena, &error));
     *making = (struct making){ .change = { .done = made } };
-    rb_js_replica_create(account, config, &replica, &making->change);
+    rb_js_stream_create_replica(account, config, &replica, &making->change);
     rb_arena_destroy(arena);
 }
 
@@ -184,7 +184,7 @@ static void half_made(void **state)
             assert_int_equal(stream->phase, RB_JS_STREAM_SERVING);
             assert_true(stream->replicated);
             assert_false(rb_js_stream_leads(stream));
-            assert_int_equal(rb_js_voters_status(&stream->group).self.node, 1);
+            assert_int_equal(rb_js_replica_status(&stream->group).self.node, 1);
         }
     }
     assert_true(there > 0 && missing > 0);

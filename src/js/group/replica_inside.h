@@ -1,5 +1,5 @@
-/* voters_inside.h - a group of several members and the home that has it, as the files of src/js/group
- * see them: voters.c (steps of raft, commands applied), voters_open.c, voters_ask.c, tail.c (the log
+/* replica_inside.h - a group of several members and the home that has it, as the files of src/js/group
+ * see them: replica.c (steps of raft, commands applied), replica_open.c, replica_ask.c, tail.c (the log
  * of the group), fetch.c (reads), peers.c, peers_send.c, peers_take.c, peers_clock.c, peers_known.c. */
 #pragma once
 
@@ -8,7 +8,7 @@
 #include "js/group/frame.h"
 #include "js/group/group_inside.h"
 #include "js/group/peers.h"
-#include "js/group/voters.h"
+#include "js/group/replica.h"
 
 #define RB_JS_MARKS_MAX 8u
 #define RB_JS_OWN_BODY_MAX (4 + 2 * RB_JS_MEMBERS_MAX * 17) /* of an entry that raft makes */
@@ -18,7 +18,7 @@
 #define RB_JS_GROUP_RETRY_NS UINT64_C(10000000)
 
 /** States of a group in the log (docs/ondisk.md), beside those of its stream. */
-enum rb_js_voters_state {
+enum rb_js_replica_state {
     RB_JS_STATE_VOTE = 32,    /* key 0: number, term, vote, incarnation */
     RB_JS_STATE_MEMBERS = 33, /* key 0: index and term of their entry, its body */
     RB_JS_STATE_KNOWN = 34,   /* of options.state_group, key 0: how far other homes' logs went */
@@ -64,21 +64,21 @@ struct rb_js_item {
     struct rb_slice body;
 };
 
-enum rb_js_voters_phase {
-    RB_JS_VOTERS_READ,  /* reads what the log knows of it */
-    RB_JS_VOTERS_WRITE, /* writes its first or new identity */
-    RB_JS_VOTERS_RUN
+enum rb_js_replica_phase {
+    RB_JS_REPLICA_READ,  /* reads what the log knows of it */
+    RB_JS_REPLICA_WRITE, /* writes its first or new identity */
+    RB_JS_REPLICA_RUN
 };
 
-struct rb_js_opening; /* voters_open.c */
+struct rb_js_opening; /* replica_open.c */
 
-struct rb_js_voters {
+struct rb_js_replica {
     struct rb_js_group *group;
     struct rb_js_peers *peers;
-    struct rb_js_voters_hooks hooks;
+    struct rb_js_replica_hooks hooks;
     struct rb_list *ready_before; /* options.ready of the group when it was one */
     uint64_t number, home_key;
-    enum rb_js_voters_phase phase;
+    enum rb_js_replica_phase phase;
     struct rb_js_opening *opening;
     struct rb_raft *raft;
     size_t raft_bytes; /* less than for RB_JS_MEMBERS_MAX while the members stay */
@@ -97,12 +97,12 @@ struct rb_js_voters {
     uint64_t renewed_at, renewed_index;
     bool leads, told; /* may propose; the owner was told so */
     bool renews;      /* lost something: returns under a new incarnation */
-    bool passive;     /* options.passive, until rb_js_voters_activate() */
+    bool passive;     /* options.passive, until rb_js_replica_activate() */
     bool needs_state; /* options.needs_state */
     bool lacks_state; /* its checkpoint is older than its log: it needs a snapshot first of all */
     bool queue_waits; /* for the log's next writes */
     bool wants_snapshot, short_of_memory;
-    uint64_t kept;  /* rb_js_voters_keep() */
+    uint64_t kept;  /* rb_js_replica_keep() */
     bool hurt;      /* the owner's state lacks something */
     uint32_t moves; /* how often another member was asked to take the lead for that */
     uint64_t hole;  /* the first entry that is not applied and that the log cannot read; 0: none */
@@ -116,7 +116,7 @@ struct rb_js_voters {
     struct rb_list reads;       /* struct rb_js_read */
     uint32_t learner_count;     /* to be promoted */
     uint32_t voters_max;        /* 0: no limit */
-    uint64_t explain_ns;        /* voters_watch.c: when the owner is told why nobody leads */
+    uint64_t explain_ns;        /* replica_watch.c: when the owner is told why nobody leads */
     uint32_t heard_members;     /* a bit for each that was heard of without a leader */
     uint64_t blocked_pass;      /* peers_send.c: its entries are being read */
     struct rb_list fetch_link;  /* in rb_js_peers.fetch_waiters */
@@ -124,99 +124,99 @@ struct rb_js_voters {
 };
 
 /** Memory for `count` more entries, before raft is asked. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_tail_reserve(struct rb_js_voters *v, uint32_t count);
-void rb_js_tail_begin(struct rb_js_voters *v, uint64_t last);
+RB_MUST_CHECK enum rb_err rb_js_tail_reserve(struct rb_js_replica *v, uint32_t count);
+void rb_js_tail_begin(struct rb_js_replica *v, uint64_t last);
 /** Adds the next entry, which belongs to the tail from now on. */
-void rb_js_tail_add(struct rb_js_voters *v, struct rb_js_entry *entry, uint64_t term);
+void rb_js_tail_add(struct rb_js_replica *v, struct rb_js_entry *entry, uint64_t term);
 /** Removes entries from `from` on; own commands among them go to `undone`. */
-void rb_js_tail_cut(struct rb_js_voters *v, uint64_t from);
+void rb_js_tail_cut(struct rb_js_replica *v, uint64_t from);
 /** All entries are gone; the next one is `index` + 1. */
-void rb_js_tail_install(struct rb_js_voters *v, uint64_t index, uint64_t term);
+void rb_js_tail_install(struct rb_js_replica *v, uint64_t index, uint64_t term);
 /** Gives waiting records and entries to the log, as far as it takes them. */
-enum rb_err rb_js_tail_write(struct rb_js_voters *v);
-void rb_js_tail_written(struct rb_js_voters *v, struct rb_js_entry *entry);
+enum rb_err rb_js_tail_write(struct rb_js_replica *v);
+void rb_js_tail_written(struct rb_js_replica *v, struct rb_js_entry *entry);
 /** What has become durable since the last call; false: nothing. */
-bool rb_js_tail_durable(struct rb_js_voters *v, struct rb_raft_mark *ret_mark);
+bool rb_js_tail_durable(struct rb_js_replica *v, struct rb_raft_mark *ret_mark);
 /** RB_ERR_BUSY: being read; the group gets a turn then. RB_ERR_CORRUPT: lost. RB_ERR_MISSING. */
-enum rb_err rb_js_tail_item(struct rb_js_voters *v, uint64_t index, struct rb_js_item *ret_item);
+enum rb_err rb_js_tail_item(struct rb_js_replica *v, uint64_t index, struct rb_js_item *ret_item);
 /** Lets go of entries that nobody needs, and of others when they are too many bytes. */
-void rb_js_tail_trim(struct rb_js_voters *v);
+void rb_js_tail_trim(struct rb_js_replica *v);
 /** Frees an entry if nobody refers to it. */
-void rb_js_tail_release(struct rb_js_voters *v, struct rb_js_entry *entry);
+void rb_js_tail_release(struct rb_js_replica *v, struct rb_js_entry *entry);
 /** `power_lost`: also those whose writes have no event. */
-void rb_js_tail_free(struct rb_js_voters *v, bool power_lost);
+void rb_js_tail_free(struct rb_js_replica *v, bool power_lost);
 /** Where the group's log begins: entries up to here are gone. */
-uint64_t rb_js_tail_base(const struct rb_js_voters *v);
+uint64_t rb_js_tail_base(const struct rb_js_replica *v);
 extern const struct rb_raft_log rb_js_tail_log;
 
 /** Takes an own command out of `pending`. Its write may still be in flight, and is not counted twice. */
-static inline void voters_unlink(struct rb_js_voters *v, struct rb_js_entry *entry)
+static inline void replica_unlink(struct rb_js_replica *v, struct rb_js_entry *entry)
 {
     group_unlink(v->group, entry);
     entry->sent_ns = 0;
 }
 
-/* ---------------------------------------------------------------- voters.c */
+/* ---------------------------------------------------------------- replica.c */
 
 /** Why a command is refused; RB_OK: it is not. */
-enum rb_err rb_js_voters_refuse(struct rb_js_voters *v, uint8_t type, size_t bytes);
+enum rb_err rb_js_replica_refuse(struct rb_js_replica *v, uint8_t type, size_t bytes);
 /** Gives commands of the queue to raft, as many as the log and raft take. */
-void rb_js_voters_propose(struct rb_js_voters *v);
-bool rb_js_voters_turn(struct rb_js_voters *v);
-void rb_js_voters_written(struct rb_js_voters *v, struct rb_js_entry *entry);
-void rb_js_voters_resume(struct rb_js_voters *v, const void *outcome);
-void rb_js_voters_stop(struct rb_js_voters *v);
-void rb_js_voters_abandon(struct rb_js_voters *v);
-void rb_js_voters_free(struct rb_js_voters *v);
-void rb_js_voters_fail(struct rb_js_voters *v, const char *why);
-void rb_js_voters_take(struct rb_js_voters *v, struct rb_js_message *message);
+void rb_js_replica_propose(struct rb_js_replica *v);
+bool rb_js_replica_turn(struct rb_js_replica *v);
+void rb_js_replica_written(struct rb_js_replica *v, struct rb_js_entry *entry);
+void rb_js_replica_resume(struct rb_js_replica *v, const void *outcome);
+void rb_js_replica_stop(struct rb_js_replica *v);
+void rb_js_replica_abandon(struct rb_js_replica *v);
+void rb_js_replica_free(struct rb_js_replica *v);
+void rb_js_replica_fail(struct rb_js_replica *v, const char *why);
+void rb_js_replica_take(struct rb_js_replica *v, struct rb_js_message *message);
 /** An event without entries. RB_ERR_MEMORY, or as rb_raft_step. */
-enum rb_err rb_js_voters_step(struct rb_js_voters *v, struct rb_raft_event event);
-/** voters_ask.c: when the first entry came that a follower expects to apply at once; UINT64_MAX: none. */
-uint64_t rb_js_voters_awaited(struct rb_js_voters *v);
-/** voters_ask.c: it lacks a part of its state or an entry; another member votes, and can lead. */
-bool rb_js_voters_is_hurt(const struct rb_js_voters *v);
+enum rb_err rb_js_replica_step(struct rb_js_replica *v, struct rb_raft_event event);
+/** replica_ask.c: when the first entry came that a follower expects to apply at once; UINT64_MAX: none. */
+uint64_t rb_js_replica_awaited(struct rb_js_replica *v);
+/** replica_ask.c: it lacks a part of its state or an entry; another member votes, and can lead. */
+bool rb_js_replica_is_hurt(const struct rb_js_replica *v);
 /** Gives the lead to `heir` when that is due. */
-void rb_js_voters_pass_on(struct rb_js_voters *v);
+void rb_js_replica_pass_on(struct rb_js_replica *v);
 /** Sets `hole`. Members without one get the first chance to lead. */
-void rb_js_voters_find_hole(struct rb_js_voters *v);
+void rb_js_replica_find_hole(struct rb_js_replica *v);
 /** Offers the lead of a hurt member to the others, one after the other. */
-void rb_js_voters_give_way(struct rb_js_voters *v);
+void rb_js_replica_give_way(struct rb_js_replica *v);
 /** Gives raft the memory for the most members. False: refused. */
-bool rb_js_voters_grow(struct rb_js_voters *v);
+bool rb_js_replica_grow(struct rb_js_replica *v);
 /** Cuts raft's memory to the present members. */
-void rb_js_voters_shrink(struct rb_js_voters *v);
+void rb_js_replica_shrink(struct rb_js_replica *v);
 /** Makes sure that the next step has the memory that it may need. */
-bool rb_js_voters_may_step(struct rb_js_voters *v);
-static inline bool voters_run(const struct rb_js_voters *v)
+bool rb_js_replica_may_step(struct rb_js_replica *v);
+static inline bool replica_run(const struct rb_js_replica *v)
 {
-    return v->phase == RB_JS_VOTERS_RUN && !v->renews && !v->group->stopped;
+    return v->phase == RB_JS_REPLICA_RUN && !v->renews && !v->group->stopped;
 }
 
-/* voters_watch.c */
+/* replica_watch.c */
 /** A message came while no leader is known. */
-void rb_js_voters_heard(struct rb_js_voters *v, struct rb_raft_id from);
+void rb_js_replica_heard(struct rb_js_replica *v, struct rb_raft_id from);
 /** Once a turn. */
-void rb_js_voters_watch(struct rb_js_voters *v);
+void rb_js_replica_watch(struct rb_js_replica *v);
 
-/* voters_open.c */
+/* replica_open.c */
 /** Goes on with opening; true: the group runs. */
-bool rb_js_voters_opens(struct rb_js_voters *v);
-void rb_js_voters_state_read(struct rb_js_voters *v, struct rb_wal_read *read);
+bool rb_js_replica_opens(struct rb_js_replica *v);
+void rb_js_replica_state_read(struct rb_js_replica *v, struct rb_wal_read *read);
 /** The replica lost something: it begins anew as nobody's member, with what it has applied. */
-void rb_js_voters_renew(struct rb_js_voters *v);
-void rb_js_opening_free(struct rb_js_voters *v);
+void rb_js_replica_renew(struct rb_js_replica *v);
+void rb_js_opening_free(struct rb_js_replica *v);
 /** The body of RB_JS_STATE_VOTE; its length. */
-size_t rb_js_voters_vote_encode(const struct rb_js_voters *v, uint8_t out[64]);
+size_t rb_js_replica_vote_encode(const struct rb_js_replica *v, uint8_t out[64]);
 /** As of the last entry, also while the group is being opened. */
-void rb_js_voters_members(const struct rb_js_voters *v, struct rb_raft_members *ret_members);
+void rb_js_replica_members(const struct rb_js_replica *v, struct rb_raft_members *ret_members);
 
 /* ---------------------------------------------------------------- the home: peers.c */
 
 /** A message with entries that waits for its frame. */
 struct rb_js_append {
     struct rb_list link; /* in rb_js_link.appends */
-    struct rb_js_voters *voters;
+    struct rb_js_replica *replica;
     struct rb_raft_message message;
 };
 
@@ -278,7 +278,7 @@ struct rb_js_node {
 
 struct rb_js_reader { /* fetch.c: consecutive entries of one group */
     struct rb_wal_read read;
-    struct rb_js_voters *voters; /* NULL: nobody's */
+    struct rb_js_replica *replica; /* NULL: nobody's */
     bool good;
     uint64_t used_turn;
     uint32_t cap;
@@ -289,7 +289,7 @@ struct rb_js_reader { /* fetch.c: consecutive entries of one group */
 
 struct rb_js_peers {
     struct rb_js_peers_options options;
-    struct rb_map groups; /* struct rb_js_voters by number */
+    struct rb_map groups; /* struct rb_js_replica by number */
     struct rb_list ready; /* struct rb_js_group.link */
     struct rb_wheel wheel;
     struct rb_pool appends;
@@ -341,14 +341,14 @@ __attribute__((format(printf, 2, 3))) void rb_js_peers_complain(struct rb_js_pee
 
 /* peers_send.c */
 /** Queues a message of a group; it is lost when there is no way. */
-void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_voters *v,
+void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *v,
                       const struct rb_raft_message *message);
 /** Sends what waits for this home. */
 void rb_js_link_flush(struct rb_js_peers *p, struct rb_js_link *link);
 /** Forgets what waits. */
 void rb_js_link_clear(struct rb_js_peers *p, struct rb_js_link *link);
 /** Forgets what a group has waiting. */
-void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_voters *v);
+void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_replica *v);
 
 /* peers_take.c */
 void rb_js_peers_take(struct rb_js_peers *p, struct rb_lane_end from, enum rb_lane lane,
@@ -368,12 +368,12 @@ void rb_js_known_free(struct rb_js_peers *p);
 
 /* fetch.c */
 /** An entry that is only in the log. RB_ERR_BUSY: it is being read, and the group gets a turn. */
-enum rb_err rb_js_fetch(struct rb_js_voters *v, uint64_t index,
+enum rb_err rb_js_fetch(struct rb_js_replica *v, uint64_t index,
                         const struct rb_wal_record **ret_record);
 /** At the start of a turn: gives a turn to one waiting group for each free reader. */
 void rb_js_fetch_wake(struct rb_js_peers *p);
 /** When rb_js_fetch_wake() can wake a group; UINT64_MAX: none waits, or no reader is free. */
 uint64_t rb_js_fetch_due(const struct rb_js_peers *p);
 /** What was read of the group is not valid any more. */
-void rb_js_fetch_forget(struct rb_js_voters *v);
+void rb_js_fetch_forget(struct rb_js_replica *v);
 void rb_js_fetch_free(struct rb_js_peers *p);

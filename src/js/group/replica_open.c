@@ -1,4 +1,4 @@
-/* voters_open.c - how a member begins: what its log says of it, whether that is all it once said, and
+/* replica_open.c - how a member begins: what its log says of it, whether that is all it once said, and
  * under which incarnation it takes part.
  *
  *   read vote, members --> all there ------------------------------------> run
@@ -18,7 +18,7 @@
  *    that began with one would lead alone.
  * 6. An entry that cannot be read, but whose index and term are known, costs no vote: raft's promises
  *    rest on those two. Otherwise one flipped bit in each of two logs would stop a group of three. */
-#include "js/group/voters_inside.h"
+#include "js/group/replica_inside.h"
 
 #define READ_BYTES 8192u
 #define VERSION 1u
@@ -28,13 +28,13 @@ struct rb_js_opening {
     struct rb_wal_read read;
     struct rb_wal_record record;
     struct rb_raft_members members;
-    enum rb_js_voters_state next; /* to be read */
-    bool known, lost;             /* the log has the vote; one of the records is damaged */
-    bool missing;                 /* the log lacks one of them */
-    bool begun;                   /* the writes of this stage were given to the log */
+    enum rb_js_replica_state next; /* to be read */
+    bool known, lost;              /* the log has the vote; one of the records is damaged */
+    bool missing;                  /* the log lacks one of them */
+    bool begun;                    /* the writes of this stage were given to the log */
 };
 
-static bool has_state(struct rb_wal *log, uint64_t group, enum rb_js_voters_state type)
+static bool has_state(struct rb_wal *log, uint64_t group, enum rb_js_replica_state type)
 {
     struct rb_wal_state_at at = { 0 };
     while (rb_wal_state_next(log, group, &at)) {
@@ -45,14 +45,14 @@ static bool has_state(struct rb_wal *log, uint64_t group, enum rb_js_voters_stat
     return false;
 }
 
-bool rb_js_voters_known(struct rb_wal *log, uint64_t group)
+bool rb_js_replica_known(struct rb_wal *log, uint64_t group)
 {
     return has_state(log, group, RB_JS_STATE_VOTE);
 }
 
 /* ---------------------------------------------------------------- records */
 
-size_t rb_js_voters_vote_encode(const struct rb_js_voters *v, uint8_t out[64])
+size_t rb_js_replica_vote_encode(const struct rb_js_replica *v, uint8_t out[64])
 {
     struct rb_writer writer = rb_writer_over(out, 64);
     rb_write_u64(&writer, VERSION);
@@ -67,7 +67,7 @@ size_t rb_js_voters_vote_encode(const struct rb_js_voters *v, uint8_t out[64])
 }
 
 /* The end of a vote; older ones lack it. */
-static void take_renewal(struct rb_js_voters *v, struct rb_reader *reader)
+static void take_renewal(struct rb_js_replica *v, struct rb_reader *reader)
 {
     if (reader->at != reader->end) {
         v->renewed_at = rb_read_u64(reader);
@@ -75,7 +75,7 @@ static void take_renewal(struct rb_js_voters *v, struct rb_reader *reader)
     }
 }
 
-static bool take_vote(struct rb_js_voters *v, struct rb_slice body)
+static bool take_vote(struct rb_js_replica *v, struct rb_slice body)
 {
     struct rb_reader reader = rb_reader_over(body);
     uint64_t version = rb_read_u64(&reader);
@@ -89,7 +89,7 @@ static bool take_vote(struct rb_js_voters *v, struct rb_slice body)
 }
 
 /* Invariant 3. */
-static bool take_former_vote(struct rb_js_voters *v, struct rb_slice body)
+static bool take_former_vote(struct rb_js_replica *v, struct rb_slice body)
 {
     const struct rb_raft_members *first = &v->opening->members;
     struct rb_reader reader = rb_reader_over(body);
@@ -136,7 +136,7 @@ static bool read_members(struct rb_wal *log, uint64_t group, struct rb_slice bod
     return true;
 }
 
-static bool take_members(struct rb_js_voters *v, struct rb_slice body)
+static bool take_members(struct rb_js_replica *v, struct rb_slice body)
 {
     struct rb_raft_members *members = &v->opening->members;
     bool there;
@@ -148,13 +148,13 @@ static bool take_members(struct rb_js_voters *v, struct rb_slice body)
     return true;
 }
 
-enum rb_err rb_js_voters_read_state(struct rb_wal *log, struct rb_wal_read *read, uint64_t group,
-                                    bool members)
+enum rb_err rb_js_replica_read_state(struct rb_wal *log, struct rb_wal_read *read, uint64_t group,
+                                     bool members)
 {
     return rb_wal_read_state(log, read, group, members ? RB_JS_STATE_MEMBERS : RB_JS_STATE_VOTE, 0);
 }
 
-uint64_t rb_js_voters_incarnation(struct rb_slice vote)
+uint64_t rb_js_replica_incarnation(struct rb_slice vote)
 {
     struct rb_reader reader = rb_reader_over(vote);
     uint64_t version = rb_read_u64(&reader);
@@ -162,8 +162,8 @@ uint64_t rb_js_voters_incarnation(struct rb_slice vote)
     return version == VERSION ? rb_read_u64(&reader) : 0;
 }
 
-bool rb_js_voters_only(struct rb_wal *log, const struct rb_wal_group_info *info,
-                       struct rb_slice members, uint64_t incarnation)
+bool rb_js_replica_only(struct rb_wal *log, const struct rb_wal_group_info *info,
+                        struct rb_slice members, uint64_t incarnation)
 {
     struct rb_raft_members list;
     bool there;
@@ -172,9 +172,9 @@ bool rb_js_voters_only(struct rb_wal *log, const struct rb_wal_group_info *info,
            list.member[0].id.incarnation == incarnation;
 }
 
-void rb_js_voters_members(const struct rb_js_voters *v, struct rb_raft_members *ret_members)
+void rb_js_replica_members(const struct rb_js_replica *v, struct rb_raft_members *ret_members)
 {
-    if (v->phase == RB_JS_VOTERS_RUN) {
+    if (v->phase == RB_JS_REPLICA_RUN) {
         rb_raft_members_get(v->raft, ret_members);
     } else {
         *ret_members = v->opening->members;
@@ -183,7 +183,7 @@ void rb_js_voters_members(const struct rb_js_voters *v, struct rb_raft_members *
 
 /* ---------------------------------------------------------------- a new identity */
 
-static uint64_t draw(struct rb_js_voters *v)
+static uint64_t draw(struct rb_js_replica *v)
 {
     uint64_t number = 0;
     struct rb_env *env = v->peers->options.env;
@@ -193,10 +193,10 @@ static uint64_t draw(struct rb_js_voters *v)
     return number;
 }
 
-static struct rb_js_opening *new_opening(struct rb_js_voters *v)
+static struct rb_js_opening *new_opening(struct rb_js_replica *v)
 {
     struct rb_js_opening *opening =
-        rb_js_voters_grow(v) ? rb_alloc(v->peers->options.budget, sizeof(*opening)) : NULL;
+        rb_js_replica_grow(v) ? rb_alloc(v->peers->options.budget, sizeof(*opening)) : NULL;
     if (opening != NULL) {
         opening->next = RB_JS_STATE_VOTE;
     }
@@ -204,7 +204,7 @@ static struct rb_js_opening *new_opening(struct rb_js_voters *v)
 }
 
 /* Invariant 1. The log is cut to what is applied, or begins anew there. */
-static void begin_anew(struct rb_js_voters *v)
+static void begin_anew(struct rb_js_replica *v)
 {
     struct rb_js_group *group = v->group;
     uint64_t base = rb_js_tail_base(v);
@@ -223,12 +223,12 @@ static void begin_anew(struct rb_js_voters *v)
     v->renewed_index = applied;
     v->vote = (struct rb_raft_id){ 0 };
     v->tail.vote_due = v->tail.members_due = true;
-    v->phase = RB_JS_VOTERS_WRITE;
+    v->phase = RB_JS_REPLICA_WRITE;
     rb_js_peers_complain(v->peers, "group %llu lost votes or entries and returns as a learner",
                          (unsigned long long)v->number);
 }
 
-void rb_js_voters_renew(struct rb_js_voters *v)
+void rb_js_replica_renew(struct rb_js_replica *v)
 {
     struct rb_js_opening *opening = new_opening(v);
     if (opening == NULL) {
@@ -248,11 +248,11 @@ void rb_js_voters_renew(struct rb_js_voters *v)
     group_want_turn(v->group);
 }
 
-enum rb_err rb_js_voters_refound(struct rb_js_group *group, uint64_t number)
+enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number)
 {
-    struct rb_js_voters *v = group->voters;
+    struct rb_js_replica *v = group->replica;
     struct rb_js_peers *p = v->peers;
-    if (!voters_run(v) || v->tail.given < group->last || v->tail.writes != v->tail.writes_done) {
+    if (!replica_run(v) || v->tail.given < group->last || v->tail.writes != v->tail.writes_done) {
         return RB_ERR_BUSY;
     }
     struct rb_js_opening *opening = new_opening(v);
@@ -276,14 +276,14 @@ enum rb_err rb_js_voters_refound(struct rb_js_group *group, uint64_t number)
     v->leads = v->wants_snapshot = false;
     v->told_commit = 0;
     v->tail.vote_due = v->tail.members_due = true;
-    v->phase = RB_JS_VOTERS_WRITE;
+    v->phase = RB_JS_REPLICA_WRITE;
     group_want_turn(group);
     return RB_OK;
 }
 
 /* ---------------------------------------------------------------- the beginning */
 
-static void run(struct rb_js_voters *v)
+static void run(struct rb_js_replica *v)
 {
     struct rb_js_peers *p = v->peers;
     uint64_t base = rb_js_tail_base(v);
@@ -305,20 +305,20 @@ static void run(struct rb_js_voters *v)
         .random = (uint32_t)rb_env_random(p->options.env),
     };
     rb_raft_init(v->raft, &options);
-    rb_js_voters_shrink(v);
+    rb_js_replica_shrink(v);
     v->commit = options.commit_index;
     v->lacks_state = v->group->applied < base || (v->needs_state && v->group->applied == 0);
     v->role = v->leads ? RB_RAFT_LEADER : RB_RAFT_FOLLOWER;
     v->tail.mark_count = 0;
     v->tail.marked_writes = v->tail.writes;
-    v->phase = RB_JS_VOTERS_RUN;
-    rb_js_voters_find_hole(v);
+    v->phase = RB_JS_REPLICA_RUN;
+    rb_js_replica_find_hole(v);
     rb_js_opening_free(v);
     p->sums_due = true;
 }
 
 /* What the log knows is read: is it all that this replica ever said? */
-static void judge(struct rb_js_voters *v)
+static void judge(struct rb_js_replica *v)
 {
     struct rb_js_group *group = v->group;
     struct rb_js_opening *opening = v->opening;
@@ -348,13 +348,13 @@ static void judge(struct rb_js_voters *v)
             v->renewed_index = info.last;
         }
         v->tail.vote_due = v->tail.members_due = true;
-        v->phase = RB_JS_VOTERS_WRITE;
+        v->phase = RB_JS_REPLICA_WRITE;
     } else {
         run(v);
     }
 }
 
-void rb_js_voters_state_read(struct rb_js_voters *v, struct rb_wal_read *read)
+void rb_js_replica_state_read(struct rb_js_replica *v, struct rb_wal_read *read)
 {
     struct rb_js_opening *opening = v->opening;
     v->group->pending_count--;
@@ -370,8 +370,8 @@ void rb_js_voters_state_read(struct rb_js_voters *v, struct rb_wal_read *read)
                 (opening->next == RB_JS_STATE_VOTE ? take_vote(v, read->records[0].body)
                                                    : take_members(v, read->records[0].body));
     if (read->err == RB_OK && !good) {
-        rb_js_voters_fail(v,
-                          "its vote in the log is not known to this version, or another group's");
+        rb_js_replica_fail(v,
+                           "its vote in the log is not known to this version, or another group's");
         return;
     }
     if (read->err != RB_ERR_IO && read->err != RB_ERR_STALE) { /* those are tried again */
@@ -381,7 +381,7 @@ void rb_js_voters_state_read(struct rb_js_voters *v, struct rb_wal_read *read)
     group_want_turn(v->group);
 }
 
-static void read_next(struct rb_js_voters *v)
+static void read_next(struct rb_js_replica *v)
 {
     struct rb_js_opening *opening = v->opening;
     struct rb_wal *log = v->group->options.log;
@@ -417,23 +417,24 @@ static void read_next(struct rb_js_voters *v)
     }
 }
 
-bool rb_js_voters_opens(struct rb_js_voters *v)
+bool rb_js_replica_opens(struct rb_js_replica *v)
 {
-    if (v->phase == RB_JS_VOTERS_READ && v->peers->known.is_read) {
+    if (v->phase == RB_JS_REPLICA_READ && v->peers->known.is_read) {
         read_next(v);
     }
-    if (v->phase == RB_JS_VOTERS_WRITE && rb_js_tail_write(v) == RB_OK &&
+    if (v->phase == RB_JS_REPLICA_WRITE && rb_js_tail_write(v) == RB_OK &&
         v->tail.writes == v->tail.writes_done) {
         run(v);
     }
-    if (v->phase != RB_JS_VOTERS_RUN) { /* the log's events give it a turn; and, to be sure, time */
+    if (v->phase !=
+        RB_JS_REPLICA_RUN) { /* the log's events give it a turn; and, to be sure, time */
         rb_wheel_arm(&v->peers->wheel, &v->timer,
                      v->peers->now_ns + v->peers->options.heartbeat_ns);
     }
-    return v->phase == RB_JS_VOTERS_RUN;
+    return v->phase == RB_JS_REPLICA_RUN;
 }
 
-void rb_js_opening_free(struct rb_js_voters *v)
+void rb_js_opening_free(struct rb_js_replica *v)
 {
     struct rb_js_opening *opening = v->opening;
     if (opening != NULL) {
@@ -445,11 +446,11 @@ void rb_js_opening_free(struct rb_js_voters *v)
 
 /* ---------------------------------------------------------------- open */
 
-static void take_first(struct rb_js_voters *v, const struct rb_raft_members *first)
+static void take_first(struct rb_js_replica *v, const struct rb_raft_members *first)
 {
     v->opening->members = *first;
     v->opening->members.index = 0;
-    v->opening->known = rb_js_voters_known(v->group->options.log, v->group->options.id);
+    v->opening->known = rb_js_replica_known(v->group->options.log, v->group->options.id);
     v->opening->missing = !v->opening->known;
     v->opening->next = v->opening->known ? RB_JS_STATE_VOTE : 0;
     v->renews = v->opening->known && v->peers->went_back;
@@ -460,7 +461,7 @@ static void take_first(struct rb_js_voters *v, const struct rb_raft_members *fir
 }
 
 /* The group was its own leader in the term of its entries. */
-static void go_on_leading(struct rb_js_voters *v)
+static void go_on_leading(struct rb_js_replica *v)
 {
     const struct rb_raft_members *first = &v->opening->members;
     rb_assert(!v->opening->known && first->count == 1 &&
@@ -470,7 +471,8 @@ static void go_on_leading(struct rb_js_voters *v)
     v->term = v->group->term;
 }
 
-enum rb_err rb_js_voters_open(struct rb_js_group *group, const struct rb_js_voters_options *options)
+enum rb_err rb_js_replica_open(struct rb_js_group *group,
+                               const struct rb_js_replica_options *options)
 {
     struct rb_js_peers *p = options->peers;
     if (group->options.log == NULL || group->options.lazy) {
@@ -479,16 +481,16 @@ enum rb_err rb_js_voters_open(struct rb_js_group *group, const struct rb_js_vote
     struct rb_wal_group_info info = { 0 };
     (void)rb_wal_group(group->options.log, group->options.id, &info);
     uint32_t kept = options->leads ? group->unsent_count : 0;
-    if (group->pending_count > kept || group_stands(group) || group->voters != NULL ||
+    if (group->pending_count > kept || group_stands(group) || group->replica != NULL ||
         (options->leads && group->applied != info.last)) {
         return RB_ERR_BUSY;
     }
     rb_assert(group->options.pools == p->options.pools && group->options.log == p->options.log);
-    struct rb_js_voters *v = rb_alloc(p->options.budget, sizeof(*v));
+    struct rb_js_replica *v = rb_alloc(p->options.budget, sizeof(*v));
     if (v == NULL) {
         return RB_ERR_MEMORY;
     }
-    *v = (struct rb_js_voters){ .group = group, .peers = p, .hooks = options->hooks };
+    *v = (struct rb_js_replica){ .group = group, .peers = p, .hooks = options->hooks };
     v->number = options->number;
     v->home_key = options->home_key;
     v->passive = options->passive;
@@ -512,7 +514,7 @@ enum rb_err rb_js_voters_open(struct rb_js_group *group, const struct rb_js_vote
         go_on_leading(v);
     }
     group->held = false;
-    group->voters = v;
+    group->replica = v;
     rb_list_remove(&group->link);
     group->options.ready = &p->ready;
     group_want_turn(group);
