@@ -322,20 +322,22 @@ struct rb_js_stream *rb_js_request_stream(struct rb_js_request *request)
 {
     struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
     if (stream == NULL) {
-        answer_unknown(request, 10059);
+        answer_unknown(request, RB_JS_E_NO_STREAM);
         return NULL;
     }
     if (stream->phase == RB_JS_STREAM_OFFLINE) {
-        rb_js_answer_code(request, 10194, stream->why);
+        rb_js_answer_code(request, RB_JS_E_STREAM_OFFLINE_WHY, stream->why);
         return NULL;
     }
     if (stream->phase == RB_JS_STREAM_OPENING) {
-        rb_js_answer_code(request, 10008, NULL);
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
         return NULL;
     }
     if (!rb_js_stream_leads(stream) &&
         !request->leaderless) { /* another replica knows what was changed last */
-        rb_js_answer_code(request, rb_js_in_cluster(request->js) ? 10008 : 10009, NULL);
+        rb_js_answer_code(
+            request, rb_js_in_cluster(request->js) ? RB_JS_E_UNAVAILABLE : RB_JS_E_CLUSTER_CANNOT,
+            NULL);
         return NULL;
     }
     return stream;
@@ -349,7 +351,7 @@ struct rb_js_consumer *rb_js_request_consumer(struct rb_js_request *request)
     }
     struct rb_js_consumer *consumer = rb_js_consumer_find(stream, request->consumer);
     if (consumer == NULL) {
-        answer_unknown(request, 10014);
+        answer_unknown(request, RB_JS_E_NO_CONSUMER);
     }
     return consumer;
 }
@@ -398,14 +400,14 @@ static void dispatch(struct rb_js_barrier *barrier)
     const struct rb_js_endpoint *endpoint = request->endpoint;
     bool clustered = rb_js_in_cluster(js);
     if (clustered && (endpoint->flags & RB_JS_OF_META) != 0 && !rb_js_meta_leads(js)) {
-        rb_js_answer_code(request, 10008, NULL); /* it has just lost the lead */
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* it has just lost the lead */
     } else if (endpoint->run == NULL) {
-        rb_js_answer_code(request, 10039, NULL);
+        rb_js_answer_code(request, RB_JS_E_NOT_ENABLED, NULL);
     } else if ((endpoint->flags & RB_JS_CLUSTER_ONLY) != 0 && !clustered) {
-        rb_js_answer_code(request, 10010, NULL);
+        rb_js_answer_code(request, RB_JS_E_NEEDS_CLUSTER, NULL);
     } else if ((endpoint->flags & RB_JS_SILENT_UNKNOWN) == 0 &&
                rb_js_level_refused(request->headers)) {
-        rb_js_answer_code(request, 10185, NULL);
+        rb_js_answer_code(request, RB_JS_E_API_LEVEL, NULL);
     } else if ((endpoint->flags & RB_JS_LATE) != 0 || rb_js_request_enabled(request)) {
         endpoint->run(request);
     }
@@ -600,7 +602,7 @@ static void tell_unknown_outcome(struct rb_js_request *request)
 {
     struct rb_js_error error;
     struct rb_out out;
-    rb_js_error_set(&error, 10008, NULL);
+    rb_js_error_set(&error, RB_JS_E_UNAVAILABLE, NULL);
     begin_error(request, &error, &out);
     rb_out_put(&out, RB_S("}"));
     if (!out.failed && !request->of_system && request->reply.len > 0) {
@@ -625,7 +627,7 @@ static void end_requests(struct rb_js_api *api)
             uncount(api, request);
             rb_list_append(&request->js->orphans, at);
         } else if (request->left_here && request->js->closing) {
-            rb_js_answer_code(request, 10008, NULL); /* no other server will answer */
+            rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* no other server will answer */
         } else {
             rb_js_request_free(request);
         }

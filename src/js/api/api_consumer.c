@@ -88,27 +88,28 @@ static uint16_t check_names(const struct rb_js_request *request, const struct cr
     bool durable = config->durable_name.len > 0;
     struct rb_slice name = form == FORM_LEGACY ? config->name : request->consumer;
     if (!rb_slice_equal(doc->stream_name, request->name)) {
-        return 10056;
+        return RB_JS_E_STREAM_NAME_MISMATCH;
     }
     if (has_separator(name)) {
-        return 10127;
+        return RB_JS_E_CONSUMER_NAME_PATH;
     }
     if (form == FORM_DURABLE && !durable) {
-        return 10018;
+        return RB_JS_E_DURABLE_NAME_MISSING;
     }
     if (form != FORM_LEGACY && durable && !rb_slice_equal(config->durable_name, name)) {
-        return 10017;
+        return RB_JS_E_CONSUMER_NAME_MISMATCH;
     }
     if (form == FORM_LEGACY && durable) {
-        return 10020;
+        return RB_JS_E_EPHEMERAL_WITH_NAME;
     }
     if (request->rest.len > 0 && config->filter_subjects.count > 0) {
-        return 10137;
+        return RB_JS_E_FILTERS_IN_SUBJECT;
     }
     if (request->rest.len > 0 && !rb_slice_equal(config->filter_subject, request->rest)) {
-        return 10131;
+        return RB_JS_E_FILTER_MISMATCH;
     }
-    return config->num_replicas > 1 && request->js->meta == NULL ? 10074 : 0;
+    return config->num_replicas > 1 && request->js->meta == NULL ? RB_JS_E_REPLICAS_NEED_CLUSTER
+                                                                 : 0;
 }
 
 /* Identity of the stream that the request means; .ptr is NULL if the request names none. */
@@ -133,7 +134,7 @@ static bool check_identity(struct rb_js_request *request, const struct rb_js_str
     char identity[9];
     rb_js_stream_identity(stream, identity);
     if (wanted.len > 0 && !rb_slice_equal(wanted, rb_slice_text(identity))) {
-        rb_js_answer_code(request, 10225, identity);
+        rb_js_answer_code(request, RB_JS_E_STREAM_IDENTITY, identity);
         return false;
     }
     return true;
@@ -144,7 +145,7 @@ static void created(struct rb_js_request *request, struct rb_js_stream *stream,
 {
     struct rb_js_consumer *consumer = outcome->consumer;
     if (stream == NULL || consumer == NULL) {
-        rb_js_answer_code(request, stream == NULL ? 10059 : 10014, NULL);
+        rb_js_answer_code(request, stream == NULL ? RB_JS_E_NO_STREAM : RB_JS_E_NO_CONSUMER, NULL);
         return;
     }
     char headers[64] = "";
@@ -181,7 +182,7 @@ static bool adapt_sourcing(struct rb_js_request *request, const struct rb_js_str
     size_t len = config->name.len + 5;
     uint8_t *name = rb_arena_take(request->arena, len);
     if (name == NULL) {
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return false;
     }
     memcpy(name, config->name.ptr, config->name.len);
@@ -200,7 +201,7 @@ static void reset_first(struct rb_js_request *request, struct rb_js_stream *stre
 {
     struct create_request *doc = request->state;
     if (stream == NULL) {
-        rb_js_answer_code(request, 10059, NULL);
+        rb_js_answer_code(request, RB_JS_E_NO_STREAM, NULL);
         return;
     }
     rb_js_consumer_create(stream, &doc->config, doc->action, doc->pedantic,
@@ -215,7 +216,7 @@ static void create(struct rb_js_request *request, enum form form)
     }
     struct create_request *doc = rb_arena_take(arena, sizeof(*doc));
     if (doc == NULL) {
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return;
     }
     if (!rb_js_request_read(request, &create_type, false, doc) || !rb_js_request_enabled(request)) {
@@ -409,7 +410,7 @@ void rb_js_api_consumer_pause(struct rb_js_request *request)
     }
     struct pause_request *doc = rb_arena_take(arena, sizeof(*doc));
     if (doc == NULL) {
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return;
     }
     if (!rb_js_request_read_optional(request, &pause_type, doc)) {
@@ -442,11 +443,11 @@ void rb_js_api_consumer_unpin(struct rb_js_request *request)
         return;
     }
     if (doc.group.len == 0) {
-        rb_js_answer_code(request, 10025, "consumer group not specified");
+        rb_js_answer_code(request, RB_JS_E_JSON, "consumer group not specified");
         return;
     }
     if (!is_group_name(doc.group)) {
-        rb_js_answer_code(request, 10162, NULL);
+        rb_js_answer_code(request, RB_JS_E_GROUP_NAME, NULL);
         return;
     }
     if (!rb_js_request_enabled(request)) {
@@ -471,7 +472,7 @@ static void was_reset(struct rb_js_request *request, struct rb_js_stream *stream
     struct rb_js_consumer *consumer =
         stream == NULL ? NULL : rb_js_consumer_find(stream, request->consumer);
     if (consumer == NULL) {
-        rb_js_answer_code(request, 10014, NULL);
+        rb_js_answer_code(request, RB_JS_E_NO_CONSUMER, NULL);
         return;
     }
     char headers[64] = "";
@@ -500,7 +501,7 @@ void rb_js_api_consumer_reset(struct rb_js_request *request)
         return;
     }
     if (rb_js_level_refused(request->headers)) {
-        rb_js_answer_code(request, 10185, NULL);
+        rb_js_answer_code(request, RB_JS_E_API_LEVEL, NULL);
         return;
     }
     if (request->body.len > 0 && !rb_js_request_read(request, &reset_type, true, &doc)) {

@@ -157,7 +157,7 @@ void rb_js_api_stream_info(struct rb_js_request *request)
     struct lists *lists = arena == NULL ? NULL : rb_arena_take(arena, sizeof(*lists));
     if (lists == NULL) {
         if (arena != NULL) {
-            rb_js_answer_code(request, 10028, NULL);
+            rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         }
         return;
     }

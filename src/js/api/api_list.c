@@ -168,7 +168,7 @@ static void list(struct rb_js_request *request, const struct rb_doc_type *type)
     struct walk *walk = arena == NULL ? NULL : rb_arena_take(arena, sizeof(*walk));
     if (walk == NULL) {
         if (arena != NULL) {
-            rb_js_answer_code(request, 10028, NULL);
+            rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         }
         return;
     }

@@ -133,10 +133,10 @@ static void get_message(struct rb_js_request *request)
         request->reading = stream;
         break;
     case RB_ERR_MISSING:
-        rb_js_answer_code(request, 10037, NULL);
+        rb_js_answer_code(request, RB_JS_E_NO_MESSAGE, NULL);
         break;
     default:
-        rb_js_answer_code(request, 10051, "message is damaged");
+        rb_js_answer_code(request, RB_JS_E_STREAM, "message is damaged");
         break;
     }
 }
@@ -166,7 +166,7 @@ void rb_js_message_gets_end(struct rb_js_api *api, const struct rb_js_stream *st
         if (request->reading == stream) {
             bool stays =
                 !rb_js_stream_leads(stream) || stream->account->js->close_stage != RB_JS_CLOSE_NONE;
-            rb_js_answer_code(request, stays ? 10008 : 10059, NULL);
+            rb_js_answer_code(request, stays ? RB_JS_E_UNAVAILABLE : RB_JS_E_NO_STREAM, NULL);
         }
     }
 }
@@ -175,7 +175,7 @@ void rb_js_api_message_get(struct rb_js_request *request)
 {
     struct rb_js_message_get get;
     if (rb_js_body_is_empty(request->body)) {
-        rb_js_answer_code(request, 10003, NULL);
+        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
         return;
     }
     if (!rb_js_request_read(request, &rb_js_message_get_type, false, &get)) {
@@ -184,7 +184,7 @@ void rb_js_api_message_get(struct rb_js_request *request)
     bool nothing = get.seq == 0 && get.last_by_subj.len == 0 && get.next_by_subj.len == 0 &&
                    get.start_time == RB_DOC_NO_TIME;
     if (nothing || get.batch > 0 || get.max_bytes > 0 || rb_js_message_get_conflicts(&get)) {
-        rb_js_answer_code(request, 10003, NULL);
+        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
         return;
     }
     struct rb_js_stream *stream = rb_js_request_stream(request);
@@ -193,12 +193,12 @@ void rb_js_api_message_get(struct rb_js_request *request)
     }
     struct get_state *state = rb_arena_take(request->arena, sizeof(*state));
     if (state == NULL) {
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return;
     }
     state->no_hdr = get.no_hdr;
     if (rb_js_message_get_find(&get, stream->store, &state->seq, &request->scan) != RB_OK) {
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return;
     }
     may_wait(request, state, message_loaded);
@@ -279,7 +279,7 @@ static void delete_message(struct rb_js_request *request)
     if (err == RB_ERR_BUSY) {
         request->reading = stream;
     } else if (err != RB_OK) {
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
     } /* otherwise the request may be freed already */
 }
 
@@ -292,7 +292,7 @@ void rb_js_api_message_delete(struct rb_js_request *request)
 {
     struct delete_request doc;
     if (rb_js_body_is_empty(request->body)) {
-        rb_js_answer_code(request, 10003, NULL);
+        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
         return;
     }
     if (!rb_js_request_read(request, &delete_type, false, &doc)) {
@@ -304,15 +304,15 @@ void rb_js_api_message_delete(struct rb_js_request *request)
     }
     struct rb_js_error error;
     if (stream->config->sealed) {
-        rb_js_answer_code(request, 10109, NULL);
+        rb_js_answer_code(request, RB_JS_E_SEALED, NULL);
     } else if (stream->config->deny_delete) {
-        rb_js_answer_code(request, 10057, "message delete not permitted");
+        rb_js_answer_code(request, RB_JS_E_MSG_DELETE, "message delete not permitted");
     } else if (!rb_js_delete_reaches(stream, doc.seq, &error)) {
         rb_js_answer_error(request, &error);
     } else {
         struct delete_state *left = rb_arena_take(request->arena, sizeof(*left));
         if (left == NULL) {
-            rb_js_answer_code(request, 10028, NULL);
+            rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
             return;
         }
         *left = (struct delete_state){ doc.seq, !doc.no_erase };

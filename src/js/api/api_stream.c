@@ -55,7 +55,8 @@ static void created(struct rb_js_request *request, struct rb_js_stream *stream,
                     const struct rb_js_outcome *outcome)
 {
     if (stream == NULL) {
-        rb_js_answer_code(request, 10059, NULL); /* the stream was deleted before the answer */
+        rb_js_answer_code(request, RB_JS_E_NO_STREAM,
+                          NULL); /* the stream was deleted before the answer */
     } else {
         answer_info(request, stream, true);
     }
@@ -65,7 +66,7 @@ static void updated(struct rb_js_request *request, struct rb_js_stream *stream,
                     const struct rb_js_outcome *outcome)
 {
     if (stream == NULL) {
-        rb_js_answer_code(request, 10059, NULL);
+        rb_js_answer_code(request, RB_JS_E_NO_STREAM, NULL);
     } else {
         answer_info(request, stream, false);
     }
@@ -80,7 +81,7 @@ static struct rb_js_stream_config *read_config(struct rb_js_request *request)
     }
     struct config_request *doc = rb_arena_take(arena, sizeof(*doc));
     if (doc == NULL) {
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return NULL;
     }
     if (!rb_js_request_read(request, &config_request_type, false, doc)) {
@@ -93,7 +94,7 @@ static struct rb_js_stream_config *read_config(struct rb_js_request *request)
 static bool is_named(struct rb_js_request *request, const struct rb_js_stream_config *config)
 {
     if (!rb_slice_equal(config->name, request->name)) {
-        rb_js_answer_code(request, 10056, NULL);
+        rb_js_answer_code(request, RB_JS_E_STREAM_NAME_MISMATCH, NULL);
         return false;
     }
     return true;
@@ -135,11 +136,13 @@ void rb_js_api_stream_create(struct rb_js_request *request)
         return;
     }
     if (has_separator(config->name)) {
-        rb_js_answer_code(request, 10128, NULL);
+        rb_js_answer_code(request, RB_JS_E_STREAM_NAME_PATH, NULL);
     } else if (config->sealed) {
-        rb_js_answer_code(request, 10052, "stream configuration for create can not be sealed");
+        rb_js_answer_code(request, RB_JS_E_STREAM_CONFIG,
+                          "stream configuration for create can not be sealed");
     } else if (config->mirror_direct && config->mirror == NULL) {
-        rb_js_answer_code(request, 10052, "stream has no mirror but does have mirror direct");
+        rb_js_answer_code(request, RB_JS_E_STREAM_CONFIG,
+                          "stream has no mirror but does have mirror direct");
     } else if (rb_js_in_cluster(request->js)) {
         rb_js_judge_create(request, config);
     } else {
@@ -202,7 +205,7 @@ void rb_js_api_stream_delete(struct rb_js_request *request)
     }
     struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
     if (stream == NULL) {
-        rb_js_answer_code(request, 10059, NULL);
+        rb_js_answer_code(request, RB_JS_E_NO_STREAM, NULL);
         return;
     }
     /* offline streams can be deleted, too */
@@ -227,7 +230,7 @@ void rb_js_api_stream_purge(struct rb_js_request *request)
         return;
     }
     if (doc.seq > 0 && doc.keep > 0) {
-        rb_js_answer_code(request, 10003, NULL);
+        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
         return;
     }
     struct rb_js_stream *stream = rb_js_request_stream(request);
@@ -235,9 +238,9 @@ void rb_js_api_stream_purge(struct rb_js_request *request)
         return;
     }
     if (stream->config->sealed) {
-        rb_js_answer_code(request, 10109, NULL);
+        rb_js_answer_code(request, RB_JS_E_SEALED, NULL);
     } else if (stream->config->deny_purge) {
-        rb_js_answer_code(request, 10110, "stream purge not permitted");
+        rb_js_answer_code(request, RB_JS_E_PURGE, "stream purge not permitted");
     } else {
         rb_js_stream_purge(stream, doc.filter, doc.seq, doc.keep,
                            rb_js_request_change(request, purged));

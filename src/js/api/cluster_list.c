@@ -207,7 +207,7 @@ static void ask_leaders(struct rb_js_request *request, const struct walk *walk)
                                                   .take = take_info,
                                                   .done = answer_infos };
     if (names.failed || rb_js_gather_begin(request, &options) != RB_OK) {
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
     }
     rb_out_deinit(&names);
 }
@@ -255,7 +255,7 @@ void rb_js_cluster_list(struct rb_js_request *request, struct rb_slice subject, 
         arena == NULL ? NULL : rb_arena_take(arena, sizeof(*walk) + page * sizeof(struct listed));
     if (walk == NULL) {
         if (arena != NULL) {
-            rb_js_answer_code(request, 10028, NULL);
+            rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         }
         return;
     }

@@ -51,16 +51,16 @@ static bool check_limits(struct rb_js_judged *j, const struct rb_js_claimed *oth
     bool memory = config->storage == RB_JS_MEMORY;
     int64_t limit = memory ? limits->max_memory : limits->max_storage;
     if (j->asset == NULL && limits->max_streams > 0 && others->streams >= limits->max_streams) {
-        return judged_refuse(j, 10027);
+        return judged_refuse(j, RB_JS_E_MAX_STREAMS);
     }
     if (config->max_consumers > 0 && limits->max_consumers > 0 &&
         config->max_consumers > limits->max_consumers) {
-        return judged_refuse(j, 10026);
+        return judged_refuse(j, RB_JS_E_MAX_CONSUMERS);
     }
     int64_t bytes = config->max_bytes > 0 ? rb_js_claimed_bytes(config) : j->asset == NULL;
     bool grows = j->asset == NULL || bytes > rb_js_claimed_bytes(&j->asset->doc->config);
     if (grows && limit >= 0 && bytes > limit - others->reserved_bytes) {
-        return judged_refuse(j, memory ? 10028 : 10047);
+        return judged_refuse(j, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE);
     }
     return true;
 }
@@ -69,10 +69,10 @@ static bool compare(struct rb_js_judged *j)
 {
     struct rb_js_claimed others;
     if (!rb_js_claims_compare(j->request->account, j->config, j->asset, &others)) {
-        return judged_refuse(j, 10023);
+        return judged_refuse(j, RB_JS_E_RESOURCES);
     }
     if (others.overlap) {
-        return judged_refuse(j, 10065);
+        return judged_refuse(j, RB_JS_E_SUBJECT_OVERLAP);
     }
     return check_limits(j, &others) && rb_js_source_filters(j->config, &j->error);
 }
@@ -105,7 +105,7 @@ static void look_for_record(struct rb_js_api_timed *timed)
         rb_slice_equal(asset->doc->answer->reply, request->reply)) {
         rb_js_request_free(request);
     } else {
-        rb_js_answer_code(request, 10008, NULL);
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
     }
 }
 
@@ -118,14 +118,15 @@ void rb_js_judged_decided(struct rb_js_proposal *proposal, enum rb_err err)
     if (request->account == NULL || err == RB_OK) {
         rb_js_request_free(request);
     } else if (request->js->closing) {
-        rb_js_answer_code(request, 10008, NULL);
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
     } else if (err == RB_ERR_STALE && j->withdrawn) {
         judge_again(request);
     } else if (err == RB_ERR_LEADER) {
         request->timed.fired = look_for_record;
         rb_wheel_arm(&request->js->wheel, &request->timed.timer, request->since_ns + BUSY_NS);
     } else {
-        rb_js_answer_code(request, err == RB_ERR_SPACE ? 10047 : 10008, NULL);
+        rb_js_answer_code(request, err == RB_ERR_SPACE ? RB_JS_E_STORAGE : RB_JS_E_UNAVAILABLE,
+                          NULL);
     }
 }
 
@@ -138,7 +139,8 @@ void rb_js_judged_propose(struct rb_js_judged *j,
     enum rb_err err = rb_js_meta_propose(request->account, &j->doc, &j->proposal);
     if (err != RB_OK) {
         request->proposes = false;
-        rb_js_answer_code(request, err == RB_ERR_MEMORY ? 10023 : 10008, NULL);
+        rb_js_answer_code(request, err == RB_ERR_MEMORY ? RB_JS_E_RESOURCES : RB_JS_E_UNAVAILABLE,
+                          NULL);
     }
 }
 
@@ -152,7 +154,7 @@ static bool must_wait(struct rb_js_request *request, bool has_config)
         return false;
     }
     if (request->js->now_ns > request->since_ns + BUSY_NS) {
-        rb_js_answer_code(request, 10008, NULL);
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
         return true;
     }
     judge_again(request);
@@ -186,7 +188,7 @@ struct rb_js_judged *rb_js_judged_begin(struct rb_js_request *request,
     }
     struct rb_js_judged *j = rb_arena_take(arena, sizeof(*j));
     if (j == NULL) {
-        rb_js_answer_code(request, 10023, NULL);
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
         return NULL;
     }
     *j = (struct rb_js_judged){ .proposal = { .until_ns = request->since_ns + BUSY_NS },
@@ -201,7 +203,7 @@ struct rb_js_judged *rb_js_judged_begin(struct rb_js_request *request,
     bool copied = j->asset == NULL || rb_doc_copy(arena, &rb_js_asset_type, j->asset->doc, &j->doc);
     j->doc.answer = &j->answer;
     if (!copied || !list_servers(j)) {
-        judged_refuse(j, 10023);
+        judged_refuse(j, RB_JS_E_RESOURCES);
         judged_answer_refused(j);
         return NULL;
     }
@@ -213,7 +215,7 @@ static bool refuse_lost(struct rb_js_judged *j)
 {
     bool lost = j->asset != NULL && rb_js_lost_with_server(j->request->js, j->asset);
     if (lost) {
-        rb_js_answer_code(j->request, 10194, RB_JS_ONLY_REPLICA_LOST);
+        rb_js_answer_code(j->request, RB_JS_E_STREAM_OFFLINE_WHY, RB_JS_ONLY_REPLICA_LOST);
     }
     return lost;
 }
@@ -233,7 +235,7 @@ static bool describe_new(struct rb_js_judged *j)
     j->doc.preferred = j->members[rb_env_below(request->js->env, j->doc.members.count)];
     j->doc.first = rb_js_first_members(request->arena, j->doc.account, &j->doc.members,
                                        j->servers.items, j->servers.count);
-    return j->doc.first.len > 0 || judged_refuse(j, 10023);
+    return j->doc.first.len > 0 || judged_refuse(j, RB_JS_E_RESOURCES);
 }
 
 static bool take_probe(struct rb_js_request *request, struct rb_slice answer)
@@ -292,7 +294,7 @@ void rb_js_judge_create(struct rb_js_request *request, struct rb_js_stream_confi
         good = describe_new(j);
     } else if (good) {
         good = rb_doc_equal(&rb_js_stream_config_type, config, &j->asset->doc->config) ||
-               judged_refuse(j, 10058);
+               judged_refuse(j, RB_JS_E_STREAM_NAME_IN_USE);
         j->answer.existed = true;
     }
     if (good && j->asset == NULL) {
@@ -315,7 +317,7 @@ static bool prepare(struct rb_js_judged *j, struct rb_js_stream_config *config)
     char *text = rb_arena_take(arena, RB_NUID_LEN + 16);
     char nuid[RB_NUID_LEN];
     if (subject == NULL || text == NULL) {
-        return judged_refuse(j, 10023);
+        return judged_refuse(j, RB_JS_E_RESOURCES);
     }
     rb_nuid(j->request->js->env, nuid);
     int len = snprintf(text, RB_NUID_LEN + 16, "_RESTORE_.%.*s", RB_NUID_LEN, nuid);
@@ -334,7 +336,7 @@ void rb_js_judge_restore(struct rb_js_request *request, const struct rb_js_strea
 {
     struct rb_js_stream_config *config = rb_arena_take(request->arena, sizeof(*config));
     if (config == NULL) {
-        rb_js_answer_code(request, 10023, NULL);
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
         return;
     }
     *config = *wanted;
@@ -342,7 +344,7 @@ void rb_js_judge_restore(struct rb_js_request *request, const struct rb_js_strea
     if (j == NULL) {
         return;
     }
-    if ((j->asset == NULL || judged_refuse(j, 10130)) &&
+    if ((j->asset == NULL || judged_refuse(j, RB_JS_E_RESTORE_NAME_IN_USE)) &&
         rb_js_stream_config_check(request->account, config, request->arena, NULL, &j->error) &&
         describe_new(j) && prepare(j, &j->doc.config)) {
         j->doc.restored = config;
@@ -382,7 +384,7 @@ static bool take_violators(struct rb_js_request *request, struct rb_slice answer
 {
     struct rb_js_judged *j = request->state;
     if (answer.len > 0) {
-        rb_js_error_format(&j->error, 10069, "%.*s", RB_S_ARG(answer));
+        rb_js_error_format(&j->error, RB_JS_E_STREAM_UPDATE, "%.*s", RB_S_ARG(answer));
     }
     return true;
 }
@@ -393,7 +395,8 @@ static void have_compared(struct rb_js_request *request, bool complete)
     j->asset = rb_js_asset_find(request->account, request->name);
     if (!complete || j->asset == NULL || j->asset->version != j->version ||
         !rb_js_meta_leads(request->js)) {
-        judged_refuse(j, 10008); /* the stream has no leader, or has changed meanwhile */
+        judged_refuse(j,
+                      RB_JS_E_UNAVAILABLE); /* the stream has no leader, or has changed meanwhile */
     }
     if (j->error.code != 0) {
         judged_answer_refused(j);
@@ -431,16 +434,16 @@ void rb_js_judge_update(struct rb_js_request *request, struct rb_js_stream_confi
     }
     if (j->asset == NULL || j->asset->doc->restored != NULL ||
         rb_js_all_offline(request->js, j->asset)) {
-        judged_refuse(j, j->asset == NULL                  ? 10059
-                         : j->asset->doc->restored != NULL ? 10226
-                                                           : 10118);
+        judged_refuse(j, j->asset == NULL                  ? RB_JS_E_NO_STREAM
+                         : j->asset->doc->restored != NULL ? RB_JS_E_RECONFIGURING
+                                                           : RB_JS_E_STREAM_OFFLINE);
         judged_answer_refused(j);
         return;
     }
     if (!limits_consumers(j)) {
         judge_update(j);
     } else if (ask_leader(j) != RB_OK) {
-        judged_refuse(j, 10023);
+        judged_refuse(j, RB_JS_E_RESOURCES);
         judged_answer_refused(j);
     }
 }
@@ -487,7 +490,7 @@ static void was_deleted(struct rb_js_proposal *proposal, enum rb_err err)
     if (request->account == NULL) {
         rb_js_request_free(request);
     } else if (err != RB_OK || wait_for_end(j) != RB_OK) {
-        rb_js_answer_code(request, 10008, NULL);
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
     }
 }
 
@@ -498,7 +501,7 @@ void rb_js_judge_delete(struct rb_js_request *request)
         return;
     }
     if (j->asset == NULL) {
-        judged_refuse(j, 10059);
+        judged_refuse(j, RB_JS_E_NO_STREAM);
         judged_answer_refused(j);
         return;
     }

@@ -82,7 +82,7 @@ static bool begin_change(struct rb_js_judged *j)
 {
     struct rb_js_asset_doc *now = rb_arena_take(j->request->arena, sizeof(*now));
     if (now == NULL || !rb_doc_copy(j->request->arena, &rb_js_asset_type, j->asset->doc, now)) {
-        return judged_refuse(j, 10023);
+        return judged_refuse(j, RB_JS_E_RESOURCES);
     }
     list_leaving(j);
     if (now->origin == NULL &&
@@ -117,10 +117,10 @@ bool rb_js_judged_members(struct rb_js_judged *j)
         return true;
     }
     if (moves && (scales || j->config->retention != now->config.retention)) {
-        return judged_refuse(j, 10123);
+        return judged_refuse(j, RB_JS_E_MOVE_AND_SCALE);
     }
     if (now->leaving.count > 0) {
-        return judged_refuse(j, moves ? 10124 : 10226);
+        return judged_refuse(j, moves ? RB_JS_E_MOVE_IN_PROGRESS : RB_JS_E_RECONFIGURING);
     }
     if (moves) {
         keep_suitable(j, &keep);
@@ -154,7 +154,7 @@ static void was_replaced(struct rb_js_proposal *proposal, enum rb_err err)
     } else if (err == RB_OK) {
         rb_js_answer_success(request);
     } else {
-        rb_js_answer_code(request, 10008, NULL);
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
     }
 }
 
@@ -177,14 +177,14 @@ static bool replace(struct rb_js_judged *j, struct rb_slice peer)
         }
     }
     if (keep.count == members->count) {
-        return judged_refuse(j, 10040);
+        return judged_refuse(j, RB_JS_E_NOT_A_PEER);
     }
     j->config = &j->doc.config;
     if (j->asset->doc->leaving.count > 0 || j->asset->doc->restored != NULL) {
-        return judged_refuse(j, 10226);
+        return judged_refuse(j, RB_JS_E_RECONFIGURING);
     }
     if (!rb_js_judged_choose(j, &keep, &without)) {
-        return judged_refuse(j, 10075);
+        return judged_refuse(j, RB_JS_E_PEER_REMAP);
     }
     return begin_change(j);
 }
@@ -197,7 +197,7 @@ static bool read_peer(struct rb_js_request *request, struct peer_request *ret_do
         return false;
     }
     if (empty || ret_doc->peer.len == 0) {
-        rb_js_answer_code(request, 10003, NULL);
+        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
         return false;
     }
     return true;
@@ -211,7 +211,7 @@ void rb_js_api_peer_remove(struct rb_js_request *request)
         return;
     }
     j->doc.answer = NULL;
-    if (j->asset == NULL ? judged_refuse(j, 10059) : replace(j, doc.peer)) {
+    if (j->asset == NULL ? judged_refuse(j, RB_JS_E_NO_STREAM) : replace(j, doc.peer)) {
         rb_js_judged_propose(j, was_replaced);
     } else {
         judged_answer_refused(j);
@@ -231,7 +231,7 @@ void rb_js_api_consumer_peer_remove(struct rb_js_request *request)
         struct rb_slice member = asset->doc->members.items[i];
         found = found || rb_slice_equal(member, doc.peer) || has_id(member, doc.peer);
     }
-    rb_js_answer_code(request, found ? 10075 : 10040, NULL);
+    rb_js_answer_code(request, found ? RB_JS_E_PEER_REMAP : RB_JS_E_NOT_A_PEER, NULL);
 }
 
 /* ---- a move ---- */
@@ -268,7 +268,7 @@ static bool add_tags(struct rb_js_judged *j, const struct rb_doc_strings *tags)
     struct rb_slice *items = rb_arena_take(arena, (count + tags->count + 1) * sizeof(*items));
     j->config = rb_arena_take(arena, sizeof(*j->config));
     if (placement == NULL || items == NULL || j->config == NULL) {
-        return judged_refuse(j, 10023);
+        return judged_refuse(j, RB_JS_E_RESOURCES);
     }
     for (uint32_t i = 0; i < count + tags->count; i++) {
         items[i] = i < count ? own->tags.items[i] : tags->items[i - count];
@@ -286,13 +286,14 @@ static bool move(struct rb_js_judged *j, const struct move_request *doc)
     struct rb_slice from = doc->server.len > 0 ? doc->server : now->members.items[0];
     struct rb_doc_strings keep = { j->kept, 0 }, without = { &from, 1 };
     if (doc->server.len > 0 && !is_known(j, doc)) {
-        return judged_refuse(j, 10044);
+        return judged_refuse(j, RB_JS_E_NOT_A_MEMBER);
     }
     if (!rb_js_asset_names(&now->members, from)) {
-        return judged_refuse(j, 10040);
+        return judged_refuse(j, RB_JS_E_NOT_A_PEER);
     }
     if (now->leaving.count > 0 || now->restored != NULL) {
-        return judged_refuse(j, now->restored != NULL ? 10226 : 10124);
+        return judged_refuse(j, now->restored != NULL ? RB_JS_E_RECONFIGURING
+                                                      : RB_JS_E_MOVE_IN_PROGRESS);
     }
     for (uint32_t i = 0; i < now->members.count && i < RB_JS_MEMBERS_MAX; i++) {
         if (!rb_slice_equal(now->members.items[i], from)) {
@@ -313,7 +314,7 @@ void rb_js_api_move(struct rb_js_request *request)
     if (j == NULL) {
         return;
     }
-    if (j->asset == NULL ? judged_refuse(j, 10059) : move(j, &doc)) {
+    if (j->asset == NULL ? judged_refuse(j, RB_JS_E_NO_STREAM) : move(j, &doc)) {
         rb_js_judged_propose(j, rb_js_judged_decided);
     } else {
         judged_answer_refused(j);
@@ -328,7 +329,8 @@ void rb_js_api_cancel_move(struct rb_js_request *request)
         return;
     }
     if (j->asset == NULL || j->doc.origin == NULL) {
-        rb_js_answer_code(request, j->asset == NULL ? 10059 : 10129, NULL);
+        rb_js_answer_code(request, j->asset == NULL ? RB_JS_E_NO_STREAM : RB_JS_E_NOT_RECONFIGURING,
+                          NULL);
         return;
     }
     j->doc.members = j->doc.origin->members;

@@ -114,7 +114,7 @@ static bool take_remains(struct rb_js_request *request, struct rb_slice answer)
 
 static bool not_applied(struct rb_js_judged *j, const char *why)
 {
-    rb_js_error_set(&j->error, 10224, why);
+    rb_js_error_set(&j->error, RB_JS_E_RESCUE, why);
     return false;
 }
 
@@ -163,7 +163,7 @@ static bool refuse_absent(struct rb_js_judged *j, uint64_t node)
     const struct rb_js_server *server = server_of(j, node);
     struct rb_slice name =
         server != NULL ? rb_slice_text(server->name) : rb_slice_of(&node, sizeof(node));
-    rb_js_error_format(&j->error, 10224,
+    rb_js_error_format(&j->error, RB_JS_E_RESCUE,
                        "server \"%.*s\" is away, and may have newer messages: start it, or remove "
                        "it from the cluster",
                        RB_S_ARG(name));
@@ -330,7 +330,7 @@ static void have_remains(struct rb_js_request *request, bool complete)
     struct rb_js_judged *j = inquiry->judged;
     j->asset = rb_js_asset_find(request->account, request->name);
     bool current = (complete && j->asset != NULL && j->asset->version == j->version) ||
-                   judged_refuse(j, 10008);
+                   judged_refuse(j, RB_JS_E_UNAVAILABLE);
     const struct remains *best = current ? choose_best(inquiry) : NULL;
     bool possible = best != NULL && account_for_voters(inquiry, best);
     if (inquiry->unasked) {
@@ -359,7 +359,7 @@ static void have_remains(struct rb_js_request *request, bool complete)
     if (rb_js_meta_rescue_stream(request->account, &j->doc, inquiry->lost, inquiry->lost_count,
                                  &j->proposal) != RB_OK) {
         request->proposes = false;
-        rb_js_answer_code(request, 10008, NULL);
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
     }
 }
 
@@ -372,9 +372,9 @@ static void inquire(struct rb_js_request *request, bool unasked)
     struct inquiry *inquiry = rb_arena_take(request->arena, sizeof(*inquiry));
     if (inquiry == NULL || j->asset == NULL || j->doc.restored != NULL) {
         rb_js_answer_code(request,
-                          inquiry == NULL    ? 10023
-                          : j->asset == NULL ? 10059
-                                             : 10226,
+                          inquiry == NULL    ? RB_JS_E_RESOURCES
+                          : j->asset == NULL ? RB_JS_E_NO_STREAM
+                                             : RB_JS_E_RECONFIGURING,
                           NULL);
         return;
     }
@@ -393,7 +393,7 @@ static void inquire(struct rb_js_request *request, bool unasked)
     request->state = inquiry;
     j->version = j->asset->version;
     if (rb_js_gather_begin(request, &options) != RB_OK) {
-        rb_js_answer_code(request, 10023, NULL);
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
     }
 }
 

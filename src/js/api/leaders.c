@@ -63,7 +63,7 @@ static const struct rb_js_server *preferred(const struct rb_js_servers *servers,
     const struct rb_js_server *server = rb_js_server_named(servers, name);
     bool known = server != NULL && is_member(server, members);
     if (!known || server == &servers->items[0]) {
-        rb_js_error_format(error, 10005, "preferred server \"%.*s\" %s", RB_S_ARG(name),
+        rb_js_error_format(error, RB_JS_E_NO_PEERS, "preferred server \"%.*s\" %s", RB_S_ARG(name),
                            known ? "is already leader" : "not known");
         return NULL;
     }
@@ -95,7 +95,7 @@ static bool choose(struct rb_js_request *request, const struct rb_js_placement *
             }
         }
         if (count == 0) {
-            rb_js_error_set(error, 10005, "no replacement peer connected");
+            rb_js_error_set(error, RB_JS_E_NO_PEERS, "no replacement peer connected");
         }
     }
     if (count == 0) {
@@ -125,7 +125,7 @@ static void step_down(struct rb_js_request *request, const struct rb_doc_strings
         return;
     }
     if (!rb_js_servers_open(request->js, &servers)) {
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return;
     }
     bool good = choose(request, doc.placement, &servers, members, &next, &error);
@@ -136,7 +136,7 @@ static void step_down(struct rb_js_request *request, const struct rb_doc_strings
     } else if (err == RB_OK) {
         rb_js_answer_success(request);
     } else {
-        rb_js_answer_code(request, 10008,
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE,
                           NULL); /* no member could lead, or a change is under way */
     }
 }
@@ -203,18 +203,18 @@ static void change_server(struct rb_js_request *request,
     struct server_request doc;
     struct rb_js_servers servers;
     if (rb_js_body_is_empty(request->body)) {
-        rb_js_answer_code(request, 10003, NULL);
+        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
         return;
     }
     if (!rb_js_request_read(request, &server_type, false, &doc)) {
         return;
     }
     if (doc.peer.len == 0 && doc.peer_id.len == 0) {
-        rb_js_answer_code(request, 10003, NULL);
+        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
         return;
     }
     if (!rb_js_servers_open(request->js, &servers)) {
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return;
     }
     uint64_t number = 0;
@@ -229,7 +229,8 @@ static void change_server(struct rb_js_request *request,
     if (err == RB_OK) {
         rb_js_answer_success(request);
     } else {
-        rb_js_answer_code(request, err == RB_ERR_MISSING ? 10044 : 10008, NULL);
+        rb_js_answer_code(request,
+                          err == RB_ERR_MISSING ? RB_JS_E_NOT_A_MEMBER : RB_JS_E_UNAVAILABLE, NULL);
     }
 }
 

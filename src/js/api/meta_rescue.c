@@ -76,11 +76,11 @@ void rb_js_api_meta_rescue(struct rb_js_request *request)
     rb_js_board_status(js->options.board, &status);
     const char *why = objection(&status, doc.quorum_needed);
     if (empty) {
-        rb_js_error_set(&error, 10003, NULL);
+        rb_js_error_set(&error, RB_JS_E_BAD_REQUEST, NULL);
     } else if (why != NULL) {
-        rb_js_error_set(&error, 10224, why);
+        rb_js_error_set(&error, RB_JS_E_RESCUE, why);
     } else if (rb_js_meta_rescue(js, (uint32_t)doc.quorum_needed) != RB_OK) {
-        rb_js_error_set(&error, 10023, NULL);
+        rb_js_error_set(&error, RB_JS_E_RESOURCES, NULL);
     }
     rb_js_answer_begin(request, &out);
     if (error.code != 0) {

@@ -21,7 +21,7 @@ void rb_js_api_pass(struct rb_js_request *request)
     struct rb_account *account = rb_account_find(js->core, request->rest);
     struct rb_out out;
     if (account == NULL || rb_account_is_system(account)) {
-        rb_js_answer_code(request, account == NULL ? 10035 : 10059, NULL);
+        rb_js_answer_code(request, account == NULL ? RB_JS_E_NO_ACCOUNT : RB_JS_E_NO_STREAM, NULL);
         return;
     }
     rb_out_init(&out, js->budget);
@@ -30,7 +30,7 @@ void rb_js_api_pass(struct rb_js_request *request)
     rb_js_put_text(&out, request->client);
     rb_js_put_text(&out, request->body);
     if (out.failed || rb_js_meta_pass(js, request->rest, take, rb_out_slice(&out)) != RB_OK) {
-        rb_js_answer_code(request, 10023, NULL);
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
     } else {
         rb_js_request_free(request);
     }

@@ -10,7 +10,7 @@ struct rb_arena *rb_js_request_arena(struct rb_js_request *request)
 {
     if (request->arena == NULL && rb_arena_create(2048, &request->arena) != RB_OK) {
         request->arena = NULL;
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
     }
     return request->arena;
 }
@@ -24,7 +24,7 @@ bool rb_js_request_fits(struct rb_js_request *request, uint32_t count, uint32_t 
     }
     (void)snprintf(text, sizeof(text), "%u %s, maximum allowed are %u", count, what,
                    RB_JS_LIST_MAX);
-    rb_js_answer_code(request, 10052, text);
+    rb_js_answer_code(request, RB_JS_E_STREAM_CONFIG, text);
     return false;
 }
 
@@ -43,7 +43,7 @@ bool rb_js_request_read(struct rb_js_request *request, const struct rb_doc_type 
          rb_doc_read(arena, type, request->body, false, doc, why))) {
         return true;
     }
-    rb_js_answer_code(request, 10025, why);
+    rb_js_answer_code(request, RB_JS_E_JSON, why);
     return false;
 }
 
@@ -93,7 +93,7 @@ bool rb_js_body_is_empty(struct rb_slice body)
 bool rb_js_request_empty(struct rb_js_request *request)
 {
     if (!rb_js_body_is_empty(request->body)) {
-        rb_js_answer_code(request, 10038, NULL);
+        rb_js_answer_code(request, RB_JS_E_NOT_EMPTY, NULL);
         return false;
     }
     return true;
@@ -102,7 +102,7 @@ bool rb_js_request_empty(struct rb_js_request *request)
 bool rb_js_request_enabled(struct rb_js_request *request)
 {
     if (!request->account->enabled) {
-        rb_js_answer_code(request, 10039, NULL);
+        rb_js_answer_code(request, RB_JS_E_NOT_ENABLED, NULL);
         return false;
     }
     return true;

@@ -151,7 +151,7 @@ static void answer(struct rb_js_restore *restore)
 void rb_js_restore_fail(struct rb_js_restore *restore, const char *why)
 {
     if (restore->error.code == 0) {
-        rb_js_error_set(&restore->error, 10062, why);
+        rb_js_error_set(&restore->error, RB_JS_E_RESTORE, why);
     }
     restore->step = RB_JS_RESTORE_FAILED;
     drop_stream(restore);
@@ -620,7 +620,7 @@ static void begin(struct rb_js_request *request, const struct rb_js_stream_confi
 {
     struct rb_js_restore *restore = create(request, config);
     if (restore == NULL) {
-        rb_js_answer_code(request, 10062, "too many transfers of streams");
+        rb_js_answer_code(request, RB_JS_E_RESTORE, "too many transfers of streams");
         return;
     }
     if (stream != NULL) {
@@ -657,7 +657,7 @@ void rb_js_restore_here(struct rb_js_request *request, struct rb_js_stream *stre
     struct rb_js_stream_config *config = rb_arena_take(arena, sizeof(*config));
     if (config == NULL || asset == NULL || asset->doc->restored == NULL ||
         !rb_doc_copy(arena, &rb_js_stream_config_type, asset->doc->restored, config)) {
-        rb_js_answer_code(request, 10023, NULL);
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
         return;
     }
     begin(request, config, stream);

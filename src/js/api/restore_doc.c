@@ -72,20 +72,20 @@ static bool check_request(struct rb_js_request *request, struct rb_js_stream_con
         config->name = request->name;
     }
     if (!rb_slice_equal(config->name, request->name)) {
-        rb_js_answer_code(request, 10056, NULL);
+        rb_js_answer_code(request, RB_JS_E_STREAM_NAME_MISMATCH, NULL);
         return false;
     }
     if (has_separator(config->name)) {
-        rb_js_answer_code(request, 10128, NULL);
+        rb_js_answer_code(request, RB_JS_E_STREAM_NAME_PATH, NULL);
         return false;
     }
     if (rb_js_stream_find(request->account, request->name) != NULL) {
-        rb_js_answer_code(request, 10130, NULL);
+        rb_js_answer_code(request, RB_JS_E_RESTORE_NAME_IN_USE, NULL);
         return false;
     }
     struct rb_js_stream_config *copy = rb_arena_take(request->arena, sizeof(*copy));
     if (copy == NULL || !rb_doc_copy(request->arena, &rb_js_stream_config_type, config, copy)) {
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return false;
     }
     if (!rb_js_stream_config_check(request->account, copy, request->arena, NULL, &error)) {
@@ -103,7 +103,7 @@ const struct rb_js_stream_config *rb_js_restore_read(struct rb_js_request *reque
     }
     struct restore_request *doc = rb_arena_take(arena, sizeof(*doc));
     if (doc == NULL || rb_js_body_is_empty(request->body)) {
-        rb_js_answer_code(request, doc == NULL ? 10028 : 10003, NULL);
+        rb_js_answer_code(request, doc == NULL ? RB_JS_E_MEMORY : RB_JS_E_BAD_REQUEST, NULL);
         return NULL;
     }
     bool good = rb_js_request_read(request, &request_type, false, doc) &&

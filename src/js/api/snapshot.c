@@ -419,7 +419,7 @@ void rb_js_api_snapshot(struct rb_js_request *request)
 {
     struct snapshot_request doc;
     if (rb_js_body_is_empty(request->body)) {
-        rb_js_answer_code(request, 10003, NULL);
+        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
         return;
     }
     if (!rb_js_request_read(request, &request_type, false, &doc)) {
@@ -431,12 +431,12 @@ void rb_js_api_snapshot(struct rb_js_request *request)
     }
     if (!rb_subject_valid(doc.deliver_subject) || rb_subject_has_wildcard(doc.deliver_subject) ||
         rb_reserved_target(doc.deliver_subject)) {
-        rb_js_answer_code(request, 10015, NULL);
+        rb_js_answer_code(request, RB_JS_E_DELIVER_SUBJECT, NULL);
         return;
     }
     struct snapshot *snapshot = create(request, stream, &doc);
     if (snapshot == NULL) {
-        rb_js_answer_code(request, 10064, "too many transfers of streams");
+        rb_js_answer_code(request, RB_JS_E_BACKUP, "too many transfers of streams");
         return;
     }
     struct rb_msgstore_state state;

@@ -65,6 +65,6 @@ void rb_js_cluster_account_info(struct rb_js_request *request)
         request->state = sum;
     }
     if (sum == NULL || rb_js_gather_begin(request, &options) != RB_OK) {
-        rb_js_answer_code(request, 10028, NULL);
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
     }
 }

@@ -213,7 +213,7 @@ static void give_up(struct rb_js_request *request, bool elected)
         request->leaderless = true;
         rb_js_barrier_add(&request->barrier);
     } else if (ours) {
-        rb_js_answer_code(request, 10008, NULL);
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
     } else if (request->last_looks++ < LAST_LOOKS) {
         wait_more(request);
     } else {
@@ -244,7 +244,7 @@ static void look(struct rb_js_request *request)
     switch (verdict) {
     case OURS:
         if (late && changes) {
-            rb_js_answer_code(request, 10008, NULL); /* rule 2 */
+            rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* rule 2 */
         } else {
             confirm(request);
         }
@@ -254,18 +254,18 @@ static void look(struct rb_js_request *request)
             break;
         }
         if (request->left_here) {
-            rb_js_answer_code(request, 10008, NULL); /* rule 6 */
+            rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* rule 6 */
         } else {
             rb_js_request_free(request);
         }
         return;
     case LOST:
-        rb_js_answer_code(request, 10194, RB_JS_ONLY_REPLICA_LOST);
+        rb_js_answer_code(request, RB_JS_E_STREAM_OFFLINE_WHY, RB_JS_ONLY_REPLICA_LOST);
         return;
     case UNKNOWN:
         if (enough &&
             is_long_alone(request->account, rb_js_asset_find(request->account, request->name))) {
-            rb_js_answer_code(request, 10008, NULL); /* rule 5 */
+            rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* rule 5 */
             return;
         }
         if (enough) {
@@ -283,7 +283,8 @@ static void look(struct rb_js_request *request)
     case GONE:
         if (enough) {
             bool consumer = strncmp(request->endpoint->type, "consumer", 8) == 0;
-            rb_js_answer_code(request, consumer ? 10119 : 10118, NULL);
+            rb_js_answer_code(request, consumer ? RB_JS_E_CONSUMER_OFFLINE : RB_JS_E_STREAM_OFFLINE,
+                              NULL);
             return;
         }
         break;

@@ -297,7 +297,7 @@ static void created(struct rb_js_consumer *consumer, const struct rb_command *co
     }
     if (command->subject.len > 0 && !rb_js_consumer_take_state(consumer, command->subject)) {
         rb_js_consumer_free(consumer);
-        rb_js_error_set(&outcome->error, 10023, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
         return;
     }
     outcome->consumer = consumer;
@@ -325,7 +325,7 @@ static bool create_listed(struct rb_js_stream *stream, struct rb_js_work *work,
     }
     if (failed) {
         rb_js_consumer_free(consumer);
-        rb_js_error_set(&outcome->error, 10023, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
         return false;
     }
     rb_msgstore_state(stream->store, &state);
@@ -341,7 +341,7 @@ static void create(struct rb_js_stream *stream, const struct rb_command *command
     struct rb_js_consumer *consumer = rb_js_consumer_make(stream, command->name, stream->coming);
     if (consumer == NULL) {
         rb_js_stream_go_offline(stream, "memory was refused for a consumer");
-        rb_js_error_set(&outcome->error, 10023, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
         return;
     }
     consumer->id = ++stream->next_consumer_id;
@@ -373,7 +373,7 @@ static bool decide(struct rb_js_coming *coming, const struct rb_command *command
 {
     enum rb_js_consumer_action action = (enum rb_js_consumer_action)command->value;
     if (coming->filters.repeat) {
-        rb_js_error_set(&outcome->error, 10138, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_FILTER_OVERLAP, NULL);
         return false;
     }
     if (!rb_js_consumer_may_create(coming->filters.stream, coming->config, &coming->filters,
@@ -402,7 +402,7 @@ static bool apply_some(struct rb_js_stream *stream, struct rb_js_work *work,
         create(stream, &work->command, outcome);
     } else if (coming->allowed && !update(existing, coming)) {
         outcome->consumer = NULL;
-        rb_js_error_set(&outcome->error, 10023, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
     }
     rb_js_coming_end(stream);
     return false;
@@ -413,7 +413,7 @@ static void apply_consumer(struct rb_js_stream *stream, const struct rb_command 
 {
     if (!rb_js_coming_begin(stream, command->text)) {
         rb_js_stream_go_offline(stream, "the configuration of a consumer cannot be read");
-        rb_js_error_set(&outcome->error, 10023, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
         return;
     }
     const struct rb_js_consumer *existing = rb_js_consumer_find(stream, command->name);
@@ -519,7 +519,7 @@ void rb_js_consumer_apply(struct rb_js_stream *stream, const struct rb_command *
     }
     struct rb_js_consumer *consumer = rb_js_consumer_find(stream, command->name);
     if (consumer == NULL || command->value >> 32 != consumer->id) {
-        rb_js_error_set(&outcome->error, 10014, NULL); /* deleted meanwhile */
+        rb_js_error_set(&outcome->error, RB_JS_E_NO_CONSUMER, NULL); /* deleted meanwhile */
         return;
     }
     outcome->consumer = consumer;

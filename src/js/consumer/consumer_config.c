@@ -103,7 +103,7 @@ static bool refuse(struct check *c, uint16_t code, const char *detail)
 static bool settle(struct check *c, int64_t *field, int64_t value, const char *text)
 {
     if (c->pedantic) {
-        return refuse(c, 10157, text);
+        return refuse(c, RB_JS_E_PEDANTIC, text);
     }
     *field = value;
     return true;
@@ -227,10 +227,12 @@ static bool check_names(struct check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     if (config->name.len > 0 && name_has_bad(config->name)) {
-        return refuse(c, 10052, "consumer name can not contain '.', '*', '>', '\\', '/'");
+        return refuse(c, RB_JS_E_STREAM_CONFIG,
+                      "consumer name can not contain '.', '*', '>', '\\', '/'");
     }
     if (config->durable_name.len > 0 && name_has_bad(config->durable_name)) {
-        return refuse(c, 10052, "consumer durable name can not contain '.', '*', '>', '\\', '/'");
+        return refuse(c, RB_JS_E_STREAM_CONFIG,
+                      "consumer durable name can not contain '.', '*', '>', '\\', '/'");
     }
     return true;
 }
@@ -239,13 +241,13 @@ static bool check_replicas(struct check *c)
 {
     int64_t wanted = c->config->num_replicas, of_stream = c->stream->next_config->num_replicas;
     if (wanted > 0 && wanted > of_stream) {
-        return refuse(c, 10126, NULL);
+        return refuse(c, RB_JS_E_CONSUMER_REPLICAS, NULL);
     }
     if (wanted < 0) {
-        return refuse(c, 10133, NULL);
+        return refuse(c, RB_JS_E_REPLICAS_NEGATIVE, NULL);
     }
     if (c->stream->next_config->retention != RB_JS_LIMITS && wanted != 0 && wanted != of_stream) {
-        return refuse(c, 10134, NULL);
+        return refuse(c, RB_JS_E_INTEREST_REPLICAS, NULL);
     }
     return true;
 }
@@ -255,36 +257,36 @@ static bool check_acks(struct check *c)
     struct rb_js_consumer_config *config = c->config;
     for (uint32_t i = 0; i < config->backoff.count; i++) {
         if (config->backoff.items[i] < 0) {
-            return refuse(c, 10184, NULL);
+            return refuse(c, RB_JS_E_BACKOFF_NEGATIVE, NULL);
         }
     }
     if (config->ack_wait < 0) {
-        return refuse(c, 10183, NULL);
+        return refuse(c, RB_JS_E_ACK_WAIT_NEGATIVE, NULL);
     }
     if (config->ack_policy == RB_JS_ACK_FLOW_CONTROL) {
         if (config->deliver_subject.len == 0) {
-            return refuse(c, 10218, NULL);
+            return refuse(c, RB_JS_E_FLOW_ACK_NEEDS_PUSH, NULL);
         }
         if (!config->flow_control) {
-            return refuse(c, 10219, NULL);
+            return refuse(c, RB_JS_E_FLOW_ACK_NEEDS_FLOW, NULL);
         }
         if (config->idle_heartbeat < FLOW_HEARTBEAT ||
             config->idle_heartbeat > FLOW_HEARTBEAT_MAX) {
-            return refuse(c, 10052,
+            return refuse(c, RB_JS_E_STREAM_CONFIG,
                           "flow control ack policy heartbeat needs to be between 1s and 1m0s");
         }
         if (config->max_ack_pending <= 0) {
-            return refuse(c, 10220, NULL);
+            return refuse(c, RB_JS_E_FLOW_ACK_MAX_PENDING, NULL);
         }
         if (config->ack_wait != 0 || config->backoff.count > 0) {
-            return refuse(c, 10221, NULL);
+            return refuse(c, RB_JS_E_FLOW_ACK_WAIT, NULL);
         }
         if (config->max_deliver > 0) {
-            return refuse(c, 10222, NULL);
+            return refuse(c, RB_JS_E_FLOW_ACK_MAX_DELIVER, NULL);
         }
     }
     if (config->max_deliver > 0 && (int64_t)config->backoff.count > config->max_deliver) {
-        return refuse(c, 10116, NULL);
+        return refuse(c, RB_JS_E_BACKOFF_COUNT, NULL);
     }
     return true;
 }
@@ -304,22 +306,22 @@ static bool check_push(struct check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     if (rb_subject_has_wildcard(config->deliver_subject)) {
-        return refuse(c, 10079, NULL);
+        return refuse(c, RB_JS_E_DELIVER_WILDCARD, NULL);
     }
     if (!rb_subject_valid(config->deliver_subject) || rb_reserved_target(config->deliver_subject)) {
-        return refuse(c, 10112, NULL);
+        return refuse(c, RB_JS_E_PUSH_SUBJECT, NULL);
     }
     if (forms_cycle(c)) {
-        return refuse(c, 10081, NULL);
+        return refuse(c, RB_JS_E_DELIVER_CYCLE, NULL);
     }
     if (config->max_waiting != 0) {
-        return refuse(c, 10080, NULL);
+        return refuse(c, RB_JS_E_PUSH_MAX_WAITING, NULL);
     }
     if (config->max_ack_pending > 0 && config->ack_policy == RB_JS_ACK_NONE) {
-        return refuse(c, 10082, NULL);
+        return refuse(c, RB_JS_E_MAX_PENDING_NEEDS_ACK, NULL);
     }
     if (config->idle_heartbeat > 0 && config->idle_heartbeat < HEARTBEAT_MIN) {
-        return refuse(c, 10083, NULL);
+        return refuse(c, RB_JS_E_HEARTBEAT_SHORT, NULL);
     }
     return true;
 }
@@ -330,24 +332,24 @@ static bool check_pull(struct check *c)
     int64_t max_batch = c->stream->account->js->settings->max_request_batch;
     if (config->ack_policy == RB_JS_ACK_NONE &&
         c->stream->next_config->retention == RB_JS_WORKQUEUE) {
-        return refuse(c, 10084, NULL);
+        return refuse(c, RB_JS_E_PULL_NEEDS_ACK, NULL);
     }
     if (config->rate_limit_bps > 0) {
-        return refuse(c, 10086, NULL);
+        return refuse(c, RB_JS_E_PULL_RATE_LIMIT, NULL);
     }
     if (config->idle_heartbeat > 0) {
-        return refuse(c, 10088, NULL);
+        return refuse(c, RB_JS_E_HEARTBEAT_NEEDS_PUSH, NULL);
     }
     if (config->flow_control) {
-        return refuse(c, 10089, NULL);
+        return refuse(c, RB_JS_E_FLOW_NEEDS_PUSH, NULL);
     }
     if (config->max_expires > 0 && config->max_expires < EXPIRES_MIN) {
-        return refuse(c, 10115, NULL);
+        return refuse(c, RB_JS_E_EXPIRES_SHORT, NULL);
     }
     if (max_batch > 0 && config->max_batch > max_batch) {
         char limit[24];
         (void)snprintf(limit, sizeof(limit), "%lld", (long long)max_batch);
-        return refuse(c, 10125, limit);
+        return refuse(c, RB_JS_E_MAX_BATCH_LIMIT, limit);
     }
     return true;
 }
@@ -367,16 +369,16 @@ static bool check_limits(struct check *c)
     const struct rb_js_account *account = c->stream->account;
     const struct rb_js_consumer_limits *limits = &c->stream->next_config->consumer_limits;
     int64_t pending = c->config->max_ack_pending;
-    if (!within(c, pending, account->js->settings->max_ack_pending, 10121) ||
-        !within(c, pending, account->limits.max_ack_pending, 10121) ||
-        !within(c, pending, limits->max_ack_pending, 10121)) {
+    if (!within(c, pending, account->js->settings->max_ack_pending, RB_JS_E_MAX_PENDING_LIMIT) ||
+        !within(c, pending, account->limits.max_ack_pending, RB_JS_E_MAX_PENDING_LIMIT) ||
+        !within(c, pending, limits->max_ack_pending, RB_JS_E_MAX_PENDING_LIMIT)) {
         return false;
     }
     int64_t limit = limits->inactive_threshold;
     if (limit > 0 && c->config->inactive_threshold > limit) {
         char text[RB_JS_DURATION_MAX];
         (void)rb_js_duration_format(limit, text);
-        return refuse(c, 10153, text);
+        return refuse(c, RB_JS_E_INACTIVE_LIMIT, text);
     }
     return true;
 }
@@ -387,15 +389,15 @@ static uint16_t check_overlap(const struct rb_doc_strings *filters, struct rb_su
     for (uint32_t i = 0; i < filters->count; i++) {
         rb_steps_take(1);
         if (rb_subject_valid(filters->items[i]) && !rb_subject_set_add(set, filters->items[i])) {
-            return 10023;
+            return RB_JS_E_RESOURCES;
         }
     }
     for (uint32_t i = 0; i < filters->count; i++) {
         if (!rb_subject_valid(filters->items[i])) {
-            return 10052;
+            return RB_JS_E_STREAM_CONFIG;
         }
         if (rb_subject_set_covers(set, filters->items[i], 2) > 1) {
-            return 10138;
+            return RB_JS_E_FILTER_OVERLAP;
         }
     }
     return 0;
@@ -406,20 +408,20 @@ static bool check_filters(struct check *c)
     struct rb_js_consumer_config *config = c->config;
     const struct rb_doc_strings *filters = &config->filter_subjects;
     if (config->filter_subject.len > 0 && filters->count > 0) {
-        return refuse(c, 10136, NULL);
+        return refuse(c, RB_JS_E_FILTER_AND_FILTERS, NULL);
     }
     if (config->filter_subject.len > 0 && !rb_subject_valid(config->filter_subject)) {
-        return refuse(c, 10052, "invalid subject");
+        return refuse(c, RB_JS_E_STREAM_CONFIG, "invalid subject");
     }
     for (uint32_t i = 0; i < filters->count; i++) {
         if (filters->items[i].len == 0) {
-            return refuse(c, 10139, NULL);
+            return refuse(c, RB_JS_E_FILTER_EMPTY, NULL);
         }
     }
     if (rb_js_filters_are_many(config)) { /* apply compares that many */
         for (uint32_t i = 0; i < filters->count; i++) {
             if (!rb_subject_valid(filters->items[i])) {
-                return refuse(c, 10052, "invalid subject");
+                return refuse(c, RB_JS_E_STREAM_CONFIG, "invalid subject");
             }
         }
         return true;
@@ -428,13 +430,13 @@ static bool check_filters(struct check *c)
     rb_subject_set_init(&set, c->stream->account->js->budget);
     uint16_t code = check_overlap(filters, &set);
     rb_subject_set_deinit(&set);
-    return code == 0 || refuse(c, code, code == 10052 ? "invalid subject" : NULL);
+    return code == 0 || refuse(c, code, code == RB_JS_E_STREAM_CONFIG ? "invalid subject" : NULL);
 }
 
 static bool refuse_start(struct check *c, const char *policy, const char *but)
 {
-    rb_js_error_format(c->error, 10094, "consumer delivery policy is deliver %s, but optional %s",
-                       policy, but);
+    rb_js_error_format(c->error, RB_JS_E_DELIVER_POLICY,
+                       "consumer delivery policy is deliver %s, but optional %s", policy, but);
     return false;
 }
 
@@ -495,13 +497,13 @@ static bool check_sampling(struct check *c)
     uint64_t number;
     if (freq.len > 1 && freq.ptr[0] == '-' &&
         rb_slice_decimal(rb_slice_of(freq.ptr + 1, freq.len - 1), 9, &number)) {
-        return refuse(c, 10095, "<nil>"); /* a number, but not a percentage */
+        return refuse(c, RB_JS_E_SAMPLING, "<nil>"); /* a number, but not a percentage */
     }
     char quoted[200], text[240];
     size_t len = rb_format_quoted((uint8_t *)quoted, sizeof(quoted) - 1, freq);
     quoted[len] = '\0';
     (void)snprintf(text, sizeof(text), "strconv.Atoi: parsing \"%s\": invalid syntax", quoted);
-    return refuse(c, 10095, text);
+    return refuse(c, RB_JS_E_SAMPLING, text);
 }
 
 bool rb_js_group_name_valid(struct rb_slice name)
@@ -525,22 +527,22 @@ static bool check_priority(struct check *c)
     const struct rb_doc_strings *groups = &config->priority_groups;
     if (config->priority_policy == RB_JS_PRIORITY_NONE) {
         if (groups->count > 0) {
-            return refuse(c, 10196, NULL);
+            return refuse(c, RB_JS_E_GROUPS_NEED_POLICY, NULL);
         }
-        return config->priority_timeout == 0 || refuse(c, 10197, NULL);
+        return config->priority_timeout == 0 || refuse(c, RB_JS_E_PIN_TTL_NEEDS_POLICY, NULL);
     }
     if (config->deliver_subject.len > 0) {
-        return refuse(c, 10178, NULL);
+        return refuse(c, RB_JS_E_PUSH_PRIORITY, NULL);
     }
     if (groups->count == 0) {
-        return refuse(c, 10159, NULL);
+        return refuse(c, RB_JS_E_PRIORITY_NEEDS_GROUP, NULL);
     }
     for (uint32_t i = 0; i < groups->count; i++) {
         if (groups->items[i].len == 0) {
-            return refuse(c, 10161, NULL);
+            return refuse(c, RB_JS_E_GROUP_NAME_EMPTY, NULL);
         }
         if (!rb_js_group_name_valid(groups->items[i])) {
-            return refuse(c, 10162, NULL);
+            return refuse(c, RB_JS_E_GROUP_NAME, NULL);
         }
     }
     return true;
@@ -550,17 +552,17 @@ static bool check_rest(struct check *c)
 {
     const struct rb_js_consumer_config *config = c->config;
     if (config->flow_control && config->idle_heartbeat == 0) {
-        return refuse(c, 10108, NULL);
+        return refuse(c, RB_JS_E_FLOW_NEEDS_HEARTBEAT, NULL);
     }
     if (config->durable_name.len > 0 && !rb_slice_equal(config->durable_name, config->name)) {
-        return refuse(c, 10132, NULL);
+        return refuse(c, RB_JS_E_DURABLE_MISMATCH, NULL);
     }
     size_t bytes = 0;
     for (uint32_t i = 0; i < config->metadata.count; i++) {
         bytes += config->metadata.items[i].key.len + config->metadata.items[i].value.len;
     }
     if (bytes > METADATA_MAX) {
-        return refuse(c, 10135, "128KB");
+        return refuse(c, RB_JS_E_METADATA_SIZE, "128KB");
     }
     return check_priority(c);
 }
@@ -572,16 +574,16 @@ static bool check_rules(struct check *c)
         return false;
     }
     if (config->description.len > DESCRIPTION_MAX) {
-        return refuse(c, 10107, "4096");
+        return refuse(c, RB_JS_E_DESCRIPTION_LONG, "4096");
     }
     if (!(config->deliver_subject.len > 0 ? check_push(c) : check_pull(c)) || !check_limits(c)) {
         return false;
     }
     if (config->direct && config->deliver_subject.len == 0) {
-        return refuse(c, 10090, NULL);
+        return refuse(c, RB_JS_E_DIRECT_NEEDS_PUSH, NULL);
     }
     if (config->direct && config->durable_name.len > 0) {
-        return refuse(c, 10091, NULL);
+        return refuse(c, RB_JS_E_DIRECT_NEEDS_EPHEMERAL, NULL);
     }
     return check_filters(c) && check_start(c) && check_sampling(c) && check_rest(c);
 }
@@ -611,7 +613,7 @@ bool rb_js_consumer_may_become(const struct rb_js_consumer_config *was,
     };
     for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]); i++) {
         if (rules[i].changed) {
-            rb_js_error_set(error, 10012, rules[i].text);
+            rb_js_error_set(error, RB_JS_E_CONSUMER_CREATE, rules[i].text);
             return false;
         }
     }
@@ -649,7 +651,7 @@ static bool note_level(struct check *c)
     struct rb_doc_pair *items =
         rb_arena_take(c->arena, (config->metadata.count + 1) * sizeof(*items));
     if (items == NULL) {
-        return refuse(c, 10023, NULL);
+        return refuse(c, RB_JS_E_RESOURCES, NULL);
     }
     struct rb_slice level = level_of(config, c->pin_timeout);
     uint32_t count = 0;

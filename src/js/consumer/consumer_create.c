@@ -71,13 +71,13 @@ static bool queue_rules(struct rb_js_stream *stream, const struct rb_js_consumer
     uint16_t code = 0;
     if (existing == NULL && config->ack_policy != RB_JS_ACK_EXPLICIT &&
         config->ack_policy != RB_JS_ACK_FLOW_CONTROL) {
-        code = 10098;
+        code = RB_JS_E_WORKQUEUE_ACK;
     } else if (existing == NULL && config->deliver_policy != RB_JS_DELIVER_ALL) {
-        code = 10101;
+        code = RB_JS_E_WORKQUEUE_DELIVER_ALL;
     } else if (existing == NULL && !has_filter(config) && !rb_list_empty(&stream->consumers)) {
-        code = 10099;
+        code = RB_JS_E_WORKQUEUE_UNFILTERED;
     } else if (filters != NULL ? filters->shared : overlaps_others(stream, config, existing)) {
-        code = has_filter(config) ? 10100 : 10099;
+        code = has_filter(config) ? RB_JS_E_WORKQUEUE_OVERLAP : RB_JS_E_WORKQUEUE_UNFILTERED;
     }
     if (code != 0) {
         rb_js_error_set(error, code, NULL);
@@ -103,18 +103,18 @@ bool rb_js_consumer_may_create(struct rb_js_stream *stream,
         if (rb_doc_equal(&rb_js_consumer_config_type, existing->config, config)) {
             return true;
         }
-        rb_js_error_set(error, 10148, NULL);
+        rb_js_error_set(error, RB_JS_E_CONSUMER_EXISTS, NULL);
         return false;
     }
     if (existing == NULL && action == RB_JS_CONSUMER_UPDATE) {
-        rb_js_error_set(error, 10149, NULL);
+        rb_js_error_set(error, RB_JS_E_CONSUMER_MISSING, NULL);
         return false;
     }
     uint64_t max = stream->config->max_consumers > 0 ? (uint64_t)stream->config->max_consumers
                    : server_max > 0                  ? server_max
                                                      : server_consumers_max(stream);
     if (existing == NULL && !config->direct && stream->consumer_count >= max) {
-        rb_js_error_set(error, 10026, NULL);
+        rb_js_error_set(error, RB_JS_E_MAX_CONSUMERS, NULL);
         return false;
     }
     if (stream->config->retention == RB_JS_WORKQUEUE && !config->direct &&
@@ -162,7 +162,7 @@ static struct plan *make_plan(struct rb_js_stream *stream, struct rb_js_change *
         }
     }
     if (plan == NULL) {
-        end_with(change, stream, 10023, NULL);
+        end_with(change, stream, RB_JS_E_RESOURCES, NULL);
         return NULL;
     }
     *plan = (struct plan){ .change = change, .stream = stream, .arena = arena };
@@ -257,7 +257,7 @@ static bool has_room(struct plan *plan)
          at = at->next) {
         count += RB_CONTAINER(at, const struct plan, link)->counts;
     }
-    return count < max || refuse(plan, 10026, NULL);
+    return count < max || refuse(plan, RB_JS_E_MAX_CONSUMERS, NULL);
 }
 
 /* Checks a request. True: propose it. False: the outcome is known. */
@@ -267,7 +267,7 @@ static bool prepare(struct plan *plan, bool pedantic)
     struct rb_js_consumer_config *config = &plan->config;
     struct rb_slice name = config->durable_name.len > 0 ? config->durable_name : config->name;
     if (name.len > RB_JS_NAME_MAX) {
-        return refuse(plan, 10102, "255");
+        return refuse(plan, RB_JS_E_CONSUMER_NAME_LONG, "255");
     }
     const struct rb_js_consumer_config *was =
         name.len == 0 ? NULL : rb_js_consumer_config_to_come(stream, name);
@@ -297,7 +297,7 @@ static bool prepare(struct plan *plan, bool pedantic)
     }
     if (!rb_slice_equal(was->deliver_subject, config->deliver_subject) &&
         rb_js_consumer_heard(stream, was)) {
-        return refuse(plan, 10013, NULL);
+        return refuse(plan, RB_JS_E_CONSUMER_NAME_IN_USE, NULL);
     }
     if (find_plan(stream, config->name) == NULL &&
         rb_doc_equal(&rb_js_consumer_config_type, was, config)) {
@@ -318,7 +318,7 @@ static void create(struct rb_js_stream *stream, const struct rb_js_consumer_conf
     }
     plan->action = action;
     if (!rb_doc_copy(plan->arena, &rb_js_consumer_config_type, config, &plan->config)) {
-        (void)refuse(plan, 10023, NULL);
+        (void)refuse(plan, RB_JS_E_RESOURCES, NULL);
         end_plan(plan);
         return;
     }
@@ -339,7 +339,7 @@ static void create(struct rb_js_stream *stream, const struct rb_js_consumer_conf
                                   .subject = state,
                                   .text = rb_out_slice(&json) };
     if (json.failed) {
-        (void)refuse(plan, 10023, NULL);
+        (void)refuse(plan, RB_JS_E_RESOURCES, NULL);
         end_plan(plan);
     } else {
         propose_plan(plan, &command);
@@ -369,7 +369,7 @@ void rb_js_consumer_delete(struct rb_js_consumer *consumer, struct rb_js_change 
     struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_CONSUMER_DELETE);
     uint8_t *name = rb_arena_take(plan->arena, consumer->name.len);
     if (name == NULL) {
-        (void)refuse(plan, 10023, NULL);
+        (void)refuse(plan, RB_JS_E_RESOURCES, NULL);
         end_plan(plan);
         return;
     }
@@ -417,7 +417,7 @@ static bool may_reset(struct rb_js_consumer *consumer, uint64_t seq, struct rb_j
         break;
     }
     if (why != NULL) {
-        rb_js_error_set(error, 10204, why);
+        rb_js_error_set(error, RB_JS_E_RESET, why);
     }
     return why == NULL;
 }

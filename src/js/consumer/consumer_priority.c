@@ -174,11 +174,11 @@ bool rb_js_consumer_unpin(struct rb_js_consumer *consumer, struct rb_slice group
                           struct rb_js_error *error)
 {
     if (!rb_js_group_name_valid(group)) {
-        rb_js_error_set(error, 10162, NULL);
+        rb_js_error_set(error, RB_JS_E_GROUP_NAME, NULL);
         return false;
     }
     if (consumer->config->priority_policy != RB_JS_PRIORITY_PINNED || !has_group(consumer, group)) {
-        rb_js_error_set(error, 10160, NULL);
+        rb_js_error_set(error, RB_JS_E_NO_PRIORITY_GROUP, NULL);
         return false;
     }
     end_pin(consumer, "admin");

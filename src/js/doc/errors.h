@@ -4,6 +4,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "js/doc/error_codes.h"
 #include "ringbus/slice.h"
 
 struct rb_out;
@@ -20,7 +21,7 @@ struct rb_js_error {
  * an unknown code fails an assertion.
  */
 void rb_js_error_set(struct rb_js_error *error, uint16_t code, const char *detail);
-/** The same for texts with two placeholders (10021, 10022, 10042). */
+/** The same for texts with two placeholders. */
 void rb_js_error_set_two(struct rb_js_error *error, uint16_t code, const char *first,
                          const char *second);
 __attribute__((format(printf, 3, 4))) void

@@ -306,7 +306,7 @@ static uint64_t lack_state(struct rb_js_duty *duty, struct rb_js_stream *stream)
         return let_go(duty, stream, "it has no state, and a stream in memory begins anew");
     }
     if (rb_js_duty_number(duty->asset) != duty->asset->version) {
-        rb_js_error_set(&error, 10194, RB_JS_ONLY_REPLICA_LOST);
+        rb_js_error_set(&error, RB_JS_E_STREAM_OFFLINE_WHY, RB_JS_ONLY_REPLICA_LOST);
         rb_js_duty_answer(duty, stream, &error);
     }
     return RB_JS_DUTY_DONE;
@@ -447,7 +447,7 @@ static uint64_t carry_out(struct rb_js_duty *duty)
     }
     if (stream->phase != RB_JS_STREAM_SERVING) {
         struct rb_js_error error;
-        rb_js_error_format(&error, 10194, "%s", stream->why);
+        rb_js_error_format(&error, RB_JS_E_STREAM_OFFLINE_WHY, "%s", stream->why);
         if (doc->members.count == 1) {
             rb_js_duty_answer(duty, stream, &error);
         }

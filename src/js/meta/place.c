@@ -292,7 +292,7 @@ static void explain(const struct reasons *reasons, bool nobody, struct rb_js_err
     put_tags(&out, ", tags not matched [", reasons->missing, reasons->missing_count);
     put_tags(&out, ", tags excluded [", reasons->unwanted, reasons->unwanted_count);
     struct rb_slice text = rb_out_slice(&out);
-    rb_js_error_format(error, 10005, "%.*s", RB_S_ARG(text));
+    rb_js_error_format(error, RB_JS_E_NO_PEERS, "%.*s", RB_S_ARG(text));
     rb_out_deinit(&out);
 }
 
@@ -332,7 +332,7 @@ bool rb_js_place(const struct rb_js_place *place, const struct rb_js_server *ser
         return true;
     }
     if (kept_are_full(&c, servers, server_count)) {
-        rb_js_error_set(error, 10023, NULL);
+        rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
         return false;
     }
     set_prefix(&c);

@@ -209,7 +209,7 @@ static bool is_flow_control(struct rb_slice subject)
 static void flows(struct rb_js_source *source)
 {
     source->stalled_count = 0;
-    if (source->error.code == 10228) {
+    if (source->error.code == RB_JS_E_SOURCE_STALLED) {
         source->error.code = 0;
     }
 }
@@ -225,7 +225,7 @@ static void take_stalled(struct rb_js_source *source, struct rb_slice waits_for)
     source->stalled_count = source->stalled_on == hash ? source->stalled_count + 1 : 1;
     source->stalled_on = hash;
     if (source->stalled_count == STALLED_MAX) {
-        rb_js_error_set(&source->error, 10228, NULL);
+        rb_js_error_set(&source->error, RB_JS_E_SOURCE_STALLED, NULL);
         rb_log_wrn(rb_js_source_js(source)->text_log,
                    "JetStream stream \"%.*s\" of account \"%.*s\": \"%.*s\" sends nothing, because "
                    "confirmations do not reach it",

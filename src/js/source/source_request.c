@@ -247,22 +247,23 @@ static const struct rb_doc_type answer_type = { "JSApiConsumerCreateResponse",
 static void refused(struct rb_js_source *source, const struct answer_error *error)
 {
     bool mirror = source->role == RB_JS_MIRROR;
-    if (error->err_code == 10225) {
+    if (error->err_code == RB_JS_E_STREAM_IDENTITY) {
         source->fresh = true;
         rb_js_source_again(source, 0);
         return;
     }
-    if ((error->err_code == 10025 || error->err_code == 10185) && !source->plain) {
+    if ((error->err_code == RB_JS_E_JSON || error->err_code == RB_JS_E_API_LEVEL) &&
+        !source->plain) {
         source->plain = true;
         rb_js_source_again(source, 0);
         return;
     }
     source->error.code = 0;
-    if (error->err_code == 10059 && source->failures > 0) {
-        rb_js_error_set(&source->error, 10059, NULL);
-    } else if (error->err_code != 10059) {
-        rb_js_error_format(&source->error, mirror ? 10029 : 10045, "%.*s",
-                           RB_S_ARG(error->description));
+    if (error->err_code == RB_JS_E_NO_STREAM && source->failures > 0) {
+        rb_js_error_set(&source->error, RB_JS_E_NO_STREAM, NULL);
+    } else if (error->err_code != RB_JS_E_NO_STREAM) {
+        rb_js_error_format(&source->error, mirror ? RB_JS_E_MIRROR_SETUP : RB_JS_E_SOURCE_SETUP,
+                           "%.*s", RB_S_ARG(error->description));
     }
     rb_js_source_failed(source);
 }
@@ -276,7 +277,9 @@ static bool confirms(struct rb_js_source *source, const struct answer *answer)
          rb_slice_equal(answer->config->ack_policy, RB_S("flow_control")))) {
         return true;
     }
-    rb_js_error_set(&source->error, source->role == RB_JS_MIRROR ? 10214 : 10217, NULL);
+    rb_js_error_set(
+        &source->error,
+        source->role == RB_JS_MIRROR ? RB_JS_E_MIRROR_ACK_POLICY : RB_JS_E_SOURCE_ACK_POLICY, NULL);
     rb_js_source_failed(source);
     return false;
 }

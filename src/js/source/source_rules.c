@@ -20,8 +20,14 @@ struct check {
 struct codes {
     uint16_t name, filter, transform_source, transform, overlap, size, consumer;
 };
-static const struct codes mirror_codes = { 10142, 10150, 10151, 10154, 10152, 10030, 10213 };
-static const struct codes source_codes = { 10141, 10144, 10145, 10146, 10147, 10046, 10215 };
+static const struct codes mirror_codes = { RB_JS_E_MIRROR_NAME,          RB_JS_E_MIRROR_FILTERS,
+                                           RB_JS_E_MIRROR_TRANSFORM_SRC, RB_JS_E_MIRROR_TRANSFORM,
+                                           RB_JS_E_MIRROR_OVERLAP,       RB_JS_E_MIRROR_MSG_SIZE,
+                                           RB_JS_E_MIRROR_CONSUMER };
+static const struct codes source_codes = { RB_JS_E_SOURCE_NAME,          RB_JS_E_SOURCE_FILTERS,
+                                           RB_JS_E_SOURCE_TRANSFORM_SRC, RB_JS_E_SOURCE_TRANSFORM,
+                                           RB_JS_E_SOURCE_OVERLAP,       RB_JS_E_SOURCE_MSG_SIZE,
+                                           RB_JS_E_SOURCE_CONSUMER };
 
 static bool refused(struct check *c, uint16_t code)
 {
@@ -31,7 +37,7 @@ static bool refused(struct check *c, uint16_t code)
 
 static bool invalid(struct check *c, const char *text)
 {
-    rb_js_error_set(c->error, 10052, text);
+    rb_js_error_set(c->error, RB_JS_E_STREAM_CONFIG, text);
     return false;
 }
 
@@ -110,7 +116,7 @@ static bool select_subjects(struct check *c, const struct rb_js_source_config *s
         rb_steps_take(1);
         selection->empty_count += subject.len == 0;
         if (rb_subject_valid(subject) && !rb_subject_set_add(&selection->subjects, subject)) {
-            return refused(c, 10023);
+            return refused(c, RB_JS_E_RESOURCES);
         }
     }
     return true;
@@ -197,7 +203,7 @@ static bool check_deliver(struct check *c, struct rb_slice deliver)
     char prefix[RB_MSGSTORE_SUBJECT_MAX + 1];
     (void)snprintf(prefix, sizeof(prefix), "%.*s", RB_S_ARG(deliver));
     if (!rb_subject_valid(deliver) || rb_subject_has_wildcard(deliver)) {
-        rb_js_error_set(c->error, 10024, prefix);
+        rb_js_error_set(c->error, RB_JS_E_DELIVER_PREFIX_WILDCARD, prefix);
         return false;
     }
     for (uint32_t i = 0; i < source_count(c->config); i++) {
@@ -209,7 +215,7 @@ static bool check_deliver(struct check *c, struct rb_slice deliver)
             int len = snprintf(there, sizeof(there), "%s.%.*s", prefix, RB_S_ARG(subject));
             if (rb_subject_overlap(subject, rb_slice_of(there, (size_t)len))) {
                 (void)snprintf(text, sizeof(text), "%.*s", RB_S_ARG(subject));
-                rb_js_error_set_two(c->error, 10022, prefix, text);
+                rb_js_error_set_two(c->error, RB_JS_E_DELIVER_PREFIX_OVERLAP, prefix, text);
                 return false;
             }
         }
@@ -221,7 +227,7 @@ static bool check_api(struct check *c, struct rb_slice api)
 {
     if (!rb_subject_valid(api) || rb_subject_has_wildcard(api)) {
         rb_js_error_format(
-            c->error, 10052,
+            c->error, RB_JS_E_STREAM_CONFIG,
             "stream external api prefix \"%.*s\" must be a valid subject without wildcards",
             RB_S_ARG(api));
         return false;
@@ -229,7 +235,7 @@ static bool check_api(struct check *c, struct rb_slice api)
     if (rb_subject_overlap(api, RB_S("$JS.API"))) {
         char prefix[RB_MSGSTORE_SUBJECT_MAX + 1];
         (void)snprintf(prefix, sizeof(prefix), "%.*s", RB_S_ARG(api));
-        rb_js_error_set_two(c->error, 10021, prefix, "$JS.API");
+        rb_js_error_set_two(c->error, RB_JS_E_API_PREFIX_OVERLAP, prefix, "$JS.API");
         return false;
     }
     return true;
@@ -264,10 +270,13 @@ static bool check_mirror(struct check *c)
         bool broken;
         uint16_t code;
     } rules[] = {
-        { config->first_seq > 0, 10143 },       { config->subjects.count > 0, 10034 },
-        { config->sources.count > 0, 10031 },   { config->allow_msg_counter, 10173 },
-        { config->allow_atomic, 10198 },        { config->allow_batched, 10209 },
-        { config->allow_msg_schedules, 10186 },
+        { config->first_seq > 0, RB_JS_E_MIRROR_FIRST_SEQ },
+        { config->subjects.count > 0, RB_JS_E_MIRROR_WITH_SUBJECTS },
+        { config->sources.count > 0, RB_JS_E_MIRROR_WITH_SOURCES },
+        { config->allow_msg_counter, RB_JS_E_MIRROR_WITH_COUNTERS },
+        { config->allow_atomic, RB_JS_E_MIRROR_WITH_ATOMIC },
+        { config->allow_batched, RB_JS_E_MIRROR_WITH_BATCH },
+        { config->allow_msg_schedules, RB_JS_E_MIRROR_WITH_SCHEDULES },
     };
     for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]); i++) {
         if (rules[i].broken) {
@@ -295,7 +304,7 @@ static bool check_mirror(struct check *c)
     const struct rb_js_stream_config *origin = origin_of(c, mirror);
     if (origin != NULL && origin->allow_direct != config->mirror_direct) {
         if (config->pedantic) { /* the same text in both cases */
-            rb_js_error_set(c->error, 10157,
+            rb_js_error_set(c->error, RB_JS_E_PEDANTIC,
                             "origin stream has direct get set, mirror has it disabled");
             return false;
         }
@@ -370,7 +379,8 @@ static bool add_new(struct check *c, struct rb_map *sources, uint64_t hash,
     if (rb_map_find(sources, hash, rb_slice_of(source, sizeof(*source))) != NULL) {
         return refused(c, code);
     }
-    return rb_map_insert(sources, hash, (void *)(uintptr_t)source) == RB_OK || refused(c, 10023);
+    return rb_map_insert(sources, hash, (void *)(uintptr_t)source) == RB_OK ||
+           refused(c, RB_JS_E_RESOURCES);
 }
 
 /* Checks one source. `all`: the sources before it; `consumers`: those of them with a consumer. */
@@ -381,7 +391,7 @@ static bool check_source(struct check *c, const struct rb_js_source_config *sour
     if (!rb_js_name_valid(source->name)) {
         return refused(c, source_codes.name);
     }
-    if (!add_new(c, all, rb_js_source_config_hash(source), source, 10140)) {
+    if (!add_new(c, all, rb_js_source_config_hash(source), source, RB_JS_E_SOURCE_DUPLICATE)) {
         return false;
     }
     if (source->filter_subject.len > 0 && source->subject_transforms.count > 0) {
@@ -390,7 +400,8 @@ static bool check_source(struct check *c, const struct rb_js_source_config *sour
     if (!check_source_transforms(c, source) || !check_consumer(c, source, &source_codes)) {
         return false;
     }
-    if (source->consumer != NULL && !add_new(c, consumers, hash_consumer(source), source, 10216)) {
+    if (source->consumer != NULL &&
+        !add_new(c, consumers, hash_consumer(source), source, RB_JS_E_SOURCE_CONSUMER_TWICE)) {
         return false;
     }
     return check_size(c, source, &source_codes);
@@ -549,7 +560,7 @@ static bool check_cycles(struct check *c)
     bool back = leads_back(&walk, c->account, c->config);
     rb_map_deinit(&walk.seen);
     rb_free(walk.budget, walk.found, walk.cap * sizeof(*walk.found));
-    return back ? invalid(c, "detected cycle") : !walk.failed || refused(c, 10023);
+    return back ? invalid(c, "detected cycle") : !walk.failed || refused(c, RB_JS_E_RESOURCES);
 }
 
 bool rb_js_source_filters(const struct rb_js_stream_config *config, struct rb_js_error *error)
@@ -557,7 +568,7 @@ bool rb_js_source_filters(const struct rb_js_stream_config *config, struct rb_js
     for (uint32_t i = 0; i < source_count(config); i++) {
         const struct rb_js_source_config *source = nth(config, i);
         if (source->filter_subject.len > 0 && !rb_subject_valid(source->filter_subject)) {
-            rb_js_error_format(error, 10049,
+            rb_js_error_format(error, RB_JS_E_STREAM_CREATE,
                                config->mirror != NULL
                                    ? "subject filter '%.*s' for the mirror invalid subject"
                                    : "subject filter '%.*s' for the source: invalid subject",
@@ -589,7 +600,7 @@ bool rb_js_source_rules(struct rb_js_account *account, struct rb_js_stream_confi
         return false;
     }
     if (config->sources.count > 0 && config->allow_msg_schedules) {
-        return refused(&c, 10187);
+        return refused(&c, RB_JS_E_SOURCE_WITH_SCHEDULES);
     }
     if (!check_sources(&c) || !check_external(&c)) {
         return false;

@@ -303,7 +303,9 @@ static void commit(struct rb_js_batch *batch, struct rb_slice reply, bool marker
     uint8_t flags = rb_js_stream_room_flags(stream, batch->bytes, batch->bytes);
     if (flags != 0) {
         drop(batch);
-        refuse(stream, reply, (flags & RB_COMMAND_NO_ROOM) != 0 ? 10023 : 10002, NULL);
+        refuse(stream, reply,
+               (flags & RB_COMMAND_NO_ROOM) != 0 ? RB_JS_E_RESOURCES : RB_JS_E_ACCOUNT_RESOURCES,
+               NULL);
         return;
     }
     enum rb_err err = marker && !mark_last(batch) ? RB_ERR_MEMORY : propose(batch, reply);
@@ -336,7 +338,7 @@ static bool level_unmet(const struct rb_js_headers *headers)
 static void refuse_size(struct rb_js_stream *stream, struct rb_slice reply, uint32_t most)
 {
     struct rb_js_outcome outcome = { .seq = 0 };
-    rb_js_error_format(&outcome.error, 10199, "%u", most);
+    rb_js_error_format(&outcome.error, RB_JS_E_ATOMIC_TOO_LARGE, "%u", most);
     rb_js_stream_answer(stream, reply, &outcome, rb_slice_of(NULL, 0), 0);
 }
 
@@ -355,7 +357,7 @@ static struct rb_js_batch *batch_for(struct rb_js_stream *stream, struct rb_slic
         if (sequence - marker > most) {
             refuse_size(stream, reply, most);
         } else {
-            refuse(stream, reply, 10176, NULL);
+            refuse(stream, reply, RB_JS_E_ATOMIC_INCOMPLETE, NULL);
         }
         return NULL;
     }
@@ -363,7 +365,7 @@ static struct rb_js_batch *batch_for(struct rb_js_stream *stream, struct rb_slic
     if (stream->inside->batch_count >=
             or_default(js->settings->batch_inflight_per_stream, PER_STREAM) ||
         total >= or_default(js->settings->batch_inflight_total, TOTAL)) {
-        refuse(stream, reply, 10210, NULL);
+        refuse(stream, reply, RB_JS_E_ATOMIC_TOO_MANY, NULL);
         return NULL;
     }
     batch = make(stream, id);
@@ -381,13 +383,13 @@ static bool goes_on(struct rb_js_batch *batch, struct rb_slice reply, uint64_t s
     uint32_t most = (uint32_t)or_default(stream->account->js->settings->batch_msgs, MSGS_MAX);
     if (kind == COMMIT_INVALID) {
         drop(batch);
-        refuse(stream, reply, 10200, NULL);
+        refuse(stream, reply, RB_JS_E_ATOMIC_COMMIT, NULL);
     } else if (level_unmet(headers)) {
         abandon(batch, "unsupported");
-        refuse(stream, reply, 10185, NULL);
+        refuse(stream, reply, RB_JS_E_API_LEVEL, NULL);
     } else if (sequence != batch->count + 1u || (sequence == 1 && kind == COMMIT_MARKER)) {
         abandon(batch, "incomplete");
-        refuse(stream, reply, 10176, NULL);
+        refuse(stream, reply, RB_JS_E_ATOMIC_INCOMPLETE, NULL);
     } else if (batch->count >= most && kind != COMMIT_MARKER) {
         abandon(batch, "large");
         refuse_size(stream, reply, most);
@@ -426,11 +428,11 @@ void rb_js_batch_take(struct rb_js_stream *stream, struct rb_slice subject, stru
                             : UINT64_MAX;
     enum commit_kind kind = commit_of(headers);
     if (id.len > ID_MAX) {
-        refuse(stream, reply, 10179, NULL);
+        refuse(stream, reply, RB_JS_E_ATOMIC_ID, NULL);
         return;
     }
     if (sequence == UINT64_MAX) {
-        refuse(stream, reply, 10175, NULL);
+        refuse(stream, reply, RB_JS_E_ATOMIC_SEQ_MISSING, NULL);
         return;
     }
     struct rb_js_batch *batch = batch_for(stream, id, reply, sequence, kind == COMMIT_MARKER);
@@ -447,7 +449,8 @@ void rb_js_batch_take(struct rb_js_stream *stream, struct rb_slice subject, stru
     if (!stage_message(batch, &command, headers) ||
         (needs_parts(batch) && !make_parts(batch, batch->last, false))) {
         abandon(batch, "large");
-        refuse(stream, reply, 10199, "32 MiB, or more than the memory that is left");
+        refuse(stream, reply, RB_JS_E_ATOMIC_TOO_LARGE,
+               "32 MiB, or more than the memory that is left");
         return;
     }
     batch->count++;

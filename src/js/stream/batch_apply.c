@@ -65,7 +65,7 @@ static bool check_ids(struct rb_js_stream *stream, struct view *view,
         return false;
     }
     if (first != 0 || count_of(view->ids, view->id_count, hash) > 0) {
-        return refuse(outcome, 10201, NULL);
+        return refuse(outcome, RB_JS_E_ATOMIC_DUPLICATE, NULL);
     }
     view->ids[view->id_count++] = hash;
     return true;
@@ -78,11 +78,12 @@ static bool check_sequences(struct rb_js_stream *stream, const struct view *view
     if (rb_js_headers_has(headers, RB_JS_H_EXPECTED_LAST_SEQ)) {
         uint64_t last = last_seq + view->count; /* together with earlier messages of the batch */
         if (rb_js_header_number(headers->value[RB_JS_H_EXPECTED_LAST_SEQ]) != last) {
-            rb_js_error_format(&outcome->error, 10071, "%llu", (unsigned long long)last);
+            rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_SEQ, "%llu",
+                               (unsigned long long)last);
             return false;
         }
         if (view->count > 0) {
-            return refuse(outcome, 10164, NULL);
+            return refuse(outcome, RB_JS_E_WRONG_LAST_SEQ_BARE, NULL);
         }
     }
     if (rb_js_headers_has(headers, RB_JS_H_EXPECTED_SUBJECT_SEQ)) {
@@ -90,7 +91,7 @@ static bool check_sequences(struct rb_js_stream *stream, const struct view *view
                                  ? headers->value[RB_JS_H_EXPECTED_SUBJECT_SEQ_SUBJECT]
                                  : command->subject;
         if (count_of(view->subjects, view->count, rb_slice_hash(of)) > 0) {
-            return refuse(outcome, 10164, NULL);
+            return refuse(outcome, RB_JS_E_WRONG_LAST_SEQ_BARE, NULL);
         }
     }
     return rb_js_check_subject_seq(stream, command->subject, headers, outcome);
@@ -104,10 +105,10 @@ static bool check_rollup(struct rb_js_stream *stream, const struct view *view,
     }
     enum rb_js_rollup rollup = rb_js_rollup_of(headers);
     if (rollup == RB_JS_ROLLUP_SUBJECT && view->staged.of_subject > 0) {
-        return refuse(outcome, 10111, "batch rollup sub invalid");
+        return refuse(outcome, RB_JS_E_ROLLUP, "batch rollup sub invalid");
     }
     if (rollup == RB_JS_ROLLUP_ALL && view->count > 0) {
-        return refuse(outcome, 10111, "batch rollup all invalid");
+        return refuse(outcome, RB_JS_E_ROLLUP, "batch rollup all invalid");
     }
     return true;
 }
@@ -117,11 +118,12 @@ static bool check_plain(struct rb_js_stream *stream, const struct view *view,
                         struct rb_js_outcome *outcome)
 {
     if (!view->alone && rb_js_headers_has(headers, RB_JS_H_EXPECTED_MSG_ID)) {
-        return refuse(outcome, 10177, "Nats-Expected-Last-Msg-Id");
+        return refuse(outcome, RB_JS_E_ATOMIC_HEADER, "Nats-Expected-Last-Msg-Id");
     }
     if (rb_js_headers_has(headers, RB_JS_H_EXPECTED_MSG_ID) &&
         !rb_slice_equal(headers->value[RB_JS_H_EXPECTED_MSG_ID], stream->inside->last_msg_id)) {
-        rb_js_error_format(&outcome->error, 10070, "%.*s", RB_S_ARG(stream->inside->last_msg_id));
+        rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_ID, "%.*s",
+                           RB_S_ARG(stream->inside->last_msg_id));
         return false;
     }
     if (!rb_js_counter_check(stream, command, headers, outcome)) {
@@ -129,10 +131,10 @@ static bool check_plain(struct rb_js_stream *stream, const struct view *view,
     }
     if (rb_js_headers_has(headers, RB_JS_H_EXPECTED_STREAM) &&
         !rb_slice_equal(headers->value[RB_JS_H_EXPECTED_STREAM], stream->name)) {
-        return refuse(outcome, 10060, NULL);
+        return refuse(outcome, RB_JS_E_WRONG_STREAM, NULL);
     }
     if (rb_js_headers_has(headers, RB_JS_H_TTL) && !stream->config->allow_msg_ttl) {
-        return refuse(outcome, 10166, NULL);
+        return refuse(outcome, RB_JS_E_TTL_DISABLED, NULL);
     }
     return rb_js_check_ttl(headers, outcome);
 }
@@ -187,7 +189,7 @@ static bool count_message(struct rb_js_stream *stream, struct view *view,
     }
     struct rb_js_counter_value before = total_before(stream, view, command->subject, &known);
     if (!known) {
-        return refuse(outcome, 10172, NULL);
+        return refuse(outcome, RB_JS_E_COUNTER_BROKEN, NULL);
     }
     if (!rb_js_counter_add(stream, command, headers, &before, &counted, outcome)) {
         return false;
@@ -196,7 +198,7 @@ static bool count_message(struct rb_js_stream *stream, struct view *view,
                 rb_js_check_header(&counted.command, outcome);
     if (good && !keep_total(view, &counted)) {
         rb_js_stream_go_offline(stream, "memory was refused while a batch was checked");
-        good = refuse(outcome, 10023, NULL);
+        good = refuse(outcome, RB_JS_E_RESOURCES, NULL);
     }
     rb_js_counted_free(stream, &counted);
     return good;
@@ -217,7 +219,7 @@ static bool check_message(struct rb_js_stream *stream, struct view *view,
         return false;
     }
     if (rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE)) {
-        return refuse(outcome, 10227, NULL);
+        return refuse(outcome, RB_JS_E_SOURCE_HEADER, NULL);
     }
     if (!count_message(stream, view, command, headers, outcome) ||
         !check_sequences(stream, view, command, headers, last_seq, outcome)) {
@@ -249,7 +251,7 @@ static bool check_all(struct rb_js_stream *stream, struct rb_slice commands, str
     while (reader.at < reader.end) {
         if (!next_command(&reader, &command) || view->count == MSGS_MAX) {
             rb_js_stream_go_offline(stream, "a batch in its log is not known to this version");
-            return refuse(outcome, 10077, "batch cannot be read");
+            return refuse(outcome, RB_JS_E_STORE, "batch cannot be read");
         }
         rb_js_headers_scan(rb_slice_of(command.text.ptr, command.header_len), &headers);
         if (!check_message(stream, view, &command, &headers, state.last_seq, outcome)) {
@@ -330,7 +332,7 @@ void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command *c
     (void)rb_js_dedup_forget(&stream->inside->dedup, now > window ? now - window : 0,
                              RB_JS_DEDUP_FREED);
     if (stream->config->sealed) {
-        rb_js_error_set(&outcome->error, 10109, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
         return;
     }
     uint64_t subjects[MSGS_MAX], ids[MSGS_MAX];
@@ -366,7 +368,7 @@ void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command *co
         rb_js_parts_drop(stream);
     }
     if (command->seq != parts->count) { /* a damaged log has lost one */
-        rb_js_error_set(&outcome->error, 10176, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_ATOMIC_INCOMPLETE, NULL);
         return;
     }
     rb_out_put(&parts->text, command->text);
@@ -374,7 +376,7 @@ void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command *co
     parts->index = index;
     if (parts->text.failed) {
         rb_js_stream_go_offline(stream, "memory was refused for a batch");
-        rb_js_error_set(&outcome->error, 10023, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
     } else if (command->value == 1) {
         struct rb_command whole = *command;
         whole.text = rb_out_slice(&parts->text);
@@ -397,7 +399,7 @@ void rb_js_publish_alone(struct rb_js_stream *stream, const struct rb_command *c
     (void)rb_js_dedup_forget(&stream->inside->dedup, now > window ? now - window : 0,
                              RB_JS_DEDUP_FREED);
     if (stream->config->sealed) {
-        rb_js_error_set(&outcome->error, 10109, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
         return;
     }
     rb_msgstore_state(stream->store, &state);

@@ -57,7 +57,7 @@ static void end_waiting(struct rb_js_stream *stream, const struct rb_js_outcome 
 void rb_js_change_abandon(struct rb_js_stream *stream)
 {
     struct rb_js_outcome outcome = { .seq = 0 };
-    rb_js_error_set(&outcome.error, 10023, NULL);
+    rb_js_error_set(&outcome.error, RB_JS_E_RESOURCES, NULL);
     end_waiting(stream, &outcome, true);
 }
 
@@ -156,7 +156,8 @@ static void step_making(struct rb_js_stream *stream)
     }
     if (progress->err != RB_OK) {
         struct rb_js_outcome outcome = { .seq = 0 };
-        rb_js_error_set(&outcome.error, progress->err == RB_ERR_SPACE ? 10023 : 10049,
+        rb_js_error_set(&outcome.error,
+                        progress->err == RB_ERR_SPACE ? RB_JS_E_RESOURCES : RB_JS_E_STREAM_CREATE,
                         progress->err == RB_ERR_SPACE ? NULL : STORE_TEXT);
         end_waiting(stream, &outcome, true);
         rb_js_stream_drop(stream);
@@ -184,7 +185,7 @@ bool rb_js_stream_copy_config(const struct rb_js_stream_config *given, struct rb
 {
     struct rb_js_stream_config *config = rb_arena_take(arena, sizeof(*config));
     if (config == NULL || !rb_doc_copy(arena, &rb_js_stream_config_type, given, config)) {
-        rb_js_error_set(error, 10023, NULL);
+        rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
         return false;
     }
     config->pedantic = given->pedantic;
@@ -201,7 +202,7 @@ static bool create_again(struct rb_js_account *account, const struct rb_js_strea
         return false;
     }
     if (!rb_doc_equal(&rb_js_stream_config_type, config, stream->config)) {
-        rb_js_change_refuse(change, stream, 10058, NULL);
+        rb_js_change_refuse(change, stream, RB_JS_E_STREAM_NAME_IN_USE, NULL);
     } else if (stream->phase == RB_JS_STREAM_OPENING) {
         change->next = stream->inside->waiting;
         stream->inside->waiting = change;
@@ -228,7 +229,7 @@ static void create(struct rb_js_account *account, struct rb_js_stream_config *co
     }
     struct rb_js_stream *stream;
     if (rb_js_stream_make(account, 0, js->wall_ns, config, &stream) != RB_OK) {
-        rb_js_change_refuse(change, NULL, 10023, NULL);
+        rb_js_change_refuse(change, NULL, RB_JS_E_RESOURCES, NULL);
         return;
     }
     change->next = NULL;
@@ -243,11 +244,12 @@ void rb_js_stream_create(struct rb_js_account *account, const struct rb_js_strea
     struct rb_js_stream_config *checked;
     struct rb_arena *arena;
     if (account->js->closing || !account->js->ready_to_serve || !account->enabled) {
-        rb_js_change_refuse(change, NULL, account->enabled ? 10023 : 10039, NULL);
+        rb_js_change_refuse(change, NULL,
+                            account->enabled ? RB_JS_E_RESOURCES : RB_JS_E_NOT_ENABLED, NULL);
         return;
     }
     if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
-        rb_js_change_refuse(change, NULL, 10023, NULL);
+        rb_js_change_refuse(change, NULL, RB_JS_E_RESOURCES, NULL);
         return;
     }
     if (rb_js_stream_count_check(account, config, &outcome.error) &&
@@ -358,7 +360,7 @@ static void step_dropping(struct rb_js_stream *stream)
     if (!progress->closing && (progress->logged || progress->err != RB_OK)) {
         struct rb_js_outcome outcome = { .seq = 0 };
         if (progress->err != RB_OK) {
-            rb_js_error_set(&outcome.error, 10050, rb_err_text(progress->err));
+            rb_js_error_set(&outcome.error, RB_JS_E_STREAM_DELETE, rb_err_text(progress->err));
         }
         /* otherwise the stream was never created, or this is one of several replicas */
         if (stream->inside->waiting != NULL && stream->role != RB_JS_FOLLOWING) {
@@ -424,12 +426,12 @@ void rb_js_stream_delete(struct rb_js_stream *stream, struct rb_js_change *chang
 {
     rb_assert(stream->phase == RB_JS_STREAM_SERVING || stream->phase == RB_JS_STREAM_OFFLINE);
     if (stream->account->js->closing) {
-        rb_js_change_refuse(change, stream, 10023, NULL);
+        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
         return;
     }
     if (stream->replicated &&
         stream->inside->replica.len > 0) { /* it would go on without this replica */
-        rb_js_change_refuse(change, stream, 10009, NULL);
+        rb_js_change_refuse(change, stream, RB_JS_E_CLUSTER_CANNOT, NULL);
         return;
     }
     delete (stream, change);
@@ -439,7 +441,7 @@ void rb_js_stream_remove_replica(struct rb_js_stream *stream, bool all, struct r
 {
     rb_assert(stream->phase == RB_JS_STREAM_SERVING || stream->phase == RB_JS_STREAM_OFFLINE);
     if (stream->account->js->closing) {
-        rb_js_change_refuse(change, stream, 10023, NULL);
+        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
         return;
     }
     if (all && stream->inside->replica.len > 0 && rb_js_stream_leads(stream)) {

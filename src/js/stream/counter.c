@@ -232,17 +232,17 @@ bool rb_js_counter_check(struct rb_js_stream *stream, const struct rb_command *c
         return true;
     }
     if (!rb_decimal_valid(headers->value[RB_JS_H_INCR])) {
-        return refuse(outcome, 10171);
+        return refuse(outcome, RB_JS_E_INCREMENT);
     }
     if (!stream->config->allow_msg_counter) {
-        return refuse(outcome, 10168);
+        return refuse(outcome, RB_JS_E_COUNTER_DISABLED);
     }
     if (command->text.len > command->header_len) {
-        return refuse(outcome, 10170);
+        return refuse(outcome, RB_JS_E_COUNTER_PAYLOAD);
     }
     for (size_t i = 0; i < sizeof(never) / sizeof(never[0]); i++) {
         if (rb_js_headers_has(headers, never[i])) {
-            return refuse(outcome, 10171);
+            return refuse(outcome, RB_JS_E_INCREMENT);
         }
     }
     return true;
@@ -476,7 +476,7 @@ bool rb_js_counter_add(struct rb_js_stream *stream, const struct rb_command *com
 {
     struct rb_budget *budget = stream->account->js->budget;
     if (!rb_js_headers_has(headers, RB_JS_H_INCR)) {
-        return refuse(outcome, 10169);
+        return refuse(outcome, RB_JS_E_INCREMENT_MISSING);
     }
     struct rb_slice increment = headers->value[RB_JS_H_INCR], sources = before->sources;
     struct rb_slice total = before->total.len > 0 ? before->total : RB_S("0");
@@ -494,14 +494,14 @@ bool rb_js_counter_add(struct rb_js_stream *stream, const struct rb_command *com
     }
     good = good && rb_decimal_valid(increment);
     if (!good || !build(stream, command, total, increment, sources, ret_counted)) {
-        (void)refuse(outcome, good || from.refused ? 10023 : 10172);
+        (void)refuse(outcome, good || from.refused ? RB_JS_E_RESOURCES : RB_JS_E_COUNTER_BROKEN);
         good = false;
     }
     rb_out_deinit(&from.increment);
     rb_out_deinit(&from.sources);
     if (good && ret_counted->command.text.len > payload_max(stream, command)) {
         rb_js_counted_free(stream, ret_counted);
-        return refuse(outcome, 10054);
+        return refuse(outcome, RB_JS_E_MSG_SIZE);
     }
     return good;
 }

@@ -60,7 +60,7 @@ void rb_js_fast_apply(struct rb_js_stream *stream, const struct rb_command *comm
     struct rb_js_fast_refused *refused = &stream->inside->fast_refused;
     bool chained = (uint32_t)command->seq != 0;
     if (chained && command->value != 0 && was_index_refused(refused, command->value)) {
-        rb_js_error_set(&outcome->error, 10208, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_BATCH_UNKNOWN, NULL);
         outcome->resend = true;
     } else {
         rb_js_publish_alone(stream, command, headers, outcome);

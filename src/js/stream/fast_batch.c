@@ -327,13 +327,13 @@ static struct rb_js_fast *batch_for(struct rb_js_stream *stream, const struct as
         return fast;
     }
     if (ask->sequence != 1 || ask->operation == PING) {
-        refuse(stream, reply, 10208);
+        refuse(stream, reply, RB_JS_E_BATCH_UNKNOWN);
         return NULL;
     }
     uint64_t total = atomic_load_explicit(&js->shared->fast_batches, memory_order_relaxed);
     if (map->count >= or_default(js->settings->batch_inflight_per_stream, PER_STREAM) ||
         total >= or_default(js->settings->batch_inflight_total, TOTAL)) {
-        refuse(stream, reply, 10211);
+        refuse(stream, reply, RB_JS_E_BATCH_TOO_MANY);
         return NULL;
     }
     fast = make(stream, ask);
@@ -467,7 +467,7 @@ static void stored(struct rb_js_waiter *waiter, enum rb_err err, const void *res
         }
     } else if (fast->ended) {
         if (outcome->resend) {
-            refuse(fast->stream, replier->reply, 10208);
+            refuse(fast->stream, replier->reply, RB_JS_E_BATCH_UNKNOWN);
         }
     } else if (outcome->error.code != 0) {
         was_refused(fast, &ask, replier->reply, outcome);
@@ -477,7 +477,7 @@ static void stored(struct rb_js_waiter *waiter, enum rb_err err, const void *res
         was_stored(fast, &ask, replier->reply, outcome);
     }
     if (fast->end_too_late && fast->pending == 0) {
-        refuse(fast->stream, end_reply(fast, replier->reply), 10208);
+        refuse(fast->stream, end_reply(fast, replier->reply), RB_JS_E_BATCH_UNKNOWN);
     }
     if (fast->leaving && !fast->ended && fast->pending == 0) {
         end(fast);
@@ -583,7 +583,7 @@ static bool check_plain(struct rb_js_stream *stream, const struct rb_command *co
                         struct rb_js_outcome *outcome)
 {
     if (stream->config->sealed) {
-        rb_js_error_set(&outcome->error, 10109, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
         return false;
     }
     if (!rb_js_check_room_flags(command, RB_COMMAND_NO_ROOM, outcome) ||
@@ -592,7 +592,7 @@ static bool check_plain(struct rb_js_stream *stream, const struct rb_command *co
         return false;
     }
     if (!stream->config->allow_batched) {
-        rb_js_error_set(&outcome->error, 10205, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_BATCH_DISABLED, NULL);
         return false;
     }
     return true;
@@ -622,7 +622,7 @@ static void take_level(struct rb_js_fast *fast, const struct ask *ask, struct rb
     uint64_t wanted = rb_js_header_number(level);
     size_t bytes = command->text.len;
     if (wanted > RB_JS_API_LEVEL) { /* or no number */
-        refuse(stream, reply, 10185);
+        refuse(stream, reply, RB_JS_E_API_LEVEL);
         end(fast);
         return;
     }
@@ -652,11 +652,11 @@ void rb_js_fast_take(struct rb_js_stream *stream, struct rb_slice subject, struc
         return;
     }
     if (!parse(reply, &ask)) {
-        refuse(stream, reply, 10206);
+        refuse(stream, reply, RB_JS_E_BATCH_PATTERN);
         return;
     }
     if (ask.id.len > ID_MAX) {
-        refuse(stream, reply, 10207);
+        refuse(stream, reply, RB_JS_E_BATCH_ID);
         return;
     }
     struct rb_js_fast *fast = batch_for(stream, &ask, reply);

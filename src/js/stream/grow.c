@@ -74,7 +74,7 @@ static void end(struct rb_js_stream *stream, uint16_t code, const char *detail)
 void rb_js_grow_free(struct rb_js_stream *stream)
 {
     if (stream->inside->growth != NULL) {
-        end(stream, 10023, NULL);
+        end(stream, RB_JS_E_RESOURCES, NULL);
     }
 }
 
@@ -331,7 +331,7 @@ void rb_js_grow_step(struct rb_js_stream *stream)
         return;
     }
     if (stream->phase != RB_JS_STREAM_SERVING || stream->account->js->closing) {
-        end(stream, 10023, NULL);
+        end(stream, RB_JS_E_RESOURCES, NULL);
         return;
     }
     bool opens = growth->stage == DRAIN;
@@ -339,7 +339,8 @@ void rb_js_grow_step(struct rb_js_stream *stream)
     if (err == RB_ERR_FULL || err == RB_ERR_BUSY) {
         again(stream);
     } else if (err != RB_OK) {
-        end(stream, err == RB_ERR_MEMORY ? 10023 : 10049, rb_err_text(err));
+        end(stream, err == RB_ERR_MEMORY ? RB_JS_E_RESOURCES : RB_JS_E_STREAM_CREATE,
+            rb_err_text(err));
     } else if (opens) {
         end(stream, 0, NULL);
         rb_js_grow_log_consumers(stream);
@@ -355,12 +356,12 @@ static void begin(struct rb_js_stream *stream, enum stage stage, uint64_t number
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_raft_members first = { .count = 1 };
     if (js->peers == NULL || stream->phase != RB_JS_STREAM_SERVING || inside->growth != NULL) {
-        rb_js_change_refuse(change, stream, 10008, NULL);
+        rb_js_change_refuse(change, stream, RB_JS_E_UNAVAILABLE, NULL);
         return;
     }
     struct rb_js_growth *growth = rb_alloc(js->budget, sizeof(*growth));
     if (growth == NULL) {
-        rb_js_change_refuse(change, stream, 10023, NULL);
+        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
         return;
     }
     growth->stream = stream;

@@ -93,20 +93,20 @@ void rb_js_stream_error(struct rb_js_error *error, enum rb_err err)
 {
     switch (err) {
     case RB_ERR_LIMIT:
-        rb_js_error_set(error, 10077, "message too large");
+        rb_js_error_set(error, RB_JS_E_STORE, "message too large");
         break;
     case RB_ERR_FULL:
-        rb_js_error_set(error, 10167, NULL);
+        rb_js_error_set(error, RB_JS_E_TOO_MANY_REQUESTS, NULL);
         break;
     case RB_ERR_LEADER:
-        rb_js_error_set(error, 10009, NULL);
+        rb_js_error_set(error, RB_JS_E_CLUSTER_CANNOT, NULL);
         break;
     case RB_ERR_SPACE:
     case RB_ERR_MEMORY:
-        rb_js_error_set(error, 10023, NULL);
+        rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
         break;
     default:
-        rb_js_error_set(error, 10077, rb_err_text(err));
+        rb_js_error_set(error, RB_JS_E_STORE, rb_err_text(err));
         break;
     }
 }
@@ -288,9 +288,9 @@ static void take_batched(struct rb_js_stream *stream, struct rb_slice subject,
 {
     struct rb_js_outcome outcome = { .seq = 0 };
     if (stream->config->sealed) {
-        rb_js_error_set(&outcome.error, 10109, NULL);
+        rb_js_error_set(&outcome.error, RB_JS_E_SEALED, NULL);
     } else if (rb_js_check_size(stream, payload.len, &outcome) && !stream->config->allow_atomic) {
-        rb_js_error_set(&outcome.error, 10174, NULL);
+        rb_js_error_set(&outcome.error, RB_JS_E_ATOMIC_DISABLED, NULL);
     }
     if (outcome.error.code != 0) { /* the batch goes on without the message */
         rb_js_stream_answer(stream, msg->reply, &outcome, rb_slice_of(NULL, 0), 0);
@@ -348,16 +348,16 @@ static void put_error(struct rb_out *out, const struct rb_js_headers *headers,
     const struct rb_js_error *error = &outcome->error;
     if (outcome->duplicate) {
         rb_out_put(out, RB_S("msgid is duplicate"));
-    } else if (error->code == 10054) {
+    } else if (error->code == RB_JS_E_MSG_SIZE) {
         rb_out_put(out, RB_S("maximum payload exceeded"));
-    } else if (error->code == 10071) { /* "wrong last sequence: 4" */
+    } else if (error->code == RB_JS_E_WRONG_LAST_SEQ) { /* "wrong last sequence: 4" */
         bool of_subject = rb_js_headers_has(headers, RB_JS_H_EXPECTED_SUBJECT_SEQ);
         struct rb_slice wanted =
             headers->value[of_subject ? RB_JS_H_EXPECTED_SUBJECT_SEQ : RB_JS_H_EXPECTED_LAST_SEQ];
         const char *actual = strrchr(error->text, ' ');
         rb_out_printf(out, "last sequence%s mismatch: %.*s vs%s", of_subject ? " by subject" : "",
                       RB_S_ARG(wanted), actual == NULL ? "" : actual);
-    } else if (error->code == 10111) {
+    } else if (error->code == RB_JS_E_ROLLUP) {
         rb_out_put(out, rb_slice_text(error->text));
     } else if (error->code != 0) {
         rb_out_printf(out, "%s (%u)", error->text, error->code);

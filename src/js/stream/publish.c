@@ -41,7 +41,7 @@ static bool refuse(struct rb_js_outcome *outcome, uint16_t code, const char *det
 
 static bool wrong_sequence(struct rb_js_outcome *outcome, uint64_t actual)
 {
-    rb_js_error_format(&outcome->error, 10071, "%llu", (unsigned long long)actual);
+    rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_SEQ, "%llu", (unsigned long long)actual);
     return false;
 }
 
@@ -72,7 +72,7 @@ bool rb_js_check_subject_seq(struct rb_js_stream *stream, struct rb_slice subjec
 {
     bool other = rb_js_headers_has(headers, RB_JS_H_EXPECTED_SUBJECT_SEQ_SUBJECT);
     if (!rb_js_headers_has(headers, RB_JS_H_EXPECTED_SUBJECT_SEQ)) {
-        return !other || refuse(outcome, 10193, NULL);
+        return !other || refuse(outcome, RB_JS_E_SUBJECT_SEQ_MISSING, NULL);
     }
     uint64_t wanted = rb_js_header_number(headers->value[RB_JS_H_EXPECTED_SUBJECT_SEQ]);
     uint64_t actual =
@@ -92,11 +92,11 @@ static bool check_headers(struct rb_js_stream *stream, const struct rb_command *
     }
     if (rb_js_headers_has(headers, RB_JS_H_EXPECTED_STREAM) &&
         !rb_slice_equal(headers->value[RB_JS_H_EXPECTED_STREAM], stream->name)) {
-        return refuse(outcome, 10060, NULL);
+        return refuse(outcome, RB_JS_E_WRONG_STREAM, NULL);
     }
     if (rb_js_headers_has(headers, RB_JS_H_TTL) && !config->allow_msg_ttl &&
         rb_js_ttl_parse(headers->value[RB_JS_H_TTL], &ttl)) {
-        return refuse(outcome, 10166, NULL);
+        return refuse(outcome, RB_JS_E_TTL_DISABLED, NULL);
     }
     if (!rb_js_check_subject_seq(stream, command->subject, headers, outcome)) {
         return false;
@@ -108,7 +108,8 @@ static bool check_headers(struct rb_js_stream *stream, const struct rb_command *
     if (!rb_js_schedule_check(stream, command, headers, outcome)) {
         return false;
     }
-    return !rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE) || refuse(outcome, 10227, NULL);
+    return !rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE) ||
+           refuse(outcome, RB_JS_E_SOURCE_HEADER, NULL);
 }
 
 enum rb_js_rollup rb_js_rollup_of(const struct rb_js_headers *headers)
@@ -132,13 +133,13 @@ bool rb_js_check_rollup(struct rb_js_stream *stream, const struct rb_js_headers 
         return true;
     }
     if (!config->allow_rollup_hdrs || config->deny_purge) {
-        return refuse(outcome, 10111, "rollup not permitted");
+        return refuse(outcome, RB_JS_E_ROLLUP, "rollup not permitted");
     }
     if (rollup == RB_JS_ROLLUP_INVALID) {
         uint8_t quoted[256];
         size_t len = rb_format_quoted(quoted, sizeof(quoted), headers->value[RB_JS_H_ROLLUP]);
-        rb_js_error_format(&outcome->error, 10111, "rollup value invalid: \"%.*s\"", (int)len,
-                           (const char *)quoted);
+        rb_js_error_format(&outcome->error, RB_JS_E_ROLLUP, "rollup value invalid: \"%.*s\"",
+                           (int)len, (const char *)quoted);
         return false;
     }
     return true;
@@ -148,19 +149,20 @@ bool rb_js_check_size(const struct rb_js_stream *stream, size_t payload_bytes,
                       struct rb_js_outcome *outcome)
 {
     return stream->config->max_msg_size < 0 ||
-           payload_bytes <= (size_t)stream->config->max_msg_size || refuse(outcome, 10054, NULL);
+           payload_bytes <= (size_t)stream->config->max_msg_size ||
+           refuse(outcome, RB_JS_E_MSG_SIZE, NULL);
 }
 
 bool rb_js_check_header(const struct rb_command *command, struct rb_js_outcome *outcome)
 {
-    return command->header_len <= HEADER_MAX || refuse(outcome, 10097, NULL);
+    return command->header_len <= HEADER_MAX || refuse(outcome, RB_JS_E_HEADER_SIZE, NULL);
 }
 
 bool rb_js_check_ttl(const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     int64_t ttl;
     return !rb_js_headers_has(headers, RB_JS_H_TTL) ||
-           rb_js_ttl_parse(headers->value[RB_JS_H_TTL], &ttl) || refuse(outcome, 10165, NULL);
+           rb_js_ttl_parse(headers->value[RB_JS_H_TTL], &ttl) || refuse(outcome, RB_JS_E_TTL, NULL);
 }
 
 /* A message whose subject is full replaces the oldest one there. */
@@ -183,11 +185,11 @@ bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command *comm
         full = count >= (uint64_t)config->max_msgs_per_subject;
     }
     if (full && config->discard_new_per_subject && !has_rollup) {
-        return refuse(outcome, 10077, "maximum messages per subject exceeded");
+        return refuse(outcome, RB_JS_E_STORE, "maximum messages per subject exceeded");
     }
     if (config->max_msgs > 0 && state.messages + staged->messages >= (uint64_t)config->max_msgs &&
         (!full || staged->strict)) {
-        return refuse(outcome, 10077, "maximum messages exceeded");
+        return refuse(outcome, RB_JS_E_STORE, "maximum messages exceeded");
     }
     uint64_t bytes =
         rb_js_message_bytes(stream, command->subject.len, command->text.len, command->header_len);
@@ -196,7 +198,7 @@ bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command *comm
         struct rb_msgstore_entry oldest;
         if (!full || staged->strict || info.count == 0 ||
             !rb_msgstore_find(stream->store, info.first_seq, &oldest) || oldest.bytes < bytes) {
-            return refuse(outcome, 10077, "maximum bytes exceeded");
+            return refuse(outcome, RB_JS_E_STORE, "maximum bytes exceeded");
         }
     }
     return true;
@@ -223,7 +225,8 @@ bool rb_js_check_room_flags(const struct rb_command *command, uint8_t flag,
     if ((command->flags & flag) == 0) {
         return true;
     }
-    return refuse(outcome, flag == RB_COMMAND_NO_ROOM ? 10023 : 10002, NULL);
+    return refuse(outcome,
+                  flag == RB_COMMAND_NO_ROOM ? RB_JS_E_RESOURCES : RB_JS_E_ACCOUNT_RESOURCES, NULL);
 }
 
 /* ---- storing ---- */
@@ -233,7 +236,7 @@ bool rb_js_check_room_flags(const struct rb_command *command, uint8_t flag,
 static void give_up(struct rb_js_stream *stream, struct rb_js_outcome *outcome)
 {
     rb_js_stream_go_offline(stream, "memory was refused while a message was stored");
-    rb_js_error_set(&outcome->error, 10023, NULL);
+    rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
 }
 
 static bool remember_id(struct rb_js_stream *stream, struct rb_slice id)
@@ -373,7 +376,7 @@ void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
     uint64_t seq = keep ? given->seq : state.last_seq + 1;
     /* clients that may purge or create streams can lead to this */
     if (seq == 0 || seq == UINT64_MAX) {
-        rb_js_error_set(&outcome->error, 10077, "no sequence is left");
+        rb_js_error_set(&outcome->error, RB_JS_E_STORE, "no sequence is left");
         return;
     }
     uint8_t *copy = given->header_len > 0 ? raise_ttl(stream, given, headers, &raised, &cap) : NULL;
@@ -452,10 +455,10 @@ static bool check_as_published(struct rb_js_stream *stream, const struct rb_comm
     bool kept = (command->flags & RB_COMMAND_KEEP_SEQ) != 0;
     if (rb_js_message_bytes(stream, command->subject.len, command->text.len, command->header_len) >
         RECORD_MAX) {
-        return refuse(outcome, 10077, "message too large");
+        return refuse(outcome, RB_JS_E_STORE, "message too large");
     }
     if (stream->config->sealed) {
-        return refuse(outcome, 10109, NULL);
+        return refuse(outcome, RB_JS_E_SEALED, NULL);
     }
     if (!kept && !rb_js_check_size(stream, command->text.len, outcome)) {
         return false;
@@ -470,7 +473,8 @@ static bool check_as_published(struct rb_js_stream *stream, const struct rb_comm
         }
         if (!sourced && rb_js_headers_has(headers, RB_JS_H_EXPECTED_MSG_ID) &&
             !rb_slice_equal(headers->value[RB_JS_H_EXPECTED_MSG_ID], inside->last_msg_id)) {
-            rb_js_error_format(&outcome->error, 10070, "%.*s", RB_S_ARG(inside->last_msg_id));
+            rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_ID, "%.*s",
+                               RB_S_ARG(inside->last_msg_id));
             return false;
         }
         if (!kept && !rb_js_check_rollup(stream, headers, outcome)) {
@@ -520,7 +524,7 @@ static void count(struct rb_js_stream *stream, const struct rb_command *command,
     struct rb_js_counter_value before;
     struct rb_js_counted counted;
     if (!rb_js_counter_find(stream, command->subject, &before)) {
-        (void)refuse(outcome, 10172, NULL);
+        (void)refuse(outcome, RB_JS_E_COUNTER_BROKEN, NULL);
         return;
     }
     if (!rb_js_counter_add(stream, command, headers, &before, &counted, outcome)) {
@@ -584,14 +588,16 @@ static void apply(struct rb_js_stream *stream, const struct rb_command *command,
 static void ask_again(struct rb_js_outcome *outcome)
 {
     if (outcome->error.code == 0) {
-        rb_js_error_set(&outcome->error, 10077, "message of another stream is out of order");
+        rb_js_error_set(&outcome->error, RB_JS_E_STORE,
+                        "message of another stream is out of order");
     }
     outcome->resend = true;
 }
 
 static bool is_want_of_room(const struct rb_js_error *error)
 {
-    return error->code == 10077 || error->code == 10023 || error->code == 10002;
+    return error->code == RB_JS_E_STORE || error->code == RB_JS_E_RESOURCES ||
+           error->code == RB_JS_E_ACCOUNT_RESOURCES;
 }
 
 /* Applies a message of a mirror or a restore: command->value is the last sequence that must be

@@ -145,7 +145,7 @@ static struct rb_js_stream *make(struct rb_js_account *account,
     struct rb_js_stream *stream;
     uint8_t bytes[RB_JS_REPLICA_BYTES];
     size_t len = rb_js_group_origin_encode(replica->number, replica->first, bytes);
-    *code = 10023;
+    *code = RB_JS_E_RESOURCES;
     if (rb_js_stream_make(account, 0, replica->created_ns, config, &stream) != RB_OK) {
         return NULL;
     }
@@ -163,9 +163,9 @@ void rb_js_stream_create_replica(struct rb_js_account *account,
 {
     const struct rb_js *js = account->js;
     struct rb_js_stream *stream = NULL;
-    uint16_t code = 10008;
+    uint16_t code = RB_JS_E_UNAVAILABLE;
     if (js->ready_to_serve && !js->closing && (js->peers != NULL || replica->number == 0)) {
-        code = 10058;
+        code = RB_JS_E_STREAM_NAME_IN_USE;
         if (rb_js_stream_any(account, config->name) == NULL) {
             stream = make(account, config, replica, &code);
         }

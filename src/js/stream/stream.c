@@ -484,7 +484,7 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
     rb_js_outcome_begin(outcome);
     *ret_outcome = outcome;
     if (stream->phase == RB_JS_STREAM_OFFLINE) {
-        rb_js_error_format(&outcome->error, 10194, "%s", stream->why);
+        rb_js_error_format(&outcome->error, RB_JS_E_STREAM_OFFLINE_WHY, "%s", stream->why);
         return;
     }
     if (stream->inside->parts.count > 0 && command->type != RB_COMMAND_BATCH_PART) {

@@ -31,13 +31,13 @@ struct check {
 
 static bool invalid(struct check *c, const char *text)
 {
-    rb_js_error_set(c->error, 10052, text);
+    rb_js_error_set(c->error, RB_JS_E_STREAM_CONFIG, text);
     return false;
 }
 
 static bool pedantic(struct check *c, const char *text)
 {
-    rb_js_error_set(c->error, 10157, text);
+    rb_js_error_set(c->error, RB_JS_E_PEDANTIC, text);
     return false;
 }
 
@@ -115,7 +115,7 @@ static bool check_limits(struct check *c)
         return invalid(c, "maximum replicas is 5");
     }
     if (config->num_replicas < 0) {
-        return refused(c, 10133);
+        return refused(c, RB_JS_E_REPLICAS_NEGATIVE);
     }
     int64_t size = config->max_msg_size;
     bool good = check_limit(c, &config->max_msgs, "max_msgs") &&
@@ -295,19 +295,20 @@ static bool refuse_overlap(struct check *c, uint32_t first)
     const struct rb_doc_strings *subjects = &c->config->subjects;
     for (uint32_t i = first + 1; i < subjects->count; i++) {
         if (rb_subject_overlap(subjects->items[first], subjects->items[i])) {
-            rb_js_error_format(c->error, 10052, "subject \"%.*s\" overlaps with \"%.*s\"",
+            rb_js_error_format(c->error, RB_JS_E_STREAM_CONFIG,
+                               "subject \"%.*s\" overlaps with \"%.*s\"",
                                RB_S_ARG(subjects->items[first]), RB_S_ARG(subjects->items[i]));
             return false;
         }
     }
-    return refused(c, 10023); /* memory for the set was refused */
+    return refused(c, RB_JS_E_RESOURCES); /* memory for the set was refused */
 }
 
 static bool check_each_subject(struct check *c, struct rb_subject_set *set)
 {
     const struct rb_doc_strings *subjects = &c->config->subjects;
     if (!rb_js_subjects_add(set, subjects)) {
-        return refused(c, 10023);
+        return refused(c, RB_JS_E_RESOURCES);
     }
     for (uint32_t i = 0; i < subjects->count; i++) {
         if (!rb_subject_valid(subjects->items[i])) {
@@ -329,7 +330,7 @@ static bool check_subjects(struct check *c)
     if (config->subjects.count == 0 && config->mirror == NULL && config->sources.count == 0) {
         struct rb_slice *items = rb_arena_take(c->arena, sizeof(*items));
         if (items == NULL) {
-            return refused(c, 10023);
+            return refused(c, RB_JS_E_RESOURCES);
         }
         items[0] = config->name;
         config->subjects = (struct rb_doc_strings){ items, 1 };
@@ -349,11 +350,12 @@ static bool check_transform(struct check *c)
     }
     char text[RB_TRANSFORM_ERROR_MAX];
     if (transform->src.len > 0 && !rb_subject_valid(transform->src)) {
-        rb_js_error_format(c->error, 10155, "invalid subject %.*s", RB_S_ARG(transform->src));
+        rb_js_error_format(c->error, RB_JS_E_TRANSFORM_SRC, "invalid subject %.*s",
+                           RB_S_ARG(transform->src));
         return false;
     }
     if (!rb_js_transform_valid(transform, text)) {
-        rb_js_error_set(c->error, 10156, text);
+        rb_js_error_set(c->error, RB_JS_E_TRANSFORM, text);
         return false;
     }
     return true;
@@ -363,7 +365,7 @@ static bool invalid_republish(struct check *c)
 {
     const struct rb_js_republish *republish = c->config->republish;
     rb_js_error_format(
-        c->error, 10052,
+        c->error, RB_JS_E_STREAM_CONFIG,
         "stream configuration for republish with transform from '%.*s' to '%.*s' not valid",
         RB_S_ARG(republish->src), RB_S_ARG(republish->dest));
     return false;
@@ -442,7 +444,7 @@ static bool set_metadata(struct check *c)
     struct rb_doc_pair *items =
         rb_arena_take(c->arena, (metadata->count + 1) * sizeof(struct rb_doc_pair));
     if (items == NULL) {
-        return refused(c, 10023);
+        return refused(c, RB_JS_E_RESOURCES);
     }
     struct rb_doc_pair level = { LEVEL_KEY, rb_slice_text(levels[level_of(c->config)]) };
     uint32_t count = 0;
@@ -481,7 +483,8 @@ static bool republish_all(struct check *c, struct rb_js_republish *republish)
     if (rb_js_transform_valid(&(struct rb_js_transform){ republish->src, republish->dest }, text)) {
         return true;
     }
-    rb_js_error_format(c->error, 10069, "stream configuration for republish from '%.*s' to '>': %s",
+    rb_js_error_format(c->error, RB_JS_E_STREAM_UPDATE,
+                       "stream configuration for republish from '%.*s' to '>': %s",
                        RB_S_ARG(republish->src), text);
     return false;
 }
@@ -496,7 +499,7 @@ static bool check_update(struct check *c)
     }
     if (c->account->js->meta == NULL && config->num_replicas != old->num_replicas &&
         (config->num_replicas > 1 || old->num_replicas > 1)) {
-        return refused(c, 10074);
+        return refused(c, RB_JS_E_REPLICAS_NEED_CLUSTER);
     }
     const struct {
         bool broken;
@@ -530,7 +533,7 @@ static bool check_update(struct check *c)
     if (config->mirror != NULL &&
         (old->mirror == NULL ||
          !rb_doc_equal(&rb_js_source_config_type, config->mirror, old->mirror))) {
-        return refused(c, 10055);
+        return refused(c, RB_JS_E_MIRROR_UPDATE);
     }
     for (size_t i = 0; i < sizeof(switches) / sizeof(switches[0]); i++) {
         if (switches[i].broken) {
@@ -557,9 +560,9 @@ static bool check_bytes(struct check *c)
     int64_t cap = config->storage == RB_JS_MEMORY ? limits->memory_max_stream_bytes
                                                   : limits->storage_max_stream_bytes;
     if (limits->max_bytes_required && config->max_bytes <= 0) {
-        return refused(c, 10113);
+        return refused(c, RB_JS_E_MAX_BYTES_REQUIRED);
     }
-    return cap <= 0 || config->max_bytes <= cap || refused(c, 10122);
+    return cap <= 0 || config->max_bytes <= cap || refused(c, RB_JS_E_MAX_BYTES_LIMIT);
 }
 
 bool rb_js_stream_config_valid(struct rb_js_account *account, struct rb_js_stream_config *config,
@@ -584,9 +587,9 @@ bool rb_js_stream_change_check(struct rb_js_account *account, struct rb_js_strea
                                struct rb_js_error *error)
 {
     struct check c = { account, config, arena, update, error };
-    if (update != NULL
-            ? !rb_js_source_new_filters(config, error) || !check_update(&c)
-            : account->js->meta == NULL && config->num_replicas > 1 && !refused(&c, 10074)) {
+    if (update != NULL ? !rb_js_source_new_filters(config, error) || !check_update(&c)
+                       : account->js->meta == NULL && config->num_replicas > 1 &&
+                             !refused(&c, RB_JS_E_REPLICAS_NEED_CLUSTER)) {
         return false;
     }
     return set_metadata(&c);
@@ -598,12 +601,12 @@ bool rb_js_stream_count_check(const struct rb_js_account *account,
     const struct rb_js_limits *limits = &account->limits;
     if (limits->max_streams > 0 && (int64_t)account->stream_count >= limits->max_streams &&
         rb_js_stream_any((struct rb_js_account *)(uintptr_t)account, config->name) == NULL) {
-        rb_js_error_set(error, 10027, NULL);
+        rb_js_error_set(error, RB_JS_E_MAX_STREAMS, NULL);
         return false;
     }
     if (config->max_consumers > 0 && limits->max_consumers > 0 &&
         config->max_consumers > limits->max_consumers) {
-        rb_js_error_set(error, 10026, NULL);
+        rb_js_error_set(error, RB_JS_E_MAX_CONSUMERS, NULL);
         return false;
     }
     return true;
@@ -630,7 +633,7 @@ bool rb_js_stream_room_check(const struct rb_js_account *account,
                              memory_order_relaxed);
     if (more > 0 && ((account_limit >= 0 && more > account_limit - account_now) ||
                      (server_limit >= 0 && more > server_limit - server_now))) {
-        rb_js_error_set(error, memory ? 10028 : 10047, NULL);
+        rb_js_error_set(error, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE, NULL);
         return false;
     }
     return true;

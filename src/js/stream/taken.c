@@ -175,7 +175,7 @@ bool rb_js_stream_subjects_check(struct rb_js_account *account,
                      ? find_each(account, &config->subjects, &taken)
                      : compare_with_others(account, &config->subjects, but, &taken);
     if (!known || taken) {
-        rb_js_error_set(error, taken ? 10065 : 10023, NULL);
+        rb_js_error_set(error, taken ? RB_JS_E_SUBJECT_OVERLAP : RB_JS_E_RESOURCES, NULL);
     }
     return known && !taken;
 }

@@ -126,7 +126,8 @@ bool rb_js_stream_consumers_fit(struct rb_js_stream *stream,
         (void)snprintf(violators.names + violators.len, sizeof(violators.names) - violators.len,
                        " and %u more", violators.more);
     }
-    rb_js_error_format(error, 10069, "change to limits violates consumers: %s", violators.names);
+    rb_js_error_format(error, RB_JS_E_STREAM_UPDATE, "change to limits violates consumers: %s",
+                       violators.names);
     return false;
 }
 
@@ -162,7 +163,7 @@ static void propose_config(struct rb_js_stream *stream, struct rb_arena *arena,
     struct coming_config *coming = rb_arena_take(arena, sizeof(*coming));
     if (coming == NULL) {
         rb_arena_destroy(arena);
-        rb_js_change_refuse(change, stream, 10023, NULL);
+        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
         return;
     }
     *coming = (struct coming_config){ { configured }, change, arena, config };
@@ -201,7 +202,7 @@ static void write_config(struct rb_js_stream *stream, struct rb_arena *arena,
     rb_doc_write(&out, &rb_js_stream_config_type, config);
     if (out.failed) {
         rb_arena_destroy(arena);
-        rb_js_change_refuse(change, stream, 10023, NULL);
+        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
     } else {
         struct rb_command command = { .type = RB_COMMAND_CONFIG,
                                       .flags = RB_COMMAND_LIMITS_AS_DISCARD,
@@ -234,7 +235,7 @@ void rb_js_stream_configure_replica(struct rb_js_stream *stream,
     struct rb_js_stream_config *config;
     struct rb_js_outcome outcome = { .seq = 0 };
     if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
-        rb_js_change_refuse(change, stream, 10023, NULL);
+        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
     } else if (!rb_js_stream_copy_config(given, arena, &config, &outcome.error)) {
         rb_arena_destroy(arena);
         rb_js_change_end(change, stream, &outcome);
@@ -248,7 +249,7 @@ static void begin_update(struct rb_js_stream *stream, const struct rb_js_stream_
 {
     struct rb_arena *arena;
     if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
-        rb_js_change_refuse(change, stream, 10023, NULL);
+        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
         return;
     }
     update(stream, arena, config, valid, change);
@@ -298,13 +299,14 @@ static void delete_message(struct rb_js_stream *stream, const struct rb_command 
         }
     }
     if (before != 0 && before != command->value) {
-        rb_js_error_set(&outcome->error, 10057,
+        rb_js_error_set(&outcome->error, RB_JS_E_MSG_DELETE,
                         "the message before it was deleted at the same time, try again");
         return;
     }
     if (!rb_msgstore_remove(stream->store, command->seq,
                             (command->flags & RB_COMMAND_ERASE) != 0)) {
-        rb_js_error_format(&outcome->error, 10043, "%llu", (unsigned long long)command->seq);
+        rb_js_error_format(&outcome->error, RB_JS_E_NO_SEQUENCE, "%llu",
+                           (unsigned long long)command->seq);
         return;
     }
     const struct rb_js_counter_value value = { command->text, command->subject };
@@ -322,9 +324,9 @@ bool rb_js_delete_reaches(const struct rb_js_stream *stream, uint64_t seq,
         return true;
     }
     if (stream->config->storage == RB_JS_MEMORY) {
-        rb_js_error_format(error, 10043, "%llu", (unsigned long long)seq);
+        rb_js_error_format(error, RB_JS_E_NO_SEQUENCE, "%llu", (unsigned long long)seq);
     } else {
-        rb_js_error_set(error, 10057,
+        rb_js_error_set(error, RB_JS_E_MSG_DELETE,
                         seq > state.last_seq ? "stream store EOF" : "no message found");
     }
     return false;
@@ -336,9 +338,9 @@ void rb_js_delete_apply(struct rb_js_stream *stream, const struct rb_command *co
     outcome->seq = command->seq;
     (void)rb_js_stream_clock(stream, command);
     if (stream->config->sealed) {
-        rb_js_error_set(&outcome->error, 10109, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
     } else if (stream->config->deny_delete) {
-        rb_js_error_set(&outcome->error, 10057, "message delete not permitted");
+        rb_js_error_set(&outcome->error, RB_JS_E_MSG_DELETE, "message delete not permitted");
     } else if (rb_js_delete_reaches(stream, command->seq, &outcome->error)) {
         delete_message(stream, command, outcome);
     }
@@ -352,11 +354,11 @@ void rb_js_purge_apply(struct rb_js_stream *stream, const struct rb_command *com
     (void)rb_js_stream_clock(stream, command);
     rb_msgstore_state(stream->store, &state);
     if (stream->config->sealed) {
-        rb_js_error_set(&outcome->error, 10109, NULL);
+        rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
         return;
     }
     if (stream->config->deny_purge) {
-        rb_js_error_set(&outcome->error, 10110, "stream purge not permitted");
+        rb_js_error_set(&outcome->error, RB_JS_E_PURGE, "stream purge not permitted");
         return;
     }
     struct rb_js_trim trim = { .subject = filter, .seq = command->seq, .keep = command->value };
@@ -398,7 +400,7 @@ void rb_js_config_apply(struct rb_js_stream *stream, const struct rb_command *co
         rb_js_stream_go_offline(stream, err == RB_ERR_MEMORY
                                             ? "memory was refused for its configuration"
                                             : "its configuration is not known to this version");
-        rb_js_error_set(&outcome->error, 10069, rb_err_text(err));
+        rb_js_error_set(&outcome->error, RB_JS_E_STREAM_UPDATE, rb_err_text(err));
         return;
     }
     if (!config->allow_batched) {

@@ -12,7 +12,10 @@
 static void every_code_has_its_words(void **state)
 {
     (void)state;
-    for (uint16_t code = 10002; code <= 10228; code++) {
+#define CODE(code, name, status, text) code,
+    static const uint16_t codes[] = { RB_JS_ERRORS(CODE) };
+    for (size_t i = 0; i < sizeof(codes) / sizeof(codes[0]); i++) {
+        uint16_t code = codes[i];
         struct rb_js_error error = { 0 };
         rb_js_error_set_two(&error, code, "one", "two");
         assert_int_equal(error.code, code);
