@@ -490,7 +490,7 @@ enum rb_err rb_cluster_create(struct rb_core *core, struct rb_members *members,
                                               .relieve = relieve,
                                               .job = rb_lookup_job,
                                               .timer = take_timer,
-                                              .use_lanes = rb_lanes_use,
+                                              .replicate = rb_lanes_use,
                                               .frame = rb_lanes_mail,
                                               .ctx = cluster };
     rb_node_hash(core->options.info.server_name, core->cluster.node_hash);

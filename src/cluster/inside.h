@@ -420,8 +420,9 @@ bool rb_claim_is_won(struct rb_dialer *dialer);
 /* lanes.c */
 RB_MUST_CHECK enum rb_err rb_lanes_create(struct rb_cluster *cluster);
 void rb_lanes_destroy(struct rb_cluster *cluster);
-/** See rb_core_cluster.use_lanes and .frame. */
-void rb_lanes_use(void *ctx, const struct rb_lanes_user *user, struct rb_lanes *ret_lanes);
+/** See rb_core_cluster.replicate and .frame. */
+void rb_lanes_use(void *ctx, const struct rb_replication_user *user,
+                  struct rb_replication *ret_replication);
 void rb_lanes_mail(void *ctx, struct rb_slice mark, struct rb_slice body);
 /** Handles changes of members. */
 void rb_lanes_look(struct rb_lane_home *home);

@@ -39,7 +39,7 @@ static void arm_ping(const struct rb_lane_conn *lane)
     struct rb_conn *conn = &lane->route->conn;
     uint64_t after_ns = rb_cluster_options(lane->home->cluster)->ping_interval_ns;
     uint32_t kind = lane->way == NULL ? lane->mark.lane : lane->way->lane;
-    after_ns = kind == RB_LANE_VOTES && after_ns > VOTES_PING_NS ? VOTES_PING_NS : after_ns;
+    after_ns = kind == RB_CHANNEL_VOTES && after_ns > VOTES_PING_NS ? VOTES_PING_NS : after_ns;
     rb_wheel_arm(&conn->core->wheel, &conn->timer, conn->core->now_ns + after_ns);
 }
 

@@ -21,7 +21,7 @@
 #define SAY_FROM 4
 
 struct rb_lane_way *rb_lane_way_make(struct rb_lane_home *home, struct rb_lane_peer *peer,
-                                     enum rb_lane lane)
+                                     enum rb_channel lane)
 {
     struct rb_lane_way *way = rb_alloc(home->cluster->core->budget, sizeof(*way));
     if (way != NULL) {

@@ -6,7 +6,7 @@
  */
 #include "cluster/lane_frame.h"
 
-#include "core/lanes.h"
+#include "core/replication.h"
 
 #define CHECKSUM_BYTES 8
 #define PLACE_FACTOR UINT64_C(0x9e3779b97f4a7c15)
@@ -20,7 +20,7 @@ static uint64_t checksum_of(const uint8_t *frame, size_t bytes, uint64_t place)
 void rb_frame_seal(uint8_t *frame, uint32_t len, enum rb_frame_kind kind, uint32_t home,
                    uint64_t place)
 {
-    rb_assert(len <= RB_LANE_FRAME_MAX && home <= UINT16_MAX);
+    rb_assert(len <= RB_REPLICATION_FRAME_MAX && home <= UINT16_MAX);
     struct rb_writer out = rb_writer_over(frame, RB_FRAME_HEAD_BYTES);
     rb_write_u64(&out, 0);
     rb_write_u32(&out, len);
@@ -68,7 +68,7 @@ static size_t frame_bytes(struct rb_frame_reader *reader, const uint8_t *frame)
     struct head head = read_head(frame);
     if (head.version != RB_FRAME_VERSION) {
         reader->wrong = "unknown version";
-    } else if (head.len > RB_LANE_FRAME_MAX) {
+    } else if (head.len > RB_REPLICATION_FRAME_MAX) {
         reader->wrong = "longer than allowed";
     } else {
         return RB_FRAME_HEAD_BYTES + (size_t)head.len;

@@ -1,5 +1,5 @@
 /* lane_inside.h - shared by the files that carry frames between homes of different servers
- * (core/lanes.h, docs/cluster.md).
+ * (core/replication.h, docs/cluster.md).
  *
  *   lanes.c       this home: the servers that it knows, the user's calls, frames for other homes
  *   lane_dial.c   where and when to dial
@@ -24,7 +24,7 @@
 #include "cluster/inside.h"
 #include "cluster/lane_frame.h"
 #include "cluster/report.h"
-#include "core/lanes.h"
+#include "core/replication.h"
 
 /** Bytes that may wait on one connection. */
 #define RB_LANE_PENDING_MAX (8u << 20)
@@ -42,7 +42,7 @@ struct rb_lane_mark {
 struct rb_lane_way {
     struct rb_lane_home *home;
     struct rb_lane_peer *peer; /* NULL: it has left */
-    enum rb_lane lane;
+    enum rb_channel lane;
     struct rb_lane_conn *conn; /* NULL: none */
     uint64_t waiting;          /* homes of the peer for which send() was refused: room() is due */
     uint64_t used_ns;          /* time of the last send() */
@@ -59,16 +59,16 @@ struct rb_lane_peer {
     uint64_t node;
     uint32_t homes;
     char id[RB_MEMBER_TEXT_MAX], name[RB_MEMBER_TEXT_MAX];
-    struct rb_lane_way *ways[RB_LANE_COUNT]; /* NULL: nothing was sent yet */
+    struct rb_lane_way *ways[RB_CHANNEL_COUNT]; /* NULL: nothing was sent yet */
     /** Number of the latest connection from which a frame was taken. */
-    uint64_t serials[RB_SHARDS_MAX][RB_LANE_COUNT];
-    struct rb_lane_figures figures[RB_LANE_COUNT];
+    uint64_t serials[RB_SHARDS_MAX][RB_CHANNEL_COUNT];
+    struct rb_lane_figures figures[RB_CHANNEL_COUNT];
 };
 
 /** This shard, as a home. */
 struct rb_lane_home {
     struct rb_cluster *cluster;
-    struct rb_lanes_user user;
+    struct rb_replication_user user;
     bool used; /* `user` is set: frames are sent and taken */
     struct rb_lane_peer *peers[RB_PEERS_MAX];
     struct rb_list conns; /* struct rb_lane_conn.route->conn.link_all */
@@ -116,7 +116,7 @@ void rb_lanes_tell_room(struct rb_lane_way *way);
 /* lane_dial.c */
 /** NULL: memory refused. */
 struct rb_lane_way *rb_lane_way_make(struct rb_lane_home *home, struct rb_lane_peer *peer,
-                                     enum rb_lane lane);
+                                     enum rb_channel lane);
 /** The peer has left: ends the connection and frees the way. */
 void rb_lane_way_end(struct rb_lane_way *way);
 /** Dials, unless that is under way or has to wait. */

@@ -189,7 +189,7 @@ void rb_lane_accept(struct rb_route *route)
         refuse(route, RB_LOG_DBG, "unknown server");
         return;
     }
-    if (hello->version != RB_FRAME_VERSION || hello->lane >= RB_LANE_COUNT ||
+    if (hello->version != RB_FRAME_VERSION || hello->lane >= RB_CHANNEL_COUNT ||
         hello->home >= peer->homes) {
         refuse(route, RB_LOG_ERR, "malformed login for frames");
         return;

@@ -75,7 +75,7 @@ static void forget(struct rb_lane_home *home, uint32_t index)
     struct rb_lane_peer *peer = home->peers[index];
     uint64_t node = peer->node;
     home->peers[index] = NULL;
-    for (uint32_t i = 0; i < RB_LANE_COUNT; i++) {
+    for (uint32_t i = 0; i < RB_CHANNEL_COUNT; i++) {
         if (peer->ways[i] != NULL) {
             rb_lane_way_end(peer->ways[i]);
         }
@@ -111,7 +111,7 @@ void rb_lanes_look(struct rb_lane_home *home)
 
 /* The user's calls */
 
-static enum rb_err send_frame(void *ctx, struct rb_lane_end to, enum rb_lane lane,
+static enum rb_err send_frame(void *ctx, struct rb_home_id to, enum rb_channel lane,
                               const struct rb_slice *parts, uint32_t part_count)
 {
     struct rb_lane_home *home = ctx;
@@ -120,7 +120,7 @@ static enum rb_err send_frame(void *ctx, struct rb_lane_end to, enum rb_lane lan
     for (uint32_t i = 0; i < part_count; i++) {
         bytes += parts[i].len;
     }
-    if (bytes > RB_LANE_FRAME_MAX) {
+    if (bytes > RB_REPLICATION_FRAME_MAX) {
         return RB_ERR_LIMIT;
     }
     if (peer == NULL || to.home >= peer->homes) {
@@ -160,18 +160,19 @@ void rb_lanes_tell_room(struct rb_lane_way *way)
     uint64_t waiting = way->waiting;
     way->waiting = 0; /* the user may be refused again at once */
     for (; waiting != 0 && home->used && way->peer != NULL; waiting &= waiting - 1) {
-        struct rb_lane_end to = { way->peer->node, (uint32_t)__builtin_ctzll(waiting) };
+        struct rb_home_id to = { way->peer->node, (uint32_t)__builtin_ctzll(waiting) };
         home->user.room(home->user.ctx, to, way->lane);
     }
 }
 
-void rb_lanes_use(void *ctx, const struct rb_lanes_user *user, struct rb_lanes *ret_lanes)
+void rb_lanes_use(void *ctx, const struct rb_replication_user *user,
+                  struct rb_replication *ret_replication)
 {
     const struct rb_cluster *cluster = ctx;
     struct rb_lane_home *home = cluster->lanes;
     home->used = false;
-    if (ret_lanes != NULL) {
-        *ret_lanes = (struct rb_lanes){ .ctx = home, .send = send_frame };
+    if (ret_replication != NULL) {
+        *ret_replication = (struct rb_replication){ .ctx = home, .send = send_frame };
     }
     if (user != NULL) {
         home->user = *user;
@@ -200,8 +201,8 @@ static void take_frame(struct rb_lane_home *home, const struct rb_lane_mark *mar
         return; /* invariant 3: its connection has ended */
     }
     peer->serials[mark->home][mark->lane] = mark->serial;
-    home->user.take(home->user.ctx, (struct rb_lane_end){ peer->node, mark->home },
-                    (enum rb_lane)mark->lane, body);
+    home->user.take(home->user.ctx, (struct rb_home_id){ peer->node, mark->home },
+                    (enum rb_channel)mark->lane, body);
 }
 
 enum rb_err rb_lanes_arrived(struct rb_lane_home *home, const struct rb_lane_mark *mark,
@@ -239,21 +240,21 @@ struct rb_lane_figures *rb_lanes_figures(const struct rb_lane_home *home, struct
     return peer == NULL ? NULL : &peer->figures[lane];
 }
 
-const char *rb_lane_name(uint32_t lane)
+const char *rb_channel_name(uint32_t lane)
 {
-    static const char *const names[RB_LANE_COUNT] = { "votes", "entries", "snapshots", "notes" };
+    static const char *const names[RB_CHANNEL_COUNT] = { "votes", "entries", "snapshots", "notes" };
     return names[lane];
 }
 
 bool rb_cluster_next_lane(const struct rb_cluster *cluster, uint32_t *at,
                           struct rb_lane_report *ret_report)
 {
-    for (; *at < RB_PEERS_MAX * RB_LANE_COUNT; (*at)++) {
-        const struct rb_lane_peer *peer = cluster->lanes->peers[*at / RB_LANE_COUNT];
+    for (; *at < RB_PEERS_MAX * RB_CHANNEL_COUNT; (*at)++) {
+        const struct rb_lane_peer *peer = cluster->lanes->peers[*at / RB_CHANNEL_COUNT];
         if (peer == NULL) {
             continue;
         }
-        uint32_t lane = (*at)++ % RB_LANE_COUNT;
+        uint32_t lane = (*at)++ % RB_CHANNEL_COUNT;
         const struct rb_lane_way *way = peer->ways[lane];
         bool ready = way != NULL && way->conn != NULL && way->conn->state == RB_LANE_READY;
         *ret_report = (struct rb_lane_report){ .peer_id = rb_slice_text(peer->id),

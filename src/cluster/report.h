@@ -23,16 +23,16 @@ struct rb_lane_figures {
     uint64_t refused; /* times that too much waited */
 };
 
-/** One kind of frames exchanged with another server (core/lanes.h). */
+/** One kind of frames exchanged with another server (core/replication.h). */
 struct rb_lane_report {
     struct rb_slice peer_id, peer_name;
-    uint32_t lane;                  /* enum rb_lane */
+    uint32_t lane;                  /* enum rb_channel */
     bool connected;                 /* this shard has a connection for what it sends */
     uint64_t pending_bytes, rtt_ns; /* of that connection */
     struct rb_lane_figures figures;
 };
 /** "votes", "entries", "snapshots" or "notes". */
-const char *rb_lane_name(uint32_t lane);
+const char *rb_channel_name(uint32_t lane);
 /** Fills in the next one; *at begins at 0. False: there is none. */
 bool rb_cluster_next_lane(const struct rb_cluster *cluster, uint32_t *at,
                           struct rb_lane_report *ret_report);

@@ -30,8 +30,8 @@ struct rb_config_lists;
 struct rb_conn;
 struct rb_far_requests;
 struct rb_gates;
-struct rb_lanes;
-struct rb_lanes_user;
+struct rb_replication;
+struct rb_replication_user;
 struct rb_perms;
 struct rb_special_run;
 struct rb_trace;
@@ -187,12 +187,13 @@ struct rb_core_cluster {
     void (*interest)(void *ctx, struct rb_account *account, struct rb_slice subject,
                      struct rb_slice queue);
     /**
-     * Lets `user` exchange frames with other servers (core/lanes.h). Call for all shards of the
+     * Lets `user` exchange frames with other servers (core/replication.h). Call for all shards of the
      * node before its listener is bound, or for none: INFO says whether a server takes frames.
-     * NULL: there is no user yet, or it ends, and hears of nothing any more. *ret_lanes works as
+     * NULL: there is no user yet, or it ends, and hears of nothing any more. *ret_replication works as
      * long as the cluster, and refuses frames while there is no user; NULL: not wanted.
      */
-    void (*use_lanes)(void *ctx, const struct rb_lanes_user *user, struct rb_lanes *ret_lanes);
+    void (*replicate)(void *ctx, const struct rb_replication_user *user,
+                      struct rb_replication *ret_replication);
     /** Takes a frame that arrived on another shard (rb_core_peers.frame). */
     void (*frame)(void *ctx, struct rb_slice mark, struct rb_slice body);
     void *ctx;

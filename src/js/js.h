@@ -58,7 +58,7 @@ struct rb_js_peers_options;
 struct rb_js_snapshots;
 struct rb_js_stream;
 struct rb_js_taken;
-struct rb_lanes_user;
+struct rb_replication_user;
 
 /** Limits of an account, or of one of its tiers; -1: no limit. */
 struct rb_js_limits {
@@ -403,8 +403,8 @@ uint64_t rb_js_close_progress_ns(const struct rb_js *js);
  */
 void rb_js_destroy(struct rb_js *js);
 
-/** For whoever has the lanes to other servers, from when js->peers is there until the end. */
-struct rb_lanes_user rb_js_lanes_user(struct rb_js *js);
+/** For whoever has the replication links to other servers, from when js->peers is there until the end. */
+struct rb_replication_user rb_js_replication_user(struct rb_js *js);
 
 struct rb_js_account *rb_js_account_of(struct rb_js *js, const struct rb_account *account);
 /** The account's JetStream state, created if there is none; NULL: memory refused. */

@@ -1,6 +1,6 @@
 /* notes.c - messages between homes of different servers that belong to no group.
  *
- * A note that its lane does not take yet waits here; later ones to the same home wait behind it. */
+ * A note that its link does not take yet waits here; later ones to the same home wait behind it. */
 #include "js/notes.h"
 
 #include <string.h>
@@ -12,7 +12,7 @@
 
 struct waiting {
     struct rb_list link;
-    struct rb_lane_end to;
+    struct rb_home_id to;
     uint8_t kind;
     uint32_t len;
     uint8_t body[];
@@ -37,12 +37,12 @@ void rb_js_notes_deinit(struct rb_js *js)
     }
 }
 
-static bool same_end(struct rb_lane_end a, struct rb_lane_end b)
+static bool same_end(struct rb_home_id a, struct rb_home_id b)
 {
     return a.node == b.node && a.home == b.home;
 }
 
-static bool waits_for(const struct rb_js *js, struct rb_lane_end to)
+static bool waits_for(const struct rb_js *js, struct rb_home_id to)
 {
     for (const struct rb_list *at = js->notes.waiting.next; at != &js->notes.waiting;
          at = at->next) {
@@ -53,14 +53,14 @@ static bool waits_for(const struct rb_js *js, struct rb_lane_end to)
     return false;
 }
 
-static enum rb_err send(struct rb_js *js, struct rb_lane_end to, uint8_t kind, struct rb_slice body)
+static enum rb_err send(struct rb_js *js, struct rb_home_id to, uint8_t kind, struct rb_slice body)
 {
-    const struct rb_lanes *lanes = &js->options.peers->lanes;
+    const struct rb_replication *replication = &js->options.peers->replication;
     struct rb_slice parts[] = { rb_slice_of(&kind, 1), body };
-    return lanes->send(lanes->ctx, to, RB_LANE_NOTES, parts, 2);
+    return replication->send(replication->ctx, to, RB_CHANNEL_NOTES, parts, 2);
 }
 
-static enum rb_err keep(struct rb_js *js, struct rb_lane_end to, uint8_t kind, struct rb_slice body)
+static enum rb_err keep(struct rb_js *js, struct rb_home_id to, uint8_t kind, struct rb_slice body)
 {
     if (js->notes.waiting_bytes + body.len > WAITING_BYTES_MAX) {
         return RB_ERR_FULL;
@@ -83,18 +83,18 @@ static enum rb_err keep(struct rb_js *js, struct rb_lane_end to, uint8_t kind, s
 enum rb_err rb_js_note_send(struct rb_js *js, uint64_t node, uint64_t home_key,
                             enum rb_js_note_kind kind, struct rb_slice body)
 {
-    struct rb_lane_end to;
+    struct rb_home_id to;
     if (js->peers == NULL || !rb_js_peers_end(js->peers, home_key, node, &to)) {
         return RB_ERR_STALE;
     }
-    if (body.len >= RB_LANE_FRAME_MAX) {
+    if (body.len >= RB_REPLICATION_FRAME_MAX) {
         return RB_ERR_LIMIT;
     }
     enum rb_err err = waits_for(js, to) ? RB_ERR_FULL : send(js, to, (uint8_t)kind, body);
     return err == RB_ERR_FULL || err == RB_ERR_STALE ? keep(js, to, (uint8_t)kind, body) : err;
 }
 
-void rb_js_notes_room(struct rb_js *js, struct rb_lane_end to)
+void rb_js_notes_room(struct rb_js *js, struct rb_home_id to)
 {
     for (struct rb_list *at = js->notes.waiting.next, *next; at != &js->notes.waiting; at = next) {
         struct waiting *note = RB_CONTAINER(at, struct waiting, link);
@@ -120,7 +120,7 @@ void rb_js_notes_forget(struct rb_js *js, uint64_t node)
     }
 }
 
-void rb_js_notes_take(struct rb_js *js, struct rb_lane_end from, struct rb_slice frame)
+void rb_js_notes_take(struct rb_js *js, struct rb_home_id from, struct rb_slice frame)
 {
     if (frame.len > 0 && frame.ptr[0] < RB_JS_NOTE_KINDS && js->notes.take[frame.ptr[0]] != NULL) {
         js->notes.take[frame.ptr[0]](js, from, rb_slice_of(frame.ptr + 1, frame.len - 1));

@@ -1,12 +1,12 @@
 /* notes.h - messages between homes of different servers that belong to no group: requests, answers
  * and facts (docs/jetstream-cluster.md).
  *
- * A note may be lost, when its lane breaks or too much waits: whoever needs an answer asks again.
+ * A note may be lost, when its link breaks or too much waits: whoever needs an answer asks again.
  * Notes from one home to another keep their order. What comes from another server is input. */
 #pragma once
 
 #include "base/list.h"
-#include "core/lanes.h"
+#include "core/replication.h"
 
 struct rb_js;
 
@@ -17,11 +17,11 @@ enum rb_js_note_kind {
 };
 
 /** Takes a note of one kind; `body` is borrowed. */
-typedef void (*rb_js_note_take)(struct rb_js *js, struct rb_lane_end from, struct rb_slice body);
+typedef void (*rb_js_note_take)(struct rb_js *js, struct rb_home_id from, struct rb_slice body);
 
 struct rb_js_notes {
     rb_js_note_take take[RB_JS_NOTE_KINDS]; /* NULL: such notes are dropped */
-    struct rb_list waiting;                 /* for lanes that are being made, or are full */
+    struct rb_list waiting; /* for replication links that are being made, or are full */
     uint64_t waiting_bytes;
 };
 
@@ -34,8 +34,8 @@ void rb_js_notes_deinit(struct rb_js *js);
 RB_MUST_CHECK enum rb_err rb_js_note_send(struct rb_js *js, uint64_t node, uint64_t home_key,
                                           enum rb_js_note_kind kind, struct rb_slice body);
 
-/* For the user of the lanes (home/others.c) */
-void rb_js_notes_take(struct rb_js *js, struct rb_lane_end from, struct rb_slice frame);
-void rb_js_notes_room(struct rb_js *js, struct rb_lane_end to);
+/* For the user of the replication links (home/others.c) */
+void rb_js_notes_take(struct rb_js *js, struct rb_home_id from, struct rb_slice frame);
+void rb_js_notes_room(struct rb_js *js, struct rb_home_id to);
 /** That server has gone. */
 void rb_js_notes_forget(struct rb_js *js, uint64_t node);

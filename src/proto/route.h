@@ -104,7 +104,7 @@ struct rb_route_info {
         domain;
     struct rb_slice ringbus_version; /* extra field "ringbus": a node of our own kind */
     /** Extra fields of ringbus: the latest version of frames that the server takes, and the number
-     * of its homes (core/lanes.h); 0: it takes none. */
+     * of its homes (core/replication.h); 0: it takes none. */
     uint32_t lanes, homes;
     /** Extra field "ringbus_renews": this route replaces all that the sender has to the receiver. */
     bool renews;

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "cluster/lane_frame.h"
-#include "core/lanes.h"
+#include "core/replication.h"
 #include "ringbus/check.h"
 
 #include "pieces.h"
@@ -23,7 +23,7 @@ struct seen {
 static void see(struct seen *seen, const struct rb_frame *frame)
 {
     rb_assert(frame->kind >= RB_FRAME_DATA && frame->kind <= RB_FRAME_PONG);
-    rb_assert(frame->body.len <= RB_LANE_FRAME_MAX);
+    rb_assert(frame->body.len <= RB_REPLICATION_FRAME_MAX);
     seen->frames++;
     mix(&seen->hash, (uint64_t)frame->kind << 32 | frame->home);
     mix(&seen->hash, frame->body.len);

@@ -19,8 +19,8 @@ static char failure[256];
 
 static void give(struct home *home, struct rb_slice payload)
 {
-    static uint8_t frame[RB_LANE_FRAME_MAX];
-    struct rb_lanes_user user = rb_js_peers_user(home->peers);
+    static uint8_t frame[RB_REPLICATION_FRAME_MAX];
+    struct rb_replication_user user = rb_js_peers_user(home->peers);
     struct rb_js_frame head = { .cluster = 77, .session = 5, .payload = payload };
     if (payload.len > RB_JS_FRAME_PAYLOAD_MAX) {
         return;
@@ -29,7 +29,7 @@ static void give(struct home *home, struct rb_slice payload)
     if (payload.len > 0) {
         memcpy(frame + RB_JS_FRAME_HEAD_BYTES, payload.ptr, payload.len);
     }
-    user.take(user.ctx, (struct rb_lane_end){ 2, 0 }, RB_LANE_ENTRIES,
+    user.take(user.ctx, (struct rb_home_id){ 2, 0 }, RB_CHANNEL_ENTRIES,
               rb_slice_of(frame, RB_JS_FRAME_HEAD_BYTES + payload.len));
 }
 
@@ -63,12 +63,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     while (!home->opened) {
         homes_run(world);
     }
-    struct rb_lanes_user user = rb_js_peers_user(home->peers);
+    struct rb_replication_user user = rb_js_peers_user(home->peers);
     user.changed(user.ctx, 2, 1);
     homes_run(world);
     struct rb_slice rest = rb_slice_of(data + 1, size - 1);
     if (data[0] == 0) {
-        user.take(user.ctx, (struct rb_lane_end){ 2, 0 }, RB_LANE_VOTES, rest);
+        user.take(user.ctx, (struct rb_home_id){ 2, 0 }, RB_CHANNEL_VOTES, rest);
     }
     while (data[0] != 0 && rest.len > 0) {
         size_t len = message_bytes(rest);

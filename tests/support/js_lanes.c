@@ -20,7 +20,7 @@ static bool listens(const struct js_lanes_end *end)
     return end->rig->js != NULL && end->rig->js->peers != NULL;
 }
 
-static enum rb_err send(void *ctx, struct rb_lane_end to, enum rb_lane number,
+static enum rb_err send(void *ctx, struct rb_home_id to, enum rb_channel number,
                         const struct rb_slice *parts, uint32_t part_count)
 {
     struct js_lanes_end *end = ctx;
@@ -38,7 +38,7 @@ static enum rb_err send(void *ctx, struct rb_lane_end to, enum rb_lane number,
     for (uint32_t i = 0; i < part_count; i++) {
         len += parts[i].len;
     }
-    rb_assert(len <= RB_LANE_FRAME_MAX);
+    rb_assert(len <= RB_REPLICATION_FRAME_MAX);
     if (lane->bytes > 0 && lane->bytes + len > LANE_BYTES) {
         lane->told_full = true;
         return RB_ERR_FULL;
@@ -63,12 +63,13 @@ static enum rb_err send(void *ctx, struct rb_lane_end to, enum rb_lane number,
     return RB_OK;
 }
 
-struct rb_lanes js_lanes_add(struct js_lanes *all, uint64_t node, struct js_rig *rig, uint64_t *due)
+struct rb_replication js_lanes_add(struct js_lanes *all, uint64_t node, struct js_rig *rig,
+                                   uint64_t *due)
 {
     rb_assert(all->count < JS_LANES_MAX);
     struct js_lanes_end *end = &all->end[all->count];
     *end = (struct js_lanes_end){ all, all->count++, node, rig, due };
-    return (struct rb_lanes){ end, send };
+    return (struct rb_replication){ end, send };
 }
 
 static struct js_packet *take(struct js_lane *lane)
@@ -85,23 +86,23 @@ void js_lanes_deliver(struct js_lanes *all, uint32_t to)
     if (!listens(&all->end[to])) {
         return;
     }
-    struct rb_lanes_user user = rb_js_lanes_user(all->end[to].rig->js);
+    struct rb_replication_user user = rb_js_replication_user(all->end[to].rig->js);
     for (uint32_t from = 0; from < all->count; from++) {
-        for (uint32_t i = 0; i < RB_LANE_COUNT && !all->cut[from][to]; i++) {
+        for (uint32_t i = 0; i < RB_CHANNEL_COUNT && !all->cut[from][to]; i++) {
             struct js_lane *lane = &all->lanes[from][to][i];
             while (lane->first != NULL && lane->first->at <= *all->seed->now_ns) {
                 struct js_packet *packet = take(lane);
                 seed_stir(all->seed, packet->len);
-                user.take(user.ctx, (struct rb_lane_end){ all->end[from].node, 0 }, (enum rb_lane)i,
-                          rb_slice_of(packet->bytes, packet->len));
+                user.take(user.ctx, (struct rb_home_id){ all->end[from].node, 0 },
+                          (enum rb_channel)i, rb_slice_of(packet->bytes, packet->len));
                 free(packet);
             }
             const struct js_lanes_end *sender = &all->end[from];
             if (lane->told_full && lane->bytes < LANE_BYTES / 2 && listens(sender)) {
-                struct rb_lanes_user other = rb_js_lanes_user(sender->rig->js);
+                struct rb_replication_user other = rb_js_replication_user(sender->rig->js);
                 lane->told_full = false;
-                other.room(other.ctx, (struct rb_lane_end){ all->end[to].node, 0 },
-                           (enum rb_lane)i);
+                other.room(other.ctx, (struct rb_home_id){ all->end[to].node, 0 },
+                           (enum rb_channel)i);
                 *sender->due = 0;
             }
         }
@@ -112,7 +113,7 @@ uint64_t js_lanes_due(const struct js_lanes *all, uint32_t to)
 {
     uint64_t due = UINT64_MAX;
     for (uint32_t from = 0; from < all->count; from++) {
-        for (uint32_t i = 0; i < RB_LANE_COUNT && !all->cut[from][to]; i++) {
+        for (uint32_t i = 0; i < RB_CHANNEL_COUNT && !all->cut[from][to]; i++) {
             const struct js_packet *first = all->lanes[from][to][i].first;
             due = first != NULL && first->at < due ? first->at : due;
         }
@@ -123,7 +124,7 @@ uint64_t js_lanes_due(const struct js_lanes *all, uint32_t to)
 static void tell(struct js_lanes *all, uint32_t to, uint32_t of, uint32_t count)
 {
     if (listens(&all->end[to])) {
-        struct rb_lanes_user user = rb_js_lanes_user(all->end[to].rig->js);
+        struct rb_replication_user user = rb_js_replication_user(all->end[to].rig->js);
         user.changed(user.ctx, all->end[of].node, count);
         *all->end[to].due = 0;
     }
@@ -131,7 +132,7 @@ static void tell(struct js_lanes *all, uint32_t to, uint32_t of, uint32_t count)
 
 static void lose(struct js_lanes *all, uint32_t from, uint32_t to)
 {
-    for (uint32_t i = 0; i < RB_LANE_COUNT; i++) {
+    for (uint32_t i = 0; i < RB_CHANNEL_COUNT; i++) {
         struct js_lane *lane = &all->lanes[from][to][i];
         while (lane->first != NULL) {
             free(take(lane));
@@ -139,8 +140,8 @@ static void lose(struct js_lanes *all, uint32_t from, uint32_t to)
         bool told_full = lane->told_full;
         lane->told_full = false;
         if (told_full && listens(&all->end[from])) {
-            struct rb_lanes_user user = rb_js_lanes_user(all->end[from].rig->js);
-            user.room(user.ctx, (struct rb_lane_end){ all->end[to].node, 0 }, (enum rb_lane)i);
+            struct rb_replication_user user = rb_js_replication_user(all->end[from].rig->js);
+            user.room(user.ctx, (struct rb_home_id){ all->end[to].node, 0 }, (enum rb_channel)i);
         }
     }
 }

@@ -30,14 +30,14 @@ struct js_lanes {
     uint64_t delay_max_ns;
     uint32_t count;
     struct js_lanes_end end[JS_LANES_MAX];
-    struct js_lane lanes[JS_LANES_MAX][JS_LANES_MAX][RB_LANE_COUNT]; /* from, to */
+    struct js_lane lanes[JS_LANES_MAX][JS_LANES_MAX][RB_CHANNEL_COUNT]; /* from, to */
     bool cut[JS_LANES_MAX][JS_LANES_MAX]; /* frames from, to stay on their way */
     bool joined[JS_LANES_MAX][JS_LANES_MAX];
 };
 
 /** Adds an end; they are numbered from 0. Returns its side of the lanes. */
-struct rb_lanes js_lanes_add(struct js_lanes *all, uint64_t node, struct js_rig *rig,
-                             uint64_t *due);
+struct rb_replication js_lanes_add(struct js_lanes *all, uint64_t node, struct js_rig *rig,
+                                   uint64_t *due);
 void js_lanes_deliver(struct js_lanes *all, uint32_t to);
 /** When the next frame for this end arrives. */
 uint64_t js_lanes_due(const struct js_lanes *all, uint32_t to);

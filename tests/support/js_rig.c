@@ -109,7 +109,7 @@ void js_rig_new_disk(struct js_rig *rig, uint64_t seed)
 
 /* ---- a cluster of one server ---- */
 
-static enum rb_err nobody_there(void *ctx, struct rb_lane_end to, enum rb_lane lane,
+static enum rb_err nobody_there(void *ctx, struct rb_home_id to, enum rb_channel lane,
                                 const struct rb_slice *parts, uint32_t part_count)
 {
     return RB_ERR_STALE;
@@ -138,7 +138,7 @@ void js_rig_cluster(struct js_rig *rig)
     enum rb_err err = rb_js_board_create(&options, &rig->board);
     rb_assert(err == RB_OK);
     rig->own_peers =
-        (struct rb_js_peers_options){ .lanes = { rig, nobody_there },
+        (struct rb_js_peers_options){ .replication = { rig, nobody_there },
                                       .node = rb_js_server_number(options.server_name) };
     rig->peers = &rig->own_peers;
 }

@@ -34,17 +34,17 @@ static enum rb_err start_events(struct rb_events *events)
     const struct rb_core_cluster *cluster = &rb_shard_core(making)->cluster;
     *home = (struct lane_home){ .server = starting, .shard = making, .index = index };
     if (starting->user != NULL) {
-        struct rb_lanes_user user = *starting->user;
+        struct rb_replication_user user = *starting->user;
         user.ctx = home;
-        cluster->use_lanes(cluster->ctx, NULL,
+        cluster->replicate(cluster->ctx, NULL,
                            &home->lanes); /* as one that needs them to be made */
-        cluster->use_lanes(cluster->ctx, &user, NULL);
+        cluster->replicate(cluster->ctx, &user, NULL);
     }
     return rb_system_account.start(events);
 }
 
 void lane_server_start(struct lane_server *server, const char *name, uint32_t home_count,
-                       const char *cluster, const struct rb_lanes_user *user)
+                       const char *cluster, const struct rb_replication_user *user)
 {
     char text[4096], error[RB_CONFIG_ERROR_MAX];
     server->hooks = rb_system_account;

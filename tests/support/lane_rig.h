@@ -1,7 +1,7 @@
-/* lane_rig.h - whole servers in this process whose homes exchange frames (core/lanes.h). */
+/* lane_rig.h - whole servers in this process whose homes exchange frames (core/replication.h). */
 #pragma once
 
-#include "core/lanes.h"
+#include "core/replication.h"
 #include "server/config/config.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"
@@ -12,7 +12,7 @@ struct lane_server;
 struct lane_home {
     struct lane_server *server;
     struct rb_shard *shard;
-    struct rb_lanes lanes;
+    struct rb_replication lanes;
     uint32_t index;
 };
 
@@ -20,11 +20,11 @@ struct lane_server {
     struct rb_config config;
     struct rb_log log; /* set its sink before the start */
     struct rb_node *node;
-    uint64_t number; /* as in struct rb_lane_end */
+    uint64_t number; /* as in struct rb_home_id */
     uint32_t home_count;
     struct lane_home homes[LANE_HOMES_MAX];
     struct rb_system_hooks hooks;
-    const struct rb_lanes_user *user; /* its `ctx` is replaced by the struct lane_home */
+    const struct rb_replication_user *user; /* its `ctx` is replaced by the struct lane_home */
 };
 
 /**
@@ -32,7 +32,7 @@ struct lane_server {
  * `listen`. `user` NULL: it takes no frames.
  */
 void lane_server_start(struct lane_server *server, const char *name, uint32_t home_count,
-                       const char *cluster, const struct rb_lanes_user *user);
+                       const char *cluster, const struct rb_replication_user *user);
 /** The port for other servers. */
 uint32_t lane_server_port(const struct lane_server *server);
 void lane_server_stop(struct lane_server *server);

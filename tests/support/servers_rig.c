@@ -65,12 +65,13 @@ static void begin(struct servers *all, uint32_t number)
     server->rig.settings.server_name = rb_slice_text(server->name);
     server->clock_ns = server->rig.now_ns + seed_below(all->seed, 1000000000);
     server->rig.wall_offset_ns += seed_below(all->seed, 1000000000);
-    server->peers = (struct rb_js_peers_options){ .lanes = js_lanes_add(&all->lanes, server->node,
-                                                                        &server->rig, &server->due),
-                                                  .node = server->node,
-                                                  .heartbeat_ns = 20 * SERVERS_MS,
-                                                  .election_ns = 200 * SERVERS_MS,
-                                                  .tail_bytes = 100000 };
+    server->peers =
+        (struct rb_js_peers_options){ .replication = js_lanes_add(&all->lanes, server->node,
+                                                                  &server->rig, &server->due),
+                                      .node = server->node,
+                                      .heartbeat_ns = 20 * SERVERS_MS,
+                                      .election_ns = 200 * SERVERS_MS,
+                                      .tail_bytes = 100000 };
     server->rig.peers = &server->peers;
     server->up_at = all->now_ns + seed_below(all->seed, all->begin_max_ms + 1) * SERVERS_MS;
 }

@@ -39,7 +39,7 @@ static enum rb_err send(struct rb_js_account *account, uint64_t node, uint8_t ki
     struct rb_js *js = account->js;
     struct rb_slice name = account->account->name;
     size_t len = HEAD_BYTES + name.len + payload.len;
-    if (len >= RB_LANE_FRAME_MAX) {
+    if (len >= RB_REPLICATION_FRAME_MAX) {
         return RB_ERR_LIMIT;
     }
     uint8_t *bytes = rb_alloc(js->budget, len);
@@ -123,7 +123,7 @@ void rb_js_tell_stranded(const struct rb_js_stream *stream)
     }
 }
 
-void rb_js_api_note(struct rb_js *js, struct rb_lane_end from, struct rb_slice body)
+void rb_js_api_note(struct rb_js *js, struct rb_home_id from, struct rb_slice body)
 {
     struct rb_reader in = rb_reader_over(body);
     uint8_t kind = rb_read_u8(&in);

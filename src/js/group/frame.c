@@ -66,7 +66,7 @@ void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_
 
 enum rb_err rb_js_frame_read(struct rb_slice bytes, struct rb_js_frame *ret_frame)
 {
-    if (bytes.len < RB_JS_FRAME_HEAD_BYTES || bytes.len > RB_LANE_FRAME_MAX) {
+    if (bytes.len < RB_JS_FRAME_HEAD_BYTES || bytes.len > RB_REPLICATION_FRAME_MAX) {
         return RB_ERR_CORRUPT;
     }
     struct rb_js_frame frame = { 0 };

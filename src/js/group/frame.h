@@ -2,11 +2,11 @@
  * another server is input: reading it never trusts a length or a type. */
 #pragma once
 
-#include "core/lanes.h"
+#include "core/replication.h"
 #include "raft/raft.h"
 
 #define RB_JS_FRAME_HEAD_BYTES 112u
-#define RB_JS_FRAME_PAYLOAD_MAX (RB_LANE_FRAME_MAX - RB_JS_FRAME_HEAD_BYTES)
+#define RB_JS_FRAME_PAYLOAD_MAX (RB_REPLICATION_FRAME_MAX - RB_JS_FRAME_HEAD_BYTES)
 #define RB_JS_MESSAGE_BYTES 80u       /* without entries */
 #define RB_JS_MESSAGE_ENTRY_BYTES 16u /* and its body */
 #define RB_JS_MESSAGE_ENTRIES_MAX 1024u

@@ -1,6 +1,6 @@
 /* peers.c - the home that has the groups: its turn, its heartbeat, and what it knows of other homes.
  *
- * 1. Groups with work are in `ready`. A turn runs each once, then sends one frame per home and lane.
+ * 1. Groups with work are in `ready`. A turn runs each once, then sends one frame per home and channel.
  * 2. A quiet group has no timer. Each heartbeat of a home therefore has a sum over the groups that it
  *    leads; one that differs for long from what its followers count wakes them, and so do a home that
  *    restarted and one that is not heard of.
@@ -214,7 +214,7 @@ struct rb_js_link *rb_js_peers_link(struct rb_js_peers *p, uint64_t home_key, ui
 }
 
 bool rb_js_peers_end(struct rb_js_peers *p, uint64_t home_key, uint64_t node,
-                     struct rb_lane_end *ret_end)
+                     struct rb_home_id *ret_end)
 {
     const struct rb_js_link *link = rb_js_peers_link(p, home_key, node);
     if (link != NULL) {
@@ -290,35 +290,35 @@ static void changed(void *ctx, uint64_t number, uint32_t home_count)
     }
 }
 
-static void room(void *ctx, struct rb_lane_end to, enum rb_lane lane)
+static void room(void *ctx, struct rb_home_id to, enum rb_channel channel)
 {
     struct rb_js_peers *p = ctx;
     const struct rb_js_node *node = find_node(p, to.node);
-    if (lane == RB_LANE_SNAPSHOTS) {
+    if (channel == RB_CHANNEL_SNAPSHOTS) {
         if (p->options.snapshots.room != NULL) {
-            p->options.snapshots.room(p->options.snapshots.ctx, to, lane);
+            p->options.snapshots.room(p->options.snapshots.ctx, to, channel);
         }
         return;
     }
     if (node != NULL && to.home < node->home_count) {
         struct rb_js_link *link = &node->links[to.home];
-        link->votes_full = link->votes_full && lane != RB_LANE_VOTES;
-        link->appends_full = link->appends_full && lane != RB_LANE_ENTRIES;
+        link->votes_full = link->votes_full && channel != RB_CHANNEL_VOTES;
+        link->appends_full = link->appends_full && channel != RB_CHANNEL_ENTRIES;
         rb_js_link_flush(p, link);
     }
 }
 
-static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct rb_slice frame)
+static void take(void *ctx, struct rb_home_id from, enum rb_channel channel, struct rb_slice frame)
 {
     struct rb_js_peers *p = ctx;
     p->now_ns = rb_env_now(p->options.env);
     if (p->options.cluster == 0) {
         return;
     }
-    if (lane != RB_LANE_SNAPSHOTS) {
-        rb_js_peers_take(p, from, lane, frame);
+    if (channel != RB_CHANNEL_SNAPSHOTS) {
+        rb_js_peers_take(p, from, channel, frame);
     } else if (p->options.snapshots.take != NULL) {
-        p->options.snapshots.take(p->options.snapshots.ctx, from, lane, frame);
+        p->options.snapshots.take(p->options.snapshots.ctx, from, channel, frame);
     }
 }
 
@@ -329,9 +329,9 @@ struct rb_js_group *rb_js_peers_group(struct rb_js_peers *peers, uint64_t number
     return v == NULL ? NULL : v->group;
 }
 
-struct rb_lanes_user rb_js_peers_user(struct rb_js_peers *peers)
+struct rb_replication_user rb_js_peers_user(struct rb_js_peers *peers)
 {
-    return (struct rb_lanes_user){ peers, take, room, changed };
+    return (struct rb_replication_user){ peers, take, room, changed };
 }
 
 /* ---------------------------------------------------------------- the heartbeat */
@@ -393,7 +393,7 @@ static void compare_leads(struct rb_js_peers *p, struct rb_js_link *link)
 static void watch(struct rb_js_peers *p, struct rb_js_link *link)
 {
     p->some_full = p->some_full || link->full;
-    link->votes_full = link->appends_full = false; /* only a frame dials a lane again */
+    link->votes_full = link->appends_full = false; /* only a frame dials a link again */
     if (link->shares == 0) {
         return;
     }

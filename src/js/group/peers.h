@@ -2,7 +2,7 @@
  * several members (docs/raft.md).
  *
  * The home's turn, when it has peers:
- *   lanes: take(), room(), changed()     rb_js_peers_user() has them
+ *   replication links: take(), room(), changed()     rb_js_peers_user() has them
  *   log:   WRITTEN with RB_JS_WRITE_ENTRY -> rb_js_group_written()
  *          WAS_READ with RB_JS_READ_PEERS -> rb_js_peers_was_read()
  *          WRITTEN with RB_JS_WRITE_PEERS -> nothing
@@ -11,7 +11,7 @@
  */
 #pragma once
 
-#include "core/lanes.h"
+#include "core/replication.h"
 #include "js/group/pools.h"
 #include "ringbus/disk.h"
 #include "ringbus/env.h"
@@ -26,14 +26,14 @@ struct rb_js_group;
 struct rb_js_peers;
 
 struct rb_js_peers_options {
-    struct rb_lanes lanes;
+    struct rb_replication replication;
     struct rb_wal *log;   /* open */
     struct rb_disk *disk; /* of the log: memory for reads */
     struct rb_budget *budget;
     struct rb_js_pools *pools; /* as all groups of this home */
     struct rb_env *env;
     struct rb_log *text_log; /* NULL: silent */
-    uint64_t node;           /* this server, as struct rb_lane_end has it */
+    uint64_t node;           /* this server, as struct rb_home_id has it */
     /** Frames of another cluster are refused. 0: not known yet, so no frame is sent or taken. */
     uint64_t cluster;
     /**
@@ -45,8 +45,8 @@ struct rb_js_peers_options {
     uint64_t state_group;
     uint64_t heartbeat_ns, election_ns; /* 0: 100 ms, 1 s */
     uint64_t tail_bytes;                /* entries kept in memory for followers; 0: 64 MiB */
-    /** Whoever carries snapshots gets the frames and the room of that lane, and what changes. */
-    struct rb_lanes_user snapshots;
+    /** Whoever carries snapshots gets the frames and the room of that channel, and what changes. */
+    struct rb_replication_user snapshots;
 };
 
 RB_MUST_CHECK enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
@@ -64,11 +64,11 @@ void rb_js_peers_destroy(struct rb_js_peers *peers);
  * not connected.
  */
 bool rb_js_peers_end(struct rb_js_peers *peers, uint64_t home_key, uint64_t node,
-                     struct rb_lane_end *ret_end);
+                     struct rb_home_id *ret_end);
 /** The group with this number in the cluster; NULL: it is not here. */
 struct rb_js_group *rb_js_peers_group(struct rb_js_peers *peers, uint64_t number);
-/** For whoever has the lanes. */
-struct rb_lanes_user rb_js_peers_user(struct rb_js_peers *peers);
+/** For whoever has the replication links. */
+struct rb_replication_user rb_js_peers_user(struct rb_js_peers *peers);
 /**
  * True: the owner refuses messages because the disk has only its reserve left. The home counts as
  * full then, although its log still takes entries.

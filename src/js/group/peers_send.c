@@ -1,14 +1,14 @@
 /* peers_send.c - puts the messages of all groups into frames.
  *
  * 1. Votes, heartbeats and answers are written at once, in order, and leave in one frame per home and
- *    turn. What a full lane does not take waits up to the size of a frame; more is lost, which raft
+ *    turn. What a full link does not take waits up to the size of a frame; more is lost, which raft
  *    repairs.
  * 2. Messages with entries wait as they are. Their entries are looked up when a frame is filled, so
- *    that a slow lane costs no memory for bodies. They are dropped when this member does not lead in
+ *    that a slow link costs no memory for bodies. They are dropped when this member does not lead in
  *    their term any more: then its log may be another one.
  * 3. A message whose entries are being read holds back the later ones of its group, not of others.
  * 4. An entry that is longer than a frame goes alone, in pieces.
- * 5. Groups take turns on a full lane, so one that catches up does not hold up the others. */
+ * 5. Groups take turns on a full link, so one that catches up does not hold up the others. */
 #include "js/group/replica_inside.h"
 
 #define APPENDS_MAX 65536u
@@ -76,8 +76,8 @@ static void drop_append(struct rb_js_peers *p, struct rb_js_append *append)
 
 /* ---------------------------------------------------------------- frames */
 
-static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_link *link, enum rb_lane lane,
-                              struct rb_js_frame frame)
+static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_link *link,
+                              enum rb_channel channel, struct rb_js_frame frame)
 {
     uint8_t head[RB_JS_FRAME_HEAD_BYTES];
     if (p->options.cluster == 0 || p->muted) {
@@ -98,13 +98,13 @@ static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_link *link, en
     frame.parts = true;
     rb_js_frame_write(&frame, head);
     struct rb_slice parts[2] = { rb_slice_of(head, sizeof(head)), frame.payload };
-    enum rb_err err = p->options.lanes.send(p->options.lanes.ctx, link->end, lane, parts,
-                                            frame.payload.len > 0 ? 2 : 1);
+    enum rb_err err = p->options.replication.send(p->options.replication.ctx, link->end, channel,
+                                                  parts, frame.payload.len > 0 ? 2 : 1);
     if (err == RB_OK) {
         p->stats.frames_sent++;
         p->stats.bytes_sent += sizeof(head) + frame.payload.len;
     }
-    /* The first frame makes its lane. It waits for that, or a new group would wait for a timer. */
+    /* The first frame makes its link. It waits for that, or a new group would wait for a timer. */
     return err == RB_ERR_STALE && !link->silent ? RB_ERR_FULL : err;
 }
 
@@ -115,9 +115,9 @@ static void send_votes(struct rb_js_peers *p, struct rb_js_link *link)
     }
     struct rb_js_frame frame = { .payload = rb_slice_of(link->votes, link->votes_bytes),
                                  .wall_ns = p->options.env->wall_ns(p->options.env->ctx) };
-    enum rb_err err = send_frame(p, link, RB_LANE_VOTES, frame);
+    enum rb_err err = send_frame(p, link, RB_CHANNEL_VOTES, frame);
     link->votes_full = err == RB_ERR_FULL;
-    if (err != RB_ERR_FULL) { /* without a lane they are lost */
+    if (err != RB_ERR_FULL) { /* without a link they are lost */
         link->votes_bytes = 0;
         link->beats = false;
     }
@@ -130,7 +130,7 @@ static void free_out(struct rb_js_peers *p, struct rb_js_link *link)
     link->out_bytes = link->out_at = 0;
 }
 
-/* Sends what the lane did not take before; false: it is still full. */
+/* Sends what the link did not take before; false: it is still full. */
 static bool send_out(struct rb_js_peers *p, struct rb_js_link *link)
 {
     while (link->out != NULL) {
@@ -141,7 +141,7 @@ static bool send_out(struct rb_js_peers *p, struct rb_js_link *link)
             .piece_total = link->out_bytes > RB_JS_FRAME_PAYLOAD_MAX ? link->out_bytes : 0,
             .payload = rb_slice_of(link->out + link->out_at, len),
         };
-        enum rb_err err = send_frame(p, link, RB_LANE_ENTRIES, frame);
+        enum rb_err err = send_frame(p, link, RB_CHANNEL_ENTRIES, frame);
         if (err == RB_ERR_FULL) {
             link->appends_full = true;
             return false;
@@ -279,7 +279,7 @@ static size_t fill_frame(struct rb_js_peers *p, struct rb_js_link *link)
     return rb_writer_len(&writer);
 }
 
-/* Keeps a frame that the lane did not take; without memory its messages are lost. */
+/* Keeps a frame that the link did not take; without memory its messages are lost. */
 static void keep_frame(struct rb_js_peers *p, struct rb_js_link *link, size_t len)
 {
     rb_assert(link->out == NULL);
@@ -307,7 +307,7 @@ static void send_appends(struct rb_js_peers *p, struct rb_js_link *link)
             queue_last(link, first);
         }
         struct rb_js_frame frame = { .payload = rb_slice_of(p->frame, len) };
-        if (len > 0 && send_frame(p, link, RB_LANE_ENTRIES, frame) == RB_ERR_FULL) {
+        if (len > 0 && send_frame(p, link, RB_CHANNEL_ENTRIES, frame) == RB_ERR_FULL) {
             keep_frame(p, link, len);
         }
     }

@@ -5,7 +5,7 @@
 /* Longest message in pieces: one entry, as long as a log may take them. */
 #define LONG_MAX (RB_WAL_BODY_MAX + RB_JS_MESSAGE_BYTES + RB_JS_MESSAGE_ENTRY_BYTES)
 
-static void refuse(struct rb_js_peers *p, struct rb_lane_end from, const char *why)
+static void refuse(struct rb_js_peers *p, struct rb_home_id from, const char *why)
 {
     p->stats.frames_refused++;
     rb_js_peers_complain(p, "a frame from shard %u of server %.8s is refused: %s", from.home,
@@ -50,7 +50,7 @@ static void drop_in(struct rb_js_peers *p, struct rb_js_link *link)
     link->in_bytes = link->in_at = 0;
 }
 
-/* The first piece may come again, when the lane broke in the middle. */
+/* The first piece may come again, when the link broke in the middle. */
 static void take_piece(struct rb_js_peers *p, struct rb_js_link *link,
                        const struct rb_js_frame *frame)
 {
@@ -110,7 +110,7 @@ static void take_head(struct rb_js_peers *p, struct rb_js_link *link,
     }
 }
 
-void rb_js_peers_take(struct rb_js_peers *p, struct rb_lane_end from, enum rb_lane lane,
+void rb_js_peers_take(struct rb_js_peers *p, struct rb_home_id from, enum rb_channel channel,
                       struct rb_slice bytes)
 {
     struct rb_js_frame frame;
@@ -144,7 +144,7 @@ void rb_js_peers_take(struct rb_js_peers *p, struct rb_lane_end from, enum rb_la
     }
     if (frame.piece_total == 0) {
         take_messages(p, link, frame.payload);
-    } else if (lane == RB_LANE_ENTRIES) {
+    } else if (channel == RB_CHANNEL_ENTRIES) {
         take_piece(p, link, &frame);
     }
 }

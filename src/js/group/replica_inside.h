@@ -222,7 +222,7 @@ struct rb_js_append {
 
 /** A home of another server. */
 struct rb_js_link {
-    struct rb_lane_end end;
+    struct rb_home_id end;
     uint32_t shares;               /* groups that both have */
     uint64_t heard_ns, session;    /* of the last frame; session 0: none yet */
     uint64_t known, known_session; /* how far its log went, and when */
@@ -232,12 +232,12 @@ struct rb_js_link {
     uint64_t differs_ns, differs_sum, patience_ns; /* since when that is not `told_leads` */
     bool full, silent, lame_duck;
     bool lacks_parts;              /* rb_js_frame.parts */
-    bool votes_full, appends_full; /* the lane has no room */
+    bool votes_full, appends_full; /* the link has no room */
     bool beats;                    /* a frame is due, with or without messages */
     uint8_t *votes;
     uint32_t votes_bytes, votes_cap;
     struct rb_list appends;
-    uint8_t *out; /* a frame or a long message that the lane did not take yet */
+    uint8_t *out; /* a frame or a long message that the link did not take yet */
     uint32_t out_bytes, out_at;
     uint8_t *in; /* a long message that comes in pieces */
     uint32_t in_bytes, in_at;
@@ -351,7 +351,7 @@ void rb_js_link_clear(struct rb_js_peers *p, struct rb_js_link *link);
 void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_replica *v);
 
 /* peers_take.c */
-void rb_js_peers_take(struct rb_js_peers *p, struct rb_lane_end from, enum rb_lane lane,
+void rb_js_peers_take(struct rb_js_peers *p, struct rb_home_id from, enum rb_channel channel,
                       struct rb_slice frame);
 
 /* peers_clock.c */

@@ -4,7 +4,7 @@
  * Frames are taken from when the log is open until all groups have ended. Then the log is closed,
  * and nothing may read it for a follower any more.
  */
-#include "core/lanes.h"
+#include "core/replication.h"
 #include "js/group/peers.h"
 #include "js/group/replica.h"
 #include "js/home/home_inside.h"
@@ -142,25 +142,25 @@ void rb_js_others_end(struct rb_js *js)
 
 /* ---- frames ---- */
 
-static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct rb_slice frame)
+static void take(void *ctx, struct rb_home_id from, enum rb_channel channel, struct rb_slice frame)
 {
     struct rb_js *js = ctx;
-    if (talks(js) && lane == RB_LANE_NOTES) {
+    if (talks(js) && channel == RB_CHANNEL_NOTES) {
         rb_js_notes_take(js, from, frame);
     } else if (talks(js)) {
-        struct rb_lanes_user user = rb_js_peers_user(js->peers);
-        user.take(user.ctx, from, lane, frame);
+        struct rb_replication_user user = rb_js_peers_user(js->peers);
+        user.take(user.ctx, from, channel, frame);
     }
 }
 
-static void room(void *ctx, struct rb_lane_end to, enum rb_lane lane)
+static void room(void *ctx, struct rb_home_id to, enum rb_channel channel)
 {
     struct rb_js *js = ctx;
-    if (talks(js) && lane == RB_LANE_NOTES) {
+    if (talks(js) && channel == RB_CHANNEL_NOTES) {
         rb_js_notes_room(js, to);
     } else if (talks(js)) {
-        struct rb_lanes_user user = rb_js_peers_user(js->peers);
-        user.room(user.ctx, to, lane);
+        struct rb_replication_user user = rb_js_peers_user(js->peers);
+        user.room(user.ctx, to, channel);
     }
 }
 
@@ -171,15 +171,15 @@ static void changed(void *ctx, uint64_t node, uint32_t home_count)
         if (home_count == 0) {
             rb_js_notes_forget(js, node);
         }
-        struct rb_lanes_user user = rb_js_peers_user(js->peers);
+        struct rb_replication_user user = rb_js_peers_user(js->peers);
         user.changed(user.ctx, node, home_count);
         rb_js_meta_changed(js, node, home_count);
     }
 }
 
-struct rb_lanes_user rb_js_lanes_user(struct rb_js *js)
+struct rb_replication_user rb_js_replication_user(struct rb_js *js)
 {
-    return (struct rb_lanes_user){ js, take, room, changed };
+    return (struct rb_replication_user){ js, take, room, changed };
 }
 
 struct rb_slice rb_js_others_name(const struct rb_js_stream *stream, uint64_t node)

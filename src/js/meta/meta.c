@@ -504,7 +504,7 @@ enum rb_err rb_js_meta_propose(struct rb_js_account *account, const struct rb_js
 
 /* ---- begin, turn, end ---- */
 
-static void take_note(struct rb_js *js, struct rb_lane_end from, struct rb_slice note)
+static void take_note(struct rb_js *js, struct rb_home_id from, struct rb_slice note)
 {
     struct rb_js_meta *meta = js->meta;
     if (note.len == 0 || meta == NULL || !js->ready_to_serve) {

@@ -122,7 +122,7 @@ bool rb_js_meta_named(struct rb_js *js);
 /** Takes a read of the log whose tag is RB_JS_READ_META, or a write with RB_JS_WRITE_META. */
 void rb_js_meta_was_read(struct rb_js *js, struct rb_wal_read *read);
 void rb_js_meta_written(struct rb_js *js, struct rb_wal_write *write);
-/** For whoever has the lanes: a server has come (`home_count` homes) or gone (0). */
+/** For whoever has the replication links: a server has come (`home_count` homes) or gone (0). */
 void rb_js_meta_changed(struct rb_js *js, uint64_t node, uint32_t home_count);
 /** For home 0, once it serves: `server` (empty: not known) has refused a route, since another one has this server's name. */
 void rb_js_meta_refused(struct rb_js *js, struct rb_slice server);

@@ -1,4 +1,4 @@
-/* frame.c - the bytes of a frame on the lane of snapshots:
+/* frame.c - the bytes of a frame on the channel of snapshots:
  *
  *   version (1), kind (1), 0 (2), file (4), count (4), 0 (4), cluster, number, view, offset, bytes (8 each)
  *   VIEW:  index, term (8 each), members as in the entry that names them

@@ -96,7 +96,7 @@ bool rb_js_copy_frame_read(struct rb_slice bytes, uint64_t cluster, struct frame
 /* ---- sending ---- */
 
 struct reader {
-    struct rb_lane_end end;
+    struct rb_home_id end;
     uint32_t file, left; /* pieces that it has asked for */
     bool done;           /* it needs no more */
     bool has_before;     /* all files of the view before this one */
@@ -123,8 +123,8 @@ struct sending {
     uint32_t reader_count, reader_at; /* whose piece is being read */
     bool hurries;                     /* no limit holds */
     bool reading;                     /* a piece */
-    bool waits;                       /* it was read, and the lane is full */
-    bool full;                        /* the lane has not told of room since */
+    bool waits;                       /* it was read, and the link is full */
+    bool full;                        /* the link has not told of room since */
     struct frame frame;
 };
 
@@ -163,16 +163,16 @@ struct rb_js_taking {
     uint64_t number, home_key, from, view;
     enum taking_state state;
     struct rb_js_replica_point point;
-    uint64_t id;      /* of its directory; 0: none yet */
-    bool marked;      /* the log says that it is to be removed */
-    bool done;        /* the view is not needed any more */
-    uint32_t rounds;  /* for what changed meanwhile */
-    bool all_here;    /* the last piece, too */
-    uint64_t request; /* number of the last one */
-    uint32_t came;    /* pieces since the last request */
-    uint64_t asks;    /* frames that asked for pieces */
-    bool tells_idle;  /* the other server; 0.2.0 does not */
-    uint64_t lane_ns; /* of the last frame from that server, for any stream */
+    uint64_t id;       /* of its directory; 0: none yet */
+    bool marked;       /* the log says that it is to be removed */
+    bool done;         /* the view is not needed any more */
+    uint32_t rounds;   /* for what changed meanwhile */
+    bool all_here;     /* the last piece, too */
+    uint64_t request;  /* number of the last one */
+    uint32_t came;     /* pieces since the last request */
+    uint64_t asks;     /* frames that asked for pieces */
+    bool tells_idle;   /* the other server; 0.2.0 does not */
+    uint64_t frame_ns; /* of the last frame from that server, for any stream */
     uint64_t bytes, taken_bytes, begun_ns, heard_ns, asked_ns, told_ns, told_bytes;
     /* the next piece expected, and how many are on their way */
     uint32_t file, left;
@@ -226,16 +226,16 @@ struct rb_js_snapshots {
 };
 
 /* snapshots.c */
-enum rb_err rb_js_copy_frame_send(struct rb_js *js, struct rb_lane_end to,
+enum rb_err rb_js_copy_frame_send(struct rb_js *js, struct rb_home_id to,
                                   const struct frame *frame);
 
 /** Ends those of this stream: its store goes. */
 void rb_js_sendings_end(const struct rb_js_stream *stream);
 
 /* send.c */
-void rb_js_sending_asked(struct rb_js *js, struct rb_lane_end from, const struct frame *frame);
+void rb_js_sending_asked(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
 /** A replica has all that it needs. */
-void rb_js_sending_done(struct rb_js *js, struct rb_lane_end from, const struct frame *frame);
+void rb_js_sending_done(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
 bool rb_js_sending_turn(struct sending *sending);
 uint64_t rb_js_sending_due(const struct sending *sending);
 /** Ends it and its view, and frees it. */
@@ -243,7 +243,7 @@ void rb_js_sending_end(struct sending *sending);
 void rb_js_sending_free(struct sending *sending);
 
 /* take.c */
-void rb_js_taking_heard(struct rb_js *js, struct rb_lane_end from, const struct frame *frame);
+void rb_js_taking_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
 bool rb_js_taking_turn(struct rb_js_taking *taking);
 uint64_t rb_js_taking_due(const struct rb_js_taking *taking);
 /** Gives up; `why` is for the server's log, NULL: nothing to say. */
@@ -251,8 +251,8 @@ void rb_js_taking_end(struct rb_js_taking *taking, const char *why);
 void rb_js_taking_free(struct rb_js_taking *taking);
 
 /* mend.c */
-void rb_js_mending_asked(struct rb_js *js, struct rb_lane_end from, const struct frame *frame);
-void rb_js_mending_heard(struct rb_js *js, struct rb_lane_end from, const struct frame *frame);
+void rb_js_mending_asked(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
+void rb_js_mending_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
 bool rb_js_mending_turn(struct rb_js *js);
 uint64_t rb_js_mending_due(const struct rb_js *js);
 /** The stream's store goes. */

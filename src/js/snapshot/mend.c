@@ -58,7 +58,7 @@ void rb_js_mending_forget(struct rb_js_stream *stream)
 
 /* ---- the replica that has it ---- */
 
-static void tell_text(struct rb_js *js, struct rb_lane_end to, struct frame *frame,
+static void tell_text(struct rb_js *js, struct rb_home_id to, struct frame *frame,
                       const struct rb_message *message)
 {
     uint8_t head[TEXT_HEAD_BYTES];
@@ -97,14 +97,14 @@ static void tell_text(struct rb_js *js, struct rb_lane_end to, struct frame *fra
     rb_free(js->budget, bytes, len);
 }
 
-static bool is_on_its_way(const struct rb_js *js, struct rb_lane_end to, const struct frame *asked)
+static bool is_on_its_way(const struct rb_js *js, struct rb_home_id to, const struct frame *asked)
 {
     const struct told *told = &js->snapshots->told;
     return told->node == to.node && told->number == asked->number && told->seq == asked->offset &&
            told->from == asked->file && js->now_ns < told->at_ns + REPEAT_NS;
 }
 
-void rb_js_mending_asked(struct rb_js *js, struct rb_lane_end from, const struct frame *asked)
+void rb_js_mending_asked(struct rb_js *js, struct rb_home_id from, const struct frame *asked)
 {
     struct rb_js_group *group = rb_js_peers_group(js->peers, asked->number);
     struct rb_js_stream *stream = group == NULL ? NULL : group->options.owner;
@@ -161,7 +161,7 @@ static void refused(struct mending *mending)
     mending->asked_ns = 0;
 }
 
-void rb_js_mending_heard(struct rb_js *js, struct rb_lane_end from, const struct frame *frame)
+void rb_js_mending_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame)
 {
     struct mending *mending = &js->snapshots->mending;
     struct rb_js_stream *stream = stream_of(js->snapshots);
@@ -276,7 +276,7 @@ bool rb_js_mending_turn(struct rb_js *js)
         mending->asked_ns = 0;
         return true;
     }
-    struct rb_lane_end end;
+    struct rb_home_id end;
     mending->tries++;
     if (err == RB_OK &&
         rb_js_peers_end(js->peers, rb_js_stream_home_key(stream), mending->node, &end)) {

@@ -112,12 +112,12 @@ static bool is_old(const struct sending *sending)
            info.base > sending->point.index;
 }
 
-static bool same_end(struct rb_lane_end a, struct rb_lane_end b)
+static bool same_end(struct rb_home_id a, struct rb_home_id b)
 {
     return a.node == b.node && a.home == b.home;
 }
 
-static struct reader *reader_of(struct sending *sending, struct rb_lane_end end)
+static struct reader *reader_of(struct sending *sending, struct rb_home_id end)
 {
     for (uint32_t i = 0; i < sending->reader_count; i++) {
         if (same_end(sending->readers[i].end, end)) {
@@ -160,7 +160,7 @@ static bool renew(struct sending *sending)
     return true;
 }
 
-static void tell_view(struct sending *sending, struct rb_lane_end end)
+static void tell_view(struct sending *sending, struct rb_home_id end)
 {
     uint8_t members[RB_RAFT_MEMBERS_BYTES];
     struct frame frame = { .kind = FRAME_VIEW,
@@ -177,13 +177,13 @@ static void tell_view(struct sending *sending, struct rb_lane_end end)
     (void)!rb_js_copy_frame_send(sending->stream->account->js, end, &frame);
 }
 
-static void tell_gone(struct rb_js *js, struct rb_lane_end to, const struct frame *asked)
+static void tell_gone(struct rb_js *js, struct rb_home_id to, const struct frame *asked)
 {
     struct frame frame = { .kind = FRAME_GONE, .number = asked->number, .view = asked->view };
     (void)!rb_js_copy_frame_send(js, to, &frame);
 }
 
-void rb_js_sending_asked(struct rb_js *js, struct rb_lane_end from, const struct frame *frame)
+void rb_js_sending_asked(struct rb_js *js, struct rb_home_id from, const struct frame *frame)
 {
     struct sending *sending = find(js, frame->number);
     if (frame->view != 0 && (sending == NULL || sending->view != frame->view)) {
@@ -229,7 +229,7 @@ void rb_js_sending_asked(struct rb_js *js, struct rb_lane_end from, const struct
     }
 }
 
-void rb_js_sending_done(struct rb_js *js, struct rb_lane_end from, const struct frame *frame)
+void rb_js_sending_done(struct rb_js *js, struct rb_home_id from, const struct frame *frame)
 {
     struct sending *sending = find(js, frame->number);
     bool all = sending != NULL && sending->view == frame->view;
@@ -317,7 +317,7 @@ static void send_piece(struct sending *sending)
         return; /* the reader has asked for others meanwhile */
     }
     if (err != RB_OK) {
-        reader->left = 0; /* the lane broke: it will ask again */
+        reader->left = 0; /* the link broke: it will ask again */
         return;
     }
     reader->left--;

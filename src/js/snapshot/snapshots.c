@@ -38,18 +38,17 @@ void rb_js_snapshots_destroy(struct rb_js *js)
     rb_free(js->budget, snapshots, sizeof(*snapshots));
 }
 
-enum rb_err rb_js_copy_frame_send(struct rb_js *js, struct rb_lane_end to,
-                                  const struct frame *frame)
+enum rb_err rb_js_copy_frame_send(struct rb_js *js, struct rb_home_id to, const struct frame *frame)
 {
     uint8_t head[FRAME_HEAD_MAX];
     struct rb_slice parts[] = { rb_slice_of(head, rb_js_copy_frame_write(
                                                       frame, rb_js_peers_cluster(js->peers), head)),
                                 frame->rest };
-    const struct rb_lanes *lanes = &js->options.peers->lanes;
-    return lanes->send(lanes->ctx, to, RB_LANE_SNAPSHOTS, parts, 2);
+    const struct rb_replication *replication = &js->options.peers->replication;
+    return replication->send(replication->ctx, to, RB_CHANNEL_SNAPSHOTS, parts, 2);
 }
 
-static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct rb_slice bytes)
+static void take(void *ctx, struct rb_home_id from, enum rb_channel channel, struct rb_slice bytes)
 {
     struct rb_js *js = ctx;
     struct frame frame;
@@ -61,7 +60,7 @@ static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct r
     for (struct rb_list *at = js->snapshots->takings.next; at != &js->snapshots->takings;
          at = at->next) {
         struct rb_js_taking *taking = RB_CONTAINER(at, struct rb_js_taking, link);
-        taking->lane_ns = taking->from == from.node ? js->now_ns : taking->lane_ns;
+        taking->frame_ns = taking->from == from.node ? js->now_ns : taking->frame_ns;
     }
     switch (frame.kind) {
     case FRAME_ASK:
@@ -89,7 +88,7 @@ static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct r
 }
 
 /* The next turn tries again whatever had no room. */
-static void room(void *ctx, struct rb_lane_end to, enum rb_lane lane)
+static void room(void *ctx, struct rb_home_id to, enum rb_channel channel)
 {
     struct rb_js *js = ctx;
     for (struct rb_list *at = js->snapshots == NULL ? NULL : js->snapshots->sendings.next;
@@ -107,12 +106,12 @@ static void changed(void *ctx, uint64_t node, uint32_t home_count)
         struct rb_js_taking *taking = RB_CONTAINER(at, struct rb_js_taking, link);
         taking->left = taking->from == node ? 0 : taking->left;
     }
-    room(ctx, (struct rb_lane_end){ node, 0 }, RB_LANE_SNAPSHOTS);
+    room(ctx, (struct rb_home_id){ node, 0 }, RB_CHANNEL_SNAPSHOTS);
 }
 
-struct rb_lanes_user rb_js_snapshots_user(struct rb_js *js)
+struct rb_replication_user rb_js_snapshots_user(struct rb_js *js)
 {
-    return (struct rb_lanes_user){ js, take, room, changed };
+    return (struct rb_replication_user){ js, take, room, changed };
 }
 
 bool rb_js_snapshots_turn(struct rb_js *js)

@@ -20,7 +20,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "core/lanes.h"
+#include "core/replication.h"
 #include "ringbus/disk.h"
 #include "ringbus/errors.h"
 #include "ringbus/msgstore.h"
@@ -33,8 +33,8 @@ struct rb_js_taking;
 RB_MUST_CHECK enum rb_err rb_js_snapshots_create(struct rb_js *js);
 /** Call when rb_js_snapshots_stop() is true, or the simulated disk lost its power. */
 void rb_js_snapshots_destroy(struct rb_js *js);
-/** For peers.h: the lane of snapshots. */
-struct rb_lanes_user rb_js_snapshots_user(struct rb_js *js);
+/** For peers.h: the channel of snapshots. */
+struct rb_replication_user rb_js_snapshots_user(struct rb_js *js);
 /** Once a turn, before the groups. True: there was work. */
 bool rb_js_snapshots_turn(struct rb_js *js);
 /** When the next turn has work though nothing happens; by js->env. */

@@ -158,7 +158,7 @@ static uint32_t pieces_allowed(const struct rb_js_taking *taking)
 static void send(struct rb_js_taking *taking, const struct frame *frame)
 {
     struct rb_js *js = taking->js;
-    struct rb_lane_end end;
+    struct rb_home_id end;
     if (rb_js_peers_end(js->peers, taking->home_key, taking->from, &end)) {
         (void)!rb_js_copy_frame_send(js, end, frame); /* without an answer it asks again */
     }
@@ -285,7 +285,7 @@ static void take_last(struct rb_js_taking *taking, const struct frame *frame)
     }
 }
 
-void rb_js_taking_heard(struct rb_js *js, struct rb_lane_end from, const struct frame *frame)
+void rb_js_taking_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame)
 {
     struct rb_js_taking *taking = find(js, frame->number);
     if (taking == NULL || from.node != taking->from) {
@@ -356,7 +356,7 @@ static uint64_t silent_since(const struct rb_js_taking *taking)
 /* The answer may wait behind the pieces of other streams. */
 static bool is_unanswered(const struct rb_js_taking *taking)
 {
-    uint64_t last_ns = taking->heard_ns > taking->lane_ns ? taking->heard_ns : taking->lane_ns;
+    uint64_t last_ns = taking->heard_ns > taking->frame_ns ? taking->heard_ns : taking->frame_ns;
     return taking->js->now_ns > last_ns + PATIENCE_NS;
 }
 

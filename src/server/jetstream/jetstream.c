@@ -15,7 +15,7 @@
 #include <sys/stat.h>
 
 #include "cluster/members.h"
-#include "core/lanes.h"
+#include "core/replication.h"
 #include "js/group/peers.h"
 #include "js/meta/meta.h"
 #include "ringbus/check.h"
@@ -145,10 +145,10 @@ static enum rb_err open_log(struct home *home, char why[128])
 
 /* Homes of other servers */
 
-/* Lanes lead to shards, so only the first home of each can have replicas. */
+/* Replication links lead to shards, so only the first home of each can have replicas. */
 static bool meets_others(const struct home *home)
 {
-    return home->part->core->cluster.use_lanes != NULL &&
+    return home->part->core->cluster.replicate != NULL &&
            home->number < home->part->jetstream->options.shard_count;
 }
 
@@ -159,7 +159,7 @@ static void set_peers(struct home *home, struct rb_js_options *options)
         return;
     }
     home->peers.node = rb_js_server_number(home->part->jetstream->options.server_name);
-    cluster->use_lanes(cluster->ctx, NULL, &home->peers.lanes);
+    cluster->replicate(cluster->ctx, NULL, &home->peers.replication);
     options->peers = &home->peers;
     options->board = home->part->jetstream->board;
     options->home = home->number;
@@ -170,8 +170,8 @@ static void take_frames(struct rb_jetstream_part *part)
 {
     const struct rb_core_cluster *cluster = &part->core->cluster;
     if (part->count > 0 && meets_others(&part->homes[0])) {
-        struct rb_lanes_user user = rb_js_lanes_user(part->homes[0].js);
-        cluster->use_lanes(cluster->ctx, &user, NULL);
+        struct rb_replication_user user = rb_js_replication_user(part->homes[0].js);
+        cluster->replicate(cluster->ctx, &user, NULL);
         part->takes_frames = true;
     }
 }
@@ -180,7 +180,7 @@ static void take_no_frames(struct rb_jetstream_part *part)
 {
     const struct rb_core_cluster *cluster = &part->core->cluster;
     if (part->takes_frames) {
-        cluster->use_lanes(cluster->ctx, NULL, NULL);
+        cluster->replicate(cluster->ctx, NULL, NULL);
         part->takes_frames = false;
     }
 }

@@ -95,7 +95,7 @@ static void add_lanes(struct rb_json_out *json, const struct rb_snapshot *snapsh
         rb_json_out_object(json);
         rb_json_out_set_string(json, "remote_id", lane->peer_id);
         rb_json_out_set_string(json, "remote_name", lane->peer_name);
-        rb_json_out_set_text(json, "kind", rb_lane_name(lane->lane));
+        rb_json_out_set_text(json, "kind", rb_channel_name(lane->lane));
         rb_json_out_set_uint(json, "connections", lane->conn_count);
         rb_json_out_set_text(json, "rtt", rb_rtt_text(lane->rtt_ns, text));
         rb_json_out_set_uint(json, "pending_size", lane->pending_bytes);

@@ -63,7 +63,7 @@ static void add_lanes(const struct rb_snapshot *snapshot, struct rb_text *out)
             memcpy(&value, (const char *)lane + family->offset, sizeof(value));
             rb_text_printf(out, "%s{", family->name);
             rb_metric_label(out, "peer", lane->peer_name, true);
-            rb_text_printf(out, ",lane=\"%s\"} %llu\n", rb_lane_name(lane->lane),
+            rb_text_printf(out, ",lane=\"%s\"} %llu\n", rb_channel_name(lane->lane),
                            (unsigned long long)value);
         }
     }

@@ -6,7 +6,7 @@
  *   PEERS     a message for other servers, whose routes this shard has
  *   INTEREST  what a destination wants: the shard itself, or a peer whose route it has
  *   REPORT    what became of a traced message
- *   FRAME     of another server, for this shard (core/lanes.h)
+ *   FRAME     of another server, for this shard (core/replication.h)
  *
  * Each record begins with a struct of its type; the texts follow in the order of their lengths
  * there. Large payloads are not copied into a record: a block that refers to them, or has a copy,

@@ -80,11 +80,11 @@ struct rb_route_snapshot {
     uint32_t sub_cap;
 };
 
-/** One kind of frames exchanged with another server (core/lanes.h), of all homes together. */
+/** One kind of frames exchanged with another server (core/replication.h), of all homes together. */
 struct rb_lane_snapshot {
     uint32_t number; /* of peer and kind: the same on all shards */
     struct rb_slice peer_id, peer_name;
-    uint32_t lane;                  /* enum rb_lane */
+    uint32_t lane;                  /* enum rb_channel */
     uint32_t conn_count;            /* connections for what this server sends */
     uint64_t pending_bytes, rtt_ns; /* the longest round trip time */
     uint64_t in_frames, in_bytes, out_frames, out_bytes, refused;

@@ -1,4 +1,4 @@
-/* lanes.c - frames between the homes of the simulated nodes (core/lanes.h).
+/* lanes.c - frames between the homes of the simulated nodes (core/replication.h).
  *
  * 1. A frame says where it is from, where it is going, and its number on its lane. It arrives there, whole, and after
  *    all that were sent before it; never from a server that has left.
@@ -52,7 +52,7 @@ static struct lane_track *track_of(struct world *w, uint32_t from, uint32_t from
 
 /* ---- the user ---- */
 
-static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct rb_slice frame)
+static void take(void *ctx, struct rb_home_id from, enum rb_channel lane, struct rb_slice frame)
 {
     const struct lane_home *home = ctx;
     struct world *w = home->node->world;
@@ -92,7 +92,7 @@ static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct r
     seed_stir(&w->seed, body.number);
 }
 
-static void send_one(struct lane_home *home, uint32_t to, uint32_t to_home, enum rb_lane lane,
+static void send_one(struct lane_home *home, uint32_t to, uint32_t to_home, enum rb_channel lane,
                      uint32_t filler)
 {
     static uint8_t bytes[65536];
@@ -113,7 +113,7 @@ static void send_one(struct lane_home *home, uint32_t to, uint32_t to_home, enum
     }
     const struct rb_slice parts[] = { rb_slice_of(&body, sizeof(body)),
                                       rb_slice_of(bytes, filler) };
-    struct rb_lane_end end = { number_of(to), to_home };
+    struct rb_home_id end = { number_of(to), to_home };
     enum rb_err err = home->lanes.send(home->lanes.ctx, end, lane, parts, 2);
     track->tried_ns = w->now_ns;
     if (err == RB_OK) {
@@ -127,7 +127,7 @@ static void send_one(struct lane_home *home, uint32_t to, uint32_t to_home, enum
     }
 }
 
-static void room(void *ctx, struct rb_lane_end to, enum rb_lane lane)
+static void room(void *ctx, struct rb_home_id to, enum rb_channel lane)
 {
     struct lane_home *home = ctx;
     struct world *w = home->node->world;
@@ -155,8 +155,8 @@ static void changed(void *ctx, uint64_t number, uint32_t home_count)
         return;
     }
     home->homes[node] = home_count;
-    for (uint32_t i = 0; i < SHARDS_MAX * RB_LANE_COUNT && home_count == 0; i++) {
-        w->tracks[home->node->index][home->index][node][i / RB_LANE_COUNT][i % RB_LANE_COUNT]
+    for (uint32_t i = 0; i < SHARDS_MAX * RB_CHANNEL_COUNT && home_count == 0; i++) {
+        w->tracks[home->node->index][home->index][node][i / RB_CHANNEL_COUNT][i % RB_CHANNEL_COUNT]
             .refused = false;
     }
 }
@@ -165,11 +165,11 @@ void lanes_use(struct node *node, uint32_t shard)
 {
     struct lane_home *home = &node->world->homes[node->index][shard];
     const struct rb_core_cluster *cluster = &rb_shard_core(node->shards[shard])->cluster;
-    const struct rb_lanes_user user = {
+    const struct rb_replication_user user = {
         .ctx = home, .take = take, .room = room, .changed = changed
     };
     *home = (struct lane_home){ .node = node, .index = shard };
-    cluster->use_lanes(cluster->ctx, &user, &home->lanes);
+    cluster->replicate(cluster->ctx, &user, &home->lanes);
 }
 
 /* ---- actions ---- */
@@ -189,7 +189,8 @@ void lanes_act(struct world *w)
     struct lane_home *home = &w->homes[from][draw(w, node->shard_count)];
     for (uint32_t i = 1 + draw(w, 5); i > 0 && home->homes[to] > 0; i--) {
         uint32_t filler = draw(w, 30) == 0 ? draw(w, 30000) : draw(w, 200);
-        send_one(home, to, draw(w, home->homes[to]), (enum rb_lane)draw(w, RB_LANE_COUNT), filler);
+        send_one(home, to, draw(w, home->homes[to]), (enum rb_channel)draw(w, RB_CHANNEL_COUNT),
+                 filler);
     }
 }
 
@@ -202,9 +203,9 @@ static void each_track(struct world *w, void (*look)(struct world *w, struct lan
     for (uint32_t from = 0; from < w->plan.node_count; from++) {
         for (uint32_t to = 0; to < w->plan.node_count; to++) {
             uint32_t homes = w->nodes[from].shard_count, others = w->nodes[to].shard_count;
-            for (uint32_t i = 0; from != to && i < homes * others * RB_LANE_COUNT; i++) {
-                look(w, &w->homes[from][i / RB_LANE_COUNT / others], to, i / RB_LANE_COUNT % others,
-                     i % RB_LANE_COUNT);
+            for (uint32_t i = 0; from != to && i < homes * others * RB_CHANNEL_COUNT; i++) {
+                look(w, &w->homes[from][i / RB_CHANNEL_COUNT / others], to,
+                     i / RB_CHANNEL_COUNT % others, i % RB_CHANNEL_COUNT);
             }
         }
     }
@@ -236,7 +237,7 @@ static void probe_one(struct world *w, struct lane_home *home, uint32_t to, uint
                   to, home->homes[to]);
     }
     track->probed = true;
-    send_one(home, to, to_home, (enum rb_lane)lane, 0);
+    send_one(home, to, to_home, (enum rb_channel)lane, 0);
 }
 
 void lanes_probe(struct world *w)
@@ -250,7 +251,7 @@ static void probe_again(struct world *w, struct lane_home *home, uint32_t to, ui
     struct lane_track *track = track_of(w, home->node->index, home->index, to, to_home, lane);
     w->probing |= track->probed || track->refused;
     if (track->probed && !track->refused && w->now_ns - track->tried_ns >= AGAIN_NS) {
-        send_one(home, to, to_home, (enum rb_lane)lane, 0);
+        send_one(home, to, to_home, (enum rb_channel)lane, 0);
     }
 }
 

@@ -11,7 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "core/lanes.h"
+#include "core/replication.h"
 #include "node.h"
 
 #define NODES_MAX 5
@@ -81,7 +81,7 @@ struct client {
 struct lane_home {
     struct node *node;
     uint32_t index;
-    struct rb_lanes lanes;
+    struct rb_replication lanes;
     uint32_t homes[NODES_MAX]; /* of the nodes that are there; 0: is not */
 };
 
@@ -121,7 +121,7 @@ struct world {
     bool left[ACCOUNTS][QUEUES];     /* members of a queue group */
     struct rb_env lane_draw;         /* of its own: other draws stay as they are without lanes */
     bool probing;
-    struct lane_track tracks[NODES_MAX][SHARDS_MAX][NODES_MAX][SHARDS_MAX][RB_LANE_COUNT];
+    struct lane_track tracks[NODES_MAX][SHARDS_MAX][NODES_MAX][SHARDS_MAX][RB_CHANNEL_COUNT];
     struct totals totals;
 };
 

@@ -35,8 +35,8 @@ void home_begin(struct world *world, uint32_t number)
     home->clock_ns = home->rig.now_ns + seed_below(&world->seed, 1000000000);
     home->rig.wall_offset_ns += seed_below(&world->seed, 1000000000);
     home->peers =
-        (struct rb_js_peers_options){ .lanes = js_lanes_add(&world->lanes, node_of(number),
-                                                            &home->rig, &home->due),
+        (struct rb_js_peers_options){ .replication = js_lanes_add(&world->lanes, node_of(number),
+                                                                  &home->rig, &home->due),
                                       .node = node_of(number),
                                       .cluster = 77,
                                       .incarnation = 1,

@@ -81,7 +81,7 @@ static void opened(struct home *home)
     struct world *world = home->world;
     home->text_log = (struct rb_log){ .fd = -1, .sink = log_line, .sink_ctx = home };
     struct rb_js_peers_options options = {
-        .lanes = lanes_of(home),
+        .replication = lanes_of(home),
         .log = home->log,
         .disk = home->disk,
         .budget = &home->budget,

@@ -85,7 +85,7 @@ struct world {
     uint64_t now_ns;
     uint32_t home_count, group_count;
     struct home homes[HOMES_MAX];
-    struct lane lanes[HOMES_MAX][HOMES_MAX][RB_LANE_COUNT]; /* from, to */
+    struct lane lanes[HOMES_MAX][HOMES_MAX][RB_CHANNEL_COUNT]; /* from, to */
     bool cut[HOMES_MAX][HOMES_MAX], joined[HOMES_MAX][HOMES_MAX];
     uint64_t delay_max_ns;
     uint32_t body_max, busy, trouble; /* the last two: permille per millisecond */
@@ -110,7 +110,7 @@ struct world {
 };
 
 /* lanes.c */
-struct rb_lanes lanes_of(struct home *home);
+struct rb_replication lanes_of(struct home *home);
 void lanes_deliver(struct world *world, struct home *home);
 /** When the next frame for this home arrives. */
 uint64_t lanes_due(struct world *world, const struct home *home);

@@ -52,7 +52,7 @@ static void check_frame(struct home *home, struct rb_slice bytes)
     }
 }
 
-static enum rb_err send(void *ctx, struct rb_lane_end to, enum rb_lane number,
+static enum rb_err send(void *ctx, struct rb_home_id to, enum rb_channel number,
                         const struct rb_slice *parts, uint32_t part_count)
 {
     struct home *home = ctx;
@@ -66,7 +66,7 @@ static enum rb_err send(void *ctx, struct rb_lane_end to, enum rb_lane number,
     for (uint32_t i = 0; i < part_count; i++) {
         len += parts[i].len;
     }
-    rb_assert(len <= RB_LANE_FRAME_MAX);
+    rb_assert(len <= RB_REPLICATION_FRAME_MAX);
     if (lane->bytes > 0 && lane->bytes + len > LANE_BYTES) {
         lane->told_full = true;
         return RB_ERR_FULL;
@@ -82,7 +82,7 @@ static enum rb_err send(void *ctx, struct rb_lane_end to, enum rb_lane number,
         }
         packet->len += (uint32_t)parts[i].len;
     }
-    if (number == RB_LANE_VOTES) {
+    if (number == RB_CHANNEL_VOTES) {
         check_frame(home, rb_slice_of(packet->bytes, packet->len));
     }
     if (lane->last != NULL && packet->at < lane->last->at) {
@@ -96,9 +96,9 @@ static enum rb_err send(void *ctx, struct rb_lane_end to, enum rb_lane number,
     return RB_OK;
 }
 
-struct rb_lanes lanes_of(struct home *home)
+struct rb_replication lanes_of(struct home *home)
 {
-    return (struct rb_lanes){ home, send };
+    return (struct rb_replication){ home, send };
 }
 
 static struct packet *take(struct lane *lane)
@@ -112,24 +112,24 @@ static struct packet *take(struct lane *lane)
 
 void lanes_deliver(struct world *world, struct home *home)
 {
-    struct rb_lanes_user user = rb_js_peers_user(home->peers);
+    struct rb_replication_user user = rb_js_peers_user(home->peers);
     uint32_t to = (uint32_t)home->node - 1;
     for (uint32_t from = 0; from < world->home_count; from++) {
-        for (uint32_t i = 0; i < RB_LANE_COUNT && !world->cut[from][to]; i++) {
+        for (uint32_t i = 0; i < RB_CHANNEL_COUNT && !world->cut[from][to]; i++) {
             struct lane *lane = &world->lanes[from][to][i];
             while (lane->first != NULL && lane->first->at <= world->now_ns) {
                 struct packet *packet = take(lane);
                 seed_stir(&world->seed, packet->len);
                 world->heard_at[from][to] = packet->at;
-                user.take(user.ctx, (struct rb_lane_end){ from + 1, 0 }, (enum rb_lane)i,
+                user.take(user.ctx, (struct rb_home_id){ from + 1, 0 }, (enum rb_channel)i,
                           rb_slice_of(packet->bytes, packet->len));
                 free(packet);
             }
             struct home *sender = &world->homes[from];
             if (lane->told_full && lane->bytes < LANE_BYTES / 2 && sender->peers != NULL) {
-                struct rb_lanes_user other = rb_js_peers_user(sender->peers);
+                struct rb_replication_user other = rb_js_peers_user(sender->peers);
                 lane->told_full = false;
-                other.room(other.ctx, (struct rb_lane_end){ home->node, 0 }, (enum rb_lane)i);
+                other.room(other.ctx, (struct rb_home_id){ home->node, 0 }, (enum rb_channel)i);
                 sender->due = 0;
             }
         }
@@ -141,7 +141,7 @@ uint64_t lanes_due(struct world *world, const struct home *home)
     uint64_t due = UINT64_MAX;
     uint32_t to = (uint32_t)home->node - 1;
     for (uint32_t from = 0; from < world->home_count; from++) {
-        for (uint32_t i = 0; i < RB_LANE_COUNT && !world->cut[from][to]; i++) {
+        for (uint32_t i = 0; i < RB_CHANNEL_COUNT && !world->cut[from][to]; i++) {
             const struct packet *first = world->lanes[from][to][i].first;
             due = first != NULL && first->at < due ? first->at : due;
         }
@@ -152,7 +152,7 @@ uint64_t lanes_due(struct world *world, const struct home *home)
 static void tell(struct world *world, uint32_t to, uint32_t of, uint32_t home_count)
 {
     if (world->homes[to].peers != NULL) {
-        struct rb_lanes_user user = rb_js_peers_user(world->homes[to].peers);
+        struct rb_replication_user user = rb_js_peers_user(world->homes[to].peers);
         user.changed(user.ctx, of + 1, home_count);
         world->homes[to].due = 0;
     }
@@ -160,7 +160,7 @@ static void tell(struct world *world, uint32_t to, uint32_t of, uint32_t home_co
 
 static void lose(struct world *world, uint32_t from, uint32_t to)
 {
-    for (uint32_t i = 0; i < RB_LANE_COUNT; i++) {
+    for (uint32_t i = 0; i < RB_CHANNEL_COUNT; i++) {
         struct lane *lane = &world->lanes[from][to][i];
         while (lane->first != NULL) {
             free(take(lane));
@@ -168,8 +168,8 @@ static void lose(struct world *world, uint32_t from, uint32_t to)
         bool told_full = lane->told_full;
         lane->told_full = false;
         if (told_full && world->homes[from].peers != NULL) {
-            struct rb_lanes_user user = rb_js_peers_user(world->homes[from].peers);
-            user.room(user.ctx, (struct rb_lane_end){ to + 1, 0 }, (enum rb_lane)i);
+            struct rb_replication_user user = rb_js_peers_user(world->homes[from].peers);
+            user.room(user.ctx, (struct rb_home_id){ to + 1, 0 }, (enum rb_channel)i);
         }
     }
 }

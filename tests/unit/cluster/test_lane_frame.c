@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "cluster/lane_frame.h"
-#include "core/lanes.h"
+#include "core/replication.h"
 
 #define HEAD RB_FRAME_HEAD_BYTES
 
@@ -116,7 +116,7 @@ static void longest(void **state)
     struct fixture *f = *state;
     struct rb_frame frame;
     enum rb_frame_read result = RB_FRAME_READ_MORE;
-    (void)put_frame(f, RB_FRAME_DATA, 63, RB_LANE_FRAME_MAX);
+    (void)put_frame(f, RB_FRAME_DATA, 63, RB_REPLICATION_FRAME_MAX);
     for (size_t at = 0; at < f->len; at += 32768) {
         size_t len = f->len - at < 32768 ? f->len - at : 32768;
         struct rb_slice input = rb_slice_of(f->bytes + at, len);
@@ -124,7 +124,7 @@ static void longest(void **state)
         result = rb_frame_read(&f->reader, &input, &frame);
     }
     assert_int_equal(result, RB_FRAME_READ_ONE);
-    expect_frame(&frame, 0, RB_LANE_FRAME_MAX);
+    expect_frame(&frame, 0, RB_REPLICATION_FRAME_MAX);
 }
 
 /* Any flipped bit: nothing is returned, now or later. */
@@ -170,7 +170,7 @@ static void wrong_heads(void **state)
     frame[12] = RB_FRAME_VERSION + 1;
     expect_broken(f, 0, HEAD, "unknown version");
     frame[12] = RB_FRAME_VERSION;
-    uint32_t len = RB_LANE_FRAME_MAX + 1;
+    uint32_t len = RB_REPLICATION_FRAME_MAX + 1;
     memcpy(frame + 8, &len, sizeof(len));
     expect_broken(f, 0, HEAD, "longer than allowed");
     f->len = f->count = 0;

@@ -19,14 +19,14 @@
 #include "lane_rig.h"
 #include "limit.h"
 
-#define LANE RB_LANE_SNAPSHOTS /* the other server sends nothing on it */
+#define LANE RB_CHANNEL_SNAPSHOTS /* the other server sends nothing on it */
 
 static struct lane_server own, other, plain;
 static _Atomic uint32_t met, taken;
 static _Atomic uint64_t sender; /* number of `other` */
 static _Atomic bool logged;
 
-static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct rb_slice frame)
+static void take(void *ctx, struct rb_home_id from, enum rb_channel lane, struct rb_slice frame)
 {
     const struct lane_home *home = ctx;
     bool right = home->server == &own && from.node == atomic_load(&sender) && from.home == 1 &&
@@ -34,7 +34,7 @@ static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct r
     atomic_fetch_add(&taken, right ? 1 : 1000);
 }
 
-static void room(void *ctx, struct rb_lane_end to, enum rb_lane lane)
+static void room(void *ctx, struct rb_home_id to, enum rb_channel lane)
 {
     (void)ctx;
     (void)to;
@@ -63,7 +63,9 @@ static void wait_for(_Atomic uint32_t *value, uint32_t wanted)
 
 static int setup(void **state)
 {
-    static const struct rb_lanes_user user = { .take = take, .room = room, .changed = changed };
+    static const struct rb_replication_user user = { .take = take,
+                                                     .room = room,
+                                                     .changed = changed };
     char cluster[256];
     (void)state;
     own.log.sink = log_line;
@@ -315,8 +317,8 @@ struct attempt {
 static void send_frame(struct lane_home *home, void *arg)
 {
     struct attempt *attempt = arg;
-    struct rb_lane_end to = { attempt->node, 0 };
-    attempt->err = home->lanes.send(home->lanes.ctx, to, RB_LANE_VOTES, NULL, 0);
+    struct rb_home_id to = { attempt->node, 0 };
+    attempt->err = home->lanes.send(home->lanes.ctx, to, RB_CHANNEL_VOTES, NULL, 0);
 }
 
 /* Sends a frame as soon as there is a connection for it. */

@@ -31,7 +31,7 @@ struct flow {
 };
 
 static struct lane_server servers[SERVERS], wrong, plain;
-static struct flow flows[SERVERS][LANE_HOMES_MAX][SERVERS][LANE_HOMES_MAX][RB_LANE_COUNT];
+static struct flow flows[SERVERS][LANE_HOMES_MAX][SERVERS][LANE_HOMES_MAX][RB_CHANNEL_COUNT];
 static _Atomic uint32_t goal, rooms, strangers;
 static _Atomic uint32_t met[SERVERS]; /* by all homes of a server */
 static _Atomic bool lossless;
@@ -52,7 +52,7 @@ static uint32_t index_of(uint64_t number)
     return at;
 }
 
-static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct rb_slice frame)
+static void take(void *ctx, struct rb_home_id from, enum rb_channel lane, struct rb_slice frame)
 {
     const struct lane_home *home = ctx;
     uint32_t server = index_of(from.node), to = (uint32_t)(home->server - servers);
@@ -87,7 +87,7 @@ static void take(void *ctx, struct rb_lane_end from, enum rb_lane lane, struct r
 
 static uint32_t filler_of(uint32_t number)
 {
-    return number == LONG_NUMBER ? RB_LANE_FRAME_MAX - (uint32_t)sizeof(struct body)
+    return number == LONG_NUMBER ? RB_REPLICATION_FRAME_MAX - (uint32_t)sizeof(struct body)
            : number % 10 == 3    ? 16000 + number * 97
                                  : number * 37 % 2000;
 }
@@ -95,7 +95,7 @@ static uint32_t filler_of(uint32_t number)
 /* False: refused, room() follows. */
 static bool send_one(struct lane_home *home, struct body *body)
 {
-    static _Thread_local uint8_t bytes[RB_LANE_FRAME_MAX];
+    static _Thread_local uint8_t bytes[RB_REPLICATION_FRAME_MAX];
     uint32_t filler = filler_of(body->number);
     body->len = (uint32_t)sizeof(*body) + filler;
     for (uint32_t i = 0; i < filler; i++) {
@@ -103,8 +103,8 @@ static bool send_one(struct lane_home *home, struct body *body)
     }
     const struct rb_slice parts[] = { rb_slice_of(body, sizeof(*body)),
                                       rb_slice_of(bytes, filler) };
-    struct rb_lane_end to = { servers[body->to].number, body->to_home };
-    enum rb_err err = home->lanes.send(home->lanes.ctx, to, (enum rb_lane)body->lane, parts, 2);
+    struct rb_home_id to = { servers[body->to].number, body->to_home };
+    enum rb_err err = home->lanes.send(home->lanes.ctx, to, (enum rb_channel)body->lane, parts, 2);
     if (err != RB_OK && err != RB_ERR_STALE && err != RB_ERR_FULL) {
         blame(rb_err_text(err));
     }
@@ -133,18 +133,18 @@ static void push_all(struct lane_home *home, void *arg)
     (void)arg;
     for (uint32_t to = 0; to < SERVERS; to++) {
         for (uint32_t i = 0; &servers[to] != home->server && i < servers[to].home_count; i++) {
-            for (uint32_t lane = 0; lane < RB_LANE_COUNT; lane++) {
+            for (uint32_t lane = 0; lane < RB_CHANNEL_COUNT; lane++) {
                 push(home, to, i, lane);
             }
         }
     }
 }
 
-static void room(void *ctx, struct rb_lane_end to, enum rb_lane lane)
+static void room(void *ctx, struct rb_home_id to, enum rb_channel lane)
 {
     if (atomic_load(&goal) > 0) {
         push(ctx, index_of(to.node), to.home, lane);
-    } else if (ctx == &servers[1].homes[1] && lane == RB_LANE_ENTRIES &&
+    } else if (ctx == &servers[1].homes[1] && lane == RB_CHANNEL_ENTRIES &&
                to.node == servers[0].number) {
         atomic_fetch_add(&rooms, 1);
     }
@@ -157,7 +157,7 @@ static void changed(void *ctx, uint64_t node, uint32_t home_count)
     atomic_fetch_add(&met[home->server - servers], home_count > 0 ? 1 : UINT32_MAX);
 }
 
-static void stranger_take(void *ctx, struct rb_lane_end from, enum rb_lane lane,
+static void stranger_take(void *ctx, struct rb_home_id from, enum rb_channel lane,
                           struct rb_slice frame)
 {
     (void)ctx;
@@ -175,10 +175,10 @@ static void stranger_changed(void *ctx, uint64_t node, uint32_t home_count)
     atomic_fetch_add(&strangers, 1);
 }
 
-static const struct rb_lanes_user user = { .take = take, .room = room, .changed = changed };
-static const struct rb_lanes_user stranger = { .take = stranger_take,
-                                               .room = room,
-                                               .changed = stranger_changed };
+static const struct rb_replication_user user = { .take = take, .room = room, .changed = changed };
+static const struct rb_replication_user stranger = { .take = stranger_take,
+                                                     .room = room,
+                                                     .changed = stranger_changed };
 
 static void wait_for(_Atomic uint32_t *value, uint32_t wanted)
 {
@@ -186,7 +186,7 @@ static void wait_for(_Atomic uint32_t *value, uint32_t wanted)
 }
 
 static void join(struct lane_server *server, const char *name, uint32_t home_count,
-                 const char *password, const char *certs, const struct rb_lanes_user *with)
+                 const char *password, const char *certs, const struct rb_replication_user *with)
 {
     char cluster[2048], route[128] = "";
     if (server != servers) {
@@ -233,9 +233,9 @@ static uint32_t count_flows(bool (*look)(const struct flow *flow))
     for (uint32_t from = 0; from < SERVERS; from++) {
         for (uint32_t to = 0; to < SERVERS; to++) {
             uint32_t homes = servers[from].home_count, others = servers[to].home_count;
-            for (uint32_t i = 0; from != to && i < homes * others * RB_LANE_COUNT; i++) {
-                count += look(&flows[from][i / RB_LANE_COUNT / others][to]
-                                    [i / RB_LANE_COUNT % others][i % RB_LANE_COUNT]);
+            for (uint32_t i = 0; from != to && i < homes * others * RB_CHANNEL_COUNT; i++) {
+                count += look(&flows[from][i / RB_CHANNEL_COUNT / others][to]
+                                    [i / RB_CHANNEL_COUNT % others][i % RB_CHANNEL_COUNT]);
             }
         }
     }
@@ -331,8 +331,8 @@ static void hold_shard(struct rb_shard *shard, struct rb_task *task)
 
 static void try_one(struct lane_home *home, void *arg)
 {
-    struct rb_lane_end to = { servers[0].number, 0 };
-    *(enum rb_err *)arg = home->lanes.send(home->lanes.ctx, to, RB_LANE_ENTRIES, NULL, 0);
+    struct rb_home_id to = { servers[0].number, 0 };
+    *(enum rb_err *)arg = home->lanes.send(home->lanes.ctx, to, RB_CHANNEL_ENTRIES, NULL, 0);
 }
 
 struct filling {
@@ -342,16 +342,16 @@ struct filling {
 
 static void fill(struct lane_home *home, void *arg)
 {
-    static uint8_t bytes[RB_LANE_FRAME_MAX + 1];
+    static uint8_t bytes[RB_REPLICATION_FRAME_MAX + 1];
     struct filling *filling = arg;
-    struct rb_lane_end to = { servers[0].number, 0 }, none = { servers[0].number, 1 },
-                       stranger_end = { 1, 0 };
+    struct rb_home_id to = { servers[0].number, 0 }, none = { servers[0].number, 1 },
+                      stranger_end = { 1, 0 };
     const struct rb_slice part = rb_slice_of(bytes, 65536), all = rb_slice_of(bytes, sizeof(bytes));
-    struct rb_lanes *lanes = &home->lanes;
-    filling->too_long = lanes->send(lanes->ctx, to, RB_LANE_ENTRIES, &all, 1);
-    filling->no_home = lanes->send(lanes->ctx, none, RB_LANE_ENTRIES, &part, 1);
-    filling->nobody = lanes->send(lanes->ctx, stranger_end, RB_LANE_ENTRIES, &part, 1);
-    while ((filling->err = lanes->send(lanes->ctx, to, RB_LANE_ENTRIES, &part, 1)) == RB_OK) {
+    struct rb_replication *lanes = &home->lanes;
+    filling->too_long = lanes->send(lanes->ctx, to, RB_CHANNEL_ENTRIES, &all, 1);
+    filling->no_home = lanes->send(lanes->ctx, none, RB_CHANNEL_ENTRIES, &part, 1);
+    filling->nobody = lanes->send(lanes->ctx, stranger_end, RB_CHANNEL_ENTRIES, &part, 1);
+    while ((filling->err = lanes->send(lanes->ctx, to, RB_CHANNEL_ENTRIES, &part, 1)) == RB_OK) {
         filling->sent++;
     }
     atomic_store(&rooms, 0); /* on the shard that calls room(), so earlier calls do not count */

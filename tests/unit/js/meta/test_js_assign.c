@@ -27,7 +27,7 @@ struct world {
 };
 static struct world *world;
 
-static enum rb_err nobody_there(void *ctx, struct rb_lane_end to, enum rb_lane lane,
+static enum rb_err nobody_there(void *ctx, struct rb_home_id to, enum rb_channel lane,
                                 const struct rb_slice *parts, uint32_t part_count)
 {
     return RB_ERR_STALE;
@@ -59,7 +59,7 @@ static int begin(void **state)
 {
     world = calloc(1, sizeof(*world));
     js_rig_init(&world->rig, 7);
-    world->others = (struct rb_js_peers_options){ .lanes = { NULL, nobody_there },
+    world->others = (struct rb_js_peers_options){ .replication = { NULL, nobody_there },
                                                   .node = rb_js_server_number(RB_S(SELF)),
                                                   .cluster = 7 };
     world->rig.peers = &world->others;

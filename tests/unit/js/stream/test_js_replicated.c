@@ -18,14 +18,14 @@
 #define SECOND_NS UINT64_C(1000000000)
 #define FILE_STREAM "{\"name\":\"S\",\"subjects\":[\"s.>\"],\"num_replicas\":3}"
 
-static enum rb_err nobody_there(void *ctx, struct rb_lane_end to, enum rb_lane lane,
+static enum rb_err nobody_there(void *ctx, struct rb_home_id to, enum rb_channel lane,
                                 const struct rb_slice *parts, uint32_t part_count)
 {
     return RB_ERR_STALE;
 }
 
 static const struct rb_js_peers_options others = {
-    .lanes = { NULL, nobody_there }, .node = 1, .cluster = 7, .incarnation = 1
+    .replication = { NULL, nobody_there }, .node = 1, .cluster = 7, .incarnation = 1
 };
 
 static int begin(void **state)
