@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "core/perms.h"
+#include "core/account/perms.h"
 #include "proto/transform.h"
 
 #define COUNT 1000000

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "core/sublist.h"
+#include "core/sublist/sublist.h"
 
 #define LITERALS 100000
 #define WILDCARDS 1000

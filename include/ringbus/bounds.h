@@ -1,7 +1,7 @@
 /* bounds.h - compile-time bounds and how they relate (docs/bounds.md). */
 #pragma once
 
-#define RB_SHARDS_MAX 64             /* core/dests.h */
+#define RB_SHARDS_MAX 64             /* core/sublist/dests.h */
 #define RB_PEERS_MAX 64              /* other servers of a cluster */
 #define RB_CONTROL_LINE_DEFAULT 4096 /* bytes of arguments, the verb not counted */
 #define RB_SUBJECT_TOKENS_MAX 256    /* tokens of each side of a transform */

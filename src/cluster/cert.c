@@ -8,7 +8,7 @@
 
 #include "auth/tlsmap.h"
 #include "cluster/inside.h"
-#include "core/link.h"
+#include "core/conn/codec.h"
 #include "tls/tls.h"
 
 static bool is_user(const struct rb_cluster_options *options, struct rb_slice name)

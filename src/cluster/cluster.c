@@ -10,7 +10,7 @@
 #include "cluster/inside.h"
 
 #include "base/steps.h"
-#include "core/service.h"
+#include "core/deliver/service.h"
 #include "proto/node_hash.h"
 #include "ringbus/check.h"
 

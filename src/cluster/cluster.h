@@ -1,7 +1,7 @@
 /* cluster.h - one shard's part of a cluster: its routes to other servers, and the interest and
  * messages on them (docs/cluster.md).
  *
- * A peer is a destination like another shard (core/dests.h): every shard's sublists have the
+ * A peer is a destination like another shard (core/sublist/dests.h): every shard's sublists have the
  * interest of each peer; a message for one goes to the shard that has the peer's route, and is
  * written there. Messages from a peer reach this node's clients only.
  */

@@ -10,7 +10,7 @@
 #include <stdio.h>
 
 #include "cluster/inside.h"
-#include "core/link.h"
+#include "core/conn/codec.h"
 
 static const char *const names[] = {
     [RB_COMPRESSION_OFF] = "off",      [RB_COMPRESSION_ACCEPT] = "accept",

@@ -24,8 +24,8 @@
 #include "cluster/cluster.h"
 #include "cluster/led.h"
 #include "cluster/lookup.h"
-#include "core/account.h"
-#include "core/conn.h"
+#include "core/account/account.h"
+#include "core/conn/conn.h"
 #include "proto/route.h"
 
 /** Timers of kind RB_TIMER_CLUSTER belong to dialers. */
@@ -62,7 +62,7 @@ struct rb_route {
     bool no_headers;          /* the peer accepts no headers */
     bool traces;              /* the peer traces messages itself */
     bool ringbus;             /* the peer is a ringbus server */
-    bool knows_handover;      /* it treats RB_REFUSING_QUEUE as core/account.h says */
+    bool knows_handover;      /* it treats RB_REFUSING_QUEUE as core/account/account.h says */
     bool joined;              /* registered as `ref`, `slot` and `serial` */
     bool yields;              /* the peer has dialled, too, and is about to end this route */
     bool answered;            /* the peer has registered the route, too */

@@ -6,7 +6,7 @@
  */
 #include "base/steps.h"
 #include "cluster/lane_inside.h"
-#include "core/link.h"
+#include "core/conn/codec.h"
 #include "ringbus/check.h"
 
 /** The votes' lane never has much to send: a broken connection is noticed soon. */

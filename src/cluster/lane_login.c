@@ -11,7 +11,7 @@
 #include <stdio.h>
 
 #include "cluster/lane_inside.h"
-#include "core/link.h"
+#include "core/conn/codec.h"
 #include "proto/encode.h"
 #include "ringbus/check.h"
 #include "tls/tls.h"

@@ -7,7 +7,7 @@
  * 3. Without memory for the lists nothing passes.
  */
 #include "cluster/inside.h"
-#include "core/perms.h"
+#include "core/account/perms.h"
 
 static struct rb_perm_list fill(struct rb_perm_entry **at, const struct rb_slice *subjects,
                                 uint32_t count)

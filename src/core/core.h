@@ -13,7 +13,7 @@
 #include "base/map.h"
 #include "base/wheel.h"
 #include "base/work.h"
-#include "core/sublist.h"
+#include "core/sublist/sublist.h"
 #include "core/top.h"
 #include "proto/connect.h"
 #include "proto/header.h"
@@ -436,14 +436,14 @@ struct rb_core {
     struct rb_list responses; /* awaited answers to service imports (service.c) */
     struct rb_map response_map;
     char reply_token[6]; /* this shard's part of "_R_.<6>.<6>" */
-    /** Of other servers, whose answers are measured (latency_far.c); NULL: there were none. */
+    /** Of other servers, whose answers are measured (latency_remote.c); NULL: there were none. */
     struct rb_far_requests *far_requests;
     /** Traces that wait for other shards (trace.c); NULL: there were none. */
     struct rb_traces *traces;
     uint8_t *scratch,
         *join; /* for decrypting and for joining output; NULL until a connection has TLS */
     _Atomic uint64_t *tls_rate; /* handshakes of this second, shared by the node's shards */
-    struct rb_map perms_map;    /* compiled permissions by their source (identity.c) */
+    struct rb_map perms_map;    /* compiled permissions by their source (login.c) */
     bool lame_duck;
     struct rb_wheel wheel;
     struct rb_effects effects;

@@ -19,7 +19,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/wheel.h"
-#include "core/account.h"
+#include "core/account/account.h"
 #include "core/core.h"
 #include "js/room.h"
 #include "js/doc/config.h"

@@ -1,6 +1,6 @@
 /* fuzz_perms.c - an allow list and a deny list ("subject queue,subject,..."; "!" for none), then questions "subject
  * queue", a line each. All answers must be those of the slow and plain code here, the second time too. */
-#include "core/perms.h"
+#include "core/account/perms.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
 

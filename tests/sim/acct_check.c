@@ -11,8 +11,8 @@
 #include <string.h>
 
 #include "acct.h"
-#include "core/account.h"
-#include "core/sublist.h"
+#include "core/account/account.h"
+#include "core/sublist/sublist.h"
 
 uint32_t acct_members_most(struct acct_world *a, uint32_t account)
 {

@@ -12,8 +12,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/account.h"
-#include "core/sublist.h"
+#include "core/account/account.h"
+#include "core/sublist/sublist.h"
 #include "ringbus/bounds.h"
 #include "world.h"
 

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/conn.h"
+#include "core/conn/conn.h"
 #include "core/gates.h"
 #include "server/shard/settings.h"
 #include "server/system/events.h"

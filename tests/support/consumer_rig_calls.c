@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "core/service.h"
+#include "core/deliver/service.h"
 #include "js/stream/barrier.h"
 #include "js/stream/stream_inside.h"
 #include "proto/subject.h"

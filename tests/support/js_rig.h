@@ -3,7 +3,7 @@
  * would get. */
 #pragma once
 
-#include "core/account.h"
+#include "core/account/account.h"
 #include "core/core.h"
 #include "js/group/peers.h"
 #include "js/js.h"

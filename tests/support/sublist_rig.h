@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "core/sublist.h"
+#include "core/sublist/sublist.h"
 
 #define PATTERNS_MAX 256
 #define LITERALS_MAX 256

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/nuid.h"
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/api/api_inside.h"
 
 #define SUBJECT_MAX (2 * RB_JS_NAME_MAX + 64)

@@ -13,8 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/account.h"
-#include "core/conn.h"
+#include "core/account/account.h"
+#include "core/conn/conn.h"
 #include "js/api/api_inside.h"
 #include "js/api/gather.h"
 #include "js/meta/meta.h"

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/steps.h"
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/api/api_inside.h"
 #include "js/meta/meta.h"
 

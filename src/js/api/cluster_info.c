@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/api/api_inside.h"
 #include "js/consumer/consumer.h"
 #include "js/group/replica.h"

@@ -14,7 +14,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/api/api_inside.h"
 #include "js/api/direct_multi.h"
 #include "js/api/message_get.h"

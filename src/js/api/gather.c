@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/meta/meta.h"
 
 #define ANSWER RB_JS_QUESTIONS /* the first byte of an answer */

@@ -2,7 +2,7 @@
  * the system account. */
 #include <stdio.h>
 
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/api/api_inside.h"
 #include "js/meta/asset.h"
 #include "proto/node_hash.h"

@@ -1,6 +1,6 @@
 /* pass.c - requests of the system account about a stream of another account. That account's home has the stream, so
  * it gets the request, on the server that leads the meta group; the answer goes to the system account. */
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/api/api_inside.h"
 #include "js/group/saved.h"
 #include "js/meta/meta.h"

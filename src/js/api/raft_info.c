@@ -4,7 +4,7 @@
  * that the group keeps there, without their bytes and times. */
 #include <inttypes.h>
 
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/api/api_inside.h"
 #include "js/doc/duration.h"
 #include "js/meta/meta.h"

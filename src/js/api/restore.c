@@ -25,7 +25,7 @@
 #include <string.h>
 
 #include "base/nuid.h"
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/api/archive_sort.h"
 #include "js/api/restore_inside.h"
 #include "js/archive/archive_old.h"

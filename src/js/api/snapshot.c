@@ -15,7 +15,7 @@
 
 #include "base/nuid.h"
 #include "base/steps.h"
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/api/transfer.h"
 #include "js/archive/archive.h"
 #include "proto/reserved.h"

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "core/account.h"
+#include "core/account/account.h"
 
 bool rb_js_transfer_open(struct rb_js_transfer *transfer, struct rb_slice subject,
                          rb_special_take take)

@@ -14,7 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/consumer/consumer_inside.h"
 #include "ringbus/check.h"
 

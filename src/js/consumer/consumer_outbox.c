@@ -10,7 +10,7 @@
  */
 #include <string.h>
 
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/consumer/consumer_inside.h"
 #include "proto/reserved.h"
 

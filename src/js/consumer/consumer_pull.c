@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "base/nuid.h"
-#include "core/service.h"
+#include "core/deliver/service.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/doc/duration.h"
 #include "js/stream/barrier.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/steps.h"
-#include "core/account.h"
+#include "core/account/account.h"
 #include "js/api/api.h"
 #include "js/consumer/consumer.h"
 #include "js/home/home_inside.h"

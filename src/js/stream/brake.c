@@ -1,7 +1,7 @@
 /* brake.c - holds back clients that publish faster than the disk writes (brake.h). */
 #include "js/stream/brake.h"
 
-#include "core/conn.h"
+#include "core/conn/conn.h"
 #include "core/gates.h"
 #include "js/stream/stream_inside.h"
 

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/trace.h"
+#include "core/deliver/trace.h"
 #include "js/consumer/consumer.h"
 #include "js/stream/publish.h"
 #include "proto/subject.h"

@@ -12,7 +12,7 @@
  */
 #pragma once
 
-#include "core/sublist.h"
+#include "core/sublist/sublist.h"
 #include "js/group/group.h"
 #include "js/js.h"
 

@@ -6,7 +6,7 @@
  *    Following such steps must never form a cycle: next(i) are the imports of i's exporter, of the
  *    same kind, whose local subject overlaps i's subject. Found by a walk with an explicit stack,
  *    which enters each import once. An import from its own account does not lead to itself: no
- *    message passes it twice (core/service.c).
+ *    message passes it twice (core/deliver/service.c).
  */
 #include "server/config/config_load.h"
 

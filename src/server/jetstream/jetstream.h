@@ -20,7 +20,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "core/account.h"
+#include "core/account/account.h"
 #include "ringbus/bounds.h"
 #include "server/config/config.h"
 

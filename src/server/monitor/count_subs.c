@@ -7,8 +7,8 @@
 
 #include <openssl/evp.h>
 
-#include "core/account.h"
-#include "core/visit.h"
+#include "core/account/account.h"
+#include "core/conn/visit.h"
 #include "proto/subject.h"
 #include "proto/gojson.h"
 #include "server/node/node.h"

@@ -15,7 +15,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "core/conn.h"
+#include "core/conn/conn.h"
 #include "ringbus/check.h"
 #include "server/jetstream/jetstream.h"
 #include "server/node/node_inside.h"

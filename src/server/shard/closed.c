@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#include "core/conn.h"
+#include "core/conn/conn.h"
 
 #define SUBS_KEPT_MAX 1024 /* of one connection */
 

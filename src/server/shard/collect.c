@@ -3,10 +3,10 @@
 #include <string.h>
 
 #include "base/steps.h"
-#include "core/account.h"
-#include "core/conn.h"
-#include "core/link.h"
-#include "core/visit.h"
+#include "core/account/account.h"
+#include "core/conn/conn.h"
+#include "core/conn/codec.h"
+#include "core/conn/visit.h"
 #include "server/shard/closed.h"
 #include "server/shard/shard.h"
 #include "server/shard/snapshot.h"

@@ -8,8 +8,8 @@
 
 #include "base/steps.h"
 #include "cluster/report.h"
-#include "core/account.h"
-#include "core/conn.h"
+#include "core/account/account.h"
+#include "core/conn/conn.h"
 #include "server/shard/closed.h"
 #include "server/shard/shard.h"
 

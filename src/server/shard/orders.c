@@ -1,8 +1,8 @@
 /* orders.c - orders to the connections of one shard. */
 #include "server/shard/orders.h"
 
-#include "core/account.h"
-#include "core/visit.h"
+#include "core/account/account.h"
+#include "core/conn/visit.h"
 
 #define END_STEPS 80 /* an -ERR, its send and the end of a connection cost more than other steps */
 

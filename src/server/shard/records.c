@@ -15,10 +15,10 @@
 #include <time.h>
 
 #include "base/steps.h"
-#include "core/account.h"
-#include "core/conn.h"
-#include "core/deliver.h"
-#include "core/trace.h"
+#include "core/account/account.h"
+#include "core/conn/conn.h"
+#include "core/deliver/deliver.h"
+#include "core/deliver/trace.h"
 #include "proto/line.h"
 #include "ringbus/check.h"
 #include "server/shard/shard_inside.h"

@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 #include "auth/policy.h"
-#include "core/account.h"
+#include "core/account/account.h"
 #include "ringbus/errors.h"
 #include "ringbus/mem.h"
 #include "ringbus/metric.h"

@@ -6,7 +6,7 @@
 
 #include "base/nuid.h"
 #include "cluster/members.h"
-#include "core/perms.h"
+#include "core/account/perms.h"
 #include "server/jetstream/jetstream.h"
 #include "server/monitor/docs.h"
 #include "server/node/node.h"
@@ -441,7 +441,7 @@ void rb_event_user(struct rb_text *out, const struct rb_event_origin *origin, st
     rb_json_out_object_end(&json);
 }
 
-/* Message traces: their parts are JSON already (core/trace.c). */
+/* Message traces: their parts are JSON already (core/deliver/trace.c). */
 
 void rb_event_trace(struct rb_text *out, const struct rb_event_origin *origin, uint64_t wall_ns,
                     const struct rb_trace_document *trace)

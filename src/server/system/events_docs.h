@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-#include "core/conn.h"
+#include "core/conn/conn.h"
 #include "server/monitor/monitor.h"
 #include "server/shard/shard.h"
 #include "server/system/filter.h"

@@ -40,7 +40,7 @@ struct rb_events {
     uint32_t service_count;
     struct rb_service (**imported)[RB_IMPORTED_SERVICES]; /* by account id; NULL: none */
     uint32_t imported_cap;
-    struct rb_special latency; /* of responders on other servers (core/latency_far.h) */
+    struct rb_special latency; /* of responders on other servers (core/deliver/latency_remote.h) */
     struct rb_special tally_answers;
     struct rb_list tallies; /* subscribers.c */
     uint32_t tally_count;

@@ -18,7 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/service.h"
+#include "core/deliver/service.h"
 #include "proto/node_hash.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"

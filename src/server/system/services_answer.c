@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/account.h"
+#include "core/account/account.h"
 #include "proto/subject.h"
 #include "ringbus/env.h"
 #include "server/monitor/count_subs.h"

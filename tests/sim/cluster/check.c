@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "cluster/members.h"
-#include "core/account.h"
+#include "core/account/account.h"
 #include "world.h"
 
 /* ---- messages ---- */

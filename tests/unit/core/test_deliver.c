@@ -9,8 +9,8 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "core/account.h"
-#include "core/service.h"
+#include "core/account/account.h"
+#include "core/deliver/service.h"
 #include "limit.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"

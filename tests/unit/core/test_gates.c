@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "base/steps.h"
-#include "core/conn.h"
+#include "core/conn/conn.h"
 #include "core/gates.h"
 #include "server/node/account_ids.h"
 #include "server/shard/settings.h"

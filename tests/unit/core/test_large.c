@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "core/account.h"
+#include "core/account/account.h"
 #include "limit.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"

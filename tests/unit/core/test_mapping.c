@@ -1,5 +1,5 @@
 /* test_mapping.c - weights, clusters and order of an account's subject mappings. */
-#include "core/mapping.h"
+#include "core/account/mapping.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

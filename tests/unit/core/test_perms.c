@@ -1,5 +1,5 @@
 /* test_perms.c - permission lists: what may be published, subscribed to and delivered. */
-#include "core/perms.h"
+#include "core/account/perms.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

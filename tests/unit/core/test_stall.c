@@ -9,7 +9,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "core/conn.h"
+#include "core/conn/conn.h"
 #include "node.h"
 
 #define NODES 2

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "core/sublist.h"
+#include "core/sublist/sublist.h"
 #include "ringbus/bounds.h"
 #include "sublist_rig.h"
 

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "core/sublist.h"
+#include "core/sublist/sublist.h"
 #include "sublist_rig.h"
 
 /* Is the next lookup of `subject` answered by the cache? */

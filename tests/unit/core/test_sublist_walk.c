@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "core/sublist.h"
+#include "core/sublist/sublist.h"
 
 #define SUBJECTS 6000
 #define STEPS 37

@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
-#include "core/conn.h"
-#include "core/trace.h"
+#include "core/conn/conn.h"
+#include "core/deliver/trace.h"
 
 #define HEADER "NATS/1.0\r\nNats-Trace-Dest: there\r\n\r\n"
 #define HEADER_ONLY "NATS/1.0\r\nNats-Trace-Dest: there\r\nNats-Trace-Only: 1\r\n\r\n"

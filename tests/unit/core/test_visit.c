@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "core/visit.h"
+#include "core/conn/visit.h"
 #include "limit.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"

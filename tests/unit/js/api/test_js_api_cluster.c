@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "core/service.h"
+#include "core/deliver/service.h"
 #include "js/api/api_inside.h"
 #include "js/meta/meta.h"
 #include "js_rig.h"

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "core/deliver.h"
+#include "core/deliver/deliver.h"
 #include "js/api/api_inside.h"
 #include "js/group/replica.h"
 #include "js/meta/meta.h"

@@ -8,8 +8,8 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "core/conn.h"
-#include "core/deliver.h"
+#include "core/conn/conn.h"
+#include "core/deliver/deliver.h"
 #include "core/gates.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"

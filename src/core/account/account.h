@@ -1,0 +1,228 @@
+/* account.h - one shard's part of an account: its subscriptions, its imports and exports
+ * (docs/connections.md). */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/map.h"
+#include "core/core.h"
+
+struct rb_mappings;
+struct rb_passage;
+struct rb_transform;
+
+/**
+ * Queue name of specials that are taken on the publishing shard only: a blank, which no client can
+ * write.
+ */
+#define RB_LOCAL_QUEUE RB_S(" ")
+/**
+ * The same, but other servers of the cluster are told of the interest; the shard that receives
+ * their messages takes them.
+ */
+#define RB_SERVER_QUEUE RB_S("   ")
+/**
+ * Queue name of shadows of plain subscriptions. All members take a message, on every shard, but
+ * none that came by a service import.
+ */
+#define RB_IMPORT_QUEUE RB_S("  ")
+/**
+ * Queue name of specials that draw no messages, since other servers are not told of them. They get
+ * what another server or shard has sent for interest that has ended meanwhile, and what
+ * plain subscribers get.
+ */
+#define RB_LATE_QUEUE RB_S("    ")
+/** The replicas of a stream that answer direct gets; nats-server's name, which clients may not use. */
+#define RB_REPLICA_QUEUE RB_S("_sys_")
+/**
+ * Queue names for a change of a stream's leader (js/stream/late.c). Their members get no messages.
+ * The publisher's shard answers a request with 503 if RB_REFUSING_QUEUE has a member for it and
+ * RB_LEADING_QUEUE has none. On its way to subscribers the request names the group that decided:
+ * RB_LATE_QUEUE then does not get it, nor does a stream if it was refused. Routes carry the names, so
+ * they have no blanks; clients may not use them.
+ */
+#define RB_REFUSING_QUEUE RB_S("_rb_refusing_")
+#define RB_LEADING_QUEUE RB_S("_rb_leading_")
+#define RB_REFUSING_NS UINT64_C(2000000000) /* so long a member on another shard or server counts */
+
+static inline bool rb_queue_is_handover(struct rb_slice queue)
+{
+    return rb_slice_equal(queue, RB_REFUSING_QUEUE) || rb_slice_equal(queue, RB_LEADING_QUEUE);
+}
+
+static inline bool rb_queue_is_about_leader(struct rb_slice queue)
+{
+    return rb_slice_equal(queue, RB_LATE_QUEUE) || rb_queue_is_handover(queue);
+}
+
+/** A stream that this account imports. */
+struct rb_stream_import {
+    uint32_t from;             /* account id */
+    struct rb_slice local;     /* pattern in this account; in the account's arena, as all below */
+    struct rb_slice subject;   /* pattern in the exporting account */
+    bool fixed;                /* one subject, which is shown as `local`, wildcards and all */
+    struct rb_transform *into; /* else: exporter's subject -> local; NULL: the same */
+    struct rb_transform *back; /* and local pattern -> exporter's; NULL: the same */
+    bool allow_trace;
+};
+
+/** A service that this account imports: a special in its sublist. */
+struct rb_service_import {
+    struct rb_special special; /* local */
+    uint32_t to;               /* account id */
+    bool fixed;                /* every request goes to the one subject of `policy` */
+    struct rb_transform *into; /* else: local subject -> exporter's; NULL: the same */
+    uint32_t round;            /* in force if this is the account's import_round */
+    const struct rb_import *policy;
+    const struct rb_export *exported; /* NULL: the exporter's default */
+};
+
+/** An account's imports, with all that they point to except the policy. */
+struct rb_imports {
+    struct rb_arena *arena;
+    struct rb_stream_import *streams;
+    struct rb_service_import *services;
+    uint32_t stream_count, service_count;
+};
+
+struct rb_account {
+    struct rb_core *core;
+    uint32_t id;
+    struct rb_slice name; /* allocated; empty until a policy with the account sets it */
+    uint32_t name_hash;   /* spreads accounts over the routes to a peer (cluster/cluster.c) */
+    /** In the core's policy; NULL: not in the configuration. */
+    const struct rb_policy_account *policy;
+    struct rb_sublist *sublist; /* made on first use; NULL: no subscriptions */
+    struct rb_list conns;
+    struct rb_imports imports;
+    uint32_t import_round;
+    struct rb_mappings *mappings; /* NULL: none */
+    /** "_R_.<shard>.>", once this shard called a service of the account. */
+    struct rb_special *responses;
+    const struct rb_passage
+        *passage;        /* innermost request under way through an export (service.c) */
+    bool watch_interest; /* hooks.interest is called */
+    bool stale; /* `policy` is new, imports and mappings are still those of the one before */
+    bool up;    /* hooks.account_up was called */
+    struct rb_settling *settling; /* NULL: imports and mappings are not being changed */
+    struct rb_map shadows;        /* of this account's subscriptions, by their address */
+    struct rb_list importers;     /* struct rb_importer */
+    struct rb_account_shared *shared;
+    struct rb_account *next_part; /* the same account on another shard; set before it is seen */
+    /* Single writer; any thread may read. */
+    struct rb_counter conn_count, conns_total, sub_count, in_msgs, in_bytes, out_msgs, out_bytes,
+        slow_consumers;
+    struct rb_traffic routes; /* part of the above */
+};
+
+/**
+ * Returns the account with that id on this shard, made when needed. NULL: memory refused, or the
+ * node does not know the id.
+ */
+struct rb_account *rb_account_get(struct rb_core *core, uint32_t id);
+/** Sums of the counters that an account's parts on all shards keep. */
+struct rb_account_sum {
+    uint64_t conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes, slow_consumers;
+    struct rb_traffic_sum {
+        uint64_t in_msgs, in_bytes, out_msgs, out_bytes;
+    } routes; /* part of the above */
+};
+void rb_traffic_add(struct rb_traffic_sum *sum, const struct rb_traffic *traffic);
+/** Thread: any shard's, while no shard has ended. */
+void rb_account_sum(const struct rb_account_shared *shared, struct rb_account_sum *ret_sum);
+/** Finds an account by name; NULL: not on this shard. */
+struct rb_account *rb_account_find(struct rb_core *core, struct rb_slice name);
+/** Returns the account at `index` of the core's policy. NULL: memory refused. */
+struct rb_account *rb_account_of_policy(struct rb_core *core, uint32_t index);
+/** The system account, or NULL. */
+struct rb_account *rb_account_system(struct rb_core *core);
+bool rb_account_is_system(const struct rb_account *account);
+/**
+ * Points every account to its part of the core's new policy. Imports and mappings follow
+ * (core/client/settle.h). RB_ERR_MEMORY: some accounts are missing.
+ */
+RB_MUST_CHECK enum rb_err rb_accounts_turn(struct rb_core *core);
+/** Frees all; no connection is left. */
+void rb_accounts_deinit(struct rb_core *core);
+
+/**
+ * Adds to the account's sublist, tells other shards, makes shadows where the account imports.
+ * RB_ERR_MEMORY: nothing was added.
+ */
+RB_MUST_CHECK enum rb_err rb_account_subscribe(struct rb_account *account, struct rb_slice subject,
+                                               struct rb_slice queue, struct rb_sub *sub);
+/** The reverse; the caller owns `sub` afterwards. */
+void rb_account_unsubscribe(struct rb_account *account, struct rb_sub *sub);
+/**
+ * Adds a subscription of the server itself; the caller keeps `special`. RB_ERR_MEMORY: nothing was
+ * added.
+ */
+RB_MUST_CHECK enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subject,
+                                            struct rb_special *special);
+void rb_account_unlisten(struct rb_account *account, struct rb_special *special);
+
+/** Sets the interest of another shard or a peer (core/sublist/dests.h). */
+void rb_account_remote(struct rb_core *core, uint32_t id, struct rb_slice subject,
+                       struct rb_slice queue, uint32_t dest, uint32_t weight);
+
+/**
+ * Connections beyond the account's limit, those on other servers of the cluster included; 0 or
+ * less: there is room.
+ */
+static inline int64_t rb_account_excess(const struct rb_account *account)
+{
+    int64_t limit = account->policy == NULL ? -1 : account->policy->limits.connections;
+    return limit < 0 ? 0
+                     : atomic_load_explicit(&account->shared->conns, memory_order_relaxed) +
+                           atomic_load_explicit(&account->shared->far_conns, memory_order_relaxed) -
+                           limit;
+}
+
+/**
+ * Publishes as the server itself, in `account`. True if a subscriber got the message. `header_len`
+ * bytes of payload are headers.
+ */
+bool rb_account_publish(struct rb_account *account, struct rb_slice subject, struct rb_slice reply,
+                        uint32_t header_len, struct rb_slice payload);
+/**
+ * Publishes as the server itself to the subscribers of `to`: plain ones, one member of each queue
+ * group, on every shard, across imports. They see `subject` (empty: `to`). True if a subscriber got
+ * the message.
+ */
+bool rb_account_deliver(struct rb_account *account, struct rb_slice to, struct rb_slice subject,
+                        struct rb_slice reply, uint32_t header_len, struct rb_slice payload);
+/** True if any shard of this node has a subscriber for a message on `subject`. */
+bool rb_account_wanted(struct rb_account *account, struct rb_slice subject);
+/**
+ * True if this node has a subscription to exactly this subject, in this account or in one that
+ * imports it. `queue` empty: a plain one.
+ */
+static inline bool rb_account_has(const struct rb_account *account, struct rb_slice subject,
+                                  struct rb_slice queue)
+{
+    return account->sublist != NULL &&
+           (rb_sublist_has(account->sublist, subject, queue) ||
+            (queue.len == 0 && rb_sublist_has(account->sublist, subject, RB_IMPORT_QUEUE)));
+}
+
+/** A subscription in the exporting account on behalf of an importer's. */
+struct rb_shadow {
+    struct rb_sub sub;       /* of the exporter's sublist; its conn is the importer's, or NULL */
+    struct rb_sub *of;       /* a client's, or a special's */
+    struct rb_shadow *next;  /* of the same subscription */
+    struct rb_account *in;   /* the exporting account */
+    struct rb_account *into; /* the importing account */
+    const struct rb_stream_import *import;
+};
+/**
+ * Writes the message's subject as the importer sees it; returns its length, 0 if it does not fit.
+ */
+size_t rb_shadow_subject(const struct rb_shadow *shadow, struct rb_slice subject, uint8_t *out,
+                         size_t cap);
+
+/**
+ * Client info as a JSON object (nats-server's ClientInfo); `detailed`: everything, else account and
+ * rtt. Returns its length, 0 if it does not fit.
+ */
+size_t rb_conn_client_info(const struct rb_conn *conn, bool detailed, uint8_t *out, size_t cap);

@@ -1,0 +1,433 @@
+/* client.c - the client kind of connections: INFO, the limits before and after CONNECT, PING, the
+ * end. */
+#include <stdio.h>
+
+#include "base/steps.h"
+#include "core/conn/conn.h"
+#include "core/client/client_inside.h"
+#include "core/conn/codec.h"
+#include "core/deliver/trace.h"
+#include "core/conn/visit.h"
+#include "core/conn/wire_log.h"
+#include "ringbus/check.h"
+
+#define TELL_STEPS 8 /* an INFO costs about as much as this number of subscriptions */
+#define RTT_FRESH_NS (3600 * UINT64_C(1000000000))
+
+static void send_or_drop(struct rb_conn *conn, size_t len)
+{
+    if (len > 0) {
+        rb_conn_commit(conn, (uint32_t)len);
+        rb_conn_written(conn);
+    }
+}
+
+void rb_conn_send_info(struct rb_conn *conn, bool connect_info)
+{
+    enum { INFO_BYTES_MAX = 32768 };
+    struct rb_core *core = conn->core;
+    char ip[RB_ADDR_TEXT_MAX];
+    bool websocket = conn->type == RB_TYPE_WEBSOCKET;
+    struct rb_info info = websocket ? core->options.ws_info : core->options.info;
+    info.client_id = conn->cid;
+    info.ldm = core->lame_duck;
+    bool known = !core->options.proxy_protocol || conn->connected || rb_link_tls_first(conn->link);
+    if (conn->peer.family != 0 && known) {
+        info.client_ip = rb_slice_text(rb_addr_format_ip(&conn->peer, ip));
+    }
+    if (conn->nonce[0] != '\0' && !conn->info_sent) {
+        info.nonce = rb_slice_of(conn->nonce, RB_NONCE_LEN);
+    }
+    if (conn->type == RB_TYPE_IN_PROCESS && info.tls_required) {
+        info.tls_required = false;
+        info.tls_available = true;
+    }
+    if (!connect_info && !websocket && rb_link_tls_first(conn->link)) {
+        /* A TLS connection has no choice left, also where TLS is optional. */
+        info.tls_required = true;
+    }
+    if (connect_info) {
+        info.connect_info = true;
+        info.auth_required = rb_policy_auth_required(core->settings->policy, websocket);
+        info.remote_account = conn->account->name;
+        info.acc_is_sys = rb_account_is_system(conn->account);
+        info.max_payload = conn->max_payload;
+    }
+    struct rb_buf *buf = rb_buf_acquire(&core->bufs, INFO_BYTES_MAX);
+    if (buf == NULL) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return;
+    }
+    size_t len = rb_info_format(buf->data, buf->cap, &info);
+    rb_assert(len > 0); /* every part is bounded by the configuration */
+    rb_conn_write(conn, rb_slice_of(buf->data, len));
+    rb_buf_release(buf);
+    rb_conn_written(conn);
+}
+
+void rb_conn_send_err(struct rb_conn *conn, const char *text)
+{
+    uint32_t cap = (uint32_t)strlen(text) + 16;
+    uint8_t *out = rb_conn_reserve(conn, cap);
+    if (out == NULL) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return;
+    }
+    send_or_drop(conn, rb_encode_err(out, cap, text));
+    const struct rb_slice parts[] = { RB_S("-ERR "), rb_slice_text(text) };
+    rb_wire_log_sent(conn, parts, 2);
+}
+
+void rb_conn_send_ok(struct rb_conn *conn)
+{
+    rb_conn_write(conn, RB_WIRE_OK);
+    rb_conn_written(conn);
+    rb_wire_log_sent(conn, &RB_S("OK"), 1);
+}
+
+static void refuse_accept(struct rb_core *core, const struct rb_event *event)
+{
+    if (rb_core_may_log(core, &core->err_limit)) {
+        rb_log_err(core->log, "memory budget spent: connection refused");
+    }
+    (void)rb_transport_close(core->transport, event->conn);
+}
+
+uint32_t rb_core_listener_type(const struct rb_core *core, uint32_t listener)
+{
+    if (listener == RB_LISTENER_IN_PROCESS) {
+        return RB_TYPE_IN_PROCESS;
+    }
+    for (uint32_t i = 0; core->listener_types != NULL && i < RB_LISTENERS_MAX; i++) {
+        uint64_t entry = atomic_load_explicit(&core->listener_types[i], memory_order_relaxed);
+        if (entry != 0 && (uint32_t)entry == listener) {
+            return (uint32_t)(entry >> 32);
+        }
+    }
+    return RB_TYPE_STANDARD;
+}
+
+static void make_nonce(struct rb_conn *conn)
+{
+    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    if (!rb_policy_nonce_required(conn->core->settings->policy)) {
+        return;
+    }
+    uint8_t bytes[RB_NONCE_LEN];
+    conn->core->env->entropy(conn->core->env->ctx, bytes, sizeof(bytes));
+    for (int i = 0; i < RB_NONCE_LEN; i++) {
+        conn->nonce[i] = digits[bytes[i] & 63];
+    }
+}
+
+static void init_client(struct rb_core *core, struct rb_conn *conn, const struct rb_event *event)
+{
+    rb_conn_init(conn, core, &rb_client_kind, event->conn, &event->peer);
+    conn->type = (uint8_t)rb_core_listener_type(core, event->listener);
+    conn->verbose = conn->pedantic = conn->echo = true;
+    conn->round = core->turnover.round;
+    conn->account = rb_account_get(core, core->settings->policy->accounts[0].id);
+    conn->max_payload = core->options.max_payload;
+    conn->max_subs = core->options.max_subs;
+    rb_list_append(&core->conns, &conn->link_all);
+    rb_parser_init(&conn->parser, &core->bufs);
+    conn->parser.max_control_line = core->options.max_control_line;
+    conn->parser.max_connect_line = core->options.max_connect_line;
+    conn->parser.max_payload = core->options.max_payload;
+    if (conn->parser.max_payload > RB_UNKNOWN_PAYLOAD_MAX) {
+        conn->parser.max_payload = RB_UNKNOWN_PAYLOAD_MAX;
+    }
+    make_nonce(conn);
+}
+
+static void refuse_excess(struct rb_conn *conn)
+{
+    rb_conn_send_info(conn, false);
+    rb_conn_send_err(conn, "maximum connections exceeded");
+    if (rb_core_may_log(conn->core, &conn->core->err_limit)) {
+        rb_conn_log(conn, RB_LOG_ERR, "maximum connections exceeded");
+    }
+    rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, false);
+}
+
+void rb_client_accept(struct rb_core *core, const struct rb_event *event)
+{
+    struct rb_conn *conn = rb_pool_acquire(&core->conn_pool);
+    if (conn == NULL) {
+        refuse_accept(core, event);
+        return;
+    }
+    init_client(core, conn, event);
+    rb_transport_set_user(core->transport, conn->id, conn);
+    rb_counter_add(&core->stats.conns, 1);
+    rb_counter_add(&core->stats.conns_total, 1);
+    rb_conn_log(conn, RB_LOG_DBG, "%s connection created",
+                conn->type == RB_TYPE_WEBSOCKET ? "Websocket" : "Client");
+    int64_t open = atomic_fetch_add_explicit(core->conn_count, 1, memory_order_relaxed) + 1;
+    conn->counted = true;
+    conn->excess = core->options.max_connections != 0 && open > core->options.max_connections;
+    /* A WebSocket client is told after the upgrade. */
+    if (conn->excess && conn->type != RB_TYPE_WEBSOCKET) {
+        refuse_excess(conn);
+    } else if (!rb_link_begin(conn)) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+    }
+}
+
+static void open_client(struct rb_conn *conn, bool send_info)
+{
+    struct rb_core *core = conn->core;
+    bool websocket = conn->type == RB_TYPE_WEBSOCKET;
+    if (conn->excess) {
+        refuse_excess(conn);
+        return;
+    }
+    if (send_info) {
+        rb_conn_send_info(conn, false);
+    }
+    bool auth = rb_policy_auth_required(core->settings->policy, websocket);
+    conn->parser.require_connect =
+        auth && rb_auth_anonymous(core->settings->policy, websocket, conn->type) == NULL;
+    uint64_t wait_ns = core->options.ping_interval_ns;
+    if (auth) {
+        wait_ns = websocket && core->options.ws_auth_timeout_ns > 0
+                      ? core->options.ws_auth_timeout_ns
+                      : core->options.auth_timeout_ns;
+    } else if (!rb_conn_bind_nobody(conn)) {
+        return;
+    }
+    rb_wheel_arm(&core->wheel, &conn->timer, core->now_ns + wait_ns);
+}
+
+/* Traces a message above the size limit, if its headers came with its size and ask for a trace. */
+static void trace_oversize(struct rb_conn *conn, struct rb_slice input)
+{
+    const struct rb_op *op = &conn->parser.pending;
+    struct rb_trace *trace;
+    struct rb_slice header =
+        rb_slice_of(input.ptr, input.len < op->header_len ? input.len : (size_t)op->header_len);
+    if (header.len >= RB_TRACE_HEADER_MIN && rb_trace_mentioned(header) &&
+        !rb_list_empty(&conn->account_link) &&
+        rb_trace_begin(conn, op, header, RB_S("maximum payload exceeded"), &trace) ==
+            RB_TRACE_YES) {
+        rb_trace_end(trace);
+    }
+}
+
+static void fail_parse(struct rb_conn *conn, struct rb_slice input)
+{
+    struct rb_core *core = conn->core;
+    enum rb_close_reason reason = RB_CLOSE_PROTOCOL;
+    if (conn->parser.fail == RB_FAIL_AUTH) {
+        rb_conn_refuse_login(conn);
+        return;
+    }
+    switch (conn->parser.fail) {
+    case RB_FAIL_PROTOCOL:
+        rb_conn_send_err(conn, "Unknown Protocol Operation");
+        break;
+    case RB_FAIL_CONTROL_LINE:
+        rb_conn_send_err(conn, "maximum control line exceeded");
+        reason = RB_CLOSE_MAX_CONTROL_LINE;
+        break;
+    case RB_FAIL_PAYLOAD:
+        rb_wire_log_op(conn, &conn->parser.pending);
+        trace_oversize(conn, input);
+        rb_conn_send_err(conn, "Maximum Payload Violation");
+        reason = RB_CLOSE_MAX_PAYLOAD;
+        break;
+    case RB_FAIL_MEMORY:
+        reason = RB_CLOSE_MEMORY;
+        break;
+    case RB_FAIL_HEADERS:
+        reason = RB_CLOSE_HEADERS;
+        break;
+    case RB_FAIL_NONE:
+    case RB_FAIL_AUTH:
+    case RB_FAIL_ARGS:
+        break;
+    }
+    if (rb_core_may_log(core, &core->err_limit)) {
+        rb_conn_log(conn, RB_LOG_ERR, "Client parser ERROR, %s", conn->parser.fail_text);
+    }
+    rb_conn_want_end(conn, reason, false);
+}
+
+/* Parses until all input is used, the connection ends, or input must wait; returns the rest. */
+static struct rb_slice parse_client(struct rb_conn *conn, struct rb_slice input)
+{
+    struct rb_op op;
+    while (rb_conn_open(conn) && !rb_conn_must_wait(conn)) {
+        switch (rb_parse_next(&conn->parser, &input, &op)) {
+        case RB_PARSE_OP:
+            rb_conn_op(conn, &op);
+            break;
+        case RB_PARSE_MORE:
+            return (struct rb_slice){ NULL, 0 };
+        case RB_PARSE_FAIL:
+            fail_parse(conn, input);
+            break;
+        }
+    }
+    if (!rb_conn_open(conn)) {
+        return (struct rb_slice){ NULL, 0 };
+    }
+    return input;
+}
+
+static uint64_t ping_interval(const struct rb_conn *conn)
+{
+    const struct rb_core_options *options = &conn->core->options;
+    return conn->type == RB_TYPE_WEBSOCKET && options->ws_ping_interval_ns > 0
+               ? options->ws_ping_interval_ns
+               : options->ping_interval_ns;
+}
+
+static bool ping_needed(const struct rb_conn *conn)
+{
+    const struct rb_core *core = conn->core;
+    if (!conn->credit) {
+        return false; /* the client may have sent something, which is not read at the moment */
+    }
+    if (core->now_ns - conn->last_in_ns >= ping_interval(conn)) {
+        return true;
+    }
+    /* The clock begins with the machine, so "never" can be less than RTT_FRESH_NS ago. */
+    return conn->rtt_ns == 0 || conn->ping_sent_ns == 0 ||
+           core->now_ns - conn->ping_sent_ns > RTT_FRESH_NS;
+}
+
+static void fire_client(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    if (!conn->connected && rb_list_empty(&conn->account_link)) {
+        rb_conn_send_err(conn, "Authentication Timeout");
+        rb_conn_log(conn, RB_LOG_DBG, "Authentication Timeout");
+        rb_conn_want_end(conn, RB_CLOSE_AUTH_TIMEOUT, false);
+        return;
+    }
+    if (ping_needed(conn)) {
+        if ((uint32_t)conn->pings_out + 1 > core->options.ping_max) {
+            rb_counter_add(&core->stats.stale_conns, 1);
+            rb_conn_log(conn, RB_LOG_DBG, "Stale Client Connection - Closing");
+            rb_conn_send_err(conn, "Stale Connection");
+            rb_conn_want_end(conn, RB_CLOSE_STALE, false);
+            return;
+        }
+        conn->pings_out++;
+        conn->ping_sent_ns = core->now_ns;
+        rb_conn_write(conn, RB_WIRE_PING);
+        rb_conn_written(conn);
+        rb_wire_log_sent(conn, &RB_S("PING"), 1);
+    }
+    rb_wheel_arm(&core->wheel, &conn->timer, core->now_ns + ping_interval(conn));
+}
+
+bool rb_conn_tell_info(struct rb_conn *conn, bool ldm)
+{
+    if (!rb_conn_open(conn) || !conn->async_info || !conn->info_sent) {
+        return false;
+    }
+    bool was = conn->core->lame_duck;
+    conn->core->lame_duck = ldm;
+    rb_conn_send_info(conn, false);
+    conn->core->lame_duck = was;
+    return true;
+}
+
+bool rb_conn_tell_some(struct rb_chore *chore, uint32_t steps)
+{
+    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, tell);
+    for (uint32_t left = steps / TELL_STEPS + 1; left > 0; left--) {
+        struct rb_conn *conn = rb_visit_conn(core, &core->tell_visit);
+        if (conn == NULL) {
+            rb_visit_end(core, &core->tell_visit);
+            return false;
+        }
+        rb_steps_take(TELL_STEPS);
+        (void)rb_conn_tell_info(conn, core->lame_duck);
+    }
+    return true;
+}
+
+void rb_conn_tell_all(struct rb_core *core)
+{
+    rb_visit_end(core, &core->tell_visit); /* clients that were told before get the newer INFO */
+    rb_visit_begin(core, &core->tell_visit);
+    rb_chores_add(&core->chores, &core->tell);
+}
+
+/* Handles a send that missed the write deadline. */
+static void stuck_client(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    if (conn->end_reason == RB_CLOSE_NONE) {
+        rb_counter_add(&core->stats.slow_consumers, 1);
+        rb_counter_add(&conn->account->slow_consumers, 1);
+        rb_conn_log(conn, RB_LOG_INF,
+                    "Slow Consumer Detected: WriteDeadline of %.3gs exceeded with %llu bytes in "
+                    "flight of %llu total bytes.",
+                    (double)core->options.write_deadline_ns / 1e9,
+                    (unsigned long long)conn->send_bytes,
+                    (unsigned long long)rb_conn_pending(conn));
+    }
+    rb_conn_want_end(conn, RB_CLOSE_SLOW_DEADLINE, true);
+}
+
+static uint64_t client_pending_max(const struct rb_conn *conn)
+{
+    uint64_t max = conn->core->options.max_pending;
+    bool unknown = conn->state == RB_CONN_HELLO && !conn->connected;
+    return unknown && max > RB_UNKNOWN_PENDING_MAX ? RB_UNKNOWN_PENDING_MAX : max;
+}
+
+static void end_client(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    rb_parser_deinit(&conn->parser);
+    rb_list_remove(&conn->checking_link);
+    rb_conn_uncount(conn);
+    if (conn->up && core->hooks.conn_down != NULL) {
+        core->hooks.conn_down(core->hooks.ctx, conn);
+    }
+    if (core->hooks.conn_ended != NULL) {
+        core->hooks.conn_ended(core->hooks.ctx, conn);
+    }
+    if (conn->auth_wait != NULL) {
+        rb_auth_cancel(conn->auth_wait);
+    }
+    if (conn->counted) {
+        conn->counted = false;
+        atomic_fetch_sub_explicit(core->conn_count, 1, memory_order_relaxed);
+    }
+}
+
+static void free_client(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    rb_visits_forget(core, conn);
+    if (core->turnover.conn_at == &conn->link_all) {
+        core->turnover.conn_at = conn->link_all.next;
+    }
+    rb_conn_unbind(conn);
+    if (conn->again != NULL) {
+        rb_buf_release(conn->again);
+    }
+    rb_counter_sub(&core->stats.conns, 1);
+}
+
+static void release_client(struct rb_conn *conn)
+{
+    rb_pool_release(&conn->core->conn_pool, conn);
+}
+
+const struct rb_conn_kind rb_client_kind = {
+    .open = open_client,
+    .parse = parse_client,
+    .timer = fire_client,
+    .pending_max = client_pending_max,
+    .stuck = stuck_client,
+    .end = end_client,
+    .free = free_client,
+    .release = release_client,
+};

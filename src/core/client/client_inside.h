@@ -1,0 +1,48 @@
+/* client_inside.h - CONNECT, the verdict on a login, and its effects: account, permissions, limits. */
+#pragma once
+
+#include "core/conn/conn.h"
+#include "proto/connect.h"
+
+/** Handles a CONNECT document. */
+void rb_conn_connect(struct rb_conn *conn, struct rb_slice json);
+/** Continues a repeated CONNECT that waited for room in the mail; false: it still waits. */
+bool rb_conn_connect_again(struct rb_conn *conn);
+/** Takes a verdict from a helper thread. */
+void rb_conn_verdict(struct rb_core *core, struct rb_job *job);
+/**
+ * Binds the connection to "$G" before any CONNECT, if no login is required. False: refused (the
+ * connection is ending).
+ */
+bool rb_conn_bind_nobody(struct rb_conn *conn);
+/** Refuses a client that sent something before CONNECT: Authorization Violation. */
+void rb_conn_refuse_login(struct rb_conn *conn);
+/**
+ * Logs a client in as no_auth_user, if there is one, because its first operation was not CONNECT.
+ * False: refused.
+ */
+bool rb_conn_bind_anonymous(struct rb_conn *conn);
+/**
+ * Takes the connection off its account's connection count; it stays a member while it has
+ * subscriptions.
+ */
+void rb_conn_uncount(struct rb_conn *conn);
+/** Chore of core->check. */
+bool rb_conn_check_some(struct rb_chore *chore, uint32_t steps);
+/** Gives back everything an identity holds. */
+void rb_conn_unbind(struct rb_conn *conn);
+/** Forgets compiled permissions that no connection uses. */
+void rb_perms_cache_drop(struct rb_core *core);
+
+/* Of login.c, for revalidate.c */
+
+/**
+ * Finds or compiles permissions, with one count for the caller in *ret_perms; NULL when everything
+ * is permitted.
+ */
+enum rb_err rb_conn_find_perms(struct rb_core *core, const struct rb_permissions *source,
+                               struct rb_perms **ret_perms);
+void rb_conn_take_limits(struct rb_conn *conn);
+void rb_conn_make_label(struct rb_conn *conn);
+void rb_conn_keep_about(struct rb_conn *conn, const struct rb_connect *connect);
+void rb_conn_refuse_connect(struct rb_conn *conn, enum rb_refusal refusal, const char *why);

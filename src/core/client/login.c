@@ -1,0 +1,633 @@
+/* login.c - logs a connection in: from CONNECT to membership in an account
+ * (docs/connections.md).
+ *
+ *   CONNECT --> fields kept in the connection --> rb_auth_begin --at once or later-->
+ *   take_verdict --> bind
+ *
+ * 1. A connection is a member of at most one account: `account_link` is in that account's list, and
+ *    it is counted there.
+ * 2. A repeated CONNECT, and the first one after no_auth_user, drops the subscriptions first, so a
+ *    connection that moves to another account has none. A repeated CONNECT without credentials
+ *    keeps the identity.
+ * 3. Compiled permissions are shared by the connections of a user on this shard; the cache holds
+ *    one count.
+ */
+#include "core/client/client_inside.h"
+
+#include <stdio.h>
+
+#include "base/steps.h"
+#include "core/conn/codec.h"
+#include "core/account/perms.h"
+#include "core/client/settle.h"
+#include "core/conn/wire_log.h"
+#include "proto/subject.h"
+#include "ringbus/check.h"
+#include "tls/tls.h"
+
+#define FIRST_PING_NS (2 * UINT64_C(1000000000))
+#define OFFERED_MAX 256 /* of a refused name, in the log */
+#define DROP_STEPS 1024 /* subscriptions that a CONNECT withdraws in one turn */
+
+/* Compiled permissions */
+
+struct cached_perms {
+    struct rb_list link;
+    const struct rb_permissions *source; /* in the policy */
+    struct rb_perms *perms;
+};
+
+static bool cached_equal(const void *item, struct rb_slice key)
+{
+    const struct cached_perms *cached = item;
+    return memcmp(&cached->source, key.ptr, sizeof(cached->source)) == 0;
+}
+
+static uint64_t cached_hash(const void *item)
+{
+    const struct cached_perms *cached = item;
+    return rb_slice_hash(rb_slice_of(&cached->source, sizeof(cached->source)));
+}
+
+void rb_perms_cache_drop(struct rb_core *core)
+{
+    if (core->perms_map.equal == NULL) {
+        return;
+    }
+    uint32_t at = 0;
+    for (struct cached_perms *cached; (cached = rb_map_next(&core->perms_map, &at)) != NULL;) {
+        rb_perms_release(cached->perms);
+        rb_free(core->budget, cached, sizeof(*cached));
+    }
+    rb_map_deinit(&core->perms_map);
+    core->perms_map = (struct rb_map){ 0 };
+}
+
+enum rb_err rb_conn_find_perms(struct rb_core *core, const struct rb_permissions *source,
+                               struct rb_perms **ret_perms)
+{
+    *ret_perms = NULL;
+    if (source == NULL) {
+        return RB_OK;
+    }
+    if (core->perms_map.equal == NULL) {
+        rb_map_init(&core->perms_map, core->budget, 0, cached_equal, cached_hash);
+    }
+    struct rb_slice key = rb_slice_of(&source, sizeof(source));
+    struct cached_perms *cached = rb_map_find(&core->perms_map, rb_slice_hash(key), key);
+    if (cached == NULL) {
+        cached = rb_alloc(core->budget, sizeof(*cached));
+        if (cached == NULL) {
+            return RB_ERR_MEMORY;
+        }
+        cached->source = source;
+        enum rb_err err = rb_perms_create(core->budget, source, &cached->perms);
+        if (err == RB_OK) {
+            err = rb_map_insert(&core->perms_map, cached_hash(cached), cached);
+            if (err != RB_OK) {
+                rb_perms_release(cached->perms);
+            }
+        }
+        if (err != RB_OK) {
+            rb_free(core->budget, cached, sizeof(*cached));
+            return err;
+        }
+    }
+    *ret_perms = rb_perms_hold(cached->perms);
+    return RB_OK;
+}
+
+/* Membership */
+
+static void leave_account(struct rb_conn *conn)
+{
+    if (rb_list_empty(&conn->account_link)) {
+        return;
+    }
+    rb_settling_forget(conn);
+    rb_list_remove(&conn->account_link);
+    rb_conn_uncount(conn);
+}
+
+void rb_conn_uncount(struct rb_conn *conn)
+{
+    if (conn->account_counted) {
+        conn->account_counted = false;
+        rb_counter_sub(&conn->account->conn_count, 1);
+        atomic_fetch_sub_explicit(&conn->account->shared->conns, 1, memory_order_relaxed);
+    }
+}
+
+static bool join_account(struct rb_conn *conn, struct rb_account *account)
+{
+    if (conn->account == account && !rb_list_empty(&conn->account_link)) {
+        return true;
+    }
+    rb_assert(conn->subs.count == 0 || conn->account == account);
+    leave_account(conn);
+    int64_t limit = account->policy == NULL ? -1 : account->policy->limits.connections;
+    int64_t count = atomic_fetch_add_explicit(&account->shared->conns, 1, memory_order_relaxed) +
+                    1 + atomic_load_explicit(&account->shared->far_conns, memory_order_relaxed);
+    if (limit >= 0 && count > limit) { /* of two logins at the same time, one is accepted */
+        atomic_fetch_sub_explicit(&account->shared->conns, 1, memory_order_relaxed);
+        rb_conn_send_err(conn, "maximum account active connections exceeded");
+        rb_conn_log(conn, RB_LOG_ERR, "maximum account active connections exceeded");
+        rb_conn_want_end(conn, RB_CLOSE_ACCOUNT_CONNS, false);
+        return false;
+    }
+    conn->account = account;
+    memset(&conn->hint, 0, sizeof(conn->hint));
+    rb_list_append(&account->conns, &conn->account_link);
+    conn->account_counted = true;
+    rb_counter_add(&account->conn_count, 1);
+    rb_counter_add(&account->conns_total, 1);
+    return true;
+}
+
+static uint32_t smaller(uint32_t server, int64_t account)
+{
+    return account < 0 || account > (int64_t)server ? server : (uint32_t)account;
+}
+
+void rb_conn_take_limits(struct rb_conn *conn)
+{
+    const struct rb_core_options *options = &conn->core->options;
+    const struct rb_policy_account *policy = conn->account->policy;
+    conn->max_payload = options->max_payload;
+    conn->max_subs = options->max_subs;
+    if (policy != NULL) {
+        conn->max_payload = smaller(options->max_payload, policy->limits.payload);
+        uint32_t server_subs = options->max_subs == 0 ? UINT32_MAX : options->max_subs;
+        uint32_t subs = smaller(server_subs, policy->limits.subscriptions);
+        conn->max_subs = subs == UINT32_MAX ? 0 : subs;
+        conn->no_subs = policy->limits.subscriptions == 0;
+    }
+    conn->parser.max_control_line = options->max_control_line;
+    conn->parser.max_connect_line = options->max_connect_line;
+    if (conn->connected) {
+        conn->parser.max_payload = conn->max_payload;
+    }
+}
+
+static void drop_identity(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    rb_free(core->budget, (void *)(uintptr_t)conn->identity.ptr, conn->identity.len);
+    conn->identity = (struct rb_slice){ NULL, 0 };
+    rb_perms_release(conn->perms);
+    conn->perms = NULL;
+    rb_auth_custom_release(conn->custom);
+    conn->custom = NULL;
+    conn->user = NULL;
+}
+
+void rb_conn_unbind(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    leave_account(conn);
+    drop_identity(conn);
+    rb_free(core->budget, (void *)(uintptr_t)conn->proxy_key.ptr, conn->proxy_key.len);
+    conn->proxy_key = (struct rb_slice){ NULL, 0 };
+    rb_conn_drop_responses(conn);
+    if (conn->label != NULL) {
+        rb_free(core->budget, conn->label, strlen(conn->label) + 1);
+        conn->label = NULL;
+    }
+    if (conn->about != NULL) {
+        rb_free(core->budget, conn->about, conn->about->bytes);
+        conn->about = NULL;
+    }
+}
+
+/* Keeps the key of the trusted proxy. */
+static void keep_proxy(struct rb_conn *conn, struct rb_slice key)
+{
+    struct rb_core *core = conn->core;
+    rb_free(core->budget, (void *)(uintptr_t)conn->proxy_key.ptr, conn->proxy_key.len);
+    conn->proxy_key = (struct rb_slice){ NULL, 0 };
+    uint8_t *copy = key.len == 0 ? NULL : rb_alloc(core->budget, key.len);
+    if (copy != NULL) {
+        memcpy(copy, key.ptr, key.len);
+        conn->proxy_key = rb_slice_of(copy, key.len);
+    }
+}
+
+static bool set_identity(struct rb_conn *conn, const struct rb_verdict *verdict)
+{
+    struct rb_core *core = conn->core;
+    struct rb_perms *perms = NULL;
+    uint8_t *name = NULL;
+    enum rb_err err = verdict->custom == NULL
+                          ? rb_conn_find_perms(core, verdict->permissions, &perms)
+                      : verdict->permissions == NULL
+                          ? RB_OK
+                          : rb_perms_create(core->budget, verdict->permissions, &perms);
+    if (err == RB_OK && verdict->name.len > 0) {
+        name = rb_alloc(core->budget, verdict->name.len);
+        err = name == NULL ? RB_ERR_MEMORY : RB_OK;
+    }
+    if (err != RB_OK) {
+        rb_perms_release(perms);
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return false;
+    }
+    drop_identity(conn);
+    rb_conn_drop_responses(conn);
+    if (name != NULL) {
+        memcpy(name, verdict->name.ptr, verdict->name.len);
+        conn->identity = rb_slice_of(name, verdict->name.len);
+    }
+    keep_proxy(conn, verdict->proxy);
+    conn->perms = perms;
+    conn->custom = verdict->custom;
+    conn->user = verdict->user;
+    conn->round = conn->core->turnover.round;
+    conn->identity_kind = (uint8_t)verdict->identity;
+    return true;
+}
+
+/* Settles an account that a connection joins during a reload, so that the new settings apply. A large
+ * account waits for its turn. */
+static void settle(struct rb_account *account)
+{
+    if (account->stale && rb_settles_at_once(account) && rb_settle(account) != RB_OK) {
+        account->core->turnover.err = RB_ERR_MEMORY;
+    }
+}
+
+bool rb_conn_bind(struct rb_conn *conn, const struct rb_verdict *verdict)
+{
+    struct rb_account *account = rb_account_of_policy(conn->core, verdict->account);
+    if (account == NULL) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return false;
+    }
+    settle(account);
+    if (!join_account(conn, account) || !set_identity(conn, verdict)) {
+        return false;
+    }
+    rb_conn_take_limits(conn);
+    conn->parser.require_connect = false;
+    return true;
+}
+
+bool rb_conn_bind_nobody(struct rb_conn *conn)
+{
+    struct rb_account *account = rb_account_of_policy(conn->core, 0);
+    if (account == NULL) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return false;
+    }
+    settle(account);
+    if (!join_account(conn, account)) {
+        return false;
+    }
+    rb_conn_take_limits(conn);
+    return true;
+}
+
+static void announce(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    if (!conn->up) {
+        conn->up = true;
+        if (core->hooks.conn_up != NULL) {
+            core->hooks.conn_up(core->hooks.ctx, conn);
+        }
+    }
+}
+
+bool rb_conn_bind_anonymous(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    const struct rb_policy_user *user =
+        rb_auth_anonymous(core->settings->policy, conn->type == RB_TYPE_WEBSOCKET, conn->type);
+    if (user == NULL) {
+        return false;
+    }
+    struct rb_verdict verdict = { .kind = RB_VERDICT_ACCEPT,
+                                  .identity = RB_IDENTITY_USER,
+                                  .account = user->account,
+                                  .user = user,
+                                  .name = user->name,
+                                  .permissions = user->permissions };
+    if (!rb_conn_bind(conn, &verdict)) {
+        return true; /* ending, with its reason */
+    }
+    announce(conn);
+    rb_wheel_arm(&core->wheel, &conn->timer, core->now_ns + core->options.ping_interval_ns);
+    return true;
+}
+
+/* CONNECT */
+
+static void refuse(struct rb_conn *conn, const char *text, enum rb_close_reason reason,
+                   const char *why)
+{
+    rb_conn_send_err(conn, text);
+    rb_conn_log(conn, RB_LOG_ERR, "%s", why);
+    rb_conn_want_end(conn, reason, false);
+}
+
+static enum rb_close_reason reason_of(enum rb_refusal refusal)
+{
+    return refusal == RB_REFUSAL_PROXY_REQUIRED      ? RB_CLOSE_PROXY_REQUIRED
+           : refusal == RB_REFUSAL_PROXY_NOT_TRUSTED ? RB_CLOSE_PROXY_NOT_TRUSTED
+                                                     : RB_CLOSE_AUTH;
+}
+
+/* Logs a refused login with the name offered, never with the secret. */
+static void log_refused(struct rb_conn *conn)
+{
+    const struct rb_conn_about *about = conn->about;
+    if (about == NULL || (about->offered.len == 0 && !about->offered_token)) {
+        rb_conn_log(conn, RB_LOG_ERR, "authentication error");
+    } else if (about->offered.len == 0) {
+        rb_conn_log(conn, RB_LOG_ERR, "authentication error - Token \"[REDACTED]\"");
+    } else {
+        char text[4 * OFFERED_MAX + 1];
+        size_t len = about->offered.len < OFFERED_MAX ? about->offered.len : OFFERED_MAX;
+        len = rb_format_quoted((uint8_t *)text, sizeof(text), rb_slice_of(about->offered.ptr, len));
+        rb_conn_log(conn, RB_LOG_ERR, "authentication error - %s \"%.*s\"",
+                    about->offered_nkey ? "Nkey" : "User", (int)len, text);
+    }
+}
+
+void rb_conn_refuse_connect(struct rb_conn *conn, enum rb_refusal refusal, const char *why)
+{
+    struct rb_core *core = conn->core;
+    rb_counter_add(&core->stats.auth_failed, 1);
+    if (rb_core_may_log(core, &core->login_limit)) {
+        log_refused(conn);
+        if (why != NULL) {
+            rb_conn_log(conn, RB_LOG_ERR, "authentication error: %s", why);
+        }
+    }
+    rb_conn_send_err(conn, "Authorization Violation");
+    rb_conn_want_end(conn, reason_of(refusal), false);
+    if (core->hooks.auth_failed != NULL) {
+        core->hooks.auth_failed(core->hooks.ctx, conn);
+    }
+}
+
+void rb_conn_refuse_login(struct rb_conn *conn)
+{
+    rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, NULL);
+}
+
+/* Applies the rest of CONNECT after the login, in nats-server's order. */
+static void finish_connect(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    rb_conn_make_label(conn);
+    if (conn->protocol != 0 && conn->protocol != 1) {
+        refuse(conn, "invalid client protocol", RB_CLOSE_BAD_VERSION, "invalid client protocol");
+        return;
+    }
+    if (conn->no_responders && !conn->headers) {
+        refuse(conn, "no responders requires headers support", RB_CLOSE_NO_RESPONDERS,
+               "no responders requires headers support");
+        return;
+    }
+    conn->async_info = conn->protocol == 1;
+    conn->parser.headers = conn->headers;
+    conn->parser.require_connect = false;
+    conn->connected = true;
+    rb_conn_take_limits(conn);
+    conn->state = RB_CONN_READY;
+    announce(conn);
+    uint64_t first = FIRST_PING_NS + rb_env_below(core->env, FIRST_PING_NS / 5);
+    if (core->options.ping_interval_ns < first) {
+        first = core->options.ping_interval_ns;
+    }
+    rb_wheel_arm(&core->wheel, &conn->timer, core->now_ns + first);
+    rb_conn_ok_if_verbose(conn);
+}
+
+static void take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
+{
+    if (verdict->kind != RB_VERDICT_ACCEPT) {
+        rb_conn_refuse_connect(conn, verdict->refusal, verdict->reason);
+        rb_auth_custom_release(verdict->custom);
+    } else if (rb_conn_bind(conn, verdict)) {
+        finish_connect(conn);
+    }
+}
+
+void rb_conn_verdict(struct rb_core *core, struct rb_job *job)
+{
+    struct rb_auth_wait *wait = rb_auth_wait_of(job);
+    struct rb_conn *conn = rb_auth_wait_owner(wait);
+    struct rb_verdict verdict = rb_auth_finish(wait);
+    conn->auth_wait = NULL;
+    if (!rb_conn_open(conn)) {
+        rb_auth_custom_release(verdict.custom);
+        rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);
+        return;
+    }
+    bool outdated = conn->auth_policy != core->settings->policy;
+    if (conn->kind->judged != NULL) {
+        conn->kind->judged(conn, verdict.kind == RB_VERDICT_ACCEPT && !outdated);
+    } else if (verdict.kind == RB_VERDICT_ACCEPT && verdict.custom == NULL && outdated) {
+        /* A reload happened meanwhile: the proof may no longer be valid. */
+        rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "configuration changed");
+    } else {
+        take_verdict(conn, &verdict);
+    }
+    rb_conn_continue(conn);
+}
+
+static void fill_cert(const struct rb_tls_peer *peer, struct rb_auth_cert *cert)
+{
+    *cert = (struct rb_auth_cert){ .emails = peer->emails,
+                                   .dns_names = peer->dns_names,
+                                   .uris = peer->uris,
+                                   .email_count = peer->email_count,
+                                   .dns_count = peer->dns_count,
+                                   .uri_count = peer->uri_count };
+    if (peer->cert_count > 0) {
+        cert->subject = peer->certs[0].subject;
+        cert->subject_raw = peer->certs[0].subject_raw;
+        cert->der = peer->certs[0].der;
+    }
+}
+
+static struct rb_slice first_of(struct rb_slice given, struct rb_slice cookie)
+{
+    return given.len > 0 ? given : cookie;
+}
+
+/* Keeps the name that a client offered, for the advisory about a refused login. Without memory the
+ * advisory has none. */
+static void keep_offer(struct rb_conn *conn, const struct rb_auth_request *request)
+{
+    struct rb_core *core = conn->core;
+    struct rb_slice name = request->nkey.len > 0    ? request->nkey
+                           : request->user.len > 0  ? request->user
+                           : request->token.len > 0 ? RB_S("[REDACTED]")
+                                                    : RB_S("");
+    uint8_t *copy = name.len == 0 || conn->connected ? NULL : rb_alloc(core->budget, name.len);
+    if (copy != NULL) {
+        memcpy(copy, name.ptr, name.len);
+        rb_free(core->budget, (void *)(uintptr_t)conn->identity.ptr, conn->identity.len);
+        conn->identity = rb_slice_of(copy, name.len);
+    }
+}
+
+static void judge(struct rb_conn *conn, const struct rb_connect *connect)
+{
+    struct rb_core *core = conn->core;
+    const struct rb_policy *policy = core->settings->policy;
+    bool websocket = conn->type == RB_TYPE_WEBSOCKET;
+    struct rb_auth_cert cert;
+    struct rb_auth_request request = {
+        .type = conn->type,
+        .websocket = websocket,
+        .tls_map = websocket ? policy->websocket_tls_map : policy->tls_map,
+        .user = connect->user,
+        .pass = connect->pass,
+        .token = connect->auth_token,
+        .nkey = connect->nkey,
+        .sig = connect->sig,
+        .jwt = connect->jwt,
+        .proxy_sig = connect->proxy_sig,
+        .name = connect->name,
+        .lang = connect->lang,
+        .version = connect->version,
+        .nonce = rb_slice_text(conn->nonce),
+        .peer = conn->peer,
+        .cid = conn->cid,
+    };
+    if (conn->link != NULL) {
+        const struct rb_link_cookies *cookies = rb_link_cookies(conn->link);
+        const struct rb_tls_peer *peer = rb_link_peer(conn->link);
+        request.user = first_of(request.user, cookies->user);
+        request.pass = first_of(request.pass, cookies->pass);
+        request.token = first_of(request.token, cookies->token);
+        request.jwt = first_of(request.jwt, cookies->jwt);
+        if (peer != NULL && peer->verified) {
+            fill_cert(peer, &cert);
+            request.cert = &cert;
+        }
+    }
+    struct rb_auth_context context = { .policy = policy,
+                                       .work = core->work,
+                                       .hook = core->auth_hook,
+                                       .home = core->options.shard_index };
+    conn->auth_policy = policy;
+    keep_offer(conn, &request);
+    struct rb_verdict verdict = rb_auth_begin(&context, &request, conn, &conn->auth_wait);
+    if (verdict.kind != RB_VERDICT_LATER) {
+        conn->auth_wait = NULL;
+        take_verdict(conn, &verdict);
+    } else {
+        if (!policy->custom && core->auth_hook == NULL) {
+            /* The server needs this time for the hash, not the client. */
+            rb_wheel_disarm(&core->wheel, &conn->timer);
+        }
+        rb_conn_stall(conn);
+    }
+}
+
+/* True if CONNECT proves no other identity than the present one. nats-server merges a repeated
+ * CONNECT into the one before; a token does not count beside a user, nor a user beside an nkey. */
+static bool keeps_identity(const struct rb_conn *conn, const struct rb_connect *connect)
+{
+    if (!conn->connected || connect->nkey.len + connect->sig.len > 0 ||
+        (connect->auth_token.len > 0 && conn->identity_kind != RB_IDENTITY_USER &&
+         conn->identity_kind != RB_IDENTITY_NKEY)) {
+        return false;
+    }
+    if (conn->identity_kind == RB_IDENTITY_NKEY) {
+        return true;
+    }
+    return connect->pass.len == 0 &&
+           (connect->user.len == 0 || rb_slice_equal(connect->user, conn->identity));
+}
+
+/* Estimates the round trip as the time from INFO to CONNECT, until a PING measures it; also for a
+ * login that is then refused. */
+static void estimate_rtt(struct rb_conn *conn)
+{
+    const struct rb_env *env = conn->core->env;
+    if (conn->rtt_ns == 0) {
+        uint64_t wall_ns = env->wall_ns(env->ctx);
+        conn->rtt_ns = wall_ns > conn->start_wall_ns ? wall_ns - conn->start_wall_ns : 1;
+        conn->rtt_estimated = true;
+    }
+}
+
+static void take_document(struct rb_conn *conn, struct rb_slice json)
+{
+    struct rb_connect connect;
+    struct rb_connect_doc *doc = NULL;
+    rb_connect_defaults(&connect);
+    connect.verbose = conn->verbose;
+    connect.pedantic = conn->pedantic;
+    connect.echo = conn->echo;
+    connect.headers = conn->headers;
+    connect.no_responders = conn->no_responders;
+    connect.protocol = conn->protocol;
+    if (rb_connect_parse(json, &connect, &doc) != RB_OK) {
+        rb_conn_log(conn, RB_LOG_ERR, "CONNECT is not a valid document");
+        rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
+        return;
+    }
+    conn->verbose = connect.verbose;
+    conn->pedantic = connect.pedantic;
+    conn->echo = connect.echo;
+    conn->headers = connect.headers && conn->core->options.headers;
+    conn->no_responders = connect.no_responders;
+    conn->protocol = connect.protocol == 0 || connect.protocol == 1 ? (int8_t)connect.protocol : -1;
+    estimate_rtt(conn);
+    if (!conn->connected || connect.name.len + connect.lang.len + connect.version.len > 0 ||
+        conn->about == NULL) {
+        rb_conn_keep_about(conn, &connect);
+    }
+    if (connect.has_account) {
+        rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "CONNECT names an account");
+    } else if (keeps_identity(conn, &connect)) {
+        finish_connect(conn);
+    } else {
+        judge(conn, &connect);
+    }
+    rb_connect_doc_free(doc);
+}
+
+/* True if subscriptions must be dropped first: those from before this CONNECT belong to an account
+ * that may not be the next one. */
+static bool starts_anew(const struct rb_conn *conn)
+{
+    return conn->connected ||
+           rb_policy_auth_required(conn->core->settings->policy, conn->type == RB_TYPE_WEBSOCKET);
+}
+
+void rb_conn_connect(struct rb_conn *conn, struct rb_slice json)
+{
+    rb_wire_log_connect(conn, json);
+    /* The withdrawal continues in the next turns. */
+    if (starts_anew(conn) && !rb_conn_drop_subs(conn, DROP_STEPS)) {
+        conn->again = rb_buf_acquire(&conn->core->bufs, (uint32_t)json.len);
+        if (conn->again == NULL) {
+            rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+            return;
+        }
+        memcpy(conn->again->data, json.ptr, json.len);
+        conn->again->len = (uint32_t)json.len;
+        rb_conn_stall(conn);
+        return;
+    }
+    take_document(conn, json);
+}
+
+bool rb_conn_connect_again(struct rb_conn *conn)
+{
+    if (!rb_conn_drop_subs(conn, DROP_STEPS)) {
+        return false;
+    }
+    struct rb_buf *json = conn->again;
+    conn->again = NULL;
+    take_document(conn, rb_slice_of(json->data, json->len));
+    rb_buf_release(json);
+    return conn->auth_wait == NULL;
+}

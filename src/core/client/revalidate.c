@@ -1,0 +1,253 @@
+/* revalidate.c - judges connections by new settings: ends those not allowed any more, and withdraws
+ * forbidden subscriptions (docs/connections.md). */
+#include "core/client/client_inside.h"
+
+#include <stdio.h>
+
+#include "base/steps.h"
+#include "core/conn/codec.h"
+#include "core/account/perms.h"
+#include "ringbus/check.h"
+#include "tls/tls.h"
+
+#define CHECK_STEPS 64 /* subscriptions of one connection before the next has its turn */
+
+enum standing { STANDS, GONE, CHANGED };
+
+static bool proxy_trusted(const struct rb_policy *policy, struct rb_slice key)
+{
+    for (uint32_t i = 0; i < policy->proxy_count; i++) {
+        if (rb_slice_equal(policy->proxies[i], key)) {
+            return true;
+        }
+    }
+    return key.len == 0;
+}
+
+static bool same_text(struct rb_slice a, struct rb_slice b)
+{
+    return rb_slice_equal(a, b);
+}
+
+/* Finds the user that `conn` logged in as in the new policy. */
+static enum standing find_again(const struct rb_conn *conn, const struct rb_policy *before,
+                                const struct rb_policy *policy,
+                                const struct rb_policy_user **ret_user)
+{
+    const struct rb_policy_user *was = conn->user;
+    const struct rb_policy_user *now = conn->identity_kind == RB_IDENTITY_NKEY
+                                           ? rb_policy_user_by_nkey(policy, was->nkey)
+                                           : rb_policy_user_by_name(policy, was->name);
+    *ret_user = now;
+    if (now == NULL ||
+        !same_text(before->accounts[was->account].name, policy->accounts[now->account].name)) {
+        return GONE;
+    }
+    return same_text(was->pass, now->pass) && (now->types & conn->type) != 0 ? STANDS : CHANGED;
+}
+
+/* Handles a login by `authorization { user, password }`: the same, or a user of "$G" with the same
+ * secret, may stay. nats-server treats any other change, also one of the password, like a removed
+ * user. */
+static enum standing single_user(const struct rb_policy *policy, const struct rb_policy_login *was,
+                                 const struct rb_policy_login *now,
+                                 const struct rb_policy_user **ret_user)
+{
+    const struct rb_policy_user *user = rb_policy_user_by_name(policy, was->user);
+    if (user != NULL && user->account == 0) {
+        *ret_user = user;
+        return same_text(was->pass, user->pass) ? STANDS : CHANGED;
+    }
+    return same_text(was->user, now->user) && same_text(was->pass, now->pass) ? STANDS : GONE;
+}
+
+static enum standing stand(const struct rb_conn *conn, const struct rb_policy *before,
+                           const struct rb_policy *policy, const struct rb_policy_user **ret_user)
+{
+    bool websocket = conn->type == RB_TYPE_WEBSOCKET;
+    const struct rb_policy_login *was =
+        websocket && before->websocket_login.overrides ? &before->websocket_login : &before->login;
+    const struct rb_policy_login *now =
+        websocket && policy->websocket_login.overrides ? &policy->websocket_login : &policy->login;
+    bool required = rb_policy_auth_required(policy, websocket);
+    *ret_user = NULL;
+    switch (conn->identity_kind) {
+    case RB_IDENTITY_NONE: /* the client's credentials were not kept: it has to log in again */
+        return required ? CHANGED : STANDS;
+    case RB_IDENTITY_USER:
+    case RB_IDENTITY_NKEY:
+        if (conn->user != NULL) {
+            return find_again(conn, before, policy, ret_user);
+        }
+        return single_user(policy, was, now, ret_user);
+    case RB_IDENTITY_TOKEN:
+        /* Two configurations without a token are no reason to stay: the connection may be older
+         * than both. */
+        return !required || (now->token.len > 0 && same_text(was->token, now->token)) ? STANDS
+                                                                                      : CHANGED;
+    default:
+        return STANDS;
+    }
+}
+
+static void remove_forbidden(struct rb_conn *conn, struct rb_sub *sub)
+{
+    char tail[300];
+    struct rb_slice subject = rb_sublist_subject(&sub->ref);
+    (void)snprintf(tail, sizeof(tail), " (sid \"%.*s\")", sub->sid_len > 256 ? 256 : sub->sid_len,
+                   (const char *)sub->sid);
+    rb_conn_violation(conn, "Subscription to", subject, rb_sublist_queue(&sub->ref), tail);
+    rb_conn_log(conn, RB_LOG_INF, "Removed sub \"%.*s\" for \"%.*s\" - not authorized",
+                sub->sid_len, (const char *)sub->sid, RB_S_ARG(subject));
+    rb_conn_unsubscribe(conn, sub);
+}
+
+/* Checks the permissions of at most `count` subscriptions. True: none is unchecked. */
+static bool check_subs(struct rb_conn *conn, uint32_t count)
+{
+    for (; conn->unchecked > 0 && count > 0; count--) {
+        struct rb_sub *sub = rb_map_next(&conn->subs, &conn->sub_at);
+        rb_steps_take(1);
+        if (sub == NULL) {
+            conn->sub_at = 0; /* removals moved other subscriptions to places already passed */
+            continue;
+        }
+        if (!rb_conn_unchecked(conn, sub)) {
+            continue;
+        }
+        sub->flags ^= RB_SUB_MARK;
+        conn->unchecked--;
+        enum rb_perms_sub verdict = rb_perms_subscribe(conn->perms, rb_sublist_subject(&sub->ref),
+                                                       rb_sublist_queue(&sub->ref));
+        sub->flags &= (uint8_t)~RB_SUB_FILTER;
+        if (verdict == RB_SUB_FILTERED) {
+            sub->flags |= RB_SUB_FILTER;
+        } else if (verdict == RB_SUB_DENIED) {
+            remove_forbidden(conn, sub);
+            conn->sub_at--; /* another subscription may have moved there */
+        }
+    }
+    return conn->unchecked == 0;
+}
+
+bool rb_conn_check_some(struct rb_chore *chore, uint32_t steps)
+{
+    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, check);
+    while (steps > 0 && !rb_list_empty(&core->checking)) {
+        if (core->mail_tight || core->interest_behind != 0) {
+            rb_core_hold_interest(core); /* interest_behind restarts the chore at its end */
+            return false;
+        }
+        struct rb_list *link = rb_list_pop(&core->checking);
+        uint32_t part = steps < CHECK_STEPS ? steps : CHECK_STEPS;
+        steps -= part;
+        if (!check_subs(RB_CONTAINER(link, struct rb_conn, checking_link), part)) {
+            rb_list_append(&core->checking, link);
+        }
+    }
+    return !rb_list_empty(&core->checking);
+}
+
+/* Withdraws forbidden subscriptions in slices; new subscriptions are judged by the new permissions
+ * at once. */
+static void check_all(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    while (!check_subs(conn, CHECK_STEPS)) { /* the reload before this one has not finished */
+    }
+    conn->mark = !conn->mark;
+    conn->unchecked = conn->subs.count;
+    rb_list_remove(&conn->checking_link);
+    if (conn->unchecked > 0) {
+        rb_list_append(&core->checking, &conn->checking_link);
+        rb_chores_add(&core->chores, &core->check);
+    }
+}
+
+/* True if the client's certificate is none of the pinned ones. */
+static bool unpinned(const struct rb_conn *conn)
+{
+    if (!rb_link_is_tls(conn->link) || conn->type == RB_TYPE_WEBSOCKET) {
+        return false; /* the websocket block cannot be reloaded */
+    }
+    const struct rb_tls_context *tls = conn->core->settings->tls;
+    const struct rb_tls_peer *peer = rb_link_peer(conn->link);
+    return tls != NULL && !rb_tls_context_pins(tls, peer == NULL || peer->cert_count == 0
+                                                        ? ""
+                                                        : peer->certs[0].spki_sha256);
+}
+
+/* Returns why `conn` may not stay; RB_CLOSE_NONE: it may. *ret_user: its user in the new policy. */
+static enum rb_close_reason judge_again(struct rb_conn *conn, const struct rb_policy *before,
+                                        const struct rb_policy_user **ret_user)
+{
+    const struct rb_policy *policy = conn->core->settings->policy;
+    *ret_user = NULL;
+    if (conn->account->policy == NULL) {
+        return RB_CLOSE_MISSING_ACCOUNT;
+    }
+    if (!proxy_trusted(policy, conn->proxy_key)) {
+        return RB_CLOSE_PROXY_NOT_TRUSTED;
+    }
+    if (unpinned(conn)) {
+        return RB_CLOSE_TLS;
+    }
+    switch (stand(conn, before, policy, ret_user)) {
+    case GONE:
+        return RB_CLOSE_CLIENT;
+    case CHANGED:
+        return RB_CLOSE_AUTH;
+    case STANDS:
+        break;
+    }
+    return RB_CLOSE_NONE;
+}
+
+void rb_conn_rejudge(struct rb_conn *conn, const struct rb_policy *before)
+{
+    struct rb_core *core = conn->core;
+    const struct rb_policy_user *user = NULL;
+    enum rb_close_reason reason = RB_CLOSE_NONE;
+    bool judged = rb_conn_open(conn) && !rb_list_empty(&conn->account_link);
+    if (judged) {
+        reason = judge_again(conn, before, &user);
+    }
+    conn->user = reason == RB_CLOSE_NONE ? user : NULL; /* the old user is in `before` */
+    if (reason == RB_CLOSE_AUTH) {
+        rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "credentials changed");
+    } else if (reason != RB_CLOSE_NONE) {
+        rb_conn_want_end(conn, reason, false);
+    }
+    if (!judged || reason != RB_CLOSE_NONE) {
+        return;
+    }
+    rb_conn_take_limits(conn);
+    if (conn->subs.count > conn->max_subs && (conn->max_subs > 0 || conn->no_subs)) {
+        rb_conn_send_err(conn, "maximum subscriptions exceeded");
+        if (rb_core_may_log(core, &core->err_limit)) {
+            rb_conn_log(conn, RB_LOG_ERR, "maximum subscriptions exceeded");
+        }
+        rb_conn_want_end(conn, RB_CLOSE_MAX_SUBS, false);
+        return;
+    }
+    if (conn->custom != NULL) {
+        return;
+    }
+    const struct rb_permissions *permissions = user != NULL ? user->permissions : NULL;
+    if (rb_permissions_equal(rb_perms_source(conn->perms), permissions)) {
+        return;
+    }
+    struct rb_perms *perms;
+    if (rb_conn_find_perms(core, permissions, &perms) != RB_OK) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return;
+    }
+    rb_perms_release(conn->perms);
+    conn->perms = perms;
+    int64_t max, ttl_ns;
+    if (perms == NULL || !rb_perms_responses(perms, &max, &ttl_ns)) {
+        /* Responses allowed by the old permissions are not allowed any more. */
+        rb_conn_drop_responses(conn);
+    }
+    check_all(conn);
+}

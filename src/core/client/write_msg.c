@@ -1,0 +1,338 @@
+/* write_msg.c - writes a message for clients: the protocol line, the payload, and bytes that
+ * receivers share (deliver.c, invariants 3 and 4). */
+#include "core/deliver/deliver_inside.h"
+
+#include "core/conn/conn.h"
+#include "core/account/perms.h"
+#include "core/conn/stall.h"
+#include "core/conn/wire_log.h"
+#include "proto/line.h"
+#include "ringbus/check.h"
+
+/* Writes " reply size\r\n"; `header_len` is 0 for a message without headers. */
+static inline uint8_t *put_tail(uint8_t *at, struct rb_slice reply, uint32_t header_len,
+                                uint32_t total_len)
+{
+    *at++ = ' ';
+    if (reply.len > 0) {
+        at = rb_line_put(at, reply);
+        *at++ = ' ';
+    }
+    if (header_len > 0) {
+        at = rb_line_put_u32(at, header_len);
+        *at++ = ' ';
+    }
+    at = rb_line_put_u32(at, total_len);
+    memcpy(at, "\r\n", 2);
+    return at + 2;
+}
+
+static inline struct rb_slice shown_subject(const struct rb_msg *msg)
+{
+    return msg->shown.len > 0 ? msg->shown : msg->subject;
+}
+
+static size_t lines_bytes(const struct rb_msg *msg)
+{
+    return shown_subject(msg).len + 2 * msg->reply.len + 2 * RB_MSG_LINE_EXTRA;
+}
+
+__attribute__((noinline)) static bool make_lines(struct delivery *d)
+{
+    const struct rb_msg *msg = d->msg;
+    struct lines *lines = &d->lines;
+    size_t need = lines_bytes(msg);
+    uint8_t *out = lines->small;
+    if (need > LINE_SMALL) {
+        out = lines->allocated = rb_alloc(d->core->budget, need);
+        if (out == NULL) {
+            return false;
+        }
+    }
+    lines->hmsg = msg->header_len > 0;
+    uint8_t *at = out;
+    if (lines->hmsg) {
+        *at++ = 'H';
+    }
+    memcpy(at, "MSG ", 4);
+    at = rb_line_put(at + 4, shown_subject(msg));
+    *at++ = ' ';
+    lines->head = rb_slice_of(out, (size_t)(at - out));
+    uint8_t *begin = at;
+    uint32_t total_len = (uint32_t)msg->payload.len;
+    at = put_tail(at, msg->reply, msg->header_len, total_len);
+    lines->tail = rb_slice_of(begin, (size_t)(at - begin));
+    if (lines->hmsg) {
+        begin = at;
+        at = put_tail(at, msg->reply, 0, total_len - msg->header_len);
+        lines->plain_tail = rb_slice_of(begin, (size_t)(at - begin));
+    }
+    rb_assert((size_t)(at - out) <= need);
+    lines->made = true;
+    return true;
+}
+
+static void count_out(struct rb_core *core, struct rb_account *account, uint64_t msgs,
+                      uint64_t bytes)
+{
+    rb_counter_add(&core->stats.out_msgs, msgs);
+    rb_counter_add(&core->stats.out_bytes, bytes);
+    rb_counter_add(&account->out_msgs, msgs);
+    rb_counter_add(&account->out_bytes, bytes);
+}
+
+void rb_delivery_end_message(struct delivery *d)
+{
+    struct rb_core *core = d->core;
+    if (d->out_msgs > 0) {
+        core->delivered += (uint32_t)d->out_msgs;
+        count_out(core, d->account, d->out_msgs, d->out_bytes);
+    }
+    if (d->lines.allocated != NULL) {
+        rb_free(core->budget, d->lines.allocated, lines_bytes(d->msg));
+    }
+    if (d->shared != NULL) {
+        rb_buf_release(d->shared);
+    }
+}
+
+struct rb_buf *rb_delivery_keep_input(struct rb_core *core, struct rb_slice payload)
+{
+    const struct rb_event *event = core->keepable;
+    core->large_count++;
+    if (event == NULL || (uintptr_t)payload.ptr - (uintptr_t)event->bytes.ptr >= event->bytes.len) {
+        return NULL;
+    }
+    return rb_buf_refer(&core->bufs, event->common, payload);
+}
+
+bool rb_delivery_share_payload(struct delivery *d)
+{
+    if (d->shared != NULL) {
+        return true;
+    }
+    const struct rb_msg *msg = d->msg;
+    if (msg->buf != NULL) {
+        d->shared = msg->buf;
+        d->shared_offset = (uint32_t)(msg->payload.ptr - msg->buf->data);
+        rb_buf_hold(d->shared);
+        d->core->large_count++;
+        return true;
+    }
+    d->shared = rb_delivery_keep_input(d->core, msg->payload);
+    if (d->shared != NULL) {
+        return true;
+    }
+    d->shared = rb_buf_acquire(&d->core->bufs, (uint32_t)msg->payload.len);
+    if (d->shared == NULL) {
+        return false;
+    }
+    memcpy(d->shared->data, msg->payload.ptr, msg->payload.len);
+    d->shared->len = (uint32_t)msg->payload.len;
+    return true;
+}
+
+static uint8_t *put_message(uint8_t *at, struct rb_slice head, struct rb_slice tail,
+                            const struct rb_sub *sub, struct rb_slice payload)
+{
+    at = rb_line_put(at, head);
+    at = rb_line_put(at, rb_slice_of(sub->sid, sub->sid_len));
+    at = rb_line_put(at, tail);
+    at = rb_line_put(at, payload);
+    at[0] = '\r';
+    at[1] = '\n';
+    return at + 2;
+}
+
+static inline bool same_sid(const struct rb_sub *a, const struct rb_sub *b)
+{
+    return a->sid_len == b->sid_len && a->sid[0] == b->sid[0] &&
+           (a->sid_len == 1 || memcmp(a->sid, b->sid, a->sid_len) == 0);
+}
+
+/* Finds or makes the shared bytes for this sid; NULL when there are too many kinds, or no
+ * memory. */
+static const struct variant *find_variant(struct delivery *d, const struct rb_sub *sub, bool plain,
+                                          struct rb_slice head, struct rb_slice tail,
+                                          struct rb_slice payload)
+{
+    for (uint32_t i = 0; i < d->variant_count; i++) {
+        const struct variant *variant = &d->variants[i];
+        if (variant->plain == plain && same_sid(variant->sub, sub)) {
+            return variant;
+        }
+    }
+    size_t bytes = head.len + sub->sid_len + tail.len + payload.len + 2;
+    if (d->variant_count == VARIANTS_MAX || bytes > RUN_BYTES) {
+        return NULL;
+    }
+    uint32_t kind =
+        (uint32_t)sub->sid_len * 7 + (sub->sid_len > 0 ? sub->sid[sub->sid_len - 1] : 0);
+    struct rb_buf **run = &d->core->runs[(kind + (plain ? 4 : 0)) % RB_CORE_RUNS];
+    if (*run == NULL || (*run)->cap - (*run)->len < bytes) {
+        if (*run != NULL) {
+            rb_buf_release(*run);
+        }
+        *run = rb_buf_acquire(&d->core->bufs, RUN_BYTES);
+        if (*run == NULL) {
+            return NULL;
+        }
+    }
+    struct variant *variant = &d->variants[d->variant_count++];
+    *variant = (struct variant){
+        .sub = sub, .buf = *run, .offset = (*run)->len, .len = (uint32_t)bytes, .plain = plain
+    };
+    (void)put_message((*run)->data + (*run)->len, head, tail, sub, payload);
+    (*run)->len += (uint32_t)bytes;
+    d->core->run_bytes += (uint32_t)bytes;
+    return variant;
+}
+
+/* Writes line and payload in one piece. */
+static bool write_copied(struct rb_conn *conn, struct rb_slice head, struct rb_slice tail,
+                         const struct rb_sub *sub, struct rb_slice payload)
+{
+    size_t bytes = head.len + sub->sid_len + tail.len + payload.len + 2;
+    uint8_t *begin = rb_conn_reserve(conn, (uint32_t)bytes);
+    if (begin == NULL) {
+        return false;
+    }
+    (void)put_message(begin, head, tail, sub, payload);
+    rb_conn_commit(conn, (uint32_t)bytes);
+    return true;
+}
+
+static bool write_small(struct delivery *d, struct rb_conn *conn, struct rb_slice head,
+                        struct rb_slice tail, const struct rb_sub *sub, bool plain,
+                        struct rb_slice payload)
+{
+    if (d->fan_out) {
+        const struct variant *variant = find_variant(d, sub, plain, head, tail, payload);
+        if (variant != NULL &&
+            rb_conn_write_run(conn, variant->buf, variant->offset, variant->len)) {
+            return true;
+        }
+    }
+    return write_copied(conn, head, tail, sub, payload);
+}
+
+static bool write_referenced(struct delivery *d, struct rb_conn *conn, struct rb_slice head,
+                             struct rb_slice tail, const struct rb_sub *sub, uint32_t skip)
+{
+    size_t bytes = head.len + sub->sid_len + tail.len;
+    uint8_t *begin = rb_conn_reserve(conn, (uint32_t)bytes);
+    if (begin == NULL || !rb_delivery_share_payload(d)) {
+        return false;
+    }
+    (void)rb_line_put(rb_line_put(rb_line_put(begin, head), rb_slice_of(sub->sid, sub->sid_len)),
+                      tail);
+    rb_conn_commit(conn, (uint32_t)bytes);
+    if (!rb_conn_write_ref(conn, d->shared, d->shared_offset + skip,
+                           (uint32_t)d->msg->payload.len - skip)) {
+        return false;
+    }
+    uint8_t *end = rb_conn_reserve(conn, 2);
+    if (end == NULL) {
+        return false;
+    }
+    end[0] = '\r';
+    end[1] = '\n';
+    rb_conn_commit(conn, 2);
+    return true;
+}
+
+/* Counts a delivery; the counters of shard and account are updated once per message, not per
+ * receiver. */
+static void count_delivery(struct delivery *d, struct rb_conn *conn, struct rb_sub *sub,
+                           size_t bytes)
+{
+    struct rb_core *core = d->core;
+    conn->out_msgs++;
+    conn->out_bytes += bytes;
+    if (conn->queued_ns == 0) {
+        conn->queued_ns = d->msg->published_ns;
+    }
+    if (conn->account == d->account) {
+        d->out_msgs++;
+        d->out_bytes += bytes;
+    } else { /* an importer's */
+        count_out(core, conn->account, 1, bytes);
+    }
+    sub->delivered++;
+    if (sub->max != 0 && sub->delivered >= sub->max && (sub->flags & RB_SUB_DONE) == 0) {
+        sub->flags |= RB_SUB_DONE;
+        sub->next_done = core->subs_done;
+        core->subs_done = sub;
+    }
+}
+
+bool rb_delivery_write_to(struct delivery *d, struct rb_sub *sub)
+{
+    struct rb_conn *conn = sub->conn;
+    const struct rb_msg *msg = d->msg;
+    struct lines *lines = &d->lines;
+    if (!lines->made && !make_lines(d)) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return false;
+    }
+    struct rb_slice head = lines->head, tail = lines->tail, payload = msg->payload;
+    uint32_t skip = 0;
+    if (lines->hmsg && !conn->headers) {
+        head = rb_slice_of(head.ptr + 1, head.len - 1); /* "HMSG " without its H */
+        tail = lines->plain_tail;
+        skip = msg->header_len;
+        payload = rb_slice_of(payload.ptr + skip, payload.len - skip);
+    }
+    bool written = payload.len < REFERENCE_BYTES
+                       ? write_small(d, conn, head, tail, sub, skip > 0, payload)
+                       : write_referenced(d, conn, head, tail, sub, skip);
+    if (!written) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return false;
+    }
+    if (d->core->log->trace) {
+        const struct rb_slice parts[] = { head, rb_slice_of(sub->sid, sub->sid_len),
+                                          rb_slice_of(tail.ptr, tail.len - 2) };
+        rb_wire_log_sent(conn, parts, 3);
+        rb_wire_log_payload(conn, true, payload, skip > 0 ? 0 : msg->header_len);
+    }
+    rb_conn_written_msg(conn, msg);
+    count_delivery(d, conn, sub, payload.len);
+    if (conn->perms != NULL && msg->reply.len > 0 && !rb_perms_publish(conn->perms, msg->reply)) {
+        rb_conn_allow_response(conn, msg->reply);
+    }
+    return true;
+}
+
+/* Returns the subscription of `conn` that waits for `reply`; NULL: none. */
+static const struct rb_sub *waiting_sub(struct rb_conn *conn, struct rb_slice reply)
+{
+    const struct rb_match *match =
+        conn->account->sublist == NULL ? NULL : rb_sublist_match(conn->account->sublist, reply);
+    for (uint32_t i = 0; match != NULL && i < match->plain_count; i++) {
+        const struct rb_sub *sub = sub_of(match->plain[i]);
+        if (sub->conn == conn && (sub->flags & RB_SUB_SHADOW) == 0) {
+            return sub;
+        }
+    }
+    return NULL;
+}
+
+void rb_deliver_no_responders(struct rb_conn *conn, struct rb_slice reply, struct rb_slice subject)
+{
+    const struct rb_sub *sub = waiting_sub(conn, reply);
+    if (sub == NULL) {
+        return;
+    }
+    size_t cap = reply.len + sub->sid_len + subject.len + 128;
+    uint8_t *out = rb_conn_reserve(conn, (uint32_t)cap);
+    if (out == NULL) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return;
+    }
+    size_t len =
+        rb_encode_no_responders(out, cap, reply, rb_slice_of(sub->sid, sub->sid_len), subject);
+    rb_assert(len > 0);
+    rb_conn_commit(conn, (uint32_t)len);
+    rb_conn_written(conn);
+}

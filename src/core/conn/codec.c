@@ -1,0 +1,558 @@
+/* codec.c - the steps before a connection is open, and decoding of input.
+ *
+ *   FIRST --bytes--> (TLS first)                PROXY --header, or none--> next
+ *     `--fallback time--> INFO in clear, next   SNIFF --0x16--> HANDSHAKE, else--> plain
+ *   HANDSHAKE --done--> UPGRADE (rb_link_websocket) or OPEN   UPGRADE --101--> OPEN
+ *
+ * 1. Until OPEN, bytes are kept in `in`: at most KEPT_MAX, or an upgrade request of RB_WS_HEAD_MAX.
+ *    A peer that sends more is disconnected. During a handshake step the transport pauses instead,
+ *    and the bytes that it had taken are kept. All above KEPT_SMALL is counted for the whole shard.
+ * 2. A handshake step runs on a helper thread with a copy of `in`; meanwhile the shard only
+ *    collects bytes. One step is under way at a time, and only that step uses the link's TLS.
+ * 3. Wire segments are in order; appended bytes never change.
+ */
+#include "core/conn/codec.h"
+
+#include <stdlib.h>
+
+#include "core/conn/codec_inside.h"
+#include "proto/http.h"
+#include "proto/proxy.h"
+#include "ringbus/check.h"
+
+#define KEPT_MAX 65536
+#define KEPT_SMALL 32768
+#define PROXY_TIMEOUT_NS (5 * UINT64_C(1000000000))
+
+static void advance(struct rb_conn *conn);
+
+void rb_link_arm(struct rb_conn *conn, uint64_t after_ns)
+{
+    rb_wheel_arm(&conn->core->wheel, &conn->timer, conn->core->now_ns + after_ns);
+}
+
+bool rb_link_websocket(const struct rb_conn *conn)
+{
+    return conn->type == RB_TYPE_WEBSOCKET;
+}
+
+struct rb_tls_context *rb_link_context_of(const struct rb_conn *conn)
+{
+    const struct rb_core_settings *settings = conn->core->settings;
+    return rb_link_websocket(conn) ? settings->ws_tls : settings->tls;
+}
+
+uint64_t rb_link_tls_timeout(const struct rb_conn *conn)
+{
+    const struct rb_core_options *options = &conn->core->options;
+    return rb_link_websocket(conn) ? options->ws_tls_timeout_ns : options->tls_timeout_ns;
+}
+
+static bool tls_optional(const struct rb_conn *conn)
+{
+    return !rb_link_websocket(conn) &&
+           (conn->core->options.allow_non_tls || conn->type == RB_TYPE_IN_PROCESS);
+}
+
+/* Bytes kept until the link is open */
+
+void rb_link_set_kept(struct rb_conn *conn, struct rb_buf *buf)
+{
+    struct rb_link *link = conn->link;
+    conn->core->large_bytes -= link->large_bytes;
+    link->large_bytes = buf != NULL && buf->cap > KEPT_SMALL ? buf->cap : 0;
+    conn->core->large_bytes += link->large_bytes;
+    link->in = buf;
+}
+
+static uint32_t kept_max(const struct rb_link *link)
+{
+    return link->state == RB_LINK_UPGRADE     ? RB_WS_HEAD_MAX + RB_RECV_BYTES
+           : link->state == RB_LINK_HANDSHAKE ? UINT32_MAX
+                                              : KEPT_MAX;
+}
+
+/* Makes room for `bytes` more and at least doubles it, so that many small pieces are not copied
+ * again and again. */
+static bool grow_kept(struct rb_conn *conn, size_t bytes)
+{
+    struct rb_link *link = conn->link;
+    size_t len = link->in == NULL ? 0 : link->in->len;
+    size_t cap = len + bytes > 2 * len ? len + bytes : 2 * len;
+    if (cap > KEPT_SMALL && conn->core->large_bytes + cap > RB_UNKNOWN_LARGE_MAX) {
+        return false;
+    }
+    struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, (uint32_t)cap);
+    if (buf == NULL) {
+        return false;
+    }
+    if (link->in != NULL) {
+        memcpy(buf->data, link->in->data, len);
+        buf->len = (uint32_t)len;
+        rb_buf_release(link->in);
+    }
+    rb_link_set_kept(conn, buf);
+    return true;
+}
+
+void rb_link_keep_input(struct rb_conn *conn, struct rb_slice bytes)
+{
+    struct rb_link *link = conn->link;
+    size_t len = link->in == NULL ? 0 : link->in->len;
+    if (bytes.len == 0) {
+        return;
+    }
+    if (len + bytes.len > kept_max(link)) {
+        rb_conn_log(conn, RB_LOG_ERR,
+                    "connection sent more than %u bytes before its handshake ended",
+                    kept_max(link));
+        rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, true);
+        return;
+    }
+    if ((link->in == NULL || link->in->cap - len < bytes.len) && !grow_kept(conn, bytes.len)) {
+        rb_conn_log(conn, RB_LOG_ERR,
+                    "memory budget spent: connection closed during its handshake");
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return;
+    }
+    memcpy(link->in->data + len, bytes.ptr, bytes.len);
+    link->in->len = (uint32_t)(len + bytes.len);
+    if (link->step != NULL && !link->paused && link->in->len > KEPT_SMALL) {
+        link->paused = true;
+        rb_transport_credit(conn->core->transport, conn->id, false);
+    }
+}
+
+struct rb_slice rb_link_kept(const struct rb_link *link)
+{
+    return link->in == NULL ? (struct rb_slice){ NULL, 0 }
+                            : rb_slice_of(link->in->data, link->in->len);
+}
+
+void rb_link_drop_front(struct rb_conn *conn, size_t bytes)
+{
+    struct rb_link *link = conn->link;
+    if (link->in == NULL) {
+        return;
+    }
+    memmove(link->in->data, link->in->data + bytes, link->in->len - bytes);
+    link->in->len -= (uint32_t)bytes;
+    if (link->in->len == 0) {
+        rb_buf_release(link->in);
+        rb_link_set_kept(conn, NULL);
+    }
+}
+
+/* Opening */
+
+void rb_link_receive_kept(struct rb_conn *conn)
+{
+    struct rb_buf *rest = conn->link->in;
+    rb_link_set_kept(conn, NULL);
+    if (rest != NULL) {
+        rb_link_receive(conn, rb_slice_of(rest->data, rest->len));
+        rb_buf_release(rest);
+    }
+}
+
+void rb_link_open_link(struct rb_conn *conn, bool send_info)
+{
+    conn->link->state = RB_LINK_OPEN;
+    conn->kind->open(conn, send_info);
+    rb_link_receive_kept(conn);
+}
+
+bool rb_link_need_scratch(struct rb_core *core)
+{
+    if (core->scratch == NULL) {
+        core->scratch = rb_alloc(core->budget, RB_CORE_SCRATCH);
+    }
+    if (core->join == NULL) {
+        core->join = rb_alloc(core->budget, RB_CORE_JOIN);
+    }
+    return core->scratch != NULL && core->join != NULL;
+}
+
+/* Chooses the next step after PROXY header and INFO. */
+static void choose(struct rb_conn *conn)
+{
+    struct rb_link *link = conn->link;
+    if (rb_link_context_of(conn) == NULL) {
+        link->state = RB_LINK_OPEN;
+        rb_link_open_link(conn, false);
+    } else if (link->tls_first || !tls_optional(conn)) {
+        rb_link_begin_handshake(conn);
+    } else {
+        link->state = RB_LINK_SNIFF;
+        rb_link_arm(conn, rb_link_tls_timeout(conn));
+    }
+}
+
+static void after_info(struct rb_conn *conn)
+{
+    struct rb_link *link = conn->link;
+    if (conn->core->options.proxy_protocol && conn->type == RB_TYPE_STANDARD && !link->proxy_done) {
+        link->state = RB_LINK_PROXY;
+        rb_link_arm(conn, PROXY_TIMEOUT_NS);
+    } else {
+        choose(conn);
+    }
+}
+
+static void step_proxy(struct rb_conn *conn, bool timed_out)
+{
+    struct rb_link *link = conn->link;
+    struct rb_slice in = rb_link_kept(link);
+    struct rb_addr addr;
+    const char *why = "";
+    size_t len = 0;
+    bool has_addr = false;
+    enum rb_proxy_result result = rb_proxy_parse(in, &len, &has_addr, &addr, &why);
+    if (result == RB_PROXY_MORE && timed_out && in.len < RB_PROXY_DECIDE_BYTES) {
+        result = RB_PROXY_NONE;
+    }
+    switch (result) {
+    case RB_PROXY_MORE:
+        if (timed_out) {
+            rb_conn_log(conn, RB_LOG_WRN, "Error reading PROXY protocol header: timed out");
+            rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, true);
+        }
+        return;
+    case RB_PROXY_BAD:
+        rb_conn_log(conn, RB_LOG_WRN, "Error reading PROXY protocol header: %s", why);
+        rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, true);
+        return;
+    case RB_PROXY_DONE:
+        link->skip_bytes = len > in.len ? (uint32_t)(len - in.len) : 0;
+        rb_link_drop_front(conn, len > in.len ? in.len : len);
+        if (has_addr) {
+            conn->peer = addr;
+            conn->proxied = true;
+        }
+        if (link->skip_bytes > 0) {
+            link->state = RB_LINK_SKIP;
+            return;
+        }
+        break;
+    case RB_PROXY_NONE:
+        break;
+    }
+    link->proxy_done = true;
+    choose(conn);
+}
+
+static void step_sniff(struct rb_conn *conn, bool timed_out)
+{
+    struct rb_slice in = rb_link_kept(conn->link);
+    if (in.len == 0 && !timed_out) {
+        return;
+    }
+    if (in.len > 0 && in.ptr[0] == 0x16) {
+        rb_link_begin_handshake(conn);
+    } else {
+        rb_link_open_link(conn, false);
+    }
+}
+
+/* Skips the rest of a PROXY header: extensions that the server does not use. */
+static void skip(struct rb_conn *conn)
+{
+    struct rb_link *link = conn->link;
+    size_t len =
+        rb_link_kept(link).len < link->skip_bytes ? rb_link_kept(link).len : link->skip_bytes;
+    rb_link_drop_front(conn, len);
+    link->skip_bytes -= (uint32_t)len;
+    if (link->skip_bytes == 0) {
+        link->proxy_done = true;
+        choose(conn);
+    }
+}
+
+/* Takes all steps that the bytes in `in` allow. */
+static void advance(struct rb_conn *conn)
+{
+    struct rb_link *link = conn->link;
+    if (!rb_conn_open(conn)) {
+        return;
+    }
+    if (link->state == RB_LINK_FIRST && rb_link_kept(link).len > 0) {
+        after_info(conn);
+    }
+    if (link->state == RB_LINK_PROXY) {
+        step_proxy(conn, false);
+    }
+    if (link->state == RB_LINK_SKIP) {
+        skip(conn);
+    }
+    if (link->state == RB_LINK_SNIFF && rb_conn_open(conn)) {
+        step_sniff(conn, false);
+    }
+    if (link->state == RB_LINK_HANDSHAKE && rb_conn_open(conn)) {
+        rb_link_step_handshake(conn);
+    }
+    if (link->state == RB_LINK_UPGRADE && rb_conn_open(conn) && !link->secure) {
+        rb_link_step_upgrade(conn);
+    }
+}
+
+/* Open: bytes become protocol */
+
+static void ws_control(struct rb_conn *conn, uint8_t opcode, uint16_t code, struct rb_slice body)
+{
+    uint8_t frame[RB_WS_HEADER_MAX + 125];
+    size_t len = rb_ws_control(frame, opcode, code, body);
+    /* Earlier output must be sent first. */
+    rb_link_encode_all(conn);
+    if (!rb_link_put_plain(conn, rb_slice_of(frame, len))) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+    }
+    rb_conn_written(conn);
+}
+
+static void take_frames(struct rb_conn *conn, uint8_t *in, size_t len)
+{
+    struct rb_link *link = conn->link;
+    struct rb_slice data;
+    uint16_t code;
+    while (rb_conn_open(conn)) {
+        switch (rb_ws_read(&link->reader, &in, &len, &data, &code)) {
+        case RB_WS_MORE:
+            return;
+        case RB_WS_DATA:
+            rb_conn_receive(conn, data);
+            break;
+        case RB_WS_PING:
+            ws_control(conn, 10, 0, data);
+            break;
+        case RB_WS_PONG:
+            break;
+        case RB_WS_CLOSE:
+            if (rb_conn_ends_later(conn)) {
+                return;
+            }
+            ws_control(conn, 8, code == RB_WS_NO_STATUS ? 0 : code, /* the peer's code and reason */
+                       code == RB_WS_NO_STATUS ? RB_S("") : data);
+            link->finished = true;
+            rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
+            return;
+        case RB_WS_BROKEN:
+            rb_conn_log(conn, RB_LOG_ERR, "websocket: %s", link->reader.fail_text);
+            ws_control(conn, 8, link->reader.fail_code, rb_slice_text(link->reader.fail_text));
+            link->finished = true;
+            rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
+            return;
+        }
+    }
+}
+
+static void take_plain(struct rb_conn *conn, uint8_t *bytes, size_t len)
+{
+    struct rb_link *link = conn->link;
+    if (link->state == RB_LINK_UPGRADE) {
+        rb_link_keep_input(conn, rb_slice_of(bytes, len));
+        if (rb_conn_open(conn)) {
+            rb_link_step_upgrade(conn);
+        }
+    } else if (link->ws) {
+        take_frames(conn, bytes, len);
+    } else if (link->s2 != NULL) {
+        rb_link_unpack(conn, rb_slice_of(bytes, len));
+    } else {
+        rb_conn_receive(conn, rb_slice_of(bytes, len));
+    }
+}
+
+static void take_ciphertext(struct rb_conn *conn, struct rb_slice in)
+{
+    struct rb_link *link = conn->link;
+    struct rb_core *core = conn->core;
+    while (rb_conn_open(conn)) {
+        size_t len = 0;
+        uint64_t before = link->wire_bytes;
+        enum rb_tls_result result =
+            rb_tls_read(link->tls, &in, core->scratch, RB_CORE_SCRATCH, &len, rb_link_sink, conn);
+        if (link->wire_bytes != before) {
+            rb_conn_written(conn);
+        }
+        switch (result) {
+        case RB_TLS_DONE:
+            take_plain(conn, core->scratch, len);
+            break;
+        case RB_TLS_MORE:
+            return;
+        case RB_TLS_CLOSED:
+            if (!rb_conn_ends_later(conn)) {
+                rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
+            }
+            return;
+        case RB_TLS_FAILED:
+            rb_conn_log(conn, RB_LOG_ERR, "TLS: %s", rb_tls_error(link->tls));
+            rb_conn_want_end(conn, RB_CLOSE_READ, false);
+            return;
+        }
+    }
+}
+
+void rb_link_receive(struct rb_conn *conn, struct rb_slice bytes)
+{
+    struct rb_link *link = conn->link;
+    if (!rb_conn_open(conn)) {
+        return;
+    }
+    bool decrypted =
+        link->secure && (link->state == RB_LINK_OPEN || link->state == RB_LINK_UPGRADE);
+    if (decrypted) {
+        take_ciphertext(conn, bytes);
+    } else if (link->state == RB_LINK_OPEN && link->ws) {
+        /* the transport lends its buffer to this call only, which may unmask it in place */
+        take_frames(conn, (uint8_t *)(uintptr_t)bytes.ptr, bytes.len);
+    } else if (link->state == RB_LINK_OPEN && link->s2 != NULL) {
+        rb_link_unpack(conn, bytes);
+    } else if (link->state == RB_LINK_OPEN) {
+        rb_conn_receive(conn, bytes);
+    } else {
+        rb_link_keep_input(conn, bytes);
+        advance(conn);
+    }
+}
+
+bool rb_link_begin(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    bool tls = rb_link_context_of(conn) != NULL;
+    bool proxy = core->options.proxy_protocol && conn->type == RB_TYPE_STANDARD;
+    if (!tls && !proxy && !rb_link_websocket(conn)) {
+        conn->kind->open(conn, true);
+        return true;
+    }
+    struct rb_link *link = rb_alloc(core->budget, sizeof(*link));
+    if (link == NULL) {
+        return false;
+    }
+    conn->link = link;
+    if (rb_link_websocket(conn)) {
+        if (tls) {
+            rb_link_begin_handshake(conn);
+        } else {
+            link->state = RB_LINK_UPGRADE;
+            rb_link_arm(conn, core->options.ws_handshake_timeout_ns);
+        }
+        return true;
+    }
+    link->tls_first = tls && core->options.tls_first;
+    uint64_t fallback_ns = core->options.tls_first_fallback_ns;
+    if (link->tls_first && conn->type == RB_TYPE_IN_PROCESS && fallback_ns == 0) {
+        fallback_ns = 50 * UINT64_C(1000000);
+    }
+    if (link->tls_first && fallback_ns > 0) {
+        link->state = RB_LINK_FIRST;
+        rb_link_arm(conn, fallback_ns);
+        return true;
+    }
+    if (!link->tls_first) {
+        rb_conn_send_info(conn, false);
+        rb_link_encode_all(conn);
+    }
+    after_info(conn);
+    return true;
+}
+
+bool rb_link_timer(struct rb_conn *conn)
+{
+    struct rb_link *link = conn->link;
+    if (link == NULL || link->state == RB_LINK_OPEN) {
+        return false;
+    }
+    switch (link->state) {
+    case RB_LINK_FIRST: /* the client began no handshake: continue as without the option */
+        link->tls_first = false;
+        rb_conn_send_info(conn, false);
+        rb_link_encode_all(conn);
+        after_info(conn);
+        break;
+    case RB_LINK_PROXY:
+        step_proxy(conn, true);
+        break;
+    case RB_LINK_SKIP:
+        rb_conn_log(conn, RB_LOG_WRN, "Error reading PROXY protocol header: timed out");
+        rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, true);
+        break;
+    case RB_LINK_SNIFF:
+        step_sniff(conn, true);
+        break;
+    case RB_LINK_HANDSHAKE:
+        rb_counter_add(&conn->core->stats.tls_failed, 1);
+        rb_conn_log(conn, RB_LOG_DBG, "TLS handshake timeout");
+        rb_conn_want_end(conn, RB_CLOSE_TLS, true);
+        break;
+    default:
+        rb_conn_log(conn, RB_LOG_ERR, "websocket upgrade timeout");
+        rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, true);
+        break;
+    }
+    return true;
+}
+
+/* End, and queries of the monitor */
+
+bool rb_link_busy(const struct rb_link *link)
+{
+    return link != NULL && link->step != NULL;
+}
+
+void rb_link_free(struct rb_conn *conn)
+{
+    struct rb_link *link = conn->link;
+    if (link == NULL) {
+        return;
+    }
+    rb_assert(link->step == NULL && link->wire_head == NULL);
+    struct rb_core *core = conn->core;
+    if (link->ws) {
+        rb_ws_reader_deinit(&link->reader);
+    }
+    if (link->in != NULL) {
+        rb_buf_release(link->in);
+        rb_link_set_kept(conn, NULL);
+    }
+    rb_link_free_s2(conn);
+    rb_tls_destroy(link->tls);
+    rb_tls_peer_free(link->peer);
+    struct rb_slice *cookies[] = { &link->cookies.jwt, &link->cookies.user, &link->cookies.pass,
+                                   &link->cookies.token };
+    for (int i = 0; i < 4; i++) {
+        rb_free(core->budget, (void *)(uintptr_t)cookies[i]->ptr, cookies[i]->len);
+    }
+    rb_free(core->budget, link, sizeof(*link));
+    conn->link = NULL;
+}
+
+const char *rb_link_tls_version(const struct rb_link *link)
+{
+    return rb_link_is_tls(link) ? rb_tls_version(link->tls) : NULL;
+}
+
+const char *rb_link_tls_cipher(const struct rb_link *link)
+{
+    return rb_link_is_tls(link) ? rb_tls_cipher(link->tls) : NULL;
+}
+
+bool rb_link_tls_first(const struct rb_link *link)
+{
+    return link != NULL && link->secure && link->tls_first;
+}
+
+bool rb_link_is_tls(const struct rb_link *link)
+{
+    return link != NULL && link->secure;
+}
+
+const struct rb_tls_peer *rb_link_peer(const struct rb_link *link)
+{
+    return link == NULL ? NULL : link->peer;
+}
+
+const struct rb_link_cookies *rb_link_cookies(const struct rb_link *link)
+{
+    return &link->cookies;
+}

@@ -1,0 +1,77 @@
+/* codec.h - the layers between the transport and the protocol of one connection: a PROXY header,
+ * TLS, WebSocket, compression.
+ *
+ *   transport bytes --> [PROXY header] --> [TLS] --> [WebSocket] --> rb_conn_receive
+ *   transport send <-- wire segments <-- [TLS] <-- [WebSocket] <-- the connection's output segments
+ *
+ * A plain connection has no link (conn->link is NULL) and pays nothing for it.
+ */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "core/conn/conn.h"
+#include "proto/s2.h"
+
+struct rb_link;
+struct rb_tls_context;
+struct rb_tls_peer;
+
+/**
+ * Gives a new connection the link that its listener and the settings require. False: memory was
+ * refused. Sends the INFO in clear, if any, and arms the timer of the first step. Does nothing for
+ * a plain connection.
+ */
+bool rb_link_begin(struct rb_conn *conn);
+/**
+ * Gives a connection between servers TLS from the first byte on, with `context`; `host` is the
+ * dialled host, NULL: the connection was accepted. kind->open() follows. False: memory was refused.
+ */
+bool rb_link_secure(struct rb_conn *conn, struct rb_tls_context *context, const char *host,
+                    uint64_t timeout_ns);
+/**
+ * Compresses output from here on, and expects compressed input (codec_s2.c). The caller passes input
+ * that the parser already holds beyond this point to rb_link_unpack. False: memory was refused.
+ */
+bool rb_link_compress(struct rb_conn *conn, enum rb_s2_level level);
+void rb_link_set_level(struct rb_conn *conn, enum rb_s2_level level);
+bool rb_link_is_compressed(const struct rb_link *link);
+/** Decompresses input for rb_conn_receive. */
+void rb_link_unpack(struct rb_conn *conn, struct rb_slice bytes);
+/** Decodes bytes of the transport. */
+void rb_link_receive(struct rb_conn *conn, struct rb_slice bytes);
+/** Handles the connection's timer; false: the timer was not the link's. */
+bool rb_link_timer(struct rb_conn *conn);
+/** Continues a handshake whose step came back from a helper thread. */
+void rb_link_job(struct rb_core *core, struct rb_job *job);
+/** Encodes the connection's output until enough is ready to be sent. */
+void rb_link_encode(struct rb_conn *conn);
+/**
+ * Encodes all remaining output, a close frame and close_notify; once, when the connection ends in
+ * order.
+ */
+void rb_link_finish(struct rb_conn *conn);
+/** Returns the first wire segment, and the bytes in all of them. */
+struct rb_seg *rb_link_wire(struct rb_link *link);
+uint64_t rb_link_wire_bytes(const struct rb_link *link);
+/** Takes `bytes` off the front of the wire segments. */
+void rb_link_sent(struct rb_conn *conn, uint64_t bytes);
+/** Gives every wire segment back. */
+void rb_link_drop_output(struct rb_conn *conn);
+/** A job of a helper thread is under way: the connection must not be freed. */
+bool rb_link_busy(const struct rb_link *link);
+void rb_link_free(struct rb_conn *conn);
+
+/** NULL: no TLS (yet). */
+const char *rb_link_tls_version(const struct rb_link *link);
+const char *rb_link_tls_cipher(const struct rb_link *link);
+bool rb_link_tls_first(const struct rb_link *link);
+bool rb_link_is_tls(const struct rb_link *link);
+/** The peer's certificates; NULL: none. Lives as long as the link. */
+const struct rb_tls_peer *rb_link_peer(const struct rb_link *link);
+/** Credentials from cookies; empty: none. */
+struct rb_link_cookies {
+    struct rb_slice jwt, user, pass, token;
+};
+const struct rb_link_cookies *rb_link_cookies(const struct rb_link *link);

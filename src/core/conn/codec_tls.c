@@ -1,0 +1,196 @@
+/* codec_tls.c - the TLS handshake of a link, a step at a time on a helper thread (codec.c, invariant
+ * 2). */
+#include <stdlib.h>
+
+#include "core/conn/codec_inside.h"
+#include "ringbus/check.h"
+
+void rb_link_begin_handshake(struct rb_conn *conn)
+{
+    struct rb_link *link = conn->link;
+    if (!rb_core_tls_rate_pass(conn->core)) {
+        rb_conn_send_err(conn, "Connection throttling is active. Please try again later.");
+        rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, false);
+        return;
+    }
+    if (!rb_link_need_scratch(conn->core) ||
+        rb_tls_create(rb_link_context_of(conn), &link->tls) != RB_OK) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return;
+    }
+    link->state = RB_LINK_HANDSHAKE;
+    rb_conn_log(conn, RB_LOG_DBG, "Starting TLS client connection handshake");
+    rb_link_arm(conn, rb_link_tls_timeout(conn));
+}
+
+static bool collect(void *ctx, const uint8_t *bytes, size_t len)
+{
+    struct rb_handshake *step = ctx;
+    if (step->out_len + len > step->out_cap) {
+        size_t cap = step->out_cap == 0 ? 8192 : step->out_cap * 2;
+        while (cap < step->out_len + len) {
+            cap *= 2;
+        }
+        uint8_t *out = realloc(step->out, cap);
+        if (out == NULL) {
+            return false;
+        }
+        step->out = out;
+        step->out_cap = cap;
+    }
+    memcpy(step->out + step->out_len, bytes, len);
+    step->out_len += len;
+    return true;
+}
+
+static void run_step(struct rb_job *job)
+{
+    struct rb_handshake *step = RB_CONTAINER(job, struct rb_handshake, job);
+    struct rb_slice in = rb_slice_of(step->in, step->in_len);
+    step->result = rb_tls_handshake(step->tls, &in, collect, step);
+    step->in_used = step->in_len - in.len;
+    if (step->result == RB_TLS_DONE) {
+        step->peer = rb_tls_peer_read(step->tls);
+    }
+}
+
+static void free_step(struct rb_handshake *step)
+{
+    free(step->out);
+    free(step);
+}
+
+void rb_link_step_handshake(struct rb_conn *conn)
+{
+    struct rb_link *link = conn->link;
+    struct rb_slice in = rb_link_kept(link);
+    if (link->step != NULL || (in.len == 0 && !link->dials)) {
+        return;
+    }
+    link->dials = false;
+    struct rb_handshake *step = calloc(1, sizeof(*step) + in.len);
+    if (step == NULL) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return;
+    }
+    step->job = (struct rb_job){ .run = run_step,
+                                 .home = conn->core->options.shard_index,
+                                 .kind = RB_JOB_TLS };
+    step->conn = conn;
+    step->tls = link->tls;
+    step->in_len = in.len;
+    if (in.len > 0) {
+        memcpy(step->in, in.ptr, in.len);
+    }
+    rb_link_drop_front(conn, in.len);
+    link->step = step;
+    if (!rb_work_submit(conn->core->work, &step->job)) {
+        link->step = NULL;
+        free_step(step);
+        rb_conn_log(conn, RB_LOG_ERR, "connection refused: too many TLS handshakes are waiting");
+        rb_conn_want_end(conn, RB_CLOSE_TLS, true);
+    }
+}
+
+/* True for a port scan or a health check, which is no refused client. */
+static bool is_probe(const char *error)
+{
+    return strcmp(error, "tls: first record does not look like a TLS handshake") == 0;
+}
+
+static void fail_handshake(struct rb_conn *conn)
+{
+    const char *error = rb_tls_error(conn->link->tls);
+    rb_counter_add(&conn->core->stats.tls_failed, 1);
+    if (is_probe(error) || rb_core_may_log(conn->core, &conn->core->login_limit)) {
+        rb_conn_log(conn, is_probe(error) ? RB_LOG_DBG : RB_LOG_ERR, "TLS %shandshake error: %s",
+                    conn->type == RB_TYPE_ROUTE ? "route " : "", error);
+    }
+    rb_conn_want_end(conn, RB_CLOSE_TLS, false);
+}
+
+static void finish_handshake(struct rb_conn *conn)
+{
+    struct rb_link *link = conn->link;
+    rb_conn_log(conn, RB_LOG_DBG, "TLS handshake complete");
+    rb_conn_log(conn, RB_LOG_DBG, "TLS version %s, cipher suite %s", rb_tls_version(link->tls),
+                rb_tls_cipher(link->tls));
+    link->secure = true;
+    if (rb_link_websocket(conn)) {
+        link->state = RB_LINK_UPGRADE;
+        rb_link_arm(conn, conn->core->options.ws_handshake_timeout_ns);
+        rb_link_receive_kept(conn);
+    } else if (conn->type == RB_TYPE_ROUTE) {
+        rb_link_open_link(conn, true);
+    } else {
+        rb_link_open_link(conn, link->tls_first);
+    }
+}
+
+void rb_link_job(struct rb_core *core, struct rb_job *job)
+{
+    struct rb_handshake *step = RB_CONTAINER(job, struct rb_handshake, job);
+    struct rb_conn *conn = step->conn;
+    struct rb_link *link = conn->link;
+    link->step = NULL;
+    link->peer = step->peer;
+    if (link->paused) {
+        link->paused = false;
+        rb_transport_credit(core->transport, conn->id, conn->credit);
+    }
+    if (rb_conn_open(conn)) {
+        if (step->out_len > 0 && !rb_link_put_wire(conn, rb_slice_of(step->out, step->out_len))) {
+            rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        }
+        if (step->in_used < step->in_len) { /* bytes after the handshake come first again */
+            struct rb_buf *later = link->in;
+            rb_link_set_kept(conn, NULL);
+            rb_link_keep_input(conn,
+                               rb_slice_of(step->in + step->in_used, step->in_len - step->in_used));
+            if (later != NULL) {
+                rb_link_keep_input(conn, rb_slice_of(later->data, later->len));
+                rb_buf_release(later);
+            }
+        }
+        rb_conn_written(conn);
+        if (!rb_conn_open(conn)) {
+        } else if (step->result == RB_TLS_DONE) {
+            finish_handshake(conn);
+        } else if (step->result == RB_TLS_MORE) {
+            rb_link_step_handshake(conn);
+        } else {
+            fail_handshake(conn);
+        }
+        if (conn->done && link->step == NULL && conn->held_head == NULL && rb_conn_open(conn)) {
+            /* All that the client had sent was read. */
+            rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
+        }
+    } else {
+        rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);
+    }
+    free_step(step);
+}
+
+bool rb_link_secure(struct rb_conn *conn, struct rb_tls_context *context, const char *host,
+                    uint64_t timeout_ns)
+{
+    struct rb_core *core = conn->core;
+    struct rb_link *link = rb_alloc(core->budget, sizeof(*link));
+    if (link == NULL) {
+        return false;
+    }
+    conn->link = link;
+    link->state = RB_LINK_HANDSHAKE;
+    link->dials = host != NULL;
+    if (!rb_link_need_scratch(core) || rb_tls_create(context, &link->tls) != RB_OK ||
+        (host != NULL && rb_tls_set_host(link->tls, host) != RB_OK)) {
+        return false;
+    }
+    rb_conn_log(conn, RB_LOG_DBG, "Starting TLS route %s handshake",
+                host != NULL ? "client" : "server");
+    rb_link_arm(conn, timeout_ns);
+    if (host != NULL) {
+        rb_link_step_handshake(conn);
+    }
+    return true;
+}

@@ -1,0 +1,339 @@
+/* conn.h - one connection: handshake, operations, output, timers, end. */
+#pragma once
+
+#include "core/core.h"
+#include "base/map.h"
+#include "core/account/account.h"
+#include "proto/encode.h"
+#include "proto/parse.h"
+
+/*  HELLO --CONNECT accepted--> READY
+ *    |                           |          error, limit, peer gone, shutdown
+ *    `---------------------------+--> ENDING --output done, no subs--> CLOSING --CLOSED--> freed
+ *
+ * In HELLO a connection may wait for a verdict (auth_wait) or a TLS handshake step: jobs on helper
+ * threads. The connection is freed only when they are back.
+ */
+enum rb_conn_state { RB_CONN_HELLO, RB_CONN_READY, RB_CONN_ENDING, RB_CONN_CLOSING };
+
+/** Why a connection ended, with nats-server's texts. */
+enum rb_close_reason {
+    RB_CLOSE_NONE,
+    RB_CLOSE_CLIENT,
+    RB_CLOSE_AUTH_TIMEOUT,
+    RB_CLOSE_AUTH,
+    RB_CLOSE_SLOW_PENDING,
+    RB_CLOSE_SLOW_DEADLINE,
+    RB_CLOSE_WRITE,
+    RB_CLOSE_READ,
+    RB_CLOSE_PARSE,
+    RB_CLOSE_STALE,
+    RB_CLOSE_PROTOCOL,
+    RB_CLOSE_BAD_VERSION,
+    RB_CLOSE_MAX_CONNS,
+    RB_CLOSE_MAX_PAYLOAD,
+    RB_CLOSE_MAX_CONTROL_LINE,
+    RB_CLOSE_SHUTDOWN,
+    RB_CLOSE_HEADERS,
+    RB_CLOSE_NO_RESPONDERS,
+    RB_CLOSE_MEMORY,
+    RB_CLOSE_TLS,
+    RB_CLOSE_ACCOUNT_CONNS,
+    RB_CLOSE_MAX_SUBS,
+    RB_CLOSE_KICKED,
+    RB_CLOSE_MISSING_ACCOUNT,
+    RB_CLOSE_PROXY_REQUIRED,
+    RB_CLOSE_PROXY_NOT_TRUSTED,
+    RB_CLOSE_DUPLICATE_ROUTE,
+    RB_CLOSE_ROUTE_REMOVED,
+    RB_CLOSE_CLUSTER_NAME,
+    RB_CLOSE_DUPLICATE_NAME,
+    RB_CLOSE_WRONG_PORT,
+};
+const char *rb_close_reason_text(enum rb_close_reason reason);
+
+/** Requests of a connection for the end of the shard's turn. */
+enum { RB_CONN_WANT_FLUSH = 1, RB_CONN_WANT_END = 2 };
+
+#define RB_NONCE_LEN 15 /* 11 random bytes, base64url */
+
+/** Client details from CONNECT; one allocation, texts behind the struct. */
+struct rb_conn_about {
+    uint32_t bytes;
+    struct rb_slice name, lang, version;
+    struct rb_slice offered; /* user or nkey: for the log, if the login is refused */
+    bool offered_nkey, offered_token;
+};
+
+/** A connection's part in back-pressure from receivers (stall.h). */
+struct rb_stall {
+    uint64_t ticket;        /* of the gate that it has closed as a receiver; 0: none */
+    uint64_t shards;        /* with publishers that it has named there */
+    uint64_t excused_bytes; /* of its output, which do not count against its limit */
+    uint64_t count;         /* times that it held a publisher back */
+    uint64_t free_ns;       /* as a publisher: when the floor has caught up with its input */
+};
+
+struct rb_link;
+struct rb_responses;
+
+/**
+ * Functions that differ between kinds of connections: clients (client.c) and other servers
+ * (cluster/route.c).
+ */
+struct rb_conn_kind {
+    /** The peer has accepted a dialled connection. */
+    void (*connected)(struct rb_conn *conn, const struct rb_addr *local);
+    /** The link is open: send the first words. `greet`: nothing was sent before. */
+    void (*open)(struct rb_conn *conn, bool greet);
+    /**
+     * Carries out input until all is used, the connection ends, or rb_conn_must_wait; returns the
+     * rest.
+     */
+    struct rb_slice (*parse)(struct rb_conn *conn, struct rb_slice input);
+    /** `timer` fired, and the link is open. */
+    void (*timer)(struct rb_conn *conn);
+    /** Maximum of pending output; more ends the connection. */
+    uint64_t (*pending_max)(const struct rb_conn *conn);
+    /** For a send; NULL: the option write_deadline. */
+    uint64_t (*write_deadline_ns)(const struct rb_conn *conn);
+    /**
+     * A send missed the write deadline. The function ends the connection, or is called after
+     * another deadline.
+     */
+    void (*stuck)(struct rb_conn *conn);
+    /** A send has ended; may be NULL. */
+    void (*sent)(struct rb_conn *conn);
+    /** An awaited login was judged; NULL: rb_conn_bind handles the verdict. */
+    void (*judged)(struct rb_conn *conn, bool accepted);
+    /** The connection begins to end. */
+    void (*end)(struct rb_conn *conn);
+    /** Nothing of the connection is under way any more; may be NULL. */
+    void (*free)(struct rb_conn *conn);
+    /** Frees the connection's memory; the last call. */
+    void (*release)(struct rb_conn *conn);
+};
+extern const struct rb_conn_kind rb_client_kind;
+
+/* The fields that a delivery uses stand first, in as few cache lines as possible. */
+struct rb_conn {
+    struct rb_effect effect;
+    struct rb_core *core;
+    const struct rb_conn_kind *kind;
+    struct rb_account *account; /* "$G" before the verdict; never NULL while in `core->conns` */
+    uint64_t cid;
+    struct rb_link *link;   /* PROXY header, TLS, WebSocket; NULL: plain */
+    struct rb_perms *perms; /* NULL: everything is permitted */
+    uint8_t state, end_reason;
+    uint8_t type;          /* RB_TYPE_STANDARD, _WEBSOCKET, _IN_PROCESS, _ROUTE */
+    uint8_t identity_kind; /* enum rb_identity_kind */
+    bool verbose, pedantic, echo, headers, no_responders;
+    bool connected;       /* a CONNECT was accepted */
+    bool up;              /* bound to its account, announced by conn_up */
+    bool info_sent;       /* the INFO after the first PONG */
+    bool async_info;      /* protocol >= 1 */
+    bool sending;         /* one send is in flight */
+    bool credit;          /* the transport may receive */
+    bool failed;          /* the transport reported an error */
+    bool done;            /* the client ended in order, behind input that still waits */
+    bool drop_output;     /* ends without sending its remaining output */
+    bool closed;          /* CLOSED came; only the subscriptions are still to be withdrawn */
+    bool counted;         /* in the node's number of connections */
+    bool account_counted; /* in the account's */
+    bool proxied;         /* `peer` came from a PROXY or X-Forwarded-For header */
+    bool excess;          /* beyond max_connections */
+    bool no_subs;         /* the account allows none */
+    bool mark;            /* of checked subscriptions: RB_SUB_MARK is set, or not */
+    bool rtt_estimated;   /* no PING measured it yet */
+    bool quiet;           /* a repeated attempt to connect: the log has the first one */
+    int8_t protocol;      /* of CONNECT; -1: neither 0 nor 1 */
+    uint8_t pings_out;
+    uint8_t
+        bulk; /* further receives without a large payload until the transport is told; 0: it was */
+    uint8_t round; /* core->turnover's round in which it was last judged */
+    /* output: segments in order; without a link the first `send_bytes` bytes are in flight */
+    struct rb_seg *seg_tail;
+    uint64_t pending_bytes;
+    uint64_t out_msgs, out_bytes;
+    uint64_t queued_ns; /* when the first message of the output under way was published; 0: none */
+    struct rb_seg *seg_head;
+    uint64_t send_bytes, send_started_ns;
+    uint32_t flushed_bytes; /* bytes of the last send: determines the size of the next block */
+    uint32_t max_payload, max_subs; /* of this connection; subs 0: no limit */
+    uint64_t last_in_ns, ping_sent_ns, rtt_ns, start_wall_ns;
+    struct rb_list link_all, stalled_link, account_link, checking_link;
+    struct rb_conn_id id;
+    char nonce[RB_NONCE_LEN + 1]; /* empty: none was given */
+    struct rb_timer timer, write_timer;
+    struct rb_map subs;        /* sid -> rb_sub */
+    uint32_t unchecked;        /* subscriptions that a reload may have forbidden */
+    uint32_t sub_at;           /* where a walk that removes subscriptions continues */
+    struct rb_match_hint hint; /* where the last publish was matched */
+    uint64_t gate;             /* the ticket of the last gate that closed for it (gates.h) */
+    uint32_t gate_bytes;       /* bytes sent since */
+    struct rb_stall stall;
+    /* Input that waits: for room in the mail, for a gate, or for a verdict. */
+    struct rb_buf *held_head, *held_tail;
+    struct rb_buf *again; /* a repeated CONNECT: subscriptions from before it are withdrawn first */
+    /** The turn in which it published although many messages had been delivered. */
+    uint32_t full_turn;
+    uint64_t behind; /* core->interest_behind when it last changed interest */
+    struct rb_addr peer;
+    char *label;                       /* log prefix after CONNECT, or NULL */
+    struct rb_conn_about *about;       /* NULL: CONNECT said nothing */
+    const struct rb_policy_user *user; /* in the core's policy; NULL: none */
+    struct rb_slice identity;  /* user name or public nkey, allocated; empty: none, or a token */
+    struct rb_slice proxy_key; /* of the trusted proxy that vouched, allocated; empty: none */
+    struct rb_auth_custom *custom;
+    /** Reply subjects it may publish to (allow_responses); NULL: none yet. */
+    struct rb_responses *responses;
+    struct rb_auth_wait *auth_wait;      /* a verdict is awaited */
+    const struct rb_policy *auth_policy; /* the policy for that verdict: compared, never read */
+    uint64_t in_msgs, in_bytes;
+    struct rb_parser parser;
+};
+
+/** Handles a transport event for a connection of this core (ACCEPTED makes one). */
+void rb_conn_event(struct rb_core *core, const struct rb_event *event);
+/** Carries out one parsed operation (ops.c). */
+void rb_conn_op(struct rb_conn *conn, struct rb_op *op);
+/** Takes a job that came back from a helper thread (RB_JOB_AUTH, RB_JOB_TLS). */
+void rb_conn_job(struct rb_core *core, struct rb_job *job);
+/** Takes plain protocol bytes, from the transport or from the connection's link. */
+void rb_conn_receive(struct rb_conn *conn, struct rb_slice bytes);
+/** Takes a RECEIVED event. */
+void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event);
+/** Makes a connection for a transport event; its kind fills in the rest. */
+void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_conn_kind *kind,
+                  struct rb_conn_id id, const struct rb_addr *peer);
+/** Accepts a client (client.c). */
+void rb_client_accept(struct rb_core *core, const struct rb_event *event);
+/**
+ * Counts a change of interest: a connection with many waits for other shards, and for the next
+ * turn.
+ */
+void rb_conn_count_change(struct rb_conn *conn);
+/** True if the connection changes interest faster than other shards take it. */
+static inline bool rb_conn_is_behind(const struct rb_conn *conn)
+{
+    return conn->behind != 0 && conn->behind == conn->core->interest_behind;
+}
+/** True if input must be held because something else has to come first. Asked before each operation. */
+static inline bool rb_conn_must_wait(const struct rb_conn *conn)
+{
+    return conn->core->mail_tight || conn->full_turn == conn->core->turn ||
+           rb_conn_is_behind(conn) || conn->auth_wait != NULL || conn->again != NULL;
+}
+void rb_conn_drop_held(struct rb_conn *conn);
+/** Chore: withdraws subscriptions of connections that ended. */
+bool rb_conn_leave_some(struct rb_chore *chore, uint32_t steps);
+/** Chore: sends INFO to clients in slices. */
+bool rb_conn_tell_some(struct rb_chore *chore, uint32_t steps);
+/** Withdraws receive credit: the connection must wait. */
+void rb_conn_stall(struct rb_conn *conn);
+/** Continues with input that waited for a verdict. */
+void rb_conn_continue(struct rb_conn *conn);
+/**
+ * Sends INFO to a client at any time. False: not possible (protocol 0, no PONG yet, or ending).
+ * `ldm`: the server is in lame duck mode.
+ */
+bool rb_conn_tell_info(struct rb_conn *conn, bool ldm);
+/** Sends INFO to every client that can take it, in slices. */
+void rb_conn_tell_all(struct rb_core *core);
+/** Queues INFO; `connect_info` marks the one after the first PONG. */
+void rb_conn_send_info(struct rb_conn *conn, bool connect_info);
+/** Queues "-ERR 'text'". */
+void rb_conn_send_err(struct rb_conn *conn, const char *text);
+/** Queues "+OK". */
+void rb_conn_send_ok(struct rb_conn *conn);
+static inline void rb_conn_ok_if_verbose(struct rb_conn *conn)
+{
+    if (conn->verbose) {
+        rb_conn_send_ok(conn);
+    }
+}
+/** Withdraws at most `count` subscriptions, fewer when the mail is tight. True: none is left. */
+bool rb_conn_drop_subs(struct rb_conn *conn, uint32_t count);
+#define RB_CONN_SEND_BYTES (1u << 20)
+/** Queues output as one gathered send, which ends with the piece that reaches `bytes_max`. */
+void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max);
+uint64_t rb_conn_write_deadline(const struct rb_conn *conn);
+/** Removes the bytes of a finished send from the output. */
+void rb_conn_sent(struct rb_conn *conn);
+/** Gives back every segment of the output. */
+void rb_conn_drop_output(struct rb_conn *conn);
+/** Handles a timer of a connection. */
+void rb_conn_timer(struct rb_core *core, struct rb_timer *timer);
+/**
+ * Continues with connections that waited for mail room; call when core->mail_tight became false.
+ */
+void rb_conn_resume(struct rb_core *core);
+/** Continues with connections that waited for interest_behind; call when it became 0. */
+void rb_conn_interest_taken(struct rb_core *core);
+/** Continues with connections whose gate was opened; call each turn. */
+void rb_conn_look_at_gates(struct rb_core *core);
+/** Carries out the sends and ends that connections requested. Call at the end of a turn. */
+void rb_conn_effects(struct rb_core *core);
+
+/**
+ * Returns room for `bytes` (at most 32 KiB) at the end of the output; NULL when memory is refused.
+ * Then commit the bytes written.
+ */
+uint8_t *rb_conn_reserve(struct rb_conn *conn, uint32_t bytes);
+void rb_conn_commit(struct rb_conn *conn, uint32_t bytes);
+/** Copies `bytes` to the output; larger pieces get blocks of their own. */
+void rb_conn_write(struct rb_conn *conn, struct rb_slice bytes);
+/** Appends `len` bytes of `buf` at `offset` by reference; false when memory is refused. */
+bool rb_conn_write_ref(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset, uint32_t len);
+/**
+ * Appends bytes that other connections share, by reference, if that needs no more than one segment
+ * per burst: they continue the last segment, or nothing is pending. False: copy them instead.
+ */
+bool rb_conn_write_run(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset, uint32_t len);
+/** True if the output is so small that no limit concerns it. */
+static inline bool rb_conn_has_little(const struct rb_conn *conn)
+{
+    return conn->link == NULL && conn->pending_bytes <= RB_UNKNOWN_PENDING_MAX &&
+           conn->pending_bytes <= conn->core->options.max_pending / 2;
+}
+/** Checks limits and requests a flush; call after adding output. */
+void rb_conn_written(struct rb_conn *conn);
+/** Requests the end of the connection at the end of the turn. The first reason stays. */
+void rb_conn_want_end(struct rb_conn *conn, enum rb_close_reason reason, bool drop_output);
+/**
+ * Notes that the client closed the connection in order. True: input still waits, and the connection
+ * ends by itself after it.
+ */
+bool rb_conn_ends_later(struct rb_conn *conn);
+/** Bytes still to be sent, encoded or not. */
+uint64_t rb_conn_pending(const struct rb_conn *conn);
+/** Takes an identity: account, permissions, limits. False: refused (the connection is ending). */
+bool rb_conn_bind(struct rb_conn *conn, const struct rb_verdict *verdict);
+/** Judges a live connection by new settings, see docs/connections.md. */
+void rb_conn_rejudge(struct rb_conn *conn, const struct rb_policy *before);
+/** Sends "-ERR 'Permissions Violation for WHAT "NAME"TAIL'", and logs it. */
+void rb_conn_violation(struct rb_conn *conn, const char *what, struct rb_slice name,
+                       struct rb_slice queue, const char *tail);
+/** Permits answers to `reply`, from a message delivered to `conn` (allow_responses). */
+void rb_conn_allow_response(struct rb_conn *conn, struct rb_slice reply);
+/** True if a delivered message allows a publish to `subject`; uses up one answer. */
+bool rb_conn_use_response(struct rb_conn *conn, struct rb_slice subject);
+void rb_conn_drop_responses(struct rb_conn *conn);
+/** Frees a subscription that is in no list any more, with all it holds. */
+void rb_conn_free_sub(struct rb_core *core, struct rb_sub *sub);
+/** True if the permissions were not checked for `sub` since the last reload. */
+static inline bool rb_conn_unchecked(const struct rb_conn *conn, const struct rb_sub *sub)
+{
+    return ((sub->flags & RB_SUB_MARK) != 0) != conn->mark;
+}
+/** Removes a subscription and tells the other shards. */
+void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub);
+static inline bool rb_conn_open(const struct rb_conn *conn)
+{
+    return conn->state <= RB_CONN_READY && conn->end_reason == RB_CLOSE_NONE;
+}
+/**
+ * Logs a line that begins with "IP:PORT - cid:N" and, after CONNECT, the client's name and version.
+ */
+void rb_conn_log(struct rb_conn *conn, enum rb_log_level level, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));

@@ -1,0 +1,252 @@
+/* output.c - the output of a connection: a list of segments over counted blocks.
+ *
+ *      seg_head                                seg_tail
+ *   [ sent | in flight ] -> [ in flight ] -> [ in flight | being filled | room ]
+ *
+ * 1. pending_bytes is the sum of all segment lengths; the first send_bytes of them are in flight.
+ * 2. Bytes in flight never move: a block is only appended to, behind what was given to the
+ *    transport.
+ * 3. A connection without output holds no block and no segment.
+ * 4. Blocks that others refer to (large payloads) are never appended to.
+ */
+#include "core/conn/conn.h"
+
+#include "core/conn/codec.h"
+#include "ringbus/check.h"
+
+#define BLOCK_SMALL_BYTES 1024
+#define BLOCK_LARGE_BYTES (32 * 1024)
+#define RUN_AFTER_BYTES 512
+
+static struct rb_seg *append_seg(struct rb_conn *conn, struct rb_buf *buf, bool own)
+{
+    struct rb_seg *seg = rb_pool_acquire(&conn->core->seg_pool);
+    if (seg == NULL) {
+        return NULL;
+    }
+    *seg = (struct rb_seg){ .buf = buf, .offset = buf->len, .own = own };
+    if (conn->seg_tail == NULL) {
+        conn->seg_head = seg;
+    } else {
+        conn->seg_tail->next = seg;
+    }
+    conn->seg_tail = seg;
+    return seg;
+}
+
+uint8_t *rb_conn_reserve(struct rb_conn *conn, uint32_t bytes)
+{
+    struct rb_seg *tail = conn->seg_tail;
+    if (tail != NULL && tail->own && tail->buf->cap - tail->buf->len >= bytes) {
+        return tail->buf->data + tail->buf->len;
+    }
+    uint32_t cap = BLOCK_SMALL_BYTES;
+    /* Behind a large payload often comes only a protocol line, and the next such payload. */
+    if (tail != NULL ? tail->own : conn->flushed_bytes > BLOCK_SMALL_BYTES) {
+        cap = BLOCK_LARGE_BYTES;
+    }
+    struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, bytes > cap ? bytes : cap);
+    if (buf == NULL) {
+        return NULL;
+    }
+    if (append_seg(conn, buf, true) == NULL) {
+        rb_buf_release(buf);
+        return NULL;
+    }
+    return buf->data;
+}
+
+void rb_conn_commit(struct rb_conn *conn, uint32_t bytes)
+{
+    struct rb_seg *tail = conn->seg_tail;
+    tail->len += bytes;
+    tail->buf->len += bytes;
+    conn->pending_bytes += bytes;
+}
+
+void rb_conn_write(struct rb_conn *conn, struct rb_slice bytes)
+{
+    uint8_t *out = rb_conn_reserve(conn, (uint32_t)bytes.len);
+    if (out == NULL) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return;
+    }
+    memcpy(out, bytes.ptr, bytes.len);
+    rb_conn_commit(conn, (uint32_t)bytes.len);
+}
+
+bool rb_conn_write_ref(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset, uint32_t len)
+{
+    struct rb_seg *seg = append_seg(conn, buf, false);
+    if (seg == NULL) {
+        return false;
+    }
+    rb_buf_hold(buf);
+    seg->offset = offset;
+    seg->len = len;
+    conn->pending_bytes += len;
+    return true;
+}
+
+bool rb_conn_write_run(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset, uint32_t len)
+{
+    struct rb_seg *tail = conn->seg_tail;
+    if (tail != NULL && tail->buf == buf && tail->offset + tail->len == offset) {
+        tail->len += len;
+        conn->pending_bytes += len;
+        return true;
+    }
+    if (tail != NULL && tail->len < RUN_AFTER_BYTES) {
+        return false; /* outputs of several kinds alternate: segments would be too small */
+    }
+    return rb_conn_write_ref(conn, buf, offset, len);
+}
+
+uint64_t rb_conn_pending(const struct rb_conn *conn)
+{
+    return conn->pending_bytes + (conn->link == NULL ? 0 : rb_link_wire_bytes(conn->link));
+}
+
+/* Ends a connection with too much pending output, or with more than is left of a budget that is
+ * nearly spent: else a publisher would be the one that gets no memory. True: it ends. */
+__attribute__((noinline)) static bool end_slow(struct rb_conn *conn)
+{
+    const struct rb_budget *budget = conn->core->budget;
+    uint64_t max = conn->kind->pending_max(conn), pending = rb_conn_pending(conn);
+    bool exceeds = pending > max + conn->stall.excused_bytes;
+    bool takes_rest = rb_budget_is_short(budget, 16) && pending > rb_budget_left(budget) &&
+                      pending > conn->core->options.max_payload + (uint64_t)RB_CONN_SEND_BYTES;
+    if (!(exceeds || takes_rest) || conn->end_reason != RB_CLOSE_NONE) {
+        return false;
+    }
+    rb_counter_add(&conn->core->stats.slow_consumers, 1);
+    rb_counter_add(&conn->account->slow_consumers, 1);
+    if (exceeds) {
+        rb_conn_log(conn, RB_LOG_INF, "Slow Consumer Detected: MaxPending of %llu Exceeded",
+                    (unsigned long long)max);
+    } else {
+        rb_conn_log(conn, RB_LOG_INF,
+                    "Slow Consumer Detected: %llu pending bytes take the rest of memory_budget",
+                    (unsigned long long)pending);
+    }
+    rb_conn_want_end(conn, RB_CLOSE_SLOW_PENDING, true);
+    return true;
+}
+
+void rb_conn_written(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    if (!rb_conn_has_little(conn) && end_slow(conn)) {
+        return;
+    }
+    rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_FLUSH);
+}
+
+uint64_t rb_conn_write_deadline(const struct rb_conn *conn)
+{
+    return conn->kind->write_deadline_ns != NULL ? conn->kind->write_deadline_ns(conn)
+                                                 : conn->core->options.write_deadline_ns;
+}
+
+void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max)
+{
+    if (conn->sending || conn->failed || conn->state == RB_CONN_CLOSING) {
+        return;
+    }
+    struct rb_seg *head = conn->seg_head;
+    if (conn->link != NULL) {
+        rb_link_encode(conn);
+        head = rb_link_wire(conn->link);
+    }
+    if (head == NULL) {
+        return;
+    }
+    /* Bytes count as pending until their send ends, and a paced publisher goes on meanwhile. */
+    uint64_t share = conn->core->options.max_pending / 8;
+    if (share < bytes_max && conn->type != RB_TYPE_ROUTE) {
+        bytes_max = share > BLOCK_LARGE_BYTES ? (uint32_t)share : BLOCK_LARGE_BYTES;
+    }
+    struct rb_slice slices[RB_SEND_SLICES_MAX];
+    uint32_t count = 0;
+    uint64_t bytes = 0;
+    for (struct rb_seg *seg = head; seg != NULL && count < RB_SEND_SLICES_MAX && bytes < bytes_max;
+         seg = seg->next) {
+        if (seg->len > 0) {
+            uint32_t len = seg->len < bytes_max ? seg->len : bytes_max;
+            slices[count++] = rb_slice_of(seg->buf->data + seg->offset, len);
+            bytes += len;
+        }
+    }
+    if (count == 0) {
+        rb_conn_drop_output(conn);
+        return;
+    }
+    struct rb_core *core = conn->core;
+    rb_histogram_add(&core->stats.pending_bytes, rb_conn_pending(conn));
+    enum rb_err err = rb_transport_send(core->transport, conn->id, slices, count);
+    if (err == RB_ERR_FULL) {
+        rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_FLUSH);
+        return;
+    }
+    if (err != RB_OK) {
+        conn->failed = true;
+        rb_conn_want_end(conn, RB_CLOSE_WRITE, true);
+        return;
+    }
+    conn->sending = true;
+    conn->send_bytes = bytes;
+    conn->flushed_bytes = bytes > UINT32_MAX ? UINT32_MAX : (uint32_t)bytes;
+    conn->send_started_ns = core->now_ns;
+    if (!rb_timer_armed(&conn->write_timer)) {
+        rb_wheel_arm(&core->wheel, &conn->write_timer, core->now_ns + rb_conn_write_deadline(conn));
+    }
+}
+
+static void release_head(struct rb_conn *conn)
+{
+    struct rb_seg *seg = conn->seg_head;
+    conn->seg_head = seg->next;
+    if (conn->seg_head == NULL) {
+        conn->seg_tail = NULL;
+    }
+    rb_buf_release(seg->buf);
+    rb_pool_release(&conn->core->seg_pool, seg);
+}
+
+void rb_conn_sent(struct rb_conn *conn)
+{
+    uint64_t left = conn->send_bytes;
+    conn->sending = false;
+    conn->send_bytes = 0;
+    if (conn->link != NULL) {
+        rb_link_sent(conn, left);
+        return;
+    }
+    rb_assert(left <= conn->pending_bytes);
+    conn->pending_bytes -= left;
+    while (left > 0) {
+        struct rb_seg *seg = conn->seg_head;
+        if (left < seg->len) {
+            seg->offset += (uint32_t)left;
+            seg->len -= (uint32_t)left;
+            return;
+        }
+        left -= seg->len;
+        release_head(conn);
+    }
+    if (conn->pending_bytes == 0) {
+        rb_conn_drop_output(conn);
+    }
+}
+
+void rb_conn_drop_output(struct rb_conn *conn)
+{
+    rb_assert(!conn->sending);
+    while (conn->seg_head != NULL) {
+        release_head(conn);
+    }
+    conn->pending_bytes = 0;
+    if (conn->link != NULL) {
+        rb_link_drop_output(conn);
+    }
+}

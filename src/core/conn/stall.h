@@ -1,0 +1,39 @@
+/* stall.h - a receiver that falls behind slows the publishers that feed it (decision 0005).
+ *
+ *   receiver:   behind -> closes a gate, names each publisher -> has caught up, or ends -> opens it
+ *   publisher:  named at a paced gate: is read at the floor; at any other: is not read (gates.h)
+ *
+ * 1. A client is behind from 3/4 of max_pending, or sooner when its shard's memory is short. Its
+ *    gate is paced, so a client that has stopped cannot stop a subject.
+ * 2. A route is not given up because it is slow, so its gate stops publishers: from
+ *    ROUTE_BEHIND_BYTES while its sends end, which keeps the delay of other messages short, and
+ *    from 3/4 of its limit. In between, a route that stands still counts as a client.
+ * 3. Routes that feed a receiver are only ever paced, so two servers cannot wait for each other.
+ * 4. A receiver closes a gate only for a publisher that no other gate holds: a fan-out takes one.
+ * 5. What a publisher had sent before it was named does not count against the receiver's limit:
+ *    the mail between shards can hold more than a quarter of max_pending.
+ */
+#pragma once
+
+#include "core/conn/conn.h"
+
+/** Call for a receiver with more than a little output, after `msg` was added to it. */
+void rb_stall_publisher(struct rb_conn *receiver, const struct rb_msg *msg);
+/** Opens the gate of a receiver that has caught up, stands still, or ends. */
+void rb_stall_review(struct rb_conn *receiver);
+/**
+ * True if the publisher is paced and has used up the floor; core->gated is then tried again after a
+ * pause. Else counts `bytes` more.
+ */
+bool rb_stall_paces(struct rb_conn *publisher, size_t bytes);
+
+/** As rb_conn_written(), for output that is a message. */
+static inline void rb_conn_written_msg(struct rb_conn *conn, const struct rb_msg *msg)
+{
+    if (rb_conn_has_little(conn)) {
+        rb_effects_want(&conn->core->effects, &conn->effect, RB_CONN_WANT_FLUSH);
+    } else {
+        rb_stall_publisher(conn, msg);
+        rb_conn_written(conn);
+    }
+}

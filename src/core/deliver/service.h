@@ -1,0 +1,41 @@
+/* service.h - service imports: requests from one account to another, and their answers. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "core/account/account.h"
+
+/** The export of `exporter` that an import of `subject` uses; NULL: none (its defaults then). */
+const struct rb_export *rb_service_export(const struct rb_policy_account *exporter,
+                                          struct rb_slice subject);
+/** Sets what a service import does with a request. */
+void rb_service_init(struct rb_service_import *service);
+/**
+ * Sends `request`, which has the exporter's subject already, from `account` into `exporter` as
+ * `service` says; answers return to its reply subject. True: a subscriber got the request.
+ */
+bool rb_service_request(struct rb_account *account, const struct rb_service_import *service,
+                        struct rb_account *exporter, const struct rb_msg *request);
+/**
+ * False if `subject` is the reply subject of an imported request that awaits no more answers. True
+ * for every other subject.
+ */
+bool rb_service_wanted(struct rb_core *core, struct rb_slice subject);
+/** Ends the wait for a response: `timer`, of kind RB_TIMER_RESPONSE, fired. */
+void rb_service_timer(struct rb_core *core, struct rb_timer *timer);
+/** Forgets every awaited answer. */
+void rb_services_deinit(struct rb_core *core);
+/**
+ * rb_special_take of "$SYS.LATENCY.M2.<hash of this server>" in the system account, on every shard:
+ * takes the times that responders on other servers needed. `ctx` is the core.
+ */
+bool rb_service_take_far(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+/**
+ * A request of JetStream that is about to leave for other servers says who sent it, as nats-server tells them.
+ * Returns the buffer of *ret_msg, which the caller releases; NULL: `msg` goes as it is.
+ */
+struct rb_buf *rb_service_name_sender(struct rb_core *core, const struct rb_msg *msg,
+                                      struct rb_msg *ret_msg);
+/** True for "_R_. ... .T": the answer of a responder whose latency is measured. */
+bool rb_service_measured(struct rb_slice subject);

@@ -1,0 +1,60 @@
+/* trace_inside.h - shared by trace.c (the document) and trace_remote.c (other shards and servers). */
+#pragma once
+
+#include "core/deliver/trace.h"
+
+#define SLOTS 256 /* traces of a shard that may wait at once */
+#define LEVELS RB_TRACE_LEVELS
+#define WAIT_NS (2 * UINT64_C(1000000000))
+#define EVENTS_MAX (4 * 1024 * 1024)
+#define REQUEST_MAX (1024 * 1024)
+#define DESTINATION_MAX 4096
+#define ERROR_MAX 8192
+#define HOP_MAX 256
+
+/* JSON text that grows. */
+struct text {
+    uint8_t *ptr;
+    size_t len, cap;
+};
+
+struct rb_trace {
+    struct rb_core *core;
+    struct rb_timer timer;
+    struct rb_slice account_name; /* of the account it was published in */
+    struct rb_trace_tag tag;      /* id 0: no shard was asked for a report */
+    bool home;                    /* this is the publisher's shard */
+    int64_t awaited[LEVELS];      /* at home: reports by level (invariant 2) */
+    uint32_t sent_on;             /* elsewhere: messages one level deeper */
+    uint32_t left_out;            /* events without room */
+    bool only;
+    uint32_t hops;               /* number of servers that the message was sent to */
+    struct rb_slice hop;         /* of the message, when it came from another server; allocated */
+    struct rb_account *account;  /* at home, as all below */
+    struct rb_slice destination; /* allocated */
+    enum rb_encoding encoding;
+    struct text request, ingress, events,
+        error; /* events: each behind a comma, but for the first */
+};
+
+struct rb_traces {
+    struct rb_trace *slots[SLOTS];
+    uint32_t generation;
+};
+
+bool rb_trace_reserve(struct rb_core *core, struct text *text, size_t more, size_t max);
+struct rb_writer rb_trace_writer_at_end(struct text *text);
+void rb_trace_take_written(struct text *text, const struct rb_writer *writer);
+/** Adds the event that the message was sent to another server. */
+void rb_trace_add_peer(struct rb_trace *trace, const struct rb_peer_about *peer,
+                       struct rb_slice hop, const char *error);
+void rb_trace_free_trace(struct rb_trace *trace);
+struct rb_trace *rb_trace_new_trace(struct rb_core *core, struct rb_slice account_name, bool only);
+bool rb_trace_complete(const struct rb_trace *trace);
+void rb_trace_warn(struct rb_core *core, const char *text);
+/** Publishes the document. Takes `trace`. */
+void rb_trace_finish(struct rb_trace *trace);
+/** Returns a copy of `msg` with the header set; the caller releases it. NULL: no memory. */
+struct rb_buf *rb_trace_set_header(struct rb_core *core, const struct rb_msg *msg,
+                                   struct rb_slice key, struct rb_slice value,
+                                   struct rb_msg *ret_msg);
