@@ -107,7 +107,7 @@ static struct rb_auth_wait *create_wait(const struct judging *judging)
     struct rb_auth_wait *wait = calloc(1, sizeof(*wait));
     if (wait != NULL) {
         wait->job.home = judging->context->home;
-        wait->job.kind = RB_JOB_AUTH;
+        wait->job.done = judging->context->done;
         wait->policy = rb_policy_hold(judging->policy);
         wait->owner = judging->owner;
     }
@@ -163,7 +163,6 @@ void *rb_auth_wait_owner(const struct rb_auth_wait *wait)
 
 struct rb_auth_wait *rb_auth_wait_of(struct rb_job *job)
 {
-    rb_assert(job->kind == RB_JOB_AUTH);
     return (struct rb_auth_wait *)job;
 }
 

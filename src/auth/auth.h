@@ -88,16 +88,14 @@ struct rb_auth_context {
     struct rb_work *work;
     struct rb_auth_hook *hook; /* NULL: none */
     uint32_t home;             /* shard index */
+    void (*done)(struct rb_job *job);
 };
 
 /**
- * Judges. LATER: *ret_wait is set; its job comes back through rb_work_done(work, home) with kind
- * RB_JOB_AUTH; rb_auth_wait_owner then returns `owner`. The policy is held meanwhile.
+ * Judges. LATER: *ret_wait is set; its job comes back through rb_work_done(work, home) with the
+ * context's `done`; rb_auth_wait_owner then returns `owner`. The policy is held meanwhile.
  * Errors: refused memory counts as REFUSE.
  */
-#define RB_JOB_AUTH 1
-#define RB_JOB_TLS 2
-#define RB_JOB_CLUSTER 3
 struct rb_verdict rb_auth_begin(const struct rb_auth_context *context,
                                 const struct rb_auth_request *request, void *owner,
                                 struct rb_auth_wait **ret_wait);

@@ -22,8 +22,9 @@ struct rb_work;
 struct rb_job {
     struct rb_job *next; /* the pool's */
     void (*run)(struct rb_job *job);
+    /** For the home to call when it has the job back; the pool does not. */
+    void (*done)(struct rb_job *job);
     uint32_t home; /* the shard that gets it back */
-    uint32_t kind; /* the owner's to use */
 };
 
 struct rb_work_options {

@@ -448,7 +448,7 @@ void rb_cluster_turn(struct rb_cluster *cluster)
 
 /* Timers of dialers */
 
-static void take_timer(struct rb_timer *timer)
+static void take_timer(struct rb_core *core, struct rb_timer *timer)
 {
     if (timer->kind == RB_TIMER_LANE) {
         rb_lane_timer(timer);
@@ -481,6 +481,7 @@ enum rb_err rb_cluster_create(struct rb_core *core, struct rb_members *members,
     rb_cluster_take_accounts(cluster);
     rb_led_set_routes(members, rb_cluster_options(cluster));
     cluster->terms = terms_of(cluster);
+    core->on_timer[RB_TIMER_CLUSTER] = core->on_timer[RB_TIMER_LANE] = take_timer;
     core->cluster = (struct rb_core_cluster){ .msg = send_to_peers,
                                               .mailed = send_mailed,
                                               .about = about_peer,
@@ -488,8 +489,6 @@ enum rb_err rb_cluster_create(struct rb_core *core, struct rb_members *members,
                                               .interest = tell,
                                               .lame_duck = enter_lame_duck,
                                               .relieve = relieve,
-                                              .job = rb_lookup_job,
-                                              .timer = take_timer,
                                               .replicate = rb_lanes_use,
                                               .frame = rb_lanes_mail,
                                               .ctx = cluster };

@@ -608,6 +608,7 @@ static enum rb_verdict_kind judge_login(struct rb_route *route,
     const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
     const struct rb_auth_context context = { .policy = core->settings->policy,
                                              .work = core->work,
+                                             .done = rb_conn_verdict,
                                              .home = core->options.shard_index };
     if (options->tls_map || options->tls_known_urls) {
         return rb_route_is_certified(route) ? RB_VERDICT_ACCEPT : RB_VERDICT_REFUSE;

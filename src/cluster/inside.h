@@ -25,7 +25,9 @@
 #include "cluster/led.h"
 #include "cluster/lookup.h"
 #include "core/account/account.h"
+#include "core/client/client.h"
 #include "core/conn/conn.h"
+#include "core/deliver/deliver.h"
 #include "proto/route.h"
 
 /** Timers of kind RB_TIMER_CLUSTER belong to dialers. */

@@ -40,7 +40,7 @@ rb_lookup_begin(const struct rb_core *core, const char *host, uint16_t port,
     if (lookup == NULL) {
         return NULL;
     }
-    lookup->job = (struct rb_job){ .home = core->options.shard_index, .kind = RB_JOB_CLUSTER };
+    lookup->job = (struct rb_job){ .home = core->options.shard_index, .done = rb_lookup_job };
     lookup->done = done;
     lookup->owner = owner;
     lookup->work = core->work;

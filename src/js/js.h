@@ -21,6 +21,7 @@
 #include "base/wheel.h"
 #include "core/account/account.h"
 #include "core/core.h"
+#include "core/deliver/deliver.h"
 #include "js/room.h"
 #include "js/doc/config.h"
 #include "js/doc/errors.h"

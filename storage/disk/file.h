@@ -33,7 +33,7 @@ struct disk_job {
     struct rb_job job;
     struct disk_base *disk;
 };
-_Static_assert(sizeof(struct disk_job) <= 4 * sizeof(uint64_t), "the other half is the driver's");
+_Static_assert(sizeof(struct disk_job) <= 5 * sizeof(uint64_t), "the rest is the driver's");
 
 enum rb_err rb_disk_err(int error);
 /** Opens the directory; creates it if missing (its parent must exist). */

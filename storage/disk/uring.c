@@ -33,7 +33,7 @@
 #define WAKE_DATA 1u
 #define COMPLETIONS_MAX 256u
 #define DESTROY_ROUND_NS 10000000
-#define AT_DONE 4 /* in op->driver: bytes done before a short completion */
+#define AT_DONE 5 /* in op->driver: bytes done before a short completion */
 
 struct buffer {
     uint8_t *ptr;

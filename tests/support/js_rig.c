@@ -11,6 +11,7 @@
 #ifdef RB_MSGSTORE_MODEL
 #include "msgstore_model.h"
 #endif
+#include "core/client/client.h"
 #include "ringbus/check.h"
 #include "storage/disk/sim.h"
 #include "storage/log/wal.h"

@@ -12,11 +12,7 @@
  */
 #include "core/account/account_inside.h"
 
-#include "core/conn/conn.h"
-#include "core/deliver/deliver.h"
 #include "core/account/mapping.h"
-#include "core/deliver/service.h"
-#include "core/client/settle.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
 #include "ringbus/check.h"
@@ -312,7 +308,7 @@ static void drop_shadows(struct rb_account *account, struct rb_sub *sub)
     sub->flags &= (uint8_t)~RB_SUB_SHADOWED;
     struct rb_shadow *shadow = rb_account_take_shadows(&account->shadows, sub);
     if (shadow == NULL) {
-        shadow = rb_settling_take_shadows(account->settling, sub);
+        shadow = rb_account_take_shadows(&account->old_shadows, sub);
     }
     rb_assert(shadow != NULL);
     rb_account_free_shadows(account, shadow);
@@ -443,9 +439,26 @@ enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subjec
     return RB_OK;
 }
 
+static bool stands_for(const struct rb_sub *sub, const struct rb_special *special)
+{
+    return sub == &special->sub ||
+           (sub != NULL && (sub->flags & RB_SUB_SHADOW) != 0 &&
+            RB_CONTAINER(sub, const struct rb_shadow, sub)->of == &special->sub);
+}
+
+/* Removes `special` from deliveries under way: its owner may then free it. */
+static void forget(struct rb_core *core, const struct rb_special *special)
+{
+    for (const struct rb_special_run *run = core->special_runs; run != NULL; run = run->outer) {
+        for (uint32_t i = 0; i < run->count; i++) {
+            run->specials[i] = stands_for(run->specials[i], special) ? NULL : run->specials[i];
+        }
+    }
+}
+
 void rb_account_unlisten(struct rb_account *account, struct rb_special *special)
 {
-    rb_deliver_forget(account->core, special);
+    forget(account->core, special);
     if (special->imports) {
         drop_shadows(account, &special->sub);
         rb_list_remove(&RB_CONTAINER(special, struct rb_importer, special)->link);
@@ -474,26 +487,6 @@ void rb_account_remote(struct rb_core *core, uint32_t id, struct rb_slice subjec
     rb_counter_add(&core->stats.mail_dropped, 1);
     rb_log_err(core->log, "memory budget spent: interest of %s %u in \"%.*s\" is not known here",
                dest < RB_DEST_PEERS ? "shard" : "peer", dest % RB_DEST_PEERS, RB_S_ARG(subject));
-}
-
-/* Publishing by the server */
-
-bool rb_account_publish(struct rb_account *account, struct rb_slice subject, struct rb_slice reply,
-                        uint32_t header_len, struct rb_slice payload)
-{
-    return rb_account_deliver(account, subject, RB_S(""), reply, header_len, payload);
-}
-
-bool rb_account_deliver(struct rb_account *account, struct rb_slice to, struct rb_slice subject,
-                        struct rb_slice reply, uint32_t header_len, struct rb_slice payload)
-{
-    struct rb_msg msg = { .subject = to,
-                          .shown = subject,
-                          .reply = reply,
-                          .payload = payload,
-                          .header_len = header_len,
-                          .published_ns = account->core->now_ns };
-    return rb_deliver_publish(account, &msg);
 }
 
 bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)
@@ -556,7 +549,6 @@ enum rb_err rb_accounts_turn(struct rb_core *core)
 
 void rb_accounts_deinit(struct rb_core *core)
 {
-    rb_services_deinit(core);
     for (uint32_t i = 0; i < core->account_cap; i++) {
         struct rb_account *account = core->accounts[i];
         if (account == NULL) {

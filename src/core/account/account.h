@@ -6,55 +6,8 @@
 #include <stdint.h>
 
 #include "base/map.h"
+#include "core/account/sub.h"
 #include "core/core.h"
-
-struct rb_mappings;
-struct rb_passage;
-struct rb_transform;
-
-/**
- * Queue name of specials that are taken on the publishing shard only: a blank, which no client can
- * write.
- */
-#define RB_LOCAL_QUEUE RB_S(" ")
-/**
- * The same, but other servers of the cluster are told of the interest; the shard that receives
- * their messages takes them.
- */
-#define RB_SERVER_QUEUE RB_S("   ")
-/**
- * Queue name of shadows of plain subscriptions. All members take a message, on every shard, but
- * none that came by a service import.
- */
-#define RB_IMPORT_QUEUE RB_S("  ")
-/**
- * Queue name of specials that draw no messages, since other servers are not told of them. They get
- * what another server or shard has sent for interest that has ended meanwhile, and what
- * plain subscribers get.
- */
-#define RB_LATE_QUEUE RB_S("    ")
-/** The replicas of a stream that answer direct gets; nats-server's name, which clients may not use. */
-#define RB_REPLICA_QUEUE RB_S("_sys_")
-/**
- * Queue names for a change of a stream's leader (js/stream/late.c). Their members get no messages.
- * The publisher's shard answers a request with 503 if RB_REFUSING_QUEUE has a member for it and
- * RB_LEADING_QUEUE has none. On its way to subscribers the request names the group that decided:
- * RB_LATE_QUEUE then does not get it, nor does a stream if it was refused. Routes carry the names, so
- * they have no blanks; clients may not use them.
- */
-#define RB_REFUSING_QUEUE RB_S("_rb_refusing_")
-#define RB_LEADING_QUEUE RB_S("_rb_leading_")
-#define RB_REFUSING_NS UINT64_C(2000000000) /* so long a member on another shard or server counts */
-
-static inline bool rb_queue_is_handover(struct rb_slice queue)
-{
-    return rb_slice_equal(queue, RB_REFUSING_QUEUE) || rb_slice_equal(queue, RB_LEADING_QUEUE);
-}
-
-static inline bool rb_queue_is_about_leader(struct rb_slice queue)
-{
-    return rb_slice_equal(queue, RB_LATE_QUEUE) || rb_queue_is_handover(queue);
-}
 
 /** A stream that this account imports. */
 struct rb_stream_import {
@@ -107,6 +60,7 @@ struct rb_account {
     bool up;    /* hooks.account_up was called */
     struct rb_settling *settling; /* NULL: imports and mappings are not being changed */
     struct rb_map shadows;        /* of this account's subscriptions, by their address */
+    struct rb_map old_shadows;    /* the same, of the imports that `settling` replaces */
     struct rb_list importers;     /* struct rb_importer */
     struct rb_account_shared *shared;
     struct rb_account *next_part; /* the same account on another shard; set before it is seen */
@@ -179,19 +133,6 @@ static inline int64_t rb_account_excess(const struct rb_account *account)
                            limit;
 }
 
-/**
- * Publishes as the server itself, in `account`. True if a subscriber got the message. `header_len`
- * bytes of payload are headers.
- */
-bool rb_account_publish(struct rb_account *account, struct rb_slice subject, struct rb_slice reply,
-                        uint32_t header_len, struct rb_slice payload);
-/**
- * Publishes as the server itself to the subscribers of `to`: plain ones, one member of each queue
- * group, on every shard, across imports. They see `subject` (empty: `to`). True if a subscriber got
- * the message.
- */
-bool rb_account_deliver(struct rb_account *account, struct rb_slice to, struct rb_slice subject,
-                        struct rb_slice reply, uint32_t header_len, struct rb_slice payload);
 /** True if any shard of this node has a subscriber for a message on `subject`. */
 bool rb_account_wanted(struct rb_account *account, struct rb_slice subject);
 /**
@@ -215,14 +156,19 @@ struct rb_shadow {
     struct rb_account *into; /* the importing account */
     const struct rb_stream_import *import;
 };
+/** Functions of the server still to be run by one delivery. */
+struct rb_special_run {
+    struct rb_special_run *outer;
+    struct rb_sub **specials; /* as in a delivery; NULL: forgotten */
+    uint32_t count;
+};
+
 /**
  * Writes the message's subject as the importer sees it; returns its length, 0 if it does not fit.
  */
 size_t rb_shadow_subject(const struct rb_shadow *shadow, struct rb_slice subject, uint8_t *out,
                          size_t cap);
 
-/**
- * Client info as a JSON object (nats-server's ClientInfo); `detailed`: everything, else account and
- * rtt. Returns its length, 0 if it does not fit.
- */
-size_t rb_conn_client_info(const struct rb_conn *conn, bool detailed, uint8_t *out, size_t cap);
+/** The export of `exporter` that an import of `subject` uses; NULL: none (its defaults then). */
+const struct rb_export *rb_service_export(const struct rb_policy_account *exporter,
+                                          struct rb_slice subject);

@@ -2,7 +2,6 @@
  * mappings of two policies. */
 #include "core/account/account_inside.h"
 
-#include "core/deliver/service.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
 #include "ringbus/check.h"
@@ -112,6 +111,25 @@ static enum rb_err make_way(struct rb_arena *arena, const struct rb_import *impo
     return err;
 }
 
+const struct rb_export *rb_service_export(const struct rb_policy_account *exporter,
+                                          struct rb_slice subject)
+{
+    const struct rb_export *found = NULL;
+    for (uint32_t i = 0; i < exporter->export_count; i++) {
+        const struct rb_export *exported = &exporter->exports[i];
+        if (!exported->service) {
+            continue;
+        }
+        if (rb_slice_equal(exported->subject, subject)) {
+            return exported;
+        }
+        if (found == NULL && rb_subject_subset(subject, exported->subject)) {
+            found = exported;
+        }
+    }
+    return found;
+}
+
 /* Finds the export of an import. The configuration's loader has checked that it exists: each shard
  * need not. */
 static const struct rb_export *export_of(const struct rb_policy_account *exporter,
@@ -139,7 +157,9 @@ static enum rb_err add_service(struct rb_account *account, struct rb_imports *im
         return err;
     }
     service->exported = export_of(exporter, import);
-    rb_service_init(service);
+    service->special = (struct rb_special){
+        .take = account->core->take_request, .ctx = service, .local = true, .traces = true
+    };
     err = rb_account_listen(account, local, &service->special);
     if (err != RB_OK) {
         rb_transform_destroy(service->into);

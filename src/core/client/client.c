@@ -14,14 +14,6 @@
 #define TELL_STEPS 8 /* an INFO costs about as much as this number of subscriptions */
 #define RTT_FRESH_NS (3600 * UINT64_C(1000000000))
 
-static void send_or_drop(struct rb_conn *conn, size_t len)
-{
-    if (len > 0) {
-        rb_conn_commit(conn, (uint32_t)len);
-        rb_conn_written(conn);
-    }
-}
-
 void rb_conn_send_info(struct rb_conn *conn, bool connect_info)
 {
     enum { INFO_BYTES_MAX = 32768 };
@@ -65,19 +57,6 @@ void rb_conn_send_info(struct rb_conn *conn, bool connect_info)
     rb_conn_written(conn);
 }
 
-void rb_conn_send_err(struct rb_conn *conn, const char *text)
-{
-    uint32_t cap = (uint32_t)strlen(text) + 16;
-    uint8_t *out = rb_conn_reserve(conn, cap);
-    if (out == NULL) {
-        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
-        return;
-    }
-    send_or_drop(conn, rb_encode_err(out, cap, text));
-    const struct rb_slice parts[] = { RB_S("-ERR "), rb_slice_text(text) };
-    rb_wire_log_sent(conn, parts, 2);
-}
-
 void rb_conn_send_ok(struct rb_conn *conn)
 {
     rb_conn_write(conn, RB_WIRE_OK);
@@ -91,20 +70,6 @@ static void refuse_accept(struct rb_core *core, const struct rb_event *event)
         rb_log_err(core->log, "memory budget spent: connection refused");
     }
     (void)rb_transport_close(core->transport, event->conn);
-}
-
-uint32_t rb_core_listener_type(const struct rb_core *core, uint32_t listener)
-{
-    if (listener == RB_LISTENER_IN_PROCESS) {
-        return RB_TYPE_IN_PROCESS;
-    }
-    for (uint32_t i = 0; core->listener_types != NULL && i < RB_LISTENERS_MAX; i++) {
-        uint64_t entry = atomic_load_explicit(&core->listener_types[i], memory_order_relaxed);
-        if (entry != 0 && (uint32_t)entry == listener) {
-            return (uint32_t)(entry >> 32);
-        }
-    }
-    return RB_TYPE_STANDARD;
 }
 
 static void make_nonce(struct rb_conn *conn)
@@ -143,11 +108,7 @@ static void init_client(struct rb_core *core, struct rb_conn *conn, const struct
 static void refuse_excess(struct rb_conn *conn)
 {
     rb_conn_send_info(conn, false);
-    rb_conn_send_err(conn, "maximum connections exceeded");
-    if (rb_core_may_log(conn->core, &conn->core->err_limit)) {
-        rb_conn_log(conn, RB_LOG_ERR, "maximum connections exceeded");
-    }
-    rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, false);
+    rb_conn_end_with_err(conn, "maximum connections exceeded", RB_CLOSE_MAX_CONNS);
 }
 
 void rb_client_accept(struct rb_core *core, const struct rb_event *event)
@@ -172,6 +133,11 @@ void rb_client_accept(struct rb_core *core, const struct rb_event *event)
     } else if (!rb_link_begin(conn)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     }
+}
+
+static void greet_client(struct rb_conn *conn)
+{
+    rb_conn_send_info(conn, false);
 }
 
 static void open_client(struct rb_conn *conn, bool send_info)
@@ -384,6 +350,9 @@ static uint64_t client_pending_max(const struct rb_conn *conn)
 static void end_client(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
+    rb_conn_log(conn, RB_LOG_DBG, "%s connection closed: %s",
+                conn->type == RB_TYPE_WEBSOCKET ? "Websocket" : "Client",
+                rb_close_reason_text((enum rb_close_reason)conn->end_reason));
     rb_parser_deinit(&conn->parser);
     rb_list_remove(&conn->checking_link);
     rb_conn_uncount(conn);
@@ -422,8 +391,10 @@ static void release_client(struct rb_conn *conn)
 }
 
 const struct rb_conn_kind rb_client_kind = {
+    .greet = greet_client,
     .open = open_client,
     .parse = parse_client,
+    .resume = rb_conn_connect_again,
     .timer = fire_client,
     .pending_max = client_pending_max,
     .stuck = stuck_client,

@@ -1,15 +1,13 @@
-/* client_inside.h - CONNECT, the verdict on a login, and its effects: account, permissions, limits. */
+/* client_inside.h - shared by the files of this room. */
 #pragma once
 
-#include "core/conn/conn.h"
+#include "core/client/client.h"
 #include "proto/connect.h"
 
 /** Handles a CONNECT document. */
 void rb_conn_connect(struct rb_conn *conn, struct rb_slice json);
 /** Continues a repeated CONNECT that waited for room in the mail; false: it still waits. */
 bool rb_conn_connect_again(struct rb_conn *conn);
-/** Takes a verdict from a helper thread. */
-void rb_conn_verdict(struct rb_core *core, struct rb_job *job);
 /**
  * Binds the connection to "$G" before any CONNECT, if no login is required. False: refused (the
  * connection is ending).
@@ -46,3 +44,24 @@ void rb_conn_take_limits(struct rb_conn *conn);
 void rb_conn_make_label(struct rb_conn *conn);
 void rb_conn_keep_about(struct rb_conn *conn, const struct rb_connect *connect);
 void rb_conn_refuse_connect(struct rb_conn *conn, enum rb_refusal refusal, const char *why);
+
+/* Of client.c, ops.c and revalidate.c */
+
+extern const struct rb_conn_kind rb_client_kind;
+/** Carries out one parsed operation (ops.c). */
+void rb_conn_op(struct rb_conn *conn, struct rb_op *op);
+/** Chore: sends INFO to clients in slices. */
+bool rb_conn_tell_some(struct rb_chore *chore, uint32_t steps);
+/** Queues INFO; `connect_info` marks the one after the first PONG. */
+void rb_conn_send_info(struct rb_conn *conn, bool connect_info);
+/** Queues "+OK". */
+void rb_conn_send_ok(struct rb_conn *conn);
+static inline void rb_conn_ok_if_verbose(struct rb_conn *conn)
+{
+    if (conn->verbose) {
+        rb_conn_send_ok(conn);
+    }
+}
+
+/** Judges a live connection by new settings, see docs/connections.md. */
+void rb_conn_rejudge(struct rb_conn *conn, const struct rb_policy *before);

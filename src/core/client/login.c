@@ -255,7 +255,7 @@ static void settle(struct rb_account *account)
     }
 }
 
-bool rb_conn_bind(struct rb_conn *conn, const struct rb_verdict *verdict)
+static bool bind_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
 {
     struct rb_account *account = rb_account_of_policy(conn->core, verdict->account);
     if (account == NULL) {
@@ -311,7 +311,7 @@ bool rb_conn_bind_anonymous(struct rb_conn *conn)
                                   .user = user,
                                   .name = user->name,
                                   .permissions = user->permissions };
-    if (!rb_conn_bind(conn, &verdict)) {
+    if (!bind_verdict(conn, &verdict)) {
         return true; /* ending, with its reason */
     }
     announce(conn);
@@ -409,15 +409,16 @@ static void take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
     if (verdict->kind != RB_VERDICT_ACCEPT) {
         rb_conn_refuse_connect(conn, verdict->refusal, verdict->reason);
         rb_auth_custom_release(verdict->custom);
-    } else if (rb_conn_bind(conn, verdict)) {
+    } else if (bind_verdict(conn, verdict)) {
         finish_connect(conn);
     }
 }
 
-void rb_conn_verdict(struct rb_core *core, struct rb_job *job)
+void rb_conn_verdict(struct rb_job *job)
 {
     struct rb_auth_wait *wait = rb_auth_wait_of(job);
     struct rb_conn *conn = rb_auth_wait_owner(wait);
+    struct rb_core *core = conn->core;
     struct rb_verdict verdict = rb_auth_finish(wait);
     conn->auth_wait = NULL;
     if (!rb_conn_open(conn)) {
@@ -513,6 +514,7 @@ static void judge(struct rb_conn *conn, const struct rb_connect *connect)
     struct rb_auth_context context = { .policy = policy,
                                        .work = core->work,
                                        .hook = core->auth_hook,
+                                       .done = rb_conn_verdict,
                                        .home = core->options.shard_index };
     conn->auth_policy = policy;
     keep_offer(conn, &request);

@@ -4,9 +4,6 @@
  */
 #include "core/conn/conn.h"
 
-#include <stdio.h>
-
-#include "base/steps.h"
 #include "core/deliver/deliver.h"
 #include "core/client/client_inside.h"
 #include "core/deliver/latency_remote.h"
@@ -23,45 +20,6 @@
 #define SENDER_MAX 4096
 #define TURN_DELIVERIES 65536       /* a few ms */
 #define TURN_RUN_BYTES (512 * 1024) /* small enough for the cache while all receivers are sent to */
-#define TURN_CHANGES 1024 /* SUB and UNSUB of one turn: a few ms, also among a million others */
-
-/* Logs a violation in nats-server's words, which differ from those of "-ERR". */
-static void log_violation(struct rb_conn *conn, const char *what, const char *name,
-                          const char *queue, const char *tail)
-{
-    if (!rb_core_may_log(conn->core, &conn->core->err_limit)) {
-        return;
-    }
-    if (what[0] == 'S') {
-        rb_conn_log(conn, RB_LOG_ERR, "Subscription Violation - Subject \"%s\"%s%s%s%s", name,
-                    queue == NULL ? "" : ", Queue: \"", queue == NULL ? "" : queue,
-                    queue == NULL ? "" : "\"", tail);
-    } else if (strcmp(what, "Publish to") == 0) {
-        rb_conn_log(conn, RB_LOG_ERR, "Publish Violation - Subject \"%s\"", name);
-    } else {
-        rb_conn_log(conn, RB_LOG_ERR, "Publish Violation - Reply \"%s\"", name);
-    }
-}
-
-void rb_conn_violation(struct rb_conn *conn, const char *what, struct rb_slice name,
-                       struct rb_slice queue, const char *tail)
-{
-    enum { NAME_BYTES = 4 * 1024 };
-    char text[2 * NAME_BYTES + 512];
-    char quoted[NAME_BYTES + 1], quoted_queue[NAME_BYTES + 1];
-    quoted[rb_format_quoted((uint8_t *)quoted, NAME_BYTES, name)] = '\0';
-    quoted_queue[rb_format_quoted((uint8_t *)quoted_queue, NAME_BYTES, queue)] = '\0';
-    if (queue.len > 0) {
-        (void)snprintf(text, sizeof(text),
-                       "Permissions Violation for %s \"%s\" using queue \"%s\"%s", what, quoted,
-                       quoted_queue, tail);
-    } else {
-        (void)snprintf(text, sizeof(text), "Permissions Violation for %s \"%s\"%s", what, quoted,
-                       tail);
-    }
-    rb_conn_send_err(conn, text);
-    log_violation(conn, what, quoted, queue.len > 0 ? quoted_queue : NULL, tail);
-}
 
 /* PUB */
 
@@ -266,44 +224,6 @@ static void do_publish(struct rb_conn *conn, const struct rb_op *op)
 
 /* SUB and UNSUB */
 
-static struct rb_sub *make_sub(struct rb_conn *conn, struct rb_slice sid)
-{
-    struct rb_core *core = conn->core;
-    struct rb_sub *sub = sid.len <= RB_SUB_SID_INLINE
-                             ? rb_pool_acquire(&core->sub_pool)
-                             : rb_alloc(core->budget, sizeof(*sub) + sid.len);
-    if (sub != NULL) {
-        *sub = (struct rb_sub){ .conn = conn, .sid_len = (uint16_t)sid.len };
-        memcpy(sub->sid, sid.ptr, sid.len);
-    }
-    return sub;
-}
-
-static enum rb_err add_sub(struct rb_conn *conn, const struct rb_op *op, bool filter)
-{
-    struct rb_core *core = conn->core;
-    struct rb_sub *sub = make_sub(conn, op->sid);
-    if (sub == NULL) {
-        return RB_ERR_MEMORY;
-    }
-    sub->flags = (uint8_t)((filter ? RB_SUB_FILTER : 0) | (conn->mark ? RB_SUB_MARK : 0));
-    uint64_t hash = rb_slice_hash(op->sid);
-    enum rb_err err = rb_map_insert(&conn->subs, hash, sub);
-    if (err != RB_OK) {
-        rb_conn_free_sub(core, sub);
-        return err;
-    }
-    err = rb_account_subscribe(conn->account, op->subject, op->queue, sub);
-    if (err != RB_OK) {
-        (void)rb_map_remove(&conn->subs, hash, sub);
-        rb_conn_free_sub(core, sub);
-        return err;
-    }
-    rb_counter_add(&core->stats.subs, 1);
-    atomic_fetch_add_explicit(&conn->account->shared->subs, 1, memory_order_relaxed);
-    return RB_OK;
-}
-
 static void do_subscribe(struct rb_conn *conn, const struct rb_op *op)
 {
     const struct rb_core_options *options = &conn->core->options;
@@ -338,7 +258,7 @@ static void do_subscribe(struct rb_conn *conn, const struct rb_op *op)
         rb_conn_violation(conn, "Subscription to", op->subject, op->queue, "");
         return;
     }
-    if (add_sub(conn, op, permitted == RB_SUB_FILTERED) != RB_OK) {
+    if (rb_conn_subscribe(conn, op, permitted == RB_SUB_FILTERED) != RB_OK) {
         rb_conn_log(conn, RB_LOG_ERR, "memory budget spent: subscription refused");
         rb_conn_send_err(conn, "maximum subscriptions exceeded");
         return;
@@ -408,16 +328,6 @@ __attribute__((noinline)) static bool may_speak(struct rb_conn *conn)
     rb_conn_send_err(conn, "Authorization Violation");
     rb_conn_want_end(conn, RB_CLOSE_AUTH, false);
     return false;
-}
-
-void rb_conn_count_change(struct rb_conn *conn)
-{
-    struct rb_core *core = conn->core;
-    rb_steps_take(1);
-    if (++core->changes >= TURN_CHANGES) {
-        rb_core_hold_interest(core);
-    }
-    conn->behind = core->interest_behind;
 }
 
 /* Out of line, so that a PUB does not pay for the stack space of the other operations. */

@@ -223,11 +223,7 @@ void rb_conn_rejudge(struct rb_conn *conn, const struct rb_policy *before)
     }
     rb_conn_take_limits(conn);
     if (conn->subs.count > conn->max_subs && (conn->max_subs > 0 || conn->no_subs)) {
-        rb_conn_send_err(conn, "maximum subscriptions exceeded");
-        if (rb_core_may_log(core, &core->err_limit)) {
-            rb_conn_log(conn, RB_LOG_ERR, "maximum subscriptions exceeded");
-        }
-        rb_conn_want_end(conn, RB_CLOSE_MAX_SUBS, false);
+        rb_conn_end_with_err(conn, "maximum subscriptions exceeded", RB_CLOSE_MAX_SUBS);
         return;
     }
     if (conn->custom != NULL) {

@@ -106,7 +106,7 @@ static void use_imports(struct rb_settling *settling)
     account->imports = settling->imports;
     account->import_round++;
     settling->imports = old;
-    settling->shadows = account->shadows;
+    account->old_shadows = account->shadows;
     rb_map_init(&account->shadows, account->core->budget, 0, rb_account_shadow_equal,
                 rb_account_shadow_hash);
     if (old.stream_count + account->imports.stream_count > 0) {
@@ -135,11 +135,6 @@ static void take_effect(struct rb_settling *settling)
 
 /* Shadows */
 
-struct rb_shadow *rb_settling_take_shadows(struct rb_settling *settling, const struct rb_sub *sub)
-{
-    return settling == NULL ? NULL : rb_account_take_shadows(&settling->shadows, sub);
-}
-
 void rb_settling_forget(const struct rb_conn *conn)
 {
     struct rb_settling *settling = conn->account->settling;
@@ -151,7 +146,7 @@ void rb_settling_forget(const struct rb_conn *conn)
 static void shadow_again(struct rb_settling *settling, struct rb_sub *sub)
 {
     struct rb_account *account = settling->account;
-    struct rb_shadow *old = rb_account_take_shadows(&settling->shadows, sub);
+    struct rb_shadow *old = rb_account_take_shadows(&account->old_shadows, sub);
     if (old == NULL && (sub->flags & RB_SUB_SHADOWED) != 0) {
         return; /* subscribed since the new imports are in force */
     }
@@ -213,8 +208,9 @@ static bool make_shadows(struct rb_settling *settling, uint32_t *steps)
 static bool drop_old(struct rb_settling *settling, uint32_t *steps)
 {
     struct rb_account *account = settling->account;
-    rb_assert(settling->shadows.count == 0);
-    rb_map_deinit(&settling->shadows);
+    rb_assert(account->old_shadows.count == 0);
+    rb_map_deinit(&account->old_shadows);
+    account->old_shadows = (struct rb_map){ 0 };
     if (!rb_imports_drop(account, &settling->imports, steps) ||
         (settling->mappings != NULL && !rb_mappings_drop(settling->mappings, steps))) {
         return false;

@@ -23,8 +23,7 @@ struct rb_settling {
     uint32_t mapping_at, import_at; /* in account->policy */
     struct rb_imports imports;      /* new ones until they take effect, then the old ones */
     struct rb_mappings *mappings;   /* the same */
-    struct rb_map shadows;          /* of the old imports */
-    struct rb_list importers;       /* of the account; their shadows are still in `shadows` */
+    struct rb_list importers;       /* of the account; their shadows are still its old_shadows */
     struct rb_list *conn_at;        /* in account->conns: the next one */
     struct rb_visit subs;           /* of the connection before it */
 };
@@ -40,7 +39,5 @@ RB_MUST_CHECK enum rb_err rb_settle(struct rb_account *account);
 /** True if that is as quick as an operation of a client. */
 bool rb_settles_at_once(const struct rb_account *account);
 
-/** For account.c: the shadows that `sub` still has of old imports. `settling` may be NULL. */
-struct rb_shadow *rb_settling_take_shadows(struct rb_settling *settling, const struct rb_sub *sub);
 /** For login.c: `conn` leaves its account. */
 void rb_settling_forget(const struct rb_conn *conn);

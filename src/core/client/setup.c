@@ -9,32 +9,17 @@
 #include "core/deliver/latency_remote.h"
 #include "core/account/perms.h"
 #include "core/client/settle.h"
+#include "core/deliver/service.h"
 #include "core/deliver/trace.h"
 #include "core/conn/visit.h"
 #include "proto/s2.h"
 #include "proto/ws.h"
 #include "ringbus/check.h"
-#include "tls/tls.h"
 
 #define LOG_INTERVAL_NS UINT64_C(1000000000)
 #define LOG_BURST 20
 /* An account may get JetStream's API, which costs as much as this number of subscriptions. */
 #define ACCOUNT_STEPS 32u
-
-void rb_core_settings_release(const struct rb_core_settings *settings)
-{
-    struct rb_core_settings *own = (struct rb_core_settings *)(uintptr_t)settings;
-    if (own == NULL || atomic_fetch_sub_explicit(&own->ref_count, 1, memory_order_acq_rel) != 1) {
-        return;
-    }
-    rb_policy_release(own->policy);
-    rb_tls_context_release(own->tls);
-    rb_tls_context_release(own->ws_tls);
-    rb_tls_context_release(own->route_accept);
-    rb_tls_context_release(own->route_dial);
-    struct rb_arena *arena = own->arena;
-    rb_arena_destroy(arena); /* `own` is in the arena */
-}
 
 static void take_options(struct rb_core *core)
 {
@@ -86,6 +71,11 @@ static bool turn_over(struct rb_chore *chore, uint32_t steps)
     return core->mail_tight || turn_over_some(core, steps);
 }
 
+static void say_skipped(struct rb_core *core, struct rb_timer *timer)
+{
+    rb_core_say_skipped(core);
+}
+
 enum rb_err rb_core_init(struct rb_core *core)
 {
     rb_bufpool_init(&core->bufs, core->budget);
@@ -94,25 +84,21 @@ enum rb_err rb_core_init(struct rb_core *core)
     rb_pool_init(&core->seg_pool, core->budget, sizeof(struct rb_seg), 128);
     rb_effects_init(&core->effects);
     rb_chores_init(&core->chores);
-    rb_visits_init(core);
+    rb_conns_init(core);
     rb_chore_init(&core->tell, "telling clients of a change", rb_conn_tell_some);
-    rb_list_init(&core->conns);
-    rb_chore_init(&core->leave, "withdrawing subscriptions of clients that left",
-                  rb_conn_leave_some);
     rb_chore_init(&core->check, "checking subscriptions after a reload", rb_conn_check_some);
-    rb_list_init(&core->stalled);
-    rb_list_init(&core->behind);
-    rb_list_init(&core->leaving);
     rb_list_init(&core->checking);
-    rb_list_init(&core->gated);
     rb_list_init(&core->responses);
+    core->take_request = rb_service_take_request;
     core->turn = 1; /* no connection has this value in full_turn */
     core->now_ns = rb_env_now(core->env);
     rb_wheel_init(&core->wheel, core->now_ns);
     core->err_limit = core->login_limit =
         (struct rb_log_limit){ .interval_ns = LOG_INTERVAL_NS, .burst = LOG_BURST };
     rb_timer_init(&core->log_timer, RB_TIMER_LOG);
-    rb_timer_init(&core->pace_timer, RB_TIMER_PACE);
+    core->on_timer[RB_TIMER_LOG] = say_skipped;
+    core->on_timer[RB_TIMER_RESPONSE] = rb_service_timer;
+    core->on_timer[RB_TIMER_TRACE] = rb_trace_timer;
     take_options(core);
     rb_chore_init(&core->turnover.chore, "a reload", turn_over);
     core->turnover.settling = rb_alloc(core->budget, sizeof(struct rb_settling));
@@ -156,62 +142,6 @@ void rb_core_apply_finish(struct rb_core *core)
     }
 }
 
-bool rb_core_tls_rate_pass(struct rb_core *core)
-{
-    int64_t limit = core->options.tls_rate_limit;
-    if (limit <= 0) {
-        return true;
-    }
-    /* Upper half: the second; lower half: the handshakes in it. */
-    uint64_t second = core->now_ns / 1000000000 & UINT32_MAX;
-    uint64_t seen = atomic_load_explicit(core->tls_rate, memory_order_relaxed), next;
-    do {
-        uint64_t count = seen >> 32 == second ? seen & UINT32_MAX : 0;
-        if (count >= (uint64_t)limit) {
-            return false;
-        }
-        next = second << 32 | (count + 1);
-    } while (!atomic_compare_exchange_weak_explicit(core->tls_rate, &seen, next,
-                                                    memory_order_relaxed, memory_order_relaxed));
-    return true;
-}
-
-void rb_core_say_skipped(struct rb_core *core)
-{
-    struct rb_log_limit *errors = &core->err_limit, *logins = &core->login_limit;
-    if (errors->skipped_count + logins->skipped_count > 0) {
-        rb_log_wrn(
-            core->log, "Left out of the log: %llu more errors of clients, %llu more refused logins",
-            (unsigned long long)errors->skipped_count, (unsigned long long)logins->skipped_count);
-        errors->skipped_count = logins->skipped_count = 0;
-    }
-}
-
-bool rb_core_may_log(struct rb_core *core, struct rb_log_limit *limit)
-{
-    uint64_t skipped;
-    if (core->now_ns >= limit->last_ns + limit->interval_ns) {
-        rb_core_say_skipped(core);
-    }
-    if (rb_log_limit_pass(limit, core->now_ns, &skipped)) {
-        return true;
-    }
-    if (!rb_timer_armed(&core->log_timer)) {
-        rb_wheel_arm(&core->wheel, &core->log_timer, limit->last_ns + limit->interval_ns);
-    }
-    return false;
-}
-
-void rb_core_drop_runs(struct rb_core *core)
-{
-    for (uint32_t i = 0; i < RB_CORE_RUNS; i++) {
-        if (core->runs[i] != NULL) {
-            rb_buf_release(core->runs[i]);
-            core->runs[i] = NULL;
-        }
-    }
-}
-
 void rb_core_deinit(struct rb_core *core)
 {
     rb_assert(rb_list_empty(&core->conns));
@@ -219,6 +149,7 @@ void rb_core_deinit(struct rb_core *core)
     rb_core_drop_runs(core);
     rb_traces_deinit(core);
     rb_far_requests_deinit(core);
+    rb_services_deinit(core);
     rb_accounts_deinit(core);
     rb_free(core->budget, core->turnover.settling, sizeof(struct rb_settling));
     rb_perms_cache_drop(core);

@@ -450,7 +450,7 @@ bool rb_link_begin(struct rb_conn *conn)
         return true;
     }
     if (!link->tls_first) {
-        rb_conn_send_info(conn, false);
+        conn->kind->greet(conn);
         rb_link_encode_all(conn);
     }
     after_info(conn);
@@ -466,7 +466,7 @@ bool rb_link_timer(struct rb_conn *conn)
     switch (link->state) {
     case RB_LINK_FIRST: /* the client began no handshake: continue as without the option */
         link->tls_first = false;
-        rb_conn_send_info(conn, false);
+        conn->kind->greet(conn);
         rb_link_encode_all(conn);
         after_info(conn);
         break;

@@ -43,8 +43,6 @@ void rb_link_unpack(struct rb_conn *conn, struct rb_slice bytes);
 void rb_link_receive(struct rb_conn *conn, struct rb_slice bytes);
 /** Handles the connection's timer; false: the timer was not the link's. */
 bool rb_link_timer(struct rb_conn *conn);
-/** Continues a handshake whose step came back from a helper thread. */
-void rb_link_job(struct rb_core *core, struct rb_job *job);
 /** Encodes the connection's output until enough is ready to be sent. */
 void rb_link_encode(struct rb_conn *conn);
 /**

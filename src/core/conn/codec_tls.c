@@ -5,10 +5,33 @@
 #include "core/conn/codec_inside.h"
 #include "ringbus/check.h"
 
+static void finish_step(struct rb_job *job);
+
+/* False: more TLS handshakes this second than connection_rate_limit allows. */
+static bool rate_allows(struct rb_core *core)
+{
+    int64_t limit = core->options.tls_rate_limit;
+    if (limit <= 0) {
+        return true;
+    }
+    /* Upper half: the second; lower half: the handshakes in it. */
+    uint64_t second = core->now_ns / 1000000000 & UINT32_MAX;
+    uint64_t seen = atomic_load_explicit(core->tls_rate, memory_order_relaxed), next;
+    do {
+        uint64_t count = seen >> 32 == second ? seen & UINT32_MAX : 0;
+        if (count >= (uint64_t)limit) {
+            return false;
+        }
+        next = second << 32 | (count + 1);
+    } while (!atomic_compare_exchange_weak_explicit(core->tls_rate, &seen, next,
+                                                    memory_order_relaxed, memory_order_relaxed));
+    return true;
+}
+
 void rb_link_begin_handshake(struct rb_conn *conn)
 {
     struct rb_link *link = conn->link;
-    if (!rb_core_tls_rate_pass(conn->core)) {
+    if (!rate_allows(conn->core)) {
         rb_conn_send_err(conn, "Connection throttling is active. Please try again later.");
         rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, false);
         return;
@@ -75,7 +98,7 @@ void rb_link_step_handshake(struct rb_conn *conn)
     }
     step->job = (struct rb_job){ .run = run_step,
                                  .home = conn->core->options.shard_index,
-                                 .kind = RB_JOB_TLS };
+                                 .done = finish_step };
     step->conn = conn;
     step->tls = link->tls;
     step->in_len = in.len;
@@ -127,7 +150,8 @@ static void finish_handshake(struct rb_conn *conn)
     }
 }
 
-void rb_link_job(struct rb_core *core, struct rb_job *job)
+/* Continues a handshake whose step came back from a helper thread. */
+static void finish_step(struct rb_job *job)
 {
     struct rb_handshake *step = RB_CONTAINER(job, struct rb_handshake, job);
     struct rb_conn *conn = step->conn;
@@ -136,7 +160,7 @@ void rb_link_job(struct rb_core *core, struct rb_job *job)
     link->peer = step->peer;
     if (link->paused) {
         link->paused = false;
-        rb_transport_credit(core->transport, conn->id, conn->credit);
+        rb_transport_credit(conn->core->transport, conn->id, conn->credit);
     }
     if (rb_conn_open(conn)) {
         if (step->out_len > 0 && !rb_link_put_wire(conn, rb_slice_of(step->out, step->out_len))) {
@@ -166,7 +190,7 @@ void rb_link_job(struct rb_core *core, struct rb_job *job)
             rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
         }
     } else {
-        rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);
+        rb_effects_want(&conn->core->effects, &conn->effect, RB_CONN_WANT_END);
     }
     free_step(step);
 }

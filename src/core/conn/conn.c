@@ -15,21 +15,11 @@
  */
 #include "core/conn/conn.h"
 
-#include <stdio.h>
-
 #include "base/steps.h"
-#include "core/gates.h"
-#include "core/client/client_inside.h"
 #include "core/conn/codec.h"
-#include "core/account/perms.h"
-#include "core/deliver/service.h"
 #include "core/conn/stall.h"
-#include "core/deliver/trace.h"
 #include "core/conn/visit.h"
-#include "core/conn/wire_log.h"
-#include "proto/ws.h"
 #include "ringbus/check.h"
-#include "tls/tls.h"
 
 #define LAST_WORD_NS UINT64_C(1000000000)
 #define TURN_OUTPUT_BYTES (16 << 20) /* a few ms; later, the cache has lost what a fan-out shares */
@@ -39,56 +29,6 @@
 #define MUCH_OUTPUT_BYTES (640 << 10) /* more than the runs of a turn */
 #define END_STEPS 10                  /* for the last output of a connection and its removal */
 #define LEAVE_STEPS 64 /* subscriptions of one ended connection before the next has its turn */
-
-const char *rb_close_reason_text(enum rb_close_reason reason)
-{
-    static const char *const text[] = {
-        [RB_CLOSE_NONE] = "Unknown State",
-        [RB_CLOSE_CLIENT] = "Client Closed",
-        [RB_CLOSE_AUTH_TIMEOUT] = "Authentication Timeout",
-        [RB_CLOSE_AUTH] = "Authentication Failure",
-        [RB_CLOSE_SLOW_PENDING] = "Slow Consumer (Pending Bytes)",
-        [RB_CLOSE_SLOW_DEADLINE] = "Slow Consumer (Write Deadline)",
-        [RB_CLOSE_WRITE] = "Write Error",
-        [RB_CLOSE_READ] = "Read Error",
-        [RB_CLOSE_PARSE] = "Parse Error",
-        [RB_CLOSE_STALE] = "Stale Connection",
-        [RB_CLOSE_PROTOCOL] = "Protocol Violation",
-        [RB_CLOSE_BAD_VERSION] = "Bad Client Protocol Version",
-        [RB_CLOSE_MAX_CONNS] = "Maximum Connections Exceeded",
-        [RB_CLOSE_MAX_PAYLOAD] = "Maximum Message Payload Exceeded",
-        [RB_CLOSE_MAX_CONTROL_LINE] = "Maximum Control Line Exceeded",
-        [RB_CLOSE_SHUTDOWN] = "Server Shutdown",
-        [RB_CLOSE_HEADERS] = "Message Header Violation",
-        [RB_CLOSE_NO_RESPONDERS] = "No Responders Requires Headers",
-        [RB_CLOSE_MEMORY] = "Memory Budget Spent",
-        [RB_CLOSE_TLS] = "TLS Handshake Failure",
-        [RB_CLOSE_ACCOUNT_CONNS] = "Maximum Account Connections Exceeded",
-        [RB_CLOSE_MAX_SUBS] = "Maximum Subscriptions Exceeded",
-        [RB_CLOSE_KICKED] = "Kicked",
-        [RB_CLOSE_MISSING_ACCOUNT] = "Missing Account",
-        [RB_CLOSE_PROXY_REQUIRED] = "Proxy Required",
-        [RB_CLOSE_PROXY_NOT_TRUSTED] = "Proxy Not Trusted",
-        [RB_CLOSE_DUPLICATE_ROUTE] = "Duplicate Route",
-        [RB_CLOSE_ROUTE_REMOVED] = "Route Removed",
-        [RB_CLOSE_CLUSTER_NAME] = "Cluster Name Conflict",
-        [RB_CLOSE_DUPLICATE_NAME] = "Duplicate Server Name",
-        [RB_CLOSE_WRONG_PORT] = "Incorrect Port",
-    };
-    return text[reason];
-}
-
-static bool sub_equal(const void *item, struct rb_slice key)
-{
-    const struct rb_sub *sub = item;
-    return rb_slice_equal(rb_slice_of(sub->sid, sub->sid_len), key);
-}
-
-static uint64_t sub_hash(const void *item)
-{
-    const struct rb_sub *sub = item;
-    return rb_slice_hash(rb_slice_of(sub->sid, sub->sid_len));
-}
 
 void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_conn_kind *kind,
                   struct rb_conn_id id, const struct rb_addr *peer)
@@ -109,39 +49,7 @@ void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_co
     rb_list_init(&conn->checking_link);
     rb_timer_init(&conn->timer, RB_TIMER_CONN);
     rb_timer_init(&conn->write_timer, RB_TIMER_WRITE);
-    rb_map_init(&conn->subs, core->budget, 0, sub_equal, sub_hash);
-}
-
-void rb_conn_log(struct rb_conn *conn, enum rb_log_level level, const char *format, ...)
-{
-    level = conn->quiet && level < RB_LOG_DBG ? RB_LOG_DBG : level;
-    if (!rb_log_enabled(conn->core->log, level)) {
-        return;
-    }
-    char small[1024], addr[RB_ADDR_TEXT_MAX];
-    char *text = small, *large = NULL;
-    va_list args, again;
-    va_start(args, format);
-    va_copy(again, args);
-    int len = vsnprintf(small, sizeof(small), format, args);
-    va_end(args);
-    if (len >= (int)sizeof(small)) { /* the line is cut if memory is refused */
-        large = rb_alloc(conn->core->budget, (size_t)len + 1);
-        if (large != NULL) {
-            (void)vsnprintf(large, (size_t)len + 1, format, again);
-            text = large;
-        }
-    }
-    va_end(again);
-    rb_log_line(conn->core->log, level, "%s - %s:%llu - %s%s%s", rb_addr_format(&conn->peer, addr),
-                conn->type == RB_TYPE_WEBSOCKET ? "wid"
-                : conn->type == RB_TYPE_ROUTE   ? "rid"
-                                                : "cid",
-                (unsigned long long)conn->cid, conn->label == NULL ? "" : conn->label,
-                conn->label == NULL ? "" : " - ", text);
-    if (large != NULL) {
-        rb_free(conn->core->budget, large, (size_t)len + 1);
-    }
+    rb_conn_init_subs(conn);
 }
 
 /* Ending */
@@ -159,49 +67,6 @@ bool rb_conn_ends_later(struct rb_conn *conn)
 {
     conn->done = conn->held_head != NULL || rb_link_busy(conn->link);
     return conn->done;
-}
-
-void rb_conn_free_sub(struct rb_core *core, struct rb_sub *sub)
-{
-    if (rb_visits_keep(core, sub)) {
-        return;
-    }
-    if (sub->sid_len <= RB_SUB_SID_INLINE) {
-        rb_pool_release(&core->sub_pool, sub);
-    } else {
-        rb_free(core->budget, sub, sizeof(*sub) + sub->sid_len);
-    }
-}
-
-void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub)
-{
-    struct rb_core *core = conn->core;
-    if (conn->end_reason != RB_CLOSE_SHUTDOWN) {
-        rb_wire_log_unsubscribed(conn, rb_slice_of(sub->sid, sub->sid_len));
-    }
-    conn->unchecked -= rb_conn_unchecked(conn, sub);
-    rb_account_unsubscribe(conn->account, sub);
-    bool found = rb_map_remove(&conn->subs, sub_hash(sub), sub);
-    rb_assert(found);
-    rb_counter_sub(&core->stats.subs, 1);
-    atomic_fetch_sub_explicit(&conn->account->shared->subs, 1, memory_order_relaxed);
-    rb_conn_free_sub(core, sub);
-}
-
-bool rb_conn_drop_subs(struct rb_conn *conn, uint32_t count)
-{
-    while (conn->subs.count > 0 && count > 0 && !conn->core->mail_tight) {
-        struct rb_sub *sub = rb_map_next(&conn->subs, &conn->sub_at);
-        if (sub == NULL) {
-            conn->sub_at = 0; /* removals moved other subscriptions to places already passed */
-            continue;
-        }
-        rb_steps_take(1);
-        rb_conn_unsubscribe(conn, sub);
-        conn->sub_at--; /* another subscription may have moved there */
-        count--;
-    }
-    return conn->subs.count == 0;
 }
 
 static void free_conn(struct rb_conn *conn)
@@ -230,11 +95,6 @@ static void begin_end(struct rb_conn *conn)
     rb_steps_take(END_STEPS);
     set_state(conn, RB_CONN_ENDING);
     rb_wheel_disarm(&core->wheel, &conn->timer);
-    if (conn->type != RB_TYPE_ROUTE) { /* the route's own line names the server */
-        rb_conn_log(conn, RB_LOG_DBG, "%s connection closed: %s",
-                    conn->type == RB_TYPE_WEBSOCKET ? "Websocket" : "Client",
-                    rb_close_reason_text((enum rb_close_reason)conn->end_reason));
-    }
     rb_conn_drop_held(conn);
     rb_stall_review(conn);
     rb_list_remove(&conn->stalled_link);
@@ -286,7 +146,7 @@ static void step_end(struct rb_conn *conn)
 
 /* Chore: ended connections take turns. They get no messages any more, so only the other shards and
  * the monitor see that their subscriptions are still there. */
-bool rb_conn_leave_some(struct rb_chore *chore, uint32_t steps)
+static bool leave_some(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_core *core = RB_CONTAINER(chore, struct rb_core, leave);
     while (steps > 0 && !rb_list_empty(&core->leaving)) {
@@ -333,14 +193,6 @@ static void finish_send(struct rb_conn *conn, enum rb_err err)
 void rb_conn_event(struct rb_core *core, const struct rb_event *event)
 {
     struct rb_conn *conn = event->user;
-    if (event->kind == RB_EVENT_ACCEPTED) {
-        if (rb_core_listener_type(core, event->listener) == RB_TYPE_ROUTE) {
-            core->cluster.accept(core->cluster.ctx, event);
-        } else {
-            rb_client_accept(core, event);
-        }
-        return;
-    }
     if (conn == NULL) {
         return; /* refused on arrival: only its CLOSED was still to come */
     }
@@ -371,21 +223,11 @@ void rb_conn_event(struct rb_core *core, const struct rb_event *event)
     }
 }
 
-void rb_conn_job(struct rb_core *core, struct rb_job *job)
-{
-    if (job->kind == RB_JOB_CLUSTER) {
-        core->cluster.job(job);
-    } else if (job->kind == RB_JOB_TLS) {
-        rb_link_job(core, job);
-    } else {
-        rb_conn_verdict(core, job);
-    }
-}
-
 /* Timers */
 
-static void fire_main(struct rb_conn *conn)
+static void fire_main(struct rb_core *core, struct rb_timer *timer)
 {
+    struct rb_conn *conn = RB_CONTAINER(timer, struct rb_conn, timer);
     if (conn->state == RB_CONN_ENDING) {
         conn->drop_output = true; /* the last output was not taken in time */
         rb_effects_want(&conn->core->effects, &conn->effect, RB_CONN_WANT_END);
@@ -395,9 +237,9 @@ static void fire_main(struct rb_conn *conn)
 }
 
 /* Checks the write deadline while a send is under way. */
-static void fire_write(struct rb_conn *conn)
+static void fire_write(struct rb_core *core, struct rb_timer *timer)
 {
-    struct rb_core *core = conn->core;
+    struct rb_conn *conn = RB_CONTAINER(timer, struct rb_conn, write_timer);
     if (!conn->sending) {
         return; /* the next send arms it again */
     }
@@ -414,35 +256,24 @@ static void fire_write(struct rb_conn *conn)
     }
 }
 
-void rb_conn_timer(struct rb_core *core, struct rb_timer *timer)
+static void end_pause(struct rb_core *core, struct rb_timer *timer)
 {
-    switch (timer->kind) {
-    case RB_TIMER_CONN:
-        fire_main(RB_CONTAINER(timer, struct rb_conn, timer));
-        break;
-    case RB_TIMER_WRITE:
-        fire_write(RB_CONTAINER(timer, struct rb_conn, write_timer));
-        break;
-    case RB_TIMER_RESPONSE:
-        rb_service_timer(core, timer);
-        break;
-    case RB_TIMER_LOG:
-        rb_core_say_skipped(core);
-        break;
-    case RB_TIMER_PACE:
-        rb_list_splice(&core->stalled, &core->gated);
-        break;
-    case RB_TIMER_CLUSTER:
-    case RB_TIMER_LANE:
-        core->cluster.timer(timer);
-        break;
-    case RB_TIMER_TRACE:
-        rb_trace_timer(core, timer);
-        break;
-    default:
-        core->hooks.timer(core->hooks.ctx, timer);
-        break;
-    }
+    rb_list_splice(&core->stalled, &core->gated);
+}
+
+void rb_conns_init(struct rb_core *core)
+{
+    rb_list_init(&core->conns);
+    rb_list_init(&core->stalled);
+    rb_list_init(&core->behind);
+    rb_list_init(&core->gated);
+    rb_list_init(&core->leaving);
+    rb_chore_init(&core->leave, "withdrawing subscriptions of clients that left", leave_some);
+    rb_timer_init(&core->pace_timer, RB_TIMER_PACE);
+    core->on_timer[RB_TIMER_CONN] = fire_main;
+    core->on_timer[RB_TIMER_WRITE] = fire_write;
+    core->on_timer[RB_TIMER_PACE] = end_pause;
+    rb_visits_init(core);
 }
 
 /* True if a send is left for a later turn. The kernel copies the bytes while this thread waits, so

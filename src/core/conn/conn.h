@@ -57,6 +57,14 @@ enum { RB_CONN_WANT_FLUSH = 1, RB_CONN_WANT_END = 2 };
 
 #define RB_NONCE_LEN 15 /* 11 random bytes, base64url */
 
+/** A piece of output: bytes of a counted block. */
+struct rb_seg {
+    struct rb_seg *next;
+    struct rb_buf *buf;
+    uint32_t offset, len;
+    bool own; /* only this segment refers to buf: more may be appended to it */
+};
+
 /** Client details from CONNECT; one allocation, texts behind the struct. */
 struct rb_conn_about {
     uint32_t bytes;
@@ -74,9 +82,6 @@ struct rb_stall {
     uint64_t free_ns;       /* as a publisher: when the floor has caught up with its input */
 };
 
-struct rb_link;
-struct rb_responses;
-
 /**
  * Functions that differ between kinds of connections: clients (client.c) and other servers
  * (cluster/route.c).
@@ -84,6 +89,8 @@ struct rb_responses;
 struct rb_conn_kind {
     /** The peer has accepted a dialled connection. */
     void (*connected)(struct rb_conn *conn, const struct rb_addr *local);
+    /** Sends what goes out in clear before a TLS handshake: a client's INFO. */
+    void (*greet)(struct rb_conn *conn);
     /** The link is open: send the first words. `greet`: nothing was sent before. */
     void (*open)(struct rb_conn *conn, bool greet);
     /**
@@ -91,6 +98,8 @@ struct rb_conn_kind {
      * rest.
      */
     struct rb_slice (*parse)(struct rb_conn *conn, struct rb_slice input);
+    /** Goes on with the operation in `again`. False: the connection still waits. */
+    bool (*resume)(struct rb_conn *conn);
     /** `timer` fired, and the link is open. */
     void (*timer)(struct rb_conn *conn);
     /** Maximum of pending output; more ends the connection. */
@@ -113,7 +122,6 @@ struct rb_conn_kind {
     /** Frees the connection's memory; the last call. */
     void (*release)(struct rb_conn *conn);
 };
-extern const struct rb_conn_kind rb_client_kind;
 
 /* The fields that a delivery uses stand first, in as few cache lines as possible. */
 struct rb_conn {
@@ -193,12 +201,9 @@ struct rb_conn {
     struct rb_parser parser;
 };
 
-/** Handles a transport event for a connection of this core (ACCEPTED makes one). */
+void rb_conns_init(struct rb_core *core);
+/** Handles a transport event for a connection of this core. */
 void rb_conn_event(struct rb_core *core, const struct rb_event *event);
-/** Carries out one parsed operation (ops.c). */
-void rb_conn_op(struct rb_conn *conn, struct rb_op *op);
-/** Takes a job that came back from a helper thread (RB_JOB_AUTH, RB_JOB_TLS). */
-void rb_conn_job(struct rb_core *core, struct rb_job *job);
 /** Takes plain protocol bytes, from the transport or from the connection's link. */
 void rb_conn_receive(struct rb_conn *conn, struct rb_slice bytes);
 /** Takes a RECEIVED event. */
@@ -206,8 +211,6 @@ void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event);
 /** Makes a connection for a transport event; its kind fills in the rest. */
 void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_conn_kind *kind,
                   struct rb_conn_id id, const struct rb_addr *peer);
-/** Accepts a client (client.c). */
-void rb_client_accept(struct rb_core *core, const struct rb_event *event);
 /**
  * Counts a change of interest: a connection with many waits for other shards, and for the next
  * turn.
@@ -225,33 +228,14 @@ static inline bool rb_conn_must_wait(const struct rb_conn *conn)
            rb_conn_is_behind(conn) || conn->auth_wait != NULL || conn->again != NULL;
 }
 void rb_conn_drop_held(struct rb_conn *conn);
-/** Chore: withdraws subscriptions of connections that ended. */
-bool rb_conn_leave_some(struct rb_chore *chore, uint32_t steps);
-/** Chore: sends INFO to clients in slices. */
-bool rb_conn_tell_some(struct rb_chore *chore, uint32_t steps);
 /** Withdraws receive credit: the connection must wait. */
 void rb_conn_stall(struct rb_conn *conn);
 /** Continues with input that waited for a verdict. */
 void rb_conn_continue(struct rb_conn *conn);
-/**
- * Sends INFO to a client at any time. False: not possible (protocol 0, no PONG yet, or ending).
- * `ldm`: the server is in lame duck mode.
- */
-bool rb_conn_tell_info(struct rb_conn *conn, bool ldm);
-/** Sends INFO to every client that can take it, in slices. */
-void rb_conn_tell_all(struct rb_core *core);
-/** Queues INFO; `connect_info` marks the one after the first PONG. */
-void rb_conn_send_info(struct rb_conn *conn, bool connect_info);
 /** Queues "-ERR 'text'". */
 void rb_conn_send_err(struct rb_conn *conn, const char *text);
-/** Queues "+OK". */
-void rb_conn_send_ok(struct rb_conn *conn);
-static inline void rb_conn_ok_if_verbose(struct rb_conn *conn)
-{
-    if (conn->verbose) {
-        rb_conn_send_ok(conn);
-    }
-}
+/** The same, logs the text, and ends the connection after it. */
+void rb_conn_end_with_err(struct rb_conn *conn, const char *text, enum rb_close_reason reason);
 /** Withdraws at most `count` subscriptions, fewer when the mail is tight. True: none is left. */
 bool rb_conn_drop_subs(struct rb_conn *conn, uint32_t count);
 #define RB_CONN_SEND_BYTES (1u << 20)
@@ -262,8 +246,6 @@ uint64_t rb_conn_write_deadline(const struct rb_conn *conn);
 void rb_conn_sent(struct rb_conn *conn);
 /** Gives back every segment of the output. */
 void rb_conn_drop_output(struct rb_conn *conn);
-/** Handles a timer of a connection. */
-void rb_conn_timer(struct rb_core *core, struct rb_timer *timer);
 /**
  * Continues with connections that waited for mail room; call when core->mail_tight became false.
  */
@@ -307,10 +289,6 @@ void rb_conn_want_end(struct rb_conn *conn, enum rb_close_reason reason, bool dr
 bool rb_conn_ends_later(struct rb_conn *conn);
 /** Bytes still to be sent, encoded or not. */
 uint64_t rb_conn_pending(const struct rb_conn *conn);
-/** Takes an identity: account, permissions, limits. False: refused (the connection is ending). */
-bool rb_conn_bind(struct rb_conn *conn, const struct rb_verdict *verdict);
-/** Judges a live connection by new settings, see docs/connections.md. */
-void rb_conn_rejudge(struct rb_conn *conn, const struct rb_policy *before);
 /** Sends "-ERR 'Permissions Violation for WHAT "NAME"TAIL'", and logs it. */
 void rb_conn_violation(struct rb_conn *conn, const char *what, struct rb_slice name,
                        struct rb_slice queue, const char *tail);
@@ -326,12 +304,21 @@ static inline bool rb_conn_unchecked(const struct rb_conn *conn, const struct rb
 {
     return ((sub->flags & RB_SUB_MARK) != 0) != conn->mark;
 }
+void rb_conn_init_subs(struct rb_conn *conn);
+/** Adds the subscription of a SUB. `filter`: see RB_SUB_FILTER. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_conn_subscribe(struct rb_conn *conn, const struct rb_op *op,
+                                            bool filter);
 /** Removes a subscription and tells the other shards. */
 void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub);
 static inline bool rb_conn_open(const struct rb_conn *conn)
 {
     return conn->state <= RB_CONN_READY && conn->end_reason == RB_CLOSE_NONE;
 }
+/**
+ * Client info as a JSON object (nats-server's ClientInfo); `detailed`: everything, else account and
+ * rtt. Returns its length, 0 if it does not fit.
+ */
+size_t rb_conn_client_info(const struct rb_conn *conn, bool detailed, uint8_t *out, size_t cap);
 /**
  * Logs a line that begins with "IP:PORT - cid:N" and, after CONNECT, the client's name and version.
  */

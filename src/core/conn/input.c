@@ -10,7 +10,6 @@
 #include "core/conn/conn.h"
 
 #include "core/gates.h"
-#include "core/client/client_inside.h"
 #include "core/conn/codec.h"
 #include "core/conn/stall.h"
 #include "ringbus/check.h"
@@ -142,7 +141,7 @@ void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event)
 /* True when the connection no longer waits. */
 static bool resume_conn(struct rb_conn *conn)
 {
-    if (conn->again != NULL && !rb_conn_connect_again(conn)) {
+    if (conn->again != NULL && !conn->kind->resume(conn)) {
         return false;
     }
     while (conn->held_head != NULL && rb_conn_open(conn)) {

@@ -16,7 +16,7 @@
  * 6. Stream imports do not take messages that came by a service import, as in nats-server: a
  *    request would reach the importer twice.
  * 7. A function of the server may end others that still have to take the same message (a stream
- *    that captures the request for its own deletion): rb_deliver_forget removes them from every
+ *    that captures the request for its own deletion): rb_account_unlisten removes them from every
  *    list of functions still to run.
  * 8. A message from another server reaches only this node's clients: plain subscribers on all
  *    shards, and one member of each queue group that it names. If this node has no member any more,
@@ -878,4 +878,22 @@ bool rb_deliver_routed(struct rb_account *account, const struct rb_msg *msg,
 {
     return msg->trace == NULL ? take_routed(account, msg, queues, queue_count, hint, false)
                               : take_routed(account, msg, queues, queue_count, hint, true);
+}
+
+bool rb_account_publish(struct rb_account *account, struct rb_slice subject, struct rb_slice reply,
+                        uint32_t header_len, struct rb_slice payload)
+{
+    return rb_account_deliver(account, subject, RB_S(""), reply, header_len, payload);
+}
+
+bool rb_account_deliver(struct rb_account *account, struct rb_slice to, struct rb_slice subject,
+                        struct rb_slice reply, uint32_t header_len, struct rb_slice payload)
+{
+    struct rb_msg msg = { .subject = to,
+                          .shown = subject,
+                          .reply = reply,
+                          .payload = payload,
+                          .header_len = header_len,
+                          .published_ns = account->core->now_ns };
+    return rb_deliver_publish(account, &msg);
 }

@@ -2,7 +2,7 @@
  * subscriptions. */
 #pragma once
 
-#include "core/core.h"
+#include "core/account/account.h"
 
 /**
  * Delivers a message published in `account` on this shard: to local subscribers, one member of each
@@ -26,7 +26,19 @@ bool rb_deliver_routed(struct rb_account *account, const struct rb_msg *msg,
 bool rb_deliver_traced(struct rb_account *account, const struct rb_msg *msg);
 void rb_deliver_traced_mail(struct rb_account *account, const struct rb_msg *msg,
                             const struct rb_slice *queues, uint32_t queue_count);
-/** Removes `special` from deliveries under way: its owner may then free it. */
-void rb_deliver_forget(struct rb_core *core, const struct rb_special *special);
 /** Sends the 503 for a request without subscribers. */
 void rb_deliver_no_responders(struct rb_conn *conn, struct rb_slice reply, struct rb_slice subject);
+
+/**
+ * Publishes as the server itself, in `account`. True if a subscriber got the message. `header_len`
+ * bytes of payload are headers.
+ */
+bool rb_account_publish(struct rb_account *account, struct rb_slice subject, struct rb_slice reply,
+                        uint32_t header_len, struct rb_slice payload);
+/**
+ * Publishes as the server itself to the subscribers of `to`: plain ones, one member of each queue
+ * group, on every shard, across imports. They see `subject` (empty: `to`). True if a subscriber got
+ * the message.
+ */
+bool rb_account_deliver(struct rb_account *account, struct rb_slice to, struct rb_slice subject,
+                        struct rb_slice reply, uint32_t header_len, struct rb_slice payload);

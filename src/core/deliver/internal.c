@@ -6,13 +6,6 @@
 #include "core/deliver/trace.h"
 #include "ringbus/check.h"
 
-/* Functions of the server still to be run by one delivery. */
-struct rb_special_run {
-    struct rb_special_run *outer;
-    struct rb_sub **specials; /* as in a delivery; NULL: forgotten */
-    uint32_t count;
-};
-
 static bool run_special(struct rb_account *account, struct rb_sub *sub, const struct rb_msg *msg)
 {
     const struct rb_special *special = RB_CONTAINER(sub, struct rb_special, sub);
@@ -43,22 +36,6 @@ static bool run_imported(struct rb_shadow *shadow, const struct rb_msg *msg)
         rb_buf_release(buf);
     }
     return taken;
-}
-
-static bool stands_for(const struct rb_sub *sub, const struct rb_special *special)
-{
-    return sub == &special->sub ||
-           (sub != NULL && (sub->flags & RB_SUB_SHADOW) != 0 &&
-            RB_CONTAINER(sub, const struct rb_shadow, sub)->of == &special->sub);
-}
-
-void rb_deliver_forget(struct rb_core *core, const struct rb_special *special)
-{
-    for (const struct rb_special_run *run = core->special_runs; run != NULL; run = run->outer) {
-        for (uint32_t i = 0; i < run->count; i++) {
-            run->specials[i] = stands_for(run->specials[i], special) ? NULL : run->specials[i];
-        }
-    }
 }
 
 bool rb_delivery_run_specials(struct delivery *d)

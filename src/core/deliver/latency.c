@@ -10,6 +10,8 @@
 
 #include "base/nuid.h"
 #include "core/conn/conn.h"
+#include "core/deliver/deliver.h"
+#include "core/deliver/latency_remote.h"
 #include "proto/header.h"
 #include "proto/json.h"
 #include "ringbus/check.h"
@@ -239,23 +241,6 @@ void rb_latency_failed(struct rb_core *core, struct rb_latency *latency, int sta
 {
     struct figures none = { 0 };
     publish_metric(core, latency, status, description, RB_S(""), &none);
-}
-
-/* Reads the number behind "rtt": in a client info document. */
-uint64_t rb_latency_rtt(struct rb_slice info)
-{
-    static const char key[] = "\"rtt\":";
-    uint64_t value = 0;
-    for (size_t i = 0; i + sizeof(key) - 1 <= info.len; i++) {
-        if (memcmp(info.ptr + i, key, sizeof(key) - 1) != 0) {
-            continue;
-        }
-        for (i += sizeof(key) - 1; i < info.len && info.ptr[i] >= '0' && info.ptr[i] <= '9'; i++) {
-            value = value * 10 + (uint64_t)(info.ptr[i] - '0');
-        }
-        break;
-    }
-    return value;
 }
 
 void rb_latency_answered(struct rb_core *core, struct rb_latency *latency,

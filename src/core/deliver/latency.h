@@ -33,8 +33,6 @@ bool rb_latency_whole(const struct rb_latency *latency);
 bool rb_latency_stopped(const struct rb_latency *latency);
 /** Publishes the known parts of a stopped measurement and frees it. */
 void rb_latency_finish(struct rb_core *core, struct rb_latency *latency);
-/** The round trip time in client info. */
-uint64_t rb_latency_rtt(struct rb_slice info);
 /** Publishes a failure and frees the measurement. */
 void rb_latency_failed(struct rb_core *core, struct rb_latency *latency, int status,
                        const char *description);

@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "core/conn/conn.h"
-#include "core/deliver/latency.h"
+#include "core/deliver/deliver.h"
 #include "proto/json.h"
 #include "proto/node_hash.h"
 #include "proto/subject.h"
@@ -131,6 +131,23 @@ static size_t write_part(const struct rb_account *account, const struct noted *n
     rb_json_number(&w, RB_S(",\"total\":"), service_ns + rtt_ns);
     rb_write_slice(&w, RB_S("}}"));
     return w.ok ? rb_writer_len(&w) : 0;
+}
+
+/* Reads the number behind "rtt": in a client info document. */
+uint64_t rb_latency_rtt(struct rb_slice info)
+{
+    static const char key[] = "\"rtt\":";
+    uint64_t value = 0;
+    for (size_t i = 0; i + sizeof(key) - 1 <= info.len; i++) {
+        if (memcmp(info.ptr + i, key, sizeof(key) - 1) != 0) {
+            continue;
+        }
+        for (i += sizeof(key) - 1; i < info.len && info.ptr[i] >= '0' && info.ptr[i] <= '9'; i++) {
+            value = value * 10 + (uint64_t)(info.ptr[i] - '0');
+        }
+        break;
+    }
+    return value;
 }
 
 void rb_far_request_answered(struct rb_account *account, struct rb_slice subject,

@@ -21,3 +21,6 @@ void rb_far_request_note(struct rb_account *account, struct rb_slice reply);
 void rb_far_request_answered(struct rb_account *account, struct rb_slice subject,
                              struct rb_slice responder);
 void rb_far_requests_deinit(struct rb_core *core);
+
+/** The round trip time in client info. */
+uint64_t rb_latency_rtt(struct rb_slice info);

@@ -67,25 +67,6 @@ static uint64_t response_hash(const void *item)
     return rb_slice_hash(rb_slice_of(response->token, TOKEN_LEN));
 }
 
-const struct rb_export *rb_service_export(const struct rb_policy_account *exporter,
-                                          struct rb_slice subject)
-{
-    const struct rb_export *found = NULL;
-    for (uint32_t i = 0; i < exporter->export_count; i++) {
-        const struct rb_export *exported = &exporter->exports[i];
-        if (!exported->service) {
-            continue;
-        }
-        if (rb_slice_equal(exported->subject, subject)) {
-            return exported;
-        }
-        if (found == NULL && rb_subject_subset(subject, exported->subject)) {
-            found = exported;
-        }
-    }
-    return found;
-}
-
 static void random_token(struct rb_env *env, char out[TOKEN_LEN])
 {
     static const char digits[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
@@ -569,7 +550,7 @@ static bool has_passed(const struct rb_account *exporter, const struct rb_export
     return passage != NULL;
 }
 
-static bool take_request(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+bool rb_service_take_request(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_service_import *service = ctx;
     if (service->round != account->import_round || msg->import_count >= IMPORTS_MAX ||
@@ -594,12 +575,4 @@ static bool take_request(struct rb_account *account, void *ctx, const struct rb_
                          : send_traced_request(account, service, exporter, &request, msg->subject);
     exporter->passage = passage.outer;
     return delivered;
-}
-
-void rb_service_init(struct rb_service_import *service)
-{
-    service->special.local = true;
-    service->special.take = take_request;
-    service->special.traces = true;
-    service->special.ctx = service;
 }

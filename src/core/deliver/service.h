@@ -6,11 +6,8 @@
 
 #include "core/account/account.h"
 
-/** The export of `exporter` that an import of `subject` uses; NULL: none (its defaults then). */
-const struct rb_export *rb_service_export(const struct rb_policy_account *exporter,
-                                          struct rb_slice subject);
-/** Sets what a service import does with a request. */
-void rb_service_init(struct rb_service_import *service);
+/** rb_special_take of a service import, which is `ctx`. */
+bool rb_service_take_request(struct rb_account *account, void *ctx, const struct rb_msg *msg);
 /**
  * Sends `request`, which has the exporter's subject already, from `account` into `exporter` as
  * `service` says; answers return to its reply subject. True: a subscriber got the request.

@@ -15,6 +15,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "core/client/client.h"
 #include "core/conn/conn.h"
 #include "ringbus/check.h"
 #include "server/jetstream/jetstream.h"

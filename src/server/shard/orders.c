@@ -2,6 +2,7 @@
 #include "server/shard/orders.h"
 
 #include "core/account/account.h"
+#include "core/client/client.h"
 #include "core/conn/visit.h"
 
 #define END_STEPS 80 /* an -ERR, its send and the end of a connection cost more than other steps */
@@ -26,13 +27,8 @@ static bool take_excess(struct rb_core *core, int64_t limit)
 
 static void end_excess(struct rb_conn *conn)
 {
-    struct rb_core *core = conn->core;
     conn->counted = false;
-    rb_conn_send_err(conn, "maximum connections exceeded");
-    if (rb_core_may_log(core, &core->err_limit)) {
-        rb_conn_log(conn, RB_LOG_ERR, "maximum connections exceeded");
-    }
-    rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, false);
+    rb_conn_end_with_err(conn, "maximum connections exceeded", RB_CLOSE_MAX_CONNS);
 }
 
 static bool shed_some(struct rb_chore *chore, uint32_t steps)
@@ -116,11 +112,8 @@ static bool shed_account_some(struct rb_chore *chore, uint32_t steps)
         }
         conn->account_counted = false;
         rb_counter_sub(&account->conn_count, 1);
-        rb_conn_send_err(conn, "maximum account active connections exceeded");
-        if (rb_core_may_log(core, &core->err_limit)) {
-            rb_conn_log(conn, RB_LOG_ERR, "maximum account active connections exceeded");
-        }
-        rb_conn_want_end(conn, RB_CLOSE_ACCOUNT_CONNS, false);
+        rb_conn_end_with_err(conn, "maximum account active connections exceeded",
+                             RB_CLOSE_ACCOUNT_CONNS);
         taken += END_STEPS;
     }
     return true;

@@ -30,6 +30,7 @@
 #include "base/steps.h"
 #include "cluster/cluster.h"
 #include "core/account/account.h"
+#include "core/client/client.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
 #include "core/deliver/trace.h"
@@ -89,7 +90,7 @@ static bool take_jobs(struct rb_shard *shard)
     struct rb_core *core = &shard->core;
     bool worked = false;
     for (struct rb_job *job; (job = rb_work_done(core->work, shard->index)) != NULL;) {
-        rb_conn_job(core, job);
+        job->done(job);
         worked = true;
     }
     return worked;
@@ -174,6 +175,12 @@ static void step_event(struct rb_shard *shard, const struct rb_event *event)
             return;
         }
         set_ports(shard);
+        if (rb_core_listener_type(core, event->listener) == RB_TYPE_ROUTE) {
+            core->cluster.accept(core->cluster.ctx, event);
+        } else {
+            rb_client_accept(core, event);
+        }
+        return;
     }
     if (event->kind != RB_EVENT_ACCEPT_FAILED) {
         rb_conn_event(core, event);
@@ -296,7 +303,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     }
     worked |= count > 0;
     for (struct rb_timer *timer; (timer = rb_wheel_expire(&core->wheel, core->now_ns)) != NULL;) {
-        rb_conn_timer(core, timer);
+        core->on_timer[timer->kind](core, timer);
         worked = true;
     }
     if (shard->jetstream != NULL && !core->mail_tight) {
@@ -376,12 +383,6 @@ static void interest(void *ctx, struct rb_account *account, struct rb_slice subj
     }
 }
 
-static void hook_timer(void *ctx, struct rb_timer *timer)
-{
-    struct rb_shard *shard = ctx;
-    shard->system->timer(shard->events, timer);
-}
-
 static void peers_changed(void *ctx)
 {
     struct rb_shard *shard = ctx;
@@ -419,7 +420,6 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
                                           .account_up = account_up,
                                           .account_settled = account_settled,
                                           .conn_ended = conn_ended,
-                                          .timer = hook_timer,
                                           .traced = traced,
                                           .peers = peers_changed,
                                           .interest = interest,

@@ -15,7 +15,6 @@ struct rb_node;
 struct rb_node_shared;
 struct rb_services;
 struct rb_shard;
-struct rb_timer;
 struct rb_trace_document;
 
 enum rb_node_event { RB_NODE_SHUTDOWN, RB_NODE_LAME_DUCK };
@@ -35,7 +34,6 @@ struct rb_system_hooks {
     void (*conn_ended)(struct rb_events *events, struct rb_conn *conn);
     void (*auth_failed)(struct rb_events *events, struct rb_conn *conn);
     void (*account_up)(struct rb_events *events, struct rb_account *account);
-    void (*timer)(struct rb_events *events, struct rb_timer *timer);
     /** Other servers joined or left the cluster. */
     void (*peers)(struct rb_events *events);
     /**

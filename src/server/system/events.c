@@ -276,8 +276,9 @@ static void beat_accounts(struct rb_events *events)
     rb_chores_add(&core->chores, &events->accounts_chore);
 }
 
-static void timer(struct rb_events *events, struct rb_timer *timer)
+static void on_timer(struct rb_core *core, struct rb_timer *timer)
 {
+    struct rb_events *events = rb_shard_events(core->hooks.ctx);
     if (stopping(events)) {
         return;
     }
@@ -358,10 +359,11 @@ static enum rb_err create(struct rb_shard *shard, struct rb_node_shared *shared,
     events->shard = shard;
     events->core = rb_shard_core(shard);
     events->shared = shared;
+    events->core->on_timer[RB_TIMER_SYSTEM] = on_timer;
     events->statsz_interval_ns = STATSZ_FIRST_NS;
     rb_list_init(&events->tallies);
-    rb_timer_init(&events->statsz_timer, RB_TIMER_HOOK);
-    rb_timer_init(&events->accounts_timer, RB_TIMER_HOOK);
+    rb_timer_init(&events->statsz_timer, RB_TIMER_SYSTEM);
+    rb_timer_init(&events->accounts_timer, RB_TIMER_SYSTEM);
     rb_chore_init(&events->accounts_chore, "publishing the connections of accounts",
                   publish_accounts);
     *ret_events = events;
@@ -407,7 +409,6 @@ const struct rb_system_hooks rb_system_account = {
     .conn_ended = conn_ended,
     .auth_failed = auth_failed,
     .account_up = account_up,
-    .timer = timer,
     .peers = rb_far_conns_peers,
     .traced = traced,
     .announce = announce,

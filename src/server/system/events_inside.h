@@ -1,6 +1,7 @@
 /* events_inside.h - shared by events.c and events_services.c. */
 #pragma once
 
+#include "core/deliver/deliver.h"
 #include "server/monitor/monitor.h"
 #include "server/shard/shard.h"
 #include "server/system/events.h"

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <zlib.h>
 
-#include "core/account/account.h"
+#include "core/deliver/deliver.h"
 #include "ringbus/check.h"
 #include "server/monitor/source.h"
 #include "server/node/node.h"

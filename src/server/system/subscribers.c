@@ -127,7 +127,7 @@ bool rb_tally_begin(struct rb_events *events, struct rb_account *account, const 
     tally->account = account->id;
     tally->reply_len = msg->reply.len;
     memcpy(tally->reply, msg->reply.ptr, msg->reply.len);
-    rb_timer_init(&tally->timer, RB_TIMER_HOOK);
+    rb_timer_init(&tally->timer, RB_TIMER_SYSTEM);
     rb_wheel_arm(&core->wheel, &tally->timer, core->now_ns + WAIT_NS);
     rb_list_append(&events->tallies, &tally->link);
     events->tally_count++;

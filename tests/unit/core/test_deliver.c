@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "core/account/account.h"
+#include "core/deliver/deliver.h"
 #include "core/deliver/service.h"
 #include "limit.h"
 #include "server/node/node.h"

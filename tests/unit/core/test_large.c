@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "core/account/account.h"
+#include "core/deliver/deliver.h"
 #include "limit.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"

@@ -1,0 +1,95 @@
+/* sub.h - a subscription of a connection or of the server itself, and the queue names that the
+ * server keeps for its own use. */
+#pragma once
+
+#include "base/list.h"
+#include "core/msg.h"
+#include "core/sublist/sublist.h"
+
+struct rb_account;
+
+#define RB_SUB_SID_INLINE 13
+enum {
+    RB_SUB_SHADOW =
+        1, /* a struct rb_shadow: stands in the exporting account for an importer's subscription */
+    RB_SUB_SPECIAL = 2,  /* a struct rb_special: no connection, a function of the server */
+    RB_SUB_FILTER = 4,   /* a deny overlaps: ask the permissions for each message */
+    RB_SUB_SHADOWED = 8, /* has shadows (account.c) */
+    RB_SUB_DONE = 16,    /* reached its maximum; removed at the end of the delivery under way */
+    RB_SUB_MARK = 32,    /* as conn->mark, when the permissions were asked since the last reload */
+};
+/** One subscription. */
+struct rb_sub {
+    struct rb_sub_ref ref;
+    struct rb_conn *conn;
+    struct rb_sub *next_done; /* next subscription that reached its max in this delivery */
+    uint64_t delivered;
+    uint64_t max; /* 0: no limit */
+    uint16_t sid_len;
+    uint8_t flags;
+    uint8_t sid[RB_SUB_SID_INLINE]; /* longer ones: allocated bigger */
+};
+
+/** Takes a message in place of a connection. True: counts as delivered. */
+typedef bool (*rb_special_take)(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+/**
+ * A subscription of the server itself. Called after the clients' subscriptions got the message.
+ */
+struct rb_special {
+    struct rb_sub sub;
+    rb_special_take take;
+    void *ctx;
+    struct rb_slice queue; /* group of which it is a member; empty: plain */
+    bool local; /* taken on the publishing shard only and not told to others: every shard has one */
+    bool traces;  /* takes messages that are only traced, too */
+    bool imports; /* stands in a struct rb_importer */
+};
+/** A special with `imports`: also receives the messages that the account imports. */
+struct rb_importer {
+    struct rb_special special;
+    struct rb_list link; /* of account->importers */
+};
+
+/**
+ * Queue name of specials that are taken on the publishing shard only: a blank, which no client can
+ * write.
+ */
+#define RB_LOCAL_QUEUE RB_S(" ")
+/**
+ * The same, but other servers of the cluster are told of the interest; the shard that receives
+ * their messages takes them.
+ */
+#define RB_SERVER_QUEUE RB_S("   ")
+/**
+ * Queue name of shadows of plain subscriptions. All members take a message, on every shard, but
+ * none that came by a service import.
+ */
+#define RB_IMPORT_QUEUE RB_S("  ")
+/**
+ * Queue name of specials that draw no messages, since other servers are not told of them. They get
+ * what another server or shard has sent for interest that has ended meanwhile, and what
+ * plain subscribers get.
+ */
+#define RB_LATE_QUEUE RB_S("    ")
+/** The replicas of a stream that answer direct gets; nats-server's name, which clients may not use. */
+#define RB_REPLICA_QUEUE RB_S("_sys_")
+/**
+ * Queue names for a change of a stream's leader (js/stream/late.c). Their members get no messages.
+ * The publisher's shard answers a request with 503 if RB_REFUSING_QUEUE has a member for it and
+ * RB_LEADING_QUEUE has none. On its way to subscribers the request names the group that decided:
+ * RB_LATE_QUEUE then does not get it, nor does a stream if it was refused. Routes carry the names, so
+ * they have no blanks; clients may not use them.
+ */
+#define RB_REFUSING_QUEUE RB_S("_rb_refusing_")
+#define RB_LEADING_QUEUE RB_S("_rb_leading_")
+#define RB_REFUSING_NS UINT64_C(2000000000) /* so long a member on another shard or server counts */
+
+static inline bool rb_queue_is_handover(struct rb_slice queue)
+{
+    return rb_slice_equal(queue, RB_REFUSING_QUEUE) || rb_slice_equal(queue, RB_LEADING_QUEUE);
+}
+
+static inline bool rb_queue_is_about_leader(struct rb_slice queue)
+{
+    return rb_slice_equal(queue, RB_LATE_QUEUE) || rb_queue_is_handover(queue);
+}

@@ -1,0 +1,36 @@
+/* client.h - what a shard asks of its core: start, reload and end, and the kind of connection that
+ * speaks the NATS client protocol. */
+#pragma once
+
+#include "core/conn/conn.h"
+
+/**
+ * Initializes `core`, which is zeroed except for the shard index in options, settings, peers,
+ * hooks, transport, work, env, log, budget, next_cid, conn_count, account_table, gates. Takes over
+ * the count on `settings`.
+ */
+RB_MUST_CHECK enum rb_err rb_core_init(struct rb_core *core);
+/**
+ * Begins to replace the settings; takes the count on the new ones. New connections use them at
+ * once; accounts and old connections follow in slices, then `done` is called. RB_ERR_MEMORY: some
+ * imports are missing. One change at a time.
+ */
+void rb_core_apply_begin(struct rb_core *core, const struct rb_core_settings *settings,
+                         void (*done)(void *ctx, enum rb_err err), void *ctx);
+/** Finishes a change of settings at once. Harmless when none is under way. */
+void rb_core_apply_finish(struct rb_core *core);
+/** Asserts that every connection, subscription and block was given back. */
+void rb_core_deinit(struct rb_core *core);
+
+/** Accepts a client. */
+void rb_client_accept(struct rb_core *core, const struct rb_event *event);
+/**
+ * Sends INFO to a client at any time. False: not possible (protocol 0, no PONG yet, or ending).
+ * `ldm`: the server is in lame duck mode.
+ */
+bool rb_conn_tell_info(struct rb_conn *conn, bool ldm);
+/** Sends INFO to every client that can take it, in slices. */
+void rb_conn_tell_all(struct rb_core *core);
+
+/** Takes a verdict from a helper thread. */
+void rb_conn_verdict(struct rb_job *job);

@@ -1,0 +1,146 @@
+/* seams.h - the tables of functions through which a core reaches what lies above it: other shards,
+ * other servers, and its owner. They are filled at the start. */
+#pragma once
+
+#include "core/msg.h"
+#include "proto/header.h"
+
+struct rb_account;
+struct rb_event;
+struct rb_replication;
+struct rb_replication_user;
+
+#define RB_TRACE_LEVELS 8
+/** Sent with a traced message to another shard, and returned with that shard's report. */
+struct rb_trace_tag {
+    uint32_t id;      /* of the publisher's shard; 0: none */
+    uint16_t account; /* id, in which it was published */
+    uint8_t shard;    /* the publisher's */
+    uint8_t level : 7, only : 1;
+};
+
+/** A finished trace, as pieces of JSON. */
+struct rb_trace_document {
+    struct rb_account *account; /* in which it is published */
+    struct rb_slice destination;
+    enum rb_encoding encoding;
+    uint32_t hops;           /* other servers that it was sent to */
+    struct rb_slice request; /* an object */
+    struct rb_slice ingress; /* an object, not closed */
+    struct rb_slice error;   /* of ingress, a string; empty: none */
+    struct rb_slice events;  /* further objects with commas between; empty: none */
+};
+
+/** How the core reaches the other shards of its node. `account` is an account's id. */
+struct rb_core_peers {
+    /** Sends `msg` to `shard`, with the queue groups in which the shard must choose a member. */
+    void (*msg)(void *ctx, uint32_t shard, uint32_t account, const struct rb_msg *msg,
+                const struct rb_slice *queues, uint32_t queue_count);
+    /**
+     * Tells every other shard the interest of `dest`, which is this shard or a peer whose route it
+     * has; weight 0: none.
+     */
+    void (*interest)(void *ctx, uint32_t account, struct rb_slice subject, struct rb_slice queue,
+                     uint32_t dest, uint32_t weight);
+    /** As msg, with the tag for the shard's report. False: not sent. */
+    bool (*traced)(void *ctx, uint32_t shard, uint32_t account, const struct rb_msg *msg,
+                   const struct rb_slice *queues, uint32_t queue_count,
+                   const struct rb_trace_tag *tag);
+    /**
+     * Sends `msg` to shard `to`, which has the routes to `peers` for this account and calls
+     * cluster.mailed. False: not sent.
+     */
+    bool (*to_peers)(void *ctx, uint32_t to, uint64_t peers, uint32_t account,
+                     const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count);
+    /**
+     * Sends a report to the shard that `tag` names, which may be this one. `events`: see
+     * rb_trace_document.
+     */
+    void (*report)(void *ctx, const struct rb_trace_tag *tag, uint32_t sent_on, uint32_t left_out,
+                   struct rb_slice events);
+    /**
+     * Sends another server's frame to the shard that it is for, which calls cluster.frame. `mark`
+     * is the cluster's. False: not sent.
+     */
+    bool (*frame)(void *ctx, uint32_t to, struct rb_slice mark, struct rb_slice body);
+    void *ctx;
+};
+
+#define RB_PEER_NAME_MAX 256
+/** Another server, as a trace describes it. */
+struct rb_peer_about {
+    char name[RB_PEER_NAME_MAX];
+    uint64_t cid; /* of the route that the message would take */
+    bool traces;  /* the server reports traces itself */
+};
+
+/**
+ * How the core reaches the other servers of its cluster, its peers. Zeroed: there is no cluster.
+ */
+struct rb_core_cluster {
+    /** Connected peers: others get nothing, even if the sublists still have their interest. */
+    uint64_t live;
+    char node_hash[9]; /* of this server (proto/node_hash.h) */
+    uint64_t told;     /* `live` when hooks.peers was called last */
+    /**
+     * Sends `msg` to a set of peers, with the queue groups in which each must choose a member.
+     * False: sent to none.
+     */
+    bool (*msg)(void *ctx, uint64_t peers, struct rb_account *account, const struct rb_msg *msg,
+                const struct rb_slice *queues, uint32_t queue_count);
+    /** As msg, for what another shard has passed to this one (rb_core_peers.to_peers). */
+    void (*mailed)(void *ctx, uint64_t peers, struct rb_account *account, const struct rb_msg *msg,
+                   const struct rb_slice *queues, uint32_t queue_count);
+    /** Describes a peer. False: the peer is gone. */
+    bool (*about)(void *ctx, uint32_t peer, const struct rb_account *account,
+                  struct rb_peer_about *ret_about);
+    /** Takes a connection to the route port. */
+    void (*accept)(void *ctx, const struct rb_event *event);
+    /**
+     * Tells peers that the server entered lame duck mode and will close its clients: they take
+     * queue groups over.
+     */
+    void (*lame_duck)(void *ctx);
+    void (*relieve)(void *ctx);
+    /**
+     * The node's interest in `subject` may have changed, on this shard or another; NULL: this shard
+     * tells no peer.
+     */
+    void (*interest)(void *ctx, struct rb_account *account, struct rb_slice subject,
+                     struct rb_slice queue);
+    /**
+     * Lets `user` exchange frames with other servers (core/replication.h). Call for all shards of the
+     * node before its listener is bound, or for none: INFO says whether a server takes frames.
+     * NULL: there is no user yet, or it ends, and hears of nothing any more. *ret_replication works as
+     * long as the cluster, and refuses frames while there is no user; NULL: not wanted.
+     */
+    void (*replicate)(void *ctx, const struct rb_replication_user *user,
+                      struct rb_replication *ret_replication);
+    /** Takes a frame that arrived on another shard (rb_core_peers.frame). */
+    void (*frame)(void *ctx, struct rb_slice mark, struct rb_slice body);
+    void *ctx;
+};
+
+/**
+ * Calls from the core to its owner; any may be NULL. Called inside a step: do not call back into
+ * the connection.
+ */
+struct rb_core_hooks {
+    void (*conn_up)(void *ctx, struct rb_conn *conn);   /* bound to its account */
+    void (*conn_down)(void *ctx, struct rb_conn *conn); /* of every connection that was up, once */
+    void (*auth_failed)(void *ctx, struct rb_conn *conn);
+    /** Exists on this shard from here on. */
+    void (*account_up)(void *ctx, struct rb_account *account);
+    /** Has the imports and mappings of new settings. */
+    void (*account_settled)(void *ctx, struct rb_account *account);
+    void (*conn_ended)(
+        void *ctx, struct rb_conn *conn); /* every connection, up or not: for /connz?state=closed */
+    /**
+     * Interest in `subject` was added or removed, on this shard or another, in an account with
+     * watch_interest. The slice is valid until the next call on the account.
+     */
+    void (*interest)(void *ctx, struct rb_account *account, struct rb_slice subject);
+    void (*traced)(void *ctx, const struct rb_trace_document *document); /* to be published */
+    void (*peers)(void *ctx);                                            /* cluster.live changed */
+    void *ctx;
+};
