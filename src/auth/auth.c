@@ -33,9 +33,8 @@
 #include "auth/tlsmap.h"
 
 struct rb_auth_wait {
-    struct rb_job job; /* first, for rb_auth_wait_of */
-    const struct rb_policy *policy;
-    void *owner;
+    struct rb_job job;              /* first, for rb_auth_wait_of */
+    struct rb_auth_context context; /* holds its policy */
     struct rb_verdict
         verdict; /* of the password: when it fits. ACCEPT, or REFUSE when nothing can fit */
     struct rb_slice hash; /* in the policy */
@@ -52,7 +51,6 @@ struct judging {
     const struct rb_auth_request *request;
     const struct rb_policy *policy;
     const struct rb_policy_login *login;
-    void *owner;
     struct rb_auth_wait **ret_wait;
     struct rb_slice proxy; /* see rb_verdict */
 };
@@ -81,7 +79,7 @@ static struct rb_verdict accept_user(const struct judging *judging,
 {
     bool nkey = user->nkey.len > 0;
     struct rb_verdict verdict = accept_as(judging, nkey ? RB_IDENTITY_NKEY : RB_IDENTITY_USER);
-    verdict.account = user->account;
+    verdict.account = judging->policy->accounts[user->account].name;
     verdict.user = user;
     verdict.name = nkey ? user->nkey : user->name;
     verdict.permissions = user->permissions;
@@ -108,15 +106,15 @@ static struct rb_auth_wait *create_wait(const struct judging *judging)
     if (wait != NULL) {
         wait->job.home = judging->context->home;
         wait->job.done = judging->context->done;
-        wait->policy = rb_policy_hold(judging->policy);
-        wait->owner = judging->owner;
+        wait->context = *judging->context;
+        (void)rb_policy_hold(wait->context.policy);
     }
     return wait;
 }
 
 static void free_wait(struct rb_auth_wait *wait)
 {
-    rb_policy_release(wait->policy);
+    rb_policy_release(wait->context.policy);
     OPENSSL_cleanse(wait->pass, sizeof(wait->pass));
     free(wait);
 }
@@ -156,9 +154,9 @@ static struct rb_verdict hash_later(const struct judging *judging, struct rb_sli
     return (struct rb_verdict){ .kind = RB_VERDICT_LATER };
 }
 
-void *rb_auth_wait_owner(const struct rb_auth_wait *wait)
+const struct rb_auth_context *rb_auth_wait_context(const struct rb_auth_wait *wait)
 {
-    return wait->owner;
+    return &wait->context;
 }
 
 struct rb_auth_wait *rb_auth_wait_of(struct rb_job *job)
@@ -235,12 +233,11 @@ static struct rb_verdict check_secret(const struct judging *judging, struct rb_s
 }
 
 struct rb_verdict rb_auth_password(const struct rb_auth_context *context, struct rb_slice secret,
-                                   struct rb_slice given, void *owner,
-                                   struct rb_auth_wait **ret_wait)
+                                   struct rb_slice given, struct rb_auth_wait **ret_wait)
 {
-    const struct judging judging = {
-        .context = context, .policy = context->policy, .owner = owner, .ret_wait = ret_wait
-    };
+    const struct judging judging = { .context = context,
+                                     .policy = context->policy,
+                                     .ret_wait = ret_wait };
     return check_secret(&judging, secret, given, (struct rb_verdict){ .kind = RB_VERDICT_ACCEPT },
                         "wrong password");
 }
@@ -430,7 +427,7 @@ static struct rb_verdict judge(const struct judging *judging)
 }
 
 struct rb_verdict rb_auth_begin(const struct rb_auth_context *context,
-                                const struct rb_auth_request *request, void *owner,
+                                const struct rb_auth_request *request,
                                 struct rb_auth_wait **ret_wait)
 {
     const struct rb_policy *policy = context->policy;
@@ -440,7 +437,6 @@ struct rb_verdict rb_auth_begin(const struct rb_auth_context *context,
         .request = request,
         .policy = policy,
         .login = login_of(policy, request->websocket),
-        .owner = owner,
         .ret_wait = ret_wait,
     };
     if (policy->custom || context->hook != NULL) {

@@ -65,7 +65,8 @@ struct rb_verdict {
     enum rb_verdict_kind kind;
     enum rb_refusal refusal;
     enum rb_identity_kind identity;
-    uint32_t account; /* index in policy->accounts */
+    struct rb_slice account; /* its name, in the policy or in `custom`; empty: "$G" */
+    uint64_t lifetime_ns;    /* the connection ends so long after its login; 0: never */
     const struct rb_policy_user
         *user; /* lies in the policy; NULL for none, token, single user, custom */
     struct rb_slice
@@ -86,24 +87,25 @@ struct rb_auth_hook;
 struct rb_auth_context {
     const struct rb_policy *policy;
     struct rb_work *work;
-    struct rb_auth_hook *hook; /* NULL: none */
-    uint32_t home;             /* shard index */
-    void (*done)(struct rb_job *job);
+    struct rb_auth_hook *hook;        /* NULL: none */
+    uint32_t home;                    /* shard index */
+    void (*done)(struct rb_job *job); /* of a verdict that comes later */
+    void *owner;                      /* these two are for `done` */
+    uint64_t cid;
 };
 
 /**
  * Judges. LATER: *ret_wait is set; its job comes back through rb_work_done(work, home) with the
- * context's `done`; rb_auth_wait_owner then returns `owner`. The policy is held meanwhile.
+ * context's `done`. The policy is held meanwhile.
  * Errors: refused memory counts as REFUSE.
  */
 struct rb_verdict rb_auth_begin(const struct rb_auth_context *context,
-                                const struct rb_auth_request *request, void *owner,
+                                const struct rb_auth_request *request,
                                 struct rb_auth_wait **ret_wait);
 /** The same for a password alone: `secret` is configured, plain or hashed, and lives as long as the policy. */
 struct rb_verdict rb_auth_password(const struct rb_auth_context *context, struct rb_slice secret,
-                                   struct rb_slice given, void *owner,
-                                   struct rb_auth_wait **ret_wait);
-void *rb_auth_wait_owner(const struct rb_auth_wait *wait);
+                                   struct rb_slice given, struct rb_auth_wait **ret_wait);
+const struct rb_auth_context *rb_auth_wait_context(const struct rb_auth_wait *wait);
 /** The wait a finished job belongs to. */
 struct rb_auth_wait *rb_auth_wait_of(struct rb_job *job);
 /** Frees the wait and gives its verdict (never LATER), valid as long as the policy is held. */

@@ -33,8 +33,8 @@
 struct rb_auth_custom {
     _Atomic uint32_t ref_count;
     struct rb_arena *arena; /* this struct lies in it as well */
-    uint32_t account;
-    struct rb_slice name;
+    struct rb_slice account, name;
+    uint64_t lifetime_ns;
     const struct rb_permissions *permissions;
     const char *reason; /* of a refusal; NULL: granted */
 };
@@ -216,11 +216,14 @@ static enum rb_auth_result fill_grant(struct rb_auth_custom *custom, const struc
                                       const struct rb_auth_grant *grant)
 {
     if (grant->account != NULL && grant->account[0] != '\0') {
-        int32_t account = rb_policy_account_by_name(policy, rb_slice_text(grant->account));
-        if (account < 0) {
+        struct rb_slice account = rb_slice_text(grant->account);
+        if (rb_policy_account_by_name(policy, account) < 0) {
             return RB_AUTH_UNKNOWN_ACCOUNT;
         }
-        custom->account = (uint32_t)account;
+        custom->account = rb_slice_of(copy_text(custom->arena, account), account.len);
+        if (custom->account.ptr == NULL) {
+            return RB_AUTH_NO_MEMORY;
+        }
     }
     if (grant->user != NULL) {
         struct rb_slice name =
@@ -462,6 +465,7 @@ struct rb_verdict rb_ticket_finish(struct rb_auth_ticket *ticket)
         verdict.identity = RB_IDENTITY_CUSTOM;
         verdict.account = custom->account;
         verdict.name = custom->name;
+        verdict.lifetime_ns = custom->lifetime_ns;
         verdict.permissions = custom->permissions;
     }
     ticket->waited_for = false;
@@ -494,12 +498,20 @@ void rb_auth_ticket_drop(struct rb_auth_ticket *ticket)
 enum rb_auth_result rb_auth_ticket_accept(struct rb_auth_ticket *ticket,
                                           const struct rb_auth_grant *grant)
 {
+    return rb_auth_ticket_accept_for(ticket, grant, 0);
+}
+
+enum rb_auth_result rb_auth_ticket_accept_for(struct rb_auth_ticket *ticket,
+                                              const struct rb_auth_grant *grant,
+                                              uint32_t lifetime_s)
+{
     pthread_mutex_lock(&ticket->lock);
     enum rb_auth_result result = RB_AUTH_LATE;
     if (!ticket->answered) {
         struct rb_auth_custom *custom = create_custom();
         result = custom == NULL ? RB_AUTH_NO_MEMORY : fill_grant(custom, ticket->policy, grant);
         if (result == RB_AUTH_ANSWERED) {
+            custom->lifetime_ns = lifetime_s * UINT64_C(1000000000);
             ticket->custom = custom;
             ticket->answered = true;
         } else {

@@ -604,12 +604,9 @@ static enum rb_verdict_kind judge_login(struct rb_route *route,
                                         const struct rb_route_connect *connect)
 {
     struct rb_conn *conn = &route->conn;
-    struct rb_core *core = conn->core;
     const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
-    const struct rb_auth_context context = { .policy = core->settings->policy,
-                                             .work = core->work,
-                                             .done = rb_conn_verdict,
-                                             .home = core->options.shard_index };
+    const struct rb_auth_context context = rb_conn_auth_context(conn);
+    struct rb_auth_wait *wait;
     if (options->tls_map || options->tls_known_urls) {
         return rb_route_is_certified(route) ? RB_VERDICT_ACCEPT : RB_VERDICT_REFUSE;
     }
@@ -619,16 +616,20 @@ static enum rb_verdict_kind judge_login(struct rb_route *route,
     if (!rb_slice_equal(connect->user, rb_slice_text(options->user))) {
         return RB_VERDICT_REFUSE;
     }
-    conn->auth_policy = context.policy;
-    return rb_auth_password(&context, rb_slice_text(options->pass == NULL ? "" : options->pass),
-                            connect->pass, conn, &conn->auth_wait)
-        .kind;
+    enum rb_verdict_kind kind =
+        rb_auth_password(&context, rb_slice_text(options->pass == NULL ? "" : options->pass),
+                         connect->pass, &wait)
+            .kind;
+    if (kind == RB_VERDICT_LATER) {
+        rb_conn_await_verdict(conn, wait);
+    }
+    return kind;
 }
 
-void rb_route_judged(struct rb_conn *conn, bool accepted)
+void rb_route_judged(struct rb_conn *conn, const struct rb_verdict *verdict)
 {
     struct rb_route *route = RB_CONTAINER(conn, struct rb_route, conn);
-    if (!accepted) {
+    if (verdict->kind != RB_VERDICT_ACCEPT) {
         rb_counter_add(&conn->core->stats.auth_failed, 1);
         const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
         rb_conn_log(conn, RB_LOG_ERR, "authentication error: %s",
@@ -669,7 +670,7 @@ void rb_route_take_connect(struct rb_route *route, struct rb_slice json)
     } else {
         enum rb_verdict_kind verdict = judge_login(route, &connect);
         if (verdict != RB_VERDICT_LATER) {
-            rb_route_judged(&route->conn, verdict == RB_VERDICT_ACCEPT);
+            rb_route_judged(&route->conn, &(struct rb_verdict){ .kind = verdict });
         }
     }
     rb_route_doc_free(doc);

@@ -248,7 +248,7 @@ void rb_route_take_connect(struct rb_route *route, struct rb_slice json);
 /** Handles "-ERR" from the peer. */
 void rb_route_refused(struct rb_route *route, struct rb_slice text);
 /** Continues after the password of CONNECT was checked. */
-void rb_route_judged(struct rb_conn *conn, bool accepted);
+void rb_route_judged(struct rb_conn *conn, const struct rb_verdict *verdict);
 /** Tells the peer of servers that joined since the last call. */
 void rb_route_send_news(struct rb_route *route);
 

@@ -593,9 +593,6 @@ static void end_route(struct rb_conn *conn)
     rb_route_parser_deinit(&route->parser);
     rb_route_tell_stop(route);
     rb_route_forget_stop(route);
-    if (conn->auth_wait != NULL) {
-        rb_auth_cancel(conn->auth_wait);
-    }
     if (route->joined) {
         struct rb_joined joined = rb_route_joined(route);
         route->joined = false;
@@ -637,7 +634,7 @@ const struct rb_conn_kind rb_route_kind = {
     .write_deadline_ns = route_write_deadline,
     .stuck = stuck_route,
     .sent = sent_route,
-    .judged = rb_route_judged,
+    .verdict = rb_route_judged,
     .end = end_route,
     .release = release_route,
 };

@@ -165,6 +165,8 @@ struct rb_core {
     uint32_t shed_account_at;
     struct rb_chore leave;      /* withdraws subscriptions of `leaving` */
     struct rb_chore check;      /* asks new permissions about subscriptions of `checking` */
+    struct rb_map logins;       /* connections that await a verdict, by cid */
+    uint32_t login_job_count;   /* verdicts that other threads still have to return */
     struct rb_list conns;       /* every connection */
     struct rb_list stalled;     /* waiting for room towards other shards */
     struct rb_list behind;      /* with many SUB or UNSUB, until interest_behind ends */

@@ -67,21 +67,20 @@ struct rb_policy_user *add_user(struct fixture *f, const char *name, const char 
 
 struct rb_verdict judge(struct fixture *f, struct rb_auth_request request)
 {
-    int owner;
     struct rb_auth_wait *wait = NULL;
     if (!f->policy->sealed) {
         assert_int_equal(rb_policy_seal(f->policy), RB_OK);
     }
     request.type = request.type == 0 ? RB_TYPE_STANDARD : request.type;
     request.nonce = RB_S("nonce");
-    struct rb_verdict verdict = rb_auth_begin(&f->context, &request, &owner, &wait);
+    struct rb_verdict verdict = rb_auth_begin(&f->context, &request, &wait);
     f->waited = verdict.kind == RB_VERDICT_LATER;
     assert_int_equal(f->waited, wait != NULL);
     if (f->waited) {
         struct rb_job *job = rb_work_done(f->work, 0);
         assert_non_null(job);
         assert_ptr_equal(rb_auth_wait_of(job), wait);
-        assert_ptr_equal(rb_auth_wait_owner(wait), &owner);
+        assert_ptr_equal(rb_auth_wait_context(wait)->policy, f->context.policy);
         verdict = rb_auth_finish(wait);
     }
     assert_null(rb_work_done(f->work, 0));

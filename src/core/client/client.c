@@ -263,6 +263,13 @@ static bool ping_needed(const struct rb_conn *conn)
            core->now_ns - conn->ping_sent_ns > RTT_FRESH_NS;
 }
 
+void rb_client_arm(struct rb_conn *conn, uint64_t after_ns)
+{
+    uint64_t due_ns = conn->core->now_ns + after_ns;
+    bool expires = conn->expires_ns != 0 && conn->expires_ns < due_ns;
+    rb_wheel_arm(&conn->core->wheel, &conn->timer, expires ? conn->expires_ns : due_ns);
+}
+
 static void fire_client(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
@@ -270,6 +277,11 @@ static void fire_client(struct rb_conn *conn)
         rb_conn_send_err(conn, "Authentication Timeout");
         rb_conn_log(conn, RB_LOG_DBG, "Authentication Timeout");
         rb_conn_want_end(conn, RB_CLOSE_AUTH_TIMEOUT, false);
+        return;
+    }
+    if (conn->expires_ns != 0 && core->now_ns >= conn->expires_ns) {
+        rb_conn_send_err(conn, "User Authentication Expired");
+        rb_conn_want_end(conn, RB_CLOSE_AUTH_EXPIRED, false);
         return;
     }
     if (ping_needed(conn)) {
@@ -286,7 +298,7 @@ static void fire_client(struct rb_conn *conn)
         rb_conn_written(conn);
         rb_wire_log_sent(conn, &RB_S("PING"), 1);
     }
-    rb_wheel_arm(&core->wheel, &conn->timer, core->now_ns + ping_interval(conn));
+    rb_client_arm(conn, ping_interval(conn));
 }
 
 bool rb_conn_tell_info(struct rb_conn *conn, bool ldm)
@@ -362,9 +374,6 @@ static void end_client(struct rb_conn *conn)
     if (core->hooks.conn_ended != NULL) {
         core->hooks.conn_ended(core->hooks.ctx, conn);
     }
-    if (conn->auth_wait != NULL) {
-        rb_auth_cancel(conn->auth_wait);
-    }
     if (conn->counted) {
         conn->counted = false;
         atomic_fetch_sub_explicit(core->conn_count, 1, memory_order_relaxed);
@@ -398,6 +407,7 @@ const struct rb_conn_kind rb_client_kind = {
     .timer = fire_client,
     .pending_max = client_pending_max,
     .stuck = stuck_client,
+    .verdict = rb_client_take_verdict,
     .end = end_client,
     .free = free_client,
     .release = release_client,

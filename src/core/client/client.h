@@ -31,6 +31,3 @@ void rb_client_accept(struct rb_core *core, const struct rb_event *event);
 bool rb_conn_tell_info(struct rb_conn *conn, bool ldm);
 /** Sends INFO to every client that can take it, in slices. */
 void rb_conn_tell_all(struct rb_core *core);
-
-/** Takes a verdict from a helper thread. */
-void rb_conn_verdict(struct rb_job *job);

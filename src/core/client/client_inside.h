@@ -8,6 +8,9 @@
 void rb_conn_connect(struct rb_conn *conn, struct rb_slice json);
 /** Continues a repeated CONNECT that waited for room in the mail; false: it still waits. */
 bool rb_conn_connect_again(struct rb_conn *conn);
+void rb_client_take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict);
+/** Arms the connection's timer for the next PING, or for the end of its login if that comes first. */
+void rb_client_arm(struct rb_conn *conn, uint64_t after_ns);
 /**
  * Binds the connection to "$G" before any CONNECT, if no login is required. False: refused (the
  * connection is ending).

@@ -2,7 +2,7 @@
  * (docs/connections.md).
  *
  *   CONNECT --> fields kept in the connection --> rb_auth_begin --at once or later-->
- *   take_verdict --> bind
+ *   the verdict --> bind
  *
  * 1. A connection is a member of at most one account: `account_link` is in that account's list, and
  *    it is counted there.
@@ -239,7 +239,8 @@ static bool set_identity(struct rb_conn *conn, const struct rb_verdict *verdict)
     }
     keep_proxy(conn, verdict->proxy);
     conn->perms = perms;
-    conn->custom = verdict->custom;
+    conn->custom = verdict->custom == NULL ? NULL : rb_auth_custom_hold(verdict->custom);
+    conn->expires_ns = verdict->lifetime_ns == 0 ? 0 : core->now_ns + verdict->lifetime_ns;
     conn->user = verdict->user;
     conn->round = conn->core->turnover.round;
     conn->identity_kind = (uint8_t)verdict->identity;
@@ -257,9 +258,11 @@ static void settle(struct rb_account *account)
 
 static bool bind_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
 {
-    struct rb_account *account = rb_account_of_policy(conn->core, verdict->account);
+    struct rb_account *account = verdict->account.len == 0
+                                     ? rb_account_of_policy(conn->core, 0)
+                                     : rb_account_find(conn->core, verdict->account);
     if (account == NULL) {
-        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "its account is missing");
         return false;
     }
     settle(account);
@@ -307,7 +310,7 @@ bool rb_conn_bind_anonymous(struct rb_conn *conn)
     }
     struct rb_verdict verdict = { .kind = RB_VERDICT_ACCEPT,
                                   .identity = RB_IDENTITY_USER,
-                                  .account = user->account,
+                                  .account = core->settings->policy->accounts[user->account].name,
                                   .user = user,
                                   .name = user->name,
                                   .permissions = user->permissions };
@@ -400,42 +403,17 @@ static void finish_connect(struct rb_conn *conn)
     if (core->options.ping_interval_ns < first) {
         first = core->options.ping_interval_ns;
     }
-    rb_wheel_arm(&core->wheel, &conn->timer, core->now_ns + first);
+    rb_client_arm(conn, first);
     rb_conn_ok_if_verbose(conn);
 }
 
-static void take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
+void rb_client_take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
 {
     if (verdict->kind != RB_VERDICT_ACCEPT) {
         rb_conn_refuse_connect(conn, verdict->refusal, verdict->reason);
-        rb_auth_custom_release(verdict->custom);
     } else if (bind_verdict(conn, verdict)) {
         finish_connect(conn);
     }
-}
-
-void rb_conn_verdict(struct rb_job *job)
-{
-    struct rb_auth_wait *wait = rb_auth_wait_of(job);
-    struct rb_conn *conn = rb_auth_wait_owner(wait);
-    struct rb_core *core = conn->core;
-    struct rb_verdict verdict = rb_auth_finish(wait);
-    conn->auth_wait = NULL;
-    if (!rb_conn_open(conn)) {
-        rb_auth_custom_release(verdict.custom);
-        rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);
-        return;
-    }
-    bool outdated = conn->auth_policy != core->settings->policy;
-    if (conn->kind->judged != NULL) {
-        conn->kind->judged(conn, verdict.kind == RB_VERDICT_ACCEPT && !outdated);
-    } else if (verdict.kind == RB_VERDICT_ACCEPT && verdict.custom == NULL && outdated) {
-        /* A reload happened meanwhile: the proof may no longer be valid. */
-        rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "configuration changed");
-    } else {
-        take_verdict(conn, &verdict);
-    }
-    rb_conn_continue(conn);
 }
 
 static void fill_cert(const struct rb_tls_peer *peer, struct rb_auth_cert *cert)
@@ -475,7 +453,7 @@ static void keep_offer(struct rb_conn *conn, const struct rb_auth_request *reque
     }
 }
 
-static void judge(struct rb_conn *conn, const struct rb_connect *connect)
+static void authenticate(struct rb_conn *conn, const struct rb_connect *connect)
 {
     struct rb_core *core = conn->core;
     const struct rb_policy *policy = core->settings->policy;
@@ -511,24 +489,20 @@ static void judge(struct rb_conn *conn, const struct rb_connect *connect)
             request.cert = &cert;
         }
     }
-    struct rb_auth_context context = { .policy = policy,
-                                       .work = core->work,
-                                       .hook = core->auth_hook,
-                                       .done = rb_conn_verdict,
-                                       .home = core->options.shard_index };
-    conn->auth_policy = policy;
+    const struct rb_auth_context context = rb_conn_auth_context(conn);
+    struct rb_auth_wait *wait;
     keep_offer(conn, &request);
-    struct rb_verdict verdict = rb_auth_begin(&context, &request, conn, &conn->auth_wait);
+    struct rb_verdict verdict = rb_auth_begin(&context, &request, &wait);
     if (verdict.kind != RB_VERDICT_LATER) {
-        conn->auth_wait = NULL;
-        take_verdict(conn, &verdict);
-    } else {
-        if (!policy->custom && core->auth_hook == NULL) {
-            /* The server needs this time for the hash, not the client. */
-            rb_wheel_disarm(&core->wheel, &conn->timer);
-        }
-        rb_conn_stall(conn);
+        rb_client_take_verdict(conn, &verdict);
+        rb_auth_custom_release(verdict.custom);
+        return;
     }
+    if (!policy->custom && core->auth_hook == NULL) {
+        /* The server needs this time for the hash, not the client. */
+        rb_wheel_disarm(&core->wheel, &conn->timer);
+    }
+    rb_conn_await_verdict(conn, wait);
 }
 
 /* True if CONNECT proves no other identity than the present one. nats-server merges a repeated
@@ -591,7 +565,7 @@ static void take_document(struct rb_conn *conn, struct rb_slice json)
     } else if (keeps_identity(conn, &connect)) {
         finish_connect(conn);
     } else {
-        judge(conn, &connect);
+        authenticate(conn, &connect);
     }
     rb_connect_doc_free(doc);
 }
@@ -631,5 +605,5 @@ bool rb_conn_connect_again(struct rb_conn *conn)
     conn->again = NULL;
     take_document(conn, rb_slice_of(json->data, json->len));
     rb_buf_release(json);
-    return conn->auth_wait == NULL;
+    return !conn->awaits_verdict;
 }

@@ -156,6 +156,7 @@ void rb_core_deinit(struct rb_core *core)
     rb_ws_deflater_destroy(core->deflater);
     rb_s2_packer_destroy(core->packer);
     rb_visits_deinit(core);
+    rb_map_deinit(&core->logins);
     rb_free(core->budget, core->scratch, RB_CORE_SCRATCH);
     rb_free(core->budget, core->join, RB_CORE_JOIN);
     rb_core_settings_release(core->settings);

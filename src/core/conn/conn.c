@@ -8,7 +8,7 @@
  *    taken.
  * 3. A connection is freed after CLOSED came, every subscription was withdrawn, and no helper
  *    thread holds a job of it.
- * 4. While a verdict is awaited (auth_wait), or a gate is closed for its client (gates.h), input is
+ * 4. While a verdict is awaited, or a gate is closed for its client (gates.h), input is
  *    held in the same way. Output continues.
  * 5. Differences between clients and routes are in their struct rb_conn_kind; everything here is
  *    the same for both.
@@ -98,6 +98,7 @@ static void begin_end(struct rb_conn *conn)
     rb_conn_drop_held(conn);
     rb_stall_review(conn);
     rb_list_remove(&conn->stalled_link);
+    rb_conn_cancel_login(conn);
     conn->kind->end(conn);
     rb_link_finish(conn);
     if (!conn->failed && !conn->drop_output) {
@@ -139,7 +140,7 @@ static void step_end(struct rb_conn *conn)
         }
         return;
     }
-    if (conn->closed && conn->auth_wait == NULL && !rb_link_busy(conn->link)) {
+    if (conn->closed && !rb_link_busy(conn->link)) {
         free_conn(conn);
     }
 }
@@ -274,6 +275,7 @@ void rb_conns_init(struct rb_core *core)
     core->on_timer[RB_TIMER_WRITE] = fire_write;
     core->on_timer[RB_TIMER_PACE] = end_pause;
     rb_visits_init(core);
+    rb_conn_init_logins(core);
 }
 
 /* True if a send is left for a later turn. The kernel copies the bytes while this thread waits, so

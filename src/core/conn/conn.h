@@ -11,8 +11,8 @@
  *    |                           |          error, limit, peer gone, shutdown
  *    `---------------------------+--> ENDING --output done, no subs--> CLOSING --CLOSED--> freed
  *
- * In HELLO a connection may wait for a verdict (auth_wait) or a TLS handshake step: jobs on helper
- * threads. The connection is freed only when they are back.
+ * In HELLO a connection may wait for a verdict (verdict.c), or for a TLS handshake step on a helper
+ * thread. It is freed only when that step is back.
  */
 enum rb_conn_state { RB_CONN_HELLO, RB_CONN_READY, RB_CONN_ENDING, RB_CONN_CLOSING };
 
@@ -22,6 +22,7 @@ enum rb_close_reason {
     RB_CLOSE_CLIENT,
     RB_CLOSE_AUTH_TIMEOUT,
     RB_CLOSE_AUTH,
+    RB_CLOSE_AUTH_EXPIRED,
     RB_CLOSE_SLOW_PENDING,
     RB_CLOSE_SLOW_DEADLINE,
     RB_CLOSE_WRITE,
@@ -113,8 +114,8 @@ struct rb_conn_kind {
     void (*stuck)(struct rb_conn *conn);
     /** A send has ended; may be NULL. */
     void (*sent)(struct rb_conn *conn);
-    /** An awaited login was judged; NULL: rb_conn_bind handles the verdict. */
-    void (*judged)(struct rb_conn *conn, bool accepted);
+    /** Takes the verdict on an awaited login; it is borrowed. */
+    void (*verdict)(struct rb_conn *conn, const struct rb_verdict *verdict);
     /** The connection begins to end. */
     void (*end)(struct rb_conn *conn);
     /** Nothing of the connection is under way any more; may be NULL. */
@@ -140,6 +141,7 @@ struct rb_conn {
     bool up;              /* bound to its account, announced by conn_up */
     bool info_sent;       /* the INFO after the first PONG */
     bool async_info;      /* protocol >= 1 */
+    bool awaits_verdict;  /* it is in core->logins */
     bool sending;         /* one send is in flight */
     bool credit;          /* the transport may receive */
     bool failed;          /* the transport reported an error */
@@ -195,8 +197,8 @@ struct rb_conn {
     struct rb_auth_custom *custom;
     /** Reply subjects it may publish to (allow_responses); NULL: none yet. */
     struct rb_responses *responses;
-    struct rb_auth_wait *auth_wait;      /* a verdict is awaited */
-    const struct rb_policy *auth_policy; /* the policy for that verdict: compared, never read */
+    struct rb_auth_wait *auth_wait; /* the job that will bring the verdict; NULL: none */
+    uint64_t expires_ns;            /* the end of its login; 0: never */
     uint64_t in_msgs, in_bytes;
     struct rb_parser parser;
 };
@@ -225,13 +227,26 @@ static inline bool rb_conn_is_behind(const struct rb_conn *conn)
 static inline bool rb_conn_must_wait(const struct rb_conn *conn)
 {
     return conn->core->mail_tight || conn->full_turn == conn->core->turn ||
-           rb_conn_is_behind(conn) || conn->auth_wait != NULL || conn->again != NULL;
+           rb_conn_is_behind(conn) || conn->awaits_verdict || conn->again != NULL;
 }
 void rb_conn_drop_held(struct rb_conn *conn);
 /** Withdraws receive credit: the connection must wait. */
 void rb_conn_stall(struct rb_conn *conn);
-/** Continues with input that waited for a verdict. */
-void rb_conn_continue(struct rb_conn *conn);
+
+/* Logins that take a while (verdict.c) */
+
+void rb_conn_init_logins(struct rb_core *core);
+/** For rb_auth_begin() and rb_auth_password(): a verdict that comes later goes to kind->verdict. */
+struct rb_auth_context rb_conn_auth_context(const struct rb_conn *conn);
+/** Holds the input until the login is answered. `wait`: what rb_auth_begin() gave; NULL: the caller answers. */
+void rb_conn_await_verdict(struct rb_conn *conn, struct rb_auth_wait *wait);
+/** Completes the login of a connection of this shard. False: none with that cid waits. */
+bool rb_conn_answer_login(struct rb_core *core, uint64_t cid, const struct rb_verdict *verdict);
+/** Gives up waiting; harmless for a connection that does not wait. */
+void rb_conn_cancel_login(struct rb_conn *conn);
+
+/* Output, and the end */
+
 /** Queues "-ERR 'text'". */
 void rb_conn_send_err(struct rb_conn *conn, const char *text);
 /** The same, logs the text, and ends the connection after it. */

@@ -11,6 +11,7 @@ const char *rb_close_reason_text(enum rb_close_reason reason)
         [RB_CLOSE_CLIENT] = "Client Closed",
         [RB_CLOSE_AUTH_TIMEOUT] = "Authentication Timeout",
         [RB_CLOSE_AUTH] = "Authentication Failure",
+        [RB_CLOSE_AUTH_EXPIRED] = "Authentication Expired",
         [RB_CLOSE_SLOW_PENDING] = "Slow Consumer (Pending Bytes)",
         [RB_CLOSE_SLOW_DEADLINE] = "Slow Consumer (Write Deadline)",
         [RB_CLOSE_WRITE] = "Write Error",

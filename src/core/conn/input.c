@@ -45,17 +45,10 @@ void rb_conn_stall(struct rb_conn *conn)
     if (conn->credit) {
         conn->credit = false;
         rb_transport_credit(core->transport, conn->id, false);
-        if (conn->auth_wait == NULL) {
+        if (!conn->awaits_verdict) {
             rb_list_append(rb_conn_is_behind(conn) ? &core->behind : &core->stalled,
                            &conn->stalled_link);
         }
-    }
-}
-
-void rb_conn_continue(struct rb_conn *conn)
-{
-    if (!conn->credit && rb_list_empty(&conn->stalled_link) && conn->state < RB_CONN_ENDING) {
-        rb_list_append(&conn->core->stalled, &conn->stalled_link);
     }
 }
 
@@ -178,7 +171,7 @@ void rb_conn_resume(struct rb_core *core)
         } else if (conn->state >= RB_CONN_ENDING) {
             rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);
         } else if (!resume_conn(conn)) {
-            if (conn->auth_wait == NULL) { /* else the verdict resumes it */
+            if (!conn->awaits_verdict) { /* else the verdict resumes it */
                 rb_list_append(rb_conn_is_behind(conn) ? &core->behind
                                : is_gated(conn, 0)     ? &core->gated
                                                        : &core->stalled,

@@ -572,7 +572,7 @@ void rb_shard_unlisten(struct rb_shard *shard)
 bool rb_shard_stopped(const struct rb_shard *shard)
 {
     return shard->stopping && (shard->jetstream == NULL || shard->gave_up) &&
-           rb_list_empty(&shard->core.conns) &&
+           rb_list_empty(&shard->core.conns) && shard->core.login_job_count == 0 &&
            (shard->cluster == NULL || rb_cluster_stopped(shard->cluster));
 }
 

@@ -27,7 +27,7 @@ static void nothing_required_accepts_anything(void **state)
     struct rb_verdict verdict = JUDGE(f, .user = RB_S("x"), .pass = RB_S("y"));
     assert_int_equal(verdict.kind, RB_VERDICT_ACCEPT);
     assert_int_equal(verdict.identity, RB_IDENTITY_NONE);
-    assert_int_equal(verdict.account, 0);
+    assert_int_equal(verdict.account.len, 0);
     assert_null(verdict.permissions);
     assert_false(rb_policy_auth_required(f->policy, false));
     assert_false(rb_policy_nonce_required(f->policy));
@@ -109,7 +109,7 @@ static void users_by_name(void **state)
     struct rb_verdict verdict = JUDGE(f, .user = RB_S("ann"), .pass = RB_S("a"));
     assert_int_equal(verdict.kind, RB_VERDICT_ACCEPT);
     assert_int_equal(verdict.identity, RB_IDENTITY_USER);
-    assert_int_equal(verdict.account, 2);
+    assert_true(rb_slice_equal(verdict.account, RB_S("APP")));
     assert_ptr_equal(verdict.user, ann);
     assert_ptr_equal(verdict.permissions, &f->permissions);
     assert_true(rb_slice_equal(verdict.name, RB_S("ann")));
@@ -301,7 +301,7 @@ static void a_full_queue_refuses(void **state)
     const struct rb_auth_request request = { .type = RB_TYPE_STANDARD, .token = RB_S("x") };
     struct rb_auth_wait *wait;
     uint32_t count = 0;
-    while (rb_auth_begin(&f->context, &request, NULL, &wait).kind == RB_VERDICT_LATER) {
+    while (rb_auth_begin(&f->context, &request, &wait).kind == RB_VERDICT_LATER) {
         rb_auth_cancel(wait); /* nobody wants to hash that often */
         count++;
     }
@@ -324,7 +324,7 @@ static void canceled_is_refused(void **state)
                                              .token = RB_S("correct horse") };
     for (int late = 0; late < 2; late++) {
         struct rb_auth_wait *wait;
-        struct rb_verdict verdict = rb_auth_begin(&f->context, &request, NULL, &wait);
+        struct rb_verdict verdict = rb_auth_begin(&f->context, &request, &wait);
         assert_int_equal(verdict.kind, RB_VERDICT_LATER);
         if (late == 0) {
             rb_auth_cancel(wait);

@@ -75,7 +75,7 @@ static void the_callback_grants(void **state)
     assert_int_equal(verdict.kind, RB_VERDICT_ACCEPT);
     assert_false(f->waited);
     assert_int_equal(verdict.identity, RB_IDENTITY_CUSTOM);
-    assert_int_equal(verdict.account, 2);
+    assert_true(rb_slice_equal(verdict.account, RB_S("APP")));
     assert_null(verdict.user);
     assert_true(rb_slice_equal(verdict.name, RB_S("ann")));
     const struct rb_permissions *permissions = verdict.permissions;
@@ -181,7 +181,7 @@ static void bad_grants_leave_the_ticket_open(void **state)
     install(f, &program);
     struct rb_verdict verdict = JUDGE(f, .user = RB_S("x"));
     assert_int_equal(verdict.kind, RB_VERDICT_ACCEPT);
-    assert_int_equal(verdict.account, 0);
+    assert_int_equal(verdict.account.len, 0);
     assert_true(verdict.name.len == 0 && verdict.permissions == NULL);
     rb_auth_custom_release(verdict.custom);
 }
@@ -202,7 +202,7 @@ static struct rb_auth_wait *begin_kept(struct fixture *f, struct program *progra
     if (!f->policy->sealed) {
         assert_int_equal(rb_policy_seal(f->policy), RB_OK);
     }
-    assert_int_equal(rb_auth_begin(&f->context, &request, NULL, &wait).kind, RB_VERDICT_LATER);
+    assert_int_equal(rb_auth_begin(&f->context, &request, &wait).kind, RB_VERDICT_LATER);
     assert_null(rb_work_done(f->work, 0));
     return wait;
 }
@@ -291,7 +291,7 @@ static void answers_race_with_the_end(void **state)
     const struct rb_auth_request request = { .type = RB_TYPE_STANDARD };
     for (int round = 0; round < 300; round++) {
         struct rb_auth_wait *wait = NULL;
-        struct rb_verdict verdict = rb_auth_begin(&f->context, &request, NULL, &wait);
+        struct rb_verdict verdict = rb_auth_begin(&f->context, &request, &wait);
         if (verdict.kind == RB_VERDICT_LATER) {
             if (round % 2 == 0) {
                 rb_auth_cancel(wait);
