@@ -216,9 +216,10 @@ static void take_msg(struct rb_route *route, const struct rb_route_op *op)
                           .payload = op->payload,
                           .header_len = op->header_len,
                           .buf = op->buf,
-                          .flags = RB_MSG_ROUTED,
-                          .peer = (uint8_t)route->ref.peer,
-                          .route_cid = route->conn.cid,
+                          .origin = { .kind = RB_ORIGIN_ROUTE,
+                                      .cid = route->conn.cid,
+                                      .peer = route->ref.peer,
+                                      .shard = (uint16_t)core->options.shard_index },
                           .published_ns = core->now_ns };
     route->conn.in_msgs++;
     route->conn.in_bytes += op->payload.len;

@@ -15,7 +15,20 @@ enum {
     RB_MSG_JS_REPLY = 2, /* an import replaced its reply subject, which was one of JetStream's */
     /** Only for the queue groups sent along: plain subscribers have the message. */
     RB_MSG_QUEUES_ONLY = 4,
-    RB_MSG_ROUTED = 8, /* came from another server */
+};
+
+enum rb_origin_kind { RB_ORIGIN_SERVER, RB_ORIGIN_CLIENT, RB_ORIGIN_ROUTE };
+
+/**
+ * Where a message entered this server. It travels with the message to every shard, and has no
+ * padding. Zeroed: the server itself published the message.
+ */
+struct rb_origin {
+    uint64_t cid;   /* of the connection that brought it */
+    uint32_t peer;  /* of a route: the server that sent it */
+    uint16_t shard; /* which has that connection */
+    uint8_t kind;   /* enum rb_origin_kind */
+    bool no_echo;   /* that connection does not get the message itself */
 };
 
 /** One message on its way. Slices are borrowed for the call. */
@@ -24,18 +37,10 @@ struct rb_msg {
     uint32_t header_len;
     uint8_t hop_count;    /* times a queue message was passed on */
     uint8_t import_count; /* service imports passed so far, so that a cycle ends */
-    union {
-        uint8_t far_shard;
-        uint8_t peer; /* RB_MSG_ROUTED: the sending server */
-    };
     uint8_t flags;        /* RB_MSG_* */
     struct rb_buf *buf;   /* owner of the payload's bytes, or NULL */
-    struct rb_conn *from; /* the client of this shard that published it, or NULL */
-    uint64_t far_cid;     /* the publishing client, on shard `far_shard`; 0: none */
-    union {
-        uint64_t silent_cid; /* the publisher, if it set echo to false; else 0 */
-        uint64_t route_cid;  /* RB_MSG_ROUTED: the route that brought it; 0: unknown */
-    };
+    struct rb_origin origin;
+    struct rb_conn *from; /* the origin, if that is a client of this shard; else NULL */
     /** Monotonic, of the publishing shard's turn: for the delivery histogram. */
     uint64_t published_ns;
     /**
@@ -50,3 +55,8 @@ struct rb_msg {
 /* Every publish clears one. From 144 bytes on, GCC clears with an instruction that takes a fifth of
  * the publish. */
 _Static_assert(sizeof(struct rb_msg) <= 136, "keep it small");
+
+static inline bool rb_msg_is_routed(const struct rb_msg *msg)
+{
+    return msg->origin.kind == RB_ORIGIN_ROUTE;
+}

@@ -97,7 +97,10 @@ static inline void publish(struct rb_conn *conn, const struct rb_op *op, struct 
                           .flags = flags,
                           .buf = op->buf,
                           .from = conn,
-                          .silent_cid = conn->echo ? 0 : conn->cid,
+                          .origin = { .kind = RB_ORIGIN_CLIENT,
+                                      .cid = conn->cid,
+                                      .shard = (uint16_t)core->options.shard_index,
+                                      .no_echo = !conn->echo },
                           .published_ns = core->now_ns,
                           .trace = trace };
     uint8_t sender[SENDER_MAX];

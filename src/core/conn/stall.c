@@ -78,8 +78,7 @@ void rb_stall_review(struct rb_conn *receiver)
     }
 }
 
-static void name_publisher(struct rb_conn *receiver, enum hold hold, uint32_t shard, uint64_t cid,
-                           uint64_t shards)
+static void name_publisher(struct rb_conn *receiver, enum hold hold, uint32_t shard, uint64_t cid)
 {
     struct rb_core *core = receiver->core;
     struct rb_stall *stall = &receiver->stall;
@@ -99,7 +98,7 @@ static void name_publisher(struct rb_conn *receiver, enum hold hold, uint32_t sh
     }
     rb_gates_name(core->gates, stall->ticket, shard, cid);
     rb_gates_set_named_ns(core->gates, cid, rb_env_now(core->env));
-    stall->shards |= shards;
+    stall->shards |= UINT64_C(1) << shard;
     stall->count++;
 }
 
@@ -122,17 +121,17 @@ void rb_stall_publisher(struct rb_conn *receiver, const struct rb_msg *msg)
     if (hold == HOLD_NONE || core->options.no_fast_producer_stall || core->gates == NULL) {
         return;
     }
-    bool routed = (msg->flags & RB_MSG_ROUTED) != 0;
-    uint64_t cid = routed ? msg->route_cid : msg->from != NULL ? msg->from->cid : msg->far_cid;
+    bool routed = rb_msg_is_routed(msg);
+    uint64_t cid = msg->origin.cid;
     bool to_route = receiver->type == RB_TYPE_ROUTE;
     if (cid == 0 || (to_route ? routed : !receiver->connected)) {
         return; /* the server's own message; invariant 3; a peer that has not logged in */
     }
-    uint32_t shard = routed || msg->from != NULL ? core->options.shard_index : msg->far_shard;
+    uint32_t shard = msg->origin.shard;
     uint64_t held = hold == HOLD_PACE ? rb_gates_ask_paced(core->gates, cid)
                                       : rb_gates_ask(core->gates, shard, cid);
-    if (held == 0) { /* a message does not say which shard has its route */
-        name_publisher(receiver, hold, shard, cid, routed ? UINT64_MAX : UINT64_C(1) << shard);
+    if (held == 0) {
+        name_publisher(receiver, hold, shard, cid);
     }
     if (msg->published_ns <= rb_gates_named_ns(core->gates, cid)) {
         excuse(receiver, pending);

@@ -68,6 +68,11 @@ __attribute__((noinline)) static bool deliver_odd(struct delivery *d, struct rb_
             !rb_perms_deliver(sub->conn->perms, d->msg->subject, rb_sublist_queue(&sub->ref)));
 }
 
+static inline bool is_echo(const struct rb_conn *conn, const struct rb_msg *msg)
+{
+    return msg->origin.no_echo && conn->cid == msg->origin.cid;
+}
+
 /* True when the subscription took the message. */
 static bool deliver_to(struct delivery *d, struct rb_sub *sub)
 {
@@ -78,7 +83,7 @@ static bool deliver_to(struct delivery *d, struct rb_sub *sub)
         deliver_odd(d, sub, &delivered)) {
         return delivered;
     }
-    if (!rb_conn_open(conn) || conn->cid == msg->silent_cid) {
+    if (!rb_conn_open(conn) || is_echo(conn, msg)) {
         return false;
     }
     return rb_delivery_write_to(d, sub);
@@ -120,7 +125,7 @@ static bool trace_receiver(struct delivery *d, struct rb_sub *sub, const struct 
     struct rb_slice queue = rb_sublist_queue(&sub->ref);
     const char *error = NULL;
     bool delivered = false;
-    if (conn->cid == d->msg->silent_cid) {
+    if (is_echo(conn, d->msg)) {
         error = "Not delivered because of no echo";
     } else if ((sub->flags & RB_SUB_FILTER) != 0 &&
                !rb_perms_deliver(conn->perms, d->msg->subject, queue)) {
@@ -749,7 +754,7 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
             : rb_sublist_match_hinted(account->sublist, msg->subject, &account->core->mail_hint);
     struct delivery d;
     begin_delivery(&d, account, msg, match);
-    if ((msg->flags & RB_MSG_ROUTED) != 0) {
+    if (rb_msg_is_routed(msg)) {
         note_measured(account, msg);
     }
     if ((msg->flags & RB_MSG_QUEUES_ONLY) == 0) {

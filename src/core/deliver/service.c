@@ -126,7 +126,7 @@ static bool deliver_traced_answer(struct rb_account *requestor, const struct rb_
 static void measure_answer(struct rb_response *response, const struct rb_msg *msg, bool wanted)
 {
     struct rb_core *core = response->exporter->core;
-    if ((msg->flags & RB_MSG_ROUTED) != 0 && wanted) {
+    if (rb_msg_is_routed(msg) && wanted) {
         rb_latency_stop(core, response->latency);
         if (!rb_latency_whole(response->latency)) {
             return;
@@ -158,7 +158,9 @@ static bool take_response(struct rb_account *exporter, void *ctx, const struct r
     struct rb_msg onward = *msg;
     onward.subject = rb_slice_of(reply, response->reply_len);
     onward.sender = (struct rb_slice){ NULL, 0 };
-    onward.silent_cid = 0;
+    /* In the requestor's account the answer is new: it may leave for other servers again. */
+    onward.origin = rb_msg_is_routed(msg) ? (struct rb_origin){ 0 } : msg->origin;
+    onward.origin.no_echo = false;
     onward.flags = RB_MSG_ANSWER;
     if (response->latency != NULL) {
         measure_answer(response, msg, rb_account_wanted(requestor, onward.subject));
@@ -409,7 +411,7 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
     struct rb_latency *latency =
         only ? NULL
              : rb_latency_begin(core, service, exporter, msg->from, msg->payload, msg->header_len);
-    request.route_cid = (msg->flags & RB_MSG_ROUTED) != 0 ? msg->route_cid : 0; /* no silent_cid */
+    request.origin.no_echo = false;
     request.import_count++;
     if (has_js_reply(msg)) {
         request.flags |= RB_MSG_JS_REPLY;

@@ -10,7 +10,7 @@
 
 static bool is_client(const struct rb_msg *msg)
 {
-    return msg->from != NULL || msg->far_cid != 0;
+    return msg->origin.kind == RB_ORIGIN_CLIENT;
 }
 
 /* Number of commands that no longer wait. */
@@ -60,12 +60,9 @@ void rb_js_brake_publisher(struct rb_js_stream *stream, const struct rb_msg *msg
     if (brake->ticket == 0) {
         return;
     }
-    uint32_t own = js->core->options.shard_index;
-    if (msg->from != NULL) {
-        rb_gates_name(js->core->gates, brake->ticket, own, msg->from->cid);
-    } else {
-        rb_gates_name(js->core->gates, brake->ticket, msg->far_shard, msg->far_cid);
-        brake->shards |= UINT64_C(1) << msg->far_shard;
+    rb_gates_name(js->core->gates, brake->ticket, msg->origin.shard, msg->origin.cid);
+    if (msg->from == NULL) {
+        brake->shards |= UINT64_C(1) << msg->origin.shard;
     }
 }
 

@@ -43,7 +43,7 @@ static size_t bytes_of(uint32_t cap)
 /* True if this server has subscribers, or the publisher's server knew of some. */
 static bool has_others(const struct rb_match *match, const struct rb_msg *msg)
 {
-    bool routed = (msg->flags & RB_MSG_ROUTED) != 0;
+    bool routed = rb_msg_is_routed(msg);
     bool found = match->plain_count > 0 || match->remote.shards != 0 ||
                  (!routed && match->remote.peers != 0);
     for (uint32_t i = 0; i < match->group_count && !found; i++) {

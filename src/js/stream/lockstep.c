@@ -29,7 +29,7 @@ void rb_js_lockstep_publish(struct rb_js_stream *stream, const struct rb_msg *ms
     }
     uint64_t end_ns = js->now_ns + PERIOD_NS;
     atomic_store_explicit(&until_ns[js->core->options.shard_index], end_ns, memory_order_relaxed);
-    if (msg->from == NULL && msg->far_cid != 0 && (msg->flags & RB_MSG_ROUTED) == 0) {
-        atomic_store_explicit(&until_ns[msg->far_shard], end_ns, memory_order_relaxed);
+    if (msg->from == NULL && msg->origin.kind == RB_ORIGIN_CLIENT) {
+        atomic_store_explicit(&until_ns[msg->origin.shard], end_ns, memory_order_relaxed);
     }
 }

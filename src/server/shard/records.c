@@ -45,11 +45,11 @@ struct record_head {
     bool attached; /* the payload, or the events, are the block's next attached buffer */
 };
 
-/* MSG, TRACED (a struct rb_trace_tag follows) and PEERS. Then queue lengths (u16 each), queue
+/* MSG, TRACED (a struct rb_trace_tag follows) and PEERS (the set of peers follows). Then queue lengths (u16 each), queue
  * names, subject, reply, sender, shown subject, payload. */
 struct msg_record {
     struct record_head head;
-    struct rb_shard_sender sender; /* of PEERS: `silent_cid` is the set of peers */
+    struct rb_shard_sender sender;
     uint16_t queue_count, sender_len;
     uint32_t subject_len, reply_len, header_len, payload_len, shown_len;
 };
@@ -148,20 +148,18 @@ static bool drop_record(struct rb_shard *shard, struct rb_buf *large)
 
 static inline struct rb_shard_sender sender_of(uint32_t account, const struct rb_msg *msg)
 {
-    return (struct rb_shard_sender){ .cid = msg->from == NULL ? 0 : msg->from->cid,
-                                     .silent_cid = msg->silent_cid,
+    return (struct rb_shard_sender){ .origin = msg->origin,
                                      .published_ns = msg->published_ns,
                                      .account = account,
                                      .hop_count = msg->hop_count,
                                      .import_count = msg->import_count,
-                                     .flags = msg->flags,
-                                     .peer = msg->peer };
+                                     .flags = msg->flags };
 }
 
 static inline __attribute__((always_inline)) bool
-put_msg(struct rb_shard *shard, uint32_t to, enum record_type type, uint64_t peers,
+put_msg(struct rb_shard *shard, uint32_t to, enum record_type type, struct rb_slice extra,
         uint32_t account, const struct rb_msg *msg, const struct rb_slice *queues,
-        uint32_t queue_count, const struct rb_trace_tag *tag)
+        uint32_t queue_count)
 {
     struct rb_buf *large = export_large(shard, msg->payload, msg->buf);
     struct msg_record record = { .head = { .type = (uint8_t)type, .attached = large != NULL },
@@ -173,10 +171,8 @@ put_msg(struct rb_shard *shard, uint32_t to, enum record_type type, uint64_t pee
                                  .header_len = msg->header_len,
                                  .payload_len = (uint32_t)msg->payload.len,
                                  .shown_len = (uint32_t)msg->shown.len };
-    record.sender.silent_cid = type == RECORD_PEERS ? peers : msg->silent_cid;
-    size_t bytes = sizeof(record) + (tag == NULL ? 0 : sizeof(*tag)) + msg->subject.len +
-                   msg->reply.len + msg->sender.len + msg->shown.len +
-                   (large != NULL ? 0 : msg->payload.len);
+    size_t bytes = sizeof(record) + extra.len + msg->subject.len + msg->reply.len +
+                   msg->sender.len + msg->shown.len + (large != NULL ? 0 : msg->payload.len);
     for (uint32_t i = 0; i < queue_count; i++) {
         bytes += sizeof(uint16_t) + queues[i].len;
     }
@@ -184,10 +180,7 @@ put_msg(struct rb_shard *shard, uint32_t to, enum record_type type, uint64_t pee
     if (at == NULL) {
         return drop_record(shard, large);
     }
-    at = put(at, rb_slice_of(&record, sizeof(record)));
-    if (tag != NULL) {
-        at = put(at, rb_slice_of(tag, sizeof(*tag)));
-    }
+    at = put(put(at, rb_slice_of(&record, sizeof(record))), extra);
     for (uint32_t i = 0; i < queue_count; i++) {
         uint16_t len = (uint16_t)queues[i].len;
         at = put(at, rb_slice_of(&len, sizeof(len)));
@@ -205,7 +198,7 @@ __attribute__((noinline)) static void send_whole(struct rb_shard *shard, uint32_
                                                  const struct rb_slice *queues,
                                                  uint32_t queue_count)
 {
-    if (put_msg(shard, to, RECORD_MSG, 0, account, msg, queues, queue_count, NULL)) {
+    if (put_msg(shard, to, RECORD_MSG, RB_S(""), account, msg, queues, queue_count)) {
         shard->told[to] = sender_of(account, msg);
     }
 }
@@ -239,14 +232,16 @@ static bool send_traced(void *ctx, uint32_t to, uint32_t account, const struct r
                         const struct rb_slice *queues, uint32_t queue_count,
                         const struct rb_trace_tag *tag)
 {
-    return put_msg(ctx, to, RECORD_TRACED, 0, account, msg, queues, queue_count, tag);
+    return put_msg(ctx, to, RECORD_TRACED, rb_slice_of(tag, sizeof(*tag)), account, msg, queues,
+                   queue_count);
 }
 
 static bool send_to_peers(void *ctx, uint32_t to, uint64_t peers, uint32_t account,
                           const struct rb_msg *msg, const struct rb_slice *queues,
                           uint32_t queue_count)
 {
-    return put_msg(ctx, to, RECORD_PEERS, peers, account, msg, queues, queue_count, NULL);
+    return put_msg(ctx, to, RECORD_PEERS, rb_slice_of(&peers, sizeof(peers)), account, msg, queues,
+                   queue_count);
 }
 
 static void send_report(void *ctx, const struct rb_trace_tag *tag, uint32_t sent_on,
@@ -373,14 +368,12 @@ step_traced(struct rb_shard *shard, struct rb_msg *msg, uint32_t account_id,
 }
 
 /* A message with only what its sender's messages have in common. */
-static inline struct rb_msg msg_of(const struct rb_shard_sender *sender, uint32_t from)
+static inline struct rb_msg msg_of(const struct rb_shard_sender *sender)
 {
     return (struct rb_msg){
         .published_ns = sender->published_ns,
         .import_count = sender->import_count,
-        .far_cid = sender->cid,
-        .far_shard = (sender->flags & RB_MSG_ROUTED) != 0 ? sender->peer : (uint8_t)from,
-        .silent_cid = sender->silent_cid,
+        .origin = sender->origin,
         .flags = sender->flags,
         .hop_count = sender->hop_count,
     };
@@ -391,7 +384,7 @@ static void step_more(struct rb_shard *shard, uint32_t from, const uint8_t *at)
     struct more_record record;
     memcpy(&record, at, sizeof(record));
     at += sizeof(record);
-    struct rb_msg msg = msg_of(&shard->heard[from], from);
+    struct rb_msg msg = msg_of(&shard->heard[from]);
     msg.header_len = record.header_len;
     msg.subject = take(&at, record.subject_len);
     msg.reply = take(&at, record.reply_len);
@@ -410,11 +403,15 @@ static void step_msg_with(struct rb_shard *shard, uint32_t from, struct rb_mail_
 {
     struct msg_record record;
     struct rb_trace_tag tag = { 0 };
+    uint64_t peers = 0;
     memcpy(&record, at, sizeof(record));
     at += sizeof(record);
     if (record.head.type == RECORD_TRACED) {
         memcpy(&tag, at, sizeof(tag));
         at += sizeof(tag);
+    } else if (record.head.type == RECORD_PEERS) {
+        memcpy(&peers, at, sizeof(peers));
+        at += sizeof(peers);
     }
     const uint8_t *lens = at;
     at += record.queue_count * sizeof(uint16_t);
@@ -426,8 +423,7 @@ static void step_msg_with(struct rb_shard *shard, uint32_t from, struct rb_mail_
     if (record.head.type == RECORD_MSG) {
         shard->heard[from] = record.sender;
     }
-    struct rb_msg msg = msg_of(&record.sender, from);
-    msg.far_cid = record.head.type == RECORD_TRACED ? 0 : msg.far_cid;
+    struct rb_msg msg = msg_of(&record.sender);
     msg.header_len = record.header_len;
     msg.subject = take(&at, record.subject_len);
     msg.reply = take(&at, record.reply_len);
@@ -447,8 +443,7 @@ static void step_msg_with(struct rb_shard *shard, uint32_t from, struct rb_mail_
         rb_counter_add(&shard->core.stats.mail_dropped, 1);
     } else if (record.head.type == RECORD_PEERS) {
         const struct rb_core_cluster *cluster = &shard->core.cluster;
-        cluster->mailed(cluster->ctx, record.sender.silent_cid, account, &msg, queues,
-                        record.queue_count);
+        cluster->mailed(cluster->ctx, peers, account, &msg, queues, record.queue_count);
     } else {
         rb_deliver_mail(account, &msg, queues, record.queue_count);
     }

@@ -8,10 +8,10 @@
 
 /** What the messages of one publisher in one turn have in common (records.c). Without padding. */
 struct rb_shard_sender {
-    uint64_t cid; /* the publisher's; 0: no client */
-    uint64_t silent_cid, published_ns;
+    struct rb_origin origin;
+    uint64_t published_ns;
     uint32_t account; /* id */
-    uint8_t hop_count, import_count, flags, peer;
+    uint8_t hop_count, import_count, flags, unused;
 };
 _Static_assert(sizeof(struct rb_shard_sender) == 32, "compared as bytes");
 

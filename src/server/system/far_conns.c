@@ -161,7 +161,7 @@ static bool take_conns(struct rb_account *account, void *ctx, const struct rb_ms
                                             { "acc", RB_JSON_TEXT, &name },
                                             { "conns", RB_JSON_INT, &conns } };
     const struct rb_json_field server_fields[] = { { "id", RB_JSON_TEXT, &id } };
-    if ((msg->flags & RB_MSG_ROUTED) == 0) {
+    if (!rb_msg_is_routed(msg)) {
         return false; /* this server's own */
     }
     json_t *root = rb_json_load(
@@ -181,7 +181,7 @@ static bool take_lame_duck(struct rb_account *account, void *ctx, const struct r
     struct rb_slice id = { NULL, 0 };
     for (int i = 0; i < 3 && rb_tokens_next(&tokens, &id); i++) { /* $SYS.SERVER.<id>.LAMEDUCK */
     }
-    struct far_server *server = (msg->flags & RB_MSG_ROUTED) == 0 ? NULL : need_server(events, id);
+    struct far_server *server = !rb_msg_is_routed(msg) ? NULL : need_server(events, id);
     if (server != NULL) {
         server->lame_duck = true;
         drop_conns(events, server);

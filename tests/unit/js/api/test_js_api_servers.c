@@ -418,7 +418,7 @@ static void route_to(struct server *server, const char *subject, const char *rep
     const struct rb_msg msg = { .subject = rb_slice_text(subject),
                                 .reply = rb_slice_text(reply),
                                 .payload = RB_S(""),
-                                .flags = RB_MSG_ROUTED };
+                                .origin.kind = RB_ORIGIN_ROUTE };
     server_wake(server);
     js_rig_begin(&server->rig);
     (void)rb_deliver_routed(server->rig.account, &msg, NULL, 0, &hint);

@@ -76,14 +76,13 @@ static void publish(struct fixture *f, uint32_t shard)
     static const uint8_t body[BODY_BYTES];
     struct rb_msg msg = { .subject = RB_S("s"),
                           .reply = RB_S("ack"),
-                          .payload = rb_slice_of(body, sizeof(body)) };
+                          .payload = rb_slice_of(body, sizeof(body)),
+                          .origin = { .kind = RB_ORIGIN_CLIENT, .cid = CID, .shard = shard } };
     js_rig_begin(f->rig);
     if (shard == 0) {
         msg.from = &f->conn;
         (void)rb_deliver_publish(f->rig->account, &msg);
     } else {
-        msg.far_cid = CID;
-        msg.far_shard = shard;
         rb_deliver_mail(f->rig->account, &msg, NULL, 0);
     }
 }
