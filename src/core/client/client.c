@@ -403,6 +403,7 @@ const struct rb_conn_kind rb_client_kind = {
     .greet = greet_client,
     .open = open_client,
     .parse = parse_client,
+    .write_msg = rb_client_write_msg,
     .resume = rb_conn_connect_again,
     .timer = fire_client,
     .pending_max = client_pending_max,

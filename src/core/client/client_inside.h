@@ -68,3 +68,9 @@ static inline void rb_conn_ok_if_verbose(struct rb_conn *conn)
 
 /** Judges a live connection by new settings, see docs/connections.md. */
 void rb_conn_rejudge(struct rb_conn *conn, const struct rb_policy *before);
+
+/* Of write_msg.c */
+
+bool rb_client_write_msg(struct rb_delivery *d, struct rb_sub *sub);
+/** Sends the 503 for a request without subscribers. */
+void rb_client_no_responders(struct rb_conn *conn, struct rb_slice reply, struct rb_slice subject);

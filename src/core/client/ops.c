@@ -119,7 +119,7 @@ static inline void publish(struct rb_conn *conn, const struct rb_op *op, struct 
         conn->full_turn = core->turn;
     }
     if (!delivered && op->reply.len > 0 && conn->no_responders) {
-        rb_deliver_no_responders(conn, op->reply, subject);
+        rb_client_no_responders(conn, op->reply, subject);
     }
 }
 

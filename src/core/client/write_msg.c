@@ -1,13 +1,18 @@
-/* write_msg.c - writes a message for clients: the protocol line, the payload, and bytes that
- * receivers share (deliver.c, invariants 3 and 4). */
-#include "core/deliver/deliver_inside.h"
-
-#include "core/conn/conn.h"
-#include "core/account/perms.h"
-#include "core/conn/stall.h"
+/* write_msg.c - writes a message in the client protocol: MSG or HMSG, and its payload.
+ *
+ * 1. The protocol line is made once per message; only the sid differs between receivers.
+ * 2. Receivers with the same sid (clients of one program) get the same bytes. In a fan-out these
+ *    are made once, in a block kept per kind of sid (core->runs), and every receiver refers to
+ *    them; messages that follow one another continue the same segment. A receiver with other output
+ *    in between gets a copy.
+ */
+#include "core/client/client_inside.h"
+#include "core/deliver/delivery.h"
 #include "core/conn/wire_log.h"
 #include "proto/line.h"
 #include "ringbus/check.h"
+
+#define RUN_BYTES (128 * 1024)
 
 /* Writes " reply size\r\n"; `header_len` is 0 for a message without headers. */
 static inline uint8_t *put_tail(uint8_t *at, struct rb_slice reply, uint32_t header_len,
@@ -32,22 +37,18 @@ static inline struct rb_slice shown_subject(const struct rb_msg *msg)
     return msg->shown.len > 0 ? msg->shown : msg->subject;
 }
 
-static size_t lines_bytes(const struct rb_msg *msg)
-{
-    return shown_subject(msg).len + 2 * msg->reply.len + 2 * RB_MSG_LINE_EXTRA;
-}
-
-__attribute__((noinline)) static bool make_lines(struct delivery *d)
+__attribute__((noinline)) static bool make_lines(struct rb_delivery *d)
 {
     const struct rb_msg *msg = d->msg;
-    struct lines *lines = &d->lines;
-    size_t need = lines_bytes(msg);
+    struct rb_msg_lines *lines = &d->lines;
+    size_t need = shown_subject(msg).len + 2 * msg->reply.len + 2 * RB_MSG_LINE_EXTRA;
     uint8_t *out = lines->small;
-    if (need > LINE_SMALL) {
-        out = lines->allocated = rb_alloc(d->core->budget, need);
-        if (out == NULL) {
+    if (need > RB_DELIVERY_LINE_SMALL) {
+        lines->large = rb_buf_acquire(&d->core->bufs, (uint32_t)need);
+        if (lines->large == NULL) {
             return false;
         }
+        out = lines->large->data;
     }
     lines->hmsg = msg->header_len > 0;
     uint8_t *at = out;
@@ -72,66 +73,6 @@ __attribute__((noinline)) static bool make_lines(struct delivery *d)
     return true;
 }
 
-static void count_out(struct rb_core *core, struct rb_account *account, uint64_t msgs,
-                      uint64_t bytes)
-{
-    rb_counter_add(&core->stats.out_msgs, msgs);
-    rb_counter_add(&core->stats.out_bytes, bytes);
-    rb_counter_add(&account->out_msgs, msgs);
-    rb_counter_add(&account->out_bytes, bytes);
-}
-
-void rb_delivery_end_message(struct delivery *d)
-{
-    struct rb_core *core = d->core;
-    if (d->out_msgs > 0) {
-        core->delivered += (uint32_t)d->out_msgs;
-        count_out(core, d->account, d->out_msgs, d->out_bytes);
-    }
-    if (d->lines.allocated != NULL) {
-        rb_free(core->budget, d->lines.allocated, lines_bytes(d->msg));
-    }
-    if (d->shared != NULL) {
-        rb_buf_release(d->shared);
-    }
-}
-
-struct rb_buf *rb_delivery_keep_input(struct rb_core *core, struct rb_slice payload)
-{
-    const struct rb_event *event = core->keepable;
-    core->large_count++;
-    if (event == NULL || (uintptr_t)payload.ptr - (uintptr_t)event->bytes.ptr >= event->bytes.len) {
-        return NULL;
-    }
-    return rb_buf_refer(&core->bufs, event->common, payload);
-}
-
-bool rb_delivery_share_payload(struct delivery *d)
-{
-    if (d->shared != NULL) {
-        return true;
-    }
-    const struct rb_msg *msg = d->msg;
-    if (msg->buf != NULL) {
-        d->shared = msg->buf;
-        d->shared_offset = (uint32_t)(msg->payload.ptr - msg->buf->data);
-        rb_buf_hold(d->shared);
-        d->core->large_count++;
-        return true;
-    }
-    d->shared = rb_delivery_keep_input(d->core, msg->payload);
-    if (d->shared != NULL) {
-        return true;
-    }
-    d->shared = rb_buf_acquire(&d->core->bufs, (uint32_t)msg->payload.len);
-    if (d->shared == NULL) {
-        return false;
-    }
-    memcpy(d->shared->data, msg->payload.ptr, msg->payload.len);
-    d->shared->len = (uint32_t)msg->payload.len;
-    return true;
-}
-
 static uint8_t *put_message(uint8_t *at, struct rb_slice head, struct rb_slice tail,
                             const struct rb_sub *sub, struct rb_slice payload)
 {
@@ -152,18 +93,18 @@ static inline bool same_sid(const struct rb_sub *a, const struct rb_sub *b)
 
 /* Finds or makes the shared bytes for this sid; NULL when there are too many kinds, or no
  * memory. */
-static const struct variant *find_variant(struct delivery *d, const struct rb_sub *sub, bool plain,
-                                          struct rb_slice head, struct rb_slice tail,
-                                          struct rb_slice payload)
+static const struct rb_msg_variant *find_variant(struct rb_delivery *d, const struct rb_sub *sub,
+                                                 bool plain, struct rb_slice head,
+                                                 struct rb_slice tail, struct rb_slice payload)
 {
     for (uint32_t i = 0; i < d->variant_count; i++) {
-        const struct variant *variant = &d->variants[i];
+        const struct rb_msg_variant *variant = &d->variants[i];
         if (variant->plain == plain && same_sid(variant->sub, sub)) {
             return variant;
         }
     }
     size_t bytes = head.len + sub->sid_len + tail.len + payload.len + 2;
-    if (d->variant_count == VARIANTS_MAX || bytes > RUN_BYTES) {
+    if (d->variant_count == RB_DELIVERY_VARIANTS_MAX || bytes > RUN_BYTES) {
         return NULL;
     }
     uint32_t kind =
@@ -178,8 +119,8 @@ static const struct variant *find_variant(struct delivery *d, const struct rb_su
             return NULL;
         }
     }
-    struct variant *variant = &d->variants[d->variant_count++];
-    *variant = (struct variant){
+    struct rb_msg_variant *variant = &d->variants[d->variant_count++];
+    *variant = (struct rb_msg_variant){
         .sub = sub, .buf = *run, .offset = (*run)->len, .len = (uint32_t)bytes, .plain = plain
     };
     (void)put_message((*run)->data + (*run)->len, head, tail, sub, payload);
@@ -202,12 +143,12 @@ static bool write_copied(struct rb_conn *conn, struct rb_slice head, struct rb_s
     return true;
 }
 
-static bool write_small(struct delivery *d, struct rb_conn *conn, struct rb_slice head,
+static bool write_small(struct rb_delivery *d, struct rb_conn *conn, struct rb_slice head,
                         struct rb_slice tail, const struct rb_sub *sub, bool plain,
                         struct rb_slice payload)
 {
     if (d->fan_out) {
-        const struct variant *variant = find_variant(d, sub, plain, head, tail, payload);
+        const struct rb_msg_variant *variant = find_variant(d, sub, plain, head, tail, payload);
         if (variant != NULL &&
             rb_conn_write_run(conn, variant->buf, variant->offset, variant->len)) {
             return true;
@@ -216,7 +157,7 @@ static bool write_small(struct delivery *d, struct rb_conn *conn, struct rb_slic
     return write_copied(conn, head, tail, sub, payload);
 }
 
-static bool write_referenced(struct delivery *d, struct rb_conn *conn, struct rb_slice head,
+static bool write_referenced(struct rb_delivery *d, struct rb_conn *conn, struct rb_slice head,
                              struct rb_slice tail, const struct rb_sub *sub, uint32_t skip)
 {
     size_t bytes = head.len + sub->sid_len + tail.len;
@@ -241,38 +182,12 @@ static bool write_referenced(struct delivery *d, struct rb_conn *conn, struct rb
     return true;
 }
 
-/* Counts a delivery; the counters of shard and account are updated once per message, not per
- * receiver. */
-static void count_delivery(struct delivery *d, struct rb_conn *conn, struct rb_sub *sub,
-                           size_t bytes)
-{
-    struct rb_core *core = d->core;
-    conn->out_msgs++;
-    conn->out_bytes += bytes;
-    if (conn->queued_ns == 0) {
-        conn->queued_ns = d->msg->published_ns;
-    }
-    if (conn->account == d->account) {
-        d->out_msgs++;
-        d->out_bytes += bytes;
-    } else { /* an importer's */
-        count_out(core, conn->account, 1, bytes);
-    }
-    sub->delivered++;
-    if (sub->max != 0 && sub->delivered >= sub->max && (sub->flags & RB_SUB_DONE) == 0) {
-        sub->flags |= RB_SUB_DONE;
-        sub->next_done = core->subs_done;
-        core->subs_done = sub;
-    }
-}
-
-bool rb_delivery_write_to(struct delivery *d, struct rb_sub *sub)
+bool rb_client_write_msg(struct rb_delivery *d, struct rb_sub *sub)
 {
     struct rb_conn *conn = sub->conn;
     const struct rb_msg *msg = d->msg;
-    struct lines *lines = &d->lines;
+    struct rb_msg_lines *lines = &d->lines;
     if (!lines->made && !make_lines(d)) {
-        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return false;
     }
     struct rb_slice head = lines->head, tail = lines->tail, payload = msg->payload;
@@ -283,11 +198,10 @@ bool rb_delivery_write_to(struct delivery *d, struct rb_sub *sub)
         skip = msg->header_len;
         payload = rb_slice_of(payload.ptr + skip, payload.len - skip);
     }
-    bool written = payload.len < REFERENCE_BYTES
+    bool written = payload.len < RB_REFERENCE_BYTES
                        ? write_small(d, conn, head, tail, sub, skip > 0, payload)
                        : write_referenced(d, conn, head, tail, sub, skip);
     if (!written) {
-        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return false;
     }
     if (d->core->log->trace) {
@@ -295,11 +209,6 @@ bool rb_delivery_write_to(struct delivery *d, struct rb_sub *sub)
                                           rb_slice_of(tail.ptr, tail.len - 2) };
         rb_wire_log_sent(conn, parts, 3);
         rb_wire_log_payload(conn, true, payload, skip > 0 ? 0 : msg->header_len);
-    }
-    rb_conn_written_msg(conn, msg);
-    count_delivery(d, conn, sub, payload.len);
-    if (conn->perms != NULL && msg->reply.len > 0 && !rb_perms_publish(conn->perms, msg->reply)) {
-        rb_conn_allow_response(conn, msg->reply);
     }
     return true;
 }
@@ -310,7 +219,7 @@ static const struct rb_sub *waiting_sub(struct rb_conn *conn, struct rb_slice re
     const struct rb_match *match =
         conn->account->sublist == NULL ? NULL : rb_sublist_match(conn->account->sublist, reply);
     for (uint32_t i = 0; match != NULL && i < match->plain_count; i++) {
-        const struct rb_sub *sub = sub_of(match->plain[i]);
+        const struct rb_sub *sub = RB_CONTAINER(match->plain[i], struct rb_sub, ref);
         if (sub->conn == conn && (sub->flags & RB_SUB_SHADOW) == 0) {
             return sub;
         }
@@ -318,7 +227,7 @@ static const struct rb_sub *waiting_sub(struct rb_conn *conn, struct rb_slice re
     return NULL;
 }
 
-void rb_deliver_no_responders(struct rb_conn *conn, struct rb_slice reply, struct rb_slice subject)
+void rb_client_no_responders(struct rb_conn *conn, struct rb_slice reply, struct rb_slice subject)
 {
     const struct rb_sub *sub = waiting_sub(conn, reply);
     if (sub == NULL) {

@@ -83,6 +83,8 @@ struct rb_stall {
     uint64_t free_ns;       /* as a publisher: when the floor has caught up with its input */
 };
 
+struct rb_delivery;
+
 /**
  * Functions that differ between kinds of connections: clients (client.c) and other servers
  * (cluster/route.c).
@@ -99,6 +101,11 @@ struct rb_conn_kind {
      * rest.
      */
     struct rb_slice (*parse)(struct rb_conn *conn, struct rb_slice input);
+    /**
+     * Adds the message of `delivery` to the output, in the kind's protocol, for one of the connection's
+     * subscriptions. False: no memory. NULL for a kind that has no subscriptions.
+     */
+    bool (*write_msg)(struct rb_delivery *delivery, struct rb_sub *sub);
     /** Goes on with the operation in `again`. False: the connection still waits. */
     bool (*resume)(struct rb_conn *conn);
     /** `timer` fired, and the link is open. */

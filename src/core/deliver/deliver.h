@@ -26,8 +26,6 @@ bool rb_deliver_routed(struct rb_account *account, const struct rb_msg *msg,
 bool rb_deliver_traced(struct rb_account *account, const struct rb_msg *msg);
 void rb_deliver_traced_mail(struct rb_account *account, const struct rb_msg *msg,
                             const struct rb_slice *queues, uint32_t queue_count);
-/** Sends the 503 for a request without subscribers. */
-void rb_deliver_no_responders(struct rb_conn *conn, struct rb_slice reply, struct rb_slice subject);
 
 /**
  * Publishes as the server itself, in `account`. True if a subscriber got the message. `header_len`

@@ -1,58 +1,20 @@
-/* deliver_inside.h - shared by the files of a delivery: deliver.c (chooses receivers),
- * write_msg.c, internal.c. */
+/* deliver_inside.h - shared by the files of a delivery; deliver.c has its invariants. */
 #pragma once
 
-#include "core/account/account.h"
 #include "core/deliver/deliver.h"
+#include "core/deliver/delivery.h"
+#include "core/deliver/trace.h"
 
-#define REFERENCE_BYTES 16384 /* payloads from here on are referenced, not copied */
-#define LINE_SMALL 512
 #define RUN_RECEIVERS 3 /* from so many plain receivers on, equal output is made once */
-#define RUN_BYTES (128 * 1024)
-#define VARIANTS_MAX 4
-#define SPECIALS_SMALL 16 /* functions of the server that take one message; more need a block */
 #define SUBJECT_MAX 4096
 
-/* The parts of "MSG subject sid reply size\r\n" that all receivers share. */
-struct lines {
-    struct rb_slice head, tail; /* for receivers with headers, or messages without */
-    struct rb_slice plain_tail; /* for receivers without headers: MSG, without the header */
-    bool made, hmsg;
-    uint8_t *allocated;
-    uint8_t small[LINE_SMALL];
-};
-
-/* Bytes in a run for one sid and one form of header. */
-struct variant {
-    const struct rb_sub *sub; /* the subscription with the sid */
-    struct rb_buf *buf;
-    uint32_t offset, len;
-    bool plain;
-};
-
-struct delivery {
-    struct rb_core *core;
-    struct rb_account *account;
-    uint32_t special_count, special_cap;
-    uint32_t variant_count;
-    bool fan_out;
-    const struct rb_msg *msg;
-    struct lines lines;
-    struct rb_buf *shared; /* the payload's block, once referenced */
-    uint32_t shared_offset;
-    uint64_t out_msgs, out_bytes; /* delivered within `account`, not yet in its counters */
-    struct variant variants[VARIANTS_MAX];
-    struct rb_sub **specials; /* of specials, or shadows of them */
-    struct rb_sub *specials_small[SPECIALS_SMALL];
-};
-
-static inline void begin_delivery(struct delivery *d, struct rb_account *account,
+static inline void begin_delivery(struct rb_delivery *d, struct rb_account *account,
                                   const struct rb_msg *msg, const struct rb_match *match)
 {
     d->core = account->core;
     d->account = account;
     d->special_count = 0;
-    d->special_cap = SPECIALS_SMALL;
+    d->special_cap = RB_DELIVERY_SPECIALS_SMALL;
     d->specials = d->specials_small;
     d->msg = msg;
     d->shared = NULL;
@@ -62,7 +24,7 @@ static inline void begin_delivery(struct delivery *d, struct rb_account *account
     d->variant_count = 0;
     d->fan_out = match != NULL && match->plain_count >= RUN_RECEIVERS;
     d->lines.made = false;
-    d->lines.allocated = NULL;
+    d->lines.large = NULL;
 }
 
 static inline struct rb_sub *sub_of(struct rb_sub_ref *ref)
@@ -70,18 +32,125 @@ static inline struct rb_sub *sub_of(struct rb_sub_ref *ref)
     return RB_CONTAINER(ref, struct rb_sub, ref);
 }
 
-void rb_delivery_end_message(struct delivery *d);
-/** Invariants 5 and 7. */
-bool rb_delivery_run_specials(struct delivery *d);
+void rb_delivery_drop_groups(struct rb_core *core, struct rb_slice subject, uint32_t count);
+void rb_delivery_count_out(struct rb_core *core, struct rb_account *account, uint64_t msgs,
+                           uint64_t bytes);
+void rb_delivery_end_message(struct rb_delivery *d);
+/** Invariants 3 and 5. */
+bool rb_delivery_run_specials(struct rb_delivery *d);
 /**
  * Counts a large payload. Returns a block that refers to it where it was received, and that other
  * shards can share; NULL: it lies elsewhere, or memory is refused.
  */
 struct rb_buf *rb_delivery_keep_input(struct rb_core *core, struct rb_slice payload);
-/** Puts the payload into a counted block that receivers can refer to. */
-bool rb_delivery_share_payload(struct delivery *d);
-void rb_delivery_note_special(struct delivery *d, struct rb_sub *sub);
+void rb_delivery_note_special(struct rb_delivery *d, struct rb_sub *sub);
+
+/** The queue groups in which other destinations must choose a member. */
+struct routed {
+    struct rb_dests dests; /* with a queue group to decide */
+    uint32_t count, cap;
+    uint8_t *dest;
+    struct rb_slice *queue;
+    struct rb_slice *of_one; /* filled by queues_for() */
+};
+
+/* Declares `name` with room for `room` groups on the stack. */
+#define ROUTED(name, room)                                                                         \
+    uint8_t name##_dest[room];                                                                     \
+    struct rb_slice name##_queue[room], name##_of_one[room];                                       \
+    struct routed name = {                                                                         \
+        .cap = (room), .dest = name##_dest, .queue = name##_queue, .of_one = name##_of_one         \
+    }
+#define QUEUES_FEW 256
+
+/* Puts the groups of `dest` into routed->of_one; returns their number. */
+static inline uint32_t queues_for(const struct routed *routed, uint32_t dest)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < routed->count; i++) {
+        if (routed->dest[i] == dest) {
+            routed->of_one[count++] = routed->queue[i];
+        }
+    }
+    return count;
+}
+
+/* Traced messages use the functions below with `traced` set, a constant: others pay nothing. */
+#define INLINE static inline __attribute__((always_inline))
+
+/* Sends to another shard. False: not sent. */
+INLINE bool mail_to(struct rb_core *core, uint32_t shard, uint32_t account,
+                    const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count,
+                    bool traced)
+{
+    if (traced) {
+        return rb_trace_send(core, shard, account, msg, queues, queue_count);
+    }
+    core->peers.msg(core->peers.ctx, shard, account, msg, queues, queue_count);
+    return true;
+}
+
+/* Adds a group to the message for `dest`. That message also reaches plain subscribers, so groups
+ * beyond its room are sent in messages of their own, for the queue group only. Routes have no such
+ * message. */
+INLINE void route_group(struct rb_account *account, const struct rb_msg *msg, struct routed *routed,
+                        uint32_t dest, struct rb_slice queue, bool traced)
+{
+    if (routed->count < routed->cap) {
+        routed->dest[routed->count] = (uint8_t)dest;
+        routed->queue[routed->count++] = queue;
+        routed->dests = rb_dests_both(routed->dests, rb_dests_one(dest));
+    } else if (dest < RB_DEST_PEERS) {
+        struct rb_msg extra = *msg;
+        extra.flags |= RB_MSG_QUEUES_ONLY;
+        (void)mail_to(account->core, dest, account->id, &extra, &queue, 1, traced);
+    } else {
+        rb_delivery_drop_groups(account->core, msg->subject, 1);
+    }
+}
+
+static inline const struct rb_match_group *find_group(const struct rb_match *match,
+                                                      struct rb_slice queue)
+{
+    for (uint32_t i = 0; i < match->group_count; i++) {
+        if (rb_slice_equal(match->groups[i].queue, queue)) {
+            return &match->groups[i];
+        }
+    }
+    return NULL;
+}
+
+/* Notes every member of the group of local specials. */
+static inline void note_local(struct rb_delivery *d, const struct rb_match_group *group)
+{
+    for (uint32_t i = 0; i < group->sub_count; i++) {
+        rb_delivery_note_special(d, sub_of(group->subs[i]));
+    }
+}
+
+enum { DEST_NONE = UINT32_MAX };
+
+/* peers.c */
+
+/** Sends to other servers; `routed` may be NULL. False: sent to none. */
+bool rb_delivery_send_to_peers(struct rb_delivery *d, uint64_t peers, const struct routed *routed);
+/** Gives a message to another server with members of the group, since this node's have left. */
+void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
+                         const struct rb_match_group *group);
+
+/* handover.c */
+
+/** Gives up on a queue group whose members have left. A request for a replica gets an answer. */
+void rb_delivery_drop_for(struct rb_delivery *d, struct rb_slice queue);
+/** Makes the message name a queue group on its way to each of `dests`. */
+void rb_delivery_name_to_all(struct rb_delivery *d, struct routed *routed, struct rb_dests dests,
+                             struct rb_slice queue);
 /**
- * Writes the message for the subscription's client. False: the connection ends for want of memory.
+ * Returns the name by which the sender says that the request gets its answer elsewhere; empty: it
+ * does not say so. Call it when the plain subscriptions are noted.
  */
-bool rb_delivery_write_to(struct delivery *d, struct rb_sub *sub);
+struct rb_slice rb_delivery_obey_handover(struct rb_delivery *d, const struct rb_slice *queues,
+                                          uint32_t queue_count);
+/** Sees to the answer of a request that has receivers (`dests` among them) while the lead of its stream moves. */
+void rb_delivery_answer_for_leader(struct rb_delivery *d, const struct rb_match *match,
+                                   struct routed *routed, struct rb_dests dests);

@@ -1,5 +1,5 @@
 /* internal.c - functions of the server that take a message, called after its receivers have
- * it (deliver.c, invariants 5 and 7). */
+ * it (deliver.c, invariants 3 and 5). */
 #include "core/deliver/deliver_inside.h"
 
 #include "core/conn/conn.h"
@@ -38,7 +38,7 @@ static bool run_imported(struct rb_shadow *shadow, const struct rb_msg *msg)
     return taken;
 }
 
-bool rb_delivery_run_specials(struct delivery *d)
+bool rb_delivery_run_specials(struct rb_delivery *d)
 {
     struct rb_core *core = d->core;
     struct rb_special_run run = { core->special_runs, d->specials, d->special_count };
@@ -59,7 +59,7 @@ bool rb_delivery_run_specials(struct delivery *d)
     return taken;
 }
 
-static bool grow_specials(struct delivery *d)
+static bool grow_specials(struct rb_delivery *d)
 {
     struct rb_budget *budget = d->core->budget;
     size_t bytes = d->special_cap * sizeof(struct rb_sub *);
@@ -76,7 +76,7 @@ static bool grow_specials(struct delivery *d)
     return true;
 }
 
-void rb_delivery_note_special(struct delivery *d, struct rb_sub *sub)
+void rb_delivery_note_special(struct rb_delivery *d, struct rb_sub *sub)
 {
     if (d->special_count < d->special_cap || grow_specials(d)) {
         d->specials[d->special_count++] = sub;
