@@ -8,6 +8,7 @@
 
 #include "ringbus/check.h"
 #include "ringbus/errors.h"
+#include "ringbus/slice.h"
 
 #if defined(__SANITIZE_ADDRESS__)
 #define RB_MEM_POISONS 1
@@ -73,6 +74,10 @@ void *rb_alloc(struct rb_budget *budget, size_t bytes);
 void rb_free(struct rb_budget *budget, void *ptr, size_t bytes);
 /** Grows or shrinks; keeps the old block on failure. New bytes are not zeroed. */
 void *rb_realloc(struct rb_budget *budget, void *ptr, size_t old_bytes, size_t new_bytes);
+/** Replaces the allocated `*owned` by a copy of `text`. False: refused, and nothing has changed. */
+bool rb_slice_set(struct rb_budget *budget, struct rb_slice *owned, struct rb_slice text);
+/** Frees such a copy, and leaves an empty slice. */
+void rb_slice_free(struct rb_budget *budget, struct rb_slice *owned);
 
 /** Start-up and scratch memory: taken piece by piece, given back all at once. */
 struct rb_arena;

@@ -3,8 +3,8 @@
  * 1. A policy is immutable once it is sealed, counted by atomic references, and read by every
  *    shard. A reload makes a new one; the old one lives until its last user is gone.
  * 2. All slices and arrays lie in the policy's own arena.
- * 3. Account ids are given by the node and stay the same across reloads for the same name: id 0 is
- *    "$G", id 1 the system account.
+ * 3. Account ids are given by the node, and stay the same while a name is in use
+ *    (core/account/records.h): id 0 is "$G", id 1 the system account.
  */
 #pragma once
 

@@ -75,6 +75,25 @@ void rb_free(struct rb_budget *budget, void *ptr, size_t bytes)
     }
 }
 
+void rb_slice_free(struct rb_budget *budget, struct rb_slice *owned)
+{
+    rb_free(budget, (void *)(uintptr_t)owned->ptr, owned->len);
+    *owned = (struct rb_slice){ NULL, 0 };
+}
+
+bool rb_slice_set(struct rb_budget *budget, struct rb_slice *owned, struct rb_slice text)
+{
+    uint8_t *copy = text.len == 0 ? NULL : rb_alloc(budget, text.len);
+    if (copy != NULL) {
+        memcpy(copy, text.ptr, text.len);
+    } else if (text.len > 0) {
+        return false;
+    }
+    rb_slice_free(budget, owned);
+    *owned = rb_slice_of(copy, text.len);
+    return true;
+}
+
 void *rb_realloc(struct rb_budget *budget, void *ptr, size_t old_bytes, size_t new_bytes)
 {
     rb_assert(ptr != NULL || old_bytes == 0);

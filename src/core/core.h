@@ -30,30 +30,12 @@ enum {
     RB_TIMER_RESPONSE,
     RB_TIMER_TRACE,
     RB_TIMER_LOG,
+    RB_TIMER_ACCOUNTS,
     RB_TIMER_PACE,
     RB_TIMER_CLUSTER,
     RB_TIMER_LANE,
     RB_TIMER_SYSTEM,
     RB_TIMER_KINDS
-};
-
-/** Of an account, shared by the node's shards. */
-struct rb_account_shared {
-    _Atomic int64_t conns, subs, leafnodes;
-    /** Connections on other servers of the cluster, and the number of servers with some. */
-    _Atomic int64_t far_conns, far_servers;
-    _Atomic bool changed; /* shard 0 was asked to tell other servers of `conns` */
-    /** Parts of the shards; grows only, until the node ends (rb_account_sum). */
-    _Atomic(struct rb_account *) parts;
-};
-#define RB_ACCOUNTS_MAX 65536 /* ids; beyond it a configuration is refused */
-#define RB_ACCOUNT_BLOCK 256
-/**
- * Counters by id; blocks are added by the node before an id is used, never taken away while it
- * runs.
- */
-struct rb_account_table {
-    _Atomic(struct rb_account_shared *) blocks[RB_ACCOUNTS_MAX / RB_ACCOUNT_BLOCK];
 };
 
 #define RB_LISTENERS_MAX 16 /* of a server */
@@ -124,9 +106,13 @@ struct rb_core {
     struct rb_budget *budget;
     struct rb_bufpool bufs;
     struct rb_pool conn_pool, sub_pool, seg_pool;
-    struct rb_account **accounts; /* by id; NULL: not on this shard yet */
+    struct rb_account **accounts; /* by rb_account_slot(); NULL: never used on this shard */
     uint32_t account_cap;
-    struct rb_account_table *account_table;
+    struct rb_account_table *account_table; /* of the node */
+    struct rb_map account_names;            /* of those that have a policy */
+    struct rb_chore sweep;                  /* frees accounts that nothing uses */
+    struct rb_timer sweep_timer;
+    uint32_t sweep_at;
     /** [RB_LISTENERS_MAX] RB_LISTENER_TYPE(); 0: unused. Shared by the shards. */
     const _Atomic uint64_t *listener_types;
     /** Passes a request through a service import; given at the start (deliver/service.h). */

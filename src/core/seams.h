@@ -14,7 +14,7 @@ struct rb_replication_user;
 /** Sent with a traced message to another shard, and returned with that shard's report. */
 struct rb_trace_tag {
     uint32_t id;      /* of the publisher's shard; 0: none */
-    uint16_t account; /* id, in which it was published */
+    uint32_t account; /* id, in which it was published */
     uint8_t shard;    /* the publisher's */
     uint8_t level : 7, only : 1;
 };
@@ -131,6 +131,10 @@ struct rb_core_hooks {
     void (*auth_failed)(void *ctx, struct rb_conn *conn);
     /** Exists on this shard from here on. */
     void (*account_up)(void *ctx, struct rb_account *account);
+    /** Is not in the configuration any more, or the core ends. */
+    void (*account_down)(void *ctx, struct rb_account *account);
+    /** Nothing holds it: its memory will be another account's. */
+    void (*account_freed)(void *ctx, struct rb_account *account);
     /** Has the imports and mappings of new settings. */
     void (*account_settled)(void *ctx, struct rb_account *account);
     void (*conn_ended)(

@@ -57,3 +57,11 @@ struct rb_core_settings {
 };
 void rb_core_settings_release(
     const struct rb_core_settings *settings); /* NULL is allowed; any thread */
+
+static inline const struct rb_core_settings *
+rb_settings_hold(const struct rb_core_settings *settings)
+{
+    atomic_fetch_add_explicit(&((struct rb_core_settings *)(uintptr_t)settings)->ref_count, 1,
+                              memory_order_relaxed);
+    return settings;
+}

@@ -395,8 +395,8 @@ static uint32_t check_interest(struct sim_world *w, const char *account, uint32_
 static int32_t account_id(const struct acct_world *a, struct sim_world *w, uint32_t account)
 {
     (void)a;
-    for (uint32_t i = 0; i < w->ids.count; i++) {
-        if (rb_slice_equal(w->ids.names[i], rb_slice_text(acct_names[account]))) {
+    for (uint32_t i = 0; i < w->accounts.slot_count; i++) {
+        if (rb_slice_equal(w->accounts.blocks[0][i].name, rb_slice_text(acct_names[account]))) {
             return (int32_t)i;
         }
     }
@@ -441,9 +441,9 @@ static void check_account(struct sim_world *w, uint32_t account, const struct re
     for (uint32_t i = 0; i < a->pub_count; i++) {
         confirmed += a->pubs[i].confirmed && a->pubs[i].account == account;
     }
-    struct rb_account_shared *block =
+    struct rb_account_record *block =
         atomic_load(&w->accounts.blocks[(uint32_t)id / RB_ACCOUNT_BLOCK]);
-    const struct rb_account_shared *shared = &block[(uint32_t)id % RB_ACCOUNT_BLOCK];
+    const struct rb_account_record *shared = &block[(uint32_t)id % RB_ACCOUNT_BLOCK];
     uint32_t own_count = 0;
     uint32_t listed = check_interest(w, acct_names[account], (uint32_t)id, &own_count);
     counted -= own_count;
@@ -511,7 +511,7 @@ void acct_check_quiet(struct sim_world *w)
 
 void acct_check_empty(struct sim_world *w)
 {
-    for (uint32_t id = 0; id < w->ids.count; id++) {
+    for (uint32_t id = 0; id < w->accounts.slot_count; id++) {
         struct interests all = { .w = w };
         collect_interest(&all, id);
         for (uint32_t i = 0; i < all.count && !w->failed; i++) {
@@ -519,16 +519,17 @@ void acct_check_empty(struct sim_world *w)
             if (strcmp(item->queue, " ") != 0 && strncmp(item->subject, "_R_.", 4) != 0 &&
                 strncmp(item->subject, "$SYS.", 5) != 0) {
                 sim_fail(w, "%.*s: shard %u still lists '%s' '%s' when all are gone",
-                         RB_S_ARG(w->ids.names[id]), item->shard, item->subject, item->queue);
+                         RB_S_ARG(w->accounts.blocks[0][id].name), item->shard, item->subject,
+                         item->queue);
             }
         }
         free(all.items);
-        struct rb_account_shared *block = atomic_load(&w->accounts.blocks[id / RB_ACCOUNT_BLOCK]);
-        const struct rb_account_shared *shared = &block[id % RB_ACCOUNT_BLOCK];
+        struct rb_account_record *block = atomic_load(&w->accounts.blocks[id / RB_ACCOUNT_BLOCK]);
+        const struct rb_account_record *shared = &block[id % RB_ACCOUNT_BLOCK];
         if (atomic_load(&shared->conns) != 0 || atomic_load(&shared->subs) != 0) {
             sim_fail(w, "%.*s: %lld connections, %lld subscriptions when all are gone",
-                     RB_S_ARG(w->ids.names[id]), (long long)atomic_load(&shared->conns),
-                     (long long)atomic_load(&shared->subs));
+                     RB_S_ARG(w->accounts.blocks[0][id].name),
+                     (long long)atomic_load(&shared->conns), (long long)atomic_load(&shared->subs));
         }
     }
     for (uint32_t i = 0; i < w->plan.shard_count; i++) {

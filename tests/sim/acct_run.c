@@ -60,7 +60,7 @@ static void reload_begin(struct sim_world *w)
     struct rb_config config = w->plan.config;
     struct rb_core_settings *settings;
     config.policy = policy;
-    if (rb_account_ids_assign(&w->ids, &w->accounts, policy) != RB_OK ||
+    if (rb_account_table_add_all(&w->accounts, policy) != RB_OK ||
         rb_settings_make(&config, &w->shared, &settings, error) != RB_OK) {
         sim_fail(w, "a reload is not possible");
         return;

@@ -59,19 +59,20 @@ static bool share(struct sim_world *w)
     if (w->clients->policy != NULL) {
         w->plan.config.policy = w->clients->policy(w);
     }
-    bool made = rb_account_ids_assign(&w->ids, &w->accounts, w->plan.config.policy) == RB_OK &&
+    rb_account_table_init(&w->accounts);
+    bool made = rb_account_table_add_all(&w->accounts, w->plan.config.policy) == RB_OK &&
                 rb_settings_make(&w->plan.config, shared, &shared->settings, error) == RB_OK &&
                 rb_work_create(&work, &w->work) == RB_OK;
     shared->work = w->work;
     return made;
 }
 
-static void unshare(struct sim_world *w)
+static void free_shared(struct sim_world *w)
 {
     rb_work_destroy(w->work);
     rb_gates_destroy(w->shared.gates);
     rb_core_settings_release(w->shared.settings);
-    rb_account_ids_deinit(&w->ids, &w->accounts);
+    rb_account_table_deinit(&w->accounts);
     rb_config_deinit(&w->plan.config);
 }
 
@@ -293,7 +294,7 @@ void sim_node_stop(struct sim_world *w)
         return;
     }
     rb_mail_deinit(&w->mail);
-    unshare(w);
+    free_shared(w);
     for (uint32_t i = 0; i < w->plan.shard_count; i++) {
         rb_transport_destroy(w->transports[i]);
         if (w->budgets[i].used_bytes != 0) {

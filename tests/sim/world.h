@@ -13,7 +13,7 @@
 #include "ringbus/log.h"
 #include "ringbus/slice.h"
 #include "server/config/config.h"
-#include "server/node/account_ids.h"
+#include "core/account/records.h"
 #include "server/shard/mailbox.h"
 #include "server/shard/shard.h"
 #include "transport/sim/sim.h"
@@ -145,7 +145,6 @@ struct sim_world {
     struct rb_mail mail;
     struct rb_node_shared shared;
     struct rb_account_table accounts;
-    struct rb_account_ids ids;
     struct rb_work *work;
     struct rb_env envs[RB_SHARDS_MAX];
     struct rb_budget budgets[RB_SHARDS_MAX];

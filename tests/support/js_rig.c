@@ -171,6 +171,10 @@ void js_rig_init(struct js_rig *rig, uint64_t seed)
                                              .server_id = RB_S("NRIG"),
                                              .version = RB_S("2.15.0") };
     js_rig_new_disk(rig, seed);
+    for (uint32_t i = 0; i < RB_ACCOUNT_BLOCK; i++) {
+        rig->accounts[i].state = (uint64_t)i << 32 | 1;
+        rig->accounts[i].name = i == 0 ? RB_S("$G") : RB_S("A");
+    }
     atomic_store(&rig->table.blocks[0], rig->accounts);
     struct rb_core *core = &rig->core;
     core->settings = make_settings();

@@ -6,8 +6,10 @@
 #include <stdint.h>
 
 #include "base/map.h"
+#include "core/account/records.h"
 #include "core/account/sub.h"
 #include "core/core.h"
+#include "ringbus/check.h"
 
 /** A stream that this account imports. */
 struct rb_stream_import {
@@ -41,11 +43,15 @@ struct rb_imports {
 
 struct rb_account {
     struct rb_core *core;
-    uint32_t id;
-    struct rb_slice name; /* allocated; empty until a policy with the account sets it */
+    uint32_t id;          /* RB_ACCOUNT_NONE: the part is free */
+    struct rb_slice name; /* the record's; empty until a policy has had the account */
     uint32_t name_hash;   /* spreads accounts over the routes to a peer (cluster/cluster.c) */
-    /** In the core's policy; NULL: not in the configuration. */
+    /** Lies in `source`; NULL: not in the configuration. */
     const struct rb_policy_account *policy;
+    const struct rb_policy *source,
+        *old_source; /* hold counts; the old one while `stale` or `settling` */
+    uint32_t hold_count;
+    void *services;             /* of the core's owner, between hooks.account_up and account_down */
     struct rb_sublist *sublist; /* made on first use; NULL: no subscriptions */
     struct rb_list conns;
     struct rb_imports imports;
@@ -62,8 +68,9 @@ struct rb_account {
     struct rb_map shadows;        /* of this account's subscriptions, by their address */
     struct rb_map old_shadows;    /* the same, of the imports that `settling` replaces */
     struct rb_list importers;     /* struct rb_importer */
-    struct rb_account_shared *shared;
+    struct rb_account_record *record;
     struct rb_account *next_part; /* the same account on another shard; set before it is seen */
+    uint32_t counted_id;          /* whose counters these are */
     /* Single writer; any thread may read. */
     struct rb_counter conn_count, conns_total, sub_count, in_msgs, in_bytes, out_msgs, out_bytes,
         slow_consumers;
@@ -75,6 +82,11 @@ struct rb_account {
  * node does not know the id.
  */
 struct rb_account *rb_account_get(struct rb_core *core, uint32_t id);
+/**
+ * The same by name, also for an account that no configuration has: other servers or the store know it.
+ * Takes the node's lock. NULL: as rb_account_table_add().
+ */
+struct rb_account *rb_account_named(struct rb_core *core, struct rb_slice name, uint32_t slots_max);
 /** Sums of the counters that an account's parts on all shards keep. */
 struct rb_account_sum {
     uint64_t conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes, slow_consumers;
@@ -84,8 +96,8 @@ struct rb_account_sum {
 };
 void rb_traffic_add(struct rb_traffic_sum *sum, const struct rb_traffic *traffic);
 /** Thread: any shard's, while no shard has ended. */
-void rb_account_sum(const struct rb_account_shared *shared, struct rb_account_sum *ret_sum);
-/** Finds an account by name; NULL: not on this shard. */
+void rb_account_sum(const struct rb_account_record *record, struct rb_account_sum *ret_sum);
+/** Finds an account of the configuration; NULL: there is none of that name. */
 struct rb_account *rb_account_find(struct rb_core *core, struct rb_slice name);
 /** Returns the account at `index` of the core's policy. NULL: memory refused. */
 struct rb_account *rb_account_of_policy(struct rb_core *core, uint32_t index);
@@ -93,10 +105,29 @@ struct rb_account *rb_account_of_policy(struct rb_core *core, uint32_t index);
 struct rb_account *rb_account_system(struct rb_core *core);
 bool rb_account_is_system(const struct rb_account *account);
 /**
- * Points every account to its part of the core's new policy. Imports and mappings follow
- * (core/client/settle.h). RB_ERR_MEMORY: some accounts are missing.
+ * Adds or changes one account: `index` of `source`, whose ids are set (rb_account_table_add_all). Its
+ * limits hold at once; imports, mappings and connections follow (rb_core_apply_accounts). RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_accounts_turn(struct rb_core *core);
+RB_MUST_CHECK enum rb_err rb_account_put(struct rb_core *core, const struct rb_policy *source,
+                                         uint32_t index);
+/** Takes one account out of the configuration, in the same way. */
+void rb_account_remove(struct rb_account *account);
+/** Whoever keeps a pointer to an account beyond a turn holds it, or has a subscription in it. */
+static inline struct rb_account *rb_account_hold(struct rb_account *account)
+{
+    account->hold_count++;
+    return account;
+}
+
+static inline void rb_account_release(struct rb_account *account)
+{
+    rb_assert(account->hold_count > 0);
+    account->hold_count--;
+}
+
+/** Frees, in slices, the accounts that have no policy and that nothing uses. */
+void rb_accounts_sweep(struct rb_core *core);
+void rb_accounts_init(struct rb_core *core);
 /** Frees all; no connection is left. */
 void rb_accounts_deinit(struct rb_core *core);
 
@@ -128,8 +159,8 @@ static inline int64_t rb_account_excess(const struct rb_account *account)
 {
     int64_t limit = account->policy == NULL ? -1 : account->policy->limits.connections;
     return limit < 0 ? 0
-                     : atomic_load_explicit(&account->shared->conns, memory_order_relaxed) +
-                           atomic_load_explicit(&account->shared->far_conns, memory_order_relaxed) -
+                     : atomic_load_explicit(&account->record->conns, memory_order_relaxed) +
+                           atomic_load_explicit(&account->record->far_conns, memory_order_relaxed) -
                            limit;
 }
 

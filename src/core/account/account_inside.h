@@ -27,6 +27,6 @@ bool rb_imports_drop(struct rb_account *account, struct rb_imports *imports, uin
 /** True for the same texts and the same exporters, in the same order. */
 bool rb_imports_same(const struct rb_policy *before, const struct rb_policy_account *was,
                      const struct rb_policy *policy, const struct rb_policy_account *own);
-/** Points unchanged imports to another policy. */
-void rb_imports_turn(struct rb_account *account, const struct rb_policy *policy);
+/** Points unchanged imports to account->source. */
+void rb_imports_turn(struct rb_account *account);
 bool rb_mappings_same(const struct rb_policy_account *was, const struct rb_policy_account *own);

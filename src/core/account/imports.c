@@ -194,8 +194,7 @@ enum rb_err rb_imports_begin(const struct rb_policy_account *own, struct rb_impo
 enum rb_err rb_imports_add(struct rb_account *account, struct rb_imports *imports,
                            const struct rb_import *import, uint32_t round)
 {
-    const struct rb_policy_account *exporter =
-        &account->core->settings->policy->accounts[import->account];
+    const struct rb_policy_account *exporter = &account->source->accounts[import->account];
     return import->service ? add_service(account, imports, import, exporter, round)
                            : add_stream(imports, import, exporter->id);
 }
@@ -256,7 +255,7 @@ bool rb_mappings_same(const struct rb_policy_account *was, const struct rb_polic
     return same;
 }
 
-void rb_imports_turn(struct rb_account *account, const struct rb_policy *policy)
+void rb_imports_turn(struct rb_account *account)
 {
     uint32_t service_at = 0, stream_at = 0;
     for (uint32_t i = 0; i < account->policy->import_count; i++) {
@@ -266,7 +265,7 @@ void rb_imports_turn(struct rb_account *account, const struct rb_policy *policy)
         } else {
             struct rb_service_import *service = &account->imports.services[service_at++];
             service->policy = import;
-            service->exported = export_of(&policy->accounts[import->account], import);
+            service->exported = export_of(&account->source->accounts[import->account], import);
         }
     }
 }

@@ -17,6 +17,9 @@ RB_MUST_CHECK enum rb_err rb_core_init(struct rb_core *core);
  */
 void rb_core_apply_begin(struct rb_core *core, const struct rb_core_settings *settings,
                          void (*done)(void *ctx, enum rb_err err), void *ctx);
+/** The same without new settings, for accounts that were put or removed (rb_account_put). */
+void rb_core_apply_accounts(struct rb_core *core, void (*done)(void *ctx, enum rb_err err),
+                            void *ctx);
 /** Finishes a change of settings at once. Harmless when none is under way. */
 void rb_core_apply_finish(struct rb_core *core);
 /** Asserts that every connection, subscription and block was given back. */

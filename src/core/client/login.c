@@ -114,7 +114,7 @@ void rb_conn_uncount(struct rb_conn *conn)
     if (conn->account_counted) {
         conn->account_counted = false;
         rb_counter_sub(&conn->account->conn_count, 1);
-        atomic_fetch_sub_explicit(&conn->account->shared->conns, 1, memory_order_relaxed);
+        atomic_fetch_sub_explicit(&conn->account->record->conns, 1, memory_order_relaxed);
     }
 }
 
@@ -126,10 +126,10 @@ static bool join_account(struct rb_conn *conn, struct rb_account *account)
     rb_assert(conn->subs.count == 0 || conn->account == account);
     leave_account(conn);
     int64_t limit = account->policy == NULL ? -1 : account->policy->limits.connections;
-    int64_t count = atomic_fetch_add_explicit(&account->shared->conns, 1, memory_order_relaxed) +
-                    1 + atomic_load_explicit(&account->shared->far_conns, memory_order_relaxed);
+    int64_t count = atomic_fetch_add_explicit(&account->record->conns, 1, memory_order_relaxed) +
+                    1 + atomic_load_explicit(&account->record->far_conns, memory_order_relaxed);
     if (limit >= 0 && count > limit) { /* of two logins at the same time, one is accepted */
-        atomic_fetch_sub_explicit(&account->shared->conns, 1, memory_order_relaxed);
+        atomic_fetch_sub_explicit(&account->record->conns, 1, memory_order_relaxed);
         rb_conn_send_err(conn, "maximum account active connections exceeded");
         rb_conn_log(conn, RB_LOG_ERR, "maximum account active connections exceeded");
         rb_conn_want_end(conn, RB_CLOSE_ACCOUNT_CONNS, false);
@@ -169,11 +169,8 @@ void rb_conn_take_limits(struct rb_conn *conn)
     }
 }
 
-static void drop_identity(struct rb_conn *conn)
+static void drop_rights(struct rb_conn *conn)
 {
-    struct rb_core *core = conn->core;
-    rb_free(core->budget, (void *)(uintptr_t)conn->identity.ptr, conn->identity.len);
-    conn->identity = (struct rb_slice){ NULL, 0 };
     rb_perms_release(conn->perms);
     conn->perms = NULL;
     rb_auth_custom_release(conn->custom);
@@ -185,9 +182,9 @@ void rb_conn_unbind(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
     leave_account(conn);
-    drop_identity(conn);
-    rb_free(core->budget, (void *)(uintptr_t)conn->proxy_key.ptr, conn->proxy_key.len);
-    conn->proxy_key = (struct rb_slice){ NULL, 0 };
+    drop_rights(conn);
+    rb_slice_free(core->budget, &conn->identity);
+    rb_slice_free(core->budget, &conn->proxy_key);
     rb_conn_drop_responses(conn);
     if (conn->label != NULL) {
         rb_free(core->budget, conn->label, strlen(conn->label) + 1);
@@ -199,45 +196,23 @@ void rb_conn_unbind(struct rb_conn *conn)
     }
 }
 
-/* Keeps the key of the trusted proxy. */
-static void keep_proxy(struct rb_conn *conn, struct rb_slice key)
-{
-    struct rb_core *core = conn->core;
-    rb_free(core->budget, (void *)(uintptr_t)conn->proxy_key.ptr, conn->proxy_key.len);
-    conn->proxy_key = (struct rb_slice){ NULL, 0 };
-    uint8_t *copy = key.len == 0 ? NULL : rb_alloc(core->budget, key.len);
-    if (copy != NULL) {
-        memcpy(copy, key.ptr, key.len);
-        conn->proxy_key = rb_slice_of(copy, key.len);
-    }
-}
-
 static bool set_identity(struct rb_conn *conn, const struct rb_verdict *verdict)
 {
     struct rb_core *core = conn->core;
     struct rb_perms *perms = NULL;
-    uint8_t *name = NULL;
     enum rb_err err = verdict->custom == NULL
                           ? rb_conn_find_perms(core, verdict->permissions, &perms)
                       : verdict->permissions == NULL
                           ? RB_OK
                           : rb_perms_create(core->budget, verdict->permissions, &perms);
-    if (err == RB_OK && verdict->name.len > 0) {
-        name = rb_alloc(core->budget, verdict->name.len);
-        err = name == NULL ? RB_ERR_MEMORY : RB_OK;
-    }
-    if (err != RB_OK) {
+    if (err != RB_OK || !rb_slice_set(core->budget, &conn->identity, verdict->name) ||
+        !rb_slice_set(core->budget, &conn->proxy_key, verdict->proxy)) {
         rb_perms_release(perms);
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return false;
     }
-    drop_identity(conn);
+    drop_rights(conn);
     rb_conn_drop_responses(conn);
-    if (name != NULL) {
-        memcpy(name, verdict->name.ptr, verdict->name.len);
-        conn->identity = rb_slice_of(name, verdict->name.len);
-    }
-    keep_proxy(conn, verdict->proxy);
     conn->perms = perms;
     conn->custom = verdict->custom == NULL ? NULL : rb_auth_custom_hold(verdict->custom);
     conn->expires_ns = verdict->lifetime_ns == 0 ? 0 : core->now_ns + verdict->lifetime_ns;
@@ -445,11 +420,8 @@ static void keep_offer(struct rb_conn *conn, const struct rb_auth_request *reque
                            : request->user.len > 0  ? request->user
                            : request->token.len > 0 ? RB_S("[REDACTED]")
                                                     : RB_S("");
-    uint8_t *copy = name.len == 0 || conn->connected ? NULL : rb_alloc(core->budget, name.len);
-    if (copy != NULL) {
-        memcpy(copy, name.ptr, name.len);
-        rb_free(core->budget, (void *)(uintptr_t)conn->identity.ptr, conn->identity.len);
-        conn->identity = rb_slice_of(copy, name.len);
+    if (name.len > 0 && !conn->connected) {
+        (void)rb_slice_set(core->budget, &conn->identity, name);
     }
 }
 

@@ -22,10 +22,7 @@ static void take(uint32_t *steps, uint32_t cost)
 
 static void begin(struct rb_settling *settling, struct rb_account *account)
 {
-    struct rb_core *core = account->core;
-    const struct rb_policy *policy = core->settings->policy;
-    const struct rb_policy *before =
-        core->turnover.before == NULL ? NULL : core->turnover.before->policy;
+    const struct rb_policy *policy = account->source, *before = account->old_source;
     const struct rb_policy_account *own = account->policy, *was = NULL;
     rb_assert(account->stale && account->settling == NULL);
     *settling = (struct rb_settling){ .account = account };
@@ -127,7 +124,7 @@ static void take_effect(struct rb_settling *settling)
         settling->mappings = old;
     }
     if (settling->keeps_imports) {
-        rb_imports_turn(account, account->core->settings->policy);
+        rb_imports_turn(account);
     } else {
         use_imports(settling);
     }
@@ -226,6 +223,12 @@ static void finish(struct rb_settling *settling)
     const struct rb_core_hooks *hooks = &account->core->hooks;
     account->settling = NULL;
     settling->account = NULL;
+    rb_policy_release(account->old_source);
+    account->old_source = NULL;
+    if (account->policy == NULL && account->up) {
+        account->up = false;
+        hooks->account_down(hooks->ctx, account);
+    }
     if (account->policy != NULL && settling->err == RB_OK && !account->up &&
         hooks->account_up != NULL) {
         account->up = true;

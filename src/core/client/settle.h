@@ -29,8 +29,8 @@ struct rb_settling {
 };
 
 /**
- * Goes on with a change, or begins one for a stale account. core->turnover keeps the policy before
- * it, if any, alive. True: there is more to do. At its end `settling->err` is RB_ERR_MEMORY if
+ * Goes on with a change, or begins one for a stale account.
+ * True: there is more to do. At its end `settling->err` is RB_ERR_MEMORY if
  * imports or mappings are missing.
  */
 bool rb_settle_some(struct rb_settling *settling, struct rb_account *account, uint32_t *steps);

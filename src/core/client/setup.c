@@ -28,6 +28,23 @@ static void take_options(struct rb_core *core)
     core->options.shard_index = index;
 }
 
+/* Gives the core the accounts of its settings, and no others. RB_ERR_MEMORY: some are missing. */
+static enum rb_err put_accounts(struct rb_core *core)
+{
+    const struct rb_policy *policy = core->settings->policy;
+    enum rb_err err = RB_OK;
+    for (uint32_t i = 0; i < policy->account_count; i++) {
+        err = rb_account_put(core, policy, i) == RB_OK ? err : RB_ERR_MEMORY;
+    }
+    for (uint32_t i = 0; i < core->account_cap; i++) {
+        struct rb_account *account = core->accounts[i];
+        if (account != NULL && account->policy != NULL && account->source != policy) {
+            rb_account_remove(account);
+        }
+    }
+    return err;
+}
+
 /* Settles accounts and judges connections. True: there is more to do. */
 static bool turn_over_some(struct rb_core *core, uint32_t steps)
 {
@@ -60,6 +77,7 @@ static bool turn_over_some(struct rb_core *core, uint32_t steps)
     turn->before = NULL;
     turn->conn_at = NULL;
     rb_core_settings_release(before);
+    rb_accounts_sweep(core);
     turn->done(turn->ctx, turn->err);
     return false;
 }
@@ -84,6 +102,7 @@ enum rb_err rb_core_init(struct rb_core *core)
     rb_pool_init(&core->seg_pool, core->budget, sizeof(struct rb_seg), 128);
     rb_effects_init(&core->effects);
     rb_chores_init(&core->chores);
+    rb_accounts_init(core);
     rb_conns_init(core);
     rb_chore_init(&core->tell, "telling clients of a change", rb_conn_tell_some);
     rb_chore_init(&core->check, "checking subscriptions after a reload", rb_conn_check_some);
@@ -105,7 +124,7 @@ enum rb_err rb_core_init(struct rb_core *core)
     if (core->turnover.settling == NULL) {
         return RB_ERR_MEMORY;
     }
-    enum rb_err err = rb_accounts_turn(core);
+    enum rb_err err = put_accounts(core);
     for (uint32_t i = 0; i < core->account_cap; i++) {
         if (core->accounts[i] != NULL && core->accounts[i]->stale) {
             enum rb_err failed = rb_settle(core->accounts[i]);
@@ -115,22 +134,30 @@ enum rb_err rb_core_init(struct rb_core *core)
     return err;
 }
 
-void rb_core_apply_begin(struct rb_core *core, const struct rb_core_settings *settings,
-                         void (*done)(void *ctx, enum rb_err err), void *ctx)
+void rb_core_apply_accounts(struct rb_core *core, void (*done)(void *ctx, enum rb_err err),
+                            void *ctx)
 {
     struct rb_turnover *turn = &core->turnover;
     rb_assert(turn->before == NULL);
-    turn->before = core->settings;
+    turn->before = rb_settings_hold(core->settings);
     turn->done = done;
     turn->ctx = ctx;
-    core->settings = settings;
-    take_options(core);
-    turn->err = rb_accounts_turn(core);
-    rb_perms_cache_drop(core); /* the cached sources are in the old policy */
+    turn->err = RB_OK;
     turn->account_at = 0;
     turn->conn_at = core->conns.next;
     turn->round++;
     rb_chores_add(&core->chores, &turn->chore);
+}
+
+void rb_core_apply_begin(struct rb_core *core, const struct rb_core_settings *settings,
+                         void (*done)(void *ctx, enum rb_err err), void *ctx)
+{
+    rb_core_apply_accounts(core, done, ctx);
+    rb_core_settings_release(core->settings);
+    core->settings = settings;
+    take_options(core);
+    core->turnover.err = put_accounts(core);
+    rb_perms_cache_drop(core); /* the cached sources are in the old policy */
 }
 
 void rb_core_apply_finish(struct rb_core *core)

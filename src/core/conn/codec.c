@@ -521,7 +521,7 @@ void rb_link_free(struct rb_conn *conn)
     struct rb_slice *cookies[] = { &link->cookies.jwt, &link->cookies.user, &link->cookies.pass,
                                    &link->cookies.token };
     for (int i = 0; i < 4; i++) {
-        rb_free(core->budget, (void *)(uintptr_t)cookies[i]->ptr, cookies[i]->len);
+        rb_slice_free(core->budget, cookies[i]);
     }
     rb_free(core->budget, link, sizeof(*link));
     conn->link = NULL;

@@ -17,11 +17,7 @@ static void keep_cookies(struct rb_conn *conn, const struct rb_http_request *req
     for (int i = 0; i < 4; i++) {
         struct rb_slice value =
             names[i].len == 0 ? (struct rb_slice){ NULL, 0 } : rb_http_cookie(request, names[i]);
-        uint8_t *copy = value.len == 0 ? NULL : rb_alloc(conn->core->budget, value.len);
-        if (copy != NULL) {
-            memcpy(copy, value.ptr, value.len);
-            *into[i] = rb_slice_of(copy, value.len);
-        }
+        (void)rb_slice_set(conn->core->budget, into[i], value);
     }
 }
 

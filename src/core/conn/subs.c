@@ -58,7 +58,7 @@ enum rb_err rb_conn_subscribe(struct rb_conn *conn, const struct rb_op *op, bool
         return err;
     }
     rb_counter_add(&core->stats.subs, 1);
-    atomic_fetch_add_explicit(&conn->account->shared->subs, 1, memory_order_relaxed);
+    atomic_fetch_add_explicit(&conn->account->record->subs, 1, memory_order_relaxed);
     return RB_OK;
 }
 
@@ -85,7 +85,7 @@ void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub)
     bool found = rb_map_remove(&conn->subs, sub_hash(sub), sub);
     rb_assert(found);
     rb_counter_sub(&core->stats.subs, 1);
-    atomic_fetch_sub_explicit(&conn->account->shared->subs, 1, memory_order_relaxed);
+    atomic_fetch_sub_explicit(&conn->account->record->subs, 1, memory_order_relaxed);
     rb_conn_free_sub(core, sub);
 }
 

@@ -191,7 +191,7 @@ struct rb_latency *rb_latency_begin(struct rb_core *core, const struct rb_servic
 void rb_latency_free(struct rb_core *core, struct rb_latency *latency)
 {
     if (latency != NULL) {
-        rb_free(core->budget, (void *)(uintptr_t)latency->far.ptr, latency->far.len);
+        rb_slice_free(core->budget, &latency->far);
         rb_free(core->budget, latency, latency->bytes);
     }
 }

@@ -94,6 +94,8 @@ static void free_response(struct rb_core *core, struct rb_response *response)
     rb_list_remove(&response->link);
     rb_wheel_disarm(&core->wheel, &response->timer);
     rb_latency_free(core, response->latency);
+    rb_account_release(response->requestor);
+    rb_account_release(response->exporter);
     rb_free(core->budget, response, sizeof(*response) + response->reply_len);
 }
 
@@ -268,14 +270,6 @@ void rb_services_deinit(struct rb_core *core)
         free_response(core, RB_CONTAINER(link, struct rb_response, link));
     }
     rb_map_deinit(&core->response_map);
-    for (uint32_t i = 0; i < core->account_cap; i++) {
-        struct rb_account *account = core->accounts[i];
-        if (account != NULL && account->responses != NULL) {
-            rb_account_unlisten(account, account->responses);
-            rb_free(core->budget, account->responses, sizeof(*account->responses));
-            account->responses = NULL;
-        }
-    }
 }
 
 /* Makes this shard's subscription for answers, once per exporting account. */
@@ -320,8 +314,6 @@ static struct rb_response *await_response(struct rb_account *requestor, struct r
         return NULL;
     }
     const struct rb_export *exported = service->exported;
-    response->requestor = requestor;
-    response->exporter = exporter;
     response->type = exported == NULL ? RB_RESPONSE_SINGLE : exported->response;
     response->threshold_ns = exported == NULL || exported->threshold_ns <= 0
                                  ? THRESHOLD_DEFAULT_NS
@@ -336,6 +328,8 @@ static struct rb_response *await_response(struct rb_account *requestor, struct r
         rb_free(core->budget, response, sizeof(*response) + reply.len);
         return NULL;
     }
+    response->requestor = rb_account_hold(requestor);
+    response->exporter = rb_account_hold(exporter);
     rb_timer_init(&response->timer, RB_TIMER_RESPONSE);
     rb_list_append(&core->responses, &response->link);
     rb_wheel_arm(&core->wheel, &response->timer, core->now_ns + response->threshold_ns);

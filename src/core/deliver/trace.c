@@ -298,6 +298,9 @@ struct rb_slice rb_trace_destination(const struct rb_trace *trace, struct rb_sli
 
 void rb_trace_free_trace(struct rb_trace *trace)
 {
+    if (trace->account != NULL) {
+        rb_account_release(trace->account);
+    }
     struct rb_core *core = trace->core;
     if (trace->home && trace->tag.id != 0) {
         core->traces->slots[trace->tag.id % SLOTS] = NULL;
@@ -307,8 +310,8 @@ void rb_trace_free_trace(struct rb_trace *trace)
     free_text(core, &trace->ingress);
     free_text(core, &trace->events);
     free_text(core, &trace->error);
-    rb_free(core->budget, (void *)(uintptr_t)trace->destination.ptr, trace->destination.len);
-    rb_free(core->budget, (void *)(uintptr_t)trace->hop.ptr, trace->hop.len);
+    rb_slice_free(core->budget, &trace->destination);
+    rb_slice_free(core->budget, &trace->hop);
     rb_free(core->budget, trace, sizeof(*trace));
 }
 
@@ -330,16 +333,6 @@ static bool says_yes(struct rb_slice value)
            rb_slice_equal_fold(value, RB_S("on"));
 }
 
-static bool keep(struct rb_core *core, struct rb_slice text, struct rb_slice *ret_copy)
-{
-    uint8_t *copy = text.len == 0 ? NULL : rb_alloc(core->budget, text.len);
-    if (copy != NULL) {
-        memcpy(copy, text.ptr, text.len);
-        *ret_copy = rb_slice_of(copy, text.len);
-    }
-    return copy != NULL || text.len == 0;
-}
-
 static struct rb_trace *make_trace(const struct origin *from, struct rb_slice header,
                                    struct rb_slice error, const struct rb_trace_wish *wish,
                                    bool only)
@@ -350,10 +343,11 @@ static struct rb_trace *make_trace(const struct origin *from, struct rb_slice he
         return NULL;
     }
     trace->home = true;
-    trace->account = from->account;
+    trace->account = rb_account_hold(from->account);
     trace->encoding = rb_header_encoding(wish->encoding);
     struct rb_slice hop = from->kind == RB_TRACE_ROUTE ? wish->hop : RB_S("");
-    if (!keep(core, wish->destination, &trace->destination) || !keep(core, hop, &trace->hop) ||
+    if (!rb_slice_set(core->budget, &trace->destination, wish->destination) ||
+        !rb_slice_set(core->budget, &trace->hop, hop) ||
         !write_request(trace, header, wish->field_count, from->msg_bytes) ||
         !write_ingress(trace, from, error)) {
         rb_trace_free_trace(trace);

@@ -67,7 +67,7 @@ static bool take_slot(struct rb_trace *trace)
             traces->generation = traces->generation % (UINT32_MAX / SLOTS - 1) + 1;
             traces->slots[i] = trace;
             trace->tag = (struct rb_trace_tag){ .id = traces->generation * SLOTS + i,
-                                                .account = (uint16_t)trace->account->id,
+                                                .account = trace->account->id,
                                                 .shard = (uint8_t)core->options.shard_index,
                                                 .only = trace->only };
             return true;

@@ -491,3 +491,8 @@ void rb_sublist_each(const struct rb_sublist *sublist, rb_sublist_visit visit, v
         visit_levels(level, visit, ctx);
     }
 }
+
+bool rb_sublist_is_unused(const struct rb_sublist *sublist)
+{
+    return sublist->stats.node_count == 0 && rb_list_empty(&sublist->walks);
+}

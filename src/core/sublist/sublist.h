@@ -116,6 +116,9 @@ struct rb_match_hint {
 const struct rb_match *rb_sublist_match_hinted(struct rb_sublist *sublist, struct rb_slice subject,
                                                struct rb_match_hint *hint);
 
+/** True if it has no subscription and no interest, and nobody walks through it. */
+bool rb_sublist_is_unused(const struct rb_sublist *sublist);
+
 /** Counts for monitoring and checks. */
 struct rb_sublist_stats {
     uint64_t sub_count, node_count, insert_count, remove_count, match_count, cache_hit_count,

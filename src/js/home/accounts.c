@@ -28,7 +28,8 @@ static uint64_t name_hash(const void *item)
 
 struct rb_js_account *rb_js_account_of(struct rb_js *js, const struct rb_account *account)
 {
-    return account->id < js->by_id_cap ? js->by_id[account->id] : NULL;
+    uint32_t slot = rb_account_slot(account->id);
+    return account->id != RB_ACCOUNT_NONE && slot < js->by_id_cap ? js->by_id[slot] : NULL;
 }
 
 static bool grow_ids(struct rb_js *js, uint32_t id)
@@ -70,13 +71,13 @@ struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *ac
     if (own != NULL) {
         return own;
     }
-    if (!grow_ids(js, account->id)) {
+    if (!grow_ids(js, rb_account_slot(account->id))) {
         return NULL;
     }
     own = rb_alloc(js->budget, sizeof(*own));
     if (own != NULL) {
-        init(js, account, own);
-        js->by_id[account->id] = own;
+        init(js, rb_account_hold(account), own);
+        js->by_id[rb_account_slot(account->id)] = own;
     }
     return own;
 }

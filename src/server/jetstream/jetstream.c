@@ -64,13 +64,12 @@ static bool limits_of(void *ctx, uint32_t id, struct rb_js_limits *ret_limits)
 {
     const struct home *home = ctx;
     struct rb_core *core = home->part->core;
-    const struct rb_policy *policy = core->settings->policy;
     const struct rb_account *account = rb_account_get(core, id);
     if (account == NULL || account->policy == NULL) {
         return false;
     }
-    const struct rb_policy_jetstream *own =
-        rb_policy_jetstream_of(policy, (uint32_t)(account->policy - policy->accounts));
+    const struct rb_policy_jetstream *own = rb_policy_jetstream_of(
+        account->source, (uint32_t)(account->policy - account->source->accounts));
     if (own == NULL) {
         return false;
     }

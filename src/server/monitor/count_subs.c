@@ -181,7 +181,7 @@ static bool count_here(void *shard, void *arg, uint32_t steps)
     struct rb_core *core = rb_shard_core(shard);
     uint32_t id = part->question.account;
     if (!part->begun) {
-        struct rb_account *account = id < core->account_cap ? core->accounts[id] : NULL;
+        struct rb_account *account = rb_account_get(core, id);
         uint64_t count = 0;
         if (account == NULL || account->sublist == NULL) {
             return false;

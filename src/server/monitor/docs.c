@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/account/records.h"
+
 void rb_doc_head(const struct rb_monitor_view *view, struct rb_json_out *json)
 {
     rb_json_out_set_text(json, "server_id", view->server_id);
@@ -122,34 +124,24 @@ bool rb_doc_account_sum(const struct rb_snapshot *snapshot, int64_t id,
     return found;
 }
 
-/* Ids are small numbers given by the node; one beyond this is not valid. */
-#define IDS_MAX (1u << 20)
-
 struct rb_account_snapshot *rb_doc_account_sums(const struct rb_monitor_view *view)
 {
     const struct rb_policy *policy = view->config->policy;
     const struct rb_snapshot *snapshot = view->snapshot;
     struct rb_account_snapshot *sums = calloc((size_t)policy->account_count + 1, sizeof(*sums));
-    uint32_t id_end = 0;
-    for (uint32_t i = 0; i < policy->account_count; i++) {
-        uint32_t id = policy->accounts[i].id;
-        id_end = id >= id_end && id < IDS_MAX ? id + 1 : id_end;
-    }
-    uint32_t *index_of = calloc((size_t)id_end + 1, sizeof(*index_of)); /* by id; 1 is the first */
+    uint32_t *index_of = calloc(RB_ACCOUNTS_MAX, sizeof(*index_of)); /* by slot */
     if (sums == NULL || index_of == NULL) {
         free(sums);
         free(index_of);
         return NULL;
     }
     for (uint32_t i = 0; i < policy->account_count; i++) {
-        if (policy->accounts[i].id < id_end) {
-            index_of[policy->accounts[i].id] = i + 1;
-        }
+        index_of[rb_account_slot(policy->accounts[i].id)] = i;
     }
     for (uint32_t i = 0; snapshot != NULL && i < snapshot->account_count; i++) {
-        uint32_t id = snapshot->accounts[i].id;
-        if (id < id_end && index_of[id] > 0) {
-            add_part(&sums[index_of[id] - 1], &snapshot->accounts[i]);
+        uint32_t id = snapshot->accounts[i].id, index = index_of[rb_account_slot(id)];
+        if (index < policy->account_count && policy->accounts[index].id == id) {
+            add_part(&sums[index], &snapshot->accounts[i]);
         }
     }
     free(index_of);

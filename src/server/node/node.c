@@ -117,11 +117,8 @@ static void wake_shard(void *ctx, uint32_t home)
 
 static uint32_t id_of(struct rb_node *node, struct rb_slice name, uint32_t count_max)
 {
-    uint32_t id = UINT32_MAX;
-    pthread_mutex_lock(&node->ids_lock);
-    enum rb_err err = rb_account_ids_name(&node->ids, &node->accounts, name, count_max, &id);
-    pthread_mutex_unlock(&node->ids_lock);
-    return err == RB_OK ? id : UINT32_MAX;
+    uint32_t id;
+    return rb_account_table_add(&node->accounts, name, count_max, &id) == RB_OK ? id : UINT32_MAX;
 }
 
 static uint32_t account_id(void *ctx, struct rb_slice name)
@@ -159,7 +156,7 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
         ((struct rb_policy *)(uintptr_t)shared->config->policy)->custom = true;
     }
     if (err == RB_OK) {
-        err = rb_node_assign_ids(node, shared->config->policy);
+        err = rb_account_table_add_all(&node->accounts, shared->config->policy);
     }
     if (err == RB_OK) {
         err = rb_settings_make(shared->config, shared, &shared->settings, error);
@@ -238,11 +235,10 @@ static void free_node(struct rb_node *node)
     rb_gates_destroy(node->shared.gates);
     rb_members_destroy(node->shared.members);
     rb_node_config_release(node->jetstream_config);
-    rb_account_ids_deinit(&node->ids, &node->accounts);
+    rb_account_table_deinit(&node->accounts);
     rb_node_config_release(&node->current->config);
     (void)pthread_mutex_destroy(&node->lock);
     (void)pthread_mutex_destroy(&node->reload_lock);
-    (void)pthread_mutex_destroy(&node->ids_lock);
     (void)pthread_cond_destroy(&node->changed);
     free(node->shards);
     free(node);
@@ -294,7 +290,7 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     node->cancel = options->cancel;
     (void)pthread_mutex_init(&node->lock, NULL);
     (void)pthread_mutex_init(&node->reload_lock, NULL);
-    (void)pthread_mutex_init(&node->ids_lock, NULL);
+    rb_account_table_init(&node->accounts);
     rb_node_init_cond(&node->changed);
     const struct rb_config *config = &node->current->config;
     int cpus[RB_SHARDS_MAX];
@@ -325,14 +321,6 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     }
     *ret_node = node;
     return RB_OK;
-}
-
-enum rb_err rb_node_assign_ids(struct rb_node *node, const struct rb_policy *policy)
-{
-    pthread_mutex_lock(&node->ids_lock);
-    enum rb_err err = rb_account_ids_assign(&node->ids, &node->accounts, policy);
-    pthread_mutex_unlock(&node->ids_lock);
-    return err;
 }
 
 static enum rb_err start_jetstream(struct rb_node *node, char error[RB_NODE_ERROR_MAX])

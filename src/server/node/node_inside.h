@@ -5,8 +5,8 @@
 #include <pthread.h>
 
 #include "base/work.h"
+#include "core/account/records.h"
 #include "ringbus/env.h"
-#include "server/node/account_ids.h"
 #include "server/node/node.h"
 #include "server/shard/driver.h"
 #include "server/shard/mailbox.h"
@@ -49,8 +49,6 @@ struct rb_node {
     struct rb_work *work;
     struct rb_services *services;
     struct rb_account_table accounts;
-    struct rb_account_ids ids;
-    pthread_mutex_t ids_lock; /* for `ids`: shards look up accounts of streams that they found */
     struct rb_jetstream *jetstream;           /* NULL: JetStream is off */
     const struct rb_config *jetstream_config; /* the configuration at start, held */
     uint64_t jetstream_ns;                    /* time at which its start began */
@@ -78,8 +76,6 @@ struct rb_node {
 
 /** Says in the log that routes dial servers without verifying them, if that is configured. */
 void rb_node_warn_insecure(const struct rb_node *node, const struct rb_config *config);
-/** Assigns ids to the policy's accounts. */
-RB_MUST_CHECK enum rb_err rb_node_assign_ids(struct rb_node *node, const struct rb_policy *policy);
 /** Copies `config`. NULL: memory is refused. */
 struct node_config *rb_node_config_make(const struct rb_config *config, uint64_t load_wall_ns);
 void rb_node_wake_all(struct rb_node *node);

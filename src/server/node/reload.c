@@ -8,9 +8,9 @@
  * 1. Everything that can fail comes before the first shard is told. A shard that runs out of memory
  *    while it applies keeps serving without some imports, and says so.
  * 2. One shard at a time applies settings (shard.c, invariant 4); messages between shards that have
- *    them and shards that do not yet are the same, since accounts are known by ids that never
- *    change their meaning.
- * 3. `reload_lock` covers all of it, the account ids and shared.settings.
+ *    them and shards that do not yet are the same, since accounts are known by ids, and both
+ *    configurations hold theirs meanwhile.
+ * 3. `reload_lock` covers all of it, and shared.settings.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -112,7 +112,7 @@ static enum rb_err prepare(struct rb_node *node, const struct rb_config *wanted,
         /* No other thread reads it yet. */
         ((struct rb_policy *)(uintptr_t)wanted->policy)->custom = true;
     }
-    enum rb_err err = rb_node_assign_ids(node, wanted->policy);
+    enum rb_err err = rb_account_table_add_all(&node->accounts, wanted->policy);
     if (err != RB_OK) {
         (void)snprintf(error, RB_CONFIG_ERROR_MAX, "accounts: %s", rb_err_text(err));
         return err;
@@ -123,6 +123,9 @@ static enum rb_err prepare(struct rb_node *node, const struct rb_config *wanted,
         if (err != RB_OK) {
             rb_core_settings_release(*ret_settings);
         }
+    }
+    if (err != RB_OK) {
+        rb_account_table_release_all(&node->accounts, wanted->policy);
     }
     return err;
 }
@@ -168,6 +171,7 @@ static enum rb_err reload_locked(struct rb_node *node, struct node_config *fresh
     node->shared.settings = settings;
     node->current = fresh;
     pthread_mutex_unlock(&node->lock);
+    rb_account_table_release_all(&node->accounts, old->policy);
     rb_core_settings_release(old);
     if (node->host.applied != NULL) {
         node->host.applied(node->host.ctx, &before->config, now, &changes);

@@ -73,7 +73,7 @@ void rb_order_shed(struct rb_shard *shard, int64_t limit, uint64_t count)
 /* Takes one connection off the account's count, unless it is within its limit. */
 static bool take_account_excess(struct rb_account *account)
 {
-    _Atomic int64_t *conns = &account->shared->conns;
+    _Atomic int64_t *conns = &account->record->conns;
     int64_t seen = atomic_load_explicit(conns, memory_order_relaxed);
     while (rb_account_excess(account) > 0 && seen > 0) {
         if (atomic_compare_exchange_weak_explicit(conns, &seen, seen - 1, memory_order_relaxed,

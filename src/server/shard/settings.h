@@ -18,8 +18,3 @@ RB_MUST_CHECK enum rb_err rb_settings_make(const struct rb_config *config,
                                            const struct rb_node_shared *shared,
                                            struct rb_core_settings **ret_settings,
                                            char error[RB_CONFIG_ERROR_MAX]);
-static inline const struct rb_core_settings *rb_settings_hold(struct rb_core_settings *settings)
-{
-    atomic_fetch_add_explicit(&settings->ref_count, 1, memory_order_relaxed);
-    return settings;
-}

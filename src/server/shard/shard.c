@@ -367,6 +367,12 @@ static void account_up(void *ctx, struct rb_account *account)
     shard->system->account_up(shard->events, account);
 }
 
+static void account_down(void *ctx, struct rb_account *account)
+{
+    struct rb_shard *shard = ctx;
+    shard->system->account_down(account);
+}
+
 static void account_settled(void *ctx, struct rb_account *account)
 {
     struct rb_shard *shard = ctx;
@@ -418,6 +424,7 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
                                           .conn_down = conn_down,
                                           .auth_failed = auth_failed,
                                           .account_up = account_up,
+                                          .account_down = account_down,
                                           .account_settled = account_settled,
                                           .conn_ended = conn_ended,
                                           .traced = traced,
@@ -612,9 +619,9 @@ const struct rb_core_stats *rb_shard_stats(const struct rb_shard *shard)
 const struct rb_sublist *rb_shard_sublist(const struct rb_shard *shard, uint32_t account)
 {
     const struct rb_core *core = &shard->core;
-    return account < core->account_cap && core->accounts[account] != NULL
-               ? core->accounts[account]->sublist
-               : NULL;
+    uint32_t slot = rb_account_slot(account);
+    return slot < core->account_cap && core->accounts[slot] != NULL ? core->accounts[slot]->sublist
+                                                                    : NULL;
 }
 
 struct rb_core *rb_shard_core(struct rb_shard *shard)

@@ -34,6 +34,7 @@ struct rb_system_hooks {
     void (*conn_ended)(struct rb_events *events, struct rb_conn *conn);
     void (*auth_failed)(struct rb_events *events, struct rb_conn *conn);
     void (*account_up)(struct rb_events *events, struct rb_account *account);
+    void (*account_down)(struct rb_account *account);
     /** Other servers joined or left the cluster. */
     void (*peers)(struct rb_events *events);
     /**

@@ -88,7 +88,7 @@ static void account_changed(struct rb_events *events, struct rb_account *account
     struct rb_text document;
     rb_text_init(&document, RB_EVENT_BYTES_MAX);
     rb_event_account(&document, &(struct rb_event_origin){ events->shared, events->core->settings },
-                     events->core->env, account->name, account->shared);
+                     events->core->env, account->name, account->record);
     if (old != NULL) {
         publish(old, old_subject, &document);
     }
@@ -109,7 +109,7 @@ static void tell_changed(struct rb_shard *shard, struct rb_task *task)
     struct rb_account *account = rb_account_get(rb_shard_core(shard), changed->account);
     free(changed);
     if (account != NULL) {
-        atomic_store(&account->shared->changed, false);
+        atomic_store(&account->record->changed, false);
         account_changed(rb_shard_events(shard), account);
     }
 }
@@ -122,7 +122,7 @@ static void count_changed(struct rb_events *events, struct rb_account *account)
         account_changed(events, account);
         return;
     }
-    if (atomic_exchange(&account->shared->changed, true)) {
+    if (atomic_exchange(&account->record->changed, true)) {
         return; /* shard 0 will include this change */
     }
     struct changed_task *changed = calloc(1, sizeof(*changed));
@@ -133,7 +133,7 @@ static void count_changed(struct rb_events *events, struct rb_account *account)
         }
         free(changed);
     }
-    atomic_store(&account->shared->changed, false); /* the report each 30 s includes it anyway */
+    atomic_store(&account->record->changed, false); /* the report each 30 s includes it anyway */
 }
 
 static void conn_up(struct rb_events *events, struct rb_conn *conn)
@@ -258,7 +258,7 @@ static bool publish_accounts(struct rb_chore *chore, uint32_t steps)
             rb_far_conns_ask(events, account);
         }
         if (account != NULL && account->policy != NULL &&
-            atomic_load(&account->shared->conns) + atomic_load(&account->shared->leafnodes) > 0) {
+            atomic_load(&account->record->conns) + atomic_load(&account->record->leafnodes) > 0) {
             rb_steps_take(ACCOUNT_STEPS);
             account_changed(events, account);
         }
@@ -396,7 +396,6 @@ static void destroy(struct rb_events *events)
 {
     rb_far_conns_free(events->far);
     rb_tallies_free(events);
-    rb_events_free_services(events);
     free(events);
 }
 
@@ -409,6 +408,7 @@ const struct rb_system_hooks rb_system_account = {
     .conn_ended = conn_ended,
     .auth_failed = auth_failed,
     .account_up = account_up,
+    .account_down = rb_events_stop_serving,
     .peers = rb_far_conns_peers,
     .traced = traced,
     .announce = announce,

@@ -215,7 +215,7 @@ void rb_event_disconnect(struct rb_text *out, const struct rb_event_origin *orig
 }
 
 void rb_event_account(struct rb_text *out, const struct rb_event_origin *origin, struct rb_env *env,
-                      struct rb_slice name, const struct rb_account_shared *account)
+                      struct rb_slice name, const struct rb_account_record *account)
 {
     struct rb_json_out json;
     struct rb_account_sum sum;
@@ -270,9 +270,9 @@ static void add_up(const struct rb_event_origin *origin, const struct rb_core *c
     for (uint32_t id = 0; id < core->account_cap; id++) {
         if (core->accounts[id] != NULL && core->accounts[id]->policy != NULL) {
             struct rb_account_sum account;
-            rb_account_sum(core->accounts[id]->shared, &account);
+            rb_account_sum(core->accounts[id]->record, &account);
             sum->subs += account.subs;
-            sum->active_accounts += atomic_load(&core->accounts[id]->shared->conns) > 0;
+            sum->active_accounts += atomic_load(&core->accounts[id]->record->conns) > 0;
         }
     }
 }

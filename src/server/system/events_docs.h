@@ -35,7 +35,7 @@ void rb_event_disconnect(struct rb_text *out, const struct rb_event_origin *orig
                          const struct rb_conn *conn, const char *reason);
 /** Connections and traffic of an account on this node. */
 void rb_event_account(struct rb_text *out, const struct rb_event_origin *origin, struct rb_env *env,
-                      struct rb_slice name, const struct rb_account_shared *account);
+                      struct rb_slice name, const struct rb_account_record *account);
 /** Counters of the node. */
 void rb_event_statsz(struct rb_text *out, const struct rb_event_origin *origin,
                      struct rb_core *core, const struct rb_process_usage *usage);

@@ -39,8 +39,6 @@ struct rb_events {
     struct rb_account *system; /* account with the system services; NULL: none */
     struct rb_service services[RB_SYSTEM_SERVICES_MAX];
     uint32_t service_count;
-    struct rb_service (**imported)[RB_IMPORTED_SERVICES]; /* by account id; NULL: none */
-    uint32_t imported_cap;
     struct rb_special latency; /* of responders on other servers (core/deliver/latency_remote.h) */
     struct rb_special tally_answers;
     struct rb_list tallies; /* subscribers.c */
@@ -78,7 +76,7 @@ void rb_far_conns_ask(struct rb_events *events, struct rb_account *account);
 
 /** Makes the account's services, and the system's if it is the system account. */
 enum rb_err rb_events_serve(struct rb_events *events, struct rb_account *account);
-void rb_events_free_services(struct rb_events *events);
+void rb_events_stop_serving(struct rb_account *account);
 /** Publishes a STATSZ document, if it has a subscriber. */
 void rb_events_statsz(struct rb_events *events, struct rb_account *account,
                       struct rb_slice subject);

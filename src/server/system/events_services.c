@@ -130,13 +130,13 @@ static void answer_conns(struct rb_events *events, struct rb_account *account,
                          const struct rb_msg *msg)
 {
     struct rb_account *asked = rb_account_find(events->core, account_token(msg->subject));
-    if (asked == NULL || atomic_load(&asked->shared->conns) == 0) {
+    if (asked == NULL || atomic_load(&asked->record->conns) == 0) {
         return;
     }
     struct rb_text text;
     rb_text_init(&text, RB_EVENT_BYTES_MAX);
     rb_event_account(&text, &(struct rb_event_origin){ events->shared, events->core->settings },
-                     events->core->env, asked->name, asked->shared);
+                     events->core->env, asked->name, asked->record);
     rb_events_send(account, msg->reply, &text);
 }
 
@@ -351,42 +351,20 @@ static enum rb_err serve_system(struct rb_events *events, struct rb_account *acc
     return err == RB_OK ? rb_far_conns_begin(events) : err;
 }
 
-static bool grow_imported(struct rb_events *events, uint32_t id)
-{
-    uint32_t cap = events->imported_cap == 0 ? 16 : events->imported_cap;
-    while (cap <= id) {
-        cap *= 2;
-    }
-    if (cap == events->imported_cap) {
-        return true;
-    }
-    size_t bytes = sizeof(*events->imported);
-    void *grown = rb_realloc(events->core->budget, events->imported, events->imported_cap * bytes,
-                             cap * bytes);
-    if (grown == NULL) {
-        return false;
-    }
-    events->imported = grown;
-    memset(events->imported + events->imported_cap, 0, (cap - events->imported_cap) * bytes);
-    events->imported_cap = cap;
-    return true;
-}
-
 static enum rb_err serve_account(struct rb_events *events, struct rb_account *account,
                                  bool is_system)
 {
-    if (!grow_imported(events, account->id)) {
+    struct rb_service *services =
+        rb_alloc(events->core->budget, RB_IMPORTED_SERVICES * sizeof(*services));
+    if (services == NULL) {
         return RB_ERR_MEMORY;
     }
-    events->imported[account->id] = rb_alloc(events->core->budget, sizeof(**events->imported));
-    if (events->imported[account->id] == NULL) {
-        return RB_ERR_MEMORY;
-    }
-    struct rb_service *services = *events->imported[account->id];
+    account->services = services;
     enum rb_err err = RB_OK;
     for (size_t i = 0; i < (is_system ? 1 : RB_IMPORTED_SERVICES) && err == RB_OK; i++) {
         err = listen_at(events, &services[i], &imported_services[i], account,
                         imported_services[i].name, true, true);
+        services[i].events = err == RB_OK ? events : NULL;
     }
     return err;
 }
@@ -404,11 +382,13 @@ enum rb_err rb_events_serve(struct rb_events *events, struct rb_account *account
     return err == RB_OK ? serve_account(events, account, account == system) : err;
 }
 
-void rb_events_free_services(struct rb_events *events)
+void rb_events_stop_serving(struct rb_account *account)
 {
-    struct rb_budget *budget = events->core->budget;
-    for (uint32_t id = 0; id < events->imported_cap; id++) {
-        rb_free(budget, events->imported[id], sizeof(**events->imported));
+    struct rb_service *services = account->services;
+    for (size_t i = 0; services != NULL && i < RB_IMPORTED_SERVICES && services[i].events != NULL;
+         i++) {
+        rb_account_unlisten(account, &services[i].special);
     }
-    rb_free(budget, events->imported, events->imported_cap * sizeof(*events->imported));
+    rb_free(account->core->budget, services, RB_IMPORTED_SERVICES * sizeof(*services));
+    account->services = NULL;
 }

@@ -2,7 +2,7 @@
  * includes.
  *
  * 1. Each server tells the others whenever an account's number changes, and each 30 s. Shard 0
- *    keeps the last number of every server; their sum is in rb_account_shared, where all shards see
+ *    keeps the last number of every server; their sum is in rb_account_record, where all shards see
  *    it when a client logs in.
  * 2. A new server gets all numbers and is asked about accounts with a limit, twice: the first time
  *    its interest may still be under way. All servers are asked when a reload added an account.
@@ -32,7 +32,7 @@ struct far_server {
     char id[RB_MEMBER_TEXT_MAX];
     bool lame_duck;
     uint32_t cap;
-    uint32_t *conns; /* by account id */
+    uint32_t *conns; /* by the slot of the account, which is held while it has some */
 };
 
 struct rb_far_conns {
@@ -46,12 +46,13 @@ struct rb_far_conns {
 
 static void drop_conns(struct rb_events *events, struct far_server *server)
 {
-    for (uint32_t id = 0; id < server->cap; id++) {
-        if (server->conns[id] > 0) {
-            struct rb_account *account = rb_account_get(events->core, id);
-            atomic_fetch_sub(&account->shared->far_conns, server->conns[id]);
-            atomic_fetch_sub(&account->shared->far_servers, 1);
-            server->conns[id] = 0;
+    for (uint32_t slot = 0; slot < server->cap; slot++) {
+        if (server->conns[slot] > 0) {
+            struct rb_account *account = events->core->accounts[slot];
+            atomic_fetch_sub(&account->record->far_conns, server->conns[slot]);
+            atomic_fetch_sub(&account->record->far_servers, 1);
+            server->conns[slot] = 0;
+            rb_account_release(account);
         }
     }
 }
@@ -138,14 +139,21 @@ static void take_count(struct rb_events *events, struct rb_slice server_id, stru
 {
     struct rb_account *account = rb_account_find(events->core, name);
     struct far_server *server = account == NULL ? NULL : need_server(events, server_id);
-    uint32_t *count = server == NULL || server->lame_duck ? NULL : count_of(server, account->id);
+    uint32_t *count =
+        server == NULL || server->lame_duck ? NULL : count_of(server, rb_account_slot(account->id));
     if (count == NULL || conns < 0 || conns > CONNS_MAX) {
         return;
     }
     int64_t more = conns - (int64_t)*count;
-    atomic_fetch_add(&account->shared->far_servers, (conns > 0) - (*count > 0));
+    atomic_fetch_add(&account->record->far_servers, (conns > 0) - (*count > 0));
+    if (conns > 0) {
+        (void)rb_account_hold(account);
+    }
+    if (*count > 0) {
+        rb_account_release(account);
+    }
     *count = (uint32_t)conns;
-    atomic_fetch_add(&account->shared->far_conns, more);
+    atomic_fetch_add(&account->record->far_conns, more);
     if (more > 0 && rb_account_excess(account) > 0) {
         shed_all(events);
     }

@@ -110,7 +110,7 @@ bool rb_tally_begin(struct rb_events *events, struct rb_account *account, const 
 {
     struct rb_core *core = events->core;
     struct rb_account *counted = msg->from == NULL ? account : msg->from->account;
-    int64_t servers = atomic_load(&counted->shared->far_servers);
+    int64_t servers = atomic_load(&counted->record->far_servers);
     struct rb_count_question question;
     uint8_t text[BODY_MAX];
     if (core->cluster.live == 0 || servers <= 0 || events->tally_count >= TALLIES_MAX ||

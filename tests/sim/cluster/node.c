@@ -47,9 +47,8 @@ static uint32_t account_id(void *ctx, struct rb_slice name)
 {
     struct node *node = ctx;
     uint32_t id;
-    return rb_account_ids_name(&node->ids, &node->accounts, name, RB_ACCOUNTS_MAX, &id) == RB_OK
-               ? id
-               : UINT32_MAX;
+    return rb_account_table_add(&node->accounts, name, RB_ACCOUNTS_MAX, &id) == RB_OK ? id
+                                                                                      : UINT32_MAX;
 }
 
 static bool share(struct node *node)
@@ -57,8 +56,6 @@ static bool share(struct node *node)
     struct rb_node_shared *shared = &node->shared;
     char error[RB_CONFIG_ERROR_MAX];
     struct rb_work_options work = { .home_count = node->shard_count };
-    memset(&node->accounts, 0, sizeof(node->accounts));
-    memset(&node->ids, 0, sizeof(node->ids));
     *shared = (struct rb_node_shared){ .system = &rb_system_account,
                                        .config = &node->config,
                                        .log = &node->log,
@@ -69,8 +66,9 @@ static bool share(struct node *node)
                    node->start_count);
     (void)snprintf(shared->server_name, sizeof(shared->server_name), "%s",
                    node->config.server_name);
+    rb_account_table_init(&node->accounts);
     if (rb_gates_create(node->shard_count, RB_GATES_FREE_BYTES, &shared->gates) != RB_OK ||
-        rb_account_ids_assign(&node->ids, &node->accounts, node->config.policy) != RB_OK ||
+        rb_account_table_add_all(&node->accounts, node->config.policy) != RB_OK ||
         rb_settings_make(&node->config, shared, &shared->settings, error) != RB_OK ||
         rb_work_create(&work, &node->work) != RB_OK ||
         rb_mail_init(&node->mail, node->shard_count) != RB_OK) {
@@ -201,7 +199,7 @@ void node_reload(struct node *node, const char *config)
 {
     char error[RB_CONFIG_ERROR_MAX];
     if (!load_config(node, config, &node->reload_config) ||
-        rb_account_ids_assign(&node->ids, &node->accounts, node->reload_config.policy) != RB_OK ||
+        rb_account_table_add_all(&node->accounts, node->reload_config.policy) != RB_OK ||
         rb_settings_make(&node->reload_config, &node->shared, &node->reload, error) != RB_OK) {
         seed_fail(node->seed, "n%u cannot reload", node->index);
         return;
@@ -219,6 +217,7 @@ static void go_on_reloading(struct node *node)
         apply_next(node);
         return;
     }
+    rb_account_table_release_all(&node->accounts, node->config.policy);
     struct rb_config before = node->config;
     rb_core_settings_release(node->shared.settings);
     node->shared.settings = node->reload;
@@ -282,7 +281,7 @@ static void destroy(struct node *node)
     rb_members_destroy(node->shared.members);
     rb_gates_destroy(node->shared.gates);
     rb_core_settings_release(node->shared.settings);
-    rb_account_ids_deinit(&node->ids, &node->accounts);
+    rb_account_table_deinit(&node->accounts);
     rb_config_deinit(&node->config);
     for (uint32_t i = 0; i < node->shard_count; i++) {
         rb_transport_destroy(node->transports[i]);

@@ -9,7 +9,7 @@
 #include "ringbus/log.h"
 #include "seed.h"
 #include "server/config/config.h"
-#include "server/node/account_ids.h"
+#include "core/account/records.h"
 #include "server/shard/mailbox.h"
 #include "server/shard/shard.h"
 #include "transport/sim/sim.h"
@@ -50,7 +50,6 @@ struct node {
     struct rb_node_shared shared;
     struct rb_mail mail;
     struct rb_account_table accounts;
-    struct rb_account_ids ids;
     struct rb_work *work;
     struct rb_log log;
     struct rb_env envs[SHARDS_MAX];

@@ -1,0 +1,386 @@
+/* subscribe.c - the subscriptions of an account on one shard, and their shadows in the accounts that
+ * it imports from.
+ *
+ * 1. A service import is a special subscription in the importer's sublist under the queue name
+ *    LOCAL_QUEUE, which no client can write. All members of that group take a message, on the
+ *    publishing shard only, and no shard is told. Shadows of plain subscriptions are a group of the
+ *    same kind, IMPORT_QUEUE, which other shards see as plain interest: so a service request, which
+ *    stream imports do not take, finds no responders where there are only shadows.
+ * 2. Shadows of a subscription are found by its address, and removed before it.
+ */
+#include "core/account/account_inside.h"
+
+#include "proto/subject.h"
+#include "proto/transform.h"
+#include "ringbus/check.h"
+
+#define SUBJECT_MAX 4096
+
+bool rb_account_shadow_equal(const void *item, struct rb_slice key)
+{
+    const struct rb_shadow *shadow = item;
+    return memcmp(&shadow->of, key.ptr, sizeof(shadow->of)) == 0;
+}
+
+uint64_t rb_account_shadow_hash(const void *item)
+{
+    const struct rb_shadow *shadow = item;
+    return rb_slice_hash(rb_slice_of(&shadow->of, sizeof(shadow->of)));
+}
+
+/* Subscriptions */
+
+static enum rb_err need_sublist(struct rb_account *account)
+{
+    if (account->sublist != NULL) {
+        return RB_OK;
+    }
+    struct rb_core *core = account->core;
+    return rb_sublist_create(core->budget, core->options.shard_count, &account->sublist);
+}
+
+static void watch(struct rb_account *account, struct rb_slice subject)
+{
+    const struct rb_core_hooks *hooks = &account->core->hooks;
+    if (account->watch_interest && hooks->interest != NULL) {
+        hooks->interest(hooks->ctx, account, subject);
+    }
+}
+
+/* Tells peers whose routes are on this shard the interest of the whole node. */
+static void tell_cluster(struct rb_account *account, struct rb_slice subject, struct rb_slice queue)
+{
+    const struct rb_core_cluster *cluster = &account->core->cluster;
+    if (cluster->interest != NULL) {
+        cluster->interest(cluster->ctx, account, subject, queue);
+    }
+}
+
+static void tell(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
+                 const struct rb_interest_change *change)
+{
+    struct rb_core *core = account->core;
+    if (change->tell) {
+        core->peers.interest(core->peers.ctx, account->id, subject, queue,
+                             core->options.shard_index, change->weight);
+        watch(account, subject);
+        tell_cluster(account, subject, queue);
+    }
+}
+
+/* Invariant 1. `edge`: the number of members at which other shards must be told of the change. */
+static void tell_change(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
+                        struct rb_interest_change *change, uint32_t edge)
+{
+    if (rb_slice_equal(queue, RB_LOCAL_QUEUE)) {
+        return;
+    }
+    if (rb_slice_equal(queue, RB_SERVER_QUEUE)) {
+        tell_cluster(account, subject, queue);
+        return;
+    }
+    if (rb_slice_equal(queue, RB_IMPORT_QUEUE)) {
+        change->tell = change->weight == edge;
+    }
+    tell(account, subject, queue, change);
+}
+
+static enum rb_err add_ref(struct rb_account *account, struct rb_slice subject,
+                           struct rb_slice queue, struct rb_sub_ref *ref)
+{
+    struct rb_interest_change change;
+    enum rb_err err = need_sublist(account);
+    if (err == RB_OK) {
+        err = rb_sublist_add(account->sublist, subject, queue, ref, &change);
+    }
+    if (err == RB_OK) {
+        tell_change(account, subject, queue, &change, 1);
+    }
+    return err;
+}
+
+void rb_account_remove_ref(struct rb_account *account, struct rb_sub_ref *ref)
+{
+    struct rb_interest_change change;
+    struct rb_slice subject = rb_sublist_subject(ref);
+    struct rb_slice queue = rb_sublist_queue(ref);
+    rb_sublist_remove(account->sublist, ref, &change);
+    tell_change(account, subject, queue, &change, 0);
+}
+
+/* Shadows */
+
+/* Writes the pattern that matches the subjects that both match; they overlap. Returns its
+ * length. */
+static size_t intersect(struct rb_slice a, struct rb_slice b, uint8_t *out, size_t cap)
+{
+    struct rb_tokens left = rb_tokens_over(a), right = rb_tokens_over(b);
+    struct rb_slice l, r;
+    struct rb_writer writer = rb_writer_over(out, cap);
+    bool l_full = false, r_full = false;
+    for (;;) {
+        bool l_more = l_full || rb_tokens_next(&left, &l);
+        bool r_more = r_full || rb_tokens_next(&right, &r);
+        if (!l_more || !r_more) {
+            break;
+        }
+        l_full = l_full || rb_slice_equal(l, RB_S(">"));
+        r_full = r_full || rb_slice_equal(r, RB_S(">"));
+        struct rb_slice token = l_full || (!r_full && rb_slice_equal(l, RB_S("*"))) ? r : l;
+        if (rb_writer_len(&writer) > 0) {
+            rb_write_u8(&writer, '.');
+        }
+        rb_write_slice(&writer, token);
+        if (l_full && r_full) {
+            break;
+        }
+    }
+    return writer.ok ? rb_writer_len(&writer) : 0;
+}
+
+/* Makes a shadow. It has no sid of its own: its messages are delivered to the subscription that it
+ * stands for. */
+static struct rb_shadow *make_shadow(struct rb_core *core, struct rb_sub *sub)
+{
+    struct rb_shadow *shadow = rb_alloc(core->budget, sizeof(*shadow));
+    if (shadow != NULL) {
+        shadow->sub = (struct rb_sub){ .conn = sub->conn, .flags = RB_SUB_SHADOW };
+        shadow->of = sub;
+    }
+    return shadow;
+}
+
+static struct rb_shadow *first_shadow(const struct rb_map *shadows, const struct rb_sub *sub)
+{
+    struct rb_slice key = rb_slice_of(&sub, sizeof(sub));
+    return rb_map_find(shadows, rb_slice_hash(key), key);
+}
+
+static enum rb_err link_shadow(struct rb_account *account, struct rb_shadow *shadow)
+{
+    struct rb_shadow *first = first_shadow(&account->shadows, shadow->of);
+    if (first != NULL) {
+        shadow->next = first->next;
+        first->next = shadow;
+        return RB_OK;
+    }
+    return rb_map_insert(&account->shadows, rb_account_shadow_hash(shadow), shadow);
+}
+
+struct rb_shadow *rb_account_take_shadows(struct rb_map *map, const struct rb_sub *sub)
+{
+    struct rb_shadow *shadow = first_shadow(map, sub);
+    if (shadow != NULL) {
+        bool found = rb_map_remove(map, rb_account_shadow_hash(shadow), shadow);
+        rb_assert(found);
+    }
+    return shadow;
+}
+
+void rb_account_free_shadows(struct rb_account *account, struct rb_shadow *shadow)
+{
+    while (shadow != NULL) {
+        struct rb_shadow *next = shadow->next;
+        rb_account_remove_ref(shadow->in, &shadow->sub.ref);
+        rb_free(account->core->budget, shadow, sizeof(*shadow));
+        shadow = next;
+    }
+}
+
+static void drop_shadows(struct rb_account *account, struct rb_sub *sub)
+{
+    if ((sub->flags & RB_SUB_SHADOWED) == 0) {
+        return;
+    }
+    sub->flags &= (uint8_t)~RB_SUB_SHADOWED;
+    struct rb_shadow *shadow = rb_account_take_shadows(&account->shadows, sub);
+    if (shadow == NULL) {
+        shadow = rb_account_take_shadows(&account->old_shadows, sub);
+    }
+    rb_assert(shadow != NULL);
+    rb_account_free_shadows(account, shadow);
+}
+
+static enum rb_err add_shadow(struct rb_account *account, struct rb_slice subject,
+                              struct rb_slice queue, struct rb_sub *sub,
+                              const struct rb_stream_import *import)
+{
+    uint8_t both[SUBJECT_MAX], theirs[SUBJECT_MAX];
+    struct rb_slice pattern = import->subject;
+    if (!import->fixed) {
+        pattern = rb_slice_of(both, intersect(subject, import->local, both, sizeof(both)));
+    }
+    if (pattern.len > 0 && import->back != NULL) {
+        pattern = rb_slice_of(
+            theirs, rb_transform_apply_pattern(import->back, pattern, theirs, sizeof(theirs)));
+    }
+    struct rb_account *from = rb_account_get(account->core, import->from);
+    if (pattern.len == 0 || from == NULL) {
+        return RB_OK; /* too long to be published: no message can match */
+    }
+    struct rb_shadow *shadow = make_shadow(account->core, sub);
+    if (shadow == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    shadow->in = from;
+    shadow->into = account;
+    shadow->import = import;
+    enum rb_err err =
+        add_ref(from, pattern, queue.len == 0 ? RB_IMPORT_QUEUE : queue, &shadow->sub.ref);
+    if (err != RB_OK) {
+        rb_free(account->core->budget, shadow, sizeof(*shadow));
+        return err;
+    }
+    err = link_shadow(account, shadow);
+    if (err != RB_OK) {
+        rb_account_remove_ref(from, &shadow->sub.ref);
+        rb_free(account->core->budget, shadow, sizeof(*shadow));
+        return err;
+    }
+    sub->flags |= RB_SUB_SHADOWED;
+    return RB_OK;
+}
+
+enum rb_err rb_account_make_shadows(struct rb_account *account, struct rb_slice subject,
+                                    struct rb_slice queue, struct rb_sub *sub)
+{
+    for (uint32_t i = 0; i < account->imports.stream_count; i++) {
+        const struct rb_stream_import *import = &account->imports.streams[i];
+        if (rb_subject_overlap(subject, import->local)) {
+            enum rb_err err = add_shadow(account, subject, queue, sub, import);
+            if (err != RB_OK) {
+                drop_shadows(account, sub);
+                return err;
+            }
+        }
+    }
+    return RB_OK;
+}
+
+size_t rb_shadow_subject(const struct rb_shadow *shadow, struct rb_slice subject, uint8_t *out,
+                         size_t cap)
+{
+    if (shadow->import->into != NULL) {
+        return rb_transform_apply(shadow->import->into, subject, 0, out, cap);
+    }
+    if (shadow->import->fixed) {
+        subject = shadow->import->local;
+    }
+    if (subject.len > cap) {
+        return 0;
+    }
+    memcpy(out, subject.ptr, subject.len);
+    return subject.len;
+}
+
+enum rb_err rb_account_subscribe(struct rb_account *account, struct rb_slice subject,
+                                 struct rb_slice queue, struct rb_sub *sub)
+{
+    enum rb_err err = add_ref(account, subject, queue, &sub->ref);
+    if (err != RB_OK) {
+        return err;
+    }
+    err = rb_account_make_shadows(account, subject, queue, sub);
+    if (err != RB_OK) {
+        rb_account_remove_ref(account, &sub->ref);
+        return err;
+    }
+    rb_counter_add(&account->sub_count, 1);
+    return RB_OK;
+}
+
+void rb_account_unsubscribe(struct rb_account *account, struct rb_sub *sub)
+{
+    drop_shadows(account, sub);
+    rb_account_remove_ref(account, &sub->ref);
+    rb_counter_sub(&account->sub_count, 1);
+}
+
+/* Interest that every shard has counts once per node. */
+static bool counts(const struct rb_account *account, const struct rb_special *special)
+{
+    return !special->local || account->core->options.shard_index == 0;
+}
+
+enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subject,
+                              struct rb_special *special)
+{
+    special->sub = (struct rb_sub){ .flags = RB_SUB_SPECIAL };
+    enum rb_err err = add_ref(account, subject, special->local ? RB_LOCAL_QUEUE : special->queue,
+                              &special->sub.ref);
+    if (err != RB_OK) {
+        return err;
+    }
+    if (special->imports) {
+        err = rb_account_make_shadows(account, subject, RB_S(""), &special->sub);
+        if (err != RB_OK) {
+            rb_account_remove_ref(account, &special->sub.ref);
+            return err;
+        }
+        rb_list_append(&account->importers,
+                       &RB_CONTAINER(special, struct rb_importer, special)->link);
+    }
+    if (counts(account, special)) {
+        rb_counter_add(&account->sub_count, 1);
+    }
+    return RB_OK;
+}
+
+static bool stands_for(const struct rb_sub *sub, const struct rb_special *special)
+{
+    return sub == &special->sub ||
+           (sub != NULL && (sub->flags & RB_SUB_SHADOW) != 0 &&
+            RB_CONTAINER(sub, const struct rb_shadow, sub)->of == &special->sub);
+}
+
+/* Removes `special` from deliveries under way: its owner may then free it. */
+static void forget(struct rb_core *core, const struct rb_special *special)
+{
+    for (const struct rb_special_run *run = core->special_runs; run != NULL; run = run->outer) {
+        for (uint32_t i = 0; i < run->count; i++) {
+            run->specials[i] = stands_for(run->specials[i], special) ? NULL : run->specials[i];
+        }
+    }
+}
+
+void rb_account_unlisten(struct rb_account *account, struct rb_special *special)
+{
+    forget(account->core, special);
+    if (special->imports) {
+        drop_shadows(account, &special->sub);
+        rb_list_remove(&RB_CONTAINER(special, struct rb_importer, special)->link);
+    }
+    rb_account_remove_ref(account, &special->sub.ref);
+    if (counts(account, special)) {
+        rb_counter_sub(&account->sub_count, 1);
+    }
+}
+
+void rb_account_remote(struct rb_core *core, uint32_t id, struct rb_slice subject,
+                       struct rb_slice queue, uint32_t dest, uint32_t weight)
+{
+    struct rb_account *account = rb_account_get(core, id);
+    if (account != NULL && need_sublist(account) == RB_OK &&
+        rb_sublist_remote(account->sublist, subject, queue, dest, weight) == RB_OK) {
+        if (weight > 0 && rb_slice_equal(queue, RB_REFUSING_QUEUE)) {
+            core->refuses_until_ns[dest] = core->now_ns + RB_REFUSING_NS;
+        }
+        watch(account, subject);
+        if (dest < RB_DEST_PEERS) {
+            tell_cluster(account, subject, queue);
+        }
+        return;
+    }
+    rb_counter_add(&core->stats.mail_dropped, 1);
+    rb_log_err(core->log, "memory budget spent: interest of %s %u in \"%.*s\" is not known here",
+               dest < RB_DEST_PEERS ? "shard" : "peer", dest % RB_DEST_PEERS, RB_S_ARG(subject));
+}
+
+bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)
+{
+    if (account->sublist == NULL) {
+        return false;
+    }
+    const struct rb_match *match = rb_sublist_match(account->sublist, subject);
+    return match->plain_count + match->group_count > 0 || rb_dests_any(match->remote);
+}

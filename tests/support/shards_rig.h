@@ -1,0 +1,48 @@
+/* Two shards over a simulated network, in virtual time, with a client on each. */
+#pragma once
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "core/client/client.h"
+#include "core/gates.h"
+#include "server/shard/settings.h"
+#include "server/shard/shard.h"
+#include "server/system/events.h"
+#include "transport/sim/sim.h"
+
+#define SHARDS 2
+#define PORT 4222
+#define FREE_BYTES 4000
+#define SECOND_NS UINT64_C(1000000000)
+
+struct fixture {
+    struct rb_config config;
+    struct rb_log log;
+    struct rb_sim_net *net;
+    struct rb_mail mail;
+    struct rb_node_shared shared;
+    struct rb_account_table accounts;
+    struct rb_env envs[SHARDS];
+    struct rb_budget budgets[SHARDS];
+    struct rb_transport *transports[SHARDS];
+    struct rb_shard *shards[SHARDS];
+    struct rb_sim_peer *peers[SHARDS]; /* a client of each */
+    char heard[SHARDS][1 << 20];
+    size_t heard_len[SHARDS];
+};
+
+/** For cmocka. */
+int setup(void **state);
+int teardown(void **state);
+void turn(struct fixture *f);
+void pass(struct fixture *f, uint64_t ns);
+void say(struct fixture *f, uint32_t client, const char *text);
+/** The oldest connection of a shard; NULL: it has none. */
+struct rb_conn *conn_of(struct fixture *f, uint32_t shard);
