@@ -49,9 +49,9 @@
 
 struct rb_js;
 struct rb_js_account;
-struct rb_js_asset;
-struct rb_js_asset_answer;
-struct rb_js_board;
+struct rb_js_assignment;
+struct rb_js_assignment_answer;
+struct rb_js_feed;
 struct rb_js_consumer;
 struct rb_js_meta;
 struct rb_js_peers;
@@ -148,7 +148,7 @@ struct rb_js_options {
      */
     const struct rb_js_peers_options *peers;
     /** Set with `peers`: the cluster's streams are assigned by the meta group (meta/meta.h). */
-    struct rb_js_board *board;
+    struct rb_js_feed *feed;
     uint32_t home; /* number of this home on its server */
 };
 /** Of stream/lockstep.c. */
@@ -191,7 +191,8 @@ struct rb_js_api_hooks {
      * it could not be made. `answer` is borrowed. NULL: nobody answers.
      */
     void (*answer_made)(struct rb_js_account *account, struct rb_js_stream *stream,
-                        const struct rb_js_asset_answer *answer, const struct rb_js_error *error);
+                        const struct rb_js_assignment_answer *answer,
+                        const struct rb_js_error *error);
     /**
      * In a cluster: a stream has taken the lead or lost it. `consumer` not NULL: one of its consumers
      * has begun to deliver here.
@@ -239,7 +240,7 @@ struct rb_js {
     struct rb_js_meta *meta; /* NULL: the server is in no cluster */
     struct rb_list duties; /* struct rb_js_duty.link: decisions of the cluster to be carried out */
     /** rb_js_meta_settled(), or a test that is the meta group itself; NULL: nobody is told. */
-    void (*settled)(struct rb_js_asset *asset);
+    void (*settled)(struct rb_js_assignment *assignment);
     /** A replica took the lead of its stream: rb_js_assign_led(). */
     void (*took_lead)(struct rb_js_stream *stream);
     /* drawn when the log was made (group/peers.h); 0: not known yet, or the server is in no
@@ -334,9 +335,10 @@ struct rb_js_account {
     struct rb_list streams; /* struct rb_js_stream.link, by name */
     struct rb_list sources; /* struct rb_js_source.of_account */
     struct rb_map stream_map;
-    struct rb_list assets; /* meta/asset.h: of the cluster; zero until there is one */
-    struct rb_map asset_map;
-    struct rb_js_claims *claims; /* meta/claims.h: what the assets take; NULL: to be collected */
+    struct rb_list assignments; /* meta/assignment.h: of the cluster; zero until there is one */
+    struct rb_map assignment_map;
+    struct rb_js_claims
+        *claims;               /* meta/claims.h: what the assignments take; NULL: to be collected */
     struct rb_js_taken *taken; /* subjects that its streams capture; NULL: to be collected again */
     struct rb_map watches;     /* consumer_push.c: push consumers by deliver subject */
     uint32_t stream_count, consumer_count;

@@ -45,7 +45,7 @@ struct rb_js_meta_status cluster_status(struct cluster_rig *w, uint32_t number)
 {
     struct rb_js_meta_status status = { .size = 0 };
     if (w->servers.server[number].up) {
-        rb_js_board_status(w->servers.server[number].rig.board, &status);
+        rb_js_feed_status(w->servers.server[number].rig.feed, &status);
     }
     return status;
 }
@@ -84,9 +84,9 @@ static void ended(struct rb_js_proposal *proposal, enum rb_err err)
     w->err = err;
 }
 
-struct rb_js_asset *cluster_asset(struct server *server, const char *name)
+struct rb_js_assignment *cluster_assignment(struct server *server, const char *name)
 {
-    return rb_js_asset_any(js_rig_js_account(&server->rig), rb_slice_text(name));
+    return rb_js_assignment_any(js_rig_js_account(&server->rig), rb_slice_text(name));
 }
 
 void cluster_decide(struct cluster_rig *w, const char *json)
@@ -95,8 +95,8 @@ void cluster_decide(struct cluster_rig *w, const char *json)
     struct rb_arena *arena;
     struct server *leader = cluster_lead(w);
     assert_int_equal(rb_arena_create(4096, &arena), RB_OK);
-    struct rb_js_asset_doc *doc = rb_arena_take(arena, sizeof(*doc));
-    if (!rb_doc_read(arena, &rb_js_asset_type, rb_slice_text(json), true, doc, text)) {
+    struct rb_js_meta_record *doc = rb_arena_take(arena, sizeof(*doc));
+    if (!rb_doc_read(arena, &rb_js_meta_record_type, rb_slice_text(json), true, doc, text)) {
         fail_msg("%s", text);
     }
     server_wake(leader);

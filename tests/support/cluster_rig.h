@@ -30,10 +30,10 @@ struct rb_js_meta_status cluster_status(struct cluster_rig *w, uint32_t number);
 struct rb_js_replica_status cluster_group(struct cluster_rig *w, uint32_t number);
 uint32_t cluster_voters(struct cluster_rig *w);
 
-/** A record without a client: JSON of struct rb_js_asset_doc. */
+/** A record without a client: JSON of struct rb_js_meta_record. */
 void cluster_decide(struct cluster_rig *w, const char *json);
 #define NOWHERE(name) "{\"config\":{\"name\":\"" name "\"},\"members\":[\"elsewhere\"]}"
-struct rb_js_asset *cluster_asset(struct server *server, const char *name);
+struct rb_js_assignment *cluster_assignment(struct server *server, const char *name);
 
 /** Sends a request; one answer must come, and have `wanted`. */
 void cluster_expect(struct cluster_rig *w, const char *subject, const char *body,

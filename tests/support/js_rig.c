@@ -131,12 +131,12 @@ static void no_wake(void *ctx, uint32_t home)
 
 void js_rig_cluster(struct js_rig *rig)
 {
-    struct rb_js_board_options options = { .server_name = rig->settings.server_name,
-                                           .founders = only_founder,
-                                           .wake = no_wake,
-                                           .ctx = rig,
-                                           .home_count = 1 };
-    enum rb_err err = rb_js_board_create(&options, &rig->board);
+    struct rb_js_feed_options options = { .server_name = rig->settings.server_name,
+                                          .founders = only_founder,
+                                          .wake = no_wake,
+                                          .ctx = rig,
+                                          .home_count = 1 };
+    enum rb_err err = rb_js_feed_create(&options, &rig->feed);
     rb_assert(err == RB_OK);
     rig->own_peers =
         (struct rb_js_peers_options){ .replication = { rig, nobody_there },
@@ -245,7 +245,7 @@ void js_rig_start(struct js_rig *rig)
                                      .is_replicated = is_replicated,
                                      .ctx = rig,
                                      .peers = rig->peers,
-                                     .board = rig->board };
+                                     .feed = rig->feed };
     err = rb_js_create(&options, &rig->js);
     rb_assert(err == RB_OK);
 }
@@ -355,7 +355,7 @@ void js_rig_deinit(struct js_rig *rig)
     for (uint32_t i = 0; i < rig->listener_count; i++) {
         rb_account_unlisten(rig->account, &rig->listeners[i]);
     }
-    rb_js_board_destroy(rig->board);
+    rb_js_feed_destroy(rig->feed);
     rb_disk_destroy(rig->disk);
     rb_core_deinit(&rig->core);
 #ifdef RB_MSGSTORE_MODEL

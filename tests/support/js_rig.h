@@ -44,7 +44,7 @@ struct js_rig {
     bool replicated;         /* streams have other replicas: they follow after a start */
     uint64_t alone_group;    /* but this one has none; 0: each has */
     const struct rb_js_peers_options *peers; /* homes of other servers; NULL: there are none */
-    struct rb_js_board *board;            /* of the meta group; NULL: the server is in no cluster */
+    struct rb_js_feed *feed;              /* of the meta group; NULL: the server is in no cluster */
     struct rb_js_peers_options own_peers; /* js_rig_cluster() */
     struct rb_js *js;
     struct rb_account *account; /* account for publish, listen and request: "A" */
@@ -62,7 +62,7 @@ struct js_rig {
 /** Creates a disk and a core; JetStream is not open yet. */
 void js_rig_init(struct js_rig *rig, uint64_t seed);
 /**
- * The server, "rig", is a cluster of its own: it founds the meta group, and has assets of streams. Call
+ * The server, "rig", is a cluster of its own: it founds the meta group, and has assignments of streams. Call
  * before js_rig_open(). Until js_rig_lead() it does not lead.
  */
 void js_rig_cluster(struct js_rig *rig);

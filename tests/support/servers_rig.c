@@ -39,14 +39,14 @@ void server_wake(struct server *server)
 
 static void start(struct server *server)
 {
-    struct rb_js_board_options options = { .server_name = rb_slice_text(server->name),
-                                           .founders = founders,
-                                           .wake = wake,
-                                           .ctx = server,
-                                           .home_count = 1 };
-    enum rb_err err = rb_js_board_create(&options, &server->rig.board);
+    struct rb_js_feed_options options = { .server_name = rb_slice_text(server->name),
+                                          .founders = founders,
+                                          .wake = wake,
+                                          .ctx = server,
+                                          .home_count = 1 };
+    enum rb_err err = rb_js_feed_create(&options, &server->rig.feed);
     rb_assert(err == RB_OK);
-    rb_js_board_set_tags(server->rig.board, server->tags == NULL ? "" : server->tags);
+    rb_js_feed_set_tags(server->rig.feed, server->tags == NULL ? "" : server->tags);
     server_wake(server);
     js_rig_start(&server->rig);
     server->up = true;
@@ -97,8 +97,8 @@ void servers_begin(struct servers *all, struct seed *seed, uint32_t count)
 static void down(struct server *server)
 {
     struct servers *all = server->all;
-    rb_js_board_destroy(server->rig.board);
-    server->rig.board = NULL;
+    rb_js_feed_destroy(server->rig.feed);
+    server->rig.feed = NULL;
     server->up = server->serves = server->closing = false;
     server->up_at = all->now_ns + 1 + seed_below(all->seed, (uint32_t)all->down_max_ns);
 }
@@ -273,7 +273,7 @@ struct server *servers_leader(struct servers *all)
         struct server *server = &all->server[i];
         struct rb_js_meta_status status = { .leads = false };
         if (server->serves && !server->closing && rb_js_meta_leads(server->rig.js)) {
-            rb_js_board_status(server->rig.board, &status);
+            rb_js_feed_status(server->rig.feed, &status);
         }
         if (status.leads && status.term > term) {
             leader = server;

@@ -178,7 +178,7 @@ unit_tests = {
     'js_servers': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_answers': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_placement': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
-    'js_mend': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
+    'js_replace': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_claims': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_moves': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
     'js_outdated': [servers_rig, files('../support/cluster_rig.c', '../support/disk_copy.c', '../support/servers_ask.c')],

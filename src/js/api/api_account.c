@@ -115,10 +115,10 @@ static void was_decided(struct rb_js_proposal *proposal, enum rb_err err)
 /* In a cluster: all servers are told to remove the stream. */
 static void propose_end(struct rb_js_account *account, struct purge *purge)
 {
-    const struct rb_js_asset *asset = rb_js_asset_find(account, purge->name);
+    const struct rb_js_assignment *assignment = rb_js_assignment_find(account, purge->name);
     enum rb_err err = RB_ERR_MISSING;
-    if (asset != NULL && asset->doc->created == purge->created_ns) {
-        struct rb_js_asset_doc doc = *asset->doc;
+    if (assignment != NULL && assignment->doc->created == purge->created_ns) {
+        struct rb_js_meta_record doc = *assignment->doc;
         doc.deleted = true;
         doc.answer = NULL;
         purge->proposal.done = was_decided;
@@ -203,11 +203,12 @@ void rb_js_api_purge_here(struct rb_js_account *account, struct rb_slice body)
     }
     rb_log_inf(js->text_log, "JetStream: all streams of account \"%.*s\" are removed by request",
                RB_S_ARG(account->account->name));
-    bool clustered = rb_js_in_cluster(js) && account->assets.next != NULL;
-    struct rb_list *all = clustered ? &account->assets : &account->streams;
+    bool clustered = rb_js_in_cluster(js) && account->assignments.next != NULL;
+    struct rb_list *all = clustered ? &account->assignments : &account->streams;
     for (struct rb_list *at = all->next; at != all; at = at->next) {
         if (clustered) {
-            const struct rb_js_asset_doc *doc = RB_CONTAINER(at, struct rb_js_asset, link)->doc;
+            const struct rb_js_meta_record *doc =
+                RB_CONTAINER(at, struct rb_js_assignment, link)->doc;
             note_purge(api, doc->config.name, doc->created);
         } else {
             const struct rb_js_stream *stream = RB_CONTAINER(at, struct rb_js_stream, link);

@@ -319,7 +319,7 @@ void rb_js_cluster_list(struct rb_js_request *request, struct rb_slice subject, 
 void rb_js_cluster_account_info(struct rb_js_request *request);
 
 /** who.c: none of the stream's servers is there. */
-bool rb_js_all_offline(struct rb_js *js, const struct rb_js_asset *asset);
+bool rb_js_all_offline(struct rb_js *js, const struct rb_js_assignment *assignment);
 /** who.c: begins a request that every server of the cluster received. One of them answers it. */
 void rb_js_who_answers(struct rb_js_request *request);
 

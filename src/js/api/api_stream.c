@@ -154,8 +154,9 @@ void rb_js_api_stream_create(struct rb_js_request *request)
 static const struct rb_js_stream_config *config_now(const struct rb_js_request *request)
 {
     if (rb_js_in_cluster(request->js)) {
-        const struct rb_js_asset *asset = rb_js_asset_find(request->account, request->name);
-        return asset == NULL ? NULL : &asset->doc->config;
+        const struct rb_js_assignment *assignment =
+            rb_js_assignment_find(request->account, request->name);
+        return assignment == NULL ? NULL : &assignment->doc->config;
     }
     const struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
     return stream == NULL ? NULL : stream->config;

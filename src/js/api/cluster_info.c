@@ -23,7 +23,7 @@ static bool list_servers(struct rb_js *js, struct rb_js_servers *servers, uint32
     servers->items = rb_alloc(js->budget, cap * sizeof(*servers->items));
     servers->cap = servers->items == NULL ? 0 : cap;
     if (servers->items != NULL) {
-        servers->count = rb_js_board_servers(js->options.board, servers->items, cap);
+        servers->count = rb_js_feed_servers(js->options.feed, servers->items, cap);
     }
     return servers->items != NULL;
 }
@@ -123,9 +123,10 @@ static int by_name(const void *a, const void *b)
 }
 
 /* The servers with a replica, by name. */
-static uint32_t list_names(const struct rb_js_asset *asset, struct rb_slice *out, uint32_t max)
+static uint32_t list_names(const struct rb_js_assignment *assignment, struct rb_slice *out,
+                           uint32_t max)
 {
-    const struct rb_doc_strings *lists[] = { &asset->doc->members, &asset->doc->leaving };
+    const struct rb_doc_strings *lists[] = { &assignment->doc->members, &assignment->doc->leaving };
     uint32_t count = 0;
     for (uint32_t k = 0; k < 2; k++) {
         for (uint32_t i = 0; i < lists[k]->count && count < max; i++) {
@@ -140,10 +141,10 @@ static uint32_t list_names(const struct rb_js_asset *asset, struct rb_slice *out
 static void put_replicas(struct rb_out *out, const struct rb_js_stream *stream,
                          const struct rb_js_servers *servers, bool with_self, uint32_t max)
 {
-    const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
+    const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     struct rb_slice names[2 * RB_JS_MEMBERS_MAX];
     uint32_t written = 0;
-    uint32_t count = asset == NULL ? 0 : list_names(asset, names, 2 * RB_JS_MEMBERS_MAX);
+    uint32_t count = assignment == NULL ? 0 : list_names(assignment, names, 2 * RB_JS_MEMBERS_MAX);
     for (uint32_t i = 0; i < count && written < max; i++) {
         if (with_self || !rb_slice_equal(names[i], stream->account->js->settings->server_name)) {
             struct replica replica = look_at(stream, servers, names[i]);
@@ -166,13 +167,13 @@ void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream)
 uint32_t rb_js_member_states(const struct rb_js_stream *stream, struct rb_js_member_state *out,
                              uint32_t max)
 {
-    const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
+    const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     struct rb_slice names[2 * RB_JS_MEMBERS_MAX];
     struct rb_js_servers servers;
-    if (asset == NULL || !rb_js_servers_open(stream->account->js, &servers)) {
+    if (assignment == NULL || !rb_js_servers_open(stream->account->js, &servers)) {
         return 0;
     }
-    uint32_t count = list_names(asset, names, 2 * RB_JS_MEMBERS_MAX);
+    uint32_t count = list_names(assignment, names, 2 * RB_JS_MEMBERS_MAX);
     count = count < max ? count : max;
     for (uint32_t i = 0; i < count; i++) {
         struct replica replica = look_at(stream, &servers, names[i]);
@@ -208,9 +209,10 @@ void rb_js_write_meta_replicas(struct rb_out *out, struct rb_js *js)
     rb_js_servers_close(js, &servers);
 }
 
-static bool has_others(const struct rb_js_asset *asset)
+static bool has_others(const struct rb_js_assignment *assignment)
 {
-    return asset != NULL && asset->doc->members.count + asset->doc->leaving.count > 1;
+    return assignment != NULL &&
+           assignment->doc->members.count + assignment->doc->leaving.count > 1;
 }
 
 /* Each replica of a stream has its consumers. But one that asked for fewer shows as many as it asked
@@ -227,14 +229,14 @@ static uint32_t replicas_shown(const struct rb_js_stream *stream, struct rb_slic
  * own, made of the group's number and the consumer's name, although they share the group. */
 void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consumer, char out[32])
 {
-    const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
-    char hash[RB_NODE_HASH_LEN + 1], key[sizeof(asset->doc->number) + sizeof(hash)];
-    size_t key_len = sizeof(asset->doc->number);
-    if (asset == NULL) {
+    const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
+    char hash[RB_NODE_HASH_LEN + 1], key[sizeof(assignment->doc->number) + sizeof(hash)];
+    size_t key_len = sizeof(assignment->doc->number);
+    if (assignment == NULL) {
         out[0] = '\0';
         return;
     }
-    memcpy(key, &asset->doc->number, key_len);
+    memcpy(key, &assignment->doc->number, key_len);
     if (consumer.len > 0) {
         rb_node_hash(consumer, key + key_len);
         key_len += RB_NODE_HASH_LEN;
@@ -242,8 +244,8 @@ void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consume
     rb_node_hash(rb_slice_of(key, key_len), hash);
     uint32_t shown = replicas_shown(stream, consumer);
     (void)snprintf(out, 32, "%c-R%" PRIu32 "%c-%s", consumer.len > 0 ? 'C' : 'S',
-                   shown < asset->doc->members.count ? shown : asset->doc->members.count,
-                   asset->doc->config.storage == RB_JS_MEMORY ? 'M' : 'F', hash);
+                   shown < assignment->doc->members.count ? shown : assignment->doc->members.count,
+                   assignment->doc->config.storage == RB_JS_MEMORY ? 'M' : 'F', hash);
 }
 
 /* The server that leads, as far as this one knows. */
@@ -263,14 +265,14 @@ static struct rb_slice leader_of(const struct rb_js_stream *stream,
 }
 
 /* Writes `,"desired":{...}`: the servers that a stream is to have, and what a cancel goes back to. */
-static void put_desired(struct rb_out *out, const struct rb_js_asset *asset,
+static void put_desired(struct rb_out *out, const struct rb_js_assignment *assignment,
                         const struct rb_js_servers *servers)
 {
-    const struct rb_js_asset_doc *doc = asset->doc;
+    const struct rb_js_meta_record *doc = assignment->doc;
     rb_out_put(out, RB_S(",\"desired\":{\"created\":"));
     rb_out_time(out, (int64_t)doc->origin->since);
     rb_out_put(out, RB_S(",\"name\":"));
-    rb_out_string(out, asset->account->js->settings->cluster);
+    rb_out_string(out, assignment->account->js->settings->cluster);
     rb_out_put(out, RB_S(",\"replicas\":["));
     for (uint32_t i = 0; i < doc->members.count; i++) {
         const struct rb_js_server *server = rb_js_server_named(servers, doc->members.items[i]);
@@ -295,12 +297,12 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
 {
     const struct rb_js *js = stream->account->js;
     const struct rb_policy *policy = js->core->settings->policy;
-    const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
+    const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     struct rb_js_servers servers;
     out->failed = !rb_js_servers_open(stream->account->js, &servers) || out->failed;
     struct rb_slice leader = leader_of(stream, &servers);
     uint32_t shown = replicas_shown(stream, consumer);
-    bool several = has_others(asset) && shown > 1;
+    bool several = has_others(assignment) && shown > 1;
     rb_out_put(out, RB_S("\"name\":"));
     rb_out_string(out, js->settings->cluster);
     if (several) {
@@ -323,8 +325,8 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
         }
         put_replicas(out, stream, &servers, leader.len == 0, shown - (leader.len > 0));
     }
-    if (consumer.len == 0 && asset != NULL && asset->doc->origin != NULL) {
-        put_desired(out, asset, &servers);
+    if (consumer.len == 0 && assignment != NULL && assignment->doc->origin != NULL) {
+        put_desired(out, assignment, &servers);
     }
     rb_js_servers_close(stream->account->js, &servers);
 }
@@ -354,8 +356,9 @@ void rb_js_write_alternates(struct rb_out *out, const struct rb_js_stream *strea
 {
     const struct rb_js_account *account = stream->account;
     bool any = false;
-    for (const struct rb_list *at = account->assets.next; at != &account->assets; at = at->next) {
-        const struct rb_js_asset_doc *doc = RB_CONTAINER(at, struct rb_js_asset, link)->doc;
+    for (const struct rb_list *at = account->assignments.next; at != &account->assignments;
+         at = at->next) {
+        const struct rb_js_meta_record *doc = RB_CONTAINER(at, struct rb_js_assignment, link)->doc;
         if (doc->deleted || doc->config.mirror == NULL ||
             !rb_slice_equal(doc->config.mirror->name, stream->name) ||
             rb_slice_equal(doc->config.name, stream->name)) {
@@ -391,13 +394,14 @@ void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_
         (void)snprintf(ret_view->leader, sizeof(ret_view->leader), "%.*s",
                        RB_S_ARG(js->settings->server_name));
     } else if (status.leader.node != 0) {
-        rb_js_board_name(js->options.board, status.leader.node, ret_view->leader);
+        rb_js_feed_name(js->options.feed, status.leader.node, ret_view->leader);
     }
     rb_js_group_name(stream, RB_S(""), ret_view->group);
-    const struct rb_js_asset *asset = rb_js_asset_find(stream->account, stream->name);
+    const struct rb_js_assignment *assignment =
+        rb_js_assignment_find(stream->account, stream->name);
     if (stream->unconfirmed) {
         ret_view->behind = "the meta group has not confirmed it since the start";
-    } else if (asset != NULL && rb_js_assign_lost(asset, stream)) {
+    } else if (assignment != NULL && rb_js_assign_lost(assignment, stream)) {
         ret_view->behind = RB_JS_ONLY_REPLICA_LOST;
     } else if (stream->replicated && !ret_view->leads) {
         uint64_t allowed = status.quiet ? 0 : UNDERWAY_MAX;

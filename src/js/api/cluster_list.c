@@ -1,6 +1,6 @@
 /* cluster_list.c - $JS.API.STREAM.NAMES and .LIST in a cluster, by the meta leader.
  *
- *   each asset, by name: does it match? -> counted, kept if on the page
+ *   each assignment, by name: does it match? -> counted, kept if on the page
  *     names --> the answer
  *     infos --> the streams' leaders are asked (gather.h) --> the answer; `missing` has those that
  *               did not tell in time
@@ -11,7 +11,7 @@
 
 #include "base/steps.h"
 #include "js/api/gather.h"
-#include "js/meta/asset.h"
+#include "js/meta/assignment.h"
 #include "proto/subject.h"
 
 #define WAIT_NS UINT64_C(4000000000) /* as nats-server */
@@ -29,9 +29,9 @@ struct walk {
     struct rb_slice subject; /* empty: all streams */
     bool infos;
     uint64_t offset, total, count, told;
-    uint64_t version;   /* of the asset whose subjects are being compared */
+    uint64_t version;   /* of the assignment whose subjects are being compared */
     uint32_t at;        /* the next of these subjects */
-    struct listed last; /* the asset visited last; only its name */
+    struct listed last; /* the assignment visited last; only its name */
     struct listed page[];
 };
 
@@ -51,17 +51,19 @@ static void set_name(struct listed *listed, struct rb_slice name)
     listed->name_len = (uint8_t)name.len;
 }
 
-/* The first asset after `name`; if the one with that name is gone, it is looked for from the begin. */
-static const struct rb_js_asset *asset_after(const struct rb_js_account *account,
-                                             struct rb_slice name)
+/* The first assignment after `name`; if the one with that name is gone, it is looked for from the begin. */
+static const struct rb_js_assignment *assignment_after(const struct rb_js_account *account,
+                                                       struct rb_slice name)
 {
-    const struct rb_js_asset *last =
-        name.len == 0 || account->assets.next == NULL ? NULL : rb_js_asset_any(account, name);
-    const struct rb_list *at = last == NULL ? account->assets.next : last->link.next;
-    for (; at != NULL && at != &account->assets; at = at->next) {
-        const struct rb_js_asset *asset = RB_CONTAINER(at, const struct rb_js_asset, link);
-        if (rb_slice_order(asset->doc->config.name, name) > 0) {
-            return asset;
+    const struct rb_js_assignment *last = name.len == 0 || account->assignments.next == NULL
+                                              ? NULL
+                                              : rb_js_assignment_any(account, name);
+    const struct rb_list *at = last == NULL ? account->assignments.next : last->link.next;
+    for (; at != NULL && at != &account->assignments; at = at->next) {
+        const struct rb_js_assignment *assignment =
+            RB_CONTAINER(at, const struct rb_js_assignment, link);
+        if (rb_slice_order(assignment->doc->config.name, name) > 0) {
+            return assignment;
         }
         rb_steps_take(1);
     }
@@ -69,12 +71,12 @@ static const struct rb_js_asset *asset_after(const struct rb_js_account *account
 }
 
 /* False: the slice ended first. */
-static bool matches(struct walk *walk, const struct rb_js_asset *asset, uint32_t *steps,
+static bool matches(struct walk *walk, const struct rb_js_assignment *assignment, uint32_t *steps,
                     bool *ret_matches)
 {
-    const struct rb_doc_strings *subjects = &asset->doc->config.subjects;
-    if (walk->version != asset->version) {
-        walk->version = asset->version;
+    const struct rb_doc_strings *subjects = &assignment->doc->config.subjects;
+    if (walk->version != assignment->version) {
+        walk->version = assignment->version;
         walk->at = 0;
     }
     *ret_matches = walk->subject.len == 0;
@@ -226,15 +228,15 @@ static bool go_on(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_request *request = RB_CONTAINER(chore, struct rb_js_request, chore);
     struct walk *walk = request->state;
-    const struct rb_js_asset *asset;
-    while ((asset = asset_after(request->account, name_of(&walk->last))) != NULL) {
-        bool listed = !asset->doc->deleted;
-        if (steps == 0 || (listed && !matches(walk, asset, &steps, &listed))) {
+    const struct rb_js_assignment *assignment;
+    while ((assignment = assignment_after(request->account, name_of(&walk->last))) != NULL) {
+        bool listed = !assignment->doc->deleted;
+        if (steps == 0 || (listed && !matches(walk, assignment, &steps, &listed))) {
             return true;
         }
         rb_steps_take(1);
         steps -= steps > 0;
-        visited(walk, asset->doc->config.name, listed);
+        visited(walk, assignment->doc->config.name, listed);
     }
     if (!walk->infos) {
         answer_names(request, walk);

@@ -171,7 +171,7 @@ static bool stands_in(const struct rb_js_stream *stream)
     if (!rb_js_in_cluster(stream->account->js)) {
         return rb_js_stream_any(stream->account, mirror->name) == NULL;
     }
-    const struct rb_js_asset *origin = rb_js_asset_find(stream->account, mirror->name);
+    const struct rb_js_assignment *origin = rb_js_assignment_find(stream->account, mirror->name);
     return origin == NULL || rb_js_all_offline(stream->account->js, origin);
 }
 

@@ -114,7 +114,7 @@ enum rb_err rb_js_tell(const struct rb_js_asker *asker, struct rb_slice answer)
 void rb_js_tell_stranded(const struct rb_js_stream *stream)
 {
     struct rb_js_meta_status status;
-    rb_js_board_status(stream->account->js->options.board, &status);
+    rb_js_feed_status(stream->account->js->options.feed, &status);
     if (rb_js_meta_leads(stream->account->js)) {
         rb_js_rescue_stranded(stream->account, stream->name);
     } else if (status.leader[0] != '\0') {
@@ -192,8 +192,8 @@ static void list_servers(struct rb_js_gather *gather, const struct rb_js_servers
     const struct rb_doc_strings *wanted = gather->options.servers;
     for (uint32_t i = 0; i < servers->count; i++) {
         const struct rb_js_server *server = &servers->items[i];
-        bool asked = wanted == NULL ? server->online
-                                    : rb_js_asset_names(wanted, rb_slice_text(server->name));
+        bool asked =
+            wanted == NULL ? server->online : rb_js_is_among(wanted, rb_slice_text(server->name));
         if (i == 0 || asked) {
             gather->asked[gather->count++] =
                 (struct asked){ .node = i == 0 ? 0 : server->number, .told = !asked && i == 0 };

@@ -37,9 +37,9 @@
 const struct rb_js_stream_config *rb_js_config_of(const struct rb_js_account *account,
                                                   struct rb_slice name)
 {
-    const struct rb_js_asset *asset =
-        account->assets.next == NULL ? NULL : rb_js_asset_find(account, name);
-    return asset == NULL ? NULL : &asset->doc->config;
+    const struct rb_js_assignment *assignment =
+        account->assignments.next == NULL ? NULL : rb_js_assignment_find(account, name);
+    return assignment == NULL ? NULL : &assignment->doc->config;
 }
 
 /* ---- compared with the other streams ---- */
@@ -50,15 +50,16 @@ static bool check_limits(struct rb_js_judged *j, const struct rb_js_claimed *oth
     const struct rb_js_stream_config *config = j->config;
     bool memory = config->storage == RB_JS_MEMORY;
     int64_t limit = memory ? limits->max_memory : limits->max_storage;
-    if (j->asset == NULL && limits->max_streams > 0 && others->streams >= limits->max_streams) {
+    if (j->assignment == NULL && limits->max_streams > 0 &&
+        others->streams >= limits->max_streams) {
         return judged_refuse(j, RB_JS_E_MAX_STREAMS);
     }
     if (config->max_consumers > 0 && limits->max_consumers > 0 &&
         config->max_consumers > limits->max_consumers) {
         return judged_refuse(j, RB_JS_E_MAX_CONSUMERS);
     }
-    int64_t bytes = config->max_bytes > 0 ? rb_js_claimed_bytes(config) : j->asset == NULL;
-    bool grows = j->asset == NULL || bytes > rb_js_claimed_bytes(&j->asset->doc->config);
+    int64_t bytes = config->max_bytes > 0 ? rb_js_claimed_bytes(config) : j->assignment == NULL;
+    bool grows = j->assignment == NULL || bytes > rb_js_claimed_bytes(&j->assignment->doc->config);
     if (grows && limit >= 0 && bytes > limit - others->reserved_bytes) {
         return judged_refuse(j, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE);
     }
@@ -68,7 +69,7 @@ static bool check_limits(struct rb_js_judged *j, const struct rb_js_claimed *oth
 static bool compare(struct rb_js_judged *j)
 {
     struct rb_js_claimed others;
-    if (!rb_js_claims_compare(j->request->account, j->config, j->asset, &others)) {
+    if (!rb_js_claims_compare(j->request->account, j->config, j->assignment, &others)) {
         return judged_refuse(j, RB_JS_E_RESOURCES);
     }
     if (others.overlap) {
@@ -100,9 +101,10 @@ static void judge_again(struct rb_js_request *request)
 static void look_for_record(struct rb_js_api_timed *timed)
 {
     struct rb_js_request *request = RB_CONTAINER(timed, struct rb_js_request, timed);
-    const struct rb_js_asset *asset = rb_js_asset_any(request->account, request->name);
-    if (asset != NULL && asset->doc->answer != NULL &&
-        rb_slice_equal(asset->doc->answer->reply, request->reply)) {
+    const struct rb_js_assignment *assignment =
+        rb_js_assignment_any(request->account, request->name);
+    if (assignment != NULL && assignment->doc->answer != NULL &&
+        rb_slice_equal(assignment->doc->answer->reply, request->reply)) {
         rb_js_request_free(request);
     } else {
         rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
@@ -147,10 +149,11 @@ void rb_js_judged_propose(struct rb_js_judged *j,
 /* Rule 2. True: the request waits, or was refused. */
 static bool must_wait(struct rb_js_request *request, bool has_config)
 {
-    const struct rb_js_asset *asset = rb_js_asset_any(request->account, request->name);
-    if (asset == NULL ||
-        (asset->version != 0 && (!has_config || rb_js_asset_answered(asset) ||
-                                 request->js->now_ns >= asset->known_ns + ANSWER_NS))) {
+    const struct rb_js_assignment *assignment =
+        rb_js_assignment_any(request->account, request->name);
+    if (assignment == NULL ||
+        (assignment->version != 0 && (!has_config || rb_js_assignment_answered(assignment) ||
+                                      request->js->now_ns >= assignment->known_ns + ANSWER_NS))) {
         return false;
     }
     if (request->js->now_ns > request->since_ns + BUSY_NS) {
@@ -191,16 +194,18 @@ struct rb_js_judged *rb_js_judged_begin(struct rb_js_request *request,
         rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
         return NULL;
     }
-    *j = (struct rb_js_judged){ .proposal = { .until_ns = request->since_ns + BUSY_NS },
-                                .request = request,
-                                .asset = rb_js_asset_find(request->account, request->name),
-                                .config = config };
-    j->answer = (struct rb_js_asset_answer){ .type = rb_slice_text(request->endpoint->type),
-                                             .reply = request->reply,
-                                             .client = request->client,
-                                             .of_system = request->of_system };
-    /* The asset's own document does not outlive the proposal. */
-    bool copied = j->asset == NULL || rb_doc_copy(arena, &rb_js_asset_type, j->asset->doc, &j->doc);
+    *j =
+        (struct rb_js_judged){ .proposal = { .until_ns = request->since_ns + BUSY_NS },
+                               .request = request,
+                               .assignment = rb_js_assignment_find(request->account, request->name),
+                               .config = config };
+    j->answer = (struct rb_js_assignment_answer){ .type = rb_slice_text(request->endpoint->type),
+                                                  .reply = request->reply,
+                                                  .client = request->client,
+                                                  .of_system = request->of_system };
+    /* The assignment's own document does not outlive the proposal. */
+    bool copied = j->assignment == NULL ||
+                  rb_doc_copy(arena, &rb_js_meta_record_type, j->assignment->doc, &j->doc);
     j->doc.answer = &j->answer;
     if (!copied || !list_servers(j)) {
         judged_refuse(j, RB_JS_E_RESOURCES);
@@ -213,7 +218,7 @@ struct rb_js_judged *rb_js_judged_begin(struct rb_js_request *request,
 /* No server would answer the record. */
 static bool refuse_lost(struct rb_js_judged *j)
 {
-    bool lost = j->asset != NULL && rb_js_lost_with_server(j->request->js, j->asset);
+    bool lost = j->assignment != NULL && rb_js_lost_with_server(j->request->js, j->assignment);
     if (lost) {
         rb_js_answer_code(j->request, RB_JS_E_STREAM_OFFLINE_WHY, RB_JS_ONLY_REPLICA_LOST);
     }
@@ -264,7 +269,7 @@ static void propose_new(struct rb_js_judged *j)
     j->probed = (struct rb_doc_strings){ j->kept, 0 };
     for (uint32_t i = 1; i < j->servers.count; i++) {
         struct rb_slice name = rb_slice_text(j->servers.items[i].name);
-        if (j->servers.items[i].online && rb_js_asset_names(&j->doc.members, name)) {
+        if (j->servers.items[i].online && rb_js_is_among(&j->doc.members, name)) {
             j->kept[j->probed.count++] = name;
         }
     }
@@ -290,14 +295,14 @@ void rb_js_judge_create(struct rb_js_request *request, struct rb_js_stream_confi
     }
     bool good =
         rb_js_stream_config_check(request->account, config, request->arena, NULL, &j->error);
-    if (good && j->asset == NULL) {
+    if (good && j->assignment == NULL) {
         good = describe_new(j);
     } else if (good) {
-        good = rb_doc_equal(&rb_js_stream_config_type, config, &j->asset->doc->config) ||
+        good = rb_doc_equal(&rb_js_stream_config_type, config, &j->assignment->doc->config) ||
                judged_refuse(j, RB_JS_E_STREAM_NAME_IN_USE);
         j->answer.existed = true;
     }
-    if (good && j->asset == NULL) {
+    if (good && j->assignment == NULL) {
         propose_new(j);
     } else if (good) {
         rb_js_judged_propose(j, rb_js_judged_decided);
@@ -344,7 +349,7 @@ void rb_js_judge_restore(struct rb_js_request *request, const struct rb_js_strea
     if (j == NULL) {
         return;
     }
-    if ((j->asset == NULL || judged_refuse(j, RB_JS_E_RESTORE_NAME_IN_USE)) &&
+    if ((j->assignment == NULL || judged_refuse(j, RB_JS_E_RESTORE_NAME_IN_USE)) &&
         rb_js_stream_config_check(request->account, config, request->arena, NULL, &j->error) &&
         describe_new(j) && prepare(j, &j->doc.config)) {
         j->doc.restored = config;
@@ -360,7 +365,7 @@ static void judge_update(struct rb_js_judged *j)
 {
     struct rb_js_request *request = j->request;
     bool good = rb_js_stream_change_check(request->account, j->config, request->arena,
-                                          &j->asset->doc->config, &j->error) &&
+                                          &j->assignment->doc->config, &j->error) &&
                 compare(j) && rb_js_judged_members(j);
     if (good) {
         j->doc.config = *j->config;
@@ -373,7 +378,7 @@ static void judge_update(struct rb_js_judged *j)
 /* New limits for consumers, which only the stream's leader can compare with those that exist. */
 static bool limits_consumers(const struct rb_js_judged *j)
 {
-    const struct rb_js_consumer_limits *now = &j->asset->doc->config.consumer_limits;
+    const struct rb_js_consumer_limits *now = &j->assignment->doc->config.consumer_limits;
     const struct rb_js_consumer_limits *wanted = &j->config->consumer_limits;
     return (wanted->inactive_threshold > 0 &&
             wanted->inactive_threshold != now->inactive_threshold) ||
@@ -392,8 +397,8 @@ static bool take_violators(struct rb_js_request *request, struct rb_slice answer
 static void have_compared(struct rb_js_request *request, bool complete)
 {
     struct rb_js_judged *j = request->state;
-    j->asset = rb_js_asset_find(request->account, request->name);
-    if (!complete || j->asset == NULL || j->asset->version != j->version ||
+    j->assignment = rb_js_assignment_find(request->account, request->name);
+    if (!complete || j->assignment == NULL || j->assignment->version != j->version ||
         !rb_js_meta_leads(request->js)) {
         judged_refuse(j,
                       RB_JS_E_UNAVAILABLE); /* the stream has no leader, or has changed meanwhile */
@@ -422,7 +427,7 @@ static enum rb_err ask_leader(struct rb_js_judged *j)
                                                   .take = take_violators,
                                                   .done = have_compared };
     j->request->state = j;
-    j->version = j->asset->version;
+    j->version = j->assignment->version;
     return rb_js_gather_begin(j->request, &options);
 }
 
@@ -432,11 +437,11 @@ void rb_js_judge_update(struct rb_js_request *request, struct rb_js_stream_confi
     if (j == NULL || refuse_lost(j)) {
         return;
     }
-    if (j->asset == NULL || j->asset->doc->restored != NULL ||
-        rb_js_all_offline(request->js, j->asset)) {
-        judged_refuse(j, j->asset == NULL                  ? RB_JS_E_NO_STREAM
-                         : j->asset->doc->restored != NULL ? RB_JS_E_RECONFIGURING
-                                                           : RB_JS_E_STREAM_OFFLINE);
+    if (j->assignment == NULL || j->assignment->doc->restored != NULL ||
+        rb_js_all_offline(request->js, j->assignment)) {
+        judged_refuse(j, j->assignment == NULL                  ? RB_JS_E_NO_STREAM
+                         : j->assignment->doc->restored != NULL ? RB_JS_E_RECONFIGURING
+                                                                : RB_JS_E_STREAM_OFFLINE);
         judged_answer_refused(j);
         return;
     }
@@ -500,7 +505,7 @@ void rb_js_judge_delete(struct rb_js_request *request)
     if (j == NULL) {
         return;
     }
-    if (j->asset == NULL) {
+    if (j->assignment == NULL) {
         judged_refuse(j, RB_JS_E_NO_STREAM);
         judged_answer_refused(j);
         return;

@@ -8,14 +8,14 @@
 struct rb_js_judged {
     struct rb_js_proposal proposal;
     struct rb_js_request *request;
-    const struct rb_js_asset *asset; /* NULL: a new stream */
+    const struct rb_js_assignment *assignment; /* NULL: a new stream */
     struct rb_js_stream_config *config;
-    struct rb_js_asset_doc doc;
-    struct rb_js_asset_answer answer;
-    struct rb_js_asset_origin origin;
+    struct rb_js_meta_record doc;
+    struct rb_js_assignment_answer answer;
+    struct rb_js_assignment_origin origin;
     struct rb_js_servers servers;
     struct rb_js_error error;
-    uint64_t version;             /* of the asset when its leader was asked */
+    uint64_t version;             /* of the assignment when its leader was asked */
     struct rb_doc_strings probed; /* of a new stream: its other servers that were online */
     bool withdrawn;               /* one of those is not */
     uint32_t ended;               /* servers that have ended a deleted stream */
@@ -36,7 +36,7 @@ void rb_js_judged_propose(struct rb_js_judged *j,
 void rb_js_judged_decided(struct rb_js_proposal *proposal, enum rb_err err);
 
 /** who.c: the stream had its only replica on a server that was removed, and has ended. */
-bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_asset *asset);
+bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *assignment);
 
 /* judge_members.c. False: `error` says why not. */
 

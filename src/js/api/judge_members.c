@@ -27,7 +27,7 @@ bool rb_js_judged_choose(struct rb_js_judged *j, const struct rb_doc_strings *ke
 /* Servers with a replica that also suit the new placement. */
 static void keep_suitable(struct rb_js_judged *j, struct rb_doc_strings *keep)
 {
-    const struct rb_doc_strings *members = &j->asset->doc->members;
+    const struct rb_doc_strings *members = &j->assignment->doc->members;
     struct rb_js_stream_config one = *j->config;
     struct rb_js_place place = { .config = &one, .cluster = j->request->js->settings->cluster };
     struct rb_js_error ignored;
@@ -47,7 +47,7 @@ static void keep_suitable(struct rb_js_judged *j, struct rb_doc_strings *keep)
 /* The members that stay when there are to be fewer: first those that are online. */
 static void keep_online(struct rb_js_judged *j, struct rb_doc_strings *keep)
 {
-    const struct rb_doc_strings *members = &j->asset->doc->members;
+    const struct rb_doc_strings *members = &j->assignment->doc->members;
     *keep = (struct rb_doc_strings){ j->kept, 0 };
     for (uint32_t online = 2; online-- > 0;) {
         for (uint32_t i = 0; i < members->count && i < RB_JS_MEMBERS_MAX; i++) {
@@ -62,14 +62,13 @@ static void keep_online(struct rb_js_judged *j, struct rb_doc_strings *keep)
 /* Those that have a replica, and shall have none. */
 static void list_leaving(struct rb_js_judged *j)
 {
-    const struct rb_js_asset_doc *now = j->asset->doc;
+    const struct rb_js_meta_record *now = j->assignment->doc;
     const struct rb_doc_strings *lists[] = { &now->members, &now->leaving };
     j->doc.leaving = (struct rb_doc_strings){ j->leaving, 0 };
     for (uint32_t k = 0; k < 2; k++) {
         for (uint32_t i = 0; i < lists[k]->count; i++) {
             struct rb_slice name = lists[k]->items[i];
-            if (!rb_js_asset_names(&j->doc.members, name) &&
-                !rb_js_asset_names(&j->doc.leaving, name) &&
+            if (!rb_js_is_among(&j->doc.members, name) && !rb_js_is_among(&j->doc.leaving, name) &&
                 j->doc.leaving.count < 2 * RB_JS_MEMBERS_MAX) {
                 j->leaving[j->doc.leaving.count++] = name;
             }
@@ -80,17 +79,18 @@ static void list_leaving(struct rb_js_judged *j)
 /* The new members are chosen. A change during another one keeps the first origin. */
 static bool begin_change(struct rb_js_judged *j)
 {
-    struct rb_js_asset_doc *now = rb_arena_take(j->request->arena, sizeof(*now));
-    if (now == NULL || !rb_doc_copy(j->request->arena, &rb_js_asset_type, j->asset->doc, now)) {
+    struct rb_js_meta_record *now = rb_arena_take(j->request->arena, sizeof(*now));
+    if (now == NULL ||
+        !rb_doc_copy(j->request->arena, &rb_js_meta_record_type, j->assignment->doc, now)) {
         return judged_refuse(j, RB_JS_E_RESOURCES);
     }
     list_leaving(j);
     if (now->origin == NULL &&
         (j->doc.leaving.count > 0 || j->doc.members.count != now->members.count)) {
-        j->origin = (struct rb_js_asset_origin){ .since = j->request->js->wall_ns,
-                                                 .members = now->members,
-                                                 .num_replicas = now->config.num_replicas,
-                                                 .placement = now->config.placement };
+        j->origin = (struct rb_js_assignment_origin){ .since = j->request->js->wall_ns,
+                                                      .members = now->members,
+                                                      .num_replicas = now->config.num_replicas,
+                                                      .placement = now->config.placement };
         j->doc.origin = &j->origin;
     }
     return true;
@@ -109,7 +109,7 @@ static bool same_placement(const struct rb_js_stream_config *a, const struct rb_
 
 bool rb_js_judged_members(struct rb_js_judged *j)
 {
-    const struct rb_js_asset_doc *now = j->asset->doc;
+    const struct rb_js_meta_record *now = j->assignment->doc;
     bool moves = j->config->placement != NULL && !same_placement(j->config, &now->config);
     bool scales = j->config->num_replicas != now->config.num_replicas;
     struct rb_doc_strings keep;
@@ -167,7 +167,7 @@ static bool has_id(struct rb_slice server, struct rb_slice id)
 
 static bool replace(struct rb_js_judged *j, struct rb_slice peer)
 {
-    const struct rb_doc_strings *members = &j->asset->doc->members;
+    const struct rb_doc_strings *members = &j->assignment->doc->members;
     struct rb_doc_strings keep = { j->kept, 0 }, without = { &peer, 1 };
     for (uint32_t i = 0; i < members->count && i < RB_JS_MEMBERS_MAX; i++) {
         if (rb_slice_equal(members->items[i], peer) || has_id(members->items[i], peer)) {
@@ -180,7 +180,7 @@ static bool replace(struct rb_js_judged *j, struct rb_slice peer)
         return judged_refuse(j, RB_JS_E_NOT_A_PEER);
     }
     j->config = &j->doc.config;
-    if (j->asset->doc->leaving.count > 0 || j->asset->doc->restored != NULL) {
+    if (j->assignment->doc->leaving.count > 0 || j->assignment->doc->restored != NULL) {
         return judged_refuse(j, RB_JS_E_RECONFIGURING);
     }
     if (!rb_js_judged_choose(j, &keep, &without)) {
@@ -211,7 +211,7 @@ void rb_js_api_peer_remove(struct rb_js_request *request)
         return;
     }
     j->doc.answer = NULL;
-    if (j->asset == NULL ? judged_refuse(j, RB_JS_E_NO_STREAM) : replace(j, doc.peer)) {
+    if (j->assignment == NULL ? judged_refuse(j, RB_JS_E_NO_STREAM) : replace(j, doc.peer)) {
         rb_js_judged_propose(j, was_replaced);
     } else {
         judged_answer_refused(j);
@@ -225,10 +225,11 @@ void rb_js_api_consumer_peer_remove(struct rb_js_request *request)
     if (!read_peer(request, &doc) || rb_js_request_consumer(request) == NULL) {
         return;
     }
-    const struct rb_js_asset *asset = rb_js_asset_find(request->account, request->name);
+    const struct rb_js_assignment *assignment =
+        rb_js_assignment_find(request->account, request->name);
     bool found = false;
-    for (uint32_t i = 0; asset != NULL && i < asset->doc->members.count; i++) {
-        struct rb_slice member = asset->doc->members.items[i];
+    for (uint32_t i = 0; assignment != NULL && i < assignment->doc->members.count; i++) {
+        struct rb_slice member = assignment->doc->members.items[i];
         found = found || rb_slice_equal(member, doc.peer) || has_id(member, doc.peer);
     }
     rb_js_answer_code(request, found ? RB_JS_E_PEER_REMAP : RB_JS_E_NOT_A_PEER, NULL);
@@ -282,13 +283,13 @@ static bool add_tags(struct rb_js_judged *j, const struct rb_doc_strings *tags)
 /* One replica moves: that of the server which is named, else the first. */
 static bool move(struct rb_js_judged *j, const struct move_request *doc)
 {
-    const struct rb_js_asset_doc *now = j->asset->doc;
+    const struct rb_js_meta_record *now = j->assignment->doc;
     struct rb_slice from = doc->server.len > 0 ? doc->server : now->members.items[0];
     struct rb_doc_strings keep = { j->kept, 0 }, without = { &from, 1 };
     if (doc->server.len > 0 && !is_known(j, doc)) {
         return judged_refuse(j, RB_JS_E_NOT_A_MEMBER);
     }
-    if (!rb_js_asset_names(&now->members, from)) {
+    if (!rb_js_is_among(&now->members, from)) {
         return judged_refuse(j, RB_JS_E_NOT_A_PEER);
     }
     if (now->leaving.count > 0 || now->restored != NULL) {
@@ -314,7 +315,7 @@ void rb_js_api_move(struct rb_js_request *request)
     if (j == NULL) {
         return;
     }
-    if (j->asset == NULL ? judged_refuse(j, RB_JS_E_NO_STREAM) : move(j, &doc)) {
+    if (j->assignment == NULL ? judged_refuse(j, RB_JS_E_NO_STREAM) : move(j, &doc)) {
         rb_js_judged_propose(j, rb_js_judged_decided);
     } else {
         judged_answer_refused(j);
@@ -328,9 +329,9 @@ void rb_js_api_cancel_move(struct rb_js_request *request)
     if (j == NULL) {
         return;
     }
-    if (j->asset == NULL || j->doc.origin == NULL) {
-        rb_js_answer_code(request, j->asset == NULL ? RB_JS_E_NO_STREAM : RB_JS_E_NOT_RECONFIGURING,
-                          NULL);
+    if (j->assignment == NULL || j->doc.origin == NULL) {
+        rb_js_answer_code(
+            request, j->assignment == NULL ? RB_JS_E_NO_STREAM : RB_JS_E_NOT_RECONFIGURING, NULL);
         return;
     }
     j->doc.members = j->doc.origin->members;

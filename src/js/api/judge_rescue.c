@@ -2,7 +2,7 @@
  * (docs/operations.md), or when a voter without a leader asks for it and no person has to decide.
  *
  *   all servers that are online tell what they have --> the most complete replica is chosen --> a record gives the
- *   group a new number, and that replica as its only member --> meta/mend.c adds others
+ *   group a new number, and that replica as its only member --> meta/replace.c adds others
  *
  * 1. A rescue is refused while a replica knows a leader, and while a majority of the voters is there.
  * 2. Each voter has answered, or was removed. One that has answered gets the record, and gives up its replica.
@@ -32,7 +32,7 @@ struct remains {
 struct inquiry {
     struct rb_js_judged *judged;
     bool unasked; /* rule 3 */
-    struct rb_js_asset_rescue rescue;
+    struct rb_js_assignment_rescue rescue;
     uint32_t count;
     struct remains found[RB_RAFT_MEMBERS_MAX];
     struct rb_slice compared[RB_RAFT_MEMBERS_MAX];
@@ -136,8 +136,8 @@ static const struct remains *choose_best(struct inquiry *inquiry)
             return NULL;
         }
         struct rb_slice name = rb_slice_text(server_of(j, remains->node)->name);
-        bool listed = rb_js_asset_names(&j->doc.members, name) ||
-                      rb_js_asset_names(&j->doc.leaving, name); /* others drop their replica */
+        bool listed = rb_js_is_among(&j->doc.members, name) ||
+                      rb_js_is_among(&j->doc.leaving, name); /* others drop their replica */
         if (listed && remains->last_index > 0 && (best == NULL || is_better(remains, best))) {
             best = remains;
         }
@@ -250,11 +250,12 @@ static const char *reason_of(const struct inquiry *inquiry, const struct remains
 static void describe(struct inquiry *inquiry, const struct remains *best)
 {
     struct rb_js_judged *j = inquiry->judged;
-    struct rb_js_asset_rescue *rescue = &inquiry->rescue;
-    *rescue = (struct rb_js_asset_rescue){ .number = j->doc.number,
-                                           .server = rb_slice_text(server_of(j, best->node)->name),
-                                           .compared = { inquiry->compared, 0 },
-                                           .unasked = inquiry->unasked };
+    struct rb_js_assignment_rescue *rescue = &inquiry->rescue;
+    *rescue =
+        (struct rb_js_assignment_rescue){ .number = j->doc.number,
+                                          .server = rb_slice_text(server_of(j, best->node)->name),
+                                          .compared = { inquiry->compared, 0 },
+                                          .unasked = inquiry->unasked };
     for (uint32_t i = 0; i < inquiry->count; i++) {
         const struct remains *remains = &inquiry->found[i];
         if (remains != best && remains->last_index > 0) {
@@ -316,7 +317,7 @@ static bool is_lost_in_memory(const struct inquiry *inquiry)
 
 static bool has_gone_on(const struct inquiry *inquiry)
 {
-    const struct rb_js_asset_rescue *last = inquiry->judged->doc.rescue;
+    const struct rb_js_assignment_rescue *last = inquiry->judged->doc.rescue;
     bool led = false;
     for (uint32_t i = 0; i < inquiry->count; i++) {
         led |= inquiry->found[i].led;
@@ -328,8 +329,8 @@ static void have_remains(struct rb_js_request *request, bool complete)
 {
     struct inquiry *inquiry = request->state;
     struct rb_js_judged *j = inquiry->judged;
-    j->asset = rb_js_asset_find(request->account, request->name);
-    bool current = (complete && j->asset != NULL && j->asset->version == j->version) ||
+    j->assignment = rb_js_assignment_find(request->account, request->name);
+    bool current = (complete && j->assignment != NULL && j->assignment->version == j->version) ||
                    judged_refuse(j, RB_JS_E_UNAVAILABLE);
     const struct remains *best = current ? choose_best(inquiry) : NULL;
     bool possible = best != NULL && account_for_voters(inquiry, best);
@@ -338,7 +339,7 @@ static void have_remains(struct rb_js_request *request, bool complete)
             rescue_unasked(inquiry, best);
         } else if (current &&
                    is_lost_in_memory(inquiry)) { /* after an error a replica asks again */
-            (void)!rb_js_meta_begin_anew(j->asset, &j->doc.members, j->servers.items,
+            (void)!rb_js_meta_begin_anew(j->assignment, &j->doc.members, j->servers.items,
                                          j->servers.count);
         }
         rb_js_request_free(request);
@@ -370,11 +371,11 @@ static void inquire(struct rb_js_request *request, bool unasked)
         return;
     }
     struct inquiry *inquiry = rb_arena_take(request->arena, sizeof(*inquiry));
-    if (inquiry == NULL || j->asset == NULL || j->doc.restored != NULL) {
+    if (inquiry == NULL || j->assignment == NULL || j->doc.restored != NULL) {
         rb_js_answer_code(request,
-                          inquiry == NULL    ? RB_JS_E_RESOURCES
-                          : j->asset == NULL ? RB_JS_E_NO_STREAM
-                                             : RB_JS_E_RECONFIGURING,
+                          inquiry == NULL         ? RB_JS_E_RESOURCES
+                          : j->assignment == NULL ? RB_JS_E_NO_STREAM
+                                                  : RB_JS_E_RECONFIGURING,
                           NULL);
         return;
     }
@@ -391,7 +392,7 @@ static void inquire(struct rb_js_request *request, bool unasked)
                                                   .done = have_remains };
     *inquiry = (struct inquiry){ .judged = j, .unasked = unasked };
     request->state = inquiry;
-    j->version = j->asset->version;
+    j->version = j->assignment->version;
     if (rb_js_gather_begin(request, &options) != RB_OK) {
         rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
     }
@@ -406,10 +407,10 @@ void rb_js_api_stream_rescue(struct rb_js_request *request)
 
 void rb_js_rescue_stranded(struct rb_js_account *account, struct rb_slice name)
 {
-    const struct rb_js_asset *asset = rb_js_asset_find(account, name);
+    const struct rb_js_assignment *assignment = rb_js_assignment_find(account, name);
     struct rb_js_request *request =
-        !rb_js_meta_leads(account->js) || asset == NULL || asset->version == 0 ||
-                asset->doc->restored != NULL
+        !rb_js_meta_leads(account->js) || assignment == NULL || assignment->version == 0 ||
+                assignment->doc->restored != NULL
             ? NULL
             : rb_js_request_judged(account, RB_S("stream_rescue"), name, RB_S(""), RB_S(""));
     if (request != NULL) {
@@ -421,7 +422,8 @@ void rb_js_rescue_stranded(struct rb_js_account *account, struct rb_slice name)
 bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
-    const struct rb_js_asset *asset = rb_js_asset_find(stream->account, stream->name);
+    const struct rb_js_assignment *assignment =
+        rb_js_assignment_find(stream->account, stream->name);
     struct rb_raft_progress member;
     struct rb_js_servers servers;
     uint32_t voters = 0, removed = 0;
@@ -429,13 +431,14 @@ bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream)
         voters += member.member.voter;
         removed += member.member.voter && rb_js_meta_removed(js, member.member.id.node);
     }
-    if (asset == NULL || (voters != 2 && removed == 0 && stream->config->storage != RB_JS_MEMORY)) {
+    if (assignment == NULL ||
+        (voters != 2 && removed == 0 && stream->config->storage != RB_JS_MEMORY)) {
         return false;
     }
     bool due = rb_js_servers_open(js, &servers) &&
-               is_accounted_for(js, &servers, &asset->doc->members) &&
+               is_accounted_for(js, &servers, &assignment->doc->members) &&
                (!rb_js_replica_status(&stream->group).changing ||
-                is_accounted_for(js, &servers, &asset->doc->leaving));
+                is_accounted_for(js, &servers, &assignment->doc->leaving));
     rb_js_servers_close(js, &servers);
     return due;
 }

@@ -4,7 +4,7 @@
 
 #include "core/account/account.h"
 #include "js/api/api_inside.h"
-#include "js/meta/asset.h"
+#include "js/meta/assignment.h"
 #include "proto/node_hash.h"
 
 #define SUBJECT_MAX (2 * RB_JS_NAME_MAX + 80)
@@ -71,10 +71,11 @@ static void advise(const struct rb_js_stream *stream, const struct rb_js_consume
 
 static bool has_others(const struct rb_js_stream *stream)
 {
-    const struct rb_js_asset *asset = stream->account->assets.next == NULL
-                                          ? NULL
-                                          : rb_js_asset_any(stream->account, stream->name);
-    return asset != NULL && asset->doc->members.count > 1;
+    const struct rb_js_assignment *assignment =
+        stream->account->assignments.next == NULL
+            ? NULL
+            : rb_js_assignment_any(stream->account, stream->name);
+    return assignment != NULL && assignment->doc->members.count > 1;
 }
 
 /* This server leads the meta group. */

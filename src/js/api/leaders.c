@@ -52,8 +52,7 @@ static bool has_tags(const struct rb_js_server *server, const struct rb_doc_stri
 /* `members` NULL: the meta group. */
 static bool is_member(const struct rb_js_server *server, const struct rb_doc_strings *members)
 {
-    return members == NULL ? server->member
-                           : rb_js_asset_names(members, rb_slice_text(server->name));
+    return members == NULL ? server->member : rb_js_is_among(members, rb_slice_text(server->name));
 }
 
 static const struct rb_js_server *preferred(const struct rb_js_servers *servers,
@@ -151,12 +150,13 @@ static enum rb_err move_stream(struct rb_js_request *request, struct rb_slice se
 static void move_lead_of(struct rb_js_request *request, const struct rb_js_stream *stream,
                          bool rests)
 {
-    const struct rb_js_asset *asset = rb_js_asset_find(stream->account, stream->name);
-    if (asset == NULL || asset->doc->members.count < 2) {
+    const struct rb_js_assignment *assignment =
+        rb_js_assignment_find(stream->account, stream->name);
+    if (assignment == NULL || assignment->doc->members.count < 2) {
         rb_js_answer_success(request); /* as nats-server: nobody else could lead */
         return;
     }
-    step_down(request, &asset->doc->members, rests, move_stream);
+    step_down(request, &assignment->doc->members, rests, move_stream);
 }
 
 void rb_js_api_stream_stepdown(struct rb_js_request *request)

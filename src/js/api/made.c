@@ -1,10 +1,11 @@
 /* made.c - the leader of a stream answers the request that made or changed it, after the meta leader has
  * judged that (judge.c) and this server has carried it out (meta/assign.h). */
 #include "js/api/api_inside.h"
-#include "js/meta/asset.h"
+#include "js/meta/assignment.h"
 
 void rb_js_answer_made(struct rb_js_account *account, struct rb_js_stream *stream,
-                       const struct rb_js_asset_answer *answer, const struct rb_js_error *error)
+                       const struct rb_js_assignment_answer *answer,
+                       const struct rb_js_error *error)
 {
     bool creates = rb_slice_equal(answer->type, RB_S("stream_create"));
     struct rb_js_request *request =

@@ -73,7 +73,7 @@ void rb_js_api_meta_rescue(struct rb_js_request *request)
     if (!empty && !rb_js_request_read(request, &rescue_type, false, &doc)) {
         return;
     }
-    rb_js_board_status(js->options.board, &status);
+    rb_js_feed_status(js->options.feed, &status);
     const char *why = objection(&status, doc.quorum_needed);
     if (empty) {
         rb_js_error_set(&error, RB_JS_E_BAD_REQUEST, NULL);

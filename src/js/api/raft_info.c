@@ -29,7 +29,7 @@ static void put_peers(struct rb_out *out, const struct rb_js_stream *stream, boo
         if (member.member.id.node == js->node) {
             continue;
         }
-        rb_js_board_name(js->options.board, member.member.id.node, name);
+        rb_js_feed_name(js->options.feed, member.member.id.node, name);
         put_id(out, before, member.member.id.node);
         rb_out_put(out, RB_S(":{\"name\":"));
         rb_out_string(out, rb_slice_text(name));

@@ -440,7 +440,7 @@ static bool is_left(const struct rb_js_restore *restore)
 {
     const struct rb_js_transfer *transfer = &restore->transfer;
     return rb_js_in_cluster(restore->js) &&
-           rb_js_asset_find(transfer->account, transfer->name) != NULL &&
+           rb_js_assignment_find(transfer->account, transfer->name) != NULL &&
            restore->js->now_ns < restore->chunk_ns + PATIENCE_NS;
 }
 
@@ -649,14 +649,15 @@ void rb_js_api_restore(struct rb_js_request *request)
 
 void rb_js_restore_here(struct rb_js_request *request, struct rb_js_stream *stream)
 {
-    const struct rb_js_asset *asset = rb_js_asset_find(request->account, stream->name);
+    const struct rb_js_assignment *assignment =
+        rb_js_assignment_find(request->account, stream->name);
     struct rb_arena *arena = rb_js_request_arena(request);
     if (arena == NULL) {
         return;
     }
     struct rb_js_stream_config *config = rb_arena_take(arena, sizeof(*config));
-    if (config == NULL || asset == NULL || asset->doc->restored == NULL ||
-        !rb_doc_copy(arena, &rb_js_stream_config_type, asset->doc->restored, config)) {
+    if (config == NULL || assignment == NULL || assignment->doc->restored == NULL ||
+        !rb_doc_copy(arena, &rb_js_stream_config_type, assignment->doc->restored, config)) {
         rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
         return;
     }

@@ -42,8 +42,9 @@ void rb_js_tellers_end(struct rb_js_api *api)
 static enum rb_err tell_info(const struct rb_js_asker *asker, struct rb_js_stream *stream)
 {
     struct rb_out out;
-    const struct rb_js_asset *asset = rb_js_asset_find(stream->account, stream->name);
-    bool lost = asset != NULL && rb_js_assign_lost(asset, stream);
+    const struct rb_js_assignment *assignment =
+        rb_js_assignment_find(stream->account, stream->name);
+    bool lost = assignment != NULL && rb_js_assign_lost(assignment, stream);
     bool offline = lost || stream->phase == RB_JS_STREAM_OFFLINE;
     const uint8_t head[] = { offline, (uint8_t)stream->name.len };
     rb_out_init(&out, asker->account->js->budget);
@@ -62,8 +63,9 @@ static enum rb_err tell_info(const struct rb_js_asker *asker, struct rb_js_strea
 static bool is_known_here(const struct rb_js_stream *stream)
 {
     if (stream->phase == RB_JS_STREAM_OFFLINE) {
-        const struct rb_js_asset *asset = rb_js_asset_find(stream->account, stream->name);
-        return asset != NULL && asset->doc->members.count == 1;
+        const struct rb_js_assignment *assignment =
+            rb_js_assignment_find(stream->account, stream->name);
+        return assignment != NULL && assignment->doc->members.count == 1;
     }
     return stream->phase == RB_JS_STREAM_SERVING &&
            (rb_js_stream_leads(stream) || (stream->follower.alone_since_ns != 0 &&
@@ -141,9 +143,10 @@ static void tell_ended(const struct rb_js_asker *asker, struct rb_slice which)
     struct rb_reader in = rb_reader_over(which);
     uint64_t created = rb_read_u64(&in);
     struct rb_slice name = rb_slice_of(in.at, (size_t)(in.end - in.at));
-    const struct rb_js_asset *asset = rb_js_asset_any(asker->account, name);
+    const struct rb_js_assignment *assignment = rb_js_assignment_any(asker->account, name);
     const struct rb_js_stream *stream = rb_js_stream_find(asker->account, name);
-    bool decided = asset == NULL || asset->doc->deleted || asset->doc->created != created;
+    bool decided =
+        assignment == NULL || assignment->doc->deleted || assignment->doc->created != created;
     if (rb_reader_ok(&in) && decided && (stream == NULL || stream->created_ns != created)) {
         (void)rb_js_tell(asker, RB_S(""));
     }

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "js/api/gather.h"
-#include "js/meta/asset.h"
+#include "js/meta/assignment.h"
 
 #define WAIT_NS UINT64_C(2000000000)
 #define AGAIN_NS UINT64_C(500000000)
@@ -31,9 +31,10 @@ static void answer(struct rb_js_request *request, bool complete)
                                              .consumers = sum->consumers,
                                              .api_total = sum->api_total,
                                              .api_errors = sum->api_errors };
-    for (const struct rb_list *at = account->assets.next; at != NULL && at != &account->assets;
-         at = at->next) {
-        const struct rb_js_asset_doc *doc = RB_CONTAINER(at, const struct rb_js_asset, link)->doc;
+    for (const struct rb_list *at = account->assignments.next;
+         at != NULL && at != &account->assignments; at = at->next) {
+        const struct rb_js_meta_record *doc =
+            RB_CONTAINER(at, const struct rb_js_assignment, link)->doc;
         int64_t bytes = doc->config.max_bytes > 0 ? doc->config.max_bytes : 0;
         if (!doc->deleted) {
             figures.streams++;

@@ -53,7 +53,7 @@ static bool speaks(const struct rb_js_servers *servers, const struct rb_doc_stri
     for (uint32_t i = 1; i < servers->count; i++) {
         const struct rb_js_server *other = &servers->items[i];
         bool counts =
-            among == NULL ? other->member : rb_js_asset_names(among, rb_slice_text(other->name));
+            among == NULL ? other->member : rb_js_is_among(among, rb_slice_text(other->name));
         if (counts && other->online && other->number < servers->items[0].number) {
             return false;
         }
@@ -68,7 +68,7 @@ static enum verdict of_meta(const struct rb_js_request *request)
     if (rb_js_meta_leads(js)) {
         return OURS;
     }
-    rb_js_board_status(js->options.board, &status);
+    rb_js_feed_status(js->options.feed, &status);
     if (status.leads || rb_slice_equal(rb_slice_text(status.leader), js->settings->server_name)) {
         return SOON;
     }
@@ -77,31 +77,32 @@ static enum verdict of_meta(const struct rb_js_request *request)
 
 /* ---- streams ---- */
 
-bool rb_js_all_offline(struct rb_js *js, const struct rb_js_asset *asset)
+bool rb_js_all_offline(struct rb_js *js, const struct rb_js_assignment *assignment)
 {
     struct rb_js_servers servers;
     bool found = !rb_js_servers_open(js, &servers);
     for (uint32_t i = 0; i < servers.count && !found; i++) {
         const struct rb_js_server *server = &servers.items[i];
-        found =
-            server->online && rb_js_asset_names(&asset->doc->members, rb_slice_text(server->name));
+        found = server->online &&
+                rb_js_is_among(&assignment->doc->members, rb_slice_text(server->name));
     }
     rb_js_servers_close(js, &servers);
     return !found;
 }
 
-bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_asset *asset)
+bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *assignment)
 {
-    const struct rb_js_asset_doc *doc = asset->doc;
+    const struct rb_js_meta_record *doc = assignment->doc;
     return doc->members.count == 1 && doc->leaving.count == 0 &&
            rb_js_meta_removed(js, rb_js_server_number(doc->members.items[0])) &&
-           rb_js_all_offline(js, asset);
+           rb_js_all_offline(js, assignment);
 }
 
 /* This server has a replica of the stream, or is to make one. */
-static enum verdict of_replica(const struct rb_js_asset *asset, struct rb_js_stream *stream)
+static enum verdict of_replica(const struct rb_js_assignment *assignment,
+                               struct rb_js_stream *stream)
 {
-    bool alone = asset->doc->members.count == 1 && asset->doc->leaving.count == 0;
+    bool alone = assignment->doc->members.count == 1 && assignment->doc->leaving.count == 0;
     if (stream != NULL && stream->phase == RB_JS_STREAM_OFFLINE) {
         return alone ? OURS : THEIRS;
     }
@@ -111,7 +112,7 @@ static enum verdict of_replica(const struct rb_js_asset *asset, struct rb_js_str
     if (rb_js_stream_leads(stream)) {
         return OURS;
     }
-    if (rb_js_assign_lost(asset, stream)) {
+    if (rb_js_assign_lost(assignment, stream)) {
         return LOST;
     }
     struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
@@ -125,22 +126,22 @@ static enum verdict judge(const struct rb_js_request *request)
 {
     struct rb_js_account *account = request->account;
     struct rb_js *js = request->js;
-    const struct rb_js_asset *asset =
+    const struct rb_js_assignment *assignment =
         (request->endpoint->flags & RB_JS_OF_META) != 0 || !account->enabled
             ? NULL
-            : rb_js_asset_find(account, request->name);
-    if (asset == NULL) {
+            : rb_js_assignment_find(account, request->name);
+    if (assignment == NULL) {
         return of_meta(request);
     }
-    if (rb_js_asset_names(&asset->doc->members, js->settings->server_name) ||
-        rb_js_asset_names(&asset->doc->leaving, js->settings->server_name)) {
-        return of_replica(asset, rb_js_stream_find(account, request->name));
+    if (rb_js_is_among(&assignment->doc->members, js->settings->server_name) ||
+        rb_js_is_among(&assignment->doc->leaving, js->settings->server_name)) {
+        return of_replica(assignment, rb_js_stream_find(account, request->name));
     }
-    if (!rb_js_all_offline(js, asset)) {
+    if (!rb_js_all_offline(js, assignment)) {
         return THEIRS;
     }
     enum verdict verdict = of_meta(request);
-    return verdict != OURS ? verdict : rb_js_lost_with_server(js, asset) ? LOST : GONE;
+    return verdict != OURS ? verdict : rb_js_lost_with_server(js, assignment) ? LOST : GONE;
 }
 
 /* ---- requests ---- */
@@ -179,18 +180,18 @@ static void confirm(struct rb_js_request *request)
     }
 }
 
-static bool is_replica(struct rb_js_account *account, const struct rb_js_asset *asset)
+static bool is_replica(struct rb_js_account *account, const struct rb_js_assignment *assignment)
 {
     const struct rb_js_stream *stream =
-        asset == NULL ? NULL : rb_js_stream_find(account, asset->doc->config.name);
+        assignment == NULL ? NULL : rb_js_stream_find(account, assignment->doc->config.name);
     return stream != NULL && stream->phase == RB_JS_STREAM_SERVING;
 }
 
-static bool is_long_alone(struct rb_js_account *account, const struct rb_js_asset *asset)
+static bool is_long_alone(struct rb_js_account *account, const struct rb_js_assignment *assignment)
 {
     uint64_t since_ns =
-        is_replica(account, asset)
-            ? rb_js_stream_find(account, asset->doc->config.name)->follower.alone_since_ns
+        is_replica(account, assignment)
+            ? rb_js_stream_find(account, assignment->doc->config.name)->follower.alone_since_ns
             : 0;
     return since_ns != 0 && account->js->now_ns > since_ns + LONG_NS;
 }
@@ -199,17 +200,18 @@ static bool is_long_alone(struct rb_js_account *account, const struct rb_js_asse
 static void give_up(struct rb_js_request *request, bool elected)
 {
     struct rb_js *js = request->js;
-    const struct rb_js_asset *asset = (request->endpoint->flags & RB_JS_OF_META) != 0
-                                          ? NULL
-                                          : rb_js_asset_find(request->account, request->name);
+    const struct rb_js_assignment *assignment =
+        (request->endpoint->flags & RB_JS_OF_META) != 0
+            ? NULL
+            : rb_js_assignment_find(request->account, request->name);
     struct rb_js_servers servers;
-    bool by_members = asset != NULL && !rb_js_all_offline(js, asset);
+    bool by_members = assignment != NULL && !rb_js_all_offline(js, assignment);
     bool ours = rb_js_servers_open(js, &servers) &&
-                (elected || is_long_alone(request->account, asset) ||
-                 speaks(&servers, by_members ? &asset->doc->members : NULL));
+                (elected || is_long_alone(request->account, assignment) ||
+                 speaks(&servers, by_members ? &assignment->doc->members : NULL));
     rb_js_servers_close(js, &servers);
     if (ours && request->endpoint->run == rb_js_api_stream_info &&
-        is_replica(request->account, asset)) {
+        is_replica(request->account, assignment)) {
         request->leaderless = true;
         rb_js_barrier_add(&request->barrier);
     } else if (ours) {
@@ -227,10 +229,10 @@ static bool waited_enough(const struct rb_js_request *request)
     struct rb_js_meta_status status;
     uint64_t waited_ns = js->now_ns - request->since_ns;
     if ((request->endpoint->flags & RB_JS_OF_META) == 0 &&
-        rb_js_asset_find(request->account, request->name) != NULL) {
+        rb_js_assignment_find(request->account, request->name) != NULL) {
         return waited_ns >= STREAM_WAIT_NS;
     }
-    rb_js_board_status(js->options.board, &status);
+    rb_js_feed_status(js->options.feed, &status);
     return waited_ns >= META_WAIT_NS || (!status.leads && status.silent_ns >= META_WAIT_NS);
 }
 
@@ -263,8 +265,8 @@ static void look(struct rb_js_request *request)
         rb_js_answer_code(request, RB_JS_E_STREAM_OFFLINE_WHY, RB_JS_ONLY_REPLICA_LOST);
         return;
     case UNKNOWN:
-        if (enough &&
-            is_long_alone(request->account, rb_js_asset_find(request->account, request->name))) {
+        if (enough && is_long_alone(request->account,
+                                    rb_js_assignment_find(request->account, request->name))) {
             rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* rule 5 */
             return;
         }
@@ -296,7 +298,7 @@ static void look(struct rb_js_request *request)
 static bool has_led(const struct rb_js_request *request)
 {
     if ((request->endpoint->flags & RB_JS_OF_META) != 0 ||
-        rb_js_asset_find(request->account, request->name) == NULL) {
+        rb_js_assignment_find(request->account, request->name) == NULL) {
         return rb_js_meta_led(request->js, LED_NS);
     }
     const struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);

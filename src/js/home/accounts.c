@@ -109,7 +109,7 @@ void rb_js_account_free(struct rb_js_account *own)
 {
     struct rb_js *js = own->js;
     rb_map_deinit(&own->stream_map);
-    rb_js_assets_free(own);
+    rb_js_assignments_free(own);
     rb_js_taken_forget(own);
     rb_map_deinit(&own->watches); /* empty: all consumers are gone */
     js->hidden = own->hidden ? NULL : js->hidden;

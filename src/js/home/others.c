@@ -8,7 +8,7 @@
 #include "js/group/peers.h"
 #include "js/group/replica.h"
 #include "js/home/home_inside.h"
-#include "js/meta/asset.h"
+#include "js/meta/assignment.h"
 #include "js/meta/meta.h"
 #include "js/snapshot/snapshots.h"
 #include "js/stream/stream_inside.h"
@@ -184,10 +184,11 @@ struct rb_replication_user rb_js_replication_user(struct rb_js *js)
 
 struct rb_slice rb_js_others_name(const struct rb_js_stream *stream, uint64_t node)
 {
-    const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
-    const struct rb_doc_strings *lists[] = { asset == NULL ? NULL : &asset->doc->members,
-                                             asset == NULL ? NULL : &asset->doc->leaving };
-    for (uint32_t i = 0; asset != NULL && i < 2; i++) {
+    const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
+    const struct rb_doc_strings *lists[] = { assignment == NULL ? NULL : &assignment->doc->members,
+                                             assignment == NULL ? NULL
+                                                                : &assignment->doc->leaving };
+    for (uint32_t i = 0; assignment != NULL && i < 2; i++) {
         for (uint32_t at = 0; at < lists[i]->count; at++) {
             if (rb_js_server_number(lists[i]->items[at]) == node) {
                 return lists[i]->items[at];

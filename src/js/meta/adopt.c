@@ -71,7 +71,7 @@ static const struct rb_js_server *find(const struct rb_js_server *servers, uint3
 
 /* An error is not told: the other home asks again. */
 static void propose(struct rb_js_account *account, struct rb_arena *arena,
-                    struct rb_js_asset_doc *doc, uint64_t node)
+                    struct rb_js_meta_record *doc, uint64_t node)
 {
     struct rb_js *js = account->js;
     const size_t bytes = RB_RAFT_MEMBERS_MAX * sizeof(struct rb_js_server);
@@ -79,7 +79,7 @@ static void propose(struct rb_js_account *account, struct rb_arena *arena,
     if (servers == NULL) {
         return;
     }
-    uint32_t count = rb_js_board_servers(js->meta->board, servers, RB_RAFT_MEMBERS_MAX);
+    uint32_t count = rb_js_feed_servers(js->meta->feed, servers, RB_RAFT_MEMBERS_MAX);
     const struct rb_js_server *server = find(servers, count, node);
     if (server != NULL) {
         struct rb_slice name = rb_slice_text(server->name);
@@ -102,14 +102,14 @@ void rb_js_adopt_take(struct rb_js_account *account, uint64_t node, uint64_t cre
     if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
         return;
     }
-    struct rb_js_asset_doc *doc = rb_arena_take(arena, sizeof(*doc));
+    struct rb_js_meta_record *doc = rb_arena_take(arena, sizeof(*doc));
     if (doc != NULL) {
-        rb_doc_init(&rb_js_asset_type, doc);
+        rb_doc_init(&rb_js_meta_record_type, doc);
         doc->created = created_ns;
     }
     if (doc != NULL &&
         rb_doc_read(arena, &rb_js_stream_config_type, config, false, &doc->config, text) &&
-        rb_js_asset_find(account, doc->config.name) == NULL &&
+        rb_js_assignment_find(account, doc->config.name) == NULL &&
         !overlaps(account, &doc->config, true)) {
         propose(account, arena, doc, node);
     }
@@ -123,9 +123,9 @@ static bool is_unknown(struct rb_js_stream *stream, struct rb_slice server)
     if (stream->phase != RB_JS_STREAM_SERVING || rb_js_stream_group_number(stream) != 0) {
         return false;
     }
-    const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
-    return asset == NULL ||
-           (asset->doc->deleted && !rb_js_asset_drops(asset, server, stream->created_ns));
+    const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
+    return assignment == NULL || (assignment->doc->deleted &&
+                                  !rb_js_assignment_drops(assignment, server, stream->created_ns));
 }
 
 static void offer(struct rb_js_meta *meta, struct rb_js_stream *stream)
@@ -153,7 +153,8 @@ static void removed(struct rb_js_change *change, struct rb_js_stream *stream,
 static bool has_come_back(const struct rb_js_stream *stream)
 {
     return stream->phase != RB_JS_STREAM_OPENING &&
-           rb_js_asset_any(stream->account, stream->name) == NULL && rb_js_listed_no_more(stream);
+           rb_js_assignment_any(stream->account, stream->name) == NULL &&
+           rb_js_listed_no_more(stream);
 }
 
 static struct rb_js_account *account_at(const struct rb_js *js, uint32_t place)
@@ -184,9 +185,9 @@ static bool look(struct rb_js_meta *meta, struct rb_js_account *account, uint32_
     while (stream != NULL && *left > 0) {
         (*left)--;
         keep_place(own, stream);
-        const struct rb_js_asset *asset = rb_js_asset_any(account, stream->name);
-        if (asset != NULL) {
-            rb_js_listed_note(asset);
+        const struct rb_js_assignment *assignment = rb_js_assignment_any(account, stream->name);
+        if (assignment != NULL) {
+            rb_js_listed_note(assignment);
         }
         if (has_come_back(stream)) {
             own->due_ns = meta->js->now_ns + NEXT_NS;

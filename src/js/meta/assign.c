@@ -1,15 +1,15 @@
 /* assign.c - every server's part of carrying out a record: it has a replica, or has none.
  *
- * Each record, and each lead that this server takes, gives the asset a *duty*, which is looked at until
+ * Each record, and each lead that this server takes, gives the assignment a *duty*, which is looked at until
  * nothing is left to do. A look compares the record with what is there; so it does not matter what was
  * done before a restart, or by an earlier leader.
  *
- * 1. At most one change of the local replica is under way for an asset, but for a configuration that
+ * 1. At most one change of the local replica is under way for an assignment, but for a configuration that
  *    waits for another leader.
  * 2. A replica is made with the record's first members only if this home is one of them and has never
- *    had another replica of the group, whose votes would be forgotten: asset.h says how long a record
+ *    had another replica of the group, whose votes would be forgotten: assignment.h says how long a record
  *    keeps them. Otherwise it joins, and the leader adds it.
- * 3. A duty waits while its asset is a proposal of this home (version 0): the meta group may refuse it,
+ * 3. A duty waits while its assignment is a proposal of this home (version 0): the meta group may refuse it,
  *    and a new stream has no number for its group yet.
  * 4. A stream that the start found does not lead until a current record confirms it. The store may be an
  *    old backup, from before the stream moved, grew or was deleted.
@@ -33,9 +33,9 @@
 #define LEADER_NS (100 * MS_NS)
 #define UNDECIDED_NS (50 * MS_NS) /* a record wakes the duty at once; a refusal does not */
 
-uint64_t rb_js_duty_number(const struct rb_js_asset *asset)
+uint64_t rb_js_duty_number(const struct rb_js_assignment *assignment)
 {
-    return asset->doc->number != 0 ? asset->doc->number : asset->version;
+    return assignment->doc->number != 0 ? assignment->doc->number : assignment->version;
 }
 
 /* ---------------------------------------------------------------- duties */
@@ -52,17 +52,17 @@ static void free_duty(struct rb_js_duty *duty)
 {
     rb_wheel_disarm(&duty->js->wheel, &duty->alarm.timer);
     rb_list_remove(&duty->link);
-    if (duty->asset != NULL) {
-        duty->asset->work = NULL;
+    if (duty->assignment != NULL) {
+        duty->assignment->work = NULL;
     }
     rb_free(duty->js->budget, duty, sizeof(*duty));
 }
 
 /* NULL: memory was refused; the next record or lead tries again. */
-static struct rb_js_duty *need_duty(struct rb_js_asset *asset)
+static struct rb_js_duty *need_duty(struct rb_js_assignment *assignment)
 {
-    struct rb_js *js = asset->account->js;
-    struct rb_js_duty *duty = asset->work;
+    struct rb_js *js = assignment->account->js;
+    struct rb_js_duty *duty = assignment->work;
     if (duty == NULL) {
         duty = rb_alloc(js->budget, sizeof(*duty));
         if (duty == NULL) {
@@ -70,38 +70,38 @@ static struct rb_js_duty *need_duty(struct rb_js_asset *asset)
                 js->text_log,
                 "memory budget spent: a decision about stream \"%.*s\" of account \"%.*s\" is "
                 "not carried out here",
-                RB_S_ARG(asset->doc->config.name), RB_S_ARG(asset->doc->account));
+                RB_S_ARG(assignment->doc->config.name), RB_S_ARG(assignment->doc->account));
             return NULL;
         }
         duty->js = js;
-        duty->asset = asset;
+        duty->assignment = assignment;
         duty->alarm.owner = duty;
         rb_timer_init(&duty->alarm.timer, RB_JS_TIMER_ASSIGN);
         rb_list_init(&duty->link);
-        asset->work = duty;
+        assignment->work = duty;
     }
     return duty;
 }
 
-void rb_js_assign(struct rb_js_asset *asset, uint64_t before)
+void rb_js_assign(struct rb_js_assignment *assignment, uint64_t before)
 {
-    struct rb_js_duty *duty = need_duty(asset);
+    struct rb_js_duty *duty = need_duty(assignment);
     if (duty != NULL) {
         duty->configured = duty->complained = false;
         duty->attempts = 0;
         duty->mark = 0;
         duty->answer_until_ns =
-            asset->doc->answer == NULL ? 0 : duty->js->now_ns + RB_JS_PATIENCE_NS;
+            assignment->doc->answer == NULL ? 0 : duty->js->now_ns + RB_JS_PATIENCE_NS;
         wake(duty);
     }
 }
 
-void rb_js_assign_end(struct rb_js_asset *asset)
+void rb_js_assign_end(struct rb_js_assignment *assignment)
 {
-    struct rb_js_duty *duty = asset->work;
+    struct rb_js_duty *duty = assignment->work;
     if (duty != NULL && duty->changing) {
-        asset->work = NULL;
-        duty->asset = NULL;
+        assignment->work = NULL;
+        duty->assignment = NULL;
     } else if (duty != NULL) {
         free_duty(duty);
     }
@@ -112,10 +112,10 @@ void rb_js_assign_led(struct rb_js_stream *stream)
     if (stream->account->hidden) {
         stream->account->js->meta->group.due_ns = 0;
     }
-    struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
+    struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     /* After a start the record may be outdated, until rb_js_assign() is called for it. */
-    bool valid = asset != NULL && (asset->told || stream->account->js->meta == NULL);
-    struct rb_js_duty *duty = valid ? need_duty(asset) : NULL;
+    bool valid = assignment != NULL && (assignment->told || stream->account->js->meta == NULL);
+    struct rb_js_duty *duty = valid ? need_duty(assignment) : NULL;
     if (duty != NULL) {
         duty->configured = false;
         duty->attempts = 0;
@@ -136,12 +136,12 @@ static void changed(struct rb_js_change *change, struct rb_js_stream *stream,
 {
     struct rb_js_duty *duty = RB_CONTAINER(change, struct rb_js_duty, change);
     duty->changing = false;
-    if (duty->asset == NULL) {
+    if (duty->assignment == NULL) {
         free_duty(duty);
         return;
     }
     if (outcome->error.code != 0 && !duty->js->closing) {
-        struct rb_slice name = duty->asset->doc->config.name;
+        struct rb_slice name = duty->assignment->doc->config.name;
         duty->stuck = duty->removing;
         if (!duty->complained && (stream == NULL || rb_js_stream_leads(stream))) {
             duty->complained = true;
@@ -149,11 +149,11 @@ static void changed(struct rb_js_change *change, struct rb_js_stream *stream,
                 duty->js->text_log,
                 "JetStream stream \"%.*s\" of account \"%.*s\": a decision of the cluster is "
                 "not carried out here: %s",
-                RB_S_ARG(name), RB_S_ARG(duty->asset->doc->account), outcome->error.text);
+                RB_S_ARG(name), RB_S_ARG(duty->assignment->doc->account), outcome->error.text);
         }
         duty->configured = false;
-        if (stream == NULL && duty->asset->version != 0 &&
-            duty->asset->doc->members.count == 1) { /* else another may do better */
+        if (stream == NULL && duty->assignment->version != 0 &&
+            duty->assignment->doc->members.count == 1) { /* else another may do better */
             rb_js_duty_answer(duty, NULL, &outcome->error);
         }
         if (rb_list_empty(&duty->link)) { /* it is looked at again later */
@@ -178,15 +178,15 @@ void rb_js_duty_answer(struct rb_js_duty *duty, struct rb_js_stream *stream,
 {
     static const struct rb_js_error none;
     struct rb_js *js = duty->js;
-    const struct rb_js_asset_answer *answer = duty->asset->doc->answer;
+    const struct rb_js_assignment_answer *answer = duty->assignment->doc->answer;
     bool waits = answer != NULL && js->now_ns < duty->answer_until_ns &&
-                 duty->asset->answered < duty->asset->version;
+                 duty->assignment->answered < duty->assignment->version;
     duty->answer_until_ns = 0;
     if (!waits) {
         return;
     }
     if (js->meta != NULL) {
-        rb_js_report_answered(duty->asset);
+        rb_js_report_answered(duty->assignment);
     }
     if (error == NULL && stream->replicated && !answer->existed &&
         rb_slice_equal(answer->type, RB_S("stream_create"))) {
@@ -196,7 +196,8 @@ void rb_js_duty_answer(struct rb_js_duty *duty, struct rb_js_stream *stream,
         rb_js_advise_stream(stream, "modify"); /* nothing had to change */
     }
     if (js->api.answer_made != NULL) {
-        js->api.answer_made(duty->asset->account, stream, answer, error == NULL ? &none : error);
+        js->api.answer_made(duty->assignment->account, stream, answer,
+                            error == NULL ? &none : error);
     }
 }
 
@@ -225,15 +226,15 @@ bool rb_js_assign_forgot(const struct rb_js *js)
     return js->unknown_groups || is_restored(js);
 }
 
-static bool has_one_replica(const struct rb_js_asset_doc *doc)
+static bool has_one_replica(const struct rb_js_meta_record *doc)
 {
     return doc->members.count == 1 && doc->leaving.count == 0;
 }
 
-bool rb_js_assign_lost(const struct rb_js_asset *asset, const struct rb_js_stream *stream)
+bool rb_js_assign_lost(const struct rb_js_assignment *assignment, const struct rb_js_stream *stream)
 {
     struct rb_js_replica_log log = rb_js_replica_log(&stream->group);
-    return has_one_replica(asset->doc) && stream->phase == RB_JS_STREAM_SERVING && log.runs &&
+    return has_one_replica(assignment->doc) && stream->phase == RB_JS_STREAM_SERVING && log.runs &&
            !log.has_state && rb_js_replica_status(&stream->group).leader.node == 0;
 }
 
@@ -241,24 +242,25 @@ bool rb_js_assign_lost(const struct rb_js_asset *asset, const struct rb_js_strea
  * the stream and a client still waits for it. */
 static bool is_first(const struct rb_js_duty *duty)
 {
-    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    const struct rb_js_meta_record *doc = duty->assignment->doc;
     struct rb_raft_members first = { .count = 0 };
-    bool is_new = doc->answer != NULL && rb_js_duty_number(duty->asset) == duty->asset->version;
+    bool is_new =
+        doc->answer != NULL && rb_js_duty_number(duty->assignment) == duty->assignment->version;
     return rb_js_first_read(doc->first, &first) && contains(&first, duty->js) &&
            (!rb_js_assign_forgot(duty->js) || is_new);
 }
 
 static uint64_t make(struct rb_js_duty *duty)
 {
-    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    const struct rb_js_meta_record *doc = duty->assignment->doc;
     struct rb_raft_members first = { .count = 0 };
     bool known = rb_js_first_read(doc->first, &first);
     bool begins = is_first(duty);
-    bool alone = rb_js_asset_keeps_nothing(doc) ||
+    bool alone = rb_js_assignment_keeps_nothing(doc) ||
                  (doc->config.num_replicas <= 1 && has_one_replica(doc) && doc->rescue == NULL &&
                   (known ? begins && first.count == 1
-                         : rb_js_duty_number(duty->asset) == duty->asset->version));
-    struct rb_js_group_origin replica = { .number = alone ? 0 : rb_js_duty_number(duty->asset),
+                         : rb_js_duty_number(duty->assignment) == duty->assignment->version));
+    struct rb_js_group_origin replica = { .number = alone ? 0 : rb_js_duty_number(duty->assignment),
                                           .first = begins ? &first : NULL,
                                           .created_ns = doc->created };
     if (has_one_replica(doc) && !alone && !begins) {
@@ -269,9 +271,11 @@ static uint64_t make(struct rb_js_duty *duty)
             RB_S_ARG(doc->config.name), RB_S_ARG(doc->account));
     }
     const struct rb_js_stream_config *config =
-        begins && !rb_js_asset_keeps_nothing(doc) && doc->first_config != NULL ? doc->first_config
-                                                                               : &doc->config;
-    rb_js_stream_create_replica(duty->asset->account, config, &replica, rb_js_duty_change(duty));
+        begins && !rb_js_assignment_keeps_nothing(doc) && doc->first_config != NULL
+            ? doc->first_config
+            : &doc->config;
+    rb_js_stream_create_replica(duty->assignment->account, config, &replica,
+                                rb_js_duty_change(duty));
     return RB_JS_DUTY_WAITS;
 }
 
@@ -294,7 +298,7 @@ static uint64_t let_go(struct rb_js_duty *duty, struct rb_js_stream *stream, con
     }
     struct rb_js_change *change = rb_js_duty_change(duty);
     duty->removing = true;
-    rb_js_assign_remove(stream, duty->asset->doc->deleted, why, change);
+    rb_js_assign_remove(stream, duty->assignment->doc->deleted, why, change);
     return RB_JS_DUTY_WAITS;
 }
 
@@ -302,10 +306,10 @@ static uint64_t let_go(struct rb_js_duty *duty, struct rb_js_stream *stream, con
 static uint64_t lack_state(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
     struct rb_js_error error;
-    if (rb_js_asset_keeps_nothing(duty->asset->doc)) {
+    if (rb_js_assignment_keeps_nothing(duty->assignment->doc)) {
         return let_go(duty, stream, "it has no state, and a stream in memory begins anew");
     }
-    if (rb_js_duty_number(duty->asset) != duty->asset->version) {
+    if (rb_js_duty_number(duty->assignment) != duty->assignment->version) {
         rb_js_error_set(&error, RB_JS_E_STREAM_OFFLINE_WHY, RB_JS_ONLY_REPLICA_LOST);
         rb_js_duty_answer(duty, stream, &error);
     }
@@ -315,7 +319,7 @@ static uint64_t lack_state(struct rb_js_duty *duty, struct rb_js_stream *stream)
 /* Asks for the lead of a new group at once, instead of waiting for an election. */
 static uint64_t follow(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
-    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    const struct rb_js_meta_record *doc = duty->assignment->doc;
     struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     struct rb_slice preferred = doc->preferred.len > 0 ? doc->preferred : doc->members.items[0];
     if (status.leader.node == 0 && status.commit_index == 0 && duty->attempts < CAMPAIGNS_MAX &&
@@ -334,12 +338,12 @@ static uint64_t follow(struct rb_js_duty *duty, struct rb_js_stream *stream)
 static uint64_t stay_away(struct rb_js_duty *duty, struct rb_js_stream *stream, bool listed,
                           const char *why)
 {
-    if (duty->asset->doc->deleted) {
+    if (duty->assignment->doc->deleted) {
         return RB_JS_DUTY_DONE;
     }
     rb_js_conflict(stream, why);
     if (listed) {
-        rb_js_meta_unable(duty->asset); /* until a newer record comes */
+        rb_js_meta_unable(duty->assignment); /* until a newer record comes */
     }
     return listed ? SECOND_NS : RB_JS_DUTY_DONE;
 }
@@ -348,7 +352,7 @@ static uint64_t stay_away(struct rb_js_duty *duty, struct rb_js_stream *stream, 
  * acknowledged messages that nobody else has. */
 static uint64_t follow_rescue(struct rb_js_duty *duty, struct rb_js_stream *stream, bool listed)
 {
-    const struct rb_js_asset_rescue *rescue = duty->asset->doc->rescue;
+    const struct rb_js_assignment_rescue *rescue = duty->assignment->doc->rescue;
     struct rb_slice self = duty->js->settings->server_name;
     struct rb_js_replica_log log = rb_js_replica_log(&stream->group);
     bool last = rb_js_stream_group_number(stream) == rescue->number;
@@ -359,28 +363,28 @@ static uint64_t follow_rescue(struct rb_js_duty *duty, struct rb_js_stream *stre
         rb_log_wrn(duty->js->text_log,
                    "JetStream stream \"%.*s\" of account \"%.*s\" is rescued: it goes on with the "
                    "replica of this server",
-                   RB_S_ARG(stream->name), RB_S_ARG(duty->asset->doc->account));
-        rb_js_stream_refound(stream, rb_js_duty_number(duty->asset), rb_js_duty_change(duty));
+                   RB_S_ARG(stream->name), RB_S_ARG(duty->assignment->doc->account));
+        rb_js_stream_refound(stream, rb_js_duty_number(duty->assignment), rb_js_duty_change(duty));
         return RB_JS_DUTY_WAITS;
     }
-    if ((last && rb_js_asset_names(&rescue->compared, self)) || (log.runs && log.last_index == 0)) {
+    if ((last && rb_js_is_among(&rescue->compared, self)) || (log.runs && log.last_index == 0)) {
         return let_go(duty, stream, "the stream was rescued with a replica that has no less");
     }
     return stay_away(duty, stream, listed, "the stream was rescued without this replica");
 }
 
-static bool is_its_own(const struct rb_js_asset *asset, const struct rb_js_stream *stream)
+static bool is_its_own(const struct rb_js_assignment *assignment, const struct rb_js_stream *stream)
 {
     uint64_t number = rb_js_stream_group_number(stream);
-    return number == 0 ? stream->created_ns == asset->doc->created
-                       : number == rb_js_duty_number(asset);
+    return number == 0 ? stream->created_ns == assignment->doc->created
+                       : number == rb_js_duty_number(assignment);
 }
 
 /* Invariant 4: true if the local stream would lead alone, although the cluster has given it other
  * replicas. */
 static bool is_outgrown(const struct rb_js_duty *duty, const struct rb_js_stream *stream)
 {
-    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    const struct rb_js_meta_record *doc = duty->assignment->doc;
     bool restored = is_restored(duty->js);
     if (!stream->unconfirmed || doc->members.count + doc->leaving.count == 1) {
         return false;
@@ -406,9 +410,10 @@ static uint64_t rejoin(struct rb_js_duty *duty, struct rb_js_stream *stream)
                    "JetStream stream \"%.*s\" of account \"%.*s\" is from before it got other "
                    "replicas (an old backup?): this copy is not served, and is replaced as soon as "
                    "the other replicas have a leader",
-                   RB_S_ARG(stream->name), RB_S_ARG(duty->asset->doc->account));
+                   RB_S_ARG(stream->name), RB_S_ARG(duty->assignment->doc->account));
     }
-    bool has_leader = rb_js_peers_heard_leader(duty->js->peers, rb_js_duty_number(duty->asset));
+    bool has_leader =
+        rb_js_peers_heard_leader(duty->js->peers, rb_js_duty_number(duty->assignment));
     return has_leader ? let_go(duty, stream, "it is outdated, and the leader sends a new one")
                       : LEADER_NS;
 }
@@ -416,27 +421,27 @@ static uint64_t rejoin(struct rb_js_duty *duty, struct rb_js_stream *stream)
 /* Returns as rb_js_duty_lead(). */
 static uint64_t carry_out(struct rb_js_duty *duty)
 {
-    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    const struct rb_js_meta_record *doc = duty->assignment->doc;
     struct rb_slice self = duty->js->settings->server_name;
-    struct rb_js_stream *stream = rb_js_stream_any(duty->asset->account, doc->config.name);
-    bool member = rb_js_asset_names(&doc->members, self);
-    bool listed = member || rb_js_asset_names(&doc->leaving, self);
+    struct rb_js_stream *stream = rb_js_stream_any(duty->assignment->account, doc->config.name);
+    bool member = rb_js_is_among(&doc->members, self);
+    bool listed = member || rb_js_is_among(&doc->leaving, self);
     const char *deleted = "the stream was deleted";
     const char *why =
         doc->deleted ? deleted : "the cluster has assigned the stream to other servers";
     if (stream != NULL && stream->phase == RB_JS_STREAM_OPENING) {
         return 10 * MS_NS;
     }
-    if (stream != NULL && rb_js_asset_outdates(duty->asset, stream)) {
+    if (stream != NULL && rb_js_assignment_outdates(duty->assignment, stream)) {
         return follow_rescue(duty, stream, listed);
     }
-    if (stream != NULL && rb_js_asset_drops(duty->asset, self, stream->created_ns)) {
+    if (stream != NULL && rb_js_assignment_drops(duty->assignment, self, stream->created_ns)) {
         return let_go(duty, stream, stream->created_ns == doc->created ? why : deleted);
     }
     if (stream != NULL && rb_js_listed_no_more(stream)) {
         return let_go(duty, stream, RB_JS_WAS_DELETED);
     }
-    if (stream != NULL && !is_its_own(duty->asset, stream)) {
+    if (stream != NULL && !is_its_own(duty->assignment, stream)) {
         return stay_away(duty, stream, listed, "the cluster has another stream with its name");
     }
     if (doc->deleted || !listed) {
@@ -456,9 +461,9 @@ static uint64_t carry_out(struct rb_js_duty *duty)
     if (is_outgrown(duty, stream)) {
         return rejoin(duty, stream);
     }
-    rb_js_listed_note(duty->asset);
+    rb_js_listed_note(duty->assignment);
     rb_js_stream_confirm(stream);
-    if (rb_js_assign_lost(duty->asset, stream)) {
+    if (rb_js_assign_lost(duty->assignment, stream)) {
         return lack_state(duty, stream);
     }
     return rb_js_stream_leads(stream) ? rb_js_duty_lead(duty, stream) : follow(duty, stream);
@@ -468,14 +473,15 @@ static uint64_t carry_out(struct rb_js_duty *duty)
  * another duty goes on, and this one only awaits its change. */
 static void leave_behind(struct rb_js_duty *duty)
 {
-    struct rb_js_asset *asset = duty->asset;
-    const struct rb_js_stream *stream = rb_js_stream_any(asset->account, asset->doc->config.name);
+    struct rb_js_assignment *assignment = duty->assignment;
+    const struct rb_js_stream *stream =
+        rb_js_stream_any(assignment->account, assignment->doc->config.name);
     if (stream == NULL || rb_js_stream_leads(stream)) {
         rb_wheel_arm(&duty->js->wheel, &duty->alarm.timer, duty->js->now_ns + SECOND_NS);
         return;
     }
-    rb_js_assign_end(asset);
-    struct rb_js_duty *next = need_duty(asset);
+    rb_js_assign_end(assignment);
+    struct rb_js_duty *next = need_duty(assignment);
     if (next != NULL) {
         next->answer_until_ns = duty->answer_until_ns;
         wake(next);
@@ -484,13 +490,14 @@ static void leave_behind(struct rb_js_duty *duty)
 
 static void look(struct rb_js_duty *duty)
 {
-    if (duty->changing && duty->proposes && duty->asset != NULL) {
+    if (duty->changing && duty->proposes && duty->assignment != NULL) {
         leave_behind(duty);
     }
     if (duty->changing) {
         return; /* its end brings the next look */
     }
-    uint64_t wait_ns = duty->asset->version == 0 ? UNDECIDED_NS : carry_out(duty); /* invariant 3 */
+    uint64_t wait_ns =
+        duty->assignment->version == 0 ? UNDECIDED_NS : carry_out(duty); /* invariant 3 */
     if (wait_ns == RB_JS_DUTY_DONE) {
         free_duty(duty);
     } else if (wait_ns != RB_JS_DUTY_WAITS && rb_list_empty(&duty->link)) {

@@ -18,25 +18,26 @@
  * advisory say so, and this server has no replica. */
 #pragma once
 
-#include "js/meta/asset.h"
+#include "js/meta/assignment.h"
 
 /** Of a client that waits for an answer. */
 #define RB_JS_PATIENCE_NS UINT64_C(5000000000)
 
 /**
- * A record about this asset was applied; `before`: its version until then, 0 if it is new. While
- * asset->version is 0, asset->doc is a proposal that may vanish: nothing of it must be carried out.
+ * A record about this assignment was applied; `before`: its version until then, 0 if it is new. While
+ * assignment->version is 0, assignment->doc is a proposal that may vanish: nothing of it must be carried out.
  */
-void rb_js_assign(struct rb_js_asset *asset, uint64_t before);
+void rb_js_assign(struct rb_js_assignment *assignment, uint64_t before);
 /** True if damage or an old backup may have made this home forget a replica, and the votes it gave. */
 bool rb_js_assign_forgot(const struct rb_js *js);
 /** Why requests about a stream fail whose only replica is lost. */
 #define RB_JS_ONLY_REPLICA_LOST                                                                    \
     "its only replica is lost; delete the stream, or bring its server's store back"
 /** True if `stream` is to be the only replica, and waits for a state that nobody has. */
-bool rb_js_assign_lost(const struct rb_js_asset *asset, const struct rb_js_stream *stream);
-/** The asset is about to be freed or forgotten. */
-void rb_js_assign_end(struct rb_js_asset *asset);
+bool rb_js_assign_lost(const struct rb_js_assignment *assignment,
+                       const struct rb_js_stream *stream);
+/** The assignment is about to be freed or forgotten. */
+void rb_js_assign_end(struct rb_js_assignment *assignment);
 /** Once a turn: goes on with what had to wait. True: there was work. */
 bool rb_js_assign_turn(struct rb_js *js);
 /** When that has work though nothing happens; core's clock. */

@@ -15,8 +15,8 @@ struct rb_js_duty {
     struct rb_list link; /* in js->duties: to be looked at in this turn */
     struct rb_js_alarm alarm;
     struct rb_js *js;
-    struct rb_js_asset *asset;  /* NULL: it is gone, and only `change` is awaited */
-    struct rb_js_change change; /* of the local replica; lent while `changing` */
+    struct rb_js_assignment *assignment; /* NULL: it is gone, and only `change` is awaited */
+    struct rb_js_change change;          /* of the local replica; lent while `changing` */
     bool changing;
     bool removing;            /* `change` removes the replica */
     bool proposes;            /* `change` proposes the configuration */
@@ -34,7 +34,7 @@ struct rb_js_change *rb_js_duty_change(struct rb_js_duty *duty);
 void rb_js_duty_answer(struct rb_js_duty *duty, struct rb_js_stream *stream,
                        const struct rb_js_error *error);
 /** The number of the stream's group. */
-uint64_t rb_js_duty_number(const struct rb_js_asset *asset);
+uint64_t rb_js_duty_number(const struct rb_js_assignment *assignment);
 
 /** Removes a replica, and logs why. `all`, `change`: as rb_js_stream_remove_replica(). */
 void rb_js_assign_remove(struct rb_js_stream *stream, bool all, const char *why,
@@ -43,8 +43,8 @@ void rb_js_assign_remove(struct rb_js_stream *stream, bool all, const char *why,
     "the stream was deleted, and an old backup or damage has brought this replica back"
 
 /* listed.c */
-/** Notes in the log that the cluster has a record of the local stream, if that is the asset's. */
-void rb_js_listed_note(const struct rb_js_asset *asset);
+/** Notes in the log that the cluster has a record of the local stream, if that is the assignment's. */
+void rb_js_listed_note(const struct rb_js_assignment *assignment);
 /** True if the cluster has deleted this stream and forgotten it. Call when all records are here. */
 bool rb_js_listed_no_more(const struct rb_js_stream *stream);
 

@@ -25,14 +25,14 @@ struct rb_js_claims {
 };
 
 /* NULL: the document claims nothing. */
-static const struct rb_js_stream_config *config_of(const struct rb_js_asset_doc *doc)
+static const struct rb_js_stream_config *config_of(const struct rb_js_meta_record *doc)
 {
     return doc == NULL || doc->deleted ? NULL
            : doc->restored != NULL     ? doc->restored
                                        : &doc->config;
 }
 
-static const struct rb_doc_strings *subjects_of(const struct rb_js_asset_doc *doc)
+static const struct rb_doc_strings *subjects_of(const struct rb_js_meta_record *doc)
 {
     static const struct rb_doc_strings none;
     return config_of(doc) == NULL ? &none : &config_of(doc)->subjects;
@@ -56,7 +56,7 @@ int64_t rb_js_claimed_bytes(const struct rb_js_stream_config *config)
 }
 
 /* `sign`: 1 adds the stream, -1 takes it away. */
-static void count(struct rb_js_claims *claims, const struct rb_js_asset_doc *doc, int64_t sign)
+static void count(struct rb_js_claims *claims, const struct rb_js_meta_record *doc, int64_t sign)
 {
     const struct rb_js_stream_config *config = config_of(doc);
     if (config != NULL) {
@@ -89,8 +89,8 @@ void rb_js_claims_forget(struct rb_js_account *account)
     }
 }
 
-void rb_js_claims_change(struct rb_js_account *account, const struct rb_js_asset_doc *before,
-                         const struct rb_js_asset_doc *doc)
+void rb_js_claims_change(struct rb_js_account *account, const struct rb_js_meta_record *before,
+                         const struct rb_js_meta_record *doc)
 {
     struct rb_js_claims *claims = account->claims;
     if (claims == NULL) {
@@ -122,8 +122,10 @@ static bool collect(struct rb_js_account *account)
     }
     *account->claims = (struct rb_js_claims){ .arena = arena };
     rb_subject_set_init(&account->claims->set, account->js->budget);
-    for (const struct rb_list *at = account->assets.next; at != &account->assets; at = at->next) {
-        rb_js_claims_change(account, NULL, RB_CONTAINER(at, const struct rb_js_asset, link)->doc);
+    for (const struct rb_list *at = account->assignments.next; at != &account->assignments;
+         at = at->next) {
+        rb_js_claims_change(account, NULL,
+                            RB_CONTAINER(at, const struct rb_js_assignment, link)->doc);
     }
     return account->claims != NULL;
 }
@@ -148,15 +150,16 @@ static bool has_many_stars(const struct rb_doc_strings *subjects)
 }
 
 static bool look_at_each(const struct rb_js_account *account, const struct rb_doc_strings *subjects,
-                         const struct rb_js_asset *but, bool *ret_overlap)
+                         const struct rb_js_assignment *but, bool *ret_overlap)
 {
     struct rb_subject_set set;
     rb_subject_set_init(&set, account->js->budget);
     bool good = rb_js_subjects_add(&set, subjects);
-    for (const struct rb_list *at = account->assets.next;
-         good && !*ret_overlap && at != &account->assets; at = at->next) {
-        const struct rb_js_asset *asset = RB_CONTAINER(at, const struct rb_js_asset, link);
-        *ret_overlap = asset != but && overlaps(&set, subjects_of(asset->doc));
+    for (const struct rb_list *at = account->assignments.next;
+         good && !*ret_overlap && at != &account->assignments; at = at->next) {
+        const struct rb_js_assignment *assignment =
+            RB_CONTAINER(at, const struct rb_js_assignment, link);
+        *ret_overlap = assignment != but && overlaps(&set, subjects_of(assignment->doc));
     }
     rb_subject_set_deinit(&set);
     return good;
@@ -179,11 +182,11 @@ static void look_up(struct rb_js_account *account, const struct rb_doc_strings *
 }
 
 bool rb_js_claims_compare(struct rb_js_account *account, const struct rb_js_stream_config *config,
-                          const struct rb_js_asset *but, struct rb_js_claimed *ret_claimed)
+                          const struct rb_js_assignment *but, struct rb_js_claimed *ret_claimed)
 {
-    const struct rb_js_asset_doc *own = but == NULL ? NULL : but->doc;
+    const struct rb_js_meta_record *own = but == NULL ? NULL : but->doc;
     *ret_claimed = (struct rb_js_claimed){ .streams = 0 };
-    if (account->assets.next == NULL || rb_list_empty(&account->assets)) {
+    if (account->assignments.next == NULL || rb_list_empty(&account->assignments)) {
         return true;
     }
     if (account->claims == NULL && !collect(account)) {

@@ -2,7 +2,7 @@
  * number. A request is compared with all of them at once. */
 #pragma once
 
-#include "js/meta/asset.h"
+#include "js/meta/assignment.h"
 
 /** What a stream takes of its account's limit: max_bytes for each replica. */
 int64_t rb_js_claimed_bytes(const struct rb_js_stream_config *config);
@@ -15,9 +15,9 @@ struct rb_js_claimed {
 };
 /** Compares `config` with all streams but `but`, which may be NULL. False: memory was refused. */
 bool rb_js_claims_compare(struct rb_js_account *account, const struct rb_js_stream_config *config,
-                          const struct rb_js_asset *but, struct rb_js_claimed *ret_claimed);
-/** Call whenever an asset gets another document; NULL: it had none, or has none from now on. */
-void rb_js_claims_change(struct rb_js_account *account, const struct rb_js_asset_doc *before,
-                         const struct rb_js_asset_doc *doc);
-/** Frees them; the next comparison collects them from the assets. */
+                          const struct rb_js_assignment *but, struct rb_js_claimed *ret_claimed);
+/** Call whenever an assignment gets another document; NULL: it had none, or has none from now on. */
+void rb_js_claims_change(struct rb_js_account *account, const struct rb_js_meta_record *before,
+                         const struct rb_js_meta_record *doc);
+/** Frees them; the next comparison collects them from the assignments. */
 void rb_js_claims_forget(struct rb_js_account *account);

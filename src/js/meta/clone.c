@@ -46,7 +46,7 @@ void rb_js_clone_turn(struct rb_js_meta *meta)
     if (!meta->doubted || doubt->proven) {
         return;
     }
-    if (rb_js_board_outdated(meta->board)) {
+    if (rb_js_feed_outdated(meta->feed)) {
         doubt->proven = true;
         rb_log_err(js->text_log,
                    "JetStream is set aside: this server is a clone of another one with its "

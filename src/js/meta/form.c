@@ -113,12 +113,12 @@ static int64_t count_of(const _Atomic int64_t *value)
 
 static void learn_own(struct rb_js_meta *meta)
 {
-    const struct rb_js_board_options *options = rb_js_board_options(meta->board);
+    const struct rb_js_feed_options *options = rb_js_feed_options(meta->feed);
     const struct rb_js *js = meta->js;
     struct rb_js_facts *own = &meta->form->own;
     struct rb_js_server *server = &own->server;
     own->founders.count = 0;
-    own->complete = rb_js_board_self(meta->board, server) &&
+    own->complete = rb_js_feed_self(meta->feed, server) &&
                     options->founders(options->ctx, &own->founders) && own->founders.count > 0;
     own->cluster = meta->identity.cluster;
     own->term = meta->group.told_term;
@@ -185,7 +185,7 @@ static void tell_servers(struct rb_js_meta *meta)
     for (uint32_t i = 0; i < count; i++) {
         servers[i].empties = rb_js_members_is(meta, servers[i].number, RB_JS_GONE_EMPTIES);
     }
-    rb_js_board_set_servers(meta->board, servers, count, meta->js->now_ns);
+    rb_js_feed_set_servers(meta->feed, servers, count, meta->js->now_ns);
     rb_js_members_tell_gone(meta);
     rb_free(meta->js->budget, servers, max * sizeof(*servers));
 }

@@ -158,7 +158,7 @@ static bool may_begin(const struct rb_js_meta *meta, struct circle *circle, stru
 /* Invariant 4. */
 static bool has_met_foreign(struct rb_js_meta *meta)
 {
-    const struct rb_js_board_options *options = rb_js_board_options(meta->board);
+    const struct rb_js_feed_options *options = rb_js_feed_options(meta->feed);
     char *name = meta->form->foreign;
     if (name[0] == '\0' && options->foreign != NULL && options->foreign(options->ctx, name)) {
         rb_log_err(meta->js->text_log,
@@ -214,7 +214,7 @@ bool rb_js_found(struct rb_js_meta *meta, struct rb_raft_members *ret_members)
     }
     if (js->now_ns >= form->waits_ns) {
         form->waits_ns = js->now_ns + TELL_NS;
-        const struct rb_js_board_options *options = rb_js_board_options(meta->board);
+        const struct rb_js_feed_options *options = rb_js_feed_options(meta->feed);
         char routes[512] = "";
         if (options->missing != NULL) {
             options->missing(options->ctx, routes, sizeof(routes));

@@ -1,15 +1,15 @@
 /* group.c - home 0: the stream of the meta group.
  *
  *   the cluster is known --> the stream is made, or was found at the start
- *   its records --one by one, from the first on--> board
- *   it leads, and all records are on the board --> LEAD with its term
- *   proposals --of this term--> the stream --applied, its record is on the board--> RESULT
+ *   its records --one by one, from the first on--> feed
+ *   it leads, and all records are in the feed --> LEAD with its term
+ *   proposals --of this term--> the stream --applied, its record is in the feed--> RESULT
  *
  * 1. LEAD comes behind all records of earlier leaders, so that homes judge with all they need.
  * 2. A proposal of an earlier term was judged without records that another leader made since: it is
  *    refused.
  * 3. A record without a body says that a stream is forgotten. The leader deletes it once it is on the
- *    board. A server that has not put it there by then begins anew with all records.
+ *    feed. A server that has not put it there by then begins anew with all records.
  * 4. After a start the store may be as it was some time ago, until the group has applied the rest.
  *    Nothing is carried out before the server has all records that a leader had since then: it would make
  *    replicas that were removed, or remove some that are needed.
@@ -134,7 +134,7 @@ static bool begin_pass(struct rb_js_meta *meta)
 {
     struct rb_js_meta_group *group = &meta->group;
     struct rb_js_posted posted = { .kind = RB_JS_POSTED_BEGIN, .home = RB_JS_ALL_HOMES };
-    if (!rb_js_board_post(meta->board, &posted)) {
+    if (!rb_js_feed_post(meta->feed, &posted)) {
         return false;
     }
     group->anew = false;
@@ -148,7 +148,7 @@ static bool begin_pass(struct rb_js_meta *meta)
 static bool post_gap(struct rb_js_meta *meta)
 {
     const struct rb_js_posted posted = { .kind = RB_JS_POSTED_GAP, .home = RB_JS_ALL_HOMES };
-    return rb_js_board_post(meta->board, &posted);
+    return rb_js_feed_post(meta->feed, &posted);
 }
 
 /* Tells the homes if records may be lost here. What the only voter has lost nobody sends again, so it never
@@ -159,7 +159,7 @@ static bool post_doubt(struct rb_js_meta *meta, const struct rb_js_stream *strea
            post_gap(meta);
 }
 
-/* RB_ERR_BUSY: it has to be read, or the board has no room. */
+/* RB_ERR_BUSY: it has to be read, or the feed has no room. */
 static enum rb_err post_record(struct rb_js_meta *meta, struct rb_js_stream *stream, uint64_t seq)
 {
     struct rb_message message;
@@ -184,16 +184,16 @@ static enum rb_err post_record(struct rb_js_meta *meta, struct rb_js_stream *str
                                    .subject = message.subject,
                                    .body = message.payload,
                                    .time_ns = message.time_ns };
-    return rb_js_board_post(meta->board, &posted) ? RB_OK : RB_ERR_BUSY;
+    return rb_js_feed_post(meta->feed, &posted) ? RB_OK : RB_ERR_BUSY;
 }
 
-/* True when the board has all records. */
+/* True when the feed has all records. */
 static bool post_records(struct rb_js_meta *meta, struct rb_js_stream *stream, bool *worked)
 {
     struct rb_js_meta_group *group = &meta->group;
     struct rb_msgstore_state state;
     rb_msgstore_state(stream->store, &state);
-    if (!group->passing && (group->anew || rb_js_board_wants_all(meta->board))) {
+    if (!group->passing && (group->anew || rb_js_feed_wants_all(meta->feed))) {
         group->anew = true;
         if (!begin_pass(meta)) {
             return false;
@@ -209,7 +209,7 @@ static bool post_records(struct rb_js_meta *meta, struct rb_js_stream *stream, b
     }
     if (group->passing) {
         struct rb_js_posted posted = { .kind = RB_JS_POSTED_END, .home = RB_JS_ALL_HOMES };
-        group->passing = !post_doubt(meta, stream) || !rb_js_board_post(meta->board, &posted);
+        group->passing = !post_doubt(meta, stream) || !rb_js_feed_post(meta->feed, &posted);
         *worked = true;
     }
     return !group->passing && !group->anew;
@@ -263,7 +263,7 @@ static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *str
                                    .number = meta->group.posted,
                                    .restored = rb_js_peers_is_outdated(meta->js->peers) };
     if (status.leads || has_all(meta, status.term, meta->group.posted)) {
-        meta->group.current = post_doubt(meta, stream) && rb_js_board_post(meta->board, &posted);
+        meta->group.current = post_doubt(meta, stream) && rb_js_feed_post(meta->feed, &posted);
     }
 }
 
@@ -277,13 +277,12 @@ static void tell_lead(struct rb_js_meta *meta, const struct rb_js_stream *stream
     }
     uint64_t term = status.leads ? status.term : 0;
     struct rb_js_posted posted = { .kind = RB_JS_POSTED_LEAD, .home = RB_JS_ALL_HOMES };
-    if (group->told_term != 0 && group->told_term != term &&
-        rb_js_board_post(meta->board, &posted)) {
+    if (group->told_term != 0 && group->told_term != term && rb_js_feed_post(meta->feed, &posted)) {
         group->told_term = 0;
     }
     posted.number = term;
     if (group->told_term == 0 && term != 0 && all_posted && group->current &&
-        rb_js_board_post(meta->board, &posted)) {
+        rb_js_feed_post(meta->feed, &posted)) {
         group->told_term = term;
         meta->form->due_ns = 0;
     }
@@ -368,7 +367,7 @@ static void end_proposals(struct rb_js_meta *meta)
                                        .number = proposed->number,
                                        .err = proposed->err };
         if (proposed->ended && proposed->seq <= group->posted && !group->passing &&
-            rb_js_board_post(meta->board, &posted)) {
+            rb_js_feed_post(meta->feed, &posted)) {
             rb_list_remove(at);
             rb_js_proposed_free(proposed);
         }
@@ -435,7 +434,7 @@ static void tell_status(struct rb_js_meta *meta, const struct rb_js_stream *stre
                                                        ? meta->identity.cluster
                                                        : 0 };
     rb_js_meta_form_status(meta, stream, &status);
-    rb_js_board_set_status(meta->board, &status);
+    rb_js_feed_set_status(meta->feed, &status);
 }
 
 bool rb_js_meta_group_turn(struct rb_js_meta *meta)
@@ -466,7 +465,7 @@ bool rb_js_meta_group_turn(struct rb_js_meta *meta)
                     : worked                     ? meta->js->now_ns
                                                  : meta->js->now_ns + RETRY_NS;
     tell_lead(meta, stream, all_posted);
-    rb_js_board_proposals(meta->board, &group->proposed);
+    rb_js_feed_proposals(meta->feed, &group->proposed);
     while (!rb_list_empty(&group->proposed) &&
            give(meta, stream, RB_CONTAINER(group->proposed.next, struct rb_js_proposed, link))) {
         worked = true;
@@ -492,7 +491,7 @@ void rb_js_meta_group_close(struct rb_js_meta *meta)
     rb_msgstore_forget(&meta->group.wait);
     if (meta->js->closing && meta->group.told_term != 0) { /* the other homes wait for that */
         tell_lead(meta, NULL, false);
-        rb_js_board_wake(meta->board, 0);
+        rb_js_feed_wake(meta->feed, 0);
     }
 }
 

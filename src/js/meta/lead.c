@@ -17,7 +17,7 @@
 #define SOON_NS (20 * MS_NS)
 #define LATER_NS (100 * MS_NS)
 
-static bool is_member(const struct rb_js_asset_doc *doc, uint64_t node)
+static bool is_member(const struct rb_js_meta_record *doc, uint64_t node)
 {
     for (uint32_t i = 0; i < doc->members.count; i++) {
         if (rb_js_server_number(doc->members.items[i]) == node) {
@@ -30,7 +30,7 @@ static bool is_member(const struct rb_js_asset_doc *doc, uint64_t node)
 /* Adds the next one that is missing, or waits until all have everything. 0: they have. */
 static uint64_t complete(struct rb_js_duty *duty, struct rb_js_group *group)
 {
-    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    const struct rb_js_meta_record *doc = duty->assignment->doc;
     struct rb_raft_progress progress;
     bool waits = false;
     for (uint32_t i = 0; i < doc->members.count; i++) {
@@ -51,7 +51,7 @@ static uint64_t complete(struct rb_js_duty *duty, struct rb_js_group *group)
 /* Offers the lead to one member after the other. */
 static uint64_t give_away(struct rb_js_duty *duty, struct rb_js_group *group)
 {
-    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    const struct rb_js_meta_record *doc = duty->assignment->doc;
     uint32_t at = duty->attempts++ % doc->members.count;
     enum rb_err err = rb_js_replica_move(group, rb_js_server_number(doc->members.items[at]));
     return err == RB_OK || err == RB_ERR_BUSY ? 10 * LATER_NS : SOON_NS;
@@ -65,7 +65,7 @@ static uint64_t remove_next(const struct rb_js_duty *duty, struct rb_js_group *g
     uint64_t wait_ns = 0;
     for (uint32_t i = 0; rb_js_replica_member(group, i, &progress); i++) {
         uint64_t node = progress.member.id.node;
-        if (!is_member(duty->asset->doc, node) && (voters || !progress.member.voter)) {
+        if (!is_member(duty->assignment->doc, node) && (voters || !progress.member.voter)) {
             wait_ns = LATER_NS;
             if (rb_js_replica_can_spare(group, node, duty->mark)) {
                 return rb_js_replica_remove(group, node) == RB_OK ? SOON_NS : LATER_NS;
@@ -77,7 +77,7 @@ static uint64_t remove_next(const struct rb_js_duty *duty, struct rb_js_group *g
 
 static uint64_t change_members(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
-    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    const struct rb_js_meta_record *doc = duty->assignment->doc;
     struct rb_js_group *group = &stream->group;
     if (!rb_js_stream_may_add_replica(stream)) {
         return SOON_NS;
@@ -97,8 +97,8 @@ static uint64_t change_members(struct rb_js_duty *duty, struct rb_js_stream *str
     if (rb_js_replica_status(group).changing) { /* a member that is removed may still be needed */
         return SOON_NS;
     }
-    if (rb_js_asset_moves(doc) && duty->js->settled != NULL) {
-        duty->js->settled(duty->asset);
+    if (rb_js_assignment_moves(doc) && duty->js->settled != NULL) {
+        duty->js->settled(duty->assignment);
         return 10 * LATER_NS;
     }
     return RB_JS_DUTY_DONE;
@@ -107,7 +107,7 @@ static uint64_t change_members(struct rb_js_duty *duty, struct rb_js_stream *str
 /* The record has the consumers of a stream whose only replica is in memory. */
 static uint64_t keep_consumers(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
-    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    const struct rb_js_meta_record *doc = duty->assignment->doc;
     struct rb_out now;
     if (doc->config.storage != RB_JS_MEMORY || doc->members.count != 1 || duty->js->meta == NULL) {
         return RB_JS_DUTY_DONE;
@@ -119,7 +119,7 @@ static uint64_t keep_consumers(struct rb_js_duty *duty, struct rb_js_stream *str
     rb_js_kept_write(stream, &now);
     bool kept = !now.failed && rb_slice_equal(rb_out_slice(&now), doc->consumers);
     if (!kept && !now.failed) {
-        rb_js_report_consumers(duty->asset, rb_out_slice(&now));
+        rb_js_report_consumers(duty->assignment, rb_out_slice(&now));
     }
     rb_out_deinit(&now);
     return kept ? RB_JS_DUTY_DONE : 10 * LATER_NS;
@@ -127,7 +127,7 @@ static uint64_t keep_consumers(struct rb_js_duty *duty, struct rb_js_stream *str
 
 uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
-    const struct rb_js_asset_doc *doc = duty->asset->doc;
+    const struct rb_js_meta_record *doc = duty->assignment->doc;
     if (!duty->configured &&
         !rb_doc_equal(&rb_js_stream_config_type, &doc->config, stream->config)) {
         duty->configured = true;
@@ -139,7 +139,7 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
     rb_js_duty_answer(duty, stream, NULL); /* a restore begins with the answer */
     if (doc->restored != NULL && duty->js->meta != NULL) {
         if (stream->refill != RB_JS_REFILL_RUNS) {
-            rb_js_report_restored(duty->asset, stream->refill == RB_JS_REFILL_DONE);
+            rb_js_report_restored(duty->assignment, stream->refill == RB_JS_REFILL_DONE);
         }
         return LATER_NS;
     }
@@ -154,6 +154,6 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
     if (!rb_js_kept_restore(stream, doc->consumers)) {
         return MS_NS;
     }
-    rb_js_stream_replicate(stream, rb_js_duty_number(duty->asset), rb_js_duty_change(duty));
+    rb_js_stream_replicate(stream, rb_js_duty_number(duty->assignment), rb_js_duty_change(duty));
     return RB_JS_DUTY_WAITS;
 }

@@ -34,14 +34,15 @@ static bool has_cluster(const struct rb_js_meta *meta)
            meta->identity.phase == RB_JS_IDENTITY_KNOWN;
 }
 
-void rb_js_listed_note(const struct rb_js_asset *asset)
+void rb_js_listed_note(const struct rb_js_assignment *assignment)
 {
-    struct rb_js *js = asset->account->js;
-    const struct rb_js_stream *stream = rb_js_stream_any(asset->account, asset->doc->config.name);
+    struct rb_js *js = assignment->account->js;
+    const struct rb_js_stream *stream =
+        rb_js_stream_any(assignment->account, assignment->doc->config.name);
     struct rb_wal_group_info info;
     /* A stream in memory is in the log only after it has grown. */
-    if (has_cluster(js->meta) && asset->version != 0 && stream != NULL &&
-        stream->created_ns == asset->doc->created && stream->phase == RB_JS_STREAM_SERVING &&
+    if (has_cluster(js->meta) && assignment->version != 0 && stream != NULL &&
+        stream->created_ns == assignment->doc->created && stream->phase == RB_JS_STREAM_SERVING &&
         stream->group.options.log != NULL && stream->inside->growth == NULL &&
         rb_wal_group(js->log, stream->group.options.id, &info) &&
         note_of(js->meta, stream) != NOTE_OF_THIS) {
@@ -53,9 +54,10 @@ void rb_js_listed_note(const struct rb_js_asset *asset)
 bool rb_js_listed_no_more(const struct rb_js_stream *stream)
 {
     const struct rb_js_meta *meta = stream->account->js->meta;
-    const struct rb_js_asset *asset = rb_js_asset_any(stream->account, stream->name);
+    const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     if (!has_cluster(meta) || meta->gap_pass != 0 || stream->group.options.id == 0 ||
-        (asset != NULL && (asset->version == 0 || asset->doc->created == stream->created_ns))) {
+        (assignment != NULL &&
+         (assignment->version == 0 || assignment->doc->created == stream->created_ns))) {
         return false;
     }
     enum note note = note_of(meta, stream);

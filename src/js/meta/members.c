@@ -98,7 +98,7 @@ void rb_js_members_tell_gone(const struct rb_js_meta *meta)
         gone.incarnations[i] = members->gone[i].incarnation;
         gone.empties[i] = members->gone[i].kind == RB_JS_GONE_EMPTIES;
     }
-    rb_js_board_set_gone(meta->board, &gone);
+    rb_js_feed_set_gone(meta->feed, &gone);
 }
 
 /* Nothing is said about the server any more. */
@@ -115,7 +115,7 @@ static void end_emptying(struct rb_js_meta *meta)
     const struct rb_js_meta_members *members = &meta->members;
     for (uint32_t i = 0; i < members->gone_count; i++) {
         if (members->gone[i].kind == RB_JS_GONE_EMPTIES &&
-            rb_js_board_mended(meta->board, members->gone_version)) {
+            rb_js_feed_replaced(meta->feed, members->gone_version)) {
             forget(meta, members->gone[i].node);
             return;
         }

@@ -10,7 +10,7 @@ static enum rb_err find_member(struct rb_js_meta *meta, uint64_t number,
     if (servers == NULL) {
         return RB_ERR_MEMORY;
     }
-    uint32_t count = rb_js_board_servers(meta->board, servers, SERVERS_MAX);
+    uint32_t count = rb_js_feed_servers(meta->feed, servers, SERVERS_MAX);
     enum rb_err err = RB_ERR_MISSING;
     for (uint32_t i = 0; i < count; i++) {
         if (servers[i].number == number && rb_js_meta_belongs(meta->js, &servers[i])) {
@@ -65,7 +65,7 @@ enum rb_err rb_js_meta_empty(struct rb_js *js, uint64_t number)
 bool rb_js_meta_removed(const struct rb_js *js, uint64_t number)
 {
     struct rb_js_gone_servers gone;
-    rb_js_board_gone(js->meta->board, &gone);
+    rb_js_feed_gone(js->meta->feed, &gone);
     for (uint32_t i = 0; i < gone.count; i++) {
         if (gone.nodes[i] == number) {
             return !gone.empties[i];

@@ -1,9 +1,9 @@
-/* meta.c - a home's part of the meta group: takes records off the board, and proposes changes.
+/* meta.c - a home's part of the meta group: takes records from the feed, and proposes changes.
  *
- *   propose --asset changed at once, version 0--> board --> home 0: group.c
+ *   propose --assignment changed at once, version 0--> feed --> home 0: group.c
  *       decided:  its record comes, then RESULT --> done(RB_OK)
  *                 with a time for its answer: --the stream's leader has answered, or time is up--> done()
- *       refused:  RESULT with an error --> the asset as it was, done(err)
+ *       refused:  RESULT with an error --> the assignment as it was, done(err)
  *       the lead is lost: the same for all, done(RB_ERR_LEADER) */
 #include "js/meta/meta.h"
 
@@ -19,14 +19,14 @@
 #define ANSWER_MIN_NS UINT64_C(1000000000) /* left for the leader; else it gets its whole time */
 #define TICK_NS UINT64_C(1000000000)
 
-/** A change that this home has proposed, and the asset as it was before. */
+/** A change that this home has proposed, and the assignment as it was before. */
 struct pending {
     struct rb_list link;
     uint64_t number;
-    struct rb_js_proposal *proposal; /* NULL: nobody waits */
-    struct rb_js_asset *asset;       /* NULL: its record came, or the stream is forgotten */
-    struct rb_arena *arena;          /* of `doc`; NULL: there was no asset */
-    const struct rb_js_asset_doc *doc;
+    struct rb_js_proposal *proposal;     /* NULL: nobody waits */
+    struct rb_js_assignment *assignment; /* NULL: its record came, or the stream is forgotten */
+    struct rb_arena *arena;              /* of `doc`; NULL: there was no assignment */
+    const struct rb_js_meta_record *doc;
     uint64_t version;
     uint64_t held_ns;  /* home 0 gets it then at the latest; 0: it has it */
     uint64_t record;   /* its index; 0: that has not come */
@@ -34,56 +34,57 @@ struct pending {
     bool decided;      /* only that answer is awaited */
 };
 
-/* ---- assets ---- */
+/* ---- assignments ---- */
 
-static struct pending *pending_of(struct rb_js_meta *meta, const struct rb_js_asset *asset)
+static struct pending *pending_of(struct rb_js_meta *meta,
+                                  const struct rb_js_assignment *assignment)
 {
     for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
         struct pending *pending = RB_CONTAINER(at, struct pending, link);
-        if (pending->asset == asset) {
+        if (pending->assignment == assignment) {
             return pending;
         }
     }
     return NULL;
 }
 
-/* What the asset was before it was proposed does not count any more. */
+/* What the assignment was before it was proposed does not count any more. */
 static void let_go(struct pending *pending)
 {
     if (pending->arena != NULL) {
         rb_arena_destroy(pending->arena);
     }
     pending->arena = NULL;
-    pending->asset = NULL;
+    pending->assignment = NULL;
 }
 
-static void forget(struct rb_js_meta *meta, struct rb_js_asset *asset)
+static void forget(struct rb_js_meta *meta, struct rb_js_assignment *assignment)
 {
-    struct pending *pending = asset->version == 0 ? pending_of(meta, asset) : NULL;
+    struct pending *pending = assignment->version == 0 ? pending_of(meta, assignment) : NULL;
     if (pending != NULL) {
         let_go(pending);
     }
-    if (asset->told) {
-        rb_js_assign_end(asset);
+    if (assignment->told) {
+        rb_js_assign_end(assignment);
     }
-    rb_js_asset_free(asset);
+    rb_js_assignment_free(assignment);
 }
 
-/* The asset as the last record had it. */
+/* The assignment as the last record had it. */
 static void take_back(struct pending *pending)
 {
-    struct rb_js_asset *asset = pending->asset;
-    if (asset != NULL && pending->arena == NULL) {
-        rb_js_asset_free(asset);
-    } else if (asset != NULL) {
-        rb_js_claims_change(asset->account, asset->doc, pending->doc);
-        rb_arena_destroy(asset->arena);
-        asset->arena = pending->arena;
-        asset->doc = pending->doc;
-        asset->version = pending->version;
+    struct rb_js_assignment *assignment = pending->assignment;
+    if (assignment != NULL && pending->arena == NULL) {
+        rb_js_assignment_free(assignment);
+    } else if (assignment != NULL) {
+        rb_js_claims_change(assignment->account, assignment->doc, pending->doc);
+        rb_arena_destroy(assignment->arena);
+        assignment->arena = pending->arena;
+        assignment->doc = pending->doc;
+        assignment->version = pending->version;
         pending->arena = NULL;
     }
-    pending->asset = NULL;
+    pending->assignment = NULL;
 }
 
 static void end_pending(struct rb_js_meta *meta, struct pending *pending, enum rb_err err)
@@ -125,7 +126,7 @@ void rb_js_meta_answered(struct rb_js_meta *meta, uint64_t version)
     }
 }
 
-/* ---- the board ---- */
+/* ---- the feed ---- */
 
 /* The account of a record, if this is its home. False: memory was refused. */
 static bool find_account(struct rb_js *js, struct rb_slice name, struct rb_js_account **ret_account)
@@ -143,34 +144,37 @@ static bool find_account(struct rb_js *js, struct rb_slice name, struct rb_js_ac
     return *ret_account != NULL;
 }
 
-static bool set_asset(struct rb_js_meta *meta, struct rb_js_account *account,
-                      const struct rb_js_posted *record, struct rb_arena *arena)
+static bool set_assignment(struct rb_js_meta *meta, struct rb_js_account *account,
+                           const struct rb_js_posted *record, struct rb_arena *arena)
 {
     struct rb_js *js = meta->js;
     char text[RB_DOC_ERROR_MAX];
-    struct rb_js_asset_doc *doc = rb_arena_take(arena, sizeof(*doc));
+    struct rb_js_meta_record *doc = rb_arena_take(arena, sizeof(*doc));
     if (doc == NULL) {
         return false;
     }
-    if (!rb_doc_read(arena, &rb_js_asset_type, record->body, false, doc, text)) {
+    if (!rb_doc_read(arena, &rb_js_meta_record_type, record->body, false, doc, text)) {
         rb_log_err(js->text_log,
                    "JetStream: record %llu of the meta group is not known to this version: %s",
                    (unsigned long long)record->number, text);
         meta->gap_pass = meta->pass;
         return true;
     }
-    struct rb_js_asset *asset = rb_js_asset_any(account, doc->config.name);
-    struct pending *pending = asset != NULL && asset->version == 0 ? pending_of(meta, asset) : NULL;
-    uint64_t before = pending != NULL ? pending->version : asset != NULL ? asset->version : 0;
-    if (asset != NULL && before == record->number) { /* it comes again */
-        asset->pass = meta->pass;
+    struct rb_js_assignment *assignment = rb_js_assignment_any(account, doc->config.name);
+    struct pending *pending =
+        assignment != NULL && assignment->version == 0 ? pending_of(meta, assignment) : NULL;
+    uint64_t before = pending != NULL      ? pending->version
+                      : assignment != NULL ? assignment->version
+                                           : 0;
+    if (assignment != NULL && before == record->number) { /* it comes again */
+        assignment->pass = meta->pass;
         return true;
     }
     doc->number = doc->number == 0 ? record->number : doc->number;
     if (record->time_ns + (meta->js->now_ns - meta->begun_ns) < meta->js->wall_ns) {
-        doc->answer = NULL; /* asset.h */
+        doc->answer = NULL; /* assignment.h */
     }
-    if (rb_js_asset_set(account, doc, record->number, &asset) != RB_OK) {
+    if (rb_js_assignment_set(account, doc, record->number, &assignment) != RB_OK) {
         return false;
     }
     if (pending != NULL) {
@@ -178,20 +182,20 @@ static bool set_asset(struct rb_js_meta *meta, struct rb_js_account *account,
         let_go(pending);
     }
     if (pending != NULL && doc->answer != NULL && doc->number == record->number) {
-        asset->fresh_term = meta->term;
+        assignment->fresh_term = meta->term;
     }
-    asset->pass = meta->pass;
-    rb_js_listed_note(asset); /* a backup from 0.2.0 has the record, and no note */
-    rb_js_drops_note(meta, asset);
-    if (rb_list_empty(&asset->round)) {
-        rb_list_append(&meta->rounds.assets, &asset->round);
+    assignment->pass = meta->pass;
+    rb_js_listed_note(assignment); /* a backup from 0.2.0 has the record, and no note */
+    rb_js_drops_note(meta, assignment);
+    if (rb_list_empty(&assignment->round)) {
+        rb_list_append(&meta->rounds.assignments, &assignment->round);
     }
     if (meta->current) {
-        rb_list_remove(&asset->untold);
-        rb_js_assign(asset, asset->told ? before : 0);
-        asset->told = true;
-    } else if (rb_list_empty(&asset->untold)) {
-        rb_list_append(&meta->untold, &asset->untold);
+        rb_list_remove(&assignment->untold);
+        rb_js_assign(assignment, assignment->told ? before : 0);
+        assignment->told = true;
+    } else if (rb_list_empty(&assignment->untold)) {
+        rb_list_append(&meta->untold, &assignment->untold);
     }
     return true;
 }
@@ -215,16 +219,16 @@ static bool take_record(struct rb_js_meta *meta, const struct rb_js_posted *reco
         return true;
     }
     if (record->body.len == 0) {
-        struct rb_js_asset *asset = rb_js_asset_any(account, stream_name);
-        if (asset != NULL) {
-            forget(meta, asset);
+        struct rb_js_assignment *assignment = rb_js_assignment_any(account, stream_name);
+        if (assignment != NULL) {
+            forget(meta, assignment);
         }
         return true;
     }
     if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
         return false;
     }
-    bool done = set_asset(meta, account, record, arena);
+    bool done = set_assignment(meta, account, record, arena);
     rb_arena_destroy(arena);
     return done;
 }
@@ -235,12 +239,12 @@ static void sweep(struct rb_js_meta *meta)
     struct rb_js *js = meta->js;
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = account->assets.next, *next;
-             link != NULL && link != &account->assets; link = next) {
-            struct rb_js_asset *asset = RB_CONTAINER(link, struct rb_js_asset, link);
+        for (struct rb_list *link = account->assignments.next, *next;
+             link != NULL && link != &account->assignments; link = next) {
+            struct rb_js_assignment *assignment = RB_CONTAINER(link, struct rb_js_assignment, link);
             next = link->next;
-            if (asset->pass != meta->pass && asset->version != 0) {
-                forget(meta, asset);
+            if (assignment->pass != meta->pass && assignment->version != 0) {
+                forget(meta, assignment);
             }
         }
     }
@@ -279,11 +283,11 @@ enum rb_err rb_js_meta_pass(struct rb_js *js, struct rb_slice account, rb_js_met
                                          .subject = account,
                                          .body = body,
                                          .take = take };
-    if (!rb_js_board_post(js->meta->board, &posted)) {
+    if (!rb_js_feed_post(js->meta->feed, &posted)) {
         return RB_ERR_MEMORY;
     }
     js->meta->more = true;
-    rb_js_board_wake(js->meta->board, js->meta->home);
+    rb_js_feed_wake(js->meta->feed, js->meta->home);
     return RB_OK;
 }
 
@@ -332,27 +336,28 @@ static bool take_posted(struct rb_js_meta *meta)
         return false;
     }
     meta->retry_ns = 0;
-    while (count < TAKEN_MAX && rb_js_board_next(meta->board, meta->home, &posted)) {
+    while (count < TAKEN_MAX && rb_js_feed_next(meta->feed, meta->home, &posted)) {
         if (!take(meta, &posted)) {
             meta->retry_ns = meta->js->now_ns + RETRY_NS;
             break;
         }
-        rb_js_board_took(meta->board, meta->home);
+        rb_js_feed_took(meta->feed, meta->home);
         count++;
     }
     meta->more = count == TAKEN_MAX;
     return count > 0;
 }
 
-/* Assets that came before all records were there; some in each turn. */
+/* Assignments that came before all records were there; some in each turn. */
 static bool tell_untold(struct rb_js_meta *meta)
 {
     uint32_t count = 0;
     while (meta->current && count < TAKEN_MAX && !rb_list_empty(&meta->untold)) {
-        struct rb_js_asset *asset = RB_CONTAINER(meta->untold.next, struct rb_js_asset, untold);
-        rb_list_remove(&asset->untold);
-        asset->told = true;
-        rb_js_assign(asset, 0);
+        struct rb_js_assignment *assignment =
+            RB_CONTAINER(meta->untold.next, struct rb_js_assignment, untold);
+        rb_list_remove(&assignment->untold);
+        assignment->told = true;
+        rb_js_assign(assignment, 0);
         count++;
     }
     return count > 0;
@@ -374,18 +379,18 @@ bool rb_js_meta_led(const struct rb_js *js, uint64_t ns)
 bool rb_js_meta_submit(struct rb_js_meta *meta, const struct rb_js_proposed *proposed)
 {
     meta->group.due_ns = 0; /* if this is home 0 */
-    return rb_js_board_propose(meta->board, proposed);
+    return rb_js_feed_propose(meta->feed, proposed);
 }
 
 /* `forgotten`: the stream's record goes. */
-static bool post(struct rb_js_meta *meta, uint64_t number, const struct rb_js_asset_doc *doc,
+static bool post(struct rb_js_meta *meta, uint64_t number, const struct rb_js_meta_record *doc,
                  bool forgotten)
 {
     uint8_t subject[RB_JS_RECORD_SUBJECT_MAX];
     struct rb_out out;
     rb_out_init(&out, meta->js->budget);
     if (!forgotten) {
-        rb_doc_write(&out, &rb_js_asset_type, doc);
+        rb_doc_write(&out, &rb_js_meta_record_type, doc);
     }
     struct rb_js_proposed proposed = {
         .home = meta->home,
@@ -400,18 +405,18 @@ static bool post(struct rb_js_meta *meta, uint64_t number, const struct rb_js_as
     return good;
 }
 
-enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_asset_doc *given,
+enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_meta_record *given,
                               bool forgotten, struct rb_js_proposal *proposal)
 {
     struct rb_js_meta *meta = account->js->meta;
     if (!rb_js_meta_leads(account->js)) {
         return RB_ERR_LEADER;
     }
-    struct rb_js_asset *asset = rb_js_asset_any(account, given->config.name);
-    if (asset != NULL && asset->version == 0) {
+    struct rb_js_assignment *assignment = rb_js_assignment_any(account, given->config.name);
+    if (assignment != NULL && assignment->version == 0) {
         return RB_ERR_BUSY;
     }
-    struct rb_js_asset_doc doc = *given;
+    struct rb_js_meta_record doc = *given;
     doc.account = account->account->name;
     struct pending *pending = rb_alloc(account->js->budget, sizeof(*pending));
     if (pending == NULL) {
@@ -419,15 +424,15 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
     }
     *pending = (struct pending){ .number = ++meta->last_number, .proposal = proposal };
     pending->until_ns = proposal != NULL && doc.answer != NULL ? proposal->until_ns : 0;
-    if (asset != NULL) {
-        pending->arena = asset->arena;
-        pending->doc = asset->doc;
-        pending->version = asset->version;
-        asset->arena = NULL; /* which rb_js_asset_set() would free */
+    if (assignment != NULL) {
+        pending->arena = assignment->arena;
+        pending->doc = assignment->doc;
+        pending->version = assignment->version;
+        assignment->arena = NULL; /* which rb_js_assignment_set() would free */
     }
-    if (rb_js_asset_set(account, &doc, 0, &pending->asset) != RB_OK) {
-        if (asset != NULL) {
-            asset->arena = pending->arena;
+    if (rb_js_assignment_set(account, &doc, 0, &pending->assignment) != RB_OK) {
+        if (assignment != NULL) {
+            assignment->arena = pending->arena;
         }
         rb_free(account->js->budget, pending, sizeof(*pending));
         return RB_ERR_MEMORY;
@@ -439,16 +444,17 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
         return RB_ERR_MEMORY;
     }
     rb_list_append(&meta->pending, &pending->link);
-    rb_js_board_count(meta->board,
-                      asset == NULL || pending->doc->deleted ? NULL : &pending->doc->members,
-                      doc.deleted ? NULL : &doc.members, account->js->now_ns);
+    rb_js_feed_count(meta->feed,
+                     assignment == NULL || pending->doc->deleted ? NULL : &pending->doc->members,
+                     doc.deleted ? NULL : &doc.members, account->js->now_ns);
     return RB_OK;
 }
 
 static void release(struct rb_js_meta *meta, struct pending *pending)
 {
     pending->held_ns = 0;
-    if (pending->asset == NULL || !post(meta, pending->number, pending->asset->doc, false)) {
+    if (pending->assignment == NULL ||
+        !post(meta, pending->number, pending->assignment->doc, false)) {
         end_pending(meta, pending, RB_ERR_MEMORY);
     }
 }
@@ -485,17 +491,17 @@ static void look_at_pending(struct rb_js_meta *meta)
     }
 }
 
-enum rb_err rb_js_meta_propose(struct rb_js_account *account, const struct rb_js_asset_doc *doc,
+enum rb_err rb_js_meta_propose(struct rb_js_account *account, const struct rb_js_meta_record *doc,
                                struct rb_js_proposal *proposal)
 {
-    const struct rb_js_asset *asset = rb_js_asset_any(account, doc->config.name);
-    struct rb_js_asset_doc own = *doc;
+    const struct rb_js_assignment *assignment = rb_js_assignment_any(account, doc->config.name);
+    struct rb_js_meta_record own = *doc;
     struct rb_arena *arena;
     if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
         return RB_ERR_MEMORY;
     }
     enum rb_err err =
-        rb_js_drops_set(arena, asset == NULL ? NULL : asset->doc, &own)
+        rb_js_drops_set(arena, assignment == NULL ? NULL : assignment->doc, &own)
             ? rb_js_meta_change(account, &own, own.deleted && own.dropping.count == 0, proposal)
             : RB_ERR_MEMORY;
     rb_arena_destroy(arena);
@@ -521,7 +527,7 @@ static void take_note(struct rb_js *js, struct rb_home_id from, struct rb_slice 
 
 enum rb_err rb_js_meta_create(struct rb_js *js)
 {
-    if (js->options.board == NULL) {
+    if (js->options.feed == NULL) {
         return RB_OK;
     }
     struct rb_js_meta *meta = rb_alloc(js->budget, sizeof(*meta));
@@ -537,19 +543,19 @@ enum rb_err rb_js_meta_create(struct rb_js *js)
         }
     }
     meta->js = js;
-    meta->board = js->options.board;
+    meta->feed = js->options.feed;
     meta->home = js->options.home;
     meta->begun_ns = js->now_ns;
     rb_list_init(&meta->pending);
     rb_list_init(&meta->untold);
     rb_list_init(&meta->drops);
-    rb_list_init(&meta->rounds.assets);
+    rb_list_init(&meta->rounds.assignments);
     js->notes.take[RB_JS_NOTE_META] = take_note;
     rb_js_meta_group_init(meta);
     if (meta->form != NULL) {
         rb_js_meta_form_init(meta);
     }
-    rb_js_board_join(meta->board, meta->home);
+    rb_js_feed_join(meta->feed, meta->home);
     js->meta = meta;
     return RB_OK;
 }
@@ -592,7 +598,7 @@ static void look_at_cluster(struct rb_js_meta *meta)
     if (meta->home == 0) {
         return;
     }
-    uint64_t cluster = rb_js_board_cluster(meta->board, &set_aside, &meta->doubted);
+    uint64_t cluster = rb_js_feed_cluster(meta->feed, &set_aside, &meta->doubted);
     rb_js_peers_mute(meta->js->peers, meta->doubted);
     if (cluster == 0 || own->phase != RB_JS_IDENTITY_KNOWN || own->set_aside) {
         return;
@@ -619,16 +625,16 @@ static void tick(struct rb_js_meta *meta)
                                       .streams = count_streams(js),
                                       .incomplete =
                                           rb_js_peers_incomplete(js->peers, meta->identity.cluster),
-                                      .mended = meta->rounds.mended,
+                                      .replaced = meta->rounds.replaced,
                                       .outdated = rb_js_peers_is_outdated(js->peers) };
-    rb_js_board_set_home(meta->board, meta->home, &facts);
+    rb_js_feed_set_home(meta->feed, meta->home, &facts);
     rb_js_drops_report(meta);
     struct rb_js_meta_status status;
-    rb_js_board_status(meta->board, &status);
+    rb_js_feed_status(meta->feed, &status);
     if (status.removed) {
-        rb_js_mend_give_away(meta);
+        rb_js_give_leads_away(meta);
     } else if (rb_js_meta_leads(js)) {
-        rb_js_mend(meta);
+        rb_js_replace_replicas(meta);
     }
 }
 
@@ -652,7 +658,7 @@ bool rb_js_meta_turn(struct rb_js *js)
         rb_js_clone_turn(meta);
         worked |= rb_js_meta_form_turn(meta);
         worked |= rb_js_meta_group_turn(meta);
-        rb_js_board_wake(meta->board, 0);
+        rb_js_feed_wake(meta->feed, 0);
     }
     worked |= take_posted(meta);
     worked |= tell_untold(meta);
@@ -710,8 +716,9 @@ void rb_js_meta_end(struct rb_js *js)
          at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
         rb_js_remote_usage_expire(account, UINT64_MAX);
-        while (account->assets.next != NULL && !rb_list_empty(&account->assets)) {
-            forget(js->meta, RB_CONTAINER(account->assets.next, struct rb_js_asset, link));
+        while (account->assignments.next != NULL && !rb_list_empty(&account->assignments)) {
+            forget(js->meta,
+                   RB_CONTAINER(account->assignments.next, struct rb_js_assignment, link));
         }
     }
 }
@@ -726,7 +733,7 @@ void rb_js_meta_destroy(struct rb_js *js)
             rb_js_meta_form_deinit(js->meta);
             rb_free(js->budget, js->meta->form, sizeof(*js->meta->form));
         }
-        rb_js_board_leave(js->meta->board, js->meta->home);
+        rb_js_feed_leave(js->meta->feed, js->meta->home);
         rb_free(js->budget, js->meta, sizeof(*js->meta));
         js->meta = NULL;
     }

@@ -1,21 +1,21 @@
 /* meta.h - the meta group: all servers of a cluster agree on which streams there are and which
  * servers have their replicas (docs/jetstream-cluster.md).
  *
- *   request --> home of the account, on the server that leads the meta group: judged by its assets
+ *   request --> home of the account, on the server that leads the meta group: judged by its assignments
  *       --rb_js_meta_propose()--> home 0 --record, committed--> home 0 of every server
- *       --board--> home of the account, on every server: asset.h, then assign.h carries it out
+ *       --feed--> home of the account, on every server: assignment.h, then assign.h carries it out
  *
- * 1. Records change assets in one order, the same on all servers and homes.
+ * 1. Records change assignments in one order, the same on all servers and homes.
  * 2. A home judges requests about its accounts alone: what it has proposed counts at once
- *    (rb_js_asset.version 0), and is forgotten when this server ceases to lead.
+ *    (rb_js_assignment.version 0), and is forgotten when this server ceases to lead.
  * 3. A server that leads has all records of earlier leaders. */
 #pragma once
 
-#include "js/meta/asset.h"
+#include "js/meta/assignment.h"
 #include "raft/raft.h"
 #include "ringbus/bounds.h"
 
-struct rb_js_board;
+struct rb_js_feed;
 
 #define RB_JS_TAGS_MAX 1024
 
@@ -50,8 +50,8 @@ struct rb_js_founders {
     uint64_t numbers[RB_RAFT_MEMBERS_MAX]; /* this server's included */
 };
 
-struct rb_js_board_options {
-    struct rb_slice server_name; /* must outlive the board */
+struct rb_js_feed_options {
+    struct rb_slice server_name; /* must outlive the feed */
     /**
      * The servers that found the cluster: all that its explicit routes name. False: some have not
      * been reached yet.
@@ -67,16 +67,16 @@ struct rb_js_board_options {
     uint32_t home_count;
 };
 /** Homes of one server tell each other here. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_board_create(const struct rb_js_board_options *options,
-                                             struct rb_js_board **ret_board);
+RB_MUST_CHECK enum rb_err rb_js_feed_create(const struct rb_js_feed_options *options,
+                                            struct rb_js_feed **ret_feed);
 /** Call when all homes are gone. NULL is allowed. */
-void rb_js_board_destroy(struct rb_js_board *board);
+void rb_js_feed_destroy(struct rb_js_feed *feed);
 /** This server's tags, as in struct rb_js_server; it has none before. */
-void rb_js_board_set_tags(struct rb_js_board *board, const char *tags);
+void rb_js_feed_set_tags(struct rb_js_feed *feed, const char *tags);
 /** Copies at most `max` servers, this one first; returns their number. */
-uint32_t rb_js_board_servers(struct rb_js_board *board, struct rb_js_server *out, uint32_t max);
+uint32_t rb_js_feed_servers(struct rb_js_feed *feed, struct rb_js_server *out, uint32_t max);
 /** Copies the name of the server with that number; empty: it is not known. */
-void rb_js_board_name(struct rb_js_board *board, uint64_t number, char out[256]);
+void rb_js_feed_name(struct rb_js_feed *feed, uint64_t number, char out[256]);
 
 #define RB_JS_LACKING_MAX 320
 struct rb_js_meta_status {
@@ -98,11 +98,11 @@ struct rb_js_meta_status {
     /** Without a leader: which voters lack for a majority, or why it refuses. Empty: neither. */
     char lacking[RB_JS_LACKING_MAX];
 };
-void rb_js_board_status(struct rb_js_board *board, struct rb_js_meta_status *ret_status);
+void rb_js_feed_status(struct rb_js_feed *feed, struct rb_js_meta_status *ret_status);
 
 /* ---- of a home; on its thread ---- */
 
-/** The home's part; js->meta, made at the start if options.board is set. */
+/** The home's part; js->meta, made at the start if options.feed is set. */
 struct rb_js_meta;
 
 /* Calls of the home that has it (src/js/home) */
@@ -137,7 +137,7 @@ uint64_t rb_js_meta_due(const struct rb_js *js);
 void rb_js_meta_close(struct rb_js *js);
 /** True while the log uses its memory. */
 bool rb_js_meta_busy(const struct rb_js *js);
-/** Forgets all assets; call before the streams are freed. */
+/** Forgets all assignments; call before the streams are freed. */
 void rb_js_meta_end(struct rb_js *js);
 /** Call when the streams are freed. */
 void rb_js_meta_destroy(struct rb_js *js);
@@ -176,7 +176,7 @@ struct rb_js_proposal {
      */
     uint64_t until_ns;
     /**
-     * RB_OK: decided, and this home has the asset. RB_ERR_TIMEOUT: decided, but not answered. RB_ERR_LEADER:
+     * RB_OK: decided, and this home has the assignment. RB_ERR_TIMEOUT: decided, but not answered. RB_ERR_LEADER:
      * perhaps decided, perhaps not. Others: refused, as rb_js_group_propose() has them (RB_ERR_SPACE: disks are
      * full).
      */
@@ -188,19 +188,19 @@ struct rb_js_proposal {
  * proposed then, and done() is not called.
  */
 RB_MUST_CHECK enum rb_err rb_js_meta_propose(struct rb_js_account *account,
-                                             const struct rb_js_asset_doc *doc,
+                                             const struct rb_js_meta_record *doc,
                                              struct rb_js_proposal *proposal);
 /** Proposes a change that is held. `withdraws`: takes it back instead, and calls done() with RB_ERR_STALE. */
 void rb_js_meta_release(struct rb_js *js, const struct rb_js_proposal *proposal, bool withdraws);
 /** False: a newer record would take the answer away before the stream's leader has given it. */
-bool rb_js_asset_answered(const struct rb_js_asset *asset);
+bool rb_js_assignment_answered(const struct rb_js_assignment *assignment);
 /**
  * The leader of a stream tells the meta leader that its members have everything: those that are
  * `leaving` may go. Called each second until a newer record says so.
  */
-void rb_js_meta_settled(struct rb_js_asset *asset);
+void rb_js_meta_settled(struct rb_js_assignment *assignment);
 /** Likewise: this server cannot have the replica that it is to have, so another one should. */
-void rb_js_meta_unable(struct rb_js_asset *asset);
+void rb_js_meta_unable(struct rb_js_assignment *assignment);
 
 /* Members of the meta group; on any home of the server that leads it. RB_ERR_LEADER, RB_ERR_MISSING,
  * RB_ERR_BUSY. */
@@ -223,7 +223,7 @@ bool rb_js_meta_belongs(const struct rb_js *js, const struct rb_js_server *serve
  * On the server that leads: proposes that a stream in memory, of which no replica is left, begins empty on
  * `members`. Errors as rb_js_meta_propose().
  */
-RB_MUST_CHECK enum rb_err rb_js_meta_begin_anew(const struct rb_js_asset *asset,
+RB_MUST_CHECK enum rb_err rb_js_meta_begin_anew(const struct rb_js_assignment *assignment,
                                                 const struct rb_doc_strings *members,
                                                 const struct rb_js_server *servers,
                                                 uint32_t server_count);
@@ -240,6 +240,6 @@ RB_MUST_CHECK enum rb_err rb_js_meta_rescue(struct rb_js *js, uint32_t quorum);
  * removed servers that had a replica; each is set aside when it returns. Errors as rb_js_meta_propose().
  */
 RB_MUST_CHECK enum rb_err rb_js_meta_rescue_stream(struct rb_js_account *account,
-                                                   const struct rb_js_asset_doc *doc,
+                                                   const struct rb_js_meta_record *doc,
                                                    const uint64_t *lost, uint32_t lost_count,
                                                    struct rb_js_proposal *proposal);

@@ -3,15 +3,15 @@
  *   identity.c   each home: the cluster to which it belongs, as its log has it
  *   name.c       home 0: the server to which the store belongs
  *   clone.c      home 0: whether another server runs with this name and store
- *   board.c      between the homes of a server
- *   meta.c       each home: takes records off the board, proposes
+ *   feed.c      between the homes of a server
+ *   meta.c       each home: takes records from the feed, proposes
  *   adopt.c      each home: streams that the server had before it belonged to the cluster
  *   listed.c     each home: streams that the cluster has deleted and forgotten
- *   mend.c       each home of the server that leads: gives streams the replicas that they lack
+ *   replace.c       each home of the server that leads: gives streams the replicas that they lack
  *   record.c     subjects of records
  *   reports.c    each home: tells the one that judges what became of replicas
  *   remote_usage.c  each home: what accounts with a limit store on other servers
- *   group.c      home 0: the group's stream; puts its records on the board
+ *   group.c      home 0: the group's stream; puts its records in the feed
  *   form.c       home 0: the other servers, and the cluster to which this one belongs
  *   found.c      home 0: whether this server founds the cluster
  *   rescue.c     the cluster goes on without a majority; servers that missed that are set aside
@@ -20,7 +20,7 @@
  *   spread.c     likewise: which of them vote, where there are zones
  *
  * Home 0 reads records from the stream's store and not from the commands that it applies. So a start, a
- * board that is full and a snapshot need nothing of their own: home 0 goes on where it stood, or begins
+ * feed that is full and a snapshot need nothing of their own: home 0 goes on where it stood, or begins
  * anew, and of records that replaced each other meanwhile homes see the last. */
 #pragma once
 
@@ -33,7 +33,7 @@
 /** Longest subject of a record: account and stream, each byte as up to three. */
 #define RB_JS_RECORD_SUBJECT_MAX 4096
 
-/* ---- board.c: any thread ---- */
+/* ---- feed.c: any thread ---- */
 
 enum rb_js_posted_kind {
     /* All records that a leader had since this server started have come: they may be carried out.
@@ -43,7 +43,7 @@ enum rb_js_posted_kind {
     RB_JS_POSTED_LEAD,   /* number: the term in which this server leads; 0: it does not */
     RB_JS_POSTED_RESULT, /* number: of the proposal; err */
     RB_JS_POSTED_BEGIN,  /* all records follow, from the first on */
-    RB_JS_POSTED_END,    /* assets whose record did not come since then are gone */
+    RB_JS_POSTED_END,    /* assignments whose record did not come since then are gone */
     RB_JS_POSTED_GAP,    /* records may be missing here, until all have come anew */
     RB_JS_POSTED_PASSED, /* rb_js_meta_pass(), by any home; subject: the account */
 };
@@ -77,23 +77,23 @@ struct rb_js_proposed {
 };
 
 /** The home takes part from now on: it will see all records. */
-void rb_js_board_join(struct rb_js_board *board, uint32_t home);
-void rb_js_board_leave(struct rb_js_board *board, uint32_t home);
+void rb_js_feed_join(struct rb_js_feed *feed, uint32_t home);
+void rb_js_feed_leave(struct rb_js_feed *feed, uint32_t home);
 /** True, once, when a home has joined since the records were posted: they have to be posted anew. */
-bool rb_js_board_wants_all(struct rb_js_board *board);
+bool rb_js_feed_wants_all(struct rb_js_feed *feed);
 /** Copies what `posted` points to. False: no memory, or for a RECORD no room: try later. */
-RB_MUST_CHECK bool rb_js_board_post(struct rb_js_board *board, const struct rb_js_posted *posted);
-/** The next one for this home; valid until rb_js_board_took(). False: there is none. */
-bool rb_js_board_next(struct rb_js_board *board, uint32_t home, struct rb_js_posted *ret_posted);
-void rb_js_board_took(struct rb_js_board *board, uint32_t home);
+RB_MUST_CHECK bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted);
+/** The next one for this home; valid until rb_js_feed_took(). False: there is none. */
+bool rb_js_feed_next(struct rb_js_feed *feed, uint32_t home, struct rb_js_posted *ret_posted);
+void rb_js_feed_took(struct rb_js_feed *feed, uint32_t home);
 /** Wakes homes for which something was posted, but the one that calls. Call without a lock. */
-void rb_js_board_wake(struct rb_js_board *board, uint32_t caller);
+void rb_js_feed_wake(struct rb_js_feed *feed, uint32_t caller);
 
 /** Copies `proposed` for home 0, and wakes it unless it is the caller. False: no memory. */
-RB_MUST_CHECK bool rb_js_board_propose(struct rb_js_board *board,
-                                       const struct rb_js_proposed *proposed);
+RB_MUST_CHECK bool rb_js_feed_propose(struct rb_js_feed *feed,
+                                      const struct rb_js_proposed *proposed);
 /** Moves all proposals behind those of `list`. */
-void rb_js_board_proposals(struct rb_js_board *board, struct rb_list *list);
+void rb_js_feed_proposals(struct rb_js_feed *feed, struct rb_list *list);
 void rb_js_proposed_free(struct rb_js_proposed *proposed);
 
 /** Each home tells this of itself. */
@@ -102,18 +102,18 @@ struct rb_js_home_facts {
     uint32_t replicas;    /* of streams with several */
     uint32_t streams;     /* with a replica there */
     uint32_t incomplete;  /* rb_js_peers_incomplete() */
-    /* version of the list of servers for which nothing is left to do: mend.c */
-    uint64_t mended;
+    /* version of the list of servers for which nothing is left to do: replace.c */
+    uint64_t replaced;
     bool outdated; /* rb_js_peers_is_outdated() */
 };
-void rb_js_board_set_home(struct rb_js_board *board, uint32_t home,
-                          const struct rb_js_home_facts *facts);
+void rb_js_feed_set_home(struct rb_js_feed *feed, uint32_t home,
+                         const struct rb_js_home_facts *facts);
 /** Name, tags, and what the homes told. False: some have not told their incarnation. */
-bool rb_js_board_self(struct rb_js_board *board, struct rb_js_server *ret_server);
-void rb_js_board_set_servers(struct rb_js_board *board, const struct rb_js_server *servers,
-                             uint32_t count, uint64_t now_ns);
+bool rb_js_feed_self(struct rb_js_feed *feed, struct rb_js_server *ret_server);
+void rb_js_feed_set_servers(struct rb_js_feed *feed, const struct rb_js_server *servers,
+                            uint32_t count, uint64_t now_ns);
 /** Copies the numbers of the other servers that are online; returns how many. */
-uint32_t rb_js_board_others(struct rb_js_board *board, uint64_t nodes[RB_PEERS_MAX]);
+uint32_t rb_js_feed_others(struct rb_js_feed *feed, uint64_t nodes[RB_PEERS_MAX]);
 /** Servers that are to have no replicas. */
 struct rb_js_gone_servers {
     uint64_t version; /* of this list, on this server */
@@ -121,19 +121,19 @@ struct rb_js_gone_servers {
     uint64_t nodes[RB_PEERS_MAX], incarnations[RB_PEERS_MAX];
     bool empties[RB_PEERS_MAX]; /* it is there, and gives its replicas away; else it was removed */
 };
-void rb_js_board_set_gone(struct rb_js_board *board, const struct rb_js_gone_servers *gone);
-void rb_js_board_gone(struct rb_js_board *board, struct rb_js_gone_servers *ret_gone);
-void rb_js_board_set_status(struct rb_js_board *board, const struct rb_js_meta_status *status);
+void rb_js_feed_set_gone(struct rb_js_feed *feed, const struct rb_js_gone_servers *gone);
+void rb_js_feed_gone(struct rb_js_feed *feed, struct rb_js_gone_servers *ret_gone);
+void rb_js_feed_set_status(struct rb_js_feed *feed, const struct rb_js_meta_status *status);
 /** A stream gets other servers; counted until they say so themselves. NULL: it has none. */
-void rb_js_board_count(struct rb_js_board *board, const struct rb_doc_strings *before,
-                       const struct rb_doc_strings *members, uint64_t now_ns);
+void rb_js_feed_count(struct rb_js_feed *feed, const struct rb_doc_strings *before,
+                      const struct rb_doc_strings *members, uint64_t now_ns);
 /** True if another server has seen the log of some home longer than it is. */
-bool rb_js_board_outdated(struct rb_js_board *board);
+bool rb_js_feed_outdated(struct rb_js_feed *feed);
 /** True if all homes have done what that version of the list demands. */
-bool rb_js_board_mended(struct rb_js_board *board, uint64_t version);
+bool rb_js_feed_replaced(struct rb_js_feed *feed, uint64_t version);
 /** The cluster to which this server belongs; 0: none yet. */
-uint64_t rb_js_board_cluster(struct rb_js_board *board, bool *ret_set_aside, bool *ret_doubted);
-const struct rb_js_board_options *rb_js_board_options(const struct rb_js_board *board);
+uint64_t rb_js_feed_cluster(struct rb_js_feed *feed, bool *ret_set_aside, bool *ret_doubted);
+const struct rb_js_feed_options *rb_js_feed_options(const struct rb_js_feed *feed);
 
 /* ---- identity.c ---- */
 
@@ -186,7 +186,7 @@ struct rb_js_meta_group {
     bool making, passing;       /* passing: between BEGIN and END */
     bool rejoins;               /* after a rescue: older records than homes have are not posted */
     bool anew;                  /* another pass is due */
-    bool current;               /* the board knows that all records are there */
+    bool current;               /* the feed knows that all records are there */
     bool ready;                 /* rb_js_members_ready() in the last turn */
     uint64_t cleaned;           /* sequence up to which it looked for forgotten streams */
     bool cleaning;              /* one of them is being deleted */
@@ -195,10 +195,10 @@ struct rb_js_meta_group {
     uint32_t campaigns; /* of a founder, for the lead of the new group */
     uint64_t campaign_ns;
     uint64_t due_ns;                     /* of the next turn for records and proposals */
-    uint64_t status_ns;                  /* from when on the board gets the status again */
-    uint64_t status_leader, status_term; /* as the board has them */
-    uint64_t posted;                     /* sequence up to which records are on the board */
-    uint64_t told_term;                  /* as the board has it; 0: this server does not lead */
+    uint64_t status_ns;                  /* from when in the feed gets the status again */
+    uint64_t status_leader, status_term; /* as the feed has them */
+    uint64_t posted;                     /* sequence up to which records are in the feed */
+    uint64_t told_term;                  /* as the feed has it; 0: this server does not lead */
     struct rb_list proposed;             /* struct rb_js_proposed: not given to the stream yet */
     struct rb_list waiting;              /* the same: given, and not answered */
     struct rb_msgstore_wait wait;
@@ -234,7 +234,7 @@ enum rb_js_meta_note {
 #define RB_JS_LOG_UNKNOWN UINT64_MAX
 
 /** Tells the server that leads how the restore of a stream ended; repeated until a newer record comes. */
-void rb_js_report_restored(struct rb_js_asset *asset, bool complete);
+void rb_js_report_restored(struct rb_js_assignment *assignment, bool complete);
 
 /** Each server says this once a second, and when it changes. */
 struct rb_js_facts {
@@ -400,16 +400,16 @@ bool rb_js_spread_voters(struct rb_js_meta *meta, struct rb_js_group *group);
 
 /** Sets doc->dropping: whoever has to drop a replica because of this change, or of an earlier one.
  * `before` NULL: there is no such stream. False: no memory. */
-bool rb_js_drops_set(struct rb_arena *arena, const struct rb_js_asset_doc *before,
-                     struct rb_js_asset_doc *doc);
+bool rb_js_drops_set(struct rb_arena *arena, const struct rb_js_meta_record *before,
+                     struct rb_js_meta_record *doc);
 /** The server in an item of doc->dropping. */
 struct rb_slice rb_js_drop_server(struct rb_slice drop);
-/** The asset has a new record. */
-void rb_js_drops_note(struct rb_js_meta *meta, struct rb_js_asset *asset);
+/** The assignment has a new record. */
+void rb_js_drops_note(struct rb_js_meta *meta, struct rb_js_assignment *assignment);
 /** Tells the meta leader and the other replicas that the record's answer is given. */
-void rb_js_report_answered(struct rb_js_asset *asset);
+void rb_js_report_answered(struct rb_js_assignment *assignment);
 /** Replicas on that server need not go any more. */
-void rb_js_drops_forget(struct rb_js_asset *asset, uint64_t node);
+void rb_js_drops_forget(struct rb_js_assignment *assignment, uint64_t node);
 /** Once a second. */
 void rb_js_drops_report(struct rb_js_meta *meta);
 /** Takes a report of the server `node`. */
@@ -417,7 +417,7 @@ void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
                        struct rb_slice body);
 
 /** Tells of the consumers that the record is to have; repeated until a newer record comes. */
-void rb_js_report_consumers(struct rb_js_asset *asset, struct rb_slice consumers);
+void rb_js_report_consumers(struct rb_js_assignment *assignment, struct rb_slice consumers);
 /** Tells of a stream that no record names; `config` is JSON. */
 void rb_js_report_owned(struct rb_js_meta *meta, const struct rb_js_stream *stream,
                         struct rb_slice config);
@@ -439,33 +439,33 @@ void rb_js_adopt_turn(struct rb_js_meta *meta);
 void rb_js_adopt_take(struct rb_js_account *account, uint64_t node, uint64_t created_ns,
                       struct rb_slice config);
 
-/* ---- mend.c ---- */
+/* ---- replace.c ---- */
 
 /** Streams are looked at in turn. */
 struct rb_js_rounds {
-    struct rb_list assets; /* struct rb_js_asset.round: the next one first */
-    uint32_t number;       /* counts the rounds */
-    bool busy;             /* in this one some stream had to change */
-    uint64_t version;      /* of the list of servers since this round began */
-    uint64_t mended;       /* struct rb_js_home_facts */
+    struct rb_list assignments; /* struct rb_js_assignment.round: the next one first */
+    uint32_t number;            /* counts the rounds */
+    bool busy;                  /* in this one some stream had to change */
+    uint64_t version;           /* of the list of servers since this round began */
+    uint64_t replaced;          /* struct rb_js_home_facts */
 };
 
 /** That server cannot have a replica of the stream. */
-void rb_js_mend_unable(struct rb_js_asset *asset, uint64_t node);
+void rb_js_replace_unable(struct rb_js_assignment *assignment, uint64_t node);
 /** Once a second on a server that leads. */
-void rb_js_mend(struct rb_js_meta *meta);
+void rb_js_replace_replicas(struct rb_js_meta *meta);
 /** Once a second on a server that was removed: others lead its streams from now on. */
-void rb_js_mend_give_away(struct rb_js_meta *meta);
+void rb_js_give_leads_away(struct rb_js_meta *meta);
 
 /* ---- meta.c ---- */
 
 struct rb_js_meta {
     struct rb_js *js;
-    struct rb_js_board *board;
+    struct rb_js_feed *feed;
     uint32_t home;
     uint64_t begun_ns; /* when this server started; monotonic, since its clock may be wrong */
     bool open;         /* the accounts of this home are known */
-    bool more;         /* the board has more for this home */
+    bool more;         /* the feed has more for this home */
     uint64_t retry_ns; /* memory was refused: try again then; 0: no */
     uint64_t term;     /* in which this server leads; 0: it does not, or records are missing here */
     uint64_t led_until_ns; /* when it ceased to lead last; 0: never */
@@ -476,13 +476,13 @@ struct rb_js_meta {
     struct rb_list pending; /* changes that this home has proposed */
     struct rb_js_identity identity;
     struct rb_js_name name;
-    bool current;          /* assets are carried out: assign.h */
+    bool current;          /* assignments are carried out: assign.h */
     bool restored;         /* home 0 has found that the store is an old backup */
     bool doubted;          /* clone.c */
-    struct rb_list untold; /* struct rb_js_asset.untold: rb_js_assign() has not heard of it */
+    struct rb_list untold; /* struct rb_js_assignment.untold: rb_js_assign() has not heard of it */
     struct rb_list
-        drops; /* struct rb_js_asset.drop: this server may have a replica that has to go */
-    struct rb_js_rounds rounds; /* mend.c */
+        drops; /* struct rb_js_assignment.drop: this server may have a replica that has to go */
+    struct rb_js_rounds rounds; /* replace.c */
     uint64_t tick_ns;           /* when it looks at those again, and counts its replicas */
     uint64_t usage_ns;          /* when remote_usage.c looks at the accounts again */
     struct rb_js_adopts adopts;
@@ -497,7 +497,7 @@ struct rb_js_meta {
  * record goes.
  */
 RB_MUST_CHECK enum rb_err rb_js_meta_change(struct rb_js_account *account,
-                                            const struct rb_js_asset_doc *doc, bool forgotten,
+                                            const struct rb_js_meta_record *doc, bool forgotten,
                                             struct rb_js_proposal *proposal);
 
 /** Gives home 0 a copy of `proposed`, and a turn for it. False: no memory. */

@@ -36,7 +36,7 @@ static void refuse(struct rb_js *js, uint64_t number, struct rb_slice name)
                    "former name, then start it with an empty store_dir (docs/operations.md)",
                    name.len > 0 ? "" : "with the peer id ",
                    RB_S_ARG(name.len > 0 ? name : rb_slice_of(&number, sizeof(number))),
-                   RB_S_ARG(rb_js_board_options(js->meta->board)->server_name));
+                   RB_S_ARG(rb_js_feed_options(js->meta->feed)->server_name));
 }
 
 bool rb_js_name_fits(struct rb_js_meta *meta)
@@ -109,7 +109,7 @@ void rb_js_name_record(struct rb_js_meta *meta)
     struct rb_js *js = meta->js;
     if (meta->identity.cluster != 0 && recorded_number(js) == 0) {
         rb_js_recover_put_note(js, RB_JS_HOME_GROUP, RB_JS_STATE_NAME, js->node,
-                               rb_js_board_options(meta->board)->server_name);
+                               rb_js_feed_options(meta->feed)->server_name);
     }
 }
 

@@ -157,7 +157,7 @@ static void set_prefix(struct choice *c)
 
 static bool names(const struct rb_doc_strings *list, const struct rb_js_server *server)
 {
-    return list != NULL && rb_js_asset_names(list, rb_slice_text(server->name));
+    return list != NULL && rb_js_is_among(list, rb_slice_text(server->name));
 }
 
 static uint64_t free_bytes(const struct rb_js_stream_config *config,

@@ -93,7 +93,7 @@ static void report(struct rb_js_meta *meta, struct rb_js_account *account)
 {
     uint64_t nodes[RB_PEERS_MAX];
     struct bytes sums[RB_PEERS_MAX] = { { 0, 0 } };
-    uint32_t count = rb_js_board_others(meta->board, nodes);
+    uint32_t count = rb_js_feed_others(meta->feed, nodes);
     bool some = false;
     sum_streams(account, nodes, count, sums);
     for (uint32_t i = 0; i < count; i++) {

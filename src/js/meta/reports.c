@@ -25,20 +25,20 @@ struct rb_slice rb_js_drop_server(struct rb_slice drop)
     return rb_slice_of(drop.ptr, blank == NULL ? 0 : (size_t)(blank - drop.ptr));
 }
 
-static bool is_listed(const struct rb_js_asset_doc *doc, struct rb_slice server)
+static bool is_listed(const struct rb_js_meta_record *doc, struct rb_slice server)
 {
     return !doc->deleted &&
-           (rb_js_asset_names(&doc->members, server) || rb_js_asset_names(&doc->leaving, server));
+           (rb_js_is_among(&doc->members, server) || rb_js_is_among(&doc->leaving, server));
 }
 
 /* A replica stays when the server is to have one of the same stream. */
-static bool add(struct rb_arena *arena, struct rb_js_asset_doc *doc, struct rb_slice drop)
+static bool add(struct rb_arena *arena, struct rb_js_meta_record *doc, struct rb_slice drop)
 {
     char text[RB_JS_DROP_MAX];
     struct rb_slice server = rb_js_drop_server(drop);
     if ((is_listed(doc, server) &&
-         rb_slice_equal(drop, rb_js_asset_drop(text, server, doc->created))) ||
-        rb_js_asset_names(&doc->dropping, drop)) {
+         rb_slice_equal(drop, rb_js_drop_item(text, server, doc->created))) ||
+        rb_js_is_among(&doc->dropping, drop)) {
         return true;
     }
     uint8_t *copy = rb_arena_take(arena, drop.len);
@@ -49,18 +49,18 @@ static bool add(struct rb_arena *arena, struct rb_js_asset_doc *doc, struct rb_s
     return copy != NULL;
 }
 
-static bool add_all(struct rb_arena *arena, struct rb_js_asset_doc *doc,
+static bool add_all(struct rb_arena *arena, struct rb_js_meta_record *doc,
                     const struct rb_doc_strings *servers, uint64_t created_ns)
 {
     char text[RB_JS_DROP_MAX];
     bool good = true;
     for (uint32_t i = 0; i < servers->count; i++) {
-        good = good && add(arena, doc, rb_js_asset_drop(text, servers->items[i], created_ns));
+        good = good && add(arena, doc, rb_js_drop_item(text, servers->items[i], created_ns));
     }
     return good;
 }
 
-static bool lets_go(const struct rb_js_asset_doc *before, const struct rb_js_asset_doc *doc)
+static bool lets_go(const struct rb_js_meta_record *before, const struct rb_js_meta_record *doc)
 {
     const struct rb_doc_strings *lists[] = { &before->members, &before->leaving };
     for (uint32_t k = 0; k < 2; k++) {
@@ -73,11 +73,11 @@ static bool lets_go(const struct rb_js_asset_doc *before, const struct rb_js_ass
     return false;
 }
 
-/* asset.h says what a record has of the first members. */
-static void keep_first(const struct rb_js_asset_doc *before, struct rb_js_asset_doc *doc)
+/* assignment.h says what a record has of the first members. */
+static void keep_first(const struct rb_js_meta_record *before, struct rb_js_meta_record *doc)
 {
     doc->first_config = NULL;
-    if (!rb_slice_equal(before->first, doc->first)) { /* no server could begin: mend.c */
+    if (!rb_slice_equal(before->first, doc->first)) { /* no server could begin: replace.c */
         return;
     }
     if (lets_go(before, doc) || doc->shared) {
@@ -89,8 +89,8 @@ static void keep_first(const struct rb_js_asset_doc *before, struct rb_js_asset_
     }
 }
 
-bool rb_js_drops_set(struct rb_arena *arena, const struct rb_js_asset_doc *before,
-                     struct rb_js_asset_doc *doc)
+bool rb_js_drops_set(struct rb_arena *arena, const struct rb_js_meta_record *before,
+                     struct rb_js_meta_record *doc)
 {
     bool good = true;
     doc->dropping = (struct rb_doc_strings){ .count = 0 };
@@ -113,18 +113,19 @@ bool rb_js_drops_set(struct rb_arena *arena, const struct rb_js_asset_doc *befor
 }
 
 /* True while this server has a replica that must go. */
-static bool has_to_drop(const struct rb_js_asset *asset, struct rb_slice server)
+static bool has_to_drop(const struct rb_js_assignment *assignment, struct rb_slice server)
 {
-    struct rb_js_account *account = asset->account;
-    const struct rb_js_stream *stream = rb_js_stream_any(account, asset->doc->config.name);
-    if (stream != NULL && rb_js_asset_drops(asset, server, stream->created_ns) &&
-        !rb_js_asset_outdates(asset, stream)) {
+    struct rb_js_account *account = assignment->account;
+    const struct rb_js_stream *stream = rb_js_stream_any(account, assignment->doc->config.name);
+    if (stream != NULL && rb_js_assignment_drops(assignment, server, stream->created_ns) &&
+        !rb_js_assignment_outdates(assignment, stream)) {
         return true;
     }
     const struct rb_list *dropped = &account->js->dropped;
     for (const struct rb_list *at = dropped->next; at != dropped; at = at->next) {
         stream = RB_CONTAINER(at, struct rb_js_stream_inside, drop_link)->stream;
-        if (stream->account == account && rb_slice_equal(stream->name, asset->doc->config.name)) {
+        if (stream->account == account &&
+            rb_slice_equal(stream->name, assignment->doc->config.name)) {
             return true;
         }
     }
@@ -133,24 +134,24 @@ static bool has_to_drop(const struct rb_js_asset *asset, struct rb_slice server)
 
 /* ---- the home that judges ---- */
 
-static void take_settled(struct rb_js_asset *asset)
+static void take_settled(struct rb_js_assignment *assignment)
 {
-    struct rb_js_asset_doc doc = *asset->doc;
+    struct rb_js_meta_record doc = *assignment->doc;
     doc.leaving = (struct rb_doc_strings){ .count = 0 };
     doc.origin = NULL;
     doc.shared = doc.members.count > 1;
     doc.answer = NULL;
-    (void)!rb_js_meta_propose(asset->account, &doc, NULL); /* invariant 1 */
+    (void)!rb_js_meta_propose(assignment->account, &doc, NULL); /* invariant 1 */
 }
 
-void rb_js_drops_forget(struct rb_js_asset *asset, uint64_t node)
+void rb_js_drops_forget(struct rb_js_assignment *assignment, uint64_t node)
 {
-    struct rb_js_asset_doc doc = *asset->doc;
+    struct rb_js_meta_record doc = *assignment->doc;
     struct rb_arena *arena;
     if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
         return;
     }
-    const struct rb_doc_strings *before = &asset->doc->dropping;
+    const struct rb_doc_strings *before = &assignment->doc->dropping;
     struct rb_doc_strings left = {
         rb_arena_take(arena, (before->count + 1) * sizeof(struct rb_slice)), 0
     };
@@ -162,14 +163,14 @@ void rb_js_drops_forget(struct rb_js_asset *asset, uint64_t node)
     if (left.items != NULL && left.count < before->count) {
         doc.dropping = left;
         doc.answer = NULL;
-        (void)!rb_js_meta_change(asset->account, &doc, doc.deleted && left.count == 0, NULL);
+        (void)!rb_js_meta_change(assignment->account, &doc, doc.deleted && left.count == 0, NULL);
     }
     rb_arena_destroy(arena);
 }
 
-static void take_restored(struct rb_js_asset *asset, bool complete)
+static void take_restored(struct rb_js_assignment *assignment, bool complete)
 {
-    struct rb_js_asset_doc doc = *asset->doc;
+    struct rb_js_meta_record doc = *assignment->doc;
     if (complete) {
         doc.config = *doc.restored;
     } else {
@@ -177,38 +178,38 @@ static void take_restored(struct rb_js_asset *asset, bool complete)
     }
     doc.restored = NULL;
     doc.answer = NULL;
-    (void)!rb_js_meta_propose(asset->account, &doc, NULL); /* invariant 1 */
+    (void)!rb_js_meta_propose(assignment->account, &doc, NULL); /* invariant 1 */
 }
 
-bool rb_js_asset_answered(const struct rb_js_asset *asset)
+bool rb_js_assignment_answered(const struct rb_js_assignment *assignment)
 {
-    return asset->doc->answer == NULL || asset->answered >= asset->version ||
-           asset->account->js->now_ns >= asset->known_ns + RB_JS_PATIENCE_NS;
+    return assignment->doc->answer == NULL || assignment->answered >= assignment->version ||
+           assignment->account->js->now_ns >= assignment->known_ns + RB_JS_PATIENCE_NS;
 }
 
 /* This server may not have the record yet. */
-static void take_answered(struct rb_js_asset *asset, uint64_t version)
+static void take_answered(struct rb_js_assignment *assignment, uint64_t version)
 {
-    asset->answered = version > asset->answered ? version : asset->answered;
-    asset->fresh_term = 0;
-    rb_js_meta_answered(asset->account->js->meta, version);
+    assignment->answered = version > assignment->answered ? version : assignment->answered;
+    assignment->fresh_term = 0;
+    rb_js_meta_answered(assignment->account->js->meta, version);
 }
 
-static void take(struct rb_js_asset *asset, enum rb_js_meta_note kind, uint64_t version,
+static void take(struct rb_js_assignment *assignment, enum rb_js_meta_note kind, uint64_t version,
                  uint64_t node)
 {
-    if (asset->version != version || version == 0) {
+    if (assignment->version != version || version == 0) {
         return; /* invariant 1 */
     }
-    if (kind == RB_JS_META_SETTLED && rb_js_asset_moves(asset->doc)) {
-        take_settled(asset);
-    } else if (kind == RB_JS_META_DROPPED && rb_js_asset_answered(asset)) {
-        rb_js_drops_forget(asset, node);
+    if (kind == RB_JS_META_SETTLED && rb_js_assignment_moves(assignment->doc)) {
+        take_settled(assignment);
+    } else if (kind == RB_JS_META_DROPPED && rb_js_assignment_answered(assignment)) {
+        rb_js_drops_forget(assignment, node);
     } else if ((kind == RB_JS_META_RESTORED || kind == RB_JS_META_ABANDONED) &&
-               asset->doc->restored != NULL && !asset->doc->deleted) {
-        take_restored(asset, kind == RB_JS_META_RESTORED);
+               assignment->doc->restored != NULL && !assignment->doc->deleted) {
+        take_restored(assignment, kind == RB_JS_META_RESTORED);
     } else if (kind == RB_JS_META_UNABLE) {
-        rb_js_mend_unable(asset, node);
+        rb_js_replace_unable(assignment, node);
     }
 }
 
@@ -216,9 +217,11 @@ static void take_consumers(struct rb_js_account *account, uint64_t version, stru
 {
     const uint8_t *blank = text.len == 0 ? NULL : memchr(text.ptr, ' ', text.len);
     size_t len = blank == NULL ? 0 : (size_t)(blank - text.ptr);
-    const struct rb_js_asset *asset = rb_js_asset_find(account, rb_slice_of(text.ptr, len));
-    if (asset != NULL && asset->version == version && version != 0 && rb_js_asset_answered(asset)) {
-        struct rb_js_asset_doc doc = *asset->doc;
+    const struct rb_js_assignment *assignment =
+        rb_js_assignment_find(account, rb_slice_of(text.ptr, len));
+    if (assignment != NULL && assignment->version == version && version != 0 &&
+        rb_js_assignment_answered(assignment)) {
+        struct rb_js_meta_record doc = *assignment->doc;
         doc.consumers = rb_slice_of(blank + 1, text.len - len - 1);
         doc.answer = NULL;
         (void)!rb_js_meta_propose(account, &doc, NULL); /* invariant 1 */
@@ -261,11 +264,12 @@ void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
         rb_js_adopt_take(account, node, number, text);
         return;
     }
-    struct rb_js_asset *asset = account == NULL ? NULL : rb_js_asset_any(account, text);
-    if (asset != NULL && kind == RB_JS_META_ANSWERED) {
-        take_answered(asset, number);
-    } else if (asset != NULL) {
-        take(asset, kind, number, node);
+    struct rb_js_assignment *assignment =
+        account == NULL ? NULL : rb_js_assignment_any(account, text);
+    if (assignment != NULL && kind == RB_JS_META_ANSWERED) {
+        take_answered(assignment, number);
+    } else if (assignment != NULL) {
+        take(assignment, kind, number, node);
     }
 }
 
@@ -275,7 +279,7 @@ void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
 static uint64_t judge_of(const struct rb_js_meta *meta)
 {
     struct rb_js_meta_status status;
-    rb_js_board_status(meta->board, &status);
+    rb_js_feed_status(meta->feed, &status);
     return rb_js_meta_leads(meta->js) ? meta->js->node
            : status.leader[0] == '\0' ? 0
                                       : rb_js_server_number(rb_slice_text(status.leader));
@@ -305,10 +309,11 @@ void rb_js_report_send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
     rb_free(js->budget, bytes, len);
 }
 
-static void report(struct rb_js_meta *meta, struct rb_js_asset *asset, enum rb_js_meta_note kind)
+static void report(struct rb_js_meta *meta, struct rb_js_assignment *assignment,
+                   enum rb_js_meta_note kind)
 {
-    rb_js_report_send(meta, judge_of(meta), kind, asset->version, asset->account->account->name,
-                      asset->doc->config.name);
+    rb_js_report_send(meta, judge_of(meta), kind, assignment->version,
+                      assignment->account->account->name, assignment->doc->config.name);
 }
 
 void rb_js_report_owned(struct rb_js_meta *meta, const struct rb_js_stream *stream,
@@ -318,82 +323,82 @@ void rb_js_report_owned(struct rb_js_meta *meta, const struct rb_js_stream *stre
                       stream->account->account->name, config);
 }
 
-void rb_js_report_answered(struct rb_js_asset *asset)
+void rb_js_report_answered(struct rb_js_assignment *assignment)
 {
-    struct rb_js_meta *meta = asset->account->js->meta;
-    const struct rb_js_asset_doc *doc = asset->doc;
+    struct rb_js_meta *meta = assignment->account->js->meta;
+    const struct rb_js_meta_record *doc = assignment->doc;
     uint64_t judge = judge_of(meta);
     for (uint32_t i = 0; i < doc->members.count; i++) {
         uint64_t node = rb_js_server_number(doc->members.items[i]);
         if (node != judge) {
-            rb_js_report_send(meta, node, RB_JS_META_ANSWERED, asset->version, doc->account,
+            rb_js_report_send(meta, node, RB_JS_META_ANSWERED, assignment->version, doc->account,
                               doc->config.name);
         }
     }
-    report(meta, asset, RB_JS_META_ANSWERED);
+    report(meta, assignment, RB_JS_META_ANSWERED);
 }
 
-void rb_js_meta_settled(struct rb_js_asset *asset)
+void rb_js_meta_settled(struct rb_js_assignment *assignment)
 {
-    struct rb_js_meta *meta = asset->account->js->meta;
-    if (asset->version != 0 && rb_js_asset_moves(asset->doc)) {
-        report(meta, asset, RB_JS_META_SETTLED);
+    struct rb_js_meta *meta = assignment->account->js->meta;
+    if (assignment->version != 0 && rb_js_assignment_moves(assignment->doc)) {
+        report(meta, assignment, RB_JS_META_SETTLED);
     }
 }
 
-void rb_js_report_restored(struct rb_js_asset *asset, bool complete)
+void rb_js_report_restored(struct rb_js_assignment *assignment, bool complete)
 {
-    if (asset->version != 0) {
-        report(asset->account->js->meta, asset,
+    if (assignment->version != 0) {
+        report(assignment->account->js->meta, assignment,
                complete ? RB_JS_META_RESTORED : RB_JS_META_ABANDONED);
     }
 }
 
-void rb_js_report_consumers(struct rb_js_asset *asset, struct rb_slice consumers)
+void rb_js_report_consumers(struct rb_js_assignment *assignment, struct rb_slice consumers)
 {
-    struct rb_js *js = asset->account->js;
+    struct rb_js *js = assignment->account->js;
     struct rb_out text;
     rb_out_init(&text, js->budget);
-    rb_out_printf(&text, "%.*s ", RB_S_ARG(asset->doc->config.name));
+    rb_out_printf(&text, "%.*s ", RB_S_ARG(assignment->doc->config.name));
     rb_out_put(&text, consumers);
     if (!text.failed) {
-        rb_js_report_send(js->meta, judge_of(js->meta), RB_JS_META_CONSUMERS, asset->version,
-                          asset->account->account->name, rb_out_slice(&text));
+        rb_js_report_send(js->meta, judge_of(js->meta), RB_JS_META_CONSUMERS, assignment->version,
+                          assignment->account->account->name, rb_out_slice(&text));
     }
     rb_out_deinit(&text);
 }
 
-void rb_js_meta_unable(struct rb_js_asset *asset)
+void rb_js_meta_unable(struct rb_js_assignment *assignment)
 {
-    if (asset->version != 0 && asset->account->js->meta != NULL) {
-        report(asset->account->js->meta, asset, RB_JS_META_UNABLE);
+    if (assignment->version != 0 && assignment->account->js->meta != NULL) {
+        report(assignment->account->js->meta, assignment, RB_JS_META_UNABLE);
     }
 }
 
-void rb_js_drops_note(struct rb_js_meta *meta, struct rb_js_asset *asset)
+void rb_js_drops_note(struct rb_js_meta *meta, struct rb_js_assignment *assignment)
 {
-    const struct rb_doc_strings *dropping = &asset->doc->dropping;
-    struct rb_slice self = rb_js_board_options(meta->board)->server_name;
-    rb_list_remove(&asset->drop);
+    const struct rb_doc_strings *dropping = &assignment->doc->dropping;
+    struct rb_slice self = rb_js_feed_options(meta->feed)->server_name;
+    rb_list_remove(&assignment->drop);
     for (uint32_t i = 0; i < dropping->count; i++) {
-        if (rb_list_empty(&asset->drop) &&
+        if (rb_list_empty(&assignment->drop) &&
             rb_slice_equal(rb_js_drop_server(dropping->items[i]), self)) {
-            rb_list_append(&meta->drops, &asset->drop);
+            rb_list_append(&meta->drops, &assignment->drop);
         }
     }
 }
 
 void rb_js_drops_report(struct rb_js_meta *meta)
 {
-    struct rb_slice server = rb_js_board_options(meta->board)->server_name;
+    struct rb_slice server = rb_js_feed_options(meta->feed)->server_name;
     struct rb_list seen;
     rb_list_init(&seen);
     for (uint32_t i = 0; i < REPORTS_MAX && !rb_list_empty(&meta->drops); i++) {
         struct rb_list *link = rb_list_pop(&meta->drops);
-        struct rb_js_asset *asset = RB_CONTAINER(link, struct rb_js_asset, drop);
+        struct rb_js_assignment *assignment = RB_CONTAINER(link, struct rb_js_assignment, drop);
         rb_list_append(&seen, link);
-        if (asset->version != 0 && asset->told && !has_to_drop(asset, server)) {
-            report(meta, asset, RB_JS_META_DROPPED);
+        if (assignment->version != 0 && assignment->told && !has_to_drop(assignment, server)) {
+            report(meta, assignment, RB_JS_META_DROPPED);
         }
     }
     rb_list_splice(&meta->drops, &seen); /* behind those whose turn comes next */

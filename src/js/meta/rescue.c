@@ -59,9 +59,9 @@ void rb_js_rescue_allow(struct rb_js_meta *meta, uint32_t quorum)
                quorum);
 }
 
-/* The records about the servers come first in the log. Nothing is added to `dropping`: asset.h. */
+/* The records about the servers come first in the log. Nothing is added to `dropping`: assignment.h. */
 enum rb_err rb_js_meta_rescue_stream(struct rb_js_account *account,
-                                     const struct rb_js_asset_doc *doc, const uint64_t *lost,
+                                     const struct rb_js_meta_record *doc, const uint64_t *lost,
                                      uint32_t lost_count, struct rb_js_proposal *proposal)
 {
     struct rb_js_meta *meta = account->js->meta;
@@ -69,7 +69,7 @@ enum rb_err rb_js_meta_rescue_stream(struct rb_js_account *account,
     if (!rb_js_meta_leads(account->js)) {
         return RB_ERR_LEADER;
     }
-    rb_js_board_gone(meta->board, &gone);
+    rb_js_feed_gone(meta->feed, &gone);
     for (uint32_t i = 0; i < gone.count; i++) {
         const struct rb_js_gone_server server = { gone.nodes[i], gone.incarnations[i],
                                                   RB_JS_GONE_LOST };
@@ -317,7 +317,7 @@ bool rb_js_rescue_stand_aside(struct rb_js_meta *meta)
     if (meta->form != NULL && !meta->rescue.told_aside) {
         const struct rb_js_meta_status status = { .set_aside = true,
                                                   .cluster = meta->identity.cluster };
-        rb_js_board_set_status(meta->board, &status);
+        rb_js_feed_set_status(meta->feed, &status);
         rb_log_err(js->text_log,
                    "JetStream is set aside: " SET_ASIDE ". Its files stay; with an empty store_dir "
                    "it may join again (docs/operations.md)");

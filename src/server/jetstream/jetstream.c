@@ -160,7 +160,7 @@ static void set_peers(struct home *home, struct rb_js_options *options)
     home->peers.node = rb_js_server_number(home->part->jetstream->options.server_name);
     cluster->replicate(cluster->ctx, NULL, &home->peers.replication);
     options->peers = &home->peers;
-    options->board = home->part->jetstream->board;
+    options->feed = home->part->jetstream->feed;
     options->home = home->number;
 }
 
@@ -205,7 +205,7 @@ static enum rb_err open_js(struct home *home, char why[128])
         home->js = NULL;
         (void)snprintf(why, 128, "JetStream home %u: %s", home->number, rb_err_text(err));
     } else {
-        atomic_fetch_add(&jetstream->boarded, options.board != NULL);
+        atomic_fetch_add(&jetstream->feed_users, options.feed != NULL);
     }
     return err;
 }
@@ -404,7 +404,7 @@ static void tell_refusal(struct rb_jetstream_part *part)
 {
     char name[RB_MEMBER_TEXT_MAX];
     if (part->takes_frames && !part->closing && part->homes[0].number == 0 &&
-        part->jetstream->board != NULL &&
+        part->jetstream->feed != NULL &&
         rb_members_take_refuser(part->jetstream->options.members, name)) {
         rb_js_meta_refused(part->homes[0].js, rb_slice_text(name));
     }
@@ -505,7 +505,7 @@ void rb_jetstream_part_destroy(struct rb_jetstream_part *part)
     for (uint32_t i = 0; i < part->count; i++) {
         if (part->homes[i].js != NULL) {
             rb_js_destroy(part->homes[i].js);
-            atomic_fetch_sub(&part->jetstream->boarded, meets_others(&part->homes[i]));
+            atomic_fetch_sub(&part->jetstream->feed_users, meets_others(&part->homes[i]));
         }
     }
     free(part);

@@ -1,4 +1,4 @@
-/* jetstream_cluster.c - the JetStream of a node as a part of its cluster: the board of its homes, and
+/* jetstream_cluster.c - the JetStream of a node as a part of its cluster: the feed of its homes, and
  * the servers that found the cluster. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -49,7 +49,7 @@ void rb_jetstream_set_tags(struct rb_jetstream *jetstream, const struct rb_confi
 {
     char out[RB_JS_TAGS_MAX] = "";
     size_t len = 0;
-    if (jetstream->board == NULL) {
+    if (jetstream->feed == NULL) {
         return;
     }
     for (uint32_t i = 0; i < lists->tag_count; i++) {
@@ -66,7 +66,7 @@ void rb_jetstream_set_tags(struct rb_jetstream *jetstream, const struct rb_confi
                        lists->tags[i], RB_JS_TAGS_MAX - 1);
         }
     }
-    rb_js_board_set_tags(jetstream->board, out);
+    rb_js_feed_set_tags(jetstream->feed, out);
 }
 
 static void wake(void *ctx, uint32_t home)
@@ -83,22 +83,22 @@ enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream)
     }
     jetstream->settings.cluster = rb_slice_text(config->lists->cluster->name);
     jetstream->settings.unique_tag = rb_slice_text(config->jetstream.unique_tag);
-    struct rb_js_board_options options = { .server_name = jetstream->options.server_name,
-                                           .founders = founders,
-                                           .missing = missing,
-                                           .foreign = foreign,
-                                           .wake = wake,
-                                           .ctx = jetstream,
-                                           .home_count = jetstream->options.shard_count };
-    enum rb_err err = rb_js_board_create(&options, &jetstream->board);
+    struct rb_js_feed_options options = { .server_name = jetstream->options.server_name,
+                                          .founders = founders,
+                                          .missing = missing,
+                                          .foreign = foreign,
+                                          .wake = wake,
+                                          .ctx = jetstream,
+                                          .home_count = jetstream->options.shard_count };
+    enum rb_err err = rb_js_feed_create(&options, &jetstream->feed);
     rb_jetstream_set_tags(jetstream, config->lists);
     return err;
 }
 
 void rb_jetstream_leave(struct rb_jetstream *jetstream)
 {
-    if (atomic_load(&jetstream->boarded) == 0) { /* else a disk hangs, and its home with it */
-        rb_js_board_destroy(jetstream->board);
+    if (atomic_load(&jetstream->feed_users) == 0) { /* else a disk hangs, and its home with it */
+        rb_js_feed_destroy(jetstream->feed);
     }
 }
 
@@ -122,7 +122,7 @@ bool rb_jetstream_check_homes(struct rb_jetstream *jetstream)
     char why[RB_JETSTREAM_ERROR_MAX];
     uint32_t shards = jetstream->options.shard_count, fits = 1;
     pthread_mutex_lock(&jetstream->lock);
-    const struct claim *claim = jetstream->board == NULL ? NULL : misplaced(jetstream, shards);
+    const struct claim *claim = jetstream->feed == NULL ? NULL : misplaced(jetstream, shards);
     while (claim != NULL && fits <= RB_SHARDS_MAX && misplaced(jetstream, fits) != NULL) {
         fits++;
     }
@@ -165,15 +165,15 @@ void rb_jetstream_view_meta(const struct rb_jetstream *jetstream,
                             struct rb_jetstream_meta *ret_meta)
 {
     const uint32_t max = RB_PEERS_MAX + 1;
-    struct rb_js_server *servers = jetstream->board == NULL ? NULL : malloc(max * sizeof(*servers));
+    struct rb_js_server *servers = jetstream->feed == NULL ? NULL : malloc(max * sizeof(*servers));
     if (servers == NULL) {
         return;
     }
     struct rb_js_meta_status status;
     struct rb_env env;
     rb_env_init_system(&env);
-    rb_js_board_status(jetstream->board, &status);
-    uint32_t count = rb_js_board_servers(jetstream->board, servers, max);
+    rb_js_feed_status(jetstream->feed, &status);
+    uint32_t count = rb_js_feed_servers(jetstream->feed, servers, max);
     ret_meta->cluster = jetstream->options.config->lists->cluster->name;
     ret_meta->leads = status.leads;
     memcpy(ret_meta->leader, status.leader, sizeof(ret_meta->leader));

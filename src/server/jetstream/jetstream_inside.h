@@ -28,8 +28,8 @@ struct rb_jetstream {
     int lock_fd;
     uint32_t home_count;
     struct rb_js_shared shared;
-    struct rb_js_board *board;                    /* NULL: there is no cluster */
-    _Atomic uint32_t boarded;                     /* homes that use it */
+    struct rb_js_feed *feed;                      /* NULL: there is no cluster */
+    _Atomic uint32_t feed_users;                  /* homes that use it */
     _Atomic uint32_t recovered_count, told_count; /* shards */
     _Atomic bool failed;
     pthread_mutex_t lock; /* for all fields that follow */
@@ -45,7 +45,7 @@ bool rb_jetstream_claim(struct rb_jetstream *jetstream, struct rb_slice name, ui
 /* jetstream_cluster.c */
 /** Prepares for other servers, if there is a cluster. RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream);
-/** Gives the board the server's tags, if there is a cluster. Any thread. */
+/** Gives the feed the server's tags, if there is a cluster. Any thread. */
 void rb_jetstream_set_tags(struct rb_jetstream *jetstream, const struct rb_config_lists *lists);
 /**
  * Checks that accounts are in the homes where other servers look for them. Call when all homes are

@@ -4,7 +4,7 @@
 #include "base/steps.h"
 #include "js/api/api.h"
 #include "js/group/replica.h"
-#include "js/meta/asset.h"
+#include "js/meta/assignment.h"
 #include "js/source/source.h"
 #include "server/jetstream/jetstream.h"
 #include "server/shard/shard.h"
@@ -230,21 +230,22 @@ struct rb_js_collect {
 #define DOCUMENT_STEPS 24 /* additional steps for an item with its configuration and state */
 
 /* A stream of the cluster that has to have a replica here, but has none. A new one gets some time. */
-static bool is_missing(const struct rb_js *js, const struct rb_js_asset *asset)
+static bool is_missing(const struct rb_js *js, const struct rb_js_assignment *assignment)
 {
-    return !asset->doc->deleted && asset->version > 0 &&
-           asset->doc->created + NEW_NS < js->wall_ns &&
-           rb_js_asset_names(&asset->doc->members, js->settings->server_name) &&
-           rb_js_stream_any(asset->account, asset->doc->config.name) == NULL;
+    return !assignment->doc->deleted && assignment->version > 0 &&
+           assignment->doc->created + NEW_NS < js->wall_ns &&
+           rb_js_is_among(&assignment->doc->members, js->settings->server_name) &&
+           rb_js_stream_any(assignment->account, assignment->doc->config.name) == NULL;
 }
 
-static const struct rb_js_asset *next_missing(const struct rb_js_account *account,
-                                              const struct rb_list *link)
+static const struct rb_js_assignment *next_missing(const struct rb_js_account *account,
+                                                   const struct rb_list *link)
 {
-    for (; link != NULL && link != &account->assets; link = link->next) {
-        const struct rb_js_asset *asset = RB_CONTAINER(link, const struct rb_js_asset, link);
-        if (is_missing(account->js, asset)) {
-            return asset;
+    for (; link != NULL && link != &account->assignments; link = link->next) {
+        const struct rb_js_assignment *assignment =
+            RB_CONTAINER(link, const struct rb_js_assignment, link);
+        if (is_missing(account->js, assignment)) {
+            return assignment;
         }
     }
     return NULL;
@@ -264,8 +265,9 @@ static uint32_t count_streams(const struct rb_js_account *account,
             to->led_consumers += stream->consumer_count;
         }
     }
-    for (const struct rb_js_asset *asset = next_missing(account, account->assets.next);
-         asset != NULL; asset = next_missing(account, asset->link.next)) {
+    for (const struct rb_js_assignment *assignment =
+             next_missing(account, account->assignments.next);
+         assignment != NULL; assignment = next_missing(account, assignment->link.next)) {
         count++;
     }
     return count;
@@ -285,10 +287,12 @@ static void list_streams(struct rb_snapshot *snapshot, struct rb_js_collect *col
         to->streams[collect->stream_end++].name =
             rb_snapshot_text(snapshot, RB_CONTAINER(link, struct rb_js_stream, link)->name);
     }
-    for (const struct rb_js_asset *asset = next_missing(account, account->assets.next);
-         to->streams != NULL && asset != NULL; asset = next_missing(account, asset->link.next)) {
+    for (const struct rb_js_assignment *assignment =
+             next_missing(account, account->assignments.next);
+         to->streams != NULL && assignment != NULL;
+         assignment = next_missing(account, assignment->link.next)) {
         to->streams[collect->stream_end++].name =
-            rb_snapshot_text(snapshot, asset->doc->config.name);
+            rb_snapshot_text(snapshot, assignment->doc->config.name);
     }
 }
 
@@ -331,12 +335,12 @@ static void step_stream(struct rb_snapshot *snapshot, struct rb_js_collect *coll
     struct rb_js_account_snapshot *to = &snapshot->js_accounts[collect->account_at];
     struct rb_slice name = to->streams[collect->stream_at++].name;
     struct rb_js_stream *stream = rb_js_stream_find(collect->account, name);
-    const struct rb_js_asset *asset =
-        stream != NULL ? NULL : rb_js_asset_find(collect->account, name);
+    const struct rb_js_assignment *assignment =
+        stream != NULL ? NULL : rb_js_assignment_find(collect->account, name);
     if (stream != NULL) {
         copy_stream(snapshot, stream, &to->streams[to->listed_count]);
         list_consumers(snapshot, collect, stream, &to->streams[to->listed_count++]);
-    } else if (asset != NULL && is_missing(collect->js, asset)) {
+    } else if (assignment != NULL && is_missing(collect->js, assignment)) {
         to->streams[to->listed_count++] =
             (struct rb_stream_snapshot){ .name = name, .behind = RB_S("stream not found") };
     }

@@ -6,36 +6,36 @@
 #include "ringbus/check.h"
 #include "world.h"
 
-static uint64_t hash_asset(const struct rb_js_asset *asset)
+static uint64_t hash_assignment(const struct rb_js_assignment *assignment)
 {
     struct rb_out out;
     rb_out_init(&out, NULL);
-    rb_doc_write(&out, &rb_js_asset_type, asset->doc);
+    rb_doc_write(&out, &rb_js_meta_record_type, assignment->doc);
     rb_assert(!out.failed);
     uint64_t hash = rb_slice_hash(rb_out_slice(&out)) | 1;
     rb_out_deinit(&out);
     return hash;
 }
 
-static const struct rb_js_asset *asset_of(struct server *server, uint32_t number)
+static const struct rb_js_assignment *assignment_of(struct server *server, uint32_t number)
 {
     char name[8];
     (void)snprintf(name, sizeof(name), "S%u", number);
-    return rb_js_asset_any(js_rig_js_account(&server->rig), rb_slice_text(name));
+    return rb_js_assignment_any(js_rig_js_account(&server->rig), rb_slice_text(name));
 }
 
-static void check_asset(struct world *world, struct server *server, uint32_t number)
+static void check_assignment(struct world *world, struct server *server, uint32_t number)
 {
-    const struct rb_js_asset *asset = asset_of(server, number);
-    if (asset == NULL || asset->version == 0) {
+    const struct rb_js_assignment *assignment = assignment_of(server, number);
+    if (assignment == NULL || assignment->version == 0) {
         return;
     }
-    rb_assert(asset->version < RECORDS_MAX);
-    uint64_t *record = &world->records[asset->version];
-    uint64_t hash = hash_asset(asset);
+    rb_assert(assignment->version < RECORDS_MAX);
+    uint64_t *record = &world->records[assignment->version];
+    uint64_t hash = hash_assignment(assignment);
     if (*record != 0 && *record != hash) {
         seed_fail(&world->seed, "%s has another record %llu", server->name,
-                  (unsigned long long)asset->version);
+                  (unsigned long long)assignment->version);
     }
     *record = hash;
     world->totals->compared++;
@@ -45,7 +45,7 @@ void check_turn(void *ctx, struct server *server)
 {
     struct world *world = ctx;
     struct rb_js_meta_status status;
-    rb_js_board_status(server->rig.board, &status);
+    rb_js_feed_status(server->rig.feed, &status);
     if (status.cluster != 0 && world->cluster == 0) {
         world->cluster = status.cluster;
         world->totals->founded++;
@@ -60,7 +60,7 @@ void check_turn(void *ctx, struct server *server)
         seed_trace(&world->seed, "%s leads in term %llu", server->name,
                    (unsigned long long)status.term);
     }
-    check_asset(world, server, seed_below(&world->seed, NAMES_MAX));
+    check_assignment(world, server, seed_below(&world->seed, NAMES_MAX));
     if (world->hurries && !world->silent && server->disk_until == 0) {
         server_hold_disk(server, world->servers.now_ns + seed_below(&world->seed, 2000000) + 1);
     }
@@ -68,13 +68,13 @@ void check_turn(void *ctx, struct server *server)
 
 /* ---------------------------------------------------------------- the end */
 
-static uint64_t value_of(const struct rb_js_asset *asset)
+static uint64_t value_of(const struct rb_js_assignment *assignment)
 {
     char text[32];
-    if (asset == NULL || asset->doc->deleted) {
+    if (assignment == NULL || assignment->doc->deleted) {
         return 0;
     }
-    (void)snprintf(text, sizeof(text), "%.*s", RB_S_ARG(asset->doc->config.description));
+    (void)snprintf(text, sizeof(text), "%.*s", RB_S_ARG(assignment->doc->config.description));
     return strtoull(text, NULL, 10);
 }
 
@@ -87,15 +87,15 @@ bool check_rest(struct world *world)
         if (!server->serves) {
             return false;
         }
-        rb_js_board_status(server->rig.board, &status);
+        rb_js_feed_status(server->rig.feed, &status);
         if (status.size != servers->count || status.leader[0] == '\0') {
             return false;
         }
         for (uint32_t name = 0; name < NAMES_MAX; name++) {
-            const struct rb_js_asset *first = asset_of(&servers->server[0], name);
-            const struct rb_js_asset *asset = asset_of(server, name);
-            if ((first == NULL) != (asset == NULL) ||
-                (first != NULL && first->version != asset->version)) {
+            const struct rb_js_assignment *first = assignment_of(&servers->server[0], name);
+            const struct rb_js_assignment *assignment = assignment_of(server, name);
+            if ((first == NULL) != (assignment == NULL) ||
+                (first != NULL && first->version != assignment->version)) {
                 return false;
             }
         }
@@ -106,7 +106,7 @@ bool check_rest(struct world *world)
 static void check_value(struct world *world, uint32_t name)
 {
     const struct change *change = &world->changes[name];
-    uint64_t value = value_of(asset_of(&world->servers.server[0], name));
+    uint64_t value = value_of(assignment_of(&world->servers.server[0], name));
     bool good = value == change->answered;
     for (uint32_t i = 0; i < change->lost_count; i++) {
         good = good || value == change->lost[i];
@@ -124,7 +124,7 @@ void check_end(struct world *world)
         struct rb_js_meta_status status = { .size = 0 };
         for (uint32_t i = 0; i < servers->count; i++) {
             if (servers->server[i].serves) {
-                rb_js_board_status(servers->server[i].rig.board, &status);
+                rb_js_feed_status(servers->server[i].rig.feed, &status);
             }
             seed_trace(&world->seed, "%s: cluster %llx, %u members, leader %s, term %llu",
                        servers->server[i].name, (unsigned long long)status.cluster, status.size,
@@ -136,7 +136,7 @@ void check_end(struct world *world)
     }
     for (uint32_t name = 0; name < NAMES_MAX && !world->seed.failed; name++) {
         for (uint32_t i = 0; i < servers->count; i++) {
-            check_asset(world, &servers->server[i], name);
+            check_assignment(world, &servers->server[i], name);
         }
         check_value(world, name);
     }

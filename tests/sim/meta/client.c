@@ -32,13 +32,13 @@ static void propose(struct world *world, struct server *server, uint32_t number)
     struct rb_js_account *account = js_rig_js_account(&server->rig);
     char name[8], description[32];
     (void)snprintf(name, sizeof(name), "S%u", number);
-    const struct rb_js_asset *asset = rb_js_asset_any(account, rb_slice_text(name));
-    struct rb_js_asset_doc doc;
-    rb_doc_init(&rb_js_asset_type, &doc);
+    const struct rb_js_assignment *assignment = rb_js_assignment_any(account, rb_slice_text(name));
+    struct rb_js_meta_record doc;
+    rb_doc_init(&rb_js_meta_record_type, &doc);
     doc.config.name = rb_slice_text(name);
-    if (asset != NULL && !asset->doc->deleted) {
-        doc.number = asset->doc->number;
-        doc.created = asset->doc->created;
+    if (assignment != NULL && !assignment->doc->deleted) {
+        doc.number = assignment->doc->number;
+        doc.created = assignment->doc->created;
         doc.deleted = seed_chance(&world->seed, 200);
     }
     uint64_t value = ++world->last_value;

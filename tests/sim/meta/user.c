@@ -146,13 +146,13 @@ static void hear(struct world *world)
 
 static void trace_stream(struct world *world, struct server *server, const char *name)
 {
-    const struct rb_js_asset *asset =
-        rb_js_asset_any(js_rig_js_account(&server->rig), rb_slice_text(name));
+    const struct rb_js_assignment *assignment =
+        rb_js_assignment_any(js_rig_js_account(&server->rig), rb_slice_text(name));
     struct rb_js_stream *stream = server->serves ? js_rig_stream(&server->rig, name) : NULL;
     struct rb_out out;
     rb_out_init(&out, NULL);
-    if (asset != NULL) {
-        rb_doc_write(&out, &rb_js_asset_type, asset->doc);
+    if (assignment != NULL) {
+        rb_doc_write(&out, &rb_js_meta_record_type, assignment->doc);
     }
     seed_trace(&world->seed, "%s on %s: %.*s", name, server->name, RB_S_ARG(rb_out_slice(&out)));
     rb_out_deinit(&out);
@@ -223,10 +223,10 @@ static struct server *home_of(struct world *world, const char *name)
 {
     for (uint32_t i = 0; i < world->servers.count; i++) {
         struct server *server = &world->servers.server[i];
-        const struct rb_js_asset *asset =
-            rb_js_asset_find(js_rig_js_account(&server->rig), rb_slice_text(name));
-        if (asset != NULL && asset->doc->leaving.count == 0 &&
-            rb_js_asset_names(&asset->doc->members, rb_slice_text(server->name))) {
+        const struct rb_js_assignment *assignment =
+            rb_js_assignment_find(js_rig_js_account(&server->rig), rb_slice_text(name));
+        if (assignment != NULL && assignment->doc->leaving.count == 0 &&
+            rb_js_is_among(&assignment->doc->members, rb_slice_text(server->name))) {
             return server;
         }
     }
@@ -346,17 +346,18 @@ static bool is_set_aside(struct world *world, struct server *server, uint32_t sl
     char name[16];
     name_of(slot, name);
     const struct rb_js_stream *stream = replica_of(server, slot);
-    const struct rb_js_asset *asset =
-        rb_js_asset_find(js_rig_js_account(&server->rig), rb_slice_text(name));
+    const struct rb_js_assignment *assignment =
+        rb_js_assignment_find(js_rig_js_account(&server->rig), rb_slice_text(name));
     return (world->damages || world->restores) && stream != NULL &&
-           stream->phase == RB_JS_STREAM_OFFLINE && asset != NULL &&
-           stream->created_ns < asset->doc->created;
+           stream->phase == RB_JS_STREAM_OFFLINE && assignment != NULL &&
+           stream->created_ns < assignment->doc->created;
 }
 
-static uint32_t replicas_wanted(struct world *world, uint32_t slot, const struct rb_js_asset *asset)
+static uint32_t replicas_wanted(struct world *world, uint32_t slot,
+                                const struct rb_js_assignment *assignment)
 {
-    uint32_t wanted =
-        world->moves ? (uint32_t)asset->doc->config.num_replicas : world->streams[slot].replicas;
+    uint32_t wanted = world->moves ? (uint32_t)assignment->doc->config.num_replicas
+                                   : world->streams[slot].replicas;
     uint32_t able = 0;
     for (uint32_t i = 0; i < world->servers.count; i++) {
         able += !is_set_aside(world, &world->servers.server[i], slot);
@@ -372,17 +373,18 @@ static bool is_complete(struct world *world, uint32_t slot)
     uint64_t last_seq = 0;
     for (uint32_t i = 0; i < world->servers.count; i++) {
         struct server *server = &world->servers.server[i];
-        const struct rb_js_asset *asset =
-            rb_js_asset_find(js_rig_js_account(&server->rig), rb_slice_text(name));
+        const struct rb_js_assignment *assignment =
+            rb_js_assignment_find(js_rig_js_account(&server->rig), rb_slice_text(name));
         struct rb_js_stream *stream =
             is_set_aside(world, server, slot) ? NULL : replica_of(server, slot);
         struct rb_msgstore_state state;
-        bool listed =
-            asset != NULL && rb_js_asset_names(&asset->doc->members, rb_slice_text(server->name));
+        bool listed = assignment != NULL &&
+                      rb_js_is_among(&assignment->doc->members, rb_slice_text(server->name));
         if (listed != (stream != NULL) ||
-            (asset != NULL) != (world->streams[slot].state == USER_HAS) ||
-            (asset != NULL && (asset->doc->members.count != replicas_wanted(world, slot, asset) ||
-                               rb_js_asset_moves(asset->doc) || asset->doc->dropping.count > 0))) {
+            (assignment != NULL) != (world->streams[slot].state == USER_HAS) ||
+            (assignment != NULL &&
+             (assignment->doc->members.count != replicas_wanted(world, slot, assignment) ||
+              rb_js_assignment_moves(assignment->doc) || assignment->doc->dropping.count > 0))) {
             return false;
         }
         if (stream != NULL) {

@@ -55,12 +55,12 @@ static void decide(struct world *world, struct decision decision)
 
 /* ---------------------------------------------------------------- what homes say */
 
-static void settled(struct rb_js_asset *asset)
+static void settled(struct rb_js_assignment *assignment)
 {
-    struct home *home = RB_CONTAINER(asset->account->js->options.ctx, struct home, rig);
+    struct home *home = RB_CONTAINER(assignment->account->js->options.ctx, struct home, rig);
     struct world *world = home->world;
     struct decision next = *decided(world);
-    if (asset->version == world->decision_count && next.leaving != 0 &&
+    if (assignment->version == world->decision_count && next.leaving != 0 &&
         (world->ends || seed_chance(&world->seed, 500))) { /* else it is lost on the way */
         next.leaving = 0;
         next.first = 0;
@@ -107,7 +107,7 @@ static void tell(struct home *home, uint32_t version)
     struct world *world = home->world;
     const struct decision *decision = &world->decisions[version - 1];
     struct rb_slice members[HOMES_MAX], leaving[HOMES_MAX];
-    struct rb_js_asset *asset;
+    struct rb_js_assignment *assignment;
     struct rb_arena *arena;
     enum rb_err err = rb_arena_create(4096, &arena);
     rb_assert(err == RB_OK);
@@ -117,18 +117,18 @@ static void tell(struct home *home, uint32_t version)
     bool changed = decision->first != 0 && version > 1;
     const struct rb_js_stream_config *first_config =
         changed ? home_read_config(home, arena, made->variant, count(made->members)) : NULL;
-    struct rb_js_asset_doc doc = { .account = RB_S("A"),
-                                   .config = *config,
-                                   .number = NUMBER,
-                                   .created = 1700000000,
-                                   .members = list(decision->members, members),
-                                   .leaving = list(decision->leaving, leaving),
-                                   .first = first_members(world, arena, decision->first),
-                                   .first_config = first_config,
-                                   .deleted = decision->deleted };
-    err = rb_js_asset_set(js_rig_js_account(&home->rig), &doc, version, &asset);
+    struct rb_js_meta_record doc = { .account = RB_S("A"),
+                                     .config = *config,
+                                     .number = NUMBER,
+                                     .created = 1700000000,
+                                     .members = list(decision->members, members),
+                                     .leaving = list(decision->leaving, leaving),
+                                     .first = first_members(world, arena, decision->first),
+                                     .first_config = first_config,
+                                     .deleted = decision->deleted };
+    err = rb_js_assignment_set(js_rig_js_account(&home->rig), &doc, version, &assignment);
     rb_assert(err == RB_OK);
-    rb_js_assign(asset, home->told_version);
+    rb_js_assign(assignment, home->told_version);
     seed_trace(&world->seed, "home %u is told of decision %u", home->number, version);
     home->told_version = version;
     home->due = 0;

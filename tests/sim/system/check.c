@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "js/group/replica.h"
-#include "js/meta/asset.h"
+#include "js/meta/assignment.h"
 #include "js/meta/meta.h"
 #include "js/stream/stream.h"
 #include "server/jetstream/jetstream.h"
@@ -57,17 +57,17 @@ static struct rb_js_stream *replica_of(const struct world *w, uint32_t server,
     return account == NULL ? NULL : rb_js_stream_any(account, rb_slice_text(stream->name));
 }
 
-static const struct rb_js_asset *record_of(const struct world *w, uint32_t server,
-                                           const struct stream *stream)
+static const struct rb_js_assignment *record_of(const struct world *w, uint32_t server,
+                                                const struct stream *stream)
 {
     const struct rb_js_account *account = account_of(w, server);
-    return account == NULL ? NULL : rb_js_asset_find(account, rb_slice_text(stream->name));
+    return account == NULL ? NULL : rb_js_assignment_find(account, rb_slice_text(stream->name));
 }
 
-static bool is_member(const struct world *w, uint32_t server, const struct rb_js_asset *record)
+static bool is_member(const struct world *w, uint32_t server, const struct rb_js_assignment *record)
 {
     return record != NULL &&
-           rb_js_asset_names(&record->doc->members, rb_slice_text(w->servers[server].name));
+           rb_js_is_among(&record->doc->members, rb_slice_text(w->servers[server].name));
 }
 
 uint32_t check_only_replica(struct world *w, const struct stream *stream)
@@ -90,7 +90,7 @@ static const char *meta_unhealthy(const struct world *w)
         if (!w->servers[i].node.listens) {
             return because("n%u does not listen", i);
         }
-        rb_js_board_status(home_of(w, i, 0)->options.board, &status);
+        rb_js_feed_status(home_of(w, i, 0)->options.feed, &status);
         first = i == 0 ? status : first;
         if (status.leader[0] == '\0' || strcmp(status.leader, first.leader) != 0 ||
             status.cluster != first.cluster) {
@@ -125,12 +125,13 @@ static const char *replica_unhealthy(const struct stream *stream, uint32_t serve
 
 static const char *stream_unhealthy(const struct world *w, const struct stream *stream)
 {
-    const struct rb_js_asset *first = record_of(w, 0, stream);
+    const struct rb_js_assignment *first = record_of(w, 0, stream);
     uint32_t members = 0, leaders = 0;
     for (uint32_t i = 0; i < w->server_count; i++) {
-        const struct rb_js_asset *record = record_of(w, i, stream);
+        const struct rb_js_assignment *record = record_of(w, i, stream);
         const struct rb_js_stream *replica = replica_of(w, i, stream);
-        if (record == NULL || record->version != first->version || rb_js_asset_moves(record->doc)) {
+        if (record == NULL || record->version != first->version ||
+            rb_js_assignment_moves(record->doc)) {
             return because("n%u has no settled record of %s, or another one than n0", i,
                            stream->name);
         }

@@ -311,14 +311,14 @@ static void new_stream_avoids_servers_that_just_died(void **state)
     struct server *leader = cluster_lead(w);
     uint32_t dying = 0;
     servers_publish(&w->servers, CREATE, "in.create", NULL, STREAM(3));
-    while (cluster_asset(leader, "S") == NULL) {
+    while (cluster_assignment(leader, "S") == NULL) {
         js_rig_begin(&leader->rig);
         (void)js_rig_turn(&leader->rig);
     }
     for (uint32_t i = 0; i < 7; i++) {
         struct server *server = &w->servers.server[i];
-        if (server != leader && rb_js_asset_names(&cluster_asset(leader, "S")->doc->members,
-                                                  rb_slice_text(server->name))) {
+        if (server != leader && rb_js_is_among(&cluster_assignment(leader, "S")->doc->members,
+                                               rb_slice_text(server->name))) {
             cluster_hold(w, i);
             dying++;
         }

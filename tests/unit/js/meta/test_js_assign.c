@@ -34,7 +34,8 @@ static enum rb_err nobody_there(void *ctx, struct rb_home_id to, enum rb_channel
 }
 
 static void answer_made(struct rb_js_account *account, struct rb_js_stream *stream,
-                        const struct rb_js_asset_answer *answer, const struct rb_js_error *error)
+                        const struct rb_js_assignment_answer *answer,
+                        const struct rb_js_error *error)
 {
     assert_true(rb_slice_equal(answer->reply, RB_S("reply")));
     assert_true(stream != NULL || error->code != 0);
@@ -42,7 +43,7 @@ static void answer_made(struct rb_js_account *account, struct rb_js_stream *stre
     world->code = error->code;
 }
 
-static void settled(struct rb_js_asset *asset)
+static void settled(struct rb_js_assignment *assignment)
 {
     world->settled++;
 }
@@ -134,10 +135,10 @@ static const struct rb_js_stream_config *read_config(struct world *w, struct rb_
 }
 
 /* A record of the meta group is applied. */
-static struct rb_js_asset *apply(struct world *w, const struct record *record)
+static struct rb_js_assignment *apply(struct world *w, const struct record *record)
 {
-    static struct rb_js_asset_answer answer = { { (const uint8_t *)"stream_create", 13 },
-                                                { (const uint8_t *)"reply", 5 } };
+    static struct rb_js_assignment_answer answer = { { (const uint8_t *)"stream_create", 13 },
+                                                     { (const uint8_t *)"reply", 5 } };
     struct rb_arena *arena;
     struct rb_slice members[8], leaving[8];
     struct rb_js_account *account = js_rig_js_account(&w->rig);
@@ -145,22 +146,22 @@ static struct rb_js_asset *apply(struct world *w, const struct record *record)
     const struct rb_js_stream_config *config = read_config(w, arena, record->config);
     const struct rb_js_stream_config *first_config =
         record->first_config == NULL ? NULL : read_config(w, arena, record->first_config);
-    struct rb_js_asset_doc doc = { .account = RB_S("A"),
-                                   .config = *config,
-                                   .number = record->number,
-                                   .created = record->created == 0 ? 5 : record->created,
-                                   .members = { members, split(record->members, members) },
-                                   .leaving = { leaving, split(record->leaving, leaving) },
-                                   .first = first_of(w, arena, record->first),
-                                   .first_config = first_config,
-                                   .deleted = record->deleted,
-                                   .answer = record->silent ? NULL : &answer };
-    struct rb_js_asset *asset = rb_js_asset_any(account, config->name);
-    uint64_t before = asset == NULL ? 0 : asset->version;
-    assert_int_equal(rb_js_asset_set(account, &doc, ++w->version, &asset), RB_OK);
-    rb_js_assign(asset, before);
+    struct rb_js_meta_record doc = { .account = RB_S("A"),
+                                     .config = *config,
+                                     .number = record->number,
+                                     .created = record->created == 0 ? 5 : record->created,
+                                     .members = { members, split(record->members, members) },
+                                     .leaving = { leaving, split(record->leaving, leaving) },
+                                     .first = first_of(w, arena, record->first),
+                                     .first_config = first_config,
+                                     .deleted = record->deleted,
+                                     .answer = record->silent ? NULL : &answer };
+    struct rb_js_assignment *assignment = rb_js_assignment_any(account, config->name);
+    uint64_t before = assignment == NULL ? 0 : assignment->version;
+    assert_int_equal(rb_js_assignment_set(account, &doc, ++w->version, &assignment), RB_OK);
+    rb_js_assign(assignment, before);
     rb_arena_destroy(arena);
-    return asset;
+    return assignment;
 }
 
 static void publish(struct world *w, uint64_t seq)

@@ -16,7 +16,7 @@
 #define SUBJECTS_MAX 20u
 
 struct drawn {
-    struct rb_js_asset_doc doc;
+    struct rb_js_meta_record doc;
     char name[8], texts[SUBJECTS_MAX][16];
     struct rb_slice subjects[SUBJECTS_MAX];
 };
@@ -24,7 +24,7 @@ struct drawn {
 static void draw(struct seed *seed, struct drawn *drawn, uint32_t subject_count)
 {
     struct rb_js_stream_config *config = &drawn->doc.config;
-    rb_doc_init(&rb_js_asset_type, &drawn->doc);
+    rb_doc_init(&rb_js_meta_record_type, &drawn->doc);
     (void)snprintf(drawn->name, sizeof(drawn->name), "S%u", seed_below(seed, NAMES));
     for (uint32_t i = 0; i < subject_count; i++) {
         uint32_t first = seed_below(seed, 60), second = seed_below(seed, 4);
@@ -42,13 +42,15 @@ static void draw(struct seed *seed, struct drawn *drawn, uint32_t subject_count)
 
 static struct rb_js_claimed look_at_each(const struct rb_js_account *account,
                                          const struct rb_js_stream_config *config,
-                                         const struct rb_js_asset *but)
+                                         const struct rb_js_assignment *but)
 {
     struct rb_js_claimed claimed = { .streams = 0 };
-    for (const struct rb_list *at = account->assets.next; at != &account->assets; at = at->next) {
-        const struct rb_js_asset *asset = RB_CONTAINER(at, const struct rb_js_asset, link);
-        const struct rb_js_stream_config *other = &asset->doc->config;
-        if (asset == but || asset->doc->deleted) {
+    for (const struct rb_list *at = account->assignments.next; at != &account->assignments;
+         at = at->next) {
+        const struct rb_js_assignment *assignment =
+            RB_CONTAINER(at, const struct rb_js_assignment, link);
+        const struct rb_js_stream_config *other = &assignment->doc->config;
+        if (assignment == but || assignment->doc->deleted) {
             continue;
         }
         claimed.streams++;
@@ -72,17 +74,17 @@ static void as_a_look_at_each(void **state)
     uint32_t overlaps = 0;
     for (uint32_t i = 0; i < 5000; i++) {
         struct drawn drawn;
-        struct rb_js_asset *asset;
+        struct rb_js_assignment *assignment;
         struct rb_js_claimed found;
         draw(&w->seed, &drawn, seed_below(&w->seed, 4));
-        assert_int_equal(rb_js_asset_set(account, &drawn.doc, i + 1, &asset), RB_OK);
+        assert_int_equal(rb_js_assignment_set(account, &drawn.doc, i + 1, &assignment), RB_OK);
         if (seed_chance(&w->seed, 200)) {
-            rb_js_asset_free(asset);
+            rb_js_assignment_free(assignment);
         }
         draw(&w->seed, &drawn, seed_chance(&w->seed, 100) ? SUBJECTS_MAX : 2);
-        asset = rb_js_asset_find(account, drawn.doc.config.name);
-        struct rb_js_claimed wanted = look_at_each(account, &drawn.doc.config, asset);
-        assert_true(rb_js_claims_compare(account, &drawn.doc.config, asset, &found));
+        assignment = rb_js_assignment_find(account, drawn.doc.config.name);
+        struct rb_js_claimed wanted = look_at_each(account, &drawn.doc.config, assignment);
+        assert_true(rb_js_claims_compare(account, &drawn.doc.config, assignment, &found));
         assert_int_equal(found.streams, wanted.streams);
         assert_int_equal(found.reserved_bytes, wanted.reserved_bytes);
         assert_int_equal(found.overlap, wanted.overlap);
@@ -99,7 +101,7 @@ static void taken_back(void **state)
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
     struct server *leader = cluster_lead(w);
     struct rb_js_account *account = js_rig_js_account(&leader->rig);
-    struct rb_js_stream_config config = cluster_asset(leader, "S")->doc->config;
+    struct rb_js_stream_config config = cluster_assignment(leader, "S")->doc->config;
     struct rb_slice subject = RB_S("t");
     struct rb_js_claimed claimed;
     config.subjects = (struct rb_doc_strings){ &subject, 1 };

@@ -41,8 +41,8 @@ static enum rb_err propose(struct js_rig *rig, const char *json, struct change *
     char text[RB_DOC_ERROR_MAX];
     struct rb_arena *arena;
     assert_int_equal(rb_arena_create(4096, &arena), RB_OK);
-    struct rb_js_asset_doc *doc = rb_arena_take(arena, sizeof(*doc));
-    if (!rb_doc_read(arena, &rb_js_asset_type, rb_slice_text(json), true, doc, text)) {
+    struct rb_js_meta_record *doc = rb_arena_take(arena, sizeof(*doc));
+    if (!rb_doc_read(arena, &rb_js_meta_record_type, rb_slice_text(json), true, doc, text)) {
         fail_msg("%s", text);
     }
     *change = (struct change){ .proposal = { .done = ended } };
@@ -60,9 +60,9 @@ static void decide(struct js_rig *rig, const char *json)
     assert_int_equal(change.err, RB_OK);
 }
 
-static const struct rb_js_asset *find(struct js_rig *rig, const char *name)
+static const struct rb_js_assignment *find(struct js_rig *rig, const char *name)
 {
-    return rb_js_asset_any(js_rig_js_account(rig), rb_slice_text(name));
+    return rb_js_assignment_any(js_rig_js_account(rig), rb_slice_text(name));
 }
 
 #define ASSET(name, rest) "{\"config\":{\"name\":\"" name "\"},\"members\":[\"other\"]" rest "}"
@@ -77,17 +77,17 @@ static void decided(void **state)
     assert_int_equal(find(rig, "S")->version, 0);
     assert_int_equal(propose(rig, ASSET("S", ""), &change), RB_ERR_BUSY);
     js_rig_settle(rig);
-    const struct rb_js_asset *asset = find(rig, "S");
-    uint64_t first = asset->version;
+    const struct rb_js_assignment *assignment = find(rig, "S");
+    uint64_t first = assignment->version;
     assert_true(first > 0);
-    assert_int_equal(asset->doc->number, first);
-    assert_true(rb_slice_equal(asset->doc->account, RB_S("A")));
+    assert_int_equal(assignment->doc->number, first);
+    assert_true(rb_slice_equal(assignment->doc->account, RB_S("A")));
     char again[256];
     (void)snprintf(again, sizeof(again), ASSET("S", ",\"preferred\":\"rig\",\"number\":%llu"),
                    (unsigned long long)first);
     decide(rig, again);
-    assert_true(asset->version > first);
-    assert_int_equal(asset->doc->number, first);
+    assert_true(assignment->version > first);
+    assert_int_equal(assignment->doc->number, first);
 }
 
 static void check_all(struct js_rig *rig, uint32_t count)
@@ -95,9 +95,9 @@ static void check_all(struct js_rig *rig, uint32_t count)
     char name[32];
     for (uint32_t i = 0; i < count; i++) {
         (void)snprintf(name, sizeof(name), "S%u", i);
-        const struct rb_js_asset *asset = find(rig, name);
-        assert_non_null(asset);
-        assert_true(asset->version > 0 && asset->doc->number > 0);
+        const struct rb_js_assignment *assignment = find(rig, name);
+        assert_non_null(assignment);
+        assert_true(assignment->version > 0 && assignment->doc->number > 0);
     }
 }
 
@@ -114,7 +114,7 @@ static void restarted(void **state)
     }
     for (uint32_t i = 0; i < 3; i++) {
         struct rb_js_meta_status status;
-        rb_js_board_status(rig->board, &status);
+        rb_js_feed_status(rig->feed, &status);
         assert_true(status.formed && status.leads && status.size == 1);
         assert_string_equal(status.leader, "rig");
         assert_true(cluster == 0 || status.cluster == cluster);
@@ -151,13 +151,13 @@ static void unanswered(void **state)
     js_rig_lead(rig);
     decide(rig, ASSET("S0", ""));
     assert_int_equal(propose(rig, ASSET("S0", ",\"deleted\":true"), &change), RB_OK);
-    assert_null(rb_js_asset_find(js_rig_js_account(rig), RB_S("S0")));
+    assert_null(rb_js_assignment_find(js_rig_js_account(rig), RB_S("S0")));
     js_rig_cut(rig, true);
     assert_true(change.done);
     assert_int_equal(change.err, RB_ERR_LEADER);
     js_rig_open(rig);
     js_rig_lead(rig);
-    assert_non_null(rb_js_asset_find(js_rig_js_account(rig), RB_S("S0")));
+    assert_non_null(rb_js_assignment_find(js_rig_js_account(rig), RB_S("S0")));
 }
 
 /* Clients see neither the stream nor its messages, and servers are not counted by it. */
@@ -196,7 +196,7 @@ static void rebuilt(void **state)
         (void)snprintf(json, sizeof(json), ASSET("S%u", ""), i);
         decide(rig, json);
     }
-    const struct rb_js_asset *kept = find(rig, "S50");
+    const struct rb_js_assignment *kept = find(rig, "S50");
     uint64_t version = kept->version;
     rb_js_stream_delete_message(rb_js_meta_stream(rig->js->meta), find(rig, "S7")->version, false,
                                 &change);

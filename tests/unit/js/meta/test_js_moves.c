@@ -38,8 +38,10 @@ static uint32_t wait_for_replicas(struct cluster_rig *w, uint32_t count)
     for (uint32_t i = 0; i < 200; i++) {
         cluster_run(w, 100);
         struct server *leader = servers_stream_leader(&w->servers, "S");
-        const struct rb_js_asset *asset = leader == NULL ? NULL : cluster_asset(leader, "S");
-        if (asset != NULL && !rb_js_asset_moves(asset->doc) && asset->doc->dropping.count == 0 &&
+        const struct rb_js_assignment *assignment =
+            leader == NULL ? NULL : cluster_assignment(leader, "S");
+        if (assignment != NULL && !rb_js_assignment_moves(assignment->doc) &&
+            assignment->doc->dropping.count == 0 &&
             cluster_replicas(w, "S", state_of(leader).last_seq, UINT32_MAX) == count) {
             return leader->number;
         }

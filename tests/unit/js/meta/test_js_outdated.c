@@ -126,7 +126,7 @@ static void try_damage_of_a_founder(uint32_t from)
     server_start(&server[1]);
     cluster_run(w, 5000);
     for (uint32_t i = 0; i < 3; i++) {
-        assert_non_null(cluster_asset(&server[i], "X"));
+        assert_non_null(cluster_assignment(&server[i], "X"));
     }
     assert_int_equal(cluster_voters(w), 3);
     cluster_end(w);
@@ -300,7 +300,7 @@ static void check_deleted(const char *config, bool anew)
     back_up_all(w);
     cluster_expect(w, "$JS.API.STREAM.DELETE.S", "", "\"success\":true");
     cluster_run(w, 6000);
-    assert_null(cluster_asset(server, "S"));
+    assert_null(cluster_assignment(server, "S"));
     if (anew) {
         cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
     }

@@ -21,7 +21,7 @@ static void create(struct cluster_rig *w, const char *name, const char *more, co
 static void set_tags(struct cluster_rig *w, uint32_t number, const char *tags)
 {
     struct server *server = &w->servers.server[number];
-    rb_js_board_set_tags(server->rig.board, tags);
+    rb_js_feed_set_tags(server->rig.feed, tags);
     rb_js_meta_reloaded(server->rig.js);
     server->due = 0;
 }
@@ -115,10 +115,11 @@ static void zone_of_two(void **state)
         }
         (void)snprintf(name, sizeof(name), "S%u", i);
         create(w, name, THREE, CREATED);
-        const struct rb_doc_strings *members = &cluster_asset(cluster_lead(w), name)->doc->members;
-        assert_int_not_equal(rb_js_asset_names(members, RB_S("n1")),
-                             rb_js_asset_names(members, RB_S("n2")));
-        first += rb_js_asset_names(members, RB_S("n1"));
+        const struct rb_doc_strings *members =
+            &cluster_assignment(cluster_lead(w), name)->doc->members;
+        assert_int_not_equal(rb_js_is_among(members, RB_S("n1")),
+                             rb_js_is_among(members, RB_S("n2")));
+        first += rb_js_is_among(members, RB_S("n1"));
     }
     assert_int_equal(first, 3);
     cluster_end(w);
@@ -179,7 +180,7 @@ static void limit_in_memory(void **state)
 static uint32_t incomplete_groups(struct cluster_rig *w, uint32_t number)
 {
     struct rb_js_server servers[3];
-    uint32_t sum = 0, count = rb_js_board_servers(w->servers.server[number].rig.board, servers, 3);
+    uint32_t sum = 0, count = rb_js_feed_servers(w->servers.server[number].rig.feed, servers, 3);
     for (uint32_t i = 0; i < count; i++) {
         sum += servers[i].online ? servers[i].incomplete : 0;
     }

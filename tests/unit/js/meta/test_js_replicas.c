@@ -241,10 +241,10 @@ static void in_memory_keeps_consumers(void **state)
     }
 }
 
-static const struct rb_js_asset_doc *record(struct world *w)
+static const struct rb_js_meta_record *record(struct world *w)
 {
     struct rb_js_account *account = js_rig_js_account(&w->all.server[0].rig);
-    return rb_js_asset_find(account, RB_S("S"))->doc;
+    return rb_js_assignment_find(account, RB_S("S"))->doc;
 }
 
 /* Starts a server on its disk, in no cluster. */
@@ -253,7 +253,7 @@ static struct js_rig *start_alone(struct server *server)
     server->held = true;
     server_crash(server, true);
     server->rig.peers = NULL;
-    server->rig.board = NULL;
+    server->rig.feed = NULL;
     js_rig_open(&server->rig);
     return &server->rig;
 }

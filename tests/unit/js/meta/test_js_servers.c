@@ -107,7 +107,7 @@ static void disk_lost(void **state)
     server_wipe(&w->servers.server[1]);
     cluster_run(w, 8000);
     assert_true(cluster_group(w, 1).voter);
-    assert_non_null(cluster_asset(&w->servers.server[1], "S"));
+    assert_non_null(cluster_assignment(&w->servers.server[1], "S"));
     cluster_hold(w, cluster_lead(w)->number == 0 ? 0 : 2);
     cluster_run(w, 1000);
     cluster_decide(w, NOWHERE("T"));
@@ -195,7 +195,7 @@ static bool is_healthy(struct cluster_rig *w, uint32_t number)
 {
     struct rb_js_server self;
     return cluster_status(w, number).leader[0] != '\0' &&
-           rb_js_board_servers(w->servers.server[number].rig.board, &self, 1) == 1 && self.current;
+           rb_js_feed_servers(w->servers.server[number].rig.feed, &self, 1) == 1 && self.current;
 }
 
 static void healthy_servers_can_lose_the_seed(void **state)
@@ -360,11 +360,11 @@ static void removed(bool is_up)
                      RB_OK);
     cluster_run(w, 20000);
     assert_int_equal(cluster_status(w, cluster_lead(w)->number).size, 3);
-    const struct rb_js_asset *asset = cluster_asset(cluster_lead(w), "S");
-    assert_int_equal(asset->doc->members.count, 3);
+    const struct rb_js_assignment *assignment = cluster_assignment(cluster_lead(w), "S");
+    assert_int_equal(assignment->doc->members.count, 3);
     assert_false(
-        rb_js_asset_names(&asset->doc->members, rb_slice_text(w->servers.server[gone].name)));
-    assert_int_equal(asset->doc->dropping.count, 0);
+        rb_js_is_among(&assignment->doc->members, rb_slice_text(w->servers.server[gone].name)));
+    assert_int_equal(assignment->doc->dropping.count, 0);
     cluster_expect(w, "s", "y", "\"seq\":2");
     cluster_run(w, 1000);
     assert_int_equal(cluster_replicas(w, "S", 2, gone), 3);
@@ -394,7 +394,7 @@ static void replaced_later(void **state)
     assert_int_equal(rb_js_meta_remove(cluster_lead(w)->rig.js, w->servers.server[gone].node),
                      RB_OK);
     cluster_run(w, 10000);
-    assert_int_equal(cluster_asset(cluster_lead(w), "S")->doc->members.count, 2);
+    assert_int_equal(cluster_assignment(cluster_lead(w), "S")->doc->members.count, 2);
     cluster_expect(w, "s", "y", "\"seq\":2");
     server_start(&w->servers.server[gone]);
     cluster_run(w, 10000);
@@ -403,7 +403,7 @@ static void replaced_later(void **state)
     server_wipe(&w->servers.server[gone]);
     cluster_run(w, 20000);
     assert_int_equal(cluster_voters(w), 3);
-    assert_int_equal(cluster_asset(cluster_lead(w), "S")->doc->members.count, 3);
+    assert_int_equal(cluster_assignment(cluster_lead(w), "S")->doc->members.count, 3);
     assert_int_equal(cluster_replicas(w, "S", 2, UINT32_MAX), 3);
     server_crash(cluster_lead(w), true); /* the next leader lets it stay */
     cluster_run(w, 5000);

@@ -368,7 +368,7 @@ static void records(void **state)
     assert_non_null(meta);
     assert_true(rb_js_stream_files(meta) != meta->group.options.id);
     struct rb_js_account *account = js_rig_js_account(&away->rig);
-    assert_non_null(rb_js_asset_any(account, RB_S("T")));
+    assert_non_null(rb_js_assignment_any(account, RB_S("T")));
     assert_null(js_rig_stream(&away->rig, "S"));
 }
 

@@ -1,4 +1,4 @@
-/* mend.c - gives streams the replicas that they lack, since a server was removed for good; and others than
+/* replace.c - gives streams the replicas that they lack, since a server was removed for good; and others than
  * those on a server that is to have none. The home of the account on the server that leads does that.
  *
  * 1. Each second it looks at some streams, in turn. So nothing is forgotten when the lead moves, or when there is
@@ -19,41 +19,42 @@
 #include "js/meta/place.h"
 
 #define LOOKED_MAX 1000u
-#define MENDED_MAX 32u /* each of them copies a stream */
+#define REPLACED_MAX 32u /* each of them copies a stream */
 
 #define UNABLE_NS UINT64_C(600000000000)
 
 /** Shared by the looks of one second. */
 struct round {
     struct rb_js_meta *meta;
-    const struct rb_js_asset *asset; /* that is being looked at */
+    const struct rb_js_assignment *assignment; /* that is being looked at */
     struct rb_js_gone_servers gone;
     struct rb_js_server *servers; /* those that are there; NULL: not asked for yet */
-    uint32_t server_count, mended;
+    uint32_t server_count, replaced;
 };
 
 enum fate { STAYS, EMPTIES, REMOVED };
 
-void rb_js_mend_unable(struct rb_js_asset *asset, uint64_t node)
+void rb_js_replace_unable(struct rb_js_assignment *assignment, uint64_t node)
 {
-    uint64_t now_ns = asset->account->js->now_ns;
+    uint64_t now_ns = assignment->account->js->now_ns;
     uint32_t at = 0;
-    if (now_ns > asset->unable_ns + UNABLE_NS) {
-        memset(asset->unable, 0, sizeof(asset->unable));
+    if (now_ns > assignment->unable_ns + UNABLE_NS) {
+        memset(assignment->unable, 0, sizeof(assignment->unable));
     }
-    while (at + 1 < RB_JS_UNABLE_MAX && asset->unable[at] != 0 && asset->unable[at] != node) {
+    while (at + 1 < RB_JS_UNABLE_MAX && assignment->unable[at] != 0 &&
+           assignment->unable[at] != node) {
         at++;
     }
-    asset->unable[at] = node;
-    asset->unable_ns = now_ns;
+    assignment->unable[at] = node;
+    assignment->unable_ns = now_ns;
 }
 
 static bool is_unable(const struct round *round, uint64_t node)
 {
-    const struct rb_js_asset *asset = round->asset;
-    for (uint32_t i = 0; i < RB_JS_UNABLE_MAX && asset->unable[i] != 0; i++) {
-        if (asset->unable[i] == node) {
-            return round->meta->js->now_ns <= asset->unable_ns + UNABLE_NS;
+    const struct rb_js_assignment *assignment = round->assignment;
+    for (uint32_t i = 0; i < RB_JS_UNABLE_MAX && assignment->unable[i] != 0; i++) {
+        if (assignment->unable[i] == node) {
+            return round->meta->js->now_ns <= assignment->unable_ns + UNABLE_NS;
         }
     }
     return false;
@@ -61,7 +62,7 @@ static bool is_unable(const struct round *round, uint64_t node)
 
 static enum fate fate_of(const struct round *round, struct rb_slice server)
 {
-    bool plain = round->gone.count == 0 && round->asset->unable[0] == 0;
+    bool plain = round->gone.count == 0 && round->assignment->unable[0] == 0;
     uint64_t node = plain ? 0 : rb_js_server_number(server);
     if (!plain && is_unable(round, node)) {
         return REMOVED;
@@ -97,7 +98,7 @@ static bool need_servers(struct round *round)
     if (round->servers == NULL) {
         return false;
     }
-    uint32_t count = rb_js_board_servers(meta->board, round->servers, RB_RAFT_MEMBERS_MAX);
+    uint32_t count = rb_js_feed_servers(meta->feed, round->servers, RB_RAFT_MEMBERS_MAX);
     for (uint32_t i = 0; i < count; i++) {
         if (round->servers[i].online) {
             round->servers[round->server_count++] = round->servers[i];
@@ -137,76 +138,75 @@ static void choose(struct round *round, const struct rb_js_stream_config *config
     members->count = kept->count;
 }
 
-static void propose(struct round *round, struct rb_js_asset *asset,
+static void propose(struct round *round, struct rb_js_assignment *assignment,
                     const struct rb_doc_strings *members)
 {
-    struct rb_js_asset_doc doc = *asset->doc;
+    struct rb_js_meta_record doc = *assignment->doc;
     struct rb_slice leaving[3 * RB_JS_MEMBERS_MAX];
     if (doc.leaving.count > 2 * RB_JS_MEMBERS_MAX) {
         return;
     }
     doc.leaving = only(round, &doc.leaving, EMPTIES, leaving);
     for (uint32_t i = 0; i < doc.leaving.count;) { /* some may stay after all */
-        if (rb_js_asset_names(members, leaving[i])) {
+        if (rb_js_is_among(members, leaving[i])) {
             leaving[i] = leaving[--doc.leaving.count];
         } else {
             i++;
         }
     }
-    for (uint32_t i = 0; i < asset->doc->members.count; i++) {
-        struct rb_slice server = asset->doc->members.items[i];
-        if (!rb_js_asset_names(members, server) && fate_of(round, server) == EMPTIES) {
+    for (uint32_t i = 0; i < assignment->doc->members.count; i++) {
+        struct rb_slice server = assignment->doc->members.items[i];
+        if (!rb_js_is_among(members, server) && fate_of(round, server) == EMPTIES) {
             leaving[doc.leaving.count++] = server;
         }
     }
     doc.members = *members;
     doc.origin = NULL; /* it may have servers that are gone */
-    doc.preferred =
-        rb_js_asset_names(members, doc.preferred) ? doc.preferred : rb_slice_of(NULL, 0);
+    doc.preferred = rb_js_is_among(members, doc.preferred) ? doc.preferred : rb_slice_of(NULL, 0);
     doc.answer = NULL;
-    round->mended += rb_js_meta_propose(asset->account, &doc, NULL) == RB_OK;
+    round->replaced += rb_js_meta_propose(assignment->account, &doc, NULL) == RB_OK;
 }
 
 /* Invariant 4. True: all that are to have none give the stream away. */
-static bool give_away(struct round *round, struct rb_js_asset *asset,
+static bool give_away(struct round *round, struct rb_js_assignment *assignment,
                       const struct rb_doc_strings *kept)
 {
     struct rb_slice stays_items[RB_JS_MEMBERS_MAX], items[RB_JS_MEMBERS_MAX];
     struct rb_doc_strings stays = only(round, kept, STAYS, stays_items);
     struct rb_doc_strings members = { items, 0 };
-    if (stays.count == kept->count || asset->doc->leaving.count > 0 || !need_servers(round)) {
+    if (stays.count == kept->count || assignment->doc->leaving.count > 0 || !need_servers(round)) {
         return false;
     }
-    choose(round, &asset->doc->config, &stays, &members);
+    choose(round, &assignment->doc->config, &stays, &members);
     if (members.count < kept->count) {
         return false;
     }
-    propose(round, asset, &members);
+    propose(round, assignment, &members);
     return true;
 }
 
 /* None of the members can have a replica, and those that are leaving have everything: they stay if no other server
  * takes it. */
-static void move_elsewhere(struct round *round, struct rb_js_asset *asset)
+static void move_elsewhere(struct round *round, struct rb_js_assignment *assignment)
 {
     struct rb_slice items[RB_JS_MEMBERS_MAX], leaving[2 * RB_JS_MEMBERS_MAX];
     struct rb_doc_strings members = { items, 0 };
     const struct rb_doc_strings none = { items, 0 };
-    if (asset->doc->leaving.count > 2 * RB_JS_MEMBERS_MAX || !need_servers(round)) {
+    if (assignment->doc->leaving.count > 2 * RB_JS_MEMBERS_MAX || !need_servers(round)) {
         return;
     }
-    choose(round, &asset->doc->config, &none, &members);
-    struct rb_doc_strings stay = only(round, &asset->doc->leaving, EMPTIES, leaving);
+    choose(round, &assignment->doc->config, &none, &members);
+    struct rb_doc_strings stay = only(round, &assignment->doc->leaving, EMPTIES, leaving);
     if (members.count == 0 && stay.count > 0 && stay.count <= RB_JS_MEMBERS_MAX) {
         members = stay;
     }
     if (members.count > 0) {
-        propose(round, asset, &members);
+        propose(round, assignment, &members);
     }
 }
 
 /* No server could make its replica of a new stream. While the record has the first members, none was let go. */
-static bool has_not_begun(const struct round *round, const struct rb_js_asset_doc *doc)
+static bool has_not_begun(const struct round *round, const struct rb_js_meta_record *doc)
 {
     for (uint32_t i = 0; i < doc->members.count; i++) {
         if (!is_unable(round, rb_js_server_number(doc->members.items[i]))) {
@@ -216,50 +216,50 @@ static bool has_not_begun(const struct round *round, const struct rb_js_asset_do
     return doc->first.len > 0;
 }
 
-static bool has_ended_in_memory(struct round *round, const struct rb_js_asset_doc *doc)
+static bool has_ended_in_memory(struct round *round, const struct rb_js_meta_record *doc)
 {
     if (doc->config.storage != RB_JS_MEMORY || !need_servers(round)) {
         return false;
     }
     for (uint32_t i = 0; i < round->server_count; i++) {
-        if (rb_js_asset_names(&doc->members, rb_slice_text(round->servers[i].name))) {
+        if (rb_js_is_among(&doc->members, rb_slice_text(round->servers[i].name))) {
             return false;
         }
     }
     return true;
 }
 
-enum rb_err rb_js_meta_begin_anew(const struct rb_js_asset *asset,
+enum rb_err rb_js_meta_begin_anew(const struct rb_js_assignment *assignment,
                                   const struct rb_doc_strings *members,
                                   const struct rb_js_server *servers, uint32_t server_count)
 {
-    struct rb_js *js = asset->account->js;
-    const struct rb_js_asset_doc *before = asset->doc;
-    struct rb_js_asset_doc doc = { .account = before->account,
-                                   .config = before->config,
-                                   .created = js->wall_ns,
-                                   .members = *members };
+    struct rb_js *js = assignment->account->js;
+    const struct rb_js_meta_record *before = assignment->doc;
+    struct rb_js_meta_record doc = { .account = before->account,
+                                     .config = before->config,
+                                     .created = js->wall_ns,
+                                     .members = *members };
     struct rb_arena *arena;
     if (rb_arena_create(1024, &arena) != RB_OK) {
         return RB_ERR_MEMORY;
     }
     doc.first = rb_js_first_members(arena, doc.account, members, servers, server_count);
     enum rb_err err =
-        doc.first.len > 0 ? rb_js_meta_propose(asset->account, &doc, NULL) : RB_ERR_MEMORY;
+        doc.first.len > 0 ? rb_js_meta_propose(assignment->account, &doc, NULL) : RB_ERR_MEMORY;
     if (err == RB_OK) {
         rb_log_wrn(
             js->text_log,
             "JetStream stream \"%.*s\" of account \"%.*s\" begins anew, without messages and "
             "consumers: it is in memory, and all its replicas are lost",
-            RB_S_ARG(asset->doc->config.name), RB_S_ARG(asset->doc->account));
+            RB_S_ARG(assignment->doc->config.name), RB_S_ARG(assignment->doc->account));
     }
     rb_arena_destroy(arena);
     return err;
 }
 
-static void begin_elsewhere(struct round *round, struct rb_js_asset *asset)
+static void begin_elsewhere(struct round *round, struct rb_js_assignment *assignment)
 {
-    struct rb_js_asset_doc doc = *asset->doc;
+    struct rb_js_meta_record doc = *assignment->doc;
     struct rb_slice items[RB_JS_MEMBERS_MAX];
     const struct rb_doc_strings none = { items, 0 };
     struct rb_arena *arena;
@@ -269,9 +269,9 @@ static void begin_elsewhere(struct round *round, struct rb_js_asset *asset)
     }
     doc.members = (struct rb_doc_strings){ items, 0 };
     choose(round, &doc.config, &none, &doc.members);
-    if (begun && doc.members.count > 0 && !rb_js_asset_keeps_nothing(asset->doc)) {
-        round->mended += rb_js_meta_begin_anew(asset, &doc.members, round->servers,
-                                               round->server_count) == RB_OK;
+    if (begun && doc.members.count > 0 && !rb_js_assignment_keeps_nothing(assignment->doc)) {
+        round->replaced += rb_js_meta_begin_anew(assignment, &doc.members, round->servers,
+                                                 round->server_count) == RB_OK;
         return;
     }
     if (rb_arena_create(1024, &arena) != RB_OK) {
@@ -282,19 +282,19 @@ static void begin_elsewhere(struct round *round, struct rb_js_asset *asset)
     doc.preferred = rb_slice_of(NULL, 0);
     doc.answer = NULL;
     if (doc.members.count > 0 && doc.first.len > 0) {
-        round->mended += rb_js_meta_propose(asset->account, &doc, NULL) == RB_OK;
+        round->replaced += rb_js_meta_propose(assignment->account, &doc, NULL) == RB_OK;
     }
     rb_arena_destroy(arena);
 }
 
 /* Invariant 6. Another time of creation lets the server drop the empty replica that waits there. */
-static void look_at_fresh(struct round *round, struct rb_js_asset *asset)
+static void look_at_fresh(struct round *round, struct rb_js_assignment *assignment)
 {
-    struct rb_js_asset_doc doc = *asset->doc;
+    struct rb_js_meta_record doc = *assignment->doc;
     struct rb_raft_members first;
     struct rb_arena *arena;
     if (doc.members.count != 1 || !rb_js_first_read(doc.first, &first) || first.count != 1) {
-        asset->fresh_term = 0;
+        assignment->fresh_term = 0;
         return;
     }
     if (!need_servers(round) || rb_arena_create(1024, &arena) != RB_OK) {
@@ -302,25 +302,25 @@ static void look_at_fresh(struct round *round, struct rb_js_asset *asset)
     }
     for (uint32_t i = 0; i < round->server_count; i++) {
         const struct rb_js_server *server = &round->servers[i];
-        if (server->number != first.member[0].id.node || server->heard_ns <= asset->known_ns) {
+        if (server->number != first.member[0].id.node || server->heard_ns <= assignment->known_ns) {
             continue;
         }
         doc.first = rb_js_first_members(arena, doc.account, &doc.members, server, 1);
         doc.first_config = NULL;
         doc.number = 0;
         doc.created = round->meta->js->wall_ns;
-        asset->fresh_term = 0;
-        if (doc.first.len > 0 && !rb_slice_equal(doc.first, asset->doc->first)) {
-            round->mended += rb_js_meta_propose(asset->account, &doc, NULL) == RB_OK;
+        assignment->fresh_term = 0;
+        if (doc.first.len > 0 && !rb_slice_equal(doc.first, assignment->doc->first)) {
+            round->replaced += rb_js_meta_propose(assignment->account, &doc, NULL) == RB_OK;
         }
         break;
     }
     rb_arena_destroy(arena);
 }
 
-static void mend(struct round *round, struct rb_js_asset *asset)
+static void replace(struct round *round, struct rb_js_assignment *assignment)
 {
-    const struct rb_js_asset_doc *doc = asset->doc;
+    const struct rb_js_meta_record *doc = assignment->doc;
     struct rb_slice kept_items[RB_JS_MEMBERS_MAX], items[RB_JS_MEMBERS_MAX];
     if (doc->members.count > RB_JS_MEMBERS_MAX) {
         return;
@@ -330,31 +330,32 @@ static void mend(struct round *round, struct rb_js_asset *asset)
     bool lost = kept.count < doc->members.count;
     bool lacks = (int64_t)kept.count < doc->config.num_replicas && doc->leaving.count == 0;
     if (kept.count == 0 && doc->leaving.count > 0) {
-        move_elsewhere(round, asset);
+        move_elsewhere(round, assignment);
         return;
     }
     if (kept.count == 0) {
-        begin_elsewhere(round, asset);
+        begin_elsewhere(round, assignment);
         return;
     }
-    if (give_away(round, asset, &kept) || !(lost || lacks) || !need_servers(round)) {
+    if (give_away(round, assignment, &kept) || !(lost || lacks) || !need_servers(round)) {
         return;
     }
     choose(round, &doc->config, &kept, &members);
     if (lost || members.count > kept.count) {
-        propose(round, asset, &members);
+        propose(round, assignment, &members);
     }
 }
 
-static void look(struct round *round, struct rb_js_asset *asset)
+static void look(struct round *round, struct rb_js_assignment *assignment)
 {
-    const struct rb_doc_strings *dropping = &asset->doc->dropping;
+    const struct rb_doc_strings *dropping = &assignment->doc->dropping;
     struct rb_js_rounds *rounds = &round->meta->rounds;
-    round->asset = asset;
-    if (asset->version != 0 && asset->fresh_term == round->meta->term && !asset->doc->deleted) {
-        look_at_fresh(round, asset);
+    round->assignment = assignment;
+    if (assignment->version != 0 && assignment->fresh_term == round->meta->term &&
+        !assignment->doc->deleted) {
+        look_at_fresh(round, assignment);
     }
-    if (asset->version == 0 || !asset->told || !rb_js_asset_answered(asset)) {
+    if (assignment->version == 0 || !assignment->told || !rb_js_assignment_answered(assignment)) {
         rounds->busy = true;
         return;
     }
@@ -362,14 +363,15 @@ static void look(struct round *round, struct rb_js_asset *asset)
         struct rb_slice server = rb_js_drop_server(dropping->items[i]);
         if (fate_of(round, server) == REMOVED &&
             !is_unable(round, rb_js_server_number(server))) { /* nobody waits for its report */
-            rb_js_drops_forget(asset, rb_js_server_number(server));
+            rb_js_drops_forget(assignment, rb_js_server_number(server));
             return;
         }
     }
-    if (!asset->doc->deleted) {
-        uint32_t before = round->mended;
-        mend(round, asset);
-        rounds->busy = rounds->busy || round->mended > before || asset->doc->leaving.count > 0;
+    if (!assignment->doc->deleted) {
+        uint32_t before = round->replaced;
+        replace(round, assignment);
+        rounds->busy =
+            rounds->busy || round->replaced > before || assignment->doc->leaving.count > 0;
     }
 }
 
@@ -377,43 +379,43 @@ static void look(struct round *round, struct rb_js_asset *asset)
 static void end_round(struct rb_js_rounds *rounds, const struct rb_js_gone_servers *gone)
 {
     if (!rounds->busy && rounds->version == gone->version) {
-        rounds->mended = gone->version;
+        rounds->replaced = gone->version;
     }
     rounds->number++;
     rounds->busy = false;
     rounds->version = gone->version;
 }
 
-void rb_js_mend(struct rb_js_meta *meta)
+void rb_js_replace_replicas(struct rb_js_meta *meta)
 {
     struct round round = { .meta = meta };
     struct rb_js_rounds *rounds = &meta->rounds;
     struct rb_list looked;
     rb_list_init(&looked);
-    rb_js_board_gone(meta->board, &round.gone);
-    for (uint32_t i = 0; i < LOOKED_MAX && round.mended < MENDED_MAX; i++) {
-        struct rb_list *link = rb_list_pop(&rounds->assets);
-        struct rb_js_asset *asset =
-            link == NULL ? NULL : RB_CONTAINER(link, struct rb_js_asset, round);
-        if (asset == NULL || asset->round_number == rounds->number) {
-            if (asset != NULL) {
-                rb_list_prepend(&rounds->assets, link);
+    rb_js_feed_gone(meta->feed, &round.gone);
+    for (uint32_t i = 0; i < LOOKED_MAX && round.replaced < REPLACED_MAX; i++) {
+        struct rb_list *link = rb_list_pop(&rounds->assignments);
+        struct rb_js_assignment *assignment =
+            link == NULL ? NULL : RB_CONTAINER(link, struct rb_js_assignment, round);
+        if (assignment == NULL || assignment->round_number == rounds->number) {
+            if (assignment != NULL) {
+                rb_list_prepend(&rounds->assignments, link);
             }
             end_round(rounds, &round.gone);
             break;
         }
-        asset->round_number = rounds->number;
+        assignment->round_number = rounds->number;
         rb_list_append(&looked, link);
-        look(&round, asset);
+        look(&round, assignment);
     }
-    rb_list_splice(&rounds->assets, &looked);
+    rb_list_splice(&rounds->assignments, &looked);
     if (round.servers != NULL) {
         rb_free(meta->js->budget, round.servers, RB_RAFT_MEMBERS_MAX * sizeof(*round.servers));
     }
 }
 
 /* The records that let others lead do not come here. */
-void rb_js_mend_give_away(struct rb_js_meta *meta)
+void rb_js_give_leads_away(struct rb_js_meta *meta)
 {
     const struct rb_list *accounts = &meta->js->accounts;
     for (const struct rb_list *at = accounts->next; at != accounts; at = at->next) {

@@ -1,12 +1,12 @@
-/* asset.h - the streams of a cluster as a home knows them: what the meta group decided about the
- * streams of its accounts (docs/jetstream-cluster.md). A server has the asset of each stream, also of
+/* assignment.h - the streams of a cluster as a home knows them: what the meta group decided about the
+ * streams of its accounts (docs/jetstream-cluster.md). A server has the assignment of each stream, also of
  * those without a replica here. */
 #pragma once
 
 #include "js/js.h"
 
 /** The answer to the request that made or changed a stream. The stream's leader gives it. */
-struct rb_js_asset_answer {
+struct rb_js_assignment_answer {
     struct rb_slice type;   /* of the response: "stream_create", "stream_update" */
     struct rb_slice reply;  /* where to */
     struct rb_slice client; /* who asked, as JSON; empty: not known */
@@ -15,7 +15,7 @@ struct rb_js_asset_answer {
 };
 
 /** A stream as it was before its servers began to change: a cancel goes back there. */
-struct rb_js_asset_origin {
+struct rb_js_assignment_origin {
     uint64_t since; /* ns since 1970 */
     struct rb_doc_strings members;
     int64_t num_replicas;
@@ -23,7 +23,7 @@ struct rb_js_asset_origin {
 };
 
 /** A stream has gone on without a majority of its group, under a new number. */
-struct rb_js_asset_rescue {
+struct rb_js_assignment_rescue {
     uint64_t number;        /* that the group had */
     struct rb_slice server; /* its replica begins the new group */
     /** Servers whose replica was compared with that one, and has no more: they make a new one. */
@@ -32,7 +32,7 @@ struct rb_js_asset_rescue {
 };
 
 /** A record of the meta group: a stream as it is to be from now on. */
-struct rb_js_asset_doc {
+struct rb_js_meta_record {
     struct rb_slice account;
     struct rb_js_stream_config config; /* valid and complete; its name is the stream's */
     uint64_t number;  /* of the stream's group, never used twice; 0: this record's own index */
@@ -58,10 +58,10 @@ struct rb_js_asset_doc {
      * right with that one. rb_js_meta_propose() sets it. NULL: `config`.
      */
     const struct rb_js_stream_config *first_config;
-    struct rb_js_asset_origin
+    struct rb_js_assignment_origin
         *origin; /* until the members have everything; NULL: nothing to cancel */
-    struct rb_js_asset_rescue *rescue; /* the last one; NULL: there was none */
-    struct rb_slice preferred;         /* server that leads a new stream first; empty: any */
+    struct rb_js_assignment_rescue *rescue; /* the last one; NULL: there was none */
+    struct rb_slice preferred;              /* server that leads a new stream first; empty: any */
     /** Of a stream with one replica in memory: what comes back with it (stream/kept.c). */
     struct rb_slice consumers;
     /** Several replicas have caught up. From then on a copy that is in no raft group is outdated. */
@@ -73,65 +73,69 @@ struct rb_js_asset_doc {
      */
     struct rb_js_stream_config *restored;
     /** NULL: nobody waits, as for all records that are older than this start of the server. */
-    struct rb_js_asset_answer *answer;
+    struct rb_js_assignment_answer *answer;
 };
-extern const struct rb_doc_type rb_js_asset_type;
+extern const struct rb_doc_type rb_js_meta_record_type;
 /** True until the stream's leader has reported that the members have everything. */
-static inline bool rb_js_asset_moves(const struct rb_js_asset_doc *doc)
+static inline bool rb_js_assignment_moves(const struct rb_js_meta_record *doc)
 {
     return doc->leaving.count > 0 || doc->origin != NULL;
 }
 
 /** True for one replica in memory. It is empty after any start, so it may begin anew on any disk. */
-static inline bool rb_js_asset_keeps_nothing(const struct rb_js_asset_doc *doc)
+static inline bool rb_js_assignment_keeps_nothing(const struct rb_js_meta_record *doc)
 {
     return doc->config.storage == RB_JS_MEMORY && doc->config.num_replicas <= 1 &&
            doc->members.count == 1 && doc->leaving.count == 0;
 }
 
 #define RB_JS_UNABLE_MAX 4
-struct rb_js_asset {
-    struct rb_list link; /* in account->assets, by name */
+struct rb_js_assignment {
+    struct rb_list link; /* in account->assignments, by name */
     struct rb_js_account *account;
     struct rb_arena *arena; /* of `doc` */
-    const struct rb_js_asset_doc *doc;
+    const struct rb_js_meta_record *doc;
     uint64_t version;  /* index of its newest record; 0: proposed by this home, not decided yet */
     uint64_t known_ns; /* core's clock: when that came */
     uint64_t answered; /* newest version of which the stream's leader has said that it answered */
-    /* The term in which this server made the stream, until it may have begun; else 0. mend.c */
+    /* The term in which this server made the stream, until it may have begun; else 0. replace.c */
     uint64_t fresh_term;
     uint32_t pass; /* these are meta.c's: when its record came last */
     bool told;     /* rb_js_assign() knows it */
     struct rb_list untold, drop, round;
-    uint32_t round_number; /* mend.c, like the next two: servers that cannot have a replica */
+    uint32_t round_number; /* replace.c, like the next two: servers that cannot have a replica */
     uint64_t unable[RB_JS_UNABLE_MAX], unable_ns;
     void *work; /* assign.c */
 };
 
 /**
- * The asset becomes a copy of `doc`, and is made when there is none. `ret_asset` may be NULL.
+ * The assignment becomes a copy of `doc`, and is made when there is none. `ret_assignment` may be NULL.
  * RB_ERR_MEMORY: nothing has changed.
  */
-RB_MUST_CHECK enum rb_err rb_js_asset_set(struct rb_js_account *account,
-                                          const struct rb_js_asset_doc *doc, uint64_t version,
-                                          struct rb_js_asset **ret_asset);
-void rb_js_asset_free(struct rb_js_asset *asset);
+RB_MUST_CHECK enum rb_err rb_js_assignment_set(struct rb_js_account *account,
+                                               const struct rb_js_meta_record *doc,
+                                               uint64_t version,
+                                               struct rb_js_assignment **ret_assignment);
+void rb_js_assignment_free(struct rb_js_assignment *assignment);
 /** Frees all of an account. */
-void rb_js_assets_free(struct rb_js_account *account);
+void rb_js_assignments_free(struct rb_js_account *account);
 /** Finds a stream of the cluster by name, deleted ones included; NULL: there is none. */
-struct rb_js_asset *rb_js_asset_any(const struct rb_js_account *account, struct rb_slice name);
+struct rb_js_assignment *rb_js_assignment_any(const struct rb_js_account *account,
+                                              struct rb_slice name);
 /** The same without those that are deleted. */
-struct rb_js_asset *rb_js_asset_find(const struct rb_js_account *account, struct rb_slice name);
+struct rb_js_assignment *rb_js_assignment_find(const struct rb_js_account *account,
+                                               struct rb_slice name);
 /** True if the server with that name is among `servers`. */
-bool rb_js_asset_names(const struct rb_doc_strings *servers, struct rb_slice name);
+bool rb_js_is_among(const struct rb_doc_strings *servers, struct rb_slice name);
 #define RB_JS_DROP_MAX 288 /* a server's name has at most 255 bytes */
 /** An item of doc->dropping. */
-struct rb_slice rb_js_asset_drop(char out[RB_JS_DROP_MAX], struct rb_slice server,
-                                 uint64_t created_ns);
+struct rb_slice rb_js_drop_item(char out[RB_JS_DROP_MAX], struct rb_slice server,
+                                uint64_t created_ns);
 /** True if the replica of a stream that was created at this time has to go from this server. */
-bool rb_js_asset_drops(const struct rb_js_asset *asset, struct rb_slice server,
-                       uint64_t created_ns);
+bool rb_js_assignment_drops(const struct rb_js_assignment *assignment, struct rb_slice server,
+                            uint64_t created_ns);
 /** True if the local stream is a replica from before a rescue. It is set aside or replaced, and never dropped. */
-bool rb_js_asset_outdates(const struct rb_js_asset *asset, const struct rb_js_stream *stream);
+bool rb_js_assignment_outdates(const struct rb_js_assignment *assignment,
+                               const struct rb_js_stream *stream);
 /** The number of a server in frames and lists of members. */
 uint64_t rb_js_server_number(struct rb_slice name);

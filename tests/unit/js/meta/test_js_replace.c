@@ -31,7 +31,7 @@ static void spread(void **state)
     }
     cluster_run(w, 3000);
     struct rb_js_server servers[8];
-    uint32_t count = rb_js_board_servers(leader->rig.board, servers, 8);
+    uint32_t count = rb_js_feed_servers(leader->rig.feed, servers, 8);
     assert_int_equal(count, 3);
     for (uint32_t i = 0; i < 3; i++) {
         assert_int_equal(servers[i].streams, 4);
@@ -104,7 +104,7 @@ static void emptied(void **state)
     }
     assert_int_equal(cluster_voters(w), 4); /* it is a member as before, and may get new streams */
     struct rb_js_server servers[8];
-    uint32_t count = rb_js_board_servers(cluster_lead(w)->rig.board, servers, 8);
+    uint32_t count = rb_js_feed_servers(cluster_lead(w)->rig.feed, servers, 8);
     for (uint32_t i = 0; i < count; i++) {
         assert_false(servers[i].empties);
     }
@@ -121,7 +121,7 @@ static void not_emptied(void **state)
     assert_int_equal(rb_js_meta_empty(cluster_lead(w)->rig.js, w->servers.server[0].node), RB_OK);
     cluster_run(w, 10000);
     assert_int_equal(cluster_replicas(w, "S", 1, UINT32_MAX), 3);
-    assert_int_equal(cluster_asset(cluster_lead(w), "S")->doc->leaving.count, 0);
+    assert_int_equal(cluster_assignment(cluster_lead(w), "S")->doc->leaving.count, 0);
     cluster_expect(w, "$JS.API.STREAM.CREATE.T",
                    "{\"name\":\"T\",\"subjects\":[\"t\"],\"num_replicas\":3}",
                    "\"did_create\":true");
@@ -141,12 +141,12 @@ static void deleted_while_away(void **state)
     cluster_run(w, 2000);
     cluster_expect(w, "$JS.API.STREAM.DELETE.S", "", "\"success\":true");
     cluster_run(w, 5000);
-    assert_true(cluster_asset(cluster_lead(w), "S")->doc->deleted);
-    assert_int_equal(cluster_asset(cluster_lead(w), "S")->doc->dropping.count, 1);
+    assert_true(cluster_assignment(cluster_lead(w), "S")->doc->deleted);
+    assert_int_equal(cluster_assignment(cluster_lead(w), "S")->doc->dropping.count, 1);
     server_start(&w->servers.server[away]);
     cluster_run(w, 5000);
     for (uint32_t i = 0; i < 3; i++) {
-        assert_null(cluster_asset(&w->servers.server[i], "S"));
+        assert_null(cluster_assignment(&w->servers.server[i], "S"));
         assert_null(js_rig_stream(&w->servers.server[i].rig, "S"));
     }
     cluster_end(w);
@@ -167,7 +167,7 @@ static void made_anew_while_away(void **state)
     cluster_expect(w, "s", "y", "\"seq\":1");
     server_start(&w->servers.server[away]);
     cluster_run(w, 10000);
-    assert_int_equal(cluster_asset(cluster_lead(w), "S")->doc->dropping.count, 0);
+    assert_int_equal(cluster_assignment(cluster_lead(w), "S")->doc->dropping.count, 0);
     assert_int_equal(cluster_replicas(w, "S", 1, UINT32_MAX), 3);
     cluster_end(w);
 }
@@ -183,13 +183,13 @@ static void snapshot(void **state)
     cluster_decide(w, "{\"config\":{\"name\":\"S\"},\"created\":5}");
     cluster_decide(w, NOWHERE("T"));
     cluster_run(w, 1000);
-    assert_non_null(cluster_asset(&w->servers.server[away], "S"));
+    assert_non_null(cluster_assignment(&w->servers.server[away], "S"));
     server_close(&w->servers.server[away]);
     w->servers.server[away].held = true;
     cluster_run(w, 1000);
     cluster_decide(w, "{\"config\":{\"name\":\"S\"},\"created\":5,\"deleted\":true}");
     cluster_run(w, 3000);
-    assert_null(cluster_asset(cluster_lead(w), "S"));
+    assert_null(cluster_assignment(cluster_lead(w), "S"));
     cluster_decide(w, NOWHERE("U"));
     for (uint32_t i = 0; i < 9;
          i++) { /* the log drops what is before the last checkpoint but one */
@@ -204,14 +204,14 @@ static void snapshot(void **state)
     server_start(&w->servers.server[away]);
     cluster_run(w, 8000);
     struct server *server = &w->servers.server[away];
-    assert_null(cluster_asset(server, "S"));
-    assert_non_null(cluster_asset(server, "T"));
-    assert_non_null(cluster_asset(server, "U"));
+    assert_null(cluster_assignment(server, "S"));
+    assert_non_null(cluster_assignment(server, "T"));
+    assert_non_null(cluster_assignment(server, "U"));
     const struct rb_js_stream *stream = rb_js_meta_stream(server->rig.js->meta);
     assert_true(rb_js_stream_files(stream) != stream->group.options.id);
     cluster_decide(w, NOWHERE("V"));
     cluster_run(w, 1000);
-    assert_non_null(cluster_asset(server, "V"));
+    assert_non_null(cluster_assignment(server, "V"));
     cluster_end(w);
 }
 
@@ -263,10 +263,10 @@ static void same_name(void **state)
                    "{\"name\":\"S\",\"subjects\":[\"s\"],\"num_replicas\":3}",
                    "\"num_replicas\":3");
     cluster_run(w, 30000);
-    const struct rb_js_asset *asset = cluster_asset(cluster_lead(w), "S");
-    assert_int_equal(asset->doc->members.count, 2);
-    assert_true(rb_js_asset_names(&asset->doc->members, RB_S("n4")));
-    assert_int_equal(asset->doc->leaving.count + asset->doc->dropping.count, 0);
+    const struct rb_js_assignment *assignment = cluster_assignment(cluster_lead(w), "S");
+    assert_int_equal(assignment->doc->members.count, 2);
+    assert_true(rb_js_is_among(&assignment->doc->members, RB_S("n4")));
+    assert_int_equal(assignment->doc->leaving.count + assignment->doc->dropping.count, 0);
     cluster_expect(w, "s", "x", "\"seq\":2");
     cluster_run(w, 1000);
     assert_int_equal(cluster_replicas(w, "S", 2, UINT32_MAX), 2);
@@ -325,10 +325,12 @@ static void streams_join(void **state)
     servers_publish(&w->servers, "$JS.API.STREAM.CREATE.W", NULL, NULL,
                     "{\"name\":\"W\",\"subjects\":[\"w\"]}");
     cluster_run(w, 1000);
-    assert_true(rb_js_asset_names(&cluster_asset(cluster_lead(w), "W")->doc->members, RB_S("n3")));
+    assert_true(
+        rb_js_is_among(&cluster_assignment(cluster_lead(w), "W")->doc->members, RB_S("n3")));
     cluster_run(w, 10000);
     cluster_expect(w, "w", "x", "\"seq\":1");
-    assert_false(rb_js_asset_names(&cluster_asset(cluster_lead(w), "W")->doc->members, RB_S("n3")));
+    assert_false(
+        rb_js_is_among(&cluster_assignment(cluster_lead(w), "W")->doc->members, RB_S("n3")));
     cluster_end(w);
 }
 
