@@ -188,10 +188,14 @@ unit_tests = {
   'js/api': {
     'js_api': [lib_js_rig, []],
     'js_api_cluster': [lib_js_rig_real, []],
-    'js_api_servers': [servers_rig, []],
-    'js_api_restore': [servers_rig, files('../support/servers_ask.c')],
     'js_api_direct': [lib_js_rig, []],
-    'js_api_transfer': [lib_js_rig, files('../support/old_archive.c')],
+  },
+  'js/backup': {
+    'js_backup': [lib_js_rig, files('../support/old_archive.c')],
+    'js_restore': [servers_rig, files('../support/servers_ask.c')],
+  },
+  'js/control': {
+    'js_control': [servers_rig, []],
   },
   'js/home': {
     'js_power_cuts': [lib_js_rig, []],
@@ -287,9 +291,9 @@ if dep_dpdk.found()
 endif
 
 # The streams' tests once more, over the real message store.
-foreach name, folder : {'js_api_transfer': 'js/api', 'js_stream': 'js/stream', 'js_power_cuts': 'js/home', 'js_recover': 'js/home', 'js_retention': 'js/stream', 'js_trim': 'js/stream',
+foreach name, folder : {'js_backup': 'js/backup', 'js_stream': 'js/stream', 'js_power_cuts': 'js/home', 'js_recover': 'js/home', 'js_retention': 'js/stream', 'js_trim': 'js/stream',
   'js_update': 'js/stream'}
-  exe = executable('test_' + name + '_real', [folder / 'test_' + name + '.c'] + (name == 'js_api_transfer' ? ['../support/old_archive.c'] : []), include_directories: [inc_public, inc_support],
+  exe = executable('test_' + name + '_real', [folder / 'test_' + name + '.c'] + (name == 'js_backup' ? ['../support/old_archive.c'] : []), include_directories: [inc_public, inc_support],
     c_args: '-DJS_RIG_REAL', dependencies: [lib_js_rig_real, dep_cmocka])
   test(name + '_real', exe, suite: 'unit', timeout: 0, priority: name in long_tests ? 1 : 0)
 endforeach

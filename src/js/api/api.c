@@ -16,7 +16,7 @@
 #include "core/account/account.h"
 #include "core/conn/conn.h"
 #include "js/api/api_inside.h"
-#include "js/api/gather.h"
+#include "js/control/gather_inside.h"
 #include "js/meta/meta.h"
 #include "proto/gojson.h"
 #include "proto/header.h"

@@ -30,7 +30,7 @@ void rb_js_lead_changed(struct rb_js_stream *stream, struct rb_js_consumer *cons
 /** For js->api.config_of. */
 const struct rb_js_stream_config *rb_js_config_of(const struct rb_js_account *account,
                                                   struct rb_slice name);
-/** Takes a note of kind RB_JS_NOTE_API: questions of other homes, and their answers (gather.h). */
+/** Takes a note of kind RB_JS_NOTE_API: questions of other homes, and their answers (gather_inside.h). */
 void rb_js_api_note(struct rb_js *js, struct rb_home_id from, struct rb_slice body);
 /** Takes LOADED of a wait that the API made (wait->tag RB_JS_WAIT_API). */
 void rb_js_api_loaded(struct rb_js *js, struct rb_msgstore_wait *wait);

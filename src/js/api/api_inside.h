@@ -61,17 +61,17 @@ struct rb_js_request {
     struct rb_slice client;               /* ClientInfo as JSON; empty: not known */
     struct rb_arena *arena;               /* of documents; made when needed */
     struct rb_js_barrier barrier;
-    /* who.c: in a cluster, until it is known who answers */
+    /* responder.c: in a cluster, until it is known who answers */
     struct rb_js_api_timed timed;
     struct rb_js_read read;
     uint64_t since_ns;
     uint32_t last_looks;         /* since it has waited for long enough */
     struct rb_js_gather *gather; /* asks other servers; NULL: it does not */
     bool proposes;               /* to the meta group: it must not be freed before the outcome */
-    bool elected;                /* who.c: this server was, when it came */
-    bool left_here;              /* who.c: the others may take this server for the leader */
+    bool elected;                /* responder.c: this server was, when it came */
+    bool left_here;              /* responder.c: the others may take this server for the leader */
     bool leaderless;             /* about a stream without a leader: this replica answers */
-    bool of_system;              /* pass.c: the system account asked, and gets the answer */
+    bool of_system;              /* forward.c: the system account asked, and gets the answer */
     struct rb_js_change change;
     struct rb_js_body_wait wait;
     rb_js_finish finish;
@@ -120,11 +120,10 @@ extern const struct rb_doc_type rb_js_paged_type;
 struct rb_js_api {
     struct rb_js_account *account;
     struct rb_list requests;
-    uint32_t request_count, query_count; /* all requests; queries */
-    struct rb_list directs, gets,
-        transfers; /* direct_listen.c; direct.c; snapshot.c and restore.c */
+    uint32_t request_count, query_count;     /* all requests; queries */
+    struct rb_list directs, gets, transfers; /* direct_listen.c; direct.c; backup.c and restore.c */
     uint32_t get_count, transfer_count;
-    struct rb_list gathers, tellers; /* gather.c, tell.c */
+    struct rb_list gathers, tellers; /* gather.c, gather_reply.c */
     uint32_t teller_count;
     /* follow.c: looks at replicas; the one looked at last, if there were more */
     struct rb_js_api_timed following;
@@ -251,7 +250,7 @@ void rb_js_api_meta_rescue(struct rb_js_request *request);
 void rb_js_api_pass(struct rb_js_request *request);
 /** Sends the answer to a request that was passed on. */
 void rb_js_pass_answer(const struct rb_js_request *request, struct rb_slice answer);
-/** Begins a request that the system account's home has passed on (pass.c). */
+/** Begins a request that the system account's home has passed on (forward.c). */
 void rb_js_api_take_passed(struct rb_js_account *account, struct rb_slice subject,
                            struct rb_slice reply, struct rb_slice client, struct rb_slice body);
 void rb_js_api_snapshot(struct rb_js_request *request);
@@ -303,7 +302,7 @@ void rb_out_base64(struct rb_out *out, struct rb_slice bytes);
 /* Clusters */
 
 /**
- * judge.c: the meta leader decides about a stream of the cluster. The requests come as far as those on a
+ * validate.c: the meta leader decides about a stream of the cluster. The requests come as far as those on a
  * single server before a stream is made, changed or deleted.
  */
 void rb_js_judge_create(struct rb_js_request *request, struct rb_js_stream_config *config);
@@ -318,9 +317,9 @@ void rb_js_cluster_list(struct rb_js_request *request, struct rb_slice subject, 
 /** usage.c */
 void rb_js_cluster_account_info(struct rb_js_request *request);
 
-/** who.c: none of the stream's servers is there. */
+/** responder.c: none of the stream's servers is there. */
 bool rb_js_all_offline(struct rb_js *js, const struct rb_js_assignment *assignment);
-/** who.c: begins a request that every server of the cluster received. One of them answers it. */
+/** responder.c: begins a request that every server of the cluster received. One of them answers it. */
 void rb_js_who_answers(struct rb_js_request *request);
 
 /** follow.c: looks after replicas whose leader is not here, from now on. */

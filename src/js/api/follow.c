@@ -4,13 +4,13 @@
  *   has all that is committed, allow_direct --> answers direct gets; all replicas are one queue group, so one of
  *                                               them gets each request. Answers may be a little older than the leader's
  *   no leader for a while                   --> advisories say so, until there is one (lead_advisories.c); the meta leader is asked
- *                                               whether the group may go on without a majority (judge_rescue.c);
+ *                                               whether the group may go on without a majority (validate_rescue.c);
  *                                               its consumers hear no pull requests
  *   any mirror that answers direct gets     --> answers for its origin, too, while that is offline */
 #include <string.h>
 
 #include "base/steps.h"
-#include "js/api/gather.h"
+#include "js/control/gather_inside.h"
 #include "js/group/peers.h"
 #include "js/meta/meta.h"
 

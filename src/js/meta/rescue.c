@@ -14,7 +14,7 @@
  *    that close once in 2^27 cases.
  * 4. Of two members each has all records. When one is back with an empty disk, the other goes on without a person.
  *
- * A stream's group is rescued by a record (api/judge_rescue.c); its lost servers are set aside in the same way. */
+ * A stream's group is rescued by a record (control/validate_rescue.c); its lost servers are set aside in the same way. */
 #include <stdio.h>
 
 #include "js/meta/meta_inside.h"

@@ -3,11 +3,10 @@
  *   question: kind, ticket, account, payload        answer: ticket, account, payload
  *
  * The ticket is a random number, so an answer that is late finds nobody. */
-#include "js/api/gather.h"
-
 #include <string.h>
 
 #include "core/account/account.h"
+#include "js/control/gather_inside.h"
 #include "js/meta/meta.h"
 
 #define ANSWER RB_JS_QUESTIONS /* the first byte of an answer */

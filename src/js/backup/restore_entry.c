@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "js/api/restore_inside.h"
+#include "js/backup/restore_inside.h"
 
 /* A consumer of the archive that is created later. */
 struct kept {

@@ -2,7 +2,7 @@
  *
  *   each assignment, by name: does it match? -> counted, kept if on the page
  *     names --> the answer
- *     infos --> the streams' leaders are asked (gather.h) --> the answer; `missing` has those that
+ *     infos --> the streams' leaders are asked (gather_inside.h) --> the answer; `missing` has those that
  *               did not tell in time
  *
  * A stream that exists all the time is visited once; one that is added or removed meanwhile once or
@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/steps.h"
-#include "js/api/gather.h"
+#include "js/control/gather_inside.h"
 #include "js/meta/assignment.h"
 #include "proto/subject.h"
 

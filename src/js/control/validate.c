@@ -1,8 +1,8 @@
-/* judge.c - requests that make, change and delete streams of a cluster. The home of the account on the
+/* validate.c - requests that make, change and delete streams of a cluster. The home of the account on the
  * server that leads the meta group judges them alone.
  *
  *   configuration -> compared with all streams of the account -> servers chosen -> proposed
- *     -> decided: the stream's leader carries it out and answers (made.c)
+ *     -> decided: the stream's leader carries it out and answers (applied.c)
  *   delete -> decided -> a majority of its servers has ended the stream -> answered here
  *
  * 1. All streams of the cluster count, and what was proposed here and is not decided yet.
@@ -17,8 +17,8 @@
 #include <string.h>
 
 #include "base/nuid.h"
-#include "js/api/gather.h"
-#include "js/api/judge.h"
+#include "js/control/control_inside.h"
+#include "js/control/gather_inside.h"
 #include "js/meta/assign.h"
 #include "js/meta/claims.h"
 #include "js/meta/place.h"

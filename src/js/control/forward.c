@@ -1,4 +1,4 @@
-/* pass.c - requests of the system account about a stream of another account. That account's home has the stream, so
+/* forward.c - requests of the system account about a stream of another account. That account's home has the stream, so
  * it gets the request, on the server that leads the meta group; the answer goes to the system account. */
 #include "core/account/account.h"
 #include "js/api/api_inside.h"

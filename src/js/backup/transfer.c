@@ -1,9 +1,8 @@
-/* transfer.c - the common part of snapshots and restores (transfer.h). */
-#include "js/api/transfer.h"
-
+/* transfer.c - the common part of snapshots and restores (transfer_inside.h). */
 #include <inttypes.h>
 
 #include "core/account/account.h"
+#include "js/backup/transfer_inside.h"
 
 bool rb_js_transfer_open(struct rb_js_transfer *transfer, struct rb_slice subject,
                          rb_special_take take)

@@ -1,4 +1,4 @@
-/* gather.h - asks the account's homes on other servers for parts of an answer, over notes
+/* gather_inside.h - asks the account's homes on other servers for parts of an answer, over notes
  * (js/notes.h).
  *
  *   question --> all servers that may know, this one included --> an answer or more of each
@@ -46,7 +46,7 @@ RB_MUST_CHECK enum rb_err rb_js_gather_begin(struct rb_js_request *request,
 /** Without calling done(). */
 void rb_js_gather_end(struct rb_js_request *request);
 
-/* For those who answer (tell.c) */
+/* For those who answer (gather_reply.c) */
 
 /** Bytes of a server's replicas, consumers of the streams that it leads, requests to its API. */
 struct rb_js_usage {
@@ -64,13 +64,13 @@ enum rb_err rb_js_tell(const struct rb_js_asker *asker, struct rb_slice answer);
 /** Answers a question, at once or in slices. */
 void rb_js_answer_question(const struct rb_js_asker *asker, enum rb_js_question question,
                            struct rb_slice payload);
-/** judge_rescue.c: answers RB_JS_ASK_REMAINS. */
+/** validate_rescue.c: answers RB_JS_ASK_REMAINS. */
 void rb_js_tell_remains(const struct rb_js_asker *asker, struct rb_slice which);
 /** Asks the meta leader to let the stream go on without a majority. It may be lost. */
 void rb_js_tell_stranded(const struct rb_js_stream *stream);
-/** judge_rescue.c: true if the meta leader might do that for this voter, which has no leader. */
+/** validate_rescue.c: true if the meta leader might do that for this voter, which has no leader. */
 bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream);
-/** judge_rescue.c: takes rb_js_tell_stranded(). */
+/** validate_rescue.c: takes rb_js_tell_stranded(). */
 void rb_js_rescue_stranded(struct rb_js_account *account, struct rb_slice name);
 /** Ends all answers under way of an account. */
 void rb_js_tellers_end(struct rb_js_api *api);

@@ -1,11 +1,11 @@
-/* tell.c - answers questions of the account's homes on other servers (gather.h).
+/* gather_reply.c - answers questions of the account's homes on other servers (gather_inside.h).
  *
  * A list may have hundreds of infos, so they are written in slices. What an answer says is true when
  * it leaves: only a leader tells of its stream, or any replica when there is no leader. */
 #include <string.h>
 
 #include "base/steps.h"
-#include "js/api/gather.h"
+#include "js/control/gather_inside.h"
 #include "js/group/replica.h"
 #include "js/meta/assign.h"
 

@@ -1,4 +1,4 @@
-/* who.c - in a cluster every server receives every request, and one of them answers it.
+/* responder.c - in a cluster every server receives every request, and one of them answers it.
  *
  *   about a stream:  its leader, once a majority has confirmed that it leads
  *   anything else, or no such stream:  the server that leads the meta group
@@ -22,8 +22,8 @@
  */
 #include <string.h>
 
-#include "js/api/gather.h"
-#include "js/api/judge.h"
+#include "js/control/control_inside.h"
+#include "js/control/gather_inside.h"
 #include "js/group/replica.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"

@@ -15,7 +15,7 @@
  * packed the files again, they are sorted first (archive_sort.h), and the stream is created after
  * the last chunk.
  *
- * In a cluster the stream is made before the first chunk (judge.c), and its leader restores it. Its configuration
+ * In a cluster the stream is made before the first chunk (validate.c), and its leader restores it. Its configuration
  * comes from the meta leader, which also deletes it when the restore fails, or the lead moves (meta/lead.c).
  *
  * restore_entry.c applies the entries. `step` names the event that the restore waits for; commands
@@ -26,9 +26,9 @@
 
 #include "base/nuid.h"
 #include "core/account/account.h"
-#include "js/api/archive_sort.h"
-#include "js/api/restore_inside.h"
 #include "js/archive/archive_old.h"
+#include "js/backup/archive_sort.h"
+#include "js/backup/restore_inside.h"
 #include "js/meta/meta.h"
 #include "proto/s2.h"
 

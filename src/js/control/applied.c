@@ -1,5 +1,5 @@
-/* made.c - the leader of a stream answers the request that made or changed it, after the meta leader has
- * judged that (judge.c) and this server has carried it out (meta/assign.h). */
+/* applied.c - the leader of a stream answers the request that made or changed it, after the meta leader has
+ * judged that (validate.c) and this server has carried it out (meta/assign.h). */
 #include "js/api/api_inside.h"
 #include "js/meta/assignment.h"
 

@@ -1,7 +1,7 @@
 /* restore_doc.c - reads the request $JS.API.STREAM.RESTORE, and state.json of an archive. */
 #include <string.h>
 
-#include "js/api/transfer.h"
+#include "js/backup/transfer_inside.h"
 
 struct lost {
     uint64_t bytes;

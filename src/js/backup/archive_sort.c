@@ -3,7 +3,7 @@
  *   store:  [meta.inf][1.blk ...][10.blk ...][2.blk ...]    pieces as they arrived, one per message
  *   files:  name, first piece, size                         sorted once all are there
  */
-#include "js/api/archive_sort.h"
+#include "js/backup/archive_sort.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,10 +1,10 @@
-/* judge_members.c - requests that give a stream other servers: by its configuration, or by naming one.
+/* validate_members.c - requests that give a stream other servers: by its configuration, or by naming one.
  *
  * The record has the servers that the stream is to have, those that are leaving, and its origin. The stream's leader
  * adds the first, then removes the others (meta/lead.c). A cancel is one more such change, back to the origin. */
 #include <string.h>
 
-#include "js/api/judge.h"
+#include "js/control/control_inside.h"
 #include "js/meta/place.h"
 #include "proto/node_hash.h"
 

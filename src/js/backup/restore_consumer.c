@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "js/api/transfer.h"
+#include "js/backup/transfer_inside.h"
 #include "js/consumer/consumer.h"
 #include "js/doc/doc.h"
 

@@ -1,4 +1,4 @@
-/* snapshot.c - $JS.API.STREAM.SNAPSHOT: a stream's archive, sent in chunks that the receiver
+/* backup.c - $JS.API.STREAM.SNAPSHOT: a stream's archive, sent in chunks that the receiver
  * acknowledges.
  *
  *   WAIT (somebody must listen) -> CONSUMERS -> MESSAGES -> TAIL -> gone
@@ -16,8 +16,8 @@
 #include "base/nuid.h"
 #include "base/steps.h"
 #include "core/account/account.h"
-#include "js/api/transfer.h"
 #include "js/archive/archive.h"
+#include "js/backup/transfer_inside.h"
 #include "proto/reserved.h"
 #include "proto/s2.h"
 #include "proto/subject.h"

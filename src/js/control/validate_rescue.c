@@ -1,4 +1,4 @@
-/* judge_rescue.c - lets a stream go on whose group has lost its majority for good: on STREAM.RESCUE
+/* validate_rescue.c - lets a stream go on whose group has lost its majority for good: on STREAM.RESCUE
  * (docs/operations.md), or when a voter without a leader asks for it and no person has to decide.
  *
  *   all servers that are online tell what they have --> the most complete replica is chosen --> a record gives the
@@ -13,8 +13,8 @@
  * 4. Of two voters one may be away, if it is to leave the stream. It has nothing that the other lacks, and gives up
  *    its replica when it returns. The other asks for that only if it knows that the list of the two is committed.
  * 5. A stream in memory begins anew when none of its servers has anything of it. */
-#include "js/api/gather.h"
-#include "js/api/judge.h"
+#include "js/control/control_inside.h"
+#include "js/control/gather_inside.h"
 
 #define WAIT_NS UINT64_C(2000000000)
 #define OFFLINE UINT64_MAX /* as last_term: the server has a replica, and cannot read it now */

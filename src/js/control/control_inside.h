@@ -1,4 +1,4 @@
-/* judge.h - a request that the meta leader judges, as judge.c, judge_members.c and judge_rescue.c share it. */
+/* control_inside.h - a request that the meta leader judges, as validate.c, validate_members.c and validate_rescue.c share it. */
 #pragma once
 
 #include "js/api/api_inside.h"
@@ -35,10 +35,10 @@ void rb_js_judged_propose(struct rb_js_judged *j,
 /** The done() of a request that the stream's leader answers. */
 void rb_js_judged_decided(struct rb_js_proposal *proposal, enum rb_err err);
 
-/** who.c: the stream had its only replica on a server that was removed, and has ended. */
+/** responder.c: the stream had its only replica on a server that was removed, and has ended. */
 bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *assignment);
 
-/* judge_members.c. False: `error` says why not. */
+/* validate_members.c. False: `error` says why not. */
 
 /** Sets the members of `doc`, as `config` wants them: those of `keep`, and none of `without`. Both may be NULL. */
 bool rb_js_judged_choose(struct rb_js_judged *j, const struct rb_doc_strings *keep,

@@ -3,8 +3,8 @@
 #pragma once
 
 #include "base/nuid.h"
-#include "js/api/transfer.h"
 #include "js/archive/archive.h"
+#include "js/backup/transfer_inside.h"
 #include "proto/s2.h"
 
 /** Limit for commands under way; further entries wait. */

@@ -2,7 +2,7 @@
  * each replica's bytes count, and what a stream reserves is shown once. */
 #include <string.h>
 
-#include "js/api/gather.h"
+#include "js/control/gather_inside.h"
 #include "js/meta/assignment.h"
 
 #define WAIT_NS UINT64_C(2000000000)
