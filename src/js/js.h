@@ -190,9 +190,9 @@ struct rb_js_api_hooks {
      * (meta/assign.h). `error` code 0: the stream serves with the new configuration. `stream` NULL:
      * it could not be made. `answer` is borrowed. NULL: nobody answers.
      */
-    void (*answer_made)(struct rb_js_account *account, struct rb_js_stream *stream,
-                        const struct rb_js_assignment_answer *answer,
-                        const struct rb_js_error *error);
+    void (*answer_applied)(struct rb_js_account *account, struct rb_js_stream *stream,
+                           const struct rb_js_assignment_answer *answer,
+                           const struct rb_js_error *error);
     /**
      * In a cluster: a stream has taken the lead or lost it. `consumer` not NULL: one of its consumers
      * has begun to deliver here.

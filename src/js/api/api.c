@@ -176,9 +176,9 @@ static struct rb_js_request *request_create(struct rb_js_api *api,
     return request;
 }
 
-struct rb_js_request *rb_js_request_judged(struct rb_js_account *account, struct rb_slice type,
-                                           struct rb_slice stream, struct rb_slice reply,
-                                           struct rb_slice client)
+struct rb_js_request *rb_js_request_validated(struct rb_js_account *account, struct rb_slice type,
+                                              struct rb_slice stream, struct rb_slice reply,
+                                              struct rb_slice client)
 {
     struct rb_js_api *api = rb_js_api_of(account);
     char path[RB_JS_NAME_MAX + 64];
@@ -235,7 +235,7 @@ static void send(struct rb_js_request *request, struct rb_out *out, struct rb_sl
     }
     struct rb_slice body = rb_out_slice(out);
     if (request->of_system) {
-        rb_js_pass_answer(request, body);
+        rb_js_forward_answer(request, body);
     } else if (request->reply.len > 0 && headers.len == 0) {
         (void)rb_js_send(account, request->reply, RB_S(""), RB_S(""), 0, body);
     } else if (request->reply.len > 0) {
@@ -457,7 +457,7 @@ static void begin(struct rb_js_request *request)
                                 .run = dispatch };
     rb_list_init(&request->barrier.link);
     if (rb_js_in_cluster(request->js)) {
-        rb_js_who_answers(request);
+        rb_js_choose_responder(request);
     } else {
         rb_js_barrier_add(&request->barrier);
     }
@@ -498,8 +498,8 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
     return true;
 }
 
-void rb_js_api_take_passed(struct rb_js_account *account, struct rb_slice subject,
-                           struct rb_slice reply, struct rb_slice client, struct rb_slice body)
+void rb_js_api_take_forwarded(struct rb_js_account *account, struct rb_slice subject,
+                              struct rb_slice reply, struct rb_slice client, struct rb_slice body)
 {
     struct rb_js_api *api = rb_js_api_of(account);
     const struct parts parts = { .path = behind_prefix(account->js, subject),
@@ -530,7 +530,7 @@ struct rb_js_api *rb_js_api_of(struct rb_js_account *account)
         rb_list_init(&api->gets);
         rb_list_init(&api->transfers);
         rb_list_init(&api->gathers);
-        rb_list_init(&api->tellers);
+        rb_list_init(&api->listings);
         rb_js_purges_init(api);
         rb_out_init(&api->scratch, account->js->budget);
         account->api = api;
@@ -644,7 +644,7 @@ void rb_js_api_close(struct rb_js_account *account)
     stop_listening(api);
     rb_js_deferred_end(account);
     rb_js_transfers_end(api, NULL);
-    rb_js_tellers_end(api);
+    rb_js_listings_end(api);
     rb_wheel_disarm(&account->js->wheel, &api->following.timer);
     rb_js_purges_end(api);
     rb_js_directs_close(api);

@@ -21,10 +21,10 @@ void rb_js_api_abandon(struct rb_js *js);
  */
 RB_MUST_CHECK enum rb_err rb_js_direct_open(struct rb_js_stream *stream);
 void rb_js_direct_close(struct rb_js_stream *stream);
-/** For js->api.answer_made. */
-void rb_js_answer_made(struct rb_js_account *account, struct rb_js_stream *stream,
-                       const struct rb_js_assignment_answer *answer,
-                       const struct rb_js_error *error);
+/** For js->api.answer_applied. */
+void rb_js_answer_applied(struct rb_js_account *account, struct rb_js_stream *stream,
+                          const struct rb_js_assignment_answer *answer,
+                          const struct rb_js_error *error);
 /** For js->api.lead_changed: sends the advisories about it. */
 void rb_js_lead_changed(struct rb_js_stream *stream, struct rb_js_consumer *consumer, bool leads);
 /** For js->api.config_of. */

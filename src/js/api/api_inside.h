@@ -123,8 +123,8 @@ struct rb_js_api {
     uint32_t request_count, query_count;     /* all requests; queries */
     struct rb_list directs, gets, transfers; /* direct_listen.c; direct.c; backup.c and restore.c */
     uint32_t get_count, transfer_count;
-    struct rb_list gathers, tellers; /* gather.c, gather_reply.c */
-    uint32_t teller_count;
+    struct rb_list gathers, listings; /* gather.c, gather_reply.c */
+    uint32_t listing_count;
     /* follow.c: looks at replicas; the one looked at last, if there were more */
     struct rb_js_api_timed following;
     uint8_t followed[RB_JS_NAME_MAX], followed_len;
@@ -162,12 +162,12 @@ void rb_js_answer_success(struct rb_js_request *request);
 /** Frees a request without an answer. */
 void rb_js_request_free(struct rb_js_request *request);
 /**
- * A request about a stream that another server of the cluster received and judged, to be answered
+ * A request about a stream that another server of the cluster received and validated, to be answered
  * here. `type`: of the response, as endpoints have it. NULL: memory refused, or no such type.
  */
-struct rb_js_request *rb_js_request_judged(struct rb_js_account *account, struct rb_slice type,
-                                           struct rb_slice stream, struct rb_slice reply,
-                                           struct rb_slice client);
+struct rb_js_request *rb_js_request_validated(struct rb_js_account *account, struct rb_slice type,
+                                              struct rb_slice stream, struct rb_slice reply,
+                                              struct rb_slice client);
 
 /* Checks at the start of handlers; false or NULL: the request was answered */
 
@@ -247,13 +247,13 @@ void rb_js_api_consumer_peer_remove(struct rb_js_request *request);
 void rb_js_api_move(struct rb_js_request *request);
 void rb_js_api_stream_rescue(struct rb_js_request *request);
 void rb_js_api_meta_rescue(struct rb_js_request *request);
-void rb_js_api_pass(struct rb_js_request *request);
-/** Sends the answer to a request that was passed on. */
-void rb_js_pass_answer(const struct rb_js_request *request, struct rb_slice answer);
-/** Begins a request that the system account's home has passed on (forward.c). */
-void rb_js_api_take_passed(struct rb_js_account *account, struct rb_slice subject,
-                           struct rb_slice reply, struct rb_slice client, struct rb_slice body);
-void rb_js_api_snapshot(struct rb_js_request *request);
+void rb_js_api_forward(struct rb_js_request *request);
+/** Sends the answer to a request that was forwarded. */
+void rb_js_forward_answer(const struct rb_js_request *request, struct rb_slice answer);
+/** Begins a request that the system account's home has forwarded (forward.c). */
+void rb_js_api_take_forwarded(struct rb_js_account *account, struct rb_slice subject,
+                              struct rb_slice reply, struct rb_slice client, struct rb_slice body);
+void rb_js_api_backup(struct rb_js_request *request);
 void rb_js_api_restore(struct rb_js_request *request);
 /**
  * Proposes to delete a message. For the newest of a counter, the message before it is read first.
@@ -305,10 +305,11 @@ void rb_out_base64(struct rb_out *out, struct rb_slice bytes);
  * validate.c: the meta leader decides about a stream of the cluster. The requests come as far as those on a
  * single server before a stream is made, changed or deleted.
  */
-void rb_js_judge_create(struct rb_js_request *request, struct rb_js_stream_config *config);
-void rb_js_judge_update(struct rb_js_request *request, struct rb_js_stream_config *config);
-void rb_js_judge_delete(struct rb_js_request *request);
-void rb_js_judge_restore(struct rb_js_request *request, const struct rb_js_stream_config *config);
+void rb_js_validate_create(struct rb_js_request *request, struct rb_js_stream_config *config);
+void rb_js_validate_update(struct rb_js_request *request, struct rb_js_stream_config *config);
+void rb_js_validate_delete(struct rb_js_request *request);
+void rb_js_validate_restore(struct rb_js_request *request,
+                            const struct rb_js_stream_config *config);
 /** restore.c: begins to restore a stream that was made for that, and whose leader is here. */
 void rb_js_restore_here(struct rb_js_request *request, struct rb_js_stream *stream);
 /** cluster_list.c: names, or infos of the streams; `subject` empty: of all. */
@@ -320,7 +321,7 @@ void rb_js_cluster_account_info(struct rb_js_request *request);
 /** responder.c: none of the stream's servers is there. */
 bool rb_js_all_offline(struct rb_js *js, const struct rb_js_assignment *assignment);
 /** responder.c: begins a request that every server of the cluster received. One of them answers it. */
-void rb_js_who_answers(struct rb_js_request *request);
+void rb_js_choose_responder(struct rb_js_request *request);
 
 /** follow.c: looks after replicas whose leader is not here, from now on. */
 void rb_js_follow(struct rb_js_api *api);
@@ -355,8 +356,8 @@ void rb_js_write_meta_replicas(struct rb_out *out, struct rb_js *js);
 void rb_js_advise_audit(struct rb_js_request *request, struct rb_slice response);
 void rb_js_advise_limit(struct rb_js_account *account, uint64_t dropped);
 enum rb_js_transfer_event {
-    RB_JS_SNAPSHOT_CREATE,
-    RB_JS_SNAPSHOT_COMPLETE,
+    RB_JS_BACKUP_CREATE,
+    RB_JS_BACKUP_COMPLETE,
     RB_JS_RESTORE_CREATE,
     RB_JS_RESTORE_COMPLETE,
 };

@@ -144,7 +144,7 @@ void rb_js_api_stream_create(struct rb_js_request *request)
         rb_js_answer_code(request, RB_JS_E_STREAM_CONFIG,
                           "stream has no mirror but does have mirror direct");
     } else if (rb_js_in_cluster(request->js)) {
-        rb_js_judge_create(request, config);
+        rb_js_validate_create(request, config);
     } else {
         rb_js_stream_create(request->account, config, rb_js_request_change(request, created));
     }
@@ -180,7 +180,7 @@ void rb_js_api_stream_update(struct rb_js_request *request)
         return;
     }
     if (rb_js_in_cluster(request->js)) {
-        rb_js_judge_update(request, config);
+        rb_js_validate_update(request, config);
         return;
     }
     struct rb_js_stream *stream = rb_js_request_stream(request);
@@ -201,7 +201,7 @@ void rb_js_api_stream_delete(struct rb_js_request *request)
         return;
     }
     if (rb_js_in_cluster(request->js)) {
-        rb_js_judge_delete(request);
+        rb_js_validate_delete(request);
         return;
     }
     struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);

@@ -41,7 +41,7 @@ static void ask_for_rescue(const struct rb_js_stream *stream, uint32_t *advisori
     if (*advisories > 0 && (js->now_ns / LOOK_NS + rb_slice_hash(stream->name)) % rounds == 0 &&
         rb_js_rescue_may_be_due(stream)) {
         (*advisories)--;
-        rb_js_tell_stranded(stream);
+        rb_js_report_stranded(stream);
     }
 }
 

@@ -641,7 +641,7 @@ void rb_js_api_restore(struct rb_js_request *request)
 {
     const struct rb_js_stream_config *config = rb_js_restore_read(request);
     if (config != NULL && rb_js_in_cluster(request->js)) {
-        rb_js_judge_restore(request, config);
+        rb_js_validate_restore(request, config);
     } else if (config != NULL) {
         begin(request, config, NULL);
     }

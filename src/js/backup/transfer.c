@@ -1,4 +1,4 @@
-/* transfer.c - the common part of snapshots and restores (transfer_inside.h). */
+/* transfer.c - the common part of backups and restores (transfer_inside.h). */
 #include <inttypes.h>
 
 #include "core/account/account.h"
@@ -51,7 +51,7 @@ void rb_js_transfer_advise(struct rb_js_transfer *transfer, enum rb_js_transfer_
     rb_out_init(&members, js->budget);
     rb_out_put(&members, RB_S("\"stream\":"));
     rb_out_string(&members, transfer->name);
-    if (event == RB_JS_SNAPSHOT_CREATE) {
+    if (event == RB_JS_BACKUP_CREATE) {
         const struct rb_js_info_options options = { .cluster = false };
         rb_out_put(&members, RB_S(",\"state\":"));
         rb_js_write_state(&members, transfer->stream, &options);

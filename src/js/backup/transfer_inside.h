@@ -1,4 +1,4 @@
-/* transfer_inside.h - the common part of snapshots and restores: the transfer of a stream's archive, with
+/* transfer_inside.h - the common part of backups and restores: the transfer of a stream's archive, with
  * a time limit. */
 #pragma once
 

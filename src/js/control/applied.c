@@ -1,16 +1,16 @@
 /* applied.c - the leader of a stream answers the request that made or changed it, after the meta leader has
- * judged that (validate.c) and this server has carried it out (meta/assign.h). */
+ * validated that (validate.c) and this server has carried it out (meta/assign.h). */
 #include "js/api/api_inside.h"
 #include "js/meta/assignment.h"
 
-void rb_js_answer_made(struct rb_js_account *account, struct rb_js_stream *stream,
-                       const struct rb_js_assignment_answer *answer,
-                       const struct rb_js_error *error)
+void rb_js_answer_applied(struct rb_js_account *account, struct rb_js_stream *stream,
+                          const struct rb_js_assignment_answer *answer,
+                          const struct rb_js_error *error)
 {
     bool creates = rb_slice_equal(answer->type, RB_S("stream_create"));
     struct rb_js_request *request =
-        rb_js_request_judged(account, answer->type, stream == NULL ? RB_S("") : stream->name,
-                             answer->reply, answer->client);
+        rb_js_request_validated(account, answer->type, stream == NULL ? RB_S("") : stream->name,
+                                answer->reply, answer->client);
     if (request == NULL) {
         return; /* the client's request times out */
     }

@@ -21,14 +21,14 @@
 struct listed {
     uint8_t name[RB_JS_NAME_MAX];
     uint8_t name_len;
-    bool told, offline;
+    bool replied, offline;
     size_t at, len; /* info, or why it is offline: in the request's first text */
 };
 
 struct walk {
     struct rb_slice subject; /* empty: all streams */
     bool infos;
-    uint64_t offset, total, count, told;
+    uint64_t offset, total, count, replied;
     uint64_t version;   /* of the assignment whose subjects are being compared */
     uint32_t at;        /* the next of these subjects */
     struct listed last; /* the assignment visited last; only its name */
@@ -119,7 +119,7 @@ static void put_missing(struct rb_out *out, const struct walk *walk, struct rb_s
     uint32_t missing = 0, offline = 0;
     for (uint64_t i = 0; i < walk->count; i++) {
         const struct listed *listed = &walk->page[i];
-        if (!listed->told || listed->offline) {
+        if (!listed->replied || listed->offline) {
             rb_out_put(out, missing++ == 0 ? RB_S(",\"missing\":[") : RB_S(","));
             rb_out_string(out, name_of(listed));
         }
@@ -146,7 +146,7 @@ static void answer_infos(struct rb_js_request *request, bool complete)
     begin_answer(request, walk, &out);
     for (uint64_t i = 0; i < walk->count; i++) {
         const struct listed *listed = &walk->page[i];
-        if (listed->told && !listed->offline) {
+        if (listed->replied && !listed->offline) {
             rb_out_put(&out, written++ == 0 ? RB_S("{") : RB_S(",{"));
             rb_out_put(&out, rb_slice_of(texts.ptr + listed->at, listed->len));
             rb_out_put(&out, RB_S("}"));
@@ -182,16 +182,16 @@ static bool take_info(struct rb_js_request *request, struct rb_slice answer)
     struct rb_reader in = rb_reader_over(answer);
     bool offline = rb_read_u8(&in) != 0;
     struct listed *listed = find(walk, rb_read_slice(&in, rb_read_u8(&in)));
-    if (rb_reader_ok(&in) && listed != NULL && !listed->told) {
+    if (rb_reader_ok(&in) && listed != NULL && !listed->replied) {
         struct rb_slice text = rb_slice_of(in.at, (size_t)(in.end - in.at));
-        listed->told = true;
+        listed->replied = true;
         listed->offline = offline;
         listed->at = texts->len;
         listed->len = text.len;
         rb_out_put(texts, text);
-        walk->told++;
+        walk->replied++;
     }
-    return walk->told == walk->count;
+    return walk->replied == walk->count;
 }
 
 static void ask_leaders(struct rb_js_request *request, const struct walk *walk)

@@ -1,11 +1,11 @@
-/* control_inside.h - a request that the meta leader judges, as validate.c, validate_members.c and validate_rescue.c share it. */
+/* control_inside.h - a request that the meta leader validates, as validate.c, validate_members.c and validate_rescue.c share it. */
 #pragma once
 
 #include "js/api/api_inside.h"
 #include "js/meta/meta.h"
 
 /** A request and what is to be proposed for it; in the request's arena. */
-struct rb_js_judged {
+struct rb_js_validation {
     struct rb_js_proposal proposal;
     struct rb_js_request *request;
     const struct rb_js_assignment *assignment; /* NULL: a new stream */
@@ -27,13 +27,13 @@ struct rb_js_judged {
  * `doc` is a copy of the stream's record, with the request's answer. NULL: the request was answered, or waits for
  * another change of its stream; then its handler runs again.
  */
-struct rb_js_judged *rb_js_judged_begin(struct rb_js_request *request,
-                                        struct rb_js_stream_config *config);
+struct rb_js_validation *rb_js_validation_begin(struct rb_js_request *request,
+                                                struct rb_js_stream_config *config);
 /** Proposes `doc`; done() follows, or the request is answered with an error. */
-void rb_js_judged_propose(struct rb_js_judged *j,
-                          void (*done)(struct rb_js_proposal *, enum rb_err));
+void rb_js_validation_propose(struct rb_js_validation *v,
+                              void (*done)(struct rb_js_proposal *, enum rb_err));
 /** The done() of a request that the stream's leader answers. */
-void rb_js_judged_decided(struct rb_js_proposal *proposal, enum rb_err err);
+void rb_js_validation_decided(struct rb_js_proposal *proposal, enum rb_err err);
 
 /** responder.c: the stream had its only replica on a server that was removed, and has ended. */
 bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *assignment);
@@ -41,18 +41,18 @@ bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *ass
 /* validate_members.c. False: `error` says why not. */
 
 /** Sets the members of `doc`, as `config` wants them: those of `keep`, and none of `without`. Both may be NULL. */
-bool rb_js_judged_choose(struct rb_js_judged *j, const struct rb_doc_strings *keep,
-                         const struct rb_doc_strings *without);
+bool rb_js_choose_members(struct rb_js_validation *v, const struct rb_doc_strings *keep,
+                          const struct rb_doc_strings *without);
 /** Sets the members of a stream that exists, as its new configuration wants them. */
-bool rb_js_judged_members(struct rb_js_judged *j);
+bool rb_js_update_members(struct rb_js_validation *v);
 
-static inline bool judged_refuse(struct rb_js_judged *j, uint16_t code)
+static inline bool refuse(struct rb_js_validation *v, uint16_t code)
 {
-    rb_js_error_set(&j->error, code, NULL);
+    rb_js_error_set(&v->error, code, NULL);
     return false;
 }
 
-static inline void judged_answer_refused(struct rb_js_judged *j)
+static inline void answer_refused(struct rb_js_validation *v)
 {
-    rb_js_answer_error(j->request, &j->error);
+    rb_js_answer_error(v->request, &v->error);
 }

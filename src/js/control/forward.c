@@ -5,17 +5,17 @@
 #include "js/group/saved.h"
 #include "js/meta/meta.h"
 
-static void take(struct rb_js_account *account, struct rb_slice passed)
+static void take(struct rb_js_account *account, struct rb_slice forwarded)
 {
-    struct rb_reader in = rb_reader_over(passed);
+    struct rb_reader in = rb_reader_over(forwarded);
     struct rb_slice subject = rb_js_get_text(&in);
     struct rb_slice reply = rb_js_get_text(&in);
     struct rb_slice client = rb_js_get_text(&in);
     struct rb_slice body = rb_js_get_text(&in);
-    rb_js_api_take_passed(account, subject, reply, client, body);
+    rb_js_api_take_forwarded(account, subject, reply, client, body);
 }
 
-void rb_js_api_pass(struct rb_js_request *request)
+void rb_js_api_forward(struct rb_js_request *request)
 {
     struct rb_js *js = request->js;
     struct rb_account *account = rb_account_find(js->core, request->rest);
@@ -29,7 +29,7 @@ void rb_js_api_pass(struct rb_js_request *request)
     rb_js_put_text(&out, request->reply);
     rb_js_put_text(&out, request->client);
     rb_js_put_text(&out, request->body);
-    if (out.failed || rb_js_meta_pass(js, request->rest, take, rb_out_slice(&out)) != RB_OK) {
+    if (out.failed || rb_js_meta_forward(js, request->rest, take, rb_out_slice(&out)) != RB_OK) {
         rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
     } else {
         rb_js_request_free(request);
@@ -37,15 +37,15 @@ void rb_js_api_pass(struct rb_js_request *request)
     rb_out_deinit(&out);
 }
 
-static void take_answer(struct rb_js_account *system, struct rb_slice passed)
+static void take_answer(struct rb_js_account *system, struct rb_slice forwarded)
 {
-    struct rb_reader in = rb_reader_over(passed);
+    struct rb_reader in = rb_reader_over(forwarded);
     struct rb_slice reply = rb_js_get_text(&in);
     (void)rb_js_send(system, reply, RB_S(""), RB_S(""), 0, rb_js_get_text(&in));
 }
 
 /* Only the system account's home is sure to know the client's inbox already. */
-void rb_js_pass_answer(const struct rb_js_request *request, struct rb_slice answer)
+void rb_js_forward_answer(const struct rb_js_request *request, struct rb_slice answer)
 {
     const struct rb_account *system = rb_account_system(request->js->core);
     struct rb_out out;
@@ -54,7 +54,7 @@ void rb_js_pass_answer(const struct rb_js_request *request, struct rb_slice answ
     rb_js_put_text(&out, answer);
     if (system != NULL && request->reply.len > 0 && !out.failed) {
         /* An error: the client's request times out. */
-        (void)!rb_js_meta_pass(request->js, system->name, take_answer, rb_out_slice(&out));
+        (void)!rb_js_meta_forward(request->js, system->name, take_answer, rb_out_slice(&out));
     }
     rb_out_deinit(&out);
 }

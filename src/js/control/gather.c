@@ -10,12 +10,12 @@
 #include "js/meta/meta.h"
 
 #define ANSWER RB_JS_QUESTIONS /* the first byte of an answer */
-#define STRANDED (ANSWER + 1)  /* of rb_js_tell_stranded(); release 0.2.0 drops it */
+#define STRANDED (ANSWER + 1)  /* of rb_js_report_stranded(); release 0.2.0 drops it */
 #define HEAD_BYTES (1 + 8 + 2)
 
 struct asked {
     uint64_t node; /* 0: this server */
-    bool told;
+    bool replied;
 };
 
 struct rb_js_gather {
@@ -77,10 +77,10 @@ static bool is_new(struct rb_js_gather *gather, uint64_t node, bool *ret_last)
     *ret_last = !found;
     for (uint32_t i = 0; i < gather->count && gather->options.question != RB_JS_ASK_INFOS; i++) {
         struct asked *asked = &gather->asked[i];
-        if (asked->node == node && !asked->told) {
-            found = asked->told = true;
+        if (asked->node == node && !asked->replied) {
+            found = asked->replied = true;
         }
-        *ret_last = *ret_last && asked->told;
+        *ret_last = *ret_last && asked->replied;
     }
     return found;
 }
@@ -101,7 +101,7 @@ static void take_answer(struct rb_js_account *account, uint64_t node, uint64_t t
     }
 }
 
-enum rb_err rb_js_tell(const struct rb_js_asker *asker, struct rb_slice answer)
+enum rb_err rb_js_gather_reply(const struct rb_js_asker *asker, struct rb_slice answer)
 {
     if (asker->node == 0) {
         take_answer(asker->account, 0, asker->ticket, answer);
@@ -110,7 +110,7 @@ enum rb_err rb_js_tell(const struct rb_js_asker *asker, struct rb_slice answer)
     return send(asker->account, asker->node, ANSWER, asker->ticket, answer);
 }
 
-void rb_js_tell_stranded(const struct rb_js_stream *stream)
+void rb_js_report_stranded(const struct rb_js_stream *stream)
 {
     struct rb_js_meta_status status;
     rb_js_feed_status(stream->account->js->options.feed, &status);
@@ -139,8 +139,8 @@ void rb_js_api_note(struct rb_js *js, struct rb_home_id from, struct rb_slice bo
     } else if (own != NULL && kind == STRANDED) {
         rb_js_rescue_stranded(own, payload);
     } else if (own != NULL) {
-        rb_js_answer_question(&(struct rb_js_asker){ own, from.node, ticket },
-                              (enum rb_js_question)kind, payload);
+        rb_js_reply_to_question(&(struct rb_js_asker){ own, from.node, ticket },
+                                (enum rb_js_question)kind, payload);
     }
 }
 
@@ -152,15 +152,15 @@ static void ask_all(struct rb_js_gather *gather)
     struct rb_slice payload = rb_slice_of(gather->payload, gather->bytes);
     for (uint32_t i = 0; i < gather->count; i++) {
         uint64_t node = gather->asked[i].node;
-        if (!gather->asked[i].told && node != 0) {
+        if (!gather->asked[i].replied && node != 0) {
             (void)send(account, node, (uint8_t)gather->options.question, gather->ticket, payload);
         }
     }
     for (uint32_t i = 0; i < gather->count; i++) {
-        if (!gather->asked[i].told && gather->asked[i].node == 0) {
+        if (!gather->asked[i].replied && gather->asked[i].node == 0) {
             /* the answer may end the request */
-            rb_js_answer_question(&(struct rb_js_asker){ account, 0, gather->ticket },
-                                  gather->options.question, payload);
+            rb_js_reply_to_question(&(struct rb_js_asker){ account, 0, gather->ticket },
+                                    gather->options.question, payload);
             return;
         }
     }
@@ -195,7 +195,7 @@ static void list_servers(struct rb_js_gather *gather, const struct rb_js_servers
             wanted == NULL ? server->online : rb_js_is_among(wanted, rb_slice_text(server->name));
         if (i == 0 || asked) {
             gather->asked[gather->count++] =
-                (struct asked){ .node = i == 0 ? 0 : server->number, .told = !asked && i == 0 };
+                (struct asked){ .node = i == 0 ? 0 : server->number, .replied = !asked && i == 0 };
         }
     }
 }

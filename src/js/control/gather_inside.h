@@ -60,17 +60,17 @@ struct rb_js_asker {
     uint64_t ticket;
 };
 /** RB_ERR_FULL: too much waits; ask again later. */
-enum rb_err rb_js_tell(const struct rb_js_asker *asker, struct rb_slice answer);
+enum rb_err rb_js_gather_reply(const struct rb_js_asker *asker, struct rb_slice answer);
 /** Answers a question, at once or in slices. */
-void rb_js_answer_question(const struct rb_js_asker *asker, enum rb_js_question question,
-                           struct rb_slice payload);
+void rb_js_reply_to_question(const struct rb_js_asker *asker, enum rb_js_question question,
+                             struct rb_slice payload);
 /** validate_rescue.c: answers RB_JS_ASK_REMAINS. */
-void rb_js_tell_remains(const struct rb_js_asker *asker, struct rb_slice which);
+void rb_js_reply_remains(const struct rb_js_asker *asker, struct rb_slice which);
 /** Asks the meta leader to let the stream go on without a majority. It may be lost. */
-void rb_js_tell_stranded(const struct rb_js_stream *stream);
+void rb_js_report_stranded(const struct rb_js_stream *stream);
 /** validate_rescue.c: true if the meta leader might do that for this voter, which has no leader. */
 bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream);
-/** validate_rescue.c: takes rb_js_tell_stranded(). */
+/** validate_rescue.c: takes rb_js_report_stranded(). */
 void rb_js_rescue_stranded(struct rb_js_account *account, struct rb_slice name);
 /** Ends all answers under way of an account. */
-void rb_js_tellers_end(struct rb_js_api *api);
+void rb_js_listings_end(struct rb_js_api *api);

@@ -10,36 +10,36 @@
 #include "js/meta/assign.h"
 
 #define INFO_STEPS 8u
-#define TELLERS_MAX 64u /* lists being answered for one account; others wait for a repetition */
+#define LISTINGS_MAX 64u /* lists being answered for one account; others wait for a repetition */
 
 /* Infos under way: the names that are still to come are in `names` from `at` on. */
-struct teller {
-    struct rb_list link; /* api->tellers */
+struct listing {
+    struct rb_list link; /* api->listings */
     struct rb_chore chore;
     struct rb_js_asker asker;
     size_t len, at;
     uint8_t names[];
 };
 
-static void free_teller(struct teller *teller)
+static void free_listing(struct listing *listing)
 {
-    struct rb_js_api *api = teller->asker.account->api;
-    api->teller_count--;
-    rb_list_remove(&teller->link);
-    rb_free(api->account->js->budget, teller, sizeof(*teller) + teller->len);
+    struct rb_js_api *api = listing->asker.account->api;
+    api->listing_count--;
+    rb_list_remove(&listing->link);
+    rb_free(api->account->js->budget, listing, sizeof(*listing) + listing->len);
 }
 
-void rb_js_tellers_end(struct rb_js_api *api)
+void rb_js_listings_end(struct rb_js_api *api)
 {
-    while (!rb_list_empty(&api->tellers)) {
-        struct teller *teller = RB_CONTAINER(api->tellers.next, struct teller, link);
-        rb_chore_cancel(&teller->chore);
-        free_teller(teller);
+    while (!rb_list_empty(&api->listings)) {
+        struct listing *listing = RB_CONTAINER(api->listings.next, struct listing, link);
+        rb_chore_cancel(&listing->chore);
+        free_listing(listing);
     }
 }
 
 /* An info, or why there is none: a byte, the name with its length before it, the text. */
-static enum rb_err tell_info(const struct rb_js_asker *asker, struct rb_js_stream *stream)
+static enum rb_err reply_info(const struct rb_js_asker *asker, struct rb_js_stream *stream)
 {
     struct rb_out out;
     const struct rb_js_assignment *assignment =
@@ -55,7 +55,7 @@ static enum rb_err tell_info(const struct rb_js_asker *asker, struct rb_js_strea
     } else {
         rb_js_write_stream_info(&out, stream);
     }
-    enum rb_err err = out.failed ? RB_ERR_MEMORY : rb_js_tell(asker, rb_out_slice(&out));
+    enum rb_err err = out.failed ? RB_ERR_MEMORY : rb_js_gather_reply(asker, rb_out_slice(&out));
     rb_out_deinit(&out);
     return err;
 }
@@ -72,22 +72,22 @@ static bool is_known_here(const struct rb_js_stream *stream)
                                            rb_js_replica_status(&stream->group).leader.node == 0));
 }
 
-static bool tell_some(struct rb_chore *chore, uint32_t steps)
+static bool list_some(struct rb_chore *chore, uint32_t steps)
 {
-    struct teller *teller = RB_CONTAINER(chore, struct teller, chore);
-    for (size_t len; teller->at < teller->len; teller->at += 1 + len) {
-        len = teller->names[teller->at];
-        struct rb_slice name = rb_slice_of(teller->names + teller->at + 1, len);
+    struct listing *listing = RB_CONTAINER(chore, struct listing, chore);
+    for (size_t len; listing->at < listing->len; listing->at += 1 + len) {
+        len = listing->names[listing->at];
+        struct rb_slice name = rb_slice_of(listing->names + listing->at + 1, len);
         if (steps == 0) {
             return true;
         }
-        if (teller->at + 1 + len > teller->len) {
+        if (listing->at + 1 + len > listing->len) {
             break; /* no list of names */
         }
-        struct rb_js_stream *stream = rb_js_stream_find(teller->asker.account, name);
+        struct rb_js_stream *stream = rb_js_stream_find(listing->asker.account, name);
         uint32_t taken = 1;
         if (stream != NULL && is_known_here(stream)) {
-            if (tell_info(&teller->asker, stream) == RB_ERR_FULL) {
+            if (reply_info(&listing->asker, stream) == RB_ERR_FULL) {
                 break; /* the question is repeated */
             }
             taken = INFO_STEPS + stream->config->subjects.count + stream->config->sources.count;
@@ -95,30 +95,30 @@ static bool tell_some(struct rb_chore *chore, uint32_t steps)
         rb_steps_take(taken);
         steps = steps > taken ? steps - taken : 0;
     }
-    free_teller(teller);
+    free_listing(listing);
     return false;
 }
 
-static void tell_infos(const struct rb_js_asker *asker, struct rb_slice names)
+static void reply_infos(const struct rb_js_asker *asker, struct rb_slice names)
 {
     struct rb_js *js = asker->account->js;
     struct rb_js_api *api = rb_js_api_of(asker->account);
-    struct teller *teller = api == NULL || api->teller_count >= TELLERS_MAX
-                                ? NULL
-                                : rb_alloc(js->budget, sizeof(*teller) + names.len);
-    if (teller == NULL) {
+    struct listing *listing = api == NULL || api->listing_count >= LISTINGS_MAX
+                                  ? NULL
+                                  : rb_alloc(js->budget, sizeof(*listing) + names.len);
+    if (listing == NULL) {
         return; /* the question is repeated */
     }
-    teller->asker = *asker;
-    teller->len = names.len;
-    memcpy(teller->names, names.ptr, names.len);
-    api->teller_count++;
-    rb_list_append(&api->tellers, &teller->link);
-    rb_chore_init(&teller->chore, "telling another server of streams", tell_some);
-    rb_chores_add(&js->core->chores, &teller->chore);
+    listing->asker = *asker;
+    listing->len = names.len;
+    memcpy(listing->names, names.ptr, names.len);
+    api->listing_count++;
+    rb_list_append(&api->listings, &listing->link);
+    rb_chore_init(&listing->chore, "telling another server of streams", list_some);
+    rb_chores_add(&js->core->chores, &listing->chore);
 }
 
-static void tell_usage(const struct rb_js_asker *asker)
+static void reply_usage(const struct rb_js_asker *asker)
 {
     const struct rb_js_account *account = asker->account;
     struct rb_js_usage usage = { .api_total = account->api_total,
@@ -134,11 +134,11 @@ static void tell_usage(const struct rb_js_asker *asker)
             usage.storage += stream->config->storage == RB_JS_MEMORY ? 0 : state.bytes;
         }
     }
-    (void)rb_js_tell(asker, rb_slice_of(&usage, sizeof(usage)));
+    (void)rb_js_gather_reply(asker, rb_slice_of(&usage, sizeof(usage)));
 }
 
 /* `which`: when the stream was made, and its name. */
-static void tell_ended(const struct rb_js_asker *asker, struct rb_slice which)
+static void reply_ended(const struct rb_js_asker *asker, struct rb_slice which)
 {
     struct rb_reader in = rb_reader_over(which);
     uint64_t created = rb_read_u64(&in);
@@ -148,12 +148,12 @@ static void tell_ended(const struct rb_js_asker *asker, struct rb_slice which)
     bool decided =
         assignment == NULL || assignment->doc->deleted || assignment->doc->created != created;
     if (rb_reader_ok(&in) && decided && (stream == NULL || stream->created_ns != created)) {
-        (void)rb_js_tell(asker, RB_S(""));
+        (void)rb_js_gather_reply(asker, RB_S(""));
     }
 }
 
 /* `which`: limits for consumers, and the stream's name. */
-static void tell_fits(const struct rb_js_asker *asker, struct rb_slice which)
+static void reply_fits(const struct rb_js_asker *asker, struct rb_slice which)
 {
     struct rb_reader in = rb_reader_over(which);
     struct rb_js_stream_config config = { .consumer_limits = { 0 } };
@@ -165,28 +165,28 @@ static void tell_fits(const struct rb_js_asker *asker, struct rb_slice which)
     if (rb_reader_ok(&in) && stream != NULL && stream->phase == RB_JS_STREAM_SERVING &&
         rb_js_stream_leads(stream)) {
         (void)rb_js_stream_consumers_fit(stream, &config, &error);
-        (void)rb_js_tell(asker, rb_slice_text(error.text));
+        (void)rb_js_gather_reply(asker, rb_slice_text(error.text));
     }
 }
 
-void rb_js_answer_question(const struct rb_js_asker *asker, enum rb_js_question question,
-                           struct rb_slice payload)
+void rb_js_reply_to_question(const struct rb_js_asker *asker, enum rb_js_question question,
+                             struct rb_slice payload)
 {
     switch (question) {
     case RB_JS_ASK_INFOS:
-        tell_infos(asker, payload);
+        reply_infos(asker, payload);
         break;
     case RB_JS_ASK_USAGE:
-        tell_usage(asker);
+        reply_usage(asker);
         break;
     case RB_JS_ASK_ENDED:
-        tell_ended(asker, payload);
+        reply_ended(asker, payload);
         break;
     case RB_JS_ASK_FITS:
-        tell_fits(asker, payload);
+        reply_fits(asker, payload);
         break;
     case RB_JS_ASK_REMAINS:
-        rb_js_tell_remains(asker, payload);
+        rb_js_reply_remains(asker, payload);
         break;
     case RB_JS_QUESTIONS:
         break;

@@ -1,4 +1,4 @@
-/* meta_rescue.c - META.RESCUE: each server that is left judges it, and answers for itself (meta/rescue.c). */
+/* meta_rescue.c - META.RESCUE: each server that is left validates it, and answers for itself (meta/rescue.c). */
 #include <inttypes.h>
 
 #include "js/api/api_inside.h"

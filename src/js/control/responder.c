@@ -122,7 +122,7 @@ static enum verdict of_replica(const struct rb_js_assignment *assignment,
     return status.voter ? NOBODY : UNKNOWN;
 }
 
-static enum verdict judge(const struct rb_js_request *request)
+static enum verdict verdict_of(const struct rb_js_request *request)
 {
     struct rb_js_account *account = request->account;
     struct rb_js *js = request->js;
@@ -160,7 +160,7 @@ static void confirmed(struct rb_js_read *read, enum rb_err err)
     if (err == RB_OK) {
         rb_js_barrier_add(&request->barrier);
     } else { /* it leads no more: somebody else may */
-        rb_js_who_answers(request);
+        rb_js_choose_responder(request);
     }
 }
 
@@ -240,7 +240,7 @@ static void look(struct rb_js_request *request)
 {
     bool waited = request->js->now_ns > request->since_ns, enough = waited_enough(request);
     bool changes = (request->endpoint->flags & RB_JS_QUERY) == 0;
-    enum verdict verdict = judge(request);
+    enum verdict verdict = verdict_of(request);
     bool late = waited && !request->elected;
     request->elected = verdict == SOON && !late;
     switch (verdict) {
@@ -312,7 +312,7 @@ static void fired(struct rb_js_api_timed *timed)
     look(RB_CONTAINER(timed, struct rb_js_request, timed));
 }
 
-void rb_js_who_answers(struct rb_js_request *request)
+void rb_js_choose_responder(struct rb_js_request *request)
 {
     if (rb_js_meta_set_aside(request->js)) {
         rb_js_request_free(request);

@@ -1,5 +1,5 @@
 /* validate.c - requests that make, change and delete streams of a cluster. The home of the account on the
- * server that leads the meta group judges them alone.
+ * server that leads the meta group validates them alone.
  *
  *   configuration -> compared with all streams of the account -> servers chosen -> proposed
  *     -> decided: the stream's leader carries it out and answers (applied.c)
@@ -10,7 +10,7 @@
  *    with could vanish. Those with a configuration also wait for its answer, which their record would replace.
  * 3. A request that the stream's leader does not answer in time gets an error from here.
  * 4. A new stream whose servers have just died would have no leader until they return. So its record is held until
- *    they have answered a question. If one of them turns out to be offline, the request is judged anew.
+ *    they have answered a question. If one of them turns out to be offline, the request is validated anew.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -44,38 +44,38 @@ const struct rb_js_stream_config *rb_js_config_of(const struct rb_js_account *ac
 
 /* ---- compared with the other streams ---- */
 
-static bool check_limits(struct rb_js_judged *j, const struct rb_js_claimed *others)
+static bool check_limits(struct rb_js_validation *v, const struct rb_js_claimed *others)
 {
-    const struct rb_js_limits *limits = &j->request->account->limits;
-    const struct rb_js_stream_config *config = j->config;
+    const struct rb_js_limits *limits = &v->request->account->limits;
+    const struct rb_js_stream_config *config = v->config;
     bool memory = config->storage == RB_JS_MEMORY;
     int64_t limit = memory ? limits->max_memory : limits->max_storage;
-    if (j->assignment == NULL && limits->max_streams > 0 &&
+    if (v->assignment == NULL && limits->max_streams > 0 &&
         others->streams >= limits->max_streams) {
-        return judged_refuse(j, RB_JS_E_MAX_STREAMS);
+        return refuse(v, RB_JS_E_MAX_STREAMS);
     }
     if (config->max_consumers > 0 && limits->max_consumers > 0 &&
         config->max_consumers > limits->max_consumers) {
-        return judged_refuse(j, RB_JS_E_MAX_CONSUMERS);
+        return refuse(v, RB_JS_E_MAX_CONSUMERS);
     }
-    int64_t bytes = config->max_bytes > 0 ? rb_js_claimed_bytes(config) : j->assignment == NULL;
-    bool grows = j->assignment == NULL || bytes > rb_js_claimed_bytes(&j->assignment->doc->config);
+    int64_t bytes = config->max_bytes > 0 ? rb_js_claimed_bytes(config) : v->assignment == NULL;
+    bool grows = v->assignment == NULL || bytes > rb_js_claimed_bytes(&v->assignment->doc->config);
     if (grows && limit >= 0 && bytes > limit - others->reserved_bytes) {
-        return judged_refuse(j, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE);
+        return refuse(v, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE);
     }
     return true;
 }
 
-static bool compare(struct rb_js_judged *j)
+static bool compare(struct rb_js_validation *v)
 {
     struct rb_js_claimed others;
-    if (!rb_js_claims_compare(j->request->account, j->config, j->assignment, &others)) {
-        return judged_refuse(j, RB_JS_E_RESOURCES);
+    if (!rb_js_claims_compare(v->request->account, v->config, v->assignment, &others)) {
+        return refuse(v, RB_JS_E_RESOURCES);
     }
     if (others.overlap) {
-        return judged_refuse(j, RB_JS_E_SUBJECT_OVERLAP);
+        return refuse(v, RB_JS_E_SUBJECT_OVERLAP);
     }
-    return check_limits(j, &others) && rb_js_source_filters(j->config, &j->error);
+    return check_limits(v, &others) && rb_js_source_filters(v->config, &v->error);
 }
 
 /* ---- proposals ---- */
@@ -85,7 +85,7 @@ static void run_again(struct rb_js_api_timed *timed)
     rb_js_barrier_add(&RB_CONTAINER(timed, struct rb_js_request, timed)->barrier);
 }
 
-static void judge_again(struct rb_js_request *request)
+static void validate_again(struct rb_js_request *request)
 {
     if (request->arena != NULL) { /* it reads its document once more */
         rb_arena_destroy(request->arena);
@@ -111,18 +111,18 @@ static void look_for_record(struct rb_js_api_timed *timed)
     }
 }
 
-void rb_js_judged_decided(struct rb_js_proposal *proposal, enum rb_err err)
+void rb_js_validation_decided(struct rb_js_proposal *proposal, enum rb_err err)
 {
-    struct rb_js_judged *j = RB_CONTAINER(proposal, struct rb_js_judged, proposal);
-    struct rb_js_request *request = j->request;
+    struct rb_js_validation *v = RB_CONTAINER(proposal, struct rb_js_validation, proposal);
+    struct rb_js_request *request = v->request;
     request->proposes = false;
     rb_js_gather_end(request);
     if (request->account == NULL || err == RB_OK) {
         rb_js_request_free(request);
     } else if (request->js->closing) {
         rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
-    } else if (err == RB_ERR_STALE && j->withdrawn) {
-        judge_again(request);
+    } else if (err == RB_ERR_STALE && v->withdrawn) {
+        validate_again(request);
     } else if (err == RB_ERR_LEADER) {
         request->timed.fired = look_for_record;
         rb_wheel_arm(&request->js->wheel, &request->timed.timer, request->since_ns + BUSY_NS);
@@ -132,13 +132,13 @@ void rb_js_judged_decided(struct rb_js_proposal *proposal, enum rb_err err)
     }
 }
 
-void rb_js_judged_propose(struct rb_js_judged *j,
-                          void (*done)(struct rb_js_proposal *, enum rb_err))
+void rb_js_validation_propose(struct rb_js_validation *v,
+                              void (*done)(struct rb_js_proposal *, enum rb_err))
 {
-    struct rb_js_request *request = j->request;
-    j->proposal.done = done;
+    struct rb_js_request *request = v->request;
+    v->proposal.done = done;
     request->proposes = true; /* done() may come before the call returns */
-    enum rb_err err = rb_js_meta_propose(request->account, &j->doc, &j->proposal);
+    enum rb_err err = rb_js_meta_propose(request->account, &v->doc, &v->proposal);
     if (err != RB_OK) {
         request->proposes = false;
         rb_js_answer_code(request, err == RB_ERR_MEMORY ? RB_JS_E_RESOURCES : RB_JS_E_UNAVAILABLE,
@@ -160,87 +160,87 @@ static bool must_wait(struct rb_js_request *request, bool has_config)
         rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
         return true;
     }
-    judge_again(request);
+    validate_again(request);
     return true;
 }
 
 /* Copies what is known of all servers, so that it ends with the request. */
-static bool list_servers(struct rb_js_judged *j)
+static bool list_servers(struct rb_js_validation *v)
 {
-    struct rb_js_request *request = j->request;
+    struct rb_js_request *request = v->request;
     struct rb_js_servers servers;
     if (rb_js_servers_open(request->js, &servers) && servers.count > 0) {
         size_t bytes = servers.count * sizeof(*servers.items);
-        j->servers.items = rb_arena_take(request->arena, bytes);
-        if (j->servers.items != NULL) {
-            memcpy(j->servers.items, servers.items, bytes);
-            j->servers.count = servers.count;
+        v->servers.items = rb_arena_take(request->arena, bytes);
+        if (v->servers.items != NULL) {
+            memcpy(v->servers.items, servers.items, bytes);
+            v->servers.count = servers.count;
         }
     }
     rb_js_servers_close(request->js, &servers);
-    return j->servers.count > 0;
+    return v->servers.count > 0;
 }
 
-struct rb_js_judged *rb_js_judged_begin(struct rb_js_request *request,
-                                        struct rb_js_stream_config *config)
+struct rb_js_validation *rb_js_validation_begin(struct rb_js_request *request,
+                                                struct rb_js_stream_config *config)
 {
     struct rb_arena *arena =
         must_wait(request, config != NULL) ? NULL : rb_js_request_arena(request);
     if (arena == NULL) {
         return NULL;
     }
-    struct rb_js_judged *j = rb_arena_take(arena, sizeof(*j));
-    if (j == NULL) {
+    struct rb_js_validation *v = rb_arena_take(arena, sizeof(*v));
+    if (v == NULL) {
         rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
         return NULL;
     }
-    *j =
-        (struct rb_js_judged){ .proposal = { .until_ns = request->since_ns + BUSY_NS },
-                               .request = request,
-                               .assignment = rb_js_assignment_find(request->account, request->name),
-                               .config = config };
-    j->answer = (struct rb_js_assignment_answer){ .type = rb_slice_text(request->endpoint->type),
+    *v = (struct rb_js_validation){ .proposal = { .until_ns = request->since_ns + BUSY_NS },
+                                    .request = request,
+                                    .assignment =
+                                        rb_js_assignment_find(request->account, request->name),
+                                    .config = config };
+    v->answer = (struct rb_js_assignment_answer){ .type = rb_slice_text(request->endpoint->type),
                                                   .reply = request->reply,
                                                   .client = request->client,
                                                   .of_system = request->of_system };
     /* The assignment's own document does not outlive the proposal. */
-    bool copied = j->assignment == NULL ||
-                  rb_doc_copy(arena, &rb_js_meta_record_type, j->assignment->doc, &j->doc);
-    j->doc.answer = &j->answer;
-    if (!copied || !list_servers(j)) {
-        judged_refuse(j, RB_JS_E_RESOURCES);
-        judged_answer_refused(j);
+    bool copied = v->assignment == NULL ||
+                  rb_doc_copy(arena, &rb_js_meta_record_type, v->assignment->doc, &v->doc);
+    v->doc.answer = &v->answer;
+    if (!copied || !list_servers(v)) {
+        refuse(v, RB_JS_E_RESOURCES);
+        answer_refused(v);
         return NULL;
     }
-    return j;
+    return v;
 }
 
 /* No server would answer the record. */
-static bool refuse_lost(struct rb_js_judged *j)
+static bool refuse_lost(struct rb_js_validation *v)
 {
-    bool lost = j->assignment != NULL && rb_js_lost_with_server(j->request->js, j->assignment);
+    bool lost = v->assignment != NULL && rb_js_lost_with_server(v->request->js, v->assignment);
     if (lost) {
-        rb_js_answer_code(j->request, RB_JS_E_STREAM_OFFLINE_WHY, RB_JS_ONLY_REPLICA_LOST);
+        rb_js_answer_code(v->request, RB_JS_E_STREAM_OFFLINE_WHY, RB_JS_ONLY_REPLICA_LOST);
     }
     return lost;
 }
 
 /* ---- create ---- */
 
-static bool describe_new(struct rb_js_judged *j)
+static bool describe_new(struct rb_js_validation *v)
 {
-    struct rb_js_request *request = j->request;
+    struct rb_js_request *request = v->request;
     const struct rb_js_account *account = request->account;
-    if (!compare(j) || !rb_js_judged_choose(j, NULL, NULL)) {
+    if (!compare(v) || !rb_js_choose_members(v, NULL, NULL)) {
         return false;
     }
-    j->doc.account = account->account->name;
-    j->doc.config = *j->config;
-    j->doc.created = request->js->wall_ns;
-    j->doc.preferred = j->members[rb_env_below(request->js->env, j->doc.members.count)];
-    j->doc.first = rb_js_first_members(request->arena, j->doc.account, &j->doc.members,
-                                       j->servers.items, j->servers.count);
-    return j->doc.first.len > 0 || judged_refuse(j, RB_JS_E_RESOURCES);
+    v->doc.account = account->account->name;
+    v->doc.config = *v->config;
+    v->doc.created = request->js->wall_ns;
+    v->doc.preferred = v->members[rb_env_below(request->js->env, v->doc.members.count)];
+    v->doc.first = rb_js_first_members(request->arena, v->doc.account, &v->doc.members,
+                                       v->servers.items, v->servers.count);
+    return v->doc.first.len > 0 || refuse(v, RB_JS_E_RESOURCES);
 }
 
 static bool take_probe(struct rb_js_request *request, struct rb_slice answer)
@@ -250,64 +250,64 @@ static bool take_probe(struct rb_js_request *request, struct rb_slice answer)
 
 static void have_probed(struct rb_js_request *request, bool complete)
 {
-    struct rb_js_judged *j = request->state;
+    struct rb_js_validation *v = request->state;
     struct rb_js_servers servers;
     if (!complete && rb_js_servers_open(request->js, &servers)) {
-        for (uint32_t i = 0; i < j->probed.count; i++) {
-            const struct rb_js_server *server = rb_js_server_named(&servers, j->probed.items[i]);
-            j->withdrawn |= server != NULL && !server->online;
+        for (uint32_t i = 0; i < v->probed.count; i++) {
+            const struct rb_js_server *server = rb_js_server_named(&servers, v->probed.items[i]);
+            v->withdrawn |= server != NULL && !server->online;
         }
         rb_js_servers_close(request->js, &servers);
     }
-    rb_js_meta_release(request->js, &j->proposal, j->withdrawn);
+    rb_js_meta_release(request->js, &v->proposal, v->withdrawn);
 }
 
 /* Rule 4. The question is whether a stream that never existed has ended: each release answers that at once. */
-static void propose_new(struct rb_js_judged *j)
+static void propose_new(struct rb_js_validation *v)
 {
     static const uint8_t never[8];
-    j->probed = (struct rb_doc_strings){ j->kept, 0 };
-    for (uint32_t i = 1; i < j->servers.count; i++) {
-        struct rb_slice name = rb_slice_text(j->servers.items[i].name);
-        if (j->servers.items[i].online && rb_js_is_among(&j->doc.members, name)) {
-            j->kept[j->probed.count++] = name;
+    v->probed = (struct rb_doc_strings){ v->kept, 0 };
+    for (uint32_t i = 1; i < v->servers.count; i++) {
+        struct rb_slice name = rb_slice_text(v->servers.items[i].name);
+        if (v->servers.items[i].online && rb_js_is_among(&v->doc.members, name)) {
+            v->kept[v->probed.count++] = name;
         }
     }
     const struct rb_js_gather_options options = { .question = RB_JS_ASK_ENDED,
                                                   .payload = rb_slice_of(never, sizeof(never)),
-                                                  .servers = &j->probed,
+                                                  .servers = &v->probed,
                                                   .wait_ns = PROBE_NS,
                                                   .again_ns = PROBE_NS,
                                                   .take = take_probe,
                                                   .done = have_probed };
-    j->request->state = j;
-    if (j->probed.count > 0 && rb_js_gather_begin(j->request, &options) == RB_OK) {
-        j->proposal.held_ns = j->request->js->now_ns + 2 * PROBE_NS;
+    v->request->state = v;
+    if (v->probed.count > 0 && rb_js_gather_begin(v->request, &options) == RB_OK) {
+        v->proposal.held_ns = v->request->js->now_ns + 2 * PROBE_NS;
     }
-    rb_js_judged_propose(j, rb_js_judged_decided);
+    rb_js_validation_propose(v, rb_js_validation_decided);
 }
 
-void rb_js_judge_create(struct rb_js_request *request, struct rb_js_stream_config *config)
+void rb_js_validate_create(struct rb_js_request *request, struct rb_js_stream_config *config)
 {
-    struct rb_js_judged *j = rb_js_judged_begin(request, config);
-    if (j == NULL || refuse_lost(j)) {
+    struct rb_js_validation *v = rb_js_validation_begin(request, config);
+    if (v == NULL || refuse_lost(v)) {
         return;
     }
     bool good =
-        rb_js_stream_config_check(request->account, config, request->arena, NULL, &j->error);
-    if (good && j->assignment == NULL) {
-        good = describe_new(j);
+        rb_js_stream_config_check(request->account, config, request->arena, NULL, &v->error);
+    if (good && v->assignment == NULL) {
+        good = describe_new(v);
     } else if (good) {
-        good = rb_doc_equal(&rb_js_stream_config_type, config, &j->assignment->doc->config) ||
-               judged_refuse(j, RB_JS_E_STREAM_NAME_IN_USE);
-        j->answer.existed = true;
+        good = rb_doc_equal(&rb_js_stream_config_type, config, &v->assignment->doc->config) ||
+               refuse(v, RB_JS_E_STREAM_NAME_IN_USE);
+        v->answer.existed = true;
     }
-    if (good && j->assignment == NULL) {
-        propose_new(j);
+    if (good && v->assignment == NULL) {
+        propose_new(v);
     } else if (good) {
-        rb_js_judged_propose(j, rb_js_judged_decided);
+        rb_js_validation_propose(v, rb_js_validation_decided);
     } else {
-        judged_answer_refused(j);
+        answer_refused(v);
     }
 }
 
@@ -315,16 +315,16 @@ void rb_js_judge_create(struct rb_js_request *request, struct rb_js_stream_confi
 
 /* The configuration until all messages are there: nobody publishes, no limit removes any, nothing comes from other
  * streams. */
-static bool prepare(struct rb_js_judged *j, struct rb_js_stream_config *config)
+static bool prepare(struct rb_js_validation *v, struct rb_js_stream_config *config)
 {
-    struct rb_arena *arena = j->request->arena;
+    struct rb_arena *arena = v->request->arena;
     struct rb_slice *subject = rb_arena_take(arena, sizeof(*subject));
     char *text = rb_arena_take(arena, RB_NUID_LEN + 16);
     char nuid[RB_NUID_LEN];
     if (subject == NULL || text == NULL) {
-        return judged_refuse(j, RB_JS_E_RESOURCES);
+        return refuse(v, RB_JS_E_RESOURCES);
     }
-    rb_nuid(j->request->js->env, nuid);
+    rb_nuid(v->request->js->env, nuid);
     int len = snprintf(text, RB_NUID_LEN + 16, "_RESTORE_.%.*s", RB_NUID_LEN, nuid);
     *subject = rb_slice_of(text, (size_t)len);
     config->subjects = (struct rb_doc_strings){ subject, 1 };
@@ -337,7 +337,7 @@ static bool prepare(struct rb_js_judged *j, struct rb_js_stream_config *config)
     return true;
 }
 
-void rb_js_judge_restore(struct rb_js_request *request, const struct rb_js_stream_config *wanted)
+void rb_js_validate_restore(struct rb_js_request *request, const struct rb_js_stream_config *wanted)
 {
     struct rb_js_stream_config *config = rb_arena_take(request->arena, sizeof(*config));
     if (config == NULL) {
@@ -345,41 +345,41 @@ void rb_js_judge_restore(struct rb_js_request *request, const struct rb_js_strea
         return;
     }
     *config = *wanted;
-    struct rb_js_judged *j = rb_js_judged_begin(request, config);
-    if (j == NULL) {
+    struct rb_js_validation *v = rb_js_validation_begin(request, config);
+    if (v == NULL) {
         return;
     }
-    if ((j->assignment == NULL || judged_refuse(j, RB_JS_E_RESTORE_NAME_IN_USE)) &&
-        rb_js_stream_config_check(request->account, config, request->arena, NULL, &j->error) &&
-        describe_new(j) && prepare(j, &j->doc.config)) {
-        j->doc.restored = config;
-        propose_new(j);
+    if ((v->assignment == NULL || refuse(v, RB_JS_E_RESTORE_NAME_IN_USE)) &&
+        rb_js_stream_config_check(request->account, config, request->arena, NULL, &v->error) &&
+        describe_new(v) && prepare(v, &v->doc.config)) {
+        v->doc.restored = config;
+        propose_new(v);
     } else {
-        judged_answer_refused(j);
+        answer_refused(v);
     }
 }
 
 /* ---- update ---- */
 
-static void judge_update(struct rb_js_judged *j)
+static void validate_update(struct rb_js_validation *v)
 {
-    struct rb_js_request *request = j->request;
-    bool good = rb_js_stream_change_check(request->account, j->config, request->arena,
-                                          &j->assignment->doc->config, &j->error) &&
-                compare(j) && rb_js_judged_members(j);
+    struct rb_js_request *request = v->request;
+    bool good = rb_js_stream_change_check(request->account, v->config, request->arena,
+                                          &v->assignment->doc->config, &v->error) &&
+                compare(v) && rb_js_update_members(v);
     if (good) {
-        j->doc.config = *j->config;
-        rb_js_judged_propose(j, rb_js_judged_decided);
+        v->doc.config = *v->config;
+        rb_js_validation_propose(v, rb_js_validation_decided);
     } else {
-        judged_answer_refused(j);
+        answer_refused(v);
     }
 }
 
 /* New limits for consumers, which only the stream's leader can compare with those that exist. */
-static bool limits_consumers(const struct rb_js_judged *j)
+static bool limits_consumers(const struct rb_js_validation *v)
 {
-    const struct rb_js_consumer_limits *now = &j->assignment->doc->config.consumer_limits;
-    const struct rb_js_consumer_limits *wanted = &j->config->consumer_limits;
+    const struct rb_js_consumer_limits *now = &v->assignment->doc->config.consumer_limits;
+    const struct rb_js_consumer_limits *wanted = &v->config->consumer_limits;
     return (wanted->inactive_threshold > 0 &&
             wanted->inactive_threshold != now->inactive_threshold) ||
            (wanted->max_ack_pending > 0 && wanted->max_ack_pending != now->max_ack_pending);
@@ -387,33 +387,32 @@ static bool limits_consumers(const struct rb_js_judged *j)
 
 static bool take_violators(struct rb_js_request *request, struct rb_slice answer)
 {
-    struct rb_js_judged *j = request->state;
+    struct rb_js_validation *v = request->state;
     if (answer.len > 0) {
-        rb_js_error_format(&j->error, RB_JS_E_STREAM_UPDATE, "%.*s", RB_S_ARG(answer));
+        rb_js_error_format(&v->error, RB_JS_E_STREAM_UPDATE, "%.*s", RB_S_ARG(answer));
     }
     return true;
 }
 
 static void have_compared(struct rb_js_request *request, bool complete)
 {
-    struct rb_js_judged *j = request->state;
-    j->assignment = rb_js_assignment_find(request->account, request->name);
-    if (!complete || j->assignment == NULL || j->assignment->version != j->version ||
+    struct rb_js_validation *v = request->state;
+    v->assignment = rb_js_assignment_find(request->account, request->name);
+    if (!complete || v->assignment == NULL || v->assignment->version != v->version ||
         !rb_js_meta_leads(request->js)) {
-        judged_refuse(j,
-                      RB_JS_E_UNAVAILABLE); /* the stream has no leader, or has changed meanwhile */
+        refuse(v, RB_JS_E_UNAVAILABLE); /* the stream has no leader, or has changed meanwhile */
     }
-    if (j->error.code != 0) {
-        judged_answer_refused(j);
+    if (v->error.code != 0) {
+        answer_refused(v);
     } else {
-        judge_update(j);
+        validate_update(v);
     }
 }
 
-static enum rb_err ask_leader(struct rb_js_judged *j)
+static enum rb_err ask_leader(struct rb_js_validation *v)
 {
-    const struct rb_js_consumer_limits *limits = &j->config->consumer_limits;
-    struct rb_slice name = j->request->name;
+    const struct rb_js_consumer_limits *limits = &v->config->consumer_limits;
+    struct rb_slice name = v->request->name;
     uint8_t which[16 + RB_JS_NAME_MAX];
     struct rb_writer out = rb_writer_over(which, sizeof(which));
     rb_write_u64(&out, (uint64_t)limits->inactive_threshold);
@@ -421,35 +420,35 @@ static enum rb_err ask_leader(struct rb_js_judged *j)
     rb_write_slice(&out, name);
     const struct rb_js_gather_options options = { .question = RB_JS_ASK_FITS,
                                                   .payload = rb_slice_of(which, 16 + name.len),
-                                                  .servers = &j->doc.members,
+                                                  .servers = &v->doc.members,
                                                   .wait_ns = FITS_NS,
                                                   .again_ns = FITS_NS / 4,
                                                   .take = take_violators,
                                                   .done = have_compared };
-    j->request->state = j;
-    j->version = j->assignment->version;
-    return rb_js_gather_begin(j->request, &options);
+    v->request->state = v;
+    v->version = v->assignment->version;
+    return rb_js_gather_begin(v->request, &options);
 }
 
-void rb_js_judge_update(struct rb_js_request *request, struct rb_js_stream_config *config)
+void rb_js_validate_update(struct rb_js_request *request, struct rb_js_stream_config *config)
 {
-    struct rb_js_judged *j = rb_js_judged_begin(request, config);
-    if (j == NULL || refuse_lost(j)) {
+    struct rb_js_validation *v = rb_js_validation_begin(request, config);
+    if (v == NULL || refuse_lost(v)) {
         return;
     }
-    if (j->assignment == NULL || j->assignment->doc->restored != NULL ||
-        rb_js_all_offline(request->js, j->assignment)) {
-        judged_refuse(j, j->assignment == NULL                  ? RB_JS_E_NO_STREAM
-                         : j->assignment->doc->restored != NULL ? RB_JS_E_RECONFIGURING
-                                                                : RB_JS_E_STREAM_OFFLINE);
-        judged_answer_refused(j);
+    if (v->assignment == NULL || v->assignment->doc->restored != NULL ||
+        rb_js_all_offline(request->js, v->assignment)) {
+        refuse(v, v->assignment == NULL                  ? RB_JS_E_NO_STREAM
+                  : v->assignment->doc->restored != NULL ? RB_JS_E_RECONFIGURING
+                                                         : RB_JS_E_STREAM_OFFLINE);
+        answer_refused(v);
         return;
     }
-    if (!limits_consumers(j)) {
-        judge_update(j);
-    } else if (ask_leader(j) != RB_OK) {
-        judged_refuse(j, RB_JS_E_RESOURCES);
-        judged_answer_refused(j);
+    if (!limits_consumers(v)) {
+        validate_update(v);
+    } else if (ask_leader(v) != RB_OK) {
+        refuse(v, RB_JS_E_RESOURCES);
+        answer_refused(v);
     }
 }
 
@@ -458,8 +457,8 @@ void rb_js_judge_update(struct rb_js_request *request, struct rb_js_stream_confi
 /* A server has ended its replica. Without a majority of them the stream acknowledges nothing. */
 static bool count_ended(struct rb_js_request *request, struct rb_slice answer)
 {
-    struct rb_js_judged *j = request->state;
-    return ++j->ended > j->doc.members.count / 2;
+    struct rb_js_validation *v = request->state;
+    return ++v->ended > v->doc.members.count / 2;
 }
 
 /* A stream whose servers cannot be reached is deleted nevertheless, when they hear of it. */
@@ -468,49 +467,49 @@ static void has_ended(struct rb_js_request *request, bool complete)
     rb_js_answer_success(request);
 }
 
-static enum rb_err wait_for_end(struct rb_js_judged *j)
+static enum rb_err wait_for_end(struct rb_js_validation *v)
 {
-    struct rb_slice name = j->request->name;
+    struct rb_slice name = v->request->name;
     uint8_t which[8 + RB_JS_NAME_MAX];
     struct rb_writer out = rb_writer_over(which, sizeof(which));
-    rb_write_u64(&out, j->doc.created);
+    rb_write_u64(&out, v->doc.created);
     rb_write_slice(&out, name);
     const struct rb_js_gather_options options = { .question = RB_JS_ASK_ENDED,
                                                   .payload = rb_slice_of(which, 8 + name.len),
-                                                  .servers = &j->doc.members,
+                                                  .servers = &v->doc.members,
                                                   .wait_ns = ENDED_NS,
                                                   .again_ns = ENDED_AGAIN_NS,
                                                   .hurries = true,
                                                   .take = count_ended,
                                                   .done = has_ended };
-    j->request->state = j;
-    return rb_js_gather_begin(j->request, &options);
+    v->request->state = v;
+    return rb_js_gather_begin(v->request, &options);
 }
 
 static void was_deleted(struct rb_js_proposal *proposal, enum rb_err err)
 {
-    struct rb_js_judged *j = RB_CONTAINER(proposal, struct rb_js_judged, proposal);
-    struct rb_js_request *request = j->request;
+    struct rb_js_validation *v = RB_CONTAINER(proposal, struct rb_js_validation, proposal);
+    struct rb_js_request *request = v->request;
     request->proposes = false;
     if (request->account == NULL) {
         rb_js_request_free(request);
-    } else if (err != RB_OK || wait_for_end(j) != RB_OK) {
+    } else if (err != RB_OK || wait_for_end(v) != RB_OK) {
         rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
     }
 }
 
-void rb_js_judge_delete(struct rb_js_request *request)
+void rb_js_validate_delete(struct rb_js_request *request)
 {
-    struct rb_js_judged *j = rb_js_judged_begin(request, NULL);
-    if (j == NULL) {
+    struct rb_js_validation *v = rb_js_validation_begin(request, NULL);
+    if (v == NULL) {
         return;
     }
-    if (j->assignment == NULL) {
-        judged_refuse(j, RB_JS_E_NO_STREAM);
-        judged_answer_refused(j);
+    if (v->assignment == NULL) {
+        refuse(v, RB_JS_E_NO_STREAM);
+        answer_refused(v);
         return;
     }
-    j->doc.deleted = true;
-    j->doc.answer = NULL;
-    rb_js_judged_propose(j, was_deleted);
+    v->doc.deleted = true;
+    v->doc.answer = NULL;
+    rb_js_validation_propose(v, was_deleted);
 }

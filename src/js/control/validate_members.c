@@ -10,88 +10,88 @@
 
 /* ---- servers ---- */
 
-bool rb_js_judged_choose(struct rb_js_judged *j, const struct rb_doc_strings *keep,
-                         const struct rb_doc_strings *without)
+bool rb_js_choose_members(struct rb_js_validation *v, const struct rb_doc_strings *keep,
+                          const struct rb_doc_strings *without)
 {
-    const struct rb_js *js = j->request->js;
-    struct rb_js_place place = { .config = j->config,
+    const struct rb_js *js = v->request->js;
+    struct rb_js_place place = { .config = v->config,
                                  .cluster = js->settings->cluster,
                                  .keep = keep,
                                  .without = without,
                                  .replicas_max = js->settings->replicas_max,
                                  .unique_tag = js->settings->unique_tag };
-    j->doc.members = (struct rb_doc_strings){ j->members, 0 };
-    return rb_js_place(&place, j->servers.items, j->servers.count, &j->doc.members, &j->error);
+    v->doc.members = (struct rb_doc_strings){ v->members, 0 };
+    return rb_js_place(&place, v->servers.items, v->servers.count, &v->doc.members, &v->error);
 }
 
 /* Servers with a replica that also suit the new placement. */
-static void keep_suitable(struct rb_js_judged *j, struct rb_doc_strings *keep)
+static void keep_suitable(struct rb_js_validation *v, struct rb_doc_strings *keep)
 {
-    const struct rb_doc_strings *members = &j->assignment->doc->members;
-    struct rb_js_stream_config one = *j->config;
-    struct rb_js_place place = { .config = &one, .cluster = j->request->js->settings->cluster };
+    const struct rb_doc_strings *members = &v->assignment->doc->members;
+    struct rb_js_stream_config one = *v->config;
+    struct rb_js_place place = { .config = &one, .cluster = v->request->js->settings->cluster };
     struct rb_js_error ignored;
     one.num_replicas = 1;
     one.max_bytes = -1; /* that room is taken already */
-    *keep = (struct rb_doc_strings){ j->kept, 0 };
+    *keep = (struct rb_doc_strings){ v->kept, 0 };
     for (uint32_t i = 0; i < members->count && keep->count < RB_JS_MEMBERS_MAX; i++) {
-        const struct rb_js_server *server = rb_js_server_named(&j->servers, members->items[i]);
+        const struct rb_js_server *server = rb_js_server_named(&v->servers, members->items[i]);
         struct rb_slice chosen[RB_JS_MEMBERS_MAX];
         struct rb_doc_strings list = { chosen, 0 };
         if (server != NULL && rb_js_place(&place, server, 1, &list, &ignored)) {
-            j->kept[keep->count++] = members->items[i];
+            v->kept[keep->count++] = members->items[i];
         }
     }
 }
 
 /* The members that stay when there are to be fewer: first those that are online. */
-static void keep_online(struct rb_js_judged *j, struct rb_doc_strings *keep)
+static void keep_online(struct rb_js_validation *v, struct rb_doc_strings *keep)
 {
-    const struct rb_doc_strings *members = &j->assignment->doc->members;
-    *keep = (struct rb_doc_strings){ j->kept, 0 };
+    const struct rb_doc_strings *members = &v->assignment->doc->members;
+    *keep = (struct rb_doc_strings){ v->kept, 0 };
     for (uint32_t online = 2; online-- > 0;) {
         for (uint32_t i = 0; i < members->count && i < RB_JS_MEMBERS_MAX; i++) {
-            const struct rb_js_server *server = rb_js_server_named(&j->servers, members->items[i]);
+            const struct rb_js_server *server = rb_js_server_named(&v->servers, members->items[i]);
             if ((server != NULL && server->online) == (online == 1)) {
-                j->kept[keep->count++] = members->items[i];
+                v->kept[keep->count++] = members->items[i];
             }
         }
     }
 }
 
 /* Those that have a replica, and shall have none. */
-static void list_leaving(struct rb_js_judged *j)
+static void list_leaving(struct rb_js_validation *v)
 {
-    const struct rb_js_meta_record *now = j->assignment->doc;
+    const struct rb_js_meta_record *now = v->assignment->doc;
     const struct rb_doc_strings *lists[] = { &now->members, &now->leaving };
-    j->doc.leaving = (struct rb_doc_strings){ j->leaving, 0 };
+    v->doc.leaving = (struct rb_doc_strings){ v->leaving, 0 };
     for (uint32_t k = 0; k < 2; k++) {
         for (uint32_t i = 0; i < lists[k]->count; i++) {
             struct rb_slice name = lists[k]->items[i];
-            if (!rb_js_is_among(&j->doc.members, name) && !rb_js_is_among(&j->doc.leaving, name) &&
-                j->doc.leaving.count < 2 * RB_JS_MEMBERS_MAX) {
-                j->leaving[j->doc.leaving.count++] = name;
+            if (!rb_js_is_among(&v->doc.members, name) && !rb_js_is_among(&v->doc.leaving, name) &&
+                v->doc.leaving.count < 2 * RB_JS_MEMBERS_MAX) {
+                v->leaving[v->doc.leaving.count++] = name;
             }
         }
     }
 }
 
 /* The new members are chosen. A change during another one keeps the first origin. */
-static bool begin_change(struct rb_js_judged *j)
+static bool begin_change(struct rb_js_validation *v)
 {
-    struct rb_js_meta_record *now = rb_arena_take(j->request->arena, sizeof(*now));
+    struct rb_js_meta_record *now = rb_arena_take(v->request->arena, sizeof(*now));
     if (now == NULL ||
-        !rb_doc_copy(j->request->arena, &rb_js_meta_record_type, j->assignment->doc, now)) {
-        return judged_refuse(j, RB_JS_E_RESOURCES);
+        !rb_doc_copy(v->request->arena, &rb_js_meta_record_type, v->assignment->doc, now)) {
+        return refuse(v, RB_JS_E_RESOURCES);
     }
-    list_leaving(j);
+    list_leaving(v);
     if (now->origin == NULL &&
-        (j->doc.leaving.count > 0 || j->doc.members.count != now->members.count)) {
-        j->origin = (struct rb_js_assignment_origin){ .since = j->request->js->wall_ns,
+        (v->doc.leaving.count > 0 || v->doc.members.count != now->members.count)) {
+        v->origin = (struct rb_js_assignment_origin){ .since = v->request->js->wall_ns,
                                                       .members = now->members,
                                                       .num_replicas = now->config.num_replicas,
                                                       .placement = now->config.placement };
-        j->doc.origin = &j->origin;
+        v->doc.origin = &v->origin;
     }
     return true;
 }
@@ -107,30 +107,30 @@ static bool same_placement(const struct rb_js_stream_config *a, const struct rb_
     return same || x == y;
 }
 
-bool rb_js_judged_members(struct rb_js_judged *j)
+bool rb_js_update_members(struct rb_js_validation *v)
 {
-    const struct rb_js_meta_record *now = j->assignment->doc;
-    bool moves = j->config->placement != NULL && !same_placement(j->config, &now->config);
-    bool scales = j->config->num_replicas != now->config.num_replicas;
+    const struct rb_js_meta_record *now = v->assignment->doc;
+    bool moves = v->config->placement != NULL && !same_placement(v->config, &now->config);
+    bool scales = v->config->num_replicas != now->config.num_replicas;
     struct rb_doc_strings keep;
     if (!moves && !scales) {
         return true;
     }
-    if (moves && (scales || j->config->retention != now->config.retention)) {
-        return judged_refuse(j, RB_JS_E_MOVE_AND_SCALE);
+    if (moves && (scales || v->config->retention != now->config.retention)) {
+        return refuse(v, RB_JS_E_MOVE_AND_SCALE);
     }
     if (now->leaving.count > 0) {
-        return judged_refuse(j, moves ? RB_JS_E_MOVE_IN_PROGRESS : RB_JS_E_RECONFIGURING);
+        return refuse(v, moves ? RB_JS_E_MOVE_IN_PROGRESS : RB_JS_E_RECONFIGURING);
     }
     if (moves) {
-        keep_suitable(j, &keep);
+        keep_suitable(v, &keep);
     } else {
-        keep_online(j, &keep);
+        keep_online(v, &keep);
     }
-    if (!rb_js_judged_choose(j, &keep, NULL)) {
+    if (!rb_js_choose_members(v, &keep, NULL)) {
         return false;
     }
-    return begin_change(j);
+    return begin_change(v);
 }
 
 /* ---- another server for a replica ---- */
@@ -146,8 +146,8 @@ static const struct rb_doc_type peer_type = { "JSApiStreamRemovePeerRequest",
 
 static void was_replaced(struct rb_js_proposal *proposal, enum rb_err err)
 {
-    struct rb_js_judged *j = RB_CONTAINER(proposal, struct rb_js_judged, proposal);
-    struct rb_js_request *request = j->request;
+    struct rb_js_validation *v = RB_CONTAINER(proposal, struct rb_js_validation, proposal);
+    struct rb_js_request *request = v->request;
     request->proposes = false;
     if (request->account == NULL) {
         rb_js_request_free(request);
@@ -165,28 +165,28 @@ static bool has_id(struct rb_slice server, struct rb_slice id)
     return rb_slice_equal(rb_slice_text(hash), id);
 }
 
-static bool replace(struct rb_js_judged *j, struct rb_slice peer)
+static bool replace(struct rb_js_validation *v, struct rb_slice peer)
 {
-    const struct rb_doc_strings *members = &j->assignment->doc->members;
-    struct rb_doc_strings keep = { j->kept, 0 }, without = { &peer, 1 };
+    const struct rb_doc_strings *members = &v->assignment->doc->members;
+    struct rb_doc_strings keep = { v->kept, 0 }, without = { &peer, 1 };
     for (uint32_t i = 0; i < members->count && i < RB_JS_MEMBERS_MAX; i++) {
         if (rb_slice_equal(members->items[i], peer) || has_id(members->items[i], peer)) {
             without.items[0] = members->items[i];
         } else {
-            j->kept[keep.count++] = members->items[i];
+            v->kept[keep.count++] = members->items[i];
         }
     }
     if (keep.count == members->count) {
-        return judged_refuse(j, RB_JS_E_NOT_A_PEER);
+        return refuse(v, RB_JS_E_NOT_A_PEER);
     }
-    j->config = &j->doc.config;
-    if (j->assignment->doc->leaving.count > 0 || j->assignment->doc->restored != NULL) {
-        return judged_refuse(j, RB_JS_E_RECONFIGURING);
+    v->config = &v->doc.config;
+    if (v->assignment->doc->leaving.count > 0 || v->assignment->doc->restored != NULL) {
+        return refuse(v, RB_JS_E_RECONFIGURING);
     }
-    if (!rb_js_judged_choose(j, &keep, &without)) {
-        return judged_refuse(j, RB_JS_E_PEER_REMAP);
+    if (!rb_js_choose_members(v, &keep, &without)) {
+        return refuse(v, RB_JS_E_PEER_REMAP);
     }
-    return begin_change(j);
+    return begin_change(v);
 }
 
 /* False: the request was answered. */
@@ -206,15 +206,16 @@ static bool read_peer(struct rb_js_request *request, struct peer_request *ret_do
 void rb_js_api_peer_remove(struct rb_js_request *request)
 {
     struct peer_request doc;
-    struct rb_js_judged *j = read_peer(request, &doc) ? rb_js_judged_begin(request, NULL) : NULL;
-    if (j == NULL) {
+    struct rb_js_validation *v =
+        read_peer(request, &doc) ? rb_js_validation_begin(request, NULL) : NULL;
+    if (v == NULL) {
         return;
     }
-    j->doc.answer = NULL;
-    if (j->assignment == NULL ? judged_refuse(j, RB_JS_E_NO_STREAM) : replace(j, doc.peer)) {
-        rb_js_judged_propose(j, was_replaced);
+    v->doc.answer = NULL;
+    if (v->assignment == NULL ? refuse(v, RB_JS_E_NO_STREAM) : replace(v, doc.peer)) {
+        rb_js_validation_propose(v, was_replaced);
     } else {
-        judged_answer_refused(j);
+        answer_refused(v);
     }
 }
 
@@ -250,58 +251,57 @@ static const struct rb_doc_field move_fields[] = {
 static const struct rb_doc_type move_type = { "JSApiMetaServerStreamMoveRequest",
                                               sizeof(struct move_request), move_fields, 4 };
 
-static bool is_known(const struct rb_js_judged *j, const struct move_request *doc)
+static bool is_known(const struct rb_js_validation *v, const struct move_request *doc)
 {
-    const struct rb_js_settings *settings = j->request->js->settings;
-    const struct rb_js_server *server = rb_js_server_named(&j->servers, doc->server);
+    const struct rb_js_settings *settings = v->request->js->settings;
+    const struct rb_js_server *server = rb_js_server_named(&v->servers, doc->server);
     return server != NULL && server->member &&
            (doc->cluster.len == 0 || rb_slice_equal(doc->cluster, settings->cluster)) &&
            (doc->domain.len == 0 || rb_slice_equal(doc->domain, settings->domain));
 }
 
-/* Sets j->config: the stream's, with further tags. */
-static bool add_tags(struct rb_js_judged *j, const struct rb_doc_strings *tags)
+/* Sets v->config: the stream's, with further tags. */
+static bool add_tags(struct rb_js_validation *v, const struct rb_doc_strings *tags)
 {
-    struct rb_arena *arena = j->request->arena;
-    const struct rb_js_placement *own = j->doc.config.placement;
+    struct rb_arena *arena = v->request->arena;
+    const struct rb_js_placement *own = v->doc.config.placement;
     uint32_t count = own == NULL ? 0 : own->tags.count;
     struct rb_js_placement *placement = rb_arena_take(arena, sizeof(*placement));
     struct rb_slice *items = rb_arena_take(arena, (count + tags->count + 1) * sizeof(*items));
-    j->config = rb_arena_take(arena, sizeof(*j->config));
-    if (placement == NULL || items == NULL || j->config == NULL) {
-        return judged_refuse(j, RB_JS_E_RESOURCES);
+    v->config = rb_arena_take(arena, sizeof(*v->config));
+    if (placement == NULL || items == NULL || v->config == NULL) {
+        return refuse(v, RB_JS_E_RESOURCES);
     }
     for (uint32_t i = 0; i < count + tags->count; i++) {
         items[i] = i < count ? own->tags.items[i] : tags->items[i - count];
     }
     *placement = (struct rb_js_placement){ .tags = { items, count + tags->count } };
-    *j->config = j->doc.config;
-    j->config->placement = placement;
+    *v->config = v->doc.config;
+    v->config->placement = placement;
     return true;
 }
 
 /* One replica moves: that of the server which is named, else the first. */
-static bool move(struct rb_js_judged *j, const struct move_request *doc)
+static bool move(struct rb_js_validation *v, const struct move_request *doc)
 {
-    const struct rb_js_meta_record *now = j->assignment->doc;
+    const struct rb_js_meta_record *now = v->assignment->doc;
     struct rb_slice from = doc->server.len > 0 ? doc->server : now->members.items[0];
-    struct rb_doc_strings keep = { j->kept, 0 }, without = { &from, 1 };
-    if (doc->server.len > 0 && !is_known(j, doc)) {
-        return judged_refuse(j, RB_JS_E_NOT_A_MEMBER);
+    struct rb_doc_strings keep = { v->kept, 0 }, without = { &from, 1 };
+    if (doc->server.len > 0 && !is_known(v, doc)) {
+        return refuse(v, RB_JS_E_NOT_A_MEMBER);
     }
     if (!rb_js_is_among(&now->members, from)) {
-        return judged_refuse(j, RB_JS_E_NOT_A_PEER);
+        return refuse(v, RB_JS_E_NOT_A_PEER);
     }
     if (now->leaving.count > 0 || now->restored != NULL) {
-        return judged_refuse(j, now->restored != NULL ? RB_JS_E_RECONFIGURING
-                                                      : RB_JS_E_MOVE_IN_PROGRESS);
+        return refuse(v, now->restored != NULL ? RB_JS_E_RECONFIGURING : RB_JS_E_MOVE_IN_PROGRESS);
     }
     for (uint32_t i = 0; i < now->members.count && i < RB_JS_MEMBERS_MAX; i++) {
         if (!rb_slice_equal(now->members.items[i], from)) {
-            j->kept[keep.count++] = now->members.items[i];
+            v->kept[keep.count++] = now->members.items[i];
         }
     }
-    return add_tags(j, &doc->tags) && rb_js_judged_choose(j, &keep, &without) && begin_change(j);
+    return add_tags(v, &doc->tags) && rb_js_choose_members(v, &keep, &without) && begin_change(v);
 }
 
 void rb_js_api_move(struct rb_js_request *request)
@@ -311,32 +311,32 @@ void rb_js_api_move(struct rb_js_request *request)
         !rb_js_request_fits(request, doc.tags.count, 0, "tags")) {
         return;
     }
-    struct rb_js_judged *j = rb_js_judged_begin(request, NULL);
-    if (j == NULL) {
+    struct rb_js_validation *v = rb_js_validation_begin(request, NULL);
+    if (v == NULL) {
         return;
     }
-    if (j->assignment == NULL ? judged_refuse(j, RB_JS_E_NO_STREAM) : move(j, &doc)) {
-        rb_js_judged_propose(j, rb_js_judged_decided);
+    if (v->assignment == NULL ? refuse(v, RB_JS_E_NO_STREAM) : move(v, &doc)) {
+        rb_js_validation_propose(v, rb_js_validation_decided);
     } else {
-        judged_answer_refused(j);
+        answer_refused(v);
     }
 }
 
 /* The origin stays until its members have everything, so a second cancel changes nothing. */
 void rb_js_api_cancel_move(struct rb_js_request *request)
 {
-    struct rb_js_judged *j = rb_js_judged_begin(request, NULL);
-    if (j == NULL) {
+    struct rb_js_validation *v = rb_js_validation_begin(request, NULL);
+    if (v == NULL) {
         return;
     }
-    if (j->assignment == NULL || j->doc.origin == NULL) {
+    if (v->assignment == NULL || v->doc.origin == NULL) {
         rb_js_answer_code(
-            request, j->assignment == NULL ? RB_JS_E_NO_STREAM : RB_JS_E_NOT_RECONFIGURING, NULL);
+            request, v->assignment == NULL ? RB_JS_E_NO_STREAM : RB_JS_E_NOT_RECONFIGURING, NULL);
         return;
     }
-    j->doc.members = j->doc.origin->members;
-    j->doc.config.num_replicas = j->doc.origin->num_replicas;
-    j->doc.config.placement = j->doc.origin->placement;
-    list_leaving(j);
-    rb_js_judged_propose(j, rb_js_judged_decided);
+    v->doc.members = v->doc.origin->members;
+    v->doc.config.num_replicas = v->doc.origin->num_replicas;
+    v->doc.config.placement = v->doc.origin->placement;
+    list_leaving(v);
+    rb_js_validation_propose(v, rb_js_validation_decided);
 }

@@ -30,7 +30,7 @@ struct remains {
 
 /* In the request's arena. */
 struct inquiry {
-    struct rb_js_judged *judged;
+    struct rb_js_validation *validation;
     bool unasked; /* rule 3 */
     struct rb_js_assignment_rescue rescue;
     uint32_t count;
@@ -42,7 +42,7 @@ struct inquiry {
 
 /* ---- each server ---- */
 
-void rb_js_tell_remains(const struct rb_js_asker *asker, struct rb_slice which)
+void rb_js_reply_remains(const struct rb_js_asker *asker, struct rb_slice which)
 {
     struct rb_reader in = rb_reader_over(which);
     uint64_t number = rb_read_u64(&in);
@@ -76,16 +76,16 @@ void rb_js_tell_remains(const struct rb_js_asker *asker, struct rb_slice which)
             rb_write_u64(&out, member.member.id.node);
         }
     }
-    (void)rb_js_tell(asker, rb_slice_of(bytes, rb_writer_len(&out)));
+    (void)rb_js_gather_reply(asker, rb_slice_of(bytes, rb_writer_len(&out)));
 }
 
 /* ---- the meta leader ---- */
 
-static const struct rb_js_server *server_of(const struct rb_js_judged *j, uint64_t node)
+static const struct rb_js_server *server_of(const struct rb_js_validation *v, uint64_t node)
 {
-    for (uint32_t i = 0; i < j->servers.count; i++) {
-        if (j->servers.items[i].number == node) {
-            return &j->servers.items[i];
+    for (uint32_t i = 0; i < v->servers.count; i++) {
+        if (v->servers.items[i].number == node) {
+            return &v->servers.items[i];
         }
     }
     return NULL;
@@ -104,7 +104,7 @@ static bool take_remains(struct rb_js_request *request, struct rb_slice answer)
     while (rb_reader_ok(&in) && in.at != in.end && remains.voter_count < RB_JS_MEMBERS_MAX) {
         remains.voters[remains.voter_count++] = rb_read_u64(&in);
     }
-    const struct rb_js_server *server = server_of(inquiry->judged, remains.node);
+    const struct rb_js_server *server = server_of(inquiry->validation, remains.node);
     if (rb_reader_ok(&in) && server != NULL && inquiry->count < RB_RAFT_MEMBERS_MAX &&
         (server->member || remains.led)) {
         inquiry->found[inquiry->count++] = remains;
@@ -112,9 +112,9 @@ static bool take_remains(struct rb_js_request *request, struct rb_slice answer)
     return false;
 }
 
-static bool not_applied(struct rb_js_judged *j, const char *why)
+static bool not_applied(struct rb_js_validation *v, const char *why)
 {
-    rb_js_error_set(&j->error, RB_JS_E_RESCUE, why);
+    rb_js_error_set(&v->error, RB_JS_E_RESCUE, why);
     return false;
 }
 
@@ -127,23 +127,23 @@ static bool is_better(const struct remains *a, const struct remains *b)
 /* NULL: the error says why there is none. */
 static const struct remains *choose_best(struct inquiry *inquiry)
 {
-    struct rb_js_judged *j = inquiry->judged;
+    struct rb_js_validation *v = inquiry->validation;
     const struct remains *best = NULL;
     for (uint32_t i = 0; i < inquiry->count; i++) {
         const struct remains *remains = &inquiry->found[i];
         if (remains->led) {
-            not_applied(j, "the stream has a leader");
+            not_applied(v, "the stream has a leader");
             return NULL;
         }
-        struct rb_slice name = rb_slice_text(server_of(j, remains->node)->name);
-        bool listed = rb_js_is_among(&j->doc.members, name) ||
-                      rb_js_is_among(&j->doc.leaving, name); /* others drop their replica */
+        struct rb_slice name = rb_slice_text(server_of(v, remains->node)->name);
+        bool listed = rb_js_is_among(&v->doc.members, name) ||
+                      rb_js_is_among(&v->doc.leaving, name); /* others drop their replica */
         if (listed && remains->last_index > 0 && (best == NULL || is_better(remains, best))) {
             best = remains;
         }
     }
     if (best == NULL) {
-        not_applied(j, "no server that is online has a replica of the stream");
+        not_applied(v, "no server that is online has a replica of the stream");
     }
     return best;
 }
@@ -158,12 +158,12 @@ static const struct remains *remains_of(const struct inquiry *inquiry, uint64_t 
     return NULL;
 }
 
-static bool refuse_absent(struct rb_js_judged *j, uint64_t node)
+static bool refuse_absent(struct rb_js_validation *v, uint64_t node)
 {
-    const struct rb_js_server *server = server_of(j, node);
+    const struct rb_js_server *server = server_of(v, node);
     struct rb_slice name =
         server != NULL ? rb_slice_text(server->name) : rb_slice_of(&node, sizeof(node));
-    rb_js_error_format(&j->error, RB_JS_E_RESCUE,
+    rb_js_error_format(&v->error, RB_JS_E_RESCUE,
                        "server \"%.*s\" is away, and may have newer messages: start it, or remove "
                        "it from the cluster",
                        RB_S_ARG(name));
@@ -173,7 +173,7 @@ static bool refuse_absent(struct rb_js_judged *j, uint64_t node)
 /* Rule 4. Returns the name of that voter; empty: there is none. */
 static struct rb_slice dismissed_of(const struct inquiry *inquiry, const struct remains *best)
 {
-    const struct rb_doc_strings *leaving = &inquiry->judged->doc.leaving;
+    const struct rb_doc_strings *leaving = &inquiry->validation->doc.leaving;
     bool of_two = inquiry->unasked && best->voter_count == 2 && best->votes;
     for (uint32_t i = 0; i < leaving->count && of_two; i++) {
         uint64_t node = rb_js_server_number(leaving->items[i]);
@@ -188,21 +188,21 @@ static struct rb_slice dismissed_of(const struct inquiry *inquiry, const struct 
 /* Rules 1 and 2. */
 static bool account_for_voters(struct inquiry *inquiry, const struct remains *best)
 {
-    struct rb_js_judged *j = inquiry->judged;
+    struct rb_js_validation *v = inquiry->validation;
     uint32_t there = 0;
     for (uint32_t i = 0; i < best->voter_count; i++) {
         uint64_t node = best->voters[i];
         const struct remains *remains = remains_of(inquiry, node);
         if (remains != NULL) {
             there += remains->votes;
-        } else if (rb_js_meta_removed(j->request->js, node)) {
+        } else if (rb_js_meta_removed(v->request->js, node)) {
             inquiry->lost[inquiry->lost_count++] = node;
         } else if (dismissed_of(inquiry, best).len == 0) {
-            return refuse_absent(j, node);
+            return refuse_absent(v, node);
         }
     }
     return there <= best->voter_count / 2 ||
-           not_applied(j, "a majority of the stream's replicas is there, and elects a leader");
+           not_applied(v, "a majority of the stream's replicas is there, and elects a leader");
 }
 
 /* True if each server is online, or was removed and is not: one that still runs may give its replica to others. */
@@ -222,77 +222,77 @@ static bool is_accounted_for(const struct rb_js *js, const struct rb_js_servers 
 /* Rule 3. Returns why the stream may go on; NULL: a person has to decide. */
 static const char *reason_of(const struct inquiry *inquiry, const struct remains *best)
 {
-    const struct rb_js_judged *j = inquiry->judged;
+    const struct rb_js_validation *v = inquiry->validation;
     uint32_t emptied = 0;
     for (uint32_t i = 0; i < best->voter_count; i++) {
         const struct remains *remains = remains_of(inquiry, best->voters[i]);
-        const struct rb_js_server *server = server_of(j, best->voters[i]);
+        const struct rb_js_server *server = server_of(v, best->voters[i]);
         if (remains != NULL ? remains->last_term == OFFLINE : server != NULL && server->online) {
             return NULL;
         }
         emptied += remains != NULL && !remains->votes;
     }
-    if (!best->votes || !is_accounted_for(j->request->js, &j->servers, &j->doc.members)) {
+    if (!best->votes || !is_accounted_for(v->request->js, &v->servers, &v->doc.members)) {
         return NULL;
     }
-    if (j->doc.leaving.count == 1 && dismissed_of(inquiry, best).len > 0) {
+    if (v->doc.leaving.count == 1 && dismissed_of(inquiry, best).len > 0) {
         return "the other one of two replicas is away, and is to leave";
     }
-    if (!is_accounted_for(j->request->js, &j->servers, &j->doc.leaving)) {
+    if (!is_accounted_for(v->request->js, &v->servers, &v->doc.leaving)) {
         return NULL;
     }
     return emptied == 0                            ? "the servers that it lacks were removed"
            : best->voter_count == 2                ? "the other one of two replicas is lost"
-           : j->doc.config.storage == RB_JS_MEMORY ? "it is a stream in memory"
+           : v->doc.config.storage == RB_JS_MEMORY ? "it is a stream in memory"
                                                    : NULL;
 }
 
 static void describe(struct inquiry *inquiry, const struct remains *best)
 {
-    struct rb_js_judged *j = inquiry->judged;
+    struct rb_js_validation *v = inquiry->validation;
     struct rb_js_assignment_rescue *rescue = &inquiry->rescue;
     *rescue =
-        (struct rb_js_assignment_rescue){ .number = j->doc.number,
-                                          .server = rb_slice_text(server_of(j, best->node)->name),
+        (struct rb_js_assignment_rescue){ .number = v->doc.number,
+                                          .server = rb_slice_text(server_of(v, best->node)->name),
                                           .compared = { inquiry->compared, 0 },
                                           .unasked = inquiry->unasked };
     for (uint32_t i = 0; i < inquiry->count; i++) {
         const struct remains *remains = &inquiry->found[i];
         if (remains != best && remains->last_index > 0) {
             inquiry->compared[rescue->compared.count++] =
-                rb_slice_text(server_of(j, remains->node)->name);
+                rb_slice_text(server_of(v, remains->node)->name);
         }
     }
     struct rb_slice dismissed = dismissed_of(inquiry, best);
     if (dismissed.len > 0) {
         inquiry->compared[rescue->compared.count++] = dismissed;
     }
-    j->doc.rescue = rescue;
-    j->doc.number = 0;
-    j->doc.members = (struct rb_doc_strings){ &rescue->server, 1 };
-    j->doc.leaving.count = 0;
-    j->doc.origin = NULL;
-    j->doc.first = j->doc.preferred = rb_slice_of(NULL, 0);
-    j->doc.first_config = NULL;
+    v->doc.rescue = rescue;
+    v->doc.number = 0;
+    v->doc.members = (struct rb_doc_strings){ &rescue->server, 1 };
+    v->doc.leaving.count = 0;
+    v->doc.origin = NULL;
+    v->doc.first = v->doc.preferred = rb_slice_of(NULL, 0);
+    v->doc.first_config = NULL;
 }
 
 /* Nobody waits for an answer; the voter asks again. */
 static void rescue_unasked(struct inquiry *inquiry, const struct remains *best)
 {
-    struct rb_js_judged *j = inquiry->judged;
-    struct rb_js_account *account = j->request->account;
+    struct rb_js_validation *v = inquiry->validation;
+    struct rb_js_account *account = v->request->account;
     const char *reason = reason_of(inquiry, best);
     if (reason == NULL) {
         return;
     }
     describe(inquiry, best);
-    j->doc.answer = NULL;
-    if (rb_js_meta_rescue_stream(account, &j->doc, inquiry->lost, inquiry->lost_count, NULL) ==
+    v->doc.answer = NULL;
+    if (rb_js_meta_rescue_stream(account, &v->doc, inquiry->lost, inquiry->lost_count, NULL) ==
         RB_OK) {
         rb_log_wrn(account->js->text_log,
                    "JetStream stream \"%.*s\" of account \"%.*s\" goes on with the replica of "
                    "server \"%.*s\": %s",
-                   RB_S_ARG(j->doc.config.name), RB_S_ARG(j->doc.account),
+                   RB_S_ARG(v->doc.config.name), RB_S_ARG(v->doc.account),
                    RB_S_ARG(inquiry->rescue.server), reason);
     }
 }
@@ -300,10 +300,10 @@ static void rescue_unasked(struct inquiry *inquiry, const struct remains *best)
 /* Rule 5. The first members of a new stream have no entries either, but vote. */
 static bool is_lost_in_memory(const struct inquiry *inquiry)
 {
-    const struct rb_js_judged *j = inquiry->judged;
-    const struct rb_doc_strings *members = &j->doc.members;
-    bool lost = j->doc.config.storage == RB_JS_MEMORY &&
-                is_accounted_for(j->request->js, &j->servers, &j->doc.leaving);
+    const struct rb_js_validation *v = inquiry->validation;
+    const struct rb_doc_strings *members = &v->doc.members;
+    bool lost = v->doc.config.storage == RB_JS_MEMORY &&
+                is_accounted_for(v->request->js, &v->servers, &v->doc.leaving);
     for (uint32_t i = 0; i < members->count; i++) {
         lost = lost && remains_of(inquiry, rb_js_server_number(members->items[i])) != NULL;
     }
@@ -317,7 +317,7 @@ static bool is_lost_in_memory(const struct inquiry *inquiry)
 
 static bool has_gone_on(const struct inquiry *inquiry)
 {
-    const struct rb_js_assignment_rescue *last = inquiry->judged->doc.rescue;
+    const struct rb_js_assignment_rescue *last = inquiry->validation->doc.rescue;
     bool led = false;
     for (uint32_t i = 0; i < inquiry->count; i++) {
         led |= inquiry->found[i].led;
@@ -328,10 +328,10 @@ static bool has_gone_on(const struct inquiry *inquiry)
 static void have_remains(struct rb_js_request *request, bool complete)
 {
     struct inquiry *inquiry = request->state;
-    struct rb_js_judged *j = inquiry->judged;
-    j->assignment = rb_js_assignment_find(request->account, request->name);
-    bool current = (complete && j->assignment != NULL && j->assignment->version == j->version) ||
-                   judged_refuse(j, RB_JS_E_UNAVAILABLE);
+    struct rb_js_validation *v = inquiry->validation;
+    v->assignment = rb_js_assignment_find(request->account, request->name);
+    bool current = (complete && v->assignment != NULL && v->assignment->version == v->version) ||
+                   refuse(v, RB_JS_E_UNAVAILABLE);
     const struct remains *best = current ? choose_best(inquiry) : NULL;
     bool possible = best != NULL && account_for_voters(inquiry, best);
     if (inquiry->unasked) {
@@ -339,26 +339,26 @@ static void have_remains(struct rb_js_request *request, bool complete)
             rescue_unasked(inquiry, best);
         } else if (current &&
                    is_lost_in_memory(inquiry)) { /* after an error a replica asks again */
-            (void)!rb_js_meta_begin_anew(j->assignment, &j->doc.members, j->servers.items,
-                                         j->servers.count);
+            (void)!rb_js_meta_begin_anew(v->assignment, &v->doc.members, v->servers.items,
+                                         v->servers.count);
         }
         rb_js_request_free(request);
         return;
     }
     if (current && has_gone_on(inquiry)) { /* a person who comes too late has what was asked for */
-        j->doc.rescue->unasked = false;
-        rb_js_judged_propose(j, rb_js_judged_decided);
+        v->doc.rescue->unasked = false;
+        rb_js_validation_propose(v, rb_js_validation_decided);
         return;
     }
     if (!possible) {
-        judged_answer_refused(j);
+        answer_refused(v);
         return;
     }
     describe(inquiry, best);
-    j->proposal.done = rb_js_judged_decided;
+    v->proposal.done = rb_js_validation_decided;
     request->proposes = true;
-    if (rb_js_meta_rescue_stream(request->account, &j->doc, inquiry->lost, inquiry->lost_count,
-                                 &j->proposal) != RB_OK) {
+    if (rb_js_meta_rescue_stream(request->account, &v->doc, inquiry->lost, inquiry->lost_count,
+                                 &v->proposal) != RB_OK) {
         request->proposes = false;
         rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
     }
@@ -366,22 +366,22 @@ static void have_remains(struct rb_js_request *request, bool complete)
 
 static void inquire(struct rb_js_request *request, bool unasked)
 {
-    struct rb_js_judged *j = rb_js_judged_begin(request, NULL);
-    if (j == NULL) {
+    struct rb_js_validation *v = rb_js_validation_begin(request, NULL);
+    if (v == NULL) {
         return;
     }
     struct inquiry *inquiry = rb_arena_take(request->arena, sizeof(*inquiry));
-    if (inquiry == NULL || j->assignment == NULL || j->doc.restored != NULL) {
+    if (inquiry == NULL || v->assignment == NULL || v->doc.restored != NULL) {
         rb_js_answer_code(request,
                           inquiry == NULL         ? RB_JS_E_RESOURCES
-                          : j->assignment == NULL ? RB_JS_E_NO_STREAM
+                          : v->assignment == NULL ? RB_JS_E_NO_STREAM
                                                   : RB_JS_E_RECONFIGURING,
                           NULL);
         return;
     }
     uint8_t which[8 + RB_JS_NAME_MAX];
     struct rb_writer out = rb_writer_over(which, sizeof(which));
-    rb_write_u64(&out, j->doc.number);
+    rb_write_u64(&out, v->doc.number);
     rb_write_slice(&out, request->name);
     const struct rb_js_gather_options options = { .question = RB_JS_ASK_REMAINS,
                                                   .payload =
@@ -390,9 +390,9 @@ static void inquire(struct rb_js_request *request, bool unasked)
                                                   .again_ns = WAIT_NS / 8,
                                                   .take = take_remains,
                                                   .done = have_remains };
-    *inquiry = (struct inquiry){ .judged = j, .unasked = unasked };
+    *inquiry = (struct inquiry){ .validation = v, .unasked = unasked };
     request->state = inquiry;
-    j->version = j->assignment->version;
+    v->version = v->assignment->version;
     if (rb_js_gather_begin(request, &options) != RB_OK) {
         rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
     }
@@ -412,7 +412,7 @@ void rb_js_rescue_stranded(struct rb_js_account *account, struct rb_slice name)
         !rb_js_meta_leads(account->js) || assignment == NULL || assignment->version == 0 ||
                 assignment->doc->restored != NULL
             ? NULL
-            : rb_js_request_judged(account, RB_S("stream_rescue"), name, RB_S(""), RB_S(""));
+            : rb_js_request_validated(account, RB_S("stream_rescue"), name, RB_S(""), RB_S(""));
     if (request != NULL) {
         inquire(request, true);
     }

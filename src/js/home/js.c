@@ -417,7 +417,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     js->next_group = RB_JS_HOME_GROUP + 1;
     js->api = (struct rb_js_api_hooks){ .direct_open = rb_js_direct_open,
                                         .direct_close = rb_js_direct_close,
-                                        .answer_made = rb_js_answer_made,
+                                        .answer_applied = rb_js_answer_applied,
                                         .config_of = rb_js_config_of,
                                         .lead_changed = rb_js_lead_changed,
                                         .want_snapshot = rb_js_snapshots_want,

@@ -1,6 +1,6 @@
 /* adopt.c - streams that a server had before it belonged to the cluster.
  *
- *   a stream that no record names --OWNED--> the home that judges --record: its only replica is there--> carried out
+ *   a stream that no record names --OWNED--> the home that validates --record: its only replica is there--> carried out
  *   its name or a subject is taken --> offline, with its files; the log and an advisory say so
  *
  * 1. Streams are looked at when all records are known here. Those that the cluster has deleted are removed (listed.c).
@@ -56,7 +56,7 @@ void rb_js_conflict(struct rb_js_stream *stream, const char *why)
     rb_out_deinit(&members);
 }
 
-/* ---- the home that judges ---- */
+/* ---- the home that validates ---- */
 
 static const struct rb_js_server *find(const struct rb_js_server *servers, uint32_t count,
                                        uint64_t node)

@@ -195,9 +195,9 @@ void rb_js_duty_answer(struct rb_js_duty *duty, struct rb_js_stream *stream,
     if (error == NULL && !duty->configured && rb_slice_equal(answer->type, RB_S("stream_update"))) {
         rb_js_advise_stream(stream, "modify"); /* nothing had to change */
     }
-    if (js->api.answer_made != NULL) {
-        js->api.answer_made(duty->assignment->account, stream, answer,
-                            error == NULL ? &none : error);
+    if (js->api.answer_applied != NULL) {
+        js->api.answer_applied(duty->assignment->account, stream, answer,
+                               error == NULL ? &none : error);
     }
 }
 

@@ -5,8 +5,8 @@
  *   it leads, and all records are in the feed --> LEAD with its term
  *   proposals --of this term--> the stream --applied, its record is in the feed--> RESULT
  *
- * 1. LEAD comes behind all records of earlier leaders, so that homes judge with all they need.
- * 2. A proposal of an earlier term was judged without records that another leader made since: it is
+ * 1. LEAD comes behind all records of earlier leaders, so that homes validate with all they need.
+ * 2. A proposal of an earlier term was validated without records that another leader made since: it is
  *    refused.
  * 3. A record without a body says that a stream is forgotten. The leader deletes it once it is on the
  *    feed. A server that has not put it there by then begins anew with all records.

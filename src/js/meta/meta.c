@@ -267,18 +267,18 @@ static void take_result(struct rb_js_meta *meta, const struct rb_js_posted *resu
 }
 
 /* Without memory it is lost, like a request that is dropped. */
-static void take_passed(struct rb_js_meta *meta, const struct rb_js_posted *passed)
+static void take_forwarded(struct rb_js_meta *meta, const struct rb_js_posted *forwarded)
 {
     struct rb_js_account *account;
-    if (find_account(meta->js, passed->subject, &account) && account != NULL) {
-        passed->take(account, passed->body);
+    if (find_account(meta->js, forwarded->subject, &account) && account != NULL) {
+        forwarded->take(account, forwarded->body);
     }
 }
 
-enum rb_err rb_js_meta_pass(struct rb_js *js, struct rb_slice account, rb_js_meta_take take,
-                            struct rb_slice body)
+enum rb_err rb_js_meta_forward(struct rb_js *js, struct rb_slice account, rb_js_meta_take take,
+                               struct rb_slice body)
 {
-    const struct rb_js_posted posted = { .kind = RB_JS_POSTED_PASSED,
+    const struct rb_js_posted posted = { .kind = RB_JS_POSTED_FORWARDED,
                                          .home = RB_JS_ALL_HOMES,
                                          .subject = account,
                                          .body = body,
@@ -321,8 +321,8 @@ static bool take(struct rb_js_meta *meta, const struct rb_js_posted *posted)
     case RB_JS_POSTED_GAP:
         meta->gap_pass = meta->pass;
         break;
-    case RB_JS_POSTED_PASSED:
-        take_passed(meta, posted);
+    case RB_JS_POSTED_FORWARDED:
+        take_forwarded(meta, posted);
         break;
     }
     return true;

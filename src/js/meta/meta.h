@@ -1,12 +1,12 @@
 /* meta.h - the meta group: all servers of a cluster agree on which streams there are and which
  * servers have their replicas (docs/jetstream-cluster.md).
  *
- *   request --> home of the account, on the server that leads the meta group: judged by its assignments
+ *   request --> home of the account, on the server that leads the meta group: validated by its assignments
  *       --rb_js_meta_propose()--> home 0 --record, committed--> home 0 of every server
  *       --feed--> home of the account, on every server: assignment.h, then assign.h carries it out
  *
  * 1. Records change assignments in one order, the same on all servers and homes.
- * 2. A home judges requests about its accounts alone: what it has proposed counts at once
+ * 2. A home validates requests about its accounts alone: what it has proposed counts at once
  *    (rb_js_assignment.version 0), and is forgotten when this server ceases to lead.
  * 3. A server that leads has all records of earlier leaders. */
 #pragma once
@@ -161,9 +161,9 @@ bool rb_js_meta_led(const struct rb_js *js, uint64_t ns);
 bool rb_js_meta_set_aside(const struct rb_js *js);
 /** Takes `body` for an account, on the thread of its home. */
 typedef void (*rb_js_meta_take)(struct rb_js_account *account, struct rb_slice body);
-/** Passes `body` (copied) to the home of that account on this server. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_meta_pass(struct rb_js *js, struct rb_slice account,
-                                          rb_js_meta_take take, struct rb_slice body);
+/** Forwards `body` (copied) to the home of that account on this server. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_js_meta_forward(struct rb_js *js, struct rb_slice account,
+                                             rb_js_meta_take take, struct rb_slice body);
 
 /** Embedded in whoever proposes; lent until done(). */
 struct rb_js_proposal {

@@ -9,7 +9,7 @@
  *   listed.c     each home: streams that the cluster has deleted and forgotten
  *   replace.c       each home of the server that leads: gives streams the replicas that they lack
  *   record.c     subjects of records
- *   reports.c    each home: tells the one that judges what became of replicas
+ *   reports.c    each home: tells the one that validates what became of replicas
  *   remote_usage.c  each home: what accounts with a limit store on other servers
  *   group.c      home 0: the group's stream; puts its records in the feed
  *   form.c       home 0: the other servers, and the cluster to which this one belongs
@@ -39,13 +39,13 @@ enum rb_js_posted_kind {
     /* All records that a leader had since this server started have come: they may be carried out.
      * number: index of the last one */
     RB_JS_POSTED_CURRENT,
-    RB_JS_POSTED_RECORD, /* number: its index; empty `body`: the stream is forgotten */
-    RB_JS_POSTED_LEAD,   /* number: the term in which this server leads; 0: it does not */
-    RB_JS_POSTED_RESULT, /* number: of the proposal; err */
-    RB_JS_POSTED_BEGIN,  /* all records follow, from the first on */
-    RB_JS_POSTED_END,    /* assignments whose record did not come since then are gone */
-    RB_JS_POSTED_GAP,    /* records may be missing here, until all have come anew */
-    RB_JS_POSTED_PASSED, /* rb_js_meta_pass(), by any home; subject: the account */
+    RB_JS_POSTED_RECORD,    /* number: its index; empty `body`: the stream is forgotten */
+    RB_JS_POSTED_LEAD,      /* number: the term in which this server leads; 0: it does not */
+    RB_JS_POSTED_RESULT,    /* number: of the proposal; err */
+    RB_JS_POSTED_BEGIN,     /* all records follow, from the first on */
+    RB_JS_POSTED_END,       /* assignments whose record did not come since then are gone */
+    RB_JS_POSTED_GAP,       /* records may be missing here, until all have come anew */
+    RB_JS_POSTED_FORWARDED, /* rb_js_meta_forward(), by any home; subject: the account */
 };
 
 /** Something that home 0 tells the homes; they see all in one order. */
@@ -56,7 +56,7 @@ struct rb_js_posted {
     enum rb_err err;
     struct rb_slice subject, body;
     uint64_t time_ns;     /* of a record: when it was proposed, since 1970 */
-    rb_js_meta_take take; /* of what is passed */
+    rb_js_meta_take take; /* of what is forwarded */
     bool restored;        /* of CURRENT: the log of home 0 is an old backup */
 };
 
@@ -435,7 +435,7 @@ struct rb_js_adopts {
 };
 /** Once a turn. */
 void rb_js_adopt_turn(struct rb_js_meta *meta);
-/** The server `node` has a stream that was made at that time; for the home that judges. */
+/** The server `node` has a stream that was made at that time; for the home that validates. */
 void rb_js_adopt_take(struct rb_js_account *account, uint64_t node, uint64_t created_ns,
                       struct rb_slice config);
 

@@ -1,4 +1,4 @@
-/* reports.c - what homes with replicas report to the home that judges: the account's, on the server that
+/* reports.c - what homes with replicas report to the home that validates: the account's, on the server that
  * leads the meta group.
  *
  *   SETTLED: the members have everything --> no `leaving` and no `origin`; `shared` if there are several
@@ -132,7 +132,7 @@ static bool has_to_drop(const struct rb_js_assignment *assignment, struct rb_sli
     return false;
 }
 
-/* ---- the home that judges ---- */
+/* ---- the home that validates ---- */
 
 static void take_settled(struct rb_js_assignment *assignment)
 {
@@ -275,8 +275,8 @@ void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
 
 /* ---- homes with replicas ---- */
 
-/* The server that judges; 0: none is known. */
-static uint64_t judge_of(const struct rb_js_meta *meta)
+/* The server that validates; 0: none is known. */
+static uint64_t leader_of(const struct rb_js_meta *meta)
 {
     struct rb_js_meta_status status;
     rb_js_feed_status(meta->feed, &status);
@@ -312,14 +312,14 @@ void rb_js_report_send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
 static void report(struct rb_js_meta *meta, struct rb_js_assignment *assignment,
                    enum rb_js_meta_note kind)
 {
-    rb_js_report_send(meta, judge_of(meta), kind, assignment->version,
+    rb_js_report_send(meta, leader_of(meta), kind, assignment->version,
                       assignment->account->account->name, assignment->doc->config.name);
 }
 
 void rb_js_report_owned(struct rb_js_meta *meta, const struct rb_js_stream *stream,
                         struct rb_slice config)
 {
-    rb_js_report_send(meta, judge_of(meta), RB_JS_META_OWNED, stream->created_ns,
+    rb_js_report_send(meta, leader_of(meta), RB_JS_META_OWNED, stream->created_ns,
                       stream->account->account->name, config);
 }
 
@@ -327,10 +327,10 @@ void rb_js_report_answered(struct rb_js_assignment *assignment)
 {
     struct rb_js_meta *meta = assignment->account->js->meta;
     const struct rb_js_meta_record *doc = assignment->doc;
-    uint64_t judge = judge_of(meta);
+    uint64_t leader = leader_of(meta);
     for (uint32_t i = 0; i < doc->members.count; i++) {
         uint64_t node = rb_js_server_number(doc->members.items[i]);
-        if (node != judge) {
+        if (node != leader) {
             rb_js_report_send(meta, node, RB_JS_META_ANSWERED, assignment->version, doc->account,
                               doc->config.name);
         }
@@ -362,7 +362,7 @@ void rb_js_report_consumers(struct rb_js_assignment *assignment, struct rb_slice
     rb_out_printf(&text, "%.*s ", RB_S_ARG(assignment->doc->config.name));
     rb_out_put(&text, consumers);
     if (!text.failed) {
-        rb_js_report_send(js->meta, judge_of(js->meta), RB_JS_META_CONSUMERS, assignment->version,
+        rb_js_report_send(js->meta, leader_of(js->meta), RB_JS_META_CONSUMERS, assignment->version,
                           assignment->account->account->name, rb_out_slice(&text));
     }
     rb_out_deinit(&text);

@@ -1,5 +1,5 @@
 /* advisories.c - advisories about API requests: the audit with requester and answer, limits,
- * snapshots and restores. */
+ * backups and restores. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -33,9 +33,9 @@ static enum rb_err nobody_there(void *ctx, struct rb_home_id to, enum rb_channel
     return RB_ERR_STALE;
 }
 
-static void answer_made(struct rb_js_account *account, struct rb_js_stream *stream,
-                        const struct rb_js_assignment_answer *answer,
-                        const struct rb_js_error *error)
+static void answer_applied(struct rb_js_account *account, struct rb_js_stream *stream,
+                           const struct rb_js_assignment_answer *answer,
+                           const struct rb_js_error *error)
 {
     assert_true(rb_slice_equal(answer->reply, RB_S("reply")));
     assert_true(stream != NULL || error->code != 0);
@@ -51,7 +51,7 @@ static void settled(struct rb_js_assignment *assignment)
 static void open(struct world *w)
 {
     js_rig_open(&w->rig);
-    w->rig.js->api.answer_made = answer_made;
+    w->rig.js->api.answer_applied = answer_applied;
     w->rig.js->settled = settled;
     w->incarnation = w->rig.js->incarnation;
 }
