@@ -51,8 +51,9 @@ struct rb_js;
 struct rb_js_account;
 struct rb_js_assignment;
 struct rb_js_assignment_answer;
-struct rb_js_feed;
 struct rb_js_consumer;
+struct rb_js_endpoint;
+struct rb_js_feed;
 struct rb_js_meta;
 struct rb_js_peers;
 struct rb_js_peers_options;
@@ -178,6 +179,7 @@ enum rb_js_close_stage {
  * (ROOMS).
  */
 struct rb_js_api_hooks {
+    const struct rb_js_endpoint *endpoints; /* the subjects of the API (request/request.h) */
     /**
      * Subscribes the direct get subjects that the stream's configuration asks for; called when the
      * stream starts to serve, and when its configuration changes.
@@ -324,6 +326,13 @@ enum rb_js_wait_tag {
     RB_JS_WAIT_META,
 };
 
+/** What an account's API requests have under way. */
+struct rb_js_requests {
+    struct rb_list all, transfers, gathers,
+        listings; /* of request/, backup/, and two of control/ */
+    uint32_t count, query_count, transfer_count, listing_count;
+};
+
 /** One account's JetStream, on its home shard. */
 struct rb_js_account {
     struct rb_list link;
@@ -352,6 +361,7 @@ struct rb_js_account {
         int64_t bytes; /* memory and storage then */
         bool some;     /* of them counted on another server */
     } reported;        /* this server's last one */
+    struct rb_js_requests requests;
     uint64_t api_total, api_errors;
     uint64_t asked_ns;                 /* barrier.c: when a request last proposed something */
     void *api;                         /* api.c: its specials */

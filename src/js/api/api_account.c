@@ -9,6 +9,7 @@
 #include "base/steps.h"
 #include "core/account/account.h"
 #include "js/api/api_inside.h"
+#include "js/control/control.h"
 #include "js/meta/meta.h"
 
 #define PURGE_PREFIX "$JS.API.ACCOUNT.PURGE."

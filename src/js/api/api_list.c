@@ -10,6 +10,7 @@
 
 #include "base/steps.h"
 #include "js/api/api_inside.h"
+#include "js/control/control.h"
 #include "js/meta/meta.h"
 #include "proto/subject.h"
 

@@ -4,10 +4,7 @@
 
 #include "js/api/api_inside.h"
 #include "js/api/message_get.h"
-#include "js/stream/counter.h"
 #include "proto/subject.h"
-
-#define ARENA_BYTES 1024
 
 #define AT(field) offsetof(struct rb_js_message_get, field)
 static const struct rb_doc_field get_fields[] = {
@@ -158,9 +155,10 @@ static bool go_on_looking(struct rb_chore *chore, uint32_t steps)
     return false;
 }
 
-void rb_js_message_gets_end(struct rb_js_api *api, const struct rb_js_stream *stream)
+void rb_js_message_gets_end(const struct rb_js_stream *stream)
 {
-    for (struct rb_list *at = api->requests.next, *next; at != &api->requests; at = next) {
+    const struct rb_list *all = &stream->account->requests.all;
+    for (struct rb_list *at = all->next, *next; at != all; at = next) {
         struct rb_js_request *request = RB_CONTAINER(at, struct rb_js_request, link);
         next = at->next;
         if (request->reading == stream) {
@@ -223,47 +221,6 @@ struct delete_state {
     uint64_t seq;
     bool erase;
 };
-
-/* Deletes the newest message of a counter. The subject's total afterwards is in the message before
- * it, which is read first. */
-static enum rb_err remove_counted(struct rb_js_stream *stream, uint64_t seq, bool erase,
-                                  uint64_t before_seq, struct rb_msgstore_wait *wait,
-                                  struct rb_js_change *change)
-{
-    struct rb_js_counter_value before = { 0 };
-    struct rb_message message;
-    struct rb_arena *arena;
-    enum rb_err err = rb_msgstore_get(stream->store, before_seq, wait, &message);
-    if (err == RB_ERR_BUSY) {
-        return err;
-    }
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
-        return RB_ERR_MEMORY;
-    }
-    bool read =
-        err != RB_OK || rb_js_counter_read(arena, message.payload, message.header_len, &before);
-    if (read) {
-        rb_js_stream_delete_counted(stream, seq, erase, &before, before_seq, change);
-    }
-    rb_arena_destroy(arena);
-    return read ? RB_OK : RB_ERR_MEMORY;
-}
-
-enum rb_err rb_js_message_remove(struct rb_js_stream *stream, uint64_t seq, bool erase,
-                                 struct rb_msgstore_wait *wait, struct rb_js_change *change)
-{
-    uint8_t bytes[RB_MSGSTORE_SUBJECT_MAX];
-    struct rb_slice subject = rb_slice_of(NULL, 0);
-    if (stream->config->allow_msg_counter) {
-        subject = rb_msgstore_subject_of(stream->store, seq, bytes);
-    }
-    uint64_t before = subject.len == 0 ? 0 : rb_msgstore_last(stream->store, &subject, 1, seq - 1);
-    if (before != 0) {
-        return remove_counted(stream, seq, erase, before, wait, change);
-    }
-    rb_js_stream_delete_message(stream, seq, erase, change);
-    return RB_OK;
-}
 
 /* Deletes the message, answers, or waits for a body. */
 static void delete_message(struct rb_js_request *request)

@@ -1,8 +1,10 @@
-/* api_stream.c - $JS.API.STREAM.*: create, update, info, purge, delete. */
+/* api_stream.c - $JS.API.STREAM.*: create, update, delete, restore, purge. */
 #include <inttypes.h>
 #include <string.h>
 
 #include "js/api/api_inside.h"
+#include "js/backup/backup.h"
+#include "js/control/control.h"
 #include "js/meta/meta.h"
 #include "proto/subject.h"
 
@@ -211,6 +213,16 @@ void rb_js_api_stream_delete(struct rb_js_request *request)
     }
     /* offline streams can be deleted, too */
     rb_js_stream_delete(stream, rb_js_request_change(request, deleted));
+}
+
+void rb_js_api_restore(struct rb_js_request *request)
+{
+    const struct rb_js_stream_config *config = rb_js_restore_read(request);
+    if (config != NULL && rb_js_in_cluster(request->js)) {
+        rb_js_validate_restore(request, config);
+    } else if (config != NULL) {
+        rb_js_restore_begin(request, config);
+    }
 }
 
 /* ---- purge ---- */

@@ -5,6 +5,8 @@
 
 #include "core/account/account.h"
 #include "js/api/api_inside.h"
+#include "js/backup/backup.h"
+#include "js/control/control.h"
 #include "js/meta/meta.h"
 #include "js/stream/stream_inside.h"
 
@@ -212,11 +214,12 @@ enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
 void rb_js_direct_close(struct rb_js_stream *stream)
 {
     struct rb_js_api *api = stream->account->api;
-    if (api == NULL) {
-        return;
+    if (api != NULL) {
+        rb_js_gets_end(api, stream);
     }
-    rb_js_gets_end(api, stream);
-    rb_js_message_gets_end(api, stream);
-    rb_js_transfers_end(api, stream);
-    close_all(api, stream, false);
+    rb_js_message_gets_end(stream);
+    rb_js_transfers_end(stream->account, stream);
+    if (api != NULL) {
+        close_all(api, stream, false);
+    }
 }

@@ -10,7 +10,8 @@
 #include <string.h>
 
 #include "base/steps.h"
-#include "js/control/gather_inside.h"
+#include "js/api/api_inside.h"
+#include "js/control/control.h"
 #include "js/group/peers.h"
 #include "js/meta/meta.h"
 

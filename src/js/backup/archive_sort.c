@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "js/api/api_inside.h"
 #include "js/archive/archive_old.h"
+#include "js/backup/backup.h"
 #include "js/stream/stream_inside.h"
 
 #define FILES_FIRST 64u

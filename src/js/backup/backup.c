@@ -374,21 +374,15 @@ static struct backup *create(struct rb_js_request *request, struct rb_js_stream 
                              const struct backup_request *doc)
 {
     struct rb_js *js = request->js;
-    size_t extra = stream->name.len + request->client.len + doc->deliver_subject.len;
+    size_t extra = request->name.len + request->client.len + doc->deliver_subject.len;
     struct backup *backup = rb_alloc(js->budget, sizeof(*backup) + extra);
     if (backup == NULL) {
         return NULL;
     }
-    struct rb_writer out = rb_writer_over(backup + 1, extra);
+    struct rb_writer out = rb_writer_over(backup + 1, doc->deliver_subject.len);
     struct rb_js_transfer *transfer = &backup->transfer;
     backup->bytes = sizeof(*backup) + extra;
-    transfer->name = rb_slice_of(out.at, stream->name.len);
-    rb_write_slice(&out, stream->name);
-    transfer->client = rb_slice_of(out.at, request->client.len);
-    rb_write_slice(&out, request->client);
-    backup->deliver = rb_slice_of(out.at, doc->deliver_subject.len);
-    rb_write_slice(&out, doc->deliver_subject);
-    transfer->api = request->account->api;
+    backup->deliver = rb_js_copy_into(&out, doc->deliver_subject);
     transfer->stream = stream;
     transfer->end = end;
     transfer->timed.fired = fired;
@@ -406,14 +400,15 @@ static struct backup *create(struct rb_js_request *request, struct rb_js_stream 
     char subject[2 * RB_JS_NAME_MAX];
     int len = snprintf(subject, sizeof(subject), "$JS.SNAPSHOT.ACK.%.*s.%.*s.*.*",
                        RB_S_ARG(stream->name), RB_NUID_LEN, backup->nuid);
-    if (!rb_js_transfer_open(transfer, rb_slice_of(subject, (size_t)len), take_ack)) {
+    if (!rb_js_transfer_open(transfer, request, out.at, rb_slice_of(subject, (size_t)len),
+                             take_ack)) {
         rb_free(js->budget, backup, backup->bytes);
         return NULL;
     }
     return backup;
 }
 
-void rb_js_api_backup(struct rb_js_request *request)
+void rb_js_backup_send(struct rb_js_request *request)
 {
     struct backup_request doc;
     if (rb_js_body_is_empty(request->body)) {

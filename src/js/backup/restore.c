@@ -19,7 +19,7 @@
  * comes from the meta leader, which also deletes it when the restore fails, or the lead moves (meta/lead.c).
  *
  * restore_entry.c applies the entries. `step` names the event that the restore waits for; commands
- * under way keep the restore in memory even if its account is deleted (rule 2 of api_inside.h).
+ * under way keep the restore in memory even if its account is deleted (rule 2 of request.h).
  */
 #include <stdio.h>
 #include <string.h>
@@ -582,16 +582,10 @@ static struct rb_js_restore *create(struct rb_js_request *request,
     if (restore == NULL) {
         return NULL;
     }
-    struct rb_writer out = rb_writer_over(restore + 1, extra);
     struct rb_js_transfer *transfer = &restore->transfer;
     restore->bytes = sizeof(*restore) + extra;
     restore->js = js;
     restore->config = config;
-    transfer->name = rb_slice_of(out.at, request->name.len);
-    rb_write_slice(&out, request->name);
-    transfer->client = rb_slice_of(out.at, request->client.len);
-    rb_write_slice(&out, request->client);
-    transfer->api = request->account->api;
     transfer->end = end;
     transfer->timed.fired = fired;
     restore->chunk_ns = js->now_ns;
@@ -605,7 +599,8 @@ static struct rb_js_restore *create(struct rb_js_request *request,
     char subject[2 * RB_JS_NAME_MAX];
     int len = snprintf(subject, sizeof(subject), "$JS.SNAPSHOT.RESTORE.%.*s.%.*s",
                        RB_S_ARG(request->name), RB_NUID_LEN, restore->nuid);
-    if (!rb_js_transfer_open(transfer, rb_slice_of(subject, (size_t)len), take_chunk)) {
+    if (!rb_js_transfer_open(transfer, request, (uint8_t *)(restore + 1),
+                             rb_slice_of(subject, (size_t)len), take_chunk)) {
         rb_free(js->budget, restore, restore->bytes);
         return NULL;
     }
@@ -637,14 +632,9 @@ static void begin(struct rb_js_request *request, const struct rb_js_stream_confi
     rb_js_answer_send(request, &out, RB_S(""));
 }
 
-void rb_js_api_restore(struct rb_js_request *request)
+void rb_js_restore_begin(struct rb_js_request *request, const struct rb_js_stream_config *config)
 {
-    const struct rb_js_stream_config *config = rb_js_restore_read(request);
-    if (config != NULL && rb_js_in_cluster(request->js)) {
-        rb_js_validate_restore(request, config);
-    } else if (config != NULL) {
-        begin(request, config, NULL);
-    }
+    begin(request, config, NULL);
 }
 
 void rb_js_restore_here(struct rb_js_request *request, struct rb_js_stream *stream)

@@ -1,39 +1,39 @@
 /* transfer.c - the common part of backups and restores (transfer_inside.h). */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "core/account/account.h"
 #include "js/backup/transfer_inside.h"
 
-bool rb_js_transfer_open(struct rb_js_transfer *transfer, struct rb_slice subject,
-                         rb_special_take take)
+bool rb_js_transfer_open(struct rb_js_transfer *transfer, const struct rb_js_request *request,
+                         uint8_t *text, struct rb_slice subject, rb_special_take take)
 {
-    struct rb_js_api *api = transfer->api;
-    if (api->transfer_count >= RB_JS_TRANSFERS_MAX) {
-        return false;
-    }
+    struct rb_js_account *account = request->account;
     transfer->special.take = take;
     transfer->special.ctx = transfer;
-    if (rb_account_listen(api->account->account, subject, &transfer->special) != RB_OK) {
+    if (account->requests.transfer_count >= RB_JS_TRANSFERS_MAX ||
+        rb_account_listen(account->account, subject, &transfer->special) != RB_OK) {
         return false;
     }
-    transfer->listening = true;
-    transfer->account = api->account;
-    transfer->begun_ns = api->account->js->wall_ns;
+    struct rb_writer out = rb_writer_over(text, request->name.len + request->client.len);
+    transfer->name = rb_js_copy_into(&out, request->name);
+    transfer->client = rb_js_copy_into(&out, request->client);
+    transfer->account = account;
+    transfer->begun_ns = account->js->wall_ns;
     rb_timer_init(&transfer->timed.timer, RB_JS_TIMER_API);
-    rb_list_append(&api->transfers, &transfer->link);
-    api->transfer_count++;
+    rb_list_append(&account->requests.transfers, &transfer->link);
+    account->requests.transfer_count++;
     return true;
 }
 
 void rb_js_transfer_close(struct rb_js_transfer *transfer)
 {
-    struct rb_js_api *api = transfer->api;
-    if (transfer->listening) {
-        rb_account_unlisten(api->account->account, &transfer->special);
-        rb_wheel_disarm(&api->account->js->wheel, &transfer->timed.timer);
+    struct rb_js_account *account = transfer->account;
+    if (!rb_list_empty(&transfer->link)) {
+        rb_account_unlisten(account->account, &transfer->special);
+        rb_wheel_disarm(&account->js->wheel, &transfer->timed.timer);
         rb_list_remove(&transfer->link);
-        api->transfer_count--;
-        transfer->listening = false;
+        account->requests.transfer_count--;
     }
 }
 
@@ -46,7 +46,12 @@ void rb_js_transfer_arm(struct rb_js_transfer *transfer, uint64_t after_ns)
 void rb_js_transfer_advise(struct rb_js_transfer *transfer, enum rb_js_transfer_event event,
                            uint64_t bytes, const char *error)
 {
+    static const char *const subjects[] = { "SNAPSHOT_CREATE", "SNAPSHOT_COMPLETE",
+                                            "RESTORE_CREATE", "RESTORE_COMPLETE" };
+    static const char *const types[] = { "snapshot_create", "snapshot_complete", "restore_create",
+                                         "restore_complete" };
     struct rb_js *js = transfer->account->js;
+    char subject[RB_JS_NAME_MAX + 64];
     struct rb_out members;
     rb_out_init(&members, js->budget);
     rb_out_put(&members, RB_S("\"stream\":"));
@@ -72,13 +77,15 @@ void rb_js_transfer_advise(struct rb_js_transfer *transfer, enum rb_js_transfer_
         rb_out_put(&members, RB_S(",\"error\":"));
         rb_out_string(&members, rb_slice_text(error));
     }
-    rb_js_advise_transfer(transfer->account, event, transfer->name, &members);
-    rb_out_deinit(&members);
+    (void)snprintf(subject, sizeof(subject), "$JS.EVENT.ADVISORY.STREAM.%s.%.*s", subjects[event],
+                   RB_S_ARG(transfer->name));
+    rb_js_send_advisory(js, transfer->account, subject, types[event], &members);
 }
 
-void rb_js_transfers_end(struct rb_js_api *api, const struct rb_js_stream *stream)
+void rb_js_transfers_end(struct rb_js_account *account, const struct rb_js_stream *stream)
 {
-    for (struct rb_list *at = api->transfers.next, *next; at != &api->transfers; at = next) {
+    const struct rb_list *all = &account->requests.transfers;
+    for (struct rb_list *at = all->next, *next; at != all; at = next) {
         struct rb_js_transfer *transfer = RB_CONTAINER(at, struct rb_js_transfer, link);
         next = at->next;
         if (stream == NULL || transfer->stream == stream) {

@@ -1,6 +1,7 @@
 /* applied.c - the leader of a stream answers the request that made or changed it, after the meta leader has
  * validated that (validate.c) and this server has carried it out (meta/assign.h). */
-#include "js/api/api_inside.h"
+#include "js/backup/backup.h"
+#include "js/control/control.h"
 #include "js/meta/assignment.h"
 
 void rb_js_answer_applied(struct rb_js_account *account, struct rb_js_stream *stream,

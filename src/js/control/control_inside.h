@@ -1,7 +1,7 @@
-/* control_inside.h - a request that the meta leader validates, as validate.c, validate_members.c and validate_rescue.c share it. */
+/* control_inside.h - a request that the meta leader validates, as the files of this room share it. */
 #pragma once
 
-#include "js/api/api_inside.h"
+#include "js/control/control.h"
 #include "js/meta/meta.h"
 
 /** A request and what is to be proposed for it; in the request's arena. */

@@ -20,7 +20,7 @@ struct asked {
 
 struct rb_js_gather {
     struct rb_js_api_timed timed;
-    struct rb_list link; /* api->gathers */
+    struct rb_list link; /* account->requests.gathers */
     struct rb_js_request *request;
     struct rb_js_gather_options options;
     uint64_t ticket, until_ns;
@@ -59,9 +59,8 @@ static enum rb_err send(struct rb_js_account *account, uint64_t node, uint8_t ki
 
 static struct rb_js_gather *find(const struct rb_js_account *account, uint64_t ticket)
 {
-    const struct rb_js_api *api = account->api;
-    for (struct rb_list *at = api == NULL ? NULL : api->gathers.next;
-         at != NULL && at != &api->gathers; at = at->next) {
+    const struct rb_list *all = &account->requests.gathers;
+    for (struct rb_list *at = all->next; at != all; at = at->next) {
         struct rb_js_gather *gather = RB_CONTAINER(at, struct rb_js_gather, link);
         if (gather->ticket == ticket) {
             return gather;
@@ -122,7 +121,7 @@ void rb_js_report_stranded(const struct rb_js_stream *stream)
     }
 }
 
-void rb_js_api_note(struct rb_js *js, struct rb_home_id from, struct rb_slice body)
+void rb_js_control_note(struct rb_js *js, struct rb_home_id from, struct rb_slice body)
 {
     struct rb_reader in = rb_reader_over(body);
     uint8_t kind = rb_read_u8(&in);
@@ -222,9 +221,9 @@ enum rb_err rb_js_gather_begin(struct rb_js_request *request,
     gather->until_ns = js->now_ns + options->wait_ns;
     gather->timed.fired = fired;
     rb_timer_init(&gather->timed.timer, RB_JS_TIMER_API);
-    struct rb_js_api *api = request->account->api;
-    rb_list_append(&api->gathers, &gather->link);
+    rb_list_append(&request->account->requests.gathers, &gather->link);
     request->gather = gather;
+    request->end_gather = rb_js_gather_end;
     /* Asks in this turn, but not before the caller is done with the request. */
     rb_wheel_arm(&js->wheel, &gather->timed.timer, js->now_ns);
     return RB_OK;

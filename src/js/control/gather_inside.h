@@ -9,7 +9,7 @@
  */
 #pragma once
 
-#include "js/api/api_inside.h"
+#include "js/control/control.h"
 
 /** Each has its own payload, in question and answer. */
 enum rb_js_question {
@@ -66,11 +66,5 @@ void rb_js_reply_to_question(const struct rb_js_asker *asker, enum rb_js_questio
                              struct rb_slice payload);
 /** validate_rescue.c: answers RB_JS_ASK_REMAINS. */
 void rb_js_reply_remains(const struct rb_js_asker *asker, struct rb_slice which);
-/** Asks the meta leader to let the stream go on without a majority. It may be lost. */
-void rb_js_report_stranded(const struct rb_js_stream *stream);
-/** validate_rescue.c: true if the meta leader might do that for this voter, which has no leader. */
-bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream);
 /** validate_rescue.c: takes rb_js_report_stranded(). */
 void rb_js_rescue_stranded(struct rb_js_account *account, struct rb_slice name);
-/** Ends all answers under way of an account. */
-void rb_js_listings_end(struct rb_js_api *api);

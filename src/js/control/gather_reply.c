@@ -14,7 +14,7 @@
 
 /* Infos under way: the names that are still to come are in `names` from `at` on. */
 struct listing {
-    struct rb_list link; /* api->listings */
+    struct rb_list link; /* account->requests.listings */
     struct rb_chore chore;
     struct rb_js_asker asker;
     size_t len, at;
@@ -23,16 +23,17 @@ struct listing {
 
 static void free_listing(struct listing *listing)
 {
-    struct rb_js_api *api = listing->asker.account->api;
-    api->listing_count--;
+    struct rb_js_account *account = listing->asker.account;
+    account->requests.listing_count--;
     rb_list_remove(&listing->link);
-    rb_free(api->account->js->budget, listing, sizeof(*listing) + listing->len);
+    rb_free(account->js->budget, listing, sizeof(*listing) + listing->len);
 }
 
-void rb_js_listings_end(struct rb_js_api *api)
+void rb_js_listings_end(struct rb_js_account *account)
 {
-    while (!rb_list_empty(&api->listings)) {
-        struct listing *listing = RB_CONTAINER(api->listings.next, struct listing, link);
+    while (!rb_list_empty(&account->requests.listings)) {
+        struct listing *listing =
+            RB_CONTAINER(account->requests.listings.next, struct listing, link);
         rb_chore_cancel(&listing->chore);
         free_listing(listing);
     }
@@ -101,9 +102,9 @@ static bool list_some(struct rb_chore *chore, uint32_t steps)
 
 static void reply_infos(const struct rb_js_asker *asker, struct rb_slice names)
 {
-    struct rb_js *js = asker->account->js;
-    struct rb_js_api *api = rb_js_api_of(asker->account);
-    struct listing *listing = api == NULL || api->listing_count >= LISTINGS_MAX
+    struct rb_js_account *account = asker->account;
+    struct rb_js *js = account->js;
+    struct listing *listing = account->requests.listing_count >= LISTINGS_MAX
                                   ? NULL
                                   : rb_alloc(js->budget, sizeof(*listing) + names.len);
     if (listing == NULL) {
@@ -112,8 +113,8 @@ static void reply_infos(const struct rb_js_asker *asker, struct rb_slice names)
     listing->asker = *asker;
     listing->len = names.len;
     memcpy(listing->names, names.ptr, names.len);
-    api->listing_count++;
-    rb_list_append(&api->listings, &listing->link);
+    account->requests.listing_count++;
+    rb_list_append(&account->requests.listings, &listing->link);
     rb_chore_init(&listing->chore, "telling another server of streams", list_some);
     rb_chores_add(&js->core->chores, &listing->chore);
 }

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "core/account/account.h"
-#include "js/api/api_inside.h"
+#include "js/control/control.h"
 #include "js/meta/assignment.h"
 #include "proto/node_hash.h"
 
@@ -49,8 +49,7 @@ static void advise(const struct rb_js_stream *stream, const struct rb_js_consume
                    consumer == NULL ? "STREAM" : "CONSUMER", words[elected], RB_S_ARG(stream->name),
                    consumer == NULL ? "" : ".", consumer == NULL ? 0 : (int)consumer->name.len,
                    consumer == NULL ? "" : (const char *)consumer->name.ptr);
-    (void)snprintf(type, sizeof(type), "io.nats.jetstream.advisory.v1.%s_%s", kind,
-                   events[elected]);
+    (void)snprintf(type, sizeof(type), "%s_%s", kind, events[elected]);
     for (int in_system = 0; in_system < 2; in_system++) {
         struct rb_account *to = in_system ? system : account->account;
         if (to == NULL || !rb_account_wanted(to, rb_slice_text(subject))) {
@@ -58,14 +57,7 @@ static void advise(const struct rb_js_stream *stream, const struct rb_js_consume
         }
         rb_out_init(&members, js->budget);
         put_members(&members, stream, consumer, elected, in_system);
-        if (!members.failed && in_system) {
-            rb_js_advise_system(js, rb_slice_text(subject), rb_slice_text(type),
-                                rb_out_slice(&members));
-        } else if (!members.failed) {
-            rb_js_advise(account, rb_slice_text(subject), rb_slice_text(type),
-                         rb_out_slice(&members));
-        }
-        rb_out_deinit(&members);
+        rb_js_send_advisory(js, in_system ? NULL : account, subject, type, &members);
     }
 }
 
@@ -89,12 +81,8 @@ static void advise_domain(struct rb_js *js)
     rb_js_write_meta_replicas(&members, js);
     rb_out_put(&members, RB_S(",\"cluster\":"));
     rb_out_string(&members, js->settings->cluster);
-    if (!members.failed) {
-        rb_js_advise_system(js, RB_S("$JS.EVENT.ADVISORY.DOMAIN.LEADER_ELECTED"),
-                            RB_S("io.nats.jetstream.advisory.v1.domain_leader_elected"),
-                            rb_out_slice(&members));
-    }
-    rb_out_deinit(&members);
+    rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.DOMAIN.LEADER_ELECTED",
+                        "domain_leader_elected", &members);
 }
 
 void rb_js_lead_changed(struct rb_js_stream *stream, struct rb_js_consumer *consumer, bool leads)

@@ -2,7 +2,7 @@
  * or of the meta group. Besides, the removal of a server. */
 #include <string.h>
 
-#include "js/api/api_inside.h"
+#include "js/control/control.h"
 #include "js/meta/meta.h"
 #include "proto/node_hash.h"
 
@@ -159,7 +159,7 @@ static void move_lead_of(struct rb_js_request *request, const struct rb_js_strea
     step_down(request, &assignment->doc->members, rests, move_stream);
 }
 
-void rb_js_api_stream_stepdown(struct rb_js_request *request)
+void rb_js_control_stream_stepdown(struct rb_js_request *request)
 {
     struct rb_js_stream *stream = rb_js_request_stream(request);
     if (stream != NULL) {
@@ -167,7 +167,7 @@ void rb_js_api_stream_stepdown(struct rb_js_request *request)
     }
 }
 
-void rb_js_api_consumer_stepdown(struct rb_js_request *request)
+void rb_js_control_consumer_stepdown(struct rb_js_request *request)
 {
     struct rb_js_consumer *consumer = rb_js_request_consumer(request);
     if (consumer != NULL) {
@@ -183,7 +183,7 @@ static enum rb_err move_meta(struct rb_js_request *request, struct rb_slice serv
     return rb_js_meta_move(request->js, server);
 }
 
-void rb_js_api_meta_stepdown(struct rb_js_request *request)
+void rb_js_control_meta_stepdown(struct rb_js_request *request)
 {
     step_down(request, NULL, false, move_meta);
 }
@@ -244,12 +244,7 @@ static void advise_removed(struct rb_js *js, const struct rb_js_server *server)
     rb_out_string(&members, rb_slice_text(server->id));
     rb_out_put(&members, RB_S(",\"cluster\":"));
     rb_out_string(&members, js->settings->cluster);
-    if (!members.failed) {
-        rb_js_advise_system(js, RB_S("$JS.EVENT.ADVISORY.SERVER.REMOVED"),
-                            RB_S("io.nats.jetstream.advisory.v1.server_removed"),
-                            rb_out_slice(&members));
-    }
-    rb_out_deinit(&members);
+    rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.SERVER.REMOVED", "server_removed", &members);
 }
 
 static enum rb_err remove_server(struct rb_js *js, uint64_t number)
@@ -266,12 +261,12 @@ static enum rb_err remove_server(struct rb_js *js, uint64_t number)
     return err;
 }
 
-void rb_js_api_server_remove(struct rb_js_request *request)
+void rb_js_control_server_remove(struct rb_js_request *request)
 {
     change_server(request, remove_server);
 }
 
-void rb_js_api_server_evacuate(struct rb_js_request *request)
+void rb_js_control_server_evacuate(struct rb_js_request *request)
 {
     change_server(request, rb_js_meta_empty);
 }

@@ -1,7 +1,7 @@
 /* meta_rescue.c - META.RESCUE: each server that is left validates it, and answers for itself (meta/rescue.c). */
 #include <inttypes.h>
 
-#include "js/api/api_inside.h"
+#include "js/control/control.h"
 #include "js/meta/meta.h"
 
 struct rescue_request {
@@ -54,15 +54,10 @@ static void advise(struct rb_js *js, const struct rb_js_meta_status *status, int
     put_quorums(&members, status, quorum);
     rb_out_put(&members, RB_S(",\"cluster\":"));
     rb_out_string(&members, js->settings->cluster);
-    if (!members.failed) {
-        rb_js_advise_system(js, RB_S("$JS.EVENT.ADVISORY.SERVER.META_RESCUE"),
-                            RB_S("io.nats.jetstream.advisory.v1.meta_rescue"),
-                            rb_out_slice(&members));
-    }
-    rb_out_deinit(&members);
+    rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.SERVER.META_RESCUE", "meta_rescue", &members);
 }
 
-void rb_js_api_meta_rescue(struct rb_js_request *request)
+void rb_js_control_meta_rescue(struct rb_js_request *request)
 {
     struct rb_js *js = request->js;
     struct rescue_request doc = { .quorum_needed = 0 };

@@ -210,7 +210,7 @@ static void give_up(struct rb_js_request *request, bool elected)
                 (elected || is_long_alone(request->account, assignment) ||
                  speaks(&servers, by_members ? &assignment->doc->members : NULL));
     rb_js_servers_close(js, &servers);
-    if (ours && request->endpoint->run == rb_js_api_stream_info &&
+    if (ours && (request->endpoint->flags & RB_JS_OF_REPLICA) != 0 &&
         is_replica(request->account, assignment)) {
         request->leaderless = true;
         rb_js_barrier_add(&request->barrier);

@@ -34,14 +34,6 @@
 #define BUSY_NS UINT64_C(4000000000)   /* a request that has no answer by then gets an error */
 #define ANSWER_NS UINT64_C(2000000000) /* a leader of release 0.2.0 does not report its answer */
 
-const struct rb_js_stream_config *rb_js_config_of(const struct rb_js_account *account,
-                                                  struct rb_slice name)
-{
-    const struct rb_js_assignment *assignment =
-        account->assignments.next == NULL ? NULL : rb_js_assignment_find(account, name);
-    return assignment == NULL ? NULL : &assignment->doc->config;
-}
-
 /* ---- compared with the other streams ---- */
 
 static bool check_limits(struct rb_js_validation *v, const struct rb_js_claimed *others)

@@ -203,7 +203,7 @@ static bool read_peer(struct rb_js_request *request, struct peer_request *ret_do
     return true;
 }
 
-void rb_js_api_peer_remove(struct rb_js_request *request)
+void rb_js_control_peer_remove(struct rb_js_request *request)
 {
     struct peer_request doc;
     struct rb_js_validation *v =
@@ -220,7 +220,7 @@ void rb_js_api_peer_remove(struct rb_js_request *request)
 }
 
 /* A consumer is on all servers of its stream, so none is left that could take a server's place. */
-void rb_js_api_consumer_peer_remove(struct rb_js_request *request)
+void rb_js_control_consumer_peer_remove(struct rb_js_request *request)
 {
     struct peer_request doc;
     if (!read_peer(request, &doc) || rb_js_request_consumer(request) == NULL) {
@@ -304,7 +304,7 @@ static bool move(struct rb_js_validation *v, const struct move_request *doc)
     return add_tags(v, &doc->tags) && rb_js_choose_members(v, &keep, &without) && begin_change(v);
 }
 
-void rb_js_api_move(struct rb_js_request *request)
+void rb_js_control_move(struct rb_js_request *request)
 {
     struct move_request doc;
     if (!rb_js_request_read_optional(request, &move_type, &doc) ||
@@ -323,7 +323,7 @@ void rb_js_api_move(struct rb_js_request *request)
 }
 
 /* The origin stays until its members have everything, so a second cancel changes nothing. */
-void rb_js_api_cancel_move(struct rb_js_request *request)
+void rb_js_control_cancel_move(struct rb_js_request *request)
 {
     struct rb_js_validation *v = rb_js_validation_begin(request, NULL);
     if (v == NULL) {

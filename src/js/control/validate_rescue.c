@@ -398,7 +398,7 @@ static void inquire(struct rb_js_request *request, bool unasked)
     }
 }
 
-void rb_js_api_stream_rescue(struct rb_js_request *request)
+void rb_js_control_stream_rescue(struct rb_js_request *request)
 {
     if (rb_js_request_empty(request)) {
         inquire(request, false);

@@ -60,6 +60,10 @@ static void init(struct rb_js *js, struct rb_account *account, struct rb_js_acco
     own->account = account;
     rb_list_init(&own->streams);
     rb_list_init(&own->sources);
+    rb_list_init(&own->requests.all);
+    rb_list_init(&own->requests.transfers);
+    rb_list_init(&own->requests.gathers);
+    rb_list_init(&own->requests.listings);
     rb_map_init(&own->stream_map, js->budget, 0, name_equal, name_hash);
     rb_js_watches_init(own);
     rb_list_append(&js->accounts, &own->link);

@@ -4,14 +4,14 @@
  * One turn: log -> committed commands applied -> stores -> timers -> consumers deliver -> groups ->
  * requests -> one write of the log.
  */
-#include "js/js.h"
-
 #include <stdio.h>
 #include <string.h>
 
 #include "js/api/api.h"
 #include "js/consumer/consumer.h"
+#include "js/control/control.h"
 #include "js/home/home_inside.h"
+#include "js/js.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
 #include "js/snapshot/snapshots.h"
@@ -394,7 +394,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     js->disk = options->disk;
     rb_list_init(&js->accounts);
     rb_js_notes_init(js);
-    js->notes.take[RB_JS_NOTE_API] = rb_js_api_note;
+    js->notes.take[RB_JS_NOTE_API] = rb_js_control_note;
     rb_list_init(&js->groups_ready);
     rb_list_init(&js->ready);
     rb_list_init(&js->braking);
@@ -415,7 +415,8 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     js->still_limit = (struct rb_log_limit){ .interval_ns = UINT64_C(1000000000) };
     js->republish_limit = js->still_limit;
     js->next_group = RB_JS_HOME_GROUP + 1;
-    js->api = (struct rb_js_api_hooks){ .direct_open = rb_js_direct_open,
+    js->api = (struct rb_js_api_hooks){ .endpoints = rb_js_endpoints,
+                                        .direct_open = rb_js_direct_open,
                                         .direct_close = rb_js_direct_close,
                                         .answer_applied = rb_js_answer_applied,
                                         .config_of = rb_js_config_of,

@@ -227,3 +227,10 @@ void rb_js_assignments_free(struct rb_js_account *account)
         rb_map_deinit(&account->assignment_map);
     }
 }
+
+const struct rb_js_stream_config *rb_js_config_of(const struct rb_js_account *account,
+                                                  struct rb_slice name)
+{
+    const struct rb_js_assignment *assignment = rb_js_assignment_find(account, name);
+    return assignment == NULL ? NULL : &assignment->doc->config;
+}

@@ -125,6 +125,9 @@ struct rb_js_assignment *rb_js_assignment_any(const struct rb_js_account *accoun
 /** The same without those that are deleted. */
 struct rb_js_assignment *rb_js_assignment_find(const struct rb_js_account *account,
                                                struct rb_slice name);
+/** Its configuration; NULL likewise. Also for js->api.config_of. */
+const struct rb_js_stream_config *rb_js_config_of(const struct rb_js_account *account,
+                                                  struct rb_slice name);
 /** True if the server with that name is among `servers`. */
 bool rb_js_is_among(const struct rb_doc_strings *servers, struct rb_slice name);
 #define RB_JS_DROP_MAX 288 /* a server's name has at most 255 bytes */

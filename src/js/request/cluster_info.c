@@ -6,11 +6,11 @@
 #include <string.h>
 
 #include "core/account/account.h"
-#include "js/api/api_inside.h"
 #include "js/consumer/consumer.h"
 #include "js/group/replica.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
+#include "js/request/documents.h"
 #include "proto/node_hash.h"
 
 #define FEW_SERVERS 8u

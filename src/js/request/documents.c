@@ -1,9 +1,10 @@
 /* documents.c - streams, consumers and accounts as JSON, with nats-server's fields in its order. */
+#include "js/request/documents.h"
+
 #include <inttypes.h>
 #include <string.h>
 #include <time.h>
 
-#include "js/api/api_inside.h"
 #include "js/source/source.h"
 
 #define METADATA_LEVEL RB_S("_nats.level")
@@ -321,7 +322,6 @@ void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account 
                                  const struct rb_js_account_figures *figures)
 {
     const struct rb_js_limits *limits = &account->limits;
-    const struct rb_js_api *api = account->api;
     rb_out_printf(out,
                   "\"memory\":%" PRId64 ",\"storage\":%" PRId64 ",\"reserved_memory\":%" PRId64
                   ",\"reserved_storage\":%" PRId64 ",\"streams\":%" PRIu64
@@ -341,8 +341,8 @@ void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account 
     }
     rb_out_printf(out, ",\"api\":{\"level\":%d,\"total\":%" PRIu64 ",\"errors\":%" PRIu64,
                   RB_JS_API_LEVEL, figures->api_total, figures->api_errors);
-    if (api != NULL && api->request_count > 1) {
-        put_number(out, "inflight", api->request_count - 1);
+    if (account->requests.count > 1) {
+        put_number(out, "inflight", account->requests.count - 1);
     }
     rb_out_put(out, RB_S("}"));
 }

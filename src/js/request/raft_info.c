@@ -5,9 +5,10 @@
 #include <inttypes.h>
 
 #include "core/account/account.h"
-#include "js/api/api_inside.h"
 #include "js/doc/duration.h"
+#include "js/group/replica.h"
 #include "js/meta/meta.h"
+#include "js/request/documents.h"
 
 #define NO_TIME "\"0001-01-01T00:00:00Z\""
 

@@ -1,109 +1,213 @@
-/* request.c - what handlers begin with: a request's memory, its body as a document, and common
- * checks. */
+/* request.c - the life of a request: its endpoint is found, it is created, its handler runs, it is
+ * freed. */
+#include "js/request/request.h"
+
 #include <stdio.h>
 #include <string.h>
 
-#include "js/api/api_inside.h"
-#include "proto/gojson.h"
+#include "proto/subject.h"
 
-struct rb_arena *rb_js_request_arena(struct rb_js_request *request)
+/* Wildcards in requests ("CONSUMER.CREATE.S.C.>") are ordinary words. */
+const struct rb_js_endpoint *rb_js_endpoint_find(const struct rb_js *js, struct rb_slice path,
+                                                 bool system)
 {
-    if (request->arena == NULL && rb_arena_create(2048, &request->arena) != RB_OK) {
-        request->arena = NULL;
-        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
-    }
-    return request->arena;
-}
-
-bool rb_js_request_fits(struct rb_js_request *request, uint32_t count, uint32_t stored,
-                        const char *what)
-{
-    char text[96];
-    if (count <= RB_JS_LIST_MAX || count <= stored) {
-        return true;
-    }
-    (void)snprintf(text, sizeof(text), "%u %s, maximum allowed are %u", count, what,
-                   RB_JS_LIST_MAX);
-    rb_js_answer_code(request, RB_JS_E_STREAM_CONFIG, text);
-    return false;
-}
-
-bool rb_js_request_read(struct rb_js_request *request, const struct rb_doc_type *type, bool lenient,
-                        void *doc)
-{
-    char why[RB_DOC_ERROR_MAX];
-    struct rb_arena *arena = rb_js_request_arena(request);
-    if (arena == NULL) {
-        return false;
-    }
-    /* A server that is not strict tries strict reading first, since that accepts an empty body as
-     * an empty document. */
-    if ((!lenient && rb_doc_read(arena, type, request->body, true, doc, why)) ||
-        ((lenient || !request->js->settings->strict) &&
-         rb_doc_read(arena, type, request->body, false, doc, why))) {
-        return true;
-    }
-    rb_js_answer_code(request, RB_JS_E_JSON, why);
-    return false;
-}
-
-/* True if the body begins like an object or array. */
-static bool is_document(struct rb_slice body)
-{
-    size_t at = 0;
-    while (at < body.len && strchr(" \t\r\n\v\f", body.ptr[at]) != NULL && body.ptr[at] != 0) {
-        at++;
-    }
-    return at < body.len && (body.ptr[at] == '{' || body.ptr[at] == '[');
-}
-
-bool rb_js_request_read_optional(struct rb_js_request *request, const struct rb_doc_type *type,
-                                 void *doc)
-{
-    if (!is_document(request->body)) {
-        rb_doc_init(type, doc);
-        return true;
-    }
-    return rb_js_request_read(request, type, false, doc);
-}
-
-bool rb_js_body_is_empty(struct rb_slice body)
-{
-    char why[RB_GOJSON_ERROR_MAX];
-    if (body.len == 0) {
-        return true;
-    }
-    if (!rb_gojson_valid(body, why)) {
-        return false;
-    }
-    /* The text is valid JSON, so an empty object is two brackets among blanks. */
-    size_t open = 0, close = 0;
-    for (size_t i = 0; i < body.len; i++) {
-        if (body.ptr[i] == '{') {
-            open++;
-        } else if (body.ptr[i] == '}') {
-            close++;
-        } else if (strchr(" \t\r\n", body.ptr[i]) == NULL) {
-            return false;
+    const struct rb_js_endpoint *endpoint = js->api.endpoints;
+    bool clustered = rb_js_in_cluster(js);
+    for (; endpoint->run != NULL; endpoint++) {
+        bool of_this_account =
+            endpoint == js->api.endpoints || system == ((endpoint->flags & RB_JS_SYSTEM_ONLY) != 0);
+        bool is_known = clustered || (endpoint->flags & RB_JS_IN_CLUSTER) == 0;
+        if (of_this_account && is_known &&
+            rb_subject_match(rb_slice_text(endpoint->subject), path)) {
+            return endpoint;
         }
     }
-    return open == 1 && close == 1;
+    bool cluster = rb_slice_starts(path, RB_S("META.")) || rb_slice_starts(path, RB_S("SERVER.")) ||
+                   rb_slice_starts(path, RB_S("ACCOUNT."));
+    return system && (clustered || !cluster) ? endpoint : NULL;
 }
 
-bool rb_js_request_empty(struct rb_js_request *request)
+static void dispatch(struct rb_js_barrier *barrier)
 {
-    if (!rb_js_body_is_empty(request->body)) {
-        rb_js_answer_code(request, RB_JS_E_NOT_EMPTY, NULL);
-        return false;
-    }
-    return true;
-}
-
-bool rb_js_request_enabled(struct rb_js_request *request)
-{
-    if (!request->account->enabled) {
+    struct rb_js_request *request = RB_CONTAINER(barrier, struct rb_js_request, barrier);
+    struct rb_js *js = request->js;
+    const struct rb_js_endpoint *endpoint = request->endpoint;
+    bool clustered = rb_js_in_cluster(js);
+    if (clustered && (endpoint->flags & RB_JS_OF_META) != 0 && !rb_js_meta_leads(js)) {
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* it has just lost the lead */
+    } else if (endpoint->run == NULL) {
         rb_js_answer_code(request, RB_JS_E_NOT_ENABLED, NULL);
-        return false;
+    } else if ((endpoint->flags & RB_JS_CLUSTER_ONLY) != 0 && !clustered) {
+        rb_js_answer_code(request, RB_JS_E_NEEDS_CLUSTER, NULL);
+    } else if ((endpoint->flags & RB_JS_SILENT_UNKNOWN) == 0 &&
+               rb_js_level_refused(request->headers)) {
+        rb_js_answer_code(request, RB_JS_E_API_LEVEL, NULL);
+    } else if ((endpoint->flags & RB_JS_LATE) != 0 || rb_js_request_enabled(request)) {
+        endpoint->run(request);
     }
-    return true;
+    rb_laps_take(&js->core->laps, js->env, endpoint->type);
+}
+
+/* Puts the tokens after the endpoint's words into name, consumer and rest: the last '*' tokens of
+ * its subject. */
+static void split_names(struct rb_js_request *request, struct rb_slice path)
+{
+    struct rb_slice *into[] = { &request->name, &request->consumer };
+    if ((request->endpoint->flags & RB_JS_OF_ACCOUNT) != 0) {
+        into[0] = &request->rest;
+        into[1] = &request->name;
+    }
+    const char *pattern = request->endpoint->subject;
+    struct rb_tokens tokens = rb_tokens_over(path);
+    struct rb_tokens words = rb_tokens_over(rb_slice_text(pattern));
+    struct rb_slice token, word;
+    for (uint32_t count = 0; rb_tokens_next(&words, &word) && rb_tokens_next(&tokens, &token);) {
+        if (rb_slice_equal(word, RB_S(">"))) {
+            request->rest = rb_slice_of(token.ptr, (size_t)(path.ptr + path.len - token.ptr));
+            return;
+        }
+        if (rb_slice_equal(word, RB_S("*"))) {
+            *into[count++] = token;
+        }
+    }
+}
+
+bool rb_js_request_allowed(const struct rb_js_account *account,
+                           const struct rb_js_endpoint *endpoint)
+{
+    const struct rb_js_settings *settings = account->js->settings;
+    bool query = (endpoint->flags & RB_JS_QUERY) != 0;
+    uint32_t most = query ? settings->queries_max : settings->requests_max;
+    return (query ? account->requests.query_count
+                  : account->requests.count - account->requests.query_count) <
+           (most == 0 ? RB_JS_REQUESTS_MAX : most);
+}
+
+struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
+                                           const struct rb_js_endpoint *endpoint,
+                                           const struct rb_js_request_parts *parts)
+{
+    struct rb_js *js = account->js;
+    struct rb_slice prefix = RB_S("$JS.API.");
+    size_t extra =
+        prefix.len + parts->path.len + parts->reply.len + parts->payload.len + parts->client.len;
+    struct rb_js_request *request = rb_alloc(js->budget, sizeof(*request) + extra);
+    if (request == NULL) {
+        return NULL;
+    }
+    struct rb_writer out = rb_writer_over(request + 1, extra);
+    request->bytes = sizeof(*request) + extra;
+    request->js = js;
+    request->account = account;
+    request->endpoint = endpoint;
+    request->subject = rb_slice_of(rb_js_copy_into(&out, prefix).ptr, prefix.len + parts->path.len);
+    request->path = rb_js_copy_into(&out, parts->path);
+    split_names(request, request->path);
+    request->reply = rb_js_copy_into(&out, parts->reply);
+    struct rb_slice payload = rb_js_copy_into(&out, parts->payload);
+    request->headers = rb_slice_of(payload.ptr, parts->header_len);
+    request->body = rb_slice_of(payload.ptr + parts->header_len, payload.len - parts->header_len);
+    request->client = rb_js_copy_into(&out, parts->client);
+    rb_list_init(&request->chore.link);
+    request->barrier = (struct rb_js_barrier){ .account = account,
+                                               .stream = request->name,
+                                               .changes = (endpoint->flags & RB_JS_QUERY) == 0,
+                                               .run = dispatch };
+    rb_list_init(&request->barrier.link);
+    rb_list_init(&request->read.link);
+    rb_timer_init(&request->timed.timer, RB_JS_TIMER_API);
+    rb_list_append(&account->requests.all, &request->link);
+    account->requests.count++;
+    account->requests.query_count += (endpoint->flags & RB_JS_QUERY) != 0;
+    return request;
+}
+
+struct rb_js_request *rb_js_request_validated(struct rb_js_account *account, struct rb_slice type,
+                                              struct rb_slice stream, struct rb_slice reply,
+                                              struct rb_slice client)
+{
+    char path[RB_JS_NAME_MAX + 64];
+    for (const struct rb_js_endpoint *at = account->js->api.endpoints; at->run != NULL; at++) {
+        const char *star = strchr(at->subject, '*');
+        if (star != NULL && star[1] == '\0' && rb_slice_equal(rb_slice_text(at->type), type)) {
+            (void)snprintf(path, sizeof(path), "%.*s%.*s", (int)(star - at->subject), at->subject,
+                           RB_S_ARG(stream));
+            const struct rb_js_request_parts parts = { .path = rb_slice_text(path),
+                                                       .reply = reply,
+                                                       .client = client };
+            return rb_js_request_create(account, at, &parts);
+        }
+    }
+    return NULL;
+}
+
+/* The request ceases to be one of its account's. */
+static void detach(struct rb_js_request *request)
+{
+    if (request->gather != NULL) {
+        request->end_gather(request);
+    }
+    rb_list_remove(&request->link);
+    if (request->account != NULL) {
+        request->account->requests.count--;
+        request->account->requests.query_count -= (request->endpoint->flags & RB_JS_QUERY) != 0;
+        request->account = NULL;
+    }
+}
+
+void rb_js_request_free(struct rb_js_request *request)
+{
+    rb_msgstore_forget(&request->wait.wait);
+    rb_list_remove(&request->barrier.link);
+    rb_list_remove(&request->read.link);
+    detach(request);
+    rb_wheel_disarm(&request->js->wheel, &request->timed.timer);
+    rb_chore_cancel(&request->chore);
+    rb_msgstore_scan_destroy(request->scan);
+    for (uint32_t i = 0; i < RB_JS_REQUEST_LISTS; i++) {
+        rb_out_deinit(&request->lists[i]);
+    }
+    if (request->arena != NULL) {
+        rb_arena_destroy(request->arena);
+    }
+    rb_free(request->js->budget, request, request->bytes);
+}
+
+void rb_js_requests_end(struct rb_js_account *account)
+{
+    struct rb_list *at;
+    while ((at = rb_list_pop(&account->requests.all)) != NULL) {
+        struct rb_js_request *request = RB_CONTAINER(at, struct rb_js_request, link);
+        if (request->finish != NULL || request->proposes) {
+            if (request->js->closing && rb_js_in_cluster(request->js)) {
+                rb_js_answer_unknown_outcome(request);
+            }
+            detach(request);
+            rb_list_append(&request->js->orphans, at);
+        } else if (request->left_here && request->js->closing) {
+            rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* no other server will answer */
+        } else {
+            rb_js_request_free(request);
+        }
+    }
+}
+
+static void change_done(struct rb_js_change *change, struct rb_js_stream *stream,
+                        const struct rb_js_outcome *outcome)
+{
+    struct rb_js_request *request = RB_CONTAINER(change, struct rb_js_request, change);
+    if (request->account == NULL) {
+        rb_js_request_free(request); /* rule 2 of request.h */
+    } else if (outcome->error.code != 0) {
+        rb_js_answer_error(request, &outcome->error);
+    } else {
+        request->finish(request, stream, outcome);
+    }
+}
+
+struct rb_js_change *rb_js_request_change(struct rb_js_request *request, rb_js_finish finish)
+{
+    request->finish = finish;
+    request->change.done = change_done;
+    return &request->change;
 }

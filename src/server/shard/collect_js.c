@@ -2,9 +2,9 @@
 #include <stdlib.h>
 
 #include "base/steps.h"
-#include "js/api/api.h"
 #include "js/group/replica.h"
 #include "js/meta/assignment.h"
+#include "js/request/documents.h"
 #include "js/source/source.h"
 #include "server/jetstream/jetstream.h"
 #include "server/shard/shard.h"

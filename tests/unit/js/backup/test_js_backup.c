@@ -8,10 +8,10 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/api/api_inside.h"
+#include "js/backup/backup.h"
 #include "js/consumer/consumer.h"
-#include "js_rig.h"
 #include "js/stream/stream_inside.h"
+#include "js_rig.h"
 #include "old_archive.h"
 #include "proto/s2.h"
 #include "storage/disk/sim.h"
@@ -235,10 +235,10 @@ static void receivers_that_stop_are_left(void **state)
     js_rig_forget(rig);
     assert_non_null(
         js_rig_request(rig, "$JS.API.STREAM.SNAPSHOT.S", NULL, "{\"deliver_subject\":\"nobody\"}"));
-    struct rb_js_api *api = js_rig_js_account(rig)->api;
-    assert_int_equal(api->transfer_count, 1);
+    struct rb_js_requests *requests = &js_rig_js_account(rig)->requests;
+    assert_int_equal(requests->transfer_count, 1);
     js_rig_advance(rig, UINT64_C(3000) * MS);
-    assert_int_equal(api->transfer_count, 0);
+    assert_int_equal(requests->transfer_count, 0);
 }
 
 static void damaged_archives_leave_nothing(void **state)
@@ -281,8 +281,8 @@ static void abandoned_restores_leave_nothing(void **state)
     assert_non_null(js_rig_stream(rig, "S"));
     assert_null(js_rig_request(rig, "s.x", NULL, "stray")); /* it listens to nobody's subject yet */
     js_rig_advance(rig, UINT64_C(12000) * MS);
-    struct rb_js_api *api = js_rig_js_account(rig)->api;
-    assert_int_equal(api->transfer_count, 0);
+    struct rb_js_requests *requests = &js_rig_js_account(rig)->requests;
+    assert_int_equal(requests->transfer_count, 0);
     assert_null(js_rig_stream(rig, "S"));
     free(archive.bytes);
 }

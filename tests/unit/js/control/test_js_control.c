@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "core/deliver/deliver.h"
-#include "js/api/api_inside.h"
+#include "js/control/control.h"
 #include "js/group/replica.h"
 #include "js/meta/meta.h"
 #include "servers_rig.h"

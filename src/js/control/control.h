@@ -1,0 +1,67 @@
+/* control.h - the API in a cluster: which server answers a request, what the meta leader decides
+ * about it, and requests that control the cluster (docs/jetstream-cluster.md).
+ *
+ *   request --> responder.c: one server goes on --> handler
+ *     changes a stream:  validate*.c --record--> meta/ --> applied.c: the stream's leader answers
+ *     needs other servers:  gather.c --question--> gather_reply.c
+ */
+#pragma once
+
+#include "js/request/request.h"
+
+/** Begins a request that every server of the cluster received. One of them answers it. */
+void rb_js_choose_responder(struct rb_js_request *request);
+
+/**
+ * The meta leader decides about a stream of the cluster. The requests come as far as those on a
+ * single server before a stream is made, changed or deleted.
+ */
+void rb_js_validate_create(struct rb_js_request *request, struct rb_js_stream_config *config);
+void rb_js_validate_update(struct rb_js_request *request, struct rb_js_stream_config *config);
+void rb_js_validate_delete(struct rb_js_request *request);
+void rb_js_validate_restore(struct rb_js_request *request,
+                            const struct rb_js_stream_config *config);
+/** Answers with names, or infos of the streams; `subject` empty: of all. */
+void rb_js_cluster_list(struct rb_js_request *request, struct rb_slice subject, uint64_t offset,
+                        bool infos);
+void rb_js_cluster_account_info(struct rb_js_request *request);
+
+/** True if none of the stream's servers is there. */
+bool rb_js_all_offline(struct rb_js *js, const struct rb_js_assignment *assignment);
+
+/* Handlers of endpoints */
+void rb_js_control_stream_stepdown(struct rb_js_request *request);
+void rb_js_control_consumer_stepdown(struct rb_js_request *request);
+void rb_js_control_meta_stepdown(struct rb_js_request *request);
+void rb_js_control_server_remove(struct rb_js_request *request);
+void rb_js_control_server_evacuate(struct rb_js_request *request);
+void rb_js_control_peer_remove(struct rb_js_request *request);
+void rb_js_control_cancel_move(struct rb_js_request *request);
+void rb_js_control_consumer_peer_remove(struct rb_js_request *request);
+void rb_js_control_move(struct rb_js_request *request);
+void rb_js_control_stream_rescue(struct rb_js_request *request);
+void rb_js_control_meta_rescue(struct rb_js_request *request);
+void rb_js_control_forward(struct rb_js_request *request);
+
+/* For a replica without a leader */
+/**
+ * Tells that the stream and its consumers have no leader, at most each ten seconds. `left`: advisories that
+ * may still be sent in this turn.
+ */
+void rb_js_advise_lost(struct rb_js_stream *stream, uint32_t *left);
+/** Asks the meta leader to let the stream go on without a majority. It may be lost. */
+void rb_js_report_stranded(const struct rb_js_stream *stream);
+/** True if the meta leader might do that for this voter, which has no leader. */
+bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream);
+
+/* For the home */
+/** For js->api.answer_applied. */
+void rb_js_answer_applied(struct rb_js_account *account, struct rb_js_stream *stream,
+                          const struct rb_js_assignment_answer *answer,
+                          const struct rb_js_error *error);
+/** For js->api.lead_changed: sends the advisories about it. */
+void rb_js_lead_changed(struct rb_js_stream *stream, struct rb_js_consumer *consumer, bool leads);
+/** Takes a note of kind RB_JS_NOTE_API: questions of other homes, and their answers. */
+void rb_js_control_note(struct rb_js *js, struct rb_home_id from, struct rb_slice body);
+/** Ends the lists that the account is writing for other servers. */
+void rb_js_listings_end(struct rb_js_account *account);

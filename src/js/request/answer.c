@@ -1,0 +1,176 @@
+/* answer.c - the answer to a request: it is sent, counted, and reported to the audit. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "core/account/account.h"
+#include "js/group/saved.h"
+#include "js/request/request.h"
+
+#define AUDIT_SUBJECT "$JS.EVENT.ADVISORY.API"
+
+void rb_js_send_advisory(struct rb_js *js, struct rb_js_account *account, const char *subject,
+                         const char *type, struct rb_out *members)
+{
+    char text[96];
+    (void)snprintf(text, sizeof(text), "io.nats.jetstream.advisory.v1.%s", type);
+    if (!members->failed && account == NULL) {
+        rb_js_advise_system(js, rb_slice_text(subject), rb_slice_text(text), rb_out_slice(members));
+    } else if (!members->failed) {
+        rb_js_advise(account, rb_slice_text(subject), rb_slice_text(text), rb_out_slice(members));
+    }
+    rb_out_deinit(members);
+}
+
+static void advise_audit(struct rb_js_request *request, struct rb_slice response)
+{
+    struct rb_js_account *account = request->account;
+    if (!rb_account_wanted(account->account, RB_S(AUDIT_SUBJECT))) {
+        return;
+    }
+    struct rb_out members;
+    rb_out_init(&members, request->js->budget);
+    rb_out_put(&members, RB_S("\"server\":"));
+    rb_out_string(&members, request->js->settings->server_name);
+    if (request->client.len > 0) {
+        rb_out_put(&members, RB_S(",\"client\":"));
+        rb_out_put(&members, request->client);
+    }
+    rb_out_put(&members, RB_S(",\"subject\":"));
+    rb_out_string(&members, request->subject);
+    if (request->body.len > 0) {
+        rb_out_put(&members, RB_S(",\"request\":"));
+        rb_out_string(&members, request->body);
+    }
+    rb_out_put(&members, RB_S(",\"response\":"));
+    rb_out_string(&members, response);
+    rb_js_send_advisory(request->js, account, AUDIT_SUBJECT, "api_audit", &members);
+}
+
+static void take_answer(struct rb_js_account *system, struct rb_slice forwarded)
+{
+    struct rb_reader in = rb_reader_over(forwarded);
+    struct rb_slice reply = rb_js_get_text(&in);
+    (void)rb_js_send(system, reply, RB_S(""), RB_S(""), 0, rb_js_get_text(&in));
+}
+
+/* Only the system account's home is sure to know the client's inbox already. */
+static void forward_answer(const struct rb_js_request *request, struct rb_slice answer)
+{
+    const struct rb_account *system = rb_account_system(request->js->core);
+    struct rb_out out;
+    rb_out_init(&out, request->js->budget);
+    rb_js_put_text(&out, request->reply);
+    rb_js_put_text(&out, answer);
+    if (system != NULL && request->reply.len > 0 && !out.failed) {
+        /* An error: the client's request times out. */
+        (void)!rb_js_meta_forward(request->js, system->name, take_answer, rb_out_slice(&out));
+    }
+    rb_out_deinit(&out);
+}
+
+void rb_js_answer_begin(struct rb_js_request *request, struct rb_out *out)
+{
+    rb_out_init(out, request->js->budget);
+    rb_out_printf(out, "{\"type\":\"io.nats.jetstream.api.v1.%s_response\"",
+                  request->endpoint->type);
+}
+
+static void send(struct rb_js_request *request, struct rb_out *out, struct rb_slice headers,
+                 bool failed)
+{
+    struct rb_js_account *account = request->account;
+    rb_out_put(out, RB_S("}"));
+    if (out->failed) {
+        rb_out_deinit(out); /* no memory: the client's request times out */
+        rb_js_request_free(request);
+        return;
+    }
+    struct rb_slice body = rb_out_slice(out);
+    if (request->of_system) {
+        forward_answer(request, body);
+    } else if (request->reply.len > 0 && headers.len == 0) {
+        (void)rb_js_send(account, request->reply, RB_S(""), RB_S(""), 0, body);
+    } else if (request->reply.len > 0) {
+        struct rb_out with;
+        rb_out_init(&with, request->js->budget);
+        rb_out_put(&with, headers);
+        rb_out_put(&with, body);
+        if (!with.failed) {
+            (void)rb_js_send(account, request->reply, RB_S(""), RB_S(""), (uint32_t)headers.len,
+                             rb_out_slice(&with));
+        }
+        rb_out_deinit(&with);
+    }
+    uint32_t flags = request->endpoint->flags;
+    if (!request->of_system &&
+        ((flags & RB_JS_NO_AUDIT) == 0 || (failed && (flags & RB_JS_AUDIT_ERRORS) != 0))) {
+        struct rb_js *js = request->js;
+        account->api_total++;
+        atomic_fetch_add_explicit(&js->shared->api_total, 1, memory_order_relaxed);
+        rb_counter_add(&js->stats.api_total, 1);
+        if (failed) {
+            account->api_errors++;
+            atomic_fetch_add_explicit(&js->shared->api_errors, 1, memory_order_relaxed);
+            rb_counter_add(&js->stats.api_errors, 1);
+        }
+        advise_audit(request, body);
+    }
+    rb_out_deinit(out);
+    rb_js_request_free(request);
+}
+
+void rb_js_answer_send(struct rb_js_request *request, struct rb_out *out, struct rb_slice headers)
+{
+    send(request, out, headers, false);
+}
+
+static void begin_error(struct rb_js_request *request, const struct rb_js_error *error,
+                        struct rb_out *out)
+{
+    rb_js_answer_begin(request, out);
+    rb_out_put(out, RB_S(",\"error\":"));
+    rb_js_error_write(out, error);
+    rb_out_put(out, rb_slice_text(request->endpoint->tail));
+}
+
+void rb_js_answer_error(struct rb_js_request *request, const struct rb_js_error *error)
+{
+    struct rb_out out;
+    begin_error(request, error, &out);
+    send(request, &out, RB_S(""), true);
+}
+
+void rb_js_answer_code(struct rb_js_request *request, uint16_t code, const char *detail)
+{
+    struct rb_js_error error;
+    rb_js_error_set(&error, code, detail);
+    rb_js_answer_error(request, &error);
+}
+
+void rb_js_answer_page(struct rb_out *out, uint64_t total, uint64_t offset, uint32_t limit)
+{
+    rb_out_printf(out, ",\"total\":%" PRIu64 ",\"offset\":%" PRIu64 ",\"limit\":%" PRIu32, total,
+                  offset, limit);
+}
+
+void rb_js_answer_success(struct rb_js_request *request)
+{
+    struct rb_out out;
+    rb_js_answer_begin(request, &out);
+    rb_out_put(&out, RB_S(",\"success\":true"));
+    rb_js_answer_send(request, &out, RB_S(""));
+}
+
+void rb_js_answer_unknown_outcome(struct rb_js_request *request)
+{
+    struct rb_js_error error;
+    struct rb_out out;
+    rb_js_error_set(&error, RB_JS_E_UNAVAILABLE, NULL);
+    begin_error(request, &error, &out);
+    rb_out_put(&out, RB_S("}"));
+    if (!out.failed && !request->of_system && request->reply.len > 0) {
+        (void)rb_js_send(request->account, request->reply, RB_S(""), RB_S(""), 0,
+                         rb_out_slice(&out));
+    }
+    rb_out_deinit(&out);
+}

@@ -1,0 +1,92 @@
+/* documents.h - streams, consumers, accounts and replicas as JSON, for answers, advisories and the
+ * monitor. */
+#pragma once
+
+#include "js/consumer/consumer.h"
+#include "js/meta/meta.h"
+#include "js/stream/stream.h"
+
+/** A replica of a stream as the monitor shows it. */
+struct rb_js_replica_view {
+    bool leads;         /* also the only replica */
+    char leader[256];   /* a server's name; empty: not known */
+    char group[32];     /* rb_js_group_name */
+    const char *behind; /* reason why it does not have everything; NULL: it has */
+};
+void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_view *ret_view);
+/**
+ * Writes the name that nats-server's tools know the group of a stream by, or that of its `consumer`
+ * if that is not empty. Empty: the cluster has no record of the stream.
+ */
+void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consumer, char out[32]);
+/** One server that has a replica of a stream. Only the stream's leader knows `current` and `lag`. */
+struct rb_js_member_state {
+    struct rb_slice server; /* borrowed from the stream's record */
+    bool current, offline;
+    uint64_t lag; /* committed entries that it lacks */
+};
+/** Writes at most `max` servers of a stream in a cluster, sorted by name; returns their number. */
+uint32_t rb_js_member_states(const struct rb_js_stream *stream, struct rb_js_member_state *out,
+                             uint32_t max);
+
+/* Unless it says otherwise, each function writes members without braces and a leading comma. */
+void rb_js_write_stream_info(struct rb_out *out, struct rb_js_stream *stream);
+void rb_js_write_stream_state(struct rb_out *out, struct rb_js_stream *stream);
+/** Writes the members of "cluster": who leads, and where the replicas are. */
+void rb_js_write_stream_cluster(struct rb_out *out, const struct rb_js_stream *stream);
+/** Writes the state of a replica's group, for /raftz; nothing if the stream is alone. */
+void rb_js_write_raft_group(struct rb_out *out, const struct rb_js_stream *stream);
+/** Writes "mirror" or "sources" with their progress; nothing if the stream has none. */
+void rb_js_write_origins(struct rb_out *out, const struct rb_js_stream *stream);
+void rb_js_write_consumer_info(struct rb_out *out, struct rb_js_consumer *consumer,
+                               bool dynamic_metadata);
+/**
+ * Writes `,"why":...` while the consumer has something to deliver and does not. For the monitor
+ * only: strict clients refuse unknown keys.
+ */
+void rb_js_write_consumer_why(struct rb_out *out, struct rb_js_consumer *consumer);
+void rb_js_write_account_info(struct rb_out *out, struct rb_js_account *account);
+
+struct rb_js_info_options {
+    bool dynamic_metadata, cluster;    /* in a cluster, all infos have the latter */
+    bool no_domain;                    /* leaves out the domain, as answers to CREATE do */
+    bool alternates;                   /* as STREAM.INFO has them */
+    struct rb_slice subjects, deleted; /* lists as JSON; empty: without */
+};
+void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
+                      const struct rb_js_info_options *options);
+/** Writes the state of a stream: {...}. */
+void rb_js_write_state(struct rb_out *out, struct rb_js_stream *stream,
+                       const struct rb_js_info_options *options);
+/** What an account uses, on this server or in its whole cluster. */
+struct rb_js_account_figures {
+    int64_t memory, storage, reserved_memory, reserved_storage;
+    uint64_t streams, consumers, api_total, api_errors;
+};
+void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account *account,
+                                 const struct rb_js_account_figures *figures);
+/** Identity of this incarnation of the stream: 8 letters and digits. */
+void rb_js_stream_identity(const struct rb_js_stream *stream, char out[9]);
+/** Adds quoted base64, as in JSON. */
+void rb_out_base64(struct rb_out *out, struct rb_slice bytes);
+
+/** The servers of the cluster, this one first. */
+struct rb_js_servers {
+    struct rb_js_server *items;
+    uint32_t count, cap;
+};
+/** False: memory refused, and none are listed. Always close it. */
+bool rb_js_servers_open(struct rb_js *js, struct rb_js_servers *ret_servers);
+void rb_js_servers_close(struct rb_js *js, struct rb_js_servers *servers);
+/** NULL: not known. */
+const struct rb_js_server *rb_js_server_named(const struct rb_js_servers *servers,
+                                              struct rb_slice name);
+/** Writes `,"cluster":{...}` for a stream, or for its `consumer` if that is not empty. */
+void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
+                         struct rb_slice consumer);
+/** Writes `,"alternates":[...]`: the stream and its mirrors in the cluster; nothing without mirrors. */
+void rb_js_write_alternates(struct rb_out *out, const struct rb_js_stream *stream);
+/** Writes `,"replicas":[...]` with this server among them, or nothing if there are none. */
+void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream);
+/** The same of the meta group. */
+void rb_js_write_meta_replicas(struct rb_out *out, struct rb_js *js);
