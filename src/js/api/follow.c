@@ -81,13 +81,11 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
 /* Changes when a server comes or goes. */
 static uint64_t sum_online(struct rb_js *js)
 {
-    struct rb_js_servers servers;
+    const struct rb_js_servers *servers = rb_js_meta_servers(js);
     uint64_t sum = 0;
-    (void)rb_js_servers_open(js, &servers);
-    for (uint32_t i = 0; i < servers.count; i++) {
-        sum += servers.items[i].online ? servers.items[i].number : 0;
+    for (uint32_t i = 0; i < servers->count; i++) {
+        sum += servers->items[i].online ? servers->items[i].number : 0;
     }
-    rb_js_servers_close(js, &servers);
     return sum;
 }
 

@@ -25,7 +25,7 @@ struct rb_js_gather {
     struct rb_js_gather_options options;
     uint64_t ticket, until_ns;
     uint32_t count;
-    struct asked asked[RB_RAFT_MEMBERS_MAX];
+    struct asked asked[RB_JS_SERVERS_MAX];
     size_t bytes;
     uint8_t payload[];
 };
@@ -111,13 +111,11 @@ enum rb_err rb_js_gather_reply(const struct rb_js_asker *asker, struct rb_slice 
 
 void rb_js_report_stranded(const struct rb_js_stream *stream)
 {
-    struct rb_js_meta_status status;
-    rb_js_feed_status(stream->account->js->options.feed, &status);
+    struct rb_slice leader = rb_slice_text(rb_js_meta_status_of(stream->account->js)->leader);
     if (rb_js_meta_leads(stream->account->js)) {
         rb_js_rescue_stranded(stream->account, stream->name);
-    } else if (status.leader[0] != '\0') {
-        (void)send(stream->account, rb_js_server_number(rb_slice_text(status.leader)), STRANDED, 0,
-                   stream->name);
+    } else if (leader.len > 0) {
+        (void)send(stream->account, rb_js_server_number(leader), STRANDED, 0, stream->name);
     }
 }
 
@@ -203,10 +201,8 @@ enum rb_err rb_js_gather_begin(struct rb_js_request *request,
                                const struct rb_js_gather_options *options)
 {
     struct rb_js *js = request->js;
-    struct rb_js_servers servers;
     struct rb_js_gather *gather = rb_alloc(js->budget, sizeof(*gather) + options->payload.len);
-    if (gather == NULL || !rb_js_servers_open(js, &servers)) {
-        rb_free(js->budget, gather, sizeof(*gather) + options->payload.len);
+    if (gather == NULL) {
         return RB_ERR_MEMORY;
     }
     gather->options = *options;
@@ -215,8 +211,7 @@ enum rb_err rb_js_gather_begin(struct rb_js_request *request,
     if (gather->bytes > 0) {
         memcpy(gather->payload, options->payload.ptr, gather->bytes);
     }
-    list_servers(gather, &servers);
-    rb_js_servers_close(js, &servers);
+    list_servers(gather, rb_js_meta_servers(js));
     js->env->entropy(js->env->ctx, &gather->ticket, sizeof(gather->ticket));
     gather->until_ns = js->now_ns + options->wait_ns;
     gather->timed.fired = fired;

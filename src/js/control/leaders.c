@@ -71,9 +71,10 @@ static const struct rb_js_server *preferred(const struct rb_js_servers *servers,
 
 /* The server that is to lead next; `ret_name` empty: any. False: `error` says why there is none. */
 static bool choose(struct rb_js_request *request, const struct rb_js_placement *placement,
-                   const struct rb_js_servers *servers, const struct rb_doc_strings *members,
-                   struct rb_slice *ret_name, struct rb_js_error *error)
+                   const struct rb_doc_strings *members, struct rb_slice *ret_name,
+                   struct rb_js_error *error)
 {
+    const struct rb_js_servers *servers = rb_js_meta_servers(request->js);
     const struct rb_js_server *suitable[RB_RAFT_MEMBERS_MAX];
     uint32_t count = 0;
     *ret_name = rb_slice_of(NULL, 0);
@@ -117,19 +118,13 @@ static void step_down(struct rb_js_request *request, const struct rb_doc_strings
                       enum rb_err (*move)(struct rb_js_request *request, struct rb_slice server))
 {
     struct stepdown_request doc;
-    struct rb_js_servers servers;
     struct rb_js_error error;
     struct rb_slice next;
     if (!rb_js_request_read_optional(request, &stepdown_type, &doc)) {
         return;
     }
-    if (!rb_js_servers_open(request->js, &servers)) {
-        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
-        return;
-    }
-    bool good = choose(request, doc.placement, &servers, members, &next, &error);
+    bool good = choose(request, doc.placement, members, &next, &error);
     enum rb_err err = good && !(rests && balances(doc.placement)) ? move(request, next) : RB_OK;
-    rb_js_servers_close(request->js, &servers);
     if (!good) {
         rb_js_answer_error(request, &error);
     } else if (err == RB_OK) {
@@ -189,19 +184,18 @@ void rb_js_control_meta_stepdown(struct rb_js_request *request)
 }
 
 /* Some members are only known by number: those that were not heard of since this server started. */
-static bool is_asked_for(const struct rb_js_server *server, const struct server_request *doc)
+static uint64_t number_of(const struct server_request *doc)
 {
-    return doc->peer_id.len > 0
-               ? doc->peer_id.len == sizeof(server->number) &&
-                     memcmp(doc->peer_id.ptr, &server->number, sizeof(server->number)) == 0
-               : server->number == rb_js_server_number(doc->peer);
+    struct rb_reader in = rb_reader_over(doc->peer_id);
+    return doc->peer_id.len == 0                  ? rb_js_server_number(doc->peer)
+           : doc->peer_id.len == sizeof(uint64_t) ? rb_read_u64(&in)
+                                                  : 0;
 }
 
 static void change_server(struct rb_js_request *request,
                           enum rb_err (*change)(struct rb_js *js, uint64_t number))
 {
     struct server_request doc;
-    struct rb_js_servers servers;
     if (rb_js_body_is_empty(request->body)) {
         rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
         return;
@@ -213,19 +207,7 @@ static void change_server(struct rb_js_request *request,
         rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
         return;
     }
-    if (!rb_js_servers_open(request->js, &servers)) {
-        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
-        return;
-    }
-    uint64_t number = 0;
-    for (uint32_t i = 0; i < servers.count; i++) {
-        const struct rb_js_server *server = &servers.items[i];
-        if (is_asked_for(server, &doc) && rb_js_meta_belongs(request->js, server)) {
-            number = server->number;
-        }
-    }
-    rb_js_servers_close(request->js, &servers);
-    enum rb_err err = number == 0 ? RB_ERR_MISSING : change(request->js, number);
+    enum rb_err err = change(request->js, number_of(&doc));
     if (err == RB_OK) {
         rb_js_answer_success(request);
     } else {
@@ -249,15 +231,10 @@ static void advise_removed(struct rb_js *js, const struct rb_js_server *server)
 
 static enum rb_err remove_server(struct rb_js *js, uint64_t number)
 {
-    struct rb_js_servers servers;
     enum rb_err err = rb_js_meta_remove(js, number);
-    (void)rb_js_servers_open(js, &servers);
-    for (uint32_t i = 0; err == RB_OK && i < servers.count; i++) {
-        if (servers.items[i].number == number) {
-            advise_removed(js, &servers.items[i]);
-        }
+    if (err == RB_OK) {
+        advise_removed(js, rb_js_server_numbered(rb_js_meta_servers(js), number));
     }
-    rb_js_servers_close(js, &servers);
     return err;
 }
 

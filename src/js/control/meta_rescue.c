@@ -61,15 +61,14 @@ void rb_js_control_meta_rescue(struct rb_js_request *request)
 {
     struct rb_js *js = request->js;
     struct rescue_request doc = { .quorum_needed = 0 };
-    struct rb_js_meta_status status;
+    const struct rb_js_meta_status *status = rb_js_meta_status_of(js);
     struct rb_js_error error = { .code = 0 };
     struct rb_out out;
     bool empty = rb_js_body_is_empty(request->body);
     if (!empty && !rb_js_request_read(request, &rescue_type, false, &doc)) {
         return;
     }
-    rb_js_feed_status(js->options.feed, &status);
-    const char *why = objection(&status, doc.quorum_needed);
+    const char *why = objection(status, doc.quorum_needed);
     if (empty) {
         rb_js_error_set(&error, RB_JS_E_BAD_REQUEST, NULL);
     } else if (why != NULL) {
@@ -85,8 +84,8 @@ void rb_js_control_meta_rescue(struct rb_js_request *request)
     rb_out_put(&out, RB_S(","));
     put_server(&out, js);
     if (error.code == 0) {
-        put_quorums(&out, &status, doc.quorum_needed);
-        advise(js, &status, doc.quorum_needed);
+        put_quorums(&out, status, doc.quorum_needed);
+        advise(js, status, doc.quorum_needed);
     }
     rb_js_answer_send(request, &out, RB_S(""));
 }

@@ -58,36 +58,35 @@ static bool speaks(const struct rb_js_servers *servers, const struct rb_doc_stri
             return false;
         }
     }
-    return servers->count > 0;
+    return true;
 }
 
 static enum verdict of_meta(const struct rb_js_request *request)
 {
     const struct rb_js *js = request->js;
-    struct rb_js_meta_status status;
+    const struct rb_js_meta_status *status = rb_js_meta_status_of(js);
     if (rb_js_meta_leads(js)) {
         return OURS;
     }
-    rb_js_feed_status(js->options.feed, &status);
-    if (status.leads || rb_slice_equal(rb_slice_text(status.leader), js->settings->server_name)) {
+    if (status->leads || rb_slice_equal(rb_slice_text(status->leader), js->settings->server_name)) {
         return SOON;
     }
-    return status.leader[0] == '\0' && !status.refuses ? NOBODY : THEIRS;
+    return status->leader[0] == '\0' && !status->refuses ? NOBODY : THEIRS;
 }
 
 /* ---- streams ---- */
 
 bool rb_js_all_offline(struct rb_js *js, const struct rb_js_assignment *assignment)
 {
-    struct rb_js_servers servers;
-    bool found = !rb_js_servers_open(js, &servers);
-    for (uint32_t i = 0; i < servers.count && !found; i++) {
-        const struct rb_js_server *server = &servers.items[i];
-        found = server->online &&
-                rb_js_is_among(&assignment->doc->members, rb_slice_text(server->name));
+    const struct rb_doc_strings *members = &assignment->doc->members;
+    for (uint32_t i = 0; i < members->count; i++) {
+        const struct rb_js_server *server =
+            rb_js_server_named(rb_js_meta_servers(js), members->items[i]);
+        if (server != NULL && server->online) {
+            return false;
+        }
     }
-    rb_js_servers_close(js, &servers);
-    return !found;
+    return true;
 }
 
 bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *assignment)
@@ -204,12 +203,9 @@ static void give_up(struct rb_js_request *request, bool elected)
         (request->endpoint->flags & RB_JS_OF_META) != 0
             ? NULL
             : rb_js_assignment_find(request->account, request->name);
-    struct rb_js_servers servers;
     bool by_members = assignment != NULL && !rb_js_all_offline(js, assignment);
-    bool ours = rb_js_servers_open(js, &servers) &&
-                (elected || is_long_alone(request->account, assignment) ||
-                 speaks(&servers, by_members ? &assignment->doc->members : NULL));
-    rb_js_servers_close(js, &servers);
+    bool ours = elected || is_long_alone(request->account, assignment) ||
+                speaks(rb_js_meta_servers(js), by_members ? &assignment->doc->members : NULL);
     if (ours && (request->endpoint->flags & RB_JS_OF_REPLICA) != 0 &&
         is_replica(request->account, assignment)) {
         request->leaderless = true;
@@ -226,14 +222,14 @@ static void give_up(struct rb_js_request *request, bool elected)
 static bool waited_enough(const struct rb_js_request *request)
 {
     struct rb_js *js = request->js;
-    struct rb_js_meta_status status;
+    const struct rb_js_meta_status *status = rb_js_meta_status_of(js);
     uint64_t waited_ns = js->now_ns - request->since_ns;
     if ((request->endpoint->flags & RB_JS_OF_META) == 0 &&
         rb_js_assignment_find(request->account, request->name) != NULL) {
         return waited_ns >= STREAM_WAIT_NS;
     }
-    rb_js_feed_status(js->options.feed, &status);
-    return waited_ns >= META_WAIT_NS || (!status.leads && status.silent_ns >= META_WAIT_NS);
+    return waited_ns >= META_WAIT_NS || (!status->leads && status->leaderless_ns != 0 &&
+                                         js->now_ns >= status->leaderless_ns + META_WAIT_NS);
 }
 
 static void look(struct rb_js_request *request)

@@ -156,21 +156,14 @@ static bool must_wait(struct rb_js_request *request, bool has_config)
     return true;
 }
 
-/* Copies what is known of all servers, so that it ends with the request. */
-static bool list_servers(struct rb_js_validation *v)
+/* The request may outlast the turn, and with it the home's list. */
+static bool copy_servers(struct rb_js_validation *v)
 {
-    struct rb_js_request *request = v->request;
-    struct rb_js_servers servers;
-    if (rb_js_servers_open(request->js, &servers) && servers.count > 0) {
-        size_t bytes = servers.count * sizeof(*servers.items);
-        v->servers.items = rb_arena_take(request->arena, bytes);
-        if (v->servers.items != NULL) {
-            memcpy(v->servers.items, servers.items, bytes);
-            v->servers.count = servers.count;
-        }
-    }
-    rb_js_servers_close(request->js, &servers);
-    return v->servers.count > 0;
+    v->servers = *rb_js_meta_servers(v->request->js);
+    size_t bytes = v->servers.count * sizeof(*v->servers.items);
+    struct rb_js_server *items = rb_arena_take(v->request->arena, bytes);
+    v->servers.items = items == NULL ? NULL : memcpy(items, v->servers.items, bytes);
+    return items != NULL;
 }
 
 struct rb_js_validation *rb_js_validation_begin(struct rb_js_request *request,
@@ -199,7 +192,7 @@ struct rb_js_validation *rb_js_validation_begin(struct rb_js_request *request,
     bool copied = v->assignment == NULL ||
                   rb_doc_copy(arena, &rb_js_meta_record_type, v->assignment->doc, &v->doc);
     v->doc.answer = &v->answer;
-    if (!copied || !list_servers(v)) {
+    if (!copied || !copy_servers(v)) {
         refuse(v, RB_JS_E_RESOURCES);
         answer_refused(v);
         return NULL;
@@ -243,13 +236,10 @@ static bool take_probe(struct rb_js_request *request, struct rb_slice answer)
 static void have_probed(struct rb_js_request *request, bool complete)
 {
     struct rb_js_validation *v = request->state;
-    struct rb_js_servers servers;
-    if (!complete && rb_js_servers_open(request->js, &servers)) {
-        for (uint32_t i = 0; i < v->probed.count; i++) {
-            const struct rb_js_server *server = rb_js_server_named(&servers, v->probed.items[i]);
-            v->withdrawn |= server != NULL && !server->online;
-        }
-        rb_js_servers_close(request->js, &servers);
+    const struct rb_js_servers *servers = rb_js_meta_servers(request->js);
+    for (uint32_t i = 0; !complete && i < v->probed.count; i++) {
+        const struct rb_js_server *server = rb_js_server_named(servers, v->probed.items[i]);
+        v->withdrawn |= server != NULL && !server->online;
     }
     rb_js_meta_release(request->js, &v->proposal, v->withdrawn);
 }

@@ -81,16 +81,6 @@ void rb_js_reply_remains(const struct rb_js_asker *asker, struct rb_slice which)
 
 /* ---- the meta leader ---- */
 
-static const struct rb_js_server *server_of(const struct rb_js_validation *v, uint64_t node)
-{
-    for (uint32_t i = 0; i < v->servers.count; i++) {
-        if (v->servers.items[i].number == node) {
-            return &v->servers.items[i];
-        }
-    }
-    return NULL;
-}
-
 /* A server that was removed gets no records, so its answer does not count. */
 static bool take_remains(struct rb_js_request *request, struct rb_slice answer)
 {
@@ -104,7 +94,8 @@ static bool take_remains(struct rb_js_request *request, struct rb_slice answer)
     while (rb_reader_ok(&in) && in.at != in.end && remains.voter_count < RB_JS_MEMBERS_MAX) {
         remains.voters[remains.voter_count++] = rb_read_u64(&in);
     }
-    const struct rb_js_server *server = server_of(inquiry->validation, remains.node);
+    const struct rb_js_server *server =
+        rb_js_server_numbered(&inquiry->validation->servers, remains.node);
     if (rb_reader_ok(&in) && server != NULL && inquiry->count < RB_RAFT_MEMBERS_MAX &&
         (server->member || remains.led)) {
         inquiry->found[inquiry->count++] = remains;
@@ -135,7 +126,8 @@ static const struct remains *choose_best(struct inquiry *inquiry)
             not_applied(v, "the stream has a leader");
             return NULL;
         }
-        struct rb_slice name = rb_slice_text(server_of(v, remains->node)->name);
+        struct rb_slice name =
+            rb_slice_text(rb_js_server_numbered(&v->servers, remains->node)->name);
         bool listed = rb_js_is_among(&v->doc.members, name) ||
                       rb_js_is_among(&v->doc.leaving, name); /* others drop their replica */
         if (listed && remains->last_index > 0 && (best == NULL || is_better(remains, best))) {
@@ -160,7 +152,7 @@ static const struct remains *remains_of(const struct inquiry *inquiry, uint64_t 
 
 static bool refuse_absent(struct rb_js_validation *v, uint64_t node)
 {
-    const struct rb_js_server *server = server_of(v, node);
+    const struct rb_js_server *server = rb_js_server_numbered(&v->servers, node);
     struct rb_slice name =
         server != NULL ? rb_slice_text(server->name) : rb_slice_of(&node, sizeof(node));
     rb_js_error_format(&v->error, RB_JS_E_RESCUE,
@@ -226,7 +218,7 @@ static const char *reason_of(const struct inquiry *inquiry, const struct remains
     uint32_t emptied = 0;
     for (uint32_t i = 0; i < best->voter_count; i++) {
         const struct remains *remains = remains_of(inquiry, best->voters[i]);
-        const struct rb_js_server *server = server_of(v, best->voters[i]);
+        const struct rb_js_server *server = rb_js_server_numbered(&v->servers, best->voters[i]);
         if (remains != NULL ? remains->last_term == OFFLINE : server != NULL && server->online) {
             return NULL;
         }
@@ -251,16 +243,17 @@ static void describe(struct inquiry *inquiry, const struct remains *best)
 {
     struct rb_js_validation *v = inquiry->validation;
     struct rb_js_assignment_rescue *rescue = &inquiry->rescue;
-    *rescue =
-        (struct rb_js_assignment_rescue){ .number = v->doc.number,
-                                          .server = rb_slice_text(server_of(v, best->node)->name),
-                                          .compared = { inquiry->compared, 0 },
-                                          .unasked = inquiry->unasked };
+    *rescue = (struct rb_js_assignment_rescue){
+        .number = v->doc.number,
+        .server = rb_slice_text(rb_js_server_numbered(&v->servers, best->node)->name),
+        .compared = { inquiry->compared, 0 },
+        .unasked = inquiry->unasked
+    };
     for (uint32_t i = 0; i < inquiry->count; i++) {
         const struct remains *remains = &inquiry->found[i];
         if (remains != best && remains->last_index > 0) {
             inquiry->compared[rescue->compared.count++] =
-                rb_slice_text(server_of(v, remains->node)->name);
+                rb_slice_text(rb_js_server_numbered(&v->servers, remains->node)->name);
         }
     }
     struct rb_slice dismissed = dismissed_of(inquiry, best);
@@ -425,7 +418,7 @@ bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream)
     const struct rb_js_assignment *assignment =
         rb_js_assignment_find(stream->account, stream->name);
     struct rb_raft_progress member;
-    struct rb_js_servers servers;
+    const struct rb_js_servers *servers = rb_js_meta_servers(js);
     uint32_t voters = 0, removed = 0;
     for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
         voters += member.member.voter;
@@ -435,10 +428,7 @@ bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream)
         (voters != 2 && removed == 0 && stream->config->storage != RB_JS_MEMORY)) {
         return false;
     }
-    bool due = rb_js_servers_open(js, &servers) &&
-               is_accounted_for(js, &servers, &assignment->doc->members) &&
-               (!rb_js_replica_status(&stream->group).changing ||
-                is_accounted_for(js, &servers, &assignment->doc->leaving));
-    rb_js_servers_close(js, &servers);
-    return due;
+    return is_accounted_for(js, servers, &assignment->doc->members) &&
+           (!rb_js_replica_status(&stream->group).changing ||
+            is_accounted_for(js, servers, &assignment->doc->leaving));
 }

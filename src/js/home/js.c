@@ -303,6 +303,7 @@ void rb_js_begin(struct rb_js *js, uint64_t now_ns)
     }
     /* as exact as a store's index, because a stream's first_ts has to equal its message's time */
     js->wall_ns = wall_ns - wall_ns % 1000;
+    rb_js_meta_begin(js);
 }
 
 bool rb_js_turn(struct rb_js *js)

@@ -58,40 +58,21 @@ void rb_js_conflict(struct rb_js_stream *stream, const char *why)
 
 /* ---- the home that validates ---- */
 
-static const struct rb_js_server *find(const struct rb_js_server *servers, uint32_t count,
-                                       uint64_t node)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        if (servers[i].number == node && servers[i].member && servers[i].home_count > 0) {
-            return &servers[i];
-        }
-    }
-    return NULL;
-}
-
 /* An error is not told: the other home asks again. */
 static void propose(struct rb_js_account *account, struct rb_arena *arena,
                     struct rb_js_meta_record *doc, uint64_t node)
 {
-    struct rb_js *js = account->js;
-    const size_t bytes = RB_RAFT_MEMBERS_MAX * sizeof(struct rb_js_server);
-    struct rb_js_server *servers = rb_alloc(js->budget, bytes);
-    if (servers == NULL) {
-        return;
-    }
-    uint32_t count = rb_js_feed_servers(js->meta->feed, servers, RB_RAFT_MEMBERS_MAX);
-    const struct rb_js_server *server = find(servers, count, node);
-    if (server != NULL) {
+    const struct rb_js_server *server =
+        rb_js_server_numbered(rb_js_meta_servers(account->js), node);
+    if (server != NULL && server->member && server->home_count > 0) {
         struct rb_slice name = rb_slice_text(server->name);
         doc->members = (struct rb_doc_strings){ &name, 1 };
         doc->preferred = name;
-        doc->first =
-            rb_js_first_members(arena, account->account->name, &doc->members, servers, count);
+        doc->first = rb_js_first_members(arena, account->account->name, &doc->members, server, 1);
         if (doc->first.len > 0) {
             (void)!rb_js_meta_propose(account, doc, NULL);
         }
     }
-    rb_free(js->budget, servers, bytes);
 }
 
 void rb_js_adopt_take(struct rb_js_account *account, uint64_t node, uint64_t created_ns,

@@ -2,8 +2,12 @@
  *
  * 1. All that home 0 posts is in one list; each home stands somewhere in it. What all have passed is
  *    freed.
- * 2. Records wait in the stream while too many are in the list. The rest is short, and always posted. */
+ * 2. Records wait in the stream while too many are in the list. The rest is short, and always posted.
+ * 3. Every shard looks here in every turn. It loads an atomic to learn whether there is news, and takes the
+ *    lock only if so. */
 #include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "js/meta/meta_inside.h"
@@ -11,12 +15,6 @@
 
 #define RECORD_BYTES_MAX (UINT64_C(4) << 20)
 #define COUNTED_NS UINT64_C(3000000000) /* a home's tick and a server's facts take a second each */
-
-/* As in struct rb_js_server. */
-struct counts {
-    uint32_t replicas, streams;
-    uint64_t counted_ns;
-};
 
 struct item {
     struct item *next;
@@ -27,8 +25,7 @@ struct item {
 
 struct home {
     bool joined;
-    bool wake; /* something was posted */
-    struct item *next;
+    struct item *_Atomic next;
     struct rb_js_home_facts facts;
 };
 
@@ -38,14 +35,14 @@ struct rb_js_feed {
     struct item *first, *last;
     uint64_t bytes; /* of records in the list */
     uint32_t joined;
-    bool posted, wants_all;
+    bool posted;
+    _Atomic bool wants_all, has_proposals, outdated;
+    _Atomic uint64_t unwoken; /* homes for which something was posted, as bits */
+    _Atomic uint64_t version; /* of `view` */
     struct home homes[RB_SHARDS_MAX];
     struct rb_list proposals;
-    struct rb_js_meta_status status;
     char tags[RB_JS_TAGS_MAX];
-    uint32_t server_count;
-    struct rb_js_server servers[RB_PEERS_MAX + 1];
-    struct rb_js_gone_servers gone;
+    struct rb_js_view view;
 };
 
 enum rb_err rb_js_feed_create(const struct rb_js_feed_options *options,
@@ -62,8 +59,9 @@ enum rb_err rb_js_feed_create(const struct rb_js_feed_options *options,
         free(feed);
         return RB_ERR_MEMORY;
     }
-    feed->server_count = 1;
-    (void)rb_js_feed_self(feed, &feed->servers[0]);
+    feed->version = 1;
+    feed->view.servers = (struct rb_js_servers){ feed->view.items, 1 };
+    (void)rb_js_feed_self(feed, &feed->view.items[0]);
     *ret_feed = feed;
     return RB_OK;
 }
@@ -91,7 +89,7 @@ void rb_js_feed_destroy(struct rb_js_feed *feed)
         return;
     }
     for (struct rb_list *link; (link = rb_list_pop(&feed->proposals)) != NULL;) {
-        rb_js_proposed_free(RB_CONTAINER(link, struct rb_js_proposed, link));
+        free(RB_CONTAINER(link, struct rb_js_proposed, link));
     }
     rb_assert(feed->joined == 0 && feed->first == NULL);
     (void)pthread_mutex_destroy(&feed->lock);
@@ -104,26 +102,28 @@ void rb_js_feed_join(struct rb_js_feed *feed, uint32_t home)
 {
     rb_assert(home < feed->options.home_count && !feed->homes[home].joined);
     (void)pthread_mutex_lock(&feed->lock);
-    feed->homes[home] = (struct home){ .joined = true };
+    feed->homes[home].joined = true;
     feed->joined++;
     feed->wants_all = feed->posted;
     (void)pthread_mutex_unlock(&feed->lock);
 }
 
-static void pass(struct rb_js_feed *feed, struct home *home)
+static void pass(struct home *home)
 {
-    home->next->left--;
-    home->next = home->next->next;
+    struct item *item = home->next;
+    item->left--;
+    home->next = item->next;
 }
 
 void rb_js_feed_leave(struct rb_js_feed *feed, uint32_t home)
 {
     (void)pthread_mutex_lock(&feed->lock);
     while (feed->homes[home].next != NULL) {
-        pass(feed, &feed->homes[home]);
+        pass(&feed->homes[home]);
     }
     free_passed(feed);
-    feed->homes[home] = (struct home){ .joined = false };
+    feed->homes[home].joined = false;
+    feed->homes[home].facts = (struct rb_js_home_facts){ .incarnation = 0 };
     feed->joined--;
     feed->posted = feed->posted && feed->joined > 0;
     (void)pthread_mutex_unlock(&feed->lock);
@@ -131,11 +131,7 @@ void rb_js_feed_leave(struct rb_js_feed *feed, uint32_t home)
 
 bool rb_js_feed_wants_all(struct rb_js_feed *feed)
 {
-    (void)pthread_mutex_lock(&feed->lock);
-    bool wants = feed->wants_all;
-    feed->wants_all = false;
-    (void)pthread_mutex_unlock(&feed->lock);
-    return wants;
+    return feed->wants_all && atomic_exchange(&feed->wants_all, false);
 }
 
 static void add(struct rb_js_feed *feed, struct item *item)
@@ -149,9 +145,19 @@ static void add(struct rb_js_feed *feed, struct item *item)
         struct home *home = &feed->homes[i];
         if (home->joined) {
             home->next = home->next == NULL ? item : home->next;
-            home->wake = true;
+            feed->unwoken |= UINT64_C(1) << i;
         }
     }
+}
+
+/* Copies both slices to `text`, and lets them point there. */
+static void keep_texts(void *text, struct rb_slice *subject, struct rb_slice *body)
+{
+    struct rb_writer out = rb_writer_over(text, subject->len + body->len);
+    rb_write_slice(&out, *subject);
+    rb_write_slice(&out, *body);
+    subject->ptr = text;
+    body->ptr = subject->ptr + subject->len;
 }
 
 bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted)
@@ -162,14 +168,7 @@ bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted)
         return false;
     }
     *item = (struct item){ .posted = *posted };
-    item->posted.subject = rb_slice_of(item->text, posted->subject.len);
-    item->posted.body = rb_slice_of(item->text + posted->subject.len, posted->body.len);
-    if (posted->subject.len > 0) {
-        memcpy(item->text, posted->subject.ptr, posted->subject.len);
-    }
-    if (posted->body.len > 0) {
-        memcpy(item->text + posted->subject.len, posted->body.ptr, posted->body.len);
-    }
+    keep_texts(item->text, &item->posted.subject, &item->posted.body);
     (void)pthread_mutex_lock(&feed->lock);
     bool room = posted->kind != RB_JS_POSTED_RECORD || feed->bytes < RECORD_BYTES_MAX;
     if (room) {
@@ -184,40 +183,31 @@ bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted)
 
 bool rb_js_feed_next(struct rb_js_feed *feed, uint32_t home, struct rb_js_posted *ret_posted)
 {
-    (void)pthread_mutex_lock(&feed->lock);
     struct home *own = &feed->homes[home];
-    while (own->next != NULL && own->next->posted.home != RB_JS_ALL_HOMES &&
-           own->next->posted.home != home) {
-        pass(feed, own);
+    const struct item *item; /* it stays, since this home has not passed it */
+    while ((item = own->next) != NULL && item->posted.home != RB_JS_ALL_HOMES &&
+           item->posted.home != home) {
+        rb_js_feed_took(feed, home);
     }
-    free_passed(feed);
-    bool there = own->next != NULL;
-    if (there) {
-        *ret_posted = own->next->posted; /* stays, since this home has not passed it */
+    if (item != NULL) {
+        *ret_posted = item->posted;
     }
-    (void)pthread_mutex_unlock(&feed->lock);
-    return there;
+    return item != NULL;
 }
 
 void rb_js_feed_took(struct rb_js_feed *feed, uint32_t home)
 {
     (void)pthread_mutex_lock(&feed->lock);
-    pass(feed, &feed->homes[home]);
+    pass(&feed->homes[home]);
     free_passed(feed);
     (void)pthread_mutex_unlock(&feed->lock);
 }
 
 void rb_js_feed_wake(struct rb_js_feed *feed, uint32_t caller)
 {
-    bool wake[RB_SHARDS_MAX] = { false };
-    (void)pthread_mutex_lock(&feed->lock);
-    for (uint32_t i = 0; i < feed->options.home_count; i++) {
-        wake[i] = feed->homes[i].wake;
-        feed->homes[i].wake = false;
-    }
-    (void)pthread_mutex_unlock(&feed->lock);
-    for (uint32_t i = 0; i < feed->options.home_count; i++) {
-        if (wake[i] && i != caller) {
+    uint64_t homes = feed->unwoken == 0 ? 0 : atomic_exchange(&feed->unwoken, 0);
+    for (uint32_t i = 0; homes != 0; i++, homes >>= 1) {
+        if ((homes & 1) != 0 && i != caller) {
             feed->options.wake(feed->options.ctx, i);
         }
     }
@@ -227,25 +217,15 @@ void rb_js_feed_wake(struct rb_js_feed *feed, uint32_t caller)
 
 bool rb_js_feed_propose(struct rb_js_feed *feed, const struct rb_js_proposed *proposed)
 {
-    size_t bytes = sizeof(*proposed) + proposed->subject.len + proposed->body.len;
-    struct rb_js_proposed *own = malloc(bytes);
+    struct rb_js_proposed *own = malloc(sizeof(*own) + proposed->subject.len + proposed->body.len);
     if (own == NULL) {
         return false;
     }
     *own = *proposed;
-    own->bytes = bytes;
-    uint8_t *text = (uint8_t *)(own + 1);
-    if (proposed->subject.len > 0) {
-        memcpy(text, proposed->subject.ptr, proposed->subject.len);
-    }
-    own->subject = rb_slice_of(text, proposed->subject.len);
-    text += proposed->subject.len;
-    if (proposed->body.len > 0) {
-        memcpy(text, proposed->body.ptr, proposed->body.len);
-    }
-    own->body = rb_slice_of(text, proposed->body.len);
+    keep_texts(own + 1, &own->subject, &own->body);
     (void)pthread_mutex_lock(&feed->lock);
     rb_list_append(&feed->proposals, &own->link);
+    feed->has_proposals = true;
     (void)pthread_mutex_unlock(&feed->lock);
     if (proposed->home != 0) {
         feed->options.wake(feed->options.ctx, 0);
@@ -255,14 +235,12 @@ bool rb_js_feed_propose(struct rb_js_feed *feed, const struct rb_js_proposed *pr
 
 void rb_js_feed_proposals(struct rb_js_feed *feed, struct rb_list *list)
 {
-    (void)pthread_mutex_lock(&feed->lock);
-    rb_list_splice(list, &feed->proposals);
-    (void)pthread_mutex_unlock(&feed->lock);
-}
-
-void rb_js_proposed_free(struct rb_js_proposed *proposed)
-{
-    free(proposed);
+    if (feed->has_proposals) {
+        (void)pthread_mutex_lock(&feed->lock);
+        rb_list_splice(list, &feed->proposals);
+        feed->has_proposals = false;
+        (void)pthread_mutex_unlock(&feed->lock);
+    }
 }
 
 /* ---- facts ---- */
@@ -270,22 +248,20 @@ void rb_js_proposed_free(struct rb_js_proposed *proposed)
 void rb_js_feed_set_home(struct rb_js_feed *feed, uint32_t home,
                          const struct rb_js_home_facts *facts)
 {
+    bool outdated = false;
     (void)pthread_mutex_lock(&feed->lock);
     feed->homes[home].facts = *facts;
+    for (uint32_t i = 0; i < feed->options.home_count; i++) {
+        outdated = outdated || feed->homes[i].facts.outdated;
+    }
+    feed->outdated = outdated;
     (void)pthread_mutex_unlock(&feed->lock);
-}
-
-static void put_text(char *out, size_t cap, struct rb_slice text)
-{
-    size_t len = text.len < cap ? text.len : cap - 1;
-    memcpy(out, text.ptr, len);
-    out[len] = '\0';
 }
 
 void rb_js_feed_set_tags(struct rb_js_feed *feed, const char *tags)
 {
     (void)pthread_mutex_lock(&feed->lock);
-    put_text(feed->tags, sizeof(feed->tags), rb_slice_text(tags));
+    (void)snprintf(feed->tags, sizeof(feed->tags), "%s", tags);
     (void)pthread_mutex_unlock(&feed->lock);
 }
 
@@ -296,7 +272,8 @@ bool rb_js_feed_self(struct rb_js_feed *feed, struct rb_js_server *ret_server)
     *ret_server = (struct rb_js_server){ .number = rb_js_server_number(options->server_name),
                                          .online = true,
                                          .home_count = options->home_count };
-    put_text(ret_server->name, sizeof(ret_server->name), options->server_name);
+    (void)snprintf(ret_server->name, sizeof(ret_server->name), "%.*s",
+                   RB_S_ARG(options->server_name));
     (void)pthread_mutex_lock(&feed->lock);
     memcpy(ret_server->tags, feed->tags, sizeof(ret_server->tags));
     for (uint32_t i = 0; i < options->home_count; i++) {
@@ -324,58 +301,94 @@ bool rb_js_feed_replaced(struct rb_js_feed *feed, uint64_t version)
 
 bool rb_js_feed_outdated(struct rb_js_feed *feed)
 {
-    bool some = false;
-    (void)pthread_mutex_lock(&feed->lock);
-    for (uint32_t i = 0; i < feed->options.home_count; i++) {
-        some = some || feed->homes[i].facts.outdated;
+    return feed->outdated;
+}
+
+/* ---- the view ---- */
+
+const struct rb_js_server *rb_js_server_named(const struct rb_js_servers *servers,
+                                              struct rb_slice name)
+{
+    for (uint32_t i = 0; i < servers->count; i++) {
+        if (rb_slice_equal(rb_slice_text(servers->items[i].name), name)) {
+            return &servers->items[i];
+        }
     }
-    (void)pthread_mutex_unlock(&feed->lock);
-    return some;
+    return NULL;
+}
+
+const struct rb_js_server *rb_js_server_numbered(const struct rb_js_servers *servers,
+                                                 uint64_t number)
+{
+    for (uint32_t i = 0; i < servers->count; i++) {
+        if (servers->items[i].number == number) {
+            return &servers->items[i];
+        }
+    }
+    return NULL;
+}
+
+static void copy_servers(struct rb_js_view *to, const struct rb_js_view *from)
+{
+    to->gone = from->gone;
+    to->servers = (struct rb_js_servers){ to->items, from->servers.count };
+    memcpy(to->items, from->items, from->servers.count * sizeof(*to->items));
+}
+
+void rb_js_feed_read(struct rb_js_feed *feed, struct rb_js_view *view)
+{
+    if (view->version != feed->version) {
+        (void)pthread_mutex_lock(&feed->lock);
+        view->version = feed->version;
+        view->status = feed->view.status;
+        copy_servers(view, &feed->view);
+        (void)pthread_mutex_unlock(&feed->lock);
+    }
 }
 
 /* What a server says of its replicas is late. A count that has changed here lately does not fall. */
-static void keep_counts(const struct rb_js_feed *feed, const struct rb_js_server *server,
-                        uint64_t now_ns, struct counts *ret_counts)
+static void keep_counts(const struct rb_js_server *known, struct rb_js_server *server,
+                        uint64_t now_ns)
 {
-    *ret_counts = (struct counts){ server->replicas, server->streams, 0 };
-    for (uint32_t i = 0; i < feed->server_count; i++) {
-        const struct rb_js_server *known = &feed->servers[i];
-        if (known->number == server->number && known->counted_ns != 0 &&
-            now_ns < known->counted_ns + COUNTED_NS) {
-            ret_counts->replicas =
-                known->replicas > server->replicas ? known->replicas : server->replicas;
-            ret_counts->streams =
-                known->streams > server->streams ? known->streams : server->streams;
-            ret_counts->counted_ns = known->counted_ns;
-        }
+    server->counted_ns = 0;
+    if (known != NULL && known->counted_ns != 0 && now_ns < known->counted_ns + COUNTED_NS) {
+        server->replicas = known->replicas > server->replicas ? known->replicas : server->replicas;
+        server->streams = known->streams > server->streams ? known->streams : server->streams;
+        server->counted_ns = known->counted_ns;
     }
 }
 
-void rb_js_feed_set_servers(struct rb_js_feed *feed, const struct rb_js_server *servers,
-                            uint32_t count, uint64_t now_ns)
+void rb_js_feed_set_servers(struct rb_js_feed *feed, struct rb_js_view *view, uint64_t now_ns)
 {
-    struct counts counts[RB_PEERS_MAX + 1];
-    rb_assert(count > 0 && count <= RB_PEERS_MAX + 1);
+    rb_assert(view->servers.count > 0 && view->servers.count <= RB_JS_SERVERS_MAX);
     (void)pthread_mutex_lock(&feed->lock);
-    for (uint32_t i = 0; i < count; i++) {
-        keep_counts(feed, &servers[i], now_ns, &counts[i]);
+    for (uint32_t i = 0; i < view->servers.count; i++) {
+        struct rb_js_server *server = &view->items[i];
+        keep_counts(rb_js_server_numbered(&feed->view.servers, server->number), server, now_ns);
     }
-    for (uint32_t i = 0; i < count; i++) {
-        feed->servers[i] = servers[i];
-        feed->servers[i].replicas = counts[i].replicas;
-        feed->servers[i].streams = counts[i].streams;
-        feed->servers[i].counted_ns = counts[i].counted_ns;
-    }
-    feed->server_count = count;
+    copy_servers(&feed->view, view);
+    view->version = ++feed->version;
     (void)pthread_mutex_unlock(&feed->lock);
 }
 
-void rb_js_feed_count(struct rb_js_feed *feed, const struct rb_doc_strings *before,
-                      const struct rb_doc_strings *members, uint64_t now_ns)
+void rb_js_feed_set_status(struct rb_js_feed *feed, struct rb_js_view *view,
+                           const struct rb_js_meta_status *status)
 {
-    (void)pthread_mutex_lock(&feed->lock);
-    for (uint32_t i = 0; i < feed->server_count; i++) {
-        struct rb_js_server *server = &feed->servers[i];
+    /* The struct has padding only behind its last field. */
+    size_t len = offsetof(struct rb_js_meta_status, lacking) + sizeof(status->lacking);
+    if (!rb_slice_equal(rb_slice_of(status, len), rb_slice_of(&view->status, len))) {
+        (void)pthread_mutex_lock(&feed->lock);
+        view->status = feed->view.status = *status;
+        feed->version++;
+        (void)pthread_mutex_unlock(&feed->lock);
+    }
+}
+
+static void count_replicas(struct rb_js_view *view, const struct rb_doc_strings *before,
+                           const struct rb_doc_strings *members, uint64_t now_ns)
+{
+    for (uint32_t i = 0; i < view->servers.count; i++) {
+        struct rb_js_server *server = &view->items[i];
         struct rb_slice name = rb_slice_text(server->name);
         bool had = before != NULL && rb_js_is_among(before, name);
         bool has = members != NULL && rb_js_is_among(members, name);
@@ -386,77 +399,32 @@ void rb_js_feed_count(struct rb_js_feed *feed, const struct rb_doc_strings *befo
             server->counted_ns = now_ns;
         }
     }
+}
+
+/* The caller's copy is not read anew, since names in it may be in use. */
+void rb_js_feed_count(struct rb_js_feed *feed, struct rb_js_view *view,
+                      const struct rb_doc_strings *before, const struct rb_doc_strings *members,
+                      uint64_t now_ns)
+{
+    (void)pthread_mutex_lock(&feed->lock);
+    count_replicas(&feed->view, before, members, now_ns);
+    feed->version++;
     (void)pthread_mutex_unlock(&feed->lock);
+    count_replicas(view, before, members, now_ns);
 }
 
 uint32_t rb_js_feed_servers(struct rb_js_feed *feed, struct rb_js_server *out, uint32_t max)
 {
     (void)pthread_mutex_lock(&feed->lock);
-    uint32_t count = feed->server_count < max ? feed->server_count : max;
-    memcpy(out, feed->servers, count * sizeof(*out));
+    uint32_t count = feed->view.servers.count < max ? feed->view.servers.count : max;
+    memcpy(out, feed->view.items, count * sizeof(*out));
     (void)pthread_mutex_unlock(&feed->lock);
     return count;
-}
-
-uint32_t rb_js_feed_others(struct rb_js_feed *feed, uint64_t nodes[RB_PEERS_MAX])
-{
-    uint32_t count = 0;
-    (void)pthread_mutex_lock(&feed->lock);
-    for (uint32_t i = 1; i < feed->server_count; i++) {
-        if (feed->servers[i].online) {
-            nodes[count++] = feed->servers[i].number;
-        }
-    }
-    (void)pthread_mutex_unlock(&feed->lock);
-    return count;
-}
-
-void rb_js_feed_name(struct rb_js_feed *feed, uint64_t number, char out[256])
-{
-    out[0] = '\0';
-    (void)pthread_mutex_lock(&feed->lock);
-    for (uint32_t i = 0; i < feed->server_count; i++) {
-        if (feed->servers[i].number == number) {
-            put_text(out, sizeof(feed->servers[i].name), rb_slice_text(feed->servers[i].name));
-        }
-    }
-    (void)pthread_mutex_unlock(&feed->lock);
-}
-
-void rb_js_feed_set_gone(struct rb_js_feed *feed, const struct rb_js_gone_servers *gone)
-{
-    (void)pthread_mutex_lock(&feed->lock);
-    feed->gone = *gone;
-    (void)pthread_mutex_unlock(&feed->lock);
-}
-
-void rb_js_feed_gone(struct rb_js_feed *feed, struct rb_js_gone_servers *ret_gone)
-{
-    (void)pthread_mutex_lock(&feed->lock);
-    *ret_gone = feed->gone;
-    (void)pthread_mutex_unlock(&feed->lock);
-}
-
-void rb_js_feed_set_status(struct rb_js_feed *feed, const struct rb_js_meta_status *status)
-{
-    (void)pthread_mutex_lock(&feed->lock);
-    feed->status = *status;
-    (void)pthread_mutex_unlock(&feed->lock);
 }
 
 void rb_js_feed_status(struct rb_js_feed *feed, struct rb_js_meta_status *ret_status)
 {
     (void)pthread_mutex_lock(&feed->lock);
-    *ret_status = feed->status;
+    *ret_status = feed->view.status;
     (void)pthread_mutex_unlock(&feed->lock);
-}
-
-uint64_t rb_js_feed_cluster(struct rb_js_feed *feed, bool *ret_set_aside, bool *ret_doubted)
-{
-    (void)pthread_mutex_lock(&feed->lock);
-    uint64_t cluster = feed->status.cluster;
-    *ret_set_aside = feed->status.set_aside;
-    *ret_doubted = feed->status.doubted;
-    (void)pthread_mutex_unlock(&feed->lock);
-    return cluster;
 }

@@ -159,35 +159,32 @@ static void tell_facts(struct rb_js_meta *meta)
     }
 }
 
-/* For the other homes: this server, then all that were heard of, or are members. */
+/* For all homes: this server, then all that were heard of, or are members. */
 static void tell_servers(struct rb_js_meta *meta)
 {
     const struct rb_js_meta_form *form = meta->form;
     const struct rb_js_stream *stream = rb_js_meta_stream(meta);
-    const uint32_t max = RB_PEERS_MAX + 1;
-    uint32_t count = 0;
-    struct rb_js_server *servers = rb_alloc(meta->js->budget, max * sizeof(*servers));
-    if (servers == NULL) {
-        return; /* the next facts are a second away */
-    }
-    servers[count++] = form->own.server;
+    struct rb_js_servers *servers = &meta->view.servers;
+    servers->items[0] = form->own.server;
+    servers->count = 1;
     for (uint32_t i = 0; i < form->other_count; i++) {
         const struct rb_js_other *other = form->others[i];
         if (other->facts.server.number != 0 && other->facts.cluster == meta->identity.cluster) {
-            servers[count] = other->facts.server;
-            servers[count].heard_ns = other->heard_ns;
-            servers[count++].online = rb_js_other_lives(meta, other);
+            struct rb_js_server *server = &servers->items[servers->count++];
+            *server = other->facts.server;
+            server->heard_ns = other->heard_ns;
+            server->online = rb_js_other_lives(meta, other);
         }
     }
     if (stream != NULL) {
-        count = rb_js_members_describe(meta, stream, servers, count, max);
+        rb_js_members_describe(meta, stream, servers);
     }
-    for (uint32_t i = 0; i < count; i++) {
-        servers[i].empties = rb_js_members_is(meta, servers[i].number, RB_JS_GONE_EMPTIES);
+    for (uint32_t i = 0; i < servers->count; i++) {
+        struct rb_js_server *server = &servers->items[i];
+        server->empties = rb_js_members_is(meta, server->number, RB_JS_GONE_EMPTIES);
     }
-    rb_js_feed_set_servers(meta->feed, servers, count, meta->js->now_ns);
-    rb_js_members_tell_gone(meta);
-    rb_free(meta->js->budget, servers, max * sizeof(*servers));
+    meta->view.gone = meta->members.gone;
+    rb_js_feed_set_servers(meta->feed, &meta->view, meta->js->now_ns);
 }
 
 /* ---- the beginning ---- */
@@ -403,8 +400,8 @@ void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *
         rb_js_clone_status(meta, status);
         return;
     }
-    status->silent_ns = group.leader.node != 0 ? 0 : meta->js->now_ns - form->led_ns;
     if (group.leader.node == 0) {
+        status->leaderless_ns = form->led_ns;
         status->has_records = form->own.log_index != 0 && form->own.log_index != RB_JS_LOG_UNKNOWN;
         status->rescues = form->own.rescues;
         memcpy(status->lacking, meta->rescue.lacking, sizeof(status->lacking));

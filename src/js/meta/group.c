@@ -17,6 +17,8 @@
  *    other servers, and those that give way, replace theirs, and post nothing of the new one until it has all records.
  * 6. A founder that may have had a replica and forgotten it joins like any other server. As a voter it
  *    could help to elect a leader that lacks records. */
+#include <stdlib.h>
+
 #include "js/group/peers.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
@@ -140,8 +142,8 @@ static bool begin_pass(struct rb_js_meta *meta)
     group->anew = false;
     group->passing = true;
     group->posted = 0;
-    meta->members.gone_count = 0;
-    meta->members.gone_version++;
+    meta->members.gone.count = 0;
+    meta->members.gone.version++;
     return true;
 }
 
@@ -336,7 +338,7 @@ static bool give(struct rb_js_meta *meta, struct rb_js_stream *stream,
     }
     if (proposed->moves || proposed->rescues) {
         rb_list_remove(&proposed->link);
-        rb_js_proposed_free(proposed);
+        free(proposed);
         return true;
     }
     proposed->waiter.done = applied;
@@ -369,7 +371,7 @@ static void end_proposals(struct rb_js_meta *meta)
         if (proposed->ended && proposed->seq <= group->posted && !group->passing &&
             rb_js_feed_post(meta->feed, &posted)) {
             rb_list_remove(at);
-            rb_js_proposed_free(proposed);
+            free(proposed);
         }
     }
 }
@@ -434,7 +436,7 @@ static void tell_status(struct rb_js_meta *meta, const struct rb_js_stream *stre
                                                        ? meta->identity.cluster
                                                        : 0 };
     rb_js_meta_form_status(meta, stream, &status);
-    rb_js_feed_set_status(meta->feed, &status);
+    rb_js_feed_set_status(meta->feed, &meta->view, &status);
 }
 
 bool rb_js_meta_group_turn(struct rb_js_meta *meta)
@@ -500,6 +502,6 @@ void rb_js_meta_group_deinit(struct rb_js_meta *meta)
     struct rb_js_meta_group *group = &meta->group;
     rb_list_splice(&group->waiting, &group->proposed);
     for (struct rb_list *link; (link = rb_list_pop(&group->waiting)) != NULL;) {
-        rb_js_proposed_free(RB_CONTAINER(link, struct rb_js_proposed, link));
+        free(RB_CONTAINER(link, struct rb_js_proposed, link));
     }
 }

@@ -39,66 +39,50 @@ bool rb_js_members_propose(struct rb_js_meta *meta, uint64_t term,
     return rb_js_meta_submit(meta, &record);
 }
 
-static struct rb_js_gone_server *gone_of(struct rb_js_meta_members *members, uint64_t node)
-{
-    for (uint32_t i = 0; i < members->gone_count; i++) {
-        if (members->gone[i].node == node) {
-            return &members->gone[i];
-        }
-    }
-    return NULL;
-}
-
 void rb_js_members_record(struct rb_js_meta *meta, struct rb_slice body)
 {
-    struct rb_js_meta_members *members = &meta->members;
+    struct rb_js_gone_servers *gone = &meta->members.gone;
     struct rb_reader reader = rb_reader_over(body);
     struct rb_js_gone_server server = { .node = rb_read_u64(&reader) };
     server.incarnation = rb_read_u64(&reader);
     server.kind = (enum rb_js_gone_kind)rb_read_u8(&reader);
-    struct rb_js_gone_server *gone = gone_of(members, server.node);
+    uint32_t at = rb_js_gone_find(gone, server.node);
     if (!rb_reader_ok(&reader) || server.kind > RB_JS_GONE_LOST) {
         return;
     }
-    members->gone_version++;
+    gone->version++;
     if (server.kind == RB_JS_GONE_NOT) {
-        if (gone != NULL) {
-            *gone = members->gone[--members->gone_count];
+        if (at < gone->count) {
+            gone->items[at] = gone->items[--gone->count];
         }
         return;
     }
-    if (gone == NULL && members->gone_count == RB_PEERS_MAX) { /* the oldest may come back */
-        memmove(members->gone, members->gone + 1, sizeof(members->gone) - sizeof(*gone));
-        members->gone_count--;
+    if (at == RB_PEERS_MAX) { /* the oldest may come back */
+        at = --gone->count;
+        memmove(gone->items, gone->items + 1, at * sizeof(server));
     }
-    gone = gone == NULL ? &members->gone[members->gone_count++] : gone;
-    *gone = server;
+    gone->items[at] = server;
+    gone->count += at == gone->count;
+}
+
+static const struct rb_js_gone_server *gone_of(const struct rb_js_meta *meta, uint64_t node)
+{
+    const struct rb_js_gone_servers *gone = &meta->members.gone;
+    uint32_t at = rb_js_gone_find(gone, node);
+    return at < gone->count ? &gone->items[at] : NULL;
 }
 
 bool rb_js_members_gone(struct rb_js_meta *meta, uint64_t node, uint64_t incarnation)
 {
-    const struct rb_js_gone_server *gone = gone_of(&meta->members, node);
+    const struct rb_js_gone_server *gone = gone_of(meta, node);
     return gone != NULL && gone->kind != RB_JS_GONE_EMPTIES &&
            (incarnation == 0 || gone->incarnation == incarnation);
 }
 
 bool rb_js_members_is(struct rb_js_meta *meta, uint64_t node, enum rb_js_gone_kind kind)
 {
-    const struct rb_js_gone_server *gone = gone_of(&meta->members, node);
+    const struct rb_js_gone_server *gone = gone_of(meta, node);
     return gone != NULL && gone->kind == kind;
-}
-
-void rb_js_members_tell_gone(const struct rb_js_meta *meta)
-{
-    const struct rb_js_meta_members *members = &meta->members;
-    struct rb_js_gone_servers gone = { .version = members->gone_version,
-                                       .count = members->gone_count };
-    for (uint32_t i = 0; i < gone.count; i++) {
-        gone.nodes[i] = members->gone[i].node;
-        gone.incarnations[i] = members->gone[i].incarnation;
-        gone.empties[i] = members->gone[i].kind == RB_JS_GONE_EMPTIES;
-    }
-    rb_js_feed_set_gone(meta->feed, &gone);
 }
 
 /* Nothing is said about the server any more. */
@@ -112,11 +96,11 @@ static void forget(struct rb_js_meta *meta, uint64_t node)
 /* Servers that have given away what others could take. */
 static void end_emptying(struct rb_js_meta *meta)
 {
-    const struct rb_js_meta_members *members = &meta->members;
-    for (uint32_t i = 0; i < members->gone_count; i++) {
-        if (members->gone[i].kind == RB_JS_GONE_EMPTIES &&
-            rb_js_feed_replaced(meta->feed, members->gone_version)) {
-            forget(meta, members->gone[i].node);
+    const struct rb_js_gone_servers *gone = &meta->members.gone;
+    for (uint32_t i = 0; i < gone->count; i++) {
+        if (gone->items[i].kind == RB_JS_GONE_EMPTIES &&
+            rb_js_feed_replaced(meta->feed, gone->version)) {
+            forget(meta, gone->items[i].node);
             return;
         }
     }
@@ -284,28 +268,25 @@ static void describe(const struct rb_js_meta *meta, const struct rb_js_replica_s
     server->current = server->online && (self ? meta->group.ready : server->lag <= LAG_MAX);
 }
 
-uint32_t rb_js_members_describe(const struct rb_js_meta *meta, const struct rb_js_stream *stream,
-                                struct rb_js_server *servers, uint32_t count, uint32_t max)
+void rb_js_members_describe(const struct rb_js_meta *meta, const struct rb_js_stream *stream,
+                            struct rb_js_servers *servers)
 {
     struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     struct rb_raft_progress member;
     for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
         struct rb_raft_id id = member.member.id;
-        uint32_t at = 0;
-        while (at < count && servers[at].number != id.node) {
-            at++;
-        }
-        if (at == count && count < max) { /* not heard of since this server started */
-            servers[count] =
+        const struct rb_js_server *known = rb_js_server_numbered(servers, id.node);
+        if (known != NULL) {
+            describe(meta, &status, &member, &servers->items[known - servers->items]);
+        } else if (servers->count <
+                   RB_JS_SERVERS_MAX) { /* not heard of since this server started */
+            struct rb_js_server *server = &servers->items[servers->count++];
+            *server =
                 (struct rb_js_server){ .number = id.node, .incarnations = { id.incarnation } };
-            (void)snprintf(servers[count].name, sizeof(servers[count].name),
+            (void)snprintf(server->name, sizeof(server->name),
                            "Server name unknown at this time (peerID: %.8s)",
                            (const char *)&id.node);
-            count++;
-        }
-        if (at < count) {
-            describe(meta, &status, &member, &servers[at]);
+            describe(meta, &status, &member, server);
         }
     }
-    return count;
 }

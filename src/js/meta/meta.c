@@ -444,7 +444,7 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
         return RB_ERR_MEMORY;
     }
     rb_list_append(&meta->pending, &pending->link);
-    rb_js_feed_count(meta->feed,
+    rb_js_feed_count(meta->feed, &meta->view,
                      assignment == NULL || pending->doc->deleted ? NULL : &pending->doc->members,
                      doc.deleted ? NULL : &doc.members, account->js->now_ns);
     return RB_OK;
@@ -556,6 +556,7 @@ enum rb_err rb_js_meta_create(struct rb_js *js)
         rb_js_meta_form_init(meta);
     }
     rb_js_feed_join(meta->feed, meta->home);
+    rb_js_feed_read(meta->feed, &meta->view);
     js->meta = meta;
     return RB_OK;
 }
@@ -594,11 +595,11 @@ static uint32_t count_streams(const struct rb_js *js)
 static void look_at_cluster(struct rb_js_meta *meta)
 {
     struct rb_js_identity *own = &meta->identity;
-    bool set_aside = false;
     if (meta->home == 0) {
         return;
     }
-    uint64_t cluster = rb_js_feed_cluster(meta->feed, &set_aside, &meta->doubted);
+    uint64_t cluster = meta->view.status.cluster;
+    meta->doubted = meta->view.status.doubted;
     rb_js_peers_mute(meta->js->peers, meta->doubted);
     if (cluster == 0 || own->phase != RB_JS_IDENTITY_KNOWN || own->set_aside) {
         return;
@@ -607,7 +608,7 @@ static void look_at_cluster(struct rb_js_meta *meta)
         (cluster != own->cluster && count_streams(meta->js) == 0)) {
         static const struct rb_raft_members unknown;
         rb_js_identity_join(meta, cluster, &unknown);
-    } else if (set_aside) {
+    } else if (meta->view.status.set_aside) {
         rb_js_identity_set_aside(meta);
     }
 }
@@ -629,12 +630,17 @@ static void tick(struct rb_js_meta *meta)
                                       .outdated = rb_js_peers_is_outdated(js->peers) };
     rb_js_feed_set_home(meta->feed, meta->home, &facts);
     rb_js_drops_report(meta);
-    struct rb_js_meta_status status;
-    rb_js_feed_status(meta->feed, &status);
-    if (status.removed) {
+    if (meta->view.status.removed) {
         rb_js_give_leads_away(meta);
     } else if (rb_js_meta_leads(js)) {
         rb_js_replace_replicas(meta);
+    }
+}
+
+void rb_js_meta_begin(struct rb_js *js)
+{
+    if (js->meta != NULL) {
+        rb_js_feed_read(js->meta->feed, &js->meta->view);
     }
 }
 

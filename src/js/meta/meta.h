@@ -43,6 +43,18 @@ struct rb_js_server {
     uint64_t incarnations[RB_SHARDS_MAX];
 };
 
+#define RB_JS_SERVERS_MAX (RB_PEERS_MAX + 1)
+/** The servers of the cluster, this one first. */
+struct rb_js_servers {
+    struct rb_js_server *items;
+    uint32_t count;
+};
+/* NULL: that server is not known. */
+const struct rb_js_server *rb_js_server_named(const struct rb_js_servers *servers,
+                                              struct rb_slice name);
+const struct rb_js_server *rb_js_server_numbered(const struct rb_js_servers *servers,
+                                                 uint64_t number);
+
 /* ---- of a server; any thread ---- */
 
 struct rb_js_founders {
@@ -75,26 +87,24 @@ void rb_js_feed_destroy(struct rb_js_feed *feed);
 void rb_js_feed_set_tags(struct rb_js_feed *feed, const char *tags);
 /** Copies at most `max` servers, this one first; returns their number. */
 uint32_t rb_js_feed_servers(struct rb_js_feed *feed, struct rb_js_server *out, uint32_t max);
-/** Copies the name of the server with that number; empty: it is not known. */
-void rb_js_feed_name(struct rb_js_feed *feed, uint64_t number, char out[256]);
 
 #define RB_JS_LACKING_MAX 320
 struct rb_js_meta_status {
-    bool formed;      /* this server belongs to a cluster's JetStream */
-    bool removed;     /* this server was removed from it, and takes no part any more */
-    bool leads;       /* this server leads the meta group */
     uint64_t cluster; /* random number of the cluster; 0: not formed */
     uint64_t term;
-    char leader[256];   /* name; empty: there is none, or it is not known */
-    uint64_t silent_ns; /* how long there has been no leader */
-    uint32_t size;      /* members of the meta group */
-    uint32_t voters;    /* those of them that vote */
-    bool has_records;   /* this server's replica of the meta group is not empty */
-    bool rescues;       /* rb_js_meta_rescue() was called, and there is no leader yet */
-    bool
-        refuses; /* it founds no cluster beside a nats-server's JetStream, which answers all requests */
-    bool set_aside; /* the cluster went on without this server, which serves nothing any more */
-    bool doubted;   /* it may be a clone, and serves nothing meanwhile */
+    uint64_t
+        leaderless_ns; /* since when there has been no leader, by core's clock; 0: there is one */
+    uint32_t size;     /* members of the meta group */
+    uint32_t voters;   /* those of them that vote */
+    bool formed;       /* this server belongs to a cluster's JetStream */
+    bool removed;      /* this server was removed from it, and takes no part any more */
+    bool leads;        /* this server leads the meta group */
+    bool has_records;  /* this server's replica of the meta group is not empty */
+    bool rescues;      /* rb_js_meta_rescue() was called, and there is no leader yet */
+    bool refuses;      /* it founds no cluster beside a nats-server that has JetStream */
+    bool set_aside;    /* the cluster went on without this server, which serves nothing any more */
+    bool doubted;      /* it may be a clone, and serves nothing meanwhile */
+    char leader[256];  /* name; empty: there is none, or it is not known */
     /** Without a leader: which voters lack for a majority, or why it refuses. Empty: neither. */
     char lacking[RB_JS_LACKING_MAX];
 };
@@ -130,6 +140,8 @@ void rb_js_meta_refused(struct rb_js *js, struct rb_slice server);
 void rb_js_meta_open(struct rb_js *js);
 /** The server's tags or limits may have changed: the others are told in the next turn. */
 void rb_js_meta_reloaded(struct rb_js *js);
+/** A turn of the shard begins. */
+void rb_js_meta_begin(struct rb_js *js);
 /** Once a turn. True: there was work. */
 bool rb_js_meta_turn(struct rb_js *js);
 uint64_t rb_js_meta_due(const struct rb_js *js);
@@ -152,6 +164,11 @@ static inline bool rb_js_in_cluster(const struct rb_js *js)
 {
     return js->meta != NULL;
 }
+/* The home's own copies of what the feed has; they change between turns, and in rb_js_meta_turn(). */
+const struct rb_js_servers *rb_js_meta_servers(const struct rb_js *js);
+const struct rb_js_meta_status *rb_js_meta_status_of(const struct rb_js *js);
+/** The name of the server with that number; empty: it is not known. */
+struct rb_slice rb_js_meta_server_name(const struct rb_js *js, uint64_t number);
 /** True if this server leads the meta group, and this home has all its records. */
 bool rb_js_meta_leads(const struct rb_js *js);
 /** True also if that was so less than `ns` ago. Call it in a cluster only. */
@@ -216,8 +233,6 @@ RB_MUST_CHECK enum rb_err rb_js_meta_remove(struct rb_js *js, uint64_t number);
 RB_MUST_CHECK enum rb_err rb_js_meta_empty(struct rb_js *js, uint64_t number);
 /** True if that server was removed for good. */
 bool rb_js_meta_removed(const struct rb_js *js, uint64_t number);
-/** True for a member, and for a learner that left the group because it is away: it may still have replicas. */
-bool rb_js_meta_belongs(const struct rb_js *js, const struct rb_js_server *server);
 
 /**
  * On the server that leads: proposes that a stream in memory, of which no replica is left, begins empty on

@@ -60,7 +60,7 @@ struct rb_js_posted {
     bool restored;        /* of CURRENT: the log of home 0 is an old backup */
 };
 
-/** A change that a home proposes; home 0 owns it when it has taken it. */
+/** A change that a home proposes; home 0 takes it, and ends it with free(). */
 struct rb_js_proposed {
     struct rb_list link;
     uint32_t home;
@@ -73,7 +73,6 @@ struct rb_js_proposed {
     bool ended;
     enum rb_err err;
     uint64_t seq;
-    size_t bytes;
 };
 
 /** The home takes part from now on: it will see all records. */
@@ -94,7 +93,6 @@ RB_MUST_CHECK bool rb_js_feed_propose(struct rb_js_feed *feed,
                                       const struct rb_js_proposed *proposed);
 /** Moves all proposals behind those of `list`. */
 void rb_js_feed_proposals(struct rb_js_feed *feed, struct rb_list *list);
-void rb_js_proposed_free(struct rb_js_proposed *proposed);
 
 /** Each home tells this of itself. */
 struct rb_js_home_facts {
@@ -110,29 +108,50 @@ void rb_js_feed_set_home(struct rb_js_feed *feed, uint32_t home,
                          const struct rb_js_home_facts *facts);
 /** Name, tags, and what the homes told. False: some have not told their incarnation. */
 bool rb_js_feed_self(struct rb_js_feed *feed, struct rb_js_server *ret_server);
-void rb_js_feed_set_servers(struct rb_js_feed *feed, const struct rb_js_server *servers,
-                            uint32_t count, uint64_t now_ns);
-/** Copies the numbers of the other servers that are online; returns how many. */
-uint32_t rb_js_feed_others(struct rb_js_feed *feed, uint64_t nodes[RB_PEERS_MAX]);
+
+enum rb_js_gone_kind {
+    RB_JS_GONE_NOT,     /* neither; it may be back */
+    RB_JS_GONE_REMOVED, /* for good */
+    RB_JS_GONE_EMPTIES, /* it belongs to the group, and gives its replicas away */
+    RB_JS_GONE_LOST, /* removed, and a group went on without it: it is set aside when it returns */
+};
+/** Content of a record about a server, with its incarnation at that time. */
+struct rb_js_gone_server {
+    uint64_t node, incarnation;
+    enum rb_js_gone_kind kind;
+};
 /** Servers that are to have no replicas. */
 struct rb_js_gone_servers {
     uint64_t version; /* of this list, on this server */
     uint32_t count;
-    uint64_t nodes[RB_PEERS_MAX], incarnations[RB_PEERS_MAX];
-    bool empties[RB_PEERS_MAX]; /* it is there, and gives its replicas away; else it was removed */
+    struct rb_js_gone_server items[RB_PEERS_MAX];
 };
-void rb_js_feed_set_gone(struct rb_js_feed *feed, const struct rb_js_gone_servers *gone);
-void rb_js_feed_gone(struct rb_js_feed *feed, struct rb_js_gone_servers *ret_gone);
-void rb_js_feed_set_status(struct rb_js_feed *feed, const struct rb_js_meta_status *status);
+/** The place of that server in the list; gone->count: it has none. */
+uint32_t rb_js_gone_find(const struct rb_js_gone_servers *gone, uint64_t node);
+
+/** What home 0 knows of the cluster. The feed has one, and each home a copy that it reads without a lock. */
+struct rb_js_view {
+    uint64_t version;
+    struct rb_js_meta_status status;
+    struct rb_js_gone_servers gone;
+    struct rb_js_servers servers; /* in `items` */
+    struct rb_js_server items[RB_JS_SERVERS_MAX];
+};
+/** Brings a home's copy up to date. */
+void rb_js_feed_read(struct rb_js_feed *feed, struct rb_js_view *view);
+/** Home 0 has changed `servers` and `gone` in its copy. */
+void rb_js_feed_set_servers(struct rb_js_feed *feed, struct rb_js_view *view, uint64_t now_ns);
+/** For home 0; `view` is its copy. */
+void rb_js_feed_set_status(struct rb_js_feed *feed, struct rb_js_view *view,
+                           const struct rb_js_meta_status *status);
 /** A stream gets other servers; counted until they say so themselves. NULL: it has none. */
-void rb_js_feed_count(struct rb_js_feed *feed, const struct rb_doc_strings *before,
-                      const struct rb_doc_strings *members, uint64_t now_ns);
+void rb_js_feed_count(struct rb_js_feed *feed, struct rb_js_view *view,
+                      const struct rb_doc_strings *before, const struct rb_doc_strings *members,
+                      uint64_t now_ns);
 /** True if another server has seen the log of some home longer than it is. */
 bool rb_js_feed_outdated(struct rb_js_feed *feed);
 /** True if all homes have done what that version of the list demands. */
 bool rb_js_feed_replaced(struct rb_js_feed *feed, uint64_t version);
-/** The cluster to which this server belongs; 0: none yet. */
-uint64_t rb_js_feed_cluster(struct rb_js_feed *feed, bool *ret_set_aside, bool *ret_doubted);
 const struct rb_js_feed_options *rb_js_feed_options(const struct rb_js_feed *feed);
 
 /* ---- identity.c ---- */
@@ -347,21 +366,8 @@ bool rb_js_rescue_stand_aside(struct rb_js_meta *meta);
 
 /* ---- home 0: members.c ---- */
 
-enum rb_js_gone_kind {
-    RB_JS_GONE_NOT,     /* neither; it may be back */
-    RB_JS_GONE_REMOVED, /* for good */
-    RB_JS_GONE_EMPTIES, /* it belongs to the group, and gives its replicas away */
-    RB_JS_GONE_LOST, /* removed, and a group went on without it: it is set aside when it returns */
-};
-/** Content of a record about a server, with its incarnation at that time. */
-struct rb_js_gone_server {
-    uint64_t node, incarnation;
-    enum rb_js_gone_kind kind;
-};
 struct rb_js_meta_members {
-    uint64_t gone_version;
-    uint32_t gone_count;
-    struct rb_js_gone_server gone[RB_PEERS_MAX];
+    struct rb_js_gone_servers gone;
     uint64_t move_to, move_ns; /* the lead goes there; tried until then */
     bool told_full;
 };
@@ -376,8 +382,6 @@ void rb_js_members_record(struct rb_js_meta *meta, struct rb_slice body);
 /** True if it was removed. `incarnation` 0: any. */
 bool rb_js_members_gone(struct rb_js_meta *meta, uint64_t node, uint64_t incarnation);
 bool rb_js_members_is(struct rb_js_meta *meta, uint64_t node, enum rb_js_gone_kind kind);
-/** For the other homes. */
-void rb_js_members_tell_gone(const struct rb_js_meta *meta);
 /**
  * Once a second on the server that leads: adds those that came, removes those that are to go. True: a
  * change is under way, and the next one may be due soon.
@@ -387,9 +391,9 @@ bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream);
 bool rb_js_members_ready(const struct rb_js_meta *meta, const struct rb_js_stream *stream);
 /** The lead goes to that server, or (0) to any, as soon as it can. */
 void rb_js_members_move(struct rb_js_meta *meta, uint64_t node);
-/** Adds to `servers` what the list of members says; their new number. */
-uint32_t rb_js_members_describe(const struct rb_js_meta *meta, const struct rb_js_stream *stream,
-                                struct rb_js_server *servers, uint32_t count, uint32_t max);
+/** Adds to `servers` what the list of members says. */
+void rb_js_members_describe(const struct rb_js_meta *meta, const struct rb_js_stream *stream,
+                            struct rb_js_servers *servers);
 
 /* ---- home 0: spread.c ---- */
 
@@ -490,6 +494,7 @@ struct rb_js_meta {
     struct rb_js_meta_members members;
     struct rb_js_rescue rescue;
     struct rb_js_meta_form *form; /* NULL: not home 0 */
+    struct rb_js_view view;
 };
 
 /**

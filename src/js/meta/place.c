@@ -32,7 +32,7 @@ struct choice {
     struct rb_slice prefix; /* of tags that only one replica's server may have; empty: none */
     struct rb_slice taken[RB_RAFT_MEMBERS_MAX];
     uint32_t taken_count;
-    struct candidate candidates[RB_RAFT_MEMBERS_MAX];
+    struct candidate candidates[RB_JS_SERVERS_MAX];
     uint32_t count, online;
     struct reasons reasons;
 };

@@ -93,8 +93,12 @@ static void report(struct rb_js_meta *meta, struct rb_js_account *account)
 {
     uint64_t nodes[RB_PEERS_MAX];
     struct bytes sums[RB_PEERS_MAX] = { { 0, 0 } };
-    uint32_t count = rb_js_feed_others(meta->feed, nodes);
+    uint32_t count = 0;
     bool some = false;
+    for (uint32_t i = 1; i < meta->view.servers.count; i++) {
+        nodes[count] = meta->view.items[i].number;
+        count += meta->view.items[i].online;
+    }
     sum_streams(account, nodes, count, sums);
     for (uint32_t i = 0; i < count; i++) {
         some = some || sums[i].memory > 0 || sums[i].storage > 0;

@@ -27,8 +27,7 @@
 struct round {
     struct rb_js_meta *meta;
     const struct rb_js_assignment *assignment; /* that is being looked at */
-    struct rb_js_gone_servers gone;
-    struct rb_js_server *servers; /* those that are there; NULL: not asked for yet */
+    struct rb_js_server *servers;              /* those that are there; NULL: not asked for yet */
     uint32_t server_count, replaced;
 };
 
@@ -62,17 +61,16 @@ static bool is_unable(const struct round *round, uint64_t node)
 
 static enum fate fate_of(const struct round *round, struct rb_slice server)
 {
-    bool plain = round->gone.count == 0 && round->assignment->unable[0] == 0;
+    const struct rb_js_gone_servers *gone = &round->meta->view.gone;
+    bool plain = gone->count == 0 && round->assignment->unable[0] == 0;
     uint64_t node = plain ? 0 : rb_js_server_number(server);
     if (!plain && is_unable(round, node)) {
         return REMOVED;
     }
-    for (uint32_t i = 0; i < round->gone.count; i++) {
-        if (round->gone.nodes[i] == node) {
-            return round->gone.empties[i] ? EMPTIES : REMOVED;
-        }
-    }
-    return STAYS;
+    uint32_t at = rb_js_gone_find(gone, node);
+    return at == gone->count                            ? STAYS
+           : gone->items[at].kind == RB_JS_GONE_EMPTIES ? EMPTIES
+                                                        : REMOVED;
 }
 
 /* Those of `from` with at most that fate; `items` has room for all. */
@@ -94,14 +92,13 @@ static bool need_servers(struct round *round)
     if (round->servers != NULL) {
         return true;
     }
-    round->servers = rb_alloc(meta->js->budget, RB_RAFT_MEMBERS_MAX * sizeof(*round->servers));
+    round->servers = rb_alloc(meta->js->budget, RB_JS_SERVERS_MAX * sizeof(*round->servers));
     if (round->servers == NULL) {
         return false;
     }
-    uint32_t count = rb_js_feed_servers(meta->feed, round->servers, RB_RAFT_MEMBERS_MAX);
-    for (uint32_t i = 0; i < count; i++) {
-        if (round->servers[i].online) {
-            round->servers[round->server_count++] = round->servers[i];
+    for (uint32_t i = 0; i < meta->view.servers.count; i++) {
+        if (meta->view.items[i].online) {
+            round->servers[round->server_count++] = meta->view.items[i];
         }
     }
     return true;
@@ -113,7 +110,7 @@ static void choose(struct round *round, const struct rb_js_stream_config *config
 {
     const struct rb_js_settings *settings = round->meta->js->settings;
     struct rb_js_stream_config wanted = *config;
-    struct rb_slice others[RB_RAFT_MEMBERS_MAX];
+    struct rb_slice others[RB_JS_SERVERS_MAX];
     struct rb_doc_strings without = { others, 0 };
     struct rb_js_place place = { .config = &wanted,
                                  .cluster = settings->cluster,
@@ -392,7 +389,6 @@ void rb_js_replace_replicas(struct rb_js_meta *meta)
     struct rb_js_rounds *rounds = &meta->rounds;
     struct rb_list looked;
     rb_list_init(&looked);
-    rb_js_feed_gone(meta->feed, &round.gone);
     for (uint32_t i = 0; i < LOOKED_MAX && round.replaced < REPLACED_MAX; i++) {
         struct rb_list *link = rb_list_pop(&rounds->assignments);
         struct rb_js_assignment *assignment =
@@ -401,7 +397,7 @@ void rb_js_replace_replicas(struct rb_js_meta *meta)
             if (assignment != NULL) {
                 rb_list_prepend(&rounds->assignments, link);
             }
-            end_round(rounds, &round.gone);
+            end_round(rounds, &meta->view.gone);
             break;
         }
         assignment->round_number = rounds->number;
@@ -410,7 +406,7 @@ void rb_js_replace_replicas(struct rb_js_meta *meta)
     }
     rb_list_splice(&rounds->assignments, &looked);
     if (round.servers != NULL) {
-        rb_free(meta->js->budget, round.servers, RB_RAFT_MEMBERS_MAX * sizeof(*round.servers));
+        rb_free(meta->js->budget, round.servers, RB_JS_SERVERS_MAX * sizeof(*round.servers));
     }
 }
 

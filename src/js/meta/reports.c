@@ -278,11 +278,10 @@ void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
 /* The server that validates; 0: none is known. */
 static uint64_t leader_of(const struct rb_js_meta *meta)
 {
-    struct rb_js_meta_status status;
-    rb_js_feed_status(meta->feed, &status);
+    const char *leader = meta->view.status.leader;
     return rb_js_meta_leads(meta->js) ? meta->js->node
-           : status.leader[0] == '\0' ? 0
-                                      : rb_js_server_number(rb_slice_text(status.leader));
+           : leader[0] == '\0'        ? 0
+                                      : rb_js_server_number(rb_slice_text(leader));
 }
 
 void rb_js_report_send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_note kind,

@@ -65,14 +65,13 @@ enum rb_err rb_js_meta_rescue_stream(struct rb_js_account *account,
                                      uint32_t lost_count, struct rb_js_proposal *proposal)
 {
     struct rb_js_meta *meta = account->js->meta;
-    struct rb_js_gone_servers gone;
+    const struct rb_js_gone_servers *gone = &meta->view.gone;
     if (!rb_js_meta_leads(account->js)) {
         return RB_ERR_LEADER;
     }
-    rb_js_feed_gone(meta->feed, &gone);
-    for (uint32_t i = 0; i < gone.count; i++) {
-        const struct rb_js_gone_server server = { gone.nodes[i], gone.incarnations[i],
-                                                  RB_JS_GONE_LOST };
+    for (uint32_t i = 0; i < gone->count; i++) {
+        struct rb_js_gone_server server = gone->items[i];
+        server.kind = RB_JS_GONE_LOST;
         for (uint32_t k = 0; k < lost_count; k++) {
             if (lost[k] == server.node && !rb_js_members_propose(meta, meta->term, &server)) {
                 return RB_ERR_MEMORY;
@@ -317,7 +316,7 @@ bool rb_js_rescue_stand_aside(struct rb_js_meta *meta)
     if (meta->form != NULL && !meta->rescue.told_aside) {
         const struct rb_js_meta_status status = { .set_aside = true,
                                                   .cluster = meta->identity.cluster };
-        rb_js_feed_set_status(meta->feed, &status);
+        rb_js_feed_set_status(meta->feed, &meta->view, &status);
         rb_log_err(js->text_log,
                    "JetStream is set aside: " SET_ASIDE ". Its files stay; with an empty store_dir "
                    "it may join again (docs/operations.md)");

@@ -13,50 +13,8 @@
 #include "js/request/documents.h"
 #include "proto/node_hash.h"
 
-#define FEW_SERVERS 8u
 #define SEEN_NS UINT64_C(10000000000) /* a replica that was silent for longer is not current */
 #define UNDERWAY_MAX 1000u /* commands that a healthy replica may still be about to apply */
-
-/* Most clusters have few servers, and each stream in a list asks for them. */
-static bool list_servers(struct rb_js *js, struct rb_js_servers *servers, uint32_t cap)
-{
-    servers->items = rb_alloc(js->budget, cap * sizeof(*servers->items));
-    servers->cap = servers->items == NULL ? 0 : cap;
-    if (servers->items != NULL) {
-        servers->count = rb_js_feed_servers(js->options.feed, servers->items, cap);
-    }
-    return servers->items != NULL;
-}
-
-bool rb_js_servers_open(struct rb_js *js, struct rb_js_servers *ret_servers)
-{
-    *ret_servers = (struct rb_js_servers){ .count = 0 };
-    bool listed = list_servers(js, ret_servers, FEW_SERVERS);
-    if (listed && ret_servers->count == FEW_SERVERS) { /* perhaps not all */
-        rb_js_servers_close(js, ret_servers);
-        listed = list_servers(js, ret_servers, RB_RAFT_MEMBERS_MAX);
-    }
-    return listed;
-}
-
-void rb_js_servers_close(struct rb_js *js, struct rb_js_servers *servers)
-{
-    rb_free(js->budget, servers->items, servers->cap * sizeof(*servers->items));
-    *servers = (struct rb_js_servers){ .count = 0 };
-}
-
-const struct rb_js_server *rb_js_server_named(const struct rb_js_servers *servers,
-                                              struct rb_slice name)
-{
-    for (uint32_t i = 0; i < servers->count; i++) {
-        if (rb_slice_equal(rb_slice_text(servers->items[i].name), name)) {
-            return &servers->items[i];
-        }
-    }
-    return NULL;
-}
-
-/* ---- one replica ---- */
 
 struct replica {
     struct rb_slice server;
@@ -85,11 +43,10 @@ static uint64_t since(const struct rb_js *js, uint64_t heard_ns)
 }
 
 /* A quiet group exchanges nothing. Then its members were heard of as lately as their servers. */
-static struct replica look_at(const struct rb_js_stream *stream,
-                              const struct rb_js_servers *servers, struct rb_slice name)
+static struct replica look_at(const struct rb_js_stream *stream, struct rb_slice name)
 {
     const struct rb_js *js = stream->account->js;
-    const struct rb_js_server *server = rb_js_server_named(servers, name);
+    const struct rb_js_server *server = rb_js_server_named(rb_js_meta_servers(js), name);
     struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
     struct replica replica = { .server = name, .offline = server == NULL || !server->online };
     struct rb_raft_progress member;
@@ -138,8 +95,8 @@ static uint32_t list_names(const struct rb_js_assignment *assignment, struct rb_
 }
 
 /* Writes `,"replicas":[...]` with `max` of them at most, or nothing if there are none. */
-static void put_replicas(struct rb_out *out, const struct rb_js_stream *stream,
-                         const struct rb_js_servers *servers, bool with_self, uint32_t max)
+static void put_replicas(struct rb_out *out, const struct rb_js_stream *stream, bool with_self,
+                         uint32_t max)
 {
     const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     struct rb_slice names[2 * RB_JS_MEMBERS_MAX];
@@ -147,7 +104,7 @@ static void put_replicas(struct rb_out *out, const struct rb_js_stream *stream,
     uint32_t count = assignment == NULL ? 0 : list_names(assignment, names, 2 * RB_JS_MEMBERS_MAX);
     for (uint32_t i = 0; i < count && written < max; i++) {
         if (with_self || !rb_slice_equal(names[i], stream->account->js->settings->server_name)) {
-            struct replica replica = look_at(stream, servers, names[i]);
+            struct replica replica = look_at(stream, names[i]);
             rb_out_put(out, written++ == 0 ? RB_S(",\"replicas\":[") : RB_S(","));
             put_replica(out, &replica);
         }
@@ -157,11 +114,7 @@ static void put_replicas(struct rb_out *out, const struct rb_js_stream *stream,
 
 void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream)
 {
-    struct rb_js *js = stream->account->js;
-    struct rb_js_servers servers;
-    out->failed = !rb_js_servers_open(js, &servers) || out->failed;
-    put_replicas(out, stream, &servers, true, UINT32_MAX);
-    rb_js_servers_close(js, &servers);
+    put_replicas(out, stream, true, UINT32_MAX);
 }
 
 uint32_t rb_js_member_states(const struct rb_js_stream *stream, struct rb_js_member_state *out,
@@ -169,32 +122,24 @@ uint32_t rb_js_member_states(const struct rb_js_stream *stream, struct rb_js_mem
 {
     const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     struct rb_slice names[2 * RB_JS_MEMBERS_MAX];
-    struct rb_js_servers servers;
-    if (assignment == NULL || !rb_js_servers_open(stream->account->js, &servers)) {
-        return 0;
-    }
-    uint32_t count = list_names(assignment, names, 2 * RB_JS_MEMBERS_MAX);
+    uint32_t count = assignment == NULL ? 0 : list_names(assignment, names, 2 * RB_JS_MEMBERS_MAX);
     count = count < max ? count : max;
     for (uint32_t i = 0; i < count; i++) {
-        struct replica replica = look_at(stream, &servers, names[i]);
+        struct replica replica = look_at(stream, names[i]);
         out[i] = (struct rb_js_member_state){ .server = replica.server,
                                               .current = replica.current,
                                               .offline = replica.offline,
                                               .lag = replica.lag };
     }
-    rb_js_servers_close(stream->account->js, &servers);
     return count;
 }
 
 void rb_js_write_meta_replicas(struct rb_out *out, struct rb_js *js)
 {
-    struct rb_js_servers servers;
+    const struct rb_js_servers *servers = rb_js_meta_servers(js);
     uint32_t written = 0;
-    if (!rb_js_servers_open(js, &servers)) {
-        out->failed = true;
-    }
-    for (uint32_t i = 0; i < servers.count; i++) {
-        const struct rb_js_server *server = &servers.items[i];
+    for (uint32_t i = 0; i < servers->count; i++) {
+        const struct rb_js_server *server = &servers->items[i];
         const struct replica replica = { .server = rb_slice_text(server->name),
                                          .current = i == 0 || server->current,
                                          .offline = i > 0 && !server->online,
@@ -206,7 +151,6 @@ void rb_js_write_meta_replicas(struct rb_out *out, struct rb_js *js)
         }
     }
     rb_out_put(out, written > 0 ? RB_S("]") : RB_S(",\"replicas\":null"));
-    rb_js_servers_close(js, &servers);
 }
 
 static bool has_others(const struct rb_js_assignment *assignment)
@@ -249,26 +193,20 @@ void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consume
 }
 
 /* The server that leads, as far as this one knows. */
-static struct rb_slice leader_of(const struct rb_js_stream *stream,
-                                 const struct rb_js_servers *servers)
+static struct rb_slice leader_of(const struct rb_js_stream *stream)
 {
+    const struct rb_js *js = stream->account->js;
     uint64_t node = rb_js_replica_status(&stream->group).leader.node;
-    if (rb_js_stream_leads(stream)) {
-        return stream->account->js->settings->server_name;
-    }
-    for (uint32_t i = 0; i < servers->count && node != 0; i++) {
-        if (servers->items[i].number == node) {
-            return rb_slice_text(servers->items[i].name);
-        }
-    }
-    return RB_S("");
+    return rb_js_stream_leads(stream) ? js->settings->server_name
+           : node == 0                ? RB_S("")
+                                      : rb_js_meta_server_name(js, node);
 }
 
 /* Writes `,"desired":{...}`: the servers that a stream is to have, and what a cancel goes back to. */
-static void put_desired(struct rb_out *out, const struct rb_js_assignment *assignment,
-                        const struct rb_js_servers *servers)
+static void put_desired(struct rb_out *out, const struct rb_js_assignment *assignment)
 {
     const struct rb_js_meta_record *doc = assignment->doc;
+    const struct rb_js_servers *servers = rb_js_meta_servers(assignment->account->js);
     rb_out_put(out, RB_S(",\"desired\":{\"created\":"));
     rb_out_time(out, (int64_t)doc->origin->since);
     rb_out_put(out, RB_S(",\"name\":"));
@@ -298,9 +236,7 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
     const struct rb_js *js = stream->account->js;
     const struct rb_policy *policy = js->core->settings->policy;
     const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
-    struct rb_js_servers servers;
-    out->failed = !rb_js_servers_open(stream->account->js, &servers) || out->failed;
-    struct rb_slice leader = leader_of(stream, &servers);
+    struct rb_slice leader = leader_of(stream);
     uint32_t shown = replicas_shown(stream, consumer);
     bool several = has_others(assignment) && shown > 1;
     rb_out_put(out, RB_S("\"name\":"));
@@ -323,12 +259,11 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
             rb_out_put(out, RB_S(",\"system_account\":true,\"traffic_account\":"));
             rb_out_string(out, policy->accounts[policy->system_account].name);
         }
-        put_replicas(out, stream, &servers, leader.len == 0, shown - (leader.len > 0));
+        put_replicas(out, stream, leader.len == 0, shown - (leader.len > 0));
     }
     if (consumer.len == 0 && assignment != NULL && assignment->doc->origin != NULL) {
-        put_desired(out, assignment, &servers);
+        put_desired(out, assignment);
     }
-    rb_js_servers_close(stream->account->js, &servers);
 }
 
 void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
@@ -388,14 +323,9 @@ void rb_js_write_stream_cluster(struct rb_out *out, const struct rb_js_stream *s
 void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_view *ret_view)
 {
     struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
-    const struct rb_js *js = stream->account->js;
     *ret_view = (struct rb_js_replica_view){ .leads = rb_js_stream_leads(stream) };
-    if (ret_view->leads) {
-        (void)snprintf(ret_view->leader, sizeof(ret_view->leader), "%.*s",
-                       RB_S_ARG(js->settings->server_name));
-    } else if (status.leader.node != 0) {
-        rb_js_feed_name(js->options.feed, status.leader.node, ret_view->leader);
-    }
+    struct rb_slice leader = leader_of(stream);
+    (void)snprintf(ret_view->leader, sizeof(ret_view->leader), "%.*s", RB_S_ARG(leader));
     rb_js_group_name(stream, RB_S(""), ret_view->group);
     const struct rb_js_assignment *assignment =
         rb_js_assignment_find(stream->account, stream->name);

@@ -70,17 +70,6 @@ void rb_js_stream_identity(const struct rb_js_stream *stream, char out[9]);
 /** Adds quoted base64, as in JSON. */
 void rb_out_base64(struct rb_out *out, struct rb_slice bytes);
 
-/** The servers of the cluster, this one first. */
-struct rb_js_servers {
-    struct rb_js_server *items;
-    uint32_t count, cap;
-};
-/** False: memory refused, and none are listed. Always close it. */
-bool rb_js_servers_open(struct rb_js *js, struct rb_js_servers *ret_servers);
-void rb_js_servers_close(struct rb_js *js, struct rb_js_servers *servers);
-/** NULL: not known. */
-const struct rb_js_server *rb_js_server_named(const struct rb_js_servers *servers,
-                                              struct rb_slice name);
 /** Writes `,"cluster":{...}` for a stream, or for its `consumer` if that is not empty. */
 void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
                          struct rb_slice consumer);

@@ -26,14 +26,13 @@ static void put_peers(struct rb_out *out, const struct rb_js_stream *stream, boo
     const char *before = "";
     rb_out_put(out, RB_S(",\"peers\":{"));
     for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
-        char name[256], seen[RB_JS_DURATION_MAX];
+        char seen[RB_JS_DURATION_MAX];
         if (member.member.id.node == js->node) {
             continue;
         }
-        rb_js_feed_name(js->options.feed, member.member.id.node, name);
         put_id(out, before, member.member.id.node);
         rb_out_put(out, RB_S(":{\"name\":"));
-        rb_out_string(out, rb_slice_text(name));
+        rb_out_string(out, rb_js_meta_server_name(js, member.member.id.node));
         rb_out_printf(out, ",\"known\":%s", member.member.voter ? "true" : "false");
         if (leads && member.match_index > 0) {
             uint64_t silent_ns = js->now_ns > member.heard_ns ? js->now_ns - member.heard_ns : 0;

@@ -52,7 +52,8 @@ static void majority_lost(void **state)
     for (uint32_t i = 0; i < 3; i++) {
         assert_true(cluster_status(w, i).cluster == cluster);
         assert_string_equal(cluster_status(w, i).leader, "");
-        assert_true(cluster_status(w, i).silent_ns > 1000 * SERVERS_MS);
+        assert_in_range(cluster_status(w, i).leaderless_ns, 1,
+                        w->servers.server[i].rig.now_ns - 1000 * SERVERS_MS - 1);
     }
     cluster_end(w);
 }
