@@ -3,6 +3,10 @@
 consumer_rig = files('../support/consumer_rig.c', '../support/consumer_rig_calls.c')
 simulated_nodes = declare_dependency(sources: files('../sim/cluster/node.c', '../sim/seed.c'),
   include_directories: include_directories('../sim', '../sim/cluster'), dependencies: lib_server)
+counted_locks = declare_dependency(link_args: '-Wl,--wrap=pthread_mutex_lock',
+  sources: files('../sim/system/servers.c', '../sim/system/disks.c', '../sim/system/client.c', '../sim/system/workload.c',
+    '../sim/system/answers.c', '../sim/system/check.c', '../sim/cluster/node.c', '../sim/seed.c', '../support/disk_copy.c'),
+  include_directories: include_directories('../sim'), dependencies: [lib_server, lib_transport, lib_core, lib_base])
 
 unit_tests = {
   'base': {
@@ -173,6 +177,7 @@ unit_tests = {
   },
   'js/meta': {
     'js_meta': [lib_js_rig_real, []],
+    'js_locks': [counted_locks, []],
     'js_place': [lib_js, []],
     'js_assign': [lib_js_rig_real, []],
     'js_servers': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
