@@ -344,7 +344,7 @@ struct rb_js_account {
     struct rb_list streams; /* struct rb_js_stream.link, by name */
     struct rb_list sources; /* struct rb_js_source.of_account */
     struct rb_map stream_map;
-    struct rb_list assignments; /* meta/assignment.h: of the cluster; zero until there is one */
+    struct rb_list assignments; /* meta/assignment.h: of the cluster */
     struct rb_map assignment_map;
     struct rb_js_claims
         *claims;               /* meta/claims.h: what the assignments take; NULL: to be collected */

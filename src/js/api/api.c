@@ -27,8 +27,8 @@
 static const struct rb_doc_field paged_fields[] = {
     { "offset", RB_DOC_INT, 0, offsetof(struct rb_js_paged, offset) },
 };
-const struct rb_doc_type rb_js_paged_type = { "ApiPagedRequest", sizeof(struct rb_js_paged),
-                                              paged_fields, 1 };
+const struct rb_doc_type rb_js_paged_type =
+    RB_DOC_TYPE("ApiPagedRequest", struct rb_js_paged, paged_fields);
 
 /* Subscribed subjects, after "$JS.API." or "$JS.<domain>.API.". */
 static const char *const listened[] = {
@@ -97,8 +97,7 @@ static void drop_request(struct rb_js_api *api)
     if (js->now_ns - api->dropped_told_ns >= 1000000000u || api->dropped_told_ns == 0) {
         struct rb_out members;
         rb_out_init(&members, js->budget);
-        rb_out_put(&members, RB_S("\"server\":"));
-        rb_out_string(&members, js->settings->server_name);
+        rb_out_field(&members, "\"server\":", js->settings->server_name);
         rb_out_printf(&members, ",\"dropped\":%" PRIu64, api->dropped);
         rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.API.LIMIT_REACHED", "api_limit_reached",
                             &members);

@@ -204,7 +204,7 @@ void rb_js_api_purge_here(struct rb_js_account *account, struct rb_slice body)
     }
     rb_log_inf(js->text_log, "JetStream: all streams of account \"%.*s\" are removed by request",
                RB_S_ARG(account->account->name));
-    bool clustered = rb_js_in_cluster(js) && account->assignments.next != NULL;
+    bool clustered = rb_js_in_cluster(js);
     struct rb_list *all = clustered ? &account->assignments : &account->streams;
     for (struct rb_list *at = all->next; at != all; at = at->next) {
         if (clustered) {

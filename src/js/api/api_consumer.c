@@ -8,7 +8,6 @@
 #include "js/meta/meta.h"
 #include "proto/header.h"
 
-#define COUNT(array) (uint32_t)(sizeof(array) / sizeof((array)[0]))
 #define GROUP_NAME_MAX 16
 
 static const char *const actions[] = { "", "create", "update", NULL };
@@ -27,9 +26,8 @@ static const struct rb_doc_field create_fields[] = {
       "unknown consumer action: " },
     { "pedantic", RB_DOC_BOOL, 0, offsetof(struct create_request, pedantic) },
 };
-static const struct rb_doc_type create_type = { "CreateConsumerRequest",
-                                                sizeof(struct create_request), create_fields,
-                                                COUNT(create_fields) };
+static const struct rb_doc_type create_type =
+    RB_DOC_TYPE("CreateConsumerRequest", struct create_request, create_fields);
 
 struct list_request {
     struct rb_js_paged paged;
@@ -37,8 +35,8 @@ struct list_request {
 static const struct rb_doc_field list_fields[] = {
     { NULL, RB_DOC_INLINE, 0, offsetof(struct list_request, paged), NULL, &rb_js_paged_type },
 };
-static const struct rb_doc_type list_type = { "JSApiConsumersRequest", sizeof(struct list_request),
-                                              list_fields, COUNT(list_fields) };
+static const struct rb_doc_type list_type =
+    RB_DOC_TYPE("JSApiConsumersRequest", struct list_request, list_fields);
 
 struct pause_request {
     int64_t pause_until;
@@ -46,9 +44,8 @@ struct pause_request {
 static const struct rb_doc_field pause_fields[] = {
     { "pause_until", RB_DOC_TIME, 0, offsetof(struct pause_request, pause_until) },
 };
-static const struct rb_doc_type pause_type = { "JSApiConsumerPauseRequest",
-                                               sizeof(struct pause_request), pause_fields,
-                                               COUNT(pause_fields) };
+static const struct rb_doc_type pause_type =
+    RB_DOC_TYPE("JSApiConsumerPauseRequest", struct pause_request, pause_fields);
 
 struct unpin_request {
     struct rb_slice group;
@@ -56,9 +53,8 @@ struct unpin_request {
 static const struct rb_doc_field unpin_fields[] = {
     { "group", RB_DOC_STRING, 0, offsetof(struct unpin_request, group) },
 };
-static const struct rb_doc_type unpin_type = { "JSApiConsumerUnpinRequest",
-                                               sizeof(struct unpin_request), unpin_fields,
-                                               COUNT(unpin_fields) };
+static const struct rb_doc_type unpin_type =
+    RB_DOC_TYPE("JSApiConsumerUnpinRequest", struct unpin_request, unpin_fields);
 
 struct reset_request {
     uint64_t seq;
@@ -66,19 +62,12 @@ struct reset_request {
 static const struct rb_doc_field reset_fields[] = {
     { "seq", RB_DOC_U64, 0, offsetof(struct reset_request, seq) },
 };
-static const struct rb_doc_type reset_type = { "JSApiConsumerResetRequest",
-                                               sizeof(struct reset_request), reset_fields,
-                                               COUNT(reset_fields) };
+static const struct rb_doc_type reset_type =
+    RB_DOC_TYPE("JSApiConsumerResetRequest", struct reset_request, reset_fields);
 
 /* ---- create ---- */
 
 enum form { FORM_LEGACY, FORM_DURABLE, FORM_NAMED };
-
-static bool has_separator(struct rb_slice name)
-{
-    return name.len > 0 &&
-           (memchr(name.ptr, '/', name.len) != NULL || memchr(name.ptr, '\\', name.len) != NULL);
-}
 
 /* Checks that the names in subject and document agree; 0: they do. */
 static uint16_t check_names(const struct rb_js_request *request, const struct create_request *doc,
@@ -90,7 +79,7 @@ static uint16_t check_names(const struct rb_js_request *request, const struct cr
     if (!rb_slice_equal(doc->stream_name, request->name)) {
         return RB_JS_E_STREAM_NAME_MISMATCH;
     }
-    if (has_separator(name)) {
+    if (rb_js_has_separator(name)) {
         return RB_JS_E_CONSUMER_NAME_PATH;
     }
     if (form == FORM_DURABLE && !durable) {
@@ -180,9 +169,8 @@ static bool adapt_sourcing(struct rb_js_request *request, const struct rb_js_str
         return true;
     }
     size_t len = config->name.len + 5;
-    uint8_t *name = rb_arena_take(request->arena, len);
+    uint8_t *name = rb_js_request_take(request, len);
     if (name == NULL) {
-        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return false;
     }
     memcpy(name, config->name.ptr, config->name.len);
@@ -210,16 +198,9 @@ static void reset_first(struct rb_js_request *request, struct rb_js_stream *stre
 
 static void create(struct rb_js_request *request, enum form form)
 {
-    struct rb_arena *arena = rb_js_request_arena(request);
-    if (arena == NULL) {
-        return;
-    }
-    struct create_request *doc = rb_arena_take(arena, sizeof(*doc));
-    if (doc == NULL) {
-        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
-        return;
-    }
-    if (!rb_js_request_read(request, &create_type, false, doc) || !rb_js_request_enabled(request)) {
+    struct create_request *doc = rb_js_request_take(request, sizeof(*doc));
+    if (doc == NULL || !rb_js_request_read(request, &create_type, false, doc) ||
+        !rb_js_request_enabled(request)) {
         return;
     }
     uint16_t code = check_names(request, doc, form);
@@ -404,16 +385,8 @@ static void paused(struct rb_js_request *request, struct rb_js_stream *stream,
 
 void rb_js_api_consumer_pause(struct rb_js_request *request)
 {
-    struct rb_arena *arena = rb_js_request_arena(request);
-    if (arena == NULL) {
-        return;
-    }
-    struct pause_request *doc = rb_arena_take(arena, sizeof(*doc));
-    if (doc == NULL) {
-        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
-        return;
-    }
-    if (!rb_js_request_read_optional(request, &pause_type, doc)) {
+    struct pause_request *doc = rb_js_request_take(request, sizeof(*doc));
+    if (doc == NULL || !rb_js_request_read_optional(request, &pause_type, doc)) {
         return;
     }
     struct rb_js_consumer *consumer = rb_js_request_consumer(request);

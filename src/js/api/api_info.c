@@ -25,9 +25,8 @@ static const struct rb_doc_field info_request_fields[] = {
     { "deleted_details", RB_DOC_BOOL, 0, offsetof(struct info_request, deleted_details) },
     { "subjects_filter", RB_DOC_STRING, 0, offsetof(struct info_request, subjects_filter) },
 };
-static const struct rb_doc_type info_request_type = { "JSApiStreamInfoRequest",
-                                                      sizeof(struct info_request),
-                                                      info_request_fields, 3 };
+static const struct rb_doc_type info_request_type =
+    RB_DOC_TYPE("JSApiStreamInfoRequest", struct info_request, info_request_fields);
 
 /* Progress of the lists. Their text is in request->lists. */
 struct lists {
@@ -62,8 +61,7 @@ static enum rb_msgstore_walk next_subjects(struct lists *lists, struct rb_out *o
     }
     found = rb_msgstore_walk_subjects(store, lists->filter, &lists->at, steps, some);
     if (found == RB_MSGSTORE_FOUND) {
-        rb_out_put(out, out->len == 0 ? RB_S("{") : RB_S(","));
-        rb_out_string(out, some[0].subject);
+        rb_out_field(out, out->len == 0 ? "{" : ",", some[0].subject);
         rb_out_put(out, RB_S(":"));
         rb_out_number(out, (int64_t)some[0].count);
         lists->total++;
@@ -153,12 +151,8 @@ void rb_js_api_stream_info(struct rb_js_request *request)
     if (stream == NULL) {
         return;
     }
-    struct rb_arena *arena = rb_js_request_arena(request);
-    struct lists *lists = arena == NULL ? NULL : rb_arena_take(arena, sizeof(*lists));
+    struct lists *lists = rb_js_request_take(request, sizeof(*lists));
     if (lists == NULL) {
-        if (arena != NULL) {
-            rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
-        }
         return;
     }
     *lists = (struct lists){
@@ -169,11 +163,5 @@ void rb_js_api_stream_info(struct rb_js_request *request)
     };
     request->state = lists;
     request->reading = stream;
-    rb_out_init(&request->lists[0], request->js->budget);
-    rb_out_init(&request->lists[1], request->js->budget);
-    rb_chore_init(&request->chore, "listing the subjects of a stream", go_on);
-    struct rb_chores *chores = &request->js->core->chores;
-    if (go_on(&request->chore, chores->slice_steps)) {
-        rb_chores_add(chores, &request->chore);
-    }
+    rb_js_request_in_slices(request, "listing the subjects of a stream", go_on);
 }

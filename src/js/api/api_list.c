@@ -3,6 +3,8 @@
  *
  *   each stream, by name: does it match? -> counted, written if on the page --> the answer
  *
+ * In a cluster the meta leader walks the assignments instead, and asks other servers for infos.
+ *
  * A stream that exists all the time is visited once; one that is added or removed meanwhile once or
  * not at all.
  */
@@ -14,7 +16,6 @@
 #include "js/meta/meta.h"
 #include "proto/subject.h"
 
-#define COUNT(array) (uint32_t)(sizeof(array) / sizeof((array)[0]))
 #define INFO_STEPS 8 /* steps of an info, without its subjects and sources */
 
 struct list_request {
@@ -25,14 +26,10 @@ static const struct rb_doc_field list_request_fields[] = {
     { NULL, RB_DOC_INLINE, 0, offsetof(struct list_request, paged), NULL, &rb_js_paged_type },
     { "subject", RB_DOC_STRING, 0, offsetof(struct list_request, subject) },
 };
-static const struct rb_doc_type names_request_type = { "JSApiStreamNamesRequest",
-                                                       sizeof(struct list_request),
-                                                       list_request_fields,
-                                                       COUNT(list_request_fields) };
-static const struct rb_doc_type list_request_type = { "JSApiStreamListRequest",
-                                                      sizeof(struct list_request),
-                                                      list_request_fields,
-                                                      COUNT(list_request_fields) };
+static const struct rb_doc_type names_request_type =
+    RB_DOC_TYPE("JSApiStreamNamesRequest", struct list_request, list_request_fields);
+static const struct rb_doc_type list_request_type =
+    RB_DOC_TYPE("JSApiStreamListRequest", struct list_request, list_request_fields);
 
 /* Progress of the list. Streams on the page are in the request's first text, offline ones in the
  * others. */
@@ -42,18 +39,17 @@ struct walk {
     uint64_t offset, total, written;
     uint8_t name[RB_JS_NAME_MAX]; /* name of the last stream visited; empty: none */
     size_t name_len;
-    /* The stream whose subjects are being compared, and the next of them. Never dereferenced. */
-    const struct rb_js_stream *compared;
+    /* The subjects that are being compared, and the next of them. Never dereferenced. */
+    const struct rb_doc_strings *compared;
     uint32_t at;
 };
 
 /* Compares the subjects of a stream with the request's. False: the slice ended first. */
-static bool compare(struct walk *walk, const struct rb_js_stream *stream, uint32_t *steps,
+static bool compare(struct walk *walk, const struct rb_doc_strings *subjects, uint32_t *steps,
                     bool *ret_matches)
 {
-    const struct rb_doc_strings *subjects = &stream->config->subjects;
-    if (walk->compared != stream) {
-        walk->compared = stream;
+    if (walk->compared != subjects) {
+        walk->compared = subjects;
         walk->at = 0;
     }
     bool matches = walk->subject.len == 0;
@@ -73,19 +69,17 @@ static bool compare(struct walk *walk, const struct rb_js_stream *stream, uint32
 static void add_offline(struct rb_js_request *request, const struct rb_js_stream *stream)
 {
     struct rb_out *names = &request->lists[1], *reasons = &request->lists[2];
-    rb_out_put(names, names->len == 0 ? RB_S(",\"missing\":[") : RB_S(","));
-    rb_out_string(names, stream->name);
-    rb_out_put(reasons, reasons->len == 0 ? RB_S(",\"offline\":{") : RB_S(","));
-    rb_out_string(reasons, stream->name);
-    rb_out_put(reasons, RB_S(":"));
-    rb_out_string(reasons, rb_slice_text(stream->why));
+    rb_out_field(names, names->len == 0 ? ",\"missing\":[" : ",", stream->name);
+    rb_out_field(reasons, reasons->len == 0 ? ",\"offline\":{" : ",", stream->name);
+    rb_out_field(reasons, ":", rb_slice_text(stream->why));
 }
 
-/* Adds a stream to the list; returns the steps used. */
-static uint32_t add(struct rb_js_request *request, struct walk *walk, struct rb_js_stream *stream)
+/* Adds a stream to the list; returns the steps used. `stream` NULL: only its assignment is known. */
+static uint32_t add(struct rb_js_request *request, struct walk *walk, struct rb_slice name,
+                    struct rb_js_stream *stream)
 {
     struct rb_out *out = &request->lists[0];
-    if (walk->infos && stream->phase != RB_JS_STREAM_SERVING) {
+    if (walk->infos && stream != NULL && stream->phase != RB_JS_STREAM_SERVING) {
         if (stream->phase == RB_JS_STREAM_OFFLINE) {
             add_offline(request, stream);
         }
@@ -95,9 +89,16 @@ static uint32_t add(struct rb_js_request *request, struct walk *walk, struct rb_
         walk->written == (walk->infos ? RB_JS_PAGE_INFOS : RB_JS_PAGE_NAMES)) {
         return 1;
     }
-    rb_out_put(out, walk->written++ == 0 ? RB_S("") : RB_S(","));
+    walk->written++;
+    if (walk->infos && stream == NULL) {
+        const uint8_t len = (uint8_t)name.len;
+        rb_out_put(out, rb_slice_of(&len, 1));
+        rb_out_put(out, name);
+        return 1;
+    }
+    rb_out_put(out, walk->written == 1 ? RB_S("") : RB_S(","));
     if (!walk->infos) {
-        rb_out_string(out, stream->name);
+        rb_out_string(out, name);
         return 1;
     }
     rb_out_put(out, RB_S("{"));
@@ -134,22 +135,36 @@ static bool go_on(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_request *request = RB_CONTAINER(chore, struct rb_js_request, chore);
     struct walk *walk = request->state;
-    struct rb_js_stream *stream;
-    while ((stream = rb_js_stream_after(request->account,
-                                        rb_slice_of(walk->name, walk->name_len))) != NULL) {
-        bool listed =
-            stream->phase != RB_JS_STREAM_DELETING && stream->phase != RB_JS_STREAM_OPENING;
-        if (steps == 0 || (listed && !compare(walk, stream, &steps, &listed))) {
+    bool clustered = rb_js_in_cluster(request->js);
+    for (;;) {
+        struct rb_slice name = rb_slice_of(walk->name, walk->name_len);
+        struct rb_js_stream *stream = clustered ? NULL : rb_js_stream_after(request->account, name);
+        const struct rb_js_assignment *assignment =
+            clustered ? rb_js_assignment_after(request->account, name) : NULL;
+        if (stream == NULL && assignment == NULL) {
+            break;
+        }
+        const struct rb_js_stream_config *config =
+            clustered ? &assignment->doc->config : stream->config;
+        bool listed = clustered ? !assignment->doc->deleted
+                                : stream->phase != RB_JS_STREAM_DELETING &&
+                                      stream->phase != RB_JS_STREAM_OPENING;
+        if (steps == 0 || (listed && !compare(walk, &config->subjects, &steps, &listed))) {
             return true;
         }
-        uint32_t taken = listed ? add(request, walk, stream) : 1;
+        name = clustered ? config->name : stream->name;
+        uint32_t taken = listed ? add(request, walk, name, stream) : 1;
         rb_steps_take(taken);
         steps = steps > taken ? steps - taken : 0;
-        memcpy(walk->name, stream->name.ptr, stream->name.len);
-        walk->name_len = stream->name.len;
+        memcpy(walk->name, name.ptr, name.len);
+        walk->name_len = name.len;
         walk->compared = NULL;
     }
-    answer(request, walk);
+    if (clustered && walk->infos && walk->written > 0) {
+        rb_js_cluster_list(request, walk->total, walk->offset);
+    } else {
+        answer(request, walk);
+    }
     return false;
 }
 
@@ -159,32 +174,15 @@ static void list(struct rb_js_request *request, const struct rb_doc_type *type)
     if (!rb_js_request_read_optional(request, type, &doc)) {
         return;
     }
-    if (rb_js_in_cluster(request->js)) {
-        rb_js_cluster_list(request, doc.subject,
-                           doc.paged.offset < 0 ? 0 : (uint64_t)doc.paged.offset,
-                           type == &list_request_type);
-        return;
-    }
-    struct rb_arena *arena = rb_js_request_arena(request);
-    struct walk *walk = arena == NULL ? NULL : rb_arena_take(arena, sizeof(*walk));
+    struct walk *walk = rb_js_request_take(request, sizeof(*walk));
     if (walk == NULL) {
-        if (arena != NULL) {
-            rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
-        }
         return;
     }
     *walk = (struct walk){ .subject = doc.subject,
                            .infos = type == &list_request_type,
                            .offset = doc.paged.offset < 0 ? 0 : (uint64_t)doc.paged.offset };
     request->state = walk;
-    for (uint32_t i = 0; i < RB_JS_REQUEST_LISTS; i++) {
-        rb_out_init(&request->lists[i], request->js->budget);
-    }
-    rb_chore_init(&request->chore, "listing streams", go_on);
-    struct rb_chores *chores = &request->js->core->chores;
-    if (go_on(&request->chore, chores->slice_steps)) {
-        rb_chores_add(chores, &request->chore);
-    }
+    rb_js_request_in_slices(request, "listing streams", go_on);
 }
 
 void rb_js_api_stream_names(struct rb_js_request *request)

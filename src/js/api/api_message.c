@@ -19,9 +19,8 @@ static const struct rb_doc_field get_fields[] = {
     { "up_to_time", RB_DOC_TIME, 0, AT(up_to_time) },
     { "no_hdr", RB_DOC_BOOL, 0, AT(no_hdr) },
 };
-const struct rb_doc_type rb_js_message_get_type = { "JSApiMsgGetRequest",
-                                                    sizeof(struct rb_js_message_get), get_fields,
-                                                    sizeof(get_fields) / sizeof(get_fields[0]) };
+const struct rb_doc_type rb_js_message_get_type =
+    RB_DOC_TYPE("JSApiMsgGetRequest", struct rb_js_message_get, get_fields);
 
 struct delete_request {
     uint64_t seq;
@@ -31,8 +30,8 @@ static const struct rb_doc_field delete_fields[] = {
     { "seq", RB_DOC_U64, 0, offsetof(struct delete_request, seq) },
     { "no_erase", RB_DOC_BOOL, 0, offsetof(struct delete_request, no_erase) },
 };
-static const struct rb_doc_type delete_type = { "JSApiMsgDeleteRequest",
-                                                sizeof(struct delete_request), delete_fields, 2 };
+static const struct rb_doc_type delete_type =
+    RB_DOC_TYPE("JSApiMsgDeleteRequest", struct delete_request, delete_fields);
 
 bool rb_js_message_get_conflicts(const struct rb_js_message_get *get)
 {
@@ -65,16 +64,6 @@ enum rb_err rb_js_message_get_find(const struct rb_js_message_get *get,
     return RB_OK;
 }
 
-/* Prepares a request for waiting for a body: it continues in `loaded`, with `state`. */
-static void may_wait(struct rb_js_request *request, void *state,
-                     void (*loaded)(struct rb_js_body_wait *wait))
-{
-    request->state = state;
-    request->wait.loaded = loaded;
-    request->wait.wait.owner = &request->wait;
-    request->wait.wait.tag = RB_JS_WAIT_API;
-}
-
 /* ---- get ---- */
 
 /* State of a request while its message is being read. */
@@ -88,8 +77,7 @@ static void answer_message(struct rb_js_request *request, const struct rb_messag
 {
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(",\"message\":{\"subject\":"));
-    rb_out_string(&out, message->subject);
+    rb_out_field(&out, ",\"message\":{\"subject\":", message->subject);
     rb_out_printf(&out, ",\"seq\":%" PRIu64, message->seq);
     if (message->header_len > 0 && !no_hdr) {
         rb_out_put(&out, RB_S(",\"hdrs\":"));
@@ -172,11 +160,7 @@ void rb_js_message_gets_end(const struct rb_js_stream *stream)
 void rb_js_api_message_get(struct rb_js_request *request)
 {
     struct rb_js_message_get get;
-    if (rb_js_body_is_empty(request->body)) {
-        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
-        return;
-    }
-    if (!rb_js_request_read(request, &rb_js_message_get_type, false, &get)) {
+    if (!rb_js_request_read_required(request, &rb_js_message_get_type, &get)) {
         return;
     }
     bool nothing = get.seq == 0 && get.last_by_subj.len == 0 && get.next_by_subj.len == 0 &&
@@ -189,9 +173,8 @@ void rb_js_api_message_get(struct rb_js_request *request)
     if (stream == NULL) {
         return;
     }
-    struct get_state *state = rb_arena_take(request->arena, sizeof(*state));
+    struct get_state *state = rb_js_request_take(request, sizeof(*state));
     if (state == NULL) {
-        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return;
     }
     state->no_hdr = get.no_hdr;
@@ -199,13 +182,10 @@ void rb_js_api_message_get(struct rb_js_request *request)
         rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return;
     }
-    may_wait(request, state, message_loaded);
+    request->state = state;
+    rb_js_body_wait_init(&request->wait, message_loaded);
     request->reading = stream;
-    rb_chore_init(&request->chore, "looking up a message by subject", go_on_looking);
-    struct rb_chores *chores = &request->js->core->chores;
-    if (go_on_looking(&request->chore, chores->slice_steps)) {
-        rb_chores_add(chores, &request->chore);
-    }
+    rb_js_request_in_slices(request, "looking up a message by subject", go_on_looking);
 }
 
 /* ---- delete ---- */
@@ -248,11 +228,7 @@ static void before_loaded(struct rb_js_body_wait *wait)
 void rb_js_api_message_delete(struct rb_js_request *request)
 {
     struct delete_request doc;
-    if (rb_js_body_is_empty(request->body)) {
-        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
-        return;
-    }
-    if (!rb_js_request_read(request, &delete_type, false, &doc)) {
+    if (!rb_js_request_read_required(request, &delete_type, &doc)) {
         return;
     }
     struct rb_js_stream *stream = rb_js_request_stream(request);
@@ -267,13 +243,13 @@ void rb_js_api_message_delete(struct rb_js_request *request)
     } else if (!rb_js_delete_reaches(stream, doc.seq, &error)) {
         rb_js_answer_error(request, &error);
     } else {
-        struct delete_state *left = rb_arena_take(request->arena, sizeof(*left));
+        struct delete_state *left = rb_js_request_take(request, sizeof(*left));
         if (left == NULL) {
-            rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
             return;
         }
         *left = (struct delete_state){ doc.seq, !doc.no_erase };
-        may_wait(request, left, before_loaded);
+        request->state = left;
+        rb_js_body_wait_init(&request->wait, before_loaded);
         delete_message(request);
     }
 }

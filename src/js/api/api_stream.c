@@ -8,8 +8,6 @@
 #include "js/meta/meta.h"
 #include "proto/subject.h"
 
-#define COUNT(array) (uint32_t)(sizeof(array) / sizeof((array)[0]))
-
 /* StreamConfig with the fields that only requests have. */
 struct config_request {
     struct rb_js_stream_config config;
@@ -20,10 +18,8 @@ static const struct rb_doc_field config_request_fields[] = {
       &rb_js_stream_config_type },
     { "pedantic", RB_DOC_BOOL, RB_DOC_NO_WRITE, offsetof(struct config_request, pedantic) },
 };
-static const struct rb_doc_type config_request_type = { "StreamConfigRequest",
-                                                        sizeof(struct config_request),
-                                                        config_request_fields,
-                                                        COUNT(config_request_fields) };
+static const struct rb_doc_type config_request_type =
+    RB_DOC_TYPE("StreamConfigRequest", struct config_request, config_request_fields);
 
 struct purge_request {
     uint64_t seq, keep;
@@ -34,24 +30,10 @@ static const struct rb_doc_field purge_request_fields[] = {
     { "filter", RB_DOC_STRING, 0, offsetof(struct purge_request, filter) },
     { "keep", RB_DOC_U64, 0, offsetof(struct purge_request, keep) },
 };
-static const struct rb_doc_type purge_request_type = { "JSApiStreamPurgeRequest",
-                                                       sizeof(struct purge_request),
-                                                       purge_request_fields,
-                                                       COUNT(purge_request_fields) };
+static const struct rb_doc_type purge_request_type =
+    RB_DOC_TYPE("JSApiStreamPurgeRequest", struct purge_request, purge_request_fields);
 
 /* ---- create, update, delete ---- */
-
-static void answer_info(struct rb_js_request *request, struct rb_js_stream *stream, bool created)
-{
-    struct rb_out out;
-    rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(","));
-    rb_js_write_info(
-        &out, stream,
-        &(struct rb_js_info_options){ .dynamic_metadata = true, .no_domain = created });
-    rb_out_put(&out, created ? RB_S(",\"did_create\":true") : RB_S(""));
-    rb_js_answer_send(request, &out, RB_S(""));
-}
 
 static void created(struct rb_js_request *request, struct rb_js_stream *stream,
                     const struct rb_js_outcome *outcome)
@@ -60,7 +42,7 @@ static void created(struct rb_js_request *request, struct rb_js_stream *stream,
         rb_js_answer_code(request, RB_JS_E_NO_STREAM,
                           NULL); /* the stream was deleted before the answer */
     } else {
-        answer_info(request, stream, true);
+        rb_js_answer_stream(request, stream, true, true);
     }
 }
 
@@ -70,23 +52,15 @@ static void updated(struct rb_js_request *request, struct rb_js_stream *stream,
     if (stream == NULL) {
         rb_js_answer_code(request, RB_JS_E_NO_STREAM, NULL);
     } else {
-        answer_info(request, stream, false);
+        rb_js_answer_stream(request, stream, false, false);
     }
 }
 
 /* Reads the configuration. NULL: answered. */
 static struct rb_js_stream_config *read_config(struct rb_js_request *request)
 {
-    struct rb_arena *arena = rb_js_request_arena(request);
-    if (arena == NULL) {
-        return NULL;
-    }
-    struct config_request *doc = rb_arena_take(arena, sizeof(*doc));
-    if (doc == NULL) {
-        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
-        return NULL;
-    }
-    if (!rb_js_request_read(request, &config_request_type, false, doc)) {
+    struct config_request *doc = rb_js_request_take(request, sizeof(*doc));
+    if (doc == NULL || !rb_js_request_read(request, &config_request_type, false, doc)) {
         return NULL;
     }
     doc->config.pedantic = doc->pedantic;
@@ -100,12 +74,6 @@ static bool is_named(struct rb_js_request *request, const struct rb_js_stream_co
         return false;
     }
     return true;
-}
-
-static bool has_separator(struct rb_slice name)
-{
-    return name.len > 0 &&
-           (memchr(name.ptr, '/', name.len) != NULL || memchr(name.ptr, '\\', name.len) != NULL);
 }
 
 static uint32_t transform_count(const struct rb_js_stream_config *config)
@@ -137,7 +105,7 @@ void rb_js_api_stream_create(struct rb_js_request *request)
     if (config == NULL || !is_named(request, config) || !fits(request, config, NULL)) {
         return;
     }
-    if (has_separator(config->name)) {
+    if (rb_js_has_separator(config->name)) {
         rb_js_answer_code(request, RB_JS_E_STREAM_NAME_PATH, NULL);
     } else if (config->sealed) {
         rb_js_answer_code(request, RB_JS_E_STREAM_CONFIG,
@@ -156,9 +124,7 @@ void rb_js_api_stream_create(struct rb_js_request *request)
 static const struct rb_js_stream_config *config_now(const struct rb_js_request *request)
 {
     if (rb_js_in_cluster(request->js)) {
-        const struct rb_js_assignment *assignment =
-            rb_js_assignment_find(request->account, request->name);
-        return assignment == NULL ? NULL : &assignment->doc->config;
+        return rb_js_config_of(request->account, request->name);
     }
     const struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
     return stream == NULL ? NULL : stream->config;

@@ -45,10 +45,8 @@ static const struct rb_doc_field request_fields[] = {
     { "window_size", RB_DOC_INT, 0, AT(window_size) },
     { "jsck", RB_DOC_BOOL, 0, AT(jsck) }, /* every body's checksum is checked anyway */
 };
-static const struct rb_doc_type request_type = { "JSApiStreamSnapshotRequest",
-                                                 sizeof(struct backup_request), request_fields,
-                                                 sizeof(request_fields) /
-                                                     sizeof(request_fields[0]) };
+static const struct rb_doc_type request_type =
+    RB_DOC_TYPE("JSApiStreamSnapshotRequest", struct backup_request, request_fields);
 
 enum phase { PHASE_WAIT, PHASE_CONSUMERS, PHASE_MESSAGES, PHASE_TAIL };
 
@@ -387,9 +385,7 @@ static struct backup *create(struct rb_js_request *request, struct rb_js_stream 
     transfer->end = end;
     transfer->timed.fired = fired;
     backup->no_consumers = doc->no_consumers;
-    backup->wait.loaded = loaded;
-    backup->wait.wait.owner = &backup->wait;
-    backup->wait.wait.tag = RB_JS_WAIT_API;
+    rb_js_body_wait_init(&backup->wait, loaded);
     backup->chunk_bytes = (size_t)between(doc->chunk_size, CHUNK_DEFAULT, CHUNK_MIN, CHUNK_MAX);
     int64_t window = between(doc->window_size, WINDOW_DEFAULT, WINDOW_MIN, WINDOW_MAX);
     backup->in_flight_max = (uint32_t)((uint64_t)window / backup->chunk_bytes);
@@ -411,11 +407,7 @@ static struct backup *create(struct rb_js_request *request, struct rb_js_stream 
 void rb_js_backup_send(struct rb_js_request *request)
 {
     struct backup_request doc;
-    if (rb_js_body_is_empty(request->body)) {
-        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
-        return;
-    }
-    if (!rb_js_request_read(request, &request_type, false, &doc)) {
+    if (!rb_js_request_read_required(request, &request_type, &doc)) {
         return;
     }
     struct rb_js_stream *stream = rb_js_request_stream(request);

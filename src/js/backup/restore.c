@@ -268,9 +268,7 @@ static void sort_loaded(struct rb_js_body_wait *wait)
 
 static void begin_sorting(struct rb_js_restore *restore)
 {
-    restore->sort_wait.loaded = sort_loaded;
-    restore->sort_wait.wait.owner = &restore->sort_wait;
-    restore->sort_wait.wait.tag = RB_JS_WAIT_API;
+    rb_js_body_wait_init(&restore->sort_wait, sort_loaded);
     restore->sort = rb_archive_sort_create(restore->js, &restore->sort_wait);
     if (restore->sort == NULL) {
         rb_js_restore_fail(restore, "not enough memory");
@@ -589,9 +587,7 @@ static struct rb_js_restore *create(struct rb_js_request *request,
     transfer->end = end;
     transfer->timed.fired = fired;
     restore->chunk_ns = js->now_ns;
-    restore->wait.loaded = loaded;
-    restore->wait.wait.owner = &restore->wait;
-    restore->wait.wait.tag = RB_JS_WAIT_API;
+    rb_js_body_wait_init(&restore->wait, loaded);
     rb_list_init(&restore->consumers);
     rb_s2_reader_init(&restore->s2, js->budget);
     rb_archive_reader_init(&restore->archive, js->budget);

@@ -23,8 +23,8 @@ static const struct rb_doc_field place_fields[] = {
     { "consumer_seq", RB_DOC_U64, 0, offsetof(struct place, consumer_seq) },
     { "stream_seq", RB_DOC_U64, 0, offsetof(struct place, stream_seq) },
 };
-static const struct rb_doc_type place_type = { "SequencePair", sizeof(struct place), place_fields,
-                                               2 };
+static const struct rb_doc_type place_type =
+    RB_DOC_TYPE("SequencePair", struct place, place_fields);
 struct state {
     struct place delivered, ack_floor;
     struct rb_slice pending, redelivered; /* as JSON text; empty: none */
@@ -35,8 +35,8 @@ static const struct rb_doc_field state_fields[] = {
     { "pending", RB_DOC_RAW, 0, offsetof(struct state, pending) },
     { "redelivered", RB_DOC_RAW, 0, offsetof(struct state, redelivered) },
 };
-static const struct rb_doc_type state_type = { "ConsumerState", sizeof(struct state), state_fields,
-                                               4 };
+static const struct rb_doc_type state_type =
+    RB_DOC_TYPE("ConsumerState", struct state, state_fields);
 struct entry {
     struct rb_js_consumer_config config;
     struct state state;
@@ -46,8 +46,8 @@ static const struct rb_doc_field entry_fields[] = {
       &rb_js_consumer_config_type },
     { "state", RB_DOC_INLINE, 0, offsetof(struct entry, state), NULL, &state_type },
 };
-static const struct rb_doc_type entry_type = { "ConsumerEntry", sizeof(struct entry), entry_fields,
-                                               2 };
+static const struct rb_doc_type entry_type =
+    RB_DOC_TYPE("ConsumerEntry", struct entry, entry_fields);
 struct pending {
     uint64_t sequence;
     int64_t timestamp;
@@ -56,8 +56,8 @@ static const struct rb_doc_field pending_fields[] = {
     { "Sequence", RB_DOC_U64, 0, offsetof(struct pending, sequence) },
     { "Timestamp", RB_DOC_I64, 0, offsetof(struct pending, timestamp) },
 };
-static const struct rb_doc_type pending_type = { "Pending", sizeof(struct pending), pending_fields,
-                                                 2 };
+static const struct rb_doc_type pending_type =
+    RB_DOC_TYPE("Pending", struct pending, pending_fields);
 
 struct unacked {
     struct rb_arena *arena;

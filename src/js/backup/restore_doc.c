@@ -1,6 +1,4 @@
 /* restore_doc.c - reads the request $JS.API.STREAM.RESTORE, and state.json of an archive. */
-#include <string.h>
-
 #include "js/backup/transfer_inside.h"
 
 struct lost {
@@ -10,8 +8,7 @@ static const struct rb_doc_field lost_fields[] = {
     { "msgs", RB_DOC_U64S },
     { "bytes", RB_DOC_U64, 0, offsetof(struct lost, bytes) },
 };
-static const struct rb_doc_type lost_type = { "LostStreamData", sizeof(struct lost), lost_fields,
-                                              2 };
+static const struct rb_doc_type lost_type = RB_DOC_TYPE("LostStreamData", struct lost, lost_fields);
 struct state {
     uint64_t messages, bytes, first_seq, last_seq;
     int64_t first_ts, last_ts, num_subjects, num_deleted, consumer_count;
@@ -32,8 +29,7 @@ static const struct rb_doc_field state_fields[] = {
     { "lost", RB_DOC_OBJECT, 0, STATE(lost), NULL, &lost_type },
     { "consumer_count", RB_DOC_INT, 0, STATE(consumer_count) },
 };
-static const struct rb_doc_type state_type = { "StreamState", sizeof(struct state), state_fields,
-                                               sizeof(state_fields) / sizeof(state_fields[0]) };
+static const struct rb_doc_type state_type = RB_DOC_TYPE("StreamState", struct state, state_fields);
 struct restore_request {
     struct rb_js_stream_config config;
     struct state state;
@@ -43,9 +39,8 @@ static const struct rb_doc_field request_fields[] = {
       &rb_js_stream_config_type },
     { "state", RB_DOC_INLINE, 0, offsetof(struct restore_request, state), NULL, &state_type },
 };
-static const struct rb_doc_type request_type = { "JSApiStreamRestoreRequest",
-                                                 sizeof(struct restore_request), request_fields,
-                                                 2 };
+static const struct rb_doc_type request_type =
+    RB_DOC_TYPE("JSApiStreamRestoreRequest", struct restore_request, request_fields);
 
 bool rb_js_restore_read_state(struct rb_arena *arena, struct rb_slice text, uint64_t *ret_last_seq,
                               char why[RB_DOC_ERROR_MAX])
@@ -56,12 +51,6 @@ bool rb_js_restore_read_state(struct rb_arena *arena, struct rb_slice text, uint
     }
     *ret_last_seq = state.last_seq;
     return true;
-}
-
-static bool has_separator(struct rb_slice name)
-{
-    return name.len > 0 &&
-           (memchr(name.ptr, '/', name.len) != NULL || memchr(name.ptr, '\\', name.len) != NULL);
 }
 
 /* Checks a request before the transfer begins; false: answered. */
@@ -75,7 +64,7 @@ static bool check_request(struct rb_js_request *request, struct rb_js_stream_con
         rb_js_answer_code(request, RB_JS_E_STREAM_NAME_MISMATCH, NULL);
         return false;
     }
-    if (has_separator(config->name)) {
+    if (rb_js_has_separator(config->name)) {
         rb_js_answer_code(request, RB_JS_E_STREAM_NAME_PATH, NULL);
         return false;
     }
@@ -97,16 +86,8 @@ static bool check_request(struct rb_js_request *request, struct rb_js_stream_con
 
 const struct rb_js_stream_config *rb_js_restore_read(struct rb_js_request *request)
 {
-    struct rb_arena *arena = rb_js_request_arena(request);
-    if (arena == NULL) {
-        return NULL;
-    }
-    struct restore_request *doc = rb_arena_take(arena, sizeof(*doc));
-    if (doc == NULL || rb_js_body_is_empty(request->body)) {
-        rb_js_answer_code(request, doc == NULL ? RB_JS_E_MEMORY : RB_JS_E_BAD_REQUEST, NULL);
-        return NULL;
-    }
-    bool good = rb_js_request_read(request, &request_type, false, doc) &&
+    struct restore_request *doc = rb_js_request_take(request, sizeof(*doc));
+    bool good = doc != NULL && rb_js_request_read_required(request, &request_type, doc) &&
                 check_request(request, &doc->config);
     return good ? &doc->config : NULL;
 }

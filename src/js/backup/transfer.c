@@ -54,8 +54,7 @@ void rb_js_transfer_advise(struct rb_js_transfer *transfer, enum rb_js_transfer_
     char subject[RB_JS_NAME_MAX + 64];
     struct rb_out members;
     rb_out_init(&members, js->budget);
-    rb_out_put(&members, RB_S("\"stream\":"));
-    rb_out_string(&members, transfer->name);
+    rb_out_field(&members, "\"stream\":", transfer->name);
     if (event == RB_JS_BACKUP_CREATE) {
         const struct rb_js_info_options options = { .cluster = false };
         rb_out_put(&members, RB_S(",\"state\":"));
@@ -74,8 +73,7 @@ void rb_js_transfer_advise(struct rb_js_transfer *transfer, enum rb_js_transfer_
         rb_out_put(&members, transfer->client);
     }
     if (error != NULL) {
-        rb_out_put(&members, RB_S(",\"error\":"));
-        rb_out_string(&members, rb_slice_text(error));
+        rb_out_field(&members, ",\"error\":", rb_slice_text(error));
     }
     (void)snprintf(subject, sizeof(subject), "$JS.EVENT.ADVISORY.STREAM.%s.%.*s", subjects[event],
                    RB_S_ARG(transfer->name));

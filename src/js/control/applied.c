@@ -18,18 +18,9 @@ void rb_js_answer_applied(struct rb_js_account *account, struct rb_js_stream *st
     request->of_system = answer->of_system;
     if (error->code != 0) {
         rb_js_answer_error(request, error);
-        return;
-    }
-    if (rb_slice_equal(answer->type, RB_S("stream_restore"))) {
+    } else if (rb_slice_equal(answer->type, RB_S("stream_restore"))) {
         rb_js_restore_here(request, stream);
-        return;
+    } else {
+        rb_js_answer_stream(request, stream, creates, creates && !answer->existed);
     }
-    struct rb_out out;
-    rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(","));
-    rb_js_write_info(
-        &out, stream,
-        &(struct rb_js_info_options){ .dynamic_metadata = true, .no_domain = creates });
-    rb_out_put(&out, creates && !answer->existed ? RB_S(",\"did_create\":true") : RB_S(""));
-    rb_js_answer_send(request, &out, RB_S(""));
 }

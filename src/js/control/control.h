@@ -21,9 +21,8 @@ void rb_js_validate_update(struct rb_js_request *request, struct rb_js_stream_co
 void rb_js_validate_delete(struct rb_js_request *request);
 void rb_js_validate_restore(struct rb_js_request *request,
                             const struct rb_js_stream_config *config);
-/** Answers with names, or infos of the streams; `subject` empty: of all. */
-void rb_js_cluster_list(struct rb_js_request *request, struct rb_slice subject, uint64_t offset,
-                        bool infos);
+/** Answers STREAM.LIST. request->lists[0] has the names of a page, sorted, each behind a byte of length. */
+void rb_js_cluster_list(struct rb_js_request *request, uint64_t total, uint64_t offset);
 void rb_js_cluster_account_info(struct rb_js_request *request);
 
 /** True if none of the stream's servers is there. */

@@ -29,9 +29,11 @@ struct rb_js_validation {
  */
 struct rb_js_validation *rb_js_validation_begin(struct rb_js_request *request,
                                                 struct rb_js_stream_config *config);
-/** Proposes `doc`; done() follows, or the request is answered with an error. */
-void rb_js_validation_propose(struct rb_js_validation *v,
-                              void (*done)(struct rb_js_proposal *, enum rb_err));
+/** Proposes `doc`, and done() follows; or answers with an error, which is `error` if not `valid`. */
+void rb_js_validation_end(struct rb_js_validation *v, bool valid,
+                          void (*done)(struct rb_js_proposal *, enum rb_err));
+/** What any other done() begins with. NULL: the change failed or nobody waits, and the request is gone. */
+struct rb_js_validation *rb_js_validation_outcome(struct rb_js_proposal *proposal, enum rb_err err);
 /** The done() of a request that the stream's leader answers. */
 void rb_js_validation_decided(struct rb_js_proposal *proposal, enum rb_err err);
 
@@ -50,9 +52,4 @@ static inline bool refuse(struct rb_js_validation *v, uint16_t code)
 {
     rb_js_error_set(&v->error, code, NULL);
     return false;
-}
-
-static inline void answer_refused(struct rb_js_validation *v)
-{
-    rb_js_answer_error(v->request, &v->error);
 }

@@ -19,19 +19,15 @@ static void put_members(struct rb_out *out, const struct rb_js_stream *stream,
 {
     const struct rb_js_account *account = stream->account;
     if (with_account) {
-        rb_out_put(out, RB_S("\"account\":"));
-        rb_out_string(out, account->account->name);
+        rb_out_field(out, "\"account\":", account->account->name);
         rb_out_put(out, RB_S(","));
     }
-    rb_out_put(out, RB_S("\"stream\":"));
-    rb_out_string(out, stream->name);
+    rb_out_field(out, "\"stream\":", stream->name);
     if (consumer != NULL) {
-        rb_out_put(out, RB_S(",\"consumer\":"));
-        rb_out_string(out, consumer->name);
+        rb_out_field(out, ",\"consumer\":", consumer->name);
     }
     if (elected) {
-        rb_out_put(out, RB_S(",\"leader\":"));
-        rb_out_string(out, account->js->settings->server_name);
+        rb_out_field(out, ",\"leader\":", account->js->settings->server_name);
     }
     rb_js_write_replicas(out, stream);
 }
@@ -63,10 +59,7 @@ static void advise(const struct rb_js_stream *stream, const struct rb_js_consume
 
 static bool has_others(const struct rb_js_stream *stream)
 {
-    const struct rb_js_assignment *assignment =
-        stream->account->assignments.next == NULL
-            ? NULL
-            : rb_js_assignment_any(stream->account, stream->name);
+    const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     return assignment != NULL && assignment->doc->members.count > 1;
 }
 
@@ -79,8 +72,7 @@ static void advise_domain(struct rb_js *js)
     rb_out_init(&members, js->budget);
     rb_out_printf(&members, "\"leader\":\"%s\"", hash);
     rb_js_write_meta_replicas(&members, js);
-    rb_out_put(&members, RB_S(",\"cluster\":"));
-    rb_out_string(&members, js->settings->cluster);
+    rb_out_field(&members, ",\"cluster\":", js->settings->cluster);
     rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.DOMAIN.LEADER_ELECTED",
                         "domain_leader_elected", &members);
 }

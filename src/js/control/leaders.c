@@ -15,9 +15,8 @@ static const struct rb_doc_field stepdown_fields[] = {
     { "placement", RB_DOC_OBJECT, 0, offsetof(struct stepdown_request, placement), NULL,
       &rb_js_placement_type },
 };
-static const struct rb_doc_type stepdown_type = { "JSApiLeaderStepdownRequest",
-                                                  sizeof(struct stepdown_request), stepdown_fields,
-                                                  1 };
+static const struct rb_doc_type stepdown_type =
+    RB_DOC_TYPE("JSApiLeaderStepdownRequest", struct stepdown_request, stepdown_fields);
 
 struct server_request {
     struct rb_slice peer, peer_id;
@@ -26,8 +25,8 @@ static const struct rb_doc_field server_fields[] = {
     { "peer", RB_DOC_STRING, 0, offsetof(struct server_request, peer) },
     { "peer_id", RB_DOC_STRING, 0, offsetof(struct server_request, peer_id) },
 };
-static const struct rb_doc_type server_type = { "JSApiMetaServerRemoveRequest",
-                                                sizeof(struct server_request), server_fields, 2 };
+static const struct rb_doc_type server_type =
+    RB_DOC_TYPE("JSApiMetaServerRemoveRequest", struct server_request, server_fields);
 
 /* ---- the next leader ---- */
 
@@ -196,11 +195,7 @@ static void change_server(struct rb_js_request *request,
                           enum rb_err (*change)(struct rb_js *js, uint64_t number))
 {
     struct server_request doc;
-    if (rb_js_body_is_empty(request->body)) {
-        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
-        return;
-    }
-    if (!rb_js_request_read(request, &server_type, false, &doc)) {
+    if (!rb_js_request_read_required(request, &server_type, &doc)) {
         return;
     }
     if (doc.peer.len == 0 && doc.peer_id.len == 0) {
@@ -220,12 +215,9 @@ static void advise_removed(struct rb_js *js, const struct rb_js_server *server)
 {
     struct rb_out members;
     rb_out_init(&members, js->budget);
-    rb_out_put(&members, RB_S("\"server\":"));
-    rb_out_string(&members, rb_slice_text(server->name));
-    rb_out_put(&members, RB_S(",\"server_id\":"));
-    rb_out_string(&members, rb_slice_text(server->id));
-    rb_out_put(&members, RB_S(",\"cluster\":"));
-    rb_out_string(&members, js->settings->cluster);
+    rb_out_field(&members, "\"server\":", rb_slice_text(server->name));
+    rb_out_field(&members, ",\"server_id\":", rb_slice_text(server->id));
+    rb_out_field(&members, ",\"cluster\":", js->settings->cluster);
     rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.SERVER.REMOVED", "server_removed", &members);
 }
 

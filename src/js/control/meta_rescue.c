@@ -10,8 +10,8 @@ struct rescue_request {
 static const struct rb_doc_field rescue_fields[] = {
     { "quorum_needed", RB_DOC_INT, 0, offsetof(struct rescue_request, quorum_needed) },
 };
-static const struct rb_doc_type rescue_type = { "JSApiMetaRescueRequest",
-                                                sizeof(struct rescue_request), rescue_fields, 1 };
+static const struct rb_doc_type rescue_type =
+    RB_DOC_TYPE("JSApiMetaRescueRequest", struct rescue_request, rescue_fields);
 
 /* NULL: the rescue is allowed here. */
 static const char *objection(const struct rb_js_meta_status *status, int64_t quorum)
@@ -34,10 +34,8 @@ static const char *objection(const struct rb_js_meta_status *status, int64_t quo
 
 static void put_server(struct rb_out *out, const struct rb_js *js)
 {
-    rb_out_put(out, RB_S("\"server\":"));
-    rb_out_string(out, js->settings->server_name);
-    rb_out_put(out, RB_S(",\"server_id\":"));
-    rb_out_string(out, js->settings->server_id);
+    rb_out_field(out, "\"server\":", js->settings->server_name);
+    rb_out_field(out, ",\"server_id\":", js->settings->server_id);
 }
 
 static void put_quorums(struct rb_out *out, const struct rb_js_meta_status *status, int64_t quorum)
@@ -52,8 +50,7 @@ static void advise(struct rb_js *js, const struct rb_js_meta_status *status, int
     rb_out_init(&members, js->budget);
     put_server(&members, js);
     put_quorums(&members, status, quorum);
-    rb_out_put(&members, RB_S(",\"cluster\":"));
-    rb_out_string(&members, js->settings->cluster);
+    rb_out_field(&members, ",\"cluster\":", js->settings->cluster);
     rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.SERVER.META_RESCUE", "meta_rescue", &members);
 }
 

@@ -92,7 +92,7 @@ bool rb_js_all_offline(struct rb_js *js, const struct rb_js_assignment *assignme
 bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *assignment)
 {
     const struct rb_js_meta_record *doc = assignment->doc;
-    return doc->members.count == 1 && doc->leaving.count == 0 &&
+    return rb_js_has_one_replica(doc) &&
            rb_js_meta_removed(js, rb_js_server_number(doc->members.items[0])) &&
            rb_js_all_offline(js, assignment);
 }
@@ -101,7 +101,7 @@ bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *ass
 static enum verdict of_replica(const struct rb_js_assignment *assignment,
                                struct rb_js_stream *stream)
 {
-    bool alone = assignment->doc->members.count == 1 && assignment->doc->leaving.count == 0;
+    bool alone = rb_js_has_one_replica(assignment->doc);
     if (stream != NULL && stream->phase == RB_JS_STREAM_OFFLINE) {
         return alone ? OURS : THEIRS;
     }
@@ -132,8 +132,7 @@ static enum verdict verdict_of(const struct rb_js_request *request)
     if (assignment == NULL) {
         return of_meta(request);
     }
-    if (rb_js_is_among(&assignment->doc->members, js->settings->server_name) ||
-        rb_js_is_among(&assignment->doc->leaving, js->settings->server_name)) {
+    if (rb_js_is_holder(assignment->doc, js->settings->server_name)) {
         return of_replica(assignment, rb_js_stream_find(account, request->name));
     }
     if (!rb_js_all_offline(js, assignment)) {

@@ -31,8 +31,8 @@ static void answer(struct rb_js_request *request, bool complete)
                                              .consumers = sum->consumers,
                                              .api_total = sum->api_total,
                                              .api_errors = sum->api_errors };
-    for (const struct rb_list *at = account->assignments.next;
-         at != NULL && at != &account->assignments; at = at->next) {
+    for (const struct rb_list *at = account->assignments.next; at != &account->assignments;
+         at = at->next) {
         const struct rb_js_meta_record *doc =
             RB_CONTAINER(at, const struct rb_js_assignment, link)->doc;
         int64_t bytes = doc->config.max_bytes > 0 ? doc->config.max_bytes : 0;
@@ -51,21 +51,18 @@ static void answer(struct rb_js_request *request, bool complete)
 
 void rb_js_cluster_account_info(struct rb_js_request *request)
 {
-    struct rb_arena *arena = rb_js_request_arena(request);
-    struct rb_js_usage *sum = arena == NULL ? NULL : rb_arena_take(arena, sizeof(*sum));
+    struct rb_js_usage *sum = rb_js_request_take(request, sizeof(*sum));
     const struct rb_js_gather_options options = { .question = RB_JS_ASK_USAGE,
                                                   .wait_ns = WAIT_NS,
                                                   .again_ns = AGAIN_NS,
                                                   .take = take,
                                                   .done = answer };
-    if (arena == NULL) {
+    if (sum == NULL) {
         return;
     }
-    if (sum != NULL) {
-        *sum = (struct rb_js_usage){ .memory = 0 };
-        request->state = sum;
-    }
-    if (sum == NULL || rb_js_gather_begin(request, &options) != RB_OK) {
+    *sum = (struct rb_js_usage){ .memory = 0 };
+    request->state = sum;
+    if (rb_js_gather_begin(request, &options) != RB_OK) {
         rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
     }
 }

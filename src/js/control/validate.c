@@ -124,10 +124,28 @@ void rb_js_validation_decided(struct rb_js_proposal *proposal, enum rb_err err)
     }
 }
 
-void rb_js_validation_propose(struct rb_js_validation *v,
-                              void (*done)(struct rb_js_proposal *, enum rb_err))
+struct rb_js_validation *rb_js_validation_outcome(struct rb_js_proposal *proposal, enum rb_err err)
+{
+    struct rb_js_validation *v = RB_CONTAINER(proposal, struct rb_js_validation, proposal);
+    v->request->proposes = false;
+    if (v->request->account == NULL) {
+        rb_js_request_free(v->request);
+    } else if (err != RB_OK) {
+        rb_js_answer_code(v->request, RB_JS_E_UNAVAILABLE, NULL);
+    } else {
+        return v;
+    }
+    return NULL;
+}
+
+void rb_js_validation_end(struct rb_js_validation *v, bool valid,
+                          void (*done)(struct rb_js_proposal *, enum rb_err))
 {
     struct rb_js_request *request = v->request;
+    if (!valid) {
+        rb_js_answer_error(request, &v->error);
+        return;
+    }
     v->proposal.done = done;
     request->proposes = true; /* done() may come before the call returns */
     enum rb_err err = rb_js_meta_propose(request->account, &v->doc, &v->proposal);
@@ -193,8 +211,7 @@ struct rb_js_validation *rb_js_validation_begin(struct rb_js_request *request,
                   rb_doc_copy(arena, &rb_js_meta_record_type, v->assignment->doc, &v->doc);
     v->doc.answer = &v->answer;
     if (!copied || !copy_servers(v)) {
-        refuse(v, RB_JS_E_RESOURCES);
-        answer_refused(v);
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
         return NULL;
     }
     return v;
@@ -266,7 +283,7 @@ static void propose_new(struct rb_js_validation *v)
     if (v->probed.count > 0 && rb_js_gather_begin(v->request, &options) == RB_OK) {
         v->proposal.held_ns = v->request->js->now_ns + 2 * PROBE_NS;
     }
-    rb_js_validation_propose(v, rb_js_validation_decided);
+    rb_js_validation_end(v, true, rb_js_validation_decided);
 }
 
 void rb_js_validate_create(struct rb_js_request *request, struct rb_js_stream_config *config)
@@ -286,10 +303,8 @@ void rb_js_validate_create(struct rb_js_request *request, struct rb_js_stream_co
     }
     if (good && v->assignment == NULL) {
         propose_new(v);
-    } else if (good) {
-        rb_js_validation_propose(v, rb_js_validation_decided);
     } else {
-        answer_refused(v);
+        rb_js_validation_end(v, good, rb_js_validation_decided);
     }
 }
 
@@ -337,7 +352,7 @@ void rb_js_validate_restore(struct rb_js_request *request, const struct rb_js_st
         v->doc.restored = config;
         propose_new(v);
     } else {
-        answer_refused(v);
+        rb_js_answer_error(request, &v->error);
     }
 }
 
@@ -349,12 +364,8 @@ static void validate_update(struct rb_js_validation *v)
     bool good = rb_js_stream_change_check(request->account, v->config, request->arena,
                                           &v->assignment->doc->config, &v->error) &&
                 compare(v) && rb_js_update_members(v);
-    if (good) {
-        v->doc.config = *v->config;
-        rb_js_validation_propose(v, rb_js_validation_decided);
-    } else {
-        answer_refused(v);
-    }
+    v->doc.config = *v->config;
+    rb_js_validation_end(v, good, rb_js_validation_decided);
 }
 
 /* New limits for consumers, which only the stream's leader can compare with those that exist. */
@@ -385,7 +396,7 @@ static void have_compared(struct rb_js_request *request, bool complete)
         refuse(v, RB_JS_E_UNAVAILABLE); /* the stream has no leader, or has changed meanwhile */
     }
     if (v->error.code != 0) {
-        answer_refused(v);
+        rb_js_answer_error(request, &v->error);
     } else {
         validate_update(v);
     }
@@ -418,19 +429,15 @@ void rb_js_validate_update(struct rb_js_request *request, struct rb_js_stream_co
     if (v == NULL || refuse_lost(v)) {
         return;
     }
-    if (v->assignment == NULL || v->assignment->doc->restored != NULL ||
-        rb_js_all_offline(request->js, v->assignment)) {
-        refuse(v, v->assignment == NULL                  ? RB_JS_E_NO_STREAM
-                  : v->assignment->doc->restored != NULL ? RB_JS_E_RECONFIGURING
-                                                         : RB_JS_E_STREAM_OFFLINE);
-        answer_refused(v);
-        return;
-    }
-    if (!limits_consumers(v)) {
+    if (v->assignment == NULL || v->assignment->doc->restored != NULL) {
+        rb_js_answer_code(request,
+                          v->assignment == NULL ? RB_JS_E_NO_STREAM : RB_JS_E_RECONFIGURING, NULL);
+    } else if (rb_js_all_offline(request->js, v->assignment)) {
+        rb_js_answer_code(request, RB_JS_E_STREAM_OFFLINE, NULL);
+    } else if (!limits_consumers(v)) {
         validate_update(v);
     } else if (ask_leader(v) != RB_OK) {
-        refuse(v, RB_JS_E_RESOURCES);
-        answer_refused(v);
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
     }
 }
 
@@ -470,13 +477,9 @@ static enum rb_err wait_for_end(struct rb_js_validation *v)
 
 static void was_deleted(struct rb_js_proposal *proposal, enum rb_err err)
 {
-    struct rb_js_validation *v = RB_CONTAINER(proposal, struct rb_js_validation, proposal);
-    struct rb_js_request *request = v->request;
-    request->proposes = false;
-    if (request->account == NULL) {
-        rb_js_request_free(request);
-    } else if (err != RB_OK || wait_for_end(v) != RB_OK) {
-        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
+    struct rb_js_validation *v = rb_js_validation_outcome(proposal, err);
+    if (v != NULL && wait_for_end(v) != RB_OK) {
+        rb_js_answer_code(v->request, RB_JS_E_UNAVAILABLE, NULL);
     }
 }
 
@@ -486,12 +489,7 @@ void rb_js_validate_delete(struct rb_js_request *request)
     if (v == NULL) {
         return;
     }
-    if (v->assignment == NULL) {
-        refuse(v, RB_JS_E_NO_STREAM);
-        answer_refused(v);
-        return;
-    }
     v->doc.deleted = true;
     v->doc.answer = NULL;
-    rb_js_validation_propose(v, was_deleted);
+    rb_js_validation_end(v, v->assignment != NULL || refuse(v, RB_JS_E_NO_STREAM), was_deleted);
 }

@@ -62,16 +62,11 @@ static void keep_online(struct rb_js_validation *v, struct rb_doc_strings *keep)
 /* Those that have a replica, and shall have none. */
 static void list_leaving(struct rb_js_validation *v)
 {
-    const struct rb_js_meta_record *now = v->assignment->doc;
-    const struct rb_doc_strings *lists[] = { &now->members, &now->leaving };
+    const struct rb_slice *server;
     v->doc.leaving = (struct rb_doc_strings){ v->leaving, 0 };
-    for (uint32_t k = 0; k < 2; k++) {
-        for (uint32_t i = 0; i < lists[k]->count; i++) {
-            struct rb_slice name = lists[k]->items[i];
-            if (!rb_js_is_among(&v->doc.members, name) && !rb_js_is_among(&v->doc.leaving, name) &&
-                v->doc.leaving.count < 2 * RB_JS_MEMBERS_MAX) {
-                v->leaving[v->doc.leaving.count++] = name;
-            }
+    for (uint32_t i = 0; (server = rb_js_holder(v->assignment->doc, i)) != NULL; i++) {
+        if (!rb_js_is_holder(&v->doc, *server) && v->doc.leaving.count < 2 * RB_JS_MEMBERS_MAX) {
+            v->leaving[v->doc.leaving.count++] = *server;
         }
     }
 }
@@ -141,20 +136,14 @@ struct peer_request {
 static const struct rb_doc_field peer_fields[] = {
     { "peer", RB_DOC_STRING, 0, offsetof(struct peer_request, peer) },
 };
-static const struct rb_doc_type peer_type = { "JSApiStreamRemovePeerRequest",
-                                              sizeof(struct peer_request), peer_fields, 1 };
+static const struct rb_doc_type peer_type =
+    RB_DOC_TYPE("JSApiStreamRemovePeerRequest", struct peer_request, peer_fields);
 
 static void was_replaced(struct rb_js_proposal *proposal, enum rb_err err)
 {
-    struct rb_js_validation *v = RB_CONTAINER(proposal, struct rb_js_validation, proposal);
-    struct rb_js_request *request = v->request;
-    request->proposes = false;
-    if (request->account == NULL) {
-        rb_js_request_free(request);
-    } else if (err == RB_OK) {
-        rb_js_answer_success(request);
-    } else {
-        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
+    struct rb_js_validation *v = rb_js_validation_outcome(proposal, err);
+    if (v != NULL) {
+        rb_js_answer_success(v->request);
     }
 }
 
@@ -192,11 +181,10 @@ static bool replace(struct rb_js_validation *v, struct rb_slice peer)
 /* False: the request was answered. */
 static bool read_peer(struct rb_js_request *request, struct peer_request *ret_doc)
 {
-    bool empty = rb_js_body_is_empty(request->body);
-    if (!empty && !rb_js_request_read(request, &peer_type, false, ret_doc)) {
+    if (!rb_js_request_read_required(request, &peer_type, ret_doc)) {
         return false;
     }
-    if (empty || ret_doc->peer.len == 0) {
+    if (ret_doc->peer.len == 0) {
         rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
         return false;
     }
@@ -212,11 +200,9 @@ void rb_js_control_peer_remove(struct rb_js_request *request)
         return;
     }
     v->doc.answer = NULL;
-    if (v->assignment == NULL ? refuse(v, RB_JS_E_NO_STREAM) : replace(v, doc.peer)) {
-        rb_js_validation_propose(v, was_replaced);
-    } else {
-        answer_refused(v);
-    }
+    rb_js_validation_end(
+        v, v->assignment == NULL ? refuse(v, RB_JS_E_NO_STREAM) : replace(v, doc.peer),
+        was_replaced);
 }
 
 /* A consumer is on all servers of its stream, so none is left that could take a server's place. */
@@ -248,8 +234,8 @@ static const struct rb_doc_field move_fields[] = {
     { "domain", RB_DOC_STRING, 0, offsetof(struct move_request, domain) },
     { "tags", RB_DOC_STRINGS, 0, offsetof(struct move_request, tags) },
 };
-static const struct rb_doc_type move_type = { "JSApiMetaServerStreamMoveRequest",
-                                              sizeof(struct move_request), move_fields, 4 };
+static const struct rb_doc_type move_type =
+    RB_DOC_TYPE("JSApiMetaServerStreamMoveRequest", struct move_request, move_fields);
 
 static bool is_known(const struct rb_js_validation *v, const struct move_request *doc)
 {
@@ -315,11 +301,8 @@ void rb_js_control_move(struct rb_js_request *request)
     if (v == NULL) {
         return;
     }
-    if (v->assignment == NULL ? refuse(v, RB_JS_E_NO_STREAM) : move(v, &doc)) {
-        rb_js_validation_propose(v, rb_js_validation_decided);
-    } else {
-        answer_refused(v);
-    }
+    rb_js_validation_end(v, v->assignment == NULL ? refuse(v, RB_JS_E_NO_STREAM) : move(v, &doc),
+                         rb_js_validation_decided);
 }
 
 /* The origin stays until its members have everything, so a second cancel changes nothing. */
@@ -338,5 +321,5 @@ void rb_js_control_cancel_move(struct rb_js_request *request)
     v->doc.config.num_replicas = v->doc.origin->num_replicas;
     v->doc.config.placement = v->doc.origin->placement;
     list_leaving(v);
-    rb_js_validation_propose(v, rb_js_validation_decided);
+    rb_js_validation_end(v, true, rb_js_validation_decided);
 }

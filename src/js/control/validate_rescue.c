@@ -128,8 +128,7 @@ static const struct remains *choose_best(struct inquiry *inquiry)
         }
         struct rb_slice name =
             rb_slice_text(rb_js_server_numbered(&v->servers, remains->node)->name);
-        bool listed = rb_js_is_among(&v->doc.members, name) ||
-                      rb_js_is_among(&v->doc.leaving, name); /* others drop their replica */
+        bool listed = rb_js_is_holder(&v->doc, name); /* others drop their replica */
         if (listed && remains->last_index > 0 && (best == NULL || is_better(remains, best))) {
             best = remains;
         }
@@ -340,11 +339,11 @@ static void have_remains(struct rb_js_request *request, bool complete)
     }
     if (current && has_gone_on(inquiry)) { /* a person who comes too late has what was asked for */
         v->doc.rescue->unasked = false;
-        rb_js_validation_propose(v, rb_js_validation_decided);
+        rb_js_validation_end(v, true, rb_js_validation_decided);
         return;
     }
     if (!possible) {
-        answer_refused(v);
+        rb_js_answer_error(request, &v->error);
         return;
     }
     describe(inquiry, best);

@@ -94,6 +94,11 @@ struct rb_doc_type {
     const struct rb_doc_field *fields;
     uint32_t field_count;
 };
+/** The type of a C struct, from the array of its fields. */
+#define RB_DOC_TYPE(name, type, fields)                                                            \
+    {                                                                                              \
+        name, sizeof(type), fields, sizeof(fields) / sizeof((fields)[0])                           \
+    }
 
 /** Makes all members absent: zeroes, and RB_DOC_NO_TIME. */
 void rb_doc_init(const struct rb_doc_type *type, void *doc);
@@ -127,6 +132,8 @@ __attribute__((format(printf, 2, 3))) void rb_out_printf(struct rb_out *out, con
                                                          ...);
 /** Adds a quoted JSON string in Go's escaping. */
 void rb_out_string(struct rb_out *out, struct rb_slice text);
+/** The same behind `before`, which usually ends with the name of a member. */
+void rb_out_field(struct rb_out *out, const char *before, struct rb_slice text);
 /**
  * Adds a quoted time as Go prints it; RB_DOC_NO_TIME and RB_DOC_ZERO_TIME are 0001-01-01T00:00:00Z.
  */

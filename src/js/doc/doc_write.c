@@ -252,3 +252,9 @@ void rb_doc_write(struct rb_out *out, const struct rb_doc_type *type, const void
     rb_doc_write_members(out, type, doc, false);
     rb_out_put(out, RB_S("}"));
 }
+
+void rb_out_field(struct rb_out *out, const char *before, struct rb_slice text)
+{
+    rb_out_put(out, rb_slice_text(before));
+    rb_out_string(out, text);
+}

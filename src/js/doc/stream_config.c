@@ -1,7 +1,6 @@
 /* stream_config.c - the document of a stream's configuration, in nats-server's order. */
 #include "js/doc/config.h"
 
-#define COUNT(fields) (uint32_t)(sizeof(fields) / sizeof((fields)[0]))
 #define FIELD(struct_, name_, kind_, flags_)                                                       \
     {                                                                                              \
         .name = #name_, .kind = (kind_), .flags = (flags_), .offset = offsetof(struct_, name_)     \
@@ -22,40 +21,37 @@ static const struct rb_doc_field placement_fields[] = {
     FIELD(struct rb_js_placement, tags, RB_DOC_STRINGS, RB_DOC_OMIT),
     FIELD(struct rb_js_placement, preferred, RB_DOC_STRING, RB_DOC_OMIT),
 };
-const struct rb_doc_type rb_js_placement_type = { "Placement", sizeof(struct rb_js_placement),
-                                                  placement_fields, COUNT(placement_fields) };
+const struct rb_doc_type rb_js_placement_type =
+    RB_DOC_TYPE("Placement", struct rb_js_placement, placement_fields);
 
 static const struct rb_doc_field transform_fields[] = {
     FIELD(struct rb_js_transform, src, RB_DOC_STRING, 0),
     FIELD(struct rb_js_transform, dest, RB_DOC_STRING, 0),
 };
-static const struct rb_doc_type transform_type = { "SubjectTransformConfig",
-                                                   sizeof(struct rb_js_transform), transform_fields,
-                                                   COUNT(transform_fields) };
+static const struct rb_doc_type transform_type =
+    RB_DOC_TYPE("SubjectTransformConfig", struct rb_js_transform, transform_fields);
 
 static const struct rb_doc_field republish_fields[] = {
     FIELD(struct rb_js_republish, src, RB_DOC_STRING, RB_DOC_OMIT),
     FIELD(struct rb_js_republish, dest, RB_DOC_STRING, 0),
     FIELD(struct rb_js_republish, headers_only, RB_DOC_BOOL, RB_DOC_OMIT),
 };
-static const struct rb_doc_type republish_type = { "RePublish", sizeof(struct rb_js_republish),
-                                                   republish_fields, COUNT(republish_fields) };
+static const struct rb_doc_type republish_type =
+    RB_DOC_TYPE("RePublish", struct rb_js_republish, republish_fields);
 
 static const struct rb_doc_field external_fields[] = {
     FIELD(struct rb_js_external, api, RB_DOC_STRING, 0),
     FIELD(struct rb_js_external, deliver, RB_DOC_STRING, 0),
 };
-static const struct rb_doc_type external_type = { "ExternalStream", sizeof(struct rb_js_external),
-                                                  external_fields, COUNT(external_fields) };
+static const struct rb_doc_type external_type =
+    RB_DOC_TYPE("ExternalStream", struct rb_js_external, external_fields);
 
 static const struct rb_doc_field source_consumer_fields[] = {
     FIELD(struct rb_js_source_consumer, name, RB_DOC_STRING, RB_DOC_OMIT),
     FIELD(struct rb_js_source_consumer, deliver_subject, RB_DOC_STRING, RB_DOC_OMIT),
 };
-static const struct rb_doc_type source_consumer_type = { "StreamConsumerSource",
-                                                         sizeof(struct rb_js_source_consumer),
-                                                         source_consumer_fields,
-                                                         COUNT(source_consumer_fields) };
+static const struct rb_doc_type source_consumer_type =
+    RB_DOC_TYPE("StreamConsumerSource", struct rb_js_source_consumer, source_consumer_fields);
 
 static const struct rb_doc_field source_fields[] = {
     FIELD(struct rb_js_source_config, name, RB_DOC_STRING, 0),
@@ -67,17 +63,15 @@ static const struct rb_doc_field source_fields[] = {
     OF_TYPE(struct rb_js_source_config, external, RB_DOC_OBJECT, RB_DOC_OMIT, external_type),
     OF_TYPE(struct rb_js_source_config, consumer, RB_DOC_OBJECT, RB_DOC_OMIT, source_consumer_type),
 };
-const struct rb_doc_type rb_js_source_config_type = { "StreamSource",
-                                                      sizeof(struct rb_js_source_config),
-                                                      source_fields, COUNT(source_fields) };
+const struct rb_doc_type rb_js_source_config_type =
+    RB_DOC_TYPE("StreamSource", struct rb_js_source_config, source_fields);
 
 static const struct rb_doc_field limits_fields[] = {
     FIELD(struct rb_js_consumer_limits, inactive_threshold, RB_DOC_DURATION, RB_DOC_OMIT),
     FIELD(struct rb_js_consumer_limits, max_ack_pending, RB_DOC_INT, RB_DOC_OMIT),
 };
-static const struct rb_doc_type limits_type = { "StreamConsumerLimits",
-                                                sizeof(struct rb_js_consumer_limits), limits_fields,
-                                                COUNT(limits_fields) };
+static const struct rb_doc_type limits_type =
+    RB_DOC_TYPE("StreamConsumerLimits", struct rb_js_consumer_limits, limits_fields);
 
 static const char *const retention_names[] = { "limits", "interest", "workqueue", NULL };
 static const char *const discard_names[] = { "old", "new", NULL };
@@ -132,6 +126,5 @@ static const struct rb_doc_field config_fields[] = {
     FIELD(CONFIG, allow_batched, RB_DOC_BOOL, RB_DOC_OMIT),
     FIELD(CONFIG, metadata, RB_DOC_MAP, RB_DOC_OMIT),
 };
-const struct rb_doc_type rb_js_stream_config_type = { "StreamConfig",
-                                                      sizeof(struct rb_js_stream_config),
-                                                      config_fields, COUNT(config_fields) };
+const struct rb_doc_type rb_js_stream_config_type =
+    RB_DOC_TYPE("StreamConfig", struct rb_js_stream_config, config_fields);

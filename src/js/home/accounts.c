@@ -66,6 +66,7 @@ static void init(struct rb_js *js, struct rb_account *account, struct rb_js_acco
     rb_list_init(&own->requests.listings);
     rb_map_init(&own->stream_map, js->budget, 0, name_equal, name_hash);
     rb_js_watches_init(own);
+    rb_js_assignments_init(own);
     rb_list_append(&js->accounts, &own->link);
 }
 

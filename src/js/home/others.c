@@ -185,14 +185,11 @@ struct rb_replication_user rb_js_replication_user(struct rb_js *js)
 struct rb_slice rb_js_others_name(const struct rb_js_stream *stream, uint64_t node)
 {
     const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
-    const struct rb_doc_strings *lists[] = { assignment == NULL ? NULL : &assignment->doc->members,
-                                             assignment == NULL ? NULL
-                                                                : &assignment->doc->leaving };
-    for (uint32_t i = 0; assignment != NULL && i < 2; i++) {
-        for (uint32_t at = 0; at < lists[i]->count; at++) {
-            if (rb_js_server_number(lists[i]->items[at]) == node) {
-                return lists[i]->items[at];
-            }
+    const struct rb_slice *server;
+    for (uint32_t i = 0; assignment != NULL && (server = rb_js_holder(assignment->doc, i)) != NULL;
+         i++) {
+        if (rb_js_server_number(*server) == node) {
+            return *server;
         }
     }
     return rb_slice_of(NULL, 0);

@@ -226,16 +226,11 @@ bool rb_js_assign_forgot(const struct rb_js *js)
     return js->unknown_groups || is_restored(js);
 }
 
-static bool has_one_replica(const struct rb_js_meta_record *doc)
-{
-    return doc->members.count == 1 && doc->leaving.count == 0;
-}
-
 bool rb_js_assign_lost(const struct rb_js_assignment *assignment, const struct rb_js_stream *stream)
 {
     struct rb_js_replica_log log = rb_js_replica_log(&stream->group);
-    return has_one_replica(assignment->doc) && stream->phase == RB_JS_STREAM_SERVING && log.runs &&
-           !log.has_state && rb_js_replica_status(&stream->group).leader.node == 0;
+    return rb_js_has_one_replica(assignment->doc) && stream->phase == RB_JS_STREAM_SERVING &&
+           log.runs && !log.has_state && rb_js_replica_status(&stream->group).leader.node == 0;
 }
 
 /* Invariant 2. A home that may have forgotten a replica is no first member, unless this record makes
@@ -256,14 +251,15 @@ static uint64_t make(struct rb_js_duty *duty)
     struct rb_raft_members first = { .count = 0 };
     bool known = rb_js_first_read(doc->first, &first);
     bool begins = is_first(duty);
-    bool alone = rb_js_assignment_keeps_nothing(doc) ||
-                 (doc->config.num_replicas <= 1 && has_one_replica(doc) && doc->rescue == NULL &&
-                  (known ? begins && first.count == 1
-                         : rb_js_duty_number(duty->assignment) == duty->assignment->version));
+    bool alone =
+        rb_js_assignment_keeps_nothing(doc) ||
+        (doc->config.num_replicas <= 1 && rb_js_has_one_replica(doc) && doc->rescue == NULL &&
+         (known ? begins && first.count == 1
+                : rb_js_duty_number(duty->assignment) == duty->assignment->version));
     struct rb_js_group_origin replica = { .number = alone ? 0 : rb_js_duty_number(duty->assignment),
                                           .first = begins ? &first : NULL,
                                           .created_ns = doc->created };
-    if (has_one_replica(doc) && !alone && !begins) {
+    if (rb_js_has_one_replica(doc) && !alone && !begins) {
         rb_log_err(
             duty->js->text_log,
             "JetStream stream \"%.*s\" of account \"%.*s\" had its only replica on this server, "

@@ -4,13 +4,13 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/steps.h"
 #include "js/meta/assign.h"
 #include "js/meta/claims.h"
 #include "js/stream/stream.h"
 #include "proto/node_hash.h"
 
 #define ARENA_BYTES 256 /* small, since every server keeps one for each stream */
-#define COUNT(array) (uint32_t)(sizeof(array) / sizeof((array)[0]))
 
 static const struct rb_doc_field answer_fields[] = {
     { "type", RB_DOC_STRING, 0, offsetof(struct rb_js_assignment_answer, type) },
@@ -19,9 +19,8 @@ static const struct rb_doc_field answer_fields[] = {
     { "existed", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_assignment_answer, existed) },
     { "of_system", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_assignment_answer, of_system) },
 };
-static const struct rb_doc_type answer_type = { "AssetAnswer",
-                                                sizeof(struct rb_js_assignment_answer),
-                                                answer_fields, COUNT(answer_fields) };
+static const struct rb_doc_type answer_type =
+    RB_DOC_TYPE("AssetAnswer", struct rb_js_assignment_answer, answer_fields);
 
 static const struct rb_doc_field origin_fields[] = {
     { "since", RB_DOC_U64, 0, offsetof(struct rb_js_assignment_origin, since) },
@@ -30,9 +29,8 @@ static const struct rb_doc_field origin_fields[] = {
     { "placement", RB_DOC_OBJECT, RB_DOC_OMIT, offsetof(struct rb_js_assignment_origin, placement),
       NULL, &rb_js_placement_type },
 };
-static const struct rb_doc_type origin_type = { "AssetOrigin",
-                                                sizeof(struct rb_js_assignment_origin),
-                                                origin_fields, COUNT(origin_fields) };
+static const struct rb_doc_type origin_type =
+    RB_DOC_TYPE("AssetOrigin", struct rb_js_assignment_origin, origin_fields);
 
 static const struct rb_doc_field rescue_fields[] = {
     { "number", RB_DOC_U64, 0, offsetof(struct rb_js_assignment_rescue, number) },
@@ -40,9 +38,8 @@ static const struct rb_doc_field rescue_fields[] = {
     { "compared", RB_DOC_STRINGS, RB_DOC_OMIT, offsetof(struct rb_js_assignment_rescue, compared) },
     { "unasked", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_assignment_rescue, unasked) },
 };
-static const struct rb_doc_type rescue_type = { "AssetRescue",
-                                                sizeof(struct rb_js_assignment_rescue),
-                                                rescue_fields, COUNT(rescue_fields) };
+static const struct rb_doc_type rescue_type =
+    RB_DOC_TYPE("AssetRescue", struct rb_js_assignment_rescue, rescue_fields);
 
 static const struct rb_doc_field record_fields[] = {
     { "account", RB_DOC_STRING, 0, offsetof(struct rb_js_meta_record, account) },
@@ -68,8 +65,8 @@ static const struct rb_doc_field record_fields[] = {
       &rb_js_stream_config_type },
     { "answer", RB_DOC_OBJECT, 0, offsetof(struct rb_js_meta_record, answer), NULL, &answer_type },
 };
-const struct rb_doc_type rb_js_meta_record_type = { "Asset", sizeof(struct rb_js_meta_record),
-                                                    record_fields, COUNT(record_fields) };
+const struct rb_doc_type rb_js_meta_record_type =
+    RB_DOC_TYPE("Asset", struct rb_js_meta_record, record_fields);
 
 uint64_t rb_js_server_number(struct rb_slice name)
 {
@@ -100,6 +97,11 @@ bool rb_js_is_among(const struct rb_doc_strings *servers, struct rb_slice name)
         }
     }
     return false;
+}
+
+bool rb_js_is_holder(const struct rb_js_meta_record *doc, struct rb_slice server)
+{
+    return rb_js_is_among(&doc->members, server) || rb_js_is_among(&doc->leaving, server);
 }
 
 bool rb_js_assignment_drops(const struct rb_js_assignment *assignment, struct rb_slice server,
@@ -140,10 +142,6 @@ static struct rb_js_assignment *make(struct rb_js_account *account,
                                      const struct rb_js_meta_record *doc)
 {
     struct rb_js *js = account->js;
-    if (account->assignments.next == NULL) {
-        rb_list_init(&account->assignments);
-        rb_map_init(&account->assignment_map, js->budget, 0, same_name, hash_name);
-    }
     struct rb_js_assignment *assignment = rb_alloc(js->budget, sizeof(*assignment));
     if (assignment == NULL) {
         return NULL;
@@ -217,15 +215,19 @@ void rb_js_assignment_free(struct rb_js_assignment *assignment)
     rb_free(account->js->budget, assignment, sizeof(*assignment));
 }
 
+void rb_js_assignments_init(struct rb_js_account *account)
+{
+    rb_list_init(&account->assignments);
+    rb_map_init(&account->assignment_map, account->js->budget, 0, same_name, hash_name);
+}
+
 void rb_js_assignments_free(struct rb_js_account *account)
 {
-    if (account->assignments.next != NULL) {
-        while (!rb_list_empty(&account->assignments)) {
-            rb_js_assignment_free(
-                RB_CONTAINER(account->assignments.next, struct rb_js_assignment, link));
-        }
-        rb_map_deinit(&account->assignment_map);
+    while (!rb_list_empty(&account->assignments)) {
+        rb_js_assignment_free(
+            RB_CONTAINER(account->assignments.next, struct rb_js_assignment, link));
     }
+    rb_map_deinit(&account->assignment_map);
 }
 
 const struct rb_js_stream_config *rb_js_config_of(const struct rb_js_account *account,
@@ -233,4 +235,20 @@ const struct rb_js_stream_config *rb_js_config_of(const struct rb_js_account *ac
 {
     const struct rb_js_assignment *assignment = rb_js_assignment_find(account, name);
     return assignment == NULL ? NULL : &assignment->doc->config;
+}
+
+const struct rb_js_assignment *rb_js_assignment_after(const struct rb_js_account *account,
+                                                      struct rb_slice name)
+{
+    const struct rb_js_assignment *last = rb_js_assignment_any(account, name);
+    const struct rb_list *at = last == NULL ? account->assignments.next : last->link.next;
+    for (; at != &account->assignments; at = at->next) {
+        const struct rb_js_assignment *assignment =
+            RB_CONTAINER(at, const struct rb_js_assignment, link);
+        if (rb_slice_order(assignment->doc->config.name, name) > 0) {
+            return assignment;
+        }
+        rb_steps_take(1);
+    }
+    return NULL;
 }

@@ -82,11 +82,28 @@ static inline bool rb_js_assignment_moves(const struct rb_js_meta_record *doc)
     return doc->leaving.count > 0 || doc->origin != NULL;
 }
 
+static inline bool rb_js_has_one_replica(const struct rb_js_meta_record *doc)
+{
+    return doc->members.count == 1 && doc->leaving.count == 0;
+}
+
+/** The servers with a replica, from index 0 on: the members, then those that are leaving. NULL: no more. */
+static inline const struct rb_slice *rb_js_holder(const struct rb_js_meta_record *doc,
+                                                  uint32_t index)
+{
+    uint32_t behind = index - doc->members.count;
+    return index < doc->members.count    ? &doc->members.items[index]
+           : behind < doc->leaving.count ? &doc->leaving.items[behind]
+                                         : NULL;
+}
+/** True if the server is one of those. */
+bool rb_js_is_holder(const struct rb_js_meta_record *doc, struct rb_slice server);
+
 /** True for one replica in memory. It is empty after any start, so it may begin anew on any disk. */
 static inline bool rb_js_assignment_keeps_nothing(const struct rb_js_meta_record *doc)
 {
     return doc->config.storage == RB_JS_MEMORY && doc->config.num_replicas <= 1 &&
-           doc->members.count == 1 && doc->leaving.count == 0;
+           rb_js_has_one_replica(doc);
 }
 
 #define RB_JS_UNABLE_MAX 4
@@ -117,7 +134,8 @@ RB_MUST_CHECK enum rb_err rb_js_assignment_set(struct rb_js_account *account,
                                                uint64_t version,
                                                struct rb_js_assignment **ret_assignment);
 void rb_js_assignment_free(struct rb_js_assignment *assignment);
-/** Frees all of an account. */
+/* Of an account: there are none yet; frees all. */
+void rb_js_assignments_init(struct rb_js_account *account);
 void rb_js_assignments_free(struct rb_js_account *account);
 /** Finds a stream of the cluster by name, deleted ones included; NULL: there is none. */
 struct rb_js_assignment *rb_js_assignment_any(const struct rb_js_account *account,
@@ -125,7 +143,10 @@ struct rb_js_assignment *rb_js_assignment_any(const struct rb_js_account *accoun
 /** The same without those that are deleted. */
 struct rb_js_assignment *rb_js_assignment_find(const struct rb_js_account *account,
                                                struct rb_slice name);
-/** Its configuration; NULL likewise. Also for js->api.config_of. */
+/** The next one by name, deleted ones included; it is found at once if one has `name`. */
+const struct rb_js_assignment *rb_js_assignment_after(const struct rb_js_account *account,
+                                                      struct rb_slice name);
+/** The configuration of a stream that is not deleted, or NULL. Also for js->api.config_of. */
 const struct rb_js_stream_config *rb_js_config_of(const struct rb_js_account *account,
                                                   struct rb_slice name);
 /** True if the server with that name is among `servers`. */

@@ -186,7 +186,7 @@ bool rb_js_claims_compare(struct rb_js_account *account, const struct rb_js_stre
 {
     const struct rb_js_meta_record *own = but == NULL ? NULL : but->doc;
     *ret_claimed = (struct rb_js_claimed){ .streams = 0 };
-    if (account->assignments.next == NULL || rb_list_empty(&account->assignments)) {
+    if (rb_list_empty(&account->assignments)) {
         return true;
     }
     if (account->claims == NULL && !collect(account)) {

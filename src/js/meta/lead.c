@@ -148,7 +148,7 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
             rb_js_replica_status(&stream->group).leads ? change_members(duty, stream) : LATER_NS;
         return wait_ns == RB_JS_DUTY_DONE ? keep_consumers(duty, stream) : wait_ns;
     }
-    if (doc->members.count == 1 && doc->leaving.count == 0) {
+    if (rb_js_has_one_replica(doc)) {
         return keep_consumers(duty, stream);
     }
     if (!rb_js_kept_restore(stream, doc->consumers)) {

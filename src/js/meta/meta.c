@@ -239,8 +239,8 @@ static void sweep(struct rb_js_meta *meta)
     struct rb_js *js = meta->js;
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = account->assignments.next, *next;
-             link != NULL && link != &account->assignments; link = next) {
+        for (struct rb_list *link = account->assignments.next, *next; link != &account->assignments;
+             link = next) {
             struct rb_js_assignment *assignment = RB_CONTAINER(link, struct rb_js_assignment, link);
             next = link->next;
             if (assignment->pass != meta->pass && assignment->version != 0) {
@@ -722,7 +722,7 @@ void rb_js_meta_end(struct rb_js *js)
          at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
         rb_js_remote_usage_expire(account, UINT64_MAX);
-        while (account->assignments.next != NULL && !rb_list_empty(&account->assignments)) {
+        while (!rb_list_empty(&account->assignments)) {
             forget(js->meta,
                    RB_CONTAINER(account->assignments.next, struct rb_js_assignment, link));
         }

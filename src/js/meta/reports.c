@@ -27,8 +27,7 @@ struct rb_slice rb_js_drop_server(struct rb_slice drop)
 
 static bool is_listed(const struct rb_js_meta_record *doc, struct rb_slice server)
 {
-    return !doc->deleted &&
-           (rb_js_is_among(&doc->members, server) || rb_js_is_among(&doc->leaving, server));
+    return !doc->deleted && rb_js_is_holder(doc, server);
 }
 
 /* A replica stays when the server is to have one of the same stream. */
@@ -49,25 +48,12 @@ static bool add(struct rb_arena *arena, struct rb_js_meta_record *doc, struct rb
     return copy != NULL;
 }
 
-static bool add_all(struct rb_arena *arena, struct rb_js_meta_record *doc,
-                    const struct rb_doc_strings *servers, uint64_t created_ns)
-{
-    char text[RB_JS_DROP_MAX];
-    bool good = true;
-    for (uint32_t i = 0; i < servers->count; i++) {
-        good = good && add(arena, doc, rb_js_drop_item(text, servers->items[i], created_ns));
-    }
-    return good;
-}
-
 static bool lets_go(const struct rb_js_meta_record *before, const struct rb_js_meta_record *doc)
 {
-    const struct rb_doc_strings *lists[] = { &before->members, &before->leaving };
-    for (uint32_t k = 0; k < 2; k++) {
-        for (uint32_t i = 0; i < lists[k]->count; i++) {
-            if (!is_listed(doc, lists[k]->items[i])) {
-                return true;
-            }
+    const struct rb_slice *server;
+    for (uint32_t i = 0; (server = rb_js_holder(before, i)) != NULL; i++) {
+        if (!is_listed(doc, *server)) {
+            return true;
         }
     }
     return false;
@@ -108,8 +94,12 @@ bool rb_js_drops_set(struct rb_arena *arena, const struct rb_js_meta_record *bef
     for (uint32_t i = 0; i < before->dropping.count; i++) {
         good = good && add(arena, doc, before->dropping.items[i]);
     }
-    return good && (before->deleted || (add_all(arena, doc, &before->members, before->created) &&
-                                        add_all(arena, doc, &before->leaving, before->created)));
+    const struct rb_slice *server;
+    for (uint32_t i = 0; !before->deleted && (server = rb_js_holder(before, i)) != NULL; i++) {
+        char text[RB_JS_DROP_MAX];
+        good = good && add(arena, doc, rb_js_drop_item(text, *server, before->created));
+    }
+    return good;
 }
 
 /* True while this server has a replica that must go. */

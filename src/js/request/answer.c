@@ -29,20 +29,16 @@ static void advise_audit(struct rb_js_request *request, struct rb_slice response
     }
     struct rb_out members;
     rb_out_init(&members, request->js->budget);
-    rb_out_put(&members, RB_S("\"server\":"));
-    rb_out_string(&members, request->js->settings->server_name);
+    rb_out_field(&members, "\"server\":", request->js->settings->server_name);
     if (request->client.len > 0) {
         rb_out_put(&members, RB_S(",\"client\":"));
         rb_out_put(&members, request->client);
     }
-    rb_out_put(&members, RB_S(",\"subject\":"));
-    rb_out_string(&members, request->subject);
+    rb_out_field(&members, ",\"subject\":", request->subject);
     if (request->body.len > 0) {
-        rb_out_put(&members, RB_S(",\"request\":"));
-        rb_out_string(&members, request->body);
+        rb_out_field(&members, ",\"request\":", request->body);
     }
-    rb_out_put(&members, RB_S(",\"response\":"));
-    rb_out_string(&members, response);
+    rb_out_field(&members, ",\"response\":", response);
     rb_js_send_advisory(request->js, account, AUDIT_SUBJECT, "api_audit", &members);
 }
 
@@ -151,6 +147,19 @@ void rb_js_answer_page(struct rb_out *out, uint64_t total, uint64_t offset, uint
 {
     rb_out_printf(out, ",\"total\":%" PRIu64 ",\"offset\":%" PRIu64 ",\"limit\":%" PRIu32, total,
                   offset, limit);
+}
+
+void rb_js_answer_stream(struct rb_js_request *request, struct rb_js_stream *stream, bool creates,
+                         bool did_create)
+{
+    struct rb_out out;
+    rb_js_answer_begin(request, &out);
+    rb_out_put(&out, RB_S(","));
+    rb_js_write_info(
+        &out, stream,
+        &(struct rb_js_info_options){ .dynamic_metadata = true, .no_domain = creates });
+    rb_out_put(&out, did_create ? RB_S(",\"did_create\":true") : RB_S(""));
+    rb_js_answer_send(request, &out, RB_S(""));
 }
 
 void rb_js_answer_success(struct rb_js_request *request)

@@ -17,6 +17,24 @@ struct rb_arena *rb_js_request_arena(struct rb_js_request *request)
     return request->arena;
 }
 
+void *rb_js_request_take(struct rb_js_request *request, size_t bytes)
+{
+    if (rb_js_request_arena(request) == NULL) {
+        return NULL;
+    }
+    void *taken = rb_arena_take(request->arena, bytes);
+    if (taken == NULL) {
+        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
+    }
+    return taken;
+}
+
+bool rb_js_has_separator(struct rb_slice name)
+{
+    return name.len > 0 &&
+           (memchr(name.ptr, '/', name.len) != NULL || memchr(name.ptr, '\\', name.len) != NULL);
+}
+
 bool rb_js_request_fits(struct rb_js_request *request, uint32_t count, uint32_t stored,
                         const char *what)
 {
@@ -90,6 +108,16 @@ bool rb_js_body_is_empty(struct rb_slice body)
         }
     }
     return open == 1 && close == 1;
+}
+
+bool rb_js_request_read_required(struct rb_js_request *request, const struct rb_doc_type *type,
+                                 void *doc)
+{
+    if (rb_js_body_is_empty(request->body)) {
+        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
+        return false;
+    }
+    return rb_js_request_read(request, type, false, doc);
 }
 
 bool rb_js_request_empty(struct rb_js_request *request)

@@ -26,8 +26,7 @@ static void put_replica(struct rb_out *out, const struct replica *replica)
 {
     char hash[RB_NODE_HASH_LEN + 1];
     rb_node_hash(replica->server, hash);
-    rb_out_put(out, RB_S("{\"name\":"));
-    rb_out_string(out, replica->server);
+    rb_out_field(out, "{\"name\":", replica->server);
     rb_out_printf(out, ",\"current\":%s%s,\"active\":%" PRIu64, replica->current ? "true" : "false",
                   replica->offline ? ",\"offline\":true" : "", replica->active_ns);
     if (replica->lag > 0) {
@@ -83,12 +82,10 @@ static int by_name(const void *a, const void *b)
 static uint32_t list_names(const struct rb_js_assignment *assignment, struct rb_slice *out,
                            uint32_t max)
 {
-    const struct rb_doc_strings *lists[] = { &assignment->doc->members, &assignment->doc->leaving };
+    const struct rb_slice *server;
     uint32_t count = 0;
-    for (uint32_t k = 0; k < 2; k++) {
-        for (uint32_t i = 0; i < lists[k]->count && count < max; i++) {
-            out[count++] = lists[k]->items[i];
-        }
+    while (count < max && (server = rb_js_holder(assignment->doc, count)) != NULL) {
+        out[count++] = *server;
     }
     qsort(out, count, sizeof(*out), by_name);
     return count;
@@ -209,15 +206,13 @@ static void put_desired(struct rb_out *out, const struct rb_js_assignment *assig
     const struct rb_js_servers *servers = rb_js_meta_servers(assignment->account->js);
     rb_out_put(out, RB_S(",\"desired\":{\"created\":"));
     rb_out_time(out, (int64_t)doc->origin->since);
-    rb_out_put(out, RB_S(",\"name\":"));
-    rb_out_string(out, assignment->account->js->settings->cluster);
+    rb_out_field(out, ",\"name\":", assignment->account->js->settings->cluster);
     rb_out_put(out, RB_S(",\"replicas\":["));
     for (uint32_t i = 0; i < doc->members.count; i++) {
         const struct rb_js_server *server = rb_js_server_named(servers, doc->members.items[i]);
         char hash[RB_NODE_HASH_LEN + 1];
         rb_node_hash(doc->members.items[i], hash);
-        rb_out_put(out, i == 0 ? RB_S("{\"name\":") : RB_S(",{\"name\":"));
-        rb_out_string(out, doc->members.items[i]);
+        rb_out_field(out, i == 0 ? "{\"name\":" : ",{\"name\":", doc->members.items[i]);
         rb_out_printf(out, "%s,\"peer\":\"%s\"}",
                       server == NULL || !server->online ? ",\"offline\":true" : "", hash);
     }
@@ -239,16 +234,14 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
     struct rb_slice leader = leader_of(stream);
     uint32_t shown = replicas_shown(stream, consumer);
     bool several = has_others(assignment) && shown > 1;
-    rb_out_put(out, RB_S("\"name\":"));
-    rb_out_string(out, js->settings->cluster);
+    rb_out_field(out, "\"name\":", js->settings->cluster);
     if (several) {
         char group[32];
         rb_js_group_name(stream, consumer, group);
         rb_out_printf(out, ",\"raft_group\":\"%s\"", group);
     }
     if (leader.len > 0) {
-        rb_out_put(out, RB_S(",\"leader\":"));
-        rb_out_string(out, leader);
+        rb_out_field(out, ",\"leader\":", leader);
     }
     if (several) {
         if (rb_js_stream_leads(stream)) {
@@ -256,8 +249,8 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
             rb_out_time(out, (int64_t)stream->led_since_ns);
         }
         if (policy->system_account >= 0) {
-            rb_out_put(out, RB_S(",\"system_account\":true,\"traffic_account\":"));
-            rb_out_string(out, policy->accounts[policy->system_account].name);
+            rb_out_field(out, ",\"system_account\":true,\"traffic_account\":",
+                         policy->accounts[policy->system_account].name);
         }
         put_replicas(out, stream, leader.len == 0, shown - (leader.len > 0));
     }
@@ -276,14 +269,11 @@ void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
 
 static void put_alternate(struct rb_out *out, const struct rb_js *js, struct rb_slice name)
 {
-    rb_out_put(out, RB_S("{\"name\":"));
-    rb_out_string(out, name);
+    rb_out_field(out, "{\"name\":", name);
     if (js->settings->domain.len > 0) {
-        rb_out_put(out, RB_S(",\"domain\":"));
-        rb_out_string(out, js->settings->domain);
+        rb_out_field(out, ",\"domain\":", js->settings->domain);
     }
-    rb_out_put(out, RB_S(",\"cluster\":"));
-    rb_out_string(out, js->settings->cluster);
+    rb_out_field(out, ",\"cluster\":", js->settings->cluster);
     rb_out_put(out, RB_S("}"));
 }
 
@@ -315,8 +305,7 @@ void rb_js_write_stream_cluster(struct rb_out *out, const struct rb_js_stream *s
     if (rb_js_in_cluster(stream->account->js)) {
         put_cluster(out, stream, RB_S(""));
     } else {
-        rb_out_put(out, RB_S("\"leader\":"));
-        rb_out_string(out, stream->account->js->settings->server_name);
+        rb_out_field(out, "\"leader\":", stream->account->js->settings->server_name);
     }
 }
 

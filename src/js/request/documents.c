@@ -48,12 +48,6 @@ static void put_time(struct rb_out *out, const char *name, uint64_t time_ns)
     rb_out_time(out, time_ns == 0 ? RB_DOC_NO_TIME : (int64_t)time_ns);
 }
 
-static void put_text(struct rb_out *out, const char *name, struct rb_slice value)
-{
-    rb_out_printf(out, ",\"%s\":", name);
-    rb_out_string(out, value);
-}
-
 /* Adds the keys that describe this server to `map`; both are sorted. NULL: no memory. */
 static struct rb_doc_pair *add_dynamic(struct rb_out *out, const struct rb_js_settings *settings,
                                        const struct rb_doc_map *map, struct rb_doc_map *ret_map)
@@ -141,13 +135,12 @@ void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
     rb_out_put(out, RB_S(",\"state\":"));
     rb_js_write_state(out, stream, options);
     if (js->settings->domain.len > 0 && !options->no_domain) {
-        put_text(out, "domain", js->settings->domain);
+        rb_out_field(out, ",\"domain\":", js->settings->domain);
     }
     if (js->meta != NULL) {
         rb_js_write_cluster(out, stream, RB_S(""));
     } else if (options->cluster) {
-        rb_out_put(out, RB_S(",\"cluster\":{\"leader\":"));
-        rb_out_string(out, js->settings->server_name);
+        rb_out_field(out, ",\"cluster\":{\"leader\":", js->settings->server_name);
         rb_out_put(out, RB_S("}"));
     }
     if (config->mirror != NULL || config->sources.count > 0) {
@@ -253,7 +246,7 @@ static void write_groups(struct rb_out *out, const struct rb_js_consumer *consum
         RB_S(",\"priority_groups\":[{\"group\":")); /* of several, the first has all requests */
     rb_out_string(out, groups->items[0]);
     if (info->pinned_id.len > 0) {
-        put_text(out, "pinned_client_id", info->pinned_id);
+        rb_out_field(out, ",\"pinned_client_id\":", info->pinned_id);
     }
     put_time(out, "pinned_ts", info->pinned_id.len > 0 ? (uint64_t)info->pinned_ns : 0);
     rb_out_put(out, RB_S("}]"));
@@ -264,9 +257,8 @@ void rb_js_write_consumer_info(struct rb_out *out, struct rb_js_consumer *consum
 {
     struct rb_js_consumer_info info;
     rb_js_consumer_info(consumer, &info);
-    rb_out_put(out, RB_S("\"stream_name\":"));
-    rb_out_string(out, consumer->stream->name);
-    put_text(out, "name", consumer->name);
+    rb_out_field(out, "\"stream_name\":", consumer->stream->name);
+    rb_out_field(out, ",\"name\":", consumer->name);
     put_time(out, "created", consumer->created_ns);
     rb_out_put(out, RB_S(",\"config\":"));
     write_consumer_config(out, consumer, dynamic_metadata);
@@ -297,7 +289,7 @@ void rb_js_write_consumer_why(struct rb_out *out, struct rb_js_consumer *consume
     char text[256];
     struct rb_slice why = rb_js_consumer_why(consumer, text, sizeof(text));
     if (why.len > 0) {
-        put_text(out, "why", why);
+        rb_out_field(out, ",\"why\":", why);
     }
 }
 
@@ -337,7 +329,7 @@ void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account 
                   limits->max_consumers, limits->max_ack_pending, limits->memory_max_stream_bytes,
                   limits->storage_max_stream_bytes, limits->max_bytes_required ? "true" : "false");
     if (account->js->settings->domain.len > 0) {
-        put_text(out, "domain", account->js->settings->domain);
+        rb_out_field(out, ",\"domain\":", account->js->settings->domain);
     }
     rb_out_printf(out, ",\"api\":{\"level\":%d,\"total\":%" PRIu64 ",\"errors\":%" PRIu64,
                   RB_JS_API_LEVEL, figures->api_total, figures->api_errors);

@@ -15,8 +15,7 @@
 /* A server's number has the bytes of its peer id. */
 static void put_id(struct rb_out *out, const char *before, uint64_t node)
 {
-    rb_out_put(out, rb_slice_text(before));
-    rb_out_string(out, rb_slice_of(&node, sizeof(node)));
+    rb_out_field(out, before, rb_slice_of(&node, sizeof(node)));
 }
 
 static void put_peers(struct rb_out *out, const struct rb_js_stream *stream, bool leads)
@@ -31,8 +30,7 @@ static void put_peers(struct rb_out *out, const struct rb_js_stream *stream, boo
             continue;
         }
         put_id(out, before, member.member.id.node);
-        rb_out_put(out, RB_S(":{\"name\":"));
-        rb_out_string(out, rb_js_meta_server_name(js, member.member.id.node));
+        rb_out_field(out, ":{\"name\":", rb_js_meta_server_name(js, member.member.id.node));
         rb_out_printf(out, ",\"known\":%s", member.member.voter ? "true" : "false");
         if (leads && member.match_index > 0) {
             uint64_t silent_ns = js->now_ns > member.heard_ns ? js->now_ns - member.heard_ns : 0;

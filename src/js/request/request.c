@@ -108,6 +108,9 @@ struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
     request->headers = rb_slice_of(payload.ptr, parts->header_len);
     request->body = rb_slice_of(payload.ptr + parts->header_len, payload.len - parts->header_len);
     request->client = rb_js_copy_into(&out, parts->client);
+    for (uint32_t i = 0; i < RB_JS_REQUEST_LISTS; i++) {
+        rb_out_init(&request->lists[i], js->budget);
+    }
     rb_list_init(&request->chore.link);
     request->barrier = (struct rb_js_barrier){ .account = account,
                                                .stream = request->name,
@@ -210,4 +213,14 @@ struct rb_js_change *rb_js_request_change(struct rb_js_request *request, rb_js_f
     request->finish = finish;
     request->change.done = change_done;
     return &request->change;
+}
+
+void rb_js_request_in_slices(struct rb_js_request *request, const char *what,
+                             bool (*go_on)(struct rb_chore *chore, uint32_t steps))
+{
+    struct rb_chores *chores = &request->js->core->chores;
+    rb_chore_init(&request->chore, what, go_on);
+    if (go_on(&request->chore, chores->slice_steps)) {
+        rb_chores_add(chores, &request->chore);
+    }
 }

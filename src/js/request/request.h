@@ -38,7 +38,14 @@ struct rb_js_body_wait {
     struct rb_msgstore_wait wait;
     void (*loaded)(struct rb_js_body_wait *wait);
 };
-/** The same for timers of kind RB_JS_TIMER_API. */
+static inline void rb_js_body_wait_init(struct rb_js_body_wait *wait,
+                                        void (*loaded)(struct rb_js_body_wait *wait))
+{
+    wait->loaded = loaded;
+    wait->wait.owner = wait;
+    wait->wait.tag = RB_JS_WAIT_API;
+}
+/** Begins every struct that has a timer of kind RB_JS_TIMER_API. */
 struct rb_js_api_timed {
     struct rb_timer timer;
     void (*fired)(struct rb_js_api_timed *timed);
@@ -148,6 +155,9 @@ void rb_js_answer_error(struct rb_js_request *request, const struct rb_js_error 
 void rb_js_answer_code(struct rb_js_request *request, uint16_t code, const char *detail);
 /** Writes total, offset and limit of the page. */
 void rb_js_answer_page(struct rb_out *out, uint64_t total, uint64_t offset, uint32_t limit);
+/** Answers a request that made (`creates`) or changed a stream. */
+void rb_js_answer_stream(struct rb_js_request *request, struct rb_js_stream *stream, bool creates,
+                         bool did_create);
 /** Answers {"type":"...","success":true}. */
 void rb_js_answer_success(struct rb_js_request *request);
 
@@ -182,6 +192,9 @@ bool rb_js_request_read(struct rb_js_request *request, const struct rb_doc_type 
  */
 bool rb_js_request_read_optional(struct rb_js_request *request, const struct rb_doc_type *type,
                                  void *doc);
+/** Like rb_js_request_read, but answers with E10003 if the body is empty or an empty object. */
+bool rb_js_request_read_required(struct rb_js_request *request, const struct rb_doc_type *type,
+                                 void *doc);
 /** Answers with E10038 unless the body is empty or an empty object. */
 bool rb_js_request_empty(struct rb_js_request *request);
 /** True if the body is empty or an object without members. */
@@ -191,6 +204,13 @@ struct rb_js_stream *rb_js_request_stream(struct rb_js_request *request);
 struct rb_js_consumer *rb_js_request_consumer(struct rb_js_request *request);
 /** The request's arena, created on first use; NULL: answered. */
 struct rb_arena *rb_js_request_arena(struct rb_js_request *request);
+/** Memory from that arena, not cleared; NULL: answered. */
+void *rb_js_request_take(struct rb_js_request *request, size_t bytes);
+/** Runs a first slice of `go_on` now, and the others as request->chore. */
+void rb_js_request_in_slices(struct rb_js_request *request, const char *what,
+                             bool (*go_on)(struct rb_chore *chore, uint32_t steps));
+/** True if the name of a stream or consumer has the separator of a path. */
+bool rb_js_has_separator(struct rb_slice name);
 /**
  * The change to pass to a stream or consumer; `finish` is called with outcomes that are not errors.
  */

@@ -69,8 +69,6 @@ uint32_t rb_jetstream_shards(const struct rb_config *config);
 void rb_jetstream_destroy(struct rb_jetstream *jetstream);
 /** "<store_dir>/jetstream". */
 const char *rb_jetstream_directory(const struct rb_jetstream *jetstream);
-/** Number of the homes' directories; home n belongs to shard n % shard_count. */
-uint32_t rb_jetstream_home_count(const struct rb_jetstream *jetstream);
 /** A member of the meta group (js/meta/meta.h). */
 struct rb_jetstream_member {
     char name[256];

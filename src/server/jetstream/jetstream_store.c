@@ -404,11 +404,6 @@ const char *rb_jetstream_directory(const struct rb_jetstream *jetstream)
     return jetstream->directory;
 }
 
-uint32_t rb_jetstream_home_count(const struct rb_jetstream *jetstream)
-{
-    return jetstream->home_count;
-}
-
 bool rb_jetstream_ready(const struct rb_jetstream *jetstream)
 {
     return atomic_load(&jetstream->told_count) == jetstream->options.shard_count;
