@@ -53,7 +53,7 @@ static void free_duty(struct rb_js_duty *duty)
     rb_wheel_disarm(&duty->js->wheel, &duty->alarm.timer);
     rb_list_remove(&duty->link);
     if (duty->assignment != NULL) {
-        duty->assignment->work = NULL;
+        duty->assignment->duty = NULL;
     }
     rb_free(duty->js->budget, duty, sizeof(*duty));
 }
@@ -62,7 +62,7 @@ static void free_duty(struct rb_js_duty *duty)
 static struct rb_js_duty *need_duty(struct rb_js_assignment *assignment)
 {
     struct rb_js *js = assignment->account->js;
-    struct rb_js_duty *duty = assignment->work;
+    struct rb_js_duty *duty = assignment->duty;
     if (duty == NULL) {
         duty = rb_alloc(js->budget, sizeof(*duty));
         if (duty == NULL) {
@@ -78,12 +78,12 @@ static struct rb_js_duty *need_duty(struct rb_js_assignment *assignment)
         duty->alarm.owner = duty;
         rb_timer_init(&duty->alarm.timer, RB_JS_TIMER_ASSIGN);
         rb_list_init(&duty->link);
-        assignment->work = duty;
+        assignment->duty = duty;
     }
     return duty;
 }
 
-void rb_js_assign(struct rb_js_assignment *assignment, uint64_t before)
+void rb_js_assign(struct rb_js_assignment *assignment)
 {
     struct rb_js_duty *duty = need_duty(assignment);
     if (duty != NULL) {
@@ -98,9 +98,9 @@ void rb_js_assign(struct rb_js_assignment *assignment, uint64_t before)
 
 void rb_js_assign_end(struct rb_js_assignment *assignment)
 {
-    struct rb_js_duty *duty = assignment->work;
-    if (duty != NULL && duty->changing) {
-        assignment->work = NULL;
+    struct rb_js_duty *duty = assignment->duty;
+    if (duty != NULL && duty->state != RB_JS_DUTY_IDLE) {
+        assignment->duty = NULL;
         duty->assignment = NULL;
     } else if (duty != NULL) {
         free_duty(duty);
@@ -135,14 +135,15 @@ static void changed(struct rb_js_change *change, struct rb_js_stream *stream,
                     const struct rb_js_outcome *outcome)
 {
     struct rb_js_duty *duty = RB_CONTAINER(change, struct rb_js_duty, change);
-    duty->changing = false;
+    bool removed = duty->state == RB_JS_DUTY_REMOVES;
+    duty->state = RB_JS_DUTY_IDLE;
     if (duty->assignment == NULL) {
         free_duty(duty);
         return;
     }
     if (outcome->error.code != 0 && !duty->js->closing) {
         struct rb_slice name = duty->assignment->doc->config.name;
-        duty->stuck = duty->removing;
+        duty->stuck = removed;
         if (!duty->complained && (stream == NULL || rb_js_stream_leads(stream))) {
             duty->complained = true;
             rb_log_err(
@@ -164,11 +165,10 @@ static void changed(struct rb_js_change *change, struct rb_js_stream *stream,
     wake(duty);
 }
 
-struct rb_js_change *rb_js_duty_change(struct rb_js_duty *duty)
+struct rb_js_change *rb_js_duty_change(struct rb_js_duty *duty, enum rb_js_duty_state state)
 {
-    rb_assert(!duty->changing);
-    duty->changing = true;
-    duty->removing = duty->proposes = false;
+    rb_assert(duty->state == RB_JS_DUTY_IDLE && state != RB_JS_DUTY_IDLE);
+    duty->state = state;
     duty->change = (struct rb_js_change){ .done = changed };
     return &duty->change;
 }
@@ -271,7 +271,7 @@ static uint64_t make(struct rb_js_duty *duty)
             ? doc->first_config
             : &doc->config;
     rb_js_stream_create_replica(duty->assignment->account, config, &replica,
-                                rb_js_duty_change(duty));
+                                rb_js_duty_change(duty, RB_JS_DUTY_BUILDS));
     return RB_JS_DUTY_WAITS;
 }
 
@@ -292,9 +292,8 @@ static uint64_t let_go(struct rb_js_duty *duty, struct rb_js_stream *stream, con
     if (stream == NULL || duty->stuck) {
         return RB_JS_DUTY_DONE;
     }
-    struct rb_js_change *change = rb_js_duty_change(duty);
-    duty->removing = true;
-    rb_js_assign_remove(stream, duty->assignment->doc->deleted, why, change);
+    rb_js_assign_remove(stream, duty->assignment->doc->deleted, why,
+                        rb_js_duty_change(duty, RB_JS_DUTY_REMOVES));
     return RB_JS_DUTY_WAITS;
 }
 
@@ -360,7 +359,8 @@ static uint64_t follow_rescue(struct rb_js_duty *duty, struct rb_js_stream *stre
                    "JetStream stream \"%.*s\" of account \"%.*s\" is rescued: it goes on with the "
                    "replica of this server",
                    RB_S_ARG(stream->name), RB_S_ARG(duty->assignment->doc->account));
-        rb_js_stream_refound(stream, rb_js_duty_number(duty->assignment), rb_js_duty_change(duty));
+        rb_js_stream_refound(stream, rb_js_duty_number(duty->assignment),
+                             rb_js_duty_change(duty, RB_JS_DUTY_BUILDS));
         return RB_JS_DUTY_WAITS;
     }
     if ((last && rb_js_is_among(&rescue->compared, self)) || (log.runs && log.last_index == 0)) {
@@ -486,10 +486,10 @@ static void leave_behind(struct rb_js_duty *duty)
 
 static void look(struct rb_js_duty *duty)
 {
-    if (duty->changing && duty->proposes && duty->assignment != NULL) {
+    if (duty->state == RB_JS_DUTY_CONFIGURES && duty->assignment != NULL) {
         leave_behind(duty);
     }
-    if (duty->changing) {
+    if (duty->state != RB_JS_DUTY_IDLE) {
         return; /* its end brings the next look */
     }
     uint64_t wait_ns =
@@ -517,7 +517,11 @@ bool rb_js_assign_turn(struct rb_js *js)
     rb_list_init(&now);
     rb_list_splice(&now, &js->duties);
     for (uint32_t i = 0; i < LOOKS_MAX && !rb_list_empty(&now); i++) {
-        look(RB_CONTAINER(rb_list_pop(&now), struct rb_js_duty, link));
+        struct rb_js_duty *duty = RB_CONTAINER(rb_list_pop(&now), struct rb_js_duty, link);
+        const struct rb_js_assignment *assignment = duty->assignment;
+        check_assignment(assignment);
+        look(duty);
+        check_assignment(assignment);
     }
     rb_list_splice(&js->duties, &now);
     return true;

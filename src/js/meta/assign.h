@@ -24,10 +24,10 @@
 #define RB_JS_PATIENCE_NS UINT64_C(5000000000)
 
 /**
- * A record about this assignment was applied; `before`: its version until then, 0 if it is new. While
+ * A record about this assignment was applied. While
  * assignment->version is 0, assignment->doc is a proposal that may vanish: nothing of it must be carried out.
  */
-void rb_js_assign(struct rb_js_assignment *assignment, uint64_t before);
+void rb_js_assign(struct rb_js_assignment *assignment);
 /** True if damage or an old backup may have made this home forget a replica, and the votes it gave. */
 bool rb_js_assign_forgot(const struct rb_js *js);
 /** Why requests about a stream fail whose only replica is lost. */

@@ -10,17 +10,23 @@
 /** The end of `change` brings the next look. */
 #define RB_JS_DUTY_WAITS UINT64_MAX
 
+/*  IDLE --rb_js_duty_change()--> one of the others --the change ends--> IDLE */
+enum rb_js_duty_state {
+    RB_JS_DUTY_IDLE,
+    RB_JS_DUTY_BUILDS, /* makes the local replica, or gives it a group */
+    RB_JS_DUTY_CONFIGURES,
+    RB_JS_DUTY_REMOVES,
+};
+
 /** Something of a record that this server has yet to carry out. */
 struct rb_js_duty {
     struct rb_list link; /* in js->duties: to be looked at in this turn */
     struct rb_js_alarm alarm;
     struct rb_js *js;
     struct rb_js_assignment *assignment; /* NULL: it is gone, and only `change` is awaited */
-    struct rb_js_change change;          /* of the local replica; lent while `changing` */
-    bool changing;
-    bool removing;            /* `change` removes the replica */
-    bool proposes;            /* `change` proposes the configuration */
-    bool stuck;               /* that failed: the next start of the server tries again */
+    struct rb_js_change change;          /* of the local replica; lent unless the state is IDLE */
+    enum rb_js_duty_state state;
+    bool stuck;               /* a removal failed: the next start of the server tries again */
     bool configured;          /* the configuration was proposed */
     bool complained;          /* the log says what is in the way */
     uint32_t attempts;        /* to lead a new group, or to give the lead away */
@@ -29,7 +35,7 @@ struct rb_js_duty {
 };
 
 /** `change`, about to be lent. */
-struct rb_js_change *rb_js_duty_change(struct rb_js_duty *duty);
+struct rb_js_change *rb_js_duty_change(struct rb_js_duty *duty, enum rb_js_duty_state state);
 /** Answers the request behind the record, if there is one. `error` NULL: it was carried out. */
 void rb_js_duty_answer(struct rb_js_duty *duty, struct rb_js_stream *stream,
                        const struct rb_js_error *error);

@@ -5,6 +5,9 @@
 
 #include "js/js.h"
 
+struct rb_js_duty;
+struct rb_js_pending;
+
 /** The answer to the request that made or changed a stream. The stream's leader gives it. */
 struct rb_js_assignment_answer {
     struct rb_slice type;   /* of the response: "stream_create", "stream_update" */
@@ -107,6 +110,14 @@ static inline bool rb_js_assignment_keeps_nothing(const struct rb_js_meta_record
 }
 
 #define RB_JS_UNABLE_MAX 4
+/*  none --proposed here--> PROPOSED (version 0) --refused--> as before, or none
+ *    |                       |  ^
+ *    |               its record proposed here
+ *    |                       v  |
+ *    `--a record-----------> DECIDED --a record without a body--> none
+ *
+ * A decided one is in meta->untold until the home has all records; then it is `told`, and has a duty
+ * while something is left to carry out. check.c has the rules. */
 struct rb_js_assignment {
     struct rb_list link; /* in account->assignments, by name */
     struct rb_js_account *account;
@@ -122,7 +133,8 @@ struct rb_js_assignment {
     struct rb_list untold, drop, round;
     uint32_t round_number; /* replace.c, like the next two: servers that cannot have a replica */
     uint64_t unable[RB_JS_UNABLE_MAX], unable_ns;
-    void *work; /* assign.c */
+    struct rb_js_pending *pending; /* meta.c: the proposal, while `version` is 0 */
+    struct rb_js_duty *duty;       /* assign.c */
 };
 
 /**

@@ -131,9 +131,8 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
     if (!duty->configured &&
         !rb_doc_equal(&rb_js_stream_config_type, &doc->config, stream->config)) {
         duty->configured = true;
-        struct rb_js_change *change = rb_js_duty_change(duty);
-        duty->proposes = true;
-        rb_js_stream_configure_replica(stream, &doc->config, change);
+        rb_js_stream_configure_replica(stream, &doc->config,
+                                       rb_js_duty_change(duty, RB_JS_DUTY_CONFIGURES));
         return RB_JS_DUTY_WAITS;
     }
     rb_js_duty_answer(duty, stream, NULL); /* a restore begins with the answer */
@@ -154,6 +153,7 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
     if (!rb_js_kept_restore(stream, doc->consumers)) {
         return MS_NS;
     }
-    rb_js_stream_replicate(stream, rb_js_duty_number(duty->assignment), rb_js_duty_change(duty));
+    rb_js_stream_replicate(stream, rb_js_duty_number(duty->assignment),
+                           rb_js_duty_change(duty, RB_JS_DUTY_BUILDS));
     return RB_JS_DUTY_WAITS;
 }

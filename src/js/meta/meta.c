@@ -19,61 +19,33 @@
 #define ANSWER_MIN_NS UINT64_C(1000000000) /* left for the leader; else it gets its whole time */
 #define TICK_NS UINT64_C(1000000000)
 
-/** A change that this home has proposed, and the assignment as it was before. */
-struct pending {
-    struct rb_list link;
-    uint64_t number;
-    struct rb_js_proposal *proposal;     /* NULL: nobody waits */
-    struct rb_js_assignment *assignment; /* NULL: its record came, or the stream is forgotten */
-    struct rb_arena *arena;              /* of `doc`; NULL: there was no assignment */
-    const struct rb_js_meta_record *doc;
-    uint64_t version;
-    uint64_t held_ns;  /* home 0 gets it then at the latest; 0: it has it */
-    uint64_t record;   /* its index; 0: that has not come */
-    uint64_t until_ns; /* for the record's answer; 0: none is awaited */
-    bool decided;      /* only that answer is awaited */
-};
-
 /* ---- assignments ---- */
 
-static struct pending *pending_of(struct rb_js_meta *meta,
-                                  const struct rb_js_assignment *assignment)
-{
-    for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
-        struct pending *pending = RB_CONTAINER(at, struct pending, link);
-        if (pending->assignment == assignment) {
-            return pending;
-        }
-    }
-    return NULL;
-}
-
 /* What the assignment was before it was proposed does not count any more. */
-static void let_go(struct pending *pending)
+static void let_go(struct rb_js_pending *pending)
 {
     if (pending->arena != NULL) {
         rb_arena_destroy(pending->arena);
     }
     pending->arena = NULL;
+    pending->assignment->pending = NULL;
     pending->assignment = NULL;
 }
 
-static void forget(struct rb_js_meta *meta, struct rb_js_assignment *assignment)
+static void forget(struct rb_js_assignment *assignment)
 {
-    struct pending *pending = assignment->version == 0 ? pending_of(meta, assignment) : NULL;
-    if (pending != NULL) {
-        let_go(pending);
-    }
-    if (assignment->told) {
-        rb_js_assign_end(assignment);
+    check_assignment(assignment);
+    if (assignment->pending != NULL) {
+        let_go(assignment->pending);
     }
     rb_js_assignment_free(assignment);
 }
 
 /* The assignment as the last record had it. */
-static void take_back(struct pending *pending)
+static void take_back(struct rb_js_pending *pending)
 {
     struct rb_js_assignment *assignment = pending->assignment;
+    check_assignment(assignment);
     if (assignment != NULL && pending->arena == NULL) {
         rb_js_assignment_free(assignment);
     } else if (assignment != NULL) {
@@ -82,12 +54,14 @@ static void take_back(struct pending *pending)
         assignment->arena = pending->arena;
         assignment->doc = pending->doc;
         assignment->version = pending->version;
+        assignment->pending = NULL;
         pending->arena = NULL;
+        check_assignment(assignment);
     }
     pending->assignment = NULL;
 }
 
-static void end_pending(struct rb_js_meta *meta, struct pending *pending, enum rb_err err)
+static void end_pending(struct rb_js_meta *meta, struct rb_js_pending *pending, enum rb_err err)
 {
     struct rb_js_proposal *proposal = pending->proposal;
     take_back(pending); /* nothing to do when its record came */
@@ -104,10 +78,10 @@ static void end_all(struct rb_js_meta *meta)
     rb_list_init(&ended);
     rb_list_splice(&ended, &meta->pending);
     for (struct rb_list *at = ended.next; at != &ended; at = at->next) {
-        take_back(RB_CONTAINER(at, struct pending, link));
+        take_back(RB_CONTAINER(at, struct rb_js_pending, link));
     }
     while (!rb_list_empty(&ended)) {
-        struct pending *pending = RB_CONTAINER(ended.next, struct pending, link);
+        struct rb_js_pending *pending = RB_CONTAINER(ended.next, struct rb_js_pending, link);
         end_pending(meta, pending, pending->decided ? RB_OK : RB_ERR_LEADER);
     }
 }
@@ -115,7 +89,7 @@ static void end_all(struct rb_js_meta *meta)
 void rb_js_meta_answered(struct rb_js_meta *meta, uint64_t version)
 {
     for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
-        struct pending *pending = RB_CONTAINER(at, struct pending, link);
+        struct rb_js_pending *pending = RB_CONTAINER(at, struct rb_js_pending, link);
         if (pending->record == version) {
             pending->until_ns = 0;
             if (pending->decided) {
@@ -161,8 +135,8 @@ static bool set_assignment(struct rb_js_meta *meta, struct rb_js_account *accoun
         return true;
     }
     struct rb_js_assignment *assignment = rb_js_assignment_any(account, doc->config.name);
-    struct pending *pending =
-        assignment != NULL && assignment->version == 0 ? pending_of(meta, assignment) : NULL;
+    check_assignment(assignment);
+    struct rb_js_pending *pending = assignment == NULL ? NULL : assignment->pending;
     uint64_t before = pending != NULL      ? pending->version
                       : assignment != NULL ? assignment->version
                                            : 0;
@@ -192,11 +166,12 @@ static bool set_assignment(struct rb_js_meta *meta, struct rb_js_account *accoun
     }
     if (meta->current) {
         rb_list_remove(&assignment->untold);
-        rb_js_assign(assignment, assignment->told ? before : 0);
+        rb_js_assign(assignment);
         assignment->told = true;
     } else if (rb_list_empty(&assignment->untold)) {
         rb_list_append(&meta->untold, &assignment->untold);
     }
+    check_assignment(assignment);
     return true;
 }
 
@@ -221,7 +196,7 @@ static bool take_record(struct rb_js_meta *meta, const struct rb_js_posted *reco
     if (record->body.len == 0) {
         struct rb_js_assignment *assignment = rb_js_assignment_any(account, stream_name);
         if (assignment != NULL) {
-            forget(meta, assignment);
+            forget(assignment);
         }
         return true;
     }
@@ -244,7 +219,7 @@ static void sweep(struct rb_js_meta *meta)
             struct rb_js_assignment *assignment = RB_CONTAINER(link, struct rb_js_assignment, link);
             next = link->next;
             if (assignment->pass != meta->pass && assignment->version != 0) {
-                forget(meta, assignment);
+                forget(assignment);
             }
         }
     }
@@ -253,7 +228,7 @@ static void sweep(struct rb_js_meta *meta)
 static void take_result(struct rb_js_meta *meta, const struct rb_js_posted *result)
 {
     for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
-        struct pending *pending = RB_CONTAINER(at, struct pending, link);
+        struct rb_js_pending *pending = RB_CONTAINER(at, struct rb_js_pending, link);
         if (pending->number == result->number) {
             pending->decided = result->err == RB_OK && pending->until_ns != 0;
             if (!pending->decided) {
@@ -355,9 +330,11 @@ static bool tell_untold(struct rb_js_meta *meta)
     while (meta->current && count < TAKEN_MAX && !rb_list_empty(&meta->untold)) {
         struct rb_js_assignment *assignment =
             RB_CONTAINER(meta->untold.next, struct rb_js_assignment, untold);
+        check_assignment(assignment);
         rb_list_remove(&assignment->untold);
         assignment->told = true;
-        rb_js_assign(assignment, 0);
+        rb_js_assign(assignment);
+        check_assignment(assignment);
         count++;
     }
     return count > 0;
@@ -413,16 +390,17 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
         return RB_ERR_LEADER;
     }
     struct rb_js_assignment *assignment = rb_js_assignment_any(account, given->config.name);
+    check_assignment(assignment);
     if (assignment != NULL && assignment->version == 0) {
         return RB_ERR_BUSY;
     }
     struct rb_js_meta_record doc = *given;
     doc.account = account->account->name;
-    struct pending *pending = rb_alloc(account->js->budget, sizeof(*pending));
+    struct rb_js_pending *pending = rb_alloc(account->js->budget, sizeof(*pending));
     if (pending == NULL) {
         return RB_ERR_MEMORY;
     }
-    *pending = (struct pending){ .number = ++meta->last_number, .proposal = proposal };
+    *pending = (struct rb_js_pending){ .number = ++meta->last_number, .proposal = proposal };
     pending->until_ns = proposal != NULL && doc.answer != NULL ? proposal->until_ns : 0;
     if (assignment != NULL) {
         pending->arena = assignment->arena;
@@ -437,6 +415,8 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
         rb_free(account->js->budget, pending, sizeof(*pending));
         return RB_ERR_MEMORY;
     }
+    pending->assignment->pending = pending;
+    check_assignment(pending->assignment);
     pending->held_ns = proposal == NULL ? 0 : proposal->held_ns;
     if (pending->held_ns == 0 && !post(meta, pending->number, &doc, forgotten)) {
         take_back(pending);
@@ -450,7 +430,7 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
     return RB_OK;
 }
 
-static void release(struct rb_js_meta *meta, struct pending *pending)
+static void release(struct rb_js_meta *meta, struct rb_js_pending *pending)
 {
     pending->held_ns = 0;
     if (pending->assignment == NULL ||
@@ -463,7 +443,7 @@ void rb_js_meta_release(struct rb_js *js, const struct rb_js_proposal *proposal,
 {
     struct rb_js_meta *meta = js->meta;
     for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
-        struct pending *pending = RB_CONTAINER(at, struct pending, link);
+        struct rb_js_pending *pending = RB_CONTAINER(at, struct rb_js_pending, link);
         if (pending->proposal != proposal || pending->held_ns == 0) {
             continue;
         }
@@ -481,7 +461,7 @@ static void look_at_pending(struct rb_js_meta *meta)
 {
     uint64_t now_ns = meta->js->now_ns;
     for (struct rb_list *at = meta->pending.next, *next; at != &meta->pending; at = next) {
-        struct pending *pending = RB_CONTAINER(at, struct pending, link);
+        struct rb_js_pending *pending = RB_CONTAINER(at, struct rb_js_pending, link);
         next = at->next;
         if (pending->held_ns != 0 && now_ns >= pending->held_ns) {
             release(meta, pending);
@@ -723,8 +703,7 @@ void rb_js_meta_end(struct rb_js *js)
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
         rb_js_remote_usage_expire(account, UINT64_MAX);
         while (!rb_list_empty(&account->assignments)) {
-            forget(js->meta,
-                   RB_CONTAINER(account->assignments.next, struct rb_js_assignment, link));
+            forget(RB_CONTAINER(account->assignments.next, struct rb_js_assignment, link));
         }
     }
 }

@@ -3,11 +3,12 @@
  *   identity.c   each home: the cluster to which it belongs, as its log has it
  *   name.c       home 0: the server to which the store belongs
  *   clone.c      home 0: whether another server runs with this name and store
- *   feed.c      between the homes of a server
+ *   feed.c       between the homes of a server
  *   meta.c       each home: takes records from the feed, proposes
  *   adopt.c      each home: streams that the server had before it belonged to the cluster
  *   listed.c     each home: streams that the cluster has deleted and forgotten
- *   replace.c       each home of the server that leads: gives streams the replicas that they lack
+ *   replace.c    each home of the server that leads: gives streams the replicas that they lack
+ *   check.c      the rules of an assignment
  *   record.c     subjects of records
  *   reports.c    each home: tells the one that validates what became of replicas
  *   remote_usage.c  each home: what accounts with a limit store on other servers
@@ -463,6 +464,21 @@ void rb_js_give_leads_away(struct rb_js_meta *meta);
 
 /* ---- meta.c ---- */
 
+/** A change that this home has proposed, and the assignment as it was before. */
+struct rb_js_pending {
+    struct rb_list link;
+    uint64_t number;
+    struct rb_js_proposal *proposal;     /* NULL: nobody waits */
+    struct rb_js_assignment *assignment; /* NULL: its record came, or the stream is forgotten */
+    struct rb_arena *arena;              /* of `doc`; NULL: there was no assignment */
+    const struct rb_js_meta_record *doc;
+    uint64_t version;
+    uint64_t held_ns;  /* home 0 gets it then at the latest; 0: it has it */
+    uint64_t record;   /* its index; 0: that has not come */
+    uint64_t until_ns; /* for the record's answer; 0: none is awaited */
+    bool decided;      /* only that answer is awaited */
+};
+
 struct rb_js_meta {
     struct rb_js *js;
     struct rb_js_feed *feed;
@@ -477,7 +493,7 @@ struct rb_js_meta {
     uint32_t gap_pass;     /* the last one in which a record was missing; 0: all are here */
     uint64_t given_out;    /* index of the last record when the home became current */
     uint64_t last_number;
-    struct rb_list pending; /* changes that this home has proposed */
+    struct rb_list pending; /* struct rb_js_pending */
     struct rb_js_identity identity;
     struct rb_js_name name;
     bool current;          /* assignments are carried out: assign.h */
@@ -525,6 +541,19 @@ void rb_js_remote_usage_take(struct rb_js_account *account, uint64_t node, uint6
 void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns);
 /** The home's heartbeat brings a turn often enough. */
 void rb_js_remote_usage_turn(struct rb_js_meta *meta);
+
+/* ---- check.c ---- */
+
+void rb_js_assignment_check(const struct rb_js_assignment *assignment);
+/** Call before and after each step that handles an assignment. NULL is allowed. */
+static inline void check_assignment(const struct rb_js_assignment *assignment)
+{
+#ifdef RB_SLOW_CHECKS
+    if (assignment != NULL) {
+        rb_js_assignment_check(assignment);
+    }
+#endif
+}
 
 /* ---- record.c ---- */
 

@@ -402,7 +402,9 @@ void rb_js_replace_replicas(struct rb_js_meta *meta)
         }
         assignment->round_number = rounds->number;
         rb_list_append(&looked, link);
+        check_assignment(assignment);
         look(&round, assignment);
+        check_assignment(assignment);
     }
     rb_list_splice(&rounds->assignments, &looked);
     if (round.servers != NULL) {

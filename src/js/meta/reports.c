@@ -256,11 +256,13 @@ void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
     }
     struct rb_js_assignment *assignment =
         account == NULL ? NULL : rb_js_assignment_any(account, text);
+    check_assignment(assignment);
     if (assignment != NULL && kind == RB_JS_META_ANSWERED) {
         take_answered(assignment, number);
     } else if (assignment != NULL) {
         take(assignment, kind, number, node);
     }
+    check_assignment(assignment);
 }
 
 /* ---- homes with replicas ---- */

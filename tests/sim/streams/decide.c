@@ -128,7 +128,7 @@ static void tell(struct home *home, uint32_t version)
                                      .deleted = decision->deleted };
     err = rb_js_assignment_set(js_rig_js_account(&home->rig), &doc, version, &assignment);
     rb_assert(err == RB_OK);
-    rb_js_assign(assignment, home->told_version);
+    rb_js_assign(assignment);
     seed_trace(&world->seed, "home %u is told of decision %u", home->number, version);
     home->told_version = version;
     home->due = 0;

@@ -156,10 +156,9 @@ static struct rb_js_assignment *apply(struct world *w, const struct record *reco
                                      .first_config = first_config,
                                      .deleted = record->deleted,
                                      .answer = record->silent ? NULL : &answer };
-    struct rb_js_assignment *assignment = rb_js_assignment_any(account, config->name);
-    uint64_t before = assignment == NULL ? 0 : assignment->version;
+    struct rb_js_assignment *assignment;
     assert_int_equal(rb_js_assignment_set(account, &doc, ++w->version, &assignment), RB_OK);
-    rb_js_assign(assignment, before);
+    rb_js_assign(assignment);
     rb_arena_destroy(arena);
     return assignment;
 }

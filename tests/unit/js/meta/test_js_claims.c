@@ -91,6 +91,7 @@ static void as_a_look_at_each(void **state)
         overlaps += found.overlap;
     }
     assert_in_range(overlaps, 500, 4500);
+    rb_js_assignments_free(account); /* the meta group knows nothing of them */
     cluster_end(w);
 }
 
