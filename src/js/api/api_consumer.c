@@ -350,12 +350,6 @@ void rb_js_api_consumer_info(struct rb_js_request *request)
     rb_js_answer_send(request, &out, RB_S(""));
 }
 
-static void deleted(struct rb_js_request *request, struct rb_js_stream *stream,
-                    const struct rb_js_outcome *outcome)
-{
-    rb_js_answer_success(request);
-}
-
 void rb_js_api_consumer_delete(struct rb_js_request *request)
 {
     if (!rb_js_request_empty(request)) {
@@ -363,7 +357,7 @@ void rb_js_api_consumer_delete(struct rb_js_request *request)
     }
     struct rb_js_consumer *consumer = rb_js_request_consumer(request);
     if (consumer != NULL) {
-        rb_js_consumer_delete(consumer, rb_js_request_change(request, deleted));
+        rb_js_consumer_delete(consumer, rb_js_request_change(request, rb_js_finish_success));
     }
 }
 

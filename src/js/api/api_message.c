@@ -190,12 +190,6 @@ void rb_js_api_message_get(struct rb_js_request *request)
 
 /* ---- delete ---- */
 
-static void message_deleted(struct rb_js_request *request, struct rb_js_stream *stream,
-                            const struct rb_js_outcome *outcome)
-{
-    rb_js_answer_success(request);
-}
-
 /* State of a request while the previous message is being read. */
 struct delete_state {
     uint64_t seq;
@@ -212,7 +206,7 @@ static void delete_message(struct rb_js_request *request)
     }
     request->reading = NULL;
     enum rb_err err = rb_js_message_remove(stream, state->seq, state->erase, &request->wait.wait,
-                                           rb_js_request_change(request, message_deleted));
+                                           rb_js_request_change(request, rb_js_finish_success));
     if (err == RB_ERR_BUSY) {
         request->reading = stream;
     } else if (err != RB_OK) {

@@ -35,24 +35,15 @@ static const struct rb_doc_type purge_request_type =
 
 /* ---- create, update, delete ---- */
 
-static void created(struct rb_js_request *request, struct rb_js_stream *stream,
-                    const struct rb_js_outcome *outcome)
+static void configured(struct rb_js_request *request, struct rb_js_stream *stream,
+                       const struct rb_js_outcome *outcome)
 {
+    bool creates = request->endpoint->run == rb_js_api_stream_create;
     if (stream == NULL) {
         rb_js_answer_code(request, RB_JS_E_NO_STREAM,
                           NULL); /* the stream was deleted before the answer */
     } else {
-        rb_js_answer_stream(request, stream, true, true);
-    }
-}
-
-static void updated(struct rb_js_request *request, struct rb_js_stream *stream,
-                    const struct rb_js_outcome *outcome)
-{
-    if (stream == NULL) {
-        rb_js_answer_code(request, RB_JS_E_NO_STREAM, NULL);
-    } else {
-        rb_js_answer_stream(request, stream, false, false);
+        rb_js_answer_stream(request, stream, creates, creates);
     }
 }
 
@@ -116,7 +107,7 @@ void rb_js_api_stream_create(struct rb_js_request *request)
     } else if (rb_js_in_cluster(request->js)) {
         rb_js_validate_create(request, config);
     } else {
-        rb_js_stream_create(request->account, config, rb_js_request_change(request, created));
+        rb_js_stream_create(request->account, config, rb_js_request_change(request, configured));
     }
 }
 
@@ -153,14 +144,8 @@ void rb_js_api_stream_update(struct rb_js_request *request)
     }
     struct rb_js_stream *stream = rb_js_request_stream(request);
     if (stream != NULL) {
-        rb_js_stream_update_valid(stream, config, rb_js_request_change(request, updated));
+        rb_js_stream_update_valid(stream, config, rb_js_request_change(request, configured));
     }
-}
-
-static void deleted(struct rb_js_request *request, struct rb_js_stream *stream,
-                    const struct rb_js_outcome *outcome)
-{
-    rb_js_answer_success(request);
 }
 
 void rb_js_api_stream_delete(struct rb_js_request *request)
@@ -178,7 +163,7 @@ void rb_js_api_stream_delete(struct rb_js_request *request)
         return;
     }
     /* offline streams can be deleted, too */
-    rb_js_stream_delete(stream, rb_js_request_change(request, deleted));
+    rb_js_stream_delete(stream, rb_js_request_change(request, rb_js_finish_success));
 }
 
 void rb_js_api_restore(struct rb_js_request *request)

@@ -45,6 +45,14 @@ enum verdict {
     LOST,    /* the only replica is lost; this server was to have it, or leads the meta group */
 };
 
+/* NULL: the request is the meta leader's. */
+static const struct rb_js_assignment *assignment_of(const struct rb_js_request *request)
+{
+    return (request->endpoint->flags & RB_JS_OF_META) != 0
+               ? NULL
+               : rb_js_assignment_find(request->account, request->name);
+}
+
 /* ---- the meta group ---- */
 
 /* Of all servers that are there, this one has the smallest number: it speaks for the others. */
@@ -125,10 +133,7 @@ static enum verdict verdict_of(const struct rb_js_request *request)
 {
     struct rb_js_account *account = request->account;
     struct rb_js *js = request->js;
-    const struct rb_js_assignment *assignment =
-        (request->endpoint->flags & RB_JS_OF_META) != 0 || !account->enabled
-            ? NULL
-            : rb_js_assignment_find(account, request->name);
+    const struct rb_js_assignment *assignment = account->enabled ? assignment_of(request) : NULL;
     if (assignment == NULL) {
         return of_meta(request);
     }
@@ -198,10 +203,7 @@ static bool is_long_alone(struct rb_js_account *account, const struct rb_js_assi
 static void give_up(struct rb_js_request *request, bool elected)
 {
     struct rb_js *js = request->js;
-    const struct rb_js_assignment *assignment =
-        (request->endpoint->flags & RB_JS_OF_META) != 0
-            ? NULL
-            : rb_js_assignment_find(request->account, request->name);
+    const struct rb_js_assignment *assignment = assignment_of(request);
     bool by_members = assignment != NULL && !rb_js_all_offline(js, assignment);
     bool ours = elected || is_long_alone(request->account, assignment) ||
                 speaks(rb_js_meta_servers(js), by_members ? &assignment->doc->members : NULL);
@@ -223,8 +225,7 @@ static bool waited_enough(const struct rb_js_request *request)
     struct rb_js *js = request->js;
     const struct rb_js_meta_status *status = rb_js_meta_status_of(js);
     uint64_t waited_ns = js->now_ns - request->since_ns;
-    if ((request->endpoint->flags & RB_JS_OF_META) == 0 &&
-        rb_js_assignment_find(request->account, request->name) != NULL) {
+    if (assignment_of(request) != NULL) {
         return waited_ns >= STREAM_WAIT_NS;
     }
     return waited_ns >= META_WAIT_NS || (!status->leads && status->leaderless_ns != 0 &&
@@ -292,8 +293,7 @@ static void look(struct rb_js_request *request)
 /* Rule 6: this server leads the group that the request is for, or did so a moment ago. */
 static bool has_led(const struct rb_js_request *request)
 {
-    if ((request->endpoint->flags & RB_JS_OF_META) != 0 ||
-        rb_js_assignment_find(request->account, request->name) == NULL) {
+    if (assignment_of(request) == NULL) {
         return rb_js_meta_led(request->js, LED_NS);
     }
     const struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);

@@ -170,6 +170,12 @@ void rb_js_answer_success(struct rb_js_request *request)
     rb_js_answer_send(request, &out, RB_S(""));
 }
 
+void rb_js_finish_success(struct rb_js_request *request, struct rb_js_stream *stream,
+                          const struct rb_js_outcome *outcome)
+{
+    rb_js_answer_success(request);
+}
+
 void rb_js_answer_unknown_outcome(struct rb_js_request *request)
 {
     struct rb_js_error error;

@@ -48,33 +48,31 @@ static void put_time(struct rb_out *out, const char *name, uint64_t time_ns)
     rb_out_time(out, time_ns == 0 ? RB_DOC_NO_TIME : (int64_t)time_ns);
 }
 
-/* Adds the keys that describe this server to `map`; both are sorted. NULL: no memory. */
-static struct rb_doc_pair *add_dynamic(struct rb_out *out, const struct rb_js_settings *settings,
-                                       const struct rb_doc_map *map, struct rb_doc_map *ret_map)
+/* Writes a configuration. `map` is its metadata, which gets the keys that describe this server; both are sorted. */
+static void write_dynamic(struct rb_out *out, const struct rb_js_settings *settings,
+                          const struct rb_doc_type *type, const void *config,
+                          struct rb_doc_map *map)
 {
     static const char level[] = { '0' + RB_JS_API_LEVEL, '\0' };
     const struct rb_doc_pair own[] = { { METADATA_LEVEL, rb_slice_text(level) },
                                        { METADATA_VERSION, settings->version } };
-    struct rb_doc_pair *items = rb_alloc(out->budget, (map->count + 2) * sizeof(*items));
+    size_t bytes = (map->count + 2) * sizeof(struct rb_doc_pair);
+    struct rb_doc_pair *items = rb_alloc(out->budget, bytes);
     if (items == NULL) {
         out->failed = true;
-        return NULL;
+        return;
     }
     uint32_t count = 0;
     for (uint32_t a = 0, b = 0; a < map->count || b < 2;) {
-        int order = -1;
-        if (a == map->count || b == 2) {
-            order = a == map->count ? 1 : -1;
-        } else {
-            struct rb_slice x = map->items[a].key, y = own[b].key;
-            order = memcmp(x.ptr, y.ptr, x.len < y.len ? x.len : y.len);
-            order = order != 0 ? order : x.len < y.len ? -1 : x.len > y.len;
-        }
+        int order = a == map->count ? 1
+                    : b == 2        ? -1
+                                    : rb_slice_order(map->items[a].key, own[b].key);
         a += order == 0; /* the server's value replaces that in the map */
         items[count++] = order < 0 ? map->items[a++] : own[b++];
     }
-    *ret_map = (struct rb_doc_map){ items, count, true };
-    return items;
+    *map = (struct rb_doc_map){ items, count, true };
+    rb_doc_write(out, type, config);
+    rb_free(out->budget, items, bytes);
 }
 
 /* ---- streams ---- */
@@ -83,17 +81,15 @@ static void write_stream_config(struct rb_out *out, const struct rb_js_stream *s
 {
     struct rb_js_stream_config config = *stream->config;
     const struct rb_js_settings *settings = stream->account->js->settings;
-    struct rb_doc_pair *items = NULL;
     if (dynamic) {
-        items = add_dynamic(out, settings, &stream->config->metadata, &config.metadata);
+        write_dynamic(out, settings, &rb_js_stream_config_type, &config, &config.metadata);
+    } else {
+        rb_doc_write(out, &rb_js_stream_config_type, &config);
     }
-    rb_doc_write(out, &rb_js_stream_config_type, &config);
-    rb_free(out->budget, items,
-            items == NULL ? 0 : (stream->config->metadata.count + 2) * sizeof(*items));
 }
 
-void rb_js_write_state(struct rb_out *out, struct rb_js_stream *stream,
-                       const struct rb_js_info_options *options)
+static void write_state_members(struct rb_out *out, struct rb_js_stream *stream,
+                                const struct rb_js_info_options *options)
 {
     struct rb_msgstore_state state = { .first_seq = 1 };
     if (stream->store != NULL) {
@@ -101,7 +97,7 @@ void rb_js_write_state(struct rb_out *out, struct rb_js_stream *stream,
     }
     /* A stream that never had a message has no first one either. */
     uint64_t first = state.last_seq == 0 && state.first_seq == 1 ? 0 : state.first_seq;
-    rb_out_printf(out, "{\"messages\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"first_seq\":%" PRIu64,
+    rb_out_printf(out, "\"messages\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"first_seq\":%" PRIu64,
                   state.messages, state.bytes, state.messages > 0 ? state.first_seq : first);
     put_time(out, "first_ts", state.messages > 0 ? state.first_ns : 0);
     put_number(out, "last_seq", state.last_seq);
@@ -121,6 +117,13 @@ void rb_js_write_state(struct rb_out *out, struct rb_js_stream *stream,
         }
     }
     put_number(out, "consumer_count", stream->consumer_count);
+}
+
+void rb_js_write_state(struct rb_out *out, struct rb_js_stream *stream,
+                       const struct rb_js_info_options *options)
+{
+    rb_out_put(out, RB_S("{"));
+    write_state_members(out, stream, options);
     rb_out_put(out, RB_S("}"));
 }
 
@@ -174,16 +177,7 @@ void rb_js_write_origins(struct rb_out *out, const struct rb_js_stream *stream)
 
 void rb_js_write_stream_state(struct rb_out *out, struct rb_js_stream *stream)
 {
-    const struct rb_js_info_options options = { .cluster = false };
-    struct rb_out state;
-    rb_out_init(&state, out->budget);
-    rb_js_write_state(&state, stream, &options);
-    if (state.failed) {
-        out->failed = true;
-    } else {
-        rb_out_put(out, rb_slice_of(state.bytes + 1, state.len - 2));
-    }
-    rb_out_deinit(&state);
+    write_state_members(out, stream, &(struct rb_js_info_options){ .cluster = false });
 }
 
 void rb_js_stream_identity(const struct rb_js_stream *stream, char out[9])
@@ -224,14 +218,12 @@ static void write_consumer_config(struct rb_out *out, const struct rb_js_consume
 {
     struct rb_js_consumer_config config = *consumer->config;
     const struct rb_js_settings *settings = consumer->stream->account->js->settings;
-    struct rb_doc_pair *items = NULL;
     config.num_replicas = replicas_shown(consumer);
     if (dynamic) {
-        items = add_dynamic(out, settings, &consumer->config->metadata, &config.metadata);
+        write_dynamic(out, settings, &rb_js_consumer_config_type, &config, &config.metadata);
+    } else {
+        rb_doc_write(out, &rb_js_consumer_config_type, &config);
     }
-    rb_doc_write(out, &rb_js_consumer_config_type, &config);
-    rb_free(out->budget, items,
-            items == NULL ? 0 : (consumer->config->metadata.count + 2) * sizeof(*items));
 }
 
 static void write_groups(struct rb_out *out, const struct rb_js_consumer *consumer,

@@ -215,6 +215,9 @@ bool rb_js_has_separator(struct rb_slice name);
  * The change to pass to a stream or consumer; `finish` is called with outcomes that are not errors.
  */
 struct rb_js_change *rb_js_request_change(struct rb_js_request *request, rb_js_finish finish);
+/** The `finish` of a request whose answer is a plain success. */
+void rb_js_finish_success(struct rb_js_request *request, struct rb_js_stream *stream,
+                          const struct rb_js_outcome *outcome);
 /** True if "Nats-Required-Api-Level" is higher than this server's level. */
 bool rb_js_level_refused(struct rb_slice headers);
 
