@@ -3,8 +3,8 @@
  *
  *   has all that is committed, allow_direct --> answers direct gets; all replicas are one queue group, so one of
  *                                               them gets each request. Answers may be a little older than the leader's
- *   no leader for a while                   --> advisories say so, until there is one (lead_advisories.c); the meta leader is asked
- *                                               whether the group may go on without a majority (validate_rescue.c);
+ *   no leader for a while                   --> advisories say so, until there is one; the meta leader is asked
+ *                                               whether the group may go on without a majority (control/control.h);
  *                                               its consumers hear no pull requests
  *   any mirror that answers direct gets     --> answers for its origin, too, while that is offline */
 #include <string.h>

@@ -110,11 +110,11 @@ static inline bool rb_js_assignment_keeps_nothing(const struct rb_js_meta_record
 }
 
 #define RB_JS_UNABLE_MAX 4
-/*  none --proposed here--> PROPOSED (version 0) --refused--> as before, or none
- *    |                       |  ^
- *    |               its record proposed here
- *    |                       v  |
- *    `--a record-----------> DECIDED --a record without a body--> none
+/*  none ----a record----> DECIDED ----a record without a body----> none
+ *    |                     |   ^
+ *    |         proposed here   its record; or refused, and it is as before
+ *    |                     v   |
+ *    `--proposed here---> PROPOSED (version 0) ----refused, and it was new----> none
  *
  * A decided one is in meta->untold until the home has all records; then it is `told`, and has a duty
  * while something is left to carry out. check.c has the rules. */

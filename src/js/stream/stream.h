@@ -89,7 +89,7 @@ struct rb_js_group_origin {
     uint64_t created_ns;
 };
 
-/** Of the leader of a cluster's stream: messages from an archive (api/restore.c). */
+/** Of the leader of a cluster's stream: messages from an archive (backup/restore.c). */
 enum rb_js_refill {
     RB_JS_REFILL_NONE, /* nobody restores it */
     RB_JS_REFILL_RUNS,

@@ -178,7 +178,7 @@ static void propose_config(struct rb_js_stream *stream, struct rb_arena *arena,
     }
 }
 
-/* In a cluster, the meta leader has compared the configuration with everything (api/judge.c), and all
+/* In a cluster, the meta leader has compared the configuration with everything (control/validate.c), and all
  * servers know that it is to be in force. */
 static bool check(struct rb_js_stream *stream, struct rb_js_stream_config *config,
                   struct rb_arena *arena, bool valid, struct rb_js_error *error)

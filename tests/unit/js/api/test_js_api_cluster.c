@@ -1,4 +1,4 @@
-/* Requests about streams of a cluster: what the server that leads the meta group judges, and what the leader of a stream answers. */
+/* Requests about streams of a cluster: what the server that leads the meta group validates, and what the leader of a stream answers. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -116,7 +116,7 @@ static void refused(void **state)
     expect(rig, "STREAM.CREATE.T", CREATE("T", ""), "\"err_code\":10027");
 }
 
-/* Two requests that come at once are judged one after the other. */
+/* Two requests that come at once are validated one after the other. */
 static void undecided(void **state)
 {
     struct js_rig *rig = *state;

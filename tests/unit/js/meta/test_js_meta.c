@@ -65,7 +65,7 @@ static const struct rb_js_assignment *find(struct js_rig *rig, const char *name)
     return rb_js_assignment_any(js_rig_js_account(rig), rb_slice_text(name));
 }
 
-#define ASSET(name, rest) "{\"config\":{\"name\":\"" name "\"},\"members\":[\"other\"]" rest "}"
+#define RECORD(name, rest) "{\"config\":{\"name\":\"" name "\"},\"members\":[\"other\"]" rest "}"
 
 static void decided(void **state)
 {
@@ -73,9 +73,9 @@ static void decided(void **state)
     struct change change;
     assert_true(rb_js_in_cluster(rig->js));
     js_rig_lead(rig);
-    assert_int_equal(propose(rig, ASSET("S", ""), &change), RB_OK);
+    assert_int_equal(propose(rig, RECORD("S", ""), &change), RB_OK);
     assert_int_equal(find(rig, "S")->version, 0);
-    assert_int_equal(propose(rig, ASSET("S", ""), &change), RB_ERR_BUSY);
+    assert_int_equal(propose(rig, RECORD("S", ""), &change), RB_ERR_BUSY);
     js_rig_settle(rig);
     const struct rb_js_assignment *assignment = find(rig, "S");
     uint64_t first = assignment->version;
@@ -83,7 +83,7 @@ static void decided(void **state)
     assert_int_equal(assignment->doc->number, first);
     assert_true(rb_slice_equal(assignment->doc->account, RB_S("A")));
     char again[256];
-    (void)snprintf(again, sizeof(again), ASSET("S", ",\"preferred\":\"rig\",\"number\":%llu"),
+    (void)snprintf(again, sizeof(again), RECORD("S", ",\"preferred\":\"rig\",\"number\":%llu"),
                    (unsigned long long)first);
     decide(rig, again);
     assert_true(assignment->version > first);
@@ -109,7 +109,7 @@ static void restarted(void **state)
     js_rig_lead(rig);
     for (uint32_t i = 0; i < 300; i++) {
         char json[128];
-        (void)snprintf(json, sizeof(json), ASSET("S%u", ""), i);
+        (void)snprintf(json, sizeof(json), RECORD("S%u", ""), i);
         decide(rig, json);
     }
     for (uint32_t i = 0; i < 3; i++) {
@@ -139,7 +139,7 @@ static void refused(void **state)
     js_rig_begin(rig);
     rb_js_close(rig->js);
     assert_false(rb_js_meta_leads(rig->js));
-    assert_int_equal(propose(rig, ASSET("S", ""), &change), RB_ERR_LEADER);
+    assert_int_equal(propose(rig, RECORD("S", ""), &change), RB_ERR_LEADER);
     assert_null(find(rig, "S"));
 }
 
@@ -149,8 +149,8 @@ static void unanswered(void **state)
     struct js_rig *rig = *state;
     struct change change;
     js_rig_lead(rig);
-    decide(rig, ASSET("S0", ""));
-    assert_int_equal(propose(rig, ASSET("S0", ",\"deleted\":true"), &change), RB_OK);
+    decide(rig, RECORD("S0", ""));
+    assert_int_equal(propose(rig, RECORD("S0", ",\"deleted\":true"), &change), RB_OK);
     assert_null(rb_js_assignment_find(js_rig_js_account(rig), RB_S("S0")));
     js_rig_cut(rig, true);
     assert_true(change.done);
@@ -165,7 +165,7 @@ static void hidden(void **state)
 {
     struct js_rig *rig = *state;
     js_rig_lead(rig);
-    decide(rig, ASSET("S", ""));
+    decide(rig, RECORD("S", ""));
     assert_int_equal(atomic_load(&rig->shared.streams), 0);
     assert_int_equal(atomic_load(&rig->shared.messages), 0);
     assert_int_equal(atomic_load(&rig->shared.storage), 0);
@@ -193,7 +193,7 @@ static void rebuilt(void **state)
     js_rig_lead(rig);
     for (uint32_t i = 0; i < 100; i++) {
         char json[128];
-        (void)snprintf(json, sizeof(json), ASSET("S%u", ""), i);
+        (void)snprintf(json, sizeof(json), RECORD("S%u", ""), i);
         decide(rig, json);
     }
     const struct rb_js_assignment *kept = find(rig, "S50");
@@ -207,7 +207,7 @@ static void rebuilt(void **state)
     assert_null(find(rig, "S7"));
     assert_ptr_equal(find(rig, "S50"), kept);
     assert_int_equal(kept->version, version);
-    decide(rig, ASSET("S7", ""));
+    decide(rig, RECORD("S7", ""));
 }
 
 static void subjects(void **state)
