@@ -195,9 +195,6 @@ function value_target(server, scenario, key) {
     if (key == "failover_ms") {
         return 1000
     }
-    if (key == "beyond_disk_us") {
-        return 30
-    }
     if (key == "written_per_byte") {
         return 1.2
     }
@@ -297,7 +294,7 @@ function print_rows(server, scenario) {
             print_row(server, scenario, "ack_p99_us", "acknowledgement, p99, us", 1)
         }
         if (scenario ~ /^js_pub_(file|always)_1$/) {
-            print_row(server, scenario, "beyond_disk_us", "p50 beyond the disk's, us")
+            print_row(server, scenario, "beyond_disk_us", "p50 beyond the disk's, us", 1)
         }
     } else if (scenario == "js_depth") {
         print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, full, ns")

@@ -161,9 +161,7 @@ struct rb_core {
     struct rb_list gated;       /* waiting for a gate to open */
     struct rb_gates *gates;     /* of the node; NULL: clients are never held back */
     struct rb_timer pace_timer; /* armed while one of `gated` is only paced (stall.h) */
-    /* of the node, by shard: it does not sleep before this time; NULL: shards always may */
-    _Atomic uint64_t *poll_until_ns;
-    uint32_t openings; /* of gates, when `gated` was looked at */
+    uint32_t openings;          /* of gates, when `gated` was looked at */
     struct rb_buf *runs[RB_CORE_RUNS];
     /** The RECEIVED that is being parsed, if its bytes may be kept (transport.h, rule 8). */
     const struct rb_event *keepable;

@@ -152,11 +152,6 @@ struct rb_js_options {
     struct rb_js_feed *feed;
     uint32_t home; /* number of this home on its server */
 };
-/** Of stream/lockstep.c. */
-struct rb_js_lockstep {
-    uint64_t published_ns, answered_ns; /* of the last publish that waited alone; of the last one */
-    uint32_t steps;
-};
 struct rb_js_stats {
     struct rb_counter publishes, acks, refused, delivered, redelivered, consumer_acks, api_total,
         api_errors;
@@ -259,8 +254,7 @@ struct rb_js {
     struct rb_list ready;        /* struct rb_js_consumer.link: may have something to deliver */
     /* requests of deleted accounts that still wait for an outcome (api.c) */
     struct rb_list orphans;
-    struct rb_list braking; /* struct rb_js_brake.link: streams that hold clients back */
-    struct rb_js_lockstep lockstep;
+    struct rb_list braking;  /* struct rb_js_brake.link: streams that hold clients back */
     struct rb_list stagings; /* stream/staging.c: streams for which it is not OFF */
     uint32_t stage_message_bytes, stage_backlog_bytes; /* of the settings, or their defaults */
     struct rb_list stepping; /* streams being made or dropped that go on next turn */

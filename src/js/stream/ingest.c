@@ -63,9 +63,7 @@ void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
         answer_error(stream, reply, &outcome->error);
         return;
     }
-    struct rb_js *js = stream->account->js;
-    rb_counter_add(&js->stats.acks, 1);
-    js->lockstep.answered_ns = js->now_ns;
+    rb_counter_add(&stream->account->js->stats.acks, 1);
     if (outcome->total.len > 0 && batch.len == 0) {
         answer_total(stream, reply, outcome);
         return;
@@ -449,9 +447,6 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
         take_fast(stream, subject, msg->reply, msg->payload, 0, NULL);
     } else {
         take_message(stream, subject, msg->reply, msg->payload, 0);
-    }
-    if (stream->group.pending_count == 1) {
-        rb_js_lockstep_publish(stream, msg);
     }
     rb_js_brake_publisher(stream, msg);
     return true;

@@ -672,10 +672,6 @@ void rb_js_recover_orphan(struct rb_js *js, struct rb_js_store_owner *owner,
 bool rb_js_home_idle(const struct rb_js *js);
 void rb_js_home_deinit(struct rb_js *js);
 
-/* lockstep.c */
-/** Call when `msg` is the only command that waits in its stream. */
-void rb_js_lockstep_publish(struct rb_js_stream *stream, const struct rb_msg *msg);
-
 /* staging.c */
 void rb_js_staging_init(struct rb_js *js);
 /** Call when a large message comes while many wait: begins to stage, or goes on with it. */

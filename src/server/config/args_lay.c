@@ -347,8 +347,8 @@ static enum rb_args_action configure_into(struct rb_args *args, struct rb_config
     }
     for (uint32_t i = 0; i < config->lists->tuning_count; i++) {
         char line[128];
-        int more =
-            snprintf(line, sizeof(line), RB_CONFIG_TUNING_TEXT "\n", config->lists->tuning[i]);
+        int more = snprintf(line, sizeof(line), RB_CONFIG_TUNING_TEXT "\n",
+                            config->lists->tuning[i].name, config->lists->tuning[i].why);
         if ((size_t)len + (size_t)more + 1 < args->output_cap) {
             len += snprintf(args->output + len, args->output_cap - (size_t)len, "%s", line);
         }

@@ -111,6 +111,14 @@ static void set_feature_flags(struct rb_load *load, const struct rb_conf_entry *
     }
 }
 
+/* Files that were written for earlier releases have this option. */
+static void set_busy_poll(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    if (rb_load_kind(load, entry, RB_CONF_BOOL)) {
+        rb_load_no_effect(load, entry, "shards do not poll for publishers");
+    }
+}
+
 /** Keys are Ed25519, so a list that allows just that is in force. */
 static void set_allowed_algorithms(struct rb_load *load, const struct rb_conf_entry *entry,
                                    void *base)
@@ -199,7 +207,7 @@ static const struct rb_option top_options[] = {
     /* ringbus's own */
     { "unix_socket", TEXT(unix_socket) },
     { "pin_shards", BOOL(pin_shards) },
-    { "busy_poll", BOOL(busy_poll) },
+    { "busy_poll", CALL(set_busy_poll) },
     { "shards", CALL(rb_load_set_shards) },
     { "transport", CALL(rb_load_transport) },
     { "memory_budget", CALL(rb_load_set_memory_budget) },

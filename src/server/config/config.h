@@ -66,7 +66,7 @@ struct rb_flags; /* args.c: what the command line gave */
 struct rb_cluster_options;
 
 #define RB_CONFIG_TUNING_MAX 16 /* more than there are names */
-#define RB_CONFIG_TUNING_TEXT "option \"%s\" has no effect here: it only tunes nats-server"
+#define RB_CONFIG_TUNING_TEXT "option \"%s\" has no effect here: %s"
 
 /** Data without a fixed size. Lies in the policy's arena and lives as long. */
 struct rb_config_lists {
@@ -79,8 +79,10 @@ struct rb_config_lists {
     const char **tags;
     struct rb_text_pair *metadata;
     uint32_t tag_count, metadata_count;
-    /** Options of the file that only tune nats-server, each once; for RB_CONFIG_TUNING_TEXT. */
-    const char *tuning[RB_CONFIG_TUNING_MAX];
+    /** Options of the file that have no effect, each once; for RB_CONFIG_TUNING_TEXT. */
+    struct {
+        const char *name, *why;
+    } tuning[RB_CONFIG_TUNING_MAX];
     uint32_t tuning_count;
     /* websocket block */
     const char **ws_origins;
@@ -166,8 +168,7 @@ struct rb_config {
     uint32_t ping_max;
     uint64_t write_deadline_ns;
     bool no_header_support;
-    bool pin_shards; /* pin each shard to a core of its own, when there are enough */
-    bool busy_poll;  /* shards may poll for a publisher that waits for each acknowledgement */
+    bool pin_shards;              /* pin each shard to a core of its own, when there are enough */
     uint64_t memory_budget_bytes; /* of the whole server; 0: 3/4 of the machine or container */
     struct rb_config_jetstream jetstream;
 };

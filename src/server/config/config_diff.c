@@ -62,7 +62,6 @@ static const struct field fixed_fields[] = {
     FIELD("LogMaxFiles", KIND_INT64, log_max_num),
     FIELD("shards", KIND_UINT32, shards),
     FIELD("pin_shards", KIND_BOOL, pin_shards),
-    FIELD("busy_poll", KIND_BOOL, busy_poll),
     FIELD("transport", KIND_TEXT, transport),
     FIELD("memory_budget", KIND_UINT64, memory_budget_bytes),
     FIELD("unix_socket", KIND_TEXT, unix_socket),

@@ -219,7 +219,6 @@ void rb_config_defaults(struct rb_config *config)
         .port = RB_PORT_DEFAULT,
         .transport = "uring",
         .logtime = true,
-        .busy_poll = true,
         .http_base_path = "/",
         .max_connections = RB_CONFIG_CONNECTIONS,
         .max_control_line = RB_CONTROL_LINE_DEFAULT,

@@ -95,7 +95,9 @@ rb_load_error(struct rb_load *load, const struct rb_conf_entry *entry, const cha
 __attribute__((format(printf, 3, 4))) void
 rb_load_warning(struct rb_load *load, const struct rb_conf_entry *entry, const char *format, ...);
 void rb_load_refuse(struct rb_load *load, const struct rb_conf_entry *entry);
-/** Notes an option that only tunes nats-server, for rb_config_lists.tuning. */
+/** Notes an option that is accepted and has no effect, for rb_config_lists.tuning. */
+void rb_load_no_effect(struct rb_load *load, const struct rb_conf_entry *entry, const char *why);
+/** The same for an option that only tunes nats-server. */
 void rb_load_tuning(struct rb_load *load, const struct rb_conf_entry *entry);
 void rb_load_unknown(struct rb_load *load, const struct rb_conf_entry *entry);
 

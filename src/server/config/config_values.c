@@ -108,16 +108,22 @@ void rb_load_refuse(struct rb_load *load, const struct rb_conf_entry *entry)
     rb_load_error(load, entry, "option \"%.*s\" is not supported by ringbus yet", RB_KEY(entry));
 }
 
-void rb_load_tuning(struct rb_load *load, const struct rb_conf_entry *entry)
+void rb_load_no_effect(struct rb_load *load, const struct rb_conf_entry *entry, const char *why)
 {
     struct rb_config_lists *lists = load->lists;
     bool known = false;
     for (uint32_t i = 0; i < lists->tuning_count; i++) {
-        known |= rb_slice_equal_fold(entry->key, rb_slice_text(lists->tuning[i]));
+        known |= rb_slice_equal_fold(entry->key, rb_slice_text(lists->tuning[i].name));
     }
     if (!known && lists->tuning_count < RB_CONFIG_TUNING_MAX) {
-        lists->tuning[lists->tuning_count++] = (const char *)rb_load_copy(load, entry->key).ptr;
+        lists->tuning[lists->tuning_count].name = (const char *)rb_load_copy(load, entry->key).ptr;
+        lists->tuning[lists->tuning_count++].why = why;
     }
+}
+
+void rb_load_tuning(struct rb_load *load, const struct rb_conf_entry *entry)
+{
+    rb_load_no_effect(load, entry, "it only tunes nats-server");
 }
 
 void rb_load_unknown(struct rb_load *load, const struct rb_conf_entry *entry)

@@ -20,7 +20,6 @@ struct node_shard {
     bool running;
     enum rb_err err;
     char why[RB_DRIVER_WHY_MAX];
-    uint64_t no_poll_ns; /* it sleeps until then even when it is asked to poll */
     struct rb_budget budget;
     struct rb_env env;
     struct rb_transport *transport;

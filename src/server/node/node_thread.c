@@ -16,9 +16,6 @@
 #include "cluster/members.h"
 #include "server/jetstream/jetstream.h"
 
-#define POLL_AWAY_NS 1000000u
-#define POLL_PAUSE_TIMES 20u
-#define POLL_PAUSE_MAX_NS UINT64_C(5000000000)
 #define STOP_POLL_NS 5000000
 #define CLOSE_TURNS_MAX 2000
 
@@ -289,26 +286,6 @@ static void wait_for_release(struct rb_node *node, struct rb_shard *shard)
     pthread_mutex_unlock(&node->lock);
 }
 
-/* Takes a turn. While the shard is asked to poll it does not sleep, but lets other threads have its core.
- * One that keeps the core, or a limit of CPU time, would cost more than polling gains: then the shard
- * sleeps as usual for many times as long. */
-static void take_turn(struct node_shard *s, int64_t timeout_max_ns)
-{
-    _Atomic uint64_t *asked = &s->node->shared.poll_until_ns[s->index];
-    uint64_t until_ns = atomic_load_explicit(asked, memory_order_relaxed);
-    uint64_t now_ns = rb_shard_core(s->shard)->now_ns;
-    if (now_ns >= until_ns || now_ns < s->no_poll_ns) {
-        (void)rb_shard_turn(s->shard, timeout_max_ns);
-    } else if (!rb_shard_turn(s->shard, 0)) {
-        (void)sched_yield();
-        uint64_t away_ns = rb_env_now(&s->env) - now_ns;
-        if (away_ns > POLL_AWAY_NS) {
-            uint64_t pause_ns = away_ns * POLL_PAUSE_TIMES;
-            s->no_poll_ns = now_ns + (pause_ns < POLL_PAUSE_MAX_NS ? pause_ns : POLL_PAUSE_MAX_NS);
-        }
-    }
-}
-
 void *rb_node_shard_main(void *arg)
 {
     struct node_shard *s = arg;
@@ -324,7 +301,7 @@ void *rb_node_shard_main(void *arg)
             if (!listened && listen_when_ready(s)) {
                 listened = true;
             }
-            take_turn(s, counted ? STOP_POLL_NS : -1);
+            (void)rb_shard_turn(s->shard, counted ? STOP_POLL_NS : -1);
             if (!counted && rb_shard_stopped(s->shard)) {
                 counted = true;
                 atomic_fetch_add(&node->stopped_count, 1);

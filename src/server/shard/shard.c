@@ -435,8 +435,6 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
     core->account_table = options->shared->accounts;
     core->tls_rate = &options->shared->tls_rate;
     core->gates = options->shared->gates;
-    core->poll_until_ns =
-        options->shared->config->busy_poll ? options->shared->poll_until_ns : NULL;
     core->listener_types = options->shared->listener_types;
     rb_shard_connect_mail(shard);
     core->transport = options->transport;

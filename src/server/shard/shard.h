@@ -66,7 +66,6 @@ struct rb_node_shared {
     struct rb_services *services;
     uint32_t core_count;
     _Atomic uint64_t listener_types[RB_LISTENERS_MAX]; /* RB_LISTENER_TYPE() */
-    _Atomic uint64_t poll_until_ns[RB_SHARDS_MAX];     /* of struct rb_core */
     /** 1: close everything; set by any thread, then every shard is woken. */
     _Atomic uint32_t stopping;
 };

@@ -72,6 +72,7 @@ static void nothing_changed(void **state)
     (void)state;
     expect_changes("", "", "", 0);
     expect_changes("port: -1", "port: -1", "", 0);
+    expect_changes("", "busy_poll: false", "", 0);
 }
 
 static void what_may_change(void **state)
@@ -179,7 +180,6 @@ static void what_may_not_change(void **state)
         { "authorization {proxy_required: true}", "ProxyRequired: old=false, new=true" },
         { "shards: 2", "shards: old=0, new=2" },
         { "pin_shards: true", "pin_shards: old=false, new=true" },
-        { "busy_poll: false", "busy_poll: old=true, new=false" },
         { "transport: epoll", "transport: old=uring, new=epoll" },
         { "memory_budget: 2MB", "memory_budget: old=0, new=2097152" },
         { "unix_socket: \"/s\"", "unix_socket: old=, new=/s" },
