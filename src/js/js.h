@@ -201,7 +201,7 @@ struct rb_js_api_hooks {
     /** The replica lacks entries up to `index`, which the server `from` has no longer one by one. */
     void (*want_snapshot)(struct rb_js_stream *stream, uint64_t from, uint64_t index);
     /** Messages that the store found damaged are to be fetched from other replicas. */
-    void (*mend)(struct rb_js_stream *stream);
+    void (*repair)(struct rb_js_stream *stream);
     /** A view of the stream's store is there, or has failed. */
     void (*viewed)(struct rb_js_stream *stream, enum rb_err err);
     /** The stream ends. */
@@ -282,7 +282,7 @@ struct rb_js {
     uint64_t close_ns;               /* when the stage LEADS, then WRITES, began */
     uint64_t close_linger_ns;        /* the stage lasts until then at least; 0: it need not */
     uint64_t close_progress_ns;
-    bool hurt; /* replicas that damage concerns have yet to write their new identity */
+    bool damaged; /* replicas that damage concerns have yet to write their new identity */
     bool
         unknown_groups; /* the log, or the directory of stores, has such whose stream is not known */
     bool ready_to_serve, failed, closing, closed;

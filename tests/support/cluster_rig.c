@@ -57,11 +57,11 @@ struct server *cluster_lead(struct cluster_rig *w)
     return leader;
 }
 
-struct rb_js_replica_status cluster_group(struct cluster_rig *w, uint32_t number)
+struct rb_js_group_status cluster_group(struct cluster_rig *w, uint32_t number)
 {
     struct rb_js_stream *stream = rb_js_meta_stream(w->servers.server[number].rig.js->meta);
     assert_non_null(stream);
-    return rb_js_replica_status(&stream->group);
+    return rb_js_group_status(&stream->group);
 }
 
 uint32_t cluster_voters(struct cluster_rig *w)
@@ -69,7 +69,7 @@ uint32_t cluster_voters(struct cluster_rig *w)
     struct rb_raft_progress member;
     uint32_t count = 0;
     struct rb_js_stream *stream = rb_js_meta_stream(cluster_lead(w)->rig.js->meta);
-    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_group_member(&stream->group, i, &member); i++) {
         count += member.member.voter;
     }
     return count;
@@ -144,8 +144,8 @@ uint32_t cluster_replicas(struct cluster_rig *w, const char *name, uint64_t last
         if (stream != NULL && stream->phase == RB_JS_STREAM_SERVING) {
             rb_msgstore_state(stream->store, &state);
         }
-        count += i != without && state.last_seq == last_seq &&
-                 rb_js_replica_status(&stream->group).voter;
+        count +=
+            i != without && state.last_seq == last_seq && rb_js_group_status(&stream->group).voter;
     }
     return count;
 }

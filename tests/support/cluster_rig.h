@@ -27,7 +27,7 @@ void cluster_hold(struct cluster_rig *w, uint32_t number);
 struct server *cluster_lead(struct cluster_rig *w);
 struct rb_js_meta_status cluster_status(struct cluster_rig *w, uint32_t number);
 /** Of the meta group's replica there. */
-struct rb_js_replica_status cluster_group(struct cluster_rig *w, uint32_t number);
+struct rb_js_group_status cluster_group(struct cluster_rig *w, uint32_t number);
 uint32_t cluster_voters(struct cluster_rig *w);
 
 /** A record without a client: JSON of struct rb_js_meta_record. */

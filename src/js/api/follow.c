@@ -25,7 +25,7 @@
 
 /* True twice in a row: the first message of a leader may tell too little. */
 static bool has_all(struct rb_js_follower *follower, const struct rb_js_stream *stream,
-                    const struct rb_js_replica_status *status)
+                    const struct rb_js_group_status *status)
 {
     bool before = follower->caught_up;
     follower->caught_up = status->voter && status->leader.node != 0 &&
@@ -54,7 +54,7 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
         *follower = (struct rb_js_follower){ .caught_up = false };
         return; /* role.c opens and closes the direct gets of a leader */
     }
-    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+    struct rb_js_group_status status = rb_js_group_status(&stream->group);
     uint64_t now_ns = stream->account->js->now_ns;
     if (status.leader.node != 0) {
         follower->alone_since_ns = 0;
@@ -69,10 +69,11 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
     }
     rb_js_stream_overhear(stream, follower->alone_since_ns == 0 ||
                                       now_ns < follower->alone_since_ns + LOST_NS);
-    bool reads = has_all(follower, stream, &status) && stream->config->allow_direct && !status.hurt;
+    bool reads =
+        has_all(follower, stream, &status) && stream->config->allow_direct && !status.damaged;
     if (reads && !stream->reads) {
         (void)!rb_js_direct_open(stream); /* without memory the others answer */
-    } else if (stream->reads && (!status.voter || status.hurt)) {
+    } else if (stream->reads && (!status.voter || status.damaged)) {
         stream->reads = false;
         rb_js_direct_close(stream);
     }

@@ -70,7 +70,7 @@ static bool is_known_here(const struct rb_js_stream *stream)
     }
     return stream->phase == RB_JS_STREAM_SERVING &&
            (rb_js_stream_leads(stream) || (stream->follower.alone_since_ns != 0 &&
-                                           rb_js_replica_status(&stream->group).leader.node == 0));
+                                           rb_js_group_status(&stream->group).leader.node == 0));
 }
 
 static bool list_some(struct rb_chore *chore, uint32_t steps)

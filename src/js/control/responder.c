@@ -122,7 +122,7 @@ static enum verdict of_replica(const struct rb_js_assignment *assignment,
     if (rb_js_assign_lost(assignment, stream)) {
         return LOST;
     }
-    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+    struct rb_js_group_status status = rb_js_group_status(&stream->group);
     if (status.leader.node != 0) {
         return status.leader.node == status.self.node ? SOON : THEIRS;
     }
@@ -178,7 +178,7 @@ static void confirm(struct rb_js_request *request)
         return;
     }
     request->read.done = confirmed;
-    if (rb_js_replica_read(&stream->group, &request->read) != RB_OK) {
+    if (rb_js_group_read(&stream->group, &request->read) != RB_OK) {
         wait_more(request);
     }
 }

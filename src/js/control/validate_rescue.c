@@ -49,7 +49,7 @@ void rb_js_reply_remains(const struct rb_js_asker *asker, struct rb_slice which)
     const struct rb_js_stream *stream =
         rb_js_stream_any(asker->account, rb_slice_of(in.at, (size_t)(in.end - in.at)));
     struct rb_js_replica_log log = { .runs = false };
-    struct rb_js_replica_status status = { .leads = false };
+    struct rb_js_group_status status = { .leads = false };
     struct rb_raft_progress member;
     if (!rb_reader_ok(&in) || (stream != NULL && stream->phase == RB_JS_STREAM_OPENING)) {
         return; /* the question is repeated */
@@ -57,7 +57,7 @@ void rb_js_reply_remains(const struct rb_js_asker *asker, struct rb_slice which)
     if (stream != NULL && stream->phase == RB_JS_STREAM_SERVING &&
         (rb_js_stream_group_number(stream) == number || rb_js_stream_leads(stream))) {
         log = rb_js_replica_log(&stream->group);
-        status = rb_js_replica_status(&stream->group);
+        status = rb_js_group_status(&stream->group);
         if (!log.runs && !status.leads && !stream->group.stopped) {
             return;
         }
@@ -71,7 +71,7 @@ void rb_js_reply_remains(const struct rb_js_asker *asker, struct rb_slice which)
     rb_write_u64(&out, log.has_state ? log.last_index : 0);
     rb_write_u8(&out, status.leads || (status.voter && status.leader.node != 0));
     rb_write_u8(&out, log.has_state && status.voter);
-    for (uint32_t i = 0; log.has_state && rb_js_replica_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; log.has_state && rb_js_group_member(&stream->group, i, &member); i++) {
         if (member.member.voter) {
             rb_write_u64(&out, member.member.id.node);
         }
@@ -419,7 +419,7 @@ bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream)
     struct rb_raft_progress member;
     const struct rb_js_servers *servers = rb_js_meta_servers(js);
     uint32_t voters = 0, removed = 0;
-    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_group_member(&stream->group, i, &member); i++) {
         voters += member.member.voter;
         removed += member.member.voter && rb_js_meta_removed(js, member.member.id.node);
     }
@@ -428,6 +428,6 @@ bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream)
         return false;
     }
     return is_accounted_for(js, servers, &assignment->doc->members) &&
-           (!rb_js_replica_status(&stream->group).changing ||
+           (!rb_js_group_status(&stream->group).changing ||
             is_accounted_for(js, servers, &assignment->doc->leaving));
 }

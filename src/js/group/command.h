@@ -57,7 +57,7 @@ enum rb_command_flags {
     /* copied from another stream: expectations and rules for clients' headers do not apply */
     RB_COMMAND_SOURCED = 4,
     RB_COMMAND_MARKER = 8, /* a delete marker or a message that a schedule produced */
-    /* the server had no room when this was proposed: refused after all other checks */
+    /* the server had no space when this was proposed: refused after all other checks */
     RB_COMMAND_NO_ROOM = 16,
     RB_COMMAND_NO_ZONE = 64, /* the time zone of a schedule was not known when it was proposed */
     RB_COMMAND_OVER_ACCOUNT = 32, /* the same for the account's storage limit */

@@ -24,9 +24,9 @@ static bool is_free(const struct rb_js_reader *reader, uint64_t turn)
 }
 
 /* The least recently used of the free readers. */
-static struct rb_js_reader *free_reader(struct rb_js_replica *v)
+static struct rb_js_reader *free_reader(struct rb_js_replica *r)
 {
-    struct rb_js_peers *p = v->peers;
+    struct rb_js_peers *p = r->peers;
     struct rb_js_reader *best = NULL;
     for (uint32_t i = 0; i < RB_JS_READERS_MAX; i++) {
         struct rb_js_reader *reader = &p->readers[i];
@@ -37,30 +37,30 @@ static struct rb_js_reader *free_reader(struct rb_js_replica *v)
     return best;
 }
 
-static bool make_room(struct rb_js_peers *p, struct rb_js_reader *reader, uint32_t bytes)
+static bool grow_buffer(struct rb_js_peers *p, struct rb_js_reader *reader, uint32_t bytes)
 {
     if (reader->cap >= bytes) {
         return true;
     }
-    uint8_t *room = rb_disk_alloc(p->options.disk, bytes);
-    if (room == NULL) {
+    uint8_t *buffer = rb_disk_alloc(p->options.disk, bytes);
+    if (buffer == NULL) {
         return false;
     }
     rb_disk_free(p->options.disk, reader->read.bytes, reader->cap);
-    reader->read.bytes = room;
+    reader->read.bytes = buffer;
     reader->cap = reader->read.len = bytes;
     return true;
 }
 
-static enum rb_err begin(struct rb_js_replica *v, struct rb_js_reader *reader, uint64_t index)
+static enum rb_err begin(struct rb_js_replica *r, struct rb_js_reader *reader, uint64_t index)
 {
-    struct rb_js_peers *p = v->peers;
+    struct rb_js_peers *p = r->peers;
     enum rb_err err = RB_ERR_INVALID;
     reader->replica = NULL;
     reader->good = false;
     for (uint32_t bytes = READ_BYTES; err == RB_ERR_INVALID && bytes <= 2 * READ_BYTES_MAX;
          bytes *= 2) {
-        if (!make_room(p, reader, bytes)) {
+        if (!grow_buffer(p, reader, bytes)) {
             return RB_ERR_MEMORY;
         }
         reader->read.owner = NULL;
@@ -68,23 +68,23 @@ static enum rb_err begin(struct rb_js_replica *v, struct rb_js_reader *reader, u
         reader->read.records = reader->records;
         reader->read.record_max = RB_JS_READ_RECORDS;
         err =
-            rb_wal_read_entries(v->group->options.log, &reader->read, v->group->options.id, index);
+            rb_wal_read_entries(r->group->options.log, &reader->read, r->group->options.id, index);
     }
     if (err == RB_OK) {
-        reader->replica = v;
+        reader->replica = r;
         reader->used_turn = p->turn;
         p->stats.reads++;
     }
     return err;
 }
 
-enum rb_err rb_js_fetch(struct rb_js_replica *v, uint64_t index,
+enum rb_err rb_js_fetch(struct rb_js_replica *r, uint64_t index,
                         const struct rb_wal_record **ret_record)
 {
-    struct rb_js_peers *p = v->peers;
+    struct rb_js_peers *p = r->peers;
     for (uint32_t i = 0; i < RB_JS_READERS_MAX; i++) {
         struct rb_js_reader *reader = &p->readers[i];
-        if (reader->replica != v) {
+        if (reader->replica != r) {
             continue;
         }
         if (reader->read.in_flight) {
@@ -97,12 +97,12 @@ enum rb_err rb_js_fetch(struct rb_js_replica *v, uint64_t index,
             return RB_OK;
         }
     }
-    struct rb_js_reader *reader = free_reader(v);
-    enum rb_err err = reader == NULL ? RB_ERR_FULL : begin(v, reader, index);
+    struct rb_js_reader *reader = free_reader(r);
+    enum rb_err err = reader == NULL ? RB_ERR_FULL : begin(r, reader, index);
     if (err == RB_ERR_FULL || err == RB_ERR_MEMORY) {
         p->read_retry_ns = reader != NULL ? p->now_ns + RB_JS_GROUP_RETRY_NS : p->read_retry_ns;
-        if (rb_list_empty(&v->fetch_link)) {
-            rb_list_append(&p->fetch_waiters, &v->fetch_link);
+        if (rb_list_empty(&r->fetch_link)) {
+            rb_list_append(&p->fetch_waiters, &r->fetch_link);
         }
     }
     return err == RB_ERR_CORRUPT || err == RB_ERR_MISSING || err == RB_ERR_IO ? err : RB_ERR_BUSY;
@@ -150,11 +150,11 @@ void rb_js_peers_was_read(struct rb_js_peers *p, struct rb_wal_read *read)
     }
 }
 
-void rb_js_fetch_forget(struct rb_js_replica *v)
+void rb_js_fetch_forget(struct rb_js_replica *r)
 {
     for (uint32_t i = 0; i < RB_JS_READERS_MAX; i++) {
-        struct rb_js_reader *reader = &v->peers->readers[i];
-        if (reader->replica == v) {
+        struct rb_js_reader *reader = &r->peers->readers[i];
+        if (reader->replica == r) {
             reader->replica = NULL;
             reader->good = false;
         }

@@ -22,7 +22,7 @@ struct rb_js_frame {
     /* the number that the sender drew when its log was made, and that of the log which it knew */
     uint64_t log, known_log;
     uint64_t wall_ns; /* the sender's own clock, to 1/256 s; 0: not told */
-    bool full;        /* no room for what makes a stream larger */
+    bool full;        /* no space for what makes a stream larger */
     bool lame_duck;   /* the sender wants no leads */
     bool parts;       /* the sender knows RB_COMMAND_BATCH_PART; 0.2.0 does not */
     bool anew;        /* replaces what was known: the log went back, and the groups have drawn new
@@ -45,7 +45,7 @@ void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_
 /** RB_ERR_UNSUPPORTED: another version; RB_ERR_CORRUPT. The payload points into `bytes`. */
 RB_MUST_CHECK enum rb_err rb_js_frame_read(struct rb_slice bytes, struct rb_js_frame *ret_frame);
 
-/** A message with room for its entries, reused for all. */
+/** A message with space for its entries, reused for all. */
 struct rb_js_message {
     uint64_t group;
     struct rb_raft_message raft; /* `entries` are those below; the nodes are the caller's to set */
@@ -53,10 +53,10 @@ struct rb_js_message {
     uint8_t types[RB_JS_MESSAGE_ENTRIES_MAX]; /* of the log's records */
 };
 
-/** Writes a message without its entries; `out` has room for RB_JS_MESSAGE_BYTES. */
+/** Writes a message without its entries; `out` has space for RB_JS_MESSAGE_BYTES. */
 void rb_js_message_write(struct rb_writer *out, uint64_t group,
                          const struct rb_raft_message *message);
-/** One entry of the message before it; `out` has room. */
+/** One entry of the message before it; `out` has space. */
 void rb_js_message_write_entry(struct rb_writer *out, uint64_t term, uint8_t type,
                                struct rb_slice body);
 /** The next message; bodies are borrowed. RB_ERR_CORRUPT: malformed, or an unknown command. */

@@ -165,7 +165,7 @@ static enum rb_err admit(struct rb_js_group *group, uint8_t type, size_t bytes)
 /* Takes the entry, also after an error. */
 static enum rb_err enter(struct rb_js_group *group, struct rb_js_entry *entry)
 {
-    bool stages = group->stage != NULL && rb_js_stage_takes(group, entry);
+    bool stages = group->stage != NULL && rb_js_stage_wants(group, entry);
     enum rb_err err = first_send(group, entry, stages);
     if (err != RB_OK) {
         group_free(group, entry);
@@ -369,7 +369,7 @@ void rb_js_group_abandon(struct rb_js_group *group)
     }
 }
 
-void rb_js_group_room(struct rb_js_group *group)
+void rb_js_group_retry(struct rb_js_group *group)
 {
     group->no_space = group->log_busy = false;
     if (group->unsent != NULL || group->replica != NULL) {
@@ -516,7 +516,7 @@ static bool send_unsent(struct rb_js_group *group)
             rb_js_group_fail_unsent(group, err);
             return true;
         }
-        group_take_queued(group);
+        group_dequeue(group);
     }
     return worked;
 }
@@ -526,7 +526,7 @@ static void commit_memory(struct rb_js_group *group)
 {
     for (uint32_t count = group->unsent_count; count > 0 && !group->stopped && !group_stands(group);
          count--) {
-        struct rb_js_entry *entry = group_take_queued(group);
+        struct rb_js_entry *entry = group_dequeue(group);
         entry->index = group->committed = ++group->last;
         end_entry(group, entry, RB_OK);
     }

@@ -115,7 +115,7 @@ void rb_js_group_deinit(struct rb_js_group *group);
 /**
  * Proposes a command and copies its bytes. `waiter` may be NULL; it is lent until done(). Errors:
  * RB_ERR_FULL: too much waits (pending_max, and for commands that enlarge the stream also the
- * pace). RB_ERR_SPACE: the disk has no room for entries, or a majority's disks have not. RB_ERR_IO:
+ * pace). RB_ERR_SPACE: the disk has no space for entries, or a majority's disks have not. RB_ERR_IO:
  * the group has stopped. RB_ERR_MEMORY. RB_ERR_LIMIT: longer than the log accepts. RB_ERR_LEADER:
  * another member leads (replica.h); done() gets this as well when the next leader removed the
  * command.
@@ -178,12 +178,12 @@ void rb_js_group_yield(struct rb_js_group *group, enum rb_err err);
  * which the log is not written.
  */
 void rb_js_group_abandon(struct rb_js_group *group);
-/** Call when the log has room again. */
-void rb_js_group_room(struct rb_js_group *group);
+/** Call when the log has space again. */
+void rb_js_group_retry(struct rb_js_group *group);
 /** Takes a WRITTEN event of the log whose write->tag is RB_JS_WRITE_ENTRY, and applies commands. */
 void rb_js_group_written(struct rb_wal_write *write);
 /**
- * Sends commands that the log had no room for, and commits those of a memory group. Called once a
+ * Sends commands that the log had no space for, and commits those of a memory group. Called once a
  * turn for groups in options.ready. True: there was work.
  */
 bool rb_js_group_turn(struct rb_js_group *group);

@@ -34,7 +34,7 @@ struct rb_js_entry {
 
 /* stage.c; only while group->stage is set */
 /** True if a new entry is to be queued, and rb_js_stage_more() called when it is pending. */
-bool rb_js_stage_takes(struct rb_js_group *group, const struct rb_js_entry *entry);
+bool rb_js_stage_wants(struct rb_js_group *group, const struct rb_js_entry *entry);
 void rb_js_stage_more(struct rb_js_group *group);
 /**
  * Offers the place of a staged entry to the log. RB_ERR_FULL also while its record is not durable;
@@ -127,7 +127,8 @@ static inline bool group_has_to_wait(const struct rb_js_group *group,
     const struct rb_js_group_options *options = &group->options;
     bool alone = rb_list_empty(&group->pending) || group_entry_of(group->pending.next) == entry;
     return (options->must_wait != NULL && options->must_wait(options->owner)) ||
-           (options->pace != NULL && !alone && !rb_js_pace_takes(options->pace, entry->body_bytes));
+           (options->pace != NULL && !alone &&
+            !rb_js_pace_allows(options->pace, entry->body_bytes));
 }
 
 /* An entry for a body of `body_bytes`, and `more_bytes` behind it. NULL: no memory. */
@@ -153,7 +154,7 @@ static inline struct rb_js_entry *group_new_entry(struct rb_js_group *group, uin
 }
 
 /* Takes the first entry of the queue, which stays in `pending`. */
-static inline struct rb_js_entry *group_take_queued(struct rb_js_group *group)
+static inline struct rb_js_entry *group_dequeue(struct rb_js_group *group)
 {
     struct rb_js_entry *entry = group->unsent;
     group->unsent = group_next(group, entry);

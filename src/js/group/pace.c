@@ -23,7 +23,7 @@ static uint64_t window_of(const struct rb_js_pace *pace)
     return pace->window_bytes == 0 ? WINDOW_FIRST : pace->window_bytes;
 }
 
-bool rb_js_pace_takes(const struct rb_js_pace *pace, uint64_t bytes)
+bool rb_js_pace_allows(const struct rb_js_pace *pace, uint64_t bytes)
 {
     return pace->waiting_bytes == 0 || pace->waiting_bytes + bytes <= window_of(pace);
 }

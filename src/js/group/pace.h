@@ -14,7 +14,7 @@ struct rb_js_pace {
 };
 
 /** True if the log may be given another command. The only waiting command is always allowed. */
-bool rb_js_pace_takes(const struct rb_js_pace *pace, uint64_t bytes);
+bool rb_js_pace_allows(const struct rb_js_pace *pace, uint64_t bytes);
 /** True if a publisher would time out before this much waiting data of its stream is written. */
 bool rb_js_pace_refuses(const struct rb_js_pace *pace, uint64_t bytes);
 /**

@@ -57,7 +57,7 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
     rb_list_init(&p->ready);
     rb_list_init(&p->fetch_waiters);
     rb_pool_init(&p->appends, options->budget, sizeof(struct rb_js_append), 64);
-    p->now_ns = p->room_ns = rb_env_now(options->env);
+    p->now_ns = p->space_ns = rb_env_now(options->env);
     rb_wheel_init(&p->wheel, p->now_ns);
     while (p->session == 0) {
         options->env->entropy(options->env->ctx, &p->session, sizeof(p->session));
@@ -92,37 +92,37 @@ uint64_t rb_js_peers_cluster(const struct rb_js_peers *p)
     return p->options.cluster;
 }
 
-static void clear_links(struct rb_js_peers *p, struct rb_js_node *node)
+static void clear_remotes(struct rb_js_peers *p, struct rb_js_peer *node)
 {
-    for (uint32_t i = 0; i < node->link_count; i++) {
-        rb_js_link_clear(p, &node->links[i]);
+    for (uint32_t i = 0; i < node->remote_count; i++) {
+        rb_js_remote_clear(p, &node->remotes[i]);
     }
 }
 
 /* What is known of the logs of a server's homes stays when the server goes: see invariant 4. */
-static void set_links(struct rb_js_peers *p, struct rb_js_node *node, uint32_t count)
+static void set_remotes(struct rb_js_peers *p, struct rb_js_peer *node, uint32_t count)
 {
-    struct rb_js_link *links = node->links;
-    if (count > node->link_count) {
-        links = rb_alloc(p->options.budget, count * sizeof(*links));
-        if (links == NULL) {
+    struct rb_js_remote *remotes = node->remotes;
+    if (count > node->remote_count) {
+        remotes = rb_alloc(p->options.budget, count * sizeof(*remotes));
+        if (remotes == NULL) {
             return;
         }
-        if (node->link_count > 0) {
-            memcpy(links, node->links, node->link_count * sizeof(*links));
+        if (node->remote_count > 0) {
+            memcpy(remotes, node->remotes, node->remote_count * sizeof(*remotes));
         }
-        rb_free(p->options.budget, node->links, node->link_count * sizeof(*links));
-        node->links = links;
-        node->link_count = count;
+        rb_free(p->options.budget, node->remotes, node->remote_count * sizeof(*remotes));
+        node->remotes = remotes;
+        node->remote_count = count;
     }
     for (uint32_t i = 0; i < count; i++) {
-        links[i] = (struct rb_js_link){ .end = { node->node, i },
-                                        .heard_ns = p->now_ns,
-                                        .session = links[i].session,
-                                        .known = links[i].known,
-                                        .known_session = links[i].known_session,
-                                        .known_log = links[i].known_log };
-        rb_list_init(&links[i].appends);
+        remotes[i] = (struct rb_js_remote){ .end = { node->node, i },
+                                            .heard_ns = p->now_ns,
+                                            .session = remotes[i].session,
+                                            .known = remotes[i].known,
+                                            .known_session = remotes[i].known_session,
+                                            .known_log = remotes[i].known_log };
+        rb_list_init(&remotes[i].appends);
     }
     node->home_count = count;
 }
@@ -131,9 +131,9 @@ void rb_js_peers_destroy(struct rb_js_peers *p)
 {
     rb_assert(p->groups.count == 0);
     for (uint32_t i = 0; i < p->node_count; i++) {
-        clear_links(p, &p->nodes[i]);
-        rb_free(p->options.budget, p->nodes[i].links,
-                p->nodes[i].link_count * sizeof(struct rb_js_link));
+        clear_remotes(p, &p->nodes[i]);
+        rb_free(p->options.budget, p->nodes[i].remotes,
+                p->nodes[i].remote_count * sizeof(struct rb_js_remote));
     }
     rb_js_fetch_free(p);
     rb_js_known_free(p);
@@ -163,7 +163,7 @@ void rb_js_peers_complain(struct rb_js_peers *p, const char *format, ...)
 
 /* ---------------------------------------------------------------- other homes */
 
-static struct rb_js_node *find_node(struct rb_js_peers *p, uint64_t node)
+static struct rb_js_peer *find_peer(struct rb_js_peers *p, uint64_t node)
 {
     for (uint32_t i = 0; i < p->node_count; i++) {
         if (p->nodes[i].node == node) {
@@ -174,7 +174,7 @@ static struct rb_js_node *find_node(struct rb_js_peers *p, uint64_t node)
 }
 
 /* Takes the place of a server that is gone when there is no other. NULL: all are connected. */
-static struct rb_js_node *add_node(struct rb_js_peers *p, uint64_t number)
+static struct rb_js_peer *add_peer(struct rb_js_peers *p, uint64_t number)
 {
     uint32_t at = p->node_count;
     if (at < RB_RAFT_MEMBERS_MAX) {
@@ -185,53 +185,53 @@ static struct rb_js_node *add_node(struct rb_js_peers *p, uint64_t number)
         if (at == p->node_count) {
             return NULL;
         }
-        rb_free(p->options.budget, p->nodes[at].links,
-                p->nodes[at].link_count * sizeof(struct rb_js_link));
+        rb_free(p->options.budget, p->nodes[at].remotes,
+                p->nodes[at].remote_count * sizeof(struct rb_js_remote));
     }
-    p->nodes[at] = (struct rb_js_node){ .node = number };
+    p->nodes[at] = (struct rb_js_peer){ .node = number };
     return &p->nodes[at];
 }
 
-struct rb_js_link *rb_js_peers_link_of(struct rb_js_peers *p, uint64_t number, uint64_t home)
+struct rb_js_remote *rb_js_peers_add_remote(struct rb_js_peers *p, uint64_t number, uint64_t home)
 {
-    struct rb_js_node *node = find_node(p, number);
-    node = node != NULL ? node : add_node(p, number);
+    struct rb_js_peer *node = find_peer(p, number);
+    node = node != NULL ? node : add_peer(p, number);
     if (node == NULL || home >= HOMES_MAX) {
         return NULL;
     }
-    if (node->home_count == 0 && home >= node->link_count) {
-        set_links(p, node, (uint32_t)home + 1);
+    if (node->home_count == 0 && home >= node->remote_count) {
+        set_remotes(p, node, (uint32_t)home + 1);
         node->home_count = 0;
     }
-    return home < node->link_count ? &node->links[home] : NULL;
+    return home < node->remote_count ? &node->remotes[home] : NULL;
 }
 
-struct rb_js_link *rb_js_peers_link(struct rb_js_peers *p, uint64_t home_key, uint64_t node)
+struct rb_js_remote *rb_js_peers_remote(struct rb_js_peers *p, uint64_t home_key, uint64_t node)
 {
-    const struct rb_js_node *found = find_node(p, node);
+    const struct rb_js_peer *found = find_peer(p, node);
     return found == NULL || found->home_count == 0 ? NULL
-                                                   : &found->links[home_key % found->home_count];
+                                                   : &found->remotes[home_key % found->home_count];
 }
 
 bool rb_js_peers_end(struct rb_js_peers *p, uint64_t home_key, uint64_t node,
                      struct rb_home_id *ret_end)
 {
-    const struct rb_js_link *link = rb_js_peers_link(p, home_key, node);
-    if (link != NULL) {
-        *ret_end = link->end;
+    const struct rb_js_remote *remote = rb_js_peers_remote(p, home_key, node);
+    if (remote != NULL) {
+        *ret_end = remote->end;
     }
-    return link != NULL;
+    return remote != NULL;
 }
 
 static void tell_groups(struct rb_js_peers *p, uint64_t node, bool gone)
 {
     uint32_t at = 0;
-    for (struct rb_js_replica *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        bool follows = v->leader.node == node && v->role != RB_RAFT_LEADER;
-        if (replica_run(v) && (v->role == RB_RAFT_LEADER || follows)) {
+    for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
+        bool follows = r->leader.node == node && r->role != RB_RAFT_LEADER;
+        if (replica_run(r) && (r->role == RB_RAFT_LEADER || follows)) {
             (void)!rb_js_replica_step(
-                v, (struct rb_raft_event){ .kind = gone && follows ? RB_RAFT_GONE : RB_RAFT_WAKE });
-            group_want_turn(v->group);
+                r, (struct rb_raft_event){ .kind = gone && follows ? RB_RAFT_GONE : RB_RAFT_WAKE });
+            group_want_turn(r->group);
         }
     }
 }
@@ -244,8 +244,8 @@ void rb_js_peers_wake(struct rb_js_peers *p, uint64_t node)
 void rb_js_peers_turn_all(struct rb_js_peers *p)
 {
     uint32_t at = 0;
-    for (struct rb_js_replica *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        group_want_turn(v->group);
+    for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
+        group_want_turn(r->group);
     }
 }
 
@@ -264,25 +264,25 @@ void rb_js_peers_went_back(struct rb_js_peers *p)
             "JetStream cluster: this server's log has less than it once confirmed (an old "
             "backup, or a clone?): its replicas are compared with the others before they count");
     }
-    for (struct rb_js_replica *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        v->renews = true;
-        group_want_turn(v->group);
+    for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
+        r->renews = true;
+        group_want_turn(r->group);
     }
 }
 
 static void changed(void *ctx, uint64_t number, uint32_t home_count)
 {
     struct rb_js_peers *p = ctx;
-    struct rb_js_node *node = find_node(p, number);
+    struct rb_js_peer *node = find_peer(p, number);
     home_count = home_count > HOMES_MAX ? HOMES_MAX : home_count;
     p->now_ns = rb_env_now(p->options.env);
-    node = node != NULL || home_count == 0 ? node : add_node(p, number);
+    node = node != NULL || home_count == 0 ? node : add_peer(p, number);
     if (node == NULL) {
         return;
     }
-    clear_links(p, node);
+    clear_remotes(p, node);
     node->home_count = 0;
-    set_links(p, node, home_count);
+    set_remotes(p, node, home_count);
     p->sums_due = true;
     tell_groups(p, number, home_count == 0);
     if (p->options.snapshots.changed != NULL) {
@@ -290,10 +290,10 @@ static void changed(void *ctx, uint64_t number, uint32_t home_count)
     }
 }
 
-static void room(void *ctx, struct rb_home_id to, enum rb_channel channel)
+static void writable(void *ctx, struct rb_home_id to, enum rb_channel channel)
 {
     struct rb_js_peers *p = ctx;
-    const struct rb_js_node *node = find_node(p, to.node);
+    const struct rb_js_peer *node = find_peer(p, to.node);
     if (channel == RB_CHANNEL_SNAPSHOTS) {
         if (p->options.snapshots.room != NULL) {
             p->options.snapshots.room(p->options.snapshots.ctx, to, channel);
@@ -301,14 +301,15 @@ static void room(void *ctx, struct rb_home_id to, enum rb_channel channel)
         return;
     }
     if (node != NULL && to.home < node->home_count) {
-        struct rb_js_link *link = &node->links[to.home];
-        link->votes_full = link->votes_full && channel != RB_CHANNEL_VOTES;
-        link->appends_full = link->appends_full && channel != RB_CHANNEL_ENTRIES;
-        rb_js_link_flush(p, link);
+        struct rb_js_remote *remote = &node->remotes[to.home];
+        remote->votes_full = remote->votes_full && channel != RB_CHANNEL_VOTES;
+        remote->appends_full = remote->appends_full && channel != RB_CHANNEL_ENTRIES;
+        rb_js_remote_flush(p, remote);
     }
 }
 
-static void take(void *ctx, struct rb_home_id from, enum rb_channel channel, struct rb_slice frame)
+static void receive(void *ctx, struct rb_home_id from, enum rb_channel channel,
+                    struct rb_slice frame)
 {
     struct rb_js_peers *p = ctx;
     p->now_ns = rb_env_now(p->options.env);
@@ -316,7 +317,7 @@ static void take(void *ctx, struct rb_home_id from, enum rb_channel channel, str
         return;
     }
     if (channel != RB_CHANNEL_SNAPSHOTS) {
-        rb_js_peers_take(p, from, channel, frame);
+        rb_js_peers_receive(p, from, channel, frame);
     } else if (p->options.snapshots.take != NULL) {
         p->options.snapshots.take(p->options.snapshots.ctx, from, channel, frame);
     }
@@ -324,28 +325,28 @@ static void take(void *ctx, struct rb_home_id from, enum rb_channel channel, str
 
 struct rb_js_group *rb_js_peers_group(struct rb_js_peers *peers, uint64_t number)
 {
-    const struct rb_js_replica *v = rb_map_find(&peers->groups, rb_js_frame_mark(number, 0),
+    const struct rb_js_replica *r = rb_map_find(&peers->groups, rb_js_frame_mark(number, 0),
                                                 rb_slice_of(&number, sizeof(number)));
-    return v == NULL ? NULL : v->group;
+    return r == NULL ? NULL : r->group;
 }
 
 struct rb_replication_user rb_js_peers_user(struct rb_js_peers *peers)
 {
-    return (struct rb_replication_user){ peers, take, room, changed };
+    return (struct rb_replication_user){ peers, receive, writable, changed };
 }
 
 /* ---------------------------------------------------------------- the heartbeat */
 
-static void add_sums(struct rb_js_peers *p, const struct rb_js_replica *v)
+static void add_sums(struct rb_js_peers *p, const struct rb_js_replica *r)
 {
     struct rb_raft_progress member;
-    uint64_t mark = rb_js_frame_mark(v->number, v->term);
-    for (uint32_t i = 0; rb_raft_progress(v->raft, i, &member); i++) {
-        struct rb_js_link *link = rb_js_peers_link(p, v->home_key, member.member.id.node);
-        if (link != NULL) {
-            link->shares++;
-            link->leads += v->role == RB_RAFT_LEADER ? mark : 0;
-            link->follows += member.member.id.node == v->leader.node ? mark : 0;
+    uint64_t mark = rb_js_frame_mark(r->number, r->term);
+    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
+        struct rb_js_remote *remote = rb_js_peers_remote(p, r->home_key, member.member.id.node);
+        if (remote != NULL) {
+            remote->shares++;
+            remote->leads += r->role == RB_RAFT_LEADER ? mark : 0;
+            remote->follows += member.member.id.node == r->leader.node ? mark : 0;
         }
     }
 }
@@ -356,53 +357,53 @@ static void count_sums(struct rb_js_peers *p)
     p->sums_due = false;
     for (uint32_t i = 0; i < p->node_count; i++) {
         for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
-            struct rb_js_link *link = &p->nodes[i].links[home];
-            link->shares = 0;
-            link->leads = link->follows = 0;
+            struct rb_js_remote *remote = &p->nodes[i].remotes[home];
+            remote->shares = 0;
+            remote->leads = remote->follows = 0;
         }
     }
-    for (const struct rb_js_replica *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (replica_run(v)) {
-            add_sums(p, v);
+    for (const struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
+        if (replica_run(r)) {
+            add_sums(p, r);
         }
     }
 }
 
 /* A difference that waking does not end (a group that was not made there yet, a member far behind)
  * wakes less and less often, until one of the sums changes. */
-static void compare_leads(struct rb_js_peers *p, struct rb_js_link *link)
+static void compare_leads(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    uint64_t both = link->told_leads * 3 + link->follows;
-    if (link->silent || link->told_leads == link->follows) {
-        link->differs_ns = 0;
+    uint64_t both = remote->told_leads * 3 + remote->follows;
+    if (remote->silent || remote->told_leads == remote->follows) {
+        remote->differs_ns = 0;
         return;
     }
-    if (link->differs_ns == 0 || link->differs_sum != both) {
-        link->differs_ns = link->differs_ns == 0 ? p->now_ns : link->differs_ns;
-        link->differs_sum = both;
-        link->patience_ns = p->options.election_ns;
+    if (remote->differs_ns == 0 || remote->differs_sum != both) {
+        remote->differs_ns = remote->differs_ns == 0 ? p->now_ns : remote->differs_ns;
+        remote->differs_sum = both;
+        remote->patience_ns = p->options.election_ns;
     }
-    if (link->differs_ns + link->patience_ns < p->now_ns) {
-        link->differs_ns = p->now_ns;
-        link->patience_ns *= link->patience_ns < PATIENCE_NS ? 2 : 1;
-        rb_js_peers_wake(p, link->end.node);
+    if (remote->differs_ns + remote->patience_ns < p->now_ns) {
+        remote->differs_ns = p->now_ns;
+        remote->patience_ns *= remote->patience_ns < PATIENCE_NS ? 2 : 1;
+        rb_js_peers_wake(p, remote->end.node);
     }
 }
 
 /* Invariant 2. */
-static void watch(struct rb_js_peers *p, struct rb_js_link *link)
+static void watch(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    p->some_full = p->some_full || link->full;
-    link->votes_full = link->appends_full = false; /* only a frame dials a link again */
-    if (link->shares == 0) {
+    p->some_full = p->some_full || remote->full;
+    remote->votes_full = remote->appends_full = false; /* only a frame dials a link again */
+    if (remote->shares == 0) {
         return;
     }
-    link->beats = true;
-    if (!link->silent && link->heard_ns + p->options.election_ns < p->now_ns) {
-        link->silent = true;
-        rb_js_peers_wake(p, link->end.node);
+    remote->beats = true;
+    if (!remote->silent && remote->heard_ns + p->options.election_ns < p->now_ns) {
+        remote->silent = true;
+        rb_js_peers_wake(p, remote->end.node);
     }
-    compare_leads(p, link);
+    compare_leads(p, remote);
 }
 
 static void look_at_log(struct rb_js_peers *p)
@@ -412,10 +413,10 @@ static void look_at_log(struct rb_js_peers *p)
     p->durable = stats.durable > p->durable ? stats.durable : p->durable;
     p->full = p->some_full = stats.full || p->spent;
     p->tight = 2 * stats.file_count > stats.files_max;
-    p->room_ns = stats.full ? p->room_ns : p->now_ns;
+    p->space_ns = stats.full ? p->space_ns : p->now_ns;
     bool stuck = stats.oldest_write_ns != 0 && stats.oldest_write_ns + ILL_NS < p->now_ns;
     bool fails = stats.failure != RB_OK;
-    bool ill = fails || stuck || p->spent || p->room_ns + ILL_NS < p->now_ns;
+    bool ill = fails || stuck || p->spent || p->space_ns + ILL_NS < p->now_ns;
     if (fails && !p->fails && p->options.text_log != NULL) {
         rb_log_err(
             p->options.text_log,
@@ -438,10 +439,10 @@ static void give_leads_away(struct rb_js_peers *p)
 {
     uint32_t at = 0;
     uint32_t count = 0;
-    for (struct rb_js_replica *v;
-         count < MOVES_MAX && (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (replica_run(v) && v->role == RB_RAFT_LEADER) {
-            count += rb_js_replica_move(v->group, 0) == RB_OK;
+    for (struct rb_js_replica *r;
+         count < MOVES_MAX && (r = rb_map_next(&p->groups, &at)) != NULL;) {
+        if (replica_run(r) && r->role == RB_RAFT_LEADER) {
+            count += rb_js_replica_move(r->group, 0) == RB_OK;
         }
     }
 }
@@ -460,7 +461,7 @@ static void beat(struct rb_js_peers *p)
     }
     for (uint32_t i = 0; i < p->node_count; i++) {
         for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
-            watch(p, &p->nodes[i].links[home]);
+            watch(p, &p->nodes[i].remotes[home]);
         }
     }
 }
@@ -497,7 +498,7 @@ bool rb_js_peers_turn(struct rb_js_peers *p)
     }
     for (uint32_t i = 0; i < p->node_count; i++) {
         for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
-            rb_js_link_flush(p, &p->nodes[i].links[home]);
+            rb_js_remote_flush(p, &p->nodes[i].remotes[home]);
         }
     }
     return worked;
@@ -526,25 +527,25 @@ uint64_t rb_js_peers_group_turns(const struct rb_js_peers *p)
 bool rb_js_peers_settled(const struct rb_js_peers *p)
 {
     uint32_t at = 0;
-    for (const struct rb_js_replica *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (!v->group->stopped && !replica_run(v)) {
+    for (const struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
+        if (!r->group->stopped && !replica_run(r)) {
             return false;
         }
     }
     return true;
 }
 
-static bool lacks_follower(struct rb_js_replica *v)
+static bool lacks_follower(struct rb_js_replica *r)
 {
     struct rb_raft_progress member;
-    for (uint32_t i = 0; rb_raft_progress(v->raft, i, &member); i++) {
+    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
         uint64_t node = member.member.id.node;
-        if (node == v->self.node) {
+        if (node == r->self.node) {
             continue;
         }
-        const struct rb_js_link *link = rb_js_peers_link(v->peers, v->home_key, node);
-        if (link == NULL || link->silent || !member.member.voter ||
-            member.match_index < v->counted_commit) {
+        const struct rb_js_remote *remote = rb_js_peers_remote(r->peers, r->home_key, node);
+        if (remote == NULL || remote->silent || !member.member.voter ||
+            member.match_index < r->counted_commit) {
             return true;
         }
     }
@@ -555,11 +556,11 @@ uint32_t rb_js_peers_incomplete(struct rb_js_peers *p, uint64_t without)
 {
     uint32_t at = 0;
     uint32_t count = 0;
-    for (struct rb_js_replica *v; (v = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (replica_run(v) && v->leads && v->number != without) {
-            count += lacks_follower(v);
+    for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
+        if (replica_run(r) && r->leads && r->number != without) {
+            count += lacks_follower(r);
         }
-        v->counted_commit = v->commit;
+        r->counted_commit = r->commit;
     }
     return count;
 }

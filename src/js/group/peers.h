@@ -45,7 +45,7 @@ struct rb_js_peers_options {
     uint64_t state_group;
     uint64_t heartbeat_ns, election_ns; /* 0: 100 ms, 1 s */
     uint64_t tail_bytes;                /* entries kept in memory for followers; 0: 64 MiB */
-    /** Whoever carries snapshots gets the frames and the room of that channel, and what changes. */
+    /** Whoever carries snapshots gets the frames and the space of that channel, and what changes. */
     struct rb_replication_user snapshots;
 };
 

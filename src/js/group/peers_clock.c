@@ -34,7 +34,7 @@ static void find_bounds(struct rb_js_peers *p)
     clocks->high_ns = count > 0 ? sorted[count / 2] : INT64_MAX;
 }
 
-void rb_js_clock_take(struct rb_js_peers *p, struct rb_js_clock *clock, uint64_t wall_ns)
+void rb_js_clock_note(struct rb_js_peers *p, struct rb_js_clock *clock, uint64_t wall_ns)
 {
     int64_t offset_ns = (int64_t)(wall_ns - p->now_ns);
     bool behind = clock->known && offset_ns < clock->offset_ns - JITTER_NS;

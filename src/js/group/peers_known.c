@@ -9,13 +9,13 @@
 #include "js/group/replica_inside.h"
 
 #define VERSION 1u
-#define LINK_BYTES 40u
-#define LINKS_MAX 400u
-#define BODY_MAX (8 + LINKS_MAX * LINK_BYTES)
+#define REMOTE_BYTES 40u
+#define REMOTES_MAX 400u
+#define BODY_MAX (8 + REMOTES_MAX * REMOTE_BYTES)
 #define READ_BYTES 32768u
 #define INTERVAL_NS UINT64_C(1000000000)
 
-static void take_body(struct rb_js_peers *p, struct rb_slice body)
+static void decode_record(struct rb_js_peers *p, struct rb_slice body)
 {
     struct rb_reader reader = rb_reader_over(body);
     if (rb_read_u64(&reader) != VERSION) {
@@ -28,11 +28,11 @@ static void take_body(struct rb_js_peers *p, struct rb_slice body)
         if (!rb_reader_ok(&reader)) {
             return;
         }
-        struct rb_js_link *link = rb_js_peers_link_of(p, node, home);
-        if (link != NULL) {
-            link->known_log = log;
-            link->known_session = session;
-            link->known = known;
+        struct rb_js_remote *remote = rb_js_peers_add_remote(p, node, home);
+        if (remote != NULL) {
+            remote->known_log = log;
+            remote->known_session = session;
+            remote->known = known;
         }
     }
 }
@@ -49,7 +49,7 @@ void rb_js_known_was_read(struct rb_js_peers *p)
 {
     const struct rb_wal_read *read = &p->known.read;
     if (read->err == RB_OK) {
-        take_body(p, read->records[0].body);
+        decode_record(p, read->records[0].body);
     }
     if (read->err != RB_ERR_STALE) { /* it was moved, and is read from its new place */
         end_read(p);
@@ -85,14 +85,14 @@ static void write_known(struct rb_js_peers *p)
         rb_writer_over(body, p->body_max < sizeof(body) ? p->body_max : sizeof(body));
     rb_write_u64(&writer, VERSION);
     for (uint32_t i = 0; i < p->node_count; i++) {
-        for (uint32_t home = 0; home < p->nodes[i].link_count; home++) {
-            const struct rb_js_link *link = &p->nodes[i].links[home];
-            if (link->known != 0 && (size_t)(writer.end - writer.at) >= LINK_BYTES) {
+        for (uint32_t home = 0; home < p->nodes[i].remote_count; home++) {
+            const struct rb_js_remote *remote = &p->nodes[i].remotes[home];
+            if (remote->known != 0 && (size_t)(writer.end - writer.at) >= REMOTE_BYTES) {
                 rb_write_u64(&writer, p->nodes[i].node);
                 rb_write_u64(&writer, home);
-                rb_write_u64(&writer, link->known_log);
-                rb_write_u64(&writer, link->known_session);
-                rb_write_u64(&writer, link->known);
+                rb_write_u64(&writer, remote->known_log);
+                rb_write_u64(&writer, remote->known_session);
+                rb_write_u64(&writer, remote->known);
             }
         }
     }

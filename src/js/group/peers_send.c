@@ -17,34 +17,35 @@
 
 /* ---------------------------------------------------------------- collecting */
 
-static bool grow_votes(struct rb_js_peers *p, struct rb_js_link *link)
+static bool grow_votes(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    uint32_t cap = link->votes_cap == 0 ? VOTES_FIRST : 2 * link->votes_cap;
+    uint32_t cap = remote->votes_cap == 0 ? VOTES_FIRST : 2 * remote->votes_cap;
     cap = cap > RB_JS_FRAME_PAYLOAD_MAX ? RB_JS_FRAME_PAYLOAD_MAX : cap;
-    uint8_t *votes = cap == link->votes_cap
+    uint8_t *votes = cap == remote->votes_cap
                          ? NULL
-                         : rb_realloc(p->options.budget, link->votes, link->votes_cap, cap);
+                         : rb_realloc(p->options.budget, remote->votes, remote->votes_cap, cap);
     if (votes == NULL) {
         return false;
     }
-    link->votes = votes;
-    link->votes_cap = cap;
+    remote->votes = votes;
+    remote->votes_cap = cap;
     return true;
 }
 
-static bool add_vote(struct rb_js_peers *p, struct rb_js_link *link, uint64_t group,
+static bool add_vote(struct rb_js_peers *p, struct rb_js_remote *remote, uint64_t group,
                      const struct rb_raft_message *message)
 {
-    if (link->votes_cap - link->votes_bytes < RB_JS_MESSAGE_BYTES && !grow_votes(p, link)) {
+    if (remote->votes_cap - remote->votes_bytes < RB_JS_MESSAGE_BYTES && !grow_votes(p, remote)) {
         return false;
     }
-    struct rb_writer writer = rb_writer_over(link->votes + link->votes_bytes, RB_JS_MESSAGE_BYTES);
+    struct rb_writer writer =
+        rb_writer_over(remote->votes + remote->votes_bytes, RB_JS_MESSAGE_BYTES);
     rb_js_message_write(&writer, group, message);
-    link->votes_bytes += RB_JS_MESSAGE_BYTES;
+    remote->votes_bytes += RB_JS_MESSAGE_BYTES;
     return true;
 }
 
-static bool add_append(struct rb_js_peers *p, struct rb_js_link *link, struct rb_js_replica *v,
+static bool add_append(struct rb_js_peers *p, struct rb_js_remote *remote, struct rb_js_replica *r,
                        const struct rb_raft_message *message)
 {
     struct rb_js_append *append =
@@ -52,18 +53,18 @@ static bool add_append(struct rb_js_peers *p, struct rb_js_link *link, struct rb
     if (append == NULL) {
         return false;
     }
-    *append = (struct rb_js_append){ .replica = v, .message = *message };
-    rb_list_append(&link->appends, &append->link);
+    *append = (struct rb_js_append){ .replica = r, .message = *message };
+    rb_list_append(&remote->appends, &append->link);
     return true;
 }
 
-void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *v,
+void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *r,
                       const struct rb_raft_message *message)
 {
-    struct rb_js_link *link = rb_js_peers_link(p, v->home_key, message->to.node);
-    bool queued =
-        link != NULL && (message->kind == RB_RAFT_APPEND ? add_append(p, link, v, message)
-                                                         : add_vote(p, link, v->number, message));
+    struct rb_js_remote *remote = rb_js_peers_remote(p, r->home_key, message->to.node);
+    bool queued = remote != NULL &&
+                  (message->kind == RB_RAFT_APPEND ? add_append(p, remote, r, message)
+                                                   : add_vote(p, remote, r->number, message));
     p->stats.messages_sent += queued;
     p->stats.messages_dropped += !queued;
 }
@@ -76,7 +77,7 @@ static void drop_append(struct rb_js_peers *p, struct rb_js_append *append)
 
 /* ---------------------------------------------------------------- frames */
 
-static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_link *link,
+static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_remote *remote,
                               enum rb_channel channel, struct rb_js_frame frame)
 {
     uint8_t head[RB_JS_FRAME_HEAD_BYTES];
@@ -85,70 +86,70 @@ static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_link *link,
     }
     frame.cluster = p->options.cluster;
     frame.session = p->session;
-    frame.leads = link->leads;
+    frame.leads = remote->leads;
     frame.found = p->found;
     frame.durable = p->durable;
-    frame.known = link->known;
-    frame.known_session = link->known_session;
+    frame.known = remote->known;
+    frame.known_session = remote->known_session;
     frame.log = p->options.incarnation;
-    frame.known_log = link->known_log;
+    frame.known_log = remote->known_log;
     frame.full = p->full;
     frame.lame_duck = p->lame_duck;
     frame.anew = p->went_back;
     frame.parts = true;
     rb_js_frame_write(&frame, head);
     struct rb_slice parts[2] = { rb_slice_of(head, sizeof(head)), frame.payload };
-    enum rb_err err = p->options.replication.send(p->options.replication.ctx, link->end, channel,
+    enum rb_err err = p->options.replication.send(p->options.replication.ctx, remote->end, channel,
                                                   parts, frame.payload.len > 0 ? 2 : 1);
     if (err == RB_OK) {
         p->stats.frames_sent++;
         p->stats.bytes_sent += sizeof(head) + frame.payload.len;
     }
     /* The first frame makes its link. It waits for that, or a new group would wait for a timer. */
-    return err == RB_ERR_STALE && !link->silent ? RB_ERR_FULL : err;
+    return err == RB_ERR_STALE && !remote->silent ? RB_ERR_FULL : err;
 }
 
-static void send_votes(struct rb_js_peers *p, struct rb_js_link *link)
+static void send_votes(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    if (link->votes_full || (link->votes_bytes == 0 && !link->beats)) {
+    if (remote->votes_full || (remote->votes_bytes == 0 && !remote->beats)) {
         return;
     }
-    struct rb_js_frame frame = { .payload = rb_slice_of(link->votes, link->votes_bytes),
+    struct rb_js_frame frame = { .payload = rb_slice_of(remote->votes, remote->votes_bytes),
                                  .wall_ns = p->options.env->wall_ns(p->options.env->ctx) };
-    enum rb_err err = send_frame(p, link, RB_CHANNEL_VOTES, frame);
-    link->votes_full = err == RB_ERR_FULL;
+    enum rb_err err = send_frame(p, remote, RB_CHANNEL_VOTES, frame);
+    remote->votes_full = err == RB_ERR_FULL;
     if (err != RB_ERR_FULL) { /* without a link they are lost */
-        link->votes_bytes = 0;
-        link->beats = false;
+        remote->votes_bytes = 0;
+        remote->beats = false;
     }
 }
 
-static void free_out(struct rb_js_peers *p, struct rb_js_link *link)
+static void free_out(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    rb_free(p->options.budget, link->out, link->out_bytes);
-    link->out = NULL;
-    link->out_bytes = link->out_at = 0;
+    rb_free(p->options.budget, remote->out, remote->out_bytes);
+    remote->out = NULL;
+    remote->out_bytes = remote->out_at = 0;
 }
 
 /* Sends what the link did not take before; false: it is still full. */
-static bool send_out(struct rb_js_peers *p, struct rb_js_link *link)
+static bool send_out(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    while (link->out != NULL) {
-        uint32_t left = link->out_bytes - link->out_at;
+    while (remote->out != NULL) {
+        uint32_t left = remote->out_bytes - remote->out_at;
         uint32_t len = left > RB_JS_FRAME_PAYLOAD_MAX ? RB_JS_FRAME_PAYLOAD_MAX : left;
         struct rb_js_frame frame = {
-            .piece_at = link->out_at,
-            .piece_total = link->out_bytes > RB_JS_FRAME_PAYLOAD_MAX ? link->out_bytes : 0,
-            .payload = rb_slice_of(link->out + link->out_at, len),
+            .piece_at = remote->out_at,
+            .piece_total = remote->out_bytes > RB_JS_FRAME_PAYLOAD_MAX ? remote->out_bytes : 0,
+            .payload = rb_slice_of(remote->out + remote->out_at, len),
         };
-        enum rb_err err = send_frame(p, link, RB_CHANNEL_ENTRIES, frame);
+        enum rb_err err = send_frame(p, remote, RB_CHANNEL_ENTRIES, frame);
         if (err == RB_ERR_FULL) {
-            link->appends_full = true;
+            remote->appends_full = true;
             return false;
         }
-        link->out_at += len;
-        if (err != RB_OK || link->out_at == link->out_bytes) {
-            free_out(p, link);
+        remote->out_at += len;
+        if (err != RB_OK || remote->out_at == remote->out_bytes) {
+            free_out(p, remote);
         }
     }
     return true;
@@ -158,19 +159,19 @@ static bool send_out(struct rb_js_peers *p, struct rb_js_link *link)
 
 enum put {
     PUT_DONE,
-    PUT_ROOM,  /* the frame is full */
+    PUT_FULL,  /* the frame is full */
     PUT_WAITS, /* an entry is being read */
     PUT_LONG,  /* its next entry fits no frame */
     PUT_GONE
 };
 
-static size_t room_in(const struct rb_writer *writer)
+static size_t space_in(const struct rb_writer *writer)
 {
     return (size_t)(writer->end - writer->at);
 }
 
 /* The entries that are at hand and fit; those after them stay in the message. */
-static enum put put_entries(struct rb_js_replica *v, struct rb_raft_message *message,
+static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *message,
                             struct rb_writer *writer, bool first)
 {
     struct rb_raft_message part = *message;
@@ -180,13 +181,13 @@ static enum put put_entries(struct rb_js_replica *v, struct rb_raft_message *mes
     part.entry_count = 0;
     while (part.entry_count < message->entry_count) {
         struct rb_js_item item;
-        enum rb_err err = rb_js_tail_item(v, message->index + 1 + part.entry_count, &item);
+        enum rb_err err = rb_js_tail_item(r, message->index + 1 + part.entry_count, &item);
         if (err != RB_OK) {
             result = err == RB_ERR_BUSY ? PUT_WAITS : PUT_GONE;
             break;
         }
-        if (room_in(writer) < RB_JS_MESSAGE_ENTRY_BYTES + item.body.len) {
-            result = first && part.entry_count == 0 ? PUT_LONG : PUT_ROOM;
+        if (space_in(writer) < RB_JS_MESSAGE_ENTRY_BYTES + item.body.len) {
+            result = first && part.entry_count == 0 ? PUT_LONG : PUT_FULL;
             break;
         }
         rb_js_message_write_entry(writer, item.term, item.type, item.body);
@@ -197,9 +198,9 @@ static enum put put_entries(struct rb_js_replica *v, struct rb_raft_message *mes
         writer->at = head.begin;
         return result;
     }
-    part.commit_index = v->commit;
-    rb_js_message_write(&head, v->number, &part);
-    v->peers->stats.entries_sent += part.entry_count;
+    part.commit_index = r->commit;
+    rb_js_message_write(&head, r->number, &part);
+    r->peers->stats.entries_sent += part.entry_count;
     message->index += part.entry_count;
     message->entry_count -= part.entry_count;
     return result;
@@ -207,18 +208,19 @@ static enum put put_entries(struct rb_js_replica *v, struct rb_raft_message *mes
 
 static enum put put_append(struct rb_js_append *append, struct rb_writer *writer)
 {
-    struct rb_js_replica *v = append->replica;
-    if (!replica_run(v) || v->role != RB_RAFT_LEADER || v->term != append->message.term) {
+    struct rb_js_replica *r = append->replica;
+    if (!replica_run(r) || r->role != RB_RAFT_LEADER || r->term != append->message.term) {
         return PUT_GONE; /* invariant 2 */
     }
-    if (room_in(writer) < RB_JS_MESSAGE_BYTES) {
-        return PUT_ROOM;
+    if (space_in(writer) < RB_JS_MESSAGE_BYTES) {
+        return PUT_FULL;
     }
-    return put_entries(v, &append->message, writer, rb_writer_len(writer) == 0);
+    return put_entries(r, &append->message, writer, rb_writer_len(writer) == 0);
 }
 
 /* Invariant 4. False: no memory. */
-static bool put_long(struct rb_js_peers *p, struct rb_js_link *link, struct rb_js_append *append)
+static bool put_long(struct rb_js_peers *p, struct rb_js_remote *remote,
+                     struct rb_js_append *append)
 {
     struct rb_js_item item;
     uint64_t index = append->message.index + 1;
@@ -226,38 +228,38 @@ static bool put_long(struct rb_js_peers *p, struct rb_js_link *link, struct rb_j
         return false;
     }
     uint32_t bytes = RB_JS_MESSAGE_BYTES + RB_JS_MESSAGE_ENTRY_BYTES + (uint32_t)item.body.len;
-    link->out = rb_alloc(p->options.budget, bytes);
-    if (link->out == NULL) {
+    remote->out = rb_alloc(p->options.budget, bytes);
+    if (remote->out == NULL) {
         return false;
     }
-    link->out_bytes = bytes;
-    link->out_at = 0;
-    struct rb_writer writer = rb_writer_over(link->out, bytes);
+    remote->out_bytes = bytes;
+    remote->out_at = 0;
+    struct rb_writer writer = rb_writer_over(remote->out, bytes);
     (void)put_entries(append->replica, &append->message, &writer, false);
     rb_assert(writer.at == writer.end);
     return true;
 }
 
 /* Invariant 5. The messages of the group keep their order. */
-static void queue_last(struct rb_js_link *link, const struct rb_js_replica *v)
+static void queue_last(struct rb_js_remote *remote, const struct rb_js_replica *r)
 {
     struct rb_list all, own;
     rb_list_init(&all);
     rb_list_init(&own);
-    rb_list_splice(&all, &link->appends);
+    rb_list_splice(&all, &remote->appends);
     for (struct rb_list *at; (at = rb_list_pop(&all)) != NULL;) {
-        bool is_own = RB_CONTAINER(at, struct rb_js_append, link)->replica == v;
-        rb_list_append(is_own ? &own : &link->appends, at);
+        bool is_own = RB_CONTAINER(at, struct rb_js_append, link)->replica == r;
+        rb_list_append(is_own ? &own : &remote->appends, at);
     }
-    rb_list_splice(&link->appends, &own);
+    rb_list_splice(&remote->appends, &own);
 }
 
 /* Fills one frame; its length. */
-static size_t fill_frame(struct rb_js_peers *p, struct rb_js_link *link)
+static size_t fill_frame(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
     struct rb_writer writer = rb_writer_over(p->frame, RB_JS_FRAME_PAYLOAD_MAX);
     p->pass++;
-    for (struct rb_list *at = link->appends.next, *next; at != &link->appends; at = next) {
+    for (struct rb_list *at = remote->appends.next, *next; at != &remote->appends; at = next) {
         struct rb_js_append *append = RB_CONTAINER(at, struct rb_js_append, link);
         next = at->next;
         if (append->replica->blocked_pass == p->pass) {
@@ -266,13 +268,13 @@ static size_t fill_frame(struct rb_js_peers *p, struct rb_js_link *link)
         enum put put = put_append(append, &writer);
         if (put == PUT_WAITS) {
             append->replica->blocked_pass = p->pass;
-        } else if (put == PUT_ROOM) {
+        } else if (put == PUT_FULL) {
             break;
-        } else if (put != PUT_LONG || !put_long(p, link, append) ||
+        } else if (put != PUT_LONG || !put_long(p, remote, append) ||
                    append->message.entry_count == 0) {
             drop_append(p, append);
         }
-        if (put == PUT_LONG && link->out != NULL) {
+        if (put == PUT_LONG && remote->out != NULL) {
             break;
         }
     }
@@ -280,69 +282,70 @@ static size_t fill_frame(struct rb_js_peers *p, struct rb_js_link *link)
 }
 
 /* Keeps a frame that the link did not take; without memory its messages are lost. */
-static void keep_frame(struct rb_js_peers *p, struct rb_js_link *link, size_t len)
+static void keep_frame(struct rb_js_peers *p, struct rb_js_remote *remote, size_t len)
 {
-    rb_assert(link->out == NULL);
-    link->appends_full = true;
-    link->out = rb_alloc(p->options.budget, len);
-    if (link->out != NULL) {
-        memcpy(link->out, p->frame, len);
-        link->out_bytes = (uint32_t)len;
+    rb_assert(remote->out == NULL);
+    remote->appends_full = true;
+    remote->out = rb_alloc(p->options.budget, len);
+    if (remote->out != NULL) {
+        memcpy(remote->out, p->frame, len);
+        remote->out_bytes = (uint32_t)len;
     }
 }
 
-static void send_appends(struct rb_js_peers *p, struct rb_js_link *link)
+static void send_appends(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    for (uint32_t i = 0; i < PASSES_MAX && !link->appends_full && send_out(p, link); i++) {
-        if (rb_list_empty(&link->appends)) {
+    for (uint32_t i = 0; i < PASSES_MAX && !remote->appends_full && send_out(p, remote); i++) {
+        if (rb_list_empty(&remote->appends)) {
             return;
         }
         const struct rb_js_replica *first =
-            RB_CONTAINER(link->appends.next, struct rb_js_append, link)->replica;
-        size_t len = fill_frame(p, link);
-        if (len == 0 && link->out == NULL) {
+            RB_CONTAINER(remote->appends.next, struct rb_js_append, link)->replica;
+        size_t len = fill_frame(p, remote);
+        if (len == 0 && remote->out == NULL) {
             return;
         }
         if (i == 0) {
-            queue_last(link, first);
+            queue_last(remote, first);
         }
         struct rb_js_frame frame = { .payload = rb_slice_of(p->frame, len) };
-        if (len > 0 && send_frame(p, link, RB_CHANNEL_ENTRIES, frame) == RB_ERR_FULL) {
-            keep_frame(p, link, len);
+        if (len > 0 && send_frame(p, remote, RB_CHANNEL_ENTRIES, frame) == RB_ERR_FULL) {
+            keep_frame(p, remote, len);
         }
     }
 }
 
-void rb_js_link_flush(struct rb_js_peers *p, struct rb_js_link *link)
+void rb_js_remote_flush(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    send_votes(p, link);
-    send_appends(p, link);
+    send_votes(p, remote);
+    send_appends(p, remote);
 }
 
-void rb_js_link_clear(struct rb_js_peers *p, struct rb_js_link *link)
+void rb_js_remote_clear(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    if (link->appends.next == NULL) {
+    if (remote->appends.next == NULL) {
         return; /* it was never connected */
     }
-    while (!rb_list_empty(&link->appends)) {
-        drop_append(p, RB_CONTAINER(link->appends.next, struct rb_js_append, link));
+    while (!rb_list_empty(&remote->appends)) {
+        drop_append(p, RB_CONTAINER(remote->appends.next, struct rb_js_append, link));
     }
-    free_out(p, link);
-    rb_free(p->options.budget, link->votes, link->votes_cap);
-    rb_free(p->options.budget, link->in, link->in_bytes);
-    link->votes = link->in = NULL;
-    link->votes_bytes = link->votes_cap = link->in_bytes = link->in_at = 0;
+    free_out(p, remote);
+    rb_free(p->options.budget, remote->votes, remote->votes_cap);
+    rb_free(p->options.budget, remote->in, remote->in_bytes);
+    remote->votes = remote->in = NULL;
+    remote->votes_bytes = remote->votes_cap = remote->in_bytes = remote->in_at = 0;
 }
 
-void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_replica *v)
+void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_replica *r)
 {
     for (uint32_t i = 0; i < p->node_count; i++) {
         for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
-            struct rb_js_link *link = &p->nodes[i].links[home];
-            for (struct rb_list *at = link->appends.next, *next; at != &link->appends; at = next) {
+            struct rb_js_remote *remote = &p->nodes[i].remotes[home];
+            for (struct rb_list *at = remote->appends.next, *next; at != &remote->appends;
+                 at = next) {
                 struct rb_js_append *append = RB_CONTAINER(at, struct rb_js_append, link);
                 next = at->next;
-                if (append->replica == v) {
+                if (append->replica == r) {
                     drop_append(p, append);
                 }
             }

@@ -19,51 +19,51 @@ static const struct rb_raft_id nobody;
 
 /* ---------------------------------------------------------------- steps */
 
-static bool resize(struct rb_js_replica *v, size_t bytes)
+static bool resize(struct rb_js_replica *r, size_t bytes)
 {
-    if (bytes == v->raft_bytes) {
+    if (bytes == r->raft_bytes) {
         return true;
     }
-    uint8_t *memory = rb_realloc(v->peers->options.budget, v->raft, v->raft_bytes, bytes);
+    uint8_t *memory = rb_realloc(r->peers->options.budget, r->raft, r->raft_bytes, bytes);
     if (memory == NULL) {
         return false;
     }
-    if (bytes > v->raft_bytes) {
-        memset(memory + v->raft_bytes, 0, bytes - v->raft_bytes);
+    if (bytes > r->raft_bytes) {
+        memset(memory + r->raft_bytes, 0, bytes - r->raft_bytes);
     }
-    v->raft = (struct rb_raft *)(void *)memory;
-    v->raft_bytes = bytes;
+    r->raft = (struct rb_raft *)(void *)memory;
+    r->raft_bytes = bytes;
     return true;
 }
 
-bool rb_js_replica_grow(struct rb_js_replica *v)
+bool rb_js_replica_grow(struct rb_js_replica *r)
 {
-    return resize(v, rb_raft_bytes(RB_JS_MEMBERS_MAX));
+    return resize(r, rb_raft_bytes(RB_JS_MEMBERS_MAX));
 }
 
-void rb_js_replica_shrink(struct rb_js_replica *v)
+void rb_js_replica_shrink(struct rb_js_replica *r)
 {
-    (void)resize(v, rb_raft_bytes_used(v->raft));
+    (void)resize(r, rb_raft_bytes_used(r->raft));
 }
 
 /* Invariant 1. */
-static bool may_step(struct rb_js_replica *v, uint32_t entry_count)
+static bool may_step(struct rb_js_replica *r, uint32_t entry_count)
 {
-    struct rb_js_peers *p = v->peers;
+    struct rb_js_peers *p = r->peers;
     if (p->spare == NULL) {
-        p->spare = group_new_entry(v->group, 0, RB_JS_OWN_BODY_MAX, 0);
+        p->spare = group_new_entry(r->group, 0, RB_JS_OWN_BODY_MAX, 0);
     }
-    bool may = p->spare != NULL && rb_js_tail_reserve(v, entry_count + 1) == RB_OK;
-    v->short_of_memory = v->short_of_memory || !may;
+    bool may = p->spare != NULL && rb_js_tail_reserve(r, entry_count + 1) == RB_OK;
+    r->short_of_memory = r->short_of_memory || !may;
     return may;
 }
 
-static struct rb_js_entry *own_entry(struct rb_js_replica *v, const struct rb_raft_entry *own)
+static struct rb_js_entry *own_entry(struct rb_js_replica *r, const struct rb_raft_entry *own)
 {
-    struct rb_js_entry *entry = v->peers->spare;
-    v->peers->spare = NULL;
+    struct rb_js_entry *entry = r->peers->spare;
+    r->peers->spare = NULL;
     rb_assert(own->kind != RB_RAFT_ENTRY_DATA && own->body.len <= RB_JS_OWN_BODY_MAX);
-    entry->group = v->group;
+    entry->group = r->group;
     entry->type = own->kind == RB_RAFT_ENTRY_TERM ? RB_JS_ENTRY_TERM : RB_JS_ENTRY_MEMBERS;
     entry->body_bytes = (uint32_t)own->body.len;
     entry->write.in_flight = false;
@@ -76,49 +76,49 @@ static struct rb_js_entry *own_entry(struct rb_js_replica *v, const struct rb_ra
 
 /* `made`: the entries of the event, one for each of event->entries; those that are taken become
  * NULL. */
-static void take_writes(struct rb_js_replica *v, const struct rb_raft_effects *effects,
+static void update_tail(struct rb_js_replica *r, const struct rb_raft_effects *effects,
                         const struct rb_raft_entry *event_entries, struct rb_js_entry **made)
 {
-    struct rb_js_tail *tail = &v->tail;
+    struct rb_js_tail *tail = &r->tail;
     if (effects->install) {
-        rb_js_tail_install(v, effects->install_index, effects->install_term);
+        rb_js_tail_install(r, effects->install_index, effects->install_term);
     }
     if (effects->cut) {
-        rb_js_tail_cut(v, effects->first_index);
+        rb_js_tail_cut(r, effects->first_index);
     }
     tail->vote_due = tail->vote_due || effects->save;
     bool members = effects->install || effects->cut;
-    rb_assert(effects->entry_count == 0 || effects->first_index == v->group->last + 1);
+    rb_assert(effects->entry_count == 0 || effects->first_index == r->group->last + 1);
     for (uint32_t i = 0; i < effects->entry_count; i++) {
         const struct rb_raft_entry *entry = &effects->entries[i];
         members = members || entry->kind == RB_RAFT_ENTRY_MEMBERS;
         if (entry == &effects->own_entry) {
-            rb_js_tail_add(v, own_entry(v, entry), entry->term);
+            rb_js_tail_add(r, own_entry(r, entry), entry->term);
             continue;
         }
         struct rb_js_entry **own = &made[entry - event_entries];
-        rb_js_tail_add(v, *own, entry->term);
+        rb_js_tail_add(r, *own, entry->term);
         *own = NULL;
     }
     tail->mark = effects->mark;
-    v->peers->sums_due = v->peers->sums_due || members; /* each member has a part in them */
+    r->peers->sums_due = r->peers->sums_due || members; /* each member has a part in them */
 }
 
-static void take_role(struct rb_js_replica *v, const struct rb_raft_effects *effects)
+static void set_role(struct rb_js_replica *r, const struct rb_raft_effects *effects)
 {
     if (effects->role == RB_RAFT_LEADER && effects->entries == &effects->own_entry) {
-        v->own_index = effects->first_index;
+        r->own_index = effects->first_index;
     }
-    v->role = effects->role;
-    v->leader = effects->leader;
-    v->leads = v->leads && v->role == RB_RAFT_LEADER;
-    v->peers->sums_due = true;
+    r->role = effects->role;
+    r->leader = effects->leader;
+    r->leads = r->leads && r->role == RB_RAFT_LEADER;
+    r->peers->sums_due = true;
 }
 
 /* The state must have all that was committed when the majority answered. */
-static void confirm_reads(struct rb_js_replica *v, const struct rb_raft_effects *effects)
+static void confirm_reads(struct rb_js_replica *r, const struct rb_raft_effects *effects)
 {
-    for (struct rb_list *at = v->reads.next; at != &v->reads; at = at->next) {
+    for (struct rb_list *at = r->reads.next; at != &r->reads; at = at->next) {
         struct rb_js_read *read = RB_CONTAINER(at, struct rb_js_read, link);
         if (read->index == UINT64_MAX && read->ticket <= effects->read_confirmed) {
             read->index = effects->commit_index;
@@ -126,80 +126,80 @@ static void confirm_reads(struct rb_js_replica *v, const struct rb_raft_effects 
     }
 }
 
-static enum rb_err step(struct rb_js_replica *v, struct rb_raft_event event,
+static enum rb_err step(struct rb_js_replica *r, struct rb_raft_event event,
                         struct rb_js_entry **made)
 {
-    struct rb_raft_effects *effects = &v->peers->effects;
+    struct rb_raft_effects *effects = &r->peers->effects;
     const struct rb_raft_entry *entries =
         event.kind == RB_RAFT_MESSAGE ? event.message->entries : event.entries;
-    if (rb_raft_may_grow(&event) && !rb_js_replica_grow(v)) {
+    if (rb_raft_may_grow(&event) && !rb_js_replica_grow(r)) {
         return RB_ERR_MEMORY;
     }
-    event.now_ns = v->peers->now_ns;
-    event.passive = v->passive || (v->hole != 0 && event.now_ns < v->yield_ns);
-    event.random = (uint32_t)rb_env_random(v->peers->options.env);
-    enum rb_err err = rb_raft_step(v->raft, &event, effects);
+    event.now_ns = r->peers->now_ns;
+    event.passive = r->passive || (r->hole != 0 && event.now_ns < r->yield_ns);
+    event.random = (uint32_t)rb_env_random(r->peers->options.env);
+    enum rb_err err = rb_raft_step(r->raft, &event, effects);
     if (err != RB_OK) {
         return err;
     }
-    v->term = v->group->term = effects->term;
-    v->vote = effects->vote;
-    v->commit = effects->commit_index;
-    v->timer_ns = effects->timer_ns;
+    r->term = r->group->term = effects->term;
+    r->vote = effects->vote;
+    r->commit = effects->commit_index;
+    r->timer_ns = effects->timer_ns;
     if (effects->write) {
-        take_writes(v, effects, entries, made);
+        update_tail(r, effects, entries, made);
     }
     if (effects->role_changed) {
-        take_role(v, effects);
+        set_role(r, effects);
     }
     /* A passive learner is silent: its owner may yet remove it, so it must not be promoted. */
-    bool silent = v->passive && !rb_raft_status(v->raft).voter;
+    bool silent = r->passive && !rb_raft_status(r->raft).voter;
     for (uint32_t i = 0; i < effects->message_count && !silent; i++) {
-        rb_js_peers_send(v->peers, v, &effects->messages[i]);
+        rb_js_peers_send(r->peers, r, &effects->messages[i]);
     }
     if (effects->snapshot_wanted) {
-        v->wants_snapshot = true;
-        v->snapshot_index = effects->snapshot_index;
+        r->wants_snapshot = true;
+        r->snapshot_index = effects->snapshot_index;
     }
     if (effects->returned.node != 0) {
-        v->returned = effects->returned;
+        r->returned = effects->returned;
     }
     if (effects->read_confirmed > 0) {
-        confirm_reads(v, effects);
+        confirm_reads(r, effects);
     }
     return RB_OK;
 }
 
-bool rb_js_replica_may_step(struct rb_js_replica *v)
+bool rb_js_replica_may_step(struct rb_js_replica *r)
 {
-    return may_step(v, 0) && rb_js_replica_grow(v);
+    return may_step(r, 0) && rb_js_replica_grow(r);
 }
 
-enum rb_err rb_js_replica_step(struct rb_js_replica *v, struct rb_raft_event event)
+enum rb_err rb_js_replica_step(struct rb_js_replica *r, struct rb_raft_event event)
 {
-    return may_step(v, 0) ? step(v, event, NULL) : RB_ERR_MEMORY;
+    return may_step(r, 0) ? step(r, event, NULL) : RB_ERR_MEMORY;
 }
 
 /* ---------------------------------------------------------------- messages */
 
 /* Makes entries of those that the log may lack. False: no memory. */
-static bool make_entries(struct rb_js_replica *v, const struct rb_js_message *message)
+static bool make_entries(struct rb_js_replica *r, const struct rb_js_message *message)
 {
-    struct rb_js_entry **made = v->peers->made;
+    struct rb_js_entry **made = r->peers->made;
     const struct rb_raft_message *raft = &message->raft;
     uint32_t known = 0;
     for (uint64_t index = raft->index + 1;
-         known < raft->entry_count && index <= v->group->last &&
-         (index <= v->commit || rb_js_tail_log.term(v, index) == message->entries[known].term);
+         known < raft->entry_count && index <= r->group->last &&
+         (index <= r->commit || rb_js_tail_log.term(r, index) == message->entries[known].term);
          index++) {
         made[known++] = NULL;
     }
     for (uint32_t i = known; i < raft->entry_count; i++) {
         struct rb_slice body = message->entries[i].body;
-        made[i] = group_new_entry(v->group, message->types[i], body.len, 0);
+        made[i] = group_new_entry(r->group, message->types[i], body.len, 0);
         if (made[i] == NULL) {
             while (i > known) {
-                group_free(v->group, made[--i]);
+                group_free(r->group, made[--i]);
             }
             return false;
         }
@@ -214,126 +214,126 @@ static bool make_entries(struct rb_js_replica *v, const struct rb_js_message *me
 
 /* Without its state a member must not be promoted, let alone lead. So it answers nobody, and only
  * learns who has a snapshot. */
-static void ask_for_state(struct rb_js_replica *v, const struct rb_raft_message *message)
+static void ask_for_state(struct rb_js_replica *r, const struct rb_raft_message *message)
 {
     if (message->kind == RB_RAFT_HEARTBEAT || message->kind == RB_RAFT_APPEND) {
-        v->leader = message->from;
-        v->wants_snapshot = true;
-        v->snapshot_index = rb_js_tail_base(v);
-        group_want_turn(v->group);
+        r->leader = message->from;
+        r->wants_snapshot = true;
+        r->snapshot_index = rb_js_tail_base(r);
+        group_want_turn(r->group);
     }
 }
 
-void rb_js_replica_take(struct rb_js_replica *v, struct rb_js_message *message)
+void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *message)
 {
     const struct rb_raft_message *raft = &message->raft;
-    if (replica_run(v) && v->lacks_state) {
-        ask_for_state(v, raft);
+    if (replica_run(r) && r->lacks_state) {
+        ask_for_state(r, raft);
         return;
     }
-    if (!replica_run(v) || !may_step(v, raft->entry_count)) {
+    if (!replica_run(r) || !may_step(r, raft->entry_count)) {
         return; /* lost, as on the way */
     }
-    if (raft->kind == RB_RAFT_CAMPAIGN_NOW && rb_js_replica_is_hurt(v)) {
+    if (raft->kind == RB_RAFT_CAMPAIGN_NOW && rb_js_replica_is_damaged(r)) {
         return; /* the leader offers it to another one */
     }
-    if (raft->kind == RB_RAFT_CAMPAIGN_NOW && raft->term >= v->term) {
-        v->given_ns = v->peers->now_ns;
-        v->given_term = raft->term + 1;
+    if (raft->kind == RB_RAFT_CAMPAIGN_NOW && raft->term >= r->term) {
+        r->given_ns = r->peers->now_ns;
+        r->given_term = raft->term + 1;
     }
-    group_want_turn(v->group);
-    if (v->leader.node == 0) {
-        rb_js_replica_heard(v, raft->from);
+    group_want_turn(r->group);
+    if (r->leader.node == 0) {
+        rb_js_replica_heard(r, raft->from);
     }
     if ((raft->kind == RB_RAFT_APPEND || raft->kind == RB_RAFT_HEARTBEAT) &&
-        raft->commit_index > v->told_commit) {
-        v->told_commit = raft->commit_index;
+        raft->commit_index > r->told_commit) {
+        r->told_commit = raft->commit_index;
     }
     if (raft->entry_count > 0 &&
-        (v->group->last - v->tail.given > BEHIND_MAX ||
-         (v->group->no_space && v->group->log_busy) || !make_entries(v, message))) {
+        (r->group->last - r->tail.given > BEHIND_MAX ||
+         (r->group->no_space && r->group->log_busy) || !make_entries(r, message))) {
         return;
     }
     enum rb_err err =
-        step(v, (struct rb_raft_event){ .kind = RB_RAFT_MESSAGE, .message = raft }, v->peers->made);
+        step(r, (struct rb_raft_event){ .kind = RB_RAFT_MESSAGE, .message = raft }, r->peers->made);
     for (uint32_t i = 0; i < raft->entry_count; i++) {
-        if (v->peers->made[i] != NULL) {
-            group_free(v->group, v->peers->made[i]);
+        if (r->peers->made[i] != NULL) {
+            group_free(r->group, r->peers->made[i]);
         }
     }
     if (err == RB_ERR_CORRUPT) {
-        rb_js_peers_complain(v->peers, "group %llu has less than it once confirmed",
-                             (unsigned long long)v->number);
-        v->renews = true;
+        rb_js_peers_complain(r->peers, "group %llu has less than it once confirmed",
+                             (unsigned long long)r->number);
+        r->renews = true;
     } else if (err != RB_OK && err != RB_ERR_MEMORY) {
-        rb_js_peers_complain(v->peers, "group %llu got a message that no member sends",
-                             (unsigned long long)v->number);
+        rb_js_peers_complain(r->peers, "group %llu got a message that no member sends",
+                             (unsigned long long)r->number);
     }
 }
 
 /* ---------------------------------------------------------------- new commands */
 
-/* Whether a majority of the voters has room for what makes a stream larger: a purge behind an entry
+/* Whether a majority of the voters has space for what makes a stream larger: a purge behind an entry
  * that nobody can store would never be committed. */
-static bool majority_has_room(struct rb_js_replica *v)
+static bool majority_has_space(struct rb_js_replica *r)
 {
     struct rb_raft_progress member;
     uint32_t voters = 0;
     uint32_t full = 0;
-    for (uint32_t i = 0; rb_raft_progress(v->raft, i, &member); i++) {
-        bool self = member.member.id.node == v->self.node;
-        const struct rb_js_link *link =
-            self ? NULL : rb_js_peers_link(v->peers, v->home_key, member.member.id.node);
+    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
+        bool self = member.member.id.node == r->self.node;
+        const struct rb_js_remote *remote =
+            self ? NULL : rb_js_peers_remote(r->peers, r->home_key, member.member.id.node);
         voters += member.member.voter;
-        full += member.member.voter && (self ? v->peers->full : link != NULL && link->full);
+        full += member.member.voter && (self ? r->peers->full : remote != NULL && remote->full);
     }
     return voters - full > voters / 2;
 }
 
 bool rb_js_replica_has_old_member(const struct rb_js_group *group)
 {
-    const struct rb_js_replica *v = group->replica;
+    const struct rb_js_replica *r = group->replica;
     struct rb_raft_progress member;
-    for (uint32_t i = 0; v != NULL && replica_run(v) && rb_raft_progress(v->raft, i, &member);
+    for (uint32_t i = 0; r != NULL && replica_run(r) && rb_raft_progress(r->raft, i, &member);
          i++) {
-        const struct rb_js_link *link =
-            rb_js_peers_link(v->peers, v->home_key, member.member.id.node);
-        if (link != NULL && link->lacks_parts) {
+        const struct rb_js_remote *remote =
+            rb_js_peers_remote(r->peers, r->home_key, member.member.id.node);
+        if (remote != NULL && remote->lacks_parts) {
             return true;
         }
     }
     return false;
 }
 
-enum rb_err rb_js_replica_refuse(struct rb_js_replica *v, uint8_t type, size_t bytes)
+enum rb_err rb_js_replica_refuse(struct rb_js_replica *r, uint8_t type, size_t bytes)
 {
-    if (!v->leads) {
+    if (!r->leads) {
         return RB_ERR_LEADER;
     }
-    if (bytes > v->peers->body_max) {
+    if (bytes > r->peers->body_max) {
         return RB_ERR_LIMIT;
     }
-    if (type == RB_COMMAND_BATCH_PART && rb_js_replica_has_old_member(v->group)) {
-        rb_js_peers_complain(v->peers,
+    if (type == RB_COMMAND_BATCH_PART && rb_js_replica_has_old_member(r->group)) {
+        rb_js_peers_complain(r->peers,
                              "group %llu takes no atomic batch above max_payload until all its "
                              "servers are newer than 0.2.0",
-                             (unsigned long long)v->number);
+                             (unsigned long long)r->number);
         return RB_ERR_LIMIT;
     }
-    if (group_grows(type) && v->peers->some_full && !majority_has_room(v)) {
-        rb_js_peers_complain(v->peers,
+    if (group_grows(type) && r->peers->some_full && !majority_has_space(r)) {
+        rb_js_peers_complain(r->peers,
                              "group %llu takes no messages: the disks of a majority are full",
-                             (unsigned long long)v->number);
+                             (unsigned long long)r->number);
         return RB_ERR_SPACE;
     }
-    return group_grows(type) && v->group->no_space ? RB_ERR_SPACE : RB_OK;
+    return group_grows(type) && r->group->no_space ? RB_ERR_SPACE : RB_OK;
 }
 
 /* The commands that go to raft together; they stay in the queue until raft has taken them. */
-static uint32_t collect(struct rb_js_replica *v)
+static uint32_t collect(struct rb_js_replica *r)
 {
-    struct rb_js_group *group = v->group;
-    struct rb_js_peers *p = v->peers;
+    struct rb_js_group *group = r->group;
+    struct rb_js_peers *p = r->peers;
     uint32_t count = 0;
     uint64_t bytes = 0;
     for (struct rb_js_entry *entry = group->unsent;
@@ -342,7 +342,7 @@ static uint32_t collect(struct rb_js_replica *v)
         if (group_grows(entry->type) &&
             (first ? group_has_to_wait(group, entry)
                    : group->options.pace != NULL &&
-                         !rb_js_pace_takes(group->options.pace, bytes + entry->body_bytes))) {
+                         !rb_js_pace_allows(group->options.pace, bytes + entry->body_bytes))) {
             break;
         }
         bytes += entry->body_bytes;
@@ -355,59 +355,59 @@ static uint32_t collect(struct rb_js_replica *v)
     return count;
 }
 
-void rb_js_replica_propose(struct rb_js_replica *v)
+void rb_js_replica_propose(struct rb_js_replica *r)
 {
-    struct rb_js_group *group = v->group;
-    for (uint32_t i = 0; i < BATCHES_MAX && v->leads && group->unsent != NULL; i++) {
-        uint32_t count = v->tail.given < group->last ? 0 : collect(v);
-        if (count == 0 || !may_step(v, count)) {
-            v->queue_waits = true;
+    struct rb_js_group *group = r->group;
+    for (uint32_t i = 0; i < BATCHES_MAX && r->leads && group->unsent != NULL; i++) {
+        uint32_t count = r->tail.given < group->last ? 0 : collect(r);
+        if (count == 0 || !may_step(r, count)) {
+            r->queue_waits = true;
             group_want_turn(group);
             return;
         }
         struct rb_raft_event event = { .kind = RB_RAFT_PROPOSE,
-                                       .entries = v->peers->proposed,
+                                       .entries = r->peers->proposed,
                                        .entry_count = count };
-        if (step(v, event, v->peers->made) != RB_OK) {
+        if (step(r, event, r->peers->made) != RB_OK) {
             return; /* a transfer is under way: raft's timer ends it */
         }
         while (count-- > 0) {
-            struct rb_js_entry *entry = group_take_queued(group);
+            struct rb_js_entry *entry = group_dequeue(group);
             entry->write.in_flight = false;
         }
-        (void)rb_js_tail_write(v);
+        (void)rb_js_tail_write(r);
     }
 }
 
 /* ---------------------------------------------------------------- commands applied */
 
-static void end_entry(struct rb_js_replica *v, struct rb_js_entry *entry)
+static void end_entry(struct rb_js_replica *r, struct rb_js_entry *entry)
 {
     if (entry->mine) {
-        struct rb_js_group *group = v->group;
+        struct rb_js_group *group = r->group;
         if (group->options.commit_ns != NULL) {
-            rb_histogram_add(group->options.commit_ns, v->peers->now_ns > entry->proposed_ns
-                                                           ? v->peers->now_ns - entry->proposed_ns
+            rb_histogram_add(group->options.commit_ns, r->peers->now_ns > entry->proposed_ns
+                                                           ? r->peers->now_ns - entry->proposed_ns
                                                            : 0);
         }
-        replica_unlink(v, entry);
+        replica_unlink(r, entry);
         entry->mine = false;
     }
-    rb_js_tail_release(v, entry);
+    rb_js_tail_release(r, entry);
 }
 
 /* An entry that was read back, as one that can be suspended. NULL: no memory, or not known. */
-static struct rb_js_entry *copy_item(struct rb_js_replica *v, uint64_t index,
+static struct rb_js_entry *copy_item(struct rb_js_replica *r, uint64_t index,
                                      const struct rb_js_item *item)
 {
     struct rb_command command;
     if (rb_command_decode(item->type, item->body, &command) != RB_OK) {
-        rb_js_replica_fail(v, "an entry of its log is not known to this version");
+        rb_js_replica_fail(r, "an entry of its log is not known to this version");
         return NULL;
     }
-    struct rb_js_entry *entry = group_new_entry(v->group, item->type, item->body.len, 0);
+    struct rb_js_entry *entry = group_new_entry(r->group, item->type, item->body.len, 0);
     if (entry == NULL) {
-        v->short_of_memory = true;
+        r->short_of_memory = true;
         return NULL;
     }
     rb_list_init(&entry->link);
@@ -418,15 +418,15 @@ static struct rb_js_entry *copy_item(struct rb_js_replica *v, uint64_t index,
 }
 
 /* False: the next command has to wait. */
-static bool apply_next(struct rb_js_replica *v)
+static bool apply_next(struct rb_js_replica *r)
 {
-    struct rb_js_group *group = v->group;
+    struct rb_js_group *group = r->group;
     struct rb_js_item item;
     uint64_t index = group->applied + 1;
-    enum rb_err err = rb_js_tail_item(v, index, &item);
+    enum rb_err err = rb_js_tail_item(r, index, &item);
     if (err == RB_ERR_CORRUPT) {
-        v->hole = index;
-        v->renews = v->renews || rb_js_replica_alone(group);
+        r->hole = index;
+        r->renews = r->renews || rb_js_replica_alone(group);
     }
     if (err != RB_OK) {
         return false;
@@ -435,66 +435,66 @@ static bool apply_next(struct rb_js_replica *v)
         group->applied = index;
         return true;
     }
-    struct rb_js_entry *entry = item.entry != NULL ? item.entry : copy_item(v, index, &item);
+    struct rb_js_entry *entry = item.entry != NULL ? item.entry : copy_item(r, index, &item);
     if (entry == NULL) {
         return false;
     }
     rb_js_group_apply(group, entry);
     if (!group->suspended) {
-        end_entry(v, entry);
+        end_entry(r, entry);
     }
     return true;
 }
 
 /* Invariant 2. */
-static void apply_committed(struct rb_js_replica *v)
+static void apply_committed(struct rb_js_replica *r)
 {
-    struct rb_js_group *group = v->group;
-    uint64_t durable = rb_raft_status(v->raft).durable_index;
-    uint64_t committed = v->commit < durable ? v->commit : durable;
+    struct rb_js_group *group = r->group;
+    uint64_t durable = rb_raft_status(r->raft).durable_index;
+    uint64_t committed = r->commit < durable ? r->commit : durable;
     group->committed = committed > group->committed ? committed : group->committed;
     for (uint32_t i = 0; group->applied < group->committed && !group_stands(group); i++) {
         if (i == APPLY_MAX) {
             group_want_turn(group);
             return;
         }
-        if (!apply_next(v) || group->stopped) {
+        if (!apply_next(r) || group->stopped) {
             return;
         }
     }
 }
 
-void rb_js_replica_resume(struct rb_js_replica *v, const void *outcome)
+void rb_js_replica_resume(struct rb_js_replica *r, const void *outcome)
 {
-    struct rb_js_group *group = v->group;
+    struct rb_js_group *group = r->group;
     struct rb_js_entry *entry = group->suspended_entry;
     group->suspended = false;
     group->suspended_entry = NULL;
     group_want_turn(group);
     group_tell(entry, RB_OK, outcome);
-    end_entry(v, entry);
+    end_entry(r, entry);
 }
 
 /* ---------------------------------------------------------------- the owner is told */
 
-static void end_undone(struct rb_js_replica *v, enum rb_err err)
+static void end_undone(struct rb_js_replica *r, enum rb_err err)
 {
-    for (struct rb_list *link; (link = rb_list_pop(&v->undone)) != NULL;) {
+    for (struct rb_list *link; (link = rb_list_pop(&r->undone)) != NULL;) {
         struct rb_js_entry *entry = group_entry_of(link);
         entry->mine = false;
         group_tell(entry, entry->waits && err == RB_ERR_LEADER ? RB_ERR_TIMEOUT : err, NULL);
-        rb_js_tail_release(v, entry);
+        rb_js_tail_release(r, entry);
     }
 }
 
 /* Reads whose state is there, or all of them with an error. */
-static void end_reads(struct rb_js_replica *v, enum rb_err err)
+static void end_reads(struct rb_js_replica *r, enum rb_err err)
 {
     struct rb_list ended;
     rb_list_init(&ended);
-    for (struct rb_list *at = v->reads.next, *next; at != &v->reads; at = next) {
+    for (struct rb_list *at = r->reads.next, *next; at != &r->reads; at = next) {
         next = at->next;
-        if (err != RB_OK || RB_CONTAINER(at, struct rb_js_read, link)->index <= v->group->applied) {
+        if (err != RB_OK || RB_CONTAINER(at, struct rb_js_read, link)->index <= r->group->applied) {
             rb_list_remove(at);
             rb_list_append(&ended, at);
         }
@@ -505,255 +505,255 @@ static void end_reads(struct rb_js_replica *v, enum rb_err err)
     }
 }
 
-static void tell_owner(struct rb_js_replica *v)
+static void tell_owner(struct rb_js_replica *r)
 {
-    struct rb_js_group *group = v->group;
-    end_undone(v, RB_ERR_LEADER);
-    if (v->told && !v->leads) {
-        v->told = false;
+    struct rb_js_group *group = r->group;
+    end_undone(r, RB_ERR_LEADER);
+    if (r->told && !r->leads) {
+        r->told = false;
         rb_js_group_fail_unsent(group, RB_ERR_LEADER);
-        end_reads(v, RB_ERR_LEADER);
-        v->hooks.lead(group->options.owner, false);
+        end_reads(r, RB_ERR_LEADER);
+        r->hooks.lead(group->options.owner, false);
     }
-    bool hurt = rb_js_replica_is_hurt(v);
-    if (!group->stopped && !v->leads && v->role == RB_RAFT_LEADER && !v->renews && !hurt &&
-        group->applied >= v->own_index) {
-        v->leads = v->told = true;
-        v->hooks.lead(group->options.owner, true);
+    bool damaged = rb_js_replica_is_damaged(r);
+    if (!group->stopped && !r->leads && r->role == RB_RAFT_LEADER && !r->renews && !damaged &&
+        group->applied >= r->own_index) {
+        r->leads = r->told = true;
+        r->hooks.lead(group->options.owner, true);
     }
-    end_reads(v, RB_OK);
+    end_reads(r, RB_OK);
     /* An entry that is not committed may yet be replaced. */
-    bool stands = v->hole == group->applied + 1 && v->hole <= v->commit;
-    if (hurt && (v->hurt || stands) && !v->wants_snapshot) {
-        v->wants_snapshot = true;
-        v->snapshot_index = group->applied;
+    bool stands = r->hole == group->applied + 1 && r->hole <= r->commit;
+    if (damaged && (r->damaged || stands) && !r->wants_snapshot) {
+        r->wants_snapshot = true;
+        r->snapshot_index = group->applied;
     }
-    if (!group->stopped && v->wants_snapshot && v->leader.node != 0 &&
-        v->leader.node != v->self.node && v->peers->now_ns >= v->ask_ns) {
-        v->wants_snapshot = false;
-        v->ask_ns = v->peers->now_ns + v->peers->options.election_ns;
-        v->hooks.want_snapshot(group->options.owner, v->leader, v->snapshot_index);
+    if (!group->stopped && r->wants_snapshot && r->leader.node != 0 &&
+        r->leader.node != r->self.node && r->peers->now_ns >= r->ask_ns) {
+        r->wants_snapshot = false;
+        r->ask_ns = r->peers->now_ns + r->peers->options.election_ns;
+        r->hooks.want_snapshot(group->options.owner, r->leader, r->snapshot_index);
     }
 }
 
 /* ---------------------------------------------------------------- members */
 
-static bool has_enough(const struct rb_js_replica *v)
+static bool has_enough(const struct rb_js_replica *r)
 {
     struct rb_raft_progress member;
     uint32_t count = 0;
-    for (uint32_t i = 0; rb_raft_progress(v->raft, i, &member); i++) {
+    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
         count += member.member.voter;
     }
-    return v->voters_max != 0 && count >= v->voters_max;
+    return r->voters_max != 0 && count >= r->voters_max;
 }
 
 /* The group goes quiet without a learner that does not answer. Nothing else would wake it for one whose
  * server is there, and whose last answer was lost. */
-static void wake_for(struct rb_js_replica *v, const struct rb_raft_progress *learner)
+static void wake_for(struct rb_js_replica *r, const struct rb_raft_progress *learner)
 {
-    const struct rb_js_link *link =
-        rb_js_peers_link(v->peers, v->home_key, learner->member.id.node);
-    if (learner->match_index < v->group->last && link != NULL && !link->silent) {
-        (void)!rb_js_replica_step(v, (struct rb_raft_event){ .kind = RB_RAFT_WAKE });
+    const struct rb_js_remote *remote =
+        rb_js_peers_remote(r->peers, r->home_key, learner->member.id.node);
+    if (learner->match_index < r->group->last && remote != NULL && !remote->silent) {
+        (void)!rb_js_replica_step(r, (struct rb_raft_event){ .kind = RB_RAFT_WAKE });
     }
 }
 
 /* Learners become voters as soon as raft allows it. A replica that lost something comes back as one. */
-static void tend_members(struct rb_js_replica *v)
+static void tend_members(struct rb_js_replica *r)
 {
     struct rb_raft_progress member;
-    if (v->role != RB_RAFT_LEADER) {
-        v->returned = nobody; /* by this member's next lead it may be a voter */
+    if (r->role != RB_RAFT_LEADER) {
+        r->returned = nobody; /* by this member's next lead it may be a voter */
     }
-    if (!v->leads || v->group->unsent != NULL) {
+    if (!r->leads || r->group->unsent != NULL) {
         return; /* commands in the queue know their indexes already */
     }
-    if (v->returned.node != 0) {
-        struct rb_raft_event event = { .kind = RB_RAFT_CHANGE, .member = { v->returned, false } };
-        v->learner_count +=
-            rb_js_replica_step(v, event) == RB_OK; /* else its next answer names it */
-        v->returned = nobody;
+    if (r->returned.node != 0) {
+        struct rb_raft_event event = { .kind = RB_RAFT_CHANGE, .member = { r->returned, false } };
+        r->learner_count +=
+            rb_js_replica_step(r, event) == RB_OK; /* else its next answer names it */
+        r->returned = nobody;
     }
-    if (v->peers->now_ns < v->change_ns) {
+    if (r->peers->now_ns < r->change_ns) {
         return;
     }
-    v->change_ns = v->peers->now_ns + v->peers->options.election_ns;
-    v->learner_count = 0;
-    for (uint32_t i = 0; !has_enough(v) && rb_raft_progress(v->raft, i, &member); i++) {
+    r->change_ns = r->peers->now_ns + r->peers->options.election_ns;
+    r->learner_count = 0;
+    for (uint32_t i = 0; !has_enough(r) && rb_raft_progress(r->raft, i, &member); i++) {
         if (!member.member.voter) {
-            v->learner_count++;
+            r->learner_count++;
             member.member.voter = true;
             struct rb_raft_event event = { .kind = RB_RAFT_CHANGE, .member = member.member };
-            if (rb_js_replica_step(v, event) == RB_OK) {
+            if (rb_js_replica_step(r, event) == RB_OK) {
                 return;
             }
-            wake_for(v, &member);
+            wake_for(r, &member);
         }
     }
 }
 
 /* ---------------------------------------------------------------- the turn */
 
-static void step_raft(struct rb_js_replica *v)
+static void step_raft(struct rb_js_replica *r)
 {
     struct rb_raft_mark mark;
-    if (!may_step(v, 0)) {
+    if (!may_step(r, 0)) {
         return;
     }
-    if (rb_js_tail_durable(v, &mark)) {
-        (void)!step(v, (struct rb_raft_event){ .kind = RB_RAFT_DURABLE, .mark = mark }, NULL);
+    if (rb_js_tail_durable(r, &mark)) {
+        (void)!step(r, (struct rb_raft_event){ .kind = RB_RAFT_DURABLE, .mark = mark }, NULL);
     }
-    rb_js_replica_propose(v);
-    tend_members(v);
+    rb_js_replica_propose(r);
+    tend_members(r);
     for (uint32_t i = 0; i < TURNS_MAX; i++) {
-        if (rb_js_replica_step(v, (struct rb_raft_event){ .kind = RB_RAFT_TURN }) != RB_OK ||
-            !v->peers->effects.more) {
+        if (rb_js_replica_step(r, (struct rb_raft_event){ .kind = RB_RAFT_TURN }) != RB_OK ||
+            !r->peers->effects.more) {
             return;
         }
     }
-    group_want_turn(v->group);
+    group_want_turn(r->group);
 }
 
-static void arm(struct rb_js_replica *v)
+static void arm(struct rb_js_replica *r)
 {
-    struct rb_js_peers *p = v->peers;
-    uint64_t due = v->timer_ns;
-    if (v->role == RB_RAFT_LEADER && due != RB_RAFT_NO_TIMER) {
+    struct rb_js_peers *p = r->peers;
+    uint64_t due = r->timer_ns;
+    if (r->role == RB_RAFT_LEADER && due != RB_RAFT_NO_TIMER) {
         uint64_t grid_ns = p->options.heartbeat_ns / 4; /* so that heartbeats share frames */
         due += grid_ns - due % grid_ns;
     }
-    if (v->leads && v->learner_count > 0 && v->change_ns < due) {
-        due = v->change_ns;
+    if (r->leads && r->learner_count > 0 && r->change_ns < due) {
+        due = r->change_ns;
     }
-    if (v->heir != 0 && v->heir_ns < due) {
-        due = v->heir_ns;
+    if (r->heir != 0 && r->heir_ns < due) {
+        due = r->heir_ns;
     }
-    if (rb_js_replica_is_hurt(v) && p->now_ns + p->options.election_ns < due) {
+    if (rb_js_replica_is_damaged(r) && p->now_ns + p->options.election_ns < due) {
         due = p->now_ns + p->options.election_ns;
     }
-    if (v->short_of_memory && p->now_ns + RB_JS_GROUP_RETRY_NS < due) {
+    if (r->short_of_memory && p->now_ns + RB_JS_GROUP_RETRY_NS < due) {
         due = p->now_ns + RB_JS_GROUP_RETRY_NS;
     }
-    v->short_of_memory = false;
+    r->short_of_memory = false;
     if (due == RB_RAFT_NO_TIMER) {
-        rb_wheel_disarm(&p->wheel, &v->timer);
-        rb_js_replica_shrink(v);
+        rb_wheel_disarm(&p->wheel, &r->timer);
+        rb_js_replica_shrink(r);
     } else {
-        rb_wheel_arm(&p->wheel, &v->timer, due);
+        rb_wheel_arm(&p->wheel, &r->timer, due);
     }
 }
 
-bool rb_js_replica_turn(struct rb_js_replica *v)
+bool rb_js_replica_turn(struct rb_js_replica *r)
 {
-    v->fetched = false;
-    if (v->phase != RB_JS_REPLICA_RUN && !rb_js_replica_opens(v)) {
+    r->fetched = false;
+    if (r->phase != RB_JS_REPLICA_RUN && !rb_js_replica_opens(r)) {
         return true;
     }
-    if (v->renews) {
-        rb_js_replica_renew(v);
-        tell_owner(v);
+    if (r->renews) {
+        rb_js_replica_renew(r);
+        tell_owner(r);
         return true;
     }
-    v->queue_waits = false;
-    rb_js_replica_pass_on(v);
-    step_raft(v);
-    if (rb_js_tail_write(v) == RB_ERR_INVALID) {
-        rb_js_replica_fail(v, "an entry is longer than this server's log takes");
+    r->queue_waits = false;
+    rb_js_replica_pass_on(r);
+    step_raft(r);
+    if (rb_js_tail_write(r) == RB_ERR_INVALID) {
+        rb_js_replica_fail(r, "an entry is longer than this server's log takes");
         return true;
     }
-    v->group->log_busy = v->group->log_busy || v->queue_waits;
-    if (rb_js_replica_is_hurt(v)) {
-        rb_js_replica_give_way(v);
+    r->group->log_busy = r->group->log_busy || r->queue_waits;
+    if (rb_js_replica_is_damaged(r)) {
+        rb_js_replica_give_way(r);
     }
-    apply_committed(v);
-    if (!v->group->stopped) {
-        tell_owner(v);
+    apply_committed(r);
+    if (!r->group->stopped) {
+        tell_owner(r);
     }
-    if (!v->group->stopped) {
-        rb_js_replica_watch(v);
-        rb_js_tail_trim(v);
-        arm(v);
+    if (!r->group->stopped) {
+        rb_js_replica_watch(r);
+        rb_js_tail_trim(r);
+        arm(r);
     }
     return true;
 }
 
-void rb_js_replica_written(struct rb_js_replica *v, struct rb_js_entry *entry)
+void rb_js_replica_written(struct rb_js_replica *r, struct rb_js_entry *entry)
 {
     enum rb_err err = entry->write.err;
-    rb_js_tail_written(v, entry);
-    if (v->group->stopped) {
+    rb_js_tail_written(r, entry);
+    if (r->group->stopped) {
         return;
     }
     if (err != RB_OK) {
-        rb_js_group_stop(v->group, err);
+        rb_js_group_stop(r->group, err);
     } else {
-        group_want_turn(v->group);
+        group_want_turn(r->group);
     }
 }
 
 /* ---------------------------------------------------------------- the end */
 
 /* group->stopped is set: nothing is applied any more, and raft gets no event. */
-void rb_js_replica_stop(struct rb_js_replica *v)
+void rb_js_replica_stop(struct rb_js_replica *r)
 {
-    struct rb_js_group *group = v->group;
+    struct rb_js_group *group = r->group;
     enum rb_err err = group->stopped_by;
     struct rb_js_entry *unfinished = group->suspended ? group->suspended_entry : NULL;
-    bool told = v->told;
+    bool told = r->told;
     group->suspended = false;
     group->suspended_entry = NULL;
-    v->leads = v->told = false;
-    v->role = RB_RAFT_FOLLOWER;
-    v->peers->sums_due = true;
-    rb_wheel_disarm(&v->peers->wheel, &v->timer);
+    r->leads = r->told = false;
+    r->role = RB_RAFT_FOLLOWER;
+    r->peers->sums_due = true;
+    rb_wheel_disarm(&r->peers->wheel, &r->timer);
     rb_js_group_fail_unsent(group, err);
     if (unfinished != NULL && !unfinished->mine) {
-        rb_js_tail_release(v, unfinished);
+        rb_js_tail_release(r, unfinished);
     }
     for (struct rb_list *link; (link = group->pending.next) != &group->pending;) {
-        replica_unlink(v, group_entry_of(link));
-        rb_list_append(&v->undone, link);
+        replica_unlink(r, group_entry_of(link));
+        rb_list_append(&r->undone, link);
     }
-    end_undone(v, err);
-    end_reads(v, err);
+    end_undone(r, err);
+    end_reads(r, err);
     if (told) {
-        v->hooks.lead(group->options.owner, false);
+        r->hooks.lead(group->options.owner, false);
     }
 }
 
-void rb_js_replica_fail(struct rb_js_replica *v, const char *why)
+void rb_js_replica_fail(struct rb_js_replica *r, const char *why)
 {
-    if (!v->group->stopped) {
-        rb_js_group_stop(v->group, RB_ERR_CORRUPT);
-        v->hooks.failed(v->group->options.owner, why);
+    if (!r->group->stopped) {
+        rb_js_group_stop(r->group, RB_ERR_CORRUPT);
+        r->hooks.failed(r->group->options.owner, why);
     }
 }
 
 /* The power is lost: writes in flight get no event. */
-void rb_js_replica_abandon(struct rb_js_replica *v)
+void rb_js_replica_abandon(struct rb_js_replica *r)
 {
-    v->told = false; /* nobody is there to be told */
-    rb_js_replica_stop(v);
-    rb_js_tail_free(v, true);
-    v->tail.first = v->group->last + 1;
-    v->group->pending_count = 0;
-    v->tail.writes_done = v->tail.writes;
+    r->told = false; /* nobody is there to be told */
+    rb_js_replica_stop(r);
+    rb_js_tail_free(r, true);
+    r->tail.first = r->group->last + 1;
+    r->group->pending_count = 0;
+    r->tail.writes_done = r->tail.writes;
 }
 
-void rb_js_replica_free(struct rb_js_replica *v)
+void rb_js_replica_free(struct rb_js_replica *r)
 {
-    struct rb_js_peers *p = v->peers;
-    rb_wheel_disarm(&p->wheel, &v->timer);
-    rb_js_fetch_forget(v);
-    rb_js_peers_forget(p, v);
-    rb_list_remove(&v->fetch_link);
-    bool found = rb_map_remove(&p->groups, rb_js_frame_mark(v->number, 0), v);
+    struct rb_js_peers *p = r->peers;
+    rb_wheel_disarm(&p->wheel, &r->timer);
+    rb_js_fetch_forget(r);
+    rb_js_peers_forget(p, r);
+    rb_list_remove(&r->fetch_link);
+    bool found = rb_map_remove(&p->groups, rb_js_frame_mark(r->number, 0), r);
     rb_assert(found);
-    rb_js_tail_free(v, false);
-    rb_js_opening_free(v);
+    rb_js_tail_free(r, false);
+    rb_js_opening_free(r);
     p->sums_due = true;
-    v->group->replica = NULL;
-    rb_free(p->options.budget, v->raft, v->raft_bytes);
-    rb_free(p->options.budget, v, sizeof(*v));
+    r->group->replica = NULL;
+    rb_free(p->options.budget, r->raft, r->raft_bytes);
+    rb_free(p->options.budget, r, sizeof(*r));
 }

@@ -85,7 +85,7 @@ uint64_t rb_js_replica_incarnation(struct rb_slice vote);
 bool rb_js_replica_only(struct rb_wal *log, const struct rb_wal_group_info *info,
                         struct rb_slice members, uint64_t incarnation);
 
-struct rb_js_replica_status {
+struct rb_js_group_status {
     bool leads;                     /* may propose */
     struct rb_raft_id self, leader; /* all zero: not known */
     uint64_t term, commit_index;
@@ -94,11 +94,11 @@ struct rb_js_replica_status {
     bool voter;            /* and its log has no damaged entry that is still to be applied */
     uint64_t given_ns; /* when the leader before gave it the lead of this term; 0: none did */
     bool quiet;
-    bool hurt;     /* rb_js_replica_hurt() */
+    bool damaged;  /* rb_js_replica_mark_damaged() */
     bool changing; /* the last change of members is not committed: another leader may not have it */
 };
 /** Of a group of one: it leads. */
-struct rb_js_replica_status rb_js_replica_status(const struct rb_js_group *group);
+struct rb_js_group_status rb_js_group_status(const struct rb_js_group *group);
 /** A member's log and vote. */
 struct rb_js_replica_log {
     bool runs;      /* false: the member is being opened, or has stopped */
@@ -116,11 +116,11 @@ struct rb_js_replica_log rb_js_replica_log(const struct rb_js_group *group);
  */
 RB_MUST_CHECK enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number);
 /** The `i`th member; false: there are fewer. What they have confirmed is only known to the leader. */
-bool rb_js_replica_member(const struct rb_js_group *group, uint32_t i,
-                          struct rb_raft_progress *ret_progress);
-/** The member on that node; false: there is none. */
-bool rb_js_replica_find(const struct rb_js_group *group, uint64_t node,
+bool rb_js_group_member(const struct rb_js_group *group, uint32_t i,
                         struct rb_raft_progress *ret_progress);
+/** The member on that node; false: there is none. */
+bool rb_js_group_find(const struct rb_js_group *group, uint64_t node,
+                      struct rb_raft_progress *ret_progress);
 
 /* Requests to the leader. RB_ERR_LEADER: it is elsewhere. RB_ERR_BUSY: another change or a transfer
  * is under way. The others as RB_RAFT_CHANGE has them. */
@@ -161,7 +161,7 @@ struct rb_js_read {
     void (*done)(struct rb_js_read *read, enum rb_err err);
 };
 /** A majority confirms that this member still leads. In a group of one done() comes at once. */
-RB_MUST_CHECK enum rb_err rb_js_replica_read(struct rb_js_group *group, struct rb_js_read *read);
+RB_MUST_CHECK enum rb_err rb_js_group_read(struct rb_js_group *group, struct rb_js_read *read);
 
 /** The place of a snapshot: the state that a member has applied. */
 struct rb_js_replica_point {
@@ -175,7 +175,7 @@ RB_MUST_CHECK enum rb_err rb_js_replica_point(const struct rb_js_group *group,
  * The owner's state lacks something that commands made, because of damage. The member still votes and
  * confirms. But it does not lead, unless no other one votes, and wants a snapshot until restore().
  */
-void rb_js_replica_hurt(struct rb_js_group *group);
+void rb_js_replica_mark_damaged(struct rb_js_group *group);
 /**
  * Whether a snapshot can take the place of the group's state. RB_ERR_STALE: the group has applied more, or needs a
  * newer one; RB_ERR_BUSY: a command is suspended, or the group is being opened; RB_ERR_MEMORY.
@@ -196,4 +196,4 @@ void rb_js_replica_keep(struct rb_js_group *group, uint64_t index);
  * How far the log may be trimmed when a checkpoint has everything up to `through`: less while members
  * that are heard of fetch entries, unless the log is half full.
  */
-uint64_t rb_js_replica_trim(const struct rb_js_group *group, uint64_t through);
+uint64_t rb_js_group_trim(const struct rb_js_group *group, uint64_t through);

@@ -1,6 +1,6 @@
 /* replica_inside.h - a group of several members and the home that has it, as the files of src/js/group
  * see them: replica.c (steps of raft, commands applied), replica_open.c, replica_ask.c, tail.c (the log
- * of the group), fetch.c (reads), peers.c, peers_send.c, peers_take.c, peers_clock.c, peers_known.c. */
+ * of the group), fetch.c (reads), peers.c, peers_send.c, peers_receive.c, peers_clock.c, peers_known.c. */
 #pragma once
 
 #include "base/map.h"
@@ -103,7 +103,7 @@ struct rb_js_replica {
     bool queue_waits; /* for the log's next writes */
     bool wants_snapshot, short_of_memory;
     uint64_t kept;  /* rb_js_replica_keep() */
-    bool hurt;      /* the owner's state lacks something */
+    bool damaged;   /* the owner's state lacks something */
     uint32_t moves; /* how often another member was asked to take the lead for that */
     uint64_t hole;  /* the first entry that is not applied and that the log cannot read; 0: none */
     uint64_t yield_ns;             /* with a hole: until then it does not campaign */
@@ -124,104 +124,104 @@ struct rb_js_replica {
 };
 
 /** Memory for `count` more entries, before raft is asked. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_tail_reserve(struct rb_js_replica *v, uint32_t count);
-void rb_js_tail_begin(struct rb_js_replica *v, uint64_t last);
+RB_MUST_CHECK enum rb_err rb_js_tail_reserve(struct rb_js_replica *r, uint32_t count);
+void rb_js_tail_begin(struct rb_js_replica *r, uint64_t last);
 /** Adds the next entry, which belongs to the tail from now on. */
-void rb_js_tail_add(struct rb_js_replica *v, struct rb_js_entry *entry, uint64_t term);
+void rb_js_tail_add(struct rb_js_replica *r, struct rb_js_entry *entry, uint64_t term);
 /** Removes entries from `from` on; own commands among them go to `undone`. */
-void rb_js_tail_cut(struct rb_js_replica *v, uint64_t from);
+void rb_js_tail_cut(struct rb_js_replica *r, uint64_t from);
 /** All entries are gone; the next one is `index` + 1. */
-void rb_js_tail_install(struct rb_js_replica *v, uint64_t index, uint64_t term);
+void rb_js_tail_install(struct rb_js_replica *r, uint64_t index, uint64_t term);
 /** Gives waiting records and entries to the log, as far as it takes them. */
-enum rb_err rb_js_tail_write(struct rb_js_replica *v);
-void rb_js_tail_written(struct rb_js_replica *v, struct rb_js_entry *entry);
+enum rb_err rb_js_tail_write(struct rb_js_replica *r);
+void rb_js_tail_written(struct rb_js_replica *r, struct rb_js_entry *entry);
 /** What has become durable since the last call; false: nothing. */
-bool rb_js_tail_durable(struct rb_js_replica *v, struct rb_raft_mark *ret_mark);
+bool rb_js_tail_durable(struct rb_js_replica *r, struct rb_raft_mark *ret_mark);
 /** RB_ERR_BUSY: being read; the group gets a turn then. RB_ERR_CORRUPT: lost. RB_ERR_MISSING. */
-enum rb_err rb_js_tail_item(struct rb_js_replica *v, uint64_t index, struct rb_js_item *ret_item);
+enum rb_err rb_js_tail_item(struct rb_js_replica *r, uint64_t index, struct rb_js_item *ret_item);
 /** Lets go of entries that nobody needs, and of others when they are too many bytes. */
-void rb_js_tail_trim(struct rb_js_replica *v);
+void rb_js_tail_trim(struct rb_js_replica *r);
 /** Frees an entry if nobody refers to it. */
-void rb_js_tail_release(struct rb_js_replica *v, struct rb_js_entry *entry);
+void rb_js_tail_release(struct rb_js_replica *r, struct rb_js_entry *entry);
 /** `power_lost`: also those whose writes have no event. */
-void rb_js_tail_free(struct rb_js_replica *v, bool power_lost);
+void rb_js_tail_free(struct rb_js_replica *r, bool power_lost);
 /** Where the group's log begins: entries up to here are gone. */
-uint64_t rb_js_tail_base(const struct rb_js_replica *v);
+uint64_t rb_js_tail_base(const struct rb_js_replica *r);
 extern const struct rb_raft_log rb_js_tail_log;
 
 /** Takes an own command out of `pending`. Its write may still be in flight, and is not counted twice. */
-static inline void replica_unlink(struct rb_js_replica *v, struct rb_js_entry *entry)
+static inline void replica_unlink(struct rb_js_replica *r, struct rb_js_entry *entry)
 {
-    group_unlink(v->group, entry);
+    group_unlink(r->group, entry);
     entry->sent_ns = 0;
 }
 
 /* ---------------------------------------------------------------- replica.c */
 
 /** Why a command is refused; RB_OK: it is not. */
-enum rb_err rb_js_replica_refuse(struct rb_js_replica *v, uint8_t type, size_t bytes);
+enum rb_err rb_js_replica_refuse(struct rb_js_replica *r, uint8_t type, size_t bytes);
 /** Gives commands of the queue to raft, as many as the log and raft take. */
-void rb_js_replica_propose(struct rb_js_replica *v);
-bool rb_js_replica_turn(struct rb_js_replica *v);
-void rb_js_replica_written(struct rb_js_replica *v, struct rb_js_entry *entry);
-void rb_js_replica_resume(struct rb_js_replica *v, const void *outcome);
-void rb_js_replica_stop(struct rb_js_replica *v);
-void rb_js_replica_abandon(struct rb_js_replica *v);
-void rb_js_replica_free(struct rb_js_replica *v);
-void rb_js_replica_fail(struct rb_js_replica *v, const char *why);
-void rb_js_replica_take(struct rb_js_replica *v, struct rb_js_message *message);
+void rb_js_replica_propose(struct rb_js_replica *r);
+bool rb_js_replica_turn(struct rb_js_replica *r);
+void rb_js_replica_written(struct rb_js_replica *r, struct rb_js_entry *entry);
+void rb_js_replica_resume(struct rb_js_replica *r, const void *outcome);
+void rb_js_replica_stop(struct rb_js_replica *r);
+void rb_js_replica_abandon(struct rb_js_replica *r);
+void rb_js_replica_free(struct rb_js_replica *r);
+void rb_js_replica_fail(struct rb_js_replica *r, const char *why);
+void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *message);
 /** An event without entries. RB_ERR_MEMORY, or as rb_raft_step. */
-enum rb_err rb_js_replica_step(struct rb_js_replica *v, struct rb_raft_event event);
+enum rb_err rb_js_replica_step(struct rb_js_replica *r, struct rb_raft_event event);
 /** replica_ask.c: when the first entry came that a follower expects to apply at once; UINT64_MAX: none. */
-uint64_t rb_js_replica_awaited(struct rb_js_replica *v);
+uint64_t rb_js_replica_awaited(struct rb_js_replica *r);
 /** replica_ask.c: it lacks a part of its state or an entry; another member votes, and can lead. */
-bool rb_js_replica_is_hurt(const struct rb_js_replica *v);
+bool rb_js_replica_is_damaged(const struct rb_js_replica *r);
 /** Gives the lead to `heir` when that is due. */
-void rb_js_replica_pass_on(struct rb_js_replica *v);
+void rb_js_replica_pass_on(struct rb_js_replica *r);
 /** Sets `hole`. Members without one get the first chance to lead. */
-void rb_js_replica_find_hole(struct rb_js_replica *v);
-/** Offers the lead of a hurt member to the others, one after the other. */
-void rb_js_replica_give_way(struct rb_js_replica *v);
+void rb_js_replica_find_hole(struct rb_js_replica *r);
+/** Offers the lead of a damaged member to the others, one after the other. */
+void rb_js_replica_give_way(struct rb_js_replica *r);
 /** Gives raft the memory for the most members. False: refused. */
-bool rb_js_replica_grow(struct rb_js_replica *v);
+bool rb_js_replica_grow(struct rb_js_replica *r);
 /** Cuts raft's memory to the present members. */
-void rb_js_replica_shrink(struct rb_js_replica *v);
+void rb_js_replica_shrink(struct rb_js_replica *r);
 /** Makes sure that the next step has the memory that it may need. */
-bool rb_js_replica_may_step(struct rb_js_replica *v);
-static inline bool replica_run(const struct rb_js_replica *v)
+bool rb_js_replica_may_step(struct rb_js_replica *r);
+static inline bool replica_run(const struct rb_js_replica *r)
 {
-    return v->phase == RB_JS_REPLICA_RUN && !v->renews && !v->group->stopped;
+    return r->phase == RB_JS_REPLICA_RUN && !r->renews && !r->group->stopped;
 }
 
 /* replica_watch.c */
 /** A message came while no leader is known. */
-void rb_js_replica_heard(struct rb_js_replica *v, struct rb_raft_id from);
+void rb_js_replica_heard(struct rb_js_replica *r, struct rb_raft_id from);
 /** Once a turn. */
-void rb_js_replica_watch(struct rb_js_replica *v);
+void rb_js_replica_watch(struct rb_js_replica *r);
 
 /* replica_open.c */
 /** Goes on with opening; true: the group runs. */
-bool rb_js_replica_opens(struct rb_js_replica *v);
-void rb_js_replica_state_read(struct rb_js_replica *v, struct rb_wal_read *read);
+bool rb_js_replica_opens(struct rb_js_replica *r);
+void rb_js_replica_state_read(struct rb_js_replica *r, struct rb_wal_read *read);
 /** The replica lost something: it begins anew as nobody's member, with what it has applied. */
-void rb_js_replica_renew(struct rb_js_replica *v);
-void rb_js_opening_free(struct rb_js_replica *v);
+void rb_js_replica_renew(struct rb_js_replica *r);
+void rb_js_opening_free(struct rb_js_replica *r);
 /** The body of RB_JS_STATE_VOTE; its length. */
-size_t rb_js_replica_vote_encode(const struct rb_js_replica *v, uint8_t out[64]);
+size_t rb_js_replica_vote_encode(const struct rb_js_replica *r, uint8_t out[64]);
 /** As of the last entry, also while the group is being opened. */
-void rb_js_replica_members(const struct rb_js_replica *v, struct rb_raft_members *ret_members);
+void rb_js_replica_members(const struct rb_js_replica *r, struct rb_raft_members *ret_members);
 
 /* ---------------------------------------------------------------- the home: peers.c */
 
 /** A message with entries that waits for its frame. */
 struct rb_js_append {
-    struct rb_list link; /* in rb_js_link.appends */
+    struct rb_list link; /* in rb_js_remote.appends */
     struct rb_js_replica *replica;
     struct rb_raft_message message;
 };
 
 /** A home of another server. */
-struct rb_js_link {
+struct rb_js_remote {
     struct rb_home_id end;
     uint32_t shares;               /* groups that both have */
     uint64_t heard_ns, session;    /* of the last frame; session 0: none yet */
@@ -232,7 +232,7 @@ struct rb_js_link {
     uint64_t differs_ns, differs_sum, patience_ns; /* since when that is not `told_leads` */
     bool full, silent, lame_duck;
     bool lacks_parts;              /* rb_js_frame.parts */
-    bool votes_full, appends_full; /* the link has no room */
+    bool votes_full, appends_full; /* the link has no space */
     bool beats;                    /* a frame is due, with or without messages */
     uint8_t *votes;
     uint32_t votes_bytes, votes_cap;
@@ -263,17 +263,17 @@ struct rb_js_known {
     struct rb_wal_record record;
     struct rb_wal_write write;
     bool is_read, closed;
-    bool grew, replaced; /* a link's `known`, since the last write */
+    bool grew, replaced; /* a remote's `known`, since the last write */
     uint64_t entry_ns;   /* when a group gave an entry to the log last */
     uint64_t next_ns;
 };
 
-struct rb_js_node {
+struct rb_js_peer {
     uint64_t node;
     struct rb_js_clock clock;
     uint32_t home_count; /* 0: not connected */
-    uint32_t link_count;
-    struct rb_js_link *links;
+    uint32_t remote_count;
+    struct rb_js_remote *remotes;
 };
 
 struct rb_js_reader { /* fetch.c: consecutive entries of one group */
@@ -293,20 +293,20 @@ struct rb_js_peers {
     struct rb_list ready; /* struct rb_js_group.link */
     struct rb_wheel wheel;
     struct rb_pool appends;
-    struct rb_js_node nodes[RB_RAFT_MEMBERS_MAX];
+    struct rb_js_peer nodes[RB_RAFT_MEMBERS_MAX];
     uint32_t node_count;
     uint64_t now_ns, turn, pass, beat_ns, session;
     uint64_t found, durable; /* how far the log went when it was opened, and goes */
     struct rb_js_known known;
     struct rb_js_clocks clocks;
     uint32_t body_max;
-    bool full, some_full; /* no room for what makes a stream larger: here; here or elsewhere */
+    bool full, some_full; /* no space for what makes a stream larger: here; here or elsewhere */
     bool spent;           /* rb_js_peers_spent() */
     bool lame_duck;       /* rb_js_peers_lame_duck() */
     bool tight;           /* the log is half full: it keeps nothing for followers */
     bool fails;           /* the log repeats a failed write */
     bool ill;             /* that, or the disk has been full or has not answered for a while */
-    uint64_t room_ns;     /* when the log had room last */
+    uint64_t space_ns;    /* when the log had space last */
     bool sums_due, went_back, muted;
     uint64_t led_elsewhere[RB_JS_LED_ELSEWHERE]; /* numbers of groups: rb_js_peers_heard_leader() */
     uint64_t group_turns;
@@ -316,7 +316,7 @@ struct rb_js_peers {
     struct rb_raft_message messages[2 * RB_JS_MEMBERS_MAX + 1];
     struct rb_raft_entry proposed[RB_JS_MESSAGE_ENTRIES_MAX];
     struct rb_js_entry *made[RB_JS_MESSAGE_ENTRIES_MAX];
-    struct rb_js_message taken;
+    struct rb_js_message received;
     struct rb_js_reader readers[RB_JS_READERS_MAX];
     struct rb_list fetch_waiters; /* groups that found no free reader */
     uint64_t read_retry_ns;
@@ -326,9 +326,9 @@ struct rb_js_peers {
 };
 
 /** NULL: that server is not connected. */
-struct rb_js_link *rb_js_peers_link(struct rb_js_peers *p, uint64_t home_key, uint64_t node);
-/** Also of a server that is not connected, for which it is made. NULL: there is no room for it. */
-struct rb_js_link *rb_js_peers_link_of(struct rb_js_peers *p, uint64_t node, uint64_t home);
+struct rb_js_remote *rb_js_peers_remote(struct rb_js_peers *p, uint64_t home_key, uint64_t node);
+/** Also of a server that is not connected, for which it is made. NULL: there is no space for it. */
+struct rb_js_remote *rb_js_peers_add_remote(struct rb_js_peers *p, uint64_t node, uint64_t home);
 /** Gives each group a turn. */
 void rb_js_peers_turn_all(struct rb_js_peers *p);
 /** Wakes quiet groups that this server leads or belongs to. */
@@ -341,22 +341,22 @@ __attribute__((format(printf, 2, 3))) void rb_js_peers_complain(struct rb_js_pee
 
 /* peers_send.c */
 /** Queues a message of a group; it is lost when there is no way. */
-void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *v,
+void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *r,
                       const struct rb_raft_message *message);
 /** Sends what waits for this home. */
-void rb_js_link_flush(struct rb_js_peers *p, struct rb_js_link *link);
+void rb_js_remote_flush(struct rb_js_peers *p, struct rb_js_remote *remote);
 /** Forgets what waits. */
-void rb_js_link_clear(struct rb_js_peers *p, struct rb_js_link *link);
+void rb_js_remote_clear(struct rb_js_peers *p, struct rb_js_remote *remote);
 /** Forgets what a group has waiting. */
-void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_replica *v);
+void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_replica *r);
 
-/* peers_take.c */
-void rb_js_peers_take(struct rb_js_peers *p, struct rb_home_id from, enum rb_channel channel,
-                      struct rb_slice frame);
+/* peers_receive.c */
+void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_channel channel,
+                         struct rb_slice frame);
 
 /* peers_clock.c */
 /** A frame says that the clock of its server shows `wall_ns`. */
-void rb_js_clock_take(struct rb_js_peers *p, struct rb_js_clock *clock, uint64_t wall_ns);
+void rb_js_clock_note(struct rb_js_peers *p, struct rb_js_clock *clock, uint64_t wall_ns);
 void rb_js_clocks_beat(struct rb_js_peers *p);
 
 /* peers_known.c */
@@ -368,12 +368,12 @@ void rb_js_known_free(struct rb_js_peers *p);
 
 /* fetch.c */
 /** An entry that is only in the log. RB_ERR_BUSY: it is being read, and the group gets a turn. */
-enum rb_err rb_js_fetch(struct rb_js_replica *v, uint64_t index,
+enum rb_err rb_js_fetch(struct rb_js_replica *r, uint64_t index,
                         const struct rb_wal_record **ret_record);
 /** At the start of a turn: gives a turn to one waiting group for each free reader. */
 void rb_js_fetch_wake(struct rb_js_peers *p);
 /** When rb_js_fetch_wake() can wake a group; UINT64_MAX: none waits, or no reader is free. */
 uint64_t rb_js_fetch_due(const struct rb_js_peers *p);
 /** What was read of the group is not valid any more. */
-void rb_js_fetch_forget(struct rb_js_replica *v);
+void rb_js_fetch_forget(struct rb_js_replica *r);
 void rb_js_fetch_free(struct rb_js_peers *p);

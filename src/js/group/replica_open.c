@@ -52,59 +52,59 @@ bool rb_js_replica_known(struct rb_wal *log, uint64_t group)
 
 /* ---------------------------------------------------------------- records */
 
-size_t rb_js_replica_vote_encode(const struct rb_js_replica *v, uint8_t out[64])
+size_t rb_js_replica_vote_encode(const struct rb_js_replica *r, uint8_t out[64])
 {
     struct rb_writer writer = rb_writer_over(out, 64);
     rb_write_u64(&writer, VERSION);
-    rb_write_u64(&writer, v->number);
-    rb_write_u64(&writer, v->term);
-    rb_write_u64(&writer, v->vote.node);
-    rb_write_u64(&writer, v->vote.incarnation);
-    rb_write_u64(&writer, v->self.incarnation);
-    rb_write_u64(&writer, v->renewed_at);
-    rb_write_u64(&writer, v->renewed_index);
+    rb_write_u64(&writer, r->number);
+    rb_write_u64(&writer, r->term);
+    rb_write_u64(&writer, r->vote.node);
+    rb_write_u64(&writer, r->vote.incarnation);
+    rb_write_u64(&writer, r->self.incarnation);
+    rb_write_u64(&writer, r->renewed_at);
+    rb_write_u64(&writer, r->renewed_index);
     return rb_writer_len(&writer);
 }
 
 /* The end of a vote; older ones lack it. */
-static void take_renewal(struct rb_js_replica *v, struct rb_reader *reader)
+static void decode_renewal(struct rb_js_replica *r, struct rb_reader *reader)
 {
     if (reader->at != reader->end) {
-        v->renewed_at = rb_read_u64(reader);
-        v->renewed_index = rb_read_u64(reader);
+        r->renewed_at = rb_read_u64(reader);
+        r->renewed_index = rb_read_u64(reader);
     }
 }
 
-static bool take_vote(struct rb_js_replica *v, struct rb_slice body)
+static bool decode_vote(struct rb_js_replica *r, struct rb_slice body)
 {
     struct rb_reader reader = rb_reader_over(body);
     uint64_t version = rb_read_u64(&reader);
     uint64_t number = rb_read_u64(&reader);
-    v->term = rb_read_u64(&reader);
-    v->vote.node = rb_read_u64(&reader);
-    v->vote.incarnation = rb_read_u64(&reader);
-    v->self.incarnation = rb_read_u64(&reader);
-    take_renewal(v, &reader);
-    return rb_reader_ok(&reader) && version == VERSION && number == v->number;
+    r->term = rb_read_u64(&reader);
+    r->vote.node = rb_read_u64(&reader);
+    r->vote.incarnation = rb_read_u64(&reader);
+    r->self.incarnation = rb_read_u64(&reader);
+    decode_renewal(r, &reader);
+    return rb_reader_ok(&reader) && version == VERSION && number == r->number;
 }
 
 /* Invariant 3. */
-static bool take_former_vote(struct rb_js_replica *v, struct rb_slice body)
+static bool decode_former_vote(struct rb_js_replica *r, struct rb_slice body)
 {
-    const struct rb_raft_members *first = &v->opening->members;
+    const struct rb_raft_members *first = &r->opening->members;
     struct rb_reader reader = rb_reader_over(body);
     uint64_t version = rb_read_u64(&reader);
     uint64_t number = rb_read_u64(&reader);
     uint64_t term = rb_read_u64(&reader);
-    if (!rb_reader_ok(&reader) || version != VERSION || number == v->number || first->count != 1 ||
-        !rb_raft_same(first->member[0].id, v->self)) {
+    if (!rb_reader_ok(&reader) || version != VERSION || number == r->number || first->count != 1 ||
+        !rb_raft_same(first->member[0].id, r->self)) {
         return false;
     }
-    v->term = term;
+    r->term = term;
     (void)rb_read_slice(&reader, 3 * sizeof(uint64_t)); /* the vote and the incarnation */
-    take_renewal(v, &reader);
-    v->opening->known = false;
-    v->opening->next = 0;
+    decode_renewal(r, &reader);
+    r->opening->known = false;
+    r->opening->next = 0;
     return true;
 }
 
@@ -136,15 +136,15 @@ static bool read_members(struct rb_wal *log, uint64_t group, struct rb_slice bod
     return true;
 }
 
-static bool take_members(struct rb_js_replica *v, struct rb_slice body)
+static bool decode_members(struct rb_js_replica *r, struct rb_slice body)
 {
-    struct rb_raft_members *members = &v->opening->members;
+    struct rb_raft_members *members = &r->opening->members;
     bool there;
-    if (!read_members(v->group->options.log, v->group->options.id, body, members, &there)) {
+    if (!read_members(r->group->options.log, r->group->options.id, body, members, &there)) {
         return false;
     }
-    v->tail.members_due = v->tail.members_due || !there;
-    v->tail.members_index = members->index;
+    r->tail.members_due = r->tail.members_due || !there;
+    r->tail.members_index = members->index;
     return true;
 }
 
@@ -172,31 +172,31 @@ bool rb_js_replica_only(struct rb_wal *log, const struct rb_wal_group_info *info
            list.member[0].id.incarnation == incarnation;
 }
 
-void rb_js_replica_members(const struct rb_js_replica *v, struct rb_raft_members *ret_members)
+void rb_js_replica_members(const struct rb_js_replica *r, struct rb_raft_members *ret_members)
 {
-    if (v->phase == RB_JS_REPLICA_RUN) {
-        rb_raft_members_get(v->raft, ret_members);
+    if (r->phase == RB_JS_REPLICA_RUN) {
+        rb_raft_members_get(r->raft, ret_members);
     } else {
-        *ret_members = v->opening->members;
+        *ret_members = r->opening->members;
     }
 }
 
 /* ---------------------------------------------------------------- a new identity */
 
-static uint64_t draw(struct rb_js_replica *v)
+static uint64_t draw(struct rb_js_replica *r)
 {
     uint64_t number = 0;
-    struct rb_env *env = v->peers->options.env;
+    struct rb_env *env = r->peers->options.env;
     while (number == 0) {
         env->entropy(env->ctx, &number, sizeof(number));
     }
     return number;
 }
 
-static struct rb_js_opening *new_opening(struct rb_js_replica *v)
+static struct rb_js_opening *new_opening(struct rb_js_replica *r)
 {
     struct rb_js_opening *opening =
-        rb_js_replica_grow(v) ? rb_alloc(v->peers->options.budget, sizeof(*opening)) : NULL;
+        rb_js_replica_grow(r) ? rb_alloc(r->peers->options.budget, sizeof(*opening)) : NULL;
     if (opening != NULL) {
         opening->next = RB_JS_STATE_VOTE;
     }
@@ -204,173 +204,173 @@ static struct rb_js_opening *new_opening(struct rb_js_replica *v)
 }
 
 /* Invariant 1. The log is cut to what is applied, or begins anew there. */
-static void begin_anew(struct rb_js_replica *v)
+static void begin_anew(struct rb_js_replica *r)
 {
-    struct rb_js_group *group = v->group;
-    uint64_t base = rb_js_tail_base(v);
+    struct rb_js_group *group = r->group;
+    uint64_t base = rb_js_tail_base(r);
     uint64_t applied = group->applied > base ? group->applied : base;
-    uint64_t term = applied <= group->last ? rb_js_tail_log.term(v, applied) : v->term;
+    uint64_t term = applied <= group->last ? rb_js_tail_log.term(r, applied) : r->term;
     if (applied < group->last) {
-        rb_js_tail_cut(v, applied + 1);
+        rb_js_tail_cut(r, applied + 1);
     } else if (applied > group->last) {
-        rb_js_tail_install(v, applied, term);
+        rb_js_tail_install(r, applied, term);
     }
     struct rb_wal_stats stats;
     rb_wal_stats(group->options.log, &stats);
     group->committed = group->applied;
-    v->self.incarnation = draw(v);
-    v->renewed_at = stats.position;
-    v->renewed_index = applied;
-    v->vote = (struct rb_raft_id){ 0 };
-    v->tail.vote_due = v->tail.members_due = true;
-    v->phase = RB_JS_REPLICA_WRITE;
-    rb_js_peers_complain(v->peers, "group %llu lost votes or entries and returns as a learner",
-                         (unsigned long long)v->number);
+    r->self.incarnation = draw(r);
+    r->renewed_at = stats.position;
+    r->renewed_index = applied;
+    r->vote = (struct rb_raft_id){ 0 };
+    r->tail.vote_due = r->tail.members_due = true;
+    r->phase = RB_JS_REPLICA_WRITE;
+    rb_js_peers_complain(r->peers, "group %llu lost votes or entries and returns as a learner",
+                         (unsigned long long)r->number);
 }
 
-void rb_js_replica_renew(struct rb_js_replica *v)
+void rb_js_replica_renew(struct rb_js_replica *r)
 {
-    struct rb_js_opening *opening = new_opening(v);
+    struct rb_js_opening *opening = new_opening(r);
     if (opening == NULL) {
-        rb_wheel_arm(&v->peers->wheel, &v->timer,
-                     v->peers->now_ns + v->peers->options.heartbeat_ns);
+        rb_wheel_arm(&r->peers->wheel, &r->timer,
+                     r->peers->now_ns + r->peers->options.heartbeat_ns);
         return;
     }
-    rb_raft_members_get(v->raft, &opening->members);
-    if (opening->members.index > v->group->applied) {
+    rb_raft_members_get(r->raft, &opening->members);
+    if (opening->members.index > r->group->applied) {
         opening->members.index = 0; /* its entry is cut; the leader's list replaces this one */
     }
-    v->opening = opening;
-    v->renews = v->leads = false;
-    v->role = RB_RAFT_FOLLOWER;
-    v->leader = (struct rb_raft_id){ 0 };
-    begin_anew(v);
-    group_want_turn(v->group);
+    r->opening = opening;
+    r->renews = r->leads = false;
+    r->role = RB_RAFT_FOLLOWER;
+    r->leader = (struct rb_raft_id){ 0 };
+    begin_anew(r);
+    group_want_turn(r->group);
 }
 
 enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number)
 {
-    struct rb_js_replica *v = group->replica;
-    struct rb_js_peers *p = v->peers;
-    if (!replica_run(v) || v->tail.given < group->last || v->tail.writes != v->tail.writes_done) {
+    struct rb_js_replica *r = group->replica;
+    struct rb_js_peers *p = r->peers;
+    if (!replica_run(r) || r->tail.given < group->last || r->tail.writes != r->tail.writes_done) {
         return RB_ERR_BUSY;
     }
-    struct rb_js_opening *opening = new_opening(v);
+    struct rb_js_opening *opening = new_opening(r);
     if (opening == NULL) {
         return RB_ERR_MEMORY;
     }
-    bool found = rb_map_remove(&p->groups, rb_js_frame_mark(v->number, 0), v);
-    v->number = number;
-    enum rb_err err = rb_map_insert(&p->groups, rb_js_frame_mark(number, 0), v);
-    rb_assert(found && err == RB_OK); /* it takes the room that it had */
-    rb_js_peers_forget(p, v);
-    if (v->hole != 0) {
-        rb_js_tail_cut(v, v->hole);
+    bool found = rb_map_remove(&p->groups, rb_js_frame_mark(r->number, 0), r);
+    r->number = number;
+    enum rb_err err = rb_map_insert(&p->groups, rb_js_frame_mark(number, 0), r);
+    rb_assert(found && err == RB_OK); /* it takes the space that it had */
+    rb_js_peers_forget(p, r);
+    if (r->hole != 0) {
+        rb_js_tail_cut(r, r->hole);
         group->committed = group->applied;
     }
-    v->self = (struct rb_raft_id){ p->options.node, p->options.incarnation };
-    opening->members = (struct rb_raft_members){ .count = 1, .member = { { v->self, true } } };
-    v->opening = opening;
-    v->leader = v->vote = v->returned = (struct rb_raft_id){ 0 };
-    v->role = RB_RAFT_FOLLOWER;
-    v->leads = v->wants_snapshot = false;
-    v->told_commit = 0;
-    v->tail.vote_due = v->tail.members_due = true;
-    v->phase = RB_JS_REPLICA_WRITE;
+    r->self = (struct rb_raft_id){ p->options.node, p->options.incarnation };
+    opening->members = (struct rb_raft_members){ .count = 1, .member = { { r->self, true } } };
+    r->opening = opening;
+    r->leader = r->vote = r->returned = (struct rb_raft_id){ 0 };
+    r->role = RB_RAFT_FOLLOWER;
+    r->leads = r->wants_snapshot = false;
+    r->told_commit = 0;
+    r->tail.vote_due = r->tail.members_due = true;
+    r->phase = RB_JS_REPLICA_WRITE;
     group_want_turn(group);
     return RB_OK;
 }
 
 /* ---------------------------------------------------------------- the beginning */
 
-static void run(struct rb_js_replica *v)
+static void run(struct rb_js_replica *r)
 {
-    struct rb_js_peers *p = v->peers;
-    uint64_t base = rb_js_tail_base(v);
+    struct rb_js_peers *p = r->peers;
+    uint64_t base = rb_js_tail_base(r);
     struct rb_raft_options options = {
-        .self = v->self,
+        .self = r->self,
         .log = &rb_js_tail_log,
-        .log_ctx = v,
+        .log_ctx = r,
         .members_max = RB_JS_MEMBERS_MAX,
         .election_ns = p->options.election_ns,
         .heartbeat_ns = p->options.heartbeat_ns,
         .message_bytes = 256u << 10,
         .in_flight_bytes = 4u << 20,
-        .term = v->term,
-        .vote = v->vote,
-        .commit_index = v->group->applied > base ? v->group->applied : base,
-        .members = &v->opening->members,
-        .leads = v->leads,
+        .term = r->term,
+        .vote = r->vote,
+        .commit_index = r->group->applied > base ? r->group->applied : base,
+        .members = &r->opening->members,
+        .leads = r->leads,
         .now_ns = p->now_ns,
         .random = (uint32_t)rb_env_random(p->options.env),
     };
-    rb_raft_init(v->raft, &options);
-    rb_js_replica_shrink(v);
-    v->commit = options.commit_index;
-    v->lacks_state = v->group->applied < base || (v->needs_state && v->group->applied == 0);
-    v->role = v->leads ? RB_RAFT_LEADER : RB_RAFT_FOLLOWER;
-    v->tail.mark_count = 0;
-    v->tail.marked_writes = v->tail.writes;
-    v->phase = RB_JS_REPLICA_RUN;
-    rb_js_replica_find_hole(v);
-    rb_js_opening_free(v);
+    rb_raft_init(r->raft, &options);
+    rb_js_replica_shrink(r);
+    r->commit = options.commit_index;
+    r->lacks_state = r->group->applied < base || (r->needs_state && r->group->applied == 0);
+    r->role = r->leads ? RB_RAFT_LEADER : RB_RAFT_FOLLOWER;
+    r->tail.mark_count = 0;
+    r->tail.marked_writes = r->tail.writes;
+    r->phase = RB_JS_REPLICA_RUN;
+    rb_js_replica_find_hole(r);
+    rb_js_opening_free(r);
     p->sums_due = true;
 }
 
 /* What the log knows is read: is it all that this replica ever said? */
-static void judge(struct rb_js_replica *v)
+static void validate_log(struct rb_js_replica *r)
 {
-    struct rb_js_group *group = v->group;
-    struct rb_js_opening *opening = v->opening;
+    struct rb_js_group *group = r->group;
+    struct rb_js_opening *opening = r->opening;
     struct rb_wal_group_info info = { 0 };
     (void)rb_wal_group(group->options.log, group->options.id, &info);
     struct rb_wal_stats stats;
     rb_wal_stats(group->options.log, &stats);
-    bool may_lack = stats.damages > 0 && !v->leads; /* invariant 5 */
+    bool may_lack = stats.damages > 0 && !r->leads; /* invariant 5 */
     opening->lost |= may_lack && opening->missing && (info.last > 0 || group->applied > 0);
     /* invariant 4 */
-    bool repaired = info.damaged_at < v->renewed_at && v->renewed_index <= group->applied;
-    bool hurt = (info.forgot && !repaired) || info.in_doubt || opening->lost; /* invariant 6 */
-    bool whole = !hurt && info.base <= group->applied && group->applied <= info.last;
+    bool repaired = info.damaged_at < r->renewed_at && r->renewed_index <= group->applied;
+    bool damaged = (info.forgot && !repaired) || info.in_doubt || opening->lost; /* invariant 6 */
+    bool whole = !damaged && info.base <= group->applied && group->applied <= info.last;
     /* a group of one until here */
     bool alone = opening->members.count == 1 && !opening->known && !may_lack;
-    v->term = info.last_term > v->term ? info.last_term : v->term;
+    r->term = info.last_term > r->term ? info.last_term : r->term;
     if (!whole && !alone) {
-        v->renews = false;
-        begin_anew(v);
-    } else if (v->renews) {
-        v->renews = false;
-        begin_anew(v);
-    } else if (!opening->known || v->tail.members_due || may_lack) {
+        r->renews = false;
+        begin_anew(r);
+    } else if (r->renews) {
+        r->renews = false;
+        begin_anew(r);
+    } else if (!opening->known || r->tail.members_due || may_lack) {
         /* When older files are reused, an opening cannot tell any more what the damage has cost. */
-        if (info.damaged && !info.forgot && info.damaged_at >= v->renewed_at) {
-            v->renewed_at = stats.position;
-            v->renewed_index = info.last;
+        if (info.damaged && !info.forgot && info.damaged_at >= r->renewed_at) {
+            r->renewed_at = stats.position;
+            r->renewed_index = info.last;
         }
-        v->tail.vote_due = v->tail.members_due = true;
-        v->phase = RB_JS_REPLICA_WRITE;
+        r->tail.vote_due = r->tail.members_due = true;
+        r->phase = RB_JS_REPLICA_WRITE;
     } else {
-        run(v);
+        run(r);
     }
 }
 
-void rb_js_replica_state_read(struct rb_js_replica *v, struct rb_wal_read *read)
+void rb_js_replica_state_read(struct rb_js_replica *r, struct rb_wal_read *read)
 {
-    struct rb_js_opening *opening = v->opening;
-    v->group->pending_count--;
-    if (v->group->stopped) {
+    struct rb_js_opening *opening = r->opening;
+    r->group->pending_count--;
+    if (r->group->stopped) {
         return;
     }
     if (read->err == RB_OK && opening->next == RB_JS_STATE_VOTE &&
-        take_former_vote(v, read->records[0].body)) {
-        group_want_turn(v->group);
+        decode_former_vote(r, read->records[0].body)) {
+        group_want_turn(r->group);
         return;
     }
     bool good = read->err == RB_OK &&
-                (opening->next == RB_JS_STATE_VOTE ? take_vote(v, read->records[0].body)
-                                                   : take_members(v, read->records[0].body));
+                (opening->next == RB_JS_STATE_VOTE ? decode_vote(r, read->records[0].body)
+                                                   : decode_members(r, read->records[0].body));
     if (read->err == RB_OK && !good) {
-        rb_js_replica_fail(v,
+        rb_js_replica_fail(r,
                            "its vote in the log is not known to this version, or another group's");
         return;
     }
@@ -378,97 +378,97 @@ void rb_js_replica_state_read(struct rb_js_replica *v, struct rb_wal_read *read)
         opening->lost = opening->lost || !good;
         opening->next = opening->next == RB_JS_STATE_VOTE ? RB_JS_STATE_MEMBERS : 0;
     }
-    group_want_turn(v->group);
+    group_want_turn(r->group);
 }
 
-static void read_next(struct rb_js_replica *v)
+static void read_next(struct rb_js_replica *r)
 {
-    struct rb_js_opening *opening = v->opening;
-    struct rb_wal *log = v->group->options.log;
+    struct rb_js_opening *opening = r->opening;
+    struct rb_wal *log = r->group->options.log;
     struct rb_wal_read *read = &opening->read;
     if (read->in_flight) {
         return;
     }
-    if (opening->next != 0 && !has_state(log, v->group->options.id, opening->next)) {
+    if (opening->next != 0 && !has_state(log, r->group->options.id, opening->next)) {
         opening->next = 0; /* a member that was never in a list, or invariant 5 */
         opening->missing = true;
     }
     if (opening->next == 0) {
-        judge(v);
+        validate_log(r);
         return;
     }
     read->bytes =
-        read->bytes != NULL ? read->bytes : rb_disk_alloc(v->peers->options.disk, READ_BYTES);
+        read->bytes != NULL ? read->bytes : rb_disk_alloc(r->peers->options.disk, READ_BYTES);
     if (read->bytes == NULL) {
         return;
     }
     read->len = READ_BYTES;
-    read->owner = v;
+    read->owner = r;
     read->tag = RB_JS_READ_PEERS;
     read->records = &opening->record;
     read->record_max = 1;
-    enum rb_err err = rb_wal_read_state(log, read, v->group->options.id, (uint8_t)opening->next, 0);
+    enum rb_err err = rb_wal_read_state(log, read, r->group->options.id, (uint8_t)opening->next, 0);
     if (err == RB_ERR_CORRUPT) {
         opening->lost = true;
         opening->next = opening->next == RB_JS_STATE_VOTE ? RB_JS_STATE_MEMBERS : 0;
-        group_want_turn(v->group);
+        group_want_turn(r->group);
     } else if (err == RB_OK) {
-        v->group->pending_count++; /* so that the group's memory stays */
+        r->group->pending_count++; /* so that the group's memory stays */
     }
 }
 
-bool rb_js_replica_opens(struct rb_js_replica *v)
+bool rb_js_replica_opens(struct rb_js_replica *r)
 {
-    if (v->phase == RB_JS_REPLICA_READ && v->peers->known.is_read) {
-        read_next(v);
+    if (r->phase == RB_JS_REPLICA_READ && r->peers->known.is_read) {
+        read_next(r);
     }
-    if (v->phase == RB_JS_REPLICA_WRITE && rb_js_tail_write(v) == RB_OK &&
-        v->tail.writes == v->tail.writes_done) {
-        run(v);
+    if (r->phase == RB_JS_REPLICA_WRITE && rb_js_tail_write(r) == RB_OK &&
+        r->tail.writes == r->tail.writes_done) {
+        run(r);
     }
-    if (v->phase !=
+    if (r->phase !=
         RB_JS_REPLICA_RUN) { /* the log's events give it a turn; and, to be sure, time */
-        rb_wheel_arm(&v->peers->wheel, &v->timer,
-                     v->peers->now_ns + v->peers->options.heartbeat_ns);
+        rb_wheel_arm(&r->peers->wheel, &r->timer,
+                     r->peers->now_ns + r->peers->options.heartbeat_ns);
     }
-    return v->phase == RB_JS_REPLICA_RUN;
+    return r->phase == RB_JS_REPLICA_RUN;
 }
 
-void rb_js_opening_free(struct rb_js_replica *v)
+void rb_js_opening_free(struct rb_js_replica *r)
 {
-    struct rb_js_opening *opening = v->opening;
+    struct rb_js_opening *opening = r->opening;
     if (opening != NULL) {
-        rb_disk_free(v->peers->options.disk, opening->read.bytes, READ_BYTES);
-        rb_free(v->peers->options.budget, opening, sizeof(*opening));
-        v->opening = NULL;
+        rb_disk_free(r->peers->options.disk, opening->read.bytes, READ_BYTES);
+        rb_free(r->peers->options.budget, opening, sizeof(*opening));
+        r->opening = NULL;
     }
 }
 
 /* ---------------------------------------------------------------- open */
 
-static void take_first(struct rb_js_replica *v, const struct rb_raft_members *first)
+static void set_first_members(struct rb_js_replica *r, const struct rb_raft_members *first)
 {
-    v->opening->members = *first;
-    v->opening->members.index = 0;
-    v->opening->known = rb_js_replica_known(v->group->options.log, v->group->options.id);
-    v->opening->missing = !v->opening->known;
-    v->opening->next = v->opening->known ? RB_JS_STATE_VOTE : 0;
-    v->renews = v->opening->known && v->peers->went_back;
-    v->self = (struct rb_raft_id){ v->peers->options.node, v->peers->options.incarnation };
-    if (first->count == 0 && !v->opening->known) {
-        v->self.incarnation = draw(v); /* this home may have had another replica, which voted */
+    r->opening->members = *first;
+    r->opening->members.index = 0;
+    r->opening->known = rb_js_replica_known(r->group->options.log, r->group->options.id);
+    r->opening->missing = !r->opening->known;
+    r->opening->next = r->opening->known ? RB_JS_STATE_VOTE : 0;
+    r->renews = r->opening->known && r->peers->went_back;
+    r->self = (struct rb_raft_id){ r->peers->options.node, r->peers->options.incarnation };
+    if (first->count == 0 && !r->opening->known) {
+        r->self.incarnation = draw(r); /* this home may have had another replica, which voted */
     }
 }
 
 /* The group was its own leader in the term of its entries. */
-static void go_on_leading(struct rb_js_replica *v)
+static void go_on_leading(struct rb_js_replica *r)
 {
-    const struct rb_raft_members *first = &v->opening->members;
-    rb_assert(!v->opening->known && first->count == 1 &&
-              rb_raft_same(first->member[0].id, v->self));
-    v->leads = v->told = true;
-    v->leader = v->vote = v->self;
-    v->term = v->group->term;
+    const struct rb_raft_members *first = &r->opening->members;
+    rb_assert(!r->opening->known && first->count == 1 &&
+              rb_raft_same(first->member[0].id, r->self));
+    r->leads = r->told = true;
+    r->leader = r->vote = r->self;
+    r->term = r->group->term;
 }
 
 enum rb_err rb_js_replica_open(struct rb_js_group *group,
@@ -486,35 +486,35 @@ enum rb_err rb_js_replica_open(struct rb_js_group *group,
         return RB_ERR_BUSY;
     }
     rb_assert(group->options.pools == p->options.pools && group->options.log == p->options.log);
-    struct rb_js_replica *v = rb_alloc(p->options.budget, sizeof(*v));
-    if (v == NULL) {
+    struct rb_js_replica *r = rb_alloc(p->options.budget, sizeof(*r));
+    if (r == NULL) {
         return RB_ERR_MEMORY;
     }
-    *v = (struct rb_js_replica){ .group = group, .peers = p, .hooks = options->hooks };
-    v->number = options->number;
-    v->home_key = options->home_key;
-    v->passive = options->passive;
-    v->needs_state = options->needs_state && options->first->count == 0;
-    rb_timer_init(&v->timer, 0);
-    rb_list_init(&v->undone);
-    rb_list_init(&v->reads);
-    rb_list_init(&v->fetch_link);
-    rb_list_init(&v->tail.orphans);
-    v->opening = new_opening(v);
-    if (v->opening == NULL ||
-        rb_map_insert(&p->groups, rb_js_frame_mark(v->number, 0), v) != RB_OK) {
-        rb_free(p->options.budget, v->raft, v->raft_bytes);
-        rb_free(p->options.budget, v->opening, sizeof(*v->opening));
-        rb_free(p->options.budget, v, sizeof(*v));
+    *r = (struct rb_js_replica){ .group = group, .peers = p, .hooks = options->hooks };
+    r->number = options->number;
+    r->home_key = options->home_key;
+    r->passive = options->passive;
+    r->needs_state = options->needs_state && options->first->count == 0;
+    rb_timer_init(&r->timer, 0);
+    rb_list_init(&r->undone);
+    rb_list_init(&r->reads);
+    rb_list_init(&r->fetch_link);
+    rb_list_init(&r->tail.orphans);
+    r->opening = new_opening(r);
+    if (r->opening == NULL ||
+        rb_map_insert(&p->groups, rb_js_frame_mark(r->number, 0), r) != RB_OK) {
+        rb_free(p->options.budget, r->raft, r->raft_bytes);
+        rb_free(p->options.budget, r->opening, sizeof(*r->opening));
+        rb_free(p->options.budget, r, sizeof(*r));
         return RB_ERR_MEMORY;
     }
-    rb_js_tail_begin(v, info.last);
-    take_first(v, options->first);
+    rb_js_tail_begin(r, info.last);
+    set_first_members(r, options->first);
     if (options->leads) {
-        go_on_leading(v);
+        go_on_leading(r);
     }
     group->held = false;
-    group->replica = v;
+    group->replica = r;
     rb_list_remove(&group->link);
     group->options.ready = &p->ready;
     group_want_turn(group);

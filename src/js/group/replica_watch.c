@@ -9,23 +9,24 @@
 #define ELECTIONS_FIRST 10u /* before the first line */
 #define ELECTIONS_NEXT 60u
 
-void rb_js_replica_heard(struct rb_js_replica *v, struct rb_raft_id from)
+void rb_js_replica_heard(struct rb_js_replica *r, struct rb_raft_id from)
 {
     struct rb_raft_progress member;
-    for (uint32_t i = 0; rb_raft_progress(v->raft, i, &member); i++) {
-        v->heard_members |= (uint32_t)rb_raft_same(member.member.id, from) << i;
+    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
+        r->heard_members |= (uint32_t)rb_raft_same(member.member.id, from) << i;
     }
 }
 
-static void explain(struct rb_js_replica *v)
+static void explain(struct rb_js_replica *r)
 {
     struct rb_raft_progress member;
     uint32_t voters = 0, away = 0, mute = 0;
     char why[256];
-    for (uint32_t i = 0; rb_raft_progress(v->raft, i, &member); i++) {
-        bool answers = rb_raft_same(member.member.id, v->self) || (v->heard_members >> i & 1) != 0;
+    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
+        bool answers = rb_raft_same(member.member.id, r->self) || (r->heard_members >> i & 1) != 0;
         if (member.member.voter && !answers) {
-            bool connected = rb_js_peers_link(v->peers, v->home_key, member.member.id.node) != NULL;
+            bool connected =
+                rb_js_peers_remote(r->peers, r->home_key, member.member.id.node) != NULL;
             away += !connected;
             mute += connected;
         }
@@ -38,22 +39,22 @@ static void explain(struct rb_js_replica *v)
                        ? ""
                        : ". Unless they hang, a majority has lost its votes (lost disks, old "
                          "backups): nothing is deleted, and a person has to decide");
-    v->hooks.leaderless(v->group->options.owner, why);
+    r->hooks.leaderless(r->group->options.owner, why);
 }
 
-void rb_js_replica_watch(struct rb_js_replica *v)
+void rb_js_replica_watch(struct rb_js_replica *r)
 {
-    struct rb_js_peers *p = v->peers;
+    struct rb_js_peers *p = r->peers;
     uint64_t skipped;
-    if (v->leader.node != 0 || v->hooks.leaderless == NULL) {
-        v->explain_ns = 0;
-    } else if (v->explain_ns == 0) {
-        v->explain_ns = p->now_ns + ELECTIONS_FIRST * p->options.election_ns;
-        v->heard_members = 0;
-    } else if (v->explain_ns <= p->now_ns && v->role == RB_RAFT_PRE_CANDIDATE &&
+    if (r->leader.node != 0 || r->hooks.leaderless == NULL) {
+        r->explain_ns = 0;
+    } else if (r->explain_ns == 0) {
+        r->explain_ns = p->now_ns + ELECTIONS_FIRST * p->options.election_ns;
+        r->heard_members = 0;
+    } else if (r->explain_ns <= p->now_ns && r->role == RB_RAFT_PRE_CANDIDATE &&
                rb_log_limit_pass(&p->trouble_limit, p->now_ns, &skipped)) {
-        explain(v);
-        v->explain_ns = p->now_ns + ELECTIONS_NEXT * p->options.election_ns;
-        v->heard_members = 0;
+        explain(r);
+        r->explain_ns = p->now_ns + ELECTIONS_NEXT * p->options.election_ns;
+        r->heard_members = 0;
     }
 }

@@ -60,7 +60,7 @@ static bool spend(uint64_t *left, uint64_t bytes)
     return had;
 }
 
-bool rb_js_stage_takes(struct rb_js_group *group, const struct rb_js_entry *entry)
+bool rb_js_stage_wants(struct rb_js_group *group, const struct rb_js_entry *entry)
 {
     struct rb_js_stage *stage = group->stage;
     if (entry->type != RB_COMMAND_PUBLISH || entry->body_bytes < stage->message_bytes ||

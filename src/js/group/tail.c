@@ -22,21 +22,21 @@ static struct rb_js_tail_slot *slot_at(const struct rb_js_tail *tail, uint64_t i
     return &tail->slots[index & (tail->cap - 1)];
 }
 
-static struct rb_wal *log_of(const struct rb_js_replica *v)
+static struct rb_wal *log_of(const struct rb_js_replica *r)
 {
-    return v->group->options.log;
+    return r->group->options.log;
 }
 
 /* ---------------------------------------------------------------- what raft asks */
 
-uint64_t rb_js_tail_base(const struct rb_js_replica *v)
+uint64_t rb_js_tail_base(const struct rb_js_replica *r)
 {
     struct rb_wal_group_info info;
-    if (v->tail.install_index != 0) {
-        return v->tail.install_index;
+    if (r->tail.install_index != 0) {
+        return r->tail.install_index;
     }
-    uint64_t base = rb_wal_group(log_of(v), v->group->options.id, &info) ? info.base : 0;
-    return base > v->tail.lost ? base : v->tail.lost;
+    uint64_t base = rb_wal_group(log_of(r), r->group->options.id, &info) ? info.base : 0;
+    return base > r->tail.lost ? base : r->tail.lost;
 }
 
 static uint64_t log_first(void *ctx)
@@ -53,38 +53,38 @@ static uint64_t log_last(void *ctx)
  * that term at its place: all entries of a term have one order. */
 static uint64_t log_term(void *ctx, uint64_t index)
 {
-    const struct rb_js_replica *v = ctx;
-    const struct rb_js_tail *tail = &v->tail;
-    if (index >= tail->first && index <= v->group->last) {
+    const struct rb_js_replica *r = ctx;
+    const struct rb_js_tail *tail = &r->tail;
+    if (index >= tail->first && index <= r->group->last) {
         return slot_at(tail, index)->term;
     }
     if (index == 0 || tail->install_index != 0) {
         return index == 0 ? 0 : tail->install_term;
     }
     struct rb_wal_group_info info = { 0 };
-    (void)rb_wal_group(log_of(v), v->group->options.id, &info);
+    (void)rb_wal_group(log_of(r), r->group->options.id, &info);
     for (index = index < info.base ? info.base : index; index < tail->first; index++) {
         uint64_t term = 0;
-        if (rb_wal_term(log_of(v), v->group->options.id, index, &term) == RB_OK) {
+        if (rb_wal_term(log_of(r), r->group->options.id, index, &term) == RB_OK) {
             return term;
         }
     }
-    return index <= v->group->last ? slot_at(tail, index)->term : info.last_term;
+    return index <= r->group->last ? slot_at(tail, index)->term : info.last_term;
 }
 
 static uint32_t log_span(void *ctx, uint64_t index, uint32_t bytes_max, uint32_t *ret_bytes)
 {
-    const struct rb_js_replica *v = ctx;
+    const struct rb_js_replica *r = ctx;
     uint32_t count = 0;
     uint64_t bytes = 0;
-    if (index < v->tail.first) {
-        uint64_t left = v->tail.first - index;
+    if (index < r->tail.first) {
+        uint64_t left = r->tail.first - index;
         *ret_bytes = bytes_max;
         return left < SPAN_READ ? (uint32_t)left : SPAN_READ;
     }
-    while (index + count <= v->group->last && count < RB_JS_MESSAGE_ENTRIES_MAX) {
+    while (index + count <= r->group->last && count < RB_JS_MESSAGE_ENTRIES_MAX) {
         uint64_t more =
-            slot_at(&v->tail, index + count)->entry->body_bytes + RB_JS_MESSAGE_ENTRY_BYTES;
+            slot_at(&r->tail, index + count)->entry->body_bytes + RB_JS_MESSAGE_ENTRY_BYTES;
         if (count > 0 && bytes + more > bytes_max) {
             break;
         }
@@ -99,16 +99,16 @@ const struct rb_raft_log rb_js_tail_log = { log_first, log_last, log_term, log_s
 
 /* ---------------------------------------------------------------- entries in memory */
 
-void rb_js_tail_begin(struct rb_js_replica *v, uint64_t last)
+void rb_js_tail_begin(struct rb_js_replica *r, uint64_t last)
 {
-    v->group->last = v->tail.given = last;
-    v->tail.first = last + 1;
+    r->group->last = r->tail.given = last;
+    r->tail.first = last + 1;
 }
 
-enum rb_err rb_js_tail_reserve(struct rb_js_replica *v, uint32_t count)
+enum rb_err rb_js_tail_reserve(struct rb_js_replica *r, uint32_t count)
 {
-    struct rb_js_tail *tail = &v->tail;
-    uint64_t need = v->group->last + 1 - tail->first + count;
+    struct rb_js_tail *tail = &r->tail;
+    uint64_t need = r->group->last + 1 - tail->first + count;
     if (need <= tail->cap) {
         return RB_OK;
     }
@@ -116,12 +116,12 @@ enum rb_err rb_js_tail_reserve(struct rb_js_replica *v, uint32_t count)
     while (cap < need) {
         cap *= 2;
     }
-    struct rb_budget *budget = v->peers->options.budget;
+    struct rb_budget *budget = r->peers->options.budget;
     struct rb_js_tail_slot *slots = rb_alloc(budget, cap * sizeof(*slots));
     if (slots == NULL) {
         return RB_ERR_MEMORY;
     }
-    for (uint64_t index = tail->first; index <= v->group->last; index++) {
+    for (uint64_t index = tail->first; index <= r->group->last; index++) {
         slots[index & (cap - 1)] = *slot_at(tail, index);
     }
     rb_free(budget, tail->slots, tail->cap * sizeof(*slots));
@@ -130,55 +130,55 @@ enum rb_err rb_js_tail_reserve(struct rb_js_replica *v, uint32_t count)
     return RB_OK;
 }
 
-void rb_js_tail_add(struct rb_js_replica *v, struct rb_js_entry *entry, uint64_t term)
+void rb_js_tail_add(struct rb_js_replica *r, struct rb_js_entry *entry, uint64_t term)
 {
-    struct rb_js_tail *tail = &v->tail;
-    rb_assert(v->group->last + 1 - tail->first < tail->cap);
-    entry->index = ++v->group->last;
+    struct rb_js_tail *tail = &r->tail;
+    rb_assert(r->group->last + 1 - tail->first < tail->cap);
+    entry->index = ++r->group->last;
     entry->kept = true;
     *slot_at(tail, entry->index) = (struct rb_js_tail_slot){ entry, term };
     tail->bytes += entry->bytes;
-    v->peers->tail_bytes += entry->bytes;
+    r->peers->tail_bytes += entry->bytes;
 }
 
-void rb_js_tail_release(struct rb_js_replica *v, struct rb_js_entry *entry)
+void rb_js_tail_release(struct rb_js_replica *r, struct rb_js_entry *entry)
 {
-    if (entry->mine || entry->kept || entry == v->group->suspended_entry) {
+    if (entry->mine || entry->kept || entry == r->group->suspended_entry) {
         return;
     }
     if (entry->write.in_flight) {
         if (rb_list_empty(&entry->link)) {
-            rb_list_append(&v->tail.orphans, &entry->link);
+            rb_list_append(&r->tail.orphans, &entry->link);
         }
         return;
     }
     rb_list_remove(&entry->link);
-    group_free(v->group, entry);
+    group_free(r->group, entry);
 }
 
-static void let_go(struct rb_js_replica *v, uint64_t index)
+static void let_go(struct rb_js_replica *r, uint64_t index)
 {
-    struct rb_js_entry *entry = slot_at(&v->tail, index)->entry;
+    struct rb_js_entry *entry = slot_at(&r->tail, index)->entry;
     entry->kept = false;
-    v->tail.bytes -= entry->bytes;
-    v->peers->tail_bytes -= entry->bytes;
-    if (entry->mine && index > v->group->applied) { /* it was removed, or a snapshot may have it */
-        replica_unlink(v, entry);
-        entry->waits = v->tail.install_index != 0;
-        rb_list_append(&v->undone, &entry->link);
+    r->tail.bytes -= entry->bytes;
+    r->peers->tail_bytes -= entry->bytes;
+    if (entry->mine && index > r->group->applied) { /* it was removed, or a snapshot may have it */
+        replica_unlink(r, entry);
+        entry->waits = r->tail.install_index != 0;
+        rb_list_append(&r->undone, &entry->link);
     }
-    rb_js_tail_release(v, entry);
+    rb_js_tail_release(r, entry);
 }
 
-void rb_js_tail_cut(struct rb_js_replica *v, uint64_t from)
+void rb_js_tail_cut(struct rb_js_replica *r, uint64_t from)
 {
-    struct rb_js_tail *tail = &v->tail;
-    rb_assert(from > v->group->applied);
-    while (v->group->last >= from) {
-        if (v->group->last >= tail->first) {
-            let_go(v, v->group->last);
+    struct rb_js_tail *tail = &r->tail;
+    rb_assert(from > r->group->applied);
+    while (r->group->last >= from) {
+        if (r->group->last >= tail->first) {
+            let_go(r, r->group->last);
         }
-        v->group->last--;
+        r->group->last--;
     }
     if (tail->first > from) {
         tail->first = from;
@@ -187,75 +187,75 @@ void rb_js_tail_cut(struct rb_js_replica *v, uint64_t from)
         tail->cut_from = tail->cut_from == 0 || from < tail->cut_from ? from : tail->cut_from;
         tail->given = from - 1;
     }
-    v->hole = from <= v->hole ? 0 : v->hole;
+    r->hole = from <= r->hole ? 0 : r->hole;
     tail->members_due = tail->members_due || from <= tail->members_index;
-    rb_js_fetch_forget(v);
+    rb_js_fetch_forget(r);
 }
 
-void rb_js_tail_install(struct rb_js_replica *v, uint64_t index, uint64_t term)
+void rb_js_tail_install(struct rb_js_replica *r, uint64_t index, uint64_t term)
 {
-    struct rb_js_tail *tail = &v->tail;
+    struct rb_js_tail *tail = &r->tail;
     tail->install_index = index;
-    for (uint64_t at = tail->first; at <= v->group->last; at++) {
-        let_go(v, at);
+    for (uint64_t at = tail->first; at <= r->group->last; at++) {
+        let_go(r, at);
     }
-    rb_js_tail_begin(v, index);
+    rb_js_tail_begin(r, index);
     tail->install_term = term;
     tail->cut_from = 0;
-    tail->lost = v->hole = 0;
+    tail->lost = r->hole = 0;
     tail->members_due = true;
-    rb_js_fetch_forget(v);
+    rb_js_fetch_forget(r);
 }
 
 /* The first index that a follower has not confirmed; UINT64_MAX: none follows. */
-static uint64_t needed_from(const struct rb_js_replica *v)
+static uint64_t needed_from(const struct rb_js_replica *r)
 {
     struct rb_raft_progress member;
     uint64_t from = UINT64_MAX;
-    for (uint32_t i = 0; v->role == RB_RAFT_LEADER && rb_raft_progress(v->raft, i, &member); i++) {
+    for (uint32_t i = 0; r->role == RB_RAFT_LEADER && rb_raft_progress(r->raft, i, &member); i++) {
         from = member.match_index + 1 < from ? member.match_index + 1 : from;
     }
     return from;
 }
 
-void rb_js_tail_trim(struct rb_js_replica *v)
+void rb_js_tail_trim(struct rb_js_replica *r)
 {
-    struct rb_js_tail *tail = &v->tail;
-    if (tail->first > v->group->last) {
+    struct rb_js_tail *tail = &r->tail;
+    if (tail->first > r->group->last) {
         return;
     }
-    uint64_t needed = needed_from(v);
+    uint64_t needed = needed_from(r);
     while (tail->first <= tail->given) {
         const struct rb_js_entry *entry = slot_at(tail, tail->first)->entry;
-        if (entry->mine || entry->write.in_flight || entry == v->group->suspended_entry) {
+        if (entry->mine || entry->write.in_flight || entry == r->group->suspended_entry) {
             return;
         }
-        bool wanted = tail->first > v->group->applied || tail->first >= needed;
+        bool wanted = tail->first > r->group->applied || tail->first >= needed;
         if (wanted && tail->bytes <= GROUP_BYTES_MAX &&
-            v->peers->tail_bytes <= v->peers->options.tail_bytes) {
+            r->peers->tail_bytes <= r->peers->options.tail_bytes) {
             return;
         }
-        let_go(v, tail->first++);
+        let_go(r, tail->first++);
     }
 }
 
-enum rb_err rb_js_tail_item(struct rb_js_replica *v, uint64_t index, struct rb_js_item *ret_item)
+enum rb_err rb_js_tail_item(struct rb_js_replica *r, uint64_t index, struct rb_js_item *ret_item)
 {
-    if (index <= rb_js_tail_base(v) || index > v->group->last) {
+    if (index <= rb_js_tail_base(r) || index > r->group->last) {
         return RB_ERR_MISSING;
     }
-    if (index >= v->tail.first) {
-        const struct rb_js_tail_slot *slot = slot_at(&v->tail, index);
+    if (index >= r->tail.first) {
+        const struct rb_js_tail_slot *slot = slot_at(&r->tail, index);
         *ret_item = (struct rb_js_item){ slot->entry, slot->term, slot->entry->type,
                                          rb_slice_of(slot->entry->body, slot->entry->body_bytes) };
         return RB_OK;
     }
     const struct rb_wal_record *record;
-    enum rb_err err = rb_js_fetch(v, index, &record);
+    enum rb_err err = rb_js_fetch(r, index, &record);
     if (err == RB_OK) {
         *ret_item = (struct rb_js_item){ NULL, record->term, record->type, record->body };
-    } else if (err == RB_ERR_CORRUPT && index <= v->group->applied) {
-        v->tail.lost =
+    } else if (err == RB_ERR_CORRUPT && index <= r->group->applied) {
+        r->tail.lost =
             index; /* its effects are there: only followers miss it, and get a snapshot */
     }
     return err;
@@ -263,45 +263,45 @@ enum rb_err rb_js_tail_item(struct rb_js_replica *v, uint64_t index, struct rb_j
 
 /* ---------------------------------------------------------------- to the log */
 
-static enum rb_err give(struct rb_js_replica *v, struct rb_js_entry *entry,
+static enum rb_err give(struct rb_js_replica *r, struct rb_js_entry *entry,
                         const struct rb_wal_record *record)
 {
-    struct rb_wal *log = log_of(v);
+    struct rb_wal *log = log_of(r);
     entry->write = (struct rb_wal_write){ .owner = entry, .tag = RB_JS_WRITE_ENTRY };
     enum rb_err err = log->ops->write(log, &entry->write, record);
     if (err == RB_OK) {
-        v->group->pending_count += v->tail.writes == v->tail.writes_done; /* one for all writes */
-        v->tail.writes++;
+        r->group->pending_count += r->tail.writes == r->tail.writes_done; /* one for all writes */
+        r->tail.writes++;
     }
     return err;
 }
 
 /* A record that is no entry of the group; an entry without a body carries its write. */
-static enum rb_err give_record(struct rb_js_replica *v, struct rb_wal_record record)
+static enum rb_err give_record(struct rb_js_replica *r, struct rb_wal_record record)
 {
-    struct rb_js_entry *entry = group_new_entry(v->group, 0, 0, 0);
+    struct rb_js_entry *entry = group_new_entry(r->group, 0, 0, 0);
     if (entry == NULL) {
         return RB_ERR_MEMORY;
     }
     rb_list_init(&entry->link);
-    record.group = v->group->options.id;
-    enum rb_err err = give(v, entry, &record);
+    record.group = r->group->options.id;
+    enum rb_err err = give(r, entry, &record);
     if (err == RB_OK) {
-        rb_list_append(&v->tail.orphans, &entry->link);
+        rb_list_append(&r->tail.orphans, &entry->link);
     } else {
-        group_free(v->group, entry);
+        group_free(r->group, entry);
     }
     return err;
 }
 
-static enum rb_err give_state(struct rb_js_replica *v, enum rb_js_replica_state type,
+static enum rb_err give_state(struct rb_js_replica *r, enum rb_js_replica_state type,
                               struct rb_slice body)
 {
     return give_record(
-        v, (struct rb_wal_record){ .kind = RB_WAL_STATE, .type = (uint8_t)type, .body = body });
+        r, (struct rb_wal_record){ .kind = RB_WAL_STATE, .type = (uint8_t)type, .body = body });
 }
 
-static enum rb_err give_members(struct rb_js_replica *v, uint64_t index, uint64_t term,
+static enum rb_err give_members(struct rb_js_replica *r, uint64_t index, uint64_t term,
                                 struct rb_slice body)
 {
     uint8_t bytes[16 + RB_RAFT_MEMBERS_BYTES];
@@ -311,57 +311,57 @@ static enum rb_err give_members(struct rb_js_replica *v, uint64_t index, uint64_
     rb_write_slice(&writer, body);
     rb_assert(writer.ok);
     enum rb_err err =
-        give_state(v, RB_JS_STATE_MEMBERS, rb_slice_of(bytes, rb_writer_len(&writer)));
+        give_state(r, RB_JS_STATE_MEMBERS, rb_slice_of(bytes, rb_writer_len(&writer)));
     if (err == RB_OK) {
-        v->tail.members_index = index;
+        r->tail.members_index = index;
     }
     return err;
 }
 
-static enum rb_err give_install(struct rb_js_replica *v)
+static enum rb_err give_install(struct rb_js_replica *r)
 {
-    struct rb_js_tail *tail = &v->tail;
+    struct rb_js_tail *tail = &r->tail;
     struct rb_wal_group_info info = { 0 };
     enum rb_err err = RB_OK;
-    (void)rb_wal_group(log_of(v), v->group->options.id, &info);
+    (void)rb_wal_group(log_of(r), r->group->options.id, &info);
     if (info.last > tail->install_index && info.base <= tail->install_index) {
         err = give_record(
-            v, (struct rb_wal_record){ .kind = RB_WAL_TRUNCATE, .index = tail->install_index + 1 });
+            r, (struct rb_wal_record){ .kind = RB_WAL_TRUNCATE, .index = tail->install_index + 1 });
     }
     if (err == RB_OK && info.base < tail->install_index) {
-        err = give_record(v, (struct rb_wal_record){ .kind = RB_WAL_PREFIX,
+        err = give_record(r, (struct rb_wal_record){ .kind = RB_WAL_PREFIX,
                                                      .index = tail->install_index,
                                                      .term = tail->install_term });
     }
     return err;
 }
 
-static enum rb_err write_records(struct rb_js_replica *v)
+static enum rb_err write_records(struct rb_js_replica *r)
 {
-    struct rb_js_tail *tail = &v->tail;
+    struct rb_js_tail *tail = &r->tail;
     enum rb_err err = RB_OK;
-    if (tail->install_index != 0 && (err = give_install(v)) == RB_OK) {
+    if (tail->install_index != 0 && (err = give_install(r)) == RB_OK) {
         tail->install_index = 0;
     }
     if (err == RB_OK && tail->cut_from != 0 &&
-        (err = give_record(v, (struct rb_wal_record){ .kind = RB_WAL_TRUNCATE,
+        (err = give_record(r, (struct rb_wal_record){ .kind = RB_WAL_TRUNCATE,
                                                       .index = tail->cut_from })) == RB_OK) {
         tail->cut_from = 0;
     }
     if (err == RB_OK && tail->vote_due) {
         uint8_t vote[64];
         err =
-            give_state(v, RB_JS_STATE_VOTE, rb_slice_of(vote, rb_js_replica_vote_encode(v, vote)));
+            give_state(r, RB_JS_STATE_VOTE, rb_slice_of(vote, rb_js_replica_vote_encode(r, vote)));
         tail->vote_due = err != RB_OK;
     }
     if (err == RB_OK && tail->members_due) {
         struct rb_raft_members members;
         uint8_t body[RB_RAFT_MEMBERS_BYTES];
-        rb_js_replica_members(v, &members);
+        rb_js_replica_members(r, &members);
         if (members.count > 0) {
             size_t len = rb_raft_members_encode(&members, body);
             err =
-                give_members(v, members.index, log_term(v, members.index), rb_slice_of(body, len));
+                give_members(r, members.index, log_term(r, members.index), rb_slice_of(body, len));
         }
         tail->members_due = err != RB_OK;
     }
@@ -369,39 +369,39 @@ static enum rb_err write_records(struct rb_js_replica *v)
 }
 
 /* True if a command that may free space waits behind `index`. */
-static bool frees_later(const struct rb_js_replica *v, uint64_t index)
+static bool frees_later(const struct rb_js_replica *r, uint64_t index)
 {
-    while (++index <= v->group->last) {
-        if (!group_grows(slot_at(&v->tail, index)->entry->type)) {
+    while (++index <= r->group->last) {
+        if (!group_grows(slot_at(&r->tail, index)->entry->type)) {
             return true;
         }
     }
     return false;
 }
 
-/* On a full disk entries go into the room that is kept for urgent ones, if one that may free space
+/* On a full disk entries go into the space that is kept for urgent ones, if one that may free space
  * waits behind them. */
-static enum rb_err write_entry(struct rb_js_replica *v, uint64_t index)
+static enum rb_err write_entry(struct rb_js_replica *r, uint64_t index)
 {
-    const struct rb_js_tail_slot *slot = slot_at(&v->tail, index);
+    const struct rb_js_tail_slot *slot = slot_at(&r->tail, index);
     struct rb_js_entry *entry = slot->entry;
     struct rb_slice body = rb_slice_of(entry->body, entry->body_bytes);
-    if (entry->type == RB_JS_ENTRY_MEMBERS && v->tail.members_index != index) {
-        enum rb_err err = give_members(v, index, slot->term, body);
+    if (entry->type == RB_JS_ENTRY_MEMBERS && r->tail.members_index != index) {
+        enum rb_err err = give_members(r, index, slot->term, body);
         if (err != RB_OK) {
             return err;
         }
     }
-    struct rb_wal_record record = { RB_WAL_ENTRY, entry->type, v->group->options.id,     slot->term,
+    struct rb_wal_record record = { RB_WAL_ENTRY, entry->type, r->group->options.id,     slot->term,
                                     index,        body,        !group_grows(entry->type) };
-    enum rb_err err = give(v, entry, &record);
-    if (err == RB_ERR_SPACE && !record.urgent && frees_later(v, index)) {
+    enum rb_err err = give(r, entry, &record);
+    if (err == RB_ERR_SPACE && !record.urgent && frees_later(r, index)) {
         record.urgent = true;
-        err = give(v, entry, &record);
+        err = give(r, entry, &record);
     }
-    if (err == RB_OK && entry->mine && v->group->options.pace != NULL) {
-        entry->sent_ns = v->peers->now_ns;
-        rb_js_pace_add(v->group->options.pace, entry->body_bytes, v->peers->now_ns);
+    if (err == RB_OK && entry->mine && r->group->options.pace != NULL) {
+        entry->sent_ns = r->peers->now_ns;
+        rb_js_pace_add(r->group->options.pace, entry->body_bytes, r->peers->now_ns);
     }
     return err;
 }
@@ -417,45 +417,45 @@ static void keep_mark(struct rb_js_tail *tail)
     tail->marks[at].mark = rb_raft_mark_until(tail->mark, tail->given);
 }
 
-enum rb_err rb_js_tail_write(struct rb_js_replica *v)
+enum rb_err rb_js_tail_write(struct rb_js_replica *r)
 {
-    struct rb_js_tail *tail = &v->tail;
-    enum rb_err err = write_records(v);
+    struct rb_js_tail *tail = &r->tail;
+    enum rb_err err = write_records(r);
     if (err == RB_OK) {
-        while (tail->given < v->group->last && err == RB_OK) {
-            err = write_entry(v, tail->given + 1);
+        while (tail->given < r->group->last && err == RB_OK) {
+            err = write_entry(r, tail->given + 1);
             tail->given += err == RB_OK;
-            v->peers->known.entry_ns = v->peers->now_ns;
+            r->peers->known.entry_ns = r->peers->now_ns;
         }
         keep_mark(tail);
     }
-    v->group->log_busy = err != RB_OK;
+    r->group->log_busy = err != RB_OK;
     if (err != RB_OK) {
-        group_want_turn(v->group); /* the next events of the log may have made room */
+        group_want_turn(r->group); /* the next events of the log may have made space */
     }
-    v->group->no_space = err == RB_ERR_SPACE;
+    r->group->no_space = err == RB_ERR_SPACE;
     return err;
 }
 
-void rb_js_tail_written(struct rb_js_replica *v, struct rb_js_entry *entry)
+void rb_js_tail_written(struct rb_js_replica *r, struct rb_js_entry *entry)
 {
-    struct rb_js_tail *tail = &v->tail;
+    struct rb_js_tail *tail = &r->tail;
     rb_assert(tail->writes_done < tail->writes);
     tail->writes_done++;
-    v->group->pending_count -= tail->writes == tail->writes_done;
+    r->group->pending_count -= tail->writes == tail->writes_done;
     if (entry->sent_ns != 0) {
-        uint64_t now_ns = rb_env_now(v->group->options.env);
-        rb_js_pace_written(v->group->options.pace, entry->body_bytes, now_ns - entry->sent_ns,
+        uint64_t now_ns = rb_env_now(r->group->options.env);
+        rb_js_pace_written(r->group->options.pace, entry->body_bytes, now_ns - entry->sent_ns,
                            now_ns);
-        rb_js_pace_remove(v->group->options.pace, entry->body_bytes);
+        rb_js_pace_remove(r->group->options.pace, entry->body_bytes);
         entry->sent_ns = 0;
     }
-    rb_js_tail_release(v, entry);
+    rb_js_tail_release(r, entry);
 }
 
-bool rb_js_tail_durable(struct rb_js_replica *v, struct rb_raft_mark *ret_mark)
+bool rb_js_tail_durable(struct rb_js_replica *r, struct rb_raft_mark *ret_mark)
 {
-    struct rb_js_tail *tail = &v->tail;
+    struct rb_js_tail *tail = &r->tail;
     uint32_t count = 0;
     while (count < tail->mark_count && tail->marks[count].writes <= tail->writes_done) {
         count++;
@@ -471,21 +471,21 @@ bool rb_js_tail_durable(struct rb_js_replica *v, struct rb_raft_mark *ret_mark)
 
 /* ---------------------------------------------------------------- the end */
 
-void rb_js_tail_free(struct rb_js_replica *v, bool power_lost)
+void rb_js_tail_free(struct rb_js_replica *r, bool power_lost)
 {
-    struct rb_js_tail *tail = &v->tail;
-    for (; tail->first <= v->group->last; tail->first++) {
+    struct rb_js_tail *tail = &r->tail;
+    for (; tail->first <= r->group->last; tail->first++) {
         struct rb_js_entry *entry = slot_at(tail, tail->first)->entry;
-        v->peers->tail_bytes -= entry->bytes;
+        r->peers->tail_bytes -= entry->bytes;
         rb_list_remove(&entry->link);
         rb_assert(power_lost || !entry->write.in_flight);
-        group_free(v->group, entry);
+        group_free(r->group, entry);
     }
     for (struct rb_list *link; (link = rb_list_pop(&tail->orphans)) != NULL;) {
         rb_assert(power_lost);
-        group_free(v->group, group_entry_of(link));
+        group_free(r->group, group_entry_of(link));
     }
-    rb_free(v->peers->options.budget, tail->slots, tail->cap * sizeof(*tail->slots));
+    rb_free(r->peers->options.budget, tail->slots, tail->cap * sizeof(*tail->slots));
     tail->slots = NULL;
     tail->cap = 0;
     tail->bytes = 0;

@@ -49,7 +49,7 @@ static void room_for_all(struct rb_js *js)
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
         struct rb_js_account *own = RB_CONTAINER(at, struct rb_js_account, link);
         for (struct rb_list *link = own->streams.next; link != &own->streams; link = link->next) {
-            rb_js_group_room(&RB_CONTAINER(link, struct rb_js_stream, link)->group);
+            rb_js_group_retry(&RB_CONTAINER(link, struct rb_js_stream, link)->group);
         }
     }
 }
@@ -423,7 +423,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
                                         .config_of = rb_js_config_of,
                                         .lead_changed = rb_js_lead_changed,
                                         .want_snapshot = rb_js_snapshots_want,
-                                        .mend = rb_js_snapshots_damaged,
+                                        .repair = rb_js_snapshots_damaged,
                                         .viewed = rb_js_snapshots_viewed,
                                         .snapshots_end = rb_js_snapshots_end,
                                         .server_name = rb_js_others_name,

@@ -55,8 +55,8 @@ bool rb_js_others_turn(struct rb_js *js)
     rb_js_peers_spent(js->peers, js->disk_full);
     bool worked = rb_js_snapshots_turn(js);
     worked |= rb_js_peers_turn(js->peers); /* records of a switch are before those of its group */
-    if (js->hurt && rb_js_peers_settled(js->peers)) {
-        js->hurt = false;
+    if (js->damaged && rb_js_peers_settled(js->peers)) {
+        js->damaged = false;
         rb_js_recover_decided(js);
     }
     return worked;
@@ -104,7 +104,7 @@ bool rb_js_others_busy(struct rb_js *js)
 bool rb_js_others_give_lead(struct rb_js_stream *stream)
 {
     struct rb_js_group *group = &stream->group;
-    if (group->replica == NULL || group->stopped || !rb_js_replica_status(group).leads) {
+    if (group->replica == NULL || group->stopped || !rb_js_group_status(group).leads) {
         return false;
     }
     enum rb_err err = rb_js_replica_move(group, 0);
@@ -122,8 +122,8 @@ bool rb_js_others_leave(struct rb_js_stream *stream)
     if (group->suspended) {
         return false; /* a checkpoint must not have half a command */
     }
-    bool proposed = rb_js_replica_status(group).leads ? group->pending_count > 0
-                                                      : group->applied < stream->inside->led_index;
+    bool proposed = rb_js_group_status(group).leads ? group->pending_count > 0
+                                                    : group->applied < stream->inside->led_index;
     if (proposed && js->now_ns < js->close_ns + END_NS) {
         return false;
     }

@@ -306,8 +306,8 @@ static void finish(struct rb_js *js)
             }
         }
     }
-    js->hurt = start->damages > 0 && js->peers != NULL;
-    if (start->damages > 0 && !js->hurt) {
+    js->damaged = start->damages > 0 && js->peers != NULL;
+    if (start->damages > 0 && !js->damaged) {
         rb_js_recover_decided(js);
     }
     if (streams > 0) {

@@ -49,8 +49,8 @@ static void take_store_event(struct rb_js *js, const struct rb_msgstore_event *e
     if (owner == NULL) {
         return; /* a store that is only closed */
     }
-    if (owner->taking != NULL) {
-        rb_js_snapshots_opened(js, owner->taking, event);
+    if (owner->receiving != NULL) {
+        rb_js_snapshots_opened(js, owner->receiving, event);
         return;
     }
     if (stream == NULL && event->kind != RB_MSGSTORE_LOADED) {

@@ -230,7 +230,7 @@ bool rb_js_assign_lost(const struct rb_js_assignment *assignment, const struct r
 {
     struct rb_js_replica_log log = rb_js_replica_log(&stream->group);
     return rb_js_has_one_replica(assignment->doc) && stream->phase == RB_JS_STREAM_SERVING &&
-           log.runs && !log.has_state && rb_js_replica_status(&stream->group).leader.node == 0;
+           log.runs && !log.has_state && rb_js_group_status(&stream->group).leader.node == 0;
 }
 
 /* Invariant 2. A home that may have forgotten a replica is no first member, unless this record makes
@@ -315,7 +315,7 @@ static uint64_t lack_state(struct rb_js_duty *duty, struct rb_js_stream *stream)
 static uint64_t follow(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
     const struct rb_js_meta_record *doc = duty->assignment->doc;
-    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+    struct rb_js_group_status status = rb_js_group_status(&stream->group);
     struct rb_slice preferred = doc->preferred.len > 0 ? doc->preferred : doc->members.items[0];
     if (status.leader.node == 0 && status.commit_index == 0 && duty->attempts < CAMPAIGNS_MAX &&
         rb_slice_equal(preferred, duty->js->settings->server_name)) {
@@ -390,7 +390,7 @@ static bool is_outgrown(const struct rb_js_duty *duty, const struct rb_js_stream
     }
     const struct rb_js_group *group = &stream->group;
     return restored && (!rb_js_replica_log(group).runs ||
-                        (rb_js_replica_alone(group) && rb_js_replica_status(group).voter));
+                        (rb_js_replica_alone(group) && rb_js_group_status(group).voter));
 }
 
 /* A member of a raft group follows its leader by itself. A copy outside the group is replaced by a

@@ -52,7 +52,7 @@ static struct rb_js_other *find_stale(struct rb_js_meta *meta)
     for (uint32_t i = 0; i < meta->form->other_count; i++) {
         struct rb_js_other *other = meta->form->others[i];
         if (!other->connected &&
-            (stream == NULL || !rb_js_replica_find(&stream->group, other->node, &member)) &&
+            (stream == NULL || !rb_js_group_find(&stream->group, other->node, &member)) &&
             (stale == NULL || matters_less(meta, other, stale))) {
             stale = other;
         }
@@ -373,7 +373,7 @@ static const char *name_of(const struct rb_js_meta *meta, uint64_t node)
  * A leader that ends answers no request, so requests wait for the next one. */
 uint64_t rb_js_meta_leader(const struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
-    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+    struct rb_js_group_status status = rb_js_group_status(&stream->group);
     const struct rb_js_other *other = rb_js_other_of(meta, status.leader.node);
     bool leads = other != NULL && rb_js_other_lives(meta, other) && other->facts.term != 0;
     bool ends = other != NULL && other->heard && other->facts.ends;
@@ -384,13 +384,13 @@ void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *
                             struct rb_js_meta_status *status)
 {
     struct rb_js_meta_form *form = meta->form;
-    struct rb_js_replica_status group = { .leads = false };
+    struct rb_js_group_status group = { .leads = false };
     struct rb_raft_progress member;
     if (stream != NULL) {
-        group = rb_js_replica_status(&stream->group);
+        group = rb_js_group_status(&stream->group);
         group.leader.node = rb_js_meta_leader(meta, stream);
         status->term = group.term;
-        while (rb_js_replica_member(&stream->group, status->size, &member)) {
+        while (rb_js_group_member(&stream->group, status->size, &member)) {
             status->size++;
             status->voters += member.member.voter;
         }

@@ -246,7 +246,7 @@ static bool has_all(const struct rb_js_meta *meta, uint64_t term, uint64_t recor
 static bool may_post(struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
     if (meta->group.rejoins) {
-        struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+        struct rb_js_group_status status = rb_js_group_status(&stream->group);
         struct rb_msgstore_state state;
         rb_msgstore_state(stream->store, &state);
         meta->group.rejoins = !status.leads && !has_all(meta, status.term, state.last_seq);
@@ -259,7 +259,7 @@ static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *str
     if (meta->group.current || meta->doubted) {
         return;
     }
-    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+    struct rb_js_group_status status = rb_js_group_status(&stream->group);
     struct rb_js_posted posted = { .kind = RB_JS_POSTED_CURRENT,
                                    .home = RB_JS_ALL_HOMES,
                                    .number = meta->group.posted,
@@ -273,9 +273,9 @@ static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *str
 static void tell_lead(struct rb_js_meta *meta, const struct rb_js_stream *stream, bool all_posted)
 {
     struct rb_js_meta_group *group = &meta->group;
-    struct rb_js_replica_status status = { .leads = false };
+    struct rb_js_group_status status = { .leads = false };
     if (stream != NULL && rb_js_stream_leads(stream)) {
-        status = rb_js_replica_status(&stream->group);
+        status = rb_js_group_status(&stream->group);
     }
     uint64_t term = status.leads ? status.term : 0;
     struct rb_js_posted posted = { .kind = RB_JS_POSTED_LEAD, .home = RB_JS_ALL_HOMES };
@@ -300,7 +300,7 @@ static void begin_lead(struct rb_js_meta *meta, struct rb_js_stream *stream)
         founders->member[0].id.node != meta->js->options.peers->node) {
         return;
     }
-    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+    struct rb_js_group_status status = rb_js_group_status(&stream->group);
     if (status.leader.node == 0 && status.commit_index == 0 &&
         rb_js_replica_log(&stream->group).runs) {
         group->campaign_ns = meta->js->now_ns + ++group->campaigns * CAMPAIGN_NS;

@@ -35,14 +35,14 @@ static uint64_t complete(struct rb_js_duty *duty, struct rb_js_group *group)
     bool waits = false;
     for (uint32_t i = 0; i < doc->members.count; i++) {
         uint64_t node = rb_js_server_number(doc->members.items[i]);
-        if (!rb_js_replica_find(group, node, &progress)) {
+        if (!rb_js_group_find(group, node, &progress)) {
             duty->mark = 0;
             return rb_js_replica_add(group, node) == RB_OK ? SOON_NS : LATER_NS;
         }
         waits = waits || !progress.member.voter || progress.match_index < duty->mark;
     }
     if (duty->mark == 0) {
-        duty->mark = rb_js_replica_status(group).commit_index;
+        duty->mark = rb_js_group_status(group).commit_index;
         return SOON_NS;
     }
     return waits ? LATER_NS : 0;
@@ -63,7 +63,7 @@ static uint64_t remove_next(const struct rb_js_duty *duty, struct rb_js_group *g
 {
     struct rb_raft_progress progress;
     uint64_t wait_ns = 0;
-    for (uint32_t i = 0; rb_js_replica_member(group, i, &progress); i++) {
+    for (uint32_t i = 0; rb_js_group_member(group, i, &progress); i++) {
         uint64_t node = progress.member.id.node;
         if (!is_member(duty->assignment->doc, node) && (voters || !progress.member.voter)) {
             wait_ns = LATER_NS;
@@ -94,7 +94,7 @@ static uint64_t change_members(struct rb_js_duty *duty, struct rb_js_stream *str
     if (wait_ns != 0) {
         return wait_ns;
     }
-    if (rb_js_replica_status(group).changing) { /* a member that is removed may still be needed */
+    if (rb_js_group_status(group).changing) { /* a member that is removed may still be needed */
         return SOON_NS;
     }
     if (rb_js_assignment_moves(doc) && duty->js->settled != NULL) {
@@ -144,7 +144,7 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
     }
     if (stream->group.replica != NULL) {
         uint64_t wait_ns =
-            rb_js_replica_status(&stream->group).leads ? change_members(duty, stream) : LATER_NS;
+            rb_js_group_status(&stream->group).leads ? change_members(duty, stream) : LATER_NS;
         return wait_ns == RB_JS_DUTY_DONE ? keep_consumers(duty, stream) : wait_ns;
     }
     if (rb_js_has_one_replica(doc)) {

@@ -125,7 +125,7 @@ static uint64_t silence_of(const struct rb_js_meta *meta, uint64_t node)
 static bool has_learner(const struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
     struct rb_raft_progress member;
-    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_group_member(&stream->group, i, &member); i++) {
         if (!member.member.voter && silence_of(meta, member.member.id.node) == 0) {
             return true;
         }
@@ -144,7 +144,7 @@ static uint32_t count_voters(const struct rb_js_stream *stream)
 {
     struct rb_raft_progress member;
     uint32_t count = 0;
-    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_group_member(&stream->group, i, &member); i++) {
         count += member.member.voter;
     }
     return count;
@@ -157,7 +157,7 @@ static bool some_wait(struct rb_js_meta *meta, const struct rb_js_stream *stream
     for (uint32_t i = 0; i < meta->form->other_count; i++) {
         const struct rb_js_other *other = meta->form->others[i];
         if (is_wanted(meta, other) &&
-            (!rb_js_replica_find(&stream->group, other->node, &member) ||
+            (!rb_js_group_find(&stream->group, other->node, &member) ||
              (!member.member.voter && count_voters(stream) < RB_JS_META_VOTERS_MAX))) {
             return true;
         }
@@ -189,7 +189,7 @@ static bool has_to_go(struct rb_js_meta *meta, const struct rb_js_stream *stream
 static enum rb_err remove_one(struct rb_js_meta *meta, struct rb_js_stream *stream)
 {
     struct rb_raft_progress member;
-    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_group_member(&stream->group, i, &member); i++) {
         uint64_t node = member.member.id.node;
         if (has_to_go(meta, stream, &member)) {
             if (node != meta->js->options.peers->node) {
@@ -228,7 +228,7 @@ bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
             forget(meta, other->node); /* or another leader would remove it again */
             return false;
         }
-        if (rb_js_replica_find(&stream->group, other->node, &member)) {
+        if (rb_js_group_find(&stream->group, other->node, &member)) {
             continue;
         }
         err = rb_js_replica_add(&stream->group, other->node);
@@ -246,7 +246,7 @@ bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
 bool rb_js_members_ready(const struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
     return meta->group.current &&
-           (rb_js_replica_status(&stream->group).voter || count_voters(stream) >= VOTERS_OF_0_2);
+           (rb_js_group_status(&stream->group).voter || count_voters(stream) >= VOTERS_OF_0_2);
 }
 
 void rb_js_members_move(struct rb_js_meta *meta, uint64_t node)
@@ -258,7 +258,7 @@ void rb_js_members_move(struct rb_js_meta *meta, uint64_t node)
 
 /* ---- what others want to know ---- */
 
-static void describe(const struct rb_js_meta *meta, const struct rb_js_replica_status *status,
+static void describe(const struct rb_js_meta *meta, const struct rb_js_group_status *status,
                      const struct rb_raft_progress *member, struct rb_js_server *server)
 {
     bool self = member->member.id.node == meta->js->options.peers->node;
@@ -271,9 +271,9 @@ static void describe(const struct rb_js_meta *meta, const struct rb_js_replica_s
 void rb_js_members_describe(const struct rb_js_meta *meta, const struct rb_js_stream *stream,
                             struct rb_js_servers *servers)
 {
-    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+    struct rb_js_group_status status = rb_js_group_status(&stream->group);
     struct rb_raft_progress member;
-    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_group_member(&stream->group, i, &member); i++) {
         struct rb_raft_id id = member.member.id;
         const struct rb_js_server *known = rb_js_server_numbered(servers, id.node);
         if (known != NULL) {

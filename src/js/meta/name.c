@@ -74,10 +74,10 @@ void rb_js_name_was_read(struct rb_js_meta *meta)
 /* Invariant 2. 0: no member on another server is this replica. */
 static uint64_t former_number(const struct rb_js_group *group)
 {
-    struct rb_raft_id self = rb_js_replica_status(group).self;
+    struct rb_raft_id self = rb_js_group_status(group).self;
     struct rb_raft_progress member;
     uint64_t number = 0;
-    for (uint32_t i = 0; rb_js_replica_member(group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_group_member(group, i, &member); i++) {
         if (rb_raft_same(member.member.id, self)) {
             return 0;
         }

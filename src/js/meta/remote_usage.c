@@ -81,7 +81,7 @@ static void sum_streams(const struct rb_js_account *account, const uint64_t *nod
         const struct rb_js_stream *stream = RB_CONTAINER(at, const struct rb_js_stream, link);
         int64_t bytes = stream->inside == NULL ? 0 : (int64_t)stream->inside->counted_bytes;
         for (uint32_t i = 0; bytes > 0 && i < count; i++) {
-            if (!rb_js_replica_find(&stream->group, nodes[i], &member)) {
+            if (!rb_js_group_find(&stream->group, nodes[i], &member)) {
                 bool memory = stream->config->storage == RB_JS_MEMORY;
                 *(memory ? &sums[i].memory : &sums[i].storage) += bytes;
             }

@@ -90,7 +90,7 @@ void rb_js_rescue_facts(const struct rb_js_meta *meta, struct rb_js_facts *facts
     if (stream != NULL) {
         log = rb_js_replica_log(&stream->group);
     }
-    facts->votes = log.has_state && rb_js_replica_status(&stream->group).voter;
+    facts->votes = log.has_state && rb_js_group_status(&stream->group).voter;
     facts->rescues = meta->js->now_ns < meta->rescue.until_ns;
     facts->log_term = log.last_term;
     facts->log_index = log.has_state ? log.last_index : RB_JS_LOG_UNKNOWN;
@@ -128,7 +128,7 @@ static void find_lacking(struct rb_js_meta *meta, const struct rb_js_stream *str
     struct rb_out names;
     uint32_t voters = 0, there = 0;
     rb_out_init(&names, meta->js->budget);
-    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_group_member(&stream->group, i, &member); i++) {
         const struct rb_js_facts *facts = facts_of(meta, member.member.id.node);
         bool votes = facts != NULL && facts->votes;
         voters += member.member.voter;
@@ -182,7 +182,7 @@ static bool is_left_of_two(const struct rb_js_meta *meta, const struct rb_js_str
 {
     struct rb_raft_progress member;
     uint32_t count = 0, empty = 0;
-    for (; rb_js_replica_member(&stream->group, count, &member); count++) {
+    for (; rb_js_group_member(&stream->group, count, &member); count++) {
         const struct rb_js_facts *facts = facts_of(meta, member.member.id.node);
         empty += member.member.voter && facts != NULL && !facts->votes && facts->log_index == 0;
     }
@@ -209,7 +209,7 @@ static void found(struct rb_js_meta *meta, const struct rb_js_stream *stream)
     struct rb_raft_progress member;
     uint64_t step = 0;
     rescue->lost_count = 0;
-    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_group_member(&stream->group, i, &member); i++) {
         if (facts_of(meta, member.member.id.node) == NULL) {
             rescue->lost[rescue->lost_count++] = member.member.id;
         }

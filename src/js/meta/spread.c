@@ -32,7 +32,7 @@ static uint32_t list_seats(const struct rb_js_meta *meta, const struct rb_js_gro
     struct rb_slice prefix = meta->js->settings->unique_tag;
     struct rb_raft_progress progress;
     uint32_t count = 0;
-    for (; count < RB_JS_MEMBERS_MAX && rb_js_replica_member(group, count, &progress); count++) {
+    for (; count < RB_JS_MEMBERS_MAX && rb_js_group_member(group, count, &progress); count++) {
         const struct rb_js_other *other = rb_js_other_of(meta, progress.member.id.node);
         bool self = progress.member.id.node == meta->js->node;
         if (!self && (other == NULL || !rb_js_other_lives(meta, other))) {

@@ -46,7 +46,7 @@ static struct replica look_at(const struct rb_js_stream *stream, struct rb_slice
 {
     const struct rb_js *js = stream->account->js;
     const struct rb_js_server *server = rb_js_server_named(rb_js_meta_servers(js), name);
-    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+    struct rb_js_group_status status = rb_js_group_status(&stream->group);
     struct replica replica = { .server = name, .offline = server == NULL || !server->online };
     struct rb_raft_progress member;
     if (rb_slice_equal(name, js->settings->server_name)) {
@@ -54,7 +54,7 @@ static struct replica look_at(const struct rb_js_stream *stream, struct rb_slice
         replica.current = true;
         return replica;
     }
-    if (!rb_js_replica_find(&stream->group, rb_js_server_number(name), &member)) {
+    if (!rb_js_group_find(&stream->group, rb_js_server_number(name), &member)) {
         replica.pending = true;
         return replica;
     }
@@ -193,7 +193,7 @@ void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consume
 static struct rb_slice leader_of(const struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
-    uint64_t node = rb_js_replica_status(&stream->group).leader.node;
+    uint64_t node = rb_js_group_status(&stream->group).leader.node;
     return rb_js_stream_leads(stream) ? js->settings->server_name
            : node == 0                ? RB_S("")
                                       : rb_js_meta_server_name(js, node);
@@ -311,7 +311,7 @@ void rb_js_write_stream_cluster(struct rb_out *out, const struct rb_js_stream *s
 
 void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_view *ret_view)
 {
-    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+    struct rb_js_group_status status = rb_js_group_status(&stream->group);
     *ret_view = (struct rb_js_replica_view){ .leads = rb_js_stream_leads(stream) };
     struct rb_slice leader = leader_of(stream);
     (void)snprintf(ret_view->leader, sizeof(ret_view->leader), "%.*s", RB_S_ARG(leader));
@@ -325,7 +325,7 @@ void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_
     } else if (stream->replicated && !ret_view->leads) {
         uint64_t allowed = status.quiet ? 0 : UNDERWAY_MAX;
         ret_view->behind = status.leader.node == 0 ? "its group has no leader"
-                           : !status.voter || status.hurt ||
+                           : !status.voter || status.damaged ||
                                    status.told_commit_index > stream->group.applied + allowed
                                ? "stream catching up"
                                : NULL;

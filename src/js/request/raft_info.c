@@ -24,7 +24,7 @@ static void put_peers(struct rb_out *out, const struct rb_js_stream *stream, boo
     struct rb_raft_progress member;
     const char *before = "";
     rb_out_put(out, RB_S(",\"peers\":{"));
-    for (uint32_t i = 0; rb_js_replica_member(&stream->group, i, &member); i++) {
+    for (uint32_t i = 0; rb_js_group_member(&stream->group, i, &member); i++) {
         char seen[RB_JS_DURATION_MAX];
         if (member.member.id.node == js->node) {
             continue;
@@ -45,11 +45,11 @@ static void put_peers(struct rb_out *out, const struct rb_js_stream *stream, boo
 }
 
 static void put_role(struct rb_out *out, const struct rb_js_stream *stream,
-                     const struct rb_js_replica_status *status, const struct rb_js_replica_log *log)
+                     const struct rb_js_group_status *status, const struct rb_js_replica_log *log)
 {
     struct rb_raft_progress member;
     uint32_t size = 0, voters = 0;
-    for (; rb_js_replica_member(&stream->group, size, &member); size++) {
+    for (; rb_js_group_member(&stream->group, size, &member); size++) {
         voters += member.member.voter;
     }
     put_id(out, "\"id\":", stream->account->js->node);
@@ -87,7 +87,7 @@ void rb_js_write_raft_group(struct rb_out *out, const struct rb_js_stream *strea
     if (group->replica == NULL) {
         return;
     }
-    struct rb_js_replica_status status = rb_js_replica_status(group);
+    struct rb_js_group_status status = rb_js_group_status(group);
     struct rb_js_replica_log log = rb_js_replica_log(group);
     put_role(out, stream, &status, &log);
     rb_out_printf(out,

@@ -11,7 +11,7 @@
 #include "js/snapshot/inside.h"
 
 /* Writes the next pages of a piece that are not zero. RB_ERR_MISSING: there are none. */
-static enum rb_err write_pages(struct rb_js_taking *taking, struct piece *piece)
+static enum rb_err write_pages(struct rb_js_receiving *receiving, struct piece *piece)
 {
     const uint64_t *pages = piece->frame.pages;
     uint32_t page = piece->at / RB_DISK_ALIGN, end = piece->len / RB_DISK_ALIGN;
@@ -24,108 +24,110 @@ static enum rb_err write_pages(struct rb_js_taking *taking, struct piece *piece)
         to++;
     }
     return to == page ? RB_ERR_MISSING
-                      : rb_disk_write(taking->js->disk, &taking->op, taking->open,
+                      : rb_disk_write(receiving->js->disk, &receiving->op, receiving->open,
                                       piece->frame.offset + piece->at, piece->bytes + piece->at,
                                       (to - page) * RB_DISK_ALIGN);
 }
 
 /* RB_ERR_FULL: later. */
-static enum rb_err start_sync(struct rb_js_taking *taking)
+static enum rb_err start_sync(struct rb_js_receiving *receiving)
 {
-    struct syncing *sync = taking->syncs;
-    while (sync < &taking->syncs[SYNCS_MAX] && sync->file != NULL) {
+    struct syncing *sync = receiving->syncs;
+    while (sync < &receiving->syncs[SYNCS_MAX] && sync->file != NULL) {
         sync++;
     }
-    if (sync == &taking->syncs[SYNCS_MAX]) {
+    if (sync == &receiving->syncs[SYNCS_MAX]) {
         return RB_ERR_FULL;
     }
-    sync->taking = taking;
-    sync->op.owner = taking->op.owner;
-    enum rb_err err = rb_disk_sync(taking->js->disk, &sync->op, taking->open);
+    sync->receiving = receiving;
+    sync->op.owner = receiving->op.owner;
+    enum rb_err err = rb_disk_sync(receiving->js->disk, &sync->op, receiving->open);
     if (err == RB_OK) {
-        sync->file = taking->open;
-        taking->sync_count++;
-        taking->open = NULL;
+        sync->file = receiving->open;
+        receiving->sync_count++;
+        receiving->open = NULL;
     }
     return err;
 }
 
-static enum rb_err start_piece(struct rb_js_taking *taking)
+static enum rb_err start_piece(struct rb_js_receiving *receiving)
 {
-    struct rb_disk *disk = taking->js->disk;
-    struct piece *piece = &taking->pieces[taking->first];
+    struct rb_disk *disk = receiving->js->disk;
+    struct piece *piece = &receiving->pieces[receiving->first];
     const struct frame *frame = &piece->frame;
-    if (taking->open == NULL) {
-        (void)snprintf(taking->name, sizeof(taking->name), "%s/%s", taking->directory, frame->name);
-        taking->sized = false;
-        taking->cut = taking->rounds == 0 || frame->offset > 0;
-        return rb_disk_open(disk, &taking->op, taking->name, RB_DISK_CREATE);
+    if (receiving->open == NULL) {
+        (void)snprintf(receiving->name, sizeof(receiving->name), "%s/%s", receiving->directory,
+                       frame->name);
+        receiving->sized = false;
+        receiving->cut = receiving->rounds == 0 || frame->offset > 0;
+        return rb_disk_open(disk, &receiving->op, receiving->name, RB_DISK_CREATE);
     }
-    if (!taking->sized) { /* what an earlier round left there goes first */
-        return rb_disk_resize(disk, &taking->op, taking->open, taking->cut ? frame->bytes : 0);
+    if (!receiving->sized) { /* what an earlier round left there goes first */
+        return rb_disk_resize(disk, &receiving->op, receiving->open,
+                              receiving->cut ? frame->bytes : 0);
     }
-    enum rb_err err = write_pages(taking, piece);
+    enum rb_err err = write_pages(receiving, piece);
     if (err == RB_ERR_MISSING && frame->offset + PIECE_BYTES >= frame->bytes) {
-        err = start_sync(taking);
+        err = start_sync(receiving);
         return err == RB_OK ? RB_ERR_MISSING : err;
     }
     return err;
 }
 
-static void next_piece(struct rb_js_taking *taking)
+static void next_piece(struct rb_js_receiving *receiving)
 {
-    taking->first = (taking->first + 1) % PIECES_MAX;
-    taking->count--;
+    receiving->first = (receiving->first + 1) % PIECES_MAX;
+    receiving->count--;
 }
 
-static bool open_store(struct rb_js_taking *taking)
+static bool open_store(struct rb_js_receiving *receiving)
 {
-    struct rb_msgstore_options options = { .owner = &taking->owner,
-                                           .directory = taking->directory };
-    if (taking->store != NULL) {
+    struct rb_msgstore_options options = { .owner = &receiving->owner,
+                                           .directory = receiving->directory };
+    if (receiving->store != NULL) {
         return false;
     }
-    enum rb_err err = rb_msgstore_open(taking->js->store_home, &options, &taking->store);
+    enum rb_err err = rb_msgstore_open(receiving->js->store_home, &options, &receiving->store);
     if (err != RB_OK && err != RB_ERR_FULL) {
-        rb_js_taking_end(taking, rb_err_text(err));
+        rb_js_receiving_end(receiving, rb_err_text(err));
     }
     return err == RB_OK;
 }
 
-static enum rb_err start(struct rb_js_taking *taking)
+static enum rb_err start(struct rb_js_receiving *receiving)
 {
-    struct rb_disk *disk = taking->js->disk;
-    switch (taking->state) {
-    case TAKING_MAKES:
-        return rb_disk_make_directory(disk, &taking->op, taking->directory);
-    case TAKING_SYNCS:
-        return rb_disk_sync_directory(disk, &taking->op, taking->directory);
-    case TAKING_SYNCS_PARENT:
-        return rb_disk_sync_directory(disk, &taking->op, "streams");
+    struct rb_disk *disk = receiving->js->disk;
+    switch (receiving->state) {
+    case RECEIVING_MAKES:
+        return rb_disk_make_directory(disk, &receiving->op, receiving->directory);
+    case RECEIVING_SYNCS:
+        return rb_disk_sync_directory(disk, &receiving->op, receiving->directory);
+    case RECEIVING_SYNCS_PARENT:
+        return rb_disk_sync_directory(disk, &receiving->op, "streams");
     default:
-        return start_piece(taking);
+        return start_piece(receiving);
     }
 }
 
-bool rb_js_files_step(struct rb_js_taking *taking)
+bool rb_js_files_step(struct rb_js_receiving *receiving)
 {
-    if (taking->op.in_flight) {
+    if (receiving->op.in_flight) {
         return false;
     }
-    if (taking->state == TAKING_OPENS) {
-        return open_store(taking);
+    if (receiving->state == RECEIVING_OPENS) {
+        return open_store(receiving);
     }
-    while (taking->state != TAKING_FILES || taking->count > 0) {
-        enum rb_err err = start(taking);
+    while (receiving->state != RECEIVING_FILES || receiving->count > 0) {
+        enum rb_err err = start(receiving);
         if (err != RB_ERR_MISSING) {
             return err == RB_OK;
         }
-        next_piece(taking); /* that was the last of its pages */
+        next_piece(receiving); /* that was the last of its pages */
     }
-    if (taking->all_here && taking->sync_count == 0) {
-        taking->state = TAKING_LOOKS;
-        taking->asked_ns = 0;
-        taking->heard_ns = taking->js->now_ns;
+    if (receiving->all_here && receiving->sync_count == 0) {
+        receiving->state = RECEIVING_LOOKS;
+        receiving->asked_ns = 0;
+        receiving->heard_ns = receiving->js->now_ns;
         return true;
     }
     return false;
@@ -133,12 +135,12 @@ bool rb_js_files_step(struct rb_js_taking *taking)
 
 static void synced(struct syncing *sync)
 {
-    struct rb_js_taking *taking = sync->taking;
-    rb_disk_close(taking->js->disk, sync->file);
+    struct rb_js_receiving *receiving = sync->receiving;
+    rb_disk_close(receiving->js->disk, sync->file);
     sync->file = NULL;
-    taking->sync_count--;
-    if (sync->op.err != RB_OK && taking->state != TAKING_ENDS) {
-        rb_js_taking_end(taking, rb_err_text(sync->op.err));
+    receiving->sync_count--;
+    if (sync->op.err != RB_OK && receiving->state != RECEIVING_ENDS) {
+        rb_js_receiving_end(receiving, rb_err_text(sync->op.err));
     }
 }
 
@@ -148,32 +150,32 @@ void rb_js_snapshots_written(struct rb_js *js, struct rb_disk_op *op)
         synced(RB_CONTAINER(op, struct syncing, op));
         return;
     }
-    struct rb_js_taking *taking = RB_CONTAINER(op, struct rb_js_taking, op);
-    struct piece *piece = &taking->pieces[taking->first];
+    struct rb_js_receiving *receiving = RB_CONTAINER(op, struct rb_js_receiving, op);
+    struct piece *piece = &receiving->pieces[receiving->first];
     if (op->kind == RB_DISK_OPEN && op->err == RB_OK) {
-        taking->open = op->file;
+        receiving->open = op->file;
     }
-    if (taking->state == TAKING_ENDS) {
+    if (receiving->state == RECEIVING_ENDS) {
         return;
     }
     if (op->err != RB_OK) {
-        rb_js_taking_end(taking, rb_err_text(op->err));
+        rb_js_receiving_end(receiving, rb_err_text(op->err));
         return;
     }
     switch (op->kind) {
     case RB_DISK_MAKE_DIRECTORY:
-        taking->state = TAKING_FILES;
-        taking->heard_ns = js->now_ns;
+        receiving->state = RECEIVING_FILES;
+        receiving->heard_ns = js->now_ns;
         break;
     case RB_DISK_RESIZE:
-        taking->sized = taking->cut;
-        taking->cut = true;
+        receiving->sized = receiving->cut;
+        receiving->cut = true;
         break;
     case RB_DISK_WRITE:
         piece->at += op->len;
         break;
     case RB_DISK_SYNC_DIRECTORY:
-        taking->state++;
+        receiving->state++;
         break;
     default:
         break;

@@ -1,5 +1,5 @@
 /* inside.h - snapshots as the files of src/js/snapshot see them: snapshots.c (turns, frames), send.c (the
- * replica that has it), take.c (the one that needs it), files.c (its files), install.c (the switch), mend.c (single
+ * replica that has it), receive.c (the one that needs it), files.c (its files), install.c (the switch), repair.c (single
  * messages). */
 #pragma once
 
@@ -25,7 +25,7 @@
  */
 #define SENDINGS_MAX 16u
 #define READERS_MAX 4u
-#define TAKINGS_MAX 16u
+#define RECEIVINGS_MAX 16u
 /*
  * What a home sends per second, to all: an eighth of what a common NVMe disk reads, and as much as a link of
  * 1 Gbit/s carries. 50 GiB take seven minutes.
@@ -59,7 +59,7 @@ enum frame_kind {
     /* `count` more pieces, behind those that were asked for. `bytes` not 0: IDLE is wanted. */
     FRAME_MORE,
     FRAME_LAST, /* there are no more */
-    /* mend.c; `offset` is the message's sequence, `file` where the piece of its text begins */
+    /* repair.c; `offset` is the message's sequence, `file` where the piece of its text begins */
     FRAME_WANT, /* bytes: the replica has applied the log up to here */
     FRAME_TEXT, /* count: bytes of the whole text */
     FRAME_NONE, /* this replica does not have it */
@@ -124,11 +124,11 @@ struct sending {
     bool hurries;                     /* no limit holds */
     bool reading;                     /* a piece */
     bool waits;                       /* it was read, and the link is full */
-    bool full;                        /* the link has not told of room since */
+    bool full;                        /* the link has not told of space since */
     struct frame frame;
 };
 
-/* ---- taking ---- */
+/* ---- receiving ---- */
 
 struct piece {
     uint8_t *bytes;
@@ -138,30 +138,30 @@ struct piece {
 
 struct syncing {
     struct rb_disk_op op;
-    struct rb_js_taking *taking;
+    struct rb_js_receiving *receiving;
     struct rb_disk_file *file; /* NULL: free */
 };
 
-enum taking_state {
-    TAKING_ASKS,  /* for a view */
-    TAKING_PLACE, /* the log says that its directory is to be removed after a crash */
-    TAKING_MAKES, /* the directory */
-    TAKING_FILES,
-    TAKING_LOOKS, /* whether the log has gone on without the view: then for what changed since */
-    TAKING_SYNCS, /* the directory */
-    TAKING_SYNCS_PARENT, /* the one that has it */
-    TAKING_OPENS,        /* the store */
-    TAKING_READS,        /* each message once */
-    TAKING_SWITCHES,
-    TAKING_ENDS,
+enum receiving_state {
+    RECEIVING_ASKS,  /* for a view */
+    RECEIVING_PLACE, /* the log says that its directory is to be removed after a crash */
+    RECEIVING_MAKES, /* the directory */
+    RECEIVING_FILES,
+    RECEIVING_LOOKS, /* whether the log has gone on without the view: then for what changed since */
+    RECEIVING_SYNCS, /* the directory */
+    RECEIVING_SYNCS_PARENT, /* the one that has it */
+    RECEIVING_OPENS,        /* the store */
+    RECEIVING_READS,        /* each message once */
+    RECEIVING_SWITCHES,
+    RECEIVING_ENDS,
 };
 
-struct rb_js_taking {
+struct rb_js_receiving {
     struct rb_list link;
     struct rb_js *js;
     struct rb_js_stream *stream; /* NULL: gone */
     uint64_t number, home_key, from, view;
-    enum taking_state state;
+    enum receiving_state state;
     struct rb_js_replica_point point;
     uint64_t id;       /* of its directory; 0: none yet */
     bool marked;       /* the log says that it is to be removed */
@@ -173,7 +173,7 @@ struct rb_js_taking {
     uint64_t asks;     /* frames that asked for pieces */
     bool tells_idle;   /* the other server; 0.2.0 does not */
     uint64_t frame_ns; /* of the last frame from that server, for any stream */
-    uint64_t bytes, taken_bytes, begun_ns, heard_ns, asked_ns, told_ns, told_bytes;
+    uint64_t bytes, received_bytes, begun_ns, heard_ns, asked_ns, told_ns, told_bytes;
     /* the next piece expected, and how many are on their way */
     uint32_t file, left;
     uint64_t offset;
@@ -194,10 +194,10 @@ struct rb_js_taking {
     bool destroyed; /* the store, whose files go with it */
 };
 
-/* ---- mending ---- */
+/* ---- repair ---- */
 
 /** The message whose text is looked for. */
-struct mending {
+struct repair {
     uint64_t seq;            /* 0: none */
     uint32_t member, tries;  /* of the group: the one that is asked, and how often */
     uint64_t node, asked_ns; /* likewise */
@@ -217,10 +217,10 @@ struct told {
 
 struct rb_js_snapshots {
     struct rb_js *js;
-    struct rb_list sendings, takings;
+    struct rb_list sendings, receivings;
     struct rb_list
-        damaged; /* struct rb_js_stream_inside.damaged_link; the first one is being mended */
-    struct mending mending;
+        damaged; /* struct rb_js_stream_inside.damaged_link; the first one is being repaired */
+    struct repair repair;
     struct told told;
     uint64_t send_ns; /* the next piece is read then */
 };
@@ -242,30 +242,30 @@ uint64_t rb_js_sending_due(const struct sending *sending);
 void rb_js_sending_end(struct sending *sending);
 void rb_js_sending_free(struct sending *sending);
 
-/* take.c */
-void rb_js_taking_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
-bool rb_js_taking_turn(struct rb_js_taking *taking);
-uint64_t rb_js_taking_due(const struct rb_js_taking *taking);
+/* receive.c */
+void rb_js_receiving_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
+bool rb_js_receiving_turn(struct rb_js_receiving *receiving);
+uint64_t rb_js_receiving_due(const struct rb_js_receiving *receiving);
 /** Gives up; `why` is for the server's log, NULL: nothing to say. */
-void rb_js_taking_end(struct rb_js_taking *taking, const char *why);
-void rb_js_taking_free(struct rb_js_taking *taking);
+void rb_js_receiving_end(struct rb_js_receiving *receiving, const char *why);
+void rb_js_receiving_free(struct rb_js_receiving *receiving);
 
-/* mend.c */
-void rb_js_mending_asked(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
-void rb_js_mending_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
-bool rb_js_mending_turn(struct rb_js *js);
-uint64_t rb_js_mending_due(const struct rb_js *js);
+/* repair.c */
+void rb_js_repair_asked(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
+void rb_js_repair_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
+bool rb_js_repair_turn(struct rb_js *js);
+uint64_t rb_js_repair_due(const struct rb_js *js);
 /** The stream's store goes. */
-void rb_js_mending_forget(struct rb_js_stream *stream);
+void rb_js_repair_forget(struct rb_js_stream *stream);
 
 /* files.c */
 /** Starts what the files need next; true: there was work. */
-bool rb_js_files_step(struct rb_js_taking *taking);
+bool rb_js_files_step(struct rb_js_receiving *receiving);
 
 /* install.c */
-/** Call before the store goes, or the taking forgets its stream. */
-void rb_js_install_drop(struct rb_js_taking *taking);
+/** Call before the store goes, or the receiving forgets its stream. */
+void rb_js_install_drop(struct rb_js_receiving *receiving);
 /** Reads some messages of the copy. True: there was work. */
-bool rb_js_read_step(struct rb_js_taking *taking);
+bool rb_js_read_step(struct rb_js_receiving *receiving);
 /** The store is open: the stream moves there as soon as it can. True: there was work. */
-bool rb_js_install_step(struct rb_js_taking *taking);
+bool rb_js_install_step(struct rb_js_receiving *receiving);

@@ -26,19 +26,19 @@ static bool is_quiet(const struct rb_js_stream *stream)
            inside->changing == NULL && !inside->checkpointing && !inside->saving.wanted;
 }
 
-static void switch_store(struct rb_js_taking *taking)
+static void switch_store(struct rb_js_receiving *receiving)
 {
-    struct rb_js *js = taking->js;
-    struct rb_js_stream *stream = taking->stream;
+    struct rb_js *js = receiving->js;
+    struct rb_js_stream *stream = receiving->stream;
     struct rb_msgstore *old;
-    struct rb_msgstore *store = taking->store;
+    struct rb_msgstore *store = receiving->store;
     uint64_t from = rb_js_stream_files(stream);
     rb_js_sendings_end(stream);
-    rb_js_mending_forget(stream);
-    taking->store = NULL;
-    taking->marked = taking->loads = false;
-    enum rb_err err = rb_js_stream_replace(stream, store, taking->id, &old);
-    rb_js_recover_dropped(js, taking->id);
+    rb_js_repair_forget(stream);
+    receiving->store = NULL;
+    receiving->marked = receiving->loads = false;
+    enum rb_err err = rb_js_stream_replace(stream, store, receiving->id, &old);
+    rb_js_recover_dropped(js, receiving->id);
     rb_js_store_leave(js, stream->group.options.id, from, old);
     rb_js_snapshots_damaged(stream); /* texts that only other replicas have */
     if (stream->account->hidden) {
@@ -51,138 +51,139 @@ static void switch_store(struct rb_js_taking *taking)
                    "%llu s, and "
                    "goes on after change %llu",
                    RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name),
-                   (unsigned long long)(taking->taken_bytes >> 20),
-                   (unsigned long long)((js->now_ns - taking->begun_ns) / UINT64_C(1000000000)),
-                   (unsigned long long)taking->point.index);
+                   (unsigned long long)(receiving->received_bytes >> 20),
+                   (unsigned long long)((js->now_ns - receiving->begun_ns) / UINT64_C(1000000000)),
+                   (unsigned long long)receiving->point.index);
     }
-    taking->state = TAKING_ENDS;
+    receiving->state = RECEIVING_ENDS;
 }
 
-void rb_js_install_drop(struct rb_js_taking *taking)
+void rb_js_install_drop(struct rb_js_receiving *receiving)
 {
-    if (taking->loads) {
-        taking->loads = false;
-        rb_js_tables_drop(taking->stream);
+    if (receiving->loads) {
+        receiving->loads = false;
+        rb_js_tables_drop(receiving->stream);
     }
 }
 
 /* RB_ERR_BUSY until the tables are read. */
-static enum rb_err load(struct rb_js_taking *taking)
+static enum rb_err load(struct rb_js_receiving *receiving)
 {
-    if (!taking->loads) {
+    if (!receiving->loads) {
         struct rb_slice blob;
-        (void)rb_msgstore_restored(taking->store, &blob);
-        enum rb_err err = rb_js_stream_load_begin(taking->stream, blob);
+        (void)rb_msgstore_restored(receiving->store, &blob);
+        enum rb_err err = rb_js_stream_load_begin(receiving->stream, blob);
         if (err != RB_OK) {
             return err;
         }
-        taking->loads = true;
+        receiving->loads = true;
     }
-    return rb_js_tables_state(taking->stream);
+    return rb_js_tables_state(receiving->stream);
 }
 
-bool rb_js_install_step(struct rb_js_taking *taking)
+bool rb_js_install_step(struct rb_js_receiving *receiving)
 {
-    struct rb_js *js = taking->js;
-    struct rb_js_stream *stream = taking->stream;
+    struct rb_js *js = receiving->js;
+    struct rb_js_stream *stream = receiving->stream;
     uint64_t group = stream->group.options.id;
-    enum rb_err err = load(taking);
+    enum rb_err err = load(receiving);
     if (err != RB_OK && err != RB_ERR_BUSY) {
-        rb_js_taking_end(taking, rb_err_text(err));
+        rb_js_receiving_end(receiving, rb_err_text(err));
         return true;
     }
     if (err != RB_OK || !is_quiet(stream)) {
         return false;
     }
-    err = rb_js_replica_restorable(&stream->group, &taking->point);
+    err = rb_js_replica_restorable(&stream->group, &receiving->point);
     if (err == RB_ERR_STALE) {
-        rb_js_taking_end(taking, NULL); /* entries were faster, or its log has gone on without it */
+        rb_js_receiving_end(receiving,
+                            NULL); /* entries were faster, or its log has gone on without it */
         return true;
     }
     if (err != RB_OK ||
-        rb_js_store_move(js, group, rb_js_stream_files(stream), taking->id) != RB_OK) {
+        rb_js_store_move(js, group, rb_js_stream_files(stream), receiving->id) != RB_OK) {
         return false;
     }
-    rb_js_replica_restore(&stream->group, &taking->point);
-    switch_store(taking);
+    rb_js_replica_restore(&stream->group, &receiving->point);
+    switch_store(receiving);
     return true;
 }
 
 /* The copy lacks this text: the stream's present store may have it. False: later. */
-static bool mend_copy(struct rb_js_taking *taking, uint64_t seq)
+static bool repair_copy(struct rb_js_receiving *receiving, uint64_t seq)
 {
-    struct rb_msgstore *old = taking->stream->store;
+    struct rb_msgstore *old = receiving->stream->store;
     struct rb_message message;
-    rb_msgstore_forget(&taking->wait);
-    enum rb_err err = rb_msgstore_get(old, seq, &taking->old_wait, &message);
+    rb_msgstore_forget(&receiving->wait);
+    enum rb_err err = rb_msgstore_get(old, seq, &receiving->old_wait, &message);
     if (err == RB_ERR_BUSY && rb_msgmend_next(old, seq) != seq) {
         return false;
     }
-    rb_msgstore_forget(&taking->old_wait);
+    rb_msgstore_forget(&receiving->old_wait);
     if (err == RB_OK) {
-        err = rb_msgmend_put(taking->store, &message);
+        err = rb_msgmend_put(receiving->store, &message);
     }
     return err != RB_ERR_FULL && err != RB_ERR_MEMORY;
 }
 
-bool rb_js_read_step(struct rb_js_taking *taking)
+bool rb_js_read_step(struct rb_js_receiving *receiving)
 {
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < READS_MAX && bytes < READ_BYTES_MAX; i++) {
         struct rb_message message = { 0 };
-        uint64_t seq = rb_msgstore_next(taking->store, taking->read_seq + 1);
+        uint64_t seq = rb_msgstore_next(receiving->store, receiving->read_seq + 1);
         if (seq == 0) {
-            taking->state = TAKING_SWITCHES;
+            receiving->state = RECEIVING_SWITCHES;
             return true;
         }
-        enum rb_err err = rb_msgstore_get(taking->store, seq, &taking->wait, &message);
+        enum rb_err err = rb_msgstore_get(receiving->store, seq, &receiving->wait, &message);
         if (err == RB_ERR_BUSY &&
-            (rb_msgmend_next(taking->store, seq) != seq || !mend_copy(taking, seq))) {
+            (rb_msgmend_next(receiving->store, seq) != seq || !repair_copy(receiving, seq))) {
             return false;
         }
         bytes += message.payload.len;
-        taking->read_seq = seq;
+        receiving->read_seq = seq;
     }
     return true;
 }
 
-static void opened(struct rb_js_taking *taking, enum rb_err err)
+static void opened(struct rb_js_receiving *receiving, enum rb_err err)
 {
     struct rb_slice blob;
-    if (taking->state != TAKING_OPENS) {
+    if (receiving->state != RECEIVING_OPENS) {
         return;
     }
-    if (err == RB_OK && (rb_msgstore_lacks(taking->store) ||
-                         rb_msgstore_restored(taking->store, &blob) != taking->point.index)) {
+    if (err == RB_OK && (rb_msgstore_lacks(receiving->store) ||
+                         rb_msgstore_restored(receiving->store, &blob) != receiving->point.index)) {
         err = RB_ERR_CORRUPT;
     }
-    taking->state = taking->bytes <= READ_FIRST_BYTES ? TAKING_READS : TAKING_SWITCHES;
+    receiving->state = receiving->bytes <= READ_FIRST_BYTES ? RECEIVING_READS : RECEIVING_SWITCHES;
     if (err != RB_OK) {
-        rb_js_taking_end(taking, rb_err_text(err));
+        rb_js_receiving_end(receiving, rb_err_text(err));
     } else {
-        rb_msgmend_offer(taking->store, true);
+        rb_msgmend_offer(receiving->store, true);
     }
 }
 
-void rb_js_snapshots_opened(struct rb_js *js, struct rb_js_taking *taking,
+void rb_js_snapshots_opened(struct rb_js *js, struct rb_js_receiving *receiving,
                             const struct rb_msgstore_event *event)
 {
     switch (event->kind) {
     case RB_MSGSTORE_OPENED:
-        opened(taking, event->err);
+        opened(receiving, event->err);
         break;
     case RB_MSGSTORE_DAMAGED:
         rb_log_wrn(js->text_log, "JetStream: a snapshot is damaged: %s", event->text);
         break;
     case RB_MSGSTORE_CLOSED:
-        taking->store = NULL;
-        if (taking->marked) {
-            rb_js_recover_dropped(js, taking->id);
-            taking->marked = false;
+        receiving->store = NULL;
+        if (receiving->marked) {
+            rb_js_recover_dropped(js, receiving->id);
+            receiving->marked = false;
         }
         break;
     case RB_MSGSTORE_LOST:
-        rb_js_taking_end(taking, "its index is damaged");
+        rb_js_receiving_end(receiving, "its index is damaged");
         break;
     default:
         break;

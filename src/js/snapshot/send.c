@@ -74,7 +74,7 @@ static bool can_send(const struct rb_js_stream *stream)
 {
     return stream->phase == RB_JS_STREAM_SERVING && stream->store != NULL &&
            !rb_msgstore_lost(stream->store) && !stream->group.stopped &&
-           !rb_js_replica_status(&stream->group).hurt;
+           !rb_js_group_status(&stream->group).damaged;
 }
 
 static void draw_view(struct sending *sending)
@@ -173,7 +173,7 @@ static void tell_view(struct sending *sending, struct rb_home_id end)
                            .index = sending->point.index,
                            .term = sending->point.term };
     frame.rest = rb_slice_of(members, rb_raft_members_encode(&sending->point.members, members));
-    /* lost if there is no room: it will be asked for again */
+    /* lost if there is no space: it will be asked for again */
     (void)!rb_js_copy_frame_send(sending->stream->account->js, end, &frame);
 }
 

@@ -12,7 +12,7 @@ enum rb_err rb_js_snapshots_create(struct rb_js *js)
     }
     snapshots->js = js;
     rb_list_init(&snapshots->sendings);
-    rb_list_init(&snapshots->takings);
+    rb_list_init(&snapshots->receivings);
     rb_list_init(&snapshots->damaged);
     js->snapshots = snapshots;
     return RB_OK;
@@ -27,12 +27,13 @@ void rb_js_snapshots_destroy(struct rb_js *js)
     while (!rb_list_empty(&snapshots->sendings)) {
         rb_js_sending_free(RB_CONTAINER(snapshots->sendings.next, struct sending, link));
     }
-    rb_free(js->budget, snapshots->mending.text, snapshots->mending.text_bytes);
+    rb_free(js->budget, snapshots->repair.text, snapshots->repair.text_bytes);
     while (!rb_list_empty(&snapshots->damaged)) {
         (void)rb_list_pop(&snapshots->damaged);
     }
-    while (!rb_list_empty(&snapshots->takings)) {
-        rb_js_taking_free(RB_CONTAINER(snapshots->takings.next, struct rb_js_taking, link));
+    while (!rb_list_empty(&snapshots->receivings)) {
+        rb_js_receiving_free(
+            RB_CONTAINER(snapshots->receivings.next, struct rb_js_receiving, link));
     }
     js->snapshots = NULL;
     rb_free(js->budget, snapshots, sizeof(*snapshots));
@@ -48,7 +49,8 @@ enum rb_err rb_js_copy_frame_send(struct rb_js *js, struct rb_home_id to, const 
     return replication->send(replication->ctx, to, RB_CHANNEL_SNAPSHOTS, parts, 2);
 }
 
-static void take(void *ctx, struct rb_home_id from, enum rb_channel channel, struct rb_slice bytes)
+static void receive(void *ctx, struct rb_home_id from, enum rb_channel channel,
+                    struct rb_slice bytes)
 {
     struct rb_js *js = ctx;
     struct frame frame;
@@ -57,10 +59,10 @@ static void take(void *ctx, struct rb_home_id from, enum rb_channel channel, str
         !rb_js_copy_frame_read(bytes, cluster, &frame)) {
         return;
     }
-    for (struct rb_list *at = js->snapshots->takings.next; at != &js->snapshots->takings;
+    for (struct rb_list *at = js->snapshots->receivings.next; at != &js->snapshots->receivings;
          at = at->next) {
-        struct rb_js_taking *taking = RB_CONTAINER(at, struct rb_js_taking, link);
-        taking->frame_ns = taking->from == from.node ? js->now_ns : taking->frame_ns;
+        struct rb_js_receiving *receiving = RB_CONTAINER(at, struct rb_js_receiving, link);
+        receiving->frame_ns = receiving->from == from.node ? js->now_ns : receiving->frame_ns;
     }
     switch (frame.kind) {
     case FRAME_ASK:
@@ -71,24 +73,24 @@ static void take(void *ctx, struct rb_home_id from, enum rb_channel channel, str
     case FRAME_PIECE:
     case FRAME_LAST:
     case FRAME_IDLE:
-        rb_js_taking_heard(js, from, &frame);
+        rb_js_receiving_heard(js, from, &frame);
         break;
     case FRAME_GONE:
         rb_js_sending_done(js, from, &frame);
-        rb_js_taking_heard(js, from, &frame);
+        rb_js_receiving_heard(js, from, &frame);
         break;
     case FRAME_WANT:
-        rb_js_mending_asked(js, from, &frame);
+        rb_js_repair_asked(js, from, &frame);
         break;
     case FRAME_TEXT:
     case FRAME_NONE:
-        rb_js_mending_heard(js, from, &frame);
+        rb_js_repair_heard(js, from, &frame);
         break;
     }
 }
 
-/* The next turn tries again whatever had no room. */
-static void room(void *ctx, struct rb_home_id to, enum rb_channel channel)
+/* The next turn tries again whatever had no space. */
+static void writable(void *ctx, struct rb_home_id to, enum rb_channel channel)
 {
     struct rb_js *js = ctx;
     for (struct rb_list *at = js->snapshots == NULL ? NULL : js->snapshots->sendings.next;
@@ -101,17 +103,17 @@ static void room(void *ctx, struct rb_home_id to, enum rb_channel channel)
 static void changed(void *ctx, uint64_t node, uint32_t home_count)
 {
     const struct rb_js *js = ctx;
-    for (struct rb_list *at = js->snapshots == NULL ? NULL : js->snapshots->takings.next;
-         at != NULL && at != &js->snapshots->takings; at = at->next) {
-        struct rb_js_taking *taking = RB_CONTAINER(at, struct rb_js_taking, link);
-        taking->left = taking->from == node ? 0 : taking->left;
+    for (struct rb_list *at = js->snapshots == NULL ? NULL : js->snapshots->receivings.next;
+         at != NULL && at != &js->snapshots->receivings; at = at->next) {
+        struct rb_js_receiving *receiving = RB_CONTAINER(at, struct rb_js_receiving, link);
+        receiving->left = receiving->from == node ? 0 : receiving->left;
     }
-    room(ctx, (struct rb_home_id){ node, 0 }, RB_CHANNEL_SNAPSHOTS);
+    writable(ctx, (struct rb_home_id){ node, 0 }, RB_CHANNEL_SNAPSHOTS);
 }
 
 struct rb_replication_user rb_js_snapshots_user(struct rb_js *js)
 {
-    return (struct rb_replication_user){ js, take, room, changed };
+    return (struct rb_replication_user){ js, receive, writable, changed };
 }
 
 bool rb_js_snapshots_turn(struct rb_js *js)
@@ -119,16 +121,16 @@ bool rb_js_snapshots_turn(struct rb_js *js)
     if (js->snapshots == NULL) {
         return false;
     }
-    bool worked = rb_js_mending_turn(js);
+    bool worked = rb_js_repair_turn(js);
     for (struct rb_list *at = js->snapshots->sendings.next, *next; at != &js->snapshots->sendings;
          at = next) {
         next = at->next;
         worked |= rb_js_sending_turn(RB_CONTAINER(at, struct sending, link));
     }
-    for (struct rb_list *at = js->snapshots->takings.next, *next; at != &js->snapshots->takings;
-         at = next) {
+    for (struct rb_list *at = js->snapshots->receivings.next, *next;
+         at != &js->snapshots->receivings; at = next) {
         next = at->next;
-        worked |= rb_js_taking_turn(RB_CONTAINER(at, struct rb_js_taking, link));
+        worked |= rb_js_receiving_turn(RB_CONTAINER(at, struct rb_js_receiving, link));
     }
     return worked;
 }
@@ -138,15 +140,15 @@ uint64_t rb_js_snapshots_due(const struct rb_js *js)
     if (js->snapshots == NULL) {
         return UINT64_MAX;
     }
-    uint64_t due = rb_js_mending_due(js);
+    uint64_t due = rb_js_repair_due(js);
     for (struct rb_list *at = js->snapshots->sendings.next; at != &js->snapshots->sendings;
          at = at->next) {
         uint64_t own = rb_js_sending_due(RB_CONTAINER(at, struct sending, link));
         due = own < due ? own : due;
     }
-    for (struct rb_list *at = js->snapshots->takings.next; at != &js->snapshots->takings;
+    for (struct rb_list *at = js->snapshots->receivings.next; at != &js->snapshots->receivings;
          at = at->next) {
-        uint64_t own = rb_js_taking_due(RB_CONTAINER(at, struct rb_js_taking, link));
+        uint64_t own = rb_js_receiving_due(RB_CONTAINER(at, struct rb_js_receiving, link));
         due = own < due ? own : due;
     }
     return due;
@@ -162,12 +164,12 @@ bool rb_js_snapshots_stop(struct rb_js *js)
         next = at->next;
         rb_js_sending_end(RB_CONTAINER(at, struct sending, link));
     }
-    for (struct rb_list *at = js->snapshots->takings.next, *next; at != &js->snapshots->takings;
-         at = next) {
+    for (struct rb_list *at = js->snapshots->receivings.next, *next;
+         at != &js->snapshots->receivings; at = next) {
         next = at->next;
-        rb_js_taking_end(RB_CONTAINER(at, struct rb_js_taking, link), NULL);
+        rb_js_receiving_end(RB_CONTAINER(at, struct rb_js_receiving, link), NULL);
     }
-    return rb_list_empty(&js->snapshots->sendings) && rb_list_empty(&js->snapshots->takings);
+    return rb_list_empty(&js->snapshots->sendings) && rb_list_empty(&js->snapshots->receivings);
 }
 
 void rb_js_sendings_end(const struct rb_js_stream *stream)
@@ -190,15 +192,15 @@ void rb_js_snapshots_end(struct rb_js_stream *stream)
         return;
     }
     rb_js_sendings_end(stream);
-    rb_js_mending_forget(stream);
-    for (struct rb_list *at = snapshots->takings.next, *next; at != &snapshots->takings;
+    rb_js_repair_forget(stream);
+    for (struct rb_list *at = snapshots->receivings.next, *next; at != &snapshots->receivings;
          at = next) {
-        struct rb_js_taking *taking = RB_CONTAINER(at, struct rb_js_taking, link);
+        struct rb_js_receiving *receiving = RB_CONTAINER(at, struct rb_js_receiving, link);
         next = at->next;
-        if (taking->stream == stream) {
-            rb_js_install_drop(taking);
-            taking->stream = NULL;
-            rb_js_taking_end(taking, NULL);
+        if (receiving->stream == stream) {
+            rb_js_install_drop(receiving);
+            receiving->stream = NULL;
+            rb_js_receiving_end(receiving, NULL);
         }
     }
 }

@@ -13,7 +13,7 @@
  * 2. The stream keeps its old store, and serves, until the new one is complete and durable. After a crash
  *    it has one or the other; the files of the other are removed.
  * 3. Both sides are limited: see inside.h for how much at once, and how fast.
- * 4. Single messages that are damaged come from other replicas as well (mend.c).
+ * 4. Single messages that are damaged come from other replicas as well (repair.c).
  */
 #pragma once
 
@@ -27,7 +27,7 @@
 
 struct rb_js;
 struct rb_js_stream;
-struct rb_js_taking;
+struct rb_js_receiving;
 
 /** For a home with other servers; js->snapshots. */
 RB_MUST_CHECK enum rb_err rb_js_snapshots_create(struct rb_js *js);
@@ -55,5 +55,5 @@ void rb_js_snapshots_read(struct rb_js *js, struct rb_js_stream *stream, enum rb
 /** Of the disk, for an operation whose owner is js->snapshots. */
 void rb_js_snapshots_written(struct rb_js *js, struct rb_disk_op *op);
 /** Of the store that a snapshot is. */
-void rb_js_snapshots_opened(struct rb_js *js, struct rb_js_taking *taking,
+void rb_js_snapshots_opened(struct rb_js *js, struct rb_js_receiving *receiving,
                             const struct rb_msgstore_event *event);

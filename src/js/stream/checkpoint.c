@@ -175,7 +175,7 @@ static bool waits_for_snapshot(const struct rb_js_stream *stream)
 {
     return stream->replicated && stream->inside->replica.len > 0 &&
            rb_msgstore_lacks(stream->store) &&
-           (stream->group.replica == NULL || rb_js_replica_status(&stream->group).hurt);
+           (stream->group.replica == NULL || rb_js_group_status(&stream->group).damaged);
 }
 
 static bool may_begin(const struct rb_js_stream *stream)
@@ -239,7 +239,7 @@ static void drop_prefix(struct rb_js_stream *stream)
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_js *js = stream->account->js;
     struct rb_wal_group_info info;
-    uint64_t through = rb_js_replica_trim(&stream->group, rb_msgstore_durable_index(stream->store));
+    uint64_t through = rb_js_group_trim(&stream->group, rb_msgstore_durable_index(stream->store));
     uint64_t term;
     /* while the home closes, nobody knows any more what other replicas need */
     bool needed = stream->group.replica != NULL && stream->group.stopped;

@@ -63,7 +63,7 @@ static bool has_others(const struct rb_match *match, const struct rb_msg *msg)
 static bool take_late(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_stream *stream = ctx;
-    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+    struct rb_js_group_status status = rb_js_group_status(&stream->group);
     bool succeeded = (status.leader.node != 0 && status.leader.node != status.self.node) ||
                      status.term > stream->inside->led_term + 1;
     bool listens = stream->inside->capture_count > 0; /* again, after an update */
@@ -129,7 +129,7 @@ static bool begin(struct rb_js_stream *stream, enum stage stage)
 
 void rb_js_late_lead(struct rb_js_stream *stream)
 {
-    stream->inside->led_term = rb_js_replica_status(&stream->group).term;
+    stream->inside->led_term = rb_js_group_status(&stream->group).term;
     if (stream->replicated && stream->inside->led_term > 1) {
         (void)begin(stream, LEADS);
     } else {

@@ -61,7 +61,7 @@ static void leaderless(void *owner, const char *why)
 bool rb_js_stream_has_other_replicas(const struct rb_js_stream *stream)
 {
     struct rb_raft_progress second;
-    return rb_js_replica_member(&stream->group, 1, &second);
+    return rb_js_group_member(&stream->group, 1, &second);
 }
 
 uint64_t rb_js_stream_group_number(const struct rb_js_stream *stream)
@@ -78,7 +78,7 @@ uint64_t rb_js_stream_home_key(const struct rb_js_stream *stream)
 void rb_js_stream_look_at_replica(struct rb_js_stream *stream)
 {
     if (stream->store != NULL && rb_msgstore_lacks(stream->store)) {
-        rb_js_replica_hurt(&stream->group);
+        rb_js_replica_mark_damaged(&stream->group);
     }
 }
 
@@ -107,7 +107,7 @@ enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
     } else {
         rb_msgmend_offer(stream->store, true);
         if (rb_msgmend_next(stream->store, 1) != 0) { /* found during the start */
-            stream->account->js->api.mend(stream);
+            stream->account->js->api.repair(stream);
         }
         enum rb_err err = rb_js_replica_open(&stream->group, &options);
         rb_js_stream_look_at_replica(stream);

@@ -99,7 +99,7 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
 {
     stream->role = RB_JS_LEADING;
     stream->deaf = false;
-    stream->given_ns = rb_js_replica_status(&stream->group).given_ns;
+    stream->given_ns = rb_js_group_status(&stream->group).given_ns;
     stream->led_since_ns = stream->account->js->wall_ns;
     if (stream->account->hidden) {
         return; /* its commands come from the meta group alone */

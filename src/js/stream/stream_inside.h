@@ -62,7 +62,7 @@ struct rb_js_store_owner {
     /* without a stream: the search that opened the store, or the snapshot that it is; both NULL: a
      * removal */
     struct rb_js_find *find;
-    struct rb_js_taking *taking;
+    struct rb_js_receiving *receiving;
 };
 
 /** Progress of creating, closing or dropping a stream. */

@@ -37,7 +37,7 @@ static bool may_be_wiped(struct world *world, const struct server *server)
         const struct rb_js_stream *stream = stream_of(other);
         if (own == NULL || stream == NULL || other->closing ||
             stream->group.applied < own->group.applied ||
-            !rb_js_replica_status(&stream->group).voter) {
+            !rb_js_group_status(&stream->group).voter) {
             return false;
         }
     }

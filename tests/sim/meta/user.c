@@ -157,13 +157,12 @@ static void trace_stream(struct world *world, struct server *server, const char 
     seed_trace(&world->seed, "%s on %s: %.*s", name, server->name, RB_S_ARG(rb_out_slice(&out)));
     rb_out_deinit(&out);
     if (stream != NULL) {
-        struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+        struct rb_js_group_status status = rb_js_group_status(&stream->group);
         seed_trace(&world->seed, "  made at %llu, phase %u, applied %llu, voter %d, leads %d",
                    (unsigned long long)stream->created_ns, stream->phase,
                    (unsigned long long)stream->group.applied, status.voter, status.leads);
         struct rb_raft_progress member;
-        for (uint32_t i = 0; status.leads && rb_js_replica_member(&stream->group, i, &member);
-             i++) {
+        for (uint32_t i = 0; status.leads && rb_js_group_member(&stream->group, i, &member); i++) {
             seed_trace(&world->seed, "  member %.8s, voter %d, has %llu",
                        (const char *)&member.member.id.node, member.member.voter,
                        (unsigned long long)member.match_index);
@@ -329,7 +328,7 @@ bool user_may_wipe(struct world *world, struct server *server)
         for (uint32_t i = 0; own != NULL && i < world->servers.count; i++) {
             struct rb_js_stream *other = replica_of(&world->servers.server[i], slot);
             complete += other != NULL && other->group.applied >= own->group.applied &&
-                        other->replicated && rb_js_replica_status(&other->group).voter;
+                        other->replicated && rb_js_group_status(&other->group).voter;
         }
         bool alone = stream->replicas == 1 && stream->state != USER_NONE;
         if ((alone && (own != NULL || stream->state == USER_CREATES)) ||

@@ -24,7 +24,7 @@ static uint64_t hash_command(const struct rb_command *command)
 static bool has_others(const struct rb_js_stream *stream)
 {
     struct rb_raft_progress member;
-    return rb_js_replica_member(&stream->group, 1, &member);
+    return rb_js_group_member(&stream->group, 1, &member);
 }
 
 static void apply(void *owner, const struct rb_command *command, uint64_t index,

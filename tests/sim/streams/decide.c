@@ -233,7 +233,7 @@ void decide_show(struct world *world)
             continue;
         }
         const struct rb_js_group *group = &home->stream->group;
-        struct rb_js_replica_status status = rb_js_replica_status(group);
+        struct rb_js_group_status status = rb_js_group_status(group);
         seed_trace(
             &world->seed,
             "home %u: told %u, term %llu, applied %llu of %llu, committed %llu%s%s%s, member %llx, "
@@ -245,7 +245,7 @@ void decide_show(struct world *world)
             (unsigned long long)status.self.incarnation % 65536,
             home_of(world, status.leader.node));
         struct rb_raft_progress member;
-        for (uint32_t m = 0; rb_js_replica_member(group, m, &member); m++) {
+        for (uint32_t m = 0; rb_js_group_member(group, m, &member); m++) {
             seed_trace(&world->seed, "    home %u%s as %llx, has %llu",
                        home_of(world, member.member.id.node),
                        member.member.voter ? " votes" : " learns",

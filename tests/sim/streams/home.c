@@ -156,7 +156,7 @@ static void look_at_stream(struct home *home)
         seed_trace(&world->seed, "home %u has its files in %llu, at %llu", home->number,
                    (unsigned long long)home->files, (unsigned long long)home->applied);
     }
-    struct rb_js_replica_status status = rb_js_replica_status(&stream->group);
+    struct rb_js_group_status status = rb_js_group_status(&stream->group);
     if (home_leads(home) && status.leads && status.term != home->lead_term) {
         home->lead_term = status.term;
         world->totals->leads++;
@@ -227,7 +227,7 @@ static bool all_vote(const struct world *world)
     for (uint32_t i = 0; i < world->home_count; i++) {
         const struct home *home = &world->homes[i];
         leaders += home_leads(home);
-        if (home_leads(home) && (rb_js_replica_status(&home->stream->group).changing ||
+        if (home_leads(home) && (rb_js_group_status(&home->stream->group).changing ||
                                  rb_js_replica_point(&home->stream->group, &point) != RB_OK)) {
             return false;
         }
@@ -238,7 +238,7 @@ static bool all_vote(const struct world *world)
         const struct home *home = &world->homes[home_of(world, member->id.node)];
         count +=
             member->voter && home->stream != NULL && !home->closing &&
-            rb_js_replica_status(&home->stream->group).self.incarnation == member->id.incarnation;
+            rb_js_group_status(&home->stream->group).self.incarnation == member->id.incarnation;
     }
     return leaders == 1 && count >= 3 && count == point.members.count;
 }
@@ -253,7 +253,7 @@ void home_harm(struct home *home)
         return;
     }
     for (uint32_t i = 0; i < world->home_count; i++) {
-        if (rb_js_replica_status(&world->homes[i].stream->group).hurt ||
+        if (rb_js_group_status(&world->homes[i].stream->group).damaged ||
             world->homes[i].applied < world->homes[i].harmed_at) {
             return;
         }

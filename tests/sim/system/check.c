@@ -112,7 +112,7 @@ static const char *replica_unhealthy(const struct stream *stream, uint32_t serve
     if (replica == NULL || replica->phase != RB_JS_STREAM_SERVING) {
         return because("%s has no replica in service on n%u", stream->name, server);
     }
-    if (replica->replicated && !rb_js_replica_status(&replica->group).voter) {
+    if (replica->replicated && !rb_js_group_status(&replica->group).voter) {
         return because("the replica of %s on n%u does not vote", stream->name, server);
     }
     rb_msgstore_state(replica->store, &state);

@@ -64,7 +64,7 @@ static void lead(void *owner, bool leads)
 {
     struct group *group = owner;
     struct world *world = group->home->world;
-    struct rb_js_replica_status status = rb_js_replica_status(&group->group);
+    struct rb_js_group_status status = rb_js_group_status(&group->group);
     seed_trace(&world->seed, "home %llu %s group %u in term %llu",
                (unsigned long long)group->home->node, leads ? "leads" : "gives up", group->number,
                (unsigned long long)status.term);
@@ -269,7 +269,7 @@ void group_read(struct group *group)
     *reader = (struct reader){ .read = { .done = read_done },
                                .group = group,
                                .must_see = group->home->world->acknowledged[group->number] };
-    if (rb_js_replica_read(&group->group, &reader->read) != RB_OK) {
+    if (rb_js_group_read(&group->group, &reader->read) != RB_OK) {
         free(reader);
     }
 }
@@ -281,7 +281,7 @@ static void trim_log(struct group *group)
     struct home *home = group->home;
     struct rb_wal_group_info info;
     uint64_t term = 0;
-    uint64_t through = rb_js_replica_trim(&group->group, group->saved.index);
+    uint64_t through = rb_js_group_trim(&group->group, group->saved.index);
     if (!group->prefix.in_flight && rb_wal_group(home->log, group->number + 100, &info) &&
         through > info.base) {
         if (rb_wal_term(home->log, info.id, through, &term) != RB_OK) {

@@ -138,7 +138,7 @@ static void take_event(struct home *home, const struct rb_wal_event *event)
         break;
     case RB_WAL_ROOM:
         for (uint32_t i = 0; i < world->group_count; i++) {
-            rb_js_group_room(&home->groups[i].group);
+            rb_js_group_retry(&home->groups[i].group);
         }
         break;
     case RB_WAL_DAMAGED:

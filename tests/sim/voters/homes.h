@@ -148,7 +148,7 @@ void group_forget(struct group *group);
 static inline bool group_leads(const struct group *group)
 {
     return group->made && group->home->up && !group->alone &&
-           rb_js_replica_status(&group->group).leads;
+           rb_js_group_status(&group->group).leads;
 }
 
 /* run.c */

@@ -29,17 +29,17 @@ bool all_whole(struct world *world)
         }
         struct rb_raft_progress member;
         uint32_t count = 0;
-        while (leader != NULL && rb_js_replica_member(&leader->group, count, &member)) {
+        while (leader != NULL && rb_js_group_member(&leader->group, count, &member)) {
             const struct group *group = &world->homes[member.member.id.node - 1].groups[i];
-            struct rb_js_replica_status status = rb_js_replica_status(&group->group);
+            struct rb_js_group_status status = rb_js_group_status(&group->group);
             if (!member.member.voter || !status.voter ||
                 !rb_raft_same(status.self, member.member.id) ||
-                status.term != rb_js_replica_status(&leader->group).term) {
+                status.term != rb_js_group_status(&leader->group).term) {
                 return false;
             }
             count++;
         }
-        if (count != world->home_count || rb_js_replica_status(&leader->group).changing) {
+        if (count != world->home_count || rb_js_group_status(&leader->group).changing) {
             return false;
         }
     }
@@ -284,7 +284,7 @@ void change_members(struct world *world, struct group *group)
     struct rb_raft_progress member;
     bool here[HOMES_MAX + 1] = { false };
     uint32_t count = 0;
-    while (rb_js_replica_member(&group->group, count, &member)) {
+    while (rb_js_group_member(&group->group, count, &member)) {
         here[member.member.id.node] = true;
         count++;
     }

@@ -23,7 +23,7 @@ static void check_promise(struct home *home, const struct rb_js_message *message
     bool votes = raft->kind == RB_RAFT_VOTE || (raft->kind == RB_RAFT_VOTE_ANSWER && raft->granted);
     bool confirms = raft->kind == RB_RAFT_HEARTBEAT_ANSWER ||
                     (raft->kind == RB_RAFT_APPEND_ANSWER && raft->granted);
-    if (!group->made || rb_js_replica_status(&group->group).term != raft->term) {
+    if (!group->made || rb_js_group_status(&group->group).term != raft->term) {
         return; /* an old one that waited for the lane */
     }
     (void)rb_wal_group(home->log, number + 100, &info);

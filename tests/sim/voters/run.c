@@ -121,7 +121,7 @@ static void check_group(struct world *world, uint32_t number, uint64_t before)
     }
     for (uint32_t i = 0; i < world->home_count; i++) {
         const struct group *group = &world->homes[i].groups[number];
-        struct rb_js_replica_status status = rb_js_replica_status(&group->group);
+        struct rb_js_group_status status = rb_js_group_status(&group->group);
         if (!group->made || group->group.applied != group->group.last ||
             group->state.sum != world->sums[number][world->applied[number]] || !status.voter) {
             seed_fail(&world->seed,

@@ -456,7 +456,7 @@ static void own_entries_are_passed(void **state)
     assert_int_equal(rb_js_group_replay(&f->group, &record), RB_ERR_CORRUPT);
     assert_int_equal(f->group.applied, 1);
     assert_int_equal(f->applied_count, 0);
-    assert_true(rb_js_replica_status(&f->group).leads);
+    assert_true(rb_js_group_status(&f->group).leads);
     end(f);
 }
 

@@ -119,9 +119,9 @@ static void a_follower_refuses_and_names_the_leader(void **state)
     struct group *follower = &other_home(world, leader, 0)->groups[0];
     struct rb_js_read read = { 0 };
     assert_int_equal(publish(follower), RB_ERR_LEADER);
-    assert_int_equal(rb_js_replica_read(&follower->group, &read), RB_ERR_LEADER);
+    assert_int_equal(rb_js_group_read(&follower->group, &read), RB_ERR_LEADER);
     assert_int_equal(rb_js_replica_add(&follower->group, 9), RB_ERR_LEADER);
-    assert_int_equal(rb_js_replica_status(&follower->group).leader.node, leader->home->node);
+    assert_int_equal(rb_js_group_status(&follower->group).leader.node, leader->home->node);
     assert_int_equal(publish(leader), RB_OK);
     run_for(world, 100);
     assert_int_equal(follower->group.applied, leader->group.applied);

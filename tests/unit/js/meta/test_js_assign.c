@@ -259,7 +259,7 @@ static void hears_late(void **state)
 
 static bool votes(struct world *w)
 {
-    return rb_js_replica_status(&js_rig_stream(&w->rig, "S")->group).voter;
+    return rb_js_group_status(&js_rig_stream(&w->rig, "S")->group).voter;
 }
 
 /* The stream moves before this first member heard of it: the other one cannot be elected without it. */

@@ -73,9 +73,9 @@ static void lame_ducks_pass_nothing_around(void **state)
     cluster_run(w, 2000);
     struct server *leader = servers_stream_leader(&w->servers, "S");
     const struct rb_js_group *group = &js_rig_stream(&leader->rig, "S")->group;
-    uint64_t term = rb_js_replica_status(group).term;
+    uint64_t term = rb_js_group_status(group).term;
     cluster_run(w, 3000);
-    assert_int_equal(rb_js_replica_status(group).term, term);
+    assert_int_equal(rb_js_group_status(group).term, term);
     cluster_expect(w, "S", "x", "\"seq\":1");
     cluster_end(w);
 }

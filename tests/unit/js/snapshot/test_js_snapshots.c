@@ -256,12 +256,12 @@ static void links_break(void **state)
     check_whole(w, away, 2 * MESSAGES);
 }
 
-static struct rb_js_taking *taking_of(struct server *server)
+static struct rb_js_receiving *receiving_of(struct server *server)
 {
     struct rb_js_snapshots *snapshots = server->serves ? server->rig.js->snapshots : NULL;
-    return snapshots == NULL || rb_list_empty(&snapshots->takings)
+    return snapshots == NULL || rb_list_empty(&snapshots->receivings)
                ? NULL
-               : RB_CONTAINER(snapshots->takings.next, struct rb_js_taking, link);
+               : RB_CONTAINER(snapshots->receivings.next, struct rb_js_receiving, link);
 }
 
 static void cut(struct world *w, struct server *server, bool cut)
@@ -274,7 +274,7 @@ static void cut(struct world *w, struct server *server, bool cut)
 /* While the files come, the log goes on without their view. What changed since follows in another round. */
 static void another_round(struct world *w, bool erases)
 {
-    const struct rb_js_taking *taking;
+    const struct rb_js_receiving *receiving;
     publish(w, 1);
     struct server *away = follower(w);
     stop(away);
@@ -283,8 +283,8 @@ static void another_round(struct world *w, bool erases)
     }
     trim(w, false);
     server_start(away);
-    for (uint32_t ms = 0; (taking = taking_of(away)) == NULL || taking->state != TAKING_FILES;
-         ms++) {
+    for (uint32_t ms = 0;
+         (receiving = receiving_of(away)) == NULL || receiving->state != RECEIVING_FILES; ms++) {
         assert_true(ms < 10000);
         servers_run(&w->all);
     }
@@ -302,10 +302,10 @@ static void another_round(struct world *w, bool erases)
     uint32_t rounds = 0;
     uint64_t bytes = 0, taken = 0;
     for (uint32_t ms = 0; ms < 15000 && !came_as_snapshot(away); ms++) {
-        taking = taking_of(away);
-        rounds = taking == NULL ? rounds : taking->rounds;
-        bytes = taking == NULL ? bytes : taking->bytes;
-        taken = taking == NULL ? taken : taking->taken_bytes;
+        receiving = receiving_of(away);
+        rounds = receiving == NULL ? rounds : receiving->rounds;
+        bytes = receiving == NULL ? bytes : receiving->bytes;
+        taken = receiving == NULL ? taken : receiving->received_bytes;
         servers_run(&w->all);
     }
     assert_true(came_as_snapshot(away));
@@ -329,22 +329,22 @@ static void log_goes_on_and_erases(void **state)
 static void pause_repeats_nothing(void **state)
 {
     struct world *w = *state;
-    const struct rb_js_taking *taking;
+    const struct rb_js_receiving *receiving;
     struct server *away = follower(w), *leader = servers_stream_leader(&w->all, "S");
     stop(away);
     publish(w, 1);
     trim(w, false);
     server_start(away);
-    for (uint32_t ms = 0; (taking = taking_of(away)) == NULL || taking->left == 0; ms++) {
+    for (uint32_t ms = 0; (receiving = receiving_of(away)) == NULL || receiving->left == 0; ms++) {
         assert_true(ms < 10000);
         servers_run(&w->all);
     }
-    uint64_t request = taking->request;
+    uint64_t request = receiving->request;
     w->all.lanes.cut[leader->number][away->number] = true;
     servers_run_for(&w->all, 4000);
     w->all.lanes.cut[leader->number][away->number] = false;
-    assert_ptr_equal(taking_of(away), taking);
-    assert_int_equal(taking->request, request);
+    assert_ptr_equal(receiving_of(away), receiving);
+    assert_int_equal(receiving->request, request);
     servers_run_for(&w->all, 5000);
     assert_true(came_as_snapshot(away));
     check_whole(w, away, MESSAGES);

@@ -184,7 +184,7 @@ static void half_made(void **state)
             assert_int_equal(stream->phase, RB_JS_STREAM_SERVING);
             assert_true(stream->replicated);
             assert_false(rb_js_stream_leads(stream));
-            assert_int_equal(rb_js_replica_status(&stream->group).self.node, 1);
+            assert_int_equal(rb_js_group_status(&stream->group).self.node, 1);
         }
     }
     assert_true(there > 0 && missing > 0);

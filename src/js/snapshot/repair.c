@@ -1,4 +1,4 @@
-/* mend.c - texts of damaged messages, from replicas that can read them (ringbus/msgmend.h).
+/* repair.c - texts of damaged messages, from replicas that can read them (ringbus/msgmend.h).
  *
  *   the store finds damage --> its stream is in `damaged` --one message after the other--> WANT
  *     --> TEXT: back in the store;  NONE: the next replica;  nobody has it: given up
@@ -31,10 +31,10 @@ static struct rb_js_stream *stream_of(const struct rb_js_snapshots *snapshots)
 
 static void free_text(struct rb_js *js)
 {
-    struct mending *mending = &js->snapshots->mending;
-    rb_free(js->budget, mending->text, mending->text_bytes);
-    mending->text = NULL;
-    mending->text_bytes = mending->text_at = 0;
+    struct repair *repair = &js->snapshots->repair;
+    rb_free(js->budget, repair->text, repair->text_bytes);
+    repair->text = NULL;
+    repair->text_bytes = repair->text_at = 0;
 }
 
 void rb_js_snapshots_damaged(struct rb_js_stream *stream)
@@ -46,12 +46,12 @@ void rb_js_snapshots_damaged(struct rb_js_stream *stream)
     }
 }
 
-void rb_js_mending_forget(struct rb_js_stream *stream)
+void rb_js_repair_forget(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
     if (stream_of(js->snapshots) == stream) {
         free_text(js);
-        js->snapshots->mending = (struct mending){ 0 };
+        js->snapshots->repair = (struct repair){ 0 };
     }
     rb_list_remove(&stream->inside->damaged_link);
 }
@@ -104,7 +104,7 @@ static bool is_on_its_way(const struct rb_js *js, struct rb_home_id to, const st
            told->from == asked->file && js->now_ns < told->at_ns + REPEAT_NS;
 }
 
-void rb_js_mending_asked(struct rb_js *js, struct rb_home_id from, const struct frame *asked)
+void rb_js_repair_asked(struct rb_js *js, struct rb_home_id from, const struct frame *asked)
 {
     struct rb_js_group *group = rb_js_peers_group(js->peers, asked->number);
     struct rb_js_stream *stream = group == NULL ? NULL : group->options.owner;
@@ -130,10 +130,10 @@ void rb_js_mending_asked(struct rb_js *js, struct rb_home_id from, const struct 
 
 /* ---- the replica that needs it ---- */
 
-static enum rb_err take_text(struct rb_js_stream *stream, const struct mending *mending)
+static enum rb_err store_text(struct rb_js_stream *stream, const struct repair *repair)
 {
-    struct rb_reader reader = rb_reader_over(rb_slice_of(mending->text, mending->text_bytes));
-    struct rb_message message = { .seq = mending->seq };
+    struct rb_reader reader = rb_reader_over(rb_slice_of(repair->text, repair->text_bytes));
+    struct rb_message message = { .seq = repair->seq };
     message.header_len = rb_read_u32(&reader);
     uint32_t subject_len = rb_read_u32(&reader);
     message.time_ns = rb_read_u64(&reader);
@@ -142,63 +142,63 @@ static enum rb_err take_text(struct rb_js_stream *stream, const struct mending *
     return rb_reader_ok(&reader) ? rb_msgmend_put(stream->store, &message) : RB_ERR_INVALID;
 }
 
-static bool has_refused(const struct mending *mending, uint64_t node)
+static bool has_refused(const struct repair *repair, uint64_t node)
 {
     for (uint32_t i = 0; i < RB_JS_MEMBERS_MAX; i++) {
-        if (mending->without[i] == node) {
+        if (repair->without[i] == node) {
             return true;
         }
     }
     return false;
 }
 
-static void refused(struct mending *mending)
+static void refused(struct repair *repair)
 {
-    if (!has_refused(mending, mending->node)) {
-        mending->without[mending->without_count++ % RB_JS_MEMBERS_MAX] = mending->node;
+    if (!has_refused(repair, repair->node)) {
+        repair->without[repair->without_count++ % RB_JS_MEMBERS_MAX] = repair->node;
     }
-    mending->tries = 0;
-    mending->asked_ns = 0;
+    repair->tries = 0;
+    repair->asked_ns = 0;
 }
 
-void rb_js_mending_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame)
+void rb_js_repair_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame)
 {
-    struct mending *mending = &js->snapshots->mending;
+    struct repair *repair = &js->snapshots->repair;
     struct rb_js_stream *stream = stream_of(js->snapshots);
     if (stream == NULL || frame->number != rb_js_stream_group_number(stream) ||
-        frame->offset != mending->seq || frame->file != mending->text_at) {
+        frame->offset != repair->seq || frame->file != repair->text_at) {
         return;
     }
-    if (frame->kind == FRAME_TEXT && frame->file == 0 && !has_refused(mending, from.node)) {
-        mending->node = from.node; /* it may come after the next replica was asked */
+    if (frame->kind == FRAME_TEXT && frame->file == 0 && !has_refused(repair, from.node)) {
+        repair->node = from.node; /* it may come after the next replica was asked */
     }
-    if (from.node != mending->node) {
+    if (from.node != repair->node) {
         return;
     }
     if (frame->kind == FRAME_NONE) {
-        refused(mending);
+        refused(repair);
         return;
     }
-    if (mending->text_bytes != frame->count) {
+    if (repair->text_bytes != frame->count) {
         free_text(js);
-        mending->text = frame->file == 0 && frame->count <= TEXT_BYTES_MAX
-                            ? rb_alloc(js->budget, frame->count)
-                            : NULL;
-        mending->text_bytes = mending->text == NULL ? 0 : frame->count;
+        repair->text = frame->file == 0 && frame->count <= TEXT_BYTES_MAX
+                           ? rb_alloc(js->budget, frame->count)
+                           : NULL;
+        repair->text_bytes = repair->text == NULL ? 0 : frame->count;
     }
-    if (frame->rest.len == 0 || frame->rest.len > mending->text_bytes - mending->text_at) {
+    if (frame->rest.len == 0 || frame->rest.len > repair->text_bytes - repair->text_at) {
         return;
     }
-    memcpy(mending->text + mending->text_at, frame->rest.ptr, frame->rest.len);
-    mending->text_at += (uint32_t)frame->rest.len;
-    mending->asked_ns = mending->tries = 0;
-    if (mending->text_at == mending->text_bytes) {
-        enum rb_err err = take_text(stream, mending);
-        mending->count += err == RB_OK;
+    memcpy(repair->text + repair->text_at, frame->rest.ptr, frame->rest.len);
+    repair->text_at += (uint32_t)frame->rest.len;
+    repair->asked_ns = repair->tries = 0;
+    if (repair->text_at == repair->text_bytes) {
+        enum rb_err err = store_text(stream, repair);
+        repair->count += err == RB_OK;
         if (err == RB_ERR_INVALID) {
-            refused(mending);
+            refused(repair);
         } else if (err == RB_ERR_FULL || err == RB_ERR_MEMORY) {
-            mending->asked_ns = js->now_ns; /* it is asked for again */
+            repair->asked_ns = js->now_ns; /* it is asked for again */
         }
         free_text(js);
     }
@@ -207,14 +207,14 @@ void rb_js_mending_heard(struct rb_js *js, struct rb_home_id from, const struct 
 /* The next message, or the next stream. False: there is none. */
 static bool choose(struct rb_js *js, struct rb_js_stream *stream)
 {
-    struct mending *mending = &js->snapshots->mending;
+    struct repair *repair = &js->snapshots->repair;
     uint64_t seq = rb_msgmend_next(stream->store, 1);
-    if (seq == mending->seq && seq != 0) {
+    if (seq == repair->seq && seq != 0) {
         return true;
     }
-    uint64_t count = mending->count;
+    uint64_t count = repair->count;
     free_text(js);
-    *mending = (struct mending){ .seq = seq, .count = count };
+    *repair = (struct repair){ .seq = seq, .count = count };
     if (seq == 0) {
         if (count > 0) {
             rb_log_inf(
@@ -224,76 +224,75 @@ static bool choose(struct rb_js *js, struct rb_js_stream *stream)
                 RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name),
                 (unsigned long long)count);
         }
-        rb_js_mending_forget(stream);
+        rb_js_repair_forget(stream);
     }
     return seq != 0;
 }
 
 /* The next replica that may have the text. RB_ERR_MISSING: none has; RB_ERR_BUSY: the group is being opened. */
-static enum rb_err choose_member(struct mending *mending, const struct rb_js_group *group)
+static enum rb_err choose_member(struct repair *repair, const struct rb_js_group *group)
 {
     struct rb_raft_progress member;
-    uint64_t self = rb_js_replica_status(group).self.node;
-    uint32_t tries_max = mending->text_at > 0 ? TRIES_BEGUN_MAX : TRIES_MAX;
+    uint64_t self = rb_js_group_status(group).self.node;
+    uint32_t tries_max = repair->text_at > 0 ? TRIES_BEGUN_MAX : TRIES_MAX;
     bool next =
-        mending->node == 0 || mending->tries >= tries_max || has_refused(mending, mending->node);
+        repair->node == 0 || repair->tries >= tries_max || has_refused(repair, repair->node);
     uint32_t count = 0;
-    while (rb_js_replica_member(group, count, &member)) {
+    while (rb_js_group_member(group, count, &member)) {
         count++;
     }
     for (uint32_t i = 0; next && i < count; i++) {
-        mending->member = (mending->member + 1) % count;
-        bool found = rb_js_replica_member(group, mending->member, &member);
-        if (found && member.member.id.node != self &&
-            !has_refused(mending, member.member.id.node)) {
-            mending->node = member.member.id.node;
-            mending->tries = mending->text_at = 0;
+        repair->member = (repair->member + 1) % count;
+        bool found = rb_js_group_member(group, repair->member, &member);
+        if (found && member.member.id.node != self && !has_refused(repair, member.member.id.node)) {
+            repair->node = member.member.id.node;
+            repair->tries = repair->text_at = 0;
             return RB_OK;
         }
     }
     return !next ? RB_OK : count == 0 ? RB_ERR_BUSY : RB_ERR_MISSING;
 }
 
-bool rb_js_mending_turn(struct rb_js *js)
+bool rb_js_repair_turn(struct rb_js *js)
 {
-    struct mending *mending = &js->snapshots->mending;
+    struct repair *repair = &js->snapshots->repair;
     struct rb_js_stream *stream = stream_of(js->snapshots);
-    if (stream == NULL || js->now_ns < mending->asked_ns + AGAIN_NS) {
+    if (stream == NULL || js->now_ns < repair->asked_ns + AGAIN_NS) {
         return false;
     }
     if (!choose(js, stream)) {
         return true;
     }
-    enum rb_err err = choose_member(mending, &stream->group);
-    mending->asked_ns = js->now_ns;
+    enum rb_err err = choose_member(repair, &stream->group);
+    repair->asked_ns = js->now_ns;
     if (err == RB_ERR_MISSING) {
         rb_log_err(js->text_log,
                    "JetStream stream \"%.*s\" of account \"%.*s\": message %llu is damaged, and no "
                    "other server has it",
                    RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name),
-                   (unsigned long long)mending->seq);
-        rb_msgmend_give_up(stream->store, mending->seq);
-        mending->asked_ns = 0;
+                   (unsigned long long)repair->seq);
+        rb_msgmend_give_up(stream->store, repair->seq);
+        repair->asked_ns = 0;
         return true;
     }
     struct rb_home_id end;
-    mending->tries++;
+    repair->tries++;
     if (err == RB_OK &&
-        rb_js_peers_end(js->peers, rb_js_stream_home_key(stream), mending->node, &end)) {
+        rb_js_peers_end(js->peers, rb_js_stream_home_key(stream), repair->node, &end)) {
         struct frame frame = { .kind = FRAME_WANT,
                                .number = rb_js_stream_group_number(stream),
-                               .file = mending->text_at,
-                               .offset = mending->seq,
+                               .file = repair->text_at,
+                               .offset = repair->seq,
                                .bytes = stream->group.applied };
         (void)!rb_js_copy_frame_send(js, end, &frame);
     } else {
-        mending->tries = TRIES_BEGUN_MAX; /* the next one */
+        repair->tries = TRIES_BEGUN_MAX; /* the next one */
     }
     return false;
 }
 
-uint64_t rb_js_mending_due(const struct rb_js *js)
+uint64_t rb_js_repair_due(const struct rb_js *js)
 {
     return rb_list_empty(&js->snapshots->damaged) ? UINT64_MAX
-                                                  : js->snapshots->mending.asked_ns + AGAIN_NS;
+                                                  : js->snapshots->repair.asked_ns + AGAIN_NS;
 }

@@ -1,0 +1,152 @@
+/* peers_receive.c - takes the frames of other homes apart. What is malformed is named in the log and
+ * dropped; the groups go on as if it had been lost. */
+#include "js/group/replica_inside.h"
+
+/* Longest message in pieces: one entry, as long as a log may take them. */
+#define LONG_MAX (RB_WAL_BODY_MAX + RB_JS_MESSAGE_BYTES + RB_JS_MESSAGE_ENTRY_BYTES)
+
+static void refuse(struct rb_js_peers *p, struct rb_home_id from, const char *why)
+{
+    p->stats.frames_refused++;
+    rb_js_peers_complain(p, "a frame from shard %u of server %.8s is refused: %s", from.home,
+                         (const char *)&from.node, why);
+}
+
+static void dispatch_message(struct rb_js_peers *p, const struct rb_js_remote *remote)
+{
+    struct rb_js_message *message = &p->received;
+    struct rb_js_replica *r = rb_map_find(&p->groups, rb_js_frame_mark(message->group, 0),
+                                          rb_slice_of(&message->group, sizeof(message->group)));
+    message->raft.from.node = remote->end.node;
+    message->raft.to.node = p->options.node;
+    if (r != NULL) {
+        rb_js_replica_receive(r, message);
+    } else if (message->raft.kind == RB_RAFT_HEARTBEAT) {
+        p->led_elsewhere[message->group % RB_JS_LED_ELSEWHERE] = message->group;
+    }
+}
+
+bool rb_js_peers_heard_leader(const struct rb_js_peers *p, uint64_t number)
+{
+    return p->led_elsewhere[number % RB_JS_LED_ELSEWHERE] == number;
+}
+
+static void dispatch_messages(struct rb_js_peers *p, struct rb_js_remote *remote,
+                              struct rb_slice payload)
+{
+    struct rb_reader reader = rb_reader_over(payload);
+    while (reader.at != reader.end) {
+        if (rb_js_message_read(&reader, &p->received) != RB_OK) {
+            refuse(p, remote->end, "it has a malformed message or an unknown command");
+            return;
+        }
+        dispatch_message(p, remote);
+    }
+}
+
+static void drop_in(struct rb_js_peers *p, struct rb_js_remote *remote)
+{
+    rb_free(p->options.budget, remote->in, remote->in_bytes);
+    remote->in = NULL;
+    remote->in_bytes = remote->in_at = 0;
+}
+
+/* The first piece may come again, when the link broke in the middle. */
+static void join_piece(struct rb_js_peers *p, struct rb_js_remote *remote,
+                       const struct rb_js_frame *frame)
+{
+    if (frame->piece_at == 0) {
+        drop_in(p, remote);
+        remote->in =
+            frame->piece_total > LONG_MAX ? NULL : rb_alloc(p->options.budget, frame->piece_total);
+        remote->in_bytes = remote->in == NULL ? 0 : frame->piece_total;
+    }
+    if (remote->in == NULL || frame->piece_total != remote->in_bytes ||
+        frame->piece_at != remote->in_at) {
+        drop_in(p, remote); /* its beginning was lost */
+        return;
+    }
+    memcpy(remote->in + remote->in_at, frame->payload.ptr, frame->payload.len);
+    remote->in_at += (uint32_t)frame->payload.len;
+    if (remote->in_at == remote->in_bytes) {
+        dispatch_messages(p, remote, rb_slice_of(remote->in, remote->in_bytes));
+        drop_in(p, remote);
+    }
+}
+
+/* What the frame says of its sender, before any of its messages counts: another home may know that
+ * this log has gone back. */
+static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
+                        const struct rb_js_frame *frame)
+{
+    bool restarted = remote->session != 0 && remote->session != frame->session;
+    remote->heard_ns = p->now_ns;
+    remote->session = frame->session;
+    if (frame->anew || frame->log != remote->known_log || frame->session == remote->known_session ||
+        frame->found >= remote->known) {
+        p->known.grew = p->known.grew || frame->durable > remote->known;
+        p->known.replaced =
+            p->known.replaced || frame->log != remote->known_log ||
+            (frame->session != remote->known_session && frame->found < remote->known);
+        remote->known = frame->durable;
+        remote->known_session = frame->session;
+        remote->known_log = frame->log;
+    }
+    remote->told_leads = frame->leads;
+    p->some_full = p->some_full || frame->full;
+    remote->full = frame->full;
+    remote->lame_duck = frame->lame_duck;
+    remote->lacks_parts = !frame->parts;
+    if (restarted || remote->silent) {
+        rb_js_peers_wake(p, remote->end.node);
+    }
+    remote->silent = false;
+    if (frame->known_log == p->options.incarnation && frame->known_session != p->session &&
+        frame->known > p->found && !p->went_back) {
+        rb_js_peers_complain(p,
+                             "shard %u of server %.8s has heard of batch %llu of this log, which "
+                             "ended with batch %llu when it was opened",
+                             remote->end.home, (const char *)&remote->end.node,
+                             (unsigned long long)frame->known, (unsigned long long)p->found);
+        rb_js_peers_went_back(p);
+    }
+}
+
+void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_channel channel,
+                         struct rb_slice bytes)
+{
+    struct rb_js_frame frame;
+    struct rb_js_remote *remote = NULL;
+    struct rb_js_clock *clock = NULL;
+    for (uint32_t i = 0; i < p->node_count; i++) {
+        if (p->nodes[i].node == from.node && from.home < p->nodes[i].home_count) {
+            remote = &p->nodes[i].remotes[from.home];
+            clock = &p->nodes[i].clock;
+        }
+    }
+    enum rb_err err = rb_js_frame_read(bytes, &frame);
+    if (err != RB_OK) {
+        refuse(p, from, err == RB_ERR_UNSUPPORTED ? "its version is not known" : "damaged");
+        return;
+    }
+    if (frame.cluster != p->options.cluster) {
+        refuse(p, from, "it belongs to another cluster");
+        return;
+    }
+    if (remote == NULL || !p->known.is_read) {
+        return; /* it has just gone, or no group runs yet */
+    }
+    p->stats.frames_taken++;
+    if (frame.wall_ns != 0) {
+        rb_js_clock_note(p, clock, frame.wall_ns);
+    }
+    note_sender(p, remote, &frame);
+    if (p->muted) {
+        return;
+    }
+    if (frame.piece_total == 0) {
+        dispatch_messages(p, remote, frame.payload);
+    } else if (channel == RB_CHANNEL_ENTRIES) {
+        join_piece(p, remote, &frame);
+    }
+}
