@@ -58,15 +58,15 @@ void rb_js_reply_remains(const struct rb_js_asker *asker, struct rb_slice which)
         (rb_js_stream_group_number(stream) == number || rb_js_stream_leads(stream))) {
         log = rb_js_replica_log(&stream->group);
         status = rb_js_group_status(&stream->group);
-        if (!log.runs && !status.leads && !stream->group.stopped) {
+        if (!log.runs && !status.leads && !rb_js_group_stopped(&stream->group)) {
             return;
         }
     }
     uint8_t bytes[ANSWER_MAX];
     struct rb_writer out = rb_writer_over(bytes, sizeof(bytes));
     rb_write_u64(&out, asker->account->js->node);
-    bool offline =
-        stream != NULL && (stream->phase == RB_JS_STREAM_OFFLINE || stream->group.stopped);
+    bool offline = stream != NULL &&
+                   (stream->phase == RB_JS_STREAM_OFFLINE || rb_js_group_stopped(&stream->group));
     rb_write_u64(&out, log.has_state ? log.last_term : offline ? OFFLINE : 0);
     rb_write_u64(&out, log.has_state ? log.last_index : 0);
     rb_write_u8(&out, status.leads || (status.voter && status.leader.node != 0));

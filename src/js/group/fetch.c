@@ -19,7 +19,7 @@ static bool has(const struct rb_js_reader *reader, uint64_t index)
 static bool is_free(const struct rb_js_reader *reader, uint64_t turn)
 {
     const struct rb_js_replica *owner = reader->replica;
-    bool kept = owner != NULL && owner->fetched && !owner->group->stopped;
+    bool kept = owner != NULL && owner->fetched && !rb_js_group_stopped(owner->group);
     return !reader->read.in_flight && reader->used_turn < turn && !kept;
 }
 
@@ -144,7 +144,7 @@ void rb_js_peers_was_read(struct rb_js_peers *p, struct rb_wal_read *read)
     struct rb_js_reader *reader = RB_CONTAINER(read, struct rb_js_reader, read);
     reader->good = read->err == RB_OK && reader->replica != NULL;
     reader->used_turn = p->turn + 1; /* the next turn may send these entries to a follower */
-    if (reader->replica != NULL && !reader->replica->group->stopped) {
+    if (reader->replica != NULL && !rb_js_group_stopped(reader->replica->group)) {
         reader->replica->fetched = true;
         group_want_turn(reader->replica->group);
     }

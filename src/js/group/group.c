@@ -1,36 +1,86 @@
-/* group.c - a raft group with one voter: a durable command is committed.
+/* group.c - the apply queue: own commands from their proposal until their waiter is told, whichever
+ * engine commits them.
  *
- *   pending:  [sent, durable first ...][sent ...][unsent ...]
+ *   pending:  [being applied][committed ...][with an index ...][the queue ...]
  *
- * 1. `pending` is in order of indexes. Entries before `unsent` are in the log. The others are the
- *    queue: they have no index yet, and no later command overtakes them.
- * 2. Events of writes come in order, so the entry of an event is the first of `pending` (in a lazy
- *    group: that, or one that was applied already and only waits for its write). While a command is
- *    suspended, commands that become durable stay in `pending` after it: the backlog. The backlog
- *    is applied in order, BACKLOG_MAX commands a turn, before all that become durable later.
- * 3. applied <= committed <= last. None of them ever goes back, but `applied` when a snapshot takes the place of a
- *    damaged state (replica.h).
- * 4. apply() and done() may propose, and may stop this group; the group's memory stays valid during
- *    both, and entries leave the list before.
+ * 1. `pending` is in order of indexes. The queue begins at `unsent`: its entries have no index yet, and
+ *    no later command overtakes them.
+ * 2. applied <= committed. The next command to apply is the first of `pending`, or one of another leader.
+ * 3. apply() and done() may propose, and may stop this group. The group's memory stays valid during
+ *    both, and so does the entry.
  */
 #include "js/group/group.h"
 
-#include <string.h>
-
-#include "js/group/group_inside.h"
-#include "js/group/pace.h"
-#include "js/group/replica_inside.h"
-#include "ringbus/check.h"
+#include "js/group/engine.h"
 
 #define PENDING_MAX 100000u
 /** Clients have up to 4,000 publishes in flight: 500 MiB of an object that is stored in chunks. */
 #define PENDING_BYTES_MAX (640u << 20)
 #define TERM 1u
-#define BACKLOG_MAX 1024u
+#define RECORD_BYTES 40u /* that the log adds to a command */
+#define CHECKED_MAX 8u   /* entries that check_group() looks at; a queue may have 100,000 */
+
+/* ---------------------------------------------------------------- states */
+
+static void check_group(const struct rb_js_group *group)
+{
+#ifdef RB_SLOW_CHECKS
+    const struct rb_js_entry *current = group->current;
+    switch (group->state) {
+    case RB_JS_GROUP_READY:
+    case RB_JS_GROUP_PAUSED:
+        rb_assert(current == NULL);
+        break;
+    case RB_JS_GROUP_APPLYING:
+    case RB_JS_GROUP_SUSPENDED:
+        rb_assert(current != NULL && current->index == group->applied);
+        rb_assert((current->holds & RB_JS_HOLD_COMMAND) != 0);
+        break;
+    case RB_JS_GROUP_STOPPED:
+        rb_assert(rb_list_empty(&group->pending));
+        break;
+    }
+    rb_assert(group->applied <= group->committed);
+    rb_assert((group->unsent == NULL) == (group->unsent_count == 0));
+    rb_assert(group->unsent_count <= group->pending_count);
+    rb_assert((group->pending_count == 0) == (group->pending_bytes == 0));
+    rb_assert(rb_list_empty(&group->writing) || group->io_count > 0);
+    uint64_t before = group->applied; /* invariant 1 */
+    struct rb_list *at = group->pending.next;
+    for (uint32_t i = 0; i < CHECKED_MAX && at != &group->pending; i++, at = at->next) {
+        const struct rb_js_entry *entry = group_entry_of(at);
+        rb_assert(entry->own && (entry->holds & RB_JS_HOLD_COMMAND) != 0);
+        before = entry == group->unsent ? UINT64_MAX : before;
+        if (before == UINT64_MAX) {
+            rb_assert(entry->index == 0);
+        } else if (entry != current) {
+            rb_assert(entry->index > before && entry->index <= group->last);
+            before = entry->index;
+        }
+    }
+    group->engine->check(group);
+#endif
+}
+
+/* The diagram is in group.h. */
+static void set_state(struct rb_js_group *group, enum rb_js_group_state state)
+{
+    static const uint8_t comes_from[] = {
+        [RB_JS_GROUP_READY] =
+            1 << RB_JS_GROUP_APPLYING | 1 << RB_JS_GROUP_SUSPENDED | 1 << RB_JS_GROUP_PAUSED,
+        [RB_JS_GROUP_APPLYING] = 1 << RB_JS_GROUP_READY,
+        [RB_JS_GROUP_SUSPENDED] = 1 << RB_JS_GROUP_APPLYING,
+        [RB_JS_GROUP_PAUSED] = 1 << RB_JS_GROUP_READY,
+        [RB_JS_GROUP_STOPPED] = (1 << RB_JS_GROUP_STOPPED) - 1,
+    };
+    rb_assert((comes_from[state] >> group->state & 1) != 0);
+    group->state = state;
+}
 
 void rb_js_group_init(struct rb_js_group *group, const struct rb_js_group_options *options)
 {
-    *group = (struct rb_js_group){ .options = *options, .term = TERM };
+    *group =
+        (struct rb_js_group){ .options = *options, .engine = &rb_js_local_engine, .term = TERM };
     if (group->options.pending_max == 0) {
         group->options.pending_max = PENDING_MAX;
     }
@@ -38,62 +88,77 @@ void rb_js_group_init(struct rb_js_group *group, const struct rb_js_group_option
         group->options.pending_bytes_max = PENDING_BYTES_MAX;
     }
     rb_list_init(&group->pending);
+    rb_list_init(&group->writing);
     rb_list_init(&group->link);
 }
 
 void rb_js_group_deinit(struct rb_js_group *group)
 {
-    rb_assert(rb_list_empty(&group->pending) && group->pending_count == 0);
-    if (group_has_members(group)) {
-        rb_js_replica_free(group->replica);
+    rb_assert(rb_js_group_idle(group));
+    if (group->engine->deinit != NULL) {
+        group->engine->deinit(group);
     }
     rb_list_remove(&group->link);
 }
 
-void rb_js_group_apply(struct rb_js_group *group, struct rb_js_entry *entry)
+/* ---------------------------------------------------------------- the end of an entry */
+
+void rb_js_group_unlink(struct rb_js_group *group, struct rb_js_entry *entry)
 {
-    struct rb_command command;
-    rb_assert(entry->index == group->applied + 1 && entry->index <= group->committed);
-    enum rb_err err =
-        rb_command_decode(entry->type, rb_slice_of(entry->body, entry->body_bytes), &command);
-    rb_assert(err == RB_OK); /* encoded here, or checked when it came */
-    const void *outcome = NULL;
-    group->applied = entry->index;
-    group->log_bytes += entry->body_bytes + RB_JS_RECORD_BYTES;
-    entry->applied = true;
-    group->suspended_entry = entry;
-    group->options.apply(group->options.owner, &command, entry->index, &outcome);
-    if (!group->suspended) {
-        group->suspended_entry = NULL;
-        group_tell(entry, RB_OK, outcome);
+    if (__builtin_expect(group->local.stage != NULL, 0)) {
+        rb_js_stage_unlink(group, entry);
+    }
+    rb_list_remove(&entry->link);
+    if (entry->own && (entry->holds & RB_JS_HOLD_WRITE) == 0) {
+        entry->own = false;
+        group->pending_count--;
+        group->pending_bytes -= entry->body_bytes;
     }
 }
 
-/* Offers an entry to the log at `now_ns`. Returns OK, FULL (later), or an error that is final for
- * this entry. */
-static enum rb_err send(struct rb_js_group *group, struct rb_js_entry *entry, uint64_t now_ns)
+void rb_js_group_release(struct rb_js_group *group, struct rb_js_entry *entry, uint8_t hold)
 {
-    entry->write = (struct rb_wal_write){ .owner = entry, .tag = RB_JS_WRITE_ENTRY };
-    if (group_grows(entry->type) && group_has_to_wait(group, entry)) {
-        return RB_ERR_FULL;
+    entry->holds &= (uint8_t)~hold;
+    if ((entry->holds & RB_JS_HOLD_COMMAND) != 0) {
+        return;
     }
-    enum rb_err err =
-        group_has_staged(group, entry) ? rb_js_stage_send(group, entry) : RB_ERR_MISSING;
-    if (err == RB_ERR_MISSING) {
-        err = (group_grows(entry->type) ? rb_wal_append : rb_wal_append_urgent)(
-            group->options.log, &entry->write, group->options.id, group->term, group->last + 1,
-            entry->type, rb_slice_of(entry->body, entry->body_bytes));
+    if (!rb_list_empty(&entry->link)) {
+        rb_js_group_unlink(group, entry);
     }
-    if (err != RB_OK) {
-        return err;
+    if ((entry->holds & RB_JS_HOLD_WRITE) != 0) {
+        rb_list_append(&group->writing, &entry->link);
+    } else if (entry->holds == 0) {
+        if (__builtin_expect(group->local.stage != NULL, 0) && entry->staged != NULL) {
+            rb_js_stage_end(group, entry);
+        }
+        rb_js_pools_give(group->options.pools, entry, entry->bytes);
     }
-    entry->index = ++group->last;
-    if (group->options.pace != NULL) {
-        entry->sent_ns = now_ns;
-        rb_js_pace_add(group->options.pace, entry->body_bytes, now_ns);
-    }
-    return RB_OK;
 }
+
+void rb_js_group_end_entry(struct rb_js_group *group, struct rb_js_entry *entry, enum rb_err err,
+                           const void *outcome)
+{
+    rb_js_group_unlink(group, entry);
+    group_tell(entry, err, outcome);
+    rb_js_group_release(group, entry, RB_JS_HOLD_COMMAND);
+}
+
+/* Waiters may propose again, so the queue is emptied first. */
+void rb_js_group_fail_unsent(struct rb_js_group *group, enum rb_err err)
+{
+    struct rb_list failed;
+    rb_list_init(&failed);
+    while (group->unsent != NULL) {
+        struct rb_js_entry *entry = group_dequeue(group);
+        rb_js_group_unlink(group, entry);
+        rb_list_append(&failed, &entry->link);
+    }
+    while (!rb_list_empty(&failed)) {
+        rb_js_group_end_entry(group, group_entry_of(failed.next), err, NULL);
+    }
+}
+
+/* ---------------------------------------------------------------- proposing */
 
 static struct rb_js_entry *make_entry(struct rb_js_group *group, const struct rb_command *command,
                                       struct rb_slice reply)
@@ -110,36 +175,6 @@ static struct rb_js_entry *make_entry(struct rb_js_group *group, const struct rb
     return entry;
 }
 
-static void queue(struct rb_js_group *group, struct rb_js_entry *entry)
-{
-    if (group->unsent == NULL) {
-        group->unsent = entry;
-    }
-    group->unsent_count++;
-}
-
-/* Sends a new entry to the log, or queues it; RB_ERR_FULL of the log is not an error here. */
-static enum rb_err first_send(struct rb_js_group *group, struct rb_js_entry *entry, bool stages)
-{
-    if (group->options.log == NULL || group_has_members(group) || stages) {
-        queue(group, entry);
-        group_want_turn(group);
-        return RB_OK;
-    }
-    enum rb_err err =
-        group->unsent != NULL || group->held ? RB_ERR_FULL : send(group, entry, entry->proposed_ns);
-    if (err == RB_ERR_FULL) {
-        queue(group, entry);
-    }
-    group->log_busy = err == RB_ERR_FULL;
-    if (err == RB_ERR_FULL || (err == RB_OK && group->options.lazy)) {
-        group_want_turn(group);
-        return RB_OK;
-    }
-    group->no_space |= err == RB_ERR_SPACE;
-    return err;
-}
-
 static bool is_full(const struct rb_js_group *group, uint8_t type, size_t bytes)
 {
     return group->pending_count >= group->options.pending_max ||
@@ -151,33 +186,36 @@ static bool is_full(const struct rb_js_group *group, uint8_t type, size_t bytes)
 
 static enum rb_err admit(struct rb_js_group *group, uint8_t type, size_t bytes)
 {
-    if (group->stopped) {
+    if (rb_js_group_stopped(group)) {
         return RB_ERR_IO;
     }
     if (bytes > RB_WAL_BODY_MAX) {
         return RB_ERR_LIMIT;
     }
     enum rb_err err =
-        group_has_members(group) ? rb_js_replica_refuse(group->replica, type, bytes) : RB_OK;
+        group->engine->refuse == NULL ? RB_OK : group->engine->refuse(group, type, bytes);
     return err == RB_OK && is_full(group, type, bytes) ? RB_ERR_FULL : err;
 }
 
-/* Takes the entry, also after an error. */
-static enum rb_err enter(struct rb_js_group *group, struct rb_js_entry *entry)
+/* After an error the entry is freed. The caller sets the waiter afterwards, so none is told then. */
+static enum rb_err enqueue(struct rb_js_group *group, struct rb_js_entry *entry)
 {
-    bool stages = group->stage != NULL && rb_js_stage_wants(group, entry);
-    enum rb_err err = first_send(group, entry, stages);
-    if (err != RB_OK) {
-        group_free(group, entry);
-        return err == RB_ERR_INVALID ? RB_ERR_LIMIT : err; /* the log was opened with less */
-    }
+    enum rb_err err = RB_OK;
+    entry->own = true;
+    entry->holds = RB_JS_HOLD_COMMAND;
     rb_list_append(&group->pending, &entry->link);
     group->pending_count++;
     group->pending_bytes += entry->body_bytes;
-    if (stages) {
-        rb_js_stage_more(group);
+    if (group->unsent_count++ == 0) {
+        group->unsent = entry;
     }
-    return RB_OK;
+    if (group->engine->submit != NULL) {
+        err = group->engine->submit(group, entry);
+    } else {
+        group_want_turn(group);
+    }
+    check_group(group);
+    return err;
 }
 
 static enum rb_err propose(struct rb_js_group *group, const struct rb_command *command,
@@ -188,39 +226,7 @@ static enum rb_err propose(struct rb_js_group *group, const struct rb_command *c
         return err;
     }
     *ret_entry = make_entry(group, command, reply);
-    return *ret_entry == NULL ? RB_ERR_MEMORY : enter(group, *ret_entry);
-}
-
-enum rb_err rb_js_group_prepare(struct rb_js_group *group, const struct rb_command *command,
-                                struct rb_list *prepared)
-{
-    struct rb_js_entry *entry = make_entry(group, command, rb_slice_of(NULL, 0));
-    if (entry == NULL) {
-        return RB_ERR_MEMORY;
-    }
-    rb_list_append(prepared, &entry->link);
-    return RB_OK;
-}
-
-void rb_js_group_discard(struct rb_js_group *group, struct rb_list *prepared)
-{
-    for (struct rb_list *link; (link = rb_list_pop(prepared)) != NULL;) {
-        group_free(group, group_entry_of(link));
-    }
-}
-
-enum rb_err rb_js_group_propose_prepared(struct rb_js_group *group, struct rb_list *prepared,
-                                         struct rb_js_waiter *waiter)
-{
-    const struct rb_js_entry *first = group_entry_of(prepared->next);
-    enum rb_err err = admit(group, first->type, first->body_bytes);
-    while (err == RB_OK && !rb_list_empty(prepared)) {
-        struct rb_js_entry *entry = group_entry_of(rb_list_pop(prepared));
-        entry->proposed_ns = rb_env_now(group->options.env);
-        entry->waiter = rb_list_empty(prepared) ? waiter : NULL;
-        err = enter(group, entry);
-    }
-    return err;
+    return *ret_entry == NULL ? RB_ERR_MEMORY : enqueue(group, *ret_entry);
 }
 
 enum rb_err rb_js_group_propose(struct rb_js_group *group, const struct rb_command *command,
@@ -252,324 +258,168 @@ enum rb_err rb_js_group_propose_reply(struct rb_js_group *group, const struct rb
     return err;
 }
 
-bool rb_js_group_waits(const struct rb_js_group *group, uint32_t part)
+enum rb_err rb_js_group_prepare(struct rb_js_group *group, const struct rb_command *command,
+                                struct rb_list *prepared)
 {
-    const struct rb_js_group_options *options = &group->options;
-    if (options->pace == NULL) {
-        return false;
+    struct rb_js_entry *entry = make_entry(group, command, rb_slice_of(NULL, 0));
+    if (entry == NULL) {
+        return RB_ERR_MEMORY;
     }
-    uint64_t moment = rb_js_pace_moment(options->pace), half = options->pending_bytes_max / 2;
-    return group->pending_count > options->pending_max / 2 / part ||
-           group->pending_bytes > (moment < half ? moment : half) / part;
+    rb_list_append(prepared, &entry->link);
+    return RB_OK;
 }
 
-uint64_t rb_js_group_oldest(const struct rb_js_group *group)
+void rb_js_group_discard(struct rb_js_group *group, struct rb_list *prepared)
 {
-    if (group->suspended) {
-        return group->suspended_entry->proposed_ns;
-    }
-    if (group_has_members(group)) {
-        return rb_list_empty(&group->pending) ? rb_js_replica_awaited(group->replica)
-                                              : group_entry_of(group->pending.next)->proposed_ns;
-    }
-    if (!rb_js_group_busy(group) || group->pending_count == 0) {
-        return UINT64_MAX;
-    }
-    if (group->applied == group->last) {
-        return group->unsent->proposed_ns;
-    }
-    if (!group->options.lazy) {
-        return group_entry_of(group->pending.next)->proposed_ns;
-    }
-    /* In a lazy group, applied entries wait for their writes, and all are applied except those of
-     * this turn. */
-    struct rb_list *at = group->unsent == NULL ? group->pending.prev : group->unsent->link.prev;
-    while (group_entry_of(at)->index > group->applied + 1) {
-        at = at->prev;
-    }
-    return group_entry_of(at)->proposed_ns;
-}
-
-static void end_backlog(struct rb_js_group *group);
-
-/* The queue has no writes: it can end at once. */
-void rb_js_group_fail_unsent(struct rb_js_group *group, enum rb_err err)
-{
-    struct rb_js_entry *entry = group->unsent;
-    group->unsent = NULL;
-    group->unsent_count = 0;
-    struct rb_list failed;
-    rb_list_init(&failed);
-    while (entry != NULL) {
-        struct rb_js_entry *next = group_next(group, entry);
-        group_unlink(group, entry);
-        rb_list_append(&failed, &entry->link);
-        entry = next;
-    }
-    for (struct rb_list *link; (link = rb_list_pop(&failed)) != NULL;) {
-        entry = group_entry_of(link);
-        group_tell(entry, err, NULL);
-        group_free(group, entry);
+    while (!rb_list_empty(prepared)) {
+        rb_js_group_release(group, group_entry_of(prepared->next), 0);
     }
 }
 
-void rb_js_group_stop(struct rb_js_group *group, enum rb_err err)
+enum rb_err rb_js_group_propose_prepared(struct rb_js_group *group, struct rb_list *prepared,
+                                         struct rb_js_waiter *waiter)
 {
-    if (group->stopped) {
-        return;
+    struct rb_js_entry *entry = group_entry_of(prepared->next);
+    enum rb_err err = admit(group, entry->type, entry->body_bytes);
+    while (err == RB_OK && !rb_list_empty(prepared)) {
+        entry = group_entry_of(rb_list_pop(prepared));
+        entry->proposed_ns = rb_env_now(group->options.env);
+        err = enqueue(group, entry);
     }
-    group->stopped = true;
-    group->paused = false;
-    group->stopped_by = err;
-    /* The log may name its staged records, so they last as long as the store. */
-    group->stage = NULL;
-    if (group_has_members(group)) {
-        rb_js_replica_stop(group->replica);
-        return;
+    if (err == RB_OK) {
+        entry->waiter = waiter;
     }
-    struct rb_js_entry *unfinished = group->suspended ? group->suspended_entry : NULL;
-    group->suspended = false;
-    group->suspended_entry = NULL;
-    if (unfinished != NULL && unfinished->waits) {
-        group->backlog_count++; /* the entry is the first of `pending` */
-    }
-    rb_js_group_fail_unsent(group, err);
-    end_backlog(group);
+    return err;
 }
 
-void rb_js_group_yield(struct rb_js_group *group, enum rb_err err)
+/* ---------------------------------------------------------------- applying */
+
+/* The command that is under way has its outcome. */
+static void finish(struct rb_js_group *group, const void *outcome)
 {
-    if (group->replica != NULL) {
-        return; /* raft decides what becomes of the commands */
+    struct rb_js_entry *entry = group->current;
+    group->current = NULL;
+    if (!rb_js_group_stopped(group)) {
+        set_state(group, RB_JS_GROUP_READY);
     }
-    rb_js_group_fail_unsent(group, err);
-    for (struct rb_list *link = group->pending.next; link != &group->pending; link = link->next) {
-        group_tell(group_entry_of(link), err, NULL);
-    }
+    rb_js_group_end_entry(group, entry, RB_OK, outcome);
 }
 
-void rb_js_group_abandon(struct rb_js_group *group)
+void rb_js_group_apply(struct rb_js_group *group, struct rb_js_entry *entry)
 {
-    group->stopped = true;
-    group->paused = false;
-    group->stopped_by = RB_ERR_CANCELED;
-    group->stage = NULL;
-    if (group_has_members(group)) {
-        rb_js_replica_abandon(group->replica);
-        return;
-    }
-    group->unsent = group->suspended_entry = NULL;
-    group->suspended = false;
-    group->backlog_count = group->unsent_count = 0;
-    while (!rb_list_empty(&group->pending)) {
-        struct rb_js_entry *entry = group_entry_of(group->pending.next);
-        group_unlink(group, entry);
-        group_tell(entry, RB_ERR_CANCELED, NULL);
-        group_free(group, entry);
+    struct rb_command command;
+    const void *outcome = NULL;
+    rb_assert(entry->index == group->applied + 1 && entry->index <= group->committed);
+    enum rb_err err = rb_command_decode(entry->type, group_body(entry), &command);
+    rb_assert(err == RB_OK); /* encoded here, or checked when it came */
+    set_state(group, RB_JS_GROUP_APPLYING);
+    group->current = entry;
+    group->applied = entry->index;
+    group->log_bytes += entry->body_bytes + RECORD_BYTES;
+    entry->holds |= RB_JS_HOLD_COMMAND;
+    group->options.apply(group->options.owner, &command, entry->index, &outcome);
+    if (group->state != RB_JS_GROUP_SUSPENDED && group->current != NULL) {
+        finish(group, outcome);
     }
 }
 
-void rb_js_group_retry(struct rb_js_group *group)
+bool rb_js_group_apply_committed(struct rb_js_group *group, uint32_t count_max)
 {
-    group->no_space = group->log_busy = false;
-    if (group->unsent != NULL || group->replica != NULL) {
-        group_want_turn(group);
-    }
-}
-
-/* A written entry ends, or stays because its command is not finished. */
-static void end_entry(struct rb_js_group *group, struct rb_js_entry *entry, enum rb_err err)
-{
-    entry->waits = false;
-    group_unlink(group, entry);
-    if (err != RB_OK && !group->stopped) {
-        rb_js_group_stop(group, err);
-    }
-    if (!entry->applied && !group->stopped) {
-        rb_js_group_apply(group, entry);
-    }
-    if (group->suspended && group->suspended_entry == entry) {
-        entry->waits = true;
-        entry->sent_ns = 0; /* the log's pace no longer counts the entry */
-        rb_list_prepend(&group->pending, &entry->link);
-        group->pending_count++;
-        group->pending_bytes += entry->body_bytes;
-        return;
-    }
-    group_tell(entry, group->stopped ? group->stopped_by : err, NULL);
-    group_free(group, entry);
-}
-
-/* Ends entries that were written while a command was suspended. */
-static void end_backlog(struct rb_js_group *group)
-{
-    for (uint32_t i = 0; group->backlog_count > 0 && !group_stands(group); i++) {
-        if (i == BACKLOG_MAX && !group->stopped) {
+    uint32_t count = 0;
+    for (; group->state == RB_JS_GROUP_READY && group->applied < group->committed; count++) {
+        struct rb_list *first = group->pending.next;
+        if (count == count_max) {
             group_want_turn(group);
-            return;
+            break;
         }
-        group->backlog_count--;
-        end_entry(group, group_entry_of(group->pending.next), RB_OK);
+        if (first != &group->pending && group_entry_of(first)->index == group->applied + 1) {
+            rb_js_group_apply(group, group_entry_of(first));
+        } else if (!group->engine->apply_other(group)) {
+            break;
+        }
     }
-}
-
-void rb_js_group_pause(struct rb_js_group *group, bool paused)
-{
-    rb_assert(!group->suspended);
-    group->paused = paused;
-    if (!paused && !group->stopped) {
-        group_want_turn(group);
-    }
-}
-
-void rb_js_group_hold(struct rb_js_group *group, bool held)
-{
-    group->held = held;
-    if (!held && !group->stopped) {
-        group_want_turn(group);
-    }
+    return count > 0;
 }
 
 void rb_js_group_suspend(struct rb_js_group *group)
 {
-    rb_assert(!group->suspended && !group->stopped);
-    group->suspended = true;
+    set_state(group, RB_JS_GROUP_SUSPENDED);
 }
 
 void rb_js_group_resume(struct rb_js_group *group, const void *outcome)
 {
-    struct rb_js_entry *entry = group->suspended_entry;
-    rb_assert(group->suspended);
-    if (group_has_members(group)) {
-        rb_js_replica_resume(group->replica, outcome);
-        return;
-    }
-    bool written = entry->waits; /* in a lazy group its write may still be in flight */
-    group->suspended = false;
-    group->suspended_entry = NULL;
+    rb_assert(rb_js_group_suspended(group));
     group_want_turn(group);
-    if (written) {
-        group_unlink(group, entry);
-    }
-    group_tell(entry, RB_OK, outcome);
-    if (written) {
-        group_free(group, entry);
+    finish(group, outcome);
+    check_group(group);
+}
+
+void rb_js_group_pause(struct rb_js_group *group, bool paused)
+{
+    if (!rb_js_group_stopped(group) && paused != (group->state == RB_JS_GROUP_PAUSED)) {
+        set_state(group, paused ? RB_JS_GROUP_PAUSED : RB_JS_GROUP_READY);
+        if (!paused) {
+            group_want_turn(group);
+        }
     }
 }
 
+static void measure_write(struct rb_js_group *group, struct rb_js_entry *entry)
+{
+    const struct rb_js_group_options *options = &group->options;
+    bool commits = entry->commit_on_write && options->commit_ns != NULL;
+    if (entry->write.err == RB_OK && (commits || entry->sent_ns != 0)) {
+        uint64_t now_ns = rb_env_now(options->env);
+        if (commits) {
+            rb_histogram_add(options->commit_ns, now_ns - entry->proposed_ns);
+        }
+        if (entry->sent_ns != 0) {
+            rb_js_pace_written(options->pace, entry->body_bytes, now_ns - entry->sent_ns, now_ns);
+        }
+    }
+    if (entry->sent_ns != 0) {
+        rb_js_pace_remove(options->pace, entry->body_bytes);
+        entry->sent_ns = 0;
+    }
+}
+
+/* A command that its write commits is applied at once, unless earlier ones wait for a turn. */
 void rb_js_group_written(struct rb_wal_write *write)
 {
-    rb_assert(write->tag == RB_JS_WRITE_ENTRY);
     struct rb_js_entry *entry = write->owner;
     struct rb_js_group *group = entry->group;
-    if (group_has_members(group)) {
-        rb_js_replica_written(group->replica, entry);
-        return;
-    }
-    /* invariant 2 */
-    rb_assert(entry->link.prev == &group->pending || group_entry_of(entry->link.prev)->waits);
-    if (write->err == RB_OK && group->options.commit_ns != NULL) {
-        uint64_t now_ns = rb_env_now(group->options.env), waited_ns = now_ns - entry->proposed_ns;
-        rb_histogram_add(group->options.commit_ns, waited_ns);
-        if (group->options.pace != NULL) {
-            rb_js_pace_written(group->options.pace, entry->body_bytes, now_ns - entry->sent_ns,
-                               now_ns);
-        }
-    }
-    if (write->err == RB_OK && entry->index > group->committed) {
+    rb_assert(write->tag == RB_JS_WRITE_ENTRY && (entry->holds & RB_JS_HOLD_WRITE) != 0);
+    measure_write(group, entry);
+    if (write->err != RB_OK) {
+        rb_js_group_stop(group, write->err);
+    } else if (!entry->commit_on_write) {
+        group_want_turn(group);
+    } else if (entry->index > group->committed) {
         group->committed = entry->index;
     }
-    bool behind = group->suspended ? !entry->applied || entry == group->suspended_entry
-                  : group->paused  ? !entry->applied
-                                   : group->backlog_count > 0;
-    if (behind && write->err == RB_OK) {
-        entry->waits = true;
-        if (entry->sent_ns != 0) {
-            rb_js_pace_remove(group->options.pace, entry->body_bytes);
-            entry->sent_ns = 0;
-        }
-        group->backlog_count += entry == group->suspended_entry ? 0 : 1;
-        return;
+    bool due = entry->commit_on_write && group->state == RB_JS_GROUP_READY &&
+               entry->index == group->applied + 1;
+    group->io_count--;
+    rb_js_group_release(group, entry, RB_JS_HOLD_WRITE);
+    if (due) {
+        rb_js_group_apply(group, entry);
     }
-    end_entry(group, entry, write->err);
-}
-
-/* Sends queued entries. True: some were sent, or ended. */
-static bool send_unsent(struct rb_js_group *group)
-{
-    bool worked = false;
-    uint64_t now_ns = group->unsent == NULL ? 0 : rb_env_now(group->options.env);
-    group->log_busy = group->held && group->unsent != NULL;
-    if (group->log_busy) {
-        return false;
-    }
-    while (group->unsent != NULL) {
-        enum rb_err err = send(group, group->unsent, now_ns);
-        if (err == RB_ERR_FULL) {
-            group->log_busy = true;
-            group_want_turn(group);
-            return worked;
-        }
-        worked = true;
-        if (err != RB_OK) {
-            group->no_space |= err == RB_ERR_SPACE;
-            rb_js_group_fail_unsent(group, err);
-            return true;
-        }
-        group_dequeue(group);
-    }
-    return worked;
-}
-
-/* Commands that apply() proposes meanwhile wait for the next turn. */
-static void commit_memory(struct rb_js_group *group)
-{
-    for (uint32_t count = group->unsent_count; count > 0 && !group->stopped && !group_stands(group);
-         count--) {
-        struct rb_js_entry *entry = group_dequeue(group);
-        entry->index = group->committed = ++group->last;
-        end_entry(group, entry, RB_OK);
-    }
-}
-
-/* The same for a lazy group, with the commands that the log has accepted so far. */
-static void commit_lazy(struct rb_js_group *group)
-{
-    uint64_t through = group->committed = group->last;
-    struct rb_js_entry *entry =
-        rb_list_empty(&group->pending) ? NULL : group_entry_of(group->pending.next);
-    for (; entry != group->unsent && entry->index <= through && !group->stopped &&
-           !group_stands(group);
-         entry = group_next(group, entry)) {
-        if (!entry->applied) {
-            rb_js_group_apply(group, entry);
-        }
-    }
+    check_group(group);
 }
 
 bool rb_js_group_turn(struct rb_js_group *group)
 {
     rb_list_remove(&group->link);
-    if (group->stopped) {
-        return false;
-    }
-    if (group_has_members(group)) {
-        return rb_js_replica_turn(group->replica);
-    }
-    if (group->options.log == NULL) {
-        commit_memory(group);
-        if (group->pending_count > 0 && !group_stands(group)) {
-            group_want_turn(group);
-        }
-        return true;
-    }
-    bool worked = group->backlog_count > 0 && !group_stands(group);
-    end_backlog(group);
-    worked |= send_unsent(group);
-    if (group->options.lazy && group->backlog_count == 0) {
-        commit_lazy(group);
-    }
+    check_group(group);
+    bool worked = !rb_js_group_stopped(group) && group->engine->turn(group);
+    check_group(group);
     return worked;
+}
+
+void rb_js_group_retry(struct rb_js_group *group)
+{
+    group->no_space = group->log_busy = false;
+    group_want_turn(group);
 }
 
 void rb_js_group_pass(struct rb_js_group *group, uint64_t index)
@@ -594,7 +444,114 @@ enum rb_err rb_js_group_replay(struct rb_js_group *group, const struct rb_wal_re
     }
     const void *outcome = NULL;
     rb_js_group_pass(group, record->index);
-    group->log_bytes += record->body.len + RB_JS_RECORD_BYTES;
+    group->log_bytes += record->body.len + RECORD_BYTES;
     group->options.apply(group->options.owner, &command, record->index, &outcome);
     return RB_OK;
+}
+
+/* ---------------------------------------------------------------- stopping */
+
+/* A command inside apply() is left to finish(). */
+static void stop(struct rb_js_group *group, enum rb_err err, bool power_lost)
+{
+    if (rb_js_group_stopped(group)) {
+        return;
+    }
+    struct rb_js_entry *current = group->current;
+    bool suspended = rb_js_group_suspended(group);
+    set_state(group, RB_JS_GROUP_STOPPED);
+    /* The log may name its staged records, so they last as long as the store. */
+    group->local.stage = NULL;
+    rb_js_group_fail_unsent(group, err);
+    if (suspended) {
+        group->current = NULL;
+        rb_js_group_end_entry(group, current, err, NULL);
+    } else if (current != NULL) {
+        rb_js_group_unlink(group, current);
+    }
+    while (!rb_list_empty(&group->pending)) {
+        rb_js_group_end_entry(group, group_entry_of(group->pending.next), err, NULL);
+    }
+    if (group->engine->stopped != NULL) {
+        group->engine->stopped(group, err, power_lost);
+    }
+    check_group(group);
+}
+
+void rb_js_group_stop(struct rb_js_group *group, enum rb_err err)
+{
+    stop(group, err, false);
+}
+
+/* Writes in flight get no event. */
+void rb_js_group_abandon(struct rb_js_group *group)
+{
+    stop(group, RB_ERR_CANCELED, true);
+    while (!rb_list_empty(&group->writing)) {
+        rb_js_group_release(group, group_entry_of(group->writing.next), RB_JS_HOLD_WRITE);
+    }
+    group->io_count = 0;
+}
+
+void rb_js_group_yield(struct rb_js_group *group, enum rb_err err)
+{
+    if (group->engine->yield != NULL) {
+        group->engine->yield(group, err);
+    }
+}
+
+/* ---------------------------------------------------------------- questions */
+
+bool rb_js_group_waits(const struct rb_js_group *group, uint32_t part)
+{
+    const struct rb_js_group_options *options = &group->options;
+    if (options->pace == NULL) {
+        return false;
+    }
+    uint64_t moment = rb_js_pace_moment(options->pace), half = options->pending_bytes_max / 2;
+    return group->pending_count > options->pending_max / 2 / part ||
+           group->pending_bytes > (moment < half ? moment : half) / part;
+}
+
+uint64_t rb_js_group_oldest(const struct rb_js_group *group)
+{
+    if (group->current != NULL) {
+        return group->current->proposed_ns;
+    }
+    if (!rb_list_empty(&group->pending)) {
+        return group_entry_of(group->pending.next)->proposed_ns;
+    }
+    return group->engine->oldest_other == NULL ? UINT64_MAX : group->engine->oldest_other(group);
+}
+
+struct rb_js_group_status rb_js_group_status(const struct rb_js_group *group)
+{
+    return group->engine->status(group);
+}
+
+bool rb_js_group_member(const struct rb_js_group *group, uint32_t i,
+                        struct rb_raft_progress *ret_progress)
+{
+    return group->engine->member != NULL && group->engine->member(group, i, ret_progress);
+}
+
+bool rb_js_group_find(const struct rb_js_group *group, uint64_t node,
+                      struct rb_raft_progress *ret_progress)
+{
+    for (uint32_t i = 0; rb_js_group_member(group, i, ret_progress); i++) {
+        if (ret_progress->member.id.node == node) {
+            return true;
+        }
+    }
+    return false;
+}
+
+enum rb_err rb_js_group_read(struct rb_js_group *group, struct rb_js_read *read)
+{
+    return group->engine->read(group, read);
+}
+
+uint64_t rb_js_group_trim(const struct rb_js_group *group, uint64_t through)
+{
+    return group->engine->trim(group, through);
 }

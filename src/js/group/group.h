@@ -1,15 +1,15 @@
-/* group.h - one raft group: commands in, committed commands out, in order.
+/* group.h - commands in, committed commands out, in order.
  *
- * A group begins with a single voter: a durable command is committed. rb_js_replica_open() (replica.h)
- * makes it one of several members; then a command is committed when a majority has it. Code above
- * this header need not know which it is: only the leader's rb_js_group_propose() succeeds.
+ *   propose() -> queue -> the log: `last` -> `committed` -> apply(): `applied` -> done()
  *
- *   propose() -> queue -> the log: `last` -> durable: `committed` -> apply(): `applied` -> done()
+ * An engine (engine.h) decides when a command is committed. A group begins with local commit
+ * (local.c): a durable command is committed. rb_js_replica_open() changes to raft commit: a majority
+ * must have it. Code above this header need not know which it is: only the leader's
+ * rb_js_group_propose() succeeds, and a group with local commit always leads.
  *
  * A command gets its index when the log accepts it; a refused command uses no index.
  *
- * 1. apply() runs once per committed command, in order, also for commands read back after a restart
- *    (then `entry` is NULL).
+ * 1. apply() runs once per committed command, in order, also for commands read back after a restart.
  * 2. Nothing is applied, and no done() called with RB_OK, before the command is durable.
  * 3. When the log fails or the group ends, done() gets the error for every waiting command.
  * 4. apply() may leave its command unfinished: rb_js_group_suspend(). Until rb_js_group_resume() no
@@ -27,11 +27,13 @@
 #include "base/list.h"
 #include "js/group/command.h"
 #include "js/group/pools.h"
+#include "raft/raft.h"
 #include "ringbus/env.h"
 #include "ringbus/mem.h"
 #include "ringbus/metric.h"
 #include "ringbus/storage.h"
 
+struct rb_js_engine;
 struct rb_js_entry;
 struct rb_js_group;
 struct rb_js_stage;
@@ -83,34 +85,75 @@ struct rb_js_group_options {
     uint64_t pending_bytes_max; /* 0: 640 MiB */
 };
 
-struct rb_js_group {
-    struct rb_js_group_options options;
-    uint64_t term;
-    uint64_t last; /* index of the newest command that the log took */
-    /* commands up to this index may be applied; also kept by a memory group, which has no log */
-    uint64_t committed;
-    uint64_t applied;           /* the newest command that was applied or is being applied */
-    struct rb_list pending;     /* entries in order: first those in the log, then the queue */
-    struct rb_js_entry *unsent; /* first of the queue; NULL: it is empty */
-    uint32_t pending_count, unsent_count;
-    uint64_t pending_bytes;
-    uint64_t log_bytes;  /* of commands applied since this was last set to 0 */
-    struct rb_list link; /* in options.ready */
-    bool stopped, no_space;
-    bool suspended;                      /* the command at index `applied` is not finished */
-    bool paused;                         /* no further command is applied */
-    bool held;                           /* new commands stay in the queue */
-    struct rb_js_entry *suspended_entry; /* of that command, while it is applied */
-    uint32_t backlog_count; /* entries that became durable meanwhile, first in `pending` */
-    /* `unsent` waits for the disk's writes; rb_js_group_turn() can do nothing before */
-    bool log_busy;
-    enum rb_err stopped_by;
-    struct rb_js_replica *replica; /* of a group of several members; NULL: this one is alone */
-    struct rb_js_stage *stage;     /* stage.h; NULL: all commands are logged whole */
+/**
+ *   PAUSED <--pause()--> READY --next command--> APPLYING --suspend()--> SUSPENDED
+ *                          ^-----apply() returns-----'                       |
+ *                          '-----------------------resume()------------------'
+ *   any state --stop(), a failed write--> STOPPED
+ *
+ * In READY and PAUSED `current` is NULL, and all commands up to `applied` are finished. In APPLYING and
+ * SUSPENDED `current` is the command at `applied`. Only READY applies a further command; all states but
+ * STOPPED accept and commit some. In STOPPED no command waits, though writes may be in flight.
+ */
+enum rb_js_group_state {
+    RB_JS_GROUP_READY,
+    RB_JS_GROUP_APPLYING,
+    RB_JS_GROUP_SUSPENDED,
+    RB_JS_GROUP_PAUSED,
+    RB_JS_GROUP_STOPPED,
 };
 
+/** The state of local commit (local.c). */
+struct rb_js_local {
+    struct rb_js_stage *stage; /* stage.h; NULL: all commands are logged whole */
+    bool held;                 /* rb_js_group_hold() */
+};
+
+struct rb_js_group {
+    struct rb_js_group_options options;
+    const struct rb_js_engine *engine;
+    enum rb_js_group_state state;
+    bool no_space; /* the log has refused an entry for lack of space */
+    bool log_busy; /* a turn can do nothing before the disk's writes go on */
+    uint64_t term;
+    uint64_t last;      /* index of the newest command that has one */
+    uint64_t committed; /* commands up to this index may be applied */
+    uint64_t applied;   /* the newest command that was applied or is being applied */
+    struct rb_js_entry *current;
+    struct rb_list pending; /* own commands that are not finished: with an index, then the queue */
+    struct rb_js_entry *unsent; /* first of the queue; NULL: it is empty */
+    struct rb_list writing;     /* entries that are finished, and whose write is in flight */
+    uint32_t unsent_count;
+    uint32_t pending_count; /* own commands that are not finished, or not written */
+    uint64_t pending_bytes; /* of those */
+    uint32_t io_count;      /* writes and reads of the log in flight */
+    uint64_t log_bytes;     /* of commands applied since this was last set to 0 */
+    struct rb_list link;    /* in options.ready */
+    struct rb_js_local local;
+    struct rb_js_replica *replica; /* the state of raft commit; NULL: commit is local */
+};
+
+static inline bool rb_js_group_stopped(const struct rb_js_group *group)
+{
+    return group->state == RB_JS_GROUP_STOPPED;
+}
+static inline bool rb_js_group_suspended(const struct rb_js_group *group)
+{
+    return group->state == RB_JS_GROUP_SUSPENDED;
+}
+/** True while a command is under way, or somebody has paused the group. */
+static inline bool rb_js_group_blocked(const struct rb_js_group *group)
+{
+    return group->state != RB_JS_GROUP_READY && group->state != RB_JS_GROUP_STOPPED;
+}
+/** True if no own command waits, and the log has no operation of the group. */
+static inline bool rb_js_group_idle(const struct rb_js_group *group)
+{
+    return group->pending_count == 0 && group->io_count == 0;
+}
+
 void rb_js_group_init(struct rb_js_group *group, const struct rb_js_group_options *options);
-/** Call when no command waits. */
+/** Call when the group is idle. */
 void rb_js_group_deinit(struct rb_js_group *group);
 /**
  * Proposes a command and copies its bytes. `waiter` may be NULL; it is lent until done(). Errors:
@@ -156,21 +199,18 @@ static inline uint64_t rb_js_group_newest(const struct rb_js_group *group)
 /** True while a proposed command is not applied, or not finished. */
 static inline bool rb_js_group_busy(const struct rb_js_group *group)
 {
-    return group->applied != rb_js_group_newest(group) || group->suspended;
+    return group->applied != rb_js_group_newest(group) || rb_js_group_suspended(group);
 }
 /**
  * When the oldest such command was proposed (env's clock), or came from the leader; UINT64_MAX: there is none. Needs
  * commit_ns.
  */
 uint64_t rb_js_group_oldest(const struct rb_js_group *group);
-/**
- * Ends the group: no further command is applied. Waiters get `err`; those whose write is in flight
- * get it when the write ends, or at once. `pending_count` is 0 when no write is in flight.
- */
+/** Ends the group: no further command is applied, and waiters get `err`. */
 void rb_js_group_stop(struct rb_js_group *group, enum rb_err err);
 /**
  * Call when the group's leader is elsewhere: drops commands that the log has not taken. All waiters
- * get `err`, since nobody here decides what becomes of the others.
+ * get `err`, unless the engine will learn what becomes of their commands.
  */
 void rb_js_group_yield(struct rb_js_group *group, enum rb_err err);
 /**
@@ -182,16 +222,13 @@ void rb_js_group_abandon(struct rb_js_group *group);
 void rb_js_group_retry(struct rb_js_group *group);
 /** Takes a WRITTEN event of the log whose write->tag is RB_JS_WRITE_ENTRY, and applies commands. */
 void rb_js_group_written(struct rb_wal_write *write);
-/**
- * Sends commands that the log had no space for, and commits those of a memory group. Called once a
- * turn for groups in options.ready. True: there was work.
- */
+/** Runs the engine; called once a turn for groups in options.ready. True: there was work. */
 bool rb_js_group_turn(struct rb_js_group *group);
-/** Call between two commands: true stops applying, false continues. */
+/** Call between two commands: true stops applying, false continues if it had stopped. */
 void rb_js_group_pause(struct rb_js_group *group, bool paused);
 /**
  * True: new commands stay in the queue, so that no write is in flight after a while. That ends with
- * false, or when rb_js_replica_open() makes the group one of several.
+ * false, or when rb_js_replica_open() changes the engine.
  */
 void rb_js_group_hold(struct rb_js_group *group, bool held);
 /**
@@ -215,3 +252,41 @@ void rb_js_group_pass(struct rb_js_group *group, uint64_t index);
  */
 RB_MUST_CHECK enum rb_err rb_js_group_replay(struct rb_js_group *group,
                                              const struct rb_wal_record *record);
+
+struct rb_js_group_status {
+    bool leads;                     /* may propose */
+    struct rb_raft_id self, leader; /* all zero: not known */
+    uint64_t term, commit_index;
+    /* by leaders since the start; more than commit_index: this replica lacks some */
+    uint64_t told_commit_index;
+    uint64_t given_ns; /* when the leader before gave it the lead of this term; 0: none did */
+    bool voter;        /* and its log has no damaged entry that is still to be applied */
+    bool quiet;
+    bool damaged;  /* its state is, and another voter can lead */
+    bool changing; /* the last change of members is not committed: another leader may not have it */
+};
+struct rb_js_group_status rb_js_group_status(const struct rb_js_group *group);
+/**
+ * The `i`th member; false: there are fewer. Only the leader knows what they have confirmed. A group with
+ * local commit has no list of members.
+ */
+bool rb_js_group_member(const struct rb_js_group *group, uint32_t i,
+                        struct rb_raft_progress *ret_progress);
+/** The member on that node; false: there is none. */
+bool rb_js_group_find(const struct rb_js_group *group, uint64_t node,
+                      struct rb_raft_progress *ret_progress);
+
+/** Embedded in whoever reads; lent until done(). */
+struct rb_js_read {
+    struct rb_list link;
+    uint64_t ticket, index;
+    /** RB_OK: the applied state has all that was acknowledged before the call. RB_ERR_LEADER. */
+    void (*done)(struct rb_js_read *read, enum rb_err err);
+};
+/** A majority confirms that this replica still leads. With local commit done() comes at once. */
+RB_MUST_CHECK enum rb_err rb_js_group_read(struct rb_js_group *group, struct rb_js_read *read);
+/**
+ * How far the log may be trimmed when a checkpoint has everything up to `through`: less while replicas
+ * that are heard of fetch entries, unless the log is half full.
+ */
+uint64_t rb_js_group_trim(const struct rb_js_group *group, uint64_t through);

@@ -228,7 +228,7 @@ static void tell_groups(struct rb_js_peers *p, uint64_t node, bool gone)
     uint32_t at = 0;
     for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
         bool follows = r->leader.node == node && r->role != RB_RAFT_LEADER;
-        if (replica_run(r) && (r->role == RB_RAFT_LEADER || follows)) {
+        if (replica_runs(r) && (r->role == RB_RAFT_LEADER || follows)) {
             (void)!rb_js_replica_step(
                 r, (struct rb_raft_event){ .kind = gone && follows ? RB_RAFT_GONE : RB_RAFT_WAKE });
             group_want_turn(r->group);
@@ -363,7 +363,7 @@ static void count_sums(struct rb_js_peers *p)
         }
     }
     for (const struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (replica_run(r)) {
+        if (replica_runs(r)) {
             add_sums(p, r);
         }
     }
@@ -441,7 +441,7 @@ static void give_leads_away(struct rb_js_peers *p)
     uint32_t count = 0;
     for (struct rb_js_replica *r;
          count < MOVES_MAX && (r = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (replica_run(r) && r->role == RB_RAFT_LEADER) {
+        if (replica_runs(r) && r->role == RB_RAFT_LEADER) {
             count += rb_js_replica_move(r->group, 0) == RB_OK;
         }
     }
@@ -528,7 +528,7 @@ bool rb_js_peers_settled(const struct rb_js_peers *p)
 {
     uint32_t at = 0;
     for (const struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (!r->group->stopped && !replica_run(r)) {
+        if (!rb_js_group_stopped(r->group) && !replica_runs(r)) {
             return false;
         }
     }
@@ -557,7 +557,7 @@ uint32_t rb_js_peers_incomplete(struct rb_js_peers *p, uint64_t without)
     uint32_t at = 0;
     uint32_t count = 0;
     for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (replica_run(r) && r->leads && r->number != without) {
+        if (replica_runs(r) && r->leads && r->number != without) {
             count += lacks_follower(r);
         }
         r->counted_commit = r->commit;

@@ -209,7 +209,7 @@ static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *mes
 static enum put put_append(struct rb_js_append *append, struct rb_writer *writer)
 {
     struct rb_js_replica *r = append->replica;
-    if (!replica_run(r) || r->role != RB_RAFT_LEADER || r->term != append->message.term) {
+    if (!replica_runs(r) || r->role != RB_RAFT_LEADER || r->term != append->message.term) {
         return PUT_GONE; /* invariant 2 */
     }
     if (space_in(writer) < RB_JS_MESSAGE_BYTES) {

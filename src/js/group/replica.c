@@ -10,7 +10,6 @@
 
 #include "js/group/replica_inside.h"
 
-#define APPLY_MAX 1024u  /* commands per turn */
 #define TURNS_MAX 64u    /* of raft, per turn */
 #define BATCHES_MAX 16u  /* proposals of RB_JS_MESSAGE_ENTRIES_MAX commands per turn */
 #define BEHIND_MAX 4096u /* entries that the log has not taken: then no more are accepted */
@@ -66,8 +65,6 @@ static struct rb_js_entry *own_entry(struct rb_js_replica *r, const struct rb_ra
     entry->group = r->group;
     entry->type = own->kind == RB_RAFT_ENTRY_TERM ? RB_JS_ENTRY_TERM : RB_JS_ENTRY_MEMBERS;
     entry->body_bytes = (uint32_t)own->body.len;
-    entry->write.in_flight = false;
-    rb_list_init(&entry->link);
     if (own->body.len > 0) {
         memcpy(entry->body, own->body.ptr, own->body.len);
     }
@@ -182,6 +179,16 @@ enum rb_err rb_js_replica_step(struct rb_js_replica *r, struct rb_raft_event eve
 
 /* ---------------------------------------------------------------- messages */
 
+/* NULL: no memory. */
+static struct rb_js_entry *copy_entry(struct rb_js_replica *r, uint8_t type, struct rb_slice body)
+{
+    struct rb_js_entry *entry = group_new_entry(r->group, type, body.len, 0);
+    if (entry != NULL && body.len > 0) {
+        memcpy(entry->body, body.ptr, body.len);
+    }
+    return entry;
+}
+
 /* Makes entries of those that the log may lack. False: no memory. */
 static bool make_entries(struct rb_js_replica *r, const struct rb_js_message *message)
 {
@@ -195,18 +202,12 @@ static bool make_entries(struct rb_js_replica *r, const struct rb_js_message *me
         made[known++] = NULL;
     }
     for (uint32_t i = known; i < raft->entry_count; i++) {
-        struct rb_slice body = message->entries[i].body;
-        made[i] = group_new_entry(r->group, message->types[i], body.len, 0);
+        made[i] = copy_entry(r, message->types[i], message->entries[i].body);
         if (made[i] == NULL) {
             while (i > known) {
-                group_free(r->group, made[--i]);
+                rb_js_group_release(r->group, made[--i], 0);
             }
             return false;
-        }
-        rb_list_init(&made[i]->link);
-        made[i]->write.in_flight = false;
-        if (body.len > 0) {
-            memcpy(made[i]->body, body.ptr, body.len);
         }
     }
     return true;
@@ -227,11 +228,11 @@ static void ask_for_state(struct rb_js_replica *r, const struct rb_raft_message 
 void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *message)
 {
     const struct rb_raft_message *raft = &message->raft;
-    if (replica_run(r) && r->lacks_state) {
+    if (replica_runs(r) && r->lacks_state) {
         ask_for_state(r, raft);
         return;
     }
-    if (!replica_run(r) || !may_step(r, raft->entry_count)) {
+    if (!replica_runs(r) || !may_step(r, raft->entry_count)) {
         return; /* lost, as on the way */
     }
     if (raft->kind == RB_RAFT_CAMPAIGN_NOW && rb_js_replica_is_damaged(r)) {
@@ -258,7 +259,7 @@ void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *messag
         step(r, (struct rb_raft_event){ .kind = RB_RAFT_MESSAGE, .message = raft }, r->peers->made);
     for (uint32_t i = 0; i < raft->entry_count; i++) {
         if (r->peers->made[i] != NULL) {
-            group_free(r->group, r->peers->made[i]);
+            rb_js_group_release(r->group, r->peers->made[i], 0);
         }
     }
     if (err == RB_ERR_CORRUPT) {
@@ -294,7 +295,7 @@ bool rb_js_replica_has_old_member(const struct rb_js_group *group)
 {
     const struct rb_js_replica *r = group->replica;
     struct rb_raft_progress member;
-    for (uint32_t i = 0; r != NULL && replica_run(r) && rb_raft_progress(r->raft, i, &member);
+    for (uint32_t i = 0; r != NULL && replica_runs(r) && rb_raft_progress(r->raft, i, &member);
          i++) {
         const struct rb_js_remote *remote =
             rb_js_peers_remote(r->peers, r->home_key, member.member.id.node);
@@ -305,8 +306,9 @@ bool rb_js_replica_has_old_member(const struct rb_js_group *group)
     return false;
 }
 
-enum rb_err rb_js_replica_refuse(struct rb_js_replica *r, uint8_t type, size_t bytes)
+static enum rb_err refuse(struct rb_js_group *group, uint8_t type, size_t bytes)
 {
+    struct rb_js_replica *r = group->replica;
     if (!r->leads) {
         return RB_ERR_LEADER;
     }
@@ -338,19 +340,15 @@ static uint32_t collect(struct rb_js_replica *r)
     uint64_t bytes = 0;
     for (struct rb_js_entry *entry = group->unsent;
          entry != NULL && count < RB_JS_MESSAGE_ENTRIES_MAX; entry = group_next(group, entry)) {
-        bool first = count == 0;
-        if (group_grows(entry->type) &&
-            (first ? group_has_to_wait(group, entry)
-                   : group->options.pace != NULL &&
-                         !rb_js_pace_allows(group->options.pace, bytes + entry->body_bytes))) {
+        if (count == 0 ? group_queue_waits(group)
+                       : group_grows(entry->type) && group->options.pace != NULL &&
+                             !rb_js_pace_allows(group->options.pace, bytes + entry->body_bytes)) {
             break;
         }
         bytes += entry->body_bytes;
-        entry->mine = true;
         p->made[count] = entry;
         p->proposed[count++] =
-            (struct rb_raft_entry){ .kind = RB_RAFT_ENTRY_DATA,
-                                    .body = rb_slice_of(entry->body, entry->body_bytes) };
+            (struct rb_raft_entry){ .kind = RB_RAFT_ENTRY_DATA, .body = group_body(entry) };
     }
     return count;
 }
@@ -372,8 +370,7 @@ void rb_js_replica_propose(struct rb_js_replica *r)
             return; /* a transfer is under way: raft's timer ends it */
         }
         while (count-- > 0) {
-            struct rb_js_entry *entry = group_dequeue(group);
-            entry->write.in_flight = false;
+            (void)group_dequeue(group);
         }
         (void)rb_js_tail_write(r);
     }
@@ -381,46 +378,22 @@ void rb_js_replica_propose(struct rb_js_replica *r)
 
 /* ---------------------------------------------------------------- commands applied */
 
-static void end_entry(struct rb_js_replica *r, struct rb_js_entry *entry)
-{
-    if (entry->mine) {
-        struct rb_js_group *group = r->group;
-        if (group->options.commit_ns != NULL) {
-            rb_histogram_add(group->options.commit_ns, r->peers->now_ns > entry->proposed_ns
-                                                           ? r->peers->now_ns - entry->proposed_ns
-                                                           : 0);
-        }
-        replica_unlink(r, entry);
-        entry->mine = false;
-    }
-    rb_js_tail_release(r, entry);
-}
-
 /* An entry that was read back, as one that can be suspended. NULL: no memory, or not known. */
-static struct rb_js_entry *copy_item(struct rb_js_replica *r, uint64_t index,
-                                     const struct rb_js_item *item)
+static struct rb_js_entry *copy_item(struct rb_js_replica *r, const struct rb_js_item *item)
 {
     struct rb_command command;
     if (rb_command_decode(item->type, item->body, &command) != RB_OK) {
         rb_js_replica_fail(r, "an entry of its log is not known to this version");
         return NULL;
     }
-    struct rb_js_entry *entry = group_new_entry(r->group, item->type, item->body.len, 0);
-    if (entry == NULL) {
-        r->short_of_memory = true;
-        return NULL;
-    }
-    rb_list_init(&entry->link);
-    entry->write.in_flight = false;
-    entry->index = index;
-    memcpy(entry->body, item->body.ptr, item->body.len);
+    struct rb_js_entry *entry = copy_entry(r, item->type, item->body);
+    r->short_of_memory = r->short_of_memory || entry == NULL;
     return entry;
 }
 
-/* False: the next command has to wait. */
-static bool apply_next(struct rb_js_replica *r)
+static bool apply_other(struct rb_js_group *group)
 {
-    struct rb_js_group *group = r->group;
+    struct rb_js_replica *r = group->replica;
     struct rb_js_item item;
     uint64_t index = group->applied + 1;
     enum rb_err err = rb_js_tail_item(r, index, &item);
@@ -435,15 +408,12 @@ static bool apply_next(struct rb_js_replica *r)
         group->applied = index;
         return true;
     }
-    struct rb_js_entry *entry = item.entry != NULL ? item.entry : copy_item(r, index, &item);
-    if (entry == NULL) {
-        return false;
+    struct rb_js_entry *entry = item.entry != NULL ? item.entry : copy_item(r, &item);
+    if (entry != NULL) {
+        entry->index = index;
+        rb_js_group_apply(group, entry);
     }
-    rb_js_group_apply(group, entry);
-    if (!group->suspended) {
-        end_entry(r, entry);
-    }
-    return true;
+    return entry != NULL;
 }
 
 /* Invariant 2. */
@@ -452,38 +422,19 @@ static void apply_committed(struct rb_js_replica *r)
     struct rb_js_group *group = r->group;
     uint64_t durable = rb_raft_status(r->raft).durable_index;
     uint64_t committed = r->commit < durable ? r->commit : durable;
-    group->committed = committed > group->committed ? committed : group->committed;
-    for (uint32_t i = 0; group->applied < group->committed && !group_stands(group); i++) {
-        if (i == APPLY_MAX) {
-            group_want_turn(group);
-            return;
-        }
-        if (!apply_next(r) || group->stopped) {
-            return;
-        }
+    if (committed > group->committed) {
+        rb_js_tail_measure(r, committed);
+        group->committed = committed;
     }
-}
-
-void rb_js_replica_resume(struct rb_js_replica *r, const void *outcome)
-{
-    struct rb_js_group *group = r->group;
-    struct rb_js_entry *entry = group->suspended_entry;
-    group->suspended = false;
-    group->suspended_entry = NULL;
-    group_want_turn(group);
-    group_tell(entry, RB_OK, outcome);
-    end_entry(r, entry);
+    (void)rb_js_group_apply_committed(group, RB_JS_APPLY_MAX);
 }
 
 /* ---------------------------------------------------------------- the owner is told */
 
-static void end_undone(struct rb_js_replica *r, enum rb_err err)
+static void end_commands(struct rb_js_replica *r, struct rb_list *list, enum rb_err err)
 {
-    for (struct rb_list *link; (link = rb_list_pop(&r->undone)) != NULL;) {
-        struct rb_js_entry *entry = group_entry_of(link);
-        entry->mine = false;
-        group_tell(entry, entry->waits && err == RB_ERR_LEADER ? RB_ERR_TIMEOUT : err, NULL);
-        rb_js_tail_release(r, entry);
+    while (!rb_list_empty(list)) {
+        rb_js_group_end_entry(r->group, group_entry_of(list->next), err, NULL);
     }
 }
 
@@ -508,7 +459,8 @@ static void end_reads(struct rb_js_replica *r, enum rb_err err)
 static void tell_owner(struct rb_js_replica *r)
 {
     struct rb_js_group *group = r->group;
-    end_undone(r, RB_ERR_LEADER);
+    end_commands(r, &r->removed, RB_ERR_LEADER);
+    end_commands(r, &r->covered, RB_ERR_TIMEOUT);
     if (r->told && !r->leads) {
         r->told = false;
         rb_js_group_fail_unsent(group, RB_ERR_LEADER);
@@ -516,8 +468,8 @@ static void tell_owner(struct rb_js_replica *r)
         r->hooks.lead(group->options.owner, false);
     }
     bool damaged = rb_js_replica_is_damaged(r);
-    if (!group->stopped && !r->leads && r->role == RB_RAFT_LEADER && !r->renews && !damaged &&
-        group->applied >= r->own_index) {
+    if (!rb_js_group_stopped(group) && !r->leads && r->role == RB_RAFT_LEADER && !r->renews &&
+        !damaged && group->applied >= r->own_index) {
         r->leads = r->told = true;
         r->hooks.lead(group->options.owner, true);
     }
@@ -528,7 +480,7 @@ static void tell_owner(struct rb_js_replica *r)
         r->wants_snapshot = true;
         r->snapshot_index = group->applied;
     }
-    if (!group->stopped && r->wants_snapshot && r->leader.node != 0 &&
+    if (!rb_js_group_stopped(group) && r->wants_snapshot && r->leader.node != 0 &&
         r->leader.node != r->self.node && r->peers->now_ns >= r->ask_ns) {
         r->wants_snapshot = false;
         r->ask_ns = r->peers->now_ns + r->peers->options.election_ns;
@@ -644,8 +596,9 @@ static void arm(struct rb_js_replica *r)
     }
 }
 
-bool rb_js_replica_turn(struct rb_js_replica *r)
+static bool turn(struct rb_js_group *group)
 {
+    struct rb_js_replica *r = group->replica;
     r->fetched = false;
     if (r->phase != RB_JS_REPLICA_RUN && !rb_js_replica_opens(r)) {
         return true;
@@ -667,10 +620,10 @@ bool rb_js_replica_turn(struct rb_js_replica *r)
         rb_js_replica_give_way(r);
     }
     apply_committed(r);
-    if (!r->group->stopped) {
+    if (!rb_js_group_stopped(r->group)) {
         tell_owner(r);
     }
-    if (!r->group->stopped) {
+    if (!rb_js_group_stopped(r->group)) {
         rb_js_replica_watch(r);
         rb_js_tail_trim(r);
         arm(r);
@@ -678,44 +631,23 @@ bool rb_js_replica_turn(struct rb_js_replica *r)
     return true;
 }
 
-void rb_js_replica_written(struct rb_js_replica *r, struct rb_js_entry *entry)
-{
-    enum rb_err err = entry->write.err;
-    rb_js_tail_written(r, entry);
-    if (r->group->stopped) {
-        return;
-    }
-    if (err != RB_OK) {
-        rb_js_group_stop(r->group, err);
-    } else {
-        group_want_turn(r->group);
-    }
-}
-
 /* ---------------------------------------------------------------- the end */
 
-/* group->stopped is set: nothing is applied any more, and raft gets no event. */
-void rb_js_replica_stop(struct rb_js_replica *r)
+/* Raft gets no further event. A command inside apply() is committed, so what this replica makes of it now
+ * must not be its answer. After a power loss nobody is there to hear of the lead. */
+static void stopped(struct rb_js_group *group, enum rb_err err, bool power_lost)
 {
-    struct rb_js_group *group = r->group;
-    enum rb_err err = group->stopped_by;
-    struct rb_js_entry *unfinished = group->suspended ? group->suspended_entry : NULL;
-    bool told = r->told;
-    group->suspended = false;
-    group->suspended_entry = NULL;
+    struct rb_js_replica *r = group->replica;
+    bool told = r->told && !power_lost;
     r->leads = r->told = false;
     r->role = RB_RAFT_FOLLOWER;
     r->peers->sums_due = true;
     rb_wheel_disarm(&r->peers->wheel, &r->timer);
-    rb_js_group_fail_unsent(group, err);
-    if (unfinished != NULL && !unfinished->mine) {
-        rb_js_tail_release(r, unfinished);
+    if (group->current != NULL) {
+        group_tell(group->current, err, NULL);
     }
-    for (struct rb_list *link; (link = group->pending.next) != &group->pending;) {
-        replica_unlink(r, group_entry_of(link));
-        rb_list_append(&r->undone, link);
-    }
-    end_undone(r, err);
+    end_commands(r, &r->removed, err);
+    end_commands(r, &r->covered, err);
     end_reads(r, err);
     if (told) {
         r->hooks.lead(group->options.owner, false);
@@ -724,25 +656,15 @@ void rb_js_replica_stop(struct rb_js_replica *r)
 
 void rb_js_replica_fail(struct rb_js_replica *r, const char *why)
 {
-    if (!r->group->stopped) {
+    if (!rb_js_group_stopped(r->group)) {
         rb_js_group_stop(r->group, RB_ERR_CORRUPT);
         r->hooks.failed(r->group->options.owner, why);
     }
 }
 
-/* The power is lost: writes in flight get no event. */
-void rb_js_replica_abandon(struct rb_js_replica *r)
+static void deinit(struct rb_js_group *group)
 {
-    r->told = false; /* nobody is there to be told */
-    rb_js_replica_stop(r);
-    rb_js_tail_free(r, true);
-    r->tail.first = r->group->last + 1;
-    r->group->pending_count = 0;
-    r->tail.writes_done = r->tail.writes;
-}
-
-void rb_js_replica_free(struct rb_js_replica *r)
-{
+    struct rb_js_replica *r = group->replica;
     struct rb_js_peers *p = r->peers;
     rb_wheel_disarm(&p->wheel, &r->timer);
     rb_js_fetch_forget(r);
@@ -750,10 +672,31 @@ void rb_js_replica_free(struct rb_js_replica *r)
     rb_list_remove(&r->fetch_link);
     bool found = rb_map_remove(&p->groups, rb_js_frame_mark(r->number, 0), r);
     rb_assert(found);
-    rb_js_tail_free(r, false);
+    rb_js_tail_free(r);
     rb_js_opening_free(r);
     p->sums_due = true;
-    r->group->replica = NULL;
+    group->replica = NULL;
+    group->engine = &rb_js_local_engine;
     rb_free(p->options.budget, r->raft, r->raft_bytes);
     rb_free(p->options.budget, r, sizeof(*r));
 }
+
+static void check_replica(const struct rb_js_group *group)
+{
+    const struct rb_js_tail *tail = &group->replica->tail;
+    rb_assert(tail->first <= tail->given + 1 && tail->given <= group->last);
+}
+
+const struct rb_js_engine rb_js_replica_engine = {
+    .refuse = refuse,
+    .turn = turn,
+    .apply_other = apply_other,
+    .oldest_other = rb_js_replica_oldest,
+    .stopped = stopped,
+    .deinit = deinit,
+    .check = check_replica,
+    .status = rb_js_replica_get_status,
+    .member = rb_js_replica_get_member,
+    .read = rb_js_replica_confirm_read,
+    .trim = rb_js_replica_trim_limit,
+};

@@ -85,20 +85,6 @@ uint64_t rb_js_replica_incarnation(struct rb_slice vote);
 bool rb_js_replica_only(struct rb_wal *log, const struct rb_wal_group_info *info,
                         struct rb_slice members, uint64_t incarnation);
 
-struct rb_js_group_status {
-    bool leads;                     /* may propose */
-    struct rb_raft_id self, leader; /* all zero: not known */
-    uint64_t term, commit_index;
-    uint64_t
-        told_commit_index; /* by leaders since the start; more than commit_index: this member lacks some */
-    bool voter;            /* and its log has no damaged entry that is still to be applied */
-    uint64_t given_ns; /* when the leader before gave it the lead of this term; 0: none did */
-    bool quiet;
-    bool damaged;  /* rb_js_replica_mark_damaged() */
-    bool changing; /* the last change of members is not committed: another leader may not have it */
-};
-/** Of a group of one: it leads. */
-struct rb_js_group_status rb_js_group_status(const struct rb_js_group *group);
 /** A member's log and vote. */
 struct rb_js_replica_log {
     bool runs;      /* false: the member is being opened, or has stopped */
@@ -115,13 +101,6 @@ struct rb_js_replica_log rb_js_replica_log(const struct rb_js_group *group);
  * crash. RB_ERR_BUSY: ask again soon; RB_ERR_MEMORY.
  */
 RB_MUST_CHECK enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number);
-/** The `i`th member; false: there are fewer. What they have confirmed is only known to the leader. */
-bool rb_js_group_member(const struct rb_js_group *group, uint32_t i,
-                        struct rb_raft_progress *ret_progress);
-/** The member on that node; false: there is none. */
-bool rb_js_group_find(const struct rb_js_group *group, uint64_t node,
-                      struct rb_raft_progress *ret_progress);
-
 /* Requests to the leader. RB_ERR_LEADER: it is elsewhere. RB_ERR_BUSY: another change or a transfer
  * is under way. The others as RB_RAFT_CHANGE has them. */
 
@@ -153,16 +132,6 @@ bool rb_js_replica_alone(const struct rb_js_group *group);
 /** True if a connected member runs release 0.2.0. */
 bool rb_js_replica_has_old_member(const struct rb_js_group *group);
 
-/** Embedded in whoever reads; lent until done(). */
-struct rb_js_read {
-    struct rb_list link;
-    uint64_t ticket, index;
-    /** RB_OK: the applied state has all that was acknowledged before the call. RB_ERR_LEADER. */
-    void (*done)(struct rb_js_read *read, enum rb_err err);
-};
-/** A majority confirms that this member still leads. In a group of one done() comes at once. */
-RB_MUST_CHECK enum rb_err rb_js_group_read(struct rb_js_group *group, struct rb_js_read *read);
-
 /** The place of a snapshot: the state that a member has applied. */
 struct rb_js_replica_point {
     uint64_t index, term;
@@ -192,8 +161,3 @@ void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica
  * log is half full. 0: no member does.
  */
 void rb_js_replica_keep(struct rb_js_group *group, uint64_t index);
-/**
- * How far the log may be trimmed when a checkpoint has everything up to `through`: less while members
- * that are heard of fetch entries, unless the log is half full.
- */
-uint64_t rb_js_group_trim(const struct rb_js_group *group, uint64_t through);

@@ -5,21 +5,16 @@
 #define YIELD_ELECTIONS UINT64_C(3)
 #define RESIGNS_MAX 6u
 
-struct rb_js_group_status rb_js_group_status(const struct rb_js_group *group)
+struct rb_js_group_status rb_js_replica_get_status(const struct rb_js_group *group)
 {
     const struct rb_js_replica *r = group->replica;
-    if (r == NULL) {
-        return (struct rb_js_group_status){
-            .leads = true, .term = group->term, .commit_index = group->committed, .voter = true
-        };
-    }
-    struct rb_js_group_status status = { .leads = r->leads,
+    struct rb_js_group_status status = { .leads = r->leads && !rb_js_group_stopped(group),
                                          .self = r->self,
                                          .leader = r->leader,
                                          .term = r->term,
                                          .commit_index = r->commit,
                                          .told_commit_index = r->told_commit };
-    if (replica_run(r)) {
+    if (replica_runs(r)) {
         struct rb_raft_status raft = rb_raft_status(r->raft);
         status.voter = raft.voter && r->hole == 0;
         status.quiet = raft.quiet;
@@ -33,7 +28,7 @@ struct rb_js_group_status rb_js_group_status(const struct rb_js_group *group)
 struct rb_js_replica_log rb_js_replica_log(const struct rb_js_group *group)
 {
     struct rb_js_replica *r = group->replica;
-    if (r == NULL || !replica_run(r)) {
+    if (r == NULL || !replica_runs(r)) {
         return (struct rb_js_replica_log){ .runs = false };
     }
     uint64_t last = r->hole != 0 ? r->hole - 1 : group->last;
@@ -46,22 +41,10 @@ struct rb_js_replica_log rb_js_replica_log(const struct rb_js_group *group)
                                        .last_term = rb_js_tail_log.term(r, last) };
 }
 
-bool rb_js_group_member(const struct rb_js_group *group, uint32_t i,
-                        struct rb_raft_progress *ret_progress)
+bool rb_js_replica_get_member(const struct rb_js_group *group, uint32_t i,
+                              struct rb_raft_progress *ret_progress)
 {
-    return group->replica != NULL && replica_run(group->replica) &&
-           rb_raft_progress(group->replica->raft, i, ret_progress);
-}
-
-bool rb_js_group_find(const struct rb_js_group *group, uint64_t node,
-                      struct rb_raft_progress *ret_progress)
-{
-    for (uint32_t i = 0; rb_js_group_member(group, i, ret_progress); i++) {
-        if (ret_progress->member.id.node == node) {
-            return true;
-        }
-    }
-    return false;
+    return replica_runs(group->replica) && rb_raft_progress(group->replica->raft, i, ret_progress);
 }
 
 /* ---------------------------------------------------------------- members */
@@ -73,10 +56,10 @@ static enum rb_err ask(struct rb_js_group *group, struct rb_raft_event event)
         return RB_ERR_LEADER;
     }
     bool adds_entry = event.kind == RB_RAFT_CHANGE || event.kind == RB_RAFT_REMOVE;
-    if (adds_entry && group->unsent != NULL && replica_run(r)) {
+    if (adds_entry && group->unsent != NULL && replica_runs(r)) {
         rb_js_replica_propose(r);
     }
-    if (!replica_run(r) || (adds_entry && group->unsent != NULL)) {
+    if (!replica_runs(r) || (adds_entry && group->unsent != NULL)) {
         return RB_ERR_BUSY; /* commands in the queue know their indexes already */
     }
     enum rb_err err = rb_js_replica_step(r, event);
@@ -123,7 +106,7 @@ bool rb_js_replica_can_spare(const struct rb_js_group *group, uint64_t node, uin
     const struct rb_js_replica *r = group->replica;
     struct rb_raft_progress member;
     uint32_t others = 0, heard = 0;
-    if (r == NULL || !replica_run(r)) {
+    if (r == NULL || !replica_runs(r)) {
         return false;
     }
     bool quiet = rb_raft_status(r->raft).quiet; /* nobody is heard of, and nobody was missed */
@@ -161,7 +144,7 @@ static uint64_t best_member(struct rb_js_replica *r)
 static enum rb_err transfer(struct rb_js_group *group, uint64_t node)
 {
     struct rb_js_replica *r = group->replica;
-    if (r != NULL && r->leads && replica_run(r) && r->hooks.hand_over != NULL) {
+    if (r != NULL && r->leads && replica_runs(r) && r->hooks.hand_over != NULL) {
         r->hooks.hand_over(group->options.owner);
         rb_js_replica_propose(r); /* raft takes none during the transfer */
     }
@@ -173,7 +156,7 @@ enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node)
 {
     struct rb_js_replica *r = group->replica;
     struct rb_raft_progress member;
-    if (r != NULL && node == 0 && replica_run(r)) {
+    if (r != NULL && node == 0 && replica_runs(r)) {
         node = best_member(r);
     }
     if (node == 0) {
@@ -204,7 +187,7 @@ void rb_js_replica_pass_on(struct rb_js_replica *r)
 
 void rb_js_replica_campaign(struct rb_js_group *group)
 {
-    if (group->replica != NULL && replica_run(group->replica)) {
+    if (group->replica != NULL && replica_runs(group->replica)) {
         (void)!rb_js_replica_step(group->replica,
                                   (struct rb_raft_event){ .kind = RB_RAFT_CAMPAIGN });
         group_want_turn(group);
@@ -215,7 +198,7 @@ bool rb_js_replica_alone(const struct rb_js_group *group)
 {
     const struct rb_js_replica *r = group->replica;
     struct rb_raft_progress member;
-    if (r == NULL || !replica_run(r)) {
+    if (r == NULL || !replica_runs(r)) {
         return false;
     }
     for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
@@ -318,11 +301,12 @@ void rb_js_replica_give_way(struct rb_js_replica *r)
 
 /* The leader may have acknowledged it already, and a client that reads here expects its own write. A
  * member that is further behind does not let readers wait. */
-uint64_t rb_js_replica_awaited(struct rb_js_replica *r)
+uint64_t rb_js_replica_oldest(const struct rb_js_group *group)
 {
+    struct rb_js_replica *r = group->replica;
     struct rb_js_item item;
     uint64_t index = r->group->applied + 1;
-    if (!replica_run(r) || r->role != RB_RAFT_FOLLOWER || r->leader.node == 0 ||
+    if (!replica_runs(r) || r->role != RB_RAFT_FOLLOWER || r->leader.node == 0 ||
         index < r->tail.first || rb_js_tail_item(r, index, &item) != RB_OK) {
         return UINT64_MAX;
     }
@@ -330,11 +314,11 @@ uint64_t rb_js_replica_awaited(struct rb_js_replica *r)
     return came_ns + r->peers->options.heartbeat_ns > r->peers->now_ns ? came_ns : UINT64_MAX;
 }
 
-enum rb_err rb_js_group_read(struct rb_js_group *group, struct rb_js_read *read)
+enum rb_err rb_js_replica_confirm_read(struct rb_js_group *group, struct rb_js_read *read)
 {
     struct rb_js_replica *r = group->replica;
-    if (r == NULL ||
-        (r->leads && !replica_run(r))) { /* it is the only member, and becomes one of several */
+    if (r->leads && r->phase != RB_JS_REPLICA_RUN && !rb_js_group_stopped(group)) {
+        /* it is the only member, and its group is changing to raft commit */
         read->done(read, RB_OK);
         return RB_OK;
     }
@@ -353,7 +337,7 @@ enum rb_err rb_js_replica_point(const struct rb_js_group *group,
                                 struct rb_js_replica_point *ret_point)
 {
     const struct rb_js_replica *r = group->replica;
-    if (r == NULL || !replica_run(r) || r->lacks_state || group->suspended) {
+    if (r == NULL || !replica_runs(r) || r->lacks_state || rb_js_group_suspended(group)) {
         return RB_ERR_BUSY;
     }
     struct rb_raft_members *members = &ret_point->members;
@@ -377,9 +361,8 @@ static void end_covered(struct rb_js_replica *r)
         struct rb_js_entry *entry = group_entry_of(at);
         next = at->next;
         if (entry->index != 0 && entry->index <= group->applied) {
-            replica_unlink(r, entry);
-            entry->waits = true;
-            rb_list_append(&r->undone, at);
+            rb_js_group_unlink(group, entry);
+            rb_list_append(&r->covered, at);
         }
     }
 }
@@ -388,7 +371,7 @@ enum rb_err rb_js_replica_restorable(struct rb_js_group *group,
                                      const struct rb_js_replica_point *point)
 {
     struct rb_js_replica *r = group->replica;
-    if (r == NULL || !replica_run(r) || group->suspended) {
+    if (r == NULL || !replica_runs(r) || rb_js_group_suspended(group)) {
         return RB_ERR_BUSY;
     }
     if (r->role == RB_RAFT_LEADER || point->index < rb_js_tail_base(r) ||
@@ -426,27 +409,27 @@ void rb_js_replica_keep(struct rb_js_group *group, uint64_t index)
     }
 }
 
-uint64_t rb_js_group_trim(const struct rb_js_group *group, uint64_t through)
+uint64_t rb_js_replica_trim_limit(const struct rb_js_group *group, uint64_t through)
 {
     const struct rb_js_replica *r = group->replica;
     struct rb_raft_progress member;
-    if (r != NULL && !replica_run(r)) {
+    if (!replica_runs(r)) {
         return 0; /* whether the log has all that it once had is not decided */
     }
-    if (r != NULL && r->damaged && !r->peers->tight) {
+    if (r->damaged && !r->peers->tight) {
         return 0; /* a snapshot may be older than what is applied */
     }
     /* A snapshot may be ahead of the log. A log trimmed that far would refuse the records that wait. */
-    if (r != NULL && r->tail.install_index != 0) {
+    if (r->tail.install_index != 0) {
         return 0;
     }
-    if (r != NULL && r->tail.given < through) {
+    if (r->tail.given < through) {
         through = r->tail.given;
     }
-    if (r != NULL && r->kept != 0 && r->kept < through && !r->peers->tight) {
+    if (r->kept != 0 && r->kept < through && !r->peers->tight) {
         through = r->kept;
     }
-    if (r == NULL || r->role != RB_RAFT_LEADER || r->peers->tight) {
+    if (r->role != RB_RAFT_LEADER || r->peers->tight) {
         return through;
     }
     for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {

@@ -6,7 +6,7 @@
 #include "base/map.h"
 #include "base/wheel.h"
 #include "js/group/frame.h"
-#include "js/group/group_inside.h"
+#include "js/group/engine.h"
 #include "js/group/peers.h"
 #include "js/group/replica.h"
 
@@ -38,7 +38,6 @@ struct rb_js_tail {
     uint64_t bytes;
     uint64_t given; /* entries up to here went to the log, which may still be writing them */
     uint64_t lost;  /* the newest applied entry that the log cannot read; 0: none */
-    struct rb_list orphans; /* entries that only the log's writes need */
 
     /* Records that go to the log before the next entry. */
     uint64_t install_index, install_term; /* a snapshot took the place of all up to here; 0: no */
@@ -46,8 +45,8 @@ struct rb_js_tail {
     bool vote_due, members_due;
     uint64_t members_index; /* of the entry that the log's record of members names */
 
-    uint64_t writes, writes_done; /* given to the log, and ended */
-    struct rb_raft_mark mark;     /* of all that raft wants to have written */
+    uint64_t writes;          /* given to the log; group->io_count of them are in flight */
+    struct rb_raft_mark mark; /* of all that raft wants to have written */
     struct {
         uint64_t writes; /* durable when so many have ended */
         struct rb_raft_mark mark;
@@ -76,7 +75,6 @@ struct rb_js_replica {
     struct rb_js_group *group;
     struct rb_js_peers *peers;
     struct rb_js_replica_hooks hooks;
-    struct rb_list *ready_before; /* options.ready of the group when it was one */
     uint64_t number, home_key;
     enum rb_js_replica_phase phase;
     struct rb_js_opening *opening;
@@ -112,15 +110,16 @@ struct rb_js_replica {
     uint64_t given_ns, given_term; /* of the last transfer to this member */
     uint64_t snapshot_index;
     struct rb_raft_id returned; /* to be made a learner */
-    struct rb_list undone;      /* own commands that the next leader removed */
-    struct rb_list reads;       /* struct rb_js_read */
-    uint32_t learner_count;     /* to be promoted */
-    uint32_t voters_max;        /* 0: no limit */
-    uint64_t explain_ns;        /* replica_watch.c: when the owner is told why nobody leads */
-    uint32_t heard_members;     /* a bit for each that was heard of without a leader */
-    uint64_t blocked_pass;      /* peers_send.c: its entries are being read */
-    struct rb_list fetch_link;  /* in rb_js_peers.fetch_waiters */
-    bool fetched;               /* fetch.c: a read has ended since its last turn */
+    struct rb_list removed,
+        covered;          /* own commands that the next leader removed; that a snapshot may have */
+    struct rb_list reads; /* struct rb_js_read */
+    uint32_t learner_count;    /* to be promoted */
+    uint32_t voters_max;       /* 0: no limit */
+    uint64_t explain_ns;       /* replica_watch.c: when the owner is told why nobody leads */
+    uint32_t heard_members;    /* a bit for each that was heard of without a leader */
+    uint64_t blocked_pass;     /* peers_send.c: its entries are being read */
+    struct rb_list fetch_link; /* in rb_js_peers.fetch_waiters */
+    bool fetched;              /* fetch.c: a read has ended since its last turn */
 };
 
 /** Memory for `count` more entries, before raft is asked. RB_ERR_MEMORY. */
@@ -128,52 +127,41 @@ RB_MUST_CHECK enum rb_err rb_js_tail_reserve(struct rb_js_replica *r, uint32_t c
 void rb_js_tail_begin(struct rb_js_replica *r, uint64_t last);
 /** Adds the next entry, which belongs to the tail from now on. */
 void rb_js_tail_add(struct rb_js_replica *r, struct rb_js_entry *entry, uint64_t term);
-/** Removes entries from `from` on; own commands among them go to `undone`. */
+/** Removes entries from `from` on; own commands among them go to `removed`. */
 void rb_js_tail_cut(struct rb_js_replica *r, uint64_t from);
 /** All entries are gone; the next one is `index` + 1. */
 void rb_js_tail_install(struct rb_js_replica *r, uint64_t index, uint64_t term);
 /** Gives waiting records and entries to the log, as far as it takes them. */
 enum rb_err rb_js_tail_write(struct rb_js_replica *r);
-void rb_js_tail_written(struct rb_js_replica *r, struct rb_js_entry *entry);
 /** What has become durable since the last call; false: nothing. */
 bool rb_js_tail_durable(struct rb_js_replica *r, struct rb_raft_mark *ret_mark);
 /** RB_ERR_BUSY: being read; the group gets a turn then. RB_ERR_CORRUPT: lost. RB_ERR_MISSING. */
 enum rb_err rb_js_tail_item(struct rb_js_replica *r, uint64_t index, struct rb_js_item *ret_item);
+/** Counts how long own commands took that are committed when the group moves on to `committed`. */
+void rb_js_tail_measure(struct rb_js_replica *r, uint64_t committed);
 /** Lets go of entries that nobody needs, and of others when they are too many bytes. */
 void rb_js_tail_trim(struct rb_js_replica *r);
-/** Frees an entry if nobody refers to it. */
-void rb_js_tail_release(struct rb_js_replica *r, struct rb_js_entry *entry);
-/** `power_lost`: also those whose writes have no event. */
-void rb_js_tail_free(struct rb_js_replica *r, bool power_lost);
+void rb_js_tail_free(struct rb_js_replica *r);
 /** Where the group's log begins: entries up to here are gone. */
 uint64_t rb_js_tail_base(const struct rb_js_replica *r);
 extern const struct rb_raft_log rb_js_tail_log;
 
-/** Takes an own command out of `pending`. Its write may still be in flight, and is not counted twice. */
-static inline void replica_unlink(struct rb_js_replica *r, struct rb_js_entry *entry)
-{
-    group_unlink(r->group, entry);
-    entry->sent_ns = 0;
-}
-
 /* ---------------------------------------------------------------- replica.c */
 
-/** Why a command is refused; RB_OK: it is not. */
-enum rb_err rb_js_replica_refuse(struct rb_js_replica *r, uint8_t type, size_t bytes);
+extern const struct rb_js_engine rb_js_replica_engine;
 /** Gives commands of the queue to raft, as many as the log and raft take. */
 void rb_js_replica_propose(struct rb_js_replica *r);
-bool rb_js_replica_turn(struct rb_js_replica *r);
-void rb_js_replica_written(struct rb_js_replica *r, struct rb_js_entry *entry);
-void rb_js_replica_resume(struct rb_js_replica *r, const void *outcome);
-void rb_js_replica_stop(struct rb_js_replica *r);
-void rb_js_replica_abandon(struct rb_js_replica *r);
-void rb_js_replica_free(struct rb_js_replica *r);
 void rb_js_replica_fail(struct rb_js_replica *r, const char *why);
 void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *message);
 /** An event without entries. RB_ERR_MEMORY, or as rb_raft_step. */
 enum rb_err rb_js_replica_step(struct rb_js_replica *r, struct rb_raft_event event);
-/** replica_ask.c: when the first entry came that a follower expects to apply at once; UINT64_MAX: none. */
-uint64_t rb_js_replica_awaited(struct rb_js_replica *r);
+/* replica_ask.c: of the engine's table */
+struct rb_js_group_status rb_js_replica_get_status(const struct rb_js_group *group);
+bool rb_js_replica_get_member(const struct rb_js_group *group, uint32_t i,
+                              struct rb_raft_progress *ret_progress);
+uint64_t rb_js_replica_oldest(const struct rb_js_group *group);
+enum rb_err rb_js_replica_confirm_read(struct rb_js_group *group, struct rb_js_read *read);
+uint64_t rb_js_replica_trim_limit(const struct rb_js_group *group, uint64_t through);
 /** replica_ask.c: it lacks a part of its state or an entry; another member votes, and can lead. */
 bool rb_js_replica_is_damaged(const struct rb_js_replica *r);
 /** Gives the lead to `heir` when that is due. */
@@ -188,9 +176,9 @@ bool rb_js_replica_grow(struct rb_js_replica *r);
 void rb_js_replica_shrink(struct rb_js_replica *r);
 /** Makes sure that the next step has the memory that it may need. */
 bool rb_js_replica_may_step(struct rb_js_replica *r);
-static inline bool replica_run(const struct rb_js_replica *r)
+static inline bool replica_runs(const struct rb_js_replica *r)
 {
-    return r->phase == RB_JS_REPLICA_RUN && !r->renews && !r->group->stopped;
+    return r->phase == RB_JS_REPLICA_RUN && !r->renews && !rb_js_group_stopped(r->group);
 }
 
 /* replica_watch.c */

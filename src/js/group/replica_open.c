@@ -252,7 +252,7 @@ enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number)
 {
     struct rb_js_replica *r = group->replica;
     struct rb_js_peers *p = r->peers;
-    if (!replica_run(r) || r->tail.given < group->last || r->tail.writes != r->tail.writes_done) {
+    if (!replica_runs(r) || r->tail.given < group->last || group->io_count > 0) {
         return RB_ERR_BUSY;
     }
     struct rb_js_opening *opening = new_opening(r);
@@ -357,8 +357,8 @@ static void validate_log(struct rb_js_replica *r)
 void rb_js_replica_state_read(struct rb_js_replica *r, struct rb_wal_read *read)
 {
     struct rb_js_opening *opening = r->opening;
-    r->group->pending_count--;
-    if (r->group->stopped) {
+    r->group->io_count--;
+    if (rb_js_group_stopped(r->group)) {
         return;
     }
     if (read->err == RB_OK && opening->next == RB_JS_STATE_VOTE &&
@@ -413,7 +413,7 @@ static void read_next(struct rb_js_replica *r)
         opening->next = opening->next == RB_JS_STATE_VOTE ? RB_JS_STATE_MEMBERS : 0;
         group_want_turn(r->group);
     } else if (err == RB_OK) {
-        r->group->pending_count++; /* so that the group's memory stays */
+        r->group->io_count++;
     }
 }
 
@@ -423,7 +423,7 @@ bool rb_js_replica_opens(struct rb_js_replica *r)
         read_next(r);
     }
     if (r->phase == RB_JS_REPLICA_WRITE && rb_js_tail_write(r) == RB_OK &&
-        r->tail.writes == r->tail.writes_done) {
+        r->group->io_count == 0) {
         run(r);
     }
     if (r->phase !=
@@ -481,7 +481,7 @@ enum rb_err rb_js_replica_open(struct rb_js_group *group,
     struct rb_wal_group_info info = { 0 };
     (void)rb_wal_group(group->options.log, group->options.id, &info);
     uint32_t kept = options->leads ? group->unsent_count : 0;
-    if (group->pending_count > kept || group_stands(group) || group->replica != NULL ||
+    if (group->pending_count > kept || rb_js_group_blocked(group) || group->replica != NULL ||
         (options->leads && group->applied != info.last)) {
         return RB_ERR_BUSY;
     }
@@ -496,10 +496,10 @@ enum rb_err rb_js_replica_open(struct rb_js_group *group,
     r->passive = options->passive;
     r->needs_state = options->needs_state && options->first->count == 0;
     rb_timer_init(&r->timer, 0);
-    rb_list_init(&r->undone);
+    rb_list_init(&r->removed);
+    rb_list_init(&r->covered);
     rb_list_init(&r->reads);
     rb_list_init(&r->fetch_link);
-    rb_list_init(&r->tail.orphans);
     r->opening = new_opening(r);
     if (r->opening == NULL ||
         rb_map_insert(&p->groups, rb_js_frame_mark(r->number, 0), r) != RB_OK) {
@@ -513,7 +513,7 @@ enum rb_err rb_js_replica_open(struct rb_js_group *group,
     if (options->leads) {
         go_on_leading(r);
     }
-    group->held = false;
+    group->engine = &rb_js_replica_engine;
     group->replica = r;
     rb_list_remove(&group->link);
     group->options.ready = &p->ready;

@@ -12,7 +12,7 @@
  */
 #include "js/group/stage.h"
 
-#include "js/group/group_inside.h"
+#include "js/group/engine.h"
 
 #define PLACE_BYTES 24u
 #define HEADERS_MAX 2048u       /* a message with more is logged whole */
@@ -26,17 +26,17 @@
 static struct rb_command command_of(const struct rb_js_entry *entry)
 {
     struct rb_command command;
-    enum rb_err err =
-        rb_command_decode(entry->type, rb_slice_of(entry->body, entry->body_bytes), &command);
+    enum rb_err err = rb_command_decode(entry->type, group_body(entry), &command);
     rb_assert(err == RB_OK);
     return command;
 }
 
 /* False: nothing behind it can be staged for now. */
-static bool stage_entry(struct rb_js_stage *stage, struct rb_js_entry *entry)
+static bool stage_entry(struct rb_js_group *group, struct rb_js_entry *entry)
 {
-    if (entry->applied || entry->type != RB_COMMAND_PUBLISH) {
-        return entry->applied ||
+    struct rb_js_stage *stage = group->local.stage;
+    if (entry == group->current || entry->type != RB_COMMAND_PUBLISH) {
+        return entry == group->current ||
                (entry->type != RB_COMMAND_BATCH && entry->type != RB_COMMAND_BATCH_PART &&
                 entry->type != RB_COMMAND_SKIP);
     }
@@ -60,9 +60,23 @@ static bool spend(uint64_t *left, uint64_t bytes)
     return had;
 }
 
-bool rb_js_stage_wants(struct rb_js_group *group, const struct rb_js_entry *entry)
+static void stage_more(struct rb_js_group *group)
 {
-    struct rb_js_stage *stage = group->stage;
+    struct rb_js_stage *stage = group->local.stage;
+    uint64_t bytes = 0, bytes_max = group_entry_of(group->pending.prev)->body_bytes + BYTES_MORE;
+    struct rb_js_entry *entry =
+        stage->last == NULL ? group_entry_of(group->pending.next) : group_next(group, stage->last);
+    for (uint32_t count = 0;
+         entry != NULL && count < ENTRIES_MAX && bytes < bytes_max && stage_entry(group, entry);
+         count++, entry = group_next(group, entry)) {
+        bytes += entry->body_bytes;
+        stage->last = entry;
+    }
+}
+
+bool rb_js_stage_offer(struct rb_js_group *group, const struct rb_js_entry *entry)
+{
+    struct rb_js_stage *stage = group->local.stage;
     if (entry->type != RB_COMMAND_PUBLISH || entry->body_bytes < stage->message_bytes ||
         group->no_space) {
         return false;
@@ -70,29 +84,19 @@ bool rb_js_stage_wants(struct rb_js_group *group, const struct rb_js_entry *entr
     if (spend(&stage->pause_bytes, entry->body_bytes)) {
         return false;
     }
-    if (group->pending_bytes >= stage->backlog_bytes) { /* invariant 3 */
+    if (group->pending_bytes - entry->body_bytes >= stage->backlog_bytes) { /* invariant 3 */
         stage->credit_bytes = CREDIT_BACKLOGS * stage->backlog_bytes;
     }
-    return spend(&stage->credit_bytes, entry->body_bytes);
-}
-
-void rb_js_stage_more(struct rb_js_group *group)
-{
-    struct rb_js_stage *stage = group->stage;
-    uint64_t bytes = 0, bytes_max = group_entry_of(group->pending.prev)->body_bytes + BYTES_MORE;
-    struct rb_js_entry *entry =
-        stage->last == NULL ? group_entry_of(group->pending.next) : group_next(group, stage->last);
-    for (uint32_t count = 0;
-         entry != NULL && count < ENTRIES_MAX && bytes < bytes_max && stage_entry(stage, entry);
-         count++, entry = group_next(group, entry)) {
-        bytes += entry->body_bytes;
-        stage->last = entry;
+    if (!spend(&stage->credit_bytes, entry->body_bytes)) {
+        return false;
     }
+    stage_more(group);
+    return true;
 }
 
 void rb_js_stage_unlink(struct rb_js_group *group, const struct rb_js_entry *entry)
 {
-    struct rb_js_stage *stage = group->stage;
+    struct rb_js_stage *stage = group->local.stage;
     if (stage->last == entry) {
         struct rb_list *before = entry->link.prev;
         stage->last = before == &group->pending ? NULL : group_entry_of(before);
@@ -102,7 +106,7 @@ void rb_js_stage_unlink(struct rb_js_group *group, const struct rb_js_entry *ent
 void rb_js_stage_end(struct rb_js_group *group, struct rb_js_entry *entry)
 {
     if (!rb_msgstage_end(entry->staged)) { /* invariant 2 */
-        group->stage->pause_bytes = PAUSE_BACKLOGS * group->stage->backlog_bytes;
+        group->local.stage->pause_bytes = PAUSE_BACKLOGS * group->local.stage->backlog_bytes;
     }
 }
 
@@ -112,7 +116,7 @@ enum rb_err rb_js_stage_send(struct rb_js_group *group, struct rb_js_entry *entr
 {
     struct rb_command command = command_of(entry);
     enum rb_msgstage_state state = rb_msgstage_state(entry->staged);
-    if (state == RB_MSGSTAGE_FAILED || entry->body_bytes < group->stage->message_bytes ||
+    if (state == RB_MSGSTAGE_FAILED || entry->body_bytes < group->local.stage->message_bytes ||
         command.header_len > HEADERS_MAX) {
         return RB_ERR_MISSING;
     }
@@ -132,7 +136,7 @@ enum rb_err rb_js_stage_send(struct rb_js_group *group, struct rb_js_entry *entr
     enum rb_err err = rb_wal_append(group->options.log, &entry->write, group->options.id,
                                     group->term, group->last + 1, RB_JS_ENTRY_STAGED,
                                     rb_slice_of(body, PLACE_BYTES + rb_command_bytes(&command)));
-    rb_counter_add(group->stage->sent, err == RB_OK);
+    rb_counter_add(group->local.stage->sent, err == RB_OK);
     return err;
 }
 

@@ -11,7 +11,7 @@
 #include "js/group/group.h"
 #include "ringbus/msgstage.h"
 
-/** Embedded in the owner of a group; group->stage points to it while messages may be staged. */
+/** Embedded in the owner of a group; group->local.stage points to it while messages may be staged. */
 struct rb_js_stage {
     struct rb_msgstore *store;
     const uint64_t *clock_ns; /* messages get this time if their command's is earlier */
@@ -40,3 +40,16 @@ uint64_t rb_js_stage_bytes(const struct rb_wal_record *record);
 RB_MUST_CHECK enum rb_err rb_js_stage_read(struct rb_js_pools *pools, struct rb_msgstore *store,
                                            const struct rb_wal_record *record,
                                            struct rb_js_unstaged *ret_unstaged);
+
+/* For the group, while group->local.stage is set. */
+/** True if the newest entry is to wait in the queue; then it and those before it are being staged. */
+bool rb_js_stage_offer(struct rb_js_group *group, const struct rb_js_entry *entry);
+/**
+ * Offers the place of a staged entry to the log. RB_ERR_FULL also while its record is not durable;
+ * RB_ERR_MISSING: it is to be logged whole.
+ */
+RB_MUST_CHECK enum rb_err rb_js_stage_send(struct rb_js_group *group, struct rb_js_entry *entry);
+/** Call before an entry leaves `pending`. */
+void rb_js_stage_unlink(struct rb_js_group *group, const struct rb_js_entry *entry);
+/** Call before a staged entry is freed. */
+void rb_js_stage_end(struct rb_js_group *group, struct rb_js_entry *entry);

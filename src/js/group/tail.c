@@ -9,7 +9,6 @@
  * 2. An entry stays in memory until it is durable and applied here, and longer for followers, as far
  *    as tail_bytes allows. Beyond that, durable entries are read from the log (fetch.c), also those
  *    that are not applied yet.
- * 3. An entry is freed when three have let go of it: `pending` (mine), the tail (kept), and the write.
  */
 #include "js/group/replica_inside.h"
 
@@ -135,39 +134,22 @@ void rb_js_tail_add(struct rb_js_replica *r, struct rb_js_entry *entry, uint64_t
     struct rb_js_tail *tail = &r->tail;
     rb_assert(r->group->last + 1 - tail->first < tail->cap);
     entry->index = ++r->group->last;
-    entry->kept = true;
+    entry->holds |= RB_JS_HOLD_ENGINE;
     *slot_at(tail, entry->index) = (struct rb_js_tail_slot){ entry, term };
     tail->bytes += entry->bytes;
     r->peers->tail_bytes += entry->bytes;
 }
 
-void rb_js_tail_release(struct rb_js_replica *r, struct rb_js_entry *entry)
-{
-    if (entry->mine || entry->kept || entry == r->group->suspended_entry) {
-        return;
-    }
-    if (entry->write.in_flight) {
-        if (rb_list_empty(&entry->link)) {
-            rb_list_append(&r->tail.orphans, &entry->link);
-        }
-        return;
-    }
-    rb_list_remove(&entry->link);
-    group_free(r->group, entry);
-}
-
 static void let_go(struct rb_js_replica *r, uint64_t index)
 {
     struct rb_js_entry *entry = slot_at(&r->tail, index)->entry;
-    entry->kept = false;
     r->tail.bytes -= entry->bytes;
     r->peers->tail_bytes -= entry->bytes;
-    if (entry->mine && index > r->group->applied) { /* it was removed, or a snapshot may have it */
-        replica_unlink(r, entry);
-        entry->waits = r->tail.install_index != 0;
-        rb_list_append(&r->undone, &entry->link);
+    if ((entry->holds & RB_JS_HOLD_COMMAND) != 0 && index > r->group->applied) {
+        rb_js_group_unlink(r->group, entry);
+        rb_list_append(r->tail.install_index != 0 ? &r->covered : &r->removed, &entry->link);
     }
-    rb_js_tail_release(r, entry);
+    rb_js_group_release(r->group, entry, RB_JS_HOLD_ENGINE);
 }
 
 void rb_js_tail_cut(struct rb_js_replica *r, uint64_t from)
@@ -226,8 +208,7 @@ void rb_js_tail_trim(struct rb_js_replica *r)
     }
     uint64_t needed = needed_from(r);
     while (tail->first <= tail->given) {
-        const struct rb_js_entry *entry = slot_at(tail, tail->first)->entry;
-        if (entry->mine || entry->write.in_flight || entry == r->group->suspended_entry) {
+        if (slot_at(tail, tail->first)->entry->holds != RB_JS_HOLD_ENGINE) {
             return;
         }
         bool wanted = tail->first > r->group->applied || tail->first >= needed;
@@ -239,6 +220,22 @@ void rb_js_tail_trim(struct rb_js_replica *r)
     }
 }
 
+void rb_js_tail_measure(struct rb_js_replica *r, uint64_t committed)
+{
+    const struct rb_js_group *group = r->group;
+    uint64_t now_ns = r->peers->now_ns;
+    if (group->options.commit_ns == NULL || rb_list_empty(&group->pending)) {
+        return;
+    }
+    for (; committed > group->committed && committed >= r->tail.first; committed--) {
+        const struct rb_js_entry *entry = slot_at(&r->tail, committed)->entry;
+        if (entry->own) {
+            rb_histogram_add(group->options.commit_ns,
+                             now_ns > entry->proposed_ns ? now_ns - entry->proposed_ns : 0);
+        }
+    }
+}
+
 enum rb_err rb_js_tail_item(struct rb_js_replica *r, uint64_t index, struct rb_js_item *ret_item)
 {
     if (index <= rb_js_tail_base(r) || index > r->group->last) {
@@ -247,7 +244,7 @@ enum rb_err rb_js_tail_item(struct rb_js_replica *r, uint64_t index, struct rb_j
     if (index >= r->tail.first) {
         const struct rb_js_tail_slot *slot = slot_at(&r->tail, index);
         *ret_item = (struct rb_js_item){ slot->entry, slot->term, slot->entry->type,
-                                         rb_slice_of(slot->entry->body, slot->entry->body_bytes) };
+                                         group_body(slot->entry) };
         return RB_OK;
     }
     const struct rb_wal_record *record;
@@ -270,7 +267,7 @@ static enum rb_err give(struct rb_js_replica *r, struct rb_js_entry *entry,
     entry->write = (struct rb_wal_write){ .owner = entry, .tag = RB_JS_WRITE_ENTRY };
     enum rb_err err = log->ops->write(log, &entry->write, record);
     if (err == RB_OK) {
-        r->group->pending_count += r->tail.writes == r->tail.writes_done; /* one for all writes */
+        group_writing(r->group, entry, r->peers->now_ns);
         r->tail.writes++;
     }
     return err;
@@ -283,14 +280,9 @@ static enum rb_err give_record(struct rb_js_replica *r, struct rb_wal_record rec
     if (entry == NULL) {
         return RB_ERR_MEMORY;
     }
-    rb_list_init(&entry->link);
     record.group = r->group->options.id;
     enum rb_err err = give(r, entry, &record);
-    if (err == RB_OK) {
-        rb_list_append(&r->tail.orphans, &entry->link);
-    } else {
-        group_free(r->group, entry);
-    }
+    rb_js_group_release(r->group, entry, 0);
     return err;
 }
 
@@ -385,7 +377,7 @@ static enum rb_err write_entry(struct rb_js_replica *r, uint64_t index)
 {
     const struct rb_js_tail_slot *slot = slot_at(&r->tail, index);
     struct rb_js_entry *entry = slot->entry;
-    struct rb_slice body = rb_slice_of(entry->body, entry->body_bytes);
+    struct rb_slice body = group_body(entry);
     if (entry->type == RB_JS_ENTRY_MEMBERS && r->tail.members_index != index) {
         enum rb_err err = give_members(r, index, slot->term, body);
         if (err != RB_OK) {
@@ -398,10 +390,6 @@ static enum rb_err write_entry(struct rb_js_replica *r, uint64_t index)
     if (err == RB_ERR_SPACE && !record.urgent && frees_later(r, index)) {
         record.urgent = true;
         err = give(r, entry, &record);
-    }
-    if (err == RB_OK && entry->mine && r->group->options.pace != NULL) {
-        entry->sent_ns = r->peers->now_ns;
-        rb_js_pace_add(r->group->options.pace, entry->body_bytes, r->peers->now_ns);
     }
     return err;
 }
@@ -437,27 +425,12 @@ enum rb_err rb_js_tail_write(struct rb_js_replica *r)
     return err;
 }
 
-void rb_js_tail_written(struct rb_js_replica *r, struct rb_js_entry *entry)
-{
-    struct rb_js_tail *tail = &r->tail;
-    rb_assert(tail->writes_done < tail->writes);
-    tail->writes_done++;
-    r->group->pending_count -= tail->writes == tail->writes_done;
-    if (entry->sent_ns != 0) {
-        uint64_t now_ns = rb_env_now(r->group->options.env);
-        rb_js_pace_written(r->group->options.pace, entry->body_bytes, now_ns - entry->sent_ns,
-                           now_ns);
-        rb_js_pace_remove(r->group->options.pace, entry->body_bytes);
-        entry->sent_ns = 0;
-    }
-    rb_js_tail_release(r, entry);
-}
-
 bool rb_js_tail_durable(struct rb_js_replica *r, struct rb_raft_mark *ret_mark)
 {
     struct rb_js_tail *tail = &r->tail;
     uint32_t count = 0;
-    while (count < tail->mark_count && tail->marks[count].writes <= tail->writes_done) {
+    while (count < tail->mark_count &&
+           tail->marks[count].writes + r->group->io_count <= tail->writes) {
         count++;
     }
     if (count == 0) {
@@ -471,22 +444,13 @@ bool rb_js_tail_durable(struct rb_js_replica *r, struct rb_raft_mark *ret_mark)
 
 /* ---------------------------------------------------------------- the end */
 
-void rb_js_tail_free(struct rb_js_replica *r, bool power_lost)
+void rb_js_tail_free(struct rb_js_replica *r)
 {
     struct rb_js_tail *tail = &r->tail;
     for (; tail->first <= r->group->last; tail->first++) {
-        struct rb_js_entry *entry = slot_at(tail, tail->first)->entry;
-        r->peers->tail_bytes -= entry->bytes;
-        rb_list_remove(&entry->link);
-        rb_assert(power_lost || !entry->write.in_flight);
-        group_free(r->group, entry);
-    }
-    for (struct rb_list *link; (link = rb_list_pop(&tail->orphans)) != NULL;) {
-        rb_assert(power_lost);
-        group_free(r->group, group_entry_of(link));
+        slot_at(tail, tail->first)->entry->holds =
+            RB_JS_HOLD_ENGINE; /* a power loss ends no write */
+        let_go(r, tail->first);
     }
     rb_free(r->peers->options.budget, tail->slots, tail->cap * sizeof(*tail->slots));
-    tail->slots = NULL;
-    tail->cap = 0;
-    tail->bytes = 0;
 }

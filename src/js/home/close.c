@@ -175,7 +175,8 @@ void rb_js_close(struct rb_js *js)
 static void look_unwritten(struct rb_js_stream *stream, void *ctx)
 {
     const struct rb_js_progress *progress = &stream->inside->progress;
-    *(bool *)ctx |= stream->group.pending_count > 0 || progress->logging || progress->opening_store;
+    *(bool *)ctx |=
+        !rb_js_group_idle(&stream->group) || progress->logging || progress->opening_store;
 }
 
 static void leave_others(struct rb_js_stream *stream, void *ctx)

@@ -253,7 +253,7 @@ static bool run_consumers(struct rb_js *js)
         struct rb_js_consumer *consumer = RB_CONTAINER(link, struct rb_js_consumer, link);
         /* Waits with a delivery while mail to other shards is full, or while a command that may
          * remove messages is unfinished. */
-        if (js->core->mail_tight || consumer->stream->group.suspended) {
+        if (js->core->mail_tight || rb_js_group_suspended(&consumer->stream->group)) {
             rb_list_append(&js->ready, &consumer->link);
             continue;
         }

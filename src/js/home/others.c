@@ -104,7 +104,7 @@ bool rb_js_others_busy(struct rb_js *js)
 bool rb_js_others_give_lead(struct rb_js_stream *stream)
 {
     struct rb_js_group *group = &stream->group;
-    if (group->replica == NULL || group->stopped || !rb_js_group_status(group).leads) {
+    if (group->replica == NULL || rb_js_group_stopped(group) || !rb_js_group_status(group).leads) {
         return false;
     }
     enum rb_err err = rb_js_replica_move(group, 0);
@@ -116,13 +116,13 @@ bool rb_js_others_leave(struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
     struct rb_js_group *group = &stream->group;
-    if (group->replica == NULL || group->stopped) {
+    if (group->replica == NULL || rb_js_group_stopped(group)) {
         return true;
     }
-    if (group->suspended) {
+    if (rb_js_group_suspended(group)) {
         return false; /* a checkpoint must not have half a command */
     }
-    bool proposed = rb_js_group_status(group).leads ? group->pending_count > 0
+    bool proposed = rb_js_group_status(group).leads ? !rb_js_group_idle(group)
                                                     : group->applied < stream->inside->led_index;
     if (proposed && js->now_ns < js->close_ns + END_NS) {
         return false;

@@ -319,7 +319,7 @@ static uint64_t follow(struct rb_js_duty *duty, struct rb_js_stream *stream)
     struct rb_slice preferred = doc->preferred.len > 0 ? doc->preferred : doc->members.items[0];
     if (status.leader.node == 0 && status.commit_index == 0 && duty->attempts < CAMPAIGNS_MAX &&
         rb_slice_equal(preferred, duty->js->settings->server_name)) {
-        if (!rb_js_replica_log(&stream->group).runs && !stream->group.stopped) {
+        if (!rb_js_replica_log(&stream->group).runs && !rb_js_group_stopped(&stream->group)) {
             return MS_NS; /* its first vote is being written */
         }
         rb_js_replica_campaign(&stream->group);
@@ -351,7 +351,8 @@ static uint64_t follow_rescue(struct rb_js_duty *duty, struct rb_js_stream *stre
     struct rb_slice self = duty->js->settings->server_name;
     struct rb_js_replica_log log = rb_js_replica_log(&stream->group);
     bool last = rb_js_stream_group_number(stream) == rescue->number;
-    if (stream->phase == RB_JS_STREAM_SERVING && !log.runs && !stream->group.stopped) {
+    if (stream->phase == RB_JS_STREAM_SERVING && !log.runs &&
+        !rb_js_group_stopped(&stream->group)) {
         return 10 * MS_NS;
     }
     if (last && log.runs && rb_slice_equal(rescue->server, self)) {

@@ -93,7 +93,8 @@ bool rb_js_meta_named(struct rb_js *js)
         return true;
     }
     const struct rb_js_stream *stream = rb_js_meta_stream(meta);
-    if (stream != NULL && !stream->group.stopped && !rb_js_replica_log(&stream->group).runs) {
+    if (stream != NULL && !rb_js_group_stopped(&stream->group) &&
+        !rb_js_replica_log(&stream->group).runs) {
         return false;
     }
     uint64_t number = stream == NULL ? 0 : former_number(&stream->group);

@@ -54,10 +54,10 @@ static void put_role(struct rb_out *out, const struct rb_js_stream *stream,
     }
     put_id(out, "\"id\":", stream->account->js->node);
     rb_out_printf(out, ",\"state\":\"%s\",\"size\":%" PRIu32 ",\"quorum_needed\":%" PRIu32 "%s",
-                  stream->group.stopped           ? "CLOSED"
-                  : log->role == RB_RAFT_LEADER   ? "LEADER"
-                  : log->role == RB_RAFT_FOLLOWER ? "FOLLOWER"
-                                                  : "CANDIDATE",
+                  rb_js_group_stopped(&stream->group) ? "CLOSED"
+                  : log->role == RB_RAFT_LEADER       ? "LEADER"
+                  : log->role == RB_RAFT_FOLLOWER     ? "FOLLOWER"
+                                                      : "CANDIDATE",
                   size, voters / 2 + 1, status->voter ? "" : ",\"observer\":true");
     rb_out_printf(out, ",\"committed\":%" PRIu64 ",\"applied\":%" PRIu64 "%s", status->commit_index,
                   stream->group.applied,

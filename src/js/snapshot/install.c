@@ -22,7 +22,7 @@
 static bool is_quiet(const struct rb_js_stream *stream)
 {
     const struct rb_js_stream_inside *inside = stream->inside;
-    return !stream->group.suspended && !stream->group.paused && stream->role == RB_JS_FOLLOWING &&
+    return !rb_js_group_blocked(&stream->group) && stream->role == RB_JS_FOLLOWING &&
            inside->changing == NULL && !inside->checkpointing && !inside->saving.wanted;
 }
 

@@ -73,7 +73,7 @@ void rb_js_sending_end(struct sending *sending)
 static bool can_send(const struct rb_js_stream *stream)
 {
     return stream->phase == RB_JS_STREAM_SERVING && stream->store != NULL &&
-           !rb_msgstore_lost(stream->store) && !stream->group.stopped &&
+           !rb_msgstore_lost(stream->store) && !rb_js_group_stopped(&stream->group) &&
            !rb_js_group_status(&stream->group).damaged;
 }
 

@@ -62,7 +62,7 @@ static bool waits(const struct rb_js_barrier *barrier, struct oldest *oldest, ui
     struct rb_js_account *account = barrier->account;
     const struct rb_js_stream *stream =
         barrier->stream.len == 0 ? NULL : rb_js_stream_any(account, barrier->stream);
-    if (stream != NULL && stream->group.suspended) {
+    if (stream != NULL && rb_js_group_suspended(&stream->group)) {
         return true; /* that ends without the disk's help */
     }
     if (now_ns - barrier->since_ns >= WAIT_MAX_NS) {

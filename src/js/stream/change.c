@@ -370,7 +370,7 @@ static void step_dropping(struct rb_js_stream *stream)
         end_waiting(stream, &outcome, true);
         end_store(stream);
     }
-    if (progress->store_gone && stream->group.pending_count > 0) {
+    if (progress->store_gone && !rb_js_group_idle(&stream->group)) {
         step_later(stream); /* its group still reads the log */
     } else if (progress->store_gone && !progress->freeing) {
         if (progress->marked) {

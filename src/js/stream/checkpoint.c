@@ -102,7 +102,7 @@ static void write_out(struct rb_js_stream *stream)
 void rb_js_saving_stop(struct rb_js_stream *stream)
 {
     struct rb_js_saving *saving = &stream->inside->saving;
-    if (saving->paused && stream->group.paused) {
+    if (saving->paused) {
         rb_js_group_pause(&stream->group, false);
     }
     saving->wanted = saving->paused = saving->viewing = false;
@@ -131,7 +131,7 @@ static bool run(struct rb_chore *chore, uint32_t steps)
         }
         return false;
     }
-    if (stream->group.suspended || stream->inside->changing != NULL) {
+    if (rb_js_group_suspended(&stream->group) || stream->inside->changing != NULL) {
         return true; /* once its command is done, or its consumers know its role */
     }
     if (!saving->paused) {
@@ -183,7 +183,7 @@ static bool may_begin(const struct rb_js_stream *stream)
     const struct rb_js_stream_inside *inside = stream->inside;
     return stream->store != NULL && !inside->checkpointing && !inside->saving.wanted &&
            stream->group.options.log != NULL && stream->phase == RB_JS_STREAM_SERVING &&
-           !stream->group.suspended /* its command is not finished */ &&
+           !rb_js_group_suspended(&stream->group) /* its command is not finished */ &&
            !waits_for_snapshot(stream);
 }
 
@@ -241,10 +241,8 @@ static void drop_prefix(struct rb_js_stream *stream)
     struct rb_wal_group_info info;
     uint64_t through = rb_js_group_trim(&stream->group, rb_msgstore_durable_index(stream->store));
     uint64_t term;
-    /* while the home closes, nobody knows any more what other replicas need */
-    bool needed = stream->group.replica != NULL && stream->group.stopped;
-    if (needed || inside->prefix_write.in_flight ||
-        !rb_wal_group(js->log, stream->group.options.id, &info) || through <= info.base) {
+    if (inside->prefix_write.in_flight || !rb_wal_group(js->log, stream->group.options.id, &info) ||
+        through <= info.base) {
         return;
     }
     if (rb_wal_term(js->log, stream->group.options.id, through, &term) != RB_OK) {

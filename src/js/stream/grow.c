@@ -59,9 +59,7 @@ static void end(struct rb_js_stream *stream, uint16_t code, const char *detail)
         stream->group.options.pace = NULL;
         stream->group.options.must_wait = NULL;
     }
-    if (stream->group.held) {
-        rb_js_group_hold(&stream->group, false);
-    }
+    rb_js_group_hold(&stream->group, false);
     forget_read(growth);
     rb_out_deinit(&growth->body);
     rb_free(stream->account->js->budget, growth, sizeof(*growth));
@@ -204,7 +202,7 @@ static enum rb_err save(struct rb_js_stream *stream)
     struct rb_js *js = stream->account->js;
     struct rb_js_stream_inside *inside = stream->inside;
     const struct rb_js_group *group = &stream->group;
-    if (group->options.log == NULL && !group->suspended) {
+    if (group->options.log == NULL && !rb_js_group_suspended(group)) {
         rb_js_stream_be_durable(stream);
         rb_js_group_hold(&stream->group, true);
     }
@@ -276,10 +274,8 @@ static enum rb_err open_group(struct rb_js_stream *stream)
 {
     const struct rb_js_growth *growth = stream->inside->growth;
     const struct rb_js_group *group = &stream->group;
-    if (!group->held) {
-        rb_js_group_hold(&stream->group, true);
-    }
-    if (group->pending_count > group->unsent_count || group->suspended || group->paused) {
+    rb_js_group_hold(&stream->group, true);
+    if (group->pending_count > group->unsent_count || rb_js_group_blocked(group)) {
         return RB_ERR_FULL;
     }
     if (stream->inside->replica.len == 0 &&

@@ -93,7 +93,7 @@ static enum rb_err restore(struct rb_js_stream *stream, struct rb_slice line)
 bool rb_js_kept_restore(struct rb_js_stream *stream, struct rb_slice text)
 {
     struct rb_js_stream_inside *inside = stream->inside;
-    if (stream->group.suspended) {
+    if (rb_js_group_suspended(&stream->group)) {
         return false; /* a consumer may be half made */
     }
     if (!stream->in_memory || inside->kept_at == SIZE_MAX) {
@@ -110,7 +110,7 @@ bool rb_js_kept_restore(struct rb_js_stream *stream, struct rb_slice text)
             return false;
         }
         inside->kept_at = (size_t)(end + 1 - text.ptr);
-        inside->kept_index = stream->group.last + stream->group.unsent_count;
+        inside->kept_index = rb_js_group_newest(&stream->group);
     }
     if (stream->group.applied < inside->kept_index) {
         return false;

@@ -10,7 +10,7 @@ static struct rb_msgstore *change_store(struct rb_js_stream *stream, struct rb_m
 {
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_msgstore *old = stream->store;
-    rb_assert(stream->role == RB_JS_FOLLOWING && !stream->group.suspended &&
+    rb_assert(stream->role == RB_JS_FOLLOWING && !rb_js_group_suspended(&stream->group) &&
               !inside->checkpointing);
     stream->reads = false; /* they are opened when it has caught up */
     stream->account->js->api.direct_close(stream);

@@ -20,9 +20,7 @@ static void end_walk(struct rb_js_stream *stream)
 {
     if (stream->inside->changing != NULL) {
         stream->inside->changing = NULL;
-        if (stream->group.paused) {
-            rb_js_group_pause(&stream->group, false);
-        }
+        rb_js_group_pause(&stream->group, false);
     }
 }
 
@@ -67,7 +65,7 @@ static bool change_consumers(struct rb_chore *chore, uint32_t steps)
         return false;
     }
     if (inside->changing == NULL) {
-        if (stream->group.suspended || stream->group.paused) {
+        if (rb_js_group_blocked(&stream->group)) {
             return true; /* once the command, or the checkpoint, is done */
         }
         rb_js_group_pause(&stream->group, true);
@@ -185,7 +183,7 @@ void rb_js_stream_follow(struct rb_js_stream *stream)
     inside->restoring = inside->ends_restore = false;
     rb_chore_cancel(&inside->role_chore);
     end_walk(stream);
-    if (stream->group.suspended || stream->group.paused) {
+    if (rb_js_group_blocked(&stream->group)) {
         shut_all(stream); /* or a command of the next leader could come first */
     } else {
         change(stream, stream->account->js->core->chores.slice_steps);

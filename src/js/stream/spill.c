@@ -90,16 +90,17 @@ static enum rb_err copy_some(const struct rb_js_stream *stream)
 static bool drain(struct rb_js_stream *stream)
 {
     struct rb_js_group *group = &stream->group;
-    if (group->suspended || group->paused) {
+    if (rb_js_group_blocked(group)) {
         return false;
     }
     stream->replicated = true;
     rb_js_stream_log_all(stream);
     rb_js_grow_log_consumers(stream);
-    for (uint32_t i = 0; i < DRAINS_MAX && group->pending_count > 0 && !group->suspended; i++) {
+    for (uint32_t i = 0;
+         i < DRAINS_MAX && group->pending_count > 0 && !rb_js_group_suspended(group); i++) {
         (void)rb_js_group_turn(group);
     }
-    return group->pending_count == 0 && !group->suspended && !group->paused &&
+    return group->pending_count == 0 && !rb_js_group_blocked(group) &&
            stream->phase == RB_JS_STREAM_SERVING;
 }
 

@@ -67,7 +67,7 @@ void rb_js_staging_free(struct rb_js_stream *stream)
         rb_list_remove(&staging->link);
         rb_free(stream->account->js->budget, staging, sizeof(*staging));
         stream->inside->staging = NULL;
-        stream->group.stage = NULL;
+        stream->group.local.stage = NULL;
     }
 }
 
@@ -106,7 +106,7 @@ static bool may_stage(const struct rb_js_stream *stream)
 {
     const struct rb_js_group *group = &stream->group;
     const struct rb_js_stream_config *config = stream->config;
-    return group->options.log != NULL && !group->options.lazy && !group->stopped &&
+    return group->options.log != NULL && !group->options.lazy && !rb_js_group_stopped(group) &&
            !stream->replicated && stream->inside->replica.len == 0 &&
            stream->inside->growth == NULL && config->compression != RB_JS_COMPRESSION_S2 &&
            !config->allow_msg_counter && !config->allow_msg_schedules;
@@ -116,20 +116,20 @@ void rb_js_staging_use(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_group *group = &stream->group;
-    bool applies = group->suspended_entry != NULL; /* no time for a checkpoint */
+    bool applies = group->current != NULL; /* no time for a checkpoint */
     struct rb_js_staging *staging = !applies && may_stage(stream) ? staging_of(stream) : NULL;
     struct rb_wal_group_info info;
     if (staging == NULL) {
         return;
     }
     staging->used_ns = js->now_ns;
-    if (group->stage != NULL && staging->wanted) {
+    if (group->local.stage != NULL && staging->wanted) {
         return;
     }
     want(staging, true);
     rb_js_staging_step(stream);
     if (rb_wal_group(js->log, group->options.id, &info) && info.base > 0) { /* invariant 2 */
-        group->stage = &staging->stage;
+        group->local.stage = &staging->stage;
     }
 }
 
@@ -138,7 +138,7 @@ bool rb_js_staging_holds(const struct rb_js_stream *stream)
 {
     const struct rb_js_staging *staging = stream->inside->staging;
     return staging != NULL && staging->wanted && stream->inside->checkpointing &&
-           (stream->group.stage == NULL || !rb_msgstage_ready(stream->store)) &&
+           (stream->group.local.stage == NULL || !rb_msgstage_ready(stream->store)) &&
            stream->account->js->now_ns - staging->wanted_ns < HOLD_NS;
 }
 

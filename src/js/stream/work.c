@@ -42,7 +42,7 @@ static bool run(struct rb_chore *chore, uint32_t steps)
     struct rb_js_stream *stream =
         RB_CONTAINER(chore, struct rb_js_stream_inside, work.chore)->stream;
     struct rb_js_work *work = &stream->inside->work;
-    if (!stream->group.suspended) { /* the stream went offline, or is being deleted */
+    if (!rb_js_group_suspended(&stream->group)) { /* the stream went offline, or is being deleted */
         work->step = NULL;
         rb_js_work_deinit(stream);
         return false;
@@ -51,7 +51,7 @@ static bool run(struct rb_chore *chore, uint32_t steps)
         return true;
     }
     rb_js_stream_settle(stream);
-    if (stream->group.suspended) { /* settling may take the stream offline */
+    if (rb_js_group_suspended(&stream->group)) { /* settling may take the stream offline */
         rb_js_group_resume(&stream->group, work->outcome);
         rb_js_checkpoint(stream, false);
     }

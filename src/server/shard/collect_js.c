@@ -139,7 +139,7 @@ static void copy_stream(struct rb_snapshot *snapshot, struct rb_js_stream *strea
 {
     struct rb_js *js = stream->account->js;
     const char *why = stream->phase == RB_JS_STREAM_OFFLINE ? stream->why
-                      : stream->group.stopped               ? "its log has stopped"
+                      : rb_js_group_stopped(&stream->group) ? "its log has stopped"
                                                             : "";
     *to = (struct rb_stream_snapshot){
         .name = rb_snapshot_text(snapshot, stream->name),

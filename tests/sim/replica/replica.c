@@ -116,7 +116,7 @@ static void apply(void *owner, const struct rb_command *command, uint64_t index,
     commit(r, command, index);
     compare_state(r, index - 1);
     r->apply(owner, command, index, ret_outcome);
-    if (!stream->group.suspended) { /* otherwise the answer is not known yet */
+    if (!rb_js_group_suspended(&stream->group)) { /* otherwise the answer is not known yet */
         compare_outcome(r, index, *ret_outcome);
     }
 }
@@ -200,7 +200,7 @@ void replica_turn(struct world *w)
 static bool is_at_rest(const struct replica *r)
 {
     const struct rb_js_group *group = &r->stream->group;
-    return group->pending_count == 0 && !rb_js_group_busy(group) && !group->paused &&
+    return group->pending_count == 0 && !rb_js_group_busy(group) && !rb_js_group_blocked(group) &&
            group->applied == r->world->log_len;
 }
 

@@ -299,7 +299,7 @@ static void save(struct group *group)
         group->saved_at = 0;
         group->saved = group->saving;
         world->totals->checkpoints++;
-    } else if (group->saved_at == 0 && !group->group.suspended &&
+    } else if (group->saved_at == 0 && !rb_js_group_suspended(&group->group) &&
                group->state.index > group->saved.index && seed_chance(&world->seed, 10)) {
         group->saving = (struct state){ group->group.applied, group->state.sum };
         group->saved_at = world->now_ns + 1 + seed_below(&world->seed, 20000000);
@@ -312,7 +312,8 @@ static void fetch(struct group *group)
     const struct group *from = &world->homes[group->snapshot_from - 1].groups[group->number];
     struct rb_js_replica_point point;
     group->snapshot_at = 0;
-    if (!world->homes[group->snapshot_from - 1].up || !from->made || from->group.stopped ||
+    if (!world->homes[group->snapshot_from - 1].up || !from->made ||
+        rb_js_group_stopped(&from->group) ||
         world->cut[group->snapshot_from - 1][group->home->node - 1] ||
         rb_js_replica_point(&from->group, &point) != RB_OK) {
         return;
@@ -332,13 +333,14 @@ static void fetch(struct group *group)
 void group_turn(struct group *group)
 {
     struct world *world = group->home->world;
-    if (!group->made || group->group.stopped) {
+    if (!group->made || rb_js_group_stopped(&group->group)) {
         return;
     }
-    if (group->alone && group->group.pending_count == 0 && !group->group.suspended) {
+    if (group->alone && group->group.pending_count == 0 && !rb_js_group_suspended(&group->group)) {
         open_voters(group);
     }
-    if (group->resume_at != 0 && world->now_ns >= group->resume_at && group->group.suspended) {
+    if (group->resume_at != 0 && world->now_ns >= group->resume_at &&
+        rb_js_group_suspended(&group->group)) {
         group->resume_at = 0;
         rb_js_group_resume(&group->group, &group->outcome);
     }

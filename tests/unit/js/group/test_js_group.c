@@ -349,7 +349,7 @@ static void suspended_group_can_stop(void **state)
         }
         assert_int_equal(f->done_count, 1);
         rb_js_group_stop(&f->group, RB_ERR_CANCELED);
-        assert_false(f->group.suspended);
+        assert_false(rb_js_group_suspended(&f->group));
         settle(f);
         assert_int_equal(f->applied_count, 2);
         assert_int_equal(f->done_count, 1);
@@ -417,7 +417,7 @@ static uint64_t offer(struct rb_js_pace *pace, uint64_t *now_ns, uint64_t rate, 
     uint64_t first = 0, next = 0, longest_ns = 0, step_ns = BYTES * UINT64_C(1000000000) / rate;
     uint64_t end_ns = *now_ns + seconds * UINT64_C(1000000000);
     while (*now_ns < end_ns || first < next) {
-        while (*now_ns < end_ns && next - first < 1 << 18 && rb_js_pace_takes(pace, BYTES)) {
+        while (*now_ns < end_ns && next - first < 1 << 18 && rb_js_pace_allows(pace, BYTES)) {
             proposed_ns[next++ % (1 << 18)] = *now_ns;
             rb_js_pace_add(pace, BYTES, *now_ns);
         }
@@ -436,11 +436,11 @@ static void pace_is_that_of_the_disk(void **state)
 {
     struct rb_js_pace pace = { 0 };
     uint64_t now_ns = 1;
-    assert_true(rb_js_pace_takes(&pace, 60 << 20));
+    assert_true(rb_js_pace_allows(&pace, 60 << 20));
     assert_true(offer(&pace, &now_ns, 4 << 20, 60) < UINT64_C(4000000000));
     assert_false(pace.window_bytes > 16 << 20);
     assert_int_equal(pace.waiting_bytes, 0);
-    assert_true(rb_js_pace_takes(&pace, 60 << 20)); /* one alone */
+    assert_true(rb_js_pace_allows(&pace, 60 << 20)); /* one alone */
     (void)offer(&pace, &now_ns, 400 << 20, 10);
     assert_true(pace.window_bytes > 100 << 20);
 }

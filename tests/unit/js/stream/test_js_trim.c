@@ -105,10 +105,10 @@ static bool go_half_way(struct js_rig *rig)
     while (group->applied == applied) {
         turn(rig);
     }
-    for (int i = 0; i < 3 && group->suspended; i++) {
+    for (int i = 0; i < 3 && rb_js_group_suspended(group); i++) {
         turn(rig);
     }
-    return group->suspended;
+    return rb_js_group_suspended(group);
 }
 
 static void slices(void **state)
