@@ -143,7 +143,7 @@ struct rb_js_options {
     bool (*is_replicated)(void *ctx, uint64_t group);
     void *ctx;
     /**
-     * The homes of other servers, which may have other replicas of streams (group/peers.h); lives
+     * The homes of other servers, which may have other replicas of streams (replica/peers.h); lives
      * until the log is open. The home sets log, disk, budget, pools, env and text_log, and the
      * incarnation if that is 0. NULL: there are none.
      */
@@ -240,7 +240,7 @@ struct rb_js {
     void (*settled)(struct rb_js_assignment *assignment);
     /** A replica took the lead of its stream: rb_js_assign_led(). */
     void (*took_lead)(struct rb_js_stream *stream);
-    /* drawn when the log was made (group/peers.h); 0: not known yet, or the server is in no
+    /* drawn when the log was made (replica/peers.h); 0: not known yet, or the server is in no
      * cluster */
     uint64_t incarnation;
     uint64_t node; /* this server, as groups know it; likewise */

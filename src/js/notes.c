@@ -5,8 +5,8 @@
 
 #include <string.h>
 
-#include "js/group/peers.h"
 #include "js/js.h"
+#include "js/replica/peers.h"
 
 #define WAITING_BYTES_MAX (UINT64_C(8) << 20)
 

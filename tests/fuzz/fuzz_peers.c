@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "homes.h"
-#include "js/group/frame.h"
+#include "js/replica/frame.h"
 #include "ringbus/check.h"
 
 #define HOMES 3

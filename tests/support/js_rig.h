@@ -5,9 +5,9 @@
 
 #include "core/account/account.h"
 #include "core/core.h"
-#include "js/group/peers.h"
 #include "js/js.h"
 #include "js/meta/meta.h"
+#include "js/replica/peers.h"
 #include "js/stream/stream.h"
 
 #define JS_RIG_LISTENERS 16

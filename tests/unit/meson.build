@@ -141,8 +141,10 @@ unit_tests = {
     'js_archive': [lib_js, files('../support/old_archive.c')],
   },
   'js/group': {
-    'js_frame': [lib_js, []],
     'js_group': [lib_js, files('../support/log_rig.c')],
+  },
+  'js/replica': {
+    'js_frame': [lib_js, []],
     'js_replica': [voters_world, []],
   },
   'js/stream': {

@@ -12,8 +12,8 @@
 #include "base/steps.h"
 #include "js/api/api_inside.h"
 #include "js/control/control.h"
-#include "js/group/peers.h"
 #include "js/meta/meta.h"
+#include "js/replica/peers.h"
 
 #define LOOK_NS UINT64_C(250000000)
 #define LOOKS_MAX 4096u    /* streams at a time */

@@ -6,7 +6,6 @@
 
 #include "base/steps.h"
 #include "js/control/gather_inside.h"
-#include "js/group/replica.h"
 #include "js/meta/assign.h"
 
 #define INFO_STEPS 8u

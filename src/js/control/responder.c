@@ -24,7 +24,6 @@
 
 #include "js/control/control_inside.h"
 #include "js/control/gather_inside.h"
-#include "js/group/replica.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
 

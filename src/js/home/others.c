@@ -1,15 +1,15 @@
 /* others.c - what a home has to do with the homes of other servers, which have other replicas of its
- * streams: group/peers.h says in which order.
+ * streams: replica/peers.h says in which order.
  *
  * Frames are taken from when the log is open until all groups have ended. Then the log is closed,
  * and nothing may read it for a follower any more.
  */
 #include "core/replication.h"
-#include "js/group/peers.h"
-#include "js/group/replica.h"
 #include "js/home/home_inside.h"
 #include "js/meta/assignment.h"
 #include "js/meta/meta.h"
+#include "js/replica/peers.h"
+#include "js/replica/replica.h"
 #include "js/snapshot/snapshots.h"
 #include "js/stream/stream_inside.h"
 

@@ -13,8 +13,8 @@
 
 #include "js/group/saved.h"
 #include "js/group/stage.h"
-#include "js/group/replica.h"
 #include "js/home/home_inside.h"
+#include "js/replica/replica.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 

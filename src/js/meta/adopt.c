@@ -10,11 +10,11 @@
  * 3. A note may be lost. Streams without a record are told of in each round. */
 #include <string.h>
 
-#include "js/group/peers.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/claims.h"
 #include "js/meta/meta_inside.h"
 #include "js/meta/place.h"
+#include "js/replica/peers.h"
 
 #define LOOKED_MAX 1000u
 #define ARENA_BYTES 4096

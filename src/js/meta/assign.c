@@ -18,11 +18,11 @@
 
 #include <stdio.h>
 
-#include "js/group/peers.h"
-#include "js/group/replica.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
 #include "js/meta/place.h"
+#include "js/replica/peers.h"
+#include "js/replica/replica.h"
 #include "ringbus/check.h"
 
 #define MS_NS UINT64_C(1000000)

@@ -12,8 +12,8 @@
  * 3. A copy that starts while its original is down meets no refusal. It counts as an old backup. */
 #include <stdio.h>
 
-#include "js/group/peers.h"
 #include "js/meta/meta_inside.h"
+#include "js/replica/peers.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define ACCEPTED_NS (2 * SECOND_NS)   /* for a heartbeat, and for each home's tick after it */

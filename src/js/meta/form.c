@@ -8,8 +8,8 @@
  *    its own holds nothing (found.c). Other clusters that meet stay apart. */
 #include <stdio.h>
 
-#include "js/group/peers.h"
 #include "js/meta/meta_inside.h"
+#include "js/replica/peers.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 

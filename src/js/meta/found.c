@@ -17,8 +17,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "js/group/peers.h"
 #include "js/meta/meta_inside.h"
+#include "js/replica/peers.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define ALONE_NS (3 * SECOND_NS)

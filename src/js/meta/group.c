@@ -19,9 +19,9 @@
  *    could help to elect a leader that lacks records. */
 #include <stdlib.h>
 
-#include "js/group/peers.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
+#include "js/replica/peers.h"
 #include "js/stream/publish.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"

@@ -2,8 +2,8 @@
  *
  *   READS --there is a record, or none--> KNOWN --join()--> WRITES, twice --durable--> KNOWN */
 #include "js/group/group.h"
-#include "js/group/peers.h"
 #include "js/meta/meta_inside.h"
+#include "js/replica/peers.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 

@@ -9,9 +9,9 @@
  *
  * A member is removed when all that are to stay have everything that was committed when the last of
  * them had joined. So what was acknowledged by then is on each of them. */
-#include "js/group/replica.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
+#include "js/replica/replica.h"
 
 #define MS_NS UINT64_C(1000000)
 #define SOON_NS (20 * MS_NS)

@@ -9,8 +9,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "js/group/peers.h"
 #include "js/meta/meta_inside.h"
+#include "js/replica/peers.h"
 
 #define MOVE_NS UINT64_C(5000000000)
 #define GONE_NS UINT64_C(10000000000)

@@ -7,10 +7,10 @@
  *       the lead is lost: the same for all, done(RB_ERR_LEADER) */
 #include "js/meta/meta.h"
 
-#include "js/group/peers.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/claims.h"
 #include "js/meta/meta_inside.h"
+#include "js/replica/peers.h"
 #include "ringbus/check.h"
 
 #define ARENA_BYTES 1024

@@ -38,7 +38,7 @@ struct rb_js_server {
     uint32_t streams;    /* with a replica there, also those with one */
     uint32_t incomplete; /* groups that it leads and that lack a current follower */
     uint64_t counted_ns; /* when this server last proposed a change of those two; core's clock */
-    /** What each home drew when its log was made (group/peers.h). */
+    /** What each home drew when its log was made (replica/peers.h). */
     uint32_t home_count;
     uint64_t incarnations[RB_SHARDS_MAX];
 };

@@ -25,9 +25,9 @@
  * anew, and of records that replaced each other meanwhile homes see the last. */
 #pragma once
 
-#include "js/group/replica.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
+#include "js/replica/replica.h"
 #include "js/stream/stream.h"
 
 #define RB_JS_ALL_HOMES UINT32_MAX

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "js/doc/doc.h"
-#include "js/group/replica.h"
+#include "js/replica/replica.h"
 #include "ringbus/check.h"
 
 #define TAGS_MAX 32u /* that are named in an error */

@@ -14,9 +14,9 @@
  *    may have begun: its leader has answered, or the server was heard of with that disk since the record. */
 #include <string.h>
 
-#include "js/group/replica.h"
 #include "js/meta/meta_inside.h"
 #include "js/meta/place.h"
+#include "js/replica/replica.h"
 
 #define LOOKED_MAX 1000u
 #define REPLACED_MAX 32u /* each of them copies a stream */

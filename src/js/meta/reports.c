@@ -10,8 +10,8 @@
  * 1. The first two say which record they are about, and are repeated until another one came. So they may be lost.
  * 2. A server is in `dropping` from the record that takes its replica away until it has reported. A deleted
  *    stream is forgotten when nobody is left there. */
-#include "js/group/peers.h"
 #include "js/meta/meta_inside.h"
+#include "js/replica/peers.h"
 #include "js/stream/stream_inside.h"
 
 #define ARENA_BYTES 1024

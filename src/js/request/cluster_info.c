@@ -7,9 +7,9 @@
 
 #include "core/account/account.h"
 #include "js/consumer/consumer.h"
-#include "js/group/replica.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
+#include "js/replica/replica.h"
 #include "js/request/documents.h"
 #include "proto/node_hash.h"
 

@@ -6,7 +6,7 @@
 
 #include "core/account/account.h"
 #include "js/doc/duration.h"
-#include "js/group/replica.h"
+#include "js/replica/replica.h"
 #include "js/meta/meta.h"
 #include "js/request/documents.h"
 

@@ -15,7 +15,7 @@
 
 #include "base/chore.h"
 #include "base/wheel.h"
-#include "js/group/replica.h"
+#include "js/replica/replica.h"
 #include "js/request/documents.h"
 #include "js/stream/barrier.h"
 

@@ -4,8 +4,8 @@
 #pragma once
 
 #include "base/list.h"
-#include "js/group/replica.h"
 #include "js/js.h"
+#include "js/replica/replica.h"
 #include "js/snapshot/snapshots.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/msgview.h"

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "js/group/peers.h"
+#include "js/replica/peers.h"
 #include "js/snapshot/inside.h"
 
 #define NAME(receiving)                                                                            \

@@ -11,7 +11,7 @@
 
 #include <string.h>
 
-#include "js/group/peers.h"
+#include "js/replica/peers.h"
 #include "js/snapshot/inside.h"
 
 #define TEXT_HEAD_BYTES 16u

@@ -10,7 +10,7 @@
  */
 #include <string.h>
 
-#include "js/group/peers.h"
+#include "js/replica/peers.h"
 #include "js/snapshot/inside.h"
 
 static struct sending *find(const struct rb_js *js, uint64_t number)

@@ -1,7 +1,7 @@
 /* snapshots.c - a home's snapshots: turns, frames, the end. */
 #include "js/snapshot/snapshots.h"
 
-#include "js/group/peers.h"
+#include "js/replica/peers.h"
 #include "js/snapshot/inside.h"
 
 enum rb_err rb_js_snapshots_create(struct rb_js *js)

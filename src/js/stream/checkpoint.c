@@ -13,7 +13,7 @@
  * (msgstore.h, rule 3), so a stream that pins the log is checkpointed twice.
  */
 #include "base/steps.h"
-#include "js/group/replica.h"
+#include "js/replica/replica.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/msgview.h"
 

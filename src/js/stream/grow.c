@@ -20,7 +20,7 @@
 #include <string.h>
 
 #include "js/consumer/consumer.h"
-#include "js/group/replica.h"
+#include "js/replica/replica.h"
 #include "js/stream/stream_inside.h"
 
 #define CHECKPOINTS_MAX 4u /* two are needed */

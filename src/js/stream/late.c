@@ -19,7 +19,7 @@
  */
 #include <stdio.h>
 
-#include "js/group/replica.h"
+#include "js/replica/replica.h"
 #include "js/stream/stream_inside.h"
 
 #define LATE_NS UINT64_C(5000000000)

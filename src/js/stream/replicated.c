@@ -8,8 +8,8 @@
  */
 #include <string.h>
 
-#include "js/group/peers.h"
-#include "js/group/replica.h"
+#include "js/replica/peers.h"
+#include "js/replica/replica.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/msgmend.h"
 

@@ -12,7 +12,7 @@
  * commands of another leader find nothing of this one.
  */
 #include "js/consumer/consumer.h"
-#include "js/group/replica.h"
+#include "js/replica/replica.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 

@@ -334,7 +334,7 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
 RB_MUST_CHECK bool rb_js_stream_set_origin(struct rb_js_stream *stream, struct rb_slice replica);
 /** Call when the store reported damage: if it lost messages, a snapshot takes its place. */
 void rb_js_stream_look_at_replica(struct rb_js_stream *stream);
-/** Which home of each server has its replicas (group/peers.h). */
+/** Which home of each server has its replicas (replica/peers.h). */
 uint64_t rb_js_stream_home_key(const struct rb_js_stream *stream);
 #define RB_JS_REPLICA_BYTES (8 + RB_RAFT_MEMBERS_BYTES)
 /** Writes that part of the record; returns its length. `first` may be NULL. */

@@ -16,8 +16,8 @@
 
 #include "cluster/members.h"
 #include "core/replication.h"
-#include "js/group/peers.h"
 #include "js/meta/meta.h"
+#include "js/replica/peers.h"
 #include "ringbus/check.h"
 #include "storage/log/wal.h"
 

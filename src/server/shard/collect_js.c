@@ -2,7 +2,6 @@
 #include <stdlib.h>
 
 #include "base/steps.h"
-#include "js/group/replica.h"
 #include "js/meta/assignment.h"
 #include "js/request/documents.h"
 #include "js/source/source.h"

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "js/group/replica.h"
+#include "js/replica/replica.h"
 #include "log_pages.h"
 #include "ringbus/check.h"
 #include "storage/disk/sim.h"

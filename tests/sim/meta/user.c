@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "js/group/replica.h"
+#include "js/replica/replica.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 #include "world.h"

@@ -3,8 +3,8 @@
 #pragma once
 
 #include "digest.h"
-#include "js/group/peers.h"
-#include "js/group/replica.h"
+#include "js/replica/peers.h"
+#include "js/replica/replica.h"
 #include "js_lanes.h"
 
 #define HOMES_MAX 5

@@ -9,9 +9,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "js/group/replica.h"
 #include "js/meta/assignment.h"
 #include "js/meta/meta.h"
+#include "js/replica/replica.h"
 #include "js/stream/stream.h"
 #include "server/jetstream/jetstream.h"
 #include "world.h"

@@ -2,8 +2,8 @@
  * delay and break, and the checker (tests/sim/README.md). */
 #pragma once
 
-#include "js/group/peers.h"
-#include "js/group/replica.h"
+#include "js/replica/peers.h"
+#include "js/replica/replica.h"
 #include "seed.h"
 #include "storage/disk/sim.h"
 #include "storage/log/wal.h"

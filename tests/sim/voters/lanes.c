@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "js/group/frame.h"
+#include "js/replica/frame.h"
 #include "ringbus/check.h"
 #include "homes.h"
 

@@ -10,8 +10,8 @@
 
 #include "core/deliver/deliver.h"
 #include "js/control/control.h"
-#include "js/group/replica.h"
 #include "js/meta/meta.h"
+#include "js/replica/replica.h"
 #include "servers_rig.h"
 
 #define SERVERS 3

@@ -10,7 +10,6 @@
 #include <cmocka.h>
 
 #include "js/group/group.h"
-#include "js/group/replica.h"
 #include "js/js.h"
 #include "log_rig.h"
 

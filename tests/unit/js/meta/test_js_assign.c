@@ -8,10 +8,10 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/group/peers.h"
-#include "js/group/replica.h"
 #include "js/meta/assign.h"
 #include "js/meta/place.h"
+#include "js/replica/peers.h"
+#include "js/replica/replica.h"
 #include "js/stream/stream_inside.h"
 #include "js_rig.h"
 

@@ -7,8 +7,8 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/group/replica.h"
 #include "js/meta/place.h"
+#include "js/replica/replica.h"
 
 #define SERVERS 5
 #define GIB (INT64_C(1) << 30)

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/group/replica.h"
+#include "js/replica/replica.h"
 #include "servers_ask.h"
 
 #define SERVERS 3

@@ -6,9 +6,9 @@
  * 2. A command is applied when it is committed and durable here. So a checkpoint never has more than
  *    the log, and a leader's slow disk delays its own group only until the lead is given away.
  * 3. Hooks and done() run outside of steps. They may propose, and may stop the group. */
-#include "js/group/replica.h"
+#include "js/replica/replica.h"
 
-#include "js/group/replica_inside.h"
+#include "js/replica/replica_inside.h"
 
 #define TURNS_MAX 64u    /* of raft, per turn */
 #define BATCHES_MAX 16u  /* proposals of RB_JS_MESSAGE_ENTRIES_MAX commands per turn */

@@ -6,7 +6,7 @@
  *    due: the record itself moves this log on, and two idle homes would answer each other for ever.
  * 3. When another home's log was replaced, or its groups have drawn new incarnations, the record is
  *    written in any case: the old one would accuse that home once more. */
-#include "js/group/replica_inside.h"
+#include "js/replica/replica_inside.h"
 
 #define VERSION 1u
 #define REMOTE_BYTES 40u

@@ -5,10 +5,10 @@
 
 #include "base/map.h"
 #include "base/wheel.h"
-#include "js/group/frame.h"
 #include "js/group/engine.h"
-#include "js/group/peers.h"
-#include "js/group/replica.h"
+#include "js/replica/frame.h"
+#include "js/replica/peers.h"
+#include "js/replica/replica.h"
 
 #define RB_JS_MARKS_MAX 8u
 #define RB_JS_OWN_BODY_MAX (4 + 2 * RB_JS_MEMBERS_MAX * 17) /* of an entry that raft makes */

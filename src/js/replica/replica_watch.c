@@ -4,7 +4,7 @@
  * answer as the member that it was is either away, or has lost its votes with its disk. */
 #include <stdio.h>
 
-#include "js/group/replica_inside.h"
+#include "js/replica/replica_inside.h"
 
 #define ELECTIONS_FIRST 10u /* before the first line */
 #define ELECTIONS_NEXT 60u

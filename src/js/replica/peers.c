@@ -9,13 +9,13 @@
  * 4. A log only grows while it lives, also from one start to the next. A home that hears that its log
  *    went further in an earlier session than it did when it was opened has lost what it confirmed (an
  *    old backup, a clone): its groups draw new incarnations. */
-#include "js/group/peers.h"
+#include "js/replica/peers.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 
 #include "base/chore.h"
-#include "js/group/replica_inside.h"
+#include "js/replica/replica_inside.h"
 
 #define HEARTBEAT_NS UINT64_C(100000000)
 #define ELECTION_NS UINT64_C(1000000000)

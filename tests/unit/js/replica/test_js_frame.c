@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "js/group/command.h"
-#include "js/group/frame.h"
+#include "js/replica/frame.h"
 
 static struct rb_js_message message;
 static uint8_t bytes[4096];

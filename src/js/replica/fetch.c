@@ -4,7 +4,7 @@
  * A home has a few readers. Each has consecutive entries of one group, which stay until another group
  * needs the reader. A group that finds no free reader joins a queue. The home gives it a turn when a
  * reader is free, because a quiet group has no timer and receives no messages. */
-#include "js/group/replica_inside.h"
+#include "js/replica/replica_inside.h"
 
 #define READ_BYTES (256u << 10)
 #define READ_BYTES_MAX (RB_WAL_BODY_MAX + (64u << 10))

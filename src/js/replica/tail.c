@@ -10,7 +10,7 @@
  *    as tail_bytes allows. Beyond that, durable entries are read from the log (fetch.c), also those
  *    that are not applied yet.
  */
-#include "js/group/replica_inside.h"
+#include "js/replica/replica_inside.h"
 
 #define GROUP_BYTES_MAX (4u << 20) /* kept for followers that are behind, per group */
 #define SPAN_READ 256u             /* entries of one message that are to be read */

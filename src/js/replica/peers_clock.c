@@ -6,7 +6,7 @@
  *    nothing expires early. The own clock counts as long as it is within a second of that.
  * 3. A frame that was long on its way shows a clock as behind. So a later time counts at once, an
  *    earlier one when frames have said so for a second. */
-#include "js/group/replica_inside.h"
+#include "js/replica/replica_inside.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define JITTER_NS INT64_C(250000000)

@@ -24,7 +24,7 @@
  *   112    payload: messages
  *
  * Checksums are XXH3-64. */
-#include "js/group/frame.h"
+#include "js/replica/frame.h"
 
 #include "js/group/command.h"
 #include "ringbus/check.h"

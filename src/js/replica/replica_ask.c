@@ -1,5 +1,5 @@
 /* replica_ask.c - what the owner of a group asks of it: who leads, members, reads, snapshots. */
-#include "js/group/replica_inside.h"
+#include "js/replica/replica_inside.h"
 
 /* A member with a hole waits so long before it campaigns, and twice as long after each lead in vain. */
 #define YIELD_ELECTIONS UINT64_C(3)

@@ -1,6 +1,6 @@
 /* peers_receive.c - takes the frames of other homes apart. What is malformed is named in the log and
  * dropped; the groups go on as if it had been lost. */
-#include "js/group/replica_inside.h"
+#include "js/replica/replica_inside.h"
 
 /* Longest message in pieces: one entry, as long as a log may take them. */
 #define LONG_MAX (RB_WAL_BODY_MAX + RB_JS_MESSAGE_BYTES + RB_JS_MESSAGE_ENTRY_BYTES)

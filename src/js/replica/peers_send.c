@@ -9,7 +9,7 @@
  * 3. A message whose entries are being read holds back the later ones of its group, not of others.
  * 4. An entry that is longer than a frame goes alone, in pieces.
  * 5. Groups take turns on a full link, so one that catches up does not hold up the others. */
-#include "js/group/replica_inside.h"
+#include "js/replica/replica_inside.h"
 
 #define APPENDS_MAX 65536u
 #define VOTES_FIRST 4096u

@@ -18,7 +18,7 @@
  *    that began with one would lead alone.
  * 6. An entry that cannot be read, but whose index and term are known, costs no vote: raft's promises
  *    rest on those two. Otherwise one flipped bit in each of two logs would stop a group of three. */
-#include "js/group/replica_inside.h"
+#include "js/replica/replica_inside.h"
 
 #define READ_BYTES 8192u
 #define VERSION 1u
