@@ -99,6 +99,14 @@ void rb_raft_members_undo(struct rb_raft *raft, uint64_t now_ns)
     raft->members_index = 0; /* committed long ago: invariant 2 */
 }
 
+void rb_raft_members_revert(struct rb_raft_members *members)
+{
+    members->index = 0;
+    members->count = members->before_count;
+    memcpy(members->member, members->before, sizeof(members->before));
+    members->before_count = 0;
+}
+
 void rb_raft_members_get(const struct rb_raft *raft, struct rb_raft_members *ret_members)
 {
     ret_members->index = raft->members_index;

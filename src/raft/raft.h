@@ -271,6 +271,8 @@ RB_MUST_CHECK enum rb_err rb_raft_members_decode(struct rb_slice body,
 /** Writes such a body; returns its length. */
 size_t rb_raft_members_encode(const struct rb_raft_members *members,
                               uint8_t out[RB_RAFT_MEMBERS_BYTES]);
+/** Goes back to the list before the last change, which counts as from the start. */
+void rb_raft_members_revert(struct rb_raft_members *members);
 /** As of the last entry of the log, committed or not. A snapshot goes with the list that was
  * applied last instead. */
 void rb_raft_members_get(const struct rb_raft *raft, struct rb_raft_members *ret_members);

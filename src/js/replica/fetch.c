@@ -19,7 +19,7 @@ static bool has(const struct rb_js_reader *reader, uint64_t index)
 static bool is_free(const struct rb_js_reader *reader, uint64_t turn)
 {
     const struct rb_js_replica *owner = reader->replica;
-    bool kept = owner != NULL && owner->fetched && !rb_js_group_stopped(owner->group);
+    bool kept = owner != NULL && owner->tail.fetched && !rb_js_group_stopped(owner->group);
     return !reader->read.in_flight && reader->used_turn < turn && !kept;
 }
 
@@ -101,8 +101,8 @@ enum rb_err rb_js_fetch(struct rb_js_replica *r, uint64_t index,
     enum rb_err err = reader == NULL ? RB_ERR_FULL : begin(r, reader, index);
     if (err == RB_ERR_FULL || err == RB_ERR_MEMORY) {
         p->read_retry_ns = reader != NULL ? p->now_ns + RB_JS_GROUP_RETRY_NS : p->read_retry_ns;
-        if (rb_list_empty(&r->fetch_link)) {
-            rb_list_append(&p->fetch_waiters, &r->fetch_link);
+        if (rb_list_empty(&r->tail.fetch_link)) {
+            rb_list_append(&p->fetch_waiters, &r->tail.fetch_link);
         }
     }
     return err == RB_ERR_CORRUPT || err == RB_ERR_MISSING || err == RB_ERR_IO ? err : RB_ERR_BUSY;
@@ -116,7 +116,7 @@ void rb_js_fetch_wake(struct rb_js_peers *p)
     for (uint32_t i = 0; i < RB_JS_READERS_MAX && !rb_list_empty(&p->fetch_waiters); i++) {
         if (is_free(&p->readers[i], p->turn)) {
             struct rb_list *first = rb_list_pop(&p->fetch_waiters);
-            group_want_turn(RB_CONTAINER(first, struct rb_js_replica, fetch_link)->group);
+            group_want_turn(RB_CONTAINER(first, struct rb_js_replica, tail.fetch_link)->group);
         }
     }
 }
@@ -145,7 +145,7 @@ void rb_js_peers_was_read(struct rb_js_peers *p, struct rb_wal_read *read)
     reader->good = read->err == RB_OK && reader->replica != NULL;
     reader->used_turn = p->turn + 1; /* the next turn may send these entries to a follower */
     if (reader->replica != NULL && !rb_js_group_stopped(reader->replica->group)) {
-        reader->replica->fetched = true;
+        reader->replica->tail.fetched = true;
         group_want_turn(reader->replica->group);
     }
 }

@@ -11,22 +11,34 @@
 #define RB_JS_MESSAGE_ENTRY_BYTES 16u /* and its body */
 #define RB_JS_MESSAGE_ENTRIES_MAX 1024u
 
-/** What each frame says of its sender's home, and its messages. */
+/**
+ * What each frame says of its sender's home, and its messages.
+ *
+ * How home A learns that it runs on an old backup, or is a clone:
+ *
+ *   A, log 7                                               B
+ *   session 1     -- log 7, session 1, durable 90 ------>  notes (7, 1, 90), also on its disk
+ *   its disk is restored to position 40
+ *   session 2     -- log 7, session 2, found 40 -------->  40 < 90: keeps its note
+ *   90 > 40       <-- known_log 7, known_session 1, known 90 --
+ *   draws new incarnations
+ *                 -- anew, session 2, durable 45 ------->  notes (7, 2, 45)
+ *
+ * A home that lost its disk has another `log`, so nobody's note applies to it.
+ */
 struct rb_js_frame {
     uint64_t cluster;
     uint64_t session; /* random: another one after each start */
     uint64_t leads;   /* sum of rb_js_frame_mark() over the groups that the sender leads and the
                          receiver has, too */
-    uint64_t found, durable;       /* how far the sender's log went when it was opened, and goes */
-    uint64_t known, known_session; /* how far it knew the receiver's to go, and in which session */
-    /* the number that the sender drew when its log was made, and that of the log which it knew */
-    uint64_t log, known_log;
-    uint64_t wall_ns; /* the sender's own clock, to 1/256 s; 0: not told */
-    bool full;        /* no space for what makes a stream larger */
-    bool lame_duck;   /* the sender wants no leads */
-    bool parts;       /* the sender knows RB_COMMAND_BATCH_PART; 0.2.0 does not */
-    bool anew;        /* replaces what was known: the log went back, and the groups have drawn new
-                         incarnations */
+    uint64_t log;     /* the number that the sender drew when its log was made */
+    uint64_t found, durable; /* how far that log went when it was opened, and goes */
+    uint64_t known_log, known_session, known; /* the sender's note of the receiver's log */
+    uint64_t wall_ns;                         /* the sender's own clock, to 1/256 s; 0: not told */
+    bool full;                                /* no space for what makes a stream larger */
+    bool lame_duck;                           /* the sender wants no leads */
+    bool parts; /* the sender knows RB_COMMAND_BATCH_PART; 0.2.0 does not */
+    bool anew;  /* the sender knows that its log went back */
     /** A message that is longer than a frame comes in pieces, one after the other: `payload` is
      * `piece_at` bytes behind its beginning. `piece_total` 0: whole messages. */
     uint32_t piece_at, piece_total;

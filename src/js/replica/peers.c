@@ -20,7 +20,6 @@
 #define HEARTBEAT_NS UINT64_C(100000000)
 #define ELECTION_NS UINT64_C(1000000000)
 #define TAIL_BYTES (UINT64_C(64) << 20)
-#define ILL_NS UINT64_C(1000000000)
 #define PATIENCE_NS UINT64_C(600000000000)
 #define MOVES_MAX 64u /* leads given away per heartbeat */
 #define HOMES_MAX 1024u
@@ -57,7 +56,7 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
     rb_list_init(&p->ready);
     rb_list_init(&p->fetch_waiters);
     rb_pool_init(&p->appends, options->budget, sizeof(struct rb_js_append), 64);
-    p->now_ns = p->space_ns = rb_env_now(options->env);
+    p->now_ns = p->disk.free_ns = rb_env_now(options->env);
     rb_wheel_init(&p->wheel, p->now_ns);
     while (p->session == 0) {
         options->env->entropy(options->env->ctx, &p->session, sizeof(p->session));
@@ -119,9 +118,7 @@ static void set_remotes(struct rb_js_peers *p, struct rb_js_peer *node, uint32_t
         remotes[i] = (struct rb_js_remote){ .end = { node->node, i },
                                             .heard_ns = p->now_ns,
                                             .session = remotes[i].session,
-                                            .known = remotes[i].known,
-                                            .known_session = remotes[i].known_session,
-                                            .known_log = remotes[i].known_log };
+                                            .known = remotes[i].known };
         rb_list_init(&remotes[i].appends);
     }
     node->home_count = count;
@@ -229,7 +226,7 @@ static void tell_groups(struct rb_js_peers *p, uint64_t node, bool gone)
     for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
         bool follows = r->leader.node == node && r->role != RB_RAFT_LEADER;
         if (replica_runs(r) && (r->role == RB_RAFT_LEADER || follows)) {
-            (void)!rb_js_replica_step(
+            (void)rb_js_replica_step(
                 r, (struct rb_raft_event){ .kind = gone && follows ? RB_RAFT_GONE : RB_RAFT_WAKE });
             group_want_turn(r->group);
         }
@@ -265,7 +262,7 @@ void rb_js_peers_went_back(struct rb_js_peers *p)
             "backup, or a clone?): its replicas are compared with the others before they count");
     }
     for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
-        r->renews = true;
+        rb_js_replica_lose(r);
         group_want_turn(r->group);
     }
 }
@@ -323,10 +320,15 @@ static void receive(void *ctx, struct rb_home_id from, enum rb_channel channel,
     }
 }
 
+struct rb_js_replica *rb_js_peers_replica(struct rb_js_peers *p, uint64_t number)
+{
+    return rb_map_find(&p->groups, rb_js_frame_mark(number, 0),
+                       rb_slice_of(&number, sizeof(number)));
+}
+
 struct rb_js_group *rb_js_peers_group(struct rb_js_peers *peers, uint64_t number)
 {
-    const struct rb_js_replica *r = rb_map_find(&peers->groups, rb_js_frame_mark(number, 0),
-                                                rb_slice_of(&number, sizeof(number)));
+    const struct rb_js_replica *r = rb_js_peers_replica(peers, number);
     return r == NULL ? NULL : r->group;
 }
 
@@ -393,7 +395,6 @@ static void compare_leads(struct rb_js_peers *p, struct rb_js_remote *remote)
 /* Invariant 2. */
 static void watch(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    p->some_full = p->some_full || remote->full;
     remote->votes_full = remote->appends_full = false; /* only a frame dials a link again */
     if (remote->shares == 0) {
         return;
@@ -404,34 +405,6 @@ static void watch(struct rb_js_peers *p, struct rb_js_remote *remote)
         rb_js_peers_wake(p, remote->end.node);
     }
     compare_leads(p, remote);
-}
-
-static void look_at_log(struct rb_js_peers *p)
-{
-    struct rb_wal_stats stats;
-    rb_wal_stats(p->options.log, &stats);
-    p->durable = stats.durable > p->durable ? stats.durable : p->durable;
-    p->full = p->some_full = stats.full || p->spent;
-    p->tight = 2 * stats.file_count > stats.files_max;
-    p->space_ns = stats.full ? p->space_ns : p->now_ns;
-    bool stuck = stats.oldest_write_ns != 0 && stats.oldest_write_ns + ILL_NS < p->now_ns;
-    bool fails = stats.failure != RB_OK;
-    bool ill = fails || stuck || p->spent || p->space_ns + ILL_NS < p->now_ns;
-    if (fails && !p->fails && p->options.text_log != NULL) {
-        rb_log_err(
-            p->options.text_log,
-            "JetStream cluster: the log cannot be written (%s): other servers get the leads, "
-            "and the write is repeated until it succeeds",
-            rb_err_text(stats.failure));
-    } else if (ill != p->ill && !stats.stopped && (p->groups.count > 0 || p->fails) &&
-               p->options.text_log != NULL) {
-        rb_log_wrn(p->options.text_log, "JetStream cluster: the disk %s",
-                   !ill    ? "takes writes again"
-                   : stuck ? "has not ended a write for a second: other servers get the leads"
-                           : "is full: other servers that have room get the leads");
-    }
-    p->ill = ill;
-    p->fails = fails;
 }
 
 /* Invariant 3. */
@@ -450,10 +423,10 @@ static void give_leads_away(struct rb_js_peers *p)
 static void beat(struct rb_js_peers *p)
 {
     p->beat_ns = p->now_ns + p->options.heartbeat_ns;
-    look_at_log(p);
+    bool healthy = rb_js_disk_beat(p);
     rb_js_known_beat(p);
     rb_js_clocks_beat(p);
-    if (p->ill || p->lame_duck) {
+    if (!healthy || p->lame_duck) {
         give_leads_away(p);
     }
     if (p->sums_due) {
@@ -467,13 +440,6 @@ static void beat(struct rb_js_peers *p)
 }
 
 /* ---------------------------------------------------------------- the turn */
-
-void rb_js_peers_spent(struct rb_js_peers *p, bool spent)
-{
-    p->beat_ns =
-        spent && !p->spent ? 0 : p->beat_ns; /* publishers are refused until the lead moves */
-    p->spent = spent;
-}
 
 bool rb_js_peers_turn(struct rb_js_peers *p)
 {
@@ -557,7 +523,7 @@ uint32_t rb_js_peers_incomplete(struct rb_js_peers *p, uint64_t without)
     uint32_t at = 0;
     uint32_t count = 0;
     for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (replica_runs(r) && r->leads && r->number != without) {
+        if (replica_runs(r) && replica_leads(r) && r->number != without) {
             count += lacks_follower(r);
         }
         r->counted_commit = r->commit;

@@ -115,8 +115,7 @@ uint64_t rb_js_peers_group_turns(const struct rb_js_peers *peers);
 uint32_t rb_js_peers_incomplete(struct rb_js_peers *peers, uint64_t without);
 
 struct rb_js_peers_stats {
-    uint64_t frames_sent, frames_taken, frames_refused, messages_sent, messages_dropped,
-        entries_sent, reads, bytes_sent;
+    uint64_t frames_refused, reads;
     uint32_t groups;
 };
 void rb_js_peers_stats(const struct rb_js_peers *peers, struct rb_js_peers_stats *ret_stats);

@@ -30,9 +30,7 @@ static void decode_record(struct rb_js_peers *p, struct rb_slice body)
         }
         struct rb_js_remote *remote = rb_js_peers_add_remote(p, node, home);
         if (remote != NULL) {
-            remote->known_log = log;
-            remote->known_session = session;
-            remote->known = known;
+            remote->known = (struct rb_js_log_mark){ log, session, known };
         }
     }
 }
@@ -87,12 +85,12 @@ static void write_known(struct rb_js_peers *p)
     for (uint32_t i = 0; i < p->node_count; i++) {
         for (uint32_t home = 0; home < p->nodes[i].remote_count; home++) {
             const struct rb_js_remote *remote = &p->nodes[i].remotes[home];
-            if (remote->known != 0 && (size_t)(writer.end - writer.at) >= REMOTE_BYTES) {
+            if (remote->known.position != 0 && (size_t)(writer.end - writer.at) >= REMOTE_BYTES) {
                 rb_write_u64(&writer, p->nodes[i].node);
                 rb_write_u64(&writer, home);
-                rb_write_u64(&writer, remote->known_log);
-                rb_write_u64(&writer, remote->known_session);
-                rb_write_u64(&writer, remote->known);
+                rb_write_u64(&writer, remote->known.log);
+                rb_write_u64(&writer, remote->known.session);
+                rb_write_u64(&writer, remote->known.position);
             }
         }
     }

@@ -15,8 +15,7 @@ static void refuse(struct rb_js_peers *p, struct rb_home_id from, const char *wh
 static void dispatch_message(struct rb_js_peers *p, const struct rb_js_remote *remote)
 {
     struct rb_js_message *message = &p->received;
-    struct rb_js_replica *r = rb_map_find(&p->groups, rb_js_frame_mark(message->group, 0),
-                                          rb_slice_of(&message->group, sizeof(message->group)));
+    struct rb_js_replica *r = rb_js_peers_replica(p, message->group);
     message->raft.from.node = remote->end.node;
     message->raft.to.node = p->options.node;
     if (r != NULL) {
@@ -74,26 +73,63 @@ static void join_piece(struct rb_js_peers *p, struct rb_js_remote *remote,
     }
 }
 
-/* What the frame says of its sender, before any of its messages counts: another home may know that
- * this log has gone back. */
+/* True if the log of `heard` was opened in another session with less than it had then (frame.h). */
+static bool went_back(struct rb_js_log_mark heard, struct rb_js_log_mark opened)
+{
+    return heard.log == opened.log && heard.session != opened.session &&
+           heard.position > opened.position;
+}
+
+/* What a frame says of its sender's log, compared with what this home knew. */
+enum log_news {
+    LOG_OTHER,    /* first contact, or the sender lost its disk: its replicas are new ones anyway */
+    LOG_SAME,     /* the session goes on */
+    LOG_REOPENED, /* a restart that lost nothing */
+    LOG_WENT_BACK, /* an old backup or a clone, and the sender does not know yet */
+    LOG_RENEWED,   /* the same, but it knows, and its replicas have drawn new incarnations */
+};
+
+static enum log_news compare_log(struct rb_js_log_mark known, const struct rb_js_frame *frame)
+{
+    if (frame->log != known.log) {
+        return LOG_OTHER;
+    }
+    if (frame->session == known.session) {
+        return LOG_SAME;
+    }
+    if (frame->found >= known.position) {
+        return LOG_REOPENED;
+    }
+    return frame->anew ? LOG_RENEWED : LOG_WENT_BACK;
+}
+
+static void note_log(struct rb_js_peers *p, struct rb_js_remote *remote,
+                     const struct rb_js_frame *frame)
+{
+    struct rb_js_log_mark opened = { frame->log, frame->session, frame->found };
+    enum log_news news = compare_log(remote->known, frame);
+    rb_assert(went_back(remote->known, opened) == (news == LOG_WENT_BACK || news == LOG_RENEWED));
+    if (news != LOG_WENT_BACK) {
+        p->known.grew = p->known.grew || frame->durable > remote->known.position;
+        p->known.replaced = p->known.replaced || news == LOG_OTHER || news == LOG_RENEWED;
+        remote->known = (struct rb_js_log_mark){ frame->log, frame->session, frame->durable };
+    }
+    /* This home's frames tell the sender of its loss until it knows, and in no other case. */
+    rb_assert(went_back(remote->known, opened) == (news == LOG_WENT_BACK));
+}
+
+/* What the frame says of both homes, before any of its messages counts. */
 static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
                         const struct rb_js_frame *frame)
 {
+    struct rb_js_log_mark heard = { frame->known_log, frame->known_session, frame->known };
+    struct rb_js_log_mark opened = { p->options.incarnation, p->session, p->found };
     bool restarted = remote->session != 0 && remote->session != frame->session;
     remote->heard_ns = p->now_ns;
     remote->session = frame->session;
-    if (frame->anew || frame->log != remote->known_log || frame->session == remote->known_session ||
-        frame->found >= remote->known) {
-        p->known.grew = p->known.grew || frame->durable > remote->known;
-        p->known.replaced =
-            p->known.replaced || frame->log != remote->known_log ||
-            (frame->session != remote->known_session && frame->found < remote->known);
-        remote->known = frame->durable;
-        remote->known_session = frame->session;
-        remote->known_log = frame->log;
-    }
+    note_log(p, remote, frame);
     remote->told_leads = frame->leads;
-    p->some_full = p->some_full || frame->full;
+    p->full_remotes = p->full_remotes - remote->full + frame->full;
     remote->full = frame->full;
     remote->lame_duck = frame->lame_duck;
     remote->lacks_parts = !frame->parts;
@@ -101,8 +137,7 @@ static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
         rb_js_peers_wake(p, remote->end.node);
     }
     remote->silent = false;
-    if (frame->known_log == p->options.incarnation && frame->known_session != p->session &&
-        frame->known > p->found && !p->went_back) {
+    if (went_back(heard, opened) && !p->went_back) {
         rb_js_peers_complain(p,
                              "shard %u of server %.8s has heard of batch %llu of this log, which "
                              "ended with batch %llu when it was opened",
@@ -136,7 +171,6 @@ void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_
     if (remote == NULL || !p->known.is_read) {
         return; /* it has just gone, or no group runs yet */
     }
-    p->stats.frames_taken++;
     if (frame.wall_ns != 0) {
         rb_js_clock_note(p, clock, frame.wall_ns);
     }

@@ -32,41 +32,28 @@ static bool grow_votes(struct rb_js_peers *p, struct rb_js_remote *remote)
     return true;
 }
 
-static bool add_vote(struct rb_js_peers *p, struct rb_js_remote *remote, uint64_t group,
-                     const struct rb_raft_message *message)
-{
-    if (remote->votes_cap - remote->votes_bytes < RB_JS_MESSAGE_BYTES && !grow_votes(p, remote)) {
-        return false;
-    }
-    struct rb_writer writer =
-        rb_writer_over(remote->votes + remote->votes_bytes, RB_JS_MESSAGE_BYTES);
-    rb_js_message_write(&writer, group, message);
-    remote->votes_bytes += RB_JS_MESSAGE_BYTES;
-    return true;
-}
-
-static bool add_append(struct rb_js_peers *p, struct rb_js_remote *remote, struct rb_js_replica *r,
-                       const struct rb_raft_message *message)
-{
-    struct rb_js_append *append =
-        p->appends.used_count >= APPENDS_MAX ? NULL : rb_pool_acquire(&p->appends);
-    if (append == NULL) {
-        return false;
-    }
-    *append = (struct rb_js_append){ .replica = r, .message = *message };
-    rb_list_append(&remote->appends, &append->link);
-    return true;
-}
-
+/* Without a link or memory the message is lost. */
 void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *r,
                       const struct rb_raft_message *message)
 {
     struct rb_js_remote *remote = rb_js_peers_remote(p, r->home_key, message->to.node);
-    bool queued = remote != NULL &&
-                  (message->kind == RB_RAFT_APPEND ? add_append(p, remote, r, message)
-                                                   : add_vote(p, remote, r->number, message));
-    p->stats.messages_sent += queued;
-    p->stats.messages_dropped += !queued;
+    if (remote == NULL) {
+        return;
+    }
+    if (message->kind == RB_RAFT_APPEND) {
+        struct rb_js_append *append =
+            p->appends.used_count >= APPENDS_MAX ? NULL : rb_pool_acquire(&p->appends);
+        if (append != NULL) {
+            *append = (struct rb_js_append){ .replica = r, .message = *message };
+            rb_list_append(&remote->appends, &append->link);
+        }
+    } else if (remote->votes_cap - remote->votes_bytes >= RB_JS_MESSAGE_BYTES ||
+               grow_votes(p, remote)) {
+        struct rb_writer writer =
+            rb_writer_over(remote->votes + remote->votes_bytes, RB_JS_MESSAGE_BYTES);
+        rb_js_message_write(&writer, r->number, message);
+        remote->votes_bytes += RB_JS_MESSAGE_BYTES;
+    }
 }
 
 static void drop_append(struct rb_js_peers *p, struct rb_js_append *append)
@@ -89,11 +76,11 @@ static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_remote *remote
     frame.leads = remote->leads;
     frame.found = p->found;
     frame.durable = p->durable;
-    frame.known = remote->known;
-    frame.known_session = remote->known_session;
+    frame.known = remote->known.position;
+    frame.known_session = remote->known.session;
     frame.log = p->options.incarnation;
-    frame.known_log = remote->known_log;
-    frame.full = p->full;
+    frame.known_log = remote->known.log;
+    frame.full = p->disk.space != RB_JS_DISK_FREE;
     frame.lame_duck = p->lame_duck;
     frame.anew = p->went_back;
     frame.parts = true;
@@ -101,10 +88,6 @@ static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_remote *remote
     struct rb_slice parts[2] = { rb_slice_of(head, sizeof(head)), frame.payload };
     enum rb_err err = p->options.replication.send(p->options.replication.ctx, remote->end, channel,
                                                   parts, frame.payload.len > 0 ? 2 : 1);
-    if (err == RB_OK) {
-        p->stats.frames_sent++;
-        p->stats.bytes_sent += sizeof(head) + frame.payload.len;
-    }
     /* The first frame makes its link. It waits for that, or a new group would wait for a timer. */
     return err == RB_ERR_STALE && !remote->silent ? RB_ERR_FULL : err;
 }
@@ -200,7 +183,6 @@ static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *mes
     }
     part.commit_index = r->commit;
     rb_js_message_write(&head, r->number, &part);
-    r->peers->stats.entries_sent += part.entry_count;
     message->index += part.entry_count;
     message->entry_count -= part.entry_count;
     return result;
@@ -329,6 +311,8 @@ void rb_js_remote_clear(struct rb_js_peers *p, struct rb_js_remote *remote)
     while (!rb_list_empty(&remote->appends)) {
         drop_append(p, RB_CONTAINER(remote->appends.next, struct rb_js_append, link));
     }
+    p->full_remotes -= remote->full;
+    remote->full = false;
     free_out(p, remote);
     rb_free(p->options.budget, remote->votes, remote->votes_cap);
     rb_free(p->options.budget, remote->in, remote->in_bytes);

@@ -80,7 +80,7 @@ bool rb_js_replica_known(struct rb_wal *log, uint64_t group);
 RB_MUST_CHECK enum rb_err rb_js_replica_read_state(struct rb_wal *log, struct rb_wal_read *read,
                                                    uint64_t group, bool members);
 /** The member's incarnation in a record of its vote. */
-uint64_t rb_js_replica_incarnation(struct rb_slice vote);
+uint64_t rb_js_replica_incarnation(struct rb_slice body);
 /** True if that incarnation is the only one in a record of members, and the log has lost nothing. */
 bool rb_js_replica_only(struct rb_wal *log, const struct rb_wal_group_info *info,
                         struct rb_slice members, uint64_t incarnation);

@@ -1,14 +1,10 @@
-/* replica_ask.c - what the owner of a group asks of it: who leads, members, reads, snapshots. */
+/* replica_ask.c - what the owner of a group asks of it: who leads, members, reads. */
 #include "js/replica/replica_inside.h"
-
-/* A member with a hole waits so long before it campaigns, and twice as long after each lead in vain. */
-#define YIELD_ELECTIONS UINT64_C(3)
-#define RESIGNS_MAX 6u
 
 struct rb_js_group_status rb_js_replica_get_status(const struct rb_js_group *group)
 {
     const struct rb_js_replica *r = group->replica;
-    struct rb_js_group_status status = { .leads = r->leads && !rb_js_group_stopped(group),
+    struct rb_js_group_status status = { .leads = replica_leads(r),
                                          .self = r->self,
                                          .leader = r->leader,
                                          .term = r->term,
@@ -16,12 +12,12 @@ struct rb_js_group_status rb_js_replica_get_status(const struct rb_js_group *gro
                                          .told_commit_index = r->told_commit };
     if (replica_runs(r)) {
         struct rb_raft_status raft = rb_raft_status(r->raft);
-        status.voter = raft.voter && r->hole == 0;
+        status.voter = raft.voter && r->damage.hole == 0;
         status.quiet = raft.quiet;
         status.changing = raft.changing;
     }
     status.given_ns = r->given_term == r->term ? r->given_ns : 0;
-    status.damaged = r->damaged && rb_js_replica_is_damaged(r);
+    status.damaged = r->damage.in_state && rb_js_replica_is_damaged(r);
     return status;
 }
 
@@ -31,9 +27,9 @@ struct rb_js_replica_log rb_js_replica_log(const struct rb_js_group *group)
     if (r == NULL || !replica_runs(r)) {
         return (struct rb_js_replica_log){ .runs = false };
     }
-    uint64_t last = r->hole != 0 ? r->hole - 1 : group->last;
+    uint64_t last = r->damage.hole != 0 ? r->damage.hole - 1 : group->last;
     return (struct rb_js_replica_log){ .runs = true,
-                                       .has_state = !r->lacks_state,
+                                       .has_state = r->state == RB_JS_REPLICA_RUNNING,
                                        .role = r->role,
                                        .vote = r->vote,
                                        .first_index = rb_js_tail_base(r) + 1,
@@ -52,12 +48,12 @@ bool rb_js_replica_get_member(const struct rb_js_group *group, uint32_t i,
 static enum rb_err ask(struct rb_js_group *group, struct rb_raft_event event)
 {
     struct rb_js_replica *r = group->replica;
-    if (r == NULL || !r->leads) {
+    if (r == NULL || !replica_leads(r)) {
         return RB_ERR_LEADER;
     }
     bool adds_entry = event.kind == RB_RAFT_CHANGE || event.kind == RB_RAFT_REMOVE;
     if (adds_entry && group->unsent != NULL && replica_runs(r)) {
-        rb_js_replica_propose(r);
+        (void)rb_js_replica_propose(r);
     }
     if (!replica_runs(r) || (adds_entry && group->unsent != NULL)) {
         return RB_ERR_BUSY; /* commands in the queue know their indexes already */
@@ -67,26 +63,27 @@ static enum rb_err ask(struct rb_js_group *group, struct rb_raft_event event)
     return err == RB_ERR_STALE ? RB_ERR_LEADER : err;
 }
 
-/* Its incarnation is not known here: it says so when the first message reaches it. */
-enum rb_err rb_js_replica_add(struct rb_js_group *group, uint64_t node)
+/* After either change a learner may be promoted: the new one, or one in place of the removed member. */
+static enum rb_err add_or_remove(struct rb_js_group *group, enum rb_raft_event_kind kind,
+                                 uint64_t node)
 {
-    struct rb_raft_event event = { .kind = RB_RAFT_CHANGE, .member = { { node, 0 }, false } };
-    enum rb_err err = ask(group, event);
+    enum rb_err err =
+        ask(group, (struct rb_raft_event){ .kind = kind, .member = { { node, 0 }, false } });
     if (err == RB_OK) {
         group->replica->learner_count++;
     }
     return err;
 }
 
-/* A learner may take its place. */
+/* Its incarnation is not known here: it says so when the first message reaches it. */
+enum rb_err rb_js_replica_add(struct rb_js_group *group, uint64_t node)
+{
+    return add_or_remove(group, RB_RAFT_CHANGE, node);
+}
+
 enum rb_err rb_js_replica_remove(struct rb_js_group *group, uint64_t node)
 {
-    struct rb_raft_event event = { .kind = RB_RAFT_REMOVE, .member = { { node, 0 }, false } };
-    enum rb_err err = ask(group, event);
-    if (err == RB_OK) {
-        group->replica->learner_count++;
-    }
-    return err;
+    return add_or_remove(group, RB_RAFT_REMOVE, node);
 }
 
 enum rb_err rb_js_replica_set(struct rb_js_group *group, struct rb_raft_id id, bool voter)
@@ -122,6 +119,78 @@ bool rb_js_replica_can_spare(const struct rb_js_group *group, uint64_t node, uin
     return heard > others / 2;
 }
 
+bool rb_js_replica_has_old_member(const struct rb_js_group *group)
+{
+    const struct rb_js_replica *r = group->replica;
+    struct rb_raft_progress member;
+    for (uint32_t i = 0; r != NULL && replica_runs(r) && rb_raft_progress(r->raft, i, &member);
+         i++) {
+        const struct rb_js_remote *remote =
+            rb_js_peers_remote(r->peers, r->home_key, member.member.id.node);
+        if (remote != NULL && remote->lacks_parts) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_enough(const struct rb_js_replica *r)
+{
+    struct rb_raft_progress member;
+    uint32_t count = 0;
+    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
+        count += member.member.voter;
+    }
+    return r->voters_max != 0 && count >= r->voters_max;
+}
+
+/* The group goes quiet without a learner that does not answer. Nothing else would wake it for one whose
+ * server is there, and whose last answer was lost. */
+static void wake_for(struct rb_js_replica *r, const struct rb_raft_progress *learner)
+{
+    const struct rb_js_remote *remote =
+        rb_js_peers_remote(r->peers, r->home_key, learner->member.id.node);
+    if (learner->match_index < r->group->last && remote != NULL && !remote->silent) {
+        (void)rb_js_replica_step(r, (struct rb_raft_event){ .kind = RB_RAFT_WAKE });
+    }
+}
+
+/* Learners become voters as soon as raft allows it. A replica that lost something comes back as one. */
+void rb_js_replica_tend_members(struct rb_js_replica *r)
+{
+    struct rb_raft_progress member;
+    if (r->role != RB_RAFT_LEADER) {
+        r->returned = (struct rb_raft_id){ 0 }; /* by this member's next lead it may be a voter */
+    }
+    if (!replica_leads(r) || r->group->unsent != NULL) {
+        return; /* commands in the queue know their indexes already */
+    }
+    if (r->returned.node != 0) {
+        struct rb_raft_event event = { .kind = RB_RAFT_CHANGE, .member = { r->returned, false } };
+        r->learner_count +=
+            rb_js_replica_step(r, event) == RB_OK; /* else its next answer names it */
+        r->returned = (struct rb_raft_id){ 0 };
+    }
+    if (r->peers->now_ns < r->change_ns) {
+        return;
+    }
+    r->change_ns = r->peers->now_ns + r->peers->options.election_ns;
+    r->learner_count = 0;
+    for (uint32_t i = 0; !has_enough(r) && rb_raft_progress(r->raft, i, &member); i++) {
+        if (!member.member.voter) {
+            r->learner_count++;
+            member.member.voter = true;
+            struct rb_raft_event event = { .kind = RB_RAFT_CHANGE, .member = member.member };
+            if (rb_js_replica_step(r, event) == RB_OK) {
+                return;
+            }
+            wake_for(r, &member);
+        }
+    }
+}
+
+/* ---------------------------------------------------------------- the lead */
+
 /* The voter that has most, on a home that is there, stays and has space. */
 static uint64_t best_member(struct rb_js_replica *r)
 {
@@ -144,9 +213,9 @@ static uint64_t best_member(struct rb_js_replica *r)
 static enum rb_err transfer(struct rb_js_group *group, uint64_t node)
 {
     struct rb_js_replica *r = group->replica;
-    if (r != NULL && r->leads && replica_runs(r) && r->hooks.hand_over != NULL) {
+    if (r != NULL && replica_leads(r) && replica_runs(r) && r->hooks.hand_over != NULL) {
         r->hooks.hand_over(group->options.owner);
-        rb_js_replica_propose(r); /* raft takes none during the transfer */
+        (void)rb_js_replica_propose(r); /* raft takes none during the transfer */
     }
     return ask(group,
                (struct rb_raft_event){ .kind = RB_RAFT_TRANSFER, .member = { { node, 0 }, true } });
@@ -162,10 +231,10 @@ enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node)
     if (node == 0) {
         return RB_ERR_MISSING;
     }
-    if (r != NULL && r->leads && r->heir != 0) {
+    if (r != NULL && replica_leads(r) && r->heir != 0) {
         return RB_ERR_BUSY;
     }
-    if (!rb_js_group_find(group, node, &member) || !member.member.voter || !r->leads ||
+    if (!rb_js_group_find(group, node, &member) || !member.member.voter || !replica_leads(r) ||
         node == r->self.node || rb_raft_status(r->raft).transfers || r->hooks.withdraw == NULL ||
         !r->hooks.withdraw(group->options.owner)) {
         return transfer(group, node);
@@ -179,7 +248,7 @@ enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node)
 void rb_js_replica_pass_on(struct rb_js_replica *r)
 {
     uint64_t heir = r->heir;
-    if (heir != 0 && (!r->leads || r->peers->now_ns >= r->heir_ns)) {
+    if (heir != 0 && (!replica_leads(r) || r->peers->now_ns >= r->heir_ns)) {
         r->heir = 0;
         (void)transfer(r->group, heir);
     }
@@ -188,8 +257,8 @@ void rb_js_replica_pass_on(struct rb_js_replica *r)
 void rb_js_replica_campaign(struct rb_js_group *group)
 {
     if (group->replica != NULL && replica_runs(group->replica)) {
-        (void)!rb_js_replica_step(group->replica,
-                                  (struct rb_raft_event){ .kind = RB_RAFT_CAMPAIGN });
+        (void)rb_js_replica_step(group->replica,
+                                 (struct rb_raft_event){ .kind = RB_RAFT_CAMPAIGN });
         group_want_turn(group);
     }
 }
@@ -211,89 +280,11 @@ bool rb_js_replica_alone(const struct rb_js_group *group)
 
 void rb_js_replica_activate(struct rb_js_group *group)
 {
-    if (group->replica != NULL) {
-        group->replica->passive = false;
+    if (group->replica != NULL && group->replica->lead == RB_JS_LEAD_PASSIVE) {
+        rb_js_replica_set_lead(group->replica, RB_JS_LEAD_NONE);
     }
     if (rb_js_replica_alone(group)) {
         rb_js_replica_campaign(group);
-    }
-}
-
-/* ---------------------------------------------------------------- a state that lacks something */
-
-bool rb_js_replica_is_damaged(const struct rb_js_replica *r)
-{
-    return (r->damaged || r->hole != 0) && !rb_js_replica_alone(r->group);
-}
-
-void rb_js_replica_find_hole(struct rb_js_replica *r)
-{
-    const struct rb_js_group *group = r->group;
-    struct rb_wal_group_info info = { 0 };
-    uint8_t type;
-    (void)rb_wal_group(group->options.log, group->options.id, &info);
-    r->hole = r->resigns = 0;
-    for (uint64_t index = group->applied + 1;
-         info.lost_count > 0 && r->hole == 0 && index < r->tail.first; index++) {
-        r->hole = rb_wal_lost(group->options.log, group->options.id, index, &type) ? index : 0;
-    }
-    r->yield_ns = r->peers->now_ns + YIELD_ELECTIONS * r->peers->options.election_ns;
-}
-
-void rb_js_replica_mark_damaged(struct rb_js_group *group)
-{
-    if (group->replica != NULL && !group->replica->damaged) {
-        group->replica->damaged = true;
-        group_want_turn(group);
-    }
-}
-
-/* No transfer ends while the others lack the entry that this leader cannot read. They may elect one
- * of themselves, who replaces it; or each one's snapshot gets another past its hole. */
-static void resign(struct rb_js_replica *r)
-{
-    if (rb_js_replica_step(r, (struct rb_raft_event){ .kind = RB_RAFT_RESIGN }) == RB_OK) {
-        r->resigns += r->resigns < RESIGNS_MAX;
-        r->moves = 0;
-        r->yield_ns =
-            r->peers->now_ns + (YIELD_ELECTIONS << r->resigns) * r->peers->options.election_ns;
-        rb_js_peers_complain(r->peers,
-                             "group %llu is not served: entry %llu of its log is damaged here, and "
-                             "no other server takes the lead. If none has it, a rescue goes on "
-                             "without it and the later ones",
-                             (unsigned long long)r->number, (unsigned long long)r->hole);
-    }
-}
-
-void rb_js_replica_give_way(struct rb_js_replica *r)
-{
-    struct rb_raft_progress member;
-    uint32_t count = 0;
-    r->leads = false;
-    if (r->role != RB_RAFT_LEADER || r->peers->now_ns < r->change_ns) {
-        return;
-    }
-    r->change_ns = r->peers->now_ns + r->peers->options.election_ns;
-    while (rb_raft_progress(r->raft, count, &member)) {
-        count++;
-    }
-    if (r->hole != 0 && r->moves >= count) {
-        resign(r);
-        return;
-    }
-    for (uint32_t i = 0; i < count; i++) {
-        (void)rb_raft_progress(r->raft, r->moves++ % count, &member);
-        if (member.member.voter && member.member.id.node != r->self.node) {
-            struct rb_raft_event event = { .kind = RB_RAFT_TRANSFER, .member = member.member };
-            (void)!rb_js_replica_step(r, event);
-            break;
-        }
-    }
-    if (r->moves > 2 * count) {
-        rb_js_peers_complain(r->peers,
-                             "group %llu is not served: its state is damaged here, and no other "
-                             "server takes the lead",
-                             (unsigned long long)r->number);
     }
 }
 
@@ -317,7 +308,7 @@ uint64_t rb_js_replica_oldest(const struct rb_js_group *group)
 enum rb_err rb_js_replica_confirm_read(struct rb_js_group *group, struct rb_js_read *read)
 {
     struct rb_js_replica *r = group->replica;
-    if (r->leads && r->phase != RB_JS_REPLICA_RUN && !rb_js_group_stopped(group)) {
+    if (replica_leads(r) && r->opening != NULL) {
         /* it is the only member, and its group is changing to raft commit */
         read->done(read, RB_OK);
         return RB_OK;
@@ -329,114 +320,4 @@ enum rb_err rb_js_replica_confirm_read(struct rb_js_group *group, struct rb_js_r
         rb_list_append(&r->reads, &read->link);
     }
     return err;
-}
-
-/* ---------------------------------------------------------------- snapshots */
-
-enum rb_err rb_js_replica_point(const struct rb_js_group *group,
-                                struct rb_js_replica_point *ret_point)
-{
-    const struct rb_js_replica *r = group->replica;
-    if (r == NULL || !replica_runs(r) || r->lacks_state || rb_js_group_suspended(group)) {
-        return RB_ERR_BUSY;
-    }
-    struct rb_raft_members *members = &ret_point->members;
-    ret_point->index = group->applied;
-    ret_point->term = rb_js_tail_log.term(group->replica, group->applied);
-    rb_raft_members_get(r->raft, members);
-    if (members->index > group->applied) { /* the list before it is committed, and will do */
-        members->index = 0;
-        members->count = members->before_count;
-        memcpy(members->member, members->before, sizeof(members->before));
-        members->before_count = 0;
-    }
-    return RB_OK;
-}
-
-/* The snapshot has what own commands up to there did, if it was done at all. */
-static void end_covered(struct rb_js_replica *r)
-{
-    struct rb_js_group *group = r->group;
-    for (struct rb_list *at = group->pending.next, *next; at != &group->pending; at = next) {
-        struct rb_js_entry *entry = group_entry_of(at);
-        next = at->next;
-        if (entry->index != 0 && entry->index <= group->applied) {
-            rb_js_group_unlink(group, entry);
-            rb_list_append(&r->covered, at);
-        }
-    }
-}
-
-enum rb_err rb_js_replica_restorable(struct rb_js_group *group,
-                                     const struct rb_js_replica_point *point)
-{
-    struct rb_js_replica *r = group->replica;
-    if (r == NULL || !replica_runs(r) || rb_js_group_suspended(group)) {
-        return RB_ERR_BUSY;
-    }
-    if (r->role == RB_RAFT_LEADER || point->index < rb_js_tail_base(r) ||
-        (point->index <= group->applied &&
-         (!r->damaged || rb_js_tail_log.term(r, point->index) != point->term))) {
-        return RB_ERR_STALE;
-    }
-    return rb_js_replica_may_step(r) ? RB_OK : RB_ERR_MEMORY;
-}
-
-void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica_point *point)
-{
-    struct rb_js_replica *r = group->replica;
-    if (point->index > group->applied) {
-        enum rb_err err =
-            rb_js_replica_step(r, (struct rb_raft_event){ .kind = RB_RAFT_SNAPSHOT_READY,
-                                                          .index = point->index,
-                                                          .term = point->term,
-                                                          .members = &point->members });
-        rb_assert(err == RB_OK);
-    } /* else the log has all that follows, which is applied again */
-    group->applied = point->index;
-    group->committed = point->index > group->committed ? point->index : group->committed;
-    r->wants_snapshot = r->lacks_state = r->damaged = false;
-    r->moves = 0;
-    rb_js_replica_find_hole(r);
-    end_covered(r);
-    group_want_turn(group);
-}
-
-void rb_js_replica_keep(struct rb_js_group *group, uint64_t index)
-{
-    if (group->replica != NULL) {
-        group->replica->kept = index;
-    }
-}
-
-uint64_t rb_js_replica_trim_limit(const struct rb_js_group *group, uint64_t through)
-{
-    const struct rb_js_replica *r = group->replica;
-    struct rb_raft_progress member;
-    if (!replica_runs(r)) {
-        return 0; /* whether the log has all that it once had is not decided */
-    }
-    if (r->damaged && !r->peers->tight) {
-        return 0; /* a snapshot may be older than what is applied */
-    }
-    /* A snapshot may be ahead of the log. A log trimmed that far would refuse the records that wait. */
-    if (r->tail.install_index != 0) {
-        return 0;
-    }
-    if (r->tail.given < through) {
-        through = r->tail.given;
-    }
-    if (r->kept != 0 && r->kept < through && !r->peers->tight) {
-        through = r->kept;
-    }
-    if (r->role != RB_RAFT_LEADER || r->peers->tight) {
-        return through;
-    }
-    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
-        bool lives = member.heard_ns + r->peers->options.election_ns > r->peers->now_ns;
-        if (lives && member.match_index < through && member.member.id.node != r->self.node) {
-            through = member.match_index;
-        }
-    }
-    return through;
 }

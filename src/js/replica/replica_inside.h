@@ -1,6 +1,12 @@
-/* replica_inside.h - a group of several members and the home that has it, as the files of src/js/group
- * see them: replica.c (steps of raft, commands applied), replica_open.c, replica_ask.c, tail.c (the log
- * of the group), fetch.c (reads), peers.c, peers_send.c, peers_receive.c, peers_clock.c, peers_known.c. */
+/* replica_inside.h - a replica and the home that has it, as the files of this room see them.
+ *
+ *   replica.c         its states and its loop      peers.c          the home's turn and heartbeat
+ *   replica_step.c    one step of raft             peers_send.c     frames out
+ *   replica_open.c    how it begins                peers_receive.c  frames in
+ *   replica_damage.c  damage and snapshots         peers_disk.c     the health of the home's disk
+ *   replica_ask.c     the owner's requests         peers_known.c    how far other logs went
+ *   replica_watch.c   why nobody leads             peers_clock.c    the agreed time of day
+ *   tail.c, fetch.c   its log */
 #pragma once
 
 #include "base/map.h"
@@ -18,7 +24,7 @@
 #define RB_JS_GROUP_RETRY_NS UINT64_C(10000000)
 
 /** States of a group in the log (docs/ondisk.md), beside those of its stream. */
-enum rb_js_replica_state {
+enum rb_js_replica_record {
     RB_JS_STATE_VOTE = 32,    /* key 0: number, term, vote, incarnation */
     RB_JS_STATE_MEMBERS = 33, /* key 0: index and term of their entry, its body */
     RB_JS_STATE_KNOWN = 34,   /* of options.state_group, key 0: how far other homes' logs went */
@@ -53,6 +59,9 @@ struct rb_js_tail {
     } marks[RB_JS_MARKS_MAX];
     uint32_t mark_count;
     uint64_t marked_writes;
+
+    struct rb_list fetch_link; /* in rb_js_peers.fetch_waiters */
+    bool fetched;              /* a read has ended since the last turn */
 };
 
 /** An entry, in memory or read back: `entry` is NULL then, and `body` borrowed until the next turn. */
@@ -63,10 +72,44 @@ struct rb_js_item {
     struct rb_slice body;
 };
 
-enum rb_js_replica_phase {
-    RB_JS_REPLICA_READ,  /* reads what the log knows of it */
-    RB_JS_REPLICA_WRITE, /* writes its first or new identity */
-    RB_JS_REPLICA_RUN
+/**
+ *   READING --the log has all that the replica ever said--> RUNNING <--restore()-- STATELESS
+ *      `--new, or lost something--> WRITING --durable-------^------------------------^
+ *                                    ^  ^--refound()-- RUNNING, STATELESS
+ *                                    `----- LOST <---------' it has less than it confirmed
+ *
+ * `opening` exists in READING and WRITING, and raft in the others. Raft gets events in RUNNING and
+ * STATELESS only, and none once the group has stopped.
+ */
+enum rb_js_replica_state {
+    RB_JS_REPLICA_READING, /* its vote and members */
+    RB_JS_REPLICA_WRITING, /* its first or new identity */
+    RB_JS_REPLICA_RUNNING,
+    RB_JS_REPLICA_STATELESS, /* its log begins behind its state: it answers nobody until a snapshot */
+    RB_JS_REPLICA_LOST,      /* its next turn draws a new incarnation */
+};
+
+/**
+ * The lead as the owner has it, which begins later than raft's and may end earlier.
+ *
+ *   PASSIVE --activate()--> NONE --has applied the first entry of its term: lead(true)--> HELD
+ *                            ^--lead(false)-- LOST <--deposed, damaged, renewed------------'
+ */
+enum rb_js_lead {
+    RB_JS_LEAD_NONE,
+    RB_JS_LEAD_PASSIVE, /* it votes, and does not campaign */
+    RB_JS_LEAD_HELD,    /* it accepts commands and reads */
+    RB_JS_LEAD_LOST,    /* the owner has yet to hear of that */
+};
+
+#define RB_JS_NO_SNAPSHOT UINT64_MAX
+
+/** replica_damage.c */
+struct rb_js_damage {
+    bool in_state; /* rb_js_replica_mark_damaged() */
+    uint64_t hole; /* the first entry that is not applied and that the log cannot read; 0: none */
+    uint64_t yield_ns;       /* with a hole: until then it does not campaign */
+    uint32_t moves, resigns; /* how often it offered the lead to another voter, and gave it up */
 };
 
 struct rb_js_opening; /* replica_open.c */
@@ -76,52 +119,63 @@ struct rb_js_replica {
     struct rb_js_peers *peers;
     struct rb_js_replica_hooks hooks;
     uint64_t number, home_key;
-    enum rb_js_replica_phase phase;
+    enum rb_js_replica_state state;
+    enum rb_js_lead lead;
     struct rb_js_opening *opening;
+    uint64_t state_min; /* it is STATELESS while it has applied less; 1: options.needs_state */
     struct rb_raft *raft;
     size_t raft_bytes; /* less than for RB_JS_MEMBERS_MAX while the members stay */
     struct rb_js_tail tail;
+    struct rb_js_damage damage;
     struct rb_timer timer;
-    uint64_t timer_ns;          /* raft's */
-    uint64_t change_ns, ask_ns; /* when learners are promoted, and a snapshot is asked for, again */
+    uint64_t timer_ns;  /* raft's */
+    uint64_t retry_ns;  /* memory was refused: when it tries again; 0: none was */
+    uint64_t change_ns; /* when it promotes a learner, or offers the lead, again */
 
     struct rb_raft_id self, leader, vote;
     enum rb_raft_role role;
     uint64_t term, commit;
-    uint64_t told_commit;    /* what leaders said is committed; this member may lack it */
+    uint64_t told_commit;    /* what leaders said is committed; this replica may lack it */
     uint64_t counted_commit; /* `commit` at the last rb_js_peers_incomplete() */
-    uint64_t own_index;      /* the first record of the term that this member leads */
+    uint64_t own_index;      /* the first entry of the term that this replica leads */
     /* when it drew its incarnation, or outlived damage: the position of the log, and the last entry that it kept */
     uint64_t renewed_at, renewed_index;
-    bool leads, told; /* may propose; the owner was told so */
-    bool renews;      /* lost something: returns under a new incarnation */
-    bool passive;     /* options.passive, until rb_js_replica_activate() */
-    bool needs_state; /* options.needs_state */
-    bool lacks_state; /* its checkpoint is older than its log: it needs a snapshot first of all */
-    bool queue_waits; /* for the log's next writes */
-    bool wants_snapshot, short_of_memory;
-    uint64_t kept;  /* rb_js_replica_keep() */
-    bool damaged;   /* the owner's state lacks something */
-    uint32_t moves; /* how often another member was asked to take the lead for that */
-    uint64_t hole;  /* the first entry that is not applied and that the log cannot read; 0: none */
-    uint64_t yield_ns;             /* with a hole: until then it does not campaign */
-    uint32_t resigns;              /* how often it gave up a lead for that */
+    uint64_t snapshot_index,
+        ask_ns;                    /* what it wants, or RB_JS_NO_SNAPSHOT; when it may ask again */
+    uint64_t kept;                 /* rb_js_replica_keep() */
     uint64_t heir, heir_ns;        /* the node that gets the lead at that time; 0: none */
-    uint64_t given_ns, given_term; /* of the last transfer to this member */
-    uint64_t snapshot_index;
-    struct rb_raft_id returned; /* to be made a learner */
-    struct rb_list removed,
-        covered;          /* own commands that the next leader removed; that a snapshot may have */
-    struct rb_list reads; /* struct rb_js_read */
-    uint32_t learner_count;    /* to be promoted */
-    uint32_t voters_max;       /* 0: no limit */
-    uint64_t explain_ns;       /* replica_watch.c: when the owner is told why nobody leads */
-    uint32_t heard_members;    /* a bit for each that was heard of without a leader */
-    uint64_t blocked_pass;     /* peers_send.c: its entries are being read */
-    struct rb_list fetch_link; /* in rb_js_peers.fetch_waiters */
-    bool fetched;              /* fetch.c: a read has ended since its last turn */
+    uint64_t given_ns, given_term; /* of the last transfer to this replica */
+    struct rb_raft_id returned;    /* to be made a learner */
+    struct rb_list removed;        /* own commands that the next leader removed */
+    struct rb_list covered;        /* own commands that a snapshot has replaced */
+    struct rb_list reads;          /* struct rb_js_read */
+    uint32_t learner_count;        /* to be promoted */
+    uint32_t voters_max;           /* 0: no limit */
+    uint64_t explain_ns;           /* replica_watch.c: when the owner is told why nobody leads */
+    uint32_t heard_members;        /* a bit for each that was heard of without a leader */
+    uint64_t blocked_pass;         /* peers_send.c: its entries are being read */
 };
 
+static inline bool replica_runs(const struct rb_js_replica *r)
+{
+    return (r->state == RB_JS_REPLICA_RUNNING || r->state == RB_JS_REPLICA_STATELESS) &&
+           !rb_js_group_stopped(r->group);
+}
+
+static inline bool replica_leads(const struct rb_js_replica *r)
+{
+    return r->lead == RB_JS_LEAD_HELD && !rb_js_group_stopped(r->group);
+}
+
+/* All zero if the log does not have the group. */
+static inline struct rb_wal_group_info replica_log_info(const struct rb_js_group *group)
+{
+    struct rb_wal_group_info info = { 0 };
+    (void)rb_wal_group(group->options.log, group->options.id, &info);
+    return info;
+}
+
+/* tail.c */
 /** Memory for `count` more entries, before raft is asked. RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_js_tail_reserve(struct rb_js_replica *r, uint32_t count);
 void rb_js_tail_begin(struct rb_js_replica *r, uint64_t last);
@@ -146,40 +200,59 @@ void rb_js_tail_free(struct rb_js_replica *r);
 uint64_t rb_js_tail_base(const struct rb_js_replica *r);
 extern const struct rb_raft_log rb_js_tail_log;
 
-/* ---------------------------------------------------------------- replica.c */
-
+/* replica.c */
 extern const struct rb_js_engine rb_js_replica_engine;
-/** Gives commands of the queue to raft, as many as the log and raft take. */
-void rb_js_replica_propose(struct rb_js_replica *r);
+/** Asserts the rules of its states in builds with slow checks. */
+void rb_js_check_replica(const struct rb_js_group *group);
+void rb_js_replica_set_state(struct rb_js_replica *r, enum rb_js_replica_state state);
+void rb_js_replica_set_lead(struct rb_js_replica *r, enum rb_js_lead lead);
+/** Ends the lead if it is held; the owner is told in the turn. */
+void rb_js_replica_depose(struct rb_js_replica *r);
+/** Gives commands of the queue to raft. False: the others wait for the log's writes. */
+bool rb_js_replica_propose(struct rb_js_replica *r);
 void rb_js_replica_fail(struct rb_js_replica *r, const char *why);
-void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *message);
-/** An event without entries. RB_ERR_MEMORY, or as rb_raft_step. */
+
+/* replica_step.c */
+/**
+ * Gives raft an event, and adds what it decides to the tail; rb_js_replica_send() has to follow. The tail
+ * takes its entries from peers->made. RB_ERR_MEMORY, or as rb_raft_step(); there are no effects then.
+ */
+enum rb_err rb_js_replica_decide(struct rb_js_replica *r, struct rb_raft_event event);
+/** Queues the messages of that event for the home's next frames. */
+void rb_js_replica_send(struct rb_js_replica *r);
+/** Both. */
 enum rb_err rb_js_replica_step(struct rb_js_replica *r, struct rb_raft_event event);
-/* replica_ask.c: of the engine's table */
+void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *message);
+/** Makes sure that a step with so many entries has the memory that it may need. False: refused. */
+bool rb_js_replica_reserve(struct rb_js_replica *r, uint32_t entry_count);
+/** Gives raft the memory for the most members. False: refused. */
+bool rb_js_replica_grow(struct rb_js_replica *r);
+/** Cuts raft's memory to the present members. */
+void rb_js_replica_shrink(struct rb_js_replica *r);
+/** An entry with a copy of `body`. NULL: no memory. */
+struct rb_js_entry *rb_js_replica_copy(struct rb_js_replica *r, uint8_t type, struct rb_slice body);
+
+/* replica_ask.c; the first four are in the engine's table */
 struct rb_js_group_status rb_js_replica_get_status(const struct rb_js_group *group);
 bool rb_js_replica_get_member(const struct rb_js_group *group, uint32_t i,
                               struct rb_raft_progress *ret_progress);
 uint64_t rb_js_replica_oldest(const struct rb_js_group *group);
 enum rb_err rb_js_replica_confirm_read(struct rb_js_group *group, struct rb_js_read *read);
-uint64_t rb_js_replica_trim_limit(const struct rb_js_group *group, uint64_t through);
-/** replica_ask.c: it lacks a part of its state or an entry; another member votes, and can lead. */
-bool rb_js_replica_is_damaged(const struct rb_js_replica *r);
 /** Gives the lead to `heir` when that is due. */
 void rb_js_replica_pass_on(struct rb_js_replica *r);
-/** Sets `hole`. Members without one get the first chance to lead. */
+/** Promotes learners, and makes a learner of a replica that has returned. */
+void rb_js_replica_tend_members(struct rb_js_replica *r);
+
+/* replica_damage.c */
+/** True if its state or an entry is damaged, and another voter can lead. */
+bool rb_js_replica_is_damaged(const struct rb_js_replica *r);
 void rb_js_replica_find_hole(struct rb_js_replica *r);
-/** Offers the lead of a damaged member to the others, one after the other. */
+/** A damaged replica offers its lead to the others, one after the other. */
 void rb_js_replica_give_way(struct rb_js_replica *r);
-/** Gives raft the memory for the most members. False: refused. */
-bool rb_js_replica_grow(struct rb_js_replica *r);
-/** Cuts raft's memory to the present members. */
-void rb_js_replica_shrink(struct rb_js_replica *r);
-/** Makes sure that the next step has the memory that it may need. */
-bool rb_js_replica_may_step(struct rb_js_replica *r);
-static inline bool replica_runs(const struct rb_js_replica *r)
-{
-    return r->phase == RB_JS_REPLICA_RUN && !r->renews && !rb_js_group_stopped(r->group);
-}
+/** Asks the owner for a snapshot, if it needs one and knows a leader. */
+void rb_js_replica_ask_snapshot(struct rb_js_replica *r);
+/** rb_js_group_trim() */
+uint64_t rb_js_replica_trim_limit(const struct rb_js_group *group, uint64_t through);
 
 /* replica_watch.c */
 /** A message came while no leader is known. */
@@ -188,10 +261,12 @@ void rb_js_replica_heard(struct rb_js_replica *r, struct rb_raft_id from);
 void rb_js_replica_watch(struct rb_js_replica *r);
 
 /* replica_open.c */
-/** Goes on with opening; true: the group runs. */
-bool rb_js_replica_opens(struct rb_js_replica *r);
+/** Goes on with READING or WRITING. */
+void rb_js_replica_go_on_opening(struct rb_js_replica *r);
 void rb_js_replica_state_read(struct rb_js_replica *r, struct rb_wal_read *read);
-/** The replica lost something: it begins anew as nobody's member, with what it has applied. */
+/** The replica has less than it once confirmed: it is LOST, at the latest when it is open. */
+void rb_js_replica_lose(struct rb_js_replica *r);
+/** A LOST replica begins anew as nobody's member, with what it has applied. */
 void rb_js_replica_renew(struct rb_js_replica *r);
 void rb_js_opening_free(struct rb_js_replica *r);
 /** The body of RB_JS_STATE_VOTE; its length. */
@@ -208,15 +283,19 @@ struct rb_js_append {
     struct rb_raft_message message;
 };
 
-/** A home of another server. */
+/** How far a home's log went in one of its sessions (frame.h). */
+struct rb_js_log_mark {
+    uint64_t log, session, position;
+};
+
+/** A home of a peer. */
 struct rb_js_remote {
     struct rb_home_id end;
-    uint32_t shares;               /* groups that both have */
-    uint64_t heard_ns, session;    /* of the last frame; session 0: none yet */
-    uint64_t known, known_session; /* how far its log went, and when */
-    uint64_t known_log;            /* which one: a home that lost its disk has another */
-    uint64_t leads, told_leads;    /* of groups led here, and there (rb_js_frame.leads) */
-    uint64_t follows;              /* of groups that follow it */
+    uint32_t shares;            /* groups that both have */
+    uint64_t heard_ns, session; /* of the last frame; session 0: none yet */
+    struct rb_js_log_mark known;
+    uint64_t leads, told_leads; /* of groups led here, and there (rb_js_frame.leads) */
+    uint64_t follows;           /* of groups that follow it */
     uint64_t differs_ns, differs_sum, patience_ns; /* since when that is not `told_leads` */
     bool full, silent, lame_duck;
     bool lacks_parts;              /* rb_js_frame.parts */
@@ -273,6 +352,14 @@ struct rb_js_reader { /* fetch.c: consecutive entries of one group */
     struct rb_wal_record records[RB_JS_READ_RECORDS];
 };
 
+/** The health of the home's disk; peers_disk.c has the diagram. */
+struct rb_js_disk {
+    enum rb_js_disk_space { RB_JS_DISK_FREE, RB_JS_DISK_FULL, RB_JS_DISK_EXHAUSTED } space;
+    enum rb_js_disk_writes { RB_JS_DISK_WORKS, RB_JS_DISK_STUCK, RB_JS_DISK_FAILING } writes;
+    uint64_t free_ns; /* when the log had space last */
+    bool spent;       /* the owner's word: rb_js_peers_spent() */
+};
+
 #define RB_JS_LED_ELSEWHERE 64u
 
 struct rb_js_peers {
@@ -288,13 +375,9 @@ struct rb_js_peers {
     struct rb_js_known known;
     struct rb_js_clocks clocks;
     uint32_t body_max;
-    bool full, some_full; /* no space for what makes a stream larger: here; here or elsewhere */
-    bool spent;           /* rb_js_peers_spent() */
-    bool lame_duck;       /* rb_js_peers_lame_duck() */
-    bool tight;           /* the log is half full: it keeps nothing for followers */
-    bool fails;           /* the log repeats a failed write */
-    bool ill;             /* that, or the disk has been full or has not answered for a while */
-    uint64_t space_ns;    /* when the log had space last */
+    struct rb_js_disk disk;
+    uint32_t full_remotes; /* whose disks have no space for what makes a stream larger */
+    bool lame_duck;        /* rb_js_peers_lame_duck() */
     bool sums_due, went_back, muted;
     uint64_t led_elsewhere[RB_JS_LED_ELSEWHERE]; /* numbers of groups: rb_js_peers_heard_leader() */
     uint64_t group_turns;
@@ -326,6 +409,14 @@ void rb_js_peers_went_back(struct rb_js_peers *p);
 /** Prints why something is wrong, not too often. */
 __attribute__((format(printf, 2, 3))) void rb_js_peers_complain(struct rb_js_peers *p,
                                                                 const char *format, ...);
+/** NULL: no replica of that group is here. */
+struct rb_js_replica *rb_js_peers_replica(struct rb_js_peers *p, uint64_t number);
+
+/* peers_disk.c */
+/** Looks at the log once a heartbeat. False: the home is to give its leads away. */
+bool rb_js_disk_beat(struct rb_js_peers *p);
+/** True if the log is half full, so that it keeps nothing for followers. */
+bool rb_js_disk_is_tight(const struct rb_js_peers *p);
 
 /* peers_send.c */
 /** Queues a message of a group; it is lost when there is no way. */

@@ -28,13 +28,13 @@ struct rb_js_opening {
     struct rb_wal_read read;
     struct rb_wal_record record;
     struct rb_raft_members members;
-    enum rb_js_replica_state next; /* to be read */
-    bool known, lost;              /* the log has the vote; one of the records is damaged */
-    bool missing;                  /* the log lacks one of them */
-    bool begun;                    /* the writes of this stage were given to the log */
+    enum rb_js_replica_record next; /* to be read */
+    bool known, lost;               /* the log has the vote; one of the records is damaged */
+    bool missing;                   /* the log lacks one of them */
+    bool outdated;                  /* rb_js_replica_lose() came meanwhile */
 };
 
-static bool has_state(struct rb_wal *log, uint64_t group, enum rb_js_replica_state type)
+static bool has_state(struct rb_wal *log, uint64_t group, enum rb_js_replica_record type)
 {
     struct rb_wal_state_at at = { 0 };
     while (rb_wal_state_next(log, group, &at)) {
@@ -66,46 +66,45 @@ size_t rb_js_replica_vote_encode(const struct rb_js_replica *r, uint8_t out[64])
     return rb_writer_len(&writer);
 }
 
-/* The end of a vote; older ones lack it. */
-static void decode_renewal(struct rb_js_replica *r, struct rb_reader *reader)
-{
-    if (reader->at != reader->end) {
-        r->renewed_at = rb_read_u64(reader);
-        r->renewed_index = rb_read_u64(reader);
-    }
-}
+struct vote {
+    uint64_t number, term, incarnation, renewed_at, renewed_index;
+    struct rb_raft_id vote;
+};
 
-static bool decode_vote(struct rb_js_replica *r, struct rb_slice body)
+/* False: malformed, or of another version. */
+static bool decode_vote(struct rb_slice body, struct vote *vote)
 {
     struct rb_reader reader = rb_reader_over(body);
     uint64_t version = rb_read_u64(&reader);
-    uint64_t number = rb_read_u64(&reader);
-    r->term = rb_read_u64(&reader);
-    r->vote.node = rb_read_u64(&reader);
-    r->vote.incarnation = rb_read_u64(&reader);
-    r->self.incarnation = rb_read_u64(&reader);
-    decode_renewal(r, &reader);
-    return rb_reader_ok(&reader) && version == VERSION && number == r->number;
+    *vote = (struct vote){ .number = rb_read_u64(&reader) };
+    vote->term = rb_read_u64(&reader);
+    vote->vote.node = rb_read_u64(&reader);
+    vote->vote.incarnation = rb_read_u64(&reader);
+    vote->incarnation = rb_read_u64(&reader);
+    if (reader.at != reader.end) { /* older records end here */
+        vote->renewed_at = rb_read_u64(&reader);
+        vote->renewed_index = rb_read_u64(&reader);
+    }
+    return rb_reader_ok(&reader) && version == VERSION;
 }
 
-/* Invariant 3. */
-static bool decode_former_vote(struct rb_js_replica *r, struct rb_slice body)
+static bool load_vote(struct rb_js_replica *r, struct rb_slice body)
 {
     const struct rb_raft_members *first = &r->opening->members;
-    struct rb_reader reader = rb_reader_over(body);
-    uint64_t version = rb_read_u64(&reader);
-    uint64_t number = rb_read_u64(&reader);
-    uint64_t term = rb_read_u64(&reader);
-    if (!rb_reader_ok(&reader) || version != VERSION || number == r->number || first->count != 1 ||
-        !rb_raft_same(first->member[0].id, r->self)) {
+    struct vote vote;
+    if (!decode_vote(body, &vote)) {
         return false;
     }
-    r->term = term;
-    (void)rb_read_slice(&reader, 3 * sizeof(uint64_t)); /* the vote and the incarnation */
-    decode_renewal(r, &reader);
-    r->opening->known = false;
-    r->opening->next = 0;
-    return true;
+    r->term = vote.term;
+    r->renewed_at = vote.renewed_at;
+    r->renewed_index = vote.renewed_index;
+    if (vote.number == r->number) {
+        r->vote = vote.vote;
+        r->self.incarnation = vote.incarnation;
+        return true;
+    }
+    r->opening->known = false; /* invariant 3 */
+    return first->count == 1 && rb_raft_same(first->member[0].id, r->self);
 }
 
 /* Invariant 2. `*ret_there`: the log has the entry that the record names. */
@@ -128,15 +127,12 @@ static bool read_members(struct rb_wal *log, uint64_t group, struct rb_slice bod
         (index <= info.last && rb_wal_term(log, group, index, &found) == RB_OK && found == term);
     members->index = index;
     if (!*ret_there) {
-        members->index = 0;
-        members->count = members->before_count;
-        memcpy(members->member, members->before, sizeof(members->before));
-        members->before_count = 0;
+        rb_raft_members_revert(members);
     }
     return true;
 }
 
-static bool decode_members(struct rb_js_replica *r, struct rb_slice body)
+static bool load_members(struct rb_js_replica *r, struct rb_slice body)
 {
     struct rb_raft_members *members = &r->opening->members;
     bool there;
@@ -154,12 +150,10 @@ enum rb_err rb_js_replica_read_state(struct rb_wal *log, struct rb_wal_read *rea
     return rb_wal_read_state(log, read, group, members ? RB_JS_STATE_MEMBERS : RB_JS_STATE_VOTE, 0);
 }
 
-uint64_t rb_js_replica_incarnation(struct rb_slice vote)
+uint64_t rb_js_replica_incarnation(struct rb_slice body)
 {
-    struct rb_reader reader = rb_reader_over(vote);
-    uint64_t version = rb_read_u64(&reader);
-    (void)rb_read_slice(&reader, 4 * sizeof(uint64_t)); /* number, term, vote */
-    return version == VERSION ? rb_read_u64(&reader) : 0;
+    struct vote vote;
+    return decode_vote(body, &vote) ? vote.incarnation : 0;
 }
 
 bool rb_js_replica_only(struct rb_wal *log, const struct rb_wal_group_info *info,
@@ -174,7 +168,7 @@ bool rb_js_replica_only(struct rb_wal *log, const struct rb_wal_group_info *info
 
 void rb_js_replica_members(const struct rb_js_replica *r, struct rb_raft_members *ret_members)
 {
-    if (r->phase == RB_JS_REPLICA_RUN) {
+    if (r->opening == NULL) {
         rb_raft_members_get(r->raft, ret_members);
     } else {
         *ret_members = r->opening->members;
@@ -193,14 +187,33 @@ static uint64_t draw(struct rb_js_replica *r)
     return number;
 }
 
-static struct rb_js_opening *new_opening(struct rb_js_replica *r)
+/* False: no memory. */
+static bool begin_opening(struct rb_js_replica *r)
 {
-    struct rb_js_opening *opening =
-        rb_js_replica_grow(r) ? rb_alloc(r->peers->options.budget, sizeof(*opening)) : NULL;
-    if (opening != NULL) {
-        opening->next = RB_JS_STATE_VOTE;
-    }
-    return opening;
+    r->opening =
+        rb_js_replica_grow(r) ? rb_alloc(r->peers->options.budget, sizeof(*r->opening)) : NULL;
+    return r->opening != NULL;
+}
+
+static void write_identity(struct rb_js_replica *r)
+{
+    r->tail.vote_due = r->tail.members_due = true;
+    rb_js_replica_set_state(r, RB_JS_REPLICA_WRITING);
+}
+
+/* Raft begins anew as a follower when the identity is written. */
+static void leave_raft(struct rb_js_replica *r)
+{
+    rb_js_replica_depose(r);
+    r->role = RB_RAFT_FOLLOWER;
+    r->leader = (struct rb_raft_id){ 0 };
+    group_want_turn(r->group);
+}
+
+/* The log's events give an opening replica its turns; and, to be sure, time does. */
+static void try_later(struct rb_js_replica *r)
+{
+    rb_wheel_arm(&r->peers->wheel, &r->timer, r->peers->now_ns + r->peers->options.heartbeat_ns);
 }
 
 /* Invariant 1. The log is cut to what is applied, or begins anew there. */
@@ -222,30 +235,32 @@ static void begin_anew(struct rb_js_replica *r)
     r->renewed_at = stats.position;
     r->renewed_index = applied;
     r->vote = (struct rb_raft_id){ 0 };
-    r->tail.vote_due = r->tail.members_due = true;
-    r->phase = RB_JS_REPLICA_WRITE;
+    write_identity(r);
     rb_js_peers_complain(r->peers, "group %llu lost votes or entries and returns as a learner",
                          (unsigned long long)r->number);
 }
 
+void rb_js_replica_lose(struct rb_js_replica *r)
+{
+    if (r->opening != NULL) {
+        r->opening->outdated = true;
+    } else if (r->state != RB_JS_REPLICA_LOST) {
+        rb_js_replica_set_state(r, RB_JS_REPLICA_LOST);
+    }
+}
+
 void rb_js_replica_renew(struct rb_js_replica *r)
 {
-    struct rb_js_opening *opening = new_opening(r);
-    if (opening == NULL) {
-        rb_wheel_arm(&r->peers->wheel, &r->timer,
-                     r->peers->now_ns + r->peers->options.heartbeat_ns);
+    if (!begin_opening(r)) {
+        try_later(r);
         return;
     }
-    rb_raft_members_get(r->raft, &opening->members);
-    if (opening->members.index > r->group->applied) {
-        opening->members.index = 0; /* its entry is cut; the leader's list replaces this one */
+    rb_raft_members_get(r->raft, &r->opening->members);
+    if (r->opening->members.index > r->group->applied) {
+        r->opening->members.index = 0; /* its entry is cut; the leader's list replaces this one */
     }
-    r->opening = opening;
-    r->renews = r->leads = false;
-    r->role = RB_RAFT_FOLLOWER;
-    r->leader = (struct rb_raft_id){ 0 };
+    leave_raft(r);
     begin_anew(r);
-    group_want_turn(r->group);
 }
 
 enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number)
@@ -255,8 +270,7 @@ enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number)
     if (!replica_runs(r) || r->tail.given < group->last || group->io_count > 0) {
         return RB_ERR_BUSY;
     }
-    struct rb_js_opening *opening = new_opening(r);
-    if (opening == NULL) {
+    if (!begin_opening(r)) {
         return RB_ERR_MEMORY;
     }
     bool found = rb_map_remove(&p->groups, rb_js_frame_mark(r->number, 0), r);
@@ -264,26 +278,23 @@ enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number)
     enum rb_err err = rb_map_insert(&p->groups, rb_js_frame_mark(number, 0), r);
     rb_assert(found && err == RB_OK); /* it takes the space that it had */
     rb_js_peers_forget(p, r);
-    if (r->hole != 0) {
-        rb_js_tail_cut(r, r->hole);
+    if (r->damage.hole != 0) {
+        rb_js_tail_cut(r, r->damage.hole);
         group->committed = group->applied;
     }
     r->self = (struct rb_raft_id){ p->options.node, p->options.incarnation };
-    opening->members = (struct rb_raft_members){ .count = 1, .member = { { r->self, true } } };
-    r->opening = opening;
-    r->leader = r->vote = r->returned = (struct rb_raft_id){ 0 };
-    r->role = RB_RAFT_FOLLOWER;
-    r->leads = r->wants_snapshot = false;
+    r->opening->members = (struct rb_raft_members){ .count = 1, .member = { { r->self, true } } };
+    r->vote = r->returned = (struct rb_raft_id){ 0 };
+    r->snapshot_index = RB_JS_NO_SNAPSHOT;
     r->told_commit = 0;
-    r->tail.vote_due = r->tail.members_due = true;
-    r->phase = RB_JS_REPLICA_WRITE;
-    group_want_turn(group);
+    leave_raft(r);
+    write_identity(r);
     return RB_OK;
 }
 
 /* ---------------------------------------------------------------- the beginning */
 
-static void run(struct rb_js_replica *r)
+static void start_raft(struct rb_js_replica *r)
 {
     struct rb_js_peers *p = r->peers;
     uint64_t base = rb_js_tail_base(r);
@@ -300,21 +311,25 @@ static void run(struct rb_js_replica *r)
         .vote = r->vote,
         .commit_index = r->group->applied > base ? r->group->applied : base,
         .members = &r->opening->members,
-        .leads = r->leads,
+        .leads = replica_leads(r),
         .now_ns = p->now_ns,
         .random = (uint32_t)rb_env_random(p->options.env),
     };
     rb_raft_init(r->raft, &options);
     rb_js_replica_shrink(r);
     r->commit = options.commit_index;
-    r->lacks_state = r->group->applied < base || (r->needs_state && r->group->applied == 0);
-    r->role = r->leads ? RB_RAFT_LEADER : RB_RAFT_FOLLOWER;
+    r->role = options.leads ? RB_RAFT_LEADER : RB_RAFT_FOLLOWER;
     r->tail.mark_count = 0;
     r->tail.marked_writes = r->tail.writes;
-    r->phase = RB_JS_REPLICA_RUN;
+    bool stateless = r->group->applied < base || r->group->applied < r->state_min;
+    bool outdated = r->opening->outdated;
+    rb_js_replica_set_state(r, stateless ? RB_JS_REPLICA_STATELESS : RB_JS_REPLICA_RUNNING);
     rb_js_replica_find_hole(r);
     rb_js_opening_free(r);
     p->sums_due = true;
+    if (outdated) {
+        rb_js_replica_lose(r);
+    }
 }
 
 /* What the log knows is read: is it all that this replica ever said? */
@@ -322,11 +337,10 @@ static void validate_log(struct rb_js_replica *r)
 {
     struct rb_js_group *group = r->group;
     struct rb_js_opening *opening = r->opening;
-    struct rb_wal_group_info info = { 0 };
-    (void)rb_wal_group(group->options.log, group->options.id, &info);
+    struct rb_wal_group_info info = replica_log_info(group);
     struct rb_wal_stats stats;
     rb_wal_stats(group->options.log, &stats);
-    bool may_lack = stats.damages > 0 && !r->leads; /* invariant 5 */
+    bool may_lack = stats.damages > 0 && !replica_leads(r); /* invariant 5 */
     opening->lost |= may_lack && opening->missing && (info.last > 0 || group->applied > 0);
     /* invariant 4 */
     bool repaired = info.damaged_at < r->renewed_at && r->renewed_index <= group->applied;
@@ -335,11 +349,8 @@ static void validate_log(struct rb_js_replica *r)
     /* a group of one until here */
     bool alone = opening->members.count == 1 && !opening->known && !may_lack;
     r->term = info.last_term > r->term ? info.last_term : r->term;
-    if (!whole && !alone) {
-        r->renews = false;
-        begin_anew(r);
-    } else if (r->renews) {
-        r->renews = false;
+    if ((!whole && !alone) || opening->outdated) {
+        opening->outdated = false;
         begin_anew(r);
     } else if (!opening->known || r->tail.members_due || may_lack) {
         /* When older files are reused, an opening cannot tell any more what the damage has cost. */
@@ -347,36 +358,34 @@ static void validate_log(struct rb_js_replica *r)
             r->renewed_at = stats.position;
             r->renewed_index = info.last;
         }
-        r->tail.vote_due = r->tail.members_due = true;
-        r->phase = RB_JS_REPLICA_WRITE;
+        write_identity(r);
     } else {
-        run(r);
+        start_raft(r);
     }
+}
+
+/* A vote with a former number has no list of members that counts. */
+static void next_record(struct rb_js_replica *r, bool lost)
+{
+    struct rb_js_opening *opening = r->opening;
+    opening->lost = opening->lost || lost;
+    opening->next = opening->next == RB_JS_STATE_VOTE && opening->known ? RB_JS_STATE_MEMBERS : 0;
 }
 
 void rb_js_replica_state_read(struct rb_js_replica *r, struct rb_wal_read *read)
 {
-    struct rb_js_opening *opening = r->opening;
     r->group->io_count--;
     if (rb_js_group_stopped(r->group)) {
         return;
     }
-    if (read->err == RB_OK && opening->next == RB_JS_STATE_VOTE &&
-        decode_former_vote(r, read->records[0].body)) {
-        group_want_turn(r->group);
-        return;
-    }
-    bool good = read->err == RB_OK &&
-                (opening->next == RB_JS_STATE_VOTE ? decode_vote(r, read->records[0].body)
-                                                   : decode_members(r, read->records[0].body));
-    if (read->err == RB_OK && !good) {
+    if (read->err == RB_OK && !(r->opening->next == RB_JS_STATE_VOTE ? load_vote : load_members)(
+                                  r, read->records[0].body)) {
         rb_js_replica_fail(r,
                            "its vote in the log is not known to this version, or another group's");
         return;
     }
     if (read->err != RB_ERR_IO && read->err != RB_ERR_STALE) { /* those are tried again */
-        opening->lost = opening->lost || !good;
-        opening->next = opening->next == RB_JS_STATE_VOTE ? RB_JS_STATE_MEMBERS : 0;
+        next_record(r, read->err != RB_OK);
     }
     group_want_turn(r->group);
 }
@@ -409,29 +418,25 @@ static void read_next(struct rb_js_replica *r)
     read->record_max = 1;
     enum rb_err err = rb_wal_read_state(log, read, r->group->options.id, (uint8_t)opening->next, 0);
     if (err == RB_ERR_CORRUPT) {
-        opening->lost = true;
-        opening->next = opening->next == RB_JS_STATE_VOTE ? RB_JS_STATE_MEMBERS : 0;
+        next_record(r, true);
         group_want_turn(r->group);
     } else if (err == RB_OK) {
         r->group->io_count++;
     }
 }
 
-bool rb_js_replica_opens(struct rb_js_replica *r)
+void rb_js_replica_go_on_opening(struct rb_js_replica *r)
 {
-    if (r->phase == RB_JS_REPLICA_READ && r->peers->known.is_read) {
+    if (r->state == RB_JS_REPLICA_READING && r->peers->known.is_read) {
         read_next(r);
     }
-    if (r->phase == RB_JS_REPLICA_WRITE && rb_js_tail_write(r) == RB_OK &&
+    if (r->state == RB_JS_REPLICA_WRITING && rb_js_tail_write(r) == RB_OK &&
         r->group->io_count == 0) {
-        run(r);
+        start_raft(r);
     }
-    if (r->phase !=
-        RB_JS_REPLICA_RUN) { /* the log's events give it a turn; and, to be sure, time */
-        rb_wheel_arm(&r->peers->wheel, &r->timer,
-                     r->peers->now_ns + r->peers->options.heartbeat_ns);
+    if (r->opening != NULL) {
+        try_later(r);
     }
-    return r->phase == RB_JS_REPLICA_RUN;
 }
 
 void rb_js_opening_free(struct rb_js_replica *r)
@@ -453,7 +458,7 @@ static void set_first_members(struct rb_js_replica *r, const struct rb_raft_memb
     r->opening->known = rb_js_replica_known(r->group->options.log, r->group->options.id);
     r->opening->missing = !r->opening->known;
     r->opening->next = r->opening->known ? RB_JS_STATE_VOTE : 0;
-    r->renews = r->opening->known && r->peers->went_back;
+    r->opening->outdated = r->opening->known && r->peers->went_back;
     r->self = (struct rb_raft_id){ r->peers->options.node, r->peers->options.incarnation };
     if (first->count == 0 && !r->opening->known) {
         r->self.incarnation = draw(r); /* this home may have had another replica, which voted */
@@ -466,7 +471,7 @@ static void go_on_leading(struct rb_js_replica *r)
     const struct rb_raft_members *first = &r->opening->members;
     rb_assert(!r->opening->known && first->count == 1 &&
               rb_raft_same(first->member[0].id, r->self));
-    r->leads = r->told = true;
+    rb_js_replica_set_lead(r, RB_JS_LEAD_HELD);
     r->leader = r->vote = r->self;
     r->term = r->group->term;
 }
@@ -478,8 +483,7 @@ enum rb_err rb_js_replica_open(struct rb_js_group *group,
     if (group->options.log == NULL || group->options.lazy) {
         return RB_ERR_UNSUPPORTED;
     }
-    struct rb_wal_group_info info = { 0 };
-    (void)rb_wal_group(group->options.log, group->options.id, &info);
+    struct rb_wal_group_info info = replica_log_info(group);
     uint32_t kept = options->leads ? group->unsent_count : 0;
     if (group->pending_count > kept || rb_js_group_blocked(group) || group->replica != NULL ||
         (options->leads && group->applied != info.last)) {
@@ -493,15 +497,15 @@ enum rb_err rb_js_replica_open(struct rb_js_group *group,
     *r = (struct rb_js_replica){ .group = group, .peers = p, .hooks = options->hooks };
     r->number = options->number;
     r->home_key = options->home_key;
-    r->passive = options->passive;
-    r->needs_state = options->needs_state && options->first->count == 0;
+    r->lead = options->passive && !options->leads ? RB_JS_LEAD_PASSIVE : RB_JS_LEAD_NONE;
+    r->snapshot_index = RB_JS_NO_SNAPSHOT;
+    r->state_min = options->needs_state && options->first->count == 0;
     rb_timer_init(&r->timer, 0);
     rb_list_init(&r->removed);
     rb_list_init(&r->covered);
     rb_list_init(&r->reads);
-    rb_list_init(&r->fetch_link);
-    r->opening = new_opening(r);
-    if (r->opening == NULL ||
+    rb_list_init(&r->tail.fetch_link);
+    if (!begin_opening(r) ||
         rb_map_insert(&p->groups, rb_js_frame_mark(r->number, 0), r) != RB_OK) {
         rb_free(p->options.budget, r->raft, r->raft_bytes);
         rb_free(p->options.budget, r->opening, sizeof(*r->opening));

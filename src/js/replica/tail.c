@@ -30,11 +30,10 @@ static struct rb_wal *log_of(const struct rb_js_replica *r)
 
 uint64_t rb_js_tail_base(const struct rb_js_replica *r)
 {
-    struct rb_wal_group_info info;
     if (r->tail.install_index != 0) {
         return r->tail.install_index;
     }
-    uint64_t base = rb_wal_group(log_of(r), r->group->options.id, &info) ? info.base : 0;
+    uint64_t base = replica_log_info(r->group).base;
     return base > r->tail.lost ? base : r->tail.lost;
 }
 
@@ -60,8 +59,7 @@ static uint64_t log_term(void *ctx, uint64_t index)
     if (index == 0 || tail->install_index != 0) {
         return index == 0 ? 0 : tail->install_term;
     }
-    struct rb_wal_group_info info = { 0 };
-    (void)rb_wal_group(log_of(r), r->group->options.id, &info);
+    struct rb_wal_group_info info = replica_log_info(r->group);
     for (index = index < info.base ? info.base : index; index < tail->first; index++) {
         uint64_t term = 0;
         if (rb_wal_term(log_of(r), r->group->options.id, index, &term) == RB_OK) {
@@ -169,7 +167,7 @@ void rb_js_tail_cut(struct rb_js_replica *r, uint64_t from)
         tail->cut_from = tail->cut_from == 0 || from < tail->cut_from ? from : tail->cut_from;
         tail->given = from - 1;
     }
-    r->hole = from <= r->hole ? 0 : r->hole;
+    r->damage.hole = from <= r->damage.hole ? 0 : r->damage.hole;
     tail->members_due = tail->members_due || from <= tail->members_index;
     rb_js_fetch_forget(r);
 }
@@ -184,7 +182,7 @@ void rb_js_tail_install(struct rb_js_replica *r, uint64_t index, uint64_t term)
     rb_js_tail_begin(r, index);
     tail->install_term = term;
     tail->cut_from = 0;
-    tail->lost = r->hole = 0;
+    tail->lost = r->damage.hole = 0;
     tail->members_due = true;
     rb_js_fetch_forget(r);
 }
@@ -286,7 +284,7 @@ static enum rb_err give_record(struct rb_js_replica *r, struct rb_wal_record rec
     return err;
 }
 
-static enum rb_err give_state(struct rb_js_replica *r, enum rb_js_replica_state type,
+static enum rb_err give_state(struct rb_js_replica *r, enum rb_js_replica_record type,
                               struct rb_slice body)
 {
     return give_record(
@@ -313,9 +311,8 @@ static enum rb_err give_members(struct rb_js_replica *r, uint64_t index, uint64_
 static enum rb_err give_install(struct rb_js_replica *r)
 {
     struct rb_js_tail *tail = &r->tail;
-    struct rb_wal_group_info info = { 0 };
+    struct rb_wal_group_info info = replica_log_info(r->group);
     enum rb_err err = RB_OK;
-    (void)rb_wal_group(log_of(r), r->group->options.id, &info);
     if (info.last > tail->install_index && info.base <= tail->install_index) {
         err = give_record(
             r, (struct rb_wal_record){ .kind = RB_WAL_TRUNCATE, .index = tail->install_index + 1 });
