@@ -1,8 +1,9 @@
 /* replica.c - raft commit: the engine of a group with several replicas, and raft's owner (raft.h).
  *
- * Messages step raft as they come (replica_step.c). A turn then runs the loop:
+ * Messages step raft as they come (replica_step.c). A turn first deals with opening, renewal and
+ * damage, and then runs the loop:
  *
- *   feed --> persist --> send --> apply --> advance
+ *   feed --> ready --> persist --> send --> apply --> advance
  *
  * 1. A command is applied when it is committed and durable here. So a checkpoint never has more than
  *    the log, and a leader's slow disk delays its own group only until the lead is given away.
@@ -327,8 +328,11 @@ static uint64_t next_due(const struct rb_js_replica *r)
 }
 
 /* Tells the owner what has changed, lets go of entries that nobody needs, and sets the timer. */
-static void advance(struct rb_js_replica *r)
+static void advance(struct rb_js_replica *r, bool more)
 {
+    if (more) {
+        group_want_turn(r->group);
+    }
     tell_owner(r);
     rb_js_replica_watch(r);
     rb_js_tail_trim(r);
@@ -344,10 +348,25 @@ static void advance(struct rb_js_replica *r)
 
 /* ---------------------------------------------------------------- the loop */
 
-/* Gives the log what raft has decided; what the log refuses for now stays in the tail. False: it never fits. */
+/* Ends raft's turn, as etcd's Ready does: the tail has its writes, peers->effects its messages. True: raft
+ * has more. */
+static bool get_ready(struct rb_js_replica *r)
+{
+    if (rb_js_replica_decide(r, (struct rb_raft_event){ .kind = RB_RAFT_TURN }) != RB_OK) {
+        r->peers->effects.message_count = 0;
+        return false;
+    }
+    return r->peers->effects.more;
+}
+
+/* What the log refuses for now stays in the tail. False: it never fits, and the group has stopped. */
 static bool persist(struct rb_js_replica *r)
 {
-    return rb_js_tail_write(r) != RB_ERR_INVALID;
+    if (rb_js_tail_write(r) == RB_ERR_INVALID) {
+        rb_js_replica_fail(r, "an entry is longer than this server's log takes");
+        return false;
+    }
+    return true;
 }
 
 /* The write and the frames leave together at the end of the home's turn: raft holds back the messages that
@@ -356,26 +375,15 @@ static void run(struct rb_js_replica *r)
 {
     bool queue_waits = !feed(r), more = true;
     for (uint32_t i = 0; more && i < TURNS_MAX; i++) {
-        bool ready =
-            rb_js_replica_decide(r, (struct rb_raft_event){ .kind = RB_RAFT_TURN }) == RB_OK;
-        more = ready && r->peers->effects.more;
+        more = get_ready(r);
         if (!persist(r)) {
-            rb_js_replica_fail(r, "an entry is longer than this server's log takes");
             return;
         }
-        if (ready) {
-            rb_js_replica_send(r);
-        }
-    }
-    if (more) {
-        group_want_turn(r->group);
+        rb_js_replica_send(r);
     }
     r->group->log_busy = r->group->log_busy || queue_waits;
-    if (rb_js_replica_is_damaged(r)) {
-        rb_js_replica_give_way(r);
-    }
     apply(r);
-    advance(r);
+    advance(r, more);
 }
 
 static bool turn(struct rb_js_group *group)
@@ -389,6 +397,7 @@ static bool turn(struct rb_js_group *group)
         rb_js_replica_renew(r);
         tell_owner(r);
     } else if (replica_runs(r)) {
+        rb_js_replica_give_way(r);
         run(r);
     }
     return true;

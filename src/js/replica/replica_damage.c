@@ -61,6 +61,9 @@ void rb_js_replica_give_way(struct rb_js_replica *r)
 {
     struct rb_raft_progress member;
     uint32_t count = 0;
+    if (!rb_js_replica_is_damaged(r)) {
+        return;
+    }
     rb_js_replica_depose(r);
     if (r->role != RB_RAFT_LEADER || r->peers->now_ns < r->change_ns) {
         return;

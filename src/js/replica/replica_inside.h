@@ -247,7 +247,7 @@ void rb_js_replica_tend_members(struct rb_js_replica *r);
 /** True if its state or an entry is damaged, and another voter can lead. */
 bool rb_js_replica_is_damaged(const struct rb_js_replica *r);
 void rb_js_replica_find_hole(struct rb_js_replica *r);
-/** A damaged replica offers its lead to the others, one after the other. */
+/** If it is damaged, it offers its lead to the others, one after the other. */
 void rb_js_replica_give_way(struct rb_js_replica *r);
 /** Asks the owner for a snapshot, if it needs one and knows a leader. */
 void rb_js_replica_ask_snapshot(struct rb_js_replica *r);
