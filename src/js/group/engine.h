@@ -73,7 +73,7 @@ extern const struct rb_js_engine rb_js_local_engine;
 void rb_js_group_apply(struct rb_js_group *group, struct rb_js_entry *entry);
 /** Applies at most so many committed commands, and asks for a turn if more wait. True: it applied some. */
 bool rb_js_group_apply_committed(struct rb_js_group *group, uint32_t count_max);
-/** Takes an entry out of `pending`, or whichever list has it. */
+/** Removes an entry from `pending`, or whichever list has it. */
 void rb_js_group_unlink(struct rb_js_group *group, struct rb_js_entry *entry);
 /** Ends a command: it leaves its list, its waiter is told, and the group lets go of it. */
 void rb_js_group_end_entry(struct rb_js_group *group, struct rb_js_entry *entry, enum rb_err err,

@@ -160,7 +160,7 @@ void rb_js_group_deinit(struct rb_js_group *group);
  * RB_ERR_FULL: too much waits (pending_max, and for commands that enlarge the stream also the
  * pace). RB_ERR_SPACE: the disk has no space for entries, or a majority's disks have not. RB_ERR_IO:
  * the group has stopped. RB_ERR_MEMORY. RB_ERR_LIMIT: longer than the log accepts. RB_ERR_LEADER:
- * another member leads (replica.h); done() gets this as well when the next leader removed the
+ * another replica leads; done() gets this as well when the next leader removed the
  * command.
  */
 RB_MUST_CHECK enum rb_err rb_js_group_propose(struct rb_js_group *group,
@@ -220,7 +220,7 @@ void rb_js_group_yield(struct rb_js_group *group, enum rb_err err);
 void rb_js_group_abandon(struct rb_js_group *group);
 /** Call when the log has space again. */
 void rb_js_group_retry(struct rb_js_group *group);
-/** Takes a WRITTEN event of the log whose write->tag is RB_JS_WRITE_ENTRY, and applies commands. */
+/** Handles a WRITTEN event of the log whose write->tag is RB_JS_WRITE_ENTRY, and applies commands. */
 void rb_js_group_written(struct rb_wal_write *write);
 /** Runs the engine; called once a turn for groups in options.ready. True: there was work. */
 bool rb_js_group_turn(struct rb_js_group *group);

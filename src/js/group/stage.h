@@ -1,4 +1,4 @@
-/* stage.h - large messages of a group of one go to their segment first, and the log gets their place
+/* stage.h - large messages of a group with local commit go to their segment first, and the log gets their place
  * (docs/decisions/0016-bodies-once.md).
  *
  *   propose -> staged in the store -> durable there -> the log: RB_JS_ENTRY_STAGED -> applied

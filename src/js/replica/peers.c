@@ -371,7 +371,7 @@ static void count_sums(struct rb_js_peers *p)
     }
 }
 
-/* A difference that waking does not end (a group that was not made there yet, a member far behind)
+/* A difference that waking does not end (a group that was not made there yet, a replica far behind)
  * wakes less and less often, until one of the sums changes. */
 static void compare_leads(struct rb_js_peers *p, struct rb_js_remote *remote)
 {

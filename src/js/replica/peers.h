@@ -34,7 +34,7 @@ struct rb_js_peers_options {
     struct rb_env *env;
     struct rb_log *text_log; /* NULL: silent */
     uint64_t node;           /* this server, as struct rb_home_id has it */
-    /** Frames of another cluster are refused. 0: not known yet, so no frame is sent or taken. */
+    /** Frames of another cluster are refused. 0: not known yet, so no frame is sent or accepted. */
     uint64_t cluster;
     /**
      * Number that this home drew when its log was made: the incarnation of replicas that begin here.
@@ -71,7 +71,7 @@ struct rb_js_group *rb_js_peers_group(struct rb_js_peers *peers, uint64_t number
 struct rb_replication_user rb_js_peers_user(struct rb_js_peers *peers);
 /**
  * True: the owner refuses messages because the disk has only its reserve left. The home counts as
- * full then, although its log still takes entries.
+ * full then, although its log still accepts entries.
  */
 void rb_js_peers_spent(struct rb_js_peers *peers, bool spent);
 /** True: the home gives its leads away, and other homes give it none. */
@@ -89,7 +89,7 @@ bool rb_js_peers_settled(const struct rb_js_peers *peers);
 /** True if another home has seen this log longer than it is: it is an old backup. Accepts NULL. */
 bool rb_js_peers_is_outdated(const struct rb_js_peers *peers);
 /**
- * True if a leader has sent a heartbeat for this group while this home had no member of it. Another
+ * True if a leader has sent a heartbeat for this group while this home had no replica of it. Another
  * such group can displace it until the next heartbeat.
  */
 bool rb_js_peers_heard_leader(const struct rb_js_peers *peers, uint64_t number);

@@ -1,7 +1,7 @@
 /* peers_known.c - keeps in the home's log how far the logs of other homes went, so that an old backup
  * is noticed also after a restart of all who knew better (invariant 4 of peers.c).
  *
- * 1. The record is read before any frame is taken and before any group runs.
+ * 1. The record is read before any frame is accepted and before any group runs.
  * 2. It is written once a second at most, and nobody waits for it. Only entries of groups make it
  *    due: the record itself moves this log on, and two idle homes would answer each other for ever.
  * 3. When another home's log was replaced, or its groups have drawn new incarnations, the record is

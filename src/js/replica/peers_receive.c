@@ -1,8 +1,8 @@
-/* peers_receive.c - takes the frames of other homes apart. What is malformed is named in the log and
+/* peers_receive.c - decodes the frames of other homes. What is malformed is named in the log and
  * dropped; the groups go on as if it had been lost. */
 #include "js/replica/replica_inside.h"
 
-/* Longest message in pieces: one entry, as long as a log may take them. */
+/* Longest message in pieces: one entry, as long as a log may accept them. */
 #define LONG_MAX (RB_WAL_BODY_MAX + RB_JS_MESSAGE_BYTES + RB_JS_MESSAGE_ENTRY_BYTES)
 
 static void refuse(struct rb_js_peers *p, struct rb_home_id from, const char *why)

@@ -1,10 +1,10 @@
 /* peers_send.c - puts the messages of all groups into frames.
  *
  * 1. Votes, heartbeats and answers are written at once, in order, and leave in one frame per home and
- *    turn. What a full link does not take waits up to the size of a frame; more is lost, which raft
+ *    turn. What a full link does not accept waits up to the size of a frame; more is lost, which raft
  *    repairs.
  * 2. Messages with entries wait as they are. Their entries are looked up when a frame is filled, so
- *    that a slow link costs no memory for bodies. They are dropped when this member does not lead in
+ *    that a slow link costs no memory for bodies. They are dropped when this replica does not lead in
  *    their term any more: then its log may be another one.
  * 3. A message whose entries are being read holds back the later ones of its group, not of others.
  * 4. An entry that is longer than a frame goes alone, in pieces.
@@ -114,7 +114,7 @@ static void free_out(struct rb_js_peers *p, struct rb_js_remote *remote)
     remote->out_bytes = remote->out_at = 0;
 }
 
-/* Sends what the link did not take before; false: it is still full. */
+/* Sends what the link did not accept before; false: it is still full. */
 static bool send_out(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
     while (remote->out != NULL) {
@@ -263,7 +263,7 @@ static size_t fill_frame(struct rb_js_peers *p, struct rb_js_remote *remote)
     return rb_writer_len(&writer);
 }
 
-/* Keeps a frame that the link did not take; without memory its messages are lost. */
+/* Keeps a frame that the link did not accept; without memory its messages are lost. */
 static void keep_frame(struct rb_js_peers *p, struct rb_js_remote *remote, size_t len)
 {
     rb_assert(remote->out == NULL);

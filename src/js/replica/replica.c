@@ -134,7 +134,7 @@ static enum rb_err refuse(struct rb_js_group *group, uint8_t type, size_t bytes)
     return group_grows(type) && group->no_space ? RB_ERR_SPACE : RB_OK;
 }
 
-/* The commands that go to raft together; they stay in the queue until raft has taken them. */
+/* The commands that go to raft together; they stay in the queue until raft has accepted them. */
 static uint32_t collect(struct rb_js_replica *r)
 {
     struct rb_js_group *group = r->group;

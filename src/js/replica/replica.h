@@ -1,14 +1,15 @@
-/* replica.h - a group of several members: what its stream needs beside group.h (docs/raft.md).
+/* replica.h - raft commit: this server's replica of a group, and what its owner needs beside group.h
+ * (docs/raft.md). A member is a replica as the group's list names it: a voter or a learner.
  *
  *   open() -> follower --the first record of its own term is applied--> lead(true): may propose
  *                ^------------------------- lead(false) ---------------------------'
  *
- * 1. A command is applied when a majority has it on stable storage, this member included. So a
+ * 1. A command is applied when a majority has it on stable storage, this replica included. So a
  *    checkpoint never has what the log has not.
  * 2. When the lead is lost, commands that have no index yet end with RB_ERR_LEADER. The others wait:
- *    done() tells whether the next leader kept them (RB_OK, from a member that only follows) or
+ *    done() tells whether the next leader kept them (RB_OK, from a replica that only follows) or
  *    removed them (RB_ERR_LEADER); when a snapshot took their place, nobody knows (RB_ERR_TIMEOUT).
- * 3. A member that lost votes or entries returns by itself: under a new incarnation it gets what it
+ * 3. A replica that lost votes or entries returns by itself: under a new incarnation it gets what it
  *    lacks, and the leader makes it a voter again.
  *    One that only cannot read an entry keeps its vote, and gets a snapshot before it leads.
  * 4. All calls belong to the home's thread. Those with an error change nothing then.
@@ -25,10 +26,10 @@ struct rb_js_peers;
 
 /** What the group's owner (options.owner of the group) is told, in a turn. */
 struct rb_js_replica_hooks {
-    /** True: this member leads and has applied all that earlier leaders committed. */
+    /** True: this replica leads and has applied all that earlier leaders committed. */
     void (*lead)(void *owner, bool leads);
     /**
-     * Entries up to `index` are gone at the leader `from`, and this member needs them: a snapshot
+     * Entries up to `index` are gone at the leader `from`, and this replica needs them: a snapshot
      * has to take their place, then rb_js_replica_restore(). Asked again until then.
      */
     void (*want_snapshot)(void *owner, struct rb_raft_id from, uint64_t index);
@@ -51,15 +52,15 @@ struct rb_js_replica_options {
     uint64_t home_key;         /* on each server it is in the home of this number (peers.h) */
     /**
      * The members with which the group begins. Only looked at when the log knows nothing of it as a
-     * group of several. None (`count` 0): this member waits until the leader adds it.
+     * group of several. None (`count` 0): this replica waits until the leader adds it.
      */
     const struct rb_raft_members *first;
-    /** Without `first`: this member needs a snapshot before entries, since only the first members know the
+    /** Without `first`: this replica needs a snapshot before entries, since only the first members know the
      * state with which the log begins. */
     bool needs_state;
     /**
      * The group has been one of a single member until here and leads; so it goes on, and commands in
-     * its queue stay. `first` names this member only. The owner is not told that it leads.
+     * its queue stay. `first` names this replica only. The owner is not told that it leads.
      */
     bool leads;
     bool passive; /* it follows and votes, but does not campaign until rb_js_replica_activate() */
@@ -67,27 +68,27 @@ struct rb_js_replica_options {
 };
 
 /**
- * Makes a group one of several members. It has applied its checkpoint (rb_js_group_pass), nothing
+ * Changes a group to raft commit. It has applied its checkpoint (rb_js_group_pass), nothing
  * waits in it; what the log has behind it is applied once it is known to be committed. Errors:
  * RB_ERR_BUSY: commands wait (see rb_js_group_hold()); RB_ERR_UNSUPPORTED: a memory stream or a lazy one; RB_ERR_MEMORY.
  */
 RB_MUST_CHECK enum rb_err rb_js_replica_open(struct rb_js_group *group,
                                              const struct rb_js_replica_options *options);
-/** The log has this group as one of several members. */
+/** The log has a replica of this group. */
 bool rb_js_replica_known(struct rb_wal *log, uint64_t group);
 /* For a server that is in no cluster: whether a group has any member but this one. */
 /** Reads the record of the group's vote, or of its `members`. Errors as rb_wal_read_state(). */
 RB_MUST_CHECK enum rb_err rb_js_replica_read_state(struct rb_wal *log, struct rb_wal_read *read,
                                                    uint64_t group, bool members);
-/** The member's incarnation in a record of its vote. */
+/** The replica's incarnation in a record of its vote. */
 uint64_t rb_js_replica_incarnation(struct rb_slice body);
 /** True if that incarnation is the only one in a record of members, and the log has lost nothing. */
 bool rb_js_replica_only(struct rb_wal *log, const struct rb_wal_group_info *info,
                         struct rb_slice members, uint64_t incarnation);
 
-/** A member's log and vote. */
+/** A replica's log and vote. */
 struct rb_js_replica_log {
-    bool runs;      /* false: the member is being opened, or has stopped */
+    bool runs;      /* false: the replica is being opened, or has stopped */
     bool has_state; /* it runs, and needs no snapshot before it can apply its log */
     enum rb_raft_role role;
     struct rb_raft_id vote;
@@ -96,8 +97,8 @@ struct rb_js_replica_log {
 /** Of a group of one: all zero. */
 struct rb_js_replica_log rb_js_replica_log(const struct rb_js_group *group);
 /**
- * This member becomes the only one of a group with another number, and keeps its log up to the first damaged entry. Call it when the
- * owner's record has that number, and this member as the only first one: then open() does the same after a
+ * This replica becomes the only one of a group with another number, and keeps its log up to the first damaged entry. Call it when the
+ * owner's record has that number, and this replica as the only first one: then open() does the same after a
  * crash. RB_ERR_BUSY: ask again soon; RB_ERR_MEMORY.
  */
 RB_MUST_CHECK enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number);
@@ -111,7 +112,7 @@ RB_MUST_CHECK enum rb_err rb_js_replica_remove(struct rb_js_group *group, uint64
 RB_MUST_CHECK enum rb_err rb_js_replica_set(struct rb_js_group *group, struct rb_raft_id id,
                                             bool voter);
 /**
- * True if the group can go on without this member: of the other voters a majority is heard of, and
+ * True if the group can go on without the member on `node`: of the other voters a majority is heard of, and
  * has confirmed the entry at `index`.
  */
 bool rb_js_replica_can_spare(const struct rb_js_group *group, uint64_t node, uint64_t index);
@@ -121,18 +122,18 @@ void rb_js_replica_limit(struct rb_js_group *group, uint32_t voters_max);
 RB_MUST_CHECK enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node);
 
 /**
- * Asks for the lead at once; for one member of a new group, so that it need not wait for an election.
+ * Asks for the lead at once; for one replica of a new group, so that it need not wait for an election.
  * Others that are about to lead are disturbed.
  */
 void rb_js_replica_campaign(struct rb_js_group *group);
-/** Lets a passive member campaign. The only voter of a group does so at once. */
+/** Lets a passive replica campaign. The only voter of a group does so at once. */
 void rb_js_replica_activate(struct rb_js_group *group);
-/** True if the member runs, and knows of no voter on another server. */
+/** True if the replica runs, and knows of no voter on another server. */
 bool rb_js_replica_alone(const struct rb_js_group *group);
 /** True if a connected member runs release 0.2.0. */
 bool rb_js_replica_has_old_member(const struct rb_js_group *group);
 
-/** The place of a snapshot: the state that a member has applied. */
+/** The place of a snapshot: the state that a replica has applied. */
 struct rb_js_replica_point {
     uint64_t index, term;
     struct rb_raft_members members;
@@ -141,7 +142,7 @@ struct rb_js_replica_point {
 RB_MUST_CHECK enum rb_err rb_js_replica_point(const struct rb_js_group *group,
                                               struct rb_js_replica_point *ret_point);
 /**
- * The owner's state lacks something that commands made, because of damage. The member still votes and
+ * The owner's state lacks something that commands made, because of damage. The replica still votes and
  * confirms. But it does not lead, unless no other one votes, and wants a snapshot until restore().
  */
 void rb_js_replica_mark_damaged(struct rb_js_group *group);
@@ -157,7 +158,7 @@ RB_MUST_CHECK enum rb_err rb_js_replica_restorable(struct rb_js_group *group,
  */
 void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica_point *point);
 /**
- * A member takes a snapshot with the place `index`, and will need all entries behind it. They are kept until the
- * log is half full. 0: no member does.
+ * A replica receives a snapshot with the place `index`, and will need all entries behind it. They are kept until the
+ * log is half full. 0: none does.
  */
 void rb_js_replica_keep(struct rb_js_group *group, uint64_t index);

@@ -160,7 +160,7 @@ void rb_js_replica_tend_members(struct rb_js_replica *r)
 {
     struct rb_raft_progress member;
     if (r->role != RB_RAFT_LEADER) {
-        r->returned = (struct rb_raft_id){ 0 }; /* by this member's next lead it may be a voter */
+        r->returned = (struct rb_raft_id){ 0 }; /* by this replica's next lead it may be a voter */
     }
     if (!replica_leads(r) || r->group->unsent != NULL) {
         return; /* commands in the queue know their indexes already */
@@ -215,7 +215,7 @@ static enum rb_err transfer(struct rb_js_group *group, uint64_t node)
     struct rb_js_replica *r = group->replica;
     if (r != NULL && replica_leads(r) && replica_runs(r) && r->hooks.hand_over != NULL) {
         r->hooks.hand_over(group->options.owner);
-        (void)rb_js_replica_propose(r); /* raft takes none during the transfer */
+        (void)rb_js_replica_propose(r); /* raft accepts none during the transfer */
     }
     return ask(group,
                (struct rb_raft_event){ .kind = RB_RAFT_TRANSFER, .member = { { node, 0 }, true } });
@@ -291,7 +291,7 @@ void rb_js_replica_activate(struct rb_js_group *group)
 /* ---------------------------------------------------------------- reads */
 
 /* The leader may have acknowledged it already, and a client that reads here expects its own write. A
- * member that is further behind does not let readers wait. */
+ * replica that is further behind does not let readers wait. */
 uint64_t rb_js_replica_oldest(const struct rb_js_group *group)
 {
     struct rb_js_replica *r = group->replica;

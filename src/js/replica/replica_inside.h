@@ -185,7 +185,7 @@ void rb_js_tail_add(struct rb_js_replica *r, struct rb_js_entry *entry, uint64_t
 void rb_js_tail_cut(struct rb_js_replica *r, uint64_t from);
 /** All entries are gone; the next one is `index` + 1. */
 void rb_js_tail_install(struct rb_js_replica *r, uint64_t index, uint64_t term);
-/** Gives waiting records and entries to the log, as far as it takes them. */
+/** Gives waiting records and entries to the log, as far as it accepts them. */
 enum rb_err rb_js_tail_write(struct rb_js_replica *r);
 /** What has become durable since the last call; false: nothing. */
 bool rb_js_tail_durable(struct rb_js_replica *r, struct rb_raft_mark *ret_mark);
@@ -304,7 +304,7 @@ struct rb_js_remote {
     uint8_t *votes;
     uint32_t votes_bytes, votes_cap;
     struct rb_list appends;
-    uint8_t *out; /* a frame or a long message that the link did not take yet */
+    uint8_t *out; /* a frame or a long message that the link did not accept yet */
     uint32_t out_bytes, out_at;
     uint8_t *in; /* a long message that comes in pieces */
     uint32_t in_bytes, in_at;

@@ -1,8 +1,5 @@
-/* replica_open.c - how a member begins: what its log says of it, whether that is all it once said, and
+/* replica_open.c - how a replica begins: what its log says of it, whether that is all it once said, and
  * under which incarnation it takes part.
- *
- *   read vote, members --> all there ------------------------------------> run
- *                      `-> something is lost, or a new replica --> write --> run
  *
  * 1. A replica that lost votes or entries must not vote as the one it was. It draws a new incarnation,
  *    which no list of members has, and keeps only what it has applied. Its state is complete up to
@@ -399,7 +396,7 @@ static void read_next(struct rb_js_replica *r)
         return;
     }
     if (opening->next != 0 && !has_state(log, r->group->options.id, opening->next)) {
-        opening->next = 0; /* a member that was never in a list, or invariant 5 */
+        opening->next = 0; /* a replica that was never in a list, or invariant 5 */
         opening->missing = true;
     }
     if (opening->next == 0) {

@@ -1,4 +1,4 @@
-/* tail.c - the log of a group of several members, as raft sees it: the home's log, and before its end
+/* tail.c - the log of a replica, as raft sees it: the home's log, and before its end
  * the entries that are in memory.
  *
  *   in the log only      in memory, perhaps durable           in memory, not given to the log yet
@@ -47,7 +47,7 @@ static uint64_t log_last(void *ctx)
     return ((struct rb_js_replica *)ctx)->group->last;
 }
 
-/* Of an entry whose term is lost that of the next one is given. No other member can have an entry of
+/* Of an entry whose term is lost that of the next one is given. No other replica can have an entry of
  * that term at its place: all entries of a term have one order. */
 static uint64_t log_term(void *ctx, uint64_t index)
 {
