@@ -385,11 +385,23 @@ RB_MUST_CHECK enum rb_err rb_js_stream_move(struct rb_js_stream *stream, struct 
 /* role.c */
 void rb_js_role_init(struct rb_js_stream *stream);
 
-/* ingest.c */
+/* listen.c */
 RB_MUST_CHECK enum rb_err rb_js_stream_listen(struct rb_js_stream *stream);
 void rb_js_stream_unlisten(struct rb_js_stream *stream);
 /** Ends the subscriptions for messages only. */
 void rb_js_stream_unlisten_subjects(struct rb_js_stream *stream);
+
+/* acks.c: handlers of subscriptions; `ctx` is the stream */
+bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+
+/* ingest.c */
+/** The handler of a struct rb_js_capture, which is `ctx`. */
+bool rb_js_ingest(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+/**
+ * Fills a PUBLISH command of a message with its time and the flags of account and server limits.
+ */
+void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command);
 /** RB_COMMAND_NO_ROOM and RB_COMMAND_OVER_ACCOUNT, if so many bytes came behind those that wait. */
 uint8_t rb_js_stream_room_flags(const struct rb_js_stream *stream, uint64_t server_bytes,
                                 uint64_t account_bytes);
@@ -408,6 +420,7 @@ void rb_js_late_begin(struct rb_js_stream *stream);
 bool rb_js_late_withdraw(struct rb_js_stream *stream);
 void rb_js_late_timer(struct rb_js_stream *stream);
 void rb_js_late_end(struct rb_js_stream *stream);
+/* puback.c */
 /** Sends the PubAck of an outcome. `batch` empty: none. */
 void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
                          const struct rb_js_outcome *outcome, struct rb_slice batch,
@@ -416,10 +429,6 @@ void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
 void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enum rb_err err);
 /** Sets the API error for a proposal that was refused or failed. */
 void rb_js_stream_error(struct rb_js_error *error, enum rb_err err);
-/**
- * Fills a PUBLISH command of a message with its time and the flags of account and server limits.
- */
-void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command);
 
 /* publish.c */
 void rb_js_publish_apply(struct rb_js_stream *stream, const struct rb_command *command,

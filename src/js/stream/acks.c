@@ -1,0 +1,86 @@
+/* acks.c - hands acks and replies to flow control to the consumer that their subject names. */
+#include "js/consumer/consumer.h"
+#include "js/stream/stream_inside.h"
+#include "proto/subject.h"
+
+#define TOKENS_MAX 13u
+
+static uint32_t split(struct rb_slice subject, struct rb_slice out[TOKENS_MAX])
+{
+    struct rb_tokens tokens = rb_tokens_over(subject);
+    uint32_t count = 0;
+    while (count < TOKENS_MAX && rb_tokens_next(&tokens, &out[count])) {
+        count++;
+    }
+    return count;
+}
+
+/* Finds the consumer named by <stream>.<consumer> at `at`: directly, or behind <domain>.<hash of
+ * the account>. */
+static struct rb_js_consumer *addressed(struct rb_js_stream *stream, const struct rb_slice *tokens,
+                                        uint32_t at)
+{
+    struct rb_slice domain = stream->account->js->settings->domain;
+    if (stream->phase != RB_JS_STREAM_SERVING || !rb_slice_equal(tokens[at], stream->name) ||
+        (at == 4 && (!rb_slice_equal(tokens[2], domain.len > 0 ? domain : RB_S("_")) ||
+                     !rb_slice_equal(tokens[3], rb_js_account_hash(stream->account))))) {
+        return NULL;
+    }
+    return rb_js_consumer_find(stream, tokens[at + 1]);
+}
+
+/* Answers with status 503 that there is no responder, if the requester is on another shard;
+ * otherwise the requester's own connection does. */
+static bool not_taken(struct rb_js_stream *stream, const struct rb_msg *msg)
+{
+    struct rb_out fields;
+    if (msg->from != NULL || msg->reply.len == 0) {
+        return false;
+    }
+    rb_out_init(&fields, stream->account->js->budget);
+    rb_out_printf(&fields, "Nats-Subject: %.*s\r\n", RB_S_ARG(msg->subject));
+    if (!fields.failed) {
+        rb_js_send_status(stream->account, msg->reply, RB_S(""), RB_S("503"),
+                          rb_out_slice(&fields));
+    }
+    rb_out_deinit(&fields);
+    return false;
+}
+
+/* $JS.ACK.<stream>.<consumer>.<delivered>.<sseq>.<cseq>.<ts>.<pending>, or with <domain>.<hash>
+ * before the stream: 9 tokens, or 11 and more. */
+bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    struct rb_js_stream *stream = ctx;
+    struct rb_slice tokens[TOKENS_MAX];
+    uint32_t count = split(msg->subject, tokens), at = count >= 11 ? 4 : 2;
+    uint64_t delivered, stream_seq, consumer_seq;
+    struct rb_js_consumer *consumer =
+        count == 9 || count >= 11 ? addressed(stream, tokens, at) : NULL;
+    if (consumer == NULL || !rb_js_consumer_hears_acks(consumer)) {
+        return not_taken(stream, msg);
+    }
+    if (!rb_slice_decimal(tokens[at + 2], 18, &delivered) ||
+        !rb_slice_decimal(tokens[at + 3], 18, &stream_seq) ||
+        !rb_slice_decimal(tokens[at + 4], 18, &consumer_seq)) {
+        return true; /* the ack was for this consumer, which ignores it */
+    }
+    struct rb_slice body =
+        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+    rb_js_consumer_ack(consumer, stream_seq, consumer_seq, delivered, msg->reply, body);
+    return true;
+}
+
+/* $JS.FC.<stream>.<consumer>.<token>, or with <domain>.<hash> before the stream. */
+bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    struct rb_js_stream *stream = ctx;
+    struct rb_slice tokens[TOKENS_MAX];
+    uint32_t count = split(msg->subject, tokens), at = count >= 7 ? 4 : 2;
+    struct rb_js_consumer *consumer = count < 5 ? NULL : addressed(stream, tokens, at);
+    if (consumer == NULL || !consumer->config->flow_control) {
+        return not_taken(stream, msg);
+    }
+    rb_js_consumer_flow(consumer, tokens[count - 1], msg->header_len, msg->payload);
+    return true;
+}

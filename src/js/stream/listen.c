@@ -1,0 +1,107 @@
+/* listen.c - the subscriptions of a stream that leads: its subjects, and those of its consumers' acks. */
+#include <stdio.h>
+
+#include "js/stream/stream_inside.h"
+
+static enum rb_err listen_one(struct rb_js_stream *stream, struct rb_special *special,
+                              const char *prefix, rb_special_take function)
+{
+    char subject[64 + RB_JS_NAME_MAX];
+    (void)snprintf(subject, sizeof(subject), "%s%.*s.>", prefix, RB_S_ARG(stream->name));
+    *special = (struct rb_special){ .take = function, .ctx = stream };
+    return rb_account_listen(stream->account->account, rb_slice_text(subject), special);
+}
+
+static void unlisten_one(struct rb_js_stream *stream, struct rb_special *special)
+{
+    if (special->take != NULL) {
+        rb_account_unlisten(stream->account->account, special);
+        special->take = NULL;
+    }
+}
+
+void rb_js_stream_unlisten_subjects(struct rb_js_stream *stream)
+{
+    struct rb_js_stream_inside *inside = stream->inside;
+    for (uint32_t i = 0; i < inside->capture_count; i++) {
+        unlisten_one(stream, &inside->captures[i].importer.special);
+    }
+    rb_free(stream->account->js->budget, inside->captures,
+            inside->capture_count * sizeof(struct rb_js_capture));
+    inside->captures = NULL;
+    inside->capture_count = 0;
+}
+
+static enum rb_err listen_subjects(struct rb_js_stream *stream)
+{
+    struct rb_js_stream_inside *inside = stream->inside;
+    const struct rb_doc_strings *subjects = &stream->config->subjects;
+    if (subjects->count == 0) {
+        return RB_OK;
+    }
+    inside->captures =
+        rb_alloc(stream->account->js->budget, subjects->count * sizeof(struct rb_js_capture));
+    if (inside->captures == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    inside->capture_count = subjects->count;
+    for (uint32_t i = 0; i < subjects->count; i++) {
+        struct rb_js_capture *capture = &inside->captures[i];
+        *capture = (struct rb_js_capture){ .stream = stream };
+        struct rb_special special = {
+            .take = rb_js_ingest, .ctx = capture, .traces = true, .imports = true
+        };
+        capture->importer.special = special;
+        enum rb_err err = rb_account_listen(stream->account->account, subjects->items[i],
+                                            &capture->importer.special);
+        if (err != RB_OK) {
+            capture->importer.special.take = NULL;
+            return err;
+        }
+    }
+    return RB_OK;
+}
+
+enum rb_err rb_js_stream_listen(struct rb_js_stream *stream)
+{
+    struct rb_js_stream_inside *inside = stream->inside;
+    rb_js_stream_unlisten_subjects(stream);
+    enum rb_err err = listen_subjects(stream);
+    if (err == RB_OK && !inside->listening) {
+        inside->listening = true;
+        static const struct {
+            const char *prefix;
+            rb_special_take take;
+        } kinds[4] = { { "$JS.ACK.", rb_js_route_ack },
+                       { "$JS.ACK.*.*.", rb_js_route_ack },
+                       { "$JS.FC.", rb_js_route_flow },
+                       { "$JS.FC.*.*.", rb_js_route_flow } };
+        struct rb_special *specials[4] = { &inside->acks[0], &inside->acks[1], &inside->flows[0],
+                                           &inside->flows[1] };
+        for (int i = 0; i < 4 && err == RB_OK; i++) {
+            err = listen_one(stream, specials[i], kinds[i].prefix, kinds[i].take);
+            if (err != RB_OK) {
+                specials[i]->take = NULL;
+            }
+        }
+    }
+    return err;
+}
+
+void rb_js_stream_unlisten(struct rb_js_stream *stream)
+{
+    struct rb_js_stream_inside *inside = stream->inside;
+    rb_js_stream_unlisten_subjects(stream);
+    rb_js_brake_release(stream);
+    if (inside->listening) {
+        inside->listening = false;
+        for (int i = 0; i < 2; i++) {
+            unlisten_one(stream, &inside->acks[i]);
+            unlisten_one(stream, &inside->flows[i]);
+        }
+    }
+    if (stream->reads) {
+        stream->reads = false;
+        stream->account->js->api.direct_close(stream);
+    }
+}

@@ -1,0 +1,149 @@
+/* puback.c - what a publisher is told: the PubAck, or why its message is not stored. */
+#include "js/stream/stream_inside.h"
+
+#define ACK_BYTES_MAX 4096u
+
+static void answer_error(struct rb_js_stream *stream, struct rb_slice reply,
+                         const struct rb_js_error *error)
+{
+    struct rb_out out;
+    rb_out_init(&out, stream->account->js->budget);
+    rb_out_put(&out, RB_S("{\"error\":"));
+    rb_js_error_write(&out, error);
+    rb_out_put(&out, RB_S(",\"stream\":"));
+    rb_out_string(&out, stream->name);
+    rb_out_put(&out, RB_S(",\"seq\":0}"));
+    if (!out.failed) {
+        (void)rb_js_send(stream->account, reply, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0), 0,
+                         rb_out_slice(&out));
+    }
+    rb_out_deinit(&out);
+}
+
+/* Answers for a counter, whose total may have any length. */
+static void answer_total(struct rb_js_stream *stream, struct rb_slice reply,
+                         const struct rb_js_outcome *outcome)
+{
+    struct rb_out out;
+    rb_out_init(&out, stream->account->js->budget);
+    rb_out_put(&out, stream->inside->ack_head);
+    rb_out_printf(&out, "%llu,\"val\":\"", (unsigned long long)outcome->seq);
+    rb_out_put(&out, outcome->total);
+    rb_out_put(&out, RB_S("\"}"));
+    if (!out.failed) {
+        (void)rb_js_send(stream->account, reply, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0), 0,
+                         rb_out_slice(&out));
+    }
+    rb_out_deinit(&out);
+}
+
+void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
+                         const struct rb_js_outcome *outcome, struct rb_slice batch, uint64_t count)
+{
+    if (reply.len == 0 || stream->config->no_ack) {
+        return;
+    }
+    if (outcome->error.code != 0) {
+        answer_error(stream, reply, &outcome->error);
+        return;
+    }
+    rb_counter_add(&stream->account->js->stats.acks, 1);
+    if (outcome->total.len > 0 && batch.len == 0) {
+        answer_total(stream, reply, outcome);
+        return;
+    }
+    uint8_t bytes[ACK_BYTES_MAX];
+    struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
+    rb_write_slice(&writer, stream->inside->ack_head);
+    rb_write_decimal(&writer, outcome->seq);
+    if (batch.len > 0) {
+        uint8_t quoted[4 * 64];
+        size_t len = rb_format_quoted(quoted, sizeof(quoted), batch);
+        rb_write_slice(&writer, RB_S(",\"batch\":\""));
+        rb_write_slice(&writer, rb_slice_of(quoted, len));
+        rb_write_slice(&writer, RB_S("\",\"count\":"));
+        rb_write_decimal(&writer, count);
+    } else if (outcome->duplicate) {
+        rb_write_slice(&writer, RB_S(",\"duplicate\": true"));
+    }
+    rb_write_u8(&writer, '}');
+    (void)rb_js_send(stream->account, reply, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0), 0,
+                     rb_slice_of(bytes, rb_writer_len(&writer)));
+}
+
+void rb_js_stream_error(struct rb_js_error *error, enum rb_err err)
+{
+    switch (err) {
+    case RB_ERR_LIMIT:
+        rb_js_error_set(error, RB_JS_E_STORE, "message too large");
+        break;
+    case RB_ERR_FULL:
+        rb_js_error_set(error, RB_JS_E_TOO_MANY_REQUESTS, NULL);
+        break;
+    case RB_ERR_LEADER:
+        rb_js_error_set(error, RB_JS_E_CLUSTER_CANNOT, NULL);
+        break;
+    case RB_ERR_SPACE:
+    case RB_ERR_MEMORY:
+        rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
+        break;
+    default:
+        rb_js_error_set(error, RB_JS_E_STORE, rb_err_text(err));
+        break;
+    }
+}
+
+/* Logs that the disk is full, once until the log has room again. */
+static void note_full(struct rb_js_stream *stream)
+{
+    struct rb_js *js = stream->account->js;
+    if (!atomic_exchange(&js->shared->out_of_space, true)) {
+        rb_log_err(js->text_log,
+                   "JetStream out of space: publishes to streams on disk are refused");
+        rb_js_advise_out_of_space(stream);
+    }
+}
+
+void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enum rb_err err)
+{
+    stream->inside->refused++;
+    rb_counter_add(&stream->account->js->stats.refused, 1);
+    /* not for the disks of other replicas: nothing here would end that state */
+    if (err == RB_ERR_SPACE && (stream->group.replica == NULL || stream->group.no_space ||
+                                stream->account->js->disk_full)) {
+        note_full(stream);
+    } else if (err == RB_ERR_MEMORY) {
+        rb_js_room_spent(stream->account->js);
+    }
+    if (reply.len == 0 || stream->config->no_ack || err == RB_ERR_IO || err == RB_ERR_CANCELED ||
+        err == RB_ERR_CORRUPT || err == RB_ERR_TIMEOUT) {
+        /* the log failed, or another replica leads and did not say: whether the message is stored
+         * is unknown, so there is no answer */
+        return;
+    }
+    if (err ==
+        RB_ERR_LEADER) { /* it is not stored; clients repeat a publish only after this status */
+        rb_js_send_status(stream->account, reply, RB_S(""), RB_S("503"), RB_S(""));
+        return;
+    }
+    struct rb_js_error error;
+    rb_js_stream_error(&error, err);
+    if (err != RB_ERR_FULL) {
+        answer_error(stream, reply, &error);
+        return;
+    }
+    static const char head[] = "NATS/1.0 429 Too Many Requests\r\n\r\n";
+    struct rb_out out;
+    rb_out_init(&out, stream->account->js->budget);
+    rb_out_put(&out, rb_slice_text(head));
+    rb_out_put(&out, RB_S("{\"error\":"));
+    rb_js_error_write(&out, &error);
+    rb_out_put(&out, RB_S(",\"stream\":"));
+    rb_out_string(&out, stream->name);
+    rb_out_put(&out, RB_S(",\"seq\":0}"));
+    if (!out.failed) {
+        (void)rb_js_send(stream->account, reply, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0),
+                         sizeof(head) - 1, rb_out_slice(&out));
+    }
+    rb_out_deinit(&out);
+}
