@@ -78,6 +78,11 @@ void *rb_realloc(struct rb_budget *budget, void *ptr, size_t old_bytes, size_t n
 bool rb_slice_set(struct rb_budget *budget, struct rb_slice *owned, struct rb_slice text);
 /** Frees such a copy, and leaves an empty slice. */
 void rb_slice_free(struct rb_budget *budget, struct rb_slice *owned);
+/** Doubles the array `items` of `cap` items, or makes one of `first`. False: refused, and nothing has changed. */
+#define RB_GROW(budget, items, cap, first)                                                         \
+    rb_grow(budget, (void *)&(items), &(cap), sizeof(*(items)), first)
+bool rb_grow(struct rb_budget *budget, void *items_address, uint32_t *cap, size_t item_bytes,
+             uint32_t first);
 
 /** Start-up and scratch memory: taken piece by piece, given back all at once. */
 struct rb_arena;

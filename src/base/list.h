@@ -64,3 +64,28 @@ static inline struct rb_list *rb_list_pop(struct rb_list *list)
     rb_list_remove(item);
     return item;
 }
+
+static inline size_t rb_list_count(const struct rb_list *list)
+{
+    size_t count = 0;
+    for (const struct rb_list *at = list->next; at != list; at = at->next) {
+        count++;
+    }
+    return count;
+}
+
+/** The item that has `link` at `offset`; NULL at the end of the list. */
+static inline void *rb_list_item(const struct rb_list *list, struct rb_list *link, size_t offset)
+{
+    return link == list ? NULL : (char *)link - offset;
+}
+
+/** Declares `item` as each `type` whose `member` is in the list. The SAFE form lets the body remove it. */
+#define RB_LIST_EACH(type, item, list, member)                                                     \
+    for (__typeof__(type) *item = rb_list_item(list, (list)->next, offsetof(type, member));        \
+         (item) != NULL; (item) = rb_list_item(list, (item)->member.next, offsetof(type, member)))
+#define RB_LIST_EACH_SAFE(type, item, list, member)                                                \
+    for (__typeof__(type) *item##_next = rb_list_item(list, (list)->next, offsetof(type, member)), \
+                          *item;                                                                   \
+         ((item) = item##_next) != NULL &&                                                         \
+         (item##_next = rb_list_item(list, (item)->member.next, offsetof(type, member)), true);)

@@ -114,6 +114,20 @@ void *rb_realloc(struct rb_budget *budget, void *ptr, size_t old_bytes, size_t n
     return moved;
 }
 
+bool rb_grow(struct rb_budget *budget, void *items_address, uint32_t *cap, size_t item_bytes,
+             uint32_t first)
+{
+    uint32_t count = *cap == 0 ? first : 2 * *cap;
+    void *items;
+    memcpy((void *)&items, items_address, sizeof(items));
+    items = count <= *cap ? NULL : rb_realloc(budget, items, *cap * item_bytes, count * item_bytes);
+    if (items != NULL) {
+        memcpy(items_address, (void *)&items, sizeof(items));
+        *cap = count;
+    }
+    return items != NULL;
+}
+
 struct arena_block {
     struct arena_block *next;
     size_t cap; /* bytes of data */

@@ -431,6 +431,8 @@ struct rb_slice rb_js_account_hash(struct rb_js_account *account);
  */
 bool rb_js_send(struct rb_js_account *account, struct rb_slice to, struct rb_slice subject,
                 struct rb_slice reply, uint32_t header_len, struct rb_slice payload);
+/** The same for a body without headers or a reply subject. */
+void rb_js_send_body(struct rb_js_account *account, struct rb_slice to, struct rb_slice body);
 #define RB_JS_STATUS_MAX 1024u
 /** The bytes that rb_js_send_status() sends, in `out`; empty: they are too many. */
 struct rb_slice rb_js_status_write(uint8_t out[RB_JS_STATUS_MAX], struct rb_slice line,

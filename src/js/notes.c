@@ -44,9 +44,8 @@ static bool same_end(struct rb_home_id a, struct rb_home_id b)
 
 static bool waits_for(const struct rb_js *js, struct rb_home_id to)
 {
-    for (const struct rb_list *at = js->notes.waiting.next; at != &js->notes.waiting;
-         at = at->next) {
-        if (same_end(RB_CONTAINER(at, struct waiting, link)->to, to)) {
+    RB_LIST_EACH (const struct waiting, waiting, &js->notes.waiting, link) {
+        if (same_end(waiting->to, to)) {
             return true;
         }
     }
@@ -96,9 +95,7 @@ enum rb_err rb_js_note_send(struct rb_js *js, uint64_t node, uint64_t home_key,
 
 void rb_js_notes_room(struct rb_js *js, struct rb_home_id to)
 {
-    for (struct rb_list *at = js->notes.waiting.next, *next; at != &js->notes.waiting; at = next) {
-        struct waiting *note = RB_CONTAINER(at, struct waiting, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct waiting, note, &js->notes.waiting, link) {
         if (same_end(note->to, to)) {
             enum rb_err err = send(js, to, note->kind, rb_slice_of(note->body, note->len));
             if (err == RB_ERR_FULL || err == RB_ERR_STALE) {
@@ -111,9 +108,7 @@ void rb_js_notes_room(struct rb_js *js, struct rb_home_id to)
 
 void rb_js_notes_forget(struct rb_js *js, uint64_t node)
 {
-    for (struct rb_list *at = js->notes.waiting.next, *next; at != &js->notes.waiting; at = next) {
-        struct waiting *note = RB_CONTAINER(at, struct waiting, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct waiting, note, &js->notes.waiting, link) {
         if (note->to.node == node) {
             drop(js, note);
         }

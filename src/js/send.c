@@ -14,6 +14,11 @@ bool rb_js_send(struct rb_js_account *account, struct rb_slice to, struct rb_sli
            rb_account_deliver(account->account, to, subject, reply, header_len, payload);
 }
 
+void rb_js_send_body(struct rb_js_account *account, struct rb_slice to, struct rb_slice body)
+{
+    (void)rb_js_send(account, to, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0), 0, body);
+}
+
 struct rb_slice rb_js_status_write(uint8_t out[RB_JS_STATUS_MAX], struct rb_slice line,
                                    struct rb_slice fields)
 {

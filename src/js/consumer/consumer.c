@@ -116,16 +116,9 @@ static struct rb_slice name_of(const struct rb_list *link)
     return RB_CONTAINER(link, const struct rb_js_consumer, of_stream)->name;
 }
 
-/* Order of names; the shorter one first. */
-static bool is_before(struct rb_slice left, struct rb_slice right)
-{
-    int order = memcmp(left.ptr, right.ptr, left.len < right.len ? left.len : right.len);
-    return order < 0 || (order == 0 && left.len < right.len);
-}
-
 static bool comes_before(const struct rb_list *a, const struct rb_list *b)
 {
-    return is_before(name_of(a), name_of(b));
+    return rb_slice_order(name_of(a), name_of(b)) < 0;
 }
 
 static void link_to_stream(struct rb_js_stream *stream, struct rb_js_consumer *consumer)
@@ -184,7 +177,7 @@ struct rb_js_consumer *rb_js_consumer_after(struct rb_js_stream *stream, struct 
     rb_js_consumers_sort(stream);
     const struct rb_js_consumer *there = rb_js_consumer_find(stream, name);
     struct rb_list *at = there != NULL ? there->of_stream.next : stream->consumers.next;
-    while (there == NULL && at != &stream->consumers && !is_before(name, name_of(at))) {
+    while (there == NULL && at != &stream->consumers && rb_slice_order(name_of(at), name) <= 0) {
         at = at->next; /* the consumer was deleted */
     }
     return at == &stream->consumers ? NULL : RB_CONTAINER(at, struct rb_js_consumer, of_stream);

@@ -325,8 +325,7 @@ static bool create_listed(struct rb_js_stream *stream, struct rb_js_work *work,
     }
     if (failed) {
         rb_js_consumer_free(consumer);
-        rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
-        return false;
+        return rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
     }
     rb_msgstore_state(stream->store, &state);
     uint64_t first = rb_js_starts_next(&consumer->inside->starts);
@@ -373,8 +372,7 @@ static bool decide(struct rb_js_coming *coming, const struct rb_command *command
 {
     enum rb_js_consumer_action action = (enum rb_js_consumer_action)command->value;
     if (coming->filters.repeat) {
-        rb_js_error_set(&outcome->error, RB_JS_E_FILTER_OVERLAP, NULL);
-        return false;
+        return rb_js_error_set(&outcome->error, RB_JS_E_FILTER_OVERLAP, NULL);
     }
     if (!rb_js_consumer_may_create(coming->filters.stream, coming->config, &coming->filters,
                                    existing, action, command->seq, &outcome->error)) {

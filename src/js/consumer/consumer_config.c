@@ -14,6 +14,7 @@
 #include "js/consumer/consumer.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/doc/duration.h"
+#include "js/stream/stream_inside.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
 #include "base/subject_set.h"
@@ -95,8 +96,7 @@ struct check {
 
 static bool refuse(struct check *c, uint16_t code, const char *detail)
 {
-    rb_js_error_set(c->error, code, detail);
-    return false;
+    return rb_js_error_set(c->error, code, detail);
 }
 
 /* Replaces another value of the request by `value`; for pedantic requests that is an error. */
@@ -213,24 +213,14 @@ static bool fill_in(struct check *c)
     return true;
 }
 
-static bool name_has_bad(struct rb_slice name)
-{
-    for (size_t i = 0; i < name.len; i++) {
-        if (memchr(" \t\r\n\f.*>\\/", name.ptr[i], 11) != NULL || name.ptr[i] == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static bool check_names(struct check *c)
 {
     struct rb_js_consumer_config *config = c->config;
-    if (config->name.len > 0 && name_has_bad(config->name)) {
+    if (config->name.len > 0 && !rb_js_name_valid(config->name)) {
         return refuse(c, RB_JS_E_STREAM_CONFIG,
                       "consumer name can not contain '.', '*', '>', '\\', '/'");
     }
-    if (config->durable_name.len > 0 && name_has_bad(config->durable_name)) {
+    if (config->durable_name.len > 0 && !rb_js_name_valid(config->durable_name)) {
         return refuse(c, RB_JS_E_STREAM_CONFIG,
                       "consumer durable name can not contain '.', '*', '>', '\\', '/'");
     }
@@ -240,16 +230,13 @@ static bool check_names(struct check *c)
 static bool check_replicas(struct check *c)
 {
     int64_t wanted = c->config->num_replicas, of_stream = c->stream->next_config->num_replicas;
-    if (wanted > 0 && wanted > of_stream) {
-        return refuse(c, RB_JS_E_CONSUMER_REPLICAS, NULL);
-    }
-    if (wanted < 0) {
-        return refuse(c, RB_JS_E_REPLICAS_NEGATIVE, NULL);
-    }
-    if (c->stream->next_config->retention != RB_JS_LIMITS && wanted != 0 && wanted != of_stream) {
-        return refuse(c, RB_JS_E_INTEREST_REPLICAS, NULL);
-    }
-    return true;
+    const struct rb_js_rule rules[] = {
+        { wanted > 0 && wanted > of_stream, RB_JS_E_CONSUMER_REPLICAS },
+        { wanted < 0, RB_JS_E_REPLICAS_NEGATIVE },
+        { c->stream->next_config->retention != RB_JS_LIMITS && wanted != 0 && wanted != of_stream,
+          RB_JS_E_INTEREST_REPLICAS },
+    };
+    return RB_JS_RULES_HOLD(rules, c->error);
 }
 
 static bool check_acks(struct check *c)
@@ -260,35 +247,22 @@ static bool check_acks(struct check *c)
             return refuse(c, RB_JS_E_BACKOFF_NEGATIVE, NULL);
         }
     }
-    if (config->ack_wait < 0) {
-        return refuse(c, RB_JS_E_ACK_WAIT_NEGATIVE, NULL);
-    }
-    if (config->ack_policy == RB_JS_ACK_FLOW_CONTROL) {
-        if (config->deliver_subject.len == 0) {
-            return refuse(c, RB_JS_E_FLOW_ACK_NEEDS_PUSH, NULL);
-        }
-        if (!config->flow_control) {
-            return refuse(c, RB_JS_E_FLOW_ACK_NEEDS_FLOW, NULL);
-        }
-        if (config->idle_heartbeat < FLOW_HEARTBEAT ||
-            config->idle_heartbeat > FLOW_HEARTBEAT_MAX) {
-            return refuse(c, RB_JS_E_STREAM_CONFIG,
-                          "flow control ack policy heartbeat needs to be between 1s and 1m0s");
-        }
-        if (config->max_ack_pending <= 0) {
-            return refuse(c, RB_JS_E_FLOW_ACK_MAX_PENDING, NULL);
-        }
-        if (config->ack_wait != 0 || config->backoff.count > 0) {
-            return refuse(c, RB_JS_E_FLOW_ACK_WAIT, NULL);
-        }
-        if (config->max_deliver > 0) {
-            return refuse(c, RB_JS_E_FLOW_ACK_MAX_DELIVER, NULL);
-        }
-    }
-    if (config->max_deliver > 0 && (int64_t)config->backoff.count > config->max_deliver) {
-        return refuse(c, RB_JS_E_BACKOFF_COUNT, NULL);
-    }
-    return true;
+    bool flow = config->ack_policy == RB_JS_ACK_FLOW_CONTROL;
+    const struct rb_js_rule rules[] = {
+        { config->ack_wait < 0, RB_JS_E_ACK_WAIT_NEGATIVE },
+        { flow && config->deliver_subject.len == 0, RB_JS_E_FLOW_ACK_NEEDS_PUSH },
+        { flow && !config->flow_control, RB_JS_E_FLOW_ACK_NEEDS_FLOW },
+        { flow && (config->idle_heartbeat < FLOW_HEARTBEAT ||
+                   config->idle_heartbeat > FLOW_HEARTBEAT_MAX),
+          RB_JS_E_STREAM_CONFIG,
+          "flow control ack policy heartbeat needs to be between 1s and 1m0s" },
+        { flow && config->max_ack_pending <= 0, RB_JS_E_FLOW_ACK_MAX_PENDING },
+        { flow && (config->ack_wait != 0 || config->backoff.count > 0), RB_JS_E_FLOW_ACK_WAIT },
+        { flow && config->max_deliver > 0, RB_JS_E_FLOW_ACK_MAX_DELIVER },
+        { config->max_deliver > 0 && (int64_t)config->backoff.count > config->max_deliver,
+          RB_JS_E_BACKOFF_COUNT },
+    };
+    return RB_JS_RULES_HOLD(rules, c->error);
 }
 
 static bool forms_cycle(const struct check *c)
@@ -326,34 +300,6 @@ static bool check_push(struct check *c)
     return true;
 }
 
-static bool check_pull(struct check *c)
-{
-    struct rb_js_consumer_config *config = c->config;
-    int64_t max_batch = c->stream->account->js->settings->max_request_batch;
-    if (config->ack_policy == RB_JS_ACK_NONE &&
-        c->stream->next_config->retention == RB_JS_WORKQUEUE) {
-        return refuse(c, RB_JS_E_PULL_NEEDS_ACK, NULL);
-    }
-    if (config->rate_limit_bps > 0) {
-        return refuse(c, RB_JS_E_PULL_RATE_LIMIT, NULL);
-    }
-    if (config->idle_heartbeat > 0) {
-        return refuse(c, RB_JS_E_HEARTBEAT_NEEDS_PUSH, NULL);
-    }
-    if (config->flow_control) {
-        return refuse(c, RB_JS_E_FLOW_NEEDS_PUSH, NULL);
-    }
-    if (config->max_expires > 0 && config->max_expires < EXPIRES_MIN) {
-        return refuse(c, RB_JS_E_EXPIRES_SHORT, NULL);
-    }
-    if (max_batch > 0 && config->max_batch > max_batch) {
-        char limit[24];
-        (void)snprintf(limit, sizeof(limit), "%lld", (long long)max_batch);
-        return refuse(c, RB_JS_E_MAX_BATCH_LIMIT, limit);
-    }
-    return true;
-}
-
 static bool within(struct check *c, int64_t value, int64_t limit, uint16_t code)
 {
     if (limit <= 0 || value <= limit) {
@@ -362,6 +308,23 @@ static bool within(struct check *c, int64_t value, int64_t limit, uint16_t code)
     char text[24];
     (void)snprintf(text, sizeof(text), "%lld", (long long)limit);
     return refuse(c, code, text);
+}
+
+static bool check_pull(struct check *c)
+{
+    struct rb_js_consumer_config *config = c->config;
+    int64_t max_batch = c->stream->account->js->settings->max_request_batch;
+    const struct rb_js_rule rules[] = {
+        { config->ack_policy == RB_JS_ACK_NONE &&
+              c->stream->next_config->retention == RB_JS_WORKQUEUE,
+          RB_JS_E_PULL_NEEDS_ACK },
+        { config->rate_limit_bps > 0, RB_JS_E_PULL_RATE_LIMIT },
+        { config->idle_heartbeat > 0, RB_JS_E_HEARTBEAT_NEEDS_PUSH },
+        { config->flow_control, RB_JS_E_FLOW_NEEDS_PUSH },
+        { config->max_expires > 0 && config->max_expires < EXPIRES_MIN, RB_JS_E_EXPIRES_SHORT },
+    };
+    return RB_JS_RULES_HOLD(rules, c->error) &&
+           within(c, config->max_batch, max_batch, RB_JS_E_MAX_BATCH_LIMIT);
 }
 
 static bool check_limits(struct check *c)
@@ -435,9 +398,9 @@ static bool check_filters(struct check *c)
 
 static bool refuse_start(struct check *c, const char *policy, const char *but)
 {
-    rb_js_error_format(c->error, RB_JS_E_DELIVER_POLICY,
-                       "consumer delivery policy is deliver %s, but optional %s", policy, but);
-    return false;
+    return rb_js_error_format(c->error, RB_JS_E_DELIVER_POLICY,
+                              "consumer delivery policy is deliver %s, but optional %s", policy,
+                              but);
 }
 
 static bool check_start(struct check *c)
@@ -448,32 +411,21 @@ static bool check_start(struct check *c)
     const struct rb_js_consumer_config *config = c->config;
     const char *name = names[config->deliver_policy];
     bool sequence = config->opt_start_seq > 0, time = config->opt_start_time != RB_DOC_NO_TIME;
-    switch (config->deliver_policy) {
-    case RB_JS_DELIVER_BY_START_SEQUENCE:
-        if (!sequence) {
-            return refuse_start(c, name, "start sequence is not set");
-        }
-        return !time || refuse_start(c, name, "start time is also set");
-    case RB_JS_DELIVER_BY_START_TIME:
-        if (!time) {
-            return refuse_start(c, name, "start time is not set");
-        }
-        return !sequence || refuse_start(c, name, "start start sequence is also set");
-    case RB_JS_DELIVER_LAST_PER_SUBJECT:
-        if (sequence) {
-            return refuse_start(c, name, "start sequence is also set");
-        }
-        if (time) {
-            return refuse_start(c, name, "start time is also set");
-        }
-        return config->filter_subject.len > 0 || config->filter_subjects.count > 0 ||
-               refuse_start(c, name, "filter subject is not set");
-    default:
-        if (sequence) {
-            return refuse_start(c, name, "start sequence is also set");
-        }
-        return !time || refuse_start(c, name, "start time is also set");
+    if (config->deliver_policy == RB_JS_DELIVER_BY_START_SEQUENCE) {
+        return (sequence || refuse_start(c, name, "start sequence is not set")) &&
+               (!time || refuse_start(c, name, "start time is also set"));
     }
+    if (config->deliver_policy == RB_JS_DELIVER_BY_START_TIME) {
+        return (time || refuse_start(c, name, "start time is not set")) &&
+               (!sequence || refuse_start(c, name, "start start sequence is also set"));
+    }
+    if (sequence || time) {
+        return refuse_start(c, name,
+                            sequence ? "start sequence is also set" : "start time is also set");
+    }
+    return config->deliver_policy != RB_JS_DELIVER_LAST_PER_SUBJECT ||
+           config->filter_subject.len > 0 || config->filter_subjects.count > 0 ||
+           refuse_start(c, name, "filter subject is not set");
 }
 
 int32_t rb_js_sample_percent(struct rb_slice freq)
@@ -613,14 +565,11 @@ bool rb_js_consumer_may_become(const struct rb_js_consumer_config *was,
     };
     for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]); i++) {
         if (rules[i].changed) {
-            rb_js_error_set(error, RB_JS_E_CONSUMER_CREATE, rules[i].text);
-            return false;
+            return rb_js_error_set(error, RB_JS_E_CONSUMER_CREATE, rules[i].text);
         }
     }
     return true;
 }
-
-static const struct rb_slice level_key = { (const uint8_t *)"_nats.req.level", 15 };
 
 static struct rb_slice level_of(const struct rb_js_consumer_config *config, bool pin_timeout)
 {
@@ -637,46 +586,10 @@ void rb_js_consumer_set_pause(struct rb_js_consumer_config *config, int64_t unti
 {
     config->pause_until = until_ns;
     for (uint32_t i = 0; i < config->metadata.count; i++) {
-        if (rb_slice_equal(config->metadata.items[i].key, level_key)) {
+        if (rb_slice_equal(config->metadata.items[i].key, RB_JS_LEVEL_KEY)) {
             config->metadata.items[i].value = level_of(config, config->priority_timeout != 0);
         }
     }
-}
-
-/* Notes the required API level in the metadata, and removes such keys that a client sent. */
-static bool note_level(struct check *c)
-{
-    const struct rb_slice key = level_key;
-    struct rb_js_consumer_config *config = c->config;
-    struct rb_doc_pair *items =
-        rb_arena_take(c->arena, (config->metadata.count + 1) * sizeof(*items));
-    if (items == NULL) {
-        return refuse(c, RB_JS_E_RESOURCES, NULL);
-    }
-    struct rb_slice level = level_of(config, c->pin_timeout);
-    uint32_t count = 0;
-    bool placed = false;
-    for (uint32_t i = 0; i < config->metadata.count; i++) {
-        struct rb_doc_pair pair = config->metadata.items[i];
-        size_t least = pair.key.len < key.len ? pair.key.len : key.len;
-        int order = least == 0 ? 0 : memcmp(pair.key.ptr, key.ptr, least);
-        if (rb_slice_equal(pair.key, key) || rb_slice_equal(pair.key, RB_S("_nats.ver")) ||
-            rb_slice_equal(pair.key, RB_S("_nats.level"))) {
-            continue;
-        }
-        if (!placed && (order > 0 || (order == 0 && pair.key.len > least))) {
-            items[count++] = (struct rb_doc_pair){ key, level };
-            placed = true;
-        }
-        items[count++] = pair;
-    }
-    if (!placed) {
-        items[count++] = (struct rb_doc_pair){ key, level };
-    }
-    config->metadata.items = items;
-    config->metadata.count = count;
-    config->metadata.present = true;
-    return true;
 }
 
 bool rb_js_consumer_config_check(struct rb_js_stream *stream, struct rb_js_consumer_config *config,
@@ -698,5 +611,6 @@ bool rb_js_consumer_config_check(struct rb_js_stream *stream, struct rb_js_consu
             return false;
         }
     }
-    return note_level(&c);
+    return rb_js_metadata_set_level(&config->metadata, arena, level_of(config, c.pin_timeout)) ||
+           refuse(&c, RB_JS_E_RESOURCES, NULL);
 }

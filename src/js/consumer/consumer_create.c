@@ -16,14 +16,6 @@
 
 #define NAME_RANDOM 8
 
-static void end_with(struct rb_js_change *change, struct rb_js_stream *stream, uint16_t code,
-                     const char *detail)
-{
-    struct rb_js_outcome outcome = { 0 };
-    rb_js_error_set(&outcome.error, code, detail);
-    change->done(change, stream, &outcome);
-}
-
 static void change_done(struct rb_js_waiter *waiter, enum rb_err err, const void *given)
 {
     struct rb_js_change *change = RB_CONTAINER(waiter, struct rb_js_change, waiter);
@@ -103,19 +95,16 @@ bool rb_js_consumer_may_create(struct rb_js_stream *stream,
         if (rb_doc_equal(&rb_js_consumer_config_type, existing->config, config)) {
             return true;
         }
-        rb_js_error_set(error, RB_JS_E_CONSUMER_EXISTS, NULL);
-        return false;
+        return rb_js_error_set(error, RB_JS_E_CONSUMER_EXISTS, NULL);
     }
     if (existing == NULL && action == RB_JS_CONSUMER_UPDATE) {
-        rb_js_error_set(error, RB_JS_E_CONSUMER_MISSING, NULL);
-        return false;
+        return rb_js_error_set(error, RB_JS_E_CONSUMER_MISSING, NULL);
     }
     uint64_t max = stream->config->max_consumers > 0 ? (uint64_t)stream->config->max_consumers
                    : server_max > 0                  ? server_max
                                                      : server_consumers_max(stream);
     if (existing == NULL && !config->direct && stream->consumer_count >= max) {
-        rb_js_error_set(error, RB_JS_E_MAX_CONSUMERS, NULL);
-        return false;
+        return rb_js_error_set(error, RB_JS_E_MAX_CONSUMERS, NULL);
     }
     if (stream->config->retention == RB_JS_WORKQUEUE && !config->direct &&
         !queue_rules(stream, config, filters, existing, error)) {
@@ -162,7 +151,7 @@ static struct plan *make_plan(struct rb_js_stream *stream, struct rb_js_change *
         }
     }
     if (plan == NULL) {
-        end_with(change, stream, RB_JS_E_RESOURCES, NULL);
+        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
         return NULL;
     }
     *plan = (struct plan){ .change = change, .stream = stream, .arena = arena };
@@ -240,8 +229,7 @@ static void end_plan(struct plan *plan)
 
 static bool refuse(struct plan *plan, uint16_t code, const char *detail)
 {
-    rb_js_error_set(&plan->outcome.error, code, detail);
-    return false;
+    return rb_js_error_set(&plan->outcome.error, code, detail);
 }
 
 /* Checks the limits for consumers. As in nats-server, the account's limit applies to each of its
@@ -253,9 +241,8 @@ static bool has_room(struct plan *plan)
     if (plan->counts <= 0 || max <= 0) {
         return true;
     }
-    for (const struct rb_list *at = stream->consumers_coming.next; at != &stream->consumers_coming;
-         at = at->next) {
-        count += RB_CONTAINER(at, const struct plan, link)->counts;
+    RB_LIST_EACH (const struct plan, coming, &stream->consumers_coming, link) {
+        count += coming->counts;
     }
     return count < max || refuse(plan, RB_JS_E_MAX_CONSUMERS, NULL);
 }

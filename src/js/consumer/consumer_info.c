@@ -43,9 +43,8 @@ static const char *why_pull(struct rb_js_consumer *consumer)
     if (in->waiting == 0) {
         return "no pull request is waiting";
     }
-    for (struct rb_list *at = in->requests.next; at != &in->requests; at = at->next) {
-        if (rb_js_consumer_eligible(consumer, RB_CONTAINER(at, struct rb_js_request, link)) ==
-            RB_JS_ELIGIBLE) {
+    RB_LIST_EACH (struct rb_js_request, request, &in->requests, link) {
+        if (rb_js_consumer_eligible(consumer, request) == RB_JS_ELIGIBLE) {
             return NULL;
         }
     }

@@ -563,3 +563,11 @@ void rb_js_outbox_end(struct rb_js_consumer *consumer, struct rb_slice line);
 /* consumer_deliver.c */
 /** True if a run would send a message now, or end a request. */
 bool rb_js_consumer_could_run(const struct rb_js_consumer *consumer);
+
+/** Answers a pull request with a status. Returns false, for a check to pass on. */
+static inline bool rb_js_status(struct rb_js_consumer *consumer, struct rb_slice reply,
+                                struct rb_slice line)
+{
+    rb_js_send_status(consumer->stream->account, reply, RB_S(""), line, RB_S(""));
+    return false;
+}

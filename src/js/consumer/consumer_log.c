@@ -55,14 +55,7 @@ static bool record_room(struct rb_js_record *record, struct rb_budget *budget, u
     if (record->cap - record->len >= bytes) {
         return true;
     }
-    uint32_t cap = record->cap == 0 ? RECORD_FIRST : record->cap * 2;
-    uint8_t *grown = rb_realloc(budget, record->bytes, record->cap, cap);
-    if (grown == NULL) {
-        return false;
-    }
-    record->bytes = grown;
-    record->cap = cap;
-    return true;
+    return RB_GROW(budget, record->bytes, record->cap, RECORD_FIRST);
 }
 
 static bool has_count(enum rb_js_record_op op)

@@ -28,19 +28,19 @@ void rb_js_pending_init(struct rb_js_pending *pending, struct rb_budget *budget)
 static void free_entries(struct rb_js_pending *pending)
 {
     rb_free(pending->budget, pending->entries, pending->cap * sizeof(*pending->entries));
-    rb_free(pending->budget, pending->heap, pending->heap_cap * sizeof(*pending->heap));
+    rb_free(pending->budget, pending->heap.items, pending->heap.cap * sizeof(*pending->heap.items));
     rb_free(pending->budget, pending->queue, pending->queue_cap * sizeof(*pending->queue));
     pending->entries = NULL;
-    pending->heap = NULL;
+    pending->heap.items = NULL;
     pending->queue = NULL;
-    pending->cap = pending->heap_cap = pending->queue_cap = 0;
+    pending->cap = pending->heap.cap = pending->queue_cap = 0;
 }
 
 static void reset(struct rb_js_pending *pending)
 {
     pending->begin = pending->end = pending->walked = 0;
     pending->live = pending->logged = pending->again = pending->acking = 0;
-    pending->heap_len = 0;
+    pending->heap.len = 0;
     pending->heap_short = false;
     pending->queue_head = pending->queue_len = 0;
 }
@@ -121,15 +121,7 @@ bool rb_js_pending_reserve(struct rb_js_pending *pending)
     if (pending->cap >= UINT32_MAX / 2) {
         return false;
     }
-    uint32_t cap = pending->cap == 0 ? CAP_MIN : pending->cap * 2;
-    struct rb_js_pending_entry *grown = rb_realloc(
-        pending->budget, pending->entries, pending->cap * sizeof(*grown), cap * sizeof(*grown));
-    if (grown == NULL) {
-        return false;
-    }
-    pending->entries = grown;
-    pending->cap = cap;
-    return true;
+    return RB_GROW(pending->budget, pending->entries, pending->cap, CAP_MIN);
 }
 
 struct rb_js_pending_entry *rb_js_pending_add(struct rb_js_pending *pending, uint64_t seq,
@@ -170,7 +162,7 @@ const struct rb_js_pending_entry *rb_js_pending_first_logged(const struct rb_js_
 void rb_js_pending_follow(struct rb_js_pending *pending)
 {
     uint32_t at = pending->begin;
-    pending->again = pending->acking = pending->heap_len = 0;
+    pending->again = pending->acking = pending->heap.len = 0;
     pending->queue_head = pending->queue_len = 0;
     for (; at < pending->end; at++) {
         struct rb_js_pending_entry *entry = &pending->entries[at];
@@ -253,74 +245,20 @@ static uint64_t due_of(const struct rb_js_pending_entry *entry,
     return entry->time_ns + rb_js_pending_wait_ns(config, entry->count);
 }
 
-/* The heap: the earliest first, of the same time the lowest sequence. */
-
-static bool comes_before(const struct rb_js_pending_due *a, const struct rb_js_pending_due *b)
+static void heap_push(struct rb_js_pending *pending, struct rb_js_due due)
 {
-    return a->due_ns < b->due_ns || (a->due_ns == b->due_ns && a->seq < b->seq);
-}
-
-static bool grow_heap(struct rb_js_pending *pending)
-{
-    if (pending->heap_len < pending->heap_cap) {
-        return true;
-    }
-    uint32_t cap = pending->heap_cap == 0 ? CAP_MIN : pending->heap_cap * 2;
-    struct rb_js_pending_due *grown = rb_realloc(
-        pending->budget, pending->heap, pending->heap_cap * sizeof(*grown), cap * sizeof(*grown));
-    if (grown == NULL) {
-        return false;
-    }
-    pending->heap = grown;
-    pending->heap_cap = cap;
-    return true;
-}
-
-static void heap_push(struct rb_js_pending *pending, struct rb_js_pending_due due)
-{
-    if (!grow_heap(pending)) {
-        pending->heap_short = true;
-        return;
-    }
-    uint32_t at = pending->heap_len++;
-    while (at > 0 && comes_before(&due, &pending->heap[(at - 1) / 2])) {
-        pending->heap[at] = pending->heap[(at - 1) / 2];
-        at = (at - 1) / 2;
-    }
-    pending->heap[at] = due;
-}
-
-static void heap_pop(struct rb_js_pending *pending)
-{
-    struct rb_js_pending_due last = pending->heap[--pending->heap_len];
-    uint32_t at = 0;
-    for (;;) {
-        uint32_t child = 2 * at + 1;
-        if (child >= pending->heap_len) {
-            break;
-        }
-        if (child + 1 < pending->heap_len &&
-            comes_before(&pending->heap[child + 1], &pending->heap[child])) {
-            child++;
-        }
-        if (!comes_before(&pending->heap[child], &last)) {
-            break;
-        }
-        pending->heap[at] = pending->heap[child];
-        at = child;
-    }
-    pending->heap[at] = last;
+    pending->heap_short |= !rb_js_heap_push(&pending->heap, pending->budget, due, CAP_MIN);
 }
 
 static void remake_heap(struct rb_js_pending *pending, const struct rb_js_consumer_config *config)
 {
-    pending->heap_len = 0;
+    pending->heap.len = 0;
     pending->heap_short = false;
     for (uint32_t i = pending->begin; i < pending->end; i++) {
         const struct rb_js_pending_entry *entry = &pending->entries[i];
         if ((entry->flags & (RB_JS_PENDING_GONE | RB_JS_PENDING_QUEUED | RB_JS_PENDING_ODD)) ==
             RB_JS_PENDING_ODD) {
-            heap_push(pending, (struct rb_js_pending_due){ due_of(entry, config), entry->seq });
+            heap_push(pending, (struct rb_js_due){ due_of(entry, config), entry->seq });
         }
     }
 }
@@ -338,12 +276,12 @@ void rb_js_pending_touch(struct rb_js_pending *pending, struct rb_js_pending_ent
 {
     entry->time_ns = time_ns;
     entry->flags = (uint8_t)((entry->flags & ~RB_JS_PENDING_QUEUED) | RB_JS_PENDING_ODD);
-    if (pending->heap_len > 64 && pending->heap_len / 4 > pending->live) {
+    if (pending->heap.len > 64 && pending->heap.len / 4 > pending->live) {
         /* mostly stale elements, since clients prolonged acks repeatedly */
         remake_heap(pending, config);
         return;
     }
-    heap_push(pending, (struct rb_js_pending_due){ due_of(entry, config), entry->seq });
+    heap_push(pending, (struct rb_js_due){ due_of(entry, config), entry->seq });
 }
 
 static struct rb_js_pending_entry *overdue_walk(struct rb_js_pending *pending,
@@ -373,8 +311,8 @@ static struct rb_js_pending_entry *overdue_heap(struct rb_js_pending *pending,
     if (pending->heap_short) {
         remake_heap(pending, config);
     }
-    while (pending->heap_len > 0) {
-        struct rb_js_pending_due top = pending->heap[0];
+    while (pending->heap.len > 0) {
+        struct rb_js_due top = pending->heap.items[0];
         struct rb_js_pending_entry *entry = rb_js_pending_find(pending, top.seq);
         bool stale = entry == NULL || (entry->flags & RB_JS_PENDING_QUEUED) != 0 ||
                      (entry->flags & RB_JS_PENDING_ODD) == 0 || due_of(entry, config) != top.due_ns;
@@ -382,7 +320,7 @@ static struct rb_js_pending_entry *overdue_heap(struct rb_js_pending *pending,
             *ret_due_ns = top.due_ns < *ret_due_ns ? top.due_ns : *ret_due_ns;
             return NULL;
         }
-        heap_pop(pending);
+        rb_js_heap_remove(&pending->heap, 0);
         if (!stale) {
             return entry;
         }

@@ -19,6 +19,7 @@
 
 #include "js/consumer/consumer_spent.h"
 #include "js/doc/config.h"
+#include "js/stream/heap.h"
 #include "ringbus/mem.h"
 
 enum rb_js_pending_flags {
@@ -35,9 +36,6 @@ struct rb_js_pending_entry {
     uint32_t unlogged : 24;     /* of these, not in the log yet */
     uint32_t flags : 8;
 };
-struct rb_js_pending_due {
-    uint64_t due_ns, seq;
-};
 struct rb_js_pending {
     struct rb_budget *budget;
     struct rb_js_pending_entry *entries;
@@ -47,8 +45,7 @@ struct rb_js_pending {
     uint32_t again;  /* of these, delivered more than once */
     uint32_t acking; /* of these, with ACKING */
     uint32_t walked; /* entries before this were checked, or are ODD */
-    struct rb_js_pending_due *heap;
-    uint32_t heap_len, heap_cap;
+    struct rb_js_heap heap;
     bool heap_short; /* memory was refused: to be rebuilt at the next search */
     struct rb_js_spent_set spent;
     uint64_t *queue; /* ring of sequences that wait for redelivery */

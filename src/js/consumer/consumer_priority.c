@@ -8,12 +8,6 @@
 #include "js/consumer/consumer_inside.h"
 #include "ringbus/check.h"
 
-static void bad_request(struct rb_js_consumer *consumer, struct rb_slice reply,
-                        struct rb_slice line)
-{
-    rb_js_send_status(consumer->stream->account, reply, RB_S(""), line, RB_S(""));
-}
-
 static bool has_group(const struct rb_js_consumer *consumer, struct rb_slice group)
 {
     const struct rb_doc_strings *groups = &consumer->config->priority_groups;
@@ -46,33 +40,29 @@ bool rb_js_consumer_check_group(struct rb_js_consumer *consumer, struct rb_slice
     struct rb_slice pinned = rb_js_consumer_pinned(consumer);
     if (policy != RB_JS_PRIORITY_OVERFLOW &&
         (group->min_pending > 0 || group->min_ack_pending > 0)) {
-        bad_request(consumer, reply, RB_S("400 Bad Request - Not a Overflow Priority consumer"));
-        return false;
+        return rb_js_status(consumer, reply,
+                            RB_S("400 Bad Request - Not a Overflow Priority consumer"));
     }
     if (policy != RB_JS_PRIORITY_PINNED && group->id.len > 0) {
-        bad_request(consumer, reply,
-                    RB_S("400 Bad Request - Not a Pinned Client Priority consumer"));
-        return false;
+        return rb_js_status(consumer, reply,
+                            RB_S("400 Bad Request - Not a Pinned Client Priority consumer"));
     }
     if (group->priority < 0 || group->priority > 9) {
-        bad_request(consumer, reply, RB_S("400 Bad Request - Priority must be between 0 and 9"));
-        return false;
+        return rb_js_status(consumer, reply,
+                            RB_S("400 Bad Request - Priority must be between 0 and 9"));
     }
     if (policy == RB_JS_PRIORITY_NONE) {
         return true;
     }
     if (group->group.len == 0) {
-        bad_request(consumer, reply, RB_S("400 Bad Request - Priority Group missing"));
-        return false;
+        return rb_js_status(consumer, reply, RB_S("400 Bad Request - Priority Group missing"));
     }
     if (!has_group(consumer, group->group)) {
-        bad_request(consumer, reply, RB_S("400 Bad Request - Invalid Priority Group"));
-        return false;
+        return rb_js_status(consumer, reply, RB_S("400 Bad Request - Invalid Priority Group"));
     }
     if (policy == RB_JS_PRIORITY_PINNED && group->id.len > 0) {
         if (pinned.len > 0 && !rb_slice_equal(group->id, pinned)) {
-            bad_request(consumer, reply, RB_S("423 Nats-Pin-Id mismatch"));
-            return false;
+            return rb_js_status(consumer, reply, RB_S("423 Nats-Pin-Id mismatch"));
         }
         if (pinned.len > 0) {
             extend_pin(consumer);
@@ -174,12 +164,10 @@ bool rb_js_consumer_unpin(struct rb_js_consumer *consumer, struct rb_slice group
                           struct rb_js_error *error)
 {
     if (!rb_js_group_name_valid(group)) {
-        rb_js_error_set(error, RB_JS_E_GROUP_NAME, NULL);
-        return false;
+        return rb_js_error_set(error, RB_JS_E_GROUP_NAME, NULL);
     }
     if (consumer->config->priority_policy != RB_JS_PRIORITY_PINNED || !has_group(consumer, group)) {
-        rb_js_error_set(error, RB_JS_E_NO_PRIORITY_GROUP, NULL);
-        return false;
+        return rb_js_error_set(error, RB_JS_E_NO_PRIORITY_GROUP, NULL);
     }
     end_pin(consumer, "admin");
     return true;

@@ -44,11 +44,6 @@ static const struct rb_doc_type body_type = { "JSApiConsumerGetNextRequest", siz
                                               body_fields,
                                               sizeof(body_fields) / sizeof(body_fields[0]) };
 
-static void status(struct rb_js_consumer *consumer, struct rb_slice reply, struct rb_slice line)
-{
-    rb_js_send_status(consumer->stream->account, reply, RB_S(""), line, RB_S(""));
-}
-
 __attribute__((format(printf, 3, 4))) static void
 status_format(struct rb_js_consumer *consumer, struct rb_slice reply, const char *format, ...)
 {
@@ -60,8 +55,8 @@ status_format(struct rb_js_consumer *consumer, struct rb_slice reply, const char
     if (len < 0) {
         return;
     }
-    status(consumer, reply,
-           rb_slice_of(line, (size_t)len < sizeof(line) ? (size_t)len : sizeof(line) - 1));
+    rb_js_status(consumer, reply,
+                 rb_slice_of(line, (size_t)len < sizeof(line) ? (size_t)len : sizeof(line) - 1));
 }
 
 /* Ending */
@@ -120,9 +115,7 @@ void rb_js_consumer_prune(struct rb_js_consumer *consumer)
     if (in->running) {
         return; /* the run holds one of them */
     }
-    for (struct rb_list *at = in->requests.next, *next; at != &in->requests; at = next) {
-        struct rb_js_request *request = RB_CONTAINER(at, struct rb_js_request, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct rb_js_request, request, &in->requests, link) {
         if (!rb_account_wanted(account, rb_js_request_reply(request))) {
             free_request(consumer, request);
         } else {
@@ -155,8 +148,7 @@ static bool check_limits(struct rb_js_consumer *consumer, struct rb_slice reply,
 {
     const struct rb_js_consumer_config *config = consumer->config;
     if (body->idle_heartbeat > 0 && body->idle_heartbeat > body->expires / 2) {
-        status(consumer, reply, RB_S("400 Bad Request - heartbeat value too large"));
-        return false;
+        return rb_js_status(consumer, reply, RB_S("400 Bad Request - heartbeat value too large"));
     }
     if (config->max_batch > 0 && body->batch > config->max_batch) {
         status_format(consumer, reply, "409 Exceeded MaxRequestBatch of %lld",
@@ -182,8 +174,8 @@ static uint64_t wanted(const struct rb_js_consumer *consumer)
 {
     const struct rb_list *requests = &consumer->inside->requests;
     uint64_t sum = 0;
-    for (const struct rb_list *at = requests->next; at != requests; at = at->next) {
-        sum += RB_CONTAINER(at, struct rb_js_request, link)->batch;
+    RB_LIST_EACH (const struct rb_js_request, request, requests, link) {
+        sum += request->batch;
     }
     return sum;
 }
@@ -195,14 +187,12 @@ static bool check_no_wait(struct rb_js_consumer *consumer, struct rb_slice reply
     struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t there = in->pending + in->acks.queue_len;
     if (there == 0 && body->expires == 0) {
-        status(consumer, reply, RB_S("404 No Messages"));
-        return false;
+        return rb_js_status(consumer, reply, RB_S("404 No Messages"));
     }
     if (there > 0 && there < wanted(consumer)) {
         rb_js_consumer_prune(consumer);
         if (there < wanted(consumer)) {
-            status(consumer, reply, RB_S("408 Requests Pending"));
-            return false;
+            return rb_js_status(consumer, reply, RB_S("408 Requests Pending"));
         }
     }
     return true;
@@ -222,7 +212,7 @@ static bool has_room(struct rb_js_consumer *consumer, struct rb_slice reply,
         return true;
     }
     if (body->idle_heartbeat <= 0) {
-        status(consumer, reply, RB_S("409 Exceeded MaxWaiting"));
+        rb_js_status(consumer, reply, RB_S("409 Exceeded MaxWaiting"));
     }
     return false;
 }
@@ -251,7 +241,7 @@ static void add_request(struct rb_js_consumer *consumer, struct rb_slice reply,
     size_t bytes = sizeof(struct rb_js_request) + reply.len + RB_NUID_LEN;
     struct rb_js_request *request = rb_alloc(js->budget, bytes);
     if (request == NULL) {
-        status(consumer, reply, RB_S("409 Exceeded MaxWaiting"));
+        rb_js_status(consumer, reply, RB_S("409 Exceeded MaxWaiting"));
         return;
     }
     *request = (struct rb_js_request){
@@ -380,11 +370,11 @@ bool rb_js_consumer_take_next(struct rb_account *account, void *ctx, const struc
     if (!consumer->inside->opened) {
         overhear(consumer, msg->reply, text);
     } else if (!rb_js_stream_leads(consumer->stream)) { /* it will be shut */
-        status(consumer, msg->reply, RB_S("409 Leadership Change"));
+        rb_js_status(consumer, msg->reply, RB_S("409 Leadership Change"));
     } else if (rb_js_consumer_is_push(consumer)) {
-        status(consumer, msg->reply, RB_S("409 Consumer is push based"));
+        rb_js_status(consumer, msg->reply, RB_S("409 Consumer is push based"));
     } else if (level_too_high(msg)) {
-        status(consumer, msg->reply, RB_S("412 Required Api Level"));
+        rb_js_status(consumer, msg->reply, RB_S("412 Required Api Level"));
     } else {
         rb_js_consumer_request(consumer, msg->reply, text);
     }
@@ -397,9 +387,7 @@ struct rb_js_request *rb_js_consumer_next_request(struct rb_js_consumer *consume
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns;
-    for (struct rb_list *at = in->requests.next, *next; at != &in->requests; at = next) {
-        struct rb_js_request *request = RB_CONTAINER(at, struct rb_js_request, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct rb_js_request, request, &in->requests, link) {
         if (request->expires_ns != 0 && now_ns >= request->expires_ns) {
             rb_js_consumer_end_request(consumer, request, RB_S("408 Request Timeout"), true);
             continue;
@@ -469,9 +457,8 @@ static bool end_impatient(struct rb_js_consumer *consumer, struct rb_js_request 
 void rb_js_consumer_nothing_left(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    for (struct rb_list *at = in->requests.next, *next; at != &in->requests; at = next) {
-        next = at->next;
-        (void)end_impatient(consumer, RB_CONTAINER(at, struct rb_js_request, link));
+    RB_LIST_EACH_SAFE (struct rb_js_request, request, &in->requests, link) {
+        (void)end_impatient(consumer, request);
     }
 }
 
@@ -489,8 +476,7 @@ static void beat(struct rb_js_consumer *consumer, struct rb_js_request *request)
 /* True if the heartbeat or the end of a request is due. */
 static bool some_due(const struct rb_js_consumer_inside *in, uint64_t now_ns)
 {
-    for (const struct rb_list *at = in->requests.next; at != &in->requests; at = at->next) {
-        const struct rb_js_request *request = RB_CONTAINER(at, struct rb_js_request, link);
+    RB_LIST_EACH (const struct rb_js_request, request, &in->requests, link) {
         if ((request->expires_ns != 0 && now_ns >= request->expires_ns) ||
             (request->next_beat_ns != 0 && now_ns >= request->next_beat_ns)) {
             return true;
@@ -507,9 +493,7 @@ uint64_t rb_js_consumer_requests_due(struct rb_js_consumer *consumer)
     uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns, due_ns = UINT64_MAX;
     bool delivers = !rb_list_empty(&consumer->link) || in->wait.waiting || in->hold_ns > now_ns;
     bool end = !delivers && some_due(in, now_ns);
-    for (struct rb_list *at = in->requests.next, *next; at != &in->requests; at = next) {
-        struct rb_js_request *request = RB_CONTAINER(at, struct rb_js_request, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct rb_js_request, request, &in->requests, link) {
         if (request->expires_ns != 0 && now_ns >= request->expires_ns) {
             rb_js_consumer_end_request(consumer, request, RB_S("408 Request Timeout"), true);
             continue;

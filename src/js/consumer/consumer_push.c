@@ -114,8 +114,7 @@ void rb_js_watches_interest(struct rb_js_account *account, struct rb_slice subje
     if (watch == NULL) {
         return;
     }
-    for (struct rb_list *at = watch->consumers.next; at != &watch->consumers; at = at->next) {
-        struct rb_js_consumer_inside *in = RB_CONTAINER(at, struct rb_js_consumer_inside, of_watch);
+    RB_LIST_EACH (struct rb_js_consumer_inside, in, &watch->consumers, of_watch) {
         in->look = true;
         rb_js_consumer_ready(in->consumer);
     }

@@ -71,15 +71,9 @@ const struct rb_js_spent *rb_js_spent_from(const struct rb_js_spent_set *set, ui
 /* Inserts an empty block before block `at`; NULL: memory refused. */
 static struct rb_js_spent_block *insert_block(struct rb_js_spent_set *set, uint32_t at)
 {
-    if (set->block_count == set->block_cap) {
-        uint32_t cap = set->block_cap == 0 ? BLOCKS_FIRST : set->block_cap * 2;
-        struct rb_js_spent_block **grown = rb_realloc(
-            set->budget, set->blocks, set->block_cap * sizeof(*grown), cap * sizeof(*grown));
-        if (grown == NULL) {
-            return NULL;
-        }
-        set->blocks = grown;
-        set->block_cap = cap;
+    if (set->block_count == set->block_cap &&
+        !RB_GROW(set->budget, set->blocks, set->block_cap, BLOCKS_FIRST)) {
+        return NULL;
     }
     struct rb_js_spent_block *block = rb_alloc(set->budget, sizeof(*block));
     if (block == NULL) {

@@ -38,17 +38,9 @@ void rb_js_starts_clear(struct rb_js_starts *starts)
 
 bool rb_js_starts_add(struct rb_js_starts *starts, uint64_t seq)
 {
-    if (starts->count == starts->cap) {
-        uint32_t cap = starts->cap == 0 ? CAP_FIRST : starts->cap * 2;
-        uint64_t *grown = cap < starts->cap
-                              ? NULL
-                              : rb_realloc(starts->budget, starts->seqs,
-                                           starts->cap * sizeof(*grown), cap * sizeof(*grown));
-        if (grown == NULL) {
-            return false;
-        }
-        starts->seqs = grown;
-        starts->cap = cap;
+    if (starts->count == starts->cap &&
+        !RB_GROW(starts->budget, starts->seqs, starts->cap, CAP_FIRST)) {
+        return false;
     }
     starts->seqs[starts->count++] = seq;
     starts->left++;

@@ -24,7 +24,7 @@ static void put(struct rb_js_error *error, size_t *len, const char *text, size_t
     *len += taken;
 }
 
-void rb_js_error_set_two(struct rb_js_error *error, uint16_t code, const char *first,
+bool rb_js_error_set_two(struct rb_js_error *error, uint16_t code, const char *first,
                          const char *second)
 {
     rb_assert(code >= FIRST_CODE && code < FIRST_CODE + sizeof(errors) / sizeof(errors[0]));
@@ -44,21 +44,22 @@ void rb_js_error_set_two(struct rb_js_error *error, uint16_t code, const char *f
     }
     put(error, &len, at, strlen(at));
     error->text[len] = '\0';
+    return false;
 }
 
-void rb_js_error_set(struct rb_js_error *error, uint16_t code, const char *detail)
+bool rb_js_error_set(struct rb_js_error *error, uint16_t code, const char *detail)
 {
-    rb_js_error_set_two(error, code, detail, NULL);
+    return rb_js_error_set_two(error, code, detail, NULL);
 }
 
-void rb_js_error_format(struct rb_js_error *error, uint16_t code, const char *format, ...)
+bool rb_js_error_format(struct rb_js_error *error, uint16_t code, const char *format, ...)
 {
     char detail[RB_JS_ERROR_TEXT_MAX];
     va_list args;
     va_start(args, format);
     (void)vsnprintf(detail, sizeof(detail), format, args);
     va_end(args);
-    rb_js_error_set(error, code, detail);
+    return rb_js_error_set(error, code, detail);
 }
 
 void rb_js_error_write(struct rb_out *out, const struct rb_js_error *error)

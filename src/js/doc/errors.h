@@ -17,14 +17,14 @@ struct rb_js_error {
     char text[RB_JS_ERROR_TEXT_MAX];
 };
 /**
- * Sets an error. `detail` replaces the {placeholder} of the text; NULL if it has none. Never fails;
- * an unknown code fails an assertion.
+ * Sets an error. `detail` replaces the {placeholder} of the text; NULL if it has none. Returns false, for
+ * a check to pass on. An unknown code fails an assertion.
  */
-void rb_js_error_set(struct rb_js_error *error, uint16_t code, const char *detail);
+bool rb_js_error_set(struct rb_js_error *error, uint16_t code, const char *detail);
 /** The same for texts with two placeholders. */
-void rb_js_error_set_two(struct rb_js_error *error, uint16_t code, const char *first,
+bool rb_js_error_set_two(struct rb_js_error *error, uint16_t code, const char *first,
                          const char *second);
-__attribute__((format(printf, 3, 4))) void
+__attribute__((format(printf, 3, 4))) bool
 rb_js_error_format(struct rb_js_error *error, uint16_t code, const char *format, ...);
 /** Writes {"code":..,"err_code":..,"description":".."}. */
 void rb_js_error_write(struct rb_out *out, const struct rb_js_error *error);

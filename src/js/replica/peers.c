@@ -473,8 +473,8 @@ bool rb_js_peers_turn(struct rb_js_peers *p)
 uint64_t rb_js_peers_due(struct rb_js_peers *p)
 {
     uint64_t now_ns = rb_env_now(p->options.env);
-    for (const struct rb_list *at = p->ready.next; at != &p->ready; at = at->next) {
-        if (!RB_CONTAINER(at, struct rb_js_group, link)->log_busy) {
+    RB_LIST_EACH (const struct rb_js_group, group, &p->ready, link) {
+        if (!group->log_busy) {
             return now_ns;
         }
     }

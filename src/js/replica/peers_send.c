@@ -241,9 +241,7 @@ static size_t fill_frame(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
     struct rb_writer writer = rb_writer_over(p->frame, RB_JS_FRAME_PAYLOAD_MAX);
     p->pass++;
-    for (struct rb_list *at = remote->appends.next, *next; at != &remote->appends; at = next) {
-        struct rb_js_append *append = RB_CONTAINER(at, struct rb_js_append, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct rb_js_append, append, &remote->appends, link) {
         if (append->replica->blocked_pass == p->pass) {
             continue; /* invariant 3 */
         }
@@ -325,10 +323,7 @@ void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_replica *r)
     for (uint32_t i = 0; i < p->node_count; i++) {
         for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
             struct rb_js_remote *remote = &p->nodes[i].remotes[home];
-            for (struct rb_list *at = remote->appends.next, *next; at != &remote->appends;
-                 at = next) {
-                struct rb_js_append *append = RB_CONTAINER(at, struct rb_js_append, link);
-                next = at->next;
+            RB_LIST_EACH_SAFE (struct rb_js_append, append, &remote->appends, link) {
                 if (append->replica == r) {
                     drop_append(p, append);
                 }

@@ -117,8 +117,7 @@ static void set_role(struct rb_js_replica *r, const struct rb_raft_effects *effe
 /* The state must have all that was committed when the majority answered. */
 static void confirm_reads(struct rb_js_replica *r, const struct rb_raft_effects *effects)
 {
-    for (struct rb_list *at = r->reads.next; at != &r->reads; at = at->next) {
-        struct rb_js_read *read = RB_CONTAINER(at, struct rb_js_read, link);
+    RB_LIST_EACH (struct rb_js_read, read, &r->reads, link) {
         if (read->index == UINT64_MAX && read->ticket <= effects->read_confirmed) {
             read->index = effects->commit_index;
         }

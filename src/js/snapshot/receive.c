@@ -15,9 +15,7 @@
 
 static struct rb_js_receiving *find(const struct rb_js *js, uint64_t number)
 {
-    for (struct rb_list *at = js->snapshots->receivings.next; at != &js->snapshots->receivings;
-         at = at->next) {
-        struct rb_js_receiving *receiving = RB_CONTAINER(at, struct rb_js_receiving, link);
+    RB_LIST_EACH (struct rb_js_receiving, receiving, &js->snapshots->receivings, link) {
         if (receiving->number == number) {
             return receiving;
         }
@@ -38,11 +36,7 @@ void rb_js_snapshots_want(struct rb_js_stream *stream, uint64_t from, uint64_t i
     if (js->snapshots == NULL || js->closing) {
         return;
     }
-    uint32_t count = 0;
-    for (struct rb_list *at = js->snapshots->receivings.next; at != &js->snapshots->receivings;
-         at = at->next) {
-        count++;
-    }
+    size_t count = rb_list_count(&js->snapshots->receivings);
     uint64_t number = rb_js_stream_group_number(stream);
     struct rb_js_receiving *receiving = find(js, number);
     if (receiving != NULL && receiving->state == RECEIVING_ASKS) {
@@ -147,11 +141,7 @@ static bool end_step(struct rb_js_receiving *receiving)
 /* Pieces that may be on their way or wait for the disk; less while there are other snapshots. */
 static uint32_t pieces_allowed(const struct rb_js_receiving *receiving)
 {
-    const struct rb_list *receivings = &receiving->js->snapshots->receivings;
-    uint32_t count = 0;
-    for (const struct rb_list *at = receivings->next; at != receivings; at = at->next) {
-        count++;
-    }
+    uint32_t count = (uint32_t)rb_list_count(&receiving->js->snapshots->receivings);
     uint32_t allowed = PIECES_OF_ALL / (count == 0 ? 1 : count);
     return allowed < PIECES_MAX ? allowed : PIECES_MAX;
 }

@@ -15,23 +15,12 @@
 
 static struct sending *find(const struct rb_js *js, uint64_t number)
 {
-    for (struct rb_list *at = js->snapshots->sendings.next; at != &js->snapshots->sendings;
-         at = at->next) {
-        struct sending *sending = RB_CONTAINER(at, struct sending, link);
+    RB_LIST_EACH (struct sending, sending, &js->snapshots->sendings, link) {
         if (sending->number == number) {
             return sending;
         }
     }
     return NULL;
-}
-
-static uint32_t count_of(const struct rb_list *list)
-{
-    uint32_t count = 0;
-    for (const struct rb_list *at = list->next; at != list; at = at->next) {
-        count++;
-    }
-    return count;
 }
 
 static void free_before(struct sending *sending)
@@ -88,7 +77,8 @@ static struct sending *begin(struct rb_js *js, uint64_t number)
 {
     struct rb_js_group *group = rb_js_peers_group(js->peers, number);
     struct rb_js_stream *stream = group == NULL ? NULL : group->options.owner;
-    if (stream == NULL || !can_send(stream) || count_of(&js->snapshots->sendings) >= SENDINGS_MAX) {
+    if (stream == NULL || !can_send(stream) ||
+        rb_list_count(&js->snapshots->sendings) >= SENDINGS_MAX) {
         return NULL; /* whoever needs it asks again */
     }
     struct sending *sending = rb_alloc(js->budget, sizeof(*sending));

@@ -59,9 +59,7 @@ static void receive(void *ctx, struct rb_home_id from, enum rb_channel channel,
         !rb_js_copy_frame_read(bytes, cluster, &frame)) {
         return;
     }
-    for (struct rb_list *at = js->snapshots->receivings.next; at != &js->snapshots->receivings;
-         at = at->next) {
-        struct rb_js_receiving *receiving = RB_CONTAINER(at, struct rb_js_receiving, link);
+    RB_LIST_EACH (struct rb_js_receiving, receiving, &js->snapshots->receivings, link) {
         receiving->frame_ns = receiving->from == from.node ? js->now_ns : receiving->frame_ns;
     }
     switch (frame.kind) {
@@ -122,15 +120,11 @@ bool rb_js_snapshots_turn(struct rb_js *js)
         return false;
     }
     bool worked = rb_js_repair_turn(js);
-    for (struct rb_list *at = js->snapshots->sendings.next, *next; at != &js->snapshots->sendings;
-         at = next) {
-        next = at->next;
-        worked |= rb_js_sending_turn(RB_CONTAINER(at, struct sending, link));
+    RB_LIST_EACH_SAFE (struct sending, sending, &js->snapshots->sendings, link) {
+        worked |= rb_js_sending_turn(sending);
     }
-    for (struct rb_list *at = js->snapshots->receivings.next, *next;
-         at != &js->snapshots->receivings; at = next) {
-        next = at->next;
-        worked |= rb_js_receiving_turn(RB_CONTAINER(at, struct rb_js_receiving, link));
+    RB_LIST_EACH_SAFE (struct rb_js_receiving, receiving, &js->snapshots->receivings, link) {
+        worked |= rb_js_receiving_turn(receiving);
     }
     return worked;
 }
@@ -141,14 +135,12 @@ uint64_t rb_js_snapshots_due(const struct rb_js *js)
         return UINT64_MAX;
     }
     uint64_t due = rb_js_repair_due(js);
-    for (struct rb_list *at = js->snapshots->sendings.next; at != &js->snapshots->sendings;
-         at = at->next) {
-        uint64_t own = rb_js_sending_due(RB_CONTAINER(at, struct sending, link));
+    RB_LIST_EACH (struct sending, sending, &js->snapshots->sendings, link) {
+        uint64_t own = rb_js_sending_due(sending);
         due = own < due ? own : due;
     }
-    for (struct rb_list *at = js->snapshots->receivings.next; at != &js->snapshots->receivings;
-         at = at->next) {
-        uint64_t own = rb_js_receiving_due(RB_CONTAINER(at, struct rb_js_receiving, link));
+    RB_LIST_EACH (struct rb_js_receiving, receiving, &js->snapshots->receivings, link) {
+        uint64_t own = rb_js_receiving_due(receiving);
         due = own < due ? own : due;
     }
     return due;
@@ -159,15 +151,11 @@ bool rb_js_snapshots_stop(struct rb_js *js)
     if (js->snapshots == NULL) {
         return true;
     }
-    for (struct rb_list *at = js->snapshots->sendings.next, *next; at != &js->snapshots->sendings;
-         at = next) {
-        next = at->next;
-        rb_js_sending_end(RB_CONTAINER(at, struct sending, link));
+    RB_LIST_EACH_SAFE (struct sending, sending, &js->snapshots->sendings, link) {
+        rb_js_sending_end(sending);
     }
-    for (struct rb_list *at = js->snapshots->receivings.next, *next;
-         at != &js->snapshots->receivings; at = next) {
-        next = at->next;
-        rb_js_receiving_end(RB_CONTAINER(at, struct rb_js_receiving, link), NULL);
+    RB_LIST_EACH_SAFE (struct rb_js_receiving, receiving, &js->snapshots->receivings, link) {
+        rb_js_receiving_end(receiving, NULL);
     }
     return rb_list_empty(&js->snapshots->sendings) && rb_list_empty(&js->snapshots->receivings);
 }
@@ -175,10 +163,7 @@ bool rb_js_snapshots_stop(struct rb_js *js)
 void rb_js_sendings_end(const struct rb_js_stream *stream)
 {
     struct rb_js_snapshots *snapshots = stream->account->js->snapshots;
-    for (struct rb_list *at = snapshots->sendings.next, *next; at != &snapshots->sendings;
-         at = next) {
-        struct sending *sending = RB_CONTAINER(at, struct sending, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct sending, sending, &snapshots->sendings, link) {
         if (sending->stream == stream) {
             rb_js_sending_end(sending);
         }
@@ -193,10 +178,7 @@ void rb_js_snapshots_end(struct rb_js_stream *stream)
     }
     rb_js_sendings_end(stream);
     rb_js_repair_forget(stream);
-    for (struct rb_list *at = snapshots->receivings.next, *next; at != &snapshots->receivings;
-         at = next) {
-        struct rb_js_receiving *receiving = RB_CONTAINER(at, struct rb_js_receiving, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct rb_js_receiving, receiving, &snapshots->receivings, link) {
         if (receiving->stream == stream) {
             rb_js_install_drop(receiving);
             receiving->stream = NULL;

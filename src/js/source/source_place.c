@@ -108,15 +108,8 @@ uint64_t rb_js_place_of(const struct rb_js_places *places, const struct rb_js_so
 /* NULL: memory refused. */
 static struct rb_js_place *add(struct rb_js_places *places, const struct rb_js_source_header *key)
 {
-    if (places->count == places->cap) {
-        uint32_t cap = places->cap == 0 ? 4 : 2 * places->cap;
-        struct rb_js_place **items = rb_realloc(places->budget, places->items,
-                                                places->cap * sizeof(*items), cap * sizeof(*items));
-        if (items == NULL) {
-            return NULL;
-        }
-        places->items = items;
-        places->cap = cap;
+    if (places->count == places->cap && !RB_GROW(places->budget, places->items, places->cap, 4)) {
+        return NULL;
     }
     size_t key_len = key->origin.len + key->filter.len + key->destination.len + 2;
     struct rb_js_place *place = rb_alloc(places->budget, place_bytes(key_len));

@@ -31,14 +31,12 @@ static const struct codes source_codes = { RB_JS_E_SOURCE_NAME,          RB_JS_E
 
 static bool refused(struct check *c, uint16_t code)
 {
-    rb_js_error_set(c->error, code, NULL);
-    return false;
+    return rb_js_error_set(c->error, code, NULL);
 }
 
 static bool invalid(struct check *c, const char *text)
 {
-    rb_js_error_set(c->error, RB_JS_E_STREAM_CONFIG, text);
-    return false;
+    return rb_js_error_set(c->error, RB_JS_E_STREAM_CONFIG, text);
 }
 
 static const struct rb_js_transform *transform_at(const struct rb_js_source_config *source,
@@ -80,22 +78,6 @@ static bool check_consumer(struct check *c, const struct rb_js_source_config *so
         rb_subject_has_wildcard(consumer->deliver_subject) || source->opt_start_seq > 0 ||
         source->opt_start_time != RB_DOC_NO_TIME || source->filter_subject.len > 0) {
         return refused(c, codes->consumer);
-    }
-    return true;
-}
-
-static bool check_transform(struct check *c, const struct rb_js_transform *transform,
-                            const struct codes *codes)
-{
-    char text[RB_TRANSFORM_ERROR_MAX];
-    if (transform->src.len > 0 && !rb_subject_valid(transform->src)) {
-        rb_js_error_format(c->error, codes->transform_source, "invalid subject %.*s",
-                           RB_S_ARG(transform->src));
-        return false;
-    }
-    if (!rb_js_transform_valid(transform, text)) {
-        rb_js_error_set(c->error, codes->transform, text);
-        return false;
     }
     return true;
 }
@@ -146,7 +128,8 @@ static bool check_mirror_transforms(struct check *c, const struct rb_js_source_c
     struct selection selection;
     bool good = select_subjects(c, mirror, &selection);
     for (uint32_t i = 0; good && i < mirror->subject_transforms.count; i++) {
-        good = check_transform(c, transform_at(mirror, i), &mirror_codes) &&
+        good = rb_js_transform_check(transform_at(mirror, i), mirror_codes.transform_source,
+                                     mirror_codes.transform, c->error) &&
                check_overlap(c, mirror, i, &selection, &mirror_codes);
     }
     rb_subject_set_deinit(&selection.subjects);
@@ -157,7 +140,8 @@ static bool check_source_transforms(struct check *c, const struct rb_js_source_c
 {
     struct selection selection;
     for (uint32_t i = 0; i < source->subject_transforms.count; i++) {
-        if (!check_transform(c, transform_at(source, i), &source_codes)) {
+        if (!rb_js_transform_check(transform_at(source, i), source_codes.transform_source,
+                                   source_codes.transform, c->error)) {
             return false;
         }
     }
@@ -203,8 +187,7 @@ static bool check_deliver(struct check *c, struct rb_slice deliver)
     char prefix[RB_MSGSTORE_SUBJECT_MAX + 1];
     (void)snprintf(prefix, sizeof(prefix), "%.*s", RB_S_ARG(deliver));
     if (!rb_subject_valid(deliver) || rb_subject_has_wildcard(deliver)) {
-        rb_js_error_set(c->error, RB_JS_E_DELIVER_PREFIX_WILDCARD, prefix);
-        return false;
+        return rb_js_error_set(c->error, RB_JS_E_DELIVER_PREFIX_WILDCARD, prefix);
     }
     for (uint32_t i = 0; i < source_count(c->config); i++) {
         const struct rb_js_source_config *source = nth(c->config, i);
@@ -215,8 +198,7 @@ static bool check_deliver(struct check *c, struct rb_slice deliver)
             int len = snprintf(there, sizeof(there), "%s.%.*s", prefix, RB_S_ARG(subject));
             if (rb_subject_overlap(subject, rb_slice_of(there, (size_t)len))) {
                 (void)snprintf(text, sizeof(text), "%.*s", RB_S_ARG(subject));
-                rb_js_error_set_two(c->error, RB_JS_E_DELIVER_PREFIX_OVERLAP, prefix, text);
-                return false;
+                return rb_js_error_set_two(c->error, RB_JS_E_DELIVER_PREFIX_OVERLAP, prefix, text);
             }
         }
     }
@@ -226,17 +208,15 @@ static bool check_deliver(struct check *c, struct rb_slice deliver)
 static bool check_api(struct check *c, struct rb_slice api)
 {
     if (!rb_subject_valid(api) || rb_subject_has_wildcard(api)) {
-        rb_js_error_format(
+        return rb_js_error_format(
             c->error, RB_JS_E_STREAM_CONFIG,
             "stream external api prefix \"%.*s\" must be a valid subject without wildcards",
             RB_S_ARG(api));
-        return false;
     }
     if (rb_subject_overlap(api, RB_S("$JS.API"))) {
         char prefix[RB_MSGSTORE_SUBJECT_MAX + 1];
         (void)snprintf(prefix, sizeof(prefix), "%.*s", RB_S_ARG(api));
-        rb_js_error_set_two(c->error, RB_JS_E_API_PREFIX_OVERLAP, prefix, "$JS.API");
-        return false;
+        return rb_js_error_set_two(c->error, RB_JS_E_API_PREFIX_OVERLAP, prefix, "$JS.API");
     }
     return true;
 }
@@ -266,10 +246,7 @@ static bool check_mirror(struct check *c)
 {
     struct rb_js_stream_config *config = c->config;
     const struct rb_js_source_config *mirror = config->mirror;
-    const struct {
-        bool broken;
-        uint16_t code;
-    } rules[] = {
+    const struct rb_js_rule rules[] = {
         { config->first_seq > 0, RB_JS_E_MIRROR_FIRST_SEQ },
         { config->subjects.count > 0, RB_JS_E_MIRROR_WITH_SUBJECTS },
         { config->sources.count > 0, RB_JS_E_MIRROR_WITH_SOURCES },
@@ -278,12 +255,7 @@ static bool check_mirror(struct check *c)
         { config->allow_batched, RB_JS_E_MIRROR_WITH_BATCH },
         { config->allow_msg_schedules, RB_JS_E_MIRROR_WITH_SCHEDULES },
     };
-    for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]); i++) {
-        if (rules[i].broken) {
-            return refused(c, rules[i].code);
-        }
-    }
-    if (!check_consumer(c, mirror, &mirror_codes)) {
+    if (!RB_JS_RULES_HOLD(rules, c->error) || !check_consumer(c, mirror, &mirror_codes)) {
         return false;
     }
     if (mirror->filter_subject.len > 0 && mirror->subject_transforms.count > 0) {
@@ -304,9 +276,8 @@ static bool check_mirror(struct check *c)
     const struct rb_js_stream_config *origin = origin_of(c, mirror);
     if (origin != NULL && origin->allow_direct != config->mirror_direct) {
         if (config->pedantic) { /* the same text in both cases */
-            rb_js_error_set(c->error, RB_JS_E_PEDANTIC,
-                            "origin stream has direct get set, mirror has it disabled");
-            return false;
+            return rb_js_error_set(c->error, RB_JS_E_PEDANTIC,
+                                   "origin stream has direct get set, mirror has it disabled");
         }
         config->mirror_direct = origin->allow_direct;
     }
@@ -477,16 +448,9 @@ static void add(struct walk *walk, const struct rb_js_source_config *source)
     if (source->external != NULL || !note_address(walk, source)) {
         return;
     }
-    if (walk->count == walk->cap) {
-        uint32_t cap = walk->cap == 0 ? 16 : 2 * walk->cap;
-        const struct rb_js_source_config **found =
-            rb_realloc(walk->budget, walk->found, walk->cap * sizeof(*found), cap * sizeof(*found));
-        if (found == NULL) {
-            walk->failed = true;
-            return;
-        }
-        walk->found = found;
-        walk->cap = cap;
+    if (walk->count == walk->cap && !RB_GROW(walk->budget, walk->found, walk->cap, 16)) {
+        walk->failed = true;
+        return;
     }
     walk->found[walk->count++] = source;
 }
@@ -568,12 +532,11 @@ bool rb_js_source_filters(const struct rb_js_stream_config *config, struct rb_js
     for (uint32_t i = 0; i < source_count(config); i++) {
         const struct rb_js_source_config *source = nth(config, i);
         if (source->filter_subject.len > 0 && !rb_subject_valid(source->filter_subject)) {
-            rb_js_error_format(error, RB_JS_E_STREAM_CREATE,
-                               config->mirror != NULL
-                                   ? "subject filter '%.*s' for the mirror invalid subject"
-                                   : "subject filter '%.*s' for the source: invalid subject",
-                               RB_S_ARG(source->filter_subject));
-            return false;
+            return rb_js_error_format(error, RB_JS_E_STREAM_CREATE,
+                                      config->mirror != NULL
+                                          ? "subject filter '%.*s' for the mirror invalid subject"
+                                          : "subject filter '%.*s' for the source: invalid subject",
+                                      RB_S_ARG(source->filter_subject));
         }
     }
     return true;
@@ -584,9 +547,8 @@ bool rb_js_source_new_filters(const struct rb_js_stream_config *config, struct r
     for (uint32_t i = 0; i < config->sources.count; i++) {
         struct rb_slice filter = source_at(config, i)->filter_subject;
         if (filter.len > 0 && !rb_subject_valid(filter)) {
-            rb_js_error_format(error, source_codes.transform_source, "invalid subject %.*s",
-                               RB_S_ARG(filter));
-            return false;
+            return rb_js_error_format(error, source_codes.transform_source, "invalid subject %.*s",
+                                      RB_S_ARG(filter));
         }
     }
     return true;

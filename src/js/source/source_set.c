@@ -331,8 +331,7 @@ void rb_js_sources_resume(struct rb_js_stream *stream)
 void rb_js_sources_wake(struct rb_js_account *account, struct rb_slice origin)
 {
     struct rb_list *all = &account->sources;
-    for (struct rb_list *link = all->next; link != all; link = link->next) {
-        struct rb_js_source *source = RB_CONTAINER(link, struct rb_js_source, of_account);
+    RB_LIST_EACH (struct rb_js_source, source, all, of_account) {
         if (source->config->external == NULL && rb_slice_equal(source->config->name, origin)) {
             source->failures = 0;
             rb_js_source_again(source, 0);

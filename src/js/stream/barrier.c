@@ -48,9 +48,8 @@ static uint64_t oldest_of(struct oldest *oldest, const struct rb_js_account *acc
 {
     if (oldest->account != account) {
         *oldest = (struct oldest){ account, UINT64_MAX };
-        for (const struct rb_list *at = account->streams.next; at != &account->streams;
-             at = at->next) {
-            uint64_t ns = begun_ns(RB_CONTAINER(at, const struct rb_js_stream, link));
+        RB_LIST_EACH (const struct rb_js_stream, stream, &account->streams, link) {
+            uint64_t ns = begun_ns(stream);
             oldest->ns = ns < oldest->ns ? ns : oldest->ns;
         }
     }
@@ -188,9 +187,7 @@ bool rb_js_defer(struct rb_js_stream *stream, struct rb_slice name, const struct
 void rb_js_deferred_end(struct rb_js_account *account)
 {
     struct rb_list *barriers = &account->js->barriers;
-    for (struct rb_list *at = barriers->next, *next; at != barriers; at = next) {
-        struct rb_js_barrier *barrier = RB_CONTAINER(at, struct rb_js_barrier, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct rb_js_barrier, barrier, barriers, link) {
         if (barrier->account == account && barrier->run == run_deferred) {
             struct deferred *deferred = RB_CONTAINER(barrier, struct deferred, barrier);
             rb_js_send_status(account, deferred->msg.reply, RB_S(""), RB_S("503"), RB_S(""));

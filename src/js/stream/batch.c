@@ -36,16 +36,10 @@ struct commit {
     uint8_t text[]; /* id, reply */
 };
 
-static uint64_t or_default(uint64_t value, uint64_t fallback)
-{
-    return value == 0 ? fallback : value;
-}
-
 static struct rb_js_batch *find(struct rb_js_stream *stream, struct rb_slice id)
 {
     struct rb_list *batches = &stream->inside->batches;
-    for (struct rb_list *link = batches->next; link != batches; link = link->next) {
-        struct rb_js_batch *batch = RB_CONTAINER(link, struct rb_js_batch, link);
+    RB_LIST_EACH (struct rb_js_batch, batch, batches, link) {
         if (rb_slice_equal(rb_slice_of(batch->id, batch->id_len), id)) {
             return batch;
         }
@@ -118,14 +112,6 @@ uint64_t rb_js_batches_due(struct rb_js_stream *stream)
         abandon(batch, "timeout");
     }
     return UINT64_MAX;
-}
-
-static void refuse(struct rb_js_stream *stream, struct rb_slice reply, uint16_t code,
-                   const char *detail)
-{
-    struct rb_js_outcome outcome = { .seq = 0 };
-    rb_js_error_set(&outcome.error, code, detail);
-    rb_js_stream_answer(stream, reply, &outcome, rb_slice_of(NULL, 0), 0);
 }
 
 static struct rb_js_batch *make(struct rb_js_stream *stream, struct rb_slice id)
@@ -300,12 +286,13 @@ static enum rb_err propose(struct rb_js_batch *batch, struct rb_slice reply)
 static void commit(struct rb_js_batch *batch, struct rb_slice reply, bool marker)
 {
     struct rb_js_stream *stream = batch->stream;
-    uint8_t flags = rb_js_stream_room_flags(stream, batch->bytes, batch->bytes);
+    uint8_t flags = rb_js_stream_space_flags(stream, batch->bytes, batch->bytes);
     if (flags != 0) {
         drop(batch);
-        refuse(stream, reply,
-               (flags & RB_COMMAND_NO_ROOM) != 0 ? RB_JS_E_RESOURCES : RB_JS_E_ACCOUNT_RESOURCES,
-               NULL);
+        rb_js_stream_reject(stream, reply,
+                            (flags & RB_COMMAND_NO_ROOM) != 0 ? RB_JS_E_RESOURCES
+                                                              : RB_JS_E_ACCOUNT_RESOURCES,
+                            NULL);
         return;
     }
     enum rb_err err = marker && !mark_last(batch) ? RB_ERR_MEMORY : propose(batch, reply);
@@ -357,7 +344,7 @@ static struct rb_js_batch *batch_for(struct rb_js_stream *stream, struct rb_slic
         if (sequence - marker > most) {
             refuse_size(stream, reply, most);
         } else {
-            refuse(stream, reply, RB_JS_E_ATOMIC_INCOMPLETE, NULL);
+            rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_INCOMPLETE, NULL);
         }
         return NULL;
     }
@@ -365,7 +352,7 @@ static struct rb_js_batch *batch_for(struct rb_js_stream *stream, struct rb_slic
     if (stream->inside->batch_count >=
             or_default(js->settings->batch_inflight_per_stream, PER_STREAM) ||
         total >= or_default(js->settings->batch_inflight_total, TOTAL)) {
-        refuse(stream, reply, RB_JS_E_ATOMIC_TOO_MANY, NULL);
+        rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_TOO_MANY, NULL);
         return NULL;
     }
     batch = make(stream, id);
@@ -383,13 +370,13 @@ static bool goes_on(struct rb_js_batch *batch, struct rb_slice reply, uint64_t s
     uint32_t most = (uint32_t)or_default(stream->account->js->settings->batch_msgs, MSGS_MAX);
     if (kind == COMMIT_INVALID) {
         drop(batch);
-        refuse(stream, reply, RB_JS_E_ATOMIC_COMMIT, NULL);
+        rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_COMMIT, NULL);
     } else if (level_unmet(headers)) {
         abandon(batch, "unsupported");
-        refuse(stream, reply, RB_JS_E_API_LEVEL, NULL);
+        rb_js_stream_reject(stream, reply, RB_JS_E_API_LEVEL, NULL);
     } else if (sequence != batch->count + 1u || (sequence == 1 && kind == COMMIT_MARKER)) {
         abandon(batch, "incomplete");
-        refuse(stream, reply, RB_JS_E_ATOMIC_INCOMPLETE, NULL);
+        rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_INCOMPLETE, NULL);
     } else if (batch->count >= most && kind != COMMIT_MARKER) {
         abandon(batch, "large");
         refuse_size(stream, reply, most);
@@ -417,9 +404,8 @@ static bool stage_message(struct rb_js_batch *batch, struct rb_command *command,
     return staged;
 }
 
-void rb_js_batch_take(struct rb_js_stream *stream, struct rb_slice subject, struct rb_slice reply,
-                      struct rb_slice payload, uint32_t header_len,
-                      const struct rb_js_headers *headers)
+void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command *command, struct rb_slice reply,
+                     const struct rb_js_headers *headers)
 {
     struct rb_js *js = stream->account->js;
     struct rb_slice id = headers->value[RB_JS_H_BATCH_ID];
@@ -428,11 +414,11 @@ void rb_js_batch_take(struct rb_js_stream *stream, struct rb_slice subject, stru
                             : UINT64_MAX;
     enum commit_kind kind = commit_of(headers);
     if (id.len > ID_MAX) {
-        refuse(stream, reply, RB_JS_E_ATOMIC_ID, NULL);
+        rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_ID, NULL);
         return;
     }
     if (sequence == UINT64_MAX) {
-        refuse(stream, reply, RB_JS_E_ATOMIC_SEQ_MISSING, NULL);
+        rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_SEQ_MISSING, NULL);
         return;
     }
     struct rb_js_batch *batch = batch_for(stream, id, reply, sequence, kind == COMMIT_MARKER);
@@ -443,18 +429,17 @@ void rb_js_batch_take(struct rb_js_stream *stream, struct rb_slice subject, stru
         commit(batch, reply, true);
         return;
     }
-    struct rb_command command = {
-        .type = RB_COMMAND_PUBLISH, .subject = subject, .text = payload, .header_len = header_len
-    };
-    if (!stage_message(batch, &command, headers) ||
+    uint64_t bytes =
+        rb_js_message_bytes(stream, command->subject.len, command->text.len, command->header_len);
+    if (!stage_message(batch, command, headers) ||
         (needs_parts(batch) && !make_parts(batch, batch->last, false))) {
         abandon(batch, "large");
-        refuse(stream, reply, RB_JS_E_ATOMIC_TOO_LARGE,
-               "32 MiB, or more than the memory that is left");
+        rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_TOO_LARGE,
+                            "32 MiB, or more than the memory that is left");
         return;
     }
     batch->count++;
-    batch->bytes += rb_js_message_bytes(stream, subject.len, payload.len, header_len);
+    batch->bytes += bytes;
     if (kind == COMMIT_STORED) {
         commit(batch, reply, false);
         return;
@@ -465,7 +450,6 @@ void rb_js_batch_take(struct rb_js_stream *stream, struct rb_slice subject, stru
     rb_list_append(&stream->inside->batches, &batch->link);
     rb_js_stream_arm(stream);
     if (reply.len > 0 && !stream->config->no_ack) {
-        (void)rb_js_send(stream->account, reply, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0), 0,
-                         rb_slice_of(NULL, 0));
+        rb_js_send_body(stream->account, reply, rb_slice_of(NULL, 0));
     }
 }

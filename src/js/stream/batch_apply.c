@@ -27,12 +27,6 @@ struct view {
     bool alone; /* a message of a fast batch: no other depends on it */
 };
 
-static bool refuse(struct rb_js_outcome *outcome, uint16_t code, const char *detail)
-{
-    rb_js_error_set(&outcome->error, code, detail);
-    return false;
-}
-
 static bool next_command(struct rb_reader *reader, struct rb_command *ret_command)
 {
     uint32_t bytes = rb_read_u32(reader);
@@ -65,7 +59,7 @@ static bool check_ids(struct rb_js_stream *stream, struct view *view,
         return false;
     }
     if (first != 0 || count_of(view->ids, view->id_count, hash) > 0) {
-        return refuse(outcome, RB_JS_E_ATOMIC_DUPLICATE, NULL);
+        return rb_js_refuse(outcome, RB_JS_E_ATOMIC_DUPLICATE, NULL);
     }
     view->ids[view->id_count++] = hash;
     return true;
@@ -78,12 +72,11 @@ static bool check_sequences(struct rb_js_stream *stream, const struct view *view
     if (rb_js_headers_has(headers, RB_JS_H_EXPECTED_LAST_SEQ)) {
         uint64_t last = last_seq + view->count; /* together with earlier messages of the batch */
         if (rb_js_header_number(headers->value[RB_JS_H_EXPECTED_LAST_SEQ]) != last) {
-            rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_SEQ, "%llu",
-                               (unsigned long long)last);
-            return false;
+            return rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_SEQ, "%llu",
+                                      (unsigned long long)last);
         }
         if (view->count > 0) {
-            return refuse(outcome, RB_JS_E_WRONG_LAST_SEQ_BARE, NULL);
+            return rb_js_refuse(outcome, RB_JS_E_WRONG_LAST_SEQ_BARE, NULL);
         }
     }
     if (rb_js_headers_has(headers, RB_JS_H_EXPECTED_SUBJECT_SEQ)) {
@@ -91,7 +84,7 @@ static bool check_sequences(struct rb_js_stream *stream, const struct view *view
                                  ? headers->value[RB_JS_H_EXPECTED_SUBJECT_SEQ_SUBJECT]
                                  : command->subject;
         if (count_of(view->subjects, view->count, rb_slice_hash(of)) > 0) {
-            return refuse(outcome, RB_JS_E_WRONG_LAST_SEQ_BARE, NULL);
+            return rb_js_refuse(outcome, RB_JS_E_WRONG_LAST_SEQ_BARE, NULL);
         }
     }
     return rb_js_check_subject_seq(stream, command->subject, headers, outcome);
@@ -105,10 +98,10 @@ static bool check_rollup(struct rb_js_stream *stream, const struct view *view,
     }
     enum rb_js_rollup rollup = rb_js_rollup_of(headers);
     if (rollup == RB_JS_ROLLUP_SUBJECT && view->staged.of_subject > 0) {
-        return refuse(outcome, RB_JS_E_ROLLUP, "batch rollup sub invalid");
+        return rb_js_refuse(outcome, RB_JS_E_ROLLUP, "batch rollup sub invalid");
     }
     if (rollup == RB_JS_ROLLUP_ALL && view->count > 0) {
-        return refuse(outcome, RB_JS_E_ROLLUP, "batch rollup all invalid");
+        return rb_js_refuse(outcome, RB_JS_E_ROLLUP, "batch rollup all invalid");
     }
     return true;
 }
@@ -118,23 +111,22 @@ static bool check_plain(struct rb_js_stream *stream, const struct view *view,
                         struct rb_js_outcome *outcome)
 {
     if (!view->alone && rb_js_headers_has(headers, RB_JS_H_EXPECTED_MSG_ID)) {
-        return refuse(outcome, RB_JS_E_ATOMIC_HEADER, "Nats-Expected-Last-Msg-Id");
+        return rb_js_refuse(outcome, RB_JS_E_ATOMIC_HEADER, "Nats-Expected-Last-Msg-Id");
     }
     if (rb_js_headers_has(headers, RB_JS_H_EXPECTED_MSG_ID) &&
         !rb_slice_equal(headers->value[RB_JS_H_EXPECTED_MSG_ID], stream->inside->last_msg_id)) {
-        rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_ID, "%.*s",
-                           RB_S_ARG(stream->inside->last_msg_id));
-        return false;
+        return rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_ID, "%.*s",
+                                  RB_S_ARG(stream->inside->last_msg_id));
     }
     if (!rb_js_counter_check(stream, command, headers, outcome)) {
         return false;
     }
     if (rb_js_headers_has(headers, RB_JS_H_EXPECTED_STREAM) &&
         !rb_slice_equal(headers->value[RB_JS_H_EXPECTED_STREAM], stream->name)) {
-        return refuse(outcome, RB_JS_E_WRONG_STREAM, NULL);
+        return rb_js_refuse(outcome, RB_JS_E_WRONG_STREAM, NULL);
     }
     if (rb_js_headers_has(headers, RB_JS_H_TTL) && !stream->config->allow_msg_ttl) {
-        return refuse(outcome, RB_JS_E_TTL_DISABLED, NULL);
+        return rb_js_refuse(outcome, RB_JS_E_TTL_DISABLED, NULL);
     }
     return rb_js_check_ttl(headers, outcome);
 }
@@ -189,7 +181,7 @@ static bool count_message(struct rb_js_stream *stream, struct view *view,
     }
     struct rb_js_counter_value before = total_before(stream, view, command->subject, &known);
     if (!known) {
-        return refuse(outcome, RB_JS_E_COUNTER_BROKEN, NULL);
+        return rb_js_refuse(outcome, RB_JS_E_COUNTER_BROKEN, NULL);
     }
     if (!rb_js_counter_add(stream, command, headers, &before, &counted, outcome)) {
         return false;
@@ -198,7 +190,7 @@ static bool count_message(struct rb_js_stream *stream, struct view *view,
                 rb_js_check_header(&counted.command, outcome);
     if (good && !keep_total(view, &counted)) {
         rb_js_stream_go_offline(stream, "memory was refused while a batch was checked");
-        good = refuse(outcome, RB_JS_E_RESOURCES, NULL);
+        good = rb_js_refuse(outcome, RB_JS_E_RESOURCES, NULL);
     }
     rb_js_counted_free(stream, &counted);
     return good;
@@ -219,7 +211,7 @@ static bool check_message(struct rb_js_stream *stream, struct view *view,
         return false;
     }
     if (rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE)) {
-        return refuse(outcome, RB_JS_E_SOURCE_HEADER, NULL);
+        return rb_js_refuse(outcome, RB_JS_E_SOURCE_HEADER, NULL);
     }
     if (!count_message(stream, view, command, headers, outcome) ||
         !check_sequences(stream, view, command, headers, last_seq, outcome)) {
@@ -251,7 +243,7 @@ static bool check_all(struct rb_js_stream *stream, struct rb_slice commands, str
     while (reader.at < reader.end) {
         if (!next_command(&reader, &command) || view->count == MSGS_MAX) {
             rb_js_stream_go_offline(stream, "a batch in its log is not known to this version");
-            return refuse(outcome, RB_JS_E_STORE, "batch cannot be read");
+            return rb_js_refuse(outcome, RB_JS_E_STORE, "batch cannot be read");
         }
         rb_js_headers_scan(rb_slice_of(command.text.ptr, command.header_len), &headers);
         if (!check_message(stream, view, &command, &headers, state.last_seq, outcome)) {
@@ -324,15 +316,19 @@ static bool store_some(struct rb_js_stream *stream, struct rb_js_work *work,
     return false;
 }
 
+/* Forgets some old ids. False: the stream is sealed. */
+static bool begin(struct rb_js_stream *stream, uint64_t now, struct rb_js_outcome *outcome)
+{
+    uint64_t window = (uint64_t)stream->config->duplicate_window;
+    (void)rb_js_dedup_forget(&stream->inside->dedup, now > window ? now - window : 0,
+                             RB_JS_DEDUP_FREED);
+    return !stream->config->sealed || rb_js_refuse(outcome, RB_JS_E_SEALED, NULL);
+}
+
 void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command *command,
                          struct rb_js_outcome *outcome)
 {
-    uint64_t window = (uint64_t)stream->config->duplicate_window;
-    uint64_t now = rb_js_stream_clock(stream, command);
-    (void)rb_js_dedup_forget(&stream->inside->dedup, now > window ? now - window : 0,
-                             RB_JS_DEDUP_FREED);
-    if (stream->config->sealed) {
-        rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
+    if (!begin(stream, rb_js_stream_clock(stream, command), outcome)) {
         return;
     }
     uint64_t subjects[MSGS_MAX], ids[MSGS_MAX];
@@ -390,16 +386,12 @@ void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command *co
 void rb_js_publish_alone(struct rb_js_stream *stream, const struct rb_command *command,
                          struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
-    uint64_t subject, id, window = (uint64_t)stream->config->duplicate_window;
-    uint64_t now = stream->inside->clock_ns;
+    uint64_t subject, id;
     struct rb_msgstore_state state;
     struct view view = {
         .staged = { .strict = true }, .subjects = &subject, .ids = &id, .alone = true
     };
-    (void)rb_js_dedup_forget(&stream->inside->dedup, now > window ? now - window : 0,
-                             RB_JS_DEDUP_FREED);
-    if (stream->config->sealed) {
-        rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
+    if (!begin(stream, stream->inside->clock_ns, outcome)) {
         return;
     }
     rb_msgstore_state(stream->store, &state);

@@ -90,9 +90,7 @@ static void stand_still(struct rb_js *js, struct rb_js_stream *stream)
 
 void rb_js_brakes_turn(struct rb_js *js)
 {
-    for (struct rb_list *link = js->braking.next, *next; link != &js->braking; link = next) {
-        next = link->next;
-        struct rb_js_brake *brake = RB_CONTAINER(link, struct rb_js_brake, link);
+    RB_LIST_EACH_SAFE (struct rb_js_brake, brake, &js->braking, link) {
         struct rb_js_stream *stream =
             RB_CONTAINER(brake, struct rb_js_stream_inside, brake)->stream;
         bool moved = brake->written != written(stream);
@@ -110,8 +108,7 @@ void rb_js_brakes_turn(struct rb_js *js)
 uint64_t rb_js_brakes_due(const struct rb_js *js)
 {
     uint64_t due = UINT64_MAX;
-    for (const struct rb_list *link = js->braking.next; link != &js->braking; link = link->next) {
-        const struct rb_js_brake *brake = RB_CONTAINER(link, struct rb_js_brake, link);
+    RB_LIST_EACH (const struct rb_js_brake, brake, &js->braking, link) {
         if (!brake->still && brake->moved_ns + STILL_NS < due) {
             due = brake->moved_ns + STILL_NS;
         }

@@ -61,7 +61,7 @@ void rb_js_change_abandon(struct rb_js_stream *stream)
     end_waiting(stream, &outcome, true);
 }
 
-static void step_later(struct rb_js_stream *stream)
+void rb_js_stream_step_later(struct rb_js_stream *stream)
 {
     if (rb_list_empty(&stream->inside->step_link)) {
         rb_list_append(&stream->account->js->stepping, &stream->inside->step_link);
@@ -146,7 +146,7 @@ static void step_making(struct rb_js_stream *stream)
     if (progress->err == RB_OK) {
         enum rb_err err = make_step(stream);
         if (err == RB_ERR_FULL) {
-            step_later(stream);
+            rb_js_stream_step_later(stream);
             return;
         }
         progress->err = err;
@@ -168,7 +168,8 @@ static void step_making(struct rb_js_stream *stream)
             write_second_record(stream);
         }
         progress->logged_twice = true;
-        step_later(stream); /* subscribing thousands of subjects takes a turn of its own */
+        rb_js_stream_step_later(
+            stream); /* subscribing thousands of subjects takes a turn of its own */
     } else if (progress->logged && progress->store_ready) {
         begin_store(stream);
         rb_js_stream_opened(stream);
@@ -185,8 +186,7 @@ bool rb_js_stream_copy_config(const struct rb_js_stream_config *given, struct rb
 {
     struct rb_js_stream_config *config = rb_arena_take(arena, sizeof(*config));
     if (config == NULL || !rb_doc_copy(arena, &rb_js_stream_config_type, given, config)) {
-        rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
-        return false;
+        return rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
     }
     config->pedantic = given->pedantic;
     *ret_config = config;
@@ -291,9 +291,7 @@ static enum rb_err drop_step(struct rb_js_stream *stream)
 /* Consumers are deleted with their stream. */
 static void advise_consumers(struct rb_js_stream *stream)
 {
-    for (struct rb_list *link = stream->consumers.next; link != &stream->consumers;
-         link = link->next) {
-        struct rb_js_consumer *consumer = RB_CONTAINER(link, struct rb_js_consumer, of_stream);
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
         if (!consumer->config->direct) {
             rb_js_advise_consumer(consumer, "delete");
         }
@@ -349,7 +347,7 @@ static void step_dropping(struct rb_js_stream *stream)
     if (!progress->logged && !progress->logging && progress->err == RB_OK) {
         enum rb_err err = drop_step(stream);
         if (err == RB_ERR_FULL) {
-            step_later(stream);
+            rb_js_stream_step_later(stream);
             return;
         }
         progress->err = err;
@@ -371,7 +369,7 @@ static void step_dropping(struct rb_js_stream *stream)
         end_store(stream);
     }
     if (progress->store_gone && !rb_js_group_idle(&stream->group)) {
-        step_later(stream); /* its group still reads the log */
+        rb_js_stream_step_later(stream); /* its group still reads the log */
     } else if (progress->store_gone && !progress->freeing) {
         if (progress->marked) {
             rb_js_recover_dropped(js, rb_js_stream_files(stream));

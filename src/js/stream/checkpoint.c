@@ -307,11 +307,8 @@ void rb_js_viewed(struct rb_js_stream *stream, enum rb_err err)
 
 static struct rb_js_stream *stream_of_group(struct rb_js *js, uint64_t group)
 {
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = account->streams.next; link != &account->streams;
-             link = link->next) {
-            struct rb_js_stream *stream = RB_CONTAINER(link, struct rb_js_stream, link);
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
+        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
             if (stream->group.options.id == group && stream->group.options.log != NULL) {
                 return stream;
             }
@@ -345,11 +342,8 @@ static void unpin(struct rb_js *js, bool cheap)
 static void give_back(struct rb_js *js)
 {
     uint32_t begun = 0;
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = account->streams.next; link != &account->streams;
-             link = link->next) {
-            struct rb_js_stream *stream = RB_CONTAINER(link, struct rb_js_stream, link);
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
+        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
             if (stream->group.log_bytes > 0 && begun < PINNED_MAX) {
                 checkpoint_twice(stream);
                 begun++;

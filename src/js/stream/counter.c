@@ -211,12 +211,6 @@ bool rb_js_counter_note_stored(struct rb_js_stream *stream, const struct rb_comm
 
 /* ---- one message ---- */
 
-static bool refuse(struct rb_js_outcome *outcome, uint16_t code)
-{
-    rb_js_error_set(&outcome->error, code, NULL);
-    return false;
-}
-
 bool rb_js_counter_check(struct rb_js_stream *stream, const struct rb_command *command,
                          const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
@@ -232,17 +226,17 @@ bool rb_js_counter_check(struct rb_js_stream *stream, const struct rb_command *c
         return true;
     }
     if (!rb_decimal_valid(headers->value[RB_JS_H_INCR])) {
-        return refuse(outcome, RB_JS_E_INCREMENT);
+        return rb_js_refuse(outcome, RB_JS_E_INCREMENT, NULL);
     }
     if (!stream->config->allow_msg_counter) {
-        return refuse(outcome, RB_JS_E_COUNTER_DISABLED);
+        return rb_js_refuse(outcome, RB_JS_E_COUNTER_DISABLED, NULL);
     }
     if (command->text.len > command->header_len) {
-        return refuse(outcome, RB_JS_E_COUNTER_PAYLOAD);
+        return rb_js_refuse(outcome, RB_JS_E_COUNTER_PAYLOAD, NULL);
     }
     for (size_t i = 0; i < sizeof(never) / sizeof(never[0]); i++) {
         if (rb_js_headers_has(headers, never[i])) {
-            return refuse(outcome, RB_JS_E_INCREMENT);
+            return rb_js_refuse(outcome, RB_JS_E_INCREMENT, NULL);
         }
     }
     return true;
@@ -476,7 +470,7 @@ bool rb_js_counter_add(struct rb_js_stream *stream, const struct rb_command *com
 {
     struct rb_budget *budget = stream->account->js->budget;
     if (!rb_js_headers_has(headers, RB_JS_H_INCR)) {
-        return refuse(outcome, RB_JS_E_INCREMENT_MISSING);
+        return rb_js_refuse(outcome, RB_JS_E_INCREMENT_MISSING, NULL);
     }
     struct rb_slice increment = headers->value[RB_JS_H_INCR], sources = before->sources;
     struct rb_slice total = before->total.len > 0 ? before->total : RB_S("0");
@@ -494,14 +488,15 @@ bool rb_js_counter_add(struct rb_js_stream *stream, const struct rb_command *com
     }
     good = good && rb_decimal_valid(increment);
     if (!good || !build(stream, command, total, increment, sources, ret_counted)) {
-        (void)refuse(outcome, good || from.refused ? RB_JS_E_RESOURCES : RB_JS_E_COUNTER_BROKEN);
+        rb_js_refuse(outcome, good || from.refused ? RB_JS_E_RESOURCES : RB_JS_E_COUNTER_BROKEN,
+                     NULL);
         good = false;
     }
     rb_out_deinit(&from.increment);
     rb_out_deinit(&from.sources);
     if (good && ret_counted->command.text.len > payload_max(stream, command)) {
         rb_js_counted_free(stream, ret_counted);
-        return refuse(outcome, RB_JS_E_MSG_SIZE);
+        return rb_js_refuse(outcome, RB_JS_E_MSG_SIZE, NULL);
     }
     return good;
 }

@@ -19,7 +19,7 @@ static void free_seqs(struct rb_js_expiry *expiry, struct rb_js_seqs *seqs)
 
 void rb_js_expiry_deinit(struct rb_js_expiry *expiry)
 {
-    rb_free(expiry->budget, expiry->heap, expiry->heap_cap * sizeof(struct rb_js_due));
+    rb_free(expiry->budget, expiry->heap.items, expiry->heap.cap * sizeof(struct rb_js_due));
     free_seqs(expiry, &expiry->forever);
     free_seqs(expiry, &expiry->quiet);
 }
@@ -34,15 +34,8 @@ static bool add_seq(struct rb_js_expiry *expiry, struct rb_js_seqs *seqs, uint64
         seqs->end -= seqs->begin;
         seqs->begin = 0;
     }
-    if (seqs->end == seqs->cap) {
-        uint32_t cap = seqs->cap == 0 ? 16 : 2 * seqs->cap;
-        uint64_t *items = rb_realloc(expiry->budget, seqs->items, seqs->cap * sizeof(uint64_t),
-                                     cap * sizeof(uint64_t));
-        if (items == NULL) {
-            return false;
-        }
-        seqs->items = items;
-        seqs->cap = cap;
+    if (seqs->end == seqs->cap && !RB_GROW(expiry->budget, seqs->items, seqs->cap, 16)) {
+        return false;
     }
     seqs->items[seqs->end++] = seq;
     return true;
@@ -90,85 +83,26 @@ bool rb_js_expiry_is_quiet(const struct rb_js_expiry *expiry, uint64_t seq)
     return has_seq(&expiry->quiet, seq);
 }
 
-/* ---- the heap ---- */
-
-static bool before(const struct rb_js_due *a, const struct rb_js_due *b)
-{
-    return a->due_ns < b->due_ns || (a->due_ns == b->due_ns && a->seq < b->seq);
-}
-
-static void sift_down(struct rb_js_expiry *expiry, uint32_t at)
-{
-    struct rb_js_due item = expiry->heap[at];
-    for (;;) {
-        uint32_t child = 2 * at + 1;
-        if (child >= expiry->heap_len) {
-            break;
-        }
-        if (child + 1 < expiry->heap_len &&
-            before(&expiry->heap[child + 1], &expiry->heap[child])) {
-            child++;
-        }
-        if (!before(&expiry->heap[child], &item)) {
-            break;
-        }
-        expiry->heap[at] = expiry->heap[child];
-        at = child;
-    }
-    expiry->heap[at] = item;
-}
-
-/* Moves an entry into the free place `at`; all others are in order. */
-static void put(struct rb_js_expiry *expiry, struct rb_js_due item, uint32_t at)
-{
-    while (at > 0 && before(&item, &expiry->heap[(at - 1) / 2])) {
-        expiry->heap[at] = expiry->heap[(at - 1) / 2];
-        at = (at - 1) / 2;
-    }
-    expiry->heap[at] = item;
-    sift_down(expiry, at);
-}
+/* ---- messages with a TTL ---- */
 
 bool rb_js_expiry_add(struct rb_js_expiry *expiry, uint64_t due_ns, uint64_t seq)
 {
-    if (expiry->heap_len == expiry->heap_cap) {
-        uint32_t cap = expiry->heap_cap == 0 ? 16 : 2 * expiry->heap_cap;
-        struct rb_js_due *heap = rb_realloc(expiry->budget, expiry->heap,
-                                            expiry->heap_cap * sizeof(*heap), cap * sizeof(*heap));
-        if (heap == NULL) {
-            return false;
-        }
-        expiry->heap = heap;
-        expiry->heap_cap = cap;
-    }
-    put(expiry, (struct rb_js_due){ due_ns, seq }, expiry->heap_len++);
-    return true;
+    return rb_js_heap_push(&expiry->heap, expiry->budget, (struct rb_js_due){ due_ns, seq }, 16);
 }
 
 void rb_js_expiry_tidy(struct rb_js_expiry *expiry, const struct rb_msgstore *store)
 {
     struct rb_msgstore_entry entry;
-    if (expiry->tidy_at >= expiry->heap_len) {
+    if (expiry->tidy_at >= expiry->heap.len) {
         expiry->tidy_at = 0;
     }
-    for (int i = 0; i < 2 && expiry->tidy_at < expiry->heap_len; i++) {
+    for (int i = 0; i < 2 && expiry->tidy_at < expiry->heap.len; i++) {
         uint32_t at = expiry->tidy_at;
-        if (rb_msgstore_find(store, expiry->heap[at].seq, &entry)) {
+        if (rb_msgstore_find(store, expiry->heap.items[at].seq, &entry)) {
             expiry->tidy_at++;
-            continue;
+        } else {
+            rb_js_heap_remove(&expiry->heap, at);
         }
-        struct rb_js_due last = expiry->heap[--expiry->heap_len];
-        if (at < expiry->heap_len) {
-            put(expiry, last, at);
-        }
-    }
-}
-
-static void pop(struct rb_js_expiry *expiry)
-{
-    expiry->heap[0] = expiry->heap[--expiry->heap_len];
-    if (expiry->heap_len > 0) {
-        sift_down(expiry, 0);
     }
 }
 
@@ -203,12 +137,12 @@ bool rb_js_expiry_next(struct rb_js_expiry *expiry, const struct rb_msgstore *st
     struct rb_msgstore_entry entry;
     uint64_t time_ns;
     *ret_seq = 0;
-    for (int i = 0; expiry->heap_len > 0 && expiry->heap[0].due_ns <= now_ns; i++) {
+    for (int i = 0; expiry->heap.len > 0 && expiry->heap.items[0].due_ns <= now_ns; i++) {
         if (i == LOOKS) {
             return true;
         }
-        uint64_t seq = expiry->heap[0].seq;
-        pop(expiry);
+        uint64_t seq = expiry->heap.items[0].seq;
+        rb_js_heap_remove(&expiry->heap, 0);
         if (rb_msgstore_find(store, seq, &entry)) {
             *ret_seq = seq;
             return true;
@@ -231,12 +165,12 @@ uint64_t rb_js_expiry_due(struct rb_js_expiry *expiry, const struct rb_msgstore 
 {
     struct rb_msgstore_entry entry;
     uint64_t seq, time_ns;
-    for (int i = 0;
-         i < LOOKS && expiry->heap_len > 0 && !rb_msgstore_find(store, expiry->heap[0].seq, &entry);
+    for (int i = 0; i < LOOKS && expiry->heap.len > 0 &&
+                    !rb_msgstore_find(store, expiry->heap.items[0].seq, &entry);
          i++) {
-        pop(expiry);
+        rb_js_heap_remove(&expiry->heap, 0);
     }
-    uint64_t due = expiry->heap_len > 0 ? expiry->heap[0].due_ns : UINT64_MAX;
+    uint64_t due = expiry->heap.len > 0 ? expiry->heap.items[0].due_ns : UINT64_MAX;
     switch (max_age_ns == 0 ? FOUND_NONE : find_oldest(expiry, store, &seq, &time_ns)) {
     case FOUND:
         return time_ns + max_age_ns < due ? time_ns + max_age_ns : due;
@@ -258,7 +192,7 @@ void rb_js_expiry_purged(struct rb_js_expiry *expiry, const struct rb_msgstore *
     struct rb_msgstore_state state;
     rb_msgstore_state(store, &state);
     if (state.messages == 0) {
-        expiry->heap_len = 0;
+        expiry->heap.len = 0;
     }
     drop_below(&expiry->forever, state.first_seq);
     drop_below(&expiry->quiet, state.first_seq);
@@ -285,11 +219,11 @@ static bool save_heap(const struct rb_js_expiry *expiry, struct rb_js_saved_plac
                       struct rb_out *out, uint32_t *steps)
 {
     (void)rb_js_saved_begin(place, out);
-    for (; place->index < expiry->heap_len; (*steps)--) {
+    for (; place->index < expiry->heap.len; (*steps)--) {
         if (*steps == 0) {
             return false;
         }
-        const struct rb_js_due *due = &expiry->heap[place->index++];
+        const struct rb_js_due *due = &expiry->heap.items[place->index++];
         rb_js_put_number(out, due->due_ns);
         rb_js_put_number(out, due->seq);
         place->count++;

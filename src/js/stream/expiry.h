@@ -9,6 +9,7 @@
 #pragma once
 
 #include "js/doc/doc.h"
+#include "js/stream/heap.h"
 #include "ringbus/msgstore.h"
 
 struct rb_js_saved_place;
@@ -17,13 +18,9 @@ struct rb_js_seqs {
     uint64_t *items;
     uint32_t begin, end, cap; /* in force: items[begin..end) */
 };
-struct rb_js_due {
-    uint64_t due_ns, seq;
-};
 struct rb_js_expiry {
     struct rb_budget *budget;
-    struct rb_js_due *heap;
-    uint32_t heap_len, heap_cap;
+    struct rb_js_heap heap;
     struct rb_js_seqs forever, quiet;
     uint32_t tidy_at; /* next place in the heap that rb_js_expiry_tidy() checks */
     uint64_t age_seq; /* messages below this were checked: they expire otherwise or never */

@@ -40,15 +40,9 @@ static bool note_refused(struct rb_js_fast_refused *refused, struct rb_budget *b
         forget_refused(refused, index);
     }
     /* grows unless more than half was free; that lasts a while */
-    if (full && refused->count >= refused->cap / 2) {
-        uint32_t cap = refused->cap == 0 ? 16 : refused->cap * 2;
-        uint64_t *grown = rb_realloc(budget, refused->indexes, refused->cap * sizeof(uint64_t),
-                                     cap * sizeof(uint64_t));
-        if (grown == NULL) {
-            return false;
-        }
-        refused->indexes = grown;
-        refused->cap = cap;
+    if (full && refused->count >= refused->cap / 2 &&
+        !RB_GROW(budget, refused->indexes, refused->cap, 16)) {
+        return false;
     }
     refused->indexes[refused->count++] = index;
     return true;

@@ -60,11 +60,6 @@ struct rb_js_fast {
     uint8_t id[ID_MAX];
 };
 
-static uint64_t or_default(uint64_t value, uint64_t fallback)
-{
-    return value == 0 ? fallback : value;
-}
-
 /* ---- reply subjects ---- */
 
 bool rb_js_fast_is(struct rb_slice reply)
@@ -118,17 +113,12 @@ static bool parse(struct rb_slice reply, struct ask *ret_ask)
 
 /* ---- answers ---- */
 
-static void say(struct rb_js_stream *stream, struct rb_slice to, struct rb_slice body)
-{
-    (void)rb_js_send(stream->account, to, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0), 0, body);
-}
-
 static void say_flow(struct rb_js_fast *fast, struct rb_slice to, uint64_t sequence)
 {
     char text[96];
     (void)snprintf(text, sizeof(text), "{\"type\":\"ack\",\"seq\":%llu,\"msgs\":%u}",
                    (unsigned long long)sequence, (unsigned)fast->flow);
-    say(fast->stream, to, rb_slice_text(text));
+    rb_js_send_body(fast->stream->account, to, rb_slice_text(text));
 }
 
 static void say_gap(struct rb_js_stream *stream, struct rb_slice to, uint64_t expected,
@@ -137,7 +127,7 @@ static void say_gap(struct rb_js_stream *stream, struct rb_slice to, uint64_t ex
     char text[96];
     (void)snprintf(text, sizeof(text), "{\"type\":\"gap\",\"last_seq\":%llu,\"seq\":%llu}",
                    (unsigned long long)expected, (unsigned long long)sequence);
-    say(stream, to, rb_slice_text(text));
+    rb_js_send_body(stream->account, to, rb_slice_text(text));
 }
 
 static void say_error(struct rb_js_stream *stream, struct rb_slice to, uint64_t sequence,
@@ -149,7 +139,7 @@ static void say_error(struct rb_js_stream *stream, struct rb_slice to, uint64_t 
     rb_js_error_write(&out, error);
     rb_out_put(&out, RB_S("}"));
     if (!out.failed) {
-        say(stream, to, rb_out_slice(&out));
+        rb_js_send_body(stream->account, to, rb_out_slice(&out));
     }
     rb_out_deinit(&out);
 }
@@ -173,14 +163,7 @@ static void say_end(struct rb_js_fast *fast, struct rb_slice to, uint64_t stream
     rb_write_decimal(&writer, count);
     rb_write_u8(&writer, '}');
     rb_counter_add(&stream->account->js->stats.acks, 1);
-    say(stream, to, rb_slice_of(bytes, rb_writer_len(&writer)));
-}
-
-static void refuse(struct rb_js_stream *stream, struct rb_slice reply, uint16_t code)
-{
-    struct rb_js_outcome outcome = { .seq = 0 };
-    rb_js_error_set(&outcome.error, code, NULL);
-    rb_js_stream_answer(stream, reply, &outcome, rb_slice_of(NULL, 0), 0);
+    rb_js_send_body(stream->account, to, rb_slice_of(bytes, rb_writer_len(&writer)));
 }
 
 /* ---- life ---- */
@@ -255,9 +238,7 @@ void rb_js_fast_deinit(struct rb_js_stream *stream)
 void rb_js_fast_drop(struct rb_js_stream *stream)
 {
     struct rb_list *batches = &stream->inside->fast;
-    for (struct rb_list *link = batches->next, *next; link != batches; link = next) {
-        next = link->next;
-        struct rb_js_fast *fast = RB_CONTAINER(link, struct rb_js_fast, link);
+    RB_LIST_EACH_SAFE (struct rb_js_fast, fast, batches, link) {
         fast->leaving = true;
         if (fast->pending == 0) {
             end(fast);
@@ -327,13 +308,13 @@ static struct rb_js_fast *batch_for(struct rb_js_stream *stream, const struct as
         return fast;
     }
     if (ask->sequence != 1 || ask->operation == PING) {
-        refuse(stream, reply, RB_JS_E_BATCH_UNKNOWN);
+        rb_js_stream_reject(stream, reply, RB_JS_E_BATCH_UNKNOWN, NULL);
         return NULL;
     }
     uint64_t total = atomic_load_explicit(&js->shared->fast_batches, memory_order_relaxed);
     if (map->count >= or_default(js->settings->batch_inflight_per_stream, PER_STREAM) ||
         total >= or_default(js->settings->batch_inflight_total, TOTAL)) {
-        refuse(stream, reply, RB_JS_E_BATCH_TOO_MANY);
+        rb_js_stream_reject(stream, reply, RB_JS_E_BATCH_TOO_MANY, NULL);
         return NULL;
     }
     fast = make(stream, ask);
@@ -467,7 +448,7 @@ static void stored(struct rb_js_waiter *waiter, enum rb_err err, const void *res
         }
     } else if (fast->ended) {
         if (outcome->resend) {
-            refuse(fast->stream, replier->reply, RB_JS_E_BATCH_UNKNOWN);
+            rb_js_stream_reject(fast->stream, replier->reply, RB_JS_E_BATCH_UNKNOWN, NULL);
         }
     } else if (outcome->error.code != 0) {
         was_refused(fast, &ask, replier->reply, outcome);
@@ -477,7 +458,8 @@ static void stored(struct rb_js_waiter *waiter, enum rb_err err, const void *res
         was_stored(fast, &ask, replier->reply, outcome);
     }
     if (fast->end_too_late && fast->pending == 0) {
-        refuse(fast->stream, end_reply(fast, replier->reply), RB_JS_E_BATCH_UNKNOWN);
+        rb_js_stream_reject(fast->stream, end_reply(fast, replier->reply), RB_JS_E_BATCH_UNKNOWN,
+                            NULL);
     }
     if (fast->leaving && !fast->ended && fast->pending == 0) {
         end(fast);
@@ -583,8 +565,7 @@ static bool check_plain(struct rb_js_stream *stream, const struct rb_command *co
                         struct rb_js_outcome *outcome)
 {
     if (stream->config->sealed) {
-        rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
-        return false;
+        return rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
     }
     if (!rb_js_check_room_flags(command, RB_COMMAND_NO_ROOM, outcome) ||
         !rb_js_check_room_flags(command, RB_COMMAND_OVER_ACCOUNT, outcome) ||
@@ -592,8 +573,7 @@ static bool check_plain(struct rb_js_stream *stream, const struct rb_command *co
         return false;
     }
     if (!stream->config->allow_batched) {
-        rb_js_error_set(&outcome->error, RB_JS_E_BATCH_DISABLED, NULL);
-        return false;
+        return rb_js_error_set(&outcome->error, RB_JS_E_BATCH_DISABLED, NULL);
     }
     return true;
 }
@@ -622,7 +602,7 @@ static void take_level(struct rb_js_fast *fast, const struct ask *ask, struct rb
     uint64_t wanted = rb_js_header_number(level);
     size_t bytes = command->text.len;
     if (wanted > RB_JS_API_LEVEL) { /* or no number */
-        refuse(stream, reply, RB_JS_E_API_LEVEL);
+        rb_js_stream_reject(stream, reply, RB_JS_E_API_LEVEL, NULL);
         end(fast);
         return;
     }
@@ -636,27 +616,23 @@ static void take_level(struct rb_js_fast *fast, const struct ask *ask, struct rb
     rb_js_pools_give(&stream->account->js->pools, copy, bytes);
 }
 
-void rb_js_fast_take(struct rb_js_stream *stream, struct rb_slice subject, struct rb_slice reply,
-                     struct rb_slice payload, uint32_t header_len,
-                     const struct rb_js_headers *headers)
+void rb_js_fast_add(struct rb_js_stream *stream, struct rb_command *command, struct rb_slice reply,
+                    const struct rb_js_headers *headers)
 {
     struct ask ask;
     struct rb_js_outcome outcome;
-    struct rb_command command = {
-        .type = RB_COMMAND_PUBLISH, .subject = subject, .text = payload, .header_len = header_len
-    };
     rb_js_outcome_begin(&outcome);
-    rb_js_stream_stamp(stream, &command);
-    if (!check_plain(stream, &command, &outcome)) {
+    rb_js_stream_stamp(stream, command);
+    if (!check_plain(stream, command, &outcome)) {
         rb_js_stream_answer(stream, reply, &outcome, rb_slice_of(NULL, 0), 0);
         return;
     }
     if (!parse(reply, &ask)) {
-        refuse(stream, reply, RB_JS_E_BATCH_PATTERN);
+        rb_js_stream_reject(stream, reply, RB_JS_E_BATCH_PATTERN, NULL);
         return;
     }
     if (ask.id.len > ID_MAX) {
-        refuse(stream, reply, RB_JS_E_BATCH_ID);
+        rb_js_stream_reject(stream, reply, RB_JS_E_BATCH_ID, NULL);
         return;
     }
     struct rb_js_fast *fast = batch_for(stream, &ask, reply);
@@ -664,9 +640,9 @@ void rb_js_fast_take(struct rb_js_stream *stream, struct rb_slice subject, struc
         return;
     }
     if (headers != NULL && rb_js_headers_has(headers, RB_JS_H_API_LEVEL)) {
-        take_level(fast, &ask, reply, &command, headers->value[RB_JS_H_API_LEVEL]);
+        take_level(fast, &ask, reply, command, headers->value[RB_JS_H_API_LEVEL]);
     } else {
-        take(fast, &ask, reply, &command);
+        take(fast, &ask, reply, command);
     }
     release(fast);
 }

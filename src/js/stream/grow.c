@@ -76,13 +76,6 @@ void rb_js_grow_free(struct rb_js_stream *stream)
     }
 }
 
-static void again(struct rb_js_stream *stream)
-{
-    if (rb_list_empty(&stream->inside->step_link)) {
-        rb_list_append(&stream->account->js->stepping, &stream->inside->step_link);
-    }
-}
-
 /* ---------------------------------------------------------------- its record */
 
 static uint64_t record_bytes(struct rb_js_stream *stream, uint64_t key)
@@ -265,8 +258,8 @@ static enum rb_err refound_group(struct rb_js_stream *stream)
 
 void rb_js_grow_log_consumers(struct rb_js_stream *stream)
 {
-    for (struct rb_list *at = stream->consumers.next; at != &stream->consumers; at = at->next) {
-        rb_js_consumer_log_more(RB_CONTAINER(at, struct rb_js_consumer, of_stream));
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        rb_js_consumer_log_more(consumer);
     }
 }
 
@@ -333,7 +326,7 @@ void rb_js_grow_step(struct rb_js_stream *stream)
     bool opens = growth->stage == DRAIN;
     enum rb_err err = step(stream);
     if (err == RB_ERR_FULL || err == RB_ERR_BUSY) {
-        again(stream);
+        rb_js_stream_step_later(stream);
     } else if (err != RB_OK) {
         end(stream, err == RB_ERR_MEMORY ? RB_JS_E_RESOURCES : RB_JS_E_STREAM_CREATE,
             rb_err_text(err));

@@ -25,8 +25,8 @@ static bool over(int64_t limit, int64_t used, uint64_t more)
     return limit >= 0 && used + (int64_t)more > limit;
 }
 
-uint8_t rb_js_stream_room_flags(const struct rb_js_stream *stream, uint64_t server_bytes,
-                                uint64_t account_bytes)
+uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t server_bytes,
+                                 uint64_t account_bytes)
 {
     const struct rb_js_account *account = stream->account;
     const struct rb_js *js = account->js;
@@ -59,7 +59,7 @@ void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command)
         command->flags |=
             rb_js_schedule_flags(stream, rb_slice_of(command->text.ptr, command->header_len));
     }
-    command->flags |= rb_js_stream_room_flags(stream, 0, bytes);
+    command->flags |= rb_js_stream_space_flags(stream, 0, bytes);
     if (!stream->in_memory) {
         rb_js_room_take(js, bytes);
     }
@@ -88,67 +88,65 @@ static enum rb_err may_propose(struct rb_js_stream *stream)
     return RB_OK;
 }
 
-static void take_message(struct rb_js_stream *stream, struct rb_slice subject,
-                         struct rb_slice reply, struct rb_slice payload, uint32_t header_len)
+static enum rb_err propose(struct rb_js_stream *stream, struct rb_command *command,
+                           struct rb_slice reply)
 {
-    struct rb_command command = {
-        .type = RB_COMMAND_PUBLISH, .subject = subject, .text = payload, .header_len = header_len
-    };
     const struct rb_js *js = stream->account->js;
-    enum rb_err err = may_propose(stream);
-    if (err == RB_OK) {
-        if (payload.len >= js->stage_message_bytes &&
-            stream->group.pending_bytes >= js->stage_backlog_bytes) {
-            rb_js_staging_use(stream);
-        }
-        rb_js_stream_stamp(stream, &command);
-        bool answer = reply.len > 0 && !stream->config->no_ack;
-        err = answer ? rb_js_group_propose_reply(&stream->group, &command, published, stream, reply)
-                     : rb_js_group_propose(&stream->group, &command, NULL);
+    if (command->text.len >= js->stage_message_bytes &&
+        stream->group.pending_bytes >= js->stage_backlog_bytes) {
+        rb_js_staging_use(stream);
     }
-    if (err != RB_OK) {
-        rb_js_stream_refuse(stream, reply, err);
-    }
+    rb_js_stream_stamp(stream, command);
+    return reply.len > 0 && !stream->config->no_ack
+               ? rb_js_group_propose_reply(&stream->group, command, published, stream, reply)
+               : rb_js_group_propose(&stream->group, command, NULL);
 }
 
-static void take_fast(struct rb_js_stream *stream, struct rb_slice subject, struct rb_slice reply,
-                      struct rb_slice payload, uint32_t header_len,
-                      const struct rb_js_headers *headers)
-{
-    enum rb_err err = may_propose(stream);
-    if (err != RB_OK) {
-        rb_js_stream_refuse(stream, reply, err);
-    } else {
-        rb_js_fast_take(stream, subject, reply, payload, header_len, headers);
-    }
-}
-
-static void take_batched(struct rb_js_stream *stream, struct rb_slice subject,
-                         const struct rb_msg *msg, struct rb_slice payload, uint32_t header_len,
-                         const struct rb_js_headers *headers)
+/* False: the publisher was told why not, and its batch goes on without the message. */
+static bool fits_batch(struct rb_js_stream *stream, const struct rb_command *command,
+                       struct rb_slice reply)
 {
     struct rb_js_outcome outcome = { .seq = 0 };
     if (stream->config->sealed) {
         rb_js_error_set(&outcome.error, RB_JS_E_SEALED, NULL);
-    } else if (rb_js_check_size(stream, payload.len, &outcome) && !stream->config->allow_atomic) {
+    } else if (rb_js_check_size(stream, command->text.len, &outcome) &&
+               !stream->config->allow_atomic) {
         rb_js_error_set(&outcome.error, RB_JS_E_ATOMIC_DISABLED, NULL);
     }
-    if (outcome.error.code != 0) { /* the batch goes on without the message */
-        rb_js_stream_answer(stream, msg->reply, &outcome, rb_slice_of(NULL, 0), 0);
+    if (outcome.error.code != 0) {
+        rb_js_stream_answer(stream, reply, &outcome, rb_slice_of(NULL, 0), 0);
+    }
+    return outcome.error.code == 0;
+}
+
+/* Proposes a message, or adds it to its batch. `headers` NULL: it has none. */
+static void admit(struct rb_js_stream *stream, struct rb_slice subject, struct rb_slice reply,
+                  struct rb_slice payload, uint32_t header_len, const struct rb_js_headers *headers)
+{
+    struct rb_command command = {
+        .type = RB_COMMAND_PUBLISH, .subject = subject, .text = payload, .header_len = header_len
+    };
+    bool fast = rb_js_fast_is(reply);
+    bool atomic = !fast && headers != NULL && rb_js_headers_has(headers, RB_JS_H_BATCH_ID);
+    if (atomic && !fits_batch(stream, &command, reply)) {
         return;
     }
     enum rb_err err = may_propose(stream);
-    if (err != RB_OK) {
-        rb_js_stream_refuse(stream, msg->reply, err);
-        return;
+    if (err == RB_OK && fast) {
+        rb_js_fast_add(stream, &command, reply, headers);
+    } else if (err == RB_OK && atomic) {
+        rb_js_batch_add(stream, &command, reply, headers);
+    } else if (err == RB_OK) {
+        err = propose(stream, &command, reply);
     }
-    rb_js_batch_take(stream, subject, msg->reply, payload, header_len, headers);
+    if (err != RB_OK) {
+        rb_js_stream_refuse(stream, reply, err);
+    }
 }
 
-/* Takes a message with headers: removes those that are not stored, and checks whether it belongs to
- * a batch. */
-static void take_headers(struct rb_js_stream *stream, struct rb_slice subject,
-                         const struct rb_msg *msg)
+/* Removes the headers that are not stored. */
+static void admit_headers(struct rb_js_stream *stream, struct rb_slice subject,
+                          const struct rb_msg *msg)
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_headers headers;
@@ -171,13 +169,7 @@ static void take_headers(struct rb_js_stream *stream, struct rb_slice subject,
             rb_js_headers_scan(rb_slice_of(copy, len), &headers);
         }
     }
-    if (rb_js_fast_is(msg->reply)) {
-        take_fast(stream, subject, msg->reply, payload, header_len, &headers);
-    } else if (rb_js_headers_has(&headers, RB_JS_H_BATCH_ID)) {
-        take_batched(stream, subject, msg, payload, header_len, &headers);
-    } else {
-        take_message(stream, subject, msg->reply, payload, header_len);
-    }
+    admit(stream, subject, msg->reply, payload, header_len, &headers);
     if (copy != NULL) {
         rb_js_pools_give(&js->pools, copy, msg->payload.len);
     }
@@ -247,8 +239,8 @@ static bool try_traced(struct rb_js_stream *stream, struct rb_slice subject,
 }
 
 /* Removes the trace headers, so that a stored message is not traced again when it is delivered. */
-static void take_traced(struct rb_js_stream *stream, struct rb_slice subject,
-                        const struct rb_msg *msg)
+static void admit_traced(struct rb_js_stream *stream, struct rb_slice subject,
+                         const struct rb_msg *msg)
 {
     struct rb_msg plain;
     struct rb_buf *buf =
@@ -259,7 +251,7 @@ static void take_traced(struct rb_js_stream *stream, struct rb_slice subject,
     }
     plain.trace = msg->trace;
     if (try_traced(stream, subject, &plain)) {
-        take_headers(stream, subject, &plain);
+        admit_headers(stream, subject, &plain);
     }
     rb_buf_release(buf);
 }
@@ -283,13 +275,11 @@ bool rb_js_ingest(struct rb_account *account, void *ctx, const struct rb_msg *ms
         subject = len > 0 ? rb_slice_of(mapped, len) : subject;
     }
     if (msg->trace != NULL) {
-        take_traced(stream, subject, msg);
+        admit_traced(stream, subject, msg);
     } else if (msg->header_len > 0) {
-        take_headers(stream, subject, msg);
-    } else if (rb_js_fast_is(msg->reply)) {
-        take_fast(stream, subject, msg->reply, msg->payload, 0, NULL);
+        admit_headers(stream, subject, msg);
     } else {
-        take_message(stream, subject, msg->reply, msg->payload, 0);
+        admit(stream, subject, msg->reply, msg->payload, 0, NULL);
     }
     rb_js_brake_publisher(stream, msg);
     return true;

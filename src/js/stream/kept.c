@@ -37,9 +37,7 @@ void rb_js_kept_write(struct rb_js_stream *stream, struct rb_out *out)
     struct rb_js *js = stream->account->js;
     uint64_t skipped;
     rb_js_consumers_sort(stream);
-    for (const struct rb_list *at = stream->consumers.next; at != &stream->consumers;
-         at = at->next) {
-        const struct rb_js_consumer *consumer = RB_CONTAINER(at, struct rb_js_consumer, of_stream);
+    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
         size_t before = out->len;
         if (!is_kept(consumer->config)) {
             continue;

@@ -105,3 +105,14 @@ void rb_js_stream_unlisten(struct rb_js_stream *stream)
         stream->account->js->api.direct_close(stream);
     }
 }
+
+bool rb_js_stream_subscribe(struct rb_js_stream *stream)
+{
+    if (rb_js_stream_listen(stream) != RB_OK ||
+        stream->account->js->api.direct_open(stream) != RB_OK ||
+        rb_js_sources_configure(stream) != RB_OK) {
+        rb_js_stream_go_offline(stream, "memory budget spent: its subjects are not subscribed");
+        return false;
+    }
+    return true;
+}

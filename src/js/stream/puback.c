@@ -3,19 +3,20 @@
 
 #define ACK_BYTES_MAX 4096u
 
-static void answer_error(struct rb_js_stream *stream, struct rb_slice reply,
+static void answer_error(struct rb_js_stream *stream, struct rb_slice reply, struct rb_slice header,
                          const struct rb_js_error *error)
 {
     struct rb_out out;
     rb_out_init(&out, stream->account->js->budget);
+    rb_out_put(&out, header);
     rb_out_put(&out, RB_S("{\"error\":"));
     rb_js_error_write(&out, error);
     rb_out_put(&out, RB_S(",\"stream\":"));
     rb_out_string(&out, stream->name);
     rb_out_put(&out, RB_S(",\"seq\":0}"));
     if (!out.failed) {
-        (void)rb_js_send(stream->account, reply, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0), 0,
-                         rb_out_slice(&out));
+        (void)rb_js_send(stream->account, reply, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0),
+                         (uint32_t)header.len, rb_out_slice(&out));
     }
     rb_out_deinit(&out);
 }
@@ -31,8 +32,7 @@ static void answer_total(struct rb_js_stream *stream, struct rb_slice reply,
     rb_out_put(&out, outcome->total);
     rb_out_put(&out, RB_S("\"}"));
     if (!out.failed) {
-        (void)rb_js_send(stream->account, reply, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0), 0,
-                         rb_out_slice(&out));
+        rb_js_send_body(stream->account, reply, rb_out_slice(&out));
     }
     rb_out_deinit(&out);
 }
@@ -44,7 +44,7 @@ void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
         return;
     }
     if (outcome->error.code != 0) {
-        answer_error(stream, reply, &outcome->error);
+        answer_error(stream, reply, RB_S(""), &outcome->error);
         return;
     }
     rb_counter_add(&stream->account->js->stats.acks, 1);
@@ -67,8 +67,7 @@ void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
         rb_write_slice(&writer, RB_S(",\"duplicate\": true"));
     }
     rb_write_u8(&writer, '}');
-    (void)rb_js_send(stream->account, reply, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0), 0,
-                     rb_slice_of(bytes, rb_writer_len(&writer)));
+    rb_js_send_body(stream->account, reply, rb_slice_of(bytes, rb_writer_len(&writer)));
 }
 
 void rb_js_stream_error(struct rb_js_error *error, enum rb_err err)
@@ -128,22 +127,15 @@ void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enu
     }
     struct rb_js_error error;
     rb_js_stream_error(&error, err);
-    if (err != RB_ERR_FULL) {
-        answer_error(stream, reply, &error);
-        return;
-    }
-    static const char head[] = "NATS/1.0 429 Too Many Requests\r\n\r\n";
-    struct rb_out out;
-    rb_out_init(&out, stream->account->js->budget);
-    rb_out_put(&out, rb_slice_text(head));
-    rb_out_put(&out, RB_S("{\"error\":"));
-    rb_js_error_write(&out, &error);
-    rb_out_put(&out, RB_S(",\"stream\":"));
-    rb_out_string(&out, stream->name);
-    rb_out_put(&out, RB_S(",\"seq\":0}"));
-    if (!out.failed) {
-        (void)rb_js_send(stream->account, reply, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0),
-                         sizeof(head) - 1, rb_out_slice(&out));
-    }
-    rb_out_deinit(&out);
+    answer_error(stream, reply,
+                 err == RB_ERR_FULL ? RB_S("NATS/1.0 429 Too Many Requests\r\n\r\n") : RB_S(""),
+                 &error);
+}
+
+void rb_js_stream_reject(struct rb_js_stream *stream, struct rb_slice reply, uint16_t code,
+                         const char *detail)
+{
+    struct rb_js_outcome outcome = { .seq = 0 };
+    rb_js_error_set(&outcome.error, code, detail);
+    rb_js_stream_answer(stream, reply, &outcome, RB_S(""), 0);
 }

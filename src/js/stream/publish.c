@@ -33,16 +33,10 @@
 #define HEADER_MAX 65535u
 #define SECOND_NS INT64_C(1000000000)
 
-static bool refuse(struct rb_js_outcome *outcome, uint16_t code, const char *detail)
-{
-    rb_js_error_set(&outcome->error, code, detail);
-    return false;
-}
-
 static bool wrong_sequence(struct rb_js_outcome *outcome, uint64_t actual)
 {
-    rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_SEQ, "%llu", (unsigned long long)actual);
-    return false;
+    return rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_SEQ, "%llu",
+                              (unsigned long long)actual);
 }
 
 uint64_t rb_js_message_bytes(const struct rb_js_stream *stream, size_t subject_bytes,
@@ -72,7 +66,7 @@ bool rb_js_check_subject_seq(struct rb_js_stream *stream, struct rb_slice subjec
 {
     bool other = rb_js_headers_has(headers, RB_JS_H_EXPECTED_SUBJECT_SEQ_SUBJECT);
     if (!rb_js_headers_has(headers, RB_JS_H_EXPECTED_SUBJECT_SEQ)) {
-        return !other || refuse(outcome, RB_JS_E_SUBJECT_SEQ_MISSING, NULL);
+        return !other || rb_js_refuse(outcome, RB_JS_E_SUBJECT_SEQ_MISSING, NULL);
     }
     uint64_t wanted = rb_js_header_number(headers->value[RB_JS_H_EXPECTED_SUBJECT_SEQ]);
     uint64_t actual =
@@ -92,11 +86,11 @@ static bool check_headers(struct rb_js_stream *stream, const struct rb_command *
     }
     if (rb_js_headers_has(headers, RB_JS_H_EXPECTED_STREAM) &&
         !rb_slice_equal(headers->value[RB_JS_H_EXPECTED_STREAM], stream->name)) {
-        return refuse(outcome, RB_JS_E_WRONG_STREAM, NULL);
+        return rb_js_refuse(outcome, RB_JS_E_WRONG_STREAM, NULL);
     }
     if (rb_js_headers_has(headers, RB_JS_H_TTL) && !config->allow_msg_ttl &&
         rb_js_ttl_parse(headers->value[RB_JS_H_TTL], &ttl)) {
-        return refuse(outcome, RB_JS_E_TTL_DISABLED, NULL);
+        return rb_js_refuse(outcome, RB_JS_E_TTL_DISABLED, NULL);
     }
     if (!rb_js_check_subject_seq(stream, command->subject, headers, outcome)) {
         return false;
@@ -109,7 +103,7 @@ static bool check_headers(struct rb_js_stream *stream, const struct rb_command *
         return false;
     }
     return !rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE) ||
-           refuse(outcome, RB_JS_E_SOURCE_HEADER, NULL);
+           rb_js_refuse(outcome, RB_JS_E_SOURCE_HEADER, NULL);
 }
 
 enum rb_js_rollup rb_js_rollup_of(const struct rb_js_headers *headers)
@@ -133,14 +127,13 @@ bool rb_js_check_rollup(struct rb_js_stream *stream, const struct rb_js_headers 
         return true;
     }
     if (!config->allow_rollup_hdrs || config->deny_purge) {
-        return refuse(outcome, RB_JS_E_ROLLUP, "rollup not permitted");
+        return rb_js_refuse(outcome, RB_JS_E_ROLLUP, "rollup not permitted");
     }
     if (rollup == RB_JS_ROLLUP_INVALID) {
         uint8_t quoted[256];
         size_t len = rb_format_quoted(quoted, sizeof(quoted), headers->value[RB_JS_H_ROLLUP]);
-        rb_js_error_format(&outcome->error, RB_JS_E_ROLLUP, "rollup value invalid: \"%.*s\"",
-                           (int)len, (const char *)quoted);
-        return false;
+        return rb_js_error_format(&outcome->error, RB_JS_E_ROLLUP, "rollup value invalid: \"%.*s\"",
+                                  (int)len, (const char *)quoted);
     }
     return true;
 }
@@ -150,19 +143,20 @@ bool rb_js_check_size(const struct rb_js_stream *stream, size_t payload_bytes,
 {
     return stream->config->max_msg_size < 0 ||
            payload_bytes <= (size_t)stream->config->max_msg_size ||
-           refuse(outcome, RB_JS_E_MSG_SIZE, NULL);
+           rb_js_refuse(outcome, RB_JS_E_MSG_SIZE, NULL);
 }
 
 bool rb_js_check_header(const struct rb_command *command, struct rb_js_outcome *outcome)
 {
-    return command->header_len <= HEADER_MAX || refuse(outcome, RB_JS_E_HEADER_SIZE, NULL);
+    return command->header_len <= HEADER_MAX || rb_js_refuse(outcome, RB_JS_E_HEADER_SIZE, NULL);
 }
 
 bool rb_js_check_ttl(const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     int64_t ttl;
     return !rb_js_headers_has(headers, RB_JS_H_TTL) ||
-           rb_js_ttl_parse(headers->value[RB_JS_H_TTL], &ttl) || refuse(outcome, RB_JS_E_TTL, NULL);
+           rb_js_ttl_parse(headers->value[RB_JS_H_TTL], &ttl) ||
+           rb_js_refuse(outcome, RB_JS_E_TTL, NULL);
 }
 
 /* A message whose subject is full replaces the oldest one there. */
@@ -185,11 +179,11 @@ bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command *comm
         full = count >= (uint64_t)config->max_msgs_per_subject;
     }
     if (full && config->discard_new_per_subject && !has_rollup) {
-        return refuse(outcome, RB_JS_E_STORE, "maximum messages per subject exceeded");
+        return rb_js_refuse(outcome, RB_JS_E_STORE, "maximum messages per subject exceeded");
     }
     if (config->max_msgs > 0 && state.messages + staged->messages >= (uint64_t)config->max_msgs &&
         (!full || staged->strict)) {
-        return refuse(outcome, RB_JS_E_STORE, "maximum messages exceeded");
+        return rb_js_refuse(outcome, RB_JS_E_STORE, "maximum messages exceeded");
     }
     uint64_t bytes =
         rb_js_message_bytes(stream, command->subject.len, command->text.len, command->header_len);
@@ -198,7 +192,7 @@ bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command *comm
         struct rb_msgstore_entry oldest;
         if (!full || staged->strict || info.count == 0 ||
             !rb_msgstore_find(stream->store, info.first_seq, &oldest) || oldest.bytes < bytes) {
-            return refuse(outcome, RB_JS_E_STORE, "maximum bytes exceeded");
+            return rb_js_refuse(outcome, RB_JS_E_STORE, "maximum bytes exceeded");
         }
     }
     return true;
@@ -225,8 +219,8 @@ bool rb_js_check_room_flags(const struct rb_command *command, uint8_t flag,
     if ((command->flags & flag) == 0) {
         return true;
     }
-    return refuse(outcome,
-                  flag == RB_COMMAND_NO_ROOM ? RB_JS_E_RESOURCES : RB_JS_E_ACCOUNT_RESOURCES, NULL);
+    return rb_js_refuse(
+        outcome, flag == RB_COMMAND_NO_ROOM ? RB_JS_E_RESOURCES : RB_JS_E_ACCOUNT_RESOURCES, NULL);
 }
 
 /* ---- storing ---- */
@@ -239,7 +233,7 @@ static void give_up(struct rb_js_stream *stream, struct rb_js_outcome *outcome)
     rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
 }
 
-static bool remember_id(struct rb_js_stream *stream, struct rb_slice id)
+bool rb_js_remember_id(struct rb_js_stream *stream, struct rb_slice id)
 {
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_js_pools *pools = &stream->account->js->pools;
@@ -268,7 +262,7 @@ static bool note_id(struct rb_js_stream *stream, const struct rb_js_headers *hea
         !rb_js_dedup_add(&stream->inside->dedup, id, seq, stream->inside->clock_ns)) {
         return false;
     }
-    return (!has && stream->inside->last_msg_id.len == 0) || remember_id(stream, id);
+    return (!has && stream->inside->last_msg_id.len == 0) || rb_js_remember_id(stream, id);
 }
 
 static bool note_lifetime(struct rb_js_stream *stream, const struct rb_js_headers *headers,
@@ -455,10 +449,10 @@ static bool check_as_published(struct rb_js_stream *stream, const struct rb_comm
     bool kept = (command->flags & RB_COMMAND_KEEP_SEQ) != 0;
     if (rb_js_message_bytes(stream, command->subject.len, command->text.len, command->header_len) >
         RECORD_MAX) {
-        return refuse(outcome, RB_JS_E_STORE, "message too large");
+        return rb_js_refuse(outcome, RB_JS_E_STORE, "message too large");
     }
     if (stream->config->sealed) {
-        return refuse(outcome, RB_JS_E_SEALED, NULL);
+        return rb_js_refuse(outcome, RB_JS_E_SEALED, NULL);
     }
     if (!kept && !rb_js_check_size(stream, command->text.len, outcome)) {
         return false;
@@ -473,9 +467,8 @@ static bool check_as_published(struct rb_js_stream *stream, const struct rb_comm
         }
         if (!sourced && rb_js_headers_has(headers, RB_JS_H_EXPECTED_MSG_ID) &&
             !rb_slice_equal(headers->value[RB_JS_H_EXPECTED_MSG_ID], inside->last_msg_id)) {
-            rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_ID, "%.*s",
-                               RB_S_ARG(inside->last_msg_id));
-            return false;
+            return rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_ID, "%.*s",
+                                      RB_S_ARG(inside->last_msg_id));
         }
         if (!kept && !rb_js_check_rollup(stream, headers, outcome)) {
             return false;
@@ -524,7 +517,7 @@ static void count(struct rb_js_stream *stream, const struct rb_command *command,
     struct rb_js_counter_value before;
     struct rb_js_counted counted;
     if (!rb_js_counter_find(stream, command->subject, &before)) {
-        (void)refuse(outcome, RB_JS_E_COUNTER_BROKEN, NULL);
+        rb_js_refuse(outcome, RB_JS_E_COUNTER_BROKEN, NULL);
         return;
     }
     if (!rb_js_counter_add(stream, command, headers, &before, &counted, outcome)) {

@@ -7,6 +7,16 @@
 
 #include "js/stream/stream_inside.h"
 
+static inline bool rb_js_refuse(struct rb_js_outcome *outcome, uint16_t code, const char *detail)
+{
+    return rb_js_error_set(&outcome->error, code, detail);
+}
+
+static inline uint64_t or_default(uint64_t value, uint64_t fallback)
+{
+    return value == 0 ? fallback : value;
+}
+
 enum rb_js_rollup {
     RB_JS_ROLLUP_NONE,
     RB_JS_ROLLUP_SUBJECT,

@@ -33,11 +33,7 @@ static void forget_state(struct rb_js_stream *stream)
 {
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_js *js = stream->account->js;
-    if (inside->last_msg_id.len > 0) {
-        rb_js_pools_give(&js->pools, (void *)(uintptr_t)inside->last_msg_id.ptr,
-                         inside->last_msg_id.len);
-        inside->last_msg_id = rb_slice_of(NULL, 0);
-    }
+    (void)rb_js_remember_id(stream, RB_S(""));
     rb_free(js->budget, inside->fast_refused.indexes,
             inside->fast_refused.cap * sizeof(*inside->fast_refused.indexes));
     inside->fast_refused = (struct rb_js_fast_refused){ 0 };

@@ -102,10 +102,7 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
     if (stream->account->hidden) {
         return; /* its commands come from the meta group alone */
     }
-    if (rb_js_stream_listen(stream) != RB_OK ||
-        stream->account->js->api.direct_open(stream) != RB_OK ||
-        rb_js_sources_configure(stream) != RB_OK) {
-        rb_js_stream_go_offline(stream, "memory budget spent: its subjects are not subscribed");
+    if (!rb_js_stream_subscribe(stream)) {
         return;
     }
     rb_js_late_lead(stream);
@@ -135,9 +132,8 @@ void rb_js_stream_opened(struct rb_js_stream *stream)
 /* Shuts all consumers that are open. */
 static void shut_all(struct rb_js_stream *stream)
 {
-    for (struct rb_list *link = stream->consumers.next; link != &stream->consumers;
-         link = link->next) {
-        rb_js_consumer_shut(RB_CONTAINER(link, struct rb_js_consumer, of_stream));
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        rb_js_consumer_shut(consumer);
     }
 }
 
@@ -202,8 +198,7 @@ void rb_js_stream_overhear(struct rb_js_stream *stream, bool hears)
 
 void rb_js_stream_log_all(struct rb_js_stream *stream)
 {
-    for (struct rb_list *link = stream->consumers.next; link != &stream->consumers;
-         link = link->next) {
-        rb_js_consumer_log_all(RB_CONTAINER(link, struct rb_js_consumer, of_stream));
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        rb_js_consumer_log_all(consumer);
     }
 }

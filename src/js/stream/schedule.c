@@ -291,12 +291,6 @@ static bool put(struct rb_js_stream *stream, struct rb_js_schedule *schedule)
 
 /* ---- rules ---- */
 
-static bool refuse(struct rb_js_outcome *outcome, uint16_t code)
-{
-    rb_js_error_set(&outcome->error, code, NULL);
-    return false;
-}
-
 static bool captures(const struct rb_js_stream *stream, struct rb_slice subject)
 {
     const struct rb_doc_strings *subjects = &stream->config->subjects;
@@ -330,7 +324,7 @@ static bool check_pattern(const struct rb_js_headers *headers, struct rb_js_outc
     struct rb_cron cron;
     if (!rb_cron_parse(headers->value[RB_JS_H_SCHEDULE], &cron) ||
         (rb_js_headers_has(headers, RB_JS_H_SCHEDULE_ZONE) && cron.kind != RB_CRON_FIELDS)) {
-        return refuse(outcome, RB_JS_E_SCHEDULE_PATTERN);
+        return rb_js_refuse(outcome, RB_JS_E_SCHEDULE_PATTERN, NULL);
     }
     return true;
 }
@@ -342,8 +336,10 @@ static bool check_zone(const struct rb_js_stream *stream, const struct rb_comman
     return !rb_js_headers_has(headers, RB_JS_H_SCHEDULE_ZONE) ||
            (headers->value[RB_JS_H_SCHEDULE_ZONE].len > 0 &&
             (command->flags & RB_COMMAND_NO_ZONE) == 0) ||
-           refuse(outcome, stream->config->allow_msg_schedules ? RB_JS_E_SCHEDULE_ZONE
-                                                               : RB_JS_E_SCHEDULE_DISABLED);
+           rb_js_refuse(outcome,
+                        stream->config->allow_msg_schedules ? RB_JS_E_SCHEDULE_ZONE
+                                                            : RB_JS_E_SCHEDULE_DISABLED,
+                        NULL);
 }
 
 static bool check_options(struct rb_js_stream *stream, const struct rb_js_headers *headers,
@@ -352,15 +348,15 @@ static bool check_options(struct rb_js_stream *stream, const struct rb_js_header
     int64_t ttl;
     if (rb_js_headers_has(headers, RB_JS_H_SCHEDULE_TTL)) {
         if (!rb_js_ttl_parse(headers->value[RB_JS_H_SCHEDULE_TTL], &ttl)) {
-            return refuse(outcome, RB_JS_E_SCHEDULE_TTL);
+            return rb_js_refuse(outcome, RB_JS_E_SCHEDULE_TTL, NULL);
         }
         if (!stream->config->allow_msg_ttl) {
-            return refuse(outcome, RB_JS_E_TTL_DISABLED);
+            return rb_js_refuse(outcome, RB_JS_E_TTL_DISABLED, NULL);
         }
     }
     return !rb_js_headers_has(headers, RB_JS_H_SCHEDULE_ROLLUP) ||
            rb_slice_equal(headers->value[RB_JS_H_SCHEDULE_ROLLUP], RB_S("sub")) ||
-           refuse(outcome, RB_JS_E_SCHEDULE_ROLLUP);
+           rb_js_refuse(outcome, RB_JS_E_SCHEDULE_ROLLUP, NULL);
 }
 
 static bool check_subjects(struct rb_js_stream *stream, struct rb_slice subject,
@@ -371,16 +367,17 @@ static bool check_subjects(struct rb_js_stream *stream, struct rb_slice subject,
     bool has_source = rb_js_headers_has(headers, RB_JS_H_SCHEDULE_SOURCE);
     if (!rb_js_headers_has(headers, RB_JS_H_SCHEDULE_TARGET) || !is_literal(target) ||
         rb_slice_equal(target, subject)) {
-        return refuse(outcome, RB_JS_E_SCHEDULE_TARGET);
+        return rb_js_refuse(outcome, RB_JS_E_SCHEDULE_TARGET, NULL);
     }
     if (has_source && (!is_literal(source) || rb_slice_equal(source, target) ||
                        rb_slice_equal(source, subject))) {
-        return refuse(outcome, RB_JS_E_SCHEDULE_SOURCE);
+        return rb_js_refuse(outcome, RB_JS_E_SCHEDULE_SOURCE, NULL);
     }
     if (!captures(stream, target)) {
-        return refuse(outcome, RB_JS_E_SCHEDULE_TARGET);
+        return rb_js_refuse(outcome, RB_JS_E_SCHEDULE_TARGET, NULL);
     }
-    return !has_source || captures(stream, source) || refuse(outcome, RB_JS_E_SCHEDULE_SOURCE);
+    return !has_source || captures(stream, source) ||
+           rb_js_refuse(outcome, RB_JS_E_SCHEDULE_SOURCE, NULL);
 }
 
 /* A client ends a schedule with these headers: Nats-Schedule-Next and Nats-Scheduler. */
@@ -393,17 +390,17 @@ static bool check_end(struct rb_js_stream *stream, struct rb_slice subject,
         !rb_slice_equal(headers->value[RB_JS_H_SCHEDULE_NEXT], RB_S("purge")) ||
         !rb_js_headers_has(headers, RB_JS_H_SCHEDULER) || !is_literal(scheduler) ||
         rb_slice_equal(scheduler, subject)) {
-        return refuse(outcome, RB_JS_E_SCHEDULER);
+        return rb_js_refuse(outcome, RB_JS_E_SCHEDULER, NULL);
     }
     if (!stream->config->allow_msg_schedules) {
-        return refuse(outcome, RB_JS_E_SCHEDULE_DISABLED);
+        return rb_js_refuse(outcome, RB_JS_E_SCHEDULE_DISABLED, NULL);
     }
     if (!rb_msgstore_subject(stream->store, scheduler, &info)) {
         return true;
     }
     const struct rb_js_schedule *schedule = find(stream, scheduler);
     return (schedule != NULL && schedule->seq == info.last_seq) ||
-           refuse(outcome, RB_JS_E_SCHEDULER);
+           rb_js_refuse(outcome, RB_JS_E_SCHEDULER, NULL);
 }
 
 bool rb_js_schedule_check(struct rb_js_stream *stream, const struct rb_command *command,
@@ -416,7 +413,7 @@ bool rb_js_schedule_check(struct rb_js_stream *stream, const struct rb_command *
     }
     if (rb_js_headers_has(headers, RB_JS_H_SCHEDULE)) {
         if (!stream->config->allow_msg_schedules) {
-            return refuse(outcome, RB_JS_E_SCHEDULE_DISABLED);
+            return rb_js_refuse(outcome, RB_JS_E_SCHEDULE_DISABLED, NULL);
         }
         if (!check_pattern(headers, outcome) || !check_options(stream, headers, outcome) ||
             !check_subjects(stream, command->subject, headers, outcome)) {
@@ -424,7 +421,7 @@ bool rb_js_schedule_check(struct rb_js_stream *stream, const struct rb_command *
         }
         if (rb_js_headers_has(headers, RB_JS_H_ROLLUP) &&
             rb_js_rollup_of(headers) != RB_JS_ROLLUP_SUBJECT) {
-            return refuse(outcome, RB_JS_E_SCHEDULE_ROLLUP);
+            return rb_js_refuse(outcome, RB_JS_E_SCHEDULE_ROLLUP, NULL);
         }
     }
     return !ends || check_end(stream, command->subject, headers, outcome);
@@ -445,7 +442,7 @@ bool rb_js_schedule_begin(struct rb_js_stream *stream, const struct rb_command *
     size_t cap = command->text.len + 32, body = command->text.len - command->header_len;
     uint8_t *bytes = rb_js_pools_take(pools, cap);
     if (bytes == NULL) {
-        return refuse(outcome, RB_JS_E_RESOURCES);
+        return rb_js_refuse(outcome, RB_JS_E_RESOURCES, NULL);
     }
     size_t len = rb_header_set(bytes, cap, rb_slice_of(command->text.ptr, command->header_len),
                                RB_S("Nats-Rollup"), RB_S("sub"));
@@ -505,7 +502,7 @@ void rb_js_schedule_end(struct rb_js_stream *stream, struct rb_js_scheduled *sch
             if (!put(stream, make(stream, command->subject, headers.value[RB_JS_H_SCHEDULE],
                                   rb_header_get(block, ZONE_HEADER), outcome->seq, stored_ns))) {
                 rb_js_stream_go_offline(stream, "memory was refused for a schedule");
-                (void)refuse(outcome, RB_JS_E_RESOURCES);
+                rb_js_refuse(outcome, RB_JS_E_RESOURCES, NULL);
             }
         } else {
             replace(stream, command->subject);

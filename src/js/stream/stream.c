@@ -242,10 +242,7 @@ static void free_inside(struct rb_js_stream *stream)
     rb_transform_destroy(inside->transform);
     rb_transform_destroy(inside->republish);
     rb_free(js->budget, (void *)(uintptr_t)inside->ack_head.ptr, inside->ack_head.len);
-    if (inside->last_msg_id.len > 0) {
-        rb_js_pools_give(&js->pools, (void *)(uintptr_t)inside->last_msg_id.ptr,
-                         inside->last_msg_id.len);
-    }
+    (void)rb_js_remember_id(stream, RB_S(""));
     rb_js_dedup_deinit(&inside->dedup);
     rb_js_counters_deinit(&inside->counters);
     rb_js_places_deinit(&inside->places);

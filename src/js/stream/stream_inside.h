@@ -268,12 +268,22 @@ bool rb_js_stream_room_check(const struct rb_js_account *account,
 bool rb_js_stream_subjects_check(struct rb_js_account *account,
                                  const struct rb_js_stream_config *config,
                                  const struct rb_js_stream *but, struct rb_js_error *error);
-/**
- * True if the transform is valid; an empty destination maps a subject to itself. `error`:
- * nats-server's text.
- */
-bool rb_js_transform_valid(const struct rb_js_transform *transform,
-                           char error[RB_TRANSFORM_ERROR_MAX]);
+/** An empty destination maps a subject to itself. The codes are for a bad source, and for the rest. */
+bool rb_js_transform_check(const struct rb_js_transform *transform, uint16_t source_code,
+                           uint16_t code, struct rb_js_error *error);
+#define RB_JS_LEVEL_KEY RB_S("_nats.req.level")
+/** Notes the required API level, and drops entries that describe only the server. False: no memory. */
+bool rb_js_metadata_set_level(struct rb_doc_map *metadata, struct rb_arena *arena,
+                              struct rb_slice value);
+struct rb_js_rule {
+    bool broken;
+    uint16_t code;
+    const char *detail;
+};
+/** False: `error` is that of the first broken rule in the array. */
+#define RB_JS_RULES_HOLD(rules, error)                                                             \
+    rb_js_rules_hold(rules, sizeof(rules) / sizeof((rules)[0]), error)
+bool rb_js_rules_hold(const struct rb_js_rule *rules, size_t count, struct rb_js_error *error);
 /**
  * Creates a stream in phase OPENING and links it into the account; `config` is copied. Errors:
  * RB_ERR_MEMORY, RB_ERR_INVALID (a transform).
@@ -387,6 +397,8 @@ void rb_js_role_init(struct rb_js_stream *stream);
 
 /* listen.c */
 RB_MUST_CHECK enum rb_err rb_js_stream_listen(struct rb_js_stream *stream);
+/** That, direct gets and its sources. False: it has gone offline. */
+bool rb_js_stream_subscribe(struct rb_js_stream *stream);
 void rb_js_stream_unlisten(struct rb_js_stream *stream);
 /** Ends the subscriptions for messages only. */
 void rb_js_stream_unlisten_subjects(struct rb_js_stream *stream);
@@ -403,8 +415,8 @@ bool rb_js_ingest(struct rb_account *account, void *ctx, const struct rb_msg *ms
  */
 void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command);
 /** RB_COMMAND_NO_ROOM and RB_COMMAND_OVER_ACCOUNT, if so many bytes came behind those that wait. */
-uint8_t rb_js_stream_room_flags(const struct rb_js_stream *stream, uint64_t server_bytes,
-                                uint64_t account_bytes);
+uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t server_bytes,
+                                 uint64_t account_bytes);
 /* batch_apply.c */
 void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command *command,
                         uint64_t index, struct rb_js_outcome *outcome);
@@ -425,6 +437,9 @@ void rb_js_late_end(struct rb_js_stream *stream);
 void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
                          const struct rb_js_outcome *outcome, struct rb_slice batch,
                          uint64_t count);
+/** Answers a publisher with an error of the API. */
+void rb_js_stream_reject(struct rb_js_stream *stream, struct rb_slice reply, uint16_t code,
+                         const char *detail);
 /** Answers a publisher whose message could not be proposed. */
 void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enum rb_err err);
 /** Sets the API error for a proposal that was refused or failed. */
@@ -435,6 +450,8 @@ void rb_js_publish_apply(struct rb_js_stream *stream, const struct rb_command *c
                          struct rb_js_outcome *outcome);
 void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command *command,
                          struct rb_js_outcome *outcome);
+/** Replaces the id of the last message; empty: none. False: memory refused. */
+bool rb_js_remember_id(struct rb_js_stream *stream, struct rb_slice id);
 /** Stores a delete marker. */
 void rb_js_publish_marker(struct rb_js_stream *stream, struct rb_slice subject, uint64_t time_ns);
 /** Time of the command, but never before that of an earlier one. */
@@ -442,9 +459,8 @@ uint64_t rb_js_stream_clock(struct rb_js_stream *stream, const struct rb_command
 
 /* batch.c */
 /** Takes a message with Nats-Batch-Id; `headers` are its headers. */
-void rb_js_batch_take(struct rb_js_stream *stream, struct rb_slice subject, struct rb_slice reply,
-                      struct rb_slice payload, uint32_t header_len,
-                      const struct rb_js_headers *headers);
+void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command *command, struct rb_slice reply,
+                     const struct rb_js_headers *headers);
 /**
  * fast_batch.c: removes Nats-Required-Api-Level from a message of a batch, since it is not stored.
  * The command's text is then the returned copy, which comes from the pools and is as large as the
@@ -468,9 +484,8 @@ bool rb_js_fast_is(struct rb_slice reply);
 /**
  * Takes a message with such a reply subject, which may be proposed. `headers` NULL: it has none.
  */
-void rb_js_fast_take(struct rb_js_stream *stream, struct rb_slice subject, struct rb_slice reply,
-                     struct rb_slice payload, uint32_t header_len,
-                     const struct rb_js_headers *headers);
+void rb_js_fast_add(struct rb_js_stream *stream, struct rb_command *command, struct rb_slice reply,
+                    const struct rb_js_headers *headers);
 /**
  * Ends every batch without an answer. A batch with messages on their way to the log ends when those
  * are stored.
@@ -566,6 +581,7 @@ void rb_js_stream_drop(struct rb_js_stream *stream);
  * and when its store opened or was removed.
  */
 void rb_js_stream_step(struct rb_js_stream *stream);
+void rb_js_stream_step_later(struct rb_js_stream *stream);
 
 /* update.c */
 void rb_js_delete_apply(struct rb_js_stream *stream, const struct rb_command *command,

@@ -19,7 +19,6 @@
 #define WINDOW_NS (INT64_C(120) * 1000000000)
 #define SMALLEST_NS INT64_C(100000000)
 #define SECOND_NS INT64_C(1000000000)
-#define LEVEL_KEY RB_S("_nats.req.level")
 
 struct check {
     struct rb_js_account *account;
@@ -31,20 +30,27 @@ struct check {
 
 static bool invalid(struct check *c, const char *text)
 {
-    rb_js_error_set(c->error, RB_JS_E_STREAM_CONFIG, text);
-    return false;
+    return rb_js_error_set(c->error, RB_JS_E_STREAM_CONFIG, text);
 }
 
 static bool pedantic(struct check *c, const char *text)
 {
-    rb_js_error_set(c->error, RB_JS_E_PEDANTIC, text);
-    return false;
+    return rb_js_error_set(c->error, RB_JS_E_PEDANTIC, text);
 }
 
 static bool refused(struct check *c, uint16_t code)
 {
-    rb_js_error_set(c->error, code, NULL);
-    return false;
+    return rb_js_error_set(c->error, code, NULL);
+}
+
+bool rb_js_rules_hold(const struct rb_js_rule *rules, size_t count, struct rb_js_error *error)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (rules[i].broken) {
+            return rb_js_error_set(error, rules[i].code, rules[i].detail);
+        }
+    }
+    return true;
 }
 
 bool rb_js_name_valid(struct rb_slice name)
@@ -57,8 +63,8 @@ bool rb_js_name_valid(struct rb_slice name)
     return name.len > 0;
 }
 
-bool rb_js_transform_valid(const struct rb_js_transform *transform,
-                           char error[RB_TRANSFORM_ERROR_MAX])
+static bool transform_valid(const struct rb_js_transform *transform,
+                            char error[RB_TRANSFORM_ERROR_MAX])
 {
     struct rb_transform *compiled;
     if (transform->dest.len == 0) {
@@ -197,17 +203,16 @@ static bool check_marker(struct check *c)
 static bool check_counter(struct check *c)
 {
     const struct rb_js_stream_config *config = c->config;
-    if (config->discard == RB_JS_DISCARD_NEW) {
-        return invalid(c, "counter stream cannot use discard new");
-    }
-    if (config->allow_msg_ttl) {
-        return invalid(c, "counter stream cannot use message TTLs");
-    }
-    if (config->allow_msg_schedules) {
-        return invalid(c, "counter stream cannot use message schedules");
-    }
-    return config->retention == RB_JS_LIMITS ||
-           invalid(c, "counter stream can only use limits retention");
+    const struct rb_js_rule rules[] = {
+        { config->discard == RB_JS_DISCARD_NEW, RB_JS_E_STREAM_CONFIG,
+          "counter stream cannot use discard new" },
+        { config->allow_msg_ttl, RB_JS_E_STREAM_CONFIG, "counter stream cannot use message TTLs" },
+        { config->allow_msg_schedules, RB_JS_E_STREAM_CONFIG,
+          "counter stream cannot use message schedules" },
+        { config->retention != RB_JS_LIMITS, RB_JS_E_STREAM_CONFIG,
+          "counter stream can only use limits retention" },
+    };
+    return RB_JS_RULES_HOLD(rules, c->error);
 }
 
 static bool check_persist(struct check *c)
@@ -295,10 +300,9 @@ static bool refuse_overlap(struct check *c, uint32_t first)
     const struct rb_doc_strings *subjects = &c->config->subjects;
     for (uint32_t i = first + 1; i < subjects->count; i++) {
         if (rb_subject_overlap(subjects->items[first], subjects->items[i])) {
-            rb_js_error_format(c->error, RB_JS_E_STREAM_CONFIG,
-                               "subject \"%.*s\" overlaps with \"%.*s\"",
-                               RB_S_ARG(subjects->items[first]), RB_S_ARG(subjects->items[i]));
-            return false;
+            return rb_js_error_format(
+                c->error, RB_JS_E_STREAM_CONFIG, "subject \"%.*s\" overlaps with \"%.*s\"",
+                RB_S_ARG(subjects->items[first]), RB_S_ARG(subjects->items[i]));
         }
     }
     return refused(c, RB_JS_E_RESOURCES); /* memory for the set was refused */
@@ -342,33 +346,55 @@ static bool check_subjects(struct check *c)
     return good;
 }
 
-static bool check_transform(struct check *c)
+bool rb_js_metadata_set_level(struct rb_doc_map *metadata, struct rb_arena *arena,
+                              struct rb_slice value)
 {
-    const struct rb_js_transform *transform = c->config->subject_transform;
-    if (transform == NULL) {
-        return true;
+    struct rb_doc_pair *items =
+        rb_arena_take(arena, (metadata->count + 1) * sizeof(struct rb_doc_pair));
+    if (items == NULL) {
+        return false;
     }
+    struct rb_doc_pair level = { RB_JS_LEVEL_KEY, value };
+    uint32_t count = 0;
+    bool placed = false;
+    for (uint32_t i = 0; i < metadata->count; i++) {
+        struct rb_doc_pair pair = metadata->items[i];
+        if (rb_slice_equal(pair.key, RB_JS_LEVEL_KEY) ||
+            rb_slice_equal(pair.key, RB_S("_nats.ver")) ||
+            rb_slice_equal(pair.key, RB_S("_nats.level"))) {
+            continue;
+        }
+        if (!placed && rb_slice_order(pair.key, level.key) > 0) {
+            items[count++] = level;
+            placed = true;
+        }
+        items[count++] = pair;
+    }
+    if (!placed) {
+        items[count++] = level;
+    }
+    *metadata = (struct rb_doc_map){ .items = items, .count = count, .present = true };
+    return true;
+}
+
+bool rb_js_transform_check(const struct rb_js_transform *transform, uint16_t source_code,
+                           uint16_t code, struct rb_js_error *error)
+{
     char text[RB_TRANSFORM_ERROR_MAX];
     if (transform->src.len > 0 && !rb_subject_valid(transform->src)) {
-        rb_js_error_format(c->error, RB_JS_E_TRANSFORM_SRC, "invalid subject %.*s",
-                           RB_S_ARG(transform->src));
-        return false;
+        return rb_js_error_format(error, source_code, "invalid subject %.*s",
+                                  RB_S_ARG(transform->src));
     }
-    if (!rb_js_transform_valid(transform, text)) {
-        rb_js_error_set(c->error, RB_JS_E_TRANSFORM, text);
-        return false;
-    }
-    return true;
+    return transform_valid(transform, text) || rb_js_error_set(error, code, text);
 }
 
 static bool invalid_republish(struct check *c)
 {
     const struct rb_js_republish *republish = c->config->republish;
-    rb_js_error_format(
+    return rb_js_error_format(
         c->error, RB_JS_E_STREAM_CONFIG,
         "stream configuration for republish with transform from '%.*s' to '%.*s' not valid",
         RB_S_ARG(republish->src), RB_S_ARG(republish->dest));
-    return false;
 }
 
 static bool check_republish(struct check *c)
@@ -436,40 +462,6 @@ static uint32_t level_of(const struct rb_js_stream_config *config)
     return config->allow_msg_ttl || config->subject_delete_marker_ttl != 0 ? 1 : 0;
 }
 
-/* Keeps the required API level in the metadata, and drops entries that describe only the server. */
-static bool set_metadata(struct check *c)
-{
-    static const char *const levels[] = { "0", "1", "2", "3", "4" };
-    struct rb_doc_map *metadata = &c->config->metadata;
-    struct rb_doc_pair *items =
-        rb_arena_take(c->arena, (metadata->count + 1) * sizeof(struct rb_doc_pair));
-    if (items == NULL) {
-        return refused(c, RB_JS_E_RESOURCES);
-    }
-    struct rb_doc_pair level = { LEVEL_KEY, rb_slice_text(levels[level_of(c->config)]) };
-    uint32_t count = 0;
-    bool placed = false;
-    for (uint32_t i = 0; i < metadata->count; i++) {
-        struct rb_doc_pair pair = metadata->items[i];
-        if (rb_slice_equal(pair.key, LEVEL_KEY) || rb_slice_equal(pair.key, RB_S("_nats.ver")) ||
-            rb_slice_equal(pair.key, RB_S("_nats.level"))) {
-            continue;
-        }
-        size_t common = pair.key.len < level.key.len ? pair.key.len : level.key.len;
-        int order = memcmp(pair.key.ptr, level.key.ptr, common);
-        if (!placed && (order > 0 || (order == 0 && pair.key.len > level.key.len))) {
-            items[count++] = level;
-            placed = true;
-        }
-        items[count++] = pair;
-    }
-    if (!placed) {
-        items[count++] = level;
-    }
-    *metadata = (struct rb_doc_map){ .items = items, .count = count, .present = true };
-    return true;
-}
-
 /* Without a destination nothing is republished; an update sets it to ">", the same subject.
  * nats-server does not check once more whether that leads back to the stream, in an endless loop.
  */
@@ -480,13 +472,12 @@ static bool republish_all(struct check *c, struct rb_js_republish *republish)
     if (c->config->subjects.count > 0) {
         return invalid(c, "stream configuration for republish destination forms a cycle");
     }
-    if (rb_js_transform_valid(&(struct rb_js_transform){ republish->src, republish->dest }, text)) {
+    if (transform_valid(&(struct rb_js_transform){ republish->src, republish->dest }, text)) {
         return true;
     }
-    rb_js_error_format(c->error, RB_JS_E_STREAM_UPDATE,
-                       "stream configuration for republish from '%.*s' to '>': %s",
-                       RB_S_ARG(republish->src), text);
-    return false;
+    return rb_js_error_format(c->error, RB_JS_E_STREAM_UPDATE,
+                              "stream configuration for republish from '%.*s' to '>': %s",
+                              RB_S_ARG(republish->src), text);
 }
 
 /* Checks that an update leaves fixed fields alone. */
@@ -570,8 +561,11 @@ bool rb_js_stream_config_valid(struct rb_js_account *account, struct rb_js_strea
 {
     struct check c = { account, config, arena, NULL, error };
     return check_texts(&c) && check_limits(&c) && check_window(&c) && check_options(&c) &&
-           check_subjects(&c) && check_bytes(&c) && check_transform(&c) && check_republish(&c) &&
-           check_placement(&c);
+           check_subjects(&c) && check_bytes(&c) &&
+           (config->subject_transform == NULL ||
+            rb_js_transform_check(config->subject_transform, RB_JS_E_TRANSFORM_SRC,
+                                  RB_JS_E_TRANSFORM, error)) &&
+           check_republish(&c) && check_placement(&c);
 }
 
 bool rb_js_stream_config_check(struct rb_js_account *account, struct rb_js_stream_config *config,
@@ -592,7 +586,10 @@ bool rb_js_stream_change_check(struct rb_js_account *account, struct rb_js_strea
                              !refused(&c, RB_JS_E_REPLICAS_NEED_CLUSTER)) {
         return false;
     }
-    return set_metadata(&c);
+    static const char *const levels[] = { "0", "1", "2", "3", "4" };
+    return rb_js_metadata_set_level(&config->metadata, arena,
+                                    rb_slice_text(levels[level_of(config)])) ||
+           refused(&c, RB_JS_E_RESOURCES);
 }
 
 bool rb_js_stream_count_check(const struct rb_js_account *account,
@@ -601,13 +598,11 @@ bool rb_js_stream_count_check(const struct rb_js_account *account,
     const struct rb_js_limits *limits = &account->limits;
     if (limits->max_streams > 0 && (int64_t)account->stream_count >= limits->max_streams &&
         rb_js_stream_any((struct rb_js_account *)(uintptr_t)account, config->name) == NULL) {
-        rb_js_error_set(error, RB_JS_E_MAX_STREAMS, NULL);
-        return false;
+        return rb_js_error_set(error, RB_JS_E_MAX_STREAMS, NULL);
     }
     if (config->max_consumers > 0 && limits->max_consumers > 0 &&
         config->max_consumers > limits->max_consumers) {
-        rb_js_error_set(error, RB_JS_E_MAX_CONSUMERS, NULL);
-        return false;
+        return rb_js_error_set(error, RB_JS_E_MAX_CONSUMERS, NULL);
     }
     return true;
 }
@@ -633,8 +628,7 @@ bool rb_js_stream_room_check(const struct rb_js_account *account,
                              memory_order_relaxed);
     if (more > 0 && ((account_limit >= 0 && more > account_limit - account_now) ||
                      (server_limit >= 0 && more > server_limit - server_now))) {
-        rb_js_error_set(error, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE, NULL);
-        return false;
+        return rb_js_error_set(error, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE, NULL);
     }
     return true;
 }

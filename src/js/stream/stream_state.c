@@ -35,16 +35,10 @@ static void save_head(const struct rb_js_stream *stream, struct rb_out *out)
 
 void rb_js_stream_save_consumers(const struct rb_js_stream *stream, struct rb_out *out)
 {
-    uint64_t count = 0;
     rb_js_put_number(out, stream->next_consumer_id);
-    for (struct rb_list *link = stream->consumers.next; link != &stream->consumers;
-         link = link->next) {
-        count++;
-    }
-    rb_js_put_number(out, count);
-    for (struct rb_list *link = stream->consumers.next; link != &stream->consumers;
-         link = link->next) {
-        rb_js_consumer_save(RB_CONTAINER(link, struct rb_js_consumer, of_stream), out);
+    rb_js_put_number(out, rb_list_count(&stream->consumers));
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        rb_js_consumer_save(consumer, out);
     }
 }
 
@@ -174,20 +168,6 @@ static enum rb_err load_config(struct rb_js_stream *stream, struct rb_slice json
     return err;
 }
 
-static enum rb_err load_id(struct rb_js_stream *stream, struct rb_slice id)
-{
-    if (id.len == 0) {
-        return RB_OK;
-    }
-    uint8_t *copy = rb_js_pools_take(&stream->account->js->pools, id.len);
-    if (copy == NULL) {
-        return RB_ERR_MEMORY;
-    }
-    memcpy(copy, id.ptr, id.len);
-    stream->inside->last_msg_id = rb_slice_of(copy, id.len);
-    return RB_OK;
-}
-
 enum rb_err rb_js_stream_load_consumers(struct rb_js_stream *stream, struct rb_reader *reader)
 {
     stream->next_consumer_id = (uint32_t)rb_read_u64(reader);
@@ -237,7 +217,7 @@ enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice b
         err = load_config(stream, head.config);
     }
     if (err == RB_OK) {
-        err = load_id(stream, head.id);
+        err = rb_js_remember_id(stream, head.id) ? RB_OK : RB_ERR_MEMORY;
     }
     if (err == RB_OK && head.version != VERSION_WITHOUT_FAST) {
         err = rb_js_fast_load(stream, &reader);

@@ -56,8 +56,8 @@ static bool make(struct rb_js_account *account)
     taken->arena = arena;
     rb_subject_set_init(&taken->set, account->js->budget);
     account->taken = taken;
-    for (struct rb_list *at = account->streams.next; at != &account->streams; at = at->next) {
-        if (!add(taken, &RB_CONTAINER(at, struct rb_js_stream, link)->next_config->subjects)) {
+    RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
+        if (!add(taken, &stream->next_config->subjects)) {
             rb_js_taken_forget(account);
             return false;
         }

@@ -109,9 +109,8 @@ bool rb_js_stream_consumers_fit(struct rb_js_stream *stream,
 {
     struct violators violators = { .limits = &config->consumer_limits };
     rb_js_consumers_sort(stream);
-    for (struct rb_list *link = stream->consumers.next; link != &stream->consumers;
-         link = link->next) {
-        struct rb_slice name = RB_CONTAINER(link, struct rb_js_consumer, of_stream)->name;
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        struct rb_slice name = consumer->name;
         look_for_violation(&violators, rb_js_consumer_config_to_come(stream, name));
     }
     const struct rb_js_consumer_config *coming;
@@ -126,9 +125,8 @@ bool rb_js_stream_consumers_fit(struct rb_js_stream *stream,
         (void)snprintf(violators.names + violators.len, sizeof(violators.names) - violators.len,
                        " and %u more", violators.more);
     }
-    rb_js_error_format(error, RB_JS_E_STREAM_UPDATE, "change to limits violates consumers: %s",
-                       violators.names);
-    return false;
+    return rb_js_error_format(error, RB_JS_E_STREAM_UPDATE,
+                              "change to limits violates consumers: %s", violators.names);
 }
 
 /* A proposed configuration that is not applied yet: stream->next_config, unless another follows.
@@ -212,31 +210,19 @@ static void write_config(struct rb_js_stream *stream, struct rb_arena *arena,
     rb_out_deinit(&out);
 }
 
-/* Takes over the arena. `valid`: rb_js_stream_config_valid() was true for the configuration. */
-static void update(struct rb_js_stream *stream, struct rb_arena *arena,
-                   const struct rb_js_stream_config *given, bool valid, struct rb_js_change *change)
-{
-    struct rb_js_stream_config *config;
-    struct rb_js_outcome outcome = { .seq = 0 };
-    if (!rb_js_stream_copy_config(given, arena, &config, &outcome.error) ||
-        !check(stream, config, arena, valid, &outcome.error)) {
-        rb_arena_destroy(arena);
-        rb_js_change_end(change, stream, &outcome);
-        return;
-    }
-    write_config(stream, arena, config, change);
-}
+enum checked { CHECKED_NOT, CHECKED_VALID /* by rb_js_stream_config_valid() */, CHECKED_ALL };
 
-void rb_js_stream_configure_replica(struct rb_js_stream *stream,
-                                    const struct rb_js_stream_config *given,
-                                    struct rb_js_change *change)
+static void update(struct rb_js_stream *stream, const struct rb_js_stream_config *given,
+                   enum checked checked, struct rb_js_change *change)
 {
     struct rb_arena *arena;
     struct rb_js_stream_config *config;
     struct rb_js_outcome outcome = { .seq = 0 };
     if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
         rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
-    } else if (!rb_js_stream_copy_config(given, arena, &config, &outcome.error)) {
+    } else if (!rb_js_stream_copy_config(given, arena, &config, &outcome.error) ||
+               (checked != CHECKED_ALL &&
+                !check(stream, config, arena, checked == CHECKED_VALID, &outcome.error))) {
         rb_arena_destroy(arena);
         rb_js_change_end(change, stream, &outcome);
     } else {
@@ -244,28 +230,24 @@ void rb_js_stream_configure_replica(struct rb_js_stream *stream,
     }
 }
 
-static void begin_update(struct rb_js_stream *stream, const struct rb_js_stream_config *config,
-                         bool valid, struct rb_js_change *change)
-{
-    struct rb_arena *arena;
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
-        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
-        return;
-    }
-    update(stream, arena, config, valid, change);
-}
-
 void rb_js_stream_update(struct rb_js_stream *stream, const struct rb_js_stream_config *config,
                          struct rb_js_change *change)
 {
-    begin_update(stream, config, false, change);
+    update(stream, config, CHECKED_NOT, change);
 }
 
 void rb_js_stream_update_valid(struct rb_js_stream *stream,
                                const struct rb_js_stream_config *config,
                                struct rb_js_change *change)
 {
-    begin_update(stream, config, true, change);
+    update(stream, config, CHECKED_VALID, change);
+}
+
+void rb_js_stream_configure_replica(struct rb_js_stream *stream,
+                                    const struct rb_js_stream_config *config,
+                                    struct rb_js_change *change)
+{
+    update(stream, config, CHECKED_ALL, change);
 }
 
 void rb_js_stream_ends_restore(struct rb_js_stream *stream)
@@ -373,15 +355,6 @@ void rb_js_purge_apply(struct rb_js_stream *stream, const struct rb_command *com
     rb_js_trim(stream, &trim, "purging a stream");
 }
 
-/* As long as the stream kept all messages, not every delivery was logged. */
-static void log_more(struct rb_js_stream *stream)
-{
-    for (struct rb_list *link = stream->consumers.next; link != &stream->consumers;
-         link = link->next) {
-        rb_js_consumer_log_more(RB_CONTAINER(link, struct rb_js_consumer, of_stream));
-    }
-}
-
 void rb_js_config_apply(struct rb_js_stream *stream, const struct rb_command *command,
                         struct rb_js_outcome *outcome)
 {
@@ -423,13 +396,10 @@ void rb_js_config_apply(struct rb_js_stream *stream, const struct rb_command *co
     if (!rb_js_stream_leads(stream)) {
         return;
     }
-    if (config->retention != retention) {
-        log_more(stream);
+    if (config->retention != retention) { /* until now, not every delivery was logged */
+        rb_js_grow_log_consumers(stream);
     }
-    if (rb_js_stream_listen(stream) != RB_OK ||
-        stream->account->js->api.direct_open(stream) != RB_OK ||
-        rb_js_sources_configure(stream) != RB_OK) {
-        rb_js_stream_go_offline(stream, "memory budget spent: its subjects are not subscribed");
+    if (!rb_js_stream_subscribe(stream)) {
         return;
     }
     rb_js_stream_arm(stream);

@@ -66,8 +66,8 @@ static uint64_t lifetimes(const struct rb_js_stream *stream)
 {
     const struct rb_js_expiry *expiry = &stream->inside->expiry;
     uint64_t sum = mix(seqs(stream, &expiry->forever), seqs(stream, &expiry->quiet));
-    for (uint32_t i = 0; i < expiry->heap_len; i++) {
-        const struct rb_js_due *due = &expiry->heap[i];
+    for (uint32_t i = 0; i < expiry->heap.len; i++) {
+        const struct rb_js_due *due = &expiry->heap.items[i];
         sum += is_there(stream, due->seq) ? mix(due->seq, due->due_ns) : 0;
     }
     return sum;
