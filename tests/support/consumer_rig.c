@@ -352,7 +352,7 @@ static bool one_turn(struct rig *rig)
     for (uint32_t i = 0; i < count; i++) {
         worked = true;
         if (events[i].kind == RB_MSGSTORE_LOADED) {
-            rb_js_consumer_loaded(events[i].wait->owner);
+            rb_js_consumer_ready(events[i].wait->owner);
         }
     }
     for (struct rb_timer *timer; (timer = rb_wheel_expire(&js->wheel, js->now_ns)) != NULL;) {

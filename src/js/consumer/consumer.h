@@ -163,7 +163,8 @@ void rb_js_consumer_flow(struct rb_js_consumer *consumer, struct rb_slice token,
 /** Delivers at most `max` messages. True: more could follow; keep the consumer in js->ready. */
 bool rb_js_consumer_run(struct rb_js_consumer *consumer, uint32_t max);
 void rb_js_consumer_timer(struct rb_js_consumer *consumer, struct rb_timer *timer);
-void rb_js_consumer_loaded(struct rb_js_consumer *consumer);
+/** Has the consumer run in this turn or the next. */
+void rb_js_consumer_ready(struct rb_js_consumer *consumer);
 /**
  * Makes consumers with deliver subject `subject` check whether somebody listens. Costs one look-up
  * for any number of consumers; the account calls it only while there are push consumers

@@ -51,7 +51,6 @@ static struct rb_js_acks *need_batch(struct rb_js_consumer *consumer)
         in->batch = rb_alloc(js->budget, sizeof(*in->batch));
         if (in->batch != NULL) {
             in->batch->account = consumer->stream->account;
-            rb_js_record_init(&in->batch->record);
         }
     }
     return in->batch;
@@ -103,16 +102,10 @@ static bool keep_reply(struct rb_js_consumer *consumer, struct rb_slice reply)
         return false;
     }
     uint32_t need = acks->replies_len + 2 + (uint32_t)reply.len;
-    if (need > acks->replies_cap) {
-        uint32_t cap = acks->replies_cap == 0 ? 256 : acks->replies_cap * 2;
-        cap = cap < need ? need : cap;
-        uint8_t *grown =
-            rb_realloc(rb_js_consumer_js(consumer)->budget, acks->replies, acks->replies_cap, cap);
-        if (grown == NULL) {
+    while (need > acks->replies_cap) {
+        if (!RB_GROW(rb_js_consumer_js(consumer)->budget, acks->replies, acks->replies_cap, 256)) {
             return false;
         }
-        acks->replies = grown;
-        acks->replies_cap = cap;
     }
     acks->replies[acks->replies_len] = (uint8_t)reply.len;
     acks->replies[acks->replies_len + 1] = (uint8_t)(reply.len >> 8);

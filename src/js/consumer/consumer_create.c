@@ -151,7 +151,9 @@ static struct plan *make_plan(struct rb_js_stream *stream, struct rb_js_change *
         }
     }
     if (plan == NULL) {
-        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
+        struct rb_js_outcome outcome = { 0 };
+        rb_js_error_set(&outcome.error, RB_JS_E_RESOURCES, NULL);
+        change->done(change, stream, &outcome);
         return NULL;
     }
     *plan = (struct plan){ .change = change, .stream = stream, .arena = arena };

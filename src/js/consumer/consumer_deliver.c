@@ -360,16 +360,9 @@ static bool load(struct run *run, const struct choice *choice, struct rb_message
         skip(consumer, choice); /* the store has reported a damaged body */
         *ret_step = STEP_AGAIN;
     } else if (err != RB_ERR_BUSY) {
-        consumer->inside->retry_ns = run->js->now_ns + RB_JS_RETRY_NS;
-        rb_js_consumer_want(consumer, consumer->inside->retry_ns);
+        rb_js_consumer_retry(consumer, RB_JS_RETRY_NS);
     }
     return false;
-}
-
-static void wait_for_memory(struct run *run)
-{
-    run->consumer->inside->retry_ns = run->js->now_ns + RB_JS_SECOND_NS;
-    rb_js_consumer_want(run->consumer, run->consumer->inside->retry_ns);
 }
 
 /* Reserves memory for the delivery's state. */
@@ -381,7 +374,7 @@ static bool reserve(struct run *run, const struct choice *choice)
          rb_js_pending_reserve(&consumer->inside->acks))) {
         return true;
     }
-    wait_for_memory(run);
+    rb_js_consumer_retry(consumer, RB_JS_SECOND_NS);
     return false;
 }
 
@@ -409,7 +402,7 @@ static enum step send_one(struct run *run, const struct choice *choice,
         return STEP_SENT;
     }
     if (err == RB_ERR_MEMORY) {
-        wait_for_memory(run);
+        rb_js_consumer_retry(consumer, RB_JS_SECOND_NS);
         return STEP_STOP;
     }
     if (request != NULL) {
@@ -417,8 +410,7 @@ static enum step send_one(struct run *run, const struct choice *choice,
         return STEP_AGAIN;
     }
     rb_js_consumer_look_for_interest(consumer);
-    in->retry_ns = run->js->now_ns + RB_JS_RETRY_NS; /* subscribed, but closing */
-    rb_js_consumer_want(consumer, in->retry_ns);
+    rb_js_consumer_retry(consumer, RB_JS_RETRY_NS); /* subscribed, but closing */
     return STEP_STOP;
 }
 
@@ -511,8 +503,7 @@ static bool log_turn(struct rb_js_consumer *consumer)
     logged = logged && rb_js_consumer_log_deliveries(consumer);
     logged = logged && rb_js_consumer_flush_acks(consumer);
     if (!logged) {
-        in->retry_ns = rb_js_consumer_js(consumer)->now_ns + RB_JS_RETRY_NS;
-        rb_js_consumer_want(consumer, in->retry_ns);
+        rb_js_consumer_retry(consumer, RB_JS_RETRY_NS);
     }
     return in->deliveries.len < UNLOGGED_BYTES_MAX;
 }

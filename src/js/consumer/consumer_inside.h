@@ -266,8 +266,6 @@ bool rb_js_coming_begin(struct rb_js_stream *stream, struct rb_slice json);
 
 /* consumer.c */
 
-/** Schedules the consumer: rb_js_consumer_run is called this turn or the next. */
-void rb_js_consumer_ready(struct rb_js_consumer *consumer);
 /** Arms the timer to fire at `due_ns` (monotonic) or before. */
 void rb_js_consumer_want(struct rb_js_consumer *consumer, uint64_t due_ns);
 /**
@@ -332,7 +330,6 @@ int32_t rb_js_sample_percent(struct rb_slice freq);
 bool rb_js_group_name_valid(struct rb_slice name);
 
 /* consumer_log.c */
-void rb_js_record_init(struct rb_js_record *record);
 void rb_js_record_deinit(struct rb_js_record *record, struct rb_budget *budget);
 /** Adds a sequence to the record. False: memory refused, nothing was added. */
 bool rb_js_record_add(struct rb_js_record *record, struct rb_budget *budget,
@@ -570,4 +567,11 @@ static inline bool rb_js_status(struct rb_js_consumer *consumer, struct rb_slice
 {
     rb_js_send_status(consumer->stream->account, reply, RB_S(""), line, RB_S(""));
     return false;
+}
+
+/** Runs the consumer again after `wait_ns`. */
+static inline void rb_js_consumer_retry(struct rb_js_consumer *consumer, uint64_t wait_ns)
+{
+    consumer->inside->retry_ns = rb_js_consumer_js(consumer)->now_ns + wait_ns;
+    rb_js_consumer_want(consumer, consumer->inside->retry_ns);
 }

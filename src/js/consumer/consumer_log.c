@@ -29,15 +29,10 @@
 #define SETTLED_AT_ONCE                                                                            \
     1024u /* messages that one ack with policy all settles before others have their turn */
 
-void rb_js_record_init(struct rb_js_record *record)
-{
-    *record = (struct rb_js_record){ 0 };
-}
-
 void rb_js_record_deinit(struct rb_js_record *record, struct rb_budget *budget)
 {
     rb_free(budget, record->bytes, record->cap);
-    rb_js_record_init(record);
+    *record = (struct rb_js_record){ 0 };
 }
 
 void rb_js_record_clear(struct rb_js_record *record, struct rb_budget *budget)
@@ -52,10 +47,8 @@ void rb_js_record_clear(struct rb_js_record *record, struct rb_budget *budget)
 
 static bool record_room(struct rb_js_record *record, struct rb_budget *budget, uint32_t bytes)
 {
-    if (record->cap - record->len >= bytes) {
-        return true;
-    }
-    return RB_GROW(budget, record->bytes, record->cap, RECORD_FIRST);
+    return record->cap - record->len >= bytes ||
+           RB_GROW(budget, record->bytes, record->cap, RECORD_FIRST);
 }
 
 static bool has_count(enum rb_js_record_op op)

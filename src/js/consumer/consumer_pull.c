@@ -172,9 +172,8 @@ static bool check_limits(struct rb_js_consumer *consumer, struct rb_slice reply,
 /* Number of messages that the waiting requests ask for. */
 static uint64_t wanted(const struct rb_js_consumer *consumer)
 {
-    const struct rb_list *requests = &consumer->inside->requests;
     uint64_t sum = 0;
-    RB_LIST_EACH (const struct rb_js_request, request, requests, link) {
+    RB_LIST_EACH (const struct rb_js_request, request, &consumer->inside->requests, link) {
         sum += request->batch;
     }
     return sum;

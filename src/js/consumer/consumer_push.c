@@ -129,8 +129,7 @@ void rb_js_consumer_look_for_interest(struct rb_js_consumer *consumer)
     }
     in->look = !watch(consumer);
     if (in->look) {
-        in->retry_ns = js->now_ns + RB_JS_SECOND_NS; /* the consumer then checks again */
-        rb_js_consumer_want(consumer, in->retry_ns);
+        rb_js_consumer_retry(consumer, RB_JS_SECOND_NS); /* the consumer then checks again */
     }
     bool active = rb_js_consumer_heard(consumer->stream, consumer->config);
     if (active == in->active) {

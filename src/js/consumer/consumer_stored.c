@@ -156,8 +156,3 @@ bool rb_js_consumer_needs(const struct rb_js_consumer *consumer, uint64_t seq)
            (in->starts.logged_left > 0 && rb_js_starts_has(&in->starts, seq)) ||
            rb_js_consumer_holds(consumer, seq);
 }
-
-void rb_js_consumer_loaded(struct rb_js_consumer *consumer)
-{
-    rb_js_consumer_ready(consumer);
-}

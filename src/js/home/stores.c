@@ -34,11 +34,11 @@ static void store_closed(struct rb_js_stream *stream)
 static void loaded(struct rb_js *js, struct rb_msgstore_wait *wait)
 {
     if (wait->tag == RB_JS_WAIT_CONSUMER) {
-        rb_js_consumer_loaded(wait->owner);
+        rb_js_consumer_ready(wait->owner);
     } else if (wait->tag == RB_JS_WAIT_API) {
         rb_js_api_loaded(js, wait);
     } else if (wait->tag == RB_JS_WAIT_SCHEDULE) {
-        rb_js_schedule_loaded(wait->owner);
+        rb_js_schedule_timer(wait->owner);
     }
 }
 

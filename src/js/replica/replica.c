@@ -265,11 +265,10 @@ static void end_reads(struct rb_js_replica *r, enum rb_err err)
 {
     struct rb_list ended;
     rb_list_init(&ended);
-    for (struct rb_list *at = r->reads.next, *next; at != &r->reads; at = next) {
-        next = at->next;
-        if (err != RB_OK || RB_CONTAINER(at, struct rb_js_read, link)->index <= r->group->applied) {
-            rb_list_remove(at);
-            rb_list_append(&ended, at);
+    RB_LIST_EACH_SAFE (struct rb_js_read, read, &r->reads, link) {
+        if (err != RB_OK || read->index <= r->group->applied) {
+            rb_list_remove(&read->link);
+            rb_list_append(&ended, &read->link);
         }
     }
     for (struct rb_list *link; (link = rb_list_pop(&ended)) != NULL;) {

@@ -134,12 +134,10 @@ enum rb_err rb_js_replica_point(const struct rb_js_group *group,
 static void end_covered(struct rb_js_replica *r)
 {
     struct rb_js_group *group = r->group;
-    for (struct rb_list *at = group->pending.next, *next; at != &group->pending; at = next) {
-        struct rb_js_entry *entry = group_entry_of(at);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct rb_js_entry, entry, &group->pending, link) {
         if (entry->index != 0 && entry->index <= group->applied) {
             rb_js_group_unlink(group, entry);
-            rb_list_append(&r->covered, at);
+            rb_list_append(&r->covered, &entry->link);
         }
     }
 }

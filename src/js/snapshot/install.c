@@ -47,11 +47,9 @@ static void switch_store(struct rb_js_receiving *receiving)
     stream->inside->snapshot_ns = js->now_ns;
     if (err == RB_OK) {
         rb_log_inf(js->text_log,
-                   "JetStream stream \"%.*s\" of account \"%.*s\" has its snapshot, %llu MiB in "
-                   "%llu s, and "
-                   "goes on after change %llu",
-                   RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name),
-                   (unsigned long long)(receiving->received_bytes >> 20),
+                   RB_JS_STREAM_TEXT
+                   " has its snapshot, %llu MiB in %llu s, and goes on after change %llu",
+                   RB_JS_STREAM_ARGS(stream), (unsigned long long)(receiving->received_bytes >> 20),
                    (unsigned long long)((js->now_ns - receiving->begun_ns) / UINT64_C(1000000000)),
                    (unsigned long long)receiving->point.index);
     }

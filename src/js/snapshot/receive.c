@@ -10,9 +10,6 @@
 #include "js/replica/peers.h"
 #include "js/snapshot/inside.h"
 
-#define NAME(receiving)                                                                            \
-    RB_S_ARG((receiving)->stream->name), RB_S_ARG((receiving)->stream->account->account->name)
-
 static struct rb_js_receiving *find(const struct rb_js *js, uint64_t number)
 {
     RB_LIST_EACH (struct rb_js_receiving, receiving, &js->snapshots->receivings, link) {
@@ -59,16 +56,14 @@ void rb_js_snapshots_want(struct rb_js_stream *stream, uint64_t from, uint64_t i
     receiving->begun_ns = receiving->heard_ns = js->now_ns;
     rb_list_append(&js->snapshots->receivings, &receiving->link);
     if (rb_js_group_status(&stream->group).damaged) {
-        rb_log_wrn(
-            js->text_log,
-            "JetStream stream \"%.*s\" of account \"%.*s\" lost messages to damage: it gets a "
-            "snapshot from server %.*s, and keeps its files until then",
-            NAME(receiving), RB_S_ARG(server(receiving)));
+        rb_log_wrn(js->text_log,
+                   RB_JS_STREAM_TEXT " lost messages to damage: it gets a snapshot from server "
+                                     "%.*s, and keeps its files until then",
+                   RB_JS_STREAM_ARGS(receiving->stream), RB_S_ARG(server(receiving)));
         return;
     }
-    rb_log_inf(js->text_log,
-               "JetStream stream \"%.*s\" of account \"%.*s\" gets a snapshot from server %.*s",
-               NAME(receiving), RB_S_ARG(server(receiving)));
+    rb_log_inf(js->text_log, RB_JS_STREAM_TEXT " gets a snapshot from server %.*s",
+               RB_JS_STREAM_ARGS(receiving->stream), RB_S_ARG(server(receiving)));
 }
 
 /* ---- the end ---- */
@@ -94,11 +89,9 @@ void rb_js_receiving_free(struct rb_js_receiving *receiving)
 void rb_js_receiving_end(struct rb_js_receiving *receiving, const char *why)
 {
     if (why != NULL && receiving->stream != NULL) {
-        rb_log_wrn(
-            receiving->js->text_log,
-            "JetStream stream \"%.*s\" of account \"%.*s\": its snapshot from server %.*s is "
-            "given up: %s",
-            NAME(receiving), RB_S_ARG(server(receiving)), why);
+        rb_log_wrn(receiving->js->text_log,
+                   RB_JS_STREAM_TEXT ": its snapshot from server %.*s is given up: %s",
+                   RB_JS_STREAM_ARGS(receiving->stream), RB_S_ARG(server(receiving)), why);
     }
     receiving->state = RECEIVING_ENDS;
     (void)rb_js_receiving_turn(receiving);
@@ -309,15 +302,14 @@ static void tell_progress(struct rb_js_receiving *receiving)
     if (past_ns < PROGRESS_NS || receiving->stream == NULL) {
         return;
     }
-    rb_log_inf(
-        receiving->js->text_log,
-        "JetStream stream \"%.*s\" of account \"%.*s\": %llu of %llu MiB of its snapshot are here, "
-        "%llu MiB/s",
-        NAME(receiving), (unsigned long long)(receiving->received_bytes >> 20),
-        (unsigned long long)(receiving->bytes >> 20),
-        (unsigned long long)((receiving->received_bytes - receiving->told_bytes) * 1000 /
-                             (past_ns / 1000000 + 1)) >>
-            20);
+    rb_log_inf(receiving->js->text_log,
+               RB_JS_STREAM_TEXT ": %llu of %llu MiB of its snapshot are here, %llu MiB/s",
+               RB_JS_STREAM_ARGS(receiving->stream),
+               (unsigned long long)(receiving->received_bytes >> 20),
+               (unsigned long long)(receiving->bytes >> 20),
+               (unsigned long long)((receiving->received_bytes - receiving->told_bytes) * 1000 /
+                                    (past_ns / 1000000 + 1)) >>
+                   20);
     receiving->told_ns = now_ns;
     receiving->told_bytes = receiving->received_bytes;
 }

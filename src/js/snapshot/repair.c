@@ -217,12 +217,10 @@ static bool choose(struct rb_js *js, struct rb_js_stream *stream)
     *repair = (struct repair){ .seq = seq, .count = count };
     if (seq == 0) {
         if (count > 0) {
-            rb_log_inf(
-                js->text_log,
-                "JetStream stream \"%.*s\" of account \"%.*s\": %llu damaged messages are whole "
-                "again, from other servers",
-                RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name),
-                (unsigned long long)count);
+            rb_log_inf(js->text_log,
+                       RB_JS_STREAM_TEXT
+                       ": %llu damaged messages are whole again, from other servers",
+                       RB_JS_STREAM_ARGS(stream), (unsigned long long)count);
         }
         rb_js_repair_forget(stream);
     }
@@ -267,10 +265,8 @@ bool rb_js_repair_turn(struct rb_js *js)
     repair->asked_ns = js->now_ns;
     if (err == RB_ERR_MISSING) {
         rb_log_err(js->text_log,
-                   "JetStream stream \"%.*s\" of account \"%.*s\": message %llu is damaged, and no "
-                   "other server has it",
-                   RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name),
-                   (unsigned long long)repair->seq);
+                   RB_JS_STREAM_TEXT ": message %llu is damaged, and no other server has it",
+                   RB_JS_STREAM_ARGS(stream), (unsigned long long)repair->seq);
         rb_msgmend_give_up(stream->store, repair->seq);
         repair->asked_ns = 0;
         return true;

@@ -257,10 +257,8 @@ void rb_js_snapshots_viewed(struct rb_js_stream *stream, enum rb_err err)
         return;
     }
     if (err != RB_OK) {
-        rb_log_wrn(
-            js->text_log,
-            "JetStream stream \"%.*s\" of account \"%.*s\": no snapshot for other replicas: %s",
-            RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name), rb_err_text(err));
+        rb_log_wrn(js->text_log, RB_JS_STREAM_TEXT ": no snapshot for other replicas: %s",
+                   RB_JS_STREAM_ARGS(stream), rb_err_text(err));
         rb_js_sending_end(sending);
         return;
     }

@@ -227,10 +227,9 @@ static void take_stalled(struct rb_js_source *source, struct rb_slice waits_for)
     if (source->stalled_count == STALLED_MAX) {
         rb_js_error_set(&source->error, RB_JS_E_SOURCE_STALLED, NULL);
         rb_log_wrn(rb_js_source_js(source)->text_log,
-                   "JetStream stream \"%.*s\" of account \"%.*s\": \"%.*s\" sends nothing, because "
-                   "confirmations do not reach it",
-                   RB_S_ARG(source->stream->name), RB_S_ARG(source->stream->account->account->name),
-                   RB_S_ARG(source->config->name));
+                   RB_JS_STREAM_TEXT
+                   ": \"%.*s\" sends nothing, because confirmations do not reach it",
+                   RB_JS_STREAM_ARGS(source->stream), RB_S_ARG(source->config->name));
     }
     confirm_later(source, waits_for);
 }

@@ -34,11 +34,6 @@ static bool refused(struct check *c, uint16_t code)
     return rb_js_error_set(c->error, code, NULL);
 }
 
-static bool invalid(struct check *c, const char *text)
-{
-    return rb_js_error_set(c->error, RB_JS_E_STREAM_CONFIG, text);
-}
-
 static const struct rb_js_transform *transform_at(const struct rb_js_source_config *source,
                                                   uint32_t i)
 {
@@ -123,31 +118,20 @@ static bool check_overlap(struct check *c, const struct rb_js_source_config *sou
     return !overlap || refused(c, codes->overlap);
 }
 
-static bool check_mirror_transforms(struct check *c, const struct rb_js_source_config *mirror)
+/* A mirror's transforms are checked one after the other; a source's overlaps only after all of them. */
+static bool check_transforms(struct check *c, const struct rb_js_source_config *source,
+                             const struct codes *codes)
 {
     struct selection selection;
-    bool good = select_subjects(c, mirror, &selection);
-    for (uint32_t i = 0; good && i < mirror->subject_transforms.count; i++) {
-        good = rb_js_transform_check(transform_at(mirror, i), mirror_codes.transform_source,
-                                     mirror_codes.transform, c->error) &&
-               check_overlap(c, mirror, i, &selection, &mirror_codes);
+    uint32_t count = source->subject_transforms.count;
+    bool mirror = codes == &mirror_codes, good = select_subjects(c, source, &selection);
+    for (uint32_t i = 0; good && i < count; i++) {
+        good = rb_js_transform_check(transform_at(source, i), codes->transform_source,
+                                     codes->transform, c->error) &&
+               (!mirror || check_overlap(c, source, i, &selection, codes));
     }
-    rb_subject_set_deinit(&selection.subjects);
-    return good;
-}
-
-static bool check_source_transforms(struct check *c, const struct rb_js_source_config *source)
-{
-    struct selection selection;
-    for (uint32_t i = 0; i < source->subject_transforms.count; i++) {
-        if (!rb_js_transform_check(transform_at(source, i), source_codes.transform_source,
-                                   source_codes.transform, c->error)) {
-            return false;
-        }
-    }
-    bool good = select_subjects(c, source, &selection);
-    for (uint32_t i = 0; good && i < source->subject_transforms.count; i++) {
-        good = check_overlap(c, source, i, &selection, &source_codes);
+    for (uint32_t i = 0; good && !mirror && i < count; i++) {
+        good = check_overlap(c, source, i, &selection, codes);
     }
     rb_subject_set_deinit(&selection.subjects);
     return good;
@@ -262,9 +246,10 @@ static bool check_mirror(struct check *c)
         return refused(c, mirror_codes.filter);
     }
     if (config->subject_delete_marker_ttl > 0) {
-        return invalid(c, "subject delete markers forbidden on mirrors");
+        return rb_js_error_set(c->error, RB_JS_E_STREAM_CONFIG,
+                               "subject delete markers forbidden on mirrors");
     }
-    if (!check_mirror_transforms(c, mirror)) {
+    if (!check_transforms(c, mirror, &mirror_codes)) {
         return false;
     }
     if (mirror->external == NULL && !rb_js_name_valid(mirror->name)) {
@@ -368,7 +353,7 @@ static bool check_source(struct check *c, const struct rb_js_source_config *sour
     if (source->filter_subject.len > 0 && source->subject_transforms.count > 0) {
         return refused(c, source_codes.filter);
     }
-    if (!check_source_transforms(c, source) || !check_consumer(c, source, &source_codes)) {
+    if (!check_transforms(c, source, &source_codes) || !check_consumer(c, source, &source_codes)) {
         return false;
     }
     if (source->consumer != NULL &&
@@ -524,7 +509,8 @@ static bool check_cycles(struct check *c)
     bool back = leads_back(&walk, c->account, c->config);
     rb_map_deinit(&walk.seen);
     rb_free(walk.budget, walk.found, walk.cap * sizeof(*walk.found));
-    return back ? invalid(c, "detected cycle") : !walk.failed || refused(c, RB_JS_E_RESOURCES);
+    return back ? rb_js_error_set(c->error, RB_JS_E_STREAM_CONFIG, "detected cycle")
+                : !walk.failed || refused(c, RB_JS_E_RESOURCES);
 }
 
 bool rb_js_source_filters(const struct rb_js_stream_config *config, struct rb_js_error *error)

@@ -289,11 +289,9 @@ enum rb_err rb_js_sources_configure(struct rb_js_stream *stream)
 
 void rb_js_sources_stop(struct rb_js_stream *stream)
 {
-    struct rb_list *all = &stream->inside->sources;
     rb_chore_cancel(&stream->inside->making);
-    for (struct rb_list *link = all->next, *next; link != all; link = next) {
-        next = link->next;
-        end(of_stream(link), false);
+    RB_LIST_EACH_SAFE (struct rb_js_source, source, &stream->inside->sources, of_stream) {
+        end(source, false);
     }
 }
 
@@ -322,16 +320,14 @@ void rb_js_sources_free(struct rb_js_stream *stream)
 
 void rb_js_sources_resume(struct rb_js_stream *stream)
 {
-    struct rb_list *all = &stream->inside->sources;
-    for (struct rb_list *link = all->next; link != all; link = link->next) {
-        rb_js_source_again(of_stream(link), 0);
+    RB_LIST_EACH (struct rb_js_source, source, &stream->inside->sources, of_stream) {
+        rb_js_source_again(source, 0);
     }
 }
 
 void rb_js_sources_wake(struct rb_js_account *account, struct rb_slice origin)
 {
-    struct rb_list *all = &account->sources;
-    RB_LIST_EACH (struct rb_js_source, source, all, of_account) {
+    RB_LIST_EACH (struct rb_js_source, source, &account->sources, of_account) {
         if (source->config->external == NULL && rb_slice_equal(source->config->name, origin)) {
             source->failures = 0;
             rb_js_source_again(source, 0);

@@ -186,8 +186,7 @@ bool rb_js_defer(struct rb_js_stream *stream, struct rb_slice name, const struct
 
 void rb_js_deferred_end(struct rb_js_account *account)
 {
-    struct rb_list *barriers = &account->js->barriers;
-    RB_LIST_EACH_SAFE (struct rb_js_barrier, barrier, barriers, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_barrier, barrier, &account->js->barriers, link) {
         if (barrier->account == account && barrier->run == run_deferred) {
             struct deferred *deferred = RB_CONTAINER(barrier, struct deferred, barrier);
             rb_js_send_status(account, deferred->msg.reply, RB_S(""), RB_S("503"), RB_S(""));

@@ -38,8 +38,7 @@ struct commit {
 
 static struct rb_js_batch *find(struct rb_js_stream *stream, struct rb_slice id)
 {
-    struct rb_list *batches = &stream->inside->batches;
-    RB_LIST_EACH (struct rb_js_batch, batch, batches, link) {
+    RB_LIST_EACH (struct rb_js_batch, batch, &stream->inside->batches, link) {
         if (rb_slice_equal(rb_slice_of(batch->id, batch->id_len), id)) {
             return batch;
         }

@@ -70,13 +70,14 @@ void rb_js_stream_step_later(struct rb_js_stream *stream)
 
 /* ---- making ---- */
 
-static void put_record(const struct rb_js_stream *stream, struct rb_out *out)
+void rb_js_stream_own_record(const struct rb_js_stream *stream, struct rb_slice replica,
+                             struct rb_out *out)
 {
     struct rb_out config;
     rb_out_init(&config, out->budget);
     rb_doc_write(&config, &rb_js_stream_config_type, stream->config);
     rb_js_stream_put_record(out, stream->created_ns, stream->account->account->name, stream->name,
-                            rb_out_slice(&config), stream->inside->replica);
+                            rb_out_slice(&config), replica);
     out->failed |= config.failed;
     rb_out_deinit(&config);
 }
@@ -87,7 +88,7 @@ static enum rb_err write_state(struct rb_js_stream *stream)
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_out out;
     rb_out_init(&out, js->budget);
-    put_record(stream, &out);
+    rb_js_stream_own_record(stream, stream->inside->replica, &out);
     inside->write = (struct rb_wal_write){ .owner = stream, .tag = RB_JS_WRITE_STREAM };
     enum rb_err err = out.failed
                           ? RB_ERR_MEMORY
@@ -103,7 +104,7 @@ static void write_second_record(struct rb_js_stream *stream)
 {
     struct rb_out out;
     rb_out_init(&out, stream->account->js->budget);
-    put_record(stream, &out);
+    rb_js_stream_own_record(stream, stream->inside->replica, &out);
     if (!out.failed) {
         rb_js_recover_put_record(stream->account->js, stream->group.options.id, 1,
                                  rb_out_slice(&out), false);

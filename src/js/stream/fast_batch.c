@@ -30,7 +30,6 @@
 #define TIMEOUT_NS UINT64_C(10000000000)
 #define FLOW_DEFAULT 10u
 #define FLOW_ALONE 500u /* shared by the open batches of a stream */
-#define ANSWER_BYTES_MAX 4096u
 #define SUFFIX RB_S(".$FI")
 
 enum operation { FIRST, NEXT, LAST, END, PING };
@@ -148,22 +147,9 @@ static void say_error(struct rb_js_stream *stream, struct rb_slice to, uint64_t 
 static void say_end(struct rb_js_fast *fast, struct rb_slice to, uint64_t stream_seq,
                     bool duplicate, uint64_t count)
 {
-    struct rb_js_stream *stream = fast->stream;
-    uint8_t bytes[ANSWER_BYTES_MAX], quoted[4 * ID_MAX];
-    size_t len = rb_format_quoted(quoted, sizeof(quoted), rb_slice_of(fast->id, fast->id_len));
-    struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
-    rb_write_slice(&writer, stream->inside->ack_head);
-    rb_write_decimal(&writer, stream_seq);
-    if (duplicate) {
-        rb_write_slice(&writer, RB_S(",\"duplicate\": true"));
-    }
-    rb_write_slice(&writer, RB_S(",\"batch\":\""));
-    rb_write_slice(&writer, rb_slice_of(quoted, len));
-    rb_write_slice(&writer, RB_S("\",\"count\":"));
-    rb_write_decimal(&writer, count);
-    rb_write_u8(&writer, '}');
-    rb_counter_add(&stream->account->js->stats.acks, 1);
-    rb_js_send_body(stream->account, to, rb_slice_of(bytes, rb_writer_len(&writer)));
+    rb_counter_add(&fast->stream->account->js->stats.acks, 1);
+    rb_js_puback_send(fast->stream, to, stream_seq, duplicate, rb_slice_of(fast->id, fast->id_len),
+                      count);
 }
 
 /* ---- life ---- */
@@ -237,8 +223,7 @@ void rb_js_fast_deinit(struct rb_js_stream *stream)
 
 void rb_js_fast_drop(struct rb_js_stream *stream)
 {
-    struct rb_list *batches = &stream->inside->fast;
-    RB_LIST_EACH_SAFE (struct rb_js_fast, fast, batches, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_fast, fast, &stream->inside->fast, link) {
         fast->leaving = true;
         if (fast->pending == 0) {
             end(fast);

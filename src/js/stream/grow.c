@@ -176,17 +176,11 @@ void rb_js_grow_written(struct rb_js_stream *stream, enum rb_err err)
 static enum rb_err make_first_record(struct rb_js_stream *stream)
 {
     struct rb_js_growth *growth = stream->inside->growth;
-    struct rb_out config;
-    rb_out_init(&config, stream->account->js->budget);
-    rb_doc_write(&config, &rb_js_stream_config_type, stream->config);
     rb_out_deinit(&growth->body);
     rb_out_init(&growth->body, stream->account->js->budget);
-    rb_js_stream_put_record(&growth->body, stream->created_ns, stream->account->account->name,
-                            stream->name, rb_out_slice(&config),
-                            rb_slice_of(growth->replica, growth->replica_bytes));
-    bool failed = config.failed || growth->body.failed;
-    rb_out_deinit(&config);
-    return failed ? RB_ERR_MEMORY : RB_OK;
+    rb_js_stream_own_record(stream, rb_slice_of(growth->replica, growth->replica_bytes),
+                            &growth->body);
+    return growth->body.failed ? RB_ERR_MEMORY : RB_OK;
 }
 
 /* RB_ERR_BUSY until the log can take the stream's record. */

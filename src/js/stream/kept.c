@@ -49,11 +49,10 @@ void rb_js_kept_write(struct rb_js_stream *stream, struct rb_out *out)
             out->len = before;
             if (rb_log_limit_pass(&js->still_limit, js->now_ns, &skipped)) {
                 rb_log_wrn(js->text_log,
-                           "JetStream stream \"%.*s\" of account \"%.*s\" has so many consumers "
-                           "that \"%.*s\" and those after it end with this server: give the stream "
-                           "more replicas",
-                           RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name),
-                           RB_S_ARG(consumer->name));
+                           RB_JS_STREAM_TEXT
+                           " has so many consumers that \"%.*s\" and those after it end with this "
+                           "server: give the stream more replicas",
+                           RB_JS_STREAM_ARGS(stream), RB_S_ARG(consumer->name));
             }
             return;
         }

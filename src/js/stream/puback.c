@@ -37,6 +37,28 @@ static void answer_total(struct rb_js_stream *stream, struct rb_slice reply,
     rb_out_deinit(&out);
 }
 
+void rb_js_puback_send(struct rb_js_stream *stream, struct rb_slice reply, uint64_t seq,
+                       bool duplicate, struct rb_slice batch, uint64_t count)
+{
+    uint8_t bytes[ACK_BYTES_MAX];
+    struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
+    rb_write_slice(&writer, stream->inside->ack_head);
+    rb_write_decimal(&writer, seq);
+    if (duplicate) {
+        rb_write_slice(&writer, RB_S(",\"duplicate\": true"));
+    }
+    if (batch.ptr != NULL) {
+        uint8_t quoted[4 * 64];
+        size_t len = rb_format_quoted(quoted, sizeof(quoted), batch);
+        rb_write_slice(&writer, RB_S(",\"batch\":\""));
+        rb_write_slice(&writer, rb_slice_of(quoted, len));
+        rb_write_slice(&writer, RB_S("\",\"count\":"));
+        rb_write_decimal(&writer, count);
+    }
+    rb_write_u8(&writer, '}');
+    rb_js_send_body(stream->account, reply, rb_slice_of(bytes, rb_writer_len(&writer)));
+}
+
 void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
                          const struct rb_js_outcome *outcome, struct rb_slice batch, uint64_t count)
 {
@@ -52,22 +74,8 @@ void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
         answer_total(stream, reply, outcome);
         return;
     }
-    uint8_t bytes[ACK_BYTES_MAX];
-    struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
-    rb_write_slice(&writer, stream->inside->ack_head);
-    rb_write_decimal(&writer, outcome->seq);
-    if (batch.len > 0) {
-        uint8_t quoted[4 * 64];
-        size_t len = rb_format_quoted(quoted, sizeof(quoted), batch);
-        rb_write_slice(&writer, RB_S(",\"batch\":\""));
-        rb_write_slice(&writer, rb_slice_of(quoted, len));
-        rb_write_slice(&writer, RB_S("\",\"count\":"));
-        rb_write_decimal(&writer, count);
-    } else if (outcome->duplicate) {
-        rb_write_slice(&writer, RB_S(",\"duplicate\": true"));
-    }
-    rb_write_u8(&writer, '}');
-    rb_js_send_body(stream->account, reply, rb_slice_of(bytes, rb_writer_len(&writer)));
+    rb_js_puback_send(stream, reply, outcome->seq, outcome->duplicate && batch.len == 0,
+                      batch.len > 0 ? batch : rb_slice_of(NULL, 0), count);
 }
 
 void rb_js_stream_error(struct rb_js_error *error, enum rb_err err)

@@ -52,10 +52,10 @@ static void hand_over(void *owner)
 static void leaderless(void *owner, const char *why)
 {
     const struct rb_js_stream *stream = owner;
-    rb_log_wrn(
-        stream->account->js->text_log,
-        "JetStream stream \"%.*s\" of account \"%.*s\" has no leader: %s", RB_S_ARG(stream->name),
-        RB_S_ARG(stream->account->hidden ? RB_S("$SYS") : stream->account->account->name), why);
+    rb_log_wrn(stream->account->js->text_log, RB_JS_STREAM_TEXT " has no leader: %s",
+               RB_S_ARG(stream->name),
+               RB_S_ARG(stream->account->hidden ? RB_S("$SYS") : stream->account->account->name),
+               why);
 }
 
 bool rb_js_stream_has_other_replicas(const struct rb_js_stream *stream)

@@ -35,10 +35,9 @@ static void warn_suppressed(const struct rb_js_stream *stream, struct rb_slice t
     uint64_t skipped;
     if (rb_log_limit_pass(&js->republish_limit, js->now_ns, &skipped)) {
         rb_log_wrn(js->text_log,
-                   "JetStream stream \"%.*s\" of account \"%.*s\" does not republish to \"%.*s\", "
-                   "which is not a valid subject or is reserved (%llu more like it)",
-                   RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name), RB_S_ARG(to),
-                   (unsigned long long)skipped);
+                   RB_JS_STREAM_TEXT " does not republish to \"%.*s\", which is not a valid "
+                                     "subject or is reserved (%llu more like it)",
+                   RB_JS_STREAM_ARGS(stream), RB_S_ARG(to), (unsigned long long)skipped);
     }
 }
 

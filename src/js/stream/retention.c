@@ -45,18 +45,11 @@ static struct rb_js_consumer *consumer_at(const struct rb_match *match, uint32_t
 static void note_gone(struct rb_js_stream *stream, struct rb_js_consumer *consumer, uint64_t seq)
 {
     struct rb_js_stream_inside *inside = stream->inside;
-    if (inside->gone_count == inside->gone_cap) {
-        uint32_t cap = inside->gone_cap == 0 ? GONE_FIRST : 2 * inside->gone_cap;
-        struct rb_js_gone *gone =
-            cap > GONE_MAX ? NULL
-                           : rb_realloc(stream->account->js->budget, inside->gone,
-                                        inside->gone_cap * sizeof(*gone), cap * sizeof(*gone));
-        if (gone == NULL) {
-            inside->gone_all = true;
-            return;
-        }
-        inside->gone = gone;
-        inside->gone_cap = cap;
+    if (inside->gone_count == inside->gone_cap &&
+        (inside->gone_cap == GONE_MAX ||
+         !RB_GROW(stream->account->js->budget, inside->gone, inside->gone_cap, GONE_FIRST))) {
+        inside->gone_all = true;
+        return;
     }
     inside->gone[inside->gone_count++] = (struct rb_js_gone){ consumer, seq };
 }
@@ -213,12 +206,6 @@ bool rb_js_stream_wanted(struct rb_js_stream *stream, struct rb_slice subject)
 
 /* ---- lifetimes ---- */
 
-static void remove_message(struct rb_js_stream *stream, uint64_t seq)
-{
-    bool removed = rb_msgstore_remove(stream->store, seq, false);
-    rb_assert(removed);
-}
-
 static void expire_one(struct rb_js_stream *stream, uint64_t seq, uint64_t now_ns)
 {
     struct rb_msgstore_subject info;
@@ -229,7 +216,8 @@ static void expire_one(struct rb_js_stream *stream, uint64_t seq, uint64_t now_n
     if (mark) {
         subject = rb_msgstore_subject_of(stream->store, seq, bytes);
     }
-    remove_message(stream, seq);
+    bool removed = rb_msgstore_remove(stream->store, seq, false);
+    rb_assert(removed);
     if (mark && !rb_msgstore_subject(stream->store, subject, &info)) {
         rb_js_publish_marker(stream, subject, now_ns);
     }

@@ -703,11 +703,6 @@ void rb_js_schedule_timer(struct rb_js_schedule *schedule)
     }
 }
 
-void rb_js_schedule_loaded(struct rb_js_schedule *schedule)
-{
-    rb_js_schedule_timer(schedule);
-}
-
 /* ---- checkpoints ---- */
 
 bool rb_js_schedules_save(const struct rb_js_stream *stream, struct rb_js_saved_place *place,

@@ -70,7 +70,6 @@ void rb_js_schedule_end(struct rb_js_stream *stream, struct rb_js_scheduled *sch
 bool rb_js_schedule_is(const struct rb_js_stream *stream, const struct rb_js_headers *headers,
                        uint64_t seq);
 void rb_js_schedule_timer(struct rb_js_schedule *schedule);
-void rb_js_schedule_loaded(struct rb_js_schedule *schedule);
 /** Writes at most *steps schedules, and subtracts them from *steps. False: there are more. */
 bool rb_js_schedules_save(const struct rb_js_stream *stream, struct rb_js_saved_place *place,
                           struct rb_out *out, uint32_t *steps);

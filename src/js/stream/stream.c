@@ -18,7 +18,6 @@
 #include "ringbus/check.h"
 
 #define ARENA_BYTES 128 /* texts of a usual configuration; thousands of streams keep one each */
-#define GONE_FIRST 64u
 
 static bool consumer_equal(const void *item, struct rb_slice key)
 {
@@ -438,8 +437,7 @@ void rb_js_stream_go_offline(struct rb_js_stream *stream, const char *why)
         return;
     }
     (void)snprintf(stream->why, sizeof(stream->why), "%s", why);
-    rb_log_err(js->text_log, "JetStream stream \"%.*s\" of account \"%.*s\" is offline: %s",
-               RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name), why);
+    rb_log_err(js->text_log, RB_JS_STREAM_TEXT " is offline: %s", RB_JS_STREAM_ARGS(stream), why);
     stream->phase = RB_JS_STREAM_OFFLINE;
     rb_js_stream_unlisten(stream);
     rb_js_sources_stop(stream);

@@ -23,6 +23,11 @@
 #define RB_JS_META_STREAM "_meta_"
 #define RB_JS_META_BIT (UINT64_C(1) << 63)
 
+/** How the server's log names a stream, and the arguments for that. */
+#define RB_JS_STREAM_TEXT "JetStream stream \"%.*s\" of account \"%.*s\""
+#define RB_JS_STREAM_ARGS(stream)                                                                  \
+    RB_S_ARG((stream)->name), RB_S_ARG((stream)->account->account->name)
+
 /** Result of a command; done() of its waiter gets it. */
 struct rb_js_counter_value;
 struct rb_js_outcome {

@@ -250,7 +250,6 @@ struct rb_js_stream_inside {
 };
 
 /* stream.c */
-bool rb_js_name_valid(struct rb_slice name); /* stream_rules.c */
 /* stream_rules.c: checks against other streams. False: error is set. */
 /** Checks how many streams and consumers the account may have. */
 bool rb_js_stream_count_check(const struct rb_js_account *account,
@@ -271,19 +270,6 @@ bool rb_js_stream_subjects_check(struct rb_js_account *account,
 /** An empty destination maps a subject to itself. The codes are for a bad source, and for the rest. */
 bool rb_js_transform_check(const struct rb_js_transform *transform, uint16_t source_code,
                            uint16_t code, struct rb_js_error *error);
-#define RB_JS_LEVEL_KEY RB_S("_nats.req.level")
-/** Notes the required API level, and drops entries that describe only the server. False: no memory. */
-bool rb_js_metadata_set_level(struct rb_doc_map *metadata, struct rb_arena *arena,
-                              struct rb_slice value);
-struct rb_js_rule {
-    bool broken;
-    uint16_t code;
-    const char *detail;
-};
-/** False: `error` is that of the first broken rule in the array. */
-#define RB_JS_RULES_HOLD(rules, error)                                                             \
-    rb_js_rules_hold(rules, sizeof(rules) / sizeof((rules)[0]), error)
-bool rb_js_rules_hold(const struct rb_js_rule *rules, size_t count, struct rb_js_error *error);
 /**
  * Creates a stream in phase OPENING and links it into the account; `config` is copied. Errors:
  * RB_ERR_MEMORY, RB_ERR_INVALID (a transform).
@@ -392,6 +378,22 @@ RB_MUST_CHECK enum rb_err rb_js_stream_move(struct rb_js_stream *stream, struct 
                                             uint64_t store_id, struct rb_slice consumers,
                                             struct rb_msgstore **ret_old);
 
+/* rules.c */
+bool rb_js_name_valid(struct rb_slice name);
+#define RB_JS_LEVEL_KEY RB_S("_nats.req.level")
+/** Notes the required API level, and drops entries that describe only the server. False: no memory. */
+bool rb_js_metadata_set_level(struct rb_doc_map *metadata, struct rb_arena *arena,
+                              struct rb_slice value);
+struct rb_js_rule {
+    bool broken;
+    uint16_t code;
+    const char *detail;
+};
+/** False: `error` is that of the first broken rule in the array. */
+#define RB_JS_RULES_HOLD(rules, error)                                                             \
+    rb_js_rules_hold(rules, sizeof(rules) / sizeof((rules)[0]), error)
+bool rb_js_rules_hold(const struct rb_js_rule *rules, size_t count, struct rb_js_error *error);
+
 /* role.c */
 void rb_js_role_init(struct rb_js_stream *stream);
 
@@ -433,6 +435,9 @@ bool rb_js_late_withdraw(struct rb_js_stream *stream);
 void rb_js_late_timer(struct rb_js_stream *stream);
 void rb_js_late_end(struct rb_js_stream *stream);
 /* puback.c */
+/** Sends a PubAck, also for a stream with no_ack. `batch.ptr` NULL: of a single message. */
+void rb_js_puback_send(struct rb_js_stream *stream, struct rb_slice reply, uint64_t seq,
+                       bool duplicate, struct rb_slice batch, uint64_t count);
 /** Sends the PubAck of an outcome. `batch` empty: none. */
 void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
                          const struct rb_js_outcome *outcome, struct rb_slice batch,
@@ -560,6 +565,9 @@ bool rb_js_stream_exceeds(const struct rb_js_stream *stream, const struct rb_msg
 /* change.c */
 void rb_js_change_end(struct rb_js_change *change, struct rb_js_stream *stream,
                       const struct rb_js_outcome *outcome);
+/** Writes the stream's record with its present configuration. */
+void rb_js_stream_own_record(const struct rb_js_stream *stream, struct rb_slice replica,
+                             struct rb_out *out);
 /** Ends a change with an error. */
 void rb_js_change_refuse(struct rb_js_change *change, struct rb_js_stream *stream, uint16_t code,
                          const char *detail);

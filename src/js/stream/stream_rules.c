@@ -43,26 +43,6 @@ static bool refused(struct check *c, uint16_t code)
     return rb_js_error_set(c->error, code, NULL);
 }
 
-bool rb_js_rules_hold(const struct rb_js_rule *rules, size_t count, struct rb_js_error *error)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (rules[i].broken) {
-            return rb_js_error_set(error, rules[i].code, rules[i].detail);
-        }
-    }
-    return true;
-}
-
-bool rb_js_name_valid(struct rb_slice name)
-{
-    for (size_t i = 0; i < name.len; i++) {
-        if (name.ptr[i] == '\0' || strchr(" \t\r\n\f.*>\\/", name.ptr[i]) != NULL) {
-            return false;
-        }
-    }
-    return name.len > 0;
-}
-
 static bool transform_valid(const struct rb_js_transform *transform,
                             char error[RB_TRANSFORM_ERROR_MAX])
 {
@@ -346,37 +326,6 @@ static bool check_subjects(struct check *c)
     return good;
 }
 
-bool rb_js_metadata_set_level(struct rb_doc_map *metadata, struct rb_arena *arena,
-                              struct rb_slice value)
-{
-    struct rb_doc_pair *items =
-        rb_arena_take(arena, (metadata->count + 1) * sizeof(struct rb_doc_pair));
-    if (items == NULL) {
-        return false;
-    }
-    struct rb_doc_pair level = { RB_JS_LEVEL_KEY, value };
-    uint32_t count = 0;
-    bool placed = false;
-    for (uint32_t i = 0; i < metadata->count; i++) {
-        struct rb_doc_pair pair = metadata->items[i];
-        if (rb_slice_equal(pair.key, RB_JS_LEVEL_KEY) ||
-            rb_slice_equal(pair.key, RB_S("_nats.ver")) ||
-            rb_slice_equal(pair.key, RB_S("_nats.level"))) {
-            continue;
-        }
-        if (!placed && rb_slice_order(pair.key, level.key) > 0) {
-            items[count++] = level;
-            placed = true;
-        }
-        items[count++] = pair;
-    }
-    if (!placed) {
-        items[count++] = level;
-    }
-    *metadata = (struct rb_doc_map){ .items = items, .count = count, .present = true };
-    return true;
-}
-
 bool rb_js_transform_check(const struct rb_js_transform *transform, uint16_t source_code,
                            uint16_t code, struct rb_js_error *error)
 {
@@ -386,15 +335,6 @@ bool rb_js_transform_check(const struct rb_js_transform *transform, uint16_t sou
                                   RB_S_ARG(transform->src));
     }
     return transform_valid(transform, text) || rb_js_error_set(error, code, text);
-}
-
-static bool invalid_republish(struct check *c)
-{
-    const struct rb_js_republish *republish = c->config->republish;
-    return rb_js_error_format(
-        c->error, RB_JS_E_STREAM_CONFIG,
-        "stream configuration for republish with transform from '%.*s' to '%.*s' not valid",
-        RB_S_ARG(republish->src), RB_S_ARG(republish->dest));
 }
 
 static bool check_republish(struct check *c)
@@ -428,7 +368,10 @@ static bool check_republish(struct check *c)
     struct rb_transform *compiled;
     if (rb_transform_create(RB_TRANSFORM_ANY, republish->src, republish->dest, &compiled, text) !=
         RB_OK) {
-        return invalid_republish(c);
+        return rb_js_error_format(
+            c->error, RB_JS_E_STREAM_CONFIG,
+            "stream configuration for republish with transform from '%.*s' to '%.*s' not valid",
+            RB_S_ARG(republish->src), RB_S_ARG(republish->dest));
     }
     rb_transform_destroy(compiled);
     return true;
@@ -492,47 +435,35 @@ static bool check_update(struct check *c)
         (config->num_replicas > 1 || old->num_replicas > 1)) {
         return refused(c, RB_JS_E_REPLICAS_NEED_CLUSTER);
     }
-    const struct {
-        bool broken;
-        const char *text;
-    } kept[] = {
-        { config->storage != old->storage,
+    bool other_mirror = config->mirror != NULL &&
+                        (old->mirror == NULL ||
+                         !rb_doc_equal(&rb_js_source_config_type, config->mirror, old->mirror));
+    const struct rb_js_rule rules[] = {
+        { config->storage != old->storage, RB_JS_E_STREAM_CONFIG,
           "stream configuration update can not change storage type" },
         { config->retention != old->retention &&
               (config->retention == RB_JS_WORKQUEUE || old->retention == RB_JS_WORKQUEUE),
+          RB_JS_E_STREAM_CONFIG,
           "stream configuration update can not change retention policy to/from workqueue" },
-        { !config->sealed && old->sealed,
+        { !config->sealed && old->sealed, RB_JS_E_STREAM_CONFIG,
           "stream configuration update can not unseal a sealed stream" },
-        { !config->deny_delete && old->deny_delete,
+        { !config->deny_delete && old->deny_delete, RB_JS_E_STREAM_CONFIG,
           "stream configuration update can not cancel deny message deletes" },
-        { !config->deny_purge && old->deny_purge,
+        { !config->deny_purge && old->deny_purge, RB_JS_E_STREAM_CONFIG,
           "stream configuration update can not cancel deny purge" },
-    }, switches[] = {
-        { !config->allow_msg_ttl && old->allow_msg_ttl, "message TTL status can not be disabled" },
-        { config->allow_msg_counter != old->allow_msg_counter,
+        { other_mirror, RB_JS_E_MIRROR_UPDATE },
+        { !config->allow_msg_ttl && old->allow_msg_ttl, RB_JS_E_STREAM_CONFIG,
+          "message TTL status can not be disabled" },
+        { config->allow_msg_counter != old->allow_msg_counter, RB_JS_E_STREAM_CONFIG,
           "stream configuration update can not change message counter setting" },
-        { !config->allow_msg_schedules && old->allow_msg_schedules,
+        { !config->allow_msg_schedules && old->allow_msg_schedules, RB_JS_E_STREAM_CONFIG,
           "message schedules can not be disabled" },
-        { config->persist_mode != old->persist_mode,
+        { config->persist_mode != old->persist_mode, RB_JS_E_STREAM_CONFIG,
           "stream configuration update can not change persist mode" },
     };
-    for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++) {
-        if (kept[i].broken) {
-            return invalid(c, kept[i].text);
-        }
-    }
-    if (config->mirror != NULL &&
-        (old->mirror == NULL ||
-         !rb_doc_equal(&rb_js_source_config_type, config->mirror, old->mirror))) {
-        return refused(c, RB_JS_E_MIRROR_UPDATE);
-    }
-    for (size_t i = 0; i < sizeof(switches) / sizeof(switches[0]); i++) {
-        if (switches[i].broken) {
-            return invalid(c, switches[i].text);
-        }
-    }
-    if (config->republish != NULL && config->republish->dest.len == 0 &&
-        !republish_all(c, config->republish)) {
+    if (!RB_JS_RULES_HOLD(rules, c->error) ||
+        (config->republish != NULL && config->republish->dest.len == 0 &&
+         !republish_all(c, config->republish))) {
         return false;
     }
     if (config->sealed) {

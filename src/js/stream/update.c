@@ -110,8 +110,7 @@ bool rb_js_stream_consumers_fit(struct rb_js_stream *stream,
     struct violators violators = { .limits = &config->consumer_limits };
     rb_js_consumers_sort(stream);
     RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
-        struct rb_slice name = consumer->name;
-        look_for_violation(&violators, rb_js_consumer_config_to_come(stream, name));
+        look_for_violation(&violators, rb_js_consumer_config_to_come(stream, consumer->name));
     }
     const struct rb_js_consumer_config *coming;
     struct rb_list *at = NULL;

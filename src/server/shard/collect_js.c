@@ -5,6 +5,7 @@
 #include "js/meta/assignment.h"
 #include "js/request/documents.h"
 #include "js/source/source.h"
+#include "js/replica/replica.h"
 #include "server/jetstream/jetstream.h"
 #include "server/shard/shard.h"
 #include "server/shard/snapshot.h"

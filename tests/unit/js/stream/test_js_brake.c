@@ -174,7 +174,7 @@ static void the_log_fails(void **state)
     rb_sim_disk_hold(f->rig->disk, false);
     js_rig_settle(f->rig);
     expect_open(f);
-    assert_true(js_rig_stream(f->rig, "S")->group.stopped);
+    assert_true(rb_js_group_stopped(&js_rig_stream(f->rig, "S")->group));
     publish(f, FAR_SHARD);
     expect_open(f);
 }
