@@ -1,7 +1,7 @@
 /* replica.c - raft commit: the engine of a group with several replicas, and raft's owner (raft.h).
  *
- * Messages step raft as they come (replica_step.c). A turn first deals with opening, renewal and
- * damage, and then runs the loop:
+ * Messages step raft as they come (replica_step.c). Opening, renewal and damage stand
+ * outside the loop that a turn runs:
  *
  *   feed --> ready --> persist --> send --> apply --> advance
  *
@@ -396,8 +396,11 @@ static bool turn(struct rb_js_group *group)
         rb_js_replica_renew(r);
         tell_owner(r);
     } else if (replica_runs(r)) {
-        rb_js_replica_give_way(r);
+        if (rb_js_replica_is_damaged(r)) {
+            rb_js_replica_depose(r);
+        }
         run(r);
+        rb_js_replica_give_way(r); /* only now has raft ended an offer that timed out */
     }
     return true;
 }

@@ -61,13 +61,11 @@ void rb_js_replica_give_way(struct rb_js_replica *r)
 {
     struct rb_raft_progress member;
     uint32_t count = 0;
-    if (!rb_js_replica_is_damaged(r)) {
+    if (r->role != RB_RAFT_LEADER || r->peers->now_ns < r->change_ns ||
+        !rb_js_replica_is_damaged(r)) {
         return;
     }
-    rb_js_replica_depose(r);
-    if (r->role != RB_RAFT_LEADER || r->peers->now_ns < r->change_ns) {
-        return;
-    }
+    group_want_turn(r->group); /* for the effects of the step below */
     r->change_ns = r->peers->now_ns + r->peers->options.election_ns;
     while (rb_raft_progress(r->raft, count, &member)) {
         count++;
