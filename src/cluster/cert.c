@@ -53,7 +53,7 @@ bool rb_route_is_certified(const struct rb_route *route)
 {
     const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
     const struct rb_tls_peer *peer =
-        route->conn.link == NULL ? NULL : rb_link_peer(route->conn.link);
+        route->conn.link == NULL ? NULL : rb_codec_peer(route->conn.link);
     if (peer == NULL || peer->cert_count == 0) {
         return false;
     }

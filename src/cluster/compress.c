@@ -89,7 +89,7 @@ enum rb_route_settled rb_route_settle_compression(struct rb_route *route,
     const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
     enum rb_compression theirs;
     char text[128];
-    if (rb_link_is_compressed(conn->link)) {
+    if (rb_codec_is_compressed(conn->link)) {
         return RB_ROUTE_GOES_ON;
     }
     if (!read_mode(info->compression, &theirs)) {
@@ -108,7 +108,7 @@ enum rb_route_settled rb_route_settle_compression(struct rb_route *route,
     if (route->dialer != NULL) {
         rb_route_send_info(route);
     }
-    if (!rb_link_compress(conn, level_of(route, route->compression))) {
+    if (!rb_codec_compress(conn, level_of(route, route->compression))) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return RB_ROUTE_REFUSED;
     }
@@ -129,13 +129,13 @@ bool rb_route_recompress(struct rb_route *route)
         return false;
     }
     route->compression = mode;
-    rb_link_set_level(&route->conn, level_of(route, mode));
+    rb_codec_set_level(&route->conn, level_of(route, mode));
     return true;
 }
 
 void rb_route_measured(struct rb_route *route)
 {
-    if (route->compression == RB_COMPRESSION_AUTO && rb_link_is_compressed(route->conn.link)) {
-        rb_link_set_level(&route->conn, level_of(route, RB_COMPRESSION_AUTO));
+    if (route->compression == RB_COMPRESSION_AUTO && rb_codec_is_compressed(route->conn.link)) {
+        rb_codec_set_level(&route->conn, level_of(route, RB_COMPRESSION_AUTO));
     }
 }

@@ -172,8 +172,8 @@ static void connected(struct rb_conn *conn, const struct rb_addr *local)
     lane->state = RB_LANE_OPENING;
     if (settings->route_dial == NULL) {
         conn->kind->open(conn, true);
-    } else if (!rb_link_secure(conn, settings->route_dial, lane->way->reach.tls_host,
-                               settings->cluster->tls_timeout_ns)) {
+    } else if (!rb_codec_secure(conn, settings->route_dial, lane->way->reach.tls_host,
+                                settings->cluster->tls_timeout_ns)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     }
 }

@@ -22,7 +22,7 @@
  * is dialled by its address, which its certificate may not have. */
 static struct rb_slice certified_name(const struct rb_conn *conn)
 {
-    const struct rb_tls_peer *peer = rb_link_peer(conn->link);
+    const struct rb_tls_peer *peer = rb_codec_peer(conn->link);
     for (uint32_t i = 0; peer != NULL && i < peer->dns_count; i++) {
         struct rb_slice name = peer->dns_names[i];
         if (name.len > 0 && name.len < RB_MEMBER_TEXT_MAX && name.ptr[0] != '*') {

@@ -93,8 +93,8 @@ static void open_link(struct rb_route *route)
     route->state = RB_ROUTE_OPENING;
     if (context == NULL) {
         conn->kind->open(conn, true);
-    } else if (!rb_link_secure(conn, context, dials ? rb_dial_tls_host(route->dialer) : NULL,
-                               options->tls_timeout_ns)) {
+    } else if (!rb_codec_secure(conn, context, dials ? rb_dial_tls_host(route->dialer) : NULL,
+                                options->tls_timeout_ns)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     }
 }
@@ -360,7 +360,7 @@ static struct rb_slice parse_route(struct rb_conn *conn, struct rb_slice input)
             step_op(route, &op);
             if (route->switched) {
                 route->switched = false;
-                rb_link_unpack(conn, input);
+                rb_codec_unpack(conn, input);
                 return (struct rb_slice){ NULL, 0 };
             }
             break;

@@ -23,7 +23,7 @@ void rb_conn_send_info(struct rb_conn *conn, bool connect_info)
     struct rb_info info = websocket ? core->options.ws_info : core->options.info;
     info.client_id = conn->cid;
     info.ldm = core->lame_duck;
-    bool known = !core->options.proxy_protocol || conn->connected || rb_link_tls_first(conn->link);
+    bool known = !core->options.proxy_protocol || conn->connected || rb_codec_tls_first(conn->link);
     if (conn->peer.family != 0 && known) {
         info.client_ip = rb_slice_text(rb_addr_format_ip(&conn->peer, ip));
     }
@@ -34,7 +34,7 @@ void rb_conn_send_info(struct rb_conn *conn, bool connect_info)
         info.tls_required = false;
         info.tls_available = true;
     }
-    if (!connect_info && !websocket && rb_link_tls_first(conn->link)) {
+    if (!connect_info && !websocket && rb_codec_tls_first(conn->link)) {
         /* A TLS connection has no choice left, also where TLS is optional. */
         info.tls_required = true;
     }
@@ -130,7 +130,7 @@ void rb_client_accept(struct rb_core *core, const struct rb_event *event)
     /* A WebSocket client is told after the upgrade. */
     if (conn->excess && conn->type != RB_TYPE_WEBSOCKET) {
         refuse_excess(conn);
-    } else if (!rb_link_begin(conn)) {
+    } else if (!rb_codec_begin(conn)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     }
 }

@@ -2,7 +2,7 @@
  *
  *   FIRST --bytes--> (TLS first)                PROXY --header, or none--> next
  *     `--fallback time--> INFO in clear, next   SNIFF --0x16--> HANDSHAKE, else--> plain
- *   HANDSHAKE --done--> UPGRADE (rb_link_websocket) or OPEN   UPGRADE --101--> OPEN
+ *   HANDSHAKE --done--> UPGRADE (rb_codec_websocket) or OPEN   UPGRADE --101--> OPEN
  *
  * 1. Until OPEN, bytes are kept in `in`: at most KEPT_MAX, or an upgrade request of RB_WS_HEAD_MAX.
  *    A peer that sends more is disconnected. During a handshake step the transport pauses instead,
@@ -26,46 +26,46 @@
 
 static void advance(struct rb_conn *conn);
 
-void rb_link_arm(struct rb_conn *conn, uint64_t after_ns)
+void rb_codec_arm(struct rb_conn *conn, uint64_t after_ns)
 {
     rb_wheel_arm(&conn->core->wheel, &conn->timer, conn->core->now_ns + after_ns);
 }
 
-bool rb_link_websocket(const struct rb_conn *conn)
+bool rb_codec_websocket(const struct rb_conn *conn)
 {
     return conn->type == RB_TYPE_WEBSOCKET;
 }
 
-struct rb_tls_context *rb_link_context_of(const struct rb_conn *conn)
+struct rb_tls_context *rb_codec_context_of(const struct rb_conn *conn)
 {
     const struct rb_core_settings *settings = conn->core->settings;
-    return rb_link_websocket(conn) ? settings->ws_tls : settings->tls;
+    return rb_codec_websocket(conn) ? settings->ws_tls : settings->tls;
 }
 
-uint64_t rb_link_tls_timeout(const struct rb_conn *conn)
+uint64_t rb_codec_tls_timeout(const struct rb_conn *conn)
 {
     const struct rb_core_options *options = &conn->core->options;
-    return rb_link_websocket(conn) ? options->ws_tls_timeout_ns : options->tls_timeout_ns;
+    return rb_codec_websocket(conn) ? options->ws_tls_timeout_ns : options->tls_timeout_ns;
 }
 
 static bool tls_optional(const struct rb_conn *conn)
 {
-    return !rb_link_websocket(conn) &&
+    return !rb_codec_websocket(conn) &&
            (conn->core->options.allow_non_tls || conn->type == RB_TYPE_IN_PROCESS);
 }
 
 /* Bytes kept until the link is open */
 
-void rb_link_set_kept(struct rb_conn *conn, struct rb_buf *buf)
+void rb_codec_set_kept(struct rb_conn *conn, struct rb_buf *buf)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     conn->core->large_bytes -= link->large_bytes;
     link->large_bytes = buf != NULL && buf->cap > KEPT_SMALL ? buf->cap : 0;
     conn->core->large_bytes += link->large_bytes;
     link->in = buf;
 }
 
-static uint32_t kept_max(const struct rb_link *link)
+static uint32_t kept_max(const struct rb_codec *link)
 {
     return link->state == RB_LINK_UPGRADE     ? RB_WS_HEAD_MAX + RB_RECV_BYTES
            : link->state == RB_LINK_HANDSHAKE ? UINT32_MAX
@@ -76,7 +76,7 @@ static uint32_t kept_max(const struct rb_link *link)
  * again and again. */
 static bool grow_kept(struct rb_conn *conn, size_t bytes)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     size_t len = link->in == NULL ? 0 : link->in->len;
     size_t cap = len + bytes > 2 * len ? len + bytes : 2 * len;
     if (cap > KEPT_SMALL && conn->core->large_bytes + cap > RB_UNKNOWN_LARGE_MAX) {
@@ -91,13 +91,13 @@ static bool grow_kept(struct rb_conn *conn, size_t bytes)
         buf->len = (uint32_t)len;
         rb_buf_release(link->in);
     }
-    rb_link_set_kept(conn, buf);
+    rb_codec_set_kept(conn, buf);
     return true;
 }
 
-void rb_link_keep_input(struct rb_conn *conn, struct rb_slice bytes)
+void rb_codec_keep_input(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     size_t len = link->in == NULL ? 0 : link->in->len;
     if (bytes.len == 0) {
         return;
@@ -123,15 +123,15 @@ void rb_link_keep_input(struct rb_conn *conn, struct rb_slice bytes)
     }
 }
 
-struct rb_slice rb_link_kept(const struct rb_link *link)
+struct rb_slice rb_codec_kept(const struct rb_codec *link)
 {
     return link->in == NULL ? (struct rb_slice){ NULL, 0 }
                             : rb_slice_of(link->in->data, link->in->len);
 }
 
-void rb_link_drop_front(struct rb_conn *conn, size_t bytes)
+void rb_codec_drop_front(struct rb_conn *conn, size_t bytes)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     if (link->in == NULL) {
         return;
     }
@@ -139,30 +139,30 @@ void rb_link_drop_front(struct rb_conn *conn, size_t bytes)
     link->in->len -= (uint32_t)bytes;
     if (link->in->len == 0) {
         rb_buf_release(link->in);
-        rb_link_set_kept(conn, NULL);
+        rb_codec_set_kept(conn, NULL);
     }
 }
 
 /* Opening */
 
-void rb_link_receive_kept(struct rb_conn *conn)
+void rb_codec_receive_kept(struct rb_conn *conn)
 {
     struct rb_buf *rest = conn->link->in;
-    rb_link_set_kept(conn, NULL);
+    rb_codec_set_kept(conn, NULL);
     if (rest != NULL) {
-        rb_link_receive(conn, rb_slice_of(rest->data, rest->len));
+        rb_codec_receive(conn, rb_slice_of(rest->data, rest->len));
         rb_buf_release(rest);
     }
 }
 
-void rb_link_open_link(struct rb_conn *conn, bool send_info)
+void rb_codec_open_link(struct rb_conn *conn, bool send_info)
 {
     conn->link->state = RB_LINK_OPEN;
     conn->kind->open(conn, send_info);
-    rb_link_receive_kept(conn);
+    rb_codec_receive_kept(conn);
 }
 
-bool rb_link_need_scratch(struct rb_core *core)
+bool rb_codec_need_scratch(struct rb_core *core)
 {
     if (core->scratch == NULL) {
         core->scratch = rb_alloc(core->budget, RB_CORE_SCRATCH);
@@ -176,24 +176,24 @@ bool rb_link_need_scratch(struct rb_core *core)
 /* Chooses the next step after PROXY header and INFO. */
 static void choose(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
-    if (rb_link_context_of(conn) == NULL) {
+    struct rb_codec *link = conn->link;
+    if (rb_codec_context_of(conn) == NULL) {
         link->state = RB_LINK_OPEN;
-        rb_link_open_link(conn, false);
+        rb_codec_open_link(conn, false);
     } else if (link->tls_first || !tls_optional(conn)) {
-        rb_link_begin_handshake(conn);
+        rb_codec_begin_handshake(conn);
     } else {
         link->state = RB_LINK_SNIFF;
-        rb_link_arm(conn, rb_link_tls_timeout(conn));
+        rb_codec_arm(conn, rb_codec_tls_timeout(conn));
     }
 }
 
 static void after_info(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     if (conn->core->options.proxy_protocol && conn->type == RB_TYPE_STANDARD && !link->proxy_done) {
         link->state = RB_LINK_PROXY;
-        rb_link_arm(conn, PROXY_TIMEOUT_NS);
+        rb_codec_arm(conn, PROXY_TIMEOUT_NS);
     } else {
         choose(conn);
     }
@@ -201,8 +201,8 @@ static void after_info(struct rb_conn *conn)
 
 static void step_proxy(struct rb_conn *conn, bool timed_out)
 {
-    struct rb_link *link = conn->link;
-    struct rb_slice in = rb_link_kept(link);
+    struct rb_codec *link = conn->link;
+    struct rb_slice in = rb_codec_kept(link);
     struct rb_addr addr;
     const char *why = "";
     size_t len = 0;
@@ -224,7 +224,7 @@ static void step_proxy(struct rb_conn *conn, bool timed_out)
         return;
     case RB_PROXY_DONE:
         link->skip_bytes = len > in.len ? (uint32_t)(len - in.len) : 0;
-        rb_link_drop_front(conn, len > in.len ? in.len : len);
+        rb_codec_drop_front(conn, len > in.len ? in.len : len);
         if (has_addr) {
             conn->peer = addr;
             conn->proxied = true;
@@ -243,24 +243,24 @@ static void step_proxy(struct rb_conn *conn, bool timed_out)
 
 static void step_sniff(struct rb_conn *conn, bool timed_out)
 {
-    struct rb_slice in = rb_link_kept(conn->link);
+    struct rb_slice in = rb_codec_kept(conn->link);
     if (in.len == 0 && !timed_out) {
         return;
     }
     if (in.len > 0 && in.ptr[0] == 0x16) {
-        rb_link_begin_handshake(conn);
+        rb_codec_begin_handshake(conn);
     } else {
-        rb_link_open_link(conn, false);
+        rb_codec_open_link(conn, false);
     }
 }
 
 /* Skips the rest of a PROXY header: extensions that the server does not use. */
 static void skip(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     size_t len =
-        rb_link_kept(link).len < link->skip_bytes ? rb_link_kept(link).len : link->skip_bytes;
-    rb_link_drop_front(conn, len);
+        rb_codec_kept(link).len < link->skip_bytes ? rb_codec_kept(link).len : link->skip_bytes;
+    rb_codec_drop_front(conn, len);
     link->skip_bytes -= (uint32_t)len;
     if (link->skip_bytes == 0) {
         link->proxy_done = true;
@@ -271,11 +271,11 @@ static void skip(struct rb_conn *conn)
 /* Takes all steps that the bytes in `in` allow. */
 static void advance(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     if (!rb_conn_open(conn)) {
         return;
     }
-    if (link->state == RB_LINK_FIRST && rb_link_kept(link).len > 0) {
+    if (link->state == RB_LINK_FIRST && rb_codec_kept(link).len > 0) {
         after_info(conn);
     }
     if (link->state == RB_LINK_PROXY) {
@@ -288,10 +288,10 @@ static void advance(struct rb_conn *conn)
         step_sniff(conn, false);
     }
     if (link->state == RB_LINK_HANDSHAKE && rb_conn_open(conn)) {
-        rb_link_step_handshake(conn);
+        rb_codec_step_handshake(conn);
     }
     if (link->state == RB_LINK_UPGRADE && rb_conn_open(conn) && !link->secure) {
-        rb_link_step_upgrade(conn);
+        rb_codec_step_upgrade(conn);
     }
 }
 
@@ -302,8 +302,8 @@ static void ws_control(struct rb_conn *conn, uint8_t opcode, uint16_t code, stru
     uint8_t frame[RB_WS_HEADER_MAX + 125];
     size_t len = rb_ws_control(frame, opcode, code, body);
     /* Earlier output must be sent first. */
-    rb_link_encode_all(conn);
-    if (!rb_link_put_plain(conn, rb_slice_of(frame, len))) {
+    rb_codec_encode_all(conn);
+    if (!rb_codec_put_plain(conn, rb_slice_of(frame, len))) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     }
     rb_conn_written(conn);
@@ -311,7 +311,7 @@ static void ws_control(struct rb_conn *conn, uint8_t opcode, uint16_t code, stru
 
 static void take_frames(struct rb_conn *conn, uint8_t *in, size_t len)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     struct rb_slice data;
     uint16_t code;
     while (rb_conn_open(conn)) {
@@ -347,16 +347,16 @@ static void take_frames(struct rb_conn *conn, uint8_t *in, size_t len)
 
 static void take_plain(struct rb_conn *conn, uint8_t *bytes, size_t len)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     if (link->state == RB_LINK_UPGRADE) {
-        rb_link_keep_input(conn, rb_slice_of(bytes, len));
+        rb_codec_keep_input(conn, rb_slice_of(bytes, len));
         if (rb_conn_open(conn)) {
-            rb_link_step_upgrade(conn);
+            rb_codec_step_upgrade(conn);
         }
     } else if (link->ws) {
         take_frames(conn, bytes, len);
     } else if (link->s2 != NULL) {
-        rb_link_unpack(conn, rb_slice_of(bytes, len));
+        rb_codec_unpack(conn, rb_slice_of(bytes, len));
     } else {
         rb_conn_receive(conn, rb_slice_of(bytes, len));
     }
@@ -364,13 +364,13 @@ static void take_plain(struct rb_conn *conn, uint8_t *bytes, size_t len)
 
 static void take_ciphertext(struct rb_conn *conn, struct rb_slice in)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     struct rb_core *core = conn->core;
     while (rb_conn_open(conn)) {
         size_t len = 0;
         uint64_t before = link->wire_bytes;
         enum rb_tls_result result =
-            rb_tls_read(link->tls, &in, core->scratch, RB_CORE_SCRATCH, &len, rb_link_sink, conn);
+            rb_tls_read(link->tls, &in, core->scratch, RB_CORE_SCRATCH, &len, rb_codec_sink, conn);
         if (link->wire_bytes != before) {
             rb_conn_written(conn);
         }
@@ -393,9 +393,9 @@ static void take_ciphertext(struct rb_conn *conn, struct rb_slice in)
     }
 }
 
-void rb_link_receive(struct rb_conn *conn, struct rb_slice bytes)
+void rb_codec_receive(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     if (!rb_conn_open(conn)) {
         return;
     }
@@ -407,35 +407,35 @@ void rb_link_receive(struct rb_conn *conn, struct rb_slice bytes)
         /* the transport lends its buffer to this call only, which may unmask it in place */
         take_frames(conn, (uint8_t *)(uintptr_t)bytes.ptr, bytes.len);
     } else if (link->state == RB_LINK_OPEN && link->s2 != NULL) {
-        rb_link_unpack(conn, bytes);
+        rb_codec_unpack(conn, bytes);
     } else if (link->state == RB_LINK_OPEN) {
         rb_conn_receive(conn, bytes);
     } else {
-        rb_link_keep_input(conn, bytes);
+        rb_codec_keep_input(conn, bytes);
         advance(conn);
     }
 }
 
-bool rb_link_begin(struct rb_conn *conn)
+bool rb_codec_begin(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
-    bool tls = rb_link_context_of(conn) != NULL;
+    bool tls = rb_codec_context_of(conn) != NULL;
     bool proxy = core->options.proxy_protocol && conn->type == RB_TYPE_STANDARD;
-    if (!tls && !proxy && !rb_link_websocket(conn)) {
+    if (!tls && !proxy && !rb_codec_websocket(conn)) {
         conn->kind->open(conn, true);
         return true;
     }
-    struct rb_link *link = rb_alloc(core->budget, sizeof(*link));
+    struct rb_codec *link = rb_alloc(core->budget, sizeof(*link));
     if (link == NULL) {
         return false;
     }
     conn->link = link;
-    if (rb_link_websocket(conn)) {
+    if (rb_codec_websocket(conn)) {
         if (tls) {
-            rb_link_begin_handshake(conn);
+            rb_codec_begin_handshake(conn);
         } else {
             link->state = RB_LINK_UPGRADE;
-            rb_link_arm(conn, core->options.ws_handshake_timeout_ns);
+            rb_codec_arm(conn, core->options.ws_handshake_timeout_ns);
         }
         return true;
     }
@@ -446,20 +446,20 @@ bool rb_link_begin(struct rb_conn *conn)
     }
     if (link->tls_first && fallback_ns > 0) {
         link->state = RB_LINK_FIRST;
-        rb_link_arm(conn, fallback_ns);
+        rb_codec_arm(conn, fallback_ns);
         return true;
     }
     if (!link->tls_first) {
         conn->kind->greet(conn);
-        rb_link_encode_all(conn);
+        rb_codec_encode_all(conn);
     }
     after_info(conn);
     return true;
 }
 
-bool rb_link_timer(struct rb_conn *conn)
+bool rb_codec_timer(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     if (link == NULL || link->state == RB_LINK_OPEN) {
         return false;
     }
@@ -467,7 +467,7 @@ bool rb_link_timer(struct rb_conn *conn)
     case RB_LINK_FIRST: /* the client began no handshake: continue as without the option */
         link->tls_first = false;
         conn->kind->greet(conn);
-        rb_link_encode_all(conn);
+        rb_codec_encode_all(conn);
         after_info(conn);
         break;
     case RB_LINK_PROXY:
@@ -495,14 +495,14 @@ bool rb_link_timer(struct rb_conn *conn)
 
 /* End, and queries of the monitor */
 
-bool rb_link_busy(const struct rb_link *link)
+bool rb_codec_busy(const struct rb_codec *link)
 {
     return link != NULL && link->step != NULL;
 }
 
-void rb_link_free(struct rb_conn *conn)
+void rb_codec_free(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     if (link == NULL) {
         return;
     }
@@ -513,9 +513,9 @@ void rb_link_free(struct rb_conn *conn)
     }
     if (link->in != NULL) {
         rb_buf_release(link->in);
-        rb_link_set_kept(conn, NULL);
+        rb_codec_set_kept(conn, NULL);
     }
-    rb_link_free_s2(conn);
+    rb_codec_free_s2(conn);
     rb_tls_destroy(link->tls);
     rb_tls_peer_free(link->peer);
     struct rb_slice *cookies[] = { &link->cookies.jwt, &link->cookies.user, &link->cookies.pass,
@@ -527,32 +527,32 @@ void rb_link_free(struct rb_conn *conn)
     conn->link = NULL;
 }
 
-const char *rb_link_tls_version(const struct rb_link *link)
+const char *rb_codec_tls_version(const struct rb_codec *link)
 {
-    return rb_link_is_tls(link) ? rb_tls_version(link->tls) : NULL;
+    return rb_codec_is_tls(link) ? rb_tls_version(link->tls) : NULL;
 }
 
-const char *rb_link_tls_cipher(const struct rb_link *link)
+const char *rb_codec_tls_cipher(const struct rb_codec *link)
 {
-    return rb_link_is_tls(link) ? rb_tls_cipher(link->tls) : NULL;
+    return rb_codec_is_tls(link) ? rb_tls_cipher(link->tls) : NULL;
 }
 
-bool rb_link_tls_first(const struct rb_link *link)
+bool rb_codec_tls_first(const struct rb_codec *link)
 {
     return link != NULL && link->secure && link->tls_first;
 }
 
-bool rb_link_is_tls(const struct rb_link *link)
+bool rb_codec_is_tls(const struct rb_codec *link)
 {
     return link != NULL && link->secure;
 }
 
-const struct rb_tls_peer *rb_link_peer(const struct rb_link *link)
+const struct rb_tls_peer *rb_codec_peer(const struct rb_codec *link)
 {
     return link == NULL ? NULL : link->peer;
 }
 
-const struct rb_link_cookies *rb_link_cookies(const struct rb_link *link)
+const struct rb_codec_cookies *rb_codec_cookies(const struct rb_codec *link)
 {
     return &link->cookies;
 }

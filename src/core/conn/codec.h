@@ -14,7 +14,7 @@
 #include "core/conn/conn.h"
 #include "proto/s2.h"
 
-struct rb_link;
+struct rb_codec;
 struct rb_tls_context;
 struct rb_tls_peer;
 
@@ -23,53 +23,53 @@ struct rb_tls_peer;
  * refused. Sends the INFO in clear, if any, and arms the timer of the first step. Does nothing for
  * a plain connection.
  */
-bool rb_link_begin(struct rb_conn *conn);
+bool rb_codec_begin(struct rb_conn *conn);
 /**
  * Gives a connection between servers TLS from the first byte on, with `context`; `host` is the
  * dialled host, NULL: the connection was accepted. kind->open() follows. False: memory was refused.
  */
-bool rb_link_secure(struct rb_conn *conn, struct rb_tls_context *context, const char *host,
-                    uint64_t timeout_ns);
+bool rb_codec_secure(struct rb_conn *conn, struct rb_tls_context *context, const char *host,
+                     uint64_t timeout_ns);
 /**
  * Compresses output from here on, and expects compressed input (codec_s2.c). The caller passes input
- * that the parser already holds beyond this point to rb_link_unpack. False: memory was refused.
+ * that the parser already holds beyond this point to rb_codec_unpack. False: memory was refused.
  */
-bool rb_link_compress(struct rb_conn *conn, enum rb_s2_level level);
-void rb_link_set_level(struct rb_conn *conn, enum rb_s2_level level);
-bool rb_link_is_compressed(const struct rb_link *link);
+bool rb_codec_compress(struct rb_conn *conn, enum rb_s2_level level);
+void rb_codec_set_level(struct rb_conn *conn, enum rb_s2_level level);
+bool rb_codec_is_compressed(const struct rb_codec *link);
 /** Decompresses input for rb_conn_receive. */
-void rb_link_unpack(struct rb_conn *conn, struct rb_slice bytes);
+void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes);
 /** Decodes bytes of the transport. */
-void rb_link_receive(struct rb_conn *conn, struct rb_slice bytes);
+void rb_codec_receive(struct rb_conn *conn, struct rb_slice bytes);
 /** Handles the connection's timer; false: the timer was not the link's. */
-bool rb_link_timer(struct rb_conn *conn);
+bool rb_codec_timer(struct rb_conn *conn);
 /** Encodes the connection's output until enough is ready to be sent. */
-void rb_link_encode(struct rb_conn *conn);
+void rb_codec_encode(struct rb_conn *conn);
 /**
  * Encodes all remaining output, a close frame and close_notify; once, when the connection ends in
  * order.
  */
-void rb_link_finish(struct rb_conn *conn);
+void rb_codec_finish(struct rb_conn *conn);
 /** Returns the first wire segment, and the bytes in all of them. */
-struct rb_seg *rb_link_wire(struct rb_link *link);
-uint64_t rb_link_wire_bytes(const struct rb_link *link);
+struct rb_seg *rb_codec_wire(struct rb_codec *link);
+uint64_t rb_codec_wire_bytes(const struct rb_codec *link);
 /** Takes `bytes` off the front of the wire segments. */
-void rb_link_sent(struct rb_conn *conn, uint64_t bytes);
+void rb_codec_sent(struct rb_conn *conn, uint64_t bytes);
 /** Gives every wire segment back. */
-void rb_link_drop_output(struct rb_conn *conn);
+void rb_codec_drop_output(struct rb_conn *conn);
 /** A job of a helper thread is under way: the connection must not be freed. */
-bool rb_link_busy(const struct rb_link *link);
-void rb_link_free(struct rb_conn *conn);
+bool rb_codec_busy(const struct rb_codec *link);
+void rb_codec_free(struct rb_conn *conn);
 
 /** NULL: no TLS (yet). */
-const char *rb_link_tls_version(const struct rb_link *link);
-const char *rb_link_tls_cipher(const struct rb_link *link);
-bool rb_link_tls_first(const struct rb_link *link);
-bool rb_link_is_tls(const struct rb_link *link);
+const char *rb_codec_tls_version(const struct rb_codec *link);
+const char *rb_codec_tls_cipher(const struct rb_codec *link);
+bool rb_codec_tls_first(const struct rb_codec *link);
+bool rb_codec_is_tls(const struct rb_codec *link);
 /** The peer's certificates; NULL: none. Lives as long as the link. */
-const struct rb_tls_peer *rb_link_peer(const struct rb_link *link);
+const struct rb_tls_peer *rb_codec_peer(const struct rb_codec *link);
 /** Credentials from cookies; empty: none. */
-struct rb_link_cookies {
+struct rb_codec_cookies {
     struct rb_slice jwt, user, pass, token;
 };
-const struct rb_link_cookies *rb_link_cookies(const struct rb_link *link);
+const struct rb_codec_cookies *rb_codec_cookies(const struct rb_codec *link);

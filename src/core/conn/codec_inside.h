@@ -5,7 +5,7 @@
 #include "proto/ws.h"
 #include "tls/tls.h"
 
-enum rb_link_state {
+enum rb_codec_state {
     RB_LINK_FIRST, /* handshake_first with a fallback: nothing was sent or received */
     RB_LINK_PROXY,
     RB_LINK_SKIP, /* the rest of a PROXY header is thrown away */
@@ -30,14 +30,14 @@ struct rb_handshake {
     uint8_t in[];
 };
 
-struct rb_link_s2 {
+struct rb_codec_s2 {
     struct rb_s2_reader reader;
     enum rb_s2_level level;
     bool begun; /* the stream's head was written */
 };
 
-struct rb_link {
-    enum rb_link_state state;
+struct rb_codec {
+    enum rb_codec_state state;
     bool tls_first, secure, proxy_done, ws, deflate, browser, safari;
     bool finished; /* the close frame went out */
     struct rb_tls *tls;
@@ -51,35 +51,35 @@ struct rb_link {
     bool paused;           /* the transport does not receive until the handshake's step is back */
     struct rb_seg *wire_head, *wire_tail;
     uint64_t wire_bytes;
-    struct rb_link_cookies cookies;
-    struct rb_link_s2 *s2; /* NULL: not compressed */
+    struct rb_codec_cookies cookies;
+    struct rb_codec_s2 *s2; /* NULL: not compressed */
     struct rb_ws_reader reader;
 };
 
 /** Appends bytes as they are to be sent. False: memory refused. */
-bool rb_link_put_wire(struct rb_conn *conn, struct rb_slice bytes);
+bool rb_codec_put_wire(struct rb_conn *conn, struct rb_slice bytes);
 /** Appends bytes that TLS still has to encrypt, if there is TLS. */
-bool rb_link_put_plain(struct rb_conn *conn, struct rb_slice bytes);
+bool rb_codec_put_plain(struct rb_conn *conn, struct rb_slice bytes);
 /** An rb_tls_sink onto the wire of `ctx`, a struct rb_conn. */
-bool rb_link_sink(void *ctx, const uint8_t *bytes, size_t len);
-void rb_link_free_s2(struct rb_conn *conn);
+bool rb_codec_sink(void *ctx, const uint8_t *bytes, size_t len);
+void rb_codec_free_s2(struct rb_conn *conn);
 /** Encodes all output, whatever waits already. */
-void rb_link_encode_all(struct rb_conn *conn);
+void rb_codec_encode_all(struct rb_conn *conn);
 
 /* Steps of codec.c, codec_tls.c and codec_ws.c */
 
-void rb_link_arm(struct rb_conn *conn, uint64_t after_ns);
-bool rb_link_websocket(const struct rb_conn *conn);
-struct rb_tls_context *rb_link_context_of(const struct rb_conn *conn);
-uint64_t rb_link_tls_timeout(const struct rb_conn *conn);
-void rb_link_set_kept(struct rb_conn *conn, struct rb_buf *buf);
-void rb_link_keep_input(struct rb_conn *conn, struct rb_slice bytes);
-struct rb_slice rb_link_kept(const struct rb_link *link);
-void rb_link_drop_front(struct rb_conn *conn, size_t bytes);
+void rb_codec_arm(struct rb_conn *conn, uint64_t after_ns);
+bool rb_codec_websocket(const struct rb_conn *conn);
+struct rb_tls_context *rb_codec_context_of(const struct rb_conn *conn);
+uint64_t rb_codec_tls_timeout(const struct rb_conn *conn);
+void rb_codec_set_kept(struct rb_conn *conn, struct rb_buf *buf);
+void rb_codec_keep_input(struct rb_conn *conn, struct rb_slice bytes);
+struct rb_slice rb_codec_kept(const struct rb_codec *link);
+void rb_codec_drop_front(struct rb_conn *conn, size_t bytes);
 /** Passes bytes that came in one piece with the end of a step to the next layer. */
-void rb_link_receive_kept(struct rb_conn *conn);
-void rb_link_open_link(struct rb_conn *conn, bool send_info);
-bool rb_link_need_scratch(struct rb_core *core);
-void rb_link_begin_handshake(struct rb_conn *conn);
-void rb_link_step_handshake(struct rb_conn *conn);
-void rb_link_step_upgrade(struct rb_conn *conn);
+void rb_codec_receive_kept(struct rb_conn *conn);
+void rb_codec_open_link(struct rb_conn *conn, bool send_info);
+bool rb_codec_need_scratch(struct rb_core *core);
+void rb_codec_begin_handshake(struct rb_conn *conn);
+void rb_codec_step_handshake(struct rb_conn *conn);
+void rb_codec_step_upgrade(struct rb_conn *conn);

@@ -19,7 +19,7 @@
 
 static struct rb_seg *append_seg(struct rb_conn *conn, struct rb_buf *buf, bool own)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     struct rb_seg *seg = rb_pool_acquire(&conn->core->seg_pool);
     if (seg == NULL) {
         return NULL;
@@ -34,9 +34,9 @@ static struct rb_seg *append_seg(struct rb_conn *conn, struct rb_buf *buf, bool 
     return seg;
 }
 
-bool rb_link_put_wire(struct rb_conn *conn, struct rb_slice bytes)
+bool rb_codec_put_wire(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     while (bytes.len > 0) {
         struct rb_seg *tail = link->wire_tail;
         if (tail == NULL || !tail->own || tail->buf->len == tail->buf->cap) {
@@ -61,33 +61,33 @@ bool rb_link_put_wire(struct rb_conn *conn, struct rb_slice bytes)
     return true;
 }
 
-bool rb_link_sink(void *ctx, const uint8_t *bytes, size_t len)
+bool rb_codec_sink(void *ctx, const uint8_t *bytes, size_t len)
 {
-    return rb_link_put_wire(ctx, rb_slice_of(bytes, len));
+    return rb_codec_put_wire(ctx, rb_slice_of(bytes, len));
 }
 
-bool rb_link_put_plain(struct rb_conn *conn, struct rb_slice bytes)
+bool rb_codec_put_plain(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     if (!link->secure) {
-        return rb_link_put_wire(conn, bytes);
+        return rb_codec_put_wire(conn, bytes);
     }
-    return rb_tls_write(link->tls, bytes, rb_link_sink, conn) == RB_TLS_DONE;
+    return rb_tls_write(link->tls, bytes, rb_codec_sink, conn) == RB_TLS_DONE;
 }
 
-struct rb_seg *rb_link_wire(struct rb_link *link)
+struct rb_seg *rb_codec_wire(struct rb_codec *link)
 {
     return link->wire_head;
 }
 
-uint64_t rb_link_wire_bytes(const struct rb_link *link)
+uint64_t rb_codec_wire_bytes(const struct rb_codec *link)
 {
     return link->wire_bytes;
 }
 
 static void release_head(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     struct rb_seg *seg = link->wire_head;
     link->wire_head = seg->next;
     if (link->wire_head == NULL) {
@@ -97,9 +97,9 @@ static void release_head(struct rb_conn *conn)
     rb_pool_release(&conn->core->seg_pool, seg);
 }
 
-void rb_link_sent(struct rb_conn *conn, uint64_t bytes)
+void rb_codec_sent(struct rb_conn *conn, uint64_t bytes)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     link->wire_bytes -= bytes;
     while (bytes > 0) {
         struct rb_seg *seg = link->wire_head;
@@ -112,11 +112,11 @@ void rb_link_sent(struct rb_conn *conn, uint64_t bytes)
         release_head(conn);
     }
     if (link->wire_bytes == 0) {
-        rb_link_drop_output(conn);
+        rb_codec_drop_output(conn);
     }
 }
 
-void rb_link_drop_output(struct rb_conn *conn)
+void rb_codec_drop_output(struct rb_conn *conn)
 {
     while (conn->link->wire_head != NULL) {
         release_head(conn);
@@ -146,7 +146,7 @@ static void take_head(struct rb_conn *conn, uint32_t bytes)
 /* Moves the first `bytes` of output to the wire without a copy. */
 static void move_output(struct rb_conn *conn, uint64_t bytes)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     while (bytes > 0) {
         struct rb_seg *seg = conn->seg_head;
         if (seg->len > bytes) { /* cut: the rest stays, the front is referred to */
@@ -183,13 +183,13 @@ static void move_output(struct rb_conn *conn, uint64_t bytes)
 /* Encrypts output without WebSocket: large segments in place, small ones joined. */
 static bool encrypt_output(struct rb_conn *conn, uint64_t bytes)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     while (bytes > 0) {
         struct rb_seg *seg = conn->seg_head;
         uint32_t len = seg->len < bytes ? seg->len : (uint32_t)bytes;
         if (len >= RECORD_BYTES || (len == bytes && len == seg->len)) {
             struct rb_slice piece = rb_slice_of(seg->buf->data + seg->offset, len);
-            if (rb_tls_write(link->tls, piece, rb_link_sink, conn) != RB_TLS_DONE) {
+            if (rb_tls_write(link->tls, piece, rb_codec_sink, conn) != RB_TLS_DONE) {
                 return false;
             }
             take_head(conn, len);
@@ -207,7 +207,7 @@ static bool encrypt_output(struct rb_conn *conn, uint64_t bytes)
             take_head(conn, len);
         }
         struct rb_slice piece = rb_slice_of(conn->core->join, joined);
-        if (rb_tls_write(link->tls, piece, rb_link_sink, conn) != RB_TLS_DONE) {
+        if (rb_tls_write(link->tls, piece, rb_codec_sink, conn) != RB_TLS_DONE) {
             return false;
         }
     }
@@ -221,7 +221,7 @@ static bool put_frame_head(struct rb_conn *conn, bool first, bool fin, bool comp
 {
     uint8_t head[RB_WS_HEADER_MAX];
     size_t len = rb_ws_header(head, 2, first, fin, compressed, bytes, NULL);
-    return rb_link_put_plain(conn, rb_slice_of(head, len));
+    return rb_codec_put_plain(conn, rb_slice_of(head, len));
 }
 
 /* Sends the first `bytes` of output as one deflated message. */
@@ -250,7 +250,7 @@ static bool compress_output(struct rb_conn *conn, uint64_t bytes)
     for (uint32_t at = 0; put && at < packed->len;) {
         uint32_t len = packed->len - at < frame_max ? packed->len - at : frame_max;
         put = put_frame_head(conn, at == 0, at + len == packed->len, at == 0, len) &&
-              rb_link_put_plain(conn, rb_slice_of(packed->data + at, len));
+              rb_codec_put_plain(conn, rb_slice_of(packed->data + at, len));
         at += len;
     }
     rb_buf_release(packed);
@@ -264,7 +264,7 @@ static bool compress_output(struct rb_conn *conn, uint64_t bytes)
 
 static bool frame_output(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     uint64_t bytes = conn->pending_bytes < FRAME_MAX ? conn->pending_bytes : FRAME_MAX;
     if (link->deflate && bytes > RB_WS_COMPRESS_MIN) {
         return compress_output(conn, bytes);
@@ -290,7 +290,7 @@ static bool frame_output(struct rb_conn *conn)
 /* Compresses one chunk of the first bytes of output. */
 static bool pack_output(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     struct rb_slice slices[SLICES_MAX];
     uint32_t count = 0;
     size_t bytes = 0;
@@ -315,7 +315,7 @@ static bool pack_output(struct rb_conn *conn)
     size_t head = rb_writer_len(&out);
     size_t len =
         head + rb_s2_pack(conn->core->packer, link->s2->level, slices, count, buf->data + head);
-    bool put = rb_link_put_plain(conn, rb_slice_of(buf->data, len));
+    bool put = rb_codec_put_plain(conn, rb_slice_of(buf->data, len));
     rb_buf_release(buf);
     while (bytes > 0) {
         uint32_t part = conn->seg_head->len < bytes ? conn->seg_head->len : (uint32_t)bytes;
@@ -327,7 +327,7 @@ static bool pack_output(struct rb_conn *conn)
 
 static void encode(struct rb_conn *conn, uint64_t enough)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     bool done = true;
     while (done && conn->pending_bytes > 0 && link->wire_bytes < enough) {
         uint64_t bytes = conn->pending_bytes < FRAME_MAX ? conn->pending_bytes : FRAME_MAX;
@@ -351,16 +351,16 @@ static void encode(struct rb_conn *conn, uint64_t enough)
     }
 }
 
-void rb_link_encode(struct rb_conn *conn)
+void rb_codec_encode(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     if (link->state == RB_LINK_HANDSHAKE || link->state == RB_LINK_UPGRADE) {
         return; /* no protocol output before the link is open */
     }
     encode(conn, WIRE_ENOUGH);
 }
 
-void rb_link_encode_all(struct rb_conn *conn)
+void rb_codec_encode_all(struct rb_conn *conn)
 {
     encode(conn, UINT64_MAX);
 }
@@ -398,24 +398,24 @@ static uint16_t close_code(enum rb_close_reason reason)
     }
 }
 
-void rb_link_finish(struct rb_conn *conn)
+void rb_codec_finish(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     if (link == NULL || link->step != NULL || conn->drop_output || conn->failed) {
         return;
     }
     if (link->state == RB_LINK_OPEN) {
-        rb_link_encode_all(conn);
+        rb_codec_encode_all(conn);
     }
     if (link->ws && !link->finished) {
         uint8_t frame[RB_WS_HEADER_MAX + 125];
         enum rb_close_reason reason = (enum rb_close_reason)conn->end_reason;
         size_t len = rb_ws_control(frame, 8, close_code(reason),
                                    rb_slice_text(rb_close_reason_text(reason)));
-        (void)rb_link_put_plain(conn, rb_slice_of(frame, len));
+        (void)rb_codec_put_plain(conn, rb_slice_of(frame, len));
     }
     link->finished = true;
     if (link->secure) {
-        rb_tls_shutdown(link->tls, rb_link_sink, conn);
+        rb_tls_shutdown(link->tls, rb_codec_sink, conn);
     }
 }

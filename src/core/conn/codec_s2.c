@@ -12,7 +12,7 @@
 /* Gives a plain connection a link. For the link, the output so far is on the wire already. */
 static bool add_link(struct rb_conn *conn)
 {
-    struct rb_link *link = rb_alloc(conn->core->budget, sizeof(*link));
+    struct rb_codec *link = rb_alloc(conn->core->budget, sizeof(*link));
     if (link == NULL) {
         return false;
     }
@@ -26,7 +26,7 @@ static bool add_link(struct rb_conn *conn)
     return true;
 }
 
-bool rb_link_compress(struct rb_conn *conn, enum rb_s2_level level)
+bool rb_codec_compress(struct rb_conn *conn, enum rb_s2_level level)
 {
     struct rb_core *core = conn->core;
     if (core->packer == NULL && rb_s2_packer_create(core->budget, &core->packer) != RB_OK) {
@@ -37,9 +37,9 @@ bool rb_link_compress(struct rb_conn *conn, enum rb_s2_level level)
             return false;
         }
     } else {
-        rb_link_encode_all(conn);
+        rb_codec_encode_all(conn);
     }
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     rb_assert(link->s2 == NULL && link->state == RB_LINK_OPEN);
     link->s2 = rb_alloc(core->budget, sizeof(*link->s2));
     if (link->s2 == NULL) {
@@ -50,17 +50,17 @@ bool rb_link_compress(struct rb_conn *conn, enum rb_s2_level level)
     return true;
 }
 
-void rb_link_set_level(struct rb_conn *conn, enum rb_s2_level level)
+void rb_codec_set_level(struct rb_conn *conn, enum rb_s2_level level)
 {
     conn->link->s2->level = level;
 }
 
-bool rb_link_is_compressed(const struct rb_link *link)
+bool rb_codec_is_compressed(const struct rb_codec *link)
 {
     return link != NULL && link->s2 != NULL;
 }
 
-void rb_link_unpack(struct rb_conn *conn, struct rb_slice bytes)
+void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes)
 {
     struct rb_s2_reader *reader = &conn->link->s2->reader;
     while (bytes.len > 0 && rb_conn_open(conn)) {
@@ -82,9 +82,9 @@ void rb_link_unpack(struct rb_conn *conn, struct rb_slice bytes)
     }
 }
 
-void rb_link_free_s2(struct rb_conn *conn)
+void rb_codec_free_s2(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     if (link->s2 != NULL) {
         rb_s2_reader_deinit(&link->s2->reader);
         rb_free(conn->core->budget, link->s2, sizeof(*link->s2));

@@ -28,22 +28,22 @@ static bool rate_allows(struct rb_core *core)
     return true;
 }
 
-void rb_link_begin_handshake(struct rb_conn *conn)
+void rb_codec_begin_handshake(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     if (!rate_allows(conn->core)) {
         rb_conn_send_err(conn, "Connection throttling is active. Please try again later.");
         rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, false);
         return;
     }
-    if (!rb_link_need_scratch(conn->core) ||
-        rb_tls_create(rb_link_context_of(conn), &link->tls) != RB_OK) {
+    if (!rb_codec_need_scratch(conn->core) ||
+        rb_tls_create(rb_codec_context_of(conn), &link->tls) != RB_OK) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;
     }
     link->state = RB_LINK_HANDSHAKE;
     rb_conn_log(conn, RB_LOG_DBG, "Starting TLS client connection handshake");
-    rb_link_arm(conn, rb_link_tls_timeout(conn));
+    rb_codec_arm(conn, rb_codec_tls_timeout(conn));
 }
 
 static bool collect(void *ctx, const uint8_t *bytes, size_t len)
@@ -83,10 +83,10 @@ static void free_step(struct rb_handshake *step)
     free(step);
 }
 
-void rb_link_step_handshake(struct rb_conn *conn)
+void rb_codec_step_handshake(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
-    struct rb_slice in = rb_link_kept(link);
+    struct rb_codec *link = conn->link;
+    struct rb_slice in = rb_codec_kept(link);
     if (link->step != NULL || (in.len == 0 && !link->dials)) {
         return;
     }
@@ -105,7 +105,7 @@ void rb_link_step_handshake(struct rb_conn *conn)
     if (in.len > 0) {
         memcpy(step->in, in.ptr, in.len);
     }
-    rb_link_drop_front(conn, in.len);
+    rb_codec_drop_front(conn, in.len);
     link->step = step;
     if (!rb_work_submit(conn->core->work, &step->job)) {
         link->step = NULL;
@@ -134,19 +134,19 @@ static void fail_handshake(struct rb_conn *conn)
 
 static void finish_handshake(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     rb_conn_log(conn, RB_LOG_DBG, "TLS handshake complete");
     rb_conn_log(conn, RB_LOG_DBG, "TLS version %s, cipher suite %s", rb_tls_version(link->tls),
                 rb_tls_cipher(link->tls));
     link->secure = true;
-    if (rb_link_websocket(conn)) {
+    if (rb_codec_websocket(conn)) {
         link->state = RB_LINK_UPGRADE;
-        rb_link_arm(conn, conn->core->options.ws_handshake_timeout_ns);
-        rb_link_receive_kept(conn);
+        rb_codec_arm(conn, conn->core->options.ws_handshake_timeout_ns);
+        rb_codec_receive_kept(conn);
     } else if (conn->type == RB_TYPE_ROUTE) {
-        rb_link_open_link(conn, true);
+        rb_codec_open_link(conn, true);
     } else {
-        rb_link_open_link(conn, link->tls_first);
+        rb_codec_open_link(conn, link->tls_first);
     }
 }
 
@@ -155,7 +155,7 @@ static void finish_step(struct rb_job *job)
 {
     struct rb_handshake *step = RB_CONTAINER(job, struct rb_handshake, job);
     struct rb_conn *conn = step->conn;
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     link->step = NULL;
     link->peer = step->peer;
     if (link->paused) {
@@ -163,16 +163,16 @@ static void finish_step(struct rb_job *job)
         rb_transport_credit(conn->core->transport, conn->id, conn->credit);
     }
     if (rb_conn_open(conn)) {
-        if (step->out_len > 0 && !rb_link_put_wire(conn, rb_slice_of(step->out, step->out_len))) {
+        if (step->out_len > 0 && !rb_codec_put_wire(conn, rb_slice_of(step->out, step->out_len))) {
             rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         }
         if (step->in_used < step->in_len) { /* bytes after the handshake come first again */
             struct rb_buf *later = link->in;
-            rb_link_set_kept(conn, NULL);
-            rb_link_keep_input(conn,
-                               rb_slice_of(step->in + step->in_used, step->in_len - step->in_used));
+            rb_codec_set_kept(conn, NULL);
+            rb_codec_keep_input(
+                conn, rb_slice_of(step->in + step->in_used, step->in_len - step->in_used));
             if (later != NULL) {
-                rb_link_keep_input(conn, rb_slice_of(later->data, later->len));
+                rb_codec_keep_input(conn, rb_slice_of(later->data, later->len));
                 rb_buf_release(later);
             }
         }
@@ -181,7 +181,7 @@ static void finish_step(struct rb_job *job)
         } else if (step->result == RB_TLS_DONE) {
             finish_handshake(conn);
         } else if (step->result == RB_TLS_MORE) {
-            rb_link_step_handshake(conn);
+            rb_codec_step_handshake(conn);
         } else {
             fail_handshake(conn);
         }
@@ -195,26 +195,26 @@ static void finish_step(struct rb_job *job)
     free_step(step);
 }
 
-bool rb_link_secure(struct rb_conn *conn, struct rb_tls_context *context, const char *host,
-                    uint64_t timeout_ns)
+bool rb_codec_secure(struct rb_conn *conn, struct rb_tls_context *context, const char *host,
+                     uint64_t timeout_ns)
 {
     struct rb_core *core = conn->core;
-    struct rb_link *link = rb_alloc(core->budget, sizeof(*link));
+    struct rb_codec *link = rb_alloc(core->budget, sizeof(*link));
     if (link == NULL) {
         return false;
     }
     conn->link = link;
     link->state = RB_LINK_HANDSHAKE;
     link->dials = host != NULL;
-    if (!rb_link_need_scratch(core) || rb_tls_create(context, &link->tls) != RB_OK ||
+    if (!rb_codec_need_scratch(core) || rb_tls_create(context, &link->tls) != RB_OK ||
         (host != NULL && rb_tls_set_host(link->tls, host) != RB_OK)) {
         return false;
     }
     rb_conn_log(conn, RB_LOG_DBG, "Starting TLS route %s handshake",
                 host != NULL ? "client" : "server");
-    rb_link_arm(conn, timeout_ns);
+    rb_codec_arm(conn, timeout_ns);
     if (host != NULL) {
-        rb_link_step_handshake(conn);
+        rb_codec_step_handshake(conn);
     }
     return true;
 }

@@ -9,7 +9,7 @@
 static void keep_cookies(struct rb_conn *conn, const struct rb_http_request *request)
 {
     const struct rb_core_options *options = &conn->core->options;
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     const struct rb_slice names[] = { options->ws_jwt_cookie, options->ws_user_cookie,
                                       options->ws_pass_cookie, options->ws_token_cookie };
     struct rb_slice *into[] = { &link->cookies.jwt, &link->cookies.user, &link->cookies.pass,
@@ -23,7 +23,7 @@ static void keep_cookies(struct rb_conn *conn, const struct rb_http_request *req
 
 static void take_upgrade(struct rb_conn *conn, const struct rb_ws_accept *accept)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     struct rb_core *core = conn->core;
     uint64_t message_max = 8 * (uint64_t)core->options.max_payload;
     struct rb_ws_read_options options = { .pool = &core->bufs,
@@ -52,9 +52,9 @@ static void take_upgrade(struct rb_conn *conn, const struct rb_ws_accept *accept
 
 /* True if parsing is worthwhile: a long request only when complete, a short one at once, so that
  * input that is no request is refused early. */
-static bool worth_parsing(struct rb_link *link)
+static bool worth_parsing(struct rb_codec *link)
 {
-    struct rb_slice in = rb_link_kept(link);
+    struct rb_slice in = rb_codec_kept(link);
     size_t from = link->looked_bytes > 3 ? link->looked_bytes - 3 : 0;
     link->looked_bytes = (uint32_t)in.len;
     return in.len <= RB_HTTP_HEAD_MAX || in.len >= RB_WS_HEAD_MAX ||
@@ -62,13 +62,13 @@ static bool worth_parsing(struct rb_link *link)
            memmem(in.ptr + from, in.len - from, "\n\n", 2) != NULL;
 }
 
-void rb_link_step_upgrade(struct rb_conn *conn)
+void rb_codec_step_upgrade(struct rb_conn *conn)
 {
-    struct rb_link *link = conn->link;
+    struct rb_codec *link = conn->link;
     const struct rb_core_options *options = &conn->core->options;
     struct rb_http_request request;
     size_t len = 0;
-    struct rb_slice in = rb_link_kept(link);
+    struct rb_slice in = rb_codec_kept(link);
     enum rb_http_result result = in.len == 0 || !worth_parsing(link)
                                      ? RB_HTTP_MORE
                                      : rb_http_parse_upgrade(in, &request, &len);
@@ -79,7 +79,7 @@ void rb_link_step_upgrade(struct rb_conn *conn)
         uint8_t refusal[UPGRADE_RESPONSE];
         size_t refusal_len =
             rb_ws_refuse(result == RB_HTTP_BAD ? 400 : 431, refusal, sizeof(refusal));
-        (void)rb_link_put_plain(conn, rb_slice_of(refusal, refusal_len));
+        (void)rb_codec_put_plain(conn, rb_slice_of(refusal, refusal_len));
         rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
         return;
     }
@@ -97,7 +97,7 @@ void rb_link_step_upgrade(struct rb_conn *conn)
         return;
     }
     size_t out_len = rb_ws_upgrade(&request, &ws, in.len > len, buf->data, cap, &accept);
-    bool put = rb_link_put_plain(conn, rb_slice_of(buf->data, out_len));
+    bool put = rb_codec_put_plain(conn, rb_slice_of(buf->data, out_len));
     rb_buf_release(buf);
     if (!put) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
@@ -111,6 +111,6 @@ void rb_link_step_upgrade(struct rb_conn *conn)
     }
     keep_cookies(conn, &request);
     take_upgrade(conn, &accept);
-    rb_link_drop_front(conn, len);
-    rb_link_open_link(conn, true);
+    rb_codec_drop_front(conn, len);
+    rb_codec_open_link(conn, true);
 }

@@ -65,7 +65,7 @@ void rb_conn_want_end(struct rb_conn *conn, enum rb_close_reason reason, bool dr
 
 bool rb_conn_ends_later(struct rb_conn *conn)
 {
-    conn->done = conn->held_head != NULL || rb_link_busy(conn->link);
+    conn->done = conn->held_head != NULL || rb_codec_busy(conn->link);
     return conn->done;
 }
 
@@ -79,7 +79,7 @@ static void free_conn(struct rb_conn *conn)
     }
     rb_list_remove(&conn->link_all);
     rb_list_remove(&conn->stalled_link);
-    rb_link_free(conn);
+    rb_codec_free(conn);
     conn->kind->release(conn);
 }
 
@@ -100,7 +100,7 @@ static void begin_end(struct rb_conn *conn)
     rb_list_remove(&conn->stalled_link);
     rb_conn_cancel_login(conn);
     conn->kind->end(conn);
-    rb_link_finish(conn);
+    rb_codec_finish(conn);
     if (!conn->failed && !conn->drop_output) {
         if (conn->credit) {
             conn->credit = false;
@@ -140,7 +140,7 @@ static void step_end(struct rb_conn *conn)
         }
         return;
     }
-    if (conn->closed && !rb_link_busy(conn->link)) {
+    if (conn->closed && !rb_codec_busy(conn->link)) {
         free_conn(conn);
     }
 }
@@ -232,7 +232,7 @@ static void fire_main(struct rb_core *core, struct rb_timer *timer)
     if (conn->state == RB_CONN_ENDING) {
         conn->drop_output = true; /* the last output was not taken in time */
         rb_effects_want(&conn->core->effects, &conn->effect, RB_CONN_WANT_END);
-    } else if (!rb_link_timer(conn)) {
+    } else if (!rb_codec_timer(conn)) {
         conn->kind->timer(conn);
     }
 }

@@ -138,7 +138,7 @@ struct rb_conn {
     const struct rb_conn_kind *kind;
     struct rb_account *account; /* "$G" before the verdict; never NULL while in `core->conns` */
     uint64_t cid;
-    struct rb_link *link;   /* PROXY header, TLS, WebSocket; NULL: plain */
+    struct rb_codec *link;  /* PROXY header, TLS, WebSocket; NULL: plain */
     struct rb_perms *perms; /* NULL: everything is permitted */
     uint8_t state, end_reason;
     uint8_t type;          /* RB_TYPE_STANDARD, _WEBSOCKET, _IN_PROCESS, _ROUTE */

@@ -107,8 +107,8 @@ static void take_encoded(struct rb_conn *conn, struct rb_slice bytes)
 {
     for (size_t at = 0; at < bytes.len; at += RB_RECV_BYTES) {
         size_t left = bytes.len - at;
-        rb_link_receive(conn,
-                        rb_slice_of(bytes.ptr + at, left < RB_RECV_BYTES ? left : RB_RECV_BYTES));
+        rb_codec_receive(conn,
+                         rb_slice_of(bytes.ptr + at, left < RB_RECV_BYTES ? left : RB_RECV_BYTES));
     }
 }
 

@@ -104,7 +104,7 @@ bool rb_conn_write_run(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset
 
 uint64_t rb_conn_pending(const struct rb_conn *conn)
 {
-    return conn->pending_bytes + (conn->link == NULL ? 0 : rb_link_wire_bytes(conn->link));
+    return conn->pending_bytes + (conn->link == NULL ? 0 : rb_codec_wire_bytes(conn->link));
 }
 
 /* Ends a connection with too much pending output, or with more than is left of a budget that is
@@ -155,8 +155,8 @@ void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max)
     }
     struct rb_seg *head = conn->seg_head;
     if (conn->link != NULL) {
-        rb_link_encode(conn);
-        head = rb_link_wire(conn->link);
+        rb_codec_encode(conn);
+        head = rb_codec_wire(conn->link);
     }
     if (head == NULL) {
         return;
@@ -219,7 +219,7 @@ void rb_conn_sent(struct rb_conn *conn)
     conn->sending = false;
     conn->send_bytes = 0;
     if (conn->link != NULL) {
-        rb_link_sent(conn, left);
+        rb_codec_sent(conn, left);
         return;
     }
     rb_assert(left <= conn->pending_bytes);
@@ -247,6 +247,6 @@ void rb_conn_drop_output(struct rb_conn *conn)
     }
     conn->pending_bytes = 0;
     if (conn->link != NULL) {
-        rb_link_drop_output(conn);
+        rb_codec_drop_output(conn);
     }
 }

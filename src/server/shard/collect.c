@@ -17,7 +17,7 @@
 static void copy_certs(struct rb_snapshot *snapshot, const struct rb_conn *conn,
                        struct rb_conn_snapshot *out)
 {
-    const struct rb_tls_peer *peer = rb_link_peer(conn->link);
+    const struct rb_tls_peer *peer = rb_codec_peer(conn->link);
     if (peer == NULL || peer->cert_count == 0) {
         return;
     }
@@ -72,9 +72,9 @@ void rb_conn_describe(const struct rb_conn *conn, struct rb_conn_snapshot *out)
         .account = conn->account->id,
         .account_name = conn->account->name,
         .user = conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]") : conn->identity,
-        .tls_version = rb_link_tls_version(conn->link),
-        .tls_cipher = rb_link_tls_cipher(conn->link),
-        .tls_first = rb_link_tls_first(conn->link),
+        .tls_version = rb_codec_tls_version(conn->link),
+        .tls_cipher = rb_codec_tls_cipher(conn->link),
+        .tls_first = rb_codec_tls_first(conn->link),
         .proxy_key = conn->proxy_key,
     };
     if (out->last_wall_ns < out->start_wall_ns) {
