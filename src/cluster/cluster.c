@@ -7,7 +7,7 @@
  * 2. The end of a route is told to the other shards with the next turn: by then the mail that it
  *    caused is under way, so no shard receives a peer's interest after removing it.
  */
-#include "cluster/inside.h"
+#include "cluster/route/route_inside.h"
 
 #include "base/steps.h"
 #include "core/deliver/service.h"

@@ -10,8 +10,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "cluster/members.h"
-#include "cluster/options.h"
+#include "cluster/members/members.h"
+#include "cluster/members/options.h"
 #include "core/core.h"
 
 struct rb_cluster;

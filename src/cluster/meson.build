@@ -1,7 +1,10 @@
 lib_cluster_static = static_library('rbcluster',
-  'cert.c', 'claim.c', 'cluster.c', 'compress.c', 'dedicated.c', 'dial.c', 'greet.c', 'interest.c', 'lane_conn.c', 'lane_dial.c',
-  'lane_frame.c', 'lane_login.c', 'lanes.c', 'led.c', 'lookup.c', 'members.c', 'move.c', 'origins.c', 'permits.c', 'reach.c', 'renew.c', 'report.c', 'route.c',
-  'targets.c', 'urls.c',
+  'link/cert.c', 'link/compress.c', 'link/lookup.c',
+  'members/dedicated.c', 'members/discovery.c', 'members/members.c', 'members/peers.c', 'members/renew.c',
+  'route/conflict.c', 'route/dial.c', 'route/discover.c', 'route/handshake.c', 'route/interest.c', 'route/move.c',
+  'route/origins.c', 'route/permissions.c', 'route/route.c', 'route/urls.c',
+  'replication/frame.c', 'replication/link.c', 'replication/login.c', 'replication/outbound.c', 'replication/replicator.c',
+  'cluster.c', 'report.c',
   include_directories: [inc_public, inc_base, inc_proto, inc_auth, inc_tls, inc_core, inc_cluster],
   dependencies: [lib_core, lib_proto, lib_auth, lib_tls, lib_base, dep_threads])
 lib_cluster = declare_dependency(link_with: lib_cluster_static, include_directories: [inc_public, inc_cluster],

@@ -1,7 +1,7 @@
 /* report.c - see report.h. */
 #include "cluster/report.h"
 
-#include "cluster/inside.h"
+#include "cluster/route/route_inside.h"
 
 void rb_route_note(const struct rb_route *route)
 {

@@ -46,7 +46,7 @@ struct rb_core_settings {
     /** In the policy's arena; the server's to read, opaque here. */
     const struct rb_config_lists *lists;
     struct rb_tls_context *tls, *ws_tls; /* NULL: none; hold counts */
-    /** cluster/options.h, in the policy's arena; NULL: there is no cluster. */
+    /** cluster/members/options.h, in the policy's arena; NULL: there is no cluster. */
     const struct rb_cluster_options *cluster;
     struct rb_tls_context *route_accept, *route_dial; /* hold counts; NULL: routes are plain */
     struct rb_slice route_host;                       /* address told to other servers */

@@ -6,7 +6,7 @@
  */
 #include <stdlib.h>
 
-#include "cluster/lane_frame.h"
+#include "cluster/replication/frame.h"
 #include "core/replication.h"
 #include "ringbus/check.h"
 

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 
 #define S UINT64_C(1000000000)
 

@@ -95,10 +95,10 @@ unit_tests = {
   'cluster': {
     'dedicated': [lib_cluster, []],
     'members': [lib_cluster, []],
-    'led': [lib_cluster, []],
-    'lane_frame': [lib_cluster, []],
-    'lane_login': [lib_server, files('../support/lane_rig.c')],
-    'lanes': [lib_server, files('../support/lane_rig.c', '../support/tls_pair.c')],
+    'discovery': [lib_cluster, []],
+    'replication_frame': [lib_cluster, []],
+    'replication_login': [lib_server, files('../support/replication_rig.c')],
+    'replication': [lib_server, files('../support/replication_rig.c', '../support/tls_pair.c')],
   },
   'core': {
     'sublist': [lib_core, files('../support/sublist_rig.c')],

@@ -11,7 +11,7 @@
 
 #include "ringbus/bounds.h"
 #include "ringbus/check.h"
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 #include "server/config/config.h"
 #include "server/config/config_cluster.h"
 #include "server/config/config_diff.h"

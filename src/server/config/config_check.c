@@ -10,7 +10,7 @@
 #include <string.h>
 #include <sys/un.h>
 
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 #include "proto/route.h"
 #include "ringbus/bounds.h"
 #include "server/config/config_cluster.h"

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "auth/password.h"
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 #include "ringbus/bounds.h"
 #include "server/config/config_cluster.h"
 #include "server/config/config_load.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 #include "server/config/config_cluster.h"
 #include "server/config/config_diff.h"
 #include "server/config/config_diff_inside.h"

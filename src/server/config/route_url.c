@@ -12,7 +12,7 @@
 #include <ctype.h>
 #include <string.h>
 
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 #include "server/config/config_load.h"
 
 #define HOST_LEN_MAX 253

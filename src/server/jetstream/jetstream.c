@@ -14,7 +14,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "cluster/members.h"
+#include "cluster/members/members.h"
 #include "core/replication.h"
 #include "js/meta/meta.h"
 #include "js/replica/peers.h"

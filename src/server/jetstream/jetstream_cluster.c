@@ -4,9 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/led.h"
-#include "cluster/members.h"
-#include "cluster/options.h"
+#include "cluster/members/discovery.h"
+#include "cluster/members/members.h"
+#include "cluster/members/options.h"
 #include "js/meta/meta.h"
 #include "server/jetstream/jetstream_inside.h"
 

@@ -16,7 +16,7 @@
 
 #include "base/folders.h"
 #include "base/machine.h"
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 #include "ringbus/bounds.h"
 #include "ringbus/check.h"
 #include "server/jetstream/jetstream_inside.h"

@@ -1,6 +1,6 @@
 /* docs_links.c - /routez, /gatewayz, /leafz. ringbus has no gateways and leaf nodes: their
  * documents are empty. */
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 #include "cluster/report.h"
 #include "server/monitor/docs.h"
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 
 #define NS_PER_S 1e9
 #define TLS_TIMEOUT_S 2.0 /* of routes, unless configured; shown without TLS, too */

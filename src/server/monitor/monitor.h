@@ -12,7 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "cluster/members.h"
+#include "cluster/members/members.h"
 #include "ringbus/env.h"
 #include "ringbus/errors.h"
 #include "ringbus/log.h"

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "ringbus/check.h"
-#include "cluster/led.h"
+#include "cluster/members/discovery.h"
 #include "js/js.h"
 #include "server/jetstream/jetstream.h"
 #include "server/node/node.h"

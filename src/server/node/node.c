@@ -13,7 +13,7 @@
 
 #include "auth/nkey.h"
 #include "base/machine.h"
-#include "cluster/members.h"
+#include "cluster/members/members.h"
 #include "core/gates.h"
 #include "server/jetstream/jetstream.h"
 #include "server/node/node_inside.h"

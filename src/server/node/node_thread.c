@@ -13,7 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/members.h"
+#include "cluster/members/members.h"
 #include "server/jetstream/jetstream.h"
 
 #define STOP_POLL_NS 5000000

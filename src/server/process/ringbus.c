@@ -26,7 +26,7 @@
 #include <unistd.h>
 
 #include "auth/custom.h"
-#include "cluster/members.h"
+#include "cluster/members/members.h"
 #include "server/config/config_cluster.h"
 #include "server/jetstream/jetstream.h"
 #include "server/process/embed_config.h"

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 #include "server/shard/advertise.h"
 #include "server/shard/route_tls.h"
 #include "server/shard/shard.h"

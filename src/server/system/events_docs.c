@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/nuid.h"
-#include "cluster/members.h"
+#include "cluster/members/members.h"
 #include "core/account/perms.h"
 #include "server/jetstream/jetstream.h"
 #include "server/monitor/docs.h"

@@ -15,7 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "cluster/members.h"
+#include "cluster/members/members.h"
 #include "proto/json_read.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"

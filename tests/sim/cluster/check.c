@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/members.h"
+#include "cluster/members/members.h"
 #include "core/account/account.h"
 #include "world.h"
 

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/members.h"
+#include "cluster/members/members.h"
 #include "core/gates.h"
 #include "js/js.h"
 #include "server/jetstream/jetstream.h"

@@ -1,7 +1,7 @@
 /* routes.c - the routes of the simulated nodes: their configuration, and whether all are there. */
 #include <stdio.h>
 
-#include "cluster/members.h"
+#include "cluster/members/members.h"
 #include "world.h"
 
 static bool dials(const struct plan *plan, uint32_t from, uint32_t to)

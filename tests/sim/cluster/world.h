@@ -154,7 +154,7 @@ void clients_free(struct world *w);
 /** At a quiet point: nothing is missing, and all nodes agree about interest. */
 void check_quiet(struct world *w);
 
-/* lanes.c */
+/* replication.c */
 /** Before the shard's first turn. */
 void lanes_use(struct node *node, uint32_t shard);
 /** Sends some frames. */

@@ -4,7 +4,7 @@
 
 #include <cmocka.h>
 
-#include "cluster/dedicated.h"
+#include "cluster/members/dedicated.h"
 
 static struct rb_dedicated dedicated;
 

@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "cluster/members.h"
+#include "cluster/members/members.h"
 
 static uint32_t woken;
 

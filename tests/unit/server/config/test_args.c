@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 #include "server/config/config.h"
 
 #define WORDS_MAX 24

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 #include "server/config/config.h"
 
 #define SECOND UINT64_C(1000000000)

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 #include "server/config/config_diff.h"
 
 static struct rb_config_changes changes;

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "cluster/options.h"
+#include "cluster/members/options.h"
 #include "server/config/config_diff.h"
 #include "server/process/embed_config.h"
 #include "tls_pair.h"

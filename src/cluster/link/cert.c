@@ -1,0 +1,68 @@
+/* cert.c - servers that are identified by the names in their certificates.
+ *
+ * Names count as in nats-server: e-mail addresses, DNS names, URIs and the subject's text can be the
+ * cluster's user; a DNS name can be the host of a configured route.
+ */
+#include <string.h>
+#include <strings.h>
+
+#include "auth/tlsmap.h"
+#include "cluster/route/route_inside.h"
+#include "core/conn/codec.h"
+#include "tls/tls.h"
+
+static bool is_user(const struct rb_cluster_options *options, struct rb_slice name)
+{
+    return options->tls_map && options->user != NULL && name.len > 0 &&
+           rb_slice_equal(name, rb_slice_text(options->user));
+}
+
+static bool has_user(const struct rb_cluster_options *options, const struct rb_slice *names,
+                     uint32_t count)
+{
+    bool has = false;
+    for (uint32_t i = 0; i < count && !has; i++) {
+        has = is_user(options, names[i]);
+    }
+    return has;
+}
+
+/* "*" as the first label stands for one label. */
+static bool is_host(struct rb_slice name, const char *host)
+{
+    if (rb_slice_equal(name, RB_S("*")) || rb_slice_starts(name, RB_S("*."))) {
+        name = rb_slice_of(name.ptr + 1, name.len - 1);
+        host += strcspn(host, ".");
+    }
+    return rb_slice_equal_fold(name, rb_slice_text(host));
+}
+
+static bool has_route(const struct rb_cluster_options *options, const struct rb_tls_peer *peer)
+{
+    for (uint32_t i = 0; options->tls_known_urls && i < peer->dns_count; i++) {
+        for (uint32_t j = 0; j < options->route_count; j++) {
+            if (is_host(peer->dns_names[i], options->routes[j].host)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+bool rb_route_is_certified(const struct rb_route *route)
+{
+    const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
+    const struct rb_tls_peer *peer =
+        route->conn.link == NULL ? NULL : rb_codec_peer(route->conn.link);
+    if (peer == NULL || peer->cert_count == 0) {
+        return false;
+    }
+    if (has_user(options, peer->emails, peer->email_count) ||
+        has_user(options, peer->dns_names, peer->dns_count) || has_route(options, peer) ||
+        has_user(options, peer->uris, peer->uri_count)) {
+        return true;
+    }
+    struct rb_tlsmap_subject subject;
+    return rb_tlsmap_subject(peer->certs[0].der, &subject) &&
+           (is_user(options, subject.with_domain) || is_user(options, subject.text));
+}

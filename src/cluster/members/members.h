@@ -1,0 +1,292 @@
+/* members.h - the servers of the cluster, as all shards of this node know them: the peers, and the
+ * shard of each route to them.
+ *
+ *   free --first route registered--> there --a route lost, or renewed--> leaving
+ *    ^----------------every shard removed its interest----------------------'
+ *
+ * 1. A peer has a number below RB_PEERS_MAX from its first route on. When a route that accounts
+ *    share is lost, all end, and the number is given out again only when no shard's sublists have
+ *    interest of the peer left: so that interest never counts for another peer. A server that
+ *    returns earlier gets another number. The loss of an account's own route concerns that account
+ *    only.
+ * 2. Routes are registered and lost a few times an hour: a lock guards all that. Deliveries read
+ *    atomics only.
+ * 3. When two servers dial each other at once, each has registered the connection that it dialled
+ *    before it hears of the other one. The one dialled by the server with the smaller id stays. A
+ *    nats-server keeps its own, so this server gives way. The route that ends has carried nothing.
+ * 4. Each change adds to `changes` and wakes all shards, which then handle their part of it
+ *    (cluster.c).
+ */
+#pragma once
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "cluster/members/dedicated.h"
+#include "cluster/members/options.h"
+#include "core/core.h"
+#include "ringbus/bounds.h"
+#include "ringbus/errors.h"
+#include "ringbus/slice.h"
+#include "ringbus/transport.h"
+
+#define RB_MEMBER_TEXT_MAX 256
+/**
+ * Slots of routes to one peer: first those that share the accounts, then one for each account with
+ * a route of its own (dedicated.h).
+ */
+#define RB_ROUTE_SLOTS_MAX (RB_ROUTE_POOL_MAX + RB_ROUTE_PINNED_MAX)
+#define RB_NO_SHARD UINT32_MAX
+
+struct rb_members;
+
+struct rb_members_options {
+    uint32_t shard_count;
+    const char *server_id, *server_name; /* must outlive the members */
+    const char *cluster;                 /* NULL: a random name, which may be given up */
+    uint64_t random;                     /* for the random name */
+    /** Wakes a shard. Any thread. */
+    void (*wake)(void *ctx, uint32_t shard);
+    /** Returns the id of an account that the configuration lacks; UINT32_MAX: none. Any thread. */
+    uint32_t (*account_id)(void *ctx, struct rb_slice name);
+    void *ctx;
+};
+RB_MUST_CHECK enum rb_err rb_members_create(const struct rb_members_options *options,
+                                            struct rb_members **ret_members);
+void rb_members_destroy(struct rb_members *members); /* NULL is allowed */
+
+/** Calls the function of the options. */
+uint32_t rb_members_account_id(const struct rb_members *members, struct rb_slice name);
+
+/** How this server reaches a peer with connections for frames (lane_dial.c). */
+struct rb_member_reach {
+    uint32_t homes;                /* of the peer; 0: it takes no frames */
+    char host[RB_MEMBER_TEXT_MAX]; /* as configured, or as the peer told */
+    uint16_t port;
+    bool foreign_jetstream;            /* it is a nats-server with JetStream */
+    char tls_host[RB_MEMBER_TEXT_MAX]; /* the name that its certificate must have */
+    struct rb_addr addr;               /* port 0: `host` is still to be looked up */
+};
+
+/** The details with which a route is registered. */
+struct rb_join {
+    struct rb_slice server_id, server_name;
+    struct rb_slice address; /* URL at which other servers reach the peer */
+    struct rb_addr from;     /* the other end of the connection, without its port */
+    struct rb_slice info;    /* INFO for other peers; empty: they are not told */
+    uint32_t pool_size;      /* routes that share the accounts; 0: one, for all of them */
+    uint32_t spread;         /* of those, routes on which this server tells its interest */
+    uint32_t their_spread;   /* and those on which the peer does */
+    uint64_t alone;          /* accounts with routes of their own, if this is the first route */
+    int32_t slot;            /* the slot wanted; -1: the lowest free one */
+    uint32_t shard;
+    bool dialled;  /* by this server */
+    bool explicit; /* a configuration names the peer */
+    bool renews;   /* the peer has given its other routes up */
+    bool ringbus;  /* the peer is a ringbus server */
+    struct rb_member_reach reach;
+};
+
+enum rb_join_result {
+    RB_JOIN_OK,
+    RB_JOIN_SELF,      /* the other side is this server itself */
+    RB_JOIN_DUPLICATE, /* the slot has a route, or the peer has all its routes */
+    /** Both have dialled: the other side gives up this route in favour of the other one. */
+    RB_JOIN_YIELDS,
+    RB_JOIN_NAME,    /* another peer has that server name */
+    RB_JOIN_LEAVING, /* the number of a peer that left is still in use: try again a moment later */
+    RB_JOIN_FULL,    /* the cluster has RB_PEERS_MAX peers already */
+};
+
+/** Identifies a peer for ever: another one with the same number has another generation. */
+struct rb_member_ref {
+    uint32_t peer, generation;
+};
+
+/** Identifies a registered route for ever. */
+struct rb_joined {
+    struct rb_member_ref ref;
+    uint32_t slot, serial;
+};
+enum rb_join_result rb_members_join(struct rb_members *members, const struct rb_join *join,
+                                    struct rb_joined *ret_joined);
+/** Removes a registered route that ended. Its peer leaves, unless another route took the slot. */
+void rb_members_lose(struct rb_members *members, const struct rb_joined *joined);
+/**
+ * Removes a registered route that this server dialled and that ended before the peer sent anything
+ * on it: the peer refused the route, and stays if it has others.
+ */
+void rb_members_release(struct rb_members *members, const struct rb_joined *joined);
+/** True if the route's peer is there, and no other route took its slot. */
+bool rb_members_holds(const struct rb_members *members, const struct rb_joined *joined);
+
+/** The address at which this server dialled a peer: for the other routes to it. */
+struct rb_member_dial {
+    char host[RB_MEMBER_TEXT_MAX], server_id[RB_MEMBER_TEXT_MAX];
+    uint16_t port;
+    struct rb_addr addr;  /* family 0: `host` is still to be looked up */
+    bool anonymous;       /* no login is sent */
+    bool by_address;      /* how its certificate was verified (rb_dial_tls_host) */
+    uint32_t first_shard; /* shard of the first route */
+    struct rb_member_ref ref;
+};
+/** Notes that the first route works: all shards dial their part of the others. */
+void rb_members_set_dial(struct rb_members *members, const struct rb_member_dial *dial);
+/** False: this server does not dial the peer. */
+bool rb_members_dial(struct rb_members *members, uint32_t peer, struct rb_member_dial *ret_dial);
+/** A peer, for connections with frames. */
+struct rb_member_about {
+    struct rb_member_ref ref;
+    char id[RB_MEMBER_TEXT_MAX], name[RB_MEMBER_TEXT_MAX];
+    struct rb_member_reach reach;
+};
+/** False: the peer is not there, or may still refuse this server. */
+bool rb_members_describe(struct rb_members *members, uint32_t peer,
+                         struct rb_member_about *ret_about);
+/** Notes an address at which this server has reached a peer that dialled first. */
+void rb_members_set_reach(struct rb_members *members, struct rb_slice server_id,
+                          const struct rb_member_reach *reach);
+
+/** Notes that a configured route led to that server. */
+void rb_members_set_explicit(struct rb_members *members, struct rb_slice server_id);
+bool rb_members_is_explicit(struct rb_members *members, uint32_t peer);
+
+/** That server (empty: not known) has refused a route, since another one has this server's name. */
+void rb_members_set_refuser(struct rb_members *members, const char *name);
+/** Copies its name. False: there was no such refusal since the last call. */
+bool rb_members_take_refuser(struct rb_members *members, char out[RB_MEMBER_TEXT_MAX]);
+/** Copies the name of a peer that is a nats-server with JetStream. False: there is none. */
+bool rb_members_foreign_jetstream(struct rb_members *members, char out[RB_MEMBER_TEXT_MAX]);
+
+/**
+ * Returns the peers that left since this shard's last call. The shard must remove their interest
+ * from its sublists, then call rb_members_forgot.
+ */
+uint64_t rb_members_leaving(struct rb_members *members, uint32_t shard);
+/** Notes that the shard's sublists have no interest of the peer left. */
+void rb_members_forgot(struct rb_members *members, uint32_t peer);
+
+/** Number of changes so far; any thread. */
+uint64_t rb_members_changes(const struct rb_members *members);
+/** Returns the peers that are there. */
+uint64_t rb_members_live(const struct rb_members *members);
+bool rb_members_is_there(const struct rb_members *members, struct rb_member_ref ref);
+/** Returns the number of the server with that id; RB_PEERS_MAX: it is not there. */
+uint32_t rb_members_peer(struct rb_members *members, struct rb_slice server_id);
+/** True if a route to the server with that id is registered. */
+static inline bool rb_members_has(struct rb_members *members, struct rb_slice server_id)
+{
+    return rb_members_peer(members, server_id) != RB_PEERS_MAX;
+}
+/** Returns the shard that has the route of a slot; RB_NO_SHARD: none. */
+uint32_t rb_members_way(const struct rb_members *members, uint32_t peer, uint32_t slot);
+/** Number of routes to the peer that share the accounts; 0: one, for all of them. */
+uint32_t rb_members_pool(const struct rb_members *members, uint32_t peer);
+
+/** Number of those on which this server tells its interest, as its own configuration says. */
+uint32_t rb_members_spread(const struct rb_members *members, uint32_t peer);
+/** Number of those on which the peer tells its interest, as its configuration says. */
+uint32_t rb_members_their_spread(const struct rb_members *members, uint32_t peer);
+/** Returns the accounts with routes of their own. */
+struct rb_dedicated *rb_members_dedicated(struct rb_members *members);
+/** Counts a change that was made there. */
+void rb_members_tell(struct rb_members *members);
+
+/* Reloads (renew.c) */
+
+/** Notes that all shards have new options; each then looks at its routes. */
+void rb_members_reload(struct rb_members *members);
+/** Number of those reloads. */
+uint64_t rb_members_reloads(const struct rb_members *members);
+/**
+ * Notes that the routes to a peer must be made anew. A nats-server leaves at once, since it takes no
+ * others before; a ringbus server when the new ones are complete. Harmless when it has left.
+ */
+void rb_members_renew(struct rb_members *members, struct rb_member_ref ref);
+/** True if the routes of that peer are to be replaced, or were. */
+bool rb_members_renews(struct rb_members *members, struct rb_member_ref ref);
+/** True if the server with that id is to be dialled anew for that reason. */
+bool rb_members_renews_server(struct rb_members *members, struct rb_slice server_id);
+/** Notes that the peer has told all its interest on a route. */
+void rb_members_complete(struct rb_members *members, const struct rb_joined *joined);
+/** True if the new routes are complete: the peer is to confirm what was sent on the old ones. */
+bool rb_members_ends(const struct rb_members *members, struct rb_member_ref ref);
+/** Notes that it has, for one of them. */
+void rb_members_confirm(struct rb_members *members, const struct rb_joined *joined);
+/** The new routes were not made, or the peer is silent: it leaves, and dials itself if it can. */
+void rb_members_give_up(struct rb_members *members, struct rb_member_ref ref);
+/** Copies the URL at which other servers reach a peer that is there or just left. */
+bool rb_members_address(struct rb_members *members, struct rb_member_ref ref,
+                        char ret_address[RB_MEMBER_TEXT_MAX]);
+
+/** Counters of a registered route: its shard writes, any thread reads. */
+struct rb_route_figures {
+    uint64_t cid, in_msgs, in_bytes, out_msgs, out_bytes, pending_bytes;
+    uint64_t traces; /* 1: the peer traces messages itself */
+};
+void rb_members_note(struct rb_members *members, uint32_t peer, uint32_t slot,
+                     const struct rb_route_figures *figures);
+/** False: there is no route in that slot. */
+bool rb_members_about(struct rb_members *members, uint32_t peer, uint32_t slot,
+                      struct rb_peer_about *ret_about);
+/**
+ * Calls `visit` for every registered route, those of a peer in a row. Any thread; holds a lock
+ * meanwhile.
+ */
+typedef void (*rb_route_visit)(void *ctx, const char *peer_name,
+                               const struct rb_route_figures *figures);
+void rb_members_routes(struct rb_members *members, rb_route_visit visit, void *ctx);
+struct rb_members_count {
+    uint32_t peers, routes;
+};
+struct rb_members_count rb_members_count(struct rb_members *members);
+
+/** Sets the address that the route listener is bound to. Any thread. */
+void rb_members_set_listener(struct rb_members *members, const struct rb_addr *bound);
+struct rb_addr rb_members_listener(struct rb_members *members);
+/** Its port; 0: none yet. */
+uint16_t rb_members_port(const struct rb_members *members);
+
+/** The cluster's name; `dynamic`: a random one, not configured. */
+struct rb_cluster_name {
+    char text[RB_MEMBER_TEXT_MAX];
+    bool dynamic;
+};
+void rb_members_name(struct rb_members *members, struct rb_cluster_name *ret_name);
+/** Takes the name of a peer that refused this server for its random one. */
+void rb_members_take_name(struct rb_members *members, struct rb_slice server_id,
+                          struct rb_slice name);
+/**
+ * Compares the cluster `theirs` of the peer `server_id` with this one. False: another cluster. A
+ * random name gives way to a configured one, and to a greater random one; then all other peers
+ * leave, and get the new name when they return.
+ */
+bool rb_members_same_cluster(struct rb_members *members, struct rb_slice server_id,
+                             struct rb_slice theirs, bool dynamic);
+
+/**
+ * Sets the addresses of a peer for clients, "host:port" each; `count` 0: none, or none any more.
+ */
+void rb_members_set_urls(struct rb_members *members, struct rb_member_ref ref, bool websocket,
+                         const struct rb_slice *urls, uint32_t count);
+/** This server ends its routes: peers that leave from now on live, and keep their addresses. */
+void rb_members_stop(struct rb_members *members);
+/**
+ * Writes the addresses of all peers, each once, with a NUL behind each; as many as fit. Returns the
+ * bytes.
+ */
+size_t rb_members_urls(struct rb_members *members, bool websocket, char *out, size_t cap);
+
+struct rb_member_news {
+    size_t len;
+    bool explicit, accepted; /* origin of its first route: dialled as configured, or by the peer */
+};
+/**
+ * Copies the INFO of a peer that joined after `after` (members' own count; *after is set to it) to
+ * `out`. False: there is none.
+ */
+bool rb_members_news(struct rb_members *members, uint64_t *after, uint32_t but, uint8_t *out,
+                     size_t cap, struct rb_member_news *ret_news);
+/** Returns the count when the peer joined. */
+uint64_t rb_members_joined(struct rb_members *members, uint32_t peer);

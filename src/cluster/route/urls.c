@@ -1,0 +1,136 @@
+/* urls.c - addresses of the cluster's servers for clients: sent to other servers, and to this
+ * server's clients when they change.
+ *
+ * As in nats-server, INFO has no list until another server sends addresses; then this server's own
+ * come first. A server in lame duck mode omits its own, and the others remove them. A server that
+ * stops goes on listing the others: its clients are about to need them.
+ */
+#include <stdio.h>
+
+#include "cluster/route/route_inside.h"
+
+#define TEXT_BYTES 16384 /* INFO has at most 32 KiB */
+#define URL_BYTES_MAX 300
+
+struct rb_url_list {
+    size_t bytes;
+    uint32_t count;
+    struct rb_slice urls[]; /* texts behind them */
+};
+
+static size_t put_own(const struct rb_cluster *cluster, bool websocket, char *out, size_t cap)
+{
+    const struct rb_core *core = cluster->core;
+    const struct rb_advertised *own =
+        websocket ? &core->settings->ws_advertised : &core->settings->client_advertised;
+    uint16_t port = own->port != 0 ? own->port
+                    : websocket    ? core->options.ws_info.port
+                                   : core->options.info.port;
+    size_t at = 0;
+    for (uint32_t i = 0; i < own->host_count && port != 0 && cap - at > URL_BYTES_MAX; i++) {
+        struct rb_slice host = own->hosts[i];
+        bool v6 = memchr(host.ptr, ':', host.len) != NULL;
+        int len =
+            snprintf(out + at, URL_BYTES_MAX, v6 ? "[%.*s]:%u" : "%.*s:%u", RB_S_ARG(host), port);
+        at += len < URL_BYTES_MAX ? (size_t)len + 1 : 0;
+    }
+    return at;
+}
+
+uint32_t rb_cluster_own_urls(const struct rb_cluster *cluster, bool websocket,
+                             char text[RB_OWN_URLS_BYTES], struct rb_slice urls[RB_OWN_URLS_MAX])
+{
+    uint32_t count = 0;
+    size_t len = put_own(cluster, websocket, text, RB_OWN_URLS_BYTES);
+    for (size_t at = 0; at < len && count < RB_OWN_URLS_MAX; at += urls[count++].len + 1) {
+        urls[count] = rb_slice_text(text + at);
+    }
+    return count;
+}
+
+/* Makes a list of texts with a NUL behind each. NULL: memory refused. */
+static struct rb_url_list *make_list(struct rb_core *core, const char *text, size_t len)
+{
+    uint32_t count = 0;
+    for (size_t at = 0; at < len; at++) {
+        count += text[at] == '\0';
+    }
+    size_t bytes = sizeof(struct rb_url_list) + count * sizeof(struct rb_slice) + len;
+    struct rb_url_list *list = rb_alloc(core->budget, bytes);
+    if (list == NULL) {
+        return NULL;
+    }
+    char *copy = (char *)&list->urls[count];
+    memcpy(copy, text, len);
+    list->bytes = bytes;
+    list->count = count;
+    for (uint32_t i = 0; i < count; i++) {
+        list->urls[i] = rb_slice_text(copy);
+        copy += list->urls[i].len + 1;
+    }
+    return list;
+}
+
+static bool is_list(const struct rb_url_list *list, const char *text, size_t len)
+{
+    size_t head = sizeof(*list) + list->count * sizeof(struct rb_slice);
+    return list->bytes == head + len && memcmp(&list->urls[list->count], text, len) == 0;
+}
+
+static void free_list(struct rb_core *core, struct rb_url_list *list)
+{
+    if (list != NULL) {
+        rb_free(core->budget, list, list->bytes);
+    }
+}
+
+void rb_cluster_put_urls(struct rb_cluster *cluster)
+{
+    struct rb_core_options *options = &cluster->core->options;
+    for (uint32_t i = 0; i < 2; i++) {
+        const struct rb_url_list *list = cluster->urls[i];
+        struct rb_info *info = i == 0 ? &options->info : &options->ws_info;
+        info->connect_urls = list == NULL ? NULL : list->urls;
+        info->connect_url_count = list == NULL ? 0 : list->count;
+    }
+}
+
+/* Renews one list. True: clients are to be told. */
+static bool renew(struct rb_cluster *cluster, bool websocket)
+{
+    struct rb_core *core = cluster->core;
+    struct rb_url_list **list = &cluster->urls[websocket];
+    char text[TEXT_BYTES];
+    size_t own = core->lame_duck ? 0 : put_own(cluster, websocket, text, sizeof(text));
+    size_t others =
+        rb_cluster_options(cluster)->no_advertise
+            ? 0
+            : rb_members_urls(cluster->members, websocket, text + own, sizeof(text) - own);
+    if (*list == NULL ? others == 0 : is_list(*list, text, own + others)) {
+        return false;
+    }
+    struct rb_url_list *made = make_list(core, text, own + others);
+    if (made == NULL) {
+        return false; /* tried again with the next change */
+    }
+    free_list(core, *list);
+    *list = made;
+    return true;
+}
+
+bool rb_cluster_renew_urls(struct rb_cluster *cluster)
+{
+    if (rb_cluster_options(cluster) == NULL) {
+        return false;
+    }
+    bool changed = renew(cluster, false);
+    changed |= renew(cluster, true);
+    rb_cluster_put_urls(cluster);
+    return changed;
+}
+
+void rb_cluster_drop_urls(struct rb_cluster *cluster)
+{
+    free_list(cluster->core, cluster->urls[0]);
+    free_list(cluster->core, cluster->urls[1]);
+}
