@@ -3,21 +3,18 @@
  * Names count as in nats-server: e-mail addresses, DNS names, URIs and the subject's text can be the
  * cluster's user; a DNS name can be the host of a configured route.
  */
-#include <string.h>
-#include <strings.h>
-
 #include "auth/tlsmap.h"
-#include "cluster/route/route_inside.h"
+#include "cluster/link/link.h"
 #include "core/conn/codec.h"
 #include "tls/tls.h"
 
-static bool is_user(const struct rb_cluster_options *options, struct rb_slice name)
+static bool is_user(const struct rb_link_options *options, struct rb_slice name)
 {
     return options->tls_map && options->user != NULL && name.len > 0 &&
            rb_slice_equal(name, rb_slice_text(options->user));
 }
 
-static bool has_user(const struct rb_cluster_options *options, const struct rb_slice *names,
+static bool has_user(const struct rb_link_options *options, const struct rb_slice *names,
                      uint32_t count)
 {
     bool has = false;
@@ -37,11 +34,11 @@ static bool is_host(struct rb_slice name, const char *host)
     return rb_slice_equal_fold(name, rb_slice_text(host));
 }
 
-static bool has_route(const struct rb_cluster_options *options, const struct rb_tls_peer *peer)
+static bool has_url(const struct rb_link_options *options, const struct rb_tls_peer *peer)
 {
     for (uint32_t i = 0; options->tls_known_urls && i < peer->dns_count; i++) {
-        for (uint32_t j = 0; j < options->route_count; j++) {
-            if (is_host(peer->dns_names[i], options->routes[j].host)) {
+        for (uint32_t j = 0; j < options->url_count; j++) {
+            if (is_host(peer->dns_names[i], options->urls[j].host)) {
                 return true;
             }
         }
@@ -49,20 +46,31 @@ static bool has_route(const struct rb_cluster_options *options, const struct rb_
     return false;
 }
 
-bool rb_route_is_certified(const struct rb_route *route)
+bool rb_link_is_certified(const struct rb_link *link)
 {
-    const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
-    const struct rb_tls_peer *peer =
-        route->conn.link == NULL ? NULL : rb_codec_peer(route->conn.link);
+    const struct rb_link_options current = rb_link_options(link), *options = &current;
+    const struct rb_tls_peer *peer = rb_codec_peer(link->conn.link);
     if (peer == NULL || peer->cert_count == 0) {
         return false;
     }
     if (has_user(options, peer->emails, peer->email_count) ||
-        has_user(options, peer->dns_names, peer->dns_count) || has_route(options, peer) ||
+        has_user(options, peer->dns_names, peer->dns_count) || has_url(options, peer) ||
         has_user(options, peer->uris, peer->uri_count)) {
         return true;
     }
     struct rb_tlsmap_subject subject;
     return rb_tlsmap_subject(peer->certs[0].der, &subject) &&
            (is_user(options, subject.with_domain) || is_user(options, subject.text));
+}
+
+struct rb_slice rb_link_certified_name(const struct rb_link *link)
+{
+    const struct rb_tls_peer *peer = rb_codec_peer(link->conn.link);
+    for (uint32_t i = 0; peer != NULL && i < peer->dns_count; i++) {
+        struct rb_slice name = peer->dns_names[i];
+        if (name.len > 0 && name.len < RB_LINK_TEXT_MAX && name.ptr[0] != '*') {
+            return name;
+        }
+    }
+    return RB_S("");
 }

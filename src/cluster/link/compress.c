@@ -1,15 +1,13 @@
-/* compress.c - negotiates the compression of a route: by the wishes of both sides, or by its round
+/* compress.c - negotiates the compression of a link: by the wishes of both sides, or by its round
  * trip time.
  *
  *   dialled                              dialling
  *   INFO: its wish ----------------->    compares it with its own; if one side asks for compression
  *                                        and the other is not against it:
  *        <---------------------------    INFO: the mode chosen. From here on both write and read S2
- *   INFO (compressed) -------------->    both continue as on any route (greet.c)
+ *   INFO (compressed) -------------->    both continue as on a plain link
  */
-#include <stdio.h>
-
-#include "cluster/route/route_inside.h"
+#include "cluster/link/link.h"
 #include "core/conn/codec.h"
 
 static const char *const names[] = {
@@ -53,89 +51,85 @@ static enum rb_compression choose(enum rb_compression own, enum rb_compression t
     return able ? RB_COMPRESSION_OFF : RB_COMPRESSION_NOT_SUPPORTED;
 }
 
-static enum rb_s2_level level_of(const struct rb_route *route, enum rb_compression mode)
+static enum rb_s2_level level_of(const struct rb_link *link, enum rb_compression mode)
 {
-    const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
     if (mode != RB_COMPRESSION_AUTO) {
         return (enum rb_s2_level)(mode - RB_COMPRESSION_UNCOMPRESSED);
     }
     uint32_t level = RB_S2_UNCOMPRESSED;
-    while (level < RB_S2_BEST && route->conn.rtt_ns > options->rtt_thresholds_ns[level]) {
+    while (level < RB_S2_BEST &&
+           link->conn.rtt_ns > rb_link_options(link).rtt_thresholds_ns[level]) {
         level++;
     }
     return (enum rb_s2_level)level;
 }
 
-struct rb_slice rb_route_compression(const struct rb_route *route)
+struct rb_slice rb_link_compression_offered(const struct rb_link *link)
 {
-    const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
-    bool settled = route->compression != RB_COMPRESSION_ACCEPT; /* "off" is an answer, too */
-    return rb_slice_text(names[settled ? route->compression : options->compression]);
+    bool settled = link->compression != RB_COMPRESSION_ACCEPT; /* "off" is an answer, too */
+    return rb_slice_text(names[settled ? link->compression : rb_link_options(link).compression]);
 }
 
-struct rb_slice rb_route_compressed(const struct rb_route *route)
+struct rb_slice rb_link_compression_used(const struct rb_link *link)
 {
-    enum rb_compression mode = route->compression;
+    enum rb_compression mode = link->compression;
     if (mode == RB_COMPRESSION_AUTO) {
-        mode = (enum rb_compression)(RB_COMPRESSION_UNCOMPRESSED + level_of(route, mode));
+        mode = (enum rb_compression)(RB_COMPRESSION_UNCOMPRESSED + level_of(link, mode));
     }
     return rb_slice_text(names[mode]);
 }
 
-enum rb_route_settled rb_route_settle_compression(struct rb_route *route,
-                                                  const struct rb_route_info *info)
+bool rb_link_negotiate(struct rb_link *link, struct rb_slice mode, struct rb_slice *input)
 {
-    struct rb_conn *conn = &route->conn;
-    const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
+    struct rb_conn *conn = &link->conn;
     enum rb_compression theirs;
-    char text[128];
     if (rb_codec_is_compressed(conn->link)) {
-        return RB_ROUTE_GOES_ON;
-    }
-    if (!read_mode(info->compression, &theirs)) {
-        (void)snprintf(text, sizeof(text), "unsupported route compression mode \"%.*s\"",
-                       (int)(info->compression.len < 64 ? info->compression.len : 64),
-                       (const char *)info->compression.ptr);
-        rb_conn_log(conn, RB_LOG_ERR, "%s", text);
-        rb_route_refuse(route, text, RB_CLOSE_PROTOCOL);
-        return RB_ROUTE_REFUSED;
-    }
-    route->compression = choose(options->compression, theirs);
-    if (!is_s2(route->compression)) {
-        return RB_ROUTE_GOES_ON;
-    }
-    conn->rtt_ns = conn->core->now_ns - route->greeted_ns;
-    if (route->dialer != NULL) {
-        rb_route_send_info(route);
-    }
-    if (!rb_codec_compress(conn, level_of(route, route->compression))) {
-        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
-        return RB_ROUTE_REFUSED;
-    }
-    if (route->dialer == NULL) {
-        rb_route_send_info(route);
-    }
-    route->switched = true;
-    return RB_ROUTE_ASKS_AGAIN;
-}
-
-bool rb_route_recompress(struct rb_route *route)
-{
-    enum rb_compression mode = rb_cluster_options(route->cluster)->compression;
-    if (mode == route->compression || route->compression == RB_COMPRESSION_NOT_SUPPORTED) {
         return true;
     }
-    if (!is_s2(mode) || !is_s2(route->compression)) {
+    if (!read_mode(mode, &theirs)) {
+        rb_link_fail(link, RB_CLOSE_PROTOCOL, "unsupported route compression mode \"%.*s\"",
+                     (int)(mode.len < 64 ? mode.len : 64), (const char *)mode.ptr);
         return false;
     }
-    route->compression = mode;
-    rb_codec_set_level(&route->conn, level_of(route, mode));
+    link->compression = choose(rb_link_options(link).compression, theirs);
+    if (!is_s2(link->compression)) {
+        return true;
+    }
+    conn->rtt_ns = conn->core->now_ns - link->secured_ns;
+    if (link->dialer != NULL) {
+        link->port->send_info(link);
+    }
+    if (!rb_codec_compress(conn, level_of(link, link->compression))) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return false;
+    }
+    if (link->dialer == NULL) {
+        link->port->send_info(link);
+    }
+    rb_codec_unpack(conn, *input);
+    input->len = 0;
+    return false;
+}
+
+bool rb_link_recompress(struct rb_link *link)
+{
+    enum rb_compression mode = rb_link_options(link).compression;
+    if (mode == link->compression || link->compression == RB_COMPRESSION_NOT_SUPPORTED) {
+        return true;
+    }
+    if (!is_s2(mode) || !is_s2(link->compression)) {
+        return false;
+    }
+    link->compression = mode;
+    rb_codec_set_level(&link->conn, level_of(link, mode));
     return true;
 }
 
-void rb_route_measured(struct rb_route *route)
+void rb_link_pong(struct rb_link *link)
 {
-    if (route->compression == RB_COMPRESSION_AUTO && rb_codec_is_compressed(route->conn.link)) {
-        rb_codec_set_level(&route->conn, level_of(route, RB_COMPRESSION_AUTO));
+    link->conn.pings_out = 0;
+    link->conn.rtt_ns = link->conn.core->now_ns - link->conn.ping_sent_ns;
+    if (link->compression == RB_COMPRESSION_AUTO && rb_codec_is_compressed(link->conn.link)) {
+        rb_codec_set_level(&link->conn, level_of(link, RB_COMPRESSION_AUTO));
     }
 }

@@ -4,8 +4,22 @@
 #include <netdb.h>
 #include <pthread.h>
 #include <signal.h>
-#include <stdio.h>
+#include <stdatomic.h>
 #include <stdlib.h>
+
+/** Of one name: a whole cluster, in both address families. */
+#define ADDRS_MAX (2 * (RB_PEERS_MAX + 1))
+
+struct rb_lookup {
+    struct rb_job job; /* comes to the shard when `addrs` is set */
+    rb_lookup_done done;
+    void *owner;
+    struct rb_work *work;
+    _Atomic bool settled; /* by whoever is first: the thread with its result, or the shard */
+    struct rb_endpoint endpoint;
+    uint32_t count;
+    struct rb_addr addrs[ADDRS_MAX];
+};
 
 static void *run(void *arg)
 {
@@ -13,14 +27,14 @@ static void *run(void *arg)
     const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
     struct addrinfo *found;
     (void)pthread_setname_np(pthread_self(), "rb-lookup");
-    if (getaddrinfo(lookup->host, NULL, &hints, &found) == 0) {
-        for (const struct addrinfo *at = found; at != NULL && lookup->count < RB_LOOKUP_ADDRS_MAX;
+    if (getaddrinfo(lookup->endpoint.host, NULL, &hints, &found) == 0) {
+        for (const struct addrinfo *at = found; at != NULL && lookup->count < ADDRS_MAX;
              at = at->ai_next) {
             char text[RB_ADDR_TEXT_MAX];
             lookup->count +=
                 getnameinfo(at->ai_addr, at->ai_addrlen, text, sizeof(text), NULL, 0,
                             NI_NUMERICHOST) == 0 &&
-                rb_addr_parse(text, lookup->port, &lookup->addrs[lookup->count]) == RB_OK;
+                rb_addr_parse(text, lookup->endpoint.port, &lookup->addrs[lookup->count]) == RB_OK;
         }
         freeaddrinfo(found);
     }
@@ -32,20 +46,25 @@ static void *run(void *arg)
     return NULL;
 }
 
-struct rb_lookup *
-rb_lookup_begin(const struct rb_core *core, const char *host, uint16_t port,
-                void (*done)(void *owner, const struct rb_addr *addrs, uint32_t count), void *owner)
+static void finish(struct rb_job *job)
+{
+    struct rb_lookup *lookup = RB_CONTAINER(job, struct rb_lookup, job);
+    lookup->done(lookup->owner, lookup->addrs, lookup->count);
+    free(lookup);
+}
+
+struct rb_lookup *rb_lookup_begin(const struct rb_core *core, const struct rb_endpoint *endpoint,
+                                  rb_lookup_done done, void *owner)
 {
     struct rb_lookup *lookup = calloc(1, sizeof(*lookup));
     if (lookup == NULL) {
         return NULL;
     }
-    lookup->job = (struct rb_job){ .home = core->options.shard_index, .done = rb_lookup_job };
+    lookup->job = (struct rb_job){ .home = core->options.shard_index, .done = finish };
     lookup->done = done;
     lookup->owner = owner;
     lookup->work = core->work;
-    lookup->port = port;
-    (void)snprintf(lookup->host, sizeof(lookup->host), "%s", host);
+    lookup->endpoint = *endpoint;
     pthread_t thread;
     sigset_t all, before; /* the program's own threads take the signals */
     sigfillset(&all);
@@ -63,11 +82,4 @@ rb_lookup_begin(const struct rb_core *core, const char *host, uint16_t port,
 bool rb_lookup_cancel(struct rb_lookup *lookup)
 {
     return !atomic_exchange(&lookup->settled, true);
-}
-
-void rb_lookup_job(struct rb_job *job)
-{
-    struct rb_lookup *lookup = RB_CONTAINER(job, struct rb_lookup, job);
-    lookup->done(lookup->owner, lookup->addrs, lookup->count);
-    free(lookup);
 }

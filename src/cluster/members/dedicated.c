@@ -7,7 +7,7 @@ static uint64_t used(const struct rb_dedicated *dedicated)
     uint64_t all = atomic_load(&dedicated->configured);
     for (uint32_t i = 0; i < RB_PEERS_MAX; i++) {
         const struct rb_dedicated_peer *peer = &dedicated->peers[i];
-        all |= atomic_load(&peer->wanted) | atomic_load(&peer->alone);
+        all |= atomic_load(&peer->wanted) | atomic_load(&peer->active);
     }
     return all;
 }
@@ -54,12 +54,12 @@ uint64_t rb_dedicated_configure(struct rb_dedicated *dedicated, const uint32_t *
     return configured & ~before;
 }
 
-void rb_dedicated_begin(struct rb_dedicated *dedicated, uint32_t peer, uint64_t alone)
+void rb_dedicated_begin(struct rb_dedicated *dedicated, uint32_t peer, uint64_t active)
 {
     struct rb_dedicated_peer *state = &dedicated->peers[peer];
     atomic_store(&state->wanted, 0);
     atomic_store(&state->asked, 0);
     atomic_store(&state->moving, 0);
     atomic_store(&state->fenced, 0);
-    atomic_store(&state->alone, alone);
+    atomic_store(&state->active, active);
 }

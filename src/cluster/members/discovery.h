@@ -1,4 +1,4 @@
-/* led.h - where the configured routes have led: for founding the cluster's JetStream, and for
+/* discovery.h - where the configured routes have led: for founding the cluster's JetStream, and for
  * telling a person which route is missing. Any thread.
  *
  * A route is a host and a port, and has one address or, as a name, several. An address leads to one
@@ -8,48 +8,36 @@
 
 #include "cluster/members/members.h"
 
-#define RB_LED_WHY_MAX 160
-#define RB_LED_PLACE_MAX (RB_MEMBER_TEXT_MAX + RB_ADDR_TEXT_MAX + 16)
-
-/** An address of a configured route. */
-struct rb_led_at {
-    const char *host;
-    uint16_t port;
-    struct rb_addr addr; /* family 0: the name itself */
-};
-
-/** Writes it for a person: "host:port", and the address if that is a name. Returns `out`. */
-const char *rb_led_place(const struct rb_led_at *at, char out[RB_LED_PLACE_MAX]);
-
 /** The server that has answered at an address. */
-struct rb_led_end {
+struct rb_discovered {
     char id[RB_MEMBER_TEXT_MAX], name[RB_MEMBER_TEXT_MAX];
-    bool takes_frames;
+    bool replicates;
     bool listener; /* the address is that of this server's own listener */
     bool searched; /* many connections in a row have found no server that was not there */
 };
 
 /** Takes over the routes of new options; what is known of those that stay is kept. */
-void rb_led_set_routes(struct rb_members *members, const struct rb_cluster_options *options);
+void rb_discovery_set_routes(struct rb_members *members, const struct rb_cluster_options *options);
 /** Sets the addresses of a route; what is known of those that stay is kept. */
-void rb_led_set_addrs(struct rb_members *members, const char *host, uint16_t port,
-                      const struct rb_addr *addrs, uint32_t count);
-void rb_led_reached(struct rb_members *members, const struct rb_led_at *at,
-                    const struct rb_led_end *end);
+void rb_discovery_set_addrs(struct rb_members *members, const char *host, uint16_t port,
+                            const struct rb_addr *addrs, uint32_t count);
+void rb_discovery_found(struct rb_members *members, const struct rb_endpoint *at,
+                        const struct rb_discovered *end);
 /** Notes why an address has no route; "": it has one, or needs none. */
-void rb_led_set_why(struct rb_members *members, const struct rb_led_at *at, const char *why);
+void rb_discovery_set_why(struct rb_members *members, const struct rb_endpoint *at,
+                          const char *why);
 /** Notes that a connection to `addr` has led to another server than the one that was meant. */
-void rb_led_share(struct rb_members *members, const struct rb_addr *addr);
+void rb_discovery_share(struct rb_members *members, const struct rb_addr *addr);
 /** True if a further connection to the address may lead to a further server. */
-bool rb_led_is_shared(struct rb_members *members, const struct rb_led_at *at);
+bool rb_discovery_is_shared(struct rb_members *members, const struct rb_endpoint *at);
 /** True if the route has led to all the servers that it stands for. */
-bool rb_led_is_complete(struct rb_members *members, const char *host, uint16_t port);
+bool rb_discovery_is_complete(struct rb_members *members, const char *host, uint16_t port);
 
 /**
  * Calls `visit` with the name of each server with JetStream that the routes stand for, perhaps more
  * than once, and with a lock held. False: some route is not complete.
  */
-bool rb_led_founders(struct rb_members *members, void (*visit)(void *ctx, const char *name),
-                     void *ctx);
+bool rb_discovery_founders(struct rb_members *members, void (*visit)(void *ctx, const char *name),
+                           void *ctx);
 /** Writes which routes are missing and why, as far as that fits; "": none. Without passwords. */
-void rb_led_missing(struct rb_members *members, char *out, size_t cap);
+void rb_discovery_missing(struct rb_members *members, char *out, size_t cap);

@@ -1,60 +1,51 @@
-/* members_inside.h - shared by members.c, renew.c, reach.c, claim.c and led.c. */
+/* members_inside.h - the layout of the members, shared by the files of this room. */
 #pragma once
 
 #include "cluster/members/members.h"
 
 #include <pthread.h>
 
-#include "cluster/members/discovery.h"
-
-#define FIGURES (sizeof(struct rb_route_figures) / sizeof(uint64_t))
+#define STATS (sizeof(struct rb_route_stats) / sizeof(uint64_t))
 
 struct member {
-    bool used, leaving, explicit;
-    bool accepted; /* the peer dialled its first route */
-    bool dials;    /* `dial` is set */
-    bool sure;     /* one of the two has accepted the other's login */
-    bool ringbus;
-    bool renews; /* this server makes its routes anew */
+    struct rb_member about;
+    struct rb_addr from;
     /** The same server with its routes of before a reload, while these are not complete; or NULL. */
     struct member *before;
-    uint64_t complete[2]; /* slots of routes on which it has told all its interest */
+    uint64_t complete[2]; /* slots of routes on which it has sent all its interest */
     /* Of `before`: it gets nothing any more, and confirms that it has everything (renew.c). */
     _Atomic bool ends;
-    uint64_t confirmed[2]; /* slots */
-    char id[RB_MEMBER_TEXT_MAX], name[RB_MEMBER_TEXT_MAX], address[RB_MEMBER_TEXT_MAX];
-    struct rb_addr from;
-    _Atomic uint32_t doubt; /* its number (claim.c); 0: nobody claims the peer's name */
-    struct rb_member_dial dial;
-    struct rb_member_reach reach;
-    char *urls[2]; /* for clients, and for those by websocket: a NUL behind each */
+    uint64_t confirmed[2];  /* slots */
+    _Atomic uint32_t probe; /* 0: no other server wants the peer's name */
+    char *urls[2];          /* for clients, and for those by websocket: a NUL behind each */
     size_t url_bytes[2];
     uint32_t sweeping; /* while leaving: shards that still have its interest */
     uint64_t told;     /* shards that know of its leaving */
-    uint64_t joined;   /* members->joined when it joined */
     uint8_t *info;
     size_t info_len;
     _Atomic uint32_t generation; /* odd: the peer is there */
-    _Atomic uint32_t pool, spread, their_spread;
-    _Atomic uint8_t ways[RB_ROUTE_SLOTS_MAX]; /* shard + 1; 0: no route */
-    _Atomic uint64_t figures[RB_ROUTE_SLOTS_MAX][FIGURES];
+    _Atomic struct rb_route_pool pool;
+    _Atomic uint8_t shards[RB_ROUTE_SLOTS_MAX]; /* shard + 1; 0: no route */
+    _Atomic uint64_t stats[RB_ROUTE_SLOTS_MAX][STATS];
     /* Of the route in the slot; odd: this server dialled it. */
     _Atomic uint32_t serials[RB_ROUTE_SLOTS_MAX];
 };
 
-/** A configured route (led.c). */
-struct led {
-    char host[RB_MEMBER_TEXT_MAX], why[RB_LED_WHY_MAX]; /* the name has no address */
+/** A configured route (discovery.c). */
+struct target {
+    char host[RB_MEMBER_TEXT_MAX], why[RB_WHY_MAX]; /* the name has no address */
     uint16_t port;
     uint32_t count;
-    struct led_addr *addrs;
+    struct target_addr *addrs;
 };
 
 struct rb_members {
     struct rb_members_options options;
     pthread_mutex_t lock;
-    struct rb_cluster_name name;
-    uint64_t joined;
+    _Atomic uint32_t name_version; /* odd while `name` is written */
+    _Atomic char name[RB_MEMBER_TEXT_MAX];
+    _Atomic bool name_dynamic;
+    uint64_t order; /* of the peer that joined last */
     uint32_t serial;
     bool stopping;
     _Atomic uint64_t changes, live, reloads;
@@ -64,20 +55,24 @@ struct rb_members {
     char refuser[RB_MEMBER_TEXT_MAX];
     struct rb_dedicated dedicated;
     struct member members[RB_PEERS_MAX];
-    uint32_t led_count;
-    struct led led[RB_PEERS_MAX];
+    uint32_t target_count;
+    struct target targets[RB_PEERS_MAX];
 };
 
+static inline bool is_present(const struct member *member)
+{
+    return member->about.state == RB_MEMBER_PRESENT;
+}
+
+/** Takes the lock, and returns the member of a peer. */
+struct member *rb_members_lock(struct rb_members *members, uint32_t peer);
+/** Releases the lock, and wakes the shards if something has `changed`. */
+void rb_members_unlock(struct rb_members *members, bool changed);
+
 /* Call these with the lock. */
+/** Returns the newest present member with that id; NULL: none. */
 struct member *rb_members_find(struct rb_members *members, struct rb_slice server_id);
-/** A peer leaves. */
 void rb_members_leave(struct rb_members *members, struct member *member);
-/** True if a number will become free. */
-bool rb_members_any_leaves(const struct rb_members *members);
-/**
- * Returns the member whose routes a new one replaces; NULL: it is one more route to `member`, or the
- * first one to a server.
- */
-struct member *rb_members_replaced(struct member *member, const struct rb_join *join);
-/** The routes of before are gone: messages take the new ones. */
-void rb_members_succeed(struct rb_members *members, struct member *before);
+/** `gone` leaves: if new routes were to replace its own, messages take those. */
+void rb_members_succeed(struct rb_members *members, struct member *gone);
+void rb_members_set_name(struct rb_members *members, struct rb_slice name, bool dynamic);

@@ -5,34 +5,13 @@
  */
 #pragma once
 
-#include <stdbool.h>
-#include <stdint.h>
-
+#include "cluster/link/options.h"
 #include "ringbus/slice.h"
 
 /** Connections to one peer that share its accounts. */
 #define RB_ROUTE_POOL_MAX 64
 /** Accounts with a connection of their own. */
 #define RB_ROUTE_PINNED_MAX 64
-
-enum rb_compression {
-    RB_COMPRESSION_OFF,
-    RB_COMPRESSION_ACCEPT, /* as the other side requires; the default */
-    RB_COMPRESSION_AUTO,   /* by round trip time */
-    RB_COMPRESSION_UNCOMPRESSED,
-    RB_COMPRESSION_FAST,
-    RB_COMPRESSION_BETTER,
-    RB_COMPRESSION_BEST,
-    RB_COMPRESSION_NOT_SUPPORTED, /* as with a server without compression */
-};
-
-/** One of the configured `routes`. */
-struct rb_cluster_route {
-    const char *host;
-    const char *user, *pass; /* NULL: none in the URL */
-    const char *shown;       /* the URL for logs and errors, its password replaced */
-    uint16_t port;
-};
 
 /** Subjects that may pass; count 0 of both: all. */
 struct rb_cluster_subjects {

@@ -1,179 +1,202 @@
-/* lane_dial.c - dials the connections on which this home sends frames.
+/* outbound.c - the links on which this home sends frames: their login, and when they are dialled.
  *
- *   send() --> dials at once --failed, lost--> pauses, then dials again, as long as it is used
+ *   dialled                              dialling
+ *   INFO, as for a route ----------->    the server that was meant, and it accepts frames:
+ *        <---------------------------    CONNECT with "ringbus_lane"
+ *   checks it like any login; +OK -->    frames
  *
- * 1. The pause is a tenth of a second at first, then twice the time before, up to 4 s. A connection
- *    that lasted sets it back.
- * 2. A peer is dialled where its routes go: at the address that this server dialled, else at the
- *    one that the peer's INFO has, or that it connected from (lane_login.c).
- * 3. A way outlives its peer until its connection has ended, and the result of a lookup that was
- *    on the way has come.
+ * 1. The side that dials says nothing before it has read INFO: a nats-server, or a ringbus that
+ *    knows no frames, never gets a CONNECT that it would take for a route's.
+ * 2. send() dials at once. After a failure or a loss the sender pauses and dials again, as long as
+ *    it is used. The pause is a tenth of a second at first; a link that lasted sets it back.
  */
 #include "cluster/replication/replicator_inside.h"
-#include "ringbus/check.h"
 
-#define PAUSE_NS UINT64_C(100000000)
-#define PAUSE_MAX_NS (40 * PAUSE_NS)
-#define LASTED_NS (100 * PAUSE_NS)
-#define CONNECT_NS (20 * PAUSE_NS) /* for the TCP connection */
+#define PAUSE_NS (RB_SECOND_NS / 10)
+#define PAUSE_MAX_NS (4 * RB_SECOND_NS)
+#define LASTED_NS (10 * RB_SECOND_NS)
 /** Failures in a row before the log says so: the first may be due to a server that joins and does
  * not know this one yet. */
-#define SAY_FROM 4
+#define LOG_FROM 4
 
-struct rb_lane_way *rb_lane_way_make(struct rb_lane_home *home, struct rb_lane_peer *peer,
-                                     enum rb_channel lane)
+static struct rb_sender *sender_of(const struct rb_dialer *dialer)
 {
-    struct rb_lane_way *way = rb_alloc(home->cluster->core->budget, sizeof(*way));
-    if (way != NULL) {
-        way->home = home;
-        way->peer = peer;
-        way->lane = lane;
-        rb_timer_init(&way->timer, RB_TIMER_LANE);
-    }
-    return way;
+    return RB_CONTAINER(dialer, struct rb_sender, dialer);
 }
 
-/* Frees a way without a peer, if nothing else uses it. */
-static void free_unused(struct rb_lane_way *way)
+static bool is_idle(const struct rb_sender *sender)
 {
-    if (way->peer == NULL && way->conn == NULL && way->lookup == NULL) {
-        rb_free(way->home->cluster->core->budget, way, sizeof(*way));
+    return sender->home->core->now_ns - sender->used_ns >= RB_REPLICATION_IDLE_NS;
+}
+
+/* Tells the user that the link has room, if it waits for that. */
+static void report_room(struct rb_link *link)
+{
+    struct rb_sender *sender = sender_of(link->dialer);
+    uint64_t waiting = sender->waiting;
+    if (waiting == 0 || rb_conn_pending(&link->conn) > RB_REPLICATION_PENDING_MAX / 2) {
+        return;
+    }
+    sender->waiting = 0; /* the user may be refused again at once */
+    for (; waiting != 0 && !sender->dialer.ended; waiting &= waiting - 1) {
+        struct rb_home_id to = { sender->peer->node, (uint32_t)__builtin_ctzll(waiting) };
+        sender->home->user.room(sender->home->user.ctx, to, sender->channel);
     }
 }
 
-void rb_lane_way_end(struct rb_lane_way *way)
+/* The login */
+
+static void fail_login(struct rb_link *link, const char *why)
 {
-    rb_wheel_disarm(&way->home->cluster->core->wheel, &way->timer);
-    way->peer = NULL;
-    if (way->lookup != NULL && rb_lookup_cancel(way->lookup)) {
-        way->lookup = NULL;
-        way->home->looking--;
+    rb_conn_log(&link->conn, RB_LOG_ERR, "Connection for frames to \"%s\": %s",
+                sender_of(link->dialer)->peer->name, why);
+    rb_conn_want_end(&link->conn, RB_CLOSE_PROTOCOL, true);
+}
+
+static void read_info(struct rb_link *link, struct rb_slice json)
+{
+    const struct rb_sender *sender = sender_of(link->dialer);
+    struct rb_replicator *home = sender->home;
+    struct rb_route_info info;
+    struct rb_route_doc *doc;
+    if (rb_route_info_parse(json, &info, &doc) != RB_OK) {
+        fail_login(link, "invalid INFO");
+        return;
     }
-    if (way->conn != NULL) {
-        rb_conn_want_end(&way->conn->route->conn, RB_CLOSE_ROUTE_REMOVED, true);
+    if (!rb_is_text(sender->peer->id, info.server_id)) {
+        /* Behind a load balancer it is a server of this cluster, and the next attempt may do. */
+        link->misdirected = rb_members_has(home->members, info.server_id) ||
+                            rb_slice_equal(info.server_id, home->core->options.info.server_id);
+        fail_login(link, "another server answers at its address");
+    } else if (info.lanes < RB_FRAME_VERSION) {
+        fail_login(link, "it takes no frames");
+    } else {
+        struct rb_cluster_name name;
+        rb_members_name(home->members, &name);
+        struct rb_route_connect connect = { .cluster = rb_slice_text(name.text),
+                                            .cluster_dynamic = name.dynamic,
+                                            .hello = { .version = RB_FRAME_VERSION,
+                                                       .home = home->core->options.shard_index,
+                                                       .lane = sender->channel,
+                                                       .serial = ++home->serial } };
+        rb_replication_link_set_state(rb_replication_link_of(link), RB_REPLICATION_AWAITS_OK);
+        rb_link_send_connect(link, &connect, true);
     }
-    free_unused(way);
+    rb_route_doc_free(doc);
+}
+
+static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
+{
+    struct rb_replication_link *self = rb_replication_link_of(link);
+    struct rb_route_op op;
+    char text[256];
+    while (self->state != RB_REPLICATION_READY && rb_conn_open(&link->conn)) {
+        enum rb_route_parse result = rb_route_parse_next(&link->parser, &input, &op);
+        if (result == RB_ROUTE_PARSE_MORE) {
+            return input;
+        }
+        if (result == RB_ROUTE_PARSE_FAIL) {
+            fail_login(link, link->parser.fail_text);
+        } else if (op.kind == RB_ROUTE_INFO && self->state == RB_REPLICATION_AWAITS_INFO) {
+            read_info(link, op.text);
+        } else if (op.kind == RB_ROUTE_OK && self->state == RB_REPLICATION_AWAITS_OK) {
+            rb_replication_link_set_state(self, RB_REPLICATION_READY);
+            link->dialer->misdirected = 0;
+            report_room(link);
+        } else if (op.kind == RB_ROUTE_ERR) {
+            text[rb_format_line((uint8_t *)text, sizeof(text) - 1, op.text)] = '\0';
+            fail_login(link, text);
+        } else {
+            fail_login(link, "unexpected answer to the login");
+        }
+    }
+    return rb_replication_link_input(link, input);
+}
+
+static void fire_timer(struct rb_link *link)
+{
+    if (rb_replication_link_of(link)->state != RB_REPLICATION_READY) {
+        rb_conn_want_end(&link->conn, RB_CLOSE_AUTH_TIMEOUT, true);
+    } else if (is_idle(sender_of(link->dialer))) {
+        rb_conn_want_end(&link->conn, RB_CLOSE_CLIENT, false);
+    } else {
+        rb_replication_link_timer(link);
+    }
+}
+
+static const struct rb_link_kind outbound = {
+    .bytes = sizeof(struct rb_replication_link),
+    .pending_max = 2 * (uint64_t)RB_REPLICATION_PENDING_MAX, /* send() refuses long before */
+    .input = read_input,
+    .timer = fire_timer,
+    .sent = report_room,
+    .end = rb_replication_link_end,
+    .check = rb_replication_link_check,
+};
+
+/* Dialling */
+
+static bool prepare(struct rb_dialer *dialer)
+{
+    const struct rb_sender *sender = sender_of(dialer);
+    struct rb_member member = rb_members_get(sender->home->members, sender->peer->ref.peer);
+    dialer->endpoint = member.replication.endpoint;
+    memcpy(dialer->tls_host, member.replication.tls_host, sizeof(dialer->tls_host));
+    /* If the peer has left, rb_replicator_update ends the sender. */
+    return rb_members_is_there(sender->home->members, sender->peer->ref);
+}
+
+static void dialled(struct rb_dialer *dialer)
+{
+    const struct rb_sender *sender = sender_of(dialer);
+    /* The log has the details once. */
+    dialer->link->conn.quiet = dialer->attempts != LOG_FROM - 1 || dialer->misdirected > 0;
+    rb_replication_link_init(dialer->link, sender->home,
+                             (struct rb_frame_source){ .channel = sender->channel });
 }
 
 /* Dials again after a pause, if the user still sends, or waits for room. */
-static void pause_way(struct rb_lane_way *way)
+static void back_off(struct rb_sender *sender)
 {
-    struct rb_core *core = way->home->cluster->core;
-    uint64_t pause = PAUSE_NS;
-    for (uint32_t i = 1; i < way->attempts && pause < PAUSE_MAX_NS; i++) {
-        pause *= 2;
-    }
-    pause = pause > PAUSE_MAX_NS ? PAUSE_MAX_NS : pause;
-    if (way->waiting != 0 || core->now_ns - way->used_ns < RB_LANE_IDLE_NS) {
-        rb_wheel_arm(&core->wheel, &way->timer,
-                     core->now_ns + pause + rb_env_below(core->env, (uint32_t)(pause / 8)));
+    if (sender->waiting != 0 || !is_idle(sender)) {
+        rb_dialer_back_off(&sender->dialer, PAUSE_NS, PAUSE_MAX_NS);
     }
 }
 
-static void try_again(struct rb_lane_way *way, const char *why)
+static void failed(struct rb_dialer *dialer, const char *why)
 {
-    struct rb_core *core = way->home->cluster->core;
+    struct rb_sender *sender = sender_of(dialer);
+    struct rb_core *core = sender->home->core;
     uint64_t skipped;
-    way->attempts++;
-    if (way->attempts >= SAY_FROM &&
-        rb_log_limit_pass(&way->home->fail_limit, core->now_ns, &skipped)) {
+    if (dialer->attempts >= LOG_FROM &&
+        rb_log_limit_pass(&sender->home->fail_limit, core->now_ns, &skipped)) {
         rb_log_err(core->log,
                    "Error trying to connect to %s for frames (attempt %u): %s (%llu more since the "
                    "last line)",
-                   way->peer->name, way->attempts, why, (unsigned long long)skipped);
+                   sender->peer->name, dialer->attempts, why, (unsigned long long)skipped);
     }
-    pause_way(way);
+    back_off(sender);
 }
 
-static void dial_now(struct rb_lane_way *way, const struct rb_addr *addr)
+static void lost(struct rb_dialer *dialer, const struct rb_link *link)
 {
-    struct rb_cluster *cluster = way->home->cluster;
-    struct rb_core *core = cluster->core;
-    struct rb_conn_id id;
-    enum rb_err err = rb_transport_connect(core->transport, addr, &id);
-    if (err != RB_OK) {
-        try_again(way, rb_err_text(err));
-        return;
-    }
-    struct rb_route *route = rb_route_make(cluster, id, addr, NULL);
-    if (route == NULL) {
-        (void)rb_transport_close(core->transport, id);
-        try_again(way, rb_err_text(RB_ERR_MEMORY));
-        return;
-    }
-    route->conn.quiet =
-        way->attempts != SAY_FROM - 1 || way->astray > 0; /* the log has the details once */
-    way->conn = rb_lane_attach(way->home, route);
-    if (way->conn == NULL) {
-        rb_conn_want_end(&route->conn, RB_CLOSE_MEMORY, true);
-        try_again(way, rb_err_text(RB_ERR_MEMORY));
-        return;
-    }
-    way->conn->way = way;
-    route->parser.require_connect = false;
-    rb_wheel_arm(&core->wheel, &route->conn.timer, core->now_ns + CONNECT_NS);
-}
-
-static void take_addrs(void *owner, const struct rb_addr *addrs, uint32_t count)
-{
-    struct rb_lane_way *way = owner;
-    way->lookup = NULL;
-    way->home->looking--;
-    if (way->peer == NULL) {
-        free_unused(way);
-    } else if (count == 0) {
-        try_again(way, "the name has no address");
+    const struct rb_replication_link *self = rb_replication_link_of(link);
+    if (link->state == RB_LINK_CONNECTING) {
+        rb_dialer_fail(dialer, "no connection");
+    } else if (self->state != RB_REPLICATION_READY) {
+        rb_dialer_fail(dialer, rb_close_reason_text(link->conn.end_reason));
     } else {
-        dial_now(way, &addrs[rb_env_below(way->home->cluster->core->env, count)]);
+        bool lasted = link->conn.core->now_ns - self->ready_ns >= LASTED_NS;
+        dialer->attempts = lasted ? 1 : dialer->attempts + 1;
+        back_off(sender_of(dialer));
     }
 }
 
-void rb_lane_way_dial(struct rb_lane_way *way)
-{
-    struct rb_cluster *cluster = way->home->cluster;
-    struct rb_member_about about;
-    if (way->conn != NULL || way->lookup != NULL || rb_timer_armed(&way->timer)) {
-        return;
-    }
-    if (!rb_members_describe(cluster->members, way->peer->ref.peer, &about) ||
-        about.ref.generation != way->peer->ref.generation) {
-        return; /* the peer has left: rb_lanes_look will end the way */
-    }
-    way->reach = about.reach;
-    if (way->reach.addr.port != 0) {
-        dial_now(way, &way->reach.addr);
-        return;
-    }
-    way->lookup = rb_lookup_begin(cluster->core, way->reach.host, way->reach.port, take_addrs, way);
-    if (way->lookup == NULL) {
-        try_again(way, "no thread to look the name up");
-    } else {
-        way->home->looking++;
-    }
-}
-
-void rb_lane_timer(struct rb_timer *timer)
-{
-    rb_lane_way_dial(RB_CONTAINER(timer, struct rb_lane_way, timer));
-}
-
-void rb_lane_way_lost(struct rb_lane_way *way, const struct rb_lane_conn *lane)
-{
-    const struct rb_conn *conn = &lane->route->conn;
-    way->conn = NULL;
-    if (way->peer == NULL) {
-        free_unused(way);
-    } else if (lane->route->astray && ++way->astray < RB_ASTRAY_ATTEMPTS) {
-        rb_wheel_arm(&conn->core->wheel, &way->timer,
-                     conn->core->now_ns + rb_env_below(conn->core->env, RB_ASTRAY_NS));
-    } else if (lane->state != RB_LANE_READY) {
-        try_again(way, lane->state == RB_LANE_DIALLING
-                           ? "no connection"
-                           : rb_close_reason_text((enum rb_close_reason)conn->end_reason));
-    } else {
-        bool lasted = conn->core->now_ns - lane->ready_ns >= LASTED_NS;
-        way->astray = 0;
-        way->attempts = lasted ? 1 : way->attempts + 1;
-        pause_way(way);
-    }
-}
+const struct rb_dialer_kind rb_sender_kind = {
+    .bytes = sizeof(struct rb_sender),
+    .link = &outbound,
+    .prepare = prepare,
+    .dialled = dialled,
+    .failed = failed,
+    .lost = lost,
+};

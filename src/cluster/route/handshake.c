@@ -1,281 +1,146 @@
-/* greet.c - the handshake of two servers: INFO and CONNECT, and whether the route is accepted.
+/* handshake.c - whether a route is accepted, and at which slot.
  *
  *   dialled                              dialling
  *   INFO --------------------------->    checks it, registers the route (a slot is free), then:
  *        <---------------------------    CONNECT (at once), INFO with the slot
- *   checks CONNECT, registers at that slot; then both tell their interest (interest.c)
+ *   checks CONNECT, registers at that slot; then both send their interest (interest.c)
  *
  * The INFO of the side that dialled says that it has registered the route: members.c relies on it
  * when both have dialled.
  */
-#include <stdio.h>
-
-#include "auth/auth.h"
 #include "cluster/route/route_inside.h"
-#include "proto/encode.h"
-#include "proto/json.h"
-#include "ringbus/check.h"
 
-#define INFO_BYTES_MAX 32768 /* without the permissions */
-#define YIELD_NS UINT64_C(2000000000)
-#define LOOK_NS UINT64_C(1000000000) /* after the start: are all routes there? */
-#define PROTO_LEVEL 3                /* accounts, and traces of messages */
+#define YIELD_NS (2 * RB_SECOND_NS)
+#define FIRST_TICK_NS RB_SECOND_NS /* are all routes there? */
 #define PROTO_TRACES 3
-#define URL_BYTES (RB_ADDR_TEXT_MAX + 32)
-#define TAIL_BYTES 2048
-#define INFO_END 4 /* "} \r\n" */
 
-/* Writing */
-
-static struct rb_route_subjects subjects_of(const struct rb_cluster_subjects *from)
+static void set_state(struct rb_route *route, enum rb_handshake_state state)
 {
-    return (struct rb_route_subjects){ .allow = from->allow,
-                                       .deny = from->deny,
-                                       .allow_count = from->allow_count,
-                                       .deny_count = from->deny_count };
+    rb_assert(state <= RB_HANDSHAKE_REGISTERED ? route->handshake == RB_HANDSHAKE_AWAITS_INFO
+                                               : state == route->handshake + 1);
+    route->handshake = state;
 }
 
-static void fill_info(struct rb_route *route, struct rb_route_info *info,
-                      const struct rb_cluster_name *name)
+/* CONNECT */
+
+void rb_route_send_connect(struct rb_link *link)
 {
-    struct rb_core *core = route->conn.core;
-    const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
-    const struct rb_info *client = &core->options.info;
-    *info = (struct rb_route_info){
-        .server_id = client->server_id,
-        .server_name = client->server_name,
-        .version = client->version,
-        .runtime = client->runtime,
-        .ringbus_version = client->ringbus_version,
-        .host = core->settings->route_host,
-        .port = core->settings->route_port != 0 ? core->settings->route_port
-                                                : rb_members_port(route->cluster->members),
-        .cluster = rb_slice_text(name->text),
-        .cluster_dynamic = name->dynamic,
-        .headers = core->options.headers,
-        .auth_required = options->user != NULL,
-        .tls_required = core->settings->route_accept != NULL,
-        .tls_verify = core->settings->route_accept != NULL,
-        .max_payload = core->options.max_payload,
-        .proto = PROTO_LEVEL,
-        .pool_size = options->pool_size < 0 ? 0 : options->pool_size,
-        .pool_index = route->dialer != NULL && route->slot < RB_ROUTE_POOL_MAX ? route->slot : 0,
-        .gossip_mode = route->dialer != NULL ? route->dialer->gossip_mode : 0,
-        .compression = rb_route_compression(route),
-        .leaf_origin = true,
-        .leaf_origin_unsub = true,
-        .leaf_no_cluster = true,
+    const struct rb_endpoint *to = &link->dialer->endpoint;
+    const struct rb_cluster_route *url = rb_link_configured(link->port, to->host, to->port);
+    struct rb_cluster_name name;
+    rb_members_name(rb_route_of(link)->members, &name);
+    struct rb_route_connect connect = { .cluster = rb_slice_text(name.text),
+                                        .cluster_dynamic = name.dynamic };
+    rb_link_send_connect(link, &connect,
+                         url != NULL ? url->user != NULL
+                                     : !rb_route_dialer_of(link->dialer)->anonymous);
+}
+
+bool rb_route_screen(struct rb_link *link, const struct rb_route_connect *connect)
+{
+    char gateway[RB_LINK_TEXT_MAX];
+    rb_copy_text(gateway, connect->gateway);
+    if (connect->lang.len > 0) {
+        rb_link_fail(link, RB_CLOSE_WRONG_PORT, "attempted to connect to route port");
+    } else if (connect->gateway.len > 0) {
+        rb_link_fail(link, RB_CLOSE_WRONG_PORT,
+                     "Rejecting connection from gateway \"%s\" on the Route port", gateway);
+    }
+    return rb_conn_open(&link->conn);
+}
+
+bool rb_routes_check_cluster(struct rb_routes *routes, struct rb_link *link, struct rb_slice theirs)
+{
+    if (rb_members_same_cluster(routes->members, rb_slice_text(link->peer_id), theirs,
+                                link->peer_cluster_dynamic)) {
+        return true;
+    }
+    char text[2 * RB_MEMBER_TEXT_MAX + 64];
+    struct rb_cluster_name name;
+    rb_members_name(routes->members, &name);
+    if (name.dynamic && link->dialer != NULL) {
+        /* The peer has this cluster's name and adopts it, or answers that its own stands
+         * (rb_route_refused). */
+        return false;
+    }
+    (void)snprintf(text, sizeof(text),
+                   "Rejecting connection, cluster name \"%s\" does not match \"%s\"",
+                   link->peer_cluster, name.text);
+    (void)snprintf(link->why, sizeof(link->why),
+                   "its cluster name \"%.60s\" does not match \"%.60s\"", link->peer_cluster,
+                   name.text);
+    rb_conn_log(&link->conn, RB_LOG_ERR, "%s", text);
+    rb_link_refuse(link, RB_CLOSE_CLUSTER_NAME, link->state == RB_LINK_LOGIN ? text : NULL);
+    return false;
+}
+
+/* Registration */
+
+static uint32_t pool_size_with(const struct rb_route *route, int64_t theirs)
+{
+    int64_t own = rb_routes_options(route->routes)->pool_size;
+    int64_t size = own < 0 || theirs <= 0 ? 0 : theirs > own ? theirs : own;
+    return size > RB_ROUTE_POOL_MAX ? RB_ROUTE_POOL_MAX : (uint32_t)size;
+}
+
+/* Returns the slot for a route; -1: the lowest free one. */
+static int32_t slot_for(const struct rb_route *route, const struct rb_route_info *info)
+{
+    const struct rb_route_dialer *dialer = rb_route_dialer_of(route->link.dialer);
+    if (dialer != NULL) {
+        return dialer->origin == RB_DIAL_POOL ? (int32_t)dialer->slot : -1;
+    }
+    uint64_t bit = route->account_bit;
+    return (int32_t)(bit == 0 ? info->pool_index : rb_dedicated_slot(bit));
+}
+
+/* Replication links go where this server's routes go; to a peer that has dialled, where its INFO
+ * says, or where it came from. That is an address, which its certificate may lack: so the
+ * certificate must have the name that the peer has shown on this route. */
+static struct rb_member_replication replication_of(const struct rb_route *route,
+                                                   const struct rb_route_info *info)
+{
+    const struct rb_link *link = &route->link;
+    bool accepts = info->lanes >= route->routes->frame_version && info->homes <= RB_SHARDS_MAX;
+    struct rb_member_replication found = {
+        .homes = accepts ? info->homes : 0,
+        .foreign_jetstream = info->jetstream && info->ringbus_version.len == 0,
     };
-    rb_lane_offer(route->cluster, info);
-    if (route->account != NULL) {
-        info->route_account = route->account->name;
+    struct rb_endpoint *to = &found.endpoint;
+    struct rb_slice name = rb_link_certified_name(link);
+    if (link->dialer != NULL) {
+        *to = link->dialer->endpoint;
+        to->addr = link->conn.peer;
+        name = rb_slice_text(link->dialer->tls_host);
+    } else if (!rb_endpoint_parse(info->ip, to)) {
+        to->addr = link->conn.peer;
+        to->port = to->addr.port = info->port;
+        (void)rb_addr_format_ip(&to->addr, to->host);
+    } else if (!rb_host_is_number(to->host)) {
+        name.len = 0;
     }
-    info->has_import = options->has_import;
-    info->has_export = options->has_export;
-    info->import = subjects_of(&options->import);
-    info->export = subjects_of(&options->export);
-}
-
-void rb_route_write_info(struct rb_route *route, const struct rb_route_info *info)
-{
-    struct rb_conn *conn = &route->conn;
-    uint32_t cap = INFO_BYTES_MAX + (uint32_t)rb_cluster_options(route->cluster)->permissions_bytes;
-    struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, cap);
-    size_t len = buf == NULL ? 0 : rb_route_info_format(buf->data, buf->cap, info);
-    if (len == 0) {
-        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
-    } else {
-        rb_conn_write(conn, rb_slice_of(buf->data, len));
-        rb_conn_written(conn);
-    }
-    if (buf != NULL) {
-        rb_buf_release(buf);
-    }
-}
-
-void rb_route_send_info(struct rb_route *route)
-{
-    const struct rb_cluster *cluster = route->cluster;
-    struct rb_cluster_name name;
-    struct rb_route_info info;
-    struct rb_slice urls[2][RB_OWN_URLS_MAX];
-    char text[2][RB_OWN_URLS_BYTES];
-    rb_members_name(cluster->members, &name);
-    fill_info(route, &info, &name);
-    info.ldm = cluster->core->lame_duck;
-    info.renews = route->dialer != NULL && route->dialer->renews > 0 && route->slot == 0;
-    char ip[RB_MEMBER_TEXT_MAX + 32];
-    /* Without it the other side sees this server's address. */
-    if (rb_cluster_options(cluster)->advertise != NULL) {
-        bool v6 = memchr(info.host.ptr, ':', info.host.len) != NULL;
-        (void)snprintf(ip, sizeof(ip), v6 ? "nats-route://[%.*s]:%u/" : "nats-route://%.*s:%u/",
-                       RB_S_ARG(info.host), info.port);
-        info.ip = rb_slice_text(ip);
-    }
-    if (!rb_cluster_options(cluster)->no_advertise && !info.ldm) {
-        info.connect_urls = urls[0];
-        info.connect_url_count = rb_cluster_own_urls(cluster, false, text[0], urls[0]);
-        info.ws_connect_urls = urls[1];
-        info.ws_connect_url_count = rb_cluster_own_urls(cluster, true, text[1], urls[1]);
-    }
-    route->sent_info = true;
-    rb_route_write_info(route, &info);
-}
-
-void rb_route_send_connect(struct rb_route *route)
-{
-    const struct rb_dialer *dialer = route->dialer;
-    const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
-    const struct rb_cluster_route *url = rb_dial_configured(options, dialer->host, dialer->port);
-    struct rb_route_connect connect = { 0 };
-    if (url != NULL ? url->user != NULL : !dialer->anonymous) {
-        rb_dial_login(options, dialer->host, dialer->port, &connect);
-    }
-    rb_route_write_connect(route, &connect);
-}
-
-void rb_route_write_connect(struct rb_route *route, const struct rb_route_connect *login)
-{
-    struct rb_route_connect connect = *login;
-    struct rb_core *core = route->conn.core;
-    struct rb_cluster_name name;
-    rb_members_name(route->cluster->members, &name);
-    connect.echo = true;
-    connect.tls_required = core->settings->route_dial != NULL;
-    connect.headers = core->options.headers;
-    connect.name = core->options.info.server_id;
-    connect.cluster = rb_slice_text(name.text);
-    connect.cluster_dynamic = name.dynamic;
-    connect.leaf_origin = true;
-    connect.leaf_no_cluster = true;
-    struct rb_buf *buf = rb_buf_acquire(&core->bufs, INFO_BYTES_MAX);
-    size_t len = buf == NULL ? 0 : rb_route_connect_format(buf->data, buf->cap, &connect);
-    if (len == 0) {
-        rb_conn_want_end(&route->conn, RB_CLOSE_MEMORY, true);
-    } else {
-        rb_conn_write(&route->conn, rb_slice_of(buf->data, len));
-        rb_conn_written(&route->conn);
-    }
-    if (buf != NULL) {
-        rb_buf_release(buf);
-    }
-}
-
-/* Tells of a peer with its INFO from gossip_of(); `account`: of its route for that account, NULL: of
- * the others. */
-static void tell_of(struct rb_route *route, struct rb_slice info, uint32_t mode,
-                    const struct rb_account *account)
-{
-    struct rb_conn *conn = &route->conn;
-    uint8_t tail[TAIL_BYTES];
-    struct rb_writer out = rb_writer_over(tail, sizeof(tail));
-    rb_write_slice(&out, RB_S(",\"gossip_mode\":"));
-    rb_write_u8(&out, (uint8_t)('0' + mode));
-    if (account != NULL) {
-        rb_json_text(&out, RB_S(",\"route_account\":"), account->name);
-    }
-    rb_write_slice(&out, RB_S("}\r\n"));
-    if (out.ok) {
-        rb_conn_write(conn, info);
-        rb_conn_write(conn, rb_slice_of(tail, rb_writer_len(&out)));
-        rb_conn_written(conn);
-    }
-}
-
-/* Tells of each route of a peer: a nats-server dials those for single accounts only when it is told
- * of them. */
-static void tell_of_all(struct rb_route *route, struct rb_slice info, uint32_t mode)
-{
-    const struct rb_cluster *cluster = route->cluster;
-    bool pooled = rb_members_pool(cluster->members, route->ref.peer) > 0;
-    tell_of(route, info, mode, NULL);
-    for (uint64_t rest = pooled ? atomic_load(&cluster->dedicated->configured) : 0; rest != 0;
-         rest &= rest - 1) {
-        const struct rb_account *account =
-            rb_account_get(route->conn.core, rb_dedicated_first(cluster->dedicated, rest));
-        if (account != NULL) {
-            tell_of(route, info, mode, account);
-        }
-    }
-}
-
-void rb_route_send_news(struct rb_route *route)
-{
-    struct rb_conn *conn = &route->conn;
-    struct rb_members *members = route->cluster->members;
-    struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, INFO_BYTES_MAX);
-    struct rb_member_news news;
-    while (buf != NULL && rb_conn_open(conn) &&
-           rb_members_news(members, &route->news, route->ref.peer, buf->data, buf->cap, &news)) {
-        bool override =
-            news.explicit || (news.accepted && rb_members_is_explicit(members, route->ref.peer));
-        tell_of_all(route, rb_slice_of(buf->data, news.len),
-                    override        ? RB_GOSSIP_OVERRIDE
-                    : news.accepted ? RB_GOSSIP_DISABLED
-                                    : 0);
-    }
-    if (buf != NULL) {
-        rb_buf_release(buf);
-    }
-}
-
-/* Joining */
-
-/* Returns the peer's URL for other servers: the one in its INFO, or the address that it connected
- * from. */
-static struct rb_slice address_of(const struct rb_route *route, const struct rb_route_info *info,
-                                  char url[URL_BYTES])
-{
-    char ip[RB_ADDR_TEXT_MAX];
-    if (info->ip.len > 0) {
-        return info->ip;
-    }
-    (void)snprintf(url, URL_BYTES,
-                   route->conn.peer.family == 6 ? "nats-route://[%s]:%u/" : "nats-route://%s:%u/",
-                   rb_addr_format_ip(&route->conn.peer, ip), info->port);
-    return rb_slice_text(url);
-}
-
-/* Writes a peer's INFO for other peers, without its end: rb_route_send_news() adds how they are to
- * pass it on. 0: they are not told. */
-static size_t gossip_of(const struct rb_route *route, const struct rb_route_info *info,
-                        struct rb_slice address, uint8_t *out, size_t cap)
-{
-    const struct rb_dialer *dialer = route->dialer;
-    struct rb_route_info told = *info;
-    struct rb_cluster_name name; /* the peer may still have to take this name */
-    rb_members_name(route->cluster->members, &name);
-    if (info->gossip_mode == RB_GOSSIP_DISABLED ||
-        (dialer != NULL && !dialer->configured && dialer->gossip_mode != RB_GOSSIP_OVERRIDE)) {
-        return 0;
-    }
-    told.nonce = told.route_account = told.compression = RB_S("");
-    told.pool_index = told.gossip_mode = 0;
-    told.has_import = told.has_export = false; /* long, and told by the peer itself */
-    told.cluster = rb_slice_text(name.text);
-    told.cluster_dynamic = name.dynamic;
-    told.ip = address;
-    size_t len = rb_route_info_format(out, cap, &told);
-    return len < INFO_END ? 0 : len - INFO_END;
+    rb_copy_text(found.tls_host, name.len == 0 ? rb_slice_text(to->host) : name);
+    return found;
 }
 
 static void refuse_join(struct rb_route *route, enum rb_join_result result)
 {
-    struct rb_conn *conn = &route->conn;
+    struct rb_link *link = &route->link;
+    struct rb_conn *conn = &link->conn;
     switch (result) {
     case RB_JOIN_SELF:
         rb_conn_log(conn, RB_LOG_DBG, "Detected route to self");
-        if (route->dialer != NULL) {
-            route->dialer->is_self = true;
+        if (link->dialer != NULL) {
+            rb_route_dialer_of(link->dialer)->is_self = true;
         }
         rb_conn_want_end(conn, RB_CLOSE_DUPLICATE_ROUTE, false);
         break;
     case RB_JOIN_NAME:
         rb_conn_log(conn, RB_LOG_ERR, "Remote server has a duplicate name: \"%s\"",
-                    route->peer_name);
-        (void)snprintf(route->why, sizeof(route->why), "another server has its name \"%.100s\"",
-                       route->peer_name);
-        rb_route_refuse(route, "Duplicate Server Name", RB_CLOSE_DUPLICATE_NAME);
+                    link->peer_name);
+        (void)snprintf(link->why, sizeof(link->why), "another server has its name \"%.100s\"",
+                       link->peer_name);
+        rb_link_refuse(link, RB_CLOSE_DUPLICATE_NAME, "Duplicate Server Name");
         break;
     case RB_JOIN_FULL:
         rb_conn_log(conn, RB_LOG_ERR, "more than %u other servers in the cluster", RB_PEERS_MAX);
@@ -286,392 +151,222 @@ static void refuse_join(struct rb_route *route, enum rb_join_result result)
         break;
     case RB_JOIN_YIELDS:
         /* The peer ends this route: the end could reach it before this server's own route does. */
-        route->yields = true;
-        rb_wheel_arm(&conn->core->wheel, &conn->timer, conn->core->now_ns + YIELD_NS);
+        set_state(route, RB_HANDSHAKE_YIELDING);
+        rb_link_arm(link, YIELD_NS);
         break;
     default:
-        rb_conn_log(conn, RB_LOG_DBG, "Duplicate remote route \"%s\"", route->peer_id);
+        rb_conn_log(conn, RB_LOG_DBG, "Duplicate remote route \"%s\"", link->peer_id);
         rb_conn_want_end(conn, RB_CLOSE_DUPLICATE_ROUTE, false);
         break;
     }
 }
 
-static uint32_t pool_with(const struct rb_cluster_options *options, int64_t theirs)
+/* Puts a route to use that the members have registered. */
+static void start(struct rb_route *route, const struct rb_route_info *info)
 {
-    if (options->pool_size < 0 || theirs <= 0) {
-        return 0;
+    struct rb_link *link = &route->link;
+    uint32_t peer = route->id.ref.peer;
+    if (link->dialer == NULL) { /* not earlier: it may have been a replication link */
+        rb_conn_log(&link->conn, RB_LOG_INF, "Route connection created");
     }
-    int64_t pool = theirs > options->pool_size ? theirs : options->pool_size;
-    return pool > RB_ROUTE_POOL_MAX ? RB_ROUTE_POOL_MAX : (uint32_t)pool;
-}
-
-/* Returns the slot for a route; -1: the lowest free one. */
-static int32_t slot_for(const struct rb_route *route, const struct rb_route_info *info)
-{
-    if (route->dialer != NULL) {
-        return route->dialer->further ? (int32_t)route->dialer->slot : -1;
+    set_state(route, RB_HANDSHAKE_REGISTERED);
+    link->parser.unsub_no_origin = !info->leaf_origin_unsub && !info->leaf_no_cluster;
+    route->peer.headers = info->headers;
+    route->peer.traces = info->headers && info->proto >= PROTO_TRACES;
+    route->peer.ringbus = info->ringbus_version.len > 0;
+    route->peer.hands_over = route->peer.ringbus && !rb_is_text("0.2.0", info->ringbus_version);
+    if (info->jetstream && !route->peer.ringbus && route->id.slot == 0 &&
+        route->routes->replicates) {
+        rb_conn_log(&link->conn, RB_LOG_WRN,
+                    "JetStream of \"%s\" stays apart: that server is a nats-server. Requests about "
+                    "streams may be answered by either, so switch one of them off",
+                    link->peer_name);
     }
-    return (int32_t)(route->own == 0 ? info->pool_index
-                                     : RB_ROUTE_POOL_MAX + (uint32_t)__builtin_ctzll(route->own));
-}
-
-/* Returns why INFO and route do not fit; NULL: they do. */
-static const char *wrong_slot(const struct rb_route *route, const struct rb_route_info *info,
-                              char text[RB_MEMBER_TEXT_MAX + 128])
-{
-    uint32_t pool = pool_with(rb_cluster_options(route->cluster), info->pool_size);
-    if (pool == 0 && route->account != NULL) {
-        (void)snprintf(text, RB_MEMBER_TEXT_MAX + 128,
-                       "Not possible to have a dedicated route for account \"%.*s\" between those "
-                       "servers",
-                       RB_S_ARG(route->account->name));
-    } else if (info->pool_index != 0 && (pool == 0 || route->dialer != NULL)) {
-        (void)snprintf(text, RB_MEMBER_TEXT_MAX + 128,
-                       "Route pool index should not be set but is set to %u", info->pool_index);
-    } else if (info->pool_index >= (pool == 0 ? 1 : pool)) {
-        (void)snprintf(text, RB_MEMBER_TEXT_MAX + 128,
-                       "Invalid route pool index: %u - pool size is %lld", info->pool_index,
-                       (long long)info->pool_size);
-    } else {
-        return NULL;
+    rb_move_begin(route);
+    route->gossiped = rb_members_get(route->members, peer).order;
+    route->routes->table[peer][route->id.slot] = route;
+    (void)rb_route_keep_info(route, info);
+    link->conn.core->cluster.live |= rb_members_live(route->members) & UINT64_C(1) << peer;
+    if (link->dialer != NULL) {
+        rb_route_send_info(link);
     }
-    return text;
-}
-
-/* Notes what the peer takes; true if that has changed. */
-static bool note_export(struct rb_route *route, const struct rb_route_info *info)
-{
-    uint64_t hash = info->export.allow_count;
-    for (uint32_t i = 0; i < info->export.allow_count; i++) {
-        hash = hash * 31 + rb_slice_hash(info->export.allow[i]);
-    }
-    for (uint32_t i = 0; i < info->export.deny_count; i++) {
-        hash = hash * 31 + rb_slice_hash(info->export.deny[i]);
-    }
-    bool changed = hash != route->peer_export;
-    route->peer_export = hash;
-    return changed;
-}
-
-/* Keeps the addresses of the peer for clients: none while it is in lame duck mode. */
-static void keep_urls(const struct rb_route *route, const struct rb_route_info *info)
-{
-    struct rb_members *members = route->cluster->members;
-    if (route->slot == 0) {
-        rb_members_set_urls(members, route->ref, false, info->connect_urls,
-                            info->ldm ? 0 : info->connect_url_count);
-        rb_members_set_urls(members, route->ref, true, info->ws_connect_urls,
-                            info->ldm ? 0 : info->ws_connect_url_count);
-    }
+    rb_route_replay(route, RB_REPLAY_SENDING);
+    rb_link_arm(link, FIRST_TICK_NS);
 }
 
 /* Registers the route, after both sides have identified themselves. */
-static void join(struct rb_route *route, const struct rb_route_info *info)
+static void join(struct rb_route *route, const struct rb_route_info *info, uint32_t pool_size)
 {
-    struct rb_cluster *cluster = route->cluster;
-    struct rb_conn *conn = &route->conn;
-    const struct rb_cluster_options *options = rb_cluster_options(cluster);
-    if (!rb_route_may_dedicate(route)) {
-        rb_conn_want_end(conn, RB_CLOSE_DUPLICATE_ROUTE, false);
-        return;
-    }
-    struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, INFO_BYTES_MAX);
+    struct rb_conn *conn = &route->link.conn;
+    const struct rb_route_dialer *dialer = rb_route_dialer_of(route->link.dialer);
+    struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, RB_LINK_INFO_BYTES_MAX);
     if (buf == NULL) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;
     }
-    char url[URL_BYTES];
-    const struct rb_dialer *dialer = route->dialer;
-    uint32_t pool = pool_with(options, info->pool_size);
-    struct rb_slice address = address_of(route, info, url);
+    char ip[RB_ADDR_TEXT_MAX], url[RB_ENDPOINT_TEXT_MAX];
+    struct rb_slice from = rb_slice_text(rb_addr_format_ip(&conn->peer, ip));
+    struct rb_slice address = info->ip.len > 0 ? info->ip : rb_endpoint_url(from, info->port, url);
     struct rb_join join = {
-        .server_id = rb_slice_text(route->peer_id),
-        .server_name = rb_slice_text(route->peer_name),
+        .server_id = rb_slice_text(route->link.peer_id),
+        .server_name = rb_slice_text(route->link.peer_name),
         .address = address,
         .from = conn->peer,
-        .info = rb_slice_of(buf->data, gossip_of(route, info, address, buf->data, buf->cap)),
-        .pool_size = pool,
-        .spread = pool == 0 ? 0 : (uint32_t)options->pool_size,
-        .their_spread = pool == 0 || info->pool_size > pool ? pool : (uint32_t)info->pool_size,
-        .alone = pool == 0 ? 0 : atomic_load(&cluster->dedicated->configured) | route->own,
+        .info = rb_route_format_gossip(route, info, address, buf),
         .slot = slot_for(route, info),
         .shard = conn->core->options.shard_index,
         .dialled = dialer != NULL,
-        .explicit = dialer != NULL && dialer->configured,
+        .explicit = dialer != NULL && dialer->origin == RB_DIAL_CONFIGURED,
         .ringbus = info->ringbus_version.len > 0,
         .renews = info->renews && dialer == NULL,
+        .replication = replication_of(route, info),
     };
-    struct rb_joined joined;
     join.from.port = 0;
-    rb_lane_reach(route, info, &join.reach);
-    enum rb_join_result result = rb_members_join(cluster->members, &join, &joined);
+    if (pool_size > 0) {
+        join.pool.size = (uint8_t)pool_size;
+        join.pool.spread = (uint8_t)rb_routes_options(route->routes)->pool_size;
+        join.pool.their_spread =
+            (uint8_t)(info->pool_size > pool_size ? pool_size : info->pool_size);
+        join.dedicated = atomic_load(&route->routes->dedicated->configured) | route->account_bit;
+    }
+    enum rb_join_result result = rb_members_join(route->members, &join, &route->id);
     rb_buf_release(buf);
     if (result == RB_JOIN_DUPLICATE && dialer != NULL) {
-        rb_members_set_reach(cluster->members, join.server_id, &join.reach);
+        rb_members_set_replication(route->members, join.server_id, &join.replication);
     }
     if (result == RB_JOIN_NAME) {
-        rb_claim_begin(route, address);
+        rb_conflict_begin(route, address);
     } else if (join.explicit) {
-        rb_targets_reached(route, join.reach.homes > 0, result);
+        rb_discover_found(route, join.replication.homes > 0, result);
     }
-    if (result != RB_JOIN_OK) {
+    if (result == RB_JOIN_OK) {
+        start(route, info);
+    } else {
         refuse_join(route, result);
-        return;
     }
-    if (dialer == NULL) { /* not earlier: it may have been a connection for frames */
-        rb_conn_log(conn, RB_LOG_INF, "Route connection created");
-    }
-    route->joined = true;
-    route->ref = joined.ref;
-    route->slot = joined.slot;
-    route->serial = joined.serial;
-    route->state = RB_ROUTE_READY;
-    route->no_headers = !info->headers;
-    route->parser.unsub_no_origin = !info->leaf_origin_unsub && !info->leaf_no_cluster;
-    route->traces = info->headers && info->proto >= PROTO_TRACES;
-    route->ringbus = join.ringbus;
-    route->knows_handover = join.ringbus && !rb_slice_equal(info->ringbus_version, RB_S("0.2.0"));
-    rb_lane_warn(route, info);
-    (void)note_export(route, info);
-    const struct rb_dedicated_peer *accounts = &cluster->dedicated->peers[joined.ref.peer];
-    route->alone = route->awaits = atomic_load(&accounts->alone);
-    route->fresh = (atomic_load(&accounts->moving) & route->own) != 0;
-    route->news =
-        joined.slot == 0 ? rb_members_joined(cluster->members, joined.ref.peer) : UINT64_MAX;
-    cluster->ways[joined.ref.peer][joined.slot] = route;
-    keep_urls(route, info);
-    conn->core->cluster.live |= rb_members_live(cluster->members) & UINT64_C(1) << joined.ref.peer;
-    if (dialer != NULL) {
-        rb_route_send_info(route);
-    }
-    rb_route_tell_all(route);
-    rb_wheel_arm(&conn->core->wheel, &conn->timer, conn->core->now_ns + LOOK_NS);
 }
 
-/* Reading */
-
-/* False: the other side belongs to another cluster, and is refused. */
-static bool check_cluster(struct rb_route *route, struct rb_slice theirs, bool dynamic,
-                          bool tell_peer)
-{
-    struct rb_cluster *cluster = route->cluster;
-    if (rb_members_same_cluster(cluster->members, rb_slice_text(route->peer_id), theirs, dynamic)) {
-        return true;
-    }
-    char text[2 * RB_MEMBER_TEXT_MAX + 64];
-    struct rb_cluster_name name;
-    rb_members_name(cluster->members, &name);
-    if (name.dynamic && route->dialer != NULL) {
-        /* The peer has this cluster's name and takes it, or answers that its own stands
-         * (rb_route_refused). */
-        return false;
-    }
-    (void)snprintf(text, sizeof(text),
-                   "Rejecting connection, cluster name \"%.*s\" does not match \"%s\"",
-                   (int)(theirs.len < RB_MEMBER_TEXT_MAX ? theirs.len : RB_MEMBER_TEXT_MAX),
-                   (const char *)theirs.ptr, name.text);
-    (void)snprintf(route->why, sizeof(route->why),
-                   "its cluster name \"%.60s\" does not match \"%.60s\"", route->peer_cluster,
-                   name.text);
-    rb_conn_log(&route->conn, RB_LOG_ERR, "%s", text);
-    rb_route_refuse(route, tell_peer ? text : NULL, RB_CLOSE_CLUSTER_NAME);
-    return false;
-}
-
-/* Reserves the route for the one account that the other side dialled for. */
+/* Reserves the route for the one account that the other side dialled for. False: refused. */
 static bool dedicate(struct rb_route *route, struct rb_slice name)
 {
-    char text[RB_MEMBER_TEXT_MAX + 64];
-    if (name.len == 0 || route->dialer != NULL) {
+    char text[RB_LINK_TEXT_MAX];
+    if (name.len == 0 || route->link.dialer != NULL) {
         return true;
     }
-    struct rb_account *account = rb_account_find(route->conn.core, name);
-    route->own = account == NULL ? 0 : rb_dedicated_take(route->cluster->dedicated, account->id);
-    if (route->own != 0) {
-        route->account = account;
-        route->parser.dedicated = true;
-        return true;
+    struct rb_account *account = rb_account_find(route->routes->core, name);
+    route->account_bit =
+        account == NULL ? 0 : rb_dedicated_take(route->routes->dedicated, account->id);
+    if (route->account_bit == 0) {
+        rb_copy_text(text, name);
+        rb_link_fail(&route->link, RB_CLOSE_PROTOCOL, "No route for account \"%s\"", text);
+        return false;
     }
-    (void)snprintf(text, sizeof(text), "No route for account \"%.*s\"",
-                   (int)(name.len < RB_MEMBER_TEXT_MAX ? name.len : RB_MEMBER_TEXT_MAX),
-                   (const char *)name.ptr);
-    rb_conn_log(&route->conn, RB_LOG_ERR, "%s", text);
-    rb_route_refuse(route, text, RB_CLOSE_PROTOCOL);
-    return false;
+    route->account = account;
+    route->link.parser.dedicated = true;
+    return true;
+}
+
+/* Registers the route, if the slot that INFO names fits it. */
+static void check_slot(struct rb_route *route, const struct rb_route_info *info)
+{
+    struct rb_link *link = &route->link;
+    uint32_t pool_size = pool_size_with(route, info->pool_size);
+    if (pool_size == 0 && route->account != NULL) {
+        rb_link_fail(
+            link, RB_CLOSE_PROTOCOL,
+            "Not possible to have a dedicated route for account \"%.*s\" between those servers",
+            RB_S_ARG(route->account->name));
+    } else if (info->pool_index != 0 && (pool_size == 0 || link->dialer != NULL)) {
+        rb_link_fail(link, RB_CLOSE_PROTOCOL, "Route pool index should not be set but is set to %u",
+                     info->pool_index);
+    } else if (info->pool_index >= (pool_size == 0 ? 1 : pool_size)) {
+        rb_link_fail(link, RB_CLOSE_PROTOCOL, "Invalid route pool index: %u - pool size is %lld",
+                     info->pool_index, (long long)info->pool_size);
+    } else if (!rb_move_admits(route)) {
+        rb_conn_want_end(&link->conn, RB_CLOSE_DUPLICATE_ROUTE, false);
+    } else {
+        join(route, info, pool_size);
+    }
+}
+
+void rb_route_identify(struct rb_route *route, const struct rb_route_info *info,
+                       struct rb_slice *input)
+{
+    struct rb_link *link = &route->link;
+    struct rb_route_dialer *dialer = rb_route_dialer_of(link->dialer);
+    if (!rb_link_negotiate(link, info->compression, input)) {
+        return;
+    }
+    rb_copy_text(link->peer_id, info->server_id);
+    rb_copy_text(link->peer_name, info->server_name);
+    rb_copy_text(link->peer_cluster, info->cluster);
+    link->peer_cluster_dynamic = info->cluster_dynamic;
+    if (dialer != NULL && dialer->origin == RB_DIAL_POOL &&
+        strcmp(dialer->server_id, link->peer_id) != 0) {
+        link->misdirected = link->conn.quiet = true;
+        (void)snprintf(link->why, sizeof(link->why), "another server answers at its address");
+        rb_discovery_share(route->members, &link->conn.peer);
+        rb_conn_want_end(&link->conn, RB_CLOSE_ROUTE_REMOVED, false);
+        return;
+    }
+    if (dialer != NULL) {
+        memcpy(dialer->server_id, link->peer_id, sizeof(dialer->server_id));
+    }
+    if (info->server_id.len == 0 || info->server_id.len >= RB_MEMBER_TEXT_MAX ||
+        info->server_name.len >= RB_MEMBER_TEXT_MAX) {
+        rb_conn_log(&link->conn, RB_LOG_ERR, "invalid server id or name in INFO from a server");
+        rb_conn_want_end(&link->conn, RB_CLOSE_PROTOCOL, false);
+    } else if (rb_routes_check_cluster(route->routes, link, info->cluster)) {
+        if (dedicate(route, info->route_account)) {
+            check_slot(route, info);
+        }
+    } else if (rb_conn_open(&link->conn)) { /* the peer's next word settles the cluster's name */
+        set_state(route, RB_HANDSHAKE_DISPUTED);
+    }
+}
+
+/* The peer's answers */
+
+void rb_route_advance(struct rb_route *route, enum rb_handshake_state state)
+{
+    struct rb_conn *conn = &route->link.conn;
+    if (route->handshake == RB_HANDSHAKE_REGISTERED) {
+        set_state(route, RB_HANDSHAKE_CONFIRMED);
+        if (conn->quiet) { /* after failed attempts */
+            conn->quiet = false;
+            rb_conn_log(conn, RB_LOG_INF, "Route connection created");
+        }
+        if (route->link.dialer != NULL) {
+            rb_dial_confirmed(route);
+        }
+    }
+    if (route->handshake < state) {
+        set_state(route, RB_HANDSHAKE_SYNCED);
+        rb_members_complete(route->members, &route->id);
+    }
 }
 
 void rb_route_refused(struct rb_route *route, struct rb_slice text)
 {
-    char line[RB_LED_WHY_MAX - 32];
+    struct rb_link *link = &route->link;
+    char line[RB_WHY_MAX - 32];
     size_t len = rb_format_line((uint8_t *)line, sizeof(line), text);
-    (void)snprintf(route->why, sizeof(route->why), "the server answers: %.*s", (int)len, line);
-    if (route->dialer != NULL) {
-        route->dialer->renews = 0; /* the reason does not pass by itself */
+    rb_conn_log(&link->conn, RB_LOG_ERR, "Router Error '%.*s'", RB_S_ARG(text));
+    (void)snprintf(link->why, sizeof(link->why), "the server answers: %.*s", (int)len, line);
+    rb_conn_want_end(&link->conn, RB_CLOSE_PROTOCOL, false);
+    if (rb_is_text("Duplicate Server Name", text)) {
+        rb_members_set_refuser(route->members, link->peer_name);
     }
-    if (rb_slice_equal(text, RB_S("Duplicate Server Name"))) {
-        rb_members_set_refuser(route->cluster->members, route->peer_name);
-    }
-    if (route->dialer != NULL &&
-        rb_slice_starts(text, RB_S("Rejecting connection, cluster name"))) {
-        rb_members_take_name(route->cluster->members, rb_slice_text(route->peer_id),
-                             rb_slice_text(route->peer_cluster));
-    }
-    if (route->dialer != NULL && route->own != 0 &&
-        (rb_slice_starts(text, RB_S("No route for account")) ||
-         rb_slice_starts(text, RB_S("Unable to lookup account")))) {
-        rb_route_return_account(route);
-    }
-}
-
-static void take_first_info(struct rb_route *route, const struct rb_route_info *info)
-{
-    (void)snprintf(route->peer_cluster, sizeof(route->peer_cluster), "%.*s",
-                   RB_S_ARG(info->cluster));
-    (void)snprintf(route->peer_id, sizeof(route->peer_id), "%.*s", RB_S_ARG(info->server_id));
-    (void)snprintf(route->peer_name, sizeof(route->peer_name), "%.*s", RB_S_ARG(info->server_name));
-    route->got_info = true;
-    if (route->dialer != NULL && route->dialer->further &&
-        strcmp(route->dialer->server_id, route->peer_id) != 0) {
-        route->astray = route->conn.quiet = true;
-        (void)snprintf(route->why, sizeof(route->why), "another server answers at its address");
-        rb_led_share(route->cluster->members, &route->conn.peer);
-        rb_conn_want_end(&route->conn, RB_CLOSE_ROUTE_REMOVED, false);
+    if (link->dialer == NULL) {
         return;
     }
-    if (route->dialer != NULL) {
-        (void)snprintf(route->dialer->server_id, sizeof(route->dialer->server_id), "%s",
-                       route->peer_id);
+    rb_route_dialer_of(link->dialer)->renews = 0; /* the reason does not pass by itself */
+    if (rb_slice_starts(text, RB_S("Rejecting connection, cluster name"))) {
+        rb_members_adopt_name(route->members, rb_slice_text(link->peer_id),
+                              rb_slice_text(link->peer_cluster));
+    } else if (route->account_bit != 0 && rb_route_is_registered(route) &&
+               (rb_slice_starts(text, RB_S("No route for account")) ||
+                rb_slice_starts(text, RB_S("Unable to lookup account")))) {
+        rb_move_refused(route);
     }
-    if (info->server_id.len == 0 || info->server_id.len >= RB_MEMBER_TEXT_MAX ||
-        info->server_name.len >= RB_MEMBER_TEXT_MAX) {
-        rb_conn_log(&route->conn, RB_LOG_ERR, "invalid server id or name in INFO from a server");
-        rb_conn_want_end(&route->conn, RB_CLOSE_PROTOCOL, false);
-    } else if (check_cluster(route, info->cluster, info->cluster_dynamic, false) &&
-               dedicate(route, info->route_account)) {
-        char text[RB_MEMBER_TEXT_MAX + 128];
-        const char *wrong = wrong_slot(route, info, text);
-        if (wrong != NULL) {
-            rb_conn_log(&route->conn, RB_LOG_ERR, "%s", wrong);
-            rb_route_refuse(route, wrong, RB_CLOSE_PROTOCOL);
-            return;
-        }
-        join(route, info);
-    }
-}
-
-void rb_route_take_info(struct rb_route *route, struct rb_slice json)
-{
-    struct rb_route_info info;
-    struct rb_route_doc *doc;
-    if (rb_route_info_parse(json, &info, &doc) != RB_OK) {
-        rb_conn_log(&route->conn, RB_LOG_ERR, "Error unmarshalling INFO from route");
-        rb_conn_want_end(&route->conn, RB_CLOSE_PROTOCOL, false);
-        return;
-    }
-    if (!route->got_info) {
-        if (rb_route_settle_compression(route, &info) == RB_ROUTE_GOES_ON) {
-            take_first_info(route, &info);
-        }
-    } else if (info.route_account_request.len > 0) {
-        rb_route_take_move(route, &info);
-    } else if (!info.is_gateway && info.server_id.len > 0 &&
-               !rb_slice_equal(info.server_id, rb_slice_text(route->peer_id))) {
-        rb_dial_told(route->cluster, &info);
-    } else if (!info.is_gateway && route->joined) {
-        keep_urls(route, &info);
-        if (!info.ldm && note_export(route, &info)) {
-            rb_route_tell_all(route); /* the peer dropped what it did not take before */
-        }
-    }
-    rb_route_doc_free(doc);
-}
-
-static const char *wrong_port(const struct rb_route_connect *connect, char text[512])
-{
-    if (connect->lang.len > 0) {
-        return "attempted to connect to route port";
-    }
-    if (connect->gateway.len > 0) {
-        (void)snprintf(text, 512, "Rejecting connection from gateway \"%.*s\" on the Route port",
-                       (int)(connect->gateway.len < 256 ? connect->gateway.len : 256),
-                       (const char *)connect->gateway.ptr);
-        return text;
-    }
-    return NULL;
-}
-
-static enum rb_verdict_kind judge_login(struct rb_route *route,
-                                        const struct rb_route_connect *connect)
-{
-    struct rb_conn *conn = &route->conn;
-    const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
-    const struct rb_auth_context context = rb_conn_auth_context(conn);
-    struct rb_auth_wait *wait;
-    if (options->tls_map || options->tls_known_urls) {
-        return rb_route_is_certified(route) ? RB_VERDICT_ACCEPT : RB_VERDICT_REFUSE;
-    }
-    if (options->user == NULL) {
-        return RB_VERDICT_ACCEPT;
-    }
-    if (!rb_slice_equal(connect->user, rb_slice_text(options->user))) {
-        return RB_VERDICT_REFUSE;
-    }
-    enum rb_verdict_kind kind =
-        rb_auth_password(&context, rb_slice_text(options->pass == NULL ? "" : options->pass),
-                         connect->pass, &wait)
-            .kind;
-    if (kind == RB_VERDICT_LATER) {
-        rb_conn_await_verdict(conn, wait);
-    }
-    return kind;
-}
-
-void rb_route_judged(struct rb_conn *conn, const struct rb_verdict *verdict)
-{
-    struct rb_route *route = RB_CONTAINER(conn, struct rb_route, conn);
-    if (verdict->kind != RB_VERDICT_ACCEPT) {
-        rb_counter_add(&conn->core->stats.auth_failed, 1);
-        const struct rb_cluster_options *options = rb_cluster_options(route->cluster);
-        rb_conn_log(conn, RB_LOG_ERR, "authentication error: %s",
-                    options->tls_map || options->tls_known_urls
-                        ? "no name in the server's certificate is known to the cluster"
-                        : "wrong user or password of the cluster");
-        rb_route_refuse(route, "Authorization Violation", RB_CLOSE_AUTH);
-    } else if (check_cluster(route, rb_slice_text(route->peer_cluster), route->peer_cluster_dynamic,
-                             true)) {
-        route->got_connect = true;
-        route->parser.require_connect = false;
-        if (route->hello.version != 0) {
-            rb_lane_accept(route);
-        }
-    }
-}
-
-void rb_route_take_connect(struct rb_route *route, struct rb_slice json)
-{
-    struct rb_route_connect connect;
-    struct rb_route_doc *doc;
-    char text[512];
-    if (route->got_connect || route->dialer != NULL ||
-        rb_route_connect_parse(json, &connect, &doc) != RB_OK) {
-        rb_conn_log(&route->conn, RB_LOG_ERR, "invalid or unexpected CONNECT from a server");
-        rb_conn_want_end(&route->conn, RB_CLOSE_PROTOCOL, false);
-        return;
-    }
-    const char *wrong = wrong_port(&connect, text);
-    (void)snprintf(route->peer_cluster, sizeof(route->peer_cluster), "%.*s",
-                   RB_S_ARG(connect.cluster));
-    route->peer_cluster_dynamic = connect.cluster_dynamic;
-    route->hello = connect.hello;
-    (void)snprintf(route->peer_id, sizeof(route->peer_id), "%.*s", RB_S_ARG(connect.name));
-    if (wrong != NULL) {
-        rb_conn_log(&route->conn, RB_LOG_ERR, "%s", wrong);
-        rb_route_refuse(route, wrong, RB_CLOSE_WRONG_PORT);
-    } else {
-        enum rb_verdict_kind verdict = judge_login(route, &connect);
-        if (verdict != RB_VERDICT_LATER) {
-            rb_route_judged(&route->conn, &(struct rb_verdict){ .kind = verdict });
-        }
-    }
-    rb_route_doc_free(doc);
 }

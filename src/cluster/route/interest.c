@@ -16,12 +16,9 @@
  * 6. Functions of the server that every shard has (RB_SERVER_QUEUE), and imports of streams, are
  *    plain interest to a peer.
  */
-#include <stdio.h>
-
-#include "base/steps.h"
 #include "cluster/route/route_inside.h"
+
 #include "proto/subject.h"
-#include "ringbus/check.h"
 
 /* Pending output of a route that is told everything: above it waits for the peer. */
 #define PENDING_HIGH (8u << 20)
@@ -35,10 +32,10 @@ static bool is_own(struct rb_slice queue)
 static void write_interest(struct rb_route *route, const struct rb_account *account,
                            struct rb_slice subject, struct rb_slice queue, uint32_t weight)
 {
-    if (!route->knows_handover && rb_queue_is_handover(queue)) {
+    if (!route->peer.hands_over && rb_queue_is_handover(queue)) {
         return;
     }
-    struct rb_conn *conn = &route->conn;
+    struct rb_conn *conn = &route->link.conn;
     struct rb_slice name = route->account != NULL ? RB_S("") : account->name;
     size_t bytes = name.len + subject.len + queue.len + RB_ROUTE_LINE_EXTRA;
     uint8_t *out = rb_conn_reserve(conn, (uint32_t)bytes);
@@ -62,10 +59,11 @@ static uint32_t plain_weight(struct rb_account *account, struct rb_slice subject
 
 /* Changes */
 
-void rb_cluster_tell(struct rb_cluster *cluster, struct rb_account *account,
-                     struct rb_slice subject, struct rb_slice queue)
+void rb_routes_send_interest(void *ctx, struct rb_account *account, struct rb_slice subject,
+                             struct rb_slice queue)
 {
-    if (rb_list_empty(&cluster->routes) || rb_slice_equal(queue, RB_LATE_QUEUE)) {
+    struct rb_routes *routes = ctx;
+    if (rb_list_empty(&routes->all) || rb_slice_equal(queue, RB_LATE_QUEUE)) {
         return;
     }
     bool plain = queue.len == 0 || is_own(queue);
@@ -74,17 +72,16 @@ void rb_cluster_tell(struct rb_cluster *cluster, struct rb_account *account,
     if (plain && weight > 1) {
         return; /* the peers were told when the first shard subscribed */
     }
-    if (!plain && cluster->relieved &&
+    if (!plain && routes->relieved &&
         rb_sublist_peers_weight(account->sublist, subject, queue) > 0) {
         weight = 0;
     }
-    if (weight > 0 && !rb_permits_import(cluster, subject)) {
+    if (weight > 0 && !rb_routes_may_import(routes, subject)) {
         return; /* an end is told: before a reload the subject may have been permitted */
     }
-    for (struct rb_list *link = cluster->routes.next; link != &cluster->routes; link = link->next) {
-        struct rb_route *route = RB_CONTAINER(link, struct rb_route, conn.link_all);
-        if (route->joined && rb_conn_open(&route->conn) &&
-            rb_cluster_slot(cluster, route->ref.peer, account) == route->slot) {
+    for (struct rb_route *route = NULL; (route = rb_route_next(routes, route)) != NULL;) {
+        if (rb_route_is_registered(route) && rb_conn_open(&route->link.conn) &&
+            rb_routes_interest_slot(routes, route->id.ref.peer, account) == route->id.slot) {
             write_interest(route, account, subject, plain ? RB_S("") : queue, weight);
         }
     }
@@ -92,119 +89,128 @@ void rb_cluster_tell(struct rb_cluster *cluster, struct rb_account *account,
 
 /* Everything */
 
-struct teller {
-    struct rb_route *route;
-    struct rb_account *account;
-};
+static struct rb_account *replayed_account(const struct rb_route *route)
+{
+    return route->routes->core->accounts[route->replay_account];
+}
 
 /* Tells the interest of this node: `weight` members or shards. */
-static void tell_own(const struct teller *teller, struct rb_slice subject, struct rb_slice queue,
-                     uint32_t weight, const uint32_t *remote_weight)
+static void replay_own(struct rb_route *route, struct rb_slice subject, struct rb_slice queue,
+                       uint32_t weight, const uint32_t *remote_weight)
 {
-    struct rb_route *route = teller->route;
-    bool own = is_own(queue), permitted = rb_permits_import(route->cluster, subject);
+    bool own = is_own(queue), permitted = rb_routes_may_import(route->routes, subject);
     if (rb_slice_equal(queue, RB_LOCAL_QUEUE) || rb_slice_equal(queue, RB_LATE_QUEUE) ||
-        (!permitted && !route->reviews)) {
+        (!permitted && route->replay != RB_REPLAY_REVISING)) {
         return;
     }
     for (uint32_t dest = RB_DEST_PEERS;
-         route->cluster->relieved && queue.len > 0 && !own && dest < RB_DESTS_MAX; dest++) {
+         route->routes->relieved && queue.len > 0 && !own && dest < RB_DESTS_MAX; dest++) {
         weight = remote_weight[dest] > 0 ? 0 : weight; /* other servers take the group over */
     }
-    write_interest(route, teller->account, subject, own ? RB_S("") : queue, permitted ? weight : 0);
+    write_interest(route, replayed_account(route), subject, own ? RB_S("") : queue,
+                   permitted ? weight : 0);
 }
 
-static void tell_one(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
-                     const uint32_t *remote_weight)
+static void replay_one(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
+                       const uint32_t *remote_weight)
 {
-    const struct teller *teller = ctx;
-    struct rb_route *route = teller->route;
+    struct rb_route *route = ctx;
     uint32_t weight = local;
     rb_steps_take(SUBJECT_STEPS);
-    for (uint32_t shard = 0; shard < route->conn.core->options.shard_count; shard++) {
+    for (uint32_t shard = 0; shard < route->link.conn.core->options.shard_count; shard++) {
         weight += remote_weight[shard];
     }
-    if (weight > 0 && teller->account->name.len > 0) {
-        tell_own(teller, subject, queue, weight, remote_weight);
+    if (weight > 0 && replayed_account(route)->name.len > 0) {
+        replay_own(route, subject, queue, weight, remote_weight);
     }
-    if (route->reviews && remote_weight[RB_DEST_PEERS + route->ref.peer] > 0 &&
-        !rb_permits_export(route->cluster, subject)) {
-        rb_cluster_forget(teller->account, subject, queue, route->ref.peer);
-        rb_conn_count_change(&route->conn);
+    if (route->replay == RB_REPLAY_REVISING &&
+        remote_weight[RB_DEST_PEERS + route->id.ref.peer] > 0 &&
+        !rb_routes_may_export(route->routes, subject)) {
+        rb_routes_forget(replayed_account(route), subject, queue, route->id.ref.peer, route);
     }
 }
 
 /* Returns the next account of the route with interest; NULL: there is none. */
 static struct rb_account *next_account(struct rb_route *route)
 {
-    struct rb_core *core = route->conn.core;
-    while (route->account_at < core->account_cap) {
-        struct rb_account *account = core->accounts[route->account_at];
+    struct rb_core *core = route->link.conn.core;
+    while (route->replay_account < core->account_cap) {
+        struct rb_account *account = core->accounts[route->replay_account];
         if (account != NULL && account->sublist != NULL &&
-            (account->name.len > 0 || route->reviews) &&
-            rb_cluster_slot(route->cluster, route->ref.peer, account) == route->slot) {
+            (account->name.len > 0 || route->replay == RB_REPLAY_REVISING) &&
+            rb_routes_interest_slot(route->routes, route->id.ref.peer, account) == route->id.slot) {
             return account;
         }
-        route->account_at++;
+        route->replay_account++;
         rb_steps_take(1);
     }
     return NULL;
 }
 
-static bool tell_some(struct rb_chore *chore, uint32_t steps)
+static void set_state(struct rb_route *route, enum rb_replay_state state)
 {
-    struct rb_route *route = RB_CONTAINER(chore, struct rb_route, replay);
-    const struct rb_core *core = route->conn.core;
-    while (steps > 0 && rb_conn_open(&route->conn)) {
-        if (rb_conn_pending(&route->conn) > PENDING_HIGH) {
-            return false; /* rb_route_tell_on() resumes it */
+    /* A revision that begins anew stays one. */
+    route->replay = state == RB_REPLAY_IDLE || state > route->replay ? state : route->replay;
+}
+
+static bool replay_some(struct rb_route *route, uint32_t steps)
+{
+    const struct rb_core *core = route->link.conn.core;
+    while (steps > 0 && rb_conn_open(&route->link.conn)) {
+        if (rb_conn_pending(&route->link.conn) > PENDING_HIGH) {
+            return false; /* rb_route_resume_replay() resumes it */
         }
-        if (route->reviews && (core->mail_tight || core->interest_behind != 0)) {
+        if (route->replay == RB_REPLAY_REVISING &&
+            (core->mail_tight || core->interest_behind != 0)) {
             return true;
         }
         struct rb_account *account = next_account(route);
         if (account == NULL) {
-            route->telling = route->reviews = false;
+            set_state(route, RB_REPLAY_IDLE);
             if (route->pings == 0) { /* the peer takes the first one as the end of the list */
-                route->conn.pings_out = 1;
-                rb_route_ping(route);
+                route->link.conn.pings_out = 1;
+                (void)rb_route_ping(route);
             }
             return false;
         }
-        if (route->walk.sublist == NULL) {
-            rb_sublist_walk_begin(&route->walk, account->sublist);
+        if (route->replay_walk.sublist == NULL) {
+            rb_sublist_walk_begin(&route->replay_walk, account->sublist);
         }
-        struct teller teller = { route, account };
-        if (!rb_sublist_walk_on(&route->walk, tell_one, &teller, &steps)) {
-            route->account_at++;
+        if (!rb_sublist_walk_on(&route->replay_walk, replay_one, route, &steps)) {
+            route->replay_account++;
         }
     }
-    return rb_conn_open(&route->conn);
+    return rb_conn_open(&route->link.conn);
 }
 
-void rb_route_tell_all(struct rb_route *route)
+static bool run_replay(struct rb_chore *chore, uint32_t steps)
 {
-    rb_route_tell_stop(route);
-    rb_chore_init(&route->replay, "telling a peer what this server wants", tell_some);
-    route->telling = true;
-    route->account_at = 0;
-    rb_chores_add(&route->conn.core->chores, &route->replay);
+    struct rb_route *route = RB_CONTAINER(chore, struct rb_route, replay_chore);
+    rb_link_check(&route->link);
+    bool more = replay_some(route, steps);
+    rb_link_check(&route->link);
+    return more;
 }
 
-void rb_route_tell_on(struct rb_route *route)
+void rb_route_replay(struct rb_route *route, enum rb_replay_state state)
 {
-    if (route->telling && rb_conn_pending(&route->conn) <= PENDING_HIGH / 2) {
-        rb_chores_add(&route->conn.core->chores, &route->replay);
+    if (route->replay != RB_REPLAY_IDLE) {
+        rb_chore_cancel(&route->replay_chore);
+    }
+    rb_sublist_walk_end(&route->replay_walk);
+    set_state(route, state);
+    route->replay_account = 0;
+    if (state != RB_REPLAY_IDLE) {
+        rb_chore_init(&route->replay_chore, "telling a peer what this server wants", run_replay);
+        rb_chores_add(&route->routes->core->chores, &route->replay_chore);
     }
 }
 
-void rb_route_tell_stop(struct rb_route *route)
+void rb_route_resume_replay(struct rb_route *route)
 {
-    if (route->telling) {
-        route->telling = false;
-        rb_chore_cancel(&route->replay);
+    if (route->replay != RB_REPLAY_IDLE && rb_conn_pending(&route->link.conn) <= PENDING_HIGH / 2) {
+        rb_chores_add(&route->routes->core->chores, &route->replay_chore);
     }
-    rb_sublist_walk_end(&route->walk);
 }
 
 /* Interest of a peer */
@@ -214,24 +220,24 @@ static struct rb_account *foreign_account(struct rb_route *route, struct rb_slic
 {
     if (route->foreign == NULL || !rb_slice_equal(rb_slice_text(route->foreign_name), name)) {
         uint32_t id = name.len < sizeof(route->foreign_name)
-                          ? rb_members_account_id(route->cluster->members, name)
+                          ? rb_members_account_id(route->members, name)
                           : UINT32_MAX;
-        route->foreign = rb_account_get(route->conn.core, id);
+        route->foreign = rb_account_get(route->link.conn.core, id);
         (void)snprintf(route->foreign_name, sizeof(route->foreign_name), "%.*s", RB_S_ARG(name));
     }
     return route->foreign;
 }
 
-void rb_route_take_interest(struct rb_route *route, const struct rb_route_op *op)
+void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *op)
 {
-    struct rb_core *core = route->conn.core;
+    struct rb_core *core = route->link.conn.core;
     struct rb_account *account = rb_route_account(route, op);
-    uint32_t dest = RB_DEST_PEERS + route->ref.peer;
+    uint32_t dest = RB_DEST_PEERS + route->id.ref.peer;
     uint32_t weight = op->kind == RB_ROUTE_UNSUB ? 0 : op->queue.len == 0 ? 1 : op->weight;
     account = account != NULL ? account : foreign_account(route, op->account);
     if (account == NULL) {
         if (rb_core_may_log(core, &core->err_limit)) {
-            rb_conn_log(&route->conn, RB_LOG_WRN,
+            rb_conn_log(&route->link.conn, RB_LOG_WRN,
                         "no room for interest in unknown account \"%.*s\": add that account by a "
                         "restart, not by a reload",
                         RB_S_ARG(op->account));
@@ -239,17 +245,17 @@ void rb_route_take_interest(struct rb_route *route, const struct rb_route_op *op
         return;
     }
     if (!rb_subject_valid_sub(op->subject) || is_own(op->queue)) {
-        rb_conn_send_err(&route->conn, "Invalid Subscription");
+        rb_conn_send_err(&route->link.conn, "Invalid Subscription");
         return;
     }
-    if (!route->knows_handover && rb_queue_is_handover(op->queue)) {
+    if (!route->peer.hands_over && rb_queue_is_handover(op->queue)) {
         return; /* a client of that server has chosen the name */
     }
     weight = rb_route_merge_interest(route, account, op, weight);
-    if (!rb_permits_export(route->cluster, op->subject)) {
+    if (!rb_routes_may_export(route->routes, op->subject)) {
         return;
     }
     rb_account_remote(core, account->id, op->subject, op->queue, dest, weight);
     core->peers.interest(core->peers.ctx, account->id, op->subject, op->queue, dest, weight);
-    rb_conn_count_change(&route->conn);
+    rb_conn_count_change(&route->link.conn);
 }

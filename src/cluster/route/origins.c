@@ -13,7 +13,7 @@ struct origin {
     uint8_t name[];
 };
 
-struct wish {
+struct entry {
     uint32_t account, plain; /* weight without an origin */
     struct origin *origins;
     size_t subject_len, queue_len;
@@ -30,21 +30,21 @@ static uint64_t hash_key(const struct key *key)
     return rb_slice_hash(key->subject) ^ rb_slice_hash(key->queue) * 31 ^ key->account;
 }
 
-static struct key key_of(const struct wish *wish)
+static struct key key_of(const struct entry *entry)
 {
-    return (struct key){ .account = wish->account,
-                         .subject = rb_slice_of(wish->text, wish->subject_len),
-                         .queue = rb_slice_of(wish->text + wish->subject_len, wish->queue_len) };
+    return (struct key){ .account = entry->account,
+                         .subject = rb_slice_of(entry->text, entry->subject_len),
+                         .queue = rb_slice_of(entry->text + entry->subject_len, entry->queue_len) };
 }
 
-static uint64_t wish_hash(const void *item)
+static uint64_t entry_hash(const void *item)
 {
     struct key key = key_of(item);
     return hash_key(&key);
 }
 
 /* `bytes` are a struct key. */
-static bool wish_equal(const void *item, struct rb_slice bytes)
+static bool entry_equal(const void *item, struct rb_slice bytes)
 {
     struct key own = key_of(item), key;
     memcpy(&key, bytes.ptr, sizeof(key));
@@ -52,56 +52,56 @@ static bool wish_equal(const void *item, struct rb_slice bytes)
            rb_slice_equal(own.queue, key.queue);
 }
 
-void rb_route_wishes_init(struct rb_route *route)
+void rb_route_origins_init(struct rb_route *route)
 {
-    rb_map_init(&route->wishes, route->conn.core->budget, 0, wish_equal, wish_hash);
+    rb_map_init(&route->origins, route->link.conn.core->budget, 0, entry_equal, entry_hash);
 }
 
-static void free_wish(struct rb_budget *budget, struct wish *wish)
+static void free_entry(struct rb_budget *budget, struct entry *entry)
 {
-    for (struct origin *origin = wish->origins, *next; origin != NULL; origin = next) {
+    for (struct origin *origin = entry->origins, *next; origin != NULL; origin = next) {
         next = origin->next;
         rb_free(budget, origin, sizeof(*origin) + origin->len);
     }
-    rb_free(budget, wish, sizeof(*wish) + wish->subject_len + wish->queue_len);
+    rb_free(budget, entry, sizeof(*entry) + entry->subject_len + entry->queue_len);
 }
 
-void rb_route_wishes_deinit(struct rb_route *route)
+void rb_route_origins_deinit(struct rb_route *route)
 {
     uint32_t at = 0;
-    for (struct wish *wish; (wish = rb_map_next(&route->wishes, &at)) != NULL;) {
-        free_wish(route->conn.core->budget, wish);
+    for (struct entry *entry; (entry = rb_map_next(&route->origins, &at)) != NULL;) {
+        free_entry(route->link.conn.core->budget, entry);
     }
-    rb_map_deinit(&route->wishes);
+    rb_map_deinit(&route->origins);
 }
 
-static struct wish *add_wish(struct rb_route *route, const struct key *key, uint32_t plain)
+static struct entry *add_entry(struct rb_route *route, const struct key *key, uint32_t plain)
 {
-    struct rb_budget *budget = route->conn.core->budget;
-    struct wish *wish = rb_alloc(budget, sizeof(*wish) + key->subject.len + key->queue.len);
-    if (wish == NULL) {
+    struct rb_budget *budget = route->link.conn.core->budget;
+    struct entry *entry = rb_alloc(budget, sizeof(*entry) + key->subject.len + key->queue.len);
+    if (entry == NULL) {
         return NULL;
     }
-    *wish = (struct wish){ .account = key->account,
-                           .plain = plain,
-                           .subject_len = key->subject.len,
-                           .queue_len = key->queue.len };
-    memcpy(wish->text, key->subject.ptr, key->subject.len);
+    *entry = (struct entry){ .account = key->account,
+                             .plain = plain,
+                             .subject_len = key->subject.len,
+                             .queue_len = key->queue.len };
+    memcpy(entry->text, key->subject.ptr, key->subject.len);
     if (key->queue.len > 0) {
-        memcpy(wish->text + key->subject.len, key->queue.ptr, key->queue.len);
+        memcpy(entry->text + key->subject.len, key->queue.ptr, key->queue.len);
     }
-    if (rb_map_insert(&route->wishes, hash_key(key), wish) != RB_OK) {
-        free_wish(budget, wish);
+    if (rb_map_insert(&route->origins, hash_key(key), entry) != RB_OK) {
+        free_entry(budget, entry);
         return NULL;
     }
-    return wish;
+    return entry;
 }
 
 /* False: memory refused. */
-static bool set_origin(struct rb_budget *budget, struct wish *wish, struct rb_slice name,
+static bool set_origin(struct rb_budget *budget, struct entry *entry, struct rb_slice name,
                        uint32_t weight)
 {
-    struct origin **at = &wish->origins;
+    struct origin **at = &entry->origins;
     while (*at != NULL && !rb_slice_equal(rb_slice_of((*at)->name, (*at)->len), name)) {
         at = &(*at)->next;
     }
@@ -127,33 +127,34 @@ static bool set_origin(struct rb_budget *budget, struct wish *wish, struct rb_sl
 uint32_t rb_route_merge_interest(struct rb_route *route, struct rb_account *account,
                                  const struct rb_route_op *op, uint32_t weight)
 {
-    struct rb_budget *budget = route->conn.core->budget;
+    struct rb_budget *budget = route->link.conn.core->budget;
     const struct key key = { .account = account->id, .subject = op->subject, .queue = op->queue };
-    if (op->origin.len == 0 && route->wishes.count == 0) {
+    if (op->origin.len == 0 && route->origins.count == 0) {
         return weight;
     }
-    struct wish *wish = rb_map_find(&route->wishes, hash_key(&key), rb_slice_of(&key, sizeof(key)));
-    if (wish == NULL && op->origin.len == 0) {
+    struct entry *entry =
+        rb_map_find(&route->origins, hash_key(&key), rb_slice_of(&key, sizeof(key)));
+    if (entry == NULL && op->origin.len == 0) {
         return weight;
     }
-    if (wish == NULL) {
-        wish = add_wish(route, &key,
-                        rb_sublist_dest_weight(account->sublist, op->subject, op->queue,
-                                               RB_DEST_PEERS + route->ref.peer));
+    if (entry == NULL) {
+        entry = add_entry(route, &key,
+                          rb_sublist_dest_weight(account->sublist, op->subject, op->queue,
+                                                 RB_DEST_PEERS + route->id.ref.peer));
     }
-    if (wish != NULL && op->origin.len == 0) {
-        wish->plain = weight;
-    } else if (wish == NULL || !set_origin(budget, wish, op->origin, weight)) {
-        rb_conn_want_end(&route->conn, RB_CLOSE_MEMORY, true);
+    if (entry != NULL && op->origin.len == 0) {
+        entry->plain = weight;
+    } else if (entry == NULL || !set_origin(budget, entry, op->origin, weight)) {
+        rb_conn_want_end(&route->link.conn, RB_CLOSE_MEMORY, true);
         return weight;
     }
-    uint32_t sum = wish->plain;
-    for (const struct origin *origin = wish->origins; origin != NULL; origin = origin->next) {
+    uint32_t sum = entry->plain;
+    for (const struct origin *origin = entry->origins; origin != NULL; origin = origin->next) {
         sum += origin->weight;
     }
-    if (wish->origins == NULL) {
-        (void)rb_map_remove(&route->wishes, hash_key(&key), wish);
-        free_wish(budget, wish);
+    if (entry->origins == NULL) {
+        (void)rb_map_remove(&route->origins, hash_key(&key), entry);
+        free_entry(budget, entry);
     }
     return op->queue.len == 0 ? sum > 0 : sum;
 }

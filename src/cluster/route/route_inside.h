@@ -1,447 +1,352 @@
-/* inside.h - shared by the files of the cluster.
- *
- *   cluster.c   the shard's part: hooks of the core, changes by other shards, peers that left
- *   route.c     one connection: its states, its input and output
- *   greet.c     INFO and CONNECT: identity of the other side, acceptance, slot
- *   cert.c      servers that are identified by their certificates
- *   compress.c  compression of a route
- *   interest.c  this node's interest, told to a peer: all of it at first, then every change
- *   permits.c   what the permissions let pass
- *   origins.c   interest of a peer's leaf nodes beside that of its clients
- *   move.c      accounts that get a route of their own, or return, while servers run
- *   dial.c      targets of the routes, and when to dial them
- *   targets.c   configured routes that stand for several servers
- *   claim.c     a server that claims the name of a peer
- *   urls.c      addresses for clients, of this server and of all
- *   report.c    routes for monitoring
- *
- * Connections for frames between homes are a subject of their own: lane_inside.h.
- */
+/* route_inside.h - one route and its four state machines, shared by the files of this room. Each
+ * machine's state is set by one function of the file that its diagram names. */
 #pragma once
 
-#include "base/chore.h"
-#include "base/list.h"
-#include "cluster/cluster.h"
+#include "cluster/link/dialer.h"
 #include "cluster/members/discovery.h"
-#include "cluster/link/lookup.h"
+#include "cluster/route/routes.h"
 #include "core/account/account.h"
-#include "core/client/client.h"
-#include "core/conn/conn.h"
-#include "core/deliver/deliver.h"
-#include "proto/route.h"
-
-/** Timers of kind RB_TIMER_CLUSTER belong to dialers. */
-struct rb_dialer;
-struct rb_lane_conn;
-struct rb_lane_home;
 
 /* `gossip_mode` of INFO: other peers are not told of the server, or are told in any case. */
 #define RB_GOSSIP_DISABLED 1u
 #define RB_GOSSIP_OVERRIDE 2u
 
-/** Attempts in quick succession to reach a certain server at an address that several share. */
-#define RB_ASTRAY_ATTEMPTS 200u
-#define RB_ASTRAY_NS UINT32_C(10000000)
-
-/*   DIALLING --connected--> OPENING --TLS done--> GREETING --INFO and CONNECT in order--> READY
- *       `------------------------`---------------------`--error, refused, time out--`--> (ends)
+/* handshake.c
+ *   AWAITS_INFO --INFO, a free slot--> REGISTERED --interest, PONG--> CONFIRMED --PING--> SYNCED
+ *       |--INFO, another cluster's name--> DISPUTED (until the peer refuses, or the time is up)
+ *       `--INFO, both have dialled--> YIELDING (until the peer ends the route)
  */
-enum rb_route_state { RB_ROUTE_DIALLING, RB_ROUTE_OPENING, RB_ROUTE_GREETING, RB_ROUTE_READY };
+enum rb_handshake_state {
+    RB_HANDSHAKE_AWAITS_INFO,
+    RB_HANDSHAKE_DISPUTED,
+    RB_HANDSHAKE_YIELDING,
+    RB_HANDSHAKE_REGISTERED, /* with the members, as `id` */
+    RB_HANDSHAKE_CONFIRMED,  /* the peer has registered the route, too */
+    RB_HANDSHAKE_SYNCED,     /* the peer has sent all its interest */
+};
 
-/** One connection to another server. */
+/* interest.c: the whole list of this node's interest, sent in slices.
+ *   IDLE --registered, lame duck, an account returns--> SENDING --end of the list--> IDLE
+ *     `----------------permissions have changed------------`--> REVISING --end--> IDLE
+ */
+enum rb_replay_state {
+    RB_REPLAY_IDLE,
+    RB_REPLAY_SENDING,
+    RB_REPLAY_REVISING, /* forbidden interest is withdrawn, too, in both directions */
+};
+
+/* move.c: accounts that come to this route from another one. Input waits in FORGETTING and FENCED.
+ *   an account's own route: EXPECTING --input--> FORGETTING --done--> FENCED --PONG--> SETTLED
+ *   a shared route:         SETTLED --an account returns--> FORGETTING --done--> SETTLED
+ */
+enum rb_move_state {
+    RB_MOVE_SETTLED,
+    RB_MOVE_EXPECTING,  /* the account's messages still take the shared route */
+    RB_MOVE_FORGETTING, /* the interest that the peer sent on the other route */
+    RB_MOVE_FENCED,     /* until the peer confirms the last message on the shared route */
+};
+
+/* retire.c
+ *   SERVING --a reload--> RENEWING --the peer leaves--> DRAINING --half a second--> (ends)
+ *      `-------------------the peer leaves----------------^
+ */
+enum rb_retire_state {
+    RB_RETIRE_SERVING,
+    RB_RETIRE_RENEWING, /* another route is dialled in its place */
+    RB_RETIRE_DRAINING, /* only the peer's messages are still read */
+};
+
 struct rb_route {
-    struct rb_conn conn; /* first: the core's */
-    struct rb_cluster *cluster;
-    enum rb_route_state state;
-    struct rb_route_parser parser;
-    struct rb_dialer *dialer; /* NULL: the other side dialled */
-    bool got_connect, got_info, sent_info;
-    bool is_local;            /* it was dialled from the address that it goes to */
-    bool astray;              /* it has led to another server than the one that was meant */
-    uint64_t pinged_in_msgs;  /* conn.in_msgs at the last PING of its timer */
-    uint32_t doubt;           /* claim.c: input ends this doubt of the peer; 0: none */
-    char why[RB_LED_WHY_MAX]; /* it ends, where that says more than the reason of the close */
-    bool no_headers;          /* the peer accepts no headers */
-    bool traces;              /* the peer traces messages itself */
-    bool ringbus;             /* the peer is a ringbus server */
-    bool knows_handover;      /* it treats RB_REFUSING_QUEUE as core/account/account.h says */
-    bool joined;              /* registered as `ref`, `slot` and `serial` */
-    bool yields;              /* the peer has dialled, too, and is about to end this route */
-    bool answered;            /* the peer has registered the route, too */
-    bool renewed;             /* another one is dialled in its place */
-    bool told;                /* the peer has told all its interest */
-    bool looked;              /* for routes that are missing, a while after the start */
-    bool leaves;   /* the peer has left: only its messages are still taken, until the route ends */
-    bool switched; /* compression began: input that the parser still holds is compressed */
-    enum rb_compression compression; /* ACCEPT until negotiated */
-    uint64_t greeted_ns;
-    uint64_t stuck_send_ns; /* start of the send that last missed its deadline */
-    struct rb_member_ref ref;
-    uint32_t slot, serial;
+    struct rb_link link;
+    struct rb_routes *routes;
+    struct rb_members *members;
+    enum rb_handshake_state handshake;
+    enum rb_replay_state replay;
+    enum rb_move_state move;
+    enum rb_retire_state retire;
+    struct rb_joined id;
+    struct rb_dedicated_peer *accounts; /* of the peer, once registered */
     struct rb_account *account; /* the only account of the route; NULL: all accounts of its slot */
-    uint64_t own;               /* its bit (dedicated.h) */
+    uint64_t account_bit;       /* its bit (dedicated.h) */
+    struct {
+        bool ringbus, headers;
+        bool traces;     /* it traces messages itself */
+        bool hands_over; /* it knows RB_REFUSING_QUEUE */
+        bool is_back;    /* it has left and has other routes, as of `changes` of the members */
+        uint64_t changes;
+        uint64_t export; /* hash of its permissions */
+    } peer;
     struct rb_account *last;    /* the last operation's; NULL: none yet */
     struct rb_account *foreign; /* the last one that this server does not have; NULL: none yet */
     char foreign_name[4 * RB_MEMBER_TEXT_MAX];
-    char peer_id[RB_MEMBER_TEXT_MAX], peer_name[RB_MEMBER_TEXT_MAX];
-    char peer_cluster[RB_MEMBER_TEXT_MAX]; /* of CONNECT or INFO */
-    bool peer_cluster_dynamic;
-    struct rb_lane_hello hello; /* of CONNECT */
-    struct rb_lane_conn *lane;  /* the connection carries frames, and is no route any more */
-    uint64_t news;              /* joined peers of which the other side was told */
-    struct rb_map wishes;       /* origins.c */
-    /* interest.c: this node's interest, told in slices. */
-    bool telling;
-    bool reviews; /* permissions have changed: what is forbidden is withdrawn, in both directions */
-    uint64_t peer_export; /* hash of the peer's permissions */
-    struct rb_chore replay;
-    struct rb_sublist_walk walk;
-    uint32_t account_at;
-    /* move.c: input waits until the peer's interest in accounts that moved here is forgotten. */
-    bool fresh;       /* the account's own route, on which the peer has told nothing yet */
-    uint64_t alone;   /* accounts with routes of their own, as this route knows them */
-    uint64_t awaits;  /* of those: the peer has told no interest here since */
-    uint64_t forgets; /* accounts */
-    struct rb_chore forget;
+    struct rb_map origins;   /* origins.c */
+    uint64_t gossiped;       /* `order` of the last member of which the peer was told */
+    uint32_t probe;          /* conflict.c: input ends this probe of the peer; 0: none */
+    uint32_t ticks;          /* of the timer since the registration */
+    uint64_t pinged_in_msgs; /* conn.in_msgs at the last PING of the timer */
+    uint32_t pings, pongs;
+    uint32_t final_ping; /* retire.c: the one behind the last message; 0: not sent */
+    /* interest.c */
+    struct rb_chore replay_chore;
+    struct rb_sublist_walk replay_walk;
+    uint32_t replay_account;
+    /* move.c; sets of accounts */
+    uint64_t active;  /* with routes of their own, as this route knows them */
+    uint64_t awaits;  /* of those: the peer has sent no interest here since */
+    uint64_t forgets; /* while FORGETTING */
+    struct rb_chore forget_chore;
     struct rb_sublist_walk forget_walk;
-    bool fenced;                /* then it waits until all messages on the shared route arrived */
-    struct rb_route_op kept_op; /* carried out after that; its texts lie in `kept` */
+    struct rb_route_op kept_op; /* carried out when SETTLED; its texts lie in `kept` */
     struct rb_buf *kept;        /* NULL: none */
-    /* Of the shared route: accounts that wait, and the PONG that answers for its messages. */
-    uint64_t fences;
-    uint64_t past; /* accounts whose last message was sent here */
-    uint32_t pings, pongs, fence_pong;
-    uint32_t last_pong; /* answers for everything that was sent (renew.c); 0: not asked */
+    /* Of a shared route: accounts whose last message was sent here, and those of them that wait for
+     * the answer to `fence_ping`. */
+    uint64_t past, fences;
+    uint32_t fence_ping;
 };
 
-/**
- * A target that routes dial: a configured one, for ever; one that a peer told of, a few times; or a
- * further route to a peer, as long as the peer is there.
- */
-struct rb_dialer {
-    struct rb_list link;
-    struct rb_timer timer; /* RB_TIMER_CLUSTER */
-    struct rb_cluster *cluster;
-    struct rb_route *route;   /* under way, or registered; NULL: none */
-    struct rb_lookup *lookup; /* NULL: none is under way */
-    bool ended;
-    bool configured; /* one of `routes` */
+enum rb_dial_origin {
+    RB_DIAL_DISCOVERED, /* an address that a peer told of: dialled a few times */
+    RB_DIAL_CONFIGURED, /* one of `routes`: dialled for ever */
+    RB_DIAL_POOL,       /* `slot` of the peer `ref`: dialled as long as the peer is there */
+    RB_DIAL_CONFLICT,   /* a server with the name of the peer `ref`: dialled if that stays silent */
+};
+
+struct rb_route_dialer {
+    struct rb_dialer dialer;
+    struct rb_routes *routes;
+    enum rb_dial_origin origin;
     bool is_self;    /* the last attempt has led to this server */
     bool anonymous;  /* the server that told of the address said that no login is needed */
-    bool by_address; /* the certificate must have the address (rb_dial_tls_host) */
-    uint32_t renews; /* attempts left to replace the routes of before a reload; 0: it does not */
+    bool by_address; /* the certificate must have the address */
     bool parked;     /* the peer is there already: dialled again when it leaves */
-    char host[RB_MEMBER_TEXT_MAX];
-    struct rb_addr addr;                /* family 0: `host` is looked up for each attempt */
-    char server_id[RB_MEMBER_TEXT_MAX]; /* the server reached last, or meant if `further` */
-    bool further;                       /* for `slot` of the peer `ref` */
+    uint32_t renews; /* attempts left to replace the routes of before a reload; 0: it does not */
+    char server_id[RB_MEMBER_TEXT_MAX]; /* the server found last, or meant by RB_DIAL_POOL */
     struct rb_member_ref ref;
     uint32_t slot;
     uint32_t gossip_mode; /* as received with the address */
-    uint16_t port;
-    uint32_t attempts; /* failed attempts in a row */
-    uint32_t astray;   /* attempts in a row that have led to another server */
-    uint64_t said;     /* hash of the failure that the log has; 0: none */
-    /* targets.c */
+    uint64_t logged;      /* hash of the failure that the log has; 0: none */
+    /* discover.c */
     bool has_siblings; /* the name has other addresses */
     bool searching;    /* a shared address for further servers */
     uint32_t searches; /* attempts in a row that found none, while the peers were `live` */
-    uint64_t live, looked_ns;
-    /* claim.c: the address is dialled if the peer `ref` stays silent. */
-    uint32_t doubt, silent_seconds;
+    uint64_t live, resolved_ns;
+    /* conflict.c */
+    uint32_t probe, silent_seconds;
 };
 
-static inline struct rb_led_at rb_dialer_at(const struct rb_dialer *dialer)
+static inline struct rb_route *rb_route_of(const struct rb_link *link)
 {
-    return (struct rb_led_at){ dialer->host, dialer->port, dialer->addr };
+    return RB_CONTAINER(link, struct rb_route, link);
 }
 
-struct rb_url_list;
-
-/** The options that this shard's routes were made with, or were told. */
-struct rb_terms {
-    int32_t pool_size;
-    enum rb_compression compression;
-    uint64_t import, export, address; /* hashes */
-};
-
-struct rb_cluster {
-    struct rb_core *core;
-    struct rb_url_list *urls[2]; /* for clients, and for those by websocket; NULL: none */
-    struct rb_members *members;
-    struct rb_list routes;                                   /* struct rb_route.conn.link_all */
-    struct rb_list dialers;                                  /* struct rb_dialer.link */
-    struct rb_route *ways[RB_PEERS_MAX][RB_ROUTE_SLOTS_MAX]; /* of this shard */
-    uint64_t seen;                                           /* members' changes seen so far */
-    uint64_t reloads;                                        /* members' reloads seen so far */
-    struct rb_terms terms;
-    struct rb_perms *perms; /* permits.c: made of `perms_of`; NULL: not made */
-    const struct rb_cluster_options *perms_of;
-    struct rb_dedicated *dedicated; /* the members' */
-    bool started, stopping;
-    bool relieved; /* lame duck mode: queue groups with members elsewhere are withdrawn */
-    struct rb_pool route_pool;
-    /* Removes interest of peers that left from the sublists, in slices. */
-    struct rb_chore sweep;
-    uint64_t sweeping;
-    uint32_t sweep_peer, sweep_account;
-    struct rb_sublist_walk sweep_walk;
-    struct rb_list lost; /* registered routes that ended (cluster.c) */
-    struct rb_lane_home *lanes;
-};
-
-extern const struct rb_conn_kind rb_route_kind;
-
-static inline const struct rb_cluster_options *rb_cluster_options(const struct rb_cluster *cluster)
+/** Returns the route after `route`, or the first one after NULL; NULL: there is none. */
+static inline struct rb_route *rb_route_next(const struct rb_routes *routes,
+                                             const struct rb_route *route)
 {
-    return cluster->core->settings->cluster;
+    struct rb_list *item = route == NULL ? routes->all.next : route->link.conn.link_all.next;
+    return item == &routes->all ? NULL : rb_route_of(rb_link_in(item));
 }
 
-/** Returns the slot of the route on which a peer is told this node's interest in an account. */
-uint32_t rb_cluster_slot(const struct rb_cluster *cluster, uint32_t peer,
-                         const struct rb_account *account);
-/** Returns the slot of the route that an account's messages take to a peer. */
-uint32_t rb_cluster_way(const struct rb_cluster *cluster, uint32_t peer,
-                        const struct rb_account *account);
-/** Returns the slot of an account that has no route of its own. */
-uint32_t rb_cluster_shared_slot(const struct rb_cluster *cluster, uint32_t peer,
-                                const struct rb_account *account);
-/**
- * Removes a peer's interest in a subject, and tells the other shards. The texts may lie in the
- * account's list.
- */
-void rb_cluster_forget(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
-                       uint32_t peer);
+/** NULL stays NULL. */
+static inline struct rb_route_dialer *rb_route_dialer_of(const struct rb_dialer *dialer)
+{
+    return dialer == NULL ? NULL : RB_CONTAINER(dialer, struct rb_route_dialer, dialer);
+}
 
+static inline bool rb_route_is_registered(const struct rb_route *route)
+{
+    return route->handshake >= RB_HANDSHAKE_REGISTERED;
+}
+
+/** True if the route is registered, and not draining. */
+static inline bool rb_route_serves(const struct rb_route *route)
+{
+    return rb_route_is_registered(route) && route->retire != RB_RETIRE_DRAINING;
+}
+
+static inline const struct rb_cluster_options *rb_routes_options(const struct rb_routes *routes)
+{
+    return routes->core->settings->cluster;
+}
+
+/** Returns the first account of a set that is not empty (dedicated.h); NULL: memory refused. */
+static inline struct rb_account *rb_routes_first_account(const struct rb_routes *routes,
+                                                         uint64_t set)
+{
+    return rb_account_get(routes->core, rb_dedicated_first(routes->dedicated, set));
+}
+
+/* routes.c - the shard's part: changes by other shards, and peers that left */
 /** Notes that a registered route ended; the members are told with the next turn. */
-void rb_cluster_lost(struct rb_cluster *cluster, const struct rb_joined *joined);
-static inline struct rb_joined rb_route_joined(const struct rb_route *route)
-{
-    return (struct rb_joined){ .ref = route->ref, .slot = route->slot, .serial = route->serial };
-}
-
-/* route.c */
-void rb_route_accept(void *ctx, const struct rb_event *event);
+void rb_routes_lose(struct rb_routes *routes, const struct rb_joined *joined);
 /**
- * Makes a route on a connection of the transport. NULL: memory refused; the connection stays the
- * caller's.
+ * Removes a peer's interest in a subject; the texts may lie in the account's list. `route`: the one
+ * that has brought it, and the other shards are told; NULL: each shard does so itself.
  */
-struct rb_route *rb_route_make(struct rb_cluster *cluster, struct rb_conn_id id,
-                               const struct rb_addr *peer, struct rb_dialer *dialer);
+void rb_routes_forget(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
+                      uint32_t peer, struct rb_route *route);
+
+/* route.c - one route: its operations, its timer, its rules */
+/** Fills in the route's part of a new link. */
+struct rb_route *rb_route_init(struct rb_routes *routes, struct rb_link *link);
 /** Returns the account that an operation names, or the route's own; NULL: not on this server. */
 struct rb_account *rb_route_account(struct rb_route *route, const struct rb_route_op *op);
-void rb_route_ping(struct rb_route *route);
-/** Sends "-ERR 'text'" and ends the route. */
-void rb_route_refuse(struct rb_route *route, const char *text, enum rb_close_reason reason);
-/** Writes a message for the peer. */
-bool rb_route_send(struct rb_route *route, struct rb_account *account, const struct rb_msg *msg,
-                   const struct rb_slice *queues, uint32_t queue_count);
+/** Returns the number of the PING. */
+uint32_t rb_route_ping(struct rb_route *route);
+/** Takes the route out of the shard's table: it gets no more messages. */
+void rb_route_unlist(const struct rb_route *route);
 
-/* greet.c */
-void rb_route_send_info(struct rb_route *route);
-void rb_route_write_info(struct rb_route *route, const struct rb_route_info *info);
-void rb_route_send_connect(struct rb_route *route);
-/** Sends CONNECT with the user, the password and the hello of `login`; the rest is this server's. */
-void rb_route_write_connect(struct rb_route *route, const struct rb_route_connect *login);
-void rb_route_take_info(struct rb_route *route, struct rb_slice json);
-void rb_route_take_connect(struct rb_route *route, struct rb_slice json);
+/* messages.c - messages to and from peers */
+/** Returns the slot of an account among `spread` shared routes. */
+uint32_t rb_routes_shared_slot(const struct rb_account *account, uint32_t spread);
+/** Returns the slot of the route on which a peer is sent this node's interest in an account. */
+uint32_t rb_routes_interest_slot(const struct rb_routes *routes, uint32_t peer,
+                                 const struct rb_account *account);
+/** Sets the hooks `msg`, `mailed` and `about`. */
+void rb_routes_hook_messages(struct rb_core_cluster *hooks);
+void rb_route_deliver(struct rb_route *route, const struct rb_route_op *op);
+
+/* handshake.c - the peer's identity, and the slot of the route */
+/** The port's `screen`. */
+bool rb_route_screen(struct rb_link *link, const struct rb_route_connect *connect);
+/** Sends the CONNECT of a dialled route. */
+void rb_route_send_connect(struct rb_link *link);
+/** Handles the first INFO; `input` is what follows it. */
+void rb_route_identify(struct rb_route *route, const struct rb_route_info *info,
+                       struct rb_slice *input);
+/** Advances a registered route to CONFIRMED or SYNCED, unless it is so far. */
+void rb_route_advance(struct rb_route *route, enum rb_handshake_state state);
 /** Handles "-ERR" from the peer. */
 void rb_route_refused(struct rb_route *route, struct rb_slice text);
-/** Continues after the password of CONNECT was checked. */
-void rb_route_judged(struct rb_conn *conn, const struct rb_verdict *verdict);
+
+/* info.c - INFO about this server, the peer, and other servers */
+/** Sends this server's INFO on a route, or on an anonymous link. */
+void rb_route_send_info(struct rb_link *link);
+void rb_route_read_info(struct rb_route *route, struct rb_slice json, struct rb_slice *input);
+/** Keeps the peer's addresses for clients and its permissions. True: these have changed. */
+bool rb_route_keep_info(struct rb_route *route, const struct rb_route_info *info);
+/** Writes the peer's INFO for other peers to `buf`, without its end. Empty: they are not told. */
+struct rb_slice rb_route_format_gossip(const struct rb_route *route,
+                                       const struct rb_route_info *info, struct rb_slice address,
+                                       struct rb_buf *buf);
 /** Tells the peer of servers that joined since the last call. */
-void rb_route_send_news(struct rb_route *route);
+void rb_route_send_gossip(struct rb_route *route);
 
-/* cert.c */
-/** True if the peer's certificate has a name that the options accept. */
-bool rb_route_is_certified(const struct rb_route *route);
+/* interest.c - this node's interest, sent to peers, and theirs */
+/** Begins to send the whole list, anew if that is under way; `state` IDLE stops it. */
+void rb_route_replay(struct rb_route *route, enum rb_replay_state state);
+/** Continues that after output was sent, if it waited. */
+void rb_route_resume_replay(struct rb_route *route);
+/** The hook `interest`: sends a change on every route of this shard that carries the account. */
+void rb_routes_send_interest(void *ctx, struct rb_account *account, struct rb_slice subject,
+                             struct rb_slice queue);
+void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *op);
 
-/* origins.c */
-void rb_route_wishes_init(struct rb_route *route);
-void rb_route_wishes_deinit(struct rb_route *route);
+/* origins.c - interest of a peer's leaf nodes beside that of its clients */
+void rb_route_origins_init(struct rb_route *route);
+void rb_route_origins_deinit(struct rb_route *route);
 /** Returns the peer's total interest in a subject, where `weight` is that of `op`. */
 uint32_t rb_route_merge_interest(struct rb_route *route, struct rb_account *account,
                                  const struct rb_route_op *op, uint32_t weight);
 
-/* compress.c */
-enum rb_route_settled { RB_ROUTE_GOES_ON, RB_ROUTE_ASKS_AGAIN, RB_ROUTE_REFUSED };
-/**
- * Handles the first INFO. ASKS_AGAIN: the route is compressed from here on, and another INFO will
- * come.
- */
-enum rb_route_settled rb_route_settle_compression(struct rb_route *route,
-                                                  const struct rb_route_info *info);
-/** Returns the compression mode for INFO. */
-struct rb_slice rb_route_compression(const struct rb_route *route);
-/** Returns the compression in use, for monitoring. */
-struct rb_slice rb_route_compressed(const struct rb_route *route);
-/** Adapts the compression to a new round trip time. */
-void rb_route_measured(struct rb_route *route);
-/** Takes over another mode from the options. False: the servers must negotiate on a new route. */
-bool rb_route_recompress(struct rb_route *route);
-
-/* interest.c */
-/** Begins to tell a peer this node's interest, anew if that is under way. */
-void rb_route_tell_all(struct rb_route *route);
-void rb_route_tell_stop(struct rb_route *route);
-/** Continues that after output was sent, if it waited. */
-void rb_route_tell_on(struct rb_route *route);
-/**
- * Tells a change of interest in `subject` to every route of this shard that carries the account.
- */
-void rb_cluster_tell(struct rb_cluster *cluster, struct rb_account *account,
-                     struct rb_slice subject, struct rb_slice queue);
-/** Takes a change of interest from a peer. */
-void rb_route_take_interest(struct rb_route *route, const struct rb_route_op *op);
-
-/* permits.c */
-/** True if peers may be told of this node's interest in `subject`. */
-bool rb_permits_import(struct rb_cluster *cluster, struct rb_slice subject);
-/** True if a peer's interest in `subject` is taken. */
-bool rb_permits_export(struct rb_cluster *cluster, struct rb_slice subject);
+/* permissions.c */
+/** True if peers may be sent this node's interest in `subject`. */
+bool rb_routes_may_import(struct rb_routes *routes, struct rb_slice subject);
+/** True if a peer's interest in `subject` is accepted. */
+bool rb_routes_may_export(struct rb_routes *routes, struct rb_slice subject);
 /** True if no deny of the exports, of which there are some, forbids the message. */
-bool rb_permits_send(struct rb_cluster *cluster, struct rb_slice subject);
+bool rb_routes_may_send(struct rb_routes *routes, struct rb_slice subject);
 /** Frees the lists; they are made anew when they are needed. */
-void rb_permits_drop(struct rb_cluster *cluster);
+void rb_routes_drop_permissions(struct rb_routes *routes);
+uint64_t rb_routes_hash_subjects(uint64_t hash, const struct rb_slice *subjects, uint32_t count);
 
-/* move.c */
-/** Takes over the configured accounts after a reload; peers are asked for routes. */
-void rb_cluster_take_accounts(struct rb_cluster *cluster);
-/** Handles an INFO about an account that moves. */
-void rb_route_take_move(struct rb_route *route, const struct rb_route_info *info);
-/** Looks at changes made by other shards. */
-void rb_route_look_at_accounts(struct rb_route *route);
-/**
- * Repeats questions that the peer has not answered, and asks for accounts' own routes that are not
- * there.
- */
-void rb_route_ask_again(struct rb_route *route);
+/* move.c - accounts that get a route of their own, or return, while servers run */
+/** Applies the configured accounts after a reload; peers are asked for routes. */
+void rb_move_configure(struct rb_routes *routes);
 /**
  * True if the account that the peer has dialled for may have a route of its own now. Else the peer
  * is asked to prepare for it, and must dial again.
  */
-bool rb_route_may_dedicate(const struct rb_route *route);
+bool rb_move_admits(const struct rb_route *route);
+/** The route was registered; it ends. */
+void rb_move_begin(struct rb_route *route);
+void rb_move_end(struct rb_route *route);
+/** Handles an INFO about an account that moves. */
+void rb_move_read_info(struct rb_route *route, const struct rb_route_info *info);
+/** Handles changes made by other shards. */
+void rb_move_update(struct rb_route *route);
+/** Repeats requests that have no answer, and asks for accounts' own routes that are missing. */
+void rb_move_ask_again(struct rb_route *route);
 /** The peer refused the account's own route. */
-void rb_route_return_account(struct rb_route *route);
-/** True if the PING behind the last message of the account on this route has been sent. */
-bool rb_route_is_past(const struct rb_route *route, const struct rb_account *account);
+void rb_move_refused(struct rb_route *route);
 /** True if the operation waits until the peer's interest so far is forgotten. */
-bool rb_route_takes_later(struct rb_route *route, const struct rb_route_op *op);
-/** The peer has answered on the route; `pong`: to a PING. */
-void rb_route_heard(struct rb_route *route, bool pong);
-/** True if input must wait. */
-static inline bool rb_route_is_moving(const struct rb_route *route)
-{
-    return route->forgets != 0 || route->fenced;
-}
-void rb_route_forget_stop(struct rb_route *route);
+bool rb_move_defers(struct rb_route *route, const struct rb_route_op *op);
+/** The peer has sent a PING or a PONG. */
+void rb_move_heard(struct rb_route *route);
 
-/* report.c */
-/** Stores the route's counters for other threads (rb_members_routes). */
-void rb_route_note(const struct rb_route *route);
+/* retire.c - routes that a reload replaces, or whose peer has left */
+/** Applies the options of a reload to all routes: in place, or with new ones. */
+void rb_retire_reload(struct rb_routes *routes);
+struct rb_route_terms rb_retire_terms(const struct rb_routes *routes);
+/** Handles changes made by other shards. False: the route has lost its slot. */
+bool rb_retire_update(struct rb_route *route);
+/** True if the peer has left and has new routes, whose messages this one's must not overtake. */
+bool rb_retire_is_replaced(struct rb_route *route);
 
-/* urls.c */
+/* urls.c - addresses for clients, of this server and of all */
 #define RB_OWN_URLS_MAX 32
 #define RB_OWN_URLS_BYTES 4096
 /** Writes the addresses of this server for clients; the texts lie in `text`. */
-uint32_t rb_cluster_own_urls(const struct rb_cluster *cluster, bool websocket,
-                             char text[RB_OWN_URLS_BYTES], struct rb_slice urls[RB_OWN_URLS_MAX]);
+uint32_t rb_routes_own_urls(const struct rb_routes *routes, bool websocket,
+                            char text[RB_OWN_URLS_BYTES], struct rb_slice urls[RB_OWN_URLS_MAX]);
 /** Renews the addresses after a change of members. True: clients are to be told. */
-bool rb_cluster_renew_urls(struct rb_cluster *cluster);
-void rb_cluster_drop_urls(struct rb_cluster *cluster);
+bool rb_routes_renew_urls(struct rb_routes *routes);
+void rb_routes_drop_urls(struct rb_routes *routes);
 
-/* dial.c */
-/** NULL: memory refused. */
-struct rb_dialer *rb_dialer_add(struct rb_cluster *cluster, const char *host, uint16_t port);
-/** Sets the time of the next attempt. */
-void rb_dialer_arm(struct rb_dialer *dialer, uint64_t after_ns);
-/** Ends a dialer, which dials nothing any more. It is freed when its route has ended. */
-void rb_dialer_end(struct rb_dialer *dialer);
-void rb_dial_begin(struct rb_cluster *cluster);
-void rb_dial_changed(struct rb_cluster *cluster);
+/* dial.c - which routes are dialled, and when */
+/** Makes a dialer that dials at once. NULL: memory refused. */
+struct rb_route_dialer *rb_dial_add(struct rb_routes *routes, enum rb_dial_origin origin,
+                                    const struct rb_endpoint *endpoint);
+/** Returns the dialer after `self`, or the first one after NULL; NULL: there is none. */
+struct rb_route_dialer *rb_dial_next(const struct rb_routes *routes,
+                                     const struct rb_route_dialer *self);
+/** Dials the configured routes of this shard, and ends those that a reload has removed. */
+void rb_dial_configure(struct rb_routes *routes);
 /** Looks for routes to dial after peers came or left. */
-void rb_dial_look(struct rb_cluster *cluster);
-void rb_dial_stop(struct rb_cluster *cluster);
-/** Handles a peer's INFO about a server at host:port. */
-void rb_dial_told(struct rb_cluster *cluster, const struct rb_route_info *info);
+void rb_dial_update(struct rb_routes *routes);
+/** Handles a peer's INFO about another server. */
+void rb_dial_gossiped(struct rb_routes *routes, const struct rb_route_info *info);
 /** The dialled route works. After the first one to a peer every shard dials its part of the others. */
-void rb_dial_answered(const struct rb_route *route);
-/** Returns the configured route with that host and port; NULL: there is none. */
-const struct rb_cluster_route *rb_dial_configured(const struct rb_cluster_options *options,
-                                                  const char *host, uint16_t port);
-/** Sets the user and password for a server, from the options of this moment. */
-void rb_dial_login(const struct rb_cluster_options *options, const char *host, uint16_t port,
-                   struct rb_route_connect *connect);
+void rb_dial_confirmed(const struct rb_route *route);
 /**
  * Lets this server dial a peer that has dialled it. A nats-server dials no route for an account
  * that only the other side's configuration names.
  */
 void rb_dial_back(const struct rb_route *route);
-/**
- * Returns the name that the certificate of the dialled server must have. For an address that is the
- * first name among the configured routes, as in nats-server, since servers tell each other addresses
- * only; after a failure the address itself.
- */
-const char *rb_dial_tls_host(const struct rb_dialer *dialer);
 /** Makes a route anew after a reload changed its terms: dials at once. */
 void rb_dial_again(struct rb_route *route);
 /**
  * Dials configured routes that pause after a failed attempt, as renewals. Their server may have
  * dialled this one meanwhile, and must get its new routes before the old ones are given up.
  */
-void rb_dial_end_pauses(struct rb_cluster *cluster);
-/** Handles the end of the dialer's route: dials again later if useful. */
-void rb_dial_ended(struct rb_dialer *dialer, const struct rb_route *route);
-void rb_dial_timer(struct rb_timer *timer);
-/** Reads "nats-route://host:port/". */
-bool rb_dial_read_url(struct rb_slice url, char host[RB_MEMBER_TEXT_MAX], uint16_t *port);
+void rb_dial_end_pauses(struct rb_routes *routes);
 
-/* targets.c */
-/** Takes the addresses of a configured name; `count` 0: it has none. */
-void rb_targets_take(struct rb_dialer *name, const struct rb_addr *addrs, uint32_t count);
+/* discover.c - configured routes that stand for several servers */
+/** Applies the addresses of a configured name; `count` 0: it has none. */
+void rb_discover_addrs(struct rb_route_dialer *name, const struct rb_addr *addrs, uint32_t count);
 /** An address is dialled: looks its name up, unless that was just done. */
-void rb_targets_doubt(const struct rb_dialer *dialer);
+void rb_discover_refresh(const struct rb_route_dialer *self);
 /** Notes the server that has answered on a configured route. */
-void rb_targets_reached(const struct rb_route *route, bool takes_frames,
-                        enum rb_join_result result);
+void rb_discover_found(const struct rb_route *route, bool replicates, enum rb_join_result result);
 /** The dialer has met a server that is there. True: its address is shared, and it dials again. */
-bool rb_targets_search(struct rb_dialer *dialer);
+bool rb_discover_search(struct rb_route_dialer *self);
 /** Makes sure that the dialer's address is searched, if it is shared. */
-void rb_targets_look(struct rb_dialer *dialer);
+void rb_discover_update(struct rb_route_dialer *self);
 
-/* claim.c */
-/** The server on this route, which others reach at `address`, is refused for its name. */
-void rb_claim_begin(const struct rb_route *route, struct rb_slice address);
-/** Sends a PING if the route's peer has come under doubt. */
-void rb_claim_ask(struct rb_route *route);
-/** The doubted peer has sent something. */
-void rb_claim_heard(struct rb_route *route);
-/** Handles the timer of a claimant's dialer. True: the name is free. False: it waits, or has ended. */
-bool rb_claim_is_won(struct rb_dialer *dialer);
-
-/* lanes.c */
-RB_MUST_CHECK enum rb_err rb_lanes_create(struct rb_cluster *cluster);
-void rb_lanes_destroy(struct rb_cluster *cluster);
-/** See rb_core_cluster.replicate and .frame. */
-void rb_lanes_use(void *ctx, const struct rb_replication_user *user,
-                  struct rb_replication *ret_replication);
-void rb_lanes_mail(void *ctx, struct rb_slice mark, struct rb_slice body);
-/** Handles changes of members. */
-void rb_lanes_look(struct rb_lane_home *home);
-/** Ends all connections with frames; none is dialled any more. */
-void rb_lanes_stop(struct rb_cluster *cluster);
-bool rb_lanes_stopped(const struct rb_cluster *cluster);
-
-/* lane_login.c */
-/** Says in INFO whether this server takes frames. */
-void rb_lane_offer(const struct rb_cluster *cluster, struct rb_route_info *info);
-/** Finds out whether and where a peer takes frames, from a connection with it. */
-void rb_lane_reach(const struct rb_route *route, const struct rb_route_info *info,
-                   struct rb_member_reach *ret_reach);
-/** Logs that a new peer has a JetStream that cannot belong to this cluster's. */
-void rb_lane_warn(struct rb_route *route, const struct rb_route_info *info);
-/** Turns a route whose login was accepted into a connection for frames, or refuses it. */
-void rb_lane_accept(struct rb_route *route);
-
-/* lane_dial.c */
-void rb_lane_timer(struct rb_timer *timer);
+/* conflict.c - a server with the name of a peer */
+/** The server on this route, which others dial at `address`, is refused for its name. */
+void rb_conflict_begin(const struct rb_route *route, struct rb_slice address);
+/** Sends a PING if a probe of the route's peer has begun. */
+void rb_conflict_update(struct rb_route *route);
+/** Handles the timer of an RB_DIAL_CONFLICT. True: the name is free. False: it waits, or has ended. */
+bool rb_conflict_is_over(struct rb_route_dialer *self);

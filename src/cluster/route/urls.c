@@ -5,8 +5,6 @@
  * come first. A server in lame duck mode omits its own, and the others remove them. A server that
  * stops goes on listing the others: its clients are about to need them.
  */
-#include <stdio.h>
-
 #include "cluster/route/route_inside.h"
 
 #define TEXT_BYTES 16384 /* INFO has at most 32 KiB */
@@ -18,9 +16,9 @@ struct rb_url_list {
     struct rb_slice urls[]; /* texts behind them */
 };
 
-static size_t put_own(const struct rb_cluster *cluster, bool websocket, char *out, size_t cap)
+static size_t put_own(const struct rb_routes *routes, bool websocket, char *out, size_t cap)
 {
-    const struct rb_core *core = cluster->core;
+    const struct rb_core *core = routes->core;
     const struct rb_advertised *own =
         websocket ? &core->settings->ws_advertised : &core->settings->client_advertised;
     uint16_t port = own->port != 0 ? own->port
@@ -37,11 +35,11 @@ static size_t put_own(const struct rb_cluster *cluster, bool websocket, char *ou
     return at;
 }
 
-uint32_t rb_cluster_own_urls(const struct rb_cluster *cluster, bool websocket,
-                             char text[RB_OWN_URLS_BYTES], struct rb_slice urls[RB_OWN_URLS_MAX])
+uint32_t rb_routes_own_urls(const struct rb_routes *routes, bool websocket,
+                            char text[RB_OWN_URLS_BYTES], struct rb_slice urls[RB_OWN_URLS_MAX])
 {
     uint32_t count = 0;
-    size_t len = put_own(cluster, websocket, text, RB_OWN_URLS_BYTES);
+    size_t len = put_own(routes, websocket, text, RB_OWN_URLS_BYTES);
     for (size_t at = 0; at < len && count < RB_OWN_URLS_MAX; at += urls[count++].len + 1) {
         urls[count] = rb_slice_text(text + at);
     }
@@ -84,11 +82,11 @@ static void free_list(struct rb_core *core, struct rb_url_list *list)
     }
 }
 
-void rb_cluster_put_urls(struct rb_cluster *cluster)
+void rb_routes_put_urls(struct rb_routes *routes)
 {
-    struct rb_core_options *options = &cluster->core->options;
+    struct rb_core_options *options = &routes->core->options;
     for (uint32_t i = 0; i < 2; i++) {
-        const struct rb_url_list *list = cluster->urls[i];
+        const struct rb_url_list *list = routes->urls[i];
         struct rb_info *info = i == 0 ? &options->info : &options->ws_info;
         info->connect_urls = list == NULL ? NULL : list->urls;
         info->connect_url_count = list == NULL ? 0 : list->count;
@@ -96,16 +94,16 @@ void rb_cluster_put_urls(struct rb_cluster *cluster)
 }
 
 /* Renews one list. True: clients are to be told. */
-static bool renew(struct rb_cluster *cluster, bool websocket)
+static bool renew(struct rb_routes *routes, bool websocket)
 {
-    struct rb_core *core = cluster->core;
-    struct rb_url_list **list = &cluster->urls[websocket];
+    struct rb_core *core = routes->core;
+    struct rb_url_list **list = &routes->urls[websocket];
     char text[TEXT_BYTES];
-    size_t own = core->lame_duck ? 0 : put_own(cluster, websocket, text, sizeof(text));
+    size_t own = core->lame_duck ? 0 : put_own(routes, websocket, text, sizeof(text));
     size_t others =
-        rb_cluster_options(cluster)->no_advertise
+        rb_routes_options(routes)->no_advertise
             ? 0
-            : rb_members_urls(cluster->members, websocket, text + own, sizeof(text) - own);
+            : rb_members_urls(routes->members, websocket, text + own, sizeof(text) - own);
     if (*list == NULL ? others == 0 : is_list(*list, text, own + others)) {
         return false;
     }
@@ -118,19 +116,16 @@ static bool renew(struct rb_cluster *cluster, bool websocket)
     return true;
 }
 
-bool rb_cluster_renew_urls(struct rb_cluster *cluster)
+bool rb_routes_renew_urls(struct rb_routes *routes)
 {
-    if (rb_cluster_options(cluster) == NULL) {
-        return false;
-    }
-    bool changed = renew(cluster, false);
-    changed |= renew(cluster, true);
-    rb_cluster_put_urls(cluster);
+    bool changed = renew(routes, false);
+    changed |= renew(routes, true);
+    rb_routes_put_urls(routes);
     return changed;
 }
 
-void rb_cluster_drop_urls(struct rb_cluster *cluster)
+void rb_routes_drop_urls(struct rb_routes *routes)
 {
-    free_list(cluster->core, cluster->urls[0]);
-    free_list(cluster->core, cluster->urls[1]);
+    free_list(routes->core, routes->urls[0]);
+    free_list(routes->core, routes->urls[1]);
 }

@@ -33,7 +33,7 @@ static bool founders(void *ctx, struct rb_js_founders *ret_founders)
 {
     const struct rb_jetstream_options *options = &((const struct rb_jetstream *)ctx)->options;
     struct rb_js_founders found = { 1, { rb_js_server_number(options->server_name) } };
-    if (!rb_led_founders(options->members, add_founder, &found)) {
+    if (!rb_discovery_founders(options->members, add_founder, &found)) {
         return false;
     }
     *ret_founders = found;
@@ -42,7 +42,7 @@ static bool founders(void *ctx, struct rb_js_founders *ret_founders)
 
 static void missing(void *ctx, char *out, size_t cap)
 {
-    rb_led_missing(((const struct rb_jetstream *)ctx)->options.members, out, cap);
+    rb_discovery_missing(((const struct rb_jetstream *)ctx)->options.members, out, cap);
 }
 
 void rb_jetstream_set_tags(struct rb_jetstream *jetstream, const struct rb_config_lists *lists)

@@ -1,7 +1,7 @@
 /* docs_links.c - /routez, /gatewayz, /leafz. ringbus has no gateways and leaf nodes: their
  * documents are empty. */
 #include "cluster/members/options.h"
-#include "cluster/report.h"
+#include "cluster/replication/replicator.h"
 #include "server/monitor/docs.h"
 
 static void empty_array(struct rb_json_out *json, const char *key)

@@ -6,7 +6,7 @@
  */
 #include <stdio.h>
 
-#include "cluster/report.h"
+#include "cluster/replication/replicator.h"
 #include "server/monitor/metrics_inside.h"
 
 struct family {

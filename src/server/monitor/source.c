@@ -224,7 +224,7 @@ static void fill_cluster(const struct source *source, struct rb_monitor_view *vi
     struct rb_members_count count = rb_members_count(members);
     view->peer_count = count.peers;
     view->route_count = count.routes;
-    rb_led_missing(members, view->missing_routes, sizeof(view->missing_routes));
+    rb_discovery_missing(members, view->missing_routes, sizeof(view->missing_routes));
     view->cluster_port = rb_members_port(members);
     view->cluster_tls_not_after_s = not_after(source->settings->route_accept);
 }

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "base/steps.h"
-#include "cluster/report.h"
+#include "cluster/cluster.h"
 #include "core/account/account.h"
 #include "core/conn/conn.h"
 #include "server/shard/closed.h"
@@ -30,7 +30,7 @@ static bool copy_route(const struct rb_cluster *cluster, struct rb_snapshot *sna
                        struct rb_route_collect *collect)
 {
     struct rb_route_report report;
-    if (!rb_cluster_next_route(cluster, collect->after, &report)) {
+    if (!rb_routes_report(&cluster->routes, collect->after, &report)) {
         return false;
     }
     collect->after = report.conn->cid;
@@ -52,7 +52,7 @@ static bool copy_route(const struct rb_cluster *cluster, struct rb_snapshot *sna
 
 /* Returns the entry to which all shards add; NULL: memory was refused. */
 static struct rb_lane_snapshot *find_lane(struct rb_snapshot *snapshot, uint32_t number,
-                                          const struct rb_lane_report *report)
+                                          const struct rb_channel_report *report)
 {
     for (uint32_t i = 0; i < snapshot->lane_count; i++) {
         struct rb_lane_snapshot *lane = &snapshot->lanes[i];
@@ -63,7 +63,7 @@ static struct rb_lane_snapshot *find_lane(struct rb_snapshot *snapshot, uint32_t
     struct rb_lane_snapshot *lane = rb_snapshot_lane(snapshot);
     if (lane != NULL) {
         lane->number = number;
-        lane->lane = report->lane;
+        lane->lane = report->channel;
         lane->peer_id = rb_snapshot_text(snapshot, report->peer_id);
         lane->peer_name = rb_snapshot_text(snapshot, report->peer_name);
     }
@@ -73,8 +73,8 @@ static struct rb_lane_snapshot *find_lane(struct rb_snapshot *snapshot, uint32_t
 /* Adds this shard's frames: three entries per server at most. */
 static void add_lanes(const struct rb_cluster *cluster, struct rb_snapshot *snapshot)
 {
-    struct rb_lane_report report;
-    for (uint32_t at = 0; rb_cluster_next_lane(cluster, &at, &report);) {
+    struct rb_channel_report report;
+    for (uint32_t at = 0; rb_replicator_report(&cluster->replicator, &at, &report);) {
         struct rb_lane_snapshot *lane = find_lane(snapshot, at, &report);
         if (lane == NULL) {
             return;
@@ -82,11 +82,11 @@ static void add_lanes(const struct rb_cluster *cluster, struct rb_snapshot *snap
         lane->conn_count += report.connected;
         lane->pending_bytes += report.pending_bytes;
         lane->rtt_ns = report.rtt_ns > lane->rtt_ns ? report.rtt_ns : lane->rtt_ns;
-        lane->in_frames += report.figures.in_frames;
-        lane->in_bytes += report.figures.in_bytes;
-        lane->out_frames += report.figures.out_frames;
-        lane->out_bytes += report.figures.out_bytes;
-        lane->refused += report.figures.refused;
+        lane->in_frames += report.stats.in_frames;
+        lane->in_bytes += report.stats.in_bytes;
+        lane->out_frames += report.stats.out_frames;
+        lane->out_bytes += report.stats.out_bytes;
+        lane->refused += report.stats.refused;
     }
 }
 
@@ -155,7 +155,7 @@ static void visit_interest(void *ctx, struct rb_slice subject, struct rb_slice q
         uint32_t peer = (uint32_t)__builtin_ctzll(rest);
         uint64_t cid = remote_weight[RB_DEST_PEERS + peer] == 0
                            ? 0
-                           : rb_cluster_route_of(visit->cluster, peer, visit->collect->in);
+                           : rb_routes_cid(&visit->cluster->routes, peer, visit->collect->in);
         for (uint32_t i = visit->collect->first; cid != 0 && i < snapshot->route_count; i++) {
             if (snapshot->routes[i].conn.cid == cid) {
                 add_sub(visit, &snapshot->routes[i], subject, queue);

@@ -527,7 +527,7 @@ static void applied(void *ctx, enum rb_err err)
     struct rb_shard *shard = ctx;
     shard->applying = false;
     if (shard->cluster != NULL) {
-        rb_cluster_changed(shard->cluster);
+        rb_routes_changed(&shard->cluster->routes);
     }
     if (shard->jetstream != NULL) {
         rb_jetstream_part_changed(shard->jetstream);
@@ -544,7 +544,7 @@ void rb_shard_apply(struct rb_shard *shard, const struct rb_core_settings *setti
     rb_core_apply_begin(&shard->core, settings, applied, shard);
     set_ports(shard);
     if (shard->cluster != NULL) {
-        rb_cluster_put_urls(shard->cluster);
+        rb_routes_put_urls(&shard->cluster->routes);
     }
     if (shard->tasks_closed) {
         rb_core_apply_finish(&shard->core); /* no further turn will finish them */

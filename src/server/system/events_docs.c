@@ -277,7 +277,7 @@ static void add_up(const struct rb_event_origin *origin, const struct rb_core *c
     }
 }
 
-static void add_route(void *ctx, const char *peer_name, const struct rb_route_figures *figures)
+static void add_route(void *ctx, const char *peer_name, const struct rb_route_stats *figures)
 {
     struct rb_json_out *json = ctx;
     rb_json_out_object(json);

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/replication/replicator_inside.h"
+#include "cluster/cluster.h"
 #include "proto/node_hash.h"
 #include "world.h"
 
@@ -266,8 +266,8 @@ uint32_t lanes_conn_count(const struct node *node)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < node->shard_count; i++) {
-        const struct rb_lane_home *home = rb_shard_cluster(node->shards[i])->lanes;
-        for (const struct rb_list *at = home->conns.next; at != &home->conns; at = at->next) {
+        const struct rb_replicator *home = &rb_shard_cluster(node->shards[i])->replicator;
+        for (const struct rb_list *at = home->links.next; at != &home->links; at = at->next) {
             count++;
         }
     }

@@ -56,7 +56,7 @@ uint32_t node_route_count(const struct node *node, const struct node *other)
     uint32_t peer, count = 0;
     struct rb_members *members = members_of(node, other, &peer);
     for (uint32_t i = 0; peer < RB_PEERS_MAX && i < RB_ROUTE_SLOTS_MAX; i++) {
-        count += rb_members_way(members, peer, i) != RB_NO_SHARD;
+        count += rb_members_shard(members, peer, i) != RB_NO_SHARD;
     }
     return count;
 }
@@ -74,7 +74,7 @@ static bool is_joined(const struct node *node, const struct node *other)
     bool pooled = a > 0 && b > 0;
     uint32_t pool = !pooled ? 1 : (uint32_t)(a > b ? a : b);
     const struct rb_dedicated_peer *accounts = &rb_members_dedicated(members)->peers[peer];
-    uint64_t alone = atomic_load(&accounts->alone);
+    uint64_t alone = atomic_load(&accounts->active);
     bool moves = (atomic_load(&accounts->wanted) | atomic_load(&accounts->asked) |
                   atomic_load(&accounts->moving)) != 0;
     return !moves && pooled == (alone != 0) && /* the system account is */
@@ -94,8 +94,8 @@ void node_trace_routes(const struct node *node)
                        "n%u has %u routes to n%u (pool %u); alone %llx, asked %llx, moving %llx, "
                        "wanted %llx",
                        node->index, node_route_count(node, &w->nodes[i]), i,
-                       rb_members_pool(members, peer),
-                       (unsigned long long)atomic_load(&accounts->alone),
+                       rb_members_pool(members, peer).size,
+                       (unsigned long long)atomic_load(&accounts->active),
                        (unsigned long long)atomic_load(&accounts->asked),
                        (unsigned long long)atomic_load(&accounts->moving),
                        (unsigned long long)atomic_load(&accounts->wanted));

@@ -35,12 +35,12 @@ static void set_routes(struct rb_members *members, const char *first, const char
                                                { .host = second, .port = PORT } };
     const struct rb_cluster_options options = { .routes = routes,
                                                 .route_count = second == NULL ? 1 : 2 };
-    rb_led_set_routes(members, &options);
+    rb_discovery_set_routes(members, &options);
 }
 
-static struct rb_led_at at(const char *host, const char *ip)
+static struct rb_endpoint at(const char *host, const char *ip)
 {
-    struct rb_led_at made = { .host = host, .port = PORT };
+    struct rb_endpoint made = rb_endpoint_of(host, PORT);
     assert_int_equal(rb_addr_parse(ip, PORT, &made.addr), RB_OK);
     return made;
 }
@@ -54,7 +54,7 @@ static void set_addrs(struct rb_members *members, const char *host, const char *
     for (; ips[count] != NULL; count++) {
         addrs[count] = at(host, ips[count]).addr;
     }
-    rb_led_set_addrs(members, host, PORT, addrs, count);
+    rb_discovery_set_addrs(members, host, PORT, addrs, count);
 }
 
 static void join(struct rb_members *members, const char *id)
@@ -62,26 +62,26 @@ static void join(struct rb_members *members, const char *id)
     const struct rb_join wanted = { .server_id = rb_slice_text(id),
                                     .server_name = rb_slice_text(id),
                                     .address = rb_slice_text(id),
-                                    .reach.homes = 1 };
+                                    .replication.homes = 1 };
     struct rb_joined joined;
     (void)rb_members_join(members, &wanted, &joined);
 }
 
 enum { RELAYED = 1, SEARCHED = 2 };
 
-static void reach(struct rb_members *members, struct rb_led_at where, const char *id, int how)
+static void reach(struct rb_members *members, struct rb_endpoint where, const char *id, int how)
 {
-    struct rb_led_end end = { .takes_frames = true,
-                              .listener = strcmp(id, SELF) == 0 && (how & RELAYED) == 0,
-                              .searched = (how & SEARCHED) != 0 };
+    struct rb_discovered end = { .replicates = true,
+                                 .listener = strcmp(id, SELF) == 0 && (how & RELAYED) == 0,
+                                 .searched = (how & SEARCHED) != 0 };
     end.id[0] = end.name[0] = id[0];
     join(members, id);
-    rb_led_reached(members, &where, &end);
+    rb_discovery_found(members, &where, &end);
 }
 
-static void refuse(struct rb_members *members, struct rb_led_at where)
+static void refuse(struct rb_members *members, struct rb_endpoint where)
 {
-    rb_led_set_why(members, &where, "refused");
+    rb_discovery_set_why(members, &where, "refused");
 }
 
 static void note(void *ctx, const char *name)
@@ -96,11 +96,11 @@ static void note(void *ctx, const char *name)
 static void expect_founders(struct rb_members *members, const char *others, const char *missing)
 {
     char names[16] = "", text[512];
-    assert_int_equal(rb_led_founders(members, note, names), others != NULL);
+    assert_int_equal(rb_discovery_founders(members, note, names), others != NULL);
     if (others != NULL) {
         assert_string_equal(names, others);
     }
-    rb_led_missing(members, text, sizeof(text));
+    rb_discovery_missing(members, text, sizeof(text));
     assert_string_equal(text, missing);
 }
 
@@ -154,11 +154,11 @@ static void a_seed_by_name_waits_for_another_server(void **state)
 static void searches_a_shared_address(void **state)
 {
     struct rb_members *members = *state;
-    const struct rb_led_at balancer = at("10.0.0.9", "10.0.0.9");
+    const struct rb_endpoint balancer = at("10.0.0.9", "10.0.0.9");
     set_routes(members, balancer.host, NULL);
     SET_ADDRS(members, balancer.host, balancer.host);
     reach(members, balancer, SELF, RELAYED | SEARCHED);
-    assert_true(rb_led_is_shared(members, &balancer));
+    assert_true(rb_discovery_is_shared(members, &balancer));
     expect_founders(members, NULL,
                     "route 10.0.0.9:6222: it has led to no other server than this one");
     reach(members, balancer, "A", 0);
@@ -169,26 +169,26 @@ static void searches_a_shared_address(void **state)
     for (uint32_t i = 0; i < 100; i++) {
         reach(members, balancer, "A", SEARCHED);
     }
-    assert_false(rb_led_is_shared(members, &balancer));
-    rb_led_share(members, &balancer.addr);
-    assert_true(rb_led_is_shared(members, &balancer));
+    assert_false(rb_discovery_is_shared(members, &balancer));
+    rb_discovery_share(members, &balancer.addr);
+    assert_true(rb_discovery_is_shared(members, &balancer));
 }
 
 /* Who founds a cluster has to know them, also after they are gone. */
 static void keeps_servers_until_others_take_their_place(void **state)
 {
     struct rb_members *members = *state;
-    const struct rb_led_at one = at("10.0.0.2", "10.0.0.2");
-    struct rb_led_end end = { .id = "A", .name = "A", .takes_frames = true };
+    const struct rb_endpoint one = at("10.0.0.2", "10.0.0.2");
+    struct rb_discovered end = { .id = "A", .name = "A", .replicates = true };
     set_routes(members, one.host, "gone");
     SET_ADDRS(members, one.host, one.host);
-    rb_led_reached(members, &one, &end);
+    rb_discovery_found(members, &one, &end);
     set_routes(members, one.host, NULL);
     refuse(members, one);
     expect_founders(members, "A", "route 10.0.0.2:6222: refused");
-    end = (struct rb_led_end){ .id = "B", .name = "B" }; /* without JetStream */
-    rb_led_reached(members, &one, &end);
-    rb_led_set_why(members, &one, "");
+    end = (struct rb_discovered){ .id = "B", .name = "B" }; /* without JetStream */
+    rb_discovery_found(members, &one, &end);
+    rb_discovery_set_why(members, &one, "");
     expect_founders(members, "", "");
 }
 

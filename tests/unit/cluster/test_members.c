@@ -38,7 +38,7 @@ static struct rb_join join_of(const char *id, int32_t slot, bool dialled)
     return (struct rb_join){ .server_id = rb_slice_text(id),
                              .server_name = rb_slice_text(id),
                              .address = rb_slice_text(id),
-                             .pool_size = 3,
+                             .pool.size = 3,
                              .slot = slot,
                              .dialled = dialled,
                              .ringbus = true };
@@ -96,7 +96,7 @@ static void keeps_the_route_of_the_smaller_id(void **state)
     kept = joins(members, &theirs);
     assert_false(rb_members_holds(members, &given_up));
     assert_true(rb_members_holds(members, &kept));
-    assert_int_equal(rb_members_way(members, kept.ref.peer, 0), 1);
+    assert_int_equal(rb_members_shard(members, kept.ref.peer, 0), 1);
     rb_members_lose(members, &given_up); /* its end takes nothing away */
     assert_true(rb_members_holds(members, &kept));
 }
@@ -137,17 +137,17 @@ static void stays_without_the_route_of_an_account(void **state)
     for (uint32_t dialled = 0; dialled < 2; dialled++) {
         struct rb_join join =
             join_of(dialled == 1 ? "Z" : "A", dialled == 1 ? -1 : 0, dialled == 1);
-        join.alone = rb_dedicated_take(dedicated, 7);
+        join.dedicated = rb_dedicated_take(dedicated, 7);
         struct rb_joined first = joins(members, &join);
         join.slot = RB_ROUTE_POOL_MAX;
         struct rb_joined own = joins(members, &join);
         if (dialled == 1) {
-            rb_members_set_dial(members, &(struct rb_member_dial){ .ref = first.ref });
+            rb_members_set_dial(members, first.ref, &(struct rb_member_dial){ 0 });
         }
         rb_members_lose(members, &own);
         assert_true(rb_members_holds(members, &first));
-        assert_int_equal(rb_members_way(members, first.ref.peer, own.slot), RB_NO_SHARD);
-        assert_int_equal(atomic_load(&dedicated->peers[first.ref.peer].alone), dialled);
+        assert_int_equal(rb_members_shard(members, first.ref.peer, own.slot), RB_NO_SHARD);
+        assert_int_equal(atomic_load(&dedicated->peers[first.ref.peer].active), dialled);
         rb_members_lose(members, &first);
         assert_false(rb_members_holds(members, &first));
     }
@@ -238,7 +238,7 @@ static void stays_when_it_refuses_a_route(void **state)
     struct rb_joined first = joins(members, &join), second = joins(members, &join);
     rb_members_release(members, &second);
     assert_true(rb_members_holds(members, &first));
-    assert_int_equal(rb_members_way(members, first.ref.peer, second.slot), RB_NO_SHARD);
+    assert_int_equal(rb_members_shard(members, first.ref.peer, second.slot), RB_NO_SHARD);
     rb_members_release(members, &first);
     assert_int_equal(rb_members_live(members), 0);
 }
@@ -267,22 +267,28 @@ static void tells_of_those_that_came_later(void **state)
 {
     struct rb_members *members = *state;
     struct rb_join first = join_of("A", -1, true), second = join_of("B", 0, false);
-    struct rb_member_news news;
+    struct rb_member_gossip news;
     uint8_t text[8];
     first.info = RB_S("one");
     first.explicit = true;
     second.info = RB_S("two");
     uint64_t seen = 0;
     struct rb_joined a = joins(members, &first), b = joins(members, &second);
-    assert_true(rb_members_news(members, &seen, b.ref.peer, text, sizeof(text), &news));
+    assert_true(rb_members_gossip(members, &seen, b.ref.peer, text, sizeof(text), &news));
     assert_memory_equal(text, "one", news.len);
     assert_true(news.explicit && !news.accepted);
-    assert_false(rb_members_news(members, &seen, b.ref.peer, text, sizeof(text), &news));
-    assert_true(rb_members_news(members, &seen, a.ref.peer, text, sizeof(text), &news));
+    assert_false(rb_members_gossip(members, &seen, b.ref.peer, text, sizeof(text), &news));
+    assert_true(rb_members_gossip(members, &seen, a.ref.peer, text, sizeof(text), &news));
     assert_true(news.accepted && !news.explicit);
-    seen = rb_members_joined(members,
-                             a.ref.peer); /* its first route for all accounts may come later */
-    assert_true(rb_members_news(members, &seen, a.ref.peer, text, sizeof(text), &news));
+    seen = rb_members_get(members, a.ref.peer)
+               .order; /* its first route for all accounts may come later */
+    assert_true(rb_members_gossip(members, &seen, a.ref.peer, text, sizeof(text), &news));
+}
+
+static bool describe(struct rb_members *members, uint32_t peer, struct rb_member *ret_about)
+{
+    *ret_about = rb_members_get(members, peer);
+    return rb_member_is_authenticated(ret_about);
 }
 
 /* A server that was dialled may still refuse the login: frames are for those that have accepted it. */
@@ -290,23 +296,23 @@ static void describes_those_that_are_sure(void **state)
 {
     struct rb_members *members = *state;
     struct rb_join dialled = join_of("Z", -1, true), accepted = join_of("Y", 0, false);
-    struct rb_member_about about;
-    dialled.reach.homes = 4;
-    struct rb_member_dial dial = { .ref = joins(members, &dialled).ref };
-    assert_false(rb_members_describe(members, dial.ref.peer, &about));
-    rb_members_set_dial(members, &dial);
-    assert_true(rb_members_describe(members, dial.ref.peer, &about));
+    struct rb_member about;
+    dialled.replication.homes = 4;
+    struct rb_member_ref ref = joins(members, &dialled).ref;
+    assert_false(describe(members, ref.peer, &about));
+    rb_members_set_dial(members, ref, &(struct rb_member_dial){ 0 });
+    assert_true(describe(members, ref.peer, &about));
     assert_string_equal(about.id, "Z");
-    assert_int_equal(about.ref.generation, dial.ref.generation);
-    assert_int_equal(about.reach.homes, 4);
+    assert_int_equal(about.ref.generation, ref.generation);
+    assert_int_equal(about.replication.homes, 4);
     struct rb_joined joined = joins(members, &accepted);
-    assert_true(rb_members_describe(members, joined.ref.peer, &about));
-    dialled.reach.homes = 2;
-    rb_members_set_reach(members, RB_S("Y"), &dialled.reach);
-    assert_true(rb_members_describe(members, joined.ref.peer, &about));
-    assert_int_equal(about.reach.homes, 2);
+    assert_true(describe(members, joined.ref.peer, &about));
+    dialled.replication.homes = 2;
+    rb_members_set_replication(members, RB_S("Y"), &dialled.replication);
+    assert_true(describe(members, joined.ref.peer, &about));
+    assert_int_equal(about.replication.homes, 2);
     rb_members_lose(members, &joined);
-    assert_false(rb_members_describe(members, joined.ref.peer, &about));
+    assert_false(describe(members, joined.ref.peer, &about));
 }
 
 /* Clients of a server that stops are about to need the others. */

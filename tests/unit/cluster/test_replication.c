@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "cluster/replication/replicator_inside.h"
+#include "cluster/cluster.h"
 #include "replication_rig.h"
 #include "limit.h"
 #include "tls_pair.h"
@@ -254,12 +254,11 @@ static bool is_wrong_count(const struct flow *flow)
 
 static void break_some(struct lane_home *home, void *arg)
 {
-    const struct rb_lane_home *lanes = rb_shard_cluster(home->shard)->lanes;
+    const struct rb_replicator *lanes = &rb_shard_cluster(home->shard)->replicator;
     uint32_t at = *(uint32_t *)arg;
-    for (struct rb_list *link = lanes->conns.next; link != &lanes->conns; link = link->next) {
+    for (struct rb_list *link = lanes->links.next; link != &lanes->links; link = link->next) {
         if (at++ % 4 == 0) {
-            rb_conn_want_end(&RB_CONTAINER(link, struct rb_route, conn.link_all)->conn,
-                             RB_CLOSE_READ, true);
+            rb_conn_want_end(&rb_link_in(link)->conn, RB_CLOSE_READ, true);
         }
     }
 }
@@ -385,19 +384,20 @@ static void full_then_room(void **state)
 
 static void add_figures(struct lane_home *home, void *arg)
 {
-    struct rb_lane_figures *sum = arg;
-    struct rb_lane_report report;
-    for (uint32_t at = 0; rb_cluster_next_lane(rb_shard_cluster(home->shard), &at, &report);) {
-        sum->in_frames += report.figures.in_frames;
-        sum->out_frames += report.figures.out_frames;
-        sum->refused += report.figures.refused;
+    struct rb_channel_stats *sum = arg;
+    struct rb_channel_report report;
+    for (uint32_t at = 0;
+         rb_replicator_report(&rb_shard_cluster(home->shard)->replicator, &at, &report);) {
+        sum->in_frames += report.stats.in_frames;
+        sum->out_frames += report.stats.out_frames;
+        sum->refused += report.stats.refused;
     }
 }
 
 /* What is shown: not all that was sent has arrived. */
 static void frames_are_counted(void **state)
 {
-    struct rb_lane_figures sum = { 0 };
+    struct rb_channel_stats sum = { 0 };
     (void)state;
     for (uint32_t at = 0; at < SERVERS; at++) {
         for (uint32_t home = 0; home < servers[at].home_count; home++) {

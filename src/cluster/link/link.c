@@ -1,0 +1,274 @@
+/* link.c - the life of a link (link.h): the core's events of its connection, passed on to its kind. */
+#include "cluster/link/link.h"
+
+#include "cluster/link/dialer.h"
+#include "core/conn/codec.h"
+
+#define PENDING_FACTOR 4        /* of max_pending, which is meant for one client */
+#define PENDING_MIN (64u << 20) /* and at least this many bytes */
+
+static struct rb_link *link_of(const struct rb_conn *conn)
+{
+    return RB_CONTAINER(conn, struct rb_link, conn);
+}
+
+static void set_state(struct rb_link *link, enum rb_link_state state)
+{
+    rb_assert(state > link->state);
+    link->state = state;
+}
+
+void rb_link_check(const struct rb_link *link)
+{
+#ifdef RB_SLOW_CHECKS
+    bool anonymous = link->kind == &rb_link_anonymous;
+    rb_assert(link->parser.require_connect == anonymous || link->state == RB_LINK_ENDED);
+    rb_assert(anonymous ? link->state != RB_LINK_OPEN : link->state != RB_LINK_LOGIN);
+    rb_assert(link->dialer == NULL || (link->dialer->link == link && !anonymous));
+    rb_assert(link->state >= RB_LINK_OPEN || link->compression == RB_COMPRESSION_ACCEPT);
+    rb_assert(!rb_conn_open(&link->conn) || (link->state != RB_LINK_ENDED && !link->misdirected));
+    if (link->kind->check != NULL) {
+        link->kind->check(link);
+    }
+#endif
+}
+
+/* Calls a function of the link's kind between two checks. */
+static void step(struct rb_link *link, void (*function)(struct rb_link *link))
+{
+    rb_link_check(link);
+    if (function != NULL) {
+        function(link);
+    }
+    rb_link_check(link);
+}
+
+/* For the kinds */
+
+void rb_link_arm(struct rb_link *link, uint64_t after_ns)
+{
+    struct rb_core *core = link->conn.core;
+    rb_wheel_arm(&core->wheel, &link->conn.timer, core->now_ns + after_ns);
+}
+
+void rb_link_write(struct rb_link *link, struct rb_slice bytes)
+{
+    rb_conn_write(&link->conn, bytes);
+    rb_conn_written(&link->conn);
+}
+
+void rb_link_refuse(struct rb_link *link, enum rb_close_reason reason, const char *text)
+{
+    if (text != NULL) {
+        rb_conn_send_err(&link->conn, text);
+    }
+    rb_conn_want_end(&link->conn, reason, false);
+}
+
+void rb_link_fail(struct rb_link *link, enum rb_close_reason reason, const char *format, ...)
+{
+    char text[2 * RB_LINK_TEXT_MAX];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    rb_conn_log(&link->conn, RB_LOG_ERR, "%s", text);
+    rb_link_refuse(link, reason, text);
+}
+
+void rb_link_fail_parse(struct rb_link *link)
+{
+    const struct rb_route_parser *parser = &link->parser;
+    const char *text = parser->not_connect     ? "Authorization Violation"
+                       : parser->unknown_verb  ? "Unknown Protocol Operation"
+                       : parser->line_too_long ? "maximum control line exceeded"
+                                               : NULL;
+    rb_conn_log(&link->conn, RB_LOG_ERR, "%s parser ERROR, %s", link->port->label,
+                parser->fail_text);
+    rb_link_refuse(link, parser->not_connect ? RB_CLOSE_AUTH : RB_CLOSE_PROTOCOL, text);
+}
+
+void rb_link_log_end(struct rb_link *link, bool unused)
+{
+    /* Such a peer has seen in INFO that it needs no link, or has only tried the port. */
+    enum rb_close_reason reason = link->conn.end_reason;
+    bool plain = unused && (reason == RB_CLOSE_CLIENT || reason == RB_CLOSE_READ);
+    rb_conn_log(&link->conn, plain ? RB_LOG_DBG : RB_LOG_INF, "%s connection closed: %s%s%s",
+                link->port->label, rb_close_reason_text(reason),
+                link->peer_name[0] == '\0' ? "" : " - Remote: ", link->peer_name);
+}
+
+void rb_link_admit(struct rb_link *link, const struct rb_link_kind *kind)
+{
+    rb_assert(link->state == RB_LINK_LOGIN && kind->bytes <= link->bytes);
+    set_state(link, RB_LINK_OPEN);
+    link->kind = kind;
+    link->parser.require_connect = false;
+    rb_list_remove(&link->conn.link_all);
+}
+
+void rb_link_stop_all(struct rb_list *links)
+{
+    for (struct rb_list *item = links->next; item != links; item = item->next) {
+        rb_conn_want_end(&rb_link_in(item)->conn, RB_CLOSE_SHUTDOWN, false);
+    }
+}
+
+/* Events of the connection */
+
+static void on_open(struct rb_conn *conn, bool greet)
+{
+    struct rb_link *link = link_of(conn);
+    set_state(link, link->kind == &rb_link_anonymous ? RB_LINK_LOGIN : RB_LINK_OPEN);
+    link->secured_ns = conn->core->now_ns;
+    rb_link_arm(link, rb_link_options(link).auth_timeout_ns);
+    step(link, link->kind->open);
+}
+
+/* `host` NULL: the link was accepted. */
+static void secure(struct rb_link *link, const char *host)
+{
+    struct rb_link_options options = rb_link_options(link);
+    struct rb_tls_context *context = host != NULL ? options.tls_dial : options.tls_accept;
+    set_state(link, RB_LINK_SECURING);
+    if (context == NULL) {
+        on_open(&link->conn, true);
+    } else if (!rb_codec_secure(&link->conn, context, host, options.tls_timeout_ns)) {
+        rb_conn_want_end(&link->conn, RB_CLOSE_MEMORY, true);
+    }
+}
+
+static void on_connected(struct rb_conn *conn, const struct rb_addr *local)
+{
+    struct rb_link *link = link_of(conn);
+    if (rb_conn_open(conn)) {
+        link->is_local = memcmp(local->ip, conn->peer.ip, sizeof(local->ip)) == 0;
+        step(link, link->kind->connected);
+        secure(link, link->dialer->tls_host);
+    }
+}
+
+static struct rb_slice on_input(struct rb_conn *conn, struct rb_slice input)
+{
+    struct rb_link *link = link_of(conn);
+    rb_link_check(link);
+    conn->last_in_ns = conn->core->now_ns;
+    input = link->kind->input(link, input);
+    rb_link_check(link);
+    return rb_conn_open(conn) ? input : (struct rb_slice){ NULL, 0 };
+}
+
+static void on_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
+{
+    rb_link_check(link_of(conn));
+    rb_link_finish_login(link_of(conn), verdict->kind == RB_VERDICT_ACCEPT);
+    rb_link_check(link_of(conn));
+}
+
+static void on_timer(struct rb_conn *conn)
+{
+    struct rb_link *link = link_of(conn);
+    if (link->state == RB_LINK_CONNECTING) {
+        (void)snprintf(link->why, sizeof(link->why), "no connection: timed out");
+        rb_conn_want_end(conn, RB_CLOSE_READ, true);
+    } else {
+        step(link, link->kind->timer);
+    }
+}
+
+static void on_sent(struct rb_conn *conn)
+{
+    step(link_of(conn), link_of(conn)->kind->sent);
+}
+
+/* A send holds at most what a slow peer reads within two deadlines: after the second miss the peer
+ * reads nothing. */
+static void on_stuck(struct rb_conn *conn)
+{
+    struct rb_link *link = link_of(conn);
+    if (link->stuck_send_ns == conn->send_started_ns || !rb_conn_open(conn)) {
+        rb_conn_want_end(conn, RB_CLOSE_SLOW_DEADLINE, true);
+    } else {
+        link->stuck_send_ns = conn->send_started_ns;
+        step(link, link->kind->slow);
+    }
+}
+
+static void end(struct rb_link *link)
+{
+    link->kind->end(link);
+    rb_list_remove(&link->conn.link_all);
+    rb_route_parser_deinit(&link->parser);
+    if (link->dialer != NULL) {
+        rb_dialer_lose(link->dialer);
+    }
+    set_state(link, RB_LINK_ENDED);
+}
+
+static void on_end(struct rb_conn *conn)
+{
+    step(link_of(conn), end);
+}
+
+static void on_release(struct rb_conn *conn)
+{
+    struct rb_link *link = link_of(conn);
+    link->port->use_count--;
+    rb_free(conn->core->budget, link, link->bytes);
+}
+
+static uint64_t pending_max(const struct rb_conn *conn)
+{
+    uint64_t own = link_of(conn)->kind->pending_max;
+    uint64_t max = conn->core->options.max_pending * PENDING_FACTOR;
+    return own != 0 ? own : max < PENDING_MIN ? PENDING_MIN : max;
+}
+
+static uint64_t write_deadline_ns(const struct rb_conn *conn)
+{
+    return rb_link_options(link_of(conn)).write_deadline_ns;
+}
+
+static const struct rb_conn_kind conn_kind = {
+    .connected = on_connected,
+    .open = on_open,
+    .parse = on_input,
+    .timer = on_timer,
+    .pending_max = pending_max,
+    .write_deadline_ns = write_deadline_ns,
+    .stuck = on_stuck,
+    .sent = on_sent,
+    .verdict = on_verdict,
+    .end = on_end,
+    .release = on_release,
+};
+
+struct rb_link *rb_link_acquire(struct rb_link_port *port, struct rb_conn_id id,
+                                const struct rb_addr *peer, struct rb_dialer *dialer)
+{
+    struct rb_core *core = port->core;
+    size_t bytes = dialer != NULL ? dialer->kind->link->bytes : port->accept_bytes;
+    struct rb_link *link = rb_alloc(core->budget, bytes);
+    if (link == NULL) {
+        (void)rb_transport_close(core->transport, id);
+        return NULL;
+    }
+    port->use_count++;
+    rb_conn_init(&link->conn, core, &conn_kind, id, peer);
+    link->conn.type = port->type;
+    link->conn.account = rb_account_get(core, core->settings->policy->accounts[0].id);
+    link->port = port;
+    link->kind = dialer != NULL ? dialer->kind->link : &rb_link_anonymous;
+    link->bytes = bytes;
+    link->dialer = dialer;
+    link->compression = RB_COMPRESSION_ACCEPT;
+    rb_route_parser_init(&link->parser, &core->bufs);
+    link->parser.require_connect = dialer == NULL;
+    link->parser.max_line = core->options.max_control_line * RB_ROUTE_LINE_FACTOR;
+    rb_transport_set_user(core->transport, id, &link->conn);
+    if (dialer == NULL) {
+        rb_list_append(&port->anonymous, &link->conn.link_all);
+        secure(link, NULL);
+    }
+    return link;
+}

@@ -1,0 +1,183 @@
+/* login.c - INFO and CONNECT, with which two servers say who they are, and the check of a login. */
+#include <strings.h>
+
+#include "auth/auth.h"
+#include "auth/password.h"
+#include "cluster/link/dialer.h"
+
+/* Writing */
+
+/* Sends the first `len` bytes of `buf`, and releases it. `len` 0: there was no room. */
+static void write_line(struct rb_link *link, struct rb_buf *buf, size_t len)
+{
+    if (len == 0) {
+        rb_conn_want_end(&link->conn, RB_CLOSE_MEMORY, true);
+    } else {
+        rb_link_write(link, rb_slice_of(buf->data, len));
+    }
+    if (buf != NULL) {
+        rb_buf_release(buf);
+    }
+}
+
+void rb_link_write_info(struct rb_link *link, const struct rb_route_info *info)
+{
+    uint32_t cap = RB_LINK_INFO_BYTES_MAX + (uint32_t)rb_link_options(link).permissions_bytes;
+    struct rb_buf *buf = rb_buf_acquire(&link->conn.core->bufs, cap);
+    write_line(link, buf, buf == NULL ? 0 : rb_route_info_format(buf->data, buf->cap, info));
+}
+
+void rb_link_send_info(struct rb_link *link, struct rb_route_info *info)
+{
+    const struct rb_core_options *own = &link->conn.core->options;
+    struct rb_link_options options = rb_link_options(link);
+    info->server_id = own->info.server_id;
+    info->server_name = own->info.server_name;
+    info->version = own->info.version;
+    info->runtime = own->info.runtime;
+    info->ringbus_version = own->info.ringbus_version;
+    info->headers = own->headers;
+    info->max_payload = own->max_payload;
+    info->auth_required = options.user != NULL;
+    info->tls_required = info->tls_verify = options.tls_accept != NULL;
+    info->compression = rb_link_compression_offered(link);
+    rb_link_write_info(link, info);
+}
+
+const struct rb_cluster_route *rb_link_configured(const struct rb_link_port *port, const char *host,
+                                                  uint16_t host_port)
+{
+    struct rb_link_options options = port->options(port->core);
+    for (uint32_t i = 0; i < options.url_count; i++) {
+        if (options.urls[i].port == host_port && strcasecmp(options.urls[i].host, host) == 0) {
+            return &options.urls[i];
+        }
+    }
+    return NULL;
+}
+
+/* The credentials are those of the endpoint's configured URL, else this server's own. Its password
+ * may be hashed; then other URLs have the same user's password. */
+static void set_credentials(const struct rb_link *link, struct rb_route_connect *connect)
+{
+    struct rb_link_options options = rb_link_options(link);
+    const struct rb_endpoint *to = &link->dialer->endpoint;
+    const struct rb_cluster_route *url = rb_link_configured(link->port, to->host, to->port);
+    bool named = url != NULL && url->user != NULL;
+    connect->user = rb_slice_text(named ? url->user : options.user);
+    connect->pass = rb_slice_text(named ? url->pass : options.pass);
+    bool hashed = !named && options.user != NULL && rb_password_is_hash(connect->pass);
+    for (uint32_t i = 0; hashed && i < options.url_count; i++) {
+        url = &options.urls[i];
+        if (url->user != NULL && url->pass != NULL && strcmp(url->user, options.user) == 0) {
+            connect->pass = rb_slice_text(url->pass);
+            return;
+        }
+    }
+}
+
+void rb_link_send_connect(struct rb_link *link, struct rb_route_connect *connect, bool log_in)
+{
+    struct rb_core *core = link->conn.core;
+    if (log_in) {
+        set_credentials(link, connect);
+    }
+    connect->name = core->options.info.server_id;
+    connect->headers = core->options.headers;
+    connect->tls_required = rb_link_options(link).tls_dial != NULL;
+    connect->echo = connect->leaf_origin = connect->leaf_no_cluster = true;
+    struct rb_buf *buf = rb_buf_acquire(&core->bufs, RB_LINK_INFO_BYTES_MAX);
+    write_line(link, buf, buf == NULL ? 0 : rb_route_connect_format(buf->data, buf->cap, connect));
+}
+
+/* The login of an accepted link */
+
+static enum rb_verdict_kind authenticate(struct rb_link *link,
+                                         const struct rb_route_connect *connect)
+{
+    struct rb_conn *conn = &link->conn;
+    struct rb_link_options options = rb_link_options(link);
+    const struct rb_auth_context context = rb_conn_auth_context(conn);
+    struct rb_auth_wait *wait;
+    if (options.tls_map || options.tls_known_urls) {
+        return rb_link_is_certified(link) ? RB_VERDICT_ACCEPT : RB_VERDICT_REFUSE;
+    }
+    if (options.user == NULL) {
+        return RB_VERDICT_ACCEPT;
+    }
+    if (!rb_is_text(options.user, connect->user)) {
+        return RB_VERDICT_REFUSE;
+    }
+    struct rb_slice pass = rb_slice_text(options.pass == NULL ? "" : options.pass);
+    enum rb_verdict_kind kind = rb_auth_password(&context, pass, connect->pass, &wait).kind;
+    if (kind == RB_VERDICT_LATER) {
+        rb_conn_await_verdict(conn, wait);
+    }
+    return kind;
+}
+
+void rb_link_finish_login(struct rb_link *link, bool accepted)
+{
+    struct rb_link_options options = rb_link_options(link);
+    if (accepted) {
+        link->port->admit(link);
+        return;
+    }
+    rb_counter_add(&link->conn.core->stats.auth_failed, 1);
+    rb_conn_log(&link->conn, RB_LOG_ERR, "authentication error: %s",
+                options.tls_map || options.tls_known_urls
+                    ? "no name in the server's certificate is known to the cluster"
+                    : "wrong user or password of the cluster");
+    rb_link_refuse(link, RB_CLOSE_AUTH, "Authorization Violation");
+}
+
+static struct rb_slice read_login(struct rb_link *link, struct rb_slice input)
+{
+    struct rb_route_op op;
+    struct rb_route_connect connect;
+    struct rb_route_doc *doc;
+    if (!rb_link_read(link, &input, &op)) {
+        return input;
+    }
+    if (rb_route_connect_parse(op.text, &connect, &doc) != RB_OK) {
+        rb_link_refuse_connect(link);
+        return input;
+    }
+    rb_copy_text(link->peer_id, connect.name);
+    rb_copy_text(link->peer_cluster, connect.cluster);
+    link->peer_cluster_dynamic = connect.cluster_dynamic;
+    link->hello = connect.hello;
+    if (link->port->screen(link, &connect)) {
+        enum rb_verdict_kind verdict = authenticate(link, &connect);
+        if (verdict != RB_VERDICT_LATER) {
+            rb_link_finish_login(link, verdict == RB_VERDICT_ACCEPT);
+        }
+    }
+    rb_route_doc_free(doc);
+    return link->state == RB_LINK_OPEN ? link->kind->input(link, input) : input;
+}
+
+void rb_link_refuse_connect(struct rb_link *link)
+{
+    rb_conn_log(&link->conn, RB_LOG_ERR, "invalid or unexpected CONNECT from a server");
+    rb_conn_want_end(&link->conn, RB_CLOSE_PROTOCOL, false);
+}
+
+void rb_link_time_out(struct rb_link *link)
+{
+    rb_link_fail(link, RB_CLOSE_AUTH_TIMEOUT, "Authentication Timeout");
+}
+
+static void open_anonymous(struct rb_link *link)
+{
+    link->port->send_info(link);
+}
+
+static void end_anonymous(struct rb_link *link)
+{
+    rb_link_log_end(link, true);
+}
+
+const struct rb_link_kind rb_link_anonymous = {
+    .open = open_anonymous, .input = read_login, .timer = rb_link_time_out, .end = end_anonymous
+};

@@ -1,0 +1,195 @@
+/* info.c - INFO on a route: about this server, about the peer, and gossip about other servers. */
+#include "cluster/route/route_inside.h"
+
+#include "proto/json.h"
+
+#define PROTO_LEVEL 3 /* accounts, and traces of messages */
+#define TAIL_BYTES 2048
+#define INFO_END 4 /* "} \r\n" */
+
+/* This server */
+
+static struct rb_route_subjects subjects_of(const struct rb_cluster_subjects *from)
+{
+    return (struct rb_route_subjects){ from->allow, from->deny, from->allow_count,
+                                       from->deny_count };
+}
+
+/* Fills in what is particular to one route. */
+static void describe_route(const struct rb_route *route, struct rb_route_info *info)
+{
+    const struct rb_route_dialer *dialer = rb_route_dialer_of(route->link.dialer);
+    if (route->account != NULL) {
+        info->route_account = route->account->name;
+    }
+    if (dialer != NULL) {
+        info->pool_index = route->id.slot < RB_ROUTE_POOL_MAX ? route->id.slot : 0;
+        info->gossip_mode = dialer->gossip_mode;
+        info->renews = dialer->renews > 0 && route->id.slot == 0;
+    }
+}
+
+void rb_route_send_info(struct rb_link *link)
+{
+    const struct rb_routes *routes = RB_CONTAINER(link->port, struct rb_routes, port);
+    const struct rb_core_settings *settings = routes->core->settings;
+    const struct rb_cluster_options *options = settings->cluster;
+    struct rb_cluster_name name;
+    struct rb_slice urls[2][RB_OWN_URLS_MAX];
+    char text[2][RB_OWN_URLS_BYTES], url[RB_ENDPOINT_TEXT_MAX];
+    rb_members_name(routes->members, &name);
+    struct rb_route_info info = {
+        .host = settings->route_host,
+        .port = settings->route_port != 0 ? settings->route_port : rb_members_port(routes->members),
+        .cluster = rb_slice_text(name.text),
+        .cluster_dynamic = name.dynamic,
+        .proto = PROTO_LEVEL,
+        .pool_size = options->pool_size < 0 ? 0 : options->pool_size,
+        .leaf_origin = true,
+        .leaf_origin_unsub = true,
+        .leaf_no_cluster = true,
+        .lanes = routes->replicates ? routes->frame_version : 0,
+        .homes = routes->replicates ? routes->core->options.shard_count : 0,
+        .has_import = options->has_import,
+        .has_export = options->has_export,
+        .import = subjects_of(&options->import),
+        .export = subjects_of(&options->export),
+        .ldm = routes->core->lame_duck,
+    };
+    if (link->kind == &rb_route_kind) {
+        describe_route(rb_route_of(link), &info);
+    }
+    if (options->advertise != NULL) { /* without it the other side sees this server's address */
+        info.ip = rb_endpoint_url(info.host, info.port, url);
+    }
+    if (!options->no_advertise && !info.ldm) {
+        info.connect_urls = urls[0];
+        info.connect_url_count = rb_routes_own_urls(routes, false, text[0], urls[0]);
+        info.ws_connect_urls = urls[1];
+        info.ws_connect_url_count = rb_routes_own_urls(routes, true, text[1], urls[1]);
+    }
+    rb_link_send_info(link, &info);
+}
+
+/* The peer */
+
+bool rb_route_keep_info(struct rb_route *route, const struct rb_route_info *info)
+{
+    if (route->id.slot == 0) { /* a server in lame duck mode is not for clients */
+        rb_members_set_urls(route->members, route->id.ref, false, info->connect_urls,
+                            info->ldm ? 0 : info->connect_url_count);
+        rb_members_set_urls(route->members, route->id.ref, true, info->ws_connect_urls,
+                            info->ldm ? 0 : info->ws_connect_url_count);
+    }
+    uint64_t before = route->peer.export;
+    if (!info->ldm || before == 0) {
+        uint64_t hash = rb_routes_hash_subjects(1, info->export.allow, info->export.allow_count);
+        route->peer.export =
+            rb_routes_hash_subjects(hash, info->export.deny, info->export.deny_count);
+    }
+    return route->peer.export != before;
+}
+
+void rb_route_read_info(struct rb_route *route, struct rb_slice json, struct rb_slice *input)
+{
+    struct rb_route_info info;
+    struct rb_route_doc *doc;
+    if (rb_route_info_parse(json, &info, &doc) != RB_OK) {
+        rb_conn_log(&route->link.conn, RB_LOG_ERR, "Error unmarshalling INFO from route");
+        rb_conn_want_end(&route->link.conn, RB_CLOSE_PROTOCOL, false);
+        return;
+    }
+    if (route->handshake == RB_HANDSHAKE_AWAITS_INFO) {
+        rb_route_identify(route, &info, input);
+    } else if (info.route_account_request.len > 0) {
+        rb_move_read_info(route, &info);
+    } else if (!info.is_gateway && info.server_id.len > 0 &&
+               !rb_is_text(route->link.peer_id, info.server_id)) {
+        rb_dial_gossiped(route->routes, &info);
+    } else if (!info.is_gateway && rb_route_is_registered(route) &&
+               rb_route_keep_info(route, &info)) {
+        rb_route_replay(route,
+                        RB_REPLAY_SENDING); /* the peer dropped what it did not accept before */
+    }
+    rb_route_doc_free(doc);
+}
+
+/* Other servers */
+
+struct rb_slice rb_route_format_gossip(const struct rb_route *route,
+                                       const struct rb_route_info *info, struct rb_slice address,
+                                       struct rb_buf *buf)
+{
+    const struct rb_route_dialer *dialer = rb_route_dialer_of(route->link.dialer);
+    struct rb_route_info gossip = *info;
+    struct rb_cluster_name name; /* the peer may still have to adopt this name */
+    rb_members_name(route->members, &name);
+    if (info->gossip_mode == RB_GOSSIP_DISABLED ||
+        (dialer != NULL && dialer->origin != RB_DIAL_CONFIGURED &&
+         dialer->gossip_mode != RB_GOSSIP_OVERRIDE)) {
+        return RB_S("");
+    }
+    gossip.nonce = gossip.route_account = gossip.compression = RB_S("");
+    gossip.pool_index = gossip.gossip_mode = 0;
+    gossip.has_import = gossip.has_export = false; /* long, and sent by the peer itself */
+    gossip.cluster = rb_slice_text(name.text);
+    gossip.cluster_dynamic = name.dynamic;
+    gossip.ip = address;
+    size_t len = rb_route_info_format(buf->data, buf->cap, &gossip);
+    return rb_slice_of(buf->data, len < INFO_END ? 0 : len - INFO_END);
+}
+
+/* Sends such an INFO with an end that says how to pass it on. `account`: it is about the server's
+ * route for that account; NULL: about the others. */
+static void write_gossip(struct rb_route *route, struct rb_slice info, uint32_t mode,
+                         const struct rb_account *account)
+{
+    uint8_t tail[TAIL_BYTES];
+    struct rb_writer out = rb_writer_over(tail, sizeof(tail));
+    rb_write_slice(&out, RB_S(",\"gossip_mode\":"));
+    rb_write_u8(&out, (uint8_t)('0' + mode));
+    if (account != NULL) {
+        rb_json_text(&out, RB_S(",\"route_account\":"), account->name);
+    }
+    rb_write_slice(&out, RB_S("}\r\n"));
+    if (out.ok) {
+        rb_conn_write(&route->link.conn, info);
+        rb_link_write(&route->link, rb_slice_of(tail, rb_writer_len(&out)));
+    }
+}
+
+/* Tells of each route of a server: a nats-server dials those for single accounts only when it is
+ * told of them. */
+static void write_each_route(struct rb_route *route, struct rb_slice info, uint32_t mode)
+{
+    bool pooled = rb_members_pool(route->members, route->id.ref.peer).size > 0;
+    write_gossip(route, info, mode, NULL);
+    for (uint64_t rest = pooled ? atomic_load(&route->routes->dedicated->configured) : 0; rest != 0;
+         rest &= rest - 1) {
+        const struct rb_account *account = rb_routes_first_account(route->routes, rest);
+        if (account != NULL) {
+            write_gossip(route, info, mode, account);
+        }
+    }
+}
+
+void rb_route_send_gossip(struct rb_route *route)
+{
+    struct rb_conn *conn = &route->link.conn;
+    uint32_t peer = route->id.ref.peer;
+    struct rb_member_gossip gossip;
+    struct rb_buf *buf =
+        route->id.slot == 0 ? rb_buf_acquire(&conn->core->bufs, RB_LINK_INFO_BYTES_MAX) : NULL;
+    if (buf == NULL) {
+        return;
+    }
+    while (rb_conn_open(conn) && rb_members_gossip(route->members, &route->gossiped, peer,
+                                                   buf->data, buf->cap, &gossip)) {
+        bool override =
+            gossip.explicit || (gossip.accepted && rb_members_get(route->members, peer).explicit);
+        uint32_t mode = gossip.accepted ? RB_GOSSIP_DISABLED : 0;
+        write_each_route(route, rb_slice_of(buf->data, gossip.len),
+                         override ? RB_GOSSIP_OVERRIDE : mode);
+    }
+    rb_buf_release(buf);
+}

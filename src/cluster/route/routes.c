@@ -1,0 +1,286 @@
+/* routes.c - a shard's routes as a whole: changes made by other shards, and peers that left.
+ *
+ * 1. When a peer leaves, its bit is cleared in core->cluster.live at once, so it gets nothing more.
+ *    Its interest is removed from the sublists in slices; then another peer may get its number
+ *    (members.h).
+ * 2. The end of a route is told to the other shards with the next turn: by then the mail that it
+ *    caused is under way, so no shard receives a peer's interest after removing it.
+ */
+#include "cluster/route/route_inside.h"
+
+#include "core/client/client.h"
+
+#define TEXT_SMALL 512
+
+struct lost {
+    struct rb_list item;
+    struct rb_joined joined;
+};
+
+/* Peers that left */
+
+void rb_routes_lose(struct rb_routes *routes, const struct rb_joined *joined)
+{
+    struct lost *lost = rb_alloc(routes->core->budget, sizeof(*lost));
+    if (lost == NULL) { /* at once: the worst result is a message without subscribers */
+        rb_members_lose(routes->members, joined);
+        return;
+    }
+    lost->joined = *joined;
+    rb_list_append(&routes->lost, &lost->item);
+}
+
+void rb_routes_forget(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
+                      uint32_t peer, struct rb_route *route)
+{
+    struct rb_core *core = account->core;
+    uint8_t small[TEXT_SMALL];
+    size_t len = subject.len + queue.len;
+    uint8_t *text = len > sizeof(small) ? rb_alloc(NULL, len) : small;
+    rb_assert(text != NULL);
+    subject.ptr = memcpy(text, subject.ptr, subject.len);
+    if (queue.len > 0) {
+        queue.ptr = memcpy(text + subject.len, queue.ptr, queue.len);
+    }
+    rb_account_remote(core, account->id, subject, queue, RB_DEST_PEERS + peer, 0);
+    if (route != NULL) {
+        core->peers.interest(core->peers.ctx, account->id, subject, queue, RB_DEST_PEERS + peer, 0);
+        rb_conn_count_change(&route->link.conn);
+    }
+    if (text != small) {
+        rb_free(NULL, text, len);
+    }
+}
+
+static void sweep_one(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
+                      const uint32_t *remote_weight)
+{
+    struct rb_routes *routes = ctx;
+    rb_steps_take(1);
+    if (remote_weight[RB_DEST_PEERS + routes->sweep_peer] > 0) {
+        rb_routes_forget(routes->core->accounts[routes->sweep_account], subject, queue,
+                         routes->sweep_peer, NULL);
+    }
+}
+
+static bool sweep_some(struct rb_chore *chore, uint32_t steps)
+{
+    struct rb_routes *routes = RB_CONTAINER(chore, struct rb_routes, sweep);
+    struct rb_core *core = routes->core;
+    while (steps > 0 && routes->sweeping != 0) {
+        if (routes->sweep_account >= core->account_cap) {
+            uint32_t peer = routes->sweep_peer;
+            routes->sweeping &= ~(UINT64_C(1) << peer);
+            routes->sweep_account = 0;
+            routes->sweep_peer = (uint32_t)__builtin_ctzll(routes->sweeping | UINT64_C(1) << 63);
+            rb_members_forgot(routes->members, peer);
+            continue;
+        }
+        struct rb_account *account = core->accounts[routes->sweep_account];
+        if (account == NULL || account->sublist == NULL) {
+            routes->sweep_account++;
+            steps--;
+            continue;
+        }
+        if (routes->sweep_walk.sublist == NULL) {
+            rb_sublist_walk_begin(&routes->sweep_walk, account->sublist);
+        }
+        if (!rb_sublist_walk_on(&routes->sweep_walk, sweep_one, routes, &steps)) {
+            routes->sweep_account++;
+        }
+    }
+    return routes->sweeping != 0;
+}
+
+/* Changes by other shards */
+
+static void update_peers(struct rb_routes *routes)
+{
+    struct rb_core *core = routes->core;
+    uint64_t live = rb_members_live(routes->members);
+    uint64_t left = rb_members_leaving(routes->members, core->options.shard_index);
+    if (core->cluster.live != live || core->cluster.told != live) {
+        core->cluster.live = core->cluster.told = live;
+        if (core->hooks.peers != NULL) {
+            core->hooks.peers(core->hooks.ctx);
+        }
+    }
+    if (left != 0) {
+        if (routes->sweeping == 0) {
+            routes->sweep_peer = (uint32_t)__builtin_ctzll(left);
+        }
+        routes->sweeping |= left;
+        rb_chores_add(&core->chores, &routes->sweep);
+    }
+}
+
+void rb_routes_turn(struct rb_routes *routes)
+{
+    for (struct rb_list *item; (item = rb_list_pop(&routes->lost)) != NULL;) {
+        struct lost *lost = RB_CONTAINER(item, struct lost, item);
+        rb_members_lose(routes->members, &lost->joined);
+        rb_free(routes->core->budget, lost, sizeof(*lost));
+    }
+    uint64_t changes = rb_members_changes(routes->members);
+    if (changes == routes->seen) {
+        return;
+    }
+    routes->seen = changes;
+    if (rb_members_reloads(routes->members) != routes->reloads) {
+        routes->reloads = rb_members_reloads(routes->members);
+        rb_retire_reload(routes);
+    }
+    if (!routes->started && !routes->stopping && rb_members_port(routes->members) != 0) {
+        routes->started = true; /* the listener is bound: other servers can dial this one */
+        rb_dial_configure(routes);
+    }
+    update_peers(routes);
+    for (struct rb_route *route = NULL; (route = rb_route_next(routes, route)) != NULL;) {
+        rb_link_check(&route->link);
+        if (rb_route_is_registered(route) && rb_retire_update(route)) {
+            rb_conflict_update(route);
+            rb_move_update(route);
+            rb_route_send_gossip(route);
+        }
+        rb_link_check(&route->link);
+    }
+    rb_dial_update(routes);
+    if (rb_routes_renew_urls(routes)) {
+        rb_conn_tell_all(routes->core);
+    }
+}
+
+/* Lame duck mode */
+
+static void enter_lame_duck(void *ctx)
+{
+    (void)rb_routes_renew_urls(ctx); /* the core tells all clients */
+    for (struct rb_route *route = NULL; (route = rb_route_next(ctx, route)) != NULL;) {
+        if (rb_route_is_registered(route) && route->id.slot == 0 &&
+            rb_conn_open(&route->link.conn)) {
+            rb_route_send_info(&route->link);
+        }
+    }
+}
+
+static void relieve(void *ctx)
+{
+    struct rb_routes *routes = ctx;
+    routes->relieved = true;
+    for (struct rb_route *route = NULL; (route = rb_route_next(routes, route)) != NULL;) {
+        if (rb_route_is_registered(route) && rb_conn_open(&route->link.conn)) {
+            rb_route_replay(route, RB_REPLAY_SENDING);
+        }
+    }
+}
+
+/* Monitoring */
+
+bool rb_routes_report(const struct rb_routes *routes, uint64_t after,
+                      struct rb_route_report *ret_report)
+{
+    for (struct rb_route *route = NULL; (route = rb_route_next(routes, route)) != NULL;) {
+        const struct rb_link *link = &route->link;
+        if (rb_route_serves(route) && link->conn.cid > after) {
+            *ret_report = (struct rb_route_report){
+                .conn = &link->conn,
+                .peer_id = rb_slice_text(link->peer_id),
+                .peer_name = rb_slice_text(link->peer_name),
+                .account = route->account == NULL ? RB_S("") : route->account->name,
+                .compression = rb_link_compression_used(link),
+                .slot = route->id.slot,
+                .dialled = link->dialer != NULL,
+                .configured = link->dialer != NULL &&
+                              rb_members_get(routes->members, route->id.ref.peer).explicit,
+            };
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Start, reload and stop */
+
+static struct rb_link_options link_options(const struct rb_core *core)
+{
+    const struct rb_cluster_options *options = core->settings->cluster;
+    return (struct rb_link_options){ .tls_accept = core->settings->route_accept,
+                                     .tls_dial = core->settings->route_dial,
+                                     .urls = options->routes,
+                                     .url_count = options->route_count,
+                                     .user = options->user,
+                                     .pass = options->pass,
+                                     .tls_map = options->tls_map,
+                                     .tls_known_urls = options->tls_known_urls,
+                                     .auth_timeout_ns = options->auth_timeout_ns,
+                                     .tls_timeout_ns = options->tls_timeout_ns,
+                                     .write_deadline_ns = options->write_deadline_ns,
+                                     .permissions_bytes = options->permissions_bytes,
+                                     .compression = options->compression,
+                                     .rtt_thresholds_ns = options->rtt_thresholds_ns };
+}
+
+void rb_routes_init(struct rb_routes *routes, struct rb_core *core, struct rb_members *members)
+{
+    routes->port = (struct rb_link_port){ .core = core,
+                                          .label = "Router",
+                                          .type = RB_TYPE_ROUTE,
+                                          .options = link_options,
+                                          .send_info = rb_route_send_info,
+                                          .screen = rb_route_screen };
+    routes->core = core;
+    routes->members = members;
+    routes->dedicated = rb_members_dedicated(members);
+    rb_list_init(&routes->port.anonymous);
+    rb_list_init(&routes->all);
+    rb_list_init(&routes->dialers);
+    rb_list_init(&routes->lost);
+    rb_chore_init(&routes->sweep, "forgetting what a peer wanted", sweep_some);
+    rb_move_configure(routes);
+    rb_discovery_set_routes(members, rb_routes_options(routes));
+    routes->terms = rb_retire_terms(routes);
+    core->cluster = (struct rb_core_cluster){ .interest = rb_routes_send_interest,
+                                              .lame_duck = enter_lame_duck,
+                                              .relieve = relieve,
+                                              .ctx = routes };
+    rb_routes_hook_messages(&core->cluster);
+}
+
+void rb_routes_deinit(struct rb_routes *routes)
+{
+    rb_sublist_walk_end(&routes->sweep_walk);
+    for (struct rb_list *item; (item = rb_list_pop(&routes->lost)) != NULL;) {
+        rb_free(routes->core->budget, RB_CONTAINER(item, struct lost, item), sizeof(struct lost));
+    }
+    rb_routes_drop_urls(routes);
+    rb_routes_drop_permissions(routes);
+}
+
+void rb_routes_changed(struct rb_routes *routes)
+{
+    struct rb_core *core = routes->core;
+    rb_routes_drop_permissions(routes); /* later options may get the address of the old ones */
+    rb_discovery_set_routes(routes->members, rb_routes_options(routes));
+    if (core->options.shard_index == core->options.shard_count - 1) {
+        rb_move_configure(routes); /* shards apply settings one after the other */
+        rb_members_reload(routes->members);
+    }
+    if (rb_routes_renew_urls(routes)) {
+        rb_conn_tell_all(core);
+    }
+    if (routes->started && !routes->stopping) {
+        rb_dial_configure(routes);
+    }
+}
+
+void rb_routes_stop(struct rb_routes *routes)
+{
+    routes->stopping = true;
+    rb_members_stop(routes->members);
+    for (struct rb_route_dialer *self = rb_dial_next(routes, NULL), *next; self != NULL;
+         self = next) {
+        next = rb_dial_next(routes, self);
+        rb_dialer_end(&self->dialer);
+    }
+    rb_link_stop_all(&routes->all);
+}
