@@ -8,20 +8,15 @@
 #include "core/conn/codec.h"
 #include "tls/tls.h"
 
-static bool is_user(const struct rb_link_options *options, struct rb_slice name)
-{
-    return options->tls_map && options->user != NULL && name.len > 0 &&
-           rb_slice_equal(name, rb_slice_text(options->user));
-}
-
 static bool has_user(const struct rb_link_options *options, const struct rb_slice *names,
                      uint32_t count)
 {
-    bool has = false;
-    for (uint32_t i = 0; i < count && !has; i++) {
-        has = is_user(options, names[i]);
+    for (uint32_t i = 0; options->tls_map && i < count; i++) {
+        if (names[i].len > 0 && rb_is_text(options->user, names[i])) {
+            return true;
+        }
     }
-    return has;
+    return false;
 }
 
 /* "*" as the first label stands for one label. */
@@ -60,7 +55,7 @@ bool rb_link_is_certified(const struct rb_link *link)
     }
     struct rb_tlsmap_subject subject;
     return rb_tlsmap_subject(peer->certs[0].der, &subject) &&
-           (is_user(options, subject.with_domain) || is_user(options, subject.text));
+           (has_user(options, &subject.with_domain, 1) || has_user(options, &subject.text, 1));
 }
 
 struct rb_slice rb_link_certified_name(const struct rb_link *link)

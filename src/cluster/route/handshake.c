@@ -367,6 +367,7 @@ void rb_route_refused(struct rb_route *route, struct rb_slice text)
     } else if (route->account_bit != 0 && rb_route_is_registered(route) &&
                (rb_slice_starts(text, RB_S("No route for account")) ||
                 rb_slice_starts(text, RB_S("Unable to lookup account")))) {
-        rb_move_refused(route);
+        rb_dedicated_end(route->accounts, route->account_bit);
+        rb_members_notify(route->members);
     }
 }

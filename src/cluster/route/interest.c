@@ -173,10 +173,7 @@ static bool replay_some(struct rb_route *route, uint32_t steps)
             }
             return false;
         }
-        if (route->replay_walk.sublist == NULL) {
-            rb_sublist_walk_begin(&route->replay_walk, account->sublist);
-        }
-        if (!rb_sublist_walk_on(&route->replay_walk, replay_one, route, &steps)) {
+        if (!rb_routes_walk(&route->replay_walk, account, replay_one, route, &steps)) {
             route->replay_account++;
         }
     }

@@ -19,8 +19,6 @@
  *    own route, or ends it while the others stay. Between ringbus servers a configured account is
  *    asked for again later.
  */
-#include <stdlib.h>
-
 #include "cluster/route/route_inside.h"
 
 #define REQUEST "ringbus-" /* the account's number follows */
@@ -56,30 +54,23 @@ static void begin_move(struct rb_route *route, uint64_t accounts)
 {
     struct rb_dedicated_peer *state = route->accounts;
     accounts &= ~atomic_load(&state->active);
-    atomic_fetch_or(&state->moving, accounts); /* first: no message may take the way too early */
+    atomic_fetch_or(&state->moving, accounts); /* first: no message may change routes too early */
     atomic_fetch_or(&state->active, accounts);
 }
 
 /* Requests */
 
-static void send_request(struct rb_route *route, struct rb_slice account, struct rb_slice request,
-                         int64_t pool_size)
-{
-    const struct rb_route_info info = { .pool_size = pool_size,
-                                        .route_account = account,
-                                        .route_account_request = request };
-    rb_link_write_info(&route->link, &info);
-}
-
 static void ask(struct rb_route *route, uint64_t accounts)
 {
-    struct rb_routes *routes = route->routes;
     for (uint64_t rest = accounts; rest != 0; rest &= rest - 1) {
-        const struct rb_account *account = rb_routes_first_account(route->routes, rest);
         char request[32];
         (void)snprintf(request, sizeof(request), REQUEST "%d", __builtin_ctzll(rest));
-        send_request(route, account->name, rb_slice_text(request),
-                     rb_routes_options(routes)->pool_size);
+        const struct rb_route_info info = {
+            .pool_size = rb_routes_options(route->routes)->pool_size,
+            .route_account = rb_routes_first_account(route->routes, rest)->name,
+            .route_account_request = rb_slice_text(request),
+        };
+        rb_link_write_info(&route->link, &info);
     }
 }
 
@@ -116,14 +107,11 @@ void rb_move_ask_again(struct rb_route *route)
 static void read_answer(struct rb_route *route, struct rb_slice request)
 {
     struct rb_slice name = RB_S(REQUEST);
-    char number[16];
-    if (!rb_slice_starts(request, name)) {
-        return; /* of an earlier process with this address */
-    }
-    (void)snprintf(number, sizeof(number), "%.*s", (int)(request.len - name.len),
-                   (const char *)request.ptr + name.len);
-    unsigned long slot = strtoul(number, NULL, 10);
-    if (slot < RB_ROUTE_PINNED_MAX) {
+    uint64_t slot;
+    /* Another answer is to an earlier process with this address. */
+    if (rb_slice_starts(request, name) &&
+        rb_slice_decimal(rb_slice_of(request.ptr + name.len, request.len - name.len), 2, &slot) &&
+        slot < RB_ROUTE_PINNED_MAX) {
         atomic_fetch_and(&route->accounts->asked, ~(UINT64_C(1) << slot));
         if (!route->peer.ringbus) {
             rb_dial_back(route);
@@ -154,7 +142,9 @@ void rb_move_read_info(struct rb_route *route, const struct rb_route_info *info)
     }
     begin_move(route, bit);
     rb_move_update(route);
-    send_request(route, RB_S(""), info->route_account_request, info->pool_size);
+    const struct rb_route_info answer = { .pool_size = info->pool_size,
+                                          .route_account_request = info->route_account_request };
+    rb_link_write_info(&route->link, &answer);
     rb_members_notify(routes->members);
 }
 
@@ -229,7 +219,7 @@ static void end_wait(struct rb_route *route)
     }
 }
 
-/* The shard of the shared route asks the peer whether everything has arrived (update_fences). */
+/* The shard of the shared route asks the peer whether everything has arrived (rb_move_update). */
 static void end_forgetting(struct rb_route *route)
 {
     struct rb_members *members = route->members;
@@ -254,17 +244,10 @@ static bool forget_some(struct rb_route *route, uint32_t steps)
         }
         const struct rb_account *account = rb_routes_first_account(route->routes, route->forgets);
         uint32_t part = steps < FORGET_STEPS ? steps : FORGET_STEPS, left = part;
-        if (account != NULL && account->sublist != NULL) {
-            if (route->forget_walk.sublist == NULL) {
-                rb_sublist_walk_begin(&route->forget_walk, account->sublist);
-            }
-            if (rb_sublist_walk_on(&route->forget_walk, forget_one, route, &left)) {
-                steps -= part - left;
-                continue;
-            }
+        if (!rb_routes_walk(&route->forget_walk, account, forget_one, route, &left)) {
+            route->forgets &= route->forgets - 1;
         }
         steps -= part - left;
-        route->forgets &= route->forgets - 1;
     }
     if (route->forgets != 0) {
         return true;
@@ -379,38 +362,24 @@ void rb_move_heard(struct rb_route *route)
     }
 }
 
-/* Asks the peer to confirm the messages of accounts that leave this route, or sees that it has. */
-static void update_fences(struct rb_route *route)
+void rb_move_update(struct rb_route *route)
 {
-    uint64_t fenced = atomic_load(&route->accounts->fenced);
+    struct rb_dedicated_peer *state = route->accounts;
+    uint64_t fenced = atomic_load(&state->fenced);
+    if (!rb_conn_open(&route->link.conn)) {
+        return;
+    }
     if (route->account != NULL) {
         if (route->move == RB_MOVE_FENCED && (fenced & route->account_bit) == 0) {
             end_wait(route);
         }
         return;
     }
-    uint64_t more = carried(route, fenced & ~route->fences);
-    if (more != 0) {
-        route->fences |= more;
-        route->past |= more;
+    uint64_t leaving = carried(route, fenced & ~route->fences);
+    if (leaving != 0) { /* the peer is to confirm their last messages here */
+        route->fences |= leaving;
+        route->past |= leaving;
         route->fence_ping = rb_route_ping(route);
-    }
-}
-
-void rb_move_refused(struct rb_route *route)
-{
-    rb_dedicated_end(route->accounts, route->account_bit);
-    rb_members_notify(route->members);
-}
-
-void rb_move_update(struct rb_route *route)
-{
-    struct rb_dedicated_peer *state = route->accounts;
-    if (rb_conn_open(&route->link.conn)) {
-        update_fences(route);
-    }
-    if (route->account != NULL || !rb_conn_open(&route->link.conn)) {
-        return;
     }
     uint64_t wanted = carried(route, atomic_load(&state->wanted));
     if (wanted != 0) {
@@ -424,8 +393,8 @@ void rb_move_update(struct rb_route *route)
     route->past &= active;
     route->awaits = (route->awaits | came) & active;
     if ((came != 0 && route->replay != RB_REPLAY_IDLE) || carried(route, returned) != 0) {
-        rb_route_replay(route,
-                        RB_REPLAY_SENDING); /* without those that came, with those that returned */
+        /* Without those that came, with those that returned. */
+        rb_route_replay(route, RB_REPLAY_SENDING);
     }
     ask(route, wanted);
     known =

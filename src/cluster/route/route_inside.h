@@ -185,6 +185,9 @@ void rb_routes_lose(struct rb_routes *routes, const struct rb_joined *joined);
  */
 void rb_routes_forget(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
                       uint32_t peer, struct rb_route *route);
+/** Walks on through an account's sublist, or begins to. False: that is done, or there is none. */
+bool rb_routes_walk(struct rb_sublist_walk *walk, const struct rb_account *account,
+                    rb_sublist_visit visit, void *ctx, uint32_t *steps);
 
 /* route.c - one route: its operations, its timer, its rules */
 /** Fills in the route's part of a new link. */
@@ -277,8 +280,6 @@ void rb_move_read_info(struct rb_route *route, const struct rb_route_info *info)
 void rb_move_update(struct rb_route *route);
 /** Repeats requests that have no answer, and asks for accounts' own routes that are missing. */
 void rb_move_ask_again(struct rb_route *route);
-/** The peer refused the account's own route. */
-void rb_move_refused(struct rb_route *route);
 /** True if the operation waits until the peer's interest so far is forgotten. */
 bool rb_move_defers(struct rb_route *route, const struct rb_route_op *op);
 /** The peer has sent a PING or a PONG. */

@@ -52,6 +52,15 @@ void rb_routes_forget(struct rb_account *account, struct rb_slice subject, struc
     }
 }
 
+bool rb_routes_walk(struct rb_sublist_walk *walk, const struct rb_account *account,
+                    rb_sublist_visit visit, void *ctx, uint32_t *steps)
+{
+    if (walk->sublist == NULL && account != NULL && account->sublist != NULL) {
+        rb_sublist_walk_begin(walk, account->sublist);
+    }
+    return walk->sublist != NULL && rb_sublist_walk_on(walk, visit, ctx, steps);
+}
+
 static void sweep_one(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
                       const uint32_t *remote_weight)
 {
@@ -77,15 +86,8 @@ static bool sweep_some(struct rb_chore *chore, uint32_t steps)
             continue;
         }
         struct rb_account *account = core->accounts[routes->sweep_account];
-        if (account == NULL || account->sublist == NULL) {
-            routes->sweep_account++;
-            steps--;
-            continue;
-        }
-        if (routes->sweep_walk.sublist == NULL) {
-            rb_sublist_walk_begin(&routes->sweep_walk, account->sublist);
-        }
-        if (!rb_sublist_walk_on(&routes->sweep_walk, sweep_one, routes, &steps)) {
+        steps -= account == NULL || account->sublist == NULL;
+        if (!rb_routes_walk(&routes->sweep_walk, account, sweep_one, routes, &steps)) {
             routes->sweep_account++;
         }
     }

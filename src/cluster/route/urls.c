@@ -35,15 +35,20 @@ static size_t put_own(const struct rb_routes *routes, bool websocket, char *out,
     return at;
 }
 
-uint32_t rb_routes_own_urls(const struct rb_routes *routes, bool websocket,
-                            char text[RB_OWN_URLS_BYTES], struct rb_slice urls[RB_OWN_URLS_MAX])
+/* Cuts texts with a NUL behind each into at most `cap` slices. Returns their number. */
+static uint32_t split(const char *text, size_t len, struct rb_slice *urls, uint32_t cap)
 {
     uint32_t count = 0;
-    size_t len = put_own(routes, websocket, text, RB_OWN_URLS_BYTES);
-    for (size_t at = 0; at < len && count < RB_OWN_URLS_MAX; at += urls[count++].len + 1) {
+    for (size_t at = 0; at < len && count < cap; at += urls[count++].len + 1) {
         urls[count] = rb_slice_text(text + at);
     }
     return count;
+}
+
+uint32_t rb_routes_own_urls(const struct rb_routes *routes, bool websocket,
+                            char text[RB_OWN_URLS_BYTES], struct rb_slice urls[RB_OWN_URLS_MAX])
+{
+    return split(text, put_own(routes, websocket, text, RB_OWN_URLS_BYTES), urls, RB_OWN_URLS_MAX);
 }
 
 /* Makes a list of texts with a NUL behind each. NULL: memory refused. */
@@ -58,14 +63,8 @@ static struct rb_url_list *make_list(struct rb_core *core, const char *text, siz
     if (list == NULL) {
         return NULL;
     }
-    char *copy = (char *)&list->urls[count];
-    memcpy(copy, text, len);
     list->bytes = bytes;
-    list->count = count;
-    for (uint32_t i = 0; i < count; i++) {
-        list->urls[i] = rb_slice_text(copy);
-        copy += list->urls[i].len + 1;
-    }
+    list->count = split(memcpy(&list->urls[count], text, len), len, list->urls, count);
     return list;
 }
 
