@@ -31,7 +31,8 @@ static void admit_link(struct rb_link *link)
     if (link->hello.version != 0) {
         rb_replicator_admit(&cluster->replicator, link);
     } else {
-        rb_routes_admit(&cluster->routes, link);
+        rb_link_admit(link, &rb_route_kind);
+        (void)rb_route_init(&cluster->routes, link);
     }
 }
 

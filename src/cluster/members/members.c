@@ -70,29 +70,20 @@ struct member *rb_members_lock(struct rb_members *members, uint32_t peer)
     return &members->members[peer];
 }
 
-static void wake_all(const struct rb_members *members)
-{
-    for (uint32_t i = 0; i < members->options.shard_count; i++) {
-        members->options.wake(members->options.ctx, i);
-    }
-}
-
 void rb_members_unlock(struct rb_members *members, bool changed)
 {
     /* Counted under the lock: once one shard can see the change, all see that the count has moved. */
-    if (changed) {
-        atomic_fetch_add(&members->changes, 1);
-    }
+    atomic_fetch_add(&members->changes, changed);
     pthread_mutex_unlock(&members->lock);
-    if (changed) {
-        wake_all(members);
+    for (uint32_t i = 0; changed && i < members->options.shard_count; i++) {
+        members->options.wake(members->options.ctx, i);
     }
 }
 
 void rb_members_notify(struct rb_members *members)
 {
-    atomic_fetch_add(&members->changes, 1);
-    wake_all(members);
+    pthread_mutex_lock(&members->lock);
+    rb_members_unlock(members, true);
 }
 
 /* Joining */

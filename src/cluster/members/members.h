@@ -136,7 +136,7 @@ bool rb_members_holds(const struct rb_members *members, const struct rb_joined *
 /** Returns the shard that has the route of a slot; RB_NO_SHARD: none. */
 uint32_t rb_members_shard(const struct rb_members *members, uint32_t peer, uint32_t slot);
 struct rb_route_pool rb_members_pool(const struct rb_members *members, uint32_t peer);
-/** Returns the accounts with routes of their own, without the lock. */
+/** Returns the accounts with routes of their own; takes no lock. */
 struct rb_dedicated *rb_members_dedicated(struct rb_members *members);
 /** Returns the number of the server with that id; RB_PEERS_MAX: it is not there. */
 uint32_t rb_members_peer(struct rb_members *members, struct rb_slice server_id);

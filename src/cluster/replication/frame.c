@@ -1,4 +1,4 @@
-/* lane_frame.c - see lane_frame.h.
+/* frame.c - see frame.h.
  *
  * A frame that lies whole in the input is checked there; one in pieces is collected in a block of
  * its size. The length is believed before the checksum can be verified: it costs memory for one
@@ -96,38 +96,29 @@ static enum rb_frame_read check_frame(struct rb_frame_reader *reader, const uint
     return RB_FRAME_READ_ONE;
 }
 
-/* Moves input to the block until it has `bytes`. False: more must come. */
-static bool collect(struct rb_frame_reader *reader, struct rb_slice *input, size_t bytes)
+/* Moves input to a block with room for `room`, until that has `bytes`: then the result is ONE. */
+static enum rb_frame_read collect(struct rb_frame_reader *reader, struct rb_slice *input,
+                                  size_t room, size_t bytes)
 {
     struct rb_buf *hold = reader->hold;
+    if (hold == NULL || hold->cap < room) {
+        hold = rb_buf_acquire(reader->pool, (uint32_t)room);
+        if (hold == NULL) {
+            return RB_FRAME_READ_MEMORY;
+        }
+        if (reader->hold != NULL) {
+            hold->len = reader->hold->len;
+            memcpy(hold->data, reader->hold->data, hold->len);
+            rb_buf_release(reader->hold);
+        }
+        reader->hold = hold;
+    }
     size_t len = bytes > hold->len ? bytes - hold->len : 0;
     len = len < input->len ? len : input->len;
-    if (len > 0) {
-        memcpy(hold->data + hold->len, input->ptr, len);
-        hold->len += (uint32_t)len;
-        *input = rb_slice_of(input->ptr + len, input->len - len);
-    }
-    return hold->len >= bytes;
-}
-
-/* Gives the block room for `bytes`. False: memory was refused. */
-static bool grow(struct rb_frame_reader *reader, size_t bytes)
-{
-    struct rb_buf *hold = reader->hold;
-    if (hold != NULL && hold->cap >= bytes) {
-        return true;
-    }
-    struct rb_buf *larger = rb_buf_acquire(reader->pool, (uint32_t)bytes);
-    if (larger == NULL) {
-        return false;
-    }
-    if (hold != NULL) {
-        memcpy(larger->data, hold->data, hold->len);
-        larger->len = hold->len;
-        rb_buf_release(hold);
-    }
-    reader->hold = larger;
-    return true;
+    memcpy(hold->data + hold->len, input->ptr, len);
+    hold->len += (uint32_t)len;
+    *input = rb_slice_of(input->ptr + len, input->len - len);
+    return hold->len >= bytes ? RB_FRAME_READ_ONE : RB_FRAME_READ_MORE;
 }
 
 enum rb_frame_read rb_frame_read(struct rb_frame_reader *reader, struct rb_slice *input,
@@ -155,22 +146,11 @@ enum rb_frame_read rb_frame_read(struct rb_frame_reader *reader, struct rb_slice
     if (input->len == 0) {
         return RB_FRAME_READ_MORE;
     }
-    if (!grow(reader, first)) {
-        return RB_FRAME_READ_MEMORY;
+    enum rb_frame_read result = collect(reader, input, first, RB_FRAME_HEAD_BYTES);
+    if (result == RB_FRAME_READ_ONE) {
+        size_t bytes = frame_bytes(reader, reader->hold->data);
+        result = bytes == 0 ? RB_FRAME_READ_BROKEN : collect(reader, input, bytes, bytes);
     }
-    if (!collect(reader, input, RB_FRAME_HEAD_BYTES)) {
-        return RB_FRAME_READ_MORE;
-    }
-    size_t bytes = frame_bytes(reader, reader->hold->data);
-    if (bytes == 0) {
-        return RB_FRAME_READ_BROKEN;
-    }
-    if (!grow(reader, bytes)) {
-        return RB_FRAME_READ_MEMORY;
-    }
-    if (!collect(reader, input, bytes)) {
-        return RB_FRAME_READ_MORE;
-    }
-    reader->given = true;
-    return check_frame(reader, reader->hold->data, ret_frame);
+    reader->given = result == RB_FRAME_READ_ONE;
+    return reader->given ? check_frame(reader, reader->hold->data, ret_frame) : result;
 }

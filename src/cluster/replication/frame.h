@@ -1,9 +1,9 @@
-/* lane_frame.h - frames between homes of different servers, as bytes (docs/cluster.md).
+/* frame.h - frames between homes of different servers, as bytes (docs/cluster.md).
  *
  *   checksum (8) | length of the body (4) | version (1) | kind (1) | home that it is for (2) | body
  *
  * Numbers are little-endian. The checksum covers everything behind it, and the frame's place on its
- * connection: a frame that is missing, repeated or moved is noticed like a flipped bit.
+ * link: a frame that is missing, repeated or moved is noticed like a flipped bit.
  */
 #pragma once
 
@@ -26,18 +26,18 @@ struct rb_frame {
 };
 
 /** Fills the head of the frame whose body of `len` bytes lies behind it already. `place`: the
- * number of frames sent before it on this connection. */
+ * number of frames sent before it on this link. */
 void rb_frame_seal(uint8_t *frame, uint32_t len, enum rb_frame_kind kind, uint32_t home,
                    uint64_t place);
 
 enum rb_frame_read {
     RB_FRAME_READ_ONE,    /* its body is borrowed until the next call, or the end of the input */
     RB_FRAME_READ_MORE,   /* all input was taken; come back with more */
-    RB_FRAME_READ_BROKEN, /* reader->wrong says why; the connection must end */
+    RB_FRAME_READ_BROKEN, /* reader->wrong says why; the link must end */
     RB_FRAME_READ_MEMORY, /* refused; likewise */
 };
 
-/** Reads the frames of one connection. */
+/** Reads the frames of one link. */
 struct rb_frame_reader {
     const char *wrong;
     /* private */

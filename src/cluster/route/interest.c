@@ -89,14 +89,10 @@ void rb_routes_send_interest(void *ctx, struct rb_account *account, struct rb_sl
 
 /* Everything */
 
-static struct rb_account *replayed_account(const struct rb_route *route)
-{
-    return route->routes->core->accounts[route->replay_account];
-}
-
 /* Tells the interest of this node: `weight` members or shards. */
-static void replay_own(struct rb_route *route, struct rb_slice subject, struct rb_slice queue,
-                       uint32_t weight, const uint32_t *remote_weight)
+static void replay_own(struct rb_route *route, const struct rb_account *account,
+                       struct rb_slice subject, struct rb_slice queue, uint32_t weight,
+                       const uint32_t *remote_weight)
 {
     bool own = is_own(queue), permitted = rb_routes_may_import(route->routes, subject);
     if (rb_slice_equal(queue, RB_LOCAL_QUEUE) || rb_slice_equal(queue, RB_LATE_QUEUE) ||
@@ -107,26 +103,26 @@ static void replay_own(struct rb_route *route, struct rb_slice subject, struct r
          route->routes->relieved && queue.len > 0 && !own && dest < RB_DESTS_MAX; dest++) {
         weight = remote_weight[dest] > 0 ? 0 : weight; /* other servers take the group over */
     }
-    write_interest(route, replayed_account(route), subject, own ? RB_S("") : queue,
-                   permitted ? weight : 0);
+    write_interest(route, account, subject, own ? RB_S("") : queue, permitted ? weight : 0);
 }
 
 static void replay_one(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
                        const uint32_t *remote_weight)
 {
     struct rb_route *route = ctx;
+    struct rb_account *account = route->routes->core->accounts[route->replay_account];
     uint32_t weight = local;
     rb_steps_take(SUBJECT_STEPS);
     for (uint32_t shard = 0; shard < route->link.conn.core->options.shard_count; shard++) {
         weight += remote_weight[shard];
     }
-    if (weight > 0 && replayed_account(route)->name.len > 0) {
-        replay_own(route, subject, queue, weight, remote_weight);
+    if (weight > 0 && account->name.len > 0) {
+        replay_own(route, account, subject, queue, weight, remote_weight);
     }
     if (route->replay == RB_REPLAY_REVISING &&
         remote_weight[RB_DEST_PEERS + route->id.ref.peer] > 0 &&
         !rb_routes_may_export(route->routes, subject)) {
-        rb_routes_forget(replayed_account(route), subject, queue, route->id.ref.peer, route);
+        rb_routes_forget(account, subject, queue, route->id.ref.peer, route);
     }
 }
 

@@ -54,43 +54,6 @@ uint64_t rb_routes_cid(const struct rb_routes *routes, uint32_t peer,
 
 /* Writing */
 
-/* Writes a large payload that lies in a block: the output refers to it. */
-static bool write_large(struct rb_conn *conn, struct rb_buf *buf, struct rb_slice payload)
-{
-    if (!rb_conn_write_ref(conn, buf, (uint32_t)(payload.ptr - buf->data), (uint32_t)payload.len)) {
-        return false;
-    }
-    uint8_t *end = rb_conn_reserve(conn, 2);
-    if (end == NULL) {
-        return false;
-    }
-    memcpy(end, "\r\n", 2);
-    rb_conn_commit(conn, 2);
-    return true;
-}
-
-/* Joins the reply and the subject for the client, as split_reply() separates them. False: memory
- * refused. */
-static bool join_reply(struct rb_core *core, const struct rb_msg *msg, uint8_t **ret_text,
-                       struct rb_slice *ret_reply)
-{
-    size_t len = msg->reply.len + 1 + msg->shown.len;
-    *ret_text = NULL;
-    *ret_reply = msg->reply;
-    if (msg->shown.len == 0 || !rb_slice_starts(msg->reply, ACK_PREFIX)) {
-        return true;
-    }
-    *ret_text = rb_alloc(core->budget, len);
-    if (*ret_text == NULL) {
-        return false;
-    }
-    memcpy(*ret_text, msg->reply.ptr, msg->reply.len);
-    (*ret_text)[msg->reply.len] = '@';
-    memcpy(*ret_text + msg->reply.len + 1, msg->shown.ptr, msg->shown.len);
-    *ret_reply = rb_slice_of(*ret_text, len);
-    return true;
-}
-
 static bool write_msg(struct rb_route *route, struct rb_slice account, const struct rb_msg *msg,
                       struct rb_slice reply, const struct rb_slice *queues, uint32_t queue_count)
 {
@@ -122,7 +85,33 @@ static bool write_msg(struct rb_route *route, struct rb_slice account, const str
     }
     rb_assert_slow(len <= bytes);
     rb_conn_commit(conn, (uint32_t)len);
-    return !large || write_large(conn, msg->buf, payload);
+    if (large) { /* it lies in a block: the output refers to it */
+        uint32_t offset = (uint32_t)(payload.ptr - msg->buf->data);
+        if (!rb_conn_write_ref(conn, msg->buf, offset, (uint32_t)payload.len)) {
+            return false;
+        }
+        rb_conn_write(conn, RB_S("\r\n"));
+    }
+    return rb_conn_open(conn);
+}
+
+/* Writes a JetStream delivery, with the reply that split_reply() takes apart. */
+static bool write_delivery(struct rb_route *route, struct rb_slice account,
+                           const struct rb_msg *msg, const struct rb_slice *queues,
+                           uint32_t queue_count)
+{
+    struct rb_budget *budget = route->routes->core->budget;
+    size_t len = msg->reply.len + 1 + msg->shown.len;
+    uint8_t *reply = rb_alloc(budget, len);
+    if (reply == NULL) {
+        return false;
+    }
+    memcpy(reply, msg->reply.ptr, msg->reply.len);
+    reply[msg->reply.len] = '@';
+    memcpy(reply + msg->reply.len + 1, msg->shown.ptr, msg->shown.len);
+    bool written = write_msg(route, account, msg, rb_slice_of(reply, len), queues, queue_count);
+    rb_free(budget, reply, len);
+    return written;
 }
 
 /* True if the PING behind the account's last message on this route has been sent. */
@@ -144,20 +133,16 @@ static bool send_msg(struct rb_route *route, struct rb_account *account, const s
     }
     struct rb_conn *conn = &route->link.conn;
     struct rb_core *core = conn->core;
-    struct rb_slice reply;
-    uint8_t *text;
     if (!rb_conn_open(conn) || is_past(route, account) ||
         (route->account != NULL && route->account != account) ||
         (core->settings->cluster->export.deny_count > 0 &&
          !rb_routes_may_send(route->routes, msg->subject))) {
         return false;
     }
-    bool written = join_reply(core, msg, &text, &reply) &&
-                   write_msg(route, route->account != NULL ? RB_S("") : account->name, msg, reply,
-                             queues, queue_count);
-    if (text != NULL) {
-        rb_free(core->budget, text, reply.len);
-    }
+    struct rb_slice name = route->account != NULL ? RB_S("") : account->name;
+    bool written = msg->shown.len > 0 && rb_slice_starts(msg->reply, ACK_PREFIX)
+                       ? write_delivery(route, name, msg, queues, queue_count)
+                       : write_msg(route, name, msg, msg->reply, queues, queue_count);
     if (!written) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return false;

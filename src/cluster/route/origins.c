@@ -115,11 +115,11 @@ static bool set_origin(struct rb_budget *budget, struct entry *entry, struct rb_
         memcpy(origin->name, name.ptr, name.len);
         *at = origin;
     }
-    if (origin != NULL && weight == 0) {
+    if (weight > 0) {
+        origin->weight = weight;
+    } else if (origin != NULL) {
         *at = origin->next;
         rb_free(budget, origin, sizeof(*origin) + origin->len);
-    } else if (origin != NULL) {
-        origin->weight = weight;
     }
     return true;
 }

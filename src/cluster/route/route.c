@@ -71,12 +71,6 @@ struct rb_route *rb_route_init(struct rb_routes *routes, struct rb_link *link)
     return route;
 }
 
-void rb_routes_admit(struct rb_routes *routes, struct rb_link *link)
-{
-    rb_link_admit(link, &rb_route_kind);
-    (void)rb_route_init(routes, link);
-}
-
 uint32_t rb_route_ping(struct rb_route *route)
 {
     route->link.conn.ping_sent_ns = route->link.conn.core->now_ns;

@@ -190,8 +190,6 @@ bool rb_routes_walk(struct rb_sublist_walk *walk, const struct rb_account *accou
                     rb_sublist_visit visit, void *ctx, uint32_t *steps);
 
 /* route.c - one route: its operations, its timer, its rules */
-/** Fills in the route's part of a new link. */
-struct rb_route *rb_route_init(struct rb_routes *routes, struct rb_link *link);
 /** Returns the account that an operation names, or the route's own; NULL: not on this server. */
 struct rb_account *rb_route_account(struct rb_route *route, const struct rb_route_op *op);
 /** Returns the number of the PING. */

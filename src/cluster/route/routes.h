@@ -67,8 +67,8 @@ void rb_routes_stop(struct rb_routes *routes);
 /** False: the cluster that the peer has named is another one, and the link is refused. */
 bool rb_routes_check_cluster(struct rb_routes *routes, struct rb_link *link,
                              struct rb_slice theirs);
-/** Admits a link as a route. */
-void rb_routes_admit(struct rb_routes *routes, struct rb_link *link);
+/** Fills in the route's part of a link of `rb_route_kind`. */
+struct rb_route *rb_route_init(struct rb_routes *routes, struct rb_link *link);
 
 /** A route, for monitoring. Slices live as long as the route. */
 struct rb_route_report {
