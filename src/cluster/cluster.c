@@ -91,8 +91,10 @@ bool rb_cluster_due(const struct rb_cluster *cluster)
 
 void rb_cluster_turn(struct rb_cluster *cluster)
 {
-    rb_routes_turn(&cluster->routes);
-    rb_replicator_update(&cluster->replicator);
+    if (rb_routes_update(&cluster->routes)) {
+        rb_replicator_update(&cluster->replicator);
+        rb_routes_reconnect(&cluster->routes);
+    }
 }
 
 void rb_cluster_stop(struct rb_cluster *cluster)

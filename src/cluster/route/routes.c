@@ -116,7 +116,7 @@ static void update_peers(struct rb_routes *routes)
     }
 }
 
-void rb_routes_turn(struct rb_routes *routes)
+bool rb_routes_update(struct rb_routes *routes)
 {
     for (struct rb_list *item; (item = rb_list_pop(&routes->lost)) != NULL;) {
         struct lost *lost = RB_CONTAINER(item, struct lost, item);
@@ -125,7 +125,7 @@ void rb_routes_turn(struct rb_routes *routes)
     }
     uint64_t changes = rb_members_changes(routes->members);
     if (changes == routes->seen) {
-        return;
+        return false;
     }
     routes->seen = changes;
     if (rb_members_reloads(routes->members) != routes->reloads) {
@@ -146,6 +146,11 @@ void rb_routes_turn(struct rb_routes *routes)
         }
         rb_link_check(&route->link);
     }
+    return true;
+}
+
+void rb_routes_reconnect(struct rb_routes *routes)
+{
     rb_dial_update(routes);
     if (rb_routes_renew_urls(routes)) {
         rb_conn_tell_all(routes->core);

@@ -55,8 +55,10 @@ extern const struct rb_link_kind rb_route_kind;
  */
 void rb_routes_init(struct rb_routes *routes, struct rb_core *core, struct rb_members *members);
 void rb_routes_deinit(struct rb_routes *routes);
-/** Handles changes made by other shards. */
-void rb_routes_turn(struct rb_routes *routes);
+/** Applies changes of the members to the routes. False: there were none. */
+bool rb_routes_update(struct rb_routes *routes);
+/** After such changes: dials the routes that are missing, and tells clients the new addresses. */
+void rb_routes_reconnect(struct rb_routes *routes);
 /** Puts the cluster's addresses into the INFO of new core->options. */
 void rb_routes_put_urls(struct rb_routes *routes);
 /** Applies new core->settings. */
