@@ -7,7 +7,7 @@
 #include "acct.h"
 #include "base/list.h"
 #include "core/client/client.h"
-#include "server/shard/settings.h"
+#include "server/node/settings.h"
 
 #define SESSIONS_MAX 120
 

@@ -5,7 +5,7 @@
 
 #include "core/conn/conn.h"
 #include "core/gates.h"
-#include "server/shard/settings.h"
+#include "server/node/settings.h"
 #include "server/system/events.h"
 #include "world.h"
 

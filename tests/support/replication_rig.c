@@ -14,7 +14,7 @@
 #include "cluster/members/members.h"
 #include "replication_rig.h"
 #include "limit.h"
-#include "server/shard/snapshot.h"
+#include "server/collect/report.h"
 #include "server/system/events.h"
 
 static struct lane_server *starting; /* one at a time */

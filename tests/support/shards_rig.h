@@ -12,7 +12,7 @@
 
 #include "core/client/client.h"
 #include "core/gates.h"
-#include "server/shard/settings.h"
+#include "server/node/settings.h"
 #include "server/shard/shard.h"
 #include "server/system/events.h"
 #include "transport/sim/sim.h"

@@ -224,15 +224,15 @@ unit_tests = {
   },
   'server/shard': {
     'mailbox': [lib_server, []],
-    'driver': [lib_server, []],
-    'route_tls': [lib_server, files('../support/tls_pair.c')],
-    'advertise': [lib_server, []],
   },
   'server/jetstream': {
     'jetstream': [lib_server, files('../support/wire_client.c')],
   },
   'server/node': {
     'node': [lib_server, []],
+    'driver': [lib_server, []],
+    'route_tls': [lib_server, files('../support/tls_pair.c')],
+    'advertise': [lib_server, []],
   },
   'server/monitor': {
     'docs': [lib_server, files('../support/docs_rig.c', '../support/fake_view.c')],

@@ -13,7 +13,7 @@
 #include "proto/gojson.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"
-#include "server/shard/snapshot.h"
+#include "server/collect/report.h"
 
 #define AT_ONCE_MAX 10000 /* subscriptions of one subject that are counted at once */
 

@@ -21,8 +21,8 @@
 #include "server/config/config.h"
 #include "server/jetstream/jetstream.h"
 #include "server/monitor/history.h"
-#include "server/shard/driver.h"
-#include "server/shard/snapshot.h"
+#include "server/node/driver.h"
+#include "server/collect/report.h"
 
 /** The pages whose requests /varz counts (http_req_stats), in the order of their names. */
 enum rb_page {

@@ -12,8 +12,8 @@
 #include <time.h>
 
 #include "server/node/node_inside.h"
-#include "server/shard/orders.h"
-#include "server/shard/snapshot.h"
+#include "core/client/orders.h"
+#include "server/collect/report.h"
 
 #define SECOND_NS INT64_C(1000000000)
 #define ASK_NS (10 * SECOND_NS)
@@ -28,17 +28,17 @@ static void unlisten(void *shard, void *arg)
 
 static void tell(void *shard, void *arg)
 {
-    rb_order_lame_duck(shard);
+    rb_order_lame_duck(rb_shard_core(shard));
 }
 
 static void relieve(void *shard, void *arg)
 {
-    rb_order_relieve(shard);
+    rb_order_relieve(rb_shard_core(shard));
 }
 
 static void end_one(void *shard, void *arg)
 {
-    (void)rb_order_end_one(shard);
+    (void)rb_order_end_one(rb_shard_core(shard));
 }
 
 static void ask(struct rb_node *node, uint32_t shard, rb_ask question)

@@ -17,8 +17,8 @@
 #include "core/gates.h"
 #include "server/jetstream/jetstream.h"
 #include "server/node/node_inside.h"
-#include "server/shard/settings.h"
-#include "server/shard/snapshot.h"
+#include "server/node/settings.h"
+#include "server/collect/report.h"
 
 #define WORK_THREADS_MIN 2 /* one password hash must not hold up the next */
 #define WORK_THREADS_MAX 4

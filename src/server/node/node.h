@@ -196,3 +196,23 @@ const struct rb_core_stats *rb_node_shard_stats(const struct rb_node *node, uint
  * host's ended().
  */
 void rb_node_stop(struct rb_node *node);
+
+/** A question that runs on the thread of a shard, between turns. `shard` is struct rb_shard. */
+typedef void (*rb_ask)(void *shard, void *arg);
+/**
+ * Runs `ask` on shard `index` and returns when it has ended; RB_ERR_TIMEOUT after `timeout_ns`
+ * (then the shard may still use `arg`, and the last user calls `arg_free`). RB_ERR_CANCELED when
+ * the node stops.
+ * Thread: any but a shard's.
+ */
+RB_MUST_CHECK enum rb_err rb_node_ask(struct rb_node *node, uint32_t index, rb_ask ask, void *arg,
+                                      void (*arg_free)(void *arg), int64_t timeout_ns);
+/**
+ * The same in slices of at most `steps` (chore.h). True: there is more to do. `steps` 0: the node
+ * stops; free the state and return false.
+ */
+typedef bool (*rb_ask_some)(void *shard, void *arg, uint32_t steps);
+/** As rb_node_ask; RB_ERR_TIMEOUT when no slice was done for `timeout_ns`. */
+RB_MUST_CHECK enum rb_err rb_node_ask_some(struct rb_node *node, uint32_t index, rb_ask_some some,
+                                           void *arg, void (*arg_free)(void *arg),
+                                           int64_t timeout_ns);

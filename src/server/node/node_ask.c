@@ -5,8 +5,8 @@
 #include <stdlib.h>
 
 #include "server/node/node.h"
-#include "server/shard/orders.h"
-#include "server/shard/snapshot.h"
+#include "core/client/orders.h"
+#include "server/collect/report.h"
 
 #define ORDER_NS INT64_C(2000000000)
 
@@ -159,14 +159,14 @@ enum rb_err rb_node_ask_some(struct rb_node *node, uint32_t index, rb_ask_some s
 
 struct client_order {
     uint64_t cid;
-    enum rb_order_result (*order)(struct rb_shard *shard, uint64_t cid);
+    enum rb_order_result (*order)(struct rb_core *core, uint64_t cid);
     enum rb_order_result result;
 };
 
 static void order_client(void *shard, void *arg)
 {
     struct client_order *order = arg;
-    order->result = order->order(shard, order->cid);
+    order->result = order->order(rb_shard_core(shard), order->cid);
 }
 
 static enum rb_err find_client(struct rb_node *node, struct client_order order,

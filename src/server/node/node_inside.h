@@ -8,7 +8,7 @@
 #include "core/account/records.h"
 #include "ringbus/env.h"
 #include "server/node/node.h"
-#include "server/shard/driver.h"
+#include "server/node/driver.h"
 #include "server/shard/mailbox.h"
 #include "server/shard/shard.h"
 

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "server/node/node.h"
-#include "server/shard/settings.h"
+#include "server/node/settings.h"
 
 const struct rb_core_settings *rb_node_settings_hold(struct rb_node *node)
 {

@@ -20,8 +20,8 @@
 #include "ringbus/check.h"
 #include "server/jetstream/jetstream.h"
 #include "server/node/node_inside.h"
-#include "server/shard/orders.h"
-#include "server/shard/settings.h"
+#include "core/client/orders.h"
+#include "server/node/settings.h"
 
 struct apply {
     struct rb_task task;
@@ -46,9 +46,9 @@ static void applied(void *ctx, enum rb_err err)
         rb_conn_tell_all(rb_shard_core(shard));
     }
     if (apply->shed_count > 0) {
-        rb_order_shed(shard, apply->conn_limit, apply->shed_count);
+        rb_order_shed(rb_shard_core(shard), apply->conn_limit, apply->shed_count);
     }
-    rb_order_shed_accounts(shard);
+    rb_order_shed_accounts(rb_shard_core(shard));
     pthread_mutex_lock(&node->lock);
     apply->done = true;
     pthread_cond_broadcast(&node->changed);

@@ -15,7 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "server/shard/advertise.h"
+#include "server/node/advertise.h"
 
 #define TEXT_BYTES_MAX 65536 /* of a ports file: some thousand addresses */
 

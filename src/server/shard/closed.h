@@ -2,9 +2,38 @@
 #pragma once
 
 #include "ringbus/mem.h"
-#include "server/shard/snapshot.h"
+#include "ringbus/transport.h"
 
 struct rb_conn;
+
+struct rb_sub_snapshot {
+    struct rb_slice subject, queue, sid;
+    uint64_t cid, msgs, max;
+    uint32_t account; /* id */
+};
+
+/** Slices lie in the snapshot's arena. Times: *_wall_ns since 1970, others durations. */
+struct rb_conn_snapshot {
+    uint64_t cid;
+    uint32_t type; /* RB_TYPE_* */
+    struct rb_addr peer;
+    uint64_t start_wall_ns, last_wall_ns, stop_wall_ns; /* stop: of closed connections */
+    const char *reason;                                 /* of closed connections; static */
+    uint64_t rtt_ns, pending_bytes, stalls;
+    uint64_t in_msgs, in_bytes, out_msgs, out_bytes;
+    uint32_t sub_count, account; /* account id */
+    struct rb_slice name, lang, version, account_name;
+    struct rb_slice user; /* authorized_user: user, public nkey, or "[REDACTED]" for a token */
+    const char *tls_version, *tls_cipher; /* static; NULL: no TLS */
+    bool tls_first;
+    struct rb_cert_snapshot {
+        struct rb_slice subject;
+        char spki_sha256[65], cert_sha256[65];
+    } * certs;
+    uint32_t cert_count;
+    struct rb_slice proxy_key;
+    struct rb_sub_snapshot *subs; /* only when asked for */
+};
 
 /** Slices, and the subscriptions, lie behind the struct. */
 struct rb_closed_conn {

@@ -37,8 +37,7 @@
 #include "ringbus/check.h"
 #include "server/jetstream/jetstream.h"
 #include "server/shard/closed.h"
-#include "server/shard/orders.h"
-#include "server/shard/settings.h"
+#include "core/client/orders.h"
 
 #define TURN_LONG_NS 100000000 /* other clients notice such a turn: the log names the work */
 /* Between turns that only chores need: other threads get the core, and events end the pause. */
@@ -246,7 +245,7 @@ static void see_stopping(struct rb_shard *shard)
     }
     if (!shard->ends) {
         shard->ends = true;
-        rb_order_end_all(shard);
+        rb_order_end_all(rb_shard_core(shard));
     }
     if (shard->cluster != NULL) {
         rb_cluster_stop(shard->cluster);

@@ -20,7 +20,7 @@
 #include "proto/subject.h"
 #include "ringbus/check.h"
 #include "server/node/node.h"
-#include "server/shard/orders.h"
+#include "core/client/orders.h"
 
 #define GREET_NS (UINT64_C(250) * 1000 * 1000)
 #define GREET_AGAIN_NS (UINT64_C(2) * 1000 * 1000 * 1000)
@@ -116,7 +116,7 @@ static void forget_gone(struct rb_events *events)
 
 static void shed(struct rb_shard *shard, struct rb_task *task)
 {
-    rb_order_shed_accounts(shard);
+    rb_order_shed_accounts(rb_shard_core(shard));
     free(task);
 }
 

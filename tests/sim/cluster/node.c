@@ -11,7 +11,7 @@
 #include "core/gates.h"
 #include "js/js.h"
 #include "server/jetstream/jetstream.h"
-#include "server/shard/settings.h"
+#include "server/node/settings.h"
 #include "server/system/events.h"
 #include "storage/disk/sim.h"
 

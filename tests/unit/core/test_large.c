@@ -13,7 +13,7 @@
 #include "limit.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"
-#include "server/shard/snapshot.h"
+#include "server/collect/report.h"
 #include "server/system/events.h"
 
 #define SHARDS 3

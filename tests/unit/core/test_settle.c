@@ -14,7 +14,7 @@
 #include "base/steps.h"
 #include "limit.h"
 #include "server/node/node.h"
-#include "server/shard/snapshot.h"
+#include "server/collect/report.h"
 #include "server/system/events.h"
 #include "transport/pipe/pipe.h"
 

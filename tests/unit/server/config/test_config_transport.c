@@ -10,7 +10,7 @@
 
 #include "server/config/config.h"
 #include "server/config/config_diff.h"
-#include "server/shard/driver.h"
+#include "server/node/driver.h"
 
 #define ADDRESS "address: \"10.0.0.2/24\""
 #define BLOCK(more) "transport { dpdk { " ADDRESS ", " more " } }"

@@ -10,7 +10,7 @@
 
 #include "limit.h"
 #include "server/node/node.h"
-#include "server/shard/snapshot.h"
+#include "server/collect/report.h"
 #include "server/system/events.h"
 #include "transport/pipe/pipe.h"
 

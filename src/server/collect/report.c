@@ -1,9 +1,9 @@
-/* snapshot.c - a snapshot's memory: arrays that double and an arena for texts.
+/* report.c - a snapshot's memory: arrays that double and an arena for texts.
  *
  * Filled by one shard after another, so no lock is needed; when memory is refused the snapshot is
  * marked incomplete and keeps its content.
  */
-#include "server/shard/snapshot.h"
+#include "server/collect/report.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,14 +1,14 @@
 /* settings.c - one immutable struct per configuration, in an arena of its own; texts are copied, so
  * the configuration may be freed. */
-#include "server/shard/settings.h"
+#include "server/node/settings.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cluster/members/options.h"
-#include "server/shard/advertise.h"
-#include "server/shard/route_tls.h"
+#include "server/node/advertise.h"
+#include "server/node/route_tls.h"
 #include "server/shard/shard.h"
 #include "tls/tls.h"
 

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "server/shard/route_tls.h"
+#include "server/node/route_tls.h"
 #include "tls_pair.h"
 
 #define ANY_STEP ((size_t)1 << 30)

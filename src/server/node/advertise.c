@@ -1,5 +1,5 @@
 /* advertise.c - see advertise.h. */
-#include "server/shard/advertise.h"
+#include "server/node/advertise.h"
 
 #include <arpa/inet.h>
 #include <errno.h>

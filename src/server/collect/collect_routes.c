@@ -10,6 +10,7 @@
 #include "cluster/cluster.h"
 #include "core/account/account.h"
 #include "core/conn/conn.h"
+#include "server/collect/report.h"
 #include "server/shard/closed.h"
 #include "server/shard/shard.h"
 

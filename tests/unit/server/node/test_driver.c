@@ -16,7 +16,7 @@
 #include "refuse_uring.h"
 #include "ringbus/ringbus.h"
 #include "server/config/config.h"
-#include "server/shard/driver.h"
+#include "server/node/driver.h"
 
 /* Exit codes of the child. */
 enum { CHILD_GOOD, CHILD_NO_FILTER, CHILD_NO_SERVER, CHILD_WRONG_DRIVER, CHILD_SILENT, CHILD_DEAF };

@@ -1,5 +1,5 @@
 /* orders.c - orders to the connections of one shard. */
-#include "server/shard/orders.h"
+#include "core/client/orders.h"
 
 #include "core/account/account.h"
 #include "core/client/client.h"
@@ -53,9 +53,8 @@ static bool shed_some(struct rb_chore *chore, uint32_t steps)
 }
 
 /* The newest connections are at the end of the list; old ones are spared. */
-void rb_order_shed(struct rb_shard *shard, int64_t limit, uint64_t count)
+void rb_order_shed(struct rb_core *core, int64_t limit, uint64_t count)
 {
-    struct rb_core *core = rb_shard_core(shard);
     uint64_t open = 0;
     for (struct rb_list *link = core->conns.next; link != &core->conns; link = link->next) {
         open += rb_conn_open(conn_at(link)) && conn_at(link)->counted;
@@ -119,9 +118,8 @@ static bool shed_account_some(struct rb_chore *chore, uint32_t steps)
     return true;
 }
 
-void rb_order_shed_accounts(struct rb_shard *shard)
+void rb_order_shed_accounts(struct rb_core *core)
 {
-    struct rb_core *core = rb_shard_core(shard);
     core->shed_account_at = 0;
     if (core->shed_accounts.run == NULL) {
         rb_chore_init(&core->shed_accounts, "ending connections above an account's limit",
@@ -130,9 +128,8 @@ void rb_order_shed_accounts(struct rb_shard *shard)
     rb_chores_add(&core->chores, &core->shed_accounts);
 }
 
-void rb_order_lame_duck(struct rb_shard *shard)
+void rb_order_lame_duck(struct rb_core *core)
 {
-    struct rb_core *core = rb_shard_core(shard);
     core->lame_duck = true;
     if (core->cluster.lame_duck != NULL) {
         core->cluster.lame_duck(core->cluster.ctx);
@@ -140,17 +137,15 @@ void rb_order_lame_duck(struct rb_shard *shard)
     rb_conn_tell_all(core);
 }
 
-void rb_order_relieve(struct rb_shard *shard)
+void rb_order_relieve(struct rb_core *core)
 {
-    struct rb_core *core = rb_shard_core(shard);
     if (core->cluster.relieve != NULL) {
         core->cluster.relieve(core->cluster.ctx);
     }
 }
 
-bool rb_order_end_one(struct rb_shard *shard)
+bool rb_order_end_one(struct rb_core *core)
 {
-    struct rb_core *core = rb_shard_core(shard);
     for (struct rb_list *link = core->conns.next; link != &core->conns; link = link->next) {
         if (rb_conn_open(conn_at(link))) {
             rb_conn_want_end(conn_at(link), RB_CLOSE_SHUTDOWN, false);
@@ -176,9 +171,8 @@ static bool end_some(struct rb_chore *chore, uint32_t steps)
     return true;
 }
 
-void rb_order_end_all(struct rb_shard *shard)
+void rb_order_end_all(struct rb_core *core)
 {
-    struct rb_core *core = rb_shard_core(shard);
     rb_visit_begin(core, &core->end_visit);
     rb_chore_init(&core->end, "ending all connections", end_some);
     rb_chores_add(&core->chores, &core->end);
@@ -194,9 +188,9 @@ static struct rb_conn *find_conn(struct rb_core *core, uint64_t cid)
     return NULL;
 }
 
-enum rb_order_result rb_order_kick(struct rb_shard *shard, uint64_t cid)
+enum rb_order_result rb_order_kick(struct rb_core *core, uint64_t cid)
 {
-    struct rb_conn *conn = find_conn(rb_shard_core(shard), cid);
+    struct rb_conn *conn = find_conn(core, cid);
     if (conn == NULL) {
         return RB_ORDER_UNKNOWN;
     }
@@ -204,9 +198,9 @@ enum rb_order_result rb_order_kick(struct rb_shard *shard, uint64_t cid)
     return RB_ORDER_DONE;
 }
 
-enum rb_order_result rb_order_send_away(struct rb_shard *shard, uint64_t cid)
+enum rb_order_result rb_order_send_away(struct rb_core *core, uint64_t cid)
 {
-    struct rb_conn *conn = find_conn(rb_shard_core(shard), cid);
+    struct rb_conn *conn = find_conn(core, cid);
     if (conn == NULL) {
         return RB_ORDER_UNKNOWN;
     }

@@ -1,5 +1,5 @@
 /* route_tls.c - makes two TLS contexts from the cluster's tls block. */
-#include "server/shard/route_tls.h"
+#include "server/node/route_tls.h"
 
 #include "tls/tls.h"
 

@@ -8,7 +8,7 @@
 #include "js/replica/replica.h"
 #include "server/jetstream/jetstream.h"
 #include "server/shard/shard.h"
-#include "server/shard/snapshot.h"
+#include "server/collect/report.h"
 
 /* Copies the output of the API's writers into the snapshot's arena; empty, and incomplete, when
  * memory was refused. */

@@ -1,4 +1,4 @@
-/* collect.c - copies the state of one shard into a snapshot (snapshot.h), in slices. */
+/* collect.c - copies the state of one shard into a snapshot (report.h), in slices. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -9,7 +9,7 @@
 #include "core/conn/visit.h"
 #include "server/shard/closed.h"
 #include "server/shard/shard.h"
-#include "server/shard/snapshot.h"
+#include "server/collect/report.h"
 #include "tls/tls.h"
 
 /* Connections */

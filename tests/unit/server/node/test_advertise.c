@@ -1,4 +1,4 @@
-#include "server/shard/advertise.h"
+#include "server/node/advertise.h"
 
 #include <errno.h>
 #include <ifaddrs.h>

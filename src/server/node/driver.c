@@ -10,7 +10,7 @@
  *    these have the kernel's transport, as has shard 0 for disks, loopback, Unix-domain sockets and
  *    wakes.
  */
-#include "server/shard/driver.h"
+#include "server/node/driver.h"
 
 #include <stdatomic.h>
 #include <stdio.h>

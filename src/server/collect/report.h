@@ -1,4 +1,4 @@
-/* snapshot.h - copies of the shards' state, for monitoring and the system account
+/* report.h - copies of the shards' state, for monitoring and the system account
  * (docs/monitoring.md).
  *
  * A reader (the monitor's thread) asks a shard with rb_node_ask_some(); the shard fills these
@@ -16,57 +16,7 @@
 #include "ringbus/mem.h"
 #include "ringbus/metric.h"
 #include "ringbus/transport.h"
-
-struct rb_node;
-
-/** A question that runs on the thread of a shard, between turns. `shard` is struct rb_shard. */
-typedef void (*rb_ask)(void *shard, void *arg);
-/**
- * Runs `ask` on shard `index` and returns when it has ended; RB_ERR_TIMEOUT after `timeout_ns`
- * (then the shard may still use `arg`, and the last user calls `arg_free`). RB_ERR_CANCELED when
- * the node stops.
- * Thread: any but a shard's.
- */
-RB_MUST_CHECK enum rb_err rb_node_ask(struct rb_node *node, uint32_t index, rb_ask ask, void *arg,
-                                      void (*arg_free)(void *arg), int64_t timeout_ns);
-/**
- * The same in slices of at most `steps` (chore.h). True: there is more to do. `steps` 0: the node
- * stops; free the state and return false.
- */
-typedef bool (*rb_ask_some)(void *shard, void *arg, uint32_t steps);
-/** As rb_node_ask; RB_ERR_TIMEOUT when no slice was done for `timeout_ns`. */
-RB_MUST_CHECK enum rb_err rb_node_ask_some(struct rb_node *node, uint32_t index, rb_ask_some some,
-                                           void *arg, void (*arg_free)(void *arg),
-                                           int64_t timeout_ns);
-
-struct rb_sub_snapshot {
-    struct rb_slice subject, queue, sid;
-    uint64_t cid, msgs, max;
-    uint32_t account; /* id */
-};
-
-/** Slices lie in the snapshot's arena. Times: *_wall_ns since 1970, others durations. */
-struct rb_conn_snapshot {
-    uint64_t cid;
-    uint32_t type; /* RB_TYPE_* */
-    struct rb_addr peer;
-    uint64_t start_wall_ns, last_wall_ns, stop_wall_ns; /* stop: of closed connections */
-    const char *reason;                                 /* of closed connections; static */
-    uint64_t rtt_ns, pending_bytes, stalls;
-    uint64_t in_msgs, in_bytes, out_msgs, out_bytes;
-    uint32_t sub_count, account; /* account id */
-    struct rb_slice name, lang, version, account_name;
-    struct rb_slice user; /* authorized_user: user, public nkey, or "[REDACTED]" for a token */
-    const char *tls_version, *tls_cipher; /* static; NULL: no TLS */
-    bool tls_first;
-    struct rb_cert_snapshot {
-        struct rb_slice subject;
-        char spki_sha256[65], cert_sha256[65];
-    } * certs;
-    uint32_t cert_count;
-    struct rb_slice proxy_key;
-    struct rb_sub_snapshot *subs; /* only when asked for */
-};
+#include "server/shard/closed.h"
 
 /** A connection to another server of the cluster. */
 struct rb_route_snapshot {
