@@ -13,7 +13,7 @@ static void build(struct fake_view *fake, enum rb_monitor_doc kind,
 {
     struct rb_monitor_source source = fake_source(fake);
     struct rb_monitor_view view;
-    struct rb_snapshot_request request;
+    struct rb_report_request request;
     struct rb_doc_error error;
     struct rb_text text;
     struct rb_json_out json;
@@ -21,7 +21,7 @@ static void build(struct fake_view *fake, enum rb_monitor_doc kind,
         abort();
     }
     if (rb_doc_plan(kind, &view, options, &request) &&
-        source.collect(source.ctx, &request, &view.snapshot) != RB_OK) {
+        source.collect(source.ctx, &request, &view.report) != RB_OK) {
         abort();
     }
     rb_text_init(&text, 1 << 20);

@@ -35,7 +35,7 @@ const char *build(struct fixture *f, enum rb_monitor_doc kind, const struct rb_d
                   bool system)
 {
     struct rb_monitor_view view;
-    struct rb_snapshot_request request;
+    struct rb_report_request request;
     struct rb_json_out json;
     assert_int_equal(f->source.open(f->source.ctx, &view), RB_OK);
     view.cpu_percent = 1.5;
@@ -44,7 +44,7 @@ const char *build(struct fixture *f, enum rb_monitor_doc kind, const struct rb_d
     f->requests[RB_PAGE_ROOT] = 1;
     f->requests[RB_PAGE_VARZ] = 2;
     if (rb_doc_plan(kind, &view, options, &request)) {
-        assert_int_equal(f->source.collect(f->source.ctx, &request, &view.snapshot), RB_OK);
+        assert_int_equal(f->source.collect(f->source.ctx, &request, &view.report), RB_OK);
     }
     rb_text_deinit(&f->text);
     rb_text_init(&f->text, 1 << 20);

@@ -100,7 +100,7 @@ void fake_init(struct fake_view *fake)
 void fake_deinit(struct fake_view *fake)
 {
     if (fake->have_snapshot) {
-        rb_snapshot_deinit(&fake->snapshot);
+        rb_report_deinit(&fake->report);
     }
     rb_policy_release(fake->policy);
 }
@@ -214,50 +214,50 @@ static void close_view(void *ctx, struct rb_monitor_view *view)
     struct fake_view *fake = ctx;
     fake->open_count--;
     if (fake->have_snapshot) {
-        rb_snapshot_deinit(&fake->snapshot);
+        rb_report_deinit(&fake->report);
         fake->have_snapshot = false;
     }
 }
 
-/* The snapshot */
+/* The report */
 
-static void add_sub(struct rb_snapshot *snapshot, struct rb_sub_snapshot sub)
+static void add_sub(struct rb_report *report, struct rb_report_sub sub)
 {
-    *rb_snapshot_sub(snapshot) = sub;
+    *rb_report_add_sub(report) = sub;
 }
 
-static const struct rb_sub_snapshot subs_of_7[] = {
+static const struct rb_report_sub subs_of_7[] = {
     { .subject = RB_S("q.>"), .sid = RB_S("1"), .cid = 7, .account = 2 },
     { .subject = RB_S("q.>"), .queue = RB_S("wk"), .sid = RB_S("22"), .cid = 7, .account = 2 },
     { .subject = RB_S("foo"), .sid = RB_S("3"), .cid = 7, .msgs = 1, .max = 7, .account = 2 },
 };
-static const struct rb_sub_snapshot subs_of_8[] = {
+static const struct rb_report_sub subs_of_8[] = {
     { .subject = RB_S("pre.s.>"), .sid = RB_S("9"), .cid = 8, .account = 3 },
     { .subject = RB_S("loc.*"), .sid = RB_S("1"), .cid = 8, .account = 3 },
 };
-static const struct rb_sub_snapshot subs_of_9[] = {
+static const struct rb_report_sub subs_of_9[] = {
     { .subject = RB_S("z"), .sid = RB_S("1"), .cid = 9, .account = 3 },
 };
 
-static void set_subs(struct rb_snapshot *snapshot, struct rb_conn_snapshot *conn,
-                     const struct rb_sub_snapshot *subs, uint32_t count)
+static void set_subs(struct rb_report *report, struct rb_report_conn *conn,
+                     const struct rb_report_sub *subs, uint32_t count)
 {
     conn->sub_count = count;
-    if (snapshot->request.conn_subs) {
-        conn->subs = rb_snapshot_take(snapshot, count * sizeof(*subs));
+    if (report->request.conn_subs) {
+        conn->subs = rb_report_take(report, count * sizeof(*subs));
         memcpy(conn->subs, subs, count * sizeof(*subs));
     }
 }
 
-static struct rb_conn_snapshot *add_conn(struct rb_snapshot *snapshot, uint64_t now_ns,
-                                         uint64_t cid, uint32_t account, const char *name)
+static struct rb_report_conn *add_conn(struct rb_report *report, uint64_t now_ns, uint64_t cid,
+                                       uint32_t account, const char *name)
 {
-    const struct rb_snapshot_request *request = &snapshot->request;
+    const struct rb_report_request *request = &report->request;
     if ((request->cid != 0 && request->cid != cid) ||
         (request->conn_account >= 0 && request->conn_account != (int64_t)account)) {
         return NULL;
     }
-    struct rb_conn_snapshot *conn = rb_snapshot_conn(snapshot);
+    struct rb_report_conn *conn = rb_report_add_conn(report);
     conn->cid = cid;
     conn->type = RB_TYPE_STANDARD;
     conn->peer =
@@ -271,14 +271,14 @@ static struct rb_conn_snapshot *add_conn(struct rb_snapshot *snapshot, uint64_t 
     return conn;
 }
 
-static void fill_open(struct fake_view *fake, struct rb_snapshot *snapshot)
+static void fill_open(struct fake_view *fake, struct rb_report *report)
 {
-    struct rb_conn_snapshot *conn = add_conn(snapshot, now_of(fake), 12, 0, "");
+    struct rb_report_conn *conn = add_conn(report, now_of(fake), 12, 0, "");
     if (conn != NULL) {
         conn->rtt_ns = 0;
         conn->in_msgs = 5;
     }
-    conn = add_conn(snapshot, now_of(fake), 8, 3, "");
+    conn = add_conn(report, now_of(fake), 8, 3, "");
     if (conn != NULL) {
         conn->type = RB_TYPE_WEBSOCKET;
         conn->user = RB_S("b");
@@ -287,16 +287,16 @@ static void fill_open(struct fake_view *fake, struct rb_snapshot *snapshot)
         conn->pending_bytes = 123456789;
         conn->out_msgs = 50 + fake->extra_msgs * 2;
         conn->out_bytes = 5000 + fake->extra_msgs * 256;
-        set_subs(snapshot, conn, subs_of_8, 2);
-        if (snapshot->request.conn_certs) {
-            conn->certs = rb_snapshot_take(snapshot, sizeof(*conn->certs));
+        set_subs(report, conn, subs_of_8, 2);
+        if (report->request.conn_certs) {
+            conn->certs = rb_report_take(report, sizeof(*conn->certs));
             conn->certs->subject = RB_S("CN=b");
             (void)strcpy(conn->certs->spki_sha256, "aa");
             (void)strcpy(conn->certs->cert_sha256, "bb");
             conn->cert_count = 1;
         }
     }
-    conn = add_conn(snapshot, now_of(fake), 7, 2, "<cli>&");
+    conn = add_conn(report, now_of(fake), 7, 2, "<cli>&");
     if (conn != NULL) {
         conn->user = RB_S("a");
         conn->lang = RB_S("c");
@@ -305,10 +305,10 @@ static void fill_open(struct fake_view *fake, struct rb_snapshot *snapshot)
         conn->in_bytes = 7 + fake->extra_msgs * 128;
         conn->out_msgs = 1;
         conn->out_bytes = 2;
-        set_subs(snapshot, conn, subs_of_7, 3);
+        set_subs(report, conn, subs_of_7, 3);
     }
     for (uint32_t i = 0; i < fake->many_conns; i++) {
-        conn = add_conn(snapshot, now_of(fake), 100 + i, 0, "one of many");
+        conn = add_conn(report, now_of(fake), 100 + i, 0, "one of many");
         if (conn != NULL) {
             conn->in_msgs = i + fake->extra_msgs / (i + 1);
             conn->in_bytes = conn->in_msgs * 16;
@@ -317,18 +317,18 @@ static void fill_open(struct fake_view *fake, struct rb_snapshot *snapshot)
     }
 }
 
-static void fill_closed(struct fake_view *fake, struct rb_snapshot *snapshot)
+static void fill_closed(struct fake_view *fake, struct rb_report *report)
 {
-    struct rb_conn_snapshot *conn = add_conn(snapshot, now_of(fake), 9, 3, "gone");
+    struct rb_report_conn *conn = add_conn(report, now_of(fake), 9, 3, "gone");
     if (conn != NULL) {
         conn->user = RB_S("b");
         conn->stop_wall_ns = now_of(fake) - 2 * S;
         conn->last_wall_ns = conn->stop_wall_ns;
         conn->reason = "Slow Consumer (Pending Bytes)";
         conn->pending_bytes = 67108900;
-        set_subs(snapshot, conn, subs_of_9, 1);
+        set_subs(report, conn, subs_of_9, 1);
     }
-    conn = add_conn(snapshot, now_of(fake), 10, 0, "");
+    conn = add_conn(report, now_of(fake), 10, 0, "");
     if (conn != NULL) {
         conn->account_name = (struct rb_slice){ 0 };
         conn->user = RB_S("x");
@@ -337,12 +337,12 @@ static void fill_closed(struct fake_view *fake, struct rb_snapshot *snapshot)
     }
 }
 
-static void fill_accounts(struct rb_snapshot *snapshot)
+static void fill_accounts(struct rb_report *report)
 {
     for (uint32_t shard = 0; shard < 2; shard++) {
         for (uint32_t id = 0; id < 4; id++) {
-            struct rb_account_snapshot *account = rb_snapshot_account(snapshot);
-            *account = (struct rb_account_snapshot){
+            struct rb_report_account *account = rb_report_add_account(report);
+            *account = (struct rb_report_account){
                 .id = id,
                 .name = accounts[id].name,
                 .conns = id == 2   ? 1 - shard
@@ -368,25 +368,25 @@ static void fill_accounts(struct rb_snapshot *snapshot)
     }
 }
 
-static void fill_streams(const struct fake_view *fake, struct rb_snapshot *snapshot,
-                         struct rb_js_account_snapshot *account)
+static void fill_streams(const struct fake_view *fake, struct rb_report *report,
+                         struct rb_report_js_account *account)
 {
-    struct rb_stream_snapshot *streams = rb_snapshot_take(snapshot, 2 * sizeof(*streams));
-    streams[0] = (struct rb_stream_snapshot){ .name = RB_S("ORDERS"),
-                                              .created_ns = FAKE_NOW_NS - 9 * S,
-                                              .messages = 3,
-                                              .bytes = 76,
-                                              .first_seq = 1,
-                                              .last_seq = 3,
-                                              .consumer_count = 1,
-                                              .subject_count = 2,
-                                              .max_messages = 50,
-                                              .max_bytes = -1 };
-    streams[0].from = rb_snapshot_take(snapshot, sizeof(*streams[0].from));
+    struct rb_report_stream *streams = rb_report_take(report, 2 * sizeof(*streams));
+    streams[0] = (struct rb_report_stream){ .name = RB_S("ORDERS"),
+                                            .created_ns = FAKE_NOW_NS - 9 * S,
+                                            .messages = 3,
+                                            .bytes = 76,
+                                            .first_seq = 1,
+                                            .last_seq = 3,
+                                            .consumer_count = 1,
+                                            .subject_count = 2,
+                                            .max_messages = 50,
+                                            .max_bytes = -1 };
+    streams[0].from = rb_report_take(report, sizeof(*streams[0].from));
     streams[0].from[0] =
-        (struct rb_origin_snapshot){ .name = RB_S("SPARE"), .lag = 4, .active_ns = -1 };
+        (struct rb_report_origin){ .name = RB_S("SPARE"), .lag = 4, .active_ns = -1 };
     streams[0].from_count = 1;
-    streams[1] = (struct rb_stream_snapshot){ .name = RB_S("SPARE") };
+    streams[1] = (struct rb_report_stream){ .name = RB_S("SPARE") };
     for (uint32_t i = 0; i < 2; i++) {
         streams[i].leads = true;
         streams[i].leader = RB_S("fake <1>");
@@ -398,11 +398,11 @@ static void fill_streams(const struct fake_view *fake, struct rb_snapshot *snaps
         streams[0].behind = rb_slice_text(fake->behind == NULL ? "" : fake->behind);
         account->led_streams = 1;
     }
-    if (fake->replicas && snapshot->request.js_replicas) {
-        static struct rb_replica_snapshot followed[] = { { RB_S("fake <1>"), true, false, 0 },
-                                                         { RB_S("two"), true, false, 0 } };
-        static struct rb_replica_snapshot led[] = { { RB_S("fake <1>"), true, false, 0 },
-                                                    { RB_S("two"), false, true, 17 } };
+    if (fake->replicas && report->request.js_replicas) {
+        static struct rb_report_replica followed[] = { { RB_S("fake <1>"), true, false, 0 },
+                                                       { RB_S("two"), true, false, 0 } };
+        static struct rb_report_replica led[] = { { RB_S("fake <1>"), true, false, 0 },
+                                                  { RB_S("two"), false, true, 17 } };
         streams[0].replicas = followed;
         streams[1].replicas = led;
         streams[0].replica_count = streams[1].replica_count = 2;
@@ -411,7 +411,7 @@ static void fill_streams(const struct fake_view *fake, struct rb_snapshot *snaps
         streams[1].offline = true;
         streams[1].why = RB_S("a command is unknown");
     }
-    if (snapshot->request.js_documents) {
+    if (report->request.js_documents) {
         streams[0].config = RB_S("{\"name\":\"ORDERS\",\"subjects\":[\"o.\\u003e\"],\"x\":{}}");
         streams[0].state = RB_S("{\"messages\":3,\"bytes\":76}");
         streams[0].cluster = streams[1].cluster = RB_S("\"leader\":\"fake \\u003c1\\u003e\"");
@@ -419,9 +419,9 @@ static void fill_streams(const struct fake_view *fake, struct rb_snapshot *snaps
         streams[1].config = fake->stream_broken ? RB_S("") : RB_S("{\"name\":\"SPARE\"}");
         streams[1].state = fake->stream_broken ? RB_S("") : RB_S("{\"messages\":0}");
     }
-    if (snapshot->request.js_consumers) {
-        streams[0].consumers = rb_snapshot_take(snapshot, sizeof(*streams[0].consumers));
-        streams[0].consumers[0] = (struct rb_consumer_snapshot){
+    if (report->request.js_consumers) {
+        streams[0].consumers = rb_report_take(report, sizeof(*streams[0].consumers));
+        streams[0].consumers[0] = (struct rb_report_consumer){
             .name = RB_S("C"),
             .group = fake->replicas ? RB_S("C-R2F-x") : RB_S(""),
             .description = RB_S("a \"quoted\" one"),
@@ -441,42 +441,42 @@ static void fill_streams(const struct fake_view *fake, struct rb_snapshot *snaps
     account->listed_count = 2;
 }
 
-static void fill_jetstream(const struct fake_view *fake, struct rb_snapshot *snapshot)
+static void fill_jetstream(const struct fake_view *fake, struct rb_report *report)
 {
-    const char *only = snapshot->request.js_account;
+    const char *only = report->request.js_account;
     for (uint32_t id = 3; id >= 2; id--) { /* not in the order of their names */
         if (only[0] != '\0' && !rb_slice_equal(accounts[id].name, rb_slice_text(only))) {
             continue;
         }
-        struct rb_js_account_snapshot *account = rb_snapshot_js_account(snapshot);
-        *account = (struct rb_js_account_snapshot){ .name = accounts[id].name,
-                                                    .memory = 5,
-                                                    .storage = 71,
-                                                    .max_memory = -1,
-                                                    .max_storage = 1000,
-                                                    .api_total = id };
-        if (id == 2 && snapshot->request.js_streams) {
-            fill_streams(fake, snapshot, account);
+        struct rb_report_js_account *account = rb_report_add_js_account(report);
+        *account = (struct rb_report_js_account){ .name = accounts[id].name,
+                                                  .memory = 5,
+                                                  .storage = 71,
+                                                  .max_memory = -1,
+                                                  .max_storage = 1000,
+                                                  .api_total = id };
+        if (id == 2 && report->request.js_streams) {
+            fill_streams(fake, report, account);
         }
     }
 }
 
-static void fill_routes(struct fake_view *fake, struct rb_snapshot *snapshot)
+static void fill_routes(struct fake_view *fake, struct rb_report *report)
 {
-    *rb_snapshot_lane(snapshot) = (struct rb_lane_snapshot){ .peer_id = RB_S("NB2"),
-                                                             .peer_name = RB_S("two"),
-                                                             .lane = 1,
-                                                             .conn_count = 4,
-                                                             .pending_bytes = 512,
-                                                             .rtt_ns = 300000,
-                                                             .in_frames = 7,
-                                                             .in_bytes = 700,
-                                                             .out_frames = 8,
-                                                             .out_bytes = 800,
-                                                             .refused = 2 };
+    *rb_report_add_lane(report) = (struct rb_report_lane){ .peer_id = RB_S("NB2"),
+                                                           .peer_name = RB_S("two"),
+                                                           .lane = 1,
+                                                           .conn_count = 4,
+                                                           .pending_bytes = 512,
+                                                           .rtt_ns = 300000,
+                                                           .in_frames = 7,
+                                                           .in_bytes = 700,
+                                                           .out_frames = 8,
+                                                           .out_bytes = 800,
+                                                           .refused = 2 };
     for (uint32_t slot = 0; slot < 2; slot++) {
-        struct rb_route_snapshot *route = rb_snapshot_route(snapshot);
-        *route = (struct rb_route_snapshot){
+        struct rb_report_route *route = rb_report_add_route(report);
+        *route = (struct rb_report_route){
             .conn = { .cid = 3 + slot,
                       .peer = { .family = 4,
                                 .ip = { 10, 0, 0, 2 },
@@ -497,58 +497,58 @@ static void fill_routes(struct fake_view *fake, struct rb_snapshot *snapshot)
             .dialled = true,
             .configured = true,
         };
-        if (snapshot->request.route_subs && slot == 1) {
-            route->conn.subs = calloc(2, sizeof(*route->conn.subs)); /* the snapshot frees it */
-            route->conn.subs[0] = (struct rb_sub_snapshot){
+        if (report->request.route_subs && slot == 1) {
+            route->conn.subs = calloc(2, sizeof(*route->conn.subs)); /* the report frees it */
+            route->conn.subs[0] = (struct rb_report_sub){
                 .subject = RB_S("a.>"), .sid = RB_S("R A a.>"), .cid = 4, .account = 2
             };
-            route->conn.subs[1] = (struct rb_sub_snapshot){ .subject = RB_S("b"),
-                                                            .queue = RB_S("q"),
-                                                            .sid = RB_S("R A b q"),
-                                                            .cid = 4,
-                                                            .account = 2 };
+            route->conn.subs[1] = (struct rb_report_sub){ .subject = RB_S("b"),
+                                                          .queue = RB_S("q"),
+                                                          .sid = RB_S("R A b q"),
+                                                          .cid = 4,
+                                                          .account = 2 };
         }
     }
 }
 
-static enum rb_err collect(void *ctx, const struct rb_snapshot_request *request,
-                           const struct rb_snapshot **ret_snapshot)
+static enum rb_err collect(void *ctx, const struct rb_report_request *request,
+                           const struct rb_report **ret_snapshot)
 {
     struct fake_view *fake = ctx;
     fake->last_request = *request;
     if (fake->collect_err != RB_OK) {
         return fake->collect_err;
     }
-    rb_snapshot_init(&fake->snapshot, request);
+    rb_report_init(&fake->report, request);
     fake->have_snapshot = true;
     if (request->conns & RB_CONNS_OPEN) {
-        fill_open(fake, &fake->snapshot);
+        fill_open(fake, &fake->report);
     }
     if (request->conns & RB_CONNS_CLOSED) {
-        fill_closed(fake, &fake->snapshot);
+        fill_closed(fake, &fake->report);
     }
     if (request->accounts) {
-        fill_accounts(&fake->snapshot);
+        fill_accounts(&fake->report);
     }
     if (request->routes) {
-        fill_routes(fake, &fake->snapshot);
+        fill_routes(fake, &fake->report);
     }
     if (request->js) {
-        fill_jetstream(fake, &fake->snapshot);
+        fill_jetstream(fake, &fake->report);
     }
     if (request->subs) {
         for (size_t i = 0; i < 3; i++) {
             if (request->sub_account < 0 || request->sub_account == 2) {
-                add_sub(&fake->snapshot, subs_of_7[i]);
+                add_sub(&fake->report, subs_of_7[i]);
             }
         }
         for (size_t i = 0; i < 2; i++) {
             if (request->sub_account < 0 || request->sub_account == 3) {
-                add_sub(&fake->snapshot, subs_of_8[i]);
+                add_sub(&fake->report, subs_of_8[i]);
             }
         }
     }
-    *ret_snapshot = &fake->snapshot;
+    *ret_snapshot = &fake->report;
     return RB_OK;
 }
 

@@ -12,9 +12,9 @@ struct fake_view {
     struct rb_monitor_shard shards[2];
     struct rb_histogram turn[2], delivery[2], pending[2];
     struct rb_top_subject top[2][4];
-    struct rb_snapshot snapshot;
+    struct rb_report report;
     bool have_snapshot;
-    struct rb_snapshot_request last_request;
+    struct rb_report_request last_request;
     uint64_t now_wall_ns; /* 0: a fixed moment */
     uint64_t extra_msgs;  /* added to the counters: traffic */
     enum rb_err open_err, collect_err;

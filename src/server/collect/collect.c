@@ -1,4 +1,4 @@
-/* collect.c - copies the state of one shard into a snapshot (report.h), in slices. */
+/* collect.c - copies the state of one shard into a report (report.h), in slices. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,20 +14,20 @@
 
 /* Connections */
 
-static void copy_certs(struct rb_snapshot *snapshot, const struct rb_conn *conn,
-                       struct rb_conn_snapshot *out)
+static void copy_certs(struct rb_report *report, const struct rb_conn *conn,
+                       struct rb_report_conn *out)
 {
     const struct rb_tls_peer *peer = rb_codec_peer(conn->link);
     if (peer == NULL || peer->cert_count == 0) {
         return;
     }
-    out->certs = rb_snapshot_take(snapshot, peer->cert_count * sizeof(*out->certs));
+    out->certs = rb_report_take(report, peer->cert_count * sizeof(*out->certs));
     if (out->certs == NULL) {
         return;
     }
     out->cert_count = peer->cert_count;
     for (uint32_t i = 0; i < peer->cert_count; i++) {
-        out->certs[i].subject = rb_snapshot_text(snapshot, peer->certs[i].subject);
+        out->certs[i].subject = rb_report_text(report, peer->certs[i].subject);
         memcpy(out->certs[i].spki_sha256, peer->certs[i].spki_sha256,
                sizeof(out->certs[i].spki_sha256));
         memcpy(out->certs[i].cert_sha256, peer->certs[i].cert_sha256,
@@ -35,27 +35,25 @@ static void copy_certs(struct rb_snapshot *snapshot, const struct rb_conn *conn,
     }
 }
 
-static void copy_sub(struct rb_snapshot *snapshot, const struct rb_sub *sub,
-                     struct rb_sub_snapshot *out)
+static void copy_sub(struct rb_report *report, const struct rb_sub *sub, struct rb_report_sub *out)
 {
-    *out = (struct rb_sub_snapshot){
-        .subject = rb_snapshot_text(snapshot, rb_sublist_subject(&sub->ref)),
-        .queue = rb_snapshot_text(snapshot, rb_sublist_queue(&sub->ref)),
-        .sid = rb_snapshot_text(snapshot, rb_slice_of(sub->sid, sub->sid_len)),
-        .cid = sub->conn->cid,
-        .msgs = sub->delivered,
-        .max = sub->max,
-        .account = sub->conn->account->id
-    };
+    *out =
+        (struct rb_report_sub){ .subject = rb_report_text(report, rb_sublist_subject(&sub->ref)),
+                                .queue = rb_report_text(report, rb_sublist_queue(&sub->ref)),
+                                .sid = rb_report_text(report, rb_slice_of(sub->sid, sub->sid_len)),
+                                .cid = sub->conn->cid,
+                                .msgs = sub->delivered,
+                                .max = sub->max,
+                                .account = sub->conn->account->id };
 }
 
-void rb_conn_describe(const struct rb_conn *conn, struct rb_conn_snapshot *out)
+void rb_conn_describe(const struct rb_conn *conn, struct rb_report_conn *out)
 {
     const struct rb_core *core = conn->core;
     const struct rb_conn_about *about = conn->about;
     uint64_t wall_ns = core->env->wall_ns(core->env->ctx);
     uint64_t idle_ns = core->now_ns - conn->last_in_ns;
-    *out = (struct rb_conn_snapshot){
+    *out = (struct rb_report_conn){
         .cid = conn->cid,
         .type = conn->type,
         .peer = conn->peer,
@@ -87,71 +85,71 @@ void rb_conn_describe(const struct rb_conn *conn, struct rb_conn_snapshot *out)
     }
 }
 
-static void keep_texts(struct rb_snapshot *snapshot, struct rb_conn_snapshot *out)
+static void keep_texts(struct rb_report *report, struct rb_report_conn *out)
 {
     struct rb_slice *texts[] = { &out->name,         &out->lang, &out->version,
                                  &out->account_name, &out->user, &out->proxy_key };
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
-        *texts[i] = rb_snapshot_text(snapshot, *texts[i]);
+        *texts[i] = rb_report_text(report, *texts[i]);
     }
 }
 
-static bool wanted(const struct rb_snapshot_request *request, uint64_t cid, uint32_t account)
+static bool wanted(const struct rb_report_request *request, uint64_t cid, uint32_t account)
 {
     return (request->cid == 0 || request->cid == cid) &&
            (request->conn_account < 0 || request->conn_account == (int64_t)account);
 }
 
-static void copy_open(struct rb_snapshot *snapshot, const struct rb_conn *conn)
+static void copy_open(struct rb_report *report, const struct rb_conn *conn)
 {
-    struct rb_conn_snapshot *out = rb_snapshot_conn(snapshot);
+    struct rb_report_conn *out = rb_report_add_conn(report);
     if (out != NULL) {
         rb_conn_describe(conn, out);
-        keep_texts(snapshot, out);
-        if (snapshot->request.conn_certs) {
-            copy_certs(snapshot, conn, out);
+        keep_texts(report, out);
+        if (report->request.conn_certs) {
+            copy_certs(report, conn, out);
         }
     }
 }
 
 /* Returns the number of copied subscriptions. */
-static uint32_t copy_closed(struct rb_snapshot *snapshot, const struct rb_closed_conn *entry)
+static uint32_t copy_closed(struct rb_report *report, const struct rb_closed_conn *entry)
 {
-    struct rb_conn_snapshot *out = rb_snapshot_conn(snapshot);
+    struct rb_report_conn *out = rb_report_add_conn(report);
     if (out == NULL) {
         return 0;
     }
     *out = entry->conn;
-    keep_texts(snapshot, out);
+    keep_texts(report, out);
     out->subs = NULL;
-    if (!snapshot->request.conn_subs || entry->conn.sub_count == 0) {
+    if (!report->request.conn_subs || entry->conn.sub_count == 0) {
         return 0;
     }
-    out->subs = rb_snapshot_take(snapshot, out->sub_count * sizeof(*out->subs));
+    out->subs = rb_report_take(report, out->sub_count * sizeof(*out->subs));
     if (out->subs == NULL) {
         out->sub_count = 0;
         return 0;
     }
     for (uint32_t k = 0; k < out->sub_count; k++) {
         out->subs[k] = entry->conn.subs[k];
-        out->subs[k].subject = rb_snapshot_text(snapshot, entry->conn.subs[k].subject);
-        out->subs[k].queue = rb_snapshot_text(snapshot, entry->conn.subs[k].queue);
-        out->subs[k].sid = rb_snapshot_text(snapshot, entry->conn.subs[k].sid);
+        out->subs[k].subject = rb_report_text(report, entry->conn.subs[k].subject);
+        out->subs[k].queue = rb_report_text(report, entry->conn.subs[k].queue);
+        out->subs[k].sid = rb_report_text(report, entry->conn.subs[k].sid);
     }
     return out->sub_count;
 }
 
 /* Accounts and subscriptions */
 
-static void copy_account(struct rb_snapshot *snapshot, const struct rb_account *account)
+static void copy_account(struct rb_report *report, const struct rb_account *account)
 {
-    struct rb_account_snapshot *out = rb_snapshot_account(snapshot);
+    struct rb_report_account *out = rb_report_add_account(report);
     if (out == NULL) {
         return;
     }
-    *out = (struct rb_account_snapshot){
+    *out = (struct rb_report_account){
         .id = account->id,
-        .name = rb_snapshot_text(snapshot, account->name),
+        .name = rb_report_text(report, account->name),
         .conns = rb_counter_get(&account->conn_count),
         .total_conns = rb_counter_get(&account->conns_total),
         .subs = rb_counter_get(&account->sub_count),
@@ -202,28 +200,28 @@ static void begin_stage(struct rb_core *core, struct rb_collect *collect, enum s
     }
 }
 
-static bool begin_subs(struct rb_snapshot *snapshot, struct rb_collect *collect,
+static bool begin_subs(struct rb_report *report, struct rb_collect *collect,
                        const struct rb_conn *conn)
 {
-    struct rb_conn_snapshot *out = &snapshot->conns[snapshot->conn_count - 1];
+    struct rb_report_conn *out = &report->conns[report->conn_count - 1];
     out->sub_count = 0;
-    out->subs = rb_snapshot_take(snapshot, conn->subs.count * sizeof(*out->subs));
+    out->subs = rb_report_take(report, conn->subs.count * sizeof(*out->subs));
     if (out->subs == NULL || !rb_visit_subs(&collect->visit, conn)) {
-        snapshot->incomplete = true;
+        report->incomplete = true;
         return false;
     }
-    collect->conn_at = snapshot->conn_count - 1;
+    collect->conn_at = report->conn_count - 1;
     return true;
 }
 
-static uint32_t step_open(struct rb_core *core, struct rb_snapshot *snapshot,
+static uint32_t step_open(struct rb_core *core, struct rb_report *report,
                           struct rb_collect *collect)
 {
     if (collect->in_conn) {
-        struct rb_conn_snapshot *out = &snapshot->conns[collect->conn_at];
+        struct rb_report_conn *out = &report->conns[collect->conn_at];
         const struct rb_sub *sub = rb_visit_sub(&collect->visit);
         if (sub != NULL) {
-            copy_sub(snapshot, sub, &out->subs[out->sub_count++]);
+            copy_sub(report, sub, &out->subs[out->sub_count++]);
         }
         collect->in_conn = sub != NULL;
         return 1;
@@ -232,38 +230,38 @@ static uint32_t step_open(struct rb_core *core, struct rb_snapshot *snapshot,
     if (conn == NULL) {
         begin_stage(core, collect, CLOSED);
     } else if (conn->state < RB_CONN_ENDING && conn->end_reason == RB_CLOSE_NONE &&
-               wanted(&snapshot->request, conn->cid, conn->account->id)) {
-        copy_open(snapshot, conn);
-        if (snapshot->request.conn_subs && conn->subs.count > 0 && !snapshot->incomplete) {
-            collect->in_conn = begin_subs(snapshot, collect, conn);
+               wanted(&report->request, conn->cid, conn->account->id)) {
+        copy_open(report, conn);
+        if (report->request.conn_subs && conn->subs.count > 0 && !report->incomplete) {
+            collect->in_conn = begin_subs(report, collect, conn);
         }
         return 2;
     }
     return 1;
 }
 
-static uint32_t step_closed(struct rb_core *core, struct rb_snapshot *snapshot,
+static uint32_t step_closed(struct rb_core *core, struct rb_report *report,
                             struct rb_collect *collect, const struct rb_closed *closed)
 {
     uint64_t first = closed->total - closed->count + 1;
     if (collect->closed_at < first) {
         collect->closed_at = first;
     }
-    if ((snapshot->request.conns & RB_CONNS_CLOSED) == 0 || collect->closed_at > closed->total) {
+    if ((report->request.conns & RB_CONNS_CLOSED) == 0 || collect->closed_at > closed->total) {
         begin_stage(core, collect, ACCOUNTS);
         return 1;
     }
     const struct rb_closed_conn *entry =
         rb_closed_at(closed, (uint32_t)(collect->closed_at++ - first));
-    return wanted(&snapshot->request, entry->conn.cid, entry->conn.account)
-               ? 2 + copy_closed(snapshot, entry)
+    return wanted(&report->request, entry->conn.cid, entry->conn.account)
+               ? 2 + copy_closed(report, entry)
                : 1;
 }
 
-static uint32_t step_accounts(struct rb_core *core, struct rb_snapshot *snapshot,
+static uint32_t step_accounts(struct rb_core *core, struct rb_report *report,
                               struct rb_collect *collect)
 {
-    if (!snapshot->request.accounts || collect->account_at >= core->account_cap) {
+    if (!report->request.accounts || collect->account_at >= core->account_cap) {
         begin_stage(core, collect, JETSTREAM);
         return 1;
     }
@@ -271,19 +269,19 @@ static uint32_t step_accounts(struct rb_core *core, struct rb_snapshot *snapshot
     if (account == NULL || account->policy == NULL) {
         return 1;
     }
-    copy_account(snapshot, account);
+    copy_account(report, account);
     return ACCOUNT_STEPS;
 }
 
-static uint32_t step_subs(struct rb_core *core, struct rb_snapshot *snapshot,
+static uint32_t step_subs(struct rb_core *core, struct rb_report *report,
                           struct rb_collect *collect)
 {
-    const struct rb_snapshot_request *request = &snapshot->request;
+    const struct rb_report_request *request = &report->request;
     const struct rb_sub *sub = collect->in_conn ? rb_visit_sub(&collect->visit) : NULL;
     if (sub != NULL) {
-        struct rb_sub_snapshot *out = rb_snapshot_sub(snapshot);
+        struct rb_report_sub *out = rb_report_add_sub(report);
         if (out != NULL) {
-            copy_sub(snapshot, sub, out);
+            copy_sub(report, sub, out);
         }
         return 1;
     }
@@ -292,55 +290,53 @@ static uint32_t step_subs(struct rb_core *core, struct rb_snapshot *snapshot,
         begin_stage(core, collect, DONE);
     } else if (request->sub_account < 0 || request->sub_account == (int64_t)conn->account->id) {
         collect->in_conn = rb_visit_subs(&collect->visit, conn);
-        snapshot->incomplete |= !collect->in_conn;
+        report->incomplete |= !collect->in_conn;
     }
     return 1;
 }
 
 /* Copies the addresses for clients, which are the same on every shard. */
-static void copy_urls(struct rb_snapshot *snapshot, const struct rb_info *info,
-                      struct rb_url_snapshot *out)
+static void copy_urls(struct rb_report *report, const struct rb_info *info,
+                      struct rb_report_url *out)
 {
     if (out->count > 0 || info->connect_url_count == 0) {
         return;
     }
-    out->list = rb_snapshot_take(snapshot, info->connect_url_count * sizeof(*out->list));
+    out->list = rb_report_take(report, info->connect_url_count * sizeof(*out->list));
     for (uint32_t i = 0; out->list != NULL && i < info->connect_url_count; i++) {
-        out->list[out->count++] = rb_snapshot_text(snapshot, info->connect_urls[i]);
+        out->list[out->count++] = rb_report_text(report, info->connect_urls[i]);
     }
 }
 
 /* Collects until `steps` are used up or all is done. */
-static void go_on(void *shard, struct rb_snapshot *snapshot, struct rb_collect *collect,
-                  uint32_t steps)
+static void go_on(void *shard, struct rb_report *report, struct rb_collect *collect, uint32_t steps)
 {
     struct rb_core *core = rb_shard_core(shard);
-    while (steps > 0 && collect->stage != DONE && !snapshot->incomplete) {
+    while (steps > 0 && collect->stage != DONE && !report->incomplete) {
         uint32_t taken = 0;
         switch (collect->stage) {
         case OPEN:
-            taken = step_open(core, snapshot, collect);
+            taken = step_open(core, report, collect);
             break;
         case CLOSED:
-            taken = step_closed(core, snapshot, collect, rb_shard_closed(shard));
+            taken = step_closed(core, report, collect, rb_shard_closed(shard));
             break;
         case ACCOUNTS:
-            taken = step_accounts(core, snapshot, collect);
+            taken = step_accounts(core, report, collect);
             break;
         case JETSTREAM:
-            if (!snapshot->request.js ||
-                !rb_shard_snapshot_js(shard, snapshot, &collect->js, &steps)) {
+            if (!report->request.js || !rb_shard_report_js(shard, report, &collect->js, &steps)) {
                 begin_stage(core, collect, ROUTES);
             }
             break;
         case ROUTES:
-            if (!snapshot->request.routes ||
-                !rb_shard_snapshot_routes(shard, snapshot, &collect->routes, &steps)) {
+            if (!report->request.routes ||
+                !rb_shard_report_routes(shard, report, &collect->routes, &steps)) {
                 begin_stage(core, collect, SUBS);
             }
             break;
         case SUBS:
-            taken = step_subs(core, snapshot, collect);
+            taken = step_subs(core, report, collect);
             break;
         case DONE:
             break;
@@ -350,32 +346,32 @@ static void go_on(void *shard, struct rb_snapshot *snapshot, struct rb_collect *
     }
 }
 
-bool rb_shard_snapshot(void *shard, void *arg, uint32_t steps)
+bool rb_shard_report(void *shard, void *arg, uint32_t steps)
 {
-    struct rb_snapshot *snapshot = arg;
+    struct rb_report *report = arg;
     struct rb_core *core = rb_shard_core(shard);
-    struct rb_collect *collect = snapshot->collect;
+    struct rb_collect *collect = report->collect;
     if (collect == NULL) {
-        collect = snapshot->collect = calloc(1, sizeof(*collect));
-        snapshot->incomplete |= collect == NULL || snapshot->arena == NULL;
+        collect = report->collect = calloc(1, sizeof(*collect));
+        report->incomplete |= collect == NULL || report->arena == NULL;
         if (collect == NULL) {
             return false;
         }
-        if (snapshot->request.urls) {
-            copy_urls(snapshot, &core->options.info, &snapshot->urls);
-            copy_urls(snapshot, &core->options.ws_info, &snapshot->ws_urls);
+        if (report->request.urls) {
+            copy_urls(report, &core->options.info, &report->urls);
+            copy_urls(report, &core->options.ws_info, &report->ws_urls);
         }
-        begin_stage(core, collect, (snapshot->request.conns & RB_CONNS_OPEN) != 0 ? OPEN : CLOSED);
+        begin_stage(core, collect, (report->request.conns & RB_CONNS_OPEN) != 0 ? OPEN : CLOSED);
     }
-    snapshot->incomplete |= steps == 0;
-    go_on(shard, snapshot, collect, steps);
-    if (collect->stage != DONE && !snapshot->incomplete) {
+    report->incomplete |= steps == 0;
+    go_on(shard, report, collect, steps);
+    if (collect->stage != DONE && !report->incomplete) {
         return true;
     }
     rb_visit_end(core, &collect->visit);
     free(collect->js);
-    rb_shard_snapshot_routes_end(collect->routes);
+    rb_shard_report_routes_end(collect->routes);
     free(collect);
-    snapshot->collect = NULL;
+    report->collect = NULL;
     return false;
 }

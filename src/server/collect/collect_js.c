@@ -10,15 +10,15 @@
 #include "server/shard/shard.h"
 #include "server/collect/report.h"
 
-/* Copies the output of the API's writers into the snapshot's arena; empty, and incomplete, when
+/* Copies the output of the API's writers into the report's arena; empty, and incomplete, when
  * memory was refused. */
-static struct rb_slice keep(struct rb_snapshot *snapshot, struct rb_out *out)
+static struct rb_slice keep(struct rb_report *report, struct rb_out *out)
 {
     struct rb_slice kept = { 0 };
     if (out->failed) {
-        snapshot->incomplete = true;
+        report->incomplete = true;
     } else {
-        kept = rb_snapshot_text(snapshot, rb_out_slice(out));
+        kept = rb_report_text(report, rb_out_slice(out));
     }
     rb_out_deinit(out);
     return kept;
@@ -29,15 +29,15 @@ static int64_t ago(const struct rb_js *js, const struct rb_js_consumer_place *pl
     return place->last_ns == 0 ? -1 : (int64_t)js->wall_ns - place->last_ns;
 }
 
-static void copy_consumer(struct rb_snapshot *snapshot, struct rb_js *js,
-                          struct rb_js_consumer *consumer, struct rb_consumer_snapshot *to)
+static void copy_consumer(struct rb_report *report, struct rb_js *js,
+                          struct rb_js_consumer *consumer, struct rb_report_consumer *to)
 {
     struct rb_js_consumer_info info;
     char why[256];
     rb_js_consumer_info(consumer, &info);
-    *to = (struct rb_consumer_snapshot){
-        .name = rb_snapshot_text(snapshot, consumer->name),
-        .description = rb_snapshot_text(snapshot, consumer->config->description),
+    *to = (struct rb_report_consumer){
+        .name = rb_report_text(report, consumer->name),
+        .description = rb_report_text(report, consumer->config->description),
         .created_ns = consumer->created_ns,
         .direct = consumer->config->direct,
         .delivered_consumer_seq = consumer->delivered.consumer_seq,
@@ -50,50 +50,50 @@ static void copy_consumer(struct rb_snapshot *snapshot, struct rb_js *js,
         .pending = info.pending,
         .delivered_ago_ns = ago(js, &consumer->delivered),
         .acked_ago_ns = ago(js, &consumer->ack_floor),
-        .why = rb_snapshot_text(snapshot, rb_js_consumer_why(consumer, why, sizeof(why))),
+        .why = rb_report_text(report, rb_js_consumer_why(consumer, why, sizeof(why))),
     };
-    if (snapshot->request.js_documents) {
+    if (report->request.js_documents) {
         struct rb_out out;
         rb_out_init(&out, js->budget);
         rb_js_write_consumer_info(&out, consumer, false);
         rb_js_write_consumer_why(&out, consumer);
-        to->info = keep(snapshot, &out);
+        to->info = keep(report, &out);
     }
-    if ((snapshot->request.js_documents || snapshot->request.js_raft) && js->meta != NULL) {
+    if ((report->request.js_documents || report->request.js_raft) && js->meta != NULL) {
         char group[32];
         rb_js_group_name(consumer->stream, consumer->name, group);
-        to->group = rb_snapshot_text(snapshot, rb_slice_text(group));
+        to->group = rb_report_text(report, rb_slice_text(group));
     }
 }
 
-static void copy_origins(struct rb_snapshot *snapshot, const struct rb_js_stream *stream,
-                         struct rb_stream_snapshot *to)
+static void copy_origins(struct rb_report *report, const struct rb_js_stream *stream,
+                         struct rb_report_stream *to)
 {
     uint32_t count = stream->config->mirror != NULL ? 1 : stream->config->sources.count;
     to->mirrors = stream->config->mirror != NULL;
-    to->from = count == 0 ? NULL : rb_snapshot_take(snapshot, count * sizeof(*to->from));
+    to->from = count == 0 ? NULL : rb_report_take(report, count * sizeof(*to->from));
     for (uint32_t i = 0; to->from != NULL && i < count; i++) {
-        struct rb_origin_snapshot *from = &to->from[to->from_count++];
-        *from = (struct rb_origin_snapshot){ 0 };
+        struct rb_report_origin *from = &to->from[to->from_count++];
+        *from = (struct rb_report_origin){ 0 };
         const struct rb_js_source_config *config =
             rb_js_source_watch(stream, i, &from->lag, &from->active_ns);
-        from->name = rb_snapshot_text(snapshot, config->name);
+        from->name = rb_report_text(report, config->name);
         if (config->external != NULL) {
-            from->api = rb_snapshot_text(snapshot, config->external->api);
-            from->deliver = rb_snapshot_text(snapshot, config->external->deliver);
+            from->api = rb_report_text(report, config->external->api);
+            from->deliver = rb_report_text(report, config->external->deliver);
         }
     }
 }
 
-static void copy_servers(struct rb_snapshot *snapshot, const struct rb_js_stream *stream,
-                         struct rb_stream_snapshot *to)
+static void copy_servers(struct rb_report *report, const struct rb_js_stream *stream,
+                         struct rb_report_stream *to)
 {
     struct rb_js_member_state states[2 * RB_JS_MEMBERS_MAX];
     uint32_t count = rb_js_member_states(stream, states, 2 * RB_JS_MEMBERS_MAX);
-    to->replicas = count == 0 ? NULL : rb_snapshot_take(snapshot, count * sizeof(*to->replicas));
+    to->replicas = count == 0 ? NULL : rb_report_take(report, count * sizeof(*to->replicas));
     for (uint32_t i = 0; to->replicas != NULL && i < count; i++) {
-        to->replicas[to->replica_count++] = (struct rb_replica_snapshot){
-            .server = rb_snapshot_text(snapshot, states[i].server),
+        to->replicas[to->replica_count++] = (struct rb_report_replica){
+            .server = rb_report_text(report, states[i].server),
             .current = states[i].current,
             .offline = states[i].offline,
             .lag = states[i].lag,
@@ -101,51 +101,51 @@ static void copy_servers(struct rb_snapshot *snapshot, const struct rb_js_stream
     }
 }
 
-static struct rb_slice copy_raft(struct rb_snapshot *snapshot, const struct rb_js_stream *stream)
+static struct rb_slice copy_raft(struct rb_report *report, const struct rb_js_stream *stream)
 {
     struct rb_out out;
     rb_out_init(&out, stream->account->js->budget);
-    if (snapshot->request.js_raft) {
+    if (report->request.js_raft) {
         rb_js_write_raft_group(&out, stream);
     }
-    return keep(snapshot, &out);
+    return keep(report, &out);
 }
 
-static void copy_replica(struct rb_snapshot *snapshot, const struct rb_js_stream *stream,
-                         struct rb_stream_snapshot *to)
+static void copy_replica(struct rb_report *report, const struct rb_js_stream *stream,
+                         struct rb_report_stream *to)
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_replica_view view;
     if (js->meta == NULL) {
-        to->leader = rb_snapshot_text(snapshot, js->settings->server_name);
+        to->leader = rb_report_text(report, js->settings->server_name);
         to->leads = true;
         return;
     }
     rb_js_replica_view(stream, &view);
     to->leads = view.leads;
-    to->raft = copy_raft(snapshot, stream);
-    to->leader = rb_snapshot_text(snapshot, rb_slice_text(view.leader));
-    to->group = rb_snapshot_text(snapshot, rb_slice_text(view.group));
+    to->raft = copy_raft(report, stream);
+    to->leader = rb_report_text(report, rb_slice_text(view.leader));
+    to->group = rb_report_text(report, rb_slice_text(view.group));
     if (view.behind != NULL) {
         to->behind = rb_slice_text(view.behind);
     }
-    if (snapshot->request.js_replicas) {
-        copy_servers(snapshot, stream, to);
+    if (report->request.js_replicas) {
+        copy_servers(report, stream, to);
     }
 }
 
-static void copy_stream(struct rb_snapshot *snapshot, struct rb_js_stream *stream,
-                        struct rb_stream_snapshot *to)
+static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
+                        struct rb_report_stream *to)
 {
     struct rb_js *js = stream->account->js;
     const char *why = stream->phase == RB_JS_STREAM_OFFLINE ? stream->why
                       : rb_js_group_stopped(&stream->group) ? "its log has stopped"
                                                             : "";
-    *to = (struct rb_stream_snapshot){
-        .name = rb_snapshot_text(snapshot, stream->name),
+    *to = (struct rb_report_stream){
+        .name = rb_report_text(report, stream->name),
         .created_ns = stream->created_ns,
         .offline = stream->phase == RB_JS_STREAM_OFFLINE,
-        .why = rb_snapshot_text(snapshot, rb_slice_text(why)),
+        .why = rb_report_text(report, rb_slice_text(why)),
         .consumer_count = stream->consumer_count,
         .max_messages = stream->config->max_msgs,
         .max_bytes = stream->config->max_bytes,
@@ -153,7 +153,7 @@ static void copy_stream(struct rb_snapshot *snapshot, struct rb_js_stream *strea
     if (stream->phase != RB_JS_STREAM_SERVING) {
         return;
     }
-    copy_replica(snapshot, stream, to);
+    copy_replica(report, stream, to);
     struct rb_msgstore_state state;
     rb_msgstore_state(stream->store, &state);
     to->messages = state.messages;
@@ -161,34 +161,34 @@ static void copy_stream(struct rb_snapshot *snapshot, struct rb_js_stream *strea
     to->first_seq = state.last_seq == 0 ? 0 : state.first_seq; /* no message was ever stored */
     to->last_seq = state.last_seq;
     to->subject_count = state.subjects;
-    copy_origins(snapshot, stream, to);
-    if (snapshot->request.js_documents) {
+    copy_origins(report, stream, to);
+    if (report->request.js_documents) {
         struct rb_out out;
         rb_out_init(&out, js->budget);
         rb_doc_write(&out, &rb_js_stream_config_type, stream->config);
-        to->config = keep(snapshot, &out);
+        to->config = keep(report, &out);
         rb_out_init(&out, js->budget);
         rb_out_put(&out, RB_S("{"));
         rb_js_write_stream_state(&out, stream);
         rb_out_put(&out, RB_S("}"));
-        to->state = keep(snapshot, &out);
+        to->state = keep(report, &out);
         rb_out_init(&out, js->budget);
         rb_js_write_stream_cluster(&out, stream);
-        to->cluster = keep(snapshot, &out);
+        to->cluster = keep(report, &out);
         rb_out_init(&out, js->budget);
         rb_js_write_origins(&out, stream);
-        to->origins = keep(snapshot, &out);
+        to->origins = keep(report, &out);
     }
 }
 
-static void copy_account(struct rb_snapshot *snapshot, struct rb_js_account *account)
+static void copy_account(struct rb_report *report, struct rb_js_account *account)
 {
-    struct rb_js_account_snapshot *to = rb_snapshot_js_account(snapshot);
+    struct rb_report_js_account *to = rb_report_add_js_account(report);
     if (to == NULL) {
         return;
     }
-    *to = (struct rb_js_account_snapshot){
-        .name = rb_snapshot_text(snapshot, account->account->name),
+    *to = (struct rb_report_js_account){
+        .name = rb_report_text(report, account->account->name),
         .memory = account->memory,
         .storage = account->storage,
         .max_memory = account->limits.max_memory,
@@ -200,16 +200,16 @@ static void copy_account(struct rb_snapshot *snapshot, struct rb_js_account *acc
     };
 }
 
-static void note_failure(struct rb_snapshot *snapshot, const struct rb_js *js)
+static void note_failure(struct rb_report *report, const struct rb_js *js)
 {
     struct rb_wal_stats stats;
     rb_wal_stats(js->log, &stats);
     if (stats.stopped) {
-        snapshot->js_failure = RB_S("the log has stopped after a failed write");
+        report->js_failure = RB_S("the log has stopped after a failed write");
     } else if (stats.failure != RB_OK) {
-        snapshot->js_failure = RB_S("writes to the disk fail");
-    } else if (snapshot->js_failure.len == 0 && stats.full) {
-        snapshot->js_failure = RB_S("no space left on the disk");
+        report->js_failure = RB_S("writes to the disk fail");
+    } else if (report->js_failure.len == 0 && stats.full) {
+        report->js_failure = RB_S("no space left on the disk");
     }
 }
 
@@ -221,7 +221,7 @@ struct rb_js_collect {
     struct rb_js *js;     /* NULL: begin with the next home */
     struct rb_list *next; /* of js->accounts */
     struct rb_js_account *account;
-    uint32_t account_at, stream_at, stream_end; /* in snapshot->js_accounts, and its streams */
+    uint32_t account_at, stream_at, stream_end; /* in report->js_accounts, and its streams */
     uint32_t consumer_at, consumer_end;         /* of the last copied stream */
 };
 
@@ -252,8 +252,7 @@ static const struct rb_js_assignment *next_missing(const struct rb_js_account *a
 }
 
 /* Returns the number of the account's streams, and counts those that this server leads. */
-static uint32_t count_streams(const struct rb_js_account *account,
-                              struct rb_js_account_snapshot *to)
+static uint32_t count_streams(const struct rb_js_account *account, struct rb_report_js_account *to)
 {
     uint32_t count = 0;
     for (const struct rb_list *link = account->streams.next; link != &account->streams;
@@ -273,35 +272,35 @@ static uint32_t count_streams(const struct rb_js_account *account,
     return count;
 }
 
-static void list_streams(struct rb_snapshot *snapshot, struct rb_js_collect *collect)
+static void list_streams(struct rb_report *report, struct rb_js_collect *collect)
 {
     struct rb_js_account *account = collect->account;
-    struct rb_js_account_snapshot *to = &snapshot->js_accounts[collect->account_at];
+    struct rb_report_js_account *to = &report->js_accounts[collect->account_at];
     uint32_t count = count_streams(account, to);
     collect->stream_at = collect->stream_end = 0;
-    to->streams = !snapshot->request.js_streams || count == 0
+    to->streams = !report->request.js_streams || count == 0
                       ? NULL
-                      : rb_snapshot_take(snapshot, count * sizeof(*to->streams));
+                      : rb_report_take(report, count * sizeof(*to->streams));
     for (struct rb_list *link = account->streams.next;
          to->streams != NULL && link != &account->streams; link = link->next) {
         to->streams[collect->stream_end++].name =
-            rb_snapshot_text(snapshot, RB_CONTAINER(link, struct rb_js_stream, link)->name);
+            rb_report_text(report, RB_CONTAINER(link, struct rb_js_stream, link)->name);
     }
     for (const struct rb_js_assignment *assignment =
              next_missing(account, account->assignments.next);
          to->streams != NULL && assignment != NULL;
          assignment = next_missing(account, assignment->link.next)) {
         to->streams[collect->stream_end++].name =
-            rb_snapshot_text(snapshot, assignment->doc->config.name);
+            rb_report_text(report, assignment->doc->config.name);
     }
 }
 
-static void list_consumers(struct rb_snapshot *snapshot, struct rb_js_collect *collect,
-                           struct rb_js_stream *stream, struct rb_stream_snapshot *to)
+static void list_consumers(struct rb_report *report, struct rb_js_collect *collect,
+                           struct rb_js_stream *stream, struct rb_report_stream *to)
 {
     uint32_t count = 0;
     collect->consumer_at = collect->consumer_end = 0;
-    if (!snapshot->request.js_consumers || stream->phase != RB_JS_STREAM_SERVING) {
+    if (!report->request.js_consumers || stream->phase != RB_JS_STREAM_SERVING) {
         return;
     }
     rb_js_consumers_sort(stream);
@@ -309,70 +308,70 @@ static void list_consumers(struct rb_snapshot *snapshot, struct rb_js_collect *c
          link = link->next) {
         count++;
     }
-    to->consumers = count == 0 ? NULL : rb_snapshot_take(snapshot, count * sizeof(*to->consumers));
+    to->consumers = count == 0 ? NULL : rb_report_take(report, count * sizeof(*to->consumers));
     for (struct rb_list *link = stream->consumers.next;
          to->consumers != NULL && link != &stream->consumers; link = link->next) {
         to->consumers[collect->consumer_end++].name =
-            rb_snapshot_text(snapshot, RB_CONTAINER(link, struct rb_js_consumer, of_stream)->name);
+            rb_report_text(report, RB_CONTAINER(link, struct rb_js_consumer, of_stream)->name);
     }
 }
 
 /* Names and copies share the array: copies replace names that were already looked up. */
-static void step_consumer(struct rb_snapshot *snapshot, struct rb_js_collect *collect)
+static void step_consumer(struct rb_report *report, struct rb_js_collect *collect)
 {
-    struct rb_js_account_snapshot *account = &snapshot->js_accounts[collect->account_at];
-    struct rb_stream_snapshot *to = &account->streams[account->listed_count - 1];
+    struct rb_report_js_account *account = &report->js_accounts[collect->account_at];
+    struct rb_report_stream *to = &account->streams[account->listed_count - 1];
     struct rb_js_stream *stream = rb_js_stream_find(collect->account, to->name);
     struct rb_slice name = to->consumers[collect->consumer_at++].name;
     struct rb_js_consumer *consumer = stream == NULL ? NULL : rb_js_consumer_find(stream, name);
     if (consumer != NULL) {
-        copy_consumer(snapshot, collect->js, consumer, &to->consumers[to->listed_count++]);
+        copy_consumer(report, collect->js, consumer, &to->consumers[to->listed_count++]);
     }
 }
 
-static void step_stream(struct rb_snapshot *snapshot, struct rb_js_collect *collect)
+static void step_stream(struct rb_report *report, struct rb_js_collect *collect)
 {
-    struct rb_js_account_snapshot *to = &snapshot->js_accounts[collect->account_at];
+    struct rb_report_js_account *to = &report->js_accounts[collect->account_at];
     struct rb_slice name = to->streams[collect->stream_at++].name;
     struct rb_js_stream *stream = rb_js_stream_find(collect->account, name);
     const struct rb_js_assignment *assignment =
         stream != NULL ? NULL : rb_js_assignment_find(collect->account, name);
     if (stream != NULL) {
-        copy_stream(snapshot, stream, &to->streams[to->listed_count]);
-        list_consumers(snapshot, collect, stream, &to->streams[to->listed_count++]);
+        copy_stream(report, stream, &to->streams[to->listed_count]);
+        list_consumers(report, collect, stream, &to->streams[to->listed_count++]);
     } else if (assignment != NULL && is_missing(collect->js, assignment)) {
         to->streams[to->listed_count++] =
-            (struct rb_stream_snapshot){ .name = name, .behind = RB_S("stream not found") };
+            (struct rb_report_stream){ .name = name, .behind = RB_S("stream not found") };
     }
 }
 
-static void step_account(struct rb_snapshot *snapshot, struct rb_js_collect *collect)
+static void step_account(struct rb_report *report, struct rb_js_collect *collect)
 {
-    struct rb_slice only = rb_slice_text(snapshot->request.js_account);
+    struct rb_slice only = rb_slice_text(report->request.js_account);
     struct rb_js_account *account = RB_CONTAINER(collect->next, struct rb_js_account, link);
     collect->next = collect->next->next;
     if (!account->enabled || (only.len > 0 && !rb_slice_equal(only, account->account->name))) {
         return;
     }
     collect->account = account;
-    collect->account_at = snapshot->js_account_count;
-    copy_account(snapshot, account);
-    if (!snapshot->incomplete) {
-        list_streams(snapshot, collect);
+    collect->account_at = report->js_account_count;
+    copy_account(report, account);
+    if (!report->incomplete) {
+        list_streams(report, collect);
     }
 }
 
 /* False: there is no further home. */
-static bool step_home(const struct rb_jetstream_part *part, struct rb_snapshot *snapshot,
+static bool step_home(const struct rb_jetstream_part *part, struct rb_report *report,
                       struct rb_js_collect *collect)
 {
     struct rb_js *js = part == NULL ? NULL : rb_jetstream_part_js(part, collect->part_at++);
     if (js != NULL && !js->failed && !js->closing) {
-        note_failure(snapshot, js);
+        note_failure(report, js);
         const struct rb_js_stream *meta =
             js->hidden == NULL ? NULL : rb_js_stream_find(js->hidden, RB_S(RB_JS_META_STREAM));
         if (meta != NULL) {
-            snapshot->js_meta_raft = copy_raft(snapshot, meta);
+            report->js_meta_raft = copy_raft(report, meta);
         }
         collect->js = js;
         collect->next = js->accounts.next;
@@ -380,34 +379,34 @@ static bool step_home(const struct rb_jetstream_part *part, struct rb_snapshot *
     return js != NULL;
 }
 
-bool rb_shard_snapshot_js(void *shard, struct rb_snapshot *snapshot, struct rb_js_collect **ret_js,
-                          uint32_t *steps)
+bool rb_shard_report_js(void *shard, struct rb_report *report, struct rb_js_collect **ret_js,
+                        uint32_t *steps)
 {
     const struct rb_jetstream_part *part = rb_shard_jetstream(shard);
     struct rb_js_collect *collect = *ret_js;
     uint32_t documents =
-        snapshot->request.js_documents || snapshot->request.js_raft ? DOCUMENT_STEPS : 0;
+        report->request.js_documents || report->request.js_raft ? DOCUMENT_STEPS : 0;
     if (collect == NULL) {
         collect = *ret_js = calloc(1, sizeof(*collect));
-        snapshot->incomplete |= collect == NULL;
+        report->incomplete |= collect == NULL;
     }
-    while (!snapshot->incomplete && *steps > 0) {
+    while (!report->incomplete && *steps > 0) {
         uint32_t taken = 1;
         if (collect->js != NULL && collect->js->closing) {
             collect->js = NULL;
             collect->stream_at = collect->stream_end = 0;
             collect->consumer_at = collect->consumer_end = 0;
         } else if (collect->consumer_at < collect->consumer_end) {
-            step_consumer(snapshot, collect);
+            step_consumer(report, collect);
             taken = STREAM_STEPS + documents;
         } else if (collect->stream_at < collect->stream_end) {
-            step_stream(snapshot, collect);
+            step_stream(report, collect);
             taken = STREAM_STEPS + documents;
         } else if (collect->js != NULL && collect->next != &collect->js->accounts) {
-            step_account(snapshot, collect);
+            step_account(report, collect);
         } else {
             collect->js = NULL;
-            if (!step_home(part, snapshot, collect)) {
+            if (!step_home(part, report, collect)) {
                 return false;
             }
         }

@@ -1,6 +1,6 @@
-/* report.c - a snapshot's memory: arrays that double and an arena for texts.
+/* report.c - a report's memory: arrays that double and an arena for texts.
  *
- * Filled by one shard after another, so no lock is needed; when memory is refused the snapshot is
+ * Filled by one shard after another, so no lock is needed; when memory is refused the report is
  * marked incomplete and keeps its content.
  */
 #include "server/collect/report.h"
@@ -11,41 +11,41 @@
 #define ARENA_BLOCK_BYTES 65536
 #define FIRST_CAP 64
 
-void rb_snapshot_init(struct rb_snapshot *snapshot, const struct rb_snapshot_request *request)
+void rb_report_init(struct rb_report *report, const struct rb_report_request *request)
 {
-    *snapshot = (struct rb_snapshot){ .request = *request };
-    if (rb_arena_create(ARENA_BLOCK_BYTES, &snapshot->arena) != RB_OK) {
-        snapshot->arena = NULL;
-        snapshot->incomplete = true;
+    *report = (struct rb_report){ .request = *request };
+    if (rb_arena_create(ARENA_BLOCK_BYTES, &report->arena) != RB_OK) {
+        report->arena = NULL;
+        report->incomplete = true;
     }
 }
 
-void rb_snapshot_deinit(struct rb_snapshot *snapshot)
+void rb_report_deinit(struct rb_report *report)
 {
-    free(snapshot->conns);
-    free(snapshot->accounts);
-    free(snapshot->subs);
-    for (uint32_t i = 0; i < snapshot->route_count; i++) {
-        free(snapshot->routes[i].conn.subs);
+    free(report->conns);
+    free(report->accounts);
+    free(report->subs);
+    for (uint32_t i = 0; i < report->route_count; i++) {
+        free(report->routes[i].conn.subs);
     }
-    free(snapshot->routes);
-    free(snapshot->lanes);
-    free(snapshot->js_accounts);
-    if (snapshot->arena != NULL) {
-        rb_arena_destroy(snapshot->arena);
+    free(report->routes);
+    free(report->lanes);
+    free(report->js_accounts);
+    if (report->arena != NULL) {
+        rb_arena_destroy(report->arena);
     }
-    memset(snapshot, 0, sizeof(*snapshot));
+    memset(report, 0, sizeof(*report));
 }
 
 /* Returns the next zeroed item of an array of `bytes` each; NULL when memory is refused. */
-static void *grow(struct rb_snapshot *snapshot, void **items, uint32_t *count, uint32_t *cap,
+static void *grow(struct rb_report *report, void **items, uint32_t *count, uint32_t *cap,
                   size_t bytes)
 {
     if (*count == *cap) {
         uint32_t more = *cap == 0 ? FIRST_CAP : *cap > UINT32_MAX / 2 ? *cap : *cap * 2;
         void *grown = more == *cap ? NULL : realloc(*items, more * bytes);
         if (grown == NULL) {
-            snapshot->incomplete = true;
+            report->incomplete = true;
             return NULL;
         }
         *items = grown;
@@ -57,71 +57,71 @@ static void *grow(struct rb_snapshot *snapshot, void **items, uint32_t *count, u
     return item;
 }
 
-struct rb_conn_snapshot *rb_snapshot_conn(struct rb_snapshot *snapshot)
+struct rb_report_conn *rb_report_add_conn(struct rb_report *report)
 {
-    void *items = snapshot->conns;
-    struct rb_conn_snapshot *conn = grow(snapshot, &items, &snapshot->conn_count,
-                                         &snapshot->conn_cap, sizeof(*snapshot->conns));
-    snapshot->conns = items;
+    void *items = report->conns;
+    struct rb_report_conn *conn =
+        grow(report, &items, &report->conn_count, &report->conn_cap, sizeof(*report->conns));
+    report->conns = items;
     return conn;
 }
 
-struct rb_account_snapshot *rb_snapshot_account(struct rb_snapshot *snapshot)
+struct rb_report_account *rb_report_add_account(struct rb_report *report)
 {
-    void *items = snapshot->accounts;
-    struct rb_account_snapshot *account = grow(snapshot, &items, &snapshot->account_count,
-                                               &snapshot->account_cap, sizeof(*snapshot->accounts));
-    snapshot->accounts = items;
+    void *items = report->accounts;
+    struct rb_report_account *account = grow(report, &items, &report->account_count,
+                                             &report->account_cap, sizeof(*report->accounts));
+    report->accounts = items;
     return account;
 }
 
-struct rb_js_account_snapshot *rb_snapshot_js_account(struct rb_snapshot *snapshot)
+struct rb_report_js_account *rb_report_add_js_account(struct rb_report *report)
 {
-    void *items = snapshot->js_accounts;
-    struct rb_js_account_snapshot *account =
-        grow(snapshot, &items, &snapshot->js_account_count, &snapshot->js_account_cap,
-             sizeof(*snapshot->js_accounts));
-    snapshot->js_accounts = items;
+    void *items = report->js_accounts;
+    struct rb_report_js_account *account =
+        grow(report, &items, &report->js_account_count, &report->js_account_cap,
+             sizeof(*report->js_accounts));
+    report->js_accounts = items;
     return account;
 }
 
-struct rb_sub_snapshot *rb_snapshot_sub(struct rb_snapshot *snapshot)
+struct rb_report_sub *rb_report_add_sub(struct rb_report *report)
 {
-    void *items = snapshot->subs;
-    struct rb_sub_snapshot *sub =
-        grow(snapshot, &items, &snapshot->sub_count, &snapshot->sub_cap, sizeof(*snapshot->subs));
-    snapshot->subs = items;
+    void *items = report->subs;
+    struct rb_report_sub *sub =
+        grow(report, &items, &report->sub_count, &report->sub_cap, sizeof(*report->subs));
+    report->subs = items;
     return sub;
 }
 
-struct rb_route_snapshot *rb_snapshot_route(struct rb_snapshot *snapshot)
+struct rb_report_route *rb_report_add_route(struct rb_report *report)
 {
-    void *items = snapshot->routes;
-    struct rb_route_snapshot *route = grow(snapshot, &items, &snapshot->route_count,
-                                           &snapshot->route_cap, sizeof(*snapshot->routes));
-    snapshot->routes = items;
+    void *items = report->routes;
+    struct rb_report_route *route =
+        grow(report, &items, &report->route_count, &report->route_cap, sizeof(*report->routes));
+    report->routes = items;
     return route;
 }
 
-struct rb_lane_snapshot *rb_snapshot_lane(struct rb_snapshot *snapshot)
+struct rb_report_lane *rb_report_add_lane(struct rb_report *report)
 {
-    void *items = snapshot->lanes;
-    struct rb_lane_snapshot *lane = grow(snapshot, &items, &snapshot->lane_count,
-                                         &snapshot->lane_cap, sizeof(*snapshot->lanes));
-    snapshot->lanes = items;
+    void *items = report->lanes;
+    struct rb_report_lane *lane =
+        grow(report, &items, &report->lane_count, &report->lane_cap, sizeof(*report->lanes));
+    report->lanes = items;
     return lane;
 }
 
-void *rb_snapshot_take(struct rb_snapshot *snapshot, size_t bytes)
+void *rb_report_take(struct rb_report *report, size_t bytes)
 {
-    void *memory = snapshot->arena == NULL ? NULL : rb_arena_take(snapshot->arena, bytes);
-    snapshot->incomplete |= memory == NULL;
+    void *memory = report->arena == NULL ? NULL : rb_arena_take(report->arena, bytes);
+    report->incomplete |= memory == NULL;
     return memory;
 }
 
-struct rb_slice rb_snapshot_text(struct rb_snapshot *snapshot, struct rb_slice text)
+struct rb_slice rb_report_text(struct rb_report *report, struct rb_slice text)
 {
-    uint8_t *copy = text.len == 0 ? NULL : rb_snapshot_take(snapshot, text.len);
+    uint8_t *copy = text.len == 0 ? NULL : rb_report_take(report, text.len);
     if (copy == NULL) {
         return (struct rb_slice){ 0 };
     }

@@ -19,9 +19,9 @@
 #include "server/shard/closed.h"
 
 /** A connection to another server of the cluster. */
-struct rb_route_snapshot {
+struct rb_report_route {
     /** sub_count, subs: the peer's interest in the accounts that use this route. */
-    struct rb_conn_snapshot conn;
+    struct rb_report_conn conn;
     struct rb_slice peer_id, peer_name;
     struct rb_slice account; /* the only account of the route; empty: several */
     struct rb_slice compression;
@@ -31,7 +31,7 @@ struct rb_route_snapshot {
 };
 
 /** One kind of frames exchanged with another server (core/replication.h), of all homes together. */
-struct rb_lane_snapshot {
+struct rb_report_lane {
     uint32_t number; /* of peer and kind: the same on all shards */
     struct rb_slice peer_id, peer_name;
     uint32_t lane;                  /* enum rb_channel */
@@ -40,7 +40,7 @@ struct rb_lane_snapshot {
     uint64_t in_frames, in_bytes, out_frames, out_bytes, refused;
 };
 
-struct rb_account_snapshot {
+struct rb_report_account {
     uint32_t id;
     struct rb_slice name;
     uint64_t conns, total_conns, leafnodes, subs;
@@ -55,7 +55,7 @@ struct rb_account_snapshot {
  * One consumer; `info` is its members as JSON, as the API shows them; `why` the reason why it delivers
  * nothing though it could, else empty.
  */
-struct rb_consumer_snapshot {
+struct rb_report_consumer {
     struct rb_slice name, description, info, why;
     struct rb_slice group; /* in a cluster, with documents or groups: the name of its group */
     uint64_t created_ns;
@@ -65,13 +65,13 @@ struct rb_consumer_snapshot {
     int64_t delivered_ago_ns, acked_ago_ns; /* -1: never */
 };
 /** The origin of a stream's messages: a mirror's stream or a source. */
-struct rb_origin_snapshot {
+struct rb_report_origin {
     struct rb_slice name, api, deliver; /* the prefixes are empty for one of the same account */
     uint64_t lag;
     int64_t active_ns; /* time since its last sign of life; -1: never */
 };
 /** A server that has a replica of a stream. Only the stream's leader knows `current` and `lag`. */
-struct rb_replica_snapshot {
+struct rb_report_replica {
     struct rb_slice server;
     bool current, offline;
     uint64_t lag; /* committed entries that it lacks */
@@ -80,7 +80,7 @@ struct rb_replica_snapshot {
  * One stream; `config` and `state` are JSON objects, `origins` members of one; empty when they were
  * not requested.
  */
-struct rb_stream_snapshot {
+struct rb_report_stream {
     struct rb_slice name, config, state, cluster, origins;
     /** In a cluster: the server that leads, as far as it is known; the name of its group; the
      * reason why the replica here does not have everything. */
@@ -91,22 +91,22 @@ struct rb_stream_snapshot {
     bool offline;
     uint64_t created_ns, messages, bytes, first_seq, last_seq, consumer_count, subject_count;
     int64_t max_messages, max_bytes; /* -1: no limit */
-    struct rb_origin_snapshot *from; /* the sources of the stream, or the stream that it mirrors */
+    struct rb_report_origin *from;   /* the sources of the stream, or the stream that it mirrors */
     uint32_t from_count;
     bool mirrors;
-    struct rb_replica_snapshot *replicas; /* in a cluster, when asked for; this server's too */
+    struct rb_report_replica *replicas; /* in a cluster, when asked for; this server's too */
     uint32_t replica_count;
-    struct rb_consumer_snapshot *consumers;
+    struct rb_report_consumer *consumers;
     uint32_t listed_count; /* of `consumers` */
 };
 /** JetStream of one account. */
-struct rb_js_account_snapshot {
+struct rb_report_js_account {
     struct rb_slice name;
     int64_t memory, storage, max_memory, max_storage;
     uint64_t api_total, api_errors, stream_count, consumer_count;
     uint64_t led_streams, led_consumers;
-    struct rb_stream_snapshot *streams; /* only when asked for */
-    uint32_t listed_count;              /* of `streams` */
+    struct rb_report_stream *streams; /* only when asked for */
+    uint32_t listed_count;            /* of `streams` */
 };
 
 #define RB_ACCOUNT_NAME_MAX 512
@@ -114,7 +114,7 @@ struct rb_js_account_snapshot {
 enum { RB_CONNS_OPEN = 1, RB_CONNS_CLOSED = 2 };
 
 /** The parts of the state that a reader wants from each shard. */
-struct rb_snapshot_request {
+struct rb_report_request {
     uint32_t conns; /* RB_CONNS_*; 0: no connections */
     bool conn_subs; /* with their subscriptions */
     bool conn_certs;
@@ -138,24 +138,24 @@ struct rb_collect;
 struct rb_js_collect;
 struct rb_route_collect;
 
-/** A snapshot; grows by one shard's part per rb_shard_snapshot. */
-struct rb_snapshot {
+/** A report; grows by one shard's part per rb_shard_report. */
+struct rb_report {
     struct rb_collect *collect; /* of the current shard; NULL between two shards */
-    struct rb_snapshot_request request;
+    struct rb_report_request request;
     struct rb_arena *arena;
-    struct rb_conn_snapshot *conns;
-    struct rb_account_snapshot *accounts;
-    struct rb_sub_snapshot *subs;
-    struct rb_route_snapshot *routes;
-    struct rb_lane_snapshot *lanes; /* with `routes` */
-    struct rb_js_account_snapshot *js_accounts;
+    struct rb_report_conn *conns;
+    struct rb_report_account *accounts;
+    struct rb_report_sub *subs;
+    struct rb_report_route *routes;
+    struct rb_report_lane *lanes; /* with `routes` */
+    struct rb_report_js_account *js_accounts;
     uint32_t js_account_count, js_account_cap;
     /** Reason: the log has stopped, or the disk is full; empty: all is well. */
     struct rb_slice js_failure;
-    struct rb_slice js_meta_raft; /* as rb_stream_snapshot.raft */
+    struct rb_slice js_meta_raft; /* as rb_report_stream.raft */
     uint32_t conn_count, conn_cap, account_count, account_cap, sub_count, sub_cap;
     uint32_t route_count, route_cap, lane_count, lane_cap;
-    struct rb_url_snapshot {
+    struct rb_report_url {
         struct rb_slice *list;
         uint32_t count;
     } urls, ws_urls; /* of all servers of the cluster; empty: there are no others */
@@ -163,34 +163,34 @@ struct rb_snapshot {
 };
 
 /**
- * An rb_ask_some: `arg` is a struct rb_snapshot. An object that exists from the first slice to the
- * last is in the snapshot exactly once; one that is added or removed meanwhile may be.
+ * An rb_ask_some: `arg` is a struct rb_report. An object that exists from the first slice to the
+ * last is in the report exactly once; one that is added or removed meanwhile may be.
  */
-bool rb_shard_snapshot(void *shard, void *arg, uint32_t steps);
+bool rb_shard_report(void *shard, void *arg, uint32_t steps);
 /**
- * Collects the part about JetStream, for rb_shard_snapshot; begins with *collect NULL. Takes steps
+ * Collects the part about JetStream, for rb_shard_report; begins with *collect NULL. Takes steps
  * off *steps. True: there is more.
  */
-bool rb_shard_snapshot_js(void *shard, struct rb_snapshot *snapshot, struct rb_js_collect **collect,
-                          uint32_t *steps);
+bool rb_shard_report_js(void *shard, struct rb_report *report, struct rb_js_collect **collect,
+                        uint32_t *steps);
 /** Collects the part about routes, likewise. */
-bool rb_shard_snapshot_routes(void *shard, struct rb_snapshot *snapshot,
-                              struct rb_route_collect **collect, uint32_t *steps);
-void rb_shard_snapshot_routes_end(struct rb_route_collect *collect); /* NULL is allowed */
-void rb_snapshot_init(struct rb_snapshot *snapshot, const struct rb_snapshot_request *request);
-void rb_snapshot_deinit(struct rb_snapshot *snapshot);
+bool rb_shard_report_routes(void *shard, struct rb_report *report,
+                            struct rb_route_collect **collect, uint32_t *steps);
+void rb_shard_report_routes_end(struct rb_route_collect *collect); /* NULL is allowed */
+void rb_report_init(struct rb_report *report, const struct rb_report_request *request);
+void rb_report_deinit(struct rb_report *report);
 
 /**
  * For collectors: returns the next zeroed entry, valid until the one after it; NULL (and
  * `incomplete`) when memory is refused.
  */
-struct rb_conn_snapshot *rb_snapshot_conn(struct rb_snapshot *snapshot);
-struct rb_account_snapshot *rb_snapshot_account(struct rb_snapshot *snapshot);
-struct rb_js_account_snapshot *rb_snapshot_js_account(struct rb_snapshot *snapshot);
-struct rb_sub_snapshot *rb_snapshot_sub(struct rb_snapshot *snapshot);
-struct rb_route_snapshot *rb_snapshot_route(struct rb_snapshot *snapshot);
-struct rb_lane_snapshot *rb_snapshot_lane(struct rb_snapshot *snapshot);
-/** Zeroed memory in the snapshot's arena; NULL when refused. */
-void *rb_snapshot_take(struct rb_snapshot *snapshot, size_t bytes);
+struct rb_report_conn *rb_report_add_conn(struct rb_report *report);
+struct rb_report_account *rb_report_add_account(struct rb_report *report);
+struct rb_report_js_account *rb_report_add_js_account(struct rb_report *report);
+struct rb_report_sub *rb_report_add_sub(struct rb_report *report);
+struct rb_report_route *rb_report_add_route(struct rb_report *report);
+struct rb_report_lane *rb_report_add_lane(struct rb_report *report);
+/** Zeroed memory in the report's arena; NULL when refused. */
+void *rb_report_take(struct rb_report *report, size_t bytes);
 /** A copy in the arena; empty when refused. */
-struct rb_slice rb_snapshot_text(struct rb_snapshot *snapshot, struct rb_slice text);
+struct rb_slice rb_report_text(struct rb_report *report, struct rb_slice text);

@@ -4,11 +4,11 @@
 
 #define SHOWN 20u
 
-/* What a table shows of the snapshot. */
+/* What a table shows of the report. */
 struct row {
-    const struct rb_js_account_snapshot *account;
-    const struct rb_stream_snapshot *stream;
-    const struct rb_consumer_snapshot *consumer; /* NULL: the row is about the stream */
+    const struct rb_report_js_account *account;
+    const struct rb_report_stream *stream;
+    const struct rb_report_consumer *consumer; /* NULL: the row is about the stream */
     bool stuck;
     uint64_t amount;
 };
@@ -49,7 +49,7 @@ static struct rb_slice reason(const struct row *row)
                                       : row->stream->behind;
 }
 
-static bool has_offline_replica(const struct rb_stream_snapshot *stream)
+static bool has_offline_replica(const struct rb_report_stream *stream)
 {
     for (uint32_t i = 0; i < stream->replica_count; i++) {
         if (stream->replicas[i].offline) {
@@ -59,18 +59,18 @@ static bool has_offline_replica(const struct rb_stream_snapshot *stream)
     return false;
 }
 
-static void fill(const struct rb_snapshot *snapshot, struct table *streams, struct table *consumers,
+static void fill(const struct rb_report *report, struct table *streams, struct table *consumers,
                  struct backlog *backlog)
 {
-    for (uint32_t i = 0; i < snapshot->js_account_count; i++) {
-        const struct rb_js_account_snapshot *account = &snapshot->js_accounts[i];
+    for (uint32_t i = 0; i < report->js_account_count; i++) {
+        const struct rb_report_js_account *account = &report->js_accounts[i];
         for (uint32_t k = 0; k < account->listed_count; k++) {
-            const struct rb_stream_snapshot *stream = &account->streams[k];
+            const struct rb_report_stream *stream = &account->streams[k];
             struct row row = { account, stream, NULL, false, stream->bytes };
             row.stuck = reason(&row).len > 0 || has_offline_replica(stream);
             offer(streams, row);
             for (uint32_t n = 0; n < stream->listed_count; n++) {
-                const struct rb_consumer_snapshot *one = &stream->consumers[n];
+                const struct rb_report_consumer *one = &stream->consumers[n];
                 row = (struct row){ account, stream, one, one->why.len > 0, one->pending };
                 /* only the leader knows what a consumer has to deliver */
                 if (stream->leads && !one->direct && one->pending + one->ack_pending > 0) {
@@ -84,7 +84,7 @@ static void fill(const struct rb_snapshot *snapshot, struct table *streams, stru
     }
 }
 
-static void add_replicas(const struct rb_stream_snapshot *stream, struct rb_json_out *json)
+static void add_replicas(const struct rb_report_stream *stream, struct rb_json_out *json)
 {
     if (stream->replica_count == 0) {
         return;
@@ -92,7 +92,7 @@ static void add_replicas(const struct rb_stream_snapshot *stream, struct rb_json
     rb_json_out_key(json, "replicas");
     rb_json_out_array(json);
     for (uint32_t i = 0; i < stream->replica_count; i++) {
-        const struct rb_replica_snapshot *replica = &stream->replicas[i];
+        const struct rb_report_replica *replica = &stream->replicas[i];
         rb_json_out_object(json);
         rb_json_out_set_string(json, "name", replica->server);
         rb_json_out_opt_bool(json, "offline", replica->offline);
@@ -156,10 +156,10 @@ void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_json_out *js
     const struct rb_jetstream_totals *js = &view->jetstream;
     struct table streams = { .count = 0 }, consumers = { .count = 0 };
     struct backlog backlog = { 0 };
-    if (!js->enabled || view->snapshot == NULL) {
+    if (!js->enabled || view->report == NULL) {
         return;
     }
-    fill(view->snapshot, &streams, &consumers, &backlog);
+    fill(view->report, &streams, &consumers, &backlog);
     rb_json_out_key(json, "jetstream");
     rb_json_out_object(json);
     rb_json_out_set_uint(json, "streams", js->streams);
@@ -171,7 +171,7 @@ void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_json_out *js
     rb_json_out_set_uint(json, "pending", backlog.pending);
     rb_json_out_set_uint(json, "ack_pending", backlog.ack_pending);
     rb_json_out_set_uint(json, "stalled", backlog.stalled);
-    rb_json_out_opt_string(json, "failure", view->snapshot->js_failure);
+    rb_json_out_opt_string(json, "failure", view->report->js_failure);
     add_meta(&js->meta, json);
     add_table(&streams, "largest", json);
     add_table(&consumers, "waiting", json);

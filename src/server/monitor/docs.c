@@ -1,4 +1,4 @@
-/* docs.c - the snapshot that each document needs, and functions shared by several of them. */
+/* docs.c - the report that each document needs, and functions shared by several of them. */
 #include "server/monitor/docs.h"
 
 #include <stdlib.h>
@@ -83,7 +83,7 @@ struct rb_slice rb_doc_account_name(const struct rb_monitor_view *view, uint32_t
     return (struct rb_slice){ 0 };
 }
 
-static void add_part(struct rb_account_snapshot *sum, const struct rb_account_snapshot *part)
+static void add_part(struct rb_report_account *sum, const struct rb_report_account *part)
 {
     sum->id = part->id;
     sum->name = part->name.len > 0 ? part->name : sum->name;
@@ -110,25 +110,25 @@ static void add_part(struct rb_account_snapshot *sum, const struct rb_account_sn
     sum->fanout_count += part->fanout_count;
 }
 
-bool rb_doc_account_sum(const struct rb_snapshot *snapshot, int64_t id,
-                        struct rb_account_snapshot *ret_sum)
+bool rb_doc_account_sum(const struct rb_report *report, int64_t id,
+                        struct rb_report_account *ret_sum)
 {
     bool found = false;
-    *ret_sum = (struct rb_account_snapshot){ 0 };
-    for (uint32_t i = 0; snapshot != NULL && i < snapshot->account_count; i++) {
-        if (id < 0 || snapshot->accounts[i].id == (uint64_t)id) {
-            add_part(ret_sum, &snapshot->accounts[i]);
+    *ret_sum = (struct rb_report_account){ 0 };
+    for (uint32_t i = 0; report != NULL && i < report->account_count; i++) {
+        if (id < 0 || report->accounts[i].id == (uint64_t)id) {
+            add_part(ret_sum, &report->accounts[i]);
             found = true;
         }
     }
     return found;
 }
 
-struct rb_account_snapshot *rb_doc_account_sums(const struct rb_monitor_view *view)
+struct rb_report_account *rb_doc_account_sums(const struct rb_monitor_view *view)
 {
     const struct rb_policy *policy = view->config->policy;
-    const struct rb_snapshot *snapshot = view->snapshot;
-    struct rb_account_snapshot *sums = calloc((size_t)policy->account_count + 1, sizeof(*sums));
+    const struct rb_report *report = view->report;
+    struct rb_report_account *sums = calloc((size_t)policy->account_count + 1, sizeof(*sums));
     uint32_t *index_of = calloc(RB_ACCOUNTS_MAX, sizeof(*index_of)); /* by slot */
     if (sums == NULL || index_of == NULL) {
         free(sums);
@@ -138,10 +138,10 @@ struct rb_account_snapshot *rb_doc_account_sums(const struct rb_monitor_view *vi
     for (uint32_t i = 0; i < policy->account_count; i++) {
         index_of[rb_account_slot(policy->accounts[i].id)] = i;
     }
-    for (uint32_t i = 0; snapshot != NULL && i < snapshot->account_count; i++) {
-        uint32_t id = snapshot->accounts[i].id, index = index_of[rb_account_slot(id)];
+    for (uint32_t i = 0; report != NULL && i < report->account_count; i++) {
+        uint32_t id = report->accounts[i].id, index = index_of[rb_account_slot(id)];
         if (index < policy->account_count && policy->accounts[index].id == id) {
-            add_part(&sums[index], &snapshot->accounts[i]);
+            add_part(&sums[index], &report->accounts[i]);
         }
     }
     free(index_of);
@@ -150,7 +150,7 @@ struct rb_account_snapshot *rb_doc_account_sums(const struct rb_monitor_view *vi
 
 /* Subscriptions */
 
-void rb_doc_sublist_stats(struct rb_json_out *json, const struct rb_account_snapshot *sum)
+void rb_doc_sublist_stats(struct rb_json_out *json, const struct rb_report_account *sum)
 {
     rb_json_out_set_uint(json, "num_subscriptions", sum->subs);
     rb_json_out_set_uint(json, "num_cache", sum->cache_count);
@@ -166,7 +166,7 @@ void rb_doc_sublist_stats(struct rb_json_out *json, const struct rb_account_snap
         sum->fanout_count == 0 ? 0 : (double)sum->fanout_sum / (double)sum->fanout_count);
 }
 
-void rb_doc_sub_detail(struct rb_json_out *json, const struct rb_sub_snapshot *sub,
+void rb_doc_sub_detail(struct rb_json_out *json, const struct rb_report_sub *sub,
                        struct rb_slice account)
 {
     rb_json_out_object(json);
@@ -181,7 +181,7 @@ void rb_doc_sub_detail(struct rb_json_out *json, const struct rb_sub_snapshot *s
     rb_json_out_object_end(json);
 }
 
-void rb_doc_sub_lists(struct rb_json_out *json, const struct rb_conn_snapshot *conn,
+void rb_doc_sub_lists(struct rb_json_out *json, const struct rb_report_conn *conn,
                       const struct rb_doc_options *options)
 {
     if ((!options->subs && !options->subs_detail) || conn->subs == NULL || conn->sub_count == 0) {
@@ -206,7 +206,7 @@ void rb_doc_sub_lists(struct rb_json_out *json, const struct rb_conn_snapshot *c
 /* Plans */
 
 static bool plan_connz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                       struct rb_snapshot_request *request)
+                       struct rb_report_request *request)
 {
     request->conns = options->state == 0   ? RB_CONNS_OPEN
                      : options->state == 1 ? RB_CONNS_CLOSED
@@ -224,9 +224,9 @@ static bool plan_connz(const struct rb_monitor_view *view, const struct rb_doc_o
 }
 
 bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
-                 const struct rb_doc_options *options, struct rb_snapshot_request *request)
+                 const struct rb_doc_options *options, struct rb_report_request *request)
 {
-    *request = (struct rb_snapshot_request){ .conn_account = -1, .sub_account = -1 };
+    *request = (struct rb_report_request){ .conn_account = -1, .sub_account = -1 };
     switch (kind) {
     case RB_DOC_CONNZ:
         return plan_connz(view, options, request);

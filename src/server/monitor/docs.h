@@ -1,8 +1,8 @@
-/* docs.h - the monitoring documents: their options, the snapshot that each needs, and their
+/* docs.h - the monitoring documents: their options, the report that each needs, and their
  * builders.
  *
  * Each document has an options struct with two front ends: a query string (errors in nats-server's
- * words, HTTP 400) and a JSON body (system requests). Then: plan() returns the snapshot needed,
+ * words, HTTP 400) and a JSON body (system requests). Then: plan() returns the report needed,
  * build() writes the document. build() returns false with `error` set when the options cannot be
  * served (HTTP status in error->status; code 500 in system requests, as nats-server).
  */
@@ -92,9 +92,9 @@ bool rb_doc_from_query(enum rb_monitor_doc kind, struct rb_slice query,
  */
 bool rb_doc_from_json(enum rb_monitor_doc kind, struct rb_slice body,
                       struct rb_doc_options *options, struct rb_doc_error *error);
-/** Sets the parts that `collect` must bring. False: no snapshot is needed. */
+/** Sets the parts that `collect` must bring. False: no report is needed. */
 bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
-                 const struct rb_doc_options *options, struct rb_snapshot_request *request);
+                 const struct rb_doc_options *options, struct rb_report_request *request);
 /**
  * Writes the document as one JSON value. `system`: for a system request (healthz then holds
  * status_code).
@@ -170,19 +170,19 @@ void rb_doc_traffic(struct rb_json_out *json, const char *key, uint64_t msgs, ui
 /**
  * Sums an account's parts over the shards; `id` -1: all accounts together. False: not on any shard.
  */
-bool rb_doc_account_sum(const struct rb_snapshot *snapshot, int64_t id,
-                        struct rb_account_snapshot *ret_sum);
+bool rb_doc_account_sum(const struct rb_report *report, int64_t id,
+                        struct rb_report_account *ret_sum);
 /**
  * Returns one sum per account of the policy, in its order; the caller frees it. NULL: no memory.
  */
-struct rb_account_snapshot *rb_doc_account_sums(const struct rb_monitor_view *view);
+struct rb_report_account *rb_doc_account_sums(const struct rb_monitor_view *view);
 /** Members num_subscriptions to avg_fanout. */
-void rb_doc_sublist_stats(struct rb_json_out *json, const struct rb_account_snapshot *sum);
+void rb_doc_sublist_stats(struct rb_json_out *json, const struct rb_report_account *sum);
 /** One subscription as nats-server's SubDetail; `account` empty: left out. */
-void rb_doc_sub_detail(struct rb_json_out *json, const struct rb_sub_snapshot *sub,
+void rb_doc_sub_detail(struct rb_json_out *json, const struct rb_report_sub *sub,
                        struct rb_slice account);
 /** subscriptions_list or subscriptions_list_detail, when they are asked for. */
-void rb_doc_sub_lists(struct rb_json_out *json, const struct rb_conn_snapshot *conn,
+void rb_doc_sub_lists(struct rb_json_out *json, const struct rb_report_conn *conn,
                       const struct rb_doc_options *options);
 /** Id of a named account of the policy; -1 when unknown. */
 int64_t rb_doc_account_id(const struct rb_monitor_view *view, const char *name);

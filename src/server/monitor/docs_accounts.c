@@ -251,8 +251,8 @@ static void write_detail(const struct rb_monitor_view *view,
                          const struct rb_policy_account *account, struct rb_json_out *json)
 {
     const struct rb_policy *policy = view->config->policy;
-    struct rb_account_snapshot sum;
-    (void)rb_doc_account_sum(view->snapshot, account->id, &sum);
+    struct rb_report_account sum;
+    (void)rb_doc_account_sum(view->report, account->id, &sum);
     bool is_system =
         policy->system_account >= 0 && account == &policy->accounts[policy->system_account];
     rb_json_out_object(json);
@@ -353,7 +353,7 @@ bool rb_doc_accstatz(const struct rb_monitor_view *view, const struct rb_doc_opt
                      struct rb_json_out *json, struct rb_doc_error *error)
 {
     const struct rb_policy *policy = view->config->policy;
-    struct rb_account_snapshot *sums = rb_doc_account_sums(view);
+    struct rb_report_account *sums = rb_doc_account_sums(view);
     if (sums == NULL) {
         return rb_doc_fail(error, 500, "out of memory");
     }
@@ -363,7 +363,7 @@ bool rb_doc_accstatz(const struct rb_monitor_view *view, const struct rb_doc_opt
     rb_json_out_array(json);
     for (uint32_t i = 0; i < policy->account_count && !json->out->failed; i++) {
         const struct rb_policy_account *account = &policy->accounts[i];
-        const struct rb_account_snapshot sum = sums[i];
+        const struct rb_report_account sum = sums[i];
         if (!is_asked(options, account->name) ||
             (!options->unused && sum.conns == 0 && sum.leafnodes == 0)) {
             continue;

@@ -17,7 +17,7 @@ struct order {
     uint64_t now_ns;
 };
 
-static uint64_t stop_of(const struct rb_conn_snapshot *conn, uint64_t now_ns)
+static uint64_t stop_of(const struct rb_report_conn *conn, uint64_t now_ns)
 {
     return conn->stop_wall_ns != 0 ? conn->stop_wall_ns : now_ns;
 }
@@ -28,7 +28,7 @@ static uint64_t since(uint64_t later_ns, uint64_t earlier_ns)
 }
 
 /* Returns the value to sort by, largest first. */
-static uint64_t weight_of(const struct rb_conn_snapshot *conn, const struct order *order)
+static uint64_t weight_of(const struct rb_report_conn *conn, const struct order *order)
 {
     switch (order->sort) {
     case RB_SORT_SUBS:
@@ -60,8 +60,8 @@ static uint64_t weight_of(const struct rb_conn_snapshot *conn, const struct orde
 
 static int compare(const void *left, const void *right, void *ctx)
 {
-    const struct rb_conn_snapshot *a = *(const struct rb_conn_snapshot *const *)left;
-    const struct rb_conn_snapshot *b = *(const struct rb_conn_snapshot *const *)right;
+    const struct rb_report_conn *a = *(const struct rb_report_conn *const *)left;
+    const struct rb_report_conn *b = *(const struct rb_report_conn *const *)right;
     const struct order *order = ctx;
     int result;
     switch (order->sort) {
@@ -82,7 +82,7 @@ static int compare(const void *left, const void *right, void *ctx)
 
 /* Selection */
 
-static bool takes_subject(const struct rb_conn_snapshot *conn, const char *filter)
+static bool takes_subject(const struct rb_report_conn *conn, const char *filter)
 {
     for (uint32_t i = 0; i < conn->sub_count && conn->subs != NULL; i++) {
         if (rb_subject_overlap(conn->subs[i].subject, rb_slice_text(filter))) {
@@ -98,7 +98,7 @@ static const char *subject_filter(const struct rb_doc_options *options)
     return strcmp(options->filter_subject, ">") == 0 ? "" : options->filter_subject;
 }
 
-static bool wanted(const struct rb_conn_snapshot *conn, const struct rb_doc_options *options)
+static bool wanted(const struct rb_report_conn *conn, const struct rb_doc_options *options)
 {
     if (options->cid != 0 && conn->cid != options->cid) {
         return false;
@@ -116,7 +116,7 @@ static bool wanted(const struct rb_conn_snapshot *conn, const struct rb_doc_opti
 
 /* One connection */
 
-static void set_certs(struct rb_json_out *json, const struct rb_conn_snapshot *conn)
+static void set_certs(struct rb_json_out *json, const struct rb_report_conn *conn)
 {
     if (conn->cert_count == 0) {
         return;
@@ -133,7 +133,7 @@ static void set_certs(struct rb_json_out *json, const struct rb_conn_snapshot *c
     rb_json_out_array_end(json);
 }
 
-static const char *type_of(const struct rb_conn_snapshot *conn)
+static const char *type_of(const struct rb_report_conn *conn)
 {
     switch (conn->type) {
     case RB_TYPE_WEBSOCKET:
@@ -149,8 +149,7 @@ static const char *type_of(const struct rb_conn_snapshot *conn)
     }
 }
 
-static void set_times(struct rb_json_out *json, const struct rb_conn_snapshot *conn,
-                      uint64_t now_ns)
+static void set_times(struct rb_json_out *json, const struct rb_report_conn *conn, uint64_t now_ns)
 {
     char text[RB_UPTIME_TEXT_MAX];
     uint64_t stop_ns = stop_of(conn, now_ns);
@@ -166,7 +165,7 @@ static void set_times(struct rb_json_out *json, const struct rb_conn_snapshot *c
 }
 
 static void add_conn(const struct rb_monitor_view *view, struct rb_json_out *json,
-                     const struct rb_conn_snapshot *conn, const struct rb_doc_options *options)
+                     const struct rb_report_conn *conn, const struct rb_doc_options *options)
 {
     char ip[RB_ADDR_TEXT_MAX] = "";
     if (conn->peer.family != 0) {
@@ -231,18 +230,18 @@ static bool check_options(const struct rb_doc_options *options, struct rb_doc_er
 
 /* Selects the connections that the options ask for, in order. False: no memory. */
 static bool select_conns(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                         const struct rb_conn_snapshot ***ret_list, uint32_t *ret_count)
+                         const struct rb_report_conn ***ret_list, uint32_t *ret_count)
 {
-    const struct rb_snapshot *snapshot = view->snapshot;
-    uint32_t total = snapshot == NULL ? 0 : snapshot->conn_count;
-    const struct rb_conn_snapshot **list = malloc(((size_t)total + 1) * sizeof(*list));
+    const struct rb_report *report = view->report;
+    uint32_t total = report == NULL ? 0 : report->conn_count;
+    const struct rb_report_conn **list = malloc(((size_t)total + 1) * sizeof(*list));
     if (list == NULL) {
         return false;
     }
     uint32_t count = 0;
     for (uint32_t i = 0; i < total; i++) {
-        if (wanted(&snapshot->conns[i], options)) {
-            list[count++] = &snapshot->conns[i];
+        if (wanted(&report->conns[i], options)) {
+            list[count++] = &report->conns[i];
         }
     }
     struct order order = { .sort = options->sort, .now_ns = view->now_wall_ns };
@@ -280,7 +279,7 @@ bool rb_doc_connz(const struct rb_monitor_view *view, const struct rb_doc_option
         rb_json_out_object_end(json);
         return true;
     }
-    const struct rb_conn_snapshot **list;
+    const struct rb_report_conn **list;
     uint32_t count;
     if (!select_conns(view, options, &list, &count)) {
         return rb_doc_fail(error, 500, "out of memory");

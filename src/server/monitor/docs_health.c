@@ -58,8 +58,8 @@ static bool examine_server(struct examination *e)
            !options->js_enabled_only && !options->js_enabled;
 }
 
-static void examine_stream(struct examination *e, const struct rb_js_account_snapshot *account,
-                           const struct rb_stream_snapshot *stream)
+static void examine_stream(struct examination *e, const struct rb_report_js_account *account,
+                           const struct rb_report_stream *stream)
 {
     struct finding *finding;
     if (stream->why.len == 0 && stream->behind.len == 0) {
@@ -78,7 +78,7 @@ static void examine_stream(struct examination *e, const struct rb_js_account_sna
     finding->stream = stream->name;
 }
 
-static bool has_consumer(const struct rb_stream_snapshot *stream, struct rb_slice name)
+static bool has_consumer(const struct rb_report_stream *stream, struct rb_slice name)
 {
     for (uint32_t i = 0; i < stream->listed_count; i++) {
         if (rb_slice_equal(stream->consumers[i].name, name)) {
@@ -139,21 +139,21 @@ static bool examine_meta(struct examination *e)
 static void examine_jetstream(struct examination *e)
 {
     const struct rb_doc_options *options = e->options;
-    const struct rb_snapshot *snapshot = e->view->snapshot;
+    const struct rb_report *report = e->view->report;
     bool stream_seen = false, consumer_seen = false;
-    if (snapshot == NULL) {
+    if (report == NULL) {
         return;
     }
-    if (snapshot->js_failure.len > 0) {
-        (void)found(e, 503, "JETSTREAM", "JetStream storage: %.*s", RB_S_ARG(snapshot->js_failure));
+    if (report->js_failure.len > 0) {
+        (void)found(e, 503, "JETSTREAM", "JetStream storage: %.*s", RB_S_ARG(report->js_failure));
     }
     if (options->js_meta_only) {
         return;
     }
-    for (uint32_t i = 0; i < snapshot->js_account_count; i++) {
-        const struct rb_js_account_snapshot *account = &snapshot->js_accounts[i];
+    for (uint32_t i = 0; i < report->js_account_count; i++) {
+        const struct rb_report_js_account *account = &report->js_accounts[i];
         for (uint32_t k = 0; k < account->listed_count; k++) {
-            const struct rb_stream_snapshot *stream = &account->streams[k];
+            const struct rb_report_stream *stream = &account->streams[k];
             if (options->stream[0] != '\0' &&
                 !rb_slice_equal(stream->name, rb_slice_text(options->stream))) {
                 continue;
@@ -163,7 +163,7 @@ static void examine_jetstream(struct examination *e)
             examine_stream(e, account, stream);
         }
     }
-    examine_named(e, snapshot->js_account_count > 0, stream_seen, consumer_seen);
+    examine_named(e, report->js_account_count > 0, stream_seen, consumer_seen);
 }
 
 static void add_details(const struct examination *e, struct rb_json_out *json)

@@ -25,7 +25,7 @@ static void set_api(struct rb_json_out *json, uint64_t level, uint64_t total, ui
 
 static uint64_t account_count(const struct rb_monitor_view *view)
 {
-    return view->snapshot == NULL ? 0 : view->snapshot->js_account_count;
+    return view->report == NULL ? 0 : view->report->js_account_count;
 }
 
 void rb_doc_js_stats(const struct rb_jetstream_totals *js, struct rb_json_out *json)
@@ -153,12 +153,12 @@ void rb_doc_js_varz(const struct rb_monitor_view *view, struct rb_json_out *json
 
 /* Accounts */
 
-static void add_consumers(const struct rb_stream_snapshot *stream, bool direct, bool config,
+static void add_consumers(const struct rb_report_stream *stream, bool direct, bool config,
                           struct rb_json_out *json)
 {
     bool any = false;
     for (uint32_t i = 0; i < stream->listed_count; i++) {
-        const struct rb_consumer_snapshot *consumer = &stream->consumers[i];
+        const struct rb_report_consumer *consumer = &stream->consumers[i];
         if (consumer->direct != direct) {
             continue;
         }
@@ -176,7 +176,7 @@ static void add_consumers(const struct rb_stream_snapshot *stream, bool direct, 
     }
 }
 
-static void add_groups(const struct rb_stream_snapshot *stream, bool consumers,
+static void add_groups(const struct rb_report_stream *stream, bool consumers,
                        struct rb_json_out *json)
 {
     rb_json_out_set_string(json, "stream_raft_group", stream->group);
@@ -197,7 +197,7 @@ static void add_groups(const struct rb_stream_snapshot *stream, bool consumers,
 }
 
 static void add_stream(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                       const struct rb_stream_snapshot *stream, struct rb_json_out *json)
+                       const struct rb_report_stream *stream, struct rb_json_out *json)
 {
     rb_json_out_object(json);
     rb_json_out_set_string(json, "name", stream->name);
@@ -226,7 +226,7 @@ static void add_stream(const struct rb_monitor_view *view, const struct rb_doc_o
 }
 
 static void add_streams(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                        const struct rb_js_account_snapshot *account, struct rb_json_out *json)
+                        const struct rb_report_js_account *account, struct rb_json_out *json)
 {
     bool any = false;
     for (uint32_t i = 0; i < account->listed_count; i++) {
@@ -249,7 +249,7 @@ static void add_streams(const struct rb_monitor_view *view, const struct rb_doc_
 }
 
 static void add_account(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                        const struct rb_js_account_snapshot *account, struct rb_json_out *json)
+                        const struct rb_report_js_account *account, struct rb_json_out *json)
 {
     rb_json_out_object(json);
     rb_json_out_set_string(json, "name", account->name);
@@ -269,25 +269,25 @@ static void add_account(const struct rb_monitor_view *view, const struct rb_doc_
 
 static int by_name(const void *left, const void *right)
 {
-    struct rb_slice a = (*(const struct rb_js_account_snapshot *const *)left)->name;
-    struct rb_slice b = (*(const struct rb_js_account_snapshot *const *)right)->name;
+    struct rb_slice a = (*(const struct rb_report_js_account *const *)left)->name;
+    struct rb_slice b = (*(const struct rb_report_js_account *const *)right)->name;
     int order = memcmp(a.ptr, b.ptr, a.len < b.len ? a.len : b.len);
     return order != 0 ? order : a.len < b.len ? -1 : a.len > b.len;
 }
 
 /* Returns the accounts that the options select, sorted; the caller frees it. NULL: no memory. */
-static const struct rb_js_account_snapshot **choose_accounts(const struct rb_monitor_view *view,
-                                                             const struct rb_doc_options *options,
-                                                             uint32_t *ret_count)
+static const struct rb_report_js_account **choose_accounts(const struct rb_monitor_view *view,
+                                                           const struct rb_doc_options *options,
+                                                           uint32_t *ret_count)
 {
-    const struct rb_snapshot *snapshot = view->snapshot;
-    const struct rb_js_account_snapshot **chosen =
-        calloc((size_t)account_count(view) + 1, sizeof(struct rb_js_account_snapshot *));
+    const struct rb_report *report = view->report;
+    const struct rb_report_js_account **chosen =
+        calloc((size_t)account_count(view) + 1, sizeof(struct rb_report_js_account *));
     bool all = options->accounts ||
                ((options->streams || options->consumers) && options->account[0] == '\0');
     uint32_t count = 0;
     for (uint32_t i = 0; chosen != NULL && i < account_count(view); i++) {
-        const struct rb_js_account_snapshot *account = &snapshot->js_accounts[i];
+        const struct rb_report_js_account *account = &report->js_accounts[i];
         if (options->account[0] != '\0' &&
             rb_slice_equal(account->name, rb_slice_text(options->account))) {
             chosen[0] = account; /* takes precedence */
@@ -316,7 +316,7 @@ static bool add_accounts(const struct rb_monitor_view *view, const struct rb_doc
                          struct rb_json_out *json)
 {
     uint32_t count = 0;
-    const struct rb_js_account_snapshot **chosen = choose_accounts(view, options, &count);
+    const struct rb_report_js_account **chosen = choose_accounts(view, options, &count);
     if (chosen == NULL) {
         return false;
     }
@@ -340,7 +340,7 @@ static uint64_t count_led(const struct rb_monitor_view *view, bool consumers)
         return consumers ? view->jetstream.consumers : view->jetstream.streams;
     }
     for (uint32_t i = 0; i < account_count(view); i++) {
-        const struct rb_js_account_snapshot *account = &view->snapshot->js_accounts[i];
+        const struct rb_report_js_account *account = &view->report->js_accounts[i];
         count += consumers ? account->led_consumers : account->led_streams;
     }
     return count;
@@ -387,7 +387,7 @@ bool rb_doc_jsz_account(const struct rb_monitor_view *view, const struct rb_doc_
                         struct rb_json_out *json, struct rb_doc_error *error)
 {
     for (uint32_t i = 0; i < account_count(view); i++) {
-        const struct rb_js_account_snapshot *account = &view->snapshot->js_accounts[i];
+        const struct rb_report_js_account *account = &view->report->js_accounts[i];
         if (rb_slice_equal(account->name, rb_slice_text(options->account))) {
             add_account(view, options, account, json);
             return true;
@@ -428,10 +428,10 @@ static void add_raft_group(struct raft_list *list, struct rb_slice name, struct 
 }
 
 /* Consumers belong to their stream's group, which is therefore shown under the names that their infos have, too. */
-static void add_raft_groups(struct raft_list *list, const struct rb_js_account_snapshot *account)
+static void add_raft_groups(struct raft_list *list, const struct rb_report_js_account *account)
 {
     for (uint32_t i = 0; i < account->listed_count; i++) {
-        const struct rb_stream_snapshot *stream = &account->streams[i];
+        const struct rb_report_stream *stream = &account->streams[i];
         add_raft_group(list, stream->group, stream->raft);
         for (uint32_t k = 0; k < stream->listed_count; k++) {
             if (!stream->consumers[k].direct) {
@@ -444,7 +444,7 @@ static void add_raft_groups(struct raft_list *list, const struct rb_js_account_s
 bool rb_doc_raftz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                   bool system, struct rb_json_out *json, struct rb_doc_error *error)
 {
-    bool clustered = view->jetstream.meta.cluster != NULL && view->snapshot != NULL;
+    bool clustered = view->jetstream.meta.cluster != NULL && view->report != NULL;
     if (!system && !clustered) {
         return rb_doc_fail(error, 404, "No Raft nodes registered");
     }
@@ -463,10 +463,10 @@ bool rb_doc_raftz(const struct rb_monitor_view *view, const struct rb_doc_option
     }
     rb_json_out_object(json);
     if (system_name[0] != '\0' && strcmp(list.account, system_name) == 0) {
-        add_raft_group(&list, RB_S(RB_JS_META_STREAM), view->snapshot->js_meta_raft);
+        add_raft_group(&list, RB_S(RB_JS_META_STREAM), view->report->js_meta_raft);
     }
     for (uint32_t i = 0; clustered && i < account_count(view); i++) {
-        add_raft_groups(&list, &view->snapshot->js_accounts[i]);
+        add_raft_groups(&list, &view->report->js_accounts[i]);
     }
     if (list.begun) {
         rb_json_out_object_end(json);

@@ -50,9 +50,9 @@ static uint64_t since(uint64_t later_ns, uint64_t earlier_ns)
 }
 
 static void add_route(const struct rb_monitor_view *view, struct rb_json_out *json,
-                      const struct rb_route_snapshot *route, const struct rb_doc_options *options)
+                      const struct rb_report_route *route, const struct rb_doc_options *options)
 {
-    const struct rb_conn_snapshot *conn = &route->conn;
+    const struct rb_report_conn *conn = &route->conn;
     char ip[RB_ADDR_TEXT_MAX], text[RB_UPTIME_TEXT_MAX];
     rb_json_out_object(json);
     rb_json_out_set_uint(json, "rid", conn->cid);
@@ -82,16 +82,16 @@ static void add_route(const struct rb_monitor_view *view, struct rb_json_out *js
 }
 
 /* Connections that carry frames are no routes: nats-server's tools do not look for them. */
-static void add_lanes(struct rb_json_out *json, const struct rb_snapshot *snapshot)
+static void add_lanes(struct rb_json_out *json, const struct rb_report *report)
 {
     char text[RB_UPTIME_TEXT_MAX];
-    if (snapshot == NULL || snapshot->lane_count == 0) {
+    if (report == NULL || report->lane_count == 0) {
         return;
     }
     rb_json_out_key(json, "lanes");
     rb_json_out_array(json);
-    for (uint32_t i = 0; i < snapshot->lane_count; i++) {
-        const struct rb_lane_snapshot *lane = &snapshot->lanes[i];
+    for (uint32_t i = 0; i < report->lane_count; i++) {
+        const struct rb_report_lane *lane = &report->lanes[i];
         rb_json_out_object(json);
         rb_json_out_set_string(json, "remote_id", lane->peer_id);
         rb_json_out_set_string(json, "remote_name", lane->peer_name);
@@ -112,9 +112,9 @@ static void add_lanes(struct rb_json_out *json, const struct rb_snapshot *snapsh
 bool rb_doc_routez(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                    struct rb_json_out *json)
 {
-    const struct rb_snapshot *snapshot = view->snapshot;
+    const struct rb_report *report = view->report;
     const struct rb_cluster_options *cluster = view->config->lists->cluster;
-    uint32_t count = snapshot == NULL || !snapshot->request.routes ? 0 : snapshot->route_count;
+    uint32_t count = report == NULL || !report->request.routes ? 0 : report->route_count;
     rb_json_out_object(json);
     rb_json_out_set_text(json, "server_id", view->server_id);
     rb_json_out_set_text(json, "server_name", view->server_name);
@@ -127,10 +127,10 @@ bool rb_doc_routez(const struct rb_monitor_view *view, const struct rb_doc_optio
     rb_json_out_key(json, "routes");
     rb_json_out_array(json);
     for (uint32_t i = 0; i < count; i++) {
-        add_route(view, json, &snapshot->routes[i], options);
+        add_route(view, json, &report->routes[i], options);
     }
     rb_json_out_array_end(json);
-    add_lanes(json, snapshot);
+    add_lanes(json, report);
     rb_json_out_object_end(json);
     return true;
 }

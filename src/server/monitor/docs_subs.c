@@ -4,7 +4,7 @@
 #include "proto/subject.h"
 #include "server/monitor/docs.h"
 
-static bool wanted(const struct rb_sub_snapshot *sub, const struct rb_doc_options *options)
+static bool wanted(const struct rb_report_sub *sub, const struct rb_doc_options *options)
 {
     return options->test[0] == '\0' || rb_subject_match(sub->subject, rb_slice_text(options->test));
 }
@@ -12,8 +12,8 @@ static bool wanted(const struct rb_sub_snapshot *sub, const struct rb_doc_option
 /* The same order for every page of a list. */
 static int compare(const void *left, const void *right)
 {
-    const struct rb_sub_snapshot *a = *(const struct rb_sub_snapshot *const *)left;
-    const struct rb_sub_snapshot *b = *(const struct rb_sub_snapshot *const *)right;
+    const struct rb_report_sub *a = *(const struct rb_report_sub *const *)left;
+    const struct rb_report_sub *b = *(const struct rb_report_sub *const *)right;
     if (a->cid != b->cid) {
         return a->cid < b->cid ? -1 : 1;
     }
@@ -23,16 +23,16 @@ static int compare(const void *left, const void *right)
 
 /* Returns the subscriptions that the options select, in order, and their number; NULL: no
  * memory. */
-static const struct rb_sub_snapshot **select_subs(const struct rb_monitor_view *view,
-                                                  const struct rb_doc_options *options,
-                                                  uint64_t *ret_count)
+static const struct rb_report_sub **select_subs(const struct rb_monitor_view *view,
+                                                const struct rb_doc_options *options,
+                                                uint64_t *ret_count)
 {
-    const struct rb_snapshot *snapshot = view->snapshot;
-    const struct rb_sub_snapshot **list = malloc(((size_t)snapshot->sub_count + 1) * sizeof(*list));
+    const struct rb_report *report = view->report;
+    const struct rb_report_sub **list = malloc(((size_t)report->sub_count + 1) * sizeof(*list));
     uint64_t count = 0;
-    for (uint32_t i = 0; list != NULL && i < snapshot->sub_count; i++) {
-        if (wanted(&snapshot->subs[i], options)) {
-            list[count++] = &snapshot->subs[i];
+    for (uint32_t i = 0; list != NULL && i < report->sub_count; i++) {
+        if (wanted(&report->subs[i], options)) {
+            list[count++] = &report->subs[i];
         }
     }
     if (list != NULL) {
@@ -43,7 +43,7 @@ static const struct rb_sub_snapshot **select_subs(const struct rb_monitor_view *
 }
 
 static void add_list(const struct rb_monitor_view *view, struct rb_json_out *json,
-                     const struct rb_sub_snapshot **list, uint64_t count)
+                     const struct rb_report_sub **list, uint64_t count)
 {
     /* The account whose `name` is known: those of an account mostly stand together. */
     int64_t named = -1;
@@ -75,13 +75,13 @@ bool rb_doc_subsz(const struct rb_monitor_view *view, const struct rb_doc_option
     uint64_t limit = options->limit <= 0 ? RB_DOC_LIMIT_DEFAULT : (uint64_t)options->limit;
     int64_t id = options->account[0] == '\0' ? -1 : rb_doc_account_id(view, options->account);
     bool known = options->account[0] == '\0' || id >= 0;
-    struct rb_account_snapshot sum = { 0 };
+    struct rb_report_account sum = { 0 };
     if (known) {
-        (void)rb_doc_account_sum(view->snapshot, id, &sum);
+        (void)rb_doc_account_sum(view->report, id, &sum);
     }
-    const struct rb_sub_snapshot **list = NULL;
+    const struct rb_report_sub **list = NULL;
     uint64_t total = 0;
-    if (options->subs && known && view->snapshot != NULL) {
+    if (options->subs && known && view->report != NULL) {
         list = select_subs(view, options, &total);
         if (list == NULL) {
             return rb_doc_fail(error, 500, "out of memory");

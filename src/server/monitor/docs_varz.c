@@ -41,7 +41,7 @@ static const char *host_of(const struct rb_config *config)
 }
 
 static void set_client_urls(struct rb_json_out *json, const char *key,
-                            const struct rb_url_snapshot *urls)
+                            const struct rb_report_url *urls)
 {
     if (urls->count == 0) {
         return;
@@ -68,9 +68,9 @@ static void set_identity(const struct rb_monitor_view *view, struct rb_json_out 
     rb_json_out_opt_bool(json, "auth_required", rb_policy_auth_required(config->policy, false));
     rb_json_out_opt_bool(json, "tls_required", tls->set && !config->allow_non_tls);
     rb_json_out_opt_bool(json, "tls_verify", tls->set && tls->verify);
-    if (view->snapshot != NULL) {
-        set_client_urls(json, "connect_urls", &view->snapshot->urls);
-        set_client_urls(json, "ws_connect_urls", &view->snapshot->ws_urls);
+    if (view->report != NULL) {
+        set_client_urls(json, "connect_urls", &view->report->urls);
+        set_client_urls(json, "ws_connect_urls", &view->report->ws_urls);
     }
     rb_json_out_set_int(json, "max_connections", config->max_connections);
     rb_json_out_opt_uint(json, "max_subscriptions", config->max_subscriptions);
@@ -212,9 +212,9 @@ static void set_process(const struct rb_monitor_view *view, struct rb_json_out *
 static void set_counters(const struct rb_monitor_view *view, struct rb_json_out *json)
 {
     struct rb_monitor_totals sum;
-    struct rb_account_snapshot accounts;
+    struct rb_report_account accounts;
     rb_monitor_sum(view, &sum);
-    bool known = rb_doc_account_sum(view->snapshot, -1, &accounts);
+    bool known = rb_doc_account_sum(view->report, -1, &accounts);
     rb_json_out_set_uint(json, "connections", sum.conns);
     rb_json_out_set_uint(json, "total_connections", sum.conns_total);
     rb_json_out_set_uint(json, "routes", view->route_count);

@@ -11,10 +11,10 @@
 #include "server/monitor/metrics_inside.h"
 
 struct item {
-    const struct rb_js_account_snapshot *account;
-    const struct rb_stream_snapshot *stream;     /* NULL: of an account */
-    const struct rb_origin_snapshot *from;       /* NULL: not of an origin */
-    const struct rb_consumer_snapshot *consumer; /* NULL: not of a consumer */
+    const struct rb_report_js_account *account;
+    const struct rb_report_stream *stream;     /* NULL: of an account */
+    const struct rb_report_origin *from;       /* NULL: not of an origin */
+    const struct rb_report_consumer *consumer; /* NULL: not of a consumer */
 };
 
 enum kind {
@@ -28,7 +28,7 @@ struct family {
     size_t offset; /* in the struct that the table is about */
 };
 
-#define OF(field) offsetof(struct rb_js_account_snapshot, field)
+#define OF(field) offsetof(struct rb_report_js_account, field)
 static const struct family account_families[] = {
     { "account_max_memory", "JetStream Account Max Memory in bytes", KIND_COUNT, OF(max_memory) },
     { "account_max_storage", "JetStream Account Max Storage in bytes", KIND_COUNT,
@@ -39,7 +39,7 @@ static const struct family account_families[] = {
       OF(storage) },
 };
 #undef OF
-#define OF(field) offsetof(struct rb_stream_snapshot, field)
+#define OF(field) offsetof(struct rb_report_stream, field)
 static const struct family stream_families[] = {
     { "stream_total_messages", "Total number of messages from a stream", KIND_COUNT, OF(messages) },
     { "stream_total_bytes", "Total stored bytes from a stream", KIND_COUNT, OF(bytes) },
@@ -55,7 +55,7 @@ static const struct family stream_families[] = {
       OF(max_messages) },
 };
 #undef OF
-#define OF(field) offsetof(struct rb_origin_snapshot, field)
+#define OF(field) offsetof(struct rb_report_origin, field)
 static const struct family source_families[] = {
     { "stream_source_lag", "Number of messages a stream source is behind", KIND_COUNT, OF(lag) },
     { "stream_source_active_duration_ns", "Since a stream source was heard; -1: never", KIND_SIGNED,
@@ -67,7 +67,7 @@ static const struct family mirror_families[] = {
       KIND_SIGNED, OF(active_ns) },
 };
 #undef OF
-#define OF(field) offsetof(struct rb_consumer_snapshot, field)
+#define OF(field) offsetof(struct rb_report_consumer, field)
 static const struct family consumer_families[] = {
     { "consumer_delivered_consumer_seq", "Latest sequence number of a stream consumer", KIND_COUNT,
       OF(delivered_consumer_seq) },
@@ -168,7 +168,7 @@ static void add_sample(const struct rb_monitor_view *view, const struct family *
 
 static int by_labels(const void *left, const void *right)
 {
-    const struct rb_origin_snapshot *a = left, *b = right;
+    const struct rb_report_origin *a = left, *b = right;
     int order = rb_slice_order(a->name, b->name);
     order = order != 0 ? order : rb_slice_order(a->api, b->api);
     return order != 0 ? order : rb_slice_order(a->deliver, b->deliver);
@@ -180,7 +180,7 @@ static void add_origins(const struct rb_monitor_view *view, const struct family 
                         const struct item *item, struct rb_text *out)
 {
     uint32_t count = item->stream->from_count;
-    struct rb_origin_snapshot *from = count == 0 ? NULL : malloc(count * sizeof(*from));
+    struct rb_report_origin *from = count == 0 ? NULL : malloc(count * sizeof(*from));
     if (from == NULL) {
         out->failed |= count > 0;
         return;
@@ -188,7 +188,7 @@ static void add_origins(const struct rb_monitor_view *view, const struct family 
     memcpy(from, item->stream->from, count * sizeof(*from));
     qsort(from, count, sizeof(*from), by_labels);
     for (uint32_t i = 0; i < count;) {
-        struct rb_origin_snapshot merged = from[i];
+        struct rb_report_origin merged = from[i];
         for (i++; i < count && by_labels(&from[i], &merged) == 0; i++) {
             merged.lag += from[i].lag;
             if (merged.active_ns >= 0 &&
@@ -205,7 +205,7 @@ static void add_origins(const struct rb_monitor_view *view, const struct family 
 static void add_stream_samples(const struct rb_monitor_view *view, const struct family *family,
                                const struct family *table, struct item *item, struct rb_text *out)
 {
-    const struct rb_stream_snapshot *stream = item->stream;
+    const struct rb_report_stream *stream = item->stream;
     if (table == stream_families) {
         add_sample(view, family, item, stream, out);
     }
@@ -225,12 +225,12 @@ static void add_stream_samples(const struct rb_monitor_view *view, const struct 
 static void add_table(const struct rb_monitor_view *view, const struct family *table, size_t count,
                       struct rb_text *out)
 {
-    const struct rb_snapshot *snapshot = view->snapshot;
+    const struct rb_report *report = view->report;
     for (const struct family *family = table; family < table + count; family++) {
         rb_text_printf(out, "# HELP jetstream_%s %s\n# TYPE jetstream_%s gauge\n", family->name,
                        family->help, family->name);
-        for (uint32_t a = 0; a < snapshot->js_account_count; a++) {
-            const struct rb_js_account_snapshot *account = &snapshot->js_accounts[a];
+        for (uint32_t a = 0; a < report->js_account_count; a++) {
+            const struct rb_report_js_account *account = &report->js_accounts[a];
             if (table == account_families) {
                 add_sample(view, family, &(struct item){ .account = account }, account, out);
                 continue;
@@ -272,7 +272,7 @@ static void add_server(const struct rb_monitor_view *view, struct rb_text *out)
 void rb_metrics_js(const struct rb_monitor_view *view, struct rb_text *out)
 {
     add_server(view, out);
-    if (view->snapshot == NULL || !view->jetstream.enabled) {
+    if (view->report == NULL || !view->jetstream.enabled) {
         return;
     }
     add_table(view, account_families, COUNT(account_families), out);

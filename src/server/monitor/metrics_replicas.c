@@ -11,7 +11,7 @@ struct place {
     struct rb_text *out;
     const char *family;
     struct rb_slice account;
-    const struct rb_stream_snapshot *stream;
+    const struct rb_report_stream *stream;
 };
 
 /* `label` NULL: the sample is about the stream itself. */
@@ -35,7 +35,7 @@ static void add_healthy(const struct place *at)
 static void add_stalled(const struct place *at)
 {
     for (uint32_t i = 0; at->stream->leads && i < at->stream->listed_count; i++) {
-        const struct rb_consumer_snapshot *consumer = &at->stream->consumers[i];
+        const struct rb_report_consumer *consumer = &at->stream->consumers[i];
         if (!consumer->direct) {
             add_sample(at, "consumer_name", consumer->name, consumer->why.len > 0);
         }
@@ -70,12 +70,12 @@ static const struct family {
     { "ringbus_stream_replica_lag_entries", "Committed entries that the replica lacks.", add_lag },
 };
 
-static void add_family(const struct rb_snapshot *snapshot, const struct family *family,
+static void add_family(const struct rb_report *report, const struct family *family,
                        struct rb_text *out)
 {
     rb_metric_family(out, family->name, "gauge", NULL, family->help);
-    for (uint32_t a = 0; a < snapshot->js_account_count; a++) {
-        const struct rb_js_account_snapshot *account = &snapshot->js_accounts[a];
+    for (uint32_t a = 0; a < report->js_account_count; a++) {
+        const struct rb_report_js_account *account = &report->js_accounts[a];
         for (uint32_t s = 0; s < account->listed_count && !out->failed; s++) {
             family->add(&(struct place){ out, family->name, account->name, &account->streams[s] });
         }
@@ -106,14 +106,14 @@ static void add_meta(const struct rb_jetstream_meta *meta, struct rb_text *out)
 
 void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_text *out)
 {
-    if (view->snapshot == NULL || !view->jetstream.enabled) {
+    if (view->report == NULL || !view->jetstream.enabled) {
         return;
     }
     add_gauge(out, "ringbus_jetstream_storage_failed",
               "1: a write of a log has failed, or the disk is full.",
-              view->snapshot->js_failure.len > 0);
+              view->report->js_failure.len > 0);
     for (size_t i = 0; i < sizeof(families) / sizeof(families[0]); i++) {
-        add_family(view->snapshot, &families[i], out);
+        add_family(view->report, &families[i], out);
     }
     if (view->jetstream.meta.cluster != NULL) {
         add_meta(&view->jetstream.meta, out);

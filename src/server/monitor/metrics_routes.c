@@ -11,9 +11,9 @@
 
 struct family {
     const char *name, *type, *unit, *help;
-    size_t offset; /* of a uint64_t in struct rb_conn_snapshot, or _lane_snapshot */
+    size_t offset; /* of a uint64_t in struct rb_report_conn, or rb_report_lane */
 };
-#define OF(field) offsetof(struct rb_conn_snapshot, field)
+#define OF(field) offsetof(struct rb_report_conn, field)
 
 static const struct family families[] = {
     { "ringbus_route_pending_bytes", "gauge", "bytes", "Bytes that wait for the other server.",
@@ -28,15 +28,14 @@ static const struct family families[] = {
       "Bytes of headers and payload sent by a route.", OF(out_bytes) },
 };
 
-static void begin_sample(struct rb_text *out, const char *name,
-                         const struct rb_route_snapshot *route)
+static void begin_sample(struct rb_text *out, const char *name, const struct rb_report_route *route)
 {
     rb_text_printf(out, "%s{", name);
     rb_metric_label(out, "peer", route->peer_name, true);
     rb_text_printf(out, ",route=\"%u\"} ", route->slot);
 }
 
-#define OF_LANE(field) offsetof(struct rb_lane_snapshot, field)
+#define OF_LANE(field) offsetof(struct rb_report_lane, field)
 static const struct family lane_families[] = {
     { "ringbus_lane_pending_bytes", "gauge", "bytes",
       "Bytes of frames that wait for the other server.", OF_LANE(pending_bytes) },
@@ -51,14 +50,14 @@ static const struct family lane_families[] = {
       "Frames not sent because too much waited already.", OF_LANE(refused) },
 };
 
-static void add_lanes(const struct rb_snapshot *snapshot, struct rb_text *out)
+static void add_lanes(const struct rb_report *report, struct rb_text *out)
 {
-    uint32_t count = snapshot == NULL ? 0 : snapshot->lane_count;
+    uint32_t count = report == NULL ? 0 : report->lane_count;
     for (size_t f = 0; count > 0 && f < sizeof(lane_families) / sizeof(lane_families[0]); f++) {
         const struct family *family = &lane_families[f];
         rb_metric_family(out, family->name, family->type, family->unit, family->help);
         for (uint32_t i = 0; i < count; i++) {
-            const struct rb_lane_snapshot *lane = &snapshot->lanes[i];
+            const struct rb_report_lane *lane = &report->lanes[i];
             uint64_t value;
             memcpy(&value, (const char *)lane + family->offset, sizeof(value));
             rb_text_printf(out, "%s{", family->name);
@@ -71,17 +70,17 @@ static void add_lanes(const struct rb_snapshot *snapshot, struct rb_text *out)
 
 void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_text *out)
 {
-    const struct rb_snapshot *snapshot = view->snapshot;
-    uint32_t count = snapshot == NULL ? 0 : snapshot->route_count;
+    const struct rb_report *report = view->report;
+    uint32_t count = report == NULL ? 0 : report->route_count;
     char text[40];
-    add_lanes(snapshot, out);
+    add_lanes(report, out);
     for (size_t f = 0; count > 0 && f < sizeof(families) / sizeof(families[0]); f++) {
         const struct family *family = &families[f];
         rb_metric_family(out, family->name, family->type, family->unit, family->help);
         for (uint32_t i = 0; i < count; i++) {
             uint64_t value;
-            memcpy(&value, (const char *)&snapshot->routes[i].conn + family->offset, sizeof(value));
-            begin_sample(out, family->name, &snapshot->routes[i]);
+            memcpy(&value, (const char *)&report->routes[i].conn + family->offset, sizeof(value));
+            begin_sample(out, family->name, &report->routes[i]);
             rb_text_printf(out, "%llu\n", (unsigned long long)value);
         }
     }
@@ -91,14 +90,14 @@ void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_text *out)
     rb_metric_family(out, "ringbus_route_subscriptions", "gauge", NULL,
                      "What the other server wants of the accounts that use a route.");
     for (uint32_t i = 0; i < count; i++) {
-        begin_sample(out, "ringbus_route_subscriptions", &snapshot->routes[i]);
-        rb_text_printf(out, "%u\n", snapshot->routes[i].conn.sub_count);
+        begin_sample(out, "ringbus_route_subscriptions", &report->routes[i]);
+        rb_text_printf(out, "%u\n", report->routes[i].conn.sub_count);
     }
     rb_metric_family(out, "ringbus_route_rtt_seconds", "gauge", "seconds",
                      "Round trip time of the last PING.");
     for (uint32_t i = 0; i < count; i++) {
-        begin_sample(out, "ringbus_route_rtt_seconds", &snapshot->routes[i]);
+        begin_sample(out, "ringbus_route_rtt_seconds", &report->routes[i]);
         rb_text_printf(out, "%s\n",
-                       rb_float_text((double)snapshot->routes[i].conn.rtt_ns / 1e9, text));
+                       rb_float_text((double)report->routes[i].conn.rtt_ns / 1e9, text));
     }
 }

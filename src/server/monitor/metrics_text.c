@@ -242,12 +242,12 @@ static void add_server_sample(const struct rb_monitor_view *view, struct rb_text
 
 static void add_connz(const struct rb_monitor_view *view, struct rb_text *out)
 {
-    const struct rb_snapshot *snapshot = view->snapshot;
-    uint64_t count = snapshot == NULL ? 0 : snapshot->conn_count;
-    struct rb_conn_snapshot sum = { 0 };
+    const struct rb_report *report = view->report;
+    uint64_t count = report == NULL ? 0 : report->conn_count;
+    struct rb_report_conn sum = { 0 };
     uint64_t subs = 0;
     for (uint64_t i = 0; i < count; i++) {
-        const struct rb_conn_snapshot *conn = &snapshot->conns[i];
+        const struct rb_report_conn *conn = &report->conns[i];
         sum.pending_bytes += conn->pending_bytes;
         sum.in_bytes += conn->in_bytes;
         sum.out_bytes += conn->out_bytes;
@@ -267,7 +267,7 @@ static void add_connz(const struct rb_monitor_view *view, struct rb_text *out)
     add_server_sample(view, out, "connz", "out_msgs", "counter", sum.out_msgs);
 }
 
-static uint64_t account_value(const struct rb_account_snapshot *sum, size_t which)
+static uint64_t account_value(const struct rb_report_account *sum, size_t which)
 {
     const uint64_t values[] = {
         sum->conns,          sum->conns + sum->leafnodes,
@@ -287,7 +287,7 @@ static void add_accstatz(const struct rb_monitor_view *view, struct rb_text *out
                                          "received_messages",   "received_bytes",
                                          "slow_consumers" };
     const struct rb_policy *policy = view->config->policy;
-    struct rb_account_snapshot *sums = rb_doc_account_sums(view);
+    struct rb_report_account *sums = rb_doc_account_sums(view);
     if (sums == NULL) {
         out->failed = true;
         return;

@@ -149,11 +149,11 @@ static bool open_view(struct reader *reader, struct rb_monitor_view *view,
 }
 
 static bool collect(const struct reader *reader, struct rb_monitor_view *view,
-                    const struct rb_snapshot_request *request, struct rb_http_response *response)
+                    const struct rb_report_request *request, struct rb_http_response *response)
 {
     const struct rb_monitor_source *source = &reader->source;
-    enum rb_err err = source->collect(source->ctx, request, &view->snapshot);
-    if (err == RB_OK && view->snapshot->incomplete) {
+    enum rb_err err = source->collect(source->ctx, request, &view->report);
+    if (err == RB_OK && view->report->incomplete) {
         err = RB_ERR_MEMORY;
     }
     if (err != RB_OK) {
@@ -181,7 +181,7 @@ static void serve_doc(const struct reader *reader, const struct page *page, stru
     enum rb_monitor_doc kind = (enum rb_monitor_doc)page->doc;
     struct rb_doc_options options;
     struct rb_doc_error error;
-    struct rb_snapshot_request wanted;
+    struct rb_report_request wanted;
     if (!rb_doc_from_query(kind, query, &options, &error)) {
         plain(response, error.status, error.text);
         return;
@@ -227,16 +227,16 @@ static void serve_page(const struct reader *reader, const struct page *page,
         rb_page_stacksz(&response->body);
         break;
     case RB_PAGE_METRICS: {
-        struct rb_snapshot_request wanted = { .conns = RB_CONNS_OPEN,
-                                              .conn_account = -1,
-                                              .accounts = true,
-                                              .sub_account = -1,
-                                              .urls = view->cluster_name[0] != '\0',
-                                              .routes = view->cluster_name[0] != '\0',
-                                              .js = view->jetstream.enabled,
-                                              .js_streams = true,
-                                              .js_consumers = true,
-                                              .js_replicas = true };
+        struct rb_report_request wanted = { .conns = RB_CONNS_OPEN,
+                                            .conn_account = -1,
+                                            .accounts = true,
+                                            .sub_account = -1,
+                                            .urls = view->cluster_name[0] != '\0',
+                                            .routes = view->cluster_name[0] != '\0',
+                                            .js = view->jetstream.enabled,
+                                            .js_streams = true,
+                                            .js_consumers = true,
+                                            .js_replicas = true };
         if (collect(reader, view, &wanted, response)) {
             response->content_type = "text/plain; version=0.0.4; charset=utf-8";
             rb_page_metrics(view, &response->body);

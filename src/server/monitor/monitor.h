@@ -4,7 +4,7 @@
  *                                            collect -> build --> JSON
  *   $SYS.REQ.SERVER... --> system services: the same builders (docs.h)
  *
- * A view is facts of the node, copied when it is opened, plus the snapshot that a document's plan
+ * A view is facts of the node, copied when it is opened, plus the report that a document's plan
  * requests. Builders read nothing else: no clock, no live state.
  */
 #pragma once
@@ -111,15 +111,15 @@ struct rb_monitor_view {
     struct rb_jetstream_totals jetstream;
     const uint64_t *http_requests;    /* RB_PAGE_COUNTED counters; NULL: no monitor runs */
     const struct rb_history *history; /* NULL: the reader has none */
-    /* The snapshot from `collect`; NULL before. Accounts are one entry per shard and account. */
-    const struct rb_snapshot *snapshot;
+    /* The report from `collect`; NULL before. Accounts are one entry per shard and account. */
+    const struct rb_report *report;
 };
 
 /** The origin of views: the node, or a test. All calls on one thread at a time. */
 struct rb_monitor_source {
     void *ctx;
     /**
-     * Fills everything but process, http and snapshot. Memory that the view points to lives until
+     * Fills everything but process, http and report. Memory that the view points to lives until
      * `close`.
      */
     enum rb_err (*open)(void *ctx, struct rb_monitor_view *view);
@@ -127,8 +127,8 @@ struct rb_monitor_source {
      * Asks every shard; *ret_snapshot lives until `close`. RB_ERR_TIMEOUT, RB_ERR_CANCELED,
      * RB_ERR_MEMORY.
      */
-    enum rb_err (*collect)(void *ctx, const struct rb_snapshot_request *request,
-                           const struct rb_snapshot **ret_snapshot);
+    enum rb_err (*collect)(void *ctx, const struct rb_report_request *request,
+                           const struct rb_report **ret_snapshot);
     void (*close)(void *ctx, struct rb_monitor_view *view);
     /** Reads the counters of a sample, all but its time. Needs no view, and wakes no shard. */
     void (*sample)(void *ctx, struct rb_history_sample *ret_sample);

@@ -44,14 +44,14 @@ static bool examine(struct rb_probe *probe, struct rb_slice query)
     struct rb_monitor_view view = { 0 };
     struct rb_doc_options options;
     struct rb_doc_error error;
-    struct rb_snapshot_request wanted;
+    struct rb_report_request wanted;
     if (!rb_doc_from_query(RB_DOC_HEALTHZ, query, &options, &error) ||
         source->open(source->ctx, &view) != RB_OK) {
         return false;
     }
-    bool healthy = !rb_doc_plan(RB_DOC_HEALTHZ, &view, &options, &wanted) ||
-                   (source->collect(source->ctx, &wanted, &view.snapshot) == RB_OK &&
-                    !view.snapshot->incomplete);
+    bool healthy =
+        !rb_doc_plan(RB_DOC_HEALTHZ, &view, &options, &wanted) ||
+        (source->collect(source->ctx, &wanted, &view.report) == RB_OK && !view.report->incomplete);
     if (healthy) {
         struct rb_text text;
         struct rb_json_out json;

@@ -38,7 +38,7 @@ struct source {
     struct glance **glances; /* of the open view, as the next two */
     const struct rb_config *config;
     const struct rb_core_settings *settings;
-    struct rb_snapshot *snapshot;
+    struct rb_report *report;
     char host[RB_CONFIG_TEXT_MAX];
 };
 
@@ -185,10 +185,10 @@ static enum rb_err fill_shard(struct source *source, uint32_t index)
 
 static void drop_snapshot(struct source *source)
 {
-    if (source->snapshot != NULL) {
-        rb_snapshot_deinit(source->snapshot);
-        free(source->snapshot);
-        source->snapshot = NULL;
+    if (source->report != NULL) {
+        rb_report_deinit(source->report);
+        free(source->report);
+        source->report = NULL;
     }
 }
 
@@ -279,33 +279,33 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
 
 static void free_snapshot(void *arg)
 {
-    rb_snapshot_deinit(arg);
+    rb_report_deinit(arg);
     free(arg);
 }
 
-static enum rb_err source_collect(void *ctx, const struct rb_snapshot_request *request,
-                                  const struct rb_snapshot **ret_snapshot)
+static enum rb_err source_collect(void *ctx, const struct rb_report_request *request,
+                                  const struct rb_report **ret_snapshot)
 {
     struct source *source = ctx;
     drop_snapshot(source);
-    struct rb_snapshot *snapshot = malloc(sizeof(*snapshot));
-    if (snapshot == NULL) {
+    struct rb_report *report = malloc(sizeof(*report));
+    if (report == NULL) {
         return RB_ERR_MEMORY;
     }
-    rb_snapshot_init(snapshot, request);
+    rb_report_init(report, request);
     for (uint32_t i = 0; i < source->shard_count; i++) {
         enum rb_err err =
-            rb_node_ask_some(source->node, i, rb_shard_snapshot, snapshot, free_snapshot, ASK_NS);
+            rb_node_ask_some(source->node, i, rb_shard_report, report, free_snapshot, ASK_NS);
         if (err == RB_ERR_TIMEOUT) {
             return err; /* the shard frees it */
         }
-        if (err != RB_OK || snapshot->incomplete) {
-            free_snapshot(snapshot);
+        if (err != RB_OK || report->incomplete) {
+            free_snapshot(report);
             return err != RB_OK ? err : RB_ERR_MEMORY;
         }
     }
-    source->snapshot = snapshot;
-    *ret_snapshot = snapshot;
+    source->report = report;
+    *ret_snapshot = report;
     return RB_OK;
 }
 

@@ -28,7 +28,7 @@ const struct rb_closed_conn *rb_closed_at(const struct rb_closed *closed, uint32
     return closed->ring[(oldest + i) % closed->cap];
 }
 
-static size_t text_bytes(const struct rb_conn_snapshot *conn)
+static size_t text_bytes(const struct rb_report_conn *conn)
 {
     return conn->name.len + conn->lang.len + conn->version.len + conn->account_name.len +
            conn->user.len + conn->proxy_key.len;
@@ -47,26 +47,26 @@ static size_t subs_bytes(const struct rb_conn *conn, uint32_t *ret_count)
     uint32_t at = 0, count = 0;
     for (const struct rb_sub *sub;
          count < SUBS_KEPT_MAX && (sub = rb_map_next(&conn->subs, &at)) != NULL; count++) {
-        bytes += sizeof(struct rb_sub_snapshot) + sub->sid_len + rb_sublist_subject(&sub->ref).len +
+        bytes += sizeof(struct rb_report_sub) + sub->sid_len + rb_sublist_subject(&sub->ref).len +
                  rb_sublist_queue(&sub->ref).len;
     }
     *ret_count = count;
     return bytes;
 }
 
-static void copy_subs(const struct rb_conn *conn, struct rb_sub_snapshot *subs, uint32_t count,
+static void copy_subs(const struct rb_conn *conn, struct rb_report_sub *subs, uint32_t count,
                       struct rb_writer *out)
 {
     uint32_t at = 0;
     for (uint32_t i = 0; i < count; i++) {
         const struct rb_sub *sub = rb_map_next(&conn->subs, &at);
-        subs[i] = (struct rb_sub_snapshot){ .subject = move(out, rb_sublist_subject(&sub->ref)),
-                                            .queue = move(out, rb_sublist_queue(&sub->ref)),
-                                            .sid = move(out, rb_slice_of(sub->sid, sub->sid_len)),
-                                            .cid = conn->cid,
-                                            .msgs = sub->delivered,
-                                            .max = sub->max,
-                                            .account = conn->account->id };
+        subs[i] = (struct rb_report_sub){ .subject = move(out, rb_sublist_subject(&sub->ref)),
+                                          .queue = move(out, rb_sublist_queue(&sub->ref)),
+                                          .sid = move(out, rb_slice_of(sub->sid, sub->sid_len)),
+                                          .cid = conn->cid,
+                                          .msgs = sub->delivered,
+                                          .max = sub->max,
+                                          .account = conn->account->id };
     }
 }
 
@@ -80,7 +80,7 @@ static bool need_ring(struct rb_closed *closed)
 
 void rb_closed_add(struct rb_closed *closed, const struct rb_conn *conn)
 {
-    struct rb_conn_snapshot shown;
+    struct rb_report_conn shown;
     uint32_t sub_count;
     rb_conn_describe(conn, &shown);
     size_t bytes =
@@ -89,7 +89,7 @@ void rb_closed_add(struct rb_closed *closed, const struct rb_conn *conn)
     if (entry == NULL) {
         return;
     }
-    struct rb_sub_snapshot *subs = (struct rb_sub_snapshot *)(entry + 1);
+    struct rb_report_sub *subs = (struct rb_report_sub *)(entry + 1);
     size_t head = sizeof(*entry) + sub_count * sizeof(*subs);
     struct rb_writer out = rb_writer_over((uint8_t *)entry + head, bytes - head);
     entry->bytes = bytes;

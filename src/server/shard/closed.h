@@ -6,14 +6,14 @@
 
 struct rb_conn;
 
-struct rb_sub_snapshot {
+struct rb_report_sub {
     struct rb_slice subject, queue, sid;
     uint64_t cid, msgs, max;
     uint32_t account; /* id */
 };
 
-/** Slices lie in the snapshot's arena. Times: *_wall_ns since 1970, others durations. */
-struct rb_conn_snapshot {
+/** Slices lie in the report's arena. Times: *_wall_ns since 1970, others durations. */
+struct rb_report_conn {
     uint64_t cid;
     uint32_t type; /* RB_TYPE_* */
     struct rb_addr peer;
@@ -26,19 +26,19 @@ struct rb_conn_snapshot {
     struct rb_slice user; /* authorized_user: user, public nkey, or "[REDACTED]" for a token */
     const char *tls_version, *tls_cipher; /* static; NULL: no TLS */
     bool tls_first;
-    struct rb_cert_snapshot {
+    struct rb_report_cert {
         struct rb_slice subject;
         char spki_sha256[65], cert_sha256[65];
     } * certs;
     uint32_t cert_count;
     struct rb_slice proxy_key;
-    struct rb_sub_snapshot *subs; /* only when asked for */
+    struct rb_report_sub *subs; /* only when asked for */
 };
 
 /** Slices, and the subscriptions, lie behind the struct. */
 struct rb_closed_conn {
     size_t bytes;
-    struct rb_conn_snapshot conn;
+    struct rb_report_conn conn;
 };
 
 struct rb_closed {
@@ -62,4 +62,4 @@ void rb_closed_add(struct rb_closed *closed, const struct rb_conn *conn);
 const struct rb_closed_conn *rb_closed_at(const struct rb_closed *closed, uint32_t i);
 
 /** Fills in all fields of a live connection; slices point into it. */
-void rb_conn_describe(const struct rb_conn *conn, struct rb_conn_snapshot *out);
+void rb_conn_describe(const struct rb_conn *conn, struct rb_report_conn *out);

@@ -106,11 +106,11 @@ static bool nothing_listed(const struct rb_text *text)
 static bool build(struct answer *a, struct rb_monitor_view *view,
                   const struct rb_doc_options *options)
 {
-    struct rb_snapshot_request wanted;
+    struct rb_report_request wanted;
     struct rb_doc_error error = { 0 };
     struct rb_json_out json;
     if (rb_doc_plan(a->request->doc, view, options, &wanted)) {
-        enum rb_err err = a->by->source.collect(a->by->source.ctx, &wanted, &view->snapshot);
+        enum rb_err err = a->by->source.collect(a->by->source.ctx, &wanted, &view->report);
         if (err != RB_OK) {
             return fail(a, 500, rb_err_text(err), true);
         }

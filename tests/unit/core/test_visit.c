@@ -179,20 +179,19 @@ static void what_stays_is_seen_once(void **state)
 static void snapshots_are_whole(void **state)
 {
     struct fixture *f = *state;
-    struct rb_snapshot_request request = { .conns = RB_CONNS_OPEN,
-                                           .conn_subs = true,
-                                           .conn_account = -1,
-                                           .subs = true,
-                                           .sub_account = -1 };
-    struct rb_snapshot snapshot;
-    rb_snapshot_init(&snapshot, &request);
-    assert_int_equal(rb_node_ask_some(f->node, 0, rb_shard_snapshot, &snapshot, NULL, LIMIT_NS),
-                     RB_OK);
-    assert_false(snapshot.incomplete);
-    assert_int_equal(snapshot.conn_count, 4);
-    assert_int_equal(snapshot.conns[2].sub_count, SUBS);
-    assert_int_equal(snapshot.sub_count, 4 * SUBS);
-    rb_snapshot_deinit(&snapshot);
+    struct rb_report_request request = { .conns = RB_CONNS_OPEN,
+                                         .conn_subs = true,
+                                         .conn_account = -1,
+                                         .subs = true,
+                                         .sub_account = -1 };
+    struct rb_report report;
+    rb_report_init(&report, &request);
+    assert_int_equal(rb_node_ask_some(f->node, 0, rb_shard_report, &report, NULL, LIMIT_NS), RB_OK);
+    assert_false(report.incomplete);
+    assert_int_equal(report.conn_count, 4);
+    assert_int_equal(report.conns[2].sub_count, SUBS);
+    assert_int_equal(report.sub_count, 4 * SUBS);
+    rb_report_deinit(&report);
 }
 
 int main(void)

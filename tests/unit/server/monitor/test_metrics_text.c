@@ -192,18 +192,18 @@ static int tear_down(void **state)
 static struct reader scrape(struct fixture *f)
 {
     struct rb_monitor_view view;
-    struct rb_snapshot_request request = { .conns = RB_CONNS_OPEN,
-                                           .conn_account = -1,
-                                           .accounts = true,
-                                           .sub_account = -1,
-                                           .js = f->fake.jetstream,
-                                           .js_streams = true,
-                                           .js_consumers = true,
-                                           .js_replicas = true };
+    struct rb_report_request request = { .conns = RB_CONNS_OPEN,
+                                         .conn_account = -1,
+                                         .accounts = true,
+                                         .sub_account = -1,
+                                         .js = f->fake.jetstream,
+                                         .js_streams = true,
+                                         .js_consumers = true,
+                                         .js_replicas = true };
     assert_int_equal(f->source.open(f->source.ctx, &view), RB_OK);
     view.http_requests = f->requests;
     f->requests[RB_PAGE_ROOT] = 3;
-    assert_int_equal(f->source.collect(f->source.ctx, &request, &view.snapshot), RB_OK);
+    assert_int_equal(f->source.collect(f->source.ctx, &request, &view.report), RB_OK);
     rb_text_deinit(&f->text);
     rb_text_init(&f->text, 4 << 20);
     rb_page_metrics(&view, &f->text);
@@ -474,10 +474,10 @@ static void routes_are_named(void **state)
 {
     struct fixture *f = *state;
     struct rb_monitor_view view;
-    struct rb_snapshot_request wanted = { .conn_account = -1, .sub_account = -1, .routes = true };
+    struct rb_report_request wanted = { .conn_account = -1, .sub_account = -1, .routes = true };
     f->fake.cluster = true;
     assert_int_equal(f->source.open(f->source.ctx, &view), RB_OK);
-    assert_int_equal(f->source.collect(f->source.ctx, &wanted, &view.snapshot), RB_OK);
+    assert_int_equal(f->source.collect(f->source.ctx, &wanted, &view.report), RB_OK);
     rb_text_init(&f->text, 4 << 20);
     rb_page_metrics(&view, &f->text);
     f->source.close(f->source.ctx, &view);

@@ -71,8 +71,8 @@ static struct fake_view *health;
 static _Atomic bool go_on;
 static struct rb_monitor_source patient;
 
-static enum rb_err collect_patiently(void *ctx, const struct rb_snapshot_request *request,
-                                     const struct rb_snapshot **ret_snapshot)
+static enum rb_err collect_patiently(void *ctx, const struct rb_report_request *request,
+                                     const struct rb_report **ret_snapshot)
 {
     while (!atomic_load(&go_on)) {
         (void)usleep(1000);

@@ -31,8 +31,8 @@ static enum rb_err open_counted(void *ctx, struct rb_monitor_view *view)
     return f->source.open(f->source.ctx, view);
 }
 
-static enum rb_err collect(void *ctx, const struct rb_snapshot_request *request,
-                           const struct rb_snapshot **ret_snapshot)
+static enum rb_err collect(void *ctx, const struct rb_report_request *request,
+                           const struct rb_report **ret_snapshot)
 {
     struct fixture *f = ctx;
     return f->source.collect(f->source.ctx, request, ret_snapshot);
