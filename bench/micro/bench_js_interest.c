@@ -60,7 +60,7 @@ static void make_consumers(struct js_rig *rig, const char *what, const char *mor
 
 static void subscribe(struct js_rig *rig, const char *what)
 {
-    struct rb_special special = { .take = take };
+    struct rb_internal_sub special = { .take = take };
     double begin = now_ns();
     for (uint32_t i = 0; i < PAIRS; i++) {
         char subject[32];

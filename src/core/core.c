@@ -44,12 +44,12 @@ bool rb_core_may_log(struct rb_core *core, struct rb_log_limit *limit)
     return false;
 }
 
-void rb_core_drop_runs(struct rb_core *core)
+void rb_core_drop_shared_blocks(struct rb_core *core)
 {
-    for (uint32_t i = 0; i < RB_CORE_RUNS; i++) {
-        if (core->runs[i] != NULL) {
-            rb_buf_release(core->runs[i]);
-            core->runs[i] = NULL;
+    for (uint32_t i = 0; i < RB_CORE_SHARED_BLOCKS; i++) {
+        if (core->shared_blocks[i] != NULL) {
+            rb_buf_release(core->shared_blocks[i]);
+            core->shared_blocks[i] = NULL;
         }
     }
 }

@@ -63,7 +63,7 @@ struct rb_core_stats {
 };
 
 /* Bytes that several receivers of one message share, a block per kind of sid (deliver.c). */
-#define RB_CORE_RUNS 8
+#define RB_CORE_SHARED_BLOCKS 8
 
 /** A walk through connections and subscriptions in slices (visit.h). */
 struct rb_visit {
@@ -75,16 +75,16 @@ struct rb_visit {
 
 /**
  * A change to new settings, in slices (conn.c): first everything that new connections use, at once;
- * then the imports and mappings of each account; then each old connection is judged by them. The
+ * then the imports and mappings of each account; then each old connection is validated by them. The
  * old settings live until the end.
  */
-struct rb_turnover {
+struct rb_reload {
     struct rb_chore chore;
     const struct rb_core_settings *before; /* NULL: none is under way */
     uint32_t account_at;                   /* in core->accounts */
     struct rb_settling *settling;          /* of that account */
-    struct rb_list *conn_at;               /* in core->conns: the next to be judged */
-    uint8_t round; /* connections with another round are still to be judged */
+    struct rb_list *conn_at;               /* in core->conns: the next to be validated */
+    uint8_t round; /* connections with another round are still to be validated */
     enum rb_err err;
     void (*done)(void *ctx, enum rb_err err);
     void *ctx;
@@ -93,7 +93,7 @@ struct rb_turnover {
 struct rb_core {
     struct rb_core_options options;          /* a copy of the settings' */
     const struct rb_core_settings *settings; /* holds a count */
-    struct rb_core_peers peers;
+    struct rb_core_shards shards;
     struct rb_core_cluster cluster;
     struct rb_core_hooks hooks;
     struct rb_transport *transport;
@@ -140,7 +140,7 @@ struct rb_core {
     struct rb_chore free_kept;
     struct rb_visit tell_visit; /* sends a new INFO to each client */
     struct rb_chore tell;
-    struct rb_turnover turnover;
+    struct rb_reload reload;
     struct rb_visit shed_visit; /* ends connections beyond the limit: orders.c */
     struct rb_chore shed;
     int64_t shed_limit;
@@ -162,7 +162,7 @@ struct rb_core {
     struct rb_gates *gates;     /* of the node; NULL: clients are never held back */
     struct rb_timer pace_timer; /* armed while one of `gated` is only paced (stall.h) */
     uint32_t openings;          /* of gates, when `gated` was looked at */
-    struct rb_buf *runs[RB_CORE_RUNS];
+    struct rb_buf *shared_blocks[RB_CORE_SHARED_BLOCKS];
     /** The RECEIVED that is being parsed, if its bytes may be kept (transport.h, rule 8). */
     const struct rb_event *keepable;
     uint32_t large_count;           /* payloads that went on by reference; wraps around */
@@ -174,12 +174,12 @@ struct rb_core {
     /** Until when each destination's part in RB_REFUSING_QUEUE counts: one that hangs never ends it. */
     uint64_t refuses_until_ns[RB_DESTS_MAX];
     /** Functions still to be called by deliveries under way, innermost first. */
-    struct rb_special_run *special_runs;
+    struct rb_internal_calls *internal_calls;
     uint32_t turn; /* number of this turn */
     /** Messages to clients in this turn: with many, a publisher waits for the next turn. */
     uint32_t delivered;
     uint32_t postponed_count; /* sends that the last turn left for later */
-    uint32_t run_bytes;       /* bytes made for fan-outs in this turn: limits publishers, too */
+    uint32_t shared_bytes;    /* bytes made for fan-outs in this turn: limits publishers, too */
     bool mail_tight;          /* a ring to another shard is nearly full: stop reading */
     /**
      * Another shard has interest records to take: clients that change more interest wait. 0: none;
@@ -216,4 +216,4 @@ static inline void rb_core_hold_interest(struct rb_core *core)
     }
 }
 /** Frees the blocks kept for the next fan-out. */
-void rb_core_drop_runs(struct rb_core *core);
+void rb_core_drop_shared_blocks(struct rb_core *core);

@@ -32,7 +32,7 @@ struct rb_trace_document {
 };
 
 /** How the core reaches the other shards of its node. `account` is an account's id. */
-struct rb_core_peers {
+struct rb_core_shards {
     /** Sends `msg` to `shard`, with the queue groups in which the shard must choose a member. */
     void (*msg)(void *ctx, uint32_t shard, uint32_t account, const struct rb_msg *msg,
                 const struct rb_slice *queues, uint32_t queue_count);
@@ -88,7 +88,7 @@ struct rb_core_cluster {
      */
     bool (*msg)(void *ctx, uint64_t peers, struct rb_account *account, const struct rb_msg *msg,
                 const struct rb_slice *queues, uint32_t queue_count);
-    /** As msg, for what another shard has passed to this one (rb_core_peers.to_peers). */
+    /** As msg, for what another shard has passed to this one (rb_core_shards.to_peers). */
     void (*mailed)(void *ctx, uint64_t peers, struct rb_account *account, const struct rb_msg *msg,
                    const struct rb_slice *queues, uint32_t queue_count);
     /** Describes a peer. False: the peer is gone. */
@@ -116,7 +116,7 @@ struct rb_core_cluster {
      */
     void (*replicate)(void *ctx, const struct rb_replication_user *user,
                       struct rb_replication *ret_replication);
-    /** Takes a frame that arrived on another shard (rb_core_peers.frame). */
+    /** Takes a frame that arrived on another shard (rb_core_shards.frame). */
     void (*frame)(void *ctx, struct rb_slice mark, struct rb_slice body);
     void *ctx;
 };

@@ -404,8 +404,8 @@ void rig_request(struct rig *rig, struct rb_js_consumer *consumer, const char *r
                           .reply = rb_slice_text(reply),
                           .header_len = (uint32_t)strlen(headers),
                           .payload = rb_slice_of(payload, (size_t)len) };
-    struct rb_special *special = &consumer->inside->next;
-    assert_true(special->take(&rig->core_account, special->ctx, &msg));
+    struct rb_internal_sub *internal = &consumer->inside->next;
+    assert_true(internal->take(&rig->core_account, internal->ctx, &msg));
 }
 
 void rig_pull(struct rig *rig, struct rb_js_consumer *consumer, const char *reply, const char *body)

@@ -208,16 +208,16 @@ bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)
 }
 
 enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subject,
-                              struct rb_special *special)
+                              struct rb_internal_sub *internal)
 {
-    special->sub.sid_len = 1; /* rig_listens */
+    internal->sub.sid_len = 1; /* rig_listens */
     return RB_OK;
 }
 
-void rb_account_unlisten(struct rb_account *account, struct rb_special *special)
+void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *internal)
 {
-    assert_int_equal(special->sub.sid_len, 1);
-    special->sub.sid_len = 0;
+    assert_int_equal(internal->sub.sid_len, 1);
+    internal->sub.sid_len = 0;
 }
 
 void rb_js_kept_changed(const struct rb_js_consumer *consumer)

@@ -178,7 +178,7 @@ void js_rig_init(struct js_rig *rig, uint64_t seed)
     atomic_store(&rig->table.blocks[0], rig->accounts);
     struct rb_core *core = &rig->core;
     core->settings = make_settings();
-    core->peers = (struct rb_core_peers){ .msg = no_msg, .interest = no_interest, .ctx = rig };
+    core->shards = (struct rb_core_shards){ .msg = no_msg, .interest = no_interest, .ctx = rig };
     core->hooks = (struct rb_core_hooks){ .interest = tell_interest, .ctx = rig };
     core->env = &rig->env;
     core->log = &rig->log;
@@ -437,9 +437,9 @@ bool js_rig_logged(const struct js_rig *rig, const char *text)
 void js_rig_listen(struct js_rig *rig, const char *subject)
 {
     rb_assert(rig->listener_count < JS_RIG_LISTENERS);
-    struct rb_special *special = &rig->listeners[rig->listener_count++];
-    *special = (struct rb_special){ .take = hear, .ctx = rig };
-    enum rb_err err = rb_account_listen(rig->account, rb_slice_text(subject), special);
+    struct rb_internal_sub *internal = &rig->listeners[rig->listener_count++];
+    *internal = (struct rb_internal_sub){ .take = hear, .ctx = rig };
+    enum rb_err err = rb_account_listen(rig->account, rb_slice_text(subject), internal);
     rb_assert(err == RB_OK);
 }
 

@@ -48,7 +48,7 @@ struct js_rig {
     struct rb_js_peers_options own_peers; /* js_rig_cluster() */
     struct rb_js *js;
     struct rb_account *account; /* account for publish, listen and request: "A" */
-    struct rb_special listeners[JS_RIG_LISTENERS];
+    struct rb_internal_sub listeners[JS_RIG_LISTENERS];
     uint32_t listener_count;
     struct js_rig_message *first, *last; /* received messages, oldest first */
     uint32_t message_count;

@@ -211,8 +211,8 @@ bool rb_replicator_receive(struct rb_replicator *home, const struct rb_frame_sou
         deliver(home, source, frame->body);
         return true;
     }
-    return core->peers.frame(core->peers.ctx, frame->home, rb_slice_of(source, sizeof(*source)),
-                             frame->body);
+    return core->shards.frame(core->shards.ctx, frame->home, rb_slice_of(source, sizeof(*source)),
+                              frame->body);
 }
 
 void rb_replicator_mail(struct rb_replicator *home, struct rb_slice mark, struct rb_slice body)

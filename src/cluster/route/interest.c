@@ -249,6 +249,6 @@ void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *o
         return;
     }
     rb_account_remote(core, account->id, op->subject, op->queue, dest, weight);
-    core->peers.interest(core->peers.ctx, account->id, op->subject, op->queue, dest, weight);
+    core->shards.interest(core->shards.ctx, account->id, op->subject, op->queue, dest, weight);
     rb_conn_count_change(&route->link.conn);
 }

@@ -186,8 +186,8 @@ static bool send_far(const struct rb_routes *routes, uint64_t peers, struct rb_a
         }
         peers &= ~same;
         sent |= shard != RB_NO_SHARD && shard != core->options.shard_index &&
-                core->peers.to_peers(core->peers.ctx, shard, same, account->id, msg, queues,
-                                     queue_count);
+                core->shards.to_peers(core->shards.ctx, shard, same, account->id, msg, queues,
+                                      queue_count);
     }
     return sent;
 }

@@ -44,7 +44,8 @@ void rb_routes_forget(struct rb_account *account, struct rb_slice subject, struc
     }
     rb_account_remote(core, account->id, subject, queue, RB_DEST_PEERS + peer, 0);
     if (route != NULL) {
-        core->peers.interest(core->peers.ctx, account->id, subject, queue, RB_DEST_PEERS + peer, 0);
+        core->shards.interest(core->shards.ctx, account->id, subject, queue, RB_DEST_PEERS + peer,
+                              0);
         rb_conn_count_change(&route->link.conn);
     }
     if (text != small) {

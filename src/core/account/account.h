@@ -22,13 +22,13 @@ struct rb_stream_import {
     bool allow_trace;
 };
 
-/** A service that this account imports: a special in its sublist. */
+/** A service that this account imports: an internal subscription in its sublist. */
 struct rb_service_import {
-    struct rb_special special; /* local */
-    uint32_t to;               /* account id */
-    bool fixed;                /* every request goes to the one subject of `policy` */
-    struct rb_transform *into; /* else: local subject -> exporter's; NULL: the same */
-    uint32_t round;            /* in force if this is the account's import_round */
+    struct rb_internal_sub internal; /* local */
+    uint32_t to;                     /* account id */
+    bool fixed;                      /* every request goes to the one subject of `policy` */
+    struct rb_transform *into;       /* else: local subject -> exporter's; NULL: the same */
+    uint32_t round;                  /* in force if this is the account's import_round */
     const struct rb_import *policy;
     const struct rb_export *exported; /* NULL: the exporter's default */
 };
@@ -58,7 +58,7 @@ struct rb_account {
     uint32_t import_round;
     struct rb_mappings *mappings; /* NULL: none */
     /** "_R_.<shard>.>", once this shard called a service of the account. */
-    struct rb_special *responses;
+    struct rb_internal_sub *responses;
     const struct rb_passage
         *passage;        /* innermost request under way through an export (service.c) */
     bool watch_interest; /* hooks.interest is called */
@@ -140,12 +140,12 @@ RB_MUST_CHECK enum rb_err rb_account_subscribe(struct rb_account *account, struc
 /** The reverse; the caller owns `sub` afterwards. */
 void rb_account_unsubscribe(struct rb_account *account, struct rb_sub *sub);
 /**
- * Adds a subscription of the server itself; the caller keeps `special`. RB_ERR_MEMORY: nothing was
+ * Adds a subscription of the server itself; the caller keeps `internal`. RB_ERR_MEMORY: nothing was
  * added.
  */
 RB_MUST_CHECK enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subject,
-                                            struct rb_special *special);
-void rb_account_unlisten(struct rb_account *account, struct rb_special *special);
+                                            struct rb_internal_sub *internal);
+void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *internal);
 
 /** Sets the interest of another shard or a peer (core/sublist/dests.h). */
 void rb_account_remote(struct rb_core *core, uint32_t id, struct rb_slice subject,
@@ -181,16 +181,16 @@ static inline bool rb_account_has(const struct rb_account *account, struct rb_sl
 /** A subscription in the exporting account on behalf of an importer's. */
 struct rb_shadow {
     struct rb_sub sub;       /* of the exporter's sublist; its conn is the importer's, or NULL */
-    struct rb_sub *of;       /* a client's, or a special's */
+    struct rb_sub *of;       /* a client's, or an internal subscription's */
     struct rb_shadow *next;  /* of the same subscription */
     struct rb_account *in;   /* the exporting account */
     struct rb_account *into; /* the importing account */
     const struct rb_stream_import *import;
 };
 /** Functions of the server still to be run by one delivery. */
-struct rb_special_run {
-    struct rb_special_run *outer;
-    struct rb_sub **specials; /* as in a delivery; NULL: forgotten */
+struct rb_internal_calls {
+    struct rb_internal_calls *outer;
+    struct rb_sub **internals; /* as in a delivery; NULL: forgotten */
     uint32_t count;
 };
 

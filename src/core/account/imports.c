@@ -157,10 +157,10 @@ static enum rb_err add_service(struct rb_account *account, struct rb_imports *im
         return err;
     }
     service->exported = export_of(exporter, import);
-    service->special = (struct rb_special){
+    service->internal = (struct rb_internal_sub){
         .take = account->core->take_request, .ctx = service, .local = true, .traces = true
     };
-    err = rb_account_listen(account, local, &service->special);
+    err = rb_account_listen(account, local, &service->internal);
     if (err != RB_OK) {
         rb_transform_destroy(service->into);
         return err;
@@ -203,7 +203,7 @@ bool rb_imports_drop(struct rb_account *account, struct rb_imports *imports, uin
 {
     for (; imports->service_count > 0 && *steps > 0; --*steps) {
         struct rb_service_import *service = &imports->services[--imports->service_count];
-        rb_account_unlisten(account, &service->special);
+        rb_account_unlisten(account, &service->internal);
         rb_transform_destroy(service->into);
     }
     for (; imports->stream_count > 0 && *steps > 0; --*steps) {

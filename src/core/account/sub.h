@@ -12,7 +12,7 @@ struct rb_account;
 enum {
     RB_SUB_SHADOW =
         1, /* a struct rb_shadow: stands in the exporting account for an importer's subscription */
-    RB_SUB_SPECIAL = 2,  /* a struct rb_special: no connection, a function of the server */
+    RB_SUB_INTERNAL = 2, /* a struct rb_internal_sub: no connection, a function of the server */
     RB_SUB_FILTER = 4,   /* a deny overlaps: ask the permissions for each message */
     RB_SUB_SHADOWED = 8, /* has shadows (account.c) */
     RB_SUB_DONE = 16,    /* reached its maximum; removed at the end of the delivery under way */
@@ -31,27 +31,27 @@ struct rb_sub {
 };
 
 /** Takes a message in place of a connection. True: counts as delivered. */
-typedef bool (*rb_special_take)(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+typedef bool (*rb_internal_take)(struct rb_account *account, void *ctx, const struct rb_msg *msg);
 /**
  * A subscription of the server itself. Called after the clients' subscriptions got the message.
  */
-struct rb_special {
+struct rb_internal_sub {
     struct rb_sub sub;
-    rb_special_take take;
+    rb_internal_take take;
     void *ctx;
     struct rb_slice queue; /* group of which it is a member; empty: plain */
     bool local; /* taken on the publishing shard only and not told to others: every shard has one */
     bool traces;  /* takes messages that are only traced, too */
     bool imports; /* stands in a struct rb_importer */
 };
-/** A special with `imports`: also receives the messages that the account imports. */
+/** An internal subscription with `imports`: also receives the messages that the account imports. */
 struct rb_importer {
-    struct rb_special special;
+    struct rb_internal_sub internal;
     struct rb_list link; /* of account->importers */
 };
 
 /**
- * Queue name of specials that are taken on the publishing shard only: a blank, which no client can
+ * Queue name of internal subscriptions that are taken on the publishing shard only: a blank, which no client can
  * write.
  */
 #define RB_LOCAL_QUEUE RB_S(" ")
@@ -66,7 +66,7 @@ struct rb_importer {
  */
 #define RB_IMPORT_QUEUE RB_S("  ")
 /**
- * Queue name of specials that draw no messages, since other servers are not told of them. They get
+ * Queue name of internal subscriptions that draw no messages, since other servers are not told of them. They get
  * what another server or shard has sent for interest that has ended meanwhile, and what
  * plain subscribers get.
  */

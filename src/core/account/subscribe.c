@@ -1,7 +1,7 @@
 /* subscribe.c - the subscriptions of an account on one shard, and their shadows in the accounts that
  * it imports from.
  *
- * 1. A service import is a special subscription in the importer's sublist under the queue name
+ * 1. A service import is an internal subscription in the importer's sublist under the queue name
  *    LOCAL_QUEUE, which no client can write. All members of that group take a message, on the
  *    publishing shard only, and no shard is told. Shadows of plain subscriptions are a group of the
  *    same kind, IMPORT_QUEUE, which other shards see as plain interest: so a service request, which
@@ -61,8 +61,8 @@ static void tell(struct rb_account *account, struct rb_slice subject, struct rb_
 {
     struct rb_core *core = account->core;
     if (change->tell) {
-        core->peers.interest(core->peers.ctx, account->id, subject, queue,
-                             core->options.shard_index, change->weight);
+        core->shards.interest(core->shards.ctx, account->id, subject, queue,
+                              core->options.shard_index, change->weight);
         watch(account, subject);
         tell_cluster(account, subject, queue);
     }
@@ -297,61 +297,63 @@ void rb_account_unsubscribe(struct rb_account *account, struct rb_sub *sub)
 }
 
 /* Interest that every shard has counts once per node. */
-static bool counts(const struct rb_account *account, const struct rb_special *special)
+static bool counts(const struct rb_account *account, const struct rb_internal_sub *internal)
 {
-    return !special->local || account->core->options.shard_index == 0;
+    return !internal->local || account->core->options.shard_index == 0;
 }
 
 enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subject,
-                              struct rb_special *special)
+                              struct rb_internal_sub *internal)
 {
-    special->sub = (struct rb_sub){ .flags = RB_SUB_SPECIAL };
-    enum rb_err err = add_ref(account, subject, special->local ? RB_LOCAL_QUEUE : special->queue,
-                              &special->sub.ref);
+    internal->sub = (struct rb_sub){ .flags = RB_SUB_INTERNAL };
+    enum rb_err err = add_ref(account, subject, internal->local ? RB_LOCAL_QUEUE : internal->queue,
+                              &internal->sub.ref);
     if (err != RB_OK) {
         return err;
     }
-    if (special->imports) {
-        err = rb_account_make_shadows(account, subject, RB_S(""), &special->sub);
+    if (internal->imports) {
+        err = rb_account_make_shadows(account, subject, RB_S(""), &internal->sub);
         if (err != RB_OK) {
-            rb_account_remove_ref(account, &special->sub.ref);
+            rb_account_remove_ref(account, &internal->sub.ref);
             return err;
         }
         rb_list_append(&account->importers,
-                       &RB_CONTAINER(special, struct rb_importer, special)->link);
+                       &RB_CONTAINER(internal, struct rb_importer, internal)->link);
     }
-    if (counts(account, special)) {
+    if (counts(account, internal)) {
         rb_counter_add(&account->sub_count, 1);
     }
     return RB_OK;
 }
 
-static bool stands_for(const struct rb_sub *sub, const struct rb_special *special)
+static bool stands_for(const struct rb_sub *sub, const struct rb_internal_sub *internal)
 {
-    return sub == &special->sub ||
+    return sub == &internal->sub ||
            (sub != NULL && (sub->flags & RB_SUB_SHADOW) != 0 &&
-            RB_CONTAINER(sub, const struct rb_shadow, sub)->of == &special->sub);
+            RB_CONTAINER(sub, const struct rb_shadow, sub)->of == &internal->sub);
 }
 
-/* Removes `special` from deliveries under way: its owner may then free it. */
-static void forget(struct rb_core *core, const struct rb_special *special)
+/* Removes `internal` from deliveries under way: its owner may then free it. */
+static void forget(struct rb_core *core, const struct rb_internal_sub *internal)
 {
-    for (const struct rb_special_run *run = core->special_runs; run != NULL; run = run->outer) {
-        for (uint32_t i = 0; i < run->count; i++) {
-            run->specials[i] = stands_for(run->specials[i], special) ? NULL : run->specials[i];
+    for (const struct rb_internal_calls *calls = core->internal_calls; calls != NULL;
+         calls = calls->outer) {
+        for (uint32_t i = 0; i < calls->count; i++) {
+            calls->internals[i] =
+                stands_for(calls->internals[i], internal) ? NULL : calls->internals[i];
         }
     }
 }
 
-void rb_account_unlisten(struct rb_account *account, struct rb_special *special)
+void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *internal)
 {
-    forget(account->core, special);
-    if (special->imports) {
-        drop_shadows(account, &special->sub);
-        rb_list_remove(&RB_CONTAINER(special, struct rb_importer, special)->link);
+    forget(account->core, internal);
+    if (internal->imports) {
+        drop_shadows(account, &internal->sub);
+        rb_list_remove(&RB_CONTAINER(internal, struct rb_importer, internal)->link);
     }
-    rb_account_remove_ref(account, &special->sub.ref);
-    if (counts(account, special)) {
+    rb_account_remove_ref(account, &internal->sub.ref);
+    if (counts(account, internal)) {
         rb_counter_sub(&account->sub_count, 1);
     }
 }

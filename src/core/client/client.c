@@ -90,7 +90,7 @@ static void init_client(struct rb_core *core, struct rb_conn *conn, const struct
     rb_conn_init(conn, core, &rb_client_kind, event->conn, &event->peer);
     conn->type = (uint8_t)rb_core_listener_type(core, event->listener);
     conn->verbose = conn->pedantic = conn->echo = true;
-    conn->round = core->turnover.round;
+    conn->round = core->reload.round;
     conn->account = rb_account_get(core, core->settings->policy->accounts[0].id);
     conn->max_payload = core->options.max_payload;
     conn->max_subs = core->options.max_subs;
@@ -384,8 +384,8 @@ static void free_client(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
     rb_visits_forget(core, conn);
-    if (core->turnover.conn_at == &conn->link_all) {
-        core->turnover.conn_at = conn->link_all.next;
+    if (core->reload.conn_at == &conn->link_all) {
+        core->reload.conn_at = conn->link_all.next;
     }
     rb_conn_unbind(conn);
     if (conn->again != NULL) {

@@ -67,7 +67,7 @@ static inline void rb_conn_ok_if_verbose(struct rb_conn *conn)
 }
 
 /** Judges a live connection by new settings, see docs/connections.md. */
-void rb_conn_rejudge(struct rb_conn *conn, const struct rb_policy *before);
+void rb_client_revalidate(struct rb_conn *conn, const struct rb_policy *before);
 
 /* Of write_msg.c */
 

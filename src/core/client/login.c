@@ -217,7 +217,7 @@ static bool set_identity(struct rb_conn *conn, const struct rb_verdict *verdict)
     conn->custom = verdict->custom == NULL ? NULL : rb_auth_custom_hold(verdict->custom);
     conn->expires_ns = verdict->lifetime_ns == 0 ? 0 : core->now_ns + verdict->lifetime_ns;
     conn->user = verdict->user;
-    conn->round = conn->core->turnover.round;
+    conn->round = conn->core->reload.round;
     conn->identity_kind = (uint8_t)verdict->identity;
     return true;
 }
@@ -227,7 +227,7 @@ static bool set_identity(struct rb_conn *conn, const struct rb_verdict *verdict)
 static void settle(struct rb_account *account)
 {
     if (account->stale && rb_settles_at_once(account) && rb_settle(account) != RB_OK) {
-        account->core->turnover.err = RB_ERR_MEMORY;
+        account->core->reload.err = RB_ERR_MEMORY;
     }
 }
 

@@ -18,8 +18,9 @@
 
 #define MAPPED_MAX 4096
 #define SENDER_MAX 4096
-#define TURN_DELIVERIES 65536       /* a few ms */
-#define TURN_RUN_BYTES (512 * 1024) /* small enough for the cache while all receivers are sent to */
+#define TURN_DELIVERIES 65536 /* a few ms */
+#define TURN_SHARED_BYTES                                                                          \
+    (512 * 1024) /* small enough for the cache while all receivers are sent to */
 
 /* PUB */
 
@@ -111,11 +112,13 @@ static inline void publish(struct rb_conn *conn, const struct rb_op *op, struct 
             rb_far_request_answered(conn->account, subject, msg.sender);
         }
     }
-    uint32_t run_bytes = core->run_bytes;
+    uint32_t shared_bytes = core->shared_bytes;
     bool delivered = trace == NULL ? rb_deliver_publish(conn->account, &msg)
                                    : rb_deliver_traced(conn->account, &msg);
-    bool fans_out = core->run_bytes != run_bytes; /* others need not wait for such a publisher */
-    if (core->delivered >= TURN_DELIVERIES || (fans_out && core->run_bytes >= TURN_RUN_BYTES)) {
+    bool fans_out =
+        core->shared_bytes != shared_bytes; /* others need not wait for such a publisher */
+    if (core->delivered >= TURN_DELIVERIES ||
+        (fans_out && core->shared_bytes >= TURN_SHARED_BYTES)) {
         conn->full_turn = core->turn;
     }
     if (!delivered && op->reply.len > 0 && conn->no_responders) {

@@ -1,4 +1,4 @@
-/* revalidate.c - judges connections by new settings: ends those not allowed any more, and withdraws
+/* revalidate.c - validates connections by new settings: ends those not allowed any more, and withdraws
  * forbidden subscriptions (docs/connections.md). */
 #include "core/client/client_inside.h"
 
@@ -148,7 +148,7 @@ bool rb_conn_check_some(struct rb_chore *chore, uint32_t steps)
     return !rb_list_empty(&core->checking);
 }
 
-/* Withdraws forbidden subscriptions in slices; new subscriptions are judged by the new permissions
+/* Withdraws forbidden subscriptions in slices; new subscriptions are validated by the new permissions
  * at once. */
 static void check_all(struct rb_conn *conn)
 {
@@ -178,7 +178,7 @@ static bool unpinned(const struct rb_conn *conn)
 }
 
 /* Returns why `conn` may not stay; RB_CLOSE_NONE: it may. *ret_user: its user in the new policy. */
-static enum rb_close_reason judge_again(struct rb_conn *conn, const struct rb_policy *before,
+static enum rb_close_reason why_refused(struct rb_conn *conn, const struct rb_policy *before,
                                         const struct rb_policy_user **ret_user)
 {
     const struct rb_policy *policy = conn->core->settings->policy;
@@ -203,14 +203,14 @@ static enum rb_close_reason judge_again(struct rb_conn *conn, const struct rb_po
     return RB_CLOSE_NONE;
 }
 
-void rb_conn_rejudge(struct rb_conn *conn, const struct rb_policy *before)
+void rb_client_revalidate(struct rb_conn *conn, const struct rb_policy *before)
 {
     struct rb_core *core = conn->core;
     const struct rb_policy_user *user = NULL;
     enum rb_close_reason reason = RB_CLOSE_NONE;
-    bool judged = rb_conn_open(conn) && !rb_list_empty(&conn->account_link);
-    if (judged) {
-        reason = judge_again(conn, before, &user);
+    bool validated = rb_conn_open(conn) && !rb_list_empty(&conn->account_link);
+    if (validated) {
+        reason = why_refused(conn, before, &user);
     }
     conn->user = reason == RB_CLOSE_NONE ? user : NULL; /* the old user is in `before` */
     if (reason == RB_CLOSE_AUTH) {
@@ -218,7 +218,7 @@ void rb_conn_rejudge(struct rb_conn *conn, const struct rb_policy *before)
     } else if (reason != RB_CLOSE_NONE) {
         rb_conn_want_end(conn, reason, false);
     }
-    if (!judged || reason != RB_CLOSE_NONE) {
+    if (!validated || reason != RB_CLOSE_NONE) {
         return;
     }
     rb_conn_take_limits(conn);

@@ -190,7 +190,7 @@ static bool make_shadows(struct rb_settling *settling, uint32_t *steps)
             struct rb_list *link = rb_list_pop(&settling->importers);
             rb_list_append(&account->importers, link);
             take(steps, cost);
-            shadow_again(settling, &RB_CONTAINER(link, struct rb_importer, link)->special.sub);
+            shadow_again(settling, &RB_CONTAINER(link, struct rb_importer, link)->internal.sub);
         } else {
             settling->conn_at = NULL;
             rb_visit_end(account->core, &settling->subs);

@@ -45,10 +45,10 @@ static enum rb_err put_accounts(struct rb_core *core)
     return err;
 }
 
-/* Settles accounts and judges connections. True: there is more to do. */
-static bool turn_over_some(struct rb_core *core, uint32_t steps)
+/* Settles accounts and validates connections. True: there is more to do. */
+static bool apply_some(struct rb_core *core, uint32_t steps)
 {
-    struct rb_turnover *turn = &core->turnover;
+    struct rb_reload *turn = &core->reload;
     for (; turn->account_at < core->account_cap; turn->account_at++) {
         struct rb_account *account = core->accounts[turn->account_at];
         if (account == NULL || (!account->stale && account->settling == NULL)) {
@@ -70,7 +70,7 @@ static bool turn_over_some(struct rb_core *core, uint32_t steps)
         rb_steps_take(1);
         if (conn->round != turn->round) {
             conn->round = turn->round;
-            rb_conn_rejudge(conn, turn->before->policy);
+            rb_client_revalidate(conn, turn->before->policy);
         }
     }
     const struct rb_core_settings *before = turn->before;
@@ -82,11 +82,11 @@ static bool turn_over_some(struct rb_core *core, uint32_t steps)
     return false;
 }
 
-static bool turn_over(struct rb_chore *chore, uint32_t steps)
+static bool reload_some(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, turnover.chore);
+    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, reload.chore);
     /* Changes are told to other shards, which needs room in their mail. */
-    return core->mail_tight || turn_over_some(core, steps);
+    return core->mail_tight || apply_some(core, steps);
 }
 
 static void say_skipped(struct rb_core *core, struct rb_timer *timer)
@@ -119,9 +119,9 @@ enum rb_err rb_core_init(struct rb_core *core)
     core->on_timer[RB_TIMER_RESPONSE] = rb_service_timer;
     core->on_timer[RB_TIMER_TRACE] = rb_trace_timer;
     take_options(core);
-    rb_chore_init(&core->turnover.chore, "a reload", turn_over);
-    core->turnover.settling = rb_alloc(core->budget, sizeof(struct rb_settling));
-    if (core->turnover.settling == NULL) {
+    rb_chore_init(&core->reload.chore, "a reload", reload_some);
+    core->reload.settling = rb_alloc(core->budget, sizeof(struct rb_settling));
+    if (core->reload.settling == NULL) {
         return RB_ERR_MEMORY;
     }
     enum rb_err err = put_accounts(core);
@@ -137,7 +137,7 @@ enum rb_err rb_core_init(struct rb_core *core)
 void rb_core_apply_accounts(struct rb_core *core, void (*done)(void *ctx, enum rb_err err),
                             void *ctx)
 {
-    struct rb_turnover *turn = &core->turnover;
+    struct rb_reload *turn = &core->reload;
     rb_assert(turn->before == NULL);
     turn->before = rb_settings_hold(core->settings);
     turn->done = done;
@@ -156,15 +156,15 @@ void rb_core_apply_begin(struct rb_core *core, const struct rb_core_settings *se
     rb_core_settings_release(core->settings);
     core->settings = settings;
     take_options(core);
-    core->turnover.err = put_accounts(core);
+    core->reload.err = put_accounts(core);
     rb_perms_cache_drop(core); /* the cached sources are in the old policy */
 }
 
 void rb_core_apply_finish(struct rb_core *core)
 {
-    if (core->turnover.before != NULL) {
-        rb_chore_cancel(&core->turnover.chore);
-        while (turn_over_some(core, UINT32_MAX)) {
+    if (core->reload.before != NULL) {
+        rb_chore_cancel(&core->reload.chore);
+        while (apply_some(core, UINT32_MAX)) {
         }
     }
 }
@@ -173,12 +173,12 @@ void rb_core_deinit(struct rb_core *core)
 {
     rb_assert(rb_list_empty(&core->conns));
     rb_core_apply_finish(core);
-    rb_core_drop_runs(core);
+    rb_core_drop_shared_blocks(core);
     rb_traces_deinit(core);
     rb_far_requests_deinit(core);
     rb_services_deinit(core);
     rb_accounts_deinit(core);
-    rb_free(core->budget, core->turnover.settling, sizeof(struct rb_settling));
+    rb_free(core->budget, core->reload.settling, sizeof(struct rb_settling));
     rb_perms_cache_drop(core);
     rb_ws_deflater_destroy(core->deflater);
     rb_s2_packer_destroy(core->packer);

@@ -2,7 +2,7 @@
  *
  * 1. The protocol line is made once per message; only the sid differs between receivers.
  * 2. Receivers with the same sid (clients of one program) get the same bytes. In a fan-out these
- *    are made once, in a block kept per kind of sid (core->runs), and every receiver refers to
+ *    are made once, in a block kept per kind of sid (core->shared_blocks), and every receiver refers to
  *    them; messages that follow one another continue the same segment. A receiver with other output
  *    in between gets a copy.
  */
@@ -12,7 +12,7 @@
 #include "proto/line.h"
 #include "ringbus/check.h"
 
-#define RUN_BYTES (128 * 1024)
+#define SHARED_BYTES (128 * 1024)
 
 /* Writes " reply size\r\n"; `header_len` is 0 for a message without headers. */
 static inline uint8_t *put_tail(uint8_t *at, struct rb_slice reply, uint32_t header_len,
@@ -104,28 +104,29 @@ static const struct rb_msg_variant *find_variant(struct rb_delivery *d, const st
         }
     }
     size_t bytes = head.len + sub->sid_len + tail.len + payload.len + 2;
-    if (d->variant_count == RB_DELIVERY_VARIANTS_MAX || bytes > RUN_BYTES) {
+    if (d->variant_count == RB_DELIVERY_VARIANTS_MAX || bytes > SHARED_BYTES) {
         return NULL;
     }
     uint32_t kind =
         (uint32_t)sub->sid_len * 7 + (sub->sid_len > 0 ? sub->sid[sub->sid_len - 1] : 0);
-    struct rb_buf **run = &d->core->runs[(kind + (plain ? 4 : 0)) % RB_CORE_RUNS];
-    if (*run == NULL || (*run)->cap - (*run)->len < bytes) {
-        if (*run != NULL) {
-            rb_buf_release(*run);
+    struct rb_buf **block =
+        &d->core->shared_blocks[(kind + (plain ? 4 : 0)) % RB_CORE_SHARED_BLOCKS];
+    if (*block == NULL || (*block)->cap - (*block)->len < bytes) {
+        if (*block != NULL) {
+            rb_buf_release(*block);
         }
-        *run = rb_buf_acquire(&d->core->bufs, RUN_BYTES);
-        if (*run == NULL) {
+        *block = rb_buf_acquire(&d->core->bufs, SHARED_BYTES);
+        if (*block == NULL) {
             return NULL;
         }
     }
     struct rb_msg_variant *variant = &d->variants[d->variant_count++];
     *variant = (struct rb_msg_variant){
-        .sub = sub, .buf = *run, .offset = (*run)->len, .len = (uint32_t)bytes, .plain = plain
+        .sub = sub, .buf = *block, .offset = (*block)->len, .len = (uint32_t)bytes, .plain = plain
     };
-    (void)put_message((*run)->data + (*run)->len, head, tail, sub, payload);
-    (*run)->len += (uint32_t)bytes;
-    d->core->run_bytes += (uint32_t)bytes;
+    (void)put_message((*block)->data + (*block)->len, head, tail, sub, payload);
+    (*block)->len += (uint32_t)bytes;
+    d->core->shared_bytes += (uint32_t)bytes;
     return variant;
 }
 
@@ -150,7 +151,7 @@ static bool write_small(struct rb_delivery *d, struct rb_conn *conn, struct rb_s
     if (d->fan_out) {
         const struct rb_msg_variant *variant = find_variant(d, sub, plain, head, tail, payload);
         if (variant != NULL &&
-            rb_conn_write_run(conn, variant->buf, variant->offset, variant->len)) {
+            rb_conn_write_shared(conn, variant->buf, variant->offset, variant->len)) {
             return true;
         }
     }

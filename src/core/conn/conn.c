@@ -26,7 +26,7 @@
 #define SEND_CROWDED_BYTES (256u << 10) /* of one send, while CROWD_COUNT others are postponed */
 #define CROWD_COUNT 64u
 #define LARGE_OUTPUT_BYTES 4096       /* of one connection: less is sent at once */
-#define MUCH_OUTPUT_BYTES (640 << 10) /* more than the runs of a turn */
+#define MUCH_OUTPUT_BYTES (640 << 10) /* more than the shared blocks of a turn */
 #define END_STEPS 10                  /* for the last output of a connection and its removal */
 #define LEAVE_STEPS 64 /* subscriptions of one ended connection before the next has its turn */
 

@@ -167,7 +167,7 @@ struct rb_conn {
     uint8_t pings_out;
     uint8_t
         bulk; /* further receives without a large payload until the transport is told; 0: it was */
-    uint8_t round; /* core->turnover's round in which it was last judged */
+    uint8_t round; /* core->reload's round in which it was last validated */
     /* output: segments in order; without a link the first `send_bytes` bytes are in flight */
     struct rb_seg *seg_tail;
     uint64_t pending_bytes;
@@ -293,7 +293,7 @@ bool rb_conn_write_ref(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset
  * Appends bytes that other connections share, by reference, if that needs no more than one segment
  * per burst: they continue the last segment, or nothing is pending. False: copy them instead.
  */
-bool rb_conn_write_run(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset, uint32_t len);
+bool rb_conn_write_shared(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset, uint32_t len);
 /** True if the output is so small that no limit concerns it. */
 static inline bool rb_conn_has_little(const struct rb_conn *conn)
 {

@@ -16,7 +16,7 @@
 
 #define BLOCK_SMALL_BYTES 1024
 #define BLOCK_LARGE_BYTES (32 * 1024)
-#define RUN_AFTER_BYTES 512
+#define SHARED_AFTER_BYTES 512
 
 static struct rb_seg *append_seg(struct rb_conn *conn, struct rb_buf *buf, bool own)
 {
@@ -88,7 +88,7 @@ bool rb_conn_write_ref(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset
     return true;
 }
 
-bool rb_conn_write_run(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset, uint32_t len)
+bool rb_conn_write_shared(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset, uint32_t len)
 {
     struct rb_seg *tail = conn->seg_tail;
     if (tail != NULL && tail->buf == buf && tail->offset + tail->len == offset) {
@@ -96,7 +96,7 @@ bool rb_conn_write_run(struct rb_conn *conn, struct rb_buf *buf, uint32_t offset
         conn->pending_bytes += len;
         return true;
     }
-    if (tail != NULL && tail->len < RUN_AFTER_BYTES) {
+    if (tail != NULL && tail->len < SHARED_AFTER_BYTES) {
         return false; /* outputs of several kinds alternate: segments would be too small */
     }
     return rb_conn_write_ref(conn, buf, offset, len);

@@ -5,7 +5,7 @@
  * 2. The publishing shard chooses once per queue group, by weight: a local member counts 1, another
  *    shard as many as it announced. If a chosen shard has no member that takes the message, it
  *    passes the message on, once around.
- * 3. Functions of the server (specials, service imports among them) publish themselves, which would
+ * 3. Functions of the server (internal subscriptions, service imports among them) publish themselves, which would
  *    break invariant 1: they are noted and run after the receivers have the message. A stream's
  *    capture that stands in another account as a shadow is one of them.
  * 4. Stream imports do not take messages that came by a service import, as in nats-server: a
@@ -36,7 +36,7 @@ static bool end_delivery(struct rb_delivery *d)
         core->subs_done = sub->next_done;
         rb_conn_unsubscribe(sub->conn, sub);
     }
-    return d->special_count > 0 && rb_delivery_run_specials(d);
+    return d->internal_count > 0 && rb_delivery_run_internals(d);
 }
 
 static bool deliver_shadow(struct rb_delivery *d, struct rb_shadow *shadow);
@@ -46,9 +46,9 @@ __attribute__((noinline)) static bool deliver_odd(struct rb_delivery *d, struct 
                                                   bool *ret_delivered)
 {
     *ret_delivered = false;
-    if ((sub->flags & RB_SUB_SPECIAL) != 0) {
+    if ((sub->flags & RB_SUB_INTERNAL) != 0) {
         *ret_delivered = rb_sublist_queue(&sub->ref).len > 0; /* chosen in its group */
-        rb_delivery_note_special(d, sub);
+        rb_delivery_note_internal(d, sub);
         return true;
     }
     if ((sub->flags & RB_SUB_SHADOW) != 0) {
@@ -96,7 +96,7 @@ static bool deliver_to(struct rb_delivery *d, struct rb_sub *sub)
     struct rb_conn *conn = sub->conn;
     const struct rb_msg *msg = d->msg;
     bool delivered;
-    if ((sub->flags & (RB_SUB_SPECIAL | RB_SUB_SHADOW | RB_SUB_FILTER | RB_SUB_DONE)) != 0 &&
+    if ((sub->flags & (RB_SUB_INTERNAL | RB_SUB_SHADOW | RB_SUB_FILTER | RB_SUB_DONE)) != 0 &&
         deliver_odd(d, sub, &delivered)) {
         return delivered;
     }
@@ -122,8 +122,8 @@ static bool deliver_shadow(struct rb_delivery *d, struct rb_shadow *shadow)
     if (d->msg->import_count > 0) {
         return false; /* invariant 4 */
     }
-    if ((shadow->of->flags & RB_SUB_SPECIAL) != 0) {
-        rb_delivery_note_special(d, &shadow->sub);
+    if ((shadow->of->flags & RB_SUB_INTERNAL) != 0) {
+        rb_delivery_note_internal(d, &shadow->sub);
         return false;
     }
     size_t len = rb_shadow_subject(shadow, d->msg->subject, subject, sizeof(subject));
@@ -181,8 +181,8 @@ static bool trace_shadow(struct rb_delivery *d, struct rb_shadow *shadow)
     if (!shadow->import->allow_trace && rb_trace_only(trace)) {
         return true; /* not delivered, but counts as taken */
     }
-    if ((shadow->of->flags & RB_SUB_SPECIAL) != 0) {
-        rb_delivery_note_special(d, &shadow->sub);
+    if ((shadow->of->flags & RB_SUB_INTERNAL) != 0) {
+        rb_delivery_note_internal(d, &shadow->sub);
         return false;
     }
     struct rb_delivery inner;
@@ -195,8 +195,8 @@ static bool trace_shadow(struct rb_delivery *d, struct rb_shadow *shadow)
 
 static bool trace_to(struct rb_delivery *d, struct rb_sub *sub)
 {
-    if ((sub->flags & RB_SUB_SPECIAL) != 0) {
-        rb_delivery_note_special(d, sub);
+    if ((sub->flags & RB_SUB_INTERNAL) != 0) {
+        rb_delivery_note_internal(d, sub);
         return rb_sublist_queue(&sub->ref).len > 0;
     }
     return (sub->flags & RB_SUB_SHADOW) != 0

@@ -5,7 +5,7 @@
 #include "core/deliver/delivery.h"
 #include "core/deliver/trace.h"
 
-#define RUN_RECEIVERS 3 /* from so many plain receivers on, equal output is made once */
+#define SHARED_RECEIVERS 3 /* from so many plain receivers on, equal output is made once */
 #define SUBJECT_MAX 4096
 
 static inline void begin_delivery(struct rb_delivery *d, struct rb_account *account,
@@ -13,16 +13,16 @@ static inline void begin_delivery(struct rb_delivery *d, struct rb_account *acco
 {
     d->core = account->core;
     d->account = account;
-    d->special_count = 0;
-    d->special_cap = RB_DELIVERY_SPECIALS_SMALL;
-    d->specials = d->specials_small;
+    d->internal_count = 0;
+    d->internal_cap = RB_DELIVERY_INTERNALS_SMALL;
+    d->internals = d->internals_small;
     d->msg = msg;
     d->shared = NULL;
     d->shared_offset = 0;
     d->out_msgs = 0;
     d->out_bytes = 0;
     d->variant_count = 0;
-    d->fan_out = match != NULL && match->plain_count >= RUN_RECEIVERS;
+    d->fan_out = match != NULL && match->plain_count >= SHARED_RECEIVERS;
     d->lines.made = false;
     d->lines.large = NULL;
 }
@@ -37,13 +37,13 @@ void rb_delivery_count_out(struct rb_core *core, struct rb_account *account, uin
                            uint64_t bytes);
 void rb_delivery_end_message(struct rb_delivery *d);
 /** Invariants 3 and 5. */
-bool rb_delivery_run_specials(struct rb_delivery *d);
+bool rb_delivery_run_internals(struct rb_delivery *d);
 /**
  * Counts a large payload. Returns a block that refers to it where it was received, and that other
  * shards can share; NULL: it lies elsewhere, or memory is refused.
  */
 struct rb_buf *rb_delivery_keep_input(struct rb_core *core, struct rb_slice payload);
-void rb_delivery_note_special(struct rb_delivery *d, struct rb_sub *sub);
+void rb_delivery_note_internal(struct rb_delivery *d, struct rb_sub *sub);
 
 /** The queue groups in which other destinations must choose a member. */
 struct routed {
@@ -86,7 +86,7 @@ INLINE bool mail_to(struct rb_core *core, uint32_t shard, uint32_t account,
     if (traced) {
         return rb_trace_send(core, shard, account, msg, queues, queue_count);
     }
-    core->peers.msg(core->peers.ctx, shard, account, msg, queues, queue_count);
+    core->shards.msg(core->shards.ctx, shard, account, msg, queues, queue_count);
     return true;
 }
 
@@ -120,11 +120,11 @@ static inline const struct rb_match_group *find_group(const struct rb_match *mat
     return NULL;
 }
 
-/* Notes every member of the group of local specials. */
+/* Notes every member of the group of local internal subscriptions. */
 static inline void note_local(struct rb_delivery *d, const struct rb_match_group *group)
 {
     for (uint32_t i = 0; i < group->sub_count; i++) {
-        rb_delivery_note_special(d, sub_of(group->subs[i]));
+        rb_delivery_note_internal(d, sub_of(group->subs[i]));
     }
 }
 

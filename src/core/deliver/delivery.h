@@ -7,7 +7,7 @@
 #define RB_REFERENCE_BYTES 16384 /* payloads from here on are referenced, not copied */
 #define RB_DELIVERY_LINE_SMALL 512
 #define RB_DELIVERY_VARIANTS_MAX 4
-#define RB_DELIVERY_SPECIALS_SMALL                                                                 \
+#define RB_DELIVERY_INTERNALS_SMALL                                                                \
     16 /* functions of the server that take one message; more need a block */
 
 /** The parts of "MSG subject sid reply size\r\n" that all receivers share. */
@@ -30,7 +30,7 @@ struct rb_msg_variant {
 struct rb_delivery {
     struct rb_core *core;
     struct rb_account *account;
-    uint32_t special_count, special_cap;
+    uint32_t internal_count, internal_cap;
     uint32_t variant_count;
     bool fan_out;
     const struct rb_msg *msg;
@@ -39,8 +39,8 @@ struct rb_delivery {
     uint32_t shared_offset;
     uint64_t out_msgs, out_bytes; /* delivered within `account`, not yet in its counters */
     struct rb_msg_variant variants[RB_DELIVERY_VARIANTS_MAX];
-    struct rb_sub **specials; /* of specials, or shadows of them */
-    struct rb_sub *specials_small[RB_DELIVERY_SPECIALS_SMALL];
+    struct rb_sub **internals; /* of internal subscriptions, or shadows of them */
+    struct rb_sub *internals_small[RB_DELIVERY_INTERNALS_SMALL];
 };
 
 /** Puts the payload into a counted block that receivers can refer to: `shared`. False: no memory. */

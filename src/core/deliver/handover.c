@@ -8,12 +8,12 @@ static bool say_no_responders(struct rb_account *account, void *ctx, const struc
     return rb_account_publish(account, msg->reply, RB_S(""), (uint32_t)status.len, status);
 }
 
-static struct rb_special no_responders = { .take = say_no_responders };
+static struct rb_internal_sub no_responders = { .take = say_no_responders };
 
 void rb_delivery_drop_for(struct rb_delivery *d, struct rb_slice queue)
 {
     if (rb_slice_equal(queue, RB_REPLICA_QUEUE) && d->msg->reply.len > 0) {
-        rb_delivery_note_special(d, &no_responders.sub);
+        rb_delivery_note_internal(d, &no_responders.sub);
     } else if (!rb_queue_is_about_leader(queue)) {
         rb_counter_add(&d->core->stats.queue_dropped, 1);
     }
@@ -34,11 +34,11 @@ void rb_delivery_name_to_all(struct rb_delivery *d, struct routed *routed, struc
 /* Keeps a request that was refused from the streams of this shard. */
 static void keep_from_streams(struct rb_delivery *d)
 {
-    for (uint32_t i = 0; i < d->special_count; i++) {
-        const struct rb_sub *sub = d->specials[i];
+    for (uint32_t i = 0; i < d->internal_count; i++) {
+        const struct rb_sub *sub = d->internals[i];
         if ((sub->flags & RB_SUB_SHADOW) == 0 &&
-            RB_CONTAINER(sub, const struct rb_special, sub)->imports) {
-            d->specials[i] = NULL;
+            RB_CONTAINER(sub, const struct rb_internal_sub, sub)->imports) {
+            d->internals[i] = NULL;
         }
     }
 }
@@ -81,7 +81,7 @@ void rb_delivery_answer_for_leader(struct rb_delivery *d, const struct rb_match 
     } else if (is_refusing(d->core, match)) {
         keep_from_streams(d);
         rb_delivery_name_to_all(d, routed, dests, RB_REFUSING_QUEUE);
-        rb_delivery_note_special(d, &no_responders.sub);
+        rb_delivery_note_internal(d, &no_responders.sub);
     } else if (late != NULL && late->sub_count > 0) {
         note_local(d, late);
     } else if (late != NULL) {

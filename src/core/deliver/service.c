@@ -1,8 +1,8 @@
 /* service.c - service imports: passes a request to the exporter's account, and the answer back.
  *
  *   importer, shard s: PUB a.req, reply R          exporter, any shard
- *     local special takes it --> publish b.req, reply _R_.<s>.<n> --> responder
- *     R <-- publish <-- special on _R_.<s>.> in the exporter's account <-- PUB _R_.<s>.<n>
+ *     local internal subscription takes it --> publish b.req, reply _R_.<s>.<n> --> responder
+ *     R <-- publish <-- internal subscription on _R_.<s>.> in the exporter's account <-- PUB _R_.<s>.<n>
  *
  * 1. An awaited answer belongs to the shard of the request; its subject names that shard, and that
  *    shard's interest in "_R_.<s>.>" of the exporter's account brings the answer there from any
@@ -284,20 +284,20 @@ static bool listen_for_responses(struct rb_account *exporter)
                     response_hash);
         random_token(core->env, core->reply_token);
     }
-    struct rb_special *special = rb_alloc(core->budget, sizeof(*special));
-    if (special == NULL) {
+    struct rb_internal_sub *internal = rb_alloc(core->budget, sizeof(*internal));
+    if (internal == NULL) {
         return false;
     }
-    special->take = take_response;
-    special->traces = true;
-    special->ctx = core;
+    internal->take = take_response;
+    internal->traces = true;
+    internal->ctx = core;
     char subject[PREFIX_LEN + TOKEN_LEN + 3];
     (void)snprintf(subject, sizeof(subject), "_R_.%.*s.>", TOKEN_LEN, core->reply_token);
-    if (rb_account_listen(exporter, rb_slice_text(subject), special) != RB_OK) {
-        rb_free(core->budget, special, sizeof(*special));
+    if (rb_account_listen(exporter, rb_slice_text(subject), internal) != RB_OK) {
+        rb_free(core->budget, internal, sizeof(*internal));
         return false;
     }
-    exporter->responses = special;
+    exporter->responses = internal;
     return true;
 }
 

@@ -6,7 +6,7 @@
 
 #include "core/account/account.h"
 
-/** rb_special_take of a service import, which is `ctx`. */
+/** rb_internal_take of a service import, which is `ctx`. */
 bool rb_service_take_request(struct rb_account *account, void *ctx, const struct rb_msg *msg);
 /**
  * Sends `request`, which has the exporter's subject already, from `account` into `exporter` as
@@ -24,7 +24,7 @@ void rb_service_timer(struct rb_core *core, struct rb_timer *timer);
 /** Forgets every awaited answer. */
 void rb_services_deinit(struct rb_core *core);
 /**
- * rb_special_take of "$SYS.LATENCY.M2.<hash of this server>" in the system account, on every shard:
+ * rb_internal_take of "$SYS.LATENCY.M2.<hash of this server>" in the system account, on every shard:
  * takes the times that responders on other servers needed. `ctx` is the core.
  */
 bool rb_service_take_far(struct rb_account *account, void *ctx, const struct rb_msg *msg);

@@ -504,8 +504,8 @@ void rb_trace_end(struct rb_trace *trace)
 {
     struct rb_core *core = trace->core;
     if (!trace->home) {
-        core->peers.report(core->peers.ctx, &trace->tag, trace->sent_on, trace->left_out,
-                           rb_slice_of(trace->events.ptr, trace->events.len));
+        core->shards.report(core->shards.ctx, &trace->tag, trace->sent_on, trace->left_out,
+                            rb_slice_of(trace->events.ptr, trace->events.len));
         rb_trace_free_trace(trace);
     } else if (rb_trace_complete(trace)) {
         rb_trace_finish(trace);

@@ -84,13 +84,13 @@ bool rb_trace_send(struct rb_core *core, uint32_t shard, uint32_t account, const
     if (level >= LEVELS || (trace->home && trace->tag.id == 0 && !take_slot(trace))) {
         trace->left_out++;
         if (!trace->only) {
-            core->peers.msg(core->peers.ctx, shard, account, msg, queues, queue_count);
+            core->shards.msg(core->shards.ctx, shard, account, msg, queues, queue_count);
         }
         return !trace->only;
     }
     struct rb_trace_tag tag = trace->tag;
     tag.level = (uint8_t)level;
-    if (!core->peers.traced(core->peers.ctx, shard, account, msg, queues, queue_count, &tag)) {
+    if (!core->shards.traced(core->shards.ctx, shard, account, msg, queues, queue_count, &tag)) {
         return false;
     }
     if (trace->home) {

@@ -191,11 +191,11 @@ static enum rb_err listen_under(struct rb_js_api *api, struct rb_slice prefix)
         char subject[DOMAIN_MAX + 64];
         int len = snprintf(subject, sizeof(subject), "%.*s%s", RB_S_ARG(prefix),
                            api->whole ? listened[i] : ">");
-        struct rb_special *special = &api->listens[api->listen_count];
-        special->take = take;
-        special->ctx = api;
+        struct rb_internal_sub *internal = &api->listens[api->listen_count];
+        internal->take = take;
+        internal->ctx = api;
         enum rb_err err =
-            rb_account_listen(api->account->account, rb_slice_of(subject, (size_t)len), special);
+            rb_account_listen(api->account->account, rb_slice_of(subject, (size_t)len), internal);
         if (err != RB_OK) {
             return err;
         }

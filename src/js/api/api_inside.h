@@ -28,7 +28,7 @@ struct rb_js_api {
     uint64_t dropped_told_ns;
     bool whole; /* true: one subscription per subject; false: JetStream is disabled here */
     uint32_t listen_count, listen_cap;
-    struct rb_special *listens; /* [listen_cap] */
+    struct rb_internal_sub *listens; /* [listen_cap] */
 };
 
 /** The account's API, created on first use; NULL: memory refused. */

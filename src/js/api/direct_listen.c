@@ -17,7 +17,7 @@ struct direct {
     struct rb_list link; /* in api->directs */
     struct rb_js_stream *stream;
     struct rb_slice name; /* the stream's, or that of the origin of a mirror; allocated */
-    struct rb_special specials[SUBJECTS];
+    struct rb_internal_sub internals[SUBJECTS];
     uint32_t listening;
 };
 
@@ -79,7 +79,7 @@ static void close_direct(struct rb_js_api *api, struct direct *direct)
 {
     struct rb_account *account = api->account->account;
     for (uint32_t i = 0; i < direct->listening; i++) {
-        rb_account_unlisten(account, &direct->specials[i]);
+        rb_account_unlisten(account, &direct->internals[i]);
     }
     (void)rb_map_remove(&api->direct_map, direct_hash(direct), direct);
     rb_list_remove(&direct->link);
@@ -105,14 +105,14 @@ static enum rb_err listen(struct rb_js_api *api, struct direct *direct)
         int len = snprintf(subject, sizeof(subject), "$JS.%.*s%sAPI.DIRECT.GET.%.*s%s",
                            i < 2 ? 0 : (int)domain.len, (const char *)domain.ptr, i < 2 ? "" : ".",
                            RB_S_ARG(direct->name), i % 2 == 0 ? "" : ".>");
-        struct rb_special *special = &direct->specials[i];
-        special->take = take;
-        special->ctx = direct;
-        special->queue = rb_js_in_cluster(api->account->js) ? RB_REPLICA_QUEUE : RB_S("");
+        struct rb_internal_sub *internal = &direct->internals[i];
+        internal->take = take;
+        internal->ctx = direct;
+        internal->queue = rb_js_in_cluster(api->account->js) ? RB_REPLICA_QUEUE : RB_S("");
         enum rb_err err = len >= (int)sizeof(subject)
                               ? RB_ERR_INVALID
                               : rb_account_listen(api->account->account,
-                                                  rb_slice_of(subject, (size_t)len), special);
+                                                  rb_slice_of(subject, (size_t)len), internal);
         if (err != RB_OK) {
             return err;
         }

@@ -6,13 +6,13 @@
 #include "js/backup/transfer_inside.h"
 
 bool rb_js_transfer_open(struct rb_js_transfer *transfer, const struct rb_js_request *request,
-                         uint8_t *text, struct rb_slice subject, rb_special_take take)
+                         uint8_t *text, struct rb_slice subject, rb_internal_take take)
 {
     struct rb_js_account *account = request->account;
-    transfer->special.take = take;
-    transfer->special.ctx = transfer;
+    transfer->internal.take = take;
+    transfer->internal.ctx = transfer;
     if (account->requests.transfer_count >= RB_JS_TRANSFERS_MAX ||
-        rb_account_listen(account->account, subject, &transfer->special) != RB_OK) {
+        rb_account_listen(account->account, subject, &transfer->internal) != RB_OK) {
         return false;
     }
     struct rb_writer out = rb_writer_over(text, request->name.len + request->client.len);
@@ -30,7 +30,7 @@ void rb_js_transfer_close(struct rb_js_transfer *transfer)
 {
     struct rb_js_account *account = transfer->account;
     if (!rb_list_empty(&transfer->link)) {
-        rb_account_unlisten(account->account, &transfer->special);
+        rb_account_unlisten(account->account, &transfer->internal);
         rb_wheel_disarm(&account->js->wheel, &transfer->timed.timer);
         rb_list_remove(&transfer->link);
         account->requests.transfer_count--;

@@ -26,7 +26,7 @@ struct rb_js_transfer {
     struct rb_slice name, client;
     uint64_t begun_ns; /* wall */
     struct rb_js_api_timed timed;
-    struct rb_special special; /* receives acknowledgements or chunks */
+    struct rb_internal_sub internal; /* receives acknowledgements or chunks */
     /** Ends the transfer without an answer, because its account or stream is deleted. */
     void (*end)(struct rb_js_transfer *transfer);
 };
@@ -36,7 +36,7 @@ struct rb_js_transfer {
  * request's name and client. False: there are too many, or no memory; nothing was done.
  */
 bool rb_js_transfer_open(struct rb_js_transfer *transfer, const struct rb_js_request *request,
-                         uint8_t *text, struct rb_slice subject, rb_special_take take);
+                         uint8_t *text, struct rb_slice subject, rb_internal_take take);
 /** Unlinks the transfer; the caller still owns its memory. */
 void rb_js_transfer_close(struct rb_js_transfer *transfer);
 void rb_js_transfer_arm(struct rb_js_transfer *transfer, uint64_t after_ns);

@@ -298,7 +298,7 @@ void rb_js_consumer_close(struct rb_js_consumer *consumer, struct rb_slice line)
 
 /* Open for clients */
 
-static enum rb_err listen_next(struct rb_js_consumer *consumer, struct rb_special *special,
+static enum rb_err listen_next(struct rb_js_consumer *consumer, struct rb_internal_sub *internal,
                                struct rb_slice domain)
 {
     const struct rb_js_stream *stream = consumer->stream;
@@ -309,12 +309,12 @@ static enum rb_err listen_next(struct rb_js_consumer *consumer, struct rb_specia
     if (len < 0 || (size_t)len >= sizeof(subject)) {
         return RB_ERR_INVALID;
     }
-    special->take = rb_js_consumer_take_next;
-    special->ctx = consumer;
+    internal->take = rb_js_consumer_take_next;
+    internal->ctx = consumer;
     enum rb_err err =
-        rb_account_listen(stream->account->account, rb_slice_of(subject, (size_t)len), special);
+        rb_account_listen(stream->account->account, rb_slice_of(subject, (size_t)len), internal);
     if (err != RB_OK) {
-        special->take = NULL;
+        internal->take = NULL;
     }
     return err;
 }

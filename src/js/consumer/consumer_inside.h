@@ -124,8 +124,8 @@ struct rb_js_consumer_inside {
     struct rb_js_watch *watch; /* NULL: a pull consumer, not open yet, or memory was refused */
     struct rb_list of_watch;
     struct rb_js_alarm alarm;
-    struct rb_special next; /* MSG.NEXT */
-    struct rb_special *next_domain;
+    struct rb_internal_sub next; /* MSG.NEXT */
+    struct rb_internal_sub *next_domain;
     struct rb_list overheard; /* consumer_overhear.c */
     uint32_t overheard_count;
     struct rb_js_consumer_config *config; /* the consumer's configuration, writable */

@@ -147,7 +147,7 @@ void rb_js_account_turn_off(struct rb_js_account *own)
 static bool imports_api(const struct rb_account *account)
 {
     for (uint32_t i = 0; i < account->imports.service_count; i++) {
-        if (rb_subject_overlap(rb_sublist_subject(&account->imports.services[i].special.sub.ref),
+        if (rb_subject_overlap(rb_sublist_subject(&account->imports.services[i].internal.sub.ref),
                                RB_S("$JS.API.>"))) {
             return true;
         }

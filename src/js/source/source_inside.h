@@ -28,7 +28,7 @@ struct rb_js_source {
     struct rb_transform **transforms;
     struct rb_js_source_header key; /* how Nats-Stream-Source names this source */
     enum rb_js_source_state state;
-    struct rb_special messages, answers, imported;
+    struct rb_internal_sub messages, answers, imported;
     struct rb_account *exporter; /* account whose messages `imported` takes; NULL: none */
     bool hears_answers, hears_messages;
     bool fresh; /* the origin is a different stream than before: start from its beginning */
@@ -60,7 +60,7 @@ static inline struct rb_js *rb_js_source_js(const struct rb_js_source *source)
 /** Arms the source's timer for `at_ns` (monotonic) or before. */
 void rb_js_source_arm(struct rb_js_source *source, uint64_t at_ns);
 /**
- * Stops the source, and asks the origin again after `wait_ns` at the earliest. A special may call
+ * Stops the source, and asks the origin again after `wait_ns` at the earliest. An internal subscription may call
  * this: the timer does the rest.
  */
 void rb_js_source_again(struct rb_js_source *source, uint64_t wait_ns);
@@ -83,9 +83,9 @@ bool rb_js_source_take(struct rb_account *account, void *ctx, const struct rb_ms
  * memory refused.
  */
 bool rb_js_source_listen(struct rb_js_source *source);
-/** Subscribes to the consumer's messages. Never call this from a special. False: memory refused. */
+/** Subscribes to the consumer's messages. Never call this from an internal subscription. False: memory refused. */
 bool rb_js_source_listen_messages(struct rb_js_source *source);
-/** Undoes both subscriptions. Never call this from a special. */
+/** Undoes both subscriptions. Never call this from an internal subscription. */
 void rb_js_source_unlisten(struct rb_js_source *source);
 
 /* source_request.c */

@@ -56,7 +56,7 @@ static bool listen_import(struct rb_js_source *source)
             subject = rb_slice_of(theirs, len);
         }
         struct rb_account *exporter = rb_account_get(account->core, import->from);
-        source->imported = (struct rb_special){ .take = rb_js_source_take, .ctx = source };
+        source->imported = (struct rb_internal_sub){ .take = rb_js_source_take, .ctx = source };
         if (exporter == NULL || subject.len == 0 ||
             rb_account_listen(exporter, subject, &source->imported) != RB_OK) {
             return false;
@@ -69,7 +69,7 @@ static bool listen_import(struct rb_js_source *source)
 
 bool rb_js_source_listen_messages(struct rb_js_source *source)
 {
-    source->messages = (struct rb_special){ .take = rb_js_source_take, .ctx = source };
+    source->messages = (struct rb_internal_sub){ .take = rb_js_source_take, .ctx = source };
     source->hears_messages = rb_account_listen(source->stream->account->account,
                                                deliver_subject(source), &source->messages) == RB_OK;
     return source->hears_messages && (source->config->external == NULL || listen_import(source));
@@ -86,7 +86,7 @@ bool rb_js_source_listen(struct rb_js_source *source)
     (void)snprintf(source->deliver, sizeof(source->deliver), "%.*s.%c.%s", RB_S_ARG(prefix),
                    source->role == RB_JS_MIRROR ? 'M' : 'S', token);
     (void)snprintf(source->answer, sizeof(source->answer), "_INBOX.JS.%s", token);
-    source->answers = (struct rb_special){ .take = rb_js_source_take_answer, .ctx = source };
+    source->answers = (struct rb_internal_sub){ .take = rb_js_source_take_answer, .ctx = source };
     source->hears_answers =
         rb_account_listen(source->stream->account->account, rb_slice_text(source->answer),
                           &source->answers) == RB_OK;

@@ -32,12 +32,12 @@ struct rb_js_late {
     struct rb_js_alarm alarm;
     enum stage stage;
     uint32_t count, cap;
-    struct rb_special specials[];
+    struct rb_internal_sub internals[];
 };
 
 static size_t bytes_of(uint32_t cap)
 {
-    return sizeof(struct rb_js_late) + cap * sizeof(struct rb_special);
+    return sizeof(struct rb_js_late) + cap * sizeof(struct rb_internal_sub);
 }
 
 /* True if this server has subscribers, or the publisher's server knew of some. */
@@ -82,7 +82,7 @@ static bool take_nothing(struct rb_account *account, void *ctx, const struct rb_
 
 /* Joins a queue group for the stream's subjects. Without memory the messages get no answer. */
 static void join(struct rb_js_stream *stream, struct rb_js_late *late, struct rb_slice queue,
-                 rb_special_take take)
+                 rb_internal_take take)
 {
     const struct rb_doc_strings *subjects = &stream->config->subjects;
     uint32_t first = stream->config->no_ack ? subjects->count : 0;
@@ -92,9 +92,9 @@ static void join(struct rb_js_stream *stream, struct rb_js_late *late, struct rb
         (void)snprintf(acks, sizeof(acks), "$JS.ACK.%s%.*s.>", i == subjects->count ? "" : "*.*.",
                        RB_S_ARG(stream->name));
         struct rb_slice subject = i < subjects->count ? subjects->items[i] : rb_slice_text(acks);
-        struct rb_special *special = &late->specials[late->count];
-        *special = (struct rb_special){ .take = take, .ctx = stream, .queue = queue };
-        late->count += rb_account_listen(stream->account->account, subject, special) == RB_OK;
+        struct rb_internal_sub *internal = &late->internals[late->count];
+        *internal = (struct rb_internal_sub){ .take = take, .ctx = stream, .queue = queue };
+        late->count += rb_account_listen(stream->account->account, subject, internal) == RB_OK;
     }
 }
 
@@ -180,7 +180,7 @@ void rb_js_late_end(struct rb_js_stream *stream)
         return;
     }
     for (uint32_t i = 0; i < late->count; i++) {
-        rb_account_unlisten(stream->account->account, &late->specials[i]);
+        rb_account_unlisten(stream->account->account, &late->internals[i]);
     }
     rb_wheel_disarm(&js->wheel, &late->alarm.timer);
     rb_free(js->budget, late, bytes_of(late->cap));

@@ -3,20 +3,20 @@
 
 #include "js/stream/stream_inside.h"
 
-static enum rb_err listen_one(struct rb_js_stream *stream, struct rb_special *special,
-                              const char *prefix, rb_special_take function)
+static enum rb_err listen_one(struct rb_js_stream *stream, struct rb_internal_sub *internal,
+                              const char *prefix, rb_internal_take function)
 {
     char subject[64 + RB_JS_NAME_MAX];
     (void)snprintf(subject, sizeof(subject), "%s%.*s.>", prefix, RB_S_ARG(stream->name));
-    *special = (struct rb_special){ .take = function, .ctx = stream };
-    return rb_account_listen(stream->account->account, rb_slice_text(subject), special);
+    *internal = (struct rb_internal_sub){ .take = function, .ctx = stream };
+    return rb_account_listen(stream->account->account, rb_slice_text(subject), internal);
 }
 
-static void unlisten_one(struct rb_js_stream *stream, struct rb_special *special)
+static void unlisten_one(struct rb_js_stream *stream, struct rb_internal_sub *internal)
 {
-    if (special->take != NULL) {
-        rb_account_unlisten(stream->account->account, special);
-        special->take = NULL;
+    if (internal->take != NULL) {
+        rb_account_unlisten(stream->account->account, internal);
+        internal->take = NULL;
     }
 }
 
@@ -24,7 +24,7 @@ void rb_js_stream_unlisten_subjects(struct rb_js_stream *stream)
 {
     struct rb_js_stream_inside *inside = stream->inside;
     for (uint32_t i = 0; i < inside->capture_count; i++) {
-        unlisten_one(stream, &inside->captures[i].importer.special);
+        unlisten_one(stream, &inside->captures[i].importer.internal);
     }
     rb_free(stream->account->js->budget, inside->captures,
             inside->capture_count * sizeof(struct rb_js_capture));
@@ -48,14 +48,14 @@ static enum rb_err listen_subjects(struct rb_js_stream *stream)
     for (uint32_t i = 0; i < subjects->count; i++) {
         struct rb_js_capture *capture = &inside->captures[i];
         *capture = (struct rb_js_capture){ .stream = stream };
-        struct rb_special special = {
+        struct rb_internal_sub internal = {
             .take = rb_js_ingest, .ctx = capture, .traces = true, .imports = true
         };
-        capture->importer.special = special;
+        capture->importer.internal = internal;
         enum rb_err err = rb_account_listen(stream->account->account, subjects->items[i],
-                                            &capture->importer.special);
+                                            &capture->importer.internal);
         if (err != RB_OK) {
-            capture->importer.special.take = NULL;
+            capture->importer.internal.take = NULL;
             return err;
         }
     }
@@ -71,17 +71,17 @@ enum rb_err rb_js_stream_listen(struct rb_js_stream *stream)
         inside->listening = true;
         static const struct {
             const char *prefix;
-            rb_special_take take;
+            rb_internal_take take;
         } kinds[4] = { { "$JS.ACK.", rb_js_route_ack },
                        { "$JS.ACK.*.*.", rb_js_route_ack },
                        { "$JS.FC.", rb_js_route_flow },
                        { "$JS.FC.*.*.", rb_js_route_flow } };
-        struct rb_special *specials[4] = { &inside->acks[0], &inside->acks[1], &inside->flows[0],
-                                           &inside->flows[1] };
+        struct rb_internal_sub *internals[4] = { &inside->acks[0], &inside->acks[1],
+                                                 &inside->flows[0], &inside->flows[1] };
         for (int i = 0; i < 4 && err == RB_OK; i++) {
-            err = listen_one(stream, specials[i], kinds[i].prefix, kinds[i].take);
+            err = listen_one(stream, internals[i], kinds[i].prefix, kinds[i].take);
             if (err != RB_OK) {
-                specials[i]->take = NULL;
+                internals[i]->take = NULL;
             }
         }
     }

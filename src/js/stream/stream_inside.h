@@ -170,7 +170,7 @@ struct rb_js_stream_inside {
     /* derived from the configuration */
     struct rb_js_capture *captures;
     uint32_t capture_count;
-    struct rb_special acks[2], flows[2]; /* both forms of their subjects */
+    struct rb_internal_sub acks[2], flows[2]; /* both forms of their subjects */
     bool listening;
     struct rb_js_late *late; /* late.c; NULL: its role has not changed lately */
     uint64_t led_term;       /* late.c: the last term in which this replica led */

@@ -111,7 +111,7 @@ bool rb_count_from_json(struct rb_slice body, const struct rb_policy *policy,
 
 static bool counts(const struct rb_count_question *question, const struct rb_sub *sub)
 {
-    return (sub->flags & (RB_SUB_SHADOW | RB_SUB_SPECIAL)) == 0 &&
+    return (sub->flags & (RB_SUB_SHADOW | RB_SUB_INTERNAL)) == 0 &&
            (!question->queued ||
             rb_slice_equal(rb_sublist_queue(&sub->ref), rb_slice_text(question->queue)));
 }

@@ -333,13 +333,13 @@ static void send_interest(void *ctx, uint32_t account, struct rb_slice subject,
 
 void rb_shard_connect_mail(struct rb_shard *shard)
 {
-    shard->core.peers = (struct rb_core_peers){ .msg = send_msg,
-                                                .interest = send_interest,
-                                                .traced = send_traced,
-                                                .to_peers = send_to_peers,
-                                                .report = send_report,
-                                                .frame = send_frame,
-                                                .ctx = shard };
+    shard->core.shards = (struct rb_core_shards){ .msg = send_msg,
+                                                  .interest = send_interest,
+                                                  .traced = send_traced,
+                                                  .to_peers = send_to_peers,
+                                                  .report = send_report,
+                                                  .frame = send_frame,
+                                                  .ctx = shard };
 }
 
 /* Reading */

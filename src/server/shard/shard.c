@@ -276,7 +276,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     uint32_t count = poll_events(shard, timeout_max_ns, &events);
     core->now_ns = rb_env_now(core->env);
     core->turn++;
-    core->delivered = core->run_bytes = 0;
+    core->delivered = core->shared_bytes = 0;
     rb_laps_begin(&core->laps, core->now_ns);
     rb_steps_begin(RB_TURN_STEPS_MAX);
     if (shard->jetstream != NULL) {
@@ -316,7 +316,8 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     see_stopping(shard);
     rb_shard_look_for_room(shard);
     if (!worked) {
-        rb_core_drop_runs(core); /* idle: keep nothing that only speeds up the next burst */
+        rb_core_drop_shared_blocks(
+            core); /* idle: keep nothing that only speeds up the next burst */
     }
     worked |= !rb_list_empty(&core->effects.wanted);
     rb_shard_publish_mail(shard); /* invariant 2: epoll and pipes send at once */

@@ -40,7 +40,7 @@ struct rb_shard {
     struct rb_shard_sender told[RB_SHARDS_MAX], heard[RB_SHARDS_MAX];
 };
 
-/** Lets the core reach the other shards: fills core.peers. */
+/** Lets the core reach the other shards: fills core.shards. */
 void rb_shard_connect_mail(struct rb_shard *shard);
 /** Carries out the records of other shards. True: there were some. */
 bool rb_shard_take_mail(struct rb_shard *shard);

@@ -10,7 +10,7 @@
 
 /** A subject that the server itself subscribes to. */
 struct rb_service {
-    struct rb_special special;
+    struct rb_internal_sub internal;
     struct rb_events *events;
     uint8_t kind; /* enum rb_request_kind */
     uint8_t doc;  /* enum rb_monitor_doc */
@@ -39,8 +39,9 @@ struct rb_events {
     struct rb_account *system; /* account with the system services; NULL: none */
     struct rb_service services[RB_SYSTEM_SERVICES_MAX];
     uint32_t service_count;
-    struct rb_special latency; /* of responders on other servers (core/deliver/latency_remote.h) */
-    struct rb_special tally_answers;
+    struct rb_internal_sub
+        latency; /* of responders on other servers (core/deliver/latency_remote.h) */
+    struct rb_internal_sub tally_answers;
     struct rb_list tallies; /* subscribers.c */
     uint32_t tally_count;
     uint64_t tally_id;

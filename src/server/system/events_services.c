@@ -275,13 +275,13 @@ static enum rb_err listen_at(struct rb_events *events, struct rb_service *servic
                              const char *subject, bool local, bool own)
 {
     *service = (struct rb_service){
-        .special = { .take = take, .ctx = service, .local = local },
+        .internal = { .take = take, .ctx = service, .local = local },
         .events = events,
         .kind = (uint8_t)definition->kind,
         .doc = (uint8_t)definition->doc,
         .own = own,
     };
-    return rb_account_listen(account, rb_slice_text(subject), &service->special);
+    return rb_account_listen(account, rb_slice_text(subject), &service->internal);
 }
 
 static enum rb_err listen_system(struct rb_events *events, const struct definition *definition,
@@ -326,7 +326,7 @@ static enum rb_err listen_for_answers(struct rb_events *events)
     }
     rb_node_hash(rb_slice_text(events->shared->server_name), hash);
     (void)snprintf(subject, sizeof(subject), "$SYS.LATENCY.M2.%s", hash);
-    events->latency = (struct rb_special){ .take = rb_service_take_far, .ctx = events->core };
+    events->latency = (struct rb_internal_sub){ .take = rb_service_take_far, .ctx = events->core };
     enum rb_err err = rb_account_listen(events->system, rb_slice_text(subject), &events->latency);
     return err == RB_OK ? rb_tallies_listen(events) : err;
 }
@@ -387,7 +387,7 @@ void rb_events_stop_serving(struct rb_account *account)
     struct rb_service *services = account->services;
     for (size_t i = 0; services != NULL && i < RB_IMPORTED_SERVICES && services[i].events != NULL;
          i++) {
-        rb_account_unlisten(account, &services[i].special);
+        rb_account_unlisten(account, &services[i].internal);
     }
     rb_free(account->core->budget, services, RB_IMPORTED_SERVICES * sizeof(*services));
     account->services = NULL;

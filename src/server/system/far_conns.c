@@ -36,7 +36,7 @@ struct far_server {
 };
 
 struct rb_far_conns {
-    struct rb_special conns, answers, lame_duck;
+    struct rb_internal_sub conns, answers, lame_duck;
     struct far_server *servers;
     uint64_t live; /* peers that were greeted */
     uint32_t greetings;
@@ -252,11 +252,11 @@ void rb_far_conns_peers(struct rb_events *events)
 
 /* Assembly */
 
-static enum rb_err listen_to(struct rb_events *events, struct rb_special *special,
-                             rb_special_take take, const char *subject)
+static enum rb_err listen_to(struct rb_events *events, struct rb_internal_sub *internal,
+                             rb_internal_take take, const char *subject)
 {
-    *special = (struct rb_special){ .take = take, .ctx = events };
-    return rb_account_listen(events->system, rb_slice_text(subject), special);
+    *internal = (struct rb_internal_sub){ .take = take, .ctx = events };
+    return rb_account_listen(events->system, rb_slice_text(subject), internal);
 }
 
 enum rb_err rb_far_conns_begin(struct rb_events *events)

@@ -144,6 +144,6 @@ enum rb_err rb_tallies_listen(struct rb_events *events)
     char subject[64], hash[RB_NODE_HASH_LEN + 1];
     rb_node_hash(rb_slice_text(events->shared->server_name), hash);
     (void)snprintf(subject, sizeof(subject), "$SYS._INBOX.%s.*", hash);
-    events->tally_answers = (struct rb_special){ .take = take_count, .ctx = events };
+    events->tally_answers = (struct rb_internal_sub){ .take = take_count, .ctx = events };
     return rb_account_listen(events->system, rb_slice_text(subject), &events->tally_answers);
 }

@@ -41,7 +41,7 @@ static void a_kind_writes_its_messages_and_sees_their_origin(void **state)
 }
 
 struct callout {
-    struct rb_special special;
+    struct rb_internal_sub internal;
     uint64_t cid, lifetime_ns;
     uint32_t answered, late;
 };
@@ -64,9 +64,9 @@ static bool take_answer(struct rb_account *account, void *ctx, const struct rb_m
 static struct rb_account *ask(struct fixture *f, struct callout *callout)
 {
     struct rb_conn *conn = conn_of(f, 1);
-    callout->special = (struct rb_special){ .take = take_answer, .ctx = callout };
+    callout->internal = (struct rb_internal_sub){ .take = take_answer, .ctx = callout };
     callout->cid = conn->cid;
-    assert_int_equal(rb_account_listen(conn->account, RB_S("answer"), &callout->special), RB_OK);
+    assert_int_equal(rb_account_listen(conn->account, RB_S("answer"), &callout->internal), RB_OK);
     rb_conn_await_verdict(conn, NULL);
     say(f, 1, "PUB to 4\r\nheld\r\n");
     pass(f, 1000);
@@ -89,7 +89,7 @@ static void a_message_completes_a_login_that_then_expires(void **state)
     pass(f, SECOND_NS / 5);
     assert_non_null(strstr(f->heard[1], "-ERR 'User Authentication Expired'\r\n"));
     assert_null(conn_of(f, 1));
-    rb_account_unlisten(account, &callout.special);
+    rb_account_unlisten(account, &callout.internal);
 }
 
 static void a_message_refuses_a_login(void **state)
@@ -101,7 +101,7 @@ static void a_message_refuses_a_login(void **state)
     pass(f, 1000);
     assert_non_null(strstr(f->heard[1], "-ERR 'Authorization Violation'\r\n"));
     assert_null(strstr(f->heard[0], "held"));
-    rb_account_unlisten(account, &callout.special);
+    rb_account_unlisten(account, &callout.internal);
 }
 
 static void an_answer_for_a_connection_that_has_gone_changes_nothing(void **state)
@@ -115,7 +115,7 @@ static void an_answer_for_a_connection_that_has_gone_changes_nothing(void **stat
     say(f, 0, "PUB answer 3\r\nann\r\n");
     pass(f, 1000);
     assert_true(callout.answered == 0 && callout.late == 1);
-    rb_account_unlisten(account, &callout.special);
+    rb_account_unlisten(account, &callout.internal);
 }
 
 int main(void)

@@ -21,7 +21,7 @@
 
 /* What one shard saw of the message. */
 struct listener {
-    struct rb_special special;
+    struct rb_internal_sub internal;
     _Atomic(const uint8_t *) payload;
     struct rb_buf *held; /* so that no other payload gets its address */
 };
@@ -42,8 +42,8 @@ static void listen_here(void *shard, void *arg)
 {
     struct listener *listener = arg;
     struct rb_account *account = rb_account_find(rb_shard_core(shard), RB_S("$G"));
-    listener->special = (struct rb_special){ .take = take, .ctx = listener };
-    assert_int_equal(rb_account_listen(account, RB_S("wide"), &listener->special), RB_OK);
+    listener->internal = (struct rb_internal_sub){ .take = take, .ctx = listener };
+    assert_int_equal(rb_account_listen(account, RB_S("wide"), &listener->internal), RB_OK);
 }
 
 static void publish_here(void *shard, void *arg)
@@ -58,7 +58,7 @@ static void publish_here(void *shard, void *arg)
 static void end_here(void *shard, void *arg)
 {
     struct listener *listener = arg;
-    rb_account_unlisten(rb_account_find(rb_shard_core(shard), RB_S("$G")), &listener->special);
+    rb_account_unlisten(rb_account_find(rb_shard_core(shard), RB_S("$G")), &listener->internal);
     rb_buf_release(listener->held);
 }
 

@@ -84,7 +84,7 @@ static int setup(void **state)
     core->env = &f->env;
     core->log = &f->log;
     core->budget = &f->budget;
-    core->peers = (struct rb_core_peers){
+    core->shards = (struct rb_core_shards){
         .msg = take_plain, .traced = take_traced, .report = take_report, .ctx = f
     };
     core->hooks = (struct rb_core_hooks){ .traced = take_document, .ctx = f };

@@ -24,7 +24,7 @@ struct pair {
     void (*apply)(void *owner, const struct rb_command *command, uint64_t index,
                   const void **ret_outcome); /* the leader's */
     struct rb_account *quiet;
-    struct rb_special all;
+    struct rb_internal_sub all;
     uint32_t heard;
 };
 static struct pair *the_pair;
@@ -73,7 +73,7 @@ static struct pair *make(const char *json)
     js_rig_make(pair->rig, json);
     pair->leader = js_rig_stream(pair->rig, "S");
     pair->quiet = rb_account_get(&pair->rig->core, 0);
-    pair->all = (struct rb_special){ .take = hear, .ctx = pair };
+    pair->all = (struct rb_internal_sub){ .take = hear, .ctx = pair };
     assert_int_equal(rb_account_listen(pair->quiet, RB_S(">"), &pair->all), RB_OK);
     struct rb_js_account *account = rb_js_account_need(js, pair->quiet);
     assert_int_equal(rb_js_stream_make(account, 0, pair->leader->created_ns, pair->leader->config,
