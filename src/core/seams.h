@@ -133,8 +133,6 @@ struct rb_core_hooks {
     void (*account_up)(void *ctx, struct rb_account *account);
     /** Is not in the configuration any more, or the core ends. */
     void (*account_down)(void *ctx, struct rb_account *account);
-    /** Nothing holds it: its memory will be another account's. */
-    void (*account_freed)(void *ctx, struct rb_account *account);
     /** Has the imports and mappings of new settings. */
     void (*account_settled)(void *ctx, struct rb_account *account);
     void (*conn_ended)(

@@ -129,11 +129,8 @@ struct rb_js_options {
      * Limits of an account by its id; false: JetStream is off for it. Asked again after a reload.
      */
     bool (*limits)(void *ctx, uint32_t account, struct rb_js_limits *ret_limits);
-    /**
-     * The account's id by name; creates an id for an account that the configuration does not have.
-     * UINT32_MAX: refused.
-     */
-    uint32_t (*account_id)(void *ctx, struct rb_slice name);
+    /** Streams of an account were found here. False: this home may not serve them. */
+    bool (*claim)(void *ctx, struct rb_slice name);
     /** An account is at home on this shard. */
     bool (*is_home)(void *ctx, struct rb_slice name);
     /**
@@ -248,7 +245,7 @@ struct rb_js {
     struct rb_js_outcome *outcome;
     struct rb_list accounts;      /* struct rb_js_account */
     struct rb_js_account *hidden; /* of them the one without an id; NULL: not made yet */
-    struct rb_js_account **by_id; /* the others, by the account's id; NULL: not here */
+    struct rb_js_account **by_id; /* the others, by the account's slot; NULL: not here */
     uint32_t by_id_cap;
     struct rb_list groups_ready; /* struct rb_js_group.link: to be sent or committed this turn */
     struct rb_list ready;        /* struct rb_js_consumer.link: may have something to deliver */
@@ -331,7 +328,9 @@ struct rb_js_requests {
 struct rb_js_account {
     struct rb_list link;
     struct rb_js *js;
-    struct rb_account *account;
+    struct rb_account
+        *account; /* streams and assignments hold it; without them its slot may go to another */
+    uint32_t id;  /* of that account */
     struct rb_js_limits limits;
     bool enabled;
     bool hidden;            /* has the meta group's stream (meta/meta.h), which no client sees */

@@ -200,9 +200,9 @@ static bool limits_of(void *ctx, uint32_t account, struct rb_js_limits *ret_limi
     return account < JS_RIG_ACCOUNTS;
 }
 
-static uint32_t account_id(void *ctx, struct rb_slice name)
+static bool claim(void *ctx, struct rb_slice name)
 {
-    return rb_slice_equal(name, RB_S("A")) ? 1 : rb_slice_equal(name, RB_S("$G")) ? 0 : UINT32_MAX;
+    return rb_slice_equal(name, RB_S("A")) || rb_slice_equal(name, RB_S("$G"));
 }
 
 static bool is_home(void *ctx, struct rb_slice name)
@@ -240,7 +240,7 @@ void js_rig_start(struct js_rig *rig)
                                      .disk = rig->disk,
                                      .log = log,
                                      .limits = limits_of,
-                                     .account_id = account_id,
+                                     .claim = claim,
                                      .is_home = is_home,
                                      .is_replicated = is_replicated,
                                      .ctx = rig,

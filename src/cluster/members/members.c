@@ -57,11 +57,6 @@ void rb_members_destroy(struct rb_members *members)
     free(members);
 }
 
-uint32_t rb_members_account_id(const struct rb_members *members, struct rb_slice name)
-{
-    return members->options.account_id(members->options.ctx, name);
-}
-
 /* The lock */
 
 struct member *rb_members_lock(struct rb_members *members, uint32_t peer)

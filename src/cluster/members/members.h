@@ -41,15 +41,11 @@ struct rb_members_options {
     uint64_t random;                     /* for the random name */
     /** Wakes a shard. Any thread. */
     void (*wake)(void *ctx, uint32_t shard);
-    /** Returns the id of an account that the configuration lacks; UINT32_MAX: none. Any thread. */
-    uint32_t (*account_id)(void *ctx, struct rb_slice name);
     void *ctx;
 };
 RB_MUST_CHECK enum rb_err rb_members_create(const struct rb_members_options *options,
                                             struct rb_members **ret_members);
 void rb_members_destroy(struct rb_members *members); /* NULL is allowed */
-/** Calls the function of the options. */
-uint32_t rb_members_account_id(const struct rb_members *members, struct rb_slice name);
 
 /* Registration (members.c) */
 

@@ -254,8 +254,7 @@ static bool dedicate(struct rb_route *route, struct rb_slice name)
         return true;
     }
     struct rb_account *account = rb_account_find(route->routes->core, name);
-    route->account_bit =
-        account == NULL ? 0 : rb_dedicated_take(route->routes->dedicated, account->id);
+    route->account_bit = rb_routes_dedicate(route->routes, account);
     if (route->account_bit == 0) {
         rb_copy_text(text, name);
         rb_link_fail(&route->link, RB_CLOSE_PROTOCOL, "No route for account \"%s\"", text);

@@ -208,15 +208,17 @@ void rb_route_resume_replay(struct rb_route *route)
 
 /* Interest of a peer */
 
+#define FOREIGN_NAME_MAX (4 * RB_MEMBER_TEXT_MAX)
+
 /* Returns an account that the configuration lacks (invariant 5); NULL: no id or memory is left. */
 static struct rb_account *foreign_account(struct rb_route *route, struct rb_slice name)
 {
-    if (route->foreign == NULL || !rb_slice_equal(rb_slice_text(route->foreign_name), name)) {
-        uint32_t id = name.len < sizeof(route->foreign_name)
-                          ? rb_members_account_id(route->members, name)
-                          : UINT32_MAX;
-        route->foreign = rb_account_get(route->link.conn.core, id);
-        (void)snprintf(route->foreign_name, sizeof(route->foreign_name), "%.*s", RB_S_ARG(name));
+    const struct rb_account *last = route->foreign;
+    if (last == NULL || last->id == RB_ACCOUNT_NONE || !rb_slice_equal(last->record->name, name)) {
+        /* Other servers must leave slots for this server's own accounts. */
+        route->foreign = name.len < FOREIGN_NAME_MAX
+                             ? rb_account_named(route->link.conn.core, name, RB_ACCOUNTS_MAX / 2)
+                             : NULL;
     }
     return route->foreign;
 }

@@ -293,7 +293,7 @@ struct rb_account *rb_route_account(struct rb_route *route, const struct rb_rout
     if (route->account != NULL) {
         return route->account;
     }
-    /* Accounts live as long as the core; a reload may remove one from the configuration. */
+    /* A reload may have removed the last account, and its memory may be that of another by now. */
     if (last == NULL || last->policy == NULL || !rb_slice_equal(last->name, op->account)) {
         last = rb_account_find(route->routes->core, op->account);
         route->last = last != NULL ? last : route->last;

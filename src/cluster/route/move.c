@@ -131,8 +131,8 @@ void rb_move_read_info(struct rb_route *route, const struct rb_route_info *info)
         read_answer(route, info->route_account_request);
         return;
     }
-    const struct rb_account *account = rb_account_find(routes->core, info->route_account);
-    uint64_t bit = account == NULL ? 0 : rb_dedicated_take(routes->dedicated, account->id);
+    struct rb_account *account = rb_account_find(routes->core, info->route_account);
+    uint64_t bit = rb_routes_dedicate(routes, account);
     if (bit == 0) {
         rb_conn_log(&route->link.conn, RB_LOG_ERR,
                     "account \"%.*s\" gets no route of its own, as the peer wants: %s",
@@ -170,12 +170,13 @@ bool rb_move_admits(const struct rb_route *route)
 void rb_move_configure(struct rb_routes *routes)
 {
     const struct rb_cluster_options *options = rb_routes_options(routes);
-    const struct rb_policy *policy = routes->core->settings->policy;
     uint32_t ids[RB_ROUTE_PINNED_MAX], count = 0;
     for (uint32_t i = 0; i < options->account_count; i++) {
-        int32_t index = rb_policy_account_by_name(policy, rb_slice_text(options->accounts[i]));
-        if (index >= 0) {
-            ids[count++] = policy->accounts[index].id;
+        struct rb_account *account =
+            rb_account_find(routes->core, rb_slice_text(options->accounts[i]));
+        if (account != NULL) {
+            account->pinned = true;
+            ids[count++] = account->id;
         }
     }
     uint64_t added = rb_dedicated_configure(routes->dedicated, ids, count);

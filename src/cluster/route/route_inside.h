@@ -78,12 +78,11 @@ struct rb_route {
     } peer;
     struct rb_account *last;    /* the last operation's; NULL: none yet */
     struct rb_account *foreign; /* the last one that this server does not have; NULL: none yet */
-    char foreign_name[4 * RB_MEMBER_TEXT_MAX];
-    struct rb_map origins;   /* origins.c */
-    uint64_t gossiped;       /* `order` of the last member of which the peer was told */
-    uint32_t probe;          /* conflict.c: input ends this probe of the peer; 0: none */
-    uint32_t ticks;          /* of the timer since the registration */
-    uint64_t pinged_in_msgs; /* conn.in_msgs at the last PING of the timer */
+    struct rb_map origins;      /* origins.c */
+    uint64_t gossiped;          /* `order` of the last member of which the peer was told */
+    uint32_t probe;             /* conflict.c: input ends this probe of the peer; 0: none */
+    uint32_t ticks;             /* of the timer since the registration */
+    uint64_t pinged_in_msgs;    /* conn.in_msgs at the last PING of the timer */
     uint32_t pings, pongs;
     uint32_t final_ping; /* retire.c: the one behind the last message; 0: not sent */
     /* interest.c */
@@ -173,7 +172,23 @@ static inline const struct rb_cluster_options *rb_routes_options(const struct rb
 static inline struct rb_account *rb_routes_first_account(const struct rb_routes *routes,
                                                          uint64_t set)
 {
-    return rb_account_get(routes->core, rb_dedicated_first(routes->dedicated, set));
+    struct rb_account *account =
+        rb_account_get(routes->core, rb_dedicated_first(routes->dedicated, set));
+    if (account != NULL) {
+        account->pinned = true;
+    }
+    return account;
+}
+
+/** Returns the bit of an account that gets a route of its own; 0: `account` is NULL, or no slot is left. */
+static inline uint64_t rb_routes_dedicate(const struct rb_routes *routes,
+                                          struct rb_account *account)
+{
+    if (account == NULL) {
+        return 0;
+    }
+    account->pinned = true;
+    return rb_dedicated_take(routes->dedicated, account->id);
 }
 
 /* routes.c - the shard's part: changes by other shards, and peers that left */

@@ -235,17 +235,13 @@ static void drop_responses(struct rb_account *account)
 /* Frees an unlisted part, unless something uses it. */
 static bool try_free(struct rb_account *account)
 {
-    const struct rb_core_hooks *hooks = &account->core->hooks;
-    if (account->stale || account->settling != NULL || account->hold_count > 0 ||
+    if (account->pinned || account->stale || account->settling != NULL || account->hold_count > 0 ||
         !rb_list_empty(&account->conns)) {
         return false;
     }
     drop_responses(account);
     if (account->sublist != NULL && !rb_sublist_is_unused(account->sublist)) {
         return false;
-    }
-    if (hooks->account_freed != NULL) {
-        hooks->account_freed(hooks->ctx, account);
     }
     rb_sublist_destroy(account->sublist);
     account->sublist = NULL;

@@ -51,7 +51,8 @@ struct rb_account {
     const struct rb_policy *source,
         *old_source; /* hold counts; the old one while `stale` or `settling` */
     uint32_t hold_count;
-    void *services;             /* of the core's owner, between hooks.account_up and account_down */
+    bool pinned;    /* never freed: it has had a route of its own, which other servers remember */
+    void *services; /* of the core's owner, between hooks.account_up and account_down */
     struct rb_sublist *sublist; /* made on first use; NULL: no subscriptions */
     struct rb_list conns;
     struct rb_imports imports;

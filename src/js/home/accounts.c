@@ -58,6 +58,7 @@ static void init(struct rb_js *js, struct rb_account *account, struct rb_js_acco
 {
     own->js = js;
     own->account = account;
+    own->id = account->id;
     rb_list_init(&own->streams);
     rb_list_init(&own->sources);
     rb_list_init(&own->requests.all);
@@ -73,6 +74,12 @@ static void init(struct rb_js *js, struct rb_account *account, struct rb_js_acco
 struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *account)
 {
     struct rb_js_account *own = rb_js_account_of(js, account);
+    if (own != NULL &&
+        own->id != account->id) { /* of an account that had no streams, and has gone */
+        own->id = account->id;
+        own->hash[0] = '\0';
+        own->api_total = own->api_errors = 0;
+    }
     if (own != NULL) {
         return own;
     }
@@ -81,7 +88,7 @@ struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *ac
     }
     own = rb_alloc(js->budget, sizeof(*own));
     if (own != NULL) {
-        init(js, rb_account_hold(account), own);
+        init(js, account, own);
         js->by_id[rb_account_slot(account->id)] = own;
     }
     return own;

@@ -193,8 +193,9 @@ static struct rb_js_account *account_of(struct rb_js *js, struct rb_slice name,
     if ((rb_read_u64(&number) & RB_JS_META_BIT) != 0) {
         return rb_js_account_hidden(js);
     }
-    uint32_t id = js->options.account_id(js->options.ctx, name);
-    struct rb_account *account = id == UINT32_MAX ? NULL : rb_account_get(js->core, id);
+    struct rb_account *account = js->options.claim(js->options.ctx, name)
+                                     ? rb_account_named(js->core, name, RB_ACCOUNTS_MAX)
+                                     : NULL;
     return account == NULL ? NULL : rb_js_account_need(js, account);
 }
 

@@ -162,6 +162,7 @@ static struct rb_js_assignment *make(struct rb_js_account *account,
         at = at->prev;
     }
     rb_list_append(at->next, &assignment->link); /* before the one that follows */
+    (void)rb_account_hold(account->account);
     return assignment;
 }
 
@@ -211,6 +212,7 @@ void rb_js_assignment_free(struct rb_js_assignment *assignment)
     if (rb_list_empty(&account->assignments)) {
         rb_js_claims_forget(account);
     }
+    rb_account_release(account->account);
     rb_arena_destroy(assignment->arena);
     rb_free(account->js->budget, assignment, sizeof(*assignment));
 }

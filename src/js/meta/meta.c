@@ -109,11 +109,10 @@ static bool find_account(struct rb_js *js, struct rb_slice name, struct rb_js_ac
     if (!js->options.is_home(js->options.ctx, name)) {
         return true;
     }
-    uint32_t id = js->options.account_id(js->options.ctx, name);
-    if (id == UINT32_MAX) {
+    if (!js->options.claim(js->options.ctx, name)) {
         return true; /* the server says why */
     }
-    struct rb_account *account = rb_account_get(js->core, id);
+    struct rb_account *account = rb_account_named(js->core, name, RB_ACCOUNTS_MAX);
     *ret_account = account == NULL ? NULL : rb_js_account_need(js, account);
     return *ret_account != NULL;
 }

@@ -281,6 +281,7 @@ void rb_js_stream_free(struct rb_js_stream *stream)
         rb_arena_destroy(stream->config_arena);
     }
     rb_free(js->budget, (void *)(uintptr_t)stream->name.ptr, stream->name.len);
+    rb_account_release(stream->account->account);
     rb_free(js->budget, stream, sizeof(*stream));
 }
 
@@ -342,6 +343,7 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
                                      .name = rb_slice_of(name, config->name.len),
                                      .created_ns = created_ns,
                                      .inside = inside };
+    (void)rb_account_hold(account->account);
     inside->stream = inside->store_owner.stream = stream;
     inside->made_ns = rb_env_now(js->env);
     rb_list_init(&stream->link);

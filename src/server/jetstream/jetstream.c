@@ -86,8 +86,7 @@ static bool limits_of(void *ctx, uint32_t id, struct rb_js_limits *ret_limits)
     return true;
 }
 
-/* Returns the id of an account whose streams were found in a home. */
-static uint32_t account_id(void *ctx, struct rb_slice name)
+static bool claim(void *ctx, struct rb_slice name)
 {
     const struct home *home = ctx;
     struct rb_jetstream *jetstream = home->part->jetstream;
@@ -96,9 +95,9 @@ static uint32_t account_id(void *ctx, struct rb_slice name)
                    "streams of account \"%.*s\" are in home %u and in another one: those of home "
                    "%u are not served",
                    RB_S_ARG(name), home->number, home->number);
-        return UINT32_MAX;
+        return false;
     }
-    return jetstream->options.account_id(jetstream->options.ctx, name);
+    return true;
 }
 
 static bool is_home(void *ctx, struct rb_slice name)
@@ -196,7 +195,7 @@ static enum rb_err open_js(struct home *home, char why[128])
                                      .log_write_ns = &home->log_metrics.write_ns,
                                      .log_batch_records = &home->log_metrics.batch_records,
                                      .limits = limits_of,
-                                     .account_id = account_id,
+                                     .claim = claim,
                                      .is_home = is_home,
                                      .ctx = home };
     set_peers(home, &options);

@@ -41,11 +41,6 @@ struct rb_jetstream_options {
     uint32_t shard_count;
     struct rb_slice server_name, server_id; /* must outlive JetStream */
     struct rb_members *members;             /* likewise; NULL: there is no cluster */
-    /**
-     * Returns the id of an account by name, made when there is none yet; UINT32_MAX: refused. Any
-     * shard's thread.
-     */
-    uint32_t (*account_id)(void *ctx, struct rb_slice name);
     /** Wakes a shard. Any thread. */
     void (*wake)(void *ctx, uint32_t shard);
     void *ctx;

@@ -115,23 +115,6 @@ static void wake_shard(void *ctx, uint32_t home)
     rb_driver_wake(node->driver, home);
 }
 
-static uint32_t id_of(struct rb_node *node, struct rb_slice name, uint32_t count_max)
-{
-    uint32_t id;
-    return rb_account_table_add(&node->accounts, name, count_max, &id) == RB_OK ? id : UINT32_MAX;
-}
-
-static uint32_t account_id(void *ctx, struct rb_slice name)
-{
-    return id_of(ctx, name, RB_ACCOUNTS_MAX);
-}
-
-/* Ids are never given back: other servers must leave some for reloads. */
-static uint32_t foreign_account_id(void *ctx, struct rb_slice name)
-{
-    return id_of(ctx, name, RB_ACCOUNTS_MAX / 2);
-}
-
 static enum rb_err make_shared(struct rb_node *node, const struct rb_node_options *options,
                                uint32_t count, char error[RB_NODE_ERROR_MAX])
 {
@@ -177,7 +160,6 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
                                               .cluster = cluster->name,
                                               .random = rb_env_random(&env),
                                               .wake = wake_shard,
-                                              .account_id = foreign_account_id,
                                               .ctx = node };
         err = rb_members_create(&members, &shared->members);
         if (err != RB_OK) {
@@ -338,7 +320,6 @@ static enum rb_err start_jetstream(struct rb_node *node, char error[RB_NODE_ERRO
                                             .server_name = rb_slice_text(node->shared.server_name),
                                             .server_id = rb_slice_text(node->shared.server_id),
                                             .members = node->shared.members,
-                                            .account_id = account_id,
                                             .wake = wake_shard,
                                             .ctx = node };
     enum rb_err err = rb_jetstream_create(&options, &node->jetstream, why);

@@ -43,14 +43,6 @@ static void wake(void *ctx, uint32_t shard)
     ((struct node *)ctx)->woken = true;
 }
 
-static uint32_t account_id(void *ctx, struct rb_slice name)
-{
-    struct node *node = ctx;
-    uint32_t id;
-    return rb_account_table_add(&node->accounts, name, RB_ACCOUNTS_MAX, &id) == RB_OK ? id
-                                                                                      : UINT32_MAX;
-}
-
 static bool share(struct node *node)
 {
     struct rb_node_shared *shared = &node->shared;
@@ -80,7 +72,6 @@ static bool share(struct node *node)
                                           .server_name = shared->server_name,
                                           .cluster = shared->settings->cluster->name,
                                           .wake = wake,
-                                          .account_id = account_id,
                                           .ctx = node };
     return rb_members_create(&members, &shared->members) == RB_OK;
 }
@@ -95,7 +86,6 @@ static bool start_jetstream(struct node *node)
                                             .server_name = rb_slice_text(node->shared.server_name),
                                             .server_id = rb_slice_text(node->shared.server_id),
                                             .members = node->shared.members,
-                                            .account_id = account_id,
                                             .wake = wake,
                                             .ctx = node,
                                             .simulated = true };
