@@ -197,7 +197,6 @@ static void on_stuck(struct rb_conn *conn)
 static void end(struct rb_link *link)
 {
     link->kind->end(link);
-    rb_list_remove(&link->conn.link_all);
     rb_route_parser_deinit(&link->parser);
     if (link->dialer != NULL) {
         rb_dialer_lose(link->dialer);

@@ -241,6 +241,7 @@ static void end_route(struct rb_link *link)
     if (link->state != RB_LINK_CONNECTING) { /* dial.c logs the failed attempt */
         rb_link_log_end(link, link->dialer == NULL && !rb_route_is_registered(route));
     }
+    rb_list_remove(&link->conn.link_all); /* so no later change of members finds the route */
     rb_route_origins_deinit(route);
     if (!rb_route_is_registered(route)) {
         return;
