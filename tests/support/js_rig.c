@@ -78,7 +78,6 @@ static struct rb_core_settings *make_settings(void)
         rb_arena_take(policy->arena, JS_RIG_ACCOUNTS * sizeof(*accounts));
     accounts[0].name = RB_S("$G");
     accounts[1].name = RB_S("A");
-    accounts[1].id = 1;
     policy->accounts = accounts;
     policy->account_count = JS_RIG_ACCOUNTS;
     err = rb_policy_seal(policy);
@@ -171,13 +170,11 @@ void js_rig_init(struct js_rig *rig, uint64_t seed)
                                              .server_id = RB_S("NRIG"),
                                              .version = RB_S("2.15.0") };
     js_rig_new_disk(rig, seed);
-    for (uint32_t i = 0; i < RB_ACCOUNT_BLOCK; i++) {
-        rig->accounts[i].state = (uint64_t)i << 32 | 1;
-        rig->accounts[i].name = i == 0 ? RB_S("$G") : RB_S("A");
-    }
-    atomic_store(&rig->table.blocks[0], rig->accounts);
     struct rb_core *core = &rig->core;
     core->settings = make_settings();
+    rb_account_table_init(&rig->table);
+    enum rb_err err = rb_account_table_add_all(&rig->table, core->settings->policy);
+    rb_assert(err == RB_OK);
     core->shards = (struct rb_core_shards){ .msg = no_msg, .interest = no_interest, .ctx = rig };
     core->hooks = (struct rb_core_hooks){ .interest = tell_interest, .ctx = rig };
     core->env = &rig->env;
@@ -186,7 +183,7 @@ void js_rig_init(struct js_rig *rig, uint64_t seed)
     core->next_cid = &rig->next_cid;
     core->conn_count = &rig->conn_count;
     core->account_table = &rig->table;
-    enum rb_err err = rb_core_init(core);
+    err = rb_core_init(core);
     rb_assert(err == RB_OK);
     rig->account = rb_account_get(core, 1);
     rb_assert(rig->account != NULL);
@@ -358,6 +355,7 @@ void js_rig_deinit(struct js_rig *rig)
     rb_js_feed_destroy(rig->feed);
     rb_disk_destroy(rig->disk);
     rb_core_deinit(&rig->core);
+    rb_account_table_deinit(&rig->table);
 #ifdef RB_MSGSTORE_MODEL
     rb_msgstore_model_wipe();
 #endif

@@ -32,7 +32,6 @@ struct js_rig {
     struct rb_disk *disk;
     struct rb_core core;
     struct rb_account_table table;
-    struct rb_account_record accounts[RB_ACCOUNT_BLOCK];
     _Atomic uint64_t next_cid;
     _Atomic int64_t conn_count;
     struct rb_js_settings settings; /* to be changed before js_rig_open() */

@@ -242,7 +242,7 @@ void rb_js_stream_create(struct rb_js_account *account, const struct rb_js_strea
                          struct rb_js_change *change)
 {
     struct rb_js_outcome outcome = { .seq = 0 };
-    struct rb_js_stream_config *checked;
+    struct rb_js_stream_config *checked = NULL;
     struct rb_arena *arena;
     if (account->js->closing || !account->js->ready_to_serve || !account->enabled) {
         rb_js_change_refuse(change, NULL,
