@@ -26,8 +26,8 @@ import server as servers
 import timing
 from checkclient import Client
 from checks import Skipped, expect, given, run_checks
-from probes import (MIB, Growth, WebSocket, alive, collect, deflate, fetch, hpub, login, monitor, round_trip_as, start, start_or_log,
-                    websocket)
+from probes import (MIB, Growth, WebSocket, alive, collect, deflate, fetch, hpub, listener, login, monitor, round_trip_as, start,
+                    start_or_log, websocket)
 
 HUGE = 9223372036854775807
 WS_LOGIN = """
@@ -558,6 +558,28 @@ def sessions_do_not_cross(binary):
                 alive(server)
 
 
+def route_port_needs_a_login(binary):
+    """2026-16: no_auth_user is for clients; on the route port nothing but CONNECT with the cluster's login is taken."""
+    config = """
+accounts { A { users: [{ user: a, password: a }] } }
+no_auth_user: a
+cluster { name: C, listen: "127.0.0.1:-1", authorization { user: route, password: secret } }
+"""
+    message = b"RMSG A x 1\r\nx\r\n"
+    with start(binary, config) as server, Client(server.address) as client:
+        client.send(b"SUB x 1\r\n")
+        client.flush()
+        for first in (b"", b"PING\r\n", b"CONNECT {}\r\n", b'CONNECT {"user":"a","pass":"a","cluster":"C"}\r\n'):
+            with servers.connect(listener(server, "Listening for route connections on")) as route:
+                route.sendall(first + message)
+                try:
+                    while answer := route.recv(65536):
+                        expect(b"PONG" not in answer, "%r was answered" % first)
+                except ConnectionResetError:
+                    pass
+            expect(not collect(client), "a message behind %r was delivered" % first)
+
+
 def suites_with_flags(binary):
     """CVE-2021-32026: TLS that comes from flags takes no weaker suites than TLS of the file."""
     suites = {"ECDHE-ECDSA-AES128-GCM-SHA256": True, "ECDHE-ECDSA-CHACHA20-POLY1305": True,
@@ -582,7 +604,8 @@ def suites_with_flags(binary):
 CHECKS = [websocket_frame_lengths, websocket_compression_bomb, websocket_endless_message,
           websocket_mqtt_path, secrets_stay_secret, connz_pagination, request_info_is_ours,
           trace_destination, system_events_stay_home, import_loops, malformed_keys, subject_names,
-          certificate_user_needs_one, sessions_do_not_cross, private_exports, suites_with_flags]
+          certificate_user_needs_one, sessions_do_not_cross, private_exports, suites_with_flags,
+          route_port_needs_a_login]
 
 
 def cases(binary):
