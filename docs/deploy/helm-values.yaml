@@ -1,4 +1,4 @@
-# helm-values.yaml - runs the ringbus image with the official NATS chart (docs/operations.md#containers):
+# helm-values.yaml - runs the ringbus image with the official NATS chart (docs/containers.md):
 #   helm install nats nats/nats -f helm-values.yaml
 config:
   cluster:

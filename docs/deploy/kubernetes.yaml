@@ -1,4 +1,4 @@
-# kubernetes.yaml - three ringbus servers with JetStream: kubectl apply -n NAMESPACE -f kubernetes.yaml (docs/operations.md#containers).
+# kubernetes.yaml - three ringbus servers with JetStream: kubectl apply -n NAMESPACE -f kubernetes.yaml (docs/containers.md).
 # Clients connect to nats://ringbus:4222. A rolling update goes on only when every stream of the restarted server is current.
 apiVersion: v1
 kind: Secret

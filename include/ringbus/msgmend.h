@@ -1,4 +1,4 @@
-/* msgmend.h - messages whose text on the disk is damaged get it back from another copy of the store (docs/storage.md).
+/* msgmend.h - messages whose text on the disk is damaged get it back from another copy of the store (docs/internals/storage.md).
  *
  *   offer() -> get() finds damage: RB_ERR_BUSY --next() names it--> put() or give_up() -> LOADED: get() again
  *

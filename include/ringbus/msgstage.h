@@ -1,5 +1,5 @@
 /* msgstage.h - messages that are written to their segment before they are appended, so that the log
- * needs only their place (docs/storage.md).
+ * needs only their place (docs/internals/storage.md).
  *
  *   want() -> two checkpoints -> ready()
  *   put() -> WRITING -> DURABLE: the log may name its place -> rb_msgstore_append() -> end()

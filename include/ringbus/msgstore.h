@@ -1,4 +1,4 @@
-/* msgstore.h - seam: the messages of one stream, by sequence and by subject (docs/storage.md).
+/* msgstore.h - seam: the messages of one stream, by sequence and by subject (docs/internals/storage.md).
  *
  * A *store* holds the messages of one stream. The stores of one shard belong to a *home*, which
  * owns what they share: disk, block cache, budget, files being written. One thread: the shard's.

@@ -1,5 +1,5 @@
 /* msgview.h - a frozen view of a message store, for copying the store to another server
- * (docs/storage.md).
+ * (docs/internals/storage.md).
  *
  *   begin() -> VIEWED -> file(), read() -> READ ... -> end()
  *

@@ -1,4 +1,4 @@
-/* storage.h - seam: the log of one shard, under every raft group and stream (docs/storage.md).
+/* storage.h - seam: the log of one shard, under every raft group and stream (docs/internals/storage.md).
  *
  * A log holds, for each group: entries (index counted without gaps, a term each), and states (a
  * small record per type and key, the latest one counts: votes, terms, consumers). One struct rb_wal

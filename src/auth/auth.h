@@ -1,5 +1,5 @@
 /* auth.h - decides a login: which identity a connection has, and with which permissions
- * (docs/connections.md).
+ * (docs/internals/connections.md).
  *
  *   CONNECT --> rb_auth_begin --accept / refuse--> at once
  *                    `--later--> helper thread (bcrypt) or the embedding program --> rb_auth_finish --> accept / refuse

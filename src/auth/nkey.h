@@ -1,5 +1,5 @@
 /* nkey.h - nkeys: Ed25519 keys as text; the first letter names the kind of owner
- * (docs/connections.md).
+ * (docs/internals/connections.md).
  *
  *   public key, 56 characters: base32( prefix | 32 bytes | CRC-16 )
  *   seed,       58 characters: base32( 'S' and prefix, 2 bytes | 32 bytes | CRC-16 )

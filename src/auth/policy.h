@@ -1,4 +1,4 @@
-/* policy.h - logins, accounts and permissions of a configuration (docs/connections.md).
+/* policy.h - logins, accounts and permissions of a configuration (docs/internals/connections.md).
  *
  * 1. A policy is immutable once it is sealed, counted by atomic references, and read by every
  *    shard. A reload makes a new one; the old one lives until its last user is gone.

@@ -1,5 +1,5 @@
 /* work.h - helper threads for long computations: password hashes, TLS handshakes
- * (docs/ARCHITECTURE.md).
+ * (docs/internals/shards.md).
  *
  *   shard --submit--> [queue, bounded] --> helper thread: run() --> [done list of the job's home] --taken by--> shard
  *

@@ -1,5 +1,5 @@
 /* cluster.h - one shard's part of a cluster: its routes and its replication links, which share the
- * cluster's port (docs/cluster.md). */
+ * cluster's port (docs/internals/cluster.md). */
 #pragma once
 
 #include "cluster/replication/replicator.h"

@@ -1,5 +1,5 @@
 /* replication.h - frames between the homes of different servers of a cluster, for consensus
- * (docs/cluster.md).
+ * (docs/internals/cluster.md).
  *
  * A home is a shard of a server. Each home has a replication link for each channel to each home that it exchanges
  * frames with, so that a heartbeat never waits behind entries, nor entries behind a snapshot. A link keeps

@@ -1,5 +1,5 @@
 /* js.h - JetStream of one shard: accounts whose streams live here, their log, their store, the turn
- * (docs/jetstream.md).
+ * (docs/internals/jetstream.md).
  *
  * All streams of an account live on one shard, its *home*: that shard checks names, overlapping
  * subjects and account limits without asking others. Messages that clients of other shards publish

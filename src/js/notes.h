@@ -1,5 +1,5 @@
 /* notes.h - messages between homes of different servers that belong to no group: requests, answers
- * and facts (docs/jetstream-cluster.md).
+ * and facts (docs/internals/meta.md).
  *
  * A note may be lost, when its link breaks or too much waits: whoever needs an answer asks again.
  * Notes from one home to another keep their order. What comes from another server is input. */

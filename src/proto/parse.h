@@ -1,4 +1,4 @@
-/* parse.h - resumable zero-copy parser of the client protocol (docs/connections.md). */
+/* parse.h - resumable zero-copy parser of the client protocol (docs/internals/connections.md). */
 #pragma once
 
 #include <stdbool.h>

@@ -21,7 +21,7 @@ enum rb_proxy_result {
  * Looks for a PROXY header in `in`, the first bytes of a connection. LOCAL and UNKNOWN: DONE with
  * *ret_has_addr false, the socket's own address stays.
  * Outputs: as the result says; with NONE and MORE none is set. More bytes never change a verdict.
- * Source:  the PROXY protocol's description by HAProxy; docs/connections.md.
+ * Source:  the PROXY protocol's description by HAProxy; docs/internals/connections.md.
  */
 enum rb_proxy_result rb_proxy_parse(struct rb_slice in, size_t *ret_len, bool *ret_has_addr,
                                     struct rb_addr *ret_addr, const char **ret_why);

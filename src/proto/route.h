@@ -1,4 +1,4 @@
-/* route.h - the protocol between the servers of a cluster: operations in both directions, INFO and CONNECT (docs/cluster.md).
+/* route.h - the protocol between the servers of a cluster: operations in both directions, INFO and CONNECT (docs/internals/cluster.md).
  *
  * Lines end in CRLF like a client's. Every operation names an account, except on a connection that is dedicated to one.
  */

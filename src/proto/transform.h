@@ -1,5 +1,5 @@
 /* transform.h - subject mapping: a source pattern and a destination with functions
- * (docs/connections.md). */
+ * (docs/internals/connections.md). */
 #pragma once
 
 #include <stdbool.h>

@@ -1,5 +1,5 @@
 /* ws.h - WebSocket (RFC 6455, RFC 7692 without context takeover): upgrade and frames, over memory
- * (docs/connections.md). */
+ * (docs/internals/connections.md). */
 #pragma once
 
 #include <stdbool.h>

@@ -1,4 +1,4 @@
-/* raft.h - consensus for one group: events in, effects out (docs/raft.md).
+/* raft.h - consensus for one group: events in, effects out (docs/internals/raft.md).
  *
  * A group's members agree on one log. This module decides; its owner has the log, the disk, the
  * network and the clock.

@@ -1,4 +1,4 @@
-/* names.h - Go's and OpenSSL's names of suites, curves and alerts (docs/connections.md). */
+/* names.h - Go's and OpenSSL's names of suites, curves and alerts (docs/internals/connections.md). */
 #pragma once
 
 #include <stdbool.h>

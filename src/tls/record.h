@@ -1,5 +1,5 @@
 /* record.h - the record layer of a server after its handshake, for the AEAD suites
- * (docs/connections.md). */
+ * (docs/internals/connections.md). */
 #pragma once
 
 #include "tls/tls.h"

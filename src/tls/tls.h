@@ -1,5 +1,5 @@
 /* tls.h - TLS over memory: ciphertext in, plaintext out, and back; no descriptor, no clock
- * (docs/connections.md).
+ * (docs/internals/connections.md).
  *
  * A context is immutable, counted by atomic references and shared by all shards; a reload makes a
  * new one. A connection's struct rb_tls belongs to one thread at a time: a shard, or a helper

@@ -1,5 +1,5 @@
 /* sim.h - a simulated disk in virtual time: one thread, one seed, all faults of real disks
- * (docs/storage.md). */
+ * (docs/internals/storage.md). */
 #pragma once
 
 #include "ringbus/disk.h"

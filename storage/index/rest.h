@@ -2,7 +2,7 @@
  * zero. The address stays, so waking needs no allocation and cannot fail.
  *
  * A small store touches a few bytes in each of several pages. Thousands of idle ones would
- * otherwise hold mostly zeroes (docs/storage.md, "Idle stores").
+ * otherwise hold mostly zeroes (docs/internals/storage.md, "Idle stores").
  */
 #pragma once
 

@@ -1,4 +1,4 @@
-/* format.h - the format of the log's files. docs/ondisk.md describes it in words, with the rule for
+/* format.h - the format of the log's files. docs/internals/ondisk.md describes it in words, with the rule for
  * changes.
  *
  *   file:   batch | batch | ... | what an earlier use of the file left

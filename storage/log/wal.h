@@ -1,4 +1,4 @@
-/* wal.h - implements the log of storage.h on a disk (docs/storage.md, docs/ondisk.md). */
+/* wal.h - implements the log of storage.h on a disk (docs/internals/storage.md, docs/internals/ondisk.md). */
 #pragma once
 
 #include "ringbus/disk.h"

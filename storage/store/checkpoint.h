@@ -1,4 +1,4 @@
-/* checkpoint.h - the format of checkpoint files. docs/ondisk.md describes it in words, with the
+/* checkpoint.h - the format of checkpoint files. docs/internals/ondisk.md describes it in words, with the
  * rule for changes.
  *
  *   file:  header (4096) | the same again (4096) | page | page | ... | table

@@ -1,4 +1,4 @@
-/* msgstore.c - implements the calls of msgstore.h (docs/storage.md), and keeps index and bodies
+/* msgstore.c - implements the calls of msgstore.h (docs/internals/storage.md), and keeps index and bodies
  * consistent.
  *
  * 1. A call changes both the index and the places of bodies, or neither.

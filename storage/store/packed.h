@@ -1,4 +1,4 @@
-/* packed.h - runs: compressed pages in the blocks of a segment (docs/ondisk.md).
+/* packed.h - runs: compressed pages in the blocks of a segment (docs/internals/ondisk.md).
  *
  *   in memory:     | page | page | page | page | page |
  *   in the file:   | run: header, LZ4 | hole     ...  |

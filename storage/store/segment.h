@@ -1,4 +1,4 @@
-/* segment.h - the format of segment files. docs/ondisk.md describes it in words, with the rule for
+/* segment.h - the format of segment files. docs/internals/ondisk.md describes it in words, with the rule for
  * changes.
  *
  *   file:   header (64) | record | record | ... | zeroes | record | ...

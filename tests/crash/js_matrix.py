@@ -226,7 +226,7 @@ def answers_during(scene, via, subject, body, event):
 
 @check("change of leader: publishes are answered once, though others subscribe to their subject", short=True)
 def beside_subscribers(scene):
-    """A message that a stall of the machine holds for a whole move reaches both leaders (docs/raft.md); a fault shows in many moves."""
+    """A message that a stall of the machine holds for a whole move reaches both leaders (docs/internals/raft.md); a fault shows in many moves."""
     nodes, twice = scene.begin(), []
     stored = scene.call("STREAM.INFO." + STREAM, {})["state"]["last_seq"]
     for queue, watched, via in itertools.product((b"", b"workers"), range(3), range(3)):

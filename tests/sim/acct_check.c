@@ -80,7 +80,7 @@ static uint32_t owed_copies(struct acct_world *a, const struct receiver *r,
 /**
  * The subscription was known everywhere before the message could come past. An answer to a service is published again by
  * the requestor's shard while that takes its mail, so what others subscribed after the request may not be known there yet
- * (docs/ARCHITECTURE.md).
+ * (docs/internals/shards.md).
  */
 static bool in_time(const struct acct_world *a, const struct acct_sub *sub,
                     const struct acct_pub *pub)

@@ -1,4 +1,4 @@
-/* dpdk.h - transport driver over a DPDK port, with TCP in user space (docs/transport.md).
+/* dpdk.h - transport driver over a DPDK port, with TCP in user space (docs/internals/transport.md).
  *
  *   shard's turn: poll -> frames from the port -> lwIP (raw API, no threads) -> events
  *                 send -> lwIP -> frames to the port

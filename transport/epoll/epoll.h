@@ -1,5 +1,5 @@
 /* epoll.h - transport driver over epoll, for kernels and containers that refuse io_uring
- * (docs/transport.md). The same shape as uring.h. */
+ * (docs/internals/transport.md). The same shape as uring.h. */
 #pragma once
 
 #include "ringbus/mem.h"

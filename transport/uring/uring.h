@@ -1,4 +1,4 @@
-/* uring.h - transport driver over io_uring (docs/transport.md). */
+/* uring.h - transport driver over io_uring (docs/internals/transport.md). */
 #pragma once
 
 #include "ringbus/env.h"

@@ -1,4 +1,4 @@
-/* options.h - the cluster block of a configuration (docs/cluster.md).
+/* options.h - the cluster block of a configuration (docs/internals/cluster.md).
  *
  * Strings are NUL-terminated and live as long as the configuration. Times are in ns, sizes in
  * bytes.

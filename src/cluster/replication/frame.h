@@ -1,4 +1,4 @@
-/* frame.h - frames between homes of different servers, as bytes (docs/cluster.md).
+/* frame.h - frames between homes of different servers, as bytes (docs/internals/cluster.md).
  *
  *   checksum (8) | length of the body (4) | version (1) | kind (1) | home that it is for (2) | body
  *

@@ -1,5 +1,5 @@
 /* account.h - one shard's part of an account: its subscriptions, its imports and exports
- * (docs/connections.md). */
+ * (docs/internals/connections.md). */
 #pragma once
 
 #include <stdbool.h>

@@ -1,5 +1,5 @@
 /* login.c - logs a connection in: from CONNECT to membership in an account
- * (docs/connections.md).
+ * (docs/internals/connections.md).
  *
  *   CONNECT --> fields kept in the connection --> rb_auth_begin --at once or later-->
  *   the verdict --> bind

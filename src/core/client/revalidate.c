@@ -1,5 +1,5 @@
 /* revalidate.c - validates connections by new settings: ends those not allowed any more, and withdraws
- * forbidden subscriptions (docs/connections.md). */
+ * forbidden subscriptions (docs/internals/connections.md). */
 #include "core/client/client_inside.h"
 
 #include <stdio.h>

@@ -1,7 +1,7 @@
 /* codec_s2.c - compressed routes: each direction is one S2 stream, inside TLS if there is TLS.
  *
  * Both directions begin in the middle of a connection. Output written before stays uncompressed,
- * also if it is being sent just then; the input that follows is compressed (docs/cluster.md).
+ * also if it is being sent just then; the input that follows is compressed (docs/internals/cluster.md).
  */
 #include "core/conn/codec_inside.h"
 

@@ -2,7 +2,7 @@
  * other shards and of peers.
  *
  * Literal subjects are in a hash map, wildcards in a token trie; match results are cached and
- * invalidated per affected subject (docs/ARCHITECTURE.md, "Match cache").
+ * invalidated per affected subject (docs/internals/shards.md, "Match cache").
  */
 #pragma once
 

@@ -1,5 +1,5 @@
 /* control.h - the API in a cluster: which server answers a request, what the meta leader decides
- * about it, and requests that control the cluster (docs/jetstream-cluster.md).
+ * about it, and requests that control the cluster (docs/internals/meta.md).
  *
  *   request --> responder.c: one server goes on --> handler
  *     changes a stream:  validate*.c --record--> meta/ --> applied.c: the stream's leader answers

@@ -1,7 +1,7 @@
 /* command.h - the commands in a stream's raft group. Every change of a stream is a command, and is
  * decided when the command is applied.
  *
- * Little-endian, packed by rb_command_encode, version in the entry's type range; docs/ondisk.md has
+ * Little-endian, packed by rb_command_encode, version in the entry's type range; docs/internals/ondisk.md has
  * every byte. An unknown command takes the stream offline and is named in the log; it is never
  * skipped.
  */

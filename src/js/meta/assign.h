@@ -1,5 +1,5 @@
 /* assign.h - carries out on this server what the meta group decided about a stream
- * (docs/jetstream-cluster.md).
+ * (docs/internals/meta.md).
  *
  *   a member has no replica      -> makes one: with the first members, or as one that joins
  *   a first member is leaving    -> the same, since the group may not have begun yet

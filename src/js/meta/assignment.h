@@ -1,5 +1,5 @@
 /* assignment.h - the streams of a cluster as a home knows them: what the meta group decided about the
- * streams of its accounts (docs/jetstream-cluster.md). A server has the assignment of each stream, also of
+ * streams of its accounts (docs/internals/meta.md). A server has the assignment of each stream, also of
  * those without a replica here. */
 #pragma once
 

@@ -1,5 +1,5 @@
 /* meta.h - the meta group: all servers of a cluster agree on which streams there are and which
- * servers have their replicas (docs/jetstream-cluster.md).
+ * servers have their replicas (docs/internals/meta.md).
  *
  *   request --> home of the account, on the server that leads the meta group: validated by its assignments
  *       --rb_js_meta_propose()--> home 0 --record, committed--> home 0 of every server

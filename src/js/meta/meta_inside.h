@@ -163,7 +163,7 @@ enum rb_js_identity_phase {
     RB_JS_IDENTITY_WRITES, /* one of two records */
 };
 
-/** The cluster to which this home belongs (docs/ondisk.md). */
+/** The cluster to which this home belongs (docs/internals/ondisk.md). */
 struct rb_js_identity {
     enum rb_js_identity_phase phase;
     uint32_t key; /* of the copy that is to be read or written next */

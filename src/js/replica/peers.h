@@ -1,5 +1,5 @@
 /* peers.h - one home's connection to the homes of other servers: carries the messages of all groups of
- * several members (docs/raft.md).
+ * several members (docs/internals/raft.md).
  *
  * The home's turn, when it has peers:
  *   replication links: take(), room(), changed()     rb_js_peers_user() has them

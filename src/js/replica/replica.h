@@ -1,5 +1,5 @@
 /* replica.h - raft commit: this server's replica of a group, and what its owner needs beside group.h
- * (docs/raft.md). A member is a replica as the group's list names it: a voter or a learner.
+ * (docs/internals/raft.md). A member is a replica as the group's list names it: a voter or a learner.
  *
  *   open() -> follower --the first record of its own term is applied--> lead(true): may propose
  *                ^------------------------- lead(false) ---------------------------'

@@ -23,7 +23,7 @@
 /** A group waits this long after a refusal of memory or of a read. */
 #define RB_JS_GROUP_RETRY_NS UINT64_C(10000000)
 
-/** States of a group in the log (docs/ondisk.md), beside those of its stream. */
+/** States of a group in the log (docs/internals/ondisk.md), beside those of its stream. */
 enum rb_js_replica_record {
     RB_JS_STATE_VOTE = 32,    /* key 0: number, term, vote, incarnation */
     RB_JS_STATE_MEMBERS = 33, /* key 0: index and term of their entry, its body */

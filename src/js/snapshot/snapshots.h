@@ -1,5 +1,5 @@
 /* snapshots.h - whole streams from one replica to another: for a replica that lacks changes which no
- * log has one by one any more (docs/raft.md).
+ * log has one by one any more (docs/internals/raft.md).
  *
  *   the replica that has them                          the replica that needs them
  *                                        <-- ASK  ---  rb_js_snapshots_want()

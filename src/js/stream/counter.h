@@ -2,7 +2,7 @@
  *
  * A client publishes an increment, and the stream stores the new total. That needs the total
  * before, which is in the body of a message that may be on disk. So the totals are state of the
- * stream, one per subject, changed by commands and part of the checkpoint (docs/jetstream.md). A
+ * stream, one per subject, changed by commands and part of the checkpoint (docs/internals/jetstream.md). A
  * total belongs to the newest message of its subject and is ignored if another message is the
  * newest. Only deleting the newest message leads to that, so a command that deletes it has the
  * total of the message before it.

@@ -1,4 +1,4 @@
-/* replicated.c - one of several replicas of a stream, each on another server (docs/raft.md).
+/* replicated.c - one of several replicas of a stream, each on another server (docs/internals/raft.md).
  *
  *   made:    record with the group's number and first members -> store opened -> follows
  *   started: checkpoint loaded -> follows; its group says which entries behind that are committed

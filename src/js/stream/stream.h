@@ -358,7 +358,7 @@ RB_MUST_CHECK enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, str
 void rb_js_stream_save_consumers(const struct rb_js_stream *stream, struct rb_out *out);
 RB_MUST_CHECK enum rb_err rb_js_stream_load_consumers(struct rb_js_stream *stream,
                                                       struct rb_reader *reader);
-/** The record of a stream in the log (docs/ondisk.md). `replica` empty: it has no others. */
+/** The record of a stream in the log (docs/internals/ondisk.md). `replica` empty: it has no others. */
 void rb_js_stream_put_record(struct rb_out *out, uint64_t created_ns, struct rb_slice account,
                              struct rb_slice name, struct rb_slice config, struct rb_slice replica);
 /**

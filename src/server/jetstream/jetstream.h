@@ -1,5 +1,5 @@
 /* jetstream.h - JetStream of one node: the store directory, its homes, and the shards' part
- * (docs/jetstream.md).
+ * (docs/internals/jetstream.md).
  *
  *   <store_dir>/jetstream/lock   held as long as the node lives: one server per store
  *   <store_dir>/jetstream/<n>/   home n: log and stores of the accounts on shard n % shards

@@ -1,5 +1,5 @@
 /* mailbox.h - messages between shards: blocks of records over SPSC rings, one pair of rings per
- * ordered pair of shards (docs/ARCHITECTURE.md).
+ * ordered pair of shards (docs/internals/shards.md).
  *
  *   producer: current block --publish--> [mail ring] --> consumer reads records
  *   producer <----------------------- [return ring] <--- consumer gives the block back

@@ -148,7 +148,7 @@ class Client:
 def settle(clients, between=lambda: None):
     """Returns when all that these clients have caused so far is in their streams.
 
-    A shard knows all that another one did before it answered a client (docs/ARCHITECTURE.md, "Order"). So each round of PINGs takes a
+    A shard knows all that another one did before it answered a client (docs/internals/shards.md, "Order"). So each round of PINGs takes a
     message one shard further: from the publisher to a receiver, back with a report or an answer, and to whoever listens for that.
     `between` does the same for the routes of a cluster."""
     for _ in range(4):

@@ -1,4 +1,4 @@
-"""Writes stream backups as nats-server did before 2.15: a tar of the files of its store, in an S2 stream (docs/jetstream.md).
+"""Writes stream backups as nats-server did before 2.15: a tar of the files of its store, in an S2 stream (docs/internals/jetstream.md).
 
     archive = Archive("S", {"name": "S", "subjects": ["s.>"]})
     archive.message(1, 1700000000 * 10**9, "s.x", b"body")

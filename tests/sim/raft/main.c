@@ -1,4 +1,4 @@
-/* main.c - ringbus_sim_raft: consensus under faults (docs/raft.md); sweep.c reads the command line.
+/* main.c - ringbus_sim_raft: consensus under faults (docs/internals/raft.md); sweep.c reads the command line.
  */
 #include <stdio.h>
 

@@ -1,4 +1,4 @@
-# Consensus alone (docs/raft.md).
+# Consensus alone (docs/internals/raft.md).
 ringbus_sim_raft = executable('ringbus_sim_raft', 'main.c', '../sweep.c', '../seed.c', 'run.c', 'node.c', 'net.c', 'check.c', '../../support/raft_owner.c',
   include_directories: include_directories('..', '../../support'), dependencies: lib_raft)
 

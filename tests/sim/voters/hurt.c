@@ -101,7 +101,7 @@ static void wipe(struct home *home)
     home_new_disk(home);
 }
 
-/* The number of the log's batch that has this byte; 0: none (docs/ondisk.md). */
+/* The number of the log's batch that has this byte; 0: none (docs/internals/ondisk.md). */
 static uint64_t batch_at(const uint8_t *bytes, uint64_t at)
 {
     for (uint64_t block = at / 4096 + 1; block-- > 0;) {

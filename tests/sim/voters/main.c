@@ -1,4 +1,4 @@
-/* main.c - ringbus_sim_voters: groups of several members under faults (docs/raft.md); sweep.c reads the
+/* main.c - ringbus_sim_voters: groups of several members under faults (docs/internals/raft.md); sweep.c reads the
  * command line. */
 #include <stdio.h>
 
