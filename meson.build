@@ -114,6 +114,9 @@ all_deps = [
 installed = not meson.is_subproject()
 exe_ringbus = executable('ringbus', 'src/server/process/main.c', 'src/server/process/signals.c', dependencies: [lib_server],
   include_directories: [inc_base, inc_core], install: installed, build_by_default: installed)
+if installed
+  test('manual', find_program('tests/docs.py'), args: [meson.project_source_root(), exe_ringbus], suite: 'unit', timeout: 0)
+endif
 if get_option('sanitizers') == 'none' and not get_option('fuzz')
   lib_ringbus = both_libraries('ringbus', link_whole: all_objects, dependencies: all_deps,
     link_args: '-Wl,-z,nodelete', # a name lookup may outlive its server, so dlclose() must leave the code
