@@ -258,12 +258,7 @@ static bool keep_flags(const struct rb_args *args, struct rb_config *config)
 static bool finish(struct rb_args *args, struct rb_config *config)
 {
     char error[RB_CONFIG_ERROR_MAX];
-    if (config->policy == NULL) {
-        struct rb_config_lists *lists = NULL;
-        config->policy = rb_config_draft(!config->no_system_account, &lists);
-        config->lists = lists;
-    }
-    if (config->policy == NULL || !keep_flags(args, config)) {
+    if (!rb_config_begin(config) || !keep_flags(args, config)) {
         (void)rb_args_fail(args, "out of memory while reading the command line");
         return false;
     }

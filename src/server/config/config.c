@@ -12,8 +12,8 @@
  * 5. Keys that name other parts of the file (accounts, users, no_auth_user) are only noted while
  *    the top level is read, and read after it.
  *
- * A new option is a line in `top_options`, with its setter in the file of its subject
- * (config_load.h lists them).
+ * A new option is a line in `top_options`, and if it needs a setter, that is in the file of its
+ * subject (config_load.h lists them).
  */
 #include "server/config/config.h"
 
@@ -22,6 +22,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "ringbus/bounds.h"
 #include "server/config/config_load.h"
 
 /* ------------------------------------------------------------------ messages */
@@ -52,31 +53,11 @@ static void write_messages(const struct rb_load *load, char error[RB_CONFIG_ERRO
 
 /* ------------------------------------------------------------------ blocks for later */
 
-static void note_accounts(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    load->blocks.accounts = entry;
-}
-
-static void note_authorization(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    load->blocks.authorization = entry;
-}
-
-static void note_mappings(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    load->blocks.mappings = entry;
-}
-
 static void note_no_auth_user(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     if (rb_load_kind(load, entry, RB_CONF_TEXT)) {
         load->blocks.no_auth_user = entry;
     }
-}
-
-static void note_system_account(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    load->blocks.system_account = entry;
 }
 
 static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -93,7 +74,7 @@ static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, voi
 static void set_feature_flags(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     static const struct rb_option tuning[] = {
-        { "js_raft_delete_range js_snapshot_sources", RB_OPTION_TUNING_BOOL },
+        { "js_raft_delete_range js_snapshot_sources", TUNING(BOOL) },
         { NULL },
     };
     if (entry->value->kind != RB_CONF_MAP) {
@@ -143,85 +124,83 @@ static void set_allowed_algorithms(struct rb_load *load, const struct rb_conf_en
 
 /* ------------------------------------------------------------------ the names */
 
-#define BOOL(field) RB_OPTION_BOOL, offsetof(struct rb_config, field)
-#define TEXT(field)                                                                                \
-    RB_OPTION_TEXT, offsetof(struct rb_config, field), sizeof(((struct rb_config *)0)->field)
-#define CALL(function) RB_OPTION_CALL, .set = function
+#define BLOCK struct rb_config
+#define LATER(block) RB_OPTION_ENTRY, offsetof(struct rb_load_blocks, block)
 
 static const struct rb_option top_options[] = {
     { "listen", CALL(rb_load_set_listen) },
     { "port", CALL(rb_load_set_port) },
     { "host net", CALL(rb_load_set_host) },
-    { "client_advertise", TEXT(client_advertise) },
+    { "client_advertise", FIELD(TEXT, client_advertise) },
     { "server_name", CALL(rb_load_set_server_name) },
     { "server_tags", CALL(rb_load_set_tags) },
     { "server_metadata", CALL(rb_load_set_metadata) },
-    { "debug", BOOL(debug) },
-    { "trace", BOOL(trace) },
+    { "debug", FIELD(BOOL, debug) },
+    { "trace", FIELD(BOOL, trace) },
     { "trace_verbose trace_headers", CALL(rb_load_set_trace_part) },
     { "max_traced_msg_len", CALL(rb_load_set_max_traced_msg_len) },
-    { "logtime", BOOL(logtime) },
-    { "logtime_utc", BOOL(logtime_utc) },
-    { "log_file logfile", TEXT(log_file) },
-    { "log_size_limit logfile_size_limit", CALL(rb_load_set_log_size_limit) },
-    { "log_max_num logfile_max_num", CALL(rb_load_set_log_max_num) },
-    { "syslog", BOOL(syslog) },
-    { "remote_syslog", CALL(rb_load_set_remote_syslog) },
-    { "pid_file pidfile", TEXT(pid_file) },
-    { "ports_file_dir", TEXT(ports_file_dir) },
+    { "logtime", FIELD(BOOL, logtime) },
+    { "logtime_utc", FIELD(BOOL, logtime_utc) },
+    { "log_file logfile", FIELD(TEXT, log_file) },
+    { "log_size_limit logfile_size_limit", CALL_ON(rb_load_not_negative, log_size_limit) },
+    { "log_max_num logfile_max_num", CALL_ON(rb_load_not_negative, log_max_num) },
+    { "syslog", FIELD(BOOL, syslog) },
+    { "remote_syslog", FIELD(TEXT, remote_syslog) },
+    { "pid_file pidfile", FIELD(TEXT, pid_file) },
+    { "ports_file_dir", FIELD(TEXT, ports_file_dir) },
     { "http https", CALL(rb_load_set_http) },
-    { "http_port monitor_port", CALL(rb_load_set_http_port) },
+    { "http_port monitor_port", FIELD(PORT, http_port) },
     { "health", CALL(rb_load_set_health) },
-    { "https_port", CALL(rb_load_set_https_port) },
+    { "https_port", FIELD(PORT, https_port) },
     { "http_base_path", CALL(rb_load_set_http_base_path) },
     { "max_connections max_conn", CALL(rb_load_set_max_connections) },
     { "max_subscriptions max_subs", CALL(rb_load_set_max_subscriptions) },
     { "max_sub_tokens max_subscription_tokens", CALL(rb_load_set_max_sub_tokens) },
-    { "max_control_line", CALL(rb_load_set_max_control_line) },
-    { "max_connect_line", CALL(rb_load_set_max_connect_line) },
-    { "max_payload", CALL(rb_load_set_max_payload) },
+    { "max_control_line", FIELD(COUNT, max_control_line), .unset = RB_CONTROL_LINE_DEFAULT },
+    { "max_connect_line", FIELD(COUNT, max_connect_line) },
+    { "max_payload", FIELD(COUNT, max_payload), .unset = RB_PAYLOAD_DEFAULT },
     { "max_pending", CALL(rb_load_set_max_pending) },
-    { "max_closed_clients", CALL(rb_load_set_max_closed_clients) },
-    { "ping_interval", CALL(rb_load_set_ping_interval) },
-    { "ping_max", CALL(rb_load_set_ping_max) },
-    { "write_deadline", CALL(rb_load_set_write_deadline) },
+    { "max_closed_clients", FIELD(COUNT, max_closed_clients), .unset = RB_CLOSED_CLIENTS_DEFAULT },
+    { "ping_interval", FIELD(DURATION, ping_interval_ns), .unset = RB_PING_INTERVAL_DEFAULT_NS },
+    { "ping_max", FIELD(COUNT, ping_max), .unset = RB_PING_MAX_DEFAULT },
+    { "write_deadline", FIELD(DURATION, write_deadline_ns), .unset = RB_WRITE_DEADLINE_DEFAULT_NS },
     { "write_timeout", CALL(rb_load_set_write_timeout) },
-    { "no_fast_producer_stall", BOOL(no_fast_producer_stall) },
+    { "no_fast_producer_stall", FIELD(BOOL, no_fast_producer_stall) },
     { "lame_duck_duration", CALL(rb_load_set_lame_duck_duration) },
     { "lame_duck_grace_period", CALL(rb_load_set_lame_duck_grace) },
-    { "proxy_protocol", BOOL(proxy_protocol) },
+    { "proxy_protocol", FIELD(BOOL, proxy_protocol) },
     { "proxies", CALL(rb_load_proxies) },
-    { "no_header_support", BOOL(no_header_support) },
+    { "no_header_support", FIELD(BOOL, no_header_support) },
     { "tls", CALL(set_tls) },
-    { "allow_non_tls", BOOL(allow_non_tls) },
-    { "authorization", CALL(note_authorization) },
-    { "accounts", CALL(note_accounts) },
-    { "mappings maps", CALL(note_mappings) },
+    { "allow_non_tls", FIELD(BOOL, allow_non_tls) },
+    { "authorization", LATER(authorization) },
+    { "accounts", LATER(accounts) },
+    { "mappings maps", LATER(mappings) },
     { "no_auth_user", CALL(note_no_auth_user) },
-    { "system_account system", CALL(note_system_account) },
-    { "no_system_account no_system no_sys_acc", BOOL(no_system_account) },
+    { "system_account system", LATER(system_account) },
+    { "no_system_account no_system no_sys_acc", FIELD(BOOL, no_system_account) },
     { "websocket ws", CALL(rb_load_websocket) },
     { "cluster", CALL(rb_load_cluster) },
     { "jetstream", CALL(rb_load_jetstream) },
     { "store_dir storedir", CALL(rb_load_store_dir) },
     /* ringbus's own */
-    { "unix_socket", TEXT(unix_socket) },
-    { "pin_shards", BOOL(pin_shards) },
+    { "unix_socket", FIELD(TEXT, unix_socket) },
+    { "pin_shards", FIELD(BOOL, pin_shards) },
     { "busy_poll", CALL(set_busy_poll) },
     { "shards", CALL(rb_load_set_shards) },
     { "transport", CALL(rb_load_transport) },
     { "memory_budget", CALL(rb_load_set_memory_budget) },
     /* known to nats-server 2.15 */
-    { "disable_sublist_cache no_sublist_cache", RB_OPTION_TUNING_BOOL },
-    { "prof_block_rate connect_error_reports reconnect_error_reports", RB_OPTION_TUNING_INT },
+    { "disable_sublist_cache no_sublist_cache", TUNING(BOOL) },
+    { "prof_block_rate connect_error_reports reconnect_error_reports", TUNING(INT) },
     { "feature_flags", CALL(set_feature_flags) },
     { "allowed_algorithms", CALL(set_allowed_algorithms) },
-    { "ocsp ocsp_cache", RB_OPTION_OFF_BOOL },
-    { "prof_port", RB_OPTION_OFF_ZERO },
+    { "ocsp ocsp_cache", OFF(BOOL) },
+    { "prof_port", OFF(INT) },
     { "gateway leafnodes leaf mqtt default_js_domain", RB_OPTION_OFF_EMPTY },
     { "operator operators root roots root_operator root_operators trusted_keys trusted",
       RB_OPTION_OFF_EMPTY },
-    { "default_sentinel", RB_OPTION_OFF_TEXT },
+    { "default_sentinel", OFF(TEXT) },
     { "resolver account_resolver accounts_resolver", RB_OPTION_REFUSED },
     { "resolver_tls resolver_preload resolver_pinned_accounts", RB_OPTION_OFF_EMPTY },
     { NULL },
@@ -276,7 +255,7 @@ static void read_blocks(struct rb_load *load)
     }
     rb_load_users_finish(load);
     if (blocks->mappings != NULL) {
-        rb_load_mappings(load, blocks->mappings, 0);
+        rb_load_mappings(load, blocks->mappings, NULL);
     }
     if (load->errors.count > 0) {
         return; /* a wrong user must not be reported as missing, too */
@@ -288,12 +267,6 @@ static void read_blocks(struct rb_load *load)
         load->policy->websocket_login.no_auth_user =
             find_no_auth_user(load, blocks->websocket_no_auth_user);
     }
-}
-
-static enum rb_err no_memory(char error[RB_CONFIG_ERROR_MAX])
-{
-    snprintf(error, RB_CONFIG_ERROR_MAX, "out of memory while reading the configuration");
-    return RB_ERR_MEMORY;
 }
 
 /** Passes the parser's warnings on. */
@@ -323,7 +296,7 @@ static enum rb_err read_tree(struct rb_config *changed, const struct rb_conf *co
 {
     struct rb_load *load = calloc(1, sizeof(*load));
     if (load == NULL) {
-        return no_memory(error);
+        return rb_config_no_memory(error);
     }
     load->config = changed;
     load->closed = closed;
@@ -340,7 +313,7 @@ static enum rb_err read_tree(struct rb_config *changed, const struct rb_conf *co
         err = load->out_of_memory ? RB_ERR_MEMORY : load->errors.count > 0 ? RB_ERR_INVALID : RB_OK;
     }
     free(load);
-    return err == RB_ERR_MEMORY ? no_memory(error) : err;
+    return err == RB_ERR_MEMORY ? rb_config_no_memory(error) : err;
 }
 
 /** Reads into a copy that replaces *config if there was no error. Ends `conf`. */
@@ -351,7 +324,7 @@ static enum rb_err apply(struct rb_config *config, const struct reading *reading
     struct rb_config *changed = malloc(sizeof(*changed));
     if (changed == NULL) {
         rb_conf_deinit(conf);
-        return no_memory(error);
+        return rb_config_no_memory(error);
     }
     *changed = *config;
     changed->policy = NULL;
@@ -361,7 +334,8 @@ static enum rb_err apply(struct rb_config *config, const struct reading *reading
     }
     bool is_empty = conf->root->count == 0;
     enum rb_err err = rb_conf_digest(conf, changed->config_digest);
-    err = err != RB_OK ? no_memory(error) : read_tree(changed, conf, reading->closed, error);
+    err = err != RB_OK ? rb_config_no_memory(error)
+                       : read_tree(changed, conf, reading->closed, error);
     rb_conf_deinit(conf);
     if (err == RB_OK && reading->seal) {
         err = rb_config_seal(changed, sealing);

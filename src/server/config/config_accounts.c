@@ -19,12 +19,6 @@
 #define GLOBAL "$G"
 #define ACCOUNTS_MAX (1u << 14)
 
-/** Keys of an account's block that do not go into the policy at once. */
-struct account_block {
-    uint32_t index;
-    const struct rb_permissions *permissions;
-};
-
 /* ------------------------------------------------------------------ names */
 
 /** A name that the file declares. `block` is NULL in the array form. */
@@ -38,23 +32,25 @@ struct declarations {
     uint32_t count;
 };
 
-int rb_load_compare_names(const struct rb_slice *left, const struct rb_slice *right)
+/** Index among the declared names; -1. */
+static int64_t find_declared(const struct declarations *all, struct rb_slice name)
 {
-    size_t len = left->len < right->len ? left->len : right->len;
-    int order = len == 0 ? 0 : memcmp(left->ptr, right->ptr, len);
-    return order != 0 ? order : (left->len > right->len) - (left->len < right->len);
+    for (uint32_t i = 0; i < all->count; i++) {
+        if (rb_slice_equal(all->items[i].name, name)) {
+            return i;
+        }
+    }
+    return -1;
 }
 
 static bool declare(struct rb_load *load, const struct rb_conf_entry *place, struct rb_slice name,
                     const struct rb_conf_entry *block, struct declarations *all)
 {
     if (rb_slice_equal(name, RB_S(GLOBAL))) {
-        rb_load_error(load, place, "\"" GLOBAL "\" is a Reserved Account");
-        return false;
+        return rb_load_error(load, place, "\"" GLOBAL "\" is a Reserved Account");
     }
     if (name.len == 0 || memchr(name.ptr, 0, name.len) != NULL) {
-        rb_load_error(load, place, "an account needs a name");
-        return false;
+        return rb_load_error(load, place, "an account needs a name");
     }
     all->items[all->count++] =
         (struct declared){ .name = rb_load_copy(load, name), .block = block };
@@ -69,11 +65,7 @@ static void declare_array(struct rb_load *load, const struct rb_conf_entry *entr
         if (!rb_load_kind(load, &item, RB_CONF_TEXT)) {
             continue;
         }
-        bool twice = false;
-        for (uint32_t at = 0; at < all->count && !twice; at++) {
-            twice = rb_slice_equal(all->items[at].name, item.value->text);
-        }
-        if (twice) {
+        if (find_declared(all, item.value->text) >= 0) {
             rb_load_error(load, &item, "Duplicate Account Entry: %.*s", RB_S_ARG(item.value->text));
         } else {
             (void)declare(load, &item, item.value->text, NULL, all);
@@ -114,23 +106,6 @@ static bool collect_declarations(struct rb_load *load, struct declarations *all)
     return true;
 }
 
-static struct rb_policy_account new_account(struct rb_slice name)
-{
-    return (
-        struct rb_policy_account){ .name = name, .id = UINT32_MAX, .limits = { -1, -1, -1, -1 } };
-}
-
-/** Index among the declared names; -1. */
-static int64_t find_declared(const struct declarations *all, struct rb_slice name)
-{
-    for (uint32_t i = 0; i < all->count; i++) {
-        if (rb_slice_equal(all->items[i].name, name)) {
-            return i;
-        }
-    }
-    return -1;
-}
-
 bool rb_load_accounts_declare(struct rb_load *load)
 {
     struct declarations all = { 0 };
@@ -158,13 +133,13 @@ bool rb_load_accounts_declare(struct rb_load *load)
         return false;
     }
     uint32_t count = 0;
-    accounts[count++] = new_account(RB_S(GLOBAL));
+    accounts[count++] = rb_config_plain_account(RB_S(GLOBAL));
     if (have_system) {
-        accounts[count++] = new_account(rb_load_copy(load, system));
+        accounts[count++] = rb_config_plain_account(rb_load_copy(load, system));
     }
     for (uint32_t i = 0; i < all.count; i++) {
         if (!have_system || !rb_slice_equal(all.items[i].name, system)) {
-            accounts[count++] = new_account(all.items[i].name);
+            accounts[count++] = rb_config_plain_account(all.items[i].name);
         }
     }
     load->system_named = have_system && find_declared(&all, system) >= 0;
@@ -214,7 +189,8 @@ bool rb_load_expand(struct rb_load *load, struct rb_slice *subject, uint32_t acc
     return true;
 }
 
-int32_t rb_load_account(const struct rb_load *load, struct rb_slice name)
+/** Returns the index of an account; -1: unknown. */
+static int32_t find_account(const struct rb_load *load, struct rb_slice name)
 {
     for (uint32_t i = 0; i < load->policy->account_count; i++) {
         if (rb_slice_equal(load->accounts[i].name, name)) {
@@ -226,7 +202,7 @@ int32_t rb_load_account(const struct rb_load *load, struct rb_slice name)
 
 int32_t rb_load_account_named(const struct rb_load *load, struct rb_slice name)
 {
-    int32_t index = rb_load_account(load, name);
+    int32_t index = find_account(load, name);
     return index > 1 || (index == 1 && (load->system_named || load->policy->system_account < 0))
                ? index
                : -1;
@@ -234,53 +210,35 @@ int32_t rb_load_account_named(const struct rb_load *load, struct rb_slice name)
 
 /* ------------------------------------------------------------------ blocks */
 
-static void read_limit(struct rb_load *load, const struct rb_conf_entry *entry, int64_t *field)
+static void read_limit(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
     int64_t value;
     if (rb_load_int(load, entry, &value)) {
-        *field = value < 0 ? -1 : value;
+        *(int64_t *)field = value < 0 ? -1 : value;
     }
 }
 
+#define BLOCK struct rb_account_limits
+
 static void read_limits(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    static const struct {
-        const char *name;
-        size_t offset;
-    } names[] = {
-        { "max_connections", offsetof(struct rb_account_limits, connections) },
-        { "max_conn", offsetof(struct rb_account_limits, connections) },
-        { "max_subscriptions", offsetof(struct rb_account_limits, subscriptions) },
-        { "max_subs", offsetof(struct rb_account_limits, subscriptions) },
-        { "max_payload", offsetof(struct rb_account_limits, payload) },
-        { "max_pay", offsetof(struct rb_account_limits, payload) },
-        { "max_leafnodes", offsetof(struct rb_account_limits, leafnodes) },
-        { "max_leafs", offsetof(struct rb_account_limits, leafnodes) },
+    static const struct rb_option options[] = {
+        { "max_connections max_conn", CALL_ON(read_limit, connections) },
+        { "max_subscriptions max_subs", CALL_ON(read_limit, subscriptions) },
+        { "max_payload max_pay", CALL_ON(read_limit, payload) },
+        { "max_leafnodes max_leafs", CALL_ON(read_limit, leafnodes) },
+        { NULL },
     };
-    char shown[RB_SHOWN_MAX];
-    const struct account_block *block = base;
-    char *limits = (char *)&load->accounts[block->index].limits;
-    if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "Expected account limits to be a map/struct, got %s",
-                      rb_load_show(entry->value, shown));
-        return;
-    }
-    for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
-        size_t i = 0, count = sizeof(names) / sizeof(names[0]);
-        while (i < count && !rb_slice_equal_fold(e->key, rb_slice_text(names[i].name))) {
-            i++;
-        }
-        if (i < count) {
-            read_limit(load, e, (int64_t *)(void *)(limits + names[i].offset));
-        } else if (!e->is_variable) {
-            rb_load_error(load, e, "Unknown field \"%.*s\" parsing account limits", RB_KEY(e));
-        }
+
+    if (rb_load_expect_shown(load, entry, RB_CONF_MAP,
+                             "Expected account limits to be a map/struct, got")) {
+        rb_load_fields(load, entry->value, options, &load->accounts[load->account].limits,
+                       "parsing account limits");
     }
 }
 
 static void read_account_nkey(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    const struct account_block *block = base;
     struct rb_slice key;
     if (!rb_load_slice(load, entry, &key)) {
         return;
@@ -290,48 +248,12 @@ static void read_account_nkey(struct rb_load *load, const struct rb_conf_entry *
                       RB_S_ARG(key));
         return;
     }
-    load->accounts[block->index].nkey = key;
-}
-
-static void read_account_jetstream(struct rb_load *load, const struct rb_conf_entry *entry,
-                                   void *base)
-{
-    const struct account_block *block = base;
-    rb_load_account_jetstream(load, entry, block->index);
+    load->accounts[load->account].nkey = key;
 }
 
 static void read_account_users(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    const struct account_block *block = base;
-    rb_load_users(load, entry, entry, block->index);
-}
-
-static void read_account_permissions(struct rb_load *load, const struct rb_conf_entry *entry,
-                                     void *base)
-{
-    struct account_block *block = base;
-    block->permissions = rb_load_permissions(load, entry);
-}
-
-static void read_account_exports(struct rb_load *load, const struct rb_conf_entry *entry,
-                                 void *base)
-{
-    const struct account_block *block = base;
-    rb_load_exports(load, entry, block->index);
-}
-
-static void read_account_imports(struct rb_load *load, const struct rb_conf_entry *entry,
-                                 void *base)
-{
-    const struct account_block *block = base;
-    rb_load_imports(load, entry, block->index);
-}
-
-static void read_account_mappings(struct rb_load *load, const struct rb_conf_entry *entry,
-                                  void *base)
-{
-    const struct account_block *block = base;
-    rb_load_mappings(load, entry, block->index);
+    rb_load_users(load, entry, entry);
 }
 
 /* Reads msg_trace; false after an error, at which nats-server stops reading it. */
@@ -341,14 +263,12 @@ static bool read_trace_destination(struct rb_load *load, const struct rb_conf_en
 {
     const struct rb_conf_value *value = entry->value;
     if (value->kind != RB_CONF_TEXT) {
-        rb_load_error(load, entry, "Field \"%.*s\" should be a string, got %s", RB_KEY(entry),
-                      rb_conf_kind_text(value->kind));
-        return false;
+        return rb_load_error(load, entry, "Field \"%.*s\" should be a string, got %s",
+                             RB_KEY(entry), rb_conf_kind_text(value->kind));
     }
     if (!rb_subject_valid(value->text) || !rb_subject_valid_literal(value->text)) {
-        rb_load_error(load, entry, "Trace destination \"%.*s\" is not valid",
-                      RB_S_ARG(value->text));
-        return false;
+        return rb_load_error(load, entry, "Trace destination \"%.*s\" is not valid",
+                             RB_S_ARG(value->text));
     }
     return rb_load_slice(load, entry, &account->trace_destination);
 }
@@ -375,21 +295,18 @@ static bool read_trace_sampling(struct rb_load *load, const struct rb_conf_entry
     if (value->kind == RB_CONF_INT) {
         percent = value->integer;
     } else if (value->kind != RB_CONF_TEXT) {
-        rb_load_error(load, entry,
-                      "Trace destination sampling field \"%.*s\" should be an integer or a "
-                      "percentage, got %s",
-                      RB_KEY(entry), rb_conf_kind_text(value->kind));
-        return false;
+        return rb_load_error(load, entry,
+                             "Trace destination sampling field \"%.*s\" should be an integer or a "
+                             "percentage, got %s",
+                             RB_KEY(entry), rb_conf_kind_text(value->kind));
     } else if (!signed_percent(value->text, &percent)) {
-        rb_load_error(load, entry, "Invalid trace destination sampling value \"%.*s\"",
-                      RB_S_ARG(value->text));
-        return false;
+        return rb_load_error(load, entry, "Invalid trace destination sampling value \"%.*s\"",
+                             RB_S_ARG(value->text));
     }
     if (percent < 1 || percent > 100) { /* the word is nats-server's */
-        rb_load_error(load, entry,
-                      "Ttrace destination sampling value %lld is invalid, needs to be [1..100]",
-                      (long long)percent);
-        return false;
+        return rb_load_error(
+            load, entry, "Ttrace destination sampling value %lld is invalid, needs to be [1..100]",
+            (long long)percent);
     }
     account->trace_sampling = (int32_t)percent;
     return true;
@@ -399,20 +316,19 @@ static bool read_trace_map(struct rb_load *load, const struct rb_conf_entry *ent
                            struct rb_policy_account *account)
 {
     for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
-        if (rb_slice_equal_fold(e->key, RB_S("dest"))) {
+        if (rb_load_is_key(e, "dest")) {
             if (!read_trace_destination(load, e, account)) {
                 return false;
             }
-        } else if (rb_slice_equal_fold(e->key, RB_S("sampling"))) {
+        } else if (rb_load_is_key(e, "sampling")) {
             if (!read_trace_sampling(load, e, account)) {
                 return false;
             }
         } else if (!e->is_variable) {
-            rb_load_error(load, e,
-                          "Unknown field \"%.*s\" parsing account message trace map/struct "
-                          "\"%.*s\"",
-                          RB_KEY(e), RB_KEY(entry));
-            return false;
+            return rb_load_error(load, e,
+                                 "Unknown field \"%.*s\" parsing account message trace map/struct "
+                                 "\"%.*s\"",
+                                 RB_KEY(e), RB_KEY(entry));
         }
     }
     return true;
@@ -421,9 +337,8 @@ static bool read_trace_map(struct rb_load *load, const struct rb_conf_entry *ent
 /* Reads a subject, or { dest, sampling }. */
 static void read_account_trace(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    const struct account_block *block = base;
     const struct rb_conf_value *value = entry->value;
-    struct rb_policy_account *account = &load->accounts[block->index];
+    struct rb_policy_account *account = &load->accounts[load->account];
     if (value->kind != RB_CONF_TEXT && value->kind != RB_CONF_MAP) {
         rb_load_error(
             load, entry,
@@ -445,15 +360,15 @@ static void read_account_trace(struct rb_load *load, const struct rb_conf_entry 
 }
 
 static const struct rb_option account_options[] = {
-    { "nkey", RB_OPTION_CALL, .set = read_account_nkey },
-    { "users", RB_OPTION_CALL, .set = read_account_users },
-    { "default_permissions", RB_OPTION_CALL, .set = read_account_permissions },
-    { "limits", RB_OPTION_CALL, .set = read_limits },
-    { "jetstream", RB_OPTION_CALL, .set = read_account_jetstream },
-    { "mappings maps", RB_OPTION_CALL, .set = read_account_mappings },
-    { "exports", RB_OPTION_CALL, .set = read_account_exports },
-    { "imports", RB_OPTION_CALL, .set = read_account_imports },
-    { "msg_trace trace_dest", RB_OPTION_CALL, .set = read_account_trace },
+    { "nkey", CALL(read_account_nkey) },
+    { "users", CALL(read_account_users) },
+    { "default_permissions", CALL(rb_load_set_permissions) },
+    { "limits", CALL(read_limits) },
+    { "jetstream", CALL(rb_load_account_jetstream) },
+    { "mappings maps", CALL(rb_load_mappings) },
+    { "exports", CALL(rb_load_exports) },
+    { "imports", CALL(rb_load_imports) },
+    { "msg_trace trace_dest", CALL(read_account_trace) },
     { NULL },
 };
 
@@ -473,15 +388,17 @@ void rb_load_accounts(struct rb_load *load)
         return;
     }
     for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
-        int32_t index = rb_load_account(load, e->key);
+        int32_t index = find_account(load, e->key);
         if (e->value->kind != RB_CONF_MAP || index <= 0) {
             continue; /* reported when the account was declared */
         }
-        struct account_block block = { .index = (uint32_t)index };
+        const struct rb_permissions *permissions = NULL;
+        load->account = (uint32_t)index;
         uint32_t first = load->user_count;
-        rb_load_options(load, e->value, account_options, &block);
-        rb_load_fill_permissions(load, first, block.permissions);
+        rb_load_options(load, e->value, account_options, &permissions);
+        rb_load_fill_permissions(load, first, permissions);
     }
+    load->account = 0;
     if (load->errors.count == 0) {
         rb_load_check_imports(load);
     }

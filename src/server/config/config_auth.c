@@ -13,9 +13,11 @@
 /** Keys of an `authorization` block besides users. */
 struct authorization {
     struct rb_slice user, pass, token;
-    bool users_given;
+
     const struct rb_permissions *permissions;
 };
+
+#define BLOCK struct authorization
 
 /* ------------------------------------------------------------------ authorization */
 
@@ -31,17 +33,7 @@ static void read_auth_timeout(struct rb_load *load, const struct rb_conf_entry *
 
 static void read_global_users(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    struct authorization *auth = base;
-    uint32_t before = load->user_count;
-    rb_load_users(load, entry, load->blocks.authorization, 0);
-    auth->users_given = load->user_count > before;
-}
-
-static void read_default_permissions(struct rb_load *load, const struct rb_conf_entry *entry,
-                                     void *base)
-{
-    struct authorization *auth = base;
-    auth->permissions = rb_load_permissions(load, entry);
+    rb_load_users(load, entry, load->blocks.authorization);
 }
 
 static void read_proxy_required(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -62,14 +54,14 @@ static void put_text(struct rb_load *load, const struct rb_conf_entry *entry, co
 void rb_load_authorization(struct rb_load *load, const struct rb_conf_entry *entry)
 {
     static const struct rb_option options[] = {
-        { "user username", RB_OPTION_SLICE, offsetof(struct authorization, user) },
-        { "pass password", RB_OPTION_SLICE, offsetof(struct authorization, pass) },
-        { "token", RB_OPTION_SLICE, offsetof(struct authorization, token) },
-        { "timeout", RB_OPTION_CALL, .set = read_auth_timeout },
-        { "users", RB_OPTION_CALL, .set = read_global_users },
-        { "default_permissions default_permission permissions", RB_OPTION_CALL,
-          .set = read_default_permissions },
-        { "proxy_required", RB_OPTION_CALL, .set = read_proxy_required },
+        { "user username", FIELD(SLICE, user) },
+        { "pass password", FIELD(SLICE, pass) },
+        { "token", FIELD(SLICE, token) },
+        { "timeout", CALL(read_auth_timeout) },
+        { "users", CALL(read_global_users) },
+        { "default_permissions default_permission permissions",
+          CALL_ON(rb_load_set_permissions, permissions) },
+        { "proxy_required", CALL(read_proxy_required) },
         { "auth_callout auth_hook", RB_OPTION_REFUSED },
         { NULL },
     };
@@ -115,8 +107,7 @@ static int compare_users(const void *a, const void *b)
     if (left_kind != right_kind) {
         return left_kind - right_kind;
     }
-    struct rb_slice left_name = user_key(left), right_name = user_key(right);
-    int order = rb_load_compare_names(&left_name, &right_name);
+    int order = rb_slice_order(user_key(left), user_key(right));
     return order != 0 ? order : (left > right) - (left < right);
 }
 
@@ -195,17 +186,15 @@ void rb_load_users_finish(struct rb_load *load)
 static void read_proxy(struct rb_load *load, const struct rb_conf_entry *entry,
                        struct rb_slice *proxies, uint32_t *count)
 {
-    if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "expected proxies' trusted entry to be a map/struct, got %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_MAP,
+                        "expected proxies' trusted entry to be a map/struct, got")) {
         return;
     }
     bool has_key = false;
     for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
         struct rb_slice key;
         has_key |= !e->is_variable;
-        if (!rb_slice_equal_fold(e->key, RB_S("key")) &&
-            !rb_slice_equal_fold(e->key, RB_S("public_key"))) {
+        if (!rb_load_is_key(e, "key public_key")) {
             rb_load_unknown(load, e);
         } else if (rb_load_slice(load, e, &key)) {
             if (!rb_nkey_is_any_public(key)) {
@@ -222,9 +211,8 @@ static void read_proxy(struct rb_load *load, const struct rb_conf_entry *entry,
 
 static void read_trusted(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    if (entry->value->kind != RB_CONF_ARRAY) {
-        rb_load_error(load, entry, "expected proxies' trusted field to be an array, got %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_ARRAY,
+                        "expected proxies' trusted field to be an array, got")) {
         return;
     }
     uint32_t count = 0, keys = 1; /* an entry may hold "key" and "public_key" both */
@@ -245,12 +233,8 @@ static void read_trusted(struct rb_load *load, const struct rb_conf_entry *entry
 
 void rb_load_proxies(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    static const struct rb_option options[] = { { "trusted", RB_OPTION_CALL, .set = read_trusted },
-                                                { NULL } };
-    if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "expected proxies to be a map/struct, got %s",
-                      rb_conf_kind_text(entry->value->kind));
-        return;
+    static const struct rb_option options[] = { { "trusted", CALL(read_trusted) }, { NULL } };
+    if (rb_load_expect(load, entry, RB_CONF_MAP, "expected proxies to be a map/struct, got")) {
+        rb_load_options(load, entry->value, options, base);
     }
-    rb_load_options(load, entry->value, options, base);
 }

@@ -49,11 +49,6 @@ static void set_listen(struct rb_load *load, const struct rb_conf_entry *entry, 
     (void)rb_load_listen(load, entry, block->host, sizeof(block->host), &block->options.port);
 }
 
-static void set_port(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    (void)rb_load_port(load, entry, &OPTIONS(base)->port);
-}
-
 /* ------------------------------------------------------------------ permissions */
 
 /** False after an error. `what` is "export allow". */
@@ -65,9 +60,9 @@ static bool take_subjects(struct rb_load *load, const struct rb_conf_entry *entr
     for (uint32_t i = 0; subjects != NULL && i < list->count; i++) {
         const struct rb_perm_entry *from = &list->entries[i];
         if (from->queue.len > 0) {
-            rb_load_error(load, entry, "cluster %s: subject \"%.*s %.*s\" is not a valid subject",
-                          what, RB_S_ARG(from->subject), RB_S_ARG(from->queue));
-            return false;
+            return rb_load_error(load, entry,
+                                 "cluster %s: subject \"%.*s %.*s\" is not a valid subject", what,
+                                 RB_S_ARG(from->subject), RB_S_ARG(from->queue));
         }
         subjects[i] = from->subject;
     }
@@ -113,31 +108,19 @@ static void set_auth_timeout(struct rb_load *load, const struct rb_conf_entry *e
     }
 }
 
-static void refuse_users(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void refuse_login(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     const struct cluster_block *block = base;
-    rb_load_error(load, block->authorization,
-                  "Cluster authorization does not allow multiple users");
-}
-
-static void refuse_token(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    const struct cluster_block *block = base;
-    rb_load_error(load, block->authorization, "Cluster authorization does not support tokens");
-}
-
-static void refuse_callout(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    const struct cluster_block *block = base;
-    rb_load_error(load, block->authorization, "Cluster authorization does not support callouts");
+    rb_load_error(load, block->authorization, "Cluster authorization does not %s",
+                  rb_load_is_key(entry, "users")   ? "allow multiple users"
+                  : rb_load_is_key(entry, "token") ? "support tokens"
+                                                   : "support callouts");
 }
 
 /* No proxy speaks for servers: as in nats-server, the option has no effect here. */
 static void pass_over(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    bool unused;
-    (void)base;
-    (void)rb_load_bool(load, entry, &unused);
+    (void)rb_load_kind(load, entry, RB_CONF_BOOL);
 }
 
 static void set_old_permissions(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -149,19 +132,15 @@ static void set_old_permissions(struct rb_load *load, const struct rb_conf_entry
     set_permissions(load, entry, base);
 }
 
-#define CALL(function) RB_OPTION_CALL, .set = function
-#define BOOL(field) RB_OPTION_BOOL, offsetof(struct cluster_block, options.field)
-#define STRING(field) RB_OPTION_STRING, offsetof(struct cluster_block, options.field)
+#define BLOCK struct cluster_block
 
 static void set_authorization(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     static const struct rb_option options[] = {
-        { "user username", STRING(user) },
-        { "pass password", STRING(pass) },
+        { "user username", FIELD(STRING, options.user) },
+        { "pass password", FIELD(STRING, options.pass) },
         { "timeout", CALL(set_auth_timeout) },
-        { "users", CALL(refuse_users) },
-        { "token", CALL(refuse_token) },
-        { "auth_callout auth_hook", CALL(refuse_callout) },
+        { "users token auth_callout auth_hook", CALL(refuse_login) },
         { "default_permissions default_permission permissions", CALL(set_old_permissions) },
         { "proxy_required", CALL(pass_over) },
         { NULL },
@@ -416,22 +395,6 @@ static void set_compression(struct rb_load *load, const struct rb_conf_entry *en
 
 /* ------------------------------------------------------------------ times */
 
-static void set_connect_retries(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    int64_t count;
-    if (rb_load_size(load, entry, INT32_MAX, &count)) {
-        OPTIONS(base)->connect_retries = (uint32_t)count;
-    }
-}
-
-static void set_ping_max(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    int64_t count;
-    if (rb_load_size(load, entry, INT32_MAX, &count)) {
-        OPTIONS(base)->ping_max = (uint32_t)count;
-    }
-}
-
 static void set_ping_interval(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     uint64_t ns;
@@ -443,11 +406,6 @@ static void set_ping_interval(struct rb_load *load, const struct rb_conf_entry *
                         "Cluster 'ping_interval' will reset to 30s which is the max for routes");
     }
     OPTIONS(base)->ping_interval_ns = ns;
-}
-
-static void set_write_deadline(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    (void)rb_load_duration(load, entry, 0, &OPTIONS(base)->write_deadline_ns);
 }
 
 static void set_write_timeout(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -470,31 +428,29 @@ static void set_write_timeout(struct rb_load *load, const struct rb_conf_entry *
 static const struct rb_option cluster_options[] = {
     { "name", CALL(set_name) },
     { "listen", CALL(set_listen) },
-    { "port", CALL(set_port) },
-    { "host net", RB_OPTION_TEXT, offsetof(struct cluster_block, host), RB_CONFIG_TEXT_MAX },
+    { "port", FIELD(PORT, options.port) },
+    { "host net", FIELD(TEXT, host) },
     { "authorization", CALL(set_authorization) },
     { "routes", CALL(set_routes) },
     { "tls", CALL(set_tls) },
-    { "cluster_advertise advertise", STRING(advertise) },
-    { "no_advertise", BOOL(no_advertise) },
-    { "connect_retries", CALL(set_connect_retries) },
-    { "connect_backoff", BOOL(connect_backoff) },
+    { "cluster_advertise advertise", FIELD(STRING, options.advertise) },
+    { "no_advertise", FIELD(BOOL, options.no_advertise) },
+    { "connect_retries", FIELD(COUNT, options.connect_retries) },
+    { "connect_backoff", FIELD(BOOL, options.connect_backoff) },
     { "permissions", CALL(set_permissions) },
     { "pool_size", CALL(set_pool_size) },
     { "accounts", CALL(set_accounts) },
     { "compression", CALL(set_compression) },
     { "ping_interval", CALL(set_ping_interval) },
-    { "ping_max", CALL(set_ping_max) },
-    { "write_deadline", CALL(set_write_deadline) },
+    { "ping_max", FIELD(COUNT, options.ping_max) },
+    { "write_deadline", FIELD(DURATION, options.write_deadline_ns) },
     { "write_timeout", CALL(set_write_timeout) },
     { NULL },
 };
 
 void rb_load_cluster(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "Expected map to define cluster, got %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_MAP, "Expected map to define cluster, got")) {
         return;
     }
     struct rb_cluster_options *options = rb_config_own_cluster(load->config);

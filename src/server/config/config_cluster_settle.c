@@ -16,12 +16,6 @@
 
 #define POOL_SIZE_DEFAULT 3
 
-static enum rb_err no_memory(char error[RB_CONFIG_ERROR_MAX])
-{
-    snprintf(error, RB_CONFIG_ERROR_MAX, "out of memory while reading the configuration");
-    return RB_ERR_MEMORY;
-}
-
 struct rb_cluster_options *rb_config_own_cluster(struct rb_config *config)
 {
     struct rb_config_lists *lists = rb_config_own_lists(config);
@@ -51,7 +45,7 @@ static enum rb_err refuse_url(struct rb_config *config, const char *what, struct
 {
     const char *shown = rb_route_url_show(config->policy->arena, url);
     if (shown == NULL) {
-        return no_memory(error);
+        return rb_config_no_memory(error);
     }
     snprintf(error, RB_CONFIG_ERROR_MAX, "error parsing %s url [\"%.1024s\"]: %s", what, shown,
              problem);
@@ -89,7 +83,7 @@ static enum rb_err lay_routes(struct rb_config *config, struct rb_cluster_option
         rb_arena_take(config->policy->arena, RB_PEERS_MAX * sizeof(*routes));
     uint32_t count = 0;
     if (routes == NULL) {
-        return no_memory(error);
+        return rb_config_no_memory(error);
     }
     for (text += strspn(text, ", "); *text != 0; text += strspn(text, ", ")) {
         struct rb_slice url = rb_slice_of(text, strcspn(text, ","));
@@ -144,7 +138,7 @@ static enum rb_err lay_tls(struct rb_config *config, const struct rb_tls_overlay
     if (!lay_text(config, overlay->cert_file, &tls->cert_file) ||
         !lay_text(config, overlay->key_file, &tls->key_file) ||
         !lay_text(config, overlay->ca_file, &tls->ca_file)) {
-        return no_memory(error);
+        return rb_config_no_memory(error);
     }
     return rb_config_tls_try(tls, error);
 }
@@ -163,7 +157,7 @@ enum rb_err rb_config_lay_cluster(struct rb_config *config,
         return RB_OK; /* without overrides no block is made */
     }
     struct rb_cluster_options *options = rb_config_own_cluster(config);
-    enum rb_err err = options == NULL ? no_memory(error) : RB_OK;
+    enum rb_err err = options == NULL ? rb_config_no_memory(error) : RB_OK;
     if (err == RB_OK && overlay->listen != NULL) {
         err = lay_listen(config, options, overlay->listen, error);
     }
@@ -181,7 +175,7 @@ enum rb_err rb_config_lay_cluster(struct rb_config *config,
         !lay_text(config, overlay->user, &options->user) ||
         !lay_text(config, overlay->pass, &options->pass) ||
         !lay_text(config, overlay->advertise, &options->advertise)) {
-        return no_memory(error);
+        return rb_config_no_memory(error);
     }
     options->port = overlay->port != 0 ? overlay->port : options->port;
     options->pool_size = overlay->pool_size != 0 ? overlay->pool_size : options->pool_size;
@@ -207,7 +201,7 @@ enum rb_err rb_config_load_over(struct rb_config *config, const char *path, cons
         err = rb_config_read_text(config, path, rb_slice_text(text), error);
     }
     if (err == RB_OK && !rb_config_begin(config)) {
-        err = no_memory(error);
+        err = rb_config_no_memory(error);
     }
     if (err != RB_OK) {
         return err;

@@ -73,9 +73,8 @@ static bool is_authorized(struct rb_load *load, struct rb_export_index *indexes,
 
 static bool fail_import(struct rb_load *load, const struct rb_import *import, const char *why)
 {
-    rb_load_error(load, load->blocks.accounts, "Error adding %s import \"%.*s\": %s",
-                  import->service ? "service" : "stream", RB_S_ARG(import->subject), why);
-    return false;
+    return rb_load_error(load, load->blocks.accounts, "Error adding %s import \"%.*s\": %s",
+                         import->service ? "service" : "stream", RB_S_ARG(import->subject), why);
 }
 
 /** `to` of a stream leads from the exporter's subject; of a service, to it. */

@@ -10,11 +10,6 @@
 
 #include "server/config/config_load.h"
 
-static struct rb_config_jetstream *block_of(void *base)
-{
-    return &((struct rb_config *)base)->jetstream;
-}
-
 /* ------------------------------------------------------------------ values */
 
 /** Reads "5G", "100M": powers of 1024. Returns NULL, or the error in Go's words. */
@@ -54,8 +49,7 @@ static bool read_storage(struct rb_load *load, const struct rb_conf_entry *entry
         return true;
     }
     if (value->kind != RB_CONF_TEXT) {
-        rb_load_error(load, entry, "%s must be int64 or string", name);
-        return false;
+        return rb_load_error(load, entry, "%s must be int64 or string", name);
     }
     if (value->text.len == 0) {
         *ret_bytes = 0;
@@ -69,31 +63,24 @@ static bool read_storage(struct rb_load *load, const struct rb_conf_entry *entry
 }
 
 /** Reads an integer, with errors in the words of nats-server's block. */
-static bool read_count(struct rb_load *load, const struct rb_conf_entry *entry, int64_t *ret_count)
+static void read_count(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
     const struct rb_conf_value *value = entry->value;
     char shown[RB_SHOWN_MAX];
     if (value->kind == RB_CONF_INT) {
-        *ret_count = value->integer;
-        return true;
+        *(int64_t *)field = value->integer;
+        return;
     }
-    const char *text = rb_load_show(value, shown);
+    struct rb_slice text =
+        value->kind == RB_CONF_TEXT ? value->text : rb_slice_text(rb_load_show(value, shown));
     rb_load_error(load, entry, "Expected a parseable size for \"%.*s\", got %.*s", RB_KEY(entry),
-                  value->kind == RB_CONF_TEXT ? (int)value->text.len : (int)strlen(text),
-                  value->kind == RB_CONF_TEXT ? (const char *)value->text.ptr : text);
-    return false;
+                  RB_S_ARG(text));
 }
 
 /** Reads text only, as nats-server does. */
-static void read_duration(struct rb_load *load, const struct rb_conf_entry *entry, int64_t *ret_ns)
+static void read_duration(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
-    char text[RB_CONFIG_TEXT_MAX], problem[256];
-    if (!rb_load_text(load, entry, text, sizeof(text))) {
-        return;
-    }
-    if (!rb_config_parse_duration(text, ret_ns, problem, sizeof(problem))) {
-        rb_load_error(load, entry, "%s", problem);
-    }
+    (void)rb_load_duration_text(load, entry, false, field);
 }
 
 static bool is_on(struct rb_slice text)
@@ -130,16 +117,11 @@ static bool read_switch(struct rb_load *load, const struct rb_conf_entry *entry,
 
 /* ------------------------------------------------------------------ the server's */
 
-static void set_enabled(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    (void)rb_load_bool(load, entry, &block_of(base)->enabled);
-}
-
 static void set_strict(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     char shown[RB_SHOWN_MAX];
     if (entry->value->kind == RB_CONF_BOOL) {
-        block_of(base)->lenient = !entry->value->boolean;
+        load->config->jetstream.lenient = !entry->value->boolean;
     } else if (entry->value->kind == RB_CONF_TEXT) {
         rb_load_error(load, entry, "Expected 'true' or 'false' for bool value, got '%.*s'",
                       RB_S_ARG(entry->value->text));
@@ -151,7 +133,7 @@ static void set_strict(struct rb_load *load, const struct rb_conf_entry *entry, 
 
 void rb_load_store_dir(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    struct rb_config_jetstream *block = block_of(base);
+    struct rb_config_jetstream *block = &load->config->jetstream;
     if (load->store_dir_named) {
         rb_load_error(load, entry, "Duplicate 'store_dir' configuration");
         return;
@@ -161,17 +143,12 @@ void rb_load_store_dir(struct rb_load *load, const struct rb_conf_entry *entry, 
     }
 }
 
-/** Any negative limit is -1: computed at the start. */
-static int64_t bound_of(int64_t bytes)
-{
-    return bytes < 0 ? -1 : bytes;
-}
-
+/* Any negative limit is -1: computed at the start. */
 static void set_max_memory(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     int64_t bytes;
     if (read_storage(load, entry, "max_mem_store", &bytes)) {
-        block_of(base)->max_memory = bound_of(bytes);
+        load->config->jetstream.max_memory = bytes < 0 ? -1 : bytes;
     }
 }
 
@@ -179,13 +156,13 @@ static void set_max_storage(struct rb_load *load, const struct rb_conf_entry *en
 {
     int64_t bytes;
     if (read_storage(load, entry, "max_file_store", &bytes)) {
-        block_of(base)->max_storage = bound_of(bytes);
+        load->config->jetstream.max_storage = bytes < 0 ? -1 : bytes;
     }
 }
 
 static void set_sync(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    struct rb_config_jetstream *block = block_of(base);
+    struct rb_config_jetstream *block = &load->config->jetstream;
     uint64_t interval_ns;
     if (entry->value->kind == RB_CONF_TEXT &&
         rb_slice_equal_fold(entry->value->text, RB_S("always"))) {
@@ -196,24 +173,12 @@ static void set_sync(struct rb_load *load, const struct rb_conf_entry *entry, vo
     }
 }
 
-static void set_domain(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct rb_config_jetstream *block = block_of(base);
-    (void)rb_load_text(load, entry, block->domain, sizeof(block->domain));
-}
-
-static void set_unique_tag(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct rb_config_jetstream *block = block_of(base);
-    (void)rb_load_text(load, entry, block->unique_tag, sizeof(block->unique_tag));
-}
-
 static void set_max_buffered_size(struct rb_load *load, const struct rb_conf_entry *entry,
                                   void *base)
 {
     int64_t bytes;
     if (read_storage(load, entry, "max_buffered_size", &bytes)) {
-        block_of(base)->max_buffered_bytes = bytes < 0 ? 0 : (uint64_t)bytes;
+        load->config->jetstream.max_buffered_bytes = bytes < 0 ? 0 : (uint64_t)bytes;
     }
 }
 
@@ -221,94 +186,50 @@ static void set_max_index(struct rb_load *load, const struct rb_conf_entry *entr
 {
     int64_t bytes;
     if (read_storage(load, entry, "max_index_mem", &bytes)) {
-        block_of(base)->max_index_bytes = bytes < 0 ? 0 : (uint64_t)bytes;
+        load->config->jetstream.max_index_bytes = bytes < 0 ? 0 : (uint64_t)bytes;
     }
 }
 
 static void set_max_buffered_msgs(struct rb_load *load, const struct rb_conf_entry *entry,
                                   void *base)
 {
-    int64_t count;
-    if (read_count(load, entry, &count)) {
-        block_of(base)->max_buffered_msgs = count < 0            ? 0
-                                            : count > UINT32_MAX ? UINT32_MAX
-                                                                 : (uint32_t)count;
-    }
+    int64_t count = *(uint32_t *)base;
+    read_count(load, entry, &count);
+    *(uint32_t *)base = count < 0 ? 0 : count > UINT32_MAX ? UINT32_MAX : (uint32_t)count;
 }
 
-static void set_request_queue_limit(struct rb_load *load, const struct rb_conf_entry *entry,
-                                    void *base)
-{
-    (void)read_count(load, entry, &block_of(base)->request_queue_limit);
-}
-
-static void set_info_queue_limit(struct rb_load *load, const struct rb_conf_entry *entry,
-                                 void *base)
-{
-    (void)read_count(load, entry, &block_of(base)->info_queue_limit);
-}
-
-#define LIMIT(field) RB_OPTION_CALL, offsetof(struct rb_config_jetstream, field)
-#define NUMBER_SETTER(name, field)                                                                 \
-    static void name(struct rb_load *load, const struct rb_conf_entry *entry, void *base)          \
-    {                                                                                              \
-        (void)rb_load_int(load, entry, &((struct rb_config_jetstream *)base)->field);              \
-    }
-NUMBER_SETTER(set_max_ack_pending, max_ack_pending)
-NUMBER_SETTER(set_max_request_batch, max_request_batch)
-NUMBER_SETTER(set_default_max_consumers, default_max_consumers)
-NUMBER_SETTER(set_inflight_per_stream, batch_inflight_per_stream)
-NUMBER_SETTER(set_inflight_total, batch_inflight_total)
-NUMBER_SETTER(set_batch_msgs, batch_msgs)
-NUMBER_SETTER(set_max_ha_assets, max_ha_assets)
-
-static void set_duplicate_window(struct rb_load *load, const struct rb_conf_entry *entry,
-                                 void *base)
-{
-    read_duration(load, entry, &((struct rb_config_jetstream *)base)->duplicate_window_ns);
-}
-
-static void set_batch_timeout(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    read_duration(load, entry, &((struct rb_config_jetstream *)base)->batch_timeout_ns);
-}
+#define BLOCK struct rb_config_jetstream
 
 static const struct rb_option batch_options[] = {
-    { "max_inflight_per_stream", RB_OPTION_CALL, .set = set_inflight_per_stream },
-    { "max_inflight_total", RB_OPTION_CALL, .set = set_inflight_total },
-    { "max_msgs", RB_OPTION_CALL, .set = set_batch_msgs },
-    { "timeout", RB_OPTION_CALL, .set = set_batch_timeout },
+    { "max_inflight_per_stream", FIELD(INT, batch_inflight_per_stream) },
+    { "max_inflight_total", FIELD(INT, batch_inflight_total) },
+    { "max_msgs", FIELD(INT, batch_msgs) },
+    { "timeout", CALL_ON(read_duration, batch_timeout_ns) },
     { NULL },
 };
 
 static void set_batch(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "Expected a map to define batch limits, got %s",
-                      rb_conf_kind_text(entry->value->kind));
-        return;
+    if (rb_load_expect(load, entry, RB_CONF_MAP, "Expected a map to define batch limits, got")) {
+        rb_load_options(load, entry->value, batch_options, base);
     }
-    rb_load_options(load, entry->value, batch_options, base);
 }
 
 static const struct rb_option limit_options[] = {
-    { "max_ack_pending", RB_OPTION_CALL, .set = set_max_ack_pending },
-    { "max_request_batch", RB_OPTION_CALL, .set = set_max_request_batch },
-    { "duplicate_window", RB_OPTION_CALL, .set = set_duplicate_window },
-    { "batch", RB_OPTION_CALL, .set = set_batch },
-    { "default_max_consumers", RB_OPTION_CALL, .set = set_default_max_consumers },
-    { "max_ha_assets", RB_OPTION_CALL, .set = set_max_ha_assets },
+    { "max_ack_pending", FIELD(INT, max_ack_pending) },
+    { "max_request_batch", FIELD(INT, max_request_batch) },
+    { "duplicate_window", CALL_ON(read_duration, duplicate_window_ns) },
+    { "batch", CALL(set_batch) },
+    { "default_max_consumers", FIELD(INT, default_max_consumers) },
+    { "max_ha_assets", FIELD(INT, max_ha_assets) },
     { NULL },
 };
 
 static void set_limits(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "Expected a map to define JetStreamLimits, got %s",
-                      rb_conf_kind_text(entry->value->kind));
-        return;
+    if (rb_load_expect(load, entry, RB_CONF_MAP, "Expected a map to define JetStreamLimits, got")) {
+        rb_load_options(load, entry->value, limit_options, base);
     }
-    rb_load_options(load, entry->value, limit_options, block_of(base));
 }
 
 static void set_tuning_size(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -321,26 +242,26 @@ static void set_tuning_size(struct rb_load *load, const struct rb_conf_entry *en
 }
 
 static const struct rb_option block_options[] = {
-    { "enabled enable", RB_OPTION_CALL, .set = set_enabled },
-    { "strict", RB_OPTION_CALL, .set = set_strict },
-    { "store_dir storedir store", RB_OPTION_CALL, .set = rb_load_store_dir },
-    { "max_memory_store max_mem_store max_mem", RB_OPTION_CALL, .set = set_max_memory },
-    { "max_file_store max_file", RB_OPTION_CALL, .set = set_max_storage },
-    { "sync_interval sync", RB_OPTION_CALL, .set = set_sync },
-    { "domain", RB_OPTION_CALL, .set = set_domain },
-    { "unique_tag", RB_OPTION_CALL, .set = set_unique_tag },
-    { "limits", RB_OPTION_CALL, .set = set_limits },
-    { "max_buffered_size", RB_OPTION_CALL, .set = set_max_buffered_size },
-    { "max_index_memory max_index_mem", RB_OPTION_CALL, .set = set_max_index },
-    { "max_buffered_msgs", RB_OPTION_CALL, .set = set_max_buffered_msgs },
-    { "request_queue_limit", RB_OPTION_CALL, .set = set_request_queue_limit },
-    { "info_queue_limit", RB_OPTION_CALL, .set = set_info_queue_limit },
+    { "enabled enable", FIELD(BOOL, enabled) },
+    { "strict", CALL(set_strict) },
+    { "store_dir storedir store", CALL(rb_load_store_dir) },
+    { "max_memory_store max_mem_store max_mem", CALL(set_max_memory) },
+    { "max_file_store max_file", CALL(set_max_storage) },
+    { "sync_interval sync", CALL(set_sync) },
+    { "domain", FIELD(TEXT, domain) },
+    { "unique_tag", FIELD(TEXT, unique_tag) },
+    { "limits", CALL(set_limits) },
+    { "max_buffered_size", CALL(set_max_buffered_size) },
+    { "max_index_memory max_index_mem", CALL(set_max_index) },
+    { "max_buffered_msgs", CALL_ON(set_max_buffered_msgs, max_buffered_msgs) },
+    { "request_queue_limit", CALL_ON(read_count, request_queue_limit) },
+    { "info_queue_limit", CALL_ON(read_count, info_queue_limit) },
     /* known to nats-server 2.15 */
-    { "max_outstanding_catchup meta_compact_size", RB_OPTION_CALL, .set = set_tuning_size },
-    { "meta_compact max_concurrent_io", RB_OPTION_TUNING_INT },
-    { "meta_compact_sync", RB_OPTION_TUNING_BOOL },
-    { "extension_hint", RB_OPTION_TUNING_TEXT },
-    { "key ek encryption_key prev_key prev_ek prev_encryption_key", RB_OPTION_OFF_TEXT },
+    { "max_outstanding_catchup meta_compact_size", CALL(set_tuning_size) },
+    { "meta_compact max_concurrent_io", TUNING(INT) },
+    { "meta_compact_sync", TUNING(BOOL) },
+    { "extension_hint", TUNING(TEXT) },
+    { "key ek encryption_key prev_key prev_ek prev_encryption_key", OFF(TEXT) },
     { "tpm", RB_OPTION_OFF_EMPTY },
     { "cipher", RB_OPTION_REFUSED },
     { NULL },
@@ -348,10 +269,10 @@ static const struct rb_option block_options[] = {
 
 void rb_load_jetstream(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    struct rb_config_jetstream *block = block_of(base);
+    struct rb_config_jetstream *block = &load->config->jetstream;
     if (!read_switch(load, entry, &block->enabled)) {
         block->enabled = true;
-        rb_load_options(load, entry->value, block_options, base);
+        rb_load_options(load, entry->value, block_options, block);
     }
 }
 
@@ -368,18 +289,8 @@ bool rb_config_domain_reserved(const char *domain)
 
 /* ------------------------------------------------------------------ an account's */
 
-#define ACCOUNT_SETTER(name, field)                                                                \
-    static void name(struct rb_load *load, const struct rb_conf_entry *entry, void *base)          \
-    {                                                                                              \
-        (void)read_count(load, entry, &((struct rb_policy_jetstream *)base)->field);               \
-    }
-ACCOUNT_SETTER(account_max_memory, max_memory)
-ACCOUNT_SETTER(account_max_storage, max_storage)
-ACCOUNT_SETTER(account_max_streams, max_streams)
-ACCOUNT_SETTER(account_max_consumers, max_consumers)
-ACCOUNT_SETTER(account_memory_stream_bytes, memory_max_stream_bytes)
-ACCOUNT_SETTER(account_storage_stream_bytes, storage_max_stream_bytes)
-ACCOUNT_SETTER(account_max_ack_pending, max_ack_pending)
+#undef BLOCK
+#define BLOCK struct rb_policy_jetstream
 
 static void account_bytes_required(struct rb_load *load, const struct rb_conf_entry *entry,
                                    void *base)
@@ -412,23 +323,21 @@ static void account_cluster_traffic(struct rb_load *load, const struct rb_conf_e
 }
 
 static const struct rb_option account_options[] = {
-    { "max_memory max_mem mem memory", RB_OPTION_CALL, .set = account_max_memory },
-    { "max_store max_file max_disk store disk", RB_OPTION_CALL, .set = account_max_storage },
-    { "max_streams streams", RB_OPTION_CALL, .set = account_max_streams },
-    { "max_consumers consumers", RB_OPTION_CALL, .set = account_max_consumers },
-    { "max_bytes_required max_stream_bytes max_bytes", RB_OPTION_CALL,
-      .set = account_bytes_required },
-    { "mem_max_stream_bytes memory_max_stream_bytes", RB_OPTION_CALL,
-      .set = account_memory_stream_bytes },
-    { "disk_max_stream_bytes store_max_stream_bytes", RB_OPTION_CALL,
-      .set = account_storage_stream_bytes },
-    { "max_ack_pending", RB_OPTION_CALL, .set = account_max_ack_pending },
-    { "cluster_traffic", RB_OPTION_CALL, .set = account_cluster_traffic },
+    { "max_memory max_mem mem memory", CALL_ON(read_count, max_memory) },
+    { "max_store max_file max_disk store disk", CALL_ON(read_count, max_storage) },
+    { "max_streams streams", CALL_ON(read_count, max_streams) },
+    { "max_consumers consumers", CALL_ON(read_count, max_consumers) },
+    { "max_bytes_required max_stream_bytes max_bytes", CALL(account_bytes_required) },
+    { "mem_max_stream_bytes memory_max_stream_bytes",
+      CALL_ON(read_count, memory_max_stream_bytes) },
+    { "disk_max_stream_bytes store_max_stream_bytes",
+      CALL_ON(read_count, storage_max_stream_bytes) },
+    { "max_ack_pending", CALL_ON(read_count, max_ack_pending) },
+    { "cluster_traffic", CALL(account_cluster_traffic) },
     { NULL },
 };
 
-void rb_load_account_jetstream(struct rb_load *load, const struct rb_conf_entry *entry,
-                               uint32_t account)
+void rb_load_account_jetstream(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_policy_jetstream *limits = rb_load_take(load, sizeof(*limits));
     bool on = false;
@@ -440,5 +349,5 @@ void rb_load_account_jetstream(struct rb_load *load, const struct rb_conf_entry 
         on = true;
         rb_load_options(load, entry->value, account_options, limits);
     }
-    load->accounts[account].jetstream = on ? limits : NULL;
+    load->accounts[load->account].jetstream = on ? limits : NULL;
 }

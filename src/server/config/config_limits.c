@@ -7,13 +7,8 @@
 #include "ringbus/bounds.h"
 #include "server/config/config.h"
 
-#define PAYLOAD_DEFAULT (1024u * 1024)
 #define PENDING_DEFAULT (64ull * 1024 * 1024)
-#define PING_INTERVAL_DEFAULT_NS (120 * RB_SECOND_NS)
-#define PING_MAX_DEFAULT 2
-#define WRITE_DEADLINE_DEFAULT_NS (10 * RB_SECOND_NS)
 #define MEMORY_BUDGET_MIN (1024 * 1024)
-#define CLOSED_CLIENTS_DEFAULT 10000u
 #define LAME_DUCK_DURATION_DEFAULT_NS (120 * RB_SECOND_NS)
 #define LAME_DUCK_DURATION_MIN_NS ((int64_t)(30 * RB_SECOND_NS))
 #define LAME_DUCK_GRACE_DEFAULT_NS (10 * RB_SECOND_NS)
@@ -60,44 +55,6 @@ void rb_load_set_max_sub_tokens(struct rb_load *load, const struct rb_conf_entry
     config->max_sub_tokens = (uint32_t)count;
 }
 
-/** Reads a size of 32 bits; 0 gives `unset`. */
-static void set_bytes(struct rb_load *load, const struct rb_conf_entry *entry, uint32_t unset,
-                      uint32_t *field)
-{
-    int64_t bytes;
-    if (rb_load_size(load, entry, INT32_MAX, &bytes)) {
-        *field = bytes == 0 ? unset : (uint32_t)bytes;
-    }
-}
-
-void rb_load_set_max_control_line(struct rb_load *load, const struct rb_conf_entry *entry,
-                                  void *base)
-{
-    set_bytes(load, entry, RB_CONTROL_LINE_DEFAULT, &((struct rb_config *)base)->max_control_line);
-}
-
-void rb_load_set_max_connect_line(struct rb_load *load, const struct rb_conf_entry *entry,
-                                  void *base)
-{
-    set_bytes(load, entry, 0, &((struct rb_config *)base)->max_connect_line);
-}
-
-void rb_load_set_max_payload(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    set_bytes(load, entry, PAYLOAD_DEFAULT, &((struct rb_config *)base)->max_payload);
-}
-
-void rb_load_set_ping_max(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    set_bytes(load, entry, PING_MAX_DEFAULT, &((struct rb_config *)base)->ping_max);
-}
-
-void rb_load_set_max_closed_clients(struct rb_load *load, const struct rb_conf_entry *entry,
-                                    void *base)
-{
-    set_bytes(load, entry, CLOSED_CLIENTS_DEFAULT, &((struct rb_config *)base)->max_closed_clients);
-}
-
 void rb_load_set_max_pending(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     int64_t bytes;
@@ -105,18 +62,6 @@ void rb_load_set_max_pending(struct rb_load *load, const struct rb_conf_entry *e
         ((struct rb_config *)base)->max_pending_bytes =
             bytes == 0 ? PENDING_DEFAULT : (uint64_t)bytes;
     }
-}
-
-void rb_load_set_ping_interval(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    (void)rb_load_duration(load, entry, PING_INTERVAL_DEFAULT_NS,
-                           &((struct rb_config *)base)->ping_interval_ns);
-}
-
-void rb_load_set_write_deadline(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    (void)rb_load_duration(load, entry, WRITE_DEADLINE_DEFAULT_NS,
-                           &((struct rb_config *)base)->write_deadline_ns);
 }
 
 void rb_load_set_write_timeout(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -136,26 +81,13 @@ void rb_load_set_write_timeout(struct rb_load *load, const struct rb_conf_entry 
 
 /* ------------------------------------------------------------------ lame duck mode */
 
-/** Reads a duration as text; a number is refused, as in nats-server. */
-static bool read_lame_duck(struct rb_load *load, const struct rb_conf_entry *entry, int64_t *ret_ns)
-{
-    char text[RB_CONFIG_TEXT_MAX], problem[256];
-    if (!rb_load_text(load, entry, text, sizeof(text))) {
-        return false;
-    }
-    if (!rb_config_parse_duration(text, ret_ns, problem, sizeof(problem))) {
-        rb_load_error(load, entry, "error parsing %.*s: %s", RB_KEY(entry), problem);
-        return false;
-    }
-    return true;
-}
-
+/* Both take only a text; a number is refused, as in nats-server. */
 void rb_load_set_lame_duck_duration(struct rb_load *load, const struct rb_conf_entry *entry,
                                     void *base)
 {
     char shown[RB_DURATION_TEXT_MAX];
     int64_t ns;
-    if (!read_lame_duck(load, entry, &ns)) {
+    if (!rb_load_duration_text(load, entry, true, &ns)) {
         return;
     }
     if (ns < LAME_DUCK_DURATION_MIN_NS) {
@@ -170,7 +102,7 @@ void rb_load_set_lame_duck_grace(struct rb_load *load, const struct rb_conf_entr
                                  void *base)
 {
     int64_t ns;
-    if (!read_lame_duck(load, entry, &ns)) {
+    if (!rb_load_duration_text(load, entry, true, &ns)) {
         return;
     }
     if (ns < 0) {
@@ -222,12 +154,12 @@ void rb_config_defaults(struct rb_config *config)
         .http_base_path = "/",
         .max_connections = RB_CONFIG_CONNECTIONS,
         .max_control_line = RB_CONTROL_LINE_DEFAULT,
-        .max_payload = PAYLOAD_DEFAULT,
+        .max_payload = RB_PAYLOAD_DEFAULT,
         .max_pending_bytes = PENDING_DEFAULT,
-        .max_closed_clients = CLOSED_CLIENTS_DEFAULT,
-        .ping_interval_ns = PING_INTERVAL_DEFAULT_NS,
-        .ping_max = PING_MAX_DEFAULT,
-        .write_deadline_ns = WRITE_DEADLINE_DEFAULT_NS,
+        .max_closed_clients = RB_CLOSED_CLIENTS_DEFAULT,
+        .ping_interval_ns = RB_PING_INTERVAL_DEFAULT_NS,
+        .ping_max = RB_PING_MAX_DEFAULT,
+        .write_deadline_ns = RB_WRITE_DEADLINE_DEFAULT_NS,
         .auth_timeout_ns = RB_AUTH_TIMEOUT_DEFAULT_NS,
         .lame_duck_duration_ns = LAME_DUCK_DURATION_DEFAULT_NS,
         .lame_duck_grace_ns = LAME_DUCK_GRACE_DEFAULT_NS,

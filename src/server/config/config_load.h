@@ -16,6 +16,11 @@
 
 #define RB_SECOND_NS 1000000000ull
 #define RB_PORT_DEFAULT 4222
+#define RB_PAYLOAD_DEFAULT (1024u * 1024)
+#define RB_CLOSED_CLIENTS_DEFAULT 10000u
+#define RB_PING_MAX_DEFAULT 2
+#define RB_PING_INTERVAL_DEFAULT_NS (120 * RB_SECOND_NS)
+#define RB_WRITE_DEADLINE_DEFAULT_NS (10 * RB_SECOND_NS)
 #define RB_TLS_TIMEOUT_DEFAULT_NS ((int64_t)(2 * RB_SECOND_NS))
 #define RB_AUTH_TIMEOUT_DEFAULT_NS (2 * RB_SECOND_NS)
 
@@ -46,6 +51,7 @@ struct rb_load {
     struct rb_policy *policy;
     struct rb_config_lists *lists;
     struct rb_policy_account *accounts; /* policy->accounts */
+    uint32_t account; /* whose block is being read; outside of one, that of "$G" */
     struct rb_load_user *users;
     uint32_t user_count, user_cap;
     struct rb_load_blocks blocks;
@@ -57,22 +63,24 @@ struct rb_load {
     bool in_cluster; /* the tls block being read is the cluster's */
 };
 
-/** Reads the value of one option into `base`, which rb_load_options was given. */
+/** Reads the value of one option into `base`: the place that its line of the table names. */
 typedef void rb_load_setter(struct rb_load *load, const struct rb_conf_entry *entry, void *base);
 
 enum rb_option_kind {
-    RB_OPTION_CALL,        /* `set` reads it */
-    RB_OPTION_BOOL,        /* bool */
-    RB_OPTION_TEXT,        /* char[cap] */
-    RB_OPTION_STRING,      /* const char *, in the arena */
-    RB_OPTION_SLICE,       /* struct rb_slice, in the arena */
-    RB_OPTION_TUNING_BOOL, /* only tunes nats-server: accepted, and the log says so */
-    RB_OPTION_TUNING_INT,
-    RB_OPTION_TUNING_TEXT,
+    RB_OPTION_CALL,      /* `set` reads it */
+    RB_OPTION_BOOL,      /* bool */
+    RB_OPTION_TEXT,      /* char[cap] */
+    RB_OPTION_STRING,    /* const char *, in the arena */
+    RB_OPTION_SLICE,     /* struct rb_slice, in the arena */
+    RB_OPTION_INT,       /* int64_t */
+    RB_OPTION_PORT,      /* int32_t */
+    RB_OPTION_COUNT,     /* uint32_t, up to INT32_MAX; 0 gives `unset` */
+    RB_OPTION_RANGE,     /* uint32_t: 0, or from `min` to `max` */
+    RB_OPTION_DURATION,  /* uint64_t; 0 gives `unset` */
+    RB_OPTION_ENTRY,     /* noted at `offset` of rb_load_blocks, to be read later */
+    RB_OPTION_TUNING,    /* only tunes nats-server: accepted, and the log says so */
     RB_OPTION_REFUSED,   /* known, not supported yet */
-    RB_OPTION_OFF_BOOL,  /* the same, but for `false` */
-    RB_OPTION_OFF_ZERO,  /* the same, but for 0 */
-    RB_OPTION_OFF_TEXT,  /* the same, but for "" */
+    RB_OPTION_OFF,       /* the same, but for the false, 0 or "" that it `takes` */
     RB_OPTION_OFF_EMPTY, /* the same, but for a list or block without any value */
 };
 
@@ -85,12 +93,23 @@ struct rb_option {
     enum rb_option_kind kind;
     size_t offset, cap;
     rb_load_setter *set;
+    uint64_t unset;
+    int64_t min, max;
+    enum rb_conf_kind takes;
 };
+
+/* Lines of a table. A file defines BLOCK as the struct that its tables fill. */
+#define FIELD(kind, field) RB_OPTION_##kind, offsetof(BLOCK, field), sizeof(((BLOCK *)0)->field)
+#define CALL(function) RB_OPTION_CALL, .set = function
+#define CALL_ON(function, field) RB_OPTION_CALL, offsetof(BLOCK, field), .set = function
+#define TUNING(kind) RB_OPTION_TUNING, .takes = RB_CONF_##kind
+#define OFF(kind) RB_OPTION_OFF, .takes = RB_CONF_##kind
 
 /** The key as the file spells it, for "%.*s". */
 #define RB_KEY(entry) RB_S_ARG((entry)->key)
 
-__attribute__((format(printf, 3, 4))) void
+/** Returns false, for a reader to pass on. */
+__attribute__((format(printf, 3, 4))) bool
 rb_load_error(struct rb_load *load, const struct rb_conf_entry *entry, const char *format, ...);
 __attribute__((format(printf, 3, 4))) void
 rb_load_warning(struct rb_load *load, const struct rb_conf_entry *entry, const char *format, ...);
@@ -116,6 +135,14 @@ struct rb_conf_entry rb_load_item(const struct rb_conf_entry *array,
 bool rb_load_is_nothing(const struct rb_conf_value *value);
 /** Adds an error unless the value is of this kind. */
 bool rb_load_kind(struct rb_load *load, const struct rb_conf_entry *entry, enum rb_conf_kind kind);
+/** The same with an error in nats-server's words: `words`, then the kind that the value has. */
+bool rb_load_expect(struct rb_load *load, const struct rb_conf_entry *entry, enum rb_conf_kind kind,
+                    const char *words);
+/** The same, but the error ends with the value. */
+bool rb_load_expect_shown(struct rb_load *load, const struct rb_conf_entry *entry,
+                          enum rb_conf_kind kind, const char *words);
+/** True if the key is one of `names`, which have a blank between them. */
+bool rb_load_is_key(const struct rb_conf_entry *entry, const char *names);
 bool rb_load_bool(struct rb_load *load, const struct rb_conf_entry *entry, bool *ret_value);
 bool rb_load_int(struct rb_load *load, const struct rb_conf_entry *entry, int64_t *ret_value);
 /** Reads an integer from 0 to `max`. */
@@ -141,6 +168,9 @@ bool rb_load_duration(struct rb_load *load, const struct rb_conf_entry *entry, u
  */
 bool rb_load_timeout(struct rb_load *load, const struct rb_conf_entry *entry, const char *what,
                      bool warn_long, int64_t *ret_ns);
+/** Reads a text as a Go duration. `named`: the error begins with the key. */
+bool rb_load_duration_text(struct rb_load *load, const struct rb_conf_entry *entry, bool named,
+                           int64_t *ret_ns);
 /** Reads text like "25%" or "25". False without an error when it is not. */
 bool rb_load_percent_text(struct rb_slice text, int64_t *ret_percent);
 
@@ -163,6 +193,9 @@ bool rb_load_port(struct rb_load *load, const struct rb_conf_entry *entry, int32
 /** Reads the entry by the table; false when it is not in it. */
 bool rb_load_option(struct rb_load *load, const struct rb_conf_entry *entry,
                     const struct rb_option *options, void *base);
+/** The same for every entry of `map`; the error for another key ends with `words`. */
+void rb_load_fields(struct rb_load *load, const struct rb_conf_value *map,
+                    const struct rb_option *options, void *base, const char *words);
 /** Reads every entry of `map` by the table; a key that is not in the table is an unknown field. */
 void rb_load_options(struct rb_load *load, const struct rb_conf_value *map,
                      const struct rb_option *options, void *base);
@@ -176,7 +209,7 @@ void rb_load_tls(struct rb_load *load, const struct rb_conf_entry *entry,
                  struct rb_tls_config *ret_tls);
 /** True if the block names a certificate. */
 bool rb_config_tls_has_cert(const struct rb_tls_config *tls);
-void rb_load_websocket(struct rb_load *load, const struct rb_conf_entry *entry, void *base);
+rb_load_setter rb_load_websocket;
 
 /* config_accounts.c, config_auth.c: blocks that need the whole top level, in this order */
 /** Makes the policy's accounts from the names. False: no memory. */
@@ -185,49 +218,46 @@ void rb_load_accounts(struct rb_load *load);
 void rb_load_authorization(struct rb_load *load, const struct rb_conf_entry *entry);
 /** Users of all blocks -> the policy's array. */
 void rb_load_users_finish(struct rb_load *load);
-void rb_load_proxies(struct rb_load *load, const struct rb_conf_entry *entry, void *base);
+rb_load_setter rb_load_proxies;
 /**
  * Puts the hash of `account` in place of {{account-hash()}} in a subject that the load owns, and
  * that of `imported` (-1: none) in place of {{account-hash-import()}}. False: `problem` says why.
  */
 bool rb_load_expand(struct rb_load *load, struct rb_slice *subject, uint32_t account,
                     int64_t imported, char problem[256]);
-/** Returns the index of an account; -1: unknown. */
-int32_t rb_load_account(const struct rb_load *load, struct rb_slice name);
 /**
- * The same for accounts that exports and imports can name: neither "$G" nor a system account that
- * is not in the file.
+ * Returns the index of an account that exports and imports can name: neither "$G" nor a system
+ * account that is not in the file. -1: unknown.
  */
 int32_t rb_load_account_named(const struct rb_load *load, struct rb_slice name);
 
 /* config_users.c */
 /** Reads users of a block; errors between users (a name twice) name the place of `told_at`. */
 void rb_load_users(struct rb_load *load, const struct rb_conf_entry *entry,
-                   const struct rb_conf_entry *told_at, uint32_t account);
+                   const struct rb_conf_entry *told_at);
 /** Reads permissions; NULL after an error. */
 const struct rb_permissions *rb_load_permissions(struct rb_load *load,
                                                  const struct rb_conf_entry *entry);
+/** The same into a pointer. */
+rb_load_setter rb_load_set_permissions;
 
 /* config_jetstream.c */
-void rb_load_jetstream(struct rb_load *load, const struct rb_conf_entry *entry, void *base);
-void rb_load_store_dir(struct rb_load *load, const struct rb_conf_entry *entry, void *base);
-void rb_load_account_jetstream(struct rb_load *load, const struct rb_conf_entry *entry,
-                               uint32_t account);
+rb_load_setter rb_load_jetstream;
+rb_load_setter rb_load_store_dir;
+rb_load_setter rb_load_account_jetstream;
 bool rb_config_domain_valid(const char *domain);
 /** True if "$JS.<domain>" is a subject that JetStream uses for another purpose. */
 bool rb_config_domain_reserved(const char *domain);
 
 /* config_cluster.c */
 #define RB_ROUTE_PING_MAX_NS (30 * RB_SECOND_NS)
-void rb_load_cluster(struct rb_load *load, const struct rb_conf_entry *entry, void *base);
+rb_load_setter rb_load_cluster;
 
 /* config_transport.c */
-void rb_load_transport(struct rb_load *load, const struct rb_conf_entry *entry, void *base);
+rb_load_setter rb_load_transport;
 
 /* config_share.c, config_mapping.c, config_imports.c: of an account */
-void rb_load_exports(struct rb_load *load, const struct rb_conf_entry *entry, uint32_t account);
-void rb_load_imports(struct rb_load *load, const struct rb_conf_entry *entry, uint32_t account);
-void rb_load_mappings(struct rb_load *load, const struct rb_conf_entry *entry, uint32_t account);
+rb_load_setter rb_load_exports, rb_load_imports, rb_load_mappings;
 /** Checks imports against exports, and for cycles; errors name the place of the `accounts` key. */
 void rb_load_check_imports(struct rb_load *load);
 
@@ -236,12 +266,14 @@ void rb_load_check_imports(struct rb_load *load);
 bool rb_config_transport_known(const char *name);
 
 /* config_seal.c */
+struct rb_policy_account rb_config_plain_account(struct rb_slice name);
+/** Says so in `error`, and returns RB_ERR_MEMORY. */
+enum rb_err rb_config_no_memory(char error[RB_CONFIG_ERROR_MAX]);
 /**
  * Makes a policy with "$G" and, if `system`, "$SYS"; *ret_lists lie in its arena. NULL: no memory.
  */
 struct rb_policy *rb_config_draft(bool system, struct rb_config_lists **ret_lists);
-/** Returns the policy for changes before the seal: asserts that it is not sealed. */
-struct rb_policy *rb_config_own_policy(struct rb_config *config);
+/** Returns the lists for changes: asserts that the policy is not sealed. */
 struct rb_config_lists *rb_config_own_lists(struct rb_config *config);
 /** Makes the policy and lists when there are none. False: no memory. */
 bool rb_config_begin(struct rb_config *config);
@@ -259,22 +291,17 @@ const char *rb_config_keep(struct rb_config *config, const char *text);
 
 /* config_server.c */
 rb_load_setter rb_load_set_port, rb_load_set_host, rb_load_set_listen, rb_load_set_server_name,
-    rb_load_set_health, rb_load_set_http, rb_load_set_http_port, rb_load_set_https_port,
-    rb_load_set_http_base_path, rb_load_set_tags, rb_load_set_metadata, rb_load_set_trace_part,
-    rb_load_set_log_size_limit, rb_load_set_log_max_num, rb_load_set_remote_syslog,
+    rb_load_set_health, rb_load_set_http, rb_load_set_http_base_path, rb_load_set_tags,
+    rb_load_set_metadata, rb_load_set_trace_part, rb_load_not_negative,
     rb_load_set_max_traced_msg_len;
 
 /* config_limits.c */
 rb_load_setter rb_load_set_max_connections, rb_load_set_max_subscriptions,
-    rb_load_set_max_sub_tokens, rb_load_set_max_control_line, rb_load_set_max_connect_line,
-    rb_load_set_max_payload, rb_load_set_ping_max, rb_load_set_max_closed_clients,
-    rb_load_set_max_pending, rb_load_set_ping_interval, rb_load_set_write_deadline,
-    rb_load_set_write_timeout, rb_load_set_lame_duck_duration, rb_load_set_lame_duck_grace,
-    rb_load_set_shards, rb_load_set_memory_budget;
+    rb_load_set_max_sub_tokens, rb_load_set_max_pending, rb_load_set_write_timeout,
+    rb_load_set_lame_duck_duration, rb_load_set_lame_duck_grace, rb_load_set_shards,
+    rb_load_set_memory_budget;
 
 /* config_accounts.c */
-/** Compares by bytes, a name before those that it begins. */
-int rb_load_compare_names(const struct rb_slice *left, const struct rb_slice *right);
 /** Gives users from `first` on without permissions of their own those of the block. */
 void rb_load_fill_permissions(struct rb_load *load, uint32_t first,
                               const struct rb_permissions *permissions);

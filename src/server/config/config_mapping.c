@@ -10,11 +10,6 @@
 
 #define TARGETS_MAX 1024
 
-static bool is_key(const struct rb_conf_entry *entry, const char *name)
-{
-    return rb_slice_equal_fold(entry->key, rb_slice_text(name));
-}
-
 static bool read_weight(struct rb_load *load, const struct rb_conf_entry *entry,
                         struct rb_mapping_target *target)
 {
@@ -25,18 +20,15 @@ static bool read_weight(struct rb_load *load, const struct rb_conf_entry *entry,
         if (!rb_load_percent_text(value->text, &weight) || weight > 100) {
             size_t len = value->text.len;
             len -= len > 0 && value->text.ptr[len - 1] == '%';
-            rb_load_error(load, entry, "Invalid weight \"%.*s\" for mapping destination", (int)len,
-                          (const char *)value->text.ptr);
-            return false;
+            return rb_load_error(load, entry, "Invalid weight \"%.*s\" for mapping destination",
+                                 (int)len, (const char *)value->text.ptr);
         }
     } else if (value->kind != RB_CONF_INT) {
-        rb_load_error(load, entry, "Unknown entry type for weight of %s",
-                      rb_load_show(value, shown));
-        return false;
+        return rb_load_error(load, entry, "Unknown entry type for weight of %s",
+                             rb_load_show(value, shown));
     } else if (value->integer < 0 || value->integer > 100) {
-        rb_load_error(load, entry, "Invalid weight %" PRId64 " for mapping destination",
-                      value->integer);
-        return false;
+        return rb_load_error(load, entry, "Invalid weight %" PRId64 " for mapping destination",
+                             value->integer);
     } else {
         weight = value->integer;
     }
@@ -50,12 +42,12 @@ static bool read_target(struct rb_load *load, const struct rb_conf_entry *told_a
 {
     bool weight = false, fine = true;
     for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
-        if (is_key(e, "destination") || is_key(e, "dest")) {
+        if (rb_load_is_key(e, "destination dest")) {
             fine &= rb_load_slice(load, e, &target->subject);
-        } else if (is_key(e, "weight")) {
+        } else if (rb_load_is_key(e, "weight")) {
             fine &= read_weight(load, e, target);
             weight = true;
-        } else if (is_key(e, "cluster")) {
+        } else if (rb_load_is_key(e, "cluster")) {
             fine &= rb_load_slice(load, e, &target->cluster);
         } else if (!e->is_variable) {
             rb_load_error(load, e, "Unknown field \"%.*s\" for mapping destination", RB_KEY(e));
@@ -107,9 +99,8 @@ static bool fail_mapping(struct rb_load *load, const struct rb_conf_entry *entry
                          struct rb_slice source, const struct rb_mapping_target *target,
                          const char *why)
 {
-    rb_load_error(load, entry, "Error adding mapping for \"%.*s\" to \"%.*s\" : %s",
-                  RB_S_ARG(source), RB_S_ARG(target->subject), why);
-    return false;
+    return rb_load_error(load, entry, "Error adding mapping for \"%.*s\" to \"%.*s\" : %s",
+                         RB_S_ARG(source), RB_S_ARG(target->subject), why);
 }
 
 static bool check_target(struct rb_load *load, const struct rb_conf_entry *entry,
@@ -140,18 +131,16 @@ static bool check_weights(struct rb_load *load, const struct rb_conf_entry *entr
         for (uint32_t j = 0; j < mapping->target_count; j++) {
             const struct rb_mapping_target *other = &mapping->targets[j];
             if (j < i && rb_slice_equal(other->subject, target->subject)) {
-                rb_load_error(load, entry,
-                              "Error adding mapping for \"%.*s\" : duplicate entry for \"%.*s\"",
-                              RB_S_ARG(mapping->source), RB_S_ARG(target->subject));
-                return false;
+                return rb_load_error(
+                    load, entry, "Error adding mapping for \"%.*s\" : duplicate entry for \"%.*s\"",
+                    RB_S_ARG(mapping->source), RB_S_ARG(target->subject));
             }
             sum += rb_slice_equal(other->cluster, target->cluster) ? other->weight : 0;
         }
         if (sum > 100) {
-            rb_load_error(load, entry,
-                          "Error adding mapping for \"%.*s\" : total weight needs to be <= 100",
-                          RB_S_ARG(mapping->source));
-            return false;
+            return rb_load_error(
+                load, entry, "Error adding mapping for \"%.*s\" : total weight needs to be <= 100",
+                RB_S_ARG(mapping->source));
         }
     }
     return true;
@@ -182,13 +171,12 @@ static bool read_mapping(struct rb_load *load, const struct rb_conf_entry *told_
         return false;
     }
     if (!rb_subject_valid(entry->key)) {
-        rb_load_error(load, told_at, "Subject \"%.*s\" is not a valid subject", RB_KEY(entry));
-        return false;
+        return rb_load_error(load, told_at, "Subject \"%.*s\" is not a valid subject",
+                             RB_KEY(entry));
     }
     mapping->source = rb_load_copy(load, entry->key);
     if (cap > TARGETS_MAX) {
-        rb_load_error(load, entry, "more than %d destinations of one mapping", TARGETS_MAX);
-        return false;
+        return rb_load_error(load, entry, "more than %d destinations of one mapping", TARGETS_MAX);
     }
     if (!read_targets(load, entry, targets, &count)) {
         return false;
@@ -203,7 +191,7 @@ static bool read_mapping(struct rb_load *load, const struct rb_conf_entry *told_
     return fine;
 }
 
-void rb_load_mappings(struct rb_load *load, const struct rb_conf_entry *entry, uint32_t account)
+void rb_load_mappings(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     if (!rb_load_kind(load, entry, RB_CONF_MAP)) {
         return;
@@ -215,10 +203,10 @@ void rb_load_mappings(struct rb_load *load, const struct rb_conf_entry *entry, u
     }
     for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
         struct rb_mapping mapping = { 0 };
-        if (read_mapping(load, entry, e, account, &mapping) && mapping.target_count > 0) {
+        if (read_mapping(load, entry, e, load->account, &mapping) && mapping.target_count > 0) {
             mappings[count++] = mapping;
         }
     }
-    load->accounts[account].mappings = mappings;
-    load->accounts[account].mapping_count = count;
+    load->accounts[load->account].mappings = mappings;
+    load->accounts[load->account].mapping_count = count;
 }

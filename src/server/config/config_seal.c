@@ -17,7 +17,7 @@
 #include "server/config/config_cluster.h"
 #include "server/config/config_load.h"
 
-static struct rb_policy_account plain_account(struct rb_slice name)
+struct rb_policy_account rb_config_plain_account(struct rb_slice name)
 {
     return (
         struct rb_policy_account){ .name = name, .id = UINT32_MAX, .limits = { -1, -1, -1, -1 } };
@@ -35,8 +35,8 @@ struct rb_policy *rb_config_draft(bool system, struct rb_config_lists **ret_list
         rb_policy_release(policy);
         return NULL;
     }
-    accounts[0] = plain_account(RB_S("$G"));
-    accounts[1] = plain_account(RB_S("$SYS"));
+    accounts[0] = rb_config_plain_account(RB_S("$G"));
+    accounts[1] = rb_config_plain_account(RB_S("$SYS"));
     policy->accounts = accounts;
     policy->account_count = system ? 2 : 1;
     policy->system_account = system ? 1 : -1;
@@ -44,7 +44,7 @@ struct rb_policy *rb_config_draft(bool system, struct rb_config_lists **ret_list
     return policy;
 }
 
-struct rb_policy *rb_config_own_policy(struct rb_config *config)
+static struct rb_policy *own_policy(struct rb_config *config)
 {
     struct rb_policy *policy = (struct rb_policy *)(uintptr_t)config->policy;
     rb_assert(policy != NULL && !policy->sealed && atomic_load(&policy->ref_count) == 1);
@@ -53,7 +53,7 @@ struct rb_policy *rb_config_own_policy(struct rb_config *config)
 
 struct rb_config_lists *rb_config_own_lists(struct rb_config *config)
 {
-    (void)rb_config_own_policy(config);
+    (void)own_policy(config);
     return (struct rb_config_lists *)(uintptr_t)config->lists;
 }
 
@@ -121,7 +121,7 @@ static enum rb_err seal_logins(struct rb_config *config, struct rb_policy *polic
     return RB_OK;
 }
 
-static enum rb_err no_memory(char error[RB_CONFIG_ERROR_MAX])
+enum rb_err rb_config_no_memory(char error[RB_CONFIG_ERROR_MAX])
 {
     snprintf(error, RB_CONFIG_ERROR_MAX, "out of memory while reading the configuration");
     return RB_ERR_MEMORY;
@@ -141,9 +141,9 @@ enum rb_err rb_config_seal(struct rb_config *config, char error[RB_CONFIG_ERROR_
 {
     error[0] = 0;
     if (!rb_config_begin(config)) {
-        return no_memory(error);
+        return rb_config_no_memory(error);
     }
-    struct rb_policy *policy = rb_config_own_policy(config);
+    struct rb_policy *policy = own_policy(config);
     struct rb_config_lists *lists = rb_config_own_lists(config);
     bool named = config->user[0] != 0 || config->pass[0] != 0, token = config->token[0] != 0;
     if (named && token) {
@@ -166,7 +166,7 @@ enum rb_err rb_config_seal(struct rb_config *config, char error[RB_CONFIG_ERROR_
         policy->plain_passwords = has_plain_secret(policy);
         err = rb_policy_seal(policy);
     }
-    return err == RB_OK ? RB_OK : no_memory(error);
+    return err == RB_OK ? RB_OK : rb_config_no_memory(error);
 }
 
 void rb_config_copy(struct rb_config *to, const struct rb_config *from)

@@ -51,7 +51,7 @@ void rb_load_set_server_name(struct rb_load *load, const struct rb_conf_entry *e
 void rb_load_set_http(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_config *config = base;
-    bool secure = rb_slice_equal_fold(entry->key, RB_S("https"));
+    bool secure = rb_load_is_key(entry, "https");
     (void)rb_load_listen(load, entry, config->http_host, sizeof(config->http_host),
                          secure ? &config->https_port : &config->http_port);
 }
@@ -61,18 +61,6 @@ void rb_load_set_health(struct rb_load *load, const struct rb_conf_entry *entry,
     struct rb_config *config = base;
     (void)rb_load_listen(load, entry, config->health_host, sizeof(config->health_host),
                          &config->health_port);
-}
-
-void rb_load_set_http_port(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct rb_config *config = base;
-    (void)rb_load_port(load, entry, &config->http_port);
-}
-
-void rb_load_set_https_port(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct rb_config *config = base;
-    (void)rb_load_port(load, entry, &config->https_port);
 }
 
 /** Turns "base", "/base" and "/base/" into "/base". */
@@ -136,9 +124,7 @@ void rb_load_set_tags(struct rb_load *load, const struct rb_conf_entry *entry, v
 
 void rb_load_set_metadata(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "error parsing metadata: unsupported type %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_MAP, "error parsing metadata: unsupported type")) {
         return;
     }
     struct rb_text_pair *pairs = rb_load_take(load, (entry->value->count + 1) * sizeof(*pairs));
@@ -160,7 +146,7 @@ void rb_load_set_metadata(struct rb_load *load, const struct rb_conf_entry *entr
 void rb_load_set_trace_part(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_config *config = base;
-    bool verbose = rb_slice_equal_fold(entry->key, RB_S("trace_verbose"));
+    bool verbose = rb_load_is_key(entry, "trace_verbose");
     bool on;
     if (rb_load_bool(load, entry, &on)) {
         *(verbose ? &config->trace_verbose : &config->trace_headers) = on;
@@ -169,29 +155,12 @@ void rb_load_set_trace_part(struct rb_load *load, const struct rb_conf_entry *en
 }
 
 /** Below 0 is as 0. */
-static void set_not_negative(struct rb_load *load, const struct rb_conf_entry *entry,
-                             int64_t *field)
+void rb_load_not_negative(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
     int64_t value;
     if (rb_load_int(load, entry, &value)) {
-        *field = value < 0 ? 0 : value;
+        *(int64_t *)field = value < 0 ? 0 : value;
     }
-}
-
-void rb_load_set_log_size_limit(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    set_not_negative(load, entry, &((struct rb_config *)base)->log_size_limit);
-}
-
-void rb_load_set_log_max_num(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    set_not_negative(load, entry, &((struct rb_config *)base)->log_max_num);
-}
-
-void rb_load_set_remote_syslog(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct rb_config *config = base;
-    (void)rb_load_text(load, entry, config->remote_syslog, sizeof(config->remote_syslog));
 }
 
 void rb_load_set_max_traced_msg_len(struct rb_load *load, const struct rb_conf_entry *entry,

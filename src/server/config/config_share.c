@@ -12,29 +12,14 @@
 
 #define SHARES_MAX (1u << 14) /* exports, and imports, of one account */
 
-static bool is_key(const struct rb_conf_entry *entry, const char *name)
-{
-    return rb_slice_equal_fold(entry->key, rb_slice_text(name));
-}
-
-static bool is_key_of(const struct rb_conf_entry *entry, const char *const *names)
-{
-    for (; *names != NULL; names++) {
-        if (is_key(entry, *names)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /** Finds the entries `stream` and `service` of an item; an error when both are there. */
 static const struct rb_conf_entry *find_kind(struct rb_load *load, const struct rb_conf_entry *item,
                                              bool *ret_service)
 {
     const struct rb_conf_entry *stream = NULL, *service = NULL;
     for (const struct rb_conf_entry *e = item->value->map.first; e != NULL; e = e->next) {
-        stream = is_key(e, "stream") ? e : stream;
-        service = is_key(e, "service") ? e : service;
+        stream = rb_load_is_key(e, "stream") ? e : stream;
+        service = rb_load_is_key(e, "service") ? e : service;
     }
     if (stream != NULL && service != NULL) {
         if (stream->value->kind == RB_CONF_TEXT) {
@@ -88,19 +73,13 @@ static bool expand(struct rb_load *load, struct rb_slice *subject, uint32_t acco
 {
     char problem[256];
     if (!rb_load_expand(load, subject, account, imported, problem)) {
-        rb_load_error(load, load->blocks.accounts, "Error adding %s %s \"%.*s\": %s",
-                      service ? "service" : "stream", what, RB_S_ARG(*subject), problem);
-        return false;
+        return rb_load_error(load, load->blocks.accounts, "Error adding %s %s \"%.*s\": %s",
+                             service ? "service" : "stream", what, RB_S_ARG(*subject), problem);
     }
     return true;
 }
 
 /* ------------------------------------------------------------------ exports */
-
-static const char *const response_names[] = { "response_type", "response", NULL };
-
-static const char *const threshold_names[] = { "response_threshold", "threshold",
-                                               "response_max_time", "response_time", NULL };
 
 static void read_export_accounts(struct rb_load *load, const struct rb_conf_entry *entry,
                                  struct rb_export *export)
@@ -142,9 +121,7 @@ static void read_response_type(struct rb_load *load, const struct rb_conf_entry 
         { "stream", RB_RESPONSE_STREAM },   { "chunk", RB_RESPONSE_CHUNKED },
         { "chunked", RB_RESPONSE_CHUNKED },
     };
-    if (entry->value->kind != RB_CONF_TEXT) {
-        rb_load_error(load, entry, "Expected response type to be string, got %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_TEXT, "Expected response type to be string, got")) {
         return;
     }
     for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
@@ -160,10 +137,8 @@ static void read_threshold(struct rb_load *load, const struct rb_conf_entry *ent
                            struct rb_export *export)
 {
     char text[RB_CONFIG_TEXT_MAX], problem[256];
-    if (entry->value->kind != RB_CONF_TEXT) {
-        rb_load_error(load, entry,
-                      "Expected response threshold to be a parseable time duration, got %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_TEXT,
+                        "Expected response threshold to be a parseable time duration, got")) {
         return;
     }
     if (!rb_load_text(load, entry, text, sizeof(text))) {
@@ -215,14 +190,14 @@ static void read_latency(struct rb_load *load, const struct rb_conf_entry *entry
         (void)rb_load_slice(load, entry, &export->latency_subject);
     } else if (entry->value->kind == RB_CONF_MAP) {
         for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
-            if (is_key(e, "subject") && e->value->kind != RB_CONF_TEXT) {
+            if (rb_load_is_key(e, "subject") && e->value->kind != RB_CONF_TEXT) {
                 rb_load_error(load, e, "Expected latency subject to be a string, got %s",
                               rb_conf_kind_text(e->value->kind));
                 return;
             }
-            if (is_key(e, "subject")) {
+            if (rb_load_is_key(e, "subject")) {
                 (void)rb_load_slice(load, e, &export->latency_subject);
-            } else if (is_key(e, "sampling")) {
+            } else if (rb_load_is_key(e, "sampling")) {
                 read_sampling(load, e, export);
             } else {
                 rb_load_unknown(load, e);
@@ -270,26 +245,28 @@ static void read_token_position(struct rb_load *load, const struct rb_conf_entry
 static void read_export_field(struct rb_load *load, const struct rb_conf_entry *e,
                               struct rb_export *export)
 {
-    bool response = is_key_of(e, response_names), threshold = is_key_of(e, threshold_names);
-    if (is_key(e, "stream") || is_key(e, "service")) {
+    bool response = rb_load_is_key(e, "response_type response");
+    bool threshold =
+        rb_load_is_key(e, "response_threshold threshold response_max_time response_time");
+    if (rb_load_is_key(e, "stream service")) {
         return;
     }
-    if (is_key(e, "accounts")) {
+    if (rb_load_is_key(e, "accounts")) {
         read_export_accounts(load, e, export);
-    } else if (is_key(e, "account_token_position")) {
+    } else if (rb_load_is_key(e, "account_token_position")) {
         read_token_position(load, e, export);
-    } else if (!response && !threshold && !is_key(e, "latency") && !is_key(e, "allow_trace")) {
+    } else if (!response && !threshold && !rb_load_is_key(e, "latency allow_trace")) {
         rb_load_unknown(load, e);
     } else if (!export->service) {
         rb_load_error(load, e, "Detected %s directive on non-service",
-                      is_key(e, "latency")       ? "latency"
-                      : is_key(e, "allow_trace") ? "allow_trace"
-                                                 : "response");
+                      rb_load_is_key(e, "latency")       ? "latency"
+                      : rb_load_is_key(e, "allow_trace") ? "allow_trace"
+                                                         : "response");
     } else if (response) {
         read_response_type(load, e, export);
     } else if (threshold) {
         read_threshold(load, e, export);
-    } else if (is_key(e, "latency")) {
+    } else if (rb_load_is_key(e, "latency")) {
         read_latency(load, e, export);
     } else {
         (void)rb_load_bool(load, e, &export->allow_trace);
@@ -300,9 +277,8 @@ static bool read_export(struct rb_load *load, const struct rb_conf_entry *item,
                         struct rb_export *export)
 {
     uint32_t errors = load->errors.count;
-    if (item->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, item, "Export Items should be a map with type entry, got %s",
-                      rb_conf_kind_text(item->value->kind));
+    if (!rb_load_expect(load, item, RB_CONF_MAP,
+                        "Export Items should be a map with type entry, got")) {
         return false;
     }
     const struct rb_conf_entry *subject = find_kind(load, item, &export->service);
@@ -349,11 +325,9 @@ static void merge_export(struct rb_load *load, const struct rb_export *earlier,
     later->restricted |= earlier->restricted;
 }
 
-void rb_load_exports(struct rb_load *load, const struct rb_conf_entry *entry, uint32_t account)
+void rb_load_exports(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    if (entry->value->kind != RB_CONF_ARRAY) {
-        rb_load_error(load, entry, "Exports should be an array, got %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_ARRAY, "Exports should be an array, got")) {
         return;
     }
     if (entry->value->count > SHARES_MAX) {
@@ -369,7 +343,7 @@ void rb_load_exports(struct rb_load *load, const struct rb_conf_entry *entry, ui
         struct rb_conf_entry item = rb_load_item(entry, i);
         struct rb_export export = { 0 };
         if (!read_export(load, &item, &export) ||
-            !expand(load, &export.subject, account, -1, export.service, "export")) {
+            !expand(load, &export.subject, load->account, -1, export.service, "export")) {
             continue;
         }
         uint32_t at = *head_of(&places, export.subject);
@@ -385,8 +359,8 @@ void rb_load_exports(struct rb_load *load, const struct rb_conf_entry *entry, ui
             exports[count++] = export;
         }
     }
-    load->accounts[account].exports = exports;
-    load->accounts[account].export_count = count;
+    load->accounts[load->account].exports = exports;
+    load->accounts[load->account].export_count = count;
 }
 
 /* ------------------------------------------------------------------ imports */
@@ -398,28 +372,26 @@ static bool read_source(struct rb_load *load, const struct rb_conf_entry *entry,
     const char *kind = import->service ? "Service" : "Stream";
     struct rb_slice account = { 0 };
     if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "%s entry should be an account map, got %s", kind,
-                      rb_conf_kind_text(entry->value->kind));
-        return false;
+        return rb_load_error(load, entry, "%s entry should be an account map, got %s", kind,
+                             rb_conf_kind_text(entry->value->kind));
     }
     for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
-        if (is_key(e, "account")) {
+        if (rb_load_is_key(e, "account")) {
             (void)rb_load_slice(load, e, &account);
-        } else if (is_key(e, "subject")) {
+        } else if (rb_load_is_key(e, "subject")) {
             (void)rb_load_slice(load, e, &import->subject);
         } else {
             rb_load_unknown(load, e);
         }
     }
     if (account.len == 0 || import->subject.len == 0) {
-        rb_load_error(load, entry, "Expect an account name and a subject");
-        return false;
+        return rb_load_error(load, entry, "Expect an account name and a subject");
     }
     int32_t index = rb_load_account_named(load, account);
     if (index < 0) {
-        rb_load_error(load, load->blocks.accounts, "\"%.*s\" account not defined for %s import",
-                      RB_S_ARG(account), import->service ? "service" : "stream");
-        return false;
+        return rb_load_error(load, load->blocks.accounts,
+                             "\"%.*s\" account not defined for %s import", RB_S_ARG(account),
+                             import->service ? "service" : "stream");
     }
     import->account = (uint32_t)index;
     return true;
@@ -428,20 +400,20 @@ static bool read_source(struct rb_load *load, const struct rb_conf_entry *entry,
 static void read_import_field(struct rb_load *load, const struct rb_conf_entry *e,
                               struct rb_import *import)
 {
-    if (is_key(e, "stream") || is_key(e, "service")) {
+    if (rb_load_is_key(e, "stream service")) {
         return;
     }
-    if (is_key(e, "to")) {
+    if (rb_load_is_key(e, "to")) {
         (void)rb_load_slice(load, e, &import->to);
-    } else if (is_key(e, "prefix")) {
+    } else if (rb_load_is_key(e, "prefix")) {
         if (import->service) {
             rb_load_warning(load, e, "a service import has no prefix; use 'to'");
             return;
         }
         (void)rb_load_slice(load, e, &import->prefix);
-    } else if (is_key(e, "share")) {
+    } else if (rb_load_is_key(e, "share")) {
         (void)rb_load_bool(load, e, &import->share);
-    } else if (is_key(e, "allow_trace")) {
+    } else if (rb_load_is_key(e, "allow_trace")) {
         if (import->service) {
             rb_load_error(load, e, "Detected allow_trace directive on a non-stream");
             return;
@@ -460,9 +432,8 @@ static bool read_import(struct rb_load *load, const struct rb_conf_entry *item,
                         struct rb_import *import)
 {
     uint32_t errors = load->errors.count;
-    if (item->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, item, "Import Items should be a map with type entry, got %s",
-                      rb_conf_kind_text(item->value->kind));
+    if (!rb_load_expect(load, item, RB_CONF_MAP,
+                        "Import Items should be a map with type entry, got")) {
         return false;
     }
     const struct rb_conf_entry *source = find_kind(load, item, &import->service);
@@ -541,11 +512,9 @@ static bool is_repeated(struct rb_load *load, const struct rb_conf_entry *item,
     return true;
 }
 
-void rb_load_imports(struct rb_load *load, const struct rb_conf_entry *entry, uint32_t account)
+void rb_load_imports(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    if (entry->value->kind != RB_CONF_ARRAY) {
-        rb_load_error(load, entry, "Imports should be an array, got %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_ARRAY, "Imports should be an array, got")) {
         return;
     }
     if (entry->value->count > SHARES_MAX) {
@@ -560,7 +529,8 @@ void rb_load_imports(struct rb_load *load, const struct rb_conf_entry *entry, ui
          i = i->next) {
         struct rb_conf_entry item = rb_load_item(entry, i);
         struct rb_import import = { 0 };
-        bool fine = read_import(load, &item, &import) && expand_import(load, &import, account);
+        bool fine =
+            read_import(load, &item, &import) && expand_import(load, &import, load->account);
         bool warned = false;
         for (uint32_t at = fine ? *head_of(&places, repeated_name(&import)) : 0; at != 0 && fine;
              at = places.next[at - 1]) {
@@ -571,6 +541,6 @@ void rb_load_imports(struct rb_load *load, const struct rb_conf_entry *entry, ui
             imports[count++] = import;
         }
     }
-    load->accounts[account].imports = imports;
-    load->accounts[account].import_count = count;
+    load->accounts[load->account].imports = imports;
+    load->accounts[load->account].import_count = count;
 }

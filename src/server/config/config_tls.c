@@ -84,9 +84,8 @@ static bool read_names(struct rb_load *load, const struct rb_conf_entry *entry,
         return false;
     }
     if (entry->value->count == 0) {
-        rb_load_error(load, entry, "error parsing tls config, '%.*s' cannot be empty",
-                      RB_KEY(entry));
-        return false;
+        return rb_load_error(load, entry, "error parsing tls config, '%.*s' cannot be empty",
+                             RB_KEY(entry));
     }
     if (!rb_load_strings(load, entry, &names, &count)) {
         return false;
@@ -94,8 +93,7 @@ static bool read_names(struct rb_load *load, const struct rb_conf_entry *entry,
     for (const struct rb_conf_item *i = entry->value->array.first; i != NULL; i = i->next) {
         struct rb_conf_entry item = rb_load_item(entry, i);
         if (!is_in(known, names[at]) && (also == NULL || !is_in(also, names[at]))) {
-            rb_load_error(load, &item, "unrecognized %s %s", what, names[at]);
-            return false;
+            return rb_load_error(load, &item, "unrecognized %s %s", what, names[at]);
         }
         at++;
     }
@@ -129,9 +127,9 @@ static void read_curves(struct rb_load *load, const struct rb_conf_entry *entry,
 static bool read_switch(struct rb_load *load, const struct rb_conf_entry *entry, bool *ret_value)
 {
     if (entry->value->kind != RB_CONF_BOOL) {
-        rb_load_error(load, entry, "error parsing tls config, expected '%.*s' to be a boolean",
-                      RB_KEY(entry));
-        return false;
+        return rb_load_error(load, entry,
+                             "error parsing tls config, expected '%.*s' to be a boolean",
+                             RB_KEY(entry));
     }
     *ret_value = entry->value->boolean;
     return true;
@@ -173,16 +171,9 @@ static void read_known_urls(struct rb_load *load, const struct rb_conf_entry *en
     }
 }
 
-static void read_insecure(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_switch(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
-    struct tls_block *block = base;
-    (void)read_switch(load, entry, &block->tls.insecure); /* no effect on a listener */
-}
-
-static void read_allow_insecure(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct tls_block *block = base;
-    (void)read_switch(load, entry, &block->allow_insecure);
+    (void)read_switch(load, entry, field);
 }
 
 static void read_tls_timeout(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -298,18 +289,17 @@ static bool read_pair(struct rb_load *load, const struct rb_conf_entry *entry,
                       struct rb_cert_pair *ret_pair)
 {
     struct rb_slice text;
-    if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "error parsing certificates config: unsupported type %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_MAP,
+                        "error parsing certificates config: unsupported type")) {
         return false;
     }
     for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
-        bool is_cert = rb_slice_equal_fold(e->key, RB_S("cert_file"));
-        if (!is_cert && !rb_slice_equal_fold(e->key, RB_S("key_file"))) {
+        bool is_cert = rb_load_is_key(e, "cert_file");
+        if (!is_cert && !rb_load_is_key(e, "key_file")) {
             if (!e->is_variable) {
-                rb_load_error(load, e, "error parsing certificates config: unknown field \"%.*s\"",
-                              RB_KEY(e));
-                return false;
+                return rb_load_error(load, e,
+                                     "error parsing certificates config: unknown field \"%.*s\"",
+                                     RB_KEY(e));
             }
         } else if (!rb_load_slice(load, e, &text)) {
             return false;
@@ -319,10 +309,10 @@ static bool read_pair(struct rb_load *load, const struct rb_conf_entry *entry,
     }
     if (ret_pair->cert_file == NULL || ret_pair->key_file == NULL) {
         const struct rb_conf_entry *last = entry->value->map.last;
-        rb_load_error(load, last == NULL ? entry : last,
-                      "error parsing certificates config: both 'cert_file' and 'cert_key' options "
-                      "are required");
-        return false;
+        return rb_load_error(
+            load, last == NULL ? entry : last,
+            "error parsing certificates config: both 'cert_file' and 'cert_key' options "
+            "are required");
     }
     return true;
 }
@@ -330,9 +320,8 @@ static bool read_pair(struct rb_load *load, const struct rb_conf_entry *entry,
 static void read_certs(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct tls_block *block = base;
-    if (entry->value->kind != RB_CONF_ARRAY) {
-        rb_load_error(load, entry, "error parsing certificates config: unsupported type %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_ARRAY,
+                        "error parsing certificates config: unsupported type")) {
         return;
     }
     if (entry->value->count > RB_TLS_CERTS_MAX) {
@@ -351,38 +340,36 @@ static void read_certs(struct rb_load *load, const struct rb_conf_entry *entry, 
     block->tls.cert_count = count;
 }
 
+#define BLOCK struct tls_block
+
 static const struct rb_option tls_options[] = {
-    { "cert_file", RB_OPTION_STRING, offsetof(struct tls_block, tls.cert_file) },
-    { "key_file", RB_OPTION_STRING, offsetof(struct tls_block, tls.key_file) },
-    { "ca_file", RB_OPTION_STRING, offsetof(struct tls_block, tls.ca_file) },
-    { "certs certificates", RB_OPTION_CALL, .set = read_certs },
-    { "verify", RB_OPTION_CALL, .set = read_verify },
-    { "verify_and_map", RB_OPTION_CALL, .set = read_verify_and_map },
-    { "verify_cert_and_check_known_urls", RB_OPTION_CALL, .set = read_known_urls },
-    { "insecure", RB_OPTION_CALL, .set = read_insecure },
-    { "timeout", RB_OPTION_CALL, .set = read_tls_timeout },
-    { "cipher_suites", RB_OPTION_CALL, .set = read_ciphers },
-    { "curve_preferences", RB_OPTION_CALL, .set = read_curves },
-    { "allow_insecure_cipher_suites", RB_OPTION_CALL, .set = read_allow_insecure },
-    { "min_version", RB_OPTION_CALL, .set = read_min_version },
-    { "pinned_certs", RB_OPTION_CALL, .set = read_pins },
-    { "connection_rate_limit", RB_OPTION_CALL, .set = read_rate_limit },
-    { "handshake_first first immediate", RB_OPTION_CALL, .set = read_handshake_first },
-    { "ocsp_peer", RB_OPTION_OFF_BOOL },
+    { "cert_file", FIELD(STRING, tls.cert_file) },
+    { "key_file", FIELD(STRING, tls.key_file) },
+    { "ca_file", FIELD(STRING, tls.ca_file) },
+    { "certs certificates", CALL(read_certs) },
+    { "verify", CALL(read_verify) },
+    { "verify_and_map", CALL(read_verify_and_map) },
+    { "verify_cert_and_check_known_urls", CALL(read_known_urls) },
+    { "insecure", CALL_ON(set_switch, tls.insecure) }, /* no effect on a listener */
+    { "timeout", CALL(read_tls_timeout) },
+    { "cipher_suites", CALL(read_ciphers) },
+    { "curve_preferences", CALL(read_curves) },
+    { "allow_insecure_cipher_suites", CALL_ON(set_switch, allow_insecure) },
+    { "min_version", CALL(read_min_version) },
+    { "pinned_certs", CALL(read_pins) },
+    { "connection_rate_limit", CALL(read_rate_limit) },
+    { "handshake_first first immediate", CALL(read_handshake_first) },
+    { "ocsp_peer", OFF(BOOL) },
     { "cert_store cert_match_by cert_match ca_certs_match cert_match_skip_invalid",
       RB_OPTION_REFUSED },
     { NULL },
 };
 
-static bool is_tls_key(struct rb_slice key)
+static bool is_tls_key(const struct rb_conf_entry *entry)
 {
     for (const struct rb_option *option = tls_options; option->names != NULL; option++) {
-        for (const char *at = option->names; *at != 0; at += strspn(at, " ")) {
-            size_t len = strcspn(at, " ");
-            if (rb_slice_equal_fold(rb_slice_of(at, len), key)) {
-                return true;
-            }
-            at += len;
+        if (rb_load_is_key(entry, option->names)) {
+            return true;
         }
     }
     return false;
@@ -449,7 +436,7 @@ void rb_load_tls(struct rb_load *load, const struct rb_conf_entry *entry,
         return;
     }
     for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
-        if (!is_tls_key(e->key) && !e->is_variable) {
+        if (!is_tls_key(e) && !e->is_variable) {
             rb_load_error(load, e, "error parsing tls config, unknown field \"%.*s\"", RB_KEY(e));
         }
     }

@@ -7,7 +7,6 @@
  * config_check.c checks whether this build has the driver.
  */
 #include <arpa/inet.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -25,56 +24,6 @@
 #define CONNECTIONS_MAX (1 << 20)
 #define IDLE_MAX_MIN_NS 1000
 #define IDLE_MAX_MAX_NS 10000000 /* TCP's timers run between two sleeps */
-
-/* ------------------------------------------------------------------ numbers */
-
-/** Reads a number from `min` to `max`; 0 is the default. */
-static void read_count(struct rb_load *load, const struct rb_conf_entry *entry, int64_t min,
-                       int64_t max, uint32_t *ret_count)
-{
-    int64_t count;
-    if (!rb_load_int(load, entry, &count)) {
-        return;
-    }
-    if (count != 0 && (count < min || count > max)) {
-        rb_load_error(load, entry, "%.*s %" PRId64 " is not between %" PRId64 " and %" PRId64,
-                      RB_KEY(entry), count, min, max);
-        return;
-    }
-    *ret_count = (uint32_t)count;
-}
-
-static void set_mtu(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    read_count(load, entry, MTU_MIN, MTU_MAX, &((struct rb_config_dpdk *)base)->mtu);
-}
-
-static void set_rx_descriptors(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    read_count(load, entry, DESCRIPTORS_MIN, DESCRIPTORS_MAX,
-               &((struct rb_config_dpdk *)base)->rx_descriptors);
-}
-
-static void set_tx_descriptors(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    read_count(load, entry, DESCRIPTORS_MIN, DESCRIPTORS_MAX,
-               &((struct rb_config_dpdk *)base)->tx_descriptors);
-}
-
-static void set_mbufs(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    read_count(load, entry, MBUFS_MIN, MBUFS_MAX, &((struct rb_config_dpdk *)base)->mbufs);
-}
-
-static void set_window(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    read_count(load, entry, WINDOW_MIN, WINDOW_MAX, &((struct rb_config_dpdk *)base)->window_bytes);
-}
-
-static void set_max_connections(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    read_count(load, entry, 1, CONNECTIONS_MAX, &((struct rb_config_dpdk *)base)->conns_max);
-}
 
 /* ------------------------------------------------------------------ addresses */
 
@@ -196,19 +145,21 @@ static void set_idle_max(struct rb_load *load, const struct rb_conf_entry *entry
     ((struct rb_config_dpdk *)base)->idle_max_ns = ns;
 }
 
-#define CALL(function) RB_OPTION_CALL, .set = function
+#define BLOCK struct rb_config_dpdk
 
 static const struct rb_option dpdk_options[] = {
     { "eal", CALL(set_eal) },
-    { "port", RB_OPTION_STRING, offsetof(struct rb_config_dpdk, port) },
+    { "port", FIELD(STRING, port) },
     { "address", CALL(set_address) },
     { "gateway", CALL(set_gateway) },
-    { "mtu", CALL(set_mtu) },
-    { "rx_descriptors", CALL(set_rx_descriptors) },
-    { "tx_descriptors", CALL(set_tx_descriptors) },
-    { "mbufs", CALL(set_mbufs) },
-    { "window", CALL(set_window) },
-    { "max_connections max_conn", CALL(set_max_connections) },
+    { "mtu", FIELD(RANGE, mtu), .min = MTU_MIN, .max = MTU_MAX },
+    { "rx_descriptors", FIELD(RANGE, rx_descriptors), .min = DESCRIPTORS_MIN,
+      .max = DESCRIPTORS_MAX },
+    { "tx_descriptors", FIELD(RANGE, tx_descriptors), .min = DESCRIPTORS_MIN,
+      .max = DESCRIPTORS_MAX },
+    { "mbufs", FIELD(RANGE, mbufs), .min = MBUFS_MIN, .max = MBUFS_MAX },
+    { "window", FIELD(RANGE, window_bytes), .min = WINDOW_MIN, .max = WINDOW_MAX },
+    { "max_connections max_conn", FIELD(RANGE, conns_max), .min = 1, .max = CONNECTIONS_MAX },
     { "idle", CALL(set_idle) },
     { "idle_max", CALL(set_idle_max) },
     { NULL },

@@ -51,12 +51,11 @@ static bool read_entry(struct rb_load *load, const struct rb_conf_entry *place,
         split_queue(text, &subject, &queue);
     }
     if (!rb_subject_valid(subject)) {
-        rb_load_error(load, place, "subject \"%.*s\" is not a valid subject", RB_S_ARG(subject));
-        return false;
+        return rb_load_error(load, place, "subject \"%.*s\" is not a valid subject",
+                             RB_S_ARG(subject));
     }
     if (queue.len > 0 && !rb_subject_valid(queue)) {
-        rb_load_error(load, place, QUEUE_TEXT, RB_S_ARG(queue));
-        return false;
+        return rb_load_error(load, place, QUEUE_TEXT, RB_S_ARG(queue));
     }
     ret_entry->subject = rb_load_copy(load, subject);
     ret_entry->queue = rb_load_copy(load, queue);
@@ -105,26 +104,15 @@ static void read_lists(struct rb_load *load, const struct rb_conf_entry *entry, 
         return;
     }
     for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
-        if (rb_slice_equal_fold(e->key, RB_S("allow"))) {
+        if (rb_load_is_key(e, "allow")) {
             read_list(load, e, queues, ret_allow);
-        } else if (rb_slice_equal_fold(e->key, RB_S("deny"))) {
+        } else if (rb_load_is_key(e, "deny")) {
             read_list(load, e, queues, ret_deny);
         } else if (!e->is_variable) {
             rb_load_error(load, e,
                           "Unknown field name \"%.*s\" parsing subject permissions, only 'allow' "
                           "or 'deny' are permitted",
                           RB_KEY(e));
-        }
-    }
-}
-
-/** Reads the fields in the table, and reports others with an error of its own. */
-static void read_fields(struct rb_load *load, const struct rb_conf_value *map,
-                        const struct rb_option *options, void *base)
-{
-    for (const struct rb_conf_entry *e = map->map.first; e != NULL; e = e->next) {
-        if (!rb_load_option(load, e, options, base) && !e->is_variable) {
-            rb_load_error(load, e, "Unknown field \"%.*s\" parsing permissions", RB_KEY(e));
         }
     }
 }
@@ -169,8 +157,8 @@ static void read_responses_ttl(struct rb_load *load, const struct rb_conf_entry 
 static void read_responses(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     static const struct rb_option options[] = {
-        { "max max_msgs max_messages max_responses", RB_OPTION_CALL, .set = read_responses_max },
-        { "expires expiration ttl", RB_OPTION_CALL, .set = read_responses_ttl },
+        { "max max_msgs max_messages max_responses", CALL(read_responses_max) },
+        { "expires expiration ttl", CALL(read_responses_ttl) },
         { NULL },
     };
     struct rb_permissions *permissions = base;
@@ -179,7 +167,7 @@ static void read_responses(struct rb_load *load, const struct rb_conf_entry *ent
         permissions->responses = value->boolean;
     } else if (value->kind == RB_CONF_MAP) {
         permissions->responses = true;
-        read_fields(load, value, options, base);
+        rb_load_fields(load, value, options, base, "parsing permissions");
     } else {
         rb_load_error(load, entry,
                       "error parsing response permissions, expected a boolean or a map");
@@ -190,15 +178,13 @@ const struct rb_permissions *rb_load_permissions(struct rb_load *load,
                                                  const struct rb_conf_entry *entry)
 {
     static const struct rb_option options[] = {
-        { "publish pub import", RB_OPTION_CALL, .set = read_publish },
-        { "subscribe sub export", RB_OPTION_CALL, .set = read_subscribe },
-        { "allow_responses publish_allow_responses", RB_OPTION_CALL, .set = read_responses },
+        { "publish pub import", CALL(read_publish) },
+        { "subscribe sub export", CALL(read_subscribe) },
+        { "allow_responses publish_allow_responses", CALL(read_responses) },
         { NULL },
     };
-    char shown[RB_SHOWN_MAX];
-    if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "Expected permissions to be a map/struct, got %s",
-                      rb_load_show(entry->value, shown));
+    if (!rb_load_expect_shown(load, entry, RB_CONF_MAP,
+                              "Expected permissions to be a map/struct, got")) {
         return NULL;
     }
     struct rb_permissions *permissions = rb_load_take(load, sizeof(*permissions));
@@ -207,7 +193,7 @@ const struct rb_permissions *rb_load_permissions(struct rb_load *load,
     }
     permissions->responses_max = RESPONSES_MAX_DEFAULT;
     permissions->responses_ttl_ns = RESPONSES_TTL_DEFAULT_NS;
-    read_fields(load, entry->value, options, permissions);
+    rb_load_fields(load, entry->value, options, permissions, "parsing permissions");
     if (permissions->responses) {
         permissions->publish_allow.set = true; /* only responses, unless a list was given */
     }
@@ -256,12 +242,12 @@ static void read_types(struct rb_load *load, const struct rb_conf_entry *entry, 
     user->types = bits == 0 ? RB_TYPE_ALL : bits;
 }
 
-static void read_user_permissions(struct rb_load *load, const struct rb_conf_entry *entry,
-                                  void *base)
+void rb_load_set_permissions(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
-    struct rb_policy_user *user = base;
-    user->permissions = rb_load_permissions(load, entry);
+    *(const struct rb_permissions **)field = rb_load_permissions(load, entry);
 }
+
+#define BLOCK struct rb_policy_user
 
 static void read_nkey(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
@@ -296,22 +282,20 @@ static bool grow_users(struct rb_load *load)
 }
 
 static void read_user(struct rb_load *load, const struct rb_conf_entry *told_at,
-                      const struct rb_conf_entry *entry, uint32_t account)
+                      const struct rb_conf_entry *entry)
 {
     static const struct rb_option options[] = {
-        { "user username", RB_OPTION_SLICE, offsetof(struct rb_policy_user, name) },
-        { "pass password", RB_OPTION_SLICE, offsetof(struct rb_policy_user, pass) },
-        { "nkey", RB_OPTION_CALL, .set = read_nkey },
-        { "permissions permission authorization", RB_OPTION_CALL, .set = read_user_permissions },
-        { "allowed_connection_types connection_types clients", RB_OPTION_CALL, .set = read_types },
-        { "proxy_required", RB_OPTION_BOOL, offsetof(struct rb_policy_user, proxy_required) },
+        { "user username", FIELD(SLICE, name) },
+        { "pass password", FIELD(SLICE, pass) },
+        { "nkey", CALL(read_nkey) },
+        { "permissions permission authorization", CALL_ON(rb_load_set_permissions, permissions) },
+        { "allowed_connection_types connection_types clients", CALL(read_types) },
+        { "proxy_required", FIELD(BOOL, proxy_required) },
         { NULL },
     };
-    char shown[RB_SHOWN_MAX];
-    struct rb_policy_user user = { .account = account, .types = RB_TYPE_ALL };
-    if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "Expected user entry to be a map/struct, got %s",
-                      rb_load_show(entry->value, shown));
+    struct rb_policy_user user = { .account = load->account, .types = RB_TYPE_ALL };
+    if (!rb_load_expect_shown(load, entry, RB_CONF_MAP,
+                              "Expected user entry to be a map/struct, got")) {
         return;
     }
     uint32_t errors = load->errors.count;
@@ -331,16 +315,14 @@ static void read_user(struct rb_load *load, const struct rb_conf_entry *told_at,
 }
 
 void rb_load_users(struct rb_load *load, const struct rb_conf_entry *entry,
-                   const struct rb_conf_entry *told_at, uint32_t account)
+                   const struct rb_conf_entry *told_at)
 {
-    char shown[RB_SHOWN_MAX];
-    if (entry->value->kind != RB_CONF_ARRAY) {
-        rb_load_error(load, entry, "Expected users field to be an array, got %s",
-                      rb_load_show(entry->value, shown));
+    if (!rb_load_expect_shown(load, entry, RB_CONF_ARRAY,
+                              "Expected users field to be an array, got")) {
         return;
     }
     for (const struct rb_conf_item *i = entry->value->array.first; i != NULL; i = i->next) {
         struct rb_conf_entry item = rb_load_item(entry, i);
-        read_user(load, told_at, &item, account);
+        read_user(load, told_at, &item);
     }
 }

@@ -85,13 +85,14 @@ __attribute__((format(printf, 4, 0))) static void add_message(struct rb_load *lo
     messages->len += (size_t)len;
 }
 
-__attribute__((format(printf, 3, 4))) void
+__attribute__((format(printf, 3, 4))) bool
 rb_load_error(struct rb_load *load, const struct rb_conf_entry *entry, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
     add_message(load, &load->errors, entry, format, args);
     va_end(args);
+    return false;
 }
 
 __attribute__((format(printf, 3, 4))) void
@@ -216,11 +217,26 @@ static const char *cure_of(const struct rb_conf_value *value, enum rb_conf_kind 
 bool rb_load_kind(struct rb_load *load, const struct rb_conf_entry *entry, enum rb_conf_kind kind)
 {
     if (entry->value->kind != kind) {
-        rb_load_error(load, entry, "\"%.*s\" takes %s, not %s%s", RB_KEY(entry), kind_word(kind),
-                      kind_word(entry->value->kind), cure_of(entry->value, kind));
-        return false;
+        return rb_load_error(load, entry, "\"%.*s\" takes %s, not %s%s", RB_KEY(entry),
+                             kind_word(kind), kind_word(entry->value->kind),
+                             cure_of(entry->value, kind));
     }
     return true;
+}
+
+bool rb_load_expect(struct rb_load *load, const struct rb_conf_entry *entry, enum rb_conf_kind kind,
+                    const char *words)
+{
+    return entry->value->kind == kind ||
+           rb_load_error(load, entry, "%s %s", words, rb_conf_kind_text(entry->value->kind));
+}
+
+bool rb_load_expect_shown(struct rb_load *load, const struct rb_conf_entry *entry,
+                          enum rb_conf_kind kind, const char *words)
+{
+    char shown[RB_SHOWN_MAX];
+    return entry->value->kind == kind ||
+           rb_load_error(load, entry, "%s %s", words, rb_load_show(entry->value, shown));
 }
 
 bool rb_load_bool(struct rb_load *load, const struct rb_conf_entry *entry, bool *ret_value)
@@ -249,9 +265,8 @@ bool rb_load_size(struct rb_load *load, const struct rb_conf_entry *entry, int64
         return false;
     }
     if (value < 0 || value > max) {
-        rb_load_error(load, entry, "%.*s value %s", RB_KEY(entry),
-                      value < 0 ? "can not be negative" : "is too big");
-        return false;
+        return rb_load_error(load, entry, "%.*s value %s", RB_KEY(entry),
+                             value < 0 ? "can not be negative" : "is too big");
     }
     *ret_value = value;
     return true;
@@ -260,8 +275,7 @@ bool rb_load_size(struct rb_load *load, const struct rb_conf_entry *entry, int64
 static bool is_plain(struct rb_load *load, const struct rb_conf_entry *entry, struct rb_slice text)
 {
     if (text.len > 0 && memchr(text.ptr, 0, text.len) != NULL) {
-        rb_load_error(load, entry, "%.*s contains a zero byte", RB_KEY(entry));
-        return false;
+        return rb_load_error(load, entry, "%.*s contains a zero byte", RB_KEY(entry));
     }
     return true;
 }
@@ -270,8 +284,7 @@ static bool copy_bounded(struct rb_load *load, const struct rb_conf_entry *entry
                          struct rb_slice text, char *out, size_t cap)
 {
     if (text.len >= cap) {
-        rb_load_error(load, entry, "%.*s is longer than %zu bytes", RB_KEY(entry), cap - 1);
-        return false;
+        return rb_load_error(load, entry, "%.*s is longer than %zu bytes", RB_KEY(entry), cap - 1);
     }
     if (!is_plain(load, entry, text)) {
         return false;
@@ -374,7 +387,6 @@ static bool read_duration_part(const char **at, long double *sum, const char **r
     return false;
 }
 
-/** Reads a Go duration ("1h30m", "1.5s", "-2ms"). False: `problem` has the reason. */
 bool rb_config_parse_duration(const char *text, int64_t *ret_ns, char *problem, size_t problem_cap)
 {
     const char *at = text + (*text == '-' || *text == '+');
@@ -403,17 +415,26 @@ bool rb_config_parse_duration(const char *text, int64_t *ret_ns, char *problem, 
     return true;
 }
 
+bool rb_load_duration_text(struct rb_load *load, const struct rb_conf_entry *entry, bool named,
+                           int64_t *ret_ns)
+{
+    char text[RB_CONFIG_TEXT_MAX], problem[256];
+    if (!rb_load_text(load, entry, text, sizeof(text))) {
+        return false;
+    }
+    if (rb_config_parse_duration(text, ret_ns, problem, sizeof(problem))) {
+        return true;
+    }
+    return named ? rb_load_error(load, entry, "error parsing %.*s: %s", RB_KEY(entry), problem)
+                 : rb_load_error(load, entry, "%s", problem);
+}
+
 bool rb_load_duration(struct rb_load *load, const struct rb_conf_entry *entry, uint64_t unset_ns,
                       uint64_t *ret_ns)
 {
-    char text[RB_CONFIG_TEXT_MAX], problem[256];
     int64_t ns, seconds;
     if (entry->value->kind == RB_CONF_TEXT) {
-        if (!rb_load_text(load, entry, text, sizeof(text))) {
-            return false;
-        }
-        if (!rb_config_parse_duration(text, &ns, problem, sizeof(problem))) {
-            rb_load_error(load, entry, "error parsing %.*s: %s", RB_KEY(entry), problem);
+        if (!rb_load_duration_text(load, entry, true, &ns)) {
             return false;
         }
     } else {
@@ -424,13 +445,11 @@ bool rb_load_duration(struct rb_load *load, const struct rb_conf_entry *entry, u
             return false;
         }
         if (__builtin_mul_overflow(seconds, (int64_t)RB_SECOND_NS, &ns)) {
-            rb_load_error(load, entry, "%.*s value is too big", RB_KEY(entry));
-            return false;
+            return rb_load_error(load, entry, "%.*s value is too big", RB_KEY(entry));
         }
     }
     if (ns < 0) {
-        rb_load_error(load, entry, "%.*s value can not be negative", RB_KEY(entry));
-        return false;
+        return rb_load_error(load, entry, "%.*s value can not be negative", RB_KEY(entry));
     }
     *ret_ns = ns == 0 ? unset_ns : (uint64_t)ns;
     return true;
@@ -456,15 +475,13 @@ static bool read_seconds(struct rb_load *load, const struct rb_conf_entry *entry
             return false;
         }
         if (!rb_config_parse_duration(text, &ns, problem, sizeof(problem))) {
-            rb_load_error(load, entry, "%s, 'timeout' %s", what, problem);
-            return false;
+            return rb_load_error(load, entry, "%s, 'timeout' %s", what, problem);
         }
         *ret_seconds = (double)ns / 1e9;
         snprintf(shown, shown_cap, "%.63s", text);
         return true;
     default:
-        rb_load_error(load, entry, "%s, 'timeout' wrong type", what);
-        return false;
+        return rb_load_error(load, entry, "%s, 'timeout' wrong type", what);
     }
 }
 
@@ -477,9 +494,8 @@ bool rb_load_timeout(struct rb_load *load, const struct rb_conf_entry *entry, co
         return false;
     }
     if (!(seconds >= 0 && seconds < 1e9)) {
-        rb_load_error(load, entry, "%.*s value %s", RB_KEY(entry),
-                      seconds < 0 ? "can not be negative" : "is too big");
-        return false;
+        return rb_load_error(load, entry, "%.*s value %s", RB_KEY(entry),
+                             seconds < 0 ? "can not be negative" : "is too big");
     }
     if (warn_long && seconds > 60) {
         rb_load_warning(load, entry,
@@ -529,7 +545,6 @@ const char *rb_config_show_duration(int64_t ns, char out[RB_DURATION_TEXT_MAX])
 
 /* ------------------------------------------------------------------ addresses */
 
-/** Splits "host:port", "[v6]:port", ":port". False when a colon is missing or misplaced. */
 bool rb_config_split_host_port(const char *text, struct rb_slice *ret_host, const char **ret_port)
 {
     const char *colon = strrchr(text, ':');
@@ -574,8 +589,7 @@ static bool take_port(struct rb_load *load, const struct rb_conf_entry *entry, i
                       int32_t *ret_port)
 {
     if (port < -1 || port > UINT16_MAX) {
-        rb_load_error(load, entry, "port %" PRId64 " is not between -1 and 65535", port);
-        return false;
+        return rb_load_error(load, entry, "port %" PRId64 " is not between -1 and 65535", port);
     }
     *ret_port = (int32_t)port;
     return true;
@@ -597,21 +611,17 @@ bool rb_load_listen(struct rb_load *load, const struct rb_conf_entry *entry, cha
     if (entry->value->kind == RB_CONF_INT) {
         return take_port(load, entry, entry->value->integer, ret_port);
     }
-    if (entry->value->kind != RB_CONF_TEXT) {
-        rb_load_error(load, entry, "expected port or host:port, got %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_TEXT, "expected port or host:port, got")) {
         return false;
     }
     if (!rb_load_text(load, entry, text, sizeof(text))) {
         return false;
     }
     if (!rb_config_split_host_port(text, &host_text, &port_text)) {
-        rb_load_error(load, entry, "could not parse address string \"%s\"", text);
-        return false;
+        return rb_load_error(load, entry, "could not parse address string \"%s\"", text);
     }
     if (!rb_config_parse_port(port_text, &port)) {
-        rb_load_error(load, entry, "could not parse port \"%s\"", port_text);
-        return false;
+        return rb_load_error(load, entry, "could not parse port \"%s\"", port_text);
     }
     return take_port(load, entry, port, ret_port) &&
            copy_bounded(load, entry, host_text.len == 0 ? RB_S("0.0.0.0") : host_text, host,
@@ -620,11 +630,11 @@ bool rb_load_listen(struct rb_load *load, const struct rb_conf_entry *entry, cha
 
 /* ------------------------------------------------------------------ tables */
 
-static bool names_match(const char *names, struct rb_slice key)
+bool rb_load_is_key(const struct rb_conf_entry *entry, const char *names)
 {
     while (*names != 0) {
         size_t len = strcspn(names, " ");
-        if (rb_slice_equal_fold(rb_slice_of(names, len), key)) {
+        if (rb_slice_equal_fold(rb_slice_of(names, len), entry->key)) {
             return true;
         }
         names += len + (names[len] == ' ');
@@ -657,59 +667,73 @@ bool rb_load_is_nothing(const struct rb_conf_value *value)
     }
 }
 
-static void read_tuning(struct rb_load *load, const struct rb_conf_entry *entry,
-                        enum rb_conf_kind kind)
+static void read_range(struct rb_load *load, const struct rb_conf_entry *entry,
+                       const struct rb_option *option, uint32_t *field)
 {
-    if (rb_load_kind(load, entry, kind) && !rb_load_is_nothing(entry->value)) {
-        rb_load_tuning(load, entry);
+    int64_t count;
+    if (!rb_load_int(load, entry, &count)) {
+        return;
     }
+    if (count != 0 && (count < option->min || count > option->max)) {
+        rb_load_error(load, entry, "%.*s %" PRId64 " is not between %" PRId64 " and %" PRId64,
+                      RB_KEY(entry), count, option->min, option->max);
+        return;
+    }
+    *field = (uint32_t)count;
 }
 
 static void read_option(struct rb_load *load, const struct rb_conf_entry *entry,
                         const struct rb_option *option, void *base)
 {
-    char *field = (char *)base + option->offset;
+    void *field = (char *)base + option->offset;
+    int64_t count;
     const struct rb_conf_value *value = entry->value;
     struct rb_slice text;
     switch (option->kind) {
     case RB_OPTION_CALL:
-        option->set(load, entry, base);
+        option->set(load, entry, field);
         break;
     case RB_OPTION_BOOL:
-        (void)rb_load_bool(load, entry, (bool *)field);
+        (void)rb_load_bool(load, entry, field);
         break;
     case RB_OPTION_TEXT:
         (void)rb_load_text(load, entry, field, option->cap);
         break;
     case RB_OPTION_STRING:
         if (rb_load_slice(load, entry, &text)) {
-            *(const char **)(void *)field = (const char *)text.ptr;
+            *(const char **)field = (const char *)text.ptr;
         }
         break;
     case RB_OPTION_SLICE:
-        (void)rb_load_slice(load, entry, (struct rb_slice *)(void *)field);
+        (void)rb_load_slice(load, entry, field);
         break;
-    case RB_OPTION_TUNING_BOOL:
-        read_tuning(load, entry, RB_CONF_BOOL);
+    case RB_OPTION_INT:
+        (void)rb_load_int(load, entry, field);
         break;
-    case RB_OPTION_TUNING_INT:
-        read_tuning(load, entry, RB_CONF_INT);
+    case RB_OPTION_PORT:
+        (void)rb_load_port(load, entry, field);
         break;
-    case RB_OPTION_TUNING_TEXT:
-        read_tuning(load, entry, RB_CONF_TEXT);
-        break;
-    case RB_OPTION_OFF_BOOL:
-        if (value->kind != RB_CONF_BOOL || value->boolean) {
-            rb_load_refuse(load, entry);
+    case RB_OPTION_COUNT:
+        if (rb_load_size(load, entry, INT32_MAX, &count)) {
+            *(uint32_t *)field = (uint32_t)(count == 0 ? option->unset : (uint64_t)count);
         }
         break;
-    case RB_OPTION_OFF_ZERO:
-        if (value->kind != RB_CONF_INT || value->integer != 0) {
-            rb_load_refuse(load, entry);
+    case RB_OPTION_RANGE:
+        read_range(load, entry, option, field);
+        break;
+    case RB_OPTION_DURATION:
+        (void)rb_load_duration(load, entry, option->unset, field);
+        break;
+    case RB_OPTION_ENTRY:
+        *(const struct rb_conf_entry **)((char *)&load->blocks + option->offset) = entry;
+        break;
+    case RB_OPTION_TUNING:
+        if (rb_load_kind(load, entry, option->takes) && !rb_load_is_nothing(value)) {
+            rb_load_tuning(load, entry);
         }
         break;
-    case RB_OPTION_OFF_TEXT:
-        if (value->kind != RB_CONF_TEXT || value->text.len > 0) {
+    case RB_OPTION_OFF:
+        if (value->kind != option->takes || !rb_load_is_nothing(value)) {
             rb_load_refuse(load, entry);
         }
         break;
@@ -729,12 +753,22 @@ bool rb_load_option(struct rb_load *load, const struct rb_conf_entry *entry,
                     const struct rb_option *options, void *base)
 {
     for (const struct rb_option *option = options; option->names != NULL; option++) {
-        if (names_match(option->names, entry->key)) {
+        if (rb_load_is_key(entry, option->names)) {
             read_option(load, entry, option, base);
             return true;
         }
     }
     return false;
+}
+
+void rb_load_fields(struct rb_load *load, const struct rb_conf_value *map,
+                    const struct rb_option *options, void *base, const char *words)
+{
+    for (const struct rb_conf_entry *e = map->map.first; e != NULL; e = e->next) {
+        if (!rb_load_option(load, e, options, base) && !e->is_variable) {
+            rb_load_error(load, e, "Unknown field \"%.*s\" %s", RB_KEY(e), words);
+        }
+    }
 }
 
 void rb_load_options(struct rb_load *load, const struct rb_conf_value *map,

@@ -11,12 +11,6 @@ static void set_ws_listen(struct rb_load *load, const struct rb_conf_entry *entr
     (void)rb_load_listen(load, entry, config->ws_host, sizeof(config->ws_host), &config->ws_port);
 }
 
-static void set_ws_port(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct rb_config *config = base;
-    (void)rb_load_port(load, entry, &config->ws_port);
-}
-
 static void set_ws_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     uint32_t errors = load->errors.count;
@@ -36,17 +30,14 @@ static void set_ws_handshake_timeout(struct rb_load *load, const struct rb_conf_
                                      void *base)
 {
     struct rb_config *config = base;
-    char text[RB_CONFIG_TEXT_MAX], problem[256];
+
     int64_t ns = 0;
     if (entry->value->kind == RB_CONF_INT) { /* seconds, here without a warning */
         if (!rb_load_size(load, entry, INT32_MAX, &ns)) {
             return;
         }
         ns *= (int64_t)RB_SECOND_NS;
-    } else if (!rb_load_text(load, entry, text, sizeof(text))) {
-        return;
-    } else if (!rb_config_parse_duration(text, &ns, problem, sizeof(problem))) {
-        rb_load_error(load, entry, "%s", problem);
+    } else if (!rb_load_duration_text(load, entry, false, &ns)) {
         return;
     }
     if (ns < 0) {
@@ -54,13 +45,6 @@ static void set_ws_handshake_timeout(struct rb_load *load, const struct rb_conf_
     } else if (ns > 0) {
         config->ws_handshake_timeout_ns = (uint64_t)ns;
     }
-}
-
-static void set_ws_ping_interval(struct rb_load *load, const struct rb_conf_entry *entry,
-                                 void *base)
-{
-    struct rb_config *config = base;
-    (void)rb_load_duration(load, entry, 0, &config->ws_ping_interval_ns);
 }
 
 static void set_ws_auth_timeout(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -77,7 +61,7 @@ static void set_ws_authorization(struct rb_load *load, const struct rb_conf_entr
         { "user username", RB_OPTION_SLICE, offsetof(struct rb_policy_login, user) },
         { "pass password", RB_OPTION_SLICE, offsetof(struct rb_policy_login, pass) },
         { "token", RB_OPTION_SLICE, offsetof(struct rb_policy_login, token) },
-        { "timeout", RB_OPTION_CALL, .set = set_ws_auth_timeout },
+        { "timeout", CALL(set_ws_auth_timeout) },
         { NULL },
     };
     struct rb_policy_login *login = &load->policy->websocket_login;
@@ -100,21 +84,16 @@ static void set_ws_no_auth_user(struct rb_load *load, const struct rb_conf_entry
 /** True if the header may be sent in the upgrade's answer. */
 static bool is_header(struct rb_load *load, const struct rb_conf_entry *e)
 {
-    static const char *const taken[] = { "host",    "content-length",  "connection",
-                                         "upgrade", "nats-no-masking", NULL };
     static const char prefix[] = "Sec-WebSocket-";
     struct rb_slice name = e->key, value = e->value->text;
     struct rb_slice head = rb_slice_of(name.ptr, sizeof(prefix) - 1);
     if (name.len >= head.len && rb_slice_equal_fold(head, RB_S("Sec-WebSocket-"))) {
-        rb_load_error(load, e,
-                      "websocket: invalid header \"%.*s\", \"Sec-WebSocket-\" prefix not allowed",
-                      RB_S_ARG(name));
-        return false;
+        return rb_load_error(
+            load, e, "websocket: invalid header \"%.*s\", \"Sec-WebSocket-\" prefix not allowed",
+            RB_S_ARG(name));
     }
-    bool bad = name.len == 0;
-    for (const char *const *at = taken; *at != NULL; at++) {
-        bad |= rb_slice_equal_fold(name, rb_slice_text(*at));
-    }
+    bool bad = name.len == 0 ||
+               rb_load_is_key(e, "host content-length connection upgrade nats-no-masking");
     for (size_t i = 0; i < name.len; i++) { /* else one header could become two */
         bad |= !isalnum(name.ptr[i]) && strchr("!#$%&'*+-.^_`|~", name.ptr[i]) == NULL;
         bad |= name.ptr[i] == 0;
@@ -130,9 +109,7 @@ static bool is_header(struct rb_load *load, const struct rb_conf_entry *e)
 
 static void set_ws_headers(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "error parsing headers: unsupported type %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_MAP, "error parsing headers: unsupported type")) {
         return;
     }
     struct rb_text_pair *pairs = rb_load_take(load, (entry->value->count + 1) * sizeof(*pairs));
@@ -151,9 +128,7 @@ static void set_ws_headers(struct rb_load *load, const struct rb_conf_entry *ent
     load->lists->ws_header_count = count;
 }
 
-#define WS_TEXT(field)                                                                             \
-    RB_OPTION_TEXT, offsetof(struct rb_config, field), sizeof(((struct rb_config *)0)->field)
-#define WS_BOOL(field) RB_OPTION_BOOL, offsetof(struct rb_config, field)
+#define BLOCK struct rb_config
 
 static void set_ws_cookie(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
@@ -163,14 +138,14 @@ static void set_ws_cookie(struct rb_load *load, const struct rb_conf_entry *entr
         return;
     }
     const char *name = (const char *)text.ptr;
-    if (rb_slice_equal_fold(entry->key, RB_S("jwt_cookie"))) {
+    if (rb_load_is_key(entry, "jwt_cookie")) {
         rb_load_error(load, entry,
                       "trusted operators or trusted keys configuration is required for JWT "
                       "authentication via cookie \"%s\"",
                       name);
-    } else if (rb_slice_equal_fold(entry->key, RB_S("user_cookie"))) {
+    } else if (rb_load_is_key(entry, "user_cookie")) {
         lists->ws_user_cookie = name;
-    } else if (rb_slice_equal_fold(entry->key, RB_S("pass_cookie"))) {
+    } else if (rb_load_is_key(entry, "pass_cookie")) {
         lists->ws_pass_cookie = name;
     } else {
         lists->ws_token_cookie = name;
@@ -180,27 +155,25 @@ static void set_ws_cookie(struct rb_load *load, const struct rb_conf_entry *entr
 void rb_load_websocket(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     static const struct rb_option options[] = {
-        { "listen", RB_OPTION_CALL, .set = set_ws_listen },
-        { "port", RB_OPTION_CALL, .set = set_ws_port },
-        { "host net", WS_TEXT(ws_host) },
-        { "advertise", WS_TEXT(ws_advertise) },
-        { "no_tls", WS_BOOL(ws_no_tls) },
-        { "tls", RB_OPTION_CALL, .set = set_ws_tls },
-        { "same_origin", WS_BOOL(ws_same_origin) },
+        { "listen", CALL(set_ws_listen) },
+        { "port", FIELD(PORT, ws_port) },
+        { "host net", FIELD(TEXT, ws_host) },
+        { "advertise", FIELD(TEXT, ws_advertise) },
+        { "no_tls", FIELD(BOOL, ws_no_tls) },
+        { "tls", CALL(set_ws_tls) },
+        { "same_origin", FIELD(BOOL, ws_same_origin) },
         { "allowed_origins allowed_origin allow_origins allow_origin origins origin",
-          RB_OPTION_CALL, .set = set_ws_origins },
-        { "handshake_timeout", RB_OPTION_CALL, .set = set_ws_handshake_timeout },
-        { "compression compress", WS_BOOL(ws_compression) },
-        { "authorization authentication", RB_OPTION_CALL, .set = set_ws_authorization },
-        { "no_auth_user", RB_OPTION_CALL, .set = set_ws_no_auth_user },
-        { "jwt_cookie user_cookie pass_cookie token_cookie", RB_OPTION_CALL, .set = set_ws_cookie },
-        { "headers", RB_OPTION_CALL, .set = set_ws_headers },
-        { "ping_interval", RB_OPTION_CALL, .set = set_ws_ping_interval },
+          CALL(set_ws_origins) },
+        { "handshake_timeout", CALL(set_ws_handshake_timeout) },
+        { "compression compress", FIELD(BOOL, ws_compression) },
+        { "authorization authentication", CALL(set_ws_authorization) },
+        { "no_auth_user", CALL(set_ws_no_auth_user) },
+        { "jwt_cookie user_cookie pass_cookie token_cookie", CALL(set_ws_cookie) },
+        { "headers", CALL(set_ws_headers) },
+        { "ping_interval", FIELD(DURATION, ws_ping_interval_ns) },
         { NULL },
     };
-    if (entry->value->kind != RB_CONF_MAP) {
-        rb_load_error(load, entry, "Expected websocket to be a map, got %s",
-                      rb_conf_kind_text(entry->value->kind));
+    if (!rb_load_expect(load, entry, RB_CONF_MAP, "Expected websocket to be a map, got")) {
         return;
     }
     load->config->ws_set = true;
