@@ -77,16 +77,6 @@ void rb_connect_doc_free(struct rb_connect_doc *doc)
 
 /* ---- writing INFO --------------------------------------------------------------------------- */
 
-static void write_urls(struct rb_writer *out, const struct rb_slice *urls, uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        rb_json_text(out, i == 0 ? RB_S(",\"connect_urls\":[") : RB_S(","), urls[i]);
-    }
-    if (count != 0) {
-        rb_write_u8(out, ']');
-    }
-}
-
 size_t rb_info_format(uint8_t *out, size_t cap, const struct rb_info *info)
 {
     struct rb_writer w = rb_writer_over(out, cap);
@@ -112,7 +102,7 @@ size_t rb_info_format(uint8_t *out, size_t cap, const struct rb_info *info)
     rb_json_optional(&w, RB_S(",\"nonce\":"), info->nonce);
     rb_json_optional(&w, RB_S(",\"cluster\":"), info->cluster);
     rb_json_optional(&w, RB_S(",\"domain\":"), info->domain);
-    write_urls(&w, info->connect_urls, info->connect_url_count);
+    rb_json_list(&w, RB_S(",\"connect_urls\":["), info->connect_urls, info->connect_url_count);
     rb_json_true(&w, RB_S(",\"ldm\":"), info->ldm);
     rb_json_true(&w, RB_S(",\"connect_info\":"), info->connect_info);
     if (info->connect_info) {

@@ -15,6 +15,8 @@
  */
 #include "proto/http.h"
 
+#include <stdlib.h>
+
 #define LENGTH_DIGITS_MAX 18 /* of Content-Length: what a uint64_t surely holds */
 
 enum { TOKEN = 1, HOST = 2 };
@@ -418,50 +420,33 @@ struct rb_slice rb_http_cookie(const struct rb_http_request *request, struct rb_
 
 const char *rb_http_status_text(int status)
 {
-    switch (status) {
-    case 101:
-        return "101 Switching Protocols";
-    case 200:
-        return "200 OK";
-    case 204:
-        return "204 No Content";
-    case 301:
-        return "301 Moved Permanently";
-    case 302:
-        return "302 Found";
-    case 304:
-        return "304 Not Modified";
-    case 307:
-        return "307 Temporary Redirect";
-    case 400:
-        return "400 Bad Request";
-    case 401:
-        return "401 Unauthorized";
-    case 403:
-        return "403 Forbidden";
-    case 404:
-        return "404 Not Found";
-    case 405:
-        return "405 Method Not Allowed";
-    case 408:
-        return "408 Request Timeout";
-    case 413:
-        return "413 Request Entity Too Large";
-    case 414:
-        return "414 Request URI Too Long";
-    case 426:
-        return "426 Upgrade Required";
-    case 429:
-        return "429 Too Many Requests";
-    case 431:
-        return "431 Request Header Fields Too Large";
-    case 501:
-        return "501 Not Implemented";
-    case 503:
-        return "503 Service Unavailable";
-    case 505:
-        return "505 HTTP Version Not Supported";
-    default:
-        return "500 Internal Server Error";
+    static const char *const texts[] = {
+        "101 Switching Protocols",
+        "200 OK",
+        "204 No Content",
+        "301 Moved Permanently",
+        "302 Found",
+        "304 Not Modified",
+        "307 Temporary Redirect",
+        "400 Bad Request",
+        "401 Unauthorized",
+        "403 Forbidden",
+        "404 Not Found",
+        "405 Method Not Allowed",
+        "408 Request Timeout",
+        "413 Request Entity Too Large",
+        "414 Request URI Too Long",
+        "426 Upgrade Required",
+        "429 Too Many Requests",
+        "431 Request Header Fields Too Large",
+        "501 Not Implemented",
+        "503 Service Unavailable",
+        "505 HTTP Version Not Supported",
+    };
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        if (strtol(texts[i], NULL, 10) == status) {
+            return texts[i];
+        }
     }
+    return "500 Internal Server Error";
 }

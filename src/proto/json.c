@@ -35,61 +35,53 @@ static void write_unicode(struct rb_writer *out, uint32_t code)
 
 static void write_ascii(struct rb_writer *out, uint8_t c)
 {
-    switch (c) {
-    case '"':
-        rb_write_slice(out, RB_S("\\\""));
-        break;
-    case '\\':
-        rb_write_slice(out, RB_S("\\\\"));
-        break;
-    case '\b':
-        rb_write_slice(out, RB_S("\\b"));
-        break;
-    case '\f':
-        rb_write_slice(out, RB_S("\\f"));
-        break;
-    case '\n':
-        rb_write_slice(out, RB_S("\\n"));
-        break;
-    case '\r':
-        rb_write_slice(out, RB_S("\\r"));
-        break;
-    case '\t':
-        rb_write_slice(out, RB_S("\\t"));
-        break;
-    case '<':
-    case '>':
-    case '&':
+    static const char letters[] = { ['\b'] = 'b', ['\f'] = 'f', ['\n'] = 'n', ['\r'] = 'r',
+                                    ['\t'] = 't', ['"'] = '"',  ['\\'] = '\\' };
+    if (c < sizeof(letters) && letters[c] != 0) {
+        rb_write_u8(out, '\\');
+        rb_write_u8(out, (uint8_t)letters[c]);
+    } else if (c < 0x20 || c == '<' || c == '>' || c == '&') {
         write_unicode(out, c);
-        break;
-    default:
-        if (c < 0x20) {
-            write_unicode(out, c);
-        } else {
-            rb_write_u8(out, c);
-        }
+    } else {
+        rb_write_u8(out, c);
     }
+}
+
+size_t rb_json_char(struct rb_writer *out, const uint8_t *at, size_t left)
+{
+    size_t len = rb_utf8_len(at, left);
+    if (len == 0) {
+        write_unicode(out, 0xfffd);
+        return 1;
+    }
+    if (len == 1) {
+        write_ascii(out, *at);
+    } else if (len == 3 && at[0] == 0xe2 && at[1] == 0x80 && (at[2] & 0xfe) == 0xa8) {
+        write_unicode(out, 0x2000u + (at[2] & 0x3fu)); /* line and paragraph separators */
+    } else {
+        rb_write_slice(out, rb_slice_of(at, len));
+    }
+    return len;
 }
 
 void rb_json_string(struct rb_writer *out, struct rb_slice text)
 {
     rb_write_u8(out, '"');
     for (size_t at = 0; at < text.len;) {
-        const uint8_t *ptr = text.ptr + at;
-        size_t len = rb_utf8_len(ptr, text.len - at);
-        if (len == 0) {
-            write_unicode(out, 0xfffd);
-            len = 1;
-        } else if (len == 1) {
-            write_ascii(out, *ptr);
-        } else if (len == 3 && ptr[0] == 0xe2 && ptr[1] == 0x80 && (ptr[2] & 0xfe) == 0xa8) {
-            write_unicode(out, 0x2000u + (ptr[2] & 0x3fu)); /* line and paragraph separators */
-        } else {
-            rb_write_slice(out, rb_slice_of(ptr, len));
-        }
-        at += len;
+        at += rb_json_char(out, text.ptr + at, text.len - at);
     }
     rb_write_u8(out, '"');
+}
+
+void rb_json_list(struct rb_writer *out, struct rb_slice name, const struct rb_slice *texts,
+                  uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        rb_json_text(out, i == 0 ? name : RB_S(","), texts[i]);
+    }
+    if (count != 0) {
+        rb_write_u8(out, ']');
+    }
 }
 
 void rb_json_text(struct rb_writer *out, struct rb_slice name, struct rb_slice value)

@@ -24,3 +24,10 @@ void rb_json_true(struct rb_writer *out, struct rb_slice name, bool value);
 /** A quoted time as Go prints it: RFC 3339 in UTC, up to nine digits of a second, zeros at the end
  * dropped. */
 void rb_json_time(struct rb_writer *out, struct rb_slice name, uint64_t wall_ns);
+
+#define RB_JSON_CHAR_MAX 6
+/** Writes the character at `at` as a string has it; returns the bytes that it took. */
+size_t rb_json_char(struct rb_writer *out, const uint8_t *at, size_t left);
+/** Nothing for an empty list; `name` ends with the bracket. */
+void rb_json_list(struct rb_writer *out, struct rb_slice name, const struct rb_slice *texts,
+                  uint32_t count);

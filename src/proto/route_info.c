@@ -12,27 +12,15 @@
 
 /* ---- writing ---- */
 
-/* Nothing for an empty list; `name` ends with the bracket. */
-static void write_list(struct rb_writer *out, struct rb_slice name, const struct rb_slice *texts,
-                       uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        rb_json_text(out, i == 0 ? name : RB_S(","), texts[i]);
-    }
-    if (count != 0) {
-        rb_write_u8(out, ']');
-    }
-}
-
 static void write_subjects(struct rb_writer *out, struct rb_slice name,
                            const struct rb_route_subjects *subjects)
 {
     rb_write_slice(out, name);
-    write_list(out, RB_S("\"allow\":["), subjects->allow, subjects->allow_count);
+    rb_json_list(out, RB_S("\"allow\":["), subjects->allow, subjects->allow_count);
     if (subjects->allow_count != 0 && subjects->deny_count != 0) {
         rb_write_u8(out, ',');
     }
-    write_list(out, RB_S("\"deny\":["), subjects->deny, subjects->deny_count);
+    rb_json_list(out, RB_S("\"deny\":["), subjects->deny, subjects->deny_count);
     rb_write_u8(out, '}');
 }
 
@@ -74,9 +62,9 @@ static void write_server(struct rb_writer *w, const struct rb_route_info *info)
     rb_json_optional(w, RB_S(",\"cluster\":"), info->cluster);
     rb_json_true(w, RB_S(",\"cluster_dynamic\":"), info->cluster_dynamic);
     rb_json_optional(w, RB_S(",\"domain\":"), info->domain);
-    write_list(w, RB_S(",\"connect_urls\":["), info->connect_urls, info->connect_url_count);
-    write_list(w, RB_S(",\"ws_connect_urls\":["), info->ws_connect_urls,
-               info->ws_connect_url_count);
+    rb_json_list(w, RB_S(",\"connect_urls\":["), info->connect_urls, info->connect_url_count);
+    rb_json_list(w, RB_S(",\"ws_connect_urls\":["), info->ws_connect_urls,
+                 info->ws_connect_url_count);
     rb_json_true(w, RB_S(",\"ldm\":"), info->ldm);
 }
 
@@ -100,7 +88,7 @@ size_t rb_route_info_format(uint8_t *out, size_t cap, const struct rb_route_info
     rb_json_optional(&w, RB_S(",\"route_acc_add_reqid\":"), info->route_account_request);
     write_nonzero(&w, RB_S(",\"gossip_mode\":"), info->gossip_mode);
     rb_json_optional(&w, RB_S(",\"gateway_url\":"), info->gateway_url);
-    write_list(&w, RB_S(",\"leafnode_urls\":["), info->leafnode_urls, info->leafnode_url_count);
+    rb_json_list(&w, RB_S(",\"leafnode_urls\":["), info->leafnode_urls, info->leafnode_url_count);
     rb_json_optional(&w, RB_S(",\"ringbus\":"), info->ringbus_version);
     write_nonzero(&w, RB_S(",\"ringbus_lanes\":"), info->lanes);
     write_nonzero(&w, RB_S(",\"ringbus_homes\":"), info->homes);

@@ -189,10 +189,9 @@ struct rb_trace_wish rb_trace_wish(struct rb_slice header)
 static int compare_fields(const void *left, const void *right)
 {
     const struct rb_trace_field *a = left, *b = right;
-    size_t len = a->key.len < b->key.len ? a->key.len : b->key.len;
-    int order = memcmp(a->key.ptr, b->key.ptr, len);
-    if (order != 0 || a->key.len != b->key.len) {
-        return order != 0 ? order : (a->key.len < b->key.len ? -1 : 1);
+    int order = rb_slice_order(a->key, b->key);
+    if (order != 0) {
+        return order;
     }
     return a->key.ptr < b->key.ptr ? -1 : a->key.ptr > b->key.ptr; /* values in their order */
 }

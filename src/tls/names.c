@@ -87,6 +87,16 @@ static const struct curve *find_curve(const char *name)
     return NULL;
 }
 
+bool rb_tls_suite_known(const char *name)
+{
+    return find_suite(name) != NULL;
+}
+
+bool rb_tls_curve_known(const char *name)
+{
+    return find_curve(name) != NULL;
+}
+
 bool rb_tls_suite_insecure(const char *name)
 {
     const struct suite *suite = find_suite(name);

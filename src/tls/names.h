@@ -9,6 +9,9 @@
 
 /** A suite that `cipher_suites` takes only beside `allow_insecure_cipher_suites`. */
 bool rb_tls_suite_insecure(const char *name);
+/** True for a name that Go has, even if this OpenSSL lacks what it names. */
+bool rb_tls_suite_known(const char *name);
+bool rb_tls_curve_known(const char *name);
 /** Go's name of the suite with this number on the wire; NULL: none of Go's. */
 const char *rb_tls_suite_name(uint16_t id);
 

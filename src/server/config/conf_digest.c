@@ -14,6 +14,7 @@
 #include <openssl/evp.h>
 
 #include "ringbus/check.h"
+#include "proto/json.h"
 
 struct digest {
     EVP_MD_CTX *md;
@@ -30,53 +31,15 @@ static void digest_text(struct digest *digest, const char *text)
     digest_bytes(digest, text, strlen(text));
 }
 
-/** Length of the valid UTF-8 sequence at `ptr`; 0 when there is none. */
-static size_t utf8_len(const uint8_t *ptr, size_t left)
-{
-    uint8_t first = ptr[0];
-    size_t len = first < 0x80   ? 1
-                 : first < 0xc2 ? 0
-                 : first < 0xe0 ? 2
-                 : first < 0xf0 ? 3
-                 : first < 0xf5 ? 4
-                                : 0;
-    if (len == 0 || len > left) {
-        return 0;
-    }
-    for (size_t i = 1; i < len; i++) {
-        if ((ptr[i] & 0xc0) != 0x80) {
-            return 0;
-        }
-    }
-    bool overlong = (first == 0xe0 && ptr[1] < 0xa0) || (first == 0xf0 && ptr[1] < 0x90);
-    bool outside = (first == 0xed && ptr[1] >= 0xa0) || (first == 0xf4 && ptr[1] >= 0x90);
-    return overlong || outside ? 0 : len;
-}
-
 /** A JSON string as Go writes it: "<", ">", "&", U+2028 and U+2029 escaped, bad bytes replaced. */
 static void digest_string(struct digest *digest, struct rb_slice text)
 {
     digest_text(digest, "\"");
     for (size_t i = 0; i < text.len;) {
-        const uint8_t *at = text.ptr + i;
-        size_t len = utf8_len(at, text.len - i);
-        char escape[8];
-        static const char plain[] = "\b\f\n\r\t\"\\", letters[] = "bfnrt\"\\";
-        const char *known = len == 1 && *at != 0 ? strchr(plain, *at) : NULL;
-        if (known != NULL) {
-            snprintf(escape, sizeof(escape), "\\%c", letters[known - plain]);
-            digest_text(digest, escape);
-        } else if (len == 1 && (*at < 0x20 || *at == '<' || *at == '>' || *at == '&')) {
-            snprintf(escape, sizeof(escape), "\\u%04x", *at);
-            digest_text(digest, escape);
-        } else if (len == 0) {
-            digest_text(digest, "\\ufffd");
-        } else if (len == 3 && at[0] == 0xe2 && at[1] == 0x80 && (at[2] & 0xfe) == 0xa8) {
-            digest_text(digest, at[2] == 0xa8 ? "\\u2028" : "\\u2029");
-        } else {
-            digest_bytes(digest, at, len);
-        }
-        i += len == 0 ? 1 : len;
+        uint8_t piece[RB_JSON_CHAR_MAX];
+        struct rb_writer writer = rb_writer_over(piece, sizeof(piece));
+        i += rb_json_char(&writer, text.ptr + i, text.len - i);
+        digest_bytes(digest, piece, rb_writer_len(&writer));
     }
     digest_text(digest, "\"");
 }
@@ -123,9 +86,7 @@ static int compare_entries(const void *a, const void *b)
 {
     struct rb_slice left = (*(const struct rb_conf_entry *const *)a)->key;
     struct rb_slice right = (*(const struct rb_conf_entry *const *)b)->key;
-    size_t len = left.len < right.len ? left.len : right.len;
-    int order = len == 0 ? 0 : memcmp(left.ptr, right.ptr, len);
-    return order != 0 ? order : (left.len > right.len) - (left.len < right.len);
+    return rb_slice_order(left, right);
 }
 
 static void digest_value(struct digest *digest, const struct rb_conf_value *value);

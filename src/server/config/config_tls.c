@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "ringbus/check.h"
+#include "tls/names.h"
 #include "tls/tls.h"
 
 #define HANDSHAKE_FIRST_AUTO_NS ((int64_t)(RB_SECOND_NS / 20))
@@ -24,59 +25,10 @@ struct tls_block {
 
 /* ------------------------------------------------------------------ names */
 
-/** Go's names; the second half of the list needs allow_insecure_cipher_suites. */
-static const char *const secure_ciphers[] = {
-    "TLS_AES_128_GCM_SHA256",
-    "TLS_AES_256_GCM_SHA384",
-    "TLS_CHACHA20_POLY1305_SHA256",
-    "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
-    "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA",
-    "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA",
-    "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA",
-    "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
-    "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
-    "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
-    "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
-    "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
-    "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
-    NULL,
-};
-
-static const char *const insecure_ciphers[] = {
-    "TLS_RSA_WITH_RC4_128_SHA",
-    "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
-    "TLS_RSA_WITH_AES_128_CBC_SHA",
-    "TLS_RSA_WITH_AES_256_CBC_SHA",
-    "TLS_RSA_WITH_AES_128_CBC_SHA256",
-    "TLS_RSA_WITH_AES_128_GCM_SHA256",
-    "TLS_RSA_WITH_AES_256_GCM_SHA384",
-    "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA",
-    "TLS_ECDHE_RSA_WITH_RC4_128_SHA",
-    "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",
-    "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256",
-    "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
-    NULL,
-};
-
-static const char *const curves[] = {
-    "CurveP256",      "CurveP384",         "CurveP521",          "X25519",
-    "X25519MLKEM768", "SecP256r1MLKEM768", "SecP384r1MLKEM1024", NULL,
-};
-
-static bool is_in(const char *const *names, const char *name)
-{
-    for (; *names != NULL; names++) {
-        if (strcmp(*names, name) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /** Reads an array of known names that is not empty. */
 static bool read_names(struct rb_load *load, const struct rb_conf_entry *entry,
-                       const char *const *known, const char *const *also, const char *what,
-                       const char ***ret_names, uint32_t *ret_count)
+                       bool (*known)(const char *name), const char *what, const char ***ret_names,
+                       uint32_t *ret_count)
 {
     const char **names;
     uint32_t count, at = 0;
@@ -92,7 +44,7 @@ static bool read_names(struct rb_load *load, const struct rb_conf_entry *entry,
     }
     for (const struct rb_conf_item *i = entry->value->array.first; i != NULL; i = i->next) {
         struct rb_conf_entry item = rb_load_item(entry, i);
-        if (!is_in(known, names[at]) && (also == NULL || !is_in(also, names[at]))) {
+        if (!known(names[at])) {
             return rb_load_error(load, &item, "unrecognized %s %s", what, names[at]);
         }
         at++;
@@ -105,20 +57,20 @@ static bool read_names(struct rb_load *load, const struct rb_conf_entry *entry,
 static void read_ciphers(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct tls_block *block = base;
-    if (!read_names(load, entry, secure_ciphers, insecure_ciphers, "cipher", &block->tls.ciphers,
+    if (!read_names(load, entry, rb_tls_suite_known, "cipher", &block->tls.ciphers,
                     &block->tls.cipher_count)) {
         return;
     }
     for (uint32_t i = 0; i < block->tls.cipher_count; i++) {
         const char *name = block->tls.ciphers[i];
-        block->insecure = is_in(insecure_ciphers, name) ? name : block->insecure;
+        block->insecure = rb_tls_suite_insecure(name) ? name : block->insecure;
     }
 }
 
 static void read_curves(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct tls_block *block = base;
-    (void)read_names(load, entry, curves, NULL, "curve preference", &block->tls.curves,
+    (void)read_names(load, entry, rb_tls_curve_known, "curve preference", &block->tls.curves,
                      &block->tls.curve_count);
 }
 

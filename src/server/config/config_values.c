@@ -13,6 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "server/text/json_out.h"
+
 #define WORD_SHOWN_MAX 1024   /* of a message: longer runs without a blank lose their middle */
 #define REASON_SHOWN_MAX 3072 /* so that one message with the longest path has room */
 
@@ -510,36 +512,9 @@ bool rb_load_timeout(struct rb_load *load, const struct rb_conf_entry *entry, co
 
 const char *rb_config_show_duration(int64_t ns, char out[RB_DURATION_TEXT_MAX])
 {
-    uint64_t size = ns < 0 ? 0 - (uint64_t)ns : (uint64_t)ns;
-    const char *unit = size < 1000 ? "ns" : size < 1000000 ? "\xc2\xb5s" : "ms";
-    uint64_t scale = size < 1000 ? 1 : size < 1000000 ? 1000 : 1000000;
-    const char *sign = ns < 0 ? "-" : "";
-    char whole[32] = "";
-    if (ns == 0) {
-        snprintf(out, RB_DURATION_TEXT_MAX, "0s");
-        return out;
-    }
-    if (size >= RB_SECOND_NS) {
-        uint64_t minutes = size / (60 * RB_SECOND_NS);
-        if (minutes >= 60) {
-            snprintf(whole, sizeof(whole), "%" PRIu64 "h%" PRIu64 "m", minutes / 60, minutes % 60);
-        } else if (minutes > 0) {
-            snprintf(whole, sizeof(whole), "%" PRIu64 "m", minutes);
-        }
-        size %= 60 * RB_SECOND_NS;
-        unit = "s";
-        scale = RB_SECOND_NS;
-    }
-    char fraction[16] = "";
-    if (size % scale != 0) {
-        int digits = scale == RB_SECOND_NS ? 9 : scale == 1000000 ? 6 : 3;
-        snprintf(fraction, sizeof(fraction), ".%0*" PRIu64, digits, size % scale);
-        for (size_t len = strlen(fraction); len > 0 && fraction[len - 1] == '0'; len--) {
-            fraction[len - 1] = 0;
-        }
-    }
-    snprintf(out, RB_DURATION_TEXT_MAX, "%s%s%" PRIu64 "%s%s", sign, whole, size / scale, fraction,
-             unit);
+    char text[RB_UPTIME_TEXT_MAX];
+    snprintf(out, RB_DURATION_TEXT_MAX, "%s%.32s", ns < 0 ? "-" : "",
+             rb_duration_text(ns < 0 ? 0 - (uint64_t)ns : (uint64_t)ns, text));
     return out;
 }
 
