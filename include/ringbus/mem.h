@@ -1,5 +1,4 @@
-/* mem.h - arenas for start-up, pools for objects, bounded queues, and the budget they count
- * against. */
+/* mem.h - arenas for start-up, pools for objects, and the budget they count against. */
 #pragma once
 
 #include <stdbool.h>
@@ -90,6 +89,8 @@ RB_MUST_CHECK enum rb_err rb_arena_create(size_t block_bytes, struct rb_arena **
 void rb_arena_destroy(struct rb_arena *arena);
 /** Zeroed, 16-byte aligned; NULL when the allocator refuses. */
 void *rb_arena_take(struct rb_arena *arena, size_t bytes);
+/** A copy of `text` with a NUL behind it; NULL when the allocator refuses. */
+char *rb_arena_copy(struct rb_arena *arena, struct rb_slice text);
 
 /** Equal 16-byte aligned objects, carved from slabs that stay until deinit. An object keeps its
  * bytes from release to acquire, but for the first pointer's worth. Free ones are poisoned in
@@ -131,18 +132,3 @@ static inline void rb_pool_release(struct rb_pool *pool, void *object)
     pool->used_count--;
     rb_mem_poison(object, pool->object_bytes);
 }
-
-/** A bounded queue of pointers, first in, first out. */
-struct rb_fifo {
-    struct rb_budget *budget;
-    void **items;
-    uint32_t cap, head, len;
-};
-
-RB_MUST_CHECK enum rb_err rb_fifo_init(struct rb_fifo *fifo, struct rb_budget *budget,
-                                       uint32_t cap);
-void rb_fifo_deinit(struct rb_fifo *fifo);
-/** RB_ERR_FULL when `cap` items wait. */
-RB_MUST_CHECK enum rb_err rb_fifo_push(struct rb_fifo *fifo, void *item);
-/** NULL when empty. */
-void *rb_fifo_pop(struct rb_fifo *fifo);

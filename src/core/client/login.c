@@ -401,7 +401,6 @@ static void fill_cert(const struct rb_tls_peer *peer, struct rb_auth_cert *cert)
                                    .uri_count = peer->uri_count };
     if (peer->cert_count > 0) {
         cert->subject = peer->certs[0].subject;
-        cert->subject_raw = peer->certs[0].subject_raw;
         cert->der = peer->certs[0].der;
     }
 }

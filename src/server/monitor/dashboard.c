@@ -21,11 +21,7 @@ struct rb_slice rb_page_dashboard(void)
 static int by_subject(const void *left, const void *right)
 {
     const struct rb_top_subject *a = left, *b = right;
-    size_t len = a->subject.len < b->subject.len ? a->subject.len : b->subject.len;
-    int order = len == 0 ? 0 : memcmp(a->subject.ptr, b->subject.ptr, len);
-    return order != 0                        ? order
-           : a->subject.len < b->subject.len ? -1
-                                             : a->subject.len > b->subject.len;
+    return rb_slice_order(a->subject, b->subject);
 }
 
 static int by_msgs(const void *left, const void *right)
@@ -67,8 +63,7 @@ static void set_top(const struct rb_monitor_view *view, struct rb_json_out *json
         return;
     }
     uint32_t count = merge_top(view, list);
-    rb_json_out_key(json, "subjects");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, "subjects");
     for (uint32_t i = 0; i < count && i < TOP_SHOWN; i++) {
         rb_json_out_object(json);
         rb_json_out_set_string(json, "subject", list[i].subject);
@@ -85,8 +80,7 @@ static void set_quantiles(struct rb_json_out *json, const char *key, const struc
     if (h == NULL) {
         return;
     }
-    rb_json_out_key(json, key);
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, key);
     rb_json_out_set_uint(json, "p50", rb_histogram_quantile(h, 0.5));
     rb_json_out_set_uint(json, "p99", rb_histogram_quantile(h, 0.99));
     rb_json_out_set_uint(json, "p999", rb_histogram_quantile(h, 0.999));
@@ -119,8 +113,7 @@ bool rb_doc_dashboardz(const struct rb_monitor_view *view, struct rb_json_out *j
     rb_json_out_set_text(json, "ringbus_version", view->ringbus_version);
     rb_json_out_set_bool(json, "accepting", view->accepting);
     rb_json_out_opt_text(json, "missing_routes", view->missing_routes);
-    rb_json_out_key(json, "shards");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, "shards");
     for (uint32_t i = 0; i < view->shard_count; i++) {
         add_shard(&view->shards[i], json);
     }

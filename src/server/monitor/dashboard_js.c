@@ -89,8 +89,7 @@ static void add_replicas(const struct rb_report_stream *stream, struct rb_json_o
     if (stream->replica_count == 0) {
         return;
     }
-    rb_json_out_key(json, "replicas");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, "replicas");
     for (uint32_t i = 0; i < stream->replica_count; i++) {
         const struct rb_report_replica *replica = &stream->replicas[i];
         rb_json_out_object(json);
@@ -128,8 +127,7 @@ static void add_row(const struct row *row, struct rb_json_out *json)
 
 static void add_table(const struct table *table, const char *key, struct rb_json_out *json)
 {
-    rb_json_out_key(json, key);
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, key);
     for (uint32_t i = 0; i < table->count; i++) {
         add_row(&table->rows[i], json);
     }
@@ -142,8 +140,7 @@ static void add_meta(const struct rb_jetstream_meta *meta, struct rb_json_out *j
     if (meta->cluster == NULL) {
         return;
     }
-    rb_json_out_key(json, "meta");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "meta");
     rb_json_out_opt_text(json, "leader", meta->leader);
     rb_json_out_set_uint(json, "lag", meta->lag);
     rb_json_out_opt_uint(json, "incomplete_groups", meta->incomplete_groups);
@@ -160,8 +157,7 @@ void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_json_out *js
         return;
     }
     fill(view->report, &streams, &consumers, &backlog);
-    rb_json_out_key(json, "jetstream");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "jetstream");
     rb_json_out_set_uint(json, "streams", js->streams);
     rb_json_out_set_uint(json, "consumers", js->consumers);
     rb_json_out_set_uint(json, "messages", js->messages);

@@ -14,8 +14,7 @@ void rb_doc_head(const struct rb_monitor_view *view, struct rb_json_out *json)
 
 void rb_doc_by_kind(struct rb_json_out *json, const char *key, uint64_t clients, uint64_t routes)
 {
-    rb_json_out_key(json, key);
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, key);
     rb_json_out_set_uint(json, "clients", clients);
     rb_json_out_set_uint(json, "routes", routes);
     rb_json_out_set_uint(json, "gateways", 0);
@@ -26,15 +25,13 @@ void rb_doc_by_kind(struct rb_json_out *json, const char *key, uint64_t clients,
 void rb_doc_traffic(struct rb_json_out *json, const char *key, uint64_t msgs, uint64_t bytes,
                     const uint64_t routes[2])
 {
-    static const uint64_t none[2] = { 0 };
-    rb_json_out_key(json, key);
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, key);
     rb_json_out_set_uint(json, "msgs", msgs);
     rb_json_out_set_uint(json, "bytes", bytes);
     if (routes != NULL) {
-        rb_doc_traffic(json, "gateways", none[0], none[1], NULL);
+        rb_doc_traffic(json, "gateways", 0, 0, NULL);
         rb_doc_traffic(json, "routes", routes[0], routes[1], NULL);
-        rb_doc_traffic(json, "leafs", none[0], none[1], NULL);
+        rb_doc_traffic(json, "leafs", 0, 0, NULL);
     }
     rb_json_out_object_end(json);
 }
@@ -187,9 +184,8 @@ void rb_doc_sub_lists(struct rb_json_out *json, const struct rb_report_conn *con
     if ((!options->subs && !options->subs_detail) || conn->subs == NULL || conn->sub_count == 0) {
         return;
     }
-    rb_json_out_key(json,
-                    options->subs_detail ? "subscriptions_list_detail" : "subscriptions_list");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, options->subs_detail ? "subscriptions_list_detail"
+                                                     : "subscriptions_list");
     for (uint32_t i = 0; i < conn->sub_count; i++) {
         if (options->subs_detail) {
             /* nats-server names the account for closed connections only. */

@@ -129,17 +129,11 @@ bool rb_doc_healthz(const struct rb_monitor_view *view, const struct rb_doc_opti
 bool rb_doc_jsz_account(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                         struct rb_json_out *json, struct rb_doc_error *error);
 /** Member "jetstream" of /varz. */
-void rb_doc_js_varz(const struct rb_monitor_view *view, struct rb_json_out *json);
-/** Members memory to api; "config"; "limits". */
-void rb_doc_js_stats(const struct rb_jetstream_totals *js, struct rb_json_out *json);
-void rb_doc_js_config(const struct rb_jetstream_totals *js,
-                      const struct rb_config_jetstream *config, struct rb_json_out *json);
+void rb_doc_js_varz(const struct rb_jetstream_totals *js, const struct rb_config_jetstream *config,
+                    struct rb_json_out *json);
 /** Member "replicas": the other members of the meta group; nothing if there are none. */
 void rb_doc_js_members(const struct rb_jetstream_meta *meta, struct rb_json_out *json);
-/** Member `key`: the meta group of the cluster; nothing if there is no cluster. */
-void rb_doc_js_meta(const struct rb_jetstream_meta *meta, const char *key,
-                    struct rb_json_out *json);
-void rb_doc_js_limits(const struct rb_config_jetstream *config, struct rb_json_out *json);
+
 /** Returns the result of /healthz without options: true is 200. */
 bool rb_doc_health_check(const struct rb_monitor_view *view);
 bool rb_doc_ipqueuesz(struct rb_json_out *json);
@@ -159,6 +153,16 @@ struct rb_slice rb_page_dashboard(void);
 
 /* Functions shared by the families. */
 void rb_doc_head(const struct rb_monitor_view *view, struct rb_json_out *json); /* server_id, now */
+/** An object without members under `key`. */
+void rb_doc_empty(struct rb_json_out *json, const char *key);
+/** Members "tags" and "metadata", where there are any. */
+void rb_doc_tags(struct rb_json_out *json, const struct rb_config_lists *lists);
+
+static inline uint64_t rb_doc_since(uint64_t later_ns, uint64_t earlier_ns)
+{
+    return later_ns > earlier_ns ? later_ns - earlier_ns : 0;
+}
+
 /** Writes a count by kind of connection under `key`. */
 void rb_doc_by_kind(struct rb_json_out *json, const char *key, uint64_t clients, uint64_t routes);
 /**

@@ -27,8 +27,7 @@ static void set_latency(struct rb_json_out *json, const char *key, const struct 
     if (exported->latency_subject.len == 0) {
         return;
     }
-    rb_json_out_key(json, key);
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, key);
     if (exported->latency_sampling == 0) {
         rb_json_out_set_text(json, "sampling",
                              "headers"); /* as nats-server's JSON of a sampling rate of 0 */
@@ -50,8 +49,7 @@ static void add_export(const struct rb_policy *policy, const struct rb_export *e
         set_latency(json, "service_latency", exported);
     }
     if (exported->account_count > 0) {
-        rb_json_out_key(json, "approved_accounts");
-        rb_json_out_array(json);
+        rb_json_out_set_array(json, "approved_accounts");
         for (uint32_t i = 0; i < exported->account_count; i++) {
             rb_json_out_string(json, policy->accounts[exported->accounts[i]].name);
         }
@@ -139,11 +137,7 @@ struct weighted {
 static int by_cluster_and_weight(const void *left, const void *right)
 {
     const struct weighted *a = left, *b = right;
-    size_t len = a->cluster.len < b->cluster.len ? a->cluster.len : b->cluster.len;
-    int order = len == 0 ? 0 : memcmp(a->cluster.ptr, b->cluster.ptr, len);
-    if (order == 0 && a->cluster.len != b->cluster.len) {
-        order = a->cluster.len < b->cluster.len ? -1 : 1;
-    }
+    int order = rb_slice_order(a->cluster, b->cluster);
     return order != 0 ? order : a->weight < b->weight ? -1 : a->weight > b->weight;
 }
 
@@ -212,8 +206,7 @@ static int by_source(const void *left, const void *right)
 {
     struct rb_slice a = (*(const struct rb_mapping *const *)left)->source;
     struct rb_slice b = (*(const struct rb_mapping *const *)right)->source;
-    int order = memcmp(a.ptr, b.ptr, a.len < b.len ? a.len : b.len);
-    return order != 0 ? order : a.len < b.len ? -1 : a.len > b.len;
+    return rb_slice_order(a, b);
 }
 
 static void set_mappings(const struct rb_policy_account *account, struct rb_json_out *json)
@@ -230,8 +223,7 @@ static void set_mappings(const struct rb_policy_account *account, struct rb_json
         list[i] = &account->mappings[i];
     }
     qsort(list, account->mapping_count, sizeof(*list), by_source); /* a Go map: sorted by key */
-    rb_json_out_key(json, "mappings");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "mappings");
     for (uint32_t i = 0; i < account->mapping_count; i++) {
         add_mapping(list[i], json);
     }
@@ -267,24 +259,21 @@ static void write_detail(const struct rb_monitor_view *view,
     rb_json_out_set_uint(json, "subscriptions", sum.subs);
     set_mappings(account, json);
     if (account->export_count > 0) {
-        rb_json_out_key(json, "exports");
-        rb_json_out_array(json);
+        rb_json_out_set_array(json, "exports");
         for (uint32_t i = 0; i < account->export_count; i++) {
             add_export(policy, &account->exports[i], json);
         }
         rb_json_out_array_end(json);
     }
     if (account->import_count > 0) {
-        rb_json_out_key(json, "imports");
-        rb_json_out_array(json);
+        rb_json_out_set_array(json, "imports");
         for (uint32_t i = 0; i < account->import_count; i++) {
             add_import(policy, &account->imports[i], json);
         }
         rb_json_out_array_end(json);
     }
     rb_json_out_set_string(json, "name_tag", account->name);
-    rb_json_out_key(json, "sublist_stats");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "sublist_stats");
     rb_doc_sublist_stats(json, &sum);
     rb_json_out_object_end(json);
     rb_json_out_object_end(json);
@@ -323,8 +312,7 @@ bool rb_doc_accountz(const struct rb_monitor_view *view, const struct rb_doc_opt
         rb_json_out_key(json, "account_detail");
         write_detail(view, &policy->accounts[index], json);
     } else {
-        rb_json_out_key(json, "accounts");
-        rb_json_out_array(json);
+        rb_json_out_set_array(json, "accounts");
         for (uint32_t i = 0; i < policy->account_count; i++) {
             rb_json_out_string(json, policy->accounts[i].name);
         }
@@ -359,8 +347,7 @@ bool rb_doc_accstatz(const struct rb_monitor_view *view, const struct rb_doc_opt
     }
     rb_json_out_object(json);
     rb_doc_head(view, json);
-    rb_json_out_key(json, "account_statz");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, "account_statz");
     for (uint32_t i = 0; i < policy->account_count && !json->out->failed; i++) {
         const struct rb_policy_account *account = &policy->accounts[i];
         const struct rb_report_account sum = sums[i];

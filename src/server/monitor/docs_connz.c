@@ -22,11 +22,6 @@ static uint64_t stop_of(const struct rb_report_conn *conn, uint64_t now_ns)
     return conn->stop_wall_ns != 0 ? conn->stop_wall_ns : now_ns;
 }
 
-static uint64_t since(uint64_t later_ns, uint64_t earlier_ns)
-{
-    return later_ns > earlier_ns ? later_ns - earlier_ns : 0;
-}
-
 /* Returns the value to sort by, largest first. */
 static uint64_t weight_of(const struct rb_report_conn *conn, const struct order *order)
 {
@@ -46,9 +41,9 @@ static uint64_t weight_of(const struct rb_report_conn *conn, const struct order 
     case RB_SORT_LAST:
         return conn->last_wall_ns;
     case RB_SORT_IDLE:
-        return since(order->now_ns, conn->last_wall_ns);
+        return rb_doc_since(order->now_ns, conn->last_wall_ns);
     case RB_SORT_UPTIME:
-        return since(stop_of(conn, order->now_ns), conn->start_wall_ns);
+        return rb_doc_since(stop_of(conn, order->now_ns), conn->start_wall_ns);
     case RB_SORT_STOP:
         return conn->stop_wall_ns;
     case RB_SORT_RTT:
@@ -121,8 +116,7 @@ static void set_certs(struct rb_json_out *json, const struct rb_report_conn *con
     if (conn->cert_count == 0) {
         return;
     }
-    rb_json_out_key(json, "tls_peer_certs");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, "tls_peer_certs");
     for (uint32_t i = 0; i < conn->cert_count; i++) {
         rb_json_out_object(json);
         rb_json_out_opt_string(json, "subject", conn->certs[i].subject);
@@ -160,8 +154,10 @@ static void set_times(struct rb_json_out *json, const struct rb_report_conn *con
         rb_json_out_opt_text(json, "reason", conn->reason);
     }
     rb_json_out_set_text(json, "rtt", rb_rtt_text(conn->rtt_ns, text));
-    rb_json_out_set_text(json, "uptime", rb_uptime_text(since(stop_ns, conn->start_wall_ns), text));
-    rb_json_out_set_text(json, "idle", rb_uptime_text(since(stop_ns, conn->last_wall_ns), text));
+    rb_json_out_set_text(json, "uptime",
+                         rb_uptime_text(rb_doc_since(stop_ns, conn->start_wall_ns), text));
+    rb_json_out_set_text(json, "idle",
+                         rb_uptime_text(rb_doc_since(stop_ns, conn->last_wall_ns), text));
 }
 
 static void add_conn(const struct rb_monitor_view *view, struct rb_json_out *json,
@@ -204,8 +200,7 @@ static void add_conn(const struct rb_monitor_view *view, struct rb_json_out *jso
         rb_json_out_opt_string(json, "name_tag", conn->account_name);
     }
     if (conn->proxy_key.len > 0) {
-        rb_json_out_key(json, "proxy");
-        rb_json_out_object(json);
+        rb_json_out_set_object(json, "proxy");
         rb_json_out_set_string(json, "key", conn->proxy_key);
         rb_json_out_object_end(json);
     }

@@ -168,8 +168,7 @@ static void examine_jetstream(struct examination *e)
 
 static void add_details(const struct examination *e, struct rb_json_out *json)
 {
-    rb_json_out_key(json, "errors");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, "errors");
     for (uint32_t i = 0; i < e->count; i++) {
         const struct finding *finding = &e->findings[i];
         rb_json_out_object(json);

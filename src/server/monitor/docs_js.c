@@ -15,8 +15,7 @@
 
 static void set_api(struct rb_json_out *json, uint64_t level, uint64_t total, uint64_t errors)
 {
-    rb_json_out_key(json, "api");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "api");
     rb_json_out_set_uint(json, "level", level);
     rb_json_out_set_uint(json, "total", total);
     rb_json_out_set_uint(json, "errors", errors);
@@ -28,7 +27,7 @@ static uint64_t account_count(const struct rb_monitor_view *view)
     return view->report == NULL ? 0 : view->report->js_account_count;
 }
 
-void rb_doc_js_stats(const struct rb_jetstream_totals *js, struct rb_json_out *json)
+static void add_stats(const struct rb_jetstream_totals *js, struct rb_json_out *json)
 {
     rb_json_out_set_uint(json, "memory", js->memory);
     rb_json_out_set_uint(json, "storage", js->storage);
@@ -61,8 +60,7 @@ static void add_member(struct rb_json_out *json, const struct rb_jetstream_membe
 void rb_doc_js_members(const struct rb_jetstream_meta *meta, struct rb_json_out *json)
 {
     if (meta->other_count > 0) {
-        rb_json_out_key(json, "replicas");
-        rb_json_out_array(json);
+        rb_json_out_set_array(json, "replicas");
         for (uint32_t i = 0; i < meta->other_count; i++) {
             add_member(json, &meta->others[i]);
         }
@@ -70,13 +68,13 @@ void rb_doc_js_members(const struct rb_jetstream_meta *meta, struct rb_json_out 
     }
 }
 
-void rb_doc_js_meta(const struct rb_jetstream_meta *meta, const char *key, struct rb_json_out *json)
+static void add_meta(const struct rb_jetstream_meta *meta, const char *key,
+                     struct rb_json_out *json)
 {
     if (meta->cluster == NULL) {
         return;
     }
-    rb_json_out_key(json, key);
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, key);
     rb_json_out_set_text(json, "name", meta->cluster);
     if (meta->leader[0] != '\0') {
         rb_json_out_set_text(json, "leader", meta->leader);
@@ -93,11 +91,10 @@ void rb_doc_js_meta(const struct rb_jetstream_meta *meta, const char *key, struc
     rb_json_out_object_end(json);
 }
 
-void rb_doc_js_config(const struct rb_jetstream_totals *js,
-                      const struct rb_config_jetstream *config, struct rb_json_out *json)
+static void add_config(const struct rb_jetstream_totals *js,
+                       const struct rb_config_jetstream *config, struct rb_json_out *json)
 {
-    rb_json_out_key(json, "config");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "config");
     rb_json_out_set_int(json, "max_memory", js->enabled ? js->max_memory : 0);
     rb_json_out_set_int(json, "max_storage", js->enabled ? js->max_storage : 0);
     if (js->enabled) {
@@ -118,10 +115,9 @@ static void opt_positive(struct rb_json_out *json, const char *key, int64_t valu
     }
 }
 
-void rb_doc_js_limits(const struct rb_config_jetstream *config, struct rb_json_out *json)
+static void add_limits(const struct rb_config_jetstream *config, struct rb_json_out *json)
 {
-    rb_json_out_key(json, "limits");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "limits");
     opt_positive(json, "max_request_batch", config->max_request_batch);
     opt_positive(json, "max_ack_pending", config->max_ack_pending);
     opt_positive(json, "max_duplicate_window", config->duplicate_window_ns);
@@ -135,18 +131,17 @@ void rb_doc_js_limits(const struct rb_config_jetstream *config, struct rb_json_o
     rb_json_out_object_end(json);
 }
 
-void rb_doc_js_varz(const struct rb_monitor_view *view, struct rb_json_out *json)
+void rb_doc_js_varz(const struct rb_jetstream_totals *js, const struct rb_config_jetstream *config,
+                    struct rb_json_out *json)
 {
-    rb_json_out_key(json, "jetstream");
-    rb_json_out_object(json);
-    if (view->jetstream.enabled) {
-        rb_doc_js_config(&view->jetstream, &view->config->jetstream, json);
-        rb_json_out_key(json, "stats");
-        rb_json_out_object(json);
-        rb_doc_js_stats(&view->jetstream, json);
+    rb_json_out_set_object(json, "jetstream");
+    if (js->enabled) {
+        add_config(js, config, json);
+        rb_json_out_set_object(json, "stats");
+        add_stats(js, json);
         rb_json_out_object_end(json);
-        rb_doc_js_meta(&view->jetstream.meta, "meta", json);
-        rb_doc_js_limits(&view->config->jetstream, json);
+        add_meta(&js->meta, "meta", json);
+        add_limits(config, json);
     }
     rb_json_out_object_end(json);
 }
@@ -163,8 +158,7 @@ static void add_consumers(const struct rb_report_stream *stream, bool direct, bo
             continue;
         }
         if (!any) {
-            rb_json_out_key(json, direct ? "direct_consumer_detail" : "consumer_detail");
-            rb_json_out_array(json);
+            rb_json_out_set_array(json, direct ? "direct_consumer_detail" : "consumer_detail");
             any = true;
         }
         rb_json_out_object(json);
@@ -183,8 +177,7 @@ static void add_groups(const struct rb_report_stream *stream, bool consumers,
     if (!consumers || stream->listed_count == 0) {
         return;
     }
-    rb_json_out_key(json, "consumer_raft_groups");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, "consumer_raft_groups");
     for (uint32_t i = 0; i < stream->listed_count; i++) {
         if (!stream->consumers[i].direct) {
             rb_json_out_object(json);
@@ -196,14 +189,13 @@ static void add_groups(const struct rb_report_stream *stream, bool consumers,
     rb_json_out_array_end(json);
 }
 
-static void add_stream(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                       const struct rb_report_stream *stream, struct rb_json_out *json)
+static void add_stream(const struct rb_doc_options *options, const struct rb_report_stream *stream,
+                       struct rb_json_out *json)
 {
     rb_json_out_object(json);
     rb_json_out_set_string(json, "name", stream->name);
     rb_json_out_set_time(json, "created", stream->created_ns, false);
-    rb_json_out_key(json, "cluster");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "cluster");
     rb_json_out_raw_members(json, stream->cluster, NULL);
     rb_json_out_object_end(json);
     if (options->config) {
@@ -225,7 +217,7 @@ static void add_stream(const struct rb_monitor_view *view, const struct rb_doc_o
     rb_json_out_object_end(json);
 }
 
-static void add_streams(const struct rb_monitor_view *view, const struct rb_doc_options *options,
+static void add_streams(const struct rb_doc_options *options,
                         const struct rb_report_js_account *account, struct rb_json_out *json)
 {
     bool any = false;
@@ -237,18 +229,17 @@ static void add_streams(const struct rb_monitor_view *view, const struct rb_doc_
             continue;
         }
         if (!any) {
-            rb_json_out_key(json, "stream_detail");
-            rb_json_out_array(json);
+            rb_json_out_set_array(json, "stream_detail");
             any = true;
         }
-        add_stream(view, options, &account->streams[i], json);
+        add_stream(options, &account->streams[i], json);
     }
     if (any) {
         rb_json_out_array_end(json);
     }
 }
 
-static void add_account(const struct rb_monitor_view *view, const struct rb_doc_options *options,
+static void add_account(const struct rb_doc_options *options,
                         const struct rb_report_js_account *account, struct rb_json_out *json)
 {
     rb_json_out_object(json);
@@ -262,7 +253,7 @@ static void add_account(const struct rb_monitor_view *view, const struct rb_doc_
     rb_json_out_set_uint(json, "ha_assets", 0);
     set_api(json, 0, account->api_total, account->api_errors);
     if (options->streams || options->consumers) {
-        add_streams(view, options, account, json);
+        add_streams(options, account, json);
     }
     rb_json_out_object_end(json);
 }
@@ -271,8 +262,7 @@ static int by_name(const void *left, const void *right)
 {
     struct rb_slice a = (*(const struct rb_report_js_account *const *)left)->name;
     struct rb_slice b = (*(const struct rb_report_js_account *const *)right)->name;
-    int order = memcmp(a.ptr, b.ptr, a.len < b.len ? a.len : b.len);
-    return order != 0 ? order : a.len < b.len ? -1 : a.len > b.len;
+    return rb_slice_order(a, b);
 }
 
 /* Returns the accounts that the options select, sorted; the caller frees it. NULL: no memory. */
@@ -321,10 +311,9 @@ static bool add_accounts(const struct rb_monitor_view *view, const struct rb_doc
         return false;
     }
     if (count > 0) {
-        rb_json_out_key(json, "account_details");
-        rb_json_out_array(json);
+        rb_json_out_set_array(json, "account_details");
         for (uint32_t i = 0; i < count; i++) {
-            add_account(view, options, chosen[i], json);
+            add_account(options, chosen[i], json);
         }
         rb_json_out_array_end(json);
     }
@@ -357,12 +346,12 @@ bool rb_doc_jsz(const struct rb_monitor_view *view, const struct rb_doc_options 
         return rb_doc_fail(error, 400, "filtered response: not leader");
     }
     rb_json_out_object(json);
-    rb_doc_js_stats(js, json);
+    add_stats(js, json);
     rb_doc_head(view, json);
     rb_json_out_opt_bool(json, "disabled", !js->enabled);
-    rb_doc_js_config(js, &view->config->jetstream, json);
+    add_config(js, &view->config->jetstream, json);
     if (js->enabled) {
-        rb_doc_js_limits(&view->config->jetstream, json);
+        add_limits(&view->config->jetstream, json);
     }
     rb_json_out_set_uint(json, "streams", js->streams);
     if (options->raft) {
@@ -374,7 +363,7 @@ bool rb_doc_jsz(const struct rb_monitor_view *view, const struct rb_doc_options 
     }
     rb_json_out_set_uint(json, "messages", js->messages);
     rb_json_out_set_uint(json, "bytes", js->memory + js->storage);
-    rb_doc_js_meta(&js->meta, "meta_cluster", json);
+    add_meta(&js->meta, "meta_cluster", json);
     if (!add_accounts(view, options, json)) {
         return rb_doc_fail(error, 500, "out of memory");
     }
@@ -389,7 +378,7 @@ bool rb_doc_jsz_account(const struct rb_monitor_view *view, const struct rb_doc_
     for (uint32_t i = 0; i < account_count(view); i++) {
         const struct rb_report_js_account *account = &view->report->js_accounts[i];
         if (rb_slice_equal(account->name, rb_slice_text(options->account))) {
-            add_account(view, options, account, json);
+            add_account(options, account, json);
             return true;
         }
     }
@@ -418,11 +407,9 @@ static void add_raft_group(struct raft_list *list, struct rb_slice name, struct 
     }
     if (!list->begun) {
         list->begun = true;
-        rb_json_out_key(list->json, list->account);
-        rb_json_out_object(list->json);
+        rb_json_out_set_object(list->json, list->account);
     }
-    rb_json_out_key(list->json, key);
-    rb_json_out_object(list->json);
+    rb_json_out_set_object(list->json, key);
     rb_json_out_raw_members(list->json, members, NULL);
     rb_json_out_object_end(list->json);
 }

@@ -4,49 +4,15 @@
 #include "cluster/replication/replicator.h"
 #include "server/monitor/docs.h"
 
-static void empty_array(struct rb_json_out *json, const char *key)
-{
-    rb_json_out_key(json, key);
-    rb_json_out_array(json);
-    rb_json_out_array_end(json);
-}
-
-static void empty_object(struct rb_json_out *json, const char *key)
-{
-    rb_json_out_key(json, key);
-    rb_json_out_object(json);
-    rb_json_out_object_end(json);
-}
-
-static void set_subjects(struct rb_json_out *json, const char *key, const struct rb_slice *subjects,
-                         uint32_t count)
-{
-    if (count == 0) {
-        return;
-    }
-    rb_json_out_key(json, key);
-    rb_json_out_array(json);
-    for (uint32_t i = 0; i < count; i++) {
-        rb_json_out_string(json, subjects[i]);
-    }
-    rb_json_out_array_end(json);
-}
-
 static void set_permissions(struct rb_json_out *json, const char *key, bool set,
                             const struct rb_cluster_subjects *subjects)
 {
     if (set) {
-        rb_json_out_key(json, key);
-        rb_json_out_object(json);
-        set_subjects(json, "allow", subjects->allow, subjects->allow_count);
-        set_subjects(json, "deny", subjects->deny, subjects->deny_count);
+        rb_json_out_set_object(json, key);
+        rb_json_out_opt_strings(json, "allow", subjects->allow, subjects->allow_count);
+        rb_json_out_opt_strings(json, "deny", subjects->deny, subjects->deny_count);
         rb_json_out_object_end(json);
     }
-}
-
-static uint64_t since(uint64_t later_ns, uint64_t earlier_ns)
-{
-    return later_ns > earlier_ns ? later_ns - earlier_ns : 0;
 }
 
 static void add_route(const struct rb_monitor_view *view, struct rb_json_out *json,
@@ -65,10 +31,10 @@ static void add_route(const struct rb_monitor_view *view, struct rb_json_out *js
     rb_json_out_set_time(json, "start", conn->start_wall_ns, true);
     rb_json_out_set_time(json, "last_activity", conn->last_wall_ns, false);
     rb_json_out_set_text(json, "rtt", rb_rtt_text(conn->rtt_ns, text));
-    rb_json_out_set_text(json, "uptime",
-                         rb_uptime_text(since(view->now_wall_ns, conn->start_wall_ns), text));
+    rb_json_out_set_text(
+        json, "uptime", rb_uptime_text(rb_doc_since(view->now_wall_ns, conn->start_wall_ns), text));
     rb_json_out_set_text(json, "idle",
-                         rb_uptime_text(since(view->now_wall_ns, conn->last_wall_ns), text));
+                         rb_uptime_text(rb_doc_since(view->now_wall_ns, conn->last_wall_ns), text));
     rb_json_out_set_uint(json, "pending_size", conn->pending_bytes);
     rb_json_out_set_uint(json, "in_msgs", conn->in_msgs);
     rb_json_out_set_uint(json, "out_msgs", conn->out_msgs);
@@ -88,8 +54,7 @@ static void add_lanes(struct rb_json_out *json, const struct rb_report *report)
     if (report == NULL || report->lane_count == 0) {
         return;
     }
-    rb_json_out_key(json, "lanes");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, "lanes");
     for (uint32_t i = 0; i < report->lane_count; i++) {
         const struct rb_report_lane *lane = &report->lanes[i];
         rb_json_out_object(json);
@@ -124,8 +89,7 @@ bool rb_doc_routez(const struct rb_monitor_view *view, const struct rb_doc_optio
         set_permissions(json, "export", cluster->has_export, &cluster->export);
     }
     rb_json_out_set_uint(json, "num_routes", count);
-    rb_json_out_key(json, "routes");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, "routes");
     for (uint32_t i = 0; i < count; i++) {
         add_route(view, json, &report->routes[i], options);
     }
@@ -139,8 +103,8 @@ bool rb_doc_gatewayz(const struct rb_monitor_view *view, struct rb_json_out *jso
 {
     rb_json_out_object(json);
     rb_doc_head(view, json);
-    empty_object(json, "outbound_gateways");
-    empty_object(json, "inbound_gateways");
+    rb_doc_empty(json, "outbound_gateways");
+    rb_doc_empty(json, "inbound_gateways");
     rb_json_out_object_end(json);
     return true;
 }
@@ -150,7 +114,8 @@ bool rb_doc_leafz(const struct rb_monitor_view *view, struct rb_json_out *json)
     rb_json_out_object(json);
     rb_doc_head(view, json);
     rb_json_out_set_uint(json, "leafnodes", 0);
-    empty_array(json, "leafs");
+    rb_json_out_set_array(json, "leafs");
+    rb_json_out_array_end(json);
     rb_json_out_object_end(json);
     return true;
 }

@@ -235,7 +235,7 @@ static bool refuse(struct rb_doc_error *error, const char *type, const char *cal
 static bool take_query(const struct option *option, const char *text,
                        struct rb_doc_options *options, struct rb_doc_error *error)
 {
-    char *field = (char *)options + option->offset;
+    void *field = (char *)options + option->offset;
     const char *why;
     switch (option->kind) {
     case SUBS:
@@ -249,15 +249,15 @@ static bool take_query(const struct option *option, const char *text,
         return rb_go_bool(text, (bool *)field) ||
                refuse(error, "boolean", "ParseBool", option->query, text, "invalid syntax");
     case INT:
-        why = parse_int(text, (int64_t *)(void *)field);
+        why = parse_int(text, field);
         return why == NULL || refuse(error, "int", "Atoi", option->query, text, why);
     case UINT:
-        why = parse_uint(text, (uint64_t *)(void *)field);
+        why = parse_uint(text, field);
         return why == NULL || refuse(error, "uint64", "ParseUint", option->query, text, why);
     case SORT:
-        return parse_sort(text, (enum rb_conn_sort *)(void *)field, error, 400);
+        return parse_sort(text, field, error, 400);
     case STATE:
-        return parse_state(text, (int64_t *)(void *)field, error);
+        return parse_state(text, field, error);
     case TEXT:
         (void)snprintf(field, RB_DOC_TEXT_MAX, "%s", text);
         return true;
@@ -320,7 +320,7 @@ static bool take_text(const struct option *option, const json_t *value, char *fi
 static bool take_json(const struct option *option, const json_t *value,
                       struct rb_doc_options *options, struct rb_doc_error *error)
 {
-    char *field = (char *)options + option->offset;
+    void *field = (char *)options + option->offset;
     switch (option->kind) {
     case BOOL:
         if (!json_is_boolean(value)) {
@@ -334,20 +334,20 @@ static bool take_json(const struct option *option, const json_t *value,
             return mismatch(error, option->json, value,
                             option->kind == INT ? "int" : "server.ConnState");
         }
-        *(int64_t *)(void *)field = json_integer_value(value);
+        *(int64_t *)field = json_integer_value(value);
         return true;
     case UINT:
         if (!json_is_integer(value) || json_integer_value(value) < 0) {
             return mismatch(error, option->json, value, "uint64");
         }
-        *(uint64_t *)(void *)field = (uint64_t)json_integer_value(value);
+        *(uint64_t *)field = (uint64_t)json_integer_value(value);
         return true;
     case SORT:
         if (!json_is_string(value)) {
             return mismatch(error, option->json, value, "server.SortOpt");
         }
         return json_string_length(value) == 0 ||
-               parse_sort(json_string_value(value), (enum rb_conn_sort *)(void *)field, error, 500);
+               parse_sort(json_string_value(value), field, error, 500);
     case TEXT:
         return take_text(option, value, field, error);
     case SUBS:

@@ -125,12 +125,10 @@ bool rb_doc_expvarz(const struct rb_monitor_view *view, struct rb_json_out *json
     }
     struct mallinfo2 heap = mallinfo2();
     rb_json_out_object(json);
-    rb_json_out_key(json, "cmdline");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, "cmdline");
     rb_json_out_string(json, rb_slice_text(name));
     rb_json_out_array_end(json);
-    rb_json_out_key(json, "memstats");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "memstats");
     rb_json_out_set_uint(json, "Alloc", heap.uordblks + heap.hblkhd);
     rb_json_out_set_uint(json, "Sys", view->rss_bytes);
     rb_json_out_set_uint(json, "HeapAlloc", heap.uordblks + heap.hblkhd);

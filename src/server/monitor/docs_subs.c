@@ -51,8 +51,7 @@ static void add_list(const struct rb_monitor_view *view, struct rb_json_out *jso
     if (count == 0) {
         return;
     }
-    rb_json_out_key(json, "subscriptions_list");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, "subscriptions_list");
     for (uint64_t i = 0; i < count && !json->out->failed; i++) {
         if (named != (int64_t)list[i]->account) {
             named = list[i]->account;

@@ -40,20 +40,6 @@ static const char *host_of(const struct rb_config *config)
     return config->host[0] == '\0' ? "0.0.0.0" : config->host;
 }
 
-static void set_client_urls(struct rb_json_out *json, const char *key,
-                            const struct rb_report_url *urls)
-{
-    if (urls->count == 0) {
-        return;
-    }
-    rb_json_out_key(json, key);
-    rb_json_out_array(json);
-    for (uint32_t i = 0; i < urls->count; i++) {
-        rb_json_out_string(json, urls->list[i]);
-    }
-    rb_json_out_array_end(json);
-}
-
 static void set_identity(const struct rb_monitor_view *view, struct rb_json_out *json)
 {
     const struct rb_config *config = view->config;
@@ -69,8 +55,10 @@ static void set_identity(const struct rb_monitor_view *view, struct rb_json_out 
     rb_json_out_opt_bool(json, "tls_required", tls->set && !config->allow_non_tls);
     rb_json_out_opt_bool(json, "tls_verify", tls->set && tls->verify);
     if (view->report != NULL) {
-        set_client_urls(json, "connect_urls", &view->report->urls);
-        set_client_urls(json, "ws_connect_urls", &view->report->ws_urls);
+        rb_json_out_opt_strings(json, "connect_urls", view->report->urls.list,
+                                view->report->urls.count);
+        rb_json_out_opt_strings(json, "ws_connect_urls", view->report->ws_urls.list,
+                                view->report->ws_urls.count);
     }
     rb_json_out_set_int(json, "max_connections", config->max_connections);
     rb_json_out_opt_uint(json, "max_subscriptions", config->max_subscriptions);
@@ -88,10 +76,9 @@ static void set_identity(const struct rb_monitor_view *view, struct rb_json_out 
     rb_json_out_set_uint(json, "max_pending", config->max_pending_bytes);
 }
 
-static void set_empty(struct rb_json_out *json, const char *key)
+void rb_doc_empty(struct rb_json_out *json, const char *key)
 {
-    rb_json_out_key(json, key);
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, key);
     rb_json_out_object_end(json);
 }
 
@@ -108,8 +95,7 @@ static void set_texts(struct rb_json_out *json, const char *key, const char *con
     if (count == 0) {
         return;
     }
-    rb_json_out_key(json, key);
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, key);
     for (uint32_t i = 0; i < count; i++) {
         rb_json_out_string(json, rb_slice_text(texts[i]));
     }
@@ -122,8 +108,7 @@ static void set_websocket(const struct rb_monitor_view *view, struct rb_json_out
     const struct rb_config_lists *lists = config->lists;
     const struct rb_policy *policy = config->policy;
     const struct rb_policy_login *login = &policy->websocket_login;
-    rb_json_out_key(json, "websocket");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "websocket");
     if (config->ws_set) {
         rb_json_out_set_text(json, "host",
                              config->ws_host[0] == '\0' ? "0.0.0.0" : config->ws_host);
@@ -156,8 +141,7 @@ static void set_urls(struct rb_json_out *json, const struct rb_cluster_options *
     if (options->route_count == 0) {
         return;
     }
-    rb_json_out_key(json, "urls");
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, "urls");
     for (uint32_t i = 0; i < options->route_count; i++) {
         const struct rb_cluster_route *route = &options->routes[i];
         char text[RB_CONFIG_TEXT_MAX + 16];
@@ -172,8 +156,7 @@ static void set_cluster(const struct rb_monitor_view *view, struct rb_json_out *
 {
     const struct rb_cluster_options *options = view->config->lists->cluster;
     const struct rb_tls_config *tls = &view->config->lists->cluster_tls;
-    rb_json_out_key(json, "cluster");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "cluster");
     if (view->cluster_name[0] != '\0' && options != NULL) {
         rb_json_out_set_text(json, "name", view->cluster_name);
         rb_json_out_opt_text(json, "addr", options->host);
@@ -236,29 +219,31 @@ static void set_counters(const struct rb_monitor_view *view, struct rb_json_out 
 
 static void set_requests(const struct rb_monitor_view *view, struct rb_json_out *json)
 {
-    rb_json_out_key(json, "http_req_stats");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "http_req_stats");
     for (uint32_t i = 0; view->http_requests != NULL && i < RB_PAGE_COUNTED; i++) {
         rb_json_out_opt_uint(json, rb_page_path((enum rb_page)i), view->http_requests[i]);
     }
     rb_json_out_object_end(json);
 }
 
-static void set_config(const struct rb_monitor_view *view, struct rb_json_out *json)
+void rb_doc_tags(struct rb_json_out *json, const struct rb_config_lists *lists)
 {
-    const struct rb_config_lists *lists = view->config->lists;
-    const struct rb_policy *policy = view->config->policy;
-    rb_json_out_set_time(json, "config_load_time", view->config_load_wall_ns, false);
-    rb_json_out_set_text(json, "config_digest", view->config->config_digest);
     set_texts(json, "tags", lists->tags, lists->tag_count);
     if (lists->metadata_count > 0) {
-        rb_json_out_key(json, "metadata");
-        rb_json_out_object(json);
+        rb_json_out_set_object(json, "metadata");
         for (uint32_t i = 0; i < lists->metadata_count; i++) {
             rb_json_out_set_text(json, lists->metadata[i].key, lists->metadata[i].value);
         }
         rb_json_out_object_end(json);
     }
+}
+
+static void set_config(const struct rb_monitor_view *view, struct rb_json_out *json)
+{
+    const struct rb_policy *policy = view->config->policy;
+    rb_json_out_set_time(json, "config_load_time", view->config_load_wall_ns, false);
+    rb_json_out_set_text(json, "config_digest", view->config->config_digest);
+    rb_doc_tags(json, view->config->lists);
     if (policy->system_account >= 0) {
         rb_json_out_opt_string(json, "system_account",
                                policy->accounts[policy->system_account].name);
@@ -271,8 +256,7 @@ static void set_last(const struct rb_monitor_view *view, struct rb_json_out *jso
     rb_monitor_sum(view, &sum);
     rb_doc_by_kind(json, "slow_consumer_stats", sum.slow_consumers, sum.slow_routes);
     rb_doc_by_kind(json, "stale_connection_stats", sum.stale_conns, sum.stale_routes);
-    rb_json_out_key(json, "disk_io_wait_stats");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "disk_io_wait_stats");
     rb_json_out_set_uint(json, "waiters", 0);
     rb_json_out_set_uint(json, "waits", 0);
     rb_json_out_set_uint(json, "wait_time", 0);
@@ -280,10 +264,8 @@ static void set_last(const struct rb_monitor_view *view, struct rb_json_out *jso
     rb_json_out_object_end(json);
     const struct rb_policy *policy = view->config->policy;
     if (policy->proxy_count > 0) {
-        rb_json_out_key(json, "proxies");
-        rb_json_out_object(json);
-        rb_json_out_key(json, "trusted");
-        rb_json_out_array(json);
+        rb_json_out_set_object(json, "proxies");
+        rb_json_out_set_array(json, "trusted");
         for (uint32_t i = 0; i < policy->proxy_count; i++) {
             rb_json_out_object(json);
             rb_json_out_set_string(json, "key", policy->proxies[i]);
@@ -300,11 +282,11 @@ bool rb_doc_varz(const struct rb_monitor_view *view, struct rb_json_out *json)
     rb_json_out_object(json);
     set_identity(view, json);
     set_cluster(view, json);
-    set_empty(json, "gateway");
-    set_empty(json, "leaf");
-    set_empty(json, "mqtt");
+    rb_doc_empty(json, "gateway");
+    rb_doc_empty(json, "leaf");
+    rb_doc_empty(json, "mqtt");
     set_websocket(view, json);
-    rb_doc_js_varz(view, json);
+    rb_doc_js_varz(&view->jetstream, &view->config->jetstream, json);
     set_process(view, json);
     set_counters(view, json);
     set_requests(view, json);

@@ -3,6 +3,8 @@
 
 #include "server/monitor/docs.h"
 
+#define COUNT(list) (sizeof(list) / sizeof((list)[0]))
+
 /** name="value", escaped, behind a comma unless it is the first. */
 void rb_metric_label(struct rb_text *out, const char *name, struct rb_slice value, bool first);
 void rb_metric_family(struct rb_text *out, const char *name, const char *type, const char *unit,

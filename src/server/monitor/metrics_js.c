@@ -91,7 +91,6 @@ static const struct family consumer_families[] = {
       KIND_COUNT, OF(floor_consumer_seq) },
 };
 #undef OF
-#define COUNT(list) (sizeof(list) / sizeof((list)[0]))
 
 /* Labels */
 

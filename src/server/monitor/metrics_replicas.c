@@ -112,7 +112,7 @@ void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_text *out
     add_gauge(out, "ringbus_jetstream_storage_failed",
               "1: a write of a log has failed, or the disk is full.",
               view->report->js_failure.len > 0);
-    for (size_t i = 0; i < sizeof(families) / sizeof(families[0]); i++) {
+    for (size_t i = 0; i < COUNT(families); i++) {
         add_family(view->report, &families[i], out);
     }
     if (view->jetstream.meta.cluster != NULL) {

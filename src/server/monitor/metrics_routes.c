@@ -53,7 +53,7 @@ static const struct family lane_families[] = {
 static void add_lanes(const struct rb_report *report, struct rb_text *out)
 {
     uint32_t count = report == NULL ? 0 : report->lane_count;
-    for (size_t f = 0; count > 0 && f < sizeof(lane_families) / sizeof(lane_families[0]); f++) {
+    for (size_t f = 0; count > 0 && f < COUNT(lane_families); f++) {
         const struct family *family = &lane_families[f];
         rb_metric_family(out, family->name, family->type, family->unit, family->help);
         for (uint32_t i = 0; i < count; i++) {
@@ -74,7 +74,7 @@ void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_text *out)
     uint32_t count = report == NULL ? 0 : report->route_count;
     char text[40];
     add_lanes(report, out);
-    for (size_t f = 0; count > 0 && f < sizeof(families) / sizeof(families[0]); f++) {
+    for (size_t f = 0; count > 0 && f < COUNT(families); f++) {
         const struct family *family = &families[f];
         rb_metric_family(out, family->name, family->type, family->unit, family->help);
         for (uint32_t i = 0; i < count; i++) {

@@ -93,7 +93,7 @@ static bool is_skipped(const char *name)
         "gateway_tls_timeout",
         "gateway_connect_retries",
     };
-    return in_list(name, skipped, sizeof(skipped) / sizeof(skipped[0]));
+    return in_list(name, skipped, COUNT(skipped));
 }
 
 static bool is_shown_string(const char *key)
@@ -102,7 +102,7 @@ static bool is_shown_string(const char *key)
         "server_id", "server_name", "version", "domain",
         "leader",    "name",        "start",   "config_load_time"
     };
-    return in_list(key, shown, sizeof(shown) / sizeof(shown[0]));
+    return in_list(key, shown, COUNT(shown));
 }
 
 /* Joins with "_", "/" becoming "_", without doubled or outer "_". False: no name for a metric. */
@@ -292,7 +292,7 @@ static void add_accstatz(const struct rb_monitor_view *view, struct rb_text *out
         out->failed = true;
         return;
     }
-    for (size_t n = 0; n < sizeof(names) / sizeof(names[0]) && policy->account_count > 0; n++) {
+    for (size_t n = 0; n < COUNT(names) && policy->account_count > 0; n++) {
         rb_text_printf(out, "# HELP gnatsd_accstatz_%s %s\n# TYPE gnatsd_accstatz_%s gauge\n",
                        names[n], names[n], names[n]);
         for (uint32_t i = 0; i < policy->account_count && !out->failed; i++) {
@@ -403,14 +403,18 @@ static const struct shard_family jetstream_families[] = {
       OF(index_loads) },
 };
 
-static void add_shard_family(const struct rb_monitor_view *view, struct rb_text *out,
-                             const struct shard_family *family)
+static void add_shard_families(const struct rb_monitor_shard *shards, uint32_t shard_count,
+                               const struct shard_family *families, size_t count,
+                               struct rb_text *out)
 {
-    rb_metric_family(out, family->name, family->type, family->unit, family->help);
-    for (uint32_t i = 0; i < view->shard_count; i++) {
-        uint64_t value;
-        memcpy(&value, (const char *)&view->shards[i] + family->offset, sizeof(value));
-        rb_text_printf(out, "%s{shard=\"%u\"} %llu\n", family->name, i, (unsigned long long)value);
+    for (const struct shard_family *family = families; family < families + count; family++) {
+        rb_metric_family(out, family->name, family->type, family->unit, family->help);
+        for (uint32_t i = 0; i < shard_count; i++) {
+            uint64_t value;
+            memcpy(&value, (const char *)&shards[i] + family->offset, sizeof(value));
+            rb_text_printf(out, "%s{shard=\"%u\"} %llu\n", family->name, i,
+                           (unsigned long long)value);
+        }
     }
 }
 
@@ -494,7 +498,7 @@ static void add_histogram(struct rb_text *out, const struct histogram_family *fa
 
 static void add_histograms(const struct rb_monitor_view *view, struct rb_text *out)
 {
-    for (size_t f = 0; f < sizeof(histogram_families) / sizeof(histogram_families[0]); f++) {
+    for (size_t f = 0; f < COUNT(histogram_families); f++) {
         const struct histogram_family *family = &histogram_families[f];
         bool begun = false;
         for (uint32_t i = 0; i < view->shard_count; i++) {
@@ -544,18 +548,6 @@ static void add_process(const struct rb_monitor_view *view, struct rb_text *out)
     }
 }
 
-/* The DPDK port belongs to the first shard. */
-static void add_port(const struct rb_monitor_view *view, struct rb_text *out)
-{
-    struct rb_monitor_view first = *view;
-    first.shard_count = 1;
-    for (size_t i = 0; view->shard_count > 0 && view->shards[0].has_port &&
-                       i < sizeof(port_families) / sizeof(port_families[0]);
-         i++) {
-        add_shard_family(&first, out, &port_families[i]);
-    }
-}
-
 void rb_page_metrics(const struct rb_monitor_view *view, struct rb_text *out)
 {
     add_page(view, out, "varz", RB_DOC_VARZ);
@@ -566,17 +558,17 @@ void rb_page_metrics(const struct rb_monitor_view *view, struct rb_text *out)
     add_server_sample(view, out, "leafz", "conn_nodes_total", "gauge", 0);
     add_healthz(view, out);
     rb_metrics_js(view, out);
-    for (size_t i = 0; i < sizeof(shard_families) / sizeof(shard_families[0]); i++) {
-        add_shard_family(view, out, &shard_families[i]);
-    }
-    for (size_t i = 0;
-         view->jetstream.enabled && i < sizeof(jetstream_families) / sizeof(jetstream_families[0]);
-         i++) {
-        add_shard_family(view, out, &jetstream_families[i]);
+    add_shard_families(view->shards, view->shard_count, shard_families, COUNT(shard_families), out);
+    if (view->jetstream.enabled) {
+        add_shard_families(view->shards, view->shard_count, jetstream_families,
+                           COUNT(jetstream_families), out);
     }
     rb_metrics_replicas(view, out);
     rb_metrics_routes(view, out);
-    add_port(view, out);
+    if (view->shard_count > 0 &&
+        view->shards[0].has_port) { /* the DPDK port is the first shard's */
+        add_shard_families(view->shards, 1, port_families, COUNT(port_families), out);
+    }
     add_histograms(view, out);
     add_process(view, out);
 }

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "server/node/advertise.h"
+#include "server/text/text.h"
 
 #define TEXT_BYTES_MAX 65536 /* of a ports file: some thousand addresses */
 
@@ -64,24 +65,7 @@ enum rb_err rb_pid_file_write(const char *path, char *error, size_t error_cap)
 
 /* ------------------------------------------------------------------ ports */
 
-struct text {
-    char *bytes;
-    size_t len;
-    bool full;
-};
-
-static void add(struct text *text, const char *more)
-{
-    size_t len = strlen(more);
-    if (text->len + len >= TEXT_BYTES_MAX) {
-        text->full = true;
-        return;
-    }
-    memcpy(text->bytes + text->len, more, len + 1);
-    text->len += len;
-}
-
-static void add_url(struct text *text, const struct rb_port *port, const struct rb_addr *addr,
+static void add_url(struct rb_text *text, const struct rb_port *port, const struct rb_addr *addr,
                     bool first)
 {
     static const char *const schemes[RB_PORT_KINDS][2] = {
@@ -90,11 +74,10 @@ static void add_url(struct text *text, const struct rb_port *port, const struct 
         [RB_PORT_WEBSOCKET] = { "ws", "wss" },
     };
     struct rb_addr shown = *addr;
-    char address[RB_ADDR_TEXT_MAX], url[RB_ADDR_TEXT_MAX + 32];
+    char address[RB_ADDR_TEXT_MAX];
     shown.scope = 0;
-    snprintf(url, sizeof(url), "%s\"%s://%s\"", first ? "" : ",",
-             schemes[port->kind][port->tls ? 1 : 0], rb_addr_format(&shown, address));
-    add(text, url);
+    rb_text_printf(text, "%s\"%s://%s\"", first ? "" : ",", schemes[port->kind][port->tls ? 1 : 0],
+                   rb_addr_format(&shown, address));
 }
 
 static bool is_any(const struct rb_addr *addr)
@@ -132,24 +115,23 @@ static bool take_interface(const struct rb_port *port, const struct ifaddrs *int
     return false;
 }
 
-static void add_port(struct text *text, const struct rb_port *port, const struct ifaddrs *all,
-                     bool *first)
+static void add_port(struct rb_text *text, const struct rb_port *port, const struct ifaddrs *all,
+                     bool first)
 {
     struct rb_addr addr;
     if (!is_any(&port->addr)) {
-        add_url(text, port, &port->addr, *first);
-        *first = false;
+        add_url(text, port, &port->addr, first);
         return;
     }
     for (; all != NULL; all = all->ifa_next) {
         if (take_interface(port, all, &addr)) {
-            add_url(text, port, &addr, *first);
-            *first = false;
+            add_url(text, port, &addr, first);
+            first = false;
         }
     }
 }
 
-static void add_ports(struct text *text, const struct rb_port *ports, size_t count,
+static void add_ports(struct rb_text *text, const struct rb_port *ports, size_t count,
                       const struct ifaddrs *all)
 {
     static const char *const names[RB_PORT_KINDS] = {
@@ -158,7 +140,7 @@ static void add_ports(struct text *text, const struct rb_port *ports, size_t cou
         [RB_PORT_WEBSOCKET] = "websocket",
     };
     bool first_kind = true;
-    add(text, "{");
+    rb_text_puts(text, "{");
     for (size_t kind = 0; kind < RB_PORT_KINDS; kind++) {
         bool first = true;
         for (size_t i = 0; i < count; i++) {
@@ -166,18 +148,16 @@ static void add_ports(struct text *text, const struct rb_port *ports, size_t cou
                 continue;
             }
             if (first) {
-                add(text, first_kind ? "\"" : ",\"");
-                add(text, names[kind]);
-                add(text, "\":[");
+                rb_text_printf(text, "%s\"%s\":[", first_kind ? "" : ",", names[kind]);
                 first_kind = false;
             }
-            bool none = first;
-            add_port(text, &ports[i], all, &none);
+
+            add_port(text, &ports[i], all, first);
             first = false;
         }
-        add(text, first ? "" : "]");
+        rb_text_puts(text, first ? "" : "]");
     }
-    add(text, "}");
+    rb_text_puts(text, "}");
 }
 
 enum rb_err rb_ports_file_write(const char *dir, const char *program, const struct rb_port *ports,
@@ -186,12 +166,9 @@ enum rb_err rb_ports_file_write(const char *dir, const char *program, const stru
 {
     char path[RB_PORTS_PATH_MAX], temporary[RB_PORTS_PATH_MAX + 8];
     const char *what;
-    struct text text = { .bytes = malloc(TEXT_BYTES_MAX) };
+    struct rb_text text;
     struct ifaddrs *all = NULL;
-    if (text.bytes == NULL) {
-        snprintf(error, error_cap, "%s", rb_err_text(RB_ERR_MEMORY));
-        return RB_ERR_MEMORY;
-    }
+    rb_text_init(&text, TEXT_BYTES_MAX - 1);
     int len = snprintf(path, sizeof(path), "%s/%s_%ld.ports", dir, program, (long)getpid());
     bool ok = len > 0 && (size_t)len < sizeof(path);
     if (!ok) {
@@ -203,7 +180,6 @@ enum rb_err rb_ports_file_write(const char *dir, const char *program, const stru
     }
     if (ok && any && getifaddrs(&all) != 0) {
         snprintf(error, error_cap, RB_NO_INTERFACES_TEXT, strerror(errno));
-        free(text.bytes);
         return RB_ERR_IO;
     }
     if (ok) {
@@ -212,7 +188,7 @@ enum rb_err rb_ports_file_write(const char *dir, const char *program, const stru
             freeifaddrs(all);
         }
         snprintf(temporary, sizeof(temporary), "%s.tmp", path);
-        ok = !text.full && write_file(temporary, 0640, text.bytes, text.len, &what);
+        ok = !text.failed && write_file(temporary, 0640, text.ptr, text.len, &what);
         if (ok && rename(temporary, path) != 0) {
             int saved = errno;
             (void)unlink(temporary);
@@ -220,7 +196,7 @@ enum rb_err rb_ports_file_write(const char *dir, const char *program, const stru
             ok = false;
         }
     }
-    free(text.bytes);
+    rb_text_deinit(&text);
     if (!ok) {
         return say("open", path, error, error_cap);
     }

@@ -149,15 +149,18 @@ static void remove_store(struct rb_server *server)
     }
 }
 
+static enum rb_err load_text(struct rb_server *server, const char *text, struct rb_config *config,
+                             char error[RB_CONFIG_ERROR_MAX])
+{
+    enum rb_err err = rb_embed_load(&server->options, text, config, error);
+    return err == RB_OK ? need_store(server, config) : err;
+}
+
 static enum rb_err load_again(void *ctx, const struct rb_config *running,
                               struct rb_config *ret_config, char error[RB_CONFIG_ERROR_MAX])
 {
     struct rb_server *server = ctx;
-    enum rb_err err =
-        rb_embed_load(&server->options, server->options.config_text, ret_config, error);
-    if (err == RB_OK) {
-        err = need_store(server, ret_config);
-    }
+    enum rb_err err = load_text(server, server->options.config_text, ret_config, error);
     if (err != RB_OK) {
         rb_config_deinit(ret_config);
     }
@@ -222,11 +225,7 @@ static enum rb_err open_log(struct rb_server *server, const struct rb_config *co
 static bool start(struct rb_server *server)
 {
     struct rb_config config;
-    enum rb_err err =
-        rb_embed_load(&server->options, server->options.config_text, &config, server->error);
-    if (err == RB_OK) {
-        err = need_store(server, &config);
-    }
+    enum rb_err err = load_text(server, server->options.config_text, &config, server->error);
     if (err == RB_OK) {
         err = open_log(server, &config);
     }
@@ -501,10 +500,7 @@ bool rb_server_reload(struct rb_server *server, const char *config_text, char *e
         err = rb_node_reload_again(server->node, text);
     } else {
         struct rb_config config;
-        err = rb_embed_load(&server->options, config_text, &config, text);
-        if (err == RB_OK) {
-            err = need_store(server, &config);
-        }
+        err = load_text(server, config_text, &config, text);
         if (err == RB_OK) {
             err = rb_node_reload(server->node, &config, text);
         }

@@ -55,40 +55,31 @@ static enum rb_err write_pid(const struct rb_config *config, char error[RB_NODE_
     return err;
 }
 
+static struct rb_port listener_port(enum rb_port_kind kind, bool tls, const struct rb_addr *addr)
+{
+    static const uint8_t any[4];
+    bool both = addr->family == 4 && memcmp(addr->ip, any, sizeof(any)) == 0;
+    return (struct rb_port){ .kind = kind, .tls = tls, .addr = *addr, .both = both };
+}
+
 static size_t list_ports(struct rb_running *running, const struct rb_config *config,
                          struct rb_port ports[PORTS_MAX])
 {
     size_t count = 0;
     const struct rb_addr *ws = rb_node_ws_addr(running->node);
-    const struct rb_tls_config *tls = &config->lists->tls;
-    struct rb_addr client = *rb_node_addr(running->node);
-    static const uint8_t any[4];
-    bool both = client.family == 4 && memcmp(client.ip, any, sizeof(any)) == 0;
-    ports[count++] = (struct rb_port){ .kind = RB_PORT_NATS,
-                                       .tls = tls->set && !config->allow_non_tls,
-                                       .addr = client,
-                                       .both = both };
+    bool tls = config->lists->tls.set && !config->allow_non_tls;
+    ports[count++] = listener_port(RB_PORT_NATS, tls, rb_node_addr(running->node));
     uint16_t monitor = rb_running_monitor_port(running);
     if (monitor != 0) {
         struct rb_addr addr = { .family = 4, .ip = { 127, 0, 0, 1 }, .port = monitor };
-        ports[count++] = (struct rb_port){ .kind = RB_PORT_MONITORING,
-                                           .tls = config->https_port != 0,
-                                           .addr = addr };
+        ports[count++] = listener_port(RB_PORT_MONITORING, config->https_port != 0, &addr);
     }
     const struct rb_addr *routes = rb_node_route_addr(running->node);
     if (routes->port != 0) {
-        both = routes->family == 4 && memcmp(routes->ip, any, sizeof(any)) == 0;
-        ports[count++] = (struct rb_port){ .kind = RB_PORT_CLUSTER,
-                                           .tls = config->lists->cluster_tls.set,
-                                           .addr = *routes,
-                                           .both = both };
+        ports[count++] = listener_port(RB_PORT_CLUSTER, config->lists->cluster_tls.set, routes);
     }
     if (ws->port != 0) {
-        both = ws->family == 4 && memcmp(ws->ip, any, sizeof(any)) == 0;
-        ports[count++] = (struct rb_port){ .kind = RB_PORT_WEBSOCKET,
-                                           .tls = config->lists->websocket_tls.set,
-                                           .addr = *ws,
-                                           .both = both };
+        ports[count++] = listener_port(RB_PORT_WEBSOCKET, config->lists->websocket_tls.set, ws);
     }
     return count;
 }
@@ -327,9 +318,8 @@ static enum rb_err start_monitor(struct rb_running *running, const struct rb_con
     }
     if (err != RB_OK) {
         (void)snprintf(error, RB_NODE_ERROR_MAX, "Can't start monitoring: %s", why);
-        return err;
     }
-    return RB_OK;
+    return err;
 }
 
 static enum rb_err start_probe(struct rb_running *running, const struct rb_config *config,

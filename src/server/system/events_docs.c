@@ -23,32 +23,11 @@ static uint64_t wall(const struct rb_env *env)
 
 /* The server */
 
-static void set_tags(struct rb_json_out *json, const struct rb_config_lists *lists)
-{
-    if (lists->tag_count > 0) {
-        rb_json_out_key(json, "tags");
-        rb_json_out_array(json);
-        for (uint32_t i = 0; i < lists->tag_count; i++) {
-            rb_json_out_string(json, rb_slice_text(lists->tags[i]));
-        }
-        rb_json_out_array_end(json);
-    }
-    if (lists->metadata_count > 0) {
-        rb_json_out_key(json, "metadata");
-        rb_json_out_object(json);
-        for (uint32_t i = 0; i < lists->metadata_count; i++) {
-            rb_json_out_set_text(json, lists->metadata[i].key, lists->metadata[i].value);
-        }
-        rb_json_out_object_end(json);
-    }
-}
-
 /* Writes nats-server's switches between its own versions, with their defaults; ringbus has none of
  * them. */
 static void set_features(struct rb_json_out *json)
 {
-    rb_json_out_key(json, "feature_flags");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "feature_flags");
     rb_json_out_set_bool(json, "js_ack_fc_v2", false);
     rb_json_out_set_bool(json, "js_api_reply_v2", false);
     rb_json_out_set_bool(json, "js_raft_delete_range", true);
@@ -70,7 +49,7 @@ void rb_event_server(struct rb_json_out *json, const struct rb_event_origin *ori
         rb_json_out_set_text(json, "cluster", cluster.text);
     }
     rb_json_out_set_text(json, "ver", RB_NATS_VERSION);
-    set_tags(json, origin->settings->lists);
+    rb_doc_tags(json, origin->settings->lists);
     set_features(json);
     rb_json_out_set_bool(json, "jetstream", jetstream);
     rb_json_out_set_uint(json, "flags", jetstream ? FLAG_JETSTREAM : 0);
@@ -135,8 +114,7 @@ void rb_event_error(struct rb_text *out, const struct rb_event_origin *origin, u
         rb_json_out_key(&json, "data");
         rb_json_out_null(&json);
     }
-    rb_json_out_key(&json, "error");
-    rb_json_out_object(&json);
+    rb_json_out_set_object(&json, "error");
     rb_json_out_set_int(&json, "code", code);
     rb_json_out_opt_text(&json, "description", description);
     rb_json_out_object_end(&json);
@@ -166,8 +144,7 @@ static void set_client(struct rb_json_out *json, const struct rb_conn *conn, uin
 {
     const struct rb_conn_about *about = conn->about;
     char ip[RB_ADDR_TEXT_MAX];
-    rb_json_out_key(json, "client");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "client");
     rb_json_out_set_time(json, "start", conn->start_wall_ns, false);
     if (conn->peer.family != 0) {
         rb_json_out_set_text(json, "host", rb_addr_format_ip(&conn->peer, ip));
@@ -297,8 +274,7 @@ static uint32_t set_routes(struct rb_json_out *json, struct rb_members *members)
         count = rb_members_count(members);
     }
     if (count.routes > 0) {
-        rb_json_out_key(json, "routes");
-        rb_json_out_array(json);
+        rb_json_out_set_array(json, "routes");
         rb_members_routes(members, add_route, json);
         rb_json_out_array_end(json);
     }
@@ -314,16 +290,7 @@ static void set_jetstream(struct rb_json_out *json, const struct rb_event_origin
     }
     const struct rb_config *config = rb_node_config_hold(origin->shared->node, NULL);
     rb_jetstream_view(origin->shared->jetstream, config->policy, &js);
-    rb_json_out_key(json, "jetstream");
-    rb_json_out_object(json);
-    rb_doc_js_config(&js, &config->jetstream, json);
-    rb_json_out_key(json, "stats");
-    rb_json_out_object(json);
-    rb_doc_js_stats(&js, json);
-    rb_json_out_object_end(json);
-    rb_doc_js_meta(&js.meta, "meta", json);
-    rb_doc_js_limits(&config->jetstream, json);
-    rb_json_out_object_end(json);
+    rb_doc_js_varz(&js, &config->jetstream, json);
     rb_node_config_release(config);
 }
 
@@ -336,8 +303,7 @@ void rb_event_statsz(struct rb_text *out, const struct rb_event_origin *origin,
     rb_json_out_init(&json, out, 0);
     rb_json_out_object(&json);
     set_server(&json, origin, wall(core->env));
-    rb_json_out_key(&json, "statsz");
-    rb_json_out_object(&json);
+    rb_json_out_set_object(&json, "statsz");
     rb_json_out_set_time(&json, "start", origin->shared->start_wall_ns, false);
     rb_json_out_set_uint(&json, "mem", usage->rss_bytes);
     rb_json_out_set_uint(&json, "cores", origin->shared->core_count);
@@ -375,8 +341,7 @@ static void opt_list(struct rb_json_out *json, const char *key, const struct rb_
     if (!list->set || list->count == 0) {
         return;
     }
-    rb_json_out_key(json, key);
-    rb_json_out_array(json);
+    rb_json_out_set_array(json, key);
     for (uint32_t i = 0; i < list->count; i++) {
         const struct rb_perm_entry *entry = &list->entries[i];
         char text[2 * RB_CONTROL_LINE_DEFAULT];
@@ -395,8 +360,7 @@ static void opt_list(struct rb_json_out *json, const char *key, const struct rb_
 static void set_lists(struct rb_json_out *json, const char *key, const struct rb_perm_list *allow,
                       const struct rb_perm_list *deny)
 {
-    rb_json_out_key(json, key);
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, key);
     opt_list(json, "allow", allow);
     opt_list(json, "deny", deny);
     rb_json_out_object_end(json);
@@ -404,13 +368,11 @@ static void set_lists(struct rb_json_out *json, const char *key, const struct rb
 
 static void set_permissions(struct rb_json_out *json, const struct rb_permissions *permissions)
 {
-    rb_json_out_key(json, "permissions");
-    rb_json_out_object(json);
+    rb_json_out_set_object(json, "permissions");
     set_lists(json, "publish", &permissions->publish_allow, &permissions->publish_deny);
     set_lists(json, "subscribe", &permissions->subscribe_allow, &permissions->subscribe_deny);
     if (permissions->responses) {
-        rb_json_out_key(json, "responses");
-        rb_json_out_object(json);
+        rb_json_out_set_object(json, "responses");
         rb_json_out_set_int(json, "max", permissions->responses_max);
         rb_json_out_set_int(json, "ttl", permissions->responses_ttl_ns);
         rb_json_out_object_end(json);
@@ -426,8 +388,7 @@ void rb_event_user(struct rb_text *out, const struct rb_event_origin *origin, st
     rb_json_out_init(&json, out, 0);
     rb_json_out_object(&json);
     set_server(&json, origin, wall(env));
-    rb_json_out_key(&json, "data");
-    rb_json_out_object(&json);
+    rb_json_out_set_object(&json, "data");
     rb_json_out_set_string(&json, "user",
                            conn == NULL                               ? nothing
                            : conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")

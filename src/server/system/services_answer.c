@@ -234,8 +234,7 @@ static bool answer_profilez(struct answer *a)
     }
     struct rb_json_out json;
     begin(a, &json);
-    rb_json_out_key(&json, "data");
-    rb_json_out_object(&json);
+    rb_json_out_set_object(&json, "data");
     rb_json_out_key(&json, "profile");
     rb_json_out_null(&json);
     rb_json_out_set_text(&json, "error", text);

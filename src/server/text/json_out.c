@@ -93,21 +93,6 @@ void rb_json_out_array_end(struct rb_json_out *json)
 
 /* Strings */
 
-static void add_ascii(struct rb_text *out, uint8_t byte)
-{
-    static const char *const named[] = {
-        ['\b'] = "\\b", ['\f'] = "\\f", ['\n'] = "\\n",  ['\r'] = "\\r",
-        ['\t'] = "\\t", ['"'] = "\\\"", ['\\'] = "\\\\",
-    };
-    if (byte < sizeof(named) / sizeof(named[0]) && named[byte] != NULL) {
-        rb_text_puts(out, named[byte]);
-    } else if (byte < 0x20 || byte == '<' || byte == '>' || byte == '&') {
-        rb_text_printf(out, "\\u%04x", byte);
-    } else {
-        rb_text_add(out, &byte, 1);
-    }
-}
-
 static bool is_plain(uint8_t byte)
 {
     return byte >= 0x20 && byte < 0x80 && byte != '"' && byte != '\\' && byte != '<' &&
@@ -128,24 +113,10 @@ static void add_quoted(struct rb_text *out, struct rb_slice s)
         if (at == s.len) {
             break;
         }
-        if (s.ptr[at] < 0x80) {
-            add_ascii(out, s.ptr[at++]);
-            continue;
-        }
-        size_t len = rb_utf8_len(s.ptr + at, s.len - at);
-        if (len == 0) {
-            rb_text_puts(out, "\\ufffd");
-            at++;
-            continue;
-        }
-        bool separator = len == 3 && s.ptr[at] == 0xe2 && s.ptr[at + 1] == 0x80 &&
-                         (s.ptr[at + 2] == 0xa8 || s.ptr[at + 2] == 0xa9);
-        if (separator) {
-            rb_text_puts(out, s.ptr[at + 2] == 0xa8 ? "\\u2028" : "\\u2029");
-        } else {
-            rb_text_add(out, s.ptr + at, len);
-        }
-        at += len;
+        uint8_t piece[RB_JSON_CHAR_MAX];
+        struct rb_writer writer = rb_writer_over(piece, sizeof(piece));
+        at += rb_json_char(&writer, s.ptr + at, s.len - at);
+        rb_text_add(out, piece, rb_writer_len(&writer));
     }
     rb_text_add(out, "\"", 1);
 }
@@ -286,19 +257,6 @@ const char *rb_float_text(double value, char out[40])
     return out;
 }
 
-void rb_json_out_float(struct rb_json_out *json, double value)
-{
-    char text[40];
-    before_value(json);
-    rb_text_puts(json->out, rb_float_text(value, text));
-}
-
-void rb_json_out_bool(struct rb_json_out *json, bool value)
-{
-    before_value(json);
-    rb_text_puts(json->out, value ? "true" : "false");
-}
-
 void rb_json_out_null(struct rb_json_out *json)
 {
     before_value(json);
@@ -306,6 +264,30 @@ void rb_json_out_null(struct rb_json_out *json)
 }
 
 /* Members */
+
+void rb_json_out_set_object(struct rb_json_out *json, const char *key)
+{
+    rb_json_out_key(json, key);
+    open_level(json, '{');
+}
+
+void rb_json_out_set_array(struct rb_json_out *json, const char *key)
+{
+    rb_json_out_key(json, key);
+    open_level(json, '[');
+}
+
+void rb_json_out_opt_strings(struct rb_json_out *json, const char *key,
+                             const struct rb_slice *values, uint32_t count)
+{
+    if (count > 0) {
+        rb_json_out_set_array(json, key);
+        for (uint32_t i = 0; i < count; i++) {
+            rb_json_out_string(json, values[i]);
+        }
+        rb_json_out_array_end(json);
+    }
+}
 
 void rb_json_out_set_string(struct rb_json_out *json, const char *key, struct rb_slice value)
 {
@@ -332,14 +314,17 @@ void rb_json_out_set_int(struct rb_json_out *json, const char *key, int64_t valu
 
 void rb_json_out_set_float(struct rb_json_out *json, const char *key, double value)
 {
+    char text[40];
     rb_json_out_key(json, key);
-    rb_json_out_float(json, value);
+    before_value(json);
+    rb_text_puts(json->out, rb_float_text(value, text));
 }
 
 void rb_json_out_set_bool(struct rb_json_out *json, const char *key, bool value)
 {
     rb_json_out_key(json, key);
-    rb_json_out_bool(json, value);
+    before_value(json);
+    rb_text_puts(json->out, value ? "true" : "false");
 }
 
 void rb_json_out_opt_string(struct rb_json_out *json, const char *key, struct rb_slice value)

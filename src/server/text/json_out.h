@@ -34,8 +34,7 @@ void rb_json_out_string(struct rb_json_out *json,
                         struct rb_slice value); /* invalid UTF-8: U+FFFD, as Go */
 void rb_json_out_uint(struct rb_json_out *json, uint64_t value);
 void rb_json_out_int(struct rb_json_out *json, int64_t value);
-void rb_json_out_float(struct rb_json_out *json, double value); /* finite */
-void rb_json_out_bool(struct rb_json_out *json, bool value);
+
 void rb_json_out_null(struct rb_json_out *json);
 
 /** Writes valid JSON without blanks outside of strings, laid out as the rest. */
@@ -47,12 +46,16 @@ void rb_json_out_raw(struct rb_json_out *json, struct rb_slice value);
 void rb_json_out_raw_members(struct rb_json_out *json, struct rb_slice members, const char *skip);
 
 /* Members: key and value. Those with _opt are left out when empty, zero or false. */
+void rb_json_out_set_object(struct rb_json_out *json, const char *key); /* stays open */
+void rb_json_out_set_array(struct rb_json_out *json, const char *key);  /* stays open */
+void rb_json_out_opt_strings(struct rb_json_out *json, const char *key,
+                             const struct rb_slice *values, uint32_t count);
 void rb_json_out_set_string(struct rb_json_out *json, const char *key, struct rb_slice value);
 void rb_json_out_set_text(struct rb_json_out *json, const char *key,
                           const char *value); /* NULL is "" */
 void rb_json_out_set_uint(struct rb_json_out *json, const char *key, uint64_t value);
 void rb_json_out_set_int(struct rb_json_out *json, const char *key, int64_t value);
-void rb_json_out_set_float(struct rb_json_out *json, const char *key, double value);
+void rb_json_out_set_float(struct rb_json_out *json, const char *key, double value); /* finite */
 void rb_json_out_set_bool(struct rb_json_out *json, const char *key, bool value);
 void rb_json_out_opt_string(struct rb_json_out *json, const char *key, struct rb_slice value);
 void rb_json_out_opt_text(struct rb_json_out *json, const char *key, const char *value);
