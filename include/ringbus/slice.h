@@ -54,6 +54,12 @@ bool rb_slice_equal_fold(struct rb_slice a, struct rb_slice b);
  */
 bool rb_slice_decimal(struct rb_slice s, size_t digits_max, uint64_t *ret_value);
 
+/**
+ * Takes the part of *rest before the first `separator`, or all of it, which leaves `rest->ptr` NULL.
+ * False: that was so already.
+ */
+bool rb_slice_next_part(struct rb_slice *rest, uint8_t separator, struct rb_slice *ret_part);
+
 /** 64-bit hash (XXH3) of the bytes. */
 uint64_t rb_slice_hash(struct rb_slice s);
 

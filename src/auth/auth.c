@@ -361,12 +361,6 @@ static struct rb_verdict judge_login(const struct judging *judging)
 
 /* ------------------------------------------------------------------ the order */
 
-bool rb_auth_request_empty(const struct rb_auth_request *request)
-{
-    return request->user.len == 0 && request->pass.len == 0 && request->token.len == 0 &&
-           request->nkey.len == 0;
-}
-
 const struct rb_policy_user *rb_auth_anonymous(const struct rb_policy *policy, bool websocket,
                                                uint32_t type)
 {

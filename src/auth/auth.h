@@ -24,7 +24,7 @@ struct rb_tls_peer; /* tls/tls.h; auth reads the fields it needs through the acc
 struct rb_auth_cert {
     const struct rb_slice *emails, *dns_names, *uris;
     uint32_t email_count, dns_count, uri_count;
-    struct rb_slice subject, subject_raw, der;
+    struct rb_slice subject, der;
 };
 
 /** The credentials of a connection. Slices are borrowed during rb_auth_begin only (copied when the
@@ -116,9 +116,6 @@ struct rb_verdict rb_auth_finish(struct rb_auth_wait *wait);
  * must be finished. Thread: the home's.
  */
 void rb_auth_cancel(struct rb_auth_wait *wait);
-/** True when CONNECT carries no user, password, token or nkey: then no_auth_user applies (a jwt
- * alone does not count). */
-bool rb_auth_request_empty(const struct rb_auth_request *request);
 /**
  * The user a connection without credentials is bound to (no_auth_user), or NULL: none, not for this
  * type, only through a proxy, or, as in nats-server, with a bcrypt password. A first operation that

@@ -84,16 +84,6 @@ static struct rb_auth_custom *create_custom(void)
     return custom;
 }
 
-/* A copy with a NUL behind it. NULL when memory is refused. */
-static char *copy_text(struct rb_arena *arena, struct rb_slice text)
-{
-    char *copy = rb_arena_take(arena, text.len + 1);
-    if (copy != NULL && text.len > 0) {
-        memcpy(copy, text.ptr, text.len);
-    }
-    return copy;
-}
-
 static bool printable(struct rb_slice text)
 {
     for (size_t i = 0; i < text.len; i++) {
@@ -162,7 +152,7 @@ static enum rb_auth_result copy_list(struct rb_arena *arena, const char *const *
         /* One byte more than is permitted is enough to see that it is too long. */
         struct rb_slice text =
             rb_slice_of(texts[i], strnlen(texts[i], RB_AUTH_SUBJECT_BYTES_MAX + 1));
-        struct rb_slice copy = rb_slice_of(copy_text(arena, text), text.len);
+        struct rb_slice copy = rb_slice_of(rb_arena_copy(arena, text), text.len);
         if (copy.ptr == NULL) {
             return RB_AUTH_NO_MEMORY;
         }
@@ -220,7 +210,7 @@ static enum rb_auth_result fill_grant(struct rb_auth_custom *custom, const struc
         if (rb_policy_account_by_name(policy, account) < 0) {
             return RB_AUTH_UNKNOWN_ACCOUNT;
         }
-        custom->account = rb_slice_of(copy_text(custom->arena, account), account.len);
+        custom->account = rb_slice_of(rb_arena_copy(custom->arena, account), account.len);
         if (custom->account.ptr == NULL) {
             return RB_AUTH_NO_MEMORY;
         }
@@ -231,7 +221,7 @@ static enum rb_auth_result fill_grant(struct rb_auth_custom *custom, const struc
         if (name.len > RB_AUTH_SUBJECT_BYTES_MAX || !printable(name)) {
             return RB_AUTH_BAD_NAME;
         }
-        custom->name = rb_slice_of(copy_text(custom->arena, name), name.len);
+        custom->name = rb_slice_of(rb_arena_copy(custom->arena, name), name.len);
         if (custom->name.ptr == NULL) {
             return RB_AUTH_NO_MEMORY;
         }
@@ -254,7 +244,7 @@ static const char *offer_text(struct offering *offering, struct rb_slice text)
         offering->err = RB_ERR_INVALID; /* it would look shorter than it is */
         return "";
     }
-    const char *copy = copy_text(offering->arena, text);
+    const char *copy = rb_arena_copy(offering->arena, text);
     if (copy == NULL) {
         offering->err = RB_ERR_MEMORY;
         return "";
@@ -295,7 +285,7 @@ static void offer_certificate(struct offering *offering, const struct rb_auth_ce
     if (cert == NULL) {
         return;
     }
-    offer->certificate = (const uint8_t *)copy_text(offering->arena, cert->der);
+    offer->certificate = (const uint8_t *)rb_arena_copy(offering->arena, cert->der);
     if (offer->certificate == NULL) {
         offering->err = RB_ERR_MEMORY;
     }

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "ringbus/check.h"
+#include "base/ascii.h"
 
 void rb_dn_init(struct rb_dn *dn)
 {
@@ -48,15 +49,6 @@ bool rb_dn_add(struct rb_dn *dn, uint32_t rdn, struct rb_slice type, struct rb_s
 
 /* ------------------------------------------------------------------ text */
 
-static int hex_value(uint8_t c)
-{
-    if (c >= '0' && c <= '9') {
-        return c - '0';
-    }
-    uint8_t lower = c | 0x20;
-    return lower >= 'a' && lower <= 'f' ? lower - 'a' + 10 : -1;
-}
-
 /* Takes one character or escape from *text. False: a broken escape. */
 static bool take_char(struct rb_slice *text, uint8_t *ret_byte, bool *ret_escaped)
 {
@@ -68,8 +60,8 @@ static bool take_char(struct rb_slice *text, uint8_t *ret_byte, bool *ret_escape
         if (text->len >= 2 && strchr(" \"#+,;<=>\\", p[1]) != NULL && p[1] != '\0') {
             *ret_byte = p[1];
             used = 2;
-        } else if (text->len >= 3 && hex_value(p[1]) >= 0 && hex_value(p[2]) >= 0) {
-            *ret_byte = (uint8_t)(hex_value(p[1]) << 4 | hex_value(p[2]));
+        } else if (text->len >= 3 && rb_hex_value(p[1]) >= 0 && rb_hex_value(p[2]) >= 0) {
+            *ret_byte = (uint8_t)(rb_hex_value(p[1]) << 4 | rb_hex_value(p[2]));
             used = 3;
         } else {
             return false;

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "ringbus/check.h"
+#include "base/ascii.h"
 
 #define PREFIX_LEN 7  /* "$2a$10$" */
 #define SALT_LEN 22   /* base64 of 16 bytes */
@@ -32,17 +33,12 @@ bool rb_password_equal(struct rb_slice a, struct rb_slice b)
     return difference == 0;
 }
 
-static bool is_digit(uint8_t c)
-{
-    return c >= '0' && c <= '9';
-}
-
 bool rb_password_is_hash(struct rb_slice secret)
 {
     const uint8_t *p = secret.ptr;
     return secret.len >= PREFIX_LEN && p[0] == '$' && p[1] == '2' &&
            (p[2] == 'a' || p[2] == 'b' || p[2] == 'x' || p[2] == 'y') && p[3] == '$' &&
-           is_digit(p[4]) && is_digit(p[5]) && p[6] == '$';
+           rb_is_digit(p[4]) && rb_is_digit(p[5]) && p[6] == '$';
 }
 
 uint32_t rb_password_cost(struct rb_slice secret)

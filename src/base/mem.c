@@ -203,6 +203,15 @@ void *rb_arena_take(struct rb_arena *arena, size_t bytes)
     return block->data;
 }
 
+char *rb_arena_copy(struct rb_arena *arena, struct rb_slice text)
+{
+    char *copy = rb_arena_take(arena, text.len + 1);
+    if (copy != NULL && text.len > 0) {
+        memcpy(copy, text.ptr, text.len);
+    }
+    return copy;
+}
+
 struct slab {
     struct slab *next;
     _Alignas(ALIGN) uint8_t objects[];
@@ -256,43 +265,4 @@ bool rb_pool_grow(struct rb_pool *pool)
     }
     pool->total_count += pool->slab_objects;
     return true;
-}
-
-enum rb_err rb_fifo_init(struct rb_fifo *fifo, struct rb_budget *budget, uint32_t cap)
-{
-    void **items = rb_alloc(budget, (size_t)cap * sizeof(*items));
-    if (items == NULL) {
-        return RB_ERR_MEMORY;
-    }
-    *fifo = (struct rb_fifo){ .budget = budget, .items = items, .cap = cap };
-    return RB_OK;
-}
-
-void rb_fifo_deinit(struct rb_fifo *fifo)
-{
-    rb_free(fifo->budget, fifo->items, (size_t)fifo->cap * sizeof(*fifo->items));
-    *fifo = (struct rb_fifo){ .items = NULL };
-}
-
-enum rb_err rb_fifo_push(struct rb_fifo *fifo, void *item)
-{
-    rb_assert(item != NULL); /* NULL is what an empty queue yields */
-    if (fifo->len == fifo->cap) {
-        return RB_ERR_FULL;
-    }
-    uint64_t at = (uint64_t)fifo->head + fifo->len;
-    fifo->items[at < fifo->cap ? at : at - fifo->cap] = item;
-    fifo->len++;
-    return RB_OK;
-}
-
-void *rb_fifo_pop(struct rb_fifo *fifo)
-{
-    if (fifo->len == 0) {
-        return NULL;
-    }
-    void *item = fifo->items[fifo->head];
-    fifo->head = fifo->head + 1 == fifo->cap ? 0 : fifo->head + 1;
-    fifo->len--;
-    return item;
 }

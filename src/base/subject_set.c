@@ -134,24 +134,12 @@ static uint32_t need_child(struct rb_subject_set *set, uint32_t parent, struct r
     return made;
 }
 
-static bool grow_tokens(struct rb_subject_set *set)
-{
-    uint32_t cap = set->token_cap == 0 ? 16 : set->token_cap * 2;
-    struct rb_slice *grown =
-        rb_realloc(set->budget, set->tokens, set->token_cap * sizeof(*grown), cap * sizeof(*grown));
-    if (grown != NULL) {
-        set->tokens = grown;
-        set->token_cap = cap;
-    }
-    return grown != NULL;
-}
-
 /* Puts the tokens of `subject` into set->tokens; their number, 0: memory refused. */
 static uint32_t split(struct rb_subject_set *set, struct rb_slice subject)
 {
     uint32_t count = 0;
     while (subject.ptr != NULL) {
-        if (count == set->token_cap && !grow_tokens(set)) {
+        if (count == set->token_cap && !RB_GROW(set->budget, set->tokens, set->token_cap, 16)) {
             return 0;
         }
         set->tokens[count++] = next_token(&subject);

@@ -10,6 +10,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/ascii.h"
+
 struct scan {
     const uint8_t *at, *end;
     char *error;
@@ -23,14 +25,9 @@ static uint8_t here(const struct scan *s)
     return s->at < s->end ? *s->at : ' ';
 }
 
-static bool is_blank(uint8_t c)
-{
-    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
-}
-
 static void skip_blanks(struct scan *s)
 {
-    while (s->at < s->end && is_blank(*s->at)) {
+    while (s->at < s->end && rb_is_space(*s->at)) {
         s->at++;
     }
 }
@@ -68,11 +65,6 @@ static bool fail(struct scan *s, const char *where)
     return false;
 }
 
-static bool is_digit(uint8_t c)
-{
-    return c >= '0' && c <= '9';
-}
-
 static bool scan_escape(struct scan *s)
 {
     if (s->at == s->end) {
@@ -89,7 +81,7 @@ static bool scan_escape(struct scan *s)
     s->at++;
     for (int i = 0; i < 4; i++, s->at++) {
         c = here(s);
-        if (!is_digit(c) && !(c >= 'a' && c <= 'f') && !(c >= 'A' && c <= 'F')) {
+        if (rb_hex_value(c) < 0) {
             return fail(s, "in \\u hexadecimal character escape");
         }
     }
@@ -117,7 +109,7 @@ static bool scan_string(struct scan *s)
 
 static void skip_digits(struct scan *s)
 {
-    while (s->at < s->end && is_digit(*s->at)) {
+    while (s->at < s->end && rb_is_digit(*s->at)) {
         s->at++;
     }
 }
@@ -127,7 +119,7 @@ static bool scan_number(struct scan *s)
     if (here(s) == '-') {
         s->at++;
     }
-    if (!is_digit(here(s))) {
+    if (!rb_is_digit(here(s))) {
         return fail(s, "in numeric literal");
     }
     if (*s->at == '0') {
@@ -137,7 +129,7 @@ static bool scan_number(struct scan *s)
     }
     if (here(s) == '.') {
         s->at++;
-        if (!is_digit(here(s))) {
+        if (!rb_is_digit(here(s))) {
             return fail(s, "after decimal point in numeric literal");
         }
         skip_digits(s);
@@ -147,7 +139,7 @@ static bool scan_number(struct scan *s)
         if (here(s) == '+' || here(s) == '-') {
             s->at++;
         }
-        if (!is_digit(here(s))) {
+        if (!rb_is_digit(here(s))) {
             return fail(s, "in exponent of numeric literal");
         }
         skip_digits(s);
@@ -235,7 +227,8 @@ static bool scan_value(struct scan *s, bool *ret_open)
     case 'n':
         return scan_word(s, "null");
     default:
-        return c == '-' || is_digit(c) ? scan_number(s) : fail(s, "looking for beginning of value");
+        return c == '-' || rb_is_digit(c) ? scan_number(s)
+                                          : fail(s, "looking for beginning of value");
     }
 }
 

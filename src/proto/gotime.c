@@ -4,6 +4,8 @@
 
 #include <stdio.h>
 
+#include "base/ascii.h"
+
 #define SECOND_NS 1000000000ll
 
 struct parts {
@@ -14,11 +16,6 @@ struct walk {
     struct rb_slice whole, left;
     char *error;
 };
-
-static bool is_digit(uint8_t c)
-{
-    return c >= '0' && c <= '9';
-}
 
 /* Quotes a text for these errors: bytes that are not ASCII one by one, a long text cut. */
 static size_t quote(uint8_t *out, size_t cap, struct rb_slice text)
@@ -68,7 +65,7 @@ static bool take_number(struct walk *w, size_t digits, const char *element, int3
 {
     int32_t value = 0;
     for (size_t i = 0; i < digits; i++) {
-        if (i >= w->left.len || !is_digit(w->left.ptr[i])) {
+        if (i >= w->left.len || !rb_is_digit(w->left.ptr[i])) {
             return wrong(w, w->left, element);
         }
         value = value * 10 + (w->left.ptr[i] - '0');
@@ -111,12 +108,12 @@ static bool take_date(struct walk *w, struct parts *p)
 static void take_fraction(struct walk *w, struct parts *p)
 {
     if (w->left.len < 2 || (w->left.ptr[0] != '.' && w->left.ptr[0] != ',') ||
-        !is_digit(w->left.ptr[1])) {
+        !rb_is_digit(w->left.ptr[1])) {
         return;
     }
     size_t at = 1;
     int32_t scale = (int32_t)SECOND_NS / 10;
-    for (; at < w->left.len && is_digit(w->left.ptr[at]); at++, scale /= 10) {
+    for (; at < w->left.len && rb_is_digit(w->left.ptr[at]); at++, scale /= 10) {
         p->fraction_ns += (w->left.ptr[at] - '0') * scale;
     }
     w->left = rb_slice_of(w->left.ptr + at, w->left.len - at);
@@ -125,7 +122,7 @@ static void take_fraction(struct walk *w, struct parts *p)
 static bool take_clock(struct walk *w, struct parts *p)
 {
     /* Go takes an hour of one digit too. */
-    bool one = w->left.len >= 2 && is_digit(w->left.ptr[0]) && !is_digit(w->left.ptr[1]);
+    bool one = w->left.len >= 2 && rb_is_digit(w->left.ptr[0]) && !rb_is_digit(w->left.ptr[1]);
     if (!take_number(w, one ? 1 : 2, "15", &p->hour)) {
         return false;
     }
@@ -155,8 +152,8 @@ static bool take_zone(struct walk *w, struct parts *p)
         return true;
     }
     const uint8_t *z = w->left.ptr;
-    if (w->left.len < 6 || (z[0] != '+' && z[0] != '-') || !is_digit(z[1]) || !is_digit(z[2]) ||
-        z[3] != ':' || !is_digit(z[4]) || !is_digit(z[5])) {
+    if (w->left.len < 6 || (z[0] != '+' && z[0] != '-') || !rb_is_digit(z[1]) ||
+        !rb_is_digit(z[2]) || z[3] != ':' || !rb_is_digit(z[4]) || !rb_is_digit(z[5])) {
         return wrong(w, w->left, "Z07:00");
     }
     int32_t hours = (z[1] - '0') * 10 + z[2] - '0', minutes = (z[4] - '0') * 10 + z[5] - '0';

@@ -17,6 +17,8 @@
 
 #include <stdlib.h>
 
+#include "base/ascii.h"
+
 #define LENGTH_DIGITS_MAX 18 /* of Content-Length: what a uint64_t surely holds */
 
 enum { TOKEN = 1, HOST = 2 };
@@ -73,15 +75,6 @@ static bool next_part(struct rb_slice *rest, uint8_t separator, struct rb_slice 
 
 /* ---------------------------------------------------------------- escapes */
 
-static int hex_value(uint8_t c)
-{
-    if (c >= '0' && c <= '9') {
-        return c - '0';
-    }
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 enum { DECODED_END = -1, DECODED_BAD = -2 };
 
 /* The next byte of percent-encoded text, taken from the front of *text. A NUL is refused like half
@@ -94,8 +87,8 @@ static int next_decoded(struct rb_slice *text, bool plus_is_blank)
     int c = text->ptr[0];
     size_t taken = 1;
     if (c == '%') {
-        int high = text->len < 3 ? -1 : hex_value(text->ptr[1]);
-        int low = text->len < 3 ? -1 : hex_value(text->ptr[2]);
+        int high = text->len < 3 ? -1 : rb_hex_value(text->ptr[1]);
+        int low = text->len < 3 ? -1 : rb_hex_value(text->ptr[2]);
         if (high < 0 || low < 0) {
             return DECODED_BAD;
         }

@@ -9,6 +9,7 @@
 
 #include <stdlib.h>
 
+#include "base/ascii.h"
 #include "proto/connect.h"
 #include "proto/json.h"
 
@@ -22,11 +23,7 @@ static int32_t unicode_escape(const uint8_t *at, size_t left)
         return -1;
     }
     for (size_t i = 2; i < 6; i++) {
-        uint8_t c = at[i];
-        int32_t digit = c >= '0' && c <= '9'   ? c - '0'
-                        : c >= 'a' && c <= 'f' ? c - 'a' + 10
-                        : c >= 'A' && c <= 'F' ? c - 'A' + 10
-                                               : -1;
+        int32_t digit = rb_hex_value(at[i]);
         if (digit < 0) {
             return -1;
         }

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "proto/json.h"
 #include "ringbus/check.h"
 
@@ -113,15 +114,6 @@ static bool next_field(struct rb_slice *rest, struct rb_trace_field *ret_field)
     return false;
 }
 
-static int hex_digit(uint8_t c)
-{
-    if (c >= '0' && c <= '9') {
-        return c - '0';
-    }
-    c |= 32;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* "version-trace-parent-flags" with the lowest flag set. Flags are read as nats-server reads them:
  * two characters that are a number of 8 bits with a sign. */
 static bool parent_samples(struct rb_slice value)
@@ -138,7 +130,7 @@ static bool parent_samples(struct rb_slice value)
         return false;
     }
     uint8_t first = value.ptr[flags];
-    int high = hex_digit(first), low = hex_digit(value.ptr[flags + 1]);
+    int high = rb_hex_value(first), low = rb_hex_value(value.ptr[flags + 1]);
     return (first == '+' || (high >= 0 && high < 8)) && low >= 0 && (low & 1) == 1;
 }
 

@@ -1,12 +1,6 @@
-/* dn.c - subject names as text, in the two ways a user of nats-server meets them.
- *
- * go:  what Go's pkix.Name prints: the attributes it has a field for are gathered by kind (all OUs
- * together, the last CN
- *      only), in a fixed order; all others follow as OID=#DER.
- * raw: the RDNs as they are, the last in the certificate first (RFC 2253), values of one RDN joined
- * by "+" and also the
- *      last first. A name with an attribute that nats-server has no short name for is not usable and comes out empty.
- */
+/* dn.c - subject names as Go's pkix.Name prints them: the attributes that it has a field for are
+ * gathered by kind (all OUs together, the last CN only), in a fixed order; all others follow as
+ * OID=#DER. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -88,22 +82,20 @@ static const struct {
     { NID_organizationalUnitName, "OU" },
     { NID_organizationName, "O" },
     { NID_countryName, "C" },
-    { NID_domainComponent, "DC" }, /* raw only: Go has no field for it */
 };
-#define RAW_KIND_COUNT (sizeof(kinds) / sizeof(kinds[0]))
-#define GO_KIND_COUNT (RAW_KIND_COUNT - 1)
+#define KIND_COUNT (sizeof(kinds) / sizeof(kinds[0]))
 
 static int entry_nid(const X509_NAME_ENTRY *entry)
 {
     return OBJ_obj2nid(X509_NAME_ENTRY_get_object(entry));
 }
 
-/* Its place in `kinds`; `count` when it is not there. */
-static size_t find_kind(const X509_NAME_ENTRY *entry, size_t count)
+/* Its place in `kinds`; KIND_COUNT when it is not there. */
+static size_t find_kind(const X509_NAME_ENTRY *entry)
 {
     int nid = entry_nid(entry);
     size_t i = 0;
-    while (i < count && kinds[i].nid != nid) {
+    while (i < KIND_COUNT && kinds[i].nid != nid) {
         i++;
     }
     return i;
@@ -125,8 +117,6 @@ static void add_value(struct text *text, const X509_NAME_ENTRY *entry)
         OPENSSL_free(value);
     }
 }
-
-/* ---------------------------------------------------------------- Go's way */
 
 /* All values of one kind as "OU=a+OU=b". */
 static void add_kind(struct text *text, const X509_NAME *name, size_t kind)
@@ -198,12 +188,12 @@ static void add_der(struct text *text, const X509_NAME_ENTRY *entry)
 bool rb_tls_dn_go(const X509_NAME *name, char **ret_text, size_t *ret_len)
 {
     struct text text = { 0 };
-    for (size_t kind = 0; kind < GO_KIND_COUNT; kind++) {
+    for (size_t kind = 0; kind < KIND_COUNT; kind++) {
         add_kind(&text, name, kind);
     }
     for (int i = X509_NAME_entry_count(name) - 1; i >= 0; i--) {
         const X509_NAME_ENTRY *entry = X509_NAME_get_entry(name, i);
-        if (find_kind(entry, GO_KIND_COUNT) < GO_KIND_COUNT) {
+        if (find_kind(entry) < KIND_COUNT) {
             continue;
         }
         char oid[128];
@@ -212,30 +202,6 @@ bool rb_tls_dn_go(const X509_NAME *name, char **ret_text, size_t *ret_len)
         add_text(&text, oid);
         add_text(&text, "=#");
         add_der(&text, entry);
-    }
-    return finish_text(&text, ret_text, ret_len);
-}
-
-/* ---------------------------------------------------------------- as it is */
-
-bool rb_tls_dn_raw(const X509_NAME *name, char **ret_text, size_t *ret_len)
-{
-    struct text text = { 0 };
-    int set = -1;
-    for (int i = X509_NAME_entry_count(name) - 1; i >= 0; i--) {
-        const X509_NAME_ENTRY *entry = X509_NAME_get_entry(name, i);
-        size_t kind = find_kind(entry, RAW_KIND_COUNT);
-        if (kind == RAW_KIND_COUNT) {
-            text.len = 0;
-            break;
-        }
-        if (set != -1) {
-            add_text(&text, X509_NAME_ENTRY_set(entry) == set ? "+" : ",");
-        }
-        set = X509_NAME_ENTRY_set(entry);
-        add_text(&text, kinds[kind].name);
-        add_text(&text, "=");
-        add_value(&text, entry);
     }
     return finish_text(&text, ret_text, ret_len);
 }

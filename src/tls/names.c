@@ -144,7 +144,7 @@ enum rb_err rb_tls_suites(const char *const *names, uint32_t count,
             return RB_ERR_INVALID;
         }
     }
-    *ret_lists = (struct rb_tls_suite_lists){ .narrowed = count > 0 };
+    *ret_lists = (struct rb_tls_suite_lists){ 0 };
     for (size_t i = 0; i < SUITE_COUNT; i++) {
         const struct suite *suite = &suites[i];
         bool wanted = count == 0 ? suite->kind == SUITE_DEFAULT : named(suite->go, names, count);

@@ -19,7 +19,6 @@ const char *rb_tls_suite_name(uint16_t id);
 
 struct rb_tls_suite_lists {
     char older[RB_TLS_LIST_CAP]; /* for TLS 1.2, in OpenSSL's syntax; "": nothing for TLS 1.2 */
-    bool narrowed;               /* names were given */
 };
 
 /**

@@ -12,11 +12,14 @@
 #include <openssl/x509v3.h>
 
 #include "ringbus/check.h"
+#include "ringbus/mem.h"
 #include "tls/inside.h"
+
+#define ARENA_BLOCK_BYTES 4096
 
 /* ---------------------------------------------------------------- fingerprints */
 
-bool rb_tls_hex_sha256(const void *ptr, size_t len, char ret_hex[65])
+static bool hex_sha256(const void *ptr, size_t len, char ret_hex[65])
 {
     static const char digits[] = "0123456789abcdef";
     unsigned char digest[EVP_MAX_MD_SIZE];
@@ -37,7 +40,7 @@ bool rb_tls_spki_sha256(const X509 *cert, char ret_hex[65])
 {
     unsigned char *der = NULL;
     int len = i2d_X509_PUBKEY(X509_get_X509_PUBKEY(cert), &der);
-    bool ok = len > 0 && rb_tls_hex_sha256(der, (size_t)len, ret_hex);
+    bool ok = len > 0 && hex_sha256(der, (size_t)len, ret_hex);
     OPENSSL_free(der);
     return ok;
 }
@@ -46,7 +49,7 @@ bool rb_tls_cert_sha256(const X509 *cert, char ret_hex[65])
 {
     unsigned char *der = NULL;
     int len = i2d_X509(cert, &der);
-    bool ok = len > 0 && rb_tls_hex_sha256(der, (size_t)len, ret_hex);
+    bool ok = len > 0 && hex_sha256(der, (size_t)len, ret_hex);
     OPENSSL_free(der);
     return ok;
 }
@@ -99,49 +102,22 @@ bool rb_tls_peer_keep(struct rb_tls *tls)
 
 /* ---------------------------------------------------------------- reading */
 
-/* All that a peer points to lies in blocks behind it. */
-struct block {
-    struct block *next;
-    max_align_t bytes[];
-};
-
 struct whole {
     struct rb_tls_peer peer; /* first: what the caller sees */
-    struct block *blocks;
+    struct rb_arena *arena;  /* has all that the peer points to, and this struct */
 };
-
-static void *take(struct whole *whole, size_t bytes)
-{
-    struct block *block = calloc(1, sizeof(*block) + bytes);
-    if (block == NULL) {
-        return NULL;
-    }
-    block->next = whole->blocks;
-    whole->blocks = block;
-    return block->bytes;
-}
 
 static bool copy_bytes(struct whole *whole, const void *ptr, size_t len, struct rb_slice *ret_copy)
 {
-    uint8_t *copy = take(whole, len);
-    if (copy == NULL) {
-        return false;
-    }
-    if (len > 0) {
-        memcpy(copy, ptr, len);
-    }
-    *ret_copy = rb_slice_of(copy, len);
-    return true;
+    *ret_copy = rb_slice_of(rb_arena_copy(whole->arena, rb_slice_of(ptr, len)), len);
+    return ret_copy->ptr != NULL;
 }
 
-typedef bool (*dn_printer)(const X509_NAME *name, char **ret_text, size_t *ret_len);
-
-static bool copy_dn(struct whole *whole, const X509 *cert, dn_printer print,
-                    struct rb_slice *ret_copy)
+static bool copy_dn(struct whole *whole, const X509 *cert, struct rb_slice *ret_copy)
 {
     char *text = NULL;
     size_t len = 0;
-    if (!print(X509_get_subject_name(cert), &text, &len)) {
+    if (!rb_tls_dn_go(X509_get_subject_name(cert), &text, &len)) {
         return false;
     }
     bool ok = copy_bytes(whole, text, len, ret_copy);
@@ -154,7 +130,7 @@ static bool read_names(struct whole *whole, const GENERAL_NAMES *names, int kind
                        struct rb_slice **ret_slices, uint32_t *ret_count)
 {
     int total = names == NULL ? 0 : sk_GENERAL_NAME_num(names);
-    struct rb_slice *slices = take(whole, sizeof(*slices) * (size_t)(total + 1));
+    struct rb_slice *slices = rb_arena_take(whole->arena, sizeof(*slices) * (size_t)(total + 1));
     uint32_t count = 0;
     if (slices == NULL) {
         return false;
@@ -195,12 +171,11 @@ static bool read_cert(struct whole *whole, struct rb_slice der, struct rb_tls_ce
     if (parsed == NULL) {
         return false;
     }
-    bool ok = copy_bytes(whole, der.ptr, der.len, &cert->der) &&
-              copy_dn(whole, parsed, rb_tls_dn_go, &cert->subject) &&
-              copy_dn(whole, parsed, rb_tls_dn_raw, &cert->subject_raw) &&
-              rb_tls_spki_sha256(parsed, cert->spki_sha256) &&
-              rb_tls_hex_sha256(der.ptr, der.len, cert->cert_sha256) &&
-              (!is_leaf || read_leaf(whole, parsed));
+    bool ok =
+        copy_bytes(whole, der.ptr, der.len, &cert->der) && copy_dn(whole, parsed, &cert->subject) &&
+
+        rb_tls_spki_sha256(parsed, cert->spki_sha256) &&
+        hex_sha256(der.ptr, der.len, cert->cert_sha256) && (!is_leaf || read_leaf(whole, parsed));
     X509_free(parsed);
     return ok;
 }
@@ -222,7 +197,7 @@ static bool read_all(const struct rb_tls *tls, struct whole *whole)
     for (size_t at = 0; at < tls->peer_bytes; count++) {
         (void)next_der(tls, &at);
     }
-    whole->peer.certs = take(whole, sizeof(*whole->peer.certs) * count);
+    whole->peer.certs = rb_arena_take(whole->arena, sizeof(*whole->peer.certs) * count);
     if (whole->peer.certs == NULL) {
         return false;
     }
@@ -239,13 +214,16 @@ static bool read_all(const struct rb_tls *tls, struct whole *whole)
 
 struct rb_tls_peer *rb_tls_peer_read(const struct rb_tls *tls)
 {
-    if (tls->peer == NULL) {
+    struct rb_arena *arena;
+    if (tls->peer == NULL || rb_arena_create(ARENA_BLOCK_BYTES, &arena) != RB_OK) {
         return NULL;
     }
-    struct whole *whole = calloc(1, sizeof(*whole));
+    struct whole *whole = rb_arena_take(arena, sizeof(*whole));
     if (whole == NULL) {
+        rb_arena_destroy(arena);
         return NULL;
     }
+    whole->arena = arena;
     ERR_clear_error();
     bool ok = read_all(tls, whole);
     ERR_clear_error();
@@ -258,14 +236,7 @@ struct rb_tls_peer *rb_tls_peer_read(const struct rb_tls *tls)
 
 void rb_tls_peer_free(struct rb_tls_peer *peer)
 {
-    if (peer == NULL) {
-        return;
+    if (peer != NULL) {
+        rb_arena_destroy(((struct whole *)peer)->arena); /* the peer is its first member */
     }
-    struct whole *whole = (struct whole *)peer; /* the peer is its first member */
-    struct block *next;
-    for (struct block *block = whole->blocks; block != NULL; block = next) {
-        next = block->next;
-        free(block);
-    }
-    free(whole);
 }

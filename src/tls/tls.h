@@ -102,9 +102,7 @@ const char *rb_tls_cipher(const struct rb_tls *tls);
 struct rb_tls_cert {
     struct rb_slice der;
     struct rb_slice subject; /* RFC 2253 text, as Go's pkix.Name.String() prints it */
-    /* All RDNs, the certificate's last one first ("CN=x,OU=y"), as nats-server matches DNs. Empty:
-     * one has a type that nats-server has no short name for, and the DN cannot be matched. */
-    struct rb_slice subject_raw;
+
     char spki_sha256[65], cert_sha256[65];
 };
 struct rb_tls_peer {

@@ -1,17 +1,9 @@
 /* conf_text.c - text values: bare and quoted words, escapes, blocks; and the end of a word. */
 #include "server/config/conf_inside.h"
 
+#include "base/ascii.h"
 #include "server/config/conf.h"
 #include "server/config/conf_chars.h"
-
-static int hex_digit(int byte)
-{
-    if (byte >= '0' && byte <= '9') {
-        return byte - '0';
-    }
-    int lower = byte | 0x20;
-    return byte != RB_CONF_AT_END && lower >= 'a' && lower <= 'f' ? lower - 'a' + 10 : -1;
-}
 
 /** Reads an escape at a backslash. */
 static bool parse_escape(struct rb_conf_parser *p, uint8_t *ret_byte)
@@ -34,8 +26,8 @@ static bool parse_escape(struct rb_conf_parser *p, uint8_t *ret_byte)
         *ret_byte = (uint8_t)byte;
         break;
     case 'x': {
-        int high = hex_digit(rb_conf_peek_after(p));
-        int low = p->at + 2 < p->len ? hex_digit(p->text[p->at + 2]) : -1;
+        int high = rb_hex_value(rb_conf_peek_after(p));
+        int low = p->at + 2 < p->len ? rb_hex_value(p->text[p->at + 2]) : -1;
         if (high < 0 || low < 0) {
             size_t left = p->len - p->at - 1;
             return rb_conf_fail_parse(

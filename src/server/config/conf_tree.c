@@ -178,21 +178,14 @@ const struct rb_conf_entry *rb_conf_find(const struct rb_conf_value *map, struct
 
 const char *rb_conf_kind_text(enum rb_conf_kind kind)
 {
-    switch (kind) {
-    case RB_CONF_BOOL:
-        return "bool";
-    case RB_CONF_INT:
-        return "int64";
-    case RB_CONF_FLOAT:
-        return "float64";
-    case RB_CONF_TIME:
-        return "time.Time";
-    case RB_CONF_TEXT:
-        return "string";
-    case RB_CONF_ARRAY:
-        return "[]interface {}";
-    case RB_CONF_MAP:
-        return "map[string]interface {}";
-    }
-    rb_unreachable("kinds are listed above");
+    static const char *const texts[] = {
+        [RB_CONF_BOOL] = "bool",
+        [RB_CONF_INT] = "int64",
+        [RB_CONF_FLOAT] = "float64",
+        [RB_CONF_TIME] = "time.Time",
+        [RB_CONF_TEXT] = "string",
+        [RB_CONF_ARRAY] = "[]interface {}",
+        [RB_CONF_MAP] = "map[string]interface {}",
+    };
+    return texts[kind];
 }

@@ -363,7 +363,8 @@ static enum rb_err read_text(struct rb_config *config, const struct reading *rea
 {
     struct rb_conf conf;
     error[0] = 0;
-    enum rb_err err = rb_conf_parse(path, text, &conf, error, RB_CONFIG_ERROR_MAX);
+    enum rb_err err = (reading->closed ? rb_conf_parse_closed : rb_conf_parse)(
+        path, text, &conf, error, RB_CONFIG_ERROR_MAX);
     return err != RB_OK ? err : apply(config, reading, &conf, error);
 }
 
@@ -385,10 +386,7 @@ enum rb_err rb_config_load_closed(struct rb_config *config, const char *path, st
                                   char error[RB_CONFIG_ERROR_MAX])
 {
     static const struct reading reading = { .seal = true, .closed = true };
-    struct rb_conf conf;
-    error[0] = 0;
-    enum rb_err err = rb_conf_parse_closed(path, text, &conf, error, RB_CONFIG_ERROR_MAX);
-    return err != RB_OK ? err : apply(config, &reading, &conf, error);
+    return read_text(config, &reading, path, text, error);
 }
 
 static enum rb_err read_file(struct rb_config *config, const struct reading *reading,

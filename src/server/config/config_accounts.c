@@ -21,14 +21,8 @@
 
 /* ------------------------------------------------------------------ names */
 
-/** A name that the file declares. `block` is NULL in the array form. */
-struct declared {
-    struct rb_slice name;
-    const struct rb_conf_entry *block;
-};
-
 struct declarations {
-    struct declared *items;
+    struct rb_slice *items;
     uint32_t count;
 };
 
@@ -36,25 +30,23 @@ struct declarations {
 static int64_t find_declared(const struct declarations *all, struct rb_slice name)
 {
     for (uint32_t i = 0; i < all->count; i++) {
-        if (rb_slice_equal(all->items[i].name, name)) {
+        if (rb_slice_equal(all->items[i], name)) {
             return i;
         }
     }
     return -1;
 }
 
-static bool declare(struct rb_load *load, const struct rb_conf_entry *place, struct rb_slice name,
-                    const struct rb_conf_entry *block, struct declarations *all)
+static void declare(struct rb_load *load, const struct rb_conf_entry *place, struct rb_slice name,
+                    struct declarations *all)
 {
     if (rb_slice_equal(name, RB_S(GLOBAL))) {
-        return rb_load_error(load, place, "\"" GLOBAL "\" is a Reserved Account");
+        rb_load_error(load, place, "\"" GLOBAL "\" is a Reserved Account");
+    } else if (name.len == 0 || memchr(name.ptr, 0, name.len) != NULL) {
+        rb_load_error(load, place, "an account needs a name");
+    } else {
+        all->items[all->count++] = rb_load_copy(load, name);
     }
-    if (name.len == 0 || memchr(name.ptr, 0, name.len) != NULL) {
-        return rb_load_error(load, place, "an account needs a name");
-    }
-    all->items[all->count++] =
-        (struct declared){ .name = rb_load_copy(load, name), .block = block };
-    return true;
 }
 
 static void declare_array(struct rb_load *load, const struct rb_conf_entry *entry,
@@ -68,7 +60,7 @@ static void declare_array(struct rb_load *load, const struct rb_conf_entry *entr
         if (find_declared(all, item.value->text) >= 0) {
             rb_load_error(load, &item, "Duplicate Account Entry: %.*s", RB_S_ARG(item.value->text));
         } else {
-            (void)declare(load, &item, item.value->text, NULL, all);
+            declare(load, &item, item.value->text, all);
         }
     }
 }
@@ -98,7 +90,7 @@ static bool collect_declarations(struct rb_load *load, struct declarations *all)
     }
     for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
         if (e->value->kind == RB_CONF_MAP) {
-            (void)declare(load, e, e->key, e, all);
+            declare(load, e, e->key, all);
         } else if (!e->is_variable) {
             rb_load_error(load, e, "Expected map entries for accounts");
         }
@@ -138,8 +130,8 @@ bool rb_load_accounts_declare(struct rb_load *load)
         accounts[count++] = rb_config_plain_account(rb_load_copy(load, system));
     }
     for (uint32_t i = 0; i < all.count; i++) {
-        if (!have_system || !rb_slice_equal(all.items[i].name, system)) {
-            accounts[count++] = rb_config_plain_account(all.items[i].name);
+        if (!have_system || !rb_slice_equal(all.items[i], system)) {
+            accounts[count++] = rb_config_plain_account(all.items[i]);
         }
     }
     load->system_named = have_system && find_declared(&all, system) >= 0;

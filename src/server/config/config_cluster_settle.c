@@ -236,14 +236,13 @@ static bool pin_system_account(struct rb_config *config, struct rb_cluster_optio
         return true;
     }
     struct rb_slice system = policy->accounts[policy->system_account].name;
-    char *name = rb_arena_take(policy->arena, system.len + 1);
+    char *name = rb_arena_copy(policy->arena, system);
     const char **names =
         rb_arena_take(policy->arena, (options->account_count + 1) * sizeof(*names));
     if (name == NULL || names == NULL) {
         return false;
     }
-    memcpy(name, system.ptr, system.len);
-    name[system.len] = 0;
+
     uint32_t count = 0;
     bool found = false;
     for (uint32_t i = 0; i < options->account_count; i++) {

@@ -9,6 +9,30 @@
 
 #include "proto/subject.h"
 
+bool rb_places_make(struct rb_load *load, uint32_t count, struct rb_places *ret_places)
+{
+    uint32_t cap = 4;
+    while (cap < count) {
+        cap *= 2;
+    }
+    *ret_places = (struct rb_places){ .heads = rb_load_take(load, cap * sizeof(uint32_t)),
+                                      .next = rb_load_take(load, (count + 1) * sizeof(uint32_t)),
+                                      .mask = cap - 1 };
+    return ret_places->heads != NULL && ret_places->next != NULL;
+}
+
+uint32_t *rb_places_head(const struct rb_places *places, struct rb_slice subject)
+{
+    return &places->heads[rb_slice_hash(subject) & places->mask];
+}
+
+void rb_places_add(const struct rb_places *places, struct rb_slice subject, uint32_t index)
+{
+    uint32_t *head = rb_places_head(places, subject);
+    places->next[index] = *head;
+    *head = index + 1;
+}
+
 /** Returns the tokens before the first wildcard, without the dot behind them. */
 static struct rb_slice literal_part(struct rb_slice subject)
 {
@@ -25,40 +49,30 @@ static struct rb_slice literal_part(struct rb_slice subject)
 }
 
 static bool fill(struct rb_load *load, const struct rb_policy_account *account,
-                 struct rb_export_index *index)
+                 struct rb_places *index)
 {
-    uint32_t cap = 4;
-    while (cap < account->export_count) {
-        cap *= 2;
-    }
-    index->heads = rb_load_take(load, cap * sizeof(*index->heads));
-    index->next = rb_load_take(load, (account->export_count + 1) * sizeof(*index->next));
-    if (index->heads == NULL || index->next == NULL) {
+    if (!rb_places_make(load, account->export_count, index)) {
         index->heads = NULL;
         return false;
     }
-    index->mask = cap - 1;
     for (uint32_t i = 0; i < account->export_count; i++) {
-        uint64_t hash = rb_slice_hash(literal_part(account->exports[i].subject));
-        uint32_t *head = &index->heads[hash & index->mask];
-        index->next[i] = *head;
-        *head = i + 1;
+        rb_places_add(index, literal_part(account->exports[i].subject), i);
     }
     return true;
 }
 
-bool rb_exports_walk(struct rb_load *load, struct rb_export_index *indexes,
+bool rb_exports_walk(struct rb_load *load, struct rb_places *indexes,
                      const struct rb_import *import, struct rb_export_walk *ret_walk)
 {
     const struct rb_policy_account *exporter = &load->accounts[import->account];
-    struct rb_export_index *index = &indexes[import->account];
+    struct rb_places *index = &indexes[import->account];
     if (index->heads == NULL && !fill(load, exporter, index)) {
         return false;
     }
     *ret_walk = (struct rb_export_walk){
         .exporter = exporter, .index = index, .subject = import->subject, .service = import->service
     };
-    ret_walk->at = index->heads[rb_slice_hash(RB_S("")) & index->mask];
+    ret_walk->at = *rb_places_head(index, RB_S(""));
     return true;
 }
 
@@ -72,8 +86,7 @@ static bool lengthen(struct rb_export_walk *walk)
     size_t from = walk->prefix_len + (walk->prefix_len > 0);
     const uint8_t *dot = memchr(subject.ptr + from, '.', subject.len - from);
     walk->prefix_len = dot == NULL ? subject.len : (size_t)(dot - subject.ptr);
-    uint64_t hash = rb_slice_hash(rb_slice_of(subject.ptr, walk->prefix_len));
-    walk->at = walk->index->heads[hash & walk->index->mask];
+    walk->at = *rb_places_head(walk->index, rb_slice_of(subject.ptr, walk->prefix_len));
     return true;
 }
 

@@ -49,7 +49,7 @@ static bool lets_in(const struct rb_export *export, const struct rb_policy_accou
  * Invariant 1. A service keeps the export that it uses: the exact one, else the first of the
  * account.
  */
-static bool is_authorized(struct rb_load *load, struct rb_export_index *indexes, uint32_t importer,
+static bool is_authorized(struct rb_load *load, struct rb_places *indexes, uint32_t importer,
                           struct rb_import *import)
 {
     const struct rb_policy_account *exporter = &load->accounts[import->account];
@@ -109,7 +109,7 @@ static bool check_transform(struct rb_load *load, const struct rb_import *import
     return fail_import(load, import, why);
 }
 
-static bool check_import(struct rb_load *load, struct rb_export_index *indexes, uint32_t importer,
+static bool check_import(struct rb_load *load, struct rb_places *indexes, uint32_t importer,
                          struct rb_import *import)
 {
     if (import->service && import->to.len > 0 && !rb_subject_valid(import->to)) {
@@ -264,8 +264,7 @@ static void check_cycles(struct rb_load *load)
 
 void rb_load_check_imports(struct rb_load *load)
 {
-    struct rb_export_index *indexes =
-        rb_load_take(load, load->policy->account_count * sizeof(*indexes));
+    struct rb_places *indexes = rb_load_take(load, load->policy->account_count * sizeof(*indexes));
     if (indexes == NULL) {
         return;
     }

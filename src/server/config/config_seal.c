@@ -59,11 +59,7 @@ struct rb_config_lists *rb_config_own_lists(struct rb_config *config)
 
 const char *rb_config_keep(struct rb_config *config, const char *text)
 {
-    char *copy = rb_arena_take(config->policy->arena, strlen(text) + 1);
-    if (copy != NULL) {
-        memcpy(copy, text, strlen(text) + 1);
-    }
-    return copy;
+    return rb_arena_copy(config->policy->arena, rb_slice_text(text));
 }
 
 /** False: no memory. The slice of an empty text is empty. */

@@ -9,6 +9,7 @@
 #include "server/config/config_load.h"
 
 #include "proto/subject.h"
+#include "server/config/config_exports.h"
 
 #define SHARES_MAX (1u << 14) /* exports, and imports, of one account */
 
@@ -32,39 +33,6 @@ static const struct rb_conf_entry *find_kind(struct rb_load *load, const struct 
     }
     *ret_service = service != NULL;
     return service != NULL ? service : stream;
-}
-
-/**
- * An index of exports or imports by a subject, so that equal ones are found without comparing each
- * with each.
- */
-struct places {
-    uint32_t *heads, *next; /* 1 + index; 0: none */
-    uint32_t mask;
-};
-
-static bool make_places(struct rb_load *load, uint32_t count, struct places *ret_places)
-{
-    uint32_t cap = 4;
-    while (cap < count) {
-        cap *= 2;
-    }
-    *ret_places = (struct places){ .heads = rb_load_take(load, cap * sizeof(uint32_t)),
-                                   .next = rb_load_take(load, (count + 1) * sizeof(uint32_t)),
-                                   .mask = cap - 1 };
-    return ret_places->heads != NULL && ret_places->next != NULL;
-}
-
-static uint32_t *head_of(const struct places *places, struct rb_slice subject)
-{
-    return &places->heads[rb_slice_hash(subject) & places->mask];
-}
-
-static void add_place(const struct places *places, struct rb_slice subject, uint32_t index)
-{
-    uint32_t *head = head_of(places, subject);
-    places->next[index] = *head;
-    *head = index + 1;
 }
 
 /** Calls rb_load_expand, and reports the error of an import or export. */
@@ -335,9 +303,9 @@ void rb_load_exports(struct rb_load *load, const struct rb_conf_entry *entry, vo
         return;
     }
     struct rb_export *exports = rb_load_take(load, (entry->value->count + 1) * sizeof(*exports));
-    struct places places;
+    struct rb_places places;
     uint32_t count = 0;
-    bool ready = make_places(load, entry->value->count, &places) && exports != NULL;
+    bool ready = rb_places_make(load, entry->value->count, &places) && exports != NULL;
     for (const struct rb_conf_item *i = ready ? entry->value->array.first : NULL; i != NULL;
          i = i->next) {
         struct rb_conf_entry item = rb_load_item(entry, i);
@@ -346,7 +314,7 @@ void rb_load_exports(struct rb_load *load, const struct rb_conf_entry *entry, vo
             !expand(load, &export.subject, load->account, -1, export.service, "export")) {
             continue;
         }
-        uint32_t at = *head_of(&places, export.subject);
+        uint32_t at = *rb_places_head(&places, export.subject);
         while (at != 0 && (exports[at - 1].service != export.service ||
                            !rb_slice_equal(exports[at - 1].subject, export.subject))) {
             at = places.next[at - 1];
@@ -355,7 +323,7 @@ void rb_load_exports(struct rb_load *load, const struct rb_conf_entry *entry, vo
             merge_export(load, &exports[at - 1], &export);
             exports[at - 1] = export;
         } else {
-            add_place(&places, export.subject, count);
+            rb_places_add(&places, export.subject, count);
             exports[count++] = export;
         }
     }
@@ -522,9 +490,9 @@ void rb_load_imports(struct rb_load *load, const struct rb_conf_entry *entry, vo
         return;
     }
     struct rb_import *imports = rb_load_take(load, (entry->value->count + 1) * sizeof(*imports));
-    struct places places;
+    struct rb_places places;
     uint32_t count = 0;
-    bool ready = make_places(load, entry->value->count, &places) && imports != NULL;
+    bool ready = rb_places_make(load, entry->value->count, &places) && imports != NULL;
     for (const struct rb_conf_item *i = ready ? entry->value->array.first : NULL; i != NULL;
          i = i->next) {
         struct rb_conf_entry item = rb_load_item(entry, i);
@@ -532,12 +500,12 @@ void rb_load_imports(struct rb_load *load, const struct rb_conf_entry *entry, vo
         bool fine =
             read_import(load, &item, &import) && expand_import(load, &import, load->account);
         bool warned = false;
-        for (uint32_t at = fine ? *head_of(&places, repeated_name(&import)) : 0; at != 0 && fine;
-             at = places.next[at - 1]) {
+        for (uint32_t at = fine ? *rb_places_head(&places, repeated_name(&import)) : 0;
+             at != 0 && fine; at = places.next[at - 1]) {
             fine = !is_repeated(load, &item, &import, &imports[at - 1], &warned);
         }
         if (fine) {
-            add_place(&places, repeated_name(&import), count);
+            rb_places_add(&places, repeated_name(&import), count);
             imports[count++] = import;
         }
     }

@@ -19,7 +19,7 @@
 /** A tls block while it is read. */
 struct tls_block {
     struct rb_tls_config tls;
-    bool allow_insecure, fine;
+    bool allow_insecure;
     const char *insecure; /* a cipher that needs allow_insecure */
 };
 

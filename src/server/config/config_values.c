@@ -167,14 +167,9 @@ void *rb_load_take(struct rb_load *load, size_t bytes)
 
 struct rb_slice rb_load_copy(struct rb_load *load, struct rb_slice text)
 {
-    char *copy = rb_load_take(load, text.len + 1);
-    if (copy == NULL) {
-        return RB_S("");
-    }
-    if (text.len > 0) {
-        memcpy(copy, text.ptr, text.len);
-    }
-    return rb_slice_of(copy, text.len);
+    char *copy = rb_arena_copy(load->arena, text);
+    load->out_of_memory |= copy == NULL;
+    return copy == NULL ? RB_S("") : rb_slice_of(copy, text.len);
 }
 
 struct rb_conf_entry rb_load_item(const struct rb_conf_entry *array,

@@ -12,6 +12,7 @@
 #include <ctype.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "cluster/members/options.h"
 #include "server/config/config_load.h"
 
@@ -20,16 +21,6 @@
 #define NO_SCHEME "it must begin with a scheme, as in nats://host:6222"
 #define NO_PORT "it needs a host and a port, as in nats://host:6222"
 #define NO_PATH "/, ? and # in a user or password are written as %2F, %3F and %23"
-
-static char *copy(struct rb_arena *arena, const char *text, size_t len)
-{
-    char *out = rb_arena_take(arena, len + 1);
-    if (out != NULL) {
-        memcpy(out, text, len);
-        out[len] = 0;
-    }
-    return out;
-}
 
 /** A copy without the blanks around it. */
 static char *copy_trimmed(struct rb_arena *arena, struct rb_slice text)
@@ -41,14 +32,7 @@ static char *copy_trimmed(struct rb_arena *arena, struct rb_slice text)
     while (end > begin && isspace(text.ptr[end - 1])) {
         end--;
     }
-    return copy(arena, (const char *)text.ptr + begin, end - begin);
-}
-
-static int hex_digit(char digit)
-{
-    const char *digits = "0123456789abcdef";
-    const char *at = isxdigit((unsigned char)digit) ? strchr(digits, digit | 0x20) : NULL;
-    return at == NULL ? -1 : (int)(at - digits);
+    return rb_arena_copy(arena, rb_slice_of(text.ptr + begin, end - begin));
 }
 
 /** Decodes "%40" and the like. */
@@ -60,7 +44,7 @@ static bool decode(char *text)
             *out++ = *at;
             continue;
         }
-        int high = hex_digit(at[1]), low = high < 0 ? -1 : hex_digit(at[2]);
+        int high = rb_hex_value(at[1]), low = high < 0 ? -1 : rb_hex_value(at[2]);
         if (low < 0 || high * 16 + low == 0) {
             return false;
         }
@@ -92,8 +76,9 @@ static const char *read_login(struct rb_arena *arena, const char *login, size_t 
 {
     const char *colon = memchr(login, ':', len);
     size_t user_len = colon == NULL ? len : (size_t)(colon - login);
-    char *user = copy(arena, login, user_len);
-    char *pass = colon == NULL ? NULL : copy(arena, colon + 1, len - user_len - 1);
+    char *user = rb_arena_copy(arena, rb_slice_of(login, user_len));
+    char *pass =
+        colon == NULL ? NULL : rb_arena_copy(arena, rb_slice_of(colon + 1, len - user_len - 1));
     if (user == NULL || (colon != NULL && pass == NULL)) {
         return NO_MEMORY;
     }
@@ -120,7 +105,7 @@ static const char *read_address(struct rb_arena *arena, const char *address,
     if (port < -1 || port > UINT16_MAX) {
         return "its port is not between 1 and 65535";
     }
-    char *name = copy(arena, (const char *)host.ptr, host.len);
+    char *name = rb_arena_copy(arena, host);
     if (name == NULL) {
         return NO_MEMORY;
     }

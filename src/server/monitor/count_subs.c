@@ -7,6 +7,7 @@
 
 #include <openssl/evp.h>
 
+#include "base/ascii.h"
 #include "core/account/account.h"
 #include "core/conn/visit.h"
 #include "proto/subject.h"
@@ -34,18 +35,13 @@ static bool keep(char out[RB_COUNT_SUBJECT_MAX], struct rb_slice text)
     return true;
 }
 
-static bool is_blank(uint8_t c)
-{
-    return c == ' ' || c == '\t' || c == '\r' || c == '\n';
-}
-
 bool rb_count_from_text(struct rb_slice body, uint32_t account, struct rb_count_question *question)
 {
     *question = (struct rb_count_question){ .account = account };
-    while (body.len > 0 && is_blank(body.ptr[0])) {
+    while (body.len > 0 && rb_is_space(body.ptr[0])) {
         body = rb_slice_of(body.ptr + 1, body.len - 1);
     }
-    while (body.len > 0 && is_blank(body.ptr[body.len - 1])) {
+    while (body.len > 0 && rb_is_space(body.ptr[body.len - 1])) {
         body.len--;
     }
     const uint8_t *space = body.len == 0 ? NULL : memchr(body.ptr, ' ', body.len);

@@ -115,12 +115,8 @@ static void free_gone(struct rb_http_server *server)
 void rb_http_server_destroy(struct rb_http_server *server)
 {
     struct rb_list *item;
+    rb_list_splice(&server->gone, &server->all);
     free_gone(server);
-    while ((item = rb_list_pop(&server->all)) != NULL) {
-        struct conn *conn = RB_CONTAINER(item, struct conn, link);
-        drop_conn(server, conn);
-        rb_free(server->options.budget, conn, sizeof(*conn));
-    }
     while ((item = rb_list_pop(&server->spare)) != NULL) {
         rb_free(server->options.budget, RB_CONTAINER(item, struct conn, link), sizeof(struct conn));
     }
@@ -322,8 +318,7 @@ static void respond(struct rb_http_server *server, struct conn *conn,
 
 void rb_http_server_answer(struct rb_http_server *server, struct rb_http_response *response)
 {
-    for (struct rb_list *at = server->all.next; at != &server->all; at = at->next) {
-        struct conn *conn = RB_CONTAINER(at, struct conn, link);
+    RB_LIST_EACH (struct conn, conn, &server->all, link) {
         if (conn->state == ASKED && conn->id.slot == response->conn.slot &&
             conn->id.generation == response->conn.generation) {
             conn->last |= conn->ended;
@@ -540,8 +535,7 @@ static bool make_room(struct rb_http_server *server)
 {
     struct conn *chosen = NULL;
     int best = 0;
-    for (struct rb_list *at = server->all.next; at != &server->all; at = at->next) {
-        struct conn *conn = RB_CONTAINER(at, struct conn, link);
+    RB_LIST_EACH (struct conn, conn, &server->all, link) {
         int ready = readiness(server, conn);
         if (ready > best ||
             (ready == best && ready > 0 && waits_since(conn) < waits_since(chosen))) {
@@ -652,10 +646,7 @@ static void expire(struct rb_http_server *server)
         return;
     }
     server->looked_ns = server->now_ns;
-    struct rb_list *next;
-    for (struct rb_list *at = server->all.next; at != &server->all; at = next) {
-        next = at->next;
-        struct conn *conn = RB_CONTAINER(at, struct conn, link);
+    RB_LIST_EACH_SAFE (struct conn, conn, &server->all, link) {
         if (server->now_ns < conn->deadline_ns) {
             continue;
         }

@@ -140,8 +140,7 @@ static bool open_view(struct reader *reader, struct rb_monitor_view *view,
     rb_process_usage_read(&reader->usage, rb_env_now(&monitor->env));
     view->cpu_percent = reader->usage.cpu_percent;
     view->rss_bytes = reader->usage.rss_bytes;
-    view->http_port = monitor->secure ? 0 : monitor->port;
-    view->https_port = monitor->secure ? monitor->port : 0;
+
     rb_monitor_requests(monitor, counts);
     view->http_requests = counts;
     view->history = reader->history;
@@ -209,7 +208,6 @@ static void serve_doc(const struct reader *reader, const struct page *page, stru
 static void serve_page(const struct reader *reader, const struct page *page,
                        struct rb_monitor_view *view, struct rb_http_response *response)
 {
-    struct rb_slice html;
     switch (page->page) {
     case RB_PAGE_ROOT:
         response->content_type = "text/html; charset=utf-8";
@@ -217,8 +215,8 @@ static void serve_page(const struct reader *reader, const struct page *page,
         break;
     case RB_PAGE_DASHBOARD:
         response->content_type = "text/html; charset=utf-8";
-        html = rb_page_dashboard();
-        rb_text_slice(&response->body, html);
+
+        rb_text_slice(&response->body, rb_page_dashboard());
         break;
     case RB_PAGE_STACKSZ:
         /* nats-server has the same type for its text. */

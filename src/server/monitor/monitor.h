@@ -90,9 +90,8 @@ struct rb_monitor_view {
     const char *runtime;         /* "go" of /varz and INFO */
     const char *host;            /* host for clients; NULL: the configured one */
     uint64_t now_wall_ns, start_wall_ns, config_load_wall_ns;
-    uint16_t port;                  /* bound or advertised */
-    uint16_t http_port, https_port; /* the monitor's, bound; 0: none */
-    uint16_t ws_port;               /* bound; 0: none */
+    uint16_t port;    /* bound or advertised */
+    uint16_t ws_port; /* bound; 0: none */
     /* The cluster */
     char cluster_name[RB_MEMBER_TEXT_MAX]; /* empty: there is none */
     uint16_t cluster_port;                 /* bound */

@@ -87,8 +87,8 @@ static void account_changed(struct rb_events *events, struct rb_account *account
     }
     struct rb_text document;
     rb_text_init(&document, RB_EVENT_BYTES_MAX);
-    rb_event_account(&document, &(struct rb_event_origin){ events->shared, events->core->settings },
-                     events->core->env, account->name, account->record);
+    rb_event_account(&document, RB_ORIGIN(events), events->core->env, account->name,
+                     account->record);
     if (old != NULL) {
         publish(old, old_subject, &document);
     }
@@ -146,8 +146,7 @@ static void conn_up(struct rb_events *events, struct rb_conn *conn)
     if (system != NULL) {
         struct rb_text text;
         rb_text_init(&text, RB_EVENT_BYTES_MAX);
-        rb_event_connect(&text, &(struct rb_event_origin){ events->shared, events->core->settings },
-                         conn);
+        rb_event_connect(&text, RB_ORIGIN(events), conn);
         rb_events_send(system, at, &text);
     }
 }
@@ -162,8 +161,8 @@ static void send_disconnect(struct rb_events *events, const struct rb_conn *conn
 {
     struct rb_text text;
     rb_text_init(&text, RB_EVENT_BYTES_MAX);
-    rb_event_disconnect(&text, &(struct rb_event_origin){ events->shared, events->core->settings },
-                        conn, rb_close_reason_text((enum rb_close_reason)conn->end_reason));
+    rb_event_disconnect(&text, RB_ORIGIN(events), conn,
+                        rb_close_reason_text((enum rb_close_reason)conn->end_reason));
     rb_events_send(system, subject, &text);
 }
 
@@ -201,12 +200,11 @@ void rb_events_statsz(struct rb_events *events, struct rb_account *account, stru
         rb_process_usage_read(&events->usage, events->core->now_ns);
     }
     rb_text_init(&text, RB_EVENT_BYTES_MAX);
-    rb_event_statsz(&text, &(struct rb_event_origin){ events->shared, events->core->settings },
-                    events->core, &events->usage);
+    rb_event_statsz(&text, RB_ORIGIN(events), events->core, &events->usage);
     rb_events_send(account, subject, &text);
 }
 
-static void publish_statsz(struct rb_events *events)
+void rb_events_broadcast(struct rb_events *events)
 {
     char subject[SUBJECT_MAX];
     struct rb_slice at;
@@ -236,12 +234,7 @@ static void beat_statsz(struct rb_events *events)
         events->statsz_interval_ns = STATSZ_NS;
     }
     rb_wheel_arm(&core->wheel, &events->statsz_timer, core->now_ns + events->statsz_interval_ns);
-    publish_statsz(events);
-}
-
-void rb_events_broadcast(struct rb_events *events)
-{
-    publish_statsz(events);
+    rb_events_broadcast(events);
 }
 
 static bool publish_accounts(struct rb_chore *chore, uint32_t steps)
@@ -301,8 +294,7 @@ static void traced(struct rb_events *events, const struct rb_trace_document *doc
     rb_text_init(&text, RB_TRACE_BYTES_MAX);
     rb_text_init(&packed, RB_TRACE_BYTES_MAX);
     struct rb_slice headers = { NULL, 0 };
-    rb_event_trace(&text, &(struct rb_event_origin){ events->shared, events->core->settings },
-                   env->wall_ns(env->ctx), document);
+    rb_event_trace(&text, RB_ORIGIN(events), env->wall_ns(env->ctx), document);
     struct rb_slice body = rb_slice_of(text.ptr, text.len);
     if (document->encoding == RB_ENCODING_GZIP && body.len <= TRACE_GZIP_MAX && !text.failed &&
         rb_gzip(body, &packed)) {
@@ -341,8 +333,7 @@ static void announce(struct rb_events *events, enum rb_node_event event)
     if (system != NULL) {
         struct rb_text text;
         rb_text_init(&text, RB_EVENT_BYTES_MAX);
-        rb_event_bye(&text, &(struct rb_event_origin){ events->shared, events->core->settings },
-                     env->wall_ns(env->ctx));
+        rb_event_bye(&text, RB_ORIGIN(events), env->wall_ns(env->ctx));
         rb_events_send(system, at, &text);
     }
 }

@@ -48,6 +48,8 @@ struct rb_events {
     struct rb_far_conns *far; /* far_conns.c; NULL: no cluster, or not shard 0 */
 };
 
+#define RB_ORIGIN(events) (&(struct rb_event_origin){ (events)->shared, (events)->core->settings })
+
 /* subscribers.c: subscriptions of a subject on all servers */
 
 /**

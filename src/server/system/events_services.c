@@ -89,8 +89,7 @@ static void answer_error(struct rb_events *events, struct rb_account *account,
     struct rb_text text;
     struct rb_env *env = events->core->env;
     rb_text_init(&text, RB_EVENT_BYTES_MAX);
-    rb_event_error(&text, &(struct rb_event_origin){ events->shared, events->core->settings },
-                   env->wall_ns(env->ctx), code, why, false);
+    rb_event_error(&text, RB_ORIGIN(events), env->wall_ns(env->ctx), code, why, false);
     rb_events_send(account, reply, &text);
 }
 
@@ -105,8 +104,7 @@ static void answer_statsz(struct rb_events *events, struct rb_account *account,
         }
         return;
     }
-    if (rb_event_meant(&(struct rb_event_origin){ events->shared, events->core->settings },
-                       &filter)) {
+    if (rb_event_meant(RB_ORIGIN(events), &filter)) {
         if (msg->reply.len > 0) {
             rb_events_statsz(events, account, msg->reply);
         } else {
@@ -135,8 +133,7 @@ static void answer_conns(struct rb_events *events, struct rb_account *account,
     }
     struct rb_text text;
     rb_text_init(&text, RB_EVENT_BYTES_MAX);
-    rb_event_account(&text, &(struct rb_event_origin){ events->shared, events->core->settings },
-                     events->core->env, asked->name, asked->record);
+    rb_event_account(&text, RB_ORIGIN(events), events->core->env, asked->name, asked->record);
     rb_events_send(account, msg->reply, &text);
 }
 
@@ -147,8 +144,7 @@ static void answer_user(struct rb_events *events, struct rb_account *account,
 {
     struct rb_text text;
     rb_text_init(&text, RB_EVENT_BYTES_MAX);
-    rb_event_user(&text, &(struct rb_event_origin){ events->shared, events->core->settings },
-                  events->core->env, own ? msg->from : NULL);
+    rb_event_user(&text, RB_ORIGIN(events), events->core->env, own ? msg->from : NULL);
     rb_events_send(account, msg->reply, &text);
 }
 
@@ -246,7 +242,7 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
     case RB_REQUEST_IDZ: {
         struct rb_text text;
         rb_text_init(&text, RB_EVENT_BYTES_MAX);
-        rb_event_id(&text, &(struct rb_event_origin){ events->shared, events->core->settings });
+        rb_event_id(&text, RB_ORIGIN(events));
         rb_events_send(account, msg->reply, &text);
         break;
     }

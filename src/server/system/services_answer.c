@@ -25,29 +25,33 @@ struct answer {
     uint64_t now_ns;
 };
 
+/* Go's names of a request's struct, and of its part with the options of the document. */
+static const struct {
+    const char *whole, *part;
+} struct_names[RB_DOC_COUNT] = {
+    [RB_DOC_VARZ] = { "VarzEventOptions", "VarzOptions" },
+    [RB_DOC_CONNZ] = { "ConnzEventOptions", "ConnzOptions" },
+    [RB_DOC_ROUTEZ] = { "RoutezEventOptions", "RoutezOptions" },
+    [RB_DOC_GATEWAYZ] = { "GatewayzEventOptions", "GatewayzOptions" },
+    [RB_DOC_LEAFZ] = { "LeafzEventOptions", "LeafzOptions" },
+    [RB_DOC_SUBSZ] = { "SubszEventOptions", "SubszOptions" },
+    [RB_DOC_ACCOUNTZ] = { "AccountzEventOptions", "AccountzOptions" },
+    [RB_DOC_ACCSTATZ] = { "AccountStatzEventOptions", "AccountStatzOptions" },
+    [RB_DOC_JSZ] = { "JszEventOptions", "JSzOptions" },
+    [RB_DOC_HEALTHZ] = { "HealthzEventOptions", "HealthzOptions" },
+    [RB_DOC_IPQUEUESZ] = { "IpqueueszEventOptions", "IpqueueszOptions" },
+    [RB_DOC_RAFTZ] = { "RaftzEventOptions", "RaftzOptions" },
+    [RB_DOC_EXPVARZ] = { "ExpvarzEventOptions", NULL },
+    [RB_DOC_DASHBOARDZ] = { "EventFilterOptions", NULL },
+};
+
 static const char *options_name(const struct rb_request *request)
 {
-    static const char *const names[RB_DOC_COUNT] = {
-        [RB_DOC_VARZ] = "VarzEventOptions",
-        [RB_DOC_CONNZ] = "ConnzEventOptions",
-        [RB_DOC_ROUTEZ] = "RoutezEventOptions",
-        [RB_DOC_GATEWAYZ] = "GatewayzEventOptions",
-        [RB_DOC_LEAFZ] = "LeafzEventOptions",
-        [RB_DOC_SUBSZ] = "SubszEventOptions",
-        [RB_DOC_ACCOUNTZ] = "AccountzEventOptions",
-        [RB_DOC_ACCSTATZ] = "AccountStatzEventOptions",
-        [RB_DOC_JSZ] = "JszEventOptions",
-        [RB_DOC_HEALTHZ] = "HealthzEventOptions",
-        [RB_DOC_IPQUEUESZ] = "IpqueueszEventOptions",
-        [RB_DOC_RAFTZ] = "RaftzEventOptions",
-        [RB_DOC_EXPVARZ] = "ExpvarzEventOptions",
-        [RB_DOC_DASHBOARDZ] = "EventFilterOptions",
-    };
     switch (request->kind) {
     case RB_REQUEST_DOC:
     case RB_REQUEST_ACCOUNT_DOC:
     case RB_REQUEST_STATZ:
-        return names[request->doc];
+        return struct_names[request->doc].whole;
     case RB_REQUEST_ACCOUNT_INFO:
         return "AccInfoEventOptions";
     case RB_REQUEST_PROFILEZ:
@@ -167,23 +171,9 @@ static bool limit_to_account(struct answer *a, struct rb_doc_options *options)
 /* Go names the struct of a field in its error; the reader of options names only the field. */
 static bool fail_options(struct answer *a, const struct rb_doc_error *error)
 {
-    static const char *const parts[RB_DOC_COUNT] = {
-        [RB_DOC_VARZ] = "VarzOptions",
-        [RB_DOC_CONNZ] = "ConnzOptions",
-        [RB_DOC_ROUTEZ] = "RoutezOptions",
-        [RB_DOC_GATEWAYZ] = "GatewayzOptions",
-        [RB_DOC_LEAFZ] = "LeafzOptions",
-        [RB_DOC_SUBSZ] = "SubszOptions",
-        [RB_DOC_ACCOUNTZ] = "AccountzOptions",
-        [RB_DOC_ACCSTATZ] = "AccountStatzOptions",
-        [RB_DOC_JSZ] = "JSzOptions",
-        [RB_DOC_HEALTHZ] = "HealthzOptions",
-        [RB_DOC_IPQUEUESZ] = "IpqueueszOptions",
-        [RB_DOC_RAFTZ] = "RaftzOptions",
-    };
     static const char before[] = "into Go struct field ";
     char text[sizeof(error->text) + 128];
-    const char *found = strstr(error->text, before), *part = parts[a->request->doc];
+    const char *found = strstr(error->text, before), *part = struct_names[a->request->doc].part;
     if (error->status != 400 || found == NULL || part == NULL) {
         return fail(a, error->status, error->text, error->status == 500);
     }

@@ -72,8 +72,7 @@ static bool take_count(struct rb_account *account, void *ctx, const struct rb_ms
         return false; /* another shard's */
     }
     uint64_t id = strtoull(end + 1, NULL, 10);
-    for (struct rb_list *link = events->tallies.next; link != &events->tallies; link = link->next) {
-        struct rb_tally *tally = RB_CONTAINER(link, struct rb_tally, link);
+    RB_LIST_EACH (struct rb_tally, tally, &events->tallies, link) {
         if (tally->id == id) {
             size_t len = msg->payload.len - msg->header_len;
             (void)snprintf(text, sizeof(text), "%.*s", (int)(len < 20 ? len : 20),

@@ -210,18 +210,6 @@ static void no_auth_user_by_nkey(void **state)
     REFUSES(f, .user = RB_S("x"));
 }
 
-static void empty_requests(void **state)
-{
-    struct rb_auth_request request = { .jwt = RB_S("x"), .sig = RB_S("y") };
-    assert_true(rb_auth_request_empty(&request));
-    struct rb_slice *fields[] = { &request.user, &request.pass, &request.token, &request.nkey };
-    for (int i = 0; i < 4; i++) {
-        *fields[i] = RB_S("x");
-        assert_false(rb_auth_request_empty(&request));
-        *fields[i] = RB_S("");
-    }
-}
-
 static void a_websocket_block_of_its_own(void **state)
 {
     struct fixture *f = *state;
@@ -382,7 +370,6 @@ int main(void)
         TEST(nkeys_sign_the_nonce),
         TEST(no_auth_user_named),
         TEST(no_auth_user_by_nkey),
-        TEST(empty_requests),
         TEST(a_websocket_block_of_its_own),
         TEST(certificates),
         TEST(proxies),

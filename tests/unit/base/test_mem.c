@@ -1,4 +1,4 @@
-/* test_mem.c - budgets, counted memory, arenas, pools, fifos and counted blocks. */
+/* test_mem.c - budgets, counted memory, arenas, pools and counted blocks. */
 #include "ringbus/mem.h"
 
 #include <setjmp.h>
@@ -232,43 +232,6 @@ static void pool_asserts_that_all_came_back(void **state)
     rb_pool_deinit(&pool);
 }
 
-static void fifo_keeps_order_across_the_end(void **state)
-{
-    struct rb_budget budget = { .limit_bytes = 5 * sizeof(void *) };
-    struct rb_fifo fifo, refused;
-    assert_int_equal(rb_fifo_init(&fifo, &budget, 5), RB_OK);
-    assert_int_equal(rb_fifo_init(&refused, &budget, 1), RB_ERR_MEMORY);
-    assert_null(rb_fifo_pop(&fifo));
-    static char items[100];
-    int pushed = 0, popped = 0;
-    for (int round = 0; round < 40; round++) {
-        for (int i = 0; i < round % 6 && pushed < 100; i++) {
-            enum rb_err err = rb_fifo_push(&fifo, &items[pushed]);
-            assert_int_equal(err, pushed - popped == 5 ? RB_ERR_FULL : RB_OK);
-            pushed += err == RB_OK;
-        }
-        for (int i = 0; i < (round + 2) % 5; i++) {
-            void *item = rb_fifo_pop(&fifo);
-            assert_ptr_equal(item, popped == pushed ? NULL : &items[popped]);
-            popped += item != NULL;
-        }
-        assert_int_equal(fifo.len, pushed - popped);
-    }
-    assert_true(popped > 50);
-    rb_fifo_deinit(&fifo);
-    assert_int_equal(budget.used_bytes, 0);
-}
-
-static void fifo_without_places_is_full(void **state)
-{
-    struct rb_fifo fifo;
-    int item;
-    assert_int_equal(rb_fifo_init(&fifo, NULL, 0), RB_OK);
-    assert_int_equal(rb_fifo_push(&fifo, &item), RB_ERR_FULL);
-    assert_null(rb_fifo_pop(&fifo));
-    rb_fifo_deinit(&fifo);
-}
-
 static void bufs_come_in_classes(void **state)
 {
     static const struct {
@@ -450,8 +413,6 @@ int main(void)
         cmocka_unit_test(pool_reuses_what_was_released),
         cmocka_unit_test(pool_stops_at_the_budget),
         cmocka_unit_test(pool_asserts_that_all_came_back),
-        cmocka_unit_test(fifo_keeps_order_across_the_end),
-        cmocka_unit_test(fifo_without_places_is_full),
         cmocka_unit_test(bufs_come_in_classes),
         cmocka_unit_test(buf_lives_until_its_last_count),
         cmocka_unit_test(bufs_beyond_the_cache_are_freed),

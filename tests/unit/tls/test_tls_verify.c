@@ -269,8 +269,6 @@ static void peers_are_described_as_nats_server_does(void **state)
         peer->certs[0].subject,
         "CN=derek,OU=people+OU=ops,O=Example\\, Inc.,"
         "0.9.2342.19200300.100.1.25=#13076578616d706c65,0.9.2342.19200300.100.1.25=#13036f7267");
-    assert_slice(peer->certs[0].subject_raw,
-                 "CN=derek,OU=ops,OU=people,O=Example\\, Inc.,DC=example,DC=org");
     assert_int_equal(peer->email_count, 1);
     assert_slice(peer->emails[0], "derek@example.org");
     assert_int_equal(peer->dns_count, 1);
@@ -285,7 +283,6 @@ static void peers_are_described_as_nats_server_does(void **state)
     peer = peer_of("client-multi");
     assert_slice(peer->certs[0].subject,
                  "CN=multi,O=Example,C=US,0.9.2342.19200300.100.1.1=#130434373131");
-    assert_slice(peer->certs[0].subject_raw, ""); /* nats-server has no name for UID and gives up */
     assert_int_equal(peer->email_count + peer->dns_count + peer->uri_count, 0);
     rb_tls_peer_free(peer);
     rb_tls_peer_free(NULL);
