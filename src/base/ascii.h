@@ -14,6 +14,12 @@ static inline bool rb_is_space(int c)
     return c == ' ' || c == '\t' || c == '\r' || c == '\n';
 }
 
+/** The same, and VT and FF: what C and Go call white space. */
+static inline bool rb_is_white(int c)
+{
+    return c == ' ' || (c >= '\t' && c <= '\r');
+}
+
 /** The value of a hexadecimal digit; -1 for any other character. */
 static inline int rb_hex_value(int c)
 {

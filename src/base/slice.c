@@ -47,6 +47,18 @@ bool rb_slice_decimal(struct rb_slice s, size_t digits_max, uint64_t *ret_value)
     return true;
 }
 
+bool rb_slice_next_part(struct rb_slice *rest, uint8_t separator, struct rb_slice *ret_part)
+{
+    if (rest->ptr == NULL) {
+        return false;
+    }
+    const uint8_t *end = rest->len == 0 ? NULL : memchr(rest->ptr, separator, rest->len);
+    size_t len = end == NULL ? rest->len : (size_t)(end - rest->ptr);
+    *ret_part = rb_slice_of(rest->ptr, len);
+    *rest = end == NULL ? rb_slice_of(NULL, 0) : rb_slice_of(end + 1, rest->len - len - 1);
+    return true;
+}
+
 uint64_t rb_slice_hash(struct rb_slice s)
 {
     return XXH3_64bits(s.ptr, s.len);

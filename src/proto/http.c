@@ -54,25 +54,6 @@ struct rb_slice rb_http_cut_blanks(struct rb_slice s)
     return s;
 }
 
-/* The part of *rest before the first `separator`, or all of it; *rest goes behind it. False at the
- * end. */
-static bool next_part(struct rb_slice *rest, uint8_t separator, struct rb_slice *ret_part)
-{
-    if (rest->ptr == NULL) {
-        return false;
-    }
-    const uint8_t *end = rest->len == 0 ? NULL : memchr(rest->ptr, separator, rest->len);
-    if (end == NULL) {
-        *ret_part = *rest;
-        *rest = rb_slice_of(NULL, 0);
-        return true;
-    }
-    size_t len = (size_t)(end - rest->ptr);
-    *ret_part = rb_slice_of(rest->ptr, len);
-    *rest = rb_slice_of(end + 1, rest->len - len - 1);
-    return true;
-}
-
 /* ---------------------------------------------------------------- escapes */
 
 enum { DECODED_END = -1, DECODED_BAD = -2 };
@@ -140,9 +121,9 @@ bool rb_http_unescape(struct rb_slice text, char *out, size_t cap)
 bool rb_http_query(struct rb_slice query, const char *name, char *out, size_t cap)
 {
     struct rb_slice pair;
-    while (next_part(&query, '&', &pair)) {
+    while (rb_slice_next_part(&query, '&', &pair)) {
         struct rb_slice value = pair, key;
-        next_part(&value, '=', &key);
+        rb_slice_next_part(&value, '=', &key);
         if (pair.len == 0 || memchr(pair.ptr, ';', pair.len) != NULL ||
             !decoded_equals(key, name) || !escapes_valid(value, true)) {
             continue; /* as if it were not there, like the query parser of nats-server */
@@ -183,16 +164,16 @@ static bool split_target(struct rb_http_request *request)
         rest = rb_slice_of(end, (size_t)(rest.ptr + rest.len - end));
     }
     request->query = rest;
-    next_part(&request->query, '?', &request->path);
+    rb_slice_next_part(&request->query, '?', &request->path);
     return escapes_valid(request->path, false);
 }
 
 static bool parse_request_line(struct rb_slice line, struct rb_http_request *request)
 {
     struct rb_slice rest = line, version = { NULL, 0 };
-    next_part(&rest, ' ', &request->method);
-    next_part(&rest, ' ', &request->target);
-    next_part(&rest, ' ', &version);
+    rb_slice_next_part(&rest, ' ', &request->method);
+    rb_slice_next_part(&rest, ' ', &request->target);
+    rb_slice_next_part(&rest, ' ', &version);
     if (rest.ptr != NULL || !all_chars(request->method, TOKEN)) {
         return false;
     }
@@ -253,7 +234,7 @@ static enum rb_http_result parse_header(struct rb_slice line, bool upgrade,
                                         struct rb_http_request *request)
 {
     struct rb_http_header header = { .value = line };
-    next_part(&header.value, ':', &header.name);
+    rb_slice_next_part(&header.value, ':', &header.name);
     if (header.value.ptr == NULL || !all_chars(header.name, TOKEN)) {
         return RB_HTTP_BAD; /* also a folded line, and blanks before the colon */
     }
@@ -346,7 +327,7 @@ bool rb_http_has_token(const struct rb_http_request *request, const char *name, 
         if (!rb_slice_equal_fold(request->headers[i].name, wanted)) {
             continue;
         }
-        while (next_part(&list, ',', &item)) {
+        while (rb_slice_next_part(&list, ',', &item)) {
             if (rb_slice_equal_fold(rb_http_cut_blanks(item), rb_slice_text(token))) {
                 return true;
             }
@@ -399,9 +380,9 @@ struct rb_slice rb_http_cookie(const struct rb_http_request *request, struct rb_
         if (!rb_slice_equal_fold(request->headers[i].name, RB_S("Cookie"))) {
             continue;
         }
-        while (next_part(&list, ';', &pair)) {
+        while (rb_slice_next_part(&list, ';', &pair)) {
             pair = rb_http_cut_blanks(pair);
-            next_part(&pair, '=', &key);
+            rb_slice_next_part(&pair, '=', &key);
             if (pair.ptr != NULL && rb_slice_equal(rb_http_cut_blanks(key), name) &&
                 cookie_value(&pair)) {
                 found = pair;

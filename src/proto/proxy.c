@@ -21,6 +21,8 @@
 #include <arpa/inet.h>
 #include <netinet/in.h>
 
+#include "base/ascii.h"
+
 #define V1_PREFIX RB_S("PROXY ")
 #define V1_BYTES_MAX 107
 #define V1_FIELDS 5
@@ -62,17 +64,12 @@ static struct rb_addr addr_of(uint8_t family, const uint8_t *ip, uint16_t port)
     return addr;
 }
 
-static bool is_blank(uint8_t c)
-{
-    return c == ' ' || (c >= '\t' && c <= '\r');
-}
-
 /* Splits at blanks, in any number, into at most V1_FIELDS; V1_FIELDS + 1 when there are more. */
 static size_t split_fields(struct rb_slice line, struct rb_slice fields[V1_FIELDS])
 {
     size_t count = 0, at = 0;
     while (true) {
-        while (at < line.len && is_blank(line.ptr[at])) {
+        while (at < line.len && rb_is_white(line.ptr[at])) {
             at++;
         }
         if (at == line.len) {
@@ -82,7 +79,7 @@ static size_t split_fields(struct rb_slice line, struct rb_slice fields[V1_FIELD
             return V1_FIELDS + 1;
         }
         size_t start = at;
-        while (at < line.len && !is_blank(line.ptr[at])) {
+        while (at < line.len && !rb_is_white(line.ptr[at])) {
             at++;
         }
         fields[count++] = rb_slice_of(line.ptr + start, at - start);

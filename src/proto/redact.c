@@ -6,6 +6,8 @@
  */
 #include "proto/connect.h"
 
+#include "base/ascii.h"
+
 #define MARK RB_S("[REDACTED]")
 
 static bool contains_fold(struct rb_slice text, struct rb_slice part)
@@ -35,11 +37,6 @@ static bool is_secret(struct rb_slice key)
     return contains_fold(key, RB_S("pass")) || contains_fold(key, RB_S("auth_token"));
 }
 
-static bool is_blank(uint8_t c)
-{
-    return c == ' ' || (c >= '\t' && c <= '\r');
-}
-
 static bool is_word(uint8_t c)
 {
     return (c >= '0' && c <= '9') || (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || c == '_' ||
@@ -67,7 +64,7 @@ static size_t skip_word(struct rb_slice text, size_t at)
 
 static size_t skip_blanks(struct rb_slice text, size_t at)
 {
-    while (at < text.len && is_blank(text.ptr[at])) {
+    while (at < text.len && rb_is_white(text.ptr[at])) {
         at++;
     }
     return at;

@@ -234,25 +234,6 @@ static enum account_function match_account(struct rb_slice token, struct rb_slic
     return ACCOUNT_NONE;
 }
 
-/* Takes what lies before the next comma; false when nothing is left. `rest->ptr` NULL marks the
- * end. */
-static bool next_argument(struct rb_slice *rest, struct rb_slice *ret_argument)
-{
-    if (rest->ptr == NULL) {
-        return false;
-    }
-    const uint8_t *comma = rest->len == 0 ? NULL : memchr(rest->ptr, ',', rest->len);
-    if (comma == NULL) {
-        *ret_argument = *rest;
-        *rest = rb_slice_of(NULL, 0);
-        return true;
-    }
-    size_t len = (size_t)(comma - rest->ptr);
-    *ret_argument = rb_slice_of(rest->ptr, len);
-    *rest = rb_slice_of(comma + 1, rest->len - len - 1);
-    return true;
-}
-
 /* Reads the fixed arguments; a partition's indexes are checked here and read again by
  * compile_partition. */
 static enum rb_err parse_arguments(struct function *function, char *error)
@@ -261,9 +242,9 @@ static enum rb_err parse_arguments(struct function *function, char *error)
     struct rb_slice first = { NULL, 0 };
     struct rb_slice second = { NULL, 0 };
     struct rb_slice more;
-    (void)next_argument(&rest, &first);
-    bool has_second = next_argument(&rest, &second);
-    bool has_more = next_argument(&rest, &more);
+    (void)rb_slice_next_part(&rest, ',', &first);
+    bool has_second = rb_slice_next_part(&rest, ',', &second);
+    bool has_more = rb_slice_next_part(&rest, ',', &more);
     int64_t index;
     switch (function->kind) {
     case RB_STEP_TOKEN:
@@ -278,8 +259,8 @@ static enum rb_err parse_arguments(struct function *function, char *error)
         goto number_first;
     case RB_STEP_PARTITION:
         rest = function->arguments;
-        (void)next_argument(&rest, &more);
-        while (next_argument(&rest, &more)) {
+        (void)rb_slice_next_part(&rest, ',', &more);
+        while (rb_slice_next_part(&rest, ',', &more)) {
             if (!parse_number(trim(more), &index)) {
                 return fail_token(error, BAD_ARGUMENT, function->token);
             }
@@ -444,8 +425,8 @@ static enum rb_err compile_partition(struct compiler *compiler, const struct fun
     struct rb_slice rest = function->arguments;
     struct rb_slice argument;
     step->index_first = (uint16_t)compiler->index_count;
-    (void)next_argument(&rest, &argument);
-    while (next_argument(&rest, &argument)) {
+    (void)rb_slice_next_part(&rest, ',', &argument);
+    while (rb_slice_next_part(&rest, ',', &argument)) {
         int64_t index = 0;
         uint16_t place;
         (void)parse_number(trim(argument), &index); /* parse_arguments has seen it */

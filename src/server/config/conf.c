@@ -122,8 +122,7 @@ static bool parse_pair_or_include(struct rb_conf_parser *p, bool in_map,
     rb_conf_skip_spaces(p);
     bool separated = rb_conf_peek(p) == ':' || rb_conf_peek(p) == '=';
     if (rb_conf_peek(p) == RB_CONF_AT_END && !in_map) {
-        return rb_conf_fail_with(p->load, RB_ERR_INVALID, "config is invalid (%s:%u:%zu)", p->path,
-                                 p->line, p->at - p->line_start);
+        return rb_conf_fail_here(p, "config is invalid");
     }
     if (separated) {
         rb_conf_advance(p);
@@ -252,7 +251,7 @@ const struct rb_conf_value *rb_conf_parse_value(struct rb_conf_parser *p,
 {
     rb_conf_skip_blanks(p);
     int first = rb_conf_peek(p);
-    if (rb_conf_is_digit(first)) {
+    if (rb_is_digit(first)) {
         return rb_conf_parse_digits(p);
     }
     if (rb_conf_line_end_len(p) > 0) {
@@ -261,9 +260,8 @@ const struct rb_conf_value *rb_conf_parse_value(struct rb_conf_parser *p,
     }
     if (first == '{' || first == '[') {
         if (p->depth >= RB_CONF_DEPTH_MAX) {
-            rb_conf_fail_with(p->load, RB_ERR_INVALID,
-                              "configuration is nested deeper than %d levels (%s:%u:%zu)",
-                              RB_CONF_DEPTH_MAX, p->path, p->line, p->at - p->line_start);
+            rb_conf_fail_here(p, "configuration is nested deeper than %d levels",
+                              RB_CONF_DEPTH_MAX);
             return NULL;
         }
         p->depth++;

@@ -120,3 +120,11 @@ const char *rb_conf_kind_text(enum rb_conf_kind kind);
  * end: nats-server shows the same for the same file. Errors: RB_ERR_MEMORY.
  */
 RB_MUST_CHECK enum rb_err rb_conf_digest(const struct rb_conf *conf, char out[RB_CONF_DIGEST_MAX]);
+
+/** Declare `entry` as each entry of a map, and `item` as each item of an array. */
+#define RB_CONF_EACH(entry, of)                                                                    \
+    for (const struct rb_conf_entry *(entry) = (of)->map.first; (entry) != NULL;                   \
+         (entry) = (entry)->next)
+#define RB_CONF_EACH_ITEM(item, of)                                                                \
+    for (const struct rb_conf_item *(item) = (of)->array.first; (item) != NULL;                    \
+         (item) = (item)->next)

@@ -15,6 +15,7 @@
 
 #include "ringbus/check.h"
 #include "proto/json.h"
+#include "server/text/json_out.h"
 
 struct digest {
     EVP_MD_CTX *md;
@@ -49,28 +50,17 @@ static void digest_string(struct digest *digest, struct rb_slice text)
  */
 static void digest_real(struct digest *digest, double real)
 {
-    char text[400], digits[32];
+    char text[40], digits[32];
+    if (fabs(real) < 0x1p53 || fabs(real) >= 1e21) {
+        digest_text(digest, rb_float_text(real, text));
+        return;
+    }
+    /* A large whole number: its shortest digits, then zeros. */
     int precision = 1;
     do {
         snprintf(digits, sizeof(digits), "%.*e", precision - 1, real);
     } while (strtod(digits, NULL) != real && ++precision <= 17);
-    double size = fabs(real);
-    if (size != 0 && (size < 1e-6 || size >= 1e21)) {
-        char *exponent = strchr(digits, 'e');
-        if (exponent[2] == '0') { /* Go writes e-07 as e-7 */
-            memmove(exponent + 2, exponent + 3, strlen(exponent + 3) + 1);
-        }
-        digest_text(digest, digits);
-        return;
-    }
-    int exponent = (int)strtol(strchr(digits, 'e') + 1, NULL, 10);
-    int decimals = precision - 1 - exponent;
-    if (decimals >= 0) {
-        snprintf(text, sizeof(text), "%.*f", decimals, real);
-        digest_text(digest, text);
-        return;
-    }
-    /* A large whole number: its shortest digits, then zeros. */
+    int decimals = precision - 1 - (int)strtol(strchr(digits, 'e') + 1, NULL, 10);
     size_t len = 0;
     for (const char *at = digits; *at != 'e'; at++) {
         if (*at != '.') {
@@ -99,7 +89,7 @@ static void digest_map(struct digest *digest, const struct rb_conf_value *map)
         return;
     }
     uint32_t count = 0;
-    for (const struct rb_conf_entry *entry = map->map.first; entry != NULL; entry = entry->next) {
+    RB_CONF_EACH (entry, map) {
         sorted[count++] = entry;
     }
     qsort(sorted, count, sizeof(struct rb_conf_entry *), compare_entries);
@@ -117,7 +107,7 @@ static void digest_map(struct digest *digest, const struct rb_conf_value *map)
 static void digest_array(struct digest *digest, const struct rb_conf_value *array)
 {
     digest_text(digest, "[");
-    for (const struct rb_conf_item *item = array->array.first; item != NULL; item = item->next) {
+    RB_CONF_EACH_ITEM (item, array) {
         digest_text(digest, item != array->array.first ? "," : "");
         digest_value(digest, item->value);
     }

@@ -38,8 +38,7 @@ __attribute__((format(printf, 2, 3))) bool rb_conf_fail_parse(struct rb_conf_par
                  p->end_quote_line, rb_char_show(p->end_quote, shown));
     }
     uint32_t line = p->line + (p->at < p->len && p->text[p->at] == '\n');
-    return rb_conf_fail_with(p->load, RB_ERR_INVALID, "Parse error on line %u: '%s%s' (%s:%u:%zu)",
-                             line, what, quote, p->path, p->line, p->at - p->line_start);
+    return rb_conf_fail_here(p, "Parse error on line %u: '%s%s'", line, what, quote);
 }
 
 __attribute__((format(printf, 2, 3))) void rb_conf_fail_from(struct rb_conf_load *load,
@@ -55,6 +54,17 @@ __attribute__((format(printf, 2, 3))) void rb_conf_fail_from(struct rb_conf_load
         memmove(load->error + from_len, load->error, len + 1);
         memcpy(load->error, from, from_len);
     }
+}
+
+bool rb_conf_fail_here(struct rb_conf_parser *p, const char *format, ...)
+{
+    char what[512];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(what, sizeof(what), format, args);
+    va_end(args);
+    return rb_conf_fail_with(p->load, RB_ERR_INVALID, "%s (%s:%u:%zu)", what, p->path, p->line,
+                             p->at - p->line_start);
 }
 
 void rb_conf_add_place(struct rb_conf_parser *p)

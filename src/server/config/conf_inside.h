@@ -9,6 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/ascii.h"
 #include "server/config/conf.h"
 #include "server/config/conf_chars.h"
 
@@ -112,11 +113,6 @@ static inline struct rb_slice rb_conf_slice_from(const struct rb_conf_parser *p,
     return rb_slice_of(p->text + begin, p->at - begin);
 }
 
-static inline bool rb_conf_is_digit(int byte)
-{
-    return byte >= '0' && byte <= '9';
-}
-
 /* conf.c */
 /** At the first byte of a value, blanks allowed. */
 const struct rb_conf_value *rb_conf_parse_value(struct rb_conf_parser *p,
@@ -136,6 +132,9 @@ rb_conf_fail_with(struct rb_conf_load *load, enum rb_err err, const char *format
  */
 __attribute__((format(printf, 2, 3))) bool rb_conf_fail_parse(struct rb_conf_parser *p,
                                                               const char *format, ...);
+/** Fails with the text, followed by the place of the parser. */
+__attribute__((format(printf, 2, 3))) bool rb_conf_fail_here(struct rb_conf_parser *p,
+                                                             const char *format, ...);
 /** Puts the place that led to an error before its text, unless the error has no room for that. */
 __attribute__((format(printf, 2, 3))) void rb_conf_fail_from(struct rb_conf_load *load,
                                                              const char *format, ...);

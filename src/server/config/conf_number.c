@@ -11,7 +11,7 @@
 
 static void skip_digits(struct rb_conf_parser *p)
 {
-    while (rb_conf_is_digit(rb_conf_peek(p))) {
+    while (rb_is_digit(rb_conf_peek(p))) {
         rb_conf_advance(p);
     }
 }
@@ -56,9 +56,8 @@ static const struct rb_conf_value *new_integer(struct rb_conf_parser *p, struct 
     }
     fits = fits && !__builtin_mul_overflow(value, (uint64_t)factor, &value) && value <= limit;
     if (!fits) {
-        rb_conf_fail_with(p->load, RB_ERR_INVALID, "integer '%.*s' is out of the range (%s:%u:%zu)",
-                          (int)(shown.len < 64 ? shown.len : 64), (const char *)shown.ptr, p->path,
-                          p->line, p->at - p->line_start);
+        rb_conf_fail_here(p, "integer '%.*s' is out of the range",
+                          (int)(shown.len < 64 ? shown.len : 64), (const char *)shown.ptr);
         return NULL;
     }
     struct rb_conf_value *result = rb_conf_new_value(p->load, RB_CONF_INT);
@@ -78,8 +77,7 @@ static const struct rb_conf_value *parse_float_end(struct rb_conf_parser *p, siz
     }
     value->real = strtod(copy, NULL); /* the locale is "C": nothing in ringbus sets another */
     if (!isfinite(value->real)) {
-        rb_conf_fail_with(p->load, RB_ERR_INVALID, "float '%.64s' is out of the range (%s:%u:%zu)",
-                          copy, p->path, p->line, p->at - p->line_start);
+        rb_conf_fail_here(p, "float '%.64s' is out of the range", copy);
         return NULL;
     }
     return value;
@@ -93,7 +91,7 @@ static const struct rb_conf_value *parse_fraction(struct rb_conf_parser *p, size
 {
     char shown[RB_CHAR_SHOWN_MAX];
     rb_conf_advance(p);
-    if (!rb_conf_is_digit(rb_conf_peek(p))) {
+    if (!rb_is_digit(rb_conf_peek(p))) {
         rb_conf_fail_parse(p, "Floats must have a digit after the '.', but got '%s' instead.",
                            rb_conf_show(p, shown));
         return NULL;
@@ -102,7 +100,7 @@ static const struct rb_conf_value *parse_fraction(struct rb_conf_parser *p, size
     if (rb_conf_peek(p) != '.') {
         return parse_float_end(p, begin);
     }
-    while (rb_conf_is_digit(rb_conf_peek(p)) || rb_conf_peek(p) == '.' || rb_conf_peek(p) == ':' ||
+    while (rb_is_digit(rb_conf_peek(p)) || rb_conf_peek(p) == '.' || rb_conf_peek(p) == ':' ||
            rb_conf_peek(p) == '-') {
         rb_conf_advance(p);
     }
@@ -135,7 +133,7 @@ static const struct rb_conf_value *parse_date(struct rb_conf_parser *p, size_t b
         return NULL;
     }
     for (const char *want = form; *want != 0; want++) {
-        if (*want == '0' ? !rb_conf_is_digit(rb_conf_peek(p)) : rb_conf_peek(p) != *want) {
+        if (*want == '0' ? !rb_is_digit(rb_conf_peek(p)) : rb_conf_peek(p) != *want) {
             rb_conf_fail_parse(p, "Expected %s%c%s in ISO8601 datetime, but found '%s' instead.",
                                *want == '0' ? "digi" : "'", *want == '0' ? 't' : *want,
                                *want == '0' ? "" : "'", rb_conf_show(p, shown));
@@ -145,9 +143,7 @@ static const struct rb_conf_value *parse_date(struct rb_conf_parser *p, size_t b
     }
     struct rb_slice text = rb_conf_slice_from(p, begin);
     if (!is_date(text)) {
-        rb_conf_fail_with(p->load, RB_ERR_INVALID,
-                          "expected Zulu formatted DateTime, but got '%.*s' (%s:%u:%zu)",
-                          RB_S_ARG(text), p->path, p->line, p->at - p->line_start);
+        rb_conf_fail_here(p, "expected Zulu formatted DateTime, but got '%.*s'", RB_S_ARG(text));
         return NULL;
     }
     struct rb_conf_value *value = rb_conf_new_value(p->load, RB_CONF_TIME);
@@ -162,7 +158,7 @@ const struct rb_conf_value *rb_conf_parse_negative(struct rb_conf_parser *p)
     char shown[RB_CHAR_SHOWN_MAX];
     size_t begin = p->at;
     rb_conf_advance(p);
-    if (!rb_conf_is_digit(rb_conf_peek(p))) {
+    if (!rb_is_digit(rb_conf_peek(p))) {
         rb_conf_fail_parse(p, "Expected a digit but got '%s'.", rb_conf_show(p, shown));
         return NULL;
     }

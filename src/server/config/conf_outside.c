@@ -23,9 +23,7 @@ static const struct rb_conf_value *parse_environment(struct rb_conf_parser *p, c
     uint32_t line = p->line;
     for (const struct rb_conf_nesting *up = p->nesting; up != NULL; up = up->outer) {
         if (up->variable != NULL && strcmp(up->variable, name) == 0) {
-            rb_conf_fail_with(p->load, RB_ERR_INVALID,
-                              "variable reference cycle for '%.200s' (%s:%u:%zu)", name, p->path,
-                              line, p->at - p->line_start);
+            rb_conf_fail_here(p, "variable reference cycle for '%.200s'", name);
             return NULL;
         }
     }
@@ -87,9 +85,8 @@ const struct rb_conf_value *rb_conf_resolve_variable(struct rb_conf_parser *p,
     }
     const char *text = p->load->closed ? NULL : getenv(copy);
     if (text == NULL) {
-        rb_conf_fail_with(p->load, RB_ERR_INVALID,
-                          "variable reference for '%.200s' on line %u can not be found (%s:%u:%zu)",
-                          copy, p->line, p->path, p->line, p->at - p->line_start);
+        rb_conf_fail_here(p, "variable reference for '%.200s' on line %u can not be found", copy,
+                          p->line);
         return NULL;
     }
     return parse_environment(p, copy, text);
@@ -215,8 +212,7 @@ static bool may_include(struct rb_conf_parser *p, const char *path, uint32_t dep
 {
     for (const struct rb_conf_nesting *up = p->nesting; up != NULL; up = up->outer) {
         if (up->path != NULL && strcmp(up->path, path) == 0) {
-            return rb_conf_fail_with(p->load, RB_ERR_INVALID, "it includes itself (%s:%u:%zu)",
-                                     p->path, p->line, p->at - p->line_start);
+            return rb_conf_fail_here(p, "it includes itself");
         }
     }
     return depth <= RB_CONF_INCLUDE_DEPTH_MAX ||

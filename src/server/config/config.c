@@ -83,8 +83,7 @@ static void set_feature_flags(struct rb_load *load, const struct rb_conf_entry *
         }
         return;
     }
-    for (const struct rb_conf_entry *flag = entry->value->map.first; flag != NULL;
-         flag = flag->next) {
+    RB_CONF_EACH (flag, entry->value) {
         if (!rb_load_option(load, flag, tuning, base) && !rb_load_is_nothing(flag->value)) {
             rb_load_refuse(load, entry);
             return;

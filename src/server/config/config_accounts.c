@@ -9,9 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <openssl/evp.h>
-
 #include "auth/nkey.h"
+#include "proto/node_hash.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
 
@@ -52,7 +51,7 @@ static void declare(struct rb_load *load, const struct rb_conf_entry *place, str
 static void declare_array(struct rb_load *load, const struct rb_conf_entry *entry,
                           struct declarations *all)
 {
-    for (const struct rb_conf_item *i = entry->value->array.first; i != NULL; i = i->next) {
+    RB_CONF_EACH_ITEM (i, entry->value) {
         struct rb_conf_entry item = rb_load_item(entry, i);
         if (!rb_load_kind(load, &item, RB_CONF_TEXT)) {
             continue;
@@ -88,7 +87,7 @@ static bool collect_declarations(struct rb_load *load, struct declarations *all)
         declare_array(load, entry, all);
         return true;
     }
-    for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, entry->value) {
         if (e->value->kind == RB_CONF_MAP) {
             declare(load, e, e->key, all);
         } else if (!e->is_variable) {
@@ -142,37 +141,20 @@ bool rb_load_accounts_declare(struct rb_load *load)
     return true;
 }
 
-#define HASH_LEN 8
-
-/** Makes nats-server's short form of a name: 8 of 62 digits, from its SHA-256. False: no memory. */
-static bool hash_name(struct rb_slice name, char out[HASH_LEN])
-{
-    static const char digits[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-    uint8_t digest[EVP_MAX_MD_SIZE];
-    if (EVP_Digest(name.ptr, name.len, digest, NULL, EVP_sha256(), NULL) != 1) {
-        return false;
-    }
-    for (size_t i = 0; i < HASH_LEN; i++) {
-        out[i] = digits[digest[i] % 62];
-    }
-    return true;
-}
-
 bool rb_load_expand(struct rb_load *load, struct rb_slice *subject, uint32_t account,
                     int64_t imported, char problem[256])
 {
-    char own[HASH_LEN], other[HASH_LEN];
+    char own[RB_NODE_HASH_LEN + 1], other[RB_NODE_HASH_LEN + 1] = "";
     struct rb_transform_accounts accounts = { 0 };
     if (subject->len == 0 || memmem(subject->ptr, subject->len, "{{", 2) == NULL) {
         return true;
     }
-    if (!hash_name(load->accounts[account].name, own) ||
-        (imported >= 0 && !hash_name(load->accounts[imported].name, other))) {
-        load->out_of_memory = true;
-        return false;
+    rb_node_hash(load->accounts[account].name, own);
+    if (imported >= 0) {
+        rb_node_hash(load->accounts[imported].name, other);
     }
-    accounts.own = rb_slice_of(own, HASH_LEN);
-    accounts.imported = rb_slice_of(other, imported >= 0 ? HASH_LEN : 0);
+    accounts.own = rb_slice_text(own);
+    accounts.imported = rb_slice_text(other);
     uint8_t *text = (uint8_t *)(uintptr_t)subject->ptr;
     if (rb_transform_expand(text, &subject->len, &accounts, problem) != RB_OK) {
         return false;
@@ -307,7 +289,7 @@ static bool read_trace_sampling(struct rb_load *load, const struct rb_conf_entry
 static bool read_trace_map(struct rb_load *load, const struct rb_conf_entry *entry,
                            struct rb_policy_account *account)
 {
-    for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, entry->value) {
         if (rb_load_is_key(e, "dest")) {
             if (!read_trace_destination(load, e, account)) {
                 return false;
@@ -379,7 +361,7 @@ void rb_load_accounts(struct rb_load *load)
     if (entry == NULL || entry->value->kind != RB_CONF_MAP) {
         return;
     }
-    for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, entry->value) {
         int32_t index = find_account(load, e->key);
         if (e->value->kind != RB_CONF_MAP || index <= 0) {
             continue; /* reported when the account was declared */

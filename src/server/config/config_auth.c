@@ -191,7 +191,7 @@ static void read_proxy(struct rb_load *load, const struct rb_conf_entry *entry,
         return;
     }
     bool has_key = false;
-    for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, entry->value) {
         struct rb_slice key;
         has_key |= !e->is_variable;
         if (!rb_load_is_key(e, "key public_key")) {
@@ -216,14 +216,14 @@ static void read_trusted(struct rb_load *load, const struct rb_conf_entry *entry
         return;
     }
     uint32_t count = 0, keys = 1; /* an entry may hold "key" and "public_key" both */
-    for (const struct rb_conf_item *i = entry->value->array.first; i != NULL; i = i->next) {
+    RB_CONF_EACH_ITEM (i, entry->value) {
         keys += i->value->kind == RB_CONF_MAP ? i->value->count : 0;
     }
     struct rb_slice *proxies = rb_load_take(load, keys * sizeof(*proxies));
     if (proxies == NULL) {
         return;
     }
-    for (const struct rb_conf_item *i = entry->value->array.first; i != NULL; i = i->next) {
+    RB_CONF_EACH_ITEM (i, entry->value) {
         struct rb_conf_entry item = rb_load_item(entry, i);
         read_proxy(load, &item, proxies, &count);
     }

@@ -216,16 +216,6 @@ static bool check_jetstream(const struct rb_config *config, char *error)
     return true;
 }
 
-static bool has_account(const struct rb_policy *policy, const char *name)
-{
-    for (uint32_t i = 0; i < policy->account_count; i++) {
-        if (rb_slice_equal(policy->accounts[i].name, rb_slice_text(name))) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /** Checks accounts with a route of their own. */
 static bool check_pinned(const struct rb_config *config, const struct rb_cluster_options *cluster,
                          char *error)
@@ -241,7 +231,7 @@ static bool check_pinned(const struct rb_config *config, const struct rb_cluster
                               name);
             }
         }
-        if (!has_account(config->policy, name)) {
+        if (rb_policy_account_by_name(config->policy, rb_slice_text(name)) < 0) {
             return refuse(error,
                           "unable to add account \"%s\" to the list of dedicated routes: account "
                           "missing",

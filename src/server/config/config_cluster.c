@@ -352,7 +352,7 @@ static void set_thresholds(struct rb_load *load, const struct rb_conf_entry *ent
                       "compression mode \"auto\" should have no more than 4 RTT thresholds");
         return;
     }
-    for (const struct rb_conf_item *i = entry->value->array.first; i != NULL; i = i->next) {
+    RB_CONF_EACH_ITEM (i, entry->value) {
         struct rb_conf_entry item = rb_load_item(entry, i);
         char text[RB_CONFIG_TEXT_MAX], problem[256];
         int64_t *next = &block->thresholds[block->threshold_count];

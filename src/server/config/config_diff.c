@@ -297,13 +297,10 @@ static bool check_policy(const struct rb_config *a, const struct rb_config *b, c
     const struct rb_policy *x = a->policy, *y = b->policy;
     char old[256], new[256];
     struct rb_slice was = anonymous_of(x, &x->login), is = anonymous_of(y, &y->login);
-    if (strcmp(system_of(x, old, sizeof(old)), system_of(y, new, sizeof(new))) != 0 &&
-        new[0] != 0) {
+    if (strcmp(system_of(x, old, sizeof(old)), system_of(y, new, sizeof(new))) != 0) {
         return refuse(error, "SystemAccount: old=%s, new=%s", old, new);
     }
-    if (strcmp(old, new) != 0) {
-        return refuse(error, "SystemAccount: old=%s, new=", old);
-    }
+
     if (!rb_slice_equal(was, is)) {
         bool user_gone = is.len == 0 && rb_policy_user_by_name(y, was) == NULL &&
                          rb_policy_user_by_nkey(y, was) == NULL;

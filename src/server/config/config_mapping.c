@@ -41,7 +41,7 @@ static bool read_target(struct rb_load *load, const struct rb_conf_entry *told_a
                         const struct rb_conf_entry *entry, struct rb_mapping_target *target)
 {
     bool weight = false, fine = true;
-    for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, entry->value) {
         if (rb_load_is_key(e, "destination dest")) {
             fine &= rb_load_slice(load, e, &target->subject);
         } else if (rb_load_is_key(e, "weight")) {
@@ -78,7 +78,7 @@ static bool read_targets(struct rb_load *load, const struct rb_conf_entry *entry
         fine = read_target(load, entry, entry, &targets[0]);
         count = 1;
     } else if (entry->value->kind == RB_CONF_ARRAY) {
-        for (const struct rb_conf_item *i = entry->value->array.first; i != NULL; i = i->next) {
+        RB_CONF_EACH_ITEM (i, entry->value) {
             struct rb_conf_entry item = rb_load_item(entry, i);
             if (i->value->kind != RB_CONF_MAP) {
                 rb_load_error(load, &item, "Expected an entry for the mapping destination");
@@ -201,7 +201,7 @@ void rb_load_mappings(struct rb_load *load, const struct rb_conf_entry *entry, v
     if (mappings == NULL) {
         return;
     }
-    for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, entry->value) {
         struct rb_mapping mapping = { 0 };
         if (read_mapping(load, entry, e, load->account, &mapping) && mapping.target_count > 0) {
             mappings[count++] = mapping;

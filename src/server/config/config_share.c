@@ -18,7 +18,7 @@ static const struct rb_conf_entry *find_kind(struct rb_load *load, const struct 
                                              bool *ret_service)
 {
     const struct rb_conf_entry *stream = NULL, *service = NULL;
-    for (const struct rb_conf_entry *e = item->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, item->value) {
         stream = rb_load_is_key(e, "stream") ? e : stream;
         service = rb_load_is_key(e, "service") ? e : service;
     }
@@ -60,7 +60,7 @@ static void read_export_accounts(struct rb_load *load, const struct rb_conf_entr
     if (accounts == NULL) {
         return;
     }
-    for (const struct rb_conf_item *i = entry->value->array.first; i != NULL; i = i->next) {
+    RB_CONF_EACH_ITEM (i, entry->value) {
         struct rb_conf_entry item = rb_load_item(entry, i);
         if (!rb_load_kind(load, &item, RB_CONF_TEXT)) {
             continue;
@@ -157,7 +157,7 @@ static void read_latency(struct rb_load *load, const struct rb_conf_entry *entry
     if (entry->value->kind == RB_CONF_TEXT) {
         (void)rb_load_slice(load, entry, &export->latency_subject);
     } else if (entry->value->kind == RB_CONF_MAP) {
-        for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
+        RB_CONF_EACH (e, entry->value) {
             if (rb_load_is_key(e, "subject") && e->value->kind != RB_CONF_TEXT) {
                 rb_load_error(load, e, "Expected latency subject to be a string, got %s",
                               rb_conf_kind_text(e->value->kind));
@@ -260,7 +260,7 @@ static bool read_export(struct rb_load *load, const struct rb_conf_entry *item,
     } else if (subject != NULL) {
         export->subject = rb_load_copy(load, subject->value->text);
     }
-    for (const struct rb_conf_entry *e = item->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, item->value) {
         read_export_field(load, e, export);
     }
     if (load->errors.count == errors && subject == NULL) {
@@ -343,7 +343,7 @@ static bool read_source(struct rb_load *load, const struct rb_conf_entry *entry,
         return rb_load_error(load, entry, "%s entry should be an account map, got %s", kind,
                              rb_conf_kind_text(entry->value->kind));
     }
-    for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, entry->value) {
         if (rb_load_is_key(e, "account")) {
             (void)rb_load_slice(load, e, &account);
         } else if (rb_load_is_key(e, "subject")) {
@@ -406,7 +406,7 @@ static bool read_import(struct rb_load *load, const struct rb_conf_entry *item,
     }
     const struct rb_conf_entry *source = find_kind(load, item, &import->service);
     bool known = source != NULL && read_source(load, source, import);
-    for (const struct rb_conf_entry *e = item->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, item->value) {
         read_import_field(load, e, import);
     }
     if (load->errors.count == errors && !known) {

@@ -42,7 +42,7 @@ static bool read_names(struct rb_load *load, const struct rb_conf_entry *entry,
     if (!rb_load_strings(load, entry, &names, &count)) {
         return false;
     }
-    for (const struct rb_conf_item *i = entry->value->array.first; i != NULL; i = i->next) {
+    RB_CONF_EACH_ITEM (i, entry->value) {
         struct rb_conf_entry item = rb_load_item(entry, i);
         if (!known(names[at])) {
             return rb_load_error(load, &item, "unrecognized %s %s", what, names[at]);
@@ -245,7 +245,7 @@ static bool read_pair(struct rb_load *load, const struct rb_conf_entry *entry,
                         "error parsing certificates config: unsupported type")) {
         return false;
     }
-    for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, entry->value) {
         bool is_cert = rb_load_is_key(e, "cert_file");
         if (!is_cert && !rb_load_is_key(e, "key_file")) {
             if (!e->is_variable) {
@@ -387,7 +387,7 @@ void rb_load_tls(struct rb_load *load, const struct rb_conf_entry *entry,
     if (!rb_load_kind(load, entry, RB_CONF_MAP)) {
         return;
     }
-    for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, entry->value) {
         if (!is_tls_key(e) && !e->is_variable) {
             rb_load_error(load, e, "error parsing tls config, unknown field \"%.*s\"", RB_KEY(e));
         }

@@ -103,7 +103,7 @@ static void read_lists(struct rb_load *load, const struct rb_conf_entry *entry, 
         read_list(load, entry, queues, ret_allow);
         return;
     }
-    for (const struct rb_conf_entry *e = entry->value->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, entry->value) {
         if (rb_load_is_key(e, "allow")) {
             read_list(load, e, queues, ret_allow);
         } else if (rb_load_is_key(e, "deny")) {
@@ -321,7 +321,7 @@ void rb_load_users(struct rb_load *load, const struct rb_conf_entry *entry,
                               "Expected users field to be an array, got")) {
         return;
     }
-    for (const struct rb_conf_item *i = entry->value->array.first; i != NULL; i = i->next) {
+    RB_CONF_EACH_ITEM (i, entry->value) {
         struct rb_conf_entry item = rb_load_item(entry, i);
         read_user(load, told_at, &item);
     }

@@ -87,8 +87,7 @@ __attribute__((format(printf, 4, 0))) static void add_message(struct rb_load *lo
     messages->len += (size_t)len;
 }
 
-__attribute__((format(printf, 3, 4))) bool
-rb_load_error(struct rb_load *load, const struct rb_conf_entry *entry, const char *format, ...)
+bool rb_load_error(struct rb_load *load, const struct rb_conf_entry *entry, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -97,8 +96,8 @@ rb_load_error(struct rb_load *load, const struct rb_conf_entry *entry, const cha
     return false;
 }
 
-__attribute__((format(printf, 3, 4))) void
-rb_load_warning(struct rb_load *load, const struct rb_conf_entry *entry, const char *format, ...)
+void rb_load_warning(struct rb_load *load, const struct rb_conf_entry *entry, const char *format,
+                     ...)
 {
     va_list args;
     va_start(args, format);
@@ -324,7 +323,7 @@ bool rb_load_strings(struct rb_load *load, const struct rb_conf_entry *entry,
         }
         strings[at++] = (const char *)text.ptr;
     } else {
-        for (const struct rb_conf_item *i = entry->value->array.first; i != NULL; i = i->next) {
+        RB_CONF_EACH_ITEM (i, entry->value) {
             struct rb_conf_entry item = rb_load_item(entry, i);
             if (!rb_load_slice(load, &item, &text)) {
                 return false;
@@ -734,7 +733,7 @@ bool rb_load_option(struct rb_load *load, const struct rb_conf_entry *entry,
 void rb_load_fields(struct rb_load *load, const struct rb_conf_value *map,
                     const struct rb_option *options, void *base, const char *words)
 {
-    for (const struct rb_conf_entry *e = map->map.first; e != NULL; e = e->next) {
+    RB_CONF_EACH (e, map) {
         if (!rb_load_option(load, e, options, base) && !e->is_variable) {
             rb_load_error(load, e, "Unknown field \"%.*s\" %s", RB_KEY(e), words);
         }
@@ -744,7 +743,7 @@ void rb_load_fields(struct rb_load *load, const struct rb_conf_value *map,
 void rb_load_options(struct rb_load *load, const struct rb_conf_value *map,
                      const struct rb_option *options, void *base)
 {
-    for (const struct rb_conf_entry *entry = map->map.first; entry != NULL; entry = entry->next) {
+    RB_CONF_EACH (entry, map) {
         if (!rb_load_option(load, entry, options, base)) {
             rb_load_unknown(load, entry);
         }

@@ -5,6 +5,18 @@
 
 #define COUNT(list) (sizeof(list) / sizeof((list)[0]))
 
+/** A family whose samples are one uint64_t each of several structs of a kind. */
+struct rb_metric_field {
+    const char *name, *type, *unit, *help;
+    size_t offset;
+};
+
+static inline unsigned long long rb_metric_value(const struct rb_metric_field *field,
+                                                 const void *base)
+{
+    return *(const uint64_t *)(const void *)((const char *)base + field->offset);
+}
+
 /** name="value", escaped, behind a comma unless it is the first. */
 void rb_metric_label(struct rb_text *out, const char *name, struct rb_slice value, bool first);
 void rb_metric_family(struct rb_text *out, const char *name, const char *type, const char *unit,

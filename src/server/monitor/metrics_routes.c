@@ -9,13 +9,9 @@
 #include "cluster/replication/replicator.h"
 #include "server/monitor/metrics_inside.h"
 
-struct family {
-    const char *name, *type, *unit, *help;
-    size_t offset; /* of a uint64_t in struct rb_report_conn, or rb_report_lane */
-};
 #define OF(field) offsetof(struct rb_report_conn, field)
 
-static const struct family families[] = {
+static const struct rb_metric_field families[] = {
     { "ringbus_route_pending_bytes", "gauge", "bytes", "Bytes that wait for the other server.",
       OF(pending_bytes) },
     { "ringbus_route_received_messages_total", "counter", NULL, "Messages received by a route.",
@@ -36,7 +32,7 @@ static void begin_sample(struct rb_text *out, const char *name, const struct rb_
 }
 
 #define OF_LANE(field) offsetof(struct rb_report_lane, field)
-static const struct family lane_families[] = {
+static const struct rb_metric_field lane_families[] = {
     { "ringbus_lane_pending_bytes", "gauge", "bytes",
       "Bytes of frames that wait for the other server.", OF_LANE(pending_bytes) },
     { "ringbus_lane_received_frames_total", "counter", NULL, "Frames received.",
@@ -54,16 +50,15 @@ static void add_lanes(const struct rb_report *report, struct rb_text *out)
 {
     uint32_t count = report == NULL ? 0 : report->lane_count;
     for (size_t f = 0; count > 0 && f < COUNT(lane_families); f++) {
-        const struct family *family = &lane_families[f];
+        const struct rb_metric_field *family = &lane_families[f];
         rb_metric_family(out, family->name, family->type, family->unit, family->help);
         for (uint32_t i = 0; i < count; i++) {
             const struct rb_report_lane *lane = &report->lanes[i];
-            uint64_t value;
-            memcpy(&value, (const char *)lane + family->offset, sizeof(value));
+
             rb_text_printf(out, "%s{", family->name);
             rb_metric_label(out, "peer", lane->peer_name, true);
             rb_text_printf(out, ",lane=\"%s\"} %llu\n", rb_channel_name(lane->lane),
-                           (unsigned long long)value);
+                           rb_metric_value(family, lane));
         }
     }
 }
@@ -75,13 +70,11 @@ void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_text *out)
     char text[40];
     add_lanes(report, out);
     for (size_t f = 0; count > 0 && f < COUNT(families); f++) {
-        const struct family *family = &families[f];
+        const struct rb_metric_field *family = &families[f];
         rb_metric_family(out, family->name, family->type, family->unit, family->help);
         for (uint32_t i = 0; i < count; i++) {
-            uint64_t value;
-            memcpy(&value, (const char *)&report->routes[i].conn + family->offset, sizeof(value));
             begin_sample(out, family->name, &report->routes[i]);
-            rb_text_printf(out, "%llu\n", (unsigned long long)value);
+            rb_text_printf(out, "%llu\n", rb_metric_value(family, &report->routes[i].conn));
         }
     }
     if (count == 0) {

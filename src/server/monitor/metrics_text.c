@@ -321,13 +321,9 @@ static void add_healthz(const struct rb_monitor_view *view, struct rb_text *out)
 
 /* 2. Metrics of ringbus */
 
-struct shard_family {
-    const char *name, *type, *unit, *help;
-    size_t offset; /* of a uint64_t in struct rb_monitor_shard */
-};
 #define OF(field) offsetof(struct rb_monitor_shard, field)
 
-static const struct shard_family shard_families[] = {
+static const struct rb_metric_field shard_families[] = {
     { "ringbus_connections", "gauge", NULL, "Open client connections.", OF(conns) },
     { "ringbus_connections_accepted_total", "counter", NULL, "Client connections accepted.",
       OF(conns_total) },
@@ -370,7 +366,7 @@ static const struct shard_family shard_families[] = {
       OF(memory_limit_bytes) },
 };
 
-static const struct shard_family jetstream_families[] = {
+static const struct rb_metric_field jetstream_families[] = {
     { "ringbus_jetstream_published_messages_total", "counter", NULL,
       "Messages taken by streams, acknowledged or not.", OF(js_publishes) },
     { "ringbus_jetstream_refused_messages_total", "counter", NULL, "Messages that streams refused.",
@@ -404,21 +400,19 @@ static const struct shard_family jetstream_families[] = {
 };
 
 static void add_shard_families(const struct rb_monitor_shard *shards, uint32_t shard_count,
-                               const struct shard_family *families, size_t count,
+                               const struct rb_metric_field *families, size_t count,
                                struct rb_text *out)
 {
-    for (const struct shard_family *family = families; family < families + count; family++) {
+    for (const struct rb_metric_field *family = families; family < families + count; family++) {
         rb_metric_family(out, family->name, family->type, family->unit, family->help);
         for (uint32_t i = 0; i < shard_count; i++) {
-            uint64_t value;
-            memcpy(&value, (const char *)&shards[i] + family->offset, sizeof(value));
             rb_text_printf(out, "%s{shard=\"%u\"} %llu\n", family->name, i,
-                           (unsigned long long)value);
+                           rb_metric_value(family, &shards[i]));
         }
     }
 }
 
-static const struct shard_family port_families[] = {
+static const struct rb_metric_field port_families[] = {
     { "ringbus_port_received_frames_total", "counter", NULL, "Frames taken from the DPDK port.",
       OF(port.frames_in) },
     { "ringbus_port_sent_frames_total", "counter", NULL, "Frames given to the DPDK port.",

@@ -17,6 +17,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/cond.h"
 #include "base/list.h"
 #include "ringbus/check.h"
 #include "server/monitor/docs.h"
@@ -578,11 +579,7 @@ enum rb_err rb_monitor_start(const struct rb_monitor_options *options,
     rb_list_init(&monitor->made);
     rb_env_init_system(&monitor->env);
     (void)pthread_mutex_init(&monitor->lock, NULL);
-    pthread_condattr_t attributes;
-    (void)pthread_condattr_init(&attributes);
-    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC); /* as monitor->env */
-    (void)pthread_cond_init(&monitor->changed, &attributes);
-    (void)pthread_condattr_destroy(&attributes);
+    rb_cond_init(&monitor->changed); /* on the clock of monitor->env */
     enum rb_err err = RB_OK;
     if (!copy_texts(monitor, options)) {
         (void)snprintf(error, RB_MONITOR_ERROR_MAX, "http monitor: host or base path is too long");

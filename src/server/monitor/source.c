@@ -183,12 +183,11 @@ static enum rb_err fill_shard(struct source *source, uint32_t index)
     return RB_OK;
 }
 
-static void drop_snapshot(struct source *source)
+static void free_report(void *arg)
 {
-    if (source->report != NULL) {
-        rb_report_deinit(source->report);
-        free(source->report);
-        source->report = NULL;
+    if (arg != NULL) {
+        rb_report_deinit(arg);
+        free(arg);
     }
 }
 
@@ -199,7 +198,8 @@ static void source_close(void *ctx, struct rb_monitor_view *view)
         free(source->glances[i]);
         source->glances[i] = NULL;
     }
-    drop_snapshot(source);
+    free_report(source->report);
+    source->report = NULL;
     rb_node_config_release(source->config);
     rb_core_settings_release(source->settings);
     source->config = NULL;
@@ -277,17 +277,12 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
     return RB_OK;
 }
 
-static void free_snapshot(void *arg)
-{
-    rb_report_deinit(arg);
-    free(arg);
-}
-
 static enum rb_err source_collect(void *ctx, const struct rb_report_request *request,
-                                  const struct rb_report **ret_snapshot)
+                                  const struct rb_report **ret_report)
 {
     struct source *source = ctx;
-    drop_snapshot(source);
+    free_report(source->report);
+    source->report = NULL;
     struct rb_report *report = malloc(sizeof(*report));
     if (report == NULL) {
         return RB_ERR_MEMORY;
@@ -295,17 +290,17 @@ static enum rb_err source_collect(void *ctx, const struct rb_report_request *req
     rb_report_init(report, request);
     for (uint32_t i = 0; i < source->shard_count; i++) {
         enum rb_err err =
-            rb_node_ask_some(source->node, i, rb_shard_report, report, free_snapshot, ASK_NS);
+            rb_node_ask_some(source->node, i, rb_shard_report, report, free_report, ASK_NS);
         if (err == RB_ERR_TIMEOUT) {
             return err; /* the shard frees it */
         }
         if (err != RB_OK || report->incomplete) {
-            free_snapshot(report);
+            free_report(report);
             return err != RB_OK ? err : RB_ERR_MEMORY;
         }
     }
     source->report = report;
-    *ret_snapshot = report;
+    *ret_report = report;
     return RB_OK;
 }
 
@@ -357,7 +352,7 @@ void rb_node_source_free(struct rb_monitor_source *ret_source)
     if (source == NULL) {
         return;
     }
-    drop_snapshot(source);
+    free_report(source->report);
     free(source->shards);
     free(source->tops);
     free(source->glances);

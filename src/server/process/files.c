@@ -20,7 +20,7 @@
 
 #define TEXT_BYTES_MAX 65536 /* of a ports file: some thousand addresses */
 
-static enum rb_err say(const char *what, const char *path, char *error, size_t error_cap)
+enum rb_err rb_file_failed(const char *what, const char *path, char *error, size_t error_cap)
 {
     const char *why = errno == ENOENT ? "no such file or directory" : strerror(errno);
     snprintf(error, error_cap, "%s %s: %s", what, path, why);
@@ -58,7 +58,7 @@ enum rb_err rb_pid_file_write(const char *path, char *error, size_t error_cap)
     const char *what;
     int len = snprintf(text, sizeof(text), "%ld", (long)getpid());
     if (!write_file(path, 0600, text, (size_t)len, &what)) {
-        return say(what, path, error, error_cap);
+        return rb_file_failed(what, path, error, error_cap);
     }
     return RB_OK;
 }
@@ -198,7 +198,7 @@ enum rb_err rb_ports_file_write(const char *dir, const char *program, const stru
     }
     rb_text_deinit(&text);
     if (!ok) {
-        return say("open", path, error, error_cap);
+        return rb_file_failed("open", path, error, error_cap);
     }
     snprintf(ret_path, RB_PORTS_PATH_MAX, "%s", path);
     return RB_OK;

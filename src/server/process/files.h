@@ -44,3 +44,6 @@ RB_MUST_CHECK enum rb_err rb_ports_file_write(const char *dir, const char *progr
                                               size_t error_cap);
 /** Removes the file. Does nothing for an empty path or a missing file. */
 void rb_ports_file_remove(const char *path);
+
+/** Puts "WHAT PATH: " and the words for errno into `error`, and returns RB_ERR_IO. */
+enum rb_err rb_file_failed(const char *what, const char *path, char *error, size_t error_cap);

@@ -22,6 +22,7 @@
 #include <unistd.h>
 
 #include "ringbus/check.h"
+#include "server/process/files.h"
 
 #define PATH_BYTES_MAX 1024
 #define SUFFIX ".0000.00.00.00.00.00.000000000"
@@ -47,20 +48,17 @@ static int64_t size_of(int fd)
     return fstat(fd, &info) == 0 ? (int64_t)info.st_size : 0;
 }
 
-/* False: the line was lost, or a part of it. */
-static bool write_all(struct rb_logfile *file, struct iovec *parts, int count)
+bool rb_write_parts(int fd, struct iovec *parts, int count, int64_t *written)
 {
-    int64_t before = file->size;
     while (count > 0) {
-        ssize_t done = writev(file->fd, parts, count);
+        ssize_t done = writev(fd, parts, count);
         if (done < 0 && errno == EINTR) {
             continue;
         }
         if (done <= 0) {
-            file->torn |= file->size != before;
-            return false; /* a full disk: the server goes on */
+            return false;
         }
-        file->size += done;
+        *written += done;
         while (count > 0 && (size_t)done >= parts->iov_len) {
             done -= (ssize_t)parts->iov_len;
             parts++;
@@ -72,6 +70,15 @@ static bool write_all(struct rb_logfile *file, struct iovec *parts, int count)
         }
     }
     return true;
+}
+
+/* False: the line was lost, or a part of it. */
+static bool write_all(struct rb_logfile *file, struct iovec *parts, int count)
+{
+    int64_t before = file->size;
+    bool whole = rb_write_parts(file->fd, parts, count, &file->size);
+    file->torn |= !whole && file->size != before; /* a full disk: the server goes on */
+    return whole;
 }
 
 /** Writes a line of the rotation itself: local time, CR LF, as nats-server writes them. */
@@ -173,6 +180,14 @@ static void put_off(struct rb_logfile *file, const char *what, int error)
     write_own(file, "Unable to rotate the log file (%s), will try again later", why);
 }
 
+static void switch_to(struct rb_logfile *file, int fd)
+{
+    (void)close(file->fd);
+    file->fd = fd;
+    file->size = size_of(fd);
+    file->size_next = file->size_limit;
+}
+
 static void rotate(struct rb_logfile *file)
 {
     char backup[PATH_BYTES_MAX + 64];
@@ -192,31 +207,19 @@ static void rotate(struct rb_logfile *file)
         put_off(file, "open", error);
         return;
     }
-    (void)close(file->fd);
-    file->fd = fd;
-    file->size = size_of(fd);
-    file->size_next = file->size_limit;
+    switch_to(file, fd);
     write_own(file, "Rotated log, backup saved as \"%s\"", backup);
     purge(file);
 }
 
 /* ------------------------------------------------------------------ the file */
 
-static enum rb_err say_open(const char *path, char *error, size_t error_cap)
-{
-    snprintf(error, error_cap, "open %s: %s", path, strerror(errno));
-    if (errno == ENOENT) {
-        snprintf(error, error_cap, "open %s: no such file or directory", path);
-    }
-    return RB_ERR_IO;
-}
-
 enum rb_err rb_logfile_open(const struct rb_logfile_options *options, struct rb_logfile **ret_file,
                             char *error, size_t error_cap)
 {
     if (strlen(options->path) >= PATH_BYTES_MAX) {
         errno = ENAMETOOLONG;
-        return say_open(options->path, error, error_cap);
+        return rb_file_failed("open", options->path, error, error_cap);
     }
     struct rb_logfile *file = calloc(1, sizeof(*file));
     if (file == NULL) {
@@ -227,7 +230,7 @@ enum rb_err rb_logfile_open(const struct rb_logfile_options *options, struct rb_
     file->fd = open_append(file->path);
     if (file->fd < 0) {
         free(file);
-        return say_open(options->path, error, error_cap);
+        return rb_file_failed("open", options->path, error, error_cap);
     }
     file->format = options->format;
     file->size_limit = file->size_next = options->size_limit;
@@ -271,11 +274,8 @@ enum rb_err rb_logfile_reopen(struct rb_logfile *file, char *error, size_t error
 {
     int fd = open_append(file->path);
     if (fd < 0) {
-        return say_open(file->path, error, error_cap);
+        return rb_file_failed("open", file->path, error, error_cap);
     }
-    (void)close(file->fd);
-    file->fd = fd;
-    file->size = size_of(fd);
-    file->size_next = file->size_limit;
+    switch_to(file, fd);
     return RB_OK;
 }

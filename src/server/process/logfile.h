@@ -39,3 +39,7 @@ bool rb_logfile_write(struct rb_logfile *file, struct rb_slice header, struct rb
  * in use.
  */
 RB_MUST_CHECK enum rb_err rb_logfile_reopen(struct rb_logfile *file, char *error, size_t error_cap);
+
+struct iovec;
+/** Writes all of `parts`, which it changes, and adds the bytes to *written. False: a write failed. */
+bool rb_write_parts(int fd, struct iovec *parts, int count, int64_t *written);

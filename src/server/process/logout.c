@@ -2,7 +2,6 @@
  * is not on a message's way. */
 #include "server/process/logout.h"
 
-#include <errno.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -33,25 +32,8 @@ static bool write_stderr(const char *header, size_t header_len, const char *mess
     struct iovec parts[] = { { (void *)(uintptr_t)header, header_len },
                              { (void *)(uintptr_t)message, len },
                              { (void *)(uintptr_t) "\n", ended ? 0 : 1 } };
-    struct iovec *at = parts;
-    int count = 3;
-    while (count > 0) {
-        ssize_t done = writev(STDERR_FILENO, at, count);
-        if (done < 0 && errno == EINTR) {
-            continue;
-        }
-        if (done <= 0) {
-            return false;
-        }
-        for (; count > 0 && (size_t)done >= at->iov_len; at++, count--) {
-            done -= (ssize_t)at->iov_len;
-        }
-        if (count > 0) {
-            at->iov_base = (char *)at->iov_base + done;
-            at->iov_len -= (size_t)done;
-        }
-    }
-    return true;
+    int64_t written = 0;
+    return rb_write_parts(STDERR_FILENO, parts, 3, &written);
 }
 
 /* False: the line was lost. */

@@ -82,20 +82,13 @@ static void ended(void *ctx)
     rb_signals_end(&program->signals);
 }
 
-static void log_unheard(struct rb_log *log, enum rb_err err)
-{
-    if (err != RB_OK) {
-        rb_log_wrn(log, "Could not notify the service manager: %s", rb_err_text(err));
-    }
-}
-
 static void notify_ready(struct program *program, struct rb_node *node)
 {
     char addr[RB_ADDR_TEXT_MAX], status[RB_ADDR_TEXT_MAX + 32];
     int len = snprintf(status, sizeof(status), "serving clients on %s",
                        rb_addr_format(rb_node_addr(node), addr));
-    log_unheard(&program->log,
-                rb_sdnotify_ready(program->signals.manager, rb_slice_of(status, (size_t)len)));
+    rb_log_unheard(&program->log,
+                   rb_sdnotify_ready(program->signals.manager, rb_slice_of(status, (size_t)len)));
 }
 
 /* Starts the watchdog if the service manager wants signs of life. NULL: none, or it cannot start. */
@@ -141,8 +134,8 @@ static int serve(struct program *program)
     struct rb_watchdog *watchdog = start_watchdog(program, rb_running_node(running));
     rb_signals_serve(&program->signals, running);
     rb_watchdog_stop(watchdog);
-    log_unheard(&program->log,
-                rb_sdnotify_stopping(program->signals.manager, RB_S("shutting down")));
+    rb_log_unheard(&program->log,
+                   rb_sdnotify_stopping(program->signals.manager, RB_S("shutting down")));
     rb_running_stop(running);
     rb_watchdog_free(watchdog);
     return 0;
@@ -186,11 +179,9 @@ int main(int argc, char **argv)
     const char *slash = strrchr(argv[0], '/');
     program.name = slash == NULL ? argv[0] : slash + 1;
     rb_config_defaults(&program.config);
-    if (!read_arguments(&program, argc, argv, &code)) {
-        rb_config_deinit(&program.config);
-        return code;
+    if (read_arguments(&program, argc, argv, &code)) {
+        code = run(&program);
     }
-    code = run(&program);
     rb_config_deinit(&program.config);
     return code;
 }

@@ -26,6 +26,7 @@
 #include <unistd.h>
 
 #include "auth/custom.h"
+#include "base/cond.h"
 #include "cluster/members/members.h"
 #include "server/config/config_cluster.h"
 #include "server/jetstream/jetstream.h"
@@ -304,11 +305,7 @@ static struct rb_server *make_server(const struct rb_server_options *options)
     if (server == NULL) {
         return NULL;
     }
-    pthread_condattr_t attr;
-    (void)pthread_condattr_init(&attr);
-    (void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-    (void)pthread_cond_init(&server->changed, &attr);
-    (void)pthread_condattr_destroy(&attr);
+    rb_cond_init(&server->changed);
     (void)pthread_mutex_init(&server->lock, NULL);
     if (!rb_embed_copy(&server->options, options)) {
         free_server(server);
@@ -331,11 +328,7 @@ static bool run_starter(struct rb_server *server, pthread_t *ret_thread)
 /* The caller holds `lock`. False: the time is over; -1: there is no limit. */
 static bool await_starter(struct rb_server *server, int64_t timeout_ns)
 {
-    struct timespec until;
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    int64_t ns = until.tv_nsec + timeout_ns % 1000000000;
-    until.tv_sec += timeout_ns / 1000000000 + ns / 1000000000;
-    until.tv_nsec = ns % 1000000000;
+    struct timespec until = rb_cond_deadline(timeout_ns);
     int wait = 0;
     while (!server->started && wait != ETIMEDOUT) {
         wait = timeout_ns < 0 ? pthread_cond_wait(&server->changed, &server->lock)

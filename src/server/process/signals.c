@@ -88,8 +88,7 @@ static const char *name_of(int number)
     }
 }
 
-/* Logs that the service manager was not reached, which is no reason to stop serving. */
-static void log_unheard(struct rb_log *log, enum rb_err err)
+void rb_log_unheard(struct rb_log *log, enum rb_err err)
 {
     if (err != RB_OK) {
         rb_log_wrn(log, "Could not notify the service manager: %s", rb_err_text(err));
@@ -154,17 +153,19 @@ static void reload(struct rb_signals *signals, struct rb_node *node)
     char error[RB_CONFIG_ERROR_MAX];
     (void)clock_gettime(CLOCK_MONOTONIC, &now);
     uint64_t usec = (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
-    log_unheard(signals->log, rb_sdnotify_reloading(signals->manager, usec));
+    rb_log_unheard(signals->log, rb_sdnotify_reloading(signals->manager, usec));
     enum rb_err err = rb_node_reload_again(node, error);
-    log_unheard(signals->log, rb_sdnotify_ready(signals->manager,
-                                                err == RB_OK ? RB_S("configuration reloaded")
-                                                             : RB_S("reload failed, see the log")));
+    rb_log_unheard(signals->log,
+                   rb_sdnotify_ready(signals->manager, err == RB_OK
+                                                           ? RB_S("configuration reloaded")
+                                                           : RB_S("reload failed, see the log")));
 }
 
 static void begin_lame_duck(struct rb_signals *signals, struct rb_node *node)
 {
     if (rb_node_lame_duck(node)) {
-        log_unheard(signals->log, rb_sdnotify_stopping(signals->manager, RB_S("lame duck mode")));
+        rb_log_unheard(signals->log,
+                       rb_sdnotify_stopping(signals->manager, RB_S("lame duck mode")));
     }
 }
 

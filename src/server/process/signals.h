@@ -47,3 +47,5 @@ void rb_signals_started(struct rb_signals *signals);
 void rb_signals_serve(struct rb_signals *signals, struct rb_running *running);
 /** Reports that the server has ended by itself. Any thread. */
 void rb_signals_end(struct rb_signals *signals);
+/** Logs that the service manager was not reached, which is no reason to stop serving. */
+void rb_log_unheard(struct rb_log *log, enum rb_err err);

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/cond.h"
 #include "base/list.h"
 #include "server/node/node.h"
 #include "server/process/sdnotify.h"
@@ -25,7 +26,7 @@ struct rb_watchdog {
     struct rb_node *node;
     const char *manager;
     struct rb_log *log;
-    struct timespec pause;
+    int64_t pause_ns;
     pthread_t thread;
     pthread_mutex_t lock;
     pthread_cond_t changed;
@@ -64,14 +65,7 @@ static bool all_answered(const struct rb_watchdog *watchdog)
 /* False: the watchdog is to end. */
 static bool wait_a_moment(struct rb_watchdog *watchdog)
 {
-    struct timespec until;
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec += watchdog->pause.tv_sec;
-    until.tv_nsec += watchdog->pause.tv_nsec;
-    if (until.tv_nsec >= 1000000000) {
-        until.tv_sec++;
-        until.tv_nsec -= 1000000000;
-    }
+    struct timespec until = rb_cond_deadline(watchdog->pause_ns);
     pthread_mutex_lock(&watchdog->lock);
     while (!watchdog->stopping &&
            pthread_cond_timedwait(&watchdog->changed, &watchdog->lock, &until) == 0) {
@@ -111,19 +105,14 @@ enum rb_err rb_watchdog_start(struct rb_node *node, const char *manager, uint64_
     if (watchdog == NULL) {
         return RB_ERR_MEMORY;
     }
-    uint64_t pause_ns = interval_usec * 1000 / (3 * LOOKS);
+
     watchdog->node = node;
     watchdog->manager = manager;
     watchdog->log = log;
     watchdog->count = count;
-    watchdog->pause = (struct timespec){ .tv_sec = (time_t)(pause_ns / 1000000000),
-                                         .tv_nsec = (long)(pause_ns % 1000000000) };
-    pthread_condattr_t attributes;
-    (void)pthread_condattr_init(&attributes);
-    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
+    watchdog->pause_ns = (int64_t)(interval_usec * 1000 / (3 * LOOKS));
     (void)pthread_mutex_init(&watchdog->lock, NULL);
-    (void)pthread_cond_init(&watchdog->changed, &attributes);
-    (void)pthread_condattr_destroy(&attributes);
+    rb_cond_init(&watchdog->changed);
     if (pthread_create(&watchdog->thread, NULL, watch, watchdog) != 0) {
         rb_watchdog_free(watchdog);
         return RB_ERR_LIMIT;
