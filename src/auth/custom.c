@@ -16,7 +16,6 @@
 
 #include <openssl/crypto.h>
 #include <pthread.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "ringbus/check.h"

@@ -43,18 +43,6 @@ static void add_text(struct text *text, const char *words)
     add_bytes(text, words, strlen(words));
 }
 
-static bool finish_text(struct text *text, char **ret_text, size_t *ret_len)
-{
-    add_bytes(text, "", 0); /* there is a NUL, also in an empty one */
-    if (text->failed) {
-        free(text->ptr);
-        return false;
-    }
-    *ret_text = text->ptr;
-    *ret_len = text->len;
-    return true;
-}
-
 static void add_escaped(struct text *text, const unsigned char *value, size_t len)
 {
     for (size_t i = 0; i < len; i++) {
@@ -90,15 +78,13 @@ static int entry_nid(const X509_NAME_ENTRY *entry)
     return OBJ_obj2nid(X509_NAME_ENTRY_get_object(entry));
 }
 
-/* Its place in `kinds`; KIND_COUNT when it is not there. */
-static size_t find_kind(const X509_NAME_ENTRY *entry)
+static bool has_field(const X509_NAME_ENTRY *entry)
 {
-    int nid = entry_nid(entry);
     size_t i = 0;
-    while (i < KIND_COUNT && kinds[i].nid != nid) {
+    while (i < KIND_COUNT && kinds[i].nid != entry_nid(entry)) {
         i++;
     }
-    return i;
+    return i < KIND_COUNT;
 }
 
 /* The value as UTF-8, to be freed with OPENSSL_free(). Returns its length, negative when it is
@@ -193,7 +179,7 @@ bool rb_tls_dn_go(const X509_NAME *name, char **ret_text, size_t *ret_len)
     }
     for (int i = X509_NAME_entry_count(name) - 1; i >= 0; i--) {
         const X509_NAME_ENTRY *entry = X509_NAME_get_entry(name, i);
-        if (find_kind(entry) < KIND_COUNT) {
+        if (has_field(entry)) {
             continue;
         }
         char oid[128];
@@ -203,5 +189,12 @@ bool rb_tls_dn_go(const X509_NAME *name, char **ret_text, size_t *ret_len)
         add_text(&text, "=#");
         add_der(&text, entry);
     }
-    return finish_text(&text, ret_text, ret_len);
+    add_bytes(&text, "", 0); /* there is a NUL, also in an empty one */
+    if (text.failed) {
+        free(text.ptr);
+        return false;
+    }
+    *ret_text = text.ptr;
+    *ret_len = text.len;
+    return true;
 }

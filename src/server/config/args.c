@@ -186,8 +186,7 @@ static void write_usage(const struct rb_args *args, char *out, size_t cap)
 
 /* ------------------------------------------------------------------ outcomes */
 
-__attribute__((format(printf, 2, 3))) enum rb_args_action rb_args_fail(struct rb_args *args,
-                                                                       const char *format, ...)
+enum rb_args_action rb_args_fail(struct rb_args *args, const char *format, ...)
 {
     char what[RB_CONFIG_ERROR_MAX + 64];
     va_list list;

@@ -32,6 +32,8 @@ static bool lay_text(struct rb_args *args, enum rb_flag flag, const char *name, 
     return true;
 }
 
+#define LAY_TEXT(flag, name, field) lay_text(args, flag, name, config->field, sizeof(config->field))
+
 /** Sets a port; 0 is "not given", as in nats-server. */
 static bool lay_port(struct rb_args *args, enum rb_flag flag, int32_t *port)
 {
@@ -112,9 +114,8 @@ static bool lay_login(struct rb_args *args, struct rb_config *config)
     } else if (token && !named) {
         config->user[0] = config->pass[0] = 0;
     }
-    return lay_text(args, FLAG_USER, "user", config->user, sizeof(config->user)) &&
-           lay_text(args, FLAG_PASS, "pass", config->pass, sizeof(config->pass)) &&
-           lay_text(args, FLAG_AUTH, "auth", config->token, sizeof(config->token));
+    return LAY_TEXT(FLAG_USER, "user", user) && LAY_TEXT(FLAG_PASS, "pass", pass) &&
+           LAY_TEXT(FLAG_AUTH, "auth", token);
 }
 
 static bool lay_path(struct rb_args *args, enum rb_flag flag, struct rb_config *config,
@@ -216,19 +217,13 @@ static bool lay_flags(struct rb_args *args, struct rb_config *config)
 {
     lay_switches(args, config);
     return lay_numbers(args, config) && lay_login(args, config) && lay_tls(args, config) &&
-           lay_cluster(args, config) &&
-           lay_text(args, FLAG_HOST, "addr", config->host, sizeof(config->host)) &&
-           lay_text(args, FLAG_NAME, "name", config->server_name, sizeof(config->server_name)) &&
-           lay_text(args, FLAG_ADVERTISE, "client_advertise", config->client_advertise,
-                    sizeof(config->client_advertise)) &&
-           lay_text(args, FLAG_PID, "pid", config->pid_file, sizeof(config->pid_file)) &&
-           lay_text(args, FLAG_LOG, "log", config->log_file, sizeof(config->log_file)) &&
-           lay_text(args, FLAG_REMOTE_SYSLOG, "remote_syslog", config->remote_syslog,
-                    sizeof(config->remote_syslog)) &&
-           lay_text(args, FLAG_STORE_DIR, "store_dir", config->jetstream.store_dir,
-                    sizeof(config->jetstream.store_dir)) &&
-           lay_text(args, FLAG_PORTS_DIR, "ports_file_dir", config->ports_file_dir,
-                    sizeof(config->ports_file_dir));
+           lay_cluster(args, config) && LAY_TEXT(FLAG_HOST, "addr", host) &&
+           LAY_TEXT(FLAG_NAME, "name", server_name) &&
+           LAY_TEXT(FLAG_ADVERTISE, "client_advertise", client_advertise) &&
+           LAY_TEXT(FLAG_PID, "pid", pid_file) && LAY_TEXT(FLAG_LOG, "log", log_file) &&
+           LAY_TEXT(FLAG_REMOTE_SYSLOG, "remote_syslog", remote_syslog) &&
+           LAY_TEXT(FLAG_STORE_DIR, "store_dir", jetstream.store_dir) &&
+           LAY_TEXT(FLAG_PORTS_DIR, "ports_file_dir", ports_file_dir);
 }
 
 /** Copies the given flags into the configuration, for a reload. False: no memory. */
@@ -302,9 +297,8 @@ static enum rb_args_action check_reload(struct rb_args *args, const struct rb_co
 /** Reads the file and finishes; *config is given back on failure. */
 static enum rb_args_action configure_into(struct rb_args *args, struct rb_config *config)
 {
-    static const char empty[] = "";
     const struct rb_flag_given *file = &args->given[FLAG_CONFIG];
-    const char *path = file->present ? file->text : empty;
+    const char *path = file->present ? file->text : "";
     char error[RB_CONFIG_ERROR_MAX] = "";
     bool check_only = rb_args_is_set(args, FLAG_CHECK);
     const struct rb_flag_given *reload = &args->given[FLAG_CHECK_RELOAD];

@@ -7,8 +7,7 @@
 #include "server/config/conf.h"
 #include "server/config/conf_chars.h"
 
-__attribute__((format(printf, 3, 4))) bool
-rb_conf_fail_with(struct rb_conf_load *load, enum rb_err err, const char *format, ...)
+bool rb_conf_fail_with(struct rb_conf_load *load, enum rb_err err, const char *format, ...)
 {
     if (load->err != RB_OK) {
         return false;
@@ -24,8 +23,7 @@ rb_conf_fail_with(struct rb_conf_load *load, enum rb_err err, const char *format
     return false;
 }
 
-__attribute__((format(printf, 2, 3))) bool rb_conf_fail_parse(struct rb_conf_parser *p,
-                                                              const char *format, ...)
+bool rb_conf_fail_parse(struct rb_conf_parser *p, const char *format, ...)
 {
     char what[512], quote[160] = "", shown[RB_CHAR_SHOWN_MAX];
     va_list args;
@@ -41,8 +39,7 @@ __attribute__((format(printf, 2, 3))) bool rb_conf_fail_parse(struct rb_conf_par
     return rb_conf_fail_here(p, "Parse error on line %u: '%s%s'", line, what, quote);
 }
 
-__attribute__((format(printf, 2, 3))) void rb_conf_fail_from(struct rb_conf_load *load,
-                                                             const char *format, ...)
+void rb_conf_fail_from(struct rb_conf_load *load, const char *format, ...)
 {
     char from[512];
     va_list args;

@@ -3,9 +3,9 @@
 
 #include <ctype.h>
 #include <math.h>
-#include <stdio.h>
 #include <stdlib.h>
 
+#include "proto/gotime.h"
 #include "server/config/conf.h"
 #include "server/config/conf_chars.h"
 
@@ -107,22 +107,6 @@ static const struct rb_conf_value *parse_fraction(struct rb_conf_parser *p, size
     return rb_conf_new_text(p->load, rb_conf_slice_from(p, begin));
 }
 
-static bool is_date(struct rb_slice text)
-{
-    static const uint8_t days[] = { 31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31 };
-    int year, month, day, hour, minute, second;
-    char copy[24];
-    snprintf(copy, sizeof(copy), "%.*s", RB_S_ARG(text));
-    /* NOLINTNEXTLINE(cert-err34-c): so few digits fit */
-    if (sscanf(copy, "%4d-%2d-%2dT%2d:%2d:%2dZ", &year, &month, &day, &hour, &minute, &second) !=
-        6) {
-        return false;
-    }
-    bool leap = (year % 4 == 0 && year % 100 != 0) || year % 400 == 0;
-    return month >= 1 && month <= 12 && day >= 1 && day <= days[month - 1] &&
-           (month != 2 || day < 29 || leap) && hour < 24 && minute < 60 && second < 60;
-}
-
 /** At the first "-" of a date whose year has been read. */
 static const struct rb_conf_value *parse_date(struct rb_conf_parser *p, size_t begin)
 {
@@ -142,7 +126,9 @@ static const struct rb_conf_value *parse_date(struct rb_conf_parser *p, size_t b
         rb_conf_advance(p);
     }
     struct rb_slice text = rb_conf_slice_from(p, begin);
-    if (!is_date(text)) {
+    char problem[RB_GO_TIME_ERROR_MAX];
+    int64_t ns;
+    if (!rb_go_time(text, &ns, problem)) {
         rb_conf_fail_here(p, "expected Zulu formatted DateTime, but got '%.*s'", RB_S_ARG(text));
         return NULL;
     }

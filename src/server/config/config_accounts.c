@@ -6,7 +6,6 @@
  */
 #include "server/config/config_load.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "auth/nkey.h"

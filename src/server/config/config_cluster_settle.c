@@ -103,19 +103,19 @@ static enum rb_err lay_routes(struct rb_config *config, struct rb_cluster_option
     return RB_OK;
 }
 
+static bool has_text(const char *text)
+{
+    return text != NULL && text[0] != 0;
+}
+
 /** False: no memory. An empty text counts as none. */
 static bool lay_text(struct rb_config *config, const char *text, const char **field)
 {
-    if (text != NULL && text[0] != 0) {
+    if (has_text(text)) {
         *field = rb_config_keep(config, text);
         return *field != NULL;
     }
     return true;
-}
-
-static bool has_text(const char *text)
-{
-    return text != NULL && text[0] != 0;
 }
 
 static enum rb_err lay_tls(struct rb_config *config, const struct rb_tls_overlay *overlay,
@@ -161,7 +161,7 @@ enum rb_err rb_config_lay_cluster(struct rb_config *config,
     if (err == RB_OK && overlay->listen != NULL) {
         err = lay_listen(config, options, overlay->listen, error);
     }
-    if (err == RB_OK && overlay->routes != NULL && overlay->routes[0] != 0) {
+    if (err == RB_OK && has_text(overlay->routes)) {
         err = lay_routes(config, options, overlay->routes, error);
     }
     if (err == RB_OK) {
@@ -225,7 +225,7 @@ enum rb_err rb_config_load_over(struct rb_config *config, const char *path, cons
 
 static const char *none_if_empty(const char *text)
 {
-    return text == NULL || text[0] == 0 ? NULL : text;
+    return has_text(text) ? text : NULL;
 }
 
 /** Gives the system account a route of its own, unless there is no pool. False: no memory. */

@@ -3,7 +3,6 @@
  * Sizes of the server's block are integers or texts with K, M, G or T behind them; those of an
  * account are integers.
  */
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -2,8 +2,6 @@
 #include "server/config/config_load.h"
 
 #include <inttypes.h>
-#include <stdio.h>
-#include <string.h>
 
 #include "proto/subject.h"
 #include "proto/transform.h"

@@ -9,8 +9,6 @@
 #include "server/config/config.h"
 
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "auth/password.h"
 #include "ringbus/check.h"

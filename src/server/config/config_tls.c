@@ -6,7 +6,6 @@
 #include "server/config/config_load.h"
 
 #include <ctype.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "ringbus/check.h"
@@ -139,15 +138,14 @@ static void read_tls_timeout(struct rb_load *load, const struct rb_conf_entry *e
 
 static void read_min_version(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    char shown[RB_SHOWN_MAX];
     struct tls_block *block = base;
     struct rb_slice text;
-    if (entry->value->kind != RB_CONF_TEXT) {
-        rb_load_error(load, entry, "error parsing tls config: 'min_version' wrong type: %s",
-                      rb_load_show(entry->value, shown));
-    } else if (!rb_load_slice(load, entry, &text)) {
+    if (!rb_load_expect_shown(load, entry, RB_CONF_TEXT,
+                              "error parsing tls config: 'min_version' wrong type:") ||
+        !rb_load_slice(load, entry, &text)) {
         return;
-    } else if (rb_slice_equal(text, RB_S("1.0")) || rb_slice_equal(text, RB_S("1.1"))) {
+    }
+    if (rb_slice_equal(text, RB_S("1.0")) || rb_slice_equal(text, RB_S("1.1"))) {
         rb_load_error(load, entry, "error parsing tls config: unsupported TLS version: TLS %.*s",
                       RB_S_ARG(text));
     } else if (!rb_slice_equal(text, RB_S("1.2")) && !rb_slice_equal(text, RB_S("1.3"))) {

@@ -8,7 +8,6 @@
 #include "server/config/config_load.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "auth/nkey.h"
@@ -16,7 +15,6 @@
 
 #define RESPONSES_MAX_DEFAULT 1
 #define RESPONSES_TTL_DEFAULT_NS ((int64_t)(120 * RB_SECOND_NS))
-#define QUEUE_TEXT "queue \"%.*s\" is not a valid queue"
 
 /* ------------------------------------------------------------------ permissions */
 
@@ -55,7 +53,7 @@ static bool read_entry(struct rb_load *load, const struct rb_conf_entry *place,
                              RB_S_ARG(subject));
     }
     if (queue.len > 0 && !rb_subject_valid(queue)) {
-        return rb_load_error(load, place, QUEUE_TEXT, RB_S_ARG(queue));
+        return rb_load_error(load, place, "queue \"%.*s\" is not a valid queue", RB_S_ARG(queue));
     }
     ret_entry->subject = rb_load_copy(load, subject);
     ret_entry->queue = rb_load_copy(load, queue);

@@ -12,8 +12,8 @@
 #include <ctype.h>
 #include <string.h>
 
-#include "base/ascii.h"
 #include "cluster/members/options.h"
+#include "proto/http.h"
 #include "server/config/config_load.h"
 
 #define HOST_LEN_MAX 253
@@ -35,24 +35,10 @@ static char *copy_trimmed(struct rb_arena *arena, struct rb_slice text)
     return rb_arena_copy(arena, rb_slice_of(text.ptr + begin, end - begin));
 }
 
-/** Decodes "%40" and the like. */
+/** Decodes "%40" and the like, in place. */
 static bool decode(char *text)
 {
-    char *out = text;
-    for (const char *at = text; *at != 0; at++) {
-        if (*at != '%') {
-            *out++ = *at;
-            continue;
-        }
-        int high = rb_hex_value(at[1]), low = high < 0 ? -1 : rb_hex_value(at[2]);
-        if (low < 0 || high * 16 + low == 0) {
-            return false;
-        }
-        *out++ = (char)(high * 16 + low);
-        at += 2;
-    }
-    *out = 0;
-    return true;
+    return rb_http_unescape(rb_slice_text(text), text, strlen(text) + 1);
 }
 
 /** Returns the begin of the authority; 0: there is none. The scheme means nothing, and may be left out. */

@@ -1,7 +1,6 @@
 /* dashboard.c - /dashboard (one page, src/server/monitor/dashboard.html) and /dashboardz, the
  * numbers it needs beside /varz and /connz. */
 #include <stdlib.h>
-#include <string.h>
 
 #include "server/monitor/docs.h"
 

@@ -1,7 +1,6 @@
 /* docs_accounts.c - /accountz and /accstatz. */
 #include <ctype.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "proto/subject.h"
 #include "server/monitor/docs.h"

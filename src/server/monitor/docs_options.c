@@ -3,7 +3,6 @@
  * One table has the options of each document; both front ends use it. Errors are in nats-server's
  * words, which are those of Go's strconv and encoding/json.
  */
-#include <ctype.h>
 #include <errno.h>
 #include <jansson.h>
 #include <stdarg.h>

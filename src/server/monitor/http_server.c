@@ -22,7 +22,6 @@
 #include "server/monitor/http_server.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 

@@ -4,7 +4,6 @@
  * The label `route` is the route's place among those to the same peer. A new connection takes it
  * over, and its counters begin at 0, as counters may.
  */
-#include <stdio.h>
 
 #include "cluster/replication/replicator.h"
 #include "server/monitor/metrics_inside.h"
@@ -54,7 +53,6 @@ static void add_lanes(const struct rb_report *report, struct rb_text *out)
         rb_metric_family(out, family->name, family->type, family->unit, family->help);
         for (uint32_t i = 0; i < count; i++) {
             const struct rb_report_lane *lane = &report->lanes[i];
-
             rb_text_printf(out, "%s{", family->name);
             rb_metric_label(out, "peer", lane->peer_name, true);
             rb_text_printf(out, ",lane=\"%s\"} %llu\n", rb_channel_name(lane->lane),

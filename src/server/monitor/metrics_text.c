@@ -146,10 +146,11 @@ static bool is_new(struct flat *flat, const char *name)
     return true;
 }
 
-static void flat_head(struct flat *flat, const char *name)
+/* Begins a family of one sample, up to its first label. */
+static void begin_sample(const struct flat *flat, const char *name, const char *type)
 {
-    rb_text_printf(flat->out, "# HELP gnatsd_%s_%s %s\n# TYPE gnatsd_%s_%s gauge\n", flat->page,
-                   name, name, flat->page, name);
+    rb_text_printf(flat->out, "# HELP gnatsd_%s_%s %s\n# TYPE gnatsd_%s_%s %s\n", flat->page, name,
+                   name, flat->page, name, type);
     rb_text_printf(flat->out, "gnatsd_%s_%s{", flat->page, name);
     rb_metric_label(flat->out, "server_id", rb_slice_text(flat->view->server_id), true);
 }
@@ -172,10 +173,10 @@ static void flat_value(struct flat *flat, const char *name, const char *key, con
     uint64_t ms;
     char text[40];
     if (json_is_number(value) && is_new(flat, name)) {
-        flat_head(flat, name);
+        begin_sample(flat, name, "gauge");
         rb_text_printf(flat->out, "} %s\n", rb_float_text(json_number_value(value), text));
     } else if (json_is_string(value) && is_shown_string(key) && is_new(flat, name)) {
-        flat_head(flat, name);
+        begin_sample(flat, name, "gauge");
         if (parse_time(json_string_value(value), &ms)) {
             rb_text_printf(flat->out, "} %llu\n", (unsigned long long)ms);
         } else {
@@ -233,10 +234,7 @@ static void add_page(const struct rb_monitor_view *view, struct rb_text *out, co
 static void add_server_sample(const struct rb_monitor_view *view, struct rb_text *out,
                               const char *page, const char *name, const char *type, uint64_t value)
 {
-    rb_text_printf(out, "# HELP gnatsd_%s_%s %s\n# TYPE gnatsd_%s_%s %s\n", page, name, name, page,
-                   name, type);
-    rb_text_printf(out, "gnatsd_%s_%s{", page, name);
-    rb_metric_label(out, "server_id", rb_slice_text(view->server_id), true);
+    begin_sample(&(struct flat){ .view = view, .out = out, .page = page }, name, type);
     rb_text_printf(out, "} %llu\n", (unsigned long long)value);
 }
 

@@ -2,7 +2,6 @@
  * sockets whatever carries client traffic, works where io_uring is refused, and needs no ring's
  * memory for a few requests a minute. */
 #include <stdlib.h>
-#include <string.h>
 
 #include "server/monitor/monitor.h"
 #include "transport/epoll/epoll.h"

@@ -4,9 +4,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include "ringbus/check.h"
 #include "server/monitor/docs.h"
 #include "server/monitor/http_server.h"
 

@@ -7,7 +7,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "ringbus/check.h"
 #include "cluster/members/discovery.h"
 #include "js/js.h"
 #include "server/jetstream/jetstream.h"

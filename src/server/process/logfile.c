@@ -21,7 +21,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "ringbus/check.h"
 #include "server/process/files.h"
 
 #define PATH_BYTES_MAX 1024

@@ -2,11 +2,9 @@
  * end of lame duck mode. */
 #include "server/process/signals.h"
 
-#include <errno.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdint.h>
-#include <stdio.h>
 #include <sys/eventfd.h>
 #include <sys/signalfd.h>
 #include <time.h>

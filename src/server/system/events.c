@@ -15,7 +15,6 @@
 
 #include "base/steps.h"
 #include "proto/subject.h"
-#include "ringbus/check.h"
 #include "server/node/node.h"
 
 #define SECOND_NS UINT64_C(1000000000)

@@ -16,7 +16,6 @@
 
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "core/deliver/service.h"
 #include "proto/node_hash.h"
@@ -189,7 +188,7 @@ static void submit(struct rb_service *service, struct rb_account *account, const
             return;
         }
     }
-    rb_request_free(request);
+    free(request);
     answer_error(events, account, msg->reply, 500, "too many requests are waiting");
 }
 

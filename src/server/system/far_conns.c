@@ -18,7 +18,6 @@
 #include "cluster/members/members.h"
 #include "proto/json_read.h"
 #include "proto/subject.h"
-#include "ringbus/check.h"
 #include "server/node/node.h"
 #include "core/client/orders.h"
 

@@ -3,11 +3,9 @@
 
 #include <pthread.h>
 #include <stdlib.h>
-#include <string.h>
 #include <zlib.h>
 
 #include "core/deliver/deliver.h"
-#include "ringbus/check.h"
 #include "server/monitor/source.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"
@@ -40,11 +38,6 @@ struct rb_request *rb_request_create(struct rb_slice account, struct rb_slice re
         rb_write_slice(&out, from[i]);
     }
     return request;
-}
-
-void rb_request_free(struct rb_request *request)
-{
-    free(request);
 }
 
 enum rb_encoding rb_request_encoding(struct rb_slice headers)
@@ -155,7 +148,7 @@ static void *services_main(void *arg)
             send_answer(services, request, rb_slice_of(text.ptr, text.len));
         }
         rb_text_deinit(&text);
-        rb_request_free(request);
+        free(request);
     }
     return NULL;
 }
@@ -227,7 +220,7 @@ void rb_services_destroy(struct rb_services *services)
     rb_services_stop(services);
     while (services->head != NULL) {
         struct rb_request *next = services->head->next;
-        rb_request_free(services->head);
+        free(services->head);
         services->head = next;
     }
     rb_node_source_free(&services->answerer.source);

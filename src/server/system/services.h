@@ -41,7 +41,7 @@ enum rb_request_kind {
     RB_REQUEST_LDM,
 };
 
-/** One request. Made with rb_request_create; texts lie behind the struct. */
+/** One request. Made with rb_request_create, freed with free(); texts lie behind the struct. */
 struct rb_request {
     struct rb_request *next; /* for the queue of the services */
     enum rb_request_kind kind;
@@ -57,7 +57,7 @@ struct rb_request {
 /** Makes a request and copies the texts. NULL: memory refused. */
 struct rb_request *rb_request_create(struct rb_slice account, struct rb_slice reply,
                                      struct rb_slice body);
-void rb_request_free(struct rb_request *request);
+
 /** Writes a gzip stream of `in`. False: no memory, or above the text's limit. */
 bool rb_gzip(struct rb_slice in, struct rb_text *out);
 /** Returns the encoding for "Accept-Encoding" (rb_header_encoding). */
