@@ -25,19 +25,31 @@ void rb_load_set_max_connections(struct rb_load *load, const struct rb_conf_entr
     }
 }
 
-void rb_load_set_max_subscriptions(struct rb_load *load, const struct rb_conf_entry *entry,
-                                   void *base)
+/** Below 0 is as 0, which sets no limit. */
+static void read_limit(struct rb_load *load, const struct rb_conf_entry *entry, int64_t max,
+                       uint32_t *field)
 {
-    struct rb_config *config = base;
     int64_t count;
     if (!rb_load_int(load, entry, &count)) {
         return;
     }
-    if (count > UINT32_MAX) {
+    if (count > max) {
         rb_load_error(load, entry, "%.*s value is too big", RB_KEY(entry));
         return;
     }
-    config->max_subscriptions = count < 0 ? 0 : (uint32_t)count; /* below 0: no limit, as 0 */
+    *field = count < 0 ? 0 : (uint32_t)count;
+}
+
+void rb_load_set_max_subscriptions(struct rb_load *load, const struct rb_conf_entry *entry,
+                                   void *base)
+{
+    read_limit(load, entry, UINT32_MAX, &load->config->max_subscriptions);
+}
+
+void rb_load_set_max_traced_msg_len(struct rb_load *load, const struct rb_conf_entry *entry,
+                                    void *base)
+{
+    read_limit(load, entry, INT32_MAX, &load->config->max_traced_msg_bytes);
 }
 
 void rb_load_set_max_sub_tokens(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -59,8 +71,7 @@ void rb_load_set_max_pending(struct rb_load *load, const struct rb_conf_entry *e
 {
     int64_t bytes;
     if (rb_load_size(load, entry, INT64_MAX, &bytes)) {
-        ((struct rb_config *)base)->max_pending_bytes =
-            bytes == 0 ? PENDING_DEFAULT : (uint64_t)bytes;
+        load->config->max_pending_bytes = bytes == 0 ? PENDING_DEFAULT : (uint64_t)bytes;
     }
 }
 
@@ -95,7 +106,7 @@ void rb_load_set_lame_duck_duration(struct rb_load *load, const struct rb_conf_e
                       rb_config_show_duration(ns, shown));
         return;
     }
-    ((struct rb_config *)base)->lame_duck_duration_ns = (uint64_t)ns;
+    load->config->lame_duck_duration_ns = (uint64_t)ns;
 }
 
 void rb_load_set_lame_duck_grace(struct rb_load *load, const struct rb_conf_entry *entry,
@@ -109,7 +120,7 @@ void rb_load_set_lame_duck_grace(struct rb_load *load, const struct rb_conf_entr
         rb_load_error(load, entry, "invalid lame_duck_grace_period, needs to be positive");
         return;
     }
-    ((struct rb_config *)base)->lame_duck_grace_ns = (uint64_t)ns;
+    load->config->lame_duck_grace_ns = (uint64_t)ns;
 }
 
 /* ------------------------------------------------------------------ shards and memory */
@@ -125,7 +136,7 @@ void rb_load_set_shards(struct rb_load *load, const struct rb_conf_entry *entry,
                       RB_SHARDS_MAX);
         return;
     }
-    ((struct rb_config *)base)->shards = (uint32_t)count;
+    load->config->shards = (uint32_t)count;
 }
 
 void rb_load_set_memory_budget(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -139,7 +150,7 @@ void rb_load_set_memory_budget(struct rb_load *load, const struct rb_conf_entry 
                       MEMORY_BUDGET_MIN);
         return;
     }
-    ((struct rb_config *)base)->memory_budget_bytes = (uint64_t)bytes;
+    load->config->memory_budget_bytes = (uint64_t)bytes;
 }
 
 /* ------------------------------------------------------------------ defaults */

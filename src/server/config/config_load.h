@@ -292,14 +292,13 @@ const char *rb_config_keep(struct rb_config *config, const char *text);
 /* config_server.c */
 rb_load_setter rb_load_set_port, rb_load_set_host, rb_load_set_listen, rb_load_set_server_name,
     rb_load_set_health, rb_load_set_http, rb_load_set_http_base_path, rb_load_set_tags,
-    rb_load_set_metadata, rb_load_set_trace_part, rb_load_not_negative,
-    rb_load_set_max_traced_msg_len;
+    rb_load_set_metadata, rb_load_set_trace_part, rb_load_not_negative;
 
 /* config_limits.c */
 rb_load_setter rb_load_set_max_connections, rb_load_set_max_subscriptions,
-    rb_load_set_max_sub_tokens, rb_load_set_max_pending, rb_load_set_write_timeout,
-    rb_load_set_lame_duck_duration, rb_load_set_lame_duck_grace, rb_load_set_shards,
-    rb_load_set_memory_budget;
+    rb_load_set_max_traced_msg_len, rb_load_set_max_sub_tokens, rb_load_set_max_pending,
+    rb_load_set_write_timeout, rb_load_set_lame_duck_duration, rb_load_set_lame_duck_grace,
+    rb_load_set_shards, rb_load_set_memory_budget;
 
 /* config_accounts.c */
 /** Gives users from `first` on without permissions of their own those of the block. */

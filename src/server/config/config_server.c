@@ -162,18 +162,3 @@ void rb_load_not_negative(struct rb_load *load, const struct rb_conf_entry *entr
         *(int64_t *)field = value < 0 ? 0 : value;
     }
 }
-
-void rb_load_set_max_traced_msg_len(struct rb_load *load, const struct rb_conf_entry *entry,
-                                    void *base)
-{
-    struct rb_config *config = base;
-    int64_t bytes;
-    if (!rb_load_int(load, entry, &bytes)) {
-        return;
-    }
-    if (bytes > INT32_MAX) {
-        rb_load_error(load, entry, "%.*s value is too big", RB_KEY(entry));
-        return;
-    }
-    config->max_traced_msg_bytes = bytes < 0 ? 0 : (uint32_t)bytes; /* below 0: all, as 0 */
-}

@@ -18,7 +18,6 @@ static void set_ws_tls(struct rb_load *load, const struct rb_conf_entry *entry, 
     bool bare =
         load->errors.count == errors && !rb_config_tls_has_cert(&load->lists->websocket_tls);
     load->blocks.websocket_tls_without_cert = bare ? entry : NULL;
-    load->policy->websocket_tls_map = load->lists->websocket_tls.map;
 }
 
 static void set_ws_origins(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -84,10 +83,9 @@ static void set_ws_no_auth_user(struct rb_load *load, const struct rb_conf_entry
 /** True if the header may be sent in the upgrade's answer. */
 static bool is_header(struct rb_load *load, const struct rb_conf_entry *e)
 {
-    static const char prefix[] = "Sec-WebSocket-";
     struct rb_slice name = e->key, value = e->value->text;
-    struct rb_slice head = rb_slice_of(name.ptr, sizeof(prefix) - 1);
-    if (name.len >= head.len && rb_slice_equal_fold(head, RB_S("Sec-WebSocket-"))) {
+    const struct rb_slice prefix = RB_S("Sec-WebSocket-");
+    if (name.len >= prefix.len && rb_slice_equal_fold(rb_slice_of(name.ptr, prefix.len), prefix)) {
         return rb_load_error(
             load, e, "websocket: invalid header \"%.*s\", \"Sec-WebSocket-\" prefix not allowed",
             RB_S_ARG(name));
