@@ -82,10 +82,10 @@ static inline void *rb_list_item(const struct rb_list *list, struct rb_list *lin
 
 /** Declares `item` as each `type` whose `member` is in the list. The SAFE form lets the body remove it. */
 #define RB_LIST_EACH(type, item, list, member)                                                     \
-    for (__typeof__(type) *item = rb_list_item(list, (list)->next, offsetof(type, member));        \
+    for (__typeof__(type) *(item) = rb_list_item(list, (list)->next, offsetof(type, member));      \
          (item) != NULL; (item) = rb_list_item(list, (item)->member.next, offsetof(type, member)))
 #define RB_LIST_EACH_SAFE(type, item, list, member)                                                \
     for (__typeof__(type) *item##_next = rb_list_item(list, (list)->next, offsetof(type, member)), \
-                          *item;                                                                   \
+                          *(item);                                                                 \
          ((item) = item##_next) != NULL &&                                                         \
          (item##_next = rb_list_item(list, (item)->member.next, offsetof(type, member)), true);)

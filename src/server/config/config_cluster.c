@@ -75,7 +75,7 @@ static void set_permissions(struct rb_load *load, const struct rb_conf_entry *en
 {
     struct rb_cluster_options *options = OPTIONS(base);
     const struct rb_permissions *all = rb_load_permissions(load, entry);
-    struct rb_cluster_subjects import, export;
+    struct rb_cluster_subjects import = { 0 }, export = { 0 };
     if (all == NULL) {
         return;
     }

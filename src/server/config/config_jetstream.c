@@ -145,7 +145,7 @@ void rb_load_store_dir(struct rb_load *load, const struct rb_conf_entry *entry, 
 /* Any negative limit is -1: computed at the start. */
 static void set_max_memory(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    int64_t bytes;
+    int64_t bytes = 0;
     if (read_storage(load, entry, "max_mem_store", &bytes)) {
         load->config->jetstream.max_memory = bytes < 0 ? -1 : bytes;
     }
@@ -153,7 +153,7 @@ static void set_max_memory(struct rb_load *load, const struct rb_conf_entry *ent
 
 static void set_max_storage(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    int64_t bytes;
+    int64_t bytes = 0;
     if (read_storage(load, entry, "max_file_store", &bytes)) {
         load->config->jetstream.max_storage = bytes < 0 ? -1 : bytes;
     }
@@ -175,7 +175,7 @@ static void set_sync(struct rb_load *load, const struct rb_conf_entry *entry, vo
 static void set_max_buffered_size(struct rb_load *load, const struct rb_conf_entry *entry,
                                   void *base)
 {
-    int64_t bytes;
+    int64_t bytes = 0;
     if (read_storage(load, entry, "max_buffered_size", &bytes)) {
         load->config->jetstream.max_buffered_bytes = bytes < 0 ? 0 : (uint64_t)bytes;
     }
@@ -183,7 +183,7 @@ static void set_max_buffered_size(struct rb_load *load, const struct rb_conf_ent
 
 static void set_max_index(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    int64_t bytes;
+    int64_t bytes = 0;
     if (read_storage(load, entry, "max_index_mem", &bytes)) {
         load->config->jetstream.max_index_bytes = bytes < 0 ? 0 : (uint64_t)bytes;
     }
@@ -233,7 +233,7 @@ static void set_limits(struct rb_load *load, const struct rb_conf_entry *entry, 
 
 static void set_tuning_size(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    int64_t bytes;
+    int64_t bytes = 0;
     if (read_storage(load, entry, (const char *)rb_load_copy(load, entry->key).ptr, &bytes) &&
         bytes != 0) {
         rb_load_tuning(load, entry);

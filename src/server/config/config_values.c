@@ -280,7 +280,8 @@ static bool copy_bounded(struct rb_load *load, const struct rb_conf_entry *entry
                          struct rb_slice text, char *out, size_t cap)
 {
     if (text.len >= cap) {
-        return rb_load_error(load, entry, "%.*s is longer than %zu bytes", RB_KEY(entry), cap - 1);
+        rb_load_error(load, entry, "%.*s is longer than %zu bytes", RB_KEY(entry), cap - 1);
+        return false;
     }
     if (!is_plain(load, entry, text)) {
         return false;
@@ -428,7 +429,7 @@ bool rb_load_duration_text(struct rb_load *load, const struct rb_conf_entry *ent
 bool rb_load_duration(struct rb_load *load, const struct rb_conf_entry *entry, uint64_t unset_ns,
                       uint64_t *ret_ns)
 {
-    int64_t ns, seconds;
+    int64_t ns = 0, seconds;
     if (entry->value->kind == RB_CONF_TEXT) {
         if (!rb_load_duration_text(load, entry, true, &ns)) {
             return false;
@@ -485,7 +486,7 @@ bool rb_load_timeout(struct rb_load *load, const struct rb_conf_entry *entry, co
                      bool warn_long, int64_t *ret_ns)
 {
     char shown[64];
-    double seconds;
+    double seconds = 0;
     if (!read_seconds(load, entry, what, &seconds, shown, sizeof(shown))) {
         return false;
     }
@@ -655,7 +656,7 @@ static void read_option(struct rb_load *load, const struct rb_conf_entry *entry,
                         const struct rb_option *option, void *base)
 {
     void *field = (char *)base + option->offset;
-    int64_t count;
+    int64_t count = 0;
     const struct rb_conf_value *value = entry->value;
     struct rb_slice text;
     switch (option->kind) {
