@@ -640,7 +640,7 @@ bool rb_load_is_nothing(const struct rb_conf_value *value)
 static void read_range(struct rb_load *load, const struct rb_conf_entry *entry,
                        const struct rb_option *option, uint32_t *field)
 {
-    int64_t count;
+    int64_t count = 0;
     if (!rb_load_int(load, entry, &count)) {
         return;
     }
