@@ -74,8 +74,9 @@ struct rb_config_lists {
     bool auth_timeout_set;     /* given in the file; else the timeout follows the tls block's ... */
     bool auth_timeout_follows; /* ... unless the caller set it */
     struct rb_tls_config tls, websocket_tls, cluster_tls;
-    const struct rb_cluster_options *cluster; /* cluster/members/options.h; NULL: no cluster options */
-    const struct rb_config_dpdk *dpdk;        /* NULL: another transport */
+    const struct rb_cluster_options
+        *cluster;                      /* cluster/members/options.h; NULL: no cluster options */
+    const struct rb_config_dpdk *dpdk; /* NULL: another transport */
     const char **tags;
     struct rb_text_pair *metadata;
     uint32_t tag_count, metadata_count;
