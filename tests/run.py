@@ -36,11 +36,11 @@ GATE_SKIPS = re.compile(r": needs (Go|Node)|io_uring|^disk: \w*uring")
 
 # name: folder below tests/sim, seeds in the gate, further fixed seeds in the sweep
 SIMULATORS = {
-    "system": ("system", "21..26", "27..80"),
+    "system": ("system", "21..23", "24..80"),
     "cluster": ("cluster", "1..6", "7..60"),
-    "meta": ("meta", "1..8", "9..60"),
-    "streams": ("streams", "1..8", "9..60"),
-    "voters": ("voters", "1..10", "11..35"),
+    "meta": ("meta", "1..4", "5..60"),
+    "streams": ("streams", "1..4", "5..60"),
+    "voters": ("voters", "1..5", "6..35"),
     "node": ("", "1..100", "101..700"),
     "accounts": ("", "a1..100", "a101..700"),
     "raft": ("raft", "1..60", "61..300"),
