@@ -61,7 +61,7 @@ struct rb_core_stats {
     struct rb_histogram pending_bytes; /* of a connection when a send begins */
 };
 
-/* Bytes that several receivers of one message share, a block per kind of sid (deliver.c). */
+/* Bytes that several receivers of one message share, a block per kind of sid (client/write_msg.c). */
 #define RB_CORE_SHARED_BLOCKS 8
 
 /** A walk through connections and subscriptions in slices (visit.h). */
@@ -73,7 +73,7 @@ struct rb_visit {
 };
 
 /**
- * A change to new settings, in slices (conn.c): first everything that new connections use, at once;
+ * A change to new settings, in slices (client/setup.c): first everything that new connections use, at once;
  * then the imports and mappings of each account; then each old connection is validated by them. The
  * old settings live until the end.
  */

@@ -44,7 +44,7 @@ static bool has_url(const struct rb_link_options *options, const struct rb_tls_p
 bool rb_link_is_certified(const struct rb_link *link)
 {
     const struct rb_link_options current = rb_link_options(link), *options = &current;
-    const struct rb_tls_peer *peer = rb_codec_peer(link->conn.link);
+    const struct rb_tls_peer *peer = rb_codec_peer(link->conn.codec);
     if (peer == NULL || peer->cert_count == 0) {
         return false;
     }
@@ -60,7 +60,7 @@ bool rb_link_is_certified(const struct rb_link *link)
 
 struct rb_slice rb_link_certified_name(const struct rb_link *link)
 {
-    const struct rb_tls_peer *peer = rb_codec_peer(link->conn.link);
+    const struct rb_tls_peer *peer = rb_codec_peer(link->conn.codec);
     for (uint32_t i = 0; peer != NULL && i < peer->dns_count; i++) {
         struct rb_slice name = peer->dns_names[i];
         if (name.len > 0 && name.len < RB_LINK_TEXT_MAX && name.ptr[0] != '*') {

@@ -83,7 +83,7 @@ bool rb_link_negotiate(struct rb_link *link, struct rb_slice mode, struct rb_sli
 {
     struct rb_conn *conn = &link->conn;
     enum rb_compression theirs;
-    if (rb_codec_is_compressed(conn->link)) {
+    if (rb_codec_is_compressed(conn->codec)) {
         return true;
     }
     if (!read_mode(mode, &theirs)) {
@@ -129,7 +129,7 @@ void rb_link_pong(struct rb_link *link)
 {
     link->conn.pings_out = 0;
     link->conn.rtt_ns = link->conn.core->now_ns - link->conn.ping_sent_ns;
-    if (link->compression == RB_COMPRESSION_AUTO && rb_codec_is_compressed(link->conn.link)) {
+    if (link->compression == RB_COMPRESSION_AUTO && rb_codec_is_compressed(link->conn.codec)) {
         rb_codec_set_level(&link->conn, level_of(link, RB_COMPRESSION_AUTO));
     }
 }

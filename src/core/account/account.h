@@ -45,7 +45,7 @@ struct rb_account {
     struct rb_core *core;
     uint32_t id;          /* RB_ACCOUNT_NONE: the part is free */
     struct rb_slice name; /* the record's; empty until a policy has had the account */
-    uint32_t name_hash;   /* spreads accounts over the routes to a peer (cluster/cluster.c) */
+    uint32_t name_hash; /* spreads accounts over the routes to a peer (cluster/route/messages.c) */
     /** Lies in `source`; NULL: not in the configuration. */
     const struct rb_policy_account *policy;
     const struct rb_policy *source,

@@ -23,7 +23,8 @@ void rb_conn_send_info(struct rb_conn *conn, bool connect_info)
     struct rb_info info = websocket ? core->options.ws_info : core->options.info;
     info.client_id = conn->cid;
     info.ldm = core->lame_duck;
-    bool known = !core->options.proxy_protocol || conn->connected || rb_codec_tls_first(conn->link);
+    bool known =
+        !core->options.proxy_protocol || conn->connected || rb_codec_tls_first(conn->codec);
     if (conn->peer.family != 0 && known) {
         info.client_ip = rb_slice_text(rb_addr_format_ip(&conn->peer, ip));
     }
@@ -34,7 +35,7 @@ void rb_conn_send_info(struct rb_conn *conn, bool connect_info)
         info.tls_required = false;
         info.tls_available = true;
     }
-    if (!connect_info && !websocket && rb_codec_tls_first(conn->link)) {
+    if (!connect_info && !websocket && rb_codec_tls_first(conn->codec)) {
         /* A TLS connection has no choice left, also where TLS is optional. */
         info.tls_required = true;
     }

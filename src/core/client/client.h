@@ -5,7 +5,7 @@
 #include "core/conn/conn.h"
 
 /**
- * Initializes `core`, which is zeroed except for the shard index in options, settings, peers,
+ * Initializes `core`, which is zeroed except for the shard index in options, settings, shards,
  * hooks, transport, work, env, log, budget, next_cid, conn_count, account_table, gates. Takes over
  * the count on `settings`.
  */

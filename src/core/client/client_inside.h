@@ -66,7 +66,7 @@ static inline void rb_conn_ok_if_verbose(struct rb_conn *conn)
     }
 }
 
-/** Judges a live connection by new settings, see docs/internals/connections.md. */
+/** Validates a live connection by new settings, see docs/internals/connections.md. */
 void rb_client_revalidate(struct rb_conn *conn, const struct rb_policy *before);
 
 /* Of write_msg.c */

@@ -448,9 +448,9 @@ static void authenticate(struct rb_conn *conn, const struct rb_connect *connect)
         .peer = conn->peer,
         .cid = conn->cid,
     };
-    if (conn->link != NULL) {
-        const struct rb_codec_cookies *cookies = rb_codec_cookies(conn->link);
-        const struct rb_tls_peer *peer = rb_codec_peer(conn->link);
+    if (conn->codec != NULL) {
+        const struct rb_codec_cookies *cookies = rb_codec_cookies(conn->codec);
+        const struct rb_tls_peer *peer = rb_codec_peer(conn->codec);
         request.user = first_of(request.user, cookies->user);
         request.pass = first_of(request.pass, cookies->pass);
         request.token = first_of(request.token, cookies->token);

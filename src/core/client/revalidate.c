@@ -167,11 +167,11 @@ static void check_all(struct rb_conn *conn)
 /* True if the client's certificate is none of the pinned ones. */
 static bool unpinned(const struct rb_conn *conn)
 {
-    if (!rb_codec_is_tls(conn->link) || conn->type == RB_TYPE_WEBSOCKET) {
+    if (!rb_codec_is_tls(conn->codec) || conn->type == RB_TYPE_WEBSOCKET) {
         return false; /* the websocket block cannot be reloaded */
     }
     const struct rb_tls_context *tls = conn->core->settings->tls;
-    const struct rb_tls_peer *peer = rb_codec_peer(conn->link);
+    const struct rb_tls_peer *peer = rb_codec_peer(conn->codec);
     return tls != NULL && !rb_tls_context_pins(tls, peer == NULL || peer->cert_count == 0
                                                         ? ""
                                                         : peer->certs[0].spki_sha256);

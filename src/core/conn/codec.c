@@ -8,7 +8,7 @@
  *    A peer that sends more is disconnected. During a handshake step the transport pauses instead,
  *    and the bytes that it had taken are kept. All above KEPT_SMALL is counted for the whole shard.
  * 2. A handshake step runs on a helper thread with a copy of `in`; meanwhile the shard only
- *    collects bytes. One step is under way at a time, and only that step uses the link's TLS.
+ *    collects bytes. One step is under way at a time, and only that step uses the codec's TLS.
  * 3. Wire segments are in order; appended bytes never change.
  */
 #include "core/conn/codec.h"
@@ -54,30 +54,30 @@ static bool tls_optional(const struct rb_conn *conn)
            (conn->core->options.allow_non_tls || conn->type == RB_TYPE_IN_PROCESS);
 }
 
-/* Bytes kept until the link is open */
+/* Bytes kept until the codec is open */
 
 void rb_codec_set_kept(struct rb_conn *conn, struct rb_buf *buf)
 {
-    struct rb_codec *link = conn->link;
-    conn->core->large_bytes -= link->large_bytes;
-    link->large_bytes = buf != NULL && buf->cap > KEPT_SMALL ? buf->cap : 0;
-    conn->core->large_bytes += link->large_bytes;
-    link->in = buf;
+    struct rb_codec *codec = conn->codec;
+    conn->core->large_bytes -= codec->large_bytes;
+    codec->large_bytes = buf != NULL && buf->cap > KEPT_SMALL ? buf->cap : 0;
+    conn->core->large_bytes += codec->large_bytes;
+    codec->in = buf;
 }
 
-static uint32_t kept_max(const struct rb_codec *link)
+static uint32_t kept_max(const struct rb_codec *codec)
 {
-    return link->state == RB_LINK_UPGRADE     ? RB_WS_HEAD_MAX + RB_RECV_BYTES
-           : link->state == RB_LINK_HANDSHAKE ? UINT32_MAX
-                                              : KEPT_MAX;
+    return codec->state == RB_LINK_UPGRADE     ? RB_WS_HEAD_MAX + RB_RECV_BYTES
+           : codec->state == RB_LINK_HANDSHAKE ? UINT32_MAX
+                                               : KEPT_MAX;
 }
 
 /* Makes room for `bytes` more and at least doubles it, so that many small pieces are not copied
  * again and again. */
 static bool grow_kept(struct rb_conn *conn, size_t bytes)
 {
-    struct rb_codec *link = conn->link;
-    size_t len = link->in == NULL ? 0 : link->in->len;
+    struct rb_codec *codec = conn->codec;
+    size_t len = codec->in == NULL ? 0 : codec->in->len;
     size_t cap = len + bytes > 2 * len ? len + bytes : 2 * len;
     if (cap > KEPT_SMALL && conn->core->large_bytes + cap > RB_UNKNOWN_LARGE_MAX) {
         return false;
@@ -86,10 +86,10 @@ static bool grow_kept(struct rb_conn *conn, size_t bytes)
     if (buf == NULL) {
         return false;
     }
-    if (link->in != NULL) {
-        memcpy(buf->data, link->in->data, len);
+    if (codec->in != NULL) {
+        memcpy(buf->data, codec->in->data, len);
         buf->len = (uint32_t)len;
-        rb_buf_release(link->in);
+        rb_buf_release(codec->in);
     }
     rb_codec_set_kept(conn, buf);
     return true;
@@ -97,48 +97,48 @@ static bool grow_kept(struct rb_conn *conn, size_t bytes)
 
 void rb_codec_keep_input(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_codec *link = conn->link;
-    size_t len = link->in == NULL ? 0 : link->in->len;
+    struct rb_codec *codec = conn->codec;
+    size_t len = codec->in == NULL ? 0 : codec->in->len;
     if (bytes.len == 0) {
         return;
     }
-    if (len + bytes.len > kept_max(link)) {
+    if (len + bytes.len > kept_max(codec)) {
         rb_conn_log(conn, RB_LOG_ERR,
                     "connection sent more than %u bytes before its handshake ended",
-                    kept_max(link));
+                    kept_max(codec));
         rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, true);
         return;
     }
-    if ((link->in == NULL || link->in->cap - len < bytes.len) && !grow_kept(conn, bytes.len)) {
+    if ((codec->in == NULL || codec->in->cap - len < bytes.len) && !grow_kept(conn, bytes.len)) {
         rb_conn_log(conn, RB_LOG_ERR,
                     "memory budget spent: connection closed during its handshake");
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;
     }
-    memcpy(link->in->data + len, bytes.ptr, bytes.len);
-    link->in->len = (uint32_t)(len + bytes.len);
-    if (link->step != NULL && !link->paused && link->in->len > KEPT_SMALL) {
-        link->paused = true;
+    memcpy(codec->in->data + len, bytes.ptr, bytes.len);
+    codec->in->len = (uint32_t)(len + bytes.len);
+    if (codec->step != NULL && !codec->paused && codec->in->len > KEPT_SMALL) {
+        codec->paused = true;
         rb_transport_credit(conn->core->transport, conn->id, false);
     }
 }
 
-struct rb_slice rb_codec_kept(const struct rb_codec *link)
+struct rb_slice rb_codec_kept(const struct rb_codec *codec)
 {
-    return link->in == NULL ? (struct rb_slice){ NULL, 0 }
-                            : rb_slice_of(link->in->data, link->in->len);
+    return codec->in == NULL ? (struct rb_slice){ NULL, 0 }
+                             : rb_slice_of(codec->in->data, codec->in->len);
 }
 
 void rb_codec_drop_front(struct rb_conn *conn, size_t bytes)
 {
-    struct rb_codec *link = conn->link;
-    if (link->in == NULL) {
+    struct rb_codec *codec = conn->codec;
+    if (codec->in == NULL) {
         return;
     }
-    memmove(link->in->data, link->in->data + bytes, link->in->len - bytes);
-    link->in->len -= (uint32_t)bytes;
-    if (link->in->len == 0) {
-        rb_buf_release(link->in);
+    memmove(codec->in->data, codec->in->data + bytes, codec->in->len - bytes);
+    codec->in->len -= (uint32_t)bytes;
+    if (codec->in->len == 0) {
+        rb_buf_release(codec->in);
         rb_codec_set_kept(conn, NULL);
     }
 }
@@ -147,7 +147,7 @@ void rb_codec_drop_front(struct rb_conn *conn, size_t bytes)
 
 void rb_codec_receive_kept(struct rb_conn *conn)
 {
-    struct rb_buf *rest = conn->link->in;
+    struct rb_buf *rest = conn->codec->in;
     rb_codec_set_kept(conn, NULL);
     if (rest != NULL) {
         rb_codec_receive(conn, rb_slice_of(rest->data, rest->len));
@@ -155,9 +155,9 @@ void rb_codec_receive_kept(struct rb_conn *conn)
     }
 }
 
-void rb_codec_open_link(struct rb_conn *conn, bool send_info)
+void rb_codec_open(struct rb_conn *conn, bool send_info)
 {
-    conn->link->state = RB_LINK_OPEN;
+    conn->codec->state = RB_LINK_OPEN;
     conn->kind->open(conn, send_info);
     rb_codec_receive_kept(conn);
 }
@@ -176,23 +176,24 @@ bool rb_codec_need_scratch(struct rb_core *core)
 /* Chooses the next step after PROXY header and INFO. */
 static void choose(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     if (rb_codec_context_of(conn) == NULL) {
-        link->state = RB_LINK_OPEN;
-        rb_codec_open_link(conn, false);
-    } else if (link->tls_first || !tls_optional(conn)) {
+        codec->state = RB_LINK_OPEN;
+        rb_codec_open(conn, false);
+    } else if (codec->tls_first || !tls_optional(conn)) {
         rb_codec_begin_handshake(conn);
     } else {
-        link->state = RB_LINK_SNIFF;
+        codec->state = RB_LINK_SNIFF;
         rb_codec_arm(conn, rb_codec_tls_timeout(conn));
     }
 }
 
 static void after_info(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
-    if (conn->core->options.proxy_protocol && conn->type == RB_TYPE_STANDARD && !link->proxy_done) {
-        link->state = RB_LINK_PROXY;
+    struct rb_codec *codec = conn->codec;
+    if (conn->core->options.proxy_protocol && conn->type == RB_TYPE_STANDARD &&
+        !codec->proxy_done) {
+        codec->state = RB_LINK_PROXY;
         rb_codec_arm(conn, PROXY_TIMEOUT_NS);
     } else {
         choose(conn);
@@ -201,8 +202,8 @@ static void after_info(struct rb_conn *conn)
 
 static void step_proxy(struct rb_conn *conn, bool timed_out)
 {
-    struct rb_codec *link = conn->link;
-    struct rb_slice in = rb_codec_kept(link);
+    struct rb_codec *codec = conn->codec;
+    struct rb_slice in = rb_codec_kept(codec);
     struct rb_addr addr;
     const char *why = "";
     size_t len = 0;
@@ -223,47 +224,47 @@ static void step_proxy(struct rb_conn *conn, bool timed_out)
         rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, true);
         return;
     case RB_PROXY_DONE:
-        link->skip_bytes = len > in.len ? (uint32_t)(len - in.len) : 0;
+        codec->skip_bytes = len > in.len ? (uint32_t)(len - in.len) : 0;
         rb_codec_drop_front(conn, len > in.len ? in.len : len);
         if (has_addr) {
             conn->peer = addr;
             conn->proxied = true;
         }
-        if (link->skip_bytes > 0) {
-            link->state = RB_LINK_SKIP;
+        if (codec->skip_bytes > 0) {
+            codec->state = RB_LINK_SKIP;
             return;
         }
         break;
     case RB_PROXY_NONE:
         break;
     }
-    link->proxy_done = true;
+    codec->proxy_done = true;
     choose(conn);
 }
 
 static void step_sniff(struct rb_conn *conn, bool timed_out)
 {
-    struct rb_slice in = rb_codec_kept(conn->link);
+    struct rb_slice in = rb_codec_kept(conn->codec);
     if (in.len == 0 && !timed_out) {
         return;
     }
     if (in.len > 0 && in.ptr[0] == 0x16) {
         rb_codec_begin_handshake(conn);
     } else {
-        rb_codec_open_link(conn, false);
+        rb_codec_open(conn, false);
     }
 }
 
 /* Skips the rest of a PROXY header: extensions that the server does not use. */
 static void skip(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     size_t len =
-        rb_codec_kept(link).len < link->skip_bytes ? rb_codec_kept(link).len : link->skip_bytes;
+        rb_codec_kept(codec).len < codec->skip_bytes ? rb_codec_kept(codec).len : codec->skip_bytes;
     rb_codec_drop_front(conn, len);
-    link->skip_bytes -= (uint32_t)len;
-    if (link->skip_bytes == 0) {
-        link->proxy_done = true;
+    codec->skip_bytes -= (uint32_t)len;
+    if (codec->skip_bytes == 0) {
+        codec->proxy_done = true;
         choose(conn);
     }
 }
@@ -271,26 +272,26 @@ static void skip(struct rb_conn *conn)
 /* Takes all steps that the bytes in `in` allow. */
 static void advance(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     if (!rb_conn_open(conn)) {
         return;
     }
-    if (link->state == RB_LINK_FIRST && rb_codec_kept(link).len > 0) {
+    if (codec->state == RB_LINK_FIRST && rb_codec_kept(codec).len > 0) {
         after_info(conn);
     }
-    if (link->state == RB_LINK_PROXY) {
+    if (codec->state == RB_LINK_PROXY) {
         step_proxy(conn, false);
     }
-    if (link->state == RB_LINK_SKIP) {
+    if (codec->state == RB_LINK_SKIP) {
         skip(conn);
     }
-    if (link->state == RB_LINK_SNIFF && rb_conn_open(conn)) {
+    if (codec->state == RB_LINK_SNIFF && rb_conn_open(conn)) {
         step_sniff(conn, false);
     }
-    if (link->state == RB_LINK_HANDSHAKE && rb_conn_open(conn)) {
+    if (codec->state == RB_LINK_HANDSHAKE && rb_conn_open(conn)) {
         rb_codec_step_handshake(conn);
     }
-    if (link->state == RB_LINK_UPGRADE && rb_conn_open(conn) && !link->secure) {
+    if (codec->state == RB_LINK_UPGRADE && rb_conn_open(conn) && !codec->secure) {
         rb_codec_step_upgrade(conn);
     }
 }
@@ -311,11 +312,11 @@ static void ws_control(struct rb_conn *conn, uint8_t opcode, uint16_t code, stru
 
 static void take_frames(struct rb_conn *conn, uint8_t *in, size_t len)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     struct rb_slice data;
     uint16_t code;
     while (rb_conn_open(conn)) {
-        switch (rb_ws_read(&link->reader, &in, &len, &data, &code)) {
+        switch (rb_ws_read(&codec->reader, &in, &len, &data, &code)) {
         case RB_WS_MORE:
             return;
         case RB_WS_DATA:
@@ -332,13 +333,13 @@ static void take_frames(struct rb_conn *conn, uint8_t *in, size_t len)
             }
             ws_control(conn, 8, code == RB_WS_NO_STATUS ? 0 : code, /* the peer's code and reason */
                        code == RB_WS_NO_STATUS ? RB_S("") : data);
-            link->finished = true;
+            codec->finished = true;
             rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
             return;
         case RB_WS_BROKEN:
-            rb_conn_log(conn, RB_LOG_ERR, "websocket: %s", link->reader.fail_text);
-            ws_control(conn, 8, link->reader.fail_code, rb_slice_text(link->reader.fail_text));
-            link->finished = true;
+            rb_conn_log(conn, RB_LOG_ERR, "websocket: %s", codec->reader.fail_text);
+            ws_control(conn, 8, codec->reader.fail_code, rb_slice_text(codec->reader.fail_text));
+            codec->finished = true;
             rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
             return;
         }
@@ -347,15 +348,15 @@ static void take_frames(struct rb_conn *conn, uint8_t *in, size_t len)
 
 static void take_plain(struct rb_conn *conn, uint8_t *bytes, size_t len)
 {
-    struct rb_codec *link = conn->link;
-    if (link->state == RB_LINK_UPGRADE) {
+    struct rb_codec *codec = conn->codec;
+    if (codec->state == RB_LINK_UPGRADE) {
         rb_codec_keep_input(conn, rb_slice_of(bytes, len));
         if (rb_conn_open(conn)) {
             rb_codec_step_upgrade(conn);
         }
-    } else if (link->ws) {
+    } else if (codec->ws) {
         take_frames(conn, bytes, len);
-    } else if (link->s2 != NULL) {
+    } else if (codec->s2 != NULL) {
         rb_codec_unpack(conn, rb_slice_of(bytes, len));
     } else {
         rb_conn_receive(conn, rb_slice_of(bytes, len));
@@ -364,14 +365,14 @@ static void take_plain(struct rb_conn *conn, uint8_t *bytes, size_t len)
 
 static void take_ciphertext(struct rb_conn *conn, struct rb_slice in)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     struct rb_core *core = conn->core;
     while (rb_conn_open(conn)) {
         size_t len = 0;
-        uint64_t before = link->wire_bytes;
+        uint64_t before = codec->wire_bytes;
         enum rb_tls_result result =
-            rb_tls_read(link->tls, &in, core->scratch, RB_CORE_SCRATCH, &len, rb_codec_sink, conn);
-        if (link->wire_bytes != before) {
+            rb_tls_read(codec->tls, &in, core->scratch, RB_CORE_SCRATCH, &len, rb_codec_sink, conn);
+        if (codec->wire_bytes != before) {
             rb_conn_written(conn);
         }
         switch (result) {
@@ -386,7 +387,7 @@ static void take_ciphertext(struct rb_conn *conn, struct rb_slice in)
             }
             return;
         case RB_TLS_FAILED:
-            rb_conn_log(conn, RB_LOG_ERR, "TLS: %s", rb_tls_error(link->tls));
+            rb_conn_log(conn, RB_LOG_ERR, "TLS: %s", rb_tls_error(codec->tls));
             rb_conn_want_end(conn, RB_CLOSE_READ, false);
             return;
         }
@@ -395,20 +396,20 @@ static void take_ciphertext(struct rb_conn *conn, struct rb_slice in)
 
 void rb_codec_receive(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     if (!rb_conn_open(conn)) {
         return;
     }
     bool decrypted =
-        link->secure && (link->state == RB_LINK_OPEN || link->state == RB_LINK_UPGRADE);
+        codec->secure && (codec->state == RB_LINK_OPEN || codec->state == RB_LINK_UPGRADE);
     if (decrypted) {
         take_ciphertext(conn, bytes);
-    } else if (link->state == RB_LINK_OPEN && link->ws) {
+    } else if (codec->state == RB_LINK_OPEN && codec->ws) {
         /* the transport lends its buffer to this call only, which may unmask it in place */
         take_frames(conn, (uint8_t *)(uintptr_t)bytes.ptr, bytes.len);
-    } else if (link->state == RB_LINK_OPEN && link->s2 != NULL) {
+    } else if (codec->state == RB_LINK_OPEN && codec->s2 != NULL) {
         rb_codec_unpack(conn, bytes);
-    } else if (link->state == RB_LINK_OPEN) {
+    } else if (codec->state == RB_LINK_OPEN) {
         rb_conn_receive(conn, bytes);
     } else {
         rb_codec_keep_input(conn, bytes);
@@ -425,31 +426,31 @@ bool rb_codec_begin(struct rb_conn *conn)
         conn->kind->open(conn, true);
         return true;
     }
-    struct rb_codec *link = rb_alloc(core->budget, sizeof(*link));
-    if (link == NULL) {
+    struct rb_codec *codec = rb_alloc(core->budget, sizeof(*codec));
+    if (codec == NULL) {
         return false;
     }
-    conn->link = link;
+    conn->codec = codec;
     if (rb_codec_websocket(conn)) {
         if (tls) {
             rb_codec_begin_handshake(conn);
         } else {
-            link->state = RB_LINK_UPGRADE;
+            codec->state = RB_LINK_UPGRADE;
             rb_codec_arm(conn, core->options.ws_handshake_timeout_ns);
         }
         return true;
     }
-    link->tls_first = tls && core->options.tls_first;
+    codec->tls_first = tls && core->options.tls_first;
     uint64_t fallback_ns = core->options.tls_first_fallback_ns;
-    if (link->tls_first && conn->type == RB_TYPE_IN_PROCESS && fallback_ns == 0) {
+    if (codec->tls_first && conn->type == RB_TYPE_IN_PROCESS && fallback_ns == 0) {
         fallback_ns = 50 * UINT64_C(1000000);
     }
-    if (link->tls_first && fallback_ns > 0) {
-        link->state = RB_LINK_FIRST;
+    if (codec->tls_first && fallback_ns > 0) {
+        codec->state = RB_LINK_FIRST;
         rb_codec_arm(conn, fallback_ns);
         return true;
     }
-    if (!link->tls_first) {
+    if (!codec->tls_first) {
         conn->kind->greet(conn);
         rb_codec_encode_all(conn);
     }
@@ -459,13 +460,13 @@ bool rb_codec_begin(struct rb_conn *conn)
 
 bool rb_codec_timer(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
-    if (link == NULL || link->state == RB_LINK_OPEN) {
+    struct rb_codec *codec = conn->codec;
+    if (codec == NULL || codec->state == RB_LINK_OPEN) {
         return false;
     }
-    switch (link->state) {
+    switch (codec->state) {
     case RB_LINK_FIRST: /* the client began no handshake: continue as without the option */
-        link->tls_first = false;
+        codec->tls_first = false;
         conn->kind->greet(conn);
         rb_codec_encode_all(conn);
         after_info(conn);
@@ -495,64 +496,64 @@ bool rb_codec_timer(struct rb_conn *conn)
 
 /* End, and queries of the monitor */
 
-bool rb_codec_busy(const struct rb_codec *link)
+bool rb_codec_busy(const struct rb_codec *codec)
 {
-    return link != NULL && link->step != NULL;
+    return codec != NULL && codec->step != NULL;
 }
 
 void rb_codec_free(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
-    if (link == NULL) {
+    struct rb_codec *codec = conn->codec;
+    if (codec == NULL) {
         return;
     }
-    rb_assert(link->step == NULL && link->wire_head == NULL);
+    rb_assert(codec->step == NULL && codec->wire_head == NULL);
     struct rb_core *core = conn->core;
-    if (link->ws) {
-        rb_ws_reader_deinit(&link->reader);
+    if (codec->ws) {
+        rb_ws_reader_deinit(&codec->reader);
     }
-    if (link->in != NULL) {
-        rb_buf_release(link->in);
+    if (codec->in != NULL) {
+        rb_buf_release(codec->in);
         rb_codec_set_kept(conn, NULL);
     }
     rb_codec_free_s2(conn);
-    rb_tls_destroy(link->tls);
-    rb_tls_peer_free(link->peer);
-    struct rb_slice *cookies[] = { &link->cookies.jwt, &link->cookies.user, &link->cookies.pass,
-                                   &link->cookies.token };
+    rb_tls_destroy(codec->tls);
+    rb_tls_peer_free(codec->peer);
+    struct rb_slice *cookies[] = { &codec->cookies.jwt, &codec->cookies.user, &codec->cookies.pass,
+                                   &codec->cookies.token };
     for (int i = 0; i < 4; i++) {
         rb_slice_free(core->budget, cookies[i]);
     }
-    rb_free(core->budget, link, sizeof(*link));
-    conn->link = NULL;
+    rb_free(core->budget, codec, sizeof(*codec));
+    conn->codec = NULL;
 }
 
-const char *rb_codec_tls_version(const struct rb_codec *link)
+const char *rb_codec_tls_version(const struct rb_codec *codec)
 {
-    return rb_codec_is_tls(link) ? rb_tls_version(link->tls) : NULL;
+    return rb_codec_is_tls(codec) ? rb_tls_version(codec->tls) : NULL;
 }
 
-const char *rb_codec_tls_cipher(const struct rb_codec *link)
+const char *rb_codec_tls_cipher(const struct rb_codec *codec)
 {
-    return rb_codec_is_tls(link) ? rb_tls_cipher(link->tls) : NULL;
+    return rb_codec_is_tls(codec) ? rb_tls_cipher(codec->tls) : NULL;
 }
 
-bool rb_codec_tls_first(const struct rb_codec *link)
+bool rb_codec_tls_first(const struct rb_codec *codec)
 {
-    return link != NULL && link->secure && link->tls_first;
+    return codec != NULL && codec->secure && codec->tls_first;
 }
 
-bool rb_codec_is_tls(const struct rb_codec *link)
+bool rb_codec_is_tls(const struct rb_codec *codec)
 {
-    return link != NULL && link->secure;
+    return codec != NULL && codec->secure;
 }
 
-const struct rb_tls_peer *rb_codec_peer(const struct rb_codec *link)
+const struct rb_tls_peer *rb_codec_peer(const struct rb_codec *codec)
 {
-    return link == NULL ? NULL : link->peer;
+    return codec == NULL ? NULL : codec->peer;
 }
 
-const struct rb_codec_cookies *rb_codec_cookies(const struct rb_codec *link)
+const struct rb_codec_cookies *rb_codec_cookies(const struct rb_codec *codec)
 {
-    return &link->cookies;
+    return &codec->cookies;
 }

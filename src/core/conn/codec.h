@@ -4,7 +4,7 @@
  *   transport bytes --> [PROXY header] --> [TLS] --> [WebSocket] --> rb_conn_receive
  *   transport send <-- wire segments <-- [TLS] <-- [WebSocket] <-- the connection's output segments
  *
- * A plain connection has no link (conn->link is NULL) and pays nothing for it.
+ * A plain connection has no codec (conn->codec is NULL) and pays nothing for it.
  */
 #pragma once
 
@@ -19,7 +19,7 @@ struct rb_tls_context;
 struct rb_tls_peer;
 
 /**
- * Gives a new connection the link that its listener and the settings require. False: memory was
+ * Gives a new connection the codec that its listener and the settings require. False: memory was
  * refused. Sends the INFO in clear, if any, and arms the timer of the first step. Does nothing for
  * a plain connection.
  */
@@ -36,12 +36,12 @@ bool rb_codec_secure(struct rb_conn *conn, struct rb_tls_context *context, const
  */
 bool rb_codec_compress(struct rb_conn *conn, enum rb_s2_level level);
 void rb_codec_set_level(struct rb_conn *conn, enum rb_s2_level level);
-bool rb_codec_is_compressed(const struct rb_codec *link);
+bool rb_codec_is_compressed(const struct rb_codec *codec);
 /** Decompresses input for rb_conn_receive. */
 void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes);
 /** Decodes bytes of the transport. */
 void rb_codec_receive(struct rb_conn *conn, struct rb_slice bytes);
-/** Handles the connection's timer; false: the timer was not the link's. */
+/** Handles the connection's timer; false: the timer was not the codec's. */
 bool rb_codec_timer(struct rb_conn *conn);
 /** Encodes the connection's output until enough is ready to be sent. */
 void rb_codec_encode(struct rb_conn *conn);
@@ -51,25 +51,25 @@ void rb_codec_encode(struct rb_conn *conn);
  */
 void rb_codec_finish(struct rb_conn *conn);
 /** Returns the first wire segment, and the bytes in all of them. */
-struct rb_seg *rb_codec_wire(struct rb_codec *link);
-uint64_t rb_codec_wire_bytes(const struct rb_codec *link);
+struct rb_seg *rb_codec_wire(struct rb_codec *codec);
+uint64_t rb_codec_wire_bytes(const struct rb_codec *codec);
 /** Takes `bytes` off the front of the wire segments. */
 void rb_codec_sent(struct rb_conn *conn, uint64_t bytes);
 /** Gives every wire segment back. */
 void rb_codec_drop_output(struct rb_conn *conn);
 /** A job of a helper thread is under way: the connection must not be freed. */
-bool rb_codec_busy(const struct rb_codec *link);
+bool rb_codec_busy(const struct rb_codec *codec);
 void rb_codec_free(struct rb_conn *conn);
 
 /** NULL: no TLS (yet). */
-const char *rb_codec_tls_version(const struct rb_codec *link);
-const char *rb_codec_tls_cipher(const struct rb_codec *link);
-bool rb_codec_tls_first(const struct rb_codec *link);
-bool rb_codec_is_tls(const struct rb_codec *link);
-/** The peer's certificates; NULL: none. Lives as long as the link. */
-const struct rb_tls_peer *rb_codec_peer(const struct rb_codec *link);
+const char *rb_codec_tls_version(const struct rb_codec *codec);
+const char *rb_codec_tls_cipher(const struct rb_codec *codec);
+bool rb_codec_tls_first(const struct rb_codec *codec);
+bool rb_codec_is_tls(const struct rb_codec *codec);
+/** The peer's certificates; NULL: none. Lives as long as the codec. */
+const struct rb_tls_peer *rb_codec_peer(const struct rb_codec *codec);
 /** Credentials from cookies; empty: none. */
 struct rb_codec_cookies {
     struct rb_slice jwt, user, pass, token;
 };
-const struct rb_codec_cookies *rb_codec_cookies(const struct rb_codec *link);
+const struct rb_codec_cookies *rb_codec_cookies(const struct rb_codec *codec);

@@ -74,11 +74,11 @@ struct rb_tls_context *rb_codec_context_of(const struct rb_conn *conn);
 uint64_t rb_codec_tls_timeout(const struct rb_conn *conn);
 void rb_codec_set_kept(struct rb_conn *conn, struct rb_buf *buf);
 void rb_codec_keep_input(struct rb_conn *conn, struct rb_slice bytes);
-struct rb_slice rb_codec_kept(const struct rb_codec *link);
+struct rb_slice rb_codec_kept(const struct rb_codec *codec);
 void rb_codec_drop_front(struct rb_conn *conn, size_t bytes);
 /** Passes bytes that came in one piece with the end of a step to the next layer. */
 void rb_codec_receive_kept(struct rb_conn *conn);
-void rb_codec_open_link(struct rb_conn *conn, bool send_info);
+void rb_codec_open(struct rb_conn *conn, bool send_info);
 bool rb_codec_need_scratch(struct rb_core *core);
 void rb_codec_begin_handshake(struct rb_conn *conn);
 void rb_codec_step_handshake(struct rb_conn *conn);

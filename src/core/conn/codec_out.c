@@ -19,26 +19,26 @@
 
 static struct rb_seg *append_seg(struct rb_conn *conn, struct rb_buf *buf, bool own)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     struct rb_seg *seg = rb_pool_acquire(&conn->core->seg_pool);
     if (seg == NULL) {
         return NULL;
     }
     *seg = (struct rb_seg){ .buf = buf, .offset = buf->len, .own = own };
-    if (link->wire_tail == NULL) {
-        link->wire_head = seg;
+    if (codec->wire_tail == NULL) {
+        codec->wire_head = seg;
     } else {
-        link->wire_tail->next = seg;
+        codec->wire_tail->next = seg;
     }
-    link->wire_tail = seg;
+    codec->wire_tail = seg;
     return seg;
 }
 
 bool rb_codec_put_wire(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     while (bytes.len > 0) {
-        struct rb_seg *tail = link->wire_tail;
+        struct rb_seg *tail = codec->wire_tail;
         if (tail == NULL || !tail->own || tail->buf->len == tail->buf->cap) {
             uint32_t cap = bytes.len < 1024 && tail == NULL ? 1024 : WIRE_BLOCK;
             struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, cap);
@@ -55,7 +55,7 @@ bool rb_codec_put_wire(struct rb_conn *conn, struct rb_slice bytes)
         memcpy(tail->buf->data + tail->buf->len, bytes.ptr, len);
         tail->buf->len += (uint32_t)len;
         tail->len += (uint32_t)len;
-        link->wire_bytes += len;
+        codec->wire_bytes += len;
         bytes = rb_slice_of(bytes.ptr + len, bytes.len - len);
     }
     return true;
@@ -68,30 +68,30 @@ bool rb_codec_sink(void *ctx, const uint8_t *bytes, size_t len)
 
 bool rb_codec_put_plain(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_codec *link = conn->link;
-    if (!link->secure) {
+    struct rb_codec *codec = conn->codec;
+    if (!codec->secure) {
         return rb_codec_put_wire(conn, bytes);
     }
-    return rb_tls_write(link->tls, bytes, rb_codec_sink, conn) == RB_TLS_DONE;
+    return rb_tls_write(codec->tls, bytes, rb_codec_sink, conn) == RB_TLS_DONE;
 }
 
-struct rb_seg *rb_codec_wire(struct rb_codec *link)
+struct rb_seg *rb_codec_wire(struct rb_codec *codec)
 {
-    return link->wire_head;
+    return codec->wire_head;
 }
 
-uint64_t rb_codec_wire_bytes(const struct rb_codec *link)
+uint64_t rb_codec_wire_bytes(const struct rb_codec *codec)
 {
-    return link->wire_bytes;
+    return codec->wire_bytes;
 }
 
 static void release_head(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
-    struct rb_seg *seg = link->wire_head;
-    link->wire_head = seg->next;
-    if (link->wire_head == NULL) {
-        link->wire_tail = NULL;
+    struct rb_codec *codec = conn->codec;
+    struct rb_seg *seg = codec->wire_head;
+    codec->wire_head = seg->next;
+    if (codec->wire_head == NULL) {
+        codec->wire_tail = NULL;
     }
     rb_buf_release(seg->buf);
     rb_pool_release(&conn->core->seg_pool, seg);
@@ -99,10 +99,10 @@ static void release_head(struct rb_conn *conn)
 
 void rb_codec_sent(struct rb_conn *conn, uint64_t bytes)
 {
-    struct rb_codec *link = conn->link;
-    link->wire_bytes -= bytes;
+    struct rb_codec *codec = conn->codec;
+    codec->wire_bytes -= bytes;
     while (bytes > 0) {
-        struct rb_seg *seg = link->wire_head;
+        struct rb_seg *seg = codec->wire_head;
         if (bytes < seg->len) {
             seg->offset += (uint32_t)bytes;
             seg->len -= (uint32_t)bytes;
@@ -111,17 +111,17 @@ void rb_codec_sent(struct rb_conn *conn, uint64_t bytes)
         bytes -= seg->len;
         release_head(conn);
     }
-    if (link->wire_bytes == 0) {
+    if (codec->wire_bytes == 0) {
         rb_codec_drop_output(conn);
     }
 }
 
 void rb_codec_drop_output(struct rb_conn *conn)
 {
-    while (conn->link->wire_head != NULL) {
+    while (conn->codec->wire_head != NULL) {
         release_head(conn);
     }
-    conn->link->wire_bytes = 0;
+    conn->codec->wire_bytes = 0;
 }
 
 /* Taking the connection's segments */
@@ -146,7 +146,7 @@ static void take_head(struct rb_conn *conn, uint32_t bytes)
 /* Moves the first `bytes` of output to the wire without a copy. */
 static void move_output(struct rb_conn *conn, uint64_t bytes)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     while (bytes > 0) {
         struct rb_seg *seg = conn->seg_head;
         if (seg->len > bytes) { /* cut: the rest stays, the front is referred to */
@@ -158,7 +158,7 @@ static void move_output(struct rb_conn *conn, uint64_t bytes)
             rb_buf_hold(seg->buf);
             front->offset = seg->offset;
             front->len = (uint32_t)bytes;
-            link->wire_bytes += bytes;
+            codec->wire_bytes += bytes;
             take_head(conn, (uint32_t)bytes);
             return;
         }
@@ -168,28 +168,28 @@ static void move_output(struct rb_conn *conn, uint64_t bytes)
         }
         conn->pending_bytes -= seg->len;
         bytes -= seg->len;
-        link->wire_bytes += seg->len;
+        codec->wire_bytes += seg->len;
         seg->next = NULL;
         seg->own = false; /* a frame header must not be appended behind it */
-        if (link->wire_tail == NULL) {
-            link->wire_head = seg;
+        if (codec->wire_tail == NULL) {
+            codec->wire_head = seg;
         } else {
-            link->wire_tail->next = seg;
+            codec->wire_tail->next = seg;
         }
-        link->wire_tail = seg;
+        codec->wire_tail = seg;
     }
 }
 
 /* Encrypts output without WebSocket: large segments in place, small ones joined. */
 static bool encrypt_output(struct rb_conn *conn, uint64_t bytes)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     while (bytes > 0) {
         struct rb_seg *seg = conn->seg_head;
         uint32_t len = seg->len < bytes ? seg->len : (uint32_t)bytes;
         if (len >= RECORD_BYTES || (len == bytes && len == seg->len)) {
             struct rb_slice piece = rb_slice_of(seg->buf->data + seg->offset, len);
-            if (rb_tls_write(link->tls, piece, rb_codec_sink, conn) != RB_TLS_DONE) {
+            if (rb_tls_write(codec->tls, piece, rb_codec_sink, conn) != RB_TLS_DONE) {
                 return false;
             }
             take_head(conn, len);
@@ -207,7 +207,7 @@ static bool encrypt_output(struct rb_conn *conn, uint64_t bytes)
             take_head(conn, len);
         }
         struct rb_slice piece = rb_slice_of(conn->core->join, joined);
-        if (rb_tls_write(link->tls, piece, rb_codec_sink, conn) != RB_TLS_DONE) {
+        if (rb_tls_write(codec->tls, piece, rb_codec_sink, conn) != RB_TLS_DONE) {
             return false;
         }
     }
@@ -246,7 +246,7 @@ static bool compress_output(struct rb_conn *conn, uint64_t bytes)
     }
     bool put = true;
     uint32_t frame_max =
-        conn->link->browser && !conn->link->safari ? RB_WS_BROWSER_FRAME : UINT32_MAX;
+        conn->codec->browser && !conn->codec->safari ? RB_WS_BROWSER_FRAME : UINT32_MAX;
     for (uint32_t at = 0; put && at < packed->len;) {
         uint32_t len = packed->len - at < frame_max ? packed->len - at : frame_max;
         put = put_frame_head(conn, at == 0, at + len == packed->len, at == 0, len) &&
@@ -264,18 +264,18 @@ static bool compress_output(struct rb_conn *conn, uint64_t bytes)
 
 static bool frame_output(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     uint64_t bytes = conn->pending_bytes < FRAME_MAX ? conn->pending_bytes : FRAME_MAX;
-    if (link->deflate && bytes > RB_WS_COMPRESS_MIN) {
+    if (codec->deflate && bytes > RB_WS_COMPRESS_MIN) {
         return compress_output(conn, bytes);
     }
-    uint64_t frame_max = link->browser ? RB_WS_BROWSER_FRAME : bytes;
+    uint64_t frame_max = codec->browser ? RB_WS_BROWSER_FRAME : bytes;
     for (uint64_t at = 0; at < bytes;) {
         uint64_t len = bytes - at < frame_max ? bytes - at : frame_max;
         if (!put_frame_head(conn, at == 0, at + len == bytes, false, len)) {
             return false;
         }
-        if (link->secure) {
+        if (codec->secure) {
             if (!encrypt_output(conn, len)) {
                 return false;
             }
@@ -290,7 +290,7 @@ static bool frame_output(struct rb_conn *conn)
 /* Compresses one chunk of the first bytes of output. */
 static bool pack_output(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     struct rb_slice slices[SLICES_MAX];
     uint32_t count = 0;
     size_t bytes = 0;
@@ -308,13 +308,13 @@ static bool pack_output(struct rb_conn *conn)
         return false;
     }
     struct rb_writer out = rb_writer_over(buf->data, buf->cap);
-    if (!link->s2->begun) {
-        link->s2->begun = true;
+    if (!codec->s2->begun) {
+        codec->s2->begun = true;
         rb_s2_write_head(&out);
     }
     size_t head = rb_writer_len(&out);
     size_t len =
-        head + rb_s2_pack(conn->core->packer, link->s2->level, slices, count, buf->data + head);
+        head + rb_s2_pack(conn->core->packer, codec->s2->level, slices, count, buf->data + head);
     bool put = rb_codec_put_plain(conn, rb_slice_of(buf->data, len));
     rb_buf_release(buf);
     while (bytes > 0) {
@@ -327,15 +327,15 @@ static bool pack_output(struct rb_conn *conn)
 
 static void encode(struct rb_conn *conn, uint64_t enough)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     bool done = true;
-    while (done && conn->pending_bytes > 0 && link->wire_bytes < enough) {
+    while (done && conn->pending_bytes > 0 && codec->wire_bytes < enough) {
         uint64_t bytes = conn->pending_bytes < FRAME_MAX ? conn->pending_bytes : FRAME_MAX;
-        if (link->ws) {
+        if (codec->ws) {
             done = frame_output(conn);
-        } else if (link->s2 != NULL) {
+        } else if (codec->s2 != NULL) {
             done = pack_output(conn);
-        } else if (link->secure) {
+        } else if (codec->secure) {
             done = encrypt_output(conn, bytes);
         } else {
             move_output(conn, bytes);
@@ -353,9 +353,9 @@ static void encode(struct rb_conn *conn, uint64_t enough)
 
 void rb_codec_encode(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
-    if (link->state == RB_LINK_HANDSHAKE || link->state == RB_LINK_UPGRADE) {
-        return; /* no protocol output before the link is open */
+    struct rb_codec *codec = conn->codec;
+    if (codec->state == RB_LINK_HANDSHAKE || codec->state == RB_LINK_UPGRADE) {
+        return; /* no protocol output before the codec is open */
     }
     encode(conn, WIRE_ENOUGH);
 }
@@ -400,22 +400,22 @@ static uint16_t close_code(enum rb_close_reason reason)
 
 void rb_codec_finish(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
-    if (link == NULL || link->step != NULL || conn->drop_output || conn->failed) {
+    struct rb_codec *codec = conn->codec;
+    if (codec == NULL || codec->step != NULL || conn->drop_output || conn->failed) {
         return;
     }
-    if (link->state == RB_LINK_OPEN) {
+    if (codec->state == RB_LINK_OPEN) {
         rb_codec_encode_all(conn);
     }
-    if (link->ws && !link->finished) {
+    if (codec->ws && !codec->finished) {
         uint8_t frame[RB_WS_HEADER_MAX + 125];
         enum rb_close_reason reason = (enum rb_close_reason)conn->end_reason;
         size_t len = rb_ws_control(frame, 8, close_code(reason),
                                    rb_slice_text(rb_close_reason_text(reason)));
         (void)rb_codec_put_plain(conn, rb_slice_of(frame, len));
     }
-    link->finished = true;
-    if (link->secure) {
-        rb_tls_shutdown(link->tls, rb_codec_sink, conn);
+    codec->finished = true;
+    if (codec->secure) {
+        rb_tls_shutdown(codec->tls, rb_codec_sink, conn);
     }
 }

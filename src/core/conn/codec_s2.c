@@ -9,20 +9,20 @@
 
 #define FEED_BYTES 65536
 
-/* Gives a plain connection a link. For the link, the output so far is on the wire already. */
+/* Gives a plain connection a codec. For the codec, the output so far is on the wire already. */
 static bool add_link(struct rb_conn *conn)
 {
-    struct rb_codec *link = rb_alloc(conn->core->budget, sizeof(*link));
-    if (link == NULL) {
+    struct rb_codec *codec = rb_alloc(conn->core->budget, sizeof(*codec));
+    if (codec == NULL) {
         return false;
     }
-    link->state = RB_LINK_OPEN;
-    link->wire_head = conn->seg_head;
-    link->wire_tail = conn->seg_tail;
-    link->wire_bytes = conn->pending_bytes;
+    codec->state = RB_LINK_OPEN;
+    codec->wire_head = conn->seg_head;
+    codec->wire_tail = conn->seg_tail;
+    codec->wire_bytes = conn->pending_bytes;
     conn->seg_head = conn->seg_tail = NULL;
     conn->pending_bytes = 0;
-    conn->link = link;
+    conn->codec = codec;
     return true;
 }
 
@@ -32,37 +32,37 @@ bool rb_codec_compress(struct rb_conn *conn, enum rb_s2_level level)
     if (core->packer == NULL && rb_s2_packer_create(core->budget, &core->packer) != RB_OK) {
         return false;
     }
-    if (conn->link == NULL) {
+    if (conn->codec == NULL) {
         if (!add_link(conn)) {
             return false;
         }
     } else {
         rb_codec_encode_all(conn);
     }
-    struct rb_codec *link = conn->link;
-    rb_assert(link->s2 == NULL && link->state == RB_LINK_OPEN);
-    link->s2 = rb_alloc(core->budget, sizeof(*link->s2));
-    if (link->s2 == NULL) {
+    struct rb_codec *codec = conn->codec;
+    rb_assert(codec->s2 == NULL && codec->state == RB_LINK_OPEN);
+    codec->s2 = rb_alloc(core->budget, sizeof(*codec->s2));
+    if (codec->s2 == NULL) {
         return false;
     }
-    rb_s2_reader_init(&link->s2->reader, core->budget);
-    link->s2->level = level;
+    rb_s2_reader_init(&codec->s2->reader, core->budget);
+    codec->s2->level = level;
     return true;
 }
 
 void rb_codec_set_level(struct rb_conn *conn, enum rb_s2_level level)
 {
-    conn->link->s2->level = level;
+    conn->codec->s2->level = level;
 }
 
-bool rb_codec_is_compressed(const struct rb_codec *link)
+bool rb_codec_is_compressed(const struct rb_codec *codec)
 {
-    return link != NULL && link->s2 != NULL;
+    return codec != NULL && codec->s2 != NULL;
 }
 
 void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_s2_reader *reader = &conn->link->s2->reader;
+    struct rb_s2_reader *reader = &conn->codec->s2->reader;
     while (bytes.len > 0 && rb_conn_open(conn)) {
         size_t len = bytes.len < FEED_BYTES ? bytes.len : FEED_BYTES;
         enum rb_s2_next next = RB_S2_BLOCK;
@@ -84,10 +84,10 @@ void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes)
 
 void rb_codec_free_s2(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
-    if (link->s2 != NULL) {
-        rb_s2_reader_deinit(&link->s2->reader);
-        rb_free(conn->core->budget, link->s2, sizeof(*link->s2));
-        link->s2 = NULL;
+    struct rb_codec *codec = conn->codec;
+    if (codec->s2 != NULL) {
+        rb_s2_reader_deinit(&codec->s2->reader);
+        rb_free(conn->core->budget, codec->s2, sizeof(*codec->s2));
+        codec->s2 = NULL;
     }
 }

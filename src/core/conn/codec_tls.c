@@ -1,4 +1,4 @@
-/* codec_tls.c - the TLS handshake of a link, a step at a time on a helper thread (codec.c, invariant
+/* codec_tls.c - the TLS handshake of a codec, a step at a time on a helper thread (codec.c, invariant
  * 2). */
 #include <stdlib.h>
 
@@ -30,18 +30,18 @@ static bool rate_allows(struct rb_core *core)
 
 void rb_codec_begin_handshake(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     if (!rate_allows(conn->core)) {
         rb_conn_send_err(conn, "Connection throttling is active. Please try again later.");
         rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, false);
         return;
     }
     if (!rb_codec_need_scratch(conn->core) ||
-        rb_tls_create(rb_codec_context_of(conn), &link->tls) != RB_OK) {
+        rb_tls_create(rb_codec_context_of(conn), &codec->tls) != RB_OK) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;
     }
-    link->state = RB_LINK_HANDSHAKE;
+    codec->state = RB_LINK_HANDSHAKE;
     rb_conn_log(conn, RB_LOG_DBG, "Starting TLS client connection handshake");
     rb_codec_arm(conn, rb_codec_tls_timeout(conn));
 }
@@ -85,12 +85,12 @@ static void free_step(struct rb_handshake *step)
 
 void rb_codec_step_handshake(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
-    struct rb_slice in = rb_codec_kept(link);
-    if (link->step != NULL || (in.len == 0 && !link->dials)) {
+    struct rb_codec *codec = conn->codec;
+    struct rb_slice in = rb_codec_kept(codec);
+    if (codec->step != NULL || (in.len == 0 && !codec->dials)) {
         return;
     }
-    link->dials = false;
+    codec->dials = false;
     struct rb_handshake *step = calloc(1, sizeof(*step) + in.len);
     if (step == NULL) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
@@ -100,15 +100,15 @@ void rb_codec_step_handshake(struct rb_conn *conn)
                                  .home = conn->core->options.shard_index,
                                  .done = finish_step };
     step->conn = conn;
-    step->tls = link->tls;
+    step->tls = codec->tls;
     step->in_len = in.len;
     if (in.len > 0) {
         memcpy(step->in, in.ptr, in.len);
     }
     rb_codec_drop_front(conn, in.len);
-    link->step = step;
+    codec->step = step;
     if (!rb_work_submit(conn->core->work, &step->job)) {
-        link->step = NULL;
+        codec->step = NULL;
         free_step(step);
         rb_conn_log(conn, RB_LOG_ERR, "connection refused: too many TLS handshakes are waiting");
         rb_conn_want_end(conn, RB_CLOSE_TLS, true);
@@ -123,7 +123,7 @@ static bool is_probe(const char *error)
 
 static void fail_handshake(struct rb_conn *conn)
 {
-    const char *error = rb_tls_error(conn->link->tls);
+    const char *error = rb_tls_error(conn->codec->tls);
     rb_counter_add(&conn->core->stats.tls_failed, 1);
     if (is_probe(error) || rb_core_may_log(conn->core, &conn->core->login_limit)) {
         rb_conn_log(conn, is_probe(error) ? RB_LOG_DBG : RB_LOG_ERR, "TLS %shandshake error: %s",
@@ -134,19 +134,19 @@ static void fail_handshake(struct rb_conn *conn)
 
 static void finish_handshake(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     rb_conn_log(conn, RB_LOG_DBG, "TLS handshake complete");
-    rb_conn_log(conn, RB_LOG_DBG, "TLS version %s, cipher suite %s", rb_tls_version(link->tls),
-                rb_tls_cipher(link->tls));
-    link->secure = true;
+    rb_conn_log(conn, RB_LOG_DBG, "TLS version %s, cipher suite %s", rb_tls_version(codec->tls),
+                rb_tls_cipher(codec->tls));
+    codec->secure = true;
     if (rb_codec_websocket(conn)) {
-        link->state = RB_LINK_UPGRADE;
+        codec->state = RB_LINK_UPGRADE;
         rb_codec_arm(conn, conn->core->options.ws_handshake_timeout_ns);
         rb_codec_receive_kept(conn);
     } else if (conn->type == RB_TYPE_ROUTE) {
-        rb_codec_open_link(conn, true);
+        rb_codec_open(conn, true);
     } else {
-        rb_codec_open_link(conn, link->tls_first);
+        rb_codec_open(conn, codec->tls_first);
     }
 }
 
@@ -155,11 +155,11 @@ static void finish_step(struct rb_job *job)
 {
     struct rb_handshake *step = RB_CONTAINER(job, struct rb_handshake, job);
     struct rb_conn *conn = step->conn;
-    struct rb_codec *link = conn->link;
-    link->step = NULL;
-    link->peer = step->peer;
-    if (link->paused) {
-        link->paused = false;
+    struct rb_codec *codec = conn->codec;
+    codec->step = NULL;
+    codec->peer = step->peer;
+    if (codec->paused) {
+        codec->paused = false;
         rb_transport_credit(conn->core->transport, conn->id, conn->credit);
     }
     if (rb_conn_open(conn)) {
@@ -167,7 +167,7 @@ static void finish_step(struct rb_job *job)
             rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         }
         if (step->in_used < step->in_len) { /* bytes after the handshake come first again */
-            struct rb_buf *later = link->in;
+            struct rb_buf *later = codec->in;
             rb_codec_set_kept(conn, NULL);
             rb_codec_keep_input(
                 conn, rb_slice_of(step->in + step->in_used, step->in_len - step->in_used));
@@ -185,7 +185,7 @@ static void finish_step(struct rb_job *job)
         } else {
             fail_handshake(conn);
         }
-        if (conn->done && link->step == NULL && conn->held_head == NULL && rb_conn_open(conn)) {
+        if (conn->done && codec->step == NULL && conn->held_head == NULL && rb_conn_open(conn)) {
             /* All that the client had sent was read. */
             rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
         }
@@ -199,15 +199,15 @@ bool rb_codec_secure(struct rb_conn *conn, struct rb_tls_context *context, const
                      uint64_t timeout_ns)
 {
     struct rb_core *core = conn->core;
-    struct rb_codec *link = rb_alloc(core->budget, sizeof(*link));
-    if (link == NULL) {
+    struct rb_codec *codec = rb_alloc(core->budget, sizeof(*codec));
+    if (codec == NULL) {
         return false;
     }
-    conn->link = link;
-    link->state = RB_LINK_HANDSHAKE;
-    link->dials = host != NULL;
-    if (!rb_codec_need_scratch(core) || rb_tls_create(context, &link->tls) != RB_OK ||
-        (host != NULL && rb_tls_set_host(link->tls, host) != RB_OK)) {
+    conn->codec = codec;
+    codec->state = RB_LINK_HANDSHAKE;
+    codec->dials = host != NULL;
+    if (!rb_codec_need_scratch(core) || rb_tls_create(context, &codec->tls) != RB_OK ||
+        (host != NULL && rb_tls_set_host(codec->tls, host) != RB_OK)) {
         return false;
     }
     rb_conn_log(conn, RB_LOG_DBG, "Starting TLS route %s handshake",

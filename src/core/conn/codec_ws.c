@@ -1,4 +1,4 @@
-/* codec_ws.c - the WebSocket upgrade of a link: the request comes in clear, or decrypted. */
+/* codec_ws.c - the WebSocket upgrade of a codec: the request comes in clear, or decrypted. */
 #include "core/conn/codec_inside.h"
 #include "proto/http.h"
 #include "ringbus/check.h"
@@ -9,11 +9,11 @@
 static void keep_cookies(struct rb_conn *conn, const struct rb_http_request *request)
 {
     const struct rb_core_options *options = &conn->core->options;
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     const struct rb_slice names[] = { options->ws_jwt_cookie, options->ws_user_cookie,
                                       options->ws_pass_cookie, options->ws_token_cookie };
-    struct rb_slice *into[] = { &link->cookies.jwt, &link->cookies.user, &link->cookies.pass,
-                                &link->cookies.token };
+    struct rb_slice *into[] = { &codec->cookies.jwt, &codec->cookies.user, &codec->cookies.pass,
+                                &codec->cookies.token };
     for (int i = 0; i < 4; i++) {
         struct rb_slice value =
             names[i].len == 0 ? (struct rb_slice){ NULL, 0 } : rb_http_cookie(request, names[i]);
@@ -23,7 +23,7 @@ static void keep_cookies(struct rb_conn *conn, const struct rb_http_request *req
 
 static void take_upgrade(struct rb_conn *conn, const struct rb_ws_accept *accept)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     struct rb_core *core = conn->core;
     uint64_t message_max = 8 * (uint64_t)core->options.max_payload;
     struct rb_ws_read_options options = { .pool = &core->bufs,
@@ -42,21 +42,21 @@ static void take_upgrade(struct rb_conn *conn, const struct rb_ws_accept *accept
             conn->proxied = true;
         }
     }
-    rb_ws_reader_init(&link->reader, &options);
-    link->ws = true;
-    link->deflate = accept->deflate;
-    link->browser = accept->browser;
-    link->safari = accept->safari;
-    link->state = RB_LINK_OPEN;
+    rb_ws_reader_init(&codec->reader, &options);
+    codec->ws = true;
+    codec->deflate = accept->deflate;
+    codec->browser = accept->browser;
+    codec->safari = accept->safari;
+    codec->state = RB_LINK_OPEN;
 }
 
 /* True if parsing is worthwhile: a long request only when complete, a short one at once, so that
  * input that is no request is refused early. */
-static bool worth_parsing(struct rb_codec *link)
+static bool worth_parsing(struct rb_codec *codec)
 {
-    struct rb_slice in = rb_codec_kept(link);
-    size_t from = link->looked_bytes > 3 ? link->looked_bytes - 3 : 0;
-    link->looked_bytes = (uint32_t)in.len;
+    struct rb_slice in = rb_codec_kept(codec);
+    size_t from = codec->looked_bytes > 3 ? codec->looked_bytes - 3 : 0;
+    codec->looked_bytes = (uint32_t)in.len;
     return in.len <= RB_HTTP_HEAD_MAX || in.len >= RB_WS_HEAD_MAX ||
            memmem(in.ptr + from, in.len - from, "\n\r\n", 3) != NULL ||
            memmem(in.ptr + from, in.len - from, "\n\n", 2) != NULL;
@@ -64,12 +64,12 @@ static bool worth_parsing(struct rb_codec *link)
 
 void rb_codec_step_upgrade(struct rb_conn *conn)
 {
-    struct rb_codec *link = conn->link;
+    struct rb_codec *codec = conn->codec;
     const struct rb_core_options *options = &conn->core->options;
     struct rb_http_request request;
     size_t len = 0;
-    struct rb_slice in = rb_codec_kept(link);
-    enum rb_http_result result = in.len == 0 || !worth_parsing(link)
+    struct rb_slice in = rb_codec_kept(codec);
+    enum rb_http_result result = in.len == 0 || !worth_parsing(codec)
                                      ? RB_HTTP_MORE
                                      : rb_http_parse_upgrade(in, &request, &len);
     if (result == RB_HTTP_MORE) {
@@ -85,7 +85,7 @@ void rb_codec_step_upgrade(struct rb_conn *conn)
     }
     struct rb_ws_options ws = { .compression = options->ws_compression,
                                 .same_origin = options->ws_same_origin,
-                                .tls = link->secure,
+                                .tls = codec->secure,
                                 .origins = options->ws_origins,
                                 .origin_count = options->ws_origin_count,
                                 .headers = options->ws_headers };
@@ -112,5 +112,5 @@ void rb_codec_step_upgrade(struct rb_conn *conn)
     keep_cookies(conn, &request);
     take_upgrade(conn, &accept);
     rb_codec_drop_front(conn, len);
-    rb_codec_open_link(conn, true);
+    rb_codec_open(conn, true);
 }

@@ -65,7 +65,7 @@ void rb_conn_want_end(struct rb_conn *conn, enum rb_close_reason reason, bool dr
 
 bool rb_conn_ends_later(struct rb_conn *conn)
 {
-    conn->done = conn->held_head != NULL || rb_codec_busy(conn->link);
+    conn->done = conn->held_head != NULL || rb_codec_busy(conn->codec);
     return conn->done;
 }
 
@@ -140,7 +140,7 @@ static void step_end(struct rb_conn *conn)
         }
         return;
     }
-    if (conn->closed && !rb_codec_busy(conn->link)) {
+    if (conn->closed && !rb_codec_busy(conn->codec)) {
         free_conn(conn);
     }
 }

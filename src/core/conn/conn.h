@@ -87,14 +87,14 @@ struct rb_delivery;
 
 /**
  * Functions that differ between kinds of connections: clients (client.c) and other servers
- * (cluster/route.c).
+ * (cluster/link/link.c).
  */
 struct rb_conn_kind {
     /** The peer has accepted a dialled connection. */
     void (*connected)(struct rb_conn *conn, const struct rb_addr *local);
     /** Sends what goes out in clear before a TLS handshake: a client's INFO. */
     void (*greet)(struct rb_conn *conn);
-    /** The link is open: send the first words. `greet`: nothing was sent before. */
+    /** The codec is open: send the first words. `greet`: nothing was sent before. */
     void (*open)(struct rb_conn *conn, bool greet);
     /**
      * Carries out input until all is used, the connection ends, or rb_conn_must_wait; returns the
@@ -108,7 +108,7 @@ struct rb_conn_kind {
     bool (*write_msg)(struct rb_delivery *delivery, struct rb_sub *sub);
     /** Goes on with the operation in `again`. False: the connection still waits. */
     bool (*resume)(struct rb_conn *conn);
-    /** `timer` fired, and the link is open. */
+    /** `timer` fired, and the codec is open. */
     void (*timer)(struct rb_conn *conn);
     /** Maximum of pending output; more ends the connection. */
     uint64_t (*pending_max)(const struct rb_conn *conn);
@@ -138,7 +138,7 @@ struct rb_conn {
     const struct rb_conn_kind *kind;
     struct rb_account *account; /* "$G" before the verdict; never NULL while in `core->conns` */
     uint64_t cid;
-    struct rb_codec *link;  /* PROXY header, TLS, WebSocket; NULL: plain */
+    struct rb_codec *codec; /* PROXY header, TLS, WebSocket; NULL: plain */
     struct rb_perms *perms; /* NULL: everything is permitted */
     uint8_t state, end_reason;
     uint8_t type;          /* RB_TYPE_STANDARD, _WEBSOCKET, _IN_PROCESS, _ROUTE */
@@ -168,7 +168,7 @@ struct rb_conn {
     uint8_t
         bulk; /* further receives without a large payload until the transport is told; 0: it was */
     uint8_t round; /* core->reload's round in which it was last validated */
-    /* output: segments in order; without a link the first `send_bytes` bytes are in flight */
+    /* output: segments in order; without a codec the first `send_bytes` bytes are in flight */
     struct rb_seg *seg_tail;
     uint64_t pending_bytes;
     uint64_t out_msgs, out_bytes;
@@ -213,7 +213,7 @@ struct rb_conn {
 void rb_conns_init(struct rb_core *core);
 /** Handles a transport event for a connection of this core. */
 void rb_conn_event(struct rb_core *core, const struct rb_event *event);
-/** Takes plain protocol bytes, from the transport or from the connection's link. */
+/** Takes plain protocol bytes, from the transport or from the connection's codec. */
 void rb_conn_receive(struct rb_conn *conn, struct rb_slice bytes);
 /** Takes a RECEIVED event. */
 void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event);
@@ -297,7 +297,7 @@ bool rb_conn_write_shared(struct rb_conn *conn, struct rb_buf *buf, uint32_t off
 /** True if the output is so small that no limit concerns it. */
 static inline bool rb_conn_has_little(const struct rb_conn *conn)
 {
-    return conn->link == NULL && conn->pending_bytes <= RB_UNKNOWN_PENDING_MAX &&
+    return conn->codec == NULL && conn->pending_bytes <= RB_UNKNOWN_PENDING_MAX &&
            conn->pending_bytes <= conn->core->options.max_pending / 2;
 }
 /** Checks limits and requests a flush; call after adding output. */

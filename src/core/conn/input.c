@@ -102,7 +102,7 @@ void rb_conn_receive(struct rb_conn *conn, struct rb_slice bytes)
     }
 }
 
-/* A link's buffers are made for RB_RECV_BYTES. A route may get its link after large messages. */
+/* A codec's buffers are made for RB_RECV_BYTES. A route may get its codec after large messages. */
 static void take_encoded(struct rb_conn *conn, struct rb_slice bytes)
 {
     for (size_t at = 0; at < bytes.len; at += RB_RECV_BYTES) {
@@ -116,7 +116,7 @@ void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event)
 {
     struct rb_core *core = conn->core;
     uint32_t large_count = core->large_count;
-    if (conn->link != NULL) {
+    if (conn->codec != NULL) {
         take_encoded(conn, event->bytes);
         large_count = core->large_count; /* they are not in the transport's buffer */
     } else {

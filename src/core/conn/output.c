@@ -104,7 +104,7 @@ bool rb_conn_write_shared(struct rb_conn *conn, struct rb_buf *buf, uint32_t off
 
 uint64_t rb_conn_pending(const struct rb_conn *conn)
 {
-    return conn->pending_bytes + (conn->link == NULL ? 0 : rb_codec_wire_bytes(conn->link));
+    return conn->pending_bytes + (conn->codec == NULL ? 0 : rb_codec_wire_bytes(conn->codec));
 }
 
 /* Ends a connection with too much pending output, or with more than is left of a budget that is
@@ -154,9 +154,9 @@ void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max)
         return;
     }
     struct rb_seg *head = conn->seg_head;
-    if (conn->link != NULL) {
+    if (conn->codec != NULL) {
         rb_codec_encode(conn);
-        head = rb_codec_wire(conn->link);
+        head = rb_codec_wire(conn->codec);
     }
     if (head == NULL) {
         return;
@@ -218,7 +218,7 @@ void rb_conn_sent(struct rb_conn *conn)
     uint64_t left = conn->send_bytes;
     conn->sending = false;
     conn->send_bytes = 0;
-    if (conn->link != NULL) {
+    if (conn->codec != NULL) {
         rb_codec_sent(conn, left);
         return;
     }
@@ -246,7 +246,7 @@ void rb_conn_drop_output(struct rb_conn *conn)
         release_head(conn);
     }
     conn->pending_bytes = 0;
-    if (conn->link != NULL) {
+    if (conn->codec != NULL) {
         rb_codec_drop_output(conn);
     }
 }

@@ -17,7 +17,7 @@
 static void copy_certs(struct rb_report *report, const struct rb_conn *conn,
                        struct rb_report_conn *out)
 {
-    const struct rb_tls_peer *peer = rb_codec_peer(conn->link);
+    const struct rb_tls_peer *peer = rb_codec_peer(conn->codec);
     if (peer == NULL || peer->cert_count == 0) {
         return;
     }
@@ -70,9 +70,9 @@ void rb_conn_describe(const struct rb_conn *conn, struct rb_report_conn *out)
         .account = conn->account->id,
         .account_name = conn->account->name,
         .user = conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]") : conn->identity,
-        .tls_version = rb_codec_tls_version(conn->link),
-        .tls_cipher = rb_codec_tls_cipher(conn->link),
-        .tls_first = rb_codec_tls_first(conn->link),
+        .tls_version = rb_codec_tls_version(conn->codec),
+        .tls_cipher = rb_codec_tls_cipher(conn->codec),
+        .tls_first = rb_codec_tls_first(conn->codec),
         .proxy_key = conn->proxy_key,
     };
     if (out->last_wall_ns < out->start_wall_ns) {
