@@ -7,6 +7,7 @@
  */
 #include "core/conn/codec_inside.h"
 
+#include "core/conn/segs.h"
 #include "ringbus/check.h"
 
 #define WIRE_BLOCK 32768
@@ -25,12 +26,7 @@ static struct rb_seg *append_seg(struct rb_conn *conn, struct rb_buf *buf, bool 
         return NULL;
     }
     *seg = (struct rb_seg){ .buf = buf, .offset = buf->len, .own = own };
-    if (codec->wire_tail == NULL) {
-        codec->wire_head = seg;
-    } else {
-        codec->wire_tail->next = seg;
-    }
-    codec->wire_tail = seg;
+    rb_segs_append(&codec->wire_head, &codec->wire_tail, seg);
     return seg;
 }
 
@@ -85,32 +81,11 @@ uint64_t rb_codec_wire_bytes(const struct rb_codec *codec)
     return codec->wire_bytes;
 }
 
-static void release_head(struct rb_conn *conn)
-{
-    struct rb_codec *codec = conn->codec;
-    struct rb_seg *seg = codec->wire_head;
-    codec->wire_head = seg->next;
-    if (codec->wire_head == NULL) {
-        codec->wire_tail = NULL;
-    }
-    rb_buf_release(seg->buf);
-    rb_pool_release(&conn->core->seg_pool, seg);
-}
-
 void rb_codec_sent(struct rb_conn *conn, uint64_t bytes)
 {
     struct rb_codec *codec = conn->codec;
     codec->wire_bytes -= bytes;
-    while (bytes > 0) {
-        struct rb_seg *seg = codec->wire_head;
-        if (bytes < seg->len) {
-            seg->offset += (uint32_t)bytes;
-            seg->len -= (uint32_t)bytes;
-            return;
-        }
-        bytes -= seg->len;
-        release_head(conn);
-    }
+    rb_segs_consume(conn->core, &codec->wire_head, &codec->wire_tail, bytes);
     if (codec->wire_bytes == 0) {
         rb_codec_drop_output(conn);
     }
@@ -119,7 +94,7 @@ void rb_codec_sent(struct rb_conn *conn, uint64_t bytes)
 void rb_codec_drop_output(struct rb_conn *conn)
 {
     while (conn->codec->wire_head != NULL) {
-        release_head(conn);
+        rb_segs_release_first(conn->core, &conn->codec->wire_head, &conn->codec->wire_tail);
     }
     conn->codec->wire_bytes = 0;
 }
@@ -135,12 +110,7 @@ static void take_head(struct rb_conn *conn, uint32_t bytes)
         seg->len -= bytes;
         return;
     }
-    conn->seg_head = seg->next;
-    if (conn->seg_head == NULL) {
-        conn->seg_tail = NULL;
-    }
-    rb_buf_release(seg->buf);
-    rb_pool_release(&conn->core->seg_pool, seg);
+    rb_segs_release_first(conn->core, &conn->seg_head, &conn->seg_tail);
 }
 
 /* Moves the first `bytes` of output to the wire without a copy. */
@@ -162,21 +132,12 @@ static void move_output(struct rb_conn *conn, uint64_t bytes)
             take_head(conn, (uint32_t)bytes);
             return;
         }
-        conn->seg_head = seg->next;
-        if (conn->seg_head == NULL) {
-            conn->seg_tail = NULL;
-        }
+        (void)rb_segs_pop(&conn->seg_head, &conn->seg_tail);
         conn->pending_bytes -= seg->len;
         bytes -= seg->len;
         codec->wire_bytes += seg->len;
-        seg->next = NULL;
         seg->own = false; /* a frame header must not be appended behind it */
-        if (codec->wire_tail == NULL) {
-            codec->wire_head = seg;
-        } else {
-            codec->wire_tail->next = seg;
-        }
-        codec->wire_tail = seg;
+        rb_segs_append(&codec->wire_head, &codec->wire_tail, seg);
     }
 }
 

@@ -12,6 +12,7 @@
 #include "core/conn/conn.h"
 
 #include "core/conn/codec.h"
+#include "core/conn/segs.h"
 #include "ringbus/check.h"
 
 #define BLOCK_SMALL_BYTES 1024
@@ -25,12 +26,7 @@ static struct rb_seg *append_seg(struct rb_conn *conn, struct rb_buf *buf, bool 
         return NULL;
     }
     *seg = (struct rb_seg){ .buf = buf, .offset = buf->len, .own = own };
-    if (conn->seg_tail == NULL) {
-        conn->seg_head = seg;
-    } else {
-        conn->seg_tail->next = seg;
-    }
-    conn->seg_tail = seg;
+    rb_segs_append(&conn->seg_head, &conn->seg_tail, seg);
     return seg;
 }
 
@@ -202,17 +198,6 @@ void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max)
     }
 }
 
-static void release_head(struct rb_conn *conn)
-{
-    struct rb_seg *seg = conn->seg_head;
-    conn->seg_head = seg->next;
-    if (conn->seg_head == NULL) {
-        conn->seg_tail = NULL;
-    }
-    rb_buf_release(seg->buf);
-    rb_pool_release(&conn->core->seg_pool, seg);
-}
-
 void rb_conn_sent(struct rb_conn *conn)
 {
     uint64_t left = conn->send_bytes;
@@ -224,16 +209,7 @@ void rb_conn_sent(struct rb_conn *conn)
     }
     rb_assert(left <= conn->pending_bytes);
     conn->pending_bytes -= left;
-    while (left > 0) {
-        struct rb_seg *seg = conn->seg_head;
-        if (left < seg->len) {
-            seg->offset += (uint32_t)left;
-            seg->len -= (uint32_t)left;
-            return;
-        }
-        left -= seg->len;
-        release_head(conn);
-    }
+    rb_segs_consume(conn->core, &conn->seg_head, &conn->seg_tail, left);
     if (conn->pending_bytes == 0) {
         rb_conn_drop_output(conn);
     }
@@ -243,7 +219,7 @@ void rb_conn_drop_output(struct rb_conn *conn)
 {
     rb_assert(!conn->sending);
     while (conn->seg_head != NULL) {
-        release_head(conn);
+        rb_segs_release_first(conn->core, &conn->seg_head, &conn->seg_tail);
     }
     conn->pending_bytes = 0;
     if (conn->codec != NULL) {
