@@ -82,6 +82,11 @@ void rb_slice_free(struct rb_budget *budget, struct rb_slice *owned);
     rb_grow(budget, (void *)&(items), &(cap), sizeof(*(items)), first)
 bool rb_grow(struct rb_budget *budget, void *items_address, uint32_t *cap, size_t item_bytes,
              uint32_t first);
+/** Doubles a table until it has the item `index`, and zeroes the new items. False: refused. */
+#define RB_GROW_TO(budget, items, cap, first, index)                                               \
+    rb_grow_to(budget, (void *)&(items), &(cap), sizeof(*(items)), first, index)
+bool rb_grow_to(struct rb_budget *budget, void *items_address, uint32_t *cap, size_t item_bytes,
+                uint32_t first, uint32_t index);
 
 /** Start-up and scratch memory: taken piece by piece, given back all at once. */
 struct rb_arena;

@@ -128,6 +128,21 @@ bool rb_grow(struct rb_budget *budget, void *items_address, uint32_t *cap, size_
     return items != NULL;
 }
 
+bool rb_grow_to(struct rb_budget *budget, void *items_address, uint32_t *cap, size_t item_bytes,
+                uint32_t first, uint32_t index)
+{
+    while (*cap <= index) {
+        uint32_t before = *cap;
+        uint8_t *items;
+        if (!rb_grow(budget, items_address, cap, item_bytes, first)) {
+            return false;
+        }
+        memcpy((void *)&items, items_address, sizeof(items));
+        memset(items + before * item_bytes, 0, (*cap - before) * item_bytes);
+    }
+    return true;
+}
+
 struct arena_block {
     struct arena_block *next;
     size_t cap; /* bytes of data */

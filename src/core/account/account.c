@@ -26,30 +26,10 @@ static uint64_t name_hash(const void *item)
     return rb_slice_hash(((const struct rb_account *)item)->name);
 }
 
-static bool grow_table(struct rb_core *core, uint32_t slot)
-{
-    uint32_t cap = core->account_cap == 0 ? 16 : core->account_cap;
-    while (cap <= slot) {
-        cap *= 2;
-    }
-    struct rb_account **table =
-        rb_realloc(core->budget, core->accounts, core->account_cap * sizeof(struct rb_account *),
-                   cap * sizeof(struct rb_account *));
-    if (table == NULL) {
-        return false;
-    }
-    for (uint32_t i = core->account_cap; i < cap; i++) {
-        table[i] = NULL;
-    }
-    core->accounts = table;
-    core->account_cap = cap;
-    return true;
-}
-
 static struct rb_account *make_part(struct rb_core *core, uint32_t slot,
                                     struct rb_account_record *record)
 {
-    if (slot >= core->account_cap && !grow_table(core, slot)) {
+    if (!RB_GROW_TO(core->budget, core->accounts, core->account_cap, 16, slot)) {
         return NULL;
     }
     struct rb_account *account = rb_alloc(core->budget, sizeof(*account));

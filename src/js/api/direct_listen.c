@@ -83,7 +83,7 @@ static void close_direct(struct rb_js_api *api, struct direct *direct)
     }
     (void)rb_map_remove(&api->direct_map, direct_hash(direct), direct);
     rb_list_remove(&direct->link);
-    rb_free(api->account->js->budget, (void *)(uintptr_t)direct->name.ptr, direct->name.len);
+    rb_slice_free(api->account->js->budget, &direct->name);
     rb_free(api->account->js->budget, direct, sizeof(*direct));
 }
 

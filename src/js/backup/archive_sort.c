@@ -95,15 +95,8 @@ static bool is_wanted(const char *name)
 static bool add_file(struct rb_archive_sort *sort)
 {
     struct rb_budget *budget = sort->js->budget;
-    if (sort->count == sort->cap) {
-        uint32_t cap = sort->cap == 0 ? FILES_FIRST : 2 * sort->cap;
-        struct file *grown =
-            rb_realloc(budget, sort->files, sort->cap * sizeof(*grown), cap * sizeof(*grown));
-        if (grown == NULL) {
-            return false;
-        }
-        sort->files = grown;
-        sort->cap = cap;
+    if (sort->count == sort->cap && !RB_GROW(budget, sort->files, sort->cap, FILES_FIRST)) {
+        return false;
     }
     size_t bytes = strlen(sort->tar.name) + 1;
     char *name = rb_alloc(budget, bytes);

@@ -32,28 +32,6 @@ struct rb_js_account *rb_js_account_of(struct rb_js *js, const struct rb_account
     return account->id != RB_ACCOUNT_NONE && slot < js->by_id_cap ? js->by_id[slot] : NULL;
 }
 
-static bool grow_ids(struct rb_js *js, uint32_t id)
-{
-    uint32_t cap = js->by_id_cap == 0 ? 64 : js->by_id_cap;
-    while (cap <= id) {
-        cap *= 2;
-    }
-    if (cap == js->by_id_cap) {
-        return true;
-    }
-    struct rb_js_account **by_id = rb_alloc(js->budget, cap * sizeof(struct rb_js_account *));
-    if (by_id == NULL) {
-        return false;
-    }
-    if (js->by_id_cap > 0) {
-        memcpy(by_id, js->by_id, js->by_id_cap * sizeof(struct rb_js_account *));
-        rb_free(js->budget, js->by_id, js->by_id_cap * sizeof(struct rb_js_account *));
-    }
-    js->by_id = by_id;
-    js->by_id_cap = cap;
-    return true;
-}
-
 static void init(struct rb_js *js, struct rb_account *account, struct rb_js_account *own)
 {
     own->js = js;
@@ -83,7 +61,7 @@ struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *ac
     if (own != NULL) {
         return own;
     }
-    if (!grow_ids(js, rb_account_slot(account->id))) {
+    if (!RB_GROW_TO(js->budget, js->by_id, js->by_id_cap, 64, rb_account_slot(account->id))) {
         return NULL;
     }
     own = rb_alloc(js->budget, sizeof(*own));

@@ -42,15 +42,9 @@ void rb_js_start_fail(struct rb_js *js, const char *what, enum rb_err err)
 static bool add_group(struct rb_js *js, const struct rb_wal_group_info *info)
 {
     struct rb_js_start *start = js->start;
-    if (start->group_count == start->group_cap) {
-        uint32_t cap = start->group_cap == 0 ? 64 : 2 * start->group_cap;
-        struct rb_wal_group_info *groups = rb_realloc(
-            js->budget, start->groups, start->group_cap * sizeof(*groups), cap * sizeof(*groups));
-        if (groups == NULL) {
-            return false;
-        }
-        start->groups = groups;
-        start->group_cap = cap;
+    if (start->group_count == start->group_cap &&
+        !RB_GROW(js->budget, start->groups, start->group_cap, 64)) {
+        return false;
     }
     if (info->id >= js->next_group) {
         js->next_group = info->id + 1;

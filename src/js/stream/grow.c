@@ -241,7 +241,7 @@ static enum rb_err refound_group(struct rb_js_stream *stream)
     }
     enum rb_err err = rb_js_replica_refound(&stream->group, rb_read_u64(&reader));
     struct rb_slice unused = err == RB_OK ? before : stream->inside->replica;
-    rb_free(js->budget, (void *)(uintptr_t)unused.ptr, unused.len);
+    rb_slice_free(js->budget, &unused);
     if (err != RB_OK) {
         stream->inside->replica = before;
         return err;

@@ -240,7 +240,7 @@ static void free_inside(struct rb_js_stream *stream)
     struct rb_js *js = stream->account->js;
     rb_transform_destroy(inside->transform);
     rb_transform_destroy(inside->republish);
-    rb_free(js->budget, (void *)(uintptr_t)inside->ack_head.ptr, inside->ack_head.len);
+    rb_slice_free(js->budget, &inside->ack_head);
     (void)rb_js_remember_id(stream, RB_S(""));
     rb_js_dedup_deinit(&inside->dedup);
     rb_js_counters_deinit(&inside->counters);
@@ -254,7 +254,7 @@ static void free_inside(struct rb_js_stream *stream)
     rb_js_expiry_deinit(&inside->expiry);
     rb_js_grow_free(stream);
     rb_js_staging_free(stream);
-    rb_free(js->budget, (void *)(uintptr_t)inside->replica.ptr, inside->replica.len);
+    rb_slice_free(js->budget, &inside->replica);
     rb_free(js->budget, inside->gone, inside->gone_cap * sizeof(*inside->gone));
     rb_free(js->budget, inside, sizeof(*inside));
 }
@@ -280,7 +280,7 @@ void rb_js_stream_free(struct rb_js_stream *stream)
     if (stream->config_arena != NULL) {
         rb_arena_destroy(stream->config_arena);
     }
-    rb_free(js->budget, (void *)(uintptr_t)stream->name.ptr, stream->name.len);
+    rb_slice_free(js->budget, &stream->name);
     rb_account_release(stream->account->account);
     rb_free(js->budget, stream, sizeof(*stream));
 }

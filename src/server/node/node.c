@@ -34,16 +34,6 @@ uint64_t rb_node_wall_ns(void)
     return env.wall_ns(env.ctx);
 }
 
-struct timespec rb_node_deadline(int64_t timeout_ns)
-{
-    struct timespec until;
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    int64_t ns = until.tv_nsec + timeout_ns % 1000000000;
-    until.tv_sec += timeout_ns / 1000000000 + ns / 1000000000;
-    until.tv_nsec = ns % 1000000000;
-    return until;
-}
-
 static enum rb_err make_id(struct rb_node *node)
 {
     struct rb_env env;
@@ -237,15 +227,6 @@ struct node_config *rb_node_config_make(const struct rb_config *config, uint64_t
     return made;
 }
 
-void rb_node_init_cond(pthread_cond_t *cond)
-{
-    pthread_condattr_t attr;
-    (void)pthread_condattr_init(&attr);
-    (void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-    (void)pthread_cond_init(cond, &attr);
-    (void)pthread_condattr_destroy(&attr);
-}
-
 /* Returns 3/4 of the memory that the budget can count. The rest is for the program, thread stacks
  * and the kernel's buffers, which a container counts too. */
 static uint64_t default_budget(void)
@@ -273,7 +254,7 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     (void)pthread_mutex_init(&node->lock, NULL);
     (void)pthread_mutex_init(&node->reload_lock, NULL);
     rb_account_table_init(&node->accounts);
-    rb_node_init_cond(&node->changed);
+    rb_cond_init(&node->changed);
     const struct rb_config *config = &node->current->config;
     int cpus[RB_SHARDS_MAX];
     uint32_t cpu_count = usable_cpus(cpus);
@@ -394,7 +375,7 @@ enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
     if (err == RB_OK) {
         err = start_threads(node, error);
     }
-    node->quick_start = rb_node_deadline(QUICK_START_NS);
+    node->quick_start = rb_cond_deadline(QUICK_START_NS);
     if (err == RB_OK && node->host.up != NULL) {
         err = node->host.up(node->host.ctx, error);
     }
@@ -403,7 +384,7 @@ enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
     }
     pthread_mutex_lock(&node->lock);
     while (!node->listened && !is_canceled(node)) {
-        struct timespec until = rb_node_deadline(CANCEL_POLL_NS);
+        struct timespec until = rb_cond_deadline(CANCEL_POLL_NS);
         (void)pthread_cond_timedwait(&node->changed, &node->lock, &until);
     }
     err = node->listened ? node->shards[0].err : RB_ERR_CANCELED;

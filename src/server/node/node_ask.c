@@ -96,7 +96,7 @@ static bool wait_for_answer(struct question *question, int64_t timeout_ns)
 {
     uint32_t slices;
     do {
-        struct timespec until = rb_node_deadline(timeout_ns);
+        struct timespec until = rb_cond_deadline(timeout_ns);
         int wait = 0;
         slices = atomic_load(&question->slice_count);
         while (!question->done && wait == 0) {
@@ -112,7 +112,7 @@ static enum rb_err ask(struct rb_node *node, uint32_t index, struct question *qu
 {
     question->task.run = answer;
     question->node = node;
-    rb_node_init_cond(&question->answered);
+    rb_cond_init(&question->answered);
     (void)pthread_mutex_init(&question->lock, NULL);
     if (!rb_node_post(node, index, &question->task)) {
         free_question(question);

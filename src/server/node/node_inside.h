@@ -4,6 +4,7 @@
 
 #include <pthread.h>
 
+#include "base/cond.h"
 #include "base/work.h"
 #include "core/account/records.h"
 #include "ringbus/env.h"
@@ -86,9 +87,6 @@ void rb_node_duck_join(struct rb_node *node);
 /* node.c */
 /** Time of day. */
 uint64_t rb_node_wall_ns(void);
-/** `timeout_ns` from now on the monotonic clock, which conditions made by rb_node_init_cond use. */
-struct timespec rb_node_deadline(int64_t timeout_ns);
-void rb_node_init_cond(pthread_cond_t *cond);
 
 /* node_thread.c */
 /** Thread function; `arg` is the struct node_shard. */

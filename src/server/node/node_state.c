@@ -82,7 +82,7 @@ bool rb_node_ended(struct rb_node *node)
 
 enum rb_err rb_node_wait(struct rb_node *node, int64_t timeout_ns)
 {
-    struct timespec until = rb_node_deadline(timeout_ns < 0 ? 0 : timeout_ns);
+    struct timespec until = rb_cond_deadline(timeout_ns < 0 ? 0 : timeout_ns);
     int wait = 0;
     pthread_mutex_lock(&node->lock);
     while (node->state != NODE_ENDED && wait == 0) {
