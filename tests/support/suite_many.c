@@ -273,7 +273,8 @@ static void churn_side(struct rb_env *draw, struct side *side)
     }
 }
 
-static void end_side(struct side *side)
+/* Returns how many of its connections are not closed yet. */
+static uint32_t end_side(struct side *side)
 {
     for (uint32_t i = 0; i < side->record_count; i++) {
         if (!side->records[i].closing) {
@@ -281,6 +282,7 @@ static void end_side(struct side *side)
         }
         assert_int_equal(side->records[i].wrong_bytes, 0);
     }
+    return open_count(side);
 }
 
 /* Makes random calls in random order; record_event() checks the rules. */
@@ -300,11 +302,7 @@ void any_order_of_calls_keeps_the_contract(void **state)
         churn_side(&draw, &f->client);
         pump(f);
     }
-    for (uint32_t round = 0; round < QUIET_ROUNDS; round++) {
-        end_side(&f->server);
-        end_side(&f->client);
-        pump(f); /* some were on their way to the server */
-    }
-    PUMP_UNTIL(f, open_count(&f->server) == 0 && open_count(&f->client) == 0);
+    /* A connection whose frames were lost reaches the server at any later time. */
+    PUMP_UNTIL(f, end_side(&f->server) + end_side(&f->client) == 0);
     assert_true(f->server.record_count > CHURN_CONNS);
 }
