@@ -258,6 +258,9 @@ static void decide(void *ctx, const struct rb_auth_offer *offer, struct rb_auth_
     } else if (strcmp(offer->user, "later") == 0 || strcmp(offer->user, "never") == 0) {
         rb_auth_ticket_keep(ticket);
         judge->kept = ticket;
+    } else if (strcmp(offer->user, "brief") == 0 || strcmp(offer->user, "lasting") == 0) {
+        uint32_t lifetime_s = offer->user[0] == 'b' ? 1 : UINT32_MAX;
+        assert_int_equal(rb_auth_ticket_accept_for(ticket, &grant, lifetime_s), RB_AUTH_ANSWERED);
     } else if (strcmp(offer->user, "account") == 0) {
         grant.account = "NOBODY";
         if (rb_auth_ticket_accept(ticket, &grant) == RB_AUTH_UNKNOWN_ACCOUNT) {
@@ -301,6 +304,28 @@ static void callbacks(void **state)
     }
     rb_server_stop(server);
     assert_int_equal(judge.calls, 4);
+}
+
+/* A login ends with its lifetime, not before, and takes no other login with it. */
+static void login_expires(void **state)
+{
+    struct judge judge = { 0 };
+    struct timespec begun, ended;
+    struct rb_server *server = start(PATIENT, decide, &judge);
+    struct rb_connection *lasting = login(server, "lasting");
+    expect(lasting, "PONG\r\n");
+    assert_int_equal(clock_gettime(CLOCK_MONOTONIC, &begun), 0);
+    struct rb_connection *brief = login(server, "brief");
+    expect(brief, "-ERR 'User Authentication Expired'\r\n");
+    assert_int_equal(clock_gettime(CLOCK_MONOTONIC, &ended), 0);
+    assert_true((ended.tv_sec - begun.tv_sec) * 1000 + (ended.tv_nsec - begun.tv_nsec) / 1000000 >=
+                990);
+    assert_int_equal(await(brief, "never"), RB_IO_CLOSED);
+    say(lasting, "PING\r\n");
+    expect(lasting, "PONG\r\n");
+    rb_connection_close(brief);
+    rb_connection_close(lasting);
+    rb_server_stop(server);
 }
 
 /* A callback that never answers costs the login its time. Timed: CONNECT has to come within it. */
@@ -357,6 +382,7 @@ int main(void)
         cmocka_unit_test(load),
         cmocka_unit_test(stop_while_busy),
         cmocka_unit_test(callbacks),
+        cmocka_unit_test(login_expires),
         cmocka_unit_test(timed_no_answer),
         cmocka_unit_test(answer_after_the_end),
         cmocka_unit_test(lame_duck),
