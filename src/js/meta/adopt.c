@@ -134,16 +134,6 @@ static bool has_come_back(const struct rb_js_stream *stream)
            rb_js_listed_no_more(stream);
 }
 
-static struct rb_js_account *account_at(const struct rb_js *js, uint32_t place)
-{
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        if (place-- == 0) {
-            return RB_CONTAINER(at, struct rb_js_account, link);
-        }
-    }
-    return NULL;
-}
-
 static void keep_place(struct rb_js_adopts *own, const struct rb_js_stream *stream)
 {
     own->name_len = (uint32_t)stream->name.len;
@@ -193,13 +183,13 @@ void rb_js_adopt_turn(struct rb_js_meta *meta)
         return;
     }
     own->due_ns = meta->js->now_ns + (own->removing ? NEXT_NS : 0);
-    for (struct rb_js_account *account; left > 0 && own->due_ns <= meta->js->now_ns;) {
-        account = account_at(meta->js, own->account);
-        if (account == NULL) { /* a round is over */
-            own->account = own->name_len = 0;
+    while (left > 0 && own->due_ns <= meta->js->now_ns) {
+        own->account = own->account != NULL ? own->account : meta->js->accounts.next;
+        if (own->account == &meta->js->accounts) { /* a round is over */
+            own->account = NULL;
             own->due_ns = meta->js->now_ns + ROUND_NS;
-        } else if (!look(meta, account, &left)) {
-            own->account++;
+        } else if (!look(meta, RB_CONTAINER(own->account, struct rb_js_account, link), &left)) {
+            own->account = own->account->next;
             own->name_len = 0;
             left -= left > 0;
         }

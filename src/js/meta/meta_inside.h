@@ -432,7 +432,7 @@ void rb_js_report_owned(struct rb_js_meta *meta, const struct rb_js_stream *stre
 /** How far the streams of this home were looked at. */
 struct rb_js_adopts {
     uint64_t due_ns;
-    uint32_t account; /* its place in js->accounts */
+    struct rb_list *account; /* in js->accounts, which only grows; NULL: a round begins */
     uint32_t name_len;
     uint8_t name[RB_JS_NAME_MAX];
     bool removing; /* `change` is lent */

@@ -12,6 +12,7 @@
 #include "proto/node_hash.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
+#include "server/config/config_exports.h"
 
 #define SYSTEM_DEFAULT "$SYS"
 #define GLOBAL "$G"
@@ -22,17 +23,17 @@
 struct declarations {
     struct rb_slice *items;
     uint32_t count;
+    struct rb_places places;
 };
 
 /** Index among the declared names; -1. */
 static int64_t find_declared(const struct declarations *all, struct rb_slice name)
 {
-    for (uint32_t i = 0; i < all->count; i++) {
-        if (rb_slice_equal(all->items[i], name)) {
-            return i;
-        }
+    uint32_t at = all->count == 0 ? 0 : *rb_places_head(&all->places, name);
+    while (at != 0 && !rb_slice_equal(all->items[at - 1], name)) {
+        at = all->places.next[at - 1];
     }
-    return -1;
+    return (int64_t)at - 1;
 }
 
 static void declare(struct rb_load *load, const struct rb_conf_entry *place, struct rb_slice name,
@@ -43,6 +44,7 @@ static void declare(struct rb_load *load, const struct rb_conf_entry *place, str
     } else if (name.len == 0 || memchr(name.ptr, 0, name.len) != NULL) {
         rb_load_error(load, place, "an account needs a name");
     } else {
+        rb_places_add(&all->places, name, all->count);
         all->items[all->count++] = rb_load_copy(load, name);
     }
 }
@@ -79,7 +81,7 @@ static bool collect_declarations(struct rb_load *load, struct declarations *all)
         return true;
     }
     all->items = rb_load_take(load, (entry->value->count + 1) * sizeof(*all->items));
-    if (all->items == NULL) {
+    if (all->items == NULL || !rb_places_make(load, entry->value->count, &all->places)) {
         return false;
     }
     if (entry->value->kind == RB_CONF_ARRAY) {
@@ -119,7 +121,9 @@ bool rb_load_accounts_declare(struct rb_load *load)
         }
     }
     struct rb_policy_account *accounts = rb_load_take(load, (all.count + 2) * sizeof(*accounts));
-    if (accounts == NULL) {
+    load->account_places = rb_load_take(load, sizeof(*load->account_places));
+    if (accounts == NULL || load->account_places == NULL ||
+        !rb_places_make(load, all.count + 2, load->account_places)) {
         return false;
     }
     uint32_t count = 0;
@@ -131,6 +135,9 @@ bool rb_load_accounts_declare(struct rb_load *load)
         if (!have_system || !rb_slice_equal(all.items[i], system)) {
             accounts[count++] = rb_config_plain_account(all.items[i]);
         }
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        rb_places_add(load->account_places, accounts[i].name, i);
     }
     load->system_named = have_system && find_declared(&all, system) >= 0;
     load->accounts = accounts;
@@ -165,12 +172,11 @@ bool rb_load_expand(struct rb_load *load, struct rb_slice *subject, uint32_t acc
 /** Returns the index of an account; -1: unknown. */
 static int32_t find_account(const struct rb_load *load, struct rb_slice name)
 {
-    for (uint32_t i = 0; i < load->policy->account_count; i++) {
-        if (rb_slice_equal(load->accounts[i].name, name)) {
-            return (int32_t)i;
-        }
+    uint32_t at = *rb_places_head(load->account_places, name);
+    while (at != 0 && !rb_slice_equal(load->accounts[at - 1].name, name)) {
+        at = load->account_places->next[at - 1];
     }
-    return -1;
+    return (int32_t)at - 1;
 }
 
 int32_t rb_load_account_named(const struct rb_load *load, struct rb_slice name)

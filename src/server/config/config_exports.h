@@ -4,7 +4,7 @@
 
 #include "server/config/config_load.h"
 
-/** An index of exports or imports by a subject, so that equal ones are found without comparing each
+/** An index of exports, imports or accounts by a text, so that equal ones are found without comparing each
  * with each. */
 struct rb_places {
     uint32_t *heads, *next; /* 1 + index; 0: none */

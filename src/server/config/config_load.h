@@ -51,6 +51,7 @@ struct rb_load {
     struct rb_policy *policy;
     struct rb_config_lists *lists;
     struct rb_policy_account *accounts; /* policy->accounts */
+    struct rb_places *account_places;   /* those by name */
     uint32_t account; /* whose block is being read; outside of one, that of "$G" */
     struct rb_load_user *users;
     uint32_t user_count, user_cap;

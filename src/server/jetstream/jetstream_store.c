@@ -312,7 +312,7 @@ bool rb_jetstream_claim(struct rb_jetstream *jetstream, struct rb_slice name, ui
     }
     uint32_t chosen = (uint32_t)(hash % jetstream->options.shard_count);
     bool here = claim != NULL ? claim->home == home : found || (recovered && chosen == home);
-    if (claim == NULL && here) {
+    if (claim == NULL && found) { /* the hash gives all others the same home again */
         claim = malloc(sizeof(*claim) + name.len);
         if (claim != NULL) {
             *claim =
