@@ -206,7 +206,8 @@ SUITES = {
     "system": {
         "release": (["release"], lambda: meson_tests("build", "unit", ALL) + compat(ALL)),
         "timed": (["checks"], lambda: interop(CHECKS, TIMED)),
-        "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL), script(PY + "dashboard.py", CHECKS, env=ALL)]),
+        "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL), script(PY + "dashboard.py", CHECKS, env=ALL),
+                                         script(PY + "tenants.py", CHECKS, env=ALL)]),
         "crash": (["release"], lambda: [wal_kill("--rounds", "20"), crash("js_kill", "--rounds", "6"), crash("cluster_faults"),
                                         crash("js_matrix", "--short"), crash("js_disk"), crash("js_memory"),
                                         script(PY + "js_cluster_rescue.py", RELEASE, env=ALL)]),

@@ -114,6 +114,18 @@ class Server:
         self._reader.start()
         return self
 
+    def reload(self, config):
+        """Replaces the file that `config` was written to, and returns the log's line about the reload."""
+        def outcomes():
+            return re.findall(r"(?:Reloaded|Failed to reload) server configuration.*", self.log())
+        count = len(outcomes())
+        with open(os.path.join(self._directory, "server.conf"), "w", encoding="utf-8") as file:
+            file.write(config)
+        self.process.send_signal(signal.SIGHUP)
+        if not timing.until(lambda: len(outcomes()) > count):
+            raise ServerError("no word of the reload in:\n" + self.log()[-3000:])
+        return outcomes()[-1]
+
     def run(self, argv):
         return subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
