@@ -1,7 +1,11 @@
 # report.awk - JSON lines of ringbus_load -> tables of medians beside the targets. POSIX awk.
+# With -v page=1 it writes the one table of results/README.md.
 
 BEGIN {
     baseline = "nats-server"
+    PLAIN = "plain"
+    CONTEXT = "context"
+    RELAY_TARGET = 1.3
 }
 
 function add_name(list, seen, name,    n) {
@@ -207,38 +211,75 @@ function value_target(server, scenario, key) {
     return key == "startup_ms" ? 50 : 0
 }
 
-function print_row(server, scenario, key, unit, without_target,    ours, theirs, ratio, bound, target, met) {
+# The target of a measure as text, or "-"; sets `met`.
+function target_of(server, scenario, key, kind, ours, ratio,    bound) {
+    met = "-"
+    if (kind == "" && (bound = value_target(server, scenario, key)) > 0) {
+        met = ours != "" && ours <= bound ? "yes" : "no"
+        return "<= " bound
+    }
+    if (kind == "" && (bound = ratio_target(scenario, key)) > 0) {
+        met = ratio == "" ? "unknown" : ratio <= bound ? "yes" : "no"
+        return sprintf("ratio <= %.2f", bound)
+    }
+    return "-"
+}
+
+function ratio_text(ratio) {
+    return ratio == "" ? "-" : sprintf(ratio < 0.1 ? "%.3f" : "%.2f", ratio)
+}
+
+function ratio_of(ours, theirs) {
+    return ours != "" && theirs != "" && theirs > 0 ? ours / theirs : ""
+}
+
+# A row of the page: all numbers of shards side by side, a missed target in bold.
+function print_cells(other, scenario, key, unit, kind,    s, ours, theirs, ratio, cell) {
+    theirs = median(other, scenario, key)
+    printf "| `%s` | %s | %s |", scenario, unit, number(theirs)
+    for (s = 1; s <= servers[0]; s++) {
+        if (servers[s] ~ /^ringbus/) {
+            ours = median(servers[s], scenario, key)
+            ratio = ratio_of(ours, theirs)
+            target_of(servers[s], scenario, key, kind, ours, ratio)
+            cell = failed[servers[s], scenario] > 0 ? "failed" : number(ours) " (" ratio_text(ratio) ")"
+            printf (met == "no" || (other == "relay" && ratio > RELAY_TARGET) ? " **%s** |" : " %s |"), cell
+        }
+    }
+    printf "\n"
+}
+
+# `kind`: "" has a target; PLAIN has none; CONTEXT has none, and is not for the page.
+function print_row(server, scenario, key, unit, kind,    ours, theirs, ratio, target) {
     if (failed[server, scenario] == 0 && rounds[server, scenario] == 0) {
+        return
+    }
+    if (page) {
+        if (kind != CONTEXT && key != "longest_wait_us") {
+            print_cells(baseline, scenario, key, unit, kind)
+        }
         return
     }
     ours = median(server, scenario, key)
     theirs = median(baseline, scenario, key)
-    ratio = ours != "" && theirs != "" && theirs > 0 ? ours / theirs : ""
-    target = met = "-"
-    if (without_target) {
-        bound = 0
-    } else if ((bound = value_target(server, scenario, key)) > 0) {
-        target = "<= " bound
-        met = ours != "" && ours <= bound ? "yes" : "no"
-    } else if ((bound = ratio_target(scenario, key)) > 0) {
-        target = sprintf("ratio <= %.2f", bound)
-        met = ratio == "" ? "unknown" : ratio <= bound ? "yes" : "no"
-    }
+    ratio = ratio_of(ours, theirs)
+    target = target_of(server, scenario, key, kind, ours, ratio)
     if (failed[server, scenario] > 0) {
         met = sprintf("no: failed in %d of %d rounds", failed[server, scenario],
                       failed[server, scenario] + rounds[server, scenario])
     }
-    printf "| %s | %s | %s | %s | %s | %s | %s |\n", scenario, unit, number(ours), number(theirs),
-           ratio == "" ? "-" : sprintf("%.2f", ratio), target, met
+    printf "| %s | %s | %s | %s | %s | %s | %s |\n", scenario, unit, number(ours), number(theirs), ratio_text(ratio), target, met
 }
 
 # Where the scenario also ran through a relay: ringbus beside that, in place of nats-server.
 function print_relay(server, scenario,    ours, least) {
     ours = median(server, scenario, "cpu_ns_per_msg")
     least = median("relay", scenario, "cpu_ns_per_msg")
-    if (ours != "" && least > 0) {
-        printf "| %s | the same beside a relay | %s | relay: %s | %.2f | ratio <= 1.30 | %s |\n", scenario,
-               number(ours), number(least), ours / least, ours / least <= 1.3 ? "yes" : "no"
+    if (ours != "" && least > 0 && page) {
+        print_cells("relay", scenario, "cpu_ns_per_msg", "beside the relay", PLAIN)
+    } else if (ours != "" && least > 0) {
+        printf "| %s | the same beside a relay | %s | relay: %s | %.2f | ratio <= %.2f | %s |\n", scenario,
+               number(ours), number(least), ours / least, RELAY_TARGET, ours / least <= RELAY_TARGET ? "yes" : "no"
     }
 }
 
@@ -246,7 +287,7 @@ function print_rows(server, scenario) {
     if (scenario ~ /wait_/) {
         print_row(server, scenario, "longest_wait_ms", "longest wait of others, ms")
         print_row(server, scenario, "longest_wait_us", "the same beside nats-server, us")
-        print_row(server, scenario, "quiet_wait_us", "the same at rest, us", 1)
+        print_row(server, scenario, "quiet_wait_us", "the same at rest, us", CONTEXT)
     } else if (scenario ~ /^(cluster_)?latency/) {
         print_row(server, scenario, "p50_us", "p50, us")
         print_row(server, scenario, "p99_us", "p99, us")
@@ -257,17 +298,17 @@ function print_rows(server, scenario) {
     } else if (scenario ~ /^tls_handshakes/ || scenario ~ /^login_/) {
         print_row(server, scenario, "cpu_us_per_login", "CPU per connection, us")
         print_row(server, scenario, "ping_p99_us", "PING of another meanwhile, p99, us")
-        print_row(server, scenario, "storm_per_s", "connections per s", 1)
+        print_row(server, scenario, "storm_per_s", "connections per s", CONTEXT)
     } else if (scenario ~ /^mem_.*conns$/) {
         print_row(server, scenario, "bytes_per_conn", "RSS per idle connection, B")
     } else if (scenario == "cluster_join") {
         print_row(server, scenario, "join_ms", "subscriptions known to a new server, ms")
-        print_row(server, scenario, "join_cpu_ms", "CPU of both servers, ms", 1)
+        print_row(server, scenario, "join_cpu_ms", "CPU of both servers, ms", CONTEXT)
     } else if (scenario == "cluster_js_failover") {
         print_row(server, scenario, "failover_ms", "kill -9 of the leader to the next acknowledgement, ms")
     } else if (scenario == "cluster_js_idle") {
         print_row(server, scenario, "bytes_per_replica", "RSS per stream and server, B")
-        print_row(server, scenario, "idle_percent", "CPU of all servers at rest, % of a core", 1)
+        print_row(server, scenario, "idle_percent", "CPU of all servers at rest, % of a core", CONTEXT)
         print_row(server, scenario, "idle_percent_each", "the same for one server")
     } else if (scenario == "cluster_js_scale") {
         print_row(server, scenario, "create_s", "streams and consumers made, s")
@@ -285,16 +326,16 @@ function print_rows(server, scenario) {
         print_row(server, scenario, "ping_round_ms", "PING to each, ms")
         print_row(server, scenario, "deliver_ms", "message to each, ms")
     } else if (scenario ~ /^(cluster_)?js_pub/) {
-        print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, ns", scenario ~ /always|^js_pub_file_1$/)
+        print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, ns", scenario ~ /always|^js_pub_file_1$/ ? PLAIN : "")
         print_row(server, scenario, "us_per_msg", "time per acknowledged message, us",
-                  scenario !~ /(file|always)_[0-9][0-9]|^cluster_js_pub_always/)
-        print_row(server, scenario, "disk_write_p50_us", "the disk, a durable 4 KiB, us", 1)
+                  scenario !~ /(file|always)_[0-9][0-9]|^cluster_js_pub_always/ ? PLAIN : "")
+        print_row(server, scenario, "disk_write_p50_us", "the disk, a durable 4 KiB, us", CONTEXT)
         if (scenario ~ /_1$/) {
-            print_row(server, scenario, "ack_p50_us", "acknowledgement, p50, us", 1)
-            print_row(server, scenario, "ack_p99_us", "acknowledgement, p99, us", 1)
+            print_row(server, scenario, "ack_p50_us", "acknowledgement, p50, us", CONTEXT)
+            print_row(server, scenario, "ack_p99_us", "acknowledgement, p99, us", CONTEXT)
         }
         if (scenario ~ /^js_pub_(file|always)_1$/) {
-            print_row(server, scenario, "beyond_disk_us", "p50 beyond the disk's, us", 1)
+            print_row(server, scenario, "beyond_disk_us", "p50 beyond the disk's, us", CONTEXT)
         }
     } else if (scenario == "js_depth") {
         print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, full, ns")
@@ -305,12 +346,12 @@ function print_rows(server, scenario) {
         print_row(server, scenario, "us_per_msg", "time per message found, us")
     } else if (scenario ~ /^js_kv_always/) {
         print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, ns")
-        print_row(server, scenario, "us_per_msg", "time per acknowledged message, us", 1)
-        print_row(server, scenario, "disk_write_p50_us", "the disk, a durable 4 KiB, us", 1)
+        print_row(server, scenario, "us_per_msg", "time per acknowledged message, us", CONTEXT)
+        print_row(server, scenario, "disk_write_p50_us", "the disk, a durable 4 KiB, us", CONTEXT)
     } else if (scenario == "js_last") {
         print_row(server, scenario, "cpu_ns_per_msg", "CPU per question, ns")
-        print_row(server, scenario, "get_p50_us", "answer, p50, us", 1)
-        print_row(server, scenario, "get_p99_us", "answer, p99, us", 1)
+        print_row(server, scenario, "get_p50_us", "answer, p50, us", CONTEXT)
+        print_row(server, scenario, "get_p99_us", "answer, p99, us", CONTEXT)
     } else if (scenario == "js_mem_subjects") {
         print_row(server, scenario, "bytes_per_stored", "RSS per stored message, own subject, B")
     } else if (scenario == "js_idle_consumers") {
@@ -320,7 +361,7 @@ function print_rows(server, scenario) {
     } else if (scenario == "js_restart") {
         print_row(server, scenario, "ready_ms", "kill -9 to ready, ms")
         print_row(server, scenario, "ready_worst_ms", "kill -9 while publishing to ready, slowest of 8, ms")
-        print_row(server, scenario, "ready_after_stop_ms", "stop to ready, ms", 1)
+        print_row(server, scenario, "ready_after_stop_ms", "stop to ready, ms", CONTEXT)
     } else if (scenario == "startup") {
         print_row(server, scenario, "startup_ms", "fork to INFO, ms")
     } else {
@@ -349,20 +390,42 @@ function print_details(scenario,    list, count, i, s, n, key) {
     }
 }
 
-END {
+function shards_text(server) {
+    sub(/^ringbus\//, "", server)
+    return server (server == 1 ? " shard" : " shards")
+}
+
+function print_table(server,    c) {
+    for (c = 1; c <= scenarios[0]; c++) {
+        print_rows(server, scenarios[c])
+    }
+    print ""
+}
+
+function print_page(    s, rule) {
+    printf "| scenario | measure | nats-server |"
+    rule = "|---|---|---:|"
     for (s = 1; s <= servers[0]; s++) {
-        if (servers[s] == baseline || servers[s] == "relay") {
-            continue
+        if (servers[s] ~ /^ringbus/) {
+            printf " %s |", shards_text(servers[s])
+            rule = rule "---:|"
         }
-        shards = servers[s]
-        sub(/^ringbus\//, "", shards)
-        printf "## ringbus with %s shard%s\n\n", shards, shards == 1 ? "" : "s"
-        print "| scenario | measure | ringbus | nats-server | ratio | target | met |"
-        print "|---|---|---:|---:|---:|---|---|"
-        for (c = 1; c <= scenarios[0]; c++) {
-            print_rows(servers[s], scenarios[c])
+    }
+    print "\n" rule
+    print_table(servers[1])
+}
+
+END {
+    if (page) {
+        print_page()
+    }
+    for (s = 1; s <= servers[0] && !page; s++) {
+        if (servers[s] ~ /^ringbus/) {
+            printf "## ringbus with %s\n\n", shards_text(servers[s])
+            print "| scenario | measure | ringbus | nats-server | ratio | target | met |"
+            print "|---|---|---:|---:|---:|---|---|"
+            print_table(servers[s])
         }
-        print ""
     }
     if (failure_count > 0) {
         print "## Failures\n"
@@ -370,6 +433,9 @@ END {
             print failures[i]
         }
         print ""
+    }
+    if (page) {
+        exit
     }
     print "## All medians (smallest..largest)\n"
     printf "| scenario | measure |"

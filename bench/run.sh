@@ -10,6 +10,7 @@ warmup=0.3
 quick=
 shards=1,2
 name=
+record=
 threads=1
 scenarios="pub16 1to1_16 1to1_128 1to1_16k fan20_128 fan100_128 queue8_128
 pub16_churn 1to1_16_churn 1to1_128_churn 1to1_16k_churn fan20_128_churn fan100_128_churn
@@ -45,6 +46,7 @@ usage: bench/run.sh [options]
       --store DIR       where the servers store (default: the build folder; must be a real disk)
   -q, --quick           one short round, for a look
   -n, --name NAME       results go to bench/results/<date>-NAME.md (default: <cores>cores, or quick)
+      --record          also writes the project's figures, bench/results/README.md
 environment: RINGBUS, RINGBUS_LOAD, NATS_SERVER: the programs, when not in build/, PATH or ~/go/bin
 END
 }
@@ -68,6 +70,7 @@ while [ $# -gt 0 ]; do
     -c|--count) count=$2; shift ;;
     --store) store=$2; shift ;;
     -n|--name) name=$2; shift ;;
+    --record) record=yes ;;
     -q|--quick) quick=-q; rounds=1; seconds=0.3; warmup=0.1 ;;
     -h|--help) usage; exit 0 ;;
     *) usage >&2; exit 2 ;;
@@ -360,9 +363,7 @@ done
 version_of() {
     "$1" --version 2>&1 | head -n 1
 }
-{
-    echo "# Benchmark, $(date +%F), $name"
-    echo
+describe_run() {
     echo "- Machine: $(sed -n 's/^model name[[:space:]]*: //p' /proc/cpuinfo | head -n 1)," \
         "$(nproc) cores, $(awk '/^MemTotal/ {printf "%.0f", $2 / 1048576}' /proc/meminfo) GiB"
     echo "- Kernel: $(uname -sr)"
@@ -372,8 +373,21 @@ version_of() {
     echo "- Command: \`bench/run.sh${given_args:+ $given_args}\`"
     echo "- Rounds: $rounds, interleaved; $seconds s per flow after $warmup s of warm-up; medians"
     echo
+}
+{
+    printf '# Benchmark, %s, %s\n\n' "$(date +%F)" "$name"
+    describe_run
     awk -f "$root/bench/report.awk" "$work/results"
 } >"$work/report.md"
+if [ -n "$record" ]; then
+    {
+        printf '# Figures\n\n%s\n%s\n\n' \
+            "This is one run of the [benchmark](../README.md), whose page has the scenarios, the method and the targets." \
+            "Ratios to nats-server stand in parentheses, and figures that miss their target in bold. Machines differ, so compare ratios."
+        describe_run
+        awk -v page=1 -f "$root/bench/report.awk" "$work/results"
+    } >"$work/page.md" && cp "$work/page.md" "$root/bench/results/README.md"
+fi
 
 mkdir -p "$root/bench/results"
 target=$root/bench/results/$(date +%F)-$name.md
