@@ -12,7 +12,7 @@ shards=1,2
 name=
 record=
 threads=1
-scenarios="pub16 1to1_16 1to1_128 1to1_16k fan20_128 fan100_128 queue8_128
+core="pub16 1to1_16 1to1_128 1to1_16k fan20_128 fan100_128 queue8_128
 pub16_churn 1to1_16_churn 1to1_128_churn 1to1_16k_churn fan20_128_churn fan100_128_churn
 queue8_128_churn latency mem_conns mem_subs conns startup
 tls_1to1_128 tls_1to1_16k tls_fan20_128 tls_pub16 mem_tls_conns tls_handshakes_ecdsa
@@ -23,12 +23,11 @@ js_pub_memory_500 js_pull js_pull_none js_ordered js_filter js_last js_kv_put js
 js_kv_always_64 js_kv_get js_object js_depth js_mem_subjects js_idle_consumers js_restart"
 waits="wait_leave wait_large js_wait_purge js_wait_purge_filter js_wait_subject_limit js_wait_limit
 js_wait_subjects js_wait_watch js_wait_interest js_wait_filters"
-scenarios="$scenarios $jetstream $waits"
 cluster="cluster_1to1_16 cluster_1to1_128 cluster_1to1_16k cluster_latency cluster_fan60_128
 cluster_mem_subs cluster_join cluster_wait_far cluster_wait_lost
 cluster_js_pub_file_1 cluster_js_pub_file_500 cluster_js_pub_always_1 cluster_js_pub_always_500
 cluster_js_pull cluster_js_failover"
-scenarios="$scenarios $cluster"
+scenarios="core jetstream waits cluster"
 count=
 store=
 
@@ -36,7 +35,7 @@ usage() {
     cat <<END
 usage: bench/run.sh [options]
   -s, --scenarios LIST  names, separated by commas or blanks (default: all);
-                        "jetstream", "waits", "cluster": all of these;
+                        "core", "jetstream", "waits", "cluster": all of these;
                         only when named: cluster_js_idle, cluster_js_scale
   -r, --rounds N        rounds; the servers take turns in each (default $rounds)
   -d, --seconds S       how long each flow is measured (default $seconds)
@@ -83,9 +82,15 @@ esac
 case $count in
 *[!0-9]*) fail "count: not a number: $count" ;;
 esac
-[ "$scenarios" != jetstream ] || scenarios=$jetstream
-[ "$scenarios" != waits ] || scenarios=$waits
-[ "$scenarios" != cluster ] || scenarios=$cluster
+scenarios=$(for one in $scenarios; do
+    case $one in
+    core) echo "$core" ;;
+    jetstream) echo "$jetstream" ;;
+    waits) echo "$waits" ;;
+    cluster) echo "$cluster" ;;
+    *) echo "$one" ;;
+    esac
+done)
 case $name in
 */*) fail "a name is not a path: $name" ;;
 '') name=$(nproc)cores; [ -z "$quick" ] || name=quick ;;

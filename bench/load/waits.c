@@ -21,8 +21,8 @@
 #define PAUSE_NS 200000u
 #define SETTLE_NS 500000000u
 #define QUIET_NS 500000000u
-#define QUIET_PARTS 2u /* in a row without stolen time */
-#define QUIET_PARTS_MAX 240u
+#define QUIET_PARTS 2u         /* in a row without stolen time */
+#define QUIET_PARTS_MAX 20u    /* well within the limit of a scenario */
 #define REST_NS 100000000u     /* the server rests when it had little to do for so long, */
 #define REST_PARTS 3u          /* so many times in a row; */
 #define REST_CPU_NS 15000000u  /* the PINGs alone take less */
