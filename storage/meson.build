@@ -1,5 +1,5 @@
 lib_storage_static = static_library('rbstorage',
-  'disk/choose.c', 'disk/file.c', 'disk/posix.c', 'disk/sim.c', 'disk/sim_faults.c', 'disk/sim_names.c', 'disk/sim_ops.c', 'disk/uring.c',
+  'disk/choose.c', 'disk/file.c', 'disk/posix.c', 'disk/sim.c', 'disk/sim_faults.c', 'disk/sim_moves.c', 'disk/sim_names.c', 'disk/sim_ops.c', 'disk/uring.c',
   'log/files.c', 'log/format.c', 'log/read.c', 'log/recover.c', 'log/recover_find.c', 'log/recover_scan.c',
   'log/recover_window.c', 'log/wal.c', 'log/wal_index.c', 'log/wal_info.c', 'log/wal_options.c',
   'index/chunks.c', 'index/cursor.c', 'index/filter.c', 'index/index.c', 'index/index_clear.c', 'index/index_load.c',

@@ -31,7 +31,6 @@ configs:
       server_name: $$NAME
       listen: "0.0.0.0:4222"
       http_port: 8222
-      shards: 2
       jetstream { store_dir: "/var/lib/ringbus" }
       cluster {
         name: "ringbus"

@@ -7,7 +7,6 @@ config:
     enabled: true
   merge:
     health: "0.0.0.0:8223"   # for the probes: the monitor listens on loopback, where the chart's exporter finds it
-    shards: 2                # a store in a cluster keeps its number, on whatever node the pod runs
 container:
   image:
     repository: localhost/ringbus   # from "./dev package": import it on each node, or name your registry

@@ -17,7 +17,6 @@ data:
     listen: "0.0.0.0:4222"
     http_port: 8222              # inside the pod only
     health: "0.0.0.0:8223"       # for the probes
-    shards: 2                    # a store in a cluster keeps its number, on whatever node the pod runs
 
     jetstream {
       store_dir: "/var/lib/ringbus"

@@ -202,7 +202,10 @@ rb_disk_make_directory(struct rb_disk *disk, struct rb_disk_op *op, const char *
     return disk->ops->start(disk, op);
 }
 
-/** Replaces what `to` named. Open files stay open. */
+/**
+ * Replaces what `to` named. Open files stay open. A directory may move to a disk beside this one, as "../<its name>/...";
+ * after a crash it is in exactly one of the two.
+ */
 RB_MUST_CHECK static inline enum rb_err rb_disk_rename(struct rb_disk *disk, struct rb_disk_op *op,
                                                        const char *from, const char *to)
 {

@@ -179,6 +179,7 @@ struct rb_core {
     uint32_t delivered;
     uint32_t postponed_count; /* sends that the last turn left for later */
     uint32_t shared_bytes;    /* bytes made for fan-outs in this turn: limits publishers, too */
+    uint32_t mail_from;       /* the shard whose mail is being taken; else this one */
     bool mail_tight;          /* a ring to another shard is nearly full: stop reading */
     /**
      * Another shard has interest records to take: clients that change more interest wait. 0: none;

@@ -1,10 +1,9 @@
-/* js.h - JetStream of one shard: accounts whose streams live here, their log, their store, the turn
+/* js.h - JetStream of one shard, a *home*: its streams, their log, their store, the turn
  * (docs/internals/jetstream.md).
  *
- * All streams of an account live on one shard, its *home*: that shard checks names, overlapping
- * subjects and account limits without asking others. Messages that clients of other shards publish
- * come by mail like any other, since a stream is a subscription of the server's own on its home
- * shard.
+ * A stream lives in one home, whatever its account (homes.h). Messages that clients of other shards
+ * publish come by mail like any other, since a stream is a subscription of the server's own on its
+ * shard. One home of each account gets its requests, and checks names, subjects and limits.
  *
  * One turn (rb_js_turn): completions of disk -> log -> committed commands applied -> bodies loaded
  * -> consumers deliver -> timers -> proposals to the log, one write. Everything that clients send
@@ -28,6 +27,7 @@
 #include "js/doc/zone.h"
 #include "js/group/pace.h"
 #include "js/group/pools.h"
+#include "js/homes.h"
 #include "js/notes.h"
 #include "ringbus/disk.h"
 #include "ringbus/log.h"
@@ -44,13 +44,12 @@
  */
 #define RB_JS_API_LEVEL 5
 
-/** Purges of accounts that may be on their way at once. */
-#define RB_JS_PURGES_MAX 16
-
 struct rb_js;
 struct rb_js_account;
+struct rb_js_admission;
 struct rb_js_assignment;
 struct rb_js_assignment_answer;
+struct rb_js_change;
 struct rb_js_consumer;
 struct rb_js_endpoint;
 struct rb_js_feed;
@@ -59,7 +58,6 @@ struct rb_js_peers;
 struct rb_js_peers_options;
 struct rb_js_snapshots;
 struct rb_js_stream;
-struct rb_js_taken;
 struct rb_replication_user;
 
 /** Limits of an account, or of one of its tiers; -1: no limit. */
@@ -107,11 +105,6 @@ struct rb_js_shared {
     /* from when a log, a store or room.c finds the disk full until there is room */
     _Atomic bool out_of_space;
     _Atomic uint64_t clock_error_ns; /* this server's clock less the cluster's time, modulo 2^64 */
-    /**
-     * Purges that the accounts' homes have yet to carry out: a random number mixed with the
-     * account's name; 0: free.
-     */
-    _Atomic uint64_t purges[RB_JS_PURGES_MAX];
 };
 
 struct rb_js_options {
@@ -129,10 +122,6 @@ struct rb_js_options {
      * Limits of an account by its id; false: JetStream is off for it. Asked again after a reload.
      */
     bool (*limits)(void *ctx, uint32_t account, struct rb_js_limits *ret_limits);
-    /** Streams of an account were found here. False: this home may not serve them. */
-    bool (*claim)(void *ctx, struct rb_slice name);
-    /** An account is at home on this shard. */
-    bool (*is_home)(void *ctx, struct rb_slice name);
     /**
      * For tests that are the group of a stream themselves: it has other replicas, so it follows
      * after a start until rb_js_stream_lead(). NULL: as the log says.
@@ -147,7 +136,8 @@ struct rb_js_options {
     const struct rb_js_peers_options *peers;
     /** Set with `peers`: the cluster's streams are assigned by the meta group (meta/meta.h). */
     struct rb_js_feed *feed;
-    uint32_t home; /* number of this home on its server */
+    struct rb_js_homes *homes; /* NULL: the server has no other one */
+    uint32_t home;             /* its number among those */
 };
 struct rb_js_stats {
     struct rb_counter publishes, acks, refused, delivered, redelivered, consumer_acks, api_total,
@@ -192,7 +182,12 @@ struct rb_js_api_hooks {
      * has begun to deliver here.
      */
     void (*lead_changed)(struct rb_js_stream *stream, struct rb_js_consumer *consumer, bool leads);
-    /** In a cluster: the configuration of a stream on any of its servers. NULL: there is none. */
+    /** These three are rb_js_admit(), rb_js_admit_tell() and rb_js_admit_answered() (control/control.h). */
+    void (*admit)(struct rb_js_account *account, struct rb_js_admission *admission,
+                  struct rb_js_change *change);
+    void (*tell_state)(struct rb_js_account *account, struct rb_slice name);
+    void (*end_ticket)(struct rb_js_account *account, uint64_t ticket);
+    /** In the account's home: the configuration of a stream in any home or server. NULL: there is none. */
     const struct rb_js_stream_config *(*config_of)(const struct rb_js_account *account,
                                                    struct rb_slice name);
     /** The replica lacks entries up to `index`, which the server `from` has no longer one by one. */
@@ -217,6 +212,13 @@ struct rb_js_alarm {
     void *owner;
 };
 
+/** Changes of an account's usage that other shards do not see yet, so that messages share no cache line. */
+struct rb_js_tally {
+    struct rb_js_account *account;                   /* NULL: there are none */
+    int64_t bytes[2], replicated_bytes[2], messages; /* as in struct rb_js_ledger */
+    bool waits;                                      /* for a later part of this turn */
+};
+
 struct rb_js {
     struct rb_js_options options;
     struct rb_core *core;
@@ -225,6 +227,10 @@ struct rb_js {
     struct rb_budget *budget;
     const struct rb_js_settings *settings;
     struct rb_js_shared *shared;
+    struct rb_js_homes *homes;
+    struct rb_list calls; /* calls.h: fetched, and not run yet */
+    uint64_t last_number; /* of tickets, admissions and fences */
+    struct rb_js_tally tally;
     struct rb_wal *log;
     struct rb_disk *disk;
     struct rb_msgstore_home *store_home;
@@ -280,13 +286,12 @@ struct rb_js {
     uint64_t close_linger_ns;        /* the stage lasts until then at least; 0: it need not */
     uint64_t close_progress_ns;
     bool damaged; /* replicas that damage concerns have yet to write their new identity */
-    bool
-        unknown_groups; /* the log, or the directory of stores, has such whose stream is not known */
     bool ready_to_serve, failed, closing, closed;
     struct rb_js_pace pace;
     struct rb_js_room room;
     bool disk_full;     /* as far as stores and room.c know */
     bool barriers_left; /* more requests could run than one turn takes */
+    bool log_waits;     /* it is open, and the home has yet to know its incarnation */
     bool log_opened, log_closing, log_closed, streams_directory;
     struct rb_log_limit still_limit; /* of brake.c's warning */
     struct rb_log_limit republish_limit;
@@ -307,6 +312,8 @@ enum rb_js_timer {
 
 /** read->tag of the log's reads for meta/identity.c. */
 #define RB_JS_READ_META 0x4d455441u
+/** The same for home/move.c. */
+#define RB_JS_READ_MOVE 0x4d4f5645u
 
 /** Owner of a wait for a message's body. */
 enum rb_js_wait_tag {
@@ -319,12 +326,13 @@ enum rb_js_wait_tag {
 
 /** What an account's API requests have under way. */
 struct rb_js_requests {
-    struct rb_list all, transfers, gathers,
-        listings; /* of request/, backup/, and two of control/ */
+    struct rb_list all, transfers;            /* of request/ and backup/ */
+    struct rb_list gathers, listings, fenced; /* of control/ */
     uint32_t count, query_count, transfer_count, listing_count;
+    uint64_t dropped, dropped_told_ns; /* since the last advisory; its time */
 };
 
-/** One account's JetStream, on its home shard. */
+/** One account's JetStream in one home. */
 struct rb_js_account {
     struct rb_list link;
     struct rb_js *js;
@@ -332,30 +340,29 @@ struct rb_js_account {
         *account; /* streams and assignments hold it; without them its slot may go to another */
     uint32_t id;  /* of that account */
     struct rb_js_limits limits;
+    struct rb_js_ledger *ledger; /* held */
     bool enabled;
+    bool is_home;           /* this home gets its requests */
     bool hidden;            /* has the meta group's stream (meta/meta.h), which no client sees */
     struct rb_list streams; /* struct rb_js_stream.link, by name */
     struct rb_list sources; /* struct rb_js_source.of_account */
     struct rb_map stream_map;
-    struct rb_list assignments; /* meta/assignment.h: of the cluster */
+    struct rb_list assignments; /* meta/assignment.h */
     struct rb_map assignment_map;
     struct rb_js_claims
-        *claims;               /* meta/claims.h: what the assignments take; NULL: to be collected */
-    struct rb_js_taken *taken; /* subjects that its streams capture; NULL: to be collected again */
-    struct rb_map watches;     /* consumer_push.c: push consumers by deliver subject */
-    uint32_t stream_count, consumer_count;
-    uint32_t direct_count; /* consumers of mirrors and sources, which consumer_count leaves out */
-    int64_t memory, storage, reserved_memory, reserved_storage;
-    /** Counts against the limits: each stream here times its replicas, and what other servers report. */
-    int64_t replicated_memory, replicated_storage;
-    struct rb_js_remote_usage *remote_usage; /* meta/remote_usage.c: those reports */
+        *claims;             /* meta/claims.h: what the assignments take; NULL: to be collected */
+    struct rb_list tickets;  /* control/admit.c, like the next */
+    struct rb_map admitting; /* by the stream's name */
+    struct rb_map watches;   /* consumer_push.c: push consumers by deliver subject */
+    uint32_t stream_count;   /* in this home, like the next */
+    int64_t bytes;
+    struct rb_js_remote_usage *remote_usage; /* meta/remote_usage.c: what other servers report */
     struct {
         uint64_t at_ns;
-        int64_t bytes; /* memory and storage then */
-        bool some;     /* of them counted on another server */
-    } reported;        /* this server's last one */
+        int64_t bytes;
+        bool some; /* of them counted on another server */
+    } reported;    /* this home's last one */
     struct rb_js_requests requests;
-    uint64_t api_total, api_errors;
     uint64_t asked_ns;                 /* barrier.c: when a request last proposed something */
     void *api;                         /* api.c: its specials */
     char hash[RB_JS_ACCOUNT_HASH_LEN]; /* first byte 0: not known yet */
@@ -415,8 +422,47 @@ struct rb_replication_user rb_js_replication_user(struct rb_js *js);
 struct rb_js_account *rb_js_account_of(struct rb_js *js, const struct rb_account *account);
 /** The account's JetStream state, created if there is none; NULL: memory refused. */
 struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *account);
+/** The same by name. */
+struct rb_js_account *rb_js_account_named(struct rb_js *js, struct rb_slice name);
 /** The owner of the meta group's stream, likewise. The core does not know it. */
 struct rb_js_account *rb_js_account_hidden(struct rb_js *js);
+
+/** True if the server is in no cluster. */
+static inline bool rb_js_is_alone(const struct rb_js *js)
+{
+    return js->options.peers == NULL && !js->homes->options.clustered;
+}
+/** A call to the account's home. */
+static inline struct rb_js_call rb_js_call_to_account(const struct rb_js_account *account,
+                                                      void (*take)(struct rb_js *,
+                                                                   struct rb_js_call *))
+{
+    struct rb_slice name = account->ledger->name;
+    return (struct rb_js_call){ .take = take,
+                                .to = rb_js_account_home(account->js->homes, name),
+                                .account_name = name };
+}
+/** The other homes that have streams of the account, as bits. */
+static inline uint64_t rb_js_other_homes(const struct rb_js_account *account)
+{
+    return rb_js_ledger_homes(account->ledger) & ~(UINT64_C(1) << account->js->options.home);
+}
+/** The home of a stream of this server, if that is another one; else RB_JS_NO_HOME. */
+static inline uint32_t rb_js_other_home(const struct rb_js_account *account, struct rb_slice stream)
+{
+    const struct rb_js *js = account->js;
+    uint32_t home = js->homes->options.home_count == 1 ? RB_JS_NO_HOME
+                                                       : rb_js_ledger_find(account->ledger, stream);
+    return home == js->options.home ? RB_JS_NO_HOME : home;
+}
+/** True while the account's home validates the creation or an update of a stream of this home. */
+static inline bool rb_js_is_admitting(const struct rb_js_account *account, struct rb_slice stream)
+{
+    return account->admitting.count > 0 &&
+           rb_map_find(&account->admitting, rb_slice_hash(stream), stream) != NULL;
+}
+/** Adds js->tally to the sums of account and server. */
+void rb_js_tally_flush(struct rb_js *js);
 
 /**
  * RB_JS_ACCOUNT_HASH_LEN letters and digits, from the account's name. Empty: it could not be made.

@@ -22,6 +22,8 @@ struct rb_sim_disk_options {
 
 RB_MUST_CHECK enum rb_err rb_sim_disk_create(const struct rb_sim_disk_options *options,
                                              struct rb_disk **ret_disk);
+/** Makes `disks[n]` what "../n/" names on each of them. They lose power together. */
+void rb_sim_disk_join(struct rb_disk *const *disks, uint32_t count);
 /** When the next operation completes; UINT64_MAX: none will. */
 uint64_t rb_sim_disk_due(const struct rb_disk *disk);
 /** New chances, delays and capacity for operations started from now on; seed and clock stay. */

@@ -91,6 +91,7 @@ void rb_sim_disk_cut(struct rb_disk *disk)
 {
     struct rb_sim_disk *d = rb_sim_disk_of(disk);
     end_ops(d);
+    rb_sim_disk_cut_moves(d);
     rb_sim_disk_clear_journal(d, rb_env_below(&d->draw, d->journal_count + 1));
     rb_sim_disk_clear_names(&d->now);
     for (uint32_t i = 0; i < d->stable.count; i++) {

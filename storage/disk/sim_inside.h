@@ -12,6 +12,8 @@
 #define SECTOR 512u
 #define FILES_MAX 512
 #define OPEN_MAX 512
+#define JOINED_MAX 8
+#define MOVES_MAX 64
 #define KINDS (RB_DISK_SPACE + 1)
 
 /* op->driver */
@@ -42,6 +44,12 @@ struct rb_sim_disk_change { /* inode NULL: the name is gone */
     bool joined;
 };
 
+/** A directory that went to another disk. A cut may bring it back, until one of the two has synced its parent. */
+struct rb_sim_disk_move {
+    struct rb_sim_disk *to;
+    char from_text[RB_DISK_NAME_MAX + 1], to_text[RB_DISK_NAME_MAX + 1];
+};
+
 struct rb_disk_file {
     struct rb_sim_disk_inode *inode; /* NULL: this place is free */
     bool durable;
@@ -55,6 +63,9 @@ struct rb_sim_disk {
     struct rb_sim_disk_names now, stable;
     struct rb_sim_disk_change *journal;
     uint32_t journal_count, journal_cap;
+    struct rb_sim_disk *joined[JOINED_MAX];
+    struct rb_sim_disk_move moves[MOVES_MAX];
+    uint32_t move_count;
     struct rb_disk_file open[OPEN_MAX];
     struct rb_disk_op **ops;
     uint32_t op_count;
@@ -109,6 +120,13 @@ void rb_sim_disk_sync_names(struct rb_sim_disk *d, const char *directory);
 uint64_t rb_sim_disk_used_bytes(struct rb_sim_disk *d);
 /* False if `more` bytes do not fit. */
 bool rb_sim_disk_space_for(struct rb_sim_disk *d, uint64_t more);
+
+/* sim_moves.c */
+/* A rename whose target begins with "../". */
+enum rb_err rb_sim_disk_move(struct rb_sim_disk *d, const struct rb_disk_op *op);
+void rb_sim_disk_sync_moves(struct rb_sim_disk *d, const char *directory);
+/* Takes some moves back, of all joined disks. */
+void rb_sim_disk_cut_moves(struct rb_sim_disk *d);
 
 /* sim_ops.c */
 /* Copies bytes of a file; returns how many there were. */

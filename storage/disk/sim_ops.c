@@ -112,6 +112,9 @@ static enum rb_err do_preallocate(struct rb_sim_disk *d, struct rb_disk_op *op)
 
 enum rb_err rb_sim_disk_do_rename(struct rb_sim_disk *d, struct rb_disk_op *op)
 {
+    if (strncmp(op->name_to, "../", strlen("../")) == 0) {
+        return rb_sim_disk_move(d, op);
+    }
     struct rb_sim_disk_inode *inode = rb_sim_disk_name_find(&d->now, op->name);
     if (inode == NULL || !rb_sim_disk_parent_exists(d, op->name_to)) {
         return RB_ERR_MISSING;
@@ -231,6 +234,7 @@ enum rb_err rb_sim_disk_run_op(struct rb_sim_disk *d, struct rb_disk_op *op)
         return rb_sim_disk_do_remove_directory(d, op);
     case RB_DISK_SYNC_DIRECTORY:
         rb_sim_disk_sync_names(d, op->name);
+        rb_sim_disk_sync_moves(d, op->name);
         return RB_OK;
     case RB_DISK_LIST:
         return do_list(d, op);

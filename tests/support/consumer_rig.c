@@ -53,7 +53,7 @@ static void begin_life(struct rig *rig)
     assert_int_equal(rb_sublist_create(&rig->budget, 1, &rig->stream.filters), RB_OK);
     rig->stream.role = RB_JS_LEADING;
     rig->stream.next_consumer_id = 0;
-    rig->stream.consumer_count = rig->account.consumer_count = 0;
+    rig->stream.consumer_count = 0;
 }
 
 static void end_life(struct rig *rig)
@@ -90,8 +90,9 @@ struct rig *rig_create(void)
     js->shared = &rig->shared;
     js->now_ns = 5 * RIG_SECOND;
     js->wall_ns = UINT64_C(1700000000) * RIG_SECOND;
-    rig->core_account.name = RB_S("ACC");
+    rig->ledger.name = rig->core_account.name = RB_S("ACC");
     rig->account.js = js;
+    rig->account.ledger = &rig->ledger;
     rig->account.account = &rig->core_account;
     rb_js_watches_init(&rig->account);
     rig->account.limits = (struct rb_js_limits){ -1, -1, -1, -1, -1, -1, -1, false };

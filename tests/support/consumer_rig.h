@@ -37,6 +37,7 @@ struct rig {
     struct rb_js_shared shared;
     struct rb_account core_account;
     struct rb_js_account account;
+    struct rb_js_ledger ledger;
     struct rb_js_stream stream;
     struct rb_js_stream_config config;
     struct rb_slice subjects[1];

@@ -197,16 +197,6 @@ static bool limits_of(void *ctx, uint32_t account, struct rb_js_limits *ret_limi
     return account < JS_RIG_ACCOUNTS;
 }
 
-static bool claim(void *ctx, struct rb_slice name)
-{
-    return rb_slice_equal(name, RB_S("A")) || rb_slice_equal(name, RB_S("$G"));
-}
-
-static bool is_home(void *ctx, struct rb_slice name)
-{
-    return true;
-}
-
 static bool is_replicated(void *ctx, uint64_t group)
 {
     const struct js_rig *rig = ctx;
@@ -228,6 +218,7 @@ void js_rig_start(struct js_rig *rig)
                                   .directory = "log",
                                   .file_bytes =
                                       rig->wal_file_bytes == 0 ? 4u << 20 : rig->wal_file_bytes,
+                                  .batch_bytes = rig->wal_batch_bytes,
                                   .files_max = rig->wal_files_max };
     enum rb_err err = rb_wal_create(&wal, &log);
     rb_assert(err == RB_OK);
@@ -237,12 +228,12 @@ void js_rig_start(struct js_rig *rig)
                                      .disk = rig->disk,
                                      .log = log,
                                      .limits = limits_of,
-                                     .claim = claim,
-                                     .is_home = is_home,
                                      .is_replicated = is_replicated,
                                      .ctx = rig,
                                      .peers = rig->peers,
-                                     .feed = rig->feed };
+                                     .feed = rig->feed,
+                                     .homes = rig->homes,
+                                     .home = rig->home };
     err = rb_js_create(&options, &rig->js);
     rb_assert(err == RB_OK);
 }

@@ -8,7 +8,6 @@
  */
 #include "js/api/api.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "core/account/account.h"
@@ -88,29 +87,11 @@ static struct rb_slice behind_prefix(const struct rb_js *js, struct rb_slice sub
     return rb_slice_of(subject.ptr + prefix.len, subject.len - prefix.len);
 }
 
-/* Drops a request because the account has too many in progress; sends the advisory once a second at
- * most. */
-static void drop_request(struct rb_js_api *api)
-{
-    struct rb_js *js = api->account->js;
-    api->dropped++;
-    if (js->now_ns - api->dropped_told_ns >= 1000000000u || api->dropped_told_ns == 0) {
-        struct rb_out members;
-        rb_out_init(&members, js->budget);
-        rb_out_field(&members, "\"server\":", js->settings->server_name);
-        rb_out_printf(&members, ",\"dropped\":%" PRIu64, api->dropped);
-        rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.API.LIMIT_REACHED", "api_limit_reached",
-                            &members);
-        api->dropped = 0;
-        api->dropped_told_ns = js->now_ns;
-    }
-}
-
 static struct rb_js_request *receive(struct rb_js_api *api, const struct rb_js_endpoint *endpoint,
                                      const struct rb_msg *msg, struct rb_slice path)
 {
     uint8_t info[CLIENT_INFO_MAX];
-    return rb_js_request_create(
+    return rb_js_request_receive(
         api->account, endpoint,
         &(struct rb_js_request_parts){ .path = path,
                                        .reply = msg->reply,
@@ -128,20 +109,10 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
                     rb_slice_starts(path, RB_S("CONSUMER.MSG.NEXT.")))) {
         return false; /* received only if JetStream is disabled, when these have no responder */
     }
-    if (!system && rb_slice_starts(path, RB_S("ACCOUNT.PURGE."))) {
-        rb_js_api_purge_here(api->account, rb_slice_of(msg->payload.ptr + msg->header_len,
-                                                       msg->payload.len - msg->header_len));
-        return true;
-    }
     const struct rb_js_endpoint *endpoint =
         path.len == 0 ? NULL : rb_js_endpoint_find(api->account->js, path, system);
-    if (endpoint == NULL) {
-        return true;
-    }
-    struct rb_js_request *request =
-        rb_js_request_allowed(api->account, endpoint) ? receive(api, endpoint, msg, path) : NULL;
+    struct rb_js_request *request = endpoint == NULL ? NULL : receive(api, endpoint, msg, path);
     if (request == NULL) {
-        drop_request(api);
         return true;
     }
     if (!system && (endpoint->flags & RB_JS_OF_ACCOUNT) != 0 &&
@@ -150,7 +121,7 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
     } else if (rb_js_in_cluster(request->js)) {
         rb_js_choose_responder(request);
     } else {
-        rb_js_barrier_add(&request->barrier);
+        rb_js_choose_home(request);
     }
     return true;
 }
@@ -211,7 +182,8 @@ enum rb_err rb_js_api_open(struct rb_js_account *account)
     if (api == NULL) {
         return RB_ERR_MEMORY;
     }
-    if (api->listens != NULL && api->whole == account->enabled) {
+    if (!account->is_home || (api->listens != NULL && api->whole == account->enabled)) {
+        rb_js_follow(api);
         return RB_OK;
     }
     stop_listening(api);
@@ -236,6 +208,7 @@ enum rb_err rb_js_api_open(struct rb_js_account *account)
 void rb_js_api_close(struct rb_js_account *account)
 {
     struct rb_js_api *api = account->api;
+    rb_js_admit_end(account);
     if (api != NULL) {
         stop_listening(api);
         rb_js_deferred_end(account);

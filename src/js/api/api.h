@@ -7,7 +7,7 @@
 extern const struct rb_js_endpoint rb_js_endpoints[];
 
 /**
- * Subscribes the account's API subjects, also under $JS.<domain>.API. Call again when
+ * In the account's home, subscribes its API subjects, also under $JS.<domain>.API. Call again when
  * account->enabled changed, since requests of an account without JetStream get E10039; further
  * calls are harmless.
  */

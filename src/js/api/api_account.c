@@ -1,9 +1,4 @@
-/* api_account.c - $JS.API.INFO, and the purge of an account at the request of the system account.
- *
- * The two accounts usually have different homes. So the system account's home writes the purge into
- * js->shared, and a message in the purged account starts it there. That message alone has no
- * effect, so that clients cannot cause a purge.
- */
+/* api_account.c - $JS.API.INFO, and the purge of an account at the request of the system account. */
 #include <string.h>
 
 #include "base/steps.h"
@@ -12,7 +7,6 @@
 #include "js/control/control.h"
 #include "js/meta/meta.h"
 
-#define PURGE_PREFIX "$JS.API.ACCOUNT.PURGE."
 #define PURGE_STEPS 256u /* steps of a chore for each stream that is removed */
 
 void rb_js_api_info(struct rb_js_request *request)
@@ -29,63 +23,6 @@ void rb_js_api_info(struct rb_js_request *request)
 }
 
 /* ---- purge ---- */
-
-static uint64_t mark_of(uint64_t number, struct rb_slice account)
-{
-    uint64_t mark = number ^ rb_slice_hash(account);
-    return mark == 0 ? 1 : mark;
-}
-
-/* Adds a purge to js->shared. If all places are taken, an unclaimed one is replaced. */
-static void put_down(struct rb_js_shared *shared, uint64_t mark)
-{
-    for (uint32_t i = 0; i < RB_JS_PURGES_MAX; i++) {
-        uint64_t expected = 0;
-        if (atomic_compare_exchange_strong(&shared->purges[i], &expected, mark)) {
-            return;
-        }
-    }
-    atomic_store(&shared->purges[mark % RB_JS_PURGES_MAX], mark);
-}
-
-static bool take_mark(struct rb_js_shared *shared, uint64_t mark)
-{
-    for (uint32_t i = 0; i < RB_JS_PURGES_MAX; i++) {
-        uint64_t expected = mark;
-        if (atomic_compare_exchange_strong(&shared->purges[i], &expected, 0)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-void rb_js_api_account_purge(struct rb_js_request *request)
-{
-    struct rb_js *js = request->js;
-    struct rb_account *account = rb_account_find(js->core, request->name);
-    uint64_t number;
-    js->env->entropy(js->env->ctx, &number, sizeof(number));
-    uint64_t mark = mark_of(number, request->name);
-    if (account != NULL && !rb_account_is_system(account)) {
-        put_down(js->shared, mark);
-        struct rb_out subject;
-        rb_out_init(&subject, js->budget);
-        rb_out_put(&subject, RB_S(PURGE_PREFIX));
-        rb_out_put(&subject, request->name);
-        bool heard =
-            !subject.failed && rb_account_publish(account, rb_out_slice(&subject), RB_S(""), 0,
-                                                  rb_slice_of(&number, sizeof(number)));
-        rb_out_deinit(&subject);
-        if (!heard) {
-            /* JetStream is disabled for the account: nothing to purge */
-            (void)take_mark(js->shared, mark);
-        }
-    }
-    struct rb_out out;
-    rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(",\"initiated\":true"));
-    rb_js_answer_send(request, &out, RB_S(""));
-}
 
 /* A stream to be removed by a purge. */
 struct purge {
@@ -190,31 +127,45 @@ static void note_purge(struct rb_js_api *api, struct rb_slice name, uint64_t cre
     rb_list_append(&api->purges, &purge->link);
 }
 
-void rb_js_api_purge_here(struct rb_js_account *account, struct rb_slice body)
+/* In a cluster the account's home proposes; else each home removes its own streams. */
+static void take_purge(struct rb_js *js, struct rb_js_call *call)
 {
-    struct rb_js *js = account->js;
-    struct rb_js_api *api = account->api; /* the API exists, since it received the message */
-    uint64_t number;
-    if (body.len != sizeof(number)) {
+    struct rb_js_account *account = call->account;
+    struct rb_js_api *api = account->api;
+    if (api == NULL) {
         return;
     }
-    memcpy(&number, body.ptr, sizeof(number));
-    if (!take_mark(js->shared, mark_of(number, account->account->name))) {
-        return;
+    if (account->is_home) {
+        rb_log_inf(js->text_log,
+                   "JetStream: all streams of account \"%.*s\" are removed by request",
+                   RB_S_ARG(account->ledger->name));
     }
-    rb_log_inf(js->text_log, "JetStream: all streams of account \"%.*s\" are removed by request",
-               RB_S_ARG(account->account->name));
-    bool clustered = rb_js_in_cluster(js);
-    struct rb_list *all = clustered ? &account->assignments : &account->streams;
-    for (struct rb_list *at = all->next; at != all; at = at->next) {
-        if (clustered) {
-            const struct rb_js_meta_record *doc =
-                RB_CONTAINER(at, struct rb_js_assignment, link)->doc;
-            note_purge(api, doc->config.name, doc->created);
-        } else {
-            const struct rb_js_stream *stream = RB_CONTAINER(at, struct rb_js_stream, link);
+    if (rb_js_in_cluster(js)) {
+        RB_LIST_EACH (const struct rb_js_assignment, assignment, &account->assignments, link) {
+            note_purge(api, assignment->doc->config.name, assignment->doc->created);
+        }
+    } else {
+        rb_js_call_send_all(js, *call, account->is_home ? rb_js_other_homes(account) : 0);
+        RB_LIST_EACH (const struct rb_js_stream, stream, &account->streams, link) {
             note_purge(api, stream->name, stream->created_ns);
         }
     }
     rb_chores_add(&js->core->chores, &api->purging);
+}
+
+void rb_js_api_account_purge(struct rb_js_request *request)
+{
+    struct rb_js *js = request->js;
+    const struct rb_account *account = rb_account_find(js->core, request->name);
+    const struct rb_js_call call = { .take = take_purge,
+                                     .to = rb_js_account_home(js->homes, request->name),
+                                     .account_name = request->name };
+    struct rb_out out;
+    if (account != NULL && !rb_account_is_system(account) && !rb_js_call_send(js, &call)) {
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
+        return;
+    }
+    rb_js_answer_begin(request, &out);
+    rb_out_put(&out, RB_S(",\"initiated\":true"));
+    rb_js_answer_send(request, &out, RB_S(""));
 }

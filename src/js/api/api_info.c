@@ -112,10 +112,14 @@ static bool list_deleted(struct lists *lists, struct rb_out *out, uint32_t *step
 
 static void answer(struct rb_js_request *request, const struct lists *lists)
 {
+    struct rb_out *alternates = &request->lists[2];
+    if (!request->handed && rb_js_in_cluster(request->js)) {
+        rb_js_write_alternates(alternates, request->account, request->name);
+    }
     const struct rb_js_info_options options = {
         .dynamic_metadata = true,
         .cluster = true,
-        .alternates = true,
+        .alternates = request->handed ? request->alternates : rb_out_slice(alternates),
         .subjects = rb_out_slice(&request->lists[0]),
         .deleted = rb_out_slice(&request->lists[1]),
     };
@@ -125,7 +129,8 @@ static void answer(struct rb_js_request *request, const struct lists *lists)
                       lists->total > 0 ? RB_JS_PAGE_SUBJECTS : 0);
     rb_out_put(&out, RB_S(","));
     rb_js_write_info(&out, lists->stream, &options);
-    out.failed = out.failed || request->lists[0].failed || request->lists[1].failed;
+    out.failed =
+        out.failed || request->lists[0].failed || request->lists[1].failed || alternates->failed;
     rb_js_answer_send(request, &out, RB_S(""));
 }
 

@@ -24,8 +24,6 @@ struct rb_js_api {
     struct rb_chore purging;
     struct rb_map direct_map; /* by the stream's name */
     struct rb_out scratch;    /* messages under construction */
-    uint64_t dropped;         /* since the last advisory */
-    uint64_t dropped_told_ns;
     bool whole; /* true: one subscription per subject; false: JetStream is disabled here */
     uint32_t listen_count, listen_cap;
     struct rb_internal_sub *listens; /* [listen_cap] */
@@ -37,11 +35,6 @@ struct rb_js_api *rb_js_api_of(struct rb_js_account *account);
 /* Handlers by file */
 void rb_js_api_info(struct rb_js_request *request);
 void rb_js_api_account_purge(struct rb_js_request *request);
-/**
- * Takes a purge message in the account itself; ignores it unless the system account requested the
- * purge.
- */
-void rb_js_api_purge_here(struct rb_js_account *account, struct rb_slice body);
 void rb_js_purges_init(struct rb_js_api *api);
 void rb_js_purges_end(struct rb_js_api *api);
 void rb_js_api_stream_create(struct rb_js_request *request);

@@ -131,6 +131,12 @@ void rb_js_api_stream_update(struct rb_js_request *request)
     if (!fits(request, config, config_now(request))) {
         return;
     }
+    struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
+    if (!rb_js_in_cluster(request->js) && stream != NULL && stream->phase == RB_JS_STREAM_SERVING &&
+        rb_js_stream_leads(stream) && rb_slice_equal(config->name, request->name)) {
+        rb_js_stream_update(stream, config, rb_js_request_change(request, configured));
+        return;
+    }
     if (!rb_js_stream_config_valid(request->account, config, request->arena, &error)) {
         rb_js_answer_error(request, &error);
         return;
@@ -142,9 +148,9 @@ void rb_js_api_stream_update(struct rb_js_request *request)
         rb_js_validate_update(request, config);
         return;
     }
-    struct rb_js_stream *stream = rb_js_request_stream(request);
+    stream = rb_js_request_stream(request);
     if (stream != NULL) {
-        rb_js_stream_update_valid(stream, config, rb_js_request_change(request, configured));
+        rb_js_stream_update(stream, config, rb_js_request_change(request, configured));
     }
 }
 

@@ -100,6 +100,8 @@ void rb_js_directs_close(struct rb_js_api *api)
 static enum rb_err listen(struct rb_js_api *api, struct direct *direct)
 {
     struct rb_slice domain = api->account->js->settings->domain;
+    bool shared =
+        rb_js_in_cluster(api->account->js) || !rb_slice_equal(direct->name, direct->stream->name);
     for (int i = 0; i < (domain.len > 0 ? SUBJECTS : 2); i++) {
         char subject[2 * RB_JS_NAME_MAX + 64];
         int len = snprintf(subject, sizeof(subject), "$JS.%.*s%sAPI.DIRECT.GET.%.*s%s",
@@ -108,7 +110,7 @@ static enum rb_err listen(struct rb_js_api *api, struct direct *direct)
         struct rb_internal_sub *internal = &direct->internals[i];
         internal->take = take;
         internal->ctx = direct;
-        internal->queue = rb_js_in_cluster(api->account->js) ? RB_REPLICA_QUEUE : RB_S("");
+        internal->queue = shared ? RB_REPLICA_QUEUE : RB_S("");
         enum rb_err err = len >= (int)sizeof(subject)
                               ? RB_ERR_INVALID
                               : rb_account_listen(api->account->account,
@@ -163,24 +165,38 @@ static void close_all(struct rb_js_api *api, const struct rb_js_stream *stream, 
     }
 }
 
+/* In the account's home. */
+static bool is_gone(const struct rb_js_account *account, struct rb_slice name)
+{
+    const struct rb_js_assignment *origin = rb_js_assignment_find(account, name);
+    return origin == NULL || rb_js_all_offline(account->js, origin);
+}
+
+static bool may_stand_in(const struct rb_js_stream_config *config)
+{
+    return config != NULL && config->mirror != NULL && config->mirror->external == NULL &&
+           config->mirror_direct;
+}
+
 /* True if a mirror answers for its origin, because that does not exist or its servers are down. */
 static bool stands_in(const struct rb_js_stream *stream)
 {
-    const struct rb_js_source_config *mirror = stream->config->mirror;
-    if (mirror == NULL || mirror->external != NULL || !stream->config->mirror_direct) {
+    struct rb_js_account *account = stream->account;
+    if (!may_stand_in(stream->config)) {
         return false;
     }
-    if (!rb_js_in_cluster(stream->account->js)) {
-        return rb_js_stream_any(stream->account, mirror->name) == NULL;
+    struct rb_slice origin = stream->config->mirror->name;
+    if (!rb_js_in_cluster(account->js)) {
+        return rb_js_stream_any(account, origin) == NULL &&
+               rb_js_other_home(account, origin) == RB_JS_NO_HOME;
     }
-    const struct rb_js_assignment *origin = rb_js_assignment_find(stream->account, mirror->name);
-    return origin == NULL || rb_js_all_offline(stream->account->js, origin);
+    return account->is_home ? is_gone(account, origin) : stream->origin_gone;
 }
 
-void rb_js_direct_stand_in(struct rb_js_stream *stream)
+static void stand_in(struct rb_js_stream *stream)
 {
     struct rb_js_api *api = stream->account->api;
-    if (!stream->reads || stream->config->mirror == NULL) {
+    if (api == NULL || !stream->reads || stream->config->mirror == NULL) {
         return;
     }
     struct direct *direct = find(api, stream->config->mirror->name);
@@ -193,6 +209,43 @@ void rb_js_direct_stand_in(struct rb_js_stream *stream)
     }
 }
 
+static void take_origin_state(struct rb_js *js, struct rb_js_call *call)
+{
+    struct rb_js_stream *stream = rb_js_stream_find(call->account, call->body);
+    if (stream != NULL && stream->phase == RB_JS_STREAM_SERVING) {
+        stream->origin_gone = call->number != 0;
+        stand_in(stream);
+    }
+}
+
+/* The body is a mirror's name. */
+static void take_origin_question(struct rb_js *js, struct rb_js_call *call)
+{
+    const struct rb_js_stream_config *config = rb_js_config_of(call->account, call->body);
+    struct rb_js_call answer = *call;
+    answer.take = take_origin_state;
+    answer.to = call->from;
+    answer.number = may_stand_in(config) && is_gone(call->account, config->mirror->name);
+    (void)rb_js_call_send(js, &answer);
+}
+
+static void ask_about_origin(const struct rb_js_stream *stream)
+{
+    const struct rb_js_account *account = stream->account;
+    if (stream->reads && may_stand_in(stream->config) && rb_js_in_cluster(account->js) &&
+        !account->is_home) {
+        struct rb_js_call call = rb_js_call_to_account(account, take_origin_question);
+        call.body = stream->name;
+        (void)rb_js_call_send(account->js, &call);
+    }
+}
+
+void rb_js_direct_stand_in(struct rb_js_stream *stream)
+{
+    ask_about_origin(stream);
+    stand_in(stream);
+}
+
 enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
 {
     struct rb_js_api *api = rb_js_api_of(stream->account);
@@ -200,6 +253,7 @@ enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
         return RB_ERR_MEMORY;
     }
     stream->reads = true;
+    ask_about_origin(stream);
     close_all(api, stream, stream->config->allow_direct);
     enum rb_err err = RB_OK;
     if (stream->config->allow_direct) {

@@ -96,7 +96,7 @@ static bool is_calm(struct rb_js_api *api)
 {
     const struct rb_js_peers *peers = api->account->js->peers;
     uint64_t turns = peers == NULL ? 0 : rb_js_peers_group_turns(peers);
-    turns += sum_online(api->account->js);
+    turns += sum_online(api->account->js) + rb_js_meta_records_seen(api->account->js);
     api->calm_rounds = turns == api->followed_turns ? api->calm_rounds : 0;
     api->followed_turns = turns;
     if (api->followed_len > 0) {

@@ -188,11 +188,12 @@ static void count_consumer(struct rb_js_consumer *consumer, int32_t by)
     struct rb_js_stream *stream = consumer->stream;
     if (!consumer->config->direct) {
         stream->consumer_count += (uint32_t)by;
-        stream->account->consumer_count += (uint32_t)by;
+        stream->account->ledger->consumers += by;
+        rb_js_stream_count_led(stream);
         atomic_fetch_add_explicit(&rb_js_consumer_js(consumer)->shared->consumers, by,
                                   memory_order_relaxed);
     } else {
-        stream->account->direct_count += (uint32_t)by;
+        stream->account->ledger->direct_consumers += by;
     }
 }
 

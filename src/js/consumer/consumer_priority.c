@@ -104,7 +104,7 @@ static void advise_pin(struct rb_js_consumer *consumer, bool pinned, const char 
     struct rb_out account;
     rb_out_init(&account, rb_js_consumer_js(consumer)->budget);
     rb_out_printf(&account, "\"account\":");
-    rb_out_string(&account, consumer->stream->account->account->name);
+    rb_out_string(&account, consumer->stream->account->ledger->name);
     rb_out_put(&account, rb_slice_of(",", 2)); /* and its end */
     const char *head = account.failed || account.len > 300 ? "" : (const char *)account.bytes;
     rb_js_consumer_advise(

@@ -1,6 +1,8 @@
-/* control.h - the API in a cluster: which server answers a request, what the meta leader decides
+/* control.h - the API across homes and servers: which of them answers a request, what the meta leader decides
  * about it, and requests that control the cluster (docs/internals/meta.md).
  *
+ *   request --> handoff.c: the stream's home goes on --> handler; admit.c validates for it
+ * In a cluster:
  *   request --> responder.c: one server goes on --> handler
  *     changes a stream:  validate*.c --record--> meta/ --> applied.c: the stream's leader answers
  *     needs other servers:  gather.c --question--> gather_reply.c
@@ -9,6 +11,8 @@
 
 #include "js/request/request.h"
 
+/** Begins a request in the account's home, on a server that is in no cluster. */
+void rb_js_choose_home(struct rb_js_request *request);
 /** Begins a request that every server of the cluster received. One of them answers it. */
 void rb_js_choose_responder(struct rb_js_request *request);
 
@@ -22,7 +26,7 @@ void rb_js_validate_delete(struct rb_js_request *request);
 void rb_js_validate_restore(struct rb_js_request *request,
                             const struct rb_js_stream_config *config);
 /** Answers STREAM.LIST. request->lists[0] has the names of a page, sorted, each behind a byte of length. */
-void rb_js_cluster_list(struct rb_js_request *request, uint64_t total, uint64_t offset);
+void rb_js_gather_list(struct rb_js_request *request, uint64_t total, uint64_t offset);
 void rb_js_cluster_account_info(struct rb_js_request *request);
 
 /** True if none of the stream's servers is there. */
@@ -40,6 +44,7 @@ void rb_js_control_consumer_peer_remove(struct rb_js_request *request);
 void rb_js_control_move(struct rb_js_request *request);
 void rb_js_control_stream_rescue(struct rb_js_request *request);
 void rb_js_control_meta_rescue(struct rb_js_request *request);
+void rb_js_control_upgrade(struct rb_js_request *request);
 void rb_js_control_forward(struct rb_js_request *request);
 
 /* For a replica without a leader */
@@ -52,6 +57,18 @@ void rb_js_advise_lost(struct rb_js_stream *stream, uint32_t *left);
 void rb_js_report_stranded(const struct rb_js_stream *stream);
 /** True if the meta leader might do that for this voter, which has no leader. */
 bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream);
+
+/* admit.c: on a server that is in no cluster */
+/** Has the account's home validate a stream of this home; rb_js_stream_admitted() follows. Takes the arena. */
+void rb_js_admit(struct rb_js_account *account, struct rb_js_admission *admission,
+                 struct rb_js_change *change);
+/** Tells the account's home the configuration of a stream of this home, or that it is gone. */
+void rb_js_admit_tell(struct rb_js_account *account, struct rb_slice name);
+/** The request with this ticket has ended. */
+void rb_js_admit_answered(struct rb_js_account *account, uint64_t ticket);
+void rb_js_admit_init(struct rb_js_account *account);
+/** Refuses what waits. */
+void rb_js_admit_end(struct rb_js_account *account);
 
 /* For the home */
 /** For js->api.answer_applied. */

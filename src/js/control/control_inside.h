@@ -37,6 +37,18 @@ struct rb_js_validation *rb_js_validation_outcome(struct rb_js_proposal *proposa
 /** The done() of a request that the stream's leader answers. */
 void rb_js_validation_decided(struct rb_js_proposal *proposal, enum rb_err err);
 
+/** admit.c: a request's place in the order of admissions. Takes the hold of `location`. 0: memory refused. */
+uint64_t rb_js_admit_ticket(struct rb_js_account *account, struct rb_js_location *location);
+
+/* handoff.c */
+/** Hands the request to `home`, and frees it. False: that is this home, or RB_JS_NO_HOME. */
+bool rb_js_hand_off(struct rb_js_request *request, uint32_t home);
+/** Initializes `out`, and writes the request for another home. */
+void rb_js_request_pack(const struct rb_js_request *request, struct rb_slice alternates,
+                        struct rb_out *out);
+/** NULL: as rb_js_request_receive(). */
+struct rb_js_request *rb_js_request_unpack(struct rb_js_account *account, struct rb_slice packed);
+
 /** responder.c: the stream had its only replica on a server that was removed, and has ended. */
 bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *assignment);
 

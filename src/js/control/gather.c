@@ -36,7 +36,7 @@ static enum rb_err send(struct rb_js_account *account, uint64_t node, uint8_t ki
                         struct rb_slice payload)
 {
     struct rb_js *js = account->js;
-    struct rb_slice name = account->account->name;
+    struct rb_slice name = account->ledger->name;
     size_t len = HEAD_BYTES + name.len + payload.len;
     if (len >= RB_REPLICATION_FRAME_MAX) {
         return RB_ERR_LIMIT;
@@ -100,20 +100,38 @@ static void take_answer(struct rb_js_account *account, uint64_t node, uint64_t t
     }
 }
 
+static void take_own_answer(struct rb_js *js, struct rb_js_call *call)
+{
+    take_answer(call->account, 0, call->number, call->body);
+}
+
 enum rb_err rb_js_gather_reply(const struct rb_js_asker *asker, struct rb_slice answer)
 {
-    if (asker->node == 0) {
+    if (asker->node != 0) {
+        return send(asker->account, asker->node, ANSWER, asker->ticket, answer);
+    }
+    if (asker->account->is_home) {
         take_answer(asker->account, 0, asker->ticket, answer);
         return RB_OK;
     }
-    return send(asker->account, asker->node, ANSWER, asker->ticket, answer);
+    struct rb_js_call call = rb_js_call_to_account(asker->account, take_own_answer);
+    call.number = asker->ticket;
+    call.body = answer;
+    return rb_js_call_send(asker->account->js, &call) ? RB_OK : RB_ERR_MEMORY;
+}
+
+static void take_stranded(struct rb_js *js, struct rb_js_call *call)
+{
+    rb_js_rescue_stranded(call->account, call->body);
 }
 
 void rb_js_report_stranded(const struct rb_js_stream *stream)
 {
     struct rb_slice leader = rb_slice_text(rb_js_meta_status_of(stream->account->js)->leader);
     if (rb_js_meta_leads(stream->account->js)) {
-        rb_js_rescue_stranded(stream->account, stream->name);
+        struct rb_js_call call = rb_js_call_to_account(stream->account, take_stranded);
+        call.body = stream->name;
+        (void)rb_js_call_send(stream->account->js, &call);
     } else if (leader.len > 0) {
         (void)send(stream->account, rb_js_server_number(leader), STRANDED, 0, stream->name);
     }
@@ -211,7 +229,11 @@ enum rb_err rb_js_gather_begin(struct rb_js_request *request,
     if (gather->bytes > 0) {
         memcpy(gather->payload, options->payload.ptr, gather->bytes);
     }
-    list_servers(gather, rb_js_meta_servers(js));
+    if (rb_js_in_cluster(js)) {
+        list_servers(gather, rb_js_meta_servers(js));
+    } else {
+        gather->count = 1; /* this server */
+    }
     js->env->entropy(js->env->ctx, &gather->ticket, sizeof(gather->ticket));
     gather->until_ns = js->now_ns + options->wait_ns;
     gather->timed.fired = fired;

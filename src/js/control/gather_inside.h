@@ -21,6 +21,9 @@ enum rb_js_question {
     RB_JS_QUESTIONS
 };
 
+/** First byte of an answer to RB_JS_ASK_INFOS. No other server gets the last one. */
+enum rb_js_info_kind { RB_JS_INFO_FOLLOWS, RB_JS_INFO_OFFLINE, RB_JS_INFO_GONE };
+
 /** The pause before another look at what may happen any moment: short at first, at most `max_ns`. */
 static inline uint64_t rb_js_pause_ns(uint64_t waited_ns, uint64_t max_ns)
 {

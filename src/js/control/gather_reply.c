@@ -1,4 +1,5 @@
-/* gather_reply.c - answers questions of the account's homes on other servers (gather_inside.h).
+/* gather_reply.c - answers questions of the account's home on any server (gather_inside.h). The account's home
+ * here gets them, and passes those about streams to the homes of these.
  *
  * A list may have hundreds of infos, so they are written in slices. What an answer says is true when
  * it leaves: only a leader tells of its stream, or any replica when there is no leader. */
@@ -9,7 +10,7 @@
 #include "js/meta/assign.h"
 
 #define INFO_STEPS 8u
-#define LISTINGS_MAX 64u /* lists being answered for one account; others wait for a repetition */
+#define LISTINGS_MAX 64u /* of one account; those of other servers then wait for a repetition */
 
 /* Infos under way: the names that are still to come are in `names` from `at` on. */
 struct listing {
@@ -46,7 +47,8 @@ static enum rb_err reply_info(const struct rb_js_asker *asker, struct rb_js_stre
         rb_js_assignment_find(stream->account, stream->name);
     bool lost = assignment != NULL && rb_js_assign_lost(assignment, stream);
     bool offline = lost || stream->phase == RB_JS_STREAM_OFFLINE;
-    const uint8_t head[] = { offline, (uint8_t)stream->name.len };
+    const uint8_t head[] = { offline ? RB_JS_INFO_OFFLINE : RB_JS_INFO_FOLLOWS,
+                             (uint8_t)stream->name.len };
     rb_out_init(&out, asker->account->js->budget);
     rb_out_put(&out, rb_slice_of(head, sizeof(head)));
     rb_out_put(&out, stream->name);
@@ -60,8 +62,22 @@ static enum rb_err reply_info(const struct rb_js_asker *asker, struct rb_js_stre
     return err;
 }
 
+/* On a server that is alone nobody else could tell of a stream that was deleted since the question. */
+static void reply_if_gone(const struct rb_js_asker *asker, struct rb_slice name)
+{
+    uint8_t bytes[2 + UINT8_MAX] = { RB_JS_INFO_GONE, (uint8_t)name.len };
+    if (!rb_js_in_cluster(asker->account->js) &&
+        rb_js_other_home(asker->account, name) == RB_JS_NO_HOME) {
+        memcpy(bytes + 2, name.ptr, name.len);
+        (void)rb_js_gather_reply(asker, rb_slice_of(bytes, 2 + name.len));
+    }
+}
+
 static bool is_known_here(const struct rb_js_stream *stream)
 {
+    if (!rb_js_in_cluster(stream->account->js)) {
+        return true;
+    }
     if (stream->phase == RB_JS_STREAM_OFFLINE) {
         const struct rb_js_assignment *assignment =
             rb_js_assignment_find(stream->account, stream->name);
@@ -86,7 +102,9 @@ static bool list_some(struct rb_chore *chore, uint32_t steps)
         }
         struct rb_js_stream *stream = rb_js_stream_find(listing->asker.account, name);
         uint32_t taken = 1;
-        if (stream != NULL && is_known_here(stream)) {
+        if (stream == NULL) {
+            reply_if_gone(&listing->asker, name);
+        } else if (is_known_here(stream)) {
             if (reply_info(&listing->asker, stream) == RB_ERR_FULL) {
                 break; /* the question is repeated */
             }
@@ -103,7 +121,7 @@ static void reply_infos(const struct rb_js_asker *asker, struct rb_slice names)
 {
     struct rb_js_account *account = asker->account;
     struct rb_js *js = account->js;
-    struct listing *listing = account->requests.listing_count >= LISTINGS_MAX
+    struct listing *listing = asker->node != 0 && account->requests.listing_count >= LISTINGS_MAX
                                   ? NULL
                                   : rb_alloc(js->budget, sizeof(*listing) + names.len);
     if (listing == NULL) {
@@ -114,26 +132,18 @@ static void reply_infos(const struct rb_js_asker *asker, struct rb_slice names)
     memcpy(listing->names, names.ptr, names.len);
     account->requests.listing_count++;
     rb_list_append(&account->requests.listings, &listing->link);
-    rb_chore_init(&listing->chore, "telling another server of streams", list_some);
+    rb_chore_init(&listing->chore, "writing infos of streams", list_some);
     rb_chores_add(&js->core->chores, &listing->chore);
 }
 
 static void reply_usage(const struct rb_js_asker *asker)
 {
-    const struct rb_js_account *account = asker->account;
-    struct rb_js_usage usage = { .api_total = account->api_total,
-                                 .api_errors = account->api_errors };
-    for (struct rb_list *at = account->streams.next; at != &account->streams; at = at->next) {
-        const struct rb_js_stream *stream = RB_CONTAINER(at, const struct rb_js_stream, link);
-        struct rb_msgstore_state state;
-        rb_steps_take(1);
-        if (stream->phase == RB_JS_STREAM_SERVING) {
-            rb_msgstore_state(stream->store, &state);
-            usage.consumers += rb_js_stream_leads(stream) ? stream->consumer_count : 0;
-            usage.memory += stream->config->storage == RB_JS_MEMORY ? state.bytes : 0;
-            usage.storage += stream->config->storage == RB_JS_MEMORY ? 0 : state.bytes;
-        }
-    }
+    const struct rb_js_ledger *ledger = asker->account->ledger;
+    const struct rb_js_usage usage = { .memory = (uint64_t)ledger->bytes[true],
+                                       .storage = (uint64_t)ledger->bytes[false],
+                                       .consumers = (uint64_t)ledger->led_consumers,
+                                       .api_total = ledger->api_total,
+                                       .api_errors = ledger->api_errors };
     (void)rb_js_gather_reply(asker, rb_slice_of(&usage, sizeof(usage)));
 }
 
@@ -169,8 +179,8 @@ static void reply_fits(const struct rb_js_asker *asker, struct rb_slice which)
     }
 }
 
-void rb_js_reply_to_question(const struct rb_js_asker *asker, enum rb_js_question question,
-                             struct rb_slice payload)
+static void reply(const struct rb_js_asker *asker, enum rb_js_question question,
+                  struct rb_slice payload)
 {
     switch (question) {
     case RB_JS_ASK_INFOS:
@@ -190,5 +200,61 @@ void rb_js_reply_to_question(const struct rb_js_asker *asker, enum rb_js_questio
         break;
     case RB_JS_QUESTIONS:
         break;
+    }
+}
+
+/* ---- the homes of streams ---- */
+
+/* The body of a call begins with this. */
+struct head {
+    uint64_t node, question;
+};
+
+static void take_question(struct rb_js *js, struct rb_js_call *call)
+{
+    struct head head;
+    memcpy(&head, call->body.ptr, sizeof(head));
+    if (!js->closing) {
+        reply(&(struct rb_js_asker){ call->account, head.node, call->number },
+              (enum rb_js_question)head.question,
+              rb_slice_of(call->body.ptr + sizeof(head), call->body.len - sizeof(head)));
+    }
+}
+
+/* The other homes that have to answer, as bits. */
+static uint64_t homes_for(const struct rb_js_account *account, enum rb_js_question question,
+                          struct rb_slice payload)
+{
+    size_t name_at = question == RB_JS_ASK_FITS ? 16 : 8;
+    if (question == RB_JS_ASK_INFOS) {
+        return rb_js_other_homes(account);
+    }
+    uint32_t home =
+        payload.len <= name_at
+            ? RB_JS_NO_HOME
+            : rb_js_other_home(account, rb_slice_of(payload.ptr + name_at, payload.len - name_at));
+    return home == RB_JS_NO_HOME ? 0 : UINT64_C(1) << home;
+}
+
+void rb_js_reply_to_question(const struct rb_js_asker *asker, enum rb_js_question question,
+                             struct rb_slice payload)
+{
+    struct rb_js *js = asker->account->js;
+    uint64_t homes = homes_for(asker->account, question, payload);
+    if (homes != 0) {
+        const struct head head = { asker->node, question };
+        struct rb_out body;
+        rb_out_init(&body, js->budget);
+        rb_out_put(&body, rb_slice_of(&head, sizeof(head)));
+        rb_out_put(&body, payload);
+        const struct rb_js_call call = { .take = take_question,
+                                         .account_name = asker->account->ledger->name,
+                                         .number = asker->ticket,
+                                         .body = rb_out_slice(&body) };
+        rb_js_call_send_all(js, call, body.failed ? 0 : homes);
+        rb_out_deinit(&body);
+    }
+    if (homes == 0 || question == RB_JS_ASK_INFOS) {
+        reply(asker, question, payload);
     }
 }

@@ -19,7 +19,7 @@ static void put_members(struct rb_out *out, const struct rb_js_stream *stream,
 {
     const struct rb_js_account *account = stream->account;
     if (with_account) {
-        rb_out_field(out, "\"account\":", account->account->name);
+        rb_out_field(out, "\"account\":", account->ledger->name);
         rb_out_put(out, RB_S(","));
     }
     rb_out_field(out, "\"stream\":", stream->name);
@@ -100,7 +100,7 @@ void rb_js_advise_lost(struct rb_js_stream *stream, uint32_t *left)
                 stream->account->js->text_log,
                 "JetStream stream \"%.*s\" of account \"%.*s\" has no leader: no majority of "
                 "its replicas answers",
-                RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name));
+                RB_S_ARG(stream->name), RB_S_ARG(stream->account->ledger->name));
         }
         follower->told_ns = now_ns;
         follower->told_consumers = 0;

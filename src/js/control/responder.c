@@ -19,6 +19,7 @@
  *    A member that has lost its store cannot speak: when a group has had no leader for long, each replica answers.
  * 6. The others may have left a request to a leader that has lost the lead meanwhile. That one answers with
  *    E10008, late enough for an answer of the next leader to come first, or when it ends.
+ * 7. The home that has the replica decides for its server. It may have a record before or after the account's home.
  */
 #include <string.h>
 
@@ -133,11 +134,14 @@ static enum verdict verdict_of(const struct rb_js_request *request)
     struct rb_js_account *account = request->account;
     struct rb_js *js = request->js;
     const struct rb_js_assignment *assignment = account->enabled ? assignment_of(request) : NULL;
+    if (assignment != NULL && rb_js_is_holder(assignment->doc, js->settings->server_name)) {
+        return of_replica(assignment, rb_js_stream_find(account, request->name));
+    }
+    if (request->handed && rb_js_meta_lags(js)) {
+        return SOON; /* rule 7 */
+    }
     if (assignment == NULL) {
         return of_meta(request);
-    }
-    if (rb_js_is_holder(assignment->doc, js->settings->server_name)) {
-        return of_replica(assignment, rb_js_stream_find(account, request->name));
     }
     if (!rb_js_all_offline(js, assignment)) {
         return THEIRS;
@@ -231,8 +235,19 @@ static bool waited_enough(const struct rb_js_request *request)
                                          js->now_ns >= status->leaderless_ns + META_WAIT_NS);
 }
 
+/* Rule 7. True: the request is gone. */
+static bool hand_off(struct rb_js_request *request)
+{
+    return request->account->is_home && request->name.len > 0 &&
+           (request->endpoint->flags & RB_JS_OF_META) == 0 &&
+           rb_js_hand_off(request, rb_js_other_home(request->account, request->name));
+}
+
 static void look(struct rb_js_request *request)
 {
+    if (hand_off(request)) {
+        return;
+    }
     bool waited = request->js->now_ns > request->since_ns, enough = waited_enough(request);
     bool changes = (request->endpoint->flags & RB_JS_QUERY) == 0;
     enum verdict verdict = verdict_of(request);
@@ -316,9 +331,9 @@ void rb_js_choose_responder(struct rb_js_request *request)
         rb_js_barrier_add(&request->barrier);
         return;
     }
+    request->timed.fired = fired;
     if (request->since_ns == 0) {
         request->since_ns = request->js->now_ns;
-        request->timed.fired = fired;
         request->left_here = has_led(request);
     }
     look(request);

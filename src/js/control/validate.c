@@ -236,7 +236,7 @@ static bool describe_new(struct rb_js_validation *v)
     if (!compare(v) || !rb_js_choose_members(v, NULL, NULL)) {
         return false;
     }
-    v->doc.account = account->account->name;
+    v->doc.account = account->ledger->name;
     v->doc.config = *v->config;
     v->doc.created = request->js->wall_ns;
     v->doc.preferred = v->members[rb_env_below(request->js->env, v->doc.members.count)];

@@ -7,10 +7,10 @@
 #include "core/account/account.h"
 #include "js/api/api.h"
 #include "js/consumer/consumer.h"
+#include "js/control/control.h"
 #include "js/home/home_inside.h"
 #include "js/meta/meta.h"
 #include "js/stream/stream_inside.h"
-#include "js/stream/taken.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
 
@@ -43,31 +43,63 @@ static void init(struct rb_js *js, struct rb_account *account, struct rb_js_acco
     rb_list_init(&own->requests.transfers);
     rb_list_init(&own->requests.gathers);
     rb_list_init(&own->requests.listings);
+    rb_list_init(&own->requests.fenced);
+    rb_js_admit_init(own);
     rb_map_init(&own->stream_map, js->budget, 0, name_equal, name_hash);
     rb_js_watches_init(own);
     rb_js_assignments_init(own);
     rb_list_append(&js->accounts, &own->link);
 }
 
+static struct rb_js_account *add(struct rb_js *js, struct rb_account *account)
+{
+    uint32_t slot = rb_account_slot(account->id);
+    struct rb_js_account *own = RB_GROW_TO(js->budget, js->by_id, js->by_id_cap, 64, slot)
+                                    ? rb_alloc(js->budget, sizeof(*own))
+                                    : NULL;
+    if (own != NULL) {
+        init(js, account, own);
+        js->by_id[slot] = own;
+    }
+    return own;
+}
+
 struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *account)
 {
     struct rb_js_account *own = rb_js_account_of(js, account);
-    if (own != NULL &&
-        own->id != account->id) { /* of an account that had no streams, and has gone */
-        own->id = account->id;
-        own->hash[0] = '\0';
-        own->api_total = own->api_errors = 0;
-    }
-    if (own != NULL) {
+    if (own != NULL && own->id == account->id) {
         return own;
     }
-    if (!RB_GROW_TO(js->budget, js->by_id, js->by_id_cap, 64, rb_account_slot(account->id))) {
+    struct rb_js_ledger *ledger = rb_js_ledger_hold(&js->homes->catalog, account->record->name);
+    if (ledger == NULL) {
         return NULL;
     }
-    own = rb_alloc(js->budget, sizeof(*own));
+    if (own != NULL) { /* of an account that had no streams, and has gone */
+        rb_js_account_turn_off(own);
+        rb_js_remote_usage_expire(own, UINT64_MAX);
+        rb_js_ledger_release(own->ledger);
+        own->id = account->id;
+        own->hash[0] = '\0';
+    } else if ((own = add(js, account)) == NULL) {
+        rb_js_ledger_release(ledger);
+        return NULL;
+    }
+    own->ledger = ledger;
+    own->is_home = rb_js_account_home(js->homes, ledger->name) == js->options.home;
+    return own;
+}
+
+struct rb_js_account *rb_js_account_named(struct rb_js *js, struct rb_slice name)
+{
+    struct rb_account *account = rb_account_find(js->core, name);
+    account = account != NULL ? account : rb_account_named(js->core, name, RB_ACCOUNTS_MAX);
+    struct rb_js_account *own = account == NULL ? NULL : rb_js_account_of(js, account);
+    if (account == NULL || (own != NULL && own->id == account->id)) {
+        return own;
+    }
+    own = rb_js_account_need(js, account);
     if (own != NULL) {
-        init(js, account, own);
-        js->by_id[rb_account_slot(account->id)] = own;
+        rb_js_account_changed(js, account);
     }
     return own;
 }
@@ -77,6 +109,7 @@ struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *ac
 struct hidden {
     struct rb_js_account own;
     struct rb_account account;
+    struct rb_js_ledger ledger; /* in no catalog */
 };
 
 struct rb_js_account *rb_js_account_hidden(struct rb_js *js)
@@ -88,6 +121,8 @@ struct rb_js_account *rb_js_account_hidden(struct rb_js *js)
                                                    .id = UINT32_MAX,
                                                    .name = RB_S(RB_JS_META_ACCOUNT) };
             hidden->own.hidden = true;
+            hidden->ledger.name = hidden->account.name;
+            hidden->own.ledger = &hidden->ledger;
             init(js, &hidden->account, &hidden->own);
             js->hidden = &hidden->own;
         }
@@ -100,7 +135,10 @@ void rb_js_account_free(struct rb_js_account *own)
     struct rb_js *js = own->js;
     rb_map_deinit(&own->stream_map);
     rb_js_assignments_free(own);
-    rb_js_taken_forget(own);
+    rb_map_deinit(&own->admitting);
+    if (!own->hidden) {
+        rb_js_ledger_release(own->ledger);
+    }
     rb_map_deinit(&own->watches); /* empty: all consumers are gone */
     js->hidden = own->hidden ? NULL : js->hidden;
     rb_free(js->budget, own, own->hidden ? sizeof(struct hidden) : sizeof(*own));
@@ -109,7 +147,7 @@ void rb_js_account_free(struct rb_js_account *own)
 struct rb_slice rb_js_account_hash(struct rb_js_account *account)
 {
     static const char digits[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-    struct rb_slice name = account->account->name;
+    struct rb_slice name = account->ledger->name;
     uint8_t digest[EVP_MAX_MD_SIZE];
     if (account->hash[0] == '\0') {
         if (EVP_Digest(name.ptr, name.len, digest, NULL, EVP_sha256(), NULL) != 1) {
@@ -141,14 +179,15 @@ static bool imports_api(const struct rb_account *account)
 }
 
 /* Enables or disables JetStream for an account. The home of an account without JetStream answers
- * API requests with an error, unless the account imports the API. */
+ * API requests with an error, unless the account imports the API. Other homes know only accounts that they have had to do with. */
 static void look_at(struct rb_js *js, struct rb_account *account)
 {
     struct rb_js_limits limits;
     struct rb_js_account *own = rb_js_account_of(js, account);
     bool on = js->options.limits(js->options.ctx, account->id, &limits);
     bool answers = on || (account->policy != NULL && !imports_api(account));
-    if (!answers || !js->options.is_home(js->options.ctx, account->name)) {
+    if (!answers ||
+        (own == NULL && rb_js_account_home(js->homes, account->name) != js->options.home)) {
         if (own != NULL) {
             rb_js_account_turn_off(own);
         }

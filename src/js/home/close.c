@@ -134,11 +134,12 @@ static void give_lead(struct rb_js_stream *stream, void *ctx)
     stream->account->js->close_waits |= rb_js_others_give_lead(stream);
 }
 
-/* Goes through all streams in rounds, until no lead moves any more. Home 0 moves that of the meta
- * group, for which all homes answer requests. */
+/* Goes through all streams in rounds, until no lead moves any more in any home, since
+ * each gets requests for the others. Home 0 moves that of the meta group. */
 static bool end_leads(struct rb_js *js)
 {
     if (js->peers == NULL || !js->ready_to_serve) {
+        (void)rb_js_homes_reach(js->homes, js->options.home, RB_JS_HOME_FOLLOWS);
         return true;
     }
     if (rb_list_empty(&js->close_left)) {
@@ -148,7 +149,9 @@ static bool end_leads(struct rb_js *js)
     if (!run_stage(js, give_lead, NULL)) {
         return false;
     }
-    if (js->close_waits && js->now_ns < js->close_ns + LEADS_NS) {
+    bool waits =
+        js->close_waits || !rb_js_homes_reach(js->homes, js->options.home, RB_JS_HOME_FOLLOWS);
+    if (waits && js->now_ns < js->close_ns + LEADS_NS) {
         js->close_linger_ns = js->now_ns + LINGER_NS;
     }
     return !lingers(js);
@@ -311,6 +314,7 @@ void rb_js_destroy(struct rb_js *js)
         rb_js_account_free(RB_CONTAINER(link, struct rb_js_account, link));
     }
     rb_js_api_abandon(js);
+    rb_js_calls_deinit(js);
     rb_js_meta_destroy(js);
     rb_js_others_end(js);
     rb_free(js->budget, js->by_id, js->by_id_cap * sizeof(struct rb_js_account *));
@@ -322,5 +326,6 @@ void rb_js_destroy(struct rb_js *js)
     rb_js_pools_deinit(&js->pools);
     rb_free(js->budget, js->outcome, sizeof(*js->outcome));
     rb_js_room_deinit(js);
+    rb_js_homes_destroy(js->options.homes == NULL ? js->homes : NULL);
     rb_free(js->budget, js, sizeof(*js));
 }

@@ -1,5 +1,5 @@
 /* home_inside.h - declarations shared by the files of a home: js.c (the turn, the end), accounts.c,
- * recover.c (the start), recover_job.c, others.c. */
+ * recover.c (the start), recover_job.c, move.c, arrive.c, siblings.c, others.c. */
 #pragma once
 
 #include "js/stream/stream_inside.h"
@@ -43,6 +43,70 @@ bool rb_js_take_stores(struct rb_js *js);
 uint64_t rb_js_home_incarnation(struct rb_js *js);
 /** Draws one and writes it into the log. */
 RB_MUST_CHECK enum rb_err rb_js_home_draw(struct rb_js *js);
+/** Errors as of the log's writes. */
+RB_MUST_CHECK enum rb_err rb_js_home_write(struct rb_js *js, const struct rb_wal_record *record);
+RB_MUST_CHECK enum rb_err rb_js_home_remove(struct rb_js *js, uint64_t group, uint8_t type,
+                                            uint64_t key);
+/** RB_OK: all that this file wrote is durable. RB_ERR_BUSY: not yet. */
+RB_MUST_CHECK enum rb_err rb_js_home_durable(const struct rb_js *js);
+
+/* siblings.c */
+
+/** Call when the log is open; removes the home's incarnation if a home is lost. RB_ERR_BUSY: call again. */
+RB_MUST_CHECK enum rb_err rb_js_siblings_check(struct rb_js *js);
+/** Call when all homes have their incarnations. RB_ERR_FULL: call again. */
+RB_MUST_CHECK enum rb_err rb_js_siblings_record(struct rb_js *js);
+
+/* move.c */
+
+struct rb_js_moves {
+    struct rb_js_leaver *leavers;
+    uint32_t count, cap, next;
+    struct rb_list begun;
+    uint32_t moved_count;
+};
+/** Chooses the streams that move. Call when the catalog has those of all homes. */
+void rb_js_moves_begin(struct rb_js *js);
+/** True: all have ended. */
+bool rb_js_moves_turn(struct rb_js *js);
+void rb_js_move_was_read(struct rb_js *js, struct rb_wal_read *read);
+void rb_js_move_renamed(struct rb_js *js, struct rb_disk_op *op);
+/** The other home has written the records that it got of `group`, into its `new_group`. */
+void rb_js_move_written(struct rb_js *js, uint64_t group, uint64_t new_group, enum rb_err err);
+/** True while the log or the disk uses their memory. */
+bool rb_js_moves_busy(const struct rb_js *js);
+void rb_js_moves_end(struct rb_js *js);
+
+/* arrive.c */
+
+/** Records of another home's log that are being written here. */
+struct rb_js_arrival {
+    struct rb_list link;
+    struct rb_js_call *call;
+    struct rb_reader records; /* not written yet */
+    uint64_t group;
+};
+struct rb_js_settling {
+    enum {
+        RB_JS_SETTLING_LISTS,
+        RB_JS_SETTLING_SYNCS,
+        RB_JS_SETTLING_SYNCED,
+        RB_JS_SETTLING_LOOKS,
+        RB_JS_SETTLING_LOOKED,
+        RB_JS_SETTLING_ENDED
+    } step;
+    uint64_t *groups; /* that are marked */
+    uint32_t count, cap, next;
+    struct rb_disk_op op;
+    char directory[RB_JS_DIRECTORY_MAX], names[256];
+};
+/** Sends records of `group` to the home `to`; rb_js_move_written() follows. `new_group` 0: the first ones. */
+bool rb_js_arrive_send(struct rb_js *js, uint32_t to, uint64_t group, uint64_t new_group,
+                       struct rb_slice records);
+void rb_js_arrivals_turn(struct rb_js *js);
+/** True: no group is marked any more. rb_js_arrivals_end() prepares another call. */
+bool rb_js_arrivals_settle(struct rb_js *js);
+void rb_js_arrivals_end(struct rb_js *js);
 
 /* recover_job.c */
 
@@ -104,7 +168,23 @@ struct rb_js_home_read {
     bool begun;
 };
 
+enum rb_js_start_step {
+    RB_JS_START_SETTLES,
+    RB_JS_START_RECOVERS,
+    RB_JS_START_MOVES,
+    RB_JS_START_SETTLES_MOVES,
+    RB_JS_START_RECOVERS_MOVED,
+    RB_JS_START_RECORDS_SIBLINGS,
+    RB_JS_START_EXPIRES,
+};
+
 struct rb_js_start {
+    enum rb_js_start_step step;
+    bool goes_on; /* another turn is due at once */
+    bool siblings_checked;
+    struct rb_js_moves moves;
+    struct rb_js_settling settling;
+    struct rb_list arrivals;
     struct rb_disk_op op;
     struct rb_wal_group_info *groups;
     uint32_t group_count, group_cap, next;
@@ -113,13 +193,14 @@ struct rb_js_start {
     uint64_t total, done, started_ns;
     uint32_t damages;
     uint32_t expiring; /* streams from which expired messages are being removed */
-    bool expired;      /* removal of expired messages has begun */
     char *names;       /* names of the stores' directories, while they are listed */
     /* home states were read; groups of the log were listed; the stores' directories were
      * searched */
     bool home_read, listed, looked;
 };
 
+/** Has a group of the log recovered. False: memory refused. */
+bool rb_js_recover_add(struct rb_js *js, uint64_t group);
 /** Logs, once, that JetStream cannot start. */
 void rb_js_start_fail(struct rb_js *js, const char *what, enum rb_err err);
 

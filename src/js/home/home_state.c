@@ -15,6 +15,7 @@ struct rb_js_home_writes {
     struct rb_list writes, orphans;
     uint32_t decision_count; /* decisions being written */
     bool decided, damaged, ids_waiting;
+    enum rb_err failed; /* the first write that did */
     uint64_t ids_until; /* value of the write in flight */
 };
 enum home_kind { IDS, DROPPING, REMOVED, DECISION, RECORD, INCARNATION, MOVE };
@@ -46,8 +47,8 @@ static struct rb_js_home_writes *home_of(struct rb_js *js)
     return js->home_writes;
 }
 
-static enum rb_err write_state(struct rb_js *js, enum home_kind kind, uint64_t group, uint8_t type,
-                               uint64_t key, struct rb_slice body)
+static enum rb_err write_record(struct rb_js *js, enum home_kind kind,
+                                const struct rb_wal_record *record)
 {
     struct rb_js_home_writes *home = home_of(js);
     struct home_write *own = rb_alloc(js->budget, sizeof(*own));
@@ -57,15 +58,49 @@ static enum rb_err write_state(struct rb_js *js, enum home_kind kind, uint64_t g
     }
     own->write = (struct rb_wal_write){ .owner = own, .tag = RB_JS_WRITE_HOME };
     own->kind = kind;
-    enum rb_err err = kind == REMOVED
-                          ? rb_wal_remove_state(js->log, &own->write, group, type, key)
-                          : rb_wal_put_state(js->log, &own->write, group, type, key, body);
+    enum rb_err err = js->log->ops->write(js->log, &own->write, record);
     if (err != RB_OK) {
         rb_free(js->budget, own, sizeof(*own));
         return err;
     }
     rb_list_append(&home->writes, &own->link);
     return RB_OK;
+}
+
+static enum rb_err write_state(struct rb_js *js, enum home_kind kind, uint64_t group, uint8_t type,
+                               uint64_t key, struct rb_slice body)
+{
+    const struct rb_wal_record record = { kind == REMOVED ? RB_WAL_STATE_REMOVE : RB_WAL_STATE,
+                                          type, group, .index = key, .body = body };
+    return write_record(js, kind, &record);
+}
+
+enum rb_err rb_js_home_write(struct rb_js *js, const struct rb_wal_record *record)
+{
+    return write_record(js, RECORD, record);
+}
+
+enum rb_err rb_js_home_remove(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key)
+{
+    return write_state(js, REMOVED, group, type, key, rb_slice_of(NULL, 0));
+}
+
+enum rb_err rb_js_home_durable(const struct rb_js *js)
+{
+    return !rb_js_home_settled(js)   ? RB_ERR_BUSY
+           : js->home_writes == NULL ? RB_OK
+                                     : js->home_writes->failed;
+}
+
+bool rb_js_has_state(struct rb_wal *log, uint64_t group, uint8_t type, uint64_t key)
+{
+    struct rb_wal_state_at at = { 0 };
+    while (rb_wal_state_next(log, group, &at)) {
+        if (at.type == type && at.key == key && at.body_bytes > 0) { /* 0 bytes: lost */
+            return true;
+        }
+    }
+    return false;
 }
 
 enum rb_err rb_js_recover_next_group(struct rb_js *js, uint64_t *ret_group)
@@ -94,8 +129,7 @@ enum rb_err rb_js_recover_dropping(struct rb_js *js, uint64_t group)
 
 void rb_js_recover_dropped(struct rb_js *js, uint64_t group)
 {
-    enum rb_err err = write_state(js, REMOVED, RB_JS_HOME_GROUP, RB_JS_STATE_DROPPING, group,
-                                  rb_slice_of(NULL, 0));
+    enum rb_err err = rb_js_home_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_DROPPING, group);
     if (err != RB_OK) { /* the next start looks for the files again, and finds none */
         rb_log_dbg(js->text_log, "JetStream group %llu: removal not recorded: %s",
                    (unsigned long long)group, rb_err_text(err));
@@ -134,7 +168,7 @@ static void look_decided(struct rb_js *js)
 
 void rb_js_recover_remove_offline(struct rb_js *js, uint64_t group)
 {
-    enum rb_err err = write_state(js, REMOVED, group, RB_JS_STATE_OFFLINE, 0, rb_slice_of(NULL, 0));
+    enum rb_err err = rb_js_home_remove(js, group, RB_JS_STATE_OFFLINE, 0);
     if (err != RB_OK) { /* the next start tries again */
         rb_log_dbg(js->text_log, "JetStream group %llu: state not removed: %s",
                    (unsigned long long)group, rb_err_text(err));
@@ -177,10 +211,10 @@ void rb_js_recover_put_record(struct rb_js *js, uint64_t group, uint64_t key, st
     }
 }
 
-void rb_js_recover_put_note(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
-                            struct rb_slice body)
+enum rb_err rb_js_recover_put_note(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
+                                   struct rb_slice body)
 {
-    (void)!write_state(js, RECORD, group, type, key, body);
+    return write_state(js, RECORD, group, type, key, body);
 }
 
 void rb_js_recover_decided(struct rb_js *js)
@@ -214,6 +248,7 @@ void rb_js_recover_home_written(struct rb_js *js, struct rb_wal_write *write)
         home->decided &= !home->damaged;
         look_decided(js);
     }
+    home->failed = home->failed != RB_OK ? home->failed : write->err;
     bool failed = own->kind == MOVE && write->err != RB_OK;
     rb_list_remove(&own->link);
     rb_free(js->budget, own, sizeof(*own));
@@ -261,7 +296,7 @@ void rb_js_store_leave(struct rb_js *js, uint64_t group, uint64_t from, struct r
     struct rb_js_home_writes *home = home_of(js);
     struct orphan *orphan = rb_alloc(js->budget, sizeof(*orphan));
     if (from != group) { /* a record too many does not matter */
-        (void)!write_state(js, REMOVED, group, RB_JS_STATE_STORE, from, rb_slice_of(NULL, 0));
+        (void)!rb_js_home_remove(js, group, RB_JS_STATE_STORE, from);
     }
     if (home == NULL || orphan == NULL) { /* the next start removes the files */
         rb_free(js->budget, orphan, sizeof(*orphan));

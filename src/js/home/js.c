@@ -1,7 +1,7 @@
 /* js.c - JetStream of one shard: its turn. Its accounts are in accounts.c, its start is in
  * recover.c, and its end in close.c.
  *
- * One turn: log -> committed commands applied -> stores -> timers -> consumers deliver -> groups ->
+ * One turn: log -> committed commands applied -> stores -> timers -> consumers deliver -> calls -> groups ->
  * requests -> one write of the log.
  */
 #include <stdio.h>
@@ -76,29 +76,25 @@ static void fail(struct rb_js *js, const char *what, enum rb_err err)
     (void)snprintf(js->failure, sizeof(js->failure), "%s: %s", what, rb_err_text(err));
 }
 
-/* The log is open. */
+/* Goes on once the log is open, and again whenever it has written all. */
 static void begin(struct rb_js *js)
 {
-    if (js->closing) {
-        return; /* the log may be closing, too */
+    if (!js->log_waits || js->closing || js->failed) {
+        return;
     }
-    enum rb_err err = rb_js_others_begin(js);
+    enum rb_err err = rb_js_home_durable(js);
+    if (err != RB_OK && err != RB_ERR_BUSY) {
+        fail(js, "the log cannot be written", err);
+        return;
+    }
+    err = err == RB_OK ? rb_js_siblings_check(js) : err;
+    err = err == RB_OK ? rb_js_others_begin(js) : err;
     if (err == RB_OK) {
+        js->log_waits = false;
         js->log_opened = true;
         rb_js_recover_begin(js);
     } else if (err != RB_ERR_BUSY) {
         fail(js, "it cannot begin to talk to other servers", err);
-    }
-}
-
-static void home_written(struct rb_js *js, struct rb_wal_write *write)
-{
-    enum rb_err err = write->err;
-    rb_js_recover_home_written(js, write);
-    if (!js->log_opened && err == RB_OK) {
-        begin(js);
-    } else if (!js->log_opened) {
-        fail(js, "the log cannot be written", err);
     }
 }
 
@@ -112,7 +108,7 @@ static void take_written(struct rb_js *js, struct rb_wal_write *write)
         stream_written(write->owner, write);
         break;
     case RB_JS_WRITE_HOME:
-        home_written(js, write);
+        rb_js_recover_home_written(js, write);
         break;
     case RB_JS_WRITE_META:
         rb_js_meta_written(js, write);
@@ -127,6 +123,7 @@ static void take_log_event(struct rb_js *js, const struct rb_wal_event *event)
     switch (event->kind) {
     case RB_WAL_OPENED:
         if (event->err == RB_OK) {
+            js->log_waits = true;
             begin(js);
         } else {
             fail(js, "the log cannot be opened", event->err);
@@ -140,6 +137,8 @@ static void take_log_event(struct rb_js *js, const struct rb_wal_event *event)
             rb_js_meta_was_read(js, event->read);
         } else if (event->read->tag == RB_JS_READ_RECORD) {
             rb_js_grow_was_read(event->read);
+        } else if (event->read->tag == RB_JS_READ_MOVE) {
+            rb_js_move_was_read(js, event->read);
         } else if (!rb_js_others_read(js, event->read)) {
             rb_js_recover_read(js, event->read);
         }
@@ -304,16 +303,19 @@ void rb_js_begin(struct rb_js *js, uint64_t now_ns)
     /* as exact as a store's index, because a stream's first_ts has to equal its message's time */
     js->wall_ns = wall_ns - wall_ns % 1000;
     rb_js_meta_begin(js);
+    rb_js_calls_begin(js);
 }
 
 bool rb_js_turn(struct rb_js *js)
 {
+    js->tally.waits = true;
     bool worked = turn_steps(js); /* those of the turns before */
     rb_js_room_open(js, true);    /* commands from the log are applied */
     worked |= take_log(js);
     rb_js_room_open(js, false);
     worked |= rb_js_take_stores(js);
     look_at_disk(js);
+    begin(js);
     rb_js_recover_turn(js);
     worked |= run_timers(js);
     if (!js->closing) {
@@ -321,9 +323,14 @@ bool rb_js_turn(struct rb_js *js)
     }
     rb_js_room_open(js, true);
     worked |= rb_js_meta_turn(js);
+    rb_js_room_open(js, false);
+    worked |= rb_js_calls_turn(js);
+    rb_js_room_open(js, true);
     worked |= turn_groups(js);
     worked |= rb_js_others_turn(js);
     rb_js_room_open(js, false);
+    js->tally.waits = false;
+    rb_js_tally_flush(js);
     worked |= rb_js_barriers_turn(js, worked);
     rb_js_brakes_turn(js);
     worked |= rb_js_close_turn(js);
@@ -348,9 +355,10 @@ static bool group_wants_turn(const struct rb_js *js)
 
 uint64_t rb_js_due(struct rb_js *js)
 {
-    bool now = !rb_list_empty(&js->ready) || group_wants_turn(js);
+    bool now = !rb_list_empty(&js->ready) || group_wants_turn(js) ||
+               (js->start != NULL && js->start->goes_on && !js->failed);
     uint64_t now_ns = rb_env_now(js->env);
-    if ((now && !js->closing) || js->close_goes_on) {
+    if ((now && !js->closing) || js->close_goes_on || rb_js_calls_wait(js)) {
         return now_ns;
     }
     uint64_t due = js->log_closed ? UINT64_MAX : rb_wal_due(js->log);
@@ -384,7 +392,15 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     if (js == NULL) {
         return RB_ERR_MEMORY;
     }
+    js->homes = options->homes;
+    if (js->homes == NULL &&
+        rb_js_homes_create(&(struct rb_js_homes_options){ .shard_count = 1, .home_count = 1 },
+                           &js->homes) != RB_OK) {
+        rb_free(core->budget, js, sizeof(*js));
+        return RB_ERR_MEMORY;
+    }
     js->options = *options;
+    rb_list_init(&js->calls);
     js->core = core;
     js->env = core->env;
     js->text_log = core->log;
@@ -420,6 +436,9 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
                                         .direct_open = rb_js_direct_open,
                                         .direct_close = rb_js_direct_close,
                                         .answer_applied = rb_js_answer_applied,
+                                        .admit = rb_js_admit,
+                                        .tell_state = rb_js_admit_tell,
+                                        .end_ticket = rb_js_admit_answered,
                                         .config_of = rb_js_config_of,
                                         .lead_changed = rb_js_lead_changed,
                                         .want_snapshot = rb_js_snapshots_want,
@@ -458,6 +477,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     if (err != RB_OK) {
         rb_free(js->budget, js->outcome, sizeof(*js->outcome));
         rb_js_room_deinit(js);
+        rb_js_homes_destroy(options->homes == NULL ? js->homes : NULL);
         rb_free(js->budget, js, sizeof(*js));
         return err;
     }

@@ -34,7 +34,10 @@ enum rb_err rb_js_others_begin(struct rb_js *js)
         return err == RB_OK ? RB_ERR_BUSY : err;
     }
     js->incarnation = options.incarnation;
+    js->homes->incarnations[js->options.home] = options.incarnation;
     js->node = options.node;
+    options.home = js->options.home;
+    options.server = js->homes->options.shard_count > 1 ? &js->homes->logs : NULL;
     options.log = js->log;
     options.state_group = RB_JS_HOME_GROUP;
     options.disk = js->disk;

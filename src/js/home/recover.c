@@ -1,9 +1,10 @@
 /* recover.c - restores streams from the log and the stores when the server starts.
  *
- *   log open --> home states --> each group:
+ *   log open --> home states --> moves of the last start are settled (arrive.c) --> each group:
  *     its record is read --> stream created, store opened, checkpoint loaded
  *                        --> entries after the checkpoint are read and applied
- *   all groups done --> expired messages removed --> subscribed, served
+ *   all homes are done --> streams move to other homes (move.c), and are recovered there
+ *   all homes are done --> expired messages removed --> subscribed, served
  *
  * 1. Up to JOBS_MAX groups are recovered at once. Each has two reads of the log: while the entries
  *    of one are applied, the other is in flight. A job that ends earlier is freed when its last
@@ -51,6 +52,16 @@ static bool add_group(struct rb_js *js, const struct rb_wal_group_info *info)
     }
     start->groups[start->group_count++] = *info;
     return true;
+}
+
+bool rb_js_recover_add(struct rb_js *js, uint64_t group)
+{
+    struct rb_wal_group_info info;
+    if (!rb_wal_group(js->log, group, &info)) {
+        return true;
+    }
+    js->start->total += info.last - info.base;
+    return add_group(js, &info);
 }
 
 static bool is_dropped(struct rb_js *js, uint64_t group)
@@ -109,6 +120,8 @@ enum rb_err rb_js_recover_create(struct rb_js *js)
         return RB_ERR_MEMORY;
     }
     rb_list_init(&start->jobs);
+    rb_list_init(&start->moves.begun);
+    rb_list_init(&start->arrivals);
     start->started_ns = js->now_ns;
     start->op.owner = js;
     enum rb_err err = rb_disk_make_directory(js->disk, &start->op, "streams");
@@ -123,6 +136,13 @@ enum rb_err rb_js_recover_create(struct rb_js *js)
 void rb_js_recover_disk(struct rb_js *js, struct rb_disk_op *op)
 {
     enum rb_err err = op->err;
+    if (op == &js->start->settling.op) {
+        return;
+    }
+    if (op->kind == RB_DISK_RENAME) {
+        rb_js_move_renamed(js, op);
+        return;
+    }
     if (op->kind == RB_DISK_LIST) {
         take_names(js, err == RB_OK ? op->size : 0);
         return;
@@ -144,14 +164,12 @@ void rb_js_recover_disk(struct rb_js *js, struct rb_disk_op *op)
 
 static bool list_groups(struct rb_js *js)
 {
-    struct rb_js_start *start = js->start;
     struct rb_wal_group_info info;
     for (uint32_t at = 0; rb_wal_group_next(js->log, &at, &info);) {
-        if (info.id == RB_JS_HOME_GROUP) {
-            continue;
-        }
-        start->total += info.last - info.base;
-        if (!add_group(js, &info)) {
+        js->next_group = info.id >= js->next_group ? info.id + 1 : js->next_group;
+        if (info.id != RB_JS_HOME_GROUP &&
+            !rb_js_has_state(js->log, info.id, RB_JS_STATE_MOVING, 0) &&
+            !rb_js_recover_add(js, info.id)) {
             return false;
         }
     }
@@ -223,7 +241,7 @@ static void drop_half_restored(struct rb_js_stream *stream)
     rb_log_wrn(
         stream->account->js->text_log,
         "JetStream stream \"%.*s\" of account \"%.*s\" is removed: its restore was not finished",
-        RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name));
+        RB_S_ARG(stream->name), RB_S_ARG(stream->account->ledger->name));
     rb_js_stream_drop(stream);
 }
 
@@ -243,7 +261,7 @@ static void log_restored(const struct rb_js_stream *stream, uint64_t ms)
     }
     rb_log_inf(stream->account->js->text_log,
                "  Restored %.*s messages for stream '%.*s > %.*s' in %llums", at, text,
-               RB_S_ARG(stream->account->account->name), RB_S_ARG(stream->name),
+               RB_S_ARG(stream->account->ledger->name), RB_S_ARG(stream->name),
                (unsigned long long)ms);
 }
 
@@ -261,7 +279,6 @@ static void expired(struct rb_js_waiter *waiter, enum rb_err err, const void *ou
 static void expire_all(struct rb_js *js)
 {
     struct rb_js_start *start = js->start;
-    start->expired = true;
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
         struct rb_js_account *own = RB_CONTAINER(at, struct rb_js_account, link);
         for (struct rb_list *link = own->streams.next; link != &own->streams; link = link->next) {
@@ -309,9 +326,18 @@ static void finish(struct rb_js *js)
                    "JetStream: %u streams recovered in %llu ms, %llu commands applied", streams,
                    (unsigned long long)ms, (unsigned long long)start->done);
     }
+    if (start->moves.moved_count > 0) {
+        rb_log_inf(js->text_log, "JetStream: %u streams have moved from %u/ to other shards",
+                   start->moves.moved_count, js->options.home);
+    }
     rb_free(js->budget, start->groups, start->group_cap * sizeof(*start->groups));
     rb_free(js->budget, start, sizeof(*start));
     js->start = NULL;
+    RB_LIST_EACH (struct rb_js_account, own, &js->accounts, link) {
+        RB_LIST_EACH (const struct rb_js_stream, stream, &own->streams, link) {
+            js->api.tell_state(own, stream->name);
+        }
+    }
     js->ready_to_serve = true;
     rb_wal_repeat_failed(js->log, js->peers != NULL);
     rb_js_checkpoint_timer(js);
@@ -376,50 +402,128 @@ static void read_home(struct rb_js *js)
     }
 }
 
-void rb_js_recover_turn(struct rb_js *js)
+/* True: the home knows its ids and its cluster. */
+static bool read_own(struct rb_js *js)
+{
+    bool failed = false;
+    if (!js->start->home_read) {
+        read_home(js);
+    }
+    if (js->start->home_read && !js->failed && rb_js_meta_known(js, &failed)) {
+        return true;
+    }
+    if (failed) {
+        rb_js_start_fail(js, "its place in the cluster cannot be read or written", RB_ERR_IO);
+    }
+    return false;
+}
+
+/* True: all groups that were added are recovered. */
+static bool run_jobs(struct rb_js *js)
 {
     struct rb_js_start *start = js->start;
-    if (start == NULL || !js->log_opened || !js->streams_directory || js->failed || js->closing) {
-        return;
-    }
-    if (!start->home_read) {
-        read_home(js);
-        if (!start->home_read || js->failed) {
-            return;
-        } /* otherwise there is nothing to read, and no event would bring another turn */
-    }
-    bool failed;
-    if (!rb_js_meta_known(js, &failed)) {
-        if (failed) {
-            rb_js_start_fail(js, "its place in the cluster cannot be read or written", RB_ERR_IO);
-        }
-        return;
-    }
-    if (!start->listed) {
-        start->listed = true;
-        if (!remove_dropped(js)) {
-            rb_js_start_fail(js, "files of deleted streams cannot be removed", RB_ERR_MEMORY);
-            return;
-        }
-    }
-    if (look_for_stores(js)) {
-        return;
-    }
-    for (struct rb_list *link = start->jobs.next, *next; link != &start->jobs; link = next) {
-        struct rb_js_recovery *job = RB_CONTAINER(link, struct rb_js_recovery, link);
-        next = link->next;
+    RB_LIST_EACH_SAFE (struct rb_js_recovery, job, &start->jobs, link) {
         rb_js_job_retry(job);
     }
     while (start->job_count < JOBS_MAX && start->next < start->group_count && !js->failed) {
         rb_js_job_begin(js, &start->groups[start->next++]);
     }
-    if (start->job_count == 0 && start->next == start->group_count && !js->failed) {
-        if (!start->expired) {
+    return start->job_count == 0 && start->next == start->group_count && !js->failed;
+}
+
+static bool recover_own(struct rb_js *js)
+{
+    if (!js->start->listed) {
+        js->start->listed = true;
+        if (!remove_dropped(js)) {
+            rb_js_start_fail(js, "files of deleted streams cannot be removed", RB_ERR_MEMORY);
+            return false;
+        }
+    }
+    if (look_for_stores(js) || !run_jobs(js)) {
+        return false;
+    }
+    if (js->meta != NULL && js->options.home == 0) {
+        js->homes->pinned = rb_js_version_pins(js);
+    }
+    return rb_js_homes_reach(js->homes, js->options.home, RB_JS_HOME_RECOVERED);
+}
+
+/* No other server could reach a replica in a home without a shard. */
+static bool has_retired(struct rb_js *js)
+{
+    const struct rb_js_homes *homes = js->homes;
+    if (!homes->options.clustered || !rb_js_home_retires(homes, js->options.home)) {
+        return true;
+    }
+    RB_LIST_EACH (const struct rb_js_account, own, &js->accounts, link) {
+        RB_LIST_EACH (const struct rb_js_stream, stream, &own->streams, link) {
+            js->failed = true;
+            (void)snprintf(
+                js->failure, sizeof(js->failure),
+                RB_JS_STREAM_TEXT
+                " cannot move to another shard: start with `shards: %u` until it is repaired",
+                RB_JS_STREAM_ARGS(stream), homes->options.home_count);
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool record_siblings(struct rb_js *js)
+{
+    enum rb_err err = rb_js_siblings_record(js);
+    err = err == RB_OK && js->homes->options.home_count > 1 ? rb_js_home_durable(js) : err;
+    if (err != RB_OK && err != RB_ERR_FULL && err != RB_ERR_BUSY) {
+        rb_js_start_fail(js, "the log cannot be written", err);
+    }
+    return err == RB_OK;
+}
+
+/* True: the present step has ended. */
+static bool take_step(struct rb_js *js)
+{
+    struct rb_js_homes *homes = js->homes;
+    switch (js->start->step) {
+    case RB_JS_START_SETTLES:
+        return read_own(js) && rb_js_arrivals_settle(js);
+    case RB_JS_START_RECOVERS:
+        return recover_own(js);
+    case RB_JS_START_MOVES:
+        rb_js_arrivals_turn(js);
+        return rb_js_moves_turn(js) && rb_js_homes_reach(homes, js->options.home, RB_JS_HOME_MOVED);
+    case RB_JS_START_SETTLES_MOVES:
+        return rb_js_arrivals_settle(js);
+    case RB_JS_START_RECOVERS_MOVED:
+        return run_jobs(js) && has_retired(js) &&
+               rb_js_homes_reach(homes, js->options.home, RB_JS_HOME_ARRIVED);
+    case RB_JS_START_RECORDS_SIBLINGS:
+        return record_siblings(js);
+    case RB_JS_START_EXPIRES:
+        break;
+    }
+    return false;
+}
+
+void rb_js_recover_turn(struct rb_js *js)
+{
+    struct rb_js_start *start = js->start;
+    if (start == NULL || !js->log_opened || !js->streams_directory || js->closing) {
+        return;
+    }
+    start->goes_on = false;
+    while (!js->failed && take_step(js)) {
+        start->step++;
+        rb_js_moves_end(js);
+        if (start->step == RB_JS_START_MOVES) {
+            rb_js_moves_begin(js);
+        } else if (start->step == RB_JS_START_EXPIRES) {
             expire_all(js);
+        } else {
+            rb_js_arrivals_end(js);
         }
-        if (start->expiring > 0) {
-            return;
-        }
+    }
+    if (start->step == RB_JS_START_EXPIRES && start->expiring == 0 && !js->failed) {
         finish(js);
     }
 }
@@ -428,7 +532,7 @@ bool rb_js_recover_idle(const struct rb_js *js)
 {
     bool busy = js->home_read != NULL && js->home_read->read.in_flight;
     if (js->start != NULL) {
-        busy |= js->start->op.in_flight;
+        busy |= js->start->op.in_flight || js->start->settling.op.in_flight || rb_js_moves_busy(js);
         for (struct rb_list *link = js->start->jobs.next; link != &js->start->jobs;
              link = link->next) {
             struct rb_js_recovery *job = RB_CONTAINER(link, struct rb_js_recovery, link);
@@ -490,6 +594,8 @@ void rb_js_recover_deinit(struct rb_js *js)
             }
             rb_js_job_free(job);
         }
+        rb_js_moves_end(js);
+        rb_js_arrivals_end(js);
         rb_free(js->budget, js->start->groups, js->start->group_cap * sizeof(*js->start->groups));
         rb_free(js->budget, js->start->names, NAMES_BYTES);
         rb_free(js->budget, js->start, sizeof(*js->start));

@@ -87,7 +87,7 @@ static void end_unknown(struct rb_js_recovery *job, const char *why)
 {
     rb_log_err(job->js->text_log, "JetStream group %llu is not served, its files stay: %s",
                (unsigned long long)job->info.id, why);
-    job->js->unknown_groups = true;
+    job->js->homes->forgot = true;
     end_job(job);
 }
 
@@ -158,17 +158,6 @@ static void begin_read(struct rb_js_recovery *job)
     }
 }
 
-static bool has_state(struct rb_js_recovery *job, enum rb_js_state_type type, uint64_t key)
-{
-    struct rb_wal_state_at at = { 0 };
-    while (rb_wal_state_next(job->js->log, job->info.id, &at)) {
-        if (at.type == type && at.key == key && at.body_bytes > 0) { /* 0 bytes: lost */
-            return true;
-        }
-    }
-    return false;
-}
-
 void rb_js_job_begin(struct rb_js *js, const struct rb_wal_group_info *info)
 {
     struct rb_js_start *start = js->start;
@@ -181,22 +170,17 @@ void rb_js_job_begin(struct rb_js *js, const struct rb_wal_group_info *info)
     job->info = *info;
     rb_list_append(&start->jobs, &job->link);
     start->job_count++;
-    job->offline = has_state(job, RB_JS_STATE_OFFLINE, 0);
+    job->offline = rb_js_has_state(job->js->log, job->info.id, RB_JS_STATE_OFFLINE, 0);
     begin_read(job);
 }
 
-/* The account by its name, created if needed; NULL: refused, or not on this shard. */
+/* The account by its name, created if needed; NULL: refused. */
 static struct rb_js_account *account_of(struct rb_js *js, struct rb_slice name,
                                         struct rb_slice replica)
 {
     struct rb_reader number = rb_reader_over(replica);
-    if ((rb_read_u64(&number) & RB_JS_META_BIT) != 0) {
-        return rb_js_account_hidden(js);
-    }
-    struct rb_account *account = js->options.claim(js->options.ctx, name)
-                                     ? rb_account_named(js->core, name, RB_ACCOUNTS_MAX)
-                                     : NULL;
-    return account == NULL ? NULL : rb_js_account_need(js, account);
+    return (rb_read_u64(&number) & RB_JS_META_BIT) != 0 ? rb_js_account_hidden(js)
+                                                        : rb_js_account_named(js, name);
 }
 
 static void cannot_open(struct rb_js_recovery *job, enum rb_err err)
@@ -240,12 +224,15 @@ static void make_stream(struct rb_js_recovery *job, struct rb_slice body)
         return;
     }
     struct rb_js_account *account = account_of(js, account_name, replica);
-    if (account == NULL || !rb_slice_equal(config->name, name) ||
-        rb_js_stream_any(account, name) != NULL) {
+    enum rb_err err =
+        account == NULL || !rb_slice_equal(config->name, name) ||
+                rb_js_stream_any(account, name) != NULL
+            ? RB_ERR_IN_USE
+            : rb_js_stream_make(account, job->info.id, created_ns, config, &job->stream);
+    if (err == RB_ERR_IN_USE) {
         end_unknown(job, account == NULL ? "its account is not served here"
                                          : "its name is that of another one");
-    } else if (rb_js_stream_make(account, job->info.id, created_ns, config, &job->stream) !=
-               RB_OK) {
+    } else if (err != RB_OK) {
         job->stream = NULL;
         rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
     } else {
@@ -256,7 +243,7 @@ static void make_stream(struct rb_js_recovery *job, struct rb_slice body)
             rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
         } else if (replica.len == 0 && rb_js_replica_known(js->log, job->info.id)) {
             end_offline(job, "damaged: its record does not name its other replicas");
-        } else if (replica.len > 0 && js->options.peers == NULL && !account->hidden) {
+        } else if (replica.len > 0 && rb_js_is_alone(js) && !account->hidden) {
             job->stage = RB_JS_JOB_VOTE;
             begin_read(job);
         } else {
@@ -273,7 +260,7 @@ static void replayed(struct rb_js_recovery *job)
         rb_log_err(job->js->text_log,
                    "JetStream stream \"%.*s\" of account \"%.*s\" is served without %llu changes "
                    "that the damaged log lost",
-                   RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name),
+                   RB_S_ARG(stream->name), RB_S_ARG(stream->account->ledger->name),
                    (unsigned long long)job->lost_count);
         stream->inside->damaged = true;
     }
@@ -483,7 +470,8 @@ static void mend_record(struct rb_js_recovery *job, struct rb_slice body)
 {
     for (uint64_t key = 0; key < 2; key++) {
         if (key != job->record_key &&
-            (key < job->record_key || !has_state(job, RB_JS_STATE_STREAM, key))) {
+            (key < job->record_key ||
+             !rb_js_has_state(job->js->log, job->info.id, RB_JS_STATE_STREAM, key))) {
             rb_js_recover_put_record(job->js, job->info.id, key, body, job->js->start->damages > 0);
         }
     }

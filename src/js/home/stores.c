@@ -25,8 +25,8 @@ static void store_closed(struct rb_js_stream *stream)
     }
     stream->inside->progress.store_gone = true;
     if (stream->phase == RB_JS_STREAM_OPENING &&
-        stream->account->js->close_stage == RB_JS_CLOSE_STORES) {
-        return; /* it is being made, and would open the store again */
+        (stream->inside->leaves || stream->account->js->close_stage == RB_JS_CLOSE_STORES)) {
+        return; /* a step would open the store again */
     }
     rb_js_stream_step(stream);
 }
@@ -70,7 +70,7 @@ static void take_store_event(struct rb_js *js, const struct rb_msgstore_event *e
     case RB_MSGSTORE_DAMAGED:
         stream->inside->damaged = true;
         rb_log_err(js->text_log, "JetStream stream \"%.*s\" of account \"%.*s\" is damaged: %s",
-                   RB_S_ARG(stream->name), RB_S_ARG(stream->account->account->name), event->text);
+                   RB_S_ARG(stream->name), RB_S_ARG(stream->account->ledger->name), event->text);
         rb_js_snapshots_damaged(stream);
         rb_js_stream_look_at_replica(stream);
         break;

@@ -5,8 +5,8 @@
  *
  * 1. Streams are looked at when all records are known here. Those that the cluster has deleted are removed (listed.c).
  *    Others with a number belonged to a group of the cluster, and stay as they are.
- * 2. Both homes compare the stream with those of the cluster: the first one to see what others have proposed, the
- *    second one because of what is not decided yet.
+ * 2. The account's home on both servers compares the stream with those of the cluster: the first one to see what others
+ *    have proposed, the second one because of what is not decided yet.
  * 3. A note may be lost. Streams without a record are told of in each round. */
 #include <string.h>
 
@@ -15,6 +15,7 @@
 #include "js/meta/meta_inside.h"
 #include "js/meta/place.h"
 #include "js/replica/peers.h"
+#include "js/stream/stream_inside.h"
 
 #define LOOKED_MAX 1000u
 #define ARENA_BYTES 4096
@@ -41,7 +42,7 @@ void rb_js_conflict(struct rb_js_stream *stream, const char *why)
     rb_js_stream_go_offline(stream, why);
     rb_out_init(&members, js->budget);
     rb_out_field(&members, "\"server\":", js->settings->server_name);
-    rb_out_field(&members, ",\"account\":", stream->account->account->name);
+    rb_out_field(&members, ",\"account\":", stream->account->ledger->name);
     rb_out_field(&members, ",\"stream\":", stream->name);
     rb_out_field(&members, ",\"reason\":", rb_slice_text(why));
     if (!members.failed) {
@@ -64,7 +65,7 @@ static void propose(struct rb_js_account *account, struct rb_arena *arena,
         struct rb_slice name = rb_slice_text(server->name);
         doc->members = (struct rb_doc_strings){ &name, 1 };
         doc->preferred = name;
-        doc->first = rb_js_first_members(arena, account->account->name, &doc->members, server, 1);
+        doc->first = rb_js_first_members(arena, account->ledger->name, &doc->members, server, 1);
         if (doc->first.len > 0) {
             (void)!rb_js_meta_propose(account, doc, NULL);
         }
@@ -105,17 +106,44 @@ static bool is_unknown(struct rb_js_stream *stream, struct rb_slice server)
                                   !rb_js_assignment_drops(assignment, server, stream->created_ns));
 }
 
-static void offer(struct rb_js_meta *meta, struct rb_js_stream *stream)
+static void take_conflict(struct rb_js *js, struct rb_js_call *call)
 {
-    struct rb_out config;
-    if (overlaps(stream->account, stream->config, false)) {
+    struct rb_js_stream *stream = rb_js_stream_find(call->account, call->body);
+    if (stream != NULL && !js->closing && is_unknown(stream, js->settings->server_name)) {
         rb_js_conflict(stream, "a stream of the cluster has one of its subjects");
+    }
+}
+
+/* In the account's home. The body is a configuration. */
+static void take_offer(struct rb_js *js, struct rb_js_call *call)
+{
+    struct rb_js_stream_config *config;
+    if (js->closing || !js->meta->current ||
+        rb_js_stream_read_config(call->body, &call->arena, &config) != RB_OK ||
+        rb_js_assignment_find(call->account, config->name) != NULL) {
         return;
     }
+    const struct rb_js_call conflict = { .take = take_conflict,
+                                         .to = call->from,
+                                         .account_name = call->account_name,
+                                         .body = config->name };
+    if (overlaps(call->account, config, false)) {
+        (void)rb_js_call_send(js, &conflict);
+    } else {
+        rb_js_report_owned(call->account, call->number, call->body);
+    }
+}
+
+static void offer(struct rb_js_meta *meta, struct rb_js_stream *stream)
+{
+    struct rb_js_call call = rb_js_call_to_account(stream->account, take_offer);
+    struct rb_out config;
     rb_out_init(&config, meta->js->budget);
     rb_doc_write(&config, &rb_js_stream_config_type, stream->config);
+    call.number = stream->created_ns;
+    call.body = rb_out_slice(&config);
     if (!config.failed) {
-        rb_js_report_owned(meta, stream, rb_out_slice(&config));
+        (void)rb_js_call_send(meta->js, &call);
     }
     rb_out_deinit(&config);
 }

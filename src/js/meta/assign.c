@@ -6,7 +6,7 @@
  *
  * 1. At most one change of the local replica is under way for an assignment, but for a configuration that
  *    waits for another leader.
- * 2. A replica is made with the record's first members only if this home is one of them and has never
+ * 2. A replica is made with the record's first members only if this server is one of them and has never
  *    had another replica of the group, whose votes would be forgotten: assignment.h says how long a record
  *    keeps them. Otherwise it joins, and the leader adds it.
  * 3. A duty waits while its assignment is a proposal of this home (version 0): the meta group may refuse it,
@@ -85,6 +85,10 @@ static struct rb_js_duty *need_duty(struct rb_js_assignment *assignment)
 
 void rb_js_assign(struct rb_js_assignment *assignment)
 {
+    if (assignment->elsewhere) {
+        rb_js_assign_end(assignment);
+        return;
+    }
     struct rb_js_duty *duty = need_duty(assignment);
     if (duty != NULL) {
         duty->configured = duty->complained = false;
@@ -114,7 +118,8 @@ void rb_js_assign_led(struct rb_js_stream *stream)
     }
     struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     /* After a start the record may be outdated, until rb_js_assign() is called for it. */
-    bool valid = assignment != NULL && (assignment->told || stream->account->js->meta == NULL);
+    const struct rb_js *js = stream->account->js;
+    bool valid = assignment != NULL && (js->meta != NULL ? assignment->told : !rb_js_is_alone(js));
     struct rb_js_duty *duty = valid ? need_duty(assignment) : NULL;
     if (duty != NULL) {
         duty->configured = false;
@@ -203,15 +208,20 @@ void rb_js_duty_answer(struct rb_js_duty *duty, struct rb_js_stream *stream,
 
 /* ---------------------------------------------------------------- a look */
 
-static bool contains(const struct rb_raft_members *first, const struct rb_js *js)
+/* The incarnation with which this server is among them; 0: it is not. It may be that of any home, since the meta leader
+ * does not know which one gets the replica (home/siblings.c). */
+static uint64_t own_incarnation(const struct rb_raft_members *first, const struct rb_js *js)
 {
     for (uint32_t i = 0; i < first->count; i++) {
         struct rb_raft_id id = first->member[i].id;
-        if (id.node == js->node && id.incarnation == js->incarnation) {
-            return true;
+        for (uint32_t home = 0; id.node == js->node && home < js->homes->options.shard_count;
+             home++) {
+            if (id.incarnation == js->homes->incarnations[home]) {
+                return id.incarnation;
+            }
         }
     }
-    return false;
+    return 0;
 }
 
 /* True if the store is an old backup. Another server notices that only in a home that shares a group
@@ -223,7 +233,7 @@ static bool is_restored(const struct rb_js *js)
 
 bool rb_js_assign_forgot(const struct rb_js *js)
 {
-    return js->unknown_groups || is_restored(js);
+    return js->homes->forgot || is_restored(js);
 }
 
 bool rb_js_assign_lost(const struct rb_js_assignment *assignment, const struct rb_js_stream *stream)
@@ -241,7 +251,7 @@ static bool is_first(const struct rb_js_duty *duty)
     struct rb_raft_members first = { .count = 0 };
     bool is_new =
         doc->answer != NULL && rb_js_duty_number(duty->assignment) == duty->assignment->version;
-    return rb_js_first_read(doc->first, &first) && contains(&first, duty->js) &&
+    return rb_js_first_read(doc->first, &first) && own_incarnation(&first, duty->js) != 0 &&
            (!rb_js_assign_forgot(duty->js) || is_new);
 }
 
@@ -258,7 +268,9 @@ static uint64_t make(struct rb_js_duty *duty)
                 : rb_js_duty_number(duty->assignment) == duty->assignment->version));
     struct rb_js_group_origin replica = { .number = alone ? 0 : rb_js_duty_number(duty->assignment),
                                           .first = begins ? &first : NULL,
-                                          .created_ns = doc->created };
+                                          .created_ns = doc->created,
+                                          .incarnation =
+                                              begins ? own_incarnation(&first, duty->js) : 0 };
     if (rb_js_has_one_replica(doc) && !alone && !begins) {
         rb_log_err(
             duty->js->text_log,
@@ -283,7 +295,7 @@ void rb_js_assign_remove(struct rb_js_stream *stream, bool all, const char *why,
                 "JetStream stream \"%.*s\" of account \"%.*s\": its replica on this server is "
                 "removed: %s",
                 RB_S_ARG(stream->name),
-                RB_S_ARG(account->hidden ? RB_S(RB_JS_META_ACCOUNT) : account->account->name), why);
+                RB_S_ARG(account->hidden ? RB_S(RB_JS_META_ACCOUNT) : account->ledger->name), why);
     rb_js_stream_remove_replica(stream, all, change);
 }
 

@@ -212,6 +212,7 @@ void rb_js_assignment_free(struct rb_js_assignment *assignment)
     if (rb_list_empty(&account->assignments)) {
         rb_js_claims_forget(account);
     }
+    rb_js_location_release(assignment->location);
     rb_account_release(account->account);
     rb_arena_destroy(assignment->arena);
     rb_free(account->js->budget, assignment, sizeof(*assignment));

@@ -1,6 +1,8 @@
-/* assignment.h - the streams of a cluster as a home knows them: what the meta group decided about the
- * streams of its accounts (docs/internals/meta.md). A server has the assignment of each stream, also of
- * those without a replica here. */
+/* assignment.h - the streams of a cluster as a home knows them: what the meta group decided about them
+ * (docs/internals/meta.md). The account's home has the assignment of each stream, also of those without a
+ * replica here. Any other home has those of its replicas.
+ *
+ * On a server that is in no cluster, the account's home has one without members for each stream (control/admit.c). */
 #pragma once
 
 #include "js/js.h"
@@ -128,8 +130,11 @@ struct rb_js_assignment {
     uint64_t answered; /* newest version of which the stream's leader has said that it answered */
     /* The term in which this server made the stream, until it may have begun; else 0. replace.c */
     uint64_t fresh_term;
-    uint32_t pass; /* these are meta.c's: when its record came last */
-    bool told;     /* rb_js_assign() knows it */
+    uint32_t pass;                   /* these are meta.c's: when its record came last */
+    bool told;                       /* rb_js_assign() knows it */
+    bool elsewhere;                  /* another home of this server carries it out */
+    bool making;                     /* control/admit.c: the stream does not serve yet */
+    struct rb_js_location *location; /* held while this home carries it out; NULL: it need not be */
     struct rb_list untold, drop, round;
     uint32_t round_number; /* replace.c, like the next two: servers that cannot have a replica */
     uint64_t unable[RB_JS_UNABLE_MAX], unable_ns;

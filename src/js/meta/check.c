@@ -55,8 +55,12 @@ static void check_state(const struct rb_js_assignment *assignment)
     rb_assert(assignment->told + !rb_list_empty(&assignment->untold) == (decided != NULL));
     rb_assert(!assignment->told || assignment->account->js->meta->current);
     rb_assert(assignment->told || assignment->duty == NULL);
-    rb_assert(rb_list_empty(&assignment->round) == (decided == NULL));
-    rb_assert(rb_list_empty(&assignment->drop) != drops_here(assignment, decided));
+    rb_assert(rb_list_empty(&assignment->round) ==
+              (decided == NULL || !assignment->account->is_home));
+    rb_assert(rb_list_empty(&assignment->drop) !=
+              (!assignment->elsewhere && drops_here(assignment, decided)));
+    rb_assert(assignment->account->is_home ||
+              (!assignment->elsewhere && assignment->location != NULL));
 }
 
 void rb_js_assignment_check(const struct rb_js_assignment *assignment)

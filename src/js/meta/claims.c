@@ -9,7 +9,7 @@
 
 #include "base/steps.h"
 #include "base/subject_set.h"
-#include "js/stream/taken.h"
+#include "js/stream/stream.h"
 
 #define ARENA_BYTES 4096
 #define GIVEN_UP_MIN 256u
@@ -69,7 +69,17 @@ static void count(struct rb_js_claims *claims, const struct rb_js_meta_record *d
 static bool add(struct rb_js_claims *claims, const struct rb_doc_strings *subjects)
 {
     claims->subject_count += subjects->count;
-    return rb_js_subjects_copy(&claims->set, claims->arena, subjects);
+    for (uint32_t i = 0; i < subjects->count; i++) {
+        struct rb_slice subject = subjects->items[i];
+        uint8_t *text = rb_arena_take(claims->arena, subject.len);
+        rb_steps_take(1);
+        if (text == NULL ||
+            !rb_subject_set_add(&claims->set,
+                                rb_slice_of(memcpy(text, subject.ptr, subject.len), subject.len))) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static void give_up(struct rb_js_claims *claims, const struct rb_doc_strings *subjects)

@@ -1,4 +1,4 @@
-/* claims.h - what the streams of an account take in the whole cluster: subjects, reserved bytes, and their
+/* claims.h - what the streams of an account take in all homes and servers: subjects, reserved bytes, and their
  * number. A request is compared with all of them at once. */
 #pragma once
 

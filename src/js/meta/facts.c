@@ -31,8 +31,9 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u64(&writer, facts->cluster);
     rb_write_u64(&writer, facts->term);
     rb_write_u64(&writer, facts->records);
-    rb_write_u8(&writer, (uint8_t)(facts->complete | facts->ends << 1 | facts->votes << 2 |
-                                   facts->rescues << 3 | server->lame_duck << 4));
+    rb_write_u8(&writer,
+                (uint8_t)(facts->complete | facts->ends << 1 | facts->votes << 2 |
+                          facts->rescues << 3 | server->lame_duck << 4 | server->raised << 5));
     rb_write_u64(&writer, (uint64_t)server->storage_max);
     rb_write_u64(&writer, (uint64_t)server->storage_used);
     rb_write_u64(&writer, (uint64_t)server->storage_reserved);
@@ -47,6 +48,7 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u64(&writer, facts->log_term);
     rb_write_u64(&writer, facts->log_index);
     rb_write_u32(&writer, server->incomplete);
+    rb_write_u32(&writer, server->known_version);
     rb_assert(writer.ok);
     return rb_writer_len(&writer);
 }
@@ -100,6 +102,7 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
     facts.votes = (flags & 4) != 0;
     facts.rescues = (flags & 8) != 0;
     server->lame_duck = (flags & 16) != 0;
+    server->raised = (flags & 32) != 0;
     server->storage_max = (int64_t)rb_read_u64(&reader);
     server->storage_used = (int64_t)rb_read_u64(&reader);
     server->storage_reserved = (int64_t)rb_read_u64(&reader);
@@ -117,6 +120,9 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
     facts.log_index = rb_read_u64(&reader);
     if (reader.at != reader.end) { /* those of 0.2.0 end here */
         server->incomplete = rb_read_u32(&reader);
+    }
+    if (reader.at != reader.end) {
+        server->known_version = rb_read_u32(&reader);
     }
     if (!rb_reader_ok(&reader)) {
         return RB_ERR_CORRUPT;

@@ -79,6 +79,7 @@ static void free_passed(struct rb_js_feed *feed)
         feed->first = item->next;
         feed->last = feed->first == NULL ? NULL : feed->last;
         feed->bytes -= item->posted.body.len;
+        rb_js_location_release(item->posted.location);
         free(item);
     }
 }
@@ -165,6 +166,7 @@ bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted)
     size_t len = posted->subject.len + posted->body.len;
     struct item *item = malloc(sizeof(*item) + len);
     if (item == NULL) {
+        rb_js_location_release(posted->location);
         return false;
     }
     *item = (struct item){ .posted = *posted };
@@ -176,6 +178,7 @@ bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted)
     }
     (void)pthread_mutex_unlock(&feed->lock);
     if (!room) {
+        rb_js_location_release(posted->location);
         free(item);
     }
     return room;

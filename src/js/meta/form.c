@@ -134,6 +134,8 @@ static void learn_own(struct rb_js_meta *meta)
     server->memory_reserved = count_of(&js->shared->reserved_memory);
     server->heard_ns = js->now_ns;
     server->lame_duck = rb_js_leaves(js);
+    server->known_version = RB_JS_VERSION;
+    server->raised = js->homes->raised;
 }
 
 /* Tells a server to whose cluster this one gives way that it has none, and so gets an offer. */
@@ -222,26 +224,32 @@ static void begin_cluster(struct rb_js_meta *meta)
     struct rb_raft_members founders;
     if (meta->identity.phase == RB_JS_IDENTITY_KNOWN && meta->identity.cluster == 0 &&
         !find_in_stream(meta) && rb_js_found(meta, &founders)) {
+        meta->identity.raised = rb_js_version_all_know(meta);
         rb_js_identity_join(meta, draw(meta), &founders);
         meta->form->founded = true;
         rb_log_inf(meta->js->text_log, "JetStream cluster: founded by %u servers", founders.count);
     }
 }
 
-static void offer(struct rb_js_meta *meta, uint64_t node)
+static bool is_too_old(const struct rb_js_meta *meta, const struct rb_js_other *other)
+{
+    return meta->identity.raised && other->facts.server.known_version < RB_JS_VERSION;
+}
+
+static void offer(struct rb_js_meta *meta, const struct rb_js_other *other)
 {
     const struct rb_js_identity *own = &meta->identity;
     uint8_t bytes[OFFER_MAX];
     struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
     if (own->phase != RB_JS_IDENTITY_KNOWN || own->founders.count == 0 || meta->form->removed ||
-        own->set_aside) {
+        own->set_aside || is_too_old(meta, other)) {
         return; /* invariant 1 */
     }
     rb_write_u8(&writer, RB_JS_META_OFFER);
     rb_write_u64(&writer, own->cluster);
     size_t len = rb_writer_len(&writer);
     len += rb_raft_members_encode(&own->founders, bytes + len);
-    send(meta, node, rb_slice_of(bytes, len));
+    send(meta, other->node, rb_slice_of(bytes, len));
 }
 
 static void take_offer(struct rb_js_meta *meta, uint64_t node, struct rb_slice body)
@@ -259,6 +267,7 @@ static void take_offer(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
     if (rb_js_rescued_from(cluster, meta->identity.cluster)) {
         rb_js_rescue_take(meta, cluster, &founders);
     } else if (meta->identity.cluster == 0 && !find_in_stream(meta)) { /* invariant 2 */
+        meta->identity.raised = other != NULL && other->facts.server.raised;
         rb_js_identity_join(meta, cluster, &founders);
         meta->form->due_ns = 0;
     } else if (other != NULL && other->facts.cluster == cluster &&
@@ -267,6 +276,7 @@ static void take_offer(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
                    "JetStream cluster: this server's cluster holds nothing, so it joins that of "
                    "server \"%s\"",
                    other->facts.server.name);
+        meta->identity.raised = other->facts.server.raised;
         rb_js_identity_join(meta, cluster, &founders);
         meta->form->founded = false;
         meta->form->leader = meta->form->due_ns = 0;
@@ -283,8 +293,15 @@ static void answer(struct rb_js_meta *meta, struct rb_js_other *other)
     if (cluster == 0 || rb_js_rescued_from(facts->cluster, cluster)) {
         return;
     }
-    if (facts->cluster == 0 || rb_js_rescued_from(cluster, facts->cluster)) {
-        offer(meta, other->node);
+    if (is_too_old(meta, other) && !other->told &&
+        (facts->cluster == 0 || facts->cluster == cluster)) {
+        other->told = true;
+        rb_log_err(meta->js->text_log,
+                   "JetStream: server \"%s\" runs a release that is too old for this cluster, "
+                   "whose version is %u: upgrade it",
+                   facts->server.name, RB_JS_VERSION);
+    } else if (facts->cluster == 0 || rb_js_rescued_from(cluster, facts->cluster)) {
+        offer(meta, other);
     } else if (facts->cluster != cluster && !other->told &&
                meta->js->now_ns >= other->met_ns + APART_NS) {
         other->told = true;
@@ -317,6 +334,7 @@ static void take_facts(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
     bool news = !other->heard || other->facts.cluster != facts.cluster ||
                 other->facts.ends != facts.ends || other->facts.complete != facts.complete ||
                 other->facts.rescues != facts.rescues ||
+                other->facts.server.raised != facts.server.raised ||
                 other->facts.server.lame_duck != facts.server.lame_duck ||
                 strcmp(other->facts.server.tags, facts.server.tags) != 0;
     other->facts = facts;
@@ -434,7 +452,7 @@ static void offer_all(struct rb_js_meta *meta)
     form->offered = true;
     for (uint32_t i = 0; i < form->other_count; i++) {
         if (form->others[i]->heard && form->others[i]->facts.cluster == 0) {
-            offer(meta, form->others[i]->node);
+            offer(meta, form->others[i]);
         }
     }
 }
@@ -459,6 +477,7 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     }
     rb_js_rescue_tend(meta);
     tell_servers(meta);
+    rb_js_version_tend(meta);
     return true;
 }
 

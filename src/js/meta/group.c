@@ -186,7 +186,10 @@ static enum rb_err post_record(struct rb_js_meta *meta, struct rb_js_stream *str
                                    .subject = message.subject,
                                    .body = message.payload,
                                    .time_ns = message.time_ns };
-    return rb_js_feed_post(meta->feed, &posted) ? RB_OK : RB_ERR_BUSY;
+    return rb_js_record_locate(meta->js, posted.subject, posted.body, &posted.location) &&
+                   rb_js_feed_post(meta->feed, &posted)
+               ? RB_OK
+               : RB_ERR_BUSY;
 }
 
 /* True when the feed has all records. */
@@ -335,8 +338,11 @@ static bool give(struct rb_js_meta *meta, struct rb_js_stream *stream,
         rb_js_members_move(meta, proposed->number);
     } else if (proposed->rescues) {
         rb_js_rescue_allow(meta, (uint32_t)proposed->number);
+    } else if (proposed->raises) {
+        meta->form->raise_asked = true;
+        meta->form->due_ns = 0;
     }
-    if (proposed->moves || proposed->rescues) {
+    if (proposed->moves || proposed->rescues || proposed->raises) {
         rb_list_remove(&proposed->link);
         free(proposed);
         return true;
@@ -431,6 +437,7 @@ static void tell_status(struct rb_js_meta *meta, const struct rb_js_stream *stre
     group->status_term = group->told_term;
     group->status_ns = meta->js->now_ns + STATUS_NS;
     struct rb_js_meta_status status = { .formed = stream != NULL,
+                                        .raised = meta->js->homes->raised,
                                         .leads = meta->group.told_term != 0,
                                         .cluster = meta->identity.phase == RB_JS_IDENTITY_KNOWN
                                                        ? meta->identity.cluster

@@ -9,19 +9,26 @@
 
 #define VERSION 1u
 #define VERSION_SET_ASIDE 2u /* the same bytes */
+#define VERSION_RAISED 3u    /* likewise; release 0.2.0 refuses to start */
 #define COPIES 2u
 #define BODY_MAX (2 * 8 + RB_RAFT_MEMBERS_BYTES)
 
 static void know(struct rb_js_meta *meta)
 {
     meta->identity.phase = RB_JS_IDENTITY_KNOWN;
+    if (meta->home == 0) {
+        meta->js->homes->raised = meta->identity.raised;
+        meta->form->due_ns = 0;
+    }
     rb_js_peers_join(meta->js->peers, meta->identity.set_aside ? 0 : meta->identity.cluster);
 }
 
 static size_t encode(const struct rb_js_identity *own, uint8_t out[BODY_MAX])
 {
     struct rb_writer writer = rb_writer_over(out, BODY_MAX);
-    rb_write_u64(&writer, own->set_aside ? VERSION_SET_ASIDE : VERSION);
+    rb_write_u64(&writer, own->set_aside ? VERSION_SET_ASIDE
+                          : own->raised  ? VERSION_RAISED
+                                         : VERSION);
     rb_write_u64(&writer, own->cluster);
     size_t len = rb_writer_len(&writer);
     return own->founders.count == 0 ? len : len + rb_raft_members_encode(&own->founders, out + len);
@@ -35,7 +42,7 @@ static enum rb_err decode(struct rb_js_identity *own, struct rb_slice body)
     uint64_t version = rb_read_u64(&reader);
     uint64_t cluster = rb_read_u64(&reader);
     struct rb_slice list = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
-    if (rb_reader_ok(&reader) && version > VERSION_SET_ASIDE) {
+    if (rb_reader_ok(&reader) && version > VERSION_RAISED) {
         return RB_ERR_UNSUPPORTED;
     }
     if (!rb_reader_ok(&reader) || version < VERSION || cluster == 0 ||
@@ -45,6 +52,7 @@ static enum rb_err decode(struct rb_js_identity *own, struct rb_slice body)
     own->cluster = cluster;
     own->founders = founders;
     own->set_aside = version == VERSION_SET_ASIDE;
+    own->raised = version == VERSION_RAISED;
     return RB_OK;
 }
 
@@ -157,6 +165,15 @@ void rb_js_identity_set_aside(struct rb_js_meta *meta)
     own->key = 0;
     meta->rescue.more = true;
     rb_js_peers_join(meta->js->peers, 0); /* at once: its groups hear nobody any more */
+}
+
+void rb_js_identity_raise(struct rb_js_meta *meta)
+{
+    struct rb_js_identity *own = &meta->identity;
+    rb_assert(own->phase == RB_JS_IDENTITY_KNOWN && own->cluster != 0);
+    own->raised = true;
+    own->phase = RB_JS_IDENTITY_WRITES;
+    own->key = 0;
 }
 
 void rb_js_identity_deinit(struct rb_js_meta *meta)

@@ -102,19 +102,35 @@ void rb_js_meta_answered(struct rb_js_meta *meta, uint64_t version)
 
 /* ---- the feed ---- */
 
-/* The account of a record, if this is its home. False: memory was refused. */
-static bool find_account(struct rb_js *js, struct rb_slice name, struct rb_js_account **ret_account)
+static bool is_elsewhere(const struct rb_js_meta *meta, const struct rb_js_posted *record)
 {
-    *ret_account = NULL;
-    if (!js->options.is_home(js->options.ctx, name)) {
-        return true;
+    return record->location != NULL && record->location->home != meta->home;
+}
+
+/* True if this server has to make, keep or drop a replica. */
+static bool concerns_server(struct rb_js_account *account, const struct rb_js_meta_record *doc)
+{
+    struct rb_slice self = account->js->settings->server_name;
+    bool drops = false;
+    for (uint32_t i = 0; i < doc->dropping.count; i++) {
+        drops |= rb_slice_equal(rb_js_drop_server(doc->dropping.items[i]), self);
     }
-    if (!js->options.claim(js->options.ctx, name)) {
-        return true; /* the server says why */
-    }
-    struct rb_account *account = rb_account_named(js->core, name, RB_ACCOUNTS_MAX);
-    *ret_account = account == NULL ? NULL : rb_js_account_need(js, account);
-    return *ret_account != NULL;
+    return drops || (!doc->deleted && rb_js_is_holder(doc, self)) ||
+           rb_js_stream_any(account, doc->config.name) != NULL;
+}
+
+/* Later records come to this home as long as it holds the location. */
+static void set_location(struct rb_js_meta *meta, struct rb_js_assignment *assignment,
+                         const struct rb_js_posted *record)
+{
+    struct rb_js_location *before = assignment->location;
+    assignment->elsewhere = is_elsewhere(meta, record);
+    assignment->location = record->location != NULL && !assignment->elsewhere &&
+                                   concerns_server(assignment->account, assignment->doc)
+                               ? rb_js_location_hold(assignment->account->ledger,
+                                                     assignment->doc->config.name, RB_JS_NO_HOME)
+                               : NULL;
+    rb_js_location_release(before);
 }
 
 static bool set_assignment(struct rb_js_meta *meta, struct rb_js_account *account,
@@ -143,6 +159,12 @@ static bool set_assignment(struct rb_js_meta *meta, struct rb_js_account *accoun
         assignment->pass = meta->pass;
         return true;
     }
+    if (!account->is_home && !concerns_server(account, doc)) {
+        if (assignment != NULL) {
+            forget(assignment);
+        }
+        return true;
+    }
     doc->number = doc->number == 0 ? record->number : doc->number;
     if (record->time_ns + (meta->js->now_ns - meta->begun_ns) < meta->js->wall_ns) {
         doc->answer = NULL; /* assignment.h */
@@ -150,17 +172,20 @@ static bool set_assignment(struct rb_js_meta *meta, struct rb_js_account *accoun
     if (rb_js_assignment_set(account, doc, record->number, &assignment) != RB_OK) {
         return false;
     }
+    set_location(meta, assignment, record);
+    bool answered = assignment->answered >= record->number; /* the stream's home was faster */
     if (pending != NULL) {
         pending->record = record->number;
+        pending->until_ns = answered ? 0 : pending->until_ns;
         let_go(pending);
     }
-    if (pending != NULL && doc->answer != NULL && doc->number == record->number) {
+    if (pending != NULL && !answered && doc->answer != NULL && doc->number == record->number) {
         assignment->fresh_term = meta->term;
     }
     assignment->pass = meta->pass;
     rb_js_listed_note(assignment); /* a backup from 0.2.0 has the record, and no note */
     rb_js_drops_note(meta, assignment);
-    if (rb_list_empty(&assignment->round)) {
+    if (account->is_home && rb_list_empty(&assignment->round)) {
         rb_list_append(&meta->rounds.assignments, &assignment->round);
     }
     if (meta->current) {
@@ -179,18 +204,20 @@ static bool take_record(struct rb_js_meta *meta, const struct rb_js_posted *reco
 {
     uint8_t names[RB_JS_RECORD_SUBJECT_MAX];
     struct rb_slice account_name, stream_name;
-    struct rb_js_account *account;
     struct rb_arena *arena;
+    meta->records_seen++;
     if (!rb_js_record_names(record->subject, names, &account_name, &stream_name)) {
         rb_log_err(meta->js->text_log, "JetStream: record %llu of the meta group names no stream",
                    (unsigned long long)record->number);
         return true;
     }
-    if (!find_account(meta->js, account_name, &account)) {
-        return false;
-    }
-    if (account == NULL) {
+    if (rb_js_account_home(meta->js->homes, account_name) != meta->home &&
+        (record->location == NULL || is_elsewhere(meta, record))) {
         return true;
+    }
+    struct rb_js_account *account = rb_js_account_named(meta->js, account_name);
+    if (account == NULL) {
+        return false;
     }
     if (record->body.len == 0) {
         struct rb_js_assignment *assignment = rb_js_assignment_any(account, stream_name);
@@ -240,31 +267,6 @@ static void take_result(struct rb_js_meta *meta, const struct rb_js_posted *resu
     }
 }
 
-/* Without memory it is lost, like a request that is dropped. */
-static void take_forwarded(struct rb_js_meta *meta, const struct rb_js_posted *forwarded)
-{
-    struct rb_js_account *account;
-    if (find_account(meta->js, forwarded->subject, &account) && account != NULL) {
-        forwarded->take(account, forwarded->body);
-    }
-}
-
-enum rb_err rb_js_meta_forward(struct rb_js *js, struct rb_slice account, rb_js_meta_take take,
-                               struct rb_slice body)
-{
-    const struct rb_js_posted posted = { .kind = RB_JS_POSTED_FORWARDED,
-                                         .home = RB_JS_ALL_HOMES,
-                                         .subject = account,
-                                         .body = body,
-                                         .take = take };
-    if (!rb_js_feed_post(js->meta->feed, &posted)) {
-        return RB_ERR_MEMORY;
-    }
-    js->meta->more = true;
-    rb_js_feed_wake(js->meta->feed, js->meta->home);
-    return RB_OK;
-}
-
 static bool take(struct rb_js_meta *meta, const struct rb_js_posted *posted)
 {
     switch (posted->kind) {
@@ -295,9 +297,6 @@ static bool take(struct rb_js_meta *meta, const struct rb_js_posted *posted)
     case RB_JS_POSTED_GAP:
         meta->gap_pass = meta->pass;
         break;
-    case RB_JS_POSTED_FORWARDED:
-        take_forwarded(meta, posted);
-        break;
     }
     return true;
 }
@@ -320,6 +319,17 @@ static bool take_posted(struct rb_js_meta *meta)
     }
     meta->more = count == TAKEN_MAX;
     return count > 0;
+}
+
+bool rb_js_meta_lags(struct rb_js *js)
+{
+    struct rb_js_posted posted;
+    return rb_js_feed_next(js->meta->feed, js->meta->home, &posted);
+}
+
+uint64_t rb_js_meta_records_seen(const struct rb_js *js)
+{
+    return js->meta->records_seen;
 }
 
 /* Assignments that came before all records were there; some in each turn. */
@@ -394,7 +404,7 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
         return RB_ERR_BUSY;
     }
     struct rb_js_meta_record doc = *given;
-    doc.account = account->account->name;
+    doc.account = account->ledger->name;
     struct rb_js_pending *pending = rb_alloc(account->js->budget, sizeof(*pending));
     if (pending == NULL) {
         return RB_ERR_MEMORY;
@@ -498,7 +508,7 @@ static void take_note(struct rb_js *js, struct rb_home_id from, struct rb_slice 
     enum rb_js_meta_note kind = (enum rb_js_meta_note)note.ptr[0];
     struct rb_slice body = rb_slice_of(note.ptr + 1, note.len - 1);
     if (kind >= RB_JS_META_SETTLED) {
-        rb_js_report_take(meta, from.node, kind, body);
+        rb_js_report_take(meta, from, kind, body);
     } else if (meta->form != NULL && from.home == 0) {
         rb_js_meta_form_take(meta, from.node, kind, body);
     }
@@ -631,6 +641,9 @@ bool rb_js_meta_turn(struct rb_js *js)
         return false;
     }
     look_at_cluster(meta);
+    if (js->homes->raised) {
+        rb_js_peers_raise(js->peers);
+    }
     rb_js_peers_lame_duck(js->peers, rb_js_leaves(js));
     (void)rb_js_identity_step(meta);
     if (meta->identity.set_aside) {

@@ -3,7 +3,7 @@
  *
  *   request --> home of the account, on the server that leads the meta group: validated by its assignments
  *       --rb_js_meta_propose()--> home 0 --record, committed--> home 0 of every server
- *       --feed--> home of the account, on every server: assignment.h, then assign.h carries it out
+ *       --feed--> homes of the account and of the replica, on every server: assignment.h, then assign.h carries it out
  *
  * 1. Records change assignments in one order, the same on all servers and homes.
  * 2. A home validates requests about its accounts alone: what it has proposed counts at once
@@ -18,6 +18,8 @@
 struct rb_js_feed;
 
 #define RB_JS_TAGS_MAX 1024
+/** The version of a cluster from which on release 0.2.0 cannot take part (version.c). */
+#define RB_JS_VERSION 2u
 
 /** What a server says of itself, for placement and monitoring. */
 struct rb_js_server {
@@ -40,6 +42,9 @@ struct rb_js_server {
     uint64_t counted_ns; /* when this server last proposed a change of those two; core's clock */
     /** What each home drew when its log was made (replica/peers.h). */
     uint32_t home_count;
+    uint32_t
+        known_version; /* the highest version of a cluster that it knows; 0: it has not said so */
+    bool raised;       /* it has that version, for good: version.c */
     uint64_t incarnations[RB_SHARDS_MAX];
 };
 
@@ -103,6 +108,7 @@ struct rb_js_meta_status {
     bool rescues;      /* rb_js_meta_rescue() was called, and there is no leader yet */
     bool refuses;      /* it founds no cluster beside a nats-server that has JetStream */
     bool set_aside;    /* the cluster went on without this server, which serves nothing any more */
+    bool raised;       /* this server has RB_JS_VERSION */
     bool doubted;      /* it may be a clone, and serves nothing meanwhile */
     char leader[256];  /* name; empty: there is none, or it is not known */
     /** Without a leader: which voters lack for a majority, or why it refuses. Empty: neither. */
@@ -136,7 +142,7 @@ void rb_js_meta_written(struct rb_js *js, struct rb_wal_write *write);
 void rb_js_meta_changed(struct rb_js *js, uint64_t node, uint32_t home_count);
 /** For home 0, once it serves: `server` (empty: not known) has refused a route, since another one has this server's name. */
 void rb_js_meta_refused(struct rb_js *js, struct rb_slice server);
-/** Call when js->options.is_home() answers for all accounts; only then the home takes records. */
+/** Call when all homes have recovered their streams; only then the home takes records. */
 void rb_js_meta_open(struct rb_js *js);
 /** The server's tags or limits may have changed: the others are told in the next turn. */
 void rb_js_meta_reloaded(struct rb_js *js);
@@ -176,11 +182,19 @@ bool rb_js_meta_led(const struct rb_js *js, uint64_t ns);
 
 /** True if this server answers nothing: the cluster went on without it, or it may be a clone. */
 bool rb_js_meta_set_aside(const struct rb_js *js);
-/** Takes `body` for an account, on the thread of its home. */
-typedef void (*rb_js_meta_take)(struct rb_js_account *account, struct rb_slice body);
-/** Forwards `body` (copied) to the home of that account on this server. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_meta_forward(struct rb_js *js, struct rb_slice account,
-                                             rb_js_meta_take take, struct rb_slice body);
+/** True if this home has yet to take something that home 0 has told. Call it in a cluster only. */
+bool rb_js_meta_lags(struct rb_js *js);
+/** Grows with each record, whichever home it is for. Likewise. */
+uint64_t rb_js_meta_records_seen(const struct rb_js *js);
+/** Forgets what other servers reported too long before `now_ns` of the account's usage; UINT64_MAX: all. */
+void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns);
+
+/** A server that keeps the cluster's version from being raised; NULL: there is none. */
+const struct rb_js_server *rb_js_version_obstacle(const struct rb_js *js);
+/** On the server that leads: has it raised at once, unless there is an obstacle. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_js_version_raise(struct rb_js *js);
+/** Home 0, when it has recovered: true if other servers look for its replicas in the homes of the accounts. */
+bool rb_js_version_pins(const struct rb_js *js);
 
 /** Embedded in whoever proposes; lent until done(). */
 struct rb_js_proposal {

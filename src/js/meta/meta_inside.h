@@ -18,6 +18,7 @@
  *   rescue.c     the cluster goes on without a majority; servers that missed that are set aside
  *   facts.c      what home 0s tell each other
  *   members.c    home 0 of the server that leads: who belongs to the group
+ *   version.c    home 0: the version of the cluster
  *   spread.c     likewise: which of them vote, where there are zones
  *
  * Home 0 reads records from the stream's store and not from the commands that it applies. So a start, a
@@ -40,13 +41,12 @@ enum rb_js_posted_kind {
     /* All records that a leader had since this server started have come: they may be carried out.
      * number: index of the last one */
     RB_JS_POSTED_CURRENT,
-    RB_JS_POSTED_RECORD,    /* number: its index; empty `body`: the stream is forgotten */
-    RB_JS_POSTED_LEAD,      /* number: the term in which this server leads; 0: it does not */
-    RB_JS_POSTED_RESULT,    /* number: of the proposal; err */
-    RB_JS_POSTED_BEGIN,     /* all records follow, from the first on */
-    RB_JS_POSTED_END,       /* assignments whose record did not come since then are gone */
-    RB_JS_POSTED_GAP,       /* records may be missing here, until all have come anew */
-    RB_JS_POSTED_FORWARDED, /* rb_js_meta_forward(), by any home; subject: the account */
+    RB_JS_POSTED_RECORD, /* number: its index; empty `body`: the stream is forgotten */
+    RB_JS_POSTED_LEAD,   /* number: the term in which this server leads; 0: it does not */
+    RB_JS_POSTED_RESULT, /* number: of the proposal; err */
+    RB_JS_POSTED_BEGIN,  /* all records follow, from the first on */
+    RB_JS_POSTED_END,    /* assignments whose record did not come since then are gone */
+    RB_JS_POSTED_GAP,    /* records may be missing here, until all have come anew */
 };
 
 /** Something that home 0 tells the homes; they see all in one order. */
@@ -56,9 +56,10 @@ struct rb_js_posted {
     uint64_t number;
     enum rb_err err;
     struct rb_slice subject, body;
-    uint64_t time_ns;     /* of a record: when it was proposed, since 1970 */
-    rb_js_meta_take take; /* of what is forwarded */
-    bool restored;        /* of CURRENT: the log of home 0 is an old backup */
+    uint64_t time_ns; /* of a record: when it was proposed, since 1970 */
+    /* Of a record: its stream on this server; the feed holds it. NULL: the account's home does what is to be done. */
+    struct rb_js_location *location;
+    bool restored; /* of CURRENT: the log of home 0 is an old backup */
 };
 
 /** A change that a home proposes; home 0 takes it, and ends it with free(). */
@@ -67,6 +68,7 @@ struct rb_js_proposed {
     uint32_t home;
     bool moves;   /* no record: the lead is to go to the server `number`, 0: any */
     bool rescues; /* no record: rb_js_meta_rescue() with the quorum `number` */
+    bool raises;  /* no record: rb_js_version_raise() */
     uint64_t number, term;
     struct rb_slice subject, body;
     /* home 0 */
@@ -81,7 +83,7 @@ void rb_js_feed_join(struct rb_js_feed *feed, uint32_t home);
 void rb_js_feed_leave(struct rb_js_feed *feed, uint32_t home);
 /** True, once, when a home has joined since the records were posted: they have to be posted anew. */
 bool rb_js_feed_wants_all(struct rb_js_feed *feed);
-/** Copies what `posted` points to. False: no memory, or for a RECORD no room: try later. */
+/** Copies the texts of `posted`, and takes the hold of its location in any case. False: no memory, or for a RECORD no room: try later. */
 RB_MUST_CHECK bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted);
 /** The next one for this home; valid until rb_js_feed_took(). False: there is none. */
 bool rb_js_feed_next(struct rb_js_feed *feed, uint32_t home, struct rb_js_posted *ret_posted);
@@ -169,6 +171,7 @@ struct rb_js_identity {
     uint32_t key; /* of the copy that is to be read or written next */
     bool in_flight, failed;
     bool set_aside;   /* that cluster went on without this server */
+    bool raised;      /* home 0: version.c */
     uint64_t cluster; /* 0: none yet */
     struct rb_raft_members
         founders; /* home 0: the first members of the meta group; none: not known */
@@ -183,6 +186,8 @@ void rb_js_identity_join(struct rb_js_meta *meta, uint64_t cluster,
                          const struct rb_raft_members *founders);
 /** Takes no part from now on, also after a restart; call in the phase KNOWN. */
 void rb_js_identity_set_aside(struct rb_js_meta *meta);
+/** The cluster has RB_JS_VERSION from now on; likewise. */
+void rb_js_identity_raise(struct rb_js_meta *meta);
 void rb_js_identity_deinit(struct rb_js_meta *meta);
 
 /* ---- name.c ---- */
@@ -293,7 +298,7 @@ void rb_js_clone_status(const struct rb_js_meta *meta, struct rb_js_meta_status 
 struct rb_js_other {
     uint64_t node;
     bool connected, heard; /* heard: `facts` are there */
-    bool told;             /* the log says that it belongs to another cluster */
+    bool told;             /* the log says why it takes no part */
     uint64_t heard_ns, met_ns;
     struct rb_js_facts facts;
 };
@@ -306,8 +311,10 @@ struct rb_js_meta_form {
     uint64_t leader;   /* as the log says */
     char foreign[256]; /* found.c: the nats-server beside which it founds none; empty: none */
     bool removed;
-    bool founded; /* it drew the cluster's number since it started */
-    bool offered; /* its cluster, to all that had none when it came to belong there */
+    bool founded;     /* it drew the cluster's number since it started */
+    bool offered;     /* its cluster, to all that had none when it came to belong there */
+    bool raise_asked; /* version.c, like the next */
+    uint64_t all_know_ns;
     struct rb_js_doubt doubt;
     struct rb_js_facts own;
     uint32_t other_count;
@@ -401,6 +408,13 @@ void rb_js_members_describe(const struct rb_js_meta *meta, const struct rb_js_st
 /** On the server that leads: the next step towards voters in all zones. True: it has changed the list. */
 bool rb_js_spread_voters(struct rb_js_meta *meta, struct rb_js_group *group);
 
+/* ---- home 0: version.c ---- */
+
+/** True if all servers that were heard know RB_JS_VERSION. */
+bool rb_js_version_all_know(const struct rb_js_meta *meta);
+/** Once a second, and with news of others. */
+void rb_js_version_tend(struct rb_js_meta *meta);
+
 /* ---- reports.c ---- */
 
 /** Sets doc->dropping: whoever has to drop a replica because of this change, or of an earlier one.
@@ -417,15 +431,13 @@ void rb_js_report_answered(struct rb_js_assignment *assignment);
 void rb_js_drops_forget(struct rb_js_assignment *assignment, uint64_t node);
 /** Once a second. */
 void rb_js_drops_report(struct rb_js_meta *meta);
-/** Takes a report of the server `node`. */
-void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_note kind,
+void rb_js_report_take(struct rb_js_meta *meta, struct rb_home_id from, enum rb_js_meta_note kind,
                        struct rb_slice body);
 
 /** Tells of the consumers that the record is to have; repeated until a newer record comes. */
 void rb_js_report_consumers(struct rb_js_assignment *assignment, struct rb_slice consumers);
 /** Tells of a stream that no record names; `config` is JSON. */
-void rb_js_report_owned(struct rb_js_meta *meta, const struct rb_js_stream *stream,
-                        struct rb_slice config);
+void rb_js_report_owned(struct rb_js_account *account, uint64_t created_ns, struct rb_slice config);
 
 /* ---- adopt.c ---- */
 
@@ -492,7 +504,7 @@ struct rb_js_meta {
     uint32_t pass;         /* counts RB_JS_POSTED_BEGIN */
     uint32_t gap_pass;     /* the last one in which a record was missing; 0: all are here */
     uint64_t given_out;    /* index of the last record when the home became current */
-    uint64_t last_number;
+    uint64_t last_number, records_seen;
     struct rb_list pending; /* struct rb_js_pending */
     struct rb_js_identity identity;
     struct rb_js_name name;
@@ -535,10 +547,8 @@ void rb_js_report_send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
 /* ---- remote_usage.c ---- */
 
 /** Takes a note RB_JS_META_USAGE. */
-void rb_js_remote_usage_take(struct rb_js_account *account, uint64_t node, uint64_t memory,
+void rb_js_remote_usage_take(struct rb_js_account *account, struct rb_home_id from, uint64_t memory,
                              struct rb_slice rest);
-/** Forgets reports that are too old at `now_ns`; UINT64_MAX: all. */
-void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns);
 /** The home's heartbeat brings a turn often enough. */
 void rb_js_remote_usage_turn(struct rb_js_meta *meta);
 
@@ -557,6 +567,12 @@ static inline void check_assignment(const struct rb_js_assignment *assignment)
 
 /* ---- record.c ---- */
 
+/**
+ * Home 0: finds the home of a record's stream on this server, or chooses one if the server is to have a replica. The
+ * caller holds it; NULL: there is none. False: no memory.
+ */
+RB_MUST_CHECK bool rb_js_record_locate(struct rb_js *js, struct rb_slice subject,
+                                       struct rb_slice body, struct rb_js_location **ret_location);
 /** Writes the subject of a stream's record; its length, 0: too long. */
 size_t rb_js_record_subject(struct rb_slice account, struct rb_slice stream,
                             uint8_t out[RB_JS_RECORD_SUBJECT_MAX]);

@@ -388,7 +388,8 @@ struct rb_slice rb_js_first_members(struct rb_arena *arena, struct rb_slice acco
         if (server == NULL || server->home_count == 0) {
             return rb_slice_of(NULL, 0);
         }
-        uint64_t home = rb_slice_hash(account) % server->home_count; /* as rb_js_peers_end() */
+        /* Release 0.2.0 wants that of the account's home; home 0 stays with any number of shards. */
+        uint64_t home = server->raised ? 0 : rb_slice_hash(account) % server->home_count;
         list.member[i] =
             (struct rb_raft_member){ { server->number, server->incarnations[home] }, true };
     }

@@ -1,5 +1,7 @@
-/* record.c - the subject of a stream's record: account and stream, as two tokens. Bytes that a token cannot have, or that
- * could begin the subject of another kind of record, are written as %XX. */
+/* record.c - which stream a record is about, and which home has that.
+ *
+ * Its subject is account and stream, as two tokens. Bytes that a token cannot have, or that could begin the subject of
+ * another kind of record, are written as %XX. */
 #include <string.h>
 
 #include "js/meta/meta_inside.h"
@@ -74,4 +76,57 @@ bool rb_js_record_names(struct rb_slice subject, uint8_t out[RB_JS_RECORD_SUBJEC
     size_t at = (size_t)(dot - subject.ptr);
     return get_name(rb_slice_of(subject.ptr, at), out, ret_account) &&
            get_name(rb_slice_of(dot + 1, subject.len - at - 1), out + at, ret_stream);
+}
+
+/* ---- the home ---- */
+
+/* The part of struct rb_js_meta_record that home 0 reads. */
+struct holders {
+    struct rb_doc_strings members, leaving;
+    bool deleted;
+};
+static const struct rb_doc_field holders_fields[] = {
+    { "members", RB_DOC_STRINGS, 0, offsetof(struct holders, members) },
+    { "leaving", RB_DOC_STRINGS, 0, offsetof(struct holders, leaving) },
+    { "deleted", RB_DOC_BOOL, 0, offsetof(struct holders, deleted) },
+};
+static const struct rb_doc_type holders_type = RB_DOC_TYPE("Asset", struct holders, holders_fields);
+
+static bool names_this_server(const struct rb_js *js, struct rb_slice body)
+{
+    char text[RB_DOC_ERROR_MAX];
+    struct holders doc;
+    struct rb_arena *arena;
+    struct rb_slice self = js->settings->server_name;
+    if (body.len == 0 || rb_arena_create(1024, &arena) != RB_OK) {
+        return false;
+    }
+    bool named = rb_doc_read(arena, &holders_type, body, false, &doc, text) && !doc.deleted &&
+                 (rb_js_is_among(&doc.members, self) || rb_js_is_among(&doc.leaving, self));
+    rb_arena_destroy(arena);
+    return named;
+}
+
+bool rb_js_record_locate(struct rb_js *js, struct rb_slice subject, struct rb_slice body,
+                         struct rb_js_location **ret_location)
+{
+    uint8_t names[RB_JS_RECORD_SUBJECT_MAX];
+    struct rb_slice account, stream;
+    struct rb_js_homes *homes = js->homes;
+    *ret_location = NULL;
+    if (homes->options.shard_count == 1 || !rb_js_record_names(subject, names, &account, &stream)) {
+        return true;
+    }
+    struct rb_js_ledger *ledger = rb_js_ledger_hold(&homes->catalog, account);
+    if (ledger == NULL) {
+        return false;
+    }
+    *ret_location = rb_js_location_hold(ledger, stream, RB_JS_NO_HOME);
+    bool chooses = *ret_location == NULL && names_this_server(js, body);
+    if (chooses) {
+        *ret_location = rb_js_location_hold(
+            ledger, stream, homes->raised ? RB_JS_BEST_HOME : rb_js_account_home(homes, account));
+    }
+    rb_js_ledger_release(ledger);
+    return !chooses || *ret_location != NULL;
 }

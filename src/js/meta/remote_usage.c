@@ -1,7 +1,7 @@
 /* remote_usage.c - what an account with a limit stores on other servers.
  *
- * 1. A home counts each stream that has a replica here times its replicas, at once. So a server reports to another
- *    one only the bytes of streams that have no replica there.
+ * 1. A home counts each stream that has a replica here times its replicas, at once. So it reports to another
+ *    server only the bytes of streams that have no replica there.
  * 2. It reports within a quarter of a second when the account's bytes change, and repeats that each second.
  * 3. A report that is not repeated expires: the streams of a server that is away may have been deleted meanwhile. */
 #include "js/meta/meta_inside.h"
@@ -17,7 +17,8 @@ struct bytes {
 
 struct rb_js_remote_usage {
     struct rb_js_remote_usage *next;
-    uint64_t node, heard_ns;
+    struct rb_home_id from;
+    uint64_t heard_ns;
     struct bytes bytes;
 };
 
@@ -26,22 +27,22 @@ struct rb_js_remote_usage {
 static void set_bytes(struct rb_js_account *account, struct rb_js_remote_usage *usage,
                       struct bytes bytes)
 {
-    account->replicated_memory += bytes.memory - usage->bytes.memory;
-    account->replicated_storage += bytes.storage - usage->bytes.storage;
+    account->ledger->replicated_bytes[true] += bytes.memory - usage->bytes.memory;
+    account->ledger->replicated_bytes[false] += bytes.storage - usage->bytes.storage;
     usage->bytes = bytes;
 }
 
-void rb_js_remote_usage_take(struct rb_js_account *account, uint64_t node, uint64_t memory,
+void rb_js_remote_usage_take(struct rb_js_account *account, struct rb_home_id from, uint64_t memory,
                              struct rb_slice rest)
 {
-    const uint64_t max = INT64_MAX / (2 * RB_PEERS_MAX);
+    const uint64_t max = INT64_MAX / (2 * RB_PEERS_MAX * RB_SHARDS_MAX);
     struct rb_reader reader = rb_reader_over(rest);
     uint64_t storage = rb_read_u64(&reader);
     if (!rb_reader_ok(&reader) || memory > max || storage > max) {
         return;
     }
     struct rb_js_remote_usage *usage = account->remote_usage;
-    while (usage != NULL && usage->node != node) {
+    while (usage != NULL && (usage->from.node != from.node || usage->from.home != from.home)) {
         usage = usage->next;
     }
     if (usage == NULL) {
@@ -49,7 +50,7 @@ void rb_js_remote_usage_take(struct rb_js_account *account, uint64_t node, uint6
         if (usage == NULL) {
             return; /* invariant 2 */
         }
-        *usage = (struct rb_js_remote_usage){ .next = account->remote_usage, .node = node };
+        *usage = (struct rb_js_remote_usage){ .next = account->remote_usage, .from = from };
         account->remote_usage = usage;
     }
     usage->heard_ns = account->js->now_ns;
@@ -70,7 +71,7 @@ void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns)
     }
 }
 
-/* ---- this server's reports ---- */
+/* ---- this home's reports ---- */
 
 /* Invariant 1: `sums[i]` is for `nodes[i]`. */
 static void sum_streams(const struct rb_js_account *account, const uint64_t *nodes, uint32_t count,
@@ -108,10 +109,10 @@ static void report(struct rb_js_meta *meta, struct rb_js_account *account)
         struct rb_writer writer = rb_writer_over(storage, sizeof(storage));
         rb_write_u64(&writer, (uint64_t)sums[i].storage);
         rb_js_report_send(meta, nodes[i], RB_JS_META_USAGE, (uint64_t)sums[i].memory,
-                          account->account->name, rb_slice_of(storage, sizeof(storage)));
+                          account->ledger->name, rb_slice_of(storage, sizeof(storage)));
     }
     account->reported.some = some;
-    account->reported.bytes = account->memory + account->storage;
+    account->reported.bytes = account->bytes;
     account->reported.at_ns = meta->js->now_ns;
 }
 
@@ -125,7 +126,7 @@ void rb_js_remote_usage_turn(struct rb_js_meta *meta)
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
         bool limited = account->limits.max_memory >= 0 || account->limits.max_storage >= 0;
-        bool changed = account->reported.bytes != account->memory + account->storage;
+        bool changed = account->reported.bytes != account->bytes;
         rb_js_remote_usage_expire(account, js->now_ns);
         if (limited && !account->hidden &&
             (changed || js->now_ns >= account->reported.at_ns + REPEAT_NS)) {

@@ -284,6 +284,15 @@ static void begin_elsewhere(struct round *round, struct rb_js_assignment *assign
     rb_arena_destroy(arena);
 }
 
+static bool has_incarnation(const struct rb_js_server *server, uint64_t incarnation)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < server->home_count; i++) {
+        found |= server->incarnations[i] == incarnation;
+    }
+    return found;
+}
+
 /* Invariant 6. Another time of creation lets the server drop the empty replica that waits there. */
 static void look_at_fresh(struct round *round, struct rb_js_assignment *assignment)
 {
@@ -307,7 +316,7 @@ static void look_at_fresh(struct round *round, struct rb_js_assignment *assignme
         doc.number = 0;
         doc.created = round->meta->js->wall_ns;
         assignment->fresh_term = 0;
-        if (doc.first.len > 0 && !rb_slice_equal(doc.first, assignment->doc->first)) {
+        if (doc.first.len > 0 && !has_incarnation(server, first.member[0].id.incarnation)) {
             round->replaced += rb_js_meta_propose(assignment->account, &doc, NULL) == RB_OK;
         }
         break;

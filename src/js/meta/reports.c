@@ -177,12 +177,32 @@ bool rb_js_assignment_answered(const struct rb_js_assignment *assignment)
            assignment->account->js->now_ns >= assignment->known_ns + RB_JS_PATIENCE_NS;
 }
 
-/* This server may not have the record yet. */
+/* This home may not have the record yet. */
 static void take_answered(struct rb_js_assignment *assignment, uint64_t version)
 {
     assignment->answered = version > assignment->answered ? version : assignment->answered;
     assignment->fresh_term = 0;
     rb_js_meta_answered(assignment->account->js->meta, version);
+}
+
+static void take_answered_call(struct rb_js *js, struct rb_js_call *call)
+{
+    struct rb_js_assignment *assignment = rb_js_assignment_any(call->account, call->body);
+    if (assignment != NULL) {
+        take_answered(assignment, call->number);
+    }
+}
+
+static void pass_answered(struct rb_js_account *account, struct rb_slice stream, uint64_t version)
+{
+    const struct rb_js_call call = { .take = take_answered_call,
+                                     .to = rb_js_other_home(account, stream),
+                                     .account_name = account->ledger->name,
+                                     .number = version,
+                                     .body = stream };
+    if (call.to != RB_JS_NO_HOME) {
+        (void)rb_js_call_send(account->js, &call);
+    }
 }
 
 static void take(struct rb_js_assignment *assignment, enum rb_js_meta_note kind, uint64_t version,
@@ -222,7 +242,7 @@ static struct rb_js_account *account_of(const struct rb_js *js, struct rb_slice 
 {
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        if (!account->hidden && rb_slice_equal(account->account->name, name)) {
+        if (!account->hidden && rb_slice_equal(account->ledger->name, name)) {
             return account;
         }
     }
@@ -230,9 +250,10 @@ static struct rb_js_account *account_of(const struct rb_js *js, struct rb_slice 
 }
 
 /* Version or time, account, stream or configuration. */
-void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_note kind,
+void rb_js_report_take(struct rb_js_meta *meta, struct rb_home_id from, enum rb_js_meta_note kind,
                        struct rb_slice body)
 {
+    uint64_t node = from.node;
     struct rb_reader reader = rb_reader_over(body);
     uint64_t number = rb_read_u64(&reader);
     struct rb_slice account_name = rb_read_slice(&reader, rb_read_u16(&reader));
@@ -243,7 +264,7 @@ void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
     }
     struct rb_js_account *account = account_of(meta->js, account_name);
     if (account != NULL && kind == RB_JS_META_USAGE) {
-        rb_js_remote_usage_take(account, node, number, text);
+        rb_js_remote_usage_take(account, from, number, text);
         return;
     }
     if (account != NULL && kind == RB_JS_META_CONSUMERS) {
@@ -253,6 +274,9 @@ void rb_js_report_take(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
     if (account != NULL && kind == RB_JS_META_OWNED) {
         rb_js_adopt_take(account, node, number, text);
         return;
+    }
+    if (account != NULL && kind == RB_JS_META_ANSWERED) {
+        pass_answered(account, text, number);
     }
     struct rb_js_assignment *assignment =
         account == NULL ? NULL : rb_js_assignment_any(account, text);
@@ -276,6 +300,14 @@ static uint64_t leader_of(const struct rb_js_meta *meta)
                                       : rb_js_server_number(rb_slice_text(leader));
 }
 
+static void take_own_report(struct rb_js *js, struct rb_js_call *call)
+{
+    if (!js->closing) {
+        rb_js_report_take(js->meta, (struct rb_home_id){ js->node, call->from },
+                          (enum rb_js_meta_note)call->number, call->body);
+    }
+}
+
 void rb_js_report_send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_note kind,
                        uint64_t number, struct rb_slice account, struct rb_slice text)
 {
@@ -291,8 +323,14 @@ void rb_js_report_send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
     rb_write_u16(&writer, (uint16_t)account.len);
     rb_write_slice(&writer, account);
     rb_write_slice(&writer, text);
-    if (node == js->node) {
-        rb_js_report_take(meta, node, kind, rb_slice_of(bytes + 1, len - 1));
+    struct rb_js_call call = { .take = take_own_report,
+                               .to = rb_js_account_home(js->homes, account),
+                               .number = kind,
+                               .body = rb_slice_of(bytes + 1, len - 1) };
+    if (node == js->node && call.to == meta->home) {
+        rb_js_report_take(meta, (struct rb_home_id){ node, meta->home }, kind, call.body);
+    } else if (node == js->node) {
+        (void)rb_js_call_send(js, &call);
     } else {
         (void)!rb_js_note_send(js, node, rb_slice_hash(account), RB_JS_NOTE_META,
                                rb_slice_of(bytes, len));
@@ -304,14 +342,14 @@ static void report(struct rb_js_meta *meta, struct rb_js_assignment *assignment,
                    enum rb_js_meta_note kind)
 {
     rb_js_report_send(meta, leader_of(meta), kind, assignment->version,
-                      assignment->account->account->name, assignment->doc->config.name);
+                      assignment->account->ledger->name, assignment->doc->config.name);
 }
 
-void rb_js_report_owned(struct rb_js_meta *meta, const struct rb_js_stream *stream,
-                        struct rb_slice config)
+void rb_js_report_owned(struct rb_js_account *account, uint64_t created_ns, struct rb_slice config)
 {
-    rb_js_report_send(meta, leader_of(meta), RB_JS_META_OWNED, stream->created_ns,
-                      stream->account->account->name, config);
+    struct rb_js_meta *meta = account->js->meta;
+    rb_js_report_send(meta, leader_of(meta), RB_JS_META_OWNED, created_ns, account->ledger->name,
+                      config);
 }
 
 void rb_js_report_answered(struct rb_js_assignment *assignment)
@@ -319,6 +357,7 @@ void rb_js_report_answered(struct rb_js_assignment *assignment)
     struct rb_js_meta *meta = assignment->account->js->meta;
     const struct rb_js_meta_record *doc = assignment->doc;
     uint64_t leader = leader_of(meta);
+    assignment->answered = assignment->version;
     for (uint32_t i = 0; i < doc->members.count; i++) {
         uint64_t node = rb_js_server_number(doc->members.items[i]);
         if (node != leader) {
@@ -354,7 +393,7 @@ void rb_js_report_consumers(struct rb_js_assignment *assignment, struct rb_slice
     rb_out_put(&text, consumers);
     if (!text.failed) {
         rb_js_report_send(js->meta, leader_of(js->meta), RB_JS_META_CONSUMERS, assignment->version,
-                          assignment->account->account->name, rb_out_slice(&text));
+                          assignment->account->ledger->name, rb_out_slice(&text));
     }
     rb_out_deinit(&text);
 }
@@ -371,7 +410,7 @@ void rb_js_drops_note(struct rb_js_meta *meta, struct rb_js_assignment *assignme
     const struct rb_doc_strings *dropping = &assignment->doc->dropping;
     struct rb_slice self = rb_js_feed_options(meta->feed)->server_name;
     rb_list_remove(&assignment->drop);
-    for (uint32_t i = 0; i < dropping->count; i++) {
+    for (uint32_t i = 0; i < dropping->count && !assignment->elsewhere; i++) {
         if (rb_list_empty(&assignment->drop) &&
             rb_slice_equal(rb_js_drop_server(dropping->items[i]), self)) {
             rb_list_append(&meta->drops, &assignment->drop);

@@ -22,7 +22,6 @@
 #define TAIL_BYTES (UINT64_C(64) << 20)
 #define PATIENCE_NS UINT64_C(600000000000)
 #define MOVES_MAX 64u /* leads given away per heartbeat */
-#define HOMES_MAX 1024u
 
 static bool same_group(const void *item, struct rb_slice key)
 {
@@ -73,7 +72,19 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
 
 void rb_js_peers_join(struct rb_js_peers *p, uint64_t cluster)
 {
+    p->raised = p->raised && (cluster == p->options.cluster || cluster == 0);
     p->options.cluster = cluster;
+}
+
+void rb_js_peers_raise(struct rb_js_peers *p)
+{
+    p->sums_due |= !p->raised;
+    p->raised = true;
+}
+
+bool rb_js_peers_raised(const struct rb_js_peers *p)
+{
+    return p != NULL && p->raised;
 }
 
 void rb_js_peers_lame_duck(struct rb_js_peers *p, bool lame_duck)
@@ -118,7 +129,9 @@ static void set_remotes(struct rb_js_peers *p, struct rb_js_peer *node, uint32_t
         remotes[i] = (struct rb_js_remote){ .end = { node->node, i },
                                             .heard_ns = p->now_ns,
                                             .session = remotes[i].session,
-                                            .known = remotes[i].known };
+                                            .known = remotes[i].known,
+                                            /* so that the note is brought up to date */
+                                            .beats = remotes[i].known.position != 0 };
         rb_list_init(&remotes[i].appends);
     }
     node->home_count = count;
@@ -193,7 +206,7 @@ struct rb_js_remote *rb_js_peers_add_remote(struct rb_js_peers *p, uint64_t numb
 {
     struct rb_js_peer *node = find_peer(p, number);
     node = node != NULL ? node : add_peer(p, number);
-    if (node == NULL || home >= HOMES_MAX) {
+    if (node == NULL || home >= RB_SHARDS_MAX) {
         return NULL;
     }
     if (node->home_count == 0 && home >= node->remote_count) {
@@ -203,21 +216,20 @@ struct rb_js_remote *rb_js_peers_add_remote(struct rb_js_peers *p, uint64_t numb
     return home < node->remote_count ? &node->remotes[home] : NULL;
 }
 
-struct rb_js_remote *rb_js_peers_remote(struct rb_js_peers *p, uint64_t home_key, uint64_t node)
+struct rb_js_peer *rb_js_peers_connected(struct rb_js_peers *p, uint64_t node)
 {
-    const struct rb_js_peer *found = find_peer(p, node);
-    return found == NULL || found->home_count == 0 ? NULL
-                                                   : &found->remotes[home_key % found->home_count];
+    struct rb_js_peer *found = find_peer(p, node);
+    return found == NULL || found->home_count == 0 ? NULL : found;
 }
 
 bool rb_js_peers_end(struct rb_js_peers *p, uint64_t home_key, uint64_t node,
                      struct rb_home_id *ret_end)
 {
-    const struct rb_js_remote *remote = rb_js_peers_remote(p, home_key, node);
-    if (remote != NULL) {
-        *ret_end = remote->end;
+    const struct rb_js_peer *peer = rb_js_peers_connected(p, node);
+    if (peer != NULL) {
+        *ret_end = peer->remotes[home_key % peer->home_count].end;
     }
-    return remote != NULL;
+    return peer != NULL;
 }
 
 static void tell_groups(struct rb_js_peers *p, uint64_t node, bool gone)
@@ -254,8 +266,12 @@ bool rb_js_peers_is_outdated(const struct rb_js_peers *p)
 void rb_js_peers_went_back(struct rb_js_peers *p)
 {
     uint32_t at = 0;
+    bool told = p->options.server != NULL && p->options.server->went_back; /* by home 0 */
     p->went_back = true;
-    if (p->options.text_log != NULL) {
+    if (p->options.server != NULL && p->options.home == 0) {
+        p->options.server->went_back = true;
+    }
+    if (p->options.text_log != NULL && !told) {
         rb_log_err(
             p->options.text_log,
             "JetStream cluster: this server's log has less than it once confirmed (an old "
@@ -271,7 +287,7 @@ static void changed(void *ctx, uint64_t number, uint32_t home_count)
 {
     struct rb_js_peers *p = ctx;
     struct rb_js_peer *node = find_peer(p, number);
-    home_count = home_count > HOMES_MAX ? HOMES_MAX : home_count;
+    home_count = home_count > RB_SHARDS_MAX ? RB_SHARDS_MAX : home_count;
     p->now_ns = rb_env_now(p->options.env);
     node = node != NULL || home_count == 0 ? node : add_peer(p, number);
     if (node == NULL) {
@@ -281,6 +297,10 @@ static void changed(void *ctx, uint64_t number, uint32_t home_count)
     node->home_count = 0;
     set_remotes(p, node, home_count);
     p->sums_due = true;
+    uint32_t at = 0;
+    for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
+        rb_js_replica_doubt_home(r, node);
+    }
     tell_groups(p, number, home_count == 0);
     if (p->options.snapshots.changed != NULL) {
         p->options.snapshots.changed(p->options.snapshots.ctx, number, home_count);
@@ -344,8 +364,9 @@ static void add_sums(struct rb_js_peers *p, const struct rb_js_replica *r)
     struct rb_raft_progress member;
     uint64_t mark = rb_js_frame_mark(r->number, r->term);
     for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
-        struct rb_js_remote *remote = rb_js_peers_remote(p, r->home_key, member.member.id.node);
-        if (remote != NULL) {
+        const struct rb_js_peer *peer = rb_js_peers_connected(p, member.member.id.node);
+        if (peer != NULL && !rb_js_replica_seeks(r, peer)) {
+            struct rb_js_remote *remote = rb_js_replica_remote(r, peer->node);
             remote->shares++;
             remote->leads += r->role == RB_RAFT_LEADER ? mark : 0;
             remote->follows += member.member.id.node == r->leader.node ? mark : 0;
@@ -395,7 +416,11 @@ static void compare_leads(struct rb_js_peers *p, struct rb_js_remote *remote)
 /* Invariant 2. */
 static void watch(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    remote->votes_full = remote->appends_full = false; /* only a frame dials a link again */
+    remote->votes_full = remote->appends_full = false;   /* only a frame dials a link again */
+    if (p->options.home == 0 && remote->end.home == 0) { /* invariant 4 of peers_known.c */
+        remote->beats |=
+            remote->session != 0 || (p->options.server != NULL && p->options.server->asked);
+    }
     if (remote->shares == 0) {
         return;
     }
@@ -509,7 +534,7 @@ static bool lacks_follower(struct rb_js_replica *r)
         if (node == r->self.node) {
             continue;
         }
-        const struct rb_js_remote *remote = rb_js_peers_remote(r->peers, r->home_key, node);
+        const struct rb_js_remote *remote = rb_js_replica_remote(r, node);
         if (remote == NULL || remote->silent || !member.member.voter ||
             member.match_index < r->counted_commit) {
             return true;

@@ -11,8 +11,11 @@
  */
 #pragma once
 
+#include <stdatomic.h>
+
 #include "core/replication.h"
 #include "js/group/pools.h"
+#include "ringbus/bounds.h"
 #include "ringbus/disk.h"
 #include "ringbus/env.h"
 #include "ringbus/log.h"
@@ -24,6 +27,15 @@
 
 struct rb_js_group;
 struct rb_js_peers;
+
+/** What the homes of one server tell each other of their logs (peers_known.c). Zeroed at first. */
+struct rb_js_server_logs {
+    _Atomic bool wrote;     /* some home gave entries to its log since home 0 looked */
+    _Atomic bool went_back; /* the log of home 0 has less than it once confirmed */
+    _Atomic bool asked;     /* a home waits for home 0 to hear some server */
+    _Atomic uint64_t
+        heard[RB_PEERS_MAX]; /* servers whose home 0 has said what it knows of that log */
+};
 
 struct rb_js_peers_options {
     struct rb_replication replication;
@@ -41,6 +53,8 @@ struct rb_js_peers_options {
      * So a home that lost its disk is not taken for what it was.
      */
     uint64_t incarnation;
+    uint32_t home;                    /* its number on this server */
+    struct rb_js_server_logs *server; /* NULL: the server has no other homes */
     /** The group of the log that keeps how far the logs of other homes went; 0: none does. */
     uint64_t state_group;
     uint64_t heartbeat_ns, election_ns; /* 0: 100 ms, 1 s */
@@ -53,6 +67,13 @@ RB_MUST_CHECK enum rb_err rb_js_peers_create(const struct rb_js_peers_options *o
                                              struct rb_js_peers **ret_peers);
 /** Sets the cluster that was not known before. */
 void rb_js_peers_join(struct rb_js_peers *peers, uint64_t cluster);
+/**
+ * The cluster's version is raised, for good: no server runs release 0.2.0 or goes back to it, and a replica
+ * may be in any home of its server.
+ */
+void rb_js_peers_raise(struct rb_js_peers *peers);
+/** Accepts NULL. */
+bool rb_js_peers_raised(const struct rb_js_peers *peers);
 /** While muted it sends no frame, and of those that come it reads only what they say of this log. */
 void rb_js_peers_mute(struct rb_js_peers *peers, bool muted);
 /** 0: not known yet. */
@@ -65,6 +86,11 @@ void rb_js_peers_destroy(struct rb_js_peers *peers);
  */
 bool rb_js_peers_end(struct rb_js_peers *peers, uint64_t home_key, uint64_t node,
                      struct rb_home_id *ret_end);
+/**
+ * The homes of another server that may have its replica of a group, as bits: one, once that replica was heard.
+ * 0: the server is not connected, or the group is not here.
+ */
+uint64_t rb_js_peers_homes(struct rb_js_peers *peers, uint64_t number, uint64_t node);
 /** The group with this number in the cluster; NULL: it is not here. */
 struct rb_js_group *rb_js_peers_group(struct rb_js_peers *peers, uint64_t number);
 /** For whoever has the replication links. */

@@ -5,7 +5,10 @@
  * 2. It is written once a second at most, and nobody waits for it. Only entries of groups make it
  *    due: the record itself moves this log on, and two idle homes would answer each other for ever.
  * 3. When another home's log was replaced, or its groups have drawn new incarnations, the record is
- *    written in any case: the old one would accuse that home once more. */
+ *    written in any case: the old one would accuse that home once more.
+ * 4. Followers of a group may never meet, and replicas move between homes. But the homes 0 of all servers meet. So
+ *    home 0 writes its record when any home of its server writes entries, and all homes go back when it does. The
+ *    replicas that they had at the start ignore a server until home 0 has heard it. */
 #include "js/replica/replica_inside.h"
 
 #define VERSION 1u
@@ -105,13 +108,63 @@ static void write_known(struct rb_js_peers *p)
 static bool may_write(const struct rb_js_peers *p)
 {
     const struct rb_js_known *known = &p->known;
-    return p->options.state_group != 0 && (known->grew || known->replaced) &&
+    return p->options.state_group != 0 && known->is_read && (known->grew || known->replaced) &&
            !known->write.in_flight && !known->closed;
 }
+
+/* ---- the other homes of this server: invariant 4 ---- */
+
+static void follow_home_0(struct rb_js_peers *p)
+{
+    if (p->options.server->went_back && !p->went_back) {
+        rb_js_peers_went_back(p);
+    }
+}
+
+void rb_js_known_heard(struct rb_js_peers *p, const struct rb_js_peer *peer)
+{
+    struct rb_js_server_logs *server = p->options.server;
+    if (server != NULL && server->heard[peer - p->nodes] != peer->node) {
+        server->heard[peer - p->nodes] = peer->node;
+    }
+}
+
+bool rb_js_known_vouches(struct rb_js_peers *p, struct rb_js_peer *peer)
+{
+    struct rb_js_server_logs *server = p->options.server;
+    if (peer->vouched || server == NULL) {
+        return true;
+    }
+    for (uint32_t i = 0; i < RB_PEERS_MAX; i++) {
+        peer->vouched |= server->heard[i] == peer->node;
+    }
+    server->asked = server->asked || !peer->vouched;
+    follow_home_0(p);
+    return peer->vouched;
+}
+
+static void look_at_server(struct rb_js_peers *p)
+{
+    struct rb_js_server_logs *server = p->options.server;
+    follow_home_0(p);
+    if (p->known.entry_ns != p->known.told_ns) {
+        p->known.told_ns = p->known.entry_ns;
+        server->wrote = server->wrote || p->options.home != 0;
+    }
+    if (p->options.home == 0 && atomic_exchange(&server->wrote, false)) {
+        p->known.entry_ns = p->now_ns;
+        p->known.grew = true;
+    }
+}
+
+/* ---- the heartbeat, and the end ---- */
 
 void rb_js_known_beat(struct rb_js_peers *p)
 {
     const struct rb_js_known *known = &p->known;
+    if (p->options.server != NULL) {
+        look_at_server(p);
+    }
     bool works = known->entry_ns != 0 && known->entry_ns + 2 * INTERVAL_NS > p->now_ns;
     if (may_write(p) && (known->replaced || (works && known->next_ns <= p->now_ns))) {
         write_known(p);

@@ -19,7 +19,11 @@ static void dispatch_message(struct rb_js_peers *p, const struct rb_js_remote *r
     message->raft.from.node = remote->end.node;
     message->raft.to.node = p->options.node;
     if (r != NULL) {
-        rb_js_replica_receive(r, message);
+        struct rb_js_peer *peer = rb_js_peers_connected(p, remote->end.node);
+        rb_js_replica_found(r, peer, remote->end.home);
+        if (!r->recovered || rb_js_known_vouches(p, peer)) {
+            rb_js_replica_receive(r, message);
+        }
     } else if (message->raft.kind == RB_RAFT_HEARTBEAT) {
         p->led_elsewhere[message->group % RB_JS_LED_ELSEWHERE] = message->group;
     }
@@ -125,6 +129,7 @@ static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
     struct rb_js_log_mark heard = { frame->known_log, frame->known_session, frame->known };
     struct rb_js_log_mark opened = { p->options.incarnation, p->session, p->found };
     bool restarted = remote->session != 0 && remote->session != frame->session;
+    remote->beats |= remote->session != frame->session; /* its note of this log may be old */
     remote->heard_ns = p->now_ns;
     remote->session = frame->session;
     note_log(p, remote, frame);
@@ -151,14 +156,9 @@ void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_
                          struct rb_slice bytes)
 {
     struct rb_js_frame frame;
-    struct rb_js_remote *remote = NULL;
-    struct rb_js_clock *clock = NULL;
-    for (uint32_t i = 0; i < p->node_count; i++) {
-        if (p->nodes[i].node == from.node && from.home < p->nodes[i].home_count) {
-            remote = &p->nodes[i].remotes[from.home];
-            clock = &p->nodes[i].clock;
-        }
-    }
+    struct rb_js_peer *peer = rb_js_peers_connected(p, from.node);
+    struct rb_js_remote *remote =
+        peer != NULL && from.home < peer->home_count ? &peer->remotes[from.home] : NULL;
     enum rb_err err = rb_js_frame_read(bytes, &frame);
     if (err != RB_OK) {
         refuse(p, from, err == RB_ERR_UNSUPPORTED ? "its version is not known" : "damaged");
@@ -172,9 +172,12 @@ void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_
         return; /* it has just gone, or no group runs yet */
     }
     if (frame.wall_ns != 0) {
-        rb_js_clock_note(p, clock, frame.wall_ns);
+        rb_js_clock_note(p, &peer->clock, frame.wall_ns);
     }
     note_sender(p, remote, &frame);
+    if (p->options.home == 0 && from.home == 0) {
+        rb_js_known_heard(p, peer);
+    }
     if (p->muted) {
         return;
     }

@@ -33,13 +33,9 @@ static bool grow_votes(struct rb_js_peers *p, struct rb_js_remote *remote)
 }
 
 /* Without a link or memory the message is lost. */
-void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *r,
-                      const struct rb_raft_message *message)
+static void queue(struct rb_js_peers *p, struct rb_js_remote *remote, struct rb_js_replica *r,
+                  const struct rb_raft_message *message)
 {
-    struct rb_js_remote *remote = rb_js_peers_remote(p, r->home_key, message->to.node);
-    if (remote == NULL) {
-        return;
-    }
     if (message->kind == RB_RAFT_APPEND) {
         struct rb_js_append *append =
             p->appends.used_count >= APPENDS_MAX ? NULL : rb_pool_acquire(&p->appends);
@@ -53,6 +49,16 @@ void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *r,
             rb_writer_over(remote->votes + remote->votes_bytes, RB_JS_MESSAGE_BYTES);
         rb_js_message_write(&writer, r->number, message);
         remote->votes_bytes += RB_JS_MESSAGE_BYTES;
+    }
+}
+
+void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *r,
+                      const struct rb_raft_message *message)
+{
+    const struct rb_js_peer *peer = rb_js_peers_connected(p, message->to.node);
+    for (uint64_t homes = peer == NULL ? 0 : rb_js_replica_address(r, peer, message->kind);
+         homes != 0; homes &= homes - 1) {
+        queue(p, &peer->remotes[__builtin_ctzll(homes)], r, message);
     }
 }
 

@@ -100,7 +100,7 @@ static bool majority_has_space(struct rb_js_replica *r)
     for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
         bool self = member.member.id.node == r->self.node;
         const struct rb_js_remote *remote =
-            self ? NULL : rb_js_peers_remote(r->peers, r->home_key, member.member.id.node);
+            self ? NULL : rb_js_replica_remote(r, member.member.id.node);
         voters += member.member.voter;
         full += member.member.voter &&
                 (self ? r->peers->disk.space != RB_JS_DISK_FREE : remote != NULL && remote->full);

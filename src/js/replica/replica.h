@@ -49,7 +49,9 @@ struct rb_js_replica_hooks {
 struct rb_js_replica_options {
     struct rb_js_peers *peers; /* of this home */
     uint64_t number;           /* the group's in the whole cluster, never used twice */
-    uint64_t home_key;         /* on each server it is in the home of this number (peers.h) */
+    uint64_t home_key;         /* on each server it is in the home of this number (peers.h), */
+    bool spreads;              /* or in any, once the cluster's version is raised */
+    uint64_t incarnation;      /* with which it begins as one of `first`; 0: that of the home */
     /**
      * The members with which the group begins. Only looked at when the log knows nothing of it as a
      * group of several. None (`count` 0): this replica waits until the leader adds it.
@@ -76,6 +78,8 @@ RB_MUST_CHECK enum rb_err rb_js_replica_open(struct rb_js_group *group,
                                              const struct rb_js_replica_options *options);
 /** The log has a replica of this group. */
 bool rb_js_replica_known(struct rb_wal *log, uint64_t group);
+/** The body that a state of a replica gets in another log: without positions in this one. */
+struct rb_slice rb_js_replica_state_moved(uint8_t type, struct rb_slice body);
 /* For a server that is in no cluster: whether a group has any member but this one. */
 /** Reads the record of the group's vote, or of its `members`. Errors as rb_wal_read_state(). */
 RB_MUST_CHECK enum rb_err rb_js_replica_read_state(struct rb_wal *log, struct rb_wal_read *read,

@@ -125,8 +125,7 @@ bool rb_js_replica_has_old_member(const struct rb_js_group *group)
     struct rb_raft_progress member;
     for (uint32_t i = 0; r != NULL && replica_runs(r) && rb_raft_progress(r->raft, i, &member);
          i++) {
-        const struct rb_js_remote *remote =
-            rb_js_peers_remote(r->peers, r->home_key, member.member.id.node);
+        const struct rb_js_remote *remote = rb_js_replica_remote(r, member.member.id.node);
         if (remote != NULL && remote->lacks_parts) {
             return true;
         }
@@ -148,8 +147,7 @@ static bool has_enough(const struct rb_js_replica *r)
  * server is there, and whose last answer was lost. */
 static void wake_for(struct rb_js_replica *r, const struct rb_raft_progress *learner)
 {
-    const struct rb_js_remote *remote =
-        rb_js_peers_remote(r->peers, r->home_key, learner->member.id.node);
+    const struct rb_js_remote *remote = rb_js_replica_remote(r, learner->member.id.node);
     if (learner->match_index < r->group->last && remote != NULL && !remote->silent) {
         (void)rb_js_replica_step(r, (struct rb_raft_event){ .kind = RB_RAFT_WAKE });
     }
@@ -200,7 +198,7 @@ static uint64_t best_member(struct rb_js_replica *r)
     for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
         uint64_t other = member.member.id.node;
         const struct rb_js_remote *remote =
-            other == r->self.node ? NULL : rb_js_peers_remote(r->peers, r->home_key, other);
+            other == r->self.node ? NULL : rb_js_replica_remote(r, other);
         if (remote != NULL && member.member.voter && !remote->full && !remote->silent &&
             !remote->lame_duck && member.match_index >= match) {
             node = other;

@@ -6,7 +6,7 @@
  *   replica_damage.c  damage and snapshots         peers_disk.c     the health of the home's disk
  *   replica_ask.c     the owner's requests         peers_known.c    how far other logs went
  *   replica_watch.c   why nobody leads             peers_clock.c    the agreed time of day
- *   tail.c, fetch.c   its log */
+ *   tail.c, fetch.c   its log                      peers_homes.c    which home has a replica */
 #pragma once
 
 #include "base/map.h"
@@ -119,6 +119,12 @@ struct rb_js_replica {
     struct rb_js_peers *peers;
     struct rb_js_replica_hooks hooks;
     uint64_t number, home_key;
+    bool spreads;
+    bool recovered; /* the log had its vote when it was opened */
+    uint8_t
+        homes[RB_RAFT_MEMBERS_MAX]; /* peers_homes.c: of other replicas, by place in peers->nodes */
+    /* Likewise, as bits: a heartbeat has no answer; it had none at `looked_ns`; nor at the look before. */
+    uint64_t asked, overdue, missed, looked_ns;
     enum rb_js_replica_state state;
     enum rb_js_lead lead;
     struct rb_js_opening *opening;
@@ -332,6 +338,7 @@ struct rb_js_known {
     bool is_read, closed;
     bool grew, replaced; /* a remote's `known`, since the last write */
     uint64_t entry_ns;   /* when a group gave an entry to the log last */
+    uint64_t told_ns;    /* `entry_ns` when home 0 was told last */
     uint64_t next_ns;
 };
 
@@ -339,6 +346,7 @@ struct rb_js_peer {
     uint64_t node;
     struct rb_js_clock clock;
     uint32_t home_count; /* 0: not connected */
+    bool vouched;        /* rb_js_known_vouches() */
     uint32_t remote_count;
     struct rb_js_remote *remotes;
 };
@@ -378,6 +386,7 @@ struct rb_js_peers {
     struct rb_js_disk disk;
     uint32_t full_remotes; /* whose disks have no space for what makes a stream larger */
     bool lame_duck;        /* rb_js_peers_lame_duck() */
+    bool raised;           /* rb_js_peers_raise() */
     bool sums_due, went_back, muted;
     uint64_t led_elsewhere[RB_JS_LED_ELSEWHERE]; /* numbers of groups: rb_js_peers_heard_leader() */
     uint64_t group_turns;
@@ -397,7 +406,7 @@ struct rb_js_peers {
 };
 
 /** NULL: that server is not connected. */
-struct rb_js_remote *rb_js_peers_remote(struct rb_js_peers *p, uint64_t home_key, uint64_t node);
+struct rb_js_peer *rb_js_peers_connected(struct rb_js_peers *p, uint64_t node);
 /** Also of a server that is not connected, for which it is made. NULL: there is no space for it. */
 struct rb_js_remote *rb_js_peers_add_remote(struct rb_js_peers *p, uint64_t node, uint64_t home);
 /** Gives each group a turn. */
@@ -411,6 +420,21 @@ __attribute__((format(printf, 2, 3))) void rb_js_peers_complain(struct rb_js_pee
                                                                 const char *format, ...);
 /** NULL: no replica of that group is here. */
 struct rb_js_replica *rb_js_peers_replica(struct rb_js_peers *p, uint64_t number);
+
+/* peers_homes.c; `peer` is connected */
+/** The homes of that server to which the replica sends, as bits. */
+uint64_t rb_js_replica_homes(const struct rb_js_replica *r, const struct rb_js_peer *peer);
+/** The same for a message that it sends now. */
+uint64_t rb_js_replica_address(struct rb_js_replica *r, const struct rb_js_peer *peer,
+                               enum rb_raft_message_kind kind);
+/** True if those are all homes, because it does not know which one has the replica. */
+bool rb_js_replica_seeks(const struct rb_js_replica *r, const struct rb_js_peer *peer);
+/** The home that has the replica on that server, or is likely to. NULL: the server is not connected. */
+struct rb_js_remote *rb_js_replica_remote(const struct rb_js_replica *r, uint64_t node);
+/** A message of its group came from that home. */
+void rb_js_replica_found(struct rb_js_replica *r, const struct rb_js_peer *peer, uint32_t home);
+/** The server has come or gone; it may have moved its replicas meanwhile. */
+void rb_js_replica_doubt_home(struct rb_js_replica *r, const struct rb_js_peer *peer);
 
 /* peers_disk.c */
 /** Looks at the log once a heartbeat. False: the home is to give its leads away. */
@@ -443,6 +467,10 @@ void rb_js_clocks_beat(struct rb_js_peers *p);
 void rb_js_known_read(struct rb_js_peers *p);
 void rb_js_known_was_read(struct rb_js_peers *p);
 void rb_js_known_beat(struct rb_js_peers *p);
+/** Home 0 has taken a frame from the home 0 of `peer`. */
+void rb_js_known_heard(struct rb_js_peers *p, const struct rb_js_peer *peer);
+/** False: an old backup may still be unnoticed, so replicas from before the start ignore that server. */
+bool rb_js_known_vouches(struct rb_js_peers *p, struct rb_js_peer *peer);
 void rb_js_known_free(struct rb_js_peers *p);
 
 /* fetch.c */

@@ -19,6 +19,7 @@
 
 #define READ_BYTES 8192u
 #define VERSION 1u
+#define SHORT_VOTE_BYTES 48u /* without the last renewal */
 
 /* Memory while a group is being opened. */
 struct rb_js_opening {
@@ -61,6 +62,13 @@ size_t rb_js_replica_vote_encode(const struct rb_js_replica *r, uint8_t out[64])
     rb_write_u64(&writer, r->renewed_at);
     rb_write_u64(&writer, r->renewed_index);
     return rb_writer_len(&writer);
+}
+
+struct rb_slice rb_js_replica_state_moved(uint8_t type, struct rb_slice body)
+{
+    return type == RB_JS_STATE_VOTE && body.len > SHORT_VOTE_BYTES
+               ? rb_slice_of(body.ptr, SHORT_VOTE_BYTES)
+               : body;
 }
 
 struct vote {
@@ -448,15 +456,19 @@ void rb_js_opening_free(struct rb_js_replica *r)
 
 /* ---------------------------------------------------------------- open */
 
-static void set_first_members(struct rb_js_replica *r, const struct rb_raft_members *first)
+static void set_first_members(struct rb_js_replica *r, const struct rb_js_replica_options *options)
 {
+    const struct rb_raft_members *first = options->first;
     r->opening->members = *first;
     r->opening->members.index = 0;
     r->opening->known = rb_js_replica_known(r->group->options.log, r->group->options.id);
     r->opening->missing = !r->opening->known;
     r->opening->next = r->opening->known ? RB_JS_STATE_VOTE : 0;
     r->opening->outdated = r->opening->known && r->peers->went_back;
-    r->self = (struct rb_raft_id){ r->peers->options.node, r->peers->options.incarnation };
+    r->recovered = r->opening->known;
+    r->self = (struct rb_raft_id){ r->peers->options.node, options->incarnation != 0
+                                                               ? options->incarnation
+                                                               : r->peers->options.incarnation };
     if (first->count == 0 && !r->opening->known) {
         r->self.incarnation = draw(r); /* this home may have had another replica, which voted */
     }
@@ -494,6 +506,7 @@ enum rb_err rb_js_replica_open(struct rb_js_group *group,
     *r = (struct rb_js_replica){ .group = group, .peers = p, .hooks = options->hooks };
     r->number = options->number;
     r->home_key = options->home_key;
+    r->spreads = options->spreads;
     r->lead = options->passive && !options->leads ? RB_JS_LEAD_PASSIVE : RB_JS_LEAD_NONE;
     r->snapshot_index = RB_JS_NO_SNAPSHOT;
     r->state_min = options->needs_state && options->first->count == 0;
@@ -510,7 +523,7 @@ enum rb_err rb_js_replica_open(struct rb_js_group *group,
         return RB_ERR_MEMORY;
     }
     rb_js_tail_begin(r, info.last);
-    set_first_members(r, options->first);
+    set_first_members(r, options);
     if (options->leads) {
         go_on_leading(r);
     }

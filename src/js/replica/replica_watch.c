@@ -25,8 +25,7 @@ static void explain(struct rb_js_replica *r)
     for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
         bool answers = rb_raft_same(member.member.id, r->self) || (r->heard_members >> i & 1) != 0;
         if (member.member.voter && !answers) {
-            bool connected =
-                rb_js_peers_remote(r->peers, r->home_key, member.member.id.node) != NULL;
+            bool connected = rb_js_replica_remote(r, member.member.id.node) != NULL;
             away += !connected;
             mute += connected;
         }

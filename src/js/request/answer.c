@@ -3,7 +3,6 @@
 #include <stdio.h>
 
 #include "core/account/account.h"
-#include "js/group/saved.h"
 #include "js/request/request.h"
 
 #define AUDIT_SUBJECT "$JS.EVENT.ADVISORY.API"
@@ -42,11 +41,11 @@ static void advise_audit(struct rb_js_request *request, struct rb_slice response
     rb_js_send_advisory(request->js, account, AUDIT_SUBJECT, "api_audit", &members);
 }
 
-static void take_answer(struct rb_js_account *system, struct rb_slice forwarded)
+/* The body begins with the subject, whose length is the number. */
+static void take_answer(struct rb_js *js, struct rb_js_call *call)
 {
-    struct rb_reader in = rb_reader_over(forwarded);
-    struct rb_slice reply = rb_js_get_text(&in);
-    (void)rb_js_send(system, reply, RB_S(""), RB_S(""), 0, rb_js_get_text(&in));
+    rb_js_send_body(call->account, rb_slice_of(call->body.ptr, call->number),
+                    rb_slice_of(call->body.ptr + call->number, call->body.len - call->number));
 }
 
 /* Only the system account's home is sure to know the client's inbox already. */
@@ -55,11 +54,15 @@ static void forward_answer(const struct rb_js_request *request, struct rb_slice 
     const struct rb_account *system = rb_account_system(request->js->core);
     struct rb_out out;
     rb_out_init(&out, request->js->budget);
-    rb_js_put_text(&out, request->reply);
-    rb_js_put_text(&out, answer);
+    rb_out_put(&out, request->reply);
+    rb_out_put(&out, answer);
     if (system != NULL && request->reply.len > 0 && !out.failed) {
-        /* An error: the client's request times out. */
-        (void)!rb_js_meta_forward(request->js, system->name, take_answer, rb_out_slice(&out));
+        const struct rb_js_call call = { .take = take_answer,
+                                         .to = rb_js_account_home(request->js->homes, system->name),
+                                         .account_name = system->name,
+                                         .number = request->reply.len,
+                                         .body = rb_out_slice(&out) };
+        (void)rb_js_call_send(request->js, &call); /* else the client's request times out */
     }
     rb_out_deinit(&out);
 }
@@ -101,11 +104,11 @@ static void send(struct rb_js_request *request, struct rb_out *out, struct rb_sl
     if (!request->of_system &&
         ((flags & RB_JS_NO_AUDIT) == 0 || (failed && (flags & RB_JS_AUDIT_ERRORS) != 0))) {
         struct rb_js *js = request->js;
-        account->api_total++;
+        account->ledger->api_total++;
         atomic_fetch_add_explicit(&js->shared->api_total, 1, memory_order_relaxed);
         rb_counter_add(&js->stats.api_total, 1);
         if (failed) {
-            account->api_errors++;
+            account->ledger->api_errors++;
             atomic_fetch_add_explicit(&js->shared->api_errors, 1, memory_order_relaxed);
             rb_counter_add(&js->stats.api_errors, 1);
         }

@@ -277,21 +277,21 @@ static void put_alternate(struct rb_out *out, const struct rb_js *js, struct rb_
     rb_out_put(out, RB_S("}"));
 }
 
-void rb_js_write_alternates(struct rb_out *out, const struct rb_js_stream *stream)
+void rb_js_write_alternates(struct rb_out *out, const struct rb_js_account *account,
+                            struct rb_slice stream)
 {
-    const struct rb_js_account *account = stream->account;
     bool any = false;
     for (const struct rb_list *at = account->assignments.next; at != &account->assignments;
          at = at->next) {
         const struct rb_js_meta_record *doc = RB_CONTAINER(at, struct rb_js_assignment, link)->doc;
         if (doc->deleted || doc->config.mirror == NULL ||
-            !rb_slice_equal(doc->config.mirror->name, stream->name) ||
-            rb_slice_equal(doc->config.name, stream->name)) {
+            !rb_slice_equal(doc->config.mirror->name, stream) ||
+            rb_slice_equal(doc->config.name, stream)) {
             continue;
         }
         if (!any) {
             rb_out_put(out, RB_S(",\"alternates\":["));
-            put_alternate(out, account->js, stream->name);
+            put_alternate(out, account->js, stream);
         }
         any = true;
         rb_out_put(out, RB_S(","));

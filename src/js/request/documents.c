@@ -150,9 +150,7 @@ void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
         rb_out_put(out, RB_S(","));
         rb_js_write_origins(out, stream);
     }
-    if (options->alternates && js->meta != NULL) {
-        rb_js_write_alternates(out, stream);
-    }
+    rb_out_put(out, options->alternates);
     put_time(out, "ts", js->wall_ns);
 }
 
@@ -289,15 +287,16 @@ void rb_js_write_consumer_why(struct rb_out *out, struct rb_js_consumer *consume
 
 void rb_js_write_account_info(struct rb_out *out, struct rb_js_account *account)
 {
+    const struct rb_js_ledger *ledger = account->ledger;
     const struct rb_js_account_figures figures = {
-        .memory = account->memory,
-        .storage = account->storage,
-        .reserved_memory = account->reserved_memory,
-        .reserved_storage = account->reserved_storage,
-        .streams = account->stream_count,
-        .consumers = account->consumer_count + account->direct_count,
-        .api_total = account->api_total,
-        .api_errors = account->api_errors,
+        .memory = ledger->bytes[true],
+        .storage = ledger->bytes[false],
+        .reserved_memory = ledger->reserved_bytes[true],
+        .reserved_storage = ledger->reserved_bytes[false],
+        .streams = (uint64_t)ledger->streams,
+        .consumers = (uint64_t)(ledger->consumers + ledger->direct_consumers),
+        .api_total = ledger->api_total,
+        .api_errors = ledger->api_errors,
     };
     rb_js_write_account_figures(out, account, &figures);
 }

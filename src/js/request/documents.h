@@ -50,7 +50,7 @@ void rb_js_write_account_info(struct rb_out *out, struct rb_js_account *account)
 struct rb_js_info_options {
     bool dynamic_metadata, cluster;    /* in a cluster, all infos have the latter */
     bool no_domain;                    /* leaves out the domain, as answers to CREATE do */
-    bool alternates;                   /* as STREAM.INFO has them */
+    struct rb_slice alternates;        /* of rb_js_write_alternates() */
     struct rb_slice subjects, deleted; /* lists as JSON; empty: without */
 };
 void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
@@ -73,8 +73,9 @@ void rb_out_base64(struct rb_out *out, struct rb_slice bytes);
 /** Writes `,"cluster":{...}` for a stream, or for its `consumer` if that is not empty. */
 void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
                          struct rb_slice consumer);
-/** Writes `,"alternates":[...]`: the stream and its mirrors in the cluster; nothing without mirrors. */
-void rb_js_write_alternates(struct rb_out *out, const struct rb_js_stream *stream);
+/** Writes `,"alternates":[...]`: the stream and its mirrors in the cluster; nothing without mirrors. Only the account's home knows them. */
+void rb_js_write_alternates(struct rb_out *out, const struct rb_js_account *account,
+                            struct rb_slice stream);
 /** Writes `,"replicas":[...]` with this server among them, or nothing if there are none. */
 void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream);
 /** The same of the meta group. */

@@ -2,6 +2,7 @@
  * freed. */
 #include "js/request/request.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -72,8 +73,7 @@ static void split_names(struct rb_js_request *request, struct rb_slice path)
     }
 }
 
-bool rb_js_request_allowed(const struct rb_js_account *account,
-                           const struct rb_js_endpoint *endpoint)
+static bool is_allowed(const struct rb_js_account *account, const struct rb_js_endpoint *endpoint)
 {
     const struct rb_js_settings *settings = account->js->settings;
     bool query = (endpoint->flags & RB_JS_QUERY) != 0;
@@ -89,8 +89,8 @@ struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
 {
     struct rb_js *js = account->js;
     struct rb_slice prefix = RB_S("$JS.API.");
-    size_t extra =
-        prefix.len + parts->path.len + parts->reply.len + parts->payload.len + parts->client.len;
+    size_t extra = prefix.len + parts->path.len + parts->reply.len + parts->payload.len +
+                   parts->client.len + parts->alternates.len;
     struct rb_js_request *request = rb_alloc(js->budget, sizeof(*request) + extra);
     if (request == NULL) {
         return NULL;
@@ -108,6 +108,8 @@ struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
     request->headers = rb_slice_of(payload.ptr, parts->header_len);
     request->body = rb_slice_of(payload.ptr + parts->header_len, payload.len - parts->header_len);
     request->client = rb_js_copy_into(&out, parts->client);
+    request->alternates = rb_js_copy_into(&out, parts->alternates);
+    request->shard = js->core->mail_from;
     for (uint32_t i = 0; i < RB_JS_REQUEST_LISTS; i++) {
         rb_out_init(&request->lists[i], js->budget);
     }
@@ -122,6 +124,35 @@ struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
     rb_list_append(&account->requests.all, &request->link);
     account->requests.count++;
     account->requests.query_count += (endpoint->flags & RB_JS_QUERY) != 0;
+    return request;
+}
+
+void rb_js_request_dropped(struct rb_js_account *account)
+{
+    struct rb_js *js = account->js;
+    struct rb_js_requests *requests = &account->requests;
+    requests->dropped++;
+    if (js->now_ns - requests->dropped_told_ns >= 1000000000u || requests->dropped_told_ns == 0) {
+        struct rb_out members;
+        rb_out_init(&members, js->budget);
+        rb_out_field(&members, "\"server\":", js->settings->server_name);
+        rb_out_printf(&members, ",\"dropped\":%" PRIu64, requests->dropped);
+        rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.API.LIMIT_REACHED", "api_limit_reached",
+                            &members);
+        requests->dropped = 0;
+        requests->dropped_told_ns = js->now_ns;
+    }
+}
+
+struct rb_js_request *rb_js_request_receive(struct rb_js_account *account,
+                                            const struct rb_js_endpoint *endpoint,
+                                            const struct rb_js_request_parts *parts)
+{
+    struct rb_js_request *request =
+        is_allowed(account, endpoint) ? rb_js_request_create(account, endpoint, parts) : NULL;
+    if (request == NULL) {
+        rb_js_request_dropped(account);
+    }
     return request;
 }
 
@@ -151,6 +182,9 @@ static void detach(struct rb_js_request *request)
         request->end_gather(request);
     }
     rb_list_remove(&request->link);
+    if (request->account != NULL && request->ticket != 0) {
+        request->js->api.end_ticket(request->account, request->ticket);
+    }
     if (request->account != NULL) {
         request->account->requests.count--;
         request->account->requests.query_count -= (request->endpoint->flags & RB_JS_QUERY) != 0;
@@ -212,6 +246,7 @@ struct rb_js_change *rb_js_request_change(struct rb_js_request *request, rb_js_f
 {
     request->finish = finish;
     request->change.done = change_done;
+    request->change.ticket = request->ticket;
     return &request->change;
 }
 

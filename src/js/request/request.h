@@ -64,7 +64,13 @@ struct rb_js_request {
         rest; /* parts of the subject: stream, consumer, the rest or the account */
     struct rb_slice reply, headers, body; /* copies, as all slices here */
     struct rb_slice client;               /* ClientInfo as JSON; empty: not known */
-    struct rb_arena *arena;               /* of documents; made when needed */
+    struct rb_slice alternates; /* rb_js_write_alternates() in the account's home, if `handed` */
+    bool handed;                /* the account's home got it, and has handed it to this one */
+    uint32_t shard;             /* of its connection */
+    uint64_t ticket;            /* control/admit.c; 0: none */
+    uint64_t fence;             /* control/handoff.c, with the homes that have yet to pass it */
+    uint32_t fence_count;
+    struct rb_arena *arena; /* of documents; made when needed */
     struct rb_js_barrier barrier;
     /* control/responder.c: in a cluster, until it is known who answers */
     struct rb_js_api_timed timed;
@@ -104,6 +110,8 @@ enum rb_js_endpoint_flags {
     RB_JS_OF_ACCOUNT = 512,    /* its subject names an account before the stream */
     RB_JS_OF_EACH = 1024,      /* each server of a cluster answers */
     RB_JS_OF_REPLICA = 2048,   /* a replica answers if its stream has no leader */
+    RB_JS_MAKES = 4096,        /* a stream */
+    RB_JS_FREES = 8192,        /* may free subjects or room for other streams */
 };
 /** js->api.endpoints is a table of these; its last one has no `run`. */
 struct rb_js_endpoint {
@@ -120,16 +128,19 @@ const struct rb_js_endpoint *rb_js_endpoint_find(const struct rb_js *js, struct 
 /** What a request is made of; all is copied. */
 struct rb_js_request_parts {
     struct rb_slice path; /* subject behind "$JS.API." */
-    struct rb_slice reply, payload, client;
+    struct rb_slice reply, payload, client, alternates;
     uint32_t header_len;
 };
-/** False: the account has too many requests of that kind in progress. */
-bool rb_js_request_allowed(const struct rb_js_account *account,
-                           const struct rb_js_endpoint *endpoint);
 /** Its handler runs once request->barrier is added and reached. NULL: memory refused. */
 struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
                                            const struct rb_js_endpoint *endpoint,
                                            const struct rb_js_request_parts *parts);
+/** The same for a client's request. NULL also if the account has too many of its kind; then it is dropped. */
+struct rb_js_request *rb_js_request_receive(struct rb_js_account *account,
+                                            const struct rb_js_endpoint *endpoint,
+                                            const struct rb_js_request_parts *parts);
+/** Counts a request that gets no answer; an advisory tells of those once a second at most. */
+void rb_js_request_dropped(struct rb_js_account *account);
 /**
  * A request about a stream that another server of the cluster received and validated, to be answered
  * here. `type`: of the response, as endpoints have it. NULL: memory refused, or no such type.

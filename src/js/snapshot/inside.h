@@ -160,7 +160,8 @@ struct rb_js_receiving {
     struct rb_list link;
     struct rb_js *js;
     struct rb_js_stream *stream; /* NULL: gone */
-    uint64_t number, home_key, from, view;
+    uint64_t number, from, view;
+    uint32_t home; /* of `from`, as last known */
     enum receiving_state state;
     struct rb_js_replica_point point;
     uint64_t id;       /* of its directory; 0: none yet */

@@ -49,7 +49,6 @@ void rb_js_snapshots_want(struct rb_js_stream *stream, uint64_t from, uint64_t i
     receiving->js = js;
     receiving->stream = stream;
     receiving->number = number;
-    receiving->home_key = rb_js_stream_home_key(stream);
     receiving->from = from;
     receiving->op.owner = js->snapshots;
     receiving->owner.receiving = receiving;
@@ -142,10 +141,13 @@ static uint32_t pieces_allowed(const struct rb_js_receiving *receiving)
 static void send(struct rb_js_receiving *receiving, const struct frame *frame)
 {
     struct rb_js *js = receiving->js;
-    struct rb_home_id end;
-    if (rb_js_peers_end(js->peers, receiving->home_key, receiving->from, &end)) {
-        (void)!rb_js_copy_frame_send(js, end, frame); /* without an answer it asks again */
+    uint64_t homes = rb_js_peers_homes(js->peers, receiving->number, receiving->from);
+    if (homes != 0 && (homes & (homes - 1)) == 0) { /* others would say that the view is gone */
+        receiving->home = (uint32_t)__builtin_ctzll(homes);
     }
+    /* without an answer it asks again */
+    (void)!rb_js_copy_frame_send(js, (struct rb_home_id){ receiving->from, receiving->home },
+                                 frame);
 }
 
 static void ask_view(struct rb_js_receiving *receiving)

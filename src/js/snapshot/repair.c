@@ -271,18 +271,16 @@ bool rb_js_repair_turn(struct rb_js *js)
         repair->asked_ns = 0;
         return true;
     }
-    struct rb_home_id end;
-    repair->tries++;
-    if (err == RB_OK &&
-        rb_js_peers_end(js->peers, rb_js_stream_home_key(stream), repair->node, &end)) {
-        struct frame frame = { .kind = FRAME_WANT,
-                               .number = rb_js_stream_group_number(stream),
-                               .file = repair->text_at,
-                               .offset = repair->seq,
-                               .bytes = stream->group.applied };
+    const struct frame frame = { .kind = FRAME_WANT,
+                                 .number = rb_js_stream_group_number(stream),
+                                 .file = repair->text_at,
+                                 .offset = repair->seq,
+                                 .bytes = stream->group.applied };
+    uint64_t homes = err == RB_OK ? rb_js_peers_homes(js->peers, frame.number, repair->node) : 0;
+    repair->tries = homes != 0 ? repair->tries + 1 : TRIES_BEGUN_MAX /* the next one */;
+    for (; homes != 0; homes &= homes - 1) {
+        struct rb_home_id end = { repair->node, (uint32_t)__builtin_ctzll(homes) };
         (void)!rb_js_copy_frame_send(js, end, &frame);
-    } else {
-        repair->tries = TRIES_BEGUN_MAX; /* the next one */
     }
     return false;
 }

@@ -29,7 +29,7 @@ static void name_consumer(struct rb_js_source *source)
     char text[4 * RB_JS_NAME_MAX], hash[9];
     int len =
         snprintf(text, sizeof(text), "%.*s %.*s %.*s ", RB_S_ARG(js->settings->domain),
-                 RB_S_ARG(source->stream->account->account->name), RB_S_ARG(source->stream->name));
+                 RB_S_ARG(source->stream->account->ledger->name), RB_S_ARG(source->stream->name));
     size_t at = len < (int)sizeof(text) ? (size_t)len : sizeof(text) - 1;
     for (int i = 0; i < 3; i++) {
         struct rb_slice part = i == 0   ? source->key.origin
@@ -88,7 +88,7 @@ static void put_metadata(struct rb_out *out, const struct rb_js_source *source)
 {
     const char *kind = source->role == RB_JS_MIRROR ? "mirror" : "src";
     rb_out_printf(out, ",\"metadata\":{\"_nats.%s.acc\":", kind);
-    rb_out_string(out, source->stream->account->account->name);
+    rb_out_string(out, source->stream->account->ledger->name);
     rb_out_printf(out, ",\"_nats.%s.stream\":", kind);
     rb_out_string(out, source->stream->name);
     rb_out_put(out, RB_S("}"));

@@ -137,23 +137,12 @@ static bool check_transforms(struct check *c, const struct rb_js_source_config *
     return good;
 }
 
-/* `here`: the stream with this name on this server, or NULL. In a cluster it may be elsewhere. */
-static const struct rb_js_stream_config *config_named(const struct rb_js_account *account,
-                                                      struct rb_slice name,
-                                                      const struct rb_js_stream *here)
-{
-    const struct rb_js *js = account->js;
-    return js->meta != NULL ? js->api.config_of(account, name) : here == NULL ? NULL : here->config;
-}
-
 /* The configuration of the stream that is copied; NULL: it is not known. */
 static const struct rb_js_stream_config *origin_of(struct check *c,
                                                    const struct rb_js_source_config *source)
 {
     struct rb_js_account *account = c->account;
-    return source->external != NULL
-               ? NULL
-               : config_named(account, source->name, rb_js_stream_find(account, source->name));
+    return source->external != NULL ? NULL : account->js->api.config_of(account, source->name);
 }
 
 static bool check_size(struct check *c, const struct rb_js_source_config *source,
@@ -490,7 +479,7 @@ static bool leads_back(struct walk *walk, struct rb_js_account *account,
             return true;
         }
         const struct rb_js_stream_config *origin =
-            config_named(account, source->name, rb_js_stream_any(account, source->name));
+            account->js->api.config_of(account, source->name);
         if (origin == NULL || source_count(origin) == 0 ||
             (takes_all(source) && !note_address(walk, origin))) {
             continue; /* no message passes here, or this source was visited */

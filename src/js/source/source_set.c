@@ -187,6 +187,7 @@ static enum rb_err make(struct rb_js_stream *stream, const struct rb_js_source_c
         return RB_ERR_MEMORY;
     }
     source->config = copy;
+    stream->account->ledger->source_homes |= UINT64_C(1) << js->options.home;
     rb_list_append(&stream->account->sources, &source->of_account);
     rb_list_append(&stream->inside->sources, &source->of_stream);
     if (!compile(source) || !make_key(source) ||
@@ -325,14 +326,37 @@ void rb_js_sources_resume(struct rb_js_stream *stream)
     }
 }
 
-void rb_js_sources_wake(struct rb_js_account *account, struct rb_slice origin)
+static void wake_here(struct rb_js_account *account, struct rb_slice origin)
 {
     RB_LIST_EACH (struct rb_js_source, source, &account->sources, of_account) {
-        if (source->config->external == NULL && rb_slice_equal(source->config->name, origin)) {
-            source->failures = 0;
-            rb_js_source_again(source, 0);
+        struct rb_js_stream *stream = source->stream;
+        if (source->config->external != NULL || !rb_slice_equal(source->config->name, origin)) {
+            continue;
+        }
+        source->failures = 0;
+        rb_js_source_again(source, 0);
+        if (stream->reads && stream->config->mirror_direct) {
+            (void)account->js->api.direct_open(stream); /* it ceases to answer for its origin */
         }
     }
+}
+
+static void take_wake(struct rb_js *js, struct rb_js_call *call)
+{
+    if (!js->closing) {
+        wake_here(call->account, call->body);
+    }
+}
+
+void rb_js_sources_wake(struct rb_js_account *account, struct rb_slice origin)
+{
+    struct rb_js *js = account->js;
+    const struct rb_js_call call = { .take = take_wake,
+                                     .account_name = account->ledger->name,
+                                     .body = origin };
+    wake_here(account, origin);
+    rb_js_call_send_all(js, call,
+                        account->ledger->source_homes & ~(UINT64_C(1) << js->options.home));
 }
 
 const struct rb_js_source_config *rb_js_source_watch(const struct rb_js_stream *stream, uint32_t n,

@@ -70,9 +70,10 @@ static bool waits(const struct rb_js_barrier *barrier, struct oldest *oldest, ui
     uint64_t since_ns =
         account->asked_ns > barrier->since_ns ? account->asked_ns : barrier->since_ns;
     if (barrier->stream.len == 0) {
-        return oldest_of(oldest, account) <= since_ns;
+        return account->admitting.count > 0 || oldest_of(oldest, account) <= since_ns;
     }
-    return stream != NULL && begun_ns(stream) <= since_ns;
+    return rb_js_is_admitting(account, barrier->stream) ||
+           (stream != NULL && begun_ns(stream) <= since_ns);
 }
 
 uint64_t rb_js_barriers_due(const struct rb_js *js)

@@ -83,7 +83,7 @@ static void advise(struct rb_js_stream *stream, struct rb_slice id, const char *
     if (!members.failed && !subject.failed) {
         rb_js_advise(stream->account, rb_out_slice(&subject), type, rb_out_slice(&members));
         rb_out_put(&members, RB_S(",\"account\":"));
-        rb_out_string(&members, stream->account->account->name);
+        rb_out_string(&members, stream->account->ledger->name);
         if (!members.failed) {
             rb_js_advise_system(js, rb_out_slice(&subject), type, rb_out_slice(&members));
         }

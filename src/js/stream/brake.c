@@ -84,7 +84,7 @@ static void stand_still(struct rb_js *js, struct rb_js_stream *stream)
                    "JetStream's disk has written nothing for %u s: publishes to stream \"%.*s\" of "
                    "account \"%.*s\" are refused (%llu more like it)",
                    (uint32_t)(STILL_NS / 1000000000), RB_S_ARG(stream->name),
-                   RB_S_ARG(stream->account->account->name), (unsigned long long)skipped);
+                   RB_S_ARG(stream->account->ledger->name), (unsigned long long)skipped);
     }
 }
 

@@ -76,7 +76,7 @@ void rb_js_stream_own_record(const struct rb_js_stream *stream, struct rb_slice 
     struct rb_out config;
     rb_out_init(&config, out->budget);
     rb_doc_write(&config, &rb_js_stream_config_type, stream->config);
-    rb_js_stream_put_record(out, stream->created_ns, stream->account->account->name, stream->name,
+    rb_js_stream_put_record(out, stream->created_ns, stream->account->ledger->name, stream->name,
                             rb_out_slice(&config), replica);
     out->failed |= config.failed;
     rb_out_deinit(&config);
@@ -126,6 +126,11 @@ static enum rb_err make_step(struct rb_js_stream *stream)
     } else if (err == RB_OK && !progress->logged && !progress->logging) {
         err = write_state(stream);
         progress->logging = err == RB_OK;
+    }
+    if (err == RB_OK && inside->first_incarnation != 0) {
+        err = rb_js_recover_put_note(stream->account->js, stream->group.options.id,
+                                     RB_JS_STATE_FIRST, inside->first_incarnation, RB_S("f"));
+        inside->first_incarnation = err == RB_OK ? 0 : inside->first_incarnation;
     }
     /* after the record, or a crash would leave a directory that no stream has */
     if (err == RB_OK && progress->logged && !progress->opening_store && !progress->store_ready) {
@@ -213,23 +218,16 @@ static bool create_again(struct rb_js_account *account, const struct rb_js_strea
     return true;
 }
 
-static void create(struct rb_js_account *account, struct rb_js_stream_config *config,
+static void create(struct rb_js_account *account, const struct rb_js_admission *admission,
                    struct rb_js_change *change)
 {
-    struct rb_js *js = account->js;
-    struct rb_js_error error;
-    if (create_again(account, config, change)) {
-        return;
-    }
-    if (!rb_js_stream_room_check(account, config, NULL, &error) ||
-        !rb_js_source_filters(config, &error) ||
-        !rb_js_stream_subjects_check(account, config, NULL, &error)) {
-        struct rb_js_outcome outcome = { .error = error };
-        rb_js_change_end(change, NULL, &outcome);
-        return;
-    }
     struct rb_js_stream *stream;
-    if (rb_js_stream_make(account, 0, js->wall_ns, config, &stream) != RB_OK) {
+    if (create_again(account, admission->config, change)) {
+        return;
+    }
+    /* If it existed, a purge of its account has come in between. */
+    if (admission->exists ||
+        rb_js_stream_make(account, 0, account->js->wall_ns, admission->config, &stream) != RB_OK) {
         rb_js_change_refuse(change, NULL, RB_JS_E_RESOURCES, NULL);
         return;
     }
@@ -238,29 +236,69 @@ static void create(struct rb_js_account *account, struct rb_js_stream_config *co
     rb_js_stream_step(stream);
 }
 
+/* Other homes may have reserved the server's room since the account's home looked. */
+static bool still_fits(const struct rb_js_account *account, struct rb_js_admission *admission,
+                       const struct rb_js_stream *stream)
+{
+    bool updates = admission->before != NULL;
+    if (account->js->closing || (updates && stream == NULL)) {
+        return rb_js_error_set(&admission->error,
+                               account->js->closing ? RB_JS_E_RESOURCES : RB_JS_E_NO_STREAM, NULL);
+    }
+    return (admission->exists && !updates) ||
+           rb_js_stream_room_check(account, admission->config, admission->before, 0,
+                                   &admission->error);
+}
+
+void rb_js_stream_admitted(struct rb_js_account *account, struct rb_js_admission *admission,
+                           struct rb_js_change *change)
+{
+    struct rb_js_stream *stream =
+        admission->before == NULL ? NULL : rb_js_stream_find(account, admission->config->name);
+    if (admission->error.code != 0 || !still_fits(account, admission, stream)) {
+        rb_js_change_end(change, stream, &(struct rb_js_outcome){ .error = admission->error });
+    } else if (stream != NULL) {
+        rb_js_stream_write_config(stream, admission->arena, admission->config, change);
+        return;
+    } else {
+        create(account, admission, change);
+    }
+    rb_arena_destroy(admission->arena);
+}
+
+struct rb_js_admission *rb_js_admission_create(const struct rb_js_stream_config *config,
+                                               struct rb_js_stream *stream,
+                                               struct rb_js_change *change)
+{
+    struct rb_arena *arena;
+    if (rb_arena_create(ARENA_BYTES, &arena) == RB_OK) {
+        struct rb_js_admission *admission = rb_arena_take(arena, sizeof(*admission));
+        if (admission != NULL) {
+            *admission = (struct rb_js_admission){ .arena = arena };
+        }
+        if (admission != NULL &&
+            rb_js_stream_copy_config(config, arena, &admission->config, &admission->error)) {
+            return admission;
+        }
+        rb_arena_destroy(arena);
+    }
+    rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
+    return NULL;
+}
+
 void rb_js_stream_create(struct rb_js_account *account, const struct rb_js_stream_config *config,
                          struct rb_js_change *change)
 {
-    struct rb_js_outcome outcome = { .seq = 0 };
-    struct rb_js_stream_config *checked = NULL;
-    struct rb_arena *arena;
     if (account->js->closing || !account->js->ready_to_serve || !account->enabled) {
         rb_js_change_refuse(change, NULL,
                             account->enabled ? RB_JS_E_RESOURCES : RB_JS_E_NOT_ENABLED, NULL);
         return;
     }
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
-        rb_js_change_refuse(change, NULL, RB_JS_E_RESOURCES, NULL);
-        return;
+    struct rb_js_admission *admission = rb_js_admission_create(config, NULL, change);
+    if (admission != NULL) {
+        admission->exists = rb_js_stream_any(account, config->name) != NULL;
+        account->js->api.admit(account, admission, change);
     }
-    if (rb_js_stream_count_check(account, config, &outcome.error) &&
-        rb_js_stream_copy_config(config, arena, &checked, &outcome.error) &&
-        rb_js_stream_config_check(account, checked, arena, NULL, &outcome.error)) {
-        create(account, checked, change);
-    } else {
-        rb_js_change_end(change, NULL, &outcome);
-    }
-    rb_arena_destroy(arena);
 }
 
 /* ---- dropping ---- */
@@ -391,6 +429,7 @@ void rb_js_stream_drop(struct rb_js_stream *stream)
     rb_js_stream_unname(stream);
     rb_list_append(&stream->account->js->dropped, &stream->inside->drop_link);
     stream->phase = RB_JS_STREAM_DELETING;
+    rb_js_stream_count_led(stream);
     if (stream->inside->growth == NULL ||
         !progress->logging) { /* else its write has to end first */
         rb_js_grow_free(stream);

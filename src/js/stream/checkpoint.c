@@ -118,12 +118,17 @@ static void start(struct rb_js_stream *stream)
     rb_out_init(&saving->out, stream->account->js->budget);
 }
 
+static bool has_state_to_save(const struct rb_js_stream *stream)
+{
+    return stream->phase == RB_JS_STREAM_SERVING || stream->inside->leaves;
+}
+
 static bool run(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_stream *stream =
         RB_CONTAINER(chore, struct rb_js_stream_inside, saving.chore)->stream;
     struct rb_js_saving *saving = &stream->inside->saving;
-    if (!saving->wanted || stream->phase != RB_JS_STREAM_SERVING) {
+    if (!saving->wanted || !has_state_to_save(stream)) {
         bool viewing = saving->viewing;
         rb_js_saving_stop(stream);
         if (viewing) {
@@ -182,7 +187,7 @@ static bool may_begin(const struct rb_js_stream *stream)
 {
     const struct rb_js_stream_inside *inside = stream->inside;
     return stream->store != NULL && !inside->checkpointing && !inside->saving.wanted &&
-           stream->group.options.log != NULL && stream->phase == RB_JS_STREAM_SERVING &&
+           stream->group.options.log != NULL && has_state_to_save(stream) &&
            !rb_js_group_suspended(&stream->group) /* its command is not finished */ &&
            !waits_for_snapshot(stream);
 }
@@ -278,6 +283,9 @@ void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_ev
         inside->checkpoint_failed_ns = js->now_ns;
         rb_log_err(js->text_log, "JetStream stream \"%.*s\": checkpoint failed: %s",
                    RB_S_ARG(stream->name), rb_err_text(event->err));
+        return;
+    }
+    if (inside->leaves) {
         return;
     }
     drop_prefix(stream);

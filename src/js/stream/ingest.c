@@ -29,8 +29,9 @@ uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t ser
                                  uint64_t account_bytes)
 {
     const struct rb_js_account *account = stream->account;
-    const struct rb_js *js = account->js;
+    struct rb_js *js = account->js;
     bool memory = stream->config->storage == RB_JS_MEMORY;
+    rb_js_tally_flush(js);
     uint64_t more = stream->group.pending_bytes + account_bytes;
     uint8_t flags = 0;
     int64_t server = atomic_load_explicit(memory ? &js->shared->memory : &js->shared->storage,
@@ -42,7 +43,7 @@ uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t ser
         flags |= RB_COMMAND_NO_ROOM;
     }
     if (over(memory ? account->limits.max_memory : account->limits.max_storage,
-             memory ? account->replicated_memory : account->replicated_storage,
+             atomic_load_explicit(&account->ledger->replicated_bytes[memory], memory_order_relaxed),
              more * (uint64_t)stream->config->num_replicas)) {
         flags |= RB_COMMAND_OVER_ACCOUNT;
     }

@@ -54,7 +54,7 @@ static void leaderless(void *owner, const char *why)
     const struct rb_js_stream *stream = owner;
     rb_log_wrn(stream->account->js->text_log, RB_JS_STREAM_TEXT " has no leader: %s",
                RB_S_ARG(stream->name),
-               RB_S_ARG(stream->account->hidden ? RB_S("$SYS") : stream->account->account->name),
+               RB_S_ARG(stream->account->hidden ? RB_S("$SYS") : stream->account->ledger->name),
                why);
 }
 
@@ -70,16 +70,37 @@ uint64_t rb_js_stream_group_number(const struct rb_js_stream *stream)
     return rb_read_u64(&reader);
 }
 
-uint64_t rb_js_stream_home_key(const struct rb_js_stream *stream)
-{
-    return stream->account->hidden ? 0 : rb_slice_hash(stream->account->account->name);
-}
-
 void rb_js_stream_look_at_replica(struct rb_js_stream *stream)
 {
     if (stream->store != NULL && rb_msgstore_lacks(stream->store)) {
         rb_js_replica_mark_damaged(&stream->group);
     }
+}
+
+bool rb_js_stream_begins_as(const struct rb_js_stream *stream, uint64_t incarnation)
+{
+    struct rb_slice replica = stream->inside->replica;
+    struct rb_raft_members first = { 0 };
+    bool found = false;
+    bool known =
+        replica.len > 8 &&
+        rb_raft_members_decode(rb_slice_of(replica.ptr + 8, replica.len - 8), &first) == RB_OK;
+    for (uint32_t i = 0; known && i < first.count; i++) {
+        found |= first.member[i].id.incarnation == incarnation;
+    }
+    return found;
+}
+
+/* 0: that of the home. */
+static uint64_t first_incarnation(const struct rb_js_stream *stream)
+{
+    struct rb_wal_state_at at = { 0 };
+    while (rb_wal_state_next(stream->account->js->log, stream->group.options.id, &at)) {
+        if (at.type == RB_JS_STATE_FIRST && rb_js_stream_begins_as(stream, at.key)) {
+            return at.key;
+        }
+    }
+    return 0;
 }
 
 enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
@@ -89,7 +110,9 @@ enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
     struct rb_js_replica_options options = {
         .peers = stream->account->js->peers,
         .number = rb_read_u64(&reader),
-        .home_key = rb_js_stream_home_key(stream),
+        .home_key = stream->account->hidden ? 0 : rb_slice_hash(stream->account->ledger->name),
+        .spreads = !stream->account->hidden,
+        .incarnation = first_incarnation(stream),
         .first = &first,
         .needs_state = !stream->account->hidden, /* its configuration, to begin with */
         .leads = rb_js_stream_leads(stream),
@@ -148,6 +171,9 @@ static struct rb_js_stream *make(struct rb_js_account *account,
     *code = RB_JS_E_RESOURCES;
     if (rb_js_stream_make(account, 0, replica->created_ns, config, &stream) != RB_OK) {
         return NULL;
+    }
+    if (replica->number != 0 && replica->incarnation != account->js->incarnation) {
+        stream->inside->first_incarnation = replica->incarnation;
     }
     if (replica->number == 0 || rb_js_stream_set_origin(stream, rb_slice_of(bytes, len))) {
         return stream;

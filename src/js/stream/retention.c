@@ -78,30 +78,52 @@ void rb_js_stream_purged(struct rb_js_stream *stream)
     stream->inside->gone_all = stream->inside->purged = true;
 }
 
+static void add_to(_Atomic int64_t *sum, int64_t more)
+{
+    if (more != 0) {
+        atomic_fetch_add_explicit(sum, more, memory_order_relaxed);
+    }
+}
+
+void rb_js_tally_flush(struct rb_js *js)
+{
+    struct rb_js_tally *tally = &js->tally;
+    if (tally->account == NULL) {
+        return;
+    }
+    for (uint32_t memory = 0; memory < 2; memory++) {
+        tally->account->bytes += tally->bytes[memory];
+        add_to(&tally->account->ledger->bytes[memory], tally->bytes[memory]);
+        add_to(&tally->account->ledger->replicated_bytes[memory], tally->replicated_bytes[memory]);
+        add_to(memory ? &js->shared->memory : &js->shared->storage, tally->bytes[memory]);
+    }
+    add_to(&js->shared->messages, tally->messages);
+    *tally = (struct rb_js_tally){ .waits = tally->waits };
+}
+
 static void count_as(struct rb_js_stream *stream, uint64_t bytes, uint64_t messages)
 {
     struct rb_js_stream_inside *inside = stream->inside;
-    struct rb_js_account *account = stream->account;
-    struct rb_js_shared *shared = account->js->shared;
-    if (account->hidden) {
+    struct rb_js *js = stream->account->js;
+    struct rb_js_tally *tally = &js->tally;
+    if (stream->account->hidden) {
         return;
     }
-    int64_t more = (int64_t)(bytes - inside->counted_bytes);
-    uint64_t replicated_bytes = bytes == 0 ? 0 : bytes * (uint64_t)stream->config->num_replicas;
-    if (more != 0 || replicated_bytes != inside->counted_replicated_bytes) {
-        bool memory = stream->config->storage == RB_JS_MEMORY;
-        *(memory ? &account->replicated_memory : &account->replicated_storage) +=
-            (int64_t)(replicated_bytes - inside->counted_replicated_bytes);
-        inside->counted_replicated_bytes = replicated_bytes;
-        *(memory ? &account->memory : &account->storage) += more;
-        atomic_fetch_add_explicit(memory ? &shared->memory : &shared->storage, more,
-                                  memory_order_relaxed);
-        inside->counted_bytes = bytes;
+    if (tally->account != stream->account) {
+        rb_js_tally_flush(js);
+        tally->account = stream->account;
     }
-    if (messages != inside->counted_messages) {
-        atomic_fetch_add_explicit(&shared->messages, (int64_t)(messages - inside->counted_messages),
-                                  memory_order_relaxed);
-        inside->counted_messages = messages;
+    uint64_t replicated_bytes = bytes * (uint64_t)stream->config->num_replicas;
+    bool memory = stream->config->storage == RB_JS_MEMORY;
+    tally->bytes[memory] += (int64_t)(bytes - inside->counted_bytes);
+    tally->replicated_bytes[memory] +=
+        (int64_t)(replicated_bytes - inside->counted_replicated_bytes);
+    tally->messages += (int64_t)(messages - inside->counted_messages);
+    inside->counted_bytes = bytes;
+    inside->counted_replicated_bytes = replicated_bytes;
+    inside->counted_messages = messages;
+    if (!tally->waits) {
+        rb_js_tally_flush(js);
     }
 }
 

@@ -96,6 +96,7 @@ void rb_js_role_init(struct rb_js_stream *stream)
 static void lead(struct rb_js_stream *stream, uint32_t steps)
 {
     stream->role = RB_JS_LEADING;
+    rb_js_stream_count_led(stream);
     stream->deaf = false;
     stream->given_ns = rb_js_group_status(&stream->group).given_ns;
     stream->led_since_ns = stream->account->js->wall_ns;
@@ -116,6 +117,7 @@ void rb_js_stream_opened(struct rb_js_stream *stream)
     const struct rb_js *js = stream->account->js;
     stream->phase = RB_JS_STREAM_SERVING;
     stream->unconfirmed = js->start != NULL && js->meta != NULL && !stream->account->hidden;
+    js->api.tell_state(stream->account, stream->name);
     rb_js_stream_settle(stream);
     if (stream->replicated) {
         stream->role = RB_JS_FOLLOWING;
@@ -168,6 +170,7 @@ void rb_js_stream_follow(struct rb_js_stream *stream)
         return;
     }
     stream->role = RB_JS_FOLLOWING;
+    rb_js_stream_count_led(stream);
     stream->led_until_ns = stream->account->js->now_ns;
     inside->led_index = rb_js_group_newest(&stream->group);
     rb_js_late_begin(stream);

@@ -13,7 +13,6 @@
 #include "js/consumer/consumer.h"
 #include "js/stream/stream_inside.h"
 #include "js/stream/tables.h"
-#include "js/stream/taken.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
 
@@ -69,6 +68,7 @@ static enum rb_err name_stream(struct rb_js_stream *stream)
     }
     rb_list_append(at->next, &stream->link); /* before the one that follows */
     account->stream_count++;
+    account->ledger->streams++;
     atomic_fetch_add_explicit(&account->js->shared->streams, !account->hidden,
                               memory_order_relaxed);
     return RB_OK;
@@ -82,7 +82,7 @@ static void reserve(struct rb_js_stream *stream, int64_t bytes)
     bool memory = stream->config->storage == RB_JS_MEMORY;
     int64_t more = bytes - stream->inside->reserved;
     stream->inside->reserved = bytes;
-    *(memory ? &account->reserved_memory : &account->reserved_storage) += more;
+    account->ledger->reserved_bytes[memory] += more;
     atomic_fetch_add_explicit(memory ? &shared->reserved_memory : &shared->reserved_storage, more,
                               memory_order_relaxed);
 }
@@ -113,8 +113,9 @@ void rb_js_stream_unname(struct rb_js_stream *stream)
     bool found = rb_map_remove(&account->stream_map, rb_slice_hash(stream->name), stream);
     rb_assert(found);
     rb_list_remove(&stream->link);
-    rb_js_taken_forget(account);
+    account->js->api.tell_state(account, stream->name);
     account->stream_count--;
+    account->ledger->streams--;
     atomic_fetch_sub_explicit(&account->js->shared->streams, !account->hidden,
                               memory_order_relaxed);
     reserve(stream, 0);
@@ -225,7 +226,7 @@ enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream, struct rb_arena
     }
     stream->config = config;
     if (!rb_list_empty(&stream->link)) { /* the stream is not new */
-        rb_js_taken_forget(stream->account);
+        stream->account->js->api.tell_state(stream->account, stream->name);
     }
     set_compression(stream);
     rb_js_stream_reserve(stream);
@@ -274,6 +275,10 @@ void rb_js_stream_free(struct rb_js_stream *stream)
     rb_js_saving_written(stream);
     rb_assert(rb_list_empty(&stream->consumers));
     rb_js_group_deinit(&stream->group);
+    /* After a failed drop the log still has the stream, so no other home must get its name. */
+    if (stream->phase != RB_JS_STREAM_DELETING || stream->inside->progress.err == RB_OK) {
+        rb_js_location_release(stream->inside->location);
+    }
     free_inside(stream);
     rb_map_deinit(&stream->consumer_map);
     rb_sublist_destroy(stream->filters);
@@ -322,6 +327,18 @@ static bool must_wait(const void *owner)
 {
     const struct rb_js_stream *stream = owner;
     return stores_are_behind(stream->account->js->store_home) || rb_js_staging_holds(stream);
+}
+
+static enum rb_err locate(struct rb_js_stream *stream)
+{
+    uint32_t home = stream->account->js->options.home;
+    if (stream->account->hidden) {
+        return RB_OK;
+    }
+    struct rb_js_location *location =
+        rb_js_location_hold(stream->account->ledger, stream->name, home);
+    stream->inside->location = location;
+    return location == NULL ? RB_ERR_MEMORY : location->home == home ? RB_OK : RB_ERR_IN_USE;
 }
 
 enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uint64_t created_ns,
@@ -387,7 +404,10 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
         .pending_bytes_max = js->settings->max_buffered_bytes,
     };
     rb_js_group_init(&stream->group, &options);
-    enum rb_err err = fill(stream, config);
+    enum rb_err err = locate(stream);
+    if (err == RB_OK) {
+        err = fill(stream, config);
+    }
     if (err == RB_OK) {
         err = name_stream(stream);
     }
@@ -398,7 +418,6 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
         rb_js_stream_free(stream);
         return err;
     }
-    rb_js_taken_add(stream);
     *ret_stream = stream;
     return RB_OK;
 }
@@ -441,6 +460,8 @@ void rb_js_stream_go_offline(struct rb_js_stream *stream, const char *why)
     (void)snprintf(stream->why, sizeof(stream->why), "%s", why);
     rb_log_err(js->text_log, RB_JS_STREAM_TEXT " is offline: %s", RB_JS_STREAM_ARGS(stream), why);
     stream->phase = RB_JS_STREAM_OFFLINE;
+    rb_js_stream_count_led(stream);
+    js->api.tell_state(stream->account, stream->name);
     rb_js_stream_unlisten(stream);
     rb_js_sources_stop(stream);
     rb_js_schedules_stop(stream);

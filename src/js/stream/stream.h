@@ -26,7 +26,7 @@
 /** How the server's log names a stream, and the arguments for that. */
 #define RB_JS_STREAM_TEXT "JetStream stream \"%.*s\" of account \"%.*s\""
 #define RB_JS_STREAM_ARGS(stream)                                                                  \
-    RB_S_ARG((stream)->name), RB_S_ARG((stream)->account->account->name)
+    RB_S_ARG((stream)->name), RB_S_ARG((stream)->account->ledger->name)
 
 /** Result of a command; done() of its waiter gets it. */
 struct rb_js_counter_value;
@@ -92,6 +92,7 @@ struct rb_js_group_origin {
     /** None (`count` 0) for one that joins later: it waits until the leader adds its server. */
     const struct rb_raft_members *first;
     uint64_t created_ns;
+    uint64_t incarnation; /* with which this server is among `first`; 0: that of this home */
 };
 
 /** Of the leader of a cluster's stream: messages from an archive (backup/restore.c). */
@@ -129,6 +130,7 @@ struct rb_js_stream {
     bool consumers_mixed;     /* `consumers` is not in the order of names */
     struct rb_map consumer_map;
     uint32_t consumer_count; /* without direct ones */
+    uint32_t led_count;      /* of those: counted in the ledger */
     /* a consumer that still needs rb_js_consumer_count(), or NULL */
     struct rb_js_consumer *uncounted;
     struct rb_list consumers_coming; /* consumer_create.c: consumers proposed and not yet applied */
@@ -142,6 +144,7 @@ struct rb_js_stream {
     uint64_t given_ns; /* monotonic: when the leader before gave it the lead; 0: it was elected */
     uint64_t led_until_ns; /* monotonic: when it lost the lead last; 0: never */
     bool reads;            /* answers direct gets; js->api.direct_open() sets it */
+    bool origin_gone;      /* of a mirror in a cluster, as the account's home said last */
     struct rb_js_follower follower;
     enum rb_js_refill refill;
     uint64_t led_since_ns; /* wall clock; for documents */
@@ -162,6 +165,16 @@ static inline bool rb_js_stream_leads(const struct rb_js_stream *stream)
 static inline bool rb_js_stream_recovers(const struct rb_js_stream *stream)
 {
     return stream->role == RB_JS_RECOVERING;
+}
+
+/** Call when the stream's phase, role or number of consumers has changed. */
+static inline void rb_js_stream_count_led(struct rb_js_stream *stream)
+{
+    uint32_t count = stream->phase == RB_JS_STREAM_SERVING && rb_js_stream_leads(stream)
+                         ? stream->consumer_count
+                         : 0;
+    stream->account->ledger->led_consumers += (int64_t)count - stream->led_count;
+    stream->led_count = count;
 }
 
 /** Finds a stream by name; NULL: there is none, or it is being deleted. */
@@ -188,6 +201,10 @@ bool rb_js_stream_config_check(struct rb_js_account *account, struct rb_js_strea
                                struct rb_arena *arena, const struct rb_js_stream_config *update,
                                struct rb_js_error *error);
 
+struct rb_subject_set;
+/** Adds the valid ones of `subjects` to a set, which borrows them. False: memory refused. */
+bool rb_js_subjects_add(struct rb_subject_set *set, const struct rb_doc_strings *subjects);
+
 /** The second part of that check, for a configuration that is valid. */
 bool rb_js_stream_change_check(struct rb_js_account *account, struct rb_js_stream_config *config,
                                struct rb_arena *arena, const struct rb_js_stream_config *update,
@@ -200,7 +217,22 @@ struct rb_js_change {
                  const struct rb_js_outcome *outcome); /* stream: NULL once it is deleted */
     struct rb_js_stream *stream;                       /* these belong to the stream */
     struct rb_js_change *next;
+    uint64_t ticket; /* of its request (control/admit.c); 0: none */
 };
+/** A new stream or an update, which the account's home validates. All of it is in `arena`. */
+struct rb_js_admission {
+    struct rb_arena *arena;
+    struct rb_js_stream_config *config;       /* gets its defaults */
+    const struct rb_js_stream_config *before; /* NULL: it is no update */
+    bool exists;                              /* a stream has this name */
+    struct rb_js_error of_consumers;          /* rb_js_stream_consumers_fit() */
+    struct rb_js_error error;                 /* the result; code 0: valid */
+    uint32_t home;                            /* these three are for control/admit.c */
+    uint64_t number, ticket;
+};
+/** Goes on with rb_js_stream_create() or rb_js_stream_update(), and takes the arena. */
+void rb_js_stream_admitted(struct rb_js_account *account, struct rb_js_admission *admission,
+                           struct rb_js_change *change);
 /**
  * Makes this home's replica of a stream, which follows until its group elects it; done() follows
  * when the disk has it. `config` is copied: valid, complete, and the same on all. Nobody compares it
@@ -241,10 +273,6 @@ void rb_js_stream_create(struct rb_js_account *account, const struct rb_js_strea
                          struct rb_js_change *change);
 void rb_js_stream_update(struct rb_js_stream *stream, const struct rb_js_stream_config *config,
                          struct rb_js_change *change);
-/** The same for a configuration that rb_js_stream_config_valid() has checked. */
-void rb_js_stream_update_valid(struct rb_js_stream *stream,
-                               const struct rb_js_stream_config *config,
-                               struct rb_js_change *change);
 /** False: consumers exceed the configuration's limits for them, and `error` names them. */
 bool rb_js_stream_consumers_fit(struct rb_js_stream *stream,
                                 const struct rb_js_stream_config *config,

@@ -27,6 +27,11 @@ enum rb_js_state_type {
     RB_JS_STATE_STORE = 8,    /* key: directory of its store, which came from another replica */
     RB_JS_STATE_NAME = 9,     /* of RB_JS_HOME_GROUP, key: the server's number; meta/name.c */
     RB_JS_STATE_LISTED = 10,  /* key: a cluster whose records had the stream; meta/listed.c */
+    RB_JS_STATE_SIBLING =
+        11, /* of RB_JS_HOME_GROUP, key: another home's incarnation; home/siblings.c */
+    RB_JS_STATE_FIRST = 12, /* key: another home's incarnation, with which the replica begins */
+    RB_JS_STATE_MOVING =
+        13, /* key 0: the group counts only if its directory is here; home/move.c */
 };
 /** The group with states that concern all streams of the log. */
 #define RB_JS_HOME_GROUP 1u
@@ -163,8 +168,11 @@ struct rb_js_parts {
 };
 
 struct rb_js_stream_inside {
-    bool damaged;      /* the store reported damage since it was opened */
-    bool ends_restore; /* the next configuration ends a restore: no advisory */
+    bool damaged;                    /* the store reported damage since it was opened */
+    bool leaves;                     /* home/move.c has the stream */
+    struct rb_js_location *location; /* held; NULL: of the meta group */
+    uint64_t first_incarnation;      /* to be noted as RB_JS_STATE_FIRST; 0: none */
+    bool ends_restore;               /* the next configuration ends a restore: no advisory */
     struct rb_js_stream *stream;
     struct rb_js_store_owner store_owner;
     /* derived from the configuration */
@@ -251,28 +259,24 @@ struct rb_js_stream_inside {
 
 /* stream.c */
 /* stream_rules.c: checks against other streams. False: error is set. */
-/** Checks how many streams and consumers the account may have. */
+/** Checks how many streams and consumers the account may have. `others`: streams beside a new one. */
 bool rb_js_stream_count_check(const struct rb_js_account *account,
-                              const struct rb_js_stream_config *config, struct rb_js_error *error);
+                              const struct rb_js_stream_config *config, int64_t others,
+                              struct rb_js_error *error);
 /**
- * Checks that account and server can reserve the bytes. `before`: the configuration that is
- * updated, or NULL.
+ * Checks that account and server can reserve the bytes, beside the account's `reserved_bytes`. `before`: the
+ * configuration that is updated, or NULL.
  */
 bool rb_js_stream_room_check(const struct rb_js_account *account,
                              const struct rb_js_stream_config *config,
-                             const struct rb_js_stream_config *before, struct rb_js_error *error);
-/**
- * Checks that no other stream has any of the subjects. `but`: the stream that is updated, or NULL.
- */
-bool rb_js_stream_subjects_check(struct rb_js_account *account,
-                                 const struct rb_js_stream_config *config,
-                                 const struct rb_js_stream *but, struct rb_js_error *error);
+                             const struct rb_js_stream_config *before, int64_t reserved_bytes,
+                             struct rb_js_error *error);
 /** An empty destination maps a subject to itself. The codes are for a bad source, and for the rest. */
 bool rb_js_transform_check(const struct rb_js_transform *transform, uint16_t source_code,
                            uint16_t code, struct rb_js_error *error);
 /**
  * Creates a stream in phase OPENING and links it into the account; `config` is copied. Errors:
- * RB_ERR_MEMORY, RB_ERR_INVALID (a transform).
+ * RB_ERR_MEMORY, RB_ERR_INVALID (a transform), RB_ERR_IN_USE (another home has the name).
  */
 RB_MUST_CHECK enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group,
                                             uint64_t created_ns,
@@ -330,8 +334,8 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
 RB_MUST_CHECK bool rb_js_stream_set_origin(struct rb_js_stream *stream, struct rb_slice replica);
 /** Call when the store reported damage: if it lost messages, a snapshot takes its place. */
 void rb_js_stream_look_at_replica(struct rb_js_stream *stream);
-/** Which home of each server has its replicas (replica/peers.h). */
-uint64_t rb_js_stream_home_key(const struct rb_js_stream *stream);
+/** True if one of the first members of its group has this incarnation. */
+bool rb_js_stream_begins_as(const struct rb_js_stream *stream, uint64_t incarnation);
 #define RB_JS_REPLICA_BYTES (8 + RB_RAFT_MEMBERS_BYTES)
 /** Writes that part of the record; returns its length. `first` may be NULL. */
 size_t rb_js_group_origin_encode(uint64_t number, const struct rb_raft_members *first,
@@ -565,6 +569,10 @@ bool rb_js_stream_exceeds(const struct rb_js_stream *stream, const struct rb_msg
 /* change.c */
 void rb_js_change_end(struct rb_js_change *change, struct rb_js_stream *stream,
                       const struct rb_js_outcome *outcome);
+/** NULL: memory was refused, and the change has ended. `stream` NULL: it is to be made. */
+struct rb_js_admission *rb_js_admission_create(const struct rb_js_stream_config *config,
+                                               struct rb_js_stream *stream,
+                                               struct rb_js_change *change);
 /** Writes the stream's record with its present configuration. */
 void rb_js_stream_own_record(const struct rb_js_stream *stream, struct rb_slice replica,
                              struct rb_out *out);
@@ -592,6 +600,9 @@ void rb_js_stream_step(struct rb_js_stream *stream);
 void rb_js_stream_step_later(struct rb_js_stream *stream);
 
 /* update.c */
+/** Proposes a configuration that lies in `arena`, and takes that. */
+void rb_js_stream_write_config(struct rb_js_stream *stream, struct rb_arena *arena,
+                               struct rb_js_stream_config *config, struct rb_js_change *change);
 void rb_js_delete_apply(struct rb_js_stream *stream, const struct rb_command *command,
                         struct rb_js_outcome *outcome);
 void rb_js_purge_apply(struct rb_js_stream *stream, const struct rb_command *command,
@@ -660,8 +671,10 @@ void rb_js_recover_put_passed(struct rb_js *js, uint64_t group, uint64_t index);
 void rb_js_recover_put_record(struct rb_js *js, uint64_t group, uint64_t key, struct rb_slice body,
                               bool lost);
 /** Writes a state for which nobody waits. After an error it is missing, and the caller tries again. */
-void rb_js_recover_put_note(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
-                            struct rb_slice body);
+enum rb_err rb_js_recover_put_note(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
+                                   struct rb_slice body);
+/** True if the log has this state, with its body. */
+bool rb_js_has_state(struct rb_wal *log, uint64_t group, uint8_t type, uint64_t key);
 /** Removes the record that a group is offline. */
 void rb_js_recover_remove_offline(struct rb_js *js, uint64_t group);
 /** Call when all decisions about the damage found are recorded. */

@@ -10,7 +10,6 @@
 #include "js/source/source.h"
 #include "js/stream/stream.h"
 #include "js/stream/stream_inside.h"
-#include "js/stream/taken.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
 
@@ -487,6 +486,20 @@ static bool check_bytes(struct check *c)
     return cap <= 0 || config->max_bytes <= cap || refused(c, RB_JS_E_MAX_BYTES_LIMIT);
 }
 
+bool rb_js_subjects_add(struct rb_subject_set *set, const struct rb_doc_strings *subjects)
+{
+    if (!rb_subject_set_reserve(set, subjects->count)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < subjects->count; i++) {
+        rb_steps_take(1);
+        if (rb_subject_valid(subjects->items[i]) && !rb_subject_set_add(set, subjects->items[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
 bool rb_js_stream_config_valid(struct rb_js_account *account, struct rb_js_stream_config *config,
                                struct rb_arena *arena, struct rb_js_error *error)
 {
@@ -524,11 +537,11 @@ bool rb_js_stream_change_check(struct rb_js_account *account, struct rb_js_strea
 }
 
 bool rb_js_stream_count_check(const struct rb_js_account *account,
-                              const struct rb_js_stream_config *config, struct rb_js_error *error)
+                              const struct rb_js_stream_config *config, int64_t others,
+                              struct rb_js_error *error)
 {
     const struct rb_js_limits *limits = &account->limits;
-    if (limits->max_streams > 0 && (int64_t)account->stream_count >= limits->max_streams &&
-        rb_js_stream_any((struct rb_js_account *)(uintptr_t)account, config->name) == NULL) {
+    if (limits->max_streams > 0 && others >= limits->max_streams) {
         return rb_js_error_set(error, RB_JS_E_MAX_STREAMS, NULL);
     }
     if (config->max_consumers > 0 && limits->max_consumers > 0 &&
@@ -540,7 +553,8 @@ bool rb_js_stream_count_check(const struct rb_js_account *account,
 
 bool rb_js_stream_room_check(const struct rb_js_account *account,
                              const struct rb_js_stream_config *config,
-                             const struct rb_js_stream_config *before, struct rb_js_error *error)
+                             const struct rb_js_stream_config *before, int64_t reserved_bytes,
+                             struct rb_js_error *error)
 {
     const struct rb_js_limits *limits = &account->limits;
     const struct rb_js *js = account->js;
@@ -552,12 +566,11 @@ bool rb_js_stream_room_check(const struct rb_js_account *account,
         more = 1; /* a stream without a limit needs some room */
     }
     int64_t account_limit = memory ? limits->max_memory : limits->max_storage;
-    int64_t account_now = memory ? account->reserved_memory : account->reserved_storage;
     int64_t server_limit = memory ? js->settings->max_memory : js->settings->max_storage;
     int64_t server_now =
         atomic_load_explicit(memory ? &js->shared->reserved_memory : &js->shared->reserved_storage,
                              memory_order_relaxed);
-    if (more > 0 && ((account_limit >= 0 && more > account_limit - account_now) ||
+    if (more > 0 && ((account_limit >= 0 && more > account_limit - reserved_bytes) ||
                      (server_limit >= 0 && more > server_limit - server_now))) {
         return rb_js_error_set(error, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE, NULL);
     }

@@ -46,7 +46,7 @@ static void save_rest(const struct rb_js_stream *stream, struct rb_out *out)
 {
     rb_js_fast_save(stream, out);
     rb_js_stream_save_consumers(stream, out);
-    struct rb_slice account = stream->account->account->name, replica = stream->inside->replica;
+    struct rb_slice account = stream->account->ledger->name, replica = stream->inside->replica;
     if (replica.len > 0) {
         rb_out_put(out, replica);
         rb_js_put_number(out, replica.len);

@@ -5,9 +5,7 @@
 #include "js/consumer/consumer.h"
 #include "js/source/source.h"
 #include "js/stream/stream_inside.h"
-#include "js/stream/taken.h"
 
-#define ARENA_BYTES 1024
 #define NAMES_MAX (RB_JS_ERROR_TEXT_MAX - 100)
 #define MORE_MAX 24 /* " and 4294967295 more" */
 
@@ -144,8 +142,8 @@ static void configured(struct rb_js_waiter *waiter, enum rb_err err, const void 
     struct rb_js_stream *stream = change->stream;
     if (stream->next_config == coming->config) {
         stream->next_config = stream->config;
-        rb_js_taken_forget(stream->account);
         if (err != RB_OK && stream->phase != RB_JS_STREAM_DELETING) {
+            stream->account->js->api.tell_state(stream->account, stream->name);
             rb_js_stream_reserve(stream);
         }
     }
@@ -167,7 +165,6 @@ static void propose_config(struct rb_js_stream *stream, struct rb_arena *arena,
     change->stream = stream;
     command->time_ns = stream->account->js->wall_ns;
     stream->next_config = config;
-    rb_js_taken_forget(stream->account);
     rb_js_stream_reserve(stream);
     enum rb_err err = rb_js_stream_propose(stream, command, &coming->waiter);
     if (err != RB_OK) {
@@ -175,24 +172,8 @@ static void propose_config(struct rb_js_stream *stream, struct rb_arena *arena,
     }
 }
 
-/* In a cluster, the meta leader has compared the configuration with everything (control/validate.c), and all
- * servers know that it is to be in force. */
-static bool check(struct rb_js_stream *stream, struct rb_js_stream_config *config,
-                  struct rb_arena *arena, bool valid, struct rb_js_error *error)
-{
-    struct rb_js_account *account = stream->account;
-    return account->js->meta != NULL ||
-           ((valid || rb_js_stream_config_valid(account, config, arena, error)) &&
-            rb_js_stream_change_check(account, config, arena, stream->next_config, error) &&
-            rb_js_stream_count_check(account, config, error) &&
-            rb_js_stream_room_check(account, config, stream->next_config, error) &&
-            rb_js_stream_consumers_fit(stream, config, error) &&
-            rb_js_stream_subjects_check(account, config, stream, error));
-}
-
-/* The configuration lies in the arena, which this function takes over. */
-static void write_config(struct rb_js_stream *stream, struct rb_arena *arena,
-                         struct rb_js_stream_config *config, struct rb_js_change *change)
+void rb_js_stream_write_config(struct rb_js_stream *stream, struct rb_arena *arena,
+                               struct rb_js_stream_config *config, struct rb_js_change *change)
 {
     struct rb_out out;
     rb_out_init(&out, stream->account->js->budget);
@@ -209,44 +190,34 @@ static void write_config(struct rb_js_stream *stream, struct rb_arena *arena,
     rb_out_deinit(&out);
 }
 
-enum checked { CHECKED_NOT, CHECKED_VALID /* by rb_js_stream_config_valid() */, CHECKED_ALL };
-
-static void update(struct rb_js_stream *stream, const struct rb_js_stream_config *given,
-                   enum checked checked, struct rb_js_change *change)
-{
-    struct rb_arena *arena;
-    struct rb_js_stream_config *config;
-    struct rb_js_outcome outcome = { .seq = 0 };
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
-        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
-    } else if (!rb_js_stream_copy_config(given, arena, &config, &outcome.error) ||
-               (checked != CHECKED_ALL &&
-                !check(stream, config, arena, checked == CHECKED_VALID, &outcome.error))) {
-        rb_arena_destroy(arena);
-        rb_js_change_end(change, stream, &outcome);
-    } else {
-        write_config(stream, arena, config, change);
-    }
-}
-
 void rb_js_stream_update(struct rb_js_stream *stream, const struct rb_js_stream_config *config,
                          struct rb_js_change *change)
 {
-    update(stream, config, CHECKED_NOT, change);
-}
-
-void rb_js_stream_update_valid(struct rb_js_stream *stream,
-                               const struct rb_js_stream_config *config,
-                               struct rb_js_change *change)
-{
-    update(stream, config, CHECKED_VALID, change);
+    struct rb_js_stream_config *before;
+    struct rb_js_admission *admission = rb_js_admission_create(config, stream, change);
+    if (admission == NULL) {
+        return;
+    }
+    if (!rb_js_stream_copy_config(stream->next_config, admission->arena, &before,
+                                  &admission->error)) {
+        rb_arena_destroy(admission->arena);
+        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
+        return;
+    }
+    admission->before = before;
+    admission->exists = true;
+    (void)rb_js_stream_consumers_fit(stream, config, &admission->of_consumers);
+    stream->account->js->api.admit(stream->account, admission, change);
 }
 
 void rb_js_stream_configure_replica(struct rb_js_stream *stream,
                                     const struct rb_js_stream_config *config,
                                     struct rb_js_change *change)
 {
-    update(stream, config, CHECKED_ALL, change);
+    struct rb_js_admission *admission = rb_js_admission_create(config, stream, change);
+    if (admission != NULL) {
+        rb_js_stream_write_config(stream, admission->arena, admission->config, change);
+    }
 }
 
 void rb_js_stream_ends_restore(struct rb_js_stream *stream)

@@ -189,14 +189,14 @@ static void copy_account(struct rb_report *report, struct rb_js_account *account
     }
     *to = (struct rb_report_js_account){
         .name = rb_report_text(report, account->account->name),
-        .memory = account->memory,
-        .storage = account->storage,
+        .memory = account->ledger->bytes[true],
+        .storage = account->ledger->bytes[false],
         .max_memory = account->limits.max_memory,
         .max_storage = account->limits.max_storage,
-        .api_total = account->api_total,
-        .api_errors = account->api_errors,
-        .stream_count = account->stream_count,
-        .consumer_count = account->consumer_count,
+        .api_total = account->ledger->api_total,
+        .api_errors = account->ledger->api_errors,
+        .stream_count = (uint64_t)account->ledger->streams,
+        .consumer_count = (uint64_t)account->ledger->consumers,
     };
 }
 
@@ -232,7 +232,7 @@ struct rb_js_collect {
 /* A stream of the cluster that has to have a replica here, but has none. A new one gets some time. */
 static bool is_missing(const struct rb_js *js, const struct rb_js_assignment *assignment)
 {
-    return !assignment->doc->deleted && assignment->version > 0 &&
+    return !assignment->doc->deleted && assignment->version > 0 && !assignment->elsewhere &&
            assignment->doc->created + NEW_NS < js->wall_ns &&
            rb_js_is_among(&assignment->doc->members, js->settings->server_name) &&
            rb_js_stream_any(assignment->account, assignment->doc->config.name) == NULL;

@@ -128,3 +128,57 @@ struct rb_slice rb_report_text(struct rb_report *report, struct rb_slice text)
     memcpy(copy, text.ptr, text.len);
     return rb_slice_of(copy, text.len);
 }
+
+static int by_account(const void *a, const void *b)
+{
+    return rb_slice_order(((const struct rb_report_js_account *)a)->name,
+                          ((const struct rb_report_js_account *)b)->name);
+}
+
+static int by_stream(const void *a, const void *b)
+{
+    return rb_slice_order(((const struct rb_report_stream *)a)->name,
+                          ((const struct rb_report_stream *)b)->name);
+}
+
+/* The first of `parts` gets the streams of all. Their other figures are those of the whole server. */
+static void merge(struct rb_report *report, struct rb_report_js_account *parts, uint32_t count)
+{
+    size_t total = parts->listed_count, at = 0;
+    for (uint32_t i = 1; i < count; i++) {
+        parts->led_streams += parts[i].led_streams;
+        parts->led_consumers += parts[i].led_consumers;
+        total += parts[i].listed_count;
+    }
+    struct rb_report_stream *streams =
+        total == parts->listed_count ? NULL : rb_report_take(report, total * sizeof(*streams));
+    for (uint32_t i = 0; streams != NULL && i < count; i++) {
+        for (uint32_t k = 0; k < parts[i].listed_count; k++) {
+            streams[at++] = parts[i].streams[k];
+        }
+    }
+    if (streams != NULL) {
+        qsort(streams, total, sizeof(*streams), by_stream);
+        parts->streams = streams;
+        parts->listed_count = (uint32_t)total;
+    }
+}
+
+void rb_report_merge_js(struct rb_report *report)
+{
+    struct rb_report_js_account *accounts = report->js_accounts;
+    uint32_t count = 0;
+    if (accounts != NULL) {
+        qsort(accounts, report->js_account_count, sizeof(*accounts), by_account);
+    }
+    for (uint32_t first = 0, end = 0; accounts != NULL && first < report->js_account_count;
+         first = end) {
+        while (end < report->js_account_count &&
+               by_account(&accounts[first], &accounts[end]) == 0) {
+            end++;
+        }
+        merge(report, &accounts[first], end - first);
+        accounts[count++] = accounts[first];
+    }
+    report->js_account_count = count;
+}

@@ -178,6 +178,8 @@ bool rb_shard_report_routes(void *shard, struct rb_report *report,
                             struct rb_route_collect **collect, uint32_t *steps);
 void rb_shard_report_routes_end(struct rb_route_collect *collect); /* NULL is allowed */
 void rb_report_init(struct rb_report *report, const struct rb_report_request *request);
+/** Call after the last shard: makes one entry of those that several homes have added for an account. */
+void rb_report_merge_js(struct rb_report *report);
 void rb_report_deinit(struct rb_report *report);
 
 /**

@@ -1,7 +1,7 @@
 /* jetstream.c - the homes of one shard, see jetstream.h.
  *
- *   RECOVERING --all homes serve--> RECOVERED --all shards have--> TELLS: accounts
- *   --told, next turn--> SERVES --close--> CLOSING --> closed
+ *   RECOVERING --all homes serve--> RECOVERED --all shards have--> RETIRES homes without a shard
+ *   --closed--> TELLS: accounts --told, next turn--> SERVES --close--> CLOSING --> closed
  *
  * TELLS may take many turns. Interest that the homes add in the last one leaves with its mail;
  * therefore SERVES begins in the next.
@@ -32,7 +32,7 @@
 #define PROGRESS_NS UINT64_C(5000000000)
 #define PATH_BYTES (RB_CONFIG_TEXT_MAX * 4 + 64)
 
-enum phase { RECOVERING, RECOVERED, TELLS, SERVES };
+enum phase { RECOVERING, RECOVERED, RETIRES, TELLS, SERVES };
 
 struct home {
     struct rb_jetstream_part *part;
@@ -41,7 +41,7 @@ struct home {
     struct rb_disk *disk;           /* belongs to its opener */
     struct rb_wal *log;
     struct rb_wal_metrics log_metrics;
-    struct rb_js *js; /* NULL: not made */
+    struct rb_js *js; /* NULL: not made, or retired */
     struct rb_js_peers_options peers;
 };
 
@@ -84,26 +84,6 @@ static bool limits_of(void *ctx, uint32_t id, struct rb_js_limits *ret_limits)
         .max_bytes_required = own->max_bytes_required,
     };
     return true;
-}
-
-static bool claim(void *ctx, struct rb_slice name)
-{
-    const struct home *home = ctx;
-    struct rb_jetstream *jetstream = home->part->jetstream;
-    if (!rb_jetstream_claim(jetstream, name, home->number, true)) {
-        rb_log_err(jetstream->options.log,
-                   "streams of account \"%.*s\" are in home %u and in another one: those of home "
-                   "%u are not served",
-                   RB_S_ARG(name), home->number, home->number);
-        return false;
-    }
-    return true;
-}
-
-static bool is_home(void *ctx, struct rb_slice name)
-{
-    const struct home *home = ctx;
-    return rb_jetstream_claim(home->part->jetstream, name, home->number, false);
 }
 
 /* Opening */
@@ -160,7 +140,6 @@ static void set_peers(struct home *home, struct rb_js_options *options)
     cluster->replicate(cluster->ctx, NULL, &home->peers.replication);
     options->peers = &home->peers;
     options->feed = home->part->jetstream->feed;
-    options->home = home->number;
 }
 
 /* The homes serve; other servers cannot connect yet. */
@@ -195,8 +174,8 @@ static enum rb_err open_js(struct home *home, char why[128])
                                      .log_write_ns = &home->log_metrics.write_ns,
                                      .log_batch_records = &home->log_metrics.batch_records,
                                      .limits = limits_of,
-                                     .claim = claim,
-                                     .is_home = is_home,
+                                     .homes = jetstream->homes,
+                                     .home = home->number,
                                      .ctx = home };
     set_peers(home, &options);
     enum rb_err err = rb_js_create(&options, &home->js);
@@ -204,7 +183,7 @@ static enum rb_err open_js(struct home *home, char why[128])
         home->js = NULL;
         (void)snprintf(why, 128, "JetStream home %u: %s", home->number, rb_err_text(err));
     } else {
-        atomic_fetch_add(&jetstream->feed_users, options.feed != NULL);
+        atomic_fetch_add(&jetstream->open_count, 1);
     }
     return err;
 }
@@ -324,8 +303,9 @@ static bool tell_some(struct rb_chore *chore, uint32_t steps)
     struct rb_jetstream_part *part = RB_CONTAINER(chore, struct rb_jetstream_part, tell);
     for (; part->home_at < part->count; part->home_at++, part->account_at = 0) {
         /* New interest of a home is told to other shards, which needs room in their mail. */
+        struct rb_js *js = part->homes[part->home_at].js;
         if (part->core->mail_tight ||
-            !rb_js_accounts_changed(part->homes[part->home_at].js, &part->account_at, &steps)) {
+            (js != NULL && !rb_js_accounts_changed(js, &part->account_at, &steps))) {
             return true;
         }
     }
@@ -351,6 +331,41 @@ static void tell_accounts(struct rb_jetstream_part *part)
     }
 }
 
+static void destroy_home(struct home *home)
+{
+    rb_js_destroy(home->js);
+    home->js = NULL;
+    atomic_fetch_sub(&home->part->jetstream->open_count, 1);
+}
+
+static bool has_streams(const struct rb_js *js)
+{
+    bool found = false;
+    RB_LIST_EACH (const struct rb_js_account, account, &js->accounts, link) {
+        found |= account->stream_count > 0;
+    }
+    return found;
+}
+
+/* True: all homes that have no shard, and no stream, are gone. */
+static bool retire(struct rb_jetstream_part *part)
+{
+    bool all = true;
+    for (uint32_t i = 1; i < part->count; i++) {
+        struct home *home = &part->homes[i];
+        if (home->js == NULL || has_streams(home->js)) {
+            continue;
+        }
+        rb_js_close(home->js);
+        if (rb_js_closed(home->js)) {
+            destroy_home(home);
+            rb_jetstream_remove_home(part->jetstream, home->number);
+        }
+        all &= home->js == NULL;
+    }
+    return all;
+}
+
 /* Takes one step; true when the next one may follow at once. */
 static bool advance(struct rb_jetstream_part *part)
 {
@@ -363,19 +378,23 @@ static bool advance(struct rb_jetstream_part *part)
             take_frames(part);
             part->phase = RECOVERED;
             if (atomic_fetch_add(&jetstream->recovered_count, 1) + 1 == shards) {
-                part->failed = !rb_jetstream_check_homes(jetstream);
                 wake_others(part);
             }
         }
         return part->phase == RECOVERED;
     case RECOVERED:
         if (atomic_load(&jetstream->recovered_count) == shards) {
+            part->phase = RETIRES;
+        }
+        return part->phase == RETIRES;
+    case RETIRES:
+        if (retire(part)) {
             part->phase = TELLS;
             tell_accounts(part);
         }
         return false;
-    case TELLS:
-        if (rb_chore_waits(&part->tell)) {
+    case TELLS: /* the calls tell of the streams of other homes */
+        if (rb_chore_waits(&part->tell) || rb_js_calls_wait(part->homes[0].js)) {
             return false;
         }
         part->phase = SERVES;
@@ -446,7 +465,9 @@ uint64_t rb_jetstream_part_due(struct rb_jetstream_part *part)
 void rb_jetstream_part_account(struct rb_jetstream_part *part, struct rb_account *account)
 {
     for (uint32_t i = 0; i < part->count && part->phase >= TELLS && !part->closing; i++) {
-        rb_js_account_changed(part->homes[i].js, account);
+        if (part->homes[i].js != NULL) {
+            rb_js_account_changed(part->homes[i].js, account);
+        }
     }
 }
 
@@ -459,7 +480,9 @@ void rb_jetstream_part_interest(struct rb_jetstream_part *part, struct rb_accoun
                                 struct rb_slice subject)
 {
     for (uint32_t i = 0; i < part->count; i++) {
-        rb_js_interest(part->homes[i].js, account, subject);
+        if (part->homes[i].js != NULL) {
+            rb_js_interest(part->homes[i].js, account, subject);
+        }
     }
 }
 
@@ -503,8 +526,7 @@ void rb_jetstream_part_destroy(struct rb_jetstream_part *part)
     take_no_frames(part);
     for (uint32_t i = 0; i < part->count; i++) {
         if (part->homes[i].js != NULL) {
-            rb_js_destroy(part->homes[i].js);
-            atomic_fetch_sub(&part->jetstream->feed_users, meets_others(&part->homes[i]));
+            destroy_home(&part->homes[i]);
         }
     }
     free(part);
@@ -512,5 +534,10 @@ void rb_jetstream_part_destroy(struct rb_jetstream_part *part)
 
 struct rb_js *rb_jetstream_part_js(const struct rb_jetstream_part *part, uint32_t index)
 {
-    return index < part->count ? part->homes[index].js : NULL;
+    for (uint32_t i = 0; i < part->count; i++) {
+        if (part->homes[i].js != NULL && index-- == 0) {
+            return part->homes[i].js;
+        }
+    }
+    return NULL;
 }

@@ -2,17 +2,13 @@
  * (docs/internals/jetstream.md).
  *
  *   <store_dir>/jetstream/lock   held as long as the node lives: one server per store
- *   <store_dir>/jetstream/<n>/   home n: log and stores of the accounts on shard n % shards
+ *   <store_dir>/jetstream/<n>/   home n: log and stores of the streams on shard n % shards
  *
- * 1. An account lives in the home that holds its streams. One without streams gets a home by its
- *    name with its first request, and keeps it while the node runs; only homes below the number of
- *    shards are given out.
- * 2. All of a home belongs to one shard's thread. State that shards share is in rb_jetstream behind
+ * 1. All of a home belongs to one shard's thread. State that shards share is in rb_jetstream behind
  *    a lock, or atomic.
- * 3. In a cluster a home meets that of the same accounts on other servers, which seek it by the
- *    account's name among as many homes as this server has shards. So the number of shards stays
- *    that of the homes (rb_jetstream_shards), unless the configuration gives it.
- * 4. Only the homes act before all homes are recovered: then each shard tells its homes of the
+ * 2. A home beyond the number of shards gives its streams to the others at the start (js/homes.h).
+ *    Then it is closed, and its directory is removed.
+ * 3. Only the homes act before all homes are recovered: then each shard tells its homes of the
  *    accounts, and clients may connect when all have (rb_jetstream_ready).
  */
 #pragma once
@@ -46,6 +42,7 @@ struct rb_jetstream_options {
     void *ctx;
     /** The homes' disks are simulated: there is no store directory, and log files are small. */
     bool simulated;
+    uint32_t simulated_homes; /* that have such a disk, if they are more than the shards */
 };
 /**
  * Makes or finds the directories, takes the lock, logs nats-server's block of lines. `error` holds
@@ -55,11 +52,6 @@ struct rb_jetstream_options {
 RB_MUST_CHECK enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
                                               struct rb_jetstream **ret_jetstream,
                                               char error[RB_JETSTREAM_ERROR_MAX]);
-/**
- * Returns the number of shards that the store of a server in a cluster needs; 0: any will do.
- * Harmless for all others.
- */
-uint32_t rb_jetstream_shards(const struct rb_config *config);
 /** Call after every part was destroyed. NULL is allowed. */
 void rb_jetstream_destroy(struct rb_jetstream *jetstream);
 /** "<store_dir>/jetstream". */

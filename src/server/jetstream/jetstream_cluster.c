@@ -95,58 +95,6 @@ enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream)
     return err;
 }
 
-void rb_jetstream_leave(struct rb_jetstream *jetstream)
-{
-    if (atomic_load(&jetstream->feed_users) == 0) { /* else a disk hangs, and its home with it */
-        rb_js_feed_destroy(jetstream->feed);
-    }
-}
-
-/* ---- homes ---- */
-
-/* An account whose streams are not where a server with so many shards has them; NULL: there is none. */
-static const struct claim *misplaced(const struct rb_jetstream *jetstream, uint32_t shards)
-{
-    for (uint32_t i = 0; i < CLAIM_BUCKETS; i++) {
-        for (const struct claim *claim = jetstream->claims[i]; claim != NULL; claim = claim->next) {
-            if (rb_slice_hash(rb_slice_of(claim->name, claim->name_len)) % shards != claim->home) {
-                return claim;
-            }
-        }
-    }
-    return NULL;
-}
-
-bool rb_jetstream_check_homes(struct rb_jetstream *jetstream)
-{
-    char why[RB_JETSTREAM_ERROR_MAX];
-    uint32_t shards = jetstream->options.shard_count, fits = 1;
-    pthread_mutex_lock(&jetstream->lock);
-    const struct claim *claim = jetstream->feed == NULL ? NULL : misplaced(jetstream, shards);
-    while (claim != NULL && fits <= RB_SHARDS_MAX && misplaced(jetstream, fits) != NULL) {
-        fits++;
-    }
-    pthread_mutex_unlock(&jetstream->lock);
-    if (claim == NULL) {
-        return true;
-    }
-    struct rb_slice name = rb_slice_of(claim->name, claim->name_len);
-    if (fits <= RB_SHARDS_MAX) {
-        (void)snprintf(
-            why, sizeof(why),
-            "the streams of account \"%.*s\" were stored with `shards: %u`, and the other "
-            "servers of the cluster look for them there: set that again",
-            (int)(name.len > 64 ? 64 : name.len), (const char *)name.ptr, fits);
-        rb_jetstream_fail(jetstream, why);
-        return false;
-    }
-    rb_log_wrn(jetstream->options.log,
-               "streams of account \"%.*s\" cannot have replicas on other servers: this one stored "
-               "its accounts with several numbers of shards",
-               RB_S_ARG(name));
-    return true;
-}
-
 /* ---- monitoring ---- */
 
 static void add_member(struct rb_jetstream_meta *meta, const struct rb_js_server *server,

@@ -7,16 +7,7 @@
 #include "js/js.h"
 #include "server/jetstream/jetstream.h"
 
-#define CLAIM_BUCKETS 1024
 #define DIRECTORY_BYTES (RB_CONFIG_TEXT_MAX * 4 + 16)
-
-/** Invariant 1 of jetstream.h. */
-struct claim {
-    struct claim *next;
-    uint32_t home;
-    uint32_t name_len;
-    uint8_t name[];
-};
 
 /** For rb_jetstream_view(): `ret_meta` is zeroed. */
 void rb_jetstream_view_meta(const struct rb_jetstream *jetstream,
@@ -28,32 +19,24 @@ struct rb_jetstream {
     int lock_fd;
     uint32_t home_count;
     struct rb_js_shared shared;
+    struct rb_js_homes *homes;
     struct rb_js_feed *feed;                      /* NULL: there is no cluster */
-    _Atomic uint32_t feed_users;                  /* homes that use it */
+    _Atomic uint32_t open_count;                  /* homes that use those two */
     _Atomic uint32_t recovered_count, told_count; /* shards */
     _Atomic bool failed;
     pthread_mutex_t lock; /* for all fields that follow */
     struct rb_js_settings settings;
     char failure[RB_JETSTREAM_ERROR_MAX];
-    struct claim *claims[CLAIM_BUCKETS]; /* by the hash of the name */
 };
 
-/** True when the account lives in `home`. `found`: the home has streams of the account. */
-bool rb_jetstream_claim(struct rb_jetstream *jetstream, struct rb_slice name, uint32_t home,
-                        bool found);
+/** Removes the directory of a home that is closed, unless it has files of streams. */
+void rb_jetstream_remove_home(const struct rb_jetstream *jetstream, uint32_t home);
 
 /* jetstream_cluster.c */
 /** Prepares for other servers, if there is a cluster. RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream);
 /** Gives the feed the server's tags, if there is a cluster. Any thread. */
 void rb_jetstream_set_tags(struct rb_jetstream *jetstream, const struct rb_config_lists *lists);
-/**
- * Checks that accounts are in the homes where other servers look for them. Call when all homes are
- * recovered. False: the server cannot start, and rb_jetstream_failed() says why.
- */
-RB_MUST_CHECK bool rb_jetstream_check_homes(struct rb_jetstream *jetstream);
-/** Call when no home is left. */
-void rb_jetstream_leave(struct rb_jetstream *jetstream);
 
 /** Notes a failure; the first reason stays. */
 void rb_jetstream_fail(struct rb_jetstream *jetstream, const char *why);

@@ -1,9 +1,9 @@
-/* jetstream_store.c - the store directory, its lock, the sizes of the server, and the homes of
- * accounts. */
+/* jetstream_store.c - the store directory, its lock, and the sizes of the server. */
 #include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <ftw.h>
 #include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -16,7 +16,7 @@
 
 #include "base/folders.h"
 #include "base/machine.h"
-#include "cluster/members/options.h"
+#include "js/meta/meta.h"
 #include "ringbus/bounds.h"
 #include "ringbus/check.h"
 #include "server/jetstream/jetstream_inside.h"
@@ -24,7 +24,6 @@
 
 #define DIRECTORY_MODE 0750
 #define LOCK_MODE 0640
-#define HOMES_MAX 1024
 
 #define CACHE_BYTES_MIN (UINT64_C(8) << 20)
 #define CACHE_BYTES_MAX (UINT64_C(64) << 20)
@@ -107,12 +106,12 @@ static int home_number(const char *name)
     int number = 0;
     for (const char *at = name; *at != '\0'; at++) {
         if (!isdigit((unsigned char)*at) || (at == name + 1 && name[0] == '0') ||
-            number > HOMES_MAX) {
+            number > RB_SHARDS_MAX) {
             return -1;
         }
         number = number * 10 + (*at - '0');
     }
-    return name[0] == '\0' || number >= HOMES_MAX ? -1 : number;
+    return name[0] == '\0' || number >= RB_SHARDS_MAX ? -1 : number;
 }
 
 /* Counts the homes in `path`; `foreign` is a name that ringbus did not write, or empty. -1: errno. */
@@ -135,18 +134,6 @@ static int count_homes(const char *path, char foreign[NAME_MAX + 1])
     return count;
 }
 
-uint32_t rb_jetstream_shards(const struct rb_config *config)
-{
-    char path[DIRECTORY_BYTES], foreign[NAME_MAX + 1];
-    const struct rb_cluster_options *cluster = config->lists->cluster;
-    if (!config->jetstream.enabled || cluster == NULL || !cluster->set) {
-        return 0;
-    }
-    find_directory(config, path);
-    int count = count_homes(path, foreign);
-    return count <= 0 || count > RB_SHARDS_MAX ? 0 : (uint32_t)count;
-}
-
 /* As many as shards, and more when an earlier server had more shards. */
 static enum rb_err find_homes(struct rb_jetstream *jetstream, char *error)
 {
@@ -166,10 +153,37 @@ static enum rb_err find_homes(struct rb_jetstream *jetstream, char *error)
     return RB_OK;
 }
 
+static int remove_entry(const char *path, const struct stat *found, int kind, struct FTW *walk)
+{
+    return remove(path);
+}
+
+/* The directory loses its name first: a part of a log would look like damage. */
+void rb_jetstream_remove_home(const struct rb_jetstream *jetstream, uint32_t home)
+{
+    char path[DIRECTORY_BYTES + 32], streams[sizeof(path)], aside[sizeof(path)];
+    if (jetstream->options.simulated) {
+        return;
+    }
+    (void)snprintf(path, sizeof(path), "%s/%u", jetstream->directory, home);
+    (void)snprintf(streams, sizeof(streams), "%s/%u/streams", jetstream->directory, home);
+    (void)snprintf(aside, sizeof(aside), "%s/.retired-%u", jetstream->directory, home);
+    (void)nftw(aside, remove_entry, 4, FTW_DEPTH | FTW_PHYS); /* what a crash has left */
+    if (rmdir(streams) != 0 || rename(path, aside) != 0 ||
+        nftw(aside, remove_entry, 4, FTW_DEPTH | FTW_PHYS) != 0) {
+        rb_log_wrn(jetstream->options.log,
+                   "JetStream: \"%s\" is of no shard, and cannot be removed: %s", path,
+                   strerror(errno));
+    }
+}
+
 static enum rb_err open_store(struct rb_jetstream *jetstream, char *error)
 {
     if (jetstream->options.simulated) {
-        jetstream->home_count = jetstream->options.shard_count;
+        const struct rb_jetstream_options *options = &jetstream->options;
+        jetstream->home_count = options->simulated_homes > options->shard_count
+                                    ? options->simulated_homes
+                                    : options->shard_count;
         return RB_OK;
     }
     enum rb_err err = set_directory(jetstream, error);
@@ -225,8 +239,9 @@ static void set_limits(struct rb_js_settings *settings, const struct rb_config_j
 static void set_settings(struct rb_jetstream *jetstream)
 {
     const struct rb_config_jetstream *config = &jetstream->options.config->jetstream;
-    rb_assert(jetstream->home_count > 0);
-    uint64_t cache = (uint64_t)memory_of_machine() / 16 / jetstream->home_count;
+    uint32_t shards = jetstream->options.shard_count;
+    rb_assert(shards > 0);
+    uint64_t cache = (uint64_t)memory_of_machine() / 16 / shards;
     jetstream->settings = (struct rb_js_settings){
         .max_memory = memory_of_machine(),
         .max_storage = free_on_disk(jetstream->directory),
@@ -238,8 +253,7 @@ static void set_settings(struct rb_jetstream *jetstream)
         .server_name = jetstream->options.server_name,
         .server_id = jetstream->options.server_id,
         .version = RB_S(RB_NATS_VERSION),
-        .index_bytes =
-            config->max_index_bytes == 0 ? 0 : config->max_index_bytes / jetstream->home_count + 1,
+        .index_bytes = config->max_index_bytes == 0 ? 0 : config->max_index_bytes / shards + 1,
         .cache_bytes = cache < CACHE_BYTES_MIN   ? CACHE_BYTES_MIN
                        : cache > CACHE_BYTES_MAX ? CACHE_BYTES_MAX
                                                  : cache,
@@ -298,34 +312,6 @@ void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_pol
     rb_jetstream_view_meta(jetstream, &ret_view->meta);
 }
 
-/* Homes of accounts */
-
-bool rb_jetstream_claim(struct rb_jetstream *jetstream, struct rb_slice name, uint32_t home,
-                        bool found)
-{
-    bool recovered = atomic_load(&jetstream->recovered_count) == jetstream->options.shard_count;
-    uint64_t hash = rb_slice_hash(name);
-    pthread_mutex_lock(&jetstream->lock);
-    struct claim **bucket = &jetstream->claims[hash % CLAIM_BUCKETS], *claim = *bucket;
-    while (claim != NULL && !rb_slice_equal(rb_slice_of(claim->name, claim->name_len), name)) {
-        claim = claim->next;
-    }
-    uint32_t chosen = (uint32_t)(hash % jetstream->options.shard_count);
-    bool here = claim != NULL ? claim->home == home : found || (recovered && chosen == home);
-    if (claim == NULL && found) { /* the hash gives all others the same home again */
-        claim = malloc(sizeof(*claim) + name.len);
-        if (claim != NULL) {
-            *claim =
-                (struct claim){ .next = *bucket, .home = home, .name_len = (uint32_t)name.len };
-            memcpy(claim->name, name.ptr, name.len);
-            *bucket = claim;
-        }
-        here = claim != NULL;
-    }
-    pthread_mutex_unlock(&jetstream->lock);
-    return here;
-}
-
 /* Start and end */
 
 static void log_block(const struct rb_jetstream *jetstream)
@@ -369,7 +355,13 @@ enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
         return err;
     }
     set_settings(jetstream);
-    err = rb_jetstream_meet(jetstream);
+    const struct rb_js_homes_options homes = { .shard_count = options->shard_count,
+                                               .home_count = jetstream->home_count,
+                                               .clustered = options->members != NULL,
+                                               .wake = options->wake,
+                                               .ctx = options->ctx };
+    err = rb_js_homes_create(&homes, &jetstream->homes);
+    err = err == RB_OK ? rb_jetstream_meet(jetstream) : err;
     if (err != RB_OK) {
         rb_jetstream_destroy(jetstream);
         return refuse(error, err, "%s", rb_err_text(err));
@@ -384,13 +376,9 @@ void rb_jetstream_destroy(struct rb_jetstream *jetstream)
     if (jetstream == NULL) {
         return;
     }
-    rb_jetstream_leave(jetstream);
-    for (uint32_t i = 0; i < CLAIM_BUCKETS; i++) {
-        while (jetstream->claims[i] != NULL) {
-            struct claim *claim = jetstream->claims[i];
-            jetstream->claims[i] = claim->next;
-            free(claim);
-        }
+    if (atomic_load(&jetstream->open_count) == 0) { /* else a disk hangs, and its home with it */
+        rb_js_feed_destroy(jetstream->feed);
+        rb_js_homes_destroy(jetstream->homes);
     }
     if (jetstream->lock_fd >= 0) {
         (void)close(jetstream->lock_fd); /* gives up the lock */

@@ -293,6 +293,9 @@ static enum rb_err source_collect(void *ctx, const struct rb_report_request *req
         if (err == RB_ERR_TIMEOUT) {
             return err; /* the shard frees it */
         }
+        if (err == RB_OK && i + 1 == source->shard_count) {
+            rb_report_merge_js(report);
+        }
         if (err != RB_OK || report->incomplete) {
             free_report(report);
             return err != RB_OK ? err : RB_ERR_MEMORY;

@@ -258,10 +258,10 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     const struct rb_config *config = &node->current->config;
     int cpus[RB_SHARDS_MAX];
     uint32_t cpu_count = usable_cpus(cpus);
-    uint32_t count = config->shards == 0 ? rb_jetstream_shards(config) : config->shards;
     uint64_t memory =
         config->memory_budget_bytes == 0 ? default_budget() : config->memory_budget_bytes;
-    count = count == 0 ? rb_machine_shards("", cpu_count, memory) : count;
+    uint32_t count =
+        config->shards == 0 ? rb_machine_shards("", cpu_count, memory) : config->shards;
     enum rb_err err = make_shared(node, options, count, error);
     if (err == RB_OK) {
         node->shards = calloc(count, sizeof(*node->shards));

@@ -557,6 +557,7 @@ bool rb_shard_take_mail(struct rb_shard *shard)
         if (from == shard->index) {
             continue;
         }
+        shard->core.mail_from = from;
         /* Later blocks were published after the poll: they may wait for the next turn. */
         for (uint32_t rest = rb_mail_count(mail, from, shard->index); rest > 0; rest--) {
             struct rb_mail_block *block = rb_mail_take(mail, from, shard->index);
@@ -570,6 +571,7 @@ bool rb_shard_take_mail(struct rb_shard *shard)
             worked = true;
         }
     }
+    shard->core.mail_from = shard->index;
     return worked;
 }
 

@@ -66,6 +66,7 @@ class Servers:
     def __init__(self, binary, count, options=""):
         self.binary, self.options, self.ringbus = binary, options, servers.is_ringbus(binary)
         self.names = ["n%d" % (number + 1) for number in range(count)]
+        self.shards = {name: number % 2 + 2 for number, name in enumerate(self.names)}
         self.ports = dict(zip(self.names, free_ports(count)))
         self.directory = tempfile.mkdtemp(prefix="interop-js-servers-")
         self.nodes = {}
@@ -93,7 +94,7 @@ class Servers:
         for name in names:
             number = self.names.index(name)
             config = CONFIG % {"name": name, "zone": number % 3 + 1, "store": self.store(name), "jetstream": self.options}
-            own = "shards: %d\n" % (number % 2 + 2) if self.ringbus else ""
+            own = "shards: %d\n" % self.shards[name] if self.ringbus else ""
             self.nodes[name] = clusters.Node(self.binary, name, config + own, "", self.ports.values(), self.ports[name]).start()
 
     def kill(self, *names):

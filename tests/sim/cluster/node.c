@@ -76,6 +76,32 @@ static bool share(struct node *node)
     return rb_members_create(&members, &shared->members) == RB_OK;
 }
 
+/* A disk without names stands for a directory that is not there. */
+static uint32_t count_homes(const struct node *node)
+{
+    uint32_t count = SHARDS_MAX;
+    while (count > 0 && (node->disks[count - 1] == NULL ||
+                         rb_sim_disk_name(node->disks[count - 1], 0) == NULL)) {
+        count--;
+    }
+    return count;
+}
+
+static void remove_retired_homes(struct node *node)
+{
+    for (uint32_t i = node->shard_count; i < SHARDS_MAX && node->disks[i] != NULL; i++) {
+        rb_sim_disk_cut(node->disks[i]);
+        for (const char *name; (name = rb_sim_disk_name(node->disks[i], 0)) != NULL;) {
+            char copy[RB_DISK_NAME_MAX + 1];
+            (void)snprintf(copy, sizeof(copy), "%s", name);
+            if (strncmp(copy, "streams/", strlen("streams/")) == 0) {
+                seed_fail(node->seed, "n%u leaves %s in home %u", node->index, copy, i);
+            }
+            (void)rb_sim_disk_unlink(node->disks[i], copy);
+        }
+    }
+}
+
 /* `shared.jetstream` stays NULL: only statistics read it, and they need a whole rb_node. */
 static bool start_jetstream(struct node *node)
 {
@@ -88,23 +114,23 @@ static bool start_jetstream(struct node *node)
                                             .members = node->shared.members,
                                             .wake = wake,
                                             .ctx = node,
-                                            .simulated = true };
+                                            .simulated = true,
+                                            .simulated_homes = count_homes(node) };
     return !node->config.jetstream.enabled ||
            rb_jetstream_create(&options, &node->jetstream, error) == RB_OK;
 }
 
-static enum rb_err open_disk(void *disk, const char *path, struct rb_disk **ret_disk, char why[128])
+static enum rb_err open_disk(void *node, const char *path, struct rb_disk **ret_disk, char why[128])
 {
-    *ret_disk = disk;
+    *ret_disk = ((struct node *)node)->disks[strrchr(path, '/')[1] - '0'];
     return RB_OK;
 }
 
 static bool start_home(struct node *node, uint32_t index)
 {
     char why[128];
-    enum rb_err err =
-        rb_jetstream_part_create(node->jetstream, rb_shard_core(node->shards[index]), open_disk,
-                                 node->disks[index], &node->parts[index], why);
+    enum rb_err err = rb_jetstream_part_create(node->jetstream, rb_shard_core(node->shards[index]),
+                                               open_disk, node, &node->parts[index], why);
     rb_shard_set_jetstream(node->shards[index], node->parts[index]);
     return err == RB_OK;
 }
@@ -142,6 +168,7 @@ static void listen_when_ready(struct node *node)
         }
     } else if (node->jetstream == NULL || rb_jetstream_ready(node->jetstream)) {
         node->listens = true;
+        remove_retired_homes(node);
         if (rb_shard_listen(node->shards[0], &clients, NULL, RB_TYPE_STANDARD, &bound) != RB_OK ||
             rb_shard_listen(node->shards[0], &routes, NULL, RB_TYPE_ROUTE, &bound) != RB_OK) {
             seed_fail(node->seed, "n%u does not listen", node->index);
@@ -228,15 +255,23 @@ void node_end(struct node *node)
 
 void node_crash(struct node *node, bool lost_power)
 {
-    for (uint32_t i = 0; i < node->shard_count && node->parts[i] != NULL; i++) {
-        struct rb_js *js = rb_jetstream_part_js(node->parts[i], 0);
-        struct rb_msgstore_home *stores = js->store_home;
+    struct rb_msgstore_home *stores[SHARDS_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < SHARDS_MAX && node->parts[0] != NULL; i++) {
         (lost_power ? rb_sim_disk_cut : rb_sim_disk_kill)(node->disks[i]);
-        js->store_home = NULL; /* as rb_js_destroy() asks */
+    }
+    for (uint32_t i = 0; i < node->shard_count && node->parts[i] != NULL; i++) {
+        struct rb_js *js;
+        for (uint32_t k = 0; (js = rb_jetstream_part_js(node->parts[i], k)) != NULL; k++) {
+            stores[count++] = js->store_home;
+            js->store_home = NULL; /* as rb_js_destroy() asks */
+        }
         rb_shard_set_jetstream(node->shards[i], NULL);
         rb_jetstream_part_destroy(node->parts[i]);
-        rb_msgstore_home_destroy(stores);
         node->parts[i] = NULL;
+    }
+    while (count > 0) {
+        rb_msgstore_home_destroy(stores[--count]);
     }
     atomic_store(&node->shared.jetstreams, 0);
     node_end(node);

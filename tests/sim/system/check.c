@@ -35,26 +35,35 @@ static struct rb_js *home_of(const struct world *w, uint32_t server, uint32_t sh
     return rb_jetstream_part_js(w->servers[server].node.parts[shard], 0);
 }
 
-static struct rb_js_account *account_of(const struct world *w, uint32_t server)
+static struct rb_js_account *account_in(const struct world *w, struct rb_js *js)
 {
-    for (uint32_t shard = 0; shard < w->servers[server].node.shard_count; shard++) {
-        struct rb_js *js = home_of(w, server, shard);
-        for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-            struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-            if (!account->hidden &&
-                rb_slice_equal(account->account->name, rb_slice_text(w->account))) {
-                return account;
-            }
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
+        if (!account->hidden && rb_slice_equal(account->account->name, rb_slice_text(w->account))) {
+            return account;
         }
     }
     return NULL;
 }
 
+/* In the account's home. */
+static struct rb_js_account *account_of(const struct world *w, uint32_t server)
+{
+    uint32_t shard = rb_js_account_home(home_of(w, server, 0)->homes, rb_slice_text(w->account));
+    return account_in(w, home_of(w, server, shard));
+}
+
 static struct rb_js_stream *replica_of(const struct world *w, uint32_t server,
                                        const struct stream *stream)
 {
-    struct rb_js_account *account = account_of(w, server);
-    return account == NULL ? NULL : rb_js_stream_any(account, rb_slice_text(stream->name));
+    struct rb_js_stream *found = NULL;
+    for (uint32_t shard = 0; shard < w->servers[server].node.shard_count; shard++) {
+        struct rb_js_account *account = account_in(w, home_of(w, server, shard));
+        struct rb_js_stream *replica =
+            account == NULL ? NULL : rb_js_stream_any(account, rb_slice_text(stream->name));
+        rb_assert(found == NULL || replica == NULL);
+        found = replica != NULL ? replica : found;
+    }
+    return found;
 }
 
 static const struct rb_js_assignment *record_of(const struct world *w, uint32_t server,

@@ -34,6 +34,7 @@ void disks_create(struct world *w, struct rb_disk *disks[SHARDS_MAX])
         rb_assert(err == RB_OK);
         set_delay(disks[i], w->disk_delay_ns);
     }
+    rb_sim_disk_join(disks, SHARDS_MAX);
 }
 
 /* Completes the operation that was just started on a disk without delay. */

@@ -65,6 +65,10 @@ static void heal_links(struct world *w)
 static void end_server(struct world *w, struct server *server, enum fault how)
 {
     w->totals->faults[how] += server->node.state != NODE_DOWN;
+    if (seed_chance(&w->seed, 300)) {
+        server->next_shard_count = 1 + seed_below(&w->seed, SHARDS_MAX);
+        w->totals->faults[FAULT_RESHARD]++;
+    }
     server_end(w, server, how, some_ms(w, 2500));
 }
 
@@ -89,6 +93,19 @@ void fault_any(struct world *w)
         fault_slow_links(w, index, 20000 + seed_below(&w->seed, 200000), some_ms(w, 300));
     } else {
         heal_links(w);
+    }
+}
+
+void fault_reshard(struct world *w, uint32_t index)
+{
+    struct server *server = &w->servers[index];
+    uint64_t turn_ns = w->disk_delay_ns > MS ? w->disk_delay_ns : MS / 2;
+    for (uint32_t i = 0; i < 4 && !w->seed.failed; i++) {
+        server_take_down(w, server, some_end(w));
+        server->next_shard_count = 1 + seed_below(&w->seed, SHARDS_MAX);
+        server->node.start_ns = 0;
+        w->totals->faults[FAULT_RESHARD]++;
+        servers_run(w, (1 + seed_below(&w->seed, 60)) * turn_ns);
     }
 }
 

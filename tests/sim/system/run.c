@@ -17,6 +17,7 @@
 #define STAYS_NS (2 * SECOND) /* and remains so */
 #define FAULT_PERMILLE 15u    /* of steps */
 #define REGROWTH_EVERY 11u    /* seeds */
+#define RESHARD_EVERY 7u
 #define FIRST_CREATE_NS (200 * MS)
 #define BURST_COUNT 100u
 
@@ -116,6 +117,16 @@ static uint32_t server_at_risk(struct world *w)
 static void crashes_and_cuts(struct world *w)
 {
     live(w, 2 * ROUND_NS, everything, true);
+    (void)heal(w);
+}
+
+static void other_shards(struct world *w)
+{
+    for (uint32_t i = 0; i < 4; i++) {
+        live(w, ROUND_NS / 4, everything, false);
+        fault_reshard(w, some_server(w));
+    }
+    live(w, ROUND_NS / 2, everything, true);
     (void)heal(w);
 }
 
@@ -305,6 +316,7 @@ static void run(struct world *w, uint64_t number)
     for (uint32_t i = 0; i < SCENARIO_COUNT && !w->seed.failed; i++) {
         scenario drawn = usual[seed_below(&w->seed, sizeof(usual) / sizeof(usual[0]))];
         drawn = number % REGROWTH_EVERY == REGROWTH_EVERY - 1 ? regrowth_on_backup : drawn;
+        drawn = i == 0 && number % RESHARD_EVERY == 0 ? other_shards : drawn;
         drawn(w);
     }
     servers_end(w);

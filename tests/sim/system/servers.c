@@ -44,6 +44,7 @@ static void count_line(struct node *node, const char *line)
     struct totals *totals = node->world->totals;
     totals->backups_noticed += strstr(line, "log has less than it once confirmed") != NULL;
     totals->clones_refused += strstr(line, "has a duplicate name") != NULL;
+    totals->moves += strstr(line, "streams have moved") != NULL;
     totals->snapshots += strstr(line, "has its snapshot") != NULL;
 }
 
@@ -69,6 +70,10 @@ static void start(struct world *w, struct server *server)
     if (server->unreachable) {
         set_reachable(w, server->node.index, true, true);
     }
+    if (server->next_shard_count != 0) {
+        server->node.shard_count = server->next_shard_count;
+        server->next_shard_count = 0;
+    }
     server->turn_ns = 0;
     server->node.start_ns = UINT64_MAX; /* a start that is refused is not repeated */
     (void)node_start(&server->node, config);
@@ -84,7 +89,7 @@ void servers_begin(struct world *w, uint64_t seed_number)
         node->net = w->net;
         node->seed_number = seed_number;
         node->index = i;
-        node->shard_count = 1 + seed_below(&w->seed, 2);
+        node->shard_count = 1 + seed_below(&w->seed, 3);
         node->logged = count_line;
         node->start_ns = UINT64_MAX;
         if (i < w->server_count) {
@@ -102,6 +107,8 @@ static uint64_t idle_until(const struct world *w, const struct node *node)
     uint64_t due_ns = w->now_ns + IDLE_NS;
     for (uint32_t i = 0; i < node->shard_count && node->parts[i] != NULL; i++) {
         due_ns = earlier(due_ns, rb_jetstream_part_due(node->parts[i]));
+    }
+    for (uint32_t i = 0; i < SHARDS_MAX; i++) {
         due_ns = earlier(due_ns, rb_sim_disk_due(node->disks[i]));
     }
     return due_ns;

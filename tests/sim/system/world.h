@@ -33,13 +33,14 @@ enum fault {
     FAULT_OLD_BACKUP,
     FAULT_CLONE,
     FAULT_RENAME,
+    FAULT_RESHARD,
     FAULT_COUNT,
 };
 
 /** For the summary: proof that a sweep reaches what it is meant to reach. */
 struct totals {
     uint64_t faults[FAULT_COUNT];
-    uint64_t backups_noticed, clones_refused, snapshots; /* by the servers' logs */
+    uint64_t backups_noticed, clones_refused, snapshots, moves; /* by the servers' logs */
     uint64_t created, grown, shrunk, deleted, lost;
     uint64_t acked, delivered, confirmed, read, compared;
     uint64_t heal_ns; /* the longest time until a quiet point */
@@ -63,8 +64,9 @@ struct server {
     struct node node;
     char name[16];
     struct client client;
-    uint64_t turn_ns; /* its next turn, unless the network has an event for it before */
-    bool unreachable; /* it has crashed: its links carry nothing until it starts */
+    uint64_t turn_ns;          /* its next turn, unless the network has an event for it before */
+    uint32_t next_shard_count; /* from its next start on; 0: as before */
+    bool unreachable;          /* it has crashed: its links carry nothing until it starts */
 };
 
 /** Published to "s.<stream>.<number>", with its number as the message id. */
@@ -166,6 +168,8 @@ void disks_destroy(struct rb_disk *disks[SHARDS_MAX]);
 /** Ends or pauses a server, or cuts, slows or heals links. */
 void fault_any(struct world *w);
 void fault_slow_links(struct world *w, uint32_t server, uint64_t bytes_per_s, uint64_t delay_ns);
+/** Restarts a server with other numbers of shards, and ends some of those starts halfway. */
+void fault_reshard(struct world *w, uint32_t server);
 /** Makes all links whole, and lets all servers run. */
 void faults_heal(struct world *w);
 /** Copies its disks to `w->backup`. */

@@ -388,8 +388,8 @@ static void audits_say_who_asked_what(void **state)
     assert_non_null(strstr(audit->body,
                            ",\"server\":\"srv\",\"subject\":\"$JS.API.STREAM.NAMES\","
                            "\"request\":\"{\\\"offset\\\":0}\",\"response\":\"{\\\"type"));
-    assert_int_equal(js_rig_js_account(rig)->api_total, 1);
-    assert_int_equal(js_rig_js_account(rig)->api_errors, 0);
+    assert_int_equal(js_rig_js_account(rig)->ledger->api_total, 1);
+    assert_int_equal(js_rig_js_account(rig)->ledger->api_errors, 0);
 }
 
 /* An account that goes while its request waits for the log is not answered any more, and nothing is left of it. */
@@ -419,7 +419,7 @@ static void requests_are_bounded(void **state)
     requests->count += RB_JS_REQUESTS_MAX;
     requests->query_count += RB_JS_REQUESTS_MAX;
     expect(rig, "STREAM.NAMES", "", NULL);
-    assert_int_equal(js_rig_js_account(rig)->api_total, 0);
+    assert_int_equal(js_rig_js_account(rig)->ledger->api_total, 0);
     expect(rig, "STREAM.DELETE.X", "", missing);
     requests->query_count -= RB_JS_REQUESTS_MAX;
     expect(rig, "STREAM.DELETE.X", "", NULL);

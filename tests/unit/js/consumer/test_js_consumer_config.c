@@ -204,7 +204,7 @@ static void the_accounts_limit_holds_in_a_turn(void **state)
     } changes[3] = { 0 };
     struct rb_js_consumer_config config;
     rig->account.limits.max_consumers = 2;
-    rig->account.consumer_count += 7; /* of other streams */
+    rig->ledger.consumers += 7; /* of other streams */
     rig->hold = true;
     rb_doc_init(&rb_js_consumer_config_type, &config);
     for (uint32_t i = 0; i < 3; i++) {
@@ -230,7 +230,7 @@ static void the_accounts_limit_holds_in_a_turn(void **state)
     assert_true(rb_list_empty(&rig->stream.consumers_coming));
     rig->refuse = RB_OK;
     assert_non_null(rig_consumer(rig, "{\"durable_name\":\"D\"}"));
-    rig->account.consumer_count -= 7;
+    rig->ledger.consumers -= 7;
 }
 
 struct asked {

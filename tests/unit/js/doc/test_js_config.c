@@ -288,16 +288,16 @@ static void limits_of_accounts(void **state)
         js_rig_create(rig, "{\"name\":\"A\",\"max_bytes\":600,\"max_consumers\":6}", &error));
     assert_int_equal(error.code, 10026);
     assert_non_null(js_rig_create(rig, "{\"name\":\"A\",\"max_bytes\":600}", &error));
-    assert_int_equal(js_rig_js_account(rig)->reserved_storage, 600);
+    assert_int_equal(js_rig_js_account(rig)->ledger->reserved_bytes[false], 600);
     assert_null(js_rig_create(rig, "{\"name\":\"B\",\"max_bytes\":600}", &error));
     assert_int_equal(error.code, 10047);
     assert_true(js_rig_update(rig, "{\"name\":\"A\",\"max_bytes\":300}", &error));
-    assert_int_equal(js_rig_js_account(rig)->reserved_storage, 300);
+    assert_int_equal(js_rig_js_account(rig)->ledger->reserved_bytes[false], 300);
     assert_non_null(js_rig_create(rig, "{\"name\":\"B\",\"max_bytes\":600}", &error));
     assert_null(js_rig_create(rig, "{\"name\":\"C\",\"max_bytes\":10}", &error));
     assert_int_equal(error.code, 10027);
     assert_true(js_rig_delete(rig, "A", &error));
-    assert_int_equal(js_rig_js_account(rig)->reserved_storage, 600);
+    assert_int_equal(js_rig_js_account(rig)->ledger->reserved_bytes[false], 600);
     assert_int_equal(rig->shared.reserved_storage, 600);
 }
 

@@ -62,7 +62,7 @@ static void everything_comes_back(void **state)
         js_rig_open(rig);
         struct rb_js_stream *stream = js_rig_stream(rig, "E");
         assert_int_equal(stream->config->max_bytes, 5000);
-        assert_int_equal(js_rig_js_account(rig)->reserved_storage, 5000);
+        assert_int_equal(js_rig_js_account(rig)->ledger->reserved_bytes[false], 5000);
         assert_int_equal(rig->shared.reserved_storage, 5000);
         struct rb_msgstore_state store;
         rb_msgstore_state(stream->store, &store);

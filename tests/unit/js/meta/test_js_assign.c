@@ -279,7 +279,7 @@ static void first_member_that_is_leaving(void **state)
 static void damage_and_a_waiting_client(void **state)
 {
     struct world *w = *state;
-    w->rig.js->unknown_groups = true;
+    w->rig.js->homes->forgot = true;
     apply(w, &(struct record){ THREE, SELF " b c", .first = SELF " b c" });
     run(w, 100);
     assert_true(votes(w));

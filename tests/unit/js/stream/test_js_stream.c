@@ -334,7 +334,7 @@ static void account_and_server_limits(void **state)
     expect(rig, "a1", "Nats-Expected-Last-Sequence: 1\r\n", "x",
            ERR("A1", 400, 10071, "wrong last sequence: 6"));
     expect(rig, "a1", NULL, "x", ERR("A1", 503, 10023, "insufficient resources"));
-    assert_int_equal(js_rig_js_account(rig)->storage, 6 * 33);
+    assert_int_equal(js_rig_js_account(rig)->ledger->bytes[false], 6 * 33);
     assert_int_equal(rig->shared.storage, 6 * 33);
 }
 
@@ -496,7 +496,7 @@ static void memory_streams(void **state)
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"V\",\"subjects\":[\"v\"],\"storage\":\"memory\"}");
     expect(rig, "v", NULL, "x", OK("V", 1));
-    assert_int_equal(js_rig_js_account(rig)->memory, 1 + 1 + 16);
+    assert_int_equal(js_rig_js_account(rig)->ledger->bytes[true], 1 + 1 + 16);
     js_rig_close(rig);
     js_rig_open(rig);
     assert_null(js_rig_stream(rig, "V")); /* as in nats-server */

@@ -1,5 +1,5 @@
-/* cluster_list.c - a page of $JS.API.STREAM.LIST in a cluster. The meta leader asks the streams'
- * leaders for their infos; `missing` has those that did not reply in time. */
+/* gather_list.c - a page of $JS.API.STREAM.LIST. The account's home asks the streams' leaders for
+ * their infos; `missing` has those that did not reply in time. */
 #include "js/control/gather_inside.h"
 
 #define WAIT_NS UINT64_C(4000000000) /* as nats-server */
@@ -8,7 +8,7 @@
 /* A stream on the page. */
 struct listed {
     struct rb_slice name; /* in the request's first text */
-    bool replied, offline;
+    bool replied, offline, gone;
     size_t at, len; /* info, or why it is offline: in its second text */
 };
 
@@ -48,7 +48,7 @@ static void answer_infos(struct rb_js_request *request, bool complete)
     rb_out_put(&out, RB_S(",\"streams\":["));
     for (uint64_t i = 0; i < page->count; i++) {
         const struct listed *listed = &page->items[i];
-        if (listed->replied && !listed->offline) {
+        if (listed->replied && !listed->offline && !listed->gone) {
             rb_out_put(&out, written++ == 0 ? RB_S("{") : RB_S(",{"));
             rb_out_put(&out, rb_slice_of(texts.ptr + listed->at, listed->len));
             rb_out_put(&out, RB_S("}"));
@@ -80,12 +80,14 @@ static bool take_info(struct rb_js_request *request, struct rb_slice answer)
     struct page *page = request->state;
     struct rb_out *texts = &request->lists[1];
     struct rb_reader in = rb_reader_over(answer);
-    bool offline = rb_read_u8(&in) != 0;
+    uint8_t kind = rb_read_u8(&in);
     struct listed *listed = find(page, rb_read_slice(&in, rb_read_u8(&in)));
     if (rb_reader_ok(&in) && listed != NULL && !listed->replied) {
         struct rb_slice text = rb_slice_of(in.at, (size_t)(in.end - in.at));
         listed->replied = true;
-        listed->offline = offline;
+        listed->offline = kind == RB_JS_INFO_OFFLINE;
+        listed->gone = kind == RB_JS_INFO_GONE;
+        page->total -= listed->gone;
         listed->at = texts->len;
         listed->len = text.len;
         rb_out_put(texts, text);
@@ -94,7 +96,7 @@ static bool take_info(struct rb_js_request *request, struct rb_slice answer)
     return page->replied == page->count;
 }
 
-void rb_js_cluster_list(struct rb_js_request *request, uint64_t total, uint64_t offset)
+void rb_js_gather_list(struct rb_js_request *request, uint64_t total, uint64_t offset)
 {
     const struct rb_js_gather_options options = { .question = RB_JS_ASK_INFOS,
                                                   .payload = rb_out_slice(&request->lists[0]),

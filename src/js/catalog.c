@@ -1,0 +1,224 @@
+/* catalog.c - see catalog.h. Each location holds its ledger. */
+#include "js/catalog.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static bool ledger_equal(const void *item, struct rb_slice key)
+{
+    return rb_slice_equal(((const struct rb_js_ledger *)item)->name, key);
+}
+
+static uint64_t ledger_hash(const void *item)
+{
+    return rb_slice_hash(((const struct rb_js_ledger *)item)->name);
+}
+
+static bool location_equal(const void *item, struct rb_slice key)
+{
+    return rb_slice_equal(((const struct rb_js_location *)item)->name, key);
+}
+
+static uint64_t location_hash(const void *item)
+{
+    return rb_slice_hash(((const struct rb_js_location *)item)->name);
+}
+
+void rb_js_catalog_init(struct rb_js_catalog *catalog, uint32_t shard_count, uint32_t home_count)
+{
+    *catalog = (struct rb_js_catalog){ .shard_count = shard_count, .home_count = home_count };
+    (void)pthread_mutex_init(&catalog->lock, NULL);
+    rb_map_init(&catalog->ledgers, NULL, 0, ledger_equal, ledger_hash);
+}
+
+static void free_ledger(struct rb_js_ledger *ledger)
+{
+    uint32_t at = 0;
+    for (void *location; (location = rb_map_next(&ledger->locations, &at)) != NULL;) {
+        free(location);
+    }
+    rb_map_deinit(&ledger->locations);
+    free(ledger);
+}
+
+void rb_js_catalog_deinit(struct rb_js_catalog *catalog)
+{
+    uint32_t at = 0;
+    for (struct rb_js_ledger *ledger; (ledger = rb_map_next(&catalog->ledgers, &at)) != NULL;) {
+        free_ledger(ledger);
+    }
+    rb_map_deinit(&catalog->ledgers);
+    (void)pthread_mutex_destroy(&catalog->lock);
+}
+
+/* ---- ledgers ---- */
+
+static struct rb_js_ledger *add_ledger(struct rb_js_catalog *catalog, struct rb_slice account)
+{
+    struct rb_js_ledger *ledger =
+        calloc(1, sizeof(*ledger) + catalog->home_count * sizeof(uint32_t) + account.len);
+    if (ledger == NULL) {
+        return NULL;
+    }
+    ledger->catalog = catalog;
+    ledger->counts = (uint32_t *)(ledger + 1);
+    ledger->name = rb_slice_of(
+        memcpy(ledger->counts + catalog->home_count, account.ptr, account.len), account.len);
+    rb_map_init(&ledger->locations, NULL, 0, location_equal, location_hash);
+    if (rb_map_insert(&catalog->ledgers, ledger_hash(ledger), ledger) != RB_OK) {
+        free(ledger);
+        return NULL;
+    }
+    return ledger;
+}
+
+struct rb_js_ledger *rb_js_ledger_hold(struct rb_js_catalog *catalog, struct rb_slice account)
+{
+    (void)pthread_mutex_lock(&catalog->lock);
+    struct rb_js_ledger *ledger = rb_map_find(&catalog->ledgers, rb_slice_hash(account), account);
+    ledger = ledger != NULL ? ledger : add_ledger(catalog, account);
+    if (ledger != NULL) {
+        ledger->hold_count++;
+    }
+    (void)pthread_mutex_unlock(&catalog->lock);
+    return ledger;
+}
+
+static void release_ledger(struct rb_js_ledger *ledger)
+{
+    if (--ledger->hold_count == 0) {
+        (void)rb_map_remove(&ledger->catalog->ledgers, ledger_hash(ledger), ledger);
+        free_ledger(ledger);
+    }
+}
+
+void rb_js_ledger_release(struct rb_js_ledger *ledger)
+{
+    struct rb_js_catalog *catalog = ledger->catalog;
+    (void)pthread_mutex_lock(&catalog->lock);
+    release_ledger(ledger);
+    (void)pthread_mutex_unlock(&catalog->lock);
+}
+
+uint64_t rb_js_ledger_homes(struct rb_js_ledger *ledger)
+{
+    uint64_t homes = 0;
+    (void)pthread_mutex_lock(&ledger->catalog->lock);
+    for (uint32_t i = 0; i < ledger->catalog->home_count; i++) {
+        homes |= (uint64_t)(ledger->counts[i] > 0) << i;
+    }
+    (void)pthread_mutex_unlock(&ledger->catalog->lock);
+    return homes;
+}
+
+uint32_t rb_js_ledger_find(struct rb_js_ledger *ledger, struct rb_slice stream)
+{
+    (void)pthread_mutex_lock(&ledger->catalog->lock);
+    const struct rb_js_location *location =
+        rb_map_find(&ledger->locations, rb_slice_hash(stream), stream);
+    uint32_t home = location == NULL ? RB_JS_NO_HOME : location->home;
+    (void)pthread_mutex_unlock(&ledger->catalog->lock);
+    return home;
+}
+
+/* ---- locations ---- */
+
+static uint64_t load_of(const struct rb_js_ledger *ledger, uint32_t home)
+{
+    return (uint64_t)ledger->counts[home] << 32 | ledger->catalog->counts[home];
+}
+
+/* Of equally good homes `first` or the next one behind it. */
+static uint32_t best_home(const struct rb_js_ledger *ledger, uint32_t first)
+{
+    uint32_t count = ledger->catalog->shard_count, best = first;
+    for (uint32_t i = 1; i < count; i++) {
+        uint32_t home = (first + i) % count;
+        best = load_of(ledger, home) < load_of(ledger, best) ? home : best;
+    }
+    return best;
+}
+
+static void count(const struct rb_js_location *location, int32_t by)
+{
+    location->ledger->counts[location->home] += (uint32_t)by;
+    location->ledger->catalog->counts[location->home] += (uint32_t)by;
+}
+
+/* The account's home is preferred, since requests need not be passed on there. */
+static uint32_t resolve(const struct rb_js_ledger *ledger, uint32_t home)
+{
+    return home != RB_JS_BEST_HOME
+               ? home
+               : best_home(ledger, (uint32_t)(ledger_hash(ledger) % ledger->catalog->shard_count));
+}
+
+static struct rb_js_location *add_location(struct rb_js_ledger *ledger, struct rb_slice stream,
+                                           uint32_t home)
+{
+    struct rb_js_location *location = malloc(sizeof(*location) + stream.len);
+    if (location == NULL) {
+        return NULL;
+    }
+    struct rb_writer name = rb_writer_over(location + 1, stream.len);
+    rb_write_slice(&name, stream);
+    *location = (struct rb_js_location){ .home = resolve(ledger, home),
+                                         .ledger = ledger,
+                                         .name = rb_slice_of(location + 1, stream.len) };
+    if (rb_map_insert(&ledger->locations, location_hash(location), location) != RB_OK) {
+        free(location);
+        return NULL;
+    }
+    ledger->hold_count++;
+    count(location, 1);
+    return location;
+}
+
+struct rb_js_location *rb_js_location_hold(struct rb_js_ledger *ledger, struct rb_slice stream,
+                                           uint32_t home)
+{
+    (void)pthread_mutex_lock(&ledger->catalog->lock);
+    struct rb_js_location *location =
+        rb_map_find(&ledger->locations, rb_slice_hash(stream), stream);
+    if (location == NULL && home != RB_JS_NO_HOME) {
+        location = add_location(ledger, stream, home);
+    }
+    if (location != NULL) {
+        location->hold_count++;
+    }
+    (void)pthread_mutex_unlock(&ledger->catalog->lock);
+    return location;
+}
+
+void rb_js_location_release(struct rb_js_location *location)
+{
+    if (location == NULL) {
+        return;
+    }
+    struct rb_js_ledger *ledger = location->ledger;
+    struct rb_js_catalog *catalog = ledger->catalog;
+    (void)pthread_mutex_lock(&catalog->lock);
+    if (--location->hold_count == 0) {
+        (void)rb_map_remove(&ledger->locations, location_hash(location), location);
+        count(location, -1);
+        free(location);
+        release_ledger(ledger);
+    }
+    (void)pthread_mutex_unlock(&catalog->lock);
+}
+
+struct rb_js_location *rb_js_location_move(struct rb_js_location *location, uint32_t home)
+{
+    const struct rb_js_ledger *ledger = location->ledger;
+    (void)pthread_mutex_lock(&ledger->catalog->lock);
+    uint32_t from = location->home;
+    count(location, -1);
+    location->home = home == RB_JS_BEST_HOME && from < ledger->catalog->shard_count
+                         ? best_home(ledger, from)
+                         : resolve(ledger, home);
+    count(location, 1);
+    bool moved = location->home != from;
+    location->hold_count += moved;
+    (void)pthread_mutex_unlock(&ledger->catalog->lock);
+    return moved ? location : NULL;
+}

@@ -1,0 +1,74 @@
+/* catalog.h - which home of a server has which stream, and what each account uses there. Any thread.
+ *
+ * The catalog is in memory only: each home enters the streams of its log at the start. Functions take a lock, so
+ * no message calls them; the figures of a ledger are atomic. */
+#pragma once
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "base/map.h"
+#include "ringbus/bounds.h"
+
+#define RB_JS_NO_HOME UINT32_MAX
+/** The home that has the fewest streams of the account, and of those the fewest in all. */
+#define RB_JS_BEST_HOME (UINT32_MAX - 1)
+
+struct rb_js_catalog {
+    pthread_mutex_t lock; /* over all that is not atomic, also in ledgers and locations */
+    struct rb_map ledgers;
+    uint32_t shard_count, home_count;
+    uint32_t counts[RB_SHARDS_MAX]; /* locations of each home */
+};
+
+/** An account on this server. Arrays of two are by `is_memory`. */
+struct rb_js_ledger {
+    struct rb_slice name; /* also of an account that no configuration has */
+    _Atomic int64_t bytes[2], reserved_bytes[2];
+    /** Counts against the limits: each stream here times its replicas, and what other servers report. */
+    _Atomic int64_t replicated_bytes[2];
+    _Atomic int64_t streams, consumers, led_consumers;
+    _Atomic int64_t direct_consumers; /* of mirrors and sources, which the others leave out */
+    _Atomic uint64_t api_total, api_errors;
+    _Atomic uint64_t source_homes; /* that have had a mirror or a source, as bits */
+    /* the rest is the catalog's */
+    struct rb_js_catalog *catalog;
+    struct rb_map locations;
+    uint32_t hold_count;
+    uint32_t *counts; /* locations of each home */
+};
+
+/** The home of a stream. It stays while anybody holds it, but for rb_js_location_move(). */
+struct rb_js_location {
+    uint32_t home;
+    /* the rest is the catalog's */
+    uint32_t hold_count;
+    struct rb_js_ledger *ledger;
+    struct rb_slice name;
+};
+
+void rb_js_catalog_init(struct rb_js_catalog *catalog, uint32_t shard_count, uint32_t home_count);
+/** Also frees what is still held. */
+void rb_js_catalog_deinit(struct rb_js_catalog *catalog);
+
+/** NULL: memory refused. */
+struct rb_js_ledger *rb_js_ledger_hold(struct rb_js_catalog *catalog, struct rb_slice account);
+void rb_js_ledger_release(struct rb_js_ledger *ledger);
+/** The homes that have a location of the account, as bits. */
+uint64_t rb_js_ledger_homes(struct rb_js_ledger *ledger);
+
+/** The home of a stream, or RB_JS_NO_HOME. */
+uint32_t rb_js_ledger_find(struct rb_js_ledger *ledger, struct rb_slice stream);
+/**
+ * The location of a stream. If it has none, it gets `home`, which may be RB_JS_BEST_HOME. NULL: memory refused, or
+ * `home` is RB_JS_NO_HOME.
+ */
+struct rb_js_location *rb_js_location_hold(struct rb_js_ledger *ledger, struct rb_slice stream,
+                                           uint32_t home);
+/** NULL is allowed. */
+void rb_js_location_release(struct rb_js_location *location);
+/**
+ * Moves a location to `home`; to RB_JS_BEST_HOME only if that evens the homes out, or its home retires. Returns
+ * it, held once more; NULL: it stays. Only while the server starts.
+ */
+struct rb_js_location *rb_js_location_move(struct rb_js_location *location, uint32_t home);

@@ -1,0 +1,425 @@
+/* move.c - while the server starts: a home gives streams to other homes. arrive.c is their part.
+ *
+ *   SAVES: two checkpoints have all that is applied --> CLOSES the store --> marks the group in the log
+ *   --> READS its states, and the entries behind the checkpoints <--> SENDS them to the other home, which marks its copy
+ *   --> both are durable --> RENAMES the store's directory --> ENDED
+ *
+ * 1. A marked group counts in the home that has its directory. So the rename alone moves the stream, and a crash or an
+ *    error at any other step leaves it where it was. arrive.c removes the marks, and the copy that does not count.
+ * 2. Streams move before they are opened: they have no raft state, subscription or timer.
+ * 3. The marks of damage are those of one log and one opening of a store. So no stream leaves or enters a damaged log. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "js/group/saved.h"
+#include "js/home/home_inside.h"
+#include "js/replica/replica.h"
+
+#define MOVES_MAX 32u /* under way at once */
+#define CHECKPOINTS_MAX 2u
+#define READ_BYTES (128u << 10)
+#define READ_BYTES_MAX (48u << 20)
+#define RECORDS_MAX 512u
+#define SEND_BYTES (256u << 10)
+
+enum step { SAVES, CLOSES, READS, SENDS, RENAMES, ENDED };
+
+/** A stream that is to move. */
+struct rb_js_leaver {
+    struct rb_js_stream *stream;     /* NULL: its move has begun */
+    struct rb_js_location *location; /* held until all homes have chosen; NULL: it stays */
+    uint64_t last_seq;
+};
+
+struct move {
+    struct rb_list link;
+    enum step step;
+    struct rb_js_stream *stream; /* until its store is closed */
+    uint32_t to, checkpoints;
+    uint64_t group;       /* here */
+    uint64_t new_group;   /* 0: the other home has not told it yet */
+    uint64_t base, next;  /* entries behind `base` move; `next` is to be read */
+    uint32_t state_count; /* that were read */
+    bool waits;           /* for the other home */
+    bool all_read;
+    struct rb_out records; /* read, and not sent yet */
+    struct rb_wal_read read;
+    struct rb_wal_record found[RECORDS_MAX];
+    struct rb_disk_op op;
+    char from_name[RB_JS_DIRECTORY_MAX], to_name[RB_JS_DIRECTORY_MAX + 8];
+};
+
+/* ---- the choice ---- */
+
+/* Invariant 3. */
+static bool can_move(const struct rb_js_stream *stream)
+{
+    const struct rb_js *js = stream->account->js;
+    uint64_t group = stream->group.options.id, applied = stream->group.applied;
+    struct rb_wal_group_info info;
+    if (stream->phase != RB_JS_STREAM_OPENING || stream->inside->damaged ||
+        js->start->damages > 0 || rb_msgstore_lacks(stream->store) ||
+        !rb_wal_group(js->log, group, &info)) {
+        return false;
+    }
+    return stream->inside->replica.len == 0 || (info.base <= applied && applied <= info.last);
+}
+
+static int by_size(const void *a, const void *b)
+{
+    const struct rb_js_leaver *first = a, *second = b;
+    return first->last_seq != second->last_seq ? (first->last_seq < second->last_seq ? 1 : -1)
+           : first->stream->group.options.id < second->stream->group.options.id ? -1
+                                                                                : 1;
+}
+
+static bool list_streams(struct rb_js *js)
+{
+    struct rb_js_moves *moves = &js->start->moves;
+    struct rb_msgstore_state state;
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
+        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
+            if (account->hidden || !can_move(stream)) {
+                continue;
+            }
+            if (moves->count == moves->cap &&
+                !RB_GROW(js->budget, moves->leavers, moves->cap, 64)) {
+                return false;
+            }
+            rb_msgstore_state(stream->store, &state);
+            moves->leavers[moves->count++] = (struct rb_js_leaver){ stream, NULL, state.last_seq };
+        }
+    }
+    return true;
+}
+
+/* Release 0.2.0 looks for a replica in the account's home. */
+static uint32_t wanted_home(const struct rb_js_stream *stream)
+{
+    const struct rb_js_homes *homes = stream->account->js->homes;
+    return homes->pinned ? rb_js_account_home(homes, stream->account->ledger->name)
+                         : RB_JS_BEST_HOME;
+}
+
+/* Streams that have had many messages are likely to be busy. They are dealt out in turn, and this home keeps its share. */
+static void choose(struct rb_js *js)
+{
+    struct rb_js_moves *moves = &js->start->moves;
+    uint32_t shards = js->homes->options.shard_count;
+    if (moves->count > 0) {
+        qsort(moves->leavers, moves->count, sizeof(*moves->leavers), by_size);
+    }
+    for (uint32_t round = 0; round < 2; round++) {
+        for (uint32_t i = 0; i < moves->count; i++) {
+            struct rb_js_leaver *leaver = &moves->leavers[i];
+            if ((i % shards == 0) == (round == 1)) {
+                leaver->location = rb_js_location_move(leaver->stream->inside->location,
+                                                       wanted_home(leaver->stream));
+            }
+        }
+    }
+}
+
+/* ---- one move ---- */
+
+static void give_up(struct rb_js *js, struct move *move, enum rb_err err)
+{
+    rb_log_wrn(js->text_log,
+               "JetStream: the stream in %u/%s stays there, and does not move to shard %u: %s",
+               js->options.home, move->from_name, move->to, rb_err_text(err));
+    move->step = ENDED;
+}
+
+static void put_record(struct move *move, struct rb_wal_record record)
+{
+    const uint64_t numbers[] = { record.kind, record.type, record.term, record.index };
+    rb_out_put(&move->records, rb_slice_of(numbers, sizeof(numbers)));
+    rb_js_put_text(&move->records, record.body);
+}
+
+/* The other log gets the mark first, and begins behind the entries that both checkpoints have. */
+static void begin_records(struct rb_js *js, struct move *move)
+{
+    struct rb_wal_group_info info;
+    uint64_t durable = rb_msgstore_durable_index(move->stream->store), term;
+    (void)rb_wal_group(js->log, move->group, &info);
+    bool trims = durable > info.base && rb_wal_term(js->log, move->group, durable, &term) == RB_OK;
+    move->base = trims ? durable : info.base;
+    move->next = move->base + 1;
+    put_record(move, (struct rb_wal_record){ RB_WAL_STATE, RB_JS_STATE_MOVING, .body = RB_S("m") });
+    if (move->base > 0) {
+        put_record(move,
+                   (struct rb_wal_record){ RB_WAL_PREFIX, .term = trims ? term : info.base_term,
+                                           .index = move->base });
+    }
+    uint64_t first = rb_js_home_incarnation(js);
+    if (rb_js_stream_begins_as(move->stream, first)) {
+        put_record(move, (struct rb_wal_record){ RB_WAL_STATE, RB_JS_STATE_FIRST, .index = first,
+                                                 .body = RB_S("f") });
+    }
+}
+
+static void save(struct rb_js *js, struct move *move)
+{
+    struct rb_js_stream *stream = move->stream;
+    if (stream->inside->checkpointing || stream->inside->saving.wanted) {
+        return;
+    }
+    if (rb_msgstore_durable_index(stream->store) < stream->group.applied &&
+        move->checkpoints++ < CHECKPOINTS_MAX) {
+        rb_js_checkpoint(stream, true);
+        js->start->goes_on = true;
+        return;
+    }
+    begin_records(js, move);
+    rb_js_stream_close_consumers(stream, rb_slice_of(NULL, 0));
+    rb_js_stream_uncount(stream);
+    rb_msgstore_close(stream->store);
+    stream->store = NULL;
+    stream->inside->progress.closing = true;
+    move->step = CLOSES;
+}
+
+static enum rb_err mark(struct rb_js *js, struct move *move)
+{
+    if (move->stream != NULL) {
+        if (!move->stream->inside->progress.store_gone ||
+            move->stream->inside->prefix_write.in_flight) {
+            return RB_ERR_BUSY;
+        }
+        rb_js_stream_free(move->stream);
+        move->stream = NULL;
+    }
+    enum rb_err err = rb_js_recover_put_note(js, move->group, RB_JS_STATE_MOVING, 0, RB_S("m"));
+    if (err != RB_OK && err != RB_ERR_FULL &&
+        !rb_js_recover_add(js, move->group)) { /* it is opened again */
+        rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
+    }
+    move->step = err == RB_OK ? READS : CLOSES;
+    return err;
+}
+
+/* False: all states were read. The new group has a directory of its own name. */
+static bool next_state(struct rb_js *js, const struct move *move, struct rb_wal_state_at *at)
+{
+    for (uint32_t count = 0; rb_wal_state_next(js->log, move->group, at);) {
+        if (at->type != RB_JS_STATE_MOVING && at->type != RB_JS_STATE_STORE &&
+            count++ == move->state_count) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum rb_err read_next(struct rb_js *js, struct move *move)
+{
+    struct rb_wal_state_at at = { 0 };
+    struct rb_wal_group_info info;
+    struct rb_wal_read *read = &move->read;
+    bool state = next_state(js, move, &at);
+    (void)rb_wal_group(js->log, move->group, &info);
+    move->all_read = !state && move->next > info.last;
+    if (move->all_read || move->records.len >= SEND_BYTES) {
+        move->step = SENDS;
+        return RB_OK;
+    }
+    for (;;) {
+        read->bytes = read->bytes != NULL ? read->bytes : rb_disk_alloc(js->disk, read->len);
+        enum rb_err err = read->bytes == NULL ? RB_ERR_MEMORY
+                          : state ? rb_wal_read_state(js->log, read, move->group, at.type, at.key)
+                                  : rb_wal_read_entries(js->log, read, move->group, move->next);
+        if (err != RB_ERR_INVALID || read->len >= READ_BYTES_MAX) {
+            return err == RB_OK ? RB_ERR_BUSY : err;
+        }
+        rb_disk_free(js->disk, read->bytes, read->len);
+        read->bytes = NULL;
+        read->len *= 2;
+    }
+}
+
+void rb_js_move_was_read(struct rb_js *js, struct rb_wal_read *read)
+{
+    struct move *move = read->owner;
+    if (read->err != RB_OK && read->err != RB_ERR_STALE) {
+        give_up(js, move, read->err);
+    }
+    for (uint32_t i = 0; read->err == RB_OK && i < read->record_count; i++) {
+        struct rb_wal_record record = read->records[i];
+        bool state = record.kind == RB_WAL_STATE;
+        record.body = state ? rb_js_replica_state_moved(record.type, record.body) : record.body;
+        put_record(move, record);
+        move->state_count += state;
+        move->next += !state;
+    }
+}
+
+void rb_js_move_written(struct rb_js *js, uint64_t group, uint64_t new_group, enum rb_err err)
+{
+    RB_LIST_EACH (struct move, move, &js->start->moves.begun, link) {
+        if (move->group == group) {
+            move->waits = false;
+            js->start->goes_on = true;
+            move->new_group = new_group;
+            move->step = move->all_read ? RENAMES : READS;
+            if (err != RB_OK) {
+                give_up(js, move, err);
+            }
+        }
+    }
+}
+
+static enum rb_err send(struct rb_js *js, struct move *move)
+{
+    move->waits =
+        !move->records.failed &&
+        rb_js_arrive_send(js, move->to, move->group, move->new_group, rb_out_slice(&move->records));
+    rb_out_deinit(&move->records);
+    rb_out_init(&move->records, js->budget);
+    return move->waits ? RB_ERR_BUSY : RB_ERR_MEMORY;
+}
+
+static enum rb_err rename_files(struct rb_js *js, struct move *move)
+{
+    char directory[RB_JS_DIRECTORY_MAX];
+    enum rb_err err = rb_js_home_durable(js);
+    if (err == RB_OK) {
+        rb_js_stream_directory(move->new_group, directory);
+        (void)snprintf(move->to_name, sizeof(move->to_name), "../%u/%s", move->to, directory);
+        err = rb_disk_rename(js->disk, &move->op, move->from_name, move->to_name);
+    }
+    return err == RB_OK ? RB_ERR_BUSY : err;
+}
+
+void rb_js_move_renamed(struct rb_js *js, struct rb_disk_op *op)
+{
+    struct move *move = RB_CONTAINER(op, struct move, op);
+    move->step = ENDED;
+    js->start->moves.moved_count += op->err == RB_OK;
+    if (op->err != RB_OK) {
+        give_up(js, move, op->err);
+    }
+}
+
+static bool is_busy(const struct move *move)
+{
+    return move->read.in_flight || move->op.in_flight;
+}
+
+/* RB_ERR_BUSY, RB_ERR_FULL: an event of log, disk or store, or a call, brings the next step. */
+static enum rb_err step(struct rb_js *js, struct move *move)
+{
+    switch (move->step) {
+    case SAVES:
+        save(js, move);
+        return RB_ERR_BUSY;
+    case CLOSES:
+        return mark(js, move);
+    case READS:
+        return read_next(js, move);
+    case SENDS:
+        return send(js, move);
+    case RENAMES:
+        return rename_files(js, move);
+    case ENDED:
+        break;
+    }
+    return RB_ERR_BUSY;
+}
+
+static void free_move(struct rb_js *js, struct move *move)
+{
+    rb_list_remove(&move->link);
+    rb_out_deinit(&move->records);
+    rb_disk_free(js->disk, move->read.bytes, move->read.len);
+    rb_free(js->budget, move, sizeof(*move));
+}
+
+static bool begin_move(struct rb_js *js, struct rb_js_leaver *leaver)
+{
+    struct rb_js_stream *stream = leaver->stream;
+    struct move *move = rb_alloc(js->budget, sizeof(*move));
+    if (move == NULL) {
+        return false;
+    }
+    leaver->stream = NULL;
+    stream->inside->leaves = true;
+    move->stream = stream;
+    move->to = leaver->location->home;
+    move->group = stream->group.options.id;
+    rb_js_stream_directory(rb_js_stream_files(stream), move->from_name);
+    rb_out_init(&move->records, js->budget);
+    move->read = (struct rb_wal_read){ .owner = move,
+                                       .tag = RB_JS_READ_MOVE,
+                                       .len = READ_BYTES,
+                                       .records = move->found,
+                                       .record_max = RECORDS_MAX };
+    move->op.owner = js;
+    rb_list_append(&js->start->moves.begun, &move->link);
+    return true;
+}
+
+/* ---- all moves of a home ---- */
+
+void rb_js_moves_begin(struct rb_js *js)
+{
+    if (js->homes->options.home_count == 1) {
+        return;
+    }
+    if (list_streams(js)) {
+        choose(js);
+    } else {
+        rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
+    }
+}
+
+bool rb_js_moves_turn(struct rb_js *js)
+{
+    struct rb_js_moves *moves = &js->start->moves;
+    for (size_t count = rb_list_count(&moves->begun);
+         count < MOVES_MAX && moves->next < moves->count; moves->next++) {
+        struct rb_js_leaver *leaver = &moves->leavers[moves->next];
+        if (leaver->location != NULL && !begin_move(js, leaver)) {
+            rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
+            return false;
+        }
+        count += leaver->location != NULL;
+    }
+    RB_LIST_EACH_SAFE (struct move, move, &moves->begun, link) {
+        enum rb_err err = RB_OK;
+        while (err == RB_OK && !is_busy(move) && !move->waits) {
+            err = step(js, move);
+        }
+        if (err != RB_OK && err != RB_ERR_BUSY && err != RB_ERR_FULL) {
+            give_up(js, move, err);
+        }
+        if (move->step == ENDED) {
+            free_move(js, move);
+            js->start->goes_on = true;
+        }
+    }
+    return rb_list_empty(&moves->begun) && moves->next == moves->count;
+}
+
+bool rb_js_moves_busy(const struct rb_js *js)
+{
+    RB_LIST_EACH (const struct move, move, &js->start->moves.begun, link) {
+        if (is_busy(move)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void rb_js_moves_end(struct rb_js *js)
+{
+    struct rb_js_moves *moves = &js->start->moves;
+    RB_LIST_EACH_SAFE (struct move, move, &moves->begun, link) {
+        free_move(js, move);
+    }
+    for (uint32_t i = 0; i < moves->count; i++) {
+        rb_js_location_release(moves->leavers[i].location);
+    }
+    rb_free(js->budget, moves->leavers, moves->cap * sizeof(*moves->leavers));
+    moves->leavers = NULL;
+    moves->count = moves->cap = moves->next = 0;
+}

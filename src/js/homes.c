@@ -1,0 +1,54 @@
+/* homes.c - see homes.h. */
+#include "js/homes.h"
+
+#include <stdlib.h>
+
+enum rb_err rb_js_homes_create(const struct rb_js_homes_options *options,
+                               struct rb_js_homes **ret_homes)
+{
+    rb_assert(options->shard_count > 0 && options->shard_count <= options->home_count &&
+              options->home_count <= RB_SHARDS_MAX);
+    struct rb_js_homes *homes = calloc(1, sizeof(*homes));
+    if (homes == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    homes->options = *options;
+    rb_js_catalog_init(&homes->catalog, options->shard_count, options->home_count);
+    for (uint32_t i = 0; i < options->home_count; i++) {
+        rb_js_inbox_init(&homes->inboxes[i]);
+    }
+    *ret_homes = homes;
+    return RB_OK;
+}
+
+void rb_js_homes_destroy(struct rb_js_homes *homes)
+{
+    if (homes == NULL) {
+        return;
+    }
+    for (uint32_t i = 0; i < homes->options.home_count; i++) {
+        rb_js_inbox_deinit(&homes->inboxes[i]);
+    }
+    rb_js_catalog_deinit(&homes->catalog);
+    free(homes);
+}
+
+void rb_js_homes_wake(const struct rb_js_homes *homes, uint32_t home)
+{
+    if (homes->options.wake != NULL) {
+        homes->options.wake(homes->options.ctx, home % homes->options.shard_count);
+    }
+}
+
+bool rb_js_homes_reach(struct rb_js_homes *homes, uint32_t home, enum rb_js_milestone milestone)
+{
+    uint32_t count =
+        milestone == RB_JS_HOME_FOLLOWS ? homes->options.shard_count : homes->options.home_count;
+    uint64_t all = UINT64_MAX >> (64 - count), own = (UINT64_C(1) << home) & all;
+    uint64_t before = atomic_fetch_or(&homes->reached[milestone], own);
+    for (uint32_t i = 0; before != all && (before | own) == all && i < homes->options.shard_count;
+         i++) {
+        rb_js_homes_wake(homes, i);
+    }
+    return (before | own) == all;
+}

@@ -1,0 +1,61 @@
+/* homes.h - what the homes of one server share (docs/internals/homes.md).
+ *
+ * Shard n runs home n. A home with a higher number than any shard is left from an earlier start, and
+ * *retires*: it gives its streams away. */
+#pragma once
+
+#include "js/calls.h"
+#include "js/catalog.h"
+#include "js/replica/peers.h"
+
+struct rb_js_homes_options {
+    uint32_t shard_count, home_count; /* the second includes those that retire */
+    bool clustered;
+    /** Wakes a shard; any thread. May be NULL if there is one shard. */
+    void (*wake)(void *ctx, uint32_t shard);
+    void *ctx;
+};
+
+/** Points at which each home waits for all others, in the order in which they come. */
+enum rb_js_milestone {
+    RB_JS_HOME_OPENED,    /* its log is open; only in a cluster */
+    RB_JS_HOME_RECOVERED, /* the catalog has its streams */
+    RB_JS_HOME_MOVED,     /* the files of the streams that it gives away are in their new homes */
+    RB_JS_HOME_ARRIVED,   /* the catalog has the streams that it got */
+    RB_JS_HOME_FOLLOWS,   /* it closes, and has given its leads away */
+    RB_JS_MILESTONES
+};
+
+struct rb_js_homes {
+    struct rb_js_homes_options options;
+    struct rb_js_catalog catalog;
+    struct rb_js_inbox inboxes[RB_SHARDS_MAX];
+    _Atomic uint64_t reached[RB_JS_MILESTONES]; /* homes, as bits */
+    /** Of each home: as its log had it at the start, and as it is. 0: none. */
+    _Atomic uint64_t found_incarnations[RB_SHARDS_MAX], incarnations[RB_SHARDS_MAX];
+    _Atomic bool raised; /* the cluster's version (meta/version.c) */
+    _Atomic bool forgot; /* damage or an old backup may have made some home forget a replica */
+    _Atomic bool pinned; /* at the start, the cluster's version was not raised */
+    _Atomic bool told_of_loss; /* home/siblings.c */
+    struct rb_js_server_logs logs;
+};
+
+/** RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_js_homes_create(const struct rb_js_homes_options *options,
+                                             struct rb_js_homes **ret_homes);
+/** Call when no home is left. NULL is allowed. */
+void rb_js_homes_destroy(struct rb_js_homes *homes);
+void rb_js_homes_wake(const struct rb_js_homes *homes, uint32_t home);
+/** Notes that the home has reached a milestone. True if all have; the last one wakes the others. */
+bool rb_js_homes_reach(struct rb_js_homes *homes, uint32_t home, enum rb_js_milestone milestone);
+
+static inline bool rb_js_home_retires(const struct rb_js_homes *homes, uint32_t home)
+{
+    return home >= homes->options.shard_count;
+}
+
+/** The home that gets an account's requests, and validates them. Other servers compute the same. */
+static inline uint32_t rb_js_account_home(const struct rb_js_homes *homes, struct rb_slice account)
+{
+    return (uint32_t)(rb_slice_hash(account) % homes->options.shard_count);
+}

@@ -1,0 +1,202 @@
+#!/usr/bin/env python3
+"""The streams of one account on several shards: what spans them, and starts with other numbers of shards."""
+
+import contextlib
+import glob
+import json
+import os
+import shutil
+import signal
+import sys
+import tempfile
+
+import checks
+import clusters
+import jetstream
+import server as servers
+from checks import expect
+from js_servers import Servers, error_of, until
+
+NAMES = ["S%d" % number for number in range(8)]
+CONFIG = """
+shards: %d
+jetstream { store_dir: "%s", max_file_store: 1G }
+accounts { APP { jetstream { %s }, users: [{user: app, password: app}] }, SYS { users: [{user: sys, password: sys}] } }
+system_account: SYS
+"""
+
+
+class Single(servers.Server):
+    page, port_of = clusters.Node.page, clusters.Node.port_of
+    client = clusters.Node.client
+
+    def __init__(self, binary, store, shards, limits):
+        super().__init__(binary, config='http: "127.0.0.1:-1"\n' + servers.patient(CONFIG % (shards, store, limits)))
+        self.store = store
+
+    def js(self, user="app"):
+        return jetstream.Js(self, user=user, **{"pass": user})
+
+
+@contextlib.contextmanager
+def four_shards(binary, limits="max_streams: -1"):
+    with tempfile.TemporaryDirectory() as store, Single(binary, store, 4, limits) as server, server.js() as js:
+        yield server, js
+
+
+def counts(store):
+    """Directories of streams in each home."""
+    return [len(os.listdir(home)) for home in sorted(glob.glob(store + "/jetstream/[0-9]*/streams"))]
+
+
+def at_once(js, requests):
+    """The answers to requests that are sent without waiting; a body of None is a publish without a reply subject."""
+    inboxes, data = [], b""
+    for subject, body in requests:
+        text = b"" if body is None else json.dumps(body).encode()
+        inboxes += [] if body is None else [js.inbox()]
+        data += b"PUB %s %s %d\r\n%s\r\n" % (subject.encode(), b"" if body is None else inboxes[-1].encode(), len(text), text)
+    js.send(data)
+    answers = [js.answer(inbox) for inbox in inboxes]
+    expect(None not in answers, "a request got no answer")
+    return [json.loads(one.body) if one.body else {"status": one.status} for one in answers]
+
+
+def create(name, *subjects, verb="CREATE", **config):
+    return "$JS.API.STREAM.%s.%s" % (verb, name), {"name": name, "subjects": subjects or [name], **config}
+
+
+def expect_codes(js, steps):
+    found = [error_of(answer) for answer in at_once(js, [request for request, _ in steps])]
+    expect(found == [code for _, code in steps], "the answers have the codes %s" % found)
+
+
+def subjects_and_names_are_judged_in_order(binary):
+    with four_shards(binary) as (server, js):
+        for _ in range(10):
+            expect_codes(js, [(create("A", "x"), 0), (create("B", "x"), 10065), (create("A", "y"), 10058), (create("B", "y"), 0),
+                              (create("B", "x", verb="UPDATE"), 10065), (create("A", "z", verb="UPDATE"), 0), (create("C", "x"), 0),
+                              (("$JS.API.STREAM.DELETE.B", {}), 0), (create("D", "y"), 0), (create("E", "*"), 10065),
+                              *((("$JS.API.STREAM.DELETE." + name, {}), 0) for name in "ACD")])
+        until("all directories to go", lambda: counts(server.store) == [0] * 4)
+
+
+def one_of_many_clients_gets_a_subject(binary):
+    with four_shards(binary) as (server, _), contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(server.js()) for _ in NAMES]
+        for turn in range(10):
+            inboxes = [js.inbox() for js in clients]
+            for js, name, inbox in zip(clients, NAMES, inboxes):
+                subject, body = create("%s_%d" % (name, turn), "wanted.%d" % turn)
+                js.publish(subject, json.dumps(body), reply=inbox)
+            codes = sorted(error_of(json.loads(js.answer(inbox).body)) for js, inbox in zip(clients, inboxes))
+            expect(codes == [0] + [10065] * 7, codes)
+
+
+def a_request_sees_earlier_publishes(binary):
+    with four_shards(binary) as (server, js), contextlib.ExitStack() as stack:
+        expect_codes(js, [(create(name), 0) for name in NAMES])
+        expect(counts(server.store) == [2] * 4, counts(server.store))
+        clients = [stack.enter_context(server.js()) for _ in range(4)]
+        for turn in range(1, 41):
+            client = clients[turn % 4]
+            infos = at_once(client, [step for name in NAMES for step in ((name, None), ("$JS.API.STREAM.INFO." + name, {}))])
+            expect([one["state"]["messages"] for one in infos] == [2 * turn - 1] * 8, infos)
+            listed, account = at_once(client, [*((name, None) for name in NAMES), ("$JS.API.STREAM.LIST", {}), ("$JS.API.INFO", {})])
+            states = [(one["config"]["name"], one["state"]["messages"]) for one in listed["streams"]]
+            expect(states == [(name, 2 * turn) for name in NAMES], states)
+            expect(account["storage"] == sum(one["state"]["bytes"] for one in listed["streams"]) and account["streams"] == 8, account)
+        details = server.page("/jsz?streams=1")["account_details"]
+        expect([[one["name"] for one in account["stream_detail"]] for account in details] == [NAMES], details)
+
+
+def limits_count_all_shards(binary):
+    with four_shards(binary, "max_streams: 6, max_file: 100000") as (_, js):
+        expect_codes(js, [*((create(name, max_bytes=30000), 0) for name in NAMES[:3]), (create("BIG", max_bytes=30000), 10047),
+                          *((create(name), 0) for name in NAMES[3:6]), (create("MORE"), 10027)])
+        codes = [error_of(json.loads(js.store(NAMES[number % 6], "x" * 960))) for number in range(120)]
+        expect(codes == [0] * 100 + [10002] * 20, codes)
+
+
+def sources_and_mirrors_follow(binary):
+    with four_shards(binary) as (_, js):
+        js.stream("ALL", subjects=None, sources=[{"name": name} for name in NAMES])
+        js.stream("COPY", subjects=None, mirror={"name": "ALL"})
+        expect_codes(js, [(create(name), 0) for name in NAMES])
+        at_once(js, [(name, {}) for name in NAMES * 5])
+        until("the mirror to have all", lambda: js.state("COPY")["messages"] == 40)
+        expect_codes(js, [(create("S0", verb="UPDATE", sources=[{"name": "ALL"}]), 10052)])
+
+
+def a_purge_takes_all_streams(binary):
+    with four_shards(binary) as (server, js), server.js("sys") as system:
+        expect_codes(js, [(create(name), 0) for name in NAMES])
+        expect(system.raw("ACCOUNT.PURGE.APP").get("initiated"), "the purge is refused")
+        until("the streams to go", lambda: js.raw("STREAM.NAMES")["total"] == 0 and counts(server.store) == [0] * 4)
+
+
+def segments(store):
+    return {os.stat(path).st_ino for path in glob.glob(store + "/jetstream/*/streams/*/*.seg")}
+
+
+def any_number_of_shards(binary):
+    with tempfile.TemporaryDirectory() as store:
+        files = set()
+        for turn, (shards, wanted) in enumerate(((1, [8]), (4, [2] * 4), (3, [2, 3, 3]), (8, [1] * 8), (2, [4, 4]), (1, [8]))):
+            with Single(binary, store, shards, "max_streams: -1") as server, server.js() as js:
+                for name in NAMES if turn == 0 else ():
+                    js.stream(name, subjects=[name])
+                    js.consumer(name, "C")
+                expect(sorted(counts(store)) == wanted, "%d shards have %s streams" % (shards, counts(store)))
+                expect(files <= segments(store) and (files or turn == 0), "segments were copied")
+                for name in NAMES:
+                    expect(json.loads(js.store(name, "%s %d" % (name, turn)))["seq"] == turn + 1, "%s has another sequence" % name)
+                    message, = js.fetch(name, "C", {"batch": 1})
+                    expect(message.body.decode() == "%s %d" % (name, turn) and js.request(message.reply), message.body)
+                    expect(js.message(name, 1)["data"] == name + " 0" and js.about(name, "C")["num_ack_pending"] == 0, name)
+                server.stop(signal.SIGKILL if turn % 2 else signal.SIGTERM)
+            files = segments(store)
+
+
+def a_cluster_changes_its_shards(binary):
+    def expect_even(name):
+        found = counts(c.store(name))
+        found[0] -= 1  # the meta group
+        expect(len(found) == c.shards[name] and sum(found) == 8 and max(found) - min(found) <= 1, "%s has %s streams" % (name, found))
+        return True
+
+    def fill(first):
+        for stream in NAMES:
+            c.fill(stream, 2, first)
+        until("all replicas", lambda: all(c.holders(stream) == dict.fromkeys(c.names, first + 1) for stream in NAMES))
+
+    with Servers(binary, 3) as c:
+        for stream in NAMES:
+            until("a stream", lambda stream=stream: c.add(stream))
+        expect(until("the version", lambda: c.done("META.UPGRADE", user="sys"))["version"] == 2, "another version")
+        fill(1)
+        for first, name, shards in ((3, "n1", 4), (5, "n2", 1)):
+            expect_even(name)
+            c.kill(name)
+            c.shards[name] = shards
+            c.start(name)
+            expect_even(name)
+            fill(first)
+        c.kill("n1")
+        shutil.rmtree(c.store("n1") + "/jetstream/2")
+        c.start("n1")
+        expect("the log of a shard is missing" in c.nodes["n1"].log(), c.nodes["n1"].log())
+        fill(7)
+        until("even homes", lambda: expect_even("n1"))
+        expect(len(until("a list", lambda: c.done("STREAM.LIST"))["streams"]) == 8, "the list lacks streams")
+
+
+def cases(binary):
+    every = (subjects_and_names_are_judged_in_order, one_of_many_clients_gets_a_subject, a_request_sees_earlier_publishes,
+             limits_count_all_shards, sources_and_mirrors_follow, a_purge_takes_all_streams, any_number_of_shards,
+             a_cluster_changes_its_shards)
+    return [(check.__name__.replace("_", " "), checks.given(check, binary)) for check in every]
+
+
+if __name__ == "__main__":
+    sys.exit(checks.run_checks("js_shards", __doc__, cases))
