@@ -13,6 +13,7 @@
 
 #define SAMPLES 200
 #define ASK_AGAIN_NS 500000u
+#define LEADER_AGAIN_NS 20000000u
 #define JOIN_SUBS 100000u
 
 struct rb_load rb_load_at(const struct rb_load *load, uint32_t node)
@@ -60,21 +61,27 @@ static uint32_t count_unknown(const struct rb_load *load, struct rb_js_link *lin
     }
 }
 
+void rb_load_await_interest(const struct rb_load *load, const char *name)
+{
+    struct rb_js_link asks;
+    rb_js_link_open(load, &asks);
+    while (count_unknown(load, &asks, name, 1, 1) > 0) {
+        rb_probe_sleep_until(rb_probe_now_ns() + ASK_AGAIN_NS);
+        rb_load_check_deadline(load);
+    }
+    rb_js_link_close(&asks);
+}
+
 static void await_one(const struct rb_load *from, const struct rb_load *to)
 {
     static uint32_t number;
-    struct rb_js_link asks, listens;
+    struct rb_js_link listens;
     char name[64];
-    rb_js_link_open(from, &asks);
     rb_js_link_open(to, &listens);
     (void)snprintf(name, sizeof(name), "ready.%u", ++number);
     rb_js_link_printf(&listens, "SUB %s.* 2\r\n", name);
     rb_js_link_flush(&listens);
-    while (count_unknown(from, &asks, name, 1, 1) > 0) {
-        rb_probe_sleep_until(rb_probe_now_ns() + ASK_AGAIN_NS);
-        rb_load_check_deadline(from);
-    }
-    rb_js_link_close(&asks);
+    rb_load_await_interest(from, name);
     rb_js_link_close(&listens);
 }
 
@@ -84,6 +91,27 @@ void rb_load_await_cluster(const struct rb_load *load)
         struct rb_load other = rb_load_at(load, i);
         await_one(load, &other);
         await_one(&other, load);
+    }
+}
+
+/* The servers are named "benchN". */
+uint32_t rb_load_await_leader(const struct rb_load *load, const char *info_subject)
+{
+    static const char leads[] = "\"leader\":\"bench", current[] = "\"current\":true";
+    if (load->node_count == 1) {
+        return 0;
+    }
+    struct rb_js_link link;
+    rb_js_link_open(load, &link);
+    for (;;) {
+        const char *info = rb_js_link_try(load, &link, info_subject, "");
+        const char *leader = info == NULL ? NULL : strstr(info, leads);
+        const char *first = leader == NULL ? NULL : strstr(leader, current);
+        if (first != NULL && strstr(first + 1, current) != NULL) {
+            rb_js_link_close(&link);
+            return (uint32_t)(leader[strlen(leads)] - '1') % load->node_count;
+        }
+        rb_probe_sleep_until(rb_probe_now_ns() + LEADER_AGAIN_NS);
     }
 }
 

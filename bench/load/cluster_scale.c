@@ -262,24 +262,6 @@ void rb_load_cluster_scale(const struct rb_load *given)
 
 /* ---- another leader ---- */
 
-/* The server that leads BENCH, as soon as both others have everything. They are named "benchN". */
-static uint32_t await_leader(const struct rb_load *load)
-{
-    static const char leads[] = "\"leader\":\"bench", current[] = "\"current\":true";
-    struct rb_js_link link;
-    rb_js_link_open(load, &link);
-    for (;;) {
-        const char *info = rb_js_link_try(load, &link, "STREAM.INFO.BENCH", "");
-        const char *leader = info == NULL ? NULL : strstr(info, leads);
-        const char *first = leader == NULL ? NULL : strstr(leader, current);
-        if (first != NULL && strstr(first + 1, current) != NULL) {
-            rb_js_link_close(&link);
-            return (uint32_t)(leader[strlen(leads)] - '1') % SERVERS;
-        }
-        rb_probe_sleep_until(rb_probe_now_ns() + REFUSED_NS);
-    }
-}
-
 /* Publishes every few ms until a message is acknowledged. */
 static void publish_until_taken(const struct rb_load *load, struct rb_js_link *link)
 {
@@ -303,7 +285,7 @@ void rb_load_cluster_failover(const struct rb_load *given)
     uint32_t kills = load.quick ? KILLS_QUICK : KILLS;
     rb_js_link_close(&link);
     for (uint32_t i = 0; i < kills; i++) {
-        uint32_t leader = await_leader(&load);
+        uint32_t leader = rb_load_await_leader(&load, "STREAM.INFO.BENCH");
         struct rb_load other = rb_load_at(&load, (leader + 1) % SERVERS);
         rb_js_link_open(&other, &link);
         uint64_t start_ns = rb_probe_now_ns();

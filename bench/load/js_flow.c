@@ -50,20 +50,6 @@ static void end(const struct rb_load *load, const struct span *from, uint64_t co
            wall / (double)count / 1e3, cpu / wall, own / (double)count);
 }
 
-static void make_stream(const struct rb_load *load, struct rb_js_link *link, const char *storage)
-{
-    char body[256];
-    snprintf(
-        body, sizeof(body),
-        "{\"name\":\"BENCH\",\"subjects\":[\"bench.>\"],\"storage\":\"%s\",\"num_replicas\":%u}",
-        storage, load->node_count);
-    if (load->node_count > 1) {
-        rb_js_link_insist(load, link, "STREAM.CREATE.BENCH", body);
-    } else {
-        (void)rb_js_link_api(load, link, "STREAM.CREATE.BENCH", body);
-    }
-}
-
 /* What the stream holds from an earlier run. */
 static uint64_t stored_before(const struct rb_load *load, struct rb_js_link *link)
 {
@@ -102,7 +88,7 @@ void rb_load_js_pub(const struct rb_load *load)
     bool memory = strncmp(load->shape, "js_pub_memory", 13) == 0;
     struct rb_js_link link;
     rb_js_link_open(load, &link);
-    make_stream(load, &link, memory ? "memory" : "file");
+    rb_js_make_stream(load, &link, memory ? "memory" : "file");
     struct rb_js_publish publish = { .subject = "bench.data",
                                      .body_bytes = BODY_BYTES,
                                      .inflight_max = inflight,
@@ -130,7 +116,7 @@ void rb_load_js_object(const struct rb_load *load)
 {
     struct rb_js_link link;
     rb_js_link_open(load, &link);
-    make_stream(load, &link, "file");
+    rb_js_make_stream(load, &link, "file");
     struct rb_js_publish publish = { .subject = "bench.object",
                                      .body_bytes = CHUNK_BYTES,
                                      .inflight_max = CHUNKS_INFLIGHT,
@@ -225,7 +211,7 @@ void rb_load_js_pull(const struct rb_load *load)
     bool ack = strcmp(load->shape, "js_pull") == 0;
     struct rb_js_link link;
     rb_js_link_open(load, &link);
-    make_stream(load, &link, "file");
+    rb_js_make_stream(load, &link, "file");
     fill(load, &link, 0);
     make_consumer(load, &link, ack ? "explicit" : "none", "");
     rb_js_measure_disk(load);
@@ -243,7 +229,7 @@ void rb_load_js_ordered(const struct rb_load *load)
 {
     struct rb_js_link link;
     rb_js_link_open(load, &link);
-    make_stream(load, &link, "file");
+    rb_js_make_stream(load, &link, "file");
     fill(load, &link, 0);
     rb_js_measure_disk(load);
     struct span from = begin(load);
@@ -285,7 +271,7 @@ void rb_load_js_filter(const struct rb_load *load)
     if (is_filled(load, &link)) { /* by hand, after a restart: nothing is in memory then */
         (void)rb_js_link_api(load, &link, "CONSUMER.DELETE.BENCH.C", "");
     } else {
-        make_stream(load, &link, "file");
+        rb_js_make_stream(load, &link, "file");
         fill(load, &link, 1000);
     }
     rb_js_measure_disk(load);
@@ -427,7 +413,7 @@ void rb_load_js_depth(const struct rb_load *load)
     rb_js_link_open(load, &link);
     uint64_t before = rb_probe_rss_bytes(load->server_pid);
     if (stored_before(load, &link) < load->count) { /* else a former run has left more than that */
-        make_stream(load, &link, "file");
+        rb_js_make_stream(load, &link, "file");
         fill(load, &link, DEPTH_SUBJECTS);
     }
     uint64_t after = rb_probe_rss_bytes(load->server_pid);

@@ -251,6 +251,20 @@ void rb_js_link_insist(const struct rb_load *load, struct rb_js_link *link, cons
     }
 }
 
+void rb_js_make_stream(const struct rb_load *load, struct rb_js_link *link, const char *storage)
+{
+    char body[256];
+    snprintf(
+        body, sizeof(body),
+        "{\"name\":\"BENCH\",\"subjects\":[\"bench.>\"],\"storage\":\"%s\",\"num_replicas\":%u}",
+        storage, load->node_count);
+    if (load->node_count > 1) {
+        rb_js_link_insist(load, link, "STREAM.CREATE.BENCH", body);
+    } else {
+        (void)rb_js_link_api(load, link, "STREAM.CREATE.BENCH", body);
+    }
+}
+
 uint64_t rb_js_number(const char *document, size_t len, const char *name)
 {
     char member[64];

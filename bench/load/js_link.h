@@ -49,6 +49,8 @@ const char *rb_js_link_try(const struct rb_load *load, struct rb_js_link *link, 
 /** The same for servers that have yet to become a cluster: asks until one of them does it. */
 void rb_js_link_insist(const struct rb_load *load, struct rb_js_link *link, const char *subject,
                        const char *body);
+/** Makes the stream BENCH of "bench.>", with a replica on each server. */
+void rb_js_make_stream(const struct rb_load *load, struct rb_js_link *link, const char *storage);
 /** The number behind "name": in a document; dies when there is none. */
 uint64_t rb_js_number(const char *document, size_t len, const char *name);
 

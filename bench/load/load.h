@@ -98,6 +98,10 @@ struct rb_load rb_load_at_receiver(const struct rb_load *load, uint32_t index);
 uint64_t rb_load_cpu_ns(const struct rb_load *load);
 /** Until each server knows what the first one wants, and the other way round. */
 void rb_load_await_cluster(const struct rb_load *load);
+/** Until the server knows a subscriber of "<name>.00000000", who gets exactly one empty request. */
+void rb_load_await_interest(const struct rb_load *load, const char *name);
+/** The server that leads the stream or consumer of this $JS.API request, once both others are current. */
+uint32_t rb_load_await_leader(const struct rb_load *load, const char *info_subject);
 /** Subscriptions of one server reach another one that joins. */
 void rb_load_join(const struct rb_load *load);
 /* JetStream on three servers that the scenario starts itself (cluster_scale.c) */
