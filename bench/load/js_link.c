@@ -301,8 +301,11 @@ uint64_t rb_js_publish(const struct rb_load *load, struct rb_js_link *link,
     if (publish->body_bytes > sizeof(body) - 2) {
         rb_load_die("bodies of %u bytes are too large", publish->body_bytes);
     }
+    /* Letters in no order: nats-server compresses large messages for its replicas and its log. */
+    uint64_t random = 1;
     for (uint32_t i = 0; i < publish->body_bytes; i++) {
-        body[i] = (uint8_t)('a' + i % 26);
+        random = random * UINT64_C(6364136223846793005) + 1;
+        body[i] = (uint8_t)('a' + (random >> 33) % 26);
     }
     memcpy(body + publish->body_bytes, "\r\n", 2);
     uint64_t start_ns = rb_probe_now_ns(), now_ns = start_ns, sent = 0, acked = 0, last = 0;
