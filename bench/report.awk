@@ -25,6 +25,11 @@ function text_of(line, key,    start) {
     return substr(line, 1, index(line, "\"") - 1)
 }
 
+/^\{"scenario":"[^"]*","skipped"/ {
+    skips = skips "- " text_of($0, "scenario") ": " text_of($0, "skipped") "\n"
+    next
+}
+
 /^\{/ {
     server = text_of($0, "server")
     scenario = text_of($0, "scenario")
@@ -123,11 +128,17 @@ function cluster_target(scenario, key) {
     return scenario ~ /^cluster_(fan|mem)/ ? 0.25 : 0.3333
 }
 
-# The upper bound of the ratio ringbus / nats-server; 0: none.
+# The upper bound of the ratio ringbus / nats-server, or the lower one for a rate; 0: none.
 function ratio_target(full, key,    scenario) {
     scenario = full
     if (key == "longest_wait_us") {
         return 1.0
+    }
+    if (scenario ~ /(cli|paced)_/) {
+        return 1.0
+    }
+    if (scenario ~ /js_large_/) {
+        return key == "msgs_per_s" ? 1.2 : 0.5
     }
     if (scenario ~ /^cluster_/) {
         return cluster_target(scenario, key)
@@ -202,6 +213,9 @@ function value_target(server, scenario, key) {
     if (key == "written_per_byte") {
         return 1.2
     }
+    if (key == "busiest_thread_percent") {
+        return 40
+    }
     if (key == "depth_ratio") {
         return 1.2
     }
@@ -219,8 +233,8 @@ function target_of(server, scenario, key, kind, ours, ratio,    bound) {
         return "<= " bound
     }
     if (kind == "" && (bound = ratio_target(scenario, key)) > 0) {
-        met = ratio == "" ? "unknown" : ratio <= bound ? "yes" : "no"
-        return sprintf("ratio <= %.2f", bound)
+        met = ratio == "" ? "unknown" : (key == "msgs_per_s" ? ratio >= bound : ratio <= bound) ? "yes" : "no"
+        return sprintf("ratio %s %.2f", key == "msgs_per_s" ? ">=" : "<=", bound)
     }
     return "-"
 }
@@ -250,18 +264,20 @@ function print_cells(other, scenario, key, unit, kind,    s, ours, theirs, ratio
 }
 
 # `kind`: "" has a target; PLAIN has none; CONTEXT has none, and is not for the page.
-function print_row(server, scenario, key, unit, kind,    ours, theirs, ratio, target) {
+# `other` is what ringbus is compared with; "": nats-server as it comes.
+function print_row(server, scenario, key, unit, kind, other,    ours, theirs, ratio, target) {
+    other = other == "" ? baseline : other
     if (failed[server, scenario] == 0 && rounds[server, scenario] == 0) {
         return
     }
     if (page) {
         if (kind != CONTEXT && key != "longest_wait_us") {
-            print_cells(baseline, scenario, key, unit, kind)
+            print_cells(other, scenario, key, unit, kind)
         }
         return
     }
     ours = median(server, scenario, key)
-    theirs = median(baseline, scenario, key)
+    theirs = median(other, scenario, key)
     ratio = ratio_of(ours, theirs)
     target = target_of(server, scenario, key, kind, ours, ratio)
     if (failed[server, scenario] > 0) {
@@ -283,8 +299,36 @@ function print_relay(server, scenario,    ours, least) {
     }
 }
 
+# Where nats-server also ran with `always`, the target holds beside that, and the row of its default has none.
+function print_both(server, scenario, key, unit) {
+    if (rounds["always", scenario] + failed["always", scenario] > 0) {
+        print_row(server, scenario, key, unit, PLAIN)
+        print_row(server, scenario, key, "the same beside `always`", "", "always")
+    } else {
+        print_row(server, scenario, key, unit)
+    }
+}
+
 function print_rows(server, scenario) {
-    if (scenario ~ /wait_/) {
+    if (scenario ~ /cli_/) {
+        print_both(server, scenario, "cpu_ns_per_msg", "CPU per message, ns")
+        print_both(server, scenario, "msgs_per_s", "messages per s")
+    } else if (scenario ~ /paced_/) {
+        print_both(server, scenario, "cpu_ns_per_msg", "CPU per message, ns")
+        print_both(server, scenario, "p50_us", "p50, us")
+        print_both(server, scenario, "p99_us", "p99, us")
+        print_both(server, scenario, "p999_us", "p99.9, us")
+        print_row(server, scenario, "gen_late_p99_us", "the generator's own delay, p99, us", CONTEXT)
+    } else if (scenario ~ /js_streams$/) {
+        print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, on 4 shards, ns", PLAIN)
+        print_row(server, scenario, "msgs_per_s", "messages per s", PLAIN)
+        print_row(server, scenario, "busiest_thread_percent", "busiest thread, % of its server's CPU")
+    } else if (scenario ~ /js_large_/) {
+        print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, ns")
+        print_row(server, scenario, "msgs_per_s", "messages per s")
+        print_row(server, scenario, "written_per_byte", "bytes written for each byte, most of any replica")
+        print_row(server, scenario, "disk_write_p50_us", "the disk, a durable 4 KiB, us", CONTEXT)
+    } else if (scenario ~ /wait_/) {
         print_row(server, scenario, "longest_wait_ms", "longest wait of others, ms")
         print_row(server, scenario, "longest_wait_us", "the same beside nats-server, us")
         print_row(server, scenario, "quiet_wait_us", "the same at rest, us", CONTEXT)
@@ -433,6 +477,9 @@ END {
             print failures[i]
         }
         print ""
+    }
+    if (skips != "") {
+        print "## Skipped\n\n" skips
     }
     if (page) {
         exit

@@ -27,7 +27,11 @@ cluster="cluster_1to1_16 cluster_1to1_128 cluster_1to1_16k cluster_latency clust
 cluster_mem_subs cluster_join cluster_wait_far cluster_wait_lost
 cluster_js_pub_file_1 cluster_js_pub_file_500 cluster_js_pub_always_1 cluster_js_pub_always_500
 cluster_js_pull cluster_js_failover"
-scenarios="core jetstream waits cluster"
+users="cli_pubsub cli_request cli_js_pub_sync cli_js_pub_async cli_js_consume cli_kv_put cli_kv_get
+paced_request_1000 paced_js_pub_1000"
+users="$users $(for one in $users; do echo "cluster_$one"; done)"
+heavy="js_streams cluster_js_streams cluster_js_large_16k_100 cluster_js_large_256k_16"
+scenarios="core jetstream waits cluster users heavy"
 count=
 store=
 
@@ -35,18 +39,21 @@ usage() {
     cat <<END
 usage: bench/run.sh [options]
   -s, --scenarios LIST  names, separated by commas or blanks (default: all);
-                        "core", "jetstream", "waits", "cluster": all of these;
+                        "core", "jetstream", "waits", "cluster", "users", "heavy": all of these;
                         only when named: cluster_js_idle, cluster_js_scale
   -r, --rounds N        rounds; the servers take turns in each (default $rounds)
   -d, --seconds S       how long each flow is measured (default $seconds)
   -t, --threads N       receiving threads of the generator (default $threads)
       --shards LIST     shards of ringbus; several are measured side by side (default $shards)
-  -c, --count N         messages stored, or consumers, in js_ scenarios (default: each its own)
+  -c, --count N         messages stored, or consumers, in js_ scenarios; those measured in cli_ and
+                        paced_ scenarios (default: each its own)
       --store DIR       where the servers store (default: the build folder; must be a real disk)
   -q, --quick           one short round, for a look
   -n, --name NAME       results go to bench/results/<date>-NAME.md (default: <cores>cores, or quick)
       --record          also writes the project's figures, bench/results/README.md
-environment: RINGBUS, RINGBUS_LOAD, NATS_SERVER: the programs, when not in build/, PATH or ~/go/bin
+      --append          adds them to that page as the section NAME instead, or replaces that section
+environment: RINGBUS, RINGBUS_LOAD, NATS_SERVER, NATS_TOOL (nats): the programs, when not in build/,
+  PATH, build-tools/bin or ~/go/bin
 END
 }
 
@@ -69,7 +76,8 @@ while [ $# -gt 0 ]; do
     -c|--count) count=$2; shift ;;
     --store) store=$2; shift ;;
     -n|--name) name=$2; shift ;;
-    --record) record=yes ;;
+    --record) record=page ;;
+    --append) record=section ;;
     -q|--quick) quick=-q; rounds=1; seconds=0.3; warmup=0.1 ;;
     -h|--help) usage; exit 0 ;;
     *) usage >&2; exit 2 ;;
@@ -88,6 +96,8 @@ scenarios=$(for one in $scenarios; do
     jetstream) echo "$jetstream" ;;
     waits) echo "$waits" ;;
     cluster) echo "$cluster" ;;
+    users) echo "$users" ;;
+    heavy) echo "$heavy" ;;
     *) echo "$one" ;;
     esac
 done)
@@ -98,10 +108,12 @@ esac
 
 ringbus=${RINGBUS:-$root/build/ringbus}
 load=${RINGBUS_LOAD:-$root/build/bench/ringbus_load}
-nats=${NATS_SERVER:-$(command -v nats-server || echo "$HOME/go/bin/nats-server")}
+PATH=$PATH:$root/build-tools/bin:$HOME/go/bin
+nats=${NATS_SERVER:-$(command -v nats-server)}
+tool=${NATS_TOOL:-$(command -v nats)}
 [ -x "$ringbus" ] || fail "no $ringbus: build it first (meson setup build && ninja -C build)"
 [ -x "$load" ] || fail "no $load: build it first (meson setup build && ninja -C build)"
-[ -x "$nats" ] || fail "no nats-server in \$NATS_SERVER, PATH or ~/go/bin. Install it with
+[ -x "$nats" ] || fail "no nats-server in \$NATS_SERVER, PATH, build-tools/bin or ~/go/bin. Install it with
     go install github.com/nats-io/nats-server/v2@v2.15.3"
 
 # The servers inherit the limit; the conns scenario needs 20,000 and some.
@@ -191,12 +203,13 @@ scenario_conf() {
             A { users: [ { user: a, password: p } ], exports: [ { service: "svc.echo" } ] }
             B { users: [ { user: b, password: p } ]
                 imports: [ { service: { account: A, subject: "svc.echo" } } ] } }' ;;
-    js_*|cluster_js_*)
+    *js_*|*_kv_*)
         more=
         case $1 in
         *js_pub_always_*|js_kv_always_*) more=", sync_interval: always" ;;
         js_pub_lazy_*) more=", sync_interval: \"2m\"" ;;
         esac
+        [ "$label" != always ] || more=", sync_interval: always"
         echo "jetstream { store_dir: \"$store/js${2:-}\", max_mem: 4GB, max_file: 40GB$more }" ;;
     mapping_*) echo "mappings { \"bench.*\": \"mapped.\$1\" }" ;;
     login_*)
@@ -242,7 +255,7 @@ make_cluster() {
     first_route=$route_ports
     numbers=2
     case $scenario in
-    cluster_fan*|cluster_js_*) numbers="2 3" ;;
+    cluster_fan*|cluster_js_*|cluster_cli_*|cluster_paced_*) numbers="2 3" ;;
     esac
     for number in $numbers; do
         peer_ports="$peer_ports $("$load" free-port)"
@@ -278,9 +291,13 @@ run_one() {
     case $label in
     ringbus/*)
         program=$ringbus
+        shard_count=${label#ringbus/}
+        case $scenario in
+        *js_streams) shard_count=4 ;;
+        esac
         # RINGBUS=/path/to/nats-server compares nats-server with itself, to see the noise.
         "$program" --version 2>&1 | grep -q '^nats-server:' ||
-            printf 'shards: %s\n' "${label#ringbus/}" >>"$work/server.conf" ;;
+            printf 'shards: %s\n' "$shard_count" >>"$work/server.conf" ;;
     esac
     : >"$work/server.log"
     case $scenario in
@@ -320,9 +337,13 @@ run_one() {
             peers="$peers -N $peer_port:$!"
         done ;;
     esac
+    case $scenario in
+    *cli_*) set -- -- "$tool" ;;
+    *) set -- ;;
+    esac
     # shellcheck disable=SC2086 # several words
     run_load -p "$port" -P "$server_pid" $peers -l "$label" -d "$seconds" -w "$warmup" -t "$threads" \
-        $quick -D "$store" ${count:+-n "$count"} "$scenario"
+        $quick -D "$store" ${count:+-n "$count"} "$scenario" "$@"
     stop_server
     drop_store
 }
@@ -337,6 +358,17 @@ run_relay() {
     esac
     # shellcheck disable=SC2086 # several words
     run_load -R -p 1 $peers -l "$label" -d "$seconds" -w "$warmup" $quick "$scenario"
+}
+
+# True, and noted for the report, when the scenario's tool is missing.
+skipped() {
+    case $scenario in
+    *cli_*) [ ! -x "$tool" ] || return 1 ;;
+    *) return 1 ;;
+    esac
+    why="needs the nats tool (go install github.com/nats-io/natscli/nats@v0.5.0)"
+    echo "  SKIP: $why" >&2
+    [ "$round" -gt 1 ] || printf '{"scenario":"%s","skipped":"%s"}\n' "$scenario" "$why" >>"$work/results"
 }
 
 case $scenarios in
@@ -358,9 +390,13 @@ while [ $round -lt "$rounds" ]; do
     round=$((round + 1))
     for scenario in $scenarios; do
         echo "round $round of $rounds: $scenario" >&2
+        ! skipped || continue
         for label in $labels; do
             run_one "$label" "$scenario"
         done
+        case $scenario in
+        *cli_js_*|*cli_kv_*|*paced_js_*) run_one always "$scenario" ;;
+        esac
         run_relay
     done
 done
@@ -375,6 +411,9 @@ describe_run() {
     echo "- ringbus: $(version_of "$ringbus")," \
         "commit $(git -C "$root" describe --always --dirty 2>/dev/null || echo unknown)"
     echo "- nats-server: $(version_of "$nats")"
+    case $scenarios in
+    *cli_*) [ ! -x "$tool" ] || echo "- nats: $(version_of "$tool")" ;;
+    esac
     echo "- Command: \`bench/run.sh${given_args:+ $given_args}\`"
     echo "- Rounds: $rounds, interleaved; $seconds s per flow after $warmup s of warm-up; medians"
     echo
@@ -386,9 +425,14 @@ describe_run() {
 } >"$work/report.md"
 if [ -n "$record" ]; then
     {
-        printf '# Figures\n\n%s\n%s\n\n' \
-            "This is one run of the [benchmark](../README.md), whose page has the scenarios, the method and the targets." \
-            "Ratios to nats-server stand in parentheses, and figures that miss their target in bold. Machines differ, so compare ratios."
+        if [ "$record" = section ]; then
+            awk -v own="## Another run: $name" '/^## Another run: / { old = $0 == own } !old' "$root/bench/results/README.md"
+            printf '## Another run: %s\n\n' "$name"
+        else
+            printf '# Figures\n\n%s\n%s\n\n' \
+                "This is one run of the [benchmark](../README.md), whose page has the scenarios, the method and the targets." \
+                "Ratios to nats-server stand in parentheses, and figures that miss their target in bold. Machines differ, so compare ratios."
+        fi
         describe_run
         awk -v page=1 -f "$root/bench/report.awk" "$work/results"
     } >"$work/page.md" && cp "$work/page.md" "$root/bench/results/README.md"

@@ -265,6 +265,17 @@ void rb_js_make_stream(const struct rb_load *load, struct rb_js_link *link, cons
     }
 }
 
+uint32_t rb_js_link_open_at_stream(const struct rb_load *load, struct rb_js_link *link)
+{
+    rb_js_link_open(load, link);
+    rb_js_make_stream(load, link, "file");
+    rb_js_link_close(link);
+    uint32_t leader = rb_load_await_leader(load, "STREAM.INFO.BENCH");
+    struct rb_load at = rb_load_at(load, leader);
+    rb_js_link_open(&at, link);
+    return leader;
+}
+
 uint64_t rb_js_number(const char *document, size_t len, const char *name)
 {
     char member[64];
@@ -279,15 +290,15 @@ uint64_t rb_js_number(const char *document, size_t len, const char *name)
 static void send_one(struct rb_js_link *link, const struct rb_js_publish *publish, uint64_t number,
                      const uint8_t *body)
 {
+    const char *reply = publish->reply != NULL ? publish->reply : RB_JS_INBOX "ack";
     char line[256];
     int len;
     if (publish->subject_count > 0) {
-        len =
-            snprintf(line, sizeof(line), "PUB %s.%llu " RB_JS_INBOX "ack %u\r\n", publish->subject,
-                     (unsigned long long)((publish->first + number) % publish->subject_count),
-                     publish->body_bytes);
+        len = snprintf(line, sizeof(line), "PUB %s.%llu %s %u\r\n", publish->subject,
+                       (unsigned long long)((publish->first + number) % publish->subject_count),
+                       reply, publish->body_bytes);
     } else {
-        len = snprintf(line, sizeof(line), "PUB %s " RB_JS_INBOX "ack %u\r\n", publish->subject,
+        len = snprintf(line, sizeof(line), "PUB %s %s %u\r\n", publish->subject, reply,
                        publish->body_bytes);
     }
     rb_js_link_add(link, line, (size_t)len);
@@ -297,9 +308,9 @@ static void send_one(struct rb_js_link *link, const struct rb_js_publish *publis
 uint64_t rb_js_publish(const struct rb_load *load, struct rb_js_link *link,
                        struct rb_js_publish *publish)
 {
-    static uint8_t body[(128 << 10) + 2];
-    if (publish->body_bytes > sizeof(body) - 2) {
-        rb_load_die("bodies of %u bytes are too large", publish->body_bytes);
+    uint8_t *body = malloc(publish->body_bytes + 2);
+    if (body == NULL) {
+        rb_load_die("no memory for a body of %u bytes", publish->body_bytes);
     }
     /* Letters in no order: nats-server compresses large messages for its replicas and its log. */
     uint64_t random = 1;
@@ -344,6 +355,7 @@ uint64_t rb_js_publish(const struct rb_load *load, struct rb_js_link *link,
             ended = true;
         }
     }
+    free(body);
     return sent;
 }
 

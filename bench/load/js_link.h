@@ -51,12 +51,15 @@ void rb_js_link_insist(const struct rb_load *load, struct rb_js_link *link, cons
                        const char *body);
 /** Makes the stream BENCH of "bench.>", with a replica on each server. */
 void rb_js_make_stream(const struct rb_load *load, struct rb_js_link *link, const char *storage);
+/** Makes that stream in files and connects to its leader, whose index it returns. */
+uint32_t rb_js_link_open_at_stream(const struct rb_load *load, struct rb_js_link *link);
 /** The number behind "name": in a document; dies when there is none. */
 uint64_t rb_js_number(const char *document, size_t len, const char *name);
 
 /** Publishes with acknowledgements. */
 struct rb_js_publish {
     const char *subject;    /* with `subject_count` above 0: "<subject>.<number>" */
+    const char *reply;      /* of the acknowledgements; NULL: in RB_JS_INBOX */
     uint64_t subject_count; /* numbers go around; 0: only one subject */
     uint64_t first;         /* number of the first */
     uint32_t body_bytes, inflight_max;

@@ -48,7 +48,7 @@ struct rb_load {
     uint32_t receive_threads;
     bool relay;            /* flows go through relays (relay.c) instead of servers */
     bool quick;            /* fewer samples, shorter rests; for a look, not for a result */
-    char *const *command;  /* of scenarios that start servers; NULL-terminated */
+    char *const *command;  /* that a scenario starts; NULL-terminated */
     uint64_t count_given;  /* -n; 0: not given */
     uint64_t count;        /* of stored messages or consumers; js_ scenarios have defaults */
     const char *directory; /* where the server stores; NULL: the disk is not measured */
@@ -88,6 +88,13 @@ void rb_load_js_depth(const struct rb_load *load);
 void rb_load_js_mem_subjects(const struct rb_load *load);
 void rb_load_js_idle_consumers(const struct rb_load *load);
 void rb_load_js_restart(const struct rb_load *load);
+/* js_heavy.c */
+void rb_load_js_streams(const struct rb_load *load);
+void rb_load_js_large(const struct rb_load *load);
+/** `nats bench`, from the tool that `load->command` names. */
+void rb_load_cli(const struct rb_load *load);
+/** Messages at a fixed rate: percentiles of the time from when each was due to its answer. */
+void rb_load_paced(const struct rb_load *load);
 
 /* Across servers (cluster.c) */
 /** The same load, seen from another server. */

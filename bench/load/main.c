@@ -51,7 +51,10 @@ static const char usage_text[] =
     "js_object js_mem_subjects js_idle_consumers js_restart\n"
     "(as startup, with -- COMMAND).\n"
     "wait_leave wait_large js_wait_purge js_wait_purge_filter js_wait_subject_limit js_wait_limit\n"
-    "js_wait_subjects js_wait_watch js_wait_interest js_wait_filters: how long others wait\n";
+    "js_wait_subjects js_wait_watch js_wait_interest js_wait_filters: how long others wait\n"
+    "js_streams js_large_<size>k_<in flight> paced_request_<per s> paced_js_pub_<per s>, and with\n"
+    "-- PATH of the nats tool: cli_pubsub cli_request cli_js_pub_sync cli_js_pub_async\n"
+    "cli_js_consume cli_kv_put cli_kv_get; each also behind cluster_\n";
 
 /* The scenario that runs; read by rb_load_die from any thread. */
 static const struct rb_load *current;
@@ -121,8 +124,8 @@ static void choose_js(struct rb_load *load)
         { "js_idle", 3000, 100 },
         { "js_scale", 1000, 50 },
     };
-    load->limit_s = strncmp(load->shape, "js_", 3) == 0 ? JS_LIMIT_SECONDS : LIMIT_SECONDS;
-    if (load->node_count > 1 && load->command != NULL) {
+    load->limit_s = strstr(load->shape, "js_") != NULL ? JS_LIMIT_SECONDS : LIMIT_SECONDS;
+    if (load->node_count > 1 && load->command != NULL && strncmp(load->shape, "cli_", 4) != 0) {
         load->limit_s = CLUSTER_LIMIT_SECONDS;
     }
     load->count = load->count_given;
@@ -140,7 +143,7 @@ static void choose_js(struct rb_load *load)
 static void run_scenario(struct rb_load *load, const char *name)
 {
     static const struct {
-        const char *name;
+        const char *name; /* one that ends in _ is a prefix */
         void (*run)(const struct rb_load *load);
     } scenarios[] = {
         { "latency", rb_load_latency },
@@ -168,6 +171,11 @@ static void run_scenario(struct rb_load *load, const char *name)
         { "js_idle", rb_load_cluster_idle },
         { "js_scale", rb_load_cluster_scale },
         { "js_failover", rb_load_cluster_failover },
+        { "js_streams", rb_load_js_streams },
+        { "js_pub_", rb_load_js_pub },
+        { "js_large_", rb_load_js_large },
+        { "paced_", rb_load_paced },
+        { "cli_", rb_load_cli },
     };
     rb_load_choose_variant(load, name);
     choose_js(load);
@@ -177,16 +185,13 @@ static void run_scenario(struct rb_load *load, const char *name)
         rb_load_die("-P PID is missing");
     }
     for (size_t i = 0; i < sizeof(scenarios) / sizeof(scenarios[0]); i++) {
-        if (strcmp(load->shape, scenarios[i].name) == 0) {
+        size_t len = strlen(scenarios[i].name);
+        if (strncmp(load->shape, scenarios[i].name, len) == 0 &&
+            (load->shape[len] == '\0' || scenarios[i].name[len - 1] == '_')) {
             scenarios[i].run(load);
             fflush(stdout);
             return;
         }
-    }
-    if (strncmp(load->shape, "js_pub_", 7) == 0) {
-        rb_load_js_pub(load);
-        fflush(stdout);
-        return;
     }
     if (!rb_load_waits(load) && !rb_load_flow(load)) {
         rb_load_die("no such scenario");

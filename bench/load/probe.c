@@ -8,8 +8,10 @@
  */
 #include "probe.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
@@ -80,6 +82,50 @@ static uint64_t read_number(const char *path, const char *key)
     }
     fclose(file);
     return number;
+}
+
+void rb_probe_read_threads(pid_t pid, struct rb_probe_threads *ret_threads)
+{
+    char path[64];
+    snprintf(path, sizeof(path), "/proc/%d/task", (int)pid);
+    DIR *tasks = opendir(path);
+    if (tasks == NULL) {
+        rb_load_die("%s: %s", path, strerror(errno));
+    }
+    ret_threads->cpu_ns = rb_probe_cpu_ns(pid);
+    ret_threads->count = 0;
+    for (struct dirent *task; (task = readdir(tasks)) != NULL;) {
+        long id = strtol(task->d_name, NULL, 10);
+        if (ret_threads->count == RB_PROBE_THREADS_MAX) {
+            rb_load_die("pid %d has too many threads", (int)pid);
+        }
+        if (id > 0) {
+            snprintf(path, sizeof(path), "/proc/%d/task/%ld/schedstat", (int)pid, id);
+            ret_threads->each[ret_threads->count].id = id;
+            ret_threads->each[ret_threads->count++].cpu_ns = read_number(path, "");
+        }
+    }
+    closedir(tasks);
+}
+
+double rb_probe_busiest_share(pid_t pid, const struct rb_probe_threads *before)
+{
+    struct rb_probe_threads now;
+    uint64_t most_ns = 0;
+    rb_probe_read_threads(pid, &now);
+    for (uint32_t i = 0; i < now.count; i++) {
+        uint64_t from_ns = 0;
+        for (uint32_t j = 0; j < before->count; j++) {
+            from_ns = before->each[j].id == now.each[i].id ? before->each[j].cpu_ns : from_ns;
+        }
+        if (now.each[i].cpu_ns > from_ns + most_ns) {
+            most_ns = now.each[i].cpu_ns - from_ns;
+        }
+    }
+    if (most_ns == 0) {
+        rb_load_die("the kernel tells no CPU time of the threads of pid %d", (int)pid);
+    }
+    return (double)most_ns / (double)(now.cpu_ns - before->cpu_ns);
 }
 
 uint64_t rb_probe_rss_bytes(pid_t pid)
