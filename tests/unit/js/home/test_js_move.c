@@ -255,6 +255,33 @@ static void streams_that_are_even_stay(void **state)
     }
 }
 
+/* A mirror asks its origin as soon as the account's home listens. */
+static void a_request_is_served_before_the_streams_home_has_opened_its_accounts(void **state)
+{
+    struct server *s = *state;
+    struct rb_js_stream *stream;
+    crash(s, false);
+    start(s, HOMES);
+    while (!step(s)) {
+    }
+    struct js_rig *first =
+        &s->rigs[rb_js_account_home(s->homes, js_rig_js_account(&s->rigs[0])->ledger->name)];
+    js_rig_accounts_changed(first);
+    settle(s);
+    uint32_t number = 0;
+    while (home_of(s, number, &stream) == first) {
+        number++;
+    }
+    char subject[48];
+    struct js_rig *home = home_of(s, number, &stream);
+    (void)snprintf(subject, sizeof(subject), "$JS.API.CONSUMER.INFO.S%u.C", number);
+    js_rig_listen(home, "answer");
+    js_rig_publish(first, subject, "answer", NULL, "");
+    settle(s);
+    assert_int_equal(js_rig_heard(home, "answer"), 1);
+    assert_non_null(strstr(js_rig_nth(home, "answer", 0)->body, "\"num_pending\":1"));
+}
+
 static bool has_arrival(const struct js_rig *rig)
 {
     return rig->js->start != NULL && !rb_list_empty(&rig->js->start->arrivals);
@@ -287,6 +314,8 @@ int main(void)
                                         tear_down),
         cmocka_unit_test_setup_teardown(a_crash_while_homes_retire_loses_nothing, set_up,
                                         tear_down),
+        cmocka_unit_test_setup_teardown(
+            a_request_is_served_before_the_streams_home_has_opened_its_accounts, set_up, tear_down),
         cmocka_unit_test_setup_teardown(streams_that_are_even_stay, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_stream_whose_files_cannot_move_is_served_where_it_is,
                                         set_up, tear_down),
