@@ -120,7 +120,8 @@ static void start(struct rb_js_stream *stream)
 
 static bool has_state_to_save(const struct rb_js_stream *stream)
 {
-    return stream->phase == RB_JS_STREAM_SERVING || stream->inside->leaves;
+    return stream->store != NULL &&
+           (stream->phase == RB_JS_STREAM_SERVING || stream->inside->leaves);
 }
 
 static bool run(struct rb_chore *chore, uint32_t steps)
@@ -186,8 +187,8 @@ static bool waits_for_snapshot(const struct rb_js_stream *stream)
 static bool may_begin(const struct rb_js_stream *stream)
 {
     const struct rb_js_stream_inside *inside = stream->inside;
-    return stream->store != NULL && !inside->checkpointing && !inside->saving.wanted &&
-           stream->group.options.log != NULL && has_state_to_save(stream) &&
+    return !inside->checkpointing && !inside->saving.wanted && stream->group.options.log != NULL &&
+           has_state_to_save(stream) &&
            !rb_js_group_suspended(&stream->group) /* its command is not finished */ &&
            !waits_for_snapshot(stream);
 }
