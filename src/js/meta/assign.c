@@ -427,6 +427,17 @@ static uint64_t rejoin(struct rb_js_duty *duty, struct rb_js_stream *stream)
                       : LEADER_NS;
 }
 
+/* The only replica of a stream that once had more. It may still learn that it is an old backup. */
+static uint64_t lead_alone(struct rb_js_duty *duty, struct rb_js_stream *stream)
+{
+    if (rb_js_replica_was_only(&stream->group)) {
+        enum rb_err err = rb_js_replica_refound(&stream->group, rb_js_stream_group_number(stream));
+        return err == RB_OK ? SECOND_NS : 10 * MS_NS;
+    }
+    uint64_t wait_ns = follow(duty, stream);
+    return wait_ns == RB_JS_DUTY_DONE ? SECOND_NS : wait_ns;
+}
+
 /* Returns as rb_js_duty_lead(). */
 static uint64_t carry_out(struct rb_js_duty *duty)
 {
@@ -475,7 +486,9 @@ static uint64_t carry_out(struct rb_js_duty *duty)
     if (rb_js_assign_lost(duty->assignment, stream)) {
         return lack_state(duty, stream);
     }
-    return rb_js_stream_leads(stream) ? rb_js_duty_lead(duty, stream) : follow(duty, stream);
+    return rb_js_stream_leads(stream)   ? rb_js_duty_lead(duty, stream)
+           : rb_js_has_one_replica(doc) ? lead_alone(duty, stream)
+                                        : follow(duty, stream);
 }
 
 /* A configuration that a former leader proposed is decided by the next one, and there may never be one. So

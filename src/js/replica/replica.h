@@ -101,7 +101,7 @@ struct rb_js_replica_log {
 /** Of a group of one: all zero. */
 struct rb_js_replica_log rb_js_replica_log(const struct rb_js_group *group);
 /**
- * This replica becomes the only one of a group with another number, and keeps its log up to the first damaged entry. Call it when the
+ * This replica becomes the only one of a group with that number, and keeps its log up to the first damaged entry. Call it when the
  * owner's record has that number, and this replica as the only first one: then open() does the same after a
  * crash. RB_ERR_BUSY: ask again soon; RB_ERR_MEMORY.
  */
@@ -132,6 +132,8 @@ RB_MUST_CHECK enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t
 void rb_js_replica_campaign(struct rb_js_group *group);
 /** Lets a passive replica campaign. The only voter of a group does so at once. */
 void rb_js_replica_activate(struct rb_js_group *group);
+/** True if the replica was its group's only voter in an old backup, and has heard of no other one. It leads only after refound(). */
+bool rb_js_replica_was_only(const struct rb_js_group *group);
 /** True if the replica runs, and knows of no voter on another server. */
 bool rb_js_replica_alone(const struct rb_js_group *group);
 /** True if a connected member runs release 0.2.0. */

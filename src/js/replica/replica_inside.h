@@ -120,7 +120,8 @@ struct rb_js_replica {
     struct rb_js_replica_hooks hooks;
     uint64_t number, home_key;
     bool spreads;
-    bool recovered; /* the log had its vote when it was opened */
+    bool lost_as_only; /* while it is LOST: invariant 7 of replica_open.c */
+    bool recovered;    /* the log had its vote when it was opened */
     uint8_t
         homes[RB_RAFT_MEMBERS_MAX]; /* peers_homes.c: of other replicas, by place in peers->nodes */
     /* Likewise, as bits: a heartbeat has no answer; it had none at `looked_ns`; nor at the look before. */

@@ -14,7 +14,9 @@
  *    damaged log a missing vote or list of members counts as lost: with its first members a group
  *    that began with one would lead alone.
  * 6. An entry that cannot be read, but whose index and term are known, costs no vote: raft's promises
- *    rest on those two. Otherwise one flipped bit in each of two logs would stop a group of three. */
+ *    rest on those two. Otherwise one flipped bit in each of two logs would stop a group of three.
+ * 7. An only voter that is an old backup has nobody to catch up from, unless the group has grown since. So it keeps
+ *    its entries, and notes its former incarnation as its vote: its owner may let it go on (rb_js_replica_was_only()). */
 #include "js/replica/replica_inside.h"
 
 #define READ_BYTES 8192u
@@ -221,14 +223,14 @@ static void try_later(struct rb_js_replica *r)
     rb_wheel_arm(&r->peers->wheel, &r->timer, r->peers->now_ns + r->peers->options.heartbeat_ns);
 }
 
-/* Invariant 1. The log is cut to what is applied, or begins anew there. */
-static void begin_anew(struct rb_js_replica *r)
+/* Invariant 1. The log is cut to what is applied, or begins anew there. `only`: invariant 7. */
+static void begin_anew(struct rb_js_replica *r, bool only)
 {
     struct rb_js_group *group = r->group;
     uint64_t base = rb_js_tail_base(r);
     uint64_t applied = group->applied > base ? group->applied : base;
     uint64_t term = applied <= group->last ? rb_js_tail_log.term(r, applied) : r->term;
-    if (applied < group->last) {
+    if (applied < group->last && !only) {
         rb_js_tail_cut(r, applied + 1);
     } else if (applied > group->last) {
         rb_js_tail_install(r, applied, term);
@@ -236,13 +238,20 @@ static void begin_anew(struct rb_js_replica *r)
     struct rb_wal_stats stats;
     rb_wal_stats(group->options.log, &stats);
     group->committed = group->applied;
+    r->vote = only ? r->self : (struct rb_raft_id){ 0 };
     r->self.incarnation = draw(r);
     r->renewed_at = stats.position;
     r->renewed_index = applied;
-    r->vote = (struct rb_raft_id){ 0 };
     write_identity(r);
     rb_js_peers_complain(r->peers, "group %llu lost votes or entries and returns as a learner",
                          (unsigned long long)r->number);
+}
+
+bool rb_js_replica_was_only(const struct rb_js_group *group)
+{
+    const struct rb_js_replica *r = group->replica;
+    return rb_js_replica_alone(group) && r->vote.node == r->self.node &&
+           !rb_raft_same(r->vote, r->self);
 }
 
 void rb_js_replica_lose(struct rb_js_replica *r)
@@ -250,6 +259,9 @@ void rb_js_replica_lose(struct rb_js_replica *r)
     if (r->opening != NULL) {
         r->opening->outdated = true;
     } else if (r->state != RB_JS_REPLICA_LOST) {
+        r->lost_as_only = r->peers->went_back && r->damage.hole == 0 &&
+                          rb_js_replica_alone(r->group) &&
+                          (rb_raft_status(r->raft).voter || rb_js_replica_was_only(r->group));
         rb_js_replica_set_state(r, RB_JS_REPLICA_LOST);
     }
 }
@@ -261,11 +273,11 @@ void rb_js_replica_renew(struct rb_js_replica *r)
         return;
     }
     rb_raft_members_get(r->raft, &r->opening->members);
-    if (r->opening->members.index > r->group->applied) {
+    if (r->opening->members.index > r->group->applied && !r->lost_as_only) {
         r->opening->members.index = 0; /* its entry is cut; the leader's list replaces this one */
     }
     leave_raft(r);
-    begin_anew(r);
+    begin_anew(r, r->lost_as_only);
 }
 
 enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number)
@@ -354,9 +366,9 @@ static void validate_log(struct rb_js_replica *r)
     /* a group of one until here */
     bool alone = opening->members.count == 1 && !opening->known && !may_lack;
     r->term = info.last_term > r->term ? info.last_term : r->term;
-    if ((!whole && !alone) || opening->outdated) {
+    if (!whole && !alone) {
         opening->outdated = false;
-        begin_anew(r);
+        begin_anew(r, false);
     } else if (!opening->known || r->tail.members_due || may_lack) {
         /* When older files are reused, an opening cannot tell any more what the damage has cost. */
         if (info.damaged && !info.forgot && info.damaged_at >= r->renewed_at) {
