@@ -14,6 +14,7 @@ struct rb_bufpool;
 /** Bytes that several threads can read. The last one to release its count frees them. */
 struct rb_common {
     _Atomic uint32_t ref_count;
+    size_t bytes;
     _Alignas(16) uint8_t data[];
 };
 

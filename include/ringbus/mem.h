@@ -73,6 +73,23 @@ void *rb_alloc(struct rb_budget *budget, size_t bytes);
 void rb_free(struct rb_budget *budget, void *ptr, size_t bytes);
 /** Grows or shrinks; keeps the old block on failure. New bytes are not zeroed. */
 void *rb_realloc(struct rb_budget *budget, void *ptr, size_t old_bytes, size_t new_bytes);
+
+/* Blocks for messages, for any thread; their users count them against their budgets. The process keeps up to 64 MiB of large blocks that were given back. */
+
+#define RB_BLOCK_ALIGN 4096u
+/** True for the sizes that are kept. Such blocks are aligned to RB_BLOCK_ALIGN, others as by malloc. */
+static inline bool rb_block_is_large(size_t bytes)
+{
+    return bytes >= (96u << 10) && bytes <= (4u << 20);
+}
+/** Not zeroed. NULL: no memory. */
+void *rb_block_take(size_t bytes);
+/** `bytes` must be what rb_block_take got. `block` may be NULL. */
+void rb_block_give(void *block, size_t bytes);
+/** Frees some blocks that nobody has taken for a second or two. Returns the nanoseconds until the next call is due; -1: none is kept. */
+int64_t rb_block_trim(uint64_t now_ns);
+void rb_block_free_kept(void);
+size_t rb_block_kept_bytes(void);
 /** Replaces the allocated `*owned` by a copy of `text`. False: refused, and nothing has changed. */
 bool rb_slice_set(struct rb_budget *budget, struct rb_slice *owned, struct rb_slice text);
 /** Frees such a copy, and leaves an empty slice. */

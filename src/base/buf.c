@@ -5,7 +5,7 @@
  * 2. A free list of a class keeps at most free_count_max blocks; what is released beyond goes to
  *    the allocator, so a burst of large payloads does not stay.
  * 3. When the budget has no room, cached blocks are freed before a new one is refused.
- * 4. Blocks above the largest class are exact and never cached (class_index is RB_BUF_CLASSES).
+ * 4. Blocks above the largest class are exact and not cached here (class_index is RB_BUF_CLASSES).
  * 5. The data of a cached block is poisoned in sanitizer builds.
  * 6. Blocks of class RB_BUF_COMMON are only a head; their bytes lie in a struct rb_common, which counts these heads.
  */
@@ -64,8 +64,10 @@ static void free_memory(struct rb_buf *buf)
 {
     if (buf->class_index == RB_BUF_COMMON) {
         rb_common_release(buf->common);
+        free(buf);
+    } else {
+        rb_block_give(buf, block_bytes(buf->cap));
     }
-    free(buf);
 }
 
 static void destroy_block(struct rb_bufpool *pool, struct rb_buf *buf)
@@ -107,7 +109,7 @@ static struct rb_buf *create_block(struct rb_bufpool *pool, uint32_t class_index
     if (!take_budget(pool, bytes)) {
         return NULL;
     }
-    struct rb_buf *buf = malloc(bytes);
+    struct rb_buf *buf = rb_block_take(bytes);
     if (buf == NULL) {
         rb_budget_give(pool->budget, bytes);
         return NULL;
@@ -187,9 +189,10 @@ void rb_buf_free_exported(struct rb_buf *buf)
 
 struct rb_common *rb_common_create(size_t bytes)
 {
-    struct rb_common *common = malloc(sizeof(*common) + bytes);
+    struct rb_common *common = rb_block_take(sizeof(*common) + bytes);
     if (common != NULL) {
         atomic_init(&common->ref_count, 1);
+        common->bytes = bytes;
     }
     return common;
 }
@@ -197,7 +200,7 @@ struct rb_common *rb_common_create(size_t bytes)
 void rb_common_release(struct rb_common *common)
 {
     if (atomic_fetch_sub_explicit(&common->ref_count, 1, memory_order_acq_rel) == 1) {
-        free(common);
+        rb_block_give(common, sizeof(*common) + common->bytes);
     }
 }
 

@@ -1,5 +1,6 @@
 lib_base_static = static_library('rbbase',
   'addr.c',
+  'block.c',
   'buf.c',
   'check.c',
   'chore.c',

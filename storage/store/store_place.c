@@ -21,13 +21,22 @@ static uint32_t pad(uint32_t bytes)
 
 /* ---- memory of blocks ---- */
 
+/* The block of one large message. */
+static bool is_kept_by_process(uint32_t bytes)
+{
+    _Static_assert(RB_BLOCK_ALIGN % RB_DISK_ALIGN == 0, "direct writes");
+    return bytes > STORE_BLOCK_BYTES && rb_block_is_large(bytes);
+}
+
 uint8_t *rb_store_memory_take(struct rb_msgstore_home *home, uint32_t bytes)
 {
     void *ptr = NULL;
     if (!rb_budget_take(home->budget, bytes)) {
         return NULL;
     }
-    if (bytes != STORE_BLOCK_BYTES) {
+    if (is_kept_by_process(bytes)) {
+        ptr = rb_block_take(bytes);
+    } else if (bytes != STORE_BLOCK_BYTES) {
         ptr = posix_memalign(&ptr, RB_DISK_ALIGN, bytes) == 0 ? ptr : NULL;
     } else if (home->spare_count > 0) {
         ptr = home->spare[--home->spare_count];
@@ -52,6 +61,8 @@ void rb_store_memory_give(struct rb_msgstore_home *home, uint8_t *ptr, uint32_t 
         home->spare[home->spare_count++] = ptr;
     } else if (bytes == STORE_BLOCK_BYTES && home->disk != NULL) {
         rb_disk_free(home->disk, ptr, bytes);
+    } else if (is_kept_by_process(bytes)) {
+        rb_block_give(ptr, bytes);
     } else {
         free(ptr);
     }

@@ -7,18 +7,15 @@
 
 #include "ringbus/mem.h"
 
-#define RB_JS_POOL_CLASSES 12 /* 64 bytes to 64 KiB; 132 KiB */
+#define RB_JS_POOL_CLASSES 11 /* 64 bytes to 64 KiB; rb_block_take() keeps larger ones */
 /** Limit for the free blocks kept per class, in bytes. */
 #define RB_JS_POOL_KEEP (4u << 20)
-/** The same for the largest class while it is in use: what may wait for the disk (pace.c). */
-#define RB_JS_POOL_KEEP_BUSY (40u << 20)
 
 struct rb_js_pools {
     struct rb_budget *budget;
     void *free[RB_JS_POOL_CLASSES];
     uint32_t free_count[RB_JS_POOL_CLASSES];
     uint64_t used_count, allocations; /* blocks given out; calls of the allocator */
-    bool busy; /* a block of the largest class was taken since rb_js_pools_trim() */
 };
 
 void rb_js_pools_init(struct rb_js_pools *pools, struct rb_budget *budget);
@@ -28,5 +25,3 @@ void rb_js_pools_deinit(struct rb_js_pools *pools);
 void *rb_js_pools_take(struct rb_js_pools *pools, size_t bytes);
 /** Returns a block; `bytes` as in rb_js_pools_take(). */
 void rb_js_pools_give(struct rb_js_pools *pools, void *block, size_t bytes);
-/** Call once a second: frees what was kept beyond RB_JS_POOL_KEEP, if nobody asked for it. */
-void rb_js_pools_trim(struct rb_js_pools *pools);

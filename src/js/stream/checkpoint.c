@@ -375,6 +375,5 @@ void rb_js_checkpoint_timer(struct rb_js *js)
         rb_js_stagings_timer(js);
     }
     rb_js_room_ask(js);
-    rb_js_pools_trim(&js->pools);
     rb_wheel_arm(&js->wheel, &js->checkpoint_alarm.timer, js->now_ns + PERIOD_NS);
 }

@@ -301,7 +301,8 @@ void *rb_node_shard_main(void *arg)
             if (!listened && listen_when_ready(s)) {
                 listened = true;
             }
-            (void)rb_shard_turn(s->shard, counted ? STOP_POLL_NS : -1);
+            int64_t trim_ns = rb_block_trim(rb_shard_core(s->shard)->now_ns);
+            (void)rb_shard_turn(s->shard, counted ? STOP_POLL_NS : trim_ns);
             if (!counted && rb_shard_stopped(s->shard)) {
                 counted = true;
                 atomic_fetch_add(&node->stopped_count, 1);
@@ -310,5 +311,6 @@ void *rb_node_shard_main(void *arg)
         wait_for_release(node, s->shard);
     }
     unmake_shard(s);
+    rb_block_free_kept();
     return NULL;
 }

@@ -398,6 +398,40 @@ static void bufpool_asserts_that_all_came_back(void **state)
     rb_bufpool_deinit(&pool);
 }
 
+static void large_blocks_are_kept_for_a_second_or_two(void **state)
+{
+    const uint64_t second = 1000000000;
+    rb_block_free_kept();
+    uint8_t *first = rb_block_take(270000), *other = rb_block_take(400000);
+    assert_int_equal((uintptr_t)first % RB_BLOCK_ALIGN, 0);
+    memset(first, 1, 270000);
+    rb_block_give(first, 270000);
+    rb_block_give(other, 400000);
+    assert_int_equal(rb_block_trim(10 * second), second);
+    assert_ptr_equal(rb_block_take(280000), first);
+    memset(first, 1, 280000);
+    rb_block_give(first, 280000);
+    assert_int_equal(rb_block_trim(10 * second + 1), second - 1);
+    assert_int_equal(rb_block_trim(11 * second), second);
+    assert_int_equal(rb_block_kept_bytes(), 288 << 10);
+    (void)rb_block_trim(12 * second);
+    assert_int_equal(rb_block_trim(12 * second), -1);
+}
+
+static void large_blocks_are_kept_within_a_limit(void **state)
+{
+    void *blocks[80];
+    for (int i = 0; i < 80; i++) {
+        blocks[i] = rb_block_take(1 << 20);
+    }
+    for (int i = 0; i < 80; i++) {
+        rb_block_give(blocks[i], 1 << 20);
+    }
+    assert_int_equal(rb_block_kept_bytes(), 64 << 20);
+    rb_block_free_kept();
+    assert_int_equal(rb_block_kept_bytes(), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -413,6 +447,8 @@ int main(void)
         cmocka_unit_test(pool_reuses_what_was_released),
         cmocka_unit_test(pool_stops_at_the_budget),
         cmocka_unit_test(pool_asserts_that_all_came_back),
+        cmocka_unit_test(large_blocks_are_kept_for_a_second_or_two),
+        cmocka_unit_test(large_blocks_are_kept_within_a_limit),
         cmocka_unit_test(bufs_come_in_classes),
         cmocka_unit_test(buf_lives_until_its_last_count),
         cmocka_unit_test(bufs_beyond_the_cache_are_freed),
