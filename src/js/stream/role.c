@@ -55,12 +55,23 @@ static bool change_some(struct rb_js_stream *stream, uint32_t steps)
     }
 }
 
+/* Shuts all consumers that are open. */
+static void shut_all(struct rb_js_stream *stream)
+{
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        rb_js_consumer_shut(consumer);
+    }
+}
+
 static bool change_consumers(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_stream_inside *inside =
         RB_CONTAINER(chore, struct rb_js_stream_inside, role_chore);
     struct rb_js_stream *stream = inside->stream;
     if (stream->phase != RB_JS_STREAM_SERVING || stream->account->js->closing) {
+        if (stream->phase == RB_JS_STREAM_SERVING && !rb_js_stream_leads(stream)) {
+            shut_all(stream); /* a home that closes still applies the next leader's commands */
+        }
         end_walk(stream);
         return false;
     }
@@ -128,14 +139,6 @@ void rb_js_stream_opened(struct rb_js_stream *stream)
         stream->role = RB_JS_FOLLOWING;
     } else {
         lead(stream, UINT32_MAX); /* a group of one; no client waits for the server yet */
-    }
-}
-
-/* Shuts all consumers that are open. */
-static void shut_all(struct rb_js_stream *stream)
-{
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
-        rb_js_consumer_shut(consumer);
     }
 }
 
