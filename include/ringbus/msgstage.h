@@ -12,6 +12,7 @@
  *    power cut, until both checkpoints were begun after end().
  * 4. Checkpoints that are begun while staging is wanted, or while a record has not ended, are flagged.
  *    A store with a flagged checkpoint is opened without cutting or removing files.
+ * 5. keep() lets an owner that has not read all its places yet write a checkpoint that costs none.
  */
 #pragma once
 
@@ -40,6 +41,9 @@ bool rb_msgstage_flagged(const struct rb_msgstore *store);
 /** True while a record has not ended. */
 bool rb_msgstage_busy(const struct rb_msgstore *store);
 
+/** Rule 5: call right before a checkpoint begins. It is flagged, and no file goes because of it. */
+void rb_msgstage_keep(struct rb_msgstore *store);
+
 /**
  * Copies a message to the end of the store; message->seq is ignored. *ret_staged is valid until
  * end(), or until the store is closed; the addresses of the message's slices stay the caller's for as long.
@@ -53,6 +57,30 @@ enum rb_msgstage_state rb_msgstage_state(const struct rb_msgstage *staged);
 struct rb_msgstage_place rb_msgstage_place(const struct rb_msgstage *staged);
 /** Call when the message was appended, or never will be. False: its record was not taken. */
 bool rb_msgstage_end(struct rb_msgstage *staged);
+
+/** Pages of one segment that hold places, for a caller that reads them itself. All zero: none yet. */
+struct rb_msgstage_window {
+    uint64_t serial, start;
+    uint32_t len;
+    uint8_t *bytes; /* the caller's */
+};
+#define RB_MSGSTAGE_NAME_BYTES 128u
+
+/** Lengthens the window to a place. False: that lies before it, in another segment, or beyond `bytes_max`. An empty window takes any. */
+bool rb_msgstage_cover(struct rb_msgstage_window *window, const struct rb_msgstage_place *place,
+                       uint32_t bytes_max);
+/** The names that a segment may have, from `index` 0 on. False: there are no more. */
+bool rb_msgstage_name(const struct rb_msgstore *store, uint64_t serial, uint32_t index,
+                      char out[RB_MSGSTAGE_NAME_BYTES]);
+/**
+ * The payload at a place in a window, of which `read_bytes` were read. RB_ERR_MISSING: something else
+ * is there; RB_ERR_CORRUPT: it was erased.
+ */
+RB_MUST_CHECK enum rb_err rb_msgstage_find(const struct rb_msgstore *store,
+                                           const struct rb_msgstage_window *window,
+                                           uint64_t read_bytes,
+                                           const struct rb_msgstage_place *place,
+                                           const uint8_t **ret_payload);
 
 /**
  * After a restart: reads the payload at a place into payload[place->payload_bytes]. Waits for the

@@ -259,7 +259,9 @@ struct rb_js {
     struct rb_list orphans;
     struct rb_list braking;  /* struct rb_js_brake.link: streams that hold clients back */
     struct rb_list stagings; /* stream/staging.c: streams for which it is not OFF */
-    uint32_t stage_message_bytes, stage_backlog_bytes; /* of the settings, or their defaults */
+    struct rb_js_stage_bounds {
+        uint32_t message_bytes, backlog_bytes;
+    } stage_from[2];         /* for streams without replicas, and with */
     struct rb_list stepping; /* streams being made or dropped that go on next turn */
     /* struct rb_js_barrier.link: requests that wait for earlier commands */
     struct rb_list barriers;

@@ -231,6 +231,7 @@ struct rb_msgstore {
     bool stages; /* rb_msgstage_want() */
     /* slots that are known to have a checkpoint with the flag of msgstage.h; known to have none */
     uint8_t staged_slots, unstaged_slots;
+    bool keeps_places; /* rb_msgstage_keep() */
     enum store_state state;
     enum rb_err opened_err;
     uint32_t told;

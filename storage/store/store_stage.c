@@ -81,10 +81,21 @@ bool rb_msgstage_busy(const struct rb_msgstore *store)
                               rb_list_empty(&stage->decided));
 }
 
+void rb_msgstage_keep(struct rb_msgstore *store)
+{
+    store->keeps_places = true;
+}
+
 /* A checkpoint that fails may be on the disk nevertheless, so its beginning counts against the other kind. */
 bool rb_store_stage_flag(struct rb_msgstore *store)
 {
-    bool flagged = store->stages || rb_msgstage_busy(store);
+    bool flagged = store->stages || store->keeps_places || rb_msgstage_busy(store);
+    if (store->keeps_places) {
+        store->keeps_places = false;
+        RB_LIST_EACH (struct store_segment, segment, &store->dead, dead_link) {
+            segment->referred = store->generation;
+        }
+    }
     *(flagged ? &store->unstaged_slots : &store->staged_slots) = 0;
     return flagged;
 }

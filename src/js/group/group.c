@@ -105,7 +105,7 @@ void rb_js_group_deinit(struct rb_js_group *group)
 
 void rb_js_group_unlink(struct rb_js_group *group, struct rb_js_entry *entry)
 {
-    if (__builtin_expect(group->local.stage != NULL, 0)) {
+    if (__builtin_expect(group->stage != NULL, 0)) {
         rb_js_stage_unlink(group, entry);
     }
     rb_list_remove(&entry->link);
@@ -128,7 +128,7 @@ void rb_js_group_release(struct rb_js_group *group, struct rb_js_entry *entry, u
     if ((entry->holds & RB_JS_HOLD_WRITE) != 0) {
         rb_list_append(&group->writing, &entry->link);
     } else if (entry->holds == 0) {
-        if (__builtin_expect(group->local.stage != NULL, 0) && entry->staged != NULL) {
+        if (__builtin_expect(group->stage != NULL, 0) && entry->staged != NULL) {
             rb_js_stage_end(group, entry);
         }
         rb_js_pools_give(group->options.pools, entry, entry->bytes);
@@ -299,6 +299,9 @@ static void finish(struct rb_js_group *group, const void *outcome)
 {
     struct rb_js_entry *entry = group->current;
     group->current = NULL;
+    if (__builtin_expect(group->stage != NULL, 0) && entry->staged != NULL) {
+        rb_js_stage_end(group, entry);
+    }
     if (!rb_js_group_stopped(group)) {
         set_state(group, RB_JS_GROUP_READY);
     }
@@ -461,7 +464,7 @@ static void stop(struct rb_js_group *group, enum rb_err err, bool power_lost)
     bool suspended = rb_js_group_suspended(group);
     set_state(group, RB_JS_GROUP_STOPPED);
     /* The log may name its staged records, so they last as long as the store. */
-    group->local.stage = NULL;
+    group->stage = NULL;
     rb_js_group_fail_unsent(group, err);
     if (suspended) {
         group->current = NULL;

@@ -103,12 +103,6 @@ enum rb_js_group_state {
     RB_JS_GROUP_STOPPED,
 };
 
-/** The state of local commit (local.c). */
-struct rb_js_local {
-    struct rb_js_stage *stage; /* stage.h; NULL: all commands are logged whole */
-    bool held;                 /* rb_js_group_hold() */
-};
-
 struct rb_js_group {
     struct rb_js_group_options options;
     const struct rb_js_engine *engine;
@@ -124,12 +118,15 @@ struct rb_js_group {
     struct rb_js_entry *unsent; /* first of the queue; NULL: it is empty */
     struct rb_list writing;     /* entries that are finished, and whose write is in flight */
     uint32_t unsent_count;
-    uint32_t pending_count; /* own commands that are not finished, or not written */
-    uint64_t pending_bytes; /* of those */
-    uint32_t io_count;      /* writes and reads of the log in flight */
-    uint64_t log_bytes;     /* of commands applied since this was last set to 0 */
-    struct rb_list link;    /* in options.ready */
-    struct rb_js_local local;
+    uint32_t pending_count;    /* own commands that are not finished, or not written */
+    uint64_t pending_bytes;    /* of those */
+    uint32_t io_count;         /* writes and reads of the log in flight */
+    uint64_t log_bytes;        /* of commands applied since this was last set to 0 */
+    struct rb_list link;       /* in options.ready */
+    bool held;                 /* rb_js_group_hold() */
+    struct rb_js_stage *stage; /* stage.h; NULL: all commands are logged whole */
+    /* Of raft commit: no later entry of the log names a place in the store; and none whose staged record has ended before it was applied. */
+    uint64_t named, orphaned;
     struct rb_js_replica *replica; /* the state of raft commit; NULL: commit is local */
 };
 

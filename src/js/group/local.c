@@ -13,9 +13,9 @@ static enum rb_err send_first(struct rb_js_group *group, uint64_t now_ns)
     struct rb_js_entry *entry = group->unsent;
     enum rb_err err = RB_ERR_MISSING;
     entry->write = (struct rb_wal_write){ .owner = entry, .tag = RB_JS_WRITE_ENTRY };
-    if (group->local.held || group_queue_waits(group)) {
+    if (group->held || group_queue_waits(group)) {
         err = RB_ERR_FULL;
-    } else if (group->local.stage != NULL && entry->staged != NULL) {
+    } else if (group->stage != NULL && entry->staged != NULL) {
         err = rb_js_stage_send(group, entry);
     }
     if (err == RB_ERR_MISSING) {
@@ -36,8 +36,7 @@ static enum rb_err send_first(struct rb_js_group *group, uint64_t now_ns)
 
 static enum rb_err submit(struct rb_js_group *group, struct rb_js_entry *entry)
 {
-    if (group->options.log == NULL ||
-        (group->local.stage != NULL && rb_js_stage_offer(group, entry))) {
+    if (group->options.log == NULL || (group->stage != NULL && rb_js_stage_offer(group, entry))) {
         group_want_turn(group);
         return RB_OK;
     }
@@ -59,7 +58,7 @@ static bool send_queue(struct rb_js_group *group)
     while (group->unsent != NULL && err == RB_OK) {
         err = send_first(group, now_ns);
     }
-    if (err == RB_ERR_FULL && !group->local.held) {
+    if (err == RB_ERR_FULL && !group->held) {
         group_want_turn(group);
     }
     group->log_busy = err == RB_ERR_FULL;
@@ -97,10 +96,10 @@ static bool turn(struct rb_js_group *group)
 
 void rb_js_group_hold(struct rb_js_group *group, bool held)
 {
-    if (group->local.held && !held) {
+    if (group->held && !held) {
         group_want_turn(group);
     }
-    group->local.held = held;
+    group->held = held;
 }
 
 static void yield(struct rb_js_group *group, enum rb_err err)

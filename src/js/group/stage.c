@@ -14,8 +14,7 @@
 
 #include "js/group/engine.h"
 
-#define PLACE_BYTES 24u
-#define HEADERS_MAX 2048u       /* a message with more is logged whole */
+#define PLACE_BYTES RB_JS_STAGE_PLACE_BYTES
 #define ENTRIES_MAX 256u        /* invariant 1: looked at for one proposal, */
 #define BYTES_MORE (512u << 10) /* and copied beyond its own size */
 #define PAUSE_BACKLOGS 128u
@@ -34,7 +33,7 @@ static struct rb_command command_of(const struct rb_js_entry *entry)
 /* False: nothing behind it can be staged for now. */
 static bool stage_entry(struct rb_js_group *group, struct rb_js_entry *entry)
 {
-    struct rb_js_stage *stage = group->local.stage;
+    struct rb_js_stage *stage = group->stage;
     if (entry == group->current || entry->type != RB_COMMAND_PUBLISH) {
         return entry == group->current ||
                (entry->type != RB_COMMAND_BATCH && entry->type != RB_COMMAND_BATCH_PART &&
@@ -60,43 +59,50 @@ static bool spend(uint64_t *left, uint64_t bytes)
     return had;
 }
 
-static void stage_more(struct rb_js_group *group)
+bool rb_js_stage_wants(struct rb_js_group *group, const struct rb_js_entry *entry,
+                       uint64_t backlog_bytes)
 {
-    struct rb_js_stage *stage = group->local.stage;
-    uint64_t bytes = 0, bytes_max = group_entry_of(group->pending.prev)->body_bytes + BYTES_MORE;
-    struct rb_js_entry *entry =
-        stage->last == NULL ? group_entry_of(group->pending.next) : group_next(group, stage->last);
-    for (uint32_t count = 0;
-         entry != NULL && count < ENTRIES_MAX && bytes < bytes_max && stage_entry(group, entry);
-         count++, entry = group_next(group, entry)) {
-        bytes += entry->body_bytes;
-        stage->last = entry;
+    struct rb_js_stage *stage = group->stage;
+    if (entry->type != RB_COMMAND_PUBLISH || entry->body_bytes < stage->message_bytes ||
+        group->no_space || spend(&stage->pause_bytes, entry->body_bytes)) {
+        return false;
     }
+    if (backlog_bytes - entry->body_bytes >= stage->backlog_bytes) { /* invariant 3 */
+        stage->credit_bytes = CREDIT_BACKLOGS * stage->backlog_bytes;
+    }
+    return spend(&stage->credit_bytes, entry->body_bytes);
+}
+
+struct rb_js_stage_step rb_js_stage_step_for(const struct rb_js_entry *large)
+{
+    return (struct rb_js_stage_step){ ENTRIES_MAX, large->body_bytes + BYTES_MORE };
+}
+
+bool rb_js_stage_next(struct rb_js_group *group, struct rb_js_entry *entry,
+                      struct rb_js_stage_step *step)
+{
+    return step->entry_count-- > 0 && spend(&step->bytes, entry->body_bytes) &&
+           stage_entry(group, entry);
 }
 
 bool rb_js_stage_offer(struct rb_js_group *group, const struct rb_js_entry *entry)
 {
-    struct rb_js_stage *stage = group->local.stage;
-    if (entry->type != RB_COMMAND_PUBLISH || entry->body_bytes < stage->message_bytes ||
-        group->no_space) {
+    struct rb_js_stage *stage = group->stage;
+    if (!rb_js_stage_wants(group, entry, group->pending_bytes)) {
         return false;
     }
-    if (spend(&stage->pause_bytes, entry->body_bytes)) {
-        return false;
+    struct rb_js_stage_step step = rb_js_stage_step_for(entry);
+    struct rb_js_entry *next =
+        stage->last == NULL ? group_entry_of(group->pending.next) : group_next(group, stage->last);
+    for (; next != NULL && rb_js_stage_next(group, next, &step); next = group_next(group, next)) {
+        stage->last = next;
     }
-    if (group->pending_bytes - entry->body_bytes >= stage->backlog_bytes) { /* invariant 3 */
-        stage->credit_bytes = CREDIT_BACKLOGS * stage->backlog_bytes;
-    }
-    if (!spend(&stage->credit_bytes, entry->body_bytes)) {
-        return false;
-    }
-    stage_more(group);
     return true;
 }
 
 void rb_js_stage_unlink(struct rb_js_group *group, const struct rb_js_entry *entry)
 {
-    struct rb_js_stage *stage = group->local.stage;
+    struct rb_js_stage *stage = group->stage;
     if (stage->last == entry) {
         struct rb_list *before = entry->link.prev;
         stage->last = before == &group->pending ? NULL : group_entry_of(before);
@@ -106,37 +112,47 @@ void rb_js_stage_unlink(struct rb_js_group *group, const struct rb_js_entry *ent
 void rb_js_stage_end(struct rb_js_group *group, struct rb_js_entry *entry)
 {
     if (!rb_msgstage_end(entry->staged)) { /* invariant 2 */
-        group->local.stage->pause_bytes = PAUSE_BACKLOGS * group->local.stage->backlog_bytes;
+        group->stage->pause_bytes = PAUSE_BACKLOGS * group->stage->backlog_bytes;
     }
+    entry->staged = NULL;
 }
 
 /* ---- the log's entry ---- */
 
-enum rb_err rb_js_stage_send(struct rb_js_group *group, struct rb_js_entry *entry)
+enum rb_err rb_js_stage_encode(const struct rb_js_group *group, const struct rb_js_entry *entry,
+                               uint8_t out[RB_JS_STAGE_ENTRY_MAX], struct rb_slice *ret_body)
 {
     struct rb_command command = command_of(entry);
     enum rb_msgstage_state state = rb_msgstage_state(entry->staged);
-    if (state == RB_MSGSTAGE_FAILED || entry->body_bytes < group->local.stage->message_bytes ||
-        command.header_len > HEADERS_MAX) {
+    if (state == RB_MSGSTAGE_FAILED || entry->body_bytes < group->stage->message_bytes ||
+        command.header_len > RB_JS_STAGE_HEADERS_MAX) {
         return RB_ERR_MISSING;
     }
     if (state == RB_MSGSTAGE_WRITING) {
         return RB_ERR_FULL;
     }
-    uint8_t body[PLACE_BYTES + RB_COMMAND_HEAD_BYTES + UINT8_MAX + RB_MSGSTORE_SUBJECT_MAX +
-                 HEADERS_MAX];
     struct rb_msgstage_place place = rb_msgstage_place(entry->staged);
-    struct rb_writer writer = rb_writer_over(body, PLACE_BYTES);
+    struct rb_writer writer = rb_writer_over(out, PLACE_BYTES);
     rb_write_u64(&writer, place.serial);
     rb_write_u64(&writer, place.checksum);
     rb_write_u32(&writer, place.offset);
     rb_write_u32(&writer, place.payload_bytes);
     command.text.len = command.header_len;
-    rb_command_encode(&command, body + PLACE_BYTES);
-    enum rb_err err = rb_wal_append(group->options.log, &entry->write, group->options.id,
-                                    group->term, group->last + 1, RB_JS_ENTRY_STAGED,
-                                    rb_slice_of(body, PLACE_BYTES + rb_command_bytes(&command)));
-    rb_counter_add(group->local.stage->sent, err == RB_OK);
+    rb_command_encode(&command, out + PLACE_BYTES);
+    *ret_body = rb_slice_of(out, PLACE_BYTES + rb_command_bytes(&command));
+    return RB_OK;
+}
+
+enum rb_err rb_js_stage_send(struct rb_js_group *group, struct rb_js_entry *entry)
+{
+    uint8_t bytes[RB_JS_STAGE_ENTRY_MAX];
+    struct rb_slice body;
+    enum rb_err err = rb_js_stage_encode(group, entry, bytes, &body);
+    if (err == RB_OK) {
+        err = rb_wal_append(group->options.log, &entry->write, group->options.id, group->term,
+                            group->last + 1, RB_JS_ENTRY_STAGED, body);
+    }
+    rb_counter_add(group->stage->sent, err == RB_OK);
     return err;
 }
 
@@ -163,13 +179,34 @@ static enum rb_err decode(struct rb_slice body, struct rb_msgstage_place *ret_pl
     return RB_OK;
 }
 
-uint64_t rb_js_stage_bytes(const struct rb_wal_record *record)
+size_t rb_js_stage_decode(const struct rb_wal_record *record, struct rb_msgstage_place *ret_place)
+{
+    struct rb_command command;
+    if (decode(record->body, ret_place, &command) != RB_OK) {
+        return 0;
+    }
+    command.text.len = ret_place->payload_bytes;
+    return rb_command_bytes(&command);
+}
+
+void rb_js_stage_assemble(const struct rb_wal_record *record, const uint8_t *payload, uint8_t *out)
 {
     struct rb_msgstage_place place;
     struct rb_command command;
-    return record->type == RB_JS_ENTRY_STAGED && decode(record->body, &place, &command) == RB_OK
-               ? place.payload_bytes
-               : 0;
+    enum rb_err err = decode(record->body, &place, &command);
+    rb_assert(err == RB_OK);
+    struct rb_slice known =
+        payload == NULL ? command.text : rb_slice_of(payload, place.payload_bytes);
+    command.text.len = place.payload_bytes;
+    uint8_t *text = rb_command_encode_head(&command, out);
+    memcpy(text, known.ptr, known.len);
+    memset(text + known.len, 0, place.payload_bytes - known.len);
+}
+
+uint64_t rb_js_stage_bytes(const struct rb_wal_record *record)
+{
+    struct rb_msgstage_place place;
+    return record->type == RB_JS_ENTRY_STAGED ? rb_js_stage_decode(record, &place) : 0;
 }
 
 enum rb_err rb_js_stage_read(struct rb_js_pools *pools, struct rb_msgstore *store,
@@ -177,23 +214,17 @@ enum rb_err rb_js_stage_read(struct rb_js_pools *pools, struct rb_msgstore *stor
                              struct rb_js_unstaged *ret_unstaged)
 {
     struct rb_msgstage_place place;
-    struct rb_command command;
-    if (decode(record->body, &place, &command) != RB_OK) {
+    size_t bytes = rb_js_stage_decode(record, &place);
+    if (bytes == 0) {
         return RB_ERR_CORRUPT;
     }
-    struct rb_slice headers = command.text;
-    command.text.len = place.payload_bytes;
-    size_t bytes = rb_command_bytes(&command);
     uint8_t *body = rb_js_pools_take(pools, bytes);
     if (body == NULL) {
         return RB_ERR_MEMORY;
     }
-    uint8_t *payload = rb_command_encode_head(&command, body);
-    enum rb_err err = rb_msgstage_read(store, &place, payload);
-    if (err == RB_ERR_CORRUPT) {
-        memset(payload, 0, place.payload_bytes);
-        memcpy(payload, headers.ptr, headers.len);
-    } else if (err != RB_OK) {
+    rb_js_stage_assemble(record, NULL, body);
+    enum rb_err err = rb_msgstage_read(store, &place, body + bytes - place.payload_bytes);
+    if (err != RB_OK && err != RB_ERR_CORRUPT) {
         rb_js_pools_give(pools, body, bytes);
         return err;
     }

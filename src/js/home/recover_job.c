@@ -419,6 +419,9 @@ void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err)
     }
     if (stream->inside->replica.len > 0 && stream->replicated) {
         rb_js_group_pass(&stream->group, restored);
+        if (rb_msgstage_flagged(stream->store)) {
+            stream->group.named = stream->group.orphaned = job->info.last;
+        }
         rb_js_stream_settle(stream);
         replayed(job);
         return;

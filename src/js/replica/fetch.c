@@ -15,12 +15,17 @@ static bool has(const struct rb_js_reader *reader, uint64_t index)
            index < reader->read.index + reader->read.record_count;
 }
 
+static bool is_busy(const struct rb_js_reader *reader)
+{
+    return reader->read.in_flight || reader->bodies.op.in_flight;
+}
+
 /* A group keeps its reader until it has run; a busy home may need many turns to reach it. */
 static bool is_free(const struct rb_js_reader *reader, uint64_t turn)
 {
     const struct rb_js_replica *owner = reader->replica;
     bool kept = owner != NULL && owner->tail.fetched && !rb_js_group_stopped(owner->group);
-    return !reader->read.in_flight && reader->used_turn < turn && !kept;
+    return !is_busy(reader) && reader->used_turn < turn && !kept;
 }
 
 /* The least recently used of the free readers. */
@@ -57,7 +62,8 @@ static enum rb_err begin(struct rb_js_replica *r, struct rb_js_reader *reader, u
     struct rb_js_peers *p = r->peers;
     enum rb_err err = RB_ERR_INVALID;
     reader->replica = NULL;
-    reader->good = false;
+    reader->good = reader->lost = false;
+    rb_js_fetch_staged_free(p, reader);
     for (uint32_t bytes = READ_BYTES; err == RB_ERR_INVALID && bytes <= 2 * READ_BYTES_MAX;
          bytes *= 2) {
         if (!grow_buffer(p, reader, bytes)) {
@@ -87,9 +93,9 @@ enum rb_err rb_js_fetch(struct rb_js_replica *r, uint64_t index,
         if (reader->replica != r) {
             continue;
         }
-        if (reader->read.in_flight) {
+        if (is_busy(reader) || reader->lost) {
             if (reader->read.index == index) {
-                return RB_ERR_BUSY;
+                return reader->lost ? RB_ERR_CORRUPT : RB_ERR_BUSY;
             }
         } else if (has(reader, index)) {
             reader->used_turn = p->turn;
@@ -131,6 +137,33 @@ uint64_t rb_js_fetch_due(const struct rb_js_peers *p)
     return UINT64_MAX;
 }
 
+/* `err`: as of rb_js_fetch_staged(). */
+static void go_on(struct rb_js_peers *p, struct rb_js_reader *reader, enum rb_err err)
+{
+    struct rb_js_replica *r = reader->replica;
+    if (err == RB_ERR_BUSY) {
+        return;
+    }
+    reader->good = err == RB_OK && r != NULL;
+    reader->lost = err == RB_ERR_CORRUPT && r != NULL;
+    reader->used_turn = p->turn + 1; /* the next turn may send these entries to a follower */
+    if (reader->lost && reader->read.index > r->group->applied) {
+        rb_js_peers_complain(
+            p, "group %llu: the message of entry %llu is damaged or missing in its segment",
+            (unsigned long long)r->number, (unsigned long long)reader->read.index);
+    }
+    if (r != NULL && !rb_js_group_stopped(r->group)) {
+        r->tail.fetched = true;
+        group_want_turn(r->group);
+    }
+}
+
+void rb_js_peers_complete(struct rb_js_peers *p, struct rb_disk_op *op)
+{
+    struct rb_js_reader *reader = RB_CONTAINER(op, struct rb_js_reader, bodies.op);
+    go_on(p, reader, rb_js_fetch_staged_step(p, reader));
+}
+
 void rb_js_peers_was_read(struct rb_js_peers *p, struct rb_wal_read *read)
 {
     if (read == &p->known.read) {
@@ -142,12 +175,7 @@ void rb_js_peers_was_read(struct rb_js_peers *p, struct rb_wal_read *read)
         return;
     }
     struct rb_js_reader *reader = RB_CONTAINER(read, struct rb_js_reader, read);
-    reader->good = read->err == RB_OK && reader->replica != NULL;
-    reader->used_turn = p->turn + 1; /* the next turn may send these entries to a follower */
-    if (reader->replica != NULL && !rb_js_group_stopped(reader->replica->group)) {
-        reader->replica->tail.fetched = true;
-        group_want_turn(reader->replica->group);
-    }
+    go_on(p, reader, read->err == RB_OK ? rb_js_fetch_staged(p, reader) : RB_ERR_STALE);
 }
 
 void rb_js_fetch_forget(struct rb_js_replica *r)
@@ -156,7 +184,7 @@ void rb_js_fetch_forget(struct rb_js_replica *r)
         struct rb_js_reader *reader = &r->peers->readers[i];
         if (reader->replica == r) {
             reader->replica = NULL;
-            reader->good = false;
+            reader->good = reader->lost = false;
         }
     }
 }
@@ -164,7 +192,7 @@ void rb_js_fetch_forget(struct rb_js_replica *r)
 bool rb_js_peers_reading(const struct rb_js_peers *p)
 {
     for (uint32_t i = 0; i < RB_JS_READERS_MAX; i++) {
-        if (p->readers[i].read.in_flight) {
+        if (is_busy(&p->readers[i])) {
             return true;
         }
     }
@@ -175,5 +203,6 @@ void rb_js_fetch_free(struct rb_js_peers *p)
 {
     for (uint32_t i = 0; i < RB_JS_READERS_MAX; i++) {
         rb_disk_free(p->options.disk, p->readers[i].read.bytes, p->readers[i].cap);
+        rb_js_fetch_staged_free(p, &p->readers[i]);
     }
 }

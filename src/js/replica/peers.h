@@ -107,6 +107,8 @@ bool rb_js_peers_turn(struct rb_js_peers *peers);
 /** When the next turn has work though nothing happens; by the clock of `env`. */
 uint64_t rb_js_peers_due(struct rb_js_peers *peers);
 void rb_js_peers_was_read(struct rb_js_peers *peers, struct rb_wal_read *read);
+/** Takes an operation of the disk whose owner is `peers`. */
+void rb_js_peers_complete(struct rb_js_peers *peers, struct rb_disk_op *op);
 /**
  * True when no group is being opened: those that lost something to damage have a new identity on the
  * disk. As far as they are concerned the home may call rb_wal_damage_handled().

@@ -217,11 +217,8 @@ static bool apply_other(struct rb_js_group *group)
     struct rb_js_item item;
     uint64_t index = group->applied + 1;
     enum rb_err err = rb_js_tail_item(r, index, &item);
-    if (err == RB_ERR_CORRUPT) {
-        r->damage.hole = index;
-        if (rb_js_replica_alone(group)) {
-            rb_js_replica_lose(r);
-        }
+    if (err == RB_ERR_CORRUPT && rb_js_replica_alone(group)) {
+        rb_js_replica_lose(r);
     }
     if (err != RB_OK) {
         return false;
@@ -244,6 +241,10 @@ static void apply(struct rb_js_replica *r)
     struct rb_js_group *group = r->group;
     uint64_t durable = rb_raft_status(r->raft).durable_index;
     uint64_t committed = r->commit < durable ? r->commit : durable;
+    if (r->tail.largest_bytes > 0 && r->hooks.received != NULL) {
+        r->hooks.received(group->options.owner, r->tail.largest_bytes, r->tail.bytes);
+        r->tail.largest_bytes = 0;
+    }
     if (committed > group->committed) {
         rb_js_tail_measure(r, committed);
         group->committed = committed;

@@ -44,6 +44,10 @@ struct rb_js_replica_hooks {
     void (*hand_over)(void *owner);
     /** No leader could be elected for ten election times; `why` is for the log. May be NULL. */
     void (*leaderless)(void *owner, const char *why);
+    /** The leader has sent entries, the largest of `bytes`, and `backlog_bytes` wait. The owner may begin to stage. May be NULL. */
+    void (*received)(void *owner, uint32_t bytes, uint64_t backlog_bytes);
+    /** The store in which entries name places. Needed only by an owner that stages. */
+    const struct rb_msgstore *(*store)(const void *owner);
 };
 
 struct rb_js_replica_options {

@@ -147,9 +147,13 @@ enum rb_err rb_js_replica_restorable(struct rb_js_group *group,
     if (r == NULL || !replica_runs(r) || rb_js_group_suspended(group)) {
         return RB_ERR_BUSY;
     }
-    if (r->role == RB_RAFT_LEADER || point->index < rb_js_tail_base(r) ||
-        (point->index <= group->applied &&
-         (!r->damage.in_state || rb_js_tail_log.term(r, point->index) != point->term))) {
+    if (r->role == RB_RAFT_LEADER || point->index < rb_js_tail_base(r)) {
+        return RB_ERR_STALE;
+    }
+    /* Entries behind the snapshot stay if the log meets it. Those that name a place in the present store would lose their bodies. */
+    bool meets = point->index <= group->last && rb_js_tail_log.term(r, point->index) == point->term;
+    if ((meets && point->index < group->named) ||
+        (point->index <= group->applied && (!r->damage.in_state || !meets))) {
         return RB_ERR_STALE;
     }
     return rb_js_replica_reserve(r, 0) && rb_js_replica_grow(r) ? RB_OK : RB_ERR_MEMORY;
@@ -158,6 +162,7 @@ enum rb_err rb_js_replica_restorable(struct rb_js_group *group,
 void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica_point *point)
 {
     struct rb_js_replica *r = group->replica;
+    rb_js_tail_unstage_all(r);
     if (point->index > group->applied) {
         enum rb_err err =
             rb_js_replica_step(r, (struct rb_raft_event){ .kind = RB_RAFT_SNAPSHOT_READY,

@@ -6,7 +6,7 @@
  *   replica_damage.c  damage and snapshots         peers_disk.c     the health of the home's disk
  *   replica_ask.c     the owner's requests         peers_known.c    how far other logs went
  *   replica_watch.c   why nobody leads             peers_clock.c    the agreed time of day
- *   tail.c, fetch.c   its log                      peers_homes.c    which home has a replica */
+ *   tail*.c, fetch*.c its log                      peers_homes.c    which home has a replica */
 #pragma once
 
 #include "base/map.h"
@@ -42,6 +42,7 @@ struct rb_js_tail {
     uint32_t cap;                  /* a power of two, or 0 */
     uint64_t first;                /* last + 1: none is in memory */
     uint64_t bytes;
+    uint32_t largest_bytes; /* of the leader's entries since the last turn */
     uint64_t given; /* entries up to here went to the log, which may still be writing them */
     uint64_t lost;  /* the newest applied entry that the log cannot read; 0: none */
 
@@ -206,6 +207,22 @@ void rb_js_tail_free(struct rb_js_replica *r);
 /** Where the group's log begins: entries up to here are gone. */
 uint64_t rb_js_tail_base(const struct rb_js_replica *r);
 extern const struct rb_raft_log rb_js_tail_log;
+/** One that is in memory. */
+struct rb_js_entry *rb_js_tail_entry(const struct rb_js_replica *r, uint64_t index);
+
+/* tail_stage.c */
+/** Call for each new entry while group->stage is set. */
+void rb_js_tail_stage(struct rb_js_replica *r, const struct rb_js_entry *newest);
+/** As rb_js_stage_encode(). */
+RB_MUST_CHECK enum rb_err rb_js_tail_place(struct rb_js_replica *r, const struct rb_js_entry *entry,
+                                           uint8_t out[RB_JS_STAGE_ENTRY_MAX],
+                                           struct rb_slice *ret_body);
+/** The entry leaves memory. */
+void rb_js_tail_unstage(struct rb_js_replica *r, struct rb_js_entry *entry);
+/** Entries from this one on were removed. */
+void rb_js_tail_unstage_from(struct rb_js_replica *r, uint64_t from);
+/** The stream is about to get another store. */
+void rb_js_tail_unstage_all(struct rb_js_replica *r);
 
 /* replica.c */
 extern const struct rb_js_engine rb_js_replica_engine;
@@ -352,10 +369,21 @@ struct rb_js_peer {
     struct rb_js_remote *remotes;
 };
 
+struct rb_js_bodies { /* fetch_staged.c: what a reader's entries have in a segment */
+    struct rb_disk_op op;
+    struct rb_msgstage_window window;
+    uint32_t name_index, tries;
+    char name[RB_MSGSTAGE_NAME_BYTES];
+    uint8_t *commands;
+    size_t command_bytes;
+};
+
 struct rb_js_reader { /* fetch.c: consecutive entries of one group */
     struct rb_wal_read read;
     struct rb_js_replica *replica; /* NULL: nobody's */
     bool good;
+    bool lost; /* the body of entry read.index */
+    struct rb_js_bodies bodies;
     uint64_t used_turn;
     uint32_t cap;
     struct rb_wal_record records[RB_JS_READ_RECORDS];
@@ -485,3 +513,12 @@ uint64_t rb_js_fetch_due(const struct rb_js_peers *p);
 /** What was read of the group is not valid any more. */
 void rb_js_fetch_forget(struct rb_js_replica *r);
 void rb_js_fetch_free(struct rb_js_peers *p);
+
+/* fetch_staged.c. RB_OK: the reader's entries are whole, though perhaps fewer. RB_ERR_BUSY: an operation of the disk
+ * is under way. RB_ERR_CORRUPT: the first one has no body. Other errors: try again. */
+/** Call when the log has given the entries. */
+RB_MUST_CHECK enum rb_err rb_js_fetch_staged(struct rb_js_peers *p, struct rb_js_reader *reader);
+/** Call when the operation has ended. */
+RB_MUST_CHECK enum rb_err rb_js_fetch_staged_step(struct rb_js_peers *p,
+                                                  struct rb_js_reader *reader);
+void rb_js_fetch_staged_free(struct rb_js_peers *p, struct rb_js_reader *reader);

@@ -12,8 +12,9 @@
  */
 #include "js/replica/replica_inside.h"
 
-#define GROUP_BYTES_MAX (4u << 20) /* kept for followers that are behind, per group */
-#define SPAN_READ 256u             /* entries of one message that are to be read */
+#define GROUP_BYTES_MAX (4u << 20)    /* kept for followers that are behind, per group */
+#define STAGING_BYTES_MAX (32u << 20) /* the same while it stages: those are dearer to read */
+#define SPAN_READ 256u                /* entries of one message that are to be read */
 #define SLOTS_MIN 4u
 
 static struct rb_js_tail_slot *slot_at(const struct rb_js_tail *tail, uint64_t index)
@@ -96,6 +97,11 @@ const struct rb_raft_log rb_js_tail_log = { log_first, log_last, log_term, log_s
 
 /* ---------------------------------------------------------------- entries in memory */
 
+struct rb_js_entry *rb_js_tail_entry(const struct rb_js_replica *r, uint64_t index)
+{
+    return slot_at(&r->tail, index)->entry;
+}
+
 void rb_js_tail_begin(struct rb_js_replica *r, uint64_t last)
 {
     r->group->last = r->tail.given = last;
@@ -136,6 +142,12 @@ void rb_js_tail_add(struct rb_js_replica *r, struct rb_js_entry *entry, uint64_t
     *slot_at(tail, entry->index) = (struct rb_js_tail_slot){ entry, term };
     tail->bytes += entry->bytes;
     r->peers->tail_bytes += entry->bytes;
+    if (!entry->own && entry->body_bytes > tail->largest_bytes) {
+        tail->largest_bytes = entry->body_bytes;
+    }
+    if (__builtin_expect(r->group->stage != NULL, 0)) {
+        rb_js_tail_stage(r, entry);
+    }
 }
 
 static void let_go(struct rb_js_replica *r, uint64_t index)
@@ -143,6 +155,9 @@ static void let_go(struct rb_js_replica *r, uint64_t index)
     struct rb_js_entry *entry = slot_at(&r->tail, index)->entry;
     r->tail.bytes -= entry->bytes;
     r->peers->tail_bytes -= entry->bytes;
+    if (entry->staged != NULL && entry != r->group->current) {
+        rb_js_tail_unstage(r, entry);
+    }
     if ((entry->holds & RB_JS_HOLD_COMMAND) != 0 && index > r->group->applied) {
         rb_js_group_unlink(r->group, entry);
         rb_list_append(r->tail.install_index != 0 ? &r->covered : &r->removed, &entry->link);
@@ -167,6 +182,7 @@ void rb_js_tail_cut(struct rb_js_replica *r, uint64_t from)
         tail->cut_from = tail->cut_from == 0 || from < tail->cut_from ? from : tail->cut_from;
         tail->given = from - 1;
     }
+    rb_js_tail_unstage_from(r, from);
     r->damage.hole = from <= r->damage.hole ? 0 : r->damage.hole;
     tail->members_due = tail->members_due || from <= tail->members_index;
     rb_js_fetch_forget(r);
@@ -180,6 +196,7 @@ void rb_js_tail_install(struct rb_js_replica *r, uint64_t index, uint64_t term)
         let_go(r, at);
     }
     rb_js_tail_begin(r, index);
+    rb_js_tail_unstage_from(r, index + 1);
     tail->install_term = term;
     tail->cut_from = 0;
     tail->lost = r->damage.hole = 0;
@@ -205,12 +222,13 @@ void rb_js_tail_trim(struct rb_js_replica *r)
         return;
     }
     uint64_t needed = needed_from(r);
+    uint64_t bytes_max = r->group->stage != NULL ? STAGING_BYTES_MAX : GROUP_BYTES_MAX;
     while (tail->first <= tail->given) {
         if (slot_at(tail, tail->first)->entry->holds != RB_JS_HOLD_ENGINE) {
             return;
         }
         bool wanted = tail->first > r->group->applied || tail->first >= needed;
-        if (wanted && tail->bytes <= GROUP_BYTES_MAX &&
+        if (wanted && tail->bytes <= bytes_max &&
             r->peers->tail_bytes <= r->peers->options.tail_bytes) {
             return;
         }
@@ -252,6 +270,8 @@ enum rb_err rb_js_tail_item(struct rb_js_replica *r, uint64_t index, struct rb_j
     } else if (err == RB_ERR_CORRUPT && index <= r->group->applied) {
         r->tail.lost =
             index; /* its effects are there: only followers miss it, and get a snapshot */
+    } else if (err == RB_ERR_CORRUPT && (r->damage.hole == 0 || index < r->damage.hole)) {
+        r->damage.hole = index;
     }
     return err;
 }
@@ -383,10 +403,21 @@ static enum rb_err write_entry(struct rb_js_replica *r, uint64_t index)
     }
     struct rb_wal_record record = { RB_WAL_ENTRY, entry->type, r->group->options.id,     slot->term,
                                     index,        body,        !group_grows(entry->type) };
-    enum rb_err err = give(r, entry, &record);
+    uint8_t place[RB_JS_STAGE_ENTRY_MAX];
+    enum rb_err err =
+        entry->staged == NULL ? RB_ERR_MISSING : rb_js_tail_place(r, entry, place, &record.body);
+    if (err == RB_ERR_FULL) {
+        return err;
+    }
+    record.type = err == RB_OK ? RB_JS_ENTRY_STAGED : entry->type;
+    err = give(r, entry, &record);
     if (err == RB_ERR_SPACE && !record.urgent && frees_later(r, index)) {
         record.urgent = true;
         err = give(r, entry, &record);
+    }
+    if (err == RB_OK && record.type == RB_JS_ENTRY_STAGED) {
+        r->group->named = index;
+        rb_counter_add(r->group->stage->sent, 1);
     }
     return err;
 }

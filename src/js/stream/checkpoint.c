@@ -15,6 +15,7 @@
 #include "base/steps.h"
 #include "js/replica/replica.h"
 #include "js/stream/stream_inside.h"
+#include "ringbus/msgstage.h"
 #include "ringbus/msgview.h"
 
 #define LOG_BYTES (16u << 20)
@@ -79,6 +80,9 @@ static void write_out(struct rb_js_stream *stream)
     }
     /* Parts of a batch have changed nothing yet, and a replay needs them all. */
     uint64_t index = stream->group.applied - rb_js_parts_open(stream);
+    if (rb_js_staging_keeps(stream)) {
+        rb_msgstage_keep(stream->store);
+    }
     enum rb_err err = out->failed ? RB_ERR_MEMORY
                                   : rb_msgstore_checkpoint(stream->store, index, rb_out_slice(out));
     if (err == RB_OK) {

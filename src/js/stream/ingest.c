@@ -92,11 +92,7 @@ static enum rb_err may_propose(struct rb_js_stream *stream)
 static enum rb_err propose(struct rb_js_stream *stream, struct rb_command *command,
                            struct rb_slice reply)
 {
-    const struct rb_js *js = stream->account->js;
-    if (command->text.len >= js->stage_message_bytes &&
-        stream->group.pending_bytes >= js->stage_backlog_bytes) {
-        rb_js_staging_use(stream);
-    }
+    rb_js_staging_see(stream, command->text.len, stream->group.pending_bytes);
     rb_js_stream_stamp(stream, command);
     return reply.len > 0 && !stream->config->no_ack
                ? rb_js_group_propose_reply(&stream->group, command, published, stream, reply)

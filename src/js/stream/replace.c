@@ -16,6 +16,7 @@ static struct rb_msgstore *change_store(struct rb_js_stream *stream, struct rb_m
     stream->account->js->api.direct_close(stream);
     rb_js_stream_close_consumers(stream, rb_slice_of(NULL, 0));
     rb_js_stream_uncount(stream);
+    rb_js_staging_free(stream);
     inside->gone_count = 0;
     inside->gone_all = inside->purged = inside->wants_subjects = false;
     inside->looked = NULL;

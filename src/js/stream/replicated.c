@@ -61,6 +61,16 @@ static void leaderless(void *owner, const char *why)
                why);
 }
 
+static void received(void *owner, uint32_t bytes, uint64_t backlog_bytes)
+{
+    rb_js_staging_see(owner, bytes, backlog_bytes);
+}
+
+static const struct rb_msgstore *store_of(const void *owner)
+{
+    return ((const struct rb_js_stream *)owner)->store;
+}
+
 bool rb_js_stream_has_other_replicas(const struct rb_js_stream *stream)
 {
     struct rb_raft_progress second;
@@ -120,7 +130,8 @@ enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
         .needs_state = !stream->account->hidden, /* its configuration, to begin with */
         .leads = rb_js_stream_leads(stream),
         .passive = stream->unconfirmed,
-        .hooks = { lead, want_snapshot, failed, withdraw, hand_over, leaderless },
+        .hooks = { lead, want_snapshot, failed, withdraw, hand_over, leaderless, received,
+                   store_of },
     };
     struct rb_slice members = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
     if (options.peers == NULL) {

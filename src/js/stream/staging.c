@@ -4,8 +4,8 @@
  *    ^                                                                    | idle, or told to end
  *    `--two checkpoints without the flag-- ENDS <-------------------------'
  *
- * 1. Only streams that are alone and acknowledge from the disk stage. Other replicas and earlier
- *    versions cannot follow a place, so a stream is OFF before it grows and after a clean stop.
+ * 1. Only streams that acknowledge from the disk stage, and replicas only once no server can go back
+ *    to release 0.2.0. A stream that is alone is OFF before it grows and after a clean stop.
  * 2. A stream stages only once the log has dropped its first entries. Until then a store without
  *    checkpoints is thrown away and rebuilt from the log, which needs every body there.
  * 3. Publishes wait for the first two checkpoints, for HOLD_NS at most: beside a burst that goes
@@ -31,10 +31,13 @@ struct rb_js_staging {
 void rb_js_staging_init(struct rb_js *js)
 {
     const struct rb_js_settings *settings = js->settings;
-    js->stage_message_bytes =
+    uint32_t message_bytes =
         settings->stage_message_bytes == 0 ? MESSAGE_BYTES : settings->stage_message_bytes;
-    js->stage_backlog_bytes =
+    uint32_t backlog_bytes =
         settings->stage_backlog_bytes == 0 ? BACKLOG_BYTES : settings->stage_backlog_bytes;
+    js->stage_from[0] = (struct rb_js_stage_bounds){ message_bytes, backlog_bytes };
+    /* A replicated message waits for the network anyway, and each replica saves a write. */
+    js->stage_from[1] = (struct rb_js_stage_bounds){ message_bytes / 4, (backlog_bytes + 1) / 2 };
     rb_list_init(&js->stagings);
 }
 
@@ -48,12 +51,13 @@ static struct rb_js_staging *staging_of(struct rb_js_stream *stream)
     }
     struct rb_js_staging *staging = rb_alloc(js->budget, sizeof(*staging));
     if (staging != NULL) {
+        const struct rb_js_stage_bounds *from = &js->stage_from[stream->replicated];
         staging->stream = stream;
         staging->stage = (struct rb_js_stage){ .store = stream->store,
                                                .clock_ns = &inside->clock_ns,
                                                .sent = &js->stats.staged,
-                                               .message_bytes = js->stage_message_bytes,
-                                               .backlog_bytes = js->stage_backlog_bytes };
+                                               .message_bytes = from->message_bytes,
+                                               .backlog_bytes = from->backlog_bytes };
         rb_list_append(&js->stagings, &staging->link);
     }
     inside->staging = staging;
@@ -67,7 +71,7 @@ void rb_js_staging_free(struct rb_js_stream *stream)
         rb_list_remove(&staging->link);
         rb_free(stream->account->js->budget, staging, sizeof(*staging));
         stream->inside->staging = NULL;
-        stream->group.local.stage = NULL;
+        stream->group.stage = NULL;
     }
 }
 
@@ -92,7 +96,7 @@ void rb_js_staging_step(struct rb_js_stream *stream)
         if (!rb_msgstage_ready(store) || keeps_all) {
             rb_js_checkpoint_unless_failed(stream);
         }
-    } else if (rb_msgstage_busy(store)) {
+    } else if (rb_msgstage_busy(store) || rb_js_staging_keeps(stream)) {
         return;
     } else if (rb_msgstage_flagged(store)) {
         rb_js_checkpoint_unless_failed(stream);
@@ -106,8 +110,11 @@ static bool may_stage(const struct rb_js_stream *stream)
 {
     const struct rb_js_group *group = &stream->group;
     const struct rb_js_stream_config *config = stream->config;
+    bool may_name_places = stream->replicated
+                               ? group->replica != NULL && stream->account->js->homes->raised
+                               : stream->inside->replica.len == 0;
     return group->options.log != NULL && !group->options.lazy && !rb_js_group_stopped(group) &&
-           !stream->replicated && stream->inside->replica.len == 0 &&
+           may_name_places && !stream->in_memory && !stream->account->hidden &&
            stream->inside->growth == NULL && config->compression != RB_JS_COMPRESSION_S2 &&
            !config->allow_msg_counter && !config->allow_msg_schedules;
 }
@@ -123,13 +130,13 @@ void rb_js_staging_use(struct rb_js_stream *stream)
         return;
     }
     staging->used_ns = js->now_ns;
-    if (group->local.stage != NULL && staging->wanted) {
+    if (group->stage != NULL && staging->wanted) {
         return;
     }
     want(staging, true);
     rb_js_staging_step(stream);
     if (rb_wal_group(js->log, group->options.id, &info) && info.base > 0) { /* invariant 2 */
-        group->local.stage = &staging->stage;
+        group->stage = &staging->stage;
     }
 }
 
@@ -138,7 +145,7 @@ bool rb_js_staging_holds(const struct rb_js_stream *stream)
 {
     const struct rb_js_staging *staging = stream->inside->staging;
     return staging != NULL && staging->wanted && stream->inside->checkpointing &&
-           (stream->group.local.stage == NULL || !rb_msgstage_ready(stream->store)) &&
+           (stream->group.stage == NULL || !rb_msgstage_ready(stream->store)) &&
            stream->account->js->now_ns - staging->wanted_ns < HOLD_NS;
 }
 

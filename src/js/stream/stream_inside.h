@@ -722,6 +722,20 @@ void rb_js_home_deinit(struct rb_js *js);
 void rb_js_staging_init(struct rb_js *js);
 /** Call when a large message comes while many wait: begins to stage, or goes on with it. */
 void rb_js_staging_use(struct rb_js_stream *stream);
+/** Calls that if a message of `bytes` is large, and many wait. */
+static inline void rb_js_staging_see(struct rb_js_stream *stream, size_t bytes,
+                                     uint64_t backlog_bytes)
+{
+    const struct rb_js_stage_bounds *from = &stream->account->js->stage_from[stream->replicated];
+    if (bytes >= from->message_bytes && backlog_bytes >= from->backlog_bytes) {
+        rb_js_staging_use(stream);
+    }
+}
+/** True while entries that are not applied may name places which no staged record keeps. */
+static inline bool rb_js_staging_keeps(const struct rb_js_stream *stream)
+{
+    return stream->group.orphaned > stream->group.applied;
+}
 /** Call after a checkpoint. */
 void rb_js_staging_step(struct rb_js_stream *stream);
 /** True if publishes are to wait for it to begin. */

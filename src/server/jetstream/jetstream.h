@@ -42,6 +42,7 @@ struct rb_jetstream_options {
     void *ctx;
     /** The homes' disks are simulated: there is no store directory, and log files are small. */
     bool simulated;
+    bool simulated_staging;   /* the smallest messages count as large ones */
     uint32_t simulated_homes; /* that have such a disk, if they are more than the shards */
 };
 /**

@@ -15,6 +15,8 @@
 static void start(struct home *home)
 {
     js_rig_start(&home->rig);
+    home->rig.js->homes->raised = home->world->stages;
+    home->staged = 0;
     home->up = true;
     home->told = home->making = home->closing = false;
     home->due = 0;
@@ -45,6 +47,10 @@ void home_begin(struct world *world, uint32_t number)
                                       .tail_bytes = 100000 };
     home->rig.peers = &home->peers;
     home->rig.settings.server_name = name_of(number);
+    if (world->stages) {
+        home->rig.settings.segment_bytes = 64u << 10;
+        home->rig.settings.stage_message_bytes = home->rig.settings.stage_backlog_bytes = 1;
+    }
     js_rig_listen(&home->rig, "in.>");
     js_rig_listen(&home->rig, "push.0");
     js_rig_listen(&home->rig, "push.1");
@@ -70,10 +76,10 @@ static const char *config_for(struct world *world, uint32_t variant, uint32_t re
     (void)snprintf(world->config, sizeof(world->config),
                    "{\"name\":\"" STREAM "\",\"subjects\":[\"s.*\",\"n.*\"],\"num_replicas\":%u,"
                    "\"retention\":\"%s\",\"allow_msg_ttl\":true,\"allow_rollup_hdrs\":true,"
-                   "\"allow_msg_schedules\":true,\"allow_atomic\":true,\"allow_batched\":true,"
+                   "\"allow_msg_schedules\":%s,\"allow_atomic\":true,\"allow_batched\":true,"
                    "\"max_msgs_per_subject\":%d,\"description\":\"%u\"}",
-                   replicas, world->queue ? "workqueue" : "limits", variant % 2 == 0 ? -1 : 3,
-                   variant);
+                   replicas, world->queue ? "workqueue" : "limits",
+                   world->stages ? "false" : "true", variant % 2 == 0 ? -1 : 3, variant);
     return world->config;
 }
 
@@ -150,6 +156,9 @@ static void look_at_stream(struct home *home)
     if (rb_msgmend_next(stream->store, 1) != 0) {
         home->mends_until = world->now_ns + MEND_NS;
     }
+    uint64_t staged = rb_counter_get(&home->rig.js->stats.staged);
+    world->totals->staged += staged - home->staged;
+    home->staged = staged;
     if (home->files != stream->inside->store_id) {
         world->totals->snapshots += home->files != 0;
         home->files = stream->inside->store_id;

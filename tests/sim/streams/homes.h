@@ -33,6 +33,7 @@ struct home {
     uint64_t lead_term;    /* in which it led last */
     uint64_t applied;      /* by its replica, which is durable */
     uint64_t harmed_at;    /* what it had applied when its files were harmed last */
+    uint64_t staged;       /* places that its log took since its start */
     uint64_t files;        /* directory of its store */
     uint32_t told_version; /* the newest decision that it was told of since it started */
 };
@@ -54,7 +55,7 @@ struct record {
 struct totals {
     uint64_t messages, again, deliveries, redeliveries, acks, commands, states, leads, crashes,
         closes, pauses, stuck_disks, wipes, breaks, checkpoints, refusals, snapshots, cut_short,
-        decisions, flips, harms;
+        decisions, flips, harms, staged;
 };
 
 struct world {
@@ -69,6 +70,7 @@ struct world {
     uint32_t slow_ns;       /* disks take up to this long for a write; 0: no time to speak of */
     bool noisy;             /* noise.c */
     bool ends, silent;      /* nothing new is published; all noise is removed */
+    bool stages;            /* all messages count as large ones */
     bool queue;             /* acknowledged messages are removed */
     bool wipes;             /* a home may lose its disk */
     uint32_t wiped;         /* how often one did */

@@ -18,7 +18,7 @@ static void report(const void *totals)
            "%llu pauses, %llu stuck disks, %llu lost disks, %llu breaks, %llu checkpoints; %llu "
            "requests refused, "
            "%llu snapshots taken, %llu crashes during one; %llu decisions about members; %llu "
-           "flipped bits, %llu files lost\n",
+           "flipped bits, %llu files lost; %llu messages staged\n",
            (unsigned long long)t->messages, (unsigned long long)t->again,
            (unsigned long long)t->deliveries, (unsigned long long)t->redeliveries,
            (unsigned long long)t->acks, (unsigned long long)t->commands,
@@ -29,7 +29,7 @@ static void report(const void *totals)
            (unsigned long long)t->checkpoints, (unsigned long long)t->refusals,
            (unsigned long long)t->snapshots, (unsigned long long)t->cut_short,
            (unsigned long long)t->decisions, (unsigned long long)t->flips,
-           (unsigned long long)t->harms);
+           (unsigned long long)t->harms, (unsigned long long)t->staged);
 }
 
 int main(int argc, char **argv)

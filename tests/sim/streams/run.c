@@ -168,6 +168,7 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
     world->home_count = seed_chance(&world->seed, 750) ? 3 : 5;
     world->lanes.seed = &world->seed;
     world->lanes.delay_max_ns = seed_chance(&world->seed, 200) ? 20 * MS : MS;
+    world->stages = seed % 3 == 0;
     world->queue = seed_chance(&world->seed, 300);
     world->noisy = seed_chance(&world->seed, 600);
     world->wipes = seed_chance(&world->seed, 400);

@@ -1,0 +1,89 @@
+#!/usr/bin/env python3
+"""Large messages and objects in a stream with three replicas."""
+
+import json
+import random
+import re
+import sys
+import time
+
+import checks
+from checks import expect
+from js_servers import LOST, Servers, until
+
+BODY = random.Random(1).randbytes(100_000)
+BURST = 40
+
+
+def body_of(seq):
+    return b"%08d" % seq + BODY
+
+
+def burst(js, subject, first):
+    """Publishes BURST messages without waiting; returns the next sequence."""
+    inboxes = [js.inbox() for _ in range(BURST)]
+    for seq, inbox in enumerate(inboxes, first):
+        js.publish(subject, body_of(seq), reply=inbox)
+    for seq, inbox in enumerate(inboxes, first):
+        answer = js.answer(inbox, LOST)
+        expect(answer is not None and json.loads(answer.body).get("seq") == seq, "message %d got %s" % (seq, answer and answer.body))
+    return first + BURST
+
+
+def staged(node):
+    return sum(map(int, re.findall(r"^ringbus_jetstream_staged_messages_total\S* (\d+)", node.page("/metrics"), re.M)))
+
+
+def staged_bodies_reach_a_follower_and_survive_kills(binary):
+    with Servers(binary, 3) as c:
+        until("the version", lambda: c.done("META.UPGRADE", user="sys"))
+        until("a stream", lambda: c.add("S"))
+        leader, away, _ = c.settled("S", 3)
+        seq = 1
+        with c.client(name=leader) as js:
+            while not all(staged(node) for node in c.nodes.values()):
+                expect(seq < 100 * BURST, "a replica stages nothing")
+                seq = burst(js, "S", seq)
+            c.kill(away)
+            seq = burst(js, "S", seq)
+        c.kill(*list(c.nodes))
+        c.shards = dict.fromkeys(c.names, 1)
+        c.start(*c.names)
+        c.settled("S", 3)
+        for name in c.names:
+            until("the lead on " + name, lambda name=name: c.settled("S", 3)[0] == name or
+                  not c.done("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": name}}))
+            c.done("CONSUMER.CREATE.S." + name, {"stream_name": "S", "config": {"name": name, "ack_policy": "none"}})
+            with c.client(name=name) as js:
+                for first in range(1, seq, BURST):
+                    found = [one.body for one in js.fetch("S", name, {"batch": BURST}, BURST, LOST)]
+                    expect(found == [body_of(one) for one in range(first, first + BURST)], "%s has other bodies from %d on" % (name, first))
+            expect("damaged" not in c.nodes[name].log(), c.nodes[name].log())
+
+
+def only_the_leader_finds_objects(binary):
+    def get(name):
+        with c.client(name=name) as js:
+            return js.request("$JS.API.DIRECT.GET.OBJ_B.OBJ_B", seconds=2.0)
+
+    with Servers(binary, 3) as c:
+        until("a stream", lambda: c.add("OBJ_B", allow_direct=True))
+        first = c.settled("OBJ_B", 3)[0]
+        c.done("STREAM.LEADER.STEPDOWN.OBJ_B")
+        until("another leader", lambda: c.settled("OBJ_B", 3)[0] != first)
+        for seq, name in enumerate(c.names * 3, 1):
+            c.fill("OBJ_B", 1, seq)
+            expect(until("an answer", lambda name=name: (one := get(name)) and one.body) == b"%d" % seq, name + " has an older object")
+        leader, *followers = c.settled("OBJ_B", 3)
+        time.sleep(1)  # other streams' followers answer after half of that
+        c.kill(leader, followers[1])
+        until("no responders", lambda: (one := get(followers[0])) and one.status == "503")
+
+
+def cases(binary):
+    every = (staged_bodies_reach_a_follower_and_survive_kills, only_the_leader_finds_objects)
+    return [(check.__name__.replace("_", " "), checks.given(check, binary)) for check in every]
+
+
+if __name__ == "__main__":
+    sys.exit(checks.run_checks("js_large", __doc__, cases))
