@@ -246,6 +246,14 @@ void rb_js_direct_stand_in(struct rb_js_stream *stream)
     stand_in(stream);
 }
 
+/* Clients look an object up with a direct get, and then read its chunks from the leader. A follower's answer would
+ * save nothing, and might name no object, or one whose chunks are gone. */
+static bool answers(const struct rb_js_stream *stream)
+{
+    return stream->config->allow_direct &&
+           (rb_js_stream_leads(stream) || !rb_slice_starts(stream->name, RB_S("OBJ_")));
+}
+
 enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
 {
     struct rb_js_api *api = rb_js_api_of(stream->account);
@@ -254,9 +262,9 @@ enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
     }
     stream->reads = true;
     ask_about_origin(stream);
-    close_all(api, stream, stream->config->allow_direct);
+    close_all(api, stream, answers(stream));
     enum rb_err err = RB_OK;
-    if (stream->config->allow_direct) {
+    if (answers(stream)) {
         err = open_as(api, stream, stream->name);
     }
     if (err == RB_OK && stands_in(stream) && find(api, stream->config->mirror->name) == NULL) {
