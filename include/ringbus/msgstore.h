@@ -20,9 +20,9 @@
  *     as RB_ERR_CORRUPT from then on. Damaged checkpoints: the other one is used; when both are bad
  *     the index is built again by scanning the segments, and DAMAGED says so. Files in doubt are
  *     renamed, never removed.
- *  5. No call waits for the disk, but for a part of the index that left memory (index_bytes): 64
- *     KiB. Writes behind that fail for want of space are kept in memory and tried again; pressure()
- *     says it.
+ *  5. No call waits for the disk, but for pages of the index that left memory, of 64 KiB each
+ *     (rb_msgstore_charge). Writes behind that fail for want of space are kept in memory and tried
+ *     again; pressure() says it.
  *  6. Nothing a call does depends on the clock or on addresses.
  */
 #pragma once
@@ -76,6 +76,11 @@ struct rb_msgstore_home_options {
      * the budget, no limit without one.
      */
     uint64_t index_bytes;
+    /**
+     * Below that limit, too, pages that only list messages leave memory, except for so many bytes,
+     * and those that are read again and again. 0: index_bytes if that is given, else 16 MiB.
+     */
+    uint64_t index_cache_bytes;
 };
 RB_MUST_CHECK enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *options,
                                                   struct rb_msgstore_home **ret_home);
@@ -141,6 +146,7 @@ struct rb_msgstore_home_stats {
     uint64_t loads, writes, write_errors, checkpoints;
     uint64_t index_limit_bytes;        /* 0: none */
     uint64_t index_loads, index_drops; /* pages of indexes that were read again, and that left */
+    uint64_t index_stalls;             /* reads of pages for which a call waited */
     bool disk_full;
 };
 void rb_msgstore_home_stats(const struct rb_msgstore_home *home,
@@ -229,8 +235,8 @@ bool rb_msgstore_remove(struct rb_msgstore *store, uint64_t seq, bool erase);
 RB_MUST_CHECK enum rb_err rb_msgstore_clear(struct rb_msgstore *store, uint64_t keep,
                                             uint64_t *ret_removed);
 /**
- * RB_ERR_MISSING; RB_ERR_CORRUPT; RB_ERR_BUSY: the block is being read, LOADED for `wait` follows
- * (wait may be waiting already for this store: then nothing new is begun). With `wait` NULL nothing
+ * RB_ERR_MISSING; RB_ERR_CORRUPT; RB_ERR_BUSY: the block or a page of the index is being read,
+ * LOADED for `wait` follows (wait may be waiting already for this store: then nothing new is begun). With `wait` NULL nothing
  * is begun.
  */
 RB_MUST_CHECK enum rb_err rb_msgstore_get(struct rb_msgstore *store, uint64_t seq,
@@ -256,6 +262,13 @@ struct rb_msgstore_entry {
 /** From the index; false: not there. */
 bool rb_msgstore_find(const struct rb_msgstore *store, uint64_t seq,
                       struct rb_msgstore_entry *ret_entry);
+/** The same without the entry, which rarely needs the disk. */
+bool rb_msgstore_has(const struct rb_msgstore *store, uint64_t seq);
+/**
+ * For work in slices: takes off *steps what the store's calls have waited for the disk since the
+ * last such call.
+ */
+void rb_msgstore_charge(struct rb_msgstore *store, uint32_t *steps);
 /** Its subject, into out[RB_MSGSTORE_SUBJECT_MAX]; empty: not there. */
 struct rb_slice rb_msgstore_subject_of(const struct rb_msgstore *store, uint64_t seq, uint8_t *out);
 

@@ -331,7 +331,7 @@ static uint64_t next_found(struct rb_index_cursor *cursor, uint64_t from)
     }
     for (; cursor->at < cursor->found_count; cursor->at++) {
         uint64_t seq = cursor->found[cursor->at];
-        if (seq >= from && rb_sequences_find(&index->pages, &index->table, seq) != NULL) {
+        if (seq >= from && rb_sequences_has(&index->pages, &index->table, seq)) {
             return seq;
         }
     }

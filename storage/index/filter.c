@@ -12,8 +12,6 @@
 
 #include "base/steps.h"
 
-#define LOAD_STEPS 64u /* steps for reading a page */
-
 bool rb_filter_everything(struct rb_slice filter)
 {
     return filter.len == 0 || (filter.len == 1 && filter.ptr[0] == '>');
@@ -240,9 +238,10 @@ static bool must_pause(struct rb_filter_walk *walk)
     }
     const struct rb_pages_home *home = walk->pages->home;
     if (home != NULL && home->loads != walk->loads && *walk->steps > 0) {
+        uint64_t cost = (home->loads - walk->loads) * RB_INDEX_LOAD_STEPS;
         walk->loads = home->loads;
         /* the walk always makes progress */
-        *walk->steps = *walk->steps > LOAD_STEPS ? *walk->steps - LOAD_STEPS : 1;
+        *walk->steps = *walk->steps > cost ? *walk->steps - (uint32_t)cost : 1;
     }
     if (*walk->steps > 0) {
         (*walk->steps)--;

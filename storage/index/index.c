@@ -58,10 +58,36 @@ void rb_index_join(struct rb_index *index, struct rb_pages_home *home, rb_pages_
     rb_pages_join(&index->pages, home, read, ctx);
 }
 
-bool rb_index_relieve(struct rb_index *index, uint64_t durable, uint32_t looks)
+void rb_index_set_durable(struct rb_index *index, uint64_t durable)
 {
-    index->pages.durable = durable;
+    rb_pages_set_durable(&index->pages, durable);
+}
+
+bool rb_index_relieve(struct rb_index *index, uint32_t looks)
+{
     return rb_pages_relieve(&index->pages, looks);
+}
+
+bool rb_index_needs_page(const struct rb_index *index, uint64_t seq, uint32_t *ret_page)
+{
+    const struct rb_pages *pages = &index->pages;
+    if (pages->away_count == 0 || pages->lost || seq < index->table.first ||
+        seq > index->table.last) {
+        return false;
+    }
+    uint32_t handle = rb_runs_first_away(pages, index->table.root, seq / RB_SEQUENCES_BLOCK);
+    if (handle != 0) {
+        *ret_page = handle >> 13;
+    }
+    return handle != 0;
+}
+
+void rb_index_read_page(struct rb_index *index, uint32_t page)
+{
+    RB_PAGES_ENTER(&index->pages)
+    if (page < index->pages.page_count && index->pages.use[page].away) {
+        (void)rb_pages_fetch(&index->pages, page);
+    }
 }
 
 bool rb_index_rest(struct rb_index *index)
@@ -176,6 +202,12 @@ bool rb_index_find(const struct rb_index *index, uint64_t seq, struct rb_index_m
     ret_message->place = entry->place;
     ret_message->bytes = entry->bytes;
     return true;
+}
+
+bool rb_index_has(const struct rb_index *index, uint64_t seq)
+{
+    RB_PAGES_ENTER(&index->pages, false)
+    return rb_sequences_has(&index->pages, &index->table, seq);
 }
 
 void rb_index_set_place(struct rb_index *index, uint64_t seq, uint32_t place)

@@ -10,8 +10,8 @@
  *   postings: a tail of up to 56 sequences, chunks of older ones
  *   sequence table: blocks of 252 { place in its segment, leaf, bytes, time in microseconds }
  *
- * Pages without changes since they were written may be dropped from memory (rb_index_relieve), and
- * are read again when needed. If reading fails, the call answers as for an empty index, or with
+ * Pages without changes since they were written may be dropped from memory (rb_pages_home_trim,
+ * rb_index_relieve), and are read again when needed. If reading fails, the call answers as for an empty index, or with
  * RB_ERR_IO, rb_index_lost() becomes true, and the index stays unusable.
  *
  * Memory: 16 bytes for a message, 4 more for the third and further ones of a subject; about 24 for
@@ -21,9 +21,14 @@
  */
 #pragma once
 
+#include "base/list.h"
 #include "ringbus/msgstore.h"
 
 #define RB_PAGE_BYTES 65536u
+/** Loading follows every handle of an index with up to so many pages, 16 MiB, which takes 20 ms. */
+#define RB_INDEX_FOLLOWED_PAGES 256u
+/** Steps of a slice that reading a page counts as. */
+#define RB_INDEX_LOAD_STEPS 64u
 
 struct rb_index;
 
@@ -40,7 +45,18 @@ static inline uint64_t rb_index_us(uint64_t time_ns)
 struct rb_pages_home {
     uint64_t bytes, limit_bytes; /* of pages, huge pages, and copies aside */
     uint64_t loads, drops;       /* pages read again, and pages dropped */
+    struct rb_list queue;        /* bulk pages that may leave (pages_cache.c); its owner inits it */
+    /* length of the queue; what it may always hold; what it may hold beyond that for now */
+    uint64_t queued, cache_pages, more_pages;
+    uint32_t round; /* the time, coarsely */
 };
+/** True if rb_pages_home_trim has work to do. */
+static inline bool rb_pages_home_crowded(const struct rb_pages_home *home)
+{
+    return home->queued > home->cache_pages + home->more_pages;
+}
+/** Once a turn, never within a call of an index: drops some bulk pages that are not in use. */
+void rb_pages_home_trim(struct rb_pages_home *home, uint64_t now_ns);
 /**
  * Reads a dropped page into zeroed memory. *ret_again: one of its copies on disk is bad, so the
  * page has to be written again. An error: the page is lost; always so if `bytes` is NULL, which
@@ -68,12 +84,17 @@ uint64_t rb_index_bytes(const struct rb_index *index);
  */
 void rb_index_join(struct rb_index *index, struct rb_pages_home *home, rb_pages_read *read,
                    void *ctx);
+/** Pages that have not changed since the freeze `durable` may be dropped from now on. 0: none. */
+void rb_index_set_durable(struct rb_index *index, uint64_t durable);
 /**
- * While the home exceeds its limit, checks at most `looks` pages. Drops those that were not used
- * since the last round and have not changed since the freeze `durable` (0: drops none). True: the
- * next call begins a new round.
+ * While the home exceeds its limit, checks at most `looks` pages, and drops the durable ones that
+ * were not used since the last round. True: the next call begins a new round.
  */
-bool rb_index_relieve(struct rb_index *index, uint64_t durable, uint32_t looks);
+bool rb_index_relieve(struct rb_index *index, uint32_t looks);
+/** True if rb_index_find would read a page; *ret_page is the first one. Reads none itself. */
+bool rb_index_needs_page(const struct rb_index *index, uint64_t seq, uint32_t *ret_page);
+/** Reads the page if it is only on disk. */
+void rb_index_read_page(struct rb_index *index, uint32_t page);
 /**
  * Call now and then: an index of one page that was not used since the call before rests (rest.h)
  * until its next use. True: this call found it unused for the first time.
@@ -111,6 +132,8 @@ bool rb_index_sweep(struct rb_index *index);
 /** Looks a message up; false: it does not exist. The subject is not set. */
 bool rb_index_find(const struct rb_index *index, uint64_t seq,
                    struct rb_index_message *ret_message);
+/** The same without the entry; reads no block of the table unless messages near `seq` are gone. */
+bool rb_index_has(const struct rb_index *index, uint64_t seq);
 /** Sets the new place of a message that compaction moved. */
 void rb_index_set_place(struct rb_index *index, uint64_t seq, uint32_t place);
 
@@ -199,12 +222,12 @@ RB_MUST_CHECK enum rb_err rb_index_load_begin(struct rb_budget *budget, uint32_t
 uint8_t *rb_index_load_page(struct rb_index *index, uint32_t page);
 /**
  * The same for an index with less memory than pages: fill page 0 and those from `first` on, and
- * pass the others to load_away; they are read when needed (rb_index_join, before load_end). Errors
+ * pass the others to load_away; they are read when needed (rb_index_join, before load_away). Errors
  * that only following handles would find are not detected.
  */
 RB_MUST_CHECK enum rb_err rb_index_load_begin_partly(struct rb_budget *budget, uint32_t page_count,
                                                      uint32_t first, struct rb_index **ret_index);
-/** Checks a page that stays on disk. False: invalid. */
+/** Checks a page, and keeps it if it is no bulk page and the home has room. False: invalid. */
 RB_MUST_CHECK bool rb_index_load_away(struct rb_index *index, uint32_t page, const uint8_t *bytes);
 RB_MUST_CHECK enum rb_err rb_index_load_end(struct rb_index *index);
 /**

@@ -9,7 +9,7 @@
  * 2. Every message is in two places: in the table by sequence, and in leaves and postings by
  *    subject. A sum of hashes of (sequence, leaf) over either side must be the same, which costs no
  *    look-up.
- * 3. In an index with more than FOLLOWED_PAGES pages, handles are not followed: they lead to pages
+ * 3. In an index with more than RB_INDEX_FOLLOWED_PAGES pages, handles are not followed: they lead to pages
  *    in random order, which would take most of the time of opening, or more reads than there are
  *    pages if some stay on disk. Each page is checked by itself (pages_load.c), and references
  *    between pages are trusted because of their checksums.
@@ -19,8 +19,6 @@
 #include "storage/index/chunks.h"
 #include "storage/index/index_inside.h"
 #include "storage/index/postings.h"
-
-#define FOLLOWED_PAGES 256u /* 16 MiB: 20 ms */
 
 struct index_meta {
     struct rb_sequences table;
@@ -577,7 +575,7 @@ enum rb_err rb_index_load_end(struct rb_index *index)
     index->table = meta.table;
     index->subjects = meta.subjects;
     index->message_bytes = meta.message_bytes;
-    if (index->loaded_from > 1 || index->pages.page_count > FOLLOWED_PAGES) {
+    if (index->loaded_from > 1 || index->pages.page_count > RB_INDEX_FOLLOWED_PAGES) {
         return check_pages_alone(index);
     }
     struct rb_budget *budget = index->pages.budget;

@@ -171,6 +171,9 @@ enum rb_err rb_pages_init(struct rb_pages *pages, struct rb_budget *budget)
 void rb_pages_deinit(struct rb_pages *pages)
 {
     rb_pages_thaw(pages);
+    if (pages->home != NULL) {
+        rb_pages_cache_forget(pages);
+    }
     for (uint32_t i = 0; i < pages->page_count; i++) {
         rb_pages_unmake(pages, i);
     }

@@ -66,6 +66,8 @@ struct rb_page_use {
     uint8_t huge_used, free_frames; /* pages of the huge one with memory; frames in the free list */
     bool huge_split, away;          /* away: only on disk */
     bool stale, bare; /* a hole whose memory is not zero; page without memory in the huge page */
+    bool queued, was_read; /* pages_cache.c: in the home's queue; read since the opening */
+    uint32_t left_round;   /* the home's round in which it was dropped */
 };
 
 struct rb_pages {
@@ -122,6 +124,13 @@ void rb_pages_join(struct rb_pages *pages, struct rb_pages_home *home, rb_pages_
  * a new round.
  */
 bool rb_pages_relieve(struct rb_pages *pages, uint32_t looks);
+/** As rb_index_set_durable. */
+void rb_pages_set_durable(struct rb_pages *pages, uint64_t durable);
+/** True if the block's page is only on disk. */
+static inline bool rb_pages_away(const struct rb_pages *pages, uint32_t handle)
+{
+    return pages->page[handle >> 13].bytes == NULL && pages->use[handle >> 13].away;
+}
 /** As rb_index_rest. The caller has no pointer into the region. */
 bool rb_pages_rest(struct rb_pages *pages);
 /** Reads a page that is not in memory, or aborts the call (rb_pages_enter). */
@@ -237,12 +246,12 @@ const uint8_t *rb_pages_frozen_page(const struct rb_pages *pages, uint32_t page)
 
 /**
  * Begins to load a region: page 0 and those from `first` on are in memory, zeroed, and are to be
- * filled; the others are passed to rb_pages_load_away and stay on disk. Then call
+ * filled; the others are passed to rb_pages_load_away. Then call
  * rb_pages_load_roots.
  */
 RB_MUST_CHECK enum rb_err rb_pages_load_begin(struct rb_pages *pages, struct rb_budget *budget,
                                               uint32_t page_count, uint32_t first);
-/** Checks a page that stays on disk. False: its frames are invalid. */
+/** As rb_index_load_away. False: its frames are invalid. */
 RB_MUST_CHECK bool rb_pages_load_away(struct rb_pages *pages, uint32_t page, const uint8_t *bytes);
 /**
  * Call first: takes over page 0, and checks that every frame has a valid header. RB_ERR_CORRUPT.

@@ -38,3 +38,15 @@ static inline bool pages_is_hole(const struct rb_pages *pages, uint32_t page)
 /** Allocates and frees memory for a copy of a page. */
 uint8_t *rb_pages_copy_take(struct rb_pages *pages);
 void rb_pages_copy_give(struct rb_pages *pages, uint8_t *copy);
+/** Notes that a page which has no memory yet stays on disk. */
+void rb_pages_leave_away(struct rb_pages *pages, uint32_t page);
+/** One turn of a clock: marks a durable page as idle, or drops an idle one (true). */
+bool rb_pages_pass(struct rb_pages *pages, uint32_t page);
+
+/* ---- pages_cache.c ---- */
+
+bool rb_pages_is_bulk(const uint8_t *bytes);
+/** Call after a page was read. */
+void rb_pages_cache_read(struct rb_pages *pages, uint32_t page);
+/** Removes the region's pages from the queue of its home. */
+void rb_pages_cache_forget(struct rb_pages *pages);

@@ -103,8 +103,12 @@ bool rb_pages_load_away(struct rb_pages *pages, uint32_t page, const uint8_t *by
         add_hole(pages, page);
         return true;
     }
-    pages->use[page].away = true;
-    pages->away_count++;
+    if (!rb_pages_is_bulk(bytes) && pages->home->bytes < pages->home->limit_bytes &&
+        rb_pages_make(pages, page)) {
+        memcpy(pages->page[page].bytes, bytes, RB_PAGE_BYTES);
+    } else {
+        rb_pages_leave_away(pages, page);
+    }
     return true;
 }
 

@@ -222,6 +222,8 @@ static void give_memory(struct rb_pages *pages, uint32_t page, uint8_t *bytes, b
     if (leaves && pages->use[first].huge_used > 1) {
         if (!pages->use[first].huge_split) {
             (void)madvise(pages->use[first].huge, HUGE_BYTES, MADV_NOHUGEPAGE);
+            /* splits it at once; else the kernel keeps all of it until memory is short */
+            (void)madvise(bytes, RB_PAGE_BYTES, MADV_COLD);
             pages->use[first].huge_split = true;
         }
         (void)madvise(bytes, RB_PAGE_BYTES, MADV_DONTNEED);
@@ -297,6 +299,17 @@ void rb_pages_unmake(struct rb_pages *pages, uint32_t page)
 
 /* ---- leaving and coming back ---- */
 
+void rb_pages_leave_away(struct rb_pages *pages, uint32_t page)
+{
+    struct rb_page_use *use = &pages->use[page];
+    use->away = true;
+    pages->away_count++;
+    if (page >= RB_PAGES_HUGE && pages->use[page - page % RB_PAGES_HUGE].huge != NULL &&
+        !use->bare) { /* a neighbour has mapped the whole huge page */
+        give_memory(pages, page, take_memory(pages, page, true), true);
+    }
+}
+
 static void lose(struct rb_pages *pages)
 {
     pages->lost = true;
@@ -316,6 +329,11 @@ uint8_t *rb_pages_fetch(const struct rb_pages *region, uint32_t page)
     if (bytes == NULL) {
         rb_assert(use->away && pages->entered && !pages->lost);
         bytes = take_memory(pages, page, true);
+#ifdef MADV_POPULATE_WRITE
+        if (bytes != NULL && page >= RB_PAGES_HUGE) { /* one call instead of 16 faults */
+            (void)madvise(bytes, RB_PAGE_BYTES, MADV_POPULATE_WRITE);
+        }
+#endif
         bool again = false;
         if (pages->read(pages->read_ctx, page, bytes, &again) != RB_OK) {
             if (bytes != NULL) {
@@ -331,6 +349,7 @@ uint8_t *rb_pages_fetch(const struct rb_pages *region, uint32_t page)
         if (again) {
             rb_pages_touch(pages, page);
         }
+        rb_pages_cache_read(pages, page);
         return bytes;
     }
     use->idle = NULL;
@@ -338,7 +357,7 @@ uint8_t *rb_pages_fetch(const struct rb_pages *region, uint32_t page)
     return bytes;
 }
 
-static void pass(struct rb_pages *pages, uint32_t page)
+bool rb_pages_pass(struct rb_pages *pages, uint32_t page)
 {
     struct rb_page_use *use = &pages->use[page];
     uint8_t *bytes = pages->page[page].bytes;
@@ -346,6 +365,7 @@ static void pass(struct rb_pages *pages, uint32_t page)
         bytes = use->idle;
         use->idle = NULL;
         use->away = true;
+        use->left_round = pages->home->round;
         pages->away_count++;
         pages->home->drops++;
         give_memory(pages, page, bytes, true);
@@ -353,6 +373,7 @@ static void pass(struct rb_pages *pages, uint32_t page)
         use->idle = bytes;
         pages->page[page].bytes = NULL;
     }
+    return use->away;
 }
 
 bool rb_pages_relieve(struct rb_pages *pages, uint32_t looks)
@@ -366,7 +387,7 @@ bool rb_pages_relieve(struct rb_pages *pages, uint32_t looks)
             pages->hand = 0;
             return true;
         }
-        pass(pages, pages->hand++);
+        (void)rb_pages_pass(pages, pages->hand++);
     }
     return false;
 }

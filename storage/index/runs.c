@@ -164,6 +164,20 @@ uint32_t rb_runs_find(const struct rb_pages *pages, uint32_t root, uint64_t key)
     return entry->key == key ? entry->child : 0;
 }
 
+uint32_t rb_runs_first_away(const struct rb_pages *pages, uint32_t root, uint64_t key)
+{
+    uint32_t handle = root;
+    while (handle != 0 && !rb_pages_away(pages, handle)) {
+        const struct rb_runs_node *node = rb_pages_at(pages, handle);
+        const struct rb_runs_entry *entry = &node->entries[find_entry(node, key)];
+        handle = entry->child;
+        if (node->level == 1) {
+            return entry->key == key && rb_pages_away(pages, handle) ? handle : 0;
+        }
+    }
+    return handle;
+}
+
 bool rb_runs_seek(const struct rb_pages *pages, uint32_t root, uint64_t key,
                   struct rb_runs_path *ret_path)
 {

@@ -44,6 +44,8 @@ uint32_t rb_runs_levels(const struct rb_pages *pages, uint32_t root);
 uint32_t rb_runs_push(struct rb_pages *pages, uint32_t root, struct rb_runs_entry entry);
 /** Finds the block with exactly this key; 0: none. `root` may be 0. */
 uint32_t rb_runs_find(const struct rb_pages *pages, uint32_t root, uint64_t key);
+/** The first node or block on that way whose page is only on disk; 0: none. Reads no page. */
+uint32_t rb_runs_first_away(const struct rb_pages *pages, uint32_t root, uint64_t key);
 /**
  * Moves to the last block whose key is at most `key`, else (false) to the first block. `root` is
  * not 0.

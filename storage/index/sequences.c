@@ -44,6 +44,12 @@ static bool is_live(const struct rb_sequences_block *block, uint32_t at)
     return block->live[at / 64] >> (at % 64) & 1;
 }
 
+/* True if all sequences from the first one on exist. */
+static bool is_dense(const struct rb_sequences *table)
+{
+    return table->count == table->last - table->first + 1;
+}
+
 void rb_sequences_append(struct rb_pages *pages, struct rb_sequences *table, uint64_t seq,
                          const struct rb_sequences_entry *entry, uint64_t time_us)
 {
@@ -128,6 +134,23 @@ const struct rb_sequences_entry *rb_sequences_find(const struct rb_pages *pages,
     return block != NULL && is_live(block, at) ? &block->entries[at] : NULL;
 }
 
+bool rb_sequences_has(const struct rb_pages *pages, const struct rb_sequences *table, uint64_t seq)
+{
+    if (table->count == 0 || seq < table->first || seq > table->last) {
+        return false;
+    }
+    if (is_dense(table)) {
+        return true;
+    }
+    uint64_t number = seq / RB_SEQUENCES_BLOCK;
+    struct rb_runs_path path;
+    (void)rb_runs_seek(pages, table->root, number, &path);
+    const struct rb_runs_entry *entry = rb_runs_entry(pages, &path);
+    return entry->key == number &&
+           (entry->count == RB_SEQUENCES_BLOCK ||
+            is_live(rb_pages_at(pages, entry->child), (uint32_t)(seq % RB_SEQUENCES_BLOCK)));
+}
+
 struct rb_sequences_entry *rb_sequences_edit(struct rb_pages *pages, struct rb_sequences *table,
                                              uint64_t seq)
 {
@@ -199,6 +222,9 @@ uint64_t rb_sequences_next(const struct rb_pages *pages, const struct rb_sequenc
     if (table->count == 0 || seq > table->last) {
         return 0;
     }
+    if (is_dense(table)) {
+        return seq < table->first ? table->first : seq;
+    }
     uint64_t number = seq / RB_SEQUENCES_BLOCK;
     uint32_t at = (uint32_t)(seq % RB_SEQUENCES_BLOCK);
     const struct rb_sequences_block *block = find_block(pages, table, number);
@@ -251,7 +277,7 @@ uint64_t rb_sequences_gap(const struct rb_pages *pages, const struct rb_sequence
     if (table->count == 0 || seq < table->first) {
         return seq;
     }
-    if (table->count == table->last - table->first + 1) {
+    if (is_dense(table)) {
         return 0;
     }
     uint64_t number = seq / RB_SEQUENCES_BLOCK;

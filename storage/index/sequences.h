@@ -48,6 +48,8 @@ const struct rb_sequences_entry *rb_sequences_find(const struct rb_pages *pages,
                                                    const struct rb_sequences *table, uint64_t seq);
 struct rb_sequences_entry *rb_sequences_edit(struct rb_pages *pages, struct rb_sequences *table,
                                              uint64_t seq);
+/** True if the message exists. Looks into its block only if the counts leave a doubt. */
+bool rb_sequences_has(const struct rb_pages *pages, const struct rb_sequences *table, uint64_t seq);
 /** Time of an existing message. */
 uint64_t rb_sequences_time_us(const struct rb_pages *pages, const struct rb_sequences *table,
                               uint64_t seq);

@@ -292,6 +292,14 @@ enum rb_err rb_msgstore_get(struct rb_msgstore *store, uint64_t seq, struct rb_m
 {
     struct rb_index_message entry;
     struct store_record record = { 0 };
+    bool waits = wait != NULL && !wait->waiting;
+    struct store_fetch *fetch = rb_store_fetch(store, seq, waits);
+    if (fetch != NULL) {
+        if (waits) {
+            waits_in(store, &fetch->waits, wait);
+        }
+        return RB_ERR_BUSY;
+    }
     if (!rb_index_find(store->index, seq, &entry)) {
         return rb_index_lost(store->index) ? RB_ERR_CORRUPT : RB_ERR_MISSING;
     }
@@ -325,6 +333,11 @@ bool rb_msgstore_find(const struct rb_msgstore *store, uint64_t seq,
     }
     *ret_entry = (struct rb_msgstore_entry){ entry.time_us * 1000, entry.bytes };
     return true;
+}
+
+bool rb_msgstore_has(const struct rb_msgstore *store, uint64_t seq)
+{
+    return rb_index_has(store->index, seq);
 }
 
 struct rb_slice rb_msgstore_subject_of(const struct rb_msgstore *store, uint64_t seq, uint8_t *out)

@@ -305,6 +305,7 @@ static void finish(struct rb_msgstore *store, struct store_writing *w)
         rb_store_hold_writes(store->home, w->err);
         store->retry_ns = store->home->retry_ns;
     }
+    rb_store_pages_durable(store);
     if (w->founding) {
         store->founding = NULL;
     } else {

@@ -15,6 +15,7 @@
 #include "storage/store/store_opening.h"
 
 #define CACHE_BYTES_DEFAULT (UINT64_C(64) << 20)
+#define INDEX_CACHE_BYTES_DEFAULT (UINT64_C(16) << 20)
 #define BEHIND_BYTES_DEFAULT (UINT64_C(256) << 20)
 #define SEGMENT_BYTES_DEFAULT (32u << 20)
 /* a quarter of the budget; bytes that wait for their file may take as much */
@@ -41,6 +42,9 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
         o->behind_bytes =
             o->behind_bytes < limit / INDEX_SHARE ? o->behind_bytes : limit / INDEX_SHARE;
     }
+    if (o->index_cache_bytes == 0) {
+        o->index_cache_bytes = o->index_bytes == 0 ? INDEX_CACHE_BYTES_DEFAULT : o->index_bytes;
+    }
     if (o->index_bytes == 0) {
         o->index_bytes = limit == 0 ? UINT64_MAX : limit / INDEX_SHARE;
     }
@@ -61,6 +65,8 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
     }
     home->ready_end = &home->ready;
     home->index.limit_bytes = o->index_bytes;
+    home->index.cache_pages = o->index_cache_bytes / RB_PAGE_BYTES;
+    rb_list_init(&home->index.queue);
     if (home->disk != NULL) {
         home->page_room = rb_store_take_aligned(home, RB_PAGE_BYTES);
         if (home->page_room == NULL) {
@@ -100,6 +106,7 @@ void rb_msgstore_home_destroy(struct rb_msgstore_home *home)
         }
     }
     rb_store_part_spares_free(home);
+    rb_store_fetches_free(home);
     rb_store_discard_step(home, true);
     free_damages(home, &home->damages);
     free_damages(home, &home->damages_given);
@@ -156,6 +163,9 @@ void rb_msgstore_home_complete(struct rb_msgstore_home *home, struct rb_disk_op 
         return;
     case STORE_OP_PART:
         rb_store_part_completed(home, op);
+        return;
+    case STORE_OP_FETCH:
+        rb_store_fetch_completed(home, RB_CONTAINER(op, struct store_fetch, op));
         return;
     case STORE_OP_VIEW:
         rb_store_view_done(op);
@@ -291,7 +301,7 @@ void rb_msgstore_forget(struct rb_msgstore_wait *wait)
             home->ready_end = &(*home->ready_end)->next;
         }
     } else {
-        bool found = unlink_from_loads(home, wait);
+        bool found = rb_store_fetches_unwait(home, wait) || unlink_from_loads(home, wait);
         rb_assert(found);
     }
     wait->waiting = false;
@@ -446,7 +456,7 @@ uint64_t rb_msgstore_home_due(const struct rb_msgstore_home *home)
     uint64_t now_ns = rb_env_now(home->env), due_ns = rb_store_fresh_due(home);
     if (!rb_list_empty(&home->damages) || !rb_list_empty(&home->told) || home->ready != NULL ||
         home->dying_count > 0 || !rb_list_empty(&home->unseen) ||
-        !rb_list_empty(&home->discarded)) {
+        !rb_list_empty(&home->discarded) || rb_pages_home_crowded(&home->index)) {
         return now_ns;
     }
     if (home->retry_ns != 0 && home->retry_ns < due_ns) {
@@ -494,6 +504,7 @@ void rb_msgstore_home_stats(const struct rb_msgstore_home *home,
         .index_limit_bytes = home->index.limit_bytes == UINT64_MAX ? 0 : home->index.limit_bytes,
         .index_loads = home->index.loads,
         .index_drops = home->index.drops,
+        .index_stalls = home->index_stalls,
         .disk_full = home->disk_full
     };
 }

@@ -1,6 +1,7 @@
 /* store_index.c - drops index pages from memory, and reads them again from the store's two
  * checkpoint files.
  *
+ *   bulk pages that are not in use --each poll--> dropped (storage/index/pages_cache.c)
  *   bytes of all indexes > limit --each poll--> clock over the pages of one store after another
  *     --> dropped
  *   needed again --> read from the newest file --wrong checksum--> from the other file
@@ -21,10 +22,24 @@
 #define READ_TRIES 4u
 #define LOOKS 256u /* pages that the clock passes in a poll */
 #define STORES 16u /* stores that the clock visits in a poll */
-/* pages kept in memory when an index is opened, however little room there is */
+/* last pages of a large index that are kept in memory when it is opened */
 #define OPEN_PAGES 16u
 
 /* ---- reading ---- */
+
+/* Copies the page from `read` if that is its present content (invariant 2). */
+static bool take_copy(const struct rb_msgstore *store, uint32_t page, struct rb_slice read,
+                      uint8_t *to)
+{
+    const struct checkpoint_page *expected = &store->slots[store->newest].pages[page];
+    bool good = read.ptr != NULL && read.len >= expected->len &&
+                rb_checkpoint_page_checksum(
+                    store->seed, page, rb_slice_of(read.ptr, expected->len)) == expected->checksum;
+    if (good) {
+        memcpy(to, read.ptr, expected->len);
+    }
+    return good;
+}
 
 static bool read_copy(struct rb_msgstore *store, int slot, uint32_t page, uint8_t *to)
 {
@@ -33,20 +48,15 @@ static bool read_copy(struct rb_msgstore *store, int slot, uint32_t page, uint8_
     uint32_t len = (expected->len + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
     char name[STORE_NAME_BYTES];
     rb_store_file_name(store, name, rb_store_slot_names[slot]);
+    store->stalls++;
+    store->home->index_stalls++;
     for (uint32_t tries = 0; tries < READ_TRIES; tries++) {
         uint64_t size = 0;
         enum rb_err err = rb_disk_read_now(store->home->disk, name,
                                            CHECKPOINT_PAGES_AT + (uint64_t)page * RB_PAGE_BYTES,
                                            room, len, &size);
         if (err == RB_OK) {
-            bool good =
-                size >= expected->len &&
-                rb_checkpoint_page_checksum(store->seed, page, rb_slice_of(room, expected->len)) ==
-                    expected->checksum;
-            if (good) {
-                memcpy(to, room, expected->len);
-            }
-            return good;
+            return take_copy(store, page, rb_slice_of(room, (size_t)size), to);
         }
     }
     return false;
@@ -58,6 +68,7 @@ enum rb_err rb_store_read_page(void *ctx, uint32_t page, uint8_t *bytes, bool *r
     rb_assert(store->newest >= 0 && page < store->slots[store->newest].page_count);
     if (bytes != NULL) {
         if (store->slots[store->newest].pages[page].len == 0 ||
+            take_copy(store, page, rb_store_fetched(store, page), bytes) ||
             read_copy(store, store->newest, page, bytes)) {
             return RB_OK;
         }
@@ -75,26 +86,32 @@ enum rb_err rb_store_read_page(void *ctx, uint32_t page, uint8_t *bytes, bool *r
     return RB_ERR_CORRUPT;
 }
 
+void rb_msgstore_charge(struct rb_msgstore *store, uint32_t *steps)
+{
+    uint64_t cost = (uint64_t)store->stalls * RB_INDEX_LOAD_STEPS;
+    *steps = *steps > cost ? *steps - (uint32_t)cost : 0;
+    store->stalls = 0;
+}
+
 /* ---- leaving ---- */
 
-/* The freeze since which a page must not have changed (invariant 1). */
-static uint64_t durable_freeze(const struct rb_msgstore *store)
+void rb_store_pages_durable(struct rb_msgstore *store)
 {
-    if (store->newest < 0 || store->state != STORE_READY) {
-        return 0;
+    if (store->newest >= 0) { /* invariant 1 */
+        uint64_t newest = store->slots[store->newest].kept;
+        uint64_t other = store->slots[1 - store->newest].kept;
+        rb_index_set_durable(store->index, other != 0 && other < newest ? other : newest);
     }
-    uint64_t newest = store->slots[store->newest].kept;
-    uint64_t other = store->slots[1 - store->newest].kept;
-    return other != 0 && other < newest ? other : newest;
 }
 
 void rb_store_relieve(struct rb_msgstore_home *home)
 {
+    rb_pages_home_trim(&home->index, rb_env_now(home->env));
     for (uint32_t i = 0;
          i < STORES && home->index.bytes > home->index.limit_bytes && !rb_list_empty(&home->stores);
          i++) {
         struct rb_msgstore *store = RB_CONTAINER(home->stores.next, struct rb_msgstore, link);
-        if (!rb_index_relieve(store->index, durable_freeze(store), LOOKS)) {
+        if (!rb_index_relieve(store->index, LOOKS)) {
             return; /* the next poll continues */
         }
         rb_list_remove(&store->link);
@@ -107,7 +124,9 @@ uint32_t rb_store_first_page(const struct rb_msgstore_home *home, uint32_t page_
     uint64_t left = home->index.bytes < home->index.limit_bytes
                         ? (home->index.limit_bytes - home->index.bytes) / RB_PAGE_BYTES
                         : 0;
-    left = left < OPEN_PAGES ? OPEN_PAGES : left;
+    bool cached = page_count > RB_INDEX_FOLLOWED_PAGES &&
+                  home->options.index_cache_bytes < home->options.index_bytes;
+    left = left < OPEN_PAGES || cached ? OPEN_PAGES : left;
     /* the first page stays as well */
     return left >= page_count ? 0 : page_count - (uint32_t)left + 1;
 }

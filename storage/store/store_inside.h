@@ -13,6 +13,7 @@
  *   store_view.c        files for another server    store_mend.c     texts from another one
  *   store_rest.c        memory of idle stores       store_stage.c    records ahead of the index
  *   store_replay.c      those, after a restart      store_discard.c  freeing large memory
+ *   store_fetch.c       index pages for gets
  *
  *   store -> segments, by sequence -> blocks, by offset -> records
  *   home:  all blocks in memory, all open files
@@ -49,6 +50,7 @@
 #define STORE_WRITES_MAX 32u /* writes in flight */
 #define STORE_LOADS_MAX 64u
 #define STORE_PART_LOADS_MAX 128u
+#define STORE_FETCHES 32u /* index pages being read */
 #define STORE_READ_TRIES 4u
 #define STORE_OPEN_TRIES 8u /* attempts to open files that everything depends on */
 #define STORE_RETRY_NS UINT64_C(100000000)
@@ -67,6 +69,7 @@ enum store_op_tag {
     STORE_OP_STORE,
     STORE_OP_PIECE,
     STORE_OP_PART,
+    STORE_OP_FETCH,
     STORE_OP_VIEW
 };
 
@@ -198,6 +201,16 @@ struct store_piece { /* a read or write of pages */
     uint32_t tries;        /* failed attempts */
 };
 
+struct store_fetch {           /* a read of one index page */
+    struct rb_msgstore *store; /* NULL: free */
+    uint32_t page;
+    struct rb_disk_file *file;
+    uint8_t *bytes; /* kept for the next one: fresh memory costs a third of a fetch */
+    struct rb_msgstore_wait *waits; /* of any store */
+    struct rb_disk_op op;
+    char name[STORE_NAME_BYTES];
+};
+
 /*  OPENING -> READY (or FAILED: only close is left) -> CLOSING -> CLOSED  */
 enum store_state { STORE_OPENING, STORE_READY, STORE_FAILED, STORE_CLOSING, STORE_CLOSED };
 enum store_told {
@@ -237,6 +250,7 @@ struct rb_msgstore {
     uint32_t told;
     struct rb_index *index;
     uint64_t last_seq;
+    uint32_t stalls; /* index pages read at once since rb_msgstore_charge() */
 
     struct store_segment **segments; /* by first_seq */
     uint32_t segment_count, segment_cap;
@@ -324,6 +338,8 @@ struct rb_msgstore_home {
     uint64_t clean_bytes, behind_bytes, disk_bytes;
     struct rb_pages_home index; /* pages of all indexes */
     uint8_t *page_room;         /* aligned memory for one page; NULL without a disk */
+    uint64_t index_stalls;      /* pages that were read while the shard stood still */
+    struct store_fetch fetches[STORE_FETCHES];
     uint64_t load_total, write_total, write_errors, checkpoints;
     bool disk_full;
     bool ending;       /* the simulated disk may have lost power, which closes its files */
@@ -632,13 +648,30 @@ extern const char *const rb_store_slot_names[3];
  * is lost.
  */
 enum rb_err rb_store_read_page(void *ctx, uint32_t page, uint8_t *bytes, bool *ret_again);
+/** Call when the store is opened, and when a checkpoint has ended: its pages may leave. */
+void rb_store_pages_durable(struct rb_msgstore *store);
 /**
- * Drops index pages while the indexes of the home exceed their limit. Never call it within a call
- * of an index.
+ * Drops bulk pages that are not in use, and other pages while the indexes of the home exceed their
+ * limit. Never call it within a call of an index.
  */
 void rb_store_relieve(struct rb_msgstore_home *home);
 /** For opening an index with so many pages: the first page to keep in memory; 0: all. */
 uint32_t rb_store_first_page(const struct rb_msgstore_home *home, uint32_t page_count);
+
+/* ---- store_fetch.c ---- */
+
+/**
+ * The fetch to wait for before `seq` is looked up; begun only with `begin`. NULL: look it up now.
+ */
+struct store_fetch *rb_store_fetch(struct rb_msgstore *store, uint64_t seq, bool begin);
+/** What a fetch has just read for this page, unchecked; empty: nothing. */
+struct rb_slice rb_store_fetched(const struct rb_msgstore *store, uint32_t page);
+void rb_store_fetch_completed(struct rb_msgstore_home *home, struct store_fetch *fetch);
+/** Ends all waits for fetches, whose owners may call again. */
+void rb_store_fetches_shed(struct rb_msgstore_home *home);
+/** Removes a wait; false: it waits for no fetch. */
+bool rb_store_fetches_unwait(struct rb_msgstore_home *home, const struct rb_msgstore_wait *wait);
+void rb_store_fetches_free(struct rb_msgstore_home *home);
 
 /* ---- steps of a store; true: again in the next poll ---- */
 

@@ -203,6 +203,7 @@ static void begin_end(struct rb_msgstore *store, bool destroy)
     }
     rb_list_remove(&store->partial_link);
     rb_store_end_waits(store->home, &store->mend_waits);
+    rb_store_fetches_shed(store->home);
     forget_all(store);
     rb_store_wake(store);
 }

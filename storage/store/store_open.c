@@ -449,6 +449,7 @@ static void opened(struct rb_msgstore *store, enum rb_err err)
     store->state = err == RB_OK ? STORE_READY : STORE_FAILED;
     if (err == RB_OK) {
         name_missing(store);
+        rb_store_pages_durable(store);
         for (uint32_t i = 0; i < store->segment_count; i++) {
             rb_store_compact_consider(store->segments[i]);
         }

@@ -374,6 +374,9 @@ static uint32_t read_all(struct rb_msgstore *store, const uint64_t *seqs, uint32
     struct want wants[WHOLE_MESSAGES], want;
     uint32_t at = 0, held = 0;
     for (; at < count && home->ahead_bytes <= share_of(home) / 2; at++) {
+        if (rb_store_fetch(store, seqs[at], true) != NULL) {
+            break;
+        }
         if (!find_want(store, seqs[at], &want)) {
             continue;
         }
@@ -389,6 +392,9 @@ static uint32_t read_all(struct rb_msgstore *store, const uint64_t *seqs, uint32
     }
     if (held > 0) {
         read_wants(wants, held);
+    }
+    for (uint32_t i = at + 1; i < count; i++) { /* a later call finds their places */
+        (void)rb_store_fetch(store, seqs[i], true);
     }
     return at;
 }

@@ -181,6 +181,17 @@ bool rb_msgstore_find(const struct rb_msgstore *store, uint64_t seq,
     return message != NULL;
 }
 
+bool rb_msgstore_has(const struct rb_msgstore *store, uint64_t seq)
+{
+    return rb_model_message_at(store, seq) != NULL;
+}
+
+void rb_msgstore_charge(struct rb_msgstore *store, uint32_t *steps)
+{
+    (void)store;
+    (void)steps;
+}
+
 struct rb_slice rb_msgstore_subject_of(const struct rb_msgstore *store, uint64_t seq, uint8_t *out)
 {
     const struct message *message = rb_model_message_at(store, seq);

@@ -17,7 +17,8 @@ static void report(const void *totals)
         "failed), %llu power cuts, %llu kills, %llu closes, %llu flips, %llu damages named, %llu "
         "corrupt, %llu older checkpoints, %llu scans, %llu under pressure, %llu destroyed, %llu "
         "pages "
-        "left, %llu came back, %llu lost, %llu stores copied, %llu messages mended\n",
+        "left, %llu came back (%llu fetched), %llu lost, %llu stores copied, %llu messages "
+        "mended\n",
         (unsigned long long)t->sessions, (unsigned long long)t->appends,
         (unsigned long long)t->removes, (unsigned long long)t->gets, (unsigned long long)t->loads,
         (unsigned long long)t->checkpoints, (unsigned long long)t->checkpoint_errors,
@@ -26,8 +27,8 @@ static void report(const void *totals)
         (unsigned long long)t->corrupt, (unsigned long long)t->moved_back,
         (unsigned long long)t->scans, (unsigned long long)t->pressure,
         (unsigned long long)t->destroyed, (unsigned long long)t->page_drops,
-        (unsigned long long)t->page_loads, (unsigned long long)t->lost,
-        (unsigned long long)t->copies, (unsigned long long)t->mended);
+        (unsigned long long)t->page_loads, (unsigned long long)t->page_fetches,
+        (unsigned long long)t->lost, (unsigned long long)t->copies, (unsigned long long)t->mended);
 }
 
 int main(int argc, char **argv)

@@ -10,7 +10,8 @@
  *
  * In two seeds of five the index has less memory than it needs: its pages leave and are read again,
  * and bits of checkpoints flip while the store works. The index may be lost then, for a reason, and
- * only then; the session ends with a cut.
+ * only then; the session ends with a cut. In one seed of twenty the same holds for an index with
+ * room to spare, whose bulk pages leave and are fetched for gets.
  */
 #include "run.h"
 
@@ -97,6 +98,9 @@ static void work(struct run *r)
 {
     uint32_t turns = seed_below(&r->seed, seed_chance(&r->seed, 300) ? 30 : 500);
     run_faults(r, true);
+    if (r->floods) {
+        run_flood(r, &r->stores[seed_below(&r->seed, STORES - 1)]);
+    }
     for (uint32_t i = 0; i < turns && !r->seed.failed && !any_lost(r); i++) {
         struct subject_store *s = &r->stores[seed_below(&r->seed, STORES)];
         if (r->pages_leave && seed_chance(&r->seed, 3)) {
@@ -115,7 +119,7 @@ static void work(struct run *r)
              n > 0; n--) {
             run_remove_one(r, s);
         }
-        if (seed_chance(&r->seed, 20)) {
+        if (seed_chance(&r->seed, r->floods ? 2 : 20)) {
             run_purge_some(r, s);
         }
         if (seed_chance(&r->seed, 10)) {
@@ -123,7 +127,7 @@ static void work(struct run *r)
             rb_msgstore_skip(s->store, to);
             model_skip(&s->model, to);
         }
-        if (seed_chance(&r->seed, 60) && !s->memory) {
+        if (seed_chance(&r->seed, r->floods ? 300 : 60) && !s->memory) {
             run_checkpoint(r, s);
         }
         if (r->packs && seed_chance(&r->seed, 10)) {
@@ -238,6 +242,9 @@ static void end_session(struct run *r)
     struct rb_msgstore_home_stats stats;
     rb_msgstore_home_stats(r->rig.home, &stats);
     r->totals->page_loads += stats.index_loads;
+    r->totals->page_fetches += r->floods && stats.index_loads > stats.index_stalls
+                                   ? stats.index_loads - stats.index_stalls
+                                   : 0;
     r->totals->page_drops += stats.index_drops;
     bool clean = seed_chance(&r->seed, 350) && r->disk.stuck_permille == 0 && !any_lost(r);
     if (clean) {
@@ -255,13 +262,16 @@ static void draw_plan(struct run *r, uint64_t seed)
     struct rb_msgstore_home_options *o = &r->rig.options;
     r->pages_leave = seed % 5 == 2 || seed % 5 == 4;
     o->index_bytes = !r->pages_leave ? 0 : seed % 5 == 2 ? 1 : 200000;
+    r->floods = seed % 20 == 3;
+    r->pages_leave = r->pages_leave || r->floods;
+    o->index_cache_bytes = r->floods ? 1 + (seed / 20 % 3) * 65536 : 0;
     o->segment_bytes = (64 + seed_below(&r->seed, 4) * 64) << 10;
     o->cache_bytes = 1 + seed_below(&r->seed, seed_chance(&r->seed, 500) ? 60000 : 2000000);
     o->behind_bytes = seed_chance(&r->seed, 300) ? 100000 + seed_below(&r->seed, 300000) : 4000000;
     r->body_max = 1 + seed_below(&r->seed, 20000);
     r->busy_permille = seed_below(&r->seed, 700);
     r->erases = seed_chance(&r->seed, 300);
-    r->remove_permille = seed_below(&r->seed, 400);
+    r->remove_permille = seed_below(&r->seed, r->floods ? 10 : 400); /* changed pages stay */
     r->disk = (struct rb_sim_disk_options){ .delay_min_ns = 1 + seed_below(&r->seed, 100000) };
     r->disk.delay_max_ns = r->disk.delay_min_ns + seed_below(&r->seed, 1000000);
     if (seed_chance(&r->seed, 250)) {

@@ -240,16 +240,18 @@ void run_on_removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice s
     model_remove(&s->model, seq);
 }
 
-void run_append_one(struct run *r, struct subject_store *s)
+static void append(struct run *r, struct subject_store *s, bool flood)
 {
     char text[64];
     struct model_message m = { .id = r->next_id++, .time_ns = r->rig.now_ns };
-    uint64_t seq = s->model.last + 1 + (seed_chance(&r->seed, 20) ? seed_below(&r->seed, 5) : 0);
+    bool skips = !flood && seed_chance(&r->seed, 20);
+    uint64_t seq = s->model.last + 1 + (skips ? seed_below(&r->seed, 5) : 0);
     uint32_t dice = seed_below(&r->seed, 1000);
-    m.len = dice < 3     ? seed_below(&r->seed, BODY_MAX)
+    m.len = flood        ? dice % 16
+            : dice < 3   ? seed_below(&r->seed, BODY_MAX)
             : dice < 100 ? seed_below(&r->seed, r->body_max)
                          : seed_below(&r->seed, 300);
-    m.subject = (uint8_t)seed_below(&r->seed, MODEL_SUBJECTS);
+    m.subject = flood ? 0 : (uint8_t)seed_below(&r->seed, MODEL_SUBJECTS);
     m.header_len = m.len > 0 && seed_chance(&r->seed, 300) ? 1 + seed_below(&r->seed, m.len) : 0;
     model_body(r->body, m.id, m.len);
     struct rb_message message = {
@@ -265,6 +267,18 @@ void run_append_one(struct run *r, struct subject_store *s)
         r->totals->appends++;
     } else if (!run_is_lost(s)) {
         seed_fail(&r->seed, "%s: append: %s", s->directory, rb_err_text(err));
+    }
+}
+
+void run_append_one(struct run *r, struct subject_store *s)
+{
+    append(r, s, false);
+}
+
+void run_flood(struct run *r, struct subject_store *s)
+{
+    for (uint32_t n = 8000 + seed_below(&r->seed, 16000); n > 0; n--) {
+        append(r, s, true);
     }
 }
 

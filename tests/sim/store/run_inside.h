@@ -73,6 +73,7 @@ struct run {
     bool mends; /* damaged messages get their text back */
     struct viewing view;
     bool pages_leave;
+    bool floods; /* its stores get enough messages for bulk pages */
     bool erases; /* a power cut in the middle of one leaves a body that looks damaged */
     uint8_t body[BODY_MAX];
 };
@@ -87,6 +88,8 @@ bool run_is_lost(struct subject_store *s);
 /* Compares the result of get() with a message of the model. */
 void run_check_body(struct subject_store *s, uint64_t seq, enum rb_err err,
                     const struct rb_message *found);
+/* Appends many short messages. */
+void run_flood(struct run *r, struct subject_store *s);
 void run_begin_get(struct run *r, struct subject_store *s);
 void run_drop_gets(struct run *r, const struct subject_store *s);
 void run_on_event(struct store_rig *rig, const struct rb_msgstore_event *event);
