@@ -365,8 +365,7 @@ static void mend(struct rb_js_consumer *consumer)
     struct rb_js_pending_entry *entry = rb_js_pending_first(&in->acks);
     while (entry != NULL) {
         struct rb_js_pending_entry *next = rb_js_pending_after(&in->acks, entry);
-        struct rb_msgstore_entry there;
-        if (!rb_msgstore_find(consumer->stream->store, entry->seq, &there)) {
+        if (!rb_msgstore_has(consumer->stream->store, entry->seq)) {
             rb_js_pending_drop(&in->acks, entry);
         }
         entry = next;

@@ -42,9 +42,8 @@ static bool pend(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consume
         if (known && consumer->inside->opened) {
             return false;
         }
-        struct rb_msgstore_entry there;
         bool above = acks->begin == acks->end || acks->entries[acks->end - 1].seq < seq;
-        if (!above || !rb_msgstore_find(consumer->stream->store, seq, &there)) {
+        if (!above || !rb_msgstore_has(consumer->stream->store, seq)) {
             return false;
         }
         if (!rb_js_pending_reserve(acks)) {

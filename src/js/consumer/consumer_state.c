@@ -155,8 +155,7 @@ static uint64_t get_count(struct rb_reader *reader)
 
 static bool is_there(const struct rb_js_consumer *consumer, uint64_t seq)
 {
-    struct rb_msgstore_entry there;
-    return rb_msgstore_find(consumer->stream->store, seq, &there);
+    return rb_msgstore_has(consumer->stream->store, seq);
 }
 
 /* On the leader, a message that is not in the table any more was acked or removed meanwhile. */

@@ -38,7 +38,6 @@ void rb_js_consumer_removed(struct rb_js_consumer *consumer, uint64_t seq)
 static bool drop_unacked(struct rb_js_consumer *consumer, uint32_t *steps)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_msgstore_entry there;
     struct rb_js_pending_entry *entry;
     while ((entry = rb_js_pending_from(&in->acks, in->sweep.seq + 1)) != NULL) {
         if ((*steps)-- == 0) {
@@ -47,7 +46,7 @@ static bool drop_unacked(struct rb_js_consumer *consumer, uint32_t *steps)
         }
         rb_js_steps_take(consumer->stream, 1);
         in->sweep.seq = entry->seq;
-        if (!rb_msgstore_find(consumer->stream->store, entry->seq, &there)) {
+        if (!rb_msgstore_has(consumer->stream->store, entry->seq)) {
             rb_js_consumer_drop(consumer, entry);
         }
     }
@@ -57,7 +56,6 @@ static bool drop_unacked(struct rb_js_consumer *consumer, uint32_t *steps)
 static bool drop_spent(struct rb_js_consumer *consumer, uint32_t *steps)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_msgstore_entry there;
     const struct rb_js_spent *spent;
     while ((spent = rb_js_spent_from(&in->acks.spent, in->sweep.seq + 1)) != NULL) {
         if ((*steps)-- == 0) {
@@ -66,7 +64,7 @@ static bool drop_spent(struct rb_js_consumer *consumer, uint32_t *steps)
         }
         rb_js_steps_take(consumer->stream, 1);
         in->sweep.seq = spent->seq;
-        if (!rb_msgstore_find(consumer->stream->store, spent->seq, &there)) {
+        if (!rb_msgstore_has(consumer->stream->store, spent->seq)) {
             (void)rb_js_spent_remove(&in->acks.spent, in->sweep.seq);
         }
     }
@@ -76,11 +74,10 @@ static bool drop_spent(struct rb_js_consumer *consumer, uint32_t *steps)
 static bool drop_starts(struct rb_js_consumer *consumer, uint32_t *steps)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_msgstore_entry there;
     uint64_t seq;
     while ((seq = rb_js_starts_each_logged(&in->starts, &in->sweep.at)) != 0) {
         rb_js_steps_take(consumer->stream, 1);
-        if (!rb_msgstore_find(consumer->stream->store, seq, &there)) {
+        if (!rb_msgstore_has(consumer->stream->store, seq)) {
             (void)rb_js_starts_remove(&in->starts, seq);
         }
         if ((*steps)-- == 0) {

@@ -24,6 +24,7 @@ static bool take_step(const struct rb_js_stream *stream, uint32_t *steps)
         return false;
     }
     (*steps)--;
+    rb_msgstore_charge(stream->store, steps);
     rb_steps_take(rb_js_stream_recovers(stream) ? 0 : 1); /* a replay is not cut into slices */
     return true;
 }
