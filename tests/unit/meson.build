@@ -156,6 +156,7 @@ unit_tests = {
     'js_barrier': [lib_js_rig, []],
     'js_batch': [lib_js_rig, []],
     'js_brake': [lib_js_rig, []],
+    'js_checkpoint': [lib_js_rig_real, []],
     'js_staging': [lib_js_rig_real, []],
     'js_fast_batch': [lib_js_rig, []],
     'js_retention': [lib_js_rig, []],

@@ -6,6 +6,9 @@
  *   bounds the writing;
  * - when its entries keep the log's oldest file from being reused: from PINNED_FILES_CHEAP files on
  *   when that costs little, from PINNED_FILES on in any case;
+ * - when the log has more than ENTRIES_MAX entries, many of them its own, and the writing stays
+ *   within that bound: each entry takes memory in the log and in a store's index until two
+ *   checkpoints have it;
  * - when it begins and ends to stage large messages (staging.c);
  * - at the end.
  * The state of a stream beside its messages may be long; then it is written in slices, and
@@ -24,6 +27,8 @@
 #define PINNED_FILES_CHEAP 12u
 #define PINNED_FILES 16u
 #define CHEAP_BYTES (1u << 20)
+#define ENTRIES_MAX (1u << 19)
+#define OWN_ENTRIES_MIN (1u << 14)
 #define PINNED_MAX 64u
 #define RETRY_NS UINT64_C(5000000000) /* wait after a failed checkpoint */
 #define PERIOD_NS UINT64_C(1000000000)
@@ -365,12 +370,35 @@ static void give_back(struct rb_js *js)
     }
 }
 
+/* The streams of a home together must not keep much more in memory than one does. */
+static void shorten_log(struct rb_js *js)
+{
+    uint32_t begun = 0;
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
+        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
+            if (begun == PINNED_MAX || !may_begin(stream) ||
+                stream->group.applied <
+                    rb_msgstore_durable_index(stream->store) + OWN_ENTRIES_MIN) {
+                continue;
+            }
+            uint64_t bytes = rb_msgstore_checkpoint_bytes(stream->store);
+            if (bytes <= CHEAP_BYTES || stream->group.log_bytes >= bytes / COST_PARTS) {
+                rb_js_checkpoint_unless_failed(stream);
+                begun++;
+            }
+        }
+    }
+}
+
 void rb_js_checkpoint_timer(struct rb_js *js)
 {
     struct rb_wal_stats stats;
     rb_wal_stats(js->log, &stats);
     if (!js->closing && (stats.file_count >= PINNED_FILES_CHEAP || stats.full)) {
         unpin(js, stats.file_count < PINNED_FILES && !stats.full);
+    }
+    if (!js->closing && stats.entry_count > ENTRIES_MAX) {
+        shorten_log(js);
     }
     if (!js->closing && js->disk_full) {
         give_back(js);

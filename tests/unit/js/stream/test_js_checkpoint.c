@@ -1,0 +1,63 @@
+/* When the streams of a home write their checkpoints. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <cmocka.h>
+
+#include "js/stream/stream_inside.h"
+#include "js_rig.h"
+
+#define STREAMS 8u
+#define BURST 500u
+#define SECOND_NS UINT64_C(1000000000)
+
+/* Publishes to each stream, waits, and returns the number of entries in the log. */
+static uint64_t publish(struct js_rig *rig, uint32_t count)
+{
+    char subject[8];
+    struct rb_wal_stats stats;
+    for (uint32_t i = 0; i < count * STREAMS; i++) {
+        (void)snprintf(subject, sizeof(subject), "s%u", i % STREAMS);
+        js_rig_publish(rig, subject, "", NULL, "x");
+        if (i % BURST == BURST - 1) {
+            js_rig_settle(rig);
+        }
+    }
+    for (int i = 0; i < 4; i++) {
+        js_rig_advance(rig, SECOND_NS);
+        js_rig_settle(rig);
+    }
+    rb_wal_stats(rig->js->log, &stats);
+    return stats.entry_count;
+}
+
+/* No stream logs enough for a checkpoint of its own, and each entry takes memory. */
+static void many_streams_keep_the_log_short_together(void **state)
+{
+    (void)state;
+    char config[80];
+    struct js_rig *rig = calloc(1, sizeof(*rig));
+    assert_non_null(rig);
+    js_rig_init(rig, 1);
+    js_rig_open(rig);
+    for (uint32_t i = 0; i < STREAMS; i++) {
+        (void)snprintf(config, sizeof(config), "{\"name\":\"S%u\",\"subjects\":[\"s%u\"]}", i, i);
+        js_rig_make(rig, config);
+    }
+    assert_true(publish(rig, 60000) >= 480000); /* a short log causes no writing */
+    assert_true(publish(rig, 10000) < 100000);
+    js_rig_close(rig);
+    js_rig_deinit(rig);
+    free(rig);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(many_streams_keep_the_log_short_together),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
