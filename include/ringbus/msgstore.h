@@ -236,8 +236,8 @@ RB_MUST_CHECK enum rb_err rb_msgstore_clear(struct rb_msgstore *store, uint64_t 
                                             uint64_t *ret_removed);
 /**
  * RB_ERR_MISSING; RB_ERR_CORRUPT; RB_ERR_BUSY: the block or a page of the index is being read,
- * LOADED for `wait` follows (wait may be waiting already for this store: then nothing new is begun). With `wait` NULL nothing
- * is begun.
+ * LOADED for `wait` follows (wait may be waiting already for this store: then nothing new is
+ * begun). With `wait` NULL nothing is begun.
  */
 RB_MUST_CHECK enum rb_err rb_msgstore_get(struct rb_msgstore *store, uint64_t seq,
                                           struct rb_msgstore_wait *wait,

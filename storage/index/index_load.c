@@ -9,7 +9,7 @@
  * 2. Every message is in two places: in the table by sequence, and in leaves and postings by
  *    subject. A sum of hashes of (sequence, leaf) over either side must be the same, which costs no
  *    look-up.
- * 3. In an index with more than RB_INDEX_FOLLOWED_PAGES pages, handles are not followed: they lead to pages
+ * 3. In an index above RB_INDEX_FOLLOWED_PAGES, handles are not followed: they lead to pages
  *    in random order, which would take most of the time of opening, or more reads than there are
  *    pages if some stay on disk. Each page is checked by itself (pages_load.c), and references
  *    between pages are trusted because of their checksums.
