@@ -169,6 +169,7 @@ struct rb_core {
     struct rb_sub *subs_done;       /* to be removed after the delivery under way */
     _Atomic uint64_t *next_cid;     /* shared by the node's shards */
     _Atomic int64_t *conn_count;    /* same */
+    int64_t conn_room;              /* a limit for that beside max_connections; 0: none */
     uint64_t now_ns;                /* of this turn */
     /** Until when each destination's part in RB_REFUSING_QUEUE counts: one that hangs never ends it. */
     uint64_t refuses_until_ns[RB_DESTS_MAX];

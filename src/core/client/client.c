@@ -127,7 +127,8 @@ void rb_client_accept(struct rb_core *core, const struct rb_event *event)
                 conn->type == RB_TYPE_WEBSOCKET ? "Websocket" : "Client");
     int64_t open = atomic_fetch_add_explicit(core->conn_count, 1, memory_order_relaxed) + 1;
     conn->counted = true;
-    conn->excess = core->options.max_connections != 0 && open > core->options.max_connections;
+    conn->excess = (core->options.max_connections != 0 && open > core->options.max_connections) ||
+                   (core->conn_room != 0 && open > core->conn_room);
     /* A WebSocket client is told after the upgrade. */
     if (conn->excess && conn->type != RB_TYPE_WEBSOCKET) {
         refuse_excess(conn);

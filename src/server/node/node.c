@@ -20,7 +20,8 @@
 #include "server/node/settings.h"
 #include "server/collect/report.h"
 
-#define WORK_THREADS_MIN 2 /* one password hash must not hold up the next */
+#define JETSTREAM_SHARD_FILES 384u /* segments, pages of indexes, the log */
+#define WORK_THREADS_MIN 2         /* one password hash must not hold up the next */
 #define WORK_THREADS_MAX 4
 #define ANNOUNCE_NS INT64_C(1000000000)
 #define QUICK_START_NS INT64_C(2000000000)
@@ -48,6 +49,25 @@ static enum rb_err make_id(struct rb_node *node)
     return RB_OK;
 }
 
+/* Descriptors for all but clients. */
+static rlim_t own_files(const struct rb_node *node)
+{
+    rlim_t each = node->current->config.jetstream.enabled ? JETSTREAM_SHARD_FILES : 8;
+    return 64 + each * node->shared.shard_count;
+}
+
+/* Keeps clients from taking the descriptors that streams need: without one, a page of an index cannot be read. */
+static void reserve_files(struct rb_node *node)
+{
+    const struct rb_config *config = &node->current->config;
+    struct rlimit limit;
+    if (config->jetstream.enabled && config->lists->dpdk == NULL &&
+        getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur < INT32_MAX) {
+        rlim_t own = own_files(node) < limit.rlim_cur / 2 ? own_files(node) : limit.rlim_cur / 2;
+        node->shared.conn_room = (int64_t)(limit.rlim_cur - own);
+    }
+}
+
 /* Raises the limit of open files to cover the connections allowed. Warns only if the configuration
  * asks for that number. */
 static void raise_file_limit(struct rb_node *node)
@@ -55,7 +75,7 @@ static void raise_file_limit(struct rb_node *node)
     int64_t conns = node->current->config.max_connections > 0
                         ? node->current->config.max_connections
                         : RB_CONFIG_CONNECTIONS;
-    rlim_t need = (rlim_t)conns + 64 + 8 * (rlim_t)node->shared.shard_count;
+    rlim_t need = (rlim_t)conns + own_files(node);
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur >= need) {
         return;
@@ -371,6 +391,7 @@ enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
 {
     error[0] = '\0';
     raise_file_limit(node);
+    reserve_files(node);
     enum rb_err err = start_jetstream(node, error);
     if (err == RB_OK) {
         err = start_threads(node, error);

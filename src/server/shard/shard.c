@@ -443,6 +443,7 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
     core->budget = options->budget;
     core->next_cid = &options->shared->next_cid;
     core->conn_count = &options->shared->conn_count;
+    core->conn_room = options->shared->conn_room;
     enum rb_err err = shard->system->create(shard, options->shared, &shard->events);
     if (err != RB_OK) {
         rb_core_settings_release(core->settings);

@@ -56,6 +56,7 @@ struct rb_node_shared {
     _Atomic uint32_t port, ws_port; /* bound; 0 before */
     _Atomic uint64_t next_cid;
     _Atomic int64_t conn_count; /* open client connections of the node */
+    int64_t conn_room;          /* those for which it has descriptors to spare; 0: no limit */
     _Atomic uint64_t tls_rate;
     _Atomic uint64_t event_seq; /* number of events and answers of the system account */
     _Atomic(const struct rb_core_stats *) stats[RB_SHARDS_MAX];

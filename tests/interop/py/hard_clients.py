@@ -7,6 +7,7 @@ Every check starts its own server on a loopback port and ends it by pid. The las
 "hard_clients: N passed, N failed, N skipped".
 """
 
+import contextlib
 import json
 import os
 import random
@@ -14,15 +15,18 @@ import resource
 import socket
 import struct
 import sys
+import tempfile
 import threading
 import time
 import urllib.request
 
+import clusters
+import jetstream
 import probes
 import timing
 import wsclient
 from checkclient import Client, round_trip
-from checks import expect, given, run_checks
+from checks import Skipped, expect, given, run_checks
 from server import Server, connect
 
 MIB = 1024 * 1024
@@ -160,6 +164,26 @@ def check_silent_connections(binary):
         round_trip(server.address)
 
 
+def check_descriptors_for_streams(binary):
+    """Clients do not get the descriptors that streams need."""
+    class Short(Server):
+        client = clusters.Node.client
+
+        def run(self, argv):
+            return super().run(["sh", "-c", 'ulimit -n 200 && exec "$@"', "sh", *argv])
+
+    with tempfile.TemporaryDirectory() as store, Short(binary, ["-js", "-sd", store], "shards: 1\n") as server, \
+            jetstream.Js(server) as js, contextlib.ExitStack() as crowd:
+        if "at most 200" not in server.log():
+            raise Skipped("the server may raise its limit of open files")
+        for _ in range(199):
+            sock = crowd.enter_context(connect(server.address))
+            expect(sock.recv(4096).startswith(b"INFO"), "a connection was not accepted")
+        expect(server.wait_line(lambda line: "maximum connections exceeded" in line.lower()), "no client was refused")
+        expect("error" not in js.raw("STREAM.CREATE.S", {"name": "S"}), "no stream can be made")
+        expect(json.loads(js.request("S", "x").body).get("seq") == 1, "no message can be stored")
+
+
 def check_connection_churn(binary):
     """Connections that come and go leave no memory and no descriptor behind."""
     with Server(binary) as server:
@@ -248,6 +272,7 @@ CHECKS = (
     ("a byte at a time", check_crawler),
     ("death in the middle of a payload", check_death_in_payload),
     ("1000 silent connections", check_silent_connections),
+    ("descriptors are kept for streams", check_descriptors_for_streams),
     ("connections that come and go", check_connection_churn),
     ("eight senders", check_many_senders),
     ("large payloads for late readers", check_large_payloads),
