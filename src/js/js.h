@@ -259,6 +259,7 @@ struct rb_js {
     struct rb_list orphans;
     struct rb_list braking;  /* struct rb_js_brake.link: streams that hold clients back */
     struct rb_list stagings; /* stream/staging.c: streams for which it is not OFF */
+    uint64_t release_ns;     /* stream/checkpoint.c: the next look for indexes with many changes */
     struct rb_js_stage_bounds {
         uint32_t message_bytes, backlog_bytes;
     } stage_from[2];         /* for streams without replicas, and with */

@@ -75,7 +75,11 @@ bool rb_index_needs_page(const struct rb_index *index, uint64_t seq, uint32_t *r
         seq > index->table.last) {
         return false;
     }
-    uint32_t handle = rb_runs_first_away(pages, index->table.root, seq / RB_SEQUENCES_BLOCK);
+    uint64_t number = seq / RB_SEQUENCES_BLOCK;
+    if (rb_sequences_was_found(pages, number) && !rb_pages_away(pages, pages->found_handle)) {
+        return false;
+    }
+    uint32_t handle = rb_runs_first_away(pages, index->table.root, number);
     if (handle != 0) {
         *ret_page = handle >> 13;
     }

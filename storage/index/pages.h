@@ -67,7 +67,7 @@ struct rb_page_use {
     bool huge_split, away;          /* away: only on disk */
     bool stale, bare; /* a hole whose memory is not zero; page without memory in the huge page */
     bool queued, was_read; /* pages_cache.c: in the home's queue; read since the opening */
-    uint32_t left_round;   /* the home's round in which it was dropped */
+    uint32_t left_drops;   /* the home's count of drops before its own */
 };
 
 struct rb_pages {
@@ -79,6 +79,8 @@ struct rb_pages {
     uint64_t now;                   /* number of the next freeze */
     uint64_t bytes;                 /* of pages, huge pages, and copies aside */
     struct rb_pages_roots roots;
+    uint64_t found_number; /* sequences.c: the block that it looked up last */
+    uint32_t found_handle; /* 0: none */
     /* while frozen */
     uint8_t **aside;       /* copies of pages that changed since */
     uint64_t *aside_stamp; /* stamps of these pages at the freeze */

@@ -7,8 +7,8 @@
  *    postings. Their number grows with the messages. Pages with small blocks, which include the
  *    whole subject tree, are not cached: they stay as long as the home is within its limit.
  * 2. The queue may hold `cache_pages`, and one more for each page that was read, dropped and needed
- *    again within REUSE_ROUNDS. So writing and a single scan never make it longer, and repeated
- *    reads do until they hit. The addition halves in about three minutes.
+ *    again, if an addition of MORE_MAX would have kept it. So writing and long scans never make it
+ *    longer, and repeated reads do until they hit. The addition halves in about three minutes.
  * 3. A page is in the queue at most once (use.queued). An entry is checked at the front, and removed
  *    if its page changed or left meanwhile; so every entry ends after two turns without a use.
  */
@@ -16,7 +16,7 @@
 
 #define BULK_BYTES 2040u /* smallest block of a bulk page */
 #define ROUND_NS UINT64_C(4000000000)
-#define REUSE_ROUNDS 4u
+#define MORE_MAX 2304u  /* 144 MiB */
 #define DECAY_PARTS 64u /* the addition loses one of these each round */
 #define LOOKS_MAX 256u  /* entries in a call */
 #define DROPS_MAX 32u   /* of which so many may drop their page, some 10 us each */
@@ -86,7 +86,7 @@ void rb_pages_cache_read(struct rb_pages *pages, uint32_t page)
 {
     struct rb_pages_home *home = pages->home;
     struct rb_page_use *use = &pages->use[page];
-    if (use->was_read && home->round - use->left_round <= REUSE_ROUNDS &&
+    if (use->was_read && home->more_pages + ((uint32_t)home->drops - use->left_drops) <= MORE_MAX &&
         home->queued >= home->cache_pages + home->more_pages) {
         home->more_pages++;
     }

@@ -29,7 +29,13 @@ static uint32_t find_handle(const struct rb_pages *pages, const struct rb_sequen
     if (table->tail != 0 && table->tail_number == number) {
         return table->tail;
     }
-    return rb_runs_find(pages, table->root, number);
+    if (!rb_sequences_was_found(pages,
+                                number)) { /* a reader asks for one block hundreds of times */
+        struct rb_pages *own = (struct rb_pages *)(uintptr_t)pages;
+        own->found_handle = rb_runs_find(pages, table->root, number);
+        own->found_number = number;
+    }
+    return pages->found_handle;
 }
 
 static const struct rb_sequences_block *
@@ -116,6 +122,7 @@ bool rb_sequences_remove(struct rb_pages *pages, struct rb_sequences *table, uin
         }
         table->tail = found.child == table->tail ? 0 : table->tail;
         rb_pages_give(pages, found.child);
+        pages->found_handle = 0;
         table->root = rb_runs_drop(pages, table->root, &path);
     }
     if (table->count == 0) {

@@ -48,6 +48,11 @@ const struct rb_sequences_entry *rb_sequences_find(const struct rb_pages *pages,
                                                    const struct rb_sequences *table, uint64_t seq);
 struct rb_sequences_entry *rb_sequences_edit(struct rb_pages *pages, struct rb_sequences *table,
                                              uint64_t seq);
+/** True if pages->found_handle is the block with this number. */
+static inline bool rb_sequences_was_found(const struct rb_pages *pages, uint64_t number)
+{
+    return pages->found_handle != 0 && pages->found_number == number;
+}
 /** True if the message exists. Looks into its block only if the counts leave a doubt. */
 bool rb_sequences_has(const struct rb_pages *pages, const struct rb_sequences *table, uint64_t seq);
 /** Time of an existing message. */

@@ -9,6 +9,7 @@
  * - when the log has more than ENTRIES_MAX entries, many of them its own, and the writing stays
  *   within that bound: each entry takes memory in the log and in a store's index until two
  *   checkpoints have it;
+ * - when it pauses while changed pages of its index take much memory, as after a filtered purge;
  * - when it begins and ends to stage large messages (staging.c);
  * - at the end.
  * The state of a stream beside its messages may be long; then it is written in slices, and
@@ -29,6 +30,9 @@
 #define CHEAP_BYTES (1u << 20)
 #define ENTRIES_MAX (1u << 19)
 #define OWN_ENTRIES_MIN (1u << 14)
+#define CHANGED_BYTES (128u << 20)
+#define CHANGED_PERIOD_NS UINT64_C(30000000000)
+#define PAUSE_NS UINT64_C(5000000000)
 #define PINNED_MAX 64u
 #define RETRY_NS UINT64_C(5000000000) /* wait after a failed checkpoint */
 #define PERIOD_NS UINT64_C(1000000000)
@@ -390,6 +394,25 @@ static void shorten_log(struct rb_js *js)
     }
 }
 
+static void release_pages(struct rb_js *js)
+{
+    struct rb_msgstore_home_stats stats;
+    js->release_ns = js->now_ns + CHANGED_PERIOD_NS;
+    rb_msgstore_home_stats(js->store_home, &stats);
+    if (stats.index_bytes < CHANGED_BYTES) {
+        return;
+    }
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
+        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
+            if (stream->group.log_bytes > 0 && may_begin(stream) && !failed_lately(stream) &&
+                stream->inside->clock_ns + PAUSE_NS < js->wall_ns &&
+                rb_msgstore_checkpoint_bytes(stream->store) >= CHANGED_BYTES) {
+                checkpoint_twice(stream);
+            }
+        }
+    }
+}
+
 void rb_js_checkpoint_timer(struct rb_js *js)
 {
     struct rb_wal_stats stats;
@@ -399,6 +422,9 @@ void rb_js_checkpoint_timer(struct rb_js *js)
     }
     if (!js->closing && stats.entry_count > ENTRIES_MAX) {
         shorten_log(js);
+    }
+    if (!js->closing && js->now_ns >= js->release_ns) {
+        release_pages(js);
     }
     if (!js->closing && js->disk_full) {
         give_back(js);

@@ -188,9 +188,6 @@ static void repeated_reads_get_memory_for_a_while(void **state)
     fill(f, COUNT);
     assert_true(scan(f) > 50);
     assert_true(stats_of(f).index_bytes < HELD_BYTES);
-    f->rig.now_ns += 60 * SECOND_NS; /* a scan after so long is a first one again */
-    assert_true(scan(f) > 50);
-    assert_true(stats_of(f).index_bytes < HELD_BYTES);
     (void)scan(f);
     (void)scan(f);
     assert_true(scan(f) < 5);
