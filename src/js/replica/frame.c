@@ -5,7 +5,8 @@
  *   8   4  magic "RBJP"                        1   1  flags: 1 granted, 2 transfer, 4 quiet
  *   12  2  version, 1                          2   2  0
  *   14  1  flags: 1 full, 2 anew, 4 parts,     4   4  number of entries
- *          8 lame duck
+ *          8 lame duck, 16 trusts its link,
+ *          32 the payload has no checksum
  *   15  1  clock: 1/256 s
  *   16  8  checksum of the payload             8   8  group
  *   24  8  cluster                             16  8  incarnation of the sender
@@ -33,7 +34,14 @@
 #define VERSION 1u
 #define TICK_NS (UINT64_C(1000000000) / 256)
 
-enum frame_flags { FRAME_FULL = 1, FRAME_ANEW = 2, FRAME_PARTS = 4, FRAME_LAME_DUCK = 8 };
+enum frame_flags {
+    FRAME_FULL = 1,
+    FRAME_ANEW = 2,
+    FRAME_PARTS = 4,
+    FRAME_LAME_DUCK = 8,
+    FRAME_TRUSTS = 16,
+    FRAME_UNCHECKED = 32
+};
 enum message_flags { MESSAGE_GRANTED = 1, MESSAGE_TRANSFER = 2, MESSAGE_QUIET = 4 };
 
 void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_HEAD_BYTES])
@@ -41,11 +49,13 @@ void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_
     struct rb_writer writer = rb_writer_over(out + 8, RB_JS_FRAME_HEAD_BYTES - 8);
     rb_write_u32(&writer, MAGIC);
     rb_write_u16(&writer, VERSION);
-    rb_write_u8(&writer, (uint8_t)((frame->full ? FRAME_FULL : 0) | (frame->anew ? FRAME_ANEW : 0) |
-                                   (frame->parts ? FRAME_PARTS : 0) |
-                                   (frame->lame_duck ? FRAME_LAME_DUCK : 0)));
+    rb_write_u8(&writer,
+                (uint8_t)((frame->full ? FRAME_FULL : 0) | (frame->anew ? FRAME_ANEW : 0) |
+                          (frame->parts ? FRAME_PARTS : 0) | (frame->trusts ? FRAME_TRUSTS : 0) |
+                          (frame->unchecked ? FRAME_UNCHECKED : 0) |
+                          (frame->lame_duck ? FRAME_LAME_DUCK : 0)));
     rb_write_u8(&writer, (uint8_t)(frame->wall_ns / TICK_NS));
-    rb_write_u64(&writer, rb_slice_hash(frame->payload));
+    rb_write_u64(&writer, frame->unchecked ? 0 : rb_slice_hash(frame->payload));
     rb_write_u64(&writer, frame->cluster);
     rb_write_u64(&writer, frame->session);
     rb_write_u64(&writer, frame->leads);
@@ -99,8 +109,11 @@ enum rb_err rb_js_frame_read(struct rb_slice bytes, struct rb_js_frame *ret_fram
     frame.anew = (flags & FRAME_ANEW) != 0;
     frame.lame_duck = (flags & FRAME_LAME_DUCK) != 0;
     frame.parts = (flags & FRAME_PARTS) != 0;
+    frame.trusts = (flags & FRAME_TRUSTS) != 0;
+    frame.unchecked = (flags & FRAME_UNCHECKED) != 0;
     frame.payload = rb_slice_of(bytes.ptr + RB_JS_FRAME_HEAD_BYTES, len);
-    if (len != bytes.len - RB_JS_FRAME_HEAD_BYTES || payload_sum != rb_slice_hash(frame.payload) ||
+    if (len != bytes.len - RB_JS_FRAME_HEAD_BYTES ||
+        payload_sum != (frame.unchecked ? 0 : rb_slice_hash(frame.payload)) ||
         (frame.piece_total == 0 ? frame.piece_at != 0
                                 : len == 0 || frame.piece_at > frame.piece_total ||
                                       len > frame.piece_total - frame.piece_at)) {

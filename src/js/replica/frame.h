@@ -37,8 +37,10 @@ struct rb_js_frame {
     uint64_t wall_ns;                         /* the sender's own clock, to 1/256 s; 0: not told */
     bool full;                                /* no space for what makes a stream larger */
     bool lame_duck;                           /* the sender wants no leads */
-    bool parts; /* the sender knows RB_COMMAND_BATCH_PART; 0.2.0 does not */
-    bool anew;  /* the sender knows that its log went back */
+    bool parts;     /* the sender knows RB_COMMAND_BATCH_PART; 0.2.0 does not */
+    bool trusts;    /* the sender accepts `unchecked` frames; 0.2.0 does not */
+    bool unchecked; /* only the link has a checksum of the payload */
+    bool anew;      /* the sender knows that its log went back */
     /** A message that is longer than a frame comes in pieces, one after the other: `payload` is
      * `piece_at` bytes behind its beginning. `piece_total` 0: whole messages. */
     uint32_t piece_at, piece_total;

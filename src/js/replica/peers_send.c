@@ -13,7 +13,8 @@
 
 #define APPENDS_MAX 65536u
 #define VOTES_FIRST 4096u
-#define PASSES_MAX 64u /* frames for one home in a turn */
+#define UNCHECKED_BYTES 8192u /* from here on, a second checksum beside the link's costs too much */
+#define PASSES_MAX 64u        /* frames for one home in a turn */
 
 /* ---------------------------------------------------------------- collecting */
 
@@ -89,7 +90,8 @@ static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_remote *remote
     frame.full = p->disk.space != RB_JS_DISK_FREE;
     frame.lame_duck = p->lame_duck;
     frame.anew = p->went_back;
-    frame.parts = true;
+    frame.parts = frame.trusts = true;
+    frame.unchecked = remote->trusts && frame.payload.len >= UNCHECKED_BYTES;
     rb_js_frame_write(&frame, head);
     struct rb_slice parts[2] = { rb_slice_of(head, sizeof(head)), frame.payload };
     enum rb_err err = p->options.replication.send(p->options.replication.ctx, remote->end, channel,
@@ -316,7 +318,7 @@ void rb_js_remote_clear(struct rb_js_peers *p, struct rb_js_remote *remote)
         drop_append(p, RB_CONTAINER(remote->appends.next, struct rb_js_append, link));
     }
     p->full_remotes -= remote->full;
-    remote->full = false;
+    remote->full = remote->trusts = false;
     free_out(p, remote);
     rb_free(p->options.budget, remote->votes, remote->votes_cap);
     rb_free(p->options.budget, remote->in, remote->in_bytes);

@@ -322,6 +322,7 @@ struct rb_js_remote {
     uint64_t follows;           /* of groups that follow it */
     uint64_t differs_ns, differs_sum, patience_ns; /* since when that is not `told_leads` */
     bool full, silent, lame_duck;
+    bool trusts;                   /* rb_js_frame.trusts */
     bool lacks_parts;              /* rb_js_frame.parts */
     bool votes_full, appends_full; /* the link has no space */
     bool beats;                    /* a frame is due, with or without messages */
