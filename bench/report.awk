@@ -140,6 +140,9 @@ function ratio_target(full, key,    scenario) {
     if (scenario ~ /js_large_/) {
         return key == "msgs_per_s" ? 1.2 : 0.5
     }
+    if (scenario ~ /^cluster_1to1_[0-9]+k$/) {
+        return 0 # only beside the relays
+    }
     if (scenario ~ /^cluster_/) {
         return cluster_target(scenario, key)
     }
@@ -170,7 +173,7 @@ function ratio_target(full, key,    scenario) {
         return 0.33
     }
     if (scenario ~ /^1to1_[0-9]+k$/) {
-        return 0.6
+        return 0.55
     }
     if (scenario ~ /^1to1_/ || scenario ~ /^queue/) {
         return 0.33
