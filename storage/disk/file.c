@@ -20,7 +20,7 @@
 #include "base/folders.h"
 #include "ringbus/check.h"
 
-#define ZERO_BYTES (4u << 20)
+#define ZERO_BYTES (128u << 10) /* a commit may have to wait for one such write */
 #define FILE_MODE 0640
 #define DIRECTORY_MODE 0750
 
