@@ -13,7 +13,8 @@
 
 #include "js/replica/replica_inside.h"
 
-#define TURNS_MAX 64u   /* of raft, per turn */
+#define TURNS_MAX 64u /* of raft, per turn */
+#define STAGING_BYTES_MAX (8u << 20)
 #define BATCHES_MAX 16u /* proposals of RB_JS_MESSAGE_ENTRIES_MAX commands per turn */
 
 /* ---------------------------------------------------------------- states */
@@ -156,11 +157,20 @@ static uint32_t collect(struct rb_js_replica *r)
     return count;
 }
 
+/* True if the log has not taken all entries. Some more may join those that wait for their segment, so that the followers work meanwhile. */
+static bool is_behind(const struct rb_js_replica *r)
+{
+    const struct rb_js_group *group = r->group;
+    return r->tail.given < group->last &&
+           (group->stage == NULL || rb_js_tail_entry(r, r->tail.given + 1)->staged == NULL ||
+            group->pending_bytes > STAGING_BYTES_MAX);
+}
+
 bool rb_js_replica_propose(struct rb_js_replica *r)
 {
     struct rb_js_group *group = r->group;
     for (uint32_t i = 0; i < BATCHES_MAX && replica_leads(r) && group->unsent != NULL; i++) {
-        uint32_t count = r->tail.given < group->last ? 0 : collect(r);
+        uint32_t count = is_behind(r) ? 0 : collect(r);
         struct rb_raft_event event = { .kind = RB_RAFT_PROPOSE,
                                        .entries = r->peers->proposed,
                                        .entry_count = count };
