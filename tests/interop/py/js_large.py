@@ -5,7 +5,6 @@ import json
 import random
 import re
 import sys
-import time
 
 import checks
 from checks import expect
@@ -62,22 +61,25 @@ def staged_bodies_reach_a_follower_and_survive_kills(binary):
 
 
 def only_the_leader_finds_objects(binary):
-    def get(name):
-        with c.client(name=name) as js:
-            return js.request("$JS.API.DIRECT.GET.OBJ_B.OBJ_B", seconds=2.0)
+    def answering(stream):
+        """The servers that have told others of their interest in its direct gets."""
+        return sorted({route["remote_name"] for node in c.nodes.values() for route in node.page("/routez?subs=1")["routes"]
+                       if any("DIRECT.GET." + stream in one for one in route.get("subscriptions_list", []))})
 
     with Servers(binary, 3) as c:
         until("a stream", lambda: c.add("OBJ_B", allow_direct=True))
+        c.fill("OBJ_B", 1)
         first = c.settled("OBJ_B", 3)[0]
         c.done("STREAM.LEADER.STEPDOWN.OBJ_B")
         until("another leader", lambda: c.settled("OBJ_B", 3)[0] != first)
-        for seq, name in enumerate(c.names * 3, 1):
+        until("a stream", lambda: c.add("KV_B", allow_direct=True))
+        until("the followers of a younger stream", lambda: answering("KV_B") == c.names)
+        until("the leader alone", lambda: answering("OBJ_B") == c.settled("OBJ_B", 3)[:1])
+        for seq, name in enumerate(c.names, 2):
             c.fill("OBJ_B", 1, seq)
-            expect(until("an answer", lambda name=name: (one := get(name)) and one.body) == b"%d" % seq, name + " has an older object")
-        leader, *followers = c.settled("OBJ_B", 3)
-        time.sleep(1)  # other streams' followers answer after half of that
-        c.kill(leader, followers[1])
-        until("no responders", lambda: (one := get(followers[0])) and one.status == "503")
+            with c.client(name=name) as js:
+                found = until("an answer", lambda js=js: (one := js.request("$JS.API.DIRECT.GET.OBJ_B.OBJ_B", seconds=2.0)) and one.body)
+            expect(found == b"%d" % seq, name + " has an older object")
 
 
 def cases(binary):
