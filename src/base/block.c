@@ -19,7 +19,8 @@
 struct kept {
     struct rb_list link;
     size_t bytes;
-    uint64_t round; /* in which it was given */
+    uint64_t round;    /* in which it was given */
+    struct kept *next; /* once it is dropped */
 };
 
 static struct {
@@ -48,6 +49,23 @@ static void *unlink_kept(struct kept *kept)
 static struct kept *oldest(void)
 {
     return rb_list_empty(&cache.blocks) ? NULL : RB_CONTAINER(cache.blocks.prev, struct kept, link);
+}
+
+static void drop_oldest(struct kept **dropped)
+{
+    struct kept *kept = unlink_kept(oldest());
+    kept->next = *dropped;
+    *dropped = kept;
+}
+
+/* Freeing unmaps the pages, and other shards must not wait for that. */
+static void unlock_and_free(struct kept *dropped)
+{
+    (void)pthread_mutex_unlock(&cache.lock);
+    for (struct kept *next; dropped != NULL; dropped = next) {
+        next = dropped->next;
+        free(dropped);
+    }
 }
 
 void *rb_block_take(size_t bytes)
@@ -85,10 +103,11 @@ void rb_block_give(void *block, size_t bytes)
     kept->round = cache.round;
     rb_list_prepend(&cache.blocks, &kept->link);
     cache.bytes += kept->bytes;
+    struct kept *surplus = NULL;
     while (cache.bytes > KEPT_BYTES_MAX) {
-        free(unlink_kept(oldest()));
+        drop_oldest(&surplus);
     }
-    (void)pthread_mutex_unlock(&cache.lock);
+    unlock_and_free(surplus);
 }
 
 int64_t rb_block_trim(uint64_t now_ns)
@@ -106,24 +125,26 @@ int64_t rb_block_trim(uint64_t now_ns)
         cache.round_end_ns = now_ns + ROUND_NS;
     }
     size_t freed = 0;
-    for (struct kept *kept;
+    struct kept *surplus = NULL;
+    for (const struct kept *kept;
          freed < TRIM_BYTES_MAX && (kept = oldest()) != NULL && kept->round + 1 < cache.round;) {
         freed += kept->bytes;
-        free(unlink_kept(kept));
+        drop_oldest(&surplus);
     }
     trim_ns = freed < TRIM_BYTES_MAX ? cache.round_end_ns : now_ns + TRIM_PAUSE_NS;
     cache.trim_ns = trim_ns;
-    (void)pthread_mutex_unlock(&cache.lock);
+    unlock_and_free(surplus);
     return (int64_t)(trim_ns - now_ns);
 }
 
 void rb_block_free_kept(void)
 {
+    struct kept *surplus = NULL;
     (void)pthread_mutex_lock(&cache.lock);
     while (oldest() != NULL) {
-        free(unlink_kept(oldest()));
+        drop_oldest(&surplus);
     }
-    (void)pthread_mutex_unlock(&cache.lock);
+    unlock_and_free(surplus);
 }
 
 size_t rb_block_kept_bytes(void)
