@@ -399,14 +399,16 @@ static void release_pages(struct rb_js *js)
     struct rb_msgstore_home_stats stats;
     js->release_ns = js->now_ns + CHANGED_PERIOD_NS;
     rb_msgstore_home_stats(js->store_home, &stats);
-    if (stats.index_bytes < CHANGED_BYTES) {
+    uint64_t half = stats.index_limit_bytes / 2;
+    uint64_t much_bytes = half > 0 && half < CHANGED_BYTES ? half : CHANGED_BYTES;
+    if (stats.index_bytes < much_bytes) {
         return;
     }
     RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
         RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
             if (stream->group.log_bytes > 0 && may_begin(stream) && !failed_lately(stream) &&
                 stream->inside->clock_ns + PAUSE_NS < js->wall_ns &&
-                rb_msgstore_checkpoint_bytes(stream->store) >= CHANGED_BYTES) {
+                rb_msgstore_checkpoint_bytes(stream->store) >= much_bytes) {
                 checkpoint_twice(stream);
             }
         }

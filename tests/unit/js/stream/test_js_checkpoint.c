@@ -54,10 +54,38 @@ static void many_streams_keep_the_log_short_together(void **state)
     free(rig);
 }
 
+/* A filtered purge logs one short entry, and changes pages all over the index. */
+static void a_pause_frees_the_pages_that_a_purge_changed(void **state)
+{
+    (void)state;
+    const uint64_t limit_bytes = 1U << 20;
+    struct rb_msgstore_home_stats stats;
+    struct js_rig *rig = calloc(1, sizeof(*rig));
+    assert_non_null(rig);
+    js_rig_init(rig, 1);
+    rig->settings.index_bytes = limit_bytes;
+    js_rig_open(rig);
+    js_rig_make(rig, "{\"name\":\"S\",\"subjects\":[\"*\"]}");
+    (void)publish(rig, 30000);
+    js_rig_close(rig);
+    js_rig_open(rig);
+    js_rig_expect(rig, "$JS.API.STREAM.PURGE.S", NULL, "{\"filter\":\"s3\"}", "\"purged\":30000");
+    rb_msgstore_home_stats(rig->js->store_home, &stats);
+    assert_true(stats.index_bytes > 2 * limit_bytes);
+    js_rig_advance(rig, 40 * SECOND_NS);
+    js_rig_settle(rig);
+    rb_msgstore_home_stats(rig->js->store_home, &stats);
+    assert_in_range(stats.index_bytes, 0, limit_bytes);
+    js_rig_close(rig);
+    js_rig_deinit(rig);
+    free(rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(many_streams_keep_the_log_short_together),
+        cmocka_unit_test(a_pause_frees_the_pages_that_a_purge_changed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
