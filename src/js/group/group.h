@@ -125,8 +125,9 @@ struct rb_js_group {
     struct rb_list link;       /* in options.ready */
     bool held;                 /* rb_js_group_hold() */
     struct rb_js_stage *stage; /* stage.h; NULL: all commands are logged whole */
-    /* Of raft commit: no later entry of the log names a place in the store; and none whose staged record has ended before it was applied. */
-    uint64_t named, orphaned;
+    /* Indexes of raft commit. */
+    uint64_t named;    /* no later entry of the log refers to a body in the store */
+    uint64_t orphaned; /* no later entry has lost its staged record before it was applied */
     struct rb_js_replica *replica; /* the state of raft commit; NULL: commit is local */
 };
 

@@ -145,6 +145,12 @@ bool rb_js_identity_step(struct rb_js_meta *meta)
     return own->phase == RB_JS_IDENTITY_KNOWN;
 }
 
+static void rewrite(struct rb_js_identity *own)
+{
+    own->phase = RB_JS_IDENTITY_WRITES;
+    own->key = 0;
+}
+
 void rb_js_identity_join(struct rb_js_meta *meta, uint64_t cluster,
                          const struct rb_raft_members *founders)
 {
@@ -152,8 +158,7 @@ void rb_js_identity_join(struct rb_js_meta *meta, uint64_t cluster,
     rb_assert(own->phase == RB_JS_IDENTITY_KNOWN && cluster != 0);
     own->cluster = cluster;
     own->founders = *founders;
-    own->phase = RB_JS_IDENTITY_WRITES;
-    own->key = 0;
+    rewrite(own);
 }
 
 void rb_js_identity_set_aside(struct rb_js_meta *meta)
@@ -161,8 +166,7 @@ void rb_js_identity_set_aside(struct rb_js_meta *meta)
     struct rb_js_identity *own = &meta->identity;
     rb_assert(own->phase == RB_JS_IDENTITY_KNOWN && own->cluster != 0);
     own->set_aside = true;
-    own->phase = RB_JS_IDENTITY_WRITES;
-    own->key = 0;
+    rewrite(own);
     meta->rescue.more = true;
     rb_js_peers_join(meta->js->peers, 0); /* at once: its groups hear nobody any more */
 }
@@ -172,8 +176,7 @@ void rb_js_identity_raise(struct rb_js_meta *meta)
     struct rb_js_identity *own = &meta->identity;
     rb_assert(own->phase == RB_JS_IDENTITY_KNOWN && own->cluster != 0);
     own->raised = true;
-    own->phase = RB_JS_IDENTITY_WRITES;
-    own->key = 0;
+    rewrite(own);
 }
 
 void rb_js_identity_deinit(struct rb_js_meta *meta)

@@ -14,7 +14,8 @@
 #include "js/replica/replica_inside.h"
 
 #define TURNS_MAX 64u /* of raft, per turn */
-#define STAGING_BYTES_MAX (8u << 20)
+#define AHEAD_BYTES_MAX                                                                            \
+    (8u << 20)          /* of commands that are proposed while others wait for their segment */
 #define BATCHES_MAX 16u /* proposals of RB_JS_MESSAGE_ENTRIES_MAX commands per turn */
 
 /* ---------------------------------------------------------------- states */
@@ -157,13 +158,14 @@ static uint32_t collect(struct rb_js_replica *r)
     return count;
 }
 
-/* True if the log has not taken all entries. Some more may join those that wait for their segment, so that the followers work meanwhile. */
+/* True if the leader must wait for its log before it proposes more. An entry that only waits for its segment does not
+ * stop it, so that the followers work meanwhile. */
 static bool is_behind(const struct rb_js_replica *r)
 {
     const struct rb_js_group *group = r->group;
     return r->tail.given < group->last &&
            (group->stage == NULL || rb_js_tail_entry(r, r->tail.given + 1)->staged == NULL ||
-            group->pending_bytes > STAGING_BYTES_MAX);
+            group->pending_bytes > AHEAD_BYTES_MAX);
 }
 
 bool rb_js_replica_propose(struct rb_js_replica *r)
