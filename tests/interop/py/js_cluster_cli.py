@@ -6,7 +6,10 @@ Those that wait for long run only with --all.
 """
 
 import contextlib
+import itertools
 import json
+import pathlib
+import random
 import re
 import sys
 
@@ -203,6 +206,16 @@ def stream_peers(c):
     says(c.nats("consumer", "cluster", "evacuate", "S", "C", c.settled("S", 3, "C")[1], "-f", code=1), "10075")
 
 
+def objects_are_found_at_once(c):
+    sent, got = (pathlib.Path(c.directory, name) for name in ("sent", "got"))
+    c.nats("object", "add", "B", "--replicas", "3")
+    for number, (first, second) in enumerate(itertools.product(c.nodes, repeat=2)):
+        sent.write_bytes(random.Random(number).randbytes(1_000_000))
+        c.nats("object", "put", "B", str(sent), "--name", str(number), "--no-progress", name=first)
+        c.nats("object", "get", "B", str(number), "--output", str(got), "--no-progress", "--force", name=second)
+        expect(got.read_bytes() == sent.read_bytes(), "%s has another object than %s stored" % (second, first))
+
+
 # ---- reports and checks
 
 def reports(c):
@@ -381,8 +394,8 @@ def among_nats_servers(binary):
 
 
 SHARED = (stream_step_down, consumer_step_down, meta_step_down, balance, placement, ("scaling files", lambda c: scaling(c, "file")),
-          ("scaling memory", lambda c: scaling(c, "memory")), move_by_placement, move_by_request, cancel_move, stream_peers, reports,
-          health_checks, requests, raftz, server_leaves)
+          ("scaling memory", lambda c: scaling(c, "memory")), move_by_placement, move_by_request, cancel_move, stream_peers,
+          objects_are_found_at_once, reports, health_checks, requests, raftz, server_leaves)
 LONG = ("consumer step down", "scaling files", "scaling memory", "health checks", "server leaves", "limits", "beside nats-server",
         "among nats-servers")
 

@@ -158,9 +158,9 @@ class Servers:
     def edit(self, stream, **changes):
         return self.ask("STREAM.UPDATE." + stream, {**self.done("STREAM.INFO." + stream)["config"], **changes})
 
-    def nats(self, *arguments, user="app", code=0):
-        """What the tool prints; it has to end with `code`."""
-        done = subprocess.run([find_tool(), "--no-context", "--server", "nats://%s:%d" % self.nodes[min(self.nodes)].address,
+    def nats(self, *arguments, user="app", code=0, name=None):
+        """What the tool prints; it has to end with `code`. `name`: the server that it connects to."""
+        done = subprocess.run([find_tool(), "--no-context", "--server", "nats://%s:%d" % self.nodes[name or min(self.nodes)].address,
                                "--user", user, "--password", user, *arguments], capture_output=True, text=True, check=False,
                               stdin=subprocess.DEVNULL, timeout=PATIENCE,
                               env=dict(os.environ, HOME=self.directory, XDG_CONFIG_HOME=self.directory, NO_COLOR="1"))

@@ -275,6 +275,21 @@ static void facts(void **state)
     assert_int_equal(rb_js_facts_read(rb_slice_of(bytes + 1, len), &read), RB_ERR_UNSUPPORTED);
 }
 
+static void the_version_rises_after_a_day(void **state)
+{
+    const uint64_t hour_ns = UINT64_C(3600000000000);
+    struct js_rig *rig = *state;
+    js_rig_lead(rig);
+    rig->js->meta->identity.raised = false; /* as in a cluster of release 0.2.0 */
+    js_rig_advance(rig, 23 * hour_ns);
+    assert_false(rig->js->meta->identity.raised);
+    js_rig_advance(rig, 2 * hour_ns);
+    js_rig_close(rig);
+    js_rig_open(rig);
+    js_rig_lead(rig);
+    assert_true(rig->js->meta->identity.raised);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -286,6 +301,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(rebuilt, begin, js_rig_free),
         cmocka_unit_test(subjects),
         cmocka_unit_test(facts),
+        cmocka_unit_test_setup_teardown(the_version_rises_after_a_day, begin, js_rig_free),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
