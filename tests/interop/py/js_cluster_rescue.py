@@ -71,7 +71,8 @@ def fill_all(c, stream, count, first=1):
 
 
 def stores_of(c, name):
-    return set(glob.glob(os.path.join(c.store(name), "jetstream", "*", "streams", "*")))
+    """The inodes of their directories, since a start may move a store to another home."""
+    return {os.stat(path).st_ino for path in glob.glob(os.path.join(c.store(name), "jetstream", "*", "streams", "*"))}
 
 
 def wiped(binary):
