@@ -11,10 +11,14 @@
 
 struct rb_bufpool;
 
+/** The bytes of a large block begin on a cache line: on some processors the kernel's copies take much longer otherwise. */
+#define RB_BUF_HEAD_BYTES 64
+
 /** Bytes that several threads can read. The last one to release its count frees them. */
 struct rb_common {
     _Atomic uint32_t ref_count;
     size_t bytes;
+    uint8_t unused[RB_BUF_HEAD_BYTES - 16];
     _Alignas(16) uint8_t data[];
 };
 

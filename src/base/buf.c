@@ -20,11 +20,11 @@ static const uint32_t class_caps[RB_BUF_CLASSES] = { 1024, 4096, 32768, 132 << 1
 static const uint32_t free_count_defaults[RB_BUF_CLASSES] = { 256, 256, 128, 16 };
 
 /* The bytes of a block begin as aligned as malloc's. */
-#define HEAD_BYTES ((sizeof(struct rb_buf) + 15) & ~(size_t)15)
+_Static_assert(sizeof(struct rb_buf) <= RB_BUF_HEAD_BYTES, "the bytes lie behind it");
 
 static uint64_t block_bytes(uint32_t cap)
 {
-    return HEAD_BYTES + (uint64_t)cap;
+    return RB_BUF_HEAD_BYTES + (uint64_t)cap;
 }
 
 static uint32_t class_for(uint32_t cap_min)
@@ -117,7 +117,7 @@ static struct rb_buf *create_block(struct rb_bufpool *pool, uint32_t class_index
     buf->pool = pool;
     buf->cap = cap;
     buf->class_index = class_index;
-    buf->data = (uint8_t *)buf + HEAD_BYTES;
+    buf->data = (uint8_t *)buf + RB_BUF_HEAD_BYTES;
     return buf;
 }
 

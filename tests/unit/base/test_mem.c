@@ -432,6 +432,21 @@ static void large_blocks_are_kept_within_a_limit(void **state)
     assert_int_equal(rb_block_kept_bytes(), 0);
 }
 
+static void large_blocks_begin_on_a_cache_line(void **state)
+{
+    struct rb_budget budget = { 0 };
+    struct rb_bufpool pool;
+    rb_bufpool_init(&pool, &budget);
+    struct rb_buf *buf = rb_buf_acquire(&pool, 128 << 10);
+    struct rb_common *common = rb_common_create(256 << 10);
+    assert_int_equal((uintptr_t)buf->data % 64, 0);
+    assert_int_equal((uintptr_t)common->data % 64, 0);
+    rb_common_release(common);
+    rb_buf_release(buf);
+    rb_bufpool_deinit(&pool);
+    rb_block_free_kept();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -456,6 +471,7 @@ int main(void)
         cmocka_unit_test(budget_pressure_empties_the_cache),
         cmocka_unit_test(common_bytes_live_until_the_last_block),
         cmocka_unit_test(bufpool_asserts_that_all_came_back),
+        cmocka_unit_test(large_blocks_begin_on_a_cache_line),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
