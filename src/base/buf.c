@@ -19,7 +19,6 @@
 static const uint32_t class_caps[RB_BUF_CLASSES] = { 1024, 4096, 32768, 132 << 10 };
 static const uint32_t free_count_defaults[RB_BUF_CLASSES] = { 256, 256, 128, 16 };
 
-/* The bytes of a block begin as aligned as malloc's. */
 _Static_assert(sizeof(struct rb_buf) <= RB_BUF_HEAD_BYTES, "the bytes lie behind it");
 
 static uint64_t block_bytes(uint32_t cap)

@@ -241,8 +241,8 @@ struct rb_js {
     struct rb_list duties; /* struct rb_js_duty.link: decisions of the cluster to be carried out */
     /** rb_js_meta_settled(), or a test that is the meta group itself; NULL: nobody is told. */
     void (*settled)(struct rb_js_assignment *assignment);
-    /** A replica took or lost the lead of its stream: rb_js_assign_led(). */
-    void (*lead_changed)(struct rb_js_stream *stream);
+    /** Has a stream compared with its record, after its lead or consumers changed: rb_js_assign_review(). */
+    void (*review_record)(struct rb_js_stream *stream);
     /* drawn when the log was made (replica/peers.h); 0: not known yet, or the server is in no
      * cluster */
     uint64_t incarnation;

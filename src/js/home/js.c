@@ -449,7 +449,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
                                         .snapshots_end = rb_js_snapshots_end,
                                         .server_name = rb_js_others_name,
                                         .rebuild_meta = rb_js_meta_rebuild };
-    js->lead_changed = rb_js_assign_led;
+    js->review_record = rb_js_assign_review;
     js->settled = rb_js_meta_settled;
     js->outcome = rb_alloc(js->budget, sizeof(*js->outcome));
     rb_js_room_init(js);

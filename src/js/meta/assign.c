@@ -111,7 +111,7 @@ void rb_js_assign_end(struct rb_js_assignment *assignment)
     }
 }
 
-void rb_js_assign_led(struct rb_js_stream *stream)
+void rb_js_assign_review(struct rb_js_stream *stream)
 {
     if (stream->account->hidden) {
         stream->account->js->meta->group.due_ns = 0;

@@ -44,7 +44,7 @@ bool rb_js_assign_turn(struct rb_js *js);
 uint64_t rb_js_assign_due(const struct rb_js *js);
 
 /* For the home */
-/** A replica took or lost the lead: js->lead_changed. */
-void rb_js_assign_led(struct rb_js_stream *stream);
+/** Has the stream compared with its record: js->review_record. */
+void rb_js_assign_review(struct rb_js_stream *stream);
 /** An alarm of kind RB_JS_TIMER_ASSIGN; `owner` is its owner. */
 void rb_js_assign_timer(void *owner);

@@ -13,10 +13,9 @@
 
 #include "js/replica/replica_inside.h"
 
-#define TURNS_MAX 64u /* of raft, per turn */
-#define AHEAD_BYTES_MAX                                                                            \
-    (8u << 20)          /* of commands that are proposed while others wait for their segment */
-#define BATCHES_MAX 16u /* proposals of RB_JS_MESSAGE_ENTRIES_MAX commands per turn */
+#define TURNS_MAX 64u              /* of raft, per turn */
+#define AHEAD_BYTES_MAX (8u << 20) /* proposed while entries wait for their segment */
+#define BATCHES_MAX 16u            /* proposals of RB_JS_MESSAGE_ENTRIES_MAX commands per turn */
 
 /* ---------------------------------------------------------------- states */
 

@@ -28,7 +28,7 @@ void rb_js_kept_changed(const struct rb_js_consumer *consumer)
     if (js->meta != NULL && stream->config->storage == RB_JS_MEMORY &&
         stream->config->num_replicas <= 1 && rb_js_stream_leads(stream) &&
         is_kept(consumer->config)) {
-        js->lead_changed(stream); /* its record is compared with it */
+        js->review_record(stream);
     }
 }
 

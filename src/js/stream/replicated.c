@@ -21,12 +21,12 @@ static void lead(void *owner, bool leads)
         js->api.lead_changed(stream, NULL, false);
         rb_js_stream_follow(stream);
         if (!js->closing && rb_js_peers_is_outdated(js->peers)) {
-            js->lead_changed(stream); /* its record says whether it leads again */
+            js->review_record(stream); /* its record says whether it leads again */
         }
     } else if (!js->closing) {
         rb_js_stream_lead(stream);
         js->api.lead_changed(stream, NULL, true);
-        js->lead_changed(stream);
+        js->review_record(stream);
     }
 }
 
