@@ -102,6 +102,8 @@ class Watched:
             js.request(message.reply, "+ACK")
         js.subscribe("seen." + names.subject, names.queue)
         expect(eventually(lambda: all(js.state(name).get("messages") == 20 for name in ("COPY", "ALL"))), "no copies")
+        # A follower that has not heard of its stream yet is healthy, too.
+        expect(eventually(lambda: sum(node.page("/jsz")["messages"] for node in self.nodes) == 20 * (len(self.nodes) + 2)), "a replica is behind")
         self.wait_healthy()
 
     def leader(self):
