@@ -11,7 +11,7 @@
 
 struct rb_bufpool;
 
-/** The bytes of a large block begin on a cache line: on some processors the kernel's copies take much longer otherwise. */
+/** Puts the data of a large block on a cache line. On some processors the kernel copies unaligned data much more slowly. */
 #define RB_BUF_HEAD_BYTES 64
 
 /** Bytes that several threads can read. The last one to release its count frees them. */

@@ -241,7 +241,7 @@ struct rb_js {
     struct rb_list duties; /* struct rb_js_duty.link: decisions of the cluster to be carried out */
     /** rb_js_meta_settled(), or a test that is the meta group itself; NULL: nobody is told. */
     void (*settled)(struct rb_js_assignment *assignment);
-    /** Has a stream compared with its record, after its lead or consumers changed: rb_js_assign_review(). */
+    /** rb_js_assign_review(); a stream calls it when its leader or its consumers have changed. */
     void (*review_record)(struct rb_js_stream *stream);
     /* drawn when the log was made (replica/peers.h); 0: not known yet, or the server is in no
      * cluster */

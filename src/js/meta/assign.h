@@ -44,7 +44,7 @@ bool rb_js_assign_turn(struct rb_js *js);
 uint64_t rb_js_assign_due(const struct rb_js *js);
 
 /* For the home */
-/** Has the stream compared with its record: js->review_record. */
+/** Schedules a comparison of the stream with its assignment: js->review_record. */
 void rb_js_assign_review(struct rb_js_stream *stream);
 /** An alarm of kind RB_JS_TIMER_ASSIGN; `owner` is its owner. */
 void rb_js_assign_timer(void *owner);
