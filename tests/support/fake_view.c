@@ -138,8 +138,12 @@ static void fill_shard(struct fake_view *fake, uint32_t i)
         .pending_bytes = &fake->pending[i],
         .top = fake->top[i],
         .top_count = 3 + i,
-        .has_port = fake->port && i == 0,
-        .port = { .frames_in = 11, .frames_dropped = 3, .conns = 2, .mbufs_used = 77 },
+        .has_port = fake->port,
+        .port = { .frames_in = 11,
+                  .frames_handed = 5,
+                  .frames_dropped = 3,
+                  .conns = 2 + i,
+                  .mbufs_used = 77 },
     };
     for (uint32_t j = 0; j < shard->top_count; j++) {
         fake->top[i][j] =

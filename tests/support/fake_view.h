@@ -24,7 +24,7 @@ struct fake_view {
     bool replicas;                 /* of the first stream: here, and on "two", which leads it */
     const char *behind;            /* reason why the one here is; NULL: it has everything */
     bool cluster;                  /* there are two routes to a server named "two" */
-    bool port;                     /* the first shard has a DPDK port */
+    bool port;                     /* the server has a DPDK port */
     bool stream_broken;            /* the second one is offline */
     uint32_t open_count;           /* views that were opened and not closed */
     _Atomic uint32_t sample_count; /* samples taken for the history */

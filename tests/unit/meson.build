@@ -288,7 +288,7 @@ endforeach
 # Needs root: a network of its own, with the kernel's TCP at the other end.
 if dep_dpdk.found()
   test_transport_dpdk = executable('test_transport_dpdk', 'transport/test_transport_dpdk.c', '../support/transport_suite.c', '../support/suite_rig.c', '../support/suite_many.c', '../support/socket_suite.c', '../support/socket_threads.c', '../support/socket_unix.c', '../support/veth.c',
-    include_directories: [inc_public, inc_support], dependencies: [lib_transport, dep_cmocka])
+    include_directories: [inc_public, inc_support], dependencies: [lib_transport, dep_dpdk_whole, dep_cmocka])
   test('transport_dpdk', test_transport_dpdk, suite: 'dpdk', timeout: 900)
   test_dpdk_frames = executable('test_dpdk_frames', 'transport/test_dpdk_frames.c', '../support/veth.c',
     include_directories: [inc_public, inc_support], dependencies: [lib_transport, dep_cmocka])
@@ -296,7 +296,11 @@ if dep_dpdk.found()
   test_dpdk_neighbours = executable('test_dpdk_neighbours', 'transport/test_dpdk_neighbours.c', '../support/veth.c',
     include_directories: [inc_public, inc_support], dependencies: [lib_transport, dep_cmocka])
   test('dpdk_neighbours', test_dpdk_neighbours, suite: 'dpdk', timeout: 120)
-  alias_target('dpdk_tests', test_transport_dpdk, test_dpdk_frames, test_dpdk_neighbours)
+  test_dpdk_headers = executable('test_dpdk_headers', 'transport/test_dpdk_headers.c',
+    include_directories: inc_public, dependencies: [lib_transport, dep_dpdk_whole, dep_cmocka])
+  test('dpdk_headers', test_dpdk_headers, suite: 'dpdk')
+  test('thread_local', find_program('thread_local.py'), args: lib_lwip_static, suite: 'dpdk')
+  alias_target('dpdk_tests', test_dpdk_headers, test_transport_dpdk, test_dpdk_frames, test_dpdk_neighbours)
 endif
 
 # The streams' tests once more, over the real message store.

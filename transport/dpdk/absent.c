@@ -17,8 +17,13 @@ void rb_dpdk_close(struct rb_dpdk_port *port)
     rb_assert(port == NULL); /* none was ever opened */
 }
 
-enum rb_err rb_dpdk_transport_create(struct rb_dpdk_port *port, struct rb_budget *budget,
-                                     struct rb_transport **ret_transport)
+const char *rb_dpdk_describe(const struct rb_dpdk_port *port)
+{
+    rb_unreachable("there is no such port");
+}
+
+enum rb_err rb_dpdk_transport_create(struct rb_dpdk_port *port, uint32_t shard,
+                                     struct rb_budget *budget, struct rb_transport **ret_transport)
 {
     return RB_ERR_UNSUPPORTED;
 }

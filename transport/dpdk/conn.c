@@ -275,6 +275,9 @@ static err_t on_received(void *arg, struct tcp_pcb *pcb, struct pbuf *chain, err
     if (chain == NULL) {
         return on_peer_done(t, conn);
     }
+    if (chain->next != NULL) {
+        tcp_ack_now(pcb); /* lwIP takes joined segments for one, and would wait for a second */
+    }
     if (conn->state == DPDK_CONN_LINGERING) {
         return discard(t, conn, chain);
     }
@@ -301,6 +304,11 @@ static err_t on_received(void *arg, struct tcp_pcb *pcb, struct pbuf *chain, err
 static err_t on_acknowledged(void *arg, struct tcp_pcb *pcb, u16_t len)
 {
     struct dpdk_conn *conn = arg;
+    /* In slow start lwIP counts two segments at most, but a peer that joins them acknowledges many
+     * at once. */
+    if (len > 2 * pcb->mss && pcb->cwnd < pcb->ssthresh && (pcb->flags & TF_RTO) == 0) {
+        pcb->cwnd = LWIP_MIN(pcb->cwnd + len - 2 * pcb->mss, pcb->ssthresh);
+    }
     if (conn->left) {
         write_some(rb_dpdk_transport, conn);
     }
@@ -356,18 +364,19 @@ static struct rb_addr to_addr(ip_addr_t ip, uint16_t port)
     return addr;
 }
 
-static void free_conn(struct dpdk_transport *t, struct dpdk_conn *conn)
+void rb_dpdk_conn_free(struct dpdk_transport *t, struct dpdk_conn *conn)
 {
     rb_list_remove(&conn->due_link);
     rb_list_remove(&conn->linger_link);
     rb_slots_release(&t->slots, &conn->slot);
+    atomic_fetch_sub(&t->shared->conn_count, 1);
 }
 
 /* False when the connection is gone and its owner needs no event. */
 static bool tell_begin(struct dpdk_transport *t, struct dpdk_conn *conn)
 {
     if (conn->accepted && conn->pcb == NULL) {
-        free_conn(t, conn); /* broken before we told of it */
+        rb_dpdk_conn_free(t, conn); /* broken before we told of it */
         return false;
     }
     if (conn->refused) {
@@ -424,6 +433,9 @@ static bool owes(const struct dpdk_conn *conn)
 /* False when the connection is gone. There is room for one event at least. */
 static bool deliver(struct dpdk_transport *t, struct dpdk_conn *conn)
 {
+    if (conn->accepted && rb_dpdk_listener_is_held(t, conn->listener)) {
+        return true;
+    }
     if (conn->accepted || conn->connected || conn->refused) {
         return tell_begin(t, conn); /* invariant 1 */
     }
@@ -439,7 +451,7 @@ static bool deliver(struct dpdk_transport *t, struct dpdk_conn *conn)
     }
     if (conn->state == DPDK_CONN_ENDED && dpdk_room(t) > 0) {
         tell(t, conn, RB_EVENT_CLOSED, RB_OK);
-        free_conn(t, conn);
+        rb_dpdk_conn_free(t, conn);
         return false;
     }
     return true;
@@ -539,21 +551,22 @@ enum rb_err rb_dpdk_shut(struct rb_transport *base, struct rb_conn_id id)
 
 /* ---- begin and end ---- */
 
-struct dpdk_conn *rb_dpdk_conn_open(struct dpdk_transport *t, enum dpdk_conn_state state,
-                                    uint32_t bucket)
+enum rb_err rb_dpdk_conn_open(struct dpdk_transport *t, enum dpdk_conn_state state, uint32_t bucket,
+                              struct dpdk_conn **ret_conn)
 {
-    if (t->slots.used_count >= t->view->conns_max) {
-        return NULL;
+    bool full = atomic_fetch_add(&t->shared->conn_count, 1) >= t->view->conns_max;
+    struct dpdk_conn *conn = full ? NULL : (struct dpdk_conn *)rb_slots_acquire(&t->slots);
+    if (conn == NULL) {
+        atomic_fetch_sub(&t->shared->conn_count, 1);
+        return full ? RB_ERR_LIMIT : RB_ERR_MEMORY;
     }
-    struct dpdk_conn *conn = (struct dpdk_conn *)rb_slots_acquire(&t->slots);
-    if (conn != NULL) {
-        rb_list_init(&conn->due_link);
-        rb_list_init(&conn->linger_link);
-        conn->state = (uint8_t)state;
-        conn->bucket = (uint16_t)bucket;
-        conn->receive = true;
-    }
-    return conn;
+    rb_list_init(&conn->due_link);
+    rb_list_init(&conn->linger_link);
+    conn->state = (uint8_t)state;
+    conn->bucket = (uint16_t)bucket;
+    conn->receive = true;
+    *ret_conn = conn;
+    return RB_OK;
 }
 
 void rb_dpdk_conn_drop(struct dpdk_transport *t, struct dpdk_conn *conn)
@@ -566,5 +579,5 @@ void rb_dpdk_conn_drop(struct dpdk_transport *t, struct dpdk_conn *conn)
         tcp_abort(pcb);
     }
     rb_outgoing_clear(&conn->out, &t->gathers);
-    free_conn(t, conn);
+    rb_dpdk_conn_free(t, conn);
 }

@@ -8,8 +8,6 @@
 #include "transport/outgoing.h"
 #include "transport/slot.h"
 
-#define DPDK_LISTENERS_MAX 8
-
 enum dpdk_conn_state {
     DPDK_CONN_CONNECTING,
     DPDK_CONN_OPEN,
@@ -43,14 +41,19 @@ _Static_assert(sizeof(struct dpdk_conn) <= 256, "idle connections are small");
 
 struct dpdk_listener {
     struct tcp_pcb *pcb; /* NULL: free */
-    bool short_of;       /* ACCEPT_FAILED is owed */
+    uint32_t word;       /* of dpdk_shared, for which `pcb` listens */
+    bool opened_here;
+    bool short_of; /* ACCEPT_FAILED is owed */
     enum rb_err err;
 };
 
 struct dpdk_transport {
     struct rb_transport base;
-    struct rb_dpdk_port *port;
     const struct dpdk_port_view *view;
+    struct dpdk_shared *shared;
+    struct dpdk_queue *queue;
+    uint32_t shard;
+    bool opened_listener; /* since the last turn */
     struct rb_slots slots;
     struct rb_gather_pools gathers;
     struct dpdk_listener listeners[DPDK_LISTENERS_MAX];
@@ -82,6 +85,11 @@ void rb_dpdk_unlisten(struct rb_transport *base, uint32_t listener);
 enum rb_err rb_dpdk_connect(struct rb_transport *base, const struct rb_addr *addr,
                             struct rb_conn_id *ret_conn);
 void rb_dpdk_tell_shortages(struct dpdk_transport *t);
+/* Opens and closes this shard's listeners as the port has them now. */
+void rb_dpdk_follow_listeners(struct dpdk_transport *t);
+/* Lets all shards announce the connections of listeners that this one has opened. */
+void rb_dpdk_release_listeners(struct dpdk_transport *t);
+bool rb_dpdk_listener_is_held(const struct dpdk_transport *t, uint32_t index);
 
 /* conn.c */
 enum rb_err rb_dpdk_send(struct rb_transport *base, struct rb_conn_id id,
@@ -89,9 +97,10 @@ enum rb_err rb_dpdk_send(struct rb_transport *base, struct rb_conn_id id,
 enum rb_err rb_dpdk_shut(struct rb_transport *base, struct rb_conn_id id);
 void rb_dpdk_credit(struct rb_transport *base, struct rb_conn_id id, bool receive);
 void rb_dpdk_set_user(struct rb_transport *base, struct rb_conn_id id, void *user);
-/* NULL when memory is refused, or the port has all the connections it may have. */
-struct dpdk_conn *rb_dpdk_conn_open(struct dpdk_transport *t, enum dpdk_conn_state state,
-                                    uint32_t bucket);
+/* Errors: RB_ERR_MEMORY, RB_ERR_LIMIT (the port has all the connections it may have). */
+enum rb_err rb_dpdk_conn_open(struct dpdk_transport *t, enum dpdk_conn_state state, uint32_t bucket,
+                              struct dpdk_conn **ret_conn);
+void rb_dpdk_conn_free(struct dpdk_transport *t, struct dpdk_conn *conn);
 /* Sets lwIP's callbacks of `pcb`, which report to `conn`. */
 void rb_dpdk_conn_bind(struct dpdk_conn *conn, struct tcp_pcb *pcb);
 /* It has something to tell. */
@@ -100,5 +109,5 @@ void rb_dpdk_deliver_due(struct dpdk_transport *t);
 void rb_dpdk_linger_tick(struct dpdk_transport *t, uint64_t now_ns);
 /* No events any more (destroy). */
 void rb_dpdk_conn_drop(struct dpdk_transport *t, struct dpdk_conn *conn);
-/* The one there is: lwIP's callbacks name a connection, not its transport. */
-extern struct dpdk_transport *rb_dpdk_transport;
+/* That of this thread: lwIP's callbacks name a connection, not its transport. */
+extern _Thread_local struct dpdk_transport *rb_dpdk_transport;

@@ -3,15 +3,24 @@
  * 1. The port has one address, so a port number has one listener, whether that names the address or
  *    any. lwIP would allow both.
  * 2. We choose the numbers of ports ourselves: lwIP would look for a free one in the lists of one
- *    bucket only (stack.c).
+ *    bucket only (stack.c). A connection that we open gets one whose hash leads to this shard.
+ * 3. Any shard may own the next SYN, so each has a copy of each listener. The port has a word for
+ *    each, and a shard compares its copies with these after it took frames, before lwIP sees them:
+ *    so no SYN that was sent after listen() is refused.
+ * 4. A listener is HELD until the next turn of the shard that opened it, and no shard announces its
+ *    connections before: the caller of listen() must first note what the listener is for.
  */
 #include "ringbus/check.h"
 #include "transport/dpdk/conn.h"
 
 #define PORT_FIRST 32768 /* what we choose from, as Linux does */
 #define PORT_COUNT 28232
-#define PORT_TRIES 100
+#define PORT_TRIES 100  /* of those that lead to this shard */
 #define BACKLOG_MAX 255 /* lwIP counts in one byte: handshakes under way */
+
+/* A listener's word: its port, backlog and HELD; 0: free. */
+#define BACKLOG_SHIFT 16
+#define HELD (1U << 24)
 
 static ip4_addr_t to_ip4(const struct rb_addr *addr)
 {
@@ -52,10 +61,10 @@ static err_t on_accept(void *arg, struct tcp_pcb *pcb, err_t err)
         return ERR_MEM;
     }
     uint32_t bucket = rb_dpdk_bucket(pcb->remote_ip, pcb->remote_port, pcb->local_port);
-    struct dpdk_conn *conn = rb_dpdk_conn_open(t, DPDK_CONN_OPEN, bucket);
-    if (conn == NULL) {
-        bool full = t->slots.used_count >= t->view->conns_max;
-        note_shortage(t, index, full ? RB_ERR_LIMIT : RB_ERR_MEMORY);
+    struct dpdk_conn *conn;
+    enum rb_err refusal = rb_dpdk_conn_open(t, DPDK_CONN_OPEN, bucket, &conn);
+    if (refusal != RB_OK) {
+        note_shortage(t, index, refusal);
         return ERR_MEM; /* lwIP resets it */
     }
     conn->listener = (uint8_t)index;
@@ -69,36 +78,71 @@ static err_t on_accept(void *arg, struct tcp_pcb *pcb, err_t err)
 static bool is_taken(const struct dpdk_transport *t, uint16_t port)
 {
     for (uint32_t i = 0; i < DPDK_LISTENERS_MAX; i++) {
-        if (t->listeners[i].pcb != NULL && t->listeners[i].pcb->local_port == port) {
+        if ((uint16_t)atomic_load(&t->shared->listeners[i]) == port) {
             return true;
         }
     }
     return false;
 }
 
-static enum rb_err open_listener(uint32_t index, const struct rb_listen_options *options,
-                                 uint16_t port, struct tcp_pcb **ret_listener)
+static enum rb_err open_copy(struct dpdk_transport *t, uint32_t index, uint32_t word)
 {
     struct tcp_pcb *pcb = tcp_new();
     if (pcb == NULL) {
         return RB_ERR_MEMORY;
     }
     ip_set_option(pcb, SOF_REUSEADDR); /* connections of an earlier listener may be left */
-    ip4_addr_t ip = to_ip4(&options->addr);
-    if (tcp_bind(pcb, &ip, port) != ERR_OK) {
+    ip4_addr_t ip = to_ip4(&t->view->address);
+    if (tcp_bind(pcb, &ip, (uint16_t)word) != ERR_OK) {
         tcp_abort(pcb);
         return RB_ERR_IN_USE;
     }
-    uint32_t backlog = options->backlog < BACKLOG_MAX ? options->backlog : BACKLOG_MAX;
-    struct tcp_pcb *listener = tcp_listen_with_backlog(pcb, (uint8_t)backlog);
+    struct tcp_pcb *listener = tcp_listen_with_backlog(pcb, (uint8_t)(word >> BACKLOG_SHIFT));
     if (listener == NULL) {
         tcp_abort(pcb);
         return RB_ERR_MEMORY;
     }
     tcp_arg(listener, (void *)(uintptr_t)index);
     tcp_accept(listener, on_accept);
-    *ret_listener = listener;
+    t->listeners[index] = (struct dpdk_listener){ .pcb = listener, .word = word };
     return RB_OK;
+}
+
+static void close_copy(struct dpdk_listener *listener)
+{
+    if (listener->pcb != NULL) {
+        rb_dpdk_forget_listener(listener->pcb);
+        (void)tcp_close(listener->pcb);
+        *listener = (struct dpdk_listener){ 0 };
+    }
+}
+
+/* Invariant 3. */
+void rb_dpdk_follow_listeners(struct dpdk_transport *t)
+{
+    for (uint32_t i = 0; i < DPDK_LISTENERS_MAX; i++) {
+        uint32_t word = atomic_load(&t->shared->listeners[i]) & ~HELD;
+        if (word != t->listeners[i].word) {
+            close_copy(&t->listeners[i]);
+            enum rb_err err = word == 0 ? RB_OK : open_copy(t, i, word);
+            if (err != RB_OK) {
+                note_shortage(t, i, err); /* the next frames bring another try */
+            }
+        }
+    }
+}
+
+/* Invariant 4. */
+void rb_dpdk_release_listeners(struct dpdk_transport *t)
+{
+    for (uint32_t i = 0; i < DPDK_LISTENERS_MAX; i++) {
+        atomic_fetch_and(&t->shared->listeners[i], ~HELD);
+    }
+}
+
+bool rb_dpdk_listener_is_held(const struct dpdk_transport *t, uint32_t index)
+{
+    return (atomic_load(&t->shared->listeners[index]) & HELD) != 0;
 }
 
 enum rb_err rb_dpdk_listen(struct rb_transport *base, const struct rb_listen_options *options,
@@ -106,7 +150,7 @@ enum rb_err rb_dpdk_listen(struct rb_transport *base, const struct rb_listen_opt
 {
     struct dpdk_transport *t = (struct dpdk_transport *)base;
     static const uint8_t any[4] = { 0 };
-    if (options->unix_path != NULL) {
+    if (options->unix_path != NULL || (!options->spread && t->view->rss.shard_count > 1)) {
         return RB_ERR_UNSUPPORTED;
     }
     if (options->addr.family != 4 || (memcmp(options->addr.ip, any, 4) != 0 &&
@@ -114,7 +158,7 @@ enum rb_err rb_dpdk_listen(struct rb_transport *base, const struct rb_listen_opt
         return RB_ERR_ADDRESS;
     }
     uint32_t index = 0;
-    while (index < DPDK_LISTENERS_MAX && t->listeners[index].pcb != NULL) {
+    while (index < DPDK_LISTENERS_MAX && atomic_load(&t->shared->listeners[index]) != 0) {
         index++;
     }
     if (index == DPDK_LISTENERS_MAX) {
@@ -130,8 +174,11 @@ enum rb_err rb_dpdk_listen(struct rb_transport *base, const struct rb_listen_opt
     if (is_taken(t, port)) {
         return RB_ERR_IN_USE;
     }
-    enum rb_err err = open_listener(index, options, port, &t->listeners[index].pcb);
+    uint32_t word = LWIP_MIN(options->backlog, BACKLOG_MAX) << BACKLOG_SHIFT | port;
+    enum rb_err err = open_copy(t, index, word);
     if (err == RB_OK) {
+        t->listeners[index].opened_here = t->opened_listener = true;
+        atomic_store(&t->shared->listeners[index], word | HELD);
         *ret_listener = index;
         *ret_bound = options->addr;
         ret_bound->port = port;
@@ -143,12 +190,10 @@ void rb_dpdk_unlisten(struct rb_transport *base, uint32_t index)
 {
     struct dpdk_transport *t = (struct dpdk_transport *)base;
     rb_assert(index < DPDK_LISTENERS_MAX);
-    struct tcp_pcb *pcb = t->listeners[index].pcb;
-    if (pcb != NULL) {
-        rb_dpdk_forget_listener(pcb);
-        (void)tcp_close(pcb);
-        t->listeners[index] = (struct dpdk_listener){ 0 };
+    if (t->listeners[index].opened_here) {
+        atomic_store(&t->shared->listeners[index], 0);
     }
+    close_copy(&t->listeners[index]);
 }
 
 /* ---- connect ---- */
@@ -165,7 +210,19 @@ static bool is_reachable(const struct dpdk_port_view *view, ip4_addr_t ip)
 {
     ip4_addr_t own = to_ip4(&view->address);
     uint32_t mask = lwip_htonl(UINT32_MAX << (32 - view->prefix));
-    return ip.addr != own.addr && (view->gateway.family == 4 || ((ip.addr ^ own.addr) & mask) == 0);
+    return view->gateway.family == 4 || ((ip.addr ^ own.addr) & mask) == 0;
+}
+
+/* Invariant 2. Each entry of the table is the hash of some ports, and each shard has an entry. */
+static uint16_t draw_own_port(const struct dpdk_transport *t, ip4_addr_t ip, uint16_t port)
+{
+    for (;;) {
+        uint16_t from = draw_port();
+        struct rb_rss_ends ends = { ip.addr, lwip_htons(port), lwip_htons(from) };
+        if (rb_rss_owner(&t->view->rss, ends) == t->shard) {
+            return from;
+        }
+    }
 }
 
 /* A connection under way, in the bucket that is entered then. */
@@ -178,7 +235,7 @@ static enum rb_err begin_connect(struct dpdk_transport *t, ip4_addr_t ip, uint16
         return RB_ERR_MEMORY;
     }
     for (uint32_t i = 0; i < PORT_TRIES; i++) {
-        uint16_t from = draw_port();
+        uint16_t from = draw_own_port(t, ip, port);
         *ret_bucket = rb_dpdk_bucket(ip, port, from);
         rb_dpdk_enter(*ret_bucket); /* where a connection with the same ends would be */
         if (tcp_bind(pcb, &own, from) == ERR_OK) {
@@ -201,9 +258,10 @@ enum rb_err rb_dpdk_connect(struct rb_transport *base, const struct rb_addr *add
     if (addr->family != 4) {
         return RB_ERR_ADDRESS;
     }
-    struct dpdk_conn *conn = rb_dpdk_conn_open(t, DPDK_CONN_CONNECTING, 0);
-    if (conn == NULL) {
-        return t->slots.used_count >= t->view->conns_max ? RB_ERR_LIMIT : RB_ERR_MEMORY;
+    struct dpdk_conn *conn;
+    enum rb_err err = rb_dpdk_conn_open(t, DPDK_CONN_CONNECTING, 0, &conn);
+    if (err != RB_OK) {
+        return err;
     }
     ip4_addr_t ip = to_ip4(addr);
     if (!is_reachable(t->view, ip)) {
@@ -213,9 +271,9 @@ enum rb_err rb_dpdk_connect(struct rb_transport *base, const struct rb_addr *add
     } else {
         struct tcp_pcb *pcb;
         uint32_t bucket;
-        enum rb_err err = begin_connect(t, ip, addr->port, &pcb, &bucket);
+        err = begin_connect(t, ip, addr->port, &pcb, &bucket);
         if (err != RB_OK) {
-            rb_slots_release(&t->slots, &conn->slot);
+            rb_dpdk_conn_free(t, conn);
             return err;
         }
         conn->bucket = (uint16_t)bucket;

@@ -2,14 +2,14 @@
  * else. Its source comes from Debian's package (./dev), its defaults are in its lwip/opt.h. */
 #pragma once
 
-/* One thread, no operating system under it, time by stack.c. */
+/* A stack for each thread (thread_local.sh), no operating system under it, time by stack.c. */
 #define NO_SYS 1
 #define SYS_LIGHTWEIGHT_PROT 0
 #define LWIP_TIMERS 0
 #define LWIP_NETCONN 0
 #define LWIP_SOCKET 0
 
-/* All memory comes from rb_lwip_alloc(), which counts it against the shard's budget. */
+/* All memory comes from memory.c, which counts it against the shard's budget. */
 #define MEM_ALIGNMENT 8
 #define MEM_LIBC_MALLOC 1
 #define MEMP_MEM_MALLOC 1
@@ -38,6 +38,7 @@
 #define TCP_SND_QUEUELEN 65000 /* the bytes are the limit, not their pieces */
 #define TCP_MSS 8960           /* at most; what is used fits the MTU */
 #define TCP_QUEUE_OOSEQ 1
+#define PBUF_POOL_FREE_OOSEQ 0 /* stack.c drops them when frames are short */
 #define LWIP_TCP_SACK_OUT 1
 #define LWIP_TCP_PCB_NUM_EXT_ARGS 1 /* sack.c */
 #define TCP_LISTEN_BACKLOG 1
@@ -46,19 +47,12 @@
 #define TCP_MSL 15000UL     /* ms */
 #define TCP_SYNMAXRTX 10    /* one each second */
 
-/* The port checks and makes the checksums of TCP, in hardware where it can (port.c). */
+/* The port or frame.c does these. */
 #define CHECKSUM_GEN_TCP 0
 #define CHECKSUM_CHECK_TCP 0
+#define CHECKSUM_CHECK_IP 0
 
-#define LWIP_STATS 1
-#define MEMP_STATS 1
-#define LINK_STATS 0
-#define ETHARP_STATS 0
-#define IP_STATS 0
-#define ICMP_STATS 0
-#define TCP_STATS 0
-#define MEM_STATS 0
-#define SYS_STATS 0
+#define LWIP_STATS 0
 
 /* Unpredictable first sequence numbers; a look at each segment that comes (sack.c) or leaves
  * (stack.c). */

@@ -10,17 +10,21 @@ lwip = meson.project_source_root() / get_option('lwip')
 if not import('fs').is_file(lwip / 'src/core/tcp.c')
   error('no source of lwIP in ' + lwip + ': "./dev build dpdk" fetches it, or -Dlwip=DIRECTORY says where it is')
 endif
+lwip_copy = meson.current_build_dir() / 'lwip'
+run_command(files('thread_local.sh'), lwip / 'src', lwip_copy, check: true)
 lwip_sources = []
-foreach name : ['core/def', 'core/inet_chksum', 'core/ip', 'core/mem', 'core/memp', 'core/netif', 'core/pbuf',
-                'core/stats', 'core/tcp', 'core/tcp_in', 'core/tcp_out', 'core/ipv4/etharp', 'core/ipv4/icmp',
-                'core/ipv4/ip4', 'core/ipv4/ip4_addr', 'netif/ethernet']
-  lwip_sources += files(lwip / 'src' / name + '.c')
+foreach name : ['core/def', 'core/inet_chksum', 'core/ip', 'core/mem', 'core/netif', 'core/pbuf', 'core/tcp', 'core/tcp_in',
+                'core/tcp_out', 'core/ipv4/etharp', 'core/ipv4/icmp', 'core/ipv4/ip4', 'core/ipv4/ip4_addr', 'netif/ethernet']
+  lwip_sources += files(lwip_copy / name + '.c')
 endforeach
-lwip_args = ['-isystem' + lwip / 'src/include', '-I' + meson.current_source_dir()]
+# With descriptors, the use of a thread-local variable does not cost the registers of a call.
+lwip_args = ['-isystem' + lwip_copy / 'include', '-I' + meson.current_source_dir()] + cc.get_supported_arguments('-mtls-dialect=gnu2')
 lib_lwip_static = static_library('rblwip', lwip_sources, c_args: lwip_args + ['-w'], include_directories: inc_public)
-lib_dpdk_static = static_library('rbdpdk', 'transport.c', 'listen.c', 'conn.c', 'stack.c', 'sack.c', 'port.c', 'eal.c',
+lib_dpdk_static = static_library('rbdpdk', 'transport.c', 'listen.c', 'conn.c', 'stack.c', 'memory.c', 'sack.c', 'queue.c', 'frame.c',
+  'rss.c', 'port.c', 'eal.c',
   c_args: lwip_args, include_directories: [inc_public, inc_base, inc_transport],
   dependencies: [lib_base, dep_dpdk, dep_threads], link_with: lib_lwip_static)
 dpdk_objects = [lib_dpdk_static, lib_lwip_static]
+dep_dpdk_whole = dep_dpdk
 dep_dpdk = dep_dpdk.partial_dependency(link_args: true, links: true) # its compiler options are for us alone
 dpdk_sources = []

@@ -1,13 +1,12 @@
-/* port.c - one port of DPDK: its queues, its frames, the checksums of TCP.
+/* port.c - sets up one port of DPDK: its queues, offloads and memory.
  *
- * 1. Received frames are lent to the stack where they lie, each with DPDK_WRAP_BYTES beside it; it
- *    gives them back one by one. Sent bytes are copied into a frame of the port, so no byte of a
- *    connection is read after the call.
- * 2. Checksums of TCP are the port's where it can, else made and checked here, in one pass over
- *    the frame. A frame whose checksum is wrong does not reach the stack.
- * 3. Frames that the port does not take wait in `tx`; when that is full the stack is refused and
- *    tries again.
- * 4. lwIP keeps its state in globals, so there is one port at a time in a process.
+ * 1. Each shard has a pair of queues, as far as the port has them. The card's table sends a hash to
+ *    the queue of the shard that owns it (rss.h).
+ * 2. All queues share one pool of frames, since frames move between shards. What the rings leave of
+ *    it is divided among the shards for bytes that wait, so the port can always receive.
+ * 3. Rings between shards synchronise by RTS: with DPDK's default, a thread that loses its core in
+ *    the middle of an operation would hold up all others.
+ * 4. A process has one port at a time.
  */
 #include <stdatomic.h>
 #include <stdio.h>
@@ -17,18 +16,22 @@
 #include <rte_bus.h>
 #include <rte_dev.h>
 #include <rte_ethdev.h>
-#include <rte_ip.h>
-#include <rte_mbuf.h>
-#include <rte_tcp.h>
+#include <rte_mbuf_pool_ops.h>
 
 #include "ringbus/bounds.h"
 #include "ringbus/check.h"
-#include "transport/dpdk/inside.h"
+#include "transport/dpdk/port.h"
 
 #define DESCRIPTORS_DEFAULT 1024
-#define KEPT_DEFAULT 4096 /* frames that wait for their owners, unless mbufs says otherwise */
-#define KEPT_MIN 256
+#define KEPT_DEFAULT 4096 /* of a shard: frames that wait, unless mbufs says otherwise */
+#define KEPT_DEFAULT_ALL 65536
+#define KEPT_MIN 128
 #define CACHE_FRAMES 256
+#define BUSY_FRAMES (DPDK_TX_QUEUE + RB_EVENTS_MAX + 2 * DPDK_BURST + CACHE_FRAMES)
+#define INBOX_FRAMES 4096
+#define JOINED_MAX 32
+#define TABLE_DEFAULT 512 /* for a port without a table of queues */
+#define TABLE_MAX 2048
 #define WINDOW_DEFAULT (256U << 10)
 #define WINDOW_MIN (16U << 10)
 #define WINDOW_MAX (16U << 20) /* TCP_RCV_SCALE */
@@ -37,154 +40,11 @@
 #define MTU_MIN 576
 #define MTU_MAX 9000
 #define NAME_BYTES 256
-#define DROP_SEED 11 /* some others lose the same segment five times in a row early on */
-
-struct rb_dpdk_port {
-    uint16_t number;
-    bool attached, offload, dense;
-    struct dpdk_port_view view;
-    struct dpdk_port_counts counts;
-    struct rte_mempool *pool;
-    uint32_t tx_count;
-    struct rte_mbuf *begun, *tx[DPDK_TX_QUEUE];
-    uint32_t drop_percent;
-    struct rb_env draw; /* for drop_percent */
-};
 
 static atomic_flag taken = ATOMIC_FLAG_INIT; /* invariant 4 */
 
 /* The device of the last port, to find it again: closing a port takes its device away. */
 static char closed_bus[NAME_BYTES], closed_device[NAME_BYTES], closed_args[NAME_BYTES * 2];
-
-/* ---- frames ---- */
-
-static bool falls(struct rb_dpdk_port *port)
-{
-    return port->drop_percent > 0 && rb_env_below(&port->draw, 100) < port->drop_percent;
-}
-
-/* The TCP header of a whole, unfragmented segment over IPv4; NULL for any other frame. */
-static struct rte_tcp_hdr *find_tcp(uint8_t *bytes, uint32_t len, struct rte_ipv4_hdr **ret_ip)
-{
-    struct rte_ether_hdr *ether = (struct rte_ether_hdr *)bytes;
-    struct rte_ipv4_hdr *ip = (struct rte_ipv4_hdr *)(ether + 1);
-    if (len < sizeof(*ether) + sizeof(*ip) + sizeof(struct rte_tcp_hdr) ||
-        ether->ether_type != RTE_BE16(RTE_ETHER_TYPE_IPV4) || ip->next_proto_id != IPPROTO_TCP ||
-        (ip->fragment_offset & RTE_BE16(RTE_IPV4_HDR_OFFSET_MASK | RTE_IPV4_HDR_MF_FLAG)) != 0) {
-        return NULL;
-    }
-    uint32_t header = rte_ipv4_hdr_len(ip), total = rte_be_to_cpu_16(ip->total_length);
-    if (header < sizeof(*ip) || total < header + sizeof(struct rte_tcp_hdr) ||
-        total > len - sizeof(*ether)) {
-        return NULL;
-    }
-    *ret_ip = ip;
-    return (struct rte_tcp_hdr *)((uint8_t *)ip + header);
-}
-
-/* Invariant 2. Frames that are not TCP are the stack's to check. */
-static bool sum_is_right(const struct rte_mbuf *mbuf, uint8_t *bytes, uint32_t len)
-{
-    uint64_t said = mbuf->ol_flags & RTE_MBUF_F_RX_L4_CKSUM_MASK;
-    if (said != RTE_MBUF_F_RX_L4_CKSUM_UNKNOWN) {
-        return said != RTE_MBUF_F_RX_L4_CKSUM_BAD;
-    }
-    struct rte_ipv4_hdr *ip;
-    const struct rte_tcp_hdr *tcp = find_tcp(bytes, len, &ip);
-    return tcp == NULL ||
-           rte_ipv4_udptcp_cksum(ip, tcp) == 0; /* with the sum in it: nothing left */
-}
-
-uint32_t rb_dpdk_port_receive(struct rb_dpdk_port *port, struct dpdk_frame frames[DPDK_BURST],
-                              bool *ret_more)
-{
-    struct rte_mbuf *burst[DPDK_BURST];
-    uint32_t came = rte_eth_rx_burst(port->number, 0, burst, DPDK_BURST), count = 0;
-    for (uint32_t i = 0; i < came; i++) {
-        struct rte_mbuf *mbuf = burst[i];
-        uint8_t *bytes = rte_pktmbuf_mtod(mbuf, uint8_t *);
-        port->counts.bytes_in += mbuf->pkt_len;
-        if (falls(port) || mbuf->nb_segs != 1 || !sum_is_right(mbuf, bytes, mbuf->data_len)) {
-            port->counts.frames_dropped++;
-            rte_pktmbuf_free(mbuf);
-            continue;
-        }
-        frames[count++] = (struct dpdk_frame){
-            .mbuf = mbuf, .wrap = rte_mbuf_to_priv(mbuf), .bytes = bytes, .len = mbuf->data_len
-        };
-    }
-    port->counts.frames_in += came;
-    *ret_more = came == DPDK_BURST;
-    return count;
-}
-
-void rb_dpdk_port_release(struct rte_mbuf *mbuf)
-{
-    rte_pktmbuf_free(mbuf);
-}
-
-bool rb_dpdk_port_flush(struct rb_dpdk_port *port)
-{
-    uint32_t sent = 0;
-    while (sent < port->tx_count) {
-        uint32_t left = port->tx_count - sent;
-        uint16_t part = (uint16_t)(left < DPDK_BURST ? left : DPDK_BURST);
-        uint16_t taken_count = rte_eth_tx_burst(port->number, 0, port->tx + sent, part);
-        sent += taken_count;
-        if (taken_count < part) {
-            break;
-        }
-    }
-    port->tx_count -= sent;
-    port->counts.frames_out += sent;
-    if (sent > 0 && port->tx_count > 0) {
-        memmove(port->tx, port->tx + sent, port->tx_count * sizeof(port->tx[0]));
-    }
-    return port->tx_count == 0;
-}
-
-uint8_t *rb_dpdk_port_begin(struct rb_dpdk_port *port, uint32_t len)
-{
-    rb_assert(port->begun == NULL);
-    if (port->tx_count == DPDK_TX_QUEUE) {
-        (void)rb_dpdk_port_flush(port);
-        if (port->tx_count == DPDK_TX_QUEUE) {
-            return NULL; /* invariant 3 */
-        }
-    }
-    struct rte_mbuf *mbuf = rte_pktmbuf_alloc(port->pool);
-    if (mbuf == NULL) {
-        return NULL;
-    }
-    uint8_t *bytes = (uint8_t *)rte_pktmbuf_append(mbuf, (uint16_t)len);
-    rb_assert(bytes != NULL); /* the stack keeps to the MTU */
-    port->begun = mbuf;
-    return bytes;
-}
-
-void rb_dpdk_port_commit(struct rb_dpdk_port *port)
-{
-    struct rte_mbuf *mbuf = port->begun;
-    port->begun = NULL;
-    struct rte_ipv4_hdr *ip;
-    struct rte_tcp_hdr *tcp = find_tcp(rte_pktmbuf_mtod(mbuf, uint8_t *), mbuf->data_len, &ip);
-    if (tcp != NULL && port->offload) {
-        mbuf->l2_len = sizeof(struct rte_ether_hdr);
-        mbuf->l3_len = rte_ipv4_hdr_len(ip);
-        mbuf->ol_flags |= RTE_MBUF_F_TX_IPV4 | RTE_MBUF_F_TX_TCP_CKSUM;
-        tcp->cksum = rte_ipv4_phdr_cksum(ip, mbuf->ol_flags);
-    } else if (tcp != NULL) {
-        tcp->cksum = 0;
-        tcp->cksum = rte_ipv4_udptcp_cksum(ip, tcp);
-    }
-    port->counts.bytes_out += mbuf->pkt_len;
-    if (falls(port)) {
-        port->counts.frames_dropped++;
-        rte_pktmbuf_free(mbuf);
-        return;
-    }
-    port->tx[port->tx_count++] = mbuf;
-}
 
 /* ---- what others want to know ---- */
 
@@ -199,35 +59,14 @@ const struct dpdk_port_view *rb_dpdk_port_view(const struct rb_dpdk_port *port)
     return &port->view;
 }
 
-struct dpdk_port_counts rb_dpdk_port_counts(const struct rb_dpdk_port *port)
+struct dpdk_shared *rb_dpdk_port_shared(struct rb_dpdk_port *port)
 {
-    struct dpdk_port_counts counts = port->counts;
-    struct rte_eth_stats stats;
-    if (rte_eth_stats_get(port->number, &stats) == 0) {
-        counts.frames_dropped += stats.imissed + stats.ierrors + stats.rx_nombuf;
-    }
-    return counts;
+    return &port->shared;
 }
 
-uint32_t rb_dpdk_port_frames_used(const struct rb_dpdk_port *port)
+const char *rb_dpdk_describe(const struct rb_dpdk_port *port)
 {
-    return rte_mempool_in_use_count(port->pool);
-}
-
-bool rb_dpdk_port_attach(struct rb_dpdk_port *port)
-{
-    if (port->attached) {
-        return false;
-    }
-    port->attached = true;
-    (void)rte_thread_register(); /* for a cache of frames; without a free number it works slower */
-    return true;
-}
-
-void rb_dpdk_port_detach(struct rb_dpdk_port *port)
-{
-    port->attached = false;
-    rte_thread_unregister();
+    return port->description;
 }
 
 /* ---- begin and end ---- */
@@ -309,7 +148,6 @@ static enum rb_err take_options(struct rb_dpdk_port *port, const struct rb_dpdk_
         .idle_ns = options->idle_ns > 0 ? options->idle_ns : IDLE_DEFAULT_NS,
     };
     port->drop_percent = options->drop_percent;
-    rb_env_seed(&port->draw, DROP_SEED);
     return RB_OK;
 }
 
@@ -320,19 +158,34 @@ static enum rb_err fail_port(int error, const char *what, char why[RB_DPDK_WHY_M
     return error == -ENOMEM ? RB_ERR_MEMORY : RB_ERR_IO;
 }
 
-/* As rte_pktmbuf_pool_create, but the frames lie side by side, also across pages. */
-static struct rte_mempool *make_dense_pool(uint32_t count, uint16_t room, int socket)
+static uint32_t shards_of(const struct rb_dpdk_options *options)
+{
+    return options->shard_count > 0 ? options->shard_count : 1;
+}
+
+static bool is_driver(const struct rte_eth_dev_info *info, const char *name)
+{
+    return strcmp(info->driver_name, name) == 0;
+}
+
+/* As rte_pktmbuf_pool_create, with invariant 3. `dense`: the frames lie side by side, also across
+ * pages. */
+static struct rte_mempool *create_pool(uint32_t count, uint32_t cache, uint16_t room, int socket,
+                                       bool dense)
 {
     struct rte_pktmbuf_pool_private private = { .mbuf_data_room_size = room,
                                                 .mbuf_priv_size = DPDK_WRAP_BYTES };
     struct rte_mempool *pool = rte_mempool_create_empty(
-        "ringbus_frames", count, (uint32_t)sizeof(struct rte_mbuf) + DPDK_WRAP_BYTES + room,
-        CACHE_FRAMES, sizeof(private), socket, RTE_MEMPOOL_F_NO_IOVA_CONTIG);
+        "ringbus_frames", count, (uint32_t)sizeof(struct rte_mbuf) + DPDK_WRAP_BYTES + room, cache,
+        sizeof(private), socket, dense ? RTE_MEMPOOL_F_NO_IOVA_CONTIG : 0);
     if (pool == NULL) {
         return NULL;
     }
+    const char *ops = rte_mbuf_best_mempool_ops();
+    ops = strcmp(ops, "ring_mp_mc") == 0 ? "ring_mt_rts" : ops;
     rte_pktmbuf_pool_init(pool, &private);
-    if (rte_mempool_populate_default(pool) < 0) {
+    if (rte_mempool_set_ops_byname(pool, ops, NULL) != 0 ||
+        rte_mempool_populate_default(pool) < 0) {
         rte_mempool_free(pool);
         return NULL;
     }
@@ -340,24 +193,27 @@ static struct rte_mempool *make_dense_pool(uint32_t count, uint16_t room, int so
     return pool;
 }
 
-/* Frames for both rings, for what waits on either side of them, and for bytes without a reader. */
+/* Invariant 2. */
 static enum rb_err make_pool(struct rb_dpdk_port *port, const struct rb_dpdk_options *options,
-                             uint32_t ring_frames, char why[RB_DPDK_WHY_MAX])
+                             const struct rte_eth_dev_info *info, uint32_t pair_frames,
+                             char why[RB_DPDK_WHY_MAX])
 {
-    uint32_t busy = ring_frames + DPDK_TX_QUEUE + RB_EVENTS_MAX + 2 * DPDK_BURST + CACHE_FRAMES;
-    uint32_t count = options->mbufs > 0 ? options->mbufs : busy + KEPT_DEFAULT;
-    if (count < busy + KEPT_MIN) {
-        return refuse(RB_ERR_INVALID, why, "the number of mbufs", count, busy + KEPT_MIN,
+    uint32_t shards = shards_of(options), busy = port->queue_count * pair_frames + BUSY_FRAMES;
+    uint32_t count = options->mbufs > 0
+                         ? options->mbufs
+                         : busy + RTE_MIN(shards * KEPT_DEFAULT, (uint32_t)KEPT_DEFAULT_ALL);
+    if (count < busy + shards * KEPT_MIN) {
+        return refuse(RB_ERR_INVALID, why, "the number of mbufs", count, busy + shards * KEPT_MIN,
                       UINT32_MAX);
     }
-    port->view.kept_max = count - busy;
+    uint32_t share = (count - busy) / shards, cache = RTE_MIN(share / 8, (uint32_t)CACHE_FRAMES);
+    port->view.kept_max = share - cache * 3 / 2; /* a cache grows to that before it gives back */
     uint32_t frame = port->view.mtu + RTE_ETHER_HDR_LEN + RTE_ETHER_CRC_LEN + 2 * RTE_VLAN_HLEN;
     frame = frame > RTE_MBUF_DEFAULT_DATAROOM ? RTE_ALIGN(frame, 64) : RTE_MBUF_DEFAULT_DATAROOM;
-    uint16_t room = (uint16_t)(frame + RTE_PKTMBUF_HEADROOM);
-    int socket = rte_eth_dev_socket_id(port->number);
-    port->pool = port->dense ? make_dense_pool(count, room, socket)
-                             : rte_pktmbuf_pool_create("ringbus_frames", count, CACHE_FRAMES,
-                                                       DPDK_WRAP_BYTES, room, socket);
+    /* The AF_XDP port tells the kernel a pool size without the gaps between frames; the kernel then
+     * drops the frames at the pool's end, and soon no others are left. */
+    port->pool = create_pool(count, cache, (uint16_t)(frame + RTE_PKTMBUF_HEADROOM),
+                             rte_eth_dev_socket_id(port->number), is_driver(info, "net_af_xdp"));
     if (port->pool == NULL) {
         snprintf(why, RB_DPDK_WHY_MAX,
                  "DPDK has no memory for %u frames of %u bytes: give it more (huge pages, or the "
@@ -369,10 +225,144 @@ static enum rb_err make_pool(struct rb_dpdk_port *port, const struct rb_dpdk_opt
     return RB_OK;
 }
 
+static enum rb_err make_inboxes(struct rb_dpdk_port *port, uint32_t shard_count)
+{
+    for (uint32_t i = 0; i < shard_count; i++) {
+        struct rte_ring *inbox =
+            aligned_alloc(RTE_CACHE_LINE_SIZE, (size_t)rte_ring_get_memsize(INBOX_FRAMES));
+        port->queues[i].inbox = inbox;
+        if (inbox == NULL ||
+            rte_ring_init(inbox, "inbox", INBOX_FRAMES, RING_F_MP_RTS_ENQ | RING_F_SC_DEQ) != 0) {
+            return RB_ERR_MEMORY;
+        }
+    }
+    return RB_OK;
+}
+
+/* Invariant 1. Unless the options name a number, the rings take half of `mbufs` at most. */
+static enum rb_err choose_queues(struct rb_dpdk_port *port, const struct rb_dpdk_options *options,
+                                 const struct rte_eth_dev_info *info, uint32_t pair_frames,
+                                 char why[RB_DPDK_WHY_MAX])
+{
+    uint32_t of_port = RTE_MIN(info->max_rx_queues, info->max_tx_queues);
+    uint32_t most = RTE_MIN(of_port, shards_of(options)), count = options->queue_count;
+    bool needs_all = is_driver(info, "net_af_packet") || is_driver(info, "net_af_xdp");
+    if (count > most) {
+        snprintf(why, RB_DPDK_WHY_MAX, "queues is %u, but the port has %u and shards is %u", count,
+                 of_port, shards_of(options));
+        return RB_ERR_INVALID;
+    }
+    if (count == 0) {
+        /* memif does not say how many queues its peer has, and fails with more. */
+        count = is_driver(info, "net_memif") ? 1 : most;
+        while (count > 1 && !needs_all && options->mbufs > 0 &&
+               count * pair_frames > options->mbufs / 2) {
+            count--;
+        }
+    }
+    if (needs_all && count < of_port) {
+        snprintf(why, RB_DPDK_WHY_MAX,
+                 "the kernel spreads frames over %u queues of the port, but only %u would be read: "
+                 "lower its qpairs or queue_count, or raise shards and queues",
+                 of_port, count);
+        return RB_ERR_INVALID;
+    }
+    port->queue_count = (uint16_t)count;
+    return RB_OK;
+}
+
+static bool has_all(uint64_t abilities, uint64_t wanted)
+{
+    return (abilities & wanted) == wanted;
+}
+
+static void choose_offloads(const struct rte_eth_dev_info *info, bool plain,
+                            struct rte_eth_conf *conf)
+{
+    const uint64_t segmentation = RTE_ETH_TX_OFFLOAD_TCP_TSO | RTE_ETH_TX_OFFLOAD_MULTI_SEGS |
+                                  RTE_ETH_TX_OFFLOAD_IPV4_CKSUM | RTE_ETH_TX_OFFLOAD_TCP_CKSUM;
+    const uint64_t checks = RTE_ETH_RX_OFFLOAD_IPV4_CKSUM | RTE_ETH_RX_OFFLOAD_TCP_CKSUM;
+    const uint64_t large = RTE_ETH_RX_OFFLOAD_TCP_LRO | RTE_ETH_RX_OFFLOAD_SCATTER;
+    conf->txmode.offloads = info->tx_offload_capa & RTE_ETH_TX_OFFLOAD_TCP_CKSUM;
+    conf->rxmode.offloads = info->rx_offload_capa & checks;
+    if (!plain && has_all(info->tx_offload_capa, segmentation)) {
+        conf->txmode.offloads |= segmentation;
+    }
+    if (!plain && has_all(info->rx_offload_capa, large | RTE_ETH_RX_OFFLOAD_TCP_CKSUM)) {
+        conf->rxmode.offloads |= large;
+        conf->rxmode.max_lro_pkt_size = RTE_MIN(info->max_lro_pkt_size, (uint32_t)UINT16_MAX);
+    }
+}
+
+/* Invariant 1. False: the card keeps its own table, and more frames go from shard to shard. */
+static bool set_table(const struct rb_dpdk_port *port)
+{
+    struct rte_eth_rss_reta_entry64 table[TABLE_MAX / RTE_ETH_RETA_GROUP_SIZE] = { 0 };
+    const struct rb_rss *rss = &port->view.rss;
+    for (uint32_t i = 0; i < rss->table_size; i++) {
+        struct rte_eth_rss_reta_entry64 *group = &table[i / RTE_ETH_RETA_GROUP_SIZE];
+        group->mask |= UINT64_C(1) << i % RTE_ETH_RETA_GROUP_SIZE;
+        group->reta[i % RTE_ETH_RETA_GROUP_SIZE] =
+            (uint16_t)(i % rss->shard_count % port->queue_count);
+    }
+    return rte_eth_dev_rss_reta_update(port->number, table, (uint16_t)rss->table_size) == 0;
+}
+
+static int start_queues(struct rb_dpdk_port *port, uint16_t rx, uint16_t tx)
+{
+    int socket = rte_eth_dev_socket_id(port->number), error = 0;
+    for (uint16_t i = 0; i < port->queue_count && error == 0; i++) {
+        error = rte_eth_rx_queue_setup(port->number, i, rx, socket, NULL, port->pool);
+        error = error != 0 ? error : rte_eth_tx_queue_setup(port->number, i, tx, socket, NULL);
+    }
+    return error != 0 ? error : rte_eth_dev_start(port->number);
+}
+
+static void describe(struct rb_dpdk_port *port, const struct rte_eth_conf *conf, bool steers)
+{
+    char name[RTE_ETH_NAME_MAX_LEN] = "";
+    (void)rte_eth_dev_get_name_by_port(port->number, name);
+    snprintf(port->description, sizeof(port->description),
+             "port=%s queues=%u rss=%s checksums=%s segmentation=%s large_receive=%s", name,
+             port->queue_count, steers ? "port" : "software", port->offload ? "port" : "software",
+             port->joined_max > 0 ? "port" : "software",
+             (conf->rxmode.offloads & RTE_ETH_RX_OFFLOAD_TCP_LRO) != 0 ? "port" : "software");
+}
+
+/* `plain`: without RSS, segmentation and large receive. Returns DPDK's error. */
+static int configure(struct rb_dpdk_port *port, const struct rb_dpdk_options *options,
+                     const struct rte_eth_dev_info *info, bool plain, struct rte_eth_conf *ret_conf)
+{
+    /* memif claims the limit of Ethernet, but has only that of its buffers (bsize). */
+    struct rte_eth_conf conf = { .rxmode.mtu = is_driver(info, "net_memif") ? 0 : port->view.mtu };
+    bool hashes = !plain && port->queue_count > 1 && info->reta_size >= shards_of(options) &&
+                  info->reta_size <= TABLE_MAX && info->hash_key_size <= RB_RSS_KEY_BYTES &&
+                  has_all(info->flow_type_rss_offloads, RTE_ETH_RSS_NONFRAG_IPV4_TCP);
+    rb_rss_init(&port->view.rss, port->view.address.ip, hashes ? info->reta_size : TABLE_DEFAULT,
+                shards_of(options));
+    if (hashes) {
+        conf.rxmode.mq_mode = RTE_ETH_MQ_RX_RSS;
+        conf.rx_adv_conf.rss_conf =
+            (struct rte_eth_rss_conf){ .rss_key = (uint8_t *)(uintptr_t)rb_rss_key,
+                                       .rss_key_len = info->hash_key_size,
+                                       .rss_hf = RTE_ETH_RSS_NONFRAG_IPV4_TCP };
+    }
+    if (!options->no_offloads) {
+        choose_offloads(info, plain, &conf);
+    }
+    port->offload = has_all(conf.txmode.offloads, RTE_ETH_TX_OFFLOAD_TCP_CKSUM);
+    port->joined_max = has_all(conf.txmode.offloads, RTE_ETH_TX_OFFLOAD_TCP_TSO)
+                           ? RTE_MIN(info->tx_desc_lim.nb_seg_max, JOINED_MAX)
+                           : 0;
+    *ret_conf = conf;
+    return rte_eth_dev_configure(port->number, port->queue_count, port->queue_count, &conf);
+}
+
 static enum rb_err set_up_port(struct rb_dpdk_port *port, const struct rb_dpdk_options *options,
                                char why[RB_DPDK_WHY_MAX])
 {
     struct rte_eth_dev_info info;
+    struct rte_eth_conf conf;
     struct rte_ether_addr mac;
     int error = rte_eth_dev_info_get(port->number, &info);
     error = error != 0 ? error : rte_eth_macaddr_get(port->number, &mac);
@@ -382,36 +372,50 @@ static enum rb_err set_up_port(struct rb_dpdk_port *port, const struct rb_dpdk_o
     }
     memcpy(port->view.mac, mac.addr_bytes, sizeof(port->view.mac));
     port->view.mtu = options->mtu > 0 ? (uint16_t)options->mtu : port->view.mtu;
-    /* The AF_XDP port tells the kernel a pool size without the gaps between frames; the kernel then
-     * drops the frames at the pool's end, and soon no others are left. */
-    port->dense = strcmp(info.driver_name, "net_af_xdp") == 0;
-    port->offload = (info.tx_offload_capa & RTE_ETH_TX_OFFLOAD_TCP_CKSUM) != 0;
-    struct rte_eth_conf conf = {
-        .rxmode = { .mtu = port->view.mtu,
-                    .offloads = info.rx_offload_capa & RTE_ETH_RX_OFFLOAD_TCP_CKSUM },
-        .txmode = { .offloads = info.tx_offload_capa & RTE_ETH_TX_OFFLOAD_TCP_CKSUM },
-    };
-    error = rte_eth_dev_configure(port->number, 1, 1, &conf);
-    if (error != 0) {
-        return fail_port(error, "its configuration (is the MTU too large?)", why);
-    }
     uint16_t rx =
         (uint16_t)(options->rx_descriptors > 0 ? options->rx_descriptors : DESCRIPTORS_DEFAULT);
     uint16_t tx =
         (uint16_t)(options->tx_descriptors > 0 ? options->tx_descriptors : DESCRIPTORS_DEFAULT);
+    enum rb_err err = choose_queues(port, options, &info, (uint32_t)rx + tx, why);
+    if (err != RB_OK) {
+        return err;
+    }
+    /* A card may refuse a combination of what it offers. */
+    error = configure(port, options, &info, false, &conf);
+    error = error == 0 ? 0 : configure(port, options, &info, true, &conf);
+    if (error != 0) {
+        return fail_port(error, "its configuration (is the MTU too large?)", why);
+    }
+    if (port->joined_max > 0 && is_driver(&info, "net_tap")) {
+        port->view.mtu -= RTE_ETHER_HDR_LEN; /* it counts this header when it cuts segments */
+    }
     error = rte_eth_dev_adjust_nb_rx_tx_desc(port->number, &rx, &tx);
     if (error != 0) {
         return fail_port(error, "so many descriptors", why);
     }
-    enum rb_err err = make_pool(port, options, (uint32_t)rx + tx, why);
+    err = make_pool(port, options, &info, (uint32_t)rx + tx, why);
+    err = err != RB_OK ? err : make_inboxes(port, shards_of(options));
     if (err != RB_OK) {
         return err;
     }
-    int socket = rte_eth_dev_socket_id(port->number);
-    error = rte_eth_rx_queue_setup(port->number, 0, rx, socket, NULL, port->pool);
-    error = error != 0 ? error : rte_eth_tx_queue_setup(port->number, 0, tx, socket, NULL);
-    error = error != 0 ? error : rte_eth_dev_start(port->number);
-    return error != 0 ? fail_port(error, "to start", why) : RB_OK;
+    error = start_queues(port, rx, tx);
+    if (error != 0) {
+        return fail_port(error, "to start", why);
+    }
+    describe(port, &conf, conf.rxmode.mq_mode == RTE_ETH_MQ_RX_RSS && set_table(port));
+    return RB_OK;
+}
+
+/* The frames that still wait in queues and inboxes go with the pool. */
+static void free_port(struct rb_dpdk_port *port)
+{
+    for (uint32_t i = 0; i < port->view.rss.shard_count; i++) {
+        rb_assert(!atomic_load(&port->queues[i].attached));
+        free(port->queues[i].inbox);
+    }
+    rte_mempool_free(port->pool);
+    free(port);
+    atomic_flag_clear(&taken);
 }
 
 enum rb_err rb_dpdk_open(const struct rb_dpdk_options *options, struct rb_dpdk_port **ret_port,
@@ -422,35 +426,23 @@ enum rb_err rb_dpdk_open(const struct rb_dpdk_options *options, struct rb_dpdk_p
         snprintf(why, RB_DPDK_WHY_MAX, "this process has a DPDK port already; it can have one");
         return RB_ERR_IN_USE;
     }
-    struct rb_dpdk_port *port = calloc(1, sizeof(*port));
+    size_t bytes = sizeof(struct rb_dpdk_port) + shards_of(options) * sizeof(struct dpdk_queue);
+    struct rb_dpdk_port *port = aligned_alloc(RTE_CACHE_LINE_SIZE, bytes);
     if (port == NULL) {
         atomic_flag_clear(&taken);
         return RB_ERR_MEMORY;
     }
+    memset(port, 0, bytes);
     enum rb_err err = take_options(port, options, why);
+    err = err != RB_OK ? err : rb_dpdk_eal_start(options, why);
+    err = err != RB_OK ? err : find_port(options, &port->number, why);
+    err = err != RB_OK ? err : set_up_port(port, options, why);
     if (err != RB_OK) {
-        goto fail_options;
-    }
-    err = rb_dpdk_eal_start(options, why);
-    if (err != RB_OK) {
-        goto fail_options;
-    }
-    err = find_port(options, &port->number, why);
-    if (err != RB_OK) {
-        goto fail_options;
-    }
-    err = set_up_port(port, options, why);
-    if (err != RB_OK) {
-        rte_mempool_free(port->pool);
-        goto fail_options;
+        free_port(port);
+        return err;
     }
     *ret_port = port;
     return RB_OK;
-
-fail_options:
-    free(port);
-    atomic_flag_clear(&taken);
-    return err;
 }
 
 static void remember_device(const struct rte_device *device)
@@ -467,19 +459,15 @@ void rb_dpdk_close(struct rb_dpdk_port *port)
     if (port == NULL) {
         return;
     }
-    rb_assert(!port->attached);
     struct rte_eth_dev_info info;
     bool known = rte_eth_dev_info_get(port->number, &info) == 0 && info.device != NULL;
     if (known) {
         remember_device(info.device);
     }
-    rte_pktmbuf_free_bulk(port->tx, port->tx_count);
     (void)rte_eth_dev_stop(port->number);
     (void)rte_eth_dev_close(port->number);
     if (known) {
         (void)rte_dev_remove(info.device);
     }
-    rte_mempool_free(port->pool);
-    free(port);
-    atomic_flag_clear(&taken);
+    free_port(port);
 }

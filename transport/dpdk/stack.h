@@ -1,4 +1,4 @@
-/* stack.h - lwIP as the driver uses it: one world per process, on one thread (stack.c). */
+/* stack.h - lwIP as the driver uses it: one world for each shard, on its thread. */
 #pragma once
 
 #include "lwip/tcp.h"
@@ -9,20 +9,20 @@
 #define DPDK_FIRST_DEVIATION_TICKS (300 / TCP_SLOW_INTERVAL)
 
 /* Errors: RB_ERR_MEMORY. */
-enum rb_err rb_dpdk_stack_start(struct rb_dpdk_port *port, struct rb_budget *budget);
+enum rb_err rb_dpdk_stack_start(struct rb_dpdk_port *port, struct dpdk_queue *queue, uint32_t shard,
+                                struct rb_budget *budget);
 /* Resets every remaining connection, without callbacks. Listeners are closed, frames and pbufs
  * given back before. */
 void rb_dpdk_stack_stop(void);
 
-/* Hands one burst of frames to lwIP, whose callbacks run meanwhile. */
-struct dpdk_arrivals {
-    bool any, more; /* frames came; the port may have others */
-} rb_dpdk_stack_receive(void);
+/* Takes received frames to lwIP, whose callbacks run meanwhile. */
+void rb_dpdk_stack_receive(struct rte_mbuf **mbufs, uint32_t count);
 /* Does what time asks for; returns when to come again. */
 uint64_t rb_dpdk_stack_tick(uint64_t now_ns);
 /* Counts the rounds of timers, one each TCP_TMR_INTERVAL. */
 uint32_t rb_dpdk_stack_round(void);
-void rb_dpdk_stack_flush(void);
+/* Gives the port the frames that wait. True: lwIP has sent some since the last call. */
+bool rb_dpdk_stack_flush(void);
 /* Adds the stack's part to what the port has counted. */
 void rb_dpdk_stack_count(struct rb_dpdk_stats *stats);
 struct rb_env *rb_dpdk_stack_env(void);
@@ -39,3 +39,8 @@ void rb_dpdk_forget_listener(const struct tcp_pcb *listener);
 /* Bytes that wait for their reader: moved out of the port's frames when those are short. False when
  * there is no memory; then nothing has changed. */
 bool rb_dpdk_make_room(struct pbuf **chain);
+
+/* memory.c */
+void rb_dpdk_memory_start(struct rb_budget *budget);
+void rb_dpdk_memory_stop(void);
+void rb_dpdk_memory_count(struct rb_dpdk_stats *stats);

@@ -5,7 +5,7 @@
  *
  * 1. Nothing here waits for the port: it is looked at again and again until there is an event, the
  *    time is over or the shard woke itself. RB_DPDK_IDLE_ADAPTIVE sleeps in between, twice as long
- *    each time up to `idle_ns`, and not at all after a frame.
+ *    each time up to `idle_ns`, and not at all after a frame came or left.
  * 2. A batch takes frames only while there is room for events, BURSTS_MAX bursts at most, so that
  *    what they ask for is answered before the next ones are read.
  * 3. As a member of a mux (rb_dpdk_member) it never sleeps itself; the mux asks how long it may.
@@ -22,7 +22,7 @@
 #define IDLE_FIRST_NS 1000
 #define NS_PER_S 1000000000
 
-struct dpdk_transport *rb_dpdk_transport;
+_Thread_local struct dpdk_transport *rb_dpdk_transport;
 
 struct rb_event *rb_dpdk_event(struct dpdk_transport *t, enum rb_event_kind kind, enum rb_err err)
 {
@@ -45,15 +45,35 @@ static void begin_batch(struct dpdk_transport *t, uint32_t event_max)
     t->poll_count++;
 }
 
+static void flush(struct dpdk_transport *t)
+{
+    if (rb_dpdk_stack_flush()) {
+        t->idle_ns = 0;
+    }
+}
+
+/* True: more frames may wait. */
+static bool receive_burst(struct dpdk_transport *t)
+{
+    struct rte_mbuf *mbufs[2 * DPDK_BURST];
+    uint32_t seen_count, count = rb_dpdk_queue_receive(t->queue, mbufs, &seen_count);
+    if (seen_count > 0) {
+        t->idle_ns = 0;
+        rb_dpdk_follow_listeners(t);
+        rb_dpdk_stack_receive(mbufs, count);
+    }
+    return seen_count >= DPDK_BURST;
+}
+
 /* One look at everything; returns the time. */
 static uint64_t turn(struct dpdk_transport *t)
 {
-    rb_dpdk_stack_flush();
-    struct dpdk_arrivals arrivals = { .more = true };
-    bool any = false;
-    for (uint32_t i = 0; i < BURSTS_MAX && arrivals.more; i++) {
-        arrivals = rb_dpdk_stack_receive();
-        any = any || arrivals.any;
+    if (t->opened_listener) {
+        t->opened_listener = false;
+        rb_dpdk_release_listeners(t);
+    }
+    flush(t);
+    for (uint32_t i = 0; i < BURSTS_MAX && receive_burst(t); i++) {
     }
     uint64_t now_ns = rb_env_now(rb_dpdk_stack_env());
     if (now_ns >= t->stack_ns) {
@@ -62,10 +82,7 @@ static uint64_t turn(struct dpdk_transport *t)
     rb_dpdk_linger_tick(t, now_ns);
     rb_dpdk_tell_shortages(t);
     rb_dpdk_deliver_due(t);
-    rb_dpdk_stack_flush(); /* acknowledgements */
-    if (any) {
-        t->idle_ns = 0;
-    }
+    flush(t); /* acknowledgements */
     return now_ns;
 }
 
@@ -109,7 +126,7 @@ static uint32_t dpdk_poll(struct rb_transport *base, int64_t timeout_ns,
 
 static void dpdk_wake(struct rb_transport *base, uint32_t peer_index)
 {
-    ((struct dpdk_transport *)base)->woken = true; /* a port has no group: it is our own index */
+    ((struct dpdk_transport *)base)->woken = true; /* the kernel's transport wakes other shards */
 }
 
 /* ---- as a member of a mux ---- */
@@ -127,7 +144,7 @@ static uint32_t poll_some(struct rb_transport *base, uint32_t max, struct rb_eve
 static int64_t idle_of(struct rb_transport *base)
 {
     struct dpdk_transport *t = (struct dpdk_transport *)base;
-    rb_dpdk_stack_flush(); /* what was sent since the last turn does not wait for the next one */
+    flush(t); /* what was sent since the last turn does not wait for the next one */
     return rb_list_empty(&t->due) ? (int64_t)next_idle(t) : 0;
 }
 
@@ -140,10 +157,9 @@ struct rb_mux_member rb_dpdk_member(struct rb_transport *t)
 
 static void release(struct dpdk_transport *t)
 {
-    rb_dpdk_stack_stop();
     rb_gather_pools_deinit(&t->gathers);
     rb_slots_deinit(&t->slots);
-    rb_dpdk_port_detach(t->port);
+    rb_dpdk_queue_detach(t->queue);
     rb_dpdk_transport = NULL;
     free(t);
 }
@@ -160,6 +176,7 @@ static void dpdk_destroy(struct rb_transport *base)
             rb_dpdk_conn_drop(t, (struct dpdk_conn *)t->slots.table[i]);
         }
     }
+    rb_dpdk_stack_stop();
     release(t);
 }
 
@@ -177,19 +194,21 @@ static const struct rb_transport_ops dpdk_ops = {
     .destroy = dpdk_destroy,
 };
 
-enum rb_err rb_dpdk_transport_create(struct rb_dpdk_port *port, struct rb_budget *budget,
-                                     struct rb_transport **ret_transport)
+enum rb_err rb_dpdk_transport_create(struct rb_dpdk_port *port, uint32_t shard,
+                                     struct rb_budget *budget, struct rb_transport **ret_transport)
 {
     struct dpdk_transport *t = calloc(1, sizeof(*t));
     if (t == NULL) {
         return RB_ERR_MEMORY;
     }
-    if (!rb_dpdk_port_attach(port)) {
+    t->queue = rb_dpdk_transport == NULL ? rb_dpdk_queue_attach(port, shard) : NULL;
+    if (t->queue == NULL) {
         free(t);
         return RB_ERR_BUSY;
     }
     t->base.ops = &dpdk_ops;
-    t->port = port;
+    t->shard = shard;
+    t->shared = rb_dpdk_port_shared(port);
     t->view = rb_dpdk_port_view(port);
     t->event_max = RB_EVENTS_MAX;
     rb_slots_init(&t->slots, budget, sizeof(struct dpdk_conn));
@@ -198,7 +217,7 @@ enum rb_err rb_dpdk_transport_create(struct rb_dpdk_port *port, struct rb_budget
     rb_list_init(&t->linger_new);
     rb_list_init(&t->linger_old);
     rb_dpdk_transport = t;
-    enum rb_err err = rb_dpdk_stack_start(port, budget);
+    enum rb_err err = rb_dpdk_stack_start(port, t->queue, shard, budget);
     if (err != RB_OK) {
         release(t);
         return err;
@@ -213,17 +232,9 @@ enum rb_err rb_dpdk_transport_create(struct rb_dpdk_port *port, struct rb_budget
 void rb_dpdk_stats(const struct rb_transport *base, struct rb_dpdk_stats *ret_stats)
 {
     const struct dpdk_transport *t = (const struct dpdk_transport *)base;
-    struct dpdk_port_counts counts = rb_dpdk_port_counts(t->port);
-    *ret_stats = (struct rb_dpdk_stats){
-        .frames_in = counts.frames_in,
-        .frames_out = counts.frames_out,
-        .frames_dropped = counts.frames_dropped,
-        .bytes_in = counts.bytes_in,
-        .bytes_out = counts.bytes_out,
-        .polls = t->poll_count,
-        .polls_empty = t->poll_empty_count,
-        .conns = t->slots.used_count,
-        .mbufs_used = rb_dpdk_port_frames_used(t->port),
-    };
+    rb_dpdk_queue_count(t->queue, ret_stats);
+    ret_stats->polls = t->poll_count;
+    ret_stats->polls_empty = t->poll_empty_count;
+    ret_stats->conns = t->slots.used_count;
     rb_dpdk_stack_count(ret_stats);
 }

@@ -56,7 +56,8 @@ struct rb_config_dpdk {
     const char *port;                /* NULL: the only one there is */
     struct rb_addr address, gateway; /* IPv4 without a port; gateway of family 0: none */
     uint8_t prefix;                  /* bits of the network */
-    uint32_t mtu, rx_descriptors, tx_descriptors, mbufs, window_bytes, conns_max;
+    uint32_t queues, mtu, rx_descriptors, tx_descriptors, mbufs, window_bytes, conns_max;
+    bool offloads;
     bool busy; /* idle: busy; else adaptive */
     uint64_t idle_max_ns;
     uint32_t drop_percent; /* tests only, without a key: tests/support/lossy_ringbus.c */

@@ -111,6 +111,36 @@ static bool check_port_host(const struct rb_config_dpdk *dpdk, const char *optio
                   option, host, rb_addr_format_ip(&dpdk->address, address));
 }
 
+/** The port dials every address but the loopback's. A name is tried when it has been resolved. */
+static bool check_port_route(const struct rb_config_dpdk *dpdk,
+                             const struct rb_cluster_route *route, char *error)
+{
+    char address[RB_ADDR_TEXT_MAX];
+    uint32_t ip, own;
+    if (strchr(route->host, ':') != NULL && strcmp(route->host, "::1") != 0) {
+        return refuse(error, "route %s has an IPv6 address, and the dpdk port has IPv4 only",
+                      route->shown);
+    }
+    memcpy(&own, dpdk->address.ip, sizeof(own));
+    if (dpdk->gateway.family != 0 || inet_pton(AF_INET, route->host, &ip) != 1 ||
+        ntohl(ip) >> 24 == 127 || ntohl(ip ^ own) >> (32 - dpdk->prefix) == 0) {
+        return true;
+    }
+    return refuse(
+        error, "route %s is outside of the network of the dpdk port, %s/%u, which has no gateway",
+        route->shown, rb_addr_format_ip(&dpdk->address, address), dpdk->prefix);
+}
+
+static bool check_port_cluster(const struct rb_config_dpdk *dpdk,
+                               const struct rb_cluster_options *cluster, char *error)
+{
+    bool ok = check_port_host(dpdk, "cluster host", cluster->host, error);
+    for (uint32_t i = 0; i < cluster->route_count && ok; i++) {
+        ok = check_port_route(dpdk, &cluster->routes[i], error);
+    }
+    return ok;
+}
+
 static bool check_transport(const struct rb_config *config, char *error)
 {
     if (strcmp(config->transport, "dpdk") != 0) {
@@ -124,8 +154,13 @@ static bool check_transport(const struct rb_config *config, char *error)
     if (!check_port_host(dpdk, "host", config->host, error) ||
         (config->ws_set && !check_port_host(dpdk, "websocket host", config->ws_host, error)) ||
         (rb_config_has_cluster(config) &&
-         !check_port_host(dpdk, "cluster host", config->lists->cluster->host, error))) {
+         !check_port_cluster(dpdk, config->lists->cluster, error))) {
         return false;
+    }
+    if (config->shards != 0 && dpdk->queues > config->shards) {
+        return refuse(error,
+                      "transport dpdk: queues is %u, but shards is %u, and a shard reads one queue",
+                      dpdk->queues, config->shards);
     }
     return rb_config_has_dpdk() ||
            refuse(error,

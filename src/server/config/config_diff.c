@@ -331,6 +331,8 @@ static bool check_dpdk(const struct rb_config *a, const struct rb_config *b, cha
                        : !same_string(x->port, y->port)                               ? "port"
                        : !same_ip(&x->address, &y->address) || x->prefix != y->prefix ? "address"
                        : !same_ip(&x->gateway, &y->gateway)                           ? "gateway"
+                       : x->queues != y->queues                                       ? "queues"
+                       : x->offloads != y->offloads                                   ? "offloads"
                        : x->mtu != y->mtu                                             ? "mtu"
                        : x->rx_descriptors != y->rx_descriptors ? "rx_descriptors"
                        : x->tx_descriptors != y->tx_descriptors ? "tx_descriptors"

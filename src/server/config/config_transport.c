@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "ringbus/bounds.h"
 #include "server/config/config_load.h"
 
 #define EAL_ARGUMENTS_MAX 64
@@ -152,6 +153,8 @@ static const struct rb_option dpdk_options[] = {
     { "port", FIELD(STRING, port) },
     { "address", CALL(set_address) },
     { "gateway", CALL(set_gateway) },
+    { "queues", FIELD(RANGE, queues), .min = 1, .max = RB_SHARDS_MAX },
+    { "offloads", FIELD(BOOL, offloads) },
     { "mtu", FIELD(RANGE, mtu), .min = MTU_MIN, .max = MTU_MAX },
     { "rx_descriptors", FIELD(RANGE, rx_descriptors), .min = DESCRIPTORS_MIN,
       .max = DESCRIPTORS_MAX },
@@ -200,6 +203,7 @@ static void set_dpdk(struct rb_load *load, const struct rb_conf_entry *entry, vo
         return;
     }
     uint32_t errors = load->errors.count;
+    dpdk->offloads = true;
     rb_load_options(load, entry->value, dpdk_options, dpdk);
     if (load->errors.count == errors) {
         check_dpdk(load, entry, dpdk);

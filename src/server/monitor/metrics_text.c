@@ -415,6 +415,9 @@ static const struct rb_metric_field port_families[] = {
       OF(port.frames_in) },
     { "ringbus_port_sent_frames_total", "counter", NULL, "Frames given to the DPDK port.",
       OF(port.frames_out) },
+    { "ringbus_port_handed_frames_total", "counter", NULL,
+      "Received frames that were handed to the shard of their connection.",
+      OF(port.frames_handed) },
     { "ringbus_port_dropped_frames_total", "counter", NULL,
       "Frames dropped by the DPDK port or for want of memory.", OF(port.frames_dropped) },
     { "ringbus_port_received_bytes_total", "counter", "bytes", "Bytes of received frames.",
@@ -557,9 +560,9 @@ void rb_page_metrics(const struct rb_monitor_view *view, struct rb_text *out)
     }
     rb_metrics_replicas(view, out);
     rb_metrics_routes(view, out);
-    if (view->shard_count > 0 &&
-        view->shards[0].has_port) { /* the DPDK port is the first shard's */
-        add_shard_families(view->shards, 1, port_families, COUNT(port_families), out);
+    if (view->shard_count > 0 && view->shards[0].has_port) {
+        add_shard_families(view->shards, view->shard_count, port_families, COUNT(port_families),
+                           out);
     }
     add_histograms(view, out);
     add_process(view, out);

@@ -23,7 +23,8 @@ struct glance {
     uint64_t memory_used_bytes, memory_limit_bytes;
     struct rb_wal_stats log; /* these two of the shard's homes together */
     struct rb_msgstore_home_stats stores;
-    struct rb_node *node; /* of the first shard, which has the port if there is one */
+    struct rb_node *node;
+    uint32_t index;
     bool has_port;
     struct rb_port_stats port;
 };
@@ -74,7 +75,7 @@ static void glance_at(void *shard, void *arg)
     glance->memory_used_bytes = core->budget->used_bytes;
     glance->memory_limit_bytes = core->budget->limit_bytes;
     glance_at_homes(rb_shard_jetstream(shard), &glance->log, &glance->stores);
-    glance->has_port = glance->node != NULL && rb_node_port_stats(glance->node, &glance->port);
+    glance->has_port = rb_node_port_stats(glance->node, glance->index, &glance->port);
 }
 
 static int by_messages(const void *left, const void *right)
@@ -157,7 +158,8 @@ static enum rb_err fill_shard(struct source *source, uint32_t index)
     if (glance == NULL) {
         return RB_ERR_MEMORY;
     }
-    glance->node = index == 0 ? source->node : NULL;
+    glance->node = source->node;
+    glance->index = index;
     enum rb_err err = rb_node_ask(source->node, index, glance_at, glance, free, ASK_NS);
     if (err != RB_OK) {
         if (err != RB_ERR_TIMEOUT) { /* else the shard frees it */

@@ -6,9 +6,9 @@
  *    with SINGLE_ISSUER belongs to the thread that created it.
  * 3. With pipes or a DPDK port a shard's transport is a mux: the base, then these. Without, it is
  *    the base itself.
- * 4. A DPDK port belongs to shard 0. Messages of its connections reach the other shards by mail;
- *    these have the kernel's transport, as has shard 0 for disks, loopback, Unix-domain sockets and
- *    wakes.
+ * 4. Each shard has its side of a DPDK port, and the kernel's transport for disks, loopback,
+ *    Unix-domain sockets and wakes. A member has the same place in every shard's mux, so the number
+ *    of a listener means the same on all.
  */
 #include "server/node/driver.h"
 
@@ -39,6 +39,7 @@ struct home {
     uint32_t index;
     struct rb_ring *ring;
     struct rb_transport *transport; /* the transport that the shard uses */
+    struct rb_transport *port_side; /* the port's transport, inside that; NULL: none */
     struct rb_pipes *pipes;
     struct rb_disk **disks;
     uint32_t disk_count;
@@ -47,8 +48,7 @@ struct home {
 struct rb_driver {
     struct rb_uring_group *uring; /* NULL: epoll */
     struct rb_epoll_group *epoll;
-    struct rb_dpdk_port *port;      /* NULL: none */
-    struct rb_transport *port_side; /* the port's transport, inside the mux of shard 0 */
+    struct rb_dpdk_port *port; /* NULL: none */
     struct rb_addr port_address;
     bool with_pipes;
     uint32_t count;
@@ -87,7 +87,7 @@ static enum rb_err probe_uring(char why[RB_DRIVER_WHY_MAX])
 /* ---- the DPDK port ---- */
 
 static enum rb_err open_port(struct rb_driver *driver, const struct rb_config_dpdk *config,
-                             char why[RB_DRIVER_WHY_MAX])
+                             struct rb_log *log, char why[RB_DRIVER_WHY_MAX])
 {
     struct rb_dpdk_options options = {
         .eal = config->eal,
@@ -96,6 +96,9 @@ static enum rb_err open_port(struct rb_driver *driver, const struct rb_config_dp
         .address = config->address,
         .prefix = config->prefix,
         .gateway = config->gateway,
+        .shard_count = driver->count,
+        .queue_count = config->queues,
+        .no_offloads = !config->offloads,
         .mtu = config->mtu,
         .rx_descriptors = config->rx_descriptors,
         .tx_descriptors = config->tx_descriptors,
@@ -112,35 +115,37 @@ static enum rb_err open_port(struct rb_driver *driver, const struct rb_config_dp
         driver->port = NULL;
         (void)snprintf(why, RB_DRIVER_WHY_MAX, "transport dpdk: %.480s",
                        text[0] != '\0' ? text : rb_err_text(err));
-    }
-    driver->port_address = config->address;
-    return err;
-}
-
-/* On shard 0. */
-static enum rb_err open_port_side(struct rb_driver *driver, struct rb_budget *budget,
-                                  struct rb_mux_member *ret_member)
-{
-    enum rb_err err = rb_dpdk_transport_create(driver->port, budget, &driver->port_side);
-    if (err != RB_OK) {
-        driver->port_side = NULL;
         return err;
     }
-    *ret_member = rb_dpdk_member(driver->port_side);
-    ret_member->outside = true;
+    rb_log_inf(log, "Using DPDK: %s", rb_dpdk_describe(driver->port));
+    driver->port_address = config->address;
     return RB_OK;
 }
 
-bool rb_driver_port_stats(const struct rb_driver *driver, struct rb_port_stats *ret_stats)
+static enum rb_err open_port_side(struct home *home, struct rb_budget *budget,
+                                  struct rb_mux_member *ret_member)
 {
-    if (driver->port_side == NULL) {
+    enum rb_err err =
+        rb_dpdk_transport_create(home->driver->port, home->index, budget, &home->port_side);
+    if (err == RB_OK) {
+        *ret_member = rb_dpdk_member(home->port_side);
+        ret_member->outside = true;
+    }
+    return err;
+}
+
+bool rb_driver_port_stats(const struct rb_driver *driver, uint32_t shard,
+                          struct rb_port_stats *ret_stats)
+{
+    if (driver->homes[shard].port_side == NULL) {
         return false;
     }
     struct rb_dpdk_stats stats;
-    rb_dpdk_stats(driver->port_side, &stats);
+    rb_dpdk_stats(driver->homes[shard].port_side, &stats);
     *ret_stats = (struct rb_port_stats){
         .frames_in = stats.frames_in,
         .frames_out = stats.frames_out,
+        .frames_handed = stats.frames_handed,
         .frames_dropped = stats.frames_dropped,
         .bytes_in = stats.bytes_in,
         .bytes_out = stats.bytes_out,
@@ -195,7 +200,7 @@ enum rb_err rb_driver_create(const struct rb_driver_options *options, struct rb_
     }
     enum rb_err err = make_group(driver, options, why);
     if (err == RB_OK && strcmp(options->transport, "dpdk") == 0) {
-        err = open_port(driver, options->dpdk, why);
+        err = open_port(driver, options->dpdk, options->log, why);
     }
     if (err != RB_OK) {
         rb_uring_group_destroy(driver->uring);
@@ -292,17 +297,15 @@ static enum rb_err open_mux(struct home *home, struct rb_budget *budget, struct 
         err = open_pipes(home, budget, &members[mux.member_count]);
         mux.member_count += err == RB_OK;
     }
-    if (err == RB_OK && driver->port != NULL && home->index == 0) {
-        err = open_port_side(driver, budget, &members[mux.member_count]);
+    if (err == RB_OK && driver->port != NULL) {
+        err = open_port_side(home, budget, &members[mux.member_count]);
         mux.member_count += err == RB_OK;
     }
     if (err == RB_OK) {
         err = rb_mux_create(&mux, ret_transport);
     }
     if (err != RB_OK) {
-        if (home->index == 0) {
-            driver->port_side = NULL;
-        }
+        home->port_side = NULL;
         while (mux.member_count > 0) {
             rb_transport_destroy(members[--mux.member_count].t);
         }
@@ -317,7 +320,7 @@ enum rb_err rb_driver_open(struct rb_driver *driver, uint32_t shard, struct rb_b
     struct rb_transport *base;
     why[0] = '\0';
     enum rb_err err = open_base(home, budget, &base, why);
-    if (err == RB_OK && (driver->with_pipes || (driver->port != NULL && shard == 0))) {
+    if (err == RB_OK && (driver->with_pipes || driver->port != NULL)) {
         err = open_mux(home, budget, base, &base);
     }
     if (err != RB_OK) {
@@ -364,9 +367,7 @@ void rb_driver_close(struct rb_driver *driver, uint32_t shard)
     if (home->transport != NULL) {
         rb_transport_destroy(home->transport);
         home->transport = NULL;
-        if (shard == 0) {
-            driver->port_side = NULL;
-        }
+        home->port_side = NULL;
     }
     while (home->disk_count > 0) { /* after the transport, which polls their ring */
         rb_disk_destroy(home->disks[--home->disk_count]);

@@ -24,7 +24,7 @@ struct rb_driver_options {
     uint32_t shard_count;
     /**
      * "uring" (falls back to epoll, with a WRN line), "epoll", or "dpdk": then `dpdk` is used, and
-     * "uring" for disks, loopback and all shards but the first.
+     * "uring" for disks and loopback.
      */
     const char *transport;
     const struct rb_config_dpdk *dpdk; /* borrowed during the call */
@@ -51,12 +51,13 @@ const char *rb_driver_name(const struct rb_driver *driver);
  * kernel has all addresses.
  */
 const struct rb_addr *rb_driver_port_address(const struct rb_driver *driver);
-/** Counters of the DPDK port, on the thread of shard 0. False: there is none. */
+/** A shard's counters of the DPDK port, on its thread. False: there is none. */
 struct rb_port_stats {
-    uint64_t frames_in, frames_out, frames_dropped, bytes_in, bytes_out, polls, polls_empty;
-    uint64_t conns, mbufs_used, pbufs_used, segments_used, retransmits;
+    uint64_t frames_in, frames_out, frames_handed, frames_dropped, bytes_in, bytes_out;
+    uint64_t polls, polls_empty, conns, mbufs_used, pbufs_used, segments_used, retransmits;
 };
-bool rb_driver_port_stats(const struct rb_driver *driver, struct rb_port_stats *ret_stats);
+bool rb_driver_port_stats(const struct rb_driver *driver, uint32_t shard,
+                          struct rb_port_stats *ret_stats);
 /** Makes the poll() of a shard return, now or the next time. Any thread. */
 void rb_driver_wake(struct rb_driver *driver, uint32_t shard);
 /** Opens a shard's transport; call on its thread. */

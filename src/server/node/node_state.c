@@ -108,9 +108,9 @@ const char *rb_node_transport(const struct rb_node *node)
     return rb_driver_name(node->driver);
 }
 
-bool rb_node_port_stats(const struct rb_node *node, struct rb_port_stats *ret_stats)
+bool rb_node_port_stats(const struct rb_node *node, uint32_t shard, struct rb_port_stats *ret_stats)
 {
-    return rb_driver_port_stats(node->driver, ret_stats);
+    return rb_driver_port_stats(node->driver, shard, ret_stats);
 }
 
 uint64_t rb_node_start_wall_ns(const struct rb_node *node)

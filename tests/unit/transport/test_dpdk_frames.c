@@ -284,7 +284,7 @@ int main(int argc, char **argv)
     uint32_t listener;
     struct rb_listen_options listen = { .addr = own, .backlog = 64 };
     if (cable.fd < 0 || rb_dpdk_open(&options, &port, why) != RB_OK ||
-        rb_dpdk_transport_create(port, &budget, &cable.t) != RB_OK ||
+        rb_dpdk_transport_create(port, 0, &budget, &cable.t) != RB_OK ||
         rb_transport_listen(cable.t, &listen, &listener, &cable.bound) != RB_OK) {
         fprintf(stderr, "%s\n", why);
         return 1;

@@ -142,7 +142,7 @@ int main(void)
     uint32_t listener;
     struct rb_listen_options listen = { .addr = own, .backlog = 64 };
     if (cable.fd < 0 || bind(cable.fd, (struct sockaddr *)&at, sizeof(at)) != 0 ||
-        rb_dpdk_transport_create(port, &budget, &cable.t) != RB_OK ||
+        rb_dpdk_transport_create(port, 0, &budget, &cable.t) != RB_OK ||
         rb_transport_listen(cable.t, &listen, &listener, &cable.bound) != RB_OK) {
         fprintf(stderr, "no transport over the port\n");
         return 1;

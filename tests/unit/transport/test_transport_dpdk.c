@@ -21,6 +21,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <rte_memory.h>
+
 #include "socket_suite.h"
 #include "transport/dpdk/dpdk.h"
 #include "transport/epoll/epoll.h"
@@ -77,7 +79,7 @@ static struct world *open_world(void)
     assert_int_equal(rb_epoll_group_create(1, &world->group), RB_OK);
     struct rb_epoll_options options = { .group = world->group, .budget = &world->budgets[0] };
     assert_int_equal(rb_epoll_transport_create(&options, &world->epoll), RB_OK);
-    assert_int_equal(rb_dpdk_transport_create(port, &world->budgets[1], &world->dpdk), RB_OK);
+    assert_int_equal(rb_dpdk_transport_create(port, 0, &world->budgets[1], &world->dpdk), RB_OK);
     return world;
 }
 
@@ -128,7 +130,7 @@ static void open_member(struct socket_member *member, void *group, uint32_t inde
                         uint32_t recv_buffers)
 {
     *member = (struct socket_member){ 0 };
-    assert_int_equal(rb_dpdk_transport_create(port, &member->budget, &member->t), RB_OK);
+    assert_int_equal(rb_dpdk_transport_create(port, 0, &member->budget, &member->t), RB_OK);
 }
 
 static void shut_member(struct socket_member *member)
@@ -255,7 +257,7 @@ struct solo {
     struct rb_transport *t;
     struct rb_addr bound;
     uint32_t count[RB_EVENT_ACCEPT_FAILED + 1];
-    uint64_t received_bytes;
+    uint64_t received_bytes, copied_bytes; /* copied: not in the port's memory */
     enum rb_err last_err;
     struct rb_conn_id last;
     bool mute; /* new connections get no credit */
@@ -265,7 +267,7 @@ static void open_solo(struct solo *solo)
 {
     *solo = (struct solo){ 0 };
     uint32_t listener;
-    assert_int_equal(rb_dpdk_transport_create(port, &solo->budget, &solo->t), RB_OK);
+    assert_int_equal(rb_dpdk_transport_create(port, 0, &solo->budget, &solo->t), RB_OK);
     struct rb_listen_options options = { .addr = own, .backlog = 64 };
     assert_int_equal(rb_transport_listen(solo->t, &options, &listener, &solo->bound), RB_OK);
 }
@@ -284,6 +286,8 @@ static void poll_solo(struct solo *solo)
         solo->count[events[i].kind]++;
         solo->last_err = events[i].err;
         solo->received_bytes += events[i].bytes.len;
+        solo->copied_bytes +=
+            rte_mem_virt2memseg_list(events[i].bytes.ptr) == NULL ? events[i].bytes.len : 0;
         if (events[i].kind == RB_EVENT_ACCEPTED) {
             solo->last = events[i].conn;
             rb_transport_credit(solo->t, solo->last, !solo->mute);
@@ -324,7 +328,7 @@ static void a_second_port_is_refused(void **state)
     struct solo solo;
     struct rb_transport *other;
     open_solo(&solo);
-    assert_int_equal(rb_dpdk_transport_create(port, &solo.budget, &other), RB_ERR_BUSY);
+    assert_int_equal(rb_dpdk_transport_create(port, 0, &solo.budget, &other), RB_ERR_BUSY);
     shut_solo(&solo);
 }
 
@@ -373,6 +377,32 @@ static void a_peer_may_use_its_port_again_at_once(void **state)
         close(fd);
         POLL_UNTIL(&solo, solo.count[RB_EVENT_CLOSED] == i);
     }
+    shut_solo(&solo);
+}
+
+static void received_bytes_are_not_copied(void **state)
+{
+    static const uint8_t block[1 << 16];
+    struct solo solo;
+    open_solo(&solo);
+    int fd = dial(&solo, 0);
+    POLL_UNTIL(&solo, solo.count[RB_EVENT_ACCEPTED] == 1);
+    POLL_UNTIL(&solo, ((void)!send(fd, block, sizeof(block), 0), solo.received_bytes > 8 << 20));
+    assert_int_equal(solo.copied_bytes, 0);
+    close(fd);
+    shut_solo(&solo);
+}
+
+/* A list of routes often names the server itself. */
+static void the_port_can_connect_to_itself(void **state)
+{
+    struct solo solo;
+    struct rb_conn_id id;
+    open_solo(&solo);
+    assert_int_equal(rb_transport_connect(solo.t, &solo.bound, &id), RB_OK);
+    POLL_UNTIL(&solo, solo.count[RB_EVENT_ACCEPTED] == 1 && solo.count[RB_EVENT_CONNECTED] == 1);
+    assert_int_equal(rb_transport_send(solo.t, id, &RB_S("hello"), 1), RB_OK);
+    POLL_UNTIL(&solo, solo.received_bytes == 5);
     shut_solo(&solo);
 }
 
@@ -444,6 +474,8 @@ static const struct CMUnitTest own_cases[] = {
     cmocka_unit_test(a_second_port_is_refused),
     cmocka_unit_test(an_echo_is_answered),
     cmocka_unit_test(a_peer_may_use_its_port_again_at_once),
+    cmocka_unit_test(received_bytes_are_not_copied),
+    cmocka_unit_test(the_port_can_connect_to_itself),
     cmocka_unit_test(bytes_without_a_reader_do_not_stop_the_port),
     cmocka_unit_test(nothing_is_left_of_those_who_are_gone),
 };

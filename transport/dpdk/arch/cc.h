@@ -24,8 +24,18 @@
 #define LWIP_PLATFORM_ASSERT(rule) rb_check_fail("lwIP: " rule, __FILE__, __LINE__)
 #define LWIP_RAND() rb_lwip_random()
 
-/* stack.c */
-extern uint32_t rb_lwip_window; /* bytes; set once before the stack starts */
+/* thread_local.sh puts these in the place of two variables. */
+#define RB_LWIP_ARP_ENTRY_BYTES 40
+#define RB_LWIP_ARP_TABLE(entry) _Static_assert(sizeof(entry) <= RB_LWIP_ARP_ENTRY_BYTES, "room")
+#define RB_LWIP_PCB_LISTS                                                                          \
+    ((struct tcp_pcb **const[]){ &tcp_listen_pcbs.pcbs, &tcp_bound_pcbs, &tcp_active_pcbs,         \
+                                 &tcp_tw_pcbs })
+
+/* stack.c; it sets the variables before the stack starts. */
+extern _Thread_local uint32_t rb_lwip_window; /* bytes */
+extern _Thread_local void *rb_lwip_neighbours;
 uint32_t rb_lwip_random(void);
+
+/* memory.c */
 void *rb_lwip_alloc(size_t bytes);
-void rb_lwip_free(void *block);
+void rb_lwip_free(void *memory);

@@ -14,6 +14,7 @@
 
 #define ADDRESS "address: \"10.0.0.2/24\""
 #define BLOCK(more) "transport { dpdk { " ADDRESS ", " more " } }"
+#define ROUTES(urls) "\ncluster { port: 6222, routes: [" urls "] }"
 
 static void load(struct rb_config *config, const char *text)
 {
@@ -43,7 +44,8 @@ static void every_key_has_its_effect(void **state)
                   "  eal: [\"--no-huge\", \"-m\", \"512\"]\n  port: \"0000:01:00.0\"\n"
                   "  address: \"10.0.0.2/24\"\n  gateway: \"10.0.0.1\"\n  mtu: 9000\n"
                   "  rx_descriptors: 2048\n  tx_descriptors: 512\n  mbufs: 65536\n  window: 1MB\n"
-                  "  max_connections: 1000\n  idle: adaptive\n  idle_max: \"50us\"\n }\n}\n");
+                  "  max_connections: 1000\n  idle: adaptive\n  idle_max: \"50us\"\n"
+                  "  queues: 4\n  offloads: false\n }\n}\n");
     const struct rb_config_dpdk *dpdk = config.lists->dpdk;
     assert_string_equal(config.transport, "dpdk");
     assert_int_equal(dpdk->eal_count, 3);
@@ -54,6 +56,8 @@ static void every_key_has_its_effect(void **state)
     assert_memory_equal(dpdk->address.ip, ((uint8_t[]){ 10, 0, 0, 2 }), 4);
     assert_int_equal(dpdk->prefix, 24);
     assert_memory_equal(dpdk->gateway.ip, ((uint8_t[]){ 10, 0, 0, 1 }), 4);
+    assert_int_equal(dpdk->queues, 4);
+    assert_false(dpdk->offloads);
     assert_int_equal(dpdk->mtu, 9000);
     assert_int_equal(dpdk->rx_descriptors, 2048);
     assert_int_equal(dpdk->tx_descriptors, 512);
@@ -148,7 +152,7 @@ static void numbers_have_ranges(void **state)
 }
 
 /* The last rule is whether this build has the driver, so that a file can be checked as far as possible anywhere. */
-static void hosts_are_the_ports_or_the_loopbacks(void **state)
+static void what_the_port_cannot_do_is_refused(void **state)
 {
     static const struct {
         const char *text, *wrong;
@@ -166,6 +170,18 @@ static void hosts_are_the_ports_or_the_loopbacks(void **state)
         { BLOCK("") "\ncluster { listen: \"192.168.1.1:80\" }",
           "cluster host 192.168.1.1 is neither the address of the dpdk port, 10.0.0.2, nor on the "
           "loopback; 0.0.0.0 is both" },
+        { BLOCK("") ROUTES("\"nats://10.0.0.3:1\", \"nats://u:secret@10.0.1.3:1\""),
+          "route nats://u:[REDACTED]@10.0.1.3:1 is outside of the network of the dpdk port, "
+          "10.0.0.2/24, which has no gateway" },
+        { BLOCK("gateway: \"10.0.0.1\"") ROUTES("\"nats://[fd00::3]:1\""),
+          "route nats://[fd00::3]:1 has an IPv6 address, and the dpdk port has IPv4 only" },
+        { BLOCK("queues: 3") "\nshards: 2",
+          "transport dpdk: queues is 3, but shards is 2, and a shard reads one queue" },
+        { BLOCK("queues: 2") "\nshards: 2", NULL },
+        { BLOCK("gateway: \"10.0.0.1\"") ROUTES("\"nats://10.0.1.3:1\""), NULL },
+        { BLOCK("") ROUTES("\"nats://10.0.0.2:1\", \"nats://127.0.0.1:1\", \"nats://[::1]:1\", "
+                           "\"nats://name:1\""),
+          NULL },
         { BLOCK("") "\nhost: \"10.0.0.2\"", NULL },
         { BLOCK("") "\nhost: \"127.0.0.1\"", NULL },
         { BLOCK("") "\nhost: localhost", NULL },
@@ -198,6 +214,9 @@ static void a_port_is_set_up_once(void **state)
         { "transport { dpdk { address: \"10.0.0.2/25\" } }",
           "transport dpdk: address: old={...}, new={...}" },
         { BLOCK("gateway: \"10.0.0.1\""), "transport dpdk: gateway: old={...}, new={...}" },
+        { BLOCK("queues: 2"), "transport dpdk: queues: old={...}, new={...}" },
+        { BLOCK("offloads: false"), "transport dpdk: offloads: old={...}, new={...}" },
+        { BLOCK("offloads: true"), NULL },
         { BLOCK("mtu: 1400"), "transport dpdk: mtu: old={...}, new={...}" },
         { BLOCK("rx_descriptors: 64"), "transport dpdk: rx_descriptors: old={...}, new={...}" },
         { BLOCK("tx_descriptors: 64"), "transport dpdk: tx_descriptors: old={...}, new={...}" },
@@ -233,7 +252,7 @@ int main(void)
         cmocka_unit_test(names_and_blocks),
         cmocka_unit_test(addresses_are_checked),
         cmocka_unit_test(numbers_have_ranges),
-        cmocka_unit_test(hosts_are_the_ports_or_the_loopbacks),
+        cmocka_unit_test(what_the_port_cannot_do_is_refused),
         cmocka_unit_test(a_port_is_set_up_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

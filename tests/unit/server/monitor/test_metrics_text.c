@@ -527,7 +527,8 @@ static void a_port_has_its_series(void **state)
     assert_true(value_of(&r, "ringbus_port_dropped_frames_total", "shard=\"0\"") == 3);
     assert_true(value_of(&r, "ringbus_port_connections", "shard=\"0\"") == 2);
     assert_true(value_of(&r, "ringbus_port_frame_buffers", "shard=\"0\"") == 77);
-    assert_null(strstr(f->text.ptr, "ringbus_port_connections{shard=\"1\"}"));
+    assert_true(value_of(&r, "ringbus_port_connections", "shard=\"1\"") == 3);
+    assert_true(value_of(&r, "ringbus_port_handed_frames_total", "shard=\"1\"") == 5);
     free(r.list);
 }
 
