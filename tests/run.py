@@ -164,7 +164,9 @@ def epoll():
 
 def dpdk():
     return [*meson_tests("build-dpdk", "dpdk", ALL),
-            script("tests/interop/dpdk/run.py", "build-dpdk/ringbus", "--lossy", "build-dpdk/tests/support/lossy_ringbus", env=ALL)]
+            script("tests/interop/dpdk/run.py", "build-dpdk/ringbus", "--lossy", "build-dpdk/tests/support/lossy_ringbus", env=ALL),
+            script("tests/interop/dpdk/queues.py", "build-dpdk/ringbus", env=ALL),
+            script("tests/interop/dpdk/cluster.py", "build-dpdk/ringbus", env=LIVE if shutil.which(LIVE["NATS_SERVER"]) else ALL)]
 
 
 def new_seeds():

@@ -8,6 +8,7 @@ import ctypes
 import fcntl
 import http.client
 import os
+import re
 import socket
 import struct
 import subprocess
@@ -15,6 +16,7 @@ import sys
 import threading
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "py"))
+import checks  # pylint: disable=wrong-import-position
 import server as servers  # pylint: disable=wrong-import-position
 
 CLIENT, SERVER, BITS = "10.99.0.1", "10.99.0.2", 24
@@ -80,11 +82,51 @@ def drop_offloads(name):
             fcntl.ioctl(sock, SIOCETHTOOL, request)
 
 
-class Server(servers.Server):
+def cable(one, other, queues=1):
+    counts = ("numtxqueues", queues, "numrxqueues", queues)
+    ip("link", "add", one, *counts, "type", "veth", "peer", "name", other, *counts)
+    drop_offloads(one)
+    drop_offloads(other)
+
+
+def run_checks(title, doc, cases):
+    """checks.run_checks in an empty network."""
+    try:
+        enter()
+    except NoNetworkError as reason:
+        print("SKIP %s: %s\n0 passed, 0 failed, 1 skipped" % (title, reason))
+        return 0
+    return checks.run_checks(title, doc, cases)
+
+
+class Monitored(servers.Server):
+    """A server in another network."""
+
+    def page(self, path):
+        """A page of the monitor, which is on the loopback over there."""
+        def get():
+            connection = http.client.HTTPConnection("127.0.0.1", 8222, timeout=5)
+            connection.request("GET", path)
+            text = connection.getresponse().read().decode()
+            connection.close()
+            return text
+        return inside(self.pid, get)
+
+    def metrics(self, shard=r"\d+"):
+        """name -> value of the port's series: of one shard, or the sum of all."""
+        found: dict[str, int] = {}
+        for name, value in re.findall(r'^ringbus_port_(\w+)\{shard="%s"\} (\d+)' % shard, self.page("/metrics"), re.M):
+            found[name] = found.get(name, 0) + int(value)
+        return found
+
+
+class Server(Monitored):
     """A server at the other end. kind: "uring", "epoll", "nats" (kernel's TCP), or a port of DPDK, see KINDS."""
 
-    def __init__(self, binary, kind, config="", dpdk="", port=4222, args=()):
-        self.kind = kind
+    def __init__(self, binary, kind, config="", dpdk="", port=4222, args=(), queues=1):
+        self.kind, self.queues = kind, queues
+        if kind == "tap":
+            dpdk += "\nqueues: %d" % queues
         text = 'port: %d\nhttp_port: 8222\n%s\n' % (port, config)
         if kind in KINDS:
             text += "transport { dpdk {\n address: \"%s/%d\"\n eal: [%s]\n %s\n} }\n" % (
@@ -95,7 +137,7 @@ class Server(servers.Server):
 
     def device(self):
         # The kernel's ring of 512 frames overflows when hundreds of clients leave at once.
-        return {"af_packet": "--vdev=net_af_packet0,iface=port,framecnt=8192",
+        return {"af_packet": "--vdev=net_af_packet0,iface=port,framecnt=8192,qpairs=%d" % self.queues,
                 "tap": "--vdev=net_tap0,iface=port",
                 "af_xdp": "--vdev=net_af_xdp0,iface=port"}[self.kind]
 
@@ -104,7 +146,7 @@ class Server(servers.Server):
         process = subprocess.Popen(["unshare", "--net", "sh", "-c", 'read go && exec "$@"', "sh", *argv],
                                    stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         try:
-            self.cable(process)
+            self.connect(process)
         except BaseException:
             process.kill()
             process.wait()
@@ -113,7 +155,7 @@ class Server(servers.Server):
         process.stdin.close()
         return process
 
-    def cable(self, process):
+    def connect(self, process):
         own = os.readlink("/proc/self/ns/net")
         while os.readlink("/proc/%d/ns/net" % process.pid) == own:  # unshare is about to
             if process.poll() is not None:
@@ -124,9 +166,7 @@ class Server(servers.Server):
         ip("link", "set", "other", "up", of=process.pid)
         if self.kind == "tap":
             return  # DPDK makes the interface, see start()
-        ip("link", "add", "net0", "type", "veth", "peer", "name", "port")
-        drop_offloads("net0")
-        drop_offloads("port")
+        cable("net0", "port", self.queues)
         ip("link", "set", "port", "netns", process.pid)
         if self.kind not in KINDS:
             ip("address", "add", "%s/%d" % (SERVER, BITS), "dev", "port", of=process.pid)
@@ -152,22 +192,3 @@ class Server(servers.Server):
         # The namespace goes a little later than its last process; the next server has the same names.
         subprocess.run(["ip", "link", "delete", "port" if self.kind == "tap" else "net0"], capture_output=True, check=False)
         return code
-
-    def page(self, path):
-        """A page of the monitor, which is on the loopback over there."""
-        def get():
-            connection = http.client.HTTPConnection("127.0.0.1", 8222, timeout=5)
-            connection.request("GET", path)
-            text = connection.getresponse().read().decode()
-            connection.close()
-            return text
-        return inside(self.pid, get)
-
-    def metrics(self, prefix="ringbus_port_"):
-        """name -> value of the first shard's series."""
-        found = {}
-        for line in self.page("/metrics").splitlines():
-            name, _, value = line.partition('{shard="0"} ')
-            if value and name.startswith(prefix):
-                found[name[len(prefix):]] = int(float(value))
-        return found

@@ -4,9 +4,11 @@ import json
 import os
 import socket
 import sys
+import threading
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "py"))
 import server as servers  # pylint: disable=wrong-import-position
+import wsclient  # pylint: disable=wrong-import-position
 
 
 class Peer:
@@ -52,8 +54,11 @@ class Peer:
     def send(self, data):
         self.link.sendall(data)
 
-    def publish(self, subject, payload, reply=""):
-        self.send(b"PUB %s %s %d\r\n%s\r\n" % (subject.encode(), reply.encode(), len(payload), payload))
+    def publish(self, subject, payload, reply="", header=b""):
+        if header:
+            self.send(b"HPUB %s %s %d %d\r\n%s%s\r\n" % (subject.encode(), reply.encode(), len(header), len(header + payload), header, payload))
+        else:
+            self.send(b"PUB %s %s %d\r\n%s\r\n" % (subject.encode(), reply.encode(), len(payload), payload))
 
     def subscribe(self, subject, sid=1):
         self.send(b"SUB %s %d\r\n" % (subject.encode(), sid))
@@ -88,12 +93,57 @@ class Peer:
             elif line.startswith(b"-ERR"):
                 raise ConnectionError(line.decode())
 
-    def request(self, subject, payload=b""):
+    def request(self, subject, payload=b"", header=b""):
         """The answer's payload."""
         inbox = "_INBOX.%d.%d" % (os.getpid(), id(self))
         self.send(b"SUB %s 99\r\nUNSUB 99 1\r\n" % inbox.encode())
-        self.publish(subject, payload, inbox)
+        self.publish(subject, payload, inbox, header)
         return self.receive()[2]
+
+
+class WebSocketLink:
+    """A WebSocket connection as peer.py wants it."""
+
+    def __init__(self, address):
+        self.client = wsclient.Client(address[1], host=address[0], timeout=20)
+        self.client.upgrade()
+
+    def sendall(self, data):
+        self.client.send(bytes(data))
+
+    def recv(self, _):
+        return self.client.receive().data
+
+    def close(self):
+        self.client.abort()
+
+
+def flow(sender, receiver, subject, count, problems, subscribe=True):
+    """`count` numbered messages of many sizes, in order."""
+    if subscribe:
+        receiver.subscribe(subject)
+
+    def send():
+        data = bytearray()
+        for i in range(count):
+            body = b"%d:" % i + b"x" * (i * 37 % 400)
+            data += b"PUB %s %d\r\n%s\r\n" % (subject.encode(), len(body), body)
+            if len(data) > 60000:
+                sender.send(data)
+                data = bytearray()
+        sender.send(data)
+
+    thread = threading.Thread(target=send)
+    thread.start()
+    try:
+        for i in range(count):
+            body = receiver.receive()[2]
+            if body != b"%d:" % i + b"x" * (i * 37 % 400):
+                problems.append("%s: %r where %d was due" % (subject, body[:20], i))
+                break
+    except OSError as error:
+        problems.append("%s: %s" % (subject, error))
+    thread.join()
 
 
 def ping(host, seconds=3.0):

@@ -24,11 +24,10 @@ import time
 
 import network
 from network import OTHER, SERVER, Server, servers
-from peer import Peer, ping
+from peer import Peer, WebSocketLink, flow, ping
 
 import checks  # of ../py
 import natsclient
-import wsclient
 from checks import Skipped, expect
 
 MIB = 1 << 20
@@ -44,7 +43,7 @@ class Fixture:
         self.options, self.kind, self.work = options, kind, work
         self.certs = os.path.join(work, "certs")
         self.server = Server(options.server, kind, config=CONFIG.replace("CERTS", self.certs).replace(
-            "STORE", os.path.join(work, kind)))
+            "STORE", os.path.join(work, kind)), queues=1 if kind == "af_xdp" else 2)  # DPDK sees one on a veth
         self.address = (SERVER, 4222)
         self.tls = natsclient.tls(os.path.join(self.certs, "ca.pem"))
 
@@ -59,6 +58,7 @@ class Fixture:
 # Times are long, as the machine may be busy with other tests.
 CONFIG = """
 server_name: far
+shards: 3
 max_payload: 8MB
 max_pending: 256MB
 ping_interval: "2s" # a reset that the cable loses is seen then
@@ -87,33 +87,6 @@ def request_and_reply(f):
             _, reply, body = service.receive()
             service.publish(reply, body + b"!")
             expect(client.receive()[2] == b"%d!" % i, "answer %d is another" % i)
-
-
-def flow(sender, receiver, subject, count, problems):
-    """`count` numbered messages of many sizes, in order."""
-    receiver.subscribe(subject)
-
-    def send():
-        data = bytearray()
-        for i in range(count):
-            body = b"%d:" % i + b"x" * (i * 37 % 400)
-            data += b"PUB %s %d\r\n%s\r\n" % (subject.encode(), len(body), body)
-            if len(data) > 60000:
-                sender.send(data)
-                data = bytearray()
-        sender.send(data)
-
-    thread = threading.Thread(target=send)
-    thread.start()
-    try:
-        for i in range(count):
-            body = receiver.receive()[2]
-            if body != b"%d:" % i + b"x" * (i * 37 % 400):
-                problems.append("%s: %r where %d was due" % (subject, body[:20], i))
-                break
-    except OSError as error:
-        problems.append("%s: %s" % (subject, error))
-    thread.join()
 
 
 def ten_thousand_each_way(f):
@@ -189,23 +162,6 @@ def tls(f):
         a.subscribe("open")
         b.publish("open", body)
         expect(a.receive()[2] == body, "another payload")
-
-
-class WebSocketLink:
-    """A WebSocket connection as peer.py wants it."""
-
-    def __init__(self, address):
-        self.client = wsclient.Client(address[1], host=address[0], timeout=20)
-        self.client.upgrade()
-
-    def sendall(self, data):
-        self.client.send(bytes(data))
-
-    def recv(self, _):
-        return self.client.receive().data
-
-    def close(self):
-        self.client.abort()
 
 
 def websocket(f):

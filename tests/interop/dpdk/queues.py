@@ -1,0 +1,142 @@
+"""Four shards on virtual ports with one, two and four queues, with and without offloads. Needs root.
+
+  queues.py --server PATH [--only TEXT]
+"""
+
+import contextlib
+import glob
+import itertools
+import random
+import signal
+import socket
+import sys
+import threading
+
+import network
+from network import SERVER, Server, servers
+from peer import Peer
+
+import timing  # of ../py
+from checks import Skipped, expect, given
+
+SHARDS, CONNECTIONS, BUSIEST_MAX = 4, 64, 0.40
+ROUNDS, BATCH = 60, 500
+
+
+@contextlib.contextmanager
+def started(binary, kind, queues=1, dpdk=""):
+    server = Server(binary, kind, config="shards: %d" % SHARDS, dpdk='idle_max: "1ms"\n' + dpdk, queues=queues)
+    try:
+        server.start()
+    except servers.ServerError as error:
+        if kind == "af_xdp" and "[FTL] transport dpdk:" in str(error):
+            raise Skipped("this kernel or this build of DPDK has no af_xdp") from error
+        raise
+    try:
+        yield server
+    finally:
+        server.stop()
+
+
+def peer_from(port):
+    """A fixed port gives the same shard in each run."""
+    sock = socket.socket()
+    sock.settimeout(timing.LIMIT)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    sock.bind(("", port))
+    sock.connect((SERVER, 4222))
+    return Peer(None, link=sock)
+
+
+def cpu_of_threads(server):
+    return {path: int(servers.text_of(path).split()[0]) for path in glob.glob("/proc/%d/task/*/schedstat" % server.pid)}
+
+
+def work_is_spread(binary, kind, queues, first_port):
+    with started(binary, kind, queues) as server, contextlib.ExitStack() as stack:
+        expect("queues=%d " % queues in server.log(), server.log())
+        peers = [stack.enter_context(peer_from(first_port + i)) for i in range(CONNECTIONS)]
+        for number, peer in enumerate(peers):
+            peer.subscribe("own.%02d" % number)
+        before = cpu_of_threads(server)
+        for _ in range(ROUNDS):
+            for number, peer in enumerate(peers):
+                peer.send(b"PUB own.%02d 16\r\n%016d\r\n" % (number, number) * BATCH)
+            for number, peer in enumerate(peers):
+                wanted = b"MSG own.%02d 1 16\r\n%016d\r\n" % (number, number) * BATCH
+                got = peer.take(len(wanted))
+                if b"PING\r\n" in got:
+                    got = got.replace(b"PING\r\n", b"") + peer.take(6)
+                expect(got == wanted, "connection %d got other bytes" % number)
+        used = [after - before.get(path, 0) for path, after in cpu_of_threads(server).items()]
+        print("     the busiest thread has %.2f" % (max(used) / sum(used)))
+        expect(max(used) <= BUSIEST_MAX * sum(used), "CPU time by thread: %s" % used)
+        shards = [server.metrics(shard) for shard in range(SHARDS)]
+        expect(all(shard["connections"] > 0 and shard["sent_frames_total"] > 0 for shard in shards), "a shard is idle: %s" % shards)
+        expect(sum(shard["received_frames_total"] > 0 for shard in shards) == queues, "not %d queues are read: %s" % (queues, shards))
+        expect(server.metrics()["handed_frames_total"] > 0, "no frame was handed over")
+
+
+def large_payloads(binary, offloads):
+    """The kernel at the other end of the tap checks each checksum."""
+    with started(binary, "tap", SHARDS, "offloads: %s" % offloads) as server:
+        where = "port" if offloads == "true" else "software"
+        expect("checksums=%s segmentation=%s" % (where, where) in server.log(), server.log())
+        bodies = [random.Random(size).randbytes(size) for size in (1, 535, 1445, 1446, 1447, 2893, 65535, 1000001) * 4]
+        with Peer((SERVER, 4222)) as sender, Peer((SERVER, 4222)) as receiver:
+            receiver.subscribe("large")
+            thread = threading.Thread(target=lambda: [sender.publish("large", body) for body in bodies])
+            thread.start()
+            for body in bodies:
+                expect(receiver.receive()[2] == body, "another payload of %d bytes" % len(body))
+            thread.join()
+
+
+def is_refused():
+    try:
+        Peer((SERVER, 4222)).close()
+    except ConnectionError:
+        return True
+    return False
+
+
+def limit_is_the_ports(binary):
+    with started(binary, "af_packet", 2, "max_connections: 9"), contextlib.ExitStack() as stack:
+        peers = [stack.enter_context(Peer((SERVER, 4222))) for _ in range(9)]
+        expect(all(is_refused() for _ in range(20)), "a tenth connection is served")
+        peers[0].close()
+        expect(timing.until(lambda: not is_refused()), "the room of a closed connection is not used")
+
+
+def lame_duck_closes_each_listener(binary):
+    with started(binary, "af_packet", 2) as server, Peer((SERVER, 4222), protocol=1) as peer:
+        server.process.send_signal(signal.SIGUSR2)
+        while b'"ldm":true' not in peer.line():
+            pass
+        for _ in range(40):
+            with contextlib.suppress(ConnectionRefusedError), servers.connect((SERVER, 4222)):
+                expect(False, "a shard still accepts")
+
+
+def start_is_refused(binary, queues, dpdk, words):
+    try:
+        with started(binary, "af_packet", queues, dpdk):
+            expect(False, "it starts")
+    except servers.ServerError as error:
+        expect(words in str(error), str(error))
+
+
+def cases(binary):
+    ports = [*itertools.product(("af_packet", "tap"), (1, 2, 4)), ("af_xdp", 1)]  # DPDK sees one queue of af_xdp on a veth
+    for number, (kind, queues) in enumerate(ports):
+        yield "%s with %d queues" % (kind, queues), given(work_is_spread, binary, kind, queues, 20000 + 256 * number)
+    for offloads in ("true", "false"):
+        yield "offloads: " + offloads, given(large_payloads, binary, offloads)
+    yield "max_connections", given(limit_is_the_ports, binary)
+    yield "lame duck", given(lame_duck_closes_each_listener, binary)
+    yield "more queues than the port has", given(start_is_refused, binary, 2, "queues: 3", "queues is 3, but the port has 2")
+    yield "queues that nobody reads", given(start_is_refused, binary, 6, "", "over 6 queues of the port, but only 4 would be read")
+
+
+if __name__ == "__main__":
+    sys.exit(network.run_checks("dpdk_queues", __doc__, cases))
