@@ -6,6 +6,10 @@ executable('ringbus_load',
   'load/cluster_scale.c', 'load/relay.c', 'load/cli.c', 'load/paced.c', 'load/js_heavy.c',
   dependencies: [dep_threads, dep_zlib, lib_tls])
 
+if dep_dpdk.found()
+  executable('ringbus_bypass', 'bypass/load.c', include_directories: inc_public, dependencies: lib_transport)
+endif
+
 fs = import('fs')
 if fs.exists('micro/meson.build')
   subdir('micro')
