@@ -211,6 +211,13 @@ uint64_t rb_msgstore_durable_index(const struct rb_msgstore *store);
  * call reads a few bytes for every 64 KiB of the index.
  */
 uint64_t rb_msgstore_checkpoint_bytes(const struct rb_msgstore *store);
+/**
+ * For a full disk: compacts the open segment too, if it is sparse and the copy of its messages fits
+ * into *room_bytes, which shrinks by that.
+ */
+void rb_msgstore_compact_open(struct rb_msgstore *store, uint64_t *room_bytes);
+/** True while checkpoints refer to a file without messages; two further ones free it. */
+bool rb_msgstore_holds_dead_files(const struct rb_msgstore *store);
 
 /* ---- one message ---- */
 

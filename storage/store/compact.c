@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "ringbus/msgstage.h"
 #include "storage/store/store_inside.h"
 
 #define SLACK_BYTES (64u << 10) /* a file with less space to gain is left alone */
@@ -68,6 +69,16 @@ void rb_store_compact_small(struct rb_msgstore *store)
     if (run >= SMALL_RUN && !store->memory && store->segments[at]->sealed &&
         !store->segments[at]->missing) {
         choose(store->segments[at]);
+    }
+}
+
+void rb_msgstore_compact_open(struct rb_msgstore *store, uint64_t *room_bytes)
+{
+    struct store_segment *open = store->open;
+    if (open != NULL && !store->memory && sparse(open) && open->live_bytes <= *room_bytes &&
+        !rb_msgstage_busy(store)) {
+        *room_bytes -= open->live_bytes;
+        rb_store_segment_seal(open);
     }
 }
 
@@ -471,6 +482,17 @@ static bool unreferred(const struct rb_msgstore *store, const struct store_segme
         good = good || store->slots[i].generation > 0;
     }
     return segment->referred == 0 || good;
+}
+
+bool rb_msgstore_holds_dead_files(const struct rb_msgstore *store)
+{
+    for (const struct rb_list *at = store->dead.next; at != &store->dead; at = at->next) {
+        const struct store_segment *segment = RB_CONTAINER(at, struct store_segment, dead_link);
+        if (!segment->viewed && !unreferred(store, segment)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Removes a file. True: try again. */

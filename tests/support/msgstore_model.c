@@ -546,3 +546,13 @@ uint64_t rb_msgstore_checkpoint_bytes(const struct rb_msgstore *store)
 {
     return store->shelf == NULL ? 0 : store->now.count * sizeof(struct message);
 }
+
+void rb_msgstore_compact_open(struct rb_msgstore *store, uint64_t *room_bytes)
+{
+    /* The model has no segments. */
+}
+
+bool rb_msgstore_holds_dead_files(const struct rb_msgstore *store)
+{
+    return false;
+}

@@ -10,6 +10,7 @@
  *   within that bound: each entry takes memory in the log and in a store's index until two
  *   checkpoints have it;
  * - when it pauses while changed pages of its index take much memory, as after a filtered purge;
+ * - when the disk is full, and the stream has changed or keeps files without messages;
  * - when it begins and ends to stage large messages (staging.c);
  * - at the end.
  * The state of a stream beside its messages may be long; then it is written in slices, and
@@ -360,13 +361,19 @@ static void unpin(struct rb_js *js, bool cheap)
     }
 }
 
-/* The space of removed messages is freed by the second checkpoint after the removal. */
+/* The space of removed messages is freed by the second checkpoint after the removal, or after the
+ * compaction that follows it. No publish will seal an open segment now. */
 static void give_back(struct rb_js *js)
 {
     uint32_t begun = 0;
+    uint64_t room_bytes = js->room.free_bytes / 2;
     RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
         RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
-            if (stream->group.log_bytes > 0 && begun < PINNED_MAX) {
+            if (begun == PINNED_MAX || !may_begin(stream)) {
+                continue;
+            }
+            rb_msgstore_compact_open(stream->store, &room_bytes);
+            if (stream->group.log_bytes > 0 || rb_msgstore_holds_dead_files(stream->store)) {
                 checkpoint_twice(stream);
                 begun++;
             }

@@ -319,6 +319,67 @@ static void room_is_asked_again(void **state)
     close_rig(rig);
 }
 
+static bool is_taken(struct js_rig *rig)
+{
+    return strstr(js_rig_request(rig, "k", NULL, "x"), "error") == NULL;
+}
+
+/* Stores 500 messages in one segment, and lets somebody else take all of the disk but `free_bytes`. */
+static struct js_rig *open_nearly_full(uint64_t free_bytes)
+{
+    struct js_rig *rig = open_rig();
+    static char body[20000];
+    memset(body, 'b', sizeof(body) - 1);
+    js_rig_make(rig, "{\"name\":\"K\",\"subjects\":[\"k\"]}");
+    for (int i = 0; i < 500; i++) {
+        js_rig_expect(rig, "k", NULL, body, "\"seq\"");
+    }
+    for (int i = 0; i < 2; i++) { /* the log gives its files back */
+        rb_js_checkpoint(js_rig_stream(rig, "K"), true);
+        js_rig_advance(rig, UINT64_C(2000000000));
+    }
+    struct rb_sim_disk_options disk = { .capacity_bytes = 1u << 30 };
+    rb_sim_disk_set(rig->disk, &disk);
+    js_rig_advance(rig, UINT64_C(2000000000));
+    disk.capacity_bytes -= rig->js->room.free_bytes - free_bytes;
+    rb_sim_disk_set(rig->disk, &disk);
+    js_rig_advance(rig, UINT64_C(2000000000));
+    assert_false(is_taken(rig));
+    return rig;
+}
+
+static void a_purge_frees_the_open_segment(void **state)
+{
+    struct js_rig *rig = open_nearly_full(2u << 20);
+    js_rig_expect(rig, "$JS.API.STREAM.PURGE.K", NULL, "{\"keep\":30}", "\"purged\":470");
+    js_rig_advance(rig, UINT64_C(6000000000));
+    assert_true(is_taken(rig));
+    js_rig_cut(rig, true);
+    js_rig_open(rig);
+    for (uint64_t seq = 471; seq <= 500; seq++) {
+        struct rb_message message;
+        assert_int_equal(js_rig_get(rig, js_rig_stream(rig, "K"), seq, &message), RB_OK);
+        assert_int_equal(message.payload.len, 19999);
+    }
+    close_rig(rig);
+}
+
+/* A copy that fills the disk would stop the checkpoints that free space. */
+static void compaction_waits_for_room(void **state)
+{
+    struct js_rig *rig = open_nearly_full(800u << 10);
+    struct rb_msgstore_home_stats stats;
+    js_rig_expect(rig, "$JS.API.STREAM.PURGE.K", NULL, "{\"keep\":55}", "\"purged\":445");
+    js_rig_advance(rig, UINT64_C(6000000000));
+    rb_msgstore_home_stats(rig->js->store_home, &stats);
+    assert_int_equal(stats.write_errors, 0);
+    assert_false(is_taken(rig));
+    js_rig_expect(rig, "$JS.API.STREAM.PURGE.K", NULL, "{\"keep\":5}", "\"purged\":50");
+    js_rig_advance(rig, UINT64_C(6000000000));
+    assert_true(is_taken(rig));
+    close_rig(rig);
+}
+
 /* What a restart has to apply is bounded: checkpoints come by themselves when the log has grown, also after a restart. */
 static void tails_are_short(void **state)
 {
@@ -573,6 +634,8 @@ int main(void)
         cmocka_unit_test(full_log_is_purged),
 #ifdef JS_RIG_REAL
         cmocka_unit_test(room_is_asked_again),
+        cmocka_unit_test(a_purge_frees_the_open_segment),
+        cmocka_unit_test(compaction_waits_for_room),
         cmocka_unit_test(tails_are_short),
         cmocka_unit_test(lost_checkpoints),
 #endif
