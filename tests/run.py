@@ -217,6 +217,7 @@ SUITES = {
         "epoll": (["release"], epoll),
         "tsan": (["tsan"], tsan),
         "dpdk": (["dpdk-tests"], dpdk),
+        "clang": (["clang"], lambda: [script("tests/crash/smoke.py", str(ROOT / "build-clang/ringbus"), directory="build-clang")]),
         "analyzer": ([], lambda: [Job("lint", ["./dev", "lint"])]),
     },
     "sweep": {

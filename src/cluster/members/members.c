@@ -180,8 +180,8 @@ static bool replaces(const struct member *member, const struct rb_join *join)
 /* Returns the lowest free slot; -1: there is none. */
 static int32_t free_slot(const struct member *member)
 {
-    uint32_t pool = atomic_load(&member->pool).size;
-    for (uint32_t i = 0; i < (pool == 0 ? 1 : pool); i++) {
+    const struct rb_route_pool pool = atomic_load(&member->pool);
+    for (uint32_t i = 0; i < (pool.size == 0 ? 1 : pool.size); i++) {
         if (atomic_load(&member->shards[i]) == 0) {
             return (int32_t)i;
         }

@@ -70,7 +70,8 @@ static bool has_routes(struct rb_members *members, const struct member *member)
 {
     uint64_t active = atomic_load(&members->dedicated.peers[member->about.ref.peer].active);
     bool all = true;
-    for (uint32_t i = 0; i < atomic_load(&member->pool).size; i++) {
+    const struct rb_route_pool pool = atomic_load(&member->pool);
+    for (uint32_t i = 0; i < pool.size; i++) {
         all &= atomic_load(&member->shards[i]) != 0;
     }
     for (; active != 0; active &= active - 1) {
