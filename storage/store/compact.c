@@ -486,8 +486,7 @@ static bool unreferred(const struct rb_msgstore *store, const struct store_segme
 
 bool rb_msgstore_holds_dead_files(const struct rb_msgstore *store)
 {
-    for (const struct rb_list *at = store->dead.next; at != &store->dead; at = at->next) {
-        const struct store_segment *segment = RB_CONTAINER(at, struct store_segment, dead_link);
+    RB_LIST_EACH (const struct store_segment, segment, &store->dead, dead_link) {
         if (!segment->viewed && !unreferred(store, segment)) {
             return true;
         }

@@ -22,13 +22,6 @@
 #define BACKLOG_SHIFT 16
 #define HELD (1U << 24)
 
-static ip4_addr_t to_ip4(const struct rb_addr *addr)
-{
-    ip4_addr_t ip;
-    memcpy(&ip.addr, addr->ip, sizeof(ip.addr));
-    return ip;
-}
-
 static uint16_t draw_port(void)
 {
     return (uint16_t)(PORT_FIRST + rb_env_below(rb_dpdk_stack_env(), PORT_COUNT));
@@ -92,7 +85,7 @@ static enum rb_err open_copy(struct dpdk_transport *t, uint32_t index, uint32_t 
         return RB_ERR_MEMORY;
     }
     ip_set_option(pcb, SOF_REUSEADDR); /* connections of an earlier listener may be left */
-    ip4_addr_t ip = to_ip4(&t->view->address);
+    ip4_addr_t ip = dpdk_ip4(&t->view->address);
     if (tcp_bind(pcb, &ip, (uint16_t)word) != ERR_OK) {
         tcp_abort(pcb);
         return RB_ERR_IN_USE;
@@ -208,7 +201,7 @@ static err_t on_connected(void *arg, struct tcp_pcb *pcb, err_t err)
 
 static bool is_reachable(const struct dpdk_port_view *view, ip4_addr_t ip)
 {
-    ip4_addr_t own = to_ip4(&view->address);
+    ip4_addr_t own = dpdk_ip4(&view->address);
     uint32_t mask = lwip_htonl(UINT32_MAX << (32 - view->prefix));
     return view->gateway.family == 4 || ((ip.addr ^ own.addr) & mask) == 0;
 }
@@ -229,7 +222,7 @@ static uint16_t draw_own_port(const struct dpdk_transport *t, ip4_addr_t ip, uin
 static enum rb_err begin_connect(struct dpdk_transport *t, ip4_addr_t ip, uint16_t port,
                                  struct tcp_pcb **ret_pcb, uint32_t *ret_bucket)
 {
-    ip4_addr_t own = to_ip4(&t->view->address);
+    ip4_addr_t own = dpdk_ip4(&t->view->address);
     struct tcp_pcb *pcb = tcp_new();
     if (pcb == NULL) {
         return RB_ERR_MEMORY;
@@ -263,7 +256,7 @@ enum rb_err rb_dpdk_connect(struct rb_transport *base, const struct rb_addr *add
     if (err != RB_OK) {
         return err;
     }
-    ip4_addr_t ip = to_ip4(addr);
+    ip4_addr_t ip = dpdk_ip4(addr);
     if (!is_reachable(t->view, ip)) {
         conn->refused = true;
         conn->failed_err = RB_ERR_ADDRESS;

@@ -464,15 +464,6 @@ static err_t set_up_netif(struct netif *netif)
     return ERR_OK;
 }
 
-static ip4_addr_t to_ip4(const struct rb_addr *addr)
-{
-    ip4_addr_t ip = { 0 };
-    if (addr->family == 4) {
-        memcpy(&ip.addr, addr->ip, sizeof(ip.addr));
-    }
-    return ip;
-}
-
 enum rb_err rb_dpdk_stack_start(struct rb_dpdk_port *port, struct dpdk_queue *queue, uint32_t shard,
                                 struct rb_budget *budget)
 {
@@ -488,7 +479,7 @@ enum rb_err rb_dpdk_stack_start(struct rb_dpdk_port *port, struct dpdk_queue *qu
     rb_dpdk_memory_start(budget);
     rb_lwip_window = stack->view->window_bytes;
     rb_lwip_neighbours = stack->neighbours;
-    ip4_addr_t address = to_ip4(&stack->view->address), gateway = to_ip4(&stack->view->gateway);
+    ip4_addr_t address = dpdk_ip4(&stack->view->address), gateway = dpdk_ip4(&stack->view->gateway);
     ip4_addr_t mask = { .addr = lwip_htonl(UINT32_MAX << (32 - stack->view->prefix)) };
     struct netif *netif =
         netif_add(&stack->netif, &address, &mask, &gateway, NULL, set_up_netif, ethernet_input);

@@ -1,12 +1,24 @@
 /* stack.h - lwIP as the driver uses it: one world for each shard, on its thread. */
 #pragma once
 
+#include <string.h>
+
 #include "lwip/tcp.h"
 #include "ringbus/env.h"
 #include "transport/dpdk/inside.h"
 
 /* Of the round trip. lwIP begins with 3 s, and needs many round trips to find that it is less. */
 #define DPDK_FIRST_DEVIATION_TICKS (300 / TCP_SLOW_INTERVAL)
+
+/* The address as lwIP has it; 0.0.0.0 if it is not IPv4, as a missing gateway. */
+static inline ip4_addr_t dpdk_ip4(const struct rb_addr *addr)
+{
+    ip4_addr_t ip = { 0 };
+    if (addr->family == 4) {
+        memcpy(&ip.addr, addr->ip, sizeof(ip.addr));
+    }
+    return ip;
+}
 
 /* Errors: RB_ERR_MEMORY. */
 enum rb_err rb_dpdk_stack_start(struct rb_dpdk_port *port, struct dpdk_queue *queue, uint32_t shard,

@@ -81,7 +81,8 @@ static uint32_t list_machine(struct rb_arena *arena, struct rb_log *log, struct 
 }
 
 void rb_advertise_hosts(struct rb_arena *arena, struct rb_log *log, const char *advertise,
-                        const char *host, struct rb_advertised *ret_advertised)
+                        const char *host, const struct rb_addr *only,
+                        struct rb_advertised *ret_advertised)
 {
     uint32_t port = 0, count = 1;
     bool any = host[0] == '\0' || strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0;
@@ -92,6 +93,9 @@ void rb_advertise_hosts(struct rb_arena *arena, struct rb_log *log, const char *
     }
     if (advertise[0] != '\0') {
         hosts[0] = rb_advertise_split(arena, advertise, &port);
+    } else if (any && only != NULL) {
+        char text[RB_ADDR_TEXT_MAX];
+        hosts[0] = keep_text(arena, rb_addr_format_ip(only, text));
     } else if (any) {
         count = list_machine(arena, log, hosts);
     } else {

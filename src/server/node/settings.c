@@ -190,16 +190,6 @@ static void set_options(struct rb_core_settings *settings, const struct rb_confi
     set_info(settings, config, shared);
 }
 
-/* With a DPDK port, clients reach "0.0.0.0" at its address and at none of the kernel's. */
-static const char *served_host(const struct rb_config *config, const char *host,
-                               char text[RB_ADDR_TEXT_MAX])
-{
-    bool any = host[0] == '\0' || strcmp(host, "0.0.0.0") == 0;
-    return any && config->lists->dpdk != NULL
-               ? rb_addr_format_ip(&config->lists->dpdk->address, text)
-               : host;
-}
-
 static enum rb_err set_cluster(struct rb_core_settings *settings, const struct rb_config *config,
                                struct rb_log *log, char error[RB_CONFIG_ERROR_MAX])
 {
@@ -210,18 +200,17 @@ static enum rb_err set_cluster(struct rb_core_settings *settings, const struct r
     }
     enum rb_err err = rb_route_tls_make(config, &tls, error);
     uint32_t port;
-    char port_host[RB_ADDR_TEXT_MAX];
+    const struct rb_addr *only = config->lists->dpdk == NULL ? NULL : &config->lists->dpdk->address;
     settings->cluster = options;
     settings->route_accept = tls.accept;
     settings->route_dial = tls.dial;
     settings->route_host = rb_advertise_split(
         settings->arena, options->advertise == NULL ? options->host : options->advertise, &port);
     settings->route_port = (uint16_t)port;
-    rb_advertise_hosts(settings->arena, log, config->client_advertise,
-                       served_host(config, config->host, port_host), &settings->client_advertised);
+    rb_advertise_hosts(settings->arena, log, config->client_advertise, config->host, only,
+                       &settings->client_advertised);
     if (config->ws_set) {
-        rb_advertise_hosts(settings->arena, log, config->ws_advertise,
-                           served_host(config, config->ws_host, port_host),
+        rb_advertise_hosts(settings->arena, log, config->ws_advertise, config->ws_host, only,
                            &settings->ws_advertised);
     }
     return err;

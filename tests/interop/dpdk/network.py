@@ -89,14 +89,19 @@ def cable(one, other, queues=1):
     drop_offloads(other)
 
 
-def run_checks(title, doc, cases):
-    """checks.run_checks in an empty network."""
+def enter_or_skip(title):
+    """False: this machine gives no network namespace, and the skip was printed."""
     try:
         enter()
     except NoNetworkError as reason:
         print("SKIP %s: %s\n0 passed, 0 failed, 1 skipped" % (title, reason))
-        return 0
-    return checks.run_checks(title, doc, cases)
+        return False
+    return True
+
+
+def run_checks(title, doc, cases):
+    """checks.run_checks in an empty network."""
+    return checks.run_checks(title, doc, cases) if enter_or_skip(title) else 0
 
 
 class Monitored(servers.Server):

@@ -415,11 +415,7 @@ def main():
     options = parser.parse_args()
     counts = {"passed": 0, "failed": 0, "skipped": 0}
     servers.stop_servers_at_exit()
-    try:
-        network.enter()
-    except network.NoNetworkError as reason:
-        print("SKIP dpdk: %s" % reason)
-        print("0 passed, 0 failed, 1 skipped")
+    if not network.enter_or_skip("dpdk"):
         return 0
     here = os.path.dirname(os.path.abspath(__file__))
     with tempfile.TemporaryDirectory(prefix="dpdk-") as work:

@@ -28,10 +28,15 @@ static void says_that_it_cannot_list_interfaces(void **state)
     struct rb_advertised advertised;
     struct rb_arena *arena;
     assert_int_equal(rb_arena_create(4096, &arena), RB_OK);
-    rb_advertise_hosts(arena, &log, "", "10.0.0.1", &advertised);
+    rb_advertise_hosts(arena, &log, "", "10.0.0.1", NULL, &advertised);
     assert_int_equal(advertised.host_count, 1);
     assert_string_equal(line, "");
-    rb_advertise_hosts(arena, &log, "", "0.0.0.0", &advertised);
+    const struct rb_addr only = { .family = 4, .ip = { 10, 0, 0, 2 } };
+    rb_advertise_hosts(arena, &log, "", "0.0.0.0", &only, &advertised);
+    assert_int_equal(advertised.host_count, 1);
+    assert_true(rb_slice_equal(advertised.hosts[0], RB_S("10.0.0.2")));
+    assert_string_equal(line, "");
+    rb_advertise_hosts(arena, &log, "", "0.0.0.0", NULL, &advertised);
     assert_int_equal(advertised.host_count, 0);
     assert_non_null(strstr(line, "AF_NETLINK"));
     rb_arena_destroy(arena);
