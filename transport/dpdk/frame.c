@@ -1,7 +1,7 @@
-/* frame.c - reads, checks, joins and seals frames.
+/* frame.c - parses headers, verifies and computes checksums, and joins consecutive TCP segments.
  *
- * Joining serves both ways. Received segments reach lwIP as one, as from a card with large receive,
- * and cost one pass and one acknowledgement. Sent ones reach a card with segmentation as one.
+ * lwIP gets joined received segments as one packet (software GRO), and acknowledges them once. A
+ * card with TCP segmentation offload gets joined outgoing segments as one packet.
  */
 #include "transport/dpdk/frame.h"
 
@@ -56,8 +56,9 @@ static uint16_t fold(uint64_t sum)
     return (uint16_t)sum;
 }
 
-/* Adds words of 32 bits, which folds to the same as adding those of 16 (RFC 1071). The sum of the
- * lower halves follows from the two others; this form needs the fewest vector instructions. */
+/* A sum of 32-bit words folds to the same checksum as one of 16-bit words (RFC 1071). The loop adds
+ * 64-bit words and their upper halves, which needs the fewest vector instructions; the lower halves
+ * add up to `whole - (upper << 32)`. */
 WIDE_REGISTERS static uint16_t sum_bytes(const uint8_t *bytes, size_t len)
 {
     uint64_t whole = 0, upper = 0, word;

@@ -1,4 +1,4 @@
-/* frame.h - the headers of a frame: checksums, and many segments of TCP as one. */
+/* frame.h - parses the headers of a frame, handles its checksums, and joins TCP segments. */
 #pragma once
 
 #include <stdbool.h>
@@ -19,11 +19,11 @@ struct dpdk_frame {
 };
 
 struct dpdk_frame rb_dpdk_frame_read(struct rte_mbuf *mbuf);
-/** Checks the sums of IP and TCP, unless the port has. Only TCP may come as a chain. */
+/** Verifies the IP and TCP checksums, unless the port did. False for a chain that is not TCP. */
 bool rb_dpdk_frame_is_intact(const struct dpdk_frame *frame);
 /**
- * Appends the payload of `next` to `frame` if it continues that under equal headers; no byte is
- * copied. Then `frame` has the buffers of both, and its checksums are void.
+ * Chains the payload of `next` to `frame`, without a copy, if it is the next segment of the same
+ * connection with equal headers. Then `frame` owns the buffers of both, and its checksums are stale.
  */
 bool rb_dpdk_frame_join(struct dpdk_frame *frame, const struct dpdk_frame *next);
 /**

@@ -4,9 +4,9 @@
  *    any. lwIP would allow both.
  * 2. We choose the numbers of ports ourselves: lwIP would look for a free one in the lists of one
  *    bucket only (stack.c). A connection that we open gets one whose hash leads to this shard.
- * 3. Any shard may own the next SYN, so each has a copy of each listener. The port has a word for
- *    each, and a shard compares its copies with these after it took frames, before lwIP sees them:
- *    so no SYN that was sent after listen() is refused.
+ * 3. Any shard may own the next SYN, so each shard has a copy of each listener. One shared atomic
+ *    word describes each listener. A shard updates its copies from these words after it has received
+ *    frames and before lwIP sees them, so it refuses no SYN that was sent after listen().
  * 4. A listener is HELD until the next turn of the shard that opened it, and no shard announces its
  *    connections before: the caller of listen() must first note what the listener is for.
  */
@@ -206,7 +206,7 @@ static bool is_reachable(const struct dpdk_port_view *view, ip4_addr_t ip)
     return view->gateway.family == 4 || ((ip.addr ^ own.addr) & mask) == 0;
 }
 
-/* Invariant 2. Each entry of the table is the hash of some ports, and each shard has an entry. */
+/* Invariant 2. The loop ends: each shard has an entry in the RSS table, and some ports hash to it. */
 static uint16_t draw_own_port(const struct dpdk_transport *t, ip4_addr_t ip, uint16_t port)
 {
     for (;;) {

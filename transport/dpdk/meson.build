@@ -17,7 +17,7 @@ foreach name : ['core/def', 'core/inet_chksum', 'core/ip', 'core/mem', 'core/net
                 'core/tcp_out', 'core/ipv4/etharp', 'core/ipv4/icmp', 'core/ipv4/ip4', 'core/ipv4/ip4_addr', 'netif/ethernet']
   lwip_sources += files(lwip_copy / name + '.c')
 endforeach
-# With descriptors, the use of a thread-local variable does not cost the registers of a call.
+# With TLS descriptors (gnu2), the compiler need not save registers to reach a thread-local variable.
 lwip_args = ['-isystem' + lwip_copy / 'include', '-I' + meson.current_source_dir()] + cc.get_supported_arguments('-mtls-dialect=gnu2')
 lib_lwip_static = static_library('rblwip', lwip_sources, c_args: lwip_args + ['-w'], include_directories: inc_public)
 lib_dpdk_static = static_library('rbdpdk', 'transport.c', 'listen.c', 'conn.c', 'stack.c', 'memory.c', 'sack.c', 'queue.c', 'frame.c',

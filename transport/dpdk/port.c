@@ -2,10 +2,11 @@
  *
  * 1. Each shard has a pair of queues, as far as the port has them. The card's table sends a hash to
  *    the queue of the shard that owns it (rss.h).
- * 2. All queues share one pool of frames, since frames move between shards. What the rings leave of
- *    it is divided among the shards for bytes that wait, so the port can always receive.
- * 3. Rings between shards synchronise by RTS: with DPDK's default, a thread that loses its core in
- *    the middle of an operation would hold up all others.
+ * 2. All queues share one pool of frames, since frames move between shards. Each shard may keep
+ *    unread bytes in its share of the frames that the rings do not need, so the port can always
+ *    receive.
+ * 3. Rings between shards use relaxed tail sync (RTS): in DPDK's default mode, a thread that is
+ *    preempted in the middle of an operation would block all others.
  * 4. A process has one port at a time.
  */
 #include <stdatomic.h>

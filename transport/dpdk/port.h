@@ -6,9 +6,10 @@
 #include "transport/dpdk/frame.h"
 #include "transport/dpdk/inside.h"
 
-/* Of one shard, but for `inbox` and `tx_taken`. */
+/* A shard's state. Other shards touch only `inbox` and `tx_taken`. */
 struct dpdk_queue {
-    _Alignas(RTE_CACHE_LINE_SIZE) atomic_bool tx_taken; /* the port's queue of this number */
+    /* The lock of the port's transmit queue with this shard's number. */
+    _Alignas(RTE_CACHE_LINE_SIZE) atomic_bool tx_taken;
     atomic_bool attached;
     struct rte_ring *inbox; /* frames from other shards */
 

@@ -64,7 +64,7 @@ static void hand_over(struct dpdk_queue *queue, uint32_t owner, struct rte_mbuf 
     }
 }
 
-/* Invariant 4. Other hosts' questions to each other are not worth a copy. */
+/* Invariant 4. Copies only ARP frames for our address, and gratuitous ones. */
 static void share_neighbour(struct dpdk_queue *queue, const struct rte_mbuf *mbuf)
 {
     const struct rte_ether_hdr *ether = rte_pktmbuf_mtod(mbuf, struct rte_ether_hdr *);
@@ -114,7 +114,7 @@ static void keep(struct dpdk_queue *queue, struct arrivals *arrivals,
     }
 }
 
-/* The port wrote the frame past this core's cache, and the CPU does not guess the next buffer. */
+/* A received frame is not in this core's cache, and the hardware prefetcher stops at each buffer. */
 static void prefetch(const struct rte_mbuf *mbuf)
 {
     for (uint32_t at = 0; at < mbuf->data_len && at < RTE_ETHER_MAX_LEN;
@@ -248,7 +248,7 @@ uint8_t *rb_dpdk_queue_begin(struct dpdk_queue *queue, uint32_t len)
     return bytes;
 }
 
-/* The port must cut the frame where lwIP did: a peer acknowledges, and lwIP repeats, by those. */
+/* The port must split a joined frame into lwIP's segments: lwIP retransmits whole segments only. */
 static bool may_join(const struct dpdk_queue *queue, const struct dpdk_frame *next)
 {
     const struct dpdk_frame *open = &queue->open;
@@ -274,7 +274,7 @@ void rb_dpdk_queue_commit(struct dpdk_queue *queue)
     if (falls(queue)) {
         drop(queue, mbuf);
     } else if (may_join(queue, &frame) && rb_dpdk_frame_join(&queue->open, &frame)) {
-        queue->counts.frames_out++; /* as the cable will see it */
+        queue->counts.frames_out++; /* the port sends it as a frame of its own */
     } else {
         seal_open(queue);
         queue->open = frame;

@@ -305,7 +305,7 @@ static err_t send_frame(struct netif *netif, struct pbuf *chain)
     return ERR_OK;
 }
 
-/* No neighbour would answer a question for our own address. */
+/* Packets to our own address skip ARP, since no neighbour would answer the request. */
 static err_t send_packet(struct netif *netif, struct pbuf *packet, const ip4_addr_t *to)
 {
     const struct eth_addr *own = (const struct eth_addr *)netif->hwaddr;

@@ -17,7 +17,8 @@ edit() {
     touch -r "$from/$file" "$file"
 }
 
-# The table of neighbours is too large for each thread of a program, and the address of a thread-local variable is no constant.
+# Two variables cannot become thread-local. The ARP table is too large to give to every thread of a program, so stack.c
+# allocates it. tcp_pcb_lists holds addresses of thread-local variables, which are not constants, so it becomes a macro.
 edit core/ipv4/etharp.c \
     -e 's/^static struct etharp_entry arp_table\[ARP_TABLE_SIZE\];/RB_LWIP_ARP_TABLE(struct etharp_entry);/' \
     -e 's/\barp_table\[/((struct etharp_entry *)rb_lwip_neighbours)[/g'

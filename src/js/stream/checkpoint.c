@@ -362,7 +362,8 @@ static void unpin(struct rb_js *js, bool cheap)
 }
 
 /* The space of removed messages is freed by the second checkpoint after the removal, or after the
- * compaction that follows it. No publish will seal an open segment now. */
+ * compaction that follows it. A full disk takes no publish that would seal an open segment, so this
+ * function seals it. */
 static void give_back(struct rb_js *js)
 {
     uint32_t begun = 0;

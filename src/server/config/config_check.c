@@ -111,7 +111,7 @@ static bool check_port_host(const struct rb_config_dpdk *dpdk, const char *optio
                   option, host, rb_addr_format_ip(&dpdk->address, address));
 }
 
-/** The port dials every address but the loopback's. A name is tried when it has been resolved. */
+/** Routes leave by the port, except to the loopback. This check cannot judge a host name. */
 static bool check_port_route(const struct rb_config_dpdk *dpdk,
                              const struct rb_cluster_route *route, char *error)
 {
