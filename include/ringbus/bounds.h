@@ -3,6 +3,7 @@
 
 #define RB_SHARDS_MAX 64             /* core/sublist/dests.h */
 #define RB_PEERS_MAX 64              /* other servers of a cluster */
+#define RB_GATEWAYS_MAX 64           /* other clusters of a super-cluster */
 #define RB_CONTROL_LINE_DEFAULT 4096 /* bytes of arguments, the verb not counted */
 #define RB_SUBJECT_TOKENS_MAX 256    /* tokens of each side of a transform */
 #define RB_SEND_SLICES_MAX 64        /* slices in one gathered send */

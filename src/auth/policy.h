@@ -26,7 +26,10 @@ enum {
     RB_TYPE_MQTT_WS = 32,
     RB_TYPE_IN_PROCESS = 64,
     RB_TYPE_ALL = 127,
-    RB_TYPE_ROUTE = 128, /* another server: of no user */
+    RB_TYPE_ROUTE = 128, /* another server of the cluster: of no user */
+    RB_TYPE_GATEWAY = 256,
+    RB_TYPE_LEAF = RB_TYPE_LEAFNODE | RB_TYPE_LEAFNODE_WS,
+    RB_TYPE_LINK = RB_TYPE_ROUTE | RB_TYPE_GATEWAY | RB_TYPE_LEAF, /* between servers */
 };
 
 /** "subject" or "subject queue" of a permission list. */

@@ -52,7 +52,9 @@ struct rb_core_stats {
     struct rb_counter slow_consumers, stale_conns, queue_dropped, mail_dropped;
     struct rb_counter stalled; /* times that a connection had to wait at a gate */
     struct rb_traffic routes; /* the part of other servers; the counters above count clients only */
-    struct rb_counter slow_routes, stale_routes;
+    struct rb_traffic leafs, gateways;
+    struct rb_counter slow_routes, stale_routes, slow_leafs, stale_leafs;
+    struct rb_counter slow_gateways, stale_gateways;
     struct rb_counter broken_frames; /* of other servers: each has ended its connection */
     struct rb_counter mapping_dropped, responses_dropped, auth_failed, tls_failed;
     struct rb_histogram turn_ns; /* one turn's work, waiting not counted */
@@ -94,6 +96,8 @@ struct rb_core {
     const struct rb_core_settings *settings; /* holds a count */
     struct rb_core_shards shards;
     struct rb_core_cluster cluster;
+    struct rb_core_leafs leafs;
+    struct rb_core_gateways gateways;
     struct rb_core_hooks hooks;
     struct rb_transport *transport;
     struct rb_work *work;

@@ -1,5 +1,5 @@
 /* seams.h - the tables of functions through which a core reaches what lies above it: other shards,
- * other servers, and its owner. They are filled at the start. */
+ * other servers, leaf nodes, other clusters, and its owner. They are filled at the start. */
 #pragma once
 
 #include "core/msg.h"
@@ -7,8 +7,10 @@
 
 struct rb_account;
 struct rb_event;
+struct rb_leaf_entry;
 struct rb_replication;
 struct rb_replication_user;
+struct rb_way;
 
 #define RB_TRACE_LEVELS 8
 /** Sent with a traced message to another shard, and returned with that shard's report. */
@@ -118,6 +120,62 @@ struct rb_core_cluster {
                       struct rb_replication *ret_replication);
     /** Takes a frame that arrived on another shard (rb_core_shards.frame). */
     void (*frame)(void *ctx, struct rb_slice mark, struct rb_slice body);
+    void *ctx;
+};
+
+/** Whose interest has changed. */
+enum rb_interest_source {
+    RB_INTEREST_NODE,    /* of clients and functions of this server, on any shard */
+    RB_INTEREST_PEER,    /* of another server's */
+    RB_INTEREST_GATEWAY, /* of another cluster's */
+    RB_INTEREST_LEAF,    /* of a leaf node's, on this server or a peer */
+};
+
+/** A change of interest that has just been made in an account. Slices are borrowed for the call. */
+struct rb_interest_news {
+    struct rb_slice subject, queue; /* `queue` may be one of the server's own (account/sub.h) */
+    enum rb_interest_source source;
+    bool added;                        /* else removed; of plain interest only */
+    const struct rb_leaf_entry *entry; /* of RB_INTEREST_LEAF, with its new weight */
+};
+
+/** How the core reaches this shard's leaf node connections. Zeroed: the server has none. */
+struct rb_core_leafs {
+    /** Takes a connection to the leaf node port. */
+    void (*accept)(void *ctx, const struct rb_event *event);
+    /** Takes a WebSocket connection over that has asked for "/leafnode"; NULL: none may. */
+    void (*adopt)(void *ctx, struct rb_conn *conn);
+    void (*interest)(void *ctx, struct rb_account *account, const struct rb_interest_news *news);
+    /**
+     * Writes `msg` to a connection, with the queue groups in which the other side must choose a
+     * member. False: not written, since permissions forbid it or the connection ends.
+     */
+    bool (*msg)(struct rb_conn *conn, const struct rb_msg *msg, const struct rb_slice *queues,
+                uint32_t queue_count);
+    /** True if permissions let a message pass to the connection. */
+    bool (*permits)(struct rb_conn *conn, struct rb_slice subject, struct rb_slice queue);
+    void *ctx;
+};
+
+/** How the core reaches other clusters. Zeroed: the server has no gateways. */
+struct rb_core_gateways {
+    /** Clusters with an outbound connection, by their numbers: the interest of others is stale. */
+    uint64_t live;
+    /** Takes a connection to the gateway port. */
+    void (*accept)(void *ctx, const struct rb_event *event);
+    void (*interest)(void *ctx, struct rb_account *account, const struct rb_interest_news *news);
+    /**
+     * Sends a message that has entered the cluster here to the clusters that want it; a subject
+     * with "_GR_." in front, to the cluster that it names. `way` tells which queue groups are
+     * still open (deliver/way.h). False: sent to none.
+     */
+    bool (*msg)(void *ctx, struct rb_account *account, const struct rb_msg *msg,
+                const struct rb_way *way);
+    /** Takes a message to "_GR_." that a route or a gateway has brought. */
+    void (*reply)(void *ctx, struct rb_account *account, const struct rb_msg *msg);
+    /** Takes what another shard has passed to this one (rb_core_shards.forward). */
+    void (*mailed)(void *ctx, struct rb_slice mark, struct rb_account *account,
+                   const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count);
     void *ctx;
 };
 

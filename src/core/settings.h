@@ -25,7 +25,21 @@ struct rb_core_options {
     uint32_t ws_origin_count;
     struct rb_slice ws_headers, ws_jwt_cookie, ws_user_cookie, ws_pass_cookie, ws_token_cookie;
     struct rb_info info; /* common part of every INFO; slices live as long as the core's settings */
-    struct rb_info ws_info; /* the same for the websocket listener */
+    struct rb_info ws_info;           /* the same for the websocket listener */
+    uint16_t leaf_port, gateway_port; /* that the listeners are bound to; 0: none, or not yet */
+};
+
+/** The TLS of a leafnodes or gateway block. All hold counts. */
+struct rb_block_tls {
+    struct rb_tls_context *accept; /* NULL: the block has no tls */
+    /** For gateways that other servers told of; NULL: plain. */
+    struct rb_tls_context *dial;
+    /**
+     * For each of the block's remotes. Of a gateway: NULL if it is plain. A leaf node's remote
+     * always has one, since the hub may demand TLS, and one in `proxies` if its proxy has TLS.
+     */
+    struct rb_tls_context **remotes, **proxies;
+    uint32_t remote_count;
 };
 
 /** The addresses at which clients reach this server. */
@@ -53,6 +67,14 @@ struct rb_core_settings {
     uint16_t route_port;
     /** Addresses told to clients of other servers. */
     struct rb_advertised client_advertised, ws_advertised;
+    /** cluster/leaf/options.h and cluster/gateway/options.h, in the policy's arena; NULL: none. */
+    const struct rb_leaf_options *leaf;
+    const struct rb_gateway_options *gateway;
+    struct rb_block_tls leaf_tls, gateway_tls;
+    struct rb_advertised leaf_advertised, gateway_advertised; /* told to other servers */
+    /** default_js_domain: accounts, and for each the domain that its "$JS.API." goes to, or "". */
+    const struct rb_slice *js_domain_accounts, *js_domains;
+    uint32_t js_domain_count;
     struct rb_arena *arena;
 };
 void rb_core_settings_release(

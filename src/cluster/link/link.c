@@ -160,9 +160,14 @@ static struct rb_slice on_input(struct rb_conn *conn, struct rb_slice input)
 
 static void on_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
 {
-    rb_link_check(link_of(conn));
-    rb_link_finish_login(link_of(conn), verdict->kind == RB_VERDICT_ACCEPT);
-    rb_link_check(link_of(conn));
+    struct rb_link *link = link_of(conn);
+    rb_link_check(link);
+    if (link->kind->verdict != NULL) {
+        link->kind->verdict(link, verdict);
+    } else {
+        rb_link_finish_login(link, verdict->kind == RB_VERDICT_ACCEPT);
+    }
+    rb_link_check(link);
 }
 
 static void on_timer(struct rb_conn *conn)
@@ -209,6 +214,14 @@ static void on_end(struct rb_conn *conn)
     step(link_of(conn), end);
 }
 
+static void on_free(struct rb_conn *conn)
+{
+    struct rb_link *link = link_of(conn);
+    if (link->kind->free != NULL) {
+        link->kind->free(link);
+    }
+}
+
 static void on_release(struct rb_conn *conn)
 {
     struct rb_link *link = link_of(conn);
@@ -239,6 +252,7 @@ static const struct rb_conn_kind conn_kind = {
     .sent = on_sent,
     .verdict = on_verdict,
     .end = on_end,
+    .free = on_free,
     .release = on_release,
 };
 
@@ -257,12 +271,14 @@ struct rb_link *rb_link_acquire(struct rb_link_port *port, struct rb_conn_id id,
     link->conn.type = port->type;
     link->conn.account = rb_account_get(core, core->settings->policy->accounts[0].id);
     link->port = port;
-    link->kind = dialer != NULL ? dialer->kind->link : &rb_link_anonymous;
+    link->kind = dialer != NULL       ? dialer->kind->link
+                 : port->kind != NULL ? port->kind
+                                      : &rb_link_anonymous;
     link->bytes = bytes;
     link->dialer = dialer;
     link->compression = RB_COMPRESSION_ACCEPT;
     rb_route_parser_init(&link->parser, &core->bufs);
-    link->parser.require_connect = dialer == NULL;
+    link->parser.require_connect = link->kind == &rb_link_anonymous;
     link->parser.max_line = core->options.max_control_line * RB_ROUTE_LINE_FACTOR;
     rb_transport_set_user(core->transport, id, &link->conn);
     if (dialer == NULL) {

@@ -30,6 +30,8 @@ struct rb_link_kind {
     uint64_t pending_max; /* of output; 0: enough for what many clients publish */
     /** The peer has accepted the TCP connection of a dialled link. May be NULL. */
     void (*connected)(struct rb_link *link);
+    /** Sends the INFO that goes out in clear before TLS (tls_after_info). May be NULL. */
+    void (*greet)(struct rb_link *link);
     /** The link may be written to. May be NULL. */
     void (*open)(struct rb_link *link);
     /** Carries out input, and returns what has to wait. */
@@ -39,8 +41,12 @@ struct rb_link_kind {
     void (*sent)(struct rb_link *link);
     /** A send has missed its first deadline; the second one ends the link. May be NULL. */
     void (*slow)(struct rb_link *link);
+    /** Takes the verdict on a login that the kind has awaited. May be NULL. */
+    void (*verdict)(struct rb_link *link, const struct rb_verdict *verdict);
     /** The link ends, and still has its state. */
     void (*end)(struct rb_link *link);
+    /** Nothing of the link is under way any more. May be NULL. */
+    void (*free)(struct rb_link *link);
     /** Asserts the rules of the kind's struct. May be NULL. */
     void (*check)(const struct rb_link *link);
 };
@@ -49,9 +55,11 @@ struct rb_link_kind {
 struct rb_link_port {
     struct rb_core *core;
     const char *label;   /* begins lines of the log: "Router" */
-    uint8_t type;        /* RB_TYPE_* of the connections */
+    uint16_t type;       /* RB_TYPE_* of the connections */
     size_t accept_bytes; /* of the largest kind that `admit` chooses */
-    struct rb_link_options (*options)(const struct rb_core *core);
+    struct rb_link_options (*options)(const struct rb_link_port *port);
+    /** Accepted links have this kind at once, and it checks the login. NULL: the next three do. */
+    const struct rb_link_kind *kind;
     /** Sends this server's INFO, with which an accepted link begins. */
     void (*send_info)(struct rb_link *link);
     /** False: the CONNECT is meant for another port, and the function has refused the link. */
@@ -97,7 +105,7 @@ static inline struct rb_link *rb_link_in(const struct rb_list *item)
 
 static inline struct rb_link_options rb_link_options(const struct rb_link *link)
 {
-    return link->port->options(link->conn.core);
+    return link->port->options(link->port);
 }
 
 /* link.c */
@@ -107,6 +115,16 @@ static inline struct rb_link_options rb_link_options(const struct rb_link *link)
  */
 struct rb_link *rb_link_acquire(struct rb_link_port *port, struct rb_conn_id id,
                                 const struct rb_addr *peer, struct rb_dialer *dialer);
+/**
+ * Makes a link of `port->kind` from a WebSocket connection that has asked for "/leafnode" and got
+ * its 101. The link takes over the transport's connection and the codec; `conn` ends.
+ */
+void rb_link_adopt(struct rb_link_port *port, struct rb_conn *conn);
+/**
+ * Begins TLS on a dialled link that has read the peer's INFO in clear (tls_after_info). kind->open
+ * is called again when the link is secure.
+ */
+void rb_link_start_tls(struct rb_link *link);
 /** Gives a link in LOGIN its kind, whose part is zeroed, and takes it off `anonymous`. */
 void rb_link_admit(struct rb_link *link, const struct rb_link_kind *kind);
 /** Asserts the rules of the link and its kind, in a build with slow checks. */

@@ -47,7 +47,7 @@ void rb_link_send_info(struct rb_link *link, struct rb_route_info *info)
 const struct rb_cluster_route *rb_link_configured(const struct rb_link_port *port, const char *host,
                                                   uint16_t host_port)
 {
-    struct rb_link_options options = port->options(port->core);
+    struct rb_link_options options = port->options(port);
     for (uint32_t i = 0; i < options.url_count; i++) {
         if (options.urls[i].port == host_port && strcasecmp(options.urls[i].host, host) == 0) {
             return &options.urls[i];

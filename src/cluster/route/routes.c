@@ -209,8 +209,9 @@ bool rb_routes_report(const struct rb_routes *routes, uint64_t after,
 
 /* Start, reload and stop */
 
-static struct rb_link_options link_options(const struct rb_core *core)
+static struct rb_link_options link_options(const struct rb_link_port *port)
 {
+    const struct rb_core *core = port->core;
     const struct rb_cluster_options *options = core->settings->cluster;
     return (struct rb_link_options){ .tls_accept = core->settings->route_accept,
                                      .tls_dial = core->settings->route_dial,

@@ -50,16 +50,30 @@ static struct rb_account *make_part(struct rb_core *core, uint32_t slot,
     return account;
 }
 
+static void reset(struct rb_counter *counter)
+{
+    rb_counter_sub(counter, rb_counter_get(counter));
+}
+
+static void reset_traffic(struct rb_traffic *traffic)
+{
+    reset(&traffic->in_msgs);
+    reset(&traffic->in_bytes);
+    reset(&traffic->out_msgs);
+    reset(&traffic->out_bytes);
+}
+
 /* An account that returns with its old id goes on counting; another one begins anew. */
 static void reset_counters(struct rb_account *account)
 {
-    struct rb_counter *const counters[] = { &account->conns_total,     &account->in_msgs,
-                                            &account->in_bytes,        &account->out_msgs,
-                                            &account->out_bytes,       &account->slow_consumers,
-                                            &account->routes.in_msgs,  &account->routes.in_bytes,
-                                            &account->routes.out_msgs, &account->routes.out_bytes };
+    struct rb_counter *const counters[] = { &account->conns_total, &account->in_msgs,
+                                            &account->in_bytes,    &account->out_msgs,
+                                            &account->out_bytes,   &account->slow_consumers };
+    reset_traffic(&account->routes);
+    reset_traffic(&account->leafs);
+    reset_traffic(&account->gateways);
     for (size_t i = 0; i < sizeof(counters) / sizeof(counters[0]); i++) {
-        rb_counter_sub(counters[i], rb_counter_get(counters[i]));
+        reset(counters[i]);
     }
 }
 
@@ -122,6 +136,8 @@ void rb_account_sum(const struct rb_account_record *record, struct rb_account_su
         ret_sum->out_bytes += rb_counter_get(&part->out_bytes);
         ret_sum->slow_consumers += rb_counter_get(&part->slow_consumers);
         rb_traffic_add(&ret_sum->routes, &part->routes);
+        rb_traffic_add(&ret_sum->leafs, &part->leafs);
+        rb_traffic_add(&ret_sum->gateways, &part->gateways);
     }
 }
 

@@ -75,7 +75,7 @@ struct rb_account {
     /* Single writer; any thread may read. */
     struct rb_counter conn_count, conns_total, sub_count, in_msgs, in_bytes, out_msgs, out_bytes,
         slow_consumers;
-    struct rb_traffic routes; /* part of the above */
+    struct rb_traffic routes, leafs, gateways; /* parts of the above */
 };
 
 /**
@@ -93,7 +93,7 @@ struct rb_account_sum {
     uint64_t conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes, slow_consumers;
     struct rb_traffic_sum {
         uint64_t in_msgs, in_bytes, out_msgs, out_bytes;
-    } routes; /* part of the above */
+    } routes, leafs, gateways; /* parts of the above */
 };
 void rb_traffic_add(struct rb_traffic_sum *sum, const struct rb_traffic *traffic);
 /** Thread: any shard's, while no shard has ended. */

@@ -89,7 +89,7 @@ static void make_nonce(struct rb_conn *conn)
 static void init_client(struct rb_core *core, struct rb_conn *conn, const struct rb_event *event)
 {
     rb_conn_init(conn, core, &rb_client_kind, event->conn, &event->peer);
-    conn->type = (uint8_t)rb_core_listener_type(core, event->listener);
+    conn->type = (uint16_t)rb_core_listener_type(core, event->listener);
     conn->verbose = conn->pedantic = conn->echo = true;
     conn->round = core->reload.round;
     conn->account = rb_account_get(core, core->settings->policy->accounts[0].id);

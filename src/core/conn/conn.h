@@ -50,6 +50,10 @@ enum rb_close_reason {
     RB_CLOSE_CLUSTER_NAME,
     RB_CLOSE_DUPLICATE_NAME,
     RB_CLOSE_WRONG_PORT,
+    RB_CLOSE_WRONG_GATEWAY,
+    RB_CLOSE_DUPLICATE_LEAF,
+    RB_CLOSE_MIN_VERSION,
+    RB_CLOSE_SAME_CLUSTER,
 };
 const char *rb_close_reason_text(enum rb_close_reason reason);
 
@@ -141,7 +145,7 @@ struct rb_conn {
     struct rb_codec *codec; /* PROXY header, TLS, WebSocket; NULL: plain */
     struct rb_perms *perms; /* NULL: everything is permitted */
     uint8_t state, end_reason;
-    uint8_t type;          /* RB_TYPE_STANDARD, _WEBSOCKET, _IN_PROCESS, _ROUTE */
+    uint16_t type;         /* one of RB_TYPE_* */
     uint8_t identity_kind; /* enum rb_identity_kind */
     bool verbose, pedantic, echo, headers, no_responders;
     bool connected;       /* a CONNECT was accepted */

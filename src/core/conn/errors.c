@@ -39,6 +39,10 @@ const char *rb_close_reason_text(enum rb_close_reason reason)
         [RB_CLOSE_CLUSTER_NAME] = "Cluster Name Conflict",
         [RB_CLOSE_DUPLICATE_NAME] = "Duplicate Server Name",
         [RB_CLOSE_WRONG_PORT] = "Incorrect Port",
+        [RB_CLOSE_WRONG_GATEWAY] = "Wrong Gateway",
+        [RB_CLOSE_DUPLICATE_LEAF] = "Duplicate Route",
+        [RB_CLOSE_MIN_VERSION] = "Minimum Version Required",
+        [RB_CLOSE_SAME_CLUSTER] = "Cluster Names Identical",
     };
     return text[reason];
 }
@@ -65,9 +69,12 @@ void rb_conn_log(struct rb_conn *conn, enum rb_log_level level, const char *form
     }
     va_end(again);
     rb_log_line(conn->core->log, level, "%s - %s:%llu - %s%s%s", rb_addr_format(&conn->peer, addr),
-                conn->type == RB_TYPE_WEBSOCKET ? "wid"
-                : conn->type == RB_TYPE_ROUTE   ? "rid"
-                                                : "cid",
+                conn->type == RB_TYPE_WEBSOCKET     ? "wid"
+                : conn->type == RB_TYPE_ROUTE       ? "rid"
+                : conn->type == RB_TYPE_GATEWAY     ? "gid"
+                : conn->type == RB_TYPE_LEAFNODE    ? "lid"
+                : conn->type == RB_TYPE_LEAFNODE_WS ? "lid_ws"
+                                                    : "cid",
                 (unsigned long long)conn->cid, conn->label == NULL ? "" : conn->label,
                 conn->label == NULL ? "" : " - ", text);
     if (large != NULL) {

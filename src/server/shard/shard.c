@@ -163,6 +163,8 @@ static void set_ports(struct rb_shard *shard)
     uint32_t port = core->settings->options.info.port;
     core->options.info.port = (uint16_t)(port != 0 ? port : atomic_load(&shared->port));
     core->options.ws_info.port = (uint16_t)atomic_load(&shared->ws_port);
+    core->options.leaf_port = (uint16_t)atomic_load(&shared->leaf_port);
+    core->options.gateway_port = (uint16_t)atomic_load(&shared->gateway_port);
 }
 
 static void step_event(struct rb_shard *shard, const struct rb_event *event)
@@ -516,7 +518,10 @@ enum rb_err rb_shard_listen(struct rb_shard *shard, const struct rb_addr *addr,
         if (type == RB_TYPE_ROUTE) {
             rb_members_set_listener(shared->members, ret_addr);
         } else {
-            atomic_store(type == RB_TYPE_WEBSOCKET ? &shared->ws_port : &shared->port,
+            atomic_store(type == RB_TYPE_WEBSOCKET  ? &shared->ws_port
+                         : type == RB_TYPE_LEAFNODE ? &shared->leaf_port
+                         : type == RB_TYPE_GATEWAY  ? &shared->gateway_port
+                                                    : &shared->port,
                          ret_addr->port);
         }
     }

@@ -53,7 +53,7 @@ struct rb_node_shared {
     char server_id[64];
     char server_name[256];
     uint64_t start_wall_ns;
-    _Atomic uint32_t port, ws_port; /* bound; 0 before */
+    _Atomic uint32_t port, ws_port, leaf_port, gateway_port; /* bound; 0 before */
     _Atomic uint64_t next_cid;
     _Atomic int64_t conn_count; /* open client connections of the node */
     int64_t conn_room;          /* those for which it has descriptors to spare; 0: no limit */
@@ -118,8 +118,8 @@ bool rb_shard_post(struct rb_shard *shard, struct rb_task *task);
 void rb_shard_apply(struct rb_shard *shard, const struct rb_core_settings *settings,
                     void (*done)(void *ctx, enum rb_err err), void *ctx);
 /**
- * Binds a listener; on shard 0, before the first turn. `type`: RB_TYPE_STANDARD or
- * RB_TYPE_WEBSOCKET; `unix_path` NULL: TCP. *ret_addr is the address bound.
+ * Binds a listener; on shard 0, before the first turn. `type`: of its connections, one of
+ * RB_TYPE_*; `unix_path` NULL: TCP. *ret_addr is the address bound.
  */
 RB_MUST_CHECK enum rb_err rb_shard_listen(struct rb_shard *shard, const struct rb_addr *addr,
                                           const char *unix_path, uint32_t type,
