@@ -3,6 +3,16 @@
 
 #include "tls/tls.h"
 
+static void release_block_tls(struct rb_block_tls *tls)
+{
+    rb_tls_context_release(tls->accept);
+    rb_tls_context_release(tls->dial);
+    for (uint32_t i = 0; i < tls->remote_count; i++) {
+        rb_tls_context_release(tls->remotes[i]);
+        rb_tls_context_release(tls->proxies[i]);
+    }
+}
+
 void rb_core_settings_release(const struct rb_core_settings *settings)
 {
     struct rb_core_settings *own = (struct rb_core_settings *)(uintptr_t)settings;
@@ -14,6 +24,8 @@ void rb_core_settings_release(const struct rb_core_settings *settings)
     rb_tls_context_release(own->ws_tls);
     rb_tls_context_release(own->route_accept);
     rb_tls_context_release(own->route_dial);
+    release_block_tls(&own->leaf_tls);
+    release_block_tls(&own->gateway_tls);
     struct rb_arena *arena = own->arena;
     rb_arena_destroy(arena); /* `own` is in the arena */
 }

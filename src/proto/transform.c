@@ -562,7 +562,7 @@ enum rb_err rb_transform_expand(uint8_t *subject, size_t *len,
         enum account_function function = match_account(token, &arguments);
         struct rb_slice hash = function == ACCOUNT_OWN        ? accounts->own
                                : function == ACCOUNT_IMPORTED ? accounts->imported
-                                                              : RB_S("");
+                                                              : accounts->remote;
         if (function != ACCOUNT_NONE && trim(arguments).len > 0) {
             return fail_token(error, TOO_MANY, token);
         }

@@ -27,10 +27,10 @@ RB_MUST_CHECK enum rb_err rb_transform_create(enum rb_transform_rules rules, str
                                               struct rb_transform **ret_transform,
                                               char error[RB_TRANSFORM_ERROR_MAX]);
 void rb_transform_destroy(struct rb_transform *transform); /* NULL is allowed */
-/** Values of {{account-hash()}} and {{account-hash-import()}}. Empty: not available where the
- * subject is. */
+/** Values of {{account-hash()}}, {{account-hash-import()}} and {{account-hash-leaf-remote()}}.
+ * Empty: not available where the subject is. */
 struct rb_transform_accounts {
-    struct rb_slice own, imported;
+    struct rb_slice own, imported, remote;
 };
 /**
  * Puts these hashes in place of the functions of accounts, once, when a subject is configured;

@@ -54,6 +54,7 @@ struct rb_leaf_options {
     /** The single user or nkey, or `users`. None: leaf nodes log in as clients do. */
     const struct rb_leaf_user *users;
     uint32_t user_count;
+    const char *account; /* of a leaf node that needs no login at all; it is in the policy */
     uint64_t auth_timeout_ns, tls_timeout_ns;
     bool tls_verify, tls_map;
     bool tls_first;

@@ -23,7 +23,7 @@
 #include <strings.h>
 
 #include "ringbus/bounds.h"
-#include "server/config/config_load.h"
+#include "server/config/config_link.h"
 
 /* ------------------------------------------------------------------ messages */
 
@@ -180,7 +180,11 @@ static const struct rb_option top_options[] = {
     { "no_system_account no_system no_sys_acc", FIELD(BOOL, no_system_account) },
     { "websocket ws", CALL(rb_load_websocket) },
     { "cluster", CALL(rb_load_cluster) },
+    { "leafnodes", LATER(leafnodes) },
+    { "leaf", LATER(leaf) },
+    { "gateway", LATER(gateway) },
     { "jetstream", CALL(rb_load_jetstream) },
+    { "default_js_domain", LATER(default_js_domain) },
     { "store_dir storedir", CALL(rb_load_store_dir) },
     /* ringbus's own */
     { "unix_socket", FIELD(TEXT, unix_socket) },
@@ -196,7 +200,7 @@ static const struct rb_option top_options[] = {
     { "allowed_algorithms", CALL(set_allowed_algorithms) },
     { "ocsp ocsp_cache", OFF(BOOL) },
     { "prof_port", OFF(INT) },
-    { "gateway leafnodes leaf mqtt default_js_domain", RB_OPTION_OFF_EMPTY },
+    { "mqtt", RB_OPTION_OFF_EMPTY },
     { "operator operators root roots root_operator root_operators trusted_keys trusted",
       RB_OPTION_OFF_EMPTY },
     { "default_sentinel", OFF(TEXT) },
@@ -255,6 +259,13 @@ static void read_blocks(struct rb_load *load)
     rb_load_users_finish(load);
     if (blocks->mappings != NULL) {
         rb_load_mappings(load, blocks->mappings, NULL);
+    }
+    rb_load_leafnodes(load);
+    if (blocks->gateway != NULL) {
+        rb_load_gateway(load, blocks->gateway);
+    }
+    if (blocks->default_js_domain != NULL) {
+        rb_load_default_domains(load, blocks->default_js_domain);
     }
     if (load->errors.count > 0) {
         return; /* a wrong user must not be reported as missing, too */

@@ -6,6 +6,8 @@
 #include <stdint.h>
 
 #include "auth/policy.h"
+#include "cluster/gateway/options.h"
+#include "cluster/leaf/options.h"
 #include "ringbus/errors.h"
 #include "ringbus/slice.h"
 #include "ringbus/transport.h"
@@ -63,10 +65,32 @@ struct rb_config_dpdk {
     uint32_t drop_percent; /* tests only, without a key: tests/support/lossy_ringbus.c */
 };
 
+/** A leafnodes block that listens or has remotes. */
+struct rb_config_leaf {
+    struct rb_leaf_options options;
+    struct rb_leaf_options given; /* without the defaults that follow other options */
+    struct rb_tls_config tls;
+    struct rb_config_remote *remotes; /* one for each of options.remotes */
+};
+
+/** The rest of a leaf node's remote. */
+struct rb_config_remote {
+    const char *name; /* for the log: URLs and account, without secrets */
+    struct rb_tls_config tls, proxy_tls;
+};
+
+/** A gateway block with a name and a port. */
+struct rb_config_gateway {
+    struct rb_gateway_options options;
+    struct rb_gateway_options given; /* without the defaults that follow other options */
+    struct rb_tls_config tls;
+    struct rb_tls_config *remote_tls; /* one for each of options.remotes; not set: `tls` */
+};
+
 struct rb_flags; /* args.c: what the command line gave */
 struct rb_cluster_options;
 
-#define RB_CONFIG_TUNING_MAX 16 /* more than there are names */
+#define RB_CONFIG_TUNING_MAX 40 /* more than there are names */
 #define RB_CONFIG_TUNING_TEXT "option \"%s\" has no effect here: %s"
 
 /** Data without a fixed size. Lies in the policy's arena and lives as long. */
@@ -78,6 +102,11 @@ struct rb_config_lists {
     const struct rb_cluster_options
         *cluster;                      /* cluster/members/options.h; NULL: no cluster options */
     const struct rb_config_dpdk *dpdk; /* NULL: another transport */
+    struct rb_config_leaf *leaf;       /* NULL: none */
+    struct rb_config_gateway *gateway; /* NULL: none */
+    /** default_js_domain: accounts, and the domain of each. */
+    const struct rb_slice *js_domain_accounts, *js_domains;
+    uint32_t js_domain_count;
     const char **tags;
     struct rb_text_pair *metadata;
     uint32_t tag_count, metadata_count;

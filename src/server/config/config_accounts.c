@@ -169,8 +169,7 @@ bool rb_load_expand(struct rb_load *load, struct rb_slice *subject, uint32_t acc
     return true;
 }
 
-/** Returns the index of an account; -1: unknown. */
-static int32_t find_account(const struct rb_load *load, struct rb_slice name)
+int32_t rb_load_find_account(const struct rb_load *load, struct rb_slice name)
 {
     uint32_t at = *rb_places_head(load->account_places, name);
     while (at != 0 && !rb_slice_equal(load->accounts[at - 1].name, name)) {
@@ -181,7 +180,7 @@ static int32_t find_account(const struct rb_load *load, struct rb_slice name)
 
 int32_t rb_load_account_named(const struct rb_load *load, struct rb_slice name)
 {
-    int32_t index = find_account(load, name);
+    int32_t index = rb_load_find_account(load, name);
     return index > 1 || (index == 1 && (load->system_named || load->policy->system_account < 0))
                ? index
                : -1;
@@ -367,7 +366,7 @@ void rb_load_accounts(struct rb_load *load)
         return;
     }
     RB_CONF_EACH (e, entry->value) {
-        int32_t index = find_account(load, e->key);
+        int32_t index = rb_load_find_account(load, e->key);
         if (e->value->kind != RB_CONF_MAP || index <= 0) {
             continue; /* reported when the account was declared */
         }

@@ -111,34 +111,68 @@ static bool check_port_host(const struct rb_config_dpdk *dpdk, const char *optio
                   option, host, rb_addr_format_ip(&dpdk->address, address));
 }
 
-/** Routes leave by the port, except to the loopback. This check cannot judge a host name. */
-static bool check_port_route(const struct rb_config_dpdk *dpdk,
-                             const struct rb_cluster_route *route, char *error)
+/** Links leave by the port, except to the loopback. This check cannot judge a host name. */
+static bool check_port_dial(const struct rb_config_dpdk *dpdk, const char *what, const char *host,
+                            const char *shown, char *error)
 {
     char address[RB_ADDR_TEXT_MAX];
     uint32_t ip, own;
-    if (strchr(route->host, ':') != NULL && strcmp(route->host, "::1") != 0) {
-        return refuse(error, "route %s has an IPv6 address, and the dpdk port has IPv4 only",
-                      route->shown);
+    if (strchr(host, ':') != NULL && strcmp(host, "::1") != 0) {
+        return refuse(error, "%s %s has an IPv6 address, and the dpdk port has IPv4 only", what,
+                      shown);
     }
     memcpy(&own, dpdk->address.ip, sizeof(own));
-    if (dpdk->gateway.family != 0 || inet_pton(AF_INET, route->host, &ip) != 1 ||
-        ntohl(ip) >> 24 == 127 || ntohl(ip ^ own) >> (32 - dpdk->prefix) == 0) {
+    if (dpdk->gateway.family != 0 || inet_pton(AF_INET, host, &ip) != 1 || ntohl(ip) >> 24 == 127 ||
+        ntohl(ip ^ own) >> (32 - dpdk->prefix) == 0) {
         return true;
     }
-    return refuse(
-        error, "route %s is outside of the network of the dpdk port, %s/%u, which has no gateway",
-        route->shown, rb_addr_format_ip(&dpdk->address, address), dpdk->prefix);
+    return refuse(error,
+                  "%s %s is outside of the network of the dpdk port, %s/%u, which has no gateway",
+                  what, shown, rb_addr_format_ip(&dpdk->address, address), dpdk->prefix);
 }
 
-static bool check_port_cluster(const struct rb_config_dpdk *dpdk,
-                               const struct rb_cluster_options *cluster, char *error)
+static bool check_port_urls(const struct rb_config_dpdk *dpdk, const char *what,
+                            const struct rb_cluster_route *urls, uint32_t count, char *error)
 {
-    bool ok = check_port_host(dpdk, "cluster host", cluster->host, error);
-    for (uint32_t i = 0; i < cluster->route_count && ok; i++) {
-        ok = check_port_route(dpdk, &cluster->routes[i], error);
+    bool ok = true;
+    for (uint32_t i = 0; i < count && ok; i++) {
+        ok = check_port_dial(dpdk, what, urls[i].host, urls[i].shown, error);
     }
     return ok;
+}
+
+static bool check_port_leaf(const struct rb_config_dpdk *dpdk, const struct rb_leaf_options *leaf,
+                            char *error)
+{
+    bool ok = !leaf->listens || check_port_host(dpdk, "leafnodes host", leaf->host, error);
+    for (uint32_t i = 0; i < leaf->remote_count && ok; i++) {
+        const struct rb_leaf_remote *remote = &leaf->remotes[i];
+        const struct rb_link_proxy *proxy = remote->proxy;
+        ok = remote->disabled ||
+             (proxy != NULL
+                  ? check_port_dial(dpdk, "proxy", proxy->host, proxy->host, error)
+                  : check_port_urls(dpdk, "remote", remote->urls, remote->url_count, error));
+    }
+    return ok;
+}
+
+static bool check_port_links(const struct rb_config *config, char *error)
+{
+    const struct rb_config_dpdk *dpdk = config->lists->dpdk;
+    const struct rb_cluster_options *cluster = config->lists->cluster;
+    const struct rb_config_gateway *gateway = config->lists->gateway;
+    if (rb_config_has_cluster(config) &&
+        (!check_port_host(dpdk, "cluster host", cluster->host, error) ||
+         !check_port_urls(dpdk, "route", cluster->routes, cluster->route_count, error))) {
+        return false;
+    }
+    if (gateway != NULL && (!check_port_host(dpdk, "gateway host", gateway->options.host, error) ||
+                            !check_port_urls(dpdk, "gateway", gateway->options.urls,
+                                             gateway->options.url_count, error))) {
+        return false;
+    }
+    return config->lists->leaf == NULL ||
+           check_port_leaf(dpdk, &config->lists->leaf->options, error);
 }
 
 static bool check_transport(const struct rb_config *config, char *error)
@@ -153,8 +187,7 @@ static bool check_transport(const struct rb_config *config, char *error)
     }
     if (!check_port_host(dpdk, "host", config->host, error) ||
         (config->ws_set && !check_port_host(dpdk, "websocket host", config->ws_host, error)) ||
-        (rb_config_has_cluster(config) &&
-         !check_port_cluster(dpdk, config->lists->cluster, error))) {
+        !check_port_links(config, error)) {
         return false;
     }
     if (config->shards != 0 && dpdk->queues > config->shards) {
@@ -324,6 +357,11 @@ static bool check_cluster(const struct rb_config *config, char *error)
     }
     if (cluster->name != NULL && strcmp(cluster->name, "_") == 0) {
         return refuse(error, "cluster name is reserved");
+    }
+    const struct rb_config_gateway *gateway = config->lists->gateway;
+    if (gateway != NULL && cluster->name != NULL &&
+        strcmp(gateway->options.name, cluster->name) != 0) {
+        return refuse(error, "cluster name conflicts between cluster and gateway definitions");
     }
     if (!cluster->set) {
         return true;

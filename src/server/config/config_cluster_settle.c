@@ -7,11 +7,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "auth/password.h"
 #include "cluster/members/options.h"
 #include "ringbus/bounds.h"
 #include "server/config/config_cluster.h"
-#include "server/config/config_load.h"
+#include "server/config/config_link.h"
 #include "server/config/route_url.h"
 
 #define POOL_SIZE_DEFAULT 3
@@ -26,7 +25,7 @@ struct rb_cluster_options *rb_config_own_cluster(struct rb_config *config)
         }
         *made = (struct rb_cluster_options){
             .compression = RB_COMPRESSION_ACCEPT,
-            .rtt_thresholds_ns = { RB_SECOND_NS / 100, RB_SECOND_NS / 20, RB_SECOND_NS / 10 },
+            .rtt_thresholds_ns = RB_RTT_THRESHOLDS_DEFAULT_NS,
         };
         lists->cluster = made;
     }
@@ -223,11 +222,6 @@ enum rb_err rb_config_load_over(struct rb_config *config, const char *path, cons
 
 /* ------------------------------------------------------------------ defaults */
 
-static const char *none_if_empty(const char *text)
-{
-    return has_text(text) ? text : NULL;
-}
-
 /** Gives the system account a route of its own, unless there is no pool. False: no memory. */
 static bool pin_system_account(struct rb_config *config, struct rb_cluster_options *options)
 {
@@ -256,21 +250,6 @@ static bool pin_system_account(struct rb_config *config, struct rb_cluster_optio
     options->accounts = names;
     options->account_count = count;
     return true;
-}
-
-/** Routes without a login get the cluster's, so that a password need not fit into a URL. */
-static void lend_login(const struct rb_cluster_options *options)
-{
-    struct rb_cluster_route *routes = (struct rb_cluster_route *)(uintptr_t)options->routes;
-    if (options->user == NULL || rb_password_is_hash(rb_slice_text(options->pass))) {
-        return;
-    }
-    for (uint32_t i = 0; i < options->route_count; i++) {
-        if (routes[i].user == NULL) {
-            routes[i].user = options->user;
-            routes[i].pass = options->pass;
-        }
-    }
 }
 
 /** At least what JSON needs for the list: an escaped byte takes six. */
@@ -310,7 +289,7 @@ bool rb_config_settle_cluster(struct rb_config *config)
     if (options->user != NULL && options->pass == NULL) {
         options->pass = "";
     }
-    lend_login(options);
+    rb_config_lend_login(options->routes, options->route_count, options->user, options->pass);
     if (tls->set) { /* servers always verify each other's certificates */
         tls->verify = true;
         tls->verify_optional = false;
@@ -318,10 +297,7 @@ bool rb_config_settle_cluster(struct rb_config *config)
         options->tls_map = tls->map;
         options->tls_known_urls = tls->known_urls;
     }
-    if (options->auth_timeout_ns == 0) { /* the TLS handshake counts, too */
-        options->auth_timeout_ns =
-            tls->set ? options->tls_timeout_ns + RB_SECOND_NS : RB_AUTH_TIMEOUT_DEFAULT_NS;
-    }
+    options->auth_timeout_ns = or_default(options->auth_timeout_ns, auth_timeout_of(tls));
     if (options->ping_interval_ns == 0) {
         options->ping_interval_ns = config->ping_interval_ns;
     }

@@ -240,6 +240,24 @@ static void set_tuning_size(struct rb_load *load, const struct rb_conf_entry *en
     }
 }
 
+/** ringbus never extends a meta group over a leaf node, so "no_extend" is in force. */
+static void set_extension_hint(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    struct rb_slice hint;
+    if (!rb_load_slice(load, entry, &hint) || hint.len == 0) {
+        return;
+    }
+    if (rb_slice_equal_fold(hint, RB_S("will_extend"))) {
+        rb_load_error(
+            load, entry,
+            "extension_hint \"will_extend\" is not supported by ringbus: JetStream does "
+            "not extend over a leaf node; give this server's JetStream a `domain` of its own");
+    } else if (!rb_slice_equal_fold(hint, RB_S("no_extend"))) {
+        rb_load_error(load, entry, "expected 'no_extend' for string value, got '%.*s'",
+                      RB_S_ARG(hint));
+    }
+}
+
 static const struct rb_option block_options[] = {
     { "enabled enable", FIELD(BOOL, enabled) },
     { "strict", CALL(set_strict) },
@@ -259,7 +277,7 @@ static const struct rb_option block_options[] = {
     { "max_outstanding_catchup meta_compact_size", CALL(set_tuning_size) },
     { "meta_compact max_concurrent_io", TUNING(INT) },
     { "meta_compact_sync", TUNING(BOOL) },
-    { "extension_hint", TUNING(TEXT) },
+    { "extension_hint", CALL(set_extension_hint) },
     { "key ek encryption_key prev_key prev_ek prev_encryption_key", OFF(TEXT) },
     { "tpm", RB_OPTION_OFF_EMPTY },
     { "cipher", RB_OPTION_REFUSED },
@@ -284,6 +302,53 @@ bool rb_config_domain_reserved(const char *domain)
 {
     return strcmp(domain, "ACK") == 0 || strcmp(domain, "FC") == 0 ||
            strcmp(domain, "SNAPSHOT") == 0 || strcmp(domain, "EVENT") == 0;
+}
+
+/** `entry` is one of default_js_domain: its key is the account. */
+static void check_default_domain(struct rb_load *load, const struct rb_conf_entry *entry,
+                                 const char *domain)
+{
+    int32_t account = rb_load_find_account(load, entry->key);
+    if (account < 0) {
+        rb_load_error(load, entry,
+                      "in non operator mode, `default_js_domain` references non existing account "
+                      "\"%.*s\"",
+                      RB_KEY(entry));
+    } else if (account == load->policy->system_account) {
+        rb_load_error(load, entry, "system account \"%.*s\" can not be in default_js_domain",
+                      RB_KEY(entry));
+    } else if (domain[0] != 0 && load->accounts[account].jetstream != NULL) {
+        rb_load_error(load, entry,
+                      "default_js_domain contains account name \"%.*s\" with enabled JetStream",
+                      RB_KEY(entry));
+    } else if (!rb_config_domain_valid(domain) || rb_config_domain_reserved(domain)) {
+        rb_load_error(load, entry,
+                      "default_js_domain contains account \"%.*s\" with invalid domain name \"%s\"",
+                      RB_KEY(entry), domain);
+    }
+}
+
+void rb_load_default_domains(struct rb_load *load, const struct rb_conf_entry *entry)
+{
+    if (!rb_load_expect(load, entry, RB_CONF_MAP,
+                        "error default_js_domain config: unsupported type")) {
+        return;
+    }
+    struct rb_slice *accounts = rb_load_take(load, entry->value->count * sizeof(*accounts));
+    struct rb_slice *domains = rb_load_take(load, entry->value->count * sizeof(*domains));
+    uint32_t count = 0;
+    if (accounts == NULL || domains == NULL) {
+        return;
+    }
+    RB_CONF_EACH (e, entry->value) {
+        if (rb_load_slice(load, e, &domains[count])) {
+            check_default_domain(load, e, (const char *)domains[count].ptr);
+            accounts[count++] = rb_load_copy(load, e->key);
+        }
+    }
+    load->lists->js_domain_accounts = accounts;
+    load->lists->js_domains = domains;
+    load->lists->js_domain_count = count;
 }
 
 /* ------------------------------------------------------------------ an account's */

@@ -34,6 +34,7 @@ struct rb_load_messages {
 struct rb_load_blocks {
     const struct rb_conf_entry *accounts, *authorization, *mappings, *no_auth_user;
     const struct rb_conf_entry *websocket_no_auth_user, *system_account;
+    const struct rb_conf_entry *leafnodes, *leaf, *gateway, *default_js_domain;
     const struct rb_conf_entry *tls_without_cert; /* needs allow_non_tls */
     /** Needs a websocket block without a port. */
     const struct rb_conf_entry *websocket_tls_without_cert;
@@ -61,7 +62,7 @@ struct rb_load {
     bool system_named; /* the file declares the system account */
     bool store_dir_named;
     bool closed;     /* files named in the text are not opened */
-    bool in_cluster; /* the tls block being read is the cluster's */
+    bool mutual_tls; /* the tls block being read is one of routes or gateways */
 };
 
 /** Reads the value of one option into `base`: the place that its line of the table names. */
@@ -226,6 +227,8 @@ rb_load_setter rb_load_proxies;
  */
 bool rb_load_expand(struct rb_load *load, struct rb_slice *subject, uint32_t account,
                     int64_t imported, char problem[256]);
+/** Returns the index of an account; -1: unknown. */
+int32_t rb_load_find_account(const struct rb_load *load, struct rb_slice name);
 /**
  * Returns the index of an account that exports and imports can name: neither "$G" nor a system
  * account that is not in the file. -1: unknown.
@@ -241,11 +244,16 @@ const struct rb_permissions *rb_load_permissions(struct rb_load *load,
                                                  const struct rb_conf_entry *entry);
 /** The same into a pointer. */
 rb_load_setter rb_load_set_permissions;
+/** Reads a subject or an array of them; with `queues` also "subject queue". */
+void rb_load_subjects(struct rb_load *load, const struct rb_conf_entry *entry, bool queues,
+                      struct rb_perm_list *ret_list);
 
 /* config_jetstream.c */
 rb_load_setter rb_load_jetstream;
 rb_load_setter rb_load_store_dir;
 rb_load_setter rb_load_account_jetstream;
+/** Needs the accounts. */
+void rb_load_default_domains(struct rb_load *load, const struct rb_conf_entry *entry);
 bool rb_config_domain_valid(const char *domain);
 /** True if "$JS.<domain>" is a subject that JetStream uses for another purpose. */
 bool rb_config_domain_reserved(const char *domain);

@@ -13,7 +13,7 @@
 #include "auth/password.h"
 #include "ringbus/check.h"
 #include "server/config/config_cluster.h"
-#include "server/config/config_load.h"
+#include "server/config/config_link.h"
 
 struct rb_policy_account rb_config_plain_account(struct rb_slice name)
 {
@@ -153,7 +153,8 @@ enum rb_err rb_config_seal(struct rb_config *config, char error[RB_CONFIG_ERROR_
     policy->tls_map = lists->tls.map;
     policy->websocket_tls_map = lists->websocket_tls.map;
     enum rb_err err = seal_logins(config, policy, lists);
-    if (err == RB_OK && !rb_config_settle_cluster(config)) {
+    rb_config_settle_leaf(config);
+    if (err == RB_OK && (!rb_config_settle_gateway(config) || !rb_config_settle_cluster(config))) {
         err = RB_ERR_MEMORY;
     }
     if (err == RB_OK) {

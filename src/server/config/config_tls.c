@@ -116,7 +116,7 @@ static void read_known_urls(struct rb_load *load, const struct rb_conf_entry *en
         return;
     }
     block->tls.verify = true;
-    if (!load->in_cluster) {
+    if (!load->mutual_tls) {
         rb_load_error(load, entry,
                       "verify_cert_and_check_known_urls not supported in this context");
     }

@@ -60,8 +60,7 @@ static bool read_entry(struct rb_load *load, const struct rb_conf_entry *place,
     return true;
 }
 
-/** A subject or an array of them. */
-static void read_list(struct rb_load *load, const struct rb_conf_entry *entry, bool queues,
+void rb_load_subjects(struct rb_load *load, const struct rb_conf_entry *entry, bool queues,
                       struct rb_perm_list *ret_list)
 {
     const struct rb_conf_value *value = entry->value;
@@ -98,14 +97,14 @@ static void read_lists(struct rb_load *load, const struct rb_conf_entry *entry, 
                        struct rb_perm_list *ret_allow, struct rb_perm_list *ret_deny)
 {
     if (entry->value->kind != RB_CONF_MAP) {
-        read_list(load, entry, queues, ret_allow);
+        rb_load_subjects(load, entry, queues, ret_allow);
         return;
     }
     RB_CONF_EACH (e, entry->value) {
         if (rb_load_is_key(e, "allow")) {
-            read_list(load, e, queues, ret_allow);
+            rb_load_subjects(load, e, queues, ret_allow);
         } else if (rb_load_is_key(e, "deny")) {
-            read_list(load, e, queues, ret_deny);
+            rb_load_subjects(load, e, queues, ret_deny);
         } else if (!e->is_variable) {
             rb_load_error(load, e,
                           "Unknown field name \"%.*s\" parsing subject permissions, only 'allow' "

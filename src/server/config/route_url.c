@@ -5,7 +5,7 @@
  *     scheme   `--- authority: up to the first of "/?#" ---'
  *
  * User and password end at the last "@" of the authority, so that a password may hold one. What
- * follows the authority means nothing, unless it shows that a password was not escaped.
+ * follows the authority is the path of a WebSocket URL, or shows that a password was not escaped.
  */
 #include "server/config/route_url.h"
 
@@ -17,9 +17,11 @@
 #include "server/config/config_load.h"
 
 #define HOST_LEN_MAX 253
+#define LEAF_PORT_DEFAULT 7422
 #define NO_MEMORY "out of memory"
 #define NO_SCHEME "it must begin with a scheme, as in nats://host:6222"
 #define NO_PORT "it needs a host and a port, as in nats://host:6222"
+#define BAD_PORT "its port is not between 1 and 65535"
 #define NO_PATH "/, ? and # in a user or password are written as %2F, %3F and %23"
 
 /** A copy without the blanks around it. */
@@ -41,7 +43,7 @@ static bool decode(char *text)
     return rb_http_unescape(rb_slice_text(text), text, strlen(text) + 1);
 }
 
-/** Returns the begin of the authority; 0: there is none. The scheme means nothing, and may be left out. */
+/** Returns the begin of the authority; 0: there is none. The scheme may be left out. */
 static size_t skip_scheme(const char *text)
 {
     size_t len = 0;
@@ -76,20 +78,24 @@ static const char *read_login(struct rb_arena *arena, const char *login, size_t 
     return NULL;
 }
 
-static const char *read_address(struct rb_arena *arena, const char *address,
+/** `port`: the default; 0: none. */
+static const char *read_address(struct rb_arena *arena, const char *address, int64_t port,
                                 struct rb_route_url *url)
 {
     static const char allowed[] =
         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_:%";
     struct rb_slice host;
     const char *port_text;
-    int64_t port;
-    if (!rb_config_split_host_port(address, &host, &port_text) ||
-        !rb_config_parse_port(port_text, &port)) {
+    size_t len = strlen(address);
+    bool bracketed = len > 1 && address[0] == '[' && address[len - 1] == ']';
+    if (port != 0 && (bracketed || strchr(address, ':') == NULL)) {
+        host = bracketed ? rb_slice_of(address + 1, len - 2) : rb_slice_of(address, len);
+    } else if (!rb_config_split_host_port(address, &host, &port_text) ||
+               !rb_config_parse_port(port_text, &port)) {
         return NO_PORT;
     }
     if (port < -1 || port > UINT16_MAX) {
-        return "its port is not between 1 and 65535";
+        return BAD_PORT;
     }
     char *name = rb_arena_copy(arena, host);
     if (name == NULL) {
@@ -107,8 +113,8 @@ static const char *read_address(struct rb_arena *arena, const char *address,
     return NULL;
 }
 
-const char *rb_route_url_read(struct rb_arena *arena, struct rb_slice text,
-                              struct rb_route_url *ret_url)
+static const char *read_url(struct rb_arena *arena, struct rb_slice text, int64_t default_port,
+                            struct rb_route_url *ret_url)
 {
     struct rb_route_url url = { 0 };
     char *all = copy_trimmed(arena, text);
@@ -123,12 +129,21 @@ const char *rb_route_url_read(struct rb_arena *arena, struct rb_slice text,
     if (strchr(end, '@') != NULL) {
         return NO_PATH;
     }
+    url.path = rb_arena_copy(arena, rb_slice_of(end, strcspn(end, "?#")));
+    if (url.path == NULL) {
+        return NO_MEMORY;
+    }
     *end = 0;
+    all[scheme == 2 ? 0 : scheme - 3] = 0;
+    for (char *c = all; *c != 0; c++) {
+        *c = (char)tolower((unsigned char)*c);
+    }
+    url.scheme = all;
     const char *at = strrchr(authority, '@');
     const char *problem =
         at == NULL ? NULL : read_login(arena, authority, (size_t)(at - authority), &url);
     if (problem == NULL) {
-        problem = read_address(arena, at == NULL ? authority : at + 1, &url);
+        problem = read_address(arena, at == NULL ? authority : at + 1, default_port, &url);
     }
     if (problem == NULL) {
         *ret_url = url;
@@ -136,30 +151,69 @@ const char *rb_route_url_read(struct rb_arena *arena, struct rb_slice text,
     return problem;
 }
 
-const char *rb_route_read(struct rb_arena *arena, struct rb_slice text,
-                          struct rb_cluster_route *ret_route)
+const char *rb_route_url_read(struct rb_arena *arena, struct rb_slice text,
+                              struct rb_route_url *ret_url)
 {
-    struct rb_route_url url;
-    const char *problem = rb_route_url_read(arena, text, &url);
-    if (problem != NULL) {
-        return problem;
-    }
-    if (url.host[0] == 0) {
+    return read_url(arena, text, 0, ret_url);
+}
+
+const char *rb_proxy_url_read(struct rb_arena *arena, struct rb_slice text,
+                              struct rb_route_url *ret_url)
+{
+    bool https = text.len > 5 && rb_slice_equal_fold(rb_slice_of(text.ptr, 6), RB_S("https:"));
+    const char *problem = read_url(arena, text, https ? 443 : 80, ret_url);
+    return problem == NULL && ret_url->port <= 0 ? BAD_PORT : problem;
+}
+
+static const char *make_route(struct rb_arena *arena, struct rb_slice text,
+                              const struct rb_route_url *url, struct rb_cluster_route *ret_route)
+{
+    if (url->host[0] == 0) {
         return NO_PORT;
     }
-    if (url.port <= 0) {
-        return "its port is not between 1 and 65535";
+    if (url->port <= 0) {
+        return BAD_PORT;
     }
     const char *shown = rb_route_url_show(arena, text);
     if (shown == NULL) {
         return NO_MEMORY;
     }
-    *ret_route = (struct rb_cluster_route){ .host = url.host,
-                                            .user = url.user,
-                                            .pass = url.pass,
+    *ret_route = (struct rb_cluster_route){ .host = url->host,
+                                            .user = url->user,
+                                            .pass = url->pass,
                                             .shown = shown,
-                                            .port = (uint16_t)url.port };
+                                            .port = (uint16_t)url->port };
     return NULL;
+}
+
+const char *rb_route_read(struct rb_arena *arena, struct rb_slice text,
+                          struct rb_cluster_route *ret_route)
+{
+    struct rb_route_url url;
+    const char *problem = read_url(arena, text, 0, &url);
+    return problem != NULL ? problem : make_route(arena, text, &url, ret_route);
+}
+
+const char *rb_leaf_url_read(struct rb_arena *arena, struct rb_slice text,
+                             struct rb_cluster_route *ret_route)
+{
+    struct rb_route_url url;
+    const char *problem = read_url(arena, text, LEAF_PORT_DEFAULT, &url);
+    if (problem != NULL) {
+        return problem;
+    }
+    for (const char *c = url.path; *c != 0; c++) {
+        if ((unsigned char)*c <= ' ') { /* it becomes part of an HTTP request line */
+            return "a blank in its path is written as %20";
+        }
+    }
+    problem = make_route(arena, text, &url, ret_route);
+    if (problem == NULL) {
+        bool wss = strcmp(url.scheme, "wss") == 0;
+        ret_route->tls = wss || strcmp(url.scheme, "tls") == 0;
+        ret_route->ws_path = wss || strcmp(url.scheme, "ws") == 0 ? url.path : NULL;
+    }
+    return problem;
 }
 
 const char *rb_route_url_show(struct rb_arena *arena, struct rb_slice text)
@@ -175,11 +229,8 @@ const char *rb_route_url_show(struct rb_arena *arena, struct rb_slice text)
     }
     const char *slashes = strstr(all, "://");
     const char *login = slashes == NULL || slashes > at ? all : slashes + 3;
-    const char *colon = login > at ? NULL : memchr(login, ':', (size_t)(at - login));
-    if (colon == NULL) {
-        return all;
-    }
-    size_t head = (size_t)(colon - all) + 1, tail = strlen(at) + 1;
+    const char *colon = memchr(login, ':', (size_t)(at - login));
+    size_t head = (size_t)((colon == NULL ? login : colon + 1) - all), tail = strlen(at) + 1;
     char *out = rb_arena_take(arena, head + sizeof(hidden) - 1 + tail);
     if (out != NULL) {
         memcpy(out, all, head);

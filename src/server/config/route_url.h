@@ -1,4 +1,4 @@
-/* route_url.h - addresses of routes and of the route listener: "nats://user:password@host:port". */
+/* route_url.h - addresses of other servers and of the route listener: "nats://user:password@host:port". */
 #pragma once
 
 #include <stdbool.h>
@@ -10,6 +10,8 @@
 struct rb_cluster_route;
 
 struct rb_route_url {
+    const char *scheme;      /* lower case; may be empty */
+    const char *path;        /* as written; may be empty */
     const char *host;        /* without brackets; empty in "nats://:6222" */
     const char *user, *pass; /* decoded; NULL: not given */
     int32_t port;            /* -1 to 65535 */
@@ -21,8 +23,18 @@ struct rb_route_url {
  */
 RB_MUST_CHECK const char *rb_route_url_read(struct rb_arena *arena, struct rb_slice text,
                                             struct rb_route_url *ret_url);
-/** The same for a URL to dial: host and port are required. */
-RB_MUST_CHECK const char *rb_route_read(struct rb_arena *arena, struct rb_slice text,
-                                        struct rb_cluster_route *ret_route);
-/** Returns `text` with "[REDACTED]" for its password, malformed or not. NULL: no memory. */
+/** The same for an HTTP proxy, whose port follows from the scheme unless it is given. */
+RB_MUST_CHECK const char *rb_proxy_url_read(struct rb_arena *arena, struct rb_slice text,
+                                            struct rb_route_url *ret_url);
+/** The same for a URL to dial. */
+typedef const char *rb_url_reader(struct rb_arena *arena, struct rb_slice text,
+                                  struct rb_cluster_route *ret_route);
+/** Of a route or gateway: host and port are required. */
+RB_MUST_CHECK rb_url_reader rb_route_read;
+/** Of a leaf node's remote: the port is 7422 unless given; the scheme chooses TLS and WebSocket. */
+RB_MUST_CHECK rb_url_reader rb_leaf_url_read;
+/**
+ * Returns `text`, malformed or not, with "[REDACTED]" for its password, or for a user without one,
+ * which is a token. NULL: no memory.
+ */
 const char *rb_route_url_show(struct rb_arena *arena, struct rb_slice text);

@@ -144,6 +144,9 @@ RB_MUST_CHECK enum rb_err rb_node_connect(struct rb_node *node, struct rb_pipe *
 const struct rb_addr *rb_node_ws_addr(const struct rb_node *node);
 /** The address that the listener for routes is bound to; port 0: there is no cluster. */
 const struct rb_addr *rb_node_route_addr(const struct rb_node *node);
+/** The same for leaf nodes, and for gateways. */
+const struct rb_addr *rb_node_leaf_addr(const struct rb_node *node);
+const struct rb_addr *rb_node_gateway_addr(const struct rb_node *node);
 /**
  * Waits until clients are let in, but only during the first two seconds of a start: who has an answer
  * from the monitor can connect, unless there is much to recover. Any thread but a shard's.

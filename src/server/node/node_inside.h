@@ -53,7 +53,7 @@ struct rb_node {
     const struct rb_config *jetstream_config; /* the configuration at start, held */
     uint64_t jetstream_ns;                    /* time at which its start began */
     bool have_mail;
-    struct rb_addr bound, ws_bound, route_bound;
+    struct rb_addr bound, ws_bound, route_bound, leaf_bound, gateway_bound;
     struct timespec quick_start; /* a start that ends before this time is waited for */
     struct node_shard *shards;
     pthread_mutex_t lock;
@@ -74,7 +74,7 @@ struct rb_node {
     bool have_duck;
 };
 
-/** Says in the log that routes dial servers without verifying them, if that is configured. */
+/** Says in the log that links dial servers without verifying them, if that is configured. */
 void rb_node_warn_insecure(const struct rb_node *node, const struct rb_config *config);
 /** Copies `config`. NULL: memory is refused. */
 struct node_config *rb_node_config_make(const struct rb_config *config, uint64_t load_wall_ns);

@@ -25,6 +25,16 @@ const struct rb_addr *rb_node_route_addr(const struct rb_node *node)
     return &node->route_bound;
 }
 
+const struct rb_addr *rb_node_leaf_addr(const struct rb_node *node)
+{
+    return &node->leaf_bound;
+}
+
+const struct rb_addr *rb_node_gateway_addr(const struct rb_node *node)
+{
+    return &node->gateway_bound;
+}
+
 struct rb_node_shared *rb_node_shared(struct rb_node *node)
 {
     return &node->shared;

@@ -184,12 +184,68 @@ static enum rb_err listen_unix(struct node_shard *s, const char *path)
     return err;
 }
 
+static void warn_insecure(const struct rb_node *node, bool insecure, const char *links)
+{
+    if (insecure) {
+        rb_log_wrn(node->log,
+                   "TLS certificate chain and hostname of solicited %s will not be "
+                   "verified. DO NOT USE IN PRODUCTION!",
+                   links);
+    }
+}
+
 void rb_node_warn_insecure(const struct rb_node *node, const struct rb_config *config)
 {
-    if (config->lists->cluster_tls.insecure) {
-        rb_log_wrn(node->log, "TLS certificate chain and hostname of solicited routes will not be "
-                              "verified. DO NOT USE IN PRODUCTION!");
+    const struct rb_config_leaf *leaf = config->lists->leaf;
+    const struct rb_config_gateway *gateway = config->lists->gateway;
+    bool leafs = false, gateways = gateway != NULL && gateway->tls.insecure;
+    for (uint32_t i = 0; leaf != NULL && i < leaf->options.remote_count; i++) {
+        leafs |= leaf->remotes[i].tls.insecure;
     }
+    for (uint32_t i = 0; gateway != NULL && i < gateway->options.remote_count; i++) {
+        gateways |= gateway->remote_tls[i].insecure;
+    }
+    warn_insecure(node, node->shared.members != NULL && config->lists->cluster_tls.insecure,
+                  "routes");
+    warn_insecure(node, leafs, "leafnodes");
+    warn_insecure(node, gateways, "gateways");
+}
+
+static enum rb_err listen_gateways(struct node_shard *s, const struct rb_gateway_options *options)
+{
+    struct rb_node *node = s->node;
+    char text[RB_ADDR_TEXT_MAX];
+    enum rb_err err =
+        listen_at(s, options->host, options->port, RB_TYPE_GATEWAY, &node->gateway_bound);
+    if (err == RB_OK) {
+        rb_log_inf(node->log, "Gateway name is %s", options->name);
+        rb_log_inf(node->log, "Listening for gateways connections on %s",
+                   rb_addr_format(&node->gateway_bound, text));
+        if (options->advertise != NULL) {
+            rb_log_inf(node->log, "Advertise address for gateway \"%s\" is set to %s",
+                       options->name, options->advertise);
+        } else {
+            rb_log_inf(node->log, "Address for gateway \"%s\" is %s", options->name, text);
+        }
+    }
+    return err;
+}
+
+static enum rb_err listen_leafs(struct node_shard *s, const struct rb_leaf_options *options)
+{
+    struct rb_node *node = s->node;
+    char text[RB_ADDR_TEXT_MAX];
+    enum rb_err err =
+        listen_at(s, options->host, options->port, RB_TYPE_LEAFNODE, &node->leaf_bound);
+    if (err == RB_OK) {
+        rb_log_inf(node->log, "Listening for leafnode connections on %s",
+                   rb_addr_format(&node->leaf_bound, text));
+        if (options->advertise != NULL) {
+            rb_log_inf(node->log, "Advertise address for leafnode is set to %s",
+                       options->advertise);
+        }
+    }
+    return err;
 }
 
 static enum rb_err listen_routes(struct node_shard *s)
@@ -208,7 +264,6 @@ static enum rb_err listen_routes(struct node_shard *s)
         rb_log_inf(node->log, "Listening for route connections on %s",
                    rb_addr_format(&node->route_bound, text));
     }
-    rb_node_warn_insecure(node, &node->current->config);
     return err;
 }
 
@@ -229,6 +284,13 @@ static void listen_first(struct node_shard *s)
     if (err == RB_OK && node->shared.members != NULL) {
         err = listen_routes(s);
     }
+    if (err == RB_OK && config->lists->gateway != NULL) {
+        err = listen_gateways(s, &config->lists->gateway->options);
+    }
+    if (err == RB_OK && config->lists->leaf != NULL && config->lists->leaf->options.listens) {
+        err = listen_leafs(s, &config->lists->leaf->options);
+    }
+    rb_node_warn_insecure(node, config);
     pthread_mutex_lock(&node->lock);
     s->err = err;
     node->listened = true;

@@ -1,7 +1,7 @@
-/* route_tls.h - TLS between the servers of a cluster: one certificate, for accepted and for dialled
- * routes. */
+/* route_tls.h - TLS contexts of links between servers: routes, leaf nodes and gateways. */
 #pragma once
 
+#include "core/settings.h"
 #include "ringbus/errors.h"
 #include "server/config/config.h"
 
@@ -23,3 +23,14 @@ RB_MUST_CHECK enum rb_err rb_route_tls_make(const struct rb_config *config,
                                             struct rb_route_tls *ret_tls,
                                             char error[RB_CONFIG_ERROR_MAX]);
 void rb_route_tls_release(struct rb_route_tls *tls);
+
+/**
+ * The same for the other blocks, into a zeroed *tls whose arrays come from `arena`. After an error
+ * too, rb_core_settings_release gives back the contexts that were made.
+ */
+RB_MUST_CHECK enum rb_err rb_leaf_tls_make(const struct rb_config_leaf *leaf,
+                                           struct rb_arena *arena, struct rb_block_tls *tls,
+                                           char error[RB_CONFIG_ERROR_MAX]);
+RB_MUST_CHECK enum rb_err rb_gateway_tls_make(const struct rb_config_gateway *gateway,
+                                              struct rb_arena *arena, struct rb_block_tls *tls,
+                                              char error[RB_CONFIG_ERROR_MAX]);

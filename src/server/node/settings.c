@@ -125,7 +125,8 @@ static void set_info(struct rb_core_settings *settings, const struct rb_config *
     const struct rb_tls_config *tls = &config->lists->tls;
     const struct rb_tls_config *ws_tls = &config->lists->websocket_tls;
     const struct rb_cluster_options *cluster = config->lists->cluster;
-    bool named = cluster != NULL && cluster->set && cluster->name != NULL;
+    bool named = cluster != NULL && (cluster->set || config->lists->gateway != NULL) &&
+                 cluster->name != NULL;
     uint32_t port;
     struct rb_slice host = advertised(arena, config, &port);
     options->info = (struct rb_info){
@@ -216,6 +217,33 @@ static enum rb_err set_cluster(struct rb_core_settings *settings, const struct r
     return err;
 }
 
+static enum rb_err set_links(struct rb_core_settings *settings, const struct rb_config *config,
+                             struct rb_log *log, char error[RB_CONFIG_ERROR_MAX])
+{
+    const struct rb_config_lists *lists = config->lists;
+    const struct rb_addr *only = lists->dpdk == NULL ? NULL : &lists->dpdk->address;
+    enum rb_err err = RB_OK;
+    settings->js_domain_accounts = lists->js_domain_accounts;
+    settings->js_domains = lists->js_domains;
+    settings->js_domain_count = lists->js_domain_count;
+    if (lists->leaf != NULL) {
+        const struct rb_leaf_options *leaf = settings->leaf = &lists->leaf->options;
+        if (leaf->listens && !leaf->no_advertise) {
+            rb_advertise_hosts(settings->arena, log, leaf->advertise == NULL ? "" : leaf->advertise,
+                               leaf->host, only, &settings->leaf_advertised);
+        }
+        err = rb_leaf_tls_make(lists->leaf, settings->arena, &settings->leaf_tls, error);
+    }
+    if (lists->gateway != NULL && err == RB_OK) {
+        const struct rb_gateway_options *gateway = settings->gateway = &lists->gateway->options;
+        rb_advertise_hosts(settings->arena, log,
+                           gateway->advertise == NULL ? "" : gateway->advertise, gateway->host,
+                           only, &settings->gateway_advertised);
+        err = rb_gateway_tls_make(lists->gateway, settings->arena, &settings->gateway_tls, error);
+    }
+    return err;
+}
+
 enum rb_err rb_settings_make(const struct rb_config *config, const struct rb_node_shared *shared,
                              struct rb_core_settings **ret_settings,
                              char error[RB_CONFIG_ERROR_MAX])
@@ -241,6 +269,9 @@ enum rb_err rb_settings_make(const struct rb_config *config, const struct rb_nod
     }
     if (err == RB_OK) {
         err = set_cluster(settings, config, shared->log, error);
+    }
+    if (err == RB_OK) {
+        err = set_links(settings, config, shared->log, error);
     }
     if (err != RB_OK) {
         rb_core_settings_release(settings);

@@ -70,7 +70,8 @@ static void add_url(struct rb_text *text, const struct rb_port *port, const stru
     static const char *const schemes[RB_PORT_KINDS][2] = {
         [RB_PORT_NATS] = { "nats", "tls" },    [RB_PORT_MONITORING] = { "http", "https" },
         [RB_PORT_CLUSTER] = { "nats", "tls" }, [RB_PORT_PROFILE] = { "http", "https" },
-        [RB_PORT_WEBSOCKET] = { "ws", "wss" },
+        [RB_PORT_WEBSOCKET] = { "ws", "wss" }, [RB_PORT_LEAFNODES] = { "nats", "tls" },
+        [RB_PORT_GATEWAY] = { "nats", "tls" },
     };
     struct rb_addr shown = *addr;
     char address[RB_ADDR_TEXT_MAX];
@@ -136,7 +137,8 @@ static void add_ports(struct rb_text *text, const struct rb_port *ports, size_t 
     static const char *const names[RB_PORT_KINDS] = {
         [RB_PORT_NATS] = "nats",           [RB_PORT_MONITORING] = "monitoring",
         [RB_PORT_CLUSTER] = "cluster",     [RB_PORT_PROFILE] = "profile",
-        [RB_PORT_WEBSOCKET] = "websocket",
+        [RB_PORT_WEBSOCKET] = "websocket", [RB_PORT_LEAFNODES] = "leafnodes",
+        [RB_PORT_GATEWAY] = "gateway",
     };
     bool first_kind = true;
     rb_text_puts(text, "{");

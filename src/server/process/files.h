@@ -22,6 +22,8 @@ enum rb_port_kind {
     RB_PORT_CLUSTER,
     RB_PORT_PROFILE,
     RB_PORT_WEBSOCKET,
+    RB_PORT_LEAFNODES,
+    RB_PORT_GATEWAY,
     RB_PORT_KINDS
 };
 

@@ -23,7 +23,6 @@
 
 #define PAYLOAD_WISE (8u * 1024 * 1024)
 #define PROGRAM_MAX 64
-#define PORTS_MAX 4
 
 struct rb_running {
     struct rb_start_options options;
@@ -63,7 +62,7 @@ static struct rb_port listener_port(enum rb_port_kind kind, bool tls, const stru
 }
 
 static size_t list_ports(struct rb_running *running, const struct rb_config *config,
-                         struct rb_port ports[PORTS_MAX])
+                         struct rb_port ports[RB_PORT_KINDS])
 {
     size_t count = 0;
     const struct rb_addr *ws = rb_node_ws_addr(running->node);
@@ -81,13 +80,21 @@ static size_t list_ports(struct rb_running *running, const struct rb_config *con
     if (ws->port != 0) {
         ports[count++] = listener_port(RB_PORT_WEBSOCKET, config->lists->websocket_tls.set, ws);
     }
+    const struct rb_addr *leafs = rb_node_leaf_addr(running->node);
+    if (leafs->port != 0) {
+        ports[count++] = listener_port(RB_PORT_LEAFNODES, config->lists->leaf->tls.set, leafs);
+    }
+    const struct rb_addr *gateways = rb_node_gateway_addr(running->node);
+    if (gateways->port != 0) {
+        ports[count++] = listener_port(RB_PORT_GATEWAY, config->lists->gateway->tls.set, gateways);
+    }
     return count;
 }
 
 static enum rb_err write_ports(struct rb_running *running, const struct rb_config *config,
                                char path[RB_PORTS_PATH_MAX], char error[RB_NODE_ERROR_MAX])
 {
-    struct rb_port ports[PORTS_MAX];
+    struct rb_port ports[RB_PORT_KINDS];
     char why[RB_NODE_ERROR_MAX - 64];
     path[0] = '\0';
     if (config->ports_file_dir[0] == '\0') {
