@@ -21,7 +21,7 @@
 #define CHUNK_HEADER 4
 #define CHECKSUM 4
 /* Longest chunk: a block that does not compress grows a little. */
-#define CHUNK_MAX (RB_S2_BLOCK_MAX + RB_S2_BLOCK_MAX / 6 + 64)
+#define CHUNK_MAX(block_max) ((size_t)(block_max) + (block_max) / 6 + 64)
 
 static uint32_t mask(uint32_t crc)
 {
@@ -185,14 +185,21 @@ enum rb_err rb_s2_decode(struct rb_slice block, uint8_t *out, size_t out_cap, si
 
 void rb_s2_reader_init(struct rb_s2_reader *reader, struct rb_budget *budget)
 {
-    *reader = (struct rb_s2_reader){ .budget = budget };
+    *reader = (struct rb_s2_reader){ .budget = budget, .block_max = RB_S2_BLOCK_MAX };
+}
+
+static void free_buffers(struct rb_s2_reader *reader)
+{
+    rb_free(reader->budget, reader->in, reader->in_cap);
+    rb_free(reader->budget, reader->out, reader->out_cap);
+    reader->in = reader->out = NULL;
+    reader->in_len = reader->in_cap = reader->in_at = reader->out_cap = 0;
 }
 
 void rb_s2_reader_deinit(struct rb_s2_reader *reader)
 {
-    rb_free(reader->budget, reader->in, reader->in_cap);
-    rb_free(reader->budget, reader->out, reader->out_cap);
-    *reader = (struct rb_s2_reader){ .budget = reader->budget };
+    free_buffers(reader);
+    rb_s2_reader_init(reader, reader->budget);
 }
 
 size_t rb_s2_waiting(const struct rb_s2_reader *reader)
@@ -231,7 +238,7 @@ enum rb_err rb_s2_feed(struct rb_s2_reader *reader, struct rb_slice piece)
         memmove(reader->in, reader->in + reader->in_at, reader->in_len);
         reader->in_at = 0;
     }
-    if (reader->in_len + piece.len > 2 * (size_t)CHUNK_MAX) {
+    if (reader->in_len + piece.len > 2 * CHUNK_MAX(RB_S2_BLOCK_MAX)) {
         return RB_ERR_FULL;
     }
     if (!reserve(reader->budget, &reader->in, &reader->in_cap, reader->in_len + piece.len)) {
@@ -253,6 +260,7 @@ static enum rb_s2_next bad(struct rb_s2_reader *reader, const char *why)
 
 /* A chunk with a checksum: `body` is behind it. */
 static enum rb_s2_next data_chunk(struct rb_s2_reader *reader, uint8_t type, struct rb_slice chunk,
+                                  uint8_t *scratch, size_t scratch_bytes,
                                   struct rb_slice *ret_block)
 {
     if (chunk.len < CHECKSUM) {
@@ -264,17 +272,19 @@ static enum rb_s2_next data_chunk(struct rb_s2_reader *reader, uint8_t type, str
     if (type == CHUNK_COMPRESSED) {
         uint64_t len;
         size_t decoded;
-        if (!rb_s2_decoded_len(block, &len) || len > RB_S2_BLOCK_MAX) {
+        if (!rb_s2_decoded_len(block, &len) || len > reader->block_max) {
             return bad(reader, "block is too long");
         }
-        if (!reserve(reader->budget, &reader->out, &reader->out_cap, len)) {
+        bool fits = scratch != NULL && len <= scratch_bytes;
+        if (!fits && !reserve(reader->budget, &reader->out, &reader->out_cap, len)) {
             return bad(reader, "not enough memory");
         }
-        if (rb_s2_decode(block, reader->out, reader->out_cap, &decoded) != RB_OK) {
+        uint8_t *out = fits ? scratch : reader->out;
+        if (rb_s2_decode(block, out, len, &decoded) != RB_OK) {
             return bad(reader, "block is damaged");
         }
-        block = rb_slice_of(reader->out, decoded);
-    } else if (block.len > RB_S2_BLOCK_MAX) {
+        block = rb_slice_of(out, decoded);
+    } else if (block.len > reader->block_max) {
         return bad(reader, "block is too long");
     }
     if (mask(rb_crc32c(0, block)) != checksum) {
@@ -289,30 +299,38 @@ static bool is_head(struct rb_slice chunk)
     return rb_slice_equal(chunk, RB_S("S2sTwO")) || rb_slice_equal(chunk, RB_S("sNaPpY"));
 }
 
-enum rb_s2_next rb_s2_read(struct rb_s2_reader *reader, struct rb_slice *ret_block)
+static size_t chunk_len(const uint8_t header[CHUNK_HEADER])
 {
-    while (!reader->failed && rb_s2_waiting(reader) >= CHUNK_HEADER) {
-        const uint8_t *at = reader->in + reader->in_at;
-        uint8_t type = at[0];
-        size_t len = at[1] | (size_t)at[2] << 8 | (size_t)at[3] << 16;
+    return header[1] | (size_t)header[2] << 8 | (size_t)header[3] << 16;
+}
+
+/* Takes whole chunks off `*in`, until one has data. */
+static enum rb_s2_next read_chunks(struct rb_s2_reader *reader, struct rb_slice *in,
+                                   uint8_t *scratch, size_t scratch_bytes,
+                                   struct rb_slice *ret_block)
+{
+    while (!reader->failed && in->len >= CHUNK_HEADER) {
+        uint8_t type = in->ptr[0];
+        size_t len = chunk_len(in->ptr);
         if (!reader->begun && (type != CHUNK_HEAD || len != 6)) {
             return bad(reader, "not an S2 stream");
         }
-        if (len > CHUNK_MAX) {
+        if (len > CHUNK_MAX(reader->block_max)) {
             return bad(reader, "chunk is too long");
         }
-        if (rb_s2_waiting(reader) < CHUNK_HEADER + len) {
+        if (in->len < CHUNK_HEADER + len) {
             break;
         }
-        struct rb_slice chunk = rb_slice_of(at + CHUNK_HEADER, len);
-        reader->in_at += CHUNK_HEADER + len;
+        struct rb_slice chunk = rb_slice_of(in->ptr + CHUNK_HEADER, len);
+        *in = rb_slice_of(chunk.ptr + len, in->len - CHUNK_HEADER - len);
         if (type == CHUNK_HEAD) {
             if (!is_head(chunk)) {
                 return bad(reader, "not an S2 stream");
             }
             reader->begun = true;
         } else if (type == CHUNK_COMPRESSED || type == CHUNK_PLAIN) {
-            enum rb_s2_next next = data_chunk(reader, type, chunk, ret_block);
+            enum rb_s2_next next =
+                data_chunk(reader, type, chunk, scratch, scratch_bytes, ret_block);
             if (next == RB_S2_BAD || ret_block->len > 0) {
                 return next;
             }
@@ -321,6 +339,53 @@ enum rb_s2_next rb_s2_read(struct rb_s2_reader *reader, struct rb_slice *ret_blo
         }
     }
     return reader->failed ? RB_S2_BAD : RB_S2_MORE;
+}
+
+static enum rb_s2_next read_fed(struct rb_s2_reader *reader, uint8_t *scratch, size_t scratch_bytes,
+                                struct rb_slice *ret_block)
+{
+    size_t waiting = rb_s2_waiting(reader);
+    struct rb_slice in = rb_slice_of(waiting == 0 ? NULL : reader->in + reader->in_at, waiting);
+    enum rb_s2_next next = read_chunks(reader, &in, scratch, scratch_bytes, ret_block);
+    reader->in_at += waiting - in.len;
+    return next;
+}
+
+enum rb_s2_next rb_s2_read(struct rb_s2_reader *reader, struct rb_slice *ret_block)
+{
+    return read_fed(reader, NULL, 0, ret_block);
+}
+
+/* Bytes that the waiting chunk, or its header, still needs. */
+static size_t missing_bytes(const struct rb_s2_reader *reader)
+{
+    size_t waiting = rb_s2_waiting(reader);
+    size_t len = waiting < CHUNK_HEADER ? 0 : chunk_len(reader->in + reader->in_at);
+    return CHUNK_HEADER + len - waiting;
+}
+
+enum rb_s2_next rb_s2_take(struct rb_s2_reader *reader, struct rb_slice *piece, uint8_t *scratch,
+                           size_t scratch_bytes, struct rb_slice *ret_block)
+{
+    enum rb_s2_next next = reader->failed ? RB_S2_BAD : RB_S2_MORE;
+    while (next == RB_S2_MORE && piece->len > 0) {
+        if (rb_s2_at_boundary(reader)) {
+            next = read_chunks(reader, piece, scratch, scratch_bytes, ret_block);
+            if (next == RB_S2_BLOCK && piece->len == 0 && ret_block->ptr != reader->out) {
+                free_buffers(reader);
+            }
+            if (next != RB_S2_MORE || piece->len == 0) {
+                break;
+            }
+        }
+        size_t len = missing_bytes(reader) < piece->len ? missing_bytes(reader) : piece->len;
+        if (rb_s2_feed(reader, rb_slice_of(piece->ptr, len)) != RB_OK) {
+            return bad(reader, "not enough memory");
+        }
+        *piece = rb_slice_of(piece->ptr + len, piece->len - len);
+        next = read_fed(reader, scratch, scratch_bytes, ret_block);
+    }
+    return next;
 }
 
 /* ---- writing ---- */

@@ -29,6 +29,7 @@ struct rb_s2_reader {
     struct rb_budget *budget;
     uint8_t *in, *out;
     size_t in_len, in_cap, in_at, out_cap;
+    size_t block_max; /* RB_S2_BLOCK_MAX, unless the owner lowers it */
     bool begun, failed;
     const char *why; /* of a failure; static */
 };
@@ -40,6 +41,13 @@ void rb_s2_reader_deinit(struct rb_s2_reader *reader);
 RB_MUST_CHECK enum rb_err rb_s2_feed(struct rb_s2_reader *reader, struct rb_slice piece);
 /** The next block's bytes, borrowed until the next call; MORE: feed it. */
 enum rb_s2_next rb_s2_read(struct rb_s2_reader *reader, struct rb_slice *ret_block);
+/**
+ * Instead of those two: takes the next block off `*piece`, and copies only a chunk that is not whole
+ * there. A block that fits is decoded into `scratch`. If a piece ends with such a whole chunk, as
+ * with a PING, the reader frees its own buffers.
+ */
+enum rb_s2_next rb_s2_take(struct rb_s2_reader *reader, struct rb_slice *piece, uint8_t *scratch,
+                           size_t scratch_bytes, struct rb_slice *ret_block);
 /** The pieces ended where a chunk ends. */
 bool rb_s2_at_boundary(const struct rb_s2_reader *reader);
 /** Bytes that were fed and not read yet. */

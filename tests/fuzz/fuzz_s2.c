@@ -7,22 +7,27 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-/* Bytes decoded before the end or the damage, as a hash. */
-static uint64_t read_stream(struct rb_slice stream, size_t piece, bool *ret_bad, uint64_t *ret_len)
+/* Bytes decoded before the end or the damage, as a hash. `fed`: the pieces are copied first. */
+static uint64_t read_stream(struct rb_slice stream, size_t piece, bool fed, bool *ret_bad,
+                            uint64_t *ret_len)
 {
     struct rb_budget budget = { .limit_bytes = 64u << 20 };
     struct rb_s2_reader reader;
+    uint8_t scratch[64];
     uint64_t hash = 14695981039346656037u;
     *ret_bad = false;
     *ret_len = 0;
     rb_s2_reader_init(&reader, &budget);
     for (size_t at = 0; at < stream.len && !*ret_bad;) {
-        size_t take = stream.len - at < piece ? stream.len - at : piece;
-        rb_assert(rb_s2_feed(&reader, rb_slice_of(stream.ptr + at, take)) == RB_OK);
-        at += take;
+        struct rb_slice in =
+            rb_slice_of(stream.ptr + at, stream.len - at < piece ? stream.len - at : piece);
+        rb_assert(!fed || rb_s2_feed(&reader, in) == RB_OK);
+        at += in.len;
         struct rb_slice block;
         enum rb_s2_next next;
-        while ((next = rb_s2_read(&reader, &block)) == RB_S2_BLOCK) {
+        while ((next = fed ? rb_s2_read(&reader, &block)
+                           : rb_s2_take(&reader, &in, scratch, sizeof(scratch), &block)) ==
+               RB_S2_BLOCK) {
             rb_assert(block.len > 0 && block.len <= RB_S2_BLOCK_MAX);
             *ret_len += block.len;
             for (size_t i = 0; i < block.len; i += block.len / 64 + 1) {
@@ -71,9 +76,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     bool bad[2];
     uint64_t len[2];
-    uint64_t whole = read_stream(rb_slice_of(data, size), size + 1, &bad[0], &len[0]);
-    uint64_t pieces = read_stream(rb_slice_of(data, size), 7, &bad[1], &len[1]);
-    rb_assert(whole == pieces && bad[0] == bad[1] && len[0] == len[1]);
+    uint64_t whole = read_stream(rb_slice_of(data, size), size + 1, true, &bad[0], &len[0]);
+    for (int i = 0; i < 3; i++) {
+        uint64_t pieces =
+            read_stream(rb_slice_of(data, size), i < 2 ? 7 : 100, i == 0, &bad[1], &len[1]);
+        rb_assert(whole == pieces && bad[0] == bad[1] && len[0] == len[1]);
+    }
     uint8_t out[4096];
     size_t out_len;
     if (rb_s2_decode(rb_slice_of(data, size), out, sizeof(out), &out_len) == RB_OK) {

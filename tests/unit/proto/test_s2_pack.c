@@ -251,6 +251,26 @@ static void blocks_of_four_mib_are_read(void **state)
     free(chunk);
 }
 
+static void an_idle_reader_holds_no_memory(void **state)
+{
+    static uint8_t data[5000], chunk[sizeof(data) + RB_S2_WRITE_EXTRA], scratch[100];
+    struct fixture *f = *state;
+    struct rb_slice block, large = rb_slice_of(data, sizeof(data));
+    assert_int_equal(rb_s2_read(&f->reader, &block), RB_S2_MORE);
+    size_t len = rb_s2_pack(f->packer, RB_S2_FAST, &large, 1, chunk);
+    struct rb_slice piece = rb_slice_of(chunk, 6);
+    assert_int_equal(rb_s2_take(&f->reader, &piece, scratch, sizeof(scratch), &block), RB_S2_MORE);
+    piece = rb_slice_of(chunk + 6, len - 6);
+    assert_int_equal(rb_s2_take(&f->reader, &piece, scratch, sizeof(scratch), &block), RB_S2_BLOCK);
+    assert_true(rb_slice_equal(block, large));
+    uint64_t held = f->reader.in_cap + f->reader.out_cap, used = f->budget.used_bytes;
+    assert_true(held > sizeof(data));
+    piece = rb_slice_of(chunk, rb_s2_pack(f->packer, RB_S2_FAST, &RB_S("PING\r\n"), 1, chunk));
+    assert_int_equal(rb_s2_take(&f->reader, &piece, scratch, sizeof(scratch), &block), RB_S2_BLOCK);
+    assert_true(rb_slice_equal(block, RB_S("PING\r\n")));
+    assert_int_equal(f->budget.used_bytes, used - held);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -262,6 +282,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(tables_last_for_more_than_four_gib, setup, teardown),
         cmocka_unit_test_setup_teardown(streams_follow_each_other, setup, teardown),
         cmocka_unit_test_setup_teardown(blocks_of_four_mib_are_read, setup, teardown),
+        cmocka_unit_test_setup_teardown(an_idle_reader_holds_no_memory, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
