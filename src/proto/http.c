@@ -1,6 +1,6 @@
-/* http.c - the head of an HTTP/1.1 request, read in place.
+/* http.c - the head of an HTTP/1.1 request or response, read in place.
  *
- *   method SP target SP HTTP/1.x CRLF      the request line
+ *   method SP target SP HTTP/1.x CRLF      the request line; or HTTP/1.x SP status [SP reason] CRLF
  *   name:value CRLF                        any number of headers, RB_HTTP_HEADERS_MAX of them
  *   CRLF                                   the end
  *
@@ -17,11 +17,14 @@
 
 #include <stdlib.h>
 
+#include <openssl/evp.h>
+
 #include "base/ascii.h"
 
 #define LENGTH_DIGITS_MAX 18 /* of Content-Length: what a uint64_t surely holds */
 
 enum { TOKEN = 1, HOST = 2 };
+enum head_kind { REQUEST, UPGRADE, RESPONSE };
 
 /* RFC 9110 5.6.2 (token); RFC 3986 3.2 (host and port). */
 static bool char_is(uint8_t c, unsigned kind)
@@ -41,6 +44,11 @@ static bool all_chars(struct rb_slice text, unsigned kind)
         }
     }
     return text.len > 0;
+}
+
+bool rb_http_is_authority(struct rb_slice text)
+{
+    return all_chars(text, HOST);
 }
 
 struct rb_slice rb_http_cut_blanks(struct rb_slice s)
@@ -168,21 +176,38 @@ static bool split_target(struct rb_http_request *request)
     return escapes_valid(request->path, false);
 }
 
+static bool parse_version(struct rb_slice version, struct rb_http_request *head)
+{
+    if (version.len != 8 || !rb_slice_starts(version, RB_S("HTTP/1.")) || version.ptr[7] < '0' ||
+        version.ptr[7] > '9') {
+        return false;
+    }
+    head->http_1_0 = version.ptr[7] == '0';
+    return true;
+}
+
+static bool parse_status_line(struct rb_slice line, struct rb_http_request *response)
+{
+    struct rb_slice version = { NULL, 0 }, digits = { NULL, 0 };
+    uint64_t status;
+    rb_slice_next_part(&line, ' ', &version);
+    rb_slice_next_part(&line, ' ', &digits);
+    if (!parse_version(version, response) || digits.len != 3 ||
+        !rb_slice_decimal(digits, 3, &status)) {
+        return false;
+    }
+    response->status = (uint16_t)status;
+    return true;
+}
+
 static bool parse_request_line(struct rb_slice line, struct rb_http_request *request)
 {
     struct rb_slice rest = line, version = { NULL, 0 };
     rb_slice_next_part(&rest, ' ', &request->method);
     rb_slice_next_part(&rest, ' ', &request->target);
     rb_slice_next_part(&rest, ' ', &version);
-    if (rest.ptr != NULL || !all_chars(request->method, TOKEN)) {
-        return false;
-    }
-    if (version.len != 8 || !rb_slice_starts(version, RB_S("HTTP/1.")) || version.ptr[7] < '0' ||
-        version.ptr[7] > '9') {
-        return false;
-    }
-    request->http_1_0 = version.ptr[7] == '0';
-    return split_target(request);
+    return rest.ptr == NULL && all_chars(request->method, TOKEN) &&
+           parse_version(version, request) && split_target(request);
 }
 
 static bool value_valid(struct rb_slice value)
@@ -230,7 +255,7 @@ static bool concerns_upgrade(struct rb_slice name)
     return false;
 }
 
-static enum rb_http_result parse_header(struct rb_slice line, bool upgrade,
+static enum rb_http_result parse_header(struct rb_slice line, enum head_kind kind,
                                         struct rb_http_request *request)
 {
     struct rb_http_header header = { .value = line };
@@ -239,10 +264,10 @@ static enum rb_http_result parse_header(struct rb_slice line, bool upgrade,
         return RB_HTTP_BAD; /* also a folded line, and blanks before the colon */
     }
     header.value = rb_http_cut_blanks(header.value);
-    if (!value_valid(header.value) || !header_permitted(request, &header)) {
+    if (!value_valid(header.value) || (kind != RESPONSE && !header_permitted(request, &header))) {
         return RB_HTTP_BAD;
     }
-    if (upgrade && !concerns_upgrade(header.name)) {
+    if (kind != REQUEST && !concerns_upgrade(header.name)) {
         return RB_HTTP_DONE;
     }
     if (request->header_count == RB_HTTP_HEADERS_MAX) {
@@ -252,14 +277,14 @@ static enum rb_http_result parse_header(struct rb_slice line, bool upgrade,
     return RB_HTTP_DONE;
 }
 
-static enum rb_http_result parse(struct rb_slice text, bool upgrade,
+static enum rb_http_result parse(struct rb_slice text, enum head_kind kind,
                                  struct rb_http_request *request, size_t *ret_len)
 {
-    const size_t max = upgrade ? RB_WS_HEAD_MAX : RB_HTTP_HEAD_MAX;
+    const size_t max = kind == UPGRADE ? RB_WS_HEAD_MAX : RB_HTTP_HEAD_MAX;
     request->header_count = 0; /* the headers behind it are left as they are: 2 KiB */
     request->method = request->target = request->path = request->query = rb_slice_of(NULL, 0);
     request->http_1_0 = request->keep_alive = request->chunked = false;
-    request->content_length = 0;
+    request->content_length = request->status = 0;
     size_t size = text.len < max ? text.len : max, at = 0;
     if (size > 0 && !char_is(text.ptr[0], TOKEN)) {
         return RB_HTTP_BAD; /* a TLS greeting, say: no line would ever end */
@@ -276,11 +301,11 @@ static enum rb_http_result parse(struct rb_slice text, bool upgrade,
             line.len--;
         }
         if (first) {
-            if (!parse_request_line(line, request)) {
+            if (!(kind == RESPONSE ? parse_status_line : parse_request_line)(line, request)) {
                 return RB_HTTP_BAD;
             }
         } else if (line.len > 0) {
-            enum rb_http_result result = parse_header(line, upgrade, request);
+            enum rb_http_result result = parse_header(line, kind, request);
             if (result != RB_HTTP_DONE) {
                 return result;
             }
@@ -297,13 +322,19 @@ static enum rb_http_result parse(struct rb_slice text, bool upgrade,
 enum rb_http_result rb_http_parse(struct rb_slice text, struct rb_http_request *request,
                                   size_t *ret_len)
 {
-    return parse(text, false, request, ret_len);
+    return parse(text, REQUEST, request, ret_len);
 }
 
 enum rb_http_result rb_http_parse_upgrade(struct rb_slice text, struct rb_http_request *request,
                                           size_t *ret_len)
 {
-    return parse(text, true, request, ret_len);
+    return parse(text, UPGRADE, request, ret_len);
+}
+
+enum rb_http_result rb_http_parse_response(struct rb_slice text, struct rb_http_request *response,
+                                           size_t *ret_len)
+{
+    return parse(text, RESPONSE, response, ret_len);
 }
 
 /* ---------------------------------------------------------------- what was parsed */
@@ -423,4 +454,37 @@ const char *rb_http_status_text(int status)
         }
     }
     return "500 Internal Server Error";
+}
+
+/* ---------------------------------------------------------------- proxies */
+
+/* RFC 7617: base64 of "user:password". */
+static void write_basic(struct rb_writer *out, struct rb_slice user, struct rb_slice pass)
+{
+    size_t len = user.len + 1 + pass.len;
+    for (size_t at = 0; at < len;) {
+        uint8_t group[3], digits[5];
+        int count = 0;
+        for (; count < 3 && at < len; at++) {
+            group[count++] = at < user.len    ? user.ptr[at]
+                             : at == user.len ? ':'
+                                              : pass.ptr[at - user.len - 1];
+        }
+        rb_write_slice(out, rb_slice_of(digits, (size_t)EVP_EncodeBlock(digits, group, count)));
+    }
+}
+
+void rb_http_write_connect(struct rb_writer *out, struct rb_slice authority, struct rb_slice user,
+                           struct rb_slice pass)
+{
+    out->ok = out->ok && rb_http_is_authority(authority);
+    rb_write_slice(out, RB_S("CONNECT "));
+    rb_write_slice(out, authority);
+    rb_write_slice(out, RB_S(" HTTP/1.1\r\nHost: "));
+    rb_write_slice(out, authority);
+    if (user.len > 0) {
+        rb_write_slice(out, RB_S("\r\nProxy-Authorization: Basic "));
+        write_basic(out, user, pass);
+    }
+    rb_write_slice(out, RB_S("\r\n\r\n"));
 }

@@ -1,5 +1,5 @@
 /* http.h - a bounded reader of HTTP/1.1 requests, for the monitor and the WebSocket upgrade, and
- * response heads.
+ * of the answers to a leaf node's upgrade and CONNECT.
  *
  * Bodies are not read: a request with Content-Length above 0 or Transfer-Encoding is refused
  * (RB_HTTP_BAD, with the field below set), so what follows a head is the next head.
@@ -20,10 +20,11 @@ struct rb_http_header {
     struct rb_slice name, value; /* value: blanks at both ends cut */
 };
 
-/** All slices lie in the text that was parsed. */
+/** The head of a request, or of a response. All slices lie in the text that was parsed. */
 struct rb_http_request {
     struct rb_slice method, target; /* target as it came: "/connz?limit=1" */
     struct rb_slice path, query;    /* of the target, still escaped */
+    uint16_t status;                /* of a response */
     bool http_1_0, keep_alive;
     struct rb_http_header headers[RB_HTTP_HEADERS_MAX];
     uint32_t header_count;
@@ -52,6 +53,20 @@ enum rb_http_result rb_http_parse(struct rb_slice text, struct rb_http_request *
  */
 enum rb_http_result rb_http_parse_upgrade(struct rb_slice text, struct rb_http_request *request,
                                           size_t *ret_len);
+/**
+ * The same for the head of a response, which may announce a body: at most RB_HTTP_HEAD_MAX bytes.
+ * `response` gets the status, and the headers that an upgrade is judged by.
+ */
+enum rb_http_result rb_http_parse_response(struct rb_slice text, struct rb_http_request *response,
+                                           size_t *ret_len);
+/** True if `text` has only characters of "host:port". A peer may have named the host. */
+bool rb_http_is_authority(struct rb_slice text);
+/**
+ * Writes the request for a tunnel to "host:port", and fails `out` if that is none. `user` empty: no
+ * credentials.
+ */
+void rb_http_write_connect(struct rb_writer *out, struct rb_slice authority, struct rb_slice user,
+                           struct rb_slice pass);
 /** `s` without spaces and tabs at both ends. */
 struct rb_slice rb_http_cut_blanks(struct rb_slice s);
 /** First header of that name (case-insensitive); ptr NULL when absent. */

@@ -78,8 +78,7 @@ static int fail_number(struct rb_ws_reader *reader, const char *text, unsigned n
     return fail(reader, RB_WS_PROTOCOL, out);
 }
 
-/* Also the way back: masking is its own inverse. `at` counts the payload's bytes before `bytes`. */
-static void unmask(uint8_t *bytes, size_t len, const uint8_t mask[4], uint32_t at)
+void rb_ws_mask(uint8_t *bytes, size_t len, const uint8_t mask[4], uint32_t at)
 {
     uint8_t turned[8];
     for (uint32_t i = 0; i < 8; i++) {
@@ -246,7 +245,7 @@ static uint8_t *take_payload(struct rb_ws_reader *reader, uint8_t **in, size_t *
         return bytes; /* which may be NULL */
     }
     if (reader->head[1] & MASK_BIT) {
-        unmask(bytes, len, reader->mask, reader->mask_at);
+        rb_ws_mask(bytes, len, reader->mask, reader->mask_at);
     }
     reader->mask_at = (reader->mask_at + (uint32_t)len) & 3;
     reader->payload_left -= len;
@@ -265,7 +264,7 @@ static void untake_payload(struct rb_ws_reader *reader, uint8_t **in, size_t *in
     reader->payload_left += len;
     reader->mask_at = (reader->mask_at - (uint32_t)len) & 3;
     if (reader->head[1] & MASK_BIT) {
-        unmask(*in, len, reader->mask, reader->mask_at); /* invariant 4 */
+        rb_ws_mask(*in, len, reader->mask, reader->mask_at); /* invariant 4 */
     }
 }
 

@@ -13,6 +13,7 @@
 
 struct rb_ws_options {
     bool compression, same_origin, tls;
+    bool leafs;                     /* "/leafnode" is served */
     const struct rb_slice *origins; /* allowed_origins; count 0: all */
     uint32_t origin_count;
     struct rb_slice
@@ -23,6 +24,7 @@ struct rb_ws_options {
 struct rb_ws_accept {
     int status; /* 101, or the refusal's */
     bool deflate, no_masking, browser, safari;
+    bool leaf;                 /* a leaf node asks */
     struct rb_slice forwarded; /* first value of X-Forwarded-For when it is an IP, else empty */
     const char *error; /* reason of a refusal in nats-server's words, for the log; NULL with 101 */
 };
@@ -38,6 +40,22 @@ size_t rb_ws_upgrade(const struct rb_http_request *request, const struct rb_ws_o
 /** The refusal alone, for a head that was not understood (400, 431) or did not come (408). Returns
  * its length. */
 size_t rb_ws_refuse(int status, uint8_t *out, size_t cap);
+
+/** What a leaf node asks for when it dials. */
+struct rb_ws_offer {
+    uint8_t nonce[16]; /* random */
+    bool deflate, no_masking;
+};
+
+/**
+ * Writes a leaf node's upgrade request to "host:port", and fails `out` if that is none. `path` is
+ * that of the URL, perhaps empty. Source: RFC 6455 4.1.
+ */
+void rb_ws_write_request(struct rb_writer *out, const struct rb_ws_offer *offer,
+                         struct rb_slice authority, struct rb_slice path);
+/** Judges the response to it; the result has `error` NULL if frames follow. */
+struct rb_ws_accept rb_ws_judge_response(const struct rb_http_request *response,
+                                         const struct rb_ws_offer *offer);
 
 /** Close codes, RFC 6455 7.4.1. */
 enum {
@@ -112,6 +130,8 @@ enum rb_ws_result rb_ws_read(struct rb_ws_reader *reader, uint8_t **in, size_t *
 /** Header of a frame; returns its length. `first` false: a continuation. `mask` NULL: unmasked. */
 size_t rb_ws_header(uint8_t out[RB_WS_HEADER_MAX], uint8_t opcode, bool first, bool fin,
                     bool compressed, uint64_t payload_len, const uint8_t mask[4]);
+/** Masks or unmasks in place. `at` counts the payload's bytes before `bytes`. */
+void rb_ws_mask(uint8_t *bytes, size_t len, const uint8_t mask[4], uint32_t at);
 /**
  * A whole unmasked control frame. With a `code`: it and the body, cut to 123 bytes with "..."
  * (never inside a character). With code 0: the body alone, which a close does not have; cut to 125.

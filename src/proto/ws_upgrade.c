@@ -1,4 +1,5 @@
-/* ws_upgrade.c - from an HTTP request to a WebSocket, or to a refusal.
+/* ws_upgrade.c - from an HTTP request to a WebSocket, or to a refusal; and the same from the side of a
+ * leaf node that dials.
  *
  * 1. The checks come in nats-server's order, and the first one that fails decides. The client
  *    learns the status only; the reason is for the log.
@@ -18,6 +19,11 @@
 #define ACCEPT_BYTES 28
 #define ACCEPT_GUID "258EAFA5-E914-47DA-95CA-C5AB0DC85B11" /* RFC 6455 1.3 */
 #define EXTENSION "permessage-deflate"
+#define EXTENSION_LINE                                                                             \
+    "Sec-WebSocket-Extensions: " EXTENSION                                                         \
+    "; server_no_context_takeover; client_no_context_takeover\r\n"
+#define NO_MASKING_LINE "Nats-No-Masking: true\r\n"
+#define LEAF_PATH "/leafnode"
 
 /* ---------------------------------------------------------------- origins */
 
@@ -173,7 +179,7 @@ static int judge(const struct rb_http_request *request, const struct rb_ws_optio
         *ret_error = "mqtt websocket endpoint not enabled";
         return 404;
     }
-    if (path_ends(request, RB_S("/leafnode"))) {
+    if (path_ends(request, RB_S(LEAF_PATH)) && !options->leafs) {
         *ret_error = "leafnode websocket endpoint not enabled";
         return 404;
     }
@@ -324,12 +330,10 @@ static size_t write_accept(const struct rb_ws_options *options, const struct rb_
     rb_write_slice(&writer, rb_slice_text(accepted_key));
     rb_write_slice(&writer, RB_S("\r\n"));
     if (accept->deflate) {
-        rb_write_slice(&writer,
-                       RB_S("Sec-WebSocket-Extensions: " EXTENSION
-                            "; server_no_context_takeover; client_no_context_takeover\r\n"));
+        rb_write_slice(&writer, RB_S(EXTENSION_LINE));
     }
     if (accept->no_masking) {
-        rb_write_slice(&writer, RB_S("Nats-No-Masking: true\r\n"));
+        rb_write_slice(&writer, RB_S(NO_MASKING_LINE));
     }
     rb_write_slice(&writer, options->headers);
     rb_write_slice(&writer, RB_S("\r\n"));
@@ -356,7 +360,95 @@ size_t rb_ws_upgrade(const struct rb_http_request *request, const struct rb_ws_o
     accept.safari = accept.browser && contains(agent, "Version/") && contains(agent, "Safari/");
     accept.deflate = options->compression && offers_deflate(request);
     accept.no_masking = rb_slice_equal(rb_http_find(request, "Nats-No-Masking"), RB_S("true"));
+    accept.leaf = path_ends(request, RB_S(LEAF_PATH));
     accept.forwarded = forwarded_for(request);
     *ret_accept = accept;
     return write_accept(options, &accept, key, out, cap);
+}
+
+/* ---------------------------------------------------------------- the side that dials */
+
+static struct rb_slice key_of(const struct rb_ws_offer *offer, uint8_t out[KEY_BYTES + 1])
+{
+    return rb_slice_of(out, (size_t)EVP_EncodeBlock(out, offer->nonce, sizeof(offer->nonce)));
+}
+
+/* Writes the URL's path without a final '/', and escapes what a request line cannot hold. */
+static void write_path(struct rb_writer *out, struct rb_slice path)
+{
+    while (path.len > 0 && path.ptr[path.len - 1] == '/') {
+        path.len--;
+    }
+    if (path.len > 0 && path.ptr[0] != '/') {
+        rb_write_slice(out, RB_S("/"));
+    }
+    for (size_t i = 0; i < path.len; i++) {
+        uint8_t c = path.ptr[i];
+        const uint8_t escape[] = { '%', (uint8_t) "0123456789ABCDEF"[c >> 4],
+                                   (uint8_t) "0123456789ABCDEF"[c & 15] };
+        rb_write_slice(out, c > ' ' && c < 0x7f ? rb_slice_of(&c, 1) : rb_slice_of(escape, 3));
+    }
+}
+
+void rb_ws_write_request(struct rb_writer *out, const struct rb_ws_offer *offer,
+                         struct rb_slice authority, struct rb_slice path)
+{
+    uint8_t key[KEY_BYTES + 1];
+    out->ok = out->ok && rb_http_is_authority(authority);
+    rb_write_slice(out, RB_S("GET "));
+    write_path(out, path);
+    rb_write_slice(out, RB_S(LEAF_PATH " HTTP/1.1\r\nHost: "));
+    rb_write_slice(out, authority);
+    rb_write_slice(out, RB_S("\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+                             "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: "));
+    rb_write_slice(out, key_of(offer, key));
+    rb_write_slice(out, RB_S("\r\n"));
+    rb_write_slice(out, offer->deflate ? RB_S(EXTENSION_LINE) : RB_S(""));
+    rb_write_slice(out, offer->no_masking ? RB_S(NO_MASKING_LINE) : RB_S(""));
+    rb_write_slice(out, RB_S("\r\n"));
+}
+
+/* True for permessage-deflate in which each of the server's messages stands alone, and this side
+ * keeps its window size. */
+static bool is_offered_deflate(struct rb_slice extension)
+{
+    bool alone = false;
+    if (!rb_slice_equal_fold(take_until(&extension, ';'), RB_S(EXTENSION))) {
+        return false;
+    }
+    while (extension.len > 0) {
+        struct rb_slice parameter = take_until(&extension, ';');
+        struct rb_slice name = take_until(&parameter, '=');
+        if (rb_slice_equal_fold(name, RB_S("client_max_window_bits"))) {
+            return false;
+        }
+        alone |= rb_slice_equal_fold(name, RB_S("server_no_context_takeover"));
+    }
+    return alone;
+}
+
+struct rb_ws_accept rb_ws_judge_response(const struct rb_http_request *response,
+                                         const struct rb_ws_offer *offer)
+{
+    uint8_t key[KEY_BYTES + 1];
+    char wanted[ACCEPT_BYTES + 1];
+    struct rb_slice extension = rb_http_find(response, "Sec-WebSocket-Extensions");
+    struct rb_ws_accept accept = {
+        .status = response->status,
+        .leaf = true,
+        .deflate = extension.len > 0,
+        .no_masking = offer->no_masking &&
+                      rb_slice_equal(rb_http_find(response, "Nats-No-Masking"), RB_S("true")),
+    };
+    if (response->status != 101 || !rb_http_has_token(response, "Upgrade", "websocket") ||
+        !rb_http_has_token(response, "Connection", "Upgrade")) {
+        accept.error = "the server does not switch to WebSocket";
+    } else if (!accept_key(key_of(offer, key), wanted) ||
+               !rb_slice_equal(rb_http_find(response, "Sec-WebSocket-Accept"),
+                               rb_slice_text(wanted))) {
+        accept.error = "wrong Sec-WebSocket-Accept";
+    } else if (accept.deflate && !(offer->deflate && is_offered_deflate(extension))) {
+        accept.error = "the server chose an extension that was not offered";
+    }
+    return accept;
 }

@@ -13,6 +13,7 @@ fuzz_targets = {
   'transform': lib_proto,
   'perms': lib_core,
   'http': lib_proto,
+  'http_response': lib_proto,
   'ws': lib_proto,
   'trace_header': lib_proto,
   'nkey': lib_auth,

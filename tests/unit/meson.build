@@ -63,6 +63,7 @@ unit_tests = {
     'http': [lib_proto, []],
     'ws': [lib_proto, files('../support/ws_rig.c')],
     'ws_deflate': [lib_proto, files('../support/ws_rig.c')],
+    'ws_dial': [lib_proto, []],
     'ws_upgrade': [lib_proto, []],
     'subject': [lib_proto, []],
     'subject_set': [lib_proto, []],
