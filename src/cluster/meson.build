@@ -1,5 +1,6 @@
 lib_cluster_static = static_library('rbcluster',
   'link/cert.c', 'link/compress.c', 'link/dialer.c', 'link/endpoint.c', 'link/link.c', 'link/login.c', 'link/lookup.c',
+  'link/opening.c',
   'members/dedicated.c', 'members/discovery.c', 'members/members.c', 'members/names.c', 'members/peers.c', 'members/renew.c',
   'route/conflict.c', 'route/dial.c', 'route/discover.c', 'route/handshake.c', 'route/info.c', 'route/interest.c',
   'route/messages.c', 'route/move.c', 'route/origins.c', 'route/permissions.c', 'route/retire.c', 'route/route.c',

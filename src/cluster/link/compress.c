@@ -6,6 +6,8 @@
  *                                        and the other is not against it:
  *        <---------------------------    INFO: the mode chosen. From here on both write and read S2
  *   INFO (compressed) -------------->    both continue as on a plain link
+ *
+ * A WebSocket that deflates its messages gets no S2.
  */
 #include "cluster/link/link.h"
 #include "core/conn/codec.h"
@@ -86,8 +88,13 @@ bool rb_link_negotiate(struct rb_link *link, struct rb_slice mode, struct rb_sli
     if (rb_codec_is_compressed(conn->codec)) {
         return true;
     }
+    if (rb_codec_is_deflated(conn->codec)) {
+        link->compression = RB_COMPRESSION_OFF;
+        return true;
+    }
     if (!read_mode(mode, &theirs)) {
-        rb_link_fail(link, RB_CLOSE_PROTOCOL, "unsupported route compression mode \"%.*s\"",
+        rb_link_fail(link, RB_CLOSE_PROTOCOL, "unsupported %s compression mode \"%.*s\"",
+                     conn->type == RB_TYPE_ROUTE ? "route" : "leafnode",
                      (int)(mode.len < 64 ? mode.len : 64), (const char *)mode.ptr);
         return false;
     }
@@ -114,7 +121,8 @@ bool rb_link_negotiate(struct rb_link *link, struct rb_slice mode, struct rb_sli
 bool rb_link_recompress(struct rb_link *link)
 {
     enum rb_compression mode = rb_link_options(link).compression;
-    if (mode == link->compression || link->compression == RB_COMPRESSION_NOT_SUPPORTED) {
+    if (mode == link->compression || link->compression == RB_COMPRESSION_NOT_SUPPORTED ||
+        rb_codec_is_deflated(link->conn.codec)) {
         return true;
     }
     if (!is_s2(mode) || !is_s2(link->compression)) {

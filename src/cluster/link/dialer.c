@@ -78,7 +78,10 @@ static void connect_to(struct rb_dialer *dialer, const struct rb_addr *addr)
         return;
     }
     dialer->kind->dialled(dialer);
-    rb_link_arm(dialer->link, CONNECT_NS);
+    struct rb_link_options options = rb_link_options(dialer->link);
+    rb_link_arm(dialer->link, options.proxy != NULL          ? options.proxy->timeout_ns
+                              : options.dial_timeout_ns != 0 ? options.dial_timeout_ns
+                                                             : CONNECT_NS);
 }
 
 static void finish_lookup(void *owner, const struct rb_addr *addrs, uint32_t count)
@@ -89,9 +92,12 @@ static void finish_lookup(void *owner, const struct rb_addr *addrs, uint32_t cou
         rb_dialer_end(dialer);
         return;
     }
-    bool used = dialer->kind->resolved != NULL && dialer->kind->resolved(dialer, addrs, count);
+    bool proxied = dialer->port->options(dialer->port).proxy != NULL;
+    bool used =
+        !proxied && dialer->kind->resolved != NULL && dialer->kind->resolved(dialer, addrs, count);
     if (count == 0) {
-        rb_dialer_fail(dialer, "the name has no address");
+        rb_dialer_fail(dialer,
+                       proxied ? "the proxy's name has no address" : "the name has no address");
     } else if (!used) {
         connect_to(dialer, &addrs[rb_env_below(dialer->port->core->env, count)]);
     }
@@ -99,17 +105,19 @@ static void finish_lookup(void *owner, const struct rb_addr *addrs, uint32_t cou
 
 void rb_dialer_dial(struct rb_dialer *dialer)
 {
-    const struct rb_endpoint *to = &dialer->endpoint;
     if (dialer->link != NULL || dialer->lookup != NULL || rb_timer_armed(&dialer->timer) ||
         !dialer->kind->prepare(dialer)) {
         return;
     }
-    if (to->addr.family != 0) {
-        connect_to(dialer, &to->addr);
-    } else if (rb_host_is_number(to->host)) {
+    const struct rb_link_proxy *proxy = dialer->port->options(dialer->port).proxy;
+    struct rb_endpoint to =
+        proxy != NULL ? rb_endpoint_of(proxy->host, proxy->port) : dialer->endpoint;
+    if (to.addr.family != 0) {
+        connect_to(dialer, &to.addr);
+    } else if (rb_host_is_number(to.host)) {
         rb_dialer_fail(dialer, "not an address");
     } else {
-        dialer->lookup = rb_lookup_begin(dialer->port->core, to, finish_lookup, dialer);
+        dialer->lookup = rb_lookup_begin(dialer->port->core, &to, finish_lookup, dialer);
         if (dialer->lookup == NULL) {
             rb_dialer_fail(dialer, "no thread to look the name up");
         }

@@ -2,6 +2,8 @@
 #include "cluster/link/link.h"
 
 #include "cluster/link/dialer.h"
+#include "cluster/link/opening.h"
+#include "core/client/client.h"
 #include "core/conn/codec.h"
 
 #define PENDING_FACTOR 4        /* of max_pending, which is meant for one client */
@@ -116,26 +118,17 @@ void rb_link_stop_all(struct rb_list *links)
 
 /* Events of the connection */
 
-static void on_open(struct rb_conn *conn, bool greet)
+void rb_link_open(struct rb_link *link)
 {
-    struct rb_link *link = link_of(conn);
     set_state(link, link->kind == &rb_link_anonymous ? RB_LINK_LOGIN : RB_LINK_OPEN);
-    link->secured_ns = conn->core->now_ns;
+    link->secured_ns = link->conn.core->now_ns;
     rb_link_arm(link, rb_link_options(link).auth_timeout_ns);
     step(link, link->kind->open);
 }
 
-/* `host` NULL: the link was accepted. */
-static void secure(struct rb_link *link, const char *host)
+static void on_open(struct rb_conn *conn, bool greet)
 {
-    struct rb_link_options options = rb_link_options(link);
-    struct rb_tls_context *context = host != NULL ? options.tls_dial : options.tls_accept;
-    set_state(link, RB_LINK_SECURING);
-    if (context == NULL) {
-        on_open(&link->conn, true);
-    } else if (!rb_codec_secure(&link->conn, context, host, options.tls_timeout_ns)) {
-        rb_conn_want_end(&link->conn, RB_CLOSE_MEMORY, true);
-    }
+    rb_link_secured(link_of(conn));
 }
 
 static void on_connected(struct rb_conn *conn, const struct rb_addr *local)
@@ -144,7 +137,7 @@ static void on_connected(struct rb_conn *conn, const struct rb_addr *local)
     if (rb_conn_open(conn)) {
         link->is_local = memcmp(local->ip, conn->peer.ip, sizeof(local->ip)) == 0;
         step(link, link->kind->connected);
-        secure(link, link->dialer->tls_host);
+        rb_link_begin_dialled(link);
     }
 }
 
@@ -153,9 +146,15 @@ static struct rb_slice on_input(struct rb_conn *conn, struct rb_slice input)
     struct rb_link *link = link_of(conn);
     rb_link_check(link);
     conn->last_in_ns = conn->core->now_ns;
-    input = link->kind->input(link, input);
+    if (link->state < RB_LINK_LOGIN) {
+        rb_link_opening_input(link, input);
+        input.len = 0;
+    } else {
+        input = link->kind->input(link, input);
+    }
     rb_link_check(link);
-    return rb_conn_open(conn) ? input : (struct rb_slice){ NULL, 0 };
+    return rb_conn_open(conn) && link->state >= RB_LINK_LOGIN ? input
+                                                              : (struct rb_slice){ NULL, 0 };
 }
 
 static void on_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
@@ -173,17 +172,13 @@ static void on_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
 static void on_timer(struct rb_conn *conn)
 {
     struct rb_link *link = link_of(conn);
-    if (link->state == RB_LINK_CONNECTING) {
-        (void)snprintf(link->why, sizeof(link->why), "no connection: timed out");
-        rb_conn_want_end(conn, RB_CLOSE_READ, true);
-    } else {
-        step(link, link->kind->timer);
-    }
+    step(link, link->state < RB_LINK_LOGIN ? rb_link_opening_timer : link->kind->timer);
 }
 
 static void on_sent(struct rb_conn *conn)
 {
-    step(link_of(conn), link_of(conn)->kind->sent);
+    struct rb_link *link = link_of(conn);
+    step(link, link->state < RB_LINK_LOGIN ? NULL : link->kind->sent);
 }
 
 /* A send holds at most what a slow peer reads within two deadlines: after the second miss the peer
@@ -201,6 +196,9 @@ static void on_stuck(struct rb_conn *conn)
 
 static void end(struct rb_link *link)
 {
+    if (link->state < RB_LINK_LOGIN) {
+        rb_link_opening_end(link);
+    }
     link->kind->end(link);
     rb_route_parser_deinit(&link->parser);
     if (link->dialer != NULL) {
@@ -256,14 +254,13 @@ static const struct rb_conn_kind conn_kind = {
     .release = on_release,
 };
 
-struct rb_link *rb_link_acquire(struct rb_link_port *port, struct rb_conn_id id,
-                                const struct rb_addr *peer, struct rb_dialer *dialer)
+static struct rb_link *make_link(struct rb_link_port *port, struct rb_conn_id id,
+                                 const struct rb_addr *peer, struct rb_dialer *dialer)
 {
     struct rb_core *core = port->core;
     size_t bytes = dialer != NULL ? dialer->kind->link->bytes : port->accept_bytes;
     struct rb_link *link = rb_alloc(core->budget, bytes);
     if (link == NULL) {
-        (void)rb_transport_close(core->transport, id);
         return NULL;
     }
     port->use_count++;
@@ -283,7 +280,34 @@ struct rb_link *rb_link_acquire(struct rb_link_port *port, struct rb_conn_id id,
     rb_transport_set_user(core->transport, id, &link->conn);
     if (dialer == NULL) {
         rb_list_append(&port->anonymous, &link->conn.link_all);
-        secure(link, NULL);
     }
     return link;
+}
+
+struct rb_link *rb_link_acquire(struct rb_link_port *port, struct rb_conn_id id,
+                                const struct rb_addr *peer, struct rb_dialer *dialer)
+{
+    struct rb_link *link = make_link(port, id, peer, dialer);
+    if (link == NULL) {
+        (void)rb_transport_close(port->core->transport, id);
+    } else if (dialer == NULL) {
+        rb_link_begin_accepted(link);
+    } else if (rb_link_options(link).ws_path != NULL) {
+        link->conn.type = RB_TYPE_LEAFNODE_WS;
+    }
+    return link;
+}
+
+void rb_link_adopt(struct rb_link_port *port, struct rb_conn *conn)
+{
+    struct rb_link *link = make_link(port, conn->id, &conn->peer, NULL);
+    if (link == NULL) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return;
+    }
+    link->conn.type = RB_TYPE_LEAFNODE_WS;
+    link->conn.proxied = conn->proxied;
+    rb_codec_move(conn, &link->conn);
+    rb_client_forget(conn);
+    rb_link_open(link);
 }

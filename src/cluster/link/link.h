@@ -1,8 +1,9 @@
 /* link.h - a connection between two servers: what all kinds of them have in common. A kind's struct
  * begins with its link.
  *
- *   dialled:  CONNECTING --connected--> SECURING --TLS done, or none-----------------> OPEN
- *   accepted:                           SECURING --> LOGIN --CONNECT is accepted--> OPEN
+ *   dialled:  CONNECTING --> [TUNNELING] --> SECURING --> [UPGRADING] ----------------> OPEN
+ *   accepted:                [WAITING] ----> SECURING --> LOGIN --CONNECT is accepted--> OPEN
+ *   OPEN in clear --rb_link_start_tls--> SECURING
  *   any state --error, refusal, time out, shutdown--> ENDED
  *
  * 1. An accepted link has no kind of its own before the login, since only CONNECT says what it is
@@ -24,6 +25,7 @@
 
 struct rb_dialer;
 struct rb_link;
+struct rb_link_exchange;
 
 struct rb_link_kind {
     size_t bytes;         /* of the kind's struct */
@@ -72,7 +74,10 @@ struct rb_link_port {
 
 enum rb_link_state {
     RB_LINK_CONNECTING,
+    RB_LINK_TUNNELING, /* TLS to a proxy, and its answer to CONNECT */
+    RB_LINK_WAITING,   /* for the first bytes, which would begin TLS */
     RB_LINK_SECURING,
+    RB_LINK_UPGRADING, /* to WebSocket */
     RB_LINK_LOGIN,
     RB_LINK_OPEN,
     RB_LINK_ENDED
@@ -88,8 +93,9 @@ struct rb_link {
     enum rb_compression compression; /* ACCEPT until negotiated */
     bool is_local;                   /* it was dialled from the address that it goes to */
     bool misdirected;                /* it has led to another server than the one that was meant */
-    uint64_t secured_ns;             /* when it left SECURING */
-    uint64_t stuck_send_ns;          /* start of the send that last missed its deadline */
+    struct rb_link_exchange *exchange; /* an HTTP request that awaits its answer; NULL: none */
+    uint64_t secured_ns;               /* when it came to LOGIN or OPEN */
+    uint64_t stuck_send_ns;            /* start of the send that last missed its deadline */
     char why[RB_WHY_MAX]; /* it ends, where that says more than the reason of the close */
     /* What the peer says of itself, in CONNECT or INFO. */
     char peer_id[RB_LINK_TEXT_MAX], peer_name[RB_LINK_TEXT_MAX], peer_cluster[RB_LINK_TEXT_MAX];
@@ -117,12 +123,13 @@ struct rb_link *rb_link_acquire(struct rb_link_port *port, struct rb_conn_id id,
                                 const struct rb_addr *peer, struct rb_dialer *dialer);
 /**
  * Makes a link of `port->kind` from a WebSocket connection that has asked for "/leafnode" and got
- * its 101. The link takes over the transport's connection and the codec; `conn` ends.
+ * its 101. The link takes over the transport's connection and the codec, and `conn` is freed.
+ * Like every accepted link, it is in `port->anonymous` when kind->open is called.
  */
 void rb_link_adopt(struct rb_link_port *port, struct rb_conn *conn);
 /**
  * Begins TLS on a dialled link that has read the peer's INFO in clear (tls_after_info). kind->open
- * is called again when the link is secure.
+ * is called again when the link is secure; other input in clear is dropped.
  */
 void rb_link_start_tls(struct rb_link *link);
 /** Gives a link in LOGIN its kind, whose part is zeroed, and takes it off `anonymous`. */
@@ -148,7 +155,8 @@ void rb_link_stop_all(struct rb_list *links);
 static inline bool rb_link_read(struct rb_link *link, struct rb_slice *input,
                                 struct rb_route_op *op)
 {
-    if (!rb_conn_open(&link->conn) || rb_conn_must_wait(&link->conn)) {
+    if (!rb_conn_open(&link->conn) || link->state < RB_LINK_LOGIN ||
+        rb_conn_must_wait(&link->conn)) {
         return false;
     }
     enum rb_route_parse result = rb_route_parse_next(&link->parser, input, op);

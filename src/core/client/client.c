@@ -401,6 +401,23 @@ static void release_client(struct rb_conn *conn)
     rb_pool_release(&conn->core->conn_pool, conn);
 }
 
+void rb_client_forget(struct rb_conn *conn)
+{
+    struct rb_core *core = conn->core;
+    rb_assert(conn->counted && !conn->up && conn->codec == NULL && conn->seg_head == NULL);
+    rb_wheel_disarm(&core->wheel, &conn->timer);
+    rb_wheel_disarm(&core->wheel, &conn->write_timer);
+    rb_effect_cancel(&conn->effect);
+    rb_parser_deinit(&conn->parser);
+    rb_map_deinit(&conn->subs);
+    rb_list_remove(&conn->checking_link);
+    atomic_fetch_sub_explicit(core->conn_count, 1, memory_order_relaxed);
+    rb_counter_sub(&core->stats.conns_total, 1);
+    free_client(conn);
+    rb_list_remove(&conn->link_all);
+    release_client(conn);
+}
+
 const struct rb_conn_kind rb_client_kind = {
     .greet = greet_client,
     .open = open_client,

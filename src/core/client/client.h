@@ -28,6 +28,11 @@ void rb_core_deinit(struct rb_core *core);
 /** Accepts a client. */
 void rb_client_accept(struct rb_core *core, const struct rb_event *event);
 /**
+ * Frees a client that has not been opened, as if it had never come: another owner has taken its
+ * connection of the transport, and its codec.
+ */
+void rb_client_forget(struct rb_conn *conn);
+/**
  * Sends INFO to a client at any time. False: not possible (protocol 0, no PONG yet, or ending).
  * `ldm`: the server is in lame duck mode.
  */

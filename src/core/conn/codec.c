@@ -24,7 +24,9 @@
 #define KEPT_SMALL 32768
 #define PROXY_TIMEOUT_NS (5 * UINT64_C(1000000000))
 
-static void advance(struct rb_conn *conn);
+typedef void (*take_bytes)(struct rb_conn *conn, struct rb_slice bytes);
+
+static void take_peer_bytes(struct rb_conn *conn, struct rb_slice bytes);
 
 void rb_codec_arm(struct rb_conn *conn, uint64_t after_ns)
 {
@@ -145,14 +147,63 @@ void rb_codec_drop_front(struct rb_conn *conn, size_t bytes)
 
 /* Opening */
 
-void rb_codec_receive_kept(struct rb_conn *conn)
+static void pass_kept(struct rb_conn *conn, take_bytes take)
 {
     struct rb_buf *rest = conn->codec->in;
     rb_codec_set_kept(conn, NULL);
     if (rest != NULL) {
-        rb_codec_receive(conn, rb_slice_of(rest->data, rest->len));
+        take(conn, rb_slice_of(rest->data, rest->len));
         rb_buf_release(rest);
     }
+}
+
+void rb_codec_receive_kept(struct rb_conn *conn)
+{
+    pass_kept(conn, take_peer_bytes);
+}
+
+void rb_codec_tunnel(struct rb_conn *conn)
+{
+    struct rb_codec *codec = conn->codec;
+    rb_assert(codec->secure && codec->tunnel == NULL);
+    codec->tunnel = codec->tls;
+    codec->tls = NULL;
+    codec->secure = false;
+    rb_tls_peer_free(codec->peer);
+    codec->peer = NULL;
+    pass_kept(conn, rb_codec_receive);
+}
+
+bool rb_codec_settle(struct rb_conn *conn)
+{
+    if (conn->codec != NULL) {
+        rb_codec_encode_all(conn);
+        return true;
+    }
+    struct rb_codec *codec = rb_alloc(conn->core->budget, sizeof(*codec));
+    if (codec == NULL) {
+        return false;
+    }
+    codec->state = RB_LINK_OPEN;
+    codec->wire_head = conn->seg_head; /* a send of them may be under way */
+    codec->wire_tail = conn->seg_tail;
+    codec->wire_bytes = conn->pending_bytes;
+    conn->seg_head = conn->seg_tail = NULL;
+    conn->pending_bytes = 0;
+    conn->codec = codec;
+    return true;
+}
+
+void rb_codec_move(struct rb_conn *from, struct rb_conn *to)
+{
+    rb_assert(to->codec == NULL && from->seg_head == NULL && !rb_codec_busy(from->codec));
+    to->codec = from->codec;
+    from->codec = NULL;
+    to->sending = from->sending;
+    from->sending = false;
+    to->send_bytes = from->send_bytes;
+    to->send_started_ns = from->send_started_ns;
+    rb_conn_written(to);
 }
 
 void rb_codec_open(struct rb_conn *conn, bool send_info)
@@ -291,93 +342,52 @@ static void advance(struct rb_conn *conn)
     if (codec->state == RB_LINK_HANDSHAKE && rb_conn_open(conn)) {
         rb_codec_step_handshake(conn);
     }
-    if (codec->state == RB_LINK_UPGRADE && rb_conn_open(conn) && !codec->secure) {
+    if (codec->state == RB_LINK_UPGRADE && rb_conn_open(conn)) {
         rb_codec_step_upgrade(conn);
     }
 }
 
 /* Open: bytes become protocol */
 
-static void ws_control(struct rb_conn *conn, uint8_t opcode, uint16_t code, struct rb_slice body)
+void rb_codec_pass_on(struct rb_conn *conn, struct rb_slice bytes)
 {
-    uint8_t frame[RB_WS_HEADER_MAX + 125];
-    size_t len = rb_ws_control(frame, opcode, code, body);
-    /* Earlier output must be sent first. */
-    rb_codec_encode_all(conn);
-    if (!rb_codec_put_plain(conn, rb_slice_of(frame, len))) {
-        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
-    }
-    rb_conn_written(conn);
-}
-
-static void take_frames(struct rb_conn *conn, uint8_t *in, size_t len)
-{
-    struct rb_codec *codec = conn->codec;
-    struct rb_slice data;
-    uint16_t code;
-    while (rb_conn_open(conn)) {
-        switch (rb_ws_read(&codec->reader, &in, &len, &data, &code)) {
-        case RB_WS_MORE:
-            return;
-        case RB_WS_DATA:
-            rb_conn_receive(conn, data);
-            break;
-        case RB_WS_PING:
-            ws_control(conn, 10, 0, data);
-            break;
-        case RB_WS_PONG:
-            break;
-        case RB_WS_CLOSE:
-            if (rb_conn_ends_later(conn)) {
-                return;
-            }
-            ws_control(conn, 8, code == RB_WS_NO_STATUS ? 0 : code, /* the peer's code and reason */
-                       code == RB_WS_NO_STATUS ? RB_S("") : data);
-            codec->finished = true;
-            rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
-            return;
-        case RB_WS_BROKEN:
-            rb_conn_log(conn, RB_LOG_ERR, "websocket: %s", codec->reader.fail_text);
-            ws_control(conn, 8, codec->reader.fail_code, rb_slice_text(codec->reader.fail_text));
-            codec->finished = true;
-            rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
-            return;
-        }
-    }
-}
-
-static void take_plain(struct rb_conn *conn, uint8_t *bytes, size_t len)
-{
-    struct rb_codec *codec = conn->codec;
-    if (codec->state == RB_LINK_UPGRADE) {
-        rb_codec_keep_input(conn, rb_slice_of(bytes, len));
-        if (rb_conn_open(conn)) {
-            rb_codec_step_upgrade(conn);
-        }
-    } else if (codec->ws) {
-        take_frames(conn, bytes, len);
-    } else if (codec->s2 != NULL) {
-        rb_codec_unpack(conn, rb_slice_of(bytes, len));
+    if (conn->codec->s2 != NULL) {
+        rb_codec_unpack(conn, bytes);
     } else {
-        rb_conn_receive(conn, rb_slice_of(bytes, len));
+        rb_conn_receive(conn, bytes);
     }
 }
 
-static void take_ciphertext(struct rb_conn *conn, struct rb_slice in)
+static void take_plain(struct rb_conn *conn, struct rb_slice bytes)
 {
     struct rb_codec *codec = conn->codec;
-    struct rb_core *core = conn->core;
+    if (codec->state != RB_LINK_OPEN) {
+        rb_codec_keep_input(conn, bytes);
+        advance(conn);
+    } else if (codec->ws) {
+        /* the transport or TLS lends its buffer to this call only, which may unmask it in place */
+        rb_codec_unframe(conn, (uint8_t *)(uintptr_t)bytes.ptr, bytes.len);
+    } else {
+        rb_codec_pass_on(conn, bytes);
+    }
+}
+
+/* Decrypts the records of the tunnel, or of the TLS inside it, into RB_CORE_SCRATCH bytes at `out`. */
+static void decrypt(struct rb_conn *conn, struct rb_tls *tls, struct rb_slice in, uint8_t *out,
+                    take_bytes take)
+{
+    struct rb_codec *codec = conn->codec;
+    rb_tls_sink sink = tls == codec->tunnel ? rb_codec_tunnel_sink : rb_codec_sink;
     while (rb_conn_open(conn)) {
         size_t len = 0;
         uint64_t before = codec->wire_bytes;
-        enum rb_tls_result result =
-            rb_tls_read(codec->tls, &in, core->scratch, RB_CORE_SCRATCH, &len, rb_codec_sink, conn);
+        enum rb_tls_result result = rb_tls_read(tls, &in, out, RB_CORE_SCRATCH, &len, sink, conn);
         if (codec->wire_bytes != before) {
             rb_conn_written(conn);
         }
         switch (result) {
         case RB_TLS_DONE:
-            take_plain(conn, core->scratch, len);
+            take(conn, rb_slice_of(out, len));
             break;
         case RB_TLS_MORE:
             return;
@@ -387,34 +397,37 @@ static void take_ciphertext(struct rb_conn *conn, struct rb_slice in)
             }
             return;
         case RB_TLS_FAILED:
-            rb_conn_log(conn, RB_LOG_ERR, "TLS: %s", rb_tls_error(codec->tls));
+            rb_conn_log(conn, RB_LOG_ERR, "TLS: %s", rb_tls_error(tls));
             rb_conn_want_end(conn, RB_CLOSE_READ, false);
             return;
         }
     }
 }
 
-void rb_codec_receive(struct rb_conn *conn, struct rb_slice bytes)
+/* Takes bytes as the peer has sent them. */
+static void take_peer_bytes(struct rb_conn *conn, struct rb_slice bytes)
 {
     struct rb_codec *codec = conn->codec;
-    if (!rb_conn_open(conn)) {
+    if (codec->secure) {
+        decrypt(conn, codec->tls, bytes, conn->core->scratch, take_plain);
+    } else if (rb_conn_open(conn)) {
+        take_plain(conn, bytes);
+    }
+}
+
+void rb_codec_receive(struct rb_conn *conn, struct rb_slice bytes)
+{
+    if (conn->codec->tunnel == NULL) {
+        take_peer_bytes(conn, bytes);
         return;
     }
-    bool decrypted =
-        codec->secure && (codec->state == RB_LINK_OPEN || codec->state == RB_LINK_UPGRADE);
-    if (decrypted) {
-        take_ciphertext(conn, bytes);
-    } else if (codec->state == RB_LINK_OPEN && codec->ws) {
-        /* the transport lends its buffer to this call only, which may unmask it in place */
-        take_frames(conn, (uint8_t *)(uintptr_t)bytes.ptr, bytes.len);
-    } else if (codec->state == RB_LINK_OPEN && codec->s2 != NULL) {
-        rb_codec_unpack(conn, bytes);
-    } else if (codec->state == RB_LINK_OPEN) {
-        rb_conn_receive(conn, bytes);
-    } else {
-        rb_codec_keep_input(conn, bytes);
-        advance(conn);
+    struct rb_buf *out = rb_buf_acquire(&conn->core->bufs, RB_CORE_SCRATCH);
+    if (out == NULL) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return;
     }
+    decrypt(conn, conn->codec->tunnel, bytes, out->data, take_peer_bytes);
+    rb_buf_release(out);
 }
 
 bool rb_codec_begin(struct rb_conn *conn)
@@ -487,8 +500,7 @@ bool rb_codec_timer(struct rb_conn *conn)
         rb_conn_want_end(conn, RB_CLOSE_TLS, true);
         break;
     default:
-        rb_conn_log(conn, RB_LOG_ERR, "websocket upgrade timeout");
-        rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, true);
+        rb_codec_upgrade_timer(conn);
         break;
     }
     return true;
@@ -518,6 +530,7 @@ void rb_codec_free(struct rb_conn *conn)
     }
     rb_codec_free_s2(conn);
     rb_tls_destroy(codec->tls);
+    rb_tls_destroy(codec->tunnel);
     rb_tls_peer_free(codec->peer);
     struct rb_slice *cookies[] = { &codec->cookies.jwt, &codec->cookies.user, &codec->cookies.pass,
                                    &codec->cookies.token };

@@ -1,8 +1,10 @@
 /* codec.h - the layers between the transport and the protocol of one connection: a PROXY header,
  * TLS, WebSocket, compression.
  *
- *   transport bytes --> [PROXY header] --> [TLS] --> [WebSocket] --> rb_conn_receive
- *   transport send <-- wire segments <-- [TLS] <-- [WebSocket] <-- the connection's output segments
+ *   transport bytes --> [PROXY header] --> [tunnel] --> [TLS] --> [WebSocket] --> [S2] --> parser
+ *   transport send <-- wire segments <---- [tunnel] <-- [TLS] <-- [WebSocket] <-- [S2] <-- output
+ *
+ * The tunnel is TLS to an HTTP proxy, through which a leaf node dials.
  *
  * A plain connection has no codec (conn->codec is NULL) and pays nothing for it.
  */
@@ -17,6 +19,7 @@
 struct rb_codec;
 struct rb_tls_context;
 struct rb_tls_peer;
+struct rb_ws_accept;
 
 /**
  * Gives a new connection the codec that its listener and the settings require. False: memory was
@@ -25,11 +28,24 @@ struct rb_tls_peer;
  */
 bool rb_codec_begin(struct rb_conn *conn);
 /**
- * Gives a connection between servers TLS from the first byte on, with `context`; `host` is the
- * dialled host, NULL: the connection was accepted. kind->open() follows. False: memory was refused.
+ * Gives a connection between servers TLS from here on, with `context`; `host` is the dialled host,
+ * NULL: the connection was accepted. kind->open() follows. False: memory was refused.
  */
 bool rb_codec_secure(struct rb_conn *conn, struct rb_tls_context *context, const char *host,
                      uint64_t timeout_ns);
+/**
+ * In kind->open(): the TLS just begun is that of a proxy. All further layers lie inside it, and the
+ * connection does not count as secure.
+ */
+void rb_codec_tunnel(struct rb_conn *conn);
+/**
+ * Puts output into a WebSocket client's frames from here on, and expects frames. The caller passes
+ * input that it holds beyond this point to rb_codec_unframe. False: memory was refused.
+ */
+bool rb_codec_frame(struct rb_conn *conn, const struct rb_ws_accept *accept);
+void rb_codec_unframe(struct rb_conn *conn, uint8_t *in, size_t len);
+/** Gives `to` the codec of `from`, with a send under way. Not while events are being stepped. */
+void rb_codec_move(struct rb_conn *from, struct rb_conn *to);
 /**
  * Compresses output from here on, and expects compressed input (codec_s2.c). The caller passes input
  * that the parser already holds beyond this point to rb_codec_unpack. False: memory was refused.
@@ -37,6 +53,8 @@ bool rb_codec_secure(struct rb_conn *conn, struct rb_tls_context *context, const
 bool rb_codec_compress(struct rb_conn *conn, enum rb_s2_level level);
 void rb_codec_set_level(struct rb_conn *conn, enum rb_s2_level level);
 bool rb_codec_is_compressed(const struct rb_codec *codec);
+/** True for a WebSocket with permessage-deflate. */
+bool rb_codec_is_deflated(const struct rb_codec *codec);
 /** Decompresses input for rb_conn_receive. */
 void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes);
 /** Decodes bytes of the transport. */
@@ -61,6 +79,8 @@ void rb_codec_drop_output(struct rb_conn *conn);
 bool rb_codec_busy(const struct rb_codec *codec);
 void rb_codec_free(struct rb_conn *conn);
 
+/** Why the TLS handshake failed; NULL: it has not. */
+const char *rb_codec_tls_error(const struct rb_codec *codec);
 /** NULL: no TLS (yet). */
 const char *rb_codec_tls_version(const struct rb_codec *codec);
 const char *rb_codec_tls_cipher(const struct rb_codec *codec);

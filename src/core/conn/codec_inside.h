@@ -40,7 +40,11 @@ struct rb_codec {
     enum rb_codec_state state;
     bool tls_first, secure, proxy_done, ws, deflate, browser, safari;
     bool finished; /* the close frame went out */
-    struct rb_tls *tls;
+    bool masks;    /* its frames, as a WebSocket client */
+    bool leaf_due; /* a leaf node's upgrade request waits for the timer (codec_ws.c) */
+    bool handshake_failed;
+    uint64_t mask_state; /* the generator of masks */
+    struct rb_tls *tls, *tunnel;
     struct rb_tls_peer *peer;
     struct rb_handshake *step;
     bool dials;            /* the handshake begins on this side */
@@ -56,12 +60,19 @@ struct rb_codec {
     struct rb_ws_reader reader;
 };
 
-/** Appends bytes as they are to be sent. False: memory refused. */
+/** Appends bytes as they are to reach the peer. False: memory refused. */
 bool rb_codec_put_wire(struct rb_conn *conn, struct rb_slice bytes);
 /** Appends bytes that TLS still has to encrypt, if there is TLS. */
 bool rb_codec_put_plain(struct rb_conn *conn, struct rb_slice bytes);
-/** An rb_tls_sink onto the wire of `ctx`, a struct rb_conn. */
+/** rb_codec_put_wire as an rb_tls_sink; `ctx` is a struct rb_conn. */
 bool rb_codec_sink(void *ctx, const uint8_t *bytes, size_t len);
+/** The sink of the tunnel's own records. */
+bool rb_codec_tunnel_sink(void *ctx, const uint8_t *bytes, size_t len);
+/** Appends a control frame; the arguments are those of rb_ws_control. */
+bool rb_codec_put_control(struct rb_conn *conn, uint8_t opcode, uint16_t code,
+                          struct rb_slice body);
+/** Prepares for another layer: the connection has a codec, and earlier output is on the wire. */
+bool rb_codec_settle(struct rb_conn *conn);
 void rb_codec_free_s2(struct rb_conn *conn);
 /** Encodes all output, whatever waits already. */
 void rb_codec_encode_all(struct rb_conn *conn);
@@ -83,3 +94,6 @@ bool rb_codec_need_scratch(struct rb_core *core);
 void rb_codec_begin_handshake(struct rb_conn *conn);
 void rb_codec_step_handshake(struct rb_conn *conn);
 void rb_codec_step_upgrade(struct rb_conn *conn);
+void rb_codec_upgrade_timer(struct rb_conn *conn);
+/** Passes what TLS or WebSocket has decoded to S2, or to the parser. */
+void rb_codec_pass_on(struct rb_conn *conn, struct rb_slice bytes);

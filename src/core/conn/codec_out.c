@@ -1,7 +1,7 @@
 /* codec_out.c - encodes the output of a connection for the wire: frames, records.
  *
- * 1. The connection's segments are plain protocol; encoding takes them from the front. Without TLS
- *    and compression their blocks move to the wire uncopied, between frame headers.
+ * 1. The connection's segments are plain protocol; encoding takes them from the front. Without TLS,
+ *    masks and compression their blocks move to the wire uncopied, between frame headers.
  * 2. TLS records are best at 16 KiB: small segments are joined in the core's scratch memory first.
  * 3. Before the handshake is done (INFO in clear) plain bytes go to the wire unchanged.
  */
@@ -30,7 +30,7 @@ static struct rb_seg *append_seg(struct rb_conn *conn, struct rb_buf *buf, bool 
     return seg;
 }
 
-bool rb_codec_put_wire(struct rb_conn *conn, struct rb_slice bytes)
+static bool append_wire(struct rb_conn *conn, struct rb_slice bytes)
 {
     struct rb_codec *codec = conn->codec;
     while (bytes.len > 0) {
@@ -55,6 +55,18 @@ bool rb_codec_put_wire(struct rb_conn *conn, struct rb_slice bytes)
         bytes = rb_slice_of(bytes.ptr + len, bytes.len - len);
     }
     return true;
+}
+
+bool rb_codec_tunnel_sink(void *ctx, const uint8_t *bytes, size_t len)
+{
+    return append_wire(ctx, rb_slice_of(bytes, len));
+}
+
+bool rb_codec_put_wire(struct rb_conn *conn, struct rb_slice bytes)
+{
+    struct rb_tls *tunnel = conn->codec->tunnel;
+    return tunnel == NULL ? append_wire(conn, bytes)
+                          : rb_tls_write(tunnel, bytes, rb_codec_tunnel_sink, conn) == RB_TLS_DONE;
 }
 
 bool rb_codec_sink(void *ctx, const uint8_t *bytes, size_t len)
@@ -113,6 +125,36 @@ static void take_head(struct rb_conn *conn, uint32_t bytes)
     rb_segs_release_first(conn->core, &conn->seg_head, &conn->seg_tail);
 }
 
+/* The first bytes of output, where they lie. */
+struct front {
+    struct rb_slice slices[SLICES_MAX];
+    uint32_t count;
+    size_t bytes;
+};
+
+static void find_front(const struct rb_conn *conn, size_t bytes_max, struct front *front)
+{
+    front->count = 0;
+    front->bytes = 0;
+    for (const struct rb_seg *seg = conn->seg_head;
+         seg != NULL && front->count < SLICES_MAX && front->bytes < bytes_max; seg = seg->next) {
+        size_t len = seg->len < bytes_max - front->bytes ? seg->len : bytes_max - front->bytes;
+        if (len > 0) {
+            front->slices[front->count++] = rb_slice_of(seg->buf->data + seg->offset, len);
+            front->bytes += len;
+        }
+    }
+}
+
+static void take_front(struct rb_conn *conn, size_t bytes)
+{
+    while (bytes > 0) {
+        uint32_t len = conn->seg_head->len < bytes ? conn->seg_head->len : (uint32_t)bytes;
+        take_head(conn, len);
+        bytes -= len;
+    }
+}
+
 /* Moves the first `bytes` of output to the wire without a copy. */
 static void move_output(struct rb_conn *conn, uint64_t bytes)
 {
@@ -141,16 +183,20 @@ static void move_output(struct rb_conn *conn, uint64_t bytes)
     }
 }
 
-/* Encrypts output without WebSocket: large segments in place, small ones joined. */
+static bool is_encrypted(const struct rb_codec *codec)
+{
+    return codec->secure || codec->tunnel != NULL;
+}
+
+/* Encrypts output: large segments in place, small ones joined. */
 static bool encrypt_output(struct rb_conn *conn, uint64_t bytes)
 {
-    struct rb_codec *codec = conn->codec;
     while (bytes > 0) {
         struct rb_seg *seg = conn->seg_head;
         uint32_t len = seg->len < bytes ? seg->len : (uint32_t)bytes;
         if (len >= RECORD_BYTES || (len == bytes && len == seg->len)) {
             struct rb_slice piece = rb_slice_of(seg->buf->data + seg->offset, len);
-            if (rb_tls_write(codec->tls, piece, rb_codec_sink, conn) != RB_TLS_DONE) {
+            if (!rb_codec_put_plain(conn, piece)) {
                 return false;
             }
             take_head(conn, len);
@@ -168,7 +214,7 @@ static bool encrypt_output(struct rb_conn *conn, uint64_t bytes)
             take_head(conn, len);
         }
         struct rb_slice piece = rb_slice_of(conn->core->join, joined);
-        if (rb_tls_write(codec->tls, piece, rb_codec_sink, conn) != RB_TLS_DONE) {
+        if (!rb_codec_put_plain(conn, piece)) {
             return false;
         }
     }
@@ -177,31 +223,71 @@ static bool encrypt_output(struct rb_conn *conn, uint64_t bytes)
 
 /* WebSocket frames */
 
-static bool put_frame_head(struct rb_conn *conn, bool first, bool fin, bool compressed,
-                           uint64_t bytes)
+struct frame {
+    uint8_t opcode;
+    bool continues, more, compressed;
+    size_t bytes;
+};
+
+/* Masks go to the peer and the proxies between, never to a publisher. Source: Steele, SplitMix64. */
+static void next_mask(struct rb_codec *codec, uint8_t mask[4])
 {
-    uint8_t head[RB_WS_HEADER_MAX];
-    size_t len = rb_ws_header(head, 2, first, fin, compressed, bytes, NULL);
-    return rb_codec_put_plain(conn, rb_slice_of(head, len));
+    uint64_t z = codec->mask_state += UINT64_C(0x9e3779b97f4a7c15);
+    z = (z ^ z >> 30) * UINT64_C(0xbf58476d1ce4e5b9);
+    z = (z ^ z >> 27) * UINT64_C(0x94d049bb133111eb) >> 32;
+    memcpy(mask, &z, 4);
+}
+
+/* Copies a frame to the wire, a record at a time; `slices` have frame.bytes together. */
+static bool put_frame(struct rb_conn *conn, struct frame frame, const struct rb_slice *slices)
+{
+    uint8_t record[RECORD_BYTES], mask[4];
+    bool masks = conn->codec->masks;
+    if (masks) {
+        next_mask(conn->codec, mask);
+    }
+    size_t used = rb_ws_header(record, frame.opcode, !frame.continues, !frame.more,
+                               frame.compressed, frame.bytes, masks ? mask : NULL);
+    struct rb_slice rest = { NULL, 0 };
+    for (size_t at = 0; at < frame.bytes;) {
+        rest = rest.len > 0 ? rest : *slices++;
+        size_t len = rest.len < sizeof(record) - used ? rest.len : sizeof(record) - used;
+        memcpy(record + used, rest.ptr, len);
+        if (masks) {
+            rb_ws_mask(record + used, len, mask, (uint32_t)at);
+        }
+        rest = rb_slice_of(rest.ptr + len, rest.len - len);
+        at += len;
+        used += len;
+        if (used == sizeof(record) && at < frame.bytes) {
+            if (!rb_codec_put_plain(conn, rb_slice_of(record, used))) {
+                return false;
+            }
+            used = 0;
+        }
+    }
+    return rb_codec_put_plain(conn, rb_slice_of(record, used));
+}
+
+bool rb_codec_put_control(struct rb_conn *conn, uint8_t opcode, uint16_t code, struct rb_slice body)
+{
+    enum { HEAD_BYTES = 2 };
+    uint8_t unmasked[RB_WS_HEADER_MAX + 125];
+    size_t len = rb_ws_control(unmasked, opcode, code, body);
+    struct rb_slice payload = rb_slice_of(unmasked + HEAD_BYTES, len - HEAD_BYTES);
+    return put_frame(conn, (struct frame){ .opcode = opcode, .bytes = payload.len }, &payload);
 }
 
 /* Sends the first `bytes` of output as one deflated message. */
 static bool compress_output(struct rb_conn *conn, uint64_t bytes)
 {
     struct rb_core *core = conn->core;
-    struct rb_slice slices[SLICES_MAX];
-    uint32_t count = 0;
-    uint64_t left = bytes;
-    for (struct rb_seg *seg = conn->seg_head; left > 0 && count < SLICES_MAX; seg = seg->next) {
-        uint32_t len = seg->len < left ? seg->len : (uint32_t)left;
-        slices[count++] = rb_slice_of(seg->buf->data + seg->offset, len);
-        left -= len;
-    }
-    bytes -= left;
+    struct front front;
+    find_front(conn, bytes, &front);
     if (core->deflater == NULL && rb_ws_deflater_create(&core->deflater) != RB_OK) {
         return false;
     }
-    struct rb_buf *packed = rb_ws_deflate(core->deflater, &core->bufs, slices, count);
+    struct rb_buf *packed = rb_ws_deflate(core->deflater, &core->bufs, front.slices, front.count);
     if (packed == NULL) {
         return false;
     }
@@ -210,38 +296,54 @@ static bool compress_output(struct rb_conn *conn, uint64_t bytes)
         conn->codec->browser && !conn->codec->safari ? RB_WS_BROWSER_FRAME : UINT32_MAX;
     for (uint32_t at = 0; put && at < packed->len;) {
         uint32_t len = packed->len - at < frame_max ? packed->len - at : frame_max;
-        put = put_frame_head(conn, at == 0, at + len == packed->len, at == 0, len) &&
-              rb_codec_put_plain(conn, rb_slice_of(packed->data + at, len));
+        struct rb_slice payload = rb_slice_of(packed->data + at, len);
+        struct frame frame = { .opcode = RB_WS_OP_BINARY,
+                               .continues = at > 0,
+                               .more = at + len < packed->len,
+                               .compressed = true,
+                               .bytes = len };
+        put = put_frame(conn, frame, &payload);
         at += len;
     }
     rb_buf_release(packed);
-    while (bytes > 0) {
-        uint32_t len = conn->seg_head->len < bytes ? conn->seg_head->len : (uint32_t)bytes;
-        take_head(conn, len);
-        bytes -= len;
-    }
+    take_front(conn, front.bytes);
     return put;
 }
 
-static bool frame_output(struct rb_conn *conn)
+static bool mask_output(struct rb_conn *conn, uint64_t bytes)
+{
+    struct front front;
+    find_front(conn, bytes, &front);
+    bool put = put_frame(conn, (struct frame){ .opcode = RB_WS_OP_BINARY, .bytes = front.bytes },
+                         front.slices);
+    take_front(conn, front.bytes);
+    return put;
+}
+
+static bool frame_output(struct rb_conn *conn, uint64_t bytes)
 {
     struct rb_codec *codec = conn->codec;
-    uint64_t bytes = conn->pending_bytes < FRAME_MAX ? conn->pending_bytes : FRAME_MAX;
     if (codec->deflate && bytes > RB_WS_COMPRESS_MIN) {
-        return compress_output(conn, bytes);
+        /* A server inflates at most 8 times its max_payload of one message. */
+        uint64_t max = conn->type == RB_TYPE_LEAFNODE_WS ? conn->core->options.max_payload : bytes;
+        return compress_output(conn, bytes < max ? bytes : max);
+    }
+    if (codec->masks) {
+        return mask_output(conn, bytes);
     }
     uint64_t frame_max = codec->browser ? RB_WS_BROWSER_FRAME : bytes;
     for (uint64_t at = 0; at < bytes;) {
         uint64_t len = bytes - at < frame_max ? bytes - at : frame_max;
-        if (!put_frame_head(conn, at == 0, at + len == bytes, false, len)) {
+        uint8_t head[RB_WS_HEADER_MAX];
+        size_t head_len =
+            rb_ws_header(head, RB_WS_OP_BINARY, at == 0, at + len == bytes, false, len, NULL);
+        if (!rb_codec_put_plain(conn, rb_slice_of(head, head_len))) {
             return false;
         }
-        if (codec->secure) {
-            if (!encrypt_output(conn, len)) {
-                return false;
-            }
-        } else {
+        if (!is_encrypted(codec)) {
             move_output(conn, len);
+        } else if (!encrypt_output(conn, len)) {
+            return false;
         }
         at += len;
     }
@@ -252,19 +354,10 @@ static bool frame_output(struct rb_conn *conn)
 static bool pack_output(struct rb_conn *conn)
 {
     struct rb_codec *codec = conn->codec;
-    struct rb_slice slices[SLICES_MAX];
-    uint32_t count = 0;
-    size_t bytes = 0;
-    for (struct rb_seg *seg = conn->seg_head;
-         seg != NULL && count < SLICES_MAX && bytes < RB_S2_WRITE_MAX; seg = seg->next) {
-        size_t len = seg->len < RB_S2_WRITE_MAX - bytes ? seg->len : RB_S2_WRITE_MAX - bytes;
-        if (len > 0) {
-            slices[count++] = rb_slice_of(seg->buf->data + seg->offset, len);
-            bytes += len;
-        }
-    }
-    struct rb_buf *buf =
-        rb_buf_acquire(&conn->core->bufs, (uint32_t)bytes + RB_S2_HEAD_BYTES + RB_S2_WRITE_EXTRA);
+    struct front front;
+    find_front(conn, RB_S2_WRITE_MAX, &front);
+    struct rb_buf *buf = rb_buf_acquire(
+        &conn->core->bufs, (uint32_t)front.bytes + RB_S2_HEAD_BYTES + RB_S2_WRITE_EXTRA);
     if (buf == NULL) {
         return false;
     }
@@ -273,16 +366,16 @@ static bool pack_output(struct rb_conn *conn)
         codec->s2->begun = true;
         rb_s2_write_head(&out);
     }
-    size_t head = rb_writer_len(&out);
-    size_t len =
-        head + rb_s2_pack(conn->core->packer, codec->s2->level, slices, count, buf->data + head);
-    bool put = rb_codec_put_plain(conn, rb_slice_of(buf->data, len));
+    size_t len = rb_writer_len(&out);
+    len += rb_s2_pack(conn->core->packer, codec->s2->level, front.slices, front.count,
+                      buf->data + len);
+    struct rb_slice chunk = rb_slice_of(buf->data, len);
+    bool put =
+        codec->ws
+            ? put_frame(conn, (struct frame){ .opcode = RB_WS_OP_BINARY, .bytes = len }, &chunk)
+            : rb_codec_put_plain(conn, chunk);
     rb_buf_release(buf);
-    while (bytes > 0) {
-        uint32_t part = conn->seg_head->len < bytes ? conn->seg_head->len : (uint32_t)bytes;
-        take_head(conn, part);
-        bytes -= part;
-    }
+    take_front(conn, front.bytes);
     return put;
 }
 
@@ -292,11 +385,11 @@ static void encode(struct rb_conn *conn, uint64_t enough)
     bool done = true;
     while (done && conn->pending_bytes > 0 && codec->wire_bytes < enough) {
         uint64_t bytes = conn->pending_bytes < FRAME_MAX ? conn->pending_bytes : FRAME_MAX;
-        if (codec->ws) {
-            done = frame_output(conn);
-        } else if (codec->s2 != NULL) {
+        if (codec->s2 != NULL) {
             done = pack_output(conn);
-        } else if (codec->secure) {
+        } else if (codec->ws) {
+            done = frame_output(conn, bytes);
+        } else if (is_encrypted(codec)) {
             done = encrypt_output(conn, bytes);
         } else {
             move_output(conn, bytes);
@@ -369,14 +462,15 @@ void rb_codec_finish(struct rb_conn *conn)
         rb_codec_encode_all(conn);
     }
     if (codec->ws && !codec->finished) {
-        uint8_t frame[RB_WS_HEADER_MAX + 125];
         enum rb_close_reason reason = (enum rb_close_reason)conn->end_reason;
-        size_t len = rb_ws_control(frame, 8, close_code(reason),
+        (void)rb_codec_put_control(conn, RB_WS_OP_CLOSE, close_code(reason),
                                    rb_slice_text(rb_close_reason_text(reason)));
-        (void)rb_codec_put_plain(conn, rb_slice_of(frame, len));
     }
     codec->finished = true;
     if (codec->secure) {
         rb_tls_shutdown(codec->tls, rb_codec_sink, conn);
+    }
+    if (codec->tunnel != NULL) {
+        rb_tls_shutdown(codec->tunnel, rb_codec_tunnel_sink, conn);
     }
 }

@@ -115,6 +115,15 @@ void rb_codec_step_handshake(struct rb_conn *conn)
     }
 }
 
+/* For the log: the kind of a link and a blank; empty for a client. */
+static const char *link_word(const struct rb_conn *conn)
+{
+    return conn->type == RB_TYPE_ROUTE        ? "route "
+           : conn->type == RB_TYPE_GATEWAY    ? "gateway "
+           : (conn->type & RB_TYPE_LEAF) != 0 ? "leafnode "
+                                              : "";
+}
+
 /* True for a port scan or a health check, which is no refused client. */
 static bool is_probe(const char *error)
 {
@@ -124,10 +133,11 @@ static bool is_probe(const char *error)
 static void fail_handshake(struct rb_conn *conn)
 {
     const char *error = rb_tls_error(conn->codec->tls);
+    conn->codec->handshake_failed = true;
     rb_counter_add(&conn->core->stats.tls_failed, 1);
     if (is_probe(error) || rb_core_may_log(conn->core, &conn->core->login_limit)) {
         rb_conn_log(conn, is_probe(error) ? RB_LOG_DBG : RB_LOG_ERR, "TLS %shandshake error: %s",
-                    conn->type == RB_TYPE_ROUTE ? "route " : "", error);
+                    link_word(conn), error);
     }
     rb_conn_want_end(conn, RB_CLOSE_TLS, false);
 }
@@ -143,7 +153,7 @@ static void finish_handshake(struct rb_conn *conn)
         codec->state = RB_LINK_UPGRADE;
         rb_codec_arm(conn, conn->core->options.ws_handshake_timeout_ns);
         rb_codec_receive_kept(conn);
-    } else if (conn->type == RB_TYPE_ROUTE) {
+    } else if ((conn->type & RB_TYPE_LINK) != 0) {
         rb_codec_open(conn, true);
     } else {
         rb_codec_open(conn, codec->tls_first);
@@ -199,22 +209,27 @@ bool rb_codec_secure(struct rb_conn *conn, struct rb_tls_context *context, const
                      uint64_t timeout_ns)
 {
     struct rb_core *core = conn->core;
-    struct rb_codec *codec = rb_alloc(core->budget, sizeof(*codec));
-    if (codec == NULL) {
+    if (!rb_codec_settle(conn)) {
         return false;
     }
-    conn->codec = codec;
+    struct rb_codec *codec = conn->codec;
+    rb_assert(codec->tls == NULL && codec->state == RB_LINK_OPEN);
     codec->state = RB_LINK_HANDSHAKE;
     codec->dials = host != NULL;
     if (!rb_codec_need_scratch(core) || rb_tls_create(context, &codec->tls) != RB_OK ||
         (host != NULL && rb_tls_set_host(codec->tls, host) != RB_OK)) {
         return false;
     }
-    rb_conn_log(conn, RB_LOG_DBG, "Starting TLS route %s handshake",
+    rb_conn_log(conn, RB_LOG_DBG, "Starting TLS %s%s handshake", link_word(conn),
                 host != NULL ? "client" : "server");
     rb_codec_arm(conn, timeout_ns);
     if (host != NULL) {
         rb_codec_step_handshake(conn);
     }
     return true;
+}
+
+const char *rb_codec_tls_error(const struct rb_codec *codec)
+{
+    return codec != NULL && codec->handshake_failed ? rb_tls_error(codec->tls) : NULL;
 }

@@ -1,4 +1,9 @@
-/* codec_ws.c - the WebSocket upgrade of a codec: the request comes in clear, or decrypted. */
+/* codec_ws.c - the WebSocket upgrade of a codec, and its input of frames. Both come in clear, or
+ * decrypted.
+ *
+ * A leaf node's request is answered from the timer, since the connection then becomes a link: while
+ * events are stepped, further ones of the batch may point to the client.
+ */
 #include "core/conn/codec_inside.h"
 #include "proto/http.h"
 #include "ringbus/check.h"
@@ -21,17 +26,26 @@ static void keep_cookies(struct rb_conn *conn, const struct rb_http_request *req
     }
 }
 
-static void take_upgrade(struct rb_conn *conn, const struct rb_ws_accept *accept)
+static void begin_frames(struct rb_conn *conn, const struct rb_ws_accept *accept, bool masked)
 {
     struct rb_codec *codec = conn->codec;
-    struct rb_core *core = conn->core;
-    uint64_t message_max = 8 * (uint64_t)core->options.max_payload;
-    struct rb_ws_read_options options = { .pool = &core->bufs,
-                                          .masked = !accept->no_masking,
-                                          .deflate = accept->deflate,
-                                          .message_max = message_max > WS_MESSAGE_MAX
-                                                             ? WS_MESSAGE_MAX
-                                                             : message_max };
+    uint64_t message_max = 8 * (uint64_t)conn->core->options.max_payload;
+    struct rb_ws_read_options options = {
+        .pool = &conn->core->bufs,
+        .masked = masked,
+        .deflate = accept->deflate,
+        .message_max = accept->leaf || message_max > WS_MESSAGE_MAX ? WS_MESSAGE_MAX : message_max,
+    };
+    rb_ws_reader_init(&codec->reader, &options);
+    codec->ws = true;
+    codec->deflate = accept->deflate;
+    codec->browser = accept->browser;
+    codec->safari = accept->safari;
+    codec->state = RB_LINK_OPEN;
+}
+
+static void take_forwarded(struct rb_conn *conn, const struct rb_ws_accept *accept)
+{
     struct rb_addr addr;
     char ip[RB_ADDR_TEXT_MAX];
     if (accept->forwarded.len > 0 && accept->forwarded.len < sizeof(ip)) {
@@ -42,12 +56,6 @@ static void take_upgrade(struct rb_conn *conn, const struct rb_ws_accept *accept
             conn->proxied = true;
         }
     }
-    rb_ws_reader_init(&codec->reader, &options);
-    codec->ws = true;
-    codec->deflate = accept->deflate;
-    codec->browser = accept->browser;
-    codec->safari = accept->safari;
-    codec->state = RB_LINK_OPEN;
 }
 
 /* True if parsing is worthwhile: a long request only when complete, a short one at once, so that
@@ -62,55 +70,149 @@ static bool worth_parsing(struct rb_codec *codec)
            memmem(in.ptr + from, in.len - from, "\n\n", 2) != NULL;
 }
 
-void rb_codec_step_upgrade(struct rb_conn *conn)
+/* True: `in` begins with a request of *ret_len bytes. Else more is needed, or it is refused. */
+static bool read_request(struct rb_conn *conn, struct rb_http_request *request, size_t *ret_len)
+{
+    enum rb_http_result result =
+        rb_http_parse_upgrade(rb_codec_kept(conn->codec), request, ret_len);
+    if (result == RB_HTTP_BAD || result == RB_HTTP_TOO_LONG) {
+        uint8_t refusal[UPGRADE_RESPONSE];
+        size_t len = rb_ws_refuse(result == RB_HTTP_BAD ? 400 : 431, refusal, sizeof(refusal));
+        (void)rb_codec_put_plain(conn, rb_slice_of(refusal, len));
+        rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
+    }
+    return result == RB_HTTP_DONE;
+}
+
+static void answer_request(struct rb_conn *conn)
 {
     struct rb_codec *codec = conn->codec;
-    const struct rb_core_options *options = &conn->core->options;
+    struct rb_core *core = conn->core;
     struct rb_http_request request;
     size_t len = 0;
-    struct rb_slice in = rb_codec_kept(codec);
-    enum rb_http_result result = in.len == 0 || !worth_parsing(codec)
-                                     ? RB_HTTP_MORE
-                                     : rb_http_parse_upgrade(in, &request, &len);
-    if (result == RB_HTTP_MORE) {
+    if (!read_request(conn, &request, &len)) {
         return;
     }
-    if (result != RB_HTTP_DONE) {
-        uint8_t refusal[UPGRADE_RESPONSE];
-        size_t refusal_len =
-            rb_ws_refuse(result == RB_HTTP_BAD ? 400 : 431, refusal, sizeof(refusal));
-        (void)rb_codec_put_plain(conn, rb_slice_of(refusal, refusal_len));
-        rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
-        return;
-    }
-    struct rb_ws_options ws = { .compression = options->ws_compression,
-                                .same_origin = options->ws_same_origin,
+    struct rb_ws_options ws = { .compression = core->options.ws_compression,
+                                .same_origin = core->options.ws_same_origin,
                                 .tls = codec->secure,
-                                .origins = options->ws_origins,
-                                .origin_count = options->ws_origin_count,
-                                .headers = options->ws_headers };
+                                .leafs = core->leafs.adopt != NULL,
+                                .origins = core->options.ws_origins,
+                                .origin_count = core->options.ws_origin_count,
+                                .headers = core->options.ws_headers };
     struct rb_ws_accept accept;
     uint32_t cap = UPGRADE_RESPONSE + (uint32_t)ws.headers.len;
-    struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, cap);
+    struct rb_buf *buf = rb_buf_acquire(&core->bufs, cap);
     if (buf == NULL) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;
     }
-    size_t out_len = rb_ws_upgrade(&request, &ws, in.len > len, buf->data, cap, &accept);
-    bool put = rb_codec_put_plain(conn, rb_slice_of(buf->data, out_len));
+    size_t out_len = rb_ws_upgrade(&request, &ws, codec->in->len > len, buf->data, cap, &accept);
+    bool later = accept.leaf && !codec->leaf_due;
+    bool put = later || rb_codec_put_plain(conn, rb_slice_of(buf->data, out_len));
     rb_buf_release(buf);
-    if (!put) {
-        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
-        return;
-    }
     rb_conn_written(conn);
-    if (accept.status != 101) {
+    if (later) {
+        codec->leaf_due = true;
+        rb_codec_arm(conn, 0);
+    } else if (!put) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+    } else if (accept.status != 101) {
         rb_conn_log(conn, RB_LOG_ERR, "websocket handshake error: %s", accept.error);
         rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
-        return;
+    } else {
+        keep_cookies(conn, &request);
+        take_forwarded(conn, &accept);
+        begin_frames(conn, &accept, !accept.no_masking);
+        rb_codec_drop_front(conn, len);
+        if (!accept.leaf) {
+            rb_codec_open(conn, true);
+        } else if (rb_conn_open(conn)) {
+            core->leafs.adopt(core->leafs.ctx, conn);
+        }
     }
-    keep_cookies(conn, &request);
-    take_upgrade(conn, &accept);
-    rb_codec_drop_front(conn, len);
-    rb_codec_open(conn, true);
+}
+
+void rb_codec_step_upgrade(struct rb_conn *conn)
+{
+    struct rb_codec *codec = conn->codec;
+    if (codec->in != NULL && !codec->leaf_due && worth_parsing(codec)) {
+        answer_request(conn);
+    }
+}
+
+void rb_codec_upgrade_timer(struct rb_conn *conn)
+{
+    if (!conn->codec->leaf_due) {
+        rb_conn_log(conn, RB_LOG_ERR, "websocket upgrade timeout");
+        rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, true);
+    } else if (rb_conn_open(conn)) {
+        answer_request(conn);
+    }
+}
+
+bool rb_codec_frame(struct rb_conn *conn, const struct rb_ws_accept *accept)
+{
+    const struct rb_env *env = conn->core->env;
+    if (!rb_codec_settle(conn)) {
+        return false;
+    }
+    begin_frames(conn, accept, false);
+    conn->codec->masks = !accept->no_masking;
+    env->entropy(env->ctx, &conn->codec->mask_state, sizeof(conn->codec->mask_state));
+    return true;
+}
+
+bool rb_codec_is_deflated(const struct rb_codec *codec)
+{
+    return codec != NULL && codec->deflate;
+}
+
+/* Frames */
+
+static void send_control(struct rb_conn *conn, uint8_t opcode, uint16_t code, struct rb_slice body)
+{
+    rb_codec_encode_all(conn); /* earlier output must be sent first */
+    if (!rb_codec_put_control(conn, opcode, code, body)) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+    }
+    rb_conn_written(conn);
+}
+
+void rb_codec_unframe(struct rb_conn *conn, uint8_t *in, size_t len)
+{
+    struct rb_codec *codec = conn->codec;
+    struct rb_slice data;
+    uint16_t code;
+    while (rb_conn_open(conn)) {
+        switch (rb_ws_read(&codec->reader, &in, &len, &data, &code)) {
+        case RB_WS_MORE:
+            return;
+        case RB_WS_DATA:
+            rb_codec_pass_on(conn, data);
+            break;
+        case RB_WS_PING:
+            send_control(conn, RB_WS_OP_PONG, 0, data);
+            break;
+        case RB_WS_PONG:
+            break;
+        case RB_WS_CLOSE:
+            if (rb_conn_ends_later(conn)) {
+                return;
+            }
+            /* the peer's code and reason */
+            send_control(conn, RB_WS_OP_CLOSE, code == RB_WS_NO_STATUS ? 0 : code,
+                         code == RB_WS_NO_STATUS ? RB_S("") : data);
+            codec->finished = true;
+            rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
+            return;
+        case RB_WS_BROKEN:
+            rb_conn_log(conn, RB_LOG_ERR, "websocket: %s", codec->reader.fail_text);
+            send_control(conn, RB_WS_OP_CLOSE, codec->reader.fail_code,
+                         rb_slice_text(codec->reader.fail_text));
+            codec->finished = true;
+            rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
+            return;
+        }
+    }
 }
