@@ -26,6 +26,9 @@ BLOCKS = {
     'jetstream': ('jetstream { %s }', 'config_jetstream.c', 'block_options'),
     'jetstream of an account': ('accounts { A { jetstream { %s } } }', 'config_jetstream.c', 'account_options'),
     'cluster': ('cluster { %s }', 'config_cluster.c', 'cluster_options'),
+    'leafnodes': ('leafnodes { %s }', 'config_leaf.c', 'leaf_options'),
+    'remote': ('leafnodes { remotes: [{ %s }] }', 'config_leaf_remote.c', 'remote_options'),
+    'gateway': ('gateway { %s }', 'config_gateway.c', 'gateway_options'),
     'tls': ('tls { %s }', 'config_tls.c', 'tls_options'),
     'websocket': ('websocket { %s }', 'config_websocket.c', 'options'),
     'authorization': ('authorization { %s }', 'config_auth.c', 'options'),
@@ -33,7 +36,7 @@ BLOCKS = {
 }
 REFUSAL = 'is not supported by ringbus yet'
 ANSWERS = {'refused': '"%s" ' + REFUSAL, 'unknown': 'unknown field "%s"', 'ignored': '"%s" has no effect'}
-VALID = {'extension_hint': 'no_extend', 'cluster_traffic': 'owner',  # options without effect that take no number
+VALID = {'cluster_traffic': 'owner',  # options without effect that take no number
          **dict.fromkeys(('busy_poll', 'disable_sublist_cache', 'no_sublist_cache', 'meta_compact_sync', 'js_raft_delete_range',
                           'js_snapshot_sources'), 'true')}
 LINES_AT_ONCE = 8  # the program prints at most 1024 bytes of errors
@@ -102,6 +105,8 @@ def documented_options() -> dict[str, dict[str, str]]:
         'jetstream': ' '.join(row[0] for row in rows('configuration.md', 'JetStream')),
         'jetstream of an account': PAGES[ROOT / 'docs/configuration.md'].split('or a block with')[1].split('\n')[0],
         'cluster': ' '.join(row[0] for row in rows('cluster.md', 'Options')),
+        **{block: ' '.join(row[0] for row in rows('configuration.md', heading))
+           for block, heading in (('leafnodes', 'Leaf nodes'), ('remote', 'Remotes of a leaf node'), ('gateway', 'Gateways'))},
         **{block: row[1] for row in top for block in names_in(row[0]) if block in ('tls', 'websocket', 'authorization')},
     }
     options = {block: dict.fromkeys(names_in(accepted.get(block, '')), 'accepted') for block in BLOCKS}

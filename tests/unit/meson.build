@@ -223,6 +223,7 @@ unit_tests = {
     'config_auth': [lib_server, []],
     'config_cluster': [lib_server, []],
     'config_diff': [lib_server, []],
+    'config_links': [lib_server, files('../support/config_rig.c')],
     'config_tls': [lib_server, []],
     'config_transport': [lib_server, []],
   },

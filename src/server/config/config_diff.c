@@ -171,7 +171,7 @@ static bool same_pairs(const struct rb_text_pair *a, uint32_t a_count, const str
 
 /* ------------------------------------------------------------------ refusals */
 
-__attribute__((format(printf, 2, 3))) static bool refuse(char *error, const char *format, ...)
+bool rb_diff_refuse(char *error, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -191,9 +191,9 @@ static bool check_fields(const struct rb_config *a, const struct rb_config *b, c
             const char *a_text = show(field, a, old, sizeof(old));
             const char *b_text = show(field, b, new, sizeof(new));
             bool base = field->offset == offsetof(struct rb_config, http_base_path);
-            return refuse(error, "%s: old=%s, new=%s", field->name,
-                          base && strcmp(a_text, "/") == 0 ? "" : a_text,
-                          base && strcmp(b_text, "/") == 0 ? "" : b_text);
+            return rb_diff_refuse(error, "%s: old=%s, new=%s", field->name,
+                                  base && strcmp(a_text, "/") == 0 ? "" : a_text,
+                                  base && strcmp(b_text, "/") == 0 ? "" : b_text);
         }
     }
     return true;
@@ -278,8 +278,8 @@ static bool check_websocket(const struct rb_config *a, const struct rb_config *b
                                                                   : NULL;
     if (part != NULL) {
         bool secret = strcmp(part, "authorization") == 0;
-        return refuse(error, "Websocket: %s: old=%s, new=%s", part, secret ? "[REDACTED]" : "{...}",
-                      secret ? "[REDACTED]" : "{...}");
+        return rb_diff_refuse(error, "Websocket: %s: old=%s, new=%s", part,
+                              secret ? "[REDACTED]" : "{...}", secret ? "[REDACTED]" : "{...}");
     }
     return true;
 }
@@ -298,19 +298,21 @@ static bool check_policy(const struct rb_config *a, const struct rb_config *b, c
     char old[256], new[256];
     struct rb_slice was = anonymous_of(x, &x->login), is = anonymous_of(y, &y->login);
     if (strcmp(system_of(x, old, sizeof(old)), system_of(y, new, sizeof(new))) != 0) {
-        return refuse(error, "SystemAccount: old=%s, new=%s", old, new);
+        return rb_diff_refuse(error, "SystemAccount: old=%s, new=%s", old, new);
     }
 
     if (!rb_slice_equal(was, is)) {
         bool user_gone = is.len == 0 && rb_policy_user_by_name(y, was) == NULL &&
                          rb_policy_user_by_nkey(y, was) == NULL;
         if (!user_gone) {
-            return refuse(error, "NoAuthUser: old=%.*s, new=%.*s", RB_S_ARG(was), RB_S_ARG(is));
+            return rb_diff_refuse(error, "NoAuthUser: old=%.*s, new=%.*s", RB_S_ARG(was),
+                                  RB_S_ARG(is));
         }
     }
     if (x->proxy_required != y->proxy_required) {
-        return refuse(error, "ProxyRequired: old=%s, new=%s", x->proxy_required ? "true" : "false",
-                      y->proxy_required ? "true" : "false");
+        return rb_diff_refuse(error, "ProxyRequired: old=%s, new=%s",
+                              x->proxy_required ? "true" : "false",
+                              y->proxy_required ? "true" : "false");
     }
     return true;
 }
@@ -342,19 +344,19 @@ static bool check_dpdk(const struct rb_config *a, const struct rb_config *b, cha
                        : x->busy != y->busy                     ? "idle"
                        : x->idle_max_ns != y->idle_max_ns       ? "idle_max"
                                                                 : NULL;
-    return part == NULL || refuse(error, "transport dpdk: %s: old={...}, new={...}", part);
+    return part == NULL || rb_diff_refuse(error, "transport dpdk: %s: old={...}, new={...}", part);
 }
 
 static bool check_tls(const struct rb_config *a, const struct rb_config *b, char *error)
 {
     const struct rb_tls_config *x = &a->lists->tls, *y = &b->lists->tls;
     if (x->map != y->map) {
-        return refuse(error, "TLSMap: old=%s, new=%s", x->map ? "true" : "false",
-                      y->map ? "true" : "false");
+        return rb_diff_refuse(error, "TLSMap: old=%s, new=%s", x->map ? "true" : "false",
+                              y->map ? "true" : "false");
     }
     if (x->connection_rate_limit != y->connection_rate_limit) {
-        return refuse(error, "TLSRateLimit: old=%" PRId64 ", new=%" PRId64,
-                      x->connection_rate_limit, y->connection_rate_limit);
+        return rb_diff_refuse(error, "TLSRateLimit: old=%" PRId64 ", new=%" PRId64,
+                              x->connection_rate_limit, y->connection_rate_limit);
     }
     return true;
 }
@@ -364,13 +366,13 @@ static bool check_cluster(const struct rb_config *a, const struct rb_config *b, 
 {
     struct rb_diff_cluster x = rb_diff_cluster_fixed(a), y = rb_diff_cluster_fixed(b);
     if (strcmp(x.host, y.host) != 0) {
-        return refuse(error, "cluster host: old=%s, new=%s", x.host, y.host);
+        return rb_diff_refuse(error, "cluster host: old=%s, new=%s", x.host, y.host);
     }
     if (x.port != y.port) {
-        return refuse(error, "cluster port: old=%d, new=%d", x.port, y.port);
+        return rb_diff_refuse(error, "cluster port: old=%d, new=%d", x.port, y.port);
     }
     return strcmp(x.name, y.name) == 0 ||
-           refuse(error, "cluster name: old=%s, new=%s", x.name, y.name);
+           rb_diff_refuse(error, "cluster name: old=%s, new=%s", x.name, y.name);
 }
 
 /**
@@ -386,24 +388,23 @@ static bool check_jetstream(const struct rb_config *a, const struct rb_config *b
         return true;
     }
     if (strcmp(x->store_dir, y->store_dir) != 0) {
-        return refuse(error, y->store_dir[0] == 0 ? "jetstream storage dir"
-                                                  : "jetstream storage directory");
+        return rb_diff_refuse(error, y->store_dir[0] == 0 ? "jetstream storage dir"
+                                                          : "jetstream storage directory");
     }
     for (size_t i = 0; i < 2; i++) {
         if (old[i] == new[i] || (old[i] >= 0 && new[i] > old[i])) {
             continue;
         }
-        return refuse(error, old[i] < 0   ? "jetstream dynamic max memory and store"
-                             : new[i] < 0 ? "jetstream max memory and max store"
-                                          : "decreasing jetstream max memory and store");
+        return rb_diff_refuse(error, old[i] < 0   ? "jetstream dynamic max memory and store"
+                                     : new[i] < 0 ? "jetstream max memory and max store"
+                                                  : "decreasing jetstream max memory and store");
     }
     return true;
 }
 
 /* ------------------------------------------------------------------ changes */
 
-__attribute__((format(printf, 3, 4))) static void note(struct rb_config_changes *changes,
-                                                       uint32_t what, const char *format, ...)
+void rb_diff_note(struct rb_config_changes *changes, uint32_t what, const char *format, ...)
 {
     va_list args;
     rb_assert(changes->count < RB_CONFIG_CHANGES_MAX); /* one per field, at most */
@@ -421,13 +422,13 @@ static void note_fields(const struct rb_config *a, const struct rb_config *b,
         const struct field *field = &live_fields[i];
         if (!same(field, a, b)) {
             bool advertise = field->what == RB_CHANGE_INFO;
-            note(changes, field->what, "%s: %s = %s", advertise ? "Reload" : "Reloaded",
-                 field->name, show(field, b, text, sizeof(text)));
+            rb_diff_note(changes, field->what, "%s: %s = %s", advertise ? "Reload" : "Reloaded",
+                         field->name, show(field, b, text, sizeof(text)));
         }
     }
     if (a->no_fast_producer_stall != b->no_fast_producer_stall) {
-        note(changes, RB_CHANGE_LIMITS, "Reloaded: fast producers will %sbe stalled",
-             b->no_fast_producer_stall ? "not " : "");
+        rb_diff_note(changes, RB_CHANGE_LIMITS, "Reloaded: fast producers will %sbe stalled",
+                     b->no_fast_producer_stall ? "not " : "");
     }
 }
 
@@ -435,23 +436,24 @@ static void note_login(const struct rb_config *a, const struct rb_config *b,
                        struct rb_config_changes *changes)
 {
     if (strcmp(a->user, b->user) != 0) {
-        note(changes, RB_CHANGE_AUTH, "Reloaded: authorization username");
+        rb_diff_note(changes, RB_CHANGE_AUTH, "Reloaded: authorization username");
     }
     if (strcmp(a->pass, b->pass) != 0) {
-        note(changes, RB_CHANGE_AUTH, "Reloaded: authorization password");
+        rb_diff_note(changes, RB_CHANGE_AUTH, "Reloaded: authorization password");
     }
     if (strcmp(a->token, b->token) != 0) {
-        note(changes, RB_CHANGE_AUTH, "Reloaded: authorization token");
+        rb_diff_note(changes, RB_CHANGE_AUTH, "Reloaded: authorization token");
     }
     if (a->auth_timeout_ns != b->auth_timeout_ns) {
-        note(changes, RB_CHANGE_LIMITS, "Reloaded: authorization timeout = %g",
-             (double)b->auth_timeout_ns / 1e9);
+        rb_diff_note(changes, RB_CHANGE_LIMITS, "Reloaded: authorization timeout = %g",
+                     (double)b->auth_timeout_ns / 1e9);
     }
     if (a->policy->nkey_count > 0 || b->policy->nkey_count > 0) {
-        note(changes, RB_CHANGE_AUTH, "Reloaded: authorization nkey users");
+        rb_diff_note(changes, RB_CHANGE_AUTH, "Reloaded: authorization nkey users");
     }
-    note(changes, RB_CHANGE_AUTH, "Reloaded: accounts"); /* these two come with every reload */
-    note(changes, RB_CHANGE_AUTH, "Reloaded: authorization users");
+    rb_diff_note(changes, RB_CHANGE_AUTH,
+                 "Reloaded: accounts"); /* these two come with every reload */
+    rb_diff_note(changes, RB_CHANGE_AUTH, "Reloaded: authorization users");
 }
 
 static void note_tls(const struct rb_tls_config *a, const struct rb_tls_config *b,
@@ -463,21 +465,23 @@ static void note_tls(const struct rb_tls_config *a, const struct rb_tls_config *
             RB_CHANGE_TLS; /* the files are read again even when their names are the same */
     }
     if (!same_rules(a, b) || !same_certs(a, b)) {
-        note(changes, RB_CHANGE_TLS, "Reloaded: tls = %s", b->set ? "enabled" : "disabled");
+        rb_diff_note(changes, RB_CHANGE_TLS, "Reloaded: tls = %s", b->set ? "enabled" : "disabled");
     }
     if (a->set && b->set && a->timeout_ns != b->timeout_ns) {
-        note(changes, RB_CHANGE_TLS, "Reloaded: tls timeout = %g", (double)b->timeout_ns / 1e9);
+        rb_diff_note(changes, RB_CHANGE_TLS, "Reloaded: tls timeout = %g",
+                     (double)b->timeout_ns / 1e9);
     }
     if (a->handshake_first != b->handshake_first) {
-        note(changes, RB_CHANGE_TLS, "Reloaded: Client TLS handshake first: %s",
-             b->handshake_first ? "true" : "false");
+        rb_diff_note(changes, RB_CHANGE_TLS, "Reloaded: Client TLS handshake first: %s",
+                     b->handshake_first ? "true" : "false");
     }
     if (a->handshake_first_fallback_ns != b->handshake_first_fallback_ns) {
-        note(changes, RB_CHANGE_TLS, "Reloaded: Client TLS handshake first fallback delay: %s",
-             rb_config_show_duration(b->handshake_first_fallback_ns, text));
+        rb_diff_note(changes, RB_CHANGE_TLS,
+                     "Reloaded: Client TLS handshake first fallback delay: %s",
+                     rb_config_show_duration(b->handshake_first_fallback_ns, text));
     }
     if (!same_pin_lists(a, b)) {
-        note(changes, RB_CHANGE_TLS, "Reloaded: %u pinned_certs", b->pinned_count);
+        rb_diff_note(changes, RB_CHANGE_TLS, "Reloaded: %u pinned_certs", b->pinned_count);
     }
 }
 
@@ -487,17 +491,17 @@ static void note_lists(const struct rb_config *a, const struct rb_config *b,
     const struct rb_config_lists *x = a->lists, *y = b->lists;
     const struct rb_policy *old = a->policy, *new = b->policy;
     if (!same_strings(x->tags, x->tag_count, y->tags, y->tag_count)) {
-        note(changes, RB_CHANGE_TAGS, "Reloaded: tags");
+        rb_diff_note(changes, RB_CHANGE_TAGS, "Reloaded: tags");
     }
     if (!same_pairs(x->metadata, x->metadata_count, y->metadata, y->metadata_count)) {
-        note(changes, RB_CHANGE_TAGS, "Reloaded: metadata");
+        rb_diff_note(changes, RB_CHANGE_TAGS, "Reloaded: metadata");
     }
     bool proxies = old->proxy_count == new->proxy_count;
     for (uint32_t i = 0; i < old->proxy_count && proxies; i++) {
         proxies = rb_slice_equal(old->proxies[i], new->proxies[i]);
     }
     if (!proxies) {
-        note(changes, RB_CHANGE_PROXIES, "Reloaded: proxies");
+        rb_diff_note(changes, RB_CHANGE_PROXIES, "Reloaded: proxies");
     }
 }
 
@@ -510,12 +514,12 @@ static void note_jetstream(const struct rb_config *a, const struct rb_config *b,
         return;
     }
     if (x->max_memory != y->max_memory) {
-        note(changes, RB_CHANGE_JETSTREAM, "Reloaded: JetStream max_mem_store = %s",
-             rb_text_bytes(y->max_memory, text));
+        rb_diff_note(changes, RB_CHANGE_JETSTREAM, "Reloaded: JetStream max_mem_store = %s",
+                     rb_text_bytes(y->max_memory, text));
     }
     if (x->max_storage != y->max_storage) {
-        note(changes, RB_CHANGE_JETSTREAM, "Reloaded: JetStream max_file_store = %s",
-             rb_text_bytes(y->max_storage, text));
+        rb_diff_note(changes, RB_CHANGE_JETSTREAM, "Reloaded: JetStream max_file_store = %s",
+                     rb_text_bytes(y->max_storage, text));
     }
     if (x->max_ack_pending != y->max_ack_pending || x->max_request_batch != y->max_request_batch ||
         x->duplicate_window_ns != y->duplicate_window_ns ||
@@ -523,7 +527,7 @@ static void note_jetstream(const struct rb_config *a, const struct rb_config *b,
         x->batch_inflight_per_stream != y->batch_inflight_per_stream ||
         x->batch_inflight_total != y->batch_inflight_total || x->batch_msgs != y->batch_msgs ||
         x->batch_timeout_ns != y->batch_timeout_ns) {
-        note(changes, RB_CHANGE_JETSTREAM, "Reloaded: JetStream limits");
+        rb_diff_note(changes, RB_CHANGE_JETSTREAM, "Reloaded: JetStream limits");
     }
 }
 
@@ -532,10 +536,10 @@ static void note_cluster(const struct rb_config *a, const struct rb_config *b,
 {
     changes->cluster = rb_diff_cluster(a, b);
     if ((changes->cluster & ~(uint32_t)RB_CLUSTER_ROUTES) != 0) {
-        note(changes, RB_CHANGE_CLUSTER, "Reloaded: cluster");
+        rb_diff_note(changes, RB_CHANGE_CLUSTER, "Reloaded: cluster");
     }
     if ((changes->cluster & RB_CLUSTER_ROUTES) != 0) {
-        note(changes, RB_CHANGE_CLUSTER, "Reloaded: cluster routes");
+        rb_diff_note(changes, RB_CHANGE_CLUSTER, "Reloaded: cluster routes");
     }
     if (rb_config_has_cluster(b) && b->lists->cluster_tls.set) { /* see note_tls */
         changes->cluster |= RB_CLUSTER_TLS;
@@ -551,7 +555,7 @@ enum rb_err rb_config_diff(const struct rb_config *running, const struct rb_conf
     if (!check_fields(running, wanted, error) || !check_dpdk(running, wanted, error) ||
         !check_policy(running, wanted, error) || !check_tls(running, wanted, error) ||
         !check_websocket(running, wanted, error) || !check_jetstream(running, wanted, error) ||
-        !check_cluster(running, wanted, error)) {
+        !rb_diff_check_links(running, wanted, error) || !check_cluster(running, wanted, error)) {
         return RB_ERR_UNSUPPORTED;
     }
     ret_changes->what = ret_changes->count = 0;
@@ -561,5 +565,6 @@ enum rb_err rb_config_diff(const struct rb_config *running, const struct rb_conf
     note_cluster(running, wanted, ret_changes);
     note_tls(&running->lists->tls, &wanted->lists->tls, ret_changes);
     note_login(running, wanted, ret_changes);
+    rb_diff_note_links(running, wanted, ret_changes);
     return RB_OK;
 }

@@ -40,7 +40,7 @@ enum {
     RB_CLUSTER_TIMES = 1 << 7,       /* intervals, deadlines, timeouts, retries: at next use */
 };
 
-#define RB_CONFIG_CHANGES_MAX 48
+#define RB_CONFIG_CHANGES_MAX 64
 #define RB_CONFIG_CHANGE_TEXT_MAX 320
 
 struct rb_config_changes {

@@ -49,14 +49,8 @@ uint32_t rb_config_routes_beyond(const struct rb_config *config, const struct rb
 
 static bool same_subjects(const struct rb_cluster_subjects *a, const struct rb_cluster_subjects *b)
 {
-    bool equal = a->allow_count == b->allow_count && a->deny_count == b->deny_count;
-    for (uint32_t i = 0; equal && i < a->allow_count; i++) {
-        equal = rb_slice_equal(a->allow[i], b->allow[i]);
-    }
-    for (uint32_t i = 0; equal && i < a->deny_count; i++) {
-        equal = rb_slice_equal(a->deny[i], b->deny[i]);
-    }
-    return equal;
+    return same_slices(a->allow, a->allow_count, b->allow, b->allow_count) &&
+           same_slices(a->deny, a->deny_count, b->deny, b->deny_count);
 }
 
 static bool same_times(const struct rb_cluster_options *a, const struct rb_cluster_options *b)

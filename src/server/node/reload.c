@@ -177,9 +177,7 @@ static enum rb_err reload_locked(struct rb_node *node, struct node_config *fresh
         node->host.applied(node->host.ctx, &before->config, now, &changes);
     }
     log_changes(node, now, &changes);
-    if (changes.cluster != 0) {
-        rb_node_warn_insecure(node, now);
-    }
+    rb_node_warn_insecure(node, now);
     rb_node_config_release(&before->config);
     return RB_OK;
 }

@@ -123,6 +123,15 @@ static void log_no_effect(struct rb_log *log, const struct rb_config_lists *list
                        url);
         }
     }
+    const struct rb_config_gateway *gateway = lists->gateway;
+    for (uint32_t i = 0; gateway != NULL && !gateway->tls.set && i < gateway->options.remote_count;
+         i++) {
+        const char *url = gateway->options.remotes[i].urls[0].shown;
+        if (!gateway->remote_tls[i].set && strncasecmp(url, "tls:", 4) == 0) {
+            rb_log_wrn(log, "gateway %s is not encrypted: that needs a tls block in the gateway's",
+                       url);
+        }
+    }
 }
 
 /* Reload */

@@ -247,11 +247,7 @@ static void known_options_are_refused_by_name(void **state)
         "resolver_tls",
         "resolver_preload",
         "resolver_pinned_accounts",
-        "gateway",
-        "leafnodes",
-        "leaf",
         "mqtt",
-        "default_js_domain",
     };
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         char text[128], wanted[160];
@@ -276,8 +272,7 @@ static void empty_values_of_refused_options_are_fine(void **state)
                "trusted_keys: []\ndefault_sentinel: \"\"\nconnect_error_reports: 0\n"
                "websocket {port: 0, tls {cert_file: \"\"}}\nfeature_flags {}\n"
                "jetstream {enabled: false, key: \"\", tpm {}}");
-    expect_error("gateway {name: x}",
-                 "t.conf:1:0: option \"gateway\" is not supported by ringbus yet");
+    expect_error("mqtt {port: 1}", "t.conf:1:0: option \"mqtt\" is not supported by ringbus yet");
     expect_error("operator: \"\"",
                  "t.conf:1:0: option \"operator\" is not supported by ringbus yet");
     expect_error("websocket {port: 1, tls {cert_file: \"\"}}",

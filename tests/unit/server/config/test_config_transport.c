@@ -175,6 +175,17 @@ static void what_the_port_cannot_do_is_refused(void **state)
           "10.0.0.2/24, which has no gateway" },
         { BLOCK("gateway: \"10.0.0.1\"") ROUTES("\"nats://[fd00::3]:1\""),
           "route nats://[fd00::3]:1 has an IPv6 address, and the dpdk port has IPv4 only" },
+        { BLOCK("") "\nleafnodes { listen: \"10.0.1.3:1\" }",
+          "leafnodes host 10.0.1.3 is neither the address of the dpdk port, 10.0.0.2, nor on the "
+          "loopback; 0.0.0.0 is both" },
+        { BLOCK("") "\nleafnodes { remotes: [{ url: \"nats://[fd00::3]\" }] }",
+          "remote nats://[fd00::3] has an IPv6 address, and the dpdk port has IPv4 only" },
+        { BLOCK("") "\nleafnodes { remotes: [{ url: \"nats://[fd00::3]\", proxy { url: "
+                    "\"http://10.0.0.3\" } }] }",
+          NULL },
+        { BLOCK("") "\ngateway { name: A, port: 1, gateways: [{ name: B, url: "
+                    "\"nats://[fd00::3]:1\" }] }",
+          "gateway nats://[fd00::3]:1 has an IPv6 address, and the dpdk port has IPv4 only" },
         { BLOCK("queues: 3") "\nshards: 2",
           "transport dpdk: queues is 3, but shards is 2, and a shard reads one queue" },
         { BLOCK("queues: 2") "\nshards: 2", NULL },

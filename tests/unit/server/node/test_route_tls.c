@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "server/node/route_tls.h"
+#include "server/text/text.h"
 #include "tls_pair.h"
 
 #define ANY_STEP ((size_t)1 << 30)
@@ -129,6 +130,52 @@ static void files_that_are_gone_are_named(void **state)
     rb_config_deinit(&config);
 }
 
+/** Returns the contexts of the leafnodes and gateway blocks in `text`, where "@" is the folder. */
+static struct rb_core_settings *make_blocks(const char *text)
+{
+    char error[RB_CONFIG_ERROR_MAX];
+    struct rb_text whole;
+    struct rb_config config;
+    struct rb_arena *arena;
+    rb_text_init(&whole, 4096);
+    for (; *text != 0; text++) {
+        rb_text_slice(&whole, *text == '@' ? rb_slice_text(folder) : rb_slice_of(text, 1));
+    }
+    load(&config, whole.ptr);
+    assert_int_equal(rb_arena_create(4096, &arena), RB_OK);
+    struct rb_core_settings *made = rb_arena_take(arena, sizeof(*made));
+    made->ref_count = 1;
+    made->arena = arena;
+    assert_int_equal(rb_leaf_tls_make(config.lists->leaf, arena, &made->leaf_tls, error), RB_OK);
+    assert_int_equal(rb_gateway_tls_make(config.lists->gateway, arena, &made->gateway_tls, error),
+                     RB_OK);
+    rb_config_deinit(&config);
+    rb_text_deinit(&whole);
+    return made;
+}
+
+#define PEER "cert_file: \"@/peer.pem\", key_file: \"@/peer-key.pem\", ca_file: \"@/ca.pem\""
+
+static void each_remote_dials_with_its_own_block(void **state)
+{
+    struct rb_core_settings *made = make_blocks(
+        "system_account: S, accounts {S {}}\n"
+        "leafnodes {port: -1, tls {" PEER "}, remotes: [{url: \"nats://a\"}\n"
+        "{url: \"nats://b\", tls {ca_file: \"@/ca.pem\"}, proxy {url: \"https://p\"}}, {url: "
+        "\"nats://c\"}]}\n"
+        "gateway {name: A, port: -1, tls {" PEER "}, gateways: [{name: B, url: \"nats://b:1\"}\n"
+        "{name: C, url: \"nats://c:1\", tls {ca_file: \"@/ca.pem\"}}]}");
+    const struct rb_block_tls *leaf = &made->leaf_tls, *gateway = &made->gateway_tls;
+    assert_ptr_equal(leaf->remotes[0], leaf->remotes[2]);
+    assert_true(leaf->proxies[0] == NULL && leaf->proxies[1] != NULL);
+    expect(leaf->remotes[0], leaf->accept, "localhost", "signed by unknown authority",
+           "remote error: tls:");
+    expect(leaf->remotes[1], leaf->accept, "localhost", "", "");
+    expect(gateway->remotes[0], gateway->accept, "localhost", "", "");
+    expect(gateway->remotes[1], gateway->accept, "localhost", "", "didn't provide a certificate");
+    rb_core_settings_release(made);
+}
+
 static int setup(void **state)
 {
     folder = certs_create();
@@ -149,6 +196,7 @@ int main(void)
         cmocka_unit_test(servers_of_another_authority_are_refused),
         cmocka_unit_test(a_cluster_may_have_no_tls),
         cmocka_unit_test(files_that_are_gone_are_named),
+        cmocka_unit_test(each_remote_dials_with_its_own_block),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }
