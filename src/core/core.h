@@ -34,6 +34,7 @@ enum {
     RB_TIMER_PACE,
     RB_TIMER_CLUSTER,
     RB_TIMER_SYSTEM,
+    RB_TIMER_REPLIES,
     RB_TIMER_KINDS
 };
 
@@ -108,7 +109,7 @@ struct rb_core {
     struct rb_log *log;
     struct rb_budget *budget;
     struct rb_bufpool bufs;
-    struct rb_pool conn_pool, sub_pool, seg_pool;
+    struct rb_pool conn_pool, sub_pool, seg_pool, leaf_entry_pool;
     struct rb_account **accounts; /* by rb_account_slot(); NULL: never used on this shard */
     uint32_t account_cap;
     struct rb_account_table *account_table; /* of the node */
@@ -132,6 +133,12 @@ struct rb_core {
     _Atomic uint64_t *tls_rate; /* handshakes of this second, shared by the node's shards */
     struct rb_map perms_map;    /* compiled permissions by their source (login.c) */
     bool lame_duck;
+    /** Leaf nodes or gateways may want a message, or a reply is mapped (deliver/way.h). */
+    bool beyond_cluster;
+    uint64_t leaf_deliveries; /* numbers them */
+    struct rb_list replies;   /* account/replies.c */
+    struct rb_map reply_map;
+    struct rb_timer reply_timer;
     struct rb_wheel wheel;
     /** The owner of each kind sets its handler at the start. */
     void (*on_timer[RB_TIMER_KINDS])(struct rb_core *core, struct rb_timer *timer);

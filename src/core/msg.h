@@ -17,7 +17,13 @@ enum {
     RB_MSG_QUEUES_ONLY = 4,
 };
 
-enum rb_origin_kind { RB_ORIGIN_SERVER, RB_ORIGIN_CLIENT, RB_ORIGIN_ROUTE };
+enum rb_origin_kind {
+    RB_ORIGIN_SERVER,
+    RB_ORIGIN_CLIENT,
+    RB_ORIGIN_LEAF,
+    RB_ORIGIN_ROUTE,
+    RB_ORIGIN_GATEWAY
+};
 
 /**
  * Where a message entered this server. It travels with the message to every shard, and has no
@@ -40,7 +46,8 @@ struct rb_msg {
     uint8_t flags;        /* RB_MSG_* */
     struct rb_buf *buf;   /* owner of the payload's bytes, or NULL */
     struct rb_origin origin;
-    struct rb_conn *from; /* the origin, if that is a client of this shard; else NULL */
+    struct rb_conn
+        *from; /* the origin, if that is a client or leaf node of this shard; else NULL */
     /** Monotonic, of the publishing shard's turn: for the delivery histogram. */
     uint64_t published_ns;
     /**

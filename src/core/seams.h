@@ -7,6 +7,7 @@
 
 struct rb_account;
 struct rb_event;
+struct rb_leaf_change;
 struct rb_leaf_entry;
 struct rb_replication;
 struct rb_replication_user;
@@ -33,32 +34,50 @@ struct rb_trace_document {
     struct rb_slice events;  /* further objects with commas between; empty: none */
 };
 
+/** The part of a trace that another shard has seen. */
+struct rb_trace_report {
+    uint32_t sent_on;  /* to further shards */
+    uint32_t left_out; /* events without room */
+    uint32_t hops;     /* other servers that it has sent the message to */
+};
+
+enum rb_forward_to {
+    RB_FORWARD_CLIENTS, /* as rb_core_shards.msg, for a traced message */
+    RB_FORWARD_PEERS,   /* `number`: their set; `mark`: the origin (deliver/way.h) */
+    RB_FORWARD_LEAFS, /* `from` and `mark`: the way and origin; `number`: hops of a trace so far */
+    RB_FORWARD_GATEWAYS, /* `number` and `mark` are the gateways' own */
+    RB_FORWARD_REPLIES,  /* the message is only a mapped reply (account/replies.h) */
+};
+
+/** What another shard is to do with a message. */
+struct rb_forward {
+    uint64_t number;
+    struct rb_trace_tag tag; /* for the shard's report */
+    uint8_t to, from;
+    struct rb_slice mark; /* last: mail has its bytes instead */
+};
+
 /** How the core reaches the other shards of its node. `account` is an account's id. */
 struct rb_core_shards {
     /** Sends `msg` to `shard`, with the queue groups in which the shard must choose a member. */
     void (*msg)(void *ctx, uint32_t shard, uint32_t account, const struct rb_msg *msg,
                 const struct rb_slice *queues, uint32_t queue_count);
     /**
-     * Tells every other shard the interest of `dest`, which is this shard or a peer whose route it
-     * has; weight 0: none.
+     * Tells every other shard the interest of `dest`, which is this shard, or a peer or gateway whose
+     * connection it has; weight 0: none.
      */
     void (*interest)(void *ctx, uint32_t account, struct rb_slice subject, struct rb_slice queue,
                      uint32_t dest, uint32_t weight);
-    /** As msg, with the tag for the shard's report. False: not sent. */
-    bool (*traced)(void *ctx, uint32_t shard, uint32_t account, const struct rb_msg *msg,
-                   const struct rb_slice *queues, uint32_t queue_count,
-                   const struct rb_trace_tag *tag);
-    /**
-     * Sends `msg` to shard `to`, which has the routes to `peers` for this account and calls
-     * cluster.mailed. False: not sent.
-     */
-    bool (*to_peers)(void *ctx, uint32_t to, uint64_t peers, uint32_t account,
-                     const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count);
+    /** The same for an entry of leaf nodes: of this shard, or of a peer whose route it has. */
+    void (*leaf_interest)(void *ctx, uint32_t account, const struct rb_leaf_change *change);
+    /** Sends `msg` to `shard`, which calls rb_deliver_forwarded. False: not sent. */
+    bool (*forward)(void *ctx, uint32_t shard, const struct rb_forward *forward, uint32_t account,
+                    const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count);
     /**
      * Sends a report to the shard that `tag` names, which may be this one. `events`: see
      * rb_trace_document.
      */
-    void (*report)(void *ctx, const struct rb_trace_tag *tag, uint32_t sent_on, uint32_t left_out,
+    void (*report)(void *ctx, const struct rb_trace_tag *tag, struct rb_trace_report report,
                    struct rb_slice events);
     /**
      * Sends another server's frame to the shard that it is for, which calls cluster.frame. `mark`
@@ -72,7 +91,8 @@ struct rb_core_shards {
 /** Another server, as a trace describes it. */
 struct rb_peer_about {
     char name[RB_PEER_NAME_MAX];
-    uint64_t cid; /* of the route that the message would take */
+    uint8_t kind; /* enum rb_trace_kind */
+    uint64_t cid; /* of the connection that the message would take */
     bool traces;  /* the server reports traces itself */
 };
 
@@ -86,13 +106,13 @@ struct rb_core_cluster {
     uint64_t told;     /* `live` when hooks.peers was called last */
     /**
      * Sends `msg` to a set of peers, with the queue groups in which each must choose a member.
-     * False: sent to none.
+     * `origin`: see struct rb_way. False: sent to none.
      */
     bool (*msg)(void *ctx, uint64_t peers, struct rb_account *account, const struct rb_msg *msg,
-                const struct rb_slice *queues, uint32_t queue_count);
-    /** As msg, for what another shard has passed to this one (rb_core_shards.to_peers). */
+                struct rb_slice origin, const struct rb_slice *queues, uint32_t queue_count);
+    /** As msg, for what another shard has passed to this one (rb_core_shards.forward). */
     void (*mailed)(void *ctx, uint64_t peers, struct rb_account *account, const struct rb_msg *msg,
-                   const struct rb_slice *queues, uint32_t queue_count);
+                   struct rb_slice origin, const struct rb_slice *queues, uint32_t queue_count);
     /** Describes a peer. False: the peer is gone. */
     bool (*about)(void *ctx, uint32_t peer, const struct rb_account *account,
                   struct rb_peer_about *ret_about);
@@ -110,6 +130,8 @@ struct rb_core_cluster {
      */
     void (*interest)(void *ctx, struct rb_account *account, struct rb_slice subject,
                      struct rb_slice queue);
+    /** The weight of an entry of this node's leaf nodes has changed. */
+    void (*leaf_interest)(void *ctx, struct rb_account *account, const struct rb_leaf_entry *entry);
     /**
      * Lets `user` exchange frames with other servers (core/replication.h). Call for all shards of the
      * node before its listener is bound, or for none: INFO says whether a server takes frames.
@@ -174,7 +196,7 @@ struct rb_core_gateways {
     /** Takes a message to "_GR_." that a route or a gateway has brought. */
     void (*reply)(void *ctx, struct rb_account *account, const struct rb_msg *msg);
     /** Takes what another shard has passed to this one (rb_core_shards.forward). */
-    void (*mailed)(void *ctx, struct rb_slice mark, struct rb_account *account,
+    void (*mailed)(void *ctx, const struct rb_forward *forward, struct rb_account *account,
                    const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count);
     void *ctx;
 };

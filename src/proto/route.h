@@ -13,7 +13,7 @@
 #include "ringbus/slice.h"
 
 /** Queue groups of an RMSG that cost no memory; a message that names more takes a block of the pool for them. */
-#define RB_ROUTE_QUEUES_MAX 256
+#define RB_ROUTE_QUEUES_MAX 8
 /** A line may be so many times as long as a client's control line. */
 #define RB_ROUTE_LINE_FACTOR 16
 /** nats-server's default of max_pending, which its max_payload cannot exceed. */
@@ -58,7 +58,8 @@ struct rb_route_parser {
     struct rb_bufpool *pool;
     uint32_t max_line; /* bytes of a line without its CRLF */
     uint32_t max_payload;
-    bool dedicated;       /* operations name no account */
+    bool dedicated; /* operations name no account */
+    bool leaf;      /* of a leaf node: none names an origin, and INFO may come before CONNECT */
     bool unsub_no_origin; /* LS- names no origin: the peer's INFO was without lnocu */
     bool require_connect; /* only CONNECT may come: anything else is refused before it is read */
     bool unknown_verb;    /* of a failure: "-ERR 'Unknown Protocol Operation'" is due */
@@ -91,6 +92,15 @@ size_t rb_route_put_interest(uint8_t *out, struct rb_slice account, struct rb_sl
 size_t rb_route_put_msg(uint8_t *out, struct rb_slice account, struct rb_slice subject,
                         struct rb_slice reply, const struct rb_slice *queues, uint32_t queue_count,
                         uint32_t header_len, uint32_t total_len);
+
+/** "LS+" and "LS-" in the same way, with an origin in front unless that is empty. */
+size_t rb_route_put_leaf_interest(uint8_t *out, struct rb_slice origin, struct rb_slice account,
+                                  struct rb_slice subject, struct rb_slice queue, uint32_t weight);
+/** "LMSG origin ...\r\n" of a route, which always has the length of the headers. */
+size_t rb_route_put_leaf_msg(uint8_t *out, struct rb_slice origin, struct rb_slice account,
+                             struct rb_slice subject, struct rb_slice reply,
+                             const struct rb_slice *queues, uint32_t queue_count,
+                             uint32_t header_len, uint32_t total_len);
 
 /** Subjects that may pass a route, as an INFO names them. */
 struct rb_route_subjects {

@@ -18,11 +18,10 @@ static inline uint8_t *put_names(uint8_t *out, struct rb_slice account, struct r
     return put_word(out, subject);
 }
 
-size_t rb_route_put_interest(uint8_t *out, struct rb_slice account, struct rb_slice subject,
-                             struct rb_slice queue, uint32_t weight)
+/* The rest of a line of interest, from `at` on. Returns the length of the whole. */
+static inline size_t end_interest(const uint8_t *out, uint8_t *at, struct rb_slice queue,
+                                  uint32_t weight)
 {
-    memcpy(out, weight != 0 ? "RS+ " : "RS- ", 4);
-    uint8_t *at = put_names(out + 4, account, subject);
     if (queue.len != 0) {
         at = put_word(at, queue);
         if (weight != 0) {
@@ -33,12 +32,24 @@ size_t rb_route_put_interest(uint8_t *out, struct rb_slice account, struct rb_sl
     return (size_t)(at + 1 - out);
 }
 
-size_t rb_route_put_msg(uint8_t *out, struct rb_slice account, struct rb_slice subject,
-                        struct rb_slice reply, const struct rb_slice *queues, uint32_t queue_count,
-                        uint32_t header_len, uint32_t total_len)
+size_t rb_route_put_interest(uint8_t *out, struct rb_slice account, struct rb_slice subject,
+                             struct rb_slice queue, uint32_t weight)
 {
-    memcpy(out, header_len != 0 ? "HMSG " : "RMSG ", 5);
-    uint8_t *at = put_names(out + 5, account, subject);
+    memcpy(out, weight != 0 ? "RS+ " : "RS- ", 4);
+    return end_interest(out, put_names(out + 4, account, subject), queue, weight);
+}
+
+size_t rb_route_put_leaf_interest(uint8_t *out, struct rb_slice origin, struct rb_slice account,
+                                  struct rb_slice subject, struct rb_slice queue, uint32_t weight)
+{
+    memcpy(out, weight != 0 ? "LS+ " : "LS- ", 4);
+    uint8_t *at = origin.len == 0 ? out + 4 : put_word(out + 4, origin);
+    return end_interest(out, put_names(at, account, subject), queue, weight);
+}
+
+static inline uint8_t *put_receivers(uint8_t *at, struct rb_slice reply,
+                                     const struct rb_slice *queues, uint32_t queue_count)
+{
     if (queue_count != 0) {
         at = put_word(at, reply.len != 0 ? RB_S("+") : RB_S("|"));
     }
@@ -48,11 +59,36 @@ size_t rb_route_put_msg(uint8_t *out, struct rb_slice account, struct rb_slice s
     for (uint32_t i = 0; i < queue_count; i++) {
         at = put_word(at, queues[i]);
     }
-    if (header_len != 0) {
+    return at;
+}
+
+static inline uint8_t *put_sizes(uint8_t *at, bool with_header, uint32_t header_len,
+                                 uint32_t total_len)
+{
+    if (with_header) {
         at = rb_line_put_u32(at, header_len);
         *at++ = ' ';
     }
     at = rb_line_put_u32(at, total_len);
     memcpy(at, "\r\n", 2);
-    return (size_t)(at + 2 - out);
+    return at + 2;
+}
+
+size_t rb_route_put_msg(uint8_t *out, struct rb_slice account, struct rb_slice subject,
+                        struct rb_slice reply, const struct rb_slice *queues, uint32_t queue_count,
+                        uint32_t header_len, uint32_t total_len)
+{
+    memcpy(out, header_len != 0 ? "HMSG " : "RMSG ", 5);
+    uint8_t *at = put_receivers(put_names(out + 5, account, subject), reply, queues, queue_count);
+    return (size_t)(put_sizes(at, header_len != 0, header_len, total_len) - out);
+}
+
+size_t rb_route_put_leaf_msg(uint8_t *out, struct rb_slice origin, struct rb_slice account,
+                             struct rb_slice subject, struct rb_slice reply,
+                             const struct rb_slice *queues, uint32_t queue_count,
+                             uint32_t header_len, uint32_t total_len)
+{
+    uint8_t *at = put_names(put_word(put_word(out, RB_S("LMSG")), origin), account, subject);
+    at = put_receivers(at, reply, queues, queue_count);
+    return (size_t)(put_sizes(at, true, header_len, total_len) - out);
 }

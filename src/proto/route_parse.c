@@ -17,7 +17,6 @@
 #include "proto/line.h"
 
 #define ARGS_MAX (RB_ROUTE_QUEUES_MAX + 8)
-#define SHORT_ARGS_MAX 16
 #define HOLD_FIRST_BYTES 1024
 #define HOLD_AHEAD (1u << 20)
 #define SNIPPET_MAX 48
@@ -48,6 +47,13 @@ static const struct verb verbs[] = {
     { "+OK", 3, RB_ROUTE_OK, false, false, 0, NULL },
     { "A+", 2, RB_ROUTE_ACCOUNT, true, false, 0, NULL },
     { "A-", 2, RB_ROUTE_ACCOUNT, true, false, 0, NULL },
+};
+
+/* In the place of those with an origin. */
+static const struct verb leaf_verbs[] = {
+    { "LMSG", 4, RB_ROUTE_MSG, true, false, 1, "processLeafMsgArgs" },
+    { "LS+", 3, RB_ROUTE_SUB, true, false, 0, "processLeafSub" },
+    { "LS-", 3, RB_ROUTE_UNSUB, true, false, 0, "processLeafUnsub" },
 };
 
 void rb_route_parser_init(struct rb_route_parser *parser, struct rb_bufpool *pool)
@@ -137,8 +143,13 @@ static inline enum rb_route_parse judge_verb(struct rb_route_parser *parser, con
 {
     size_t left = (size_t)(end - at);
     bool cut = false;
-    bool early = parser->require_connect && upper(*at) != 'C';
-    *ret_verb = find_verb(at, left, &cut);
+    bool early =
+        parser->require_connect && upper(*at) != 'C' && !(parser->leaf && upper(*at) == 'I');
+    const struct verb *verb = find_verb(at, left, &cut);
+    if (verb != NULL && verb->origin && parser->leaf) {
+        verb = &leaf_verbs[verb->kind == RB_ROUTE_MSG ? 0 : verb->kind == RB_ROUTE_SUB ? 1 : 2];
+    }
+    *ret_verb = verb;
     if (early || (*ret_verb == NULL && !cut)) {
         return fail_verb(parser, early, at, end);
     }
@@ -504,14 +515,15 @@ static inline bool take_sizes(const uint8_t **at, const uint8_t *end, bool with_
     return true;
 }
 
-/* An RMSG or HMSG with single spaces and nothing odd, all of it in *input. False, with nothing taken, for whatever else: the other way
+/* An RMSG, HMSG or leaf node's LMSG with single spaces and nothing odd, all of it in *input. False, with nothing taken, for whatever else: the other way
  * decides. */
 static inline bool take_short_way(struct rb_route_parser *parser, struct rb_slice *input,
                                   struct rb_route_op *op)
 {
     const uint8_t *line = input->ptr;
     const uint8_t *end = line + input->len;
-    if (input->len < 8 || (line[0] != 'R' && line[0] != 'H') || memcmp(line + 1, "MSG ", 4) != 0) {
+    if (input->len < 8 || (line[0] != (parser->leaf ? 'L' : 'R') && line[0] != 'H') ||
+        memcmp(line + 1, "MSG ", 4) != 0) {
         return false;
     }
     struct rb_slice *args = parser->args;
@@ -524,7 +536,7 @@ static inline bool take_short_way(struct rb_route_parser *parser, struct rb_slic
     while (count < names || !take_sizes(&p, end, with_header, &header, &total)) {
         const uint8_t *begin = p;
         p = rb_line_token_end(p, end);
-        if (p == begin || p == end || *p != ' ' || count == SHORT_ARGS_MAX) {
+        if (p == begin || p == end || *p != ' ' || count == ARGS_MAX) {
             return false;
         }
         args[count].ptr = begin;

@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "core/settings.h"
+
 #define SCHEME "nats-route://"
 
 struct rb_endpoint rb_endpoint_of(const char *host, uint16_t port)
@@ -41,6 +43,17 @@ struct rb_slice rb_endpoint_url(struct rb_slice host, uint16_t port, char out[RB
     (void)snprintf(out, RB_ENDPOINT_TEXT_MAX, v6 ? SCHEME "[%.*s]:%u/" : SCHEME "%.*s:%u/",
                    RB_S_ARG(host), port);
     return rb_slice_text(out);
+}
+
+struct rb_slice rb_endpoint_advertised(const struct rb_advertised *advertised, uint16_t bound,
+                                       char out[RB_ENDPOINT_TEXT_MAX])
+{
+    if (advertised->host_count == 0 || bound == 0) {
+        return RB_S("");
+    }
+    struct rb_slice url = rb_endpoint_url(advertised->hosts[0],
+                                          advertised->port != 0 ? advertised->port : bound, out);
+    return rb_slice_of(url.ptr + strlen(SCHEME), url.len - strlen(SCHEME "/"));
 }
 
 const char *rb_endpoint_format(const struct rb_endpoint *endpoint, char out[RB_ENDPOINT_TEXT_MAX])

@@ -13,6 +13,8 @@
 /** Bytes of the reason why there is no link to an endpoint. */
 #define RB_WHY_MAX 160
 
+struct rb_advertised;
+
 struct rb_endpoint {
     char host[RB_LINK_TEXT_MAX];
     uint16_t port;
@@ -26,6 +28,9 @@ bool rb_endpoint_parse(struct rb_slice url, struct rb_endpoint *ret_endpoint);
 /** Writes such a URL. */
 struct rb_slice rb_endpoint_url(struct rb_slice host, uint16_t port,
                                 char out[RB_ENDPOINT_TEXT_MAX]);
+/** Writes "host:port" of the first advertised host of a listener at `bound`; empty: there is none. */
+struct rb_slice rb_endpoint_advertised(const struct rb_advertised *advertised, uint16_t bound,
+                                       char out[RB_ENDPOINT_TEXT_MAX]);
 /** Writes "host:port" for a person, and the address if the host is a name. Returns `out`. */
 const char *rb_endpoint_format(const struct rb_endpoint *endpoint, char out[RB_ENDPOINT_TEXT_MAX]);
 

@@ -33,7 +33,7 @@ enum rb_err rb_members_create(const struct rb_members_options *options,
 
 static void drop_urls(struct member *member)
 {
-    for (uint32_t i = 0; i < 2; i++) {
+    for (uint32_t i = 0; i < RB_URL_KINDS; i++) {
         free(member->urls[i]);
         member->urls[i] = NULL;
         member->url_bytes[i] = 0;

@@ -184,11 +184,14 @@ void rb_members_set_explicit(struct rb_members *members, struct rb_slice server_
 /** Copies the name of a peer that is a nats-server with JetStream. False: there is none. */
 bool rb_members_foreign_jetstream(struct rb_members *members, char out[RB_MEMBER_TEXT_MAX]);
 
-/** Sets the addresses of a peer for clients, "host:port" each; `count` 0: it has none. */
-void rb_members_set_urls(struct rb_members *members, struct rb_member_ref ref, bool websocket,
-                         const struct rb_slice *urls, uint32_t count);
+/** Who connects at an address. */
+enum rb_url_kind { RB_URLS_CLIENT, RB_URLS_WEBSOCKET, RB_URLS_LEAF, RB_URLS_GATEWAY, RB_URL_KINDS };
+
+/** Sets the addresses of a peer, "host:port" each; `count` 0: it has none. */
+void rb_members_set_urls(struct rb_members *members, struct rb_member_ref ref,
+                         enum rb_url_kind kind, const struct rb_slice *urls, uint32_t count);
 /** Writes the addresses of all peers that fit, each once and with a NUL. Returns the bytes. */
-size_t rb_members_urls(struct rb_members *members, bool websocket, char *out, size_t cap);
+size_t rb_members_urls(struct rb_members *members, enum rb_url_kind kind, char *out, size_t cap);
 /** This server ends its routes: peers that leave from now on live, and keep their addresses. */
 void rb_members_stop(struct rb_members *members);
 

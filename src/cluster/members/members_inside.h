@@ -15,10 +15,10 @@ struct member {
     uint64_t complete[2]; /* slots of routes on which it has sent all its interest */
     /* Of `before`: it gets nothing any more, and confirms that it has everything (renew.c). */
     _Atomic bool ends;
-    uint64_t confirmed[2];  /* slots */
-    _Atomic uint32_t probe; /* 0: no other server wants the peer's name */
-    char *urls[2];          /* for clients, and for those by websocket: a NUL behind each */
-    size_t url_bytes[2];
+    uint64_t confirmed[2];    /* slots */
+    _Atomic uint32_t probe;   /* 0: no other server wants the peer's name */
+    char *urls[RB_URL_KINDS]; /* a NUL behind each */
+    size_t url_bytes[RB_URL_KINDS];
     uint32_t sweeping; /* while leaving: shards that still have its interest */
     uint64_t told;     /* shards that know of its leaving */
     uint8_t *info;

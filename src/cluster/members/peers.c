@@ -64,8 +64,8 @@ bool rb_members_foreign_jetstream(struct rb_members *members, char out[RB_MEMBER
 
 /* Addresses for clients */
 
-void rb_members_set_urls(struct rb_members *members, struct rb_member_ref ref, bool websocket,
-                         const struct rb_slice *urls, uint32_t count)
+void rb_members_set_urls(struct rb_members *members, struct rb_member_ref ref,
+                         enum rb_url_kind kind, const struct rb_slice *urls, uint32_t count)
 {
     size_t bytes = 0, at = 0;
     for (uint32_t i = 0; i < count; i++) {
@@ -78,13 +78,13 @@ void rb_members_set_urls(struct rb_members *members, struct rb_member_ref ref, b
         at += urls[i].len + 1;
     }
     struct member *member = rb_members_lock(members, ref.peer);
-    struct rb_slice before = rb_slice_of(member->urls[websocket], member->url_bytes[websocket]);
+    struct rb_slice before = rb_slice_of(member->urls[kind], member->url_bytes[kind]);
     bool changed =
         rb_members_is_there(members, ref) && !rb_slice_equal(before, rb_slice_of(text, at));
     if (changed) {
-        free(member->urls[websocket]);
-        member->urls[websocket] = text;
-        member->url_bytes[websocket] = at;
+        free(member->urls[kind]);
+        member->urls[kind] = text;
+        member->url_bytes[kind] = at;
         text = NULL;
     }
     rb_members_unlock(members, changed);
@@ -108,14 +108,14 @@ static bool has_url(const char *all, size_t bytes, const char *url)
     return false;
 }
 
-size_t rb_members_urls(struct rb_members *members, bool websocket, char *out, size_t cap)
+size_t rb_members_urls(struct rb_members *members, enum rb_url_kind kind, char *out, size_t cap)
 {
     size_t len = 0;
     pthread_mutex_lock(&members->lock);
     for (uint32_t i = 0; i < RB_PEERS_MAX; i++) {
         const struct member *member = &members->members[i];
-        const char *urls = member->urls[websocket];
-        for (size_t at = 0, next; at < member->url_bytes[websocket]; at = next) {
+        const char *urls = member->urls[kind];
+        for (size_t at = 0, next; at < member->url_bytes[kind]; at = next) {
             next = at + strlen(urls + at) + 1;
             if (next - at <= cap - len && next - at > 1 && !has_url(out, len, urls + at)) {
                 memcpy(out + len, urls + at, next - at);

@@ -171,7 +171,7 @@ static void start(struct rb_route *route, const struct rb_route_info *info)
     }
     set_state(route, RB_HANDSHAKE_REGISTERED);
     link->parser.unsub_no_origin = !info->leaf_origin_unsub && !info->leaf_no_cluster;
-    route->peer.headers = info->headers;
+    link->conn.headers = info->headers;
     route->peer.traces = info->headers && info->proto >= PROTO_TRACES;
     route->peer.ringbus = info->ringbus_version.len > 0;
     route->peer.hands_over = route->peer.ringbus && !rb_is_text("0.2.0", info->ringbus_version);

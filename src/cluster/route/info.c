@@ -68,6 +68,11 @@ void rb_route_send_info(struct rb_link *link)
         info.ws_connect_urls = urls[1];
         info.ws_connect_url_count = rb_routes_own_urls(routes, true, text[1], urls[1]);
     }
+    char leaf_text[RB_ENDPOINT_TEXT_MAX];
+    const struct rb_slice leaf_url = rb_endpoint_advertised(
+        &settings->leaf_advertised, routes->core->options.leaf_port, leaf_text);
+    info.leafnode_urls = &leaf_url;
+    info.leafnode_url_count = leaf_url.len > 0;
     rb_link_send_info(link, &info);
 }
 
@@ -76,10 +81,12 @@ void rb_route_send_info(struct rb_link *link)
 bool rb_route_keep_info(struct rb_route *route, const struct rb_route_info *info)
 {
     if (route->id.slot == 0) { /* a server in lame duck mode is not for clients */
-        rb_members_set_urls(route->members, route->id.ref, false, info->connect_urls,
+        rb_members_set_urls(route->members, route->id.ref, RB_URLS_CLIENT, info->connect_urls,
                             info->ldm ? 0 : info->connect_url_count);
-        rb_members_set_urls(route->members, route->id.ref, true, info->ws_connect_urls,
+        rb_members_set_urls(route->members, route->id.ref, RB_URLS_WEBSOCKET, info->ws_connect_urls,
                             info->ldm ? 0 : info->ws_connect_url_count);
+        rb_members_set_urls(route->members, route->id.ref, RB_URLS_LEAF, info->leafnode_urls,
+                            info->ldm ? 0 : info->leafnode_url_count);
     }
     uint64_t before = route->peer.export;
     if (!info->ldm || before == 0) {

@@ -15,38 +15,57 @@
  *    the account, and the peer does not tell it again.
  * 6. Functions of the server that every shard has (RB_SERVER_QUEUE), and imports of streams, are
  *    plain interest to a peer.
+ * 7. Interest of leaf nodes is told as "LS+" with their origin, and kept apart by the receiver
+ *    (core/account/leaf_interest.h).
  */
 #include "cluster/route/route_inside.h"
 
+#include "cluster/link/message.h"
+#include "core/account/leaf_interest.h"
 #include "proto/subject.h"
 
 /* Pending output of a route that is told everything: above it waits for the peer. */
 #define PENDING_HIGH (8u << 20)
 #define SUBJECT_STEPS 2
 
-static bool is_own(struct rb_slice queue)
+/* `origin` empty: interest of this node itself. */
+static void write_interest(struct rb_route *route, const struct rb_account *account,
+                           struct rb_slice origin, struct rb_slice subject, struct rb_slice queue,
+                           uint32_t weight)
 {
-    return queue.len > 0 && queue.ptr[0] == ' ';
+    const struct rb_link_line line = { .origin = origin,
+                                       .account =
+                                           route->account != NULL ? RB_S("") : account->name };
+    if (route->peer.hands_over || !rb_queue_is_handover(queue)) {
+        rb_link_send_interest(&route->link, &line, subject, queue, weight);
+    }
 }
 
-static void write_interest(struct rb_route *route, const struct rb_account *account,
-                           struct rb_slice subject, struct rb_slice queue, uint32_t weight)
+static void tell_all(struct rb_routes *routes, const struct rb_account *account,
+                     struct rb_slice origin, struct rb_slice subject, struct rb_slice queue,
+                     uint32_t weight)
 {
-    if (!route->peer.hands_over && rb_queue_is_handover(queue)) {
-        return;
+    if (weight > 0 && !rb_routes_may_import(routes, subject)) {
+        return; /* an end is told: before a reload the subject may have been permitted */
     }
-    struct rb_conn *conn = &route->link.conn;
-    struct rb_slice name = route->account != NULL ? RB_S("") : account->name;
-    size_t bytes = name.len + subject.len + queue.len + RB_ROUTE_LINE_EXTRA;
-    uint8_t *out = rb_conn_reserve(conn, (uint32_t)bytes);
-    if (out == NULL) {
-        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
-        return;
+    for (struct rb_route *route = NULL; (route = rb_route_next(routes, route)) != NULL;) {
+        if (rb_route_is_registered(route) && rb_conn_open(&route->link.conn) &&
+            rb_routes_interest_slot(routes, route->id.ref.peer, account) == route->id.slot) {
+            write_interest(route, account, origin, subject, queue, weight);
+        }
     }
-    size_t len = rb_route_put_interest(out, name, subject, queue, weight);
-    rb_assert_slow(len <= bytes);
-    rb_conn_commit(conn, (uint32_t)len);
-    rb_conn_written(conn);
+}
+
+/* Sums the weights of the entries like `entry` on the shards below `shard_count`. */
+static uint32_t siblings_weight(const struct rb_account *account, const struct rb_leaf_entry *entry,
+                                uint32_t shard_count)
+{
+    uint32_t weight = 0;
+    for (uint32_t shard = 0; shard < shard_count; shard++) {
+        const struct rb_leaf_entry *sibling = rb_leaf_interest_sibling(account, entry, shard);
+        weight += sibling == NULL ? 0 : sibling->weight;
+    }
+    return weight;
 }
 
 /* Counts the shards of this node with plain interest, of any kind. */
@@ -66,7 +85,7 @@ void rb_routes_send_interest(void *ctx, struct rb_account *account, struct rb_sl
     if (rb_list_empty(&routes->all) || rb_slice_equal(queue, RB_LATE_QUEUE)) {
         return;
     }
-    bool plain = queue.len == 0 || is_own(queue);
+    bool plain = queue.len == 0 || rb_queue_is_internal(queue);
     uint32_t weight = plain ? plain_weight(account, subject)
                             : rb_sublist_node_weight(account->sublist, subject, queue);
     if (plain && weight > 1) {
@@ -76,14 +95,21 @@ void rb_routes_send_interest(void *ctx, struct rb_account *account, struct rb_sl
         rb_sublist_peers_weight(account->sublist, subject, queue) > 0) {
         weight = 0;
     }
-    if (weight > 0 && !rb_routes_may_import(routes, subject)) {
-        return; /* an end is told: before a reload the subject may have been permitted */
+    tell_all(routes, account, RB_S(""), subject, plain ? RB_S("") : queue, weight);
+}
+
+void rb_routes_send_leaf_interest(void *ctx, struct rb_account *account,
+                                  const struct rb_leaf_entry *entry)
+{
+    struct rb_routes *routes = ctx;
+    if (rb_list_empty(&routes->all)) {
+        return;
     }
-    for (struct rb_route *route = NULL; (route = rb_route_next(routes, route)) != NULL;) {
-        if (rb_route_is_registered(route) && rb_conn_open(&route->link.conn) &&
-            rb_routes_interest_slot(routes, route->id.ref.peer, account) == route->id.slot) {
-            write_interest(route, account, subject, plain ? RB_S("") : queue, weight);
-        }
+    struct rb_slice queue = rb_sublist_queue(&entry->ref);
+    uint32_t others = siblings_weight(account, entry, routes->core->options.shard_count);
+    if (queue.len > 0 || others == 0) {
+        tell_all(routes, account, rb_leaf_origin_name(entry->origin),
+                 rb_sublist_subject(&entry->ref), queue, others + entry->weight);
     }
 }
 
@@ -94,7 +120,8 @@ static void replay_own(struct rb_route *route, const struct rb_account *account,
                        struct rb_slice subject, struct rb_slice queue, uint32_t weight,
                        const uint32_t *remote_weight)
 {
-    bool own = is_own(queue), permitted = rb_routes_may_import(route->routes, subject);
+    bool own = rb_queue_is_internal(queue),
+         permitted = rb_routes_may_import(route->routes, subject);
     if (rb_slice_equal(queue, RB_LOCAL_QUEUE) || rb_slice_equal(queue, RB_LATE_QUEUE) ||
         (!permitted && route->replay != RB_REPLAY_REVISING)) {
         return;
@@ -103,7 +130,26 @@ static void replay_own(struct rb_route *route, const struct rb_account *account,
          route->routes->relieved && queue.len > 0 && !own && dest < RB_DESTS_MAX; dest++) {
         weight = remote_weight[dest] > 0 ? 0 : weight; /* other servers take the group over */
     }
-    write_interest(route, account, subject, own ? RB_S("") : queue, permitted ? weight : 0);
+    write_interest(route, account, RB_S(""), subject, own ? RB_S("") : queue,
+                   permitted ? weight : 0);
+}
+
+/* Tells the interest of this node's leaf nodes, for each origin once. */
+static void replay_leafs(struct rb_route *route, const struct rb_account *account,
+                         struct rb_slice subject, struct rb_slice queue)
+{
+    bool permitted = rb_routes_may_import(route->routes, subject);
+    uint32_t shard_count = route->routes->core->options.shard_count, count;
+    struct rb_sub_ref **refs = rb_leaf_interest_entries(account, subject, queue, &count);
+    for (uint32_t i = 0; i < count && (permitted || route->replay == RB_REPLAY_REVISING); i++) {
+        const struct rb_leaf_entry *entry = rb_leaf_entry_of(refs[i]);
+        if (entry->dest < RB_DEST_PEERS && (entry->flags & RB_LEAF_SPOKE) == 0 &&
+            siblings_weight(account, entry, entry->dest) == 0) {
+            uint32_t weight = entry->weight + siblings_weight(account, entry, shard_count);
+            write_interest(route, account, rb_leaf_origin_name(entry->origin), subject, queue,
+                           permitted ? weight : 0);
+        }
+    }
 }
 
 static void replay_one(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
@@ -119,6 +165,9 @@ static void replay_one(void *ctx, struct rb_slice subject, struct rb_slice queue
     if (weight > 0 && account->name.len > 0) {
         replay_own(route, account, subject, queue, weight, remote_weight);
     }
+    if (route->replay_walk.sublist != account->sublist && account->name.len > 0) {
+        replay_leafs(route, account, subject, queue);
+    }
     if (route->replay == RB_REPLAY_REVISING &&
         remote_weight[RB_DEST_PEERS + route->id.ref.peer] > 0 &&
         !rb_routes_may_export(route->routes, subject)) {
@@ -132,7 +181,7 @@ static struct rb_account *next_account(struct rb_route *route)
     struct rb_core *core = route->link.conn.core;
     while (route->replay_account < core->account_cap) {
         struct rb_account *account = core->accounts[route->replay_account];
-        if (account != NULL && account->sublist != NULL &&
+        if (account != NULL && (account->sublist != NULL || account->leaf_interest != NULL) &&
             (account->name.len > 0 || route->replay == RB_REPLAY_REVISING) &&
             rb_routes_interest_slot(route->routes, route->id.ref.peer, account) == route->id.slot) {
             return account;
@@ -239,18 +288,30 @@ void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *o
         }
         return;
     }
-    if (!rb_subject_valid_sub(op->subject) || is_own(op->queue)) {
+    if (!rb_subject_valid_sub(op->subject) || rb_queue_is_internal(op->queue) ||
+        op->origin.len >= RB_LINK_TEXT_MAX) {
         rb_conn_send_err(&route->link.conn, "Invalid Subscription");
         return;
     }
     if (!route->peer.hands_over && rb_queue_is_handover(op->queue)) {
         return; /* a client of that server has chosen the name */
     }
-    weight = rb_route_merge_interest(route, account, op, weight);
     if (!rb_routes_may_export(route->routes, op->subject)) {
         return;
     }
-    rb_account_remote(core, account->id, op->subject, op->queue, dest, weight);
-    core->shards.interest(core->shards.ctx, account->id, op->subject, op->queue, dest, weight);
+    if (op->origin.len > 0) {
+        const struct rb_leaf_change change = { .subject = op->subject,
+                                               .queue = op->queue,
+                                               .origin = op->origin,
+                                               .weight = weight < RB_LEAF_WEIGHT_MAX
+                                                             ? weight
+                                                             : RB_LEAF_WEIGHT_MAX,
+                                               .dest = (uint8_t)dest };
+        rb_leaf_interest_apply(account, &change);
+        core->shards.leaf_interest(core->shards.ctx, account->id, &change);
+    } else {
+        rb_account_remote(core, account->id, op->subject, op->queue, dest, weight);
+        core->shards.interest(core->shards.ctx, account->id, op->subject, op->queue, dest, weight);
+    }
     rb_conn_count_change(&route->link.conn);
 }

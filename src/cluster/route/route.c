@@ -67,7 +67,6 @@ struct rb_route *rb_route_init(struct rb_routes *routes, struct rb_link *link)
     rb_list_append(next, &link->conn.link_all);
     route->routes = routes;
     route->members = routes->members;
-    rb_route_origins_init(route);
     return route;
 }
 
@@ -242,7 +241,6 @@ static void end_route(struct rb_link *link)
         rb_link_log_end(link, link->dialer == NULL && !rb_route_is_registered(route));
     }
     rb_list_remove(&link->conn.link_all); /* so no later change of members finds the route */
-    rb_route_origins_deinit(route);
     if (!rb_route_is_registered(route)) {
         return;
     }

@@ -69,7 +69,7 @@ struct rb_route {
     struct rb_account *account; /* the only account of the route; NULL: all accounts of its slot */
     uint64_t account_bit;       /* its bit (dedicated.h) */
     struct {
-        bool ringbus, headers;
+        bool ringbus;
         bool traces;     /* it traces messages itself */
         bool hands_over; /* it knows RB_REFUSING_QUEUE */
         bool is_back;    /* it has left and has other routes, as of `changes` of the members */
@@ -78,7 +78,6 @@ struct rb_route {
     } peer;
     struct rb_account *last;    /* the last operation's; NULL: none yet */
     struct rb_account *foreign; /* the last one that this server does not have; NULL: none yet */
-    struct rb_map origins;      /* origins.c */
     uint64_t gossiped;          /* `order` of the last member of which the peer was told */
     uint32_t probe;             /* conflict.c: input ends this probe of the peer; 0: none */
     uint32_t ticks;             /* of the timer since the registration */
@@ -200,7 +199,10 @@ void rb_routes_lose(struct rb_routes *routes, const struct rb_joined *joined);
  */
 void rb_routes_forget(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
                       uint32_t peer, struct rb_route *route);
-/** Walks on through an account's sublist, or begins to. False: that is done, or there is none. */
+/**
+ * Walks on through an account's sublist and then its leaf nodes' interest, of which `visit` is shown
+ * the peers' part; or begins to. False: that is done.
+ */
 bool rb_routes_walk(struct rb_sublist_walk *walk, const struct rb_account *account,
                     rb_sublist_visit visit, void *ctx, uint32_t *steps);
 
@@ -256,14 +258,10 @@ void rb_route_resume_replay(struct rb_route *route);
 /** The hook `interest`: sends a change on every route of this shard that carries the account. */
 void rb_routes_send_interest(void *ctx, struct rb_account *account, struct rb_slice subject,
                              struct rb_slice queue);
+/** The hook `leaf_interest`: the same for this node's leaf nodes, with their origin. */
+void rb_routes_send_leaf_interest(void *ctx, struct rb_account *account,
+                                  const struct rb_leaf_entry *entry);
 void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *op);
-
-/* origins.c - interest of a peer's leaf nodes beside that of its clients */
-void rb_route_origins_init(struct rb_route *route);
-void rb_route_origins_deinit(struct rb_route *route);
-/** Returns the peer's total interest in a subject, where `weight` is that of `op`. */
-uint32_t rb_route_merge_interest(struct rb_route *route, struct rb_account *account,
-                                 const struct rb_route_op *op, uint32_t weight);
 
 /* permissions.c */
 /** True if peers may be sent this node's interest in `subject`. */

@@ -8,6 +8,7 @@
  */
 #include "cluster/route/route_inside.h"
 
+#include "core/account/leaf_interest.h"
 #include "core/client/client.h"
 
 #define TEXT_SMALL 512
@@ -43,6 +44,13 @@ void rb_routes_forget(struct rb_account *account, struct rb_slice subject, struc
         queue.ptr = memcpy(text + subject.len, queue.ptr, queue.len);
     }
     rb_account_remote(core, account->id, subject, queue, RB_DEST_PEERS + peer, 0);
+    const struct rb_leaf_change leafs = { .subject = subject,
+                                          .queue = queue,
+                                          .dest = (uint8_t)(RB_DEST_PEERS + peer) };
+    rb_leaf_interest_apply(account, &leafs);
+    if (route != NULL && account->leaf_interest != NULL) {
+        core->shards.leaf_interest(core->shards.ctx, account->id, &leafs);
+    }
     if (route != NULL) {
         core->shards.interest(core->shards.ctx, account->id, subject, queue, RB_DEST_PEERS + peer,
                               0);
@@ -53,13 +61,46 @@ void rb_routes_forget(struct rb_account *account, struct rb_slice subject, struc
     }
 }
 
+struct visitor {
+    const struct rb_account *account;
+    rb_sublist_visit visit;
+    void *ctx;
+};
+
+static void visit_leafs(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
+                        const uint32_t *remote_weight)
+{
+    const struct visitor *visitor = ctx;
+    uint32_t weight[RB_DESTS_MAX] = { 0 }, count;
+    struct rb_sub_ref **refs = rb_leaf_interest_entries(visitor->account, subject, queue, &count);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct rb_leaf_entry *entry = rb_leaf_entry_of(refs[i]);
+        weight[entry->dest] += entry->dest < RB_DEST_PEERS ? 0 : entry->weight;
+    }
+    visitor->visit(visitor->ctx, subject, queue, 0, weight);
+}
+
 bool rb_routes_walk(struct rb_sublist_walk *walk, const struct rb_account *account,
                     rb_sublist_visit visit, void *ctx, uint32_t *steps)
 {
-    if (walk->sublist == NULL && account != NULL && account->sublist != NULL) {
+    if (account == NULL) {
+        return false;
+    }
+    struct rb_sublist *leafs =
+        account->leaf_interest == NULL ? NULL : account->leaf_interest->sublist;
+    if (walk->sublist == NULL && account->sublist != NULL) {
         rb_sublist_walk_begin(walk, account->sublist);
     }
-    return walk->sublist != NULL && rb_sublist_walk_on(walk, visit, ctx, steps);
+    if (walk->sublist == NULL || walk->sublist != leafs) {
+        if (walk->sublist != NULL && rb_sublist_walk_on(walk, visit, ctx, steps)) {
+            return true;
+        }
+        if (leafs == NULL) {
+            return false;
+        }
+        rb_sublist_walk_begin(walk, leafs);
+    }
+    return rb_sublist_walk_on(walk, visit_leafs, &(struct visitor){ account, visit, ctx }, steps);
 }
 
 static void sweep_one(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
@@ -249,6 +290,7 @@ void rb_routes_init(struct rb_routes *routes, struct rb_core *core, struct rb_me
     rb_discovery_set_routes(members, rb_routes_options(routes));
     routes->terms = rb_retire_terms(routes);
     core->cluster = (struct rb_core_cluster){ .interest = rb_routes_send_interest,
+                                              .leaf_interest = rb_routes_send_leaf_interest,
                                               .lame_duck = enter_lame_duck,
                                               .relieve = relieve,
                                               .ctx = routes };

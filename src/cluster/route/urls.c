@@ -102,7 +102,8 @@ static bool renew(struct rb_routes *routes, bool websocket)
     size_t others =
         rb_routes_options(routes)->no_advertise
             ? 0
-            : rb_members_urls(routes->members, websocket, text + own, sizeof(text) - own);
+            : rb_members_urls(routes->members, websocket ? RB_URLS_WEBSOCKET : RB_URLS_CLIENT,
+                              text + own, sizeof(text) - own);
     if (*list == NULL ? others == 0 : is_list(*list, text, own + others)) {
         return false;
     }

@@ -10,6 +10,7 @@
  */
 #include "core/account/account_inside.h"
 
+#include "core/account/leaf_interest.h"
 #include "base/steps.h"
 #include "core/account/mapping.h"
 #include "ringbus/check.h"
@@ -228,6 +229,19 @@ static void drop_responses(struct rb_account *account)
     }
 }
 
+static bool is_used(const struct rb_sublist *sublist)
+{
+    return sublist != NULL && !rb_sublist_is_unused(sublist);
+}
+
+static void free_sublists(struct rb_account *account)
+{
+    rb_sublist_destroy(account->sublist);
+    rb_sublist_destroy(account->gateway_interest);
+    account->sublist = account->gateway_interest = NULL;
+    rb_leaf_interest_free(account);
+}
+
 /* Frees an unlisted part, unless something uses it. */
 static bool try_free(struct rb_account *account)
 {
@@ -236,11 +250,11 @@ static bool try_free(struct rb_account *account)
         return false;
     }
     drop_responses(account);
-    if (account->sublist != NULL && !rb_sublist_is_unused(account->sublist)) {
+    if (is_used(account->sublist) || is_used(account->gateway_interest) ||
+        !rb_leaf_interest_is_unused(account)) {
         return false;
     }
-    rb_sublist_destroy(account->sublist);
-    account->sublist = NULL;
+    free_sublists(account);
     account->name = (struct rb_slice){ NULL, 0 };
     account->name_hash = 0;
     account->watch_interest = false;
@@ -305,7 +319,7 @@ void rb_accounts_deinit(struct rb_core *core)
             steps = UINT32_MAX;
         }
         rb_mappings_destroy(account->mappings);
-        rb_sublist_destroy(account->sublist);
+        free_sublists(account);
         rb_map_deinit(&account->shadows);
         rb_policy_release(account->source);
         rb_policy_release(account->old_source);

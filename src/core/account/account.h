@@ -53,8 +53,11 @@ struct rb_account {
     uint32_t hold_count;
     bool pinned;    /* never freed: it has had a route of its own, which other servers remember */
     void *services; /* of the core's owner, between hooks.account_up and account_down */
-    struct rb_sublist *sublist; /* made on first use; NULL: no subscriptions */
-    struct rb_list conns;
+    struct rb_sublist *sublist;             /* made on first use; NULL: no subscriptions */
+    struct rb_leaf_interest *leaf_interest; /* the same */
+    /** The same. Of other clusters: number n stands as peer n (core/sublist/dests.h). */
+    struct rb_sublist *gateway_interest;
+    struct rb_list conns; /* clients and leaf nodes */
     struct rb_imports imports;
     uint32_t import_round;
     struct rb_mappings *mappings; /* NULL: none */
@@ -148,7 +151,10 @@ RB_MUST_CHECK enum rb_err rb_account_listen(struct rb_account *account, struct r
                                             struct rb_internal_sub *internal);
 void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *internal);
 
-/** Sets the interest of another shard or a peer (core/sublist/dests.h). */
+/** Changes the weight of a leaf node's subscription, and of its shadows. */
+void rb_account_weigh(struct rb_account *account, struct rb_sub *sub, uint32_t weight);
+
+/** Sets the interest of another shard, a peer or a gateway (core/sublist/dests.h). */
 void rb_account_remote(struct rb_core *core, uint32_t id, struct rb_slice subject,
                        struct rb_slice queue, uint32_t dest, uint32_t weight);
 
@@ -165,19 +171,14 @@ static inline int64_t rb_account_excess(const struct rb_account *account)
                            limit;
 }
 
-/** True if any shard of this node has a subscriber for a message on `subject`. */
+/** True if any shard or other server has a subscriber for a message on `subject`. */
 bool rb_account_wanted(struct rb_account *account, struct rb_slice subject);
 /**
- * True if this node has a subscription to exactly this subject, in this account or in one that
+ * True if some server has a subscription to exactly this subject, in this account or in one that
  * imports it. `queue` empty: a plain one.
  */
-static inline bool rb_account_has(const struct rb_account *account, struct rb_slice subject,
-                                  struct rb_slice queue)
-{
-    return account->sublist != NULL &&
-           (rb_sublist_has(account->sublist, subject, queue) ||
-            (queue.len == 0 && rb_sublist_has(account->sublist, subject, RB_IMPORT_QUEUE)));
-}
+bool rb_account_has(const struct rb_account *account, struct rb_slice subject,
+                    struct rb_slice queue);
 
 /** A subscription in the exporting account on behalf of an importer's. */
 struct rb_shadow {

@@ -5,7 +5,10 @@
 
 bool rb_account_shadow_equal(const void *item, struct rb_slice key);
 uint64_t rb_account_shadow_hash(const void *item);
-void rb_account_remove_ref(struct rb_account *account, struct rb_sub_ref *ref);
+/** Calls hooks.interest, if the account is watched. */
+void rb_account_watch(struct rb_account *account, struct rb_slice subject);
+/** Tells this shard's leaf nodes and gateways of a change. */
+void rb_account_announce(struct rb_account *account, const struct rb_interest_news *news);
 enum rb_err rb_account_make_shadows(struct rb_account *account, struct rb_slice subject,
                                     struct rb_slice queue, struct rb_sub *sub);
 /** Removes what first_shadow() finds for `sub` from `map`; the caller owns the list. */

@@ -17,12 +17,22 @@ enum {
     RB_SUB_SHADOWED = 8, /* has shadows (subscribe.c) */
     RB_SUB_DONE = 16,    /* reached its maximum; removed at the end of the delivery under way */
     RB_SUB_MARK = 32,    /* as conn->mark, when the permissions were asked since the last reload */
+    RB_SUB_LEAF = 64,    /* of a leaf node connection: it has no sid (leaf_interest.h) */
 };
 /** One subscription. */
 struct rb_sub {
-    struct rb_sub_ref ref;
+    union {
+        struct rb_sub_ref ref;
+        struct {
+            struct rb_sub_node *node; /* that of its entry, so `ref` gives subject and queue */
+            uint32_t weight;
+        } leaf;
+    };
     struct rb_conn *conn;
-    struct rb_sub *next_done; /* next subscription that reached its max in this delivery */
+    union {
+        struct rb_sub *next_done;   /* next subscription that reached its max in this delivery */
+        struct rb_sub *next_member; /* of a leaf node's entry */
+    };
     uint64_t delivered;
     uint64_t max; /* 0: no limit */
     uint16_t sid_len;
@@ -83,6 +93,12 @@ struct rb_importer {
 #define RB_REFUSING_QUEUE RB_S("_rb_refusing_")
 #define RB_LEADING_QUEUE RB_S("_rb_leading_")
 #define RB_REFUSING_NS UINT64_C(2000000000) /* so long a member on another shard or server counts */
+
+/** True for the names with blanks above. To other servers their members are plain interest. */
+static inline bool rb_queue_is_internal(struct rb_slice queue)
+{
+    return queue.len > 0 && queue.ptr[0] == ' ';
+}
 
 static inline bool rb_queue_is_handover(struct rb_slice queue)
 {

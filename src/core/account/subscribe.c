@@ -10,6 +10,8 @@
  */
 #include "core/account/account_inside.h"
 
+#include "core/account/leaf_interest.h"
+#include "core/account/replies.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
 #include "ringbus/check.h"
@@ -30,16 +32,24 @@ uint64_t rb_account_shadow_hash(const void *item)
 
 /* Subscriptions */
 
-static enum rb_err need_sublist(struct rb_account *account)
+static enum rb_err need_sublist(const struct rb_core *core, struct rb_sublist **sublist)
 {
-    if (account->sublist != NULL) {
-        return RB_OK;
-    }
-    struct rb_core *core = account->core;
-    return rb_sublist_create(core->budget, core->options.shard_count, &account->sublist);
+    return *sublist != NULL ? RB_OK
+                            : rb_sublist_create(core->budget, core->options.shard_count, sublist);
 }
 
-static void watch(struct rb_account *account, struct rb_slice subject)
+void rb_account_announce(struct rb_account *account, const struct rb_interest_news *news)
+{
+    const struct rb_core *core = account->core;
+    if (core->leafs.interest != NULL) {
+        core->leafs.interest(core->leafs.ctx, account, news);
+    }
+    if (core->gateways.interest != NULL) {
+        core->gateways.interest(core->gateways.ctx, account, news);
+    }
+}
+
+void rb_account_watch(struct rb_account *account, struct rb_slice subject)
 {
     const struct rb_core_hooks *hooks = &account->core->hooks;
     if (account->watch_interest && hooks->interest != NULL) {
@@ -63,7 +73,7 @@ static void tell(struct rb_account *account, struct rb_slice subject, struct rb_
     if (change->tell) {
         core->shards.interest(core->shards.ctx, account->id, subject, queue,
                               core->options.shard_index, change->weight);
-        watch(account, subject);
+        rb_account_watch(account, subject);
         tell_cluster(account, subject, queue);
     }
 }
@@ -72,6 +82,10 @@ static void tell(struct rb_account *account, struct rb_slice subject, struct rb_
 static void tell_change(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
                         struct rb_interest_change *change, uint32_t edge)
 {
+    if (change->tell && account->core->beyond_cluster) {
+        rb_account_announce(account, &(struct rb_interest_news){
+                                         .subject = subject, .queue = queue, .added = edge > 0 });
+    }
     if (rb_slice_equal(queue, RB_LOCAL_QUEUE)) {
         return;
     }
@@ -85,13 +99,16 @@ static void tell_change(struct rb_account *account, struct rb_slice subject, str
     tell(account, subject, queue, change);
 }
 
-static enum rb_err add_ref(struct rb_account *account, struct rb_slice subject,
-                           struct rb_slice queue, struct rb_sub_ref *ref)
+static enum rb_err add_sub(struct rb_account *account, struct rb_slice subject,
+                           struct rb_slice queue, struct rb_sub *sub)
 {
     struct rb_interest_change change;
-    enum rb_err err = need_sublist(account);
+    if ((sub->flags & RB_SUB_LEAF) != 0) {
+        return rb_leaf_interest_add(account, subject, queue, sub);
+    }
+    enum rb_err err = need_sublist(account->core, &account->sublist);
     if (err == RB_OK) {
-        err = rb_sublist_add(account->sublist, subject, queue, ref, &change);
+        err = rb_sublist_add(account->sublist, subject, queue, &sub->ref, &change);
     }
     if (err == RB_OK) {
         tell_change(account, subject, queue, &change, 1);
@@ -99,12 +116,16 @@ static enum rb_err add_ref(struct rb_account *account, struct rb_slice subject,
     return err;
 }
 
-void rb_account_remove_ref(struct rb_account *account, struct rb_sub_ref *ref)
+static void remove_sub(struct rb_account *account, struct rb_sub *sub)
 {
     struct rb_interest_change change;
-    struct rb_slice subject = rb_sublist_subject(ref);
-    struct rb_slice queue = rb_sublist_queue(ref);
-    rb_sublist_remove(account->sublist, ref, &change);
+    if ((sub->flags & RB_SUB_LEAF) != 0) {
+        rb_leaf_interest_weigh(account, sub, 0);
+        return;
+    }
+    struct rb_slice subject = rb_sublist_subject(&sub->ref);
+    struct rb_slice queue = rb_sublist_queue(&sub->ref);
+    rb_sublist_remove(account->sublist, &sub->ref, &change);
     tell_change(account, subject, queue, &change, 0);
 }
 
@@ -144,7 +165,9 @@ static struct rb_shadow *make_shadow(struct rb_core *core, struct rb_sub *sub)
 {
     struct rb_shadow *shadow = rb_alloc(core->budget, sizeof(*shadow));
     if (shadow != NULL) {
-        shadow->sub = (struct rb_sub){ .conn = sub->conn, .flags = RB_SUB_SHADOW };
+        shadow->sub = (struct rb_sub){ .conn = sub->conn,
+                                       .flags = RB_SUB_SHADOW | (sub->flags & RB_SUB_LEAF) };
+        shadow->sub.leaf.weight = sub->leaf.weight;
         shadow->of = sub;
     }
     return shadow;
@@ -181,7 +204,7 @@ void rb_account_free_shadows(struct rb_account *account, struct rb_shadow *shado
 {
     while (shadow != NULL) {
         struct rb_shadow *next = shadow->next;
-        rb_account_remove_ref(shadow->in, &shadow->sub.ref);
+        remove_sub(shadow->in, &shadow->sub);
         rb_free(account->core->budget, shadow, sizeof(*shadow));
         shadow = next;
     }
@@ -225,15 +248,15 @@ static enum rb_err add_shadow(struct rb_account *account, struct rb_slice subjec
     shadow->in = from;
     shadow->into = account;
     shadow->import = import;
-    enum rb_err err =
-        add_ref(from, pattern, queue.len == 0 ? RB_IMPORT_QUEUE : queue, &shadow->sub.ref);
+    bool grouped = queue.len == 0 && (sub->flags & RB_SUB_LEAF) == 0; /* invariant 1 */
+    enum rb_err err = add_sub(from, pattern, grouped ? RB_IMPORT_QUEUE : queue, &shadow->sub);
     if (err != RB_OK) {
         rb_free(account->core->budget, shadow, sizeof(*shadow));
         return err;
     }
     err = link_shadow(account, shadow);
     if (err != RB_OK) {
-        rb_account_remove_ref(from, &shadow->sub.ref);
+        remove_sub(from, &shadow->sub);
         rb_free(account->core->budget, shadow, sizeof(*shadow));
         return err;
     }
@@ -276,13 +299,13 @@ size_t rb_shadow_subject(const struct rb_shadow *shadow, struct rb_slice subject
 enum rb_err rb_account_subscribe(struct rb_account *account, struct rb_slice subject,
                                  struct rb_slice queue, struct rb_sub *sub)
 {
-    enum rb_err err = add_ref(account, subject, queue, &sub->ref);
+    enum rb_err err = add_sub(account, subject, queue, sub);
     if (err != RB_OK) {
         return err;
     }
     err = rb_account_make_shadows(account, subject, queue, sub);
     if (err != RB_OK) {
-        rb_account_remove_ref(account, &sub->ref);
+        remove_sub(account, sub);
         return err;
     }
     rb_counter_add(&account->sub_count, 1);
@@ -292,8 +315,21 @@ enum rb_err rb_account_subscribe(struct rb_account *account, struct rb_slice sub
 void rb_account_unsubscribe(struct rb_account *account, struct rb_sub *sub)
 {
     drop_shadows(account, sub);
-    rb_account_remove_ref(account, &sub->ref);
+    remove_sub(account, sub);
     rb_counter_sub(&account->sub_count, 1);
+}
+
+void rb_account_weigh(struct rb_account *account, struct rb_sub *sub, uint32_t weight)
+{
+    struct rb_shadow *shadow = NULL;
+    if ((sub->flags & RB_SUB_SHADOWED) != 0) {
+        shadow = first_shadow(&account->shadows, sub);
+        shadow = shadow != NULL ? shadow : first_shadow(&account->old_shadows, sub);
+    }
+    for (; shadow != NULL; shadow = shadow->next) {
+        rb_leaf_interest_weigh(shadow->in, &shadow->sub, weight);
+    }
+    rb_leaf_interest_weigh(account, sub, weight);
 }
 
 /* Interest that every shard has counts once per node. */
@@ -306,15 +342,15 @@ enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subjec
                               struct rb_internal_sub *internal)
 {
     internal->sub = (struct rb_sub){ .flags = RB_SUB_INTERNAL };
-    enum rb_err err = add_ref(account, subject, internal->local ? RB_LOCAL_QUEUE : internal->queue,
-                              &internal->sub.ref);
+    enum rb_err err = add_sub(account, subject, internal->local ? RB_LOCAL_QUEUE : internal->queue,
+                              &internal->sub);
     if (err != RB_OK) {
         return err;
     }
     if (internal->imports) {
         err = rb_account_make_shadows(account, subject, RB_S(""), &internal->sub);
         if (err != RB_OK) {
-            rb_account_remove_ref(account, &internal->sub.ref);
+            remove_sub(account, &internal->sub);
             return err;
         }
         rb_list_append(&account->importers,
@@ -352,22 +388,49 @@ void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *int
         drop_shadows(account, &internal->sub);
         rb_list_remove(&RB_CONTAINER(internal, struct rb_importer, internal)->link);
     }
-    rb_account_remove_ref(account, &internal->sub.ref);
+    remove_sub(account, &internal->sub);
     if (counts(account, internal)) {
         rb_counter_sub(&account->sub_count, 1);
     }
+}
+
+/* Interest of other shards and servers */
+
+static enum rb_err set_remote(struct rb_account *account, struct rb_slice subject,
+                              struct rb_slice queue, uint32_t dest, uint32_t weight)
+{
+    const struct rb_core *core = account->core;
+    struct rb_interest_news news = { .subject = subject, .queue = queue, .added = weight > 0 };
+    struct rb_sublist **sublist = &account->sublist;
+    if (dest >= RB_DEST_GATEWAYS) {
+        news.source = RB_INTEREST_GATEWAY;
+        sublist = &account->gateway_interest;
+        dest += RB_DEST_PEERS - RB_DEST_GATEWAYS;
+    } else if (dest >= RB_DEST_PEERS) {
+        news.source = RB_INTEREST_PEER;
+    }
+    enum rb_err err = need_sublist(core, sublist);
+    if (err != RB_OK) {
+        return err;
+    }
+    bool changes =
+        core->beyond_cluster && rb_sublist_dest_weight(*sublist, subject, queue, dest) != weight;
+    err = rb_sublist_remote(*sublist, subject, queue, dest, weight);
+    if (err == RB_OK && changes) {
+        rb_account_announce(account, &news);
+    }
+    return err;
 }
 
 void rb_account_remote(struct rb_core *core, uint32_t id, struct rb_slice subject,
                        struct rb_slice queue, uint32_t dest, uint32_t weight)
 {
     struct rb_account *account = rb_account_get(core, id);
-    if (account != NULL && need_sublist(account) == RB_OK &&
-        rb_sublist_remote(account->sublist, subject, queue, dest, weight) == RB_OK) {
-        if (weight > 0 && rb_slice_equal(queue, RB_REFUSING_QUEUE)) {
+    if (account != NULL && set_remote(account, subject, queue, dest, weight) == RB_OK) {
+        if (weight > 0 && dest < RB_DESTS_MAX && rb_slice_equal(queue, RB_REFUSING_QUEUE)) {
             core->refuses_until_ns[dest] = core->now_ns + RB_REFUSING_NS;
         }
-        watch(account, subject);
+        rb_account_watch(account, subject);
         if (dest < RB_DEST_PEERS) {
             tell_cluster(account, subject, queue);
         }
@@ -375,14 +438,44 @@ void rb_account_remote(struct rb_core *core, uint32_t id, struct rb_slice subjec
     }
     rb_counter_add(&core->stats.mail_dropped, 1);
     rb_log_err(core->log, "memory budget spent: interest of %s %u in \"%.*s\" is not known here",
-               dest < RB_DEST_PEERS ? "shard" : "peer", dest % RB_DEST_PEERS, RB_S_ARG(subject));
+               dest < RB_DEST_PEERS      ? "shard"
+               : dest < RB_DEST_GATEWAYS ? "peer"
+                                         : "gateway",
+               dest % RB_DEST_PEERS, RB_S_ARG(subject));
+}
+
+static bool matches(struct rb_sublist *sublist, struct rb_slice subject)
+{
+    if (sublist == NULL) {
+        return false;
+    }
+    const struct rb_match *match = rb_sublist_match(sublist, subject);
+    return match->plain_count + match->group_count > 0 || rb_dests_any(match->remote);
+}
+
+static struct rb_sublist *leaf_sublist(const struct rb_account *account)
+{
+    return account->leaf_interest == NULL ? NULL : account->leaf_interest->sublist;
 }
 
 bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)
 {
-    if (account->sublist == NULL) {
-        return false;
-    }
-    const struct rb_match *match = rb_sublist_match(account->sublist, subject);
-    return match->plain_count + match->group_count > 0 || rb_dests_any(match->remote);
+    return matches(account->sublist, subject) ||
+           (account->core->beyond_cluster && (matches(leaf_sublist(account), subject) ||
+                                              matches(account->gateway_interest, subject) ||
+                                              rb_replies_find(account, subject).len > 0));
+}
+
+static bool has(const struct rb_sublist *sublist, struct rb_slice subject, struct rb_slice queue)
+{
+    return sublist != NULL && rb_sublist_has(sublist, subject, queue);
+}
+
+bool rb_account_has(const struct rb_account *account, struct rb_slice subject,
+                    struct rb_slice queue)
+{
+    return has(account->sublist, subject, queue) ||
+           (queue.len == 0 && has(account->sublist, subject, RB_IMPORT_QUEUE)) ||
+           has(leaf_sublist(account), subject, queue) ||
+           has(account->gateway_interest, subject, queue);
 }

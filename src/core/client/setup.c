@@ -3,6 +3,8 @@
 #include "core/core.h"
 
 #include "base/steps.h"
+#include "core/account/leaf_interest.h"
+#include "core/account/replies.h"
 #include "core/account/account.h"
 #include "core/conn/conn.h"
 #include "core/client/client_inside.h"
@@ -100,9 +102,11 @@ enum rb_err rb_core_init(struct rb_core *core)
     rb_pool_init(&core->conn_pool, core->budget, sizeof(struct rb_conn), 32);
     rb_pool_init(&core->sub_pool, core->budget, sizeof(struct rb_sub), 128);
     rb_pool_init(&core->seg_pool, core->budget, sizeof(struct rb_seg), 128);
+    rb_pool_init(&core->leaf_entry_pool, core->budget, sizeof(struct rb_leaf_entry), 128);
     rb_effects_init(&core->effects);
     rb_chores_init(&core->chores);
     rb_accounts_init(core);
+    rb_replies_init(core);
     rb_conns_init(core);
     rb_chore_init(&core->tell, "telling clients of a change", rb_conn_tell_some);
     rb_chore_init(&core->check, "checking subscriptions after a reload", rb_conn_check_some);
@@ -177,6 +181,7 @@ void rb_core_deinit(struct rb_core *core)
     rb_traces_deinit(core);
     rb_far_requests_deinit(core);
     rb_services_deinit(core);
+    rb_replies_deinit(core);
     rb_accounts_deinit(core);
     rb_free(core->budget, core->reload.settling, sizeof(struct rb_settling));
     rb_perms_cache_drop(core);
@@ -190,5 +195,6 @@ void rb_core_deinit(struct rb_core *core)
     rb_pool_deinit(&core->conn_pool);
     rb_pool_deinit(&core->sub_pool);
     rb_pool_deinit(&core->seg_pool);
+    rb_pool_deinit(&core->leaf_entry_pool);
     rb_bufpool_deinit(&core->bufs);
 }

@@ -35,9 +35,12 @@ size_t rb_conn_client_info(const struct rb_conn *conn, bool detailed, uint8_t *o
     if (detailed) {
         rb_json_text(&w, RB_S(",\"server\":"), core->options.info.server_name);
         rb_json_optional(&w, RB_S(",\"cluster\":"), core->options.info.cluster);
-        rb_json_text(&w, RB_S(",\"kind\":"), RB_S("Client"));
-        rb_json_text(&w, RB_S(",\"client_type\":"),
-                     conn->type == RB_TYPE_WEBSOCKET ? RB_S("websocket") : RB_S("nats"));
+        bool leaf = (conn->type & RB_TYPE_LEAF) != 0;
+        rb_json_text(&w, RB_S(",\"kind\":"), leaf ? RB_S("Leafnode") : RB_S("Client"));
+        rb_json_optional(&w, RB_S(",\"client_type\":"),
+                         leaf                              ? RB_S("")
+                         : conn->type == RB_TYPE_WEBSOCKET ? RB_S("websocket")
+                                                           : RB_S("nats"));
     }
     rb_write_u8(&w, '}');
     return w.ok ? rb_writer_len(&w) : 0;

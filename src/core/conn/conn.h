@@ -200,6 +200,7 @@ struct rb_conn {
     uint32_t full_turn;
     uint64_t behind; /* core->interest_behind when it last changed interest */
     struct rb_addr peer;
+    struct rb_leaf_end *leaf;          /* of a leaf node that is bound to its account; else NULL */
     char *label;                       /* log prefix after CONNECT, or NULL */
     struct rb_conn_about *about;       /* NULL: CONNECT said nothing */
     const struct rb_policy_user *user; /* in the core's policy; NULL: none */

@@ -159,7 +159,7 @@ void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max)
     }
     /* Bytes count as pending until their send ends, and a paced publisher goes on meanwhile. */
     uint64_t share = conn->core->options.max_pending / 8;
-    if (share < bytes_max && conn->type != RB_TYPE_ROUTE) {
+    if (share < bytes_max && (conn->type & RB_TYPE_LINK) == 0) {
         bytes_max = share > BLOCK_LARGE_BYTES ? (uint32_t)share : BLOCK_LARGE_BYTES;
     }
     struct rb_slice slices[RB_SEND_SLICES_MAX];

@@ -24,7 +24,7 @@ static enum hold hold_for(const struct rb_conn *receiver, uint64_t pending)
     bool behind = pending > core->options.max_pending / 4 * 3 ||
                   (pending > RB_UNKNOWN_PENDING_MAX && rb_budget_is_short(core->budget, 4) &&
                    pending > rb_budget_left(core->budget) / 16);
-    if (receiver->type == RB_TYPE_ROUTE &&
+    if ((receiver->type & RB_TYPE_LINK) != 0 &&
         (stands_still(receiver) ? pending > receiver->kind->pending_max(receiver) / 4 * 3
                                 : behind || pending > ROUTE_BEHIND_BYTES)) {
         return HOLD_STOP;
@@ -121,11 +121,19 @@ void rb_stall_publisher(struct rb_conn *receiver, const struct rb_msg *msg)
     if (hold == HOLD_NONE || core->options.no_fast_producer_stall || core->gates == NULL) {
         return;
     }
-    bool routed = rb_msg_is_routed(msg);
     uint64_t cid = msg->origin.cid;
-    bool to_route = receiver->type == RB_TYPE_ROUTE;
-    if (cid == 0 || (to_route ? routed : !receiver->connected)) {
-        return; /* the server's own message; invariant 3; a peer that has not logged in */
+    bool to_link = (receiver->type & RB_TYPE_LINK) != 0;
+    if (cid == 0 || (receiver->type == RB_TYPE_ROUTE && rb_msg_is_routed(msg)) ||
+        !(to_link || receiver->connected)) {
+        return; /* the server's own message; one that is passed on; a peer that has not logged in */
+    }
+    if (to_link &&
+        (msg->origin.kind >= RB_ORIGIN_ROUTE || cid == receiver->cid)) { /* invariant 3 */
+        if (pending <= core->options.max_pending / 4 * 3 ||
+            (receiver->stall.ticket != 0 && !rb_gates_is_paced(receiver->stall.ticket))) {
+            return; /* not as far behind as a client may be; the gate that stops clients stays */
+        }
+        hold = HOLD_PACE;
     }
     uint32_t shard = msg->origin.shard;
     uint64_t held = hold == HOLD_PACE ? rb_gates_ask_paced(core->gates, cid)

@@ -5,10 +5,11 @@
  *
  * 1. A client is behind from 3/4 of max_pending, or sooner when its shard's memory is short. Its
  *    gate is paced, so a client that has stopped cannot stop a subject.
- * 2. A route is not given up because it is slow, so its gate stops publishers: from
+ * 2. A link is not given up because it is slow, so its gate stops publishers: from
  *    ROUTE_BEHIND_BYTES while its sends end, which keeps the delay of other messages short, and
- *    from 3/4 of its limit. In between, a route that stands still counts as a client.
- * 3. Routes that feed a receiver are only ever paced, so two servers cannot wait for each other.
+ *    from 3/4 of its limit. In between, a link that stands still counts as a client.
+ * 3. Routes and gateways that feed a receiver are only ever paced, so two servers cannot wait for
+ *    each other, and one slow leaf node cannot stop a cluster.
  * 4. A receiver closes a gate only for a publisher that no other gate holds: a fan-out takes one.
  * 5. What a publisher had sent before it was named does not count against the receiver's limit:
  *    the mail between shards can hold more than a quarter of max_pending.

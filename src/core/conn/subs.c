@@ -77,13 +77,13 @@ void rb_conn_free_sub(struct rb_core *core, struct rb_sub *sub)
 void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub)
 {
     struct rb_core *core = conn->core;
-    if (conn->end_reason != RB_CLOSE_SHUTDOWN) {
+    if (conn->end_reason != RB_CLOSE_SHUTDOWN && conn->leaf == NULL) {
         rb_wire_log_unsubscribed(conn, rb_slice_of(sub->sid, sub->sid_len));
     }
     conn->unchecked -= rb_conn_unchecked(conn, sub);
-    rb_account_unsubscribe(conn->account, sub);
-    bool found = rb_map_remove(&conn->subs, sub_hash(sub), sub);
+    bool found = rb_map_remove(&conn->subs, conn->subs.hash(sub), sub);
     rb_assert(found);
+    rb_account_unsubscribe(conn->account, sub);
     rb_counter_sub(&core->stats.subs, 1);
     atomic_fetch_sub_explicit(&conn->account->record->subs, 1, memory_order_relaxed);
     rb_conn_free_sub(core, sub);

@@ -16,9 +16,13 @@
  * 6. A message from another server reaches only this node's clients: plain subscribers on all
  *    shards, and one member of each queue group that it names. If this node has no member any more,
  *    another server takes the message for that group.
+ * 7. Where a message may leave the cluster, it has a way (way.h): leaf nodes and gateways then get
+ *    it, too, and the queue groups that the cluster has not served. `way` is a constant NULL for all
+ *    other messages, which pay nothing for that.
  */
 #include "core/deliver/deliver_inside.h"
 
+#include "core/account/leaf_interest.h"
 #include "core/conn/stall.h"
 #include "core/deliver/latency_remote.h"
 #include "core/account/perms.h"
@@ -336,18 +340,18 @@ deliver_imports(struct rb_delivery *d, const struct rb_match_group *group, bool 
     return delivered;
 }
 
-static bool is_named(const struct rb_slice *queues, uint32_t queue_count, struct rb_slice queue)
+/* Invariant 7. Peers come between the two, since they have leaf nodes as well. */
+static bool leave_cluster(struct rb_delivery *d, uint64_t peers, struct routed *routed,
+                          struct rb_served *by_leafs)
 {
-    for (uint32_t i = 0; i < queue_count; i++) {
-        if (rb_slice_equal(queues[i], queue)) {
-            return true;
-        }
-    }
-    return false;
+    bool sent = rb_delivery_to_leafs(d, by_leafs, routed);
+    peers |= d->leaf_peers | routed->dests.peers;
+    sent |= peers != 0 && rb_delivery_send_to_peers(d, peers, routed);
+    return rb_delivery_to_gateways(d) || sent;
 }
 
 INLINE bool deliver_groups_with(struct rb_delivery *d, const struct rb_match *match,
-                                struct routed *routed, bool traced)
+                                struct routed *routed, struct rb_way *way, bool traced)
 {
     const struct rb_msg *msg = d->msg;
     bool delivered = false, leader_moves = false;
@@ -355,7 +359,10 @@ INLINE bool deliver_groups_with(struct rb_delivery *d, const struct rb_match *ma
     for (uint32_t i = 0; i < match->group_count; i++) {
         const struct rb_match_group *group = &match->groups[i];
         if (is_local(group->queue)) {
-            note_local(d, group);
+            if (way == NULL || way->from != RB_FROM_GATEWAY ||
+                !rb_slice_equal(group->queue, RB_LOCAL_QUEUE)) {
+                note_local(d, group);
+            }
             continue;
         }
         if (rb_queue_is_about_leader(group->queue)) {
@@ -369,10 +376,16 @@ INLINE bool deliver_groups_with(struct rb_delivery *d, const struct rb_match *ma
             }
             continue;
         }
-        uint32_t dest = deliver_group(d, group, &delivered, traced);
+        bool served = false;
+        uint32_t dest =
+            is_for_group(way, group->queue) ? deliver_group(d, group, &served, traced) : DEST_NONE;
         if (dest != DEST_NONE) {
             route_group(d->account, msg, routed, dest, group->queue, traced);
         }
+        if (way != NULL && served) {
+            note_served(way->in_cluster, group);
+        }
+        delivered |= served;
     }
     if (leader_moves && msg->reply.len > 0 &&
         (delivered || match->plain_count > 0 || rb_dests_any(match->remote))) {
@@ -380,6 +393,12 @@ INLINE bool deliver_groups_with(struct rb_delivery *d, const struct rb_match *ma
         rb_delivery_answer_for_leader(d, match, routed, rb_dests_both(others, routed->dests));
     }
     send_to_shards(d->core, d->account->id, msg, plain, routed, traced);
+    if (way != NULL) {
+        struct rb_served by_leafs;
+        delivered |= leave_cluster(d, match->remote.peers, routed, &by_leafs);
+        way->by_leafs = NULL;
+        return delivered;
+    }
     uint64_t peers = match->remote.peers | routed->dests.peers;
     return (peers != 0 && rb_delivery_send_to_peers(d, peers, routed)) || delivered;
 }
@@ -388,16 +407,29 @@ __attribute__((noinline, cold)) static bool
 deliver_many_groups(struct rb_delivery *d, const struct rb_match *match, bool traced)
 {
     ROUTED(routed, RB_MAIL_QUEUES_MAX);
-    return deliver_groups_with(d, match, &routed, traced);
+    return deliver_groups_with(d, match, &routed, d->way, traced);
 }
 
-INLINE bool deliver_groups(struct rb_delivery *d, const struct rb_match *match, bool traced)
+/* True if the message may name more groups than QUEUES_FEW to other shards and servers. */
+static bool has_many_groups(const struct rb_delivery *d, const struct rb_match *match)
 {
-    if (match->group_count > QUEUES_FEW) {
+    struct rb_leaf_interest *leafs = d->account->leaf_interest;
+    return match->group_count > QUEUES_FEW ||
+           (leafs != NULL && d->peers != 0 &&
+            leafs->entries.count + match->group_count > QUEUES_FEW &&
+            rb_sublist_match_hinted(leafs->sublist, d->msg->subject, &leafs->hint)->group_count +
+                    match->group_count >
+                QUEUES_FEW);
+}
+
+INLINE bool deliver_groups(struct rb_delivery *d, const struct rb_match *match, struct rb_way *way,
+                           bool traced)
+{
+    if (way == NULL ? match->group_count > QUEUES_FEW : has_many_groups(d, match)) {
         return deliver_many_groups(d, match, traced);
     }
     ROUTED(routed, QUEUES_FEW);
-    return deliver_groups_with(d, match, &routed, traced);
+    return deliver_groups_with(d, match, &routed, way, traced);
 }
 
 /* Makes one block of a large payload for other shards and for this one; a copy, unless the input can
@@ -415,17 +447,31 @@ share_widely(struct rb_core *core, const struct rb_msg *msg, struct rb_msg *ret_
     return buf;
 }
 
-INLINE bool publish_in(struct rb_account *account, const struct rb_msg *msg, bool traced)
+static const struct rb_match nobody;
+
+/* `hint` may be NULL. */
+static inline const struct rb_match *match_in(struct rb_account *account, struct rb_slice subject,
+                                              struct rb_match_hint *hint)
+{
+    return account->sublist == NULL ? &nobody
+           : hint != NULL           ? rb_sublist_match_hinted(account->sublist, subject, hint)
+                                    : rb_sublist_match(account->sublist, subject);
+}
+
+static inline struct rb_match_hint *hint_of(const struct rb_account *account,
+                                            const struct rb_msg *msg)
+{
+    return msg->from != NULL && msg->from->account == account ? &msg->from->hint : NULL;
+}
+
+INLINE bool publish_in(struct rb_account *account, const struct rb_msg *msg, struct rb_way *way,
+                       bool traced)
 {
     struct rb_core *core = account->core;
-    if (account->sublist == NULL) {
-        return false;
-    }
     const struct rb_match *match =
-        msg->from != NULL && msg->from->account == account
-            ? rb_sublist_match_hinted(account->sublist, msg->subject, &msg->from->hint)
-            : rb_sublist_match(account->sublist, msg->subject);
-    if (match->plain_count == 0 && match->group_count == 0 && !rb_dests_any(match->remote)) {
+        match_in(account, msg->subject, way == NULL ? hint_of(account, msg) : way->hint);
+    if (way == NULL && match->plain_count == 0 && match->group_count == 0 &&
+        !rb_dests_any(match->remote)) {
         return false;
     }
     struct rb_delivery d;
@@ -436,11 +482,15 @@ INLINE bool publish_in(struct rb_account *account, const struct rb_msg *msg, boo
         msg = common == NULL ? msg : &wide;
     }
     begin_delivery(&d, account, msg, match);
+    if (way != NULL) {
+        d.way = way;
+        begin_served(way->in_cluster, match);
+    }
     bool delivered = match->remote.shards != 0;
     for (uint32_t i = 0; i < match->plain_count; i++) {
         delivered |= give(&d, sub_of(match->plain[i]), traced);
     }
-    if (match->group_count == 0) {
+    if (match->group_count == 0 && way == NULL) {
         for (uint64_t rest = match->remote.shards; rest != 0; rest &= rest - 1) {
             (void)mail_to(core, (uint32_t)__builtin_ctzll(rest), account->id, msg, NULL, 0, traced);
         }
@@ -448,7 +498,7 @@ INLINE bool publish_in(struct rb_account *account, const struct rb_msg *msg, boo
             delivered |= rb_delivery_send_to_peers(&d, match->remote.peers, NULL);
         }
     } else {
-        delivered |= deliver_groups(&d, match, traced);
+        delivered |= deliver_groups(&d, match, way, traced);
     }
     delivered |= end_delivery(&d);
     if (common != NULL) {
@@ -457,14 +507,23 @@ INLINE bool publish_in(struct rb_account *account, const struct rb_msg *msg, boo
     return delivered;
 }
 
+__attribute__((noinline)) static bool publish_on_way(struct rb_account *account,
+                                                     const struct rb_msg *msg)
+{
+    struct rb_way way = { .from = RB_FROM_HERE, .all_groups = true, .hint = hint_of(account, msg) };
+    return rb_deliver_on_way(account, msg, &way);
+}
+
 bool rb_deliver_publish(struct rb_account *account, const struct rb_msg *msg)
 {
-    return publish_in(account, msg, false);
+    return account->core->beyond_cluster ? publish_on_way(account, msg)
+                                         : publish_in(account, msg, NULL, false);
 }
 
 bool rb_deliver_traced(struct rb_account *account, const struct rb_msg *msg)
 {
-    return publish_in(account, msg, true);
+    return account->core->beyond_cluster ? publish_on_way(account, msg)
+                                         : publish_in(account, msg, NULL, true);
 }
 
 /* Delivers to the group for which another shard chose this one. Without a member here the message
@@ -505,11 +564,7 @@ static inline void note_measured(struct rb_account *account, const struct rb_msg
 INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
                     const struct rb_slice *queues, uint32_t queue_count, bool traced)
 {
-    static const struct rb_match nobody;
-    const struct rb_match *match =
-        account->sublist == NULL
-            ? &nobody
-            : rb_sublist_match_hinted(account->sublist, msg->subject, &account->core->mail_hint);
+    const struct rb_match *match = match_in(account, msg->subject, &account->core->mail_hint);
     struct rb_delivery d;
     begin_delivery(&d, account, msg, match);
     if (rb_msg_is_routed(msg)) {
@@ -550,21 +605,20 @@ void rb_deliver_traced_mail(struct rb_account *account, const struct rb_msg *msg
 }
 
 /* Delivers to a group for which another server chose this node: to one member on any of its
- * shards. */
-INLINE void choose_here(struct rb_delivery *d, const struct rb_match *match,
-                        const struct rb_match_group *group, struct routed *routed, bool traced)
+ * shards. False: none takes the message. */
+INLINE bool choose_here(struct rb_delivery *d, const struct rb_match_group *group,
+                        struct routed *routed, bool traced)
 {
     uint32_t weight = group->sub_count;
     for (uint32_t i = 0; i < group->remote_count; i++) {
         weight += group->remotes[i].dest < RB_DEST_PEERS ? group->remotes[i].weight : 0;
     }
     if (weight == 0) {
-        rb_delivery_pass_on(d, match, group);
-        return;
+        return false;
     }
     uint32_t pick = rb_env_below(d->core->env, weight);
     if (pick < group->sub_count && deliver_member(d, group, pick, traced)) {
-        return;
+        return true;
     }
     pick = pick < group->sub_count ? 0 : pick - group->sub_count;
     for (uint32_t i = 0; i < group->remote_count; i++) {
@@ -574,21 +628,61 @@ INLINE void choose_here(struct rb_delivery *d, const struct rb_match *match,
         }
         if (pick < remote->weight) {
             route_group(d->account, d->msg, routed, remote->dest, group->queue, traced);
-            return;
+            return true;
         }
         pick -= remote->weight;
     }
-    rb_delivery_drop_for(d, group->queue);
+    return false;
+}
+
+/* Handles a group that another server has named, and that nobody here has served. */
+static void give_up(struct rb_delivery *d, const struct rb_match *match, struct rb_slice queue)
+{
+    const struct rb_match_group *group = find_group(match, queue);
+    if (group != NULL && group->sub_count == 0 && shards_of(group) == 0 &&
+        !rb_queue_is_handover(queue) && (d->way == NULL || d->way->from == RB_FROM_ROUTE)) {
+        rb_delivery_pass_on(d, match, group);
+    } else {
+        rb_delivery_drop_for(d, queue);
+    }
+}
+
+/* Invariants 6 and 7, after the server's own groups. */
+static void serve_on_way(struct rb_delivery *d, const struct rb_match *match, struct routed *routed,
+                         bool traced)
+{
+    struct rb_way *way = d->way;
+    struct rb_served by_leafs;
+    begin_served(way->in_cluster, match);
+    for (uint32_t i = 0; i < match->group_count; i++) {
+        const struct rb_match_group *group = &match->groups[i];
+        if (way->from == RB_FROM_HUB && rb_slice_equal(group->queue, RB_LOCAL_QUEUE)) {
+            note_local(d, group);
+        } else if (!rb_queue_is_internal(group->queue) && !rb_queue_is_handover(group->queue) &&
+                   is_for_group(way, group->queue) && choose_here(d, group, routed, traced)) {
+            note_served(way->in_cluster, group);
+        }
+    }
+    d->peers = 0;
+    (void)leave_cluster(d, 0, routed, &by_leafs);
+    uint8_t open[RB_MAIL_QUEUES_MAX]; /* passing a message on matches again */
+    uint32_t count = way->queue_count < RB_MAIL_QUEUES_MAX ? way->queue_count : RB_MAIL_QUEUES_MAX;
+    for (uint32_t i = 0; i < count; i++) {
+        open[i] = rb_way_is_open(way, way->queues[i]);
+    }
+    way->by_leafs = NULL;
+    for (uint32_t i = 0; i < count; i++) {
+        if (open[i]) {
+            give_up(d, match, way->queues[i]);
+        }
+    }
 }
 
 INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
                         const struct rb_slice *queues, uint32_t queue_count,
-                        struct rb_match_hint *hint, bool traced)
+                        struct rb_match_hint *hint, struct rb_way *way, bool traced)
 {
-    if (account->sublist == NULL) {
-        return false;
-    }
-    const struct rb_match *match = rb_sublist_match_hinted(account->sublist, msg->subject, hint);
+    const struct rb_match *match = match_in(account, msg->subject, hint);
     struct rb_delivery d;
     struct rb_msg wide;
     struct rb_buf *common = NULL;
@@ -612,15 +706,18 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
             (void)deliver_imports(&d, group, traced);
             plain |= shards_of(group);
         } else if (rb_slice_equal(group->queue, RB_LATE_QUEUE) && handover.len == 0) {
-            choose_here(&d, match, group, &routed, traced);
+            (void)choose_here(&d, group, &routed, traced);
         }
     }
-    for (uint32_t i = 0; i < queue_count; i++) {
+    if (way != NULL) {
+        d.way = way;
+        serve_on_way(&d, match, &routed, traced);
+    }
+    for (uint32_t i = 0; way == NULL && i < queue_count; i++) {
         const struct rb_match_group *group = find_group(match, queues[i]);
-        if (group != NULL && !rb_queue_is_handover(queues[i])) {
-            choose_here(&d, match, group, &routed, traced);
-        } else {
-            rb_delivery_drop_for(&d, queues[i]);
+        if (group == NULL || rb_queue_is_handover(queues[i]) ||
+            !choose_here(&d, group, &routed, traced)) {
+            give_up(&d, match, queues[i]);
         }
     }
     if (handover.len > 0) {
@@ -639,8 +736,22 @@ bool rb_deliver_routed(struct rb_account *account, const struct rb_msg *msg,
                        const struct rb_slice *queues, uint32_t queue_count,
                        struct rb_match_hint *hint)
 {
-    return msg->trace == NULL ? take_routed(account, msg, queues, queue_count, hint, false)
-                              : take_routed(account, msg, queues, queue_count, hint, true);
+    return msg->trace == NULL ? take_routed(account, msg, queues, queue_count, hint, NULL, false)
+                              : take_routed(account, msg, queues, queue_count, hint, NULL, true);
+}
+
+bool rb_delivery_match_on_way(struct rb_account *account, const struct rb_msg *msg,
+                              struct rb_way *way)
+{
+    struct rb_served in_cluster;
+    bool traced = msg->trace != NULL;
+    way->in_cluster = &in_cluster;
+    bool delivered =
+        way->from == RB_FROM_ROUTE || way->from == RB_FROM_HUB
+            ? take_routed(account, msg, way->queues, way->queue_count, way->hint, way, traced)
+            : publish_in(account, msg, way, traced);
+    way->in_cluster = NULL;
+    return delivered;
 }
 
 bool rb_account_publish(struct rb_account *account, struct rb_slice subject, struct rb_slice reply,

@@ -4,6 +4,7 @@
 #include "core/deliver/deliver.h"
 #include "core/deliver/delivery.h"
 #include "core/deliver/trace.h"
+#include "core/deliver/way.h"
 
 #define SHARED_RECEIVERS 3 /* from so many plain receivers on, equal output is made once */
 #define SUBJECT_MAX 4096
@@ -17,6 +18,9 @@ static inline void begin_delivery(struct rb_delivery *d, struct rb_account *acco
     d->internal_cap = RB_DELIVERY_INTERNALS_SMALL;
     d->internals = d->internals_small;
     d->msg = msg;
+    d->way = NULL;
+    d->peers = d->core->cluster.live;
+    d->leaf_peers = 0;
     d->shared = NULL;
     d->shared_offset = 0;
     d->out_msgs = 0;
@@ -84,7 +88,8 @@ INLINE bool mail_to(struct rb_core *core, uint32_t shard, uint32_t account,
                     bool traced)
 {
     if (traced) {
-        return rb_trace_send(core, shard, account, msg, queues, queue_count);
+        return rb_trace_send(core, shard, &(struct rb_forward){ .to = RB_FORWARD_CLIENTS }, account,
+                             msg, queues, queue_count);
     }
     core->shards.msg(core->shards.ctx, shard, account, msg, queues, queue_count);
     return true;
@@ -130,8 +135,65 @@ static inline void note_local(struct rb_delivery *d, const struct rb_match_group
 
 enum { DEST_NONE = UINT32_MAX };
 
+static inline bool is_named(const struct rb_slice *queues, uint32_t queue_count,
+                            struct rb_slice queue)
+{
+    for (uint32_t i = 0; i < queue_count; i++) {
+        if (rb_slice_equal(queues[i], queue)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* `way` may be NULL. */
+static inline bool is_for_group(const struct rb_way *way, struct rb_slice queue)
+{
+    return way == NULL || way->all_groups || is_named(way->queues, way->queue_count, queue);
+}
+
+static inline void begin_served(struct rb_served *served, const struct rb_match *match)
+{
+    served->match = match;
+    for (uint32_t at = 0; at < match->group_count && at < RB_MAIL_QUEUES_MAX; at += 64) {
+        served->bits[at / 64] = 0;
+    }
+}
+
+static inline void note_served(struct rb_served *served, const struct rb_match_group *group)
+{
+    size_t at = (size_t)(group - served->match->groups);
+    if (at < RB_MAIL_QUEUES_MAX) {
+        served->bits[at / 64] |= UINT64_C(1) << at % 64;
+    }
+}
+
+/* deliver.c */
+
+/** Matches a message that may leave the cluster, or has come from outside it. */
+bool rb_delivery_match_on_way(struct rb_account *account, const struct rb_msg *msg,
+                              struct rb_way *way);
+
+/* leafs.c */
+
+/**
+ * Gives the message to leaf nodes of this node, and notes the peers that have others in `leaf_peers`
+ * and `to_peers`. `served` must live as long as the way is used. False: sent to none.
+ */
+bool rb_delivery_to_leafs(struct rb_delivery *d, struct rb_served *served, struct routed *to_peers);
+/** Gives a message from another shard to the leaf nodes of this one. */
+void rb_delivery_mail_to_leafs(struct rb_account *account, const struct rb_msg *msg,
+                               struct rb_way *way);
+
 /* peers.c */
 
+/** Returns the message for other servers, perhaps in `copy`: a large payload lies in a block. */
+const struct rb_msg *rb_delivery_outward(struct rb_delivery *d, struct rb_msg *copy);
+/** Returns how many of the groups fit into a line; a longer one would end the link. */
+uint32_t rb_delivery_fit_line(const struct rb_delivery *d, const struct rb_slice *queues,
+                              uint32_t count);
+/** Sends to other clusters, if the way allows it. False: sent to none. */
+bool rb_delivery_to_gateways(struct rb_delivery *d);
 /** Sends to other servers; `routed` may be NULL. False: sent to none. */
 bool rb_delivery_send_to_peers(struct rb_delivery *d, uint64_t peers, const struct routed *routed);
 /** Gives a message to another server with members of the group, since this node's have left. */

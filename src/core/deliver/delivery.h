@@ -34,6 +34,9 @@ struct rb_delivery {
     uint32_t variant_count;
     bool fan_out;
     const struct rb_msg *msg;
+    struct rb_way *way;  /* NULL: it stays within the cluster */
+    uint64_t peers;      /* that may get it */
+    uint64_t leaf_peers; /* of those, with leaf nodes that want it */
     struct rb_msg_lines lines;
     struct rb_buf *shared; /* the payload's block, once referenced */
     uint32_t shared_offset;

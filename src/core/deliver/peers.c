@@ -1,6 +1,8 @@
-/* peers.c - sends a message to the other servers of the cluster that want it. */
+/* peers.c - sends a message to the other servers of the cluster, and to other clusters. */
 #include "core/deliver/deliver_inside.h"
 
+#include "core/account/leaf_interest.h"
+#include "core/account/replies.h"
 #include "proto/route.h"
 
 void rb_delivery_drop_groups(struct rb_core *core, struct rb_slice subject, uint32_t count)
@@ -16,13 +18,14 @@ void rb_delivery_drop_groups(struct rb_core *core, struct rb_slice subject, uint
     }
 }
 
-/* Returns how many of the groups fit into a route's line; a longer one would end the route. */
-static uint32_t fit_line(const struct rb_delivery *d, const struct rb_slice *queues, uint32_t count)
+uint32_t rb_delivery_fit_line(const struct rb_delivery *d, const struct rb_slice *queues,
+                              uint32_t count)
 {
     const struct rb_msg *msg = d->msg;
     uint64_t max = (uint64_t)d->core->options.max_control_line * RB_ROUTE_LINE_FACTOR;
     uint64_t bytes = RB_ROUTE_LINE_EXTRA + d->account->name.len + msg->subject.len +
-                     msg->reply.len + msg->shown.len;
+                     msg->reply.len + msg->shown.len +
+                     (d->way == NULL ? 0 : d->way->origin.len + RB_REPLY_PREFIX_LEN);
     for (uint32_t i = 0; i < count; i++) {
         bytes += queues[i].len + 1;
         if (bytes > max) {
@@ -33,36 +36,95 @@ static uint32_t fit_line(const struct rb_delivery *d, const struct rb_slice *que
     return count;
 }
 
+const struct rb_msg *rb_delivery_outward(struct rb_delivery *d, struct rb_msg *copy)
+{
+    bool shares = d->msg->payload.len >= RB_REFERENCE_BYTES && rb_delivery_share_payload(d);
+    bool mapped = d->way != NULL && d->way->mapped_reply.len > 0;
+    if (!shares && !mapped) {
+        return d->msg;
+    }
+    *copy = *d->msg;
+    if (shares) {
+        copy->buf = d->shared;
+        copy->payload.ptr = d->shared->data + d->shared_offset;
+    }
+    if (mapped) {
+        copy->reply = d->way->mapped_reply;
+    }
+    return copy;
+}
+
+struct target {
+    const struct rb_delivery *d;
+    uint64_t peers;
+    const struct rb_slice *queues;
+    uint32_t queue_count;
+};
+
+static bool send_to(void *ctx, const struct rb_msg *msg)
+{
+    const struct target *to = ctx;
+    const struct rb_delivery *d = to->d;
+    const struct rb_core_cluster *cluster = &d->core->cluster;
+    return cluster->msg(cluster->ctx, to->peers, d->account, msg,
+                        d->way == NULL ? RB_S("") : d->way->origin, to->queues, to->queue_count);
+}
+
+static bool send_traced(struct target *to, const struct rb_msg *msg)
+{
+    const struct rb_core_cluster *cluster = &to->d->core->cluster;
+    struct rb_peer_about about;
+    about.kind = RB_TRACE_ROUTE;
+    return cluster->about(cluster->ctx, (uint32_t)__builtin_ctzll(to->peers), to->d->account,
+                          &about) &&
+           rb_trace_leave(msg, &about, send_to, to);
+}
+
 /* Sends to other servers. All without a queue group to choose for get the same record; servers that
  * have left get nothing. */
 bool rb_delivery_send_to_peers(struct rb_delivery *d, uint64_t peers, const struct routed *routed)
 {
-    struct rb_account *account = d->account;
-    const struct rb_core_cluster *cluster = &d->core->cluster;
-    const struct rb_msg *msg = d->msg;
-    struct rb_msg shared;
-    bool sent = false;
-    peers &= cluster->live;
-    if (msg->payload.len >= RB_REFERENCE_BYTES && peers != 0 && rb_delivery_share_payload(d)) {
-        shared = *msg;
-        shared.buf = d->shared;
-        shared.payload.ptr = d->shared->data + d->shared_offset;
-        msg = &shared;
+    struct rb_msg copy;
+    peers &= d->peers;
+    if (peers == 0) {
+        return false;
     }
+    const struct rb_msg *msg = rb_delivery_outward(d, &copy);
     uint64_t apart = msg->trace != NULL ? peers : routed == NULL ? 0 : peers & routed->dests.peers;
-    if ((peers & ~apart) != 0) {
-        sent = cluster->msg(cluster->ctx, peers & ~apart, account, msg, NULL, 0);
-    }
+    struct target to = { .d = d, .peers = peers & ~apart };
+    bool sent = to.peers != 0 && send_to(&to, msg);
     for (uint64_t rest = apart; rest != 0; rest &= rest - 1) {
-        const struct rb_slice *queues = routed == NULL ? NULL : routed->of_one;
-        uint32_t peer = (uint32_t)__builtin_ctzll(rest);
-        uint32_t count =
-            routed == NULL ? 0 : fit_line(d, queues, queues_for(routed, RB_DEST_PEERS + peer));
-        sent |= msg->trace != NULL
-                    ? rb_trace_send_peer(account, msg, peer, queues, count)
-                    : cluster->msg(cluster->ctx, rest & -rest, account, msg, queues, count);
+        to.peers = rest & -rest;
+        if (routed != NULL) {
+            uint32_t count = queues_for(routed, RB_DEST_PEERS + (uint32_t)__builtin_ctzll(rest));
+            to.queues = routed->of_one;
+            to.queue_count = rb_delivery_fit_line(d, to.queues, count);
+        }
+        sent |= msg->trace != NULL ? send_traced(&to, msg) : send_to(&to, msg);
     }
     return sent;
+}
+
+bool rb_delivery_to_gateways(struct rb_delivery *d)
+{
+    const struct rb_core_gateways *gateways = &d->core->gateways;
+    struct rb_msg copy;
+    return gateways->live != 0 && d->way->from < RB_FROM_ROUTE &&
+           gateways->msg(gateways->ctx, d->account, rb_delivery_outward(d, &copy), d->way);
+}
+
+/* Returns the peers with leaf nodes that have plain interest in the message. */
+static uint64_t peers_with_leafs(const struct rb_delivery *d)
+{
+    struct rb_leaf_interest *interest = d->account->leaf_interest;
+    uint64_t peers = 0;
+    if (interest != NULL) {
+        const struct rb_match *match = rb_sublist_match(interest->sublist, d->msg->subject);
+        for (uint32_t i = 0; i < match->plain_count; i++) {
+            peers |= rb_dests_one(rb_leaf_entry_of(match->plain[i])->dest).peers;
+        }
+    }
+    return peers;
 }
 
 /* Passes a message on to another server with members of the group, when this node was chosen and
@@ -71,7 +133,7 @@ bool rb_delivery_send_to_peers(struct rb_delivery *d, uint64_t peers, const stru
 void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
                          const struct rb_match_group *group)
 {
-    uint64_t able = d->core->cluster.live & ~match->remote.peers;
+    uint64_t able = d->core->cluster.live & ~match->remote.peers & ~peers_with_leafs(d);
     uint32_t weight = 0, dest = DEST_NONE;
     for (uint32_t i = 0; i < group->remote_count; i++) {
         const struct rb_remote_weight *remote = &group->remotes[i];
@@ -81,6 +143,7 @@ void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
         }
     }
     ROUTED(routed, 1);
+    d->peers = able;
     routed.dests = dest == DEST_NONE ? (struct rb_dests){ 0 } : rb_dests_one(dest);
     routed.count = 1;
     routed.dest[0] = (uint8_t)dest;

@@ -460,7 +460,8 @@ static struct rb_response *await_traces(struct rb_account *account, struct rb_ac
     static const struct rb_service_import as = { .exported = &exported };
     struct rb_slice destination = rb_trace_destination(
         request->trace, rb_slice_of(request->payload.ptr, request->header_len));
-    return account->core->cluster.live == 0 || destination.len > SUBJECT_MAX
+    return (account->core->cluster.live == 0 && !account->core->beyond_cluster) ||
+                   destination.len > SUBJECT_MAX
                ? NULL
                : await_response(account, exporter, &as, destination);
 }

@@ -253,7 +253,7 @@ void rb_trace_add_peer(struct rb_trace *trace, const struct rb_peer_about *peer,
     struct rb_writer out;
     struct rb_slice name = rb_slice_text(peer->name);
     if (begin_event(trace, "eg", quoted_max(name) + quoted_max(hop), &out)) {
-        rb_json_number(&out, RB_S(",\"kind\":"), RB_TRACE_ROUTE);
+        rb_json_number(&out, RB_S(",\"kind\":"), peer->kind);
         rb_json_number(&out, RB_S(",\"cid\":"), peer->cid);
         rb_json_optional(&out, RB_S(",\"name\":"), name);
         rb_json_optional(&out, RB_S(",\"hop\":"), hop);
@@ -285,7 +285,7 @@ bool rb_trace_only(const struct rb_trace *trace)
 
 uint32_t rb_trace_hops(const struct rb_trace *trace)
 {
-    return trace->hops;
+    return trace->last_hop;
 }
 
 struct rb_slice rb_trace_destination(const struct rb_trace *trace, struct rb_slice header)
@@ -345,7 +345,7 @@ static struct rb_trace *make_trace(const struct origin *from, struct rb_slice he
     trace->home = true;
     trace->account = rb_account_hold(from->account);
     trace->encoding = rb_header_encoding(wish->encoding);
-    struct rb_slice hop = from->kind == RB_TRACE_ROUTE ? wish->hop : RB_S("");
+    struct rb_slice hop = from->kind != RB_TRACE_CLIENT ? wish->hop : RB_S("");
     if (!rb_slice_set(core->budget, &trace->destination, wish->destination) ||
         !rb_slice_set(core->budget, &trace->hop, hop) ||
         !write_request(trace, header, wish->field_count, from->msg_bytes) ||
@@ -385,7 +385,7 @@ static enum rb_trace_verdict read_account(const struct origin *from, struct rb_t
     }
     wish->destination = policy->trace_destination;
     int32_t percent = policy->trace_sampling;
-    bool sampled = percent <= 0 || percent >= 100 || from->kind == RB_TRACE_ROUTE ||
+    bool sampled = percent <= 0 || percent >= 100 || from->kind != RB_TRACE_CLIENT ||
                    (int32_t)rb_env_below(from->conn->core->env, 100) < percent;
     return sampled ? RB_TRACE_YES : RB_TRACE_DISABLE;
 }
@@ -420,7 +420,7 @@ static enum rb_trace_verdict begin(const struct origin *from, struct rb_slice he
         return without;
     }
     if (!may_publish(from, wish.destination)) {
-        if (from->kind == RB_TRACE_ROUTE) {
+        if (from->kind != RB_TRACE_CLIENT) {
             log_refusal(conn, "Publish Violation - Subject \"%.*s\"", wish.destination);
         } else {
             rb_conn_violation(conn, "Publish to", wish.destination, RB_S(""), "");
@@ -448,13 +448,15 @@ enum rb_trace_verdict rb_trace_begin(struct rb_conn *conn, const struct rb_op *o
     return begin(&from, header, error, ret_trace);
 }
 
-enum rb_trace_verdict rb_trace_begin_routed(struct rb_conn *route, struct rb_slice peer_name,
-                                            struct rb_account *account, const struct rb_msg *msg,
-                                            struct rb_trace **ret_trace)
+enum rb_trace_verdict rb_trace_begin_inbound(struct rb_conn *link, struct rb_slice peer_name,
+                                             struct rb_account *account, const struct rb_msg *msg,
+                                             struct rb_trace **ret_trace)
 {
-    struct origin from = { .conn = route,
+    struct origin from = { .conn = link,
                            .account = account,
-                           .kind = RB_TRACE_ROUTE,
+                           .kind = link->type == RB_TYPE_ROUTE     ? RB_TRACE_ROUTE
+                                   : link->type == RB_TYPE_GATEWAY ? RB_TRACE_GATEWAY
+                                                                   : RB_TRACE_LEAF,
                            .name = peer_name,
                            .subject = msg->subject,
                            .msg_bytes = (uint32_t)msg->payload.len };
@@ -504,8 +506,10 @@ void rb_trace_end(struct rb_trace *trace)
 {
     struct rb_core *core = trace->core;
     if (!trace->home) {
-        core->shards.report(core->shards.ctx, &trace->tag, trace->sent_on, trace->left_out,
-                            rb_slice_of(trace->events.ptr, trace->events.len));
+        core->shards.report(
+            core->shards.ctx, &trace->tag,
+            (struct rb_trace_report){ trace->sent_on, trace->left_out, trace->hops },
+            rb_slice_of(trace->events.ptr, trace->events.len));
         rb_trace_free_trace(trace);
     } else if (rb_trace_complete(trace)) {
         rb_trace_finish(trace);

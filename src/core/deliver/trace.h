@@ -14,7 +14,12 @@ struct rb_conn;
 struct rb_trace;
 
 /** Kinds of connections, with nats-server's numbers. */
-enum rb_trace_kind { RB_TRACE_CLIENT = 0, RB_TRACE_ROUTE = 1 };
+enum rb_trace_kind {
+    RB_TRACE_CLIENT = 0,
+    RB_TRACE_ROUTE = 1,
+    RB_TRACE_GATEWAY = 2,
+    RB_TRACE_LEAF = 4
+};
 
 enum rb_trace_verdict {
     RB_TRACE_NO,      /* an ordinary message */
@@ -31,12 +36,12 @@ enum rb_trace_verdict rb_trace_begin(struct rb_conn *conn, const struct rb_op *o
                                      struct rb_slice header, struct rb_slice error,
                                      struct rb_trace **ret_trace);
 /** The same for a message that another server sent. */
-enum rb_trace_verdict rb_trace_begin_routed(struct rb_conn *route, struct rb_slice peer_name,
-                                            struct rb_account *account, const struct rb_msg *msg,
-                                            struct rb_trace **ret_trace);
+enum rb_trace_verdict rb_trace_begin_inbound(struct rb_conn *link, struct rb_slice peer_name,
+                                             struct rb_account *account, const struct rb_msg *msg,
+                                             struct rb_trace **ret_trace);
 /** True if the message is only traced, not delivered. */
 bool rb_trace_only(const struct rb_trace *trace);
-/** Returns the number of servers that the message was sent to so far. */
+/** Returns the number of servers that the message may have been sent to so far. */
 uint32_t rb_trace_hops(const struct rb_trace *trace);
 /**
  * Returns the subject that gets the traces of a message with `header`, in the message's account.
@@ -70,16 +75,23 @@ struct rb_buf *rb_trace_redirect(struct rb_core *core, const struct rb_msg *msg,
                                  struct rb_slice destination, struct rb_msg *ret_msg);
 
 /** Sends a traced message to another shard and expects its report. False: not sent. */
-bool rb_trace_send(struct rb_core *core, uint32_t shard, uint32_t account, const struct rb_msg *msg,
-                   const struct rb_slice *queues, uint32_t queue_count);
-/** Sends a traced message to another server, which makes a document of its own. False: not sent. */
-bool rb_trace_send_peer(struct rb_account *account, const struct rb_msg *msg, uint32_t peer,
-                        const struct rb_slice *queues, uint32_t queue_count);
+bool rb_trace_send(struct rb_core *core, uint32_t shard, const struct rb_forward *forward,
+                   uint32_t account, const struct rb_msg *msg, const struct rb_slice *queues,
+                   uint32_t queue_count);
+/** Sets `count` numbers of hops aside for another shard; returns the one before the first. */
+uint32_t rb_trace_reserve_hops(struct rb_trace *trace, uint32_t count);
+/**
+ * Lets `send` send a traced message to another server, which makes a document of its own. False: not
+ * sent.
+ */
+bool rb_trace_leave(const struct rb_msg *msg, const struct rb_peer_about *about,
+                    bool (*send)(void *ctx, const struct rb_msg *msg), void *ctx);
 /** Begins this shard's part of another shard's trace. NULL: no memory. */
-struct rb_trace *rb_trace_join(struct rb_core *core, const struct rb_trace_tag *tag);
+struct rb_trace *rb_trace_join(struct rb_core *core, const struct rb_forward *forward,
+                               const struct rb_msg *msg);
 /** Takes another shard's report on the publisher's shard. */
-void rb_trace_reported(struct rb_core *core, const struct rb_trace_tag *tag, uint32_t sent_on,
-                       uint32_t left_out, struct rb_slice events);
+void rb_trace_reported(struct rb_core *core, const struct rb_trace_tag *tag,
+                       struct rb_trace_report report, struct rb_slice events);
 /**
  * Ends this shard's events: publishes them, waits for other shards' reports, or reports to the
  * sending shard. Takes `trace`.

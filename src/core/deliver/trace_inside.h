@@ -29,6 +29,7 @@ struct rb_trace {
     uint32_t left_out;            /* events without room */
     bool only;
     uint32_t hops;               /* number of servers that the message was sent to */
+    uint32_t last_hop;           /* the highest number given to one, here or by another shard */
     struct rb_slice hop;         /* of the message, when it came from another server; allocated */
     struct rb_account *account;  /* at home, as all below */
     struct rb_slice destination; /* allocated */

@@ -14,37 +14,36 @@
 static struct rb_slice next_hop(struct rb_trace *trace, char out[HOP_MAX])
 {
     int len = trace->hop.len == 0 || trace->hop.len > HOP_MAX - 16
-                  ? snprintf(out, HOP_MAX, "%u", ++trace->hops)
-                  : snprintf(out, HOP_MAX, "%.*s.%u", RB_S_ARG(trace->hop), ++trace->hops);
+                  ? snprintf(out, HOP_MAX, "%u", ++trace->last_hop)
+                  : snprintf(out, HOP_MAX, "%.*s.%u", RB_S_ARG(trace->hop), ++trace->last_hop);
     return rb_slice_of(out, (size_t)len);
 }
 
-bool rb_trace_send_peer(struct rb_account *account, const struct rb_msg *msg, uint32_t peer,
-                        const struct rb_slice *queues, uint32_t queue_count)
+uint32_t rb_trace_reserve_hops(struct rb_trace *trace, uint32_t count)
 {
-    const struct rb_core_cluster *cluster = &account->core->cluster;
+    trace->last_hop += count;
+    return trace->last_hop - count;
+}
+
+bool rb_trace_leave(const struct rb_msg *msg, const struct rb_peer_about *about,
+                    bool (*send)(void *ctx, const struct rb_msg *msg), void *ctx)
+{
     struct rb_trace *trace = msg->trace;
-    struct rb_peer_about about;
     char text[HOP_MAX];
     struct rb_msg copy;
-    if (!cluster->about(cluster->ctx, peer, account, &about)) {
-        return false;
-    }
-    if (!about.traces) {
-        rb_trace_add_peer(trace, &about, RB_S(""),
+    if (!about->traces) {
+        rb_trace_add_peer(trace, about, RB_S(""),
                           trace->only
                               ? "Not delivered because remote does not support message tracing"
                               : "Message delivered but remote does not support message tracing so "
                                 "no trace event generated from there");
-        return !trace->only &&
-               cluster->msg(cluster->ctx, UINT64_C(1) << peer, account, msg, queues, queue_count);
+        return !trace->only && send(ctx, msg);
     }
     struct rb_slice hop = next_hop(trace, text);
-    struct rb_buf *buf =
-        rb_trace_set_header(account->core, msg, RB_S("Nats-Trace-Hop"), hop, &copy);
-    bool sent = buf != NULL && cluster->msg(cluster->ctx, UINT64_C(1) << peer, account, &copy,
-                                            queues, queue_count);
-    rb_trace_add_peer(trace, &about, hop, sent ? NULL : "Not delivered because client is closed");
+    struct rb_buf *buf = rb_trace_set_header(trace->core, msg, RB_S("Nats-Trace-Hop"), hop, &copy);
+    bool sent = buf != NULL && send(ctx, &copy);
+    trace->hops++;
+    rb_trace_add_peer(trace, about, hop, sent ? NULL : "Not delivered because client is closed");
     if (buf != NULL) {
         rb_buf_release(buf);
     }
@@ -76,21 +75,22 @@ static bool take_slot(struct rb_trace *trace)
     return false;
 }
 
-bool rb_trace_send(struct rb_core *core, uint32_t shard, uint32_t account, const struct rb_msg *msg,
-                   const struct rb_slice *queues, uint32_t queue_count)
+bool rb_trace_send(struct rb_core *core, uint32_t shard, const struct rb_forward *forward,
+                   uint32_t account, const struct rb_msg *msg, const struct rb_slice *queues,
+                   uint32_t queue_count)
 {
     struct rb_trace *trace = msg->trace;
     uint32_t level = trace->home ? 0 : trace->tag.level + 1u;
     if (level >= LEVELS || (trace->home && trace->tag.id == 0 && !take_slot(trace))) {
         trace->left_out++;
-        if (!trace->only) {
-            core->shards.msg(core->shards.ctx, shard, account, msg, queues, queue_count);
-        }
-        return !trace->only;
+        return !trace->only && core->shards.forward(core->shards.ctx, shard, forward, account, msg,
+                                                    queues, queue_count);
     }
-    struct rb_trace_tag tag = trace->tag;
-    tag.level = (uint8_t)level;
-    if (!core->shards.traced(core->shards.ctx, shard, account, msg, queues, queue_count, &tag)) {
+    struct rb_forward tagged = *forward;
+    tagged.tag = trace->tag;
+    tagged.tag.level = (uint8_t)level;
+    if (!core->shards.forward(core->shards.ctx, shard, &tagged, account, msg, queues,
+                              queue_count)) {
         return false;
     }
     if (trace->home) {
@@ -101,8 +101,10 @@ bool rb_trace_send(struct rb_core *core, uint32_t shard, uint32_t account, const
     return true;
 }
 
-struct rb_trace *rb_trace_join(struct rb_core *core, const struct rb_trace_tag *tag)
+struct rb_trace *rb_trace_join(struct rb_core *core, const struct rb_forward *forward,
+                               const struct rb_msg *msg)
 {
+    const struct rb_trace_tag *tag = &forward->tag;
     const struct rb_account *account = rb_account_get(core, tag->account);
     struct rb_slice none = { NULL, 0 };
     struct rb_trace *trace =
@@ -110,17 +112,25 @@ struct rb_trace *rb_trace_join(struct rb_core *core, const struct rb_trace_tag *
     if (trace != NULL) {
         trace->tag = *tag;
     }
+    if (trace != NULL && forward->to == RB_FORWARD_LEAFS) {
+        struct rb_slice header = rb_slice_of(msg->payload.ptr, msg->header_len);
+        trace->last_hop = (uint32_t)forward->number;
+        (void)rb_slice_set(core->budget, &trace->hop,
+                           msg->origin.kind > RB_ORIGIN_CLIENT ? rb_trace_wish(header).hop
+                                                               : RB_S(""));
+    }
     return trace;
 }
 
-void rb_trace_reported(struct rb_core *core, const struct rb_trace_tag *tag, uint32_t sent_on,
-                       uint32_t left_out, struct rb_slice events)
+void rb_trace_reported(struct rb_core *core, const struct rb_trace_tag *tag,
+                       struct rb_trace_report report, struct rb_slice events)
 {
     struct rb_trace *trace = core->traces == NULL ? NULL : core->traces->slots[tag->id % SLOTS];
     if (trace == NULL || trace->tag.id != tag->id) {
         return; /* the document was published without this report (invariant 3) */
     }
-    trace->left_out += left_out;
+    trace->left_out += report.left_out;
+    trace->hops += report.hops;
     if (events.len > 0) {
         if (rb_trace_reserve(core, &trace->events, events.len + 1, EVENTS_MAX)) {
             struct rb_writer out = rb_trace_writer_at_end(&trace->events);
@@ -135,7 +145,7 @@ void rb_trace_reported(struct rb_core *core, const struct rb_trace_tag *tag, uin
     }
     trace->awaited[tag->level]--;
     if (tag->level + 1 < LEVELS) {
-        trace->awaited[tag->level + 1] += sent_on;
+        trace->awaited[tag->level + 1] += report.sent_on;
     }
     if (rb_trace_complete(trace)) {
         rb_trace_finish(trace);

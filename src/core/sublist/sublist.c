@@ -287,9 +287,28 @@ uint32_t rb_sublist_dest_weight(struct rb_sublist *sublist, struct rb_slice subj
     return ((remote.shards & one.shards) | (remote.peers & one.peers)) != 0;
 }
 
+struct rb_sub_ref **rb_sublist_refs(struct rb_sublist *sublist, struct rb_slice subject,
+                                    struct rb_slice queue, uint32_t *ret_count)
+{
+    *ret_count = 0;
+    if (queue.len > 0) {
+        const struct group *group = rb_sublist_find_group(sublist, subject, queue);
+        *ret_count = group == NULL ? 0 : group->refs.count;
+        return group == NULL ? NULL : refs_array(&group->refs);
+    }
+    const struct rb_sub_node *node =
+        rb_sublist_find_node(sublist, subject, rb_subject_has_wildcard(subject));
+    return node == NULL ? NULL : node_plain(node, ret_count);
+}
+
 uint32_t rb_sublist_peers_weight(struct rb_sublist *sublist, struct rb_slice subject,
                                  struct rb_slice queue)
 {
+    if (queue.len == 0) {
+        const struct rb_sub_node *node =
+            rb_sublist_find_node(sublist, subject, rb_subject_has_wildcard(subject));
+        return node == NULL ? 0 : (uint32_t)__builtin_popcountll(node_remote(node).peers);
+    }
     const struct group *group = rb_sublist_find_group(sublist, subject, queue);
     uint32_t weight = 0;
     for (uint32_t i = 0; group != NULL && i < group->remote_count; i++) {

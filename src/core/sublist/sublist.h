@@ -88,7 +88,11 @@ RB_MUST_CHECK enum rb_err rb_sublist_remote(struct rb_sublist *sublist, struct r
 /** Returns the interest of `dest` in a subject, as rb_sublist_remote set it. */
 uint32_t rb_sublist_dest_weight(struct rb_sublist *sublist, struct rb_slice subject,
                                 struct rb_slice queue, uint32_t dest);
-/** Counts the members of a queue group on other servers. */
+/** Returns the subscriptions to exactly this subject and queue; valid until the next change. */
+struct rb_sub_ref **rb_sublist_refs(struct rb_sublist *sublist, struct rb_slice subject,
+                                    struct rb_slice queue, uint32_t *ret_count);
+
+/** Counts the members of a queue group on other servers; for a plain subject, those servers. */
 uint32_t rb_sublist_peers_weight(struct rb_sublist *sublist, struct rb_slice subject,
                                  struct rb_slice queue);
 /**

@@ -2,9 +2,9 @@
  *
  *   MSG       a message: to plain subscribers, and to one member of each queue group that it names
  *   MORE      a MSG of the same sender as the one before it: only subject, reply and payload
- *   TRACED    the same with the tag of its trace
- *   PEERS     a message for other servers, whose routes this shard has
- *   INTEREST  what a destination wants: the shard itself, or a peer whose route it has
+ *   FORWARD   a message with a struct rb_forward: traced, or for links that this shard has
+ *   INTEREST  what a destination wants: the shard itself, or a peer or gateway whose link it has
+ *   LEAF      the same for leaf nodes (core/account/leaf_interest.h)
  *   REPORT    what became of a traced message
  *   FRAME     of another server, for this shard (core/replication.h)
  *
@@ -18,7 +18,9 @@
 #include "core/account/account.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
+#include "core/account/leaf_interest.h"
 #include "core/deliver/trace.h"
+#include "core/deliver/way.h"
 #include "proto/line.h"
 #include "ringbus/check.h"
 #include "server/shard/shard_inside.h"
@@ -27,14 +29,15 @@
 #define INTEREST_BLOCKS 2 /* interest under way to one shard: a few ms of its time */
 #define QUEUES_FEW 256
 #define WAIT_NS 100000
+#define FORWARD_BYTES offsetof(struct rb_forward, mark)
 #define ATTACH_BYTES 16384 /* payloads from here on are attached */
 
 enum record_type {
     RECORD_MSG = 1,
     RECORD_MORE,
-    RECORD_TRACED,
-    RECORD_PEERS,
+    RECORD_FORWARD,
     RECORD_INTEREST,
+    RECORD_LEAF,
     RECORD_REPORT,
     RECORD_FRAME
 };
@@ -45,13 +48,13 @@ struct record_head {
     bool attached; /* the payload, or the events, are the block's next attached buffer */
 };
 
-/* MSG, TRACED (a struct rb_trace_tag follows) and PEERS (the set of peers follows). Then queue lengths (u16 each), queue
- * names, subject, reply, sender, shown subject, payload. */
+/* MSG, and FORWARD: FORWARD_BYTES of a struct rb_forward follow, and its mark. Then queue lengths (u16
+ * each), queue names, subject, reply, sender, shown subject, payload. */
 struct msg_record {
     struct record_head head;
     struct rb_shard_sender sender;
     uint16_t queue_count, sender_len;
-    uint32_t subject_len, reply_len, header_len, payload_len, shown_len;
+    uint32_t subject_len, reply_len, header_len, payload_len, shown_len, mark_len;
 };
 
 /* Then subject, reply and payload. With small messages the bytes that cross between cores are most of
@@ -61,17 +64,19 @@ struct more_record {
     uint16_t subject_len, reply_len, header_len, payload_len;
 };
 
-/* Then queue name and subject. */
+/* INTEREST and LEAF. Then queue name, subject and origin. */
 struct interest_record {
     struct record_head head;
-    uint16_t queue_len;
+    uint16_t queue_len, origin_len;
+    uint8_t flags;
     uint32_t account, subject_len, dest, weight;
 };
 
 /* Then the events, unless they are attached. */
 struct report_record {
     struct record_head head;
-    uint32_t events_len, sent_on, left_out;
+    uint32_t events_len;
+    struct rb_trace_report report;
     struct rb_trace_tag tag;
 };
 
@@ -157,12 +162,15 @@ static inline struct rb_shard_sender sender_of(uint32_t account, const struct rb
 }
 
 static inline __attribute__((always_inline)) bool
-put_msg(struct rb_shard *shard, uint32_t to, enum record_type type, struct rb_slice extra,
-        uint32_t account, const struct rb_msg *msg, const struct rb_slice *queues,
-        uint32_t queue_count)
+put_msg(struct rb_shard *shard, uint32_t to, const struct rb_forward *forward, uint32_t account,
+        const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count)
 {
     struct rb_buf *large = export_large(shard, msg->payload, msg->buf);
-    struct msg_record record = { .head = { .type = (uint8_t)type, .attached = large != NULL },
+    struct rb_slice extra = rb_slice_of(forward, forward == NULL ? 0 : FORWARD_BYTES);
+    struct rb_slice mark = forward == NULL ? RB_S("") : forward->mark;
+    struct msg_record record = { .mark_len = (uint32_t)mark.len,
+                                 .head = { .type = forward == NULL ? RECORD_MSG : RECORD_FORWARD,
+                                           .attached = large != NULL },
                                  .queue_count = (uint16_t)queue_count,
                                  .sender = sender_of(account, msg),
                                  .sender_len = (uint16_t)msg->sender.len,
@@ -171,7 +179,7 @@ put_msg(struct rb_shard *shard, uint32_t to, enum record_type type, struct rb_sl
                                  .header_len = msg->header_len,
                                  .payload_len = (uint32_t)msg->payload.len,
                                  .shown_len = (uint32_t)msg->shown.len };
-    size_t bytes = sizeof(record) + extra.len + msg->subject.len + msg->reply.len +
+    size_t bytes = sizeof(record) + extra.len + mark.len + msg->subject.len + msg->reply.len +
                    msg->sender.len + msg->shown.len + (large != NULL ? 0 : msg->payload.len);
     for (uint32_t i = 0; i < queue_count; i++) {
         bytes += sizeof(uint16_t) + queues[i].len;
@@ -180,7 +188,7 @@ put_msg(struct rb_shard *shard, uint32_t to, enum record_type type, struct rb_sl
     if (at == NULL) {
         return drop_record(shard, large);
     }
-    at = put(put(at, rb_slice_of(&record, sizeof(record))), extra);
+    at = put(put(put(at, rb_slice_of(&record, sizeof(record))), extra), mark);
     for (uint32_t i = 0; i < queue_count; i++) {
         uint16_t len = (uint16_t)queues[i].len;
         at = put(at, rb_slice_of(&len, sizeof(len)));
@@ -198,7 +206,7 @@ __attribute__((noinline)) static void send_whole(struct rb_shard *shard, uint32_
                                                  const struct rb_slice *queues,
                                                  uint32_t queue_count)
 {
-    if (put_msg(shard, to, RECORD_MSG, RB_S(""), account, msg, queues, queue_count)) {
+    if (put_msg(shard, to, NULL, account, msg, queues, queue_count)) {
         shard->told[to] = sender_of(account, msg);
     }
 }
@@ -228,35 +236,25 @@ static void send_msg(void *ctx, uint32_t to, uint32_t account, const struct rb_m
     (void)rb_line_put(rb_line_put(at, msg->reply), msg->payload);
 }
 
-static bool send_traced(void *ctx, uint32_t to, uint32_t account, const struct rb_msg *msg,
-                        const struct rb_slice *queues, uint32_t queue_count,
-                        const struct rb_trace_tag *tag)
+static bool send_forward(void *ctx, uint32_t to, const struct rb_forward *forward, uint32_t account,
+                         const struct rb_msg *msg, const struct rb_slice *queues,
+                         uint32_t queue_count)
 {
-    return put_msg(ctx, to, RECORD_TRACED, rb_slice_of(tag, sizeof(*tag)), account, msg, queues,
-                   queue_count);
+    return put_msg(ctx, to, forward, account, msg, queues, queue_count);
 }
 
-static bool send_to_peers(void *ctx, uint32_t to, uint64_t peers, uint32_t account,
-                          const struct rb_msg *msg, const struct rb_slice *queues,
-                          uint32_t queue_count)
-{
-    return put_msg(ctx, to, RECORD_PEERS, rb_slice_of(&peers, sizeof(peers)), account, msg, queues,
-                   queue_count);
-}
-
-static void send_report(void *ctx, const struct rb_trace_tag *tag, uint32_t sent_on,
-                        uint32_t left_out, struct rb_slice events)
+static void send_report(void *ctx, const struct rb_trace_tag *tag, struct rb_trace_report report,
+                        struct rb_slice events)
 {
     struct rb_shard *shard = ctx;
     if (tag->shard == shard->index) { /* returned to the publisher's shard by another one */
-        rb_trace_reported(&shard->core, tag, sent_on, left_out, events);
+        rb_trace_reported(&shard->core, tag, report, events);
         return;
     }
     struct rb_buf *large = export_large(shard, events, NULL);
     struct report_record record = { .head = { .type = RECORD_REPORT, .attached = large != NULL },
                                     .events_len = (uint32_t)events.len,
-                                    .sent_on = sent_on,
-                                    .left_out = left_out,
+                                    .report = report,
                                     .tag = *tag };
     uint8_t *at = begin_record(shard, tag->shard, &record.head,
                                sizeof(record) + (large != NULL ? 0 : events.len));
@@ -302,17 +300,18 @@ static uint32_t interest_room(const struct rb_shard *shard)
     return RB_MAIL_BLOCKS_MAX - (blocks == 0 ? INTEREST_BLOCKS : blocks);
 }
 
-static void send_interest(void *ctx, uint32_t account, struct rb_slice subject,
-                          struct rb_slice queue, uint32_t dest, uint32_t weight)
+static void tell_all(struct rb_shard *shard, enum record_type type, uint32_t account,
+                     const struct rb_leaf_change *change)
 {
-    struct rb_shard *shard = ctx;
-    struct interest_record record = { .head = { .type = RECORD_INTEREST },
-                                      .queue_len = (uint16_t)queue.len,
+    struct interest_record record = { .head = { .type = (uint8_t)type },
+                                      .queue_len = (uint16_t)change->queue.len,
+                                      .origin_len = (uint16_t)change->origin.len,
+                                      .flags = change->flags,
                                       .account = account,
-                                      .subject_len = (uint32_t)subject.len,
-                                      .dest = dest,
-                                      .weight = weight };
-    size_t bytes = sizeof(record) + queue.len + subject.len;
+                                      .subject_len = (uint32_t)change->subject.len,
+                                      .dest = change->dest,
+                                      .weight = change->weight };
+    size_t bytes = sizeof(record) + change->queue.len + change->subject.len + change->origin.len;
     for (uint32_t to = 0; to < shard->count; to++) {
         if (to == shard->index) {
             continue;
@@ -324,19 +323,33 @@ static void send_interest(void *ctx, uint32_t account, struct rb_slice subject,
         }
         /* Invariant 3 of shard.c keeps room; lost interest would lose messages. */
         rb_assert(at != NULL);
-        (void)put(put(put(at, rb_slice_of(&record, sizeof(record))), queue), subject);
+        at = put(put(at, rb_slice_of(&record, sizeof(record))), change->queue);
+        (void)put(put(at, change->subject), change->origin);
         if (!rb_mail_room(shard->options.shared->mail, shard->index, to, interest_room(shard))) {
             rb_core_hold_interest(&shard->core);
         }
     }
 }
 
+static void send_interest(void *ctx, uint32_t account, struct rb_slice subject,
+                          struct rb_slice queue, uint32_t dest, uint32_t weight)
+{
+    tell_all(ctx, RECORD_INTEREST, account,
+             &(struct rb_leaf_change){
+                 .subject = subject, .queue = queue, .weight = weight, .dest = (uint8_t)dest });
+}
+
+static void send_leaf_interest(void *ctx, uint32_t account, const struct rb_leaf_change *change)
+{
+    tell_all(ctx, RECORD_LEAF, account, change);
+}
+
 void rb_shard_connect_mail(struct rb_shard *shard)
 {
     shard->core.shards = (struct rb_core_shards){ .msg = send_msg,
                                                   .interest = send_interest,
-                                                  .traced = send_traced,
-                                                  .to_peers = send_to_peers,
+                                                  .leaf_interest = send_leaf_interest,
+                                                  .forward = send_forward,
                                                   .report = send_report,
                                                   .frame = send_frame,
                                                   .ctx = shard };
@@ -349,22 +362,6 @@ static struct rb_slice take(const uint8_t **at, size_t len)
     struct rb_slice taken = rb_slice_of(*at, len);
     *at += len;
     return taken;
-}
-
-__attribute__((noinline)) static void
-step_traced(struct rb_shard *shard, struct rb_msg *msg, uint32_t account_id,
-            const struct rb_trace_tag *tag, const struct rb_slice *queues, uint32_t queue_count)
-{
-    struct rb_account *account = rb_account_get(&shard->core, account_id);
-    msg->trace = account == NULL ? NULL : rb_trace_join(&shard->core, tag);
-    if (msg->trace != NULL) {
-        rb_deliver_traced_mail(account, msg, queues, queue_count);
-        rb_trace_end(msg->trace);
-    } else if (account != NULL && !tag->only) {
-        rb_deliver_mail(account, msg, queues, queue_count);
-    } else if (account == NULL) {
-        rb_counter_add(&shard->core.stats.mail_dropped, 1);
-    }
 }
 
 /* A message with only what its sender's messages have in common. */
@@ -402,16 +399,12 @@ static void step_msg_with(struct rb_shard *shard, uint32_t from, struct rb_mail_
                           const uint8_t *at, struct rb_slice *queues)
 {
     struct msg_record record;
-    struct rb_trace_tag tag = { 0 };
-    uint64_t peers = 0;
+    struct rb_forward forward;
     memcpy(&record, at, sizeof(record));
     at += sizeof(record);
-    if (record.head.type == RECORD_TRACED) {
-        memcpy(&tag, at, sizeof(tag));
-        at += sizeof(tag);
-    } else if (record.head.type == RECORD_PEERS) {
-        memcpy(&peers, at, sizeof(peers));
-        at += sizeof(peers);
+    if (record.head.type == RECORD_FORWARD) {
+        memcpy(&forward, take(&at, FORWARD_BYTES).ptr, FORWARD_BYTES);
+        forward.mark = take(&at, record.mark_len);
     }
     const uint8_t *lens = at;
     at += record.queue_count * sizeof(uint16_t);
@@ -437,13 +430,10 @@ static void step_msg_with(struct rb_shard *shard, uint32_t from, struct rb_mail_
         msg.payload = take(&at, record.payload_len);
     }
     struct rb_account *account = rb_account_get(&shard->core, record.sender.account);
-    if (record.head.type == RECORD_TRACED) {
-        step_traced(shard, &msg, record.sender.account, &tag, queues, record.queue_count);
-    } else if (account == NULL) {
+    if (account == NULL) {
         rb_counter_add(&shard->core.stats.mail_dropped, 1);
-    } else if (record.head.type == RECORD_PEERS) {
-        const struct rb_core_cluster *cluster = &shard->core.cluster;
-        cluster->mailed(cluster->ctx, peers, account, &msg, queues, record.queue_count);
+    } else if (record.head.type == RECORD_FORWARD) {
+        rb_deliver_forwarded(account, &forward, &msg, queues, record.queue_count);
     } else {
         rb_deliver_mail(account, &msg, queues, record.queue_count);
     }
@@ -478,9 +468,23 @@ static void step_interest(struct rb_shard *shard, const uint8_t *at)
     struct interest_record record;
     memcpy(&record, at, sizeof(record));
     at += sizeof(record);
-    struct rb_slice queue = take(&at, record.queue_len);
-    struct rb_slice subject = take(&at, record.subject_len);
-    rb_account_remote(&shard->core, record.account, subject, queue, record.dest, record.weight);
+    struct rb_leaf_change change = { .weight = record.weight,
+                                     .dest = (uint8_t)record.dest,
+                                     .flags = record.flags };
+    change.queue = take(&at, record.queue_len);
+    change.subject = take(&at, record.subject_len);
+    change.origin = take(&at, record.origin_len);
+    if (record.head.type == RECORD_INTEREST) {
+        rb_account_remote(&shard->core, record.account, change.subject, change.queue, record.dest,
+                          record.weight);
+        return;
+    }
+    struct rb_account *account = rb_account_get(&shard->core, record.account);
+    if (account == NULL) {
+        rb_counter_add(&shard->core.stats.mail_dropped, 1);
+    } else {
+        rb_leaf_interest_apply(account, &change);
+    }
 }
 
 static void step_report(struct rb_shard *shard, struct rb_mail_block *block, const uint8_t *at)
@@ -494,7 +498,7 @@ static void step_report(struct rb_shard *shard, struct rb_mail_block *block, con
         rb_buf_adopt(&shard->core.bufs, buf);
         events = rb_slice_of(buf->data, buf->len);
     }
-    rb_trace_reported(&shard->core, &record.tag, record.sent_on, record.left_out, events);
+    rb_trace_reported(&shard->core, &record.tag, record.report, events);
     if (buf != NULL) {
         rb_buf_release(buf);
     }
@@ -530,11 +534,11 @@ static uint32_t step_record(struct rb_shard *shard, uint32_t from, struct rb_mai
         step_more(shard, from, at);
         break;
     case RECORD_MSG:
-    case RECORD_TRACED:
-    case RECORD_PEERS:
+    case RECORD_FORWARD:
         step_msg(shard, from, block, at);
         break;
     case RECORD_INTEREST:
+    case RECORD_LEAF:
         step_interest(shard, at);
         break;
     case RECORD_REPORT:

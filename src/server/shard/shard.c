@@ -176,8 +176,13 @@ static void step_event(struct rb_shard *shard, const struct rb_event *event)
             return;
         }
         set_ports(shard);
-        if (rb_core_listener_type(core, event->listener) == RB_TYPE_ROUTE) {
+        uint32_t type = rb_core_listener_type(core, event->listener);
+        if (type == RB_TYPE_ROUTE) {
             core->cluster.accept(core->cluster.ctx, event);
+        } else if (type == RB_TYPE_LEAFNODE) {
+            core->leafs.accept(core->leafs.ctx, event);
+        } else if (type == RB_TYPE_GATEWAY) {
+            core->gateways.accept(core->gateways.ctx, event);
         } else {
             rb_client_accept(core, event);
         }
@@ -563,11 +568,12 @@ void rb_shard_unlisten_clients(struct rb_shard *shard)
     uint32_t kept = 0;
     for (uint32_t i = 0; i < shard->listener_count; i++) {
         uint32_t listener = shard->listeners[i];
-        if (rb_core_listener_type(&shard->core, listener) != RB_TYPE_ROUTE) {
+        uint32_t type = rb_core_listener_type(&shard->core, listener);
+        if (type != RB_TYPE_ROUTE && type != RB_TYPE_GATEWAY) {
             rb_transport_unlisten(shard->core.transport, listener);
             continue;
         }
-        atomic_store(&types[kept], RB_LISTENER_TYPE(listener, RB_TYPE_ROUTE));
+        atomic_store(&types[kept], RB_LISTENER_TYPE(listener, type));
         shard->listeners[kept++] = listener;
     }
     shard->listener_count = kept;

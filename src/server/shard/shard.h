@@ -126,7 +126,7 @@ RB_MUST_CHECK enum rb_err rb_shard_listen(struct rb_shard *shard, const struct r
                                           struct rb_addr *ret_addr);
 /** Closes the listeners; connections stay. */
 void rb_shard_unlisten(struct rb_shard *shard);
-/** The same, but other servers of the cluster can still connect. */
+/** The same, but routes and gateways can still connect. */
 void rb_shard_unlisten_clients(struct rb_shard *shard);
 /**
  * Runs one turn. Waits at most `timeout_max_ns` (-1: until there is work, 0: not at all). True if

@@ -322,12 +322,12 @@ static void keeps_addresses_while_it_stops(void **state)
     struct rb_join first = join_of("A", -1, true), second = join_of("B", -1, true);
     struct rb_joined a = joins(members, &first), b = joins(members, &second);
     char text[16];
-    rb_members_set_urls(members, a.ref, false, &RB_S("a:1"), 1);
-    rb_members_set_urls(members, b.ref, false, &RB_S("b:1"), 1);
+    rb_members_set_urls(members, a.ref, RB_URLS_CLIENT, &RB_S("a:1"), 1);
+    rb_members_set_urls(members, b.ref, RB_URLS_CLIENT, &RB_S("b:1"), 1);
     rb_members_lose(members, &a);
     rb_members_stop(members);
     rb_members_lose(members, &b);
-    assert_int_equal(rb_members_urls(members, false, text, sizeof(text)), sizeof("b:1"));
+    assert_int_equal(rb_members_urls(members, RB_URLS_CLIENT, text, sizeof(text)), sizeof("b:1"));
     assert_string_equal(text, "b:1");
 }
 

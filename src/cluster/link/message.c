@@ -1,0 +1,168 @@
+/* message.c - a message on a link of any kind, in both directions: its bytes, and its counters. */
+#include "cluster/link/message.h"
+
+#include <string.h>
+
+#include "core/account/replies.h"
+#include "core/conn/stall.h"
+#include "core/deliver/delivery.h"
+
+static void count(struct rb_counter *msgs, struct rb_counter *bytes, size_t len)
+{
+    rb_counter_add(msgs, 1);
+    rb_counter_add(bytes, len);
+}
+
+/* The counters of the link's kind: the shard's, and the account's. */
+struct traffic {
+    struct rb_traffic *shard, *account;
+};
+
+static struct traffic traffic_of(const struct rb_conn *conn, struct rb_account *account)
+{
+    struct rb_core_stats *stats = &conn->core->stats;
+    return conn->type == RB_TYPE_ROUTE ? (struct traffic){ &stats->routes, &account->routes }
+           : conn->type == RB_TYPE_GATEWAY
+               ? (struct traffic){ &stats->gateways, &account->gateways }
+               : (struct traffic){ &stats->leafs, &account->leafs };
+}
+
+/* Writing */
+
+static bool write_msg(struct rb_conn *conn, const struct rb_link_line *line,
+                      const struct rb_msg *msg, struct rb_slice reply)
+{
+    struct rb_slice payload = msg->payload;
+    uint32_t header_len = msg->header_len;
+    size_t bytes =
+        line->origin.len + line->account.len + msg->subject.len + reply.len + RB_ROUTE_LINE_EXTRA;
+    for (uint32_t i = 0; i < line->queue_count; i++) {
+        bytes += line->queues[i].len + 1;
+    }
+    if (!conn->headers && header_len > 0) {
+        payload = rb_slice_of(payload.ptr + header_len, payload.len - header_len);
+        header_len = 0;
+    }
+    bool large = payload.len >= RB_REFERENCE_BYTES && msg->buf != NULL;
+    bytes += large ? 0 : payload.len + 2;
+    uint8_t *out = rb_conn_reserve(conn, (uint32_t)bytes);
+    if (out == NULL) {
+        return false;
+    }
+    size_t len = line->origin.len > 0
+                     ? rb_route_put_leaf_msg(out, line->origin, line->account, msg->subject, reply,
+                                             line->queues, line->queue_count, header_len,
+                                             (uint32_t)payload.len)
+                     : rb_route_put_msg(out, line->account, msg->subject, reply, line->queues,
+                                        line->queue_count, header_len, (uint32_t)payload.len);
+    if ((conn->type & RB_TYPE_LEAF) != 0 && header_len == 0) {
+        out[0] = 'L'; /* LMSG in place of RMSG */
+    }
+    if (!large) {
+        if (payload.len > 0) {
+            memcpy(out + len, payload.ptr, payload.len);
+        }
+        memcpy(out + len + payload.len, "\r\n", 2);
+        len += payload.len + 2;
+    }
+    rb_assert_slow(len <= bytes);
+    rb_conn_commit(conn, (uint32_t)len);
+    if (large) { /* it lies in a block: the output refers to it */
+        uint32_t offset = (uint32_t)(payload.ptr - msg->buf->data);
+        if (!rb_conn_write_ref(conn, msg->buf, offset, (uint32_t)payload.len)) {
+            return false;
+        }
+        rb_conn_write(conn, RB_S("\r\n"));
+    }
+    return rb_conn_open(conn);
+}
+
+/* Writes a JetStream delivery, whose reply carries the subject for the client. */
+static bool write_delivery(struct rb_conn *conn, const struct rb_link_line *line,
+                           const struct rb_msg *msg)
+{
+    struct rb_budget *budget = conn->core->budget;
+    size_t len = msg->reply.len + 1 + msg->shown.len;
+    uint8_t *reply = rb_alloc(budget, len);
+    if (reply == NULL) {
+        return false;
+    }
+    memcpy(reply, msg->reply.ptr, msg->reply.len);
+    reply[msg->reply.len] = '@';
+    memcpy(reply + msg->reply.len + 1, msg->shown.ptr, msg->shown.len);
+    bool written = write_msg(conn, line, msg, rb_slice_of(reply, len));
+    rb_free(budget, reply, len);
+    return written;
+}
+
+bool rb_link_send_msg(struct rb_link *link, struct rb_account *account,
+                      const struct rb_link_line *line, const struct rb_msg *msg)
+{
+    struct rb_conn *conn = &link->conn;
+    struct traffic traffic = traffic_of(conn, account);
+    bool written =
+        msg->shown.len > 0 && rb_slice_starts(rb_reply_plain(msg->reply), RB_S("$JS.ACK."))
+            ? write_delivery(conn, line, msg)
+            : write_msg(conn, line, msg, msg->reply);
+    if (!written) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return false;
+    }
+    conn->out_msgs++;
+    conn->out_bytes += msg->payload.len;
+    count(&traffic.shard->out_msgs, &traffic.shard->out_bytes, msg->payload.len);
+    count(&traffic.account->out_msgs, &traffic.account->out_bytes, msg->payload.len);
+    count(&account->out_msgs, &account->out_bytes, msg->payload.len);
+    if (conn->queued_ns == 0) {
+        conn->queued_ns = msg->published_ns;
+    }
+    rb_conn_written_msg(conn, msg);
+    return true;
+}
+
+void rb_link_send_interest(struct rb_link *link, const struct rb_link_line *line,
+                           struct rb_slice subject, struct rb_slice queue, uint32_t weight)
+{
+    struct rb_conn *conn = &link->conn;
+    size_t bytes =
+        line->origin.len + line->account.len + subject.len + queue.len + RB_ROUTE_LINE_EXTRA;
+    uint8_t *out = rb_conn_reserve(conn, (uint32_t)bytes);
+    if (out == NULL) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return;
+    }
+    size_t len =
+        line->origin.len > 0 || (conn->type & RB_TYPE_LEAF) != 0
+            ? rb_route_put_leaf_interest(out, line->origin, line->account, subject, queue, weight)
+            : rb_route_put_interest(out, line->account, subject, queue, weight);
+    rb_assert_slow(len <= bytes);
+    rb_conn_commit(conn, (uint32_t)len);
+    rb_conn_written(conn);
+}
+
+/* Reading */
+
+void rb_link_read_msg(struct rb_link *link, struct rb_account *account,
+                      const struct rb_route_op *op, struct rb_msg *ret_msg)
+{
+    struct rb_conn *conn = &link->conn;
+    struct traffic traffic = traffic_of(conn, account);
+    *ret_msg = (struct rb_msg){
+        .subject = op->subject,
+        .reply = op->reply,
+        .payload = op->payload,
+        .header_len = op->header_len,
+        .buf = op->buf,
+        .origin = { .kind = conn->type == RB_TYPE_ROUTE     ? RB_ORIGIN_ROUTE
+                            : conn->type == RB_TYPE_GATEWAY ? RB_ORIGIN_GATEWAY
+                                                            : RB_ORIGIN_LEAF,
+                    .cid = conn->cid,
+                    .shard = (uint16_t)conn->core->options.shard_index },
+        .published_ns = conn->core->now_ns,
+    };
+    conn->in_msgs++;
+    conn->in_bytes += op->payload.len;
+    count(&traffic.shard->in_msgs, &traffic.shard->in_bytes, op->payload.len);
+    count(&traffic.account->in_msgs, &traffic.account->in_bytes, op->payload.len);
+    count(&account->in_msgs, &account->in_bytes, op->payload.len);
+}

@@ -1,0 +1,196 @@
+/* way.c - messages from other servers and shards, before they are matched: see way.h. */
+#include "core/deliver/way.h"
+
+#include "core/account/replies.h"
+#include "core/conn/conn.h"
+#include "core/deliver/deliver_inside.h"
+
+#define ACK_DOTS 8 /* of an ack subject with a domain */
+
+static bool is_served(const struct rb_served *served, struct rb_slice queue)
+{
+    const struct rb_match_group *group = served == NULL ? NULL : find_group(served->match, queue);
+    size_t at = group == NULL ? 0 : (size_t)(group - served->match->groups);
+    return group != NULL && (at >= RB_MAIL_QUEUES_MAX || (served->bits[at / 64] >> at % 64 & 1));
+}
+
+bool rb_way_is_open(const struct rb_way *way, struct rb_slice queue)
+{
+    return is_for_group(way, queue) && !is_served(way->in_cluster, queue) &&
+           !is_served(way->by_leafs, queue);
+}
+
+/* Mapped replies */
+
+/* Sends an answer towards the cluster that its subject names; no subscriber gets it here. */
+static bool send_mapped(struct rb_account *account, const struct rb_msg *msg, struct rb_way *way)
+{
+    const struct rb_core_gateways *gateways = &account->core->gateways;
+    struct rb_delivery d;
+    struct rb_served served;
+    if (way->from >= RB_FROM_ROUTE && gateways->reply != NULL) {
+        gateways->reply(gateways->ctx, account, msg);
+        return true;
+    }
+    begin_delivery(&d, account, msg, NULL);
+    d.way = way;
+    d.peers = 0;
+    bool sent = rb_delivery_to_gateways(&d) || rb_delivery_to_leafs(&d, &served, NULL);
+    way->by_leafs = NULL;
+    rb_delivery_end_message(&d);
+    return sent;
+}
+
+bool rb_deliver_on_way(struct rb_account *account, const struct rb_msg *msg, struct rb_way *way)
+{
+    if (rb_reply_is_mapped(msg->subject)) {
+        return send_mapped(account, msg, way);
+    }
+    struct rb_slice mapped =
+        way->from == RB_FROM_HERE ? rb_replies_find(account, msg->subject) : RB_S("");
+    if (mapped.len > 0) {
+        struct rb_msg answer = *msg;
+        answer.subject = mapped;
+        if (send_mapped(account, &answer, way)) {
+            return true;
+        }
+    }
+    return rb_delivery_match_on_way(account, msg, way);
+}
+
+/* Any shard may answer: a client's, or the home of a stream. */
+__attribute__((noinline)) static void keep_mapped_reply(struct rb_account *account,
+                                                        struct rb_slice mapped)
+{
+    const struct rb_core *core = account->core;
+    const struct rb_forward forward = { .to = RB_FORWARD_REPLIES };
+    const struct rb_msg msg = { .reply = mapped };
+    rb_replies_add(account, mapped);
+    for (uint32_t shard = 0; shard < core->options.shard_count; shard++) {
+        if (shard != core->options.shard_index) {
+            (void)core->shards.forward(core->shards.ctx, shard, &forward, account->id, &msg, NULL,
+                                       0);
+        }
+    }
+}
+
+/* Takes the reply apart. That of a JetStream delivery carries the subject for the client:
+ * "$JS.ACK...@subject". */
+static void read_reply(struct rb_account *account, struct rb_msg *msg, struct rb_way *way)
+{
+    struct rb_slice whole = msg->reply, plain = rb_reply_plain(whole);
+    size_t searched = rb_slice_starts(plain, RB_S("$JS.ACK.")) ? plain.len : 0;
+    uint32_t dots = 0;
+    msg->reply = plain;
+    for (size_t i = 0; i < searched; i++) {
+        dots += plain.ptr[i] == '.';
+        if (plain.ptr[i] == '@' && dots >= ACK_DOTS) {
+            msg->reply = rb_slice_of(plain.ptr, i);
+            msg->shown = rb_slice_of(plain.ptr + i + 1, plain.len - i - 1);
+            break;
+        }
+    }
+    if (plain.len < whole.len) {
+        way->mapped_reply = rb_slice_of(whole.ptr, RB_REPLY_PREFIX_LEN + msg->reply.len);
+        keep_mapped_reply(account, way->mapped_reply);
+    }
+}
+
+/* Messages from other servers */
+
+static inline void deliver(struct rb_account *account, const struct rb_msg *msg, struct rb_way *way)
+{
+    if (account->core->beyond_cluster || way->from != RB_FROM_ROUTE) {
+        (void)rb_deliver_on_way(account, msg, way);
+    } else {
+        (void)rb_deliver_routed(account, msg, way->queues, way->queue_count, way->hint);
+    }
+}
+
+/* Delivers a message whose headers ask for a trace. */
+__attribute__((noinline, cold)) static void deliver_traced(struct rb_conn *conn, const char *name,
+                                                           struct rb_account *account,
+                                                           const struct rb_msg *msg,
+                                                           struct rb_way *way)
+{
+    struct rb_msg traced = *msg;
+    struct rb_buf *buf = NULL;
+    struct rb_trace *trace = NULL;
+    struct rb_msg asked = *msg;
+    asked.subject = way->unmapped.len > 0 ? way->unmapped : msg->subject;
+    switch (rb_trace_begin_inbound(conn, rb_slice_text(name), account, &asked, &trace)) {
+    case RB_TRACE_SKIP:
+        return;
+    case RB_TRACE_DISABLE:
+        buf = rb_trace_redirect(conn->core, msg, RB_TRACE_DISABLED, &traced);
+        break;
+    case RB_TRACE_YES:
+    case RB_TRACE_NO:
+        traced.trace = trace;
+        break;
+    }
+    if (trace != NULL && way->unmapped.len > 0) {
+        rb_trace_mapping(trace, msg->subject);
+    }
+    deliver(account, &traced, way);
+    if (trace != NULL) {
+        rb_trace_end(trace);
+    }
+    if (buf != NULL) {
+        rb_buf_release(buf);
+    }
+}
+
+void rb_deliver_inbound(struct rb_conn *conn, const char *name, struct rb_account *account,
+                        struct rb_msg *msg, struct rb_way *way)
+{
+    if (msg->reply.len > 0) {
+        read_reply(account, msg, way);
+    }
+    if (msg->header_len >= RB_TRACE_HEADER_MIN &&
+        rb_trace_mentioned(rb_slice_of(msg->payload.ptr, msg->header_len))) {
+        deliver_traced(conn, name, account, msg, way);
+    } else {
+        deliver(account, msg, way);
+    }
+}
+
+/* Messages from other shards */
+
+void rb_deliver_forwarded(struct rb_account *account, const struct rb_forward *forward,
+                          struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count)
+{
+    struct rb_core *core = account->core;
+    if (forward->tag.id != 0) {
+        msg->trace = rb_trace_join(core, forward, msg);
+        if (msg->trace == NULL && forward->tag.only) {
+            return;
+        }
+    }
+    switch ((enum rb_forward_to)forward->to) {
+    case RB_FORWARD_CLIENTS:
+        (msg->trace == NULL ? rb_deliver_mail : rb_deliver_traced_mail)(account, msg, queues,
+                                                                        queue_count);
+        break;
+    case RB_FORWARD_PEERS:
+        core->cluster.mailed(core->cluster.ctx, forward->number, account, msg, forward->mark,
+                             queues, queue_count);
+        break;
+    case RB_FORWARD_LEAFS:
+        rb_delivery_mail_to_leafs(account, msg,
+                                  &(struct rb_way){ .from = (enum rb_way_from)forward->from,
+                                                    .queues = queues,
+                                                    .queue_count = queue_count,
+                                                    .origin = forward->mark });
+        break;
+    case RB_FORWARD_GATEWAYS:
+        core->gateways.mailed(core->gateways.ctx, forward, account, msg, queues, queue_count);
+        break;
+    case RB_FORWARD_REPLIES:
+        rb_replies_add(account, msg->reply);
+        break;
+    }
+    if (msg->trace != NULL) {
+        rb_trace_end(msg->trace);
+    }
+}

@@ -1,0 +1,51 @@
+/* way.h - where a message has come from, which decides where it may go.
+ *
+ *   from      clients  service imports  peers  leaf nodes  hubs  gateways
+ *   HERE         x           x            x        x        x       x
+ *   LEAF         x           x            x        x        x       x
+ *   HUB          x           x                     x        x       x
+ *   ROUTE        x                                 x
+ *   GATEWAY      x                        x        x        x
+ *
+ * A queue group is served once: by a client of the cluster, else behind a leaf node, else in another
+ * cluster.
+ */
+#pragma once
+
+#include "core/account/account.h"
+
+enum rb_way_from { RB_FROM_HERE, RB_FROM_LEAF, RB_FROM_HUB, RB_FROM_ROUTE, RB_FROM_GATEWAY };
+
+/** The groups of a match in which a member was chosen. */
+struct rb_served {
+    const struct rb_match *match;
+    uint64_t bits[RB_MAIL_QUEUES_MAX / 64]; /* further groups count as served */
+};
+
+struct rb_way {
+    enum rb_way_from from;
+    bool all_groups; /* else only `queues` get the message */
+    uint32_t queue_count;
+    const struct rb_slice *queues;
+    struct rb_slice origin;     /* the leaf nodes' cluster that it has come from; empty: none */
+    struct rb_match_hint *hint; /* of the connection; NULL: none */
+    struct rb_slice unmapped; /* the subject before a mapping of the account; empty: none applied */
+    /* The delivery's own: */
+    struct rb_slice mapped_reply; /* for other servers (account/replies.h); empty: the message's */
+    struct rb_served *in_cluster, *by_leafs; /* NULL: nobody was asked */
+};
+
+/** True if the message is for this queue group, and no member has been chosen yet. */
+bool rb_way_is_open(const struct rb_way *way, struct rb_slice queue);
+
+/**
+ * Delivers a message that the server `name` has sent on `conn`, and traces it if its headers ask for
+ * that. Both `msg` and `way` are changed.
+ */
+void rb_deliver_inbound(struct rb_conn *conn, const char *name, struct rb_account *account,
+                        struct rb_msg *msg, struct rb_way *way);
+/** Delivers a message on its way, with no regard to its headers and reply. True: somebody got it. */
+bool rb_deliver_on_way(struct rb_account *account, const struct rb_msg *msg, struct rb_way *way);
+/** Takes what another shard has passed to this one (rb_core_shards.forward). */
+void rb_deliver_forwarded(struct rb_account *account, const struct rb_forward *forward,
+                          struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count);
