@@ -22,6 +22,8 @@ struct rb_closed;
 struct rb_cluster;
 struct rb_events;
 struct rb_gates;
+struct rb_gateway_table;
+struct rb_gateways;
 struct rb_jetstream;
 struct rb_jetstream_part;
 struct rb_members;
@@ -47,8 +49,9 @@ struct rb_node_shared {
     struct rb_auth_hook *auth_hook;    /* NULL: none */
     struct rb_core_settings *settings; /* at start */
     struct rb_account_table *accounts;
-    struct rb_gates *gates;     /* NULL: clients are never held back */
-    struct rb_members *members; /* NULL: there is no cluster */
+    struct rb_gates *gates;                 /* NULL: clients are never held back */
+    struct rb_members *members;             /* NULL: there is no cluster */
+    struct rb_gateway_table *gateway_table; /* NULL: there is no gateway block */
     uint32_t shard_count;
     char server_id[64];
     char server_name[256];
