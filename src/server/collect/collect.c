@@ -4,6 +4,7 @@
 
 #include "base/steps.h"
 #include "core/account/account.h"
+#include "core/account/records.h"
 #include "core/conn/conn.h"
 #include "core/conn/codec.h"
 #include "core/conn/visit.h"
@@ -160,6 +161,11 @@ static void copy_account(struct rb_report *report, const struct rb_account *acco
         .slow_consumers = rb_counter_get(&account->slow_consumers),
     };
     rb_traffic_add(&out->routes, &account->routes);
+    rb_traffic_add(&out->leafs, &account->leafs);
+    rb_traffic_add(&out->gateways, &account->gateways);
+    if (account->core->options.shard_index == 0) { /* the record counts those of all shards */
+        out->leafnodes = (uint64_t)atomic_load(&account->record->leafnodes);
+    }
     if (account->sublist == NULL) {
         return;
     }

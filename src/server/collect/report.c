@@ -30,6 +30,9 @@ void rb_report_deinit(struct rb_report *report)
     }
     free(report->routes);
     free(report->lanes);
+    free(report->leafs);
+    free(report->gateways);
+    free(report->interests);
     free(report->js_accounts);
     if (report->arena != NULL) {
         rb_arena_destroy(report->arena);
@@ -37,21 +40,24 @@ void rb_report_deinit(struct rb_report *report)
     memset(report, 0, sizeof(*report));
 }
 
-/* Returns the next zeroed item of an array of `bytes` each; NULL when memory is refused. */
-static void *grow(struct rb_report *report, void **items, uint32_t *count, uint32_t *cap,
+/* Returns the next zeroed item of `*array`, a pointer to items of `bytes` each; NULL when memory is refused. */
+static void *grow(struct rb_report *report, void *array, uint32_t *count, uint32_t *cap,
                   size_t bytes)
 {
+    char *items;
+    memcpy(&items, array, sizeof(items));
     if (*count == *cap) {
         uint32_t more = *cap == 0 ? FIRST_CAP : *cap > UINT32_MAX / 2 ? *cap : *cap * 2;
-        void *grown = more == *cap ? NULL : realloc(*items, more * bytes);
+        void *grown = more == *cap ? NULL : realloc(items, more * bytes);
         if (grown == NULL) {
             report->incomplete = true;
             return NULL;
         }
-        *items = grown;
+        items = grown;
+        memcpy(array, &items, sizeof(items));
         *cap = more;
     }
-    void *item = (char *)*items + (size_t)*count * bytes;
+    void *item = items + (size_t)*count * bytes;
     memset(item, 0, bytes);
     (*count)++;
     return item;
@@ -59,57 +65,55 @@ static void *grow(struct rb_report *report, void **items, uint32_t *count, uint3
 
 struct rb_report_conn *rb_report_add_conn(struct rb_report *report)
 {
-    void *items = report->conns;
-    struct rb_report_conn *conn =
-        grow(report, &items, &report->conn_count, &report->conn_cap, sizeof(*report->conns));
-    report->conns = items;
-    return conn;
+    return grow(report, &report->conns, &report->conn_count, &report->conn_cap,
+                sizeof(*report->conns));
 }
 
 struct rb_report_account *rb_report_add_account(struct rb_report *report)
 {
-    void *items = report->accounts;
-    struct rb_report_account *account = grow(report, &items, &report->account_count,
-                                             &report->account_cap, sizeof(*report->accounts));
-    report->accounts = items;
-    return account;
+    return grow(report, &report->accounts, &report->account_count, &report->account_cap,
+                sizeof(*report->accounts));
 }
 
 struct rb_report_js_account *rb_report_add_js_account(struct rb_report *report)
 {
-    void *items = report->js_accounts;
-    struct rb_report_js_account *account =
-        grow(report, &items, &report->js_account_count, &report->js_account_cap,
-             sizeof(*report->js_accounts));
-    report->js_accounts = items;
-    return account;
+    return grow(report, &report->js_accounts, &report->js_account_count, &report->js_account_cap,
+                sizeof(*report->js_accounts));
 }
 
 struct rb_report_sub *rb_report_add_sub(struct rb_report *report)
 {
-    void *items = report->subs;
-    struct rb_report_sub *sub =
-        grow(report, &items, &report->sub_count, &report->sub_cap, sizeof(*report->subs));
-    report->subs = items;
-    return sub;
+    return grow(report, &report->subs, &report->sub_count, &report->sub_cap, sizeof(*report->subs));
 }
 
 struct rb_report_route *rb_report_add_route(struct rb_report *report)
 {
-    void *items = report->routes;
-    struct rb_report_route *route =
-        grow(report, &items, &report->route_count, &report->route_cap, sizeof(*report->routes));
-    report->routes = items;
-    return route;
+    return grow(report, &report->routes, &report->route_count, &report->route_cap,
+                sizeof(*report->routes));
 }
 
 struct rb_report_lane *rb_report_add_lane(struct rb_report *report)
 {
-    void *items = report->lanes;
-    struct rb_report_lane *lane =
-        grow(report, &items, &report->lane_count, &report->lane_cap, sizeof(*report->lanes));
-    report->lanes = items;
-    return lane;
+    return grow(report, &report->lanes, &report->lane_count, &report->lane_cap,
+                sizeof(*report->lanes));
+}
+
+struct rb_report_leaf *rb_report_add_leaf(struct rb_report *report)
+{
+    return grow(report, &report->leafs, &report->leaf_count, &report->leaf_cap,
+                sizeof(*report->leafs));
+}
+
+struct rb_report_gateway *rb_report_add_gateway(struct rb_report *report)
+{
+    return grow(report, &report->gateways, &report->gateway_count, &report->gateway_cap,
+                sizeof(*report->gateways));
+}
+
+struct rb_report_interest *rb_report_add_interest(struct rb_report *report)
+{
+    return grow(report, &report->interests, &report->interest_count, &report->interest_cap,
+                sizeof(*report->interests));
 }
 
 void *rb_report_take(struct rb_report *report, size_t bytes)
@@ -164,7 +168,7 @@ static void merge(struct rb_report *report, struct rb_report_js_account *parts, 
     }
 }
 
-void rb_report_merge_js(struct rb_report *report)
+static void merge_js(struct rb_report *report)
 {
     struct rb_report_js_account *accounts = report->js_accounts;
     uint32_t count = 0;
@@ -181,4 +185,67 @@ void rb_report_merge_js(struct rb_report *report)
         accounts[count++] = accounts[first];
     }
     report->js_account_count = count;
+}
+
+static int by_cid(const struct rb_report_conn *a, const struct rb_report_conn *b)
+{
+    return a->cid < b->cid ? -1 : a->cid > b->cid;
+}
+
+static int by_leaf(const void *a, const void *b)
+{
+    return by_cid(&((const struct rb_report_leaf *)a)->conn,
+                  &((const struct rb_report_leaf *)b)->conn);
+}
+
+static int by_gateway(const void *left, const void *right)
+{
+    const struct rb_report_gateway *a = left, *b = right;
+    int order = rb_slice_order(a->name, b->name);
+    return order != 0 ? order : by_cid(&a->conn, &b->conn);
+}
+
+static int by_interest(const void *left, const void *right)
+{
+    const struct rb_report_interest *a = left, *b = right;
+    return a->cid != b->cid          ? (a->cid < b->cid ? -1 : 1)
+           : a->account < b->account ? -1
+                                     : a->account > b->account;
+}
+
+const struct rb_report_interest *rb_report_find_interest(const struct rb_report *report,
+                                                         uint64_t cid, uint32_t account)
+{
+    const struct rb_report_interest key = { .cid = cid, .account = account };
+    return report->interest_count == 0
+               ? NULL
+               : bsearch(&key, report->interests, report->interest_count, sizeof(key), by_interest);
+}
+
+/* A walk may have returned a connection twice. */
+static void sort_leafs(struct rb_report *report)
+{
+    struct rb_report_leaf *leafs = report->leafs;
+    uint32_t count = 1;
+    qsort(leafs, report->leaf_count, sizeof(*leafs), by_leaf);
+    for (uint32_t i = 1; i < report->leaf_count; i++) {
+        if (leafs[i].conn.cid != leafs[count - 1].conn.cid) {
+            leafs[count++] = leafs[i];
+        }
+    }
+    report->leaf_count = count;
+}
+
+void rb_report_finish(struct rb_report *report)
+{
+    merge_js(report);
+    if (report->leaf_count > 0) {
+        sort_leafs(report);
+    }
+    if (report->gateway_count > 0) {
+        qsort(report->gateways, report->gateway_count, sizeof(*report->gateways), by_gateway);
+    }
+    if (report->interest_count > 0) {
+        qsort(report->interests, report->interest_count, sizeof(*report->interests), by_interest);
+    }
 }

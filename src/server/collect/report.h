@@ -30,6 +30,30 @@ struct rb_report_route {
     uint32_t sub_cap;
 };
 
+/** A leaf node connection. */
+struct rb_report_leaf {
+    struct rb_report_conn conn;
+    struct rb_slice name, compression; /* `name` of the other server */
+    bool spoke, isolated;
+};
+
+/** A connection to or from another cluster. */
+struct rb_report_gateway {
+    struct rb_report_conn conn; /* sub_count: the other cluster's interest, if it is outbound */
+    struct rb_slice name;       /* of the other cluster */
+    uint32_t number;            /* of that cluster, in the sublists */
+    bool outbound, configured;
+};
+
+/** The interest of another cluster in one account, if it has any. */
+struct rb_report_interest {
+    uint64_t cid;     /* of the outbound connection */
+    uint32_t account; /* id */
+    uint32_t sub_count, queue_count;
+    uint32_t
+        first_sub; /* with gateway_subs: in rb_report.subs, they are those with `cid` from here on */
+};
+
 /** One kind of frames exchanged with another server (core/replication.h), of all homes together. */
 struct rb_report_lane {
     uint32_t number; /* of peer and kind: the same on all shards */
@@ -45,7 +69,7 @@ struct rb_report_account {
     struct rb_slice name;
     uint64_t conns, total_conns, leafnodes, subs;
     uint64_t in_msgs, in_bytes, out_msgs, out_bytes, slow_consumers; /* in: from clients */
-    struct rb_traffic_sum routes;                                    /* the part of routes */
+    struct rb_traffic_sum routes, leafs, gateways;                   /* parts of the above */
     uint64_t cache_count, insert_count, remove_count, match_count, cache_hit_count;
     uint32_t max_fanout;
     uint64_t fanout_sum, fanout_count; /* over cached results */
@@ -125,7 +149,10 @@ struct rb_report_request {
     int64_t sub_account;
     bool urls; /* addresses that clients are told */
     bool routes;
-    bool route_subs;                      /* the interest of their peers, one by one */
+    bool route_subs; /* the interest of their peers, one by one */
+    bool leafs;      /* chosen and copied as connections are */
+    bool gateways;
+    bool gateway_subs;                    /* the interest of other clusters, one by one */
     bool js;                              /* accounts with JetStream */
     bool js_streams, js_consumers;        /* their streams, and the consumers of these */
     bool js_replicas;                     /* the servers of these streams */
@@ -148,6 +175,10 @@ struct rb_report {
     struct rb_report_sub *subs;
     struct rb_report_route *routes;
     struct rb_report_lane *lanes; /* with `routes` */
+    struct rb_report_leaf *leafs;
+    struct rb_report_gateway *gateways;
+    struct rb_report_interest *interests; /* with `gateways` */
+    uint32_t leaf_count, leaf_cap, gateway_count, gateway_cap, interest_count, interest_cap;
     struct rb_report_js_account *js_accounts;
     uint32_t js_account_count, js_account_cap;
     /** Reason: the log has stopped, or the disk is full; empty: all is well. */
@@ -161,6 +192,19 @@ struct rb_report {
     } urls, ws_urls; /* of all servers of the cluster; empty: there are no others */
     bool incomplete; /* memory was refused */
 };
+
+/** The connections of /connz: those of `conns`, then the leaf nodes. */
+static inline uint32_t rb_report_conn_count(const struct rb_report *report)
+{
+    return report->conn_count + report->leaf_count;
+}
+
+static inline const struct rb_report_conn *rb_report_conn_at(const struct rb_report *report,
+                                                             uint32_t index)
+{
+    return index < report->conn_count ? &report->conns[index]
+                                      : &report->leafs[index - report->conn_count].conn;
+}
 
 /**
  * An rb_ask_some: `arg` is a struct rb_report. An object that exists from the first slice to the
@@ -178,8 +222,14 @@ bool rb_shard_report_routes(void *shard, struct rb_report *report,
                             struct rb_route_collect **collect, uint32_t *steps);
 void rb_shard_report_routes_end(struct rb_route_collect *collect); /* NULL is allowed */
 void rb_report_init(struct rb_report *report, const struct rb_report_request *request);
-/** Call after the last shard: makes one entry of those that several homes have added for an account. */
-void rb_report_merge_js(struct rb_report *report);
+/**
+ * Call after the last shard: makes one entry of those that several homes have added for an account,
+ * and sorts the leaf nodes by cid and the gateways by name.
+ */
+void rb_report_finish(struct rb_report *report);
+/** Call after rb_report_finish. NULL: that connection's cluster has none in the account. */
+const struct rb_report_interest *rb_report_find_interest(const struct rb_report *report,
+                                                         uint64_t cid, uint32_t account);
 void rb_report_deinit(struct rb_report *report);
 
 /**
@@ -192,6 +242,9 @@ struct rb_report_js_account *rb_report_add_js_account(struct rb_report *report);
 struct rb_report_sub *rb_report_add_sub(struct rb_report *report);
 struct rb_report_route *rb_report_add_route(struct rb_report *report);
 struct rb_report_lane *rb_report_add_lane(struct rb_report *report);
+struct rb_report_leaf *rb_report_add_leaf(struct rb_report *report);
+struct rb_report_gateway *rb_report_add_gateway(struct rb_report *report);
+struct rb_report_interest *rb_report_add_interest(struct rb_report *report);
 /** Zeroed memory in the report's arena; NULL when refused. */
 void *rb_report_take(struct rb_report *report, size_t bytes);
 /** A copy in the arena; empty when refused. */

@@ -105,6 +105,26 @@ static void add_shard(const struct rb_monitor_shard *shard, struct rb_json_out *
     rb_json_out_object_end(json);
 }
 
+static void set_missing_remotes(const struct rb_monitor_view *view, struct rb_json_out *json)
+{
+    const struct rb_config_leaf *leaf = view->config->lists->leaf;
+    if (leaf == NULL) {
+        return;
+    }
+    rb_json_out_set_array(json, "missing_remotes");
+    for (uint32_t i = 0; i < leaf->options.remote_count; i++) {
+        const struct rb_leaf_remote *remote = &leaf->options.remotes[i];
+        if (!remote->disabled && !view->remotes[i].connected) {
+            rb_json_out_object(json);
+            rb_json_out_set_text(json, "url", remote->urls[0].shown);
+            rb_json_out_set_text(json, "account", remote->account);
+            rb_json_out_opt_text(json, "why", view->remotes[i].why);
+            rb_json_out_object_end(json);
+        }
+    }
+    rb_json_out_array_end(json);
+}
+
 bool rb_doc_dashboardz(const struct rb_monitor_view *view, struct rb_json_out *json)
 {
     rb_json_out_object(json);
@@ -112,6 +132,7 @@ bool rb_doc_dashboardz(const struct rb_monitor_view *view, struct rb_json_out *j
     rb_json_out_set_text(json, "ringbus_version", view->ringbus_version);
     rb_json_out_set_bool(json, "accepting", view->accepting);
     rb_json_out_opt_text(json, "missing_routes", view->missing_routes);
+    set_missing_remotes(view, json);
     rb_json_out_set_array(json, "shards");
     for (uint32_t i = 0; i < view->shard_count; i++) {
         add_shard(&view->shards[i], json);

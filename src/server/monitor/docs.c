@@ -12,51 +12,89 @@ void rb_doc_head(const struct rb_monitor_view *view, struct rb_json_out *json)
     rb_json_out_set_time(json, "now", view->now_wall_ns, false);
 }
 
-void rb_doc_by_kind(struct rb_json_out *json, const char *key, uint64_t clients, uint64_t routes)
+void rb_doc_by_kind(struct rb_json_out *json, const char *key, const struct rb_by_kind *counts)
 {
     rb_json_out_set_object(json, key);
-    rb_json_out_set_uint(json, "clients", clients);
-    rb_json_out_set_uint(json, "routes", routes);
-    rb_json_out_set_uint(json, "gateways", 0);
-    rb_json_out_set_uint(json, "leafs", 0);
+    rb_json_out_set_uint(json, "clients", counts->clients);
+    rb_json_out_set_uint(json, "routes", counts->routes);
+    rb_json_out_set_uint(json, "gateways", counts->gateways);
+    rb_json_out_set_uint(json, "leafs", counts->leafs);
     rb_json_out_object_end(json);
 }
 
-void rb_doc_traffic(struct rb_json_out *json, const char *key, uint64_t msgs, uint64_t bytes,
-                    const uint64_t routes[2])
+/** The object stays open. */
+static void begin_traffic(struct rb_json_out *json, const char *key, uint64_t msgs, uint64_t bytes)
 {
     rb_json_out_set_object(json, key);
     rb_json_out_set_uint(json, "msgs", msgs);
     rb_json_out_set_uint(json, "bytes", bytes);
-    if (routes != NULL) {
-        rb_doc_traffic(json, "gateways", 0, 0, NULL);
-        rb_doc_traffic(json, "routes", routes[0], routes[1], NULL);
-        rb_doc_traffic(json, "leafs", 0, 0, NULL);
-    }
+}
+
+void rb_doc_traffic(struct rb_json_out *json, const char *key, uint64_t msgs, uint64_t bytes)
+{
+    begin_traffic(json, key, msgs, bytes);
     rb_json_out_object_end(json);
+}
+
+void rb_doc_account_stats(struct rb_json_out *json, const struct rb_account_sum *sum)
+{
+    rb_json_out_set_uint(json, "num_subscriptions", sum->subs);
+    begin_traffic(json, "sent", sum->out_msgs, sum->out_bytes);
+    rb_doc_traffic(json, "gateways", sum->gateways.out_msgs, sum->gateways.out_bytes);
+    rb_doc_traffic(json, "routes", sum->routes.out_msgs, sum->routes.out_bytes);
+    rb_doc_traffic(json, "leafs", sum->leafs.out_msgs, sum->leafs.out_bytes);
+    rb_json_out_object_end(json);
+    begin_traffic(json, "received", sum->in_msgs, sum->in_bytes);
+    rb_doc_traffic(json, "gateways", sum->gateways.in_msgs, sum->gateways.in_bytes);
+    rb_doc_traffic(json, "routes", sum->routes.in_msgs, sum->routes.in_bytes);
+    rb_doc_traffic(json, "leafs", sum->leafs.in_msgs, sum->leafs.in_bytes);
+    rb_json_out_object_end(json);
+    rb_json_out_set_uint(json, "slow_consumers", sum->slow_consumers);
+}
+
+static void add_traffic(struct rb_traffic_sum *sum, const struct rb_traffic_sum *part)
+{
+    sum->in_msgs += part->in_msgs;
+    sum->in_bytes += part->in_bytes;
+    sum->out_msgs += part->out_msgs;
+    sum->out_bytes += part->out_bytes;
+}
+
+static void add_kinds(struct rb_by_kind *sum, struct rb_by_kind part)
+{
+    sum->clients += part.clients;
+    sum->routes += part.routes;
+    sum->gateways += part.gateways;
+    sum->leafs += part.leafs;
+    sum->all += part.clients + part.routes + part.gateways + part.leafs;
+}
+
+void rb_monitor_add(struct rb_monitor_totals *totals, const struct rb_monitor_shard *shard)
+{
+    totals->conns += shard->conns;
+    totals->conns_total += shard->conns_total;
+    totals->subs += shard->subs;
+    totals->in_msgs += shard->in_msgs;
+    totals->in_bytes += shard->in_bytes;
+    totals->out_msgs += shard->out_msgs;
+    totals->out_bytes += shard->out_bytes;
+    totals->stalled += shard->stalled;
+    add_traffic(&totals->links, &shard->links);
+    add_kinds(&totals->slow, (struct rb_by_kind){ .clients = shard->slow_consumers,
+                                                  .routes = shard->slow_routes,
+                                                  .gateways = shard->slow_gateways,
+                                                  .leafs = shard->slow_leafs });
+    add_kinds(&totals->stale, (struct rb_by_kind){ .clients = shard->stale_conns,
+                                                   .routes = shard->stale_routes,
+                                                   .gateways = shard->stale_gateways,
+                                                   .leafs = shard->stale_leafs });
 }
 
 void rb_monitor_sum(const struct rb_monitor_view *view, struct rb_monitor_totals *ret_totals)
 {
     *ret_totals = (struct rb_monitor_totals){ 0 };
     for (uint32_t i = 0; i < view->shard_count; i++) {
-        const struct rb_monitor_shard *shard = &view->shards[i];
-        ret_totals->conns += shard->conns;
-        ret_totals->conns_total += shard->conns_total;
-        ret_totals->subs += shard->subs;
-        ret_totals->in_msgs += shard->in_msgs;
-        ret_totals->in_bytes += shard->in_bytes;
-        ret_totals->out_msgs += shard->out_msgs;
-        ret_totals->out_bytes += shard->out_bytes;
-        ret_totals->slow_consumers += shard->slow_consumers;
-        ret_totals->stale_conns += shard->stale_conns;
-        ret_totals->stalled += shard->stalled;
-        ret_totals->slow_routes += shard->slow_routes;
-        ret_totals->stale_routes += shard->stale_routes;
-        ret_totals->routes.in_msgs += shard->routes.in_msgs;
-        ret_totals->routes.in_bytes += shard->routes.in_bytes;
-        ret_totals->routes.out_msgs += shard->routes.out_msgs;
-        ret_totals->routes.out_bytes += shard->routes.out_bytes;
+        rb_monitor_add(ret_totals, &view->shards[i]);
     }
 }
 
@@ -93,10 +131,9 @@ static void add_part(struct rb_report_account *sum, const struct rb_report_accou
     sum->out_msgs += part->out_msgs;
     sum->out_bytes += part->out_bytes;
     sum->slow_consumers += part->slow_consumers;
-    sum->routes.in_msgs += part->routes.in_msgs;
-    sum->routes.in_bytes += part->routes.in_bytes;
-    sum->routes.out_msgs += part->routes.out_msgs;
-    sum->routes.out_bytes += part->routes.out_bytes;
+    add_traffic(&sum->routes, &part->routes);
+    add_traffic(&sum->leafs, &part->leafs);
+    add_traffic(&sum->gateways, &part->gateways);
     sum->cache_count += part->cache_count;
     sum->insert_count += part->insert_count;
     sum->remove_count += part->remove_count;
@@ -210,6 +247,7 @@ static bool plan_connz(const struct rb_monitor_view *view, const struct rb_doc_o
                                            : 0;
     request->conn_subs =
         options->subs || options->subs_detail || options->filter_subject[0] != '\0';
+    request->leafs = (request->conns & RB_CONNS_OPEN) != 0;
     request->conn_certs = options->auth;
     request->cid = options->cid;
     if (options->account[0] != '\0') {
@@ -217,6 +255,18 @@ static bool plan_connz(const struct rb_monitor_view *view, const struct rb_doc_o
         return request->conns != 0 && request->conn_account >= 0;
     }
     return request->conns != 0;
+}
+
+static bool plan_leafz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
+                       struct rb_report_request *request)
+{
+    request->leafs = true;
+    request->conn_subs = options->subs;
+    if (options->account[0] != '\0') {
+        request->conn_account = rb_doc_account_id(view, options->account);
+        return request->conn_account >= 0;
+    }
+    return true;
 }
 
 bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
@@ -266,6 +316,13 @@ bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
         request->routes = view->cluster_name[0] != '\0';
         request->route_subs = options->subs || options->subs_detail;
         return request->routes;
+    case RB_DOC_LEAFZ:
+        return plan_leafz(view, options, request);
+    case RB_DOC_GATEWAYZ:
+        request->gateways = view->config->lists->gateway != NULL;
+        request->gateway_subs = (options->subs || options->subs_detail) &&
+                                (options->accounts || options->account[0] != '\0');
+        return request->gateways;
     case RB_DOC_DASHBOARDZ:
         request->js = request->js_streams = request->js_consumers = view->jetstream.enabled;
         request->js_replicas = true;
@@ -288,9 +345,9 @@ bool rb_doc_build(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
     case RB_DOC_ROUTEZ:
         return rb_doc_routez(view, options, json);
     case RB_DOC_GATEWAYZ:
-        return rb_doc_gatewayz(view, json);
+        return rb_doc_gatewayz(view, options, json);
     case RB_DOC_LEAFZ:
-        return rb_doc_leafz(view, json);
+        return rb_doc_leafz(view, options, json);
     case RB_DOC_SUBSZ:
         return rb_doc_subsz(view, options, json, error);
     case RB_DOC_ACCOUNTZ:

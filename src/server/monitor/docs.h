@@ -109,8 +109,10 @@ bool rb_doc_connz(const struct rb_monitor_view *view, const struct rb_doc_option
                   struct rb_json_out *json, struct rb_doc_error *error);
 bool rb_doc_routez(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                    struct rb_json_out *json);
-bool rb_doc_gatewayz(const struct rb_monitor_view *view, struct rb_json_out *json);
-bool rb_doc_leafz(const struct rb_monitor_view *view, struct rb_json_out *json);
+bool rb_doc_gatewayz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
+                     struct rb_json_out *json);
+bool rb_doc_leafz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
+                  struct rb_json_out *json);
 bool rb_doc_subsz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                   struct rb_json_out *json, struct rb_doc_error *error);
 bool rb_doc_accountz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
@@ -164,13 +166,16 @@ static inline uint64_t rb_doc_since(uint64_t later_ns, uint64_t earlier_ns)
 }
 
 /** Writes a count by kind of connection under `key`. */
-void rb_doc_by_kind(struct rb_json_out *json, const char *key, uint64_t clients, uint64_t routes);
-/**
- * Writes members "msgs" and "bytes" under `key`; with `routes` also the separate counters, as
- * nats-server's DataStats.
- */
-void rb_doc_traffic(struct rb_json_out *json, const char *key, uint64_t msgs, uint64_t bytes,
-                    const uint64_t routes[2]);
+void rb_doc_by_kind(struct rb_json_out *json, const char *key, const struct rb_by_kind *counts);
+/** Writes members "msgs" and "bytes" under `key`. */
+void rb_doc_traffic(struct rb_json_out *json, const char *key, uint64_t msgs, uint64_t bytes);
+/** Members "num_subscriptions" to "slow_consumers" of an account's statistics. */
+void rb_doc_account_stats(struct rb_json_out *json, const struct rb_account_sum *sum);
+/** One connection as /connz shows it. */
+void rb_doc_conn(const struct rb_monitor_view *view, struct rb_json_out *json,
+                 const struct rb_report_conn *conn, const struct rb_doc_options *options);
+/** Member "proxy", if the connection came through one. */
+void rb_doc_proxy(struct rb_json_out *json, const struct rb_report_conn *conn);
 /**
  * Sums an account's parts over the shards; `id` -1: all accounts together. False: not on any shard.
  */

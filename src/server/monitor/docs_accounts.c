@@ -360,12 +360,15 @@ bool rb_doc_accstatz(const struct rb_monitor_view *view, const struct rb_doc_opt
         rb_json_out_set_uint(json, "conns", sum.conns);
         rb_json_out_set_uint(json, "leafnodes", sum.leafnodes);
         rb_json_out_set_uint(json, "total_conns", sum.conns + sum.leafnodes);
-        rb_json_out_set_uint(json, "num_subscriptions", sum.subs);
-        rb_doc_traffic(json, "sent", sum.out_msgs, sum.out_bytes,
-                       (uint64_t[]){ sum.routes.out_msgs, sum.routes.out_bytes });
-        rb_doc_traffic(json, "received", sum.in_msgs, sum.in_bytes,
-                       (uint64_t[]){ sum.routes.in_msgs, sum.routes.in_bytes });
-        rb_json_out_set_uint(json, "slow_consumers", sum.slow_consumers);
+        rb_doc_account_stats(json, &(struct rb_account_sum){ .subs = sum.subs,
+                                                             .in_msgs = sum.in_msgs,
+                                                             .in_bytes = sum.in_bytes,
+                                                             .out_msgs = sum.out_msgs,
+                                                             .out_bytes = sum.out_bytes,
+                                                             .slow_consumers = sum.slow_consumers,
+                                                             .routes = sum.routes,
+                                                             .leafs = sum.leafs,
+                                                             .gateways = sum.gateways });
         rb_json_out_object_end(json);
     }
     rb_json_out_array_end(json);

@@ -137,6 +137,7 @@ static const char *type_of(const struct rb_report_conn *conn)
         return "mqtt";
     case RB_TYPE_LEAFNODE:
     case RB_TYPE_LEAFNODE_WS:
+    case RB_TYPE_GATEWAY:
         return NULL;
     default:
         return "nats";
@@ -160,8 +161,17 @@ static void set_times(struct rb_json_out *json, const struct rb_report_conn *con
                          rb_uptime_text(rb_doc_since(stop_ns, conn->last_wall_ns), text));
 }
 
-static void add_conn(const struct rb_monitor_view *view, struct rb_json_out *json,
-                     const struct rb_report_conn *conn, const struct rb_doc_options *options)
+void rb_doc_proxy(struct rb_json_out *json, const struct rb_report_conn *conn)
+{
+    if (conn->proxy_key.len > 0) {
+        rb_json_out_set_object(json, "proxy");
+        rb_json_out_set_string(json, "key", conn->proxy_key);
+        rb_json_out_object_end(json);
+    }
+}
+
+void rb_doc_conn(const struct rb_monitor_view *view, struct rb_json_out *json,
+                 const struct rb_report_conn *conn, const struct rb_doc_options *options)
 {
     char ip[RB_ADDR_TEXT_MAX] = "";
     if (conn->peer.family != 0) {
@@ -170,7 +180,10 @@ static void add_conn(const struct rb_monitor_view *view, struct rb_json_out *jso
     const char *type = type_of(conn);
     rb_json_out_object(json);
     rb_json_out_set_uint(json, "cid", conn->cid);
-    rb_json_out_set_text(json, "kind", type == NULL ? "Leafnode" : "Client");
+    rb_json_out_set_text(json, "kind",
+                         type != NULL                    ? "Client"
+                         : conn->type == RB_TYPE_GATEWAY ? "Gateway"
+                                                         : "Leafnode");
     rb_json_out_opt_text(json, "type", type);
     rb_json_out_set_text(json, "ip", ip);
     rb_json_out_set_uint(json, "port", conn->peer.port);
@@ -199,11 +212,7 @@ static void add_conn(const struct rb_monitor_view *view, struct rb_json_out *jso
     if (options->auth) {
         rb_json_out_opt_string(json, "name_tag", conn->account_name);
     }
-    if (conn->proxy_key.len > 0) {
-        rb_json_out_set_object(json, "proxy");
-        rb_json_out_set_string(json, "key", conn->proxy_key);
-        rb_json_out_object_end(json);
-    }
+    rb_doc_proxy(json, conn);
     rb_json_out_object_end(json);
 }
 
@@ -228,16 +237,15 @@ static bool select_conns(const struct rb_monitor_view *view, const struct rb_doc
                          const struct rb_report_conn ***ret_list, uint32_t *ret_count)
 {
     const struct rb_report *report = view->report;
-    uint32_t total = report == NULL ? 0 : report->conn_count;
+    uint32_t total = report == NULL ? 0 : rb_report_conn_count(report);
     const struct rb_report_conn **list = malloc(((size_t)total + 1) * sizeof(*list));
     if (list == NULL) {
         return false;
     }
     uint32_t count = 0;
     for (uint32_t i = 0; i < total; i++) {
-        if (wanted(&report->conns[i], options)) {
-            list[count++] = &report->conns[i];
-        }
+        list[count] = rb_report_conn_at(report, i);
+        count += wanted(list[count], options);
     }
     struct order order = { .sort = options->sort, .now_ns = view->now_wall_ns };
     qsort_r(list, count, sizeof(*list), compare, &order);
@@ -285,7 +293,7 @@ bool rb_doc_connz(const struct rb_monitor_view *view, const struct rb_doc_option
     set_head(view, json, true, shown, count, offset, limit);
     rb_json_out_array(json);
     for (uint64_t i = begin; i < begin + shown && !json->out->failed; i++) {
-        add_conn(view, json, list[i], options);
+        rb_doc_conn(view, json, list[i], options);
     }
     rb_json_out_array_end(json);
     rb_json_out_object_end(json);

@@ -1,8 +1,11 @@
-/* docs_links.c - /routez, /gatewayz, /leafz. ringbus has no gateways and leaf nodes: their
- * documents are empty. */
+/* docs_links.c - connections to other servers: /routez, /leafz, /gatewayz. */
 #include "cluster/members/options.h"
 #include "cluster/replication/replicator.h"
 #include "server/monitor/docs.h"
+
+#define INTEREST_ONLY_THRESHOLD 1000 /* of nats-server's optimistic mode, which ringbus lacks */
+
+/* /routez */
 
 static void set_permissions(struct rb_json_out *json, const char *key, bool set,
                             const struct rb_cluster_subjects *subjects)
@@ -99,23 +102,165 @@ bool rb_doc_routez(const struct rb_monitor_view *view, const struct rb_doc_optio
     return true;
 }
 
-bool rb_doc_gatewayz(const struct rb_monitor_view *view, struct rb_json_out *json)
+/* /leafz */
+
+static void add_leaf(struct rb_json_out *json, const struct rb_report_leaf *leaf,
+                     const struct rb_doc_options *options)
 {
+    const struct rb_report_conn *conn = &leaf->conn;
+    char ip[RB_ADDR_TEXT_MAX], text[RB_UPTIME_TEXT_MAX];
+    rb_json_out_object(json);
+    rb_json_out_set_uint(json, "id", conn->cid);
+    rb_json_out_set_string(json, "name", leaf->name);
+    rb_json_out_set_bool(json, "is_spoke", leaf->spoke);
+    rb_json_out_opt_bool(json, "is_isolated", leaf->isolated);
+    rb_json_out_set_string(json, "account", conn->account_name);
+    rb_json_out_set_text(json, "ip", rb_addr_format_ip(&conn->peer, ip));
+    rb_json_out_set_uint(json, "port", conn->peer.port);
+    rb_json_out_set_text(json, "rtt", rb_rtt_text(conn->rtt_ns, text));
+    rb_json_out_set_uint(json, "in_msgs", conn->in_msgs);
+    rb_json_out_set_uint(json, "out_msgs", conn->out_msgs);
+    rb_json_out_set_uint(json, "in_bytes", conn->in_bytes);
+    rb_json_out_set_uint(json, "out_bytes", conn->out_bytes);
+    rb_json_out_set_uint(json, "subscriptions", conn->sub_count);
+    rb_doc_sub_lists(json, conn, options);
+    rb_json_out_opt_string(json, "compression", leaf->compression);
+    rb_json_out_opt_bool(json, "websocket", conn->type == RB_TYPE_LEAFNODE_WS);
+    rb_doc_proxy(json, conn);
+    rb_json_out_object_end(json);
+}
+
+bool rb_doc_leafz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
+                  struct rb_json_out *json)
+{
+    uint32_t count = view->report == NULL ? 0 : view->report->leaf_count;
     rb_json_out_object(json);
     rb_doc_head(view, json);
-    rb_doc_empty(json, "outbound_gateways");
-    rb_doc_empty(json, "inbound_gateways");
+    rb_json_out_set_uint(json, "leafnodes", count);
+    rb_json_out_set_array(json, "leafs");
+    for (uint32_t i = 0; i < count && !json->out->failed; i++) {
+        add_leaf(json, &view->report->leafs[i], options);
+    }
+    rb_json_out_array_end(json);
     rb_json_out_object_end(json);
     return true;
 }
 
-bool rb_doc_leafz(const struct rb_monitor_view *view, struct rb_json_out *json)
+/* /gatewayz */
+
+static void set_interest(struct rb_json_out *json, const struct rb_report *report,
+                         const struct rb_report_interest *interest,
+                         const struct rb_doc_options *options)
 {
+    rb_json_out_opt_uint(json, "num_subs", interest->sub_count);
+    rb_json_out_opt_uint(json, "num_queue_subs", interest->queue_count);
+    if (!report->request.gateway_subs) {
+        return;
+    }
+    rb_json_out_set_array(json, options->subs ? "subscriptions_list" : "subscriptions_list_detail");
+    const struct rb_report_sub *sub = &report->subs[interest->first_sub];
+    for (uint32_t left = interest->sub_count; left > 0; sub++) {
+        if (sub->cid != interest->cid) {
+            continue;
+        }
+        if (options->subs) {
+            rb_json_out_string(json, sub->subject);
+        } else {
+            rb_doc_sub_detail(json, sub, (struct rb_slice){ 0 });
+        }
+        left--;
+    }
+    rb_json_out_array_end(json);
+}
+
+static void set_accounts(const struct rb_monitor_view *view, struct rb_json_out *json, uint64_t cid,
+                         const struct rb_doc_options *options)
+{
+    const struct rb_policy *policy = view->config->policy;
+    const struct rb_report *report = view->report;
+    int64_t only = rb_doc_account_id(view, options->account);
+    if (options->account[0] != '\0' ? only < 0 : !options->accounts) {
+        return;
+    }
+    rb_json_out_set_array(json, "accounts");
+    for (uint32_t i = 0; i < policy->account_count; i++) {
+        const struct rb_policy_account *account = &policy->accounts[i];
+        if (only >= 0 && only != account->id) {
+            continue;
+        }
+        const struct rb_report_interest *interest =
+            rb_report_find_interest(report, cid, account->id);
+        rb_json_out_object(json);
+        rb_json_out_set_string(json, "name", account->name);
+        rb_json_out_set_text(json, "interest_mode", "Interest-Only");
+        rb_json_out_set_uint(json, "interest_only_threshold", INTEREST_ONLY_THRESHOLD);
+        if (interest != NULL) {
+            set_interest(json, report, interest, options);
+        }
+        rb_json_out_object_end(json);
+    }
+    rb_json_out_array_end(json);
+}
+
+static void add_gateway(const struct rb_monitor_view *view, struct rb_json_out *json,
+                        const struct rb_report_gateway *gateway,
+                        const struct rb_doc_options *options)
+{
+    static const struct rb_doc_options plain;
+    rb_json_out_object(json);
+    rb_json_out_set_bool(json, "configured", gateway->configured);
+    rb_json_out_key(json, "connection");
+    rb_doc_conn(view, json, &gateway->conn, &plain);
+    set_accounts(view, json, gateway->conn.cid, options);
+    rb_json_out_object_end(json);
+}
+
+/* By the other cluster's name: its outbound connection, or an array of its inbound ones. */
+static void set_gateways(const struct rb_monitor_view *view, struct rb_json_out *json,
+                         bool outbound, const struct rb_doc_options *options)
+{
+    const struct rb_report *report = view->report;
+    const struct rb_report_gateway *last = NULL;
+    rb_json_out_set_object(json, outbound ? "outbound_gateways" : "inbound_gateways");
+    for (uint32_t i = 0; report != NULL && i < report->gateway_count; i++) {
+        const struct rb_report_gateway *gateway = &report->gateways[i];
+        bool first = last == NULL || !rb_slice_equal(last->name, gateway->name);
+        if (gateway->outbound != outbound || (outbound && !first) ||
+            (options->name[0] != '\0' &&
+             !rb_slice_equal(gateway->name, rb_slice_text(options->name)))) {
+            continue;
+        }
+        if (first && !outbound && last != NULL) {
+            rb_json_out_array_end(json);
+        }
+        if (first) {
+            rb_json_out_key_slice(json, gateway->name);
+        }
+        if (first && !outbound) {
+            rb_json_out_array(json);
+        }
+        add_gateway(view, json, gateway, options);
+        last = gateway;
+    }
+    if (!outbound && last != NULL) {
+        rb_json_out_array_end(json);
+    }
+    rb_json_out_object_end(json);
+}
+
+bool rb_doc_gatewayz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
+                     struct rb_json_out *json)
+{
+    const struct rb_config_gateway *gateway = view->config->lists->gateway;
     rb_json_out_object(json);
     rb_doc_head(view, json);
-    rb_json_out_set_uint(json, "leafnodes", 0);
-    rb_json_out_set_array(json, "leafs");
-    rb_json_out_array_end(json);
+    if (gateway != NULL) {
+        rb_json_out_set_text(json, "name", gateway->options.name);
+        rb_json_out_set_text(json, "host", gateway->options.host);
+        rb_json_out_opt_uint(json, "port", view->gateway_port);
+    }
+    set_gateways(view, json, true, options);
+    set_gateways(view, json, false, options);
     rb_json_out_object_end(json);
     return true;
 }

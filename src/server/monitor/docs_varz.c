@@ -136,17 +136,16 @@ static void set_websocket(const struct rb_monitor_view *view, struct rb_json_out
     rb_json_out_object_end(json);
 }
 
-static void set_urls(struct rb_json_out *json, const struct rb_cluster_options *options)
+static void set_urls(struct rb_json_out *json, const struct rb_cluster_route *urls, uint32_t count)
 {
-    if (options->route_count == 0) {
+    if (count == 0) {
         return;
     }
     rb_json_out_set_array(json, "urls");
-    for (uint32_t i = 0; i < options->route_count; i++) {
-        const struct rb_cluster_route *route = &options->routes[i];
+    for (uint32_t i = 0; i < count; i++) {
         char text[RB_CONFIG_TEXT_MAX + 16];
-        (void)snprintf(text, sizeof(text), strchr(route->host, ':') == NULL ? "%s:%u" : "[%s]:%u",
-                       route->host, route->port);
+        (void)snprintf(text, sizeof(text), strchr(urls[i].host, ':') == NULL ? "%s:%u" : "[%s]:%u",
+                       urls[i].host, urls[i].port);
         rb_json_out_string(json, rb_slice_text(text));
     }
     rb_json_out_array_end(json);
@@ -162,7 +161,7 @@ static void set_cluster(const struct rb_monitor_view *view, struct rb_json_out *
         rb_json_out_opt_text(json, "addr", options->host);
         rb_json_out_opt_uint(json, "cluster_port", view->cluster_port);
         rb_json_out_opt_float(json, "auth_timeout", (double)options->auth_timeout_ns / NS_PER_S);
-        set_urls(json, options);
+        set_urls(json, options->routes, options->route_count);
         rb_json_out_set_float(json, "tls_timeout",
                               options->tls_timeout_ns == 0
                                   ? TLS_TIMEOUT_S
@@ -171,7 +170,102 @@ static void set_cluster(const struct rb_monitor_view *view, struct rb_json_out *
         rb_json_out_opt_bool(json, "tls_verify", tls->set);
         rb_json_out_set_int(json, "pool_size", options->pool_size);
         set_seconds_time(json, "tls_cert_not_after", view->cluster_tls_not_after_s);
+    } else if (view->config->lists->gateway != NULL) {
+        rb_json_out_set_text(json, "name", view->config->lists->gateway->options.name);
     }
+    rb_json_out_object_end(json);
+}
+
+static void opt_seconds(struct rb_json_out *json, const char *key, uint64_t ns)
+{
+    rb_json_out_opt_float(json, key, (double)ns / NS_PER_S);
+}
+
+static void set_other_clusters(struct rb_json_out *json, const struct rb_config_gateway *gateway)
+{
+    rb_json_out_set_array(json, "gateways");
+    for (uint32_t i = 0; i < gateway->options.remote_count; i++) {
+        const struct rb_gateway_remote *remote = &gateway->options.remotes[i];
+        rb_json_out_object(json);
+        rb_json_out_set_text(json, "name", remote->name);
+        opt_seconds(json, "tls_timeout", (uint64_t)gateway->remote_tls[i].timeout_ns);
+        set_urls(json, remote->urls, remote->url_count);
+        rb_json_out_object_end(json);
+    }
+    rb_json_out_array_end(json);
+}
+
+static void set_gateway(const struct rb_monitor_view *view, struct rb_json_out *json)
+{
+    const struct rb_config_gateway *gateway = view->config->lists->gateway;
+    rb_json_out_set_object(json, "gateway");
+    if (gateway != NULL) {
+        const struct rb_gateway_options *options = &gateway->options;
+        rb_json_out_set_text(json, "name", options->name);
+        rb_json_out_set_text(json, "host", options->host);
+        rb_json_out_opt_uint(json, "port", view->gateway_port);
+        opt_seconds(json, "auth_timeout", options->auth_timeout_ns);
+        opt_seconds(json, "tls_timeout", options->tls_timeout_ns);
+        rb_json_out_opt_bool(json, "tls_required", gateway->tls.set);
+        rb_json_out_opt_bool(json, "tls_verify", gateway->tls.set);
+        rb_json_out_opt_text(json, "advertise", options->advertise);
+        rb_json_out_opt_uint(json, "connect_retries", options->connect_retries);
+        if (options->remote_count > 0) {
+            set_other_clusters(json, gateway);
+        }
+        rb_json_out_opt_bool(json, "reject_unknown", options->reject_unknown);
+        rb_json_out_opt_uint(json, "write_deadline", gateway->given.write_deadline_ns);
+        rb_json_out_opt_text(json, "write_timeout", options->close_on_write_timeout ? "close" : "");
+        set_seconds_time(json, "tls_cert_not_after", view->gateway_tls_not_after_s);
+    }
+    rb_json_out_object_end(json);
+}
+
+static void set_remotes(struct rb_json_out *json, const struct rb_leaf_options *options)
+{
+    rb_json_out_set_array(json, "remotes");
+    for (uint32_t i = 0; i < options->remote_count; i++) {
+        const struct rb_leaf_remote *remote = &options->remotes[i];
+        rb_json_out_object(json);
+        rb_json_out_set_text(json, "local_account", remote->account);
+        opt_seconds(json, "tls_timeout", remote->tls ? remote->tls_timeout_ns : 0);
+        set_urls(json, remote->urls, remote->url_count);
+        if (remote->deny_export_count + remote->deny_import_count > 0) {
+            rb_json_out_set_object(json, "deny");
+            rb_json_out_opt_strings(json, "exports", remote->deny_exports,
+                                    remote->deny_export_count);
+            rb_json_out_opt_strings(json, "imports", remote->deny_imports,
+                                    remote->deny_import_count);
+            rb_json_out_object_end(json);
+        }
+        rb_json_out_object_end(json);
+    }
+    rb_json_out_array_end(json);
+}
+
+static void set_leaf(const struct rb_monitor_view *view, struct rb_json_out *json)
+{
+    const struct rb_config_leaf *leaf = view->config->lists->leaf;
+    if (leaf == NULL) {
+        rb_doc_empty(json, "leaf");
+        return;
+    }
+    const struct rb_leaf_options *options = &leaf->options;
+    rb_json_out_set_object(json, "leaf");
+    if (options->listens) {
+        rb_json_out_set_text(json, "host", options->host);
+        rb_json_out_opt_uint(json, "port", view->leaf_port);
+        opt_seconds(json, "auth_timeout", options->auth_timeout_ns);
+        opt_seconds(json, "tls_timeout", options->tls_timeout_ns);
+        rb_json_out_opt_bool(json, "tls_required", leaf->tls.set);
+        rb_json_out_opt_bool(json, "tls_verify", options->tls_verify);
+    }
+    if (options->remote_count > 0) {
+        set_remotes(json, options);
+    }
+    rb_json_out_opt_uint(json, "write_deadline", leaf->given.write_deadline_ns);
+    rb_json_out_opt_text(json, "write_timeout", options->close_on_write_timeout ? "close" : "");
+    set_seconds_time(json, "tls_cert_not_after", view->leaf_tls_not_after_s);
     rb_json_out_object_end(json);
 }
 
@@ -203,16 +297,16 @@ static void set_counters(const struct rb_monitor_view *view, struct rb_json_out 
     rb_json_out_set_uint(json, "routes", view->route_count);
     rb_json_out_set_uint(json, "remotes", view->peer_count);
     rb_json_out_set_uint(json, "leafnodes", accounts.leafnodes);
-    rb_json_out_set_uint(json, "in_msgs", sum.in_msgs + sum.routes.in_msgs);
-    rb_json_out_set_uint(json, "in_bytes", sum.in_bytes + sum.routes.in_bytes);
+    rb_json_out_set_uint(json, "in_msgs", sum.in_msgs + sum.links.in_msgs);
+    rb_json_out_set_uint(json, "in_bytes", sum.in_bytes + sum.links.in_bytes);
     rb_json_out_set_uint(json, "in_client_msgs", sum.in_msgs);
     rb_json_out_set_uint(json, "in_client_bytes", sum.in_bytes);
-    rb_json_out_set_uint(json, "out_msgs", sum.out_msgs + sum.routes.out_msgs);
-    rb_json_out_set_uint(json, "out_bytes", sum.out_bytes + sum.routes.out_bytes);
+    rb_json_out_set_uint(json, "out_msgs", sum.out_msgs + sum.links.out_msgs);
+    rb_json_out_set_uint(json, "out_bytes", sum.out_bytes + sum.links.out_bytes);
     rb_json_out_set_uint(json, "out_client_msgs", sum.out_msgs);
     rb_json_out_set_uint(json, "out_client_bytes", sum.out_bytes);
-    rb_json_out_set_uint(json, "slow_consumers", sum.slow_consumers + sum.slow_routes);
-    rb_json_out_set_uint(json, "stale_connections", sum.stale_conns + sum.stale_routes);
+    rb_json_out_set_uint(json, "slow_consumers", sum.slow.all);
+    rb_json_out_set_uint(json, "stale_connections", sum.stale.all);
     rb_json_out_set_uint(json, "stalled_clients", sum.stalled);
     rb_json_out_set_uint(json, "subscriptions", known ? accounts.subs : sum.subs);
 }
@@ -254,8 +348,8 @@ static void set_last(const struct rb_monitor_view *view, struct rb_json_out *jso
 {
     struct rb_monitor_totals sum;
     rb_monitor_sum(view, &sum);
-    rb_doc_by_kind(json, "slow_consumer_stats", sum.slow_consumers, sum.slow_routes);
-    rb_doc_by_kind(json, "stale_connection_stats", sum.stale_conns, sum.stale_routes);
+    rb_doc_by_kind(json, "slow_consumer_stats", &sum.slow);
+    rb_doc_by_kind(json, "stale_connection_stats", &sum.stale);
     rb_json_out_set_object(json, "disk_io_wait_stats");
     rb_json_out_set_uint(json, "waiters", 0);
     rb_json_out_set_uint(json, "waits", 0);
@@ -282,8 +376,8 @@ bool rb_doc_varz(const struct rb_monitor_view *view, struct rb_json_out *json)
     rb_json_out_object(json);
     set_identity(view, json);
     set_cluster(view, json);
-    rb_doc_empty(json, "gateway");
-    rb_doc_empty(json, "leaf");
+    set_gateway(view, json);
+    set_leaf(view, json);
     rb_doc_empty(json, "mqtt");
     set_websocket(view, json);
     rb_doc_js_varz(&view->jetstream, &view->config->jetstream, json);

@@ -23,6 +23,8 @@ void rb_metric_family(struct rb_text *out, const char *name, const char *type, c
                       const char *help);
 /** ringbus_route_*: the routes to other servers of the cluster. */
 void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_text *out);
+/** The exporter's families of each leaf node and gateway connection, and ringbus_*_up. */
+void rb_metrics_links(const struct rb_monitor_view *view, struct rb_text *out);
 /** The jetstream_* families of the exporter. */
 void rb_metrics_js(const struct rb_monitor_view *view, struct rb_text *out);
 /** ringbus_stream_*, ringbus_consumer_* and ringbus_meta_*: what is stuck, and who lags. */

@@ -1,7 +1,7 @@
 /* metrics_text.c - /metrics: Prometheus text format 0.0.4.
  *
  * 1. gnatsd_* and jetstream_* (metrics_js.c): names, labels and values of prometheus-nats-exporter
- *    run with -varz -connz -subz -routez -accstatz -leafz -healthz -jsz=all and
+ *    run with -varz -connz -subz -routez -accstatz -leafz -gatewayz -healthz -jsz=all and
  *    -use_internal_server_id. varz, subsz and routez are flattened as the exporter does: every
  *    number is a gauge, a few strings are labels of a gauge that is 1, or times in ms.
  * 2. ringbus_*: ringbus's own, with types and units by Prometheus's rules, a `shard` label where
@@ -241,11 +241,11 @@ static void add_server_sample(const struct rb_monitor_view *view, struct rb_text
 static void add_connz(const struct rb_monitor_view *view, struct rb_text *out)
 {
     const struct rb_report *report = view->report;
-    uint64_t count = report == NULL ? 0 : report->conn_count;
+    uint64_t count = report == NULL ? 0 : rb_report_conn_count(report);
     struct rb_report_conn sum = { 0 };
     uint64_t subs = 0;
-    for (uint64_t i = 0; i < count; i++) {
-        const struct rb_report_conn *conn = &report->conns[i];
+    for (uint32_t i = 0; i < count; i++) {
+        const struct rb_report_conn *conn = rb_report_conn_at(report, i);
         sum.pending_bytes += conn->pending_bytes;
         sum.in_bytes += conn->in_bytes;
         sum.out_bytes += conn->out_bytes;
@@ -355,6 +355,15 @@ static const struct rb_metric_field shard_families[] = {
       "Times that another server did not take what it was sent.", OF(slow_routes) },
     { "ringbus_stale_routes_total", "counter", NULL,
       "Routes closed because the other server did not answer PING.", OF(stale_routes) },
+    { "ringbus_slow_leafs_total", "counter", NULL,
+      "Times that a leaf node did not take what it was sent.", OF(slow_leafs) },
+    { "ringbus_stale_leafs_total", "counter", NULL,
+      "Leaf node connections closed because the other side did not answer PING.", OF(stale_leafs) },
+    { "ringbus_slow_gateways_total", "counter", NULL,
+      "Times that another cluster did not take what it was sent.", OF(slow_gateways) },
+    { "ringbus_stale_gateways_total", "counter", NULL,
+      "Gateway connections closed because the other side did not answer PING.",
+      OF(stale_gateways) },
     { "ringbus_broken_frames_total", "counter", NULL,
       "Frames of other servers that failed their check; each ended its connection.",
       OF(broken_frames) },
@@ -550,7 +559,9 @@ void rb_page_metrics(const struct rb_monitor_view *view, struct rb_text *out)
     add_page(view, out, "routez", RB_DOC_ROUTEZ);
     add_connz(view, out);
     add_accstatz(view, out);
-    add_server_sample(view, out, "leafz", "conn_nodes_total", "gauge", 0);
+    add_server_sample(view, out, "leafz", "conn_nodes_total", "gauge",
+                      view->report == NULL ? 0 : view->report->leaf_count);
+    rb_metrics_links(view, out);
     add_healthz(view, out);
     rb_metrics_js(view, out);
     add_shard_families(view->shards, view->shard_count, shard_families, COUNT(shard_families), out);

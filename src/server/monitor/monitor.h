@@ -66,8 +66,10 @@ struct rb_monitor_shard {
     uint64_t conns, conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes;
     uint64_t slow_consumers, stale_conns, stalled, queue_dropped, mail_dropped;
     uint64_t mapping_dropped, responses_dropped, auth_failed, tls_failed;
-    struct rb_traffic_sum routes; /* counted apart from the clients' above */
-    uint64_t slow_routes, stale_routes, broken_frames;
+    struct rb_traffic_sum
+        links; /* of routes, leaf nodes and gateways, apart from the clients' above */
+    uint64_t slow_routes, stale_routes, slow_leafs, stale_leafs, slow_gateways, stale_gateways;
+    uint64_t broken_frames;
     uint64_t memory_used_bytes, memory_limit_bytes;                   /* limit 0: none */
     const struct rb_histogram *turn_ns, *delivery_ns, *pending_bytes; /* NULL: not measured */
     uint64_t js_publishes, js_staged, js_refused, js_delivered, js_redelivered, js_consumer_acks;
@@ -79,6 +81,15 @@ struct rb_monitor_shard {
     const struct rb_histogram *js_commit_ns, *js_write_ns, *js_batch_records;
     const struct rb_top_subject *top; /* most messages first */
     uint32_t top_count;
+};
+
+/** Fills in the counters of a shard's core, and zeroes the rest. Any thread. */
+void rb_monitor_read_counters(const struct rb_core_stats *stats, struct rb_monitor_shard *out);
+
+/** The state of one of a leaf node's remotes. */
+struct rb_monitor_remote {
+    bool connected;
+    char why[160]; /* reason why it is not; may be empty */
 };
 
 struct rb_monitor_view {
@@ -98,6 +109,10 @@ struct rb_monitor_view {
     uint32_t peer_count, route_count;
     char missing_routes[512]; /* configured ones, and why; empty: none */
     int64_t cluster_tls_not_after_s;
+    /* Leaf nodes and gateways */
+    uint16_t leaf_port, gateway_port; /* bound; 0: none */
+    int64_t leaf_tls_not_after_s, gateway_tls_not_after_s;
+    const struct rb_monitor_remote *remotes; /* one for each of the configuration's */
     bool accepting; /* the client listener accepts connections (false: starting, lame duck) */
     int64_t tls_not_after_s, ws_tls_not_after_s; /* 0: no certificate */
     /* The process */
@@ -133,12 +148,18 @@ struct rb_monitor_source {
     void (*sample)(void *ctx, struct rb_history_sample *ret_sample);
 };
 
+/** A count for each kind of connection. */
+struct rb_by_kind {
+    uint64_t clients, routes, gateways, leafs, all;
+};
+
 /** Sums over shards. */
 struct rb_monitor_totals {
-    uint64_t conns, conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes, slow_consumers,
-        stale_conns, stalled, slow_routes, stale_routes;
-    struct rb_traffic_sum routes; /* counted apart from the clients' */
+    uint64_t conns, conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes, stalled;
+    struct rb_traffic_sum links; /* counted apart from the clients' */
+    struct rb_by_kind slow, stale;
 };
+void rb_monitor_add(struct rb_monitor_totals *totals, const struct rb_monitor_shard *shard);
 void rb_monitor_sum(const struct rb_monitor_view *view, struct rb_monitor_totals *ret_totals);
 
 /** The process as /proc/self/stat shows it. Zeroed before the first call; one per reader. */

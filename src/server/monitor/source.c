@@ -35,9 +35,10 @@ struct source {
     uint32_t shard_count;
     struct rb_monitor_shard *shards;
     struct rb_top_subject (*tops)[RB_TOP_ENTRIES];
-    struct glance **glances; /* of the open view, as the next two */
+    struct glance **glances; /* of the open view, as the next three */
     const struct rb_config *config;
     const struct rb_core_settings *settings;
+    struct rb_monitor_remote *remotes;
     struct rb_report *report;
     char host[RB_CONFIG_TEXT_MAX];
 };
@@ -101,7 +102,7 @@ static void fill_top(struct source *source, uint32_t index)
     source->shards[index].top_count = top->count;
 }
 
-static void fill_counters(const struct rb_core_stats *stats, struct rb_monitor_shard *out)
+void rb_monitor_read_counters(const struct rb_core_stats *stats, struct rb_monitor_shard *out)
 {
     *out = (struct rb_monitor_shard){
         .conns = rb_counter_get(&stats->conns),
@@ -125,9 +126,15 @@ static void fill_counters(const struct rb_core_stats *stats, struct rb_monitor_s
         .pending_bytes = &stats->pending_bytes,
         .slow_routes = rb_counter_get(&stats->slow_routes),
         .stale_routes = rb_counter_get(&stats->stale_routes),
+        .slow_leafs = rb_counter_get(&stats->slow_leafs),
+        .stale_leafs = rb_counter_get(&stats->stale_leafs),
+        .slow_gateways = rb_counter_get(&stats->slow_gateways),
+        .stale_gateways = rb_counter_get(&stats->stale_gateways),
         .broken_frames = rb_counter_get(&stats->broken_frames),
     };
-    rb_traffic_add(&out->routes, &stats->routes);
+    rb_traffic_add(&out->links, &stats->routes);
+    rb_traffic_add(&out->links, &stats->leafs);
+    rb_traffic_add(&out->links, &stats->gateways);
 }
 
 /* Sums up the homes of a shard; the histograms are those of its own home. */
@@ -152,7 +159,7 @@ static void fill_jetstream(const struct rb_jetstream_part *part, struct rb_monit
 static enum rb_err fill_shard(struct source *source, uint32_t index)
 {
     struct rb_monitor_shard *out = &source->shards[index];
-    fill_counters(rb_node_shard_stats(source->node, index), out);
+    rb_monitor_read_counters(rb_node_shard_stats(source->node, index), out);
     fill_jetstream(rb_node_jetstream(source->node, index), out);
     struct glance *glance = calloc(1, sizeof(*glance));
     if (glance == NULL) {
@@ -201,6 +208,8 @@ static void source_close(void *ctx, struct rb_monitor_view *view)
     }
     free_report(source->report);
     source->report = NULL;
+    free(source->remotes);
+    source->remotes = NULL;
     rb_node_config_release(source->config);
     rb_core_settings_release(source->settings);
     source->config = NULL;
@@ -228,6 +237,25 @@ static void fill_cluster(const struct source *source, struct rb_monitor_view *vi
     rb_discovery_missing(members, view->missing_routes, sizeof(view->missing_routes));
     view->cluster_port = rb_members_port(members);
     view->cluster_tls_not_after_s = not_after(source->settings->route_accept);
+}
+
+static enum rb_err fill_links(struct source *source, struct rb_monitor_view *view)
+{
+    struct rb_node_shared *shared = rb_node_shared(source->node);
+    const struct rb_config_leaf *leaf = source->config->lists->leaf;
+    view->leaf_port = (uint16_t)atomic_load(&shared->leaf_port);
+    view->gateway_port = (uint16_t)atomic_load(&shared->gateway_port);
+    view->leaf_tls_not_after_s = not_after(source->settings->leaf_tls.accept);
+    view->gateway_tls_not_after_s = not_after(source->settings->gateway_tls.accept);
+    if (leaf == NULL || leaf->options.remote_count == 0) {
+        return RB_OK;
+    }
+    view->remotes = source->remotes = calloc(leaf->options.remote_count, sizeof(*source->remotes));
+    if (source->remotes == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    /*REMOTES*/
+    return RB_OK;
 }
 
 static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
@@ -268,14 +296,14 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
         rb_jetstream_view(rb_node_shared(node)->jetstream, source->config->policy,
                           &view->jetstream);
     }
-    for (uint32_t i = 0; i < source->shard_count; i++) {
-        enum rb_err err = fill_shard(source, i);
-        if (err != RB_OK) {
-            source_close(source, view);
-            return err;
-        }
+    enum rb_err err = fill_links(source, view);
+    for (uint32_t i = 0; i < source->shard_count && err == RB_OK; i++) {
+        err = fill_shard(source, i);
     }
-    return RB_OK;
+    if (err != RB_OK) {
+        source_close(source, view);
+    }
+    return err;
 }
 
 static enum rb_err source_collect(void *ctx, const struct rb_report_request *request,
@@ -296,7 +324,7 @@ static enum rb_err source_collect(void *ctx, const struct rb_report_request *req
             return err; /* the shard frees it */
         }
         if (err == RB_OK && i + 1 == source->shard_count) {
-            rb_report_merge_js(report);
+            rb_report_finish(report);
         }
         if (err != RB_OK || report->incomplete) {
             free_report(report);
@@ -314,12 +342,12 @@ static void source_sample(void *ctx, struct rb_history_sample *ret_sample)
     *ret_sample = (struct rb_history_sample){ 0 };
     for (uint32_t i = 0; i < source->shard_count; i++) {
         struct rb_monitor_shard shard;
-        fill_counters(rb_node_shard_stats(source->node, i), &shard);
+        rb_monitor_read_counters(rb_node_shard_stats(source->node, i), &shard);
         fill_jetstream(rb_node_jetstream(source->node, i), &shard);
-        ret_sample->in_msgs += shard.in_msgs + shard.routes.in_msgs;
-        ret_sample->out_msgs += shard.out_msgs + shard.routes.out_msgs;
-        ret_sample->in_bytes += shard.in_bytes + shard.routes.in_bytes;
-        ret_sample->out_bytes += shard.out_bytes + shard.routes.out_bytes;
+        ret_sample->in_msgs += shard.in_msgs + shard.links.in_msgs;
+        ret_sample->out_msgs += shard.out_msgs + shard.links.out_msgs;
+        ret_sample->in_bytes += shard.in_bytes + shard.links.in_bytes;
+        ret_sample->out_bytes += shard.out_bytes + shard.links.out_bytes;
         ret_sample->js_published += shard.js_publishes;
         ret_sample->js_delivered += shard.js_delivered;
         ret_sample->conns += shard.conns;

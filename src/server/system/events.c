@@ -135,6 +135,21 @@ static void count_changed(struct rb_events *events, struct rb_account *account)
     atomic_store(&account->record->changed, false); /* the report each 30 s includes it anyway */
 }
 
+/* nats-servers of other clusters switch the account to interest-only mode when they get this. */
+static void leaf_up(struct rb_events *events, const struct rb_conn *conn)
+{
+    char subject[SUBJECT_MAX];
+    struct rb_slice at;
+    struct rb_account *system = listener(events, subject, &at, "$SYS.ACCOUNT.%.*s.LEAFNODE.CONNECT",
+                                         RB_S_ARG(conn->account->name));
+    if (system != NULL) {
+        struct rb_text text;
+        rb_text_init(&text, RB_EVENT_BYTES_MAX);
+        rb_event_leaf_connect(&text, RB_ORIGIN(events), conn);
+        rb_events_send(system, at, &text);
+    }
+}
+
 static void conn_up(struct rb_events *events, struct rb_conn *conn)
 {
     char subject[SUBJECT_MAX];
@@ -147,6 +162,9 @@ static void conn_up(struct rb_events *events, struct rb_conn *conn)
         rb_text_init(&text, RB_EVENT_BYTES_MAX);
         rb_event_connect(&text, RB_ORIGIN(events), conn);
         rb_events_send(system, at, &text);
+    }
+    if ((conn->type & RB_TYPE_LEAF) != 0 && events->core->settings->gateway != NULL) {
+        leaf_up(events, conn);
     }
 }
 

@@ -35,6 +35,18 @@ static void set_features(struct rb_json_out *json)
     rb_json_out_object_end(json);
 }
 
+struct rb_cluster_name rb_event_cluster(const struct rb_event_origin *origin)
+{
+    const struct rb_core_settings *settings = origin->settings;
+    struct rb_cluster_name cluster = { 0 };
+    if (origin->shared->members != NULL) {
+        rb_members_name(origin->shared->members, &cluster);
+    } else if (settings->gateway != NULL) {
+        (void)snprintf(cluster.text, sizeof(cluster.text), "%s", settings->gateway->name);
+    }
+    return cluster;
+}
+
 void rb_event_server(struct rb_json_out *json, const struct rb_event_origin *origin,
                      uint64_t wall_ns)
 {
@@ -43,11 +55,8 @@ void rb_event_server(struct rb_json_out *json, const struct rb_event_origin *ori
     rb_json_out_set_text(json, "name", origin->shared->server_name);
     rb_json_out_set_string(json, "host", origin->settings->options.info.host);
     rb_json_out_set_text(json, "id", origin->shared->server_id);
-    if (origin->shared->members != NULL) {
-        struct rb_cluster_name cluster;
-        rb_members_name(origin->shared->members, &cluster);
-        rb_json_out_set_text(json, "cluster", cluster.text);
-    }
+    rb_json_out_opt_text(json, "cluster", rb_event_cluster(origin).text);
+    rb_json_out_opt_string(json, "domain", origin->settings->options.info.domain);
     rb_json_out_set_text(json, "ver", RB_NATS_VERSION);
     rb_doc_tags(json, origin->settings->lists);
     set_features(json);
@@ -69,13 +78,10 @@ bool rb_event_meant(const struct rb_event_origin *origin, const struct rb_filter
 {
     const struct rb_info *info = &origin->settings->options.info;
     const struct rb_config_lists *lists = origin->settings->lists;
-    struct rb_cluster_name cluster = { 0 };
+    struct rb_cluster_name cluster = rb_event_cluster(origin);
     char host[RB_CONFIG_TEXT_MAX], domain[RB_CONFIG_TEXT_MAX];
     (void)snprintf(host, sizeof(host), "%.*s", RB_S_ARG(info->host));
     (void)snprintf(domain, sizeof(domain), "%.*s", RB_S_ARG(info->domain));
-    if (origin->shared->members != NULL) {
-        rb_members_name(origin->shared->members, &cluster);
-    }
     struct rb_filter_facts facts = { .name = origin->shared->server_name,
                                      .cluster = cluster.text,
                                      .host = host,
@@ -164,9 +170,13 @@ static void set_client(struct rb_json_out *json, const struct rb_conn *conn, uin
         rb_json_out_set_time(json, "stop", stop_ns, false);
     }
     rb_json_out_opt_string(json, "name_tag", conn->account->name);
-    rb_json_out_set_text(json, "kind", "Client");
-    rb_json_out_set_text(json, "client_type",
-                         conn->type == RB_TYPE_WEBSOCKET ? "websocket" : "nats");
+    if ((conn->type & RB_TYPE_LEAF) != 0) {
+        rb_json_out_set_text(json, "kind", "Leafnode");
+    } else {
+        rb_json_out_set_text(json, "kind", "Client");
+        rb_json_out_set_text(json, "client_type",
+                             conn->type == RB_TYPE_WEBSOCKET ? "websocket" : "nats");
+    }
     rb_json_out_object_end(json);
 }
 
@@ -179,14 +189,25 @@ void rb_event_connect(struct rb_text *out, const struct rb_event_origin *origin,
     rb_json_out_object_end(&json);
 }
 
+void rb_event_leaf_connect(struct rb_text *out, const struct rb_event_origin *origin,
+                           const struct rb_conn *conn)
+{
+    struct rb_json_out json;
+    rb_json_out_init(&json, out, 0);
+    rb_json_out_object(&json);
+    set_server(&json, origin, wall(conn->core->env));
+    rb_json_out_set_string(&json, "acc", conn->account->name);
+    rb_json_out_object_end(&json);
+}
+
 void rb_event_disconnect(struct rb_text *out, const struct rb_event_origin *origin,
                          const struct rb_conn *conn, const char *reason)
 {
     struct rb_json_out json;
     uint64_t now_ns = begin_event(&json, out, TYPE_DISCONNECT, origin, conn->core->env);
     set_client(&json, conn, now_ns);
-    rb_doc_traffic(&json, "sent", conn->in_msgs, conn->in_bytes, NULL);
-    rb_doc_traffic(&json, "received", conn->out_msgs, conn->out_bytes, NULL);
+    rb_doc_traffic(&json, "sent", conn->in_msgs, conn->in_bytes);
+    rb_doc_traffic(&json, "received", conn->out_msgs, conn->out_bytes);
     rb_json_out_set_text(&json, "reason", reason);
     rb_json_out_object_end(&json);
 }
@@ -204,54 +225,37 @@ void rb_event_account(struct rb_text *out, const struct rb_event_origin *origin,
     rb_json_out_set_int(&json, "conns", conns);
     rb_json_out_set_int(&json, "leafnodes", leafs);
     rb_json_out_set_int(&json, "total_conns", conns + leafs);
-    rb_json_out_set_uint(&json, "num_subscriptions", sum.subs);
-    rb_doc_traffic(&json, "sent", sum.out_msgs, sum.out_bytes,
-                   (uint64_t[]){ sum.routes.out_msgs, sum.routes.out_bytes });
-    rb_doc_traffic(&json, "received", sum.in_msgs, sum.in_bytes,
-                   (uint64_t[]){ sum.routes.in_msgs, sum.routes.in_bytes });
-    rb_json_out_set_uint(&json, "slow_consumers", sum.slow_consumers);
+    rb_doc_account_stats(&json, &sum);
     rb_json_out_object_end(&json);
 }
 
 /* STATSZ */
 
-struct totals {
-    uint64_t conns, conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes, slow, stale, stalled;
-    uint64_t slow_routes, stale_routes;
-    struct rb_traffic_sum routes;
-    uint32_t active_accounts;
-};
-
-static void add_up(const struct rb_event_origin *origin, const struct rb_core *core,
-                   struct totals *sum)
+/* Returns the number of accounts with connections. */
+static uint32_t add_up(const struct rb_event_origin *origin, const struct rb_core *core,
+                       struct rb_monitor_totals *sum)
 {
-    *sum = (struct totals){ 0 };
+    uint32_t active_count = 0;
+    *sum = (struct rb_monitor_totals){ 0 };
     for (uint32_t i = 0; i < origin->shared->shard_count; i++) {
         const struct rb_core_stats *stats = atomic_load(&origin->shared->stats[i]);
-        if (stats == NULL) {
-            continue;
+        struct rb_monitor_shard shard;
+        if (stats != NULL) {
+            rb_monitor_read_counters(stats, &shard);
+            rb_monitor_add(sum, &shard);
         }
-        sum->conns += rb_counter_get(&stats->conns);
-        sum->conns_total += rb_counter_get(&stats->conns_total);
-        sum->in_msgs += rb_counter_get(&stats->in_msgs);
-        sum->in_bytes += rb_counter_get(&stats->in_bytes);
-        sum->out_msgs += rb_counter_get(&stats->out_msgs);
-        sum->out_bytes += rb_counter_get(&stats->out_bytes);
-        sum->slow += rb_counter_get(&stats->slow_consumers);
-        sum->stale += rb_counter_get(&stats->stale_conns);
-        sum->stalled += rb_counter_get(&stats->stalled);
-        sum->slow_routes += rb_counter_get(&stats->slow_routes);
-        sum->stale_routes += rb_counter_get(&stats->stale_routes);
-        rb_traffic_add(&sum->routes, &stats->routes);
     }
+    sum->subs = 0; /* those of accounts include the server's own */
     for (uint32_t id = 0; id < core->account_cap; id++) {
         if (core->accounts[id] != NULL && core->accounts[id]->policy != NULL) {
+            const struct rb_account_record *record = core->accounts[id]->record;
             struct rb_account_sum account;
-            rb_account_sum(core->accounts[id]->record, &account);
+            rb_account_sum(record, &account);
             sum->subs += account.subs;
-            sum->active_accounts += atomic_load(&core->accounts[id]->record->conns) > 0;
+            active_count += atomic_load(&record->conns) + atomic_load(&record->leafnodes) > 0;
         }
     }
+    return active_count;
 }
 
 static void add_route(void *ctx, const char *peer_name, const struct rb_route_stats *figures)
@@ -260,8 +264,8 @@ static void add_route(void *ctx, const char *peer_name, const struct rb_route_st
     rb_json_out_object(json);
     rb_json_out_set_uint(json, "rid", figures->cid);
     rb_json_out_opt_text(json, "name", peer_name);
-    rb_doc_traffic(json, "sent", figures->out_msgs, figures->out_bytes, NULL);
-    rb_doc_traffic(json, "received", figures->in_msgs, figures->in_bytes, NULL);
+    rb_doc_traffic(json, "sent", figures->out_msgs, figures->out_bytes);
+    rb_doc_traffic(json, "received", figures->in_msgs, figures->in_bytes);
     rb_json_out_set_uint(json, "pending", figures->pending_bytes);
     rb_json_out_object_end(json);
 }
@@ -297,9 +301,9 @@ static void set_jetstream(struct rb_json_out *json, const struct rb_event_origin
 void rb_event_statsz(struct rb_text *out, const struct rb_event_origin *origin,
                      struct rb_core *core, const struct rb_process_usage *usage)
 {
-    struct totals sum;
+    struct rb_monitor_totals sum;
     struct rb_json_out json;
-    add_up(origin, core, &sum);
+    uint32_t active_count = add_up(origin, core, &sum);
     rb_json_out_init(&json, out, 0);
     rb_json_out_object(&json);
     set_server(&json, origin, wall(core->env));
@@ -310,21 +314,21 @@ void rb_event_statsz(struct rb_text *out, const struct rb_event_origin *origin,
     rb_json_out_set_float(&json, "cpu", usage->cpu_percent);
     rb_json_out_set_uint(&json, "connections", sum.conns);
     rb_json_out_set_uint(&json, "total_connections", sum.conns_total);
-    rb_json_out_set_uint(&json, "active_accounts", sum.active_accounts);
+    rb_json_out_set_uint(&json, "active_accounts", active_count);
     rb_json_out_set_uint(&json, "subscriptions", sum.subs);
-    rb_doc_traffic(&json, "sent", sum.out_msgs + sum.routes.out_msgs,
-                   sum.out_bytes + sum.routes.out_bytes, NULL);
-    rb_doc_traffic(&json, "sent_to_clients", sum.out_msgs, sum.out_bytes, NULL);
-    rb_doc_traffic(&json, "received", sum.in_msgs + sum.routes.in_msgs,
-                   sum.in_bytes + sum.routes.in_bytes, NULL);
-    rb_doc_traffic(&json, "received_from_clients", sum.in_msgs, sum.in_bytes, NULL);
-    rb_json_out_set_uint(&json, "slow_consumers", sum.slow + sum.slow_routes);
-    if (sum.slow + sum.slow_routes > 0) {
-        rb_doc_by_kind(&json, "slow_consumer_stats", sum.slow, sum.slow_routes);
+    rb_doc_traffic(&json, "sent", sum.out_msgs + sum.links.out_msgs,
+                   sum.out_bytes + sum.links.out_bytes);
+    rb_doc_traffic(&json, "sent_to_clients", sum.out_msgs, sum.out_bytes);
+    rb_doc_traffic(&json, "received", sum.in_msgs + sum.links.in_msgs,
+                   sum.in_bytes + sum.links.in_bytes);
+    rb_doc_traffic(&json, "received_from_clients", sum.in_msgs, sum.in_bytes);
+    rb_json_out_set_uint(&json, "slow_consumers", sum.slow.all);
+    if (sum.slow.all > 0) {
+        rb_doc_by_kind(&json, "slow_consumer_stats", &sum.slow);
     }
-    rb_json_out_opt_uint(&json, "stale_connections", sum.stale + sum.stale_routes);
-    if (sum.stale + sum.stale_routes > 0) {
-        rb_doc_by_kind(&json, "stale_connection_stats", sum.stale, sum.stale_routes);
+    rb_json_out_opt_uint(&json, "stale_connections", sum.stale.all);
+    if (sum.stale.all > 0) {
+        rb_doc_by_kind(&json, "stale_connection_stats", &sum.stale);
     }
     rb_json_out_opt_uint(&json, "stalled_clients", sum.stalled);
     rb_json_out_set_uint(&json, "active_servers", 1 + set_routes(&json, origin->shared->members));

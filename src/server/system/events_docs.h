@@ -19,6 +19,8 @@ struct rb_event_origin {
     const struct rb_core_settings *settings;
 };
 
+/** The name of this server's cluster; empty: it has none. */
+struct rb_cluster_name rb_event_cluster(const struct rb_event_origin *origin);
 /** True if a request is meant for this server, too. */
 bool rb_event_meant(const struct rb_event_origin *origin, const struct rb_filter *filter);
 /** Writes the description of this server, as a value; takes the node's next event number. */
@@ -30,6 +32,9 @@ void rb_event_id(struct rb_text *out, const struct rb_event_origin *origin);
 /** CONNECT advisory of a connection. */
 void rb_event_connect(struct rb_text *out, const struct rb_event_origin *origin,
                       const struct rb_conn *conn);
+/** LEAFNODE.CONNECT: the server and the connection's account. */
+void rb_event_leaf_connect(struct rb_text *out, const struct rb_event_origin *origin,
+                           const struct rb_conn *conn);
 /** DISCONNECT advisory, also that of a refused login. `reason`: nats-server's words. */
 void rb_event_disconnect(struct rb_text *out, const struct rb_event_origin *origin,
                          const struct rb_conn *conn, const char *reason);
