@@ -23,8 +23,8 @@ struct rb_account_record {
     _Atomic uint64_t state; /* the id, and in the lower half the count */
     struct rb_slice name;   /* allocated; constant while there is a count */
     _Atomic int64_t conns, subs, leafnodes;
-    /** Connections on other servers of the cluster, and the number of servers with some. */
-    _Atomic int64_t far_conns, far_servers;
+    /** Connections on other servers, the number of servers with some, and leaf nodes there. */
+    _Atomic int64_t far_conns, far_servers, far_leafnodes;
     _Atomic bool changed; /* shard 0 was asked to tell other servers of `conns` */
     /** Parts of the shards; they belong to the slot, so the list only grows (rb_account_sum). */
     _Atomic(struct rb_account *) parts;

@@ -3,7 +3,7 @@
  * 1. An event is built only when its subject has a subscription, so an idle system account costs a
  *    look-up per connection and nothing per message.
  * 2. Every shard publishes the events of its own connections. Events of the node (STATSZ, accounts
- *    each 30 s, SHUTDOWN) are shard 0's. Other servers of a cluster expect the events that they
+ *    each 30 s, SHUTDOWN) are shard 0's. Other servers expect the events that they
  *    count by in order, so shard 0 publishes those of accounts, too, when there are any.
  * 3. Counters of other shards are read in place: they are single-writer counters that live until
  *    every shard has stopped.
@@ -116,8 +116,8 @@ static void tell_changed(struct rb_shard *shard, struct rb_task *task)
 /* Invariant 2. */
 static void count_changed(struct rb_events *events, struct rb_account *account)
 {
-    if (events->core->cluster.live == 0 || events->core->options.shard_index == 0 ||
-        events->shared->node == NULL) {
+    if ((events->core->cluster.live == 0 && events->core->gateways.live == 0) ||
+        events->core->options.shard_index == 0 || events->shared->node == NULL) {
         account_changed(events, account);
         return;
     }
@@ -217,7 +217,8 @@ void rb_events_statsz(struct rb_events *events, struct rb_account *account, stru
         rb_process_usage_read(&events->usage, events->core->now_ns);
     }
     rb_text_init(&text, RB_EVENT_BYTES_MAX);
-    rb_event_statsz(&text, RB_ORIGIN(events), events->core, &events->usage);
+    rb_event_statsz(&text, RB_ORIGIN(events), events->core, &events->usage,
+                    rb_far_conns_foreign_count(events->far));
     rb_events_send(account, subject, &text);
 }
 

@@ -299,7 +299,8 @@ static void set_jetstream(struct rb_json_out *json, const struct rb_event_origin
 }
 
 void rb_event_statsz(struct rb_text *out, const struct rb_event_origin *origin,
-                     struct rb_core *core, const struct rb_process_usage *usage)
+                     struct rb_core *core, const struct rb_process_usage *usage,
+                     uint32_t foreign_count)
 {
     struct rb_monitor_totals sum;
     struct rb_json_out json;
@@ -331,7 +332,8 @@ void rb_event_statsz(struct rb_text *out, const struct rb_event_origin *origin,
         rb_doc_by_kind(&json, "stale_connection_stats", &sum.stale);
     }
     rb_json_out_opt_uint(&json, "stalled_clients", sum.stalled);
-    rb_json_out_set_uint(&json, "active_servers", 1 + set_routes(&json, origin->shared->members));
+    uint32_t peer_count = set_routes(&json, origin->shared->members);
+    rb_json_out_set_uint(&json, "active_servers", 1 + peer_count + foreign_count);
     set_jetstream(&json, origin);
     rb_json_out_set_uint(&json, "gomaxprocs", origin->shared->shard_count);
     rb_json_out_object_end(&json);

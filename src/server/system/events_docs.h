@@ -41,9 +41,10 @@ void rb_event_disconnect(struct rb_text *out, const struct rb_event_origin *orig
 /** Connections and traffic of an account on this node. */
 void rb_event_account(struct rb_text *out, const struct rb_event_origin *origin, struct rb_env *env,
                       struct rb_slice name, const struct rb_account_record *account);
-/** Counters of the node. */
+/** Counters of the node. `foreign_count`: known servers outside its cluster. */
 void rb_event_statsz(struct rb_text *out, const struct rb_event_origin *origin,
-                     struct rb_core *core, const struct rb_process_usage *usage);
+                     struct rb_core *core, const struct rb_process_usage *usage,
+                     uint32_t foreign_count);
 /** Writes only the server's own object: SHUTDOWN, LAMEDUCK. */
 void rb_event_bye(struct rb_text *out, const struct rb_event_origin *origin, uint64_t wall_ns);
 /**

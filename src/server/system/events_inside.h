@@ -45,16 +45,28 @@ struct rb_events {
     struct rb_list tallies; /* subscribers.c */
     uint32_t tally_count;
     uint64_t tally_id;
-    struct rb_far_conns *far; /* far_conns.c; NULL: no cluster, or not shard 0 */
+    struct rb_far_conns *far; /* far_conns.c; NULL: no other servers, or not shard 0 */
 };
 
 #define RB_ORIGIN(events) (&(struct rb_event_origin){ (events)->shared, (events)->core->settings })
+
+/** True if the server has gateways or leaf nodes. */
+static inline bool rb_events_reach_beyond(const struct rb_events *events)
+{
+    return events->core->settings->gateway != NULL || events->core->settings->leaf != NULL;
+}
+
+/** True if it has those, or a cluster. */
+static inline bool rb_events_reach_others(const struct rb_events *events)
+{
+    return events->shared->members != NULL || rb_events_reach_beyond(events);
+}
 
 /* subscribers.c: subscriptions of a subject on all servers */
 
 /**
  * Subscribes to answers of other servers; call when the system account is up on this shard, and
- * there is a cluster. RB_ERR_MEMORY.
+ * there may be others. RB_ERR_MEMORY.
  */
 enum rb_err rb_tallies_listen(struct rb_events *events);
 /** Asks all servers; the sum is the answer to `msg`. False: only this one has to be asked. */
@@ -68,11 +80,13 @@ void rb_tallies_free(struct rb_events *events);
 /** Begins the exchange with other servers; call when the system account is up. RB_ERR_MEMORY. */
 enum rb_err rb_far_conns_begin(struct rb_events *events);
 void rb_far_conns_free(struct rb_far_conns *far); /* NULL is allowed */
+/** Returns the number of known servers outside the cluster. NULL is allowed. */
+uint32_t rb_far_conns_foreign_count(const struct rb_far_conns *far);
 /** Handles a change of the cluster's servers. */
 void rb_far_conns_peers(struct rb_events *events);
 /** Handles an account that came up. */
 void rb_far_conns_account(struct rb_events *events);
-/** Handles accounts_timer: asks a new server about accounts that have a limit. */
+/** Handles accounts_timer: forgets silent servers. True: ask a new one about accounts that have a limit. */
 bool rb_far_conns_greeting(struct rb_events *events);
 /** Asks all servers for an account's connections there, if the account has a limit. */
 void rb_far_conns_ask(struct rb_events *events, struct rb_account *account);

@@ -316,7 +316,7 @@ static enum rb_err listen_defined(struct rb_events *events, const struct definit
 static enum rb_err listen_for_answers(struct rb_events *events)
 {
     char subject[SUBJECT_MAX], hash[RB_NODE_HASH_LEN + 1];
-    if (events->shared->members == NULL) {
+    if (!rb_events_reach_others(events)) {
         return RB_OK;
     }
     rb_node_hash(rb_slice_text(events->shared->server_name), hash);

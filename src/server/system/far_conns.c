@@ -1,5 +1,5 @@
-/* far_conns.c - counts an account's connections on other servers of the cluster, which its limit
- * includes.
+/* far_conns.c - counts an account's connections and leaf nodes on other servers, which its limits
+ * include.
  *
  * 1. Each server tells the others whenever an account's number changes, and each 30 s. Shard 0
  *    keeps the last number of every server; their sum is in rb_account_record, where all shards see
@@ -9,6 +9,8 @@
  * 3. A server that left, or is in lame duck mode, counts as if it had none.
  * 4. Two servers may accept the last client of an account at the same time. Then both end theirs,
  *    as nats-server does: a client that reconnects finds room.
+ * 5. Servers of the cluster are known by their routes. A foreign one, whose events come through a
+ *    gateway or a leaf node, is known until its SHUTDOWN, or until it has been silent for SILENT_NS.
  */
 #include "server/system/events_inside.h"
 
@@ -23,37 +25,61 @@
 
 #define GREET_NS (UINT64_C(250) * 1000 * 1000)
 #define GREET_AGAIN_NS (UINT64_C(2) * 1000 * 1000 * 1000)
+#define SILENT_NS (UINT64_C(90) * 1000 * 1000 * 1000)
+#define FOREIGN_MAX 1024
 #define SUBJECT_MAX 4096
 #define CONNS_MAX INT32_MAX /* of an account on one server: larger numbers are invalid */
+
+struct far_count {
+    uint32_t conns, leafnodes;
+};
 
 struct far_server {
     struct far_server *next;
     char id[RB_MEMBER_TEXT_MAX];
     bool lame_duck;
+    uint64_t until_ns; /* of a foreign server (invariant 5); 0: it is one of the cluster */
     uint32_t cap;
-    uint32_t *conns; /* by the slot of the account, which is held while it has some */
+    struct far_count *counts; /* by the slot of the account, which is held while it has some */
 };
 
 struct rb_far_conns {
-    struct rb_internal_sub conns, answers, lame_duck;
+    struct rb_internal_sub conns, answers, lame_duck, statsz, shutdown;
     struct far_server *servers;
     uint64_t live; /* peers that were greeted */
-    uint32_t greetings;
+    uint32_t greetings, foreign_count;
 };
 
 /* Servers */
 
+static void set_count(struct rb_account *account, struct far_count *count, struct far_count now)
+{
+    struct rb_account_record *record = account->record;
+    struct far_count before = *count;
+    *count = now;
+    atomic_fetch_add(&record->far_conns, (int64_t)now.conns - before.conns);
+    atomic_fetch_add(&record->far_leafnodes, (int64_t)now.leafnodes - before.leafnodes);
+    atomic_fetch_add(&record->far_servers, (now.conns > 0) - (before.conns > 0));
+    if (now.conns + now.leafnodes > 0) {
+        (void)rb_account_hold(account);
+    }
+    if (before.conns + before.leafnodes > 0) {
+        rb_account_release(account);
+    }
+}
+
 static void drop_conns(struct rb_events *events, struct far_server *server)
 {
     for (uint32_t slot = 0; slot < server->cap; slot++) {
-        if (server->conns[slot] > 0) {
-            struct rb_account *account = events->core->accounts[slot];
-            atomic_fetch_sub(&account->record->far_conns, server->conns[slot]);
-            atomic_fetch_sub(&account->record->far_servers, 1);
-            server->conns[slot] = 0;
-            rb_account_release(account);
+        if (server->counts[slot].conns + server->counts[slot].leafnodes > 0) {
+            set_count(events->core->accounts[slot], &server->counts[slot], (struct far_count){ 0 });
         }
     }
+}
+
+static bool is_member(const struct rb_events *events, struct rb_slice id)
+{
+    return events->shared->members != NULL && rb_members_has(events->shared->members, id);
 }
 
 static struct far_server *find_server(struct rb_far_conns *far, struct rb_slice id)
@@ -65,50 +91,76 @@ static struct far_server *find_server(struct rb_far_conns *far, struct rb_slice 
     return server;
 }
 
-/* Finds or adds a server. NULL: not a server of the cluster, or no memory. */
-static struct far_server *need_server(struct rb_events *events, struct rb_slice id)
+/* Makes this server known to a new foreign one soon. */
+static void greet_foreign(struct rb_events *events)
+{
+    events->far->foreign_count++;
+    rb_wheel_arm(&events->core->wheel, &events->statsz_timer, events->core->now_ns);
+    rb_far_conns_account(events);
+}
+
+/* Finds or adds a server. NULL: neither foreign nor of the cluster, too many, or no memory. */
+static struct far_server *need_server(struct rb_events *events, struct rb_slice id, bool foreign)
 {
     struct rb_far_conns *far = events->far;
     struct far_server *server = find_server(far, id);
-    if (server == NULL && rb_members_has(events->shared->members, id)) {
-        server = calloc(1, sizeof(*server));
-        if (server != NULL) {
-            (void)snprintf(server->id, sizeof(server->id), "%.*s", RB_S_ARG(id));
-            server->next = far->servers;
-            far->servers = server;
+    if (server == NULL) {
+        bool admitted = foreign
+                            ? far->foreign_count < FOREIGN_MAX && id.len > 0 &&
+                                  id.len < RB_MEMBER_TEXT_MAX && memchr(id.ptr, 0, id.len) == NULL
+                            : is_member(events, id);
+        server = admitted ? calloc(1, sizeof(*server)) : NULL;
+        if (server == NULL) {
+            return NULL;
         }
+        (void)snprintf(server->id, sizeof(server->id), "%.*s", RB_S_ARG(id));
+        server->next = far->servers;
+        far->servers = server;
+    }
+    if (foreign && server->until_ns == 0) {
+        greet_foreign(events);
+    }
+    if (foreign) {
+        server->until_ns = events->core->now_ns + SILENT_NS;
     }
     return server;
 }
 
-static uint32_t *count_of(struct far_server *server, uint32_t account)
+static struct far_count *count_of(struct far_server *server, uint32_t account)
 {
     if (account >= server->cap) {
         uint32_t cap = account + 16;
-        uint32_t *grown = realloc(server->conns, cap * sizeof(*grown));
+        struct far_count *grown = realloc(server->counts, cap * sizeof(*grown));
         if (grown == NULL) {
             return NULL;
         }
         memset(grown + server->cap, 0, (cap - server->cap) * sizeof(*grown));
-        server->conns = grown;
+        server->counts = grown;
         server->cap = cap;
     }
-    return &server->conns[account];
+    return &server->counts[account];
 }
 
 static void forget_gone(struct rb_events *events)
 {
     for (struct far_server **at = &events->far->servers; *at != NULL;) {
         struct far_server *server = *at;
-        if (rb_members_has(events->shared->members, rb_slice_text(server->id))) {
+        if (server->until_ns != 0 ? events->core->now_ns < server->until_ns
+                                  : is_member(events, rb_slice_text(server->id))) {
             at = &server->next;
             continue;
         }
         drop_conns(events, server);
+        events->far->foreign_count -= server->until_ns != 0;
         *at = server->next;
-        free(server->conns);
+        free(server->counts);
         free(server);
     }
+}
+
+uint32_t rb_far_conns_foreign_count(const struct rb_far_conns *far)
+{
+    return far == NULL ? 0 : far->foreign_count;
 }
 
 /* Messages from other servers */
@@ -133,65 +185,86 @@ static void shed_all(struct rb_events *events)
     }
 }
 
-static void take_count(struct rb_events *events, struct rb_slice server_id, struct rb_slice name,
-                       int64_t conns)
+static void take_count(struct rb_events *events, struct far_server *server, struct rb_slice name,
+                       int64_t conns, int64_t leafnodes)
 {
-    struct rb_account *account = rb_account_find(events->core, name);
-    struct far_server *server = account == NULL ? NULL : need_server(events, server_id);
-    uint32_t *count =
-        server == NULL || server->lame_duck ? NULL : count_of(server, rb_account_slot(account->id));
-    if (count == NULL || conns < 0 || conns > CONNS_MAX) {
+    struct rb_account *account = name.len == 0 ? NULL : rb_account_find(events->core, name);
+    struct far_count *count = account == NULL || server->lame_duck
+                                  ? NULL
+                                  : count_of(server, rb_account_slot(account->id));
+    if (count == NULL || conns < 0 || conns > CONNS_MAX || leafnodes < 0 || leafnodes > CONNS_MAX) {
         return;
     }
-    int64_t more = conns - (int64_t)*count;
-    atomic_fetch_add(&account->record->far_servers, (conns > 0) - (*count > 0));
-    if (conns > 0) {
-        (void)rb_account_hold(account);
-    }
-    if (*count > 0) {
-        rb_account_release(account);
-    }
-    *count = (uint32_t)conns;
-    atomic_fetch_add(&account->record->far_conns, more);
-    if (more > 0 && rb_account_excess(account) > 0) {
+    bool more = conns > count->conns;
+    set_count(account, count, (struct far_count){ (uint32_t)conns, (uint32_t)leafnodes });
+    if (more && rb_account_excess(account) > 0) {
         shed_all(events);
     }
 }
 
-static bool take_conns(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+static bool is_of_other_server(const struct rb_msg *msg)
+{
+    return msg->origin.kind != RB_ORIGIN_SERVER && msg->origin.kind != RB_ORIGIN_CLIENT;
+}
+
+/* Takes the connections of an account, or a STATSZ, which has no account. */
+static bool take_report(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_events *events = ctx;
     json_t *server = NULL;
-    struct rb_slice id = { NULL, 0 }, name = { NULL, 0 };
-    int64_t conns = 0;
+    struct rb_slice id = { NULL, 0 }, cluster = { NULL, 0 }, name = { NULL, 0 };
+    int64_t conns = 0, leafnodes = 0;
     const struct rb_json_field fields[] = { { "server", RB_JSON_OBJECT, &server },
                                             { "acc", RB_JSON_TEXT, &name },
-                                            { "conns", RB_JSON_INT, &conns } };
-    const struct rb_json_field server_fields[] = { { "id", RB_JSON_TEXT, &id } };
-    if (!rb_msg_is_routed(msg)) {
-        return false; /* this server's own */
+                                            { "conns", RB_JSON_INT, &conns },
+                                            { "leafnodes", RB_JSON_INT, &leafnodes } };
+    const struct rb_json_field server_fields[] = { { "id", RB_JSON_TEXT, &id },
+                                                   { "cluster", RB_JSON_TEXT, &cluster } };
+    if (!is_of_other_server(msg)) {
+        return false;
     }
     json_t *root = rb_json_load(
         rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len));
-    if (root != NULL && json_is_object(root) && rb_json_read_fields(root, fields, 3) &&
-        server != NULL && rb_json_read_fields(server, server_fields, 1)) {
-        take_count(events, id, name, conns);
+    if (root != NULL && json_is_object(root) && rb_json_read_fields(root, fields, 4) &&
+        server != NULL && rb_json_read_fields(server, server_fields, 2)) {
+        struct rb_cluster_name own = rb_event_cluster(RB_ORIGIN(events));
+        bool foreign = rb_events_reach_beyond(events) && !is_member(events, id) &&
+                       (own.text[0] == 0 || !rb_slice_equal(cluster, rb_slice_text(own.text)));
+        struct far_server *sender = need_server(events, id, foreign);
+        if (sender != NULL) {
+            take_count(events, sender, name, conns, leafnodes);
+        }
     }
     json_decref(root);
     return true;
 }
 
-static bool take_lame_duck(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+/* Returns the sender of "$SYS.SERVER.<id>.X"; NULL: this server, or an unknown one. */
+static struct far_server *sender_of(struct rb_events *events, const struct rb_msg *msg)
 {
-    struct rb_events *events = ctx;
     struct rb_tokens tokens = rb_tokens_over(msg->subject);
     struct rb_slice id = { NULL, 0 };
-    for (int i = 0; i < 3 && rb_tokens_next(&tokens, &id); i++) { /* $SYS.SERVER.<id>.LAMEDUCK */
+    for (int i = 0; i < 3 && rb_tokens_next(&tokens, &id); i++) {
     }
-    struct far_server *server = !rb_msg_is_routed(msg) ? NULL : need_server(events, id);
+    return is_of_other_server(msg) ? need_server(events, id, false) : NULL;
+}
+
+static bool take_lame_duck(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    struct far_server *server = sender_of(ctx, msg);
     if (server != NULL) {
         server->lame_duck = true;
-        drop_conns(events, server);
+        drop_conns(ctx, server);
+    }
+    return server != NULL;
+}
+
+static bool take_shutdown(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    struct far_server *server = sender_of(ctx, msg);
+    if (server != NULL && server->until_ns != 0) {
+        server->until_ns = 1;
+        forget_gone(ctx);
     }
     return server != NULL;
 }
@@ -204,7 +277,8 @@ void rb_far_conns_ask(struct rb_events *events, struct rb_account *account)
     int len =
         snprintf(subject, sizeof(subject), "$SYS.REQ.ACCOUNT.%.*s.CONNS", RB_S_ARG(account->name));
     struct rb_slice at = rb_slice_of(subject, len < 0 ? 0 : (size_t)len);
-    if (len <= 0 || len >= SUBJECT_MAX || account->policy->limits.connections < 0 ||
+    if (len <= 0 || len >= SUBJECT_MAX ||
+        (account->policy->limits.connections < 0 && account->policy->limits.leafnodes < 0) ||
         !rb_subject_valid(at) || rb_subject_has_wildcard(at)) {
         return;
     }
@@ -216,7 +290,11 @@ bool rb_far_conns_greeting(struct rb_events *events)
 {
     struct rb_far_conns *far = events->far;
     struct rb_core *core = events->core;
-    if (far == NULL || far->greetings == 0) {
+    if (far == NULL) {
+        return false;
+    }
+    forget_gone(events);
+    if (far->greetings == 0) {
         return false;
     }
     if (--far->greetings > 0) {
@@ -227,7 +305,9 @@ bool rb_far_conns_greeting(struct rb_events *events)
 
 void rb_far_conns_account(struct rb_events *events)
 {
-    if (events->far != NULL && events->core->cluster.live != 0 && events->far->greetings == 0) {
+    if (events->far != NULL &&
+        (events->core->cluster.live != 0 || events->far->foreign_count > 0) &&
+        events->far->greetings == 0) {
         events->far->greetings = 1;
         rb_wheel_arm(&events->core->wheel, &events->accounts_timer,
                      events->core->now_ns + GREET_NS);
@@ -261,7 +341,7 @@ static enum rb_err listen_to(struct rb_events *events, struct rb_internal_sub *i
 enum rb_err rb_far_conns_begin(struct rb_events *events)
 {
     char inbox[128];
-    if (events->shared->members == NULL || events->core->options.shard_index != 0) {
+    if (!rb_events_reach_others(events) || events->core->options.shard_index != 0) {
         return RB_OK;
     }
     struct rb_far_conns *far = events->far = calloc(1, sizeof(*far));
@@ -269,12 +349,18 @@ enum rb_err rb_far_conns_begin(struct rb_events *events)
         return RB_ERR_MEMORY;
     }
     (void)snprintf(inbox, sizeof(inbox), "$SYS._INBOX_.%s", events->shared->server_id);
-    enum rb_err err = listen_to(events, &far->conns, take_conns, "$SYS.SERVER.ACCOUNT.*.CONNS");
+    enum rb_err err = listen_to(events, &far->conns, take_report, "$SYS.SERVER.ACCOUNT.*.CONNS");
     if (err == RB_OK) {
-        err = listen_to(events, &far->answers, take_conns, inbox);
+        err = listen_to(events, &far->answers, take_report, inbox);
     }
     if (err == RB_OK) {
         err = listen_to(events, &far->lame_duck, take_lame_duck, "$SYS.SERVER.*.LAMEDUCK");
+    }
+    if (err == RB_OK && rb_events_reach_beyond(events)) {
+        err = listen_to(events, &far->statsz, take_report, "$SYS.SERVER.*.STATSZ");
+    }
+    if (err == RB_OK && rb_events_reach_beyond(events)) {
+        err = listen_to(events, &far->shutdown, take_shutdown, "$SYS.SERVER.*.SHUTDOWN");
     }
     return err;
 }
@@ -284,7 +370,7 @@ void rb_far_conns_free(struct rb_far_conns *far)
     while (far != NULL && far->servers != NULL) {
         struct far_server *server = far->servers;
         far->servers = server->next;
-        free(server->conns);
+        free(server->counts);
         free(server);
     }
     free(far);

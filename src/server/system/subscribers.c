@@ -112,7 +112,7 @@ bool rb_tally_begin(struct rb_events *events, struct rb_account *account, const 
     int64_t servers = atomic_load(&counted->record->far_servers);
     struct rb_count_question question;
     uint8_t text[BODY_MAX];
-    if (core->cluster.live == 0 || servers <= 0 || events->tally_count >= TALLIES_MAX ||
+    if (servers <= 0 || events->tally_count >= TALLIES_MAX ||
         !rb_count_from_text(body, counted->id, &question)) {
         return false;
     }
@@ -130,9 +130,10 @@ bool rb_tally_begin(struct rb_events *events, struct rb_account *account, const 
     rb_wheel_arm(&core->wheel, &tally->timer, core->now_ns + WAIT_NS);
     rb_list_append(&events->tallies, &tally->link);
     events->tally_count++;
-    char reply[96];
-    (void)snprintf(reply, sizeof(reply), "$SYS._INBOX.%s.%u-%llu", core->cluster.node_hash,
-                   core->options.shard_index, (unsigned long long)tally->id);
+    char reply[96], hash[RB_NODE_HASH_LEN + 1];
+    rb_node_hash(rb_slice_text(events->shared->server_name), hash);
+    (void)snprintf(reply, sizeof(reply), "$SYS._INBOX.%s.%u-%llu", hash, core->options.shard_index,
+                   (unsigned long long)tally->id);
     (void)rb_account_publish(events->system, RB_S("$SYS.REQ.ACCOUNT.NSUBS"), rb_slice_text(reply),
                              0, rb_slice_of(text, len));
     return true;
