@@ -621,6 +621,11 @@ const struct rb_cluster *rb_shard_cluster(const struct rb_shard *shard)
     return shard->cluster;
 }
 
+const struct rb_gateways *rb_shard_gateways(const struct rb_shard *shard)
+{
+    return shard->gateways;
+}
+
 const struct rb_core_stats *rb_shard_stats(const struct rb_shard *shard)
 {
     return &shard->core.stats;

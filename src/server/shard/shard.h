@@ -147,7 +147,8 @@ bool rb_shard_stopped(const struct rb_shard *shard);
  */
 bool rb_shard_gave_up(const struct rb_shard *shard);
 struct rb_events *rb_shard_events(const struct rb_shard *shard);
-const struct rb_cluster *rb_shard_cluster(const struct rb_shard *shard); /* NULL: there is none */
+const struct rb_cluster *rb_shard_cluster(const struct rb_shard *shard);   /* NULL: there is none */
+const struct rb_gateways *rb_shard_gateways(const struct rb_shard *shard); /* the same */
 const struct rb_core_stats *rb_shard_stats(const struct rb_shard *shard);
 /** Subscriptions of an account, for checkers in the same thread; NULL: there are none. */
 const struct rb_sublist *rb_shard_sublist(const struct rb_shard *shard, uint32_t account);
