@@ -1,7 +1,7 @@
 lib_core_static = static_library('rbcore',
   'sublist/heap.c', 'sublist/match.c', 'sublist/nodes.c', 'sublist/sublist.c', 'sublist/walk.c',
   'core.c', 'gates.c', 'top.c',
-  'account/account.c', 'account/imports.c', 'account/leaf_interest.c', 'account/mapping.c', 'account/perms.c',
+  'account/account.c', 'account/imports.c', 'account/leaf_interest.c', 'account/domain.c', 'account/mapping.c', 'account/perms.c',
   'account/records.c', 'account/replies.c', 'account/subscribe.c',
   'conn/client_info.c', 'conn/codec.c', 'conn/codec_out.c', 'conn/codec_s2.c', 'conn/codec_tls.c', 'conn/codec_ws.c',
   'conn/conn.c', 'conn/errors.c', 'conn/input.c', 'conn/output.c', 'conn/responses.c', 'conn/stall.c', 'conn/subs.c',

@@ -36,6 +36,7 @@ struct rb_mappings {
     uint32_t count, count_max, pattern_count;
     uint32_t *patterns; /* indexes of those with wildcards, ascending */
     struct rb_map literals;
+    bool beyond_dollar; /* a source does not begin with '$', as those of a JetStream domain do */
 };
 
 static struct rb_slice source_of(const struct mapping *mapping)
@@ -179,6 +180,7 @@ enum rb_err rb_mappings_add(struct rb_mappings *made, const struct rb_mapping *f
     }
     struct rb_slice source = source_of(mapping);
     uint64_t hash = rb_slice_hash(source);
+    made->beyond_dollar |= !rb_slice_starts(source, RB_S("$"));
     if (rb_subject_has_wildcard(source)) {
         made->patterns[made->pattern_count++] = mapping->index;
     } else if (rb_map_find(&made->literals, hash, source) == NULL) {
@@ -205,6 +207,11 @@ enum rb_err rb_mappings_create(const struct rb_mapping *mappings, uint32_t count
     }
     *ret_mappings = made;
     return RB_OK;
+}
+
+uint32_t rb_mappings_count(const struct rb_mappings *mappings)
+{
+    return mappings == NULL ? 0 : mappings->count;
 }
 
 bool rb_mappings_drop(struct rb_mappings *mappings, uint32_t *steps)
@@ -238,6 +245,9 @@ void rb_mappings_destroy(struct rb_mappings *mappings)
 static const struct mapping *find(const struct rb_mappings *mappings, struct rb_slice subject)
 {
     const struct mapping *found = NULL;
+    if (!mappings->beyond_dollar && !rb_slice_starts(subject, RB_S("$"))) {
+        return NULL;
+    }
     if (mappings->literals.count > 0) {
         found = rb_map_find(&mappings->literals, rb_slice_hash(subject), subject);
     }

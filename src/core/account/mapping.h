@@ -32,6 +32,7 @@ RB_MUST_CHECK enum rb_err rb_mappings_begin(uint32_t count, struct rb_mappings *
 RB_MUST_CHECK enum rb_err rb_mappings_add(struct rb_mappings *mappings,
                                           const struct rb_mapping *mapping, struct rb_slice cluster,
                                           char error[RB_MAPPINGS_ERROR_MAX]);
+uint32_t rb_mappings_count(const struct rb_mappings *mappings); /* NULL is allowed */
 /** Removes the last ones, for rb_mappings_destroy() to be quick. False: there are more. */
 bool rb_mappings_drop(struct rb_mappings *mappings, uint32_t *steps);
 

@@ -4,6 +4,7 @@
 #include "base/steps.h"
 #include "core/account/account_inside.h"
 #include "core/conn/conn.h"
+#include "core/account/domain.h"
 #include "core/account/mapping.h"
 #include "core/conn/visit.h"
 #include "ringbus/check.h"
@@ -32,18 +33,19 @@ static void begin(struct rb_settling *settling, struct rb_account *account)
     if (own == NULL) {
         return;
     }
+    uint32_t mapping_count = own->mapping_count + rb_domain_mapping_count(account);
     int32_t index = before == NULL ? -1 : rb_policy_account_by_name(before, account->name);
     if (index >= 0) {
         was = &before->accounts[index];
         const struct rb_imports *imports = &account->imports;
         settling->keeps_mappings =
-            rb_mappings_same(was, own) && (own->mapping_count == 0 || account->mappings != NULL);
+            rb_mappings_same(was, own) && rb_mappings_count(account->mappings) == mapping_count;
         settling->keeps_imports =
             imports->stream_count + imports->service_count == was->import_count &&
             rb_imports_same(before, was, policy, own);
     }
-    if (!settling->keeps_mappings && own->mapping_count > 0) {
-        settling->err = rb_mappings_begin(own->mapping_count, &settling->mappings);
+    if (!settling->keeps_mappings && mapping_count > 0) {
+        settling->err = rb_mappings_begin(mapping_count, &settling->mappings);
     }
     if (!settling->keeps_imports) {
         enum rb_err err = rb_imports_begin(own, &settling->imports);
@@ -57,14 +59,20 @@ static bool make_mappings(struct rb_settling *settling, uint32_t *steps)
 {
     char error[RB_MAPPINGS_ERROR_MAX];
     const struct rb_policy_account *own = settling->account->policy;
-    while (settling->mappings != NULL && settling->mapping_at < own->mapping_count) {
+    while (settling->mappings != NULL && settling->mapping_at <= own->mapping_count) {
         if (*steps == 0) {
             return false;
         }
-        const struct rb_mapping *mapping = &own->mappings[settling->mapping_at++];
-        take(steps, 1 + mapping->target_count / TARGETS_PER_STEP);
-        enum rb_err err = rb_mappings_add(settling->mappings, mapping,
-                                          settling->account->core->options.info.cluster, error);
+        enum rb_err err;
+        if (settling->mapping_at < own->mapping_count) {
+            const struct rb_mapping *mapping = &own->mappings[settling->mapping_at];
+            take(steps, 1 + mapping->target_count / TARGETS_PER_STEP);
+            err = rb_mappings_add(settling->mappings, mapping,
+                                  settling->account->core->options.info.cluster, error);
+        } else {
+            err = rb_domain_add_mappings(settling->account, settling->mappings);
+        }
+        settling->mapping_at++;
         if (err != RB_OK) {
             settling->err = err;
             rb_mappings_destroy(settling->mappings);

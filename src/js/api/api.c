@@ -48,8 +48,12 @@ static const char *const listened[] = {
     "META.>",
     "SERVER.>",
     "ACCOUNT.>",
+    /* Only after a domain. They draw messages from leaf nodes, which core/account/domain.h maps. */
+    "$KV.>",
+    "$OBJ.>",
 };
 #define LISTENED (sizeof(listened) / sizeof(listened[0]))
+#define LISTENED_PLAIN (LISTENED - 2)
 
 /* Identity of the requester: its connection, the report of its shard, or the header of a request
  * from another account. */
@@ -156,9 +160,9 @@ static void stop_listening(struct rb_js_api *api)
     api->listen_count = api->listen_cap = 0;
 }
 
-static enum rb_err listen_under(struct rb_js_api *api, struct rb_slice prefix)
+static enum rb_err listen_under(struct rb_js_api *api, struct rb_slice prefix, size_t count)
 {
-    for (size_t i = 0; i < (api->whole ? LISTENED : 1); i++) {
+    for (size_t i = 0; i < (api->whole ? count : 1); i++) {
         char subject[DOMAIN_MAX + 64];
         int len = snprintf(subject, sizeof(subject), "%.*s%s", RB_S_ARG(prefix),
                            api->whole ? listened[i] : ">");
@@ -190,12 +194,13 @@ enum rb_err rb_js_api_open(struct rb_js_account *account)
     api->whole = account->enabled;
     api->listen_cap = 2 * (api->whole ? LISTENED : 1);
     api->listens = rb_alloc(js->budget, api->listen_cap * sizeof(*api->listens));
-    enum rb_err err = api->listens == NULL ? RB_ERR_MEMORY : listen_under(api, RB_S("$JS.API."));
+    enum rb_err err =
+        api->listens == NULL ? RB_ERR_MEMORY : listen_under(api, RB_S("$JS.API."), LISTENED_PLAIN);
     struct rb_slice domain = js->settings->domain;
     if (err == RB_OK && domain.len > 0 && domain.len <= DOMAIN_MAX) {
         char prefix[DOMAIN_MAX + 16];
         int len = snprintf(prefix, sizeof(prefix), "$JS.%.*s.API.", RB_S_ARG(domain));
-        err = listen_under(api, rb_slice_of(prefix, (size_t)len));
+        err = listen_under(api, rb_slice_of(prefix, (size_t)len), LISTENED);
     }
     if (err == RB_OK) {
         rb_js_follow(api);
