@@ -30,11 +30,12 @@ static struct rb_js_consumer *addressed(struct rb_js_stream *stream, const struc
 }
 
 /* Answers with status 503 that there is no responder, if the requester is on another shard;
- * otherwise the requester's own connection does. */
+ * otherwise the requester's own connection does. Beyond the cluster another stream of this name may
+ * have the consumer: the origin of a mirror, for example. */
 static bool not_taken(struct rb_js_stream *stream, const struct rb_msg *msg)
 {
     struct rb_out fields;
-    if (msg->from != NULL || msg->reply.len == 0) {
+    if (msg->from != NULL || msg->reply.len == 0 || stream->account->js->core->beyond_cluster) {
         return false;
     }
     rb_out_init(&fields, stream->account->js->budget);
