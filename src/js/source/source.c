@@ -20,7 +20,8 @@
 #define ANSWER_NS (5 * SECOND_NS)
 #define BACKOFF_NS (SECOND_NS / 2)
 #define BACKOFF_MAX_NS (30 * SECOND_NS)
-#define ASKS_MAX 64u /* origins that are asked in one turn */
+#define UNREACHED_FAILURES 2u /* so 2 s between looks at a domain whose link is down */
+#define ASKS_MAX 64u          /* origins that are asked in one turn */
 #define ASKS_NS UINT64_C(2000000)
 
 void rb_js_source_arm(struct rb_js_source *source, uint64_t at_ns)
@@ -71,6 +72,9 @@ static void ask(struct rb_js_source *source)
     bool good = source->role != RB_JS_MIRROR ||
                 source->stream->account->js->api.direct_open(source->stream) == RB_OK;
     if (!good || !rb_js_source_listen(source) || !rb_js_source_ask(source)) {
+        if (source->config->external != NULL && source->failures > UNREACHED_FAILURES) {
+            source->failures = UNREACHED_FAILURES;
+        }
         rb_js_source_failed(source);
     }
 }

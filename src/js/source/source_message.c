@@ -234,12 +234,20 @@ static void take_stalled(struct rb_js_source *source, struct rb_slice waits_for)
     confirm_later(source, waits_for);
 }
 
+/* True if the consumer, now at this sequence of the origin, cannot have passed a message that is
+ * missing here. For a consumer that was not heard from its first message on: that may be an earlier
+ * incarnation's count, or a link has lost messages. */
+static bool leaves_no_gap(const struct rb_js_source *source, uint64_t passed_seq)
+{
+    return passed_seq <= (source->fresh ? 0 : source->expected);
+}
+
 static void take_status(struct rb_js_source *source, const struct rb_msg *msg)
 {
     struct rb_slice block = rb_slice_of(msg->payload.ptr, msg->header_len);
     struct rb_slice last = rb_header_get(block, RB_S("Nats-Last-Consumer"));
     struct rb_slice stalled = rb_header_get(block, RB_S("Nats-Consumer-Stalled"));
-    uint64_t consumer_seq;
+    uint64_t consumer_seq, stream_seq;
     if (msg->reply.len > 0) {
         if (is_flow_control(msg->reply)) {
             confirm_later(source, msg->reply);
@@ -253,8 +261,10 @@ static void take_status(struct rb_js_source *source, const struct rb_msg *msg)
     }
     if (last.len > 0 && rb_slice_decimal(last, 19, &consumer_seq) &&
         consumer_seq != source->consumer_seq) {
-        if (source->consumer_seq == 0) {
-            source->consumer_seq = consumer_seq; /* from an earlier incarnation of this consumer */
+        if (source->consumer_seq == 0 &&
+            rb_slice_decimal(rb_header_get(block, RB_S("Nats-Last-Stream")), 19, &stream_seq) &&
+            leaves_no_gap(source, stream_seq)) {
+            source->consumer_seq = consumer_seq;
         } else {
             rb_js_source_failed(source); /* a message was missed */
         }
@@ -289,7 +299,8 @@ static void take_message(struct rb_js_source *source, const struct rb_msg *msg)
     if (!read_reply(msg->reply, &arrival)) {
         return; /* not from a consumer */
     }
-    if (source->consumer_seq != 0 && arrival.consumer_seq != source->consumer_seq + 1) {
+    if (arrival.consumer_seq != source->consumer_seq + 1 &&
+        (source->consumer_seq != 0 || !leaves_no_gap(source, arrival.seq - 1))) {
         rb_js_source_failed(source);
         return;
     }
