@@ -32,7 +32,7 @@ BLOCKS = {
     'tls': ('tls { %s }', 'config_tls.c', 'tls_options'),
     'websocket': ('websocket { %s }', 'config_websocket.c', 'options'),
     'authorization': ('authorization { %s }', 'config_auth.c', 'options'),
-    'feature_flags': ('feature_flags { %s }', 'config.c', 'tuning'),
+    'feature_flags': ('feature_flags { %s }', 'config.c', 'flags'),
 }
 REFUSAL = 'is not supported by ringbus yet'
 ANSWERS = {'refused': '"%s" ' + REFUSAL, 'unknown': 'unknown field "%s"', 'ignored': '"%s" has no effect'}
@@ -107,7 +107,7 @@ def documented_options() -> dict[str, dict[str, str]]:
         'cluster': ' '.join(row[0] for row in rows('cluster.md', 'Options')),
         **{block: ' '.join(row[0] for row in rows('configuration.md', heading))
            for block, heading in (('leafnodes', 'Leaf nodes'), ('remote', 'Remotes of a leaf node'), ('gateway', 'Gateways'))},
-        **{block: row[1] for row in top for block in names_in(row[0]) if block in ('tls', 'websocket', 'authorization')},
+        **{block: row[1] for row in top for block in names_in(row[0]) if block in ('tls', 'websocket', 'authorization', 'feature_flags')},
     }
     options = {block: dict.fromkeys(names_in(accepted.get(block, '')), 'accepted') for block in BLOCKS}
     for heading, kind in (('Options without effect', 'ignored'), ('Refused options', 'refused')):

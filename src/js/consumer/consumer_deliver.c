@@ -18,7 +18,7 @@
 #include "ringbus/check.h"
 
 #define ACK_HEAD_MAX (16 + 2 * RB_JS_NAME_MAX)
-#define ACK_MAX (ACK_HEAD_MAX + 5 * 21)
+#define ACK_MAX (ACK_HEAD_MAX + RB_JS_SCOPE_MAX + 5 * 21)
 #define REPLAY_MIN_NS 1000000u
 /** Limit for deliveries whose DELIVERED the log refused; none are made beyond it. */
 #define UNLOGGED_BYTES_MAX 4096
@@ -49,6 +49,19 @@ static uint8_t *put(uint8_t *at, struct rb_slice text)
     return at + text.len;
 }
 
+size_t rb_js_consumer_scope(const struct rb_js_consumer *consumer, uint8_t out[RB_JS_SCOPE_MAX])
+{
+    const struct rb_js_settings *settings = rb_js_consumer_js(consumer)->settings;
+    if (!settings->acks_name_domain) {
+        return 0;
+    }
+    uint8_t *at = put(out, settings->domain.len > 0 ? settings->domain : RB_S("_"));
+    *at++ = '.';
+    at = put(at, rb_js_account_hash(consumer->stream->account));
+    *at++ = '.';
+    return (size_t)(at - out);
+}
+
 static void begin(struct run *run, struct rb_js_consumer *consumer)
 {
     const struct rb_js_stream *stream = consumer->stream;
@@ -59,6 +72,7 @@ static void begin(struct run *run, struct rb_js_consumer *consumer)
     run->scratch = NULL;
     run->scratch_cap = 0;
     uint8_t *at = put(run->reply, RB_S("$JS.ACK."));
+    at += rb_js_consumer_scope(consumer, at);
     at = put(at, stream->name);
     *at++ = '.';
     at = put(at, consumer->name);

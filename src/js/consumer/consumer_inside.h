@@ -558,6 +558,9 @@ void rb_js_outbox_flush(struct rb_js_consumer *consumer, uint64_t through);
 void rb_js_outbox_end(struct rb_js_consumer *consumer, struct rb_slice line);
 
 /* consumer_deliver.c */
+#define RB_JS_SCOPE_MAX (RB_JS_NAME_MAX + 16)
+/** Writes "<domain>.<account hash>." if subjects of acks and flow control have it; returns the length. */
+size_t rb_js_consumer_scope(const struct rb_js_consumer *consumer, uint8_t out[RB_JS_SCOPE_MAX]);
 /** True if a run would send a message now, or end a request. */
 bool rb_js_consumer_could_run(const struct rb_js_consumer *consumer);
 

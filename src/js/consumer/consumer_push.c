@@ -14,7 +14,7 @@
 
 #define WINDOW_MAX (32u << 20)
 #define WINDOW_MIN (WINDOW_MAX / 16)
-#define SUBJECT_BYTES (2 * RB_JS_NAME_MAX + 32)
+#define SUBJECT_BYTES (2 * RB_JS_NAME_MAX + RB_JS_SCOPE_MAX + 32)
 
 /* A wildcard subscription that matches the deliver subject is not interest: a client that watches
  * all subjects must not start consumers. */
@@ -161,9 +161,11 @@ static void random_token(struct rb_env *env, char out[4])
 
 static struct rb_slice flow_subject(const struct rb_js_consumer *consumer, char out[SUBJECT_BYTES])
 {
-    int len =
-        snprintf(out, SUBJECT_BYTES, "$JS.FC.%.*s.%.*s.%.4s", RB_S_ARG(consumer->stream->name),
-                 RB_S_ARG(consumer->name), consumer->inside->flow->token);
+    uint8_t scope[RB_JS_SCOPE_MAX];
+    int scope_len = (int)rb_js_consumer_scope(consumer, scope);
+    int len = snprintf(out, SUBJECT_BYTES, "$JS.FC.%.*s%.*s.%.*s.%.4s", scope_len,
+                       (const char *)scope, RB_S_ARG(consumer->stream->name),
+                       RB_S_ARG(consumer->name), consumer->inside->flow->token);
     rb_assert(len > 0 && len < SUBJECT_BYTES);
     return rb_slice_of(out, (size_t)len);
 }

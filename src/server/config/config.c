@@ -70,10 +70,13 @@ static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, voi
 
 /* ------------------------------------------------------------------ options supported in part */
 
+#define BLOCK struct rb_config
+
 /** Two flags concern nats-server's replication only; the others change what clients see. */
 static void set_feature_flags(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    static const struct rb_option tuning[] = {
+    static const struct rb_option flags[] = {
+        { "js_ack_fc_v2", FIELD(BOOL, jetstream.acks_name_domain) },
         { "js_raft_delete_range js_snapshot_sources", TUNING(BOOL) },
         { NULL },
     };
@@ -84,7 +87,7 @@ static void set_feature_flags(struct rb_load *load, const struct rb_conf_entry *
         return;
     }
     RB_CONF_EACH (flag, entry->value) {
-        if (!rb_load_option(load, flag, tuning, base) && !rb_load_is_nothing(flag->value)) {
+        if (!rb_load_option(load, flag, flags, base) && !rb_load_is_nothing(flag->value)) {
             rb_load_refuse(load, entry);
             return;
         }
@@ -123,7 +126,6 @@ static void set_allowed_algorithms(struct rb_load *load, const struct rb_conf_en
 
 /* ------------------------------------------------------------------ the names */
 
-#define BLOCK struct rb_config
 #define LATER(block) RB_OPTION_ENTRY, offsetof(struct rb_load_blocks, block)
 
 static const struct rb_option top_options[] = {

@@ -60,6 +60,7 @@ static const struct field fixed_fields[] = {
     { "unix_socket", KIND_TEXT, AT(unix_socket) },
     { "JetStream", KIND_BOOL, AT(jetstream.enabled) },
     { "JetStreamDomain", KIND_TEXT, AT(jetstream.domain) },
+    { "FeatureFlags", KIND_BOOL, AT(jetstream.acks_name_domain) },
     { "NoJetStreamStrict", KIND_BOOL, AT(jetstream.lenient) },
     { "sync_interval", KIND_BOOL, AT(jetstream.lazy) },
     { "SyncInterval", KIND_NS, AT(jetstream.sync_interval_ns) },

@@ -246,6 +246,7 @@ static void set_settings(struct rb_jetstream *jetstream)
         .max_memory = memory_of_machine(),
         .max_storage = free_on_disk(jetstream->directory),
         .domain = rb_slice_text(config->domain),
+        .acks_name_domain = config->acks_name_domain,
         .strict = !config->lenient,
         .lazy = config->lazy,
         .max_buffered_msgs = config->max_buffered_msgs,
