@@ -95,14 +95,14 @@ void rb_replies_add(const struct rb_account *account, struct rb_slice mapped)
         }
         reply->account = account->id;
         reply->len = (uint32_t)mapped.len;
+        memcpy(reply->mapped, mapped.ptr, mapped.len);
         rb_list_init(&reply->item);
-        if (rb_map_insert(&core->reply_map, rb_slice_hash(rb_reply_plain(mapped)), reply) !=
-            RB_OK) {
+        if (rb_map_insert(&core->reply_map, reply_hash(reply), reply) != RB_OK) {
             rb_free(core->budget, reply, sizeof(*reply) + mapped.len);
             return;
         }
     }
-    memcpy(reply->mapped, mapped.ptr, mapped.len);
+    memcpy(reply->mapped, mapped.ptr, RB_REPLY_PREFIX_LEN); /* the requestor may have moved */
     reply->expires_ns = core->now_ns + LIFE_NS;
     rb_list_remove(&reply->item);
     rb_list_append(&core->replies, &reply->item);
