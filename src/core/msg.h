@@ -67,3 +67,9 @@ static inline bool rb_msg_is_routed(const struct rb_msg *msg)
 {
     return msg->origin.kind == RB_ORIGIN_ROUTE;
 }
+
+/** True if a route or a gateway has brought the message. */
+static inline bool rb_msg_is_remote(const struct rb_msg *msg)
+{
+    return msg->origin.kind >= RB_ORIGIN_ROUTE;
+}

@@ -567,7 +567,7 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
     const struct rb_match *match = match_in(account, msg->subject, &account->core->mail_hint);
     struct rb_delivery d;
     begin_delivery(&d, account, msg, match);
-    if (rb_msg_is_routed(msg)) {
+    if (rb_msg_is_remote(msg)) {
         note_measured(account, msg);
     }
     if ((msg->flags & RB_MSG_QUEUES_ONLY) == 0) {
@@ -746,6 +746,9 @@ bool rb_delivery_match_on_way(struct rb_account *account, const struct rb_msg *m
     struct rb_served in_cluster;
     bool traced = msg->trace != NULL;
     way->in_cluster = &in_cluster;
+    if (way->from == RB_FROM_GATEWAY) {
+        note_measured(account, msg);
+    }
     bool delivered =
         way->from == RB_FROM_ROUTE || way->from == RB_FROM_HUB
             ? take_routed(account, msg, way->queues, way->queue_count, way->hint, way, traced)

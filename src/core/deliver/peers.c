@@ -18,22 +18,27 @@ void rb_delivery_drop_groups(struct rb_core *core, struct rb_slice subject, uint
     }
 }
 
-uint32_t rb_delivery_fit_line(const struct rb_delivery *d, const struct rb_slice *queues,
-                              uint32_t count)
+uint32_t rb_way_fit_line(const struct rb_account *account, const struct rb_msg *msg,
+                         size_t extra_bytes, const struct rb_slice *queues, uint32_t count)
 {
-    const struct rb_msg *msg = d->msg;
-    uint64_t max = (uint64_t)d->core->options.max_control_line * RB_ROUTE_LINE_FACTOR;
-    uint64_t bytes = RB_ROUTE_LINE_EXTRA + d->account->name.len + msg->subject.len +
-                     msg->reply.len + msg->shown.len +
-                     (d->way == NULL ? 0 : d->way->origin.len + RB_REPLY_PREFIX_LEN);
+    uint64_t max = (uint64_t)account->core->options.max_control_line * RB_ROUTE_LINE_FACTOR;
+    uint64_t bytes = RB_ROUTE_LINE_EXTRA + account->name.len + msg->subject.len + msg->reply.len +
+                     msg->shown.len + extra_bytes;
     for (uint32_t i = 0; i < count; i++) {
         bytes += queues[i].len + 1;
         if (bytes > max) {
-            rb_delivery_drop_groups(d->core, msg->subject, count - i);
+            rb_delivery_drop_groups(account->core, msg->subject, count - i);
             return i;
         }
     }
     return count;
+}
+
+uint32_t rb_delivery_fit_line(const struct rb_delivery *d, const struct rb_slice *queues,
+                              uint32_t count)
+{
+    size_t extra_bytes = d->way == NULL ? 0 : d->way->origin.len + RB_REPLY_PREFIX_LEN;
+    return rb_way_fit_line(d->account, d->msg, extra_bytes, queues, count);
 }
 
 const struct rb_msg *rb_delivery_outward(struct rb_delivery *d, struct rb_msg *copy)

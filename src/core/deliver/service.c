@@ -18,6 +18,7 @@
 
 #include <stdio.h>
 
+#include "core/account/replies.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
 #include "core/deliver/latency.h"
@@ -128,7 +129,7 @@ static bool deliver_traced_answer(struct rb_account *requestor, const struct rb_
 static void measure_answer(struct rb_response *response, const struct rb_msg *msg, bool wanted)
 {
     struct rb_core *core = response->exporter->core;
-    if (rb_msg_is_routed(msg) && wanted) {
+    if (rb_msg_is_remote(msg) && wanted) {
         rb_latency_stop(core, response->latency);
         if (!rb_latency_whole(response->latency)) {
             return;
@@ -161,7 +162,7 @@ static bool take_response(struct rb_account *exporter, void *ctx, const struct r
     onward.subject = rb_slice_of(reply, response->reply_len);
     onward.sender = (struct rb_slice){ NULL, 0 };
     /* In the requestor's account the answer is new: it may leave for other servers again. */
-    onward.origin = rb_msg_is_routed(msg) ? (struct rb_origin){ 0 } : msg->origin;
+    onward.origin = rb_msg_is_remote(msg) ? (struct rb_origin){ 0 } : msg->origin;
     onward.origin.no_echo = false;
     onward.flags = RB_MSG_ANSWER;
     if (response->latency != NULL) {
@@ -245,7 +246,7 @@ bool rb_service_take_far(struct rb_account *account, void *ctx, const struct rb_
     struct rb_response *response = NULL;
     if (json_is_object(root) && rb_json_read_fields(root, fields, 2) && part != NULL &&
         rb_json_read_fields(part, part_fields, 2) && responder != NULL && service_ns >= 0) {
-        response = response_of(core, id);
+        response = response_of(core, rb_reply_plain(id));
     }
     if (response != NULL && response->latency != NULL) {
         char *text = json_dumps(responder, JSON_COMPACT);
@@ -419,7 +420,7 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
         }
         memcpy(token, response->token, TOKEN_LEN);
         response->latency = latency;
-        bool far = latency != NULL && core->cluster.live != 0;
+        bool far = latency != NULL && (core->cluster.live | core->gateways.live) != 0;
         int len = snprintf(reply, sizeof(reply), "_R_.%.*s.%.*s%s%s%s", TOKEN_LEN,
                            core->reply_token, TOKEN_LEN, response->token, far ? "." : "",
                            far ? core->cluster.node_hash : "", latency != NULL ? ".T" : "");

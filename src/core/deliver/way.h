@@ -37,6 +37,11 @@ struct rb_way {
 
 /** True if the message is for this queue group, and no member has been chosen yet. */
 bool rb_way_is_open(const struct rb_way *way, struct rb_slice queue);
+/** Returns how many of `queues` a line to another server has room for, and drops the others. */
+uint32_t rb_way_fit_line(const struct rb_account *account, const struct rb_msg *msg,
+                         size_t extra_bytes, const struct rb_slice *queues, uint32_t count);
+/** Counts and logs queue groups that a message cannot name. */
+void rb_delivery_drop_groups(struct rb_core *core, struct rb_slice subject, uint32_t count);
 
 /**
  * Delivers a message that the server `name` has sent on `conn`, and traces it if its headers ask for
