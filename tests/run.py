@@ -49,7 +49,7 @@ SIMULATORS = {
     "store": ("store", "1..30", "31..150"),
     "wal": ("wal", "1..200", "201..1000"),
 }
-CORE_SCRIPTS = """exchange process hard_clients reload lameduck routes route_rules route_dials route_reloads configs system cluster_system
+CORE_SCRIPTS = """exchange process hard_clients reload lameduck routes route_rules route_dials route_reloads gateways configs system cluster_system
     cluster_accounts monitor boards monitor_requests advisories advisories_js logins accounts shares tls websocket trace wire_log
     monitor_totals""".split()
 REPLICATED_SCRIPTS = """js_publish js_consumer js_acks js_pull js_priority js_direct js_batch js_fast_batch js_sources js_schedules

@@ -108,7 +108,13 @@ struct rb_route_subjects {
     uint32_t allow_count, deny_count;
 };
 
-/** INFO on a route; empty slices, zeros and false are left out where nats-server leaves them out. */
+enum rb_gateway_cmd {
+    RB_GATEWAY_GOSSIP = 1,
+    RB_GATEWAY_INTEREST_BEGINS, /* of the account in the payload */
+    RB_GATEWAY_INTEREST_ONLY,
+};
+
+/** INFO on a route or gateway; empty slices, zeros and false are left out where nats-server leaves them out. */
 struct rb_route_info {
     struct rb_slice server_id, server_name, version, git_commit, runtime, host, ip, nonce, cluster,
         domain;
@@ -120,7 +126,11 @@ struct rb_route_info {
     bool renews;
     struct rb_slice compression; /* mode that is offered or chosen; empty: none */
     struct rb_slice route_account, route_account_request; /* route_account, route_acc_add_reqid */
-    struct rb_slice gateway_url;
+    struct rb_slice gateway, gateway_url; /* a cluster's name; the sender's "host:port" */
+    const struct rb_slice *gateway_urls;  /* of that cluster */
+    uint32_t gateway_url_count;
+    uint32_t gateway_cmd;                /* enum rb_gateway_cmd; 0: none */
+    struct rb_slice gateway_cmd_payload; /* base64 */
     const struct rb_slice *connect_urls, *ws_connect_urls, *leafnode_urls;
     uint32_t connect_url_count, ws_connect_url_count, leafnode_url_count;
     bool has_import, has_export; /* permissions are given */
@@ -132,8 +142,7 @@ struct rb_route_info {
     bool headers, auth_required, tls_required, tls_verify, tls_available, jetstream, ldm,
         cluster_dynamic;
     bool leaf_origin, leaf_origin_unsub, leaf_no_cluster; /* lnoc, lnocu, ln */
-    bool
-        is_gateway; /* it carries gateway fields (gateway_cmd and others): nothing of them is read */
+    bool gateway_nrp, gateway_iom; /* replies are mapped to "_GR_."; only interest draws messages */
 };
 /** "INFO {...}\r\n" in nats-server's field order; 0 if `cap` is too small. */
 size_t rb_route_info_format(uint8_t *out, size_t cap, const struct rb_route_info *info);

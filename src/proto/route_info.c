@@ -68,6 +68,17 @@ static void write_server(struct rb_writer *w, const struct rb_route_info *info)
     rb_json_true(w, RB_S(",\"ldm\":"), info->ldm);
 }
 
+static void write_gateway(struct rb_writer *w, const struct rb_route_info *info)
+{
+    rb_json_optional(w, RB_S(",\"gateway\":"), info->gateway);
+    rb_json_list(w, RB_S(",\"gateway_urls\":["), info->gateway_urls, info->gateway_url_count);
+    rb_json_optional(w, RB_S(",\"gateway_url\":"), info->gateway_url);
+    write_nonzero(w, RB_S(",\"gateway_cmd\":"), info->gateway_cmd);
+    rb_json_optional(w, RB_S(",\"gateway_cmd_payload\":"), info->gateway_cmd_payload);
+    rb_json_true(w, RB_S(",\"gateway_nrp\":"), info->gateway_nrp);
+    rb_json_true(w, RB_S(",\"gateway_iom\":"), info->gateway_iom);
+}
+
 size_t rb_route_info_format(uint8_t *out, size_t cap, const struct rb_route_info *info)
 {
     struct rb_writer w = rb_writer_over(out, cap);
@@ -87,7 +98,7 @@ size_t rb_route_info_format(uint8_t *out, size_t cap, const struct rb_route_info
     rb_json_optional(&w, RB_S(",\"route_account\":"), info->route_account);
     rb_json_optional(&w, RB_S(",\"route_acc_add_reqid\":"), info->route_account_request);
     write_nonzero(&w, RB_S(",\"gossip_mode\":"), info->gossip_mode);
-    rb_json_optional(&w, RB_S(",\"gateway_url\":"), info->gateway_url);
+    write_gateway(&w, info);
     rb_json_list(&w, RB_S(",\"leafnode_urls\":["), info->leafnode_urls, info->leafnode_url_count);
     rb_json_optional(&w, RB_S(",\"ringbus\":"), info->ringbus_version);
     write_nonzero(&w, RB_S(",\"ringbus_lanes\":"), info->lanes);
@@ -213,21 +224,29 @@ static bool take_numbers(const struct numbers *numbers, struct rb_route_info *in
     info->max_payload = (uint32_t)numbers->max_payload;
     info->pool_index = (uint32_t)numbers->pool_index;
     info->gossip_mode = (uint32_t)numbers->gossip_mode;
+    info->gateway_cmd = (uint32_t)numbers->gateway_cmd;
     info->lanes = (uint32_t)numbers->lanes;
     info->homes = (uint32_t)numbers->homes;
     return true;
 }
 
-enum { LIST_URLS, LIST_WS, LIST_LEAF, IMPORT_ALLOW, IMPORT_DENY, EXPORT_ALLOW, EXPORT_DENY, LISTS };
+enum {
+    LIST_URLS,
+    LIST_WS,
+    LIST_LEAF,
+    LIST_GATEWAY,
+    IMPORT_ALLOW,
+    IMPORT_DENY,
+    EXPORT_ALLOW,
+    EXPORT_DENY,
+    LISTS
+};
 
 static bool read_info(json_t *root, struct rb_route_info *info, const json_t *arrays[LISTS])
 {
     struct numbers numbers = { 0 };
     const json_t *import = NULL;
     const json_t *export = NULL;
-    const json_t *gateway_urls = NULL;
-    struct rb_slice gateway = { NULL, 0 };
-    struct rb_slice gateway_payload = { NULL, 0 };
     const struct rb_json_field fields[] = {
         { "server_id", RB_JSON_TEXT, &info->server_id },
         { "server_name", RB_JSON_TEXT, &info->server_name },
@@ -263,11 +282,13 @@ static bool read_info(json_t *root, struct rb_route_info *info, const json_t *ar
         { "route_account", RB_JSON_TEXT, &info->route_account },
         { "route_acc_add_reqid", RB_JSON_TEXT, &info->route_account_request },
         { "gossip_mode", RB_JSON_INT, &numbers.gossip_mode },
-        { "gateway", RB_JSON_TEXT, &gateway },
-        { "gateway_urls", RB_JSON_TEXTS, &gateway_urls },
+        { "gateway", RB_JSON_TEXT, &info->gateway },
+        { "gateway_urls", RB_JSON_TEXTS, &arrays[LIST_GATEWAY] },
         { "gateway_url", RB_JSON_TEXT, &info->gateway_url },
         { "gateway_cmd", RB_JSON_INT, &numbers.gateway_cmd },
-        { "gateway_cmd_payload", RB_JSON_TEXT, &gateway_payload },
+        { "gateway_cmd_payload", RB_JSON_TEXT, &info->gateway_cmd_payload },
+        { "gateway_nrp", RB_JSON_BOOL, &info->gateway_nrp },
+        { "gateway_iom", RB_JSON_BOOL, &info->gateway_iom },
         { "leafnode_urls", RB_JSON_TEXTS, &arrays[LIST_LEAF] },
         { "ringbus", RB_JSON_TEXT, &info->ringbus_version },
         { "ringbus_lanes", RB_JSON_INT, &numbers.lanes },
@@ -281,8 +302,6 @@ static bool read_info(json_t *root, struct rb_route_info *info, const json_t *ar
     }
     info->has_import = import != NULL;
     info->has_export = export != NULL;
-    info->is_gateway = gateway.len != 0 || numbers.gateway_cmd != 0 || gateway_payload.len != 0 ||
-                       json_array_size(gateway_urls) != 0;
     return take_numbers(&numbers, info);
 }
 
@@ -311,6 +330,7 @@ enum rb_err rb_route_info_parse(struct rb_slice json, struct rb_route_info *ret_
         { arrays[LIST_URLS], &info.connect_urls, &info.connect_url_count },
         { arrays[LIST_WS], &info.ws_connect_urls, &info.ws_connect_url_count },
         { arrays[LIST_LEAF], &info.leafnode_urls, &info.leafnode_url_count },
+        { arrays[LIST_GATEWAY], &info.gateway_urls, &info.gateway_url_count },
         { arrays[IMPORT_ALLOW], &info.import.allow, &info.import.allow_count },
         { arrays[IMPORT_DENY], &info.import.deny, &info.import.deny_count },
         { arrays[EXPORT_ALLOW], &info.export.allow, &info.export.allow_count },

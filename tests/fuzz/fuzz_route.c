@@ -65,6 +65,8 @@ static void read_info(struct rb_slice json)
     rb_assert(rb_route_info_parse(again, &same, &same_doc) == RB_OK);
     rb_assert(rb_slice_equal(info.server_name, same.server_name) && info.port == same.port);
     rb_assert(info.import.deny_count == same.import.deny_count);
+    rb_assert(rb_slice_equal(info.gateway, same.gateway) && info.gateway_cmd == same.gateway_cmd);
+    rb_assert(info.gateway_url_count == same.gateway_url_count);
     rb_route_doc_free(same_doc);
     rb_route_doc_free(doc);
     free(out);

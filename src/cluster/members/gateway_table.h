@@ -17,13 +17,21 @@
 
 struct rb_gateway_table;
 
-/** `wake` wakes a shard from any thread. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_gateway_table_create(uint32_t shard_count,
-                                                  void (*wake)(void *ctx, uint32_t shard),
-                                                  void *ctx, struct rb_gateway_table **ret_table);
+struct rb_gateway_table_options {
+    uint32_t shard_count;
+    const char *name; /* of this cluster */
+    bool reject_unknown;
+    /** Wakes a shard. Any thread. */
+    void (*wake)(void *ctx, uint32_t shard);
+    void *ctx;
+};
+RB_MUST_CHECK enum rb_err rb_gateway_table_create(const struct rb_gateway_table_options *options,
+                                                  struct rb_gateway_table **ret_table);
 void rb_gateway_table_destroy(struct rb_gateway_table *table); /* NULL is allowed */
 /** Number of changes so far. Takes no lock. */
 uint64_t rb_gateway_table_changes(const struct rb_gateway_table *table);
+/** Counts a change that was made elsewhere, and wakes the shards. */
+void rb_gateway_table_notify(struct rb_gateway_table *table);
 
 /** Identifies a cluster for ever: another one with the same number has another generation. */
 struct rb_gateway_ref {
@@ -54,9 +62,49 @@ struct rb_gateway_about rb_gateway_table_get(struct rb_gateway_table *table, uin
 
 /** Addresses, "host:port" each: first the configured ones. */
 struct rb_gateway_urls {
-    uint32_t count;
+    char name[RB_LINK_TEXT_MAX]; /* of the cluster */
+    uint32_t count, configured_count;
     struct rb_slice items[RB_GATEWAY_URLS_MAX];
     char text[RB_GATEWAY_URLS_BYTES]; /* a NUL behind each */
 };
 void rb_gateway_table_urls(struct rb_gateway_table *table, uint32_t number,
                            struct rb_gateway_urls *ret_urls);
+/** Reads "host:port". */
+bool rb_gateway_endpoint(struct rb_slice url, struct rb_endpoint *ret_endpoint);
+
+/* Clusters come and go */
+
+struct rb_cluster_route;
+/** Adds a cluster of the configuration, or sets its addresses. False: no number is free. */
+bool rb_gateway_table_configure(struct rb_gateway_table *table, const char *name,
+                                const struct rb_cluster_route *urls, uint32_t url_count);
+/** Removes a cluster; its connections end. */
+void rb_gateway_table_remove(struct rb_gateway_table *table, struct rb_gateway_ref ref);
+/** The same, unless it is configured or has an inbound connection. False: it stays. */
+bool rb_gateway_table_forget(struct rb_gateway_table *table, struct rb_gateway_ref ref);
+/** Takes gossip: an INFO that names a cluster and its addresses. */
+void rb_gateway_table_learn(struct rb_gateway_table *table, const struct rb_route_info *info);
+/**
+ * Fills in the gossip about the next connected cluster that has changed since *after, and advances
+ * *after. `info` points into `urls`. False: there is none.
+ */
+bool rb_gateway_table_gossip(struct rb_gateway_table *table, uint64_t *after,
+                             struct rb_gateway_urls *urls, struct rb_route_info *info);
+
+/* Connections */
+
+/**
+ * Counts an inbound connection, and learns of its cluster from its INFO. False: the cluster is
+ * rejected, or no number is free.
+ */
+bool rb_gateway_table_arrive(struct rb_gateway_table *table, const struct rb_route_info *info,
+                             struct rb_gateway_ref *ret_ref);
+void rb_gateway_table_depart(struct rb_gateway_table *table, struct rb_gateway_ref ref);
+void rb_gateway_table_set_outbound(struct rb_gateway_table *table, struct rb_gateway_ref ref,
+                                   const struct rb_gateway_outbound *outbound);
+/** Replaces the discovered addresses by those that a server of the cluster has sent. */
+void rb_gateway_table_set_urls(struct rb_gateway_table *table, struct rb_gateway_ref ref,
+                               const struct rb_route_info *info);
+/** Adds to a cluster's counters. Takes no lock. */
+void rb_gateway_table_count(struct rb_gateway_table *table, uint32_t number, bool outbound,
+                            uint64_t msgs, uint64_t bytes);

@@ -75,6 +75,11 @@ void rb_members_unlock(struct rb_members *members, bool changed)
     }
 }
 
+struct rb_gateway_table *rb_members_gateways(const struct rb_members *members)
+{
+    return members->options.gateways;
+}
+
 void rb_members_notify(struct rb_members *members)
 {
     pthread_mutex_lock(&members->lock);

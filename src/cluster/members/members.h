@@ -32,6 +32,7 @@
 #define RB_ROUTE_SLOTS_MAX (RB_ROUTE_POOL_MAX + RB_ROUTE_PINNED_MAX)
 #define RB_NO_SHARD UINT32_MAX
 
+struct rb_gateway_table;
 struct rb_members;
 
 struct rb_members_options {
@@ -39,6 +40,7 @@ struct rb_members_options {
     const char *server_id, *server_name; /* must outlive the members */
     const char *cluster;                 /* NULL: a random name, which may be given up */
     uint64_t random;                     /* for the random name */
+    struct rb_gateway_table *gateways;   /* NULL: there is no gateway block */
     /** Wakes a shard. Any thread. */
     void (*wake)(void *ctx, uint32_t shard);
     void *ctx;
@@ -46,6 +48,8 @@ struct rb_members_options {
 RB_MUST_CHECK enum rb_err rb_members_create(const struct rb_members_options *options,
                                             struct rb_members **ret_members);
 void rb_members_destroy(struct rb_members *members); /* NULL is allowed */
+
+struct rb_gateway_table *rb_members_gateways(const struct rb_members *members);
 
 /* Registration (members.c) */
 

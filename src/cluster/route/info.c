@@ -1,6 +1,7 @@
 /* info.c - INFO on a route: about this server, about the peer, and gossip about other servers. */
 #include "cluster/route/route_inside.h"
 
+#include "cluster/members/gateway_table.h"
 #include "proto/json.h"
 
 #define PROTO_LEVEL 3 /* accounts, and traces of messages */
@@ -73,6 +74,9 @@ void rb_route_send_info(struct rb_link *link)
         &settings->leaf_advertised, routes->core->options.leaf_port, leaf_text);
     info.leafnode_urls = &leaf_url;
     info.leafnode_url_count = leaf_url.len > 0;
+    char gateway_text[RB_ENDPOINT_TEXT_MAX];
+    info.gateway_url = rb_endpoint_advertised(&settings->gateway_advertised,
+                                              routes->core->options.gateway_port, gateway_text);
     rb_link_send_info(link, &info);
 }
 
@@ -87,6 +91,8 @@ bool rb_route_keep_info(struct rb_route *route, const struct rb_route_info *info
                             info->ldm ? 0 : info->ws_connect_url_count);
         rb_members_set_urls(route->members, route->id.ref, RB_URLS_LEAF, info->leafnode_urls,
                             info->ldm ? 0 : info->leafnode_url_count);
+        rb_members_set_urls(route->members, route->id.ref, RB_URLS_GATEWAY, &info->gateway_url,
+                            !info->ldm && info->gateway_url.len > 0);
     }
     uint64_t before = route->peer.export;
     if (!info->ldm || before == 0) {
@@ -95,6 +101,20 @@ bool rb_route_keep_info(struct rb_route *route, const struct rb_route_info *info
             rb_routes_hash_subjects(hash, info->export.deny, info->export.deny_count);
     }
     return route->peer.export != before;
+}
+
+static void learn_gateway(struct rb_route *route, const struct rb_route_info *info)
+{
+    struct rb_gateway_table *table = rb_members_gateways(route->members);
+    struct rb_core *core = route->routes->core;
+    if (table != NULL) {
+        rb_gateway_table_learn(table, info);
+    } else if (rb_core_may_log(core, &core->err_limit)) {
+        rb_conn_log(&route->link.conn, RB_LOG_ERR,
+                    "\"%s\" has gateways, but this server has no gateway block: messages of its "
+                    "clients stay in the cluster",
+                    route->link.peer_name);
+    }
 }
 
 void rb_route_read_info(struct rb_route *route, struct rb_slice json, struct rb_slice *input)
@@ -110,11 +130,11 @@ void rb_route_read_info(struct rb_route *route, struct rb_slice json, struct rb_
         rb_route_identify(route, &info, input);
     } else if (info.route_account_request.len > 0) {
         rb_move_read_info(route, &info);
-    } else if (!info.is_gateway && info.server_id.len > 0 &&
-               !rb_is_text(route->link.peer_id, info.server_id)) {
+    } else if (info.gateway.len > 0) {
+        learn_gateway(route, &info);
+    } else if (info.server_id.len > 0 && !rb_is_text(route->link.peer_id, info.server_id)) {
         rb_dial_gossiped(route->routes, &info);
-    } else if (!info.is_gateway && rb_route_is_registered(route) &&
-               rb_route_keep_info(route, &info)) {
+    } else if (rb_route_is_registered(route) && rb_route_keep_info(route, &info)) {
         rb_route_replay(route,
                         RB_REPLAY_SENDING); /* the peer dropped what it did not accept before */
     }
@@ -180,6 +200,18 @@ static void write_each_route(struct rb_route *route, struct rb_slice info, uint3
     }
 }
 
+/* Tells of the clusters to which this server has connections. */
+static void write_gateways(struct rb_route *route, struct rb_gateway_table *table)
+{
+    struct rb_gateway_urls urls;
+    char id[RB_LINK_TEXT_MAX];
+    (void)snprintf(id, sizeof(id), "GW%.*s", RB_S_ARG(route->routes->core->options.info.server_id));
+    struct rb_route_info info = { .server_id = rb_slice_text(id) };
+    while (rb_gateway_table_gossip(table, &route->gateways_gossiped, &urls, &info)) {
+        rb_link_write_info(&route->link, &info);
+    }
+}
+
 void rb_route_send_gossip(struct rb_route *route)
 {
     struct rb_conn *conn = &route->link.conn;
@@ -199,4 +231,7 @@ void rb_route_send_gossip(struct rb_route *route)
                          override ? RB_GOSSIP_OVERRIDE : mode);
     }
     rb_buf_release(buf);
+    if (rb_conn_open(conn) && rb_members_gateways(route->members) != NULL) {
+        write_gateways(route, rb_members_gateways(route->members));
+    }
 }

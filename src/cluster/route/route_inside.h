@@ -79,6 +79,7 @@ struct rb_route {
     struct rb_account *last;    /* the last operation's; NULL: none yet */
     struct rb_account *foreign; /* the last one that this server does not have; NULL: none yet */
     uint64_t gossiped;          /* `order` of the last member of which the peer was told */
+    uint64_t gateways_gossiped; /* the same for other clusters */
     uint32_t probe;             /* conflict.c: input ends this probe of the peer; 0: none */
     uint32_t ticks;             /* of the timer since the registration */
     uint64_t pinged_in_msgs;    /* conn.in_msgs at the last PING of the timer */

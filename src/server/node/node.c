@@ -13,6 +13,8 @@
 
 #include "auth/nkey.h"
 #include "base/machine.h"
+#include "cluster/gateway/options.h"
+#include "cluster/members/gateway_table.h"
 #include "cluster/members/members.h"
 #include "core/gates.h"
 #include "server/jetstream/jetstream.h"
@@ -125,6 +127,20 @@ static void wake_shard(void *ctx, uint32_t home)
     rb_driver_wake(node->driver, home);
 }
 
+static enum rb_err make_gateway_table(struct rb_node *node)
+{
+    const struct rb_gateway_options *gateway = node->shared.settings->gateway;
+    if (gateway == NULL) {
+        return RB_OK;
+    }
+    const struct rb_gateway_table_options options = { .shard_count = node->shared.shard_count,
+                                                      .name = gateway->name,
+                                                      .reject_unknown = gateway->reject_unknown,
+                                                      .wake = wake_shard,
+                                                      .ctx = node };
+    return rb_gateway_table_create(&options, &node->shared.gateway_table);
+}
+
 static enum rb_err make_shared(struct rb_node *node, const struct rb_node_options *options,
                                uint32_t count, char error[RB_NODE_ERROR_MAX])
 {
@@ -162,6 +178,10 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
         return err;
     }
     node->have_mail = true;
+    err = make_gateway_table(node);
+    if (err != RB_OK) {
+        return err;
+    }
     const struct rb_cluster_options *cluster = shared->settings->cluster;
     if (cluster != NULL) {
         struct rb_members_options members = { .shard_count = count,
@@ -169,6 +189,7 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
                                               .server_name = shared->server_name,
                                               .cluster = cluster->name,
                                               .random = rb_env_random(&env),
+                                              .gateways = shared->gateway_table,
                                               .wake = wake_shard,
                                               .ctx = node };
         err = rb_members_create(&members, &shared->members);
@@ -226,6 +247,7 @@ static void free_node(struct rb_node *node)
     rb_jetstream_destroy(node->jetstream);
     rb_gates_destroy(node->shared.gates);
     rb_members_destroy(node->shared.members);
+    rb_gateway_table_destroy(node->shared.gateway_table);
     rb_node_config_release(node->jetstream_config);
     rb_account_table_deinit(&node->accounts);
     rb_node_config_release(&node->current->config);

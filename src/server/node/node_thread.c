@@ -281,14 +281,14 @@ static void listen_first(struct node_shard *s)
     if (err == RB_OK) {
         err = listen_at(s, config->host, config->port, RB_TYPE_STANDARD, &node->bound);
     }
-    if (err == RB_OK && node->shared.members != NULL) {
-        err = listen_routes(s);
-    }
     if (err == RB_OK && config->lists->gateway != NULL) {
         err = listen_gateways(s, &config->lists->gateway->options);
     }
     if (err == RB_OK && config->lists->leaf != NULL && config->lists->leaf->options.listens) {
         err = listen_leafs(s, &config->lists->leaf->options);
+    }
+    if (err == RB_OK && node->shared.members != NULL) { /* last: routes tell the other ports */
+        err = listen_routes(s);
     }
     rb_node_warn_insecure(node, config);
     pthread_mutex_lock(&node->lock);

@@ -29,6 +29,8 @@
 
 #include "base/steps.h"
 #include "cluster/cluster.h"
+#include "cluster/gateway/gateways.h"
+#include "cluster/members/gateway_table.h"
 #include "core/account/account.h"
 #include "core/client/client.h"
 #include "core/conn/conn.h"
@@ -257,6 +259,9 @@ static void see_stopping(struct rb_shard *shard)
     if (shard->cluster != NULL) {
         rb_cluster_stop(shard->cluster);
     }
+    if (shard->gateways != NULL) {
+        rb_gateways_stop(shard->gateways);
+    }
 }
 
 /* `working_ns`: without the wait for events. */
@@ -293,6 +298,10 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
         set_ports(shard); /* other servers are told of the ports */
         /* Before the mail, which then includes all mail that peers caused before they left. */
         rb_cluster_turn(shard->cluster);
+    }
+    if (shard->gateways != NULL && rb_gateways_due(shard->gateways)) {
+        set_ports(shard);
+        rb_gateways_turn(shard->gateways);
     }
     bool worked = rb_shard_take_mail(shard);
     if (worked) {
@@ -462,10 +471,15 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
     if (err == RB_OK && options->shared->members != NULL) {
         err = rb_cluster_create(core, options->shared->members, &shard->cluster);
     }
+    if (err == RB_OK && options->shared->gateway_table != NULL) {
+        err = rb_gateways_create(core, options->shared->gateway_table, options->shared->members,
+                                 &shard->gateways);
+    }
     if (err == RB_OK) {
         err = shard->system->start(shard->events);
     }
     if (err != RB_OK) {
+        rb_gateways_destroy(shard->gateways);
         rb_cluster_destroy(shard->cluster);
         rb_core_deinit(core);
         shard->system->destroy(shard->events);
@@ -495,6 +509,7 @@ void rb_shard_destroy(struct rb_shard *shard)
     (void)take_jobs(shard);
     rb_closed_deinit(&shard->closed);
     atomic_store(&shard->options.shared->stats[shard->index], NULL);
+    rb_gateways_destroy(shard->gateways);
     rb_cluster_destroy(shard->cluster);
     rb_core_deinit(&shard->core);
     shard->system->destroy(shard->events);
@@ -530,6 +545,9 @@ enum rb_err rb_shard_listen(struct rb_shard *shard, const struct rb_addr *addr,
                          ret_addr->port);
         }
     }
+    if (type == RB_TYPE_GATEWAY) {
+        rb_gateway_table_notify(shared->gateway_table); /* dialling begins */
+    }
     return RB_OK;
 }
 
@@ -539,6 +557,9 @@ static void applied(void *ctx, enum rb_err err)
     shard->applying = false;
     if (shard->cluster != NULL) {
         rb_routes_changed(&shard->cluster->routes);
+    }
+    if (shard->gateways != NULL) {
+        rb_gateways_changed(shard->gateways);
     }
     if (shard->jetstream != NULL) {
         rb_jetstream_part_changed(shard->jetstream);
@@ -590,6 +611,7 @@ bool rb_shard_stopped(const struct rb_shard *shard)
 {
     return shard->stopping && (shard->jetstream == NULL || shard->gave_up) &&
            rb_list_empty(&shard->core.conns) && shard->core.login_job_count == 0 &&
+           (shard->gateways == NULL || rb_gateways_stopped(shard->gateways)) &&
            (shard->cluster == NULL || rb_cluster_stopped(shard->cluster));
 }
 

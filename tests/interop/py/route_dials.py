@@ -274,9 +274,14 @@ def check_taken_name(site):
     sync([Client(node) for node in (*nodes[:2], clone)], 25)
 
 
-def cases(ringbus, oracle, folder):
+def make_resolver(folder):
     resolver = os.path.join(folder, "resolver.so")
     subprocess.run(["cc", "-shared", "-fPIC", "-x", "c", "-", "-o", resolver], input=RESOLVER.encode(), check=True)
+    return resolver
+
+
+def cases(ringbus, oracle, folder):
+    resolver = make_resolver(folder)
 
     def at_site(check, *args):
         with Site(ringbus, resolver) as site:

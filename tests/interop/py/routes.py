@@ -80,7 +80,7 @@ def outcome(clients):
     return result
 
 
-def story(cluster, user):
+def story(cluster, user, sync=sync):
     clients = [Client(node, user) for node in cluster.nodes]
     try:
         listen(clients)

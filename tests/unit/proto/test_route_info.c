@@ -51,7 +51,7 @@ static void info_comes_back_as_it_was(void **state)
         uint8_t out[2048];
         int len = snprintf(wanted, sizeof(wanted), "INFO %s \r\n", infos[i]);
         assert_int_equal(rb_route_info_parse(rb_slice_text(infos[i]), &info, &doc), RB_OK);
-        assert_false(info.is_gateway);
+        assert_int_equal(info.gateway.len, 0);
         assert_int_equal(rb_route_info_format(out, sizeof(out), &info), len);
         assert_memory_equal(out, wanted, (size_t)len);
         assert_int_equal(rb_route_info_format(out, (size_t)len, &info), len);
@@ -78,22 +78,20 @@ static void info_gives_the_fields(void **state)
     rb_route_doc_free(doc);
 }
 
-static void gateway_fields_are_noticed(void **state)
+static void gateway_fields_come_back_as_they_were(void **state)
 {
-    static const char *const texts[] = {
-        "{\"gateway\":\"east\"}",
-        "{\"gateway_cmd\":1}",
-        "{\"gateway_cmd_payload\":\"eA==\"}",
-        "{\"gateway_urls\":[\"a:1\"]}",
-    };
+#define FIELDS                                                                                     \
+    "\"gateway\":\"east\",\"gateway_urls\":[\"a:1\",\"b:2\"],\"gateway_url\":\"a:1\",\"gateway_"   \
+    "cmd\":2,"                                                                                     \
+    "\"gateway_cmd_payload\":\"eA==\",\"gateway_nrp\":true,\"gateway_iom\":true}"
     (void)state;
     struct rb_route_info info;
     struct rb_route_doc *doc;
-    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
-        assert_int_equal(rb_route_info_parse(rb_slice_text(texts[i]), &info, &doc), RB_OK);
-        assert_true(info.is_gateway);
-        rb_route_doc_free(doc);
-    }
+    char line[512] = "";
+    assert_int_equal(rb_route_info_parse(RB_S("{" FIELDS), &info, &doc), RB_OK);
+    assert_true(rb_route_info_format((uint8_t *)line, sizeof(line) - 1, &info) > 0);
+    assert_non_null(strstr(line, FIELDS));
+    rb_route_doc_free(doc);
 }
 
 static void connect_comes_back_as_it_was(void **state)
@@ -207,7 +205,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(info_comes_back_as_it_was),
         cmocka_unit_test(info_gives_the_fields),
-        cmocka_unit_test(gateway_fields_are_noticed),
+        cmocka_unit_test(gateway_fields_come_back_as_they_were),
         cmocka_unit_test(connect_comes_back_as_it_was),
         cmocka_unit_test(malformed_lanes_are_refused),
         cmocka_unit_test(connect_of_a_client_is_known_by_its_language),

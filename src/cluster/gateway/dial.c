@@ -1,0 +1,207 @@
+/* dial.c - keeps one outbound connection to each other cluster.
+ *
+ * A round tries each known URL, from a random one on, and each address of its name. A pause follows
+ * a round that failed. A discovered cluster is forgotten after `connect_retries` further rounds.
+ */
+#include "cluster/gateway/gateway_inside.h"
+
+#define PAUSE_NS RB_SECOND_NS
+#define PAUSE_MAX_NS (30 * RB_SECOND_NS)
+#define JITTER_NS UINT32_C(100000000)
+#define LOG_ROUNDS 60 /* every so many failed rounds are logged */
+#define ADDRS_MAX 16
+
+struct gateway_dialer {
+    struct rb_dialer dialer;
+    uint32_t rounds; /* failed ones in a row */
+    uint32_t url_at, urls_left, addrs_left;
+    struct rb_addr addrs[ADDRS_MAX]; /* of the URL under way */
+};
+
+static struct gateway_dialer *own_of(const struct rb_dialer *dialer)
+{
+    return RB_CONTAINER(dialer, struct gateway_dialer, dialer);
+}
+
+static struct rb_gateway_slot *slot_of(const struct rb_link_port *port)
+{
+    return RB_CONTAINER(port, struct rb_gateway_slot, port);
+}
+
+/* An address is often gossiped for a server whose certificate has only a name. So every other
+ * round expects the first name among the URLs. */
+static void set_tls_host(struct gateway_dialer *own, const struct rb_gateway_urls *urls,
+                         bool configured)
+{
+    struct rb_endpoint named = own->dialer.endpoint, other;
+    bool by_name = own->rounds % 2 == configured;
+    for (uint32_t i = 0; by_name && i < urls->count && rb_host_is_number(named.host); i++) {
+        if (rb_gateway_endpoint(urls->items[i], &other) && !rb_host_is_number(other.host)) {
+            named = other;
+        }
+    }
+    memcpy(own->dialer.tls_host, named.host, sizeof(named.host));
+}
+
+static bool prepare(struct rb_dialer *dialer)
+{
+    struct gateway_dialer *own = own_of(dialer);
+    const struct rb_gateway_slot *slot = slot_of(dialer->port);
+    struct rb_gateway_urls urls;
+    if (slot->sweeping || slot->about.name[0] == '\0') {
+        return false;
+    }
+    if (own->addrs_left > 0) {
+        dialer->endpoint.addr = own->addrs[--own->addrs_left];
+        return true;
+    }
+    rb_gateway_table_urls(slot->gateways->table, slot->about.ref.number, &urls);
+    if (urls.count == 0) {
+        (void)rb_gateway_table_forget(slot->gateways->table, slot->about.ref);
+        rb_dialer_arm(dialer, PAUSE_NS, 0);
+        return false;
+    }
+    if (own->urls_left == 0) {
+        own->urls_left = urls.count;
+        own->url_at = rb_env_below(dialer->port->core->env, urls.count);
+    }
+    own->urls_left--;
+    uint32_t at = own->url_at++ % urls.count;
+    (void)rb_gateway_endpoint(urls.items[at], &dialer->endpoint); /* the table has checked it */
+    set_tls_host(own, &urls, at < urls.configured_count);
+    return true;
+}
+
+static bool resolved(struct rb_dialer *dialer, const struct rb_addr *addrs, uint32_t count)
+{
+    struct gateway_dialer *own = own_of(dialer);
+    if (count > 0) {
+        uint32_t first = rb_env_below(dialer->port->core->env, count);
+        for (; own->addrs_left < count && own->addrs_left < ADDRS_MAX; own->addrs_left++) {
+            own->addrs[own->addrs_left] = addrs[(first + own->addrs_left) % count];
+        }
+        rb_dialer_arm(dialer, 0, 0);
+    }
+    return true;
+}
+
+static void dialled(struct rb_dialer *dialer)
+{
+    const struct rb_gateway_slot *slot = slot_of(dialer->port);
+    struct rb_gateway *gateway = rb_gateway_init(slot->gateways, dialer->link);
+    gateway->outbound = true;
+    gateway->ref = slot->about.ref;
+    memcpy(gateway->link.peer_cluster, slot->about.name, sizeof(slot->about.name));
+}
+
+static void failed(struct rb_dialer *dialer, const char *why)
+{
+    struct gateway_dialer *own = own_of(dialer);
+    const struct rb_gateway_slot *slot = slot_of(dialer->port);
+    const struct rb_gateway_options *options = rb_gateways_options(slot->gateways);
+    char text[RB_ENDPOINT_TEXT_MAX];
+    rb_log_line(dialer->port->core->log, own->rounds % LOG_ROUNDS == 0 ? RB_LOG_ERR : RB_LOG_DBG,
+                "Error connecting to %s gateway \"%s\" at %s (attempt %u): %s",
+                slot->about.configured ? "explicit" : "implicit", slot->about.name,
+                rb_endpoint_format(&dialer->endpoint, text), own->rounds + 1, why);
+    if (own->addrs_left + own->urls_left > 0) {
+        rb_dialer_arm(dialer, 0, 0);
+        return;
+    }
+    dialer->attempts = ++own->rounds;
+    if (own->rounds > options->connect_retries &&
+        rb_gateway_table_forget(slot->gateways->table, slot->about.ref)) {
+        rb_log_inf(dialer->port->core->log, "Gateway \"%s\" is forgotten after %u attempts",
+                   slot->about.name, own->rounds);
+    }
+    rb_dialer_back_off(dialer, PAUSE_NS, options->connect_backoff ? PAUSE_MAX_NS : PAUSE_NS);
+}
+
+static void begin_anew(struct rb_dialer *dialer)
+{
+    struct gateway_dialer *own = own_of(dialer);
+    own->rounds = own->urls_left = own->addrs_left = 0;
+}
+
+static void lost(struct rb_dialer *dialer, const struct rb_link *link)
+{
+    if (rb_gateway_of(link)->state == RB_GATEWAY_ESTABLISHED) {
+        bool lasted = link->conn.core->now_ns - link->secured_ns >= PAUSE_NS;
+        begin_anew(dialer);
+        rb_dialer_arm(dialer, lasted ? 0 : PAUSE_NS, JITTER_NS);
+    } else {
+        rb_dialer_fail(dialer, link->state == RB_LINK_CONNECTING
+                                   ? "refused or unreachable"
+                                   : rb_close_reason_text(link->conn.end_reason));
+    }
+}
+
+static const struct rb_dialer_kind dialer_kind = {
+    .bytes = sizeof(struct gateway_dialer),
+    .link = &rb_gateway_kind,
+    .prepare = prepare,
+    .resolved = resolved,
+    .dialled = dialled,
+    .failed = failed,
+    .lost = lost,
+};
+
+static struct rb_link_options outbound_options(const struct rb_link_port *port)
+{
+    const struct rb_gateway_slot *slot = slot_of(port);
+    const struct rb_core_settings *settings = port->core->settings;
+    struct rb_link_options options = rb_gateways_link_options(slot->gateways);
+    uint32_t at = rb_gateways_configured(slot->gateways, slot->about.name);
+    if (at < settings->gateway->remote_count) {
+        options.tls_dial = settings->gateway_tls.remotes[at];
+        options.tls_timeout_ns = settings->gateway->remotes[at].tls_timeout_ns;
+    }
+    return options;
+}
+
+void rb_gateway_slot_init(struct rb_gateway_slot *slot, struct rb_gateways *gateways)
+{
+    slot->gateways = gateways;
+    slot->port = (struct rb_link_port){ .core = gateways->core,
+                                        .label = gateways->port.label,
+                                        .type = RB_TYPE_GATEWAY,
+                                        .options = outbound_options };
+}
+
+/* A server of the cluster has just dialled this one, and may have been away. */
+static void notice_arrival(struct rb_gateway_slot *slot)
+{
+    struct rb_conn *conn = &slot->outbound->link.conn;
+    if (conn->cid == slot->about.superseded_cid) {
+        rb_conn_log(conn, RB_LOG_INF, "Server \"%s\" has started anew",
+                    slot->outbound->link.peer_name);
+        rb_conn_want_end(conn, RB_CLOSE_STALE, true);
+    } else if (rb_conn_open(conn) && slot->outbound->about.settled && conn->pings_out == 0) {
+        conn->pings_out++;
+        rb_gateway_ping(slot->outbound); /* a host that has rebooted answers with a reset */
+    }
+}
+
+void rb_gateway_slot_update(struct rb_gateway_slot *slot, const struct rb_gateway_about *before)
+{
+    if (slot->about.name[0] == '\0') {
+        return;
+    }
+    if (slot->dialer == NULL &&
+        (slot->dialer = rb_dialer_acquire(&slot->port, &dialer_kind)) == NULL) {
+        rb_log_err(slot->port.core->log, "memory budget spent: gateway \"%s\" is not dialled",
+                   slot->about.name);
+        return;
+    }
+    bool is_new = slot->about.ref.generation != before->ref.generation;
+    bool arrived = slot->about.arrivals != before->arrivals;
+    if (is_new) {
+        begin_anew(slot->dialer);
+    }
+    if (arrived && slot->outbound != NULL) {
+        notice_arrival(slot);
+    } else if (is_new || arrived) {
+        rb_wheel_disarm(&slot->port.core->wheel, &slot->dialer->timer);
+    }
+    rb_dialer_dial(slot->dialer);
+}

@@ -1,0 +1,399 @@
+#!/usr/bin/env python3
+"""Super-clusters of ringbus, and of ringbus and nats-server: who gets which message, and whom a server dials or refuses.
+
+  gateways.py --server PATH [--only TEXT]
+
+Mixed super-clusters need $NATS_SERVER. The last line printed is "gateways: N passed, N failed, N skipped".
+"""
+
+import hashlib
+import json
+import signal
+import socket
+import sys
+
+import natsclient
+import peers
+import route_dials
+import route_rules
+import routes
+import server as servers
+import timing
+from checks import expect, expect_recorded, given
+from peers import mixtures
+from superclusters import ACCOUNTS, Node, Site, bodies, request, settle
+
+LOGIN = 'authorization { user: gate, password: "%s" }'
+OUTBOUND = 'Outbound gateway connection to "%s"'
+
+# Messages
+
+
+def start_three(site, binaries, **options):
+    """One server in the east, without a cluster block, and two in the west."""
+    return [site.start(binary, *place, **options) for binary, place in zip(binaries, (("east", 0), ("west", 0), ("west", 1)), strict=True)]
+
+
+def check_story(binaries, shards, certs=None):
+    """The deliveries are those of one cluster."""
+    with Site(east=1, west=2) as site:
+        start_three(site, binaries, shards=shards, block=peers.tls_block(certs) if certs else "")
+        for user in "ab":
+            expect_recorded("routes", "story", routes.story(site, user, settle))
+
+
+def check_queues(binaries):
+    """A group is served in the publisher's cluster, else in one other; a message names many groups."""
+    with Site(east=1, west=2, north=1) as site:
+        nodes = [*start_three(site, binaries[:3], shards=4), site.start(binaries[3], "north", shards=4)]
+        east, _, west, north = clients = [site.client(node) for node in nodes]
+        for client in (east, west, north):
+            client.sub("team", "work", "team")
+        for group in range(300):
+            (west, north)[group % 2].sub("g%d" % group, "wide", "g%d" % group)
+            north.sub("both%d" % group, "wide", "g%d" % group)
+        settle(clients)
+        for client in clients:
+            client.pub("work", client.node.cluster.encode())
+        east.pub("wide")
+        settle(clients)
+        got = [bodies(client, "team") for client in (east, west, north)]
+        expect(got == [["east"], ["west", "west"], ["north"]], "members of the own cluster first: %r" % got)
+        served = [len(bodies(west, "g%d" % group) + bodies(north, "g%d" % group) + bodies(north, "both%d" % group)) for group in range(300)]
+        expect(served == [1] * 300, "each group once: %r" % served)
+        for leaver in (east, north):
+            leaver.send(b"UNSUB team\r\n")
+            settle(clients)
+            for _ in range(20):
+                east.pub("work", b"after " + leaver.node.cluster.encode())
+            settle(clients)
+        expect((bodies(west, "team") + bodies(north, "team")).count("after east") == 20, "served once")
+        expect(bodies(west, "team").count("after north") == 20, "served by the last cluster with members")
+
+
+def serve(client, sid, count):
+    expect(client.wait(lambda _: len(client.got.get(sid, ())) >= count), "no request")
+    for _, reply, _ in client.got.pop(sid):
+        expect(not reply.startswith("_GR_."), "a client sees " + reply)
+        client.pub(reply, b"answer")
+
+
+def check_replies(binaries):
+    """Answers reach new inboxes on each server once, and so do other subscribers; also through imports, with their latency."""
+    with Site(east=1, west=2) as site:
+        nodes = start_three(site, binaries, shards=4)
+        own, importers = ([site.client(node, user) for node in nodes] for user in "ab")
+        settle([site.client(node, "sys") for node in nodes])
+        for at, to in ((0, 1), (0, 2), (1, 0), (2, 0)):
+            name = "%d-%d" % (at, to)
+            own[to].sub("help", "help")
+            own[to].sub(name, "inbox." + name)
+            own[at].sub("times" + name, "times")
+            importers[at].sub("news" + name, "news." + name)
+            settle(importers)
+            settle(own)
+            own[to].pub("news." + name, b"news")
+            for asker in (own[at], importers[at]):
+                asker.sub(name, "inbox." + name)
+                asker.pub("help", b"", "inbox." + name)
+            serve(own[to], "help", 2)
+            expect(own[at].wait(lambda client, name=name: bodies(client, "times" + name)), "no latency " + name)
+            times = json.loads(bodies(own[at], "times" + name)[0])
+            expect(times["status"] == 200 and times["responder"]["acc"] == "A", "%r" % times)
+            for client, sid in ((own[at], name), (own[to], name), (importers[at], name), (importers[at], "news" + name)):
+                expect(client.wait(lambda client, sid=sid: sid in client.got), "nothing for %s at %s" % (sid, client.node.name))
+            own[to].send(b"UNSUB help\r\n")
+            settle(own)
+            settle(importers)
+            expect([len(client.got[name]) for client in (own[at], own[to], importers[at])] == [1, 1, 1], "doubled " + name)
+
+
+def check_system(binaries):
+    """Each server answers a request to all once, and reports its part of a trace."""
+    with Site(east=1, west=2) as site:
+        nodes = start_three(site, binaries)
+        clients = [site.client(node, "sys") for node in nodes]
+        settle(clients)
+        for client in clients:
+            answers = request(client, "$SYS.REQ.SERVER.PING", count=3)
+            settle(clients)
+            names = sorted(json.loads(body)["server"]["name"] for _, _, body in answers)
+            expect(names == ["east0", "west0", "west1"], "%r at %s" % (names, client.node.name))
+        west, east = clients = [site.client(nodes[1]), site.client(nodes[0])]
+        west.sub("trace", "trace")
+        east.sub("traced", "traced")
+        settle(clients)
+        west.pub("traced", headers=b"NATS/1.0\r\nNats-Trace-Dest: trace\r\n\r\n")
+        expect(west.wait(lambda client: len(bodies(client, "trace")) == 2), "traces: %r" % bodies(west, "trace"))
+        kinds = {trace["server"]["name"]: [event["kind"] for event in trace["events"]] for trace in map(json.loads, bodies(west, "trace"))}
+        expect(kinds == {"west0": [0, 2], "east0": [2, 0]}, "%r" % kinds)
+
+
+def check_interest(binaries):
+    """Interest that was there before the connection, that has ended while it was lost, and of an account that a reload adds."""
+    later = ACCOUNTS.replace("accounts {", "accounts { C { users: [{ user: c, password: c }] }")
+    with Site(east=1, west=2) as site:
+        west = [site.start(binaries[1 + at], "west", at, {}, text=(ACCOUNTS, later)[at], shards=4) for at in range(2)]
+        many, early = site.client(west[1]), site.client(west[1], "c")
+        early.sub("early", "early")
+        for number in range(5000):
+            many.sub("many%d" % number, "many.%d" % number)
+        settle([many, site.client(west[0])])
+        east = site.start(binaries[0], "east", shards=4)
+        senders = [site.client(east) for _ in range(4)]
+
+        def all_heard():
+            for number in range(5000):
+                if "many%d" % number not in many.got:
+                    senders[number % 4].pub("many.%d" % number)
+            settle([*senders, many])
+            return len(many.got) == 5000
+        expect(timing.until(all_heard), "%d of 5000" % len(many.got))
+        for node in (east, west[0]):
+            node.change(text=later)
+        late = site.client(east, "c")
+        expect(timing.until(lambda: late.pub("early") or early.flush() or "early" in early.got), "no message in the added account")
+        for node in west:
+            node.stop(signal.SIGKILL)
+        west[0].start()
+        settle([*senders, site.client(west[0])])
+        for sender in senders:
+            expect("503" in request(sender, "many.7")[0][2], "a responder that is gone")
+
+# Dialling
+
+
+def check_gossip(binaries):
+    """Only one server knows two other clusters; all meet. A server is found that no configuration names."""
+    with Site(east=1, west=2, north=1) as site:
+        nodes = [site.start(binaries[0], "east", 0, {}), site.start(binaries[3], "north", 0, {})]
+        nodes += [site.start(binaries[1 + at], "west", at, site.urls(["east", "north"][:2 - 2 * at])) for at in range(2)]
+        settle([site.client(node) for node in nodes])
+        nodes.pop(2).stop()
+        settle([site.client(node) for node in nodes])
+
+
+def check_forgotten(binary):
+    """A discovered cluster is dialled `connect_retries` more times."""
+    with Site(east=1, west=1) as site:
+        east, west = site.start(binary, "east", 0, {}, block="connect_retries: 1"), site.start(binary, "west")
+        settle([site.client(east), site.client(west)])
+        west.stop()
+        east.says('Error connecting to implicit gateway "west"')
+        east.says('Gateway "west" is forgotten after 2 attempts')
+        west.start()
+        settle([site.client(east), site.client(west)])
+
+
+def check_reload(binary):
+    """Gateways are added and removed; a new password counts for the next connection."""
+    def terms(password):
+        return {"block": "reject_unknown_cluster: true\n" + LOGIN % password}
+
+    with Site(east=1, west=1) as site:
+        east, west = site.start(binary, "east", 0, {}, **terms("first")), site.start(binary, "west", **terms("first"))
+        east.says('Rejecting connection from gateway "west"')
+        west.says('Connection to gateway "east" rejected')
+        east.change(remotes=site.urls(["west"]))
+        clients = [site.client(east), site.client(west)]
+        settle(clients)
+        clients[1].sub("service", "service")
+        settle(clients)
+        east.change(remotes={}, **terms("second"))
+        east.says("Gateway connection closed: Route Removed", 2)
+        expect("503" in request(clients[0], "service")[0][2], "a responder behind a removed gateway")
+        west.says("Authorization Violation")
+        west.change(remotes=site.urls(["east"], "gate:secret@"), **terms("second"))
+        east.change(remotes=site.urls(["west"], "gate:second@"), **terms(routes.HASH))
+        settle(clients)
+
+
+class Resolving(Node):
+    run = route_dials.Node.run
+
+
+def check_names(binary, folder):
+    """Each address of a name is tried, although another name is never resolved."""
+    with Site(east=1, west=1, north=1) as site:
+        site.resolver = route_dials.make_resolver(folder)
+        route_dials.Site.name(site, "west.test", ["127.0.0.%d" % at for at in range(9, 0, -1)])
+        west = site.start(binary, "west", 0, {})
+        east = site.start(binary, "east", 0, site.urls(["west"], host="west.test") | site.urls(["north"], host="north.test"), kind=Resolving, shards=1)
+        settle([site.client(east), site.client(west)])
+        expect("attempt 2" not in east.log() and east.stop() == 0, "more than one round")
+
+
+def check_certificates(binaries, certs, rule, login):
+    """A certificate is the login. It has only a name, though the second server is gossiped by its address."""
+    with Site(east=1, west=2) as site:
+        nodes = start_three(site, binaries, remotes=site.urls(["east", "west"], host="localhost"),
+                            block=login + "\n" + peers.tls_block(certs, "peer-name", rule))
+        settle([site.client(node) for node in nodes])
+        stranger = natsclient.tls(ca=certs + "/ca.pem", cert=certs + "/client.pem")
+        got = route_rules.said(nodes[0].gateway_port, route_rules.peer_connect(gateway="west"), stranger)
+        expect(got == "-ERR 'Authorization Violation'|", got)
+        nodes.pop(1).stop()
+        settle([site.client(node) for node in nodes])
+
+# The test as the other side
+
+
+def info_line(**fields):
+    return b"INFO %s\r\n" % json.dumps({"server_id": "PEER", "server_name": "peer", "gateway": "west", "gateway_iom": True, "headers": True,
+                                        **fields}).encode()
+
+
+def hello(**fields):
+    return route_rules.peer_connect(**{"gateway": "west", "user": "gate", "pass": "secret", **fields}).replace(b"PING\r\n", b"")
+
+
+def read_until(sock, text):
+    stream = b""
+    while text not in stream:
+        part = sock.recv(65536)
+        expect(part, "no %r in %r" % (text, stream))
+        stream += part
+    return stream
+
+
+def check_refusals(binary):
+    with Site(east=1) as site:
+        east = site.start(binary, "east", block=LOGIN % routes.HASH)
+        site.client(east).sub("secret", "secret")
+        for data, answer, logged in (
+                (hello(**{"pass": "wrong"}) + info_line(), "Authorization Violation", "authentication error"),
+                (hello(user="a", **{"pass": "a"}) + info_line(), "Authorization Violation", "authentication error"),
+                (info_line(), "Authorization Violation", "parser ERROR"),
+                (hello(gateway=""), "attempted to connect to gateway port", "attempted to connect to gateway port"),
+                (hello(gateway="east"), 'Connection to gateway "east" rejected', "the name of this cluster"),
+                (hello(gateway="a b") + info_line(gateway="a b"), 'Connection to gateway "east" rejected', "its name is invalid"),
+                (hello() + info_line(gateway_iom=False), 'Gateway "west" needs nats-server 2.9 or later', "2.9 or later"),
+                (hello() + info_line(server_name="east0"), "", 'duplicate name: "east0"'),
+                (hello() + b"INFO {\r\n", "", "Error unmarshalling INFO"),
+                (hello() + b"RMSG A secret 0\r\n\r\n", "", "unexpected message from gateway on inbound"),
+                (hello() + b"RS+ A x\r\n", "", "unexpected interest from gateway on inbound")):
+            got = route_rules.said(east.gateway_port, data + b"PING\r\n")
+            expect(got == (answer and "-ERR '%s'|" % answer), "%r: %r" % (data, got))
+            east.says(logged)
+
+
+def check_wrong_cluster(binary):
+    with Site(east=1, west=1) as site:
+        west = site.start(binary, "west", 0, {})
+        east = site.start(binary, "east", 0, {"north": site.urls(["west"])["west"], "south": ["nats://127.0.0.1:%d" % west.port]})
+        east.says('Connection from "east" rejected, wanted to connect to "north", this is "west"')
+        east.says('Attempt to connect to gateway "south" using wrong port')
+
+
+def check_first_and_last(binary):
+    """Subscribers on all shards are one RS+ and one RS-."""
+    with Site(east=1) as site:
+        east = site.start(binary, "east", shards=4)
+        clients = [site.client(east) for _ in range(8)]
+        sock = site.enter_context(servers.connect(("127.0.0.1", east.gateway_port)))
+        last = site.client(east, "sys")  # the first list ends with its account
+        last.sub("last", "last")
+        last.flush()
+        sock.sendall(hello() + info_line())
+        read_until(sock, b"RS+ SYS last")
+        for line in (b"SUB plain 1\r\n", b"UNSUB 1\r\n", b"SUB end 2\r\n"):
+            for client in clients:
+                client.send(line)
+                client.flush()
+        lines = [line for line in read_until(sock, b"RS+ A end").split(b"\r\n") if b"plain" in line]
+        expect(lines == [b"RS+ A plain", b"RS- A plain"], "%r" % lines)
+
+
+def accept_east(site, listener, interest=b""):
+    """Answers a dial as the server "peer" of the west."""
+    sock = site.enter_context(listener.accept()[0])
+    sock.settimeout(timing.LIMIT)
+    sock.sendall(info_line())
+    read_until(sock, b"PING")
+    sock.sendall(b"PONG\r\n" + interest)
+    return sock
+
+
+def listen_as_west(site):
+    listener = site.enter_context(socket.create_server(("127.0.0.1", site.gateway_ports["west"][0])))
+    listener.settimeout(timing.LIMIT)
+    return listener
+
+
+def check_mapped_reply(binary):
+    """An answer finds its way although the other side never says that it wants it, and a request says where it is from."""
+    with Site(east=1, west=1) as site:
+        listener, east = listen_as_west(site), site.start(binary, "east", shards=4)
+        outbound, client = accept_east(site, listener, b"RS+ A ask\r\n"), site.client(east)
+        client.sub("help", "help")
+        client.sub("new", "new.*")
+        client.flush()
+        east.says(OUTBOUND % "west")
+        inbound = site.enter_context(servers.connect(("127.0.0.1", east.gateway_port)))
+        inbound.sendall(hello() + info_line() + b"RMSG A help _GR_.WEST.abcdef.inbox 0\r\n\r\n".replace(b"WEST", cluster_hash("west")))
+        serve(client, "help", 1)
+        read_until(outbound, b"RMSG A _GR_.%s.abcdef.inbox 6" % cluster_hash("west"))
+        client.sub("newer", "newer.*")
+        client.pub("ask", b"", "newer.1")
+        reply = read_until(outbound, b"newer.1 0").partition(b"RMSG A ask ")[2].split()[0]
+        expect(reply.startswith(b"_GR_.%s." % cluster_hash("east")), "%r" % reply)
+        inbound.sendall(b"RMSG A %s 1\r\n1\r\nRMSG A %s 1\r\n2\r\n" % (reply.replace(cluster_hash("east"), b"others"), reply))
+        expect(client.wait(lambda _: "newer" in client.got) and bodies(client, "newer") == ["2"], "%r" % client.got)
+
+
+def cluster_hash(name):
+    return bytes(b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"[byte % 62] for byte in hashlib.sha256(name.encode()).digest()[:6])
+
+
+def check_returns(binary):
+    """A server that has started anew is dialled at once, although its old connection hangs."""
+    with Site(east=1, west=1) as site:
+        listener, east = listen_as_west(site), site.start(binary, "east", block="ping_max: 100")
+        accept_east(site, listener)
+        east.says(OUTBOUND % "west")
+        site.enter_context(servers.connect(("127.0.0.1", east.gateway_port))).sendall(hello() + info_line(server_id="ANEW"))
+        accept_east(site, listener)
+        east.says('Server "peer" has started anew')
+
+
+def check_stale(binary):
+    with Site(east=1, west=1) as site:
+        listener = listen_as_west(site)
+        site.start(binary, "east", block='ping_interval: "100ms"')
+        read_until(accept_east(site, listener), b"-ERR 'Stale Connection'")
+        accept_east(site, listener)
+
+
+def check_stuck(binary):
+    """A cluster that reads nothing costs two deadlines, and clients go on."""
+    with Site(east=1, west=1) as site:
+        listener, east = listen_as_west(site), site.start(binary, "east", block='write_deadline: "300ms"')
+        accept_east(site, listener, b"RS+ A stuck\r\n")
+        client = site.client(east)
+
+        def ended():
+            client.pub("stuck", bytes(500000))
+            client.flush()
+            return "Slow Consumer (Write Deadline)" in east.log()
+        expect(timing.until(ended) and east.log().count("Slow Consumer Detected") == 1, "the connection stays")
+        accept_east(site, listener)
+
+
+def cases(ringbus, oracle, certs):
+    yield from mixtures("story %s, 1 shard", check_story, ringbus, oracle, "rrr rnn", 1)
+    yield from mixtures("story %s, 4 shards, TLS", check_story, ringbus, oracle, "rrr nrr rrn", 4, certs)
+    yield from mixtures("queue groups %s", check_queues, ringbus, oracle, "rrrr rnnr nrrr")
+    yield from mixtures("replies %s", check_replies, ringbus, oracle, "rrr rnn nrr rnr")
+    yield from mixtures("system %s", check_system, ringbus, oracle, "rrr rnn nrr")
+    yield from mixtures("interest %s", check_interest, ringbus, oracle, "rrr nrr")
+    yield from mixtures("gossip %s", check_gossip, ringbus, oracle, "rrrr nrnr rnrn")
+    yield from mixtures("verify_and_map %s", check_certificates, ringbus, oracle, "rrr nrr", certs, "verify_and_map: true", "authorization { user: localhost }")
+    yield from mixtures("known URLs %s", check_certificates, ringbus, oracle, "rrr", certs, "verify_cert_and_check_known_urls: true", "")
+    yield "names", given(check_names, ringbus, certs)
+    for check in (check_forgotten, check_reload, check_refusals, check_wrong_cluster, check_first_and_last, check_mapped_reply, check_returns,
+                  check_stale, check_stuck):
+        yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
+
+
+if __name__ == "__main__":
+    sys.exit(peers.run("gateways", cases))
