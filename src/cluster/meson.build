@@ -9,6 +9,8 @@ lib_cluster_static = static_library('rbcluster',
   'route/messages.c', 'route/move.c', 'route/permissions.c', 'route/retire.c', 'route/route.c',
   'route/routes.c', 'route/urls.c',
   'replication/frame.c', 'replication/link.c', 'replication/outbound.c', 'replication/replicator.c',
+  'leaf/announce.c', 'leaf/domain.c', 'leaf/handshake.c', 'leaf/leaf.c', 'leaf/leafs.c', 'leaf/login.c', 'leaf/messages.c',
+  'leaf/permissions.c', 'leaf/remote.c', 'leaf/table.c',
   'cluster.c',
   include_directories: [inc_public, inc_base, inc_proto, inc_auth, inc_tls, inc_core, inc_cluster],
   dependencies: [lib_core, lib_proto, lib_auth, lib_tls, lib_base, dep_threads])

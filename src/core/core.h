@@ -207,6 +207,7 @@ struct rb_core {
     struct rb_core_stats stats;
 };
 
+#define RB_TURN_DELIVERIES 65536 /* of `delivered`: a few ms */
 #define RB_CORE_SCRATCH (32 * 1024)
 #define RB_CORE_JOIN (16 * 1024)
 

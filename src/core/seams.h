@@ -176,6 +176,10 @@ struct rb_core_leafs {
                 uint32_t queue_count);
     /** True if permissions let a message pass to the connection. */
     bool (*permits)(struct rb_conn *conn, struct rb_slice subject, struct rb_slice queue);
+    /** Returns the connection with that cid; NULL: this shard has none. */
+    struct rb_conn *(*find)(void *ctx, uint64_t cid);
+    /** Lame duck mode is about to close the clients: leaf nodes go to other servers, too. */
+    void (*relieve)(void *ctx);
     void *ctx;
 };
 

@@ -5,7 +5,9 @@
 #include "cluster/link/opening.h"
 #include "core/client/client.h"
 #include "core/conn/codec.h"
+#include "proto/encode.h"
 
+#define BUSY_BYTES 65536        /* of output: the transport does not take all at once */
 #define PENDING_FACTOR 4        /* of max_pending, which is meant for one client */
 #define PENDING_MIN (64u << 20) /* and at least this many bytes */
 
@@ -107,6 +109,37 @@ void rb_link_admit(struct rb_link *link, const struct rb_link_kind *kind)
     link->kind = kind;
     link->parser.require_connect = false;
     rb_list_remove(&link->conn.link_all);
+}
+
+bool rb_link_ping(struct rb_link *link, uint32_t ping_max, uint64_t *in_msgs)
+{
+    struct rb_conn *conn = &link->conn;
+    /* The last PING or its PONG may wait behind messages, or in input that is not read. */
+    bool busy = conn->in_msgs != *in_msgs || !conn->credit ||
+                (rb_conn_pending(conn) > BUSY_BYTES && conn->send_started_ns > conn->ping_sent_ns);
+    conn->pings_out = busy ? 0 : conn->pings_out;
+    *in_msgs = conn->in_msgs;
+    if (conn->pings_out + 1u > ping_max) {
+        rb_conn_log(conn, RB_LOG_INF, "Stale Client Connection - Closing");
+        rb_link_refuse(link, RB_CLOSE_STALE, "Stale Connection");
+        return false;
+    }
+    conn->pings_out++;
+    conn->ping_sent_ns = conn->core->now_ns;
+    rb_link_write(link, RB_WIRE_PING);
+    return true;
+}
+
+void rb_link_report_slow(struct rb_link *link, bool close)
+{
+    struct rb_conn *conn = &link->conn;
+    rb_conn_log(conn, RB_LOG_INF,
+                "Slow Consumer Detected: WriteDeadline of %.3gs exceeded with %llu total bytes.",
+                (double)rb_link_options(link).write_deadline_ns / 1e9,
+                (unsigned long long)rb_conn_pending(conn));
+    if (close) {
+        rb_conn_want_end(conn, RB_CLOSE_SLOW_DEADLINE, true);
+    }
 }
 
 void rb_link_stop_all(struct rb_list *links)

@@ -148,6 +148,13 @@ void rb_link_fail(struct rb_link *link, enum rb_close_reason reason, const char 
 void rb_link_fail_parse(struct rb_link *link);
 /** Logs the end of a link. `unused`: the peer dialled it and has not used it. */
 void rb_link_log_end(struct rb_link *link, bool unused);
+/**
+ * Sends the PING of an interval. False: `ping_max` are unanswered and no messages have moved since
+ * `in_msgs`, which the kind keeps; the link ends.
+ */
+bool rb_link_ping(struct rb_link *link, uint32_t ping_max, uint64_t *in_msgs);
+/** Logs a missed write deadline. A slow link stays, unless it is to `close`. */
+void rb_link_report_slow(struct rb_link *link, bool close);
 /** Ends all links of a list, because the server stops. */
 void rb_link_stop_all(struct rb_list *links);
 
@@ -171,6 +178,8 @@ static inline bool rb_link_read(struct rb_link *link, struct rb_slice *input,
 /* login.c */
 /** The kind of links in `anonymous`. */
 extern const struct rb_link_kind rb_link_anonymous;
+/** Sends the first `len` bytes of `buf`, which may be NULL, and releases it. `len` 0: there was no room. */
+void rb_link_write_line(struct rb_link *link, struct rb_buf *buf, size_t len);
 /** Sends `info`, after filling in who this server is and what it demands of the peer. */
 void rb_link_send_info(struct rb_link *link, struct rb_route_info *info);
 /** Sends `info` as it is. */

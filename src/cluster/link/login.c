@@ -7,8 +7,7 @@
 
 /* Writing */
 
-/* Sends the first `len` bytes of `buf`, and releases it. `len` 0: there was no room. */
-static void write_line(struct rb_link *link, struct rb_buf *buf, size_t len)
+void rb_link_write_line(struct rb_link *link, struct rb_buf *buf, size_t len)
 {
     if (len == 0) {
         rb_conn_want_end(&link->conn, RB_CLOSE_MEMORY, true);
@@ -24,7 +23,8 @@ void rb_link_write_info(struct rb_link *link, const struct rb_route_info *info)
 {
     uint32_t cap = RB_LINK_INFO_BYTES_MAX + (uint32_t)rb_link_options(link).permissions_bytes;
     struct rb_buf *buf = rb_buf_acquire(&link->conn.core->bufs, cap);
-    write_line(link, buf, buf == NULL ? 0 : rb_route_info_format(buf->data, buf->cap, info));
+    rb_link_write_line(link, buf,
+                       buf == NULL ? 0 : rb_route_info_format(buf->data, buf->cap, info));
 }
 
 void rb_link_send_info(struct rb_link *link, struct rb_route_info *info)
@@ -87,7 +87,8 @@ void rb_link_send_connect(struct rb_link *link, struct rb_route_connect *connect
     connect->tls_required = rb_link_options(link).tls_dial != NULL;
     connect->echo = connect->leaf_origin = connect->leaf_no_cluster = true;
     struct rb_buf *buf = rb_buf_acquire(&core->bufs, RB_LINK_INFO_BYTES_MAX);
-    write_line(link, buf, buf == NULL ? 0 : rb_route_connect_format(buf->data, buf->cap, connect));
+    rb_link_write_line(link, buf,
+                       buf == NULL ? 0 : rb_route_connect_format(buf->data, buf->cap, connect));
 }
 
 /* The login of an accepted link */

@@ -6,8 +6,6 @@
  */
 #include "cluster/route/route_inside.h"
 
-#define BUSY_BYTES 65536 /* of output: the transport does not take all at once */
-
 static void check_registered(const struct rb_route *route)
 {
     const struct rb_link *link = &route->link;
@@ -168,14 +166,6 @@ static void log_created(struct rb_link *link)
     rb_conn_log(&link->conn, RB_LOG_INF, "Route connection created");
 }
 
-/* True if messages have moved since the last PING, behind which that or its PONG may wait. */
-static bool is_busy(const struct rb_route *route)
-{
-    const struct rb_conn *conn = &route->link.conn;
-    return conn->in_msgs != route->pinged_in_msgs ||
-           (rb_conn_pending(conn) > BUSY_BYTES && conn->send_started_ns > conn->ping_sent_ns);
-}
-
 static void tick(struct rb_route *route)
 {
     const struct rb_cluster_options *options = rb_routes_options(route->routes);
@@ -185,16 +175,11 @@ static void tick(struct rb_route *route)
         rb_members_give_up(route->members, route->id.ref);
     }
     if (route->ticks++ > 0) { /* the first tick comes early, and only looks for missing routes */
-        conn->pings_out = is_busy(route) ? 0 : conn->pings_out;
-        route->pinged_in_msgs = conn->in_msgs;
-        if (conn->pings_out + 1u > options->ping_max) {
+        if (!rb_link_ping(&route->link, options->ping_max, &route->pinged_in_msgs)) {
             rb_counter_add(&conn->core->stats.stale_routes, 1);
-            rb_conn_log(conn, RB_LOG_INF, "Stale Client Connection - Closing");
-            rb_link_refuse(&route->link, RB_CLOSE_STALE, "Stale Connection");
             return;
         }
-        conn->pings_out++;
-        (void)rb_route_ping(route);
+        route->pings++;
     }
     rb_link_arm(&route->link, options->ping_interval_ns);
 }
@@ -219,19 +204,10 @@ static void finish_send(struct rb_link *link)
     share_stats(rb_route_of(link));
 }
 
-/* A slow route stays, unless the configuration says otherwise. */
 static void miss_deadline(struct rb_link *link)
 {
-    const struct rb_cluster_options *options = rb_routes_options(rb_route_of(link)->routes);
-    struct rb_conn *conn = &link->conn;
-    rb_counter_add(&conn->core->stats.slow_routes, 1);
-    rb_conn_log(conn, RB_LOG_INF,
-                "Slow Consumer Detected: WriteDeadline of %.3gs exceeded with %llu total bytes.",
-                (double)options->write_deadline_ns / 1e9,
-                (unsigned long long)rb_conn_pending(conn));
-    if (options->close_on_write_timeout) {
-        rb_conn_want_end(conn, RB_CLOSE_SLOW_DEADLINE, true);
-    }
+    rb_counter_add(&link->conn.core->stats.slow_routes, 1);
+    rb_link_report_slow(link, rb_routes_options(rb_route_of(link)->routes)->close_on_write_timeout);
 }
 
 static void end_route(struct rb_link *link)

@@ -73,12 +73,9 @@ static void refuse_accept(struct rb_core *core, const struct rb_event *event)
     (void)rb_transport_close(core->transport, event->conn);
 }
 
-static void make_nonce(struct rb_conn *conn)
+void rb_conn_make_nonce(struct rb_conn *conn)
 {
     static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    if (!rb_policy_nonce_required(conn->core->settings->policy)) {
-        return;
-    }
     uint8_t bytes[RB_NONCE_LEN];
     conn->core->env->entropy(conn->core->env->ctx, bytes, sizeof(bytes));
     for (int i = 0; i < RB_NONCE_LEN; i++) {
@@ -103,7 +100,9 @@ static void init_client(struct rb_core *core, struct rb_conn *conn, const struct
     if (conn->parser.max_payload > RB_UNKNOWN_PAYLOAD_MAX) {
         conn->parser.max_payload = RB_UNKNOWN_PAYLOAD_MAX;
     }
-    make_nonce(conn);
+    if (rb_policy_nonce_required(core->settings->policy)) {
+        rb_conn_make_nonce(conn);
+    }
 }
 
 static void refuse_excess(struct rb_conn *conn)

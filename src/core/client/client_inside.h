@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/client/client.h"
+#include "core/client/identity.h"
 #include "proto/connect.h"
 
 /** Handles a CONNECT document. */
@@ -30,8 +31,6 @@ bool rb_conn_bind_anonymous(struct rb_conn *conn);
 void rb_conn_uncount(struct rb_conn *conn);
 /** Chore of core->check. */
 bool rb_conn_check_some(struct rb_chore *chore, uint32_t steps);
-/** Gives back everything an identity holds. */
-void rb_conn_unbind(struct rb_conn *conn);
 /** Forgets compiled permissions that no connection uses. */
 void rb_perms_cache_drop(struct rb_core *core);
 
@@ -43,10 +42,6 @@ void rb_perms_cache_drop(struct rb_core *core);
  */
 enum rb_err rb_conn_find_perms(struct rb_core *core, const struct rb_permissions *source,
                                struct rb_perms **ret_perms);
-void rb_conn_take_limits(struct rb_conn *conn);
-void rb_conn_make_label(struct rb_conn *conn);
-void rb_conn_keep_about(struct rb_conn *conn, const struct rb_connect *connect);
-void rb_conn_refuse_connect(struct rb_conn *conn, enum rb_refusal refusal, const char *why);
 
 /* Of client.c, ops.c and revalidate.c */
 

@@ -196,7 +196,7 @@ void rb_conn_unbind(struct rb_conn *conn)
     }
 }
 
-static bool set_identity(struct rb_conn *conn, const struct rb_verdict *verdict)
+bool rb_conn_set_identity(struct rb_conn *conn, const struct rb_verdict *verdict)
 {
     struct rb_core *core = conn->core;
     struct rb_perms *perms = NULL;
@@ -241,7 +241,7 @@ static bool bind_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
         return false;
     }
     settle(account);
-    if (!join_account(conn, account) || !set_identity(conn, verdict)) {
+    if (!join_account(conn, account) || !rb_conn_set_identity(conn, verdict)) {
         return false;
     }
     rb_conn_take_limits(conn);
@@ -424,16 +424,16 @@ static void keep_offer(struct rb_conn *conn, const struct rb_auth_request *reque
     }
 }
 
-static void authenticate(struct rb_conn *conn, const struct rb_connect *connect)
+void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy, bool tls_map,
+                          const struct rb_connect *connect)
 {
     struct rb_core *core = conn->core;
-    const struct rb_policy *policy = core->settings->policy;
     bool websocket = conn->type == RB_TYPE_WEBSOCKET;
     struct rb_auth_cert cert;
     struct rb_auth_request request = {
         .type = conn->type,
         .websocket = websocket,
-        .tls_map = websocket ? policy->websocket_tls_map : policy->tls_map,
+        .tls_map = tls_map,
         .user = connect->user,
         .pass = connect->pass,
         .token = connect->auth_token,
@@ -460,16 +460,18 @@ static void authenticate(struct rb_conn *conn, const struct rb_connect *connect)
             request.cert = &cert;
         }
     }
-    const struct rb_auth_context context = rb_conn_auth_context(conn);
+    struct rb_auth_context context = rb_conn_auth_context(conn);
+    context.hook = policy == context.policy ? context.hook : NULL;
+    context.policy = policy;
     struct rb_auth_wait *wait;
     keep_offer(conn, &request);
     struct rb_verdict verdict = rb_auth_begin(&context, &request, &wait);
     if (verdict.kind != RB_VERDICT_LATER) {
-        rb_client_take_verdict(conn, &verdict);
+        conn->kind->verdict(conn, &verdict);
         rb_auth_custom_release(verdict.custom);
         return;
     }
-    if (!policy->custom && core->auth_hook == NULL) {
+    if (!policy->custom && context.hook == NULL) {
         /* The server needs this time for the hash, not the client. */
         rb_wheel_disarm(&core->wheel, &conn->timer);
     }
@@ -536,7 +538,11 @@ static void take_document(struct rb_conn *conn, struct rb_slice json)
     } else if (keeps_identity(conn, &connect)) {
         finish_connect(conn);
     } else {
-        authenticate(conn, &connect);
+        const struct rb_policy *policy = conn->core->settings->policy;
+        rb_conn_authenticate(conn, policy,
+                             conn->type == RB_TYPE_WEBSOCKET ? policy->websocket_tls_map
+                                                             : policy->tls_map,
+                             &connect);
     }
     rb_connect_doc_free(doc);
 }

@@ -18,7 +18,6 @@
 
 #define MAPPED_MAX 4096
 #define SENDER_MAX 4096
-#define TURN_DELIVERIES 65536 /* a few ms */
 #define TURN_SHARED_BYTES                                                                          \
     (512 * 1024) /* small enough for the cache while all receivers are sent to */
 
@@ -117,7 +116,7 @@ static inline void publish(struct rb_conn *conn, const struct rb_op *op, struct 
                                    : rb_deliver_traced(conn->account, &msg);
     bool fans_out =
         core->shared_bytes != shared_bytes; /* others need not wait for such a publisher */
-    if (core->delivered >= TURN_DELIVERIES ||
+    if (core->delivered >= RB_TURN_DELIVERIES ||
         (fans_out && core->shared_bytes >= TURN_SHARED_BYTES)) {
         conn->full_turn = core->turn;
     }

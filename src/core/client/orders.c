@@ -142,6 +142,9 @@ void rb_order_relieve(struct rb_core *core)
     if (core->cluster.relieve != NULL) {
         core->cluster.relieve(core->cluster.ctx);
     }
+    if (core->leafs.relieve != NULL) {
+        core->leafs.relieve(core->leafs.ctx);
+    }
 }
 
 bool rb_order_end_one(struct rb_core *core)
@@ -191,6 +194,9 @@ static struct rb_conn *find_conn(struct rb_core *core, uint64_t cid)
 enum rb_order_result rb_order_kick(struct rb_core *core, uint64_t cid)
 {
     struct rb_conn *conn = find_conn(core, cid);
+    if (conn == NULL && core->leafs.find != NULL) {
+        conn = core->leafs.find(core->leafs.ctx, cid);
+    }
     if (conn == NULL) {
         return RB_ORDER_UNKNOWN;
     }

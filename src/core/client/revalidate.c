@@ -165,23 +165,22 @@ static void check_all(struct rb_conn *conn)
 }
 
 /* True if the client's certificate is none of the pinned ones. */
-static bool unpinned(const struct rb_conn *conn)
+static bool unpinned(const struct rb_conn *conn, const struct rb_tls_context *tls)
 {
-    if (!rb_codec_is_tls(conn->codec) || conn->type == RB_TYPE_WEBSOCKET) {
-        return false; /* the websocket block cannot be reloaded */
+    if (!rb_codec_is_tls(conn->codec)) {
+        return false;
     }
-    const struct rb_tls_context *tls = conn->core->settings->tls;
     const struct rb_tls_peer *peer = rb_codec_peer(conn->codec);
     return tls != NULL && !rb_tls_context_pins(tls, peer == NULL || peer->cert_count == 0
                                                         ? ""
                                                         : peer->certs[0].spki_sha256);
 }
 
-/* Returns why `conn` may not stay; RB_CLOSE_NONE: it may. *ret_user: its user in the new policy. */
-static enum rb_close_reason why_refused(struct rb_conn *conn, const struct rb_policy *before,
-                                        const struct rb_policy_user **ret_user)
+enum rb_close_reason rb_conn_why_refused(const struct rb_conn *conn, const struct rb_policy *before,
+                                         const struct rb_policy *policy,
+                                         const struct rb_tls_context *pins,
+                                         const struct rb_policy_user **ret_user)
 {
-    const struct rb_policy *policy = conn->core->settings->policy;
     *ret_user = NULL;
     if (conn->account->policy == NULL) {
         return RB_CLOSE_MISSING_ACCOUNT;
@@ -189,7 +188,7 @@ static enum rb_close_reason why_refused(struct rb_conn *conn, const struct rb_po
     if (!proxy_trusted(policy, conn->proxy_key)) {
         return RB_CLOSE_PROXY_NOT_TRUSTED;
     }
-    if (unpinned(conn)) {
+    if (unpinned(conn, pins)) {
         return RB_CLOSE_TLS;
     }
     switch (stand(conn, before, policy, ret_user)) {
@@ -210,7 +209,10 @@ void rb_client_revalidate(struct rb_conn *conn, const struct rb_policy *before)
     enum rb_close_reason reason = RB_CLOSE_NONE;
     bool validated = rb_conn_open(conn) && !rb_list_empty(&conn->account_link);
     if (validated) {
-        reason = why_refused(conn, before, &user);
+        /* The websocket block cannot be reloaded. */
+        const struct rb_tls_context *pins =
+            conn->type == RB_TYPE_WEBSOCKET ? NULL : core->settings->tls;
+        reason = rb_conn_why_refused(conn, before, core->settings->policy, pins, &user);
     }
     conn->user = reason == RB_CLOSE_NONE ? user : NULL; /* the old user is in `before` */
     if (reason == RB_CLOSE_AUTH) {

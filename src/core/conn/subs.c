@@ -37,6 +37,12 @@ static struct rb_sub *make_sub(struct rb_conn *conn, struct rb_slice sid)
     return sub;
 }
 
+static void count_sub(const struct rb_conn *conn)
+{
+    rb_counter_add(&conn->core->stats.subs, 1);
+    atomic_fetch_add_explicit(&conn->account->record->subs, 1, memory_order_relaxed);
+}
+
 enum rb_err rb_conn_subscribe(struct rb_conn *conn, const struct rb_op *op, bool filter)
 {
     struct rb_core *core = conn->core;
@@ -57,9 +63,30 @@ enum rb_err rb_conn_subscribe(struct rb_conn *conn, const struct rb_op *op, bool
         rb_conn_free_sub(core, sub);
         return err;
     }
-    rb_counter_add(&core->stats.subs, 1);
-    atomic_fetch_add_explicit(&conn->account->record->subs, 1, memory_order_relaxed);
+    count_sub(conn);
     return RB_OK;
+}
+
+enum rb_err rb_conn_subscribe_leaf(struct rb_conn *conn, struct rb_slice subject,
+                                   struct rb_slice queue, uint32_t weight)
+{
+    struct rb_sub *sub = make_sub(conn, RB_S(""));
+    if (sub == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    sub->flags = RB_SUB_LEAF;
+    sub->leaf.weight = weight;
+    enum rb_err err = rb_account_subscribe(conn->account, subject, queue, sub);
+    if (err == RB_OK) {
+        err = rb_map_insert(&conn->subs, conn->subs.hash(sub), sub);
+        if (err == RB_OK) {
+            count_sub(conn);
+            return RB_OK;
+        }
+        rb_account_unsubscribe(conn->account, sub);
+    }
+    rb_conn_free_sub(conn->core, sub);
+    return err;
 }
 
 void rb_conn_free_sub(struct rb_core *core, struct rb_sub *sub)

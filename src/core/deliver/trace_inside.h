@@ -55,7 +55,3 @@ bool rb_trace_complete(const struct rb_trace *trace);
 void rb_trace_warn(struct rb_core *core, const char *text);
 /** Publishes the document. Takes `trace`. */
 void rb_trace_finish(struct rb_trace *trace);
-/** Returns a copy of `msg` with the header set; the caller releases it. NULL: no memory. */
-struct rb_buf *rb_trace_set_header(struct rb_core *core, const struct rb_msg *msg,
-                                   struct rb_slice key, struct rb_slice value,
-                                   struct rb_msg *ret_msg);

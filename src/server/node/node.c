@@ -15,6 +15,7 @@
 #include "base/machine.h"
 #include "cluster/gateway/options.h"
 #include "cluster/members/gateway_table.h"
+#include "cluster/leaf/table.h"
 #include "cluster/members/members.h"
 #include "core/gates.h"
 #include "server/jetstream/jetstream.h"
@@ -197,6 +198,10 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
             return err;
         }
     }
+    err = rb_leaf_table_create(wake_shard, node, &shared->leaf_table);
+    if (err != RB_OK) {
+        return err;
+    }
     err = rb_gates_create(count, RB_GATES_FREE_BYTES, &shared->gates);
     if (err != RB_OK) {
         return err;
@@ -247,6 +252,7 @@ static void free_node(struct rb_node *node)
     rb_jetstream_destroy(node->jetstream);
     rb_gates_destroy(node->shared.gates);
     rb_members_destroy(node->shared.members);
+    rb_leaf_table_destroy(node->shared.leaf_table);
     rb_gateway_table_destroy(node->shared.gateway_table);
     rb_node_config_release(node->jetstream_config);
     rb_account_table_deinit(&node->accounts);

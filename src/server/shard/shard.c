@@ -30,6 +30,7 @@
 #include "base/steps.h"
 #include "cluster/cluster.h"
 #include "cluster/gateway/gateways.h"
+#include "cluster/leaf/leafs.h"
 #include "cluster/members/gateway_table.h"
 #include "core/account/account.h"
 #include "core/client/client.h"
@@ -259,6 +260,9 @@ static void see_stopping(struct rb_shard *shard)
     if (shard->cluster != NULL) {
         rb_cluster_stop(shard->cluster);
     }
+    if (shard->leafs != NULL) {
+        rb_leafs_stop(shard->leafs);
+    }
     if (shard->gateways != NULL) {
         rb_gateways_stop(shard->gateways);
     }
@@ -302,6 +306,9 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     if (shard->gateways != NULL && rb_gateways_due(shard->gateways)) {
         set_ports(shard);
         rb_gateways_turn(shard->gateways);
+    }
+    if (shard->leafs != NULL && rb_leafs_due(shard->leafs)) {
+        rb_leafs_turn(shard->leafs);
     }
     bool worked = rb_shard_take_mail(shard);
     if (worked) {
@@ -417,6 +424,15 @@ static void traced(void *ctx, const struct rb_trace_document *document)
     shard->system->traced(shard->events, document);
 }
 
+/* A reload may add the first remote. */
+static enum rb_err need_leafs(struct rb_shard *shard)
+{
+    const struct rb_node_shared *shared = shard->options.shared;
+    return shard->leafs != NULL || shard->core.settings->leaf == NULL
+               ? RB_OK
+               : rb_leafs_create(&shard->core, shared->leaf_table, shared->members, &shard->leafs);
+}
+
 enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_shard **ret_shard)
 {
     struct rb_shard *shard = calloc(1, sizeof(*shard));
@@ -476,9 +492,13 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
                                  &shard->gateways);
     }
     if (err == RB_OK) {
+        err = need_leafs(shard);
+    }
+    if (err == RB_OK) {
         err = shard->system->start(shard->events);
     }
     if (err != RB_OK) {
+        rb_leafs_destroy(shard->leafs);
         rb_gateways_destroy(shard->gateways);
         rb_cluster_destroy(shard->cluster);
         rb_core_deinit(core);
@@ -510,6 +530,7 @@ void rb_shard_destroy(struct rb_shard *shard)
     rb_closed_deinit(&shard->closed);
     atomic_store(&shard->options.shared->stats[shard->index], NULL);
     rb_gateways_destroy(shard->gateways);
+    rb_leafs_destroy(shard->leafs);
     rb_cluster_destroy(shard->cluster);
     rb_core_deinit(&shard->core);
     shard->system->destroy(shard->events);
@@ -560,6 +581,11 @@ static void applied(void *ctx, enum rb_err err)
     }
     if (shard->gateways != NULL) {
         rb_gateways_changed(shard->gateways);
+    }
+    if (shard->leafs != NULL) {
+        rb_leafs_changed(shard->leafs);
+    } else if (!shard->stopping && need_leafs(shard) != RB_OK) {
+        err = RB_ERR_MEMORY;
     }
     if (shard->jetstream != NULL) {
         rb_jetstream_part_changed(shard->jetstream);
@@ -612,6 +638,7 @@ bool rb_shard_stopped(const struct rb_shard *shard)
     return shard->stopping && (shard->jetstream == NULL || shard->gave_up) &&
            rb_list_empty(&shard->core.conns) && shard->core.login_job_count == 0 &&
            (shard->gateways == NULL || rb_gateways_stopped(shard->gateways)) &&
+           (shard->leafs == NULL || rb_leafs_stopped(shard->leafs)) &&
            (shard->cluster == NULL || rb_cluster_stopped(shard->cluster));
 }
 
@@ -646,6 +673,11 @@ const struct rb_cluster *rb_shard_cluster(const struct rb_shard *shard)
 const struct rb_gateways *rb_shard_gateways(const struct rb_shard *shard)
 {
     return shard->gateways;
+}
+
+struct rb_leafs *rb_shard_leafs(const struct rb_shard *shard)
+{
+    return shard->leafs;
 }
 
 const struct rb_core_stats *rb_shard_stats(const struct rb_shard *shard)

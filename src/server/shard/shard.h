@@ -26,6 +26,8 @@ struct rb_gateway_table;
 struct rb_gateways;
 struct rb_jetstream;
 struct rb_jetstream_part;
+struct rb_leaf_table;
+struct rb_leafs;
 struct rb_members;
 struct rb_node;
 struct rb_services;
@@ -52,6 +54,7 @@ struct rb_node_shared {
     struct rb_gates *gates;                 /* NULL: clients are never held back */
     struct rb_members *members;             /* NULL: there is no cluster */
     struct rb_gateway_table *gateway_table; /* NULL: there is no gateway block */
+    struct rb_leaf_table *leaf_table;       /* NULL: there can be no leaf nodes (a simulator) */
     uint32_t shard_count;
     char server_id[64];
     char server_name[256];
@@ -149,6 +152,7 @@ bool rb_shard_gave_up(const struct rb_shard *shard);
 struct rb_events *rb_shard_events(const struct rb_shard *shard);
 const struct rb_cluster *rb_shard_cluster(const struct rb_shard *shard);   /* NULL: there is none */
 const struct rb_gateways *rb_shard_gateways(const struct rb_shard *shard); /* the same */
+struct rb_leafs *rb_shard_leafs(const struct rb_shard *shard); /* NULL: there are none */
 const struct rb_core_stats *rb_shard_stats(const struct rb_shard *shard);
 /** Subscriptions of an account, for checkers in the same thread; NULL: there are none. */
 const struct rb_sublist *rb_shard_sublist(const struct rb_shard *shard, uint32_t account);

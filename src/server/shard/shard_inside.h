@@ -36,6 +36,7 @@ struct rb_shard {
     struct rb_events *events;
     struct rb_cluster *cluster;   /* NULL: there is none */
     struct rb_gateways *gateways; /* the same */
+    struct rb_leafs *leafs;       /* NULL: no configuration had leaf nodes */
     _Atomic bool tasks_wait;
     /** Of the last MSG record to and from each shard; both ends begin with zeroes. */
     struct rb_shard_sender told[RB_SHARDS_MAX], heard[RB_SHARDS_MAX];

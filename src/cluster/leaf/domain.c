@@ -1,0 +1,147 @@
+/* domain.c - keeps the JetStream of both sides of a leaf node connection apart.
+ *
+ * 1. Requests without a domain never cross, nor do the subjects of key-value and object stores.
+ * 2. Between two system accounts with equal domains nats-server stretches one meta group over both
+ *    sides, and the side that dials gives up its own. ringbus cannot be part of that group, so such a
+ *    connection is refused.
+ * 3. CONNECT does not say whether a nats-server has JetStream, and one without it does no harm. So
+ *    a server with JetStream and no domain shows a domain that no other has, which keeps the
+ *    nats-server's meta group as it is. It then asks, and refuses the connection if the answer is yes.
+ */
+#include "cluster/leaf/leaf_inside.h"
+
+#include "proto/json_read.h"
+
+#define NO_DOMAIN RB_S("ringbus without a domain") /* a domain has no blanks */
+
+struct rb_slice rb_leaf_shown_domain(const struct rb_core *core)
+{
+    const struct rb_info *own = &core->options.info;
+    return own->jetstream && own->domain.len == 0 ? NO_DOMAIN : own->domain;
+}
+
+struct rb_slice rb_leaf_domain_of(const struct rb_leaf_info *info)
+{
+    return rb_slice_equal(info->domain, NO_DOMAIN) ? RB_S("") : info->domain;
+}
+
+/* Invariant 2. The side that dials is the one to change, and is named after itself. */
+static void refuse(struct rb_leaf *leaf)
+{
+    const struct rb_link *link = &leaf->link;
+    char text[RB_LINK_TEXT_MAX], value[64];
+    struct rb_slice name = link->port->kind != NULL ? rb_slice_text(link->peer_cluster)
+                                                    : rb_leafs_cluster(leaf->leafs, text);
+    (void)snprintf(value, sizeof(value), "%.*s", RB_S_ARG(name));
+    if (value[0] == '\0' || strpbrk(value, ".*>\"'") != NULL || rb_is_text(value, leaf->domain)) {
+        (void)snprintf(value, sizeof(value), "%s",
+                       rb_is_text("edge", leaf->domain) ? "leaf" : "edge");
+    }
+    leaf->pause_ns = 5 * RB_SECOND_NS;
+    rb_leaf_refuse(
+        leaf, RB_CLOSE_PROTOCOL,
+        "set jetstream { domain: \"%s\" } on the leaf node: it shares the system account and the "
+        "JetStream domain \"%.*s\" with its hub, and ringbus does not extend a domain over a leaf "
+        "node",
+        value, RB_S_ARG(leaf->domain));
+}
+
+/* True for default_js_domain { account: "" }, with which JetStream's subjects cross. */
+static bool is_open_account(const struct rb_account *account)
+{
+    const struct rb_core_settings *settings = account->core->settings;
+    for (uint32_t i = 0; i < settings->js_domain_count; i++) {
+        if (rb_slice_equal(settings->js_domain_accounts[i], account->name)) {
+            return settings->js_domains[i].len == 0;
+        }
+    }
+    return false;
+}
+
+bool rb_leaf_check_domain(struct rb_leaf *leaf, const struct rb_account *account)
+{
+    const struct rb_info *own = &account->core->options.info;
+    const struct rb_leaf_connect *connect = leaf->connect;
+    bool equal = own->jetstream && rb_slice_equal(own->domain, leaf->domain);
+    bool system = rb_account_is_system(account);
+    if (!system && is_open_account(account)) {
+        return true;
+    }
+    leaf->keeps = RB_LEAF_KEEPS_API | (system ? RB_LEAF_KEEPS_CLUSTER : 0);
+    if (own->domain.len > 0) {
+        bool both = equal && (connect != NULL ? connect->jetstream : leaf->info->jetstream);
+        leaf->keeps |= RB_LEAF_KEEPS_DOMAIN | (both ? RB_LEAF_REFUSES_DOMAIN : 0);
+        if (both && !system) {
+            rb_conn_log(
+                &leaf->link.conn, RB_LOG_WRN,
+                "Both sides have the JetStream domain \"%.*s\", so neither can reach the other's "
+                "streams: give the leaf node a domain of its own",
+                RB_S_ARG(own->domain));
+        }
+    }
+    if (!system || !equal) {
+        return true;
+    }
+    bool harms = connect == NULL ? leaf->info->jetstream && leaf->info->is_system
+                 : connect->ringbus
+                     ? connect->ringbus_system
+                     : own->domain.len > 0 ||
+                           rb_leaf_table_is_barred(leaf->leafs->table, connect->server_id);
+    if (harms) {
+        refuse(leaf);
+    }
+    leaf->probes = connect != NULL && !connect->ringbus;
+    return !harms;
+}
+
+/* Invariant 3. The answer comes on the subject for loops, in which the other side knows interest. */
+void rb_leaf_probe(struct rb_leaf *leaf)
+{
+    char line[2 * RB_LINK_TEXT_MAX];
+    if (leaf->probes) {
+        (void)snprintf(line, sizeof(line), "LMSG $SYS.REQ.SERVER.%s.STATSZ %.*s 0\r\n\r\n",
+                       leaf->link.peer_id, RB_S_ARG(rb_leaf_loop_subject(leaf)));
+        rb_link_write(&leaf->link, rb_slice_text(line));
+    }
+}
+
+bool rb_leaf_take_probe(struct rb_leaf *leaf, const struct rb_route_op *op)
+{
+    if (!rb_slice_equal(op->subject, rb_leaf_loop_subject(leaf))) {
+        return false;
+    }
+    json_t *root = rb_json_load(
+        rb_slice_of(op->payload.ptr + op->header_len, op->payload.len - op->header_len));
+    leaf->probes = false;
+    if (json_is_true(json_object_get(json_object_get(root, "server"), "jetstream"))) {
+        rb_leaf_table_bar(leaf->leafs->table, rb_slice_text(leaf->link.peer_id));
+        refuse(leaf);
+    }
+    json_decref(root);
+    return true;
+}
+
+static bool is_own_domain(const struct rb_leaf *leaf, struct rb_slice subject)
+{
+    struct rb_slice domain = leaf->link.conn.core->options.info.domain;
+    size_t at = strlen("$JS.");
+    return subject.len > at + domain.len && memcmp(subject.ptr + at, domain.ptr, domain.len) == 0 &&
+           rb_slice_starts(
+               rb_slice_of(subject.ptr + at + domain.len, subject.len - at - domain.len),
+               RB_S(".API."));
+}
+
+bool rb_leaf_keeps(const struct rb_leaf *leaf, struct rb_slice subject, bool out)
+{
+    if (leaf->keeps == 0) {
+        return false;
+    }
+    if (rb_slice_starts(subject, RB_S("$JS."))) {
+        return rb_slice_starts(subject, RB_S("$JS.API.")) ||
+               ((leaf->keeps & (out ? RB_LEAF_KEEPS_DOMAIN : RB_LEAF_REFUSES_DOMAIN)) != 0 &&
+                is_own_domain(leaf, subject));
+    }
+    return rb_slice_starts(subject, RB_S("$KV.")) || rb_slice_starts(subject, RB_S("$OBJ.")) ||
+           ((leaf->keeps & RB_LEAF_KEEPS_CLUSTER) != 0 &&
+            (rb_slice_starts(subject, RB_S("$JSC.")) || rb_slice_starts(subject, RB_S("$NRG."))));
+}

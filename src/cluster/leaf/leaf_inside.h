@@ -1,0 +1,214 @@
+/* leaf_inside.h - one leaf node connection and a shard's part, shared by the files of this room. */
+#pragma once
+
+#include "cluster/leaf/leafs.h"
+#include "cluster/leaf/options.h"
+#include "cluster/link/dialer.h"
+#include "cluster/link/message.h"
+#include "core/account/leaf_interest.h"
+#include "proto/leaf.h"
+
+#define RB_LEAF_LOOP_PREFIX "$LDS."
+#define RB_LEAF_LOOP_SUBJECT_LEN (5 + 16)
+#define RB_LEAF_PROTO 3 /* accounts, and traces of messages */
+#define RB_LEAF_URLS_BYTES 8192
+
+/* handshake.c
+ *   dialled:  AWAITS_INFO --INFO--> [SECURES --TLS-->] [AWAITS_S2 --INFO-->] AWAITS_ACCOUNT --INFO--> UP
+ *   accepted: AWAITS_CONNECT --CONNECT--> AWAITS_VERDICT --accepted--> UP
+ */
+enum rb_leaf_state {
+    RB_LEAF_AWAITS_INFO,
+    RB_LEAF_SECURES,
+    RB_LEAF_AWAITS_S2,
+    RB_LEAF_AWAITS_ACCOUNT,
+    RB_LEAF_AWAITS_CONNECT,
+    RB_LEAF_AWAITS_VERDICT,
+    RB_LEAF_UP,
+};
+
+/** Subjects of JetStream that do not pass a connection (domain.c). */
+enum {
+    RB_LEAF_KEEPS_API = 1,      /* $JS.API.>, $KV.> and $OBJ.> */
+    RB_LEAF_KEEPS_CLUSTER = 2,  /* $JSC.> and $NRG.> */
+    RB_LEAF_KEEPS_DOMAIN = 4,   /* requests to the own domain do not leave */
+    RB_LEAF_REFUSES_DOMAIN = 8, /* nor do they come in */
+};
+
+struct rb_leaf {
+    struct rb_link
+        link; /* conn.perms: publish is what the other side may send, subscribe what it may get */
+    struct rb_leafs *leafs;
+    enum rb_leaf_state state;
+    enum rb_compression configured; /* when the compression was negotiated */
+    bool negotiated, isolated;
+    bool probes;   /* domain.c awaits an answer */
+    uint8_t keeps; /* RB_LEAF_KEEPS_* */
+    /* The other side's INFO or CONNECT, until the connection is up. */
+    struct rb_leaf_doc *doc;
+    const struct rb_leaf_info *info;
+    const struct rb_leaf_connect *connect;
+    struct rb_slice domain, remote_account; /* of the other side; allocated */
+    const struct rb_policy *policy;         /* by which it has logged in; holds a count */
+    struct rb_perms *denied;                /* deny_imports and deny_exports; NULL: none */
+    uint64_t pause_ns;                      /* before a remote is dialled again; 0: as always */
+    uint64_t pinged_in_msgs;                /* conn.in_msgs at the last PING */
+    uint32_t reloads, url_changes;          /* of `leafs`, as far as they were applied */
+    struct rb_leaf_end end;
+    struct rb_leaf_seat seat;
+    /* announce.c */
+    struct rb_leaf_audience *audience;
+    struct rb_list in_audience, in_origin;
+    uint64_t told;                 /* changes of the audience that were sent */
+    struct rb_leaf_replay *replay; /* NULL: the first list of interest is complete */
+};
+
+struct rb_leafs {
+    struct rb_link_port port; /* of accepted connections; each remote has its own */
+    struct rb_core *core;
+    struct rb_leaf_table *table;
+    struct rb_members *members;
+    struct rb_map conns;           /* those that are up, by cid */
+    struct rb_list remotes;        /* remote.c */
+    const struct rb_policy *users; /* made of leafnodes.authorization when needed; holds a count */
+    bool stopping, relieved;
+    bool has_ended_remotes;
+    /* Looks at each connection after a change. */
+    struct rb_chore review;
+    struct rb_map_walk review_walk;
+    uint32_t reloads, url_changes;
+    uint64_t seen; /* the members' changes so far */
+    size_t urls_len;
+    char urls[RB_LEAF_URLS_BYTES]; /* of the cluster's other servers, a NUL behind each */
+};
+
+extern const struct rb_link_kind rb_leaf_kind;
+
+static inline struct rb_leaf *rb_leaf_of(const struct rb_conn *conn)
+{
+    return RB_CONTAINER(conn, struct rb_leaf, link.conn);
+}
+
+/** True for subjects that servers make for answers and loops: no permission concerns them. */
+static inline bool rb_leaf_is_exempt(struct rb_slice subject)
+{
+    return rb_slice_starts(subject, RB_S("_R_.")) || rb_slice_starts(subject, RB_S("_GR_.")) ||
+           rb_slice_starts(subject, RB_S("$GR."));
+}
+
+/* leafs.c - the shard's part */
+
+/** Returns the current options; empty ones after a reload has removed the block. */
+const struct rb_leaf_options *rb_leafs_options(const struct rb_leafs *leafs);
+/** Returns the name of this server's cluster for leaf nodes, perhaps in `text`; empty: none. */
+struct rb_slice rb_leafs_cluster(const struct rb_leafs *leafs, char text[RB_LINK_TEXT_MAX]);
+
+/* leaf.c - one connection: its operations, its timer, its end */
+
+/** Ends the connection for a reason that the dialer logs, after "-ERR 'text'". */
+void rb_leaf_refuse(struct rb_leaf *leaf, enum rb_close_reason reason, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+void rb_leaf_refuse_loop(struct rb_leaf *leaf, const struct rb_account *account);
+
+/* handshake.c - INFO and CONNECT, until the connection is up */
+
+void rb_leaf_open(struct rb_link *link);
+void rb_leaf_send_info(struct rb_link *link);
+/** `input` is what follows the INFO. */
+void rb_leaf_read_info(struct rb_leaf *leaf, struct rb_slice json, struct rb_slice *input);
+void rb_leaf_read_connect(struct rb_leaf *leaf, struct rb_slice json);
+void rb_leaf_take_verdict(struct rb_link *link, const struct rb_verdict *verdict);
+/** Takes a connection that ends out of the tables. */
+void rb_leaf_leave(struct rb_leaf *leaf);
+
+/* login.c - credentials in both directions */
+
+/** Judges the CONNECT; rb_leaf_take_verdict follows. */
+void rb_leaf_authenticate(struct rb_leaf *leaf);
+/** Ends an accepted connection whose login or permissions a reload has changed. */
+void rb_leaf_revalidate(struct rb_leaf *leaf);
+/** Sends `connect` with the remote's credentials. */
+void rb_leaf_log_in(struct rb_leaf *leaf, struct rb_leaf_connect *connect);
+
+/* permissions.c */
+
+/** Sets conn.perms of a dialled connection from the hub's INFO. False: no memory. */
+bool rb_leaf_take_permissions(struct rb_leaf *leaf, const struct rb_leaf_info *info);
+/**
+ * Sets `denied`: subjects that may not come in, and not go out. `dialler` and `acceptor` are the
+ * accounts that their {{account-hash()}} functions mean. False: no memory.
+ */
+bool rb_leaf_deny(struct rb_leaf *leaf, const struct rb_route_subjects *in,
+                  const struct rb_route_subjects *out, struct rb_slice dialler,
+                  struct rb_slice acceptor);
+/** Fills in the user's permissions for INFO; the lists lie in `arena`. Returns their bytes at most. */
+size_t rb_leaf_describe_permissions(const struct rb_leaf *leaf, struct rb_arena *arena,
+                                    struct rb_leaf_info *info);
+
+enum rb_leaf_permit {
+    RB_LEAF_PERMITTED,
+    RB_LEAF_WITHHELD,  /* by a deny list or JetStream's rules */
+    RB_LEAF_FORBIDDEN, /* to the user, as the other side knows */
+};
+
+/** For a message that comes in. */
+enum rb_leaf_permit rb_leaf_may_receive(struct rb_leaf *leaf, struct rb_slice subject);
+/** For a message that goes out, or literal interest of the other side. */
+enum rb_leaf_permit rb_leaf_may_send(struct rb_leaf *leaf, struct rb_slice subject,
+                                     struct rb_slice queue);
+/** True if some message that matches `subject` may come in. */
+bool rb_leaf_may_announce(struct rb_leaf *leaf, struct rb_slice subject);
+/** True if the permissions of the user, who has some, name a queue group. */
+bool rb_leaf_names_queues(const struct rb_leaf *leaf);
+
+/* domain.c - keeps the JetStream of both sides apart */
+
+/** Returns the domain for the INFO of an accepted connection. */
+struct rb_slice rb_leaf_shown_domain(const struct rb_core *core);
+/** Returns the real domain of a server from its INFO. */
+struct rb_slice rb_leaf_domain_of(const struct rb_leaf_info *info);
+/** Sets `keeps`. False: the domains would do harm, and the connection is refused. */
+bool rb_leaf_check_domain(struct rb_leaf *leaf, const struct rb_account *account);
+/** Asks a nats-server whether it has JetStream, if `probes` is set. */
+void rb_leaf_probe(struct rb_leaf *leaf);
+/** True if the message is the answer to that. */
+bool rb_leaf_take_probe(struct rb_leaf *leaf, const struct rb_route_op *op);
+/** True if `keeps` covers all that matches `subject`; `out`: on its way to the other side. */
+bool rb_leaf_keeps(const struct rb_leaf *leaf, struct rb_slice subject, bool out);
+
+/* announce.c - this side's interest */
+
+/** Begins to tell the other side all interest, and then each change. False: no memory. */
+bool rb_leaf_begin_announcing(struct rb_leaf *leaf);
+void rb_leaf_end_announcing(struct rb_leaf *leaf);
+/** Sends the changes that the connection has not been told yet. */
+void rb_leaf_catch_up(struct rb_leaf *leaf);
+/** Continues the first list after output was sent, if it waited. */
+void rb_leaf_resume_replay(struct rb_leaf *leaf);
+/** Announces the account's mappings as they are after a reload; once for each reload. */
+void rb_leaf_announce_mappings(struct rb_leaf *leaf);
+/** The hook `interest`. */
+void rb_leafs_announce(void *ctx, struct rb_account *account, const struct rb_interest_news *news);
+/** Returns the subject by which the account notices a loop; valid while the connection is up. */
+struct rb_slice rb_leaf_loop_subject(const struct rb_leaf *leaf);
+
+/* messages.c - messages in both directions, and the other side's interest */
+
+void rb_leafs_hook_messages(struct rb_core_leafs *hooks);
+void rb_leaf_init_subs(struct rb_leaf *leaf);
+void rb_leaf_apply_interest(struct rb_leaf *leaf, const struct rb_route_op *op);
+void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op);
+
+/* remote.c - which URL of a remote is dialled, and when */
+
+/** Dials this shard's remotes, and ends those that a reload has removed or disabled. */
+void rb_remotes_configure(struct rb_leafs *leafs);
+/** Frees the remotes that have ended, unless they still have a connection. */
+void rb_remotes_sweep(struct rb_leafs *leafs);
+/** Returns the remote's part of the current options, for a dialled connection. */
+const struct rb_leaf_remote *rb_remote_options(const struct rb_leaf *leaf);
+/** Returns the configured URL whose scheme, or whose login, a dialled connection uses. */
+const struct rb_cluster_route *rb_remote_url(const struct rb_leaf *leaf, bool for_login);
+/** Replaces the URLs that the other side has told of. */
+void rb_remote_discover(const struct rb_leaf *leaf, const struct rb_leaf_info *info);
+void rb_remote_connected(const struct rb_leaf *leaf);

@@ -1,0 +1,204 @@
+/* login.c - the credentials of leaf nodes: those that this server checks, and those that it sends.
+ *
+ * The users of `leafnodes.authorization` become a policy of their own, so that they are judged as
+ * clients are. Without such users the server's policy decides.
+ */
+#include "cluster/leaf/leaf_inside.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "auth/creds.h"
+#include "auth/nkey.h"
+#include "core/account/perms.h"
+#include "core/client/identity.h"
+
+#define CREDENTIALS_BYTES_MAX 32768
+#define DENY_BYTES_MAX 16384 /* in CONNECT */
+
+/* Checking */
+
+/* A verdict may come after the configuration has gone, so the policy has copies. */
+static bool copy(struct rb_arena *arena, struct rb_slice text, struct rb_slice *ret_copy)
+{
+    *ret_copy = rb_slice_of(rb_arena_copy(arena, text), text.len);
+    return ret_copy->ptr != NULL;
+}
+
+static bool fill_policy(struct rb_policy *policy, const struct rb_leaf_options *options,
+                        const struct rb_policy *server)
+{
+    struct rb_arena *arena = policy->arena;
+    struct rb_policy_user *users = rb_arena_take(arena, options->user_count * sizeof(*users));
+    struct rb_policy_account *accounts =
+        rb_arena_take(arena, options->user_count * sizeof(*accounts));
+    struct rb_slice *proxies = rb_arena_take(arena, (server->proxy_count + 1) * sizeof(*proxies));
+    bool ok = users != NULL && accounts != NULL && proxies != NULL;
+    for (uint32_t i = 0; ok && i < options->user_count; i++) {
+        const struct rb_leaf_user *user = &options->users[i];
+        users[i] = (struct rb_policy_user){ .account = i,
+                                            .types = RB_TYPE_LEAF,
+                                            .proxy_required = user->proxy_required };
+        ok = copy(arena, rb_slice_text(user->user), &users[i].name) &&
+             copy(arena, rb_slice_text(user->pass), &users[i].pass) &&
+             copy(arena, rb_slice_text(user->nkey), &users[i].nkey) &&
+             copy(arena, rb_slice_text(user->account), &accounts[i].name);
+    }
+    for (uint32_t i = 0; ok && i < server->proxy_count; i++) {
+        ok = copy(arena, server->proxies[i], &proxies[i]);
+    }
+    policy->users = users;
+    policy->accounts = accounts;
+    policy->user_count = policy->account_count = options->user_count;
+    policy->proxies = proxies;
+    policy->proxy_count = server->proxy_count;
+    policy->tls_map = options->tls_map;
+    return ok && rb_policy_seal(policy) == RB_OK;
+}
+
+/* Returns the policy for leaf nodes; NULL: no memory. */
+static const struct rb_policy *policy_of(struct rb_leafs *leafs)
+{
+    const struct rb_leaf_options *options = rb_leafs_options(leafs);
+    const struct rb_policy *server = leafs->core->settings->policy;
+    struct rb_policy *made;
+    if (options->user_count == 0) {
+        return server;
+    }
+    if (leafs->users == NULL && rb_policy_create(&made) == RB_OK) {
+        if (fill_policy(made, options, server)) {
+            leafs->users = made;
+        } else {
+            rb_policy_release(made);
+        }
+    }
+    return leafs->users;
+}
+
+void rb_leaf_authenticate(struct rb_leaf *leaf)
+{
+    struct rb_conn *conn = &leaf->link.conn;
+    const struct rb_policy *policy = policy_of(leaf->leafs);
+    const struct rb_connect login = leaf->connect->login;
+    if (policy == NULL) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+        return;
+    }
+    leaf->policy = rb_policy_hold(policy);
+    rb_conn_keep_about(conn, &login);
+    rb_conn_authenticate(conn, policy, rb_leafs_options(leaf->leafs)->tls_map, &login);
+}
+
+void rb_leaf_revalidate(struct rb_leaf *leaf)
+{
+    struct rb_conn *conn = &leaf->link.conn;
+    const struct rb_policy *policy = leaf->policy == NULL ? NULL : policy_of(leaf->leafs);
+    const struct rb_policy_user *user = NULL;
+    if (policy == NULL || policy == leaf->policy) {
+        return;
+    }
+    const struct rb_tls_context *pins =
+        conn->type == RB_TYPE_LEAFNODE ? conn->core->settings->leaf_tls.accept : NULL;
+    enum rb_close_reason reason = rb_conn_why_refused(conn, leaf->policy, policy, pins, &user);
+    if (reason == RB_CLOSE_AUTH || reason == RB_CLOSE_CLIENT) {
+        rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "credentials changed");
+    } else if (reason != RB_CLOSE_NONE) {
+        rb_conn_want_end(conn, reason, false);
+    } else if (conn->custom == NULL &&
+               !rb_permissions_equal(rb_perms_source(conn->perms),
+                                     user == NULL ? NULL : user->permissions)) {
+        rb_conn_log(conn, RB_LOG_INF,
+                    "Permissions changed: the leaf node gets them when it connects again");
+        rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
+    } else {
+        conn->user = user;
+        rb_policy_release(leaf->policy);
+        leaf->policy = rb_policy_hold(policy);
+        rb_conn_take_limits(conn);
+    }
+}
+
+/* Sending */
+
+/* Reads the JWT and the seed into `text`. Returns what is wrong; NULL: nothing. */
+static const char *read_credentials(const char *path, uint8_t text[CREDENTIALS_BYTES_MAX],
+                                    struct rb_slice *ret_jwt, struct rb_slice *ret_seed)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (fd < 0) {
+        return errno == ENOENT ? "does not exist" : "cannot be opened";
+    }
+    ssize_t len = read(fd, text, CREDENTIALS_BYTES_MAX);
+    (void)close(fd);
+    return len < 0 ? "cannot be read"
+           : !rb_creds_parse(rb_slice_of(text, (size_t)len), ret_jwt, ret_seed)
+               ? "has no JWT and seed"
+               : NULL;
+}
+
+/* The texts of a signed login. */
+struct proof {
+    char nkey[RB_NKEY_PUBLIC_LEN + 1], sig[RB_NKEY_SIGNATURE_LEN + 1];
+    uint8_t file[CREDENTIALS_BYTES_MAX];
+};
+
+/* Signs the nonce. False: `why` of the link says what is wrong. */
+static bool prove(struct rb_leaf *leaf, const struct rb_leaf_remote *remote, struct proof *proof,
+                  struct rb_connect *login)
+{
+    struct rb_slice seed = rb_slice_text(remote->nkey_seed), nonce = leaf->info->nonce;
+    struct rb_nkey nkey;
+    uint8_t signature[RB_NKEY_SIGNATURE_BYTES];
+    const char *problem =
+        remote->credentials == NULL
+            ? NULL
+            : read_credentials(remote->credentials, proof->file, &login->jwt, &seed);
+    if (problem == NULL && (rb_nkey_from_seed(seed, &nkey) != RB_OK ||
+                            rb_nkey_sign(&nkey, nonce, signature) != RB_OK)) {
+        problem = "has a malformed seed";
+    }
+    if (problem != NULL) {
+        (void)snprintf(leaf->link.why, sizeof(leaf->link.why), "%.120s %s",
+                       remote->credentials != NULL ? remote->credentials : "the remote", problem);
+        return false;
+    }
+    rb_nkey_encode_signature(signature, proof->sig);
+    rb_nkey_encode_public(nkey.kind, nkey.public_key, proof->nkey);
+    rb_nkey_wipe(&nkey);
+    login->sig = rb_slice_text(proof->sig);
+    login->nkey = remote->credentials == NULL ? rb_slice_text(proof->nkey) : RB_S("");
+    return true;
+}
+
+void rb_leaf_log_in(struct rb_leaf *leaf, struct rb_leaf_connect *connect)
+{
+    struct rb_conn *conn = &leaf->link.conn;
+    const struct rb_leaf_remote *remote = rb_remote_options(leaf);
+    const struct rb_cluster_route *url = rb_remote_url(leaf, true);
+    struct proof proof;
+    size_t bytes = 0;
+    connect->login.user = rb_slice_text(url->user);
+    connect->login.pass = rb_slice_text(url->pass);
+    connect->login.auth_token = url->pass == NULL ? connect->login.user : RB_S("");
+    for (uint32_t i = 0; i < connect->deny_pub_count; i++) {
+        bytes += connect->deny_pub[i].len + 3;
+    }
+    if (bytes > DENY_BYTES_MAX) {
+        connect->deny_pub_count =
+            0; /* the other side would refuse the line; this side denies as well */
+    }
+    if ((remote->credentials != NULL || remote->nkey_seed != NULL) &&
+        !prove(leaf, remote, &proof, &connect->login)) {
+        rb_conn_want_end(conn, RB_CLOSE_AUTH, true);
+    } else {
+        struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, 4 * RB_LINK_INFO_BYTES_MAX);
+        struct rb_writer out =
+            rb_writer_over(buf == NULL ? NULL : buf->data, buf == NULL ? 0 : buf->cap);
+        if (buf != NULL) {
+            rb_leaf_connect_format(&out, connect);
+        }
+        rb_link_write_line(&leaf->link, buf, out.ok ? rb_writer_len(&out) : 0);
+    }
+    explicit_bzero(proof.file, remote->credentials == NULL ? 0 : sizeof(proof.file));
+}

@@ -1,0 +1,243 @@
+/* messages.c - messages on a leaf node connection in both directions, and the other side's interest. */
+#include "cluster/leaf/leaf_inside.h"
+
+#include "core/account/mapping.h"
+#include "core/account/perms.h"
+#include "core/deliver/trace.h"
+#include "proto/json_read.h"
+#include "proto/subject.h"
+
+#define MAPPED_MAX 4096
+/* Times max_control_line: subject and reply or queue must also fit into a line of a route. */
+#define NAMES_FACTOR 4
+#define REQUEST_INFO RB_S("Nats-Request-Info")
+
+/* Ends a hub's connection on which the spoke has sent what it was told not to. */
+static void violate(struct rb_leaf *leaf, const char *what, struct rb_slice subject)
+{
+    char quoted[RB_LINK_TEXT_MAX];
+    if (!leaf->end.spoke) {
+        size_t len = rb_format_quoted((uint8_t *)quoted, sizeof(quoted), subject);
+        leaf->pause_ns = 30 * RB_SECOND_NS;
+        rb_leaf_refuse(leaf, RB_CLOSE_PROTOCOL, "Permissions Violation for %s to \"%.*s\"", what,
+                       (int)len, quoted);
+    }
+}
+
+/* False: too long, which the other side is told. */
+static bool fits(struct rb_leaf *leaf, const struct rb_route_op *op)
+{
+    struct rb_conn *conn = &leaf->link.conn;
+    if (op->subject.len + op->reply.len + op->queue.len <=
+        (size_t)conn->core->options.max_control_line * NAMES_FACTOR) {
+        return true;
+    }
+    rb_conn_send_err(conn, "maximum control line exceeded");
+    return false;
+}
+
+/* The other side's interest */
+
+static uint64_t hash_names(struct rb_slice subject, struct rb_slice queue)
+{
+    return rb_slice_hash(subject) ^ (queue.len == 0 ? 0 : rb_slice_hash(queue) * 31);
+}
+
+static uint64_t sub_hash(const void *item)
+{
+    const struct rb_sub *sub = item;
+    return hash_names(rb_sublist_subject(&sub->ref), rb_sublist_queue(&sub->ref));
+}
+
+/* `key` is an operation. */
+static bool sub_equal(const void *item, struct rb_slice key)
+{
+    const struct rb_sub *sub = item;
+    const struct rb_route_op *op = (const void *)key.ptr;
+    return rb_slice_equal(rb_sublist_subject(&sub->ref), op->subject) &&
+           rb_slice_equal(rb_sublist_queue(&sub->ref), op->queue);
+}
+
+void rb_leaf_init_subs(struct rb_leaf *leaf)
+{
+    rb_map_init(&leaf->link.conn.subs, leaf->link.conn.core->budget, 0, sub_equal, sub_hash);
+}
+
+/* True if the interest is taken. */
+static bool check_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
+{
+    struct rb_conn *conn = &leaf->link.conn;
+    bool for_loops = rb_slice_starts(op->subject, RB_S(RB_LEAF_LOOP_PREFIX));
+    if (!rb_subject_valid_sub(op->subject)) {
+        rb_conn_send_err(conn, "Invalid Subscription");
+        return false;
+    }
+    if (for_loops && rb_slice_equal(op->subject, rb_leaf_loop_subject(leaf))) {
+        rb_leaf_refuse_loop(leaf, conn->account);
+        return false;
+    }
+    enum rb_leaf_permit permit = for_loops ? RB_LEAF_PERMITTED
+                                 : !rb_subject_has_wildcard(op->subject)
+                                     ? rb_leaf_may_send(leaf, op->subject, op->queue)
+                                 : rb_leaf_keeps(leaf, op->subject, true) ? RB_LEAF_WITHHELD
+                                                                          : RB_LEAF_PERMITTED;
+    /* With an entry that names a queue group the other side cannot tell what is forbidden. */
+    if (permit == RB_LEAF_FORBIDDEN && !rb_leaf_names_queues(leaf)) {
+        violate(leaf, "Subscription", op->subject);
+    }
+    if (permit != RB_LEAF_PERMITTED || rb_queue_is_handover(op->queue) || !fits(leaf, op)) {
+        return false;
+    }
+    if (conn->no_subs || (conn->max_subs > 0 && conn->subs.count >= conn->max_subs)) {
+        rb_conn_send_err(conn, "maximum subscriptions exceeded");
+        return false;
+    }
+    return true;
+}
+
+void rb_leaf_apply_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
+{
+    struct rb_conn *conn = &leaf->link.conn;
+    struct rb_sub *sub =
+        rb_map_find(&conn->subs, hash_names(op->subject, op->queue), rb_slice_of(op, sizeof(*op)));
+    uint32_t weight = op->queue.len == 0                ? 1
+                      : op->weight < RB_LEAF_WEIGHT_MAX ? op->weight
+                                                        : RB_LEAF_WEIGHT_MAX;
+    if (op->kind == RB_ROUTE_UNSUB) {
+        if (sub != NULL) {
+            rb_conn_unsubscribe(conn, sub);
+        }
+    } else if (sub != NULL) {
+        rb_account_weigh(conn->account, sub, weight);
+    } else if (check_interest(leaf, op) &&
+               rb_conn_subscribe_leaf(conn, op->subject, op->queue, weight) != RB_OK) {
+        rb_conn_log(conn, RB_LOG_ERR, "memory budget spent: interest of a leaf node refused");
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+    }
+    rb_conn_count_change(conn);
+}
+
+/* Messages to the other side */
+
+static bool permits(struct rb_conn *conn, struct rb_slice subject, struct rb_slice queue)
+{
+    return rb_leaf_may_send(rb_leaf_of(conn), subject, queue) == RB_LEAF_PERMITTED;
+}
+
+static bool send_msg(struct rb_conn *conn, const struct rb_msg *msg, const struct rb_slice *queues,
+                     uint32_t queue_count)
+{
+    struct rb_leaf *leaf = rb_leaf_of(conn);
+    const struct rb_link_line line = { .queues = queues, .queue_count = queue_count };
+    if (!rb_conn_open(conn) ||
+        !permits(conn, msg->subject, queue_count > 0 ? queues[0] : RB_S(""))) {
+        return false;
+    }
+    if (msg->reply.len > 0) {
+        rb_leaf_catch_up(leaf); /* the interest in the answer goes first */
+        if (conn->perms != NULL && !rb_perms_publish(conn->perms, msg->reply)) {
+            rb_conn_allow_response(conn, msg->reply);
+        }
+    }
+    return rb_link_send_msg(&leaf->link, conn->account, &line, msg);
+}
+
+void rb_leafs_hook_messages(struct rb_core_leafs *hooks)
+{
+    hooks->msg = send_msg;
+    hooks->permits = permits;
+}
+
+/* Messages from the other side */
+
+/* A leaf node speaks only for the account that it is bound to, whatever a request says of its
+ * sender. Returns the block of the changed message; NULL: it stays as it is. */
+static struct rb_buf *bind_request(struct rb_conn *conn, struct rb_msg *msg)
+{
+    struct rb_slice text =
+        rb_header_get(rb_slice_of(msg->payload.ptr, msg->header_len), REQUEST_INFO);
+    struct rb_slice name = conn->account->name;
+    json_t *info = text.len == 0 || rb_account_is_system(conn->account) ? NULL : rb_json_load(text);
+    const char *key;
+    json_t *value;
+    void *next;
+    json_object_foreach_safe(info, next, key, value)
+    {
+        if (strcasecmp(key, "acc") == 0) {
+            (void)json_object_del(info, key);
+        }
+    }
+    char *bound = json_is_object(info) &&
+                          json_object_set_new(info, "acc",
+                                              json_stringn((const char *)name.ptr, name.len)) == 0
+                      ? json_dumps(info, JSON_COMPACT)
+                      : NULL;
+    struct rb_buf *buf = bound == NULL ? NULL
+                                       : rb_trace_set_header(conn->core, msg, REQUEST_INFO,
+                                                             rb_slice_text(bound), msg);
+    free(bound);
+    json_decref(info);
+    return buf;
+}
+
+/* Applies the account's mappings. False: they drop the message. */
+static bool map_subject(struct rb_conn *conn, struct rb_msg *msg, struct rb_way *way,
+                        uint8_t out[MAPPED_MAX])
+{
+    size_t len;
+    enum rb_mapped mapped =
+        rb_mappings_apply(conn->account->mappings, msg->subject, rb_env_random(conn->core->env),
+                          out, MAPPED_MAX, &len);
+    if (mapped == RB_MAPPED) {
+        way->unmapped = msg->subject;
+        way->all_groups =
+            way->queue_count == 0; /* the other side knows only the mapping's source */
+        msg->subject = rb_slice_of(out, len);
+    }
+    rb_counter_add(&conn->core->stats.mapping_dropped, mapped == RB_MAPPED_DROPPED);
+    return mapped != RB_MAPPED_DROPPED;
+}
+
+static bool check_msg(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_msg *msg)
+{
+    if (leaf->probes && rb_leaf_take_probe(leaf, op)) {
+        return false;
+    }
+    enum rb_leaf_permit permit = rb_leaf_may_receive(leaf, op->subject);
+    if (permit == RB_LEAF_FORBIDDEN && rb_conn_use_response(&leaf->link.conn, op->subject)) {
+        msg->flags = RB_MSG_ANSWER;
+        permit = RB_LEAF_PERMITTED;
+    } else if (permit == RB_LEAF_FORBIDDEN) {
+        violate(leaf, "Publish", op->subject);
+    }
+    for (uint32_t i = 0; i < op->queue_count; i++) {
+        permit = rb_queue_is_handover(op->queues[i]) ? RB_LEAF_WITHHELD : permit;
+    }
+    return permit == RB_LEAF_PERMITTED && fits(leaf, op);
+}
+
+void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op)
+{
+    struct rb_conn *conn = &leaf->link.conn;
+    struct rb_msg msg;
+    struct rb_way way = { .from = leaf->end.spoke ? RB_FROM_HUB : RB_FROM_LEAF,
+                          .queues = op->queues,
+                          .queue_count = op->queue_count,
+                          .origin = rb_leaf_origin_name(leaf->end.origin),
+                          .hint = &conn->hint };
+    uint8_t mapped[MAPPED_MAX];
+    rb_link_read_msg(&leaf->link, conn->account, op, &msg);
+    msg.from = conn;
+    if (!check_msg(leaf, op, &msg) ||
+        (conn->account->mappings != NULL && !map_subject(conn, &msg, &way, mapped))) {
+        return;
+    }
+    struct rb_buf *buf = op->header_len > 0 && op->reply.len > 0 ? bind_request(conn, &msg) : NULL;
+    rb_deliver_inbound(conn, leaf->link.peer_name, conn->account, &msg, &way);
+    if (buf != NULL) {
+        rb_buf_release(buf);
+    }
+    if (conn->core->delivered >= RB_TURN_DELIVERIES) {
+        conn->full_turn = conn->core->turn;
+    }
+}

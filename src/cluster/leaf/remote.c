@@ -1,0 +1,400 @@
+/* remote.c - which address of a remote is dialled, and when.
+ *
+ * 1. A round tries every address of every URL: the configured ones, and those that the other side
+ *    has told of. It begins at a random one, unless no_randomize is set.
+ * 2. After a round without success the pause is `reconnect`, doubled each time up to 4 s.
+ * 3. A failure is logged once for each reason and round of its kind, and every few hours.
+ * 4. A remote keeps nothing of the configuration but its key, so a reload applies at once.
+ */
+#include "cluster/leaf/leaf_inside.h"
+
+#define PAUSE_MAX_NS (4 * RB_SECOND_NS)
+#define ADDRS_MAX 16      /* of one name that are tried in a round */
+#define DISCOVERED_MAX 64 /* URLs */
+#define REASONS_MAX 8     /* that are remembered as logged */
+#define LOG_EACH 3600u    /* rounds */
+
+struct remote {
+    struct rb_link_port port; /* outlives the dialer, until the last connection is freed */
+    struct rb_list item;
+    struct rb_leafs *leafs;
+    struct rb_dialer *dialer; /* NULL: the remote has ended */
+    uint64_t key;
+    uint32_t index; /* in the options, when they were last looked at */
+    struct rb_endpoint *discovered;
+    uint32_t discovered_count;
+    uint32_t url_at, urls_tried, rounds;
+    struct rb_addr addrs[ADDRS_MAX]; /* of the URL's name */
+    uint32_t addr_at, addr_count;
+    bool by_address; /* the certificate must have the address, not a configured name */
+    uint64_t logged[REASONS_MAX];
+    uint32_t logged_count;
+};
+
+static struct remote *remote_of(const struct rb_link_port *port)
+{
+    return RB_CONTAINER(port, struct remote, port);
+}
+
+/* Returns the remote's options; NULL: a reload has removed or disabled it. */
+static const struct rb_leaf_remote *find_options(struct remote *remote)
+{
+    const struct rb_leaf_options *options = rb_leafs_options(remote->leafs);
+    for (uint32_t i = 0; i < options->remote_count; i++) {
+        uint32_t at = (remote->index + i) % options->remote_count;
+        if (options->remotes[at].key == remote->key && !options->remotes[at].disabled) {
+            remote->index = at;
+            return &options->remotes[at];
+        }
+    }
+    return NULL;
+}
+
+/* The same, with empty ones for a connection that is about to end. */
+static const struct rb_leaf_remote *options_of(struct remote *remote)
+{
+    static const struct rb_cluster_route no_url = { .host = "" };
+    static const struct rb_leaf_remote none = { .urls = &no_url, .url_count = 1, .account = "" };
+    const struct rb_leaf_remote *options = find_options(remote);
+    return options != NULL ? options : &none;
+}
+
+/* A discovered URL has the scheme, and a URL without a user the login, of the first that has one. */
+static const struct rb_cluster_route *url_of(struct remote *remote, bool for_login)
+{
+    const struct rb_leaf_remote *options = options_of(remote);
+    const struct rb_cluster_route *url =
+        &options->urls[remote->url_at < options->url_count ? remote->url_at : 0];
+    for (uint32_t i = 0; for_login && url->user == NULL && i < options->url_count; i++) {
+        url = options->urls[i].user != NULL ? &options->urls[i] : url;
+    }
+    return url;
+}
+
+const struct rb_leaf_remote *rb_remote_options(const struct rb_leaf *leaf)
+{
+    return options_of(remote_of(leaf->link.port));
+}
+
+const struct rb_cluster_route *rb_remote_url(const struct rb_leaf *leaf, bool for_login)
+{
+    return url_of(remote_of(leaf->link.port), for_login);
+}
+
+static struct rb_link_options link_options(const struct rb_link_port *port)
+{
+    struct remote *remote = remote_of(port);
+    const struct rb_block_tls *tls = &port->core->settings->leaf_tls;
+    const struct rb_leaf_remote *options = options_of(remote);
+    const struct rb_cluster_route *url = url_of(remote, false);
+    bool known = find_options(remote) != NULL;
+    bool plain = url->ws_path != NULL && !url->tls && !options->tls;
+    return (struct rb_link_options){
+        .tls_dial = known && !plain ? tls->remotes[remote->index] : NULL,
+        .auth_timeout_ns = options->first_info_timeout_ns + RB_SECOND_NS,
+        .tls_timeout_ns = options->tls_timeout_ns,
+        .write_deadline_ns = rb_leafs_options(remote->leafs)->write_deadline_ns,
+        .compression = options->compression,
+        .rtt_thresholds_ns = options->rtt_thresholds_ns,
+        .dial_timeout_ns = options->dial_timeout_ns,
+        .tls_after_info = !options->tls_first,
+        .proxy = options->proxy,
+        .proxy_tls = options->proxy != NULL ? tls->proxies[remote->index] : NULL,
+        .ws_path = url->ws_path,
+        .ws_compression = options->ws_compression,
+        .ws_no_masking = options->ws_no_masking
+    };
+}
+
+/* Attempts */
+
+static uint32_t url_count(struct remote *remote)
+{
+    return options_of(remote)->url_count + remote->discovered_count;
+}
+
+static void begin_round(struct remote *remote)
+{
+    remote->urls_tried = remote->addr_count = 0;
+    remote->url_at = options_of(remote)->no_randomize
+                         ? 0
+                         : rb_env_below(remote->port.core->env, url_count(remote));
+}
+
+/* Servers tell each other addresses, and their certificates have names. */
+static const char *tls_host_of(const struct remote *remote, const struct rb_leaf_remote *options,
+                               const char *host)
+{
+    for (uint32_t i = 0; !remote->by_address && rb_host_is_number(host) && i < options->url_count;
+         i++) {
+        host = rb_host_is_number(options->urls[i].host) ? host : options->urls[i].host;
+    }
+    return host;
+}
+
+static bool prepare(struct rb_dialer *dialer)
+{
+    struct remote *remote = remote_of(dialer->port);
+    const struct rb_leaf_remote *options = find_options(remote);
+    if (options == NULL) {
+        rb_dialer_arm(dialer, RB_SECOND_NS, 0); /* the reload under way ends the remote */
+        return false;
+    }
+    remote->url_at %= url_count(remote);
+    const struct rb_cluster_route *url = url_of(remote, false);
+    dialer->endpoint = remote->url_at < options->url_count
+                           ? rb_endpoint_of(url->host, url->port)
+                           : remote->discovered[remote->url_at - options->url_count];
+    if (remote->addr_count > 0) {
+        dialer->endpoint.addr = remote->addrs[remote->addr_at];
+    }
+    rb_copy_text(dialer->tls_host,
+                 rb_slice_text(tls_host_of(remote, options, dialer->endpoint.host)));
+    return true;
+}
+
+static bool resolved(struct rb_dialer *dialer, const struct rb_addr *addrs, uint32_t count)
+{
+    struct remote *remote = remote_of(dialer->port);
+    uint32_t first = count == 0 || options_of(remote)->no_randomize
+                         ? 0
+                         : rb_env_below(remote->port.core->env, count);
+    remote->addr_at = 0;
+    remote->addr_count = count < ADDRS_MAX ? count : ADDRS_MAX;
+    for (uint32_t i = 0; i < remote->addr_count; i++) {
+        remote->addrs[i] = addrs[(first + i) % count];
+    }
+    if (count > 0) {
+        rb_dialer_arm(dialer, 0, 0);
+    }
+    return true;
+}
+
+static void dialled(struct rb_dialer *dialer)
+{
+    const struct remote *remote = remote_of(dialer->port);
+    rb_leaf_of(&dialer->link->conn)->leafs = remote->leafs;
+    dialer->link->conn.quiet = remote->rounds > 0;
+}
+
+/* Invariant 3. */
+static void log_failure(struct remote *remote, const char *why)
+{
+    char place[RB_ENDPOINT_TEXT_MAX];
+    uint64_t hash =
+        rb_slice_hash(rb_slice_text(why)) ^
+        rb_slice_hash(rb_slice_text(rb_endpoint_format(&remote->dialer->endpoint, place)));
+    for (uint32_t i = 0; i < remote->logged_count && i < REASONS_MAX; i++) {
+        if (remote->logged[i] == hash) {
+            return;
+        }
+    }
+    if (remote->logged_count < REASONS_MAX || remote->rounds == 0 ||
+        remote->urls_tried + 1 == url_count(remote)) {
+        remote->logged[remote->logged_count++ % REASONS_MAX] = hash;
+        rb_log_err(remote->port.core->log,
+                   "Error trying to connect as leafnode to remote server \"%s\" (attempt %u): %s",
+                   place, remote->rounds + 1, why);
+    }
+}
+
+static void failed(struct rb_dialer *dialer, const char *why)
+{
+    struct remote *remote = remote_of(dialer->port);
+    uint64_t pause_ns = rb_leafs_options(remote->leafs)->reconnect_ns;
+    if (++remote->addr_at < remote->addr_count) { /* as "localhost" does without "::1" */
+        rb_dialer_arm(dialer, 0, 0);
+        if (!rb_slice_starts(rb_slice_text(why), RB_S("no connection"))) {
+            log_failure(remote, why);
+        }
+        return;
+    }
+    log_failure(remote, why);
+    rb_leaf_table_set_remote(remote->leafs->table, remote->key, why);
+    remote->addr_count = 0;
+    remote->url_at++;
+    if (++remote->urls_tried < url_count(remote)) {
+        rb_dialer_arm(dialer, 0, 0);
+        return;
+    }
+    begin_round(remote);
+    dialer->attempts = ++remote->rounds;
+    remote->logged_count = remote->rounds % LOG_EACH == 0 ? 0 : remote->logged_count;
+    rb_dialer_back_off(dialer, pause_ns, pause_ns > PAUSE_MAX_NS ? pause_ns : PAUSE_MAX_NS);
+}
+
+static void lost(struct rb_dialer *dialer, const struct rb_link *link)
+{
+    struct remote *remote = remote_of(dialer->port);
+    const struct rb_leaf *leaf = rb_leaf_of(&link->conn);
+    enum rb_close_reason reason = link->conn.end_reason;
+    const char *why = link->why[0] != '\0' ? link->why : rb_close_reason_text(reason);
+    uint64_t pause_ns = rb_leafs_options(remote->leafs)->reconnect_ns;
+    if (reason == RB_CLOSE_TLS && strcmp(dialer->tls_host, dialer->endpoint.host) != 0) {
+        remote->by_address = true;
+        rb_dialer_arm(dialer, 0, 0);
+        return;
+    }
+    remote->by_address = false;
+    if (leaf->state == RB_LEAF_UP) {
+        rb_leaf_table_set_remote(remote->leafs->table, remote->key, why);
+        begin_round(remote);
+        /* All leaf nodes of a hub lose it at the same time. */
+        rb_dialer_arm(dialer, pause_ns,
+                      (uint32_t)(pause_ns < RB_SECOND_NS ? pause_ns : RB_SECOND_NS));
+    } else {
+        rb_dialer_fail(dialer, why);
+    }
+    if (leaf->pause_ns > pause_ns) {
+        rb_dialer_arm(dialer, leaf->pause_ns, 0);
+    }
+}
+
+static const struct rb_dialer_kind dialer_kind = {
+    .bytes = sizeof(struct rb_dialer),
+    .link = &rb_leaf_kind,
+    .prepare = prepare,
+    .resolved = resolved,
+    .dialled = dialled,
+    .failed = failed,
+    .lost = lost,
+};
+
+void rb_remote_connected(const struct rb_leaf *leaf)
+{
+    struct remote *remote = remote_of(leaf->link.port);
+    remote->rounds = remote->logged_count = 0;
+    rb_leaf_table_set_remote(remote->leafs->table, remote->key, NULL);
+}
+
+/* Discovered URLs */
+
+static bool is_configured(const struct rb_leaf_remote *options, const struct rb_endpoint *endpoint)
+{
+    for (uint32_t i = 0; i < options->url_count; i++) {
+        if (options->urls[i].port == endpoint->port &&
+            strcasecmp(options->urls[i].host, endpoint->host) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void drop_discovered(struct remote *remote)
+{
+    rb_free(remote->port.core->budget, remote->discovered,
+            DISCOVERED_MAX * sizeof(*remote->discovered));
+    remote->discovered = NULL;
+    remote->discovered_count = 0;
+}
+
+void rb_remote_discover(const struct rb_leaf *leaf, const struct rb_leaf_info *info)
+{
+    struct remote *remote = remote_of(leaf->link.port);
+    const struct rb_leaf_remote *options = options_of(remote);
+    bool websocket = options->urls[0].ws_path != NULL;
+    const struct rb_slice *urls = websocket ? info->ws_connect_urls : info->leafnode_urls;
+    uint32_t count = websocket ? info->ws_connect_url_count : info->leafnode_url_count;
+    if (count == 0 || options->ignore_discovered_servers) {
+        return;
+    }
+    drop_discovered(remote);
+    for (uint32_t i = 0; i < count && remote->discovered_count < DISCOVERED_MAX; i++) {
+        char url[RB_ENDPOINT_TEXT_MAX];
+        struct rb_endpoint endpoint;
+        (void)snprintf(url, sizeof(url), "nats-route://%.*s", RB_S_ARG(urls[i]));
+        if (!rb_endpoint_parse(rb_slice_text(url), &endpoint) ||
+            is_configured(options, &endpoint)) {
+            continue;
+        }
+        if (remote->discovered == NULL) {
+            remote->discovered =
+                rb_alloc(remote->port.core->budget, DISCOVERED_MAX * sizeof(endpoint));
+        }
+        if (remote->discovered != NULL) {
+            remote->discovered[remote->discovered_count++] = endpoint;
+        }
+    }
+}
+
+/* The shard's remotes */
+
+static void add_remote(struct rb_leafs *leafs, uint32_t index, uint64_t key)
+{
+    struct rb_core *core = leafs->core;
+    struct remote *remote = rb_alloc(core->budget, sizeof(*remote));
+    if (remote != NULL) {
+        remote->port = (struct rb_link_port){ .core = core,
+                                              .label = "Leafnode",
+                                              .type = RB_TYPE_LEAFNODE,
+                                              .options = link_options,
+                                              .send_info = rb_leaf_send_info };
+        remote->dialer = rb_dialer_acquire(&remote->port, &dialer_kind);
+    }
+    if (remote == NULL || remote->dialer == NULL) {
+        rb_free(core->budget, remote, sizeof(*remote));
+        rb_log_err(core->log, "memory budget spent: remote %s is not dialled",
+                   rb_leafs_options(leafs)->remotes[index].urls[0].shown);
+        return;
+    }
+    remote->leafs = leafs;
+    remote->key = key;
+    remote->index = index;
+    rb_list_init(&remote->item);
+    rb_list_append(&leafs->remotes, &remote->item);
+    begin_round(remote);
+    rb_dialer_arm(remote->dialer, 0, 0);
+}
+
+static bool is_dialled(const struct rb_leafs *leafs, uint64_t key)
+{
+    for (struct rb_list *item = leafs->remotes.next; item != &leafs->remotes; item = item->next) {
+        const struct remote *remote = RB_CONTAINER(item, struct remote, item);
+        if (remote->key == key && remote->dialer != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void rb_remotes_configure(struct rb_leafs *leafs)
+{
+    const struct rb_leaf_options *options = rb_leafs_options(leafs);
+    const struct rb_core_options *own = &leafs->core->options;
+    for (struct rb_list *item = leafs->remotes.next; item != &leafs->remotes; item = item->next) {
+        struct remote *remote = RB_CONTAINER(item, struct remote, item);
+        if (remote->dialer != NULL && (leafs->stopping || find_options(remote) == NULL)) {
+            if (remote->dialer->link != NULL) {
+                rb_conn_want_end(&remote->dialer->link->conn,
+                                 leafs->stopping ? RB_CLOSE_SHUTDOWN : RB_CLOSE_CLIENT, false);
+            }
+            rb_dialer_end(remote->dialer);
+            remote->dialer = NULL;
+            rb_leaf_table_remove_remote(leafs->table, remote->key);
+        }
+    }
+    for (uint32_t i = 0; i < options->remote_count && !leafs->stopping; i++) {
+        const struct rb_leaf_remote *remote = &options->remotes[i];
+        if (!remote->disabled && remote->key % own->shard_count == own->shard_index &&
+            !is_dialled(leafs, remote->key)) {
+            add_remote(leafs, i, remote->key);
+        }
+    }
+    rb_remotes_sweep(leafs);
+}
+
+void rb_remotes_sweep(struct rb_leafs *leafs)
+{
+    leafs->has_ended_remotes = false;
+    for (struct rb_list *item = leafs->remotes.next, *next; item != &leafs->remotes; item = next) {
+        struct remote *remote = RB_CONTAINER(item, struct remote, item);
+        next = item->next;
+        if (remote->port.use_count == 0) {
+            rb_list_remove(item);
+            drop_discovered(remote);
+            rb_free(leafs->core->budget, remote, sizeof(*remote));
+        } else {
+            leafs->has_ended_remotes |= remote->dialer == NULL;
+        }
+    }
+}

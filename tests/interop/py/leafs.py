@@ -1,0 +1,273 @@
+#!/usr/bin/env python3
+"""Leaf nodes: clients get the same from hubs and leaf nodes of ringbus, of nats-server and of both, as from one cluster.
+
+  leafs.py --server PATH [--only TEXT]
+
+Mixtures with nats-server ("n") need $NATS_SERVER. The last line printed is "leafs: N passed, N failed, N skipped".
+"""
+
+import json
+import signal
+import sys
+
+import peers
+import routes
+import timing
+from checks import expect, expect_recorded
+from leaves import Site, block, bodies, cluster, remote, url
+from peers import mixtures, sync
+
+WEBSOCKET = 'websocket { listen: "127.0.0.1:%d", no_tls: true, compression: true }\n'
+
+
+def tell_story(nodes, users=("a",)):
+    """The story of routes.py, whose deliveries a cluster of three nats-servers has given."""
+    class Three:
+        pass
+    three = Three()
+    three.nodes = nodes
+    for user in users:
+        expect_recorded("routes", "story", routes.story(three, user))
+
+
+def check_star(binaries, shards, listener="", dialler=""):
+    """Two accounts, of which one has another name on the leaf nodes."""
+    edge = "accounts { A { users: [{ user: a, password: a }] }, EDGE { users: [{ user: b, password: b }] } }\n"
+    with Site(shards=shards) as site:
+        port = site.ports[0]
+        remotes = [remote(port, more=dialler), remote(url(port, "b:b"), account="EDGE", more=dialler)]
+        first = site.node(binaries[1], "one", block(remotes=remotes), edge)  # before its hub
+        hub = site.node(binaries[0], "hub", block(port, more=listener))
+        second = site.node(binaries[2], "two", block(remotes=remotes), edge)
+        hub.wait_leafs(4)
+        tell_story([first, hub, second], "ab")
+
+
+def check_chain(binaries):
+    """The server in the middle is spoke of one and hub of the other, which it has dialled as well."""
+    with Site(2) as site:
+        top = site.node(binaries[0], "top", block(site.ports[0]))
+        bottom = site.node(binaries[2], "bottom", block(site.ports[1]))
+        middle = site.node(binaries[1], "middle", block(remotes=[remote(site.ports[0]), remote(site.ports[1], more="hub: true")]))
+        middle.wait_leafs(2)
+        tell_story([top, middle, bottom])
+
+
+def check_websocket(binaries, options):
+    with Site(2) as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0]) + WEBSOCKET % site.ports[1])
+        leafs = [site.node(binary, "leaf%d" % at, block(remotes=[remote(url(site.ports[1], scheme="ws"), more=options)]))
+                 for at, binary in enumerate(binaries[1:])]
+        hub.wait_leafs(2)
+        tell_story([hub, *leafs])
+
+
+def two_clusters(site, binaries):
+    """Two hubs and two leaf nodes, each with a hub of its own."""
+    hub_routes, edge_routes, ports = site.ports[:2], site.ports[2:4], site.ports[4:6]
+    hubs = [site.node(binaries[at], "hub%d" % at, cluster("HUB", hub_routes, at) + block(ports[at])) for at in (0, 1)]
+    edges = [site.node(binaries[2 + at], "edge%d" % at, cluster("EDGE", edge_routes, at) +
+                       block(remotes=[remote(ports[at], more="ignore_discovered_servers: true")])) for at in (0, 1)]
+    for hub in hubs:
+        hub.wait_leafs(1)
+    return hubs, edges
+
+
+def check_clusters(binaries, picks):
+    with Site(6) as site:
+        hubs, edges = two_clusters(site, binaries)
+        sync([site.client(node) for node in hubs + edges])
+        tell_story([(hubs + edges)[at] for at in picks])
+
+
+def check_interest_stays_home(binaries):
+    """What a cluster of leaf nodes wants is not announced back to it, and ends with the subscription."""
+    with Site(6) as site:
+        hubs, edges = two_clusters(site, binaries)
+        clients = [site.client(node) for node in hubs + edges]
+        clients[0].sub("1", "at.hub")
+        clients[2].sub("1", "at.edge")
+        clients[2].sub("2", "work", "team")
+        sync(clients)
+        sync(clients)
+        edges[1].wait_wanted("hub1", ["at.hub"])
+        hubs[0].wait_wanted("edge0", ["at.edge", "work"])
+        hubs[1].wait_wanted("edge1", [])
+        clients[0].send(b"UNSUB 1\r\n")
+        clients[2].send(b"UNSUB 1\r\nUNSUB 2\r\n")
+        edges[1].wait_wanted("hub1", [])
+        hubs[0].wait_wanted("edge0", [])
+
+
+def check_queue_order(binaries):
+    """Members in the publisher's cluster come first, then those behind leaf nodes, by their number."""
+    with Site(3) as site:
+        hubs = [site.node(binaries[at], "hub%d" % at, cluster("HUB", site.ports[:2], at) + block(site.ports[2] if at else None))
+                for at in (0, 1)]
+        leafs = [site.node(binaries[2], "leaf%d" % at, block(remotes=[remote(site.ports[2])])) for at in (0, 1)]
+        clients = publisher, near, few, many = [site.client(node) for node in hubs + leafs]
+        near.sub("w", "work", "team")
+        few.sub("w", "work", "team")
+        few.sub("plain", "work")
+        for at in range(4):
+            many.sub("w%d" % at, "work", "team")
+
+        def spread(count):
+            for client in clients:
+                client.got.clear()
+            sync(clients)
+            for _ in range(count):
+                publisher.pub("work")
+            sync(clients)
+            expect(len(few.got.get("plain", ())) == count, "the plain subscriber got %d of %d" % (len(few.got.get("plain", ())), count))
+            return [sum(len(got) for sid, got in client.got.items() if sid != "plain") for client in (near, few, many)]
+
+        sync(clients)
+        expect(spread(50) == [50, 0, 0], "leaf nodes got work of the cluster")
+        near.send(b"UNSUB w\r\n")
+        counts = spread(1000)
+        expect(counts[0] == 0 and sum(counts) == 1000 and 80 < counts[1] < 350, "1 and 4 members got %r" % counts)
+
+
+def check_many_groups(binaries):
+    """A message names 600 groups on its way from one leaf node through both hubs to another."""
+    with Site(4, shards=3) as site:
+        hubs = [site.node(binaries[0], "hub%d" % at, cluster("HUB", site.ports[:2], at) + block(site.ports[2 + at])) for at in (0, 1)]
+        leafs = [site.node(binaries[1], "leaf%d" % at, block(remotes=[remote(site.ports[2 + at], more="ignore_discovered_servers: true")]))
+                 for at in (0, 1)]
+        clients = [site.client(node) for node in leafs + hubs]
+        for number in range(600):
+            clients[1 + number // 590].sub("g%d" % number, "work", "group%d" % number)
+        sync(clients)
+        sync(clients)
+        clients[0].pub("work", b"once")
+        sync(clients)
+        counts = [len(got) for client in clients for got in client.got.values()]
+        expect(counts == [1] * 600, "%d of 600 groups got it, %d times" % (len(counts), sum(counts)))
+
+
+def check_isolation(binaries, listener, dialler):
+    with Site() as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0], more=listener))
+        leafs = [site.node(binaries[1], name, block(remotes=[remote(site.ports[0], more=dialler)])) for name in ("one", "two")]
+        center, one, two = [site.client(node) for node in [hub, *leafs]]
+        one.sub("1", "of.one")
+        hub.wait_wanted("one", ["of.one"])
+        center.sub("1", "of.hub")
+        leafs[1].wait_wanted("hub", ["of.hub"])
+        center.pub("of.one", b"down")
+        two.pub("of.hub", b"up")
+        expect(one.wait(lambda client: bodies(client, "1") == ["down"]) and center.wait(lambda client: bodies(client, "1") == ["up"]),
+               "no messages between hub and leaf nodes")
+
+
+SHARES = """
+accounts {
+  A { users: [{ user: a, password: a }], mappings: { "old.*": "new.{{wildcard(1)}}" }
+      imports: [{ stream: { account: B, subject: "news.>" }, prefix: b }, { service: { account: B, subject: ask }, to: ask.b }]
+      exports: [{ service: help }] }
+  B { users: [{ user: b, password: b }], exports: [{ stream: "news.>" }, { service: ask }]
+      imports: [{ service: { account: A, subject: help } }] }
+}
+"""
+
+
+def check_shares(binaries):
+    """Imports and mappings of the hub's account apply to the leaf node's clients."""
+    with Site() as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0]), SHARES)
+        leaf = site.node(binaries[1], "leaf", block(remotes=[remote(site.ports[0])]))
+        own, other, edge = site.client(hub), site.client(hub, "b"), site.client(leaf)
+        own.sub("new", "new.*", "team")
+        other.sub("ask", "ask")
+        other.sub("inbox", "inbox")
+        for sid, subject, queue in (("one", "b.news.*", ""), ("two", "b.news.>", ""), ("q", "b.news.x", "team"), ("help", "help", ""), ("inbox", "inbox", "")):
+            edge.sub(sid, subject, queue)
+        other.flush()
+        sync([own, edge])
+        other.pub("news.x", b"once")
+        other.pub("help", b"please", "inbox")
+        edge.pub("old.1", b"mapped")
+        edge.pub("ask.b", b"question", "inbox", b'NATS/1.0\r\nNats-Request-Info: {"acc":"B"}\r\n\r\n')
+        expect(other.wait(lambda client: "ask" in client.got) and edge.wait(lambda client: "help" in client.got), "no requests")
+        expect('"acc":"A"' in other.got["ask"][0][2] and '"acc":"B"' not in other.got["ask"][0][2], "the request says %r" % other.got["ask"])
+        other.pub(other.got["ask"][0][1], b"answer")
+        edge.pub(edge.got["help"][0][1], b"here")
+        expect(edge.wait(lambda client: "inbox" in client.got) and other.wait(lambda client: "inbox" in client.got), "no answers")
+        sync([own, edge])
+        found = [edge.got.get(sid) for sid in ("one", "two", "q")], own.got.get("new")
+        expect(found == ([[("b.news.x", "", "once")]] * 3, [("new.1", "", "mapped")]), "deliveries: %r" % (found,))
+
+
+def check_failover(binaries):
+    """A leaf node that knows one hub learns of the other, and moves there."""
+    with Site(4) as site:
+        hubs = [site.node(binaries[0], "hub%d" % at, cluster("HUB", site.ports[:2], at) + block(site.ports[2 + at])) for at in (0,)]
+        leaf = site.node(binaries[1], "leaf", block(remotes=[remote(site.ports[2])]))
+        hubs[0].wait_leafs(1)
+        hubs.append(site.node(binaries[0], "hub1", cluster("HUB", site.ports[:2], 1) + block(site.ports[3])))
+        edge, far = site.client(leaf), site.client(hubs[1])
+        edge.sub("1", "kept")
+        sync([edge, far])
+        sync([edge, far])
+        hubs[0].stop(signal.SIGKILL)
+        hubs[1].wait_wanted("leaf", ["kept"])
+        far.pub("kept", b"again")
+        expect(edge.wait(lambda client: bodies(client, "1") == ["again"]), "no message after the move")
+
+
+def check_loop(binaries, names):
+    """Each server dials the next one. `names`: whether they have a name of their own."""
+    with Site(len(binaries)) as site:
+        nodes = [site.node(binary, "n%d" % at if names else '""', block(site.ports[at], [remote(site.ports[at - 1])]))
+                 for at, binary in enumerate(binaries)]
+        expect(timing.until(lambda: any('Loop detected for leafnode account="A"' in node.log() for node in nodes)), "no loop is found")
+        expect(timing.until(lambda: sum(len(node.leafs()) for node in nodes) < 2 * len(nodes)), "the loop stays")
+
+
+def check_trace(binaries):
+    """Each server on the way reports, with the number of its hop."""
+    with Site(shards=3) as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0]))
+        leafs = [site.node(binaries[1], "leaf%d" % at, block(remotes=[remote(site.ports[0])])) for at in range(4)]
+        clients = [site.client(node) for node in [*leafs, hub]]
+        clients[0].sub("trace", "trace")
+        for client in clients[1:4]:
+            client.sub("1", "traced")
+        sync(clients)
+        sync(clients)
+        clients[0].pub("traced", b"x", headers=b"NATS/1.0\r\nNats-Trace-Dest: trace\r\n\r\n")
+        expect(clients[0].wait(lambda client: len(client.got.get("trace", ())) == 5), "reports: %r" % clients[0].got)
+        reports = {doc["server"]["name"]: doc for doc in (json.loads(body[body.index("{"):]) for _, _, body in clients[0].got["trace"])}
+        sent = {event["name"]: event["hop"] for doc in reports.values() for event in doc["events"] if event["type"] == "eg" and event["kind"] == 4}
+        came = {name: doc["request"]["header"]["Nats-Trace-Hop"][0] for name, doc in reports.items() if doc["events"][0]["kind"] == 4}
+        expect(sent == came and len(set(sent.values())) == 4 and sent["hub"] == "1", "sent %r, came %r" % (sent, came))
+        expect((reports["leaf0"]["hops"], reports["hub"]["hops"]) == (1, 3), "hops: %r" % reports)
+
+
+def cases(ringbus, oracle, certs):
+    def mixed(name, check, kinds, *args):
+        return mixtures(name + " %s", check, ringbus, oracle, kinds, *args)
+
+    yield from mixed("star", check_star, "rrr rnn nrr", 4)
+    yield from mixed("star, one shard, no compression", check_star, "rrr rnr nrn", 1, "compression: off")
+    yield from mixed("star, best compression", check_star, "rrr rnr nrn", 2, "compression: s2_best", "compression: accept")
+    yield from mixed("chain", check_chain, "rrr nrn rnr")
+    yield from mixed("websocket", check_websocket, "rrr rnr nrn", "ws_compression: false")
+    yield from mixed("websocket, deflated and unmasked", check_websocket, "rrr rnr nrn", "ws_compression: true, ws_no_masking: true")
+    yield from mixed("clusters, two at the edge", check_clusters, "rrrr rnrn nrnr", (0, 2, 3))
+    yield from mixed("clusters, two at the hub", check_clusters, "rrrr rnnr nrrn", (2, 0, 1))
+    yield from mixed("interest stays home", check_interest_stays_home, "rrrr rnrn nrnr")
+    yield from mixed("order of queue members", check_queue_order, "rrr rnn nrr")
+    yield from mixed("many queue groups", check_many_groups, "rr rn nr")
+    yield from mixed("isolation by the hub", check_isolation, "rr rn nr", "isolate_leafnode_interest: true", "")
+    yield from mixed("isolation on request", check_isolation, "rr rn nr", "", "request_isolation: true")
+    yield from mixed("imports and mappings", check_shares, "rr rn nr")
+    yield from mixed("another hub", check_failover, "rr rn nr")
+    yield from mixed("loop", check_loop, "rr rn rrr rnr", True)
+    yield from mixed("loop without names", check_loop, "rr rn rrr", False)
+    yield from mixed("trace", check_trace, "rr rn nr")
+
+
+if __name__ == "__main__":
+    sys.exit(peers.run("leafs", cases, with_certs=False))
