@@ -201,7 +201,7 @@ static bool take_seat(struct rb_leaf *leaf, struct rb_account *account)
     }
     int64_t limit = account->policy->limits.leafnodes;
     int64_t count = atomic_fetch_add(&account->record->leafnodes, 1) + (joined != RB_LEAF_REPLACES);
-    if (limit >= 0 && count > limit) {
+    if (limit >= 0 && count + atomic_load(&account->record->far_leafnodes) > limit) {
         rb_leaf_refuse(leaf, RB_CLOSE_ACCOUNT_CONNS, "maximum account active connections exceeded");
     } else if (rb_map_insert(&leaf->leafs->conns, leaf->leafs->conns.hash(conn), conn) != RB_OK) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/steps.h"
+#include "cluster/leaf/report.h"
 #include "core/account/account.h"
 #include "core/account/records.h"
 #include "core/conn/conn.h"
@@ -101,16 +102,19 @@ static bool wanted(const struct rb_report_request *request, uint64_t cid, uint32
            (request->conn_account < 0 || request->conn_account == (int64_t)account);
 }
 
-static void copy_open(struct rb_report *report, const struct rb_conn *conn)
+/* Returns the entry's connection, which is not filled in yet; NULL: no memory. */
+static struct rb_report_conn *add_leaf(struct rb_report *report, const struct rb_conn *conn)
 {
-    struct rb_report_conn *out = rb_report_add_conn(report);
-    if (out != NULL) {
-        rb_conn_describe(conn, out);
-        keep_texts(report, out);
-        if (report->request.conn_certs) {
-            copy_certs(report, conn, out);
-        }
+    struct rb_leaf_report figures = rb_leaf_report_of(conn);
+    struct rb_report_leaf *out = rb_report_add_leaf(report);
+    if (out == NULL) {
+        return NULL;
     }
+    out->name = rb_report_text(report, figures.name);
+    out->compression = rb_report_text(report, figures.compression);
+    out->spoke = figures.spoke;
+    out->isolated = figures.isolated;
+    return &out->conn;
 }
 
 /* Returns the number of copied subscriptions. */
@@ -182,66 +186,111 @@ static void copy_account(struct rb_report *report, const struct rb_account *acco
 /* Collects in slices. Each step_x() does a piece of its stage and counts its steps; a finished
  * stage sets the next one. */
 
-enum stage { OPEN, CLOSED, ACCOUNTS, JETSTREAM, ROUTES, SUBS, DONE };
+enum stage { OPEN, LEAFS, CLOSED, ACCOUNTS, JETSTREAM, ROUTES, GATEWAYS, SUBS, DONE };
 
+#define LEAF_SLOTS 16   /* of their table, looked at in one step */
 #define ACCOUNT_STEPS 8 /* includes counting its matcher's results */
 
 struct rb_collect {
     enum stage stage;
     struct rb_visit visit;
-    bool in_conn; /* the subscriptions of a connection are being copied: */
-    uint32_t conn_at;
+    bool in_conn;                /* the subscriptions of a connection are being copied: */
+    struct rb_report_conn *conn; /* its array does not grow meanwhile */
+    struct rb_map_walk leafs;
     uint64_t closed_at; /* number of the next closed connection, see closed.h */
     uint32_t account_at;
     struct rb_js_collect *js;
     struct rb_route_collect *routes;
+    struct rb_gateway_collect *gateways;
 };
 
 static void begin_stage(struct rb_core *core, struct rb_collect *collect, enum stage stage)
 {
     rb_visit_end(core, &collect->visit);
     collect->stage = stage;
-    if (stage == OPEN || stage == SUBS) {
+    if (stage == OPEN || stage == LEAFS || stage == SUBS) {
         rb_visit_begin(core, &collect->visit);
     }
 }
 
-static bool begin_subs(struct rb_report *report, struct rb_collect *collect,
-                       const struct rb_conn *conn)
+static void begin_leafs(void *shard, const struct rb_report *report, struct rb_collect *collect)
 {
-    struct rb_report_conn *out = &report->conns[report->conn_count - 1];
+    bool any = report->request.leafs && rb_shard_leafs(shard) != NULL;
+    begin_stage(rb_shard_core(shard), collect, any ? LEAFS : CLOSED);
+    if (any) {
+        rb_leafs_walk_begin(rb_shard_leafs(shard), &collect->leafs);
+    }
+}
+
+static bool begin_subs(struct rb_report *report, struct rb_collect *collect,
+                       const struct rb_conn *conn, struct rb_report_conn *out)
+{
     out->sub_count = 0;
     out->subs = rb_report_take(report, conn->subs.count * sizeof(*out->subs));
     if (out->subs == NULL || !rb_visit_subs(&collect->visit, conn)) {
         report->incomplete = true;
         return false;
     }
-    collect->conn_at = report->conn_count - 1;
+    collect->conn = out;
     return true;
 }
 
-static uint32_t step_open(struct rb_core *core, struct rb_report *report,
-                          struct rb_collect *collect)
+/* Returns the number of steps. */
+static uint32_t copy_open(struct rb_report *report, struct rb_collect *collect,
+                          const struct rb_conn *conn)
 {
-    if (collect->in_conn) {
-        struct rb_report_conn *out = &report->conns[collect->conn_at];
-        const struct rb_sub *sub = rb_visit_sub(&collect->visit);
-        if (sub != NULL) {
-            copy_sub(report, sub, &out->subs[out->sub_count++]);
-        }
-        collect->in_conn = sub != NULL;
+    if (conn->state >= RB_CONN_ENDING || conn->end_reason != RB_CLOSE_NONE ||
+        !wanted(&report->request, conn->cid, conn->account->id)) {
         return 1;
     }
-    const struct rb_conn *conn = rb_visit_conn(core, &collect->visit);
-    if (conn == NULL) {
+    struct rb_report_conn *out =
+        collect->stage == LEAFS ? add_leaf(report, conn) : rb_report_add_conn(report);
+    if (out == NULL) {
+        return 1;
+    }
+    rb_conn_describe(conn, out);
+    keep_texts(report, out);
+    if (report->request.conn_certs) {
+        copy_certs(report, conn, out);
+    }
+    if (report->request.conn_subs && conn->subs.count > 0 && !report->incomplete) {
+        collect->in_conn = begin_subs(report, collect, conn, out);
+    }
+    return 2;
+}
+
+static uint32_t step_conn_subs(struct rb_report *report, struct rb_collect *collect)
+{
+    const struct rb_sub *sub = rb_visit_sub(&collect->visit);
+    if (sub != NULL) {
+        copy_sub(report, sub, &collect->conn->subs[collect->conn->sub_count++]);
+    }
+    collect->in_conn = sub != NULL;
+    return 1;
+}
+
+static uint32_t step_open(void *shard, struct rb_report *report, struct rb_collect *collect)
+{
+    const struct rb_conn *conn = (report->request.conns & RB_CONNS_OPEN) == 0
+                                     ? NULL
+                                     : rb_visit_conn(rb_shard_core(shard), &collect->visit);
+    if (conn != NULL) {
+        return copy_open(report, collect, conn);
+    }
+    begin_leafs(shard, report, collect);
+    return 1;
+}
+
+static uint32_t step_leafs(struct rb_core *core, struct rb_report *report,
+                           struct rb_collect *collect)
+{
+    uint32_t left = LEAF_SLOTS;
+    const struct rb_conn *conn = rb_map_walk_next(&collect->leafs, &left);
+    if (conn != NULL) {
+        return copy_open(report, collect, conn);
+    }
+    if (left > 0) {
         begin_stage(core, collect, CLOSED);
-    } else if (conn->state < RB_CONN_ENDING && conn->end_reason == RB_CLOSE_NONE &&
-               wanted(&report->request, conn->cid, conn->account->id)) {
-        copy_open(report, conn);
-        if (report->request.conn_subs && conn->subs.count > 0 && !report->incomplete) {
-            collect->in_conn = begin_subs(report, collect, conn);
-        }
-        return 2;
     }
     return 1;
 }
@@ -322,7 +371,12 @@ static void go_on(void *shard, struct rb_report *report, struct rb_collect *coll
         uint32_t taken = 0;
         switch (collect->stage) {
         case OPEN:
-            taken = step_open(core, report, collect);
+            taken = collect->in_conn ? step_conn_subs(report, collect)
+                                     : step_open(shard, report, collect);
+            break;
+        case LEAFS:
+            taken = collect->in_conn ? step_conn_subs(report, collect)
+                                     : step_leafs(core, report, collect);
             break;
         case CLOSED:
             taken = step_closed(core, report, collect, rb_shard_closed(shard));
@@ -338,6 +392,12 @@ static void go_on(void *shard, struct rb_report *report, struct rb_collect *coll
         case ROUTES:
             if (!report->request.routes ||
                 !rb_shard_report_routes(shard, report, &collect->routes, &steps)) {
+                begin_stage(core, collect, GATEWAYS);
+            }
+            break;
+        case GATEWAYS:
+            if (!report->request.gateways ||
+                !rb_shard_report_gateways(shard, report, &collect->gateways, &steps)) {
                 begin_stage(core, collect, SUBS);
             }
             break;
@@ -367,7 +427,7 @@ bool rb_shard_report(void *shard, void *arg, uint32_t steps)
             copy_urls(report, &core->options.info, &report->urls);
             copy_urls(report, &core->options.ws_info, &report->ws_urls);
         }
-        begin_stage(core, collect, (report->request.conns & RB_CONNS_OPEN) != 0 ? OPEN : CLOSED);
+        begin_stage(core, collect, OPEN);
     }
     report->incomplete |= steps == 0;
     go_on(shard, report, collect, steps);
@@ -375,6 +435,8 @@ bool rb_shard_report(void *shard, void *arg, uint32_t steps)
         return true;
     }
     rb_visit_end(core, &collect->visit);
+    rb_map_walk_end(&collect->leafs);
+    rb_shard_report_gateways_end(collect->gateways);
     free(collect->js);
     rb_shard_report_routes_end(collect->routes);
     free(collect);

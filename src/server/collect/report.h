@@ -41,7 +41,6 @@ struct rb_report_leaf {
 struct rb_report_gateway {
     struct rb_report_conn conn; /* sub_count: the other cluster's interest, if it is outbound */
     struct rb_slice name;       /* of the other cluster */
-    uint32_t number;            /* of that cluster, in the sublists */
     bool outbound, configured;
 };
 
@@ -50,8 +49,7 @@ struct rb_report_interest {
     uint64_t cid;     /* of the outbound connection */
     uint32_t account; /* id */
     uint32_t sub_count, queue_count;
-    uint32_t
-        first_sub; /* with gateway_subs: in rb_report.subs, they are those with `cid` from here on */
+    uint32_t first_sub, listed_count; /* with gateway_subs: its part of rb_report.subs */
 };
 
 /** One kind of frames exchanged with another server (core/replication.h), of all homes together. */
@@ -152,7 +150,7 @@ struct rb_report_request {
     bool route_subs; /* the interest of their peers, one by one */
     bool leafs;      /* chosen and copied as connections are */
     bool gateways;
-    bool gateway_subs;                    /* the interest of other clusters, one by one */
+    bool gateway_accounts, gateway_subs;  /* their interest in `sub_account`; one by one */
     bool js;                              /* accounts with JetStream */
     bool js_streams, js_consumers;        /* their streams, and the consumers of these */
     bool js_replicas;                     /* the servers of these streams */
@@ -162,6 +160,7 @@ struct rb_report_request {
 };
 
 struct rb_collect;
+struct rb_gateway_collect;
 struct rb_js_collect;
 struct rb_route_collect;
 
@@ -221,6 +220,10 @@ bool rb_shard_report_js(void *shard, struct rb_report *report, struct rb_js_coll
 bool rb_shard_report_routes(void *shard, struct rb_report *report,
                             struct rb_route_collect **collect, uint32_t *steps);
 void rb_shard_report_routes_end(struct rb_route_collect *collect); /* NULL is allowed */
+/** Collects the part about gateways, likewise. */
+bool rb_shard_report_gateways(void *shard, struct rb_report *report,
+                              struct rb_gateway_collect **collect, uint32_t *steps);
+void rb_shard_report_gateways_end(struct rb_gateway_collect *collect); /* NULL is allowed */
 void rb_report_init(struct rb_report *report, const struct rb_report_request *request);
 /**
  * Call after the last shard: makes one entry of those that several homes have added for an account,

@@ -320,8 +320,10 @@ bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
         return plan_leafz(view, options, request);
     case RB_DOC_GATEWAYZ:
         request->gateways = view->config->lists->gateway != NULL;
-        request->gateway_subs = (options->subs || options->subs_detail) &&
-                                (options->accounts || options->account[0] != '\0');
+        request->sub_account = rb_doc_account_id(view, options->account);
+        request->gateway_accounts =
+            options->account[0] != '\0' ? request->sub_account >= 0 : options->accounts;
+        request->gateway_subs = options->subs || options->subs_detail;
         return request->gateways;
     case RB_DOC_DASHBOARDZ:
         request->js = request->js_streams = request->js_consumers = view->jetstream.enabled;

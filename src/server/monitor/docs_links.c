@@ -154,21 +154,17 @@ static void set_interest(struct rb_json_out *json, const struct rb_report *repor
 {
     rb_json_out_opt_uint(json, "num_subs", interest->sub_count);
     rb_json_out_opt_uint(json, "num_queue_subs", interest->queue_count);
-    if (!report->request.gateway_subs) {
+    if (interest->listed_count == 0) {
         return;
     }
     rb_json_out_set_array(json, options->subs ? "subscriptions_list" : "subscriptions_list_detail");
-    const struct rb_report_sub *sub = &report->subs[interest->first_sub];
-    for (uint32_t left = interest->sub_count; left > 0; sub++) {
-        if (sub->cid != interest->cid) {
-            continue;
-        }
+    for (uint32_t i = 0; i < interest->listed_count; i++) {
+        const struct rb_report_sub *sub = &report->subs[interest->first_sub + i];
         if (options->subs) {
             rb_json_out_string(json, sub->subject);
         } else {
             rb_doc_sub_detail(json, sub, (struct rb_slice){ 0 });
         }
-        left--;
     }
     rb_json_out_array_end(json);
 }
@@ -178,8 +174,8 @@ static void set_accounts(const struct rb_monitor_view *view, struct rb_json_out 
 {
     const struct rb_policy *policy = view->config->policy;
     const struct rb_report *report = view->report;
-    int64_t only = rb_doc_account_id(view, options->account);
-    if (options->account[0] != '\0' ? only < 0 : !options->accounts) {
+    int64_t only = report->request.sub_account;
+    if (!report->request.gateway_accounts) {
         return;
     }
     rb_json_out_set_array(json, "accounts");

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cluster/leaf/report.h"
 #include "cluster/members/discovery.h"
 #include "js/js.h"
 #include "server/jetstream/jetstream.h"
@@ -254,7 +255,11 @@ static enum rb_err fill_links(struct source *source, struct rb_monitor_view *vie
     if (source->remotes == NULL) {
         return RB_ERR_MEMORY;
     }
-    /*REMOTES*/
+    for (uint32_t i = 0; i < leaf->options.remote_count; i++) {
+        struct rb_monitor_remote *remote = &source->remotes[i];
+        remote->connected = rb_leaf_table_is_connected(shared->leaf_table,
+                                                       leaf->options.remotes[i].key, remote->why);
+    }
     return RB_OK;
 }
 

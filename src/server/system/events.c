@@ -189,7 +189,7 @@ static void conn_ended(struct rb_events *events, struct rb_conn *conn)
     struct rb_slice at;
     struct rb_account *system = listener(events, subject, &at, "$SYS.ACCOUNT.%.*s.DISCONNECT",
                                          RB_S_ARG(conn->account->name));
-    if (system != NULL) {
+    if (system != NULL && !rb_event_is_unbound(conn)) {
         send_disconnect(events, conn, system, at);
     }
 }

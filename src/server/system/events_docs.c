@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/nuid.h"
+#include "cluster/members/gateway_table.h"
 #include "cluster/members/members.h"
 #include "core/account/perms.h"
 #include "server/jetstream/jetstream.h"
@@ -43,6 +44,9 @@ struct rb_cluster_name rb_event_cluster(const struct rb_event_origin *origin)
         rb_members_name(origin->shared->members, &cluster);
     } else if (settings->gateway != NULL) {
         (void)snprintf(cluster.text, sizeof(cluster.text), "%s", settings->gateway->name);
+    } else if (settings->leaf != NULL &&
+               settings->leaf->remote_count > 0) { /* as it tells its hubs */
+        (void)snprintf(cluster.text, sizeof(cluster.text), "%s", origin->shared->server_name);
     }
     return cluster;
 }
@@ -149,6 +153,7 @@ static uint64_t begin_event(struct rb_json_out *json, struct rb_text *out, const
 static void set_client(struct rb_json_out *json, const struct rb_conn *conn, uint64_t stop_ns)
 {
     const struct rb_conn_about *about = conn->about;
+    bool unbound = rb_event_is_unbound(conn);
     char ip[RB_ADDR_TEXT_MAX];
     rb_json_out_set_object(json, "client");
     rb_json_out_set_time(json, "start", conn->start_wall_ns, false);
@@ -156,7 +161,7 @@ static void set_client(struct rb_json_out *json, const struct rb_conn *conn, uin
         rb_json_out_set_text(json, "host", rb_addr_format_ip(&conn->peer, ip));
     }
     rb_json_out_set_uint(json, "id", conn->cid);
-    rb_json_out_opt_string(json, "acc", conn->account->name);
+    rb_json_out_opt_string(json, "acc", unbound ? RB_S("N/A") : conn->account->name);
     rb_json_out_opt_string(json, "user",
                            conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
                                                                     : conn->identity);
@@ -169,7 +174,7 @@ static void set_client(struct rb_json_out *json, const struct rb_conn *conn, uin
         rb_json_out_opt_uint(json, "rtt", conn->rtt_ns);
         rb_json_out_set_time(json, "stop", stop_ns, false);
     }
-    rb_json_out_opt_string(json, "name_tag", conn->account->name);
+    rb_json_out_opt_string(json, "name_tag", unbound ? RB_S("") : conn->account->name);
     if ((conn->type & RB_TYPE_LEAF) != 0) {
         rb_json_out_set_text(json, "kind", "Leafnode");
     } else {
@@ -285,6 +290,31 @@ static uint32_t set_routes(struct rb_json_out *json, struct rb_members *members)
     return count.peers;
 }
 
+static void set_gateways(struct rb_json_out *json, struct rb_gateway_table *table)
+{
+    bool begun = false;
+    for (uint32_t number = 0; table != NULL && number < RB_GATEWAYS_MAX; number++) {
+        struct rb_gateway_about about = rb_gateway_table_get(table, number);
+        if (about.outbound.cid == 0) {
+            continue;
+        }
+        if (!begun) {
+            rb_json_out_set_array(json, "gateways");
+        }
+        begun = true;
+        rb_json_out_object(json);
+        rb_json_out_set_uint(json, "gwid", about.outbound.cid);
+        rb_json_out_set_text(json, "name", about.name);
+        rb_doc_traffic(json, "sent", about.out_msgs, about.out_bytes);
+        rb_doc_traffic(json, "received", about.in_msgs, about.in_bytes);
+        rb_json_out_set_uint(json, "inbound_connections", about.inbound_count);
+        rb_json_out_object_end(json);
+    }
+    if (begun) {
+        rb_json_out_array_end(json);
+    }
+}
+
 /* As in /varz. */
 static void set_jetstream(struct rb_json_out *json, const struct rb_event_origin *origin)
 {
@@ -333,6 +363,7 @@ void rb_event_statsz(struct rb_text *out, const struct rb_event_origin *origin,
     }
     rb_json_out_opt_uint(&json, "stalled_clients", sum.stalled);
     uint32_t peer_count = set_routes(&json, origin->shared->members);
+    set_gateways(&json, origin->shared->gateway_table);
     rb_json_out_set_uint(&json, "active_servers", 1 + peer_count + foreign_count);
     set_jetstream(&json, origin);
     rb_json_out_set_uint(&json, "gomaxprocs", origin->shared->shard_count);

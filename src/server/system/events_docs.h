@@ -29,6 +29,11 @@ void rb_event_server(struct rb_json_out *json, const struct rb_event_origin *ori
 /** {"name":...,"host":...,"id":...} as a whole document. */
 void rb_event_id(struct rb_text *out, const struct rb_event_origin *origin);
 
+/** A client is in "$G" before its login, a leaf node in no account. */
+static inline bool rb_event_is_unbound(const struct rb_conn *conn)
+{
+    return (conn->type & RB_TYPE_LEAF) != 0 && !conn->up;
+}
 /** CONNECT advisory of a connection. */
 void rb_event_connect(struct rb_text *out, const struct rb_event_origin *origin,
                       const struct rb_conn *conn);
