@@ -110,6 +110,9 @@ bool rb_link_negotiate(struct rb_link *link, struct rb_slice mode, struct rb_sli
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return false;
     }
+    if (link->dialer == NULL && (conn->type & RB_TYPE_LEAF) != 0) {
+        rb_codec_limit_blocks(conn);
+    }
     if (link->dialer == NULL) {
         link->port->send_info(link);
     }

@@ -351,8 +351,9 @@ static void advance(struct rb_conn *conn)
 
 void rb_codec_pass_on(struct rb_conn *conn, struct rb_slice bytes)
 {
-    if (conn->codec->s2 != NULL) {
-        rb_codec_unpack(conn, bytes);
+    if (conn->codec->ws) {
+        /* every layer lends its buffer to this call only, which may unmask it in place */
+        rb_codec_unframe(conn, (uint8_t *)(uintptr_t)bytes.ptr, bytes.len);
     } else {
         rb_conn_receive(conn, bytes);
     }
@@ -364,9 +365,8 @@ static void take_plain(struct rb_conn *conn, struct rb_slice bytes)
     if (codec->state != RB_LINK_OPEN) {
         rb_codec_keep_input(conn, bytes);
         advance(conn);
-    } else if (codec->ws) {
-        /* the transport or TLS lends its buffer to this call only, which may unmask it in place */
-        rb_codec_unframe(conn, (uint8_t *)(uintptr_t)bytes.ptr, bytes.len);
+    } else if (codec->s2 != NULL) {
+        rb_codec_unpack(conn, bytes);
     } else {
         rb_codec_pass_on(conn, bytes);
     }

@@ -1,10 +1,11 @@
 /* codec.h - the layers between the transport and the protocol of one connection: a PROXY header,
  * TLS, WebSocket, compression.
  *
- *   transport bytes --> [PROXY header] --> [tunnel] --> [TLS] --> [WebSocket] --> [S2] --> parser
- *   transport send <-- wire segments <---- [tunnel] <-- [TLS] <-- [WebSocket] <-- [S2] <-- output
+ *   transport bytes --> [PROXY header] --> [tunnel] --> [TLS] --> [S2] --> [WebSocket] --> parser
+ *   transport send <-- wire segments <---- [tunnel] <-- [TLS] <-- [S2] <-- [WebSocket] <-- output
  *
- * The tunnel is TLS to an HTTP proxy, through which a leaf node dials.
+ * The tunnel is TLS to an HTTP proxy, through which a leaf node dials. S2 wraps whole frames, as
+ * nats-server has it.
  *
  * A plain connection has no codec (conn->codec is NULL) and pays nothing for it.
  */
@@ -51,6 +52,8 @@ void rb_codec_move(struct rb_conn *from, struct rb_conn *to);
  * that the parser already holds beyond this point to rb_codec_unpack. False: memory was refused.
  */
 bool rb_codec_compress(struct rb_conn *conn, enum rb_s2_level level);
+/** Refuses large blocks until conn->connected, for a peer that compresses before its login. */
+void rb_codec_limit_blocks(struct rb_conn *conn);
 void rb_codec_set_level(struct rb_conn *conn, enum rb_s2_level level);
 bool rb_codec_is_compressed(const struct rb_codec *codec);
 /** True for a WebSocket with permessage-deflate. */

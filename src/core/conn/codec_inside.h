@@ -95,5 +95,5 @@ void rb_codec_begin_handshake(struct rb_conn *conn);
 void rb_codec_step_handshake(struct rb_conn *conn);
 void rb_codec_step_upgrade(struct rb_conn *conn);
 void rb_codec_upgrade_timer(struct rb_conn *conn);
-/** Passes what TLS or WebSocket has decoded to S2, or to the parser. */
+/** Passes what is inside TLS and S2 to the reader of frames, which may change it, or to the parser. */
 void rb_codec_pass_on(struct rb_conn *conn, struct rb_slice bytes);

@@ -221,6 +221,39 @@ static bool encrypt_output(struct rb_conn *conn, uint64_t bytes)
     return true;
 }
 
+/* S2 */
+
+/* Compresses `bytes` in `slices`, at most RB_S2_WRITE_MAX, into one chunk. */
+static bool put_chunk(struct rb_conn *conn, const struct rb_slice *slices, uint32_t count,
+                      size_t bytes)
+{
+    struct rb_codec_s2 *s2 = conn->codec->s2;
+    struct rb_buf *buf =
+        rb_buf_acquire(&conn->core->bufs, (uint32_t)bytes + RB_S2_HEAD_BYTES + RB_S2_WRITE_EXTRA);
+    if (buf == NULL) {
+        return false;
+    }
+    struct rb_writer out = rb_writer_over(buf->data, buf->cap);
+    if (!s2->begun) {
+        s2->begun = true;
+        rb_s2_write_head(&out);
+    }
+    size_t len = rb_writer_len(&out);
+    len += rb_s2_pack(conn->core->packer, s2->level, slices, count, buf->data + len);
+    bool put = rb_codec_put_plain(conn, rb_slice_of(buf->data, len));
+    rb_buf_release(buf);
+    return put;
+}
+
+static bool pack_output(struct rb_conn *conn)
+{
+    struct front front;
+    find_front(conn, RB_S2_WRITE_MAX, &front);
+    bool put = put_chunk(conn, front.slices, front.count, front.bytes);
+    take_front(conn, front.bytes);
+    return put;
+}
+
 /* WebSocket frames */
 
 struct frame {
@@ -236,6 +269,12 @@ static void next_mask(struct rb_codec *codec, uint8_t mask[4])
     z = (z ^ z >> 30) * UINT64_C(0xbf58476d1ce4e5b9);
     z = (z ^ z >> 27) * UINT64_C(0x94d049bb133111eb) >> 32;
     memcpy(mask, &z, 4);
+}
+
+static bool put_record(struct rb_conn *conn, struct rb_slice record)
+{
+    return conn->codec->s2 != NULL ? put_chunk(conn, &record, 1, record.len)
+                                   : rb_codec_put_plain(conn, record);
 }
 
 /* Copies a frame to the wire, a record at a time; `slices` have frame.bytes together. */
@@ -260,13 +299,13 @@ static bool put_frame(struct rb_conn *conn, struct frame frame, const struct rb_
         at += len;
         used += len;
         if (used == sizeof(record) && at < frame.bytes) {
-            if (!rb_codec_put_plain(conn, rb_slice_of(record, used))) {
+            if (!put_record(conn, rb_slice_of(record, used))) {
                 return false;
             }
             used = 0;
         }
     }
-    return rb_codec_put_plain(conn, rb_slice_of(record, used));
+    return put_record(conn, rb_slice_of(record, used));
 }
 
 bool rb_codec_put_control(struct rb_conn *conn, uint8_t opcode, uint16_t code, struct rb_slice body)
@@ -310,7 +349,7 @@ static bool compress_output(struct rb_conn *conn, uint64_t bytes)
     return put;
 }
 
-static bool mask_output(struct rb_conn *conn, uint64_t bytes)
+static bool copy_output(struct rb_conn *conn, uint64_t bytes)
 {
     struct front front;
     find_front(conn, bytes, &front);
@@ -328,8 +367,8 @@ static bool frame_output(struct rb_conn *conn, uint64_t bytes)
         uint64_t max = conn->type == RB_TYPE_LEAFNODE_WS ? conn->core->options.max_payload : bytes;
         return compress_output(conn, bytes < max ? bytes : max);
     }
-    if (codec->masks) {
-        return mask_output(conn, bytes);
+    if (codec->masks || codec->s2 != NULL) {
+        return copy_output(conn, bytes);
     }
     uint64_t frame_max = codec->browser ? RB_WS_BROWSER_FRAME : bytes;
     for (uint64_t at = 0; at < bytes;) {
@@ -350,45 +389,16 @@ static bool frame_output(struct rb_conn *conn, uint64_t bytes)
     return true;
 }
 
-/* Compresses one chunk of the first bytes of output. */
-static bool pack_output(struct rb_conn *conn)
-{
-    struct rb_codec *codec = conn->codec;
-    struct front front;
-    find_front(conn, RB_S2_WRITE_MAX, &front);
-    struct rb_buf *buf = rb_buf_acquire(
-        &conn->core->bufs, (uint32_t)front.bytes + RB_S2_HEAD_BYTES + RB_S2_WRITE_EXTRA);
-    if (buf == NULL) {
-        return false;
-    }
-    struct rb_writer out = rb_writer_over(buf->data, buf->cap);
-    if (!codec->s2->begun) {
-        codec->s2->begun = true;
-        rb_s2_write_head(&out);
-    }
-    size_t len = rb_writer_len(&out);
-    len += rb_s2_pack(conn->core->packer, codec->s2->level, front.slices, front.count,
-                      buf->data + len);
-    struct rb_slice chunk = rb_slice_of(buf->data, len);
-    bool put =
-        codec->ws
-            ? put_frame(conn, (struct frame){ .opcode = RB_WS_OP_BINARY, .bytes = len }, &chunk)
-            : rb_codec_put_plain(conn, chunk);
-    rb_buf_release(buf);
-    take_front(conn, front.bytes);
-    return put;
-}
-
 static void encode(struct rb_conn *conn, uint64_t enough)
 {
     struct rb_codec *codec = conn->codec;
     bool done = true;
     while (done && conn->pending_bytes > 0 && codec->wire_bytes < enough) {
         uint64_t bytes = conn->pending_bytes < FRAME_MAX ? conn->pending_bytes : FRAME_MAX;
-        if (codec->s2 != NULL) {
-            done = pack_output(conn);
-        } else if (codec->ws) {
+        if (codec->ws) {
             done = frame_output(conn, bytes);
+        } else if (codec->s2 != NULL) {
+            done = pack_output(conn);
         } else if (is_encrypted(codec)) {
             done = encrypt_output(conn, bytes);
         } else {

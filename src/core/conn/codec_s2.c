@@ -1,4 +1,4 @@
-/* codec_s2.c - compressed links: each direction is one S2 stream, inside TLS and WebSocket frames.
+/* codec_s2.c - compressed links: each direction is one S2 stream, inside TLS if there is TLS.
  *
  * Both directions begin in the middle of a connection. Output written before stays uncompressed,
  * also if it is being sent just then; the input that follows is compressed (docs/internals/cluster.md).
@@ -8,6 +8,7 @@
 #include "ringbus/check.h"
 
 #define SCRATCH_BYTES 32768
+#define UNKNOWN_BLOCK_MAX RB_S2_WRITE_MAX
 
 bool rb_codec_compress(struct rb_conn *conn, enum rb_s2_level level)
 {
@@ -25,6 +26,11 @@ bool rb_codec_compress(struct rb_conn *conn, enum rb_s2_level level)
     rb_s2_reader_init(&codec->s2->reader, core->budget);
     codec->s2->level = level;
     return true;
+}
+
+void rb_codec_limit_blocks(struct rb_conn *conn)
+{
+    conn->codec->s2->reader.block_max = UNKNOWN_BLOCK_MAX;
 }
 
 void rb_codec_set_level(struct rb_conn *conn, enum rb_s2_level level)
@@ -47,9 +53,12 @@ void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes)
     }
     while (bytes.len > 0 && rb_conn_open(conn)) {
         struct rb_slice block;
+        if (conn->connected) {
+            reader->block_max = RB_S2_BLOCK_MAX;
+        }
         enum rb_s2_next next = rb_s2_take(reader, &bytes, scratch->data, scratch->cap, &block);
         if (next == RB_S2_BLOCK) {
-            rb_conn_receive(conn, block);
+            rb_codec_pass_on(conn, block);
         } else if (next == RB_S2_BAD) {
             rb_conn_log(conn, RB_LOG_ERR, "compressed input: %s", reader->why);
             rb_conn_want_end(conn, RB_CLOSE_READ, true);

@@ -184,12 +184,17 @@ void rb_codec_unframe(struct rb_conn *conn, uint8_t *in, size_t len)
     struct rb_codec *codec = conn->codec;
     struct rb_slice data;
     uint16_t code;
+    bool unpacked = codec->s2 != NULL;
     while (rb_conn_open(conn)) {
         switch (rb_ws_read(&codec->reader, &in, &len, &data, &code)) {
         case RB_WS_MORE:
             return;
         case RB_WS_DATA:
-            rb_codec_pass_on(conn, data);
+            rb_conn_receive(conn, data);
+            if (!unpacked && codec->s2 != NULL) { /* this frame was the last one outside S2 */
+                rb_codec_unpack(conn, rb_slice_of(in, len));
+                return;
+            }
             break;
         case RB_WS_PING:
             send_control(conn, RB_WS_OP_PONG, 0, data);

@@ -8,11 +8,8 @@ The deliveries of a cluster of nats-servers are in expected/routes.json; mixed c
 line printed is "routes: N passed, N failed, N skipped".
 """
 
-import contextlib
 import itertools
-import socket
 import sys
-import threading
 import time
 
 import peers
@@ -20,6 +17,7 @@ import server as servers
 import timing
 from checks import Failed, expect, expect_recorded, given
 from peers import Client, Cluster, mixtures, sync
+from relay import Relay
 
 HASH = "$2a$04$Vw0zKhCqDwHGKuMCeFdzFO7rJmXkzlfWsR1MJ74BLix2rKSl4WKkm"  # of "secret"
 HEADERS = b"NATS/1.0\r\nKind: story\r\n\r\n"
@@ -143,44 +141,11 @@ def compressed(ringbus, oracle, certs):
     yield from mixtures("shrinks %s", check_shrinks, ringbus, oracle, "rr nr rn")
 
 
-class Relay(threading.Thread):
-    """Passes connections on to a port and counts them, and the bytes that come from there."""
-
-    def __init__(self, port):
-        super().__init__(daemon=True)
-        self.target, self.connections, self.bytes = port, 0, 0
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port = self.listener.getsockname()[1]
-
-    def run(self):
-        while True:
-            near = self.listener.accept()[0]
-            self.connections += 1
-            far = socket.create_connection(("127.0.0.1", self.target))
-            for source, target in ((near, far), (far, near)):
-                threading.Thread(target=self.copy, args=(source, target, source is far), daemon=True).start()
-
-    def copy(self, source, target, counts):
-        try:
-            while True:
-                data = source.recv(65536)
-                if not data:
-                    break
-                self.bytes += len(data) if counts else 0
-                target.sendall(data)
-        except OSError:
-            pass
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_RDWR)  # which ends the other direction, too
-        source.close()
-
-
 def check_shrinks(binaries):
     """Text that one node sends to the other becomes much less on its way."""
     text = b"".join(b'{"station": %d, "temperature": 21.5, "humidity": 40, "state": "normal"}\n' % number for number in range(500))
     ports = peers.free_ports(2)
     relay = Relay(ports[1])
-    relay.start()
     nodes = [peers.Node(binary, "n%d" % at, ports[at], """
 cluster { name: C, listen: "127.0.0.1:%d", compression: s2_fast, no_advertise: true, pool_size: -1, routes: [%s] }
 %s""" % (ports[at], '"nats-route://127.0.0.1:%d"' % relay.port if at == 0 else "", peers.ACCOUNTS)) for at, binary in enumerate(binaries)]
@@ -188,13 +153,13 @@ cluster { name: C, listen: "127.0.0.1:%d", compression: s2_fast, no_advertise: t
         clients = [Client(node.start()) for node in reversed(nodes)]
         clients[1].sub("text", "text")
         sync(clients)
-        before = relay.bytes
+        before = relay.returned_bytes
         for _ in range(100):
             clients[0].pub("text", text)
         sync(clients)
         got = clients[1].got["text"]
         expect(len(got) == 100 and all(body.encode() == text for _, _, body in got), "%d of 100 messages" % len(got))
-        expect(relay.bytes - before < len(text) * 100 / 4, "%d bytes became %d" % (len(text) * 100, relay.bytes - before))
+        expect(relay.returned_bytes - before < len(text) * 100 / 4, "%d bytes became %d" % (len(text) * 100, relay.returned_bytes - before))
     finally:
         for node in nodes:
             node.stop()
