@@ -37,6 +37,7 @@ struct rb_js_frame {
     uint64_t wall_ns;                         /* the sender's own clock, to 1/256 s; 0: not told */
     bool full;                                /* no space for what makes a stream larger */
     bool lame_duck;                           /* the sender wants no leads */
+    bool cut_off;                             /* rb_js_peers_options.is_cut_off */
     bool parts;     /* the sender knows RB_COMMAND_BATCH_PART; 0.2.0 does not */
     bool trusts;    /* the sender accepts `unchecked` frames; 0.2.0 does not */
     bool unchecked; /* only the link has a checksum of the payload */

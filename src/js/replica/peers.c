@@ -5,7 +5,7 @@
  *    leads; one that differs for long from what its followers count wakes them, and so do a home that
  *    restarted and one that is not heard of.
  * 3. A home whose disk fails, is full or does not answer for a second gives its leads away, some in
- *    each heartbeat. So does one in lame duck mode.
+ *    each heartbeat. So does one in lame duck mode, and one that is cut off to those that are not.
  * 4. A log only grows while it lives, also from one start to the next. A home that hears that its log
  *    went further in an earlier session than it did when it was opened has lost what it confirmed (an
  *    old backup, a clone): its groups draw new incarnations. */
@@ -432,15 +432,16 @@ static void watch(struct rb_js_peers *p, struct rb_js_remote *remote)
     compare_leads(p, remote);
 }
 
-/* Invariant 3. */
-static void give_leads_away(struct rb_js_peers *p)
+/* Invariant 3. `must`: also to a member that is cut off. */
+static void give_leads_away(struct rb_js_peers *p, bool must)
 {
     uint32_t at = 0;
     uint32_t count = 0;
     for (struct rb_js_replica *r;
          count < MOVES_MAX && (r = rb_map_next(&p->groups, &at)) != NULL;) {
         if (replica_runs(r) && r->role == RB_RAFT_LEADER) {
-            count += rb_js_replica_move(r->group, 0) == RB_OK;
+            uint64_t node = must ? 0 : rb_js_replica_best_member(r, true);
+            count += (must || node != 0) && rb_js_replica_move(r->group, node) == RB_OK;
         }
     }
 }
@@ -451,8 +452,9 @@ static void beat(struct rb_js_peers *p)
     bool healthy = rb_js_disk_beat(p);
     rb_js_known_beat(p);
     rb_js_clocks_beat(p);
-    if (!healthy || p->lame_duck) {
-        give_leads_away(p);
+    p->cut_off = p->options.is_cut_off != NULL && p->options.is_cut_off(p->options.ctx);
+    if (!healthy || p->lame_duck || p->cut_off) {
+        give_leads_away(p, !healthy || p->lame_duck);
     }
     if (p->sums_due) {
         count_sums(p);

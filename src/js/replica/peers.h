@@ -61,6 +61,9 @@ struct rb_js_peers_options {
     uint64_t tail_bytes;                /* entries kept in memory for followers; 0: 64 MiB */
     /** Whoever carries snapshots gets the frames and the space of that channel, and what changes. */
     struct rb_replication_user snapshots;
+    /** Asked at each heartbeat. True: a leaf node link is down that leaders need. May be NULL. */
+    bool (*is_cut_off)(void *ctx);
+    void *ctx;
 };
 
 RB_MUST_CHECK enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,

@@ -137,6 +137,7 @@ static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
     p->full_remotes = p->full_remotes - remote->full + frame->full;
     remote->full = frame->full;
     remote->lame_duck = frame->lame_duck;
+    remote->cut_off = frame->cut_off;
     remote->trusts = frame->trusts;
     remote->lacks_parts = !frame->parts;
     if (restarted || remote->silent) {

@@ -89,6 +89,7 @@ static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_remote *remote
     frame.known_log = remote->known.log;
     frame.full = p->disk.space != RB_JS_DISK_FREE;
     frame.lame_duck = p->lame_duck;
+    frame.cut_off = p->cut_off;
     frame.anew = p->went_back;
     frame.parts = frame.trusts = true;
     frame.unchecked = remote->trusts && frame.payload.len >= UNCHECKED_BYTES;

@@ -190,7 +190,7 @@ void rb_js_replica_tend_members(struct rb_js_replica *r)
 /* ---------------------------------------------------------------- the lead */
 
 /* The voter that has most, on a home that is there, stays and has space. */
-static uint64_t best_member(struct rb_js_replica *r)
+uint64_t rb_js_replica_best_member(struct rb_js_replica *r, bool linked)
 {
     struct rb_raft_progress member;
     uint64_t node = 0;
@@ -200,7 +200,7 @@ static uint64_t best_member(struct rb_js_replica *r)
         const struct rb_js_remote *remote =
             other == r->self.node ? NULL : rb_js_replica_remote(r, other);
         if (remote != NULL && member.member.voter && !remote->full && !remote->silent &&
-            !remote->lame_duck && member.match_index >= match) {
+            !remote->lame_duck && !(linked && remote->cut_off) && member.match_index >= match) {
             node = other;
             match = member.match_index;
         }
@@ -224,7 +224,8 @@ enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node)
     struct rb_js_replica *r = group->replica;
     struct rb_raft_progress member;
     if (r != NULL && node == 0 && replica_runs(r)) {
-        node = best_member(r);
+        node = rb_js_replica_best_member(r, true);
+        node = node != 0 ? node : rb_js_replica_best_member(r, false);
     }
     if (node == 0) {
         return RB_ERR_MISSING;

@@ -262,6 +262,8 @@ bool rb_js_replica_get_member(const struct rb_js_group *group, uint32_t i,
                               struct rb_raft_progress *ret_progress);
 uint64_t rb_js_replica_oldest(const struct rb_js_group *group);
 enum rb_err rb_js_replica_confirm_read(struct rb_js_group *group, struct rb_js_read *read);
+/** Returns the node of the member that is best off as a leader; 0: none. `linked`: not a cut off one. */
+uint64_t rb_js_replica_best_member(struct rb_js_replica *r, bool linked);
 /** Gives the lead to `heir` when that is due. */
 void rb_js_replica_pass_on(struct rb_js_replica *r);
 /** Promotes learners, and makes a learner of a replica that has returned. */
@@ -321,7 +323,7 @@ struct rb_js_remote {
     uint64_t leads, told_leads; /* of groups led here, and there (rb_js_frame.leads) */
     uint64_t follows;           /* of groups that follow it */
     uint64_t differs_ns, differs_sum, patience_ns; /* since when that is not `told_leads` */
-    bool full, silent, lame_duck;
+    bool full, silent, lame_duck, cut_off;
     bool trusts;                   /* rb_js_frame.trusts */
     bool lacks_parts;              /* rb_js_frame.parts */
     bool votes_full, appends_full; /* the link has no space */
@@ -416,6 +418,7 @@ struct rb_js_peers {
     struct rb_js_disk disk;
     uint32_t full_remotes; /* whose disks have no space for what makes a stream larger */
     bool lame_duck;        /* rb_js_peers_lame_duck() */
+    bool cut_off;          /* options.is_cut_off, as of the last heartbeat */
     bool raised;           /* rb_js_peers_raise() */
     bool sums_due, went_back, muted;
     uint64_t led_elsewhere[RB_JS_LED_ELSEWHERE]; /* numbers of groups: rb_js_peers_heard_leader() */

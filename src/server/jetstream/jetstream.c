@@ -14,6 +14,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "cluster/leaf/options.h"
+#include "cluster/leaf/report.h"
 #include "cluster/members/members.h"
 #include "core/replication.h"
 #include "js/meta/meta.h"
@@ -43,6 +45,7 @@ struct home {
     struct rb_wal_metrics log_metrics;
     struct rb_js *js; /* NULL: not made, or retired */
     struct rb_js_peers_options peers;
+    uint64_t linked_ns; /* when all remotes with jetstream_cluster_migrate last had a link */
 };
 
 struct rb_jetstream_part {
@@ -130,6 +133,27 @@ static bool meets_others(const struct home *home)
            home->number < home->part->jetstream->options.shard_count;
 }
 
+static bool is_cut_off(void *ctx)
+{
+    struct home *home = ctx;
+    const struct rb_core *core = home->part->core;
+    const struct rb_leaf_options *leaf = core->settings->leaf;
+    uint64_t delay_ns = UINT64_MAX;
+    for (uint32_t i = 0; leaf != NULL && i < leaf->remote_count; i++) {
+        const struct rb_leaf_remote *remote = &leaf->remotes[i];
+        char why[RB_WHY_MAX];
+        if (remote->jetstream_migrate && !remote->disabled && remote->migrate_delay_ns < delay_ns &&
+            !rb_leaf_table_is_connected(home->part->jetstream->options.leaf_table, remote->key,
+                                        why)) {
+            delay_ns = remote->migrate_delay_ns;
+        }
+    }
+    if (delay_ns == UINT64_MAX || home->linked_ns == 0) {
+        home->linked_ns = core->now_ns;
+    }
+    return core->now_ns - home->linked_ns >= delay_ns;
+}
+
 static void set_peers(struct home *home, struct rb_js_options *options)
 {
     const struct rb_core_cluster *cluster = &home->part->core->cluster;
@@ -137,6 +161,8 @@ static void set_peers(struct home *home, struct rb_js_options *options)
         return;
     }
     home->peers.node = rb_js_server_number(home->part->jetstream->options.server_name);
+    home->peers.is_cut_off = is_cut_off;
+    home->peers.ctx = home;
     cluster->replicate(cluster->ctx, NULL, &home->peers.replication);
     options->peers = &home->peers;
     options->feed = home->part->jetstream->feed;

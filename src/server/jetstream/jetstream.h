@@ -25,6 +25,7 @@ struct rb_jetstream_part; /* of a shard */
 struct rb_disk;
 struct rb_js;
 struct rb_js_shared;
+struct rb_leaf_table;
 struct rb_members;
 
 #define RB_JETSTREAM_ERROR_MAX (RB_CONFIG_ERROR_MAX - 64) /* callers put more words in front */
@@ -37,6 +38,7 @@ struct rb_jetstream_options {
     uint32_t shard_count;
     struct rb_slice server_name, server_id; /* must outlive JetStream */
     struct rb_members *members;             /* likewise; NULL: there is no cluster */
+    struct rb_leaf_table *leaf_table;       /* likewise; NULL only without leaf nodes */
     /** Wakes a shard. Any thread. */
     void (*wake)(void *ctx, uint32_t shard);
     void *ctx;

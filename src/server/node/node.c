@@ -349,6 +349,7 @@ static enum rb_err start_jetstream(struct rb_node *node, char error[RB_NODE_ERRO
                                             .server_name = rb_slice_text(node->shared.server_name),
                                             .server_id = rb_slice_text(node->shared.server_id),
                                             .members = node->shared.members,
+                                            .leaf_table = node->shared.leaf_table,
                                             .wake = wake_shard,
                                             .ctx = node };
     enum rb_err err = rb_jetstream_create(&options, &node->jetstream, why);
