@@ -36,7 +36,7 @@ BLOCKS = {
 }
 REFUSAL = 'is not supported by ringbus yet'
 ANSWERS = {'refused': '"%s" ' + REFUSAL, 'unknown': 'unknown field "%s"', 'ignored': '"%s" has no effect'}
-VALID = {'cluster_traffic': 'owner',  # options without effect that take no number
+VALID = {'cluster_traffic': 'owner', 'feature_flags': '{}',  # options that refuse a number
          **dict.fromkeys(('busy_poll', 'disable_sublist_cache', 'no_sublist_cache', 'meta_compact_sync', 'js_raft_delete_range',
                           'js_snapshot_sources'), 'true')}
 LINES_AT_ONCE = 8  # the program prints at most 1024 bytes of errors

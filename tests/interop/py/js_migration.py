@@ -1,0 +1,152 @@
+#!/usr/bin/env python3
+"""Runs the commands and configurations of docs/migration.md under a publisher: to ringbus, and back.
+
+  js_migration.py --server PATH [--only TEXT]
+
+The old server is ringbus, and with $NATS_SERVER also nats-server.
+"""
+
+import json
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import threading
+
+import clusters
+import jetstream
+import peers
+import timing
+from checks import Failed, Skipped, expect, given
+from js_servers import find_tool, until
+from ports import free_ports
+
+GUIDE = (pathlib.Path(__file__).resolve().parents[3] / "docs/migration.md").read_text(encoding="utf-8")
+NEW_CONFIG, OLD_CONFIG = re.findall(r"```conf\n(.*?)```", GUIDE, re.S)
+NAME_SIDES, MIRROR, PROMOTE, MOVE_CONSUMERS, GO_BACK = re.findall(r"```sh\n(.*?)```", GUIDE, re.S)
+FIRST_CONFIG = "accounts { APP { jetstream: enabled, users: [{ user: app, password: secret }] } }\n"
+
+
+def client(node):
+    return jetstream.Js(node, user="app", **{"pass": "secret"})
+
+
+class Shell:
+    """Runs blocks of the guide as one session would: variables stay."""
+
+    def __init__(self, folder):
+        self.folder, self.variables = folder, ""
+        self.env = dict(os.environ, HOME=folder, XDG_CONFIG_HOME=folder, PATH=os.path.dirname(find_tool()) + ":" + os.environ["PATH"])
+
+    def run(self, commands):
+        script = "%s%s\ndeclare -p FROM TO DOMAIN STREAMS > variables || true" % (self.variables, commands)
+        done = subprocess.run(["bash", "-e", "-o", "pipefail", "-c", script], cwd=self.folder, env=self.env, stdin=subprocess.DEVNULL,
+                              capture_output=True, text=True, timeout=timing.LIMIT, check=False)
+        expect(done.returncode == 0, "%s\nfails:\n%s\n%s" % (commands, done.stdout[-1000:], done.stderr[-2000:]))
+        self.variables = pathlib.Path(self.folder, "variables").read_text(encoding="utf-8")
+        return done.stdout.strip()
+
+
+class Publisher(threading.Thread):
+    """Publishes 1, 2, 3 ... to `node`, each until it is acknowledged."""
+
+    def __init__(self, node):
+        super().__init__(daemon=True)
+        self.node, self.sequences, self.ends = node, [], threading.Event()
+
+    def run(self):
+        while not self.ends.is_set():
+            node = self.node
+            with client(node) as js:
+                while self.node is node and not self.ends.wait(0.005):
+                    number = len(self.sequences) + 1
+                    answer = js.request("orders.new", str(number), {"Nats-Msg-Id": number}, seconds=1.0)
+                    seq = json.loads(answer.body).get("seq") if answer is not None and answer.body else None
+                    if seq:
+                        self.sequences.append(seq)
+
+    def wait_more(self):
+        count = len(self.sequences)
+        until("acknowledgements", lambda: len(self.sequences) >= count + 10)
+
+
+def work(node, consumer, count):
+    """The bodies of the next messages, which are acknowledged."""
+    with client(node) as js:
+        found = js.fetch("ORDERS", consumer, {"batch": count}, count)
+        for one in found:
+            answer = js.request(one.reply, "+ACK")
+            expect(answer is not None and not answer.status, "%s is not confirmed" % one.reply)
+    return [int(one.body) for one in found]
+
+
+def move(shell, publisher, source, target, round_):
+    """Steps 2 to 5; the worker takes three messages before them and during them."""
+    first = 9 * round_ + 1
+    worked = work(source, "work", 3)
+    shell.run(MIRROR)
+    publisher.wait_more()
+    worked += work(source, "work", 3)
+    shell.run("nats -s $FROM kv put settings round %d" % round_)
+    publisher.node = target
+    publisher.wait_more()
+    shell.run(PROMOTE)
+    publisher.wait_more()
+    late = work(source, "late", 1)
+    shell.run(MOVE_CONSUMERS)
+    worked += work(target, "work", 3)
+    expect(worked == list(range(first, first + 9)), "the worker got %s" % worked)
+    expect(work(target, "late", 1) == [late[0] + 1], "the consumer that began with new messages has lost its place")
+    value = shell.run("nats -s $TO kv get settings round --raw; nats -s $TO kv put settings round done >&2")
+    expect(value == str(round_), "the bucket has %r" % value)
+    with client(target) as js:
+        answer = json.loads(js.request("orders.new", "1", {"Nats-Msg-Id": 1}).body)
+    expect(answer.get("duplicate"), "a repeated publish is stored again: %s" % answer)
+
+
+def there_and_back(ringbus, old_binary):
+    if not shutil.which("jq"):
+        raise Skipped("jq is not installed")
+    port = str(free_ports(1)[0])
+    with tempfile.TemporaryDirectory(prefix="interop-migration-") as folder:
+        shell, store = Shell(folder), 'jetstream { store_dir: "%s/old" }\n' % folder
+        new_config = NEW_CONFIG.replace("/var/lib/ringbus", folder + "/new").replace("port: 7422", 'listen: "127.0.0.1:%s"' % port)
+        with clusters.Node(old_binary, "old", store + FIRST_CONFIG, None, ()) as old, clusters.Node(ringbus, "new", new_config, None, ()) as new:
+            shell.run(NAME_SIDES.replace("4222", str(old.port)).replace("4333", str(new.port)))
+            shell.run("""nats -s $FROM stream add ORDERS --subjects 'orders.>' --defaults
+                         nats -s $FROM consumer add ORDERS work --pull --deliver all --defaults
+                         nats -s $FROM kv add settings --history 5""")
+            publisher = Publisher(old)
+            publisher.start()
+            try:
+                publisher.wait_more()
+                shell.run("nats -s $FROM consumer add ORDERS late --pull --deliver new --defaults")
+                said = old.reload(old.config.replace(FIRST_CONFIG, OLD_CONFIG.replace("7422", port)))
+                expect(said.startswith("Reloaded"), said)
+                until("the link", lambda: new.page("/leafz")["leafnodes"] == 1)
+                move(shell, publisher, old, new, 0)
+                shell.run(GO_BACK)
+                move(shell, publisher, new, old, 1)
+            except Failed as error:
+                raise Failed("%s\n%s\n%s" % (error, old.log()[-600:], new.log()[-600:])) from error
+            finally:
+                publisher.ends.set()
+                publisher.join()
+            numbers = list(range(1, len(publisher.sequences) + 1))
+            expect(publisher.sequences == numbers, "sequences were skipped or given twice: %s" % publisher.sequences)
+            with client(old) as js:
+                js.consumer("ORDERS", "all")
+            expect(work(old, "all", len(numbers)) == numbers, "the stream has other messages than were acknowledged")
+
+
+def cases(ringbus, oracle, unused):
+    yield "from ringbus", given(there_and_back, ringbus, ringbus)
+    if oracle is not None:
+        yield "from nats-server", given(there_and_back, ringbus, oracle)
+
+
+if __name__ == "__main__":
+    sys.exit(peers.run("js_migration", cases, with_certs=False))
