@@ -231,15 +231,12 @@ static bool reserve(struct rb_budget *budget, uint8_t **buffer, size_t *cap, siz
     return true;
 }
 
-enum rb_err rb_s2_feed(struct rb_s2_reader *reader, struct rb_slice piece)
+enum rb_err rb_s2_keep(struct rb_s2_reader *reader, struct rb_slice piece)
 {
     if (reader->in_at > 0) {
         reader->in_len -= reader->in_at;
         memmove(reader->in, reader->in + reader->in_at, reader->in_len);
         reader->in_at = 0;
-    }
-    if (reader->in_len + piece.len > 2 * CHUNK_MAX(RB_S2_BLOCK_MAX)) {
-        return RB_ERR_FULL;
     }
     if (!reserve(reader->budget, &reader->in, &reader->in_cap, reader->in_len + piece.len)) {
         return RB_ERR_MEMORY;
@@ -249,6 +246,12 @@ enum rb_err rb_s2_feed(struct rb_s2_reader *reader, struct rb_slice piece)
     }
     reader->in_len += piece.len;
     return RB_OK;
+}
+
+enum rb_err rb_s2_feed(struct rb_s2_reader *reader, struct rb_slice piece)
+{
+    bool full = rb_s2_waiting(reader) + piece.len > 2 * CHUNK_MAX(RB_S2_BLOCK_MAX);
+    return full ? RB_ERR_FULL : rb_s2_keep(reader, piece);
 }
 
 static enum rb_s2_next bad(struct rb_s2_reader *reader, const char *why)
@@ -367,7 +370,7 @@ static size_t missing_bytes(const struct rb_s2_reader *reader)
 enum rb_s2_next rb_s2_take(struct rb_s2_reader *reader, struct rb_slice *piece, uint8_t *scratch,
                            size_t scratch_bytes, struct rb_slice *ret_block)
 {
-    enum rb_s2_next next = reader->failed ? RB_S2_BAD : RB_S2_MORE;
+    enum rb_s2_next next = read_fed(reader, scratch, scratch_bytes, ret_block);
     while (next == RB_S2_MORE && piece->len > 0) {
         if (rb_s2_at_boundary(reader)) {
             next = read_chunks(reader, piece, scratch, scratch_bytes, ret_block);
@@ -379,7 +382,7 @@ enum rb_s2_next rb_s2_take(struct rb_s2_reader *reader, struct rb_slice *piece, 
             }
         }
         size_t len = missing_bytes(reader) < piece->len ? missing_bytes(reader) : piece->len;
-        if (rb_s2_feed(reader, rb_slice_of(piece->ptr, len)) != RB_OK) {
+        if (rb_s2_keep(reader, rb_slice_of(piece->ptr, len)) != RB_OK) {
             return bad(reader, "not enough memory");
         }
         *piece = rb_slice_of(piece->ptr + len, piece->len - len);

@@ -48,6 +48,8 @@ enum rb_s2_next rb_s2_read(struct rb_s2_reader *reader, struct rb_slice *ret_blo
  */
 enum rb_s2_next rb_s2_take(struct rb_s2_reader *reader, struct rb_slice *piece, uint8_t *scratch,
                            size_t scratch_bytes, struct rb_slice *ret_block);
+/** Adds a piece (copied) that rb_s2_take reads later. The caller bounds them. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_s2_keep(struct rb_s2_reader *reader, struct rb_slice piece);
 /** The pieces ended where a chunk ends. */
 bool rb_s2_at_boundary(const struct rb_s2_reader *reader);
 /** Bytes that were fed and not read yet. */

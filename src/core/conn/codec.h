@@ -58,7 +58,7 @@ void rb_codec_set_level(struct rb_conn *conn, enum rb_s2_level level);
 bool rb_codec_is_compressed(const struct rb_codec *codec);
 /** True for a WebSocket with permessage-deflate. */
 bool rb_codec_is_deflated(const struct rb_codec *codec);
-/** Decompresses input for rb_conn_receive. */
+/** Decompresses input for rb_conn_receive. Call it without bytes when held input is used up. */
 void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes);
 /** Decodes bytes of the transport. */
 void rb_codec_receive(struct rb_conn *conn, struct rb_slice bytes);

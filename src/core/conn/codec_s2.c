@@ -2,6 +2,8 @@
  *
  * Both directions begin in the middle of a connection. Output written before stays uncompressed,
  * also if it is being sent just then; the input that follows is compressed (docs/internals/cluster.md).
+ *
+ * While the connection holds input, the rest waits compressed: a few bytes can stand for a block.
  */
 #include "core/conn/codec_inside.h"
 
@@ -51,12 +53,13 @@ void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes)
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;
     }
-    while (bytes.len > 0 && rb_conn_open(conn)) {
+    enum rb_s2_next next = RB_S2_BLOCK;
+    while (next == RB_S2_BLOCK && conn->held_head == NULL && rb_conn_open(conn)) {
         struct rb_slice block;
         if (conn->connected) {
             reader->block_max = RB_S2_BLOCK_MAX;
         }
-        enum rb_s2_next next = rb_s2_take(reader, &bytes, scratch->data, scratch->cap, &block);
+        next = rb_s2_take(reader, &bytes, scratch->data, scratch->cap, &block);
         if (next == RB_S2_BLOCK) {
             rb_codec_pass_on(conn, block);
         } else if (next == RB_S2_BAD) {
@@ -65,6 +68,9 @@ void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes)
         }
     }
     rb_buf_release(scratch);
+    if (bytes.len > 0 && rb_conn_open(conn) && rb_s2_keep(reader, bytes) != RB_OK) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+    }
 }
 
 void rb_codec_free_s2(struct rb_conn *conn)

@@ -153,6 +153,9 @@ static bool resume_conn(struct rb_conn *conn)
             conn->held_tail = NULL;
         }
         rb_buf_release(buf);
+        if (conn->held_head == NULL && rb_codec_is_compressed(conn->codec)) {
+            rb_codec_unpack(conn, RB_S(""));
+        }
     }
     return true;
 }

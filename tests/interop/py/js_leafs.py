@@ -43,13 +43,14 @@ class Site:
         ports = free_ports(len(leafs))
         for at, block in enumerate(leafs):
             name = "%s%d" % (domain, at)
-            config = "leafnodes { %s }\n%s\n%s" % (block, text, ACCOUNTS % ("" if options is None else "jetstream: enabled,"))
+            config = "shards: 2\n" if self.ringbus else ""
+            config += "leafnodes { %s }\n%s\n%s" % (block, text, ACCOUNTS % ("" if options is None else "jetstream: enabled,"))
             if options is not None:
                 config += 'jetstream { store_dir: "%s/%s", domain: %s, %s }\n' % (folder, name, domain, options)
             if len(leafs) > 1:
                 config += 'cluster { name: %s, listen: "127.0.0.1:%d", routes: %s }\n' % (
                     domain, ports[at], json.dumps(["nats-route://127.0.0.1:%d" % port for port in ports]))
-            self.nodes.append(clusters.Node(binary, name, config + ("shards: 2\n" if self.ringbus else ""), None, ()))
+            self.nodes.append(clusters.Node(binary, name, config, None, ()))
 
     def start(self):
         for node in self.nodes:
@@ -106,14 +107,14 @@ class Site:
 
 
 @contextlib.contextmanager
-def linked(binaries, sizes=(1, 1), hub=None, edge=None, remote="", users=("app",)):
+def linked(binaries, sizes=(1, 1), hub=None, edge=None, remote="compression: off", users=("app",)):
     """Yields a hub, an edge, and the relay through which each server of the edge dials. `hub`, `edge`: further arguments of Site."""
     with tempfile.TemporaryDirectory(prefix="interop-js-leafs-") as folder, contextlib.ExitStack() as stack:
         ports = free_ports(sizes[0])
         relays = [stack.enter_context(Relay(ports[at % len(ports)])) for at in range(sizes[1])]
         remotes = [", ".join('{ url: "nats://%s:%s@127.0.0.1:%d", account: %s, ignore_discovered_servers: true, %s }' % (
             user, user, relay.port, user.upper(), remote) for user in users) for relay in relays]
-        sites = (Site(binaries[0], "hub", folder, ['listen: "127.0.0.1:%d", compression: off' % port for port in ports], **hub or {}),
+        sites = (Site(binaries[0], "hub", folder, ['listen: "127.0.0.1:%d"' % port for port in ports], **hub or {}),
                  Site(binaries[1], "edge", folder, ['reconnect: "100ms", remotes: [%s]' % text for text in remotes], **edge or {}))
         for site in sites:
             stack.callback(site.stop)
@@ -282,12 +283,13 @@ def namesakes(binaries):
 
 
 def fast_publisher(binaries):
-    """Four times what may wait for the hub's disk: the link is slowed, and no publish is refused."""
+    """Four times what may wait for the hub's disk: the link is slowed, and no publish is refused. With one shard no mail adds to that."""
     count = 20000
-    with linked(binaries, hub={"options": "max_buffered_msgs: %d" % (count // 4)}) as (hub, edge, _), edge.client() as js:
+    limited = {"options": "max_buffered_msgs: %d" % (count // 4), "text": "shards: 1"}
+    with linked(binaries, hub=limited, remote="compression: s2_fast") as (hub, edge, _), edge.client() as js:
         hub.add("S", subjects=["in"])
         edge.fill("in", [0])
-        js.send(b"PUB in 200\r\n%s\r\n" % bytes(200) * count)
+        js.send(b"PUB in 500\r\n%s\r\n" % bytes(500) * count)
         seq = json.loads(js.request("in").body).get("seq")
         expect(seq == count + 2, "the last publish has sequence %s" % seq)
 
