@@ -86,6 +86,8 @@ struct rb_auth_hook;
 
 struct rb_auth_context {
     const struct rb_policy *policy;
+    bool
+        listener_policy; /* not the server's: whoever asks holds it, and knows when it is outdated */
     struct rb_work *work;
     struct rb_auth_hook *hook;        /* NULL: none */
     uint32_t home;                    /* shard index */

@@ -516,10 +516,14 @@ void rb_leaf_take_verdict(struct rb_link *link, const struct rb_verdict *verdict
         rb_conn_refuse_connect(conn, verdict->refusal, verdict->reason);
         return;
     }
-    struct rb_account *account = verdict->account.len == 0
-                                     ? rb_account_of_policy(conn->core, 0)
-                                     : rb_account_find(conn->core, verdict->account);
-    if (account == NULL) {
+    const char *fallback =
+        verdict->identity == RB_IDENTITY_NONE ? rb_leafs_options(leaf->leafs)->account : NULL;
+    struct rb_slice name = verdict->account.len > 0 ? verdict->account : rb_slice_text(fallback);
+    struct rb_account *account =
+        name.len == 0 ? rb_account_of_policy(conn->core, 0) : rb_account_find(conn->core, name);
+    if (leaf->policy != rb_leafs_policy(leaf->leafs)) {
+        rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "configuration changed");
+    } else if (account == NULL) {
         rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "its account is missing");
     } else if (rb_conn_set_identity(conn, verdict)) {
         join_accepted(leaf, account);

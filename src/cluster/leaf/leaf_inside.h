@@ -123,6 +123,8 @@ void rb_leaf_leave(struct rb_leaf *leaf);
 
 /* login.c - credentials in both directions */
 
+/** Returns the policy by which leaf nodes log in now; NULL: no memory. */
+const struct rb_policy *rb_leafs_policy(struct rb_leafs *leafs);
 /** Judges the CONNECT; rb_leaf_take_verdict follows. */
 void rb_leaf_authenticate(struct rb_leaf *leaf);
 /** Ends an accepted connection whose login or permissions a reload has changed. */

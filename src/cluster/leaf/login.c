@@ -57,8 +57,7 @@ static bool fill_policy(struct rb_policy *policy, const struct rb_leaf_options *
     return ok && rb_policy_seal(policy) == RB_OK;
 }
 
-/* Returns the policy for leaf nodes; NULL: no memory. */
-static const struct rb_policy *policy_of(struct rb_leafs *leafs)
+const struct rb_policy *rb_leafs_policy(struct rb_leafs *leafs)
 {
     const struct rb_leaf_options *options = rb_leafs_options(leafs);
     const struct rb_policy *server = leafs->core->settings->policy;
@@ -79,7 +78,7 @@ static const struct rb_policy *policy_of(struct rb_leafs *leafs)
 void rb_leaf_authenticate(struct rb_leaf *leaf)
 {
     struct rb_conn *conn = &leaf->link.conn;
-    const struct rb_policy *policy = policy_of(leaf->leafs);
+    const struct rb_policy *policy = rb_leafs_policy(leaf->leafs);
     const struct rb_connect login = leaf->connect->login;
     if (policy == NULL) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
@@ -93,7 +92,7 @@ void rb_leaf_authenticate(struct rb_leaf *leaf)
 void rb_leaf_revalidate(struct rb_leaf *leaf)
 {
     struct rb_conn *conn = &leaf->link.conn;
-    const struct rb_policy *policy = leaf->policy == NULL ? NULL : policy_of(leaf->leafs);
+    const struct rb_policy *policy = leaf->policy == NULL ? NULL : rb_leafs_policy(leaf->leafs);
     const struct rb_policy_user *user = NULL;
     if (policy == NULL || policy == leaf->policy) {
         return;

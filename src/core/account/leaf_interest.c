@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "core/account/account_inside.h"
-#include "core/conn/conn.h"
 
 /* Origins */
 
@@ -222,16 +221,16 @@ void rb_leaf_interest_apply(struct rb_account *account, const struct rb_leaf_cha
 
 /* Subscriptions of this shard */
 
-static struct rb_leaf_change key_for(const struct rb_sub *sub, struct rb_slice subject,
-                                     struct rb_slice queue)
+static struct rb_leaf_change key_for(const struct rb_account *account, const struct rb_sub *sub,
+                                     struct rb_slice subject, struct rb_slice queue)
 {
-    const struct rb_leaf_end *end = sub->conn->leaf;
+    const struct rb_leaf_end *end = sub->end;
     bool shadow = (sub->flags & RB_SUB_SHADOW) != 0;
     return (struct rb_leaf_change){
         .subject = subject,
         .queue = queue,
         .origin = shadow ? end->shadow_origin : rb_leaf_origin_name(end->origin),
-        .dest = (uint8_t)sub->conn->core->options.shard_index,
+        .dest = (uint8_t)account->core->options.shard_index,
         .flags = (uint8_t)((end->spoke ? RB_LEAF_SPOKE : 0) | (shadow ? RB_LEAF_IMPORTED : 0)),
     };
 }
@@ -239,7 +238,7 @@ static struct rb_leaf_change key_for(const struct rb_sub *sub, struct rb_slice s
 enum rb_err rb_leaf_interest_add(struct rb_account *account, struct rb_slice subject,
                                  struct rb_slice queue, struct rb_sub *sub)
 {
-    const struct rb_leaf_change key = key_for(sub, subject, queue);
+    const struct rb_leaf_change key = key_for(account, sub, subject, queue);
     struct rb_leaf_entry *entry = find_entry(account, &key);
     entry = entry != NULL ? entry : make_entry(account, &key);
     if (entry == NULL) {
@@ -255,7 +254,7 @@ enum rb_err rb_leaf_interest_add(struct rb_account *account, struct rb_slice sub
 void rb_leaf_interest_weigh(struct rb_account *account, struct rb_sub *sub, uint32_t weight)
 {
     const struct rb_leaf_change key =
-        key_for(sub, rb_sublist_subject(&sub->ref), rb_sublist_queue(&sub->ref));
+        key_for(account, sub, rb_sublist_subject(&sub->ref), rb_sublist_queue(&sub->ref));
     struct rb_leaf_entry *entry = find_entry(account, &key);
     rb_assert(entry != NULL);
     uint32_t others = entry->weight - sub->leaf.weight;

@@ -7,6 +7,7 @@
 #include "core/sublist/sublist.h"
 
 struct rb_account;
+struct rb_leaf_end;
 
 #define RB_SUB_SID_INLINE 13
 enum {
@@ -34,7 +35,10 @@ struct rb_sub {
         struct rb_sub *next_member; /* of a leaf node's entry */
     };
     uint64_t delivered;
-    uint64_t max; /* 0: no limit */
+    union {
+        uint64_t max;                  /* 0: no limit */
+        const struct rb_leaf_end *end; /* of a leaf node: conn->leaf */
+    };
     uint16_t sid_len;
     uint8_t flags;
     uint8_t sid[RB_SUB_SID_INLINE]; /* longer ones: allocated bigger */

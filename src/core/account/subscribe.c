@@ -167,8 +167,11 @@ static struct rb_shadow *make_shadow(struct rb_core *core, struct rb_sub *sub)
     if (shadow != NULL) {
         shadow->sub = (struct rb_sub){ .conn = sub->conn,
                                        .flags = RB_SUB_SHADOW | (sub->flags & RB_SUB_LEAF) };
-        shadow->sub.leaf.weight = sub->leaf.weight;
         shadow->of = sub;
+    }
+    if (shadow != NULL && (sub->flags & RB_SUB_LEAF) != 0) {
+        shadow->sub.leaf.weight = sub->leaf.weight;
+        shadow->sub.end = sub->end;
     }
     return shadow;
 }

@@ -461,7 +461,8 @@ void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy, 
         }
     }
     struct rb_auth_context context = rb_conn_auth_context(conn);
-    context.hook = policy == context.policy ? context.hook : NULL;
+    context.listener_policy = policy != context.policy;
+    context.hook = context.listener_policy ? NULL : context.hook;
     context.policy = policy;
     struct rb_auth_wait *wait;
     keep_offer(conn, &request);

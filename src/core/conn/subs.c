@@ -76,6 +76,7 @@ enum rb_err rb_conn_subscribe_leaf(struct rb_conn *conn, struct rb_slice subject
     }
     sub->flags = RB_SUB_LEAF;
     sub->leaf.weight = weight;
+    sub->end = conn->leaf;
     enum rb_err err = rb_account_subscribe(conn->account, subject, queue, sub);
     if (err == RB_OK) {
         err = rb_map_insert(&conn->subs, conn->subs.hash(sub), sub);

@@ -30,7 +30,7 @@ static void finish_job(struct rb_job *job)
     struct rb_auth_wait *wait = rb_auth_wait_of(job);
     const struct rb_auth_context context = *rb_auth_wait_context(wait);
     struct rb_core *core = context.owner;
-    bool outdated = context.policy != core->settings->policy;
+    bool outdated = !context.listener_policy && context.policy != core->settings->policy;
     struct rb_verdict verdict = rb_auth_finish(wait);
     if (outdated && verdict.kind == RB_VERDICT_ACCEPT && verdict.custom == NULL) {
         verdict =

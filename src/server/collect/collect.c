@@ -45,7 +45,7 @@ static void copy_sub(struct rb_report *report, const struct rb_sub *sub, struct 
                                 .sid = rb_report_text(report, rb_slice_of(sub->sid, sub->sid_len)),
                                 .cid = sub->conn->cid,
                                 .msgs = sub->delivered,
-                                .max = sub->max,
+                                .max = (sub->flags & RB_SUB_LEAF) != 0 ? 0 : sub->max,
                                 .account = sub->conn->account->id };
 }
 

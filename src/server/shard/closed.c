@@ -65,7 +65,7 @@ static void copy_subs(const struct rb_conn *conn, struct rb_report_sub *subs, ui
                                           .sid = move(out, rb_slice_of(sub->sid, sub->sid_len)),
                                           .cid = conn->cid,
                                           .msgs = sub->delivered,
-                                          .max = sub->max,
+                                          .max = (sub->flags & RB_SUB_LEAF) != 0 ? 0 : sub->max,
                                           .account = conn->account->id };
     }
 }

@@ -1,0 +1,436 @@
+#!/usr/bin/env python3
+"""Leaf nodes: logins, permissions, refusals, reloads, and peers that misbehave.
+
+  leaf_rules.py --server PATH [--only TEXT]
+
+Mixtures with nats-server ("n") need $NATS_SERVER. The last line printed is "leaf_rules: N passed, N failed, N skipped".
+"""
+
+import base64
+import json
+import os
+import signal
+import socket
+import sys
+import tempfile
+import threading
+
+import peers
+import timing
+from checks import expect, given
+from leaves import ACCOUNTS, Site, block, bodies, remote, url
+from peers import mixtures, sync
+from routes import HASH
+
+SEED = "SUABRICL7E77CA2VCHV46YVZ6Y4YJV5IU7DMGFFFECK52VUHIQGQPHBIAY"  # made up for tests
+PUBLIC = "UDRFS26H4QNUTPQNDCUROX6FWYBS2XJFDPRC5YEWFE3KUQADBC6AEYOY"
+SYSTEM = """
+accounts { A { jetstream: enabled, users: [{ user: a, password: a }] }, SYS { users: [{ user: sys, password: sys }] } }
+system_account: SYS
+"""
+
+
+def joined(site, hub, leaf, hub_user="a"):
+    hub.wait_leafs(1)
+    clients = [site.client(hub, hub_user), site.client(leaf)]
+    sync(clients)
+    return clients
+
+
+def limited(permissions):
+    return "accounts { A { users: [{ user: a, password: a }, { user: l, password: l, permissions: { %s } }] } }\n" % permissions
+
+
+# Logins
+
+LOGINS = {
+    "a user of the block": ("authorization { user: l, password: secret, account: B }", "l:secret", "", "b"),
+    "a hashed password": ('authorization { users: [{ user: k, password: k }, { user: l, password: "%s", account: B }] }' % HASH, "l:secret", "", "b"),
+    "an nkey of the block": ("authorization { nkey: %s, account: B }" % PUBLIC, "", "nkey: " + SEED, "b"),
+    "a user of an account": ("", "b:b", "", "b"),
+}
+
+
+def check_login(binaries, listener, login, more, user):
+    with Site() as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0], more=listener))
+        leaf = site.node(binaries[1], "leaf", block(remotes=[remote(url(site.ports[0], login), more=more)]))
+        joined(site, hub, leaf, user)
+
+
+def check_token(binaries):
+    with Site() as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0]), "authorization { token: secret }\n")
+        site.node(binaries[1], "leaf", block(remotes=[remote(url(site.ports[0], "secret"))]))
+        hub.wait_leafs(1)
+
+
+def check_wrong_logins(ringbus):
+    """A wrong login gets nothing, and the log says why, without the secret."""
+    only_clients = "accounts { A { users: [{ user: a, password: a }, { user: c, password: c, allowed_connection_types: [STANDARD] }] } }\n"
+    with Site() as site:
+        hub = site.node(ringbus, "hub", block(site.ports[0]), only_clients)
+        own = site.client(hub)
+        own.sub("1", "secret.subject")
+        own.flush()
+        for fields, why in (({"pass": "guessed"}, "wrong password"), ({"user": "nobody"}, "unknown user"),
+                            ({"user": "c", "pass": "c"}, "connection type not allowed")):
+            raw = site.raw(site.ports[0], **fields)
+            raw.send(b"LS+ >\r\nLMSG secret.subject 1\r\nx\r\n")
+            expect(raw.end() == "-ERR 'Authorization Violation'\r\n", "%r got %r" % (fields, raw.stream))
+            hub.wait_log("authentication error: " + why)
+        for first in (b"LS+ >\r\n", b"LMSG secret.subject 0\r\n\r\n", b"PING\r\n", b"INFO {}\r\nINFO {}\r\n"):
+            raw = site.raw(site.ports[0])
+            raw.send(first)
+            expect(raw.end() == "-ERR 'Authorization Violation'\r\n", "%r got %r" % (first, raw.stream))
+        for first in (b"CONNECT " + b" " * 70000, b"LMSG a 1000000\r\n", b"CONNECT {\r\n", b"GET / HTTP/1.1\r\n\r\n"):
+            raw = site.raw(site.ports[0])
+            raw.send(first)
+            expect("secret" not in raw.end(), "%.20r got %r" % (first, raw.stream))
+        own.flush()
+        expect(not own.got and "guessed" not in hub.log(), "a stranger has published, or the log has a password")
+        leaf = site.node(ringbus, "leaf", block(remotes=[remote(url(site.ports[0], "a:guessed"))]))
+        leaf.wait_log("(attempt 1): the server answers: Authorization Violation")
+        expect("guessed" not in leaf.log(), "the log has the password")
+
+
+def check_credentials_file(ringbus):
+    """The JWT and a signature go to the hub, from a file as Windows saves it; a missing file is named, and read when it is there."""
+    text = "\ufeff-----BEGIN NATS USER JWT-----\r\nthe.token.itself\r\n------END NATS USER JWT------\r\n\r\n** Keep it secret **\r\n\r\n" \
+           "-----BEGIN USER NKEY SEED-----\r\n%s \r\n------END USER NKEY SEED------" % SEED
+    with Site() as site, tempfile.TemporaryDirectory() as folder, socket.create_server(("127.0.0.1", site.ports[0])) as listener:
+        path = os.path.join(folder, "leaf.creds")
+        with open(path, "w", encoding="utf-8") as file:
+            file.write("nothing yet")
+        leaf = site.node(ringbus, "leaf", block(remotes=[remote(url(site.ports[0], ""), more='credentials: "%s"' % path)]))
+        listener.settimeout(timing.LIMIT)
+
+        def first_line():
+            with listener.accept()[0] as sock:
+                sock.sendall(b'INFO {"server_id":"HUB","client_id":1,"nonce":"abc","info_on_connect":true}\r\n')
+                return sock.makefile("rb").readline()
+
+        expect(first_line() == b"", "a CONNECT without credentials")
+        leaf.wait_log("leaf.creds has no JWT and seed")
+        with open(path, "w", encoding="utf-8", newline="") as file:
+            file.write(text)
+        connect = json.loads(timing.until(first_line)[8:])
+        expect(connect["jwt"] == "the.token.itself" and len(base64.urlsafe_b64decode(connect["sig"] + "==")) == 64 and "nkey" not in connect,
+               "CONNECT is %r" % connect)
+
+
+REFUSALS = (({"lang": "go"}, "attempted to connect to leaf node port"),
+            ({"gateway": "G"}, 'Rejecting connection from gateway "G" on the leafnode port'),
+            ({"cluster": "two words"}, "cluster name cannot contain spaces"),
+            ({"cluster": "_"}, "cluster name is reserved"),
+            ({"cluster": "HUB"}, "remote leafnode has same cluster name"),
+            ({"version": "2.9.25"}, 'connection rejected since minimum version required is "2.10.0"'))
+
+
+def check_refusals(binaries):
+    with Site(2) as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0], more='min_version: "2.10.0"') +
+                        'cluster { name: HUB, listen: "127.0.0.1:%d" }' % site.ports[1],
+                        "accounts { A { users: [{ user: a, password: a }], limits { max_leafnodes: 1 } } }\n")
+        for fields, text in REFUSALS:
+            found = site.raw(site.ports[0], **fields).end()
+            expect("-ERR '%s'" % text in found, "%r got %r" % (fields, found))
+        site.raw(site.ports[0], name="first").lines()
+        expect("maximum account active connections exceeded" in site.raw(site.ports[0], name="second").end(), "max_leafnodes does not count")
+        if hub.ringbus:
+            expect("cannot contain spaces" in site.raw(site.ports[0], cluster="a\r\nRS+").end(), "a line break in the cluster's name")
+
+
+def check_wrong_port(ringbus):
+    with Site() as site:
+        hub = site.node(ringbus, "hub", "")
+        site.node(ringbus, "leaf", block(remotes=[remote(hub.port)])).wait_log("(attempt 1): attempted to connect to wrong port")
+
+
+def check_addresses(ringbus):
+    """A dead URL, a name without an address and a name whose first address may be closed do not keep the leaf node from its hub."""
+    with Site(2) as site:
+        hub = site.node(ringbus, "hub", block(site.ports[0]))
+        urls = url(site.ports[1]), url(site.ports[0], host="no..name"), url(site.ports[0], host="localhost")
+        leaf = site.node(ringbus, "leaf", block(remotes=[remote(*urls, more="no_randomize: true")]).replace("100ms", "1h"))
+        hub.wait_leafs(1)
+        for text in ("refused or unreachable", "the name has no address"):
+            leaf.wait_log(text)
+
+
+def check_return(binaries):
+    """A leaf node that returns takes the place of its old connection, which still hangs, on whatever shard."""
+    with Site(shards=4) as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0]))
+        own, old = site.client(hub), None
+        for _ in range(8):
+            new = site.raw(site.ports[0], name="edge", cluster="edge", remote_account="A")
+            new.send(b"LS+ work team 1\r\n")
+            new.lines()
+            expect(old is None or "Duplicate Remote LeafNode Connection" in old.end(), "the old connection stays")
+            old = new
+        hub.wait_wanted("edge", ["work"])
+        own.pub("work", b"x")
+        expect(old.receive_until(lambda stream: b"LMSG work | team 1" in stream.replace(b"  ", b" ")), "the work went to an old connection")
+
+
+# Permissions
+
+def passed(clients, subjects):
+    """For each direction, the subjects that arrive; both sides subscribe to all."""
+    for client in clients:
+        client.sub("all", "t.>")
+    sync(clients)
+    for at, client in enumerate(clients):
+        for subject in subjects:
+            client.pub(subject, b"%d" % at)
+    sync(clients)
+    return [[subject for subject, _, body in client.got.get("all", ()) if body != str(at)] for at, client in enumerate(clients)]
+
+
+def check_permissions(binaries, padding):
+    """The leaf node's user decides what passes, and what is forbidden does not end the connection."""
+    many = "".join(', "unused.subject.number.%d"' % number for number in range(padding))
+    rules = 'publish { allow: ["t.up.>", "t.both", "mark.>"%s], deny: ["t.up.no"] }, subscribe { allow: ["t.down.*", "t.both", "mark.>"] }' % many
+    with Site() as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0]), limited(rules))
+        leaf = site.node(binaries[1], "leaf", block(remotes=[remote(url(site.ports[0], "l:l"))]))
+        clients = joined(site, hub, leaf)
+        clients[1].sub("forbidden", "t.none")
+        found = passed(clients, ["t.up.yes", "t.up.no", "t.down.yes", "t.both", "t.none"])
+        expect(found == [["t.up.yes", "t.both"], ["t.down.yes", "t.both"]], "passed: %r" % found)
+        expect("Violation" not in hub.log(), "the leaf node broke the rules")
+
+
+def check_deny_lists(binaries):
+    with Site() as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0]))
+        leaf = site.node(binaries[1], "leaf", block(remotes=[remote(site.ports[0], more='deny_imports: ["t.in.>"], deny_exports: ["t.out", "t.{{account-hash()}}"]')]))
+        found = passed(joined(site, hub, leaf), ["t.in.x", "t.out", "t.free", "t.NUmM6cRx"])
+        expect(found == [["t.in.x", "t.free"], ["t.out", "t.free", "t.NUmM6cRx"]], "passed: %r" % found)
+
+
+def check_violations(binaries):
+    """The hub does not rely on the leaf node."""
+    with Site() as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0]), limited('publish: "up", subscribe: "down"'))
+        own = site.client(hub)
+        own.sub("1", "*")
+        own.flush()
+        login = {"user": "l", "pass": "l"}
+        for line, text in ((b"LMSG other 0\r\n\r\n", 'Publish to "other"'), (b"LS+ other\r\n", 'Subscription to "other"')):
+            raw = site.raw(site.ports[0], **login)
+            raw.send(line)
+            expect("-ERR 'Permissions Violation for %s'" % text in raw.end(), "%r got %r" % (line, raw.stream))
+        raw = site.raw(site.ports[0], **login)
+        raw.send(b"LS+ >\r\n")
+        raw.lines()
+        own.pub("other")
+        own.pub("down")
+        raw.receive_until(lambda stream: b"LMSG down" in stream)
+        expect(b"LMSG other" not in raw.stream, "a wildcard got what is forbidden")
+        own.flush()
+        expect([subject for subject, _, _ in own.got["1"]] == ["other", "down"], "the client got %r" % own.got)
+
+
+def check_interest_lines(ringbus):
+    """Interest is announced for its first and last subscriber only, whatever shard or leaf node has them."""
+    def news(raw):
+        return [line for line in raw.lines() if line.endswith(" wanted")]
+
+    with Site(shards=4) as site:
+        hub = site.node(ringbus, "hub", block(site.ports[0]))
+        raws = [site.raw(site.ports[0], name=name, cluster=name[0]) for name in ("x1", "x2", "y", "z")]
+        clients = [site.client(hub) for _ in range(6)]
+
+        def step(actors, line, expected):
+            for actor in actors:
+                actor.send(line)
+                found = [actor.flush()] if actor in clients else news(actor)
+                expect(not any(found), "its own interest returns: %r" % found)
+            found = ["".join(line[2] for line in news(raw)) for raw in raws]
+            expect(found == expected, "after %r: %r, not %r" % (line, found, expected))
+
+        step(raws[:2], b"LS+ wanted\r\n", ["", "", "+", "+"])
+        step(raws[2:3], b"LS+ wanted\r\n", ["+", "+", "", ""])
+        step(raws[3:], b"LS+ wanted\r\n", ["", "", "", ""])
+        step(raws[:3], b"LS- wanted\r\n", ["", "", "", "-"])
+        step(clients, b"SUB wanted 1\r\n", ["", "", "", "+"])
+        step(raws[3:], b"LS- wanted\r\n", ["", "", "", ""])
+        step(clients, b"UNSUB 1\r\n", ["-", "-", "-", "-"])
+
+
+def check_long_list(ringbus):
+    """A leaf node gets all of 60,000 subjects that change while it is told of them."""
+    count = 60000
+    with Site() as site:
+        hub = site.node(ringbus, "hub", block(site.ports[0]))
+        own, other = site.client(hub), site.raw(site.ports[0], name="other")
+        other.send(b"".join(b"LS+ s.%d\r\n" % number for number in range(count)))
+        other.lines()
+        raw = site.raw(site.ports[0], name="late")
+        own.send(b"".join(b"SUB s.%d %d\r\n" % (number, number) for number in range(0, count, 2)))
+        own.flush()
+        other.sock.close()
+        told = set()
+
+        def is_right():
+            for line in raw.lines():
+                if line[3:6] == " s.":
+                    (told.add if line[2] == "+" else told.discard)(int(line[6:]))
+            return told == set(range(0, count, 2))
+
+        expect(timing.until(is_right), "the leaf node knows %d subjects" % len(told))
+
+
+def check_slow_link(ringbus):
+    """A leaf node that reads slowly holds its publisher back, and loses nothing."""
+    count, body = 3000, b"x" * 30000
+    with Site() as site:
+        hub = site.node(ringbus, "hub", block(site.ports[0], more="write_deadline: 10m") + "max_pending: 4MB")
+        raw, own = site.raw(site.ports[0], receive_bytes=65536, name="slow"), site.client(hub)
+        raw.send(b"LS+ bulk\r\n")
+        raw.lines()
+        own.sock.settimeout(timing.LIMIT)
+        publisher = threading.Thread(target=own.send, args=(b"PUB bulk %d\r\n%s\r\n" % (len(body), body) * count,))
+        publisher.start()
+        expect(timing.until(lambda: hub.page("/varz")["stalled_clients"] > 0), "the publisher is not held back")
+        got = 0
+        while got < count * len(body) and raw.receive(timing.LIMIT):
+            got, raw.stream = got + raw.stream.count(b"x"), b""
+        publisher.join()
+        expect(got == count * len(body), "%d of %d messages came" % (got // len(body), count))
+
+
+@timing.timed
+def check_stale(ringbus):
+    with Site() as site:
+        hub = site.node(ringbus, "hub", block(site.ports[0], more="ping_interval: 200ms, ping_max: 2"))
+        leaf = site.node(ringbus, "leaf", block(remotes=[remote(site.ports[0])]))
+        hub.wait_leafs(1)
+        timing.pause(1.5)
+        expect("Stale" not in hub.log(), "a leaf node that answers is stale")
+        leaf.process.send_signal(signal.SIGSTOP)
+        hub.wait_log("Stale Connection")
+        leaf.process.send_signal(signal.SIGCONT)
+        joined(site, hub, leaf)
+
+
+# Reloads and the end
+
+def check_reload_remotes(binaries):
+    """A server without leaf nodes gets a remote for a new account, which is disabled, enabled, compressed otherwise and removed."""
+    only_b = "accounts { B { users: [{ user: b, password: b }] } }\n"
+    with Site() as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0]))
+        leaf = site.node(binaries[1], "leaf", "", only_b)
+        for more, count in (("", 1), ("disabled: true", 0), ("", 1), ("compression: off", 1)):
+            leaf.rewrite(ACCOUNTS + block(remotes=[remote(site.ports[0], more=more)]))
+            expect(timing.until(lambda count=count, more=more: [one["compression"] == "off" for one in leaf.leafs()] == ["off" in more] * count),
+                   "with %r: %r" % (more, leaf.leafs()))
+            hub.wait_leafs(count)
+        joined(site, hub, leaf)
+        leaf.rewrite(only_b)
+        hub.wait_leafs(0)
+
+
+def check_reload_passwords(ringbus):
+    def hub_text(password):
+        return block(site.ports[0], more="authorization { users: [{ user: l, password: %s, account: A }, { user: m, password: m, account: B }] }" % password)
+
+    def leaf_text(password):
+        return block(remotes=[remote(url(site.ports[0], "l:" + password))])
+
+    with Site() as site:
+        hub, leaf = site.node(ringbus, "hub", hub_text("old")), site.node(ringbus, "leaf", leaf_text("old"))
+        other = site.raw(site.ports[0], name="other", user="m", **{"pass": "m"})
+        hub.wait_leafs(2)
+        hub.rewrite(ACCOUNTS + hub_text("new"))
+        hub.wait_log("authentication error: credentials changed")
+        hub.wait_log("authentication error: wrong password")
+        leaf.rewrite(ACCOUNTS + leaf_text("new"))
+        hub.wait_leafs(2)
+        other.lines()
+        expect(other.error is None, "a leaf node with the same password was closed")
+
+
+def check_reload_account(ringbus):
+    """Mappings, imports and permissions of a reload apply to a leaf node that is connected."""
+    def accounts(a="", rules=""):
+        return """accounts { A { users: [{ user: a, password: a }, { user: l, password: l %s }] %s }
+                             B { users: [{ user: b, password: b }], exports: [{ stream: news }] } }\n""" % (rules, a)
+
+    with Site() as site:
+        hub = site.node(ringbus, "hub", block(site.ports[0]), accounts(", mappings: { gone: x }"))
+        leaf = site.node(ringbus, "leaf", block(remotes=[remote(url(site.ports[0], "l:l"))]))
+        own, edge = joined(site, hub, leaf)
+        edge.sub("1", "news")
+        leaf.wait_wanted("hub", ["gone"])
+        hub.wait_wanted("leaf", ["news"])
+        shared = ", mappings: { added: x }, imports: [{ stream: { account: B, subject: news } }]"
+        hub.rewrite(accounts(shared) + block(site.ports[0]))
+        leaf.wait_wanted("hub", ["added"])
+        site.client(hub, "b").pub("news", b"imported")
+        expect(edge.wait(lambda client: bodies(client, "1") == ["imported"]) and "closed" not in hub.log(), "the import does not apply")
+        hub.rewrite(accounts(shared, ', permissions: { subscribe: { deny: "t.no" } }') + block(site.ports[0]))
+        expect(timing.until(lambda: leaf.log().count("Leafnode connection created") == 2), "the leaf node does not connect again")
+        expect(passed([own, edge], ["t.no", "t.yes"])[1] == ["t.yes"], "the new permissions do not apply")
+
+
+def check_lame_duck(ringbus):
+    with Site() as site:
+        hub = site.node(ringbus, "hub", block(site.ports[0]) + "lame_duck_grace_period: 1ms, lame_duck_duration: 30s")
+        raw = site.raw(site.ports[0], name="edge")
+        raw.lines()
+        hub.process.send_signal(signal.SIGUSR2)
+        raw.end()
+        expect(hub.wait_exit() == 0, "the hub does not end")
+
+
+# System accounts and JetStream
+
+def check_system(binaries, hub_js, leaf_js, refused):
+    """`hub_js`, `leaf_js`: the domain, or None without JetStream."""
+    def jetstream(domain, name):
+        return "" if domain is None else 'jetstream { store_dir: "%s/%s" %s }\n' % (folder, name, domain and ", domain: " + domain)
+
+    with tempfile.TemporaryDirectory() as folder, Site() as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[0]) + jetstream(hub_js, "hub"), SYSTEM)
+        leaf = site.node(binaries[1], "site7", block(remotes=[remote(url(site.ports[0], "sys:sys"), account="SYS")]) + jetstream(leaf_js, "leaf"), SYSTEM)
+        if refused:
+            for node in (hub, leaf):
+                node.wait_log('set jetstream { domain: "site7" } on the leaf node')
+            expect(leaf.ringbus or "Extending" not in leaf.log(), "the leaf node gave its JetStream up")
+            return
+        clients = [site.client(hub, "sys"), site.client(leaf, "sys")]
+        sync(clients)
+        clients[0].sub("1", "inbox")
+        clients[0].pub("$SYS.REQ.SERVER.PING", reply="inbox")
+        expect(clients[0].wait(lambda client: len(client.got.get("1", ())) == 2), "the servers' answers: %r" % clients[0].got)
+        sync(clients)
+        expect("set jetstream" not in hub.log() + leaf.log(), "the connection was refused")
+
+
+def cases(ringbus, oracle, certs):
+    def mixed(name, check, kinds, *args):
+        return mixtures(name + " %s", check, ringbus, oracle, kinds, *args)
+
+    for name, login in LOGINS.items():
+        yield from mixed("login as " + name, check_login, "rr rn nr", *login)
+    yield from mixed("login with a token", check_token, "rr rn nr")
+    yield from mixed("refusals", check_refusals, "r n")
+    yield from mixed("a leaf node returns", check_return, "r n")
+    yield from mixed("permissions", check_permissions, "rr rn nr", 0)
+    yield from mixed("long permissions", check_permissions, "rr nr", 5000)
+    yield from mixed("deny lists", check_deny_lists, "rr rn nr")
+    yield from mixed("violations", check_violations, "r n")
+    yield from mixed("reload of remotes", check_reload_remotes, "rr nr")
+    for hub_js, leaf_js, refused in (("", "", True), ("same", "same", True), ("", None, False), ("", "edge", False), ("hub", "", False)):
+        yield from mixed("system accounts with domains %r and %r" % (hub_js, leaf_js), check_system, "rr rn nr", hub_js, leaf_js, refused)
+    for check in (check_wrong_logins, check_credentials_file, check_wrong_port, check_addresses, check_interest_lines, check_long_list,
+                  check_slow_link, check_stale, check_reload_passwords, check_reload_account, check_lame_duck):
+        yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
+
+
+if __name__ == "__main__":
+    sys.exit(peers.run("leaf_rules", cases, with_certs=False))
