@@ -138,8 +138,9 @@ def there_and_back(ringbus, old_binary):
             numbers = list(range(1, len(publisher.sequences) + 1))
             expect(publisher.sequences == numbers, "sequences were skipped or given twice: %s" % publisher.sequences)
             with client(old) as js:
-                js.consumer("ORDERS", "all")
-            expect(work(old, "all", len(numbers)) == numbers, "the stream has other messages than were acknowledged")
+                js.consumer("ORDERS", "all", ack_policy="none")
+                stored = [int(one.body) for one in js.fetch("ORDERS", "all", {"batch": len(numbers)}, len(numbers))]
+            expect(stored == numbers, "%d messages were acknowledged, and the stream has %s" % (len(numbers), stored))
 
 
 def cases(ringbus, oracle, unused):
