@@ -278,7 +278,8 @@ static bool put_record(struct rb_conn *conn, struct rb_slice record)
 }
 
 /* Copies a frame to the wire, a record at a time; `slices` have frame.bytes together. */
-static bool put_frame(struct rb_conn *conn, struct frame frame, const struct rb_slice *slices)
+static bool put_frame(struct rb_conn *conn, struct frame frame, const struct rb_slice *slices,
+                      uint32_t count)
 {
     uint8_t record[RECORD_BYTES], mask[4];
     bool masks = conn->codec->masks;
@@ -287,22 +288,21 @@ static bool put_frame(struct rb_conn *conn, struct frame frame, const struct rb_
     }
     size_t used = rb_ws_header(record, frame.opcode, !frame.continues, !frame.more,
                                frame.compressed, frame.bytes, masks ? mask : NULL);
-    struct rb_slice rest = { NULL, 0 };
-    for (size_t at = 0; at < frame.bytes;) {
-        rest = rest.len > 0 ? rest : *slices++;
-        size_t len = rest.len < sizeof(record) - used ? rest.len : sizeof(record) - used;
-        memcpy(record + used, rest.ptr, len);
-        if (masks) {
-            rb_ws_mask(record + used, len, mask, (uint32_t)at);
-        }
-        rest = rb_slice_of(rest.ptr + len, rest.len - len);
-        at += len;
-        used += len;
-        if (used == sizeof(record) && at < frame.bytes) {
-            if (!put_record(conn, rb_slice_of(record, used))) {
+    uint32_t at = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        for (struct rb_slice rest = slices[i]; rest.len > 0;) {
+            if (used == sizeof(record) && !put_record(conn, rb_slice_of(record, used))) {
                 return false;
             }
-            used = 0;
+            used %= sizeof(record);
+            size_t len = rest.len < sizeof(record) - used ? rest.len : sizeof(record) - used;
+            memcpy(record + used, rest.ptr, len);
+            if (masks) {
+                rb_ws_mask(record + used, len, mask, at);
+            }
+            rest = rb_slice_of(rest.ptr + len, rest.len - len);
+            at += (uint32_t)len;
+            used += len;
         }
     }
     return put_record(conn, rb_slice_of(record, used));
@@ -314,7 +314,7 @@ bool rb_codec_put_control(struct rb_conn *conn, uint8_t opcode, uint16_t code, s
     uint8_t unmasked[RB_WS_HEADER_MAX + 125];
     size_t len = rb_ws_control(unmasked, opcode, code, body);
     struct rb_slice payload = rb_slice_of(unmasked + HEAD_BYTES, len - HEAD_BYTES);
-    return put_frame(conn, (struct frame){ .opcode = opcode, .bytes = payload.len }, &payload);
+    return put_frame(conn, (struct frame){ .opcode = opcode, .bytes = payload.len }, &payload, 1);
 }
 
 /* Sends the first `bytes` of output as one deflated message. */
@@ -341,7 +341,7 @@ static bool compress_output(struct rb_conn *conn, uint64_t bytes)
                                .more = at + len < packed->len,
                                .compressed = true,
                                .bytes = len };
-        put = put_frame(conn, frame, &payload);
+        put = put_frame(conn, frame, &payload, 1);
         at += len;
     }
     rb_buf_release(packed);
@@ -354,7 +354,7 @@ static bool copy_output(struct rb_conn *conn, uint64_t bytes)
     struct front front;
     find_front(conn, bytes, &front);
     bool put = put_frame(conn, (struct frame){ .opcode = RB_WS_OP_BINARY, .bytes = front.bytes },
-                         front.slices);
+                         front.slices, front.count);
     take_front(conn, front.bytes);
     return put;
 }
