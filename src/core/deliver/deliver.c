@@ -388,7 +388,8 @@ INLINE bool deliver_groups_with(struct rb_delivery *d, const struct rb_match *ma
         delivered |= served;
     }
     if (leader_moves && msg->reply.len > 0 &&
-        (delivered || match->plain_count > 0 || rb_dests_any(match->remote))) {
+        (delivered || match->plain_count > 0 || rb_dests_any(match->remote) ||
+         (way != NULL && way->from == RB_FROM_GATEWAY))) {
         struct rb_dests others = { .shards = plain, .peers = match->remote.peers };
         rb_delivery_answer_for_leader(d, match, routed, rb_dests_both(others, routed->dests));
     }
