@@ -122,6 +122,9 @@ struct rb_route_info {
     /** Extra fields of ringbus: the latest version of frames that the server takes, and the number
      * of its homes (core/replication.h); 0: it takes none. */
     uint32_t lanes, homes;
+    /** Extra field "ringbus_roster", on a gateway: the cluster's servers that take frames. */
+    const struct rb_slice *roster;
+    uint32_t roster_count;
     /** Extra field "ringbus_renews": this route replaces all that the sender has to the receiver. */
     bool renews;
     struct rb_slice compression; /* mode that is offered or chosen; empty: none */

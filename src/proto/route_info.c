@@ -103,6 +103,7 @@ size_t rb_route_info_format(uint8_t *out, size_t cap, const struct rb_route_info
     rb_json_optional(&w, RB_S(",\"ringbus\":"), info->ringbus_version);
     write_nonzero(&w, RB_S(",\"ringbus_lanes\":"), info->lanes);
     write_nonzero(&w, RB_S(",\"ringbus_homes\":"), info->homes);
+    rb_json_list(&w, RB_S(",\"ringbus_roster\":["), info->roster, info->roster_count);
     rb_json_true(&w, RB_S(",\"ringbus_renews\":"), info->renews);
     rb_write_slice(&w, RB_S("} \r\n"));
     return w.ok ? rb_writer_len(&w) : 0;
@@ -235,6 +236,7 @@ enum {
     LIST_WS,
     LIST_LEAF,
     LIST_GATEWAY,
+    LIST_ROSTER,
     IMPORT_ALLOW,
     IMPORT_DENY,
     EXPORT_ALLOW,
@@ -293,6 +295,7 @@ static bool read_info(json_t *root, struct rb_route_info *info, const json_t *ar
         { "ringbus", RB_JSON_TEXT, &info->ringbus_version },
         { "ringbus_lanes", RB_JSON_INT, &numbers.lanes },
         { "ringbus_homes", RB_JSON_INT, &numbers.homes },
+        { "ringbus_roster", RB_JSON_TEXTS, &arrays[LIST_ROSTER] },
         { "ringbus_renews", RB_JSON_BOOL, &info->renews },
     };
     if (!json_is_object(root) || !rb_json_read_fields(root, fields, COUNT(fields)) ||
@@ -331,6 +334,7 @@ enum rb_err rb_route_info_parse(struct rb_slice json, struct rb_route_info *ret_
         { arrays[LIST_WS], &info.ws_connect_urls, &info.ws_connect_url_count },
         { arrays[LIST_LEAF], &info.leafnode_urls, &info.leafnode_url_count },
         { arrays[LIST_GATEWAY], &info.gateway_urls, &info.gateway_url_count },
+        { arrays[LIST_ROSTER], &info.roster, &info.roster_count },
         { arrays[IMPORT_ALLOW], &info.import.allow, &info.import.allow_count },
         { arrays[IMPORT_DENY], &info.import.deny, &info.import.deny_count },
         { arrays[EXPORT_ALLOW], &info.export.allow, &info.export.allow_count },

@@ -161,11 +161,19 @@ static struct rb_link_options outbound_options(const struct rb_link_port *port)
 
 void rb_gateway_slot_init(struct rb_gateway_slot *slot, struct rb_gateways *gateways)
 {
+    uint32_t shard_count = gateways->core->options.shard_count;
     slot->gateways = gateways;
+    slot->shard = (uint32_t)(slot - gateways->slots) % shard_count;
+    for (uint32_t number = slot->shard; number < RB_GATEWAYS_MAX; number += shard_count) {
+        slot->neighbours |= UINT64_C(1) << number;
+    }
     slot->port = (struct rb_link_port){ .core = gateways->core,
                                         .label = gateways->port.label,
                                         .type = RB_TYPE_GATEWAY,
                                         .options = outbound_options };
+    if (gateways->replicator != NULL) {
+        gateways->replicator->gateway_ports[slot - gateways->slots] = &slot->port;
+    }
 }
 
 /* A server of the cluster has just dialled this one, and may have been away. */
@@ -184,6 +192,10 @@ static void notice_arrival(struct rb_gateway_slot *slot)
 
 void rb_gateway_slot_update(struct rb_gateway_slot *slot, const struct rb_gateway_about *before)
 {
+    bool is_new = slot->about.ref.generation != before->ref.generation;
+    if (is_new && slot->gateways->members != NULL) {
+        rb_members_set_distant(slot->gateways->members, slot->about.ref.number, NULL, 0, "");
+    }
     if (slot->about.name[0] == '\0') {
         return;
     }
@@ -193,7 +205,6 @@ void rb_gateway_slot_update(struct rb_gateway_slot *slot, const struct rb_gatewa
                    slot->about.name);
         return;
     }
-    bool is_new = slot->about.ref.generation != before->ref.generation;
     bool arrived = slot->about.arrivals != before->arrivals;
     if (is_new) {
         begin_anew(slot->dialer);

@@ -14,6 +14,8 @@
 #include "cluster/link/dialer.h"
 #include "cluster/members/gateway_table.h"
 #include "cluster/members/members.h"
+#include "cluster/replication/frame.h"
+#include "cluster/replication/replicator.h"
 #include "core/account/replies.h"
 #include "core/deliver/way.h"
 #include "proto/node_hash.h"
@@ -55,6 +57,8 @@ struct rb_gateway {
 /** Another cluster, as one shard knows it. */
 struct rb_gateway_slot {
     struct rb_gateway *outbound;   /* established, on this shard; NULL: none */
+    uint32_t shard;                /* which dials it */
+    uint64_t neighbours;           /* all clusters of that shard */
     struct rb_gateway_about about; /* a copy of the table's */
     char hash[RB_NODE_HASH_LEN + 1];
     /* On the shard that dials it: */
@@ -76,16 +80,18 @@ struct rb_gateway_peer {
 struct rb_gateways {
     struct rb_core *core;
     struct rb_gateway_table *table;
-    struct rb_members *members;  /* NULL: the server has no cluster block */
-    uint64_t seen, members_seen; /* changes of those two */
-    struct rb_link_port port;    /* of inbound connections */
-    struct rb_list all;          /* by conn.link_all, in the order of their cids */
-    uint32_t inbound_count;      /* of those, established */
+    struct rb_members *members;       /* NULL: the server has no cluster block */
+    struct rb_replicator *replicator; /* the same */
+    uint64_t seen, members_seen;      /* changes of the table and the members */
+    struct rb_link_port port;         /* of inbound connections */
+    struct rb_list all;               /* by conn.link_all, in the order of their cids */
+    uint32_t inbound_count;           /* of those, established */
     bool stopping;
     bool withheld;       /* interest of an account that the configuration lacks */
     bool peer_jetstream; /* another server of this cluster has had JetStream */
     uint64_t info_hash;  /* of the parts of INFO that change */
-    uint64_t jetstreams; /* live clusters that have JetStream */
+    uint64_t apart;      /* live clusters that have another JetStream */
+    char peer_domain[RB_LINK_TEXT_MAX];
     struct rb_log_limit jetstream_limit;
     struct rb_match_hint hint;
     struct rb_gateway_slot slots[RB_GATEWAYS_MAX];
@@ -192,12 +198,14 @@ uint64_t rb_gateways_named_by(const struct rb_gateways *gateways, struct rb_slic
 void rb_gateways_take_reply(void *ctx, struct rb_account *account, const struct rb_msg *msg);
 
 /* jetstream.c */
-/** True if a server of this cluster has JetStream. */
-bool rb_gateways_have_jetstream(const struct rb_gateways *gateways);
+/** Fills in what INFO says of JetStream, and returns a hash of that. `roster` NULL: no servers. */
+uint64_t rb_gateways_describe_jetstream(const struct rb_gateways *gateways,
+                                        struct rb_roster *roster, struct rb_route_info *info);
+bool rb_gateways_is_apart(const struct rb_gateways *gateways, const struct rb_gateway_about *about);
 /** Notes what an INFO or a subscription on an outbound connection says of JetStream there. */
 void rb_gateway_note_jetstream(struct rb_gateway *gateway, const struct rb_route_info *info);
 void rb_gateway_note_subject(struct rb_gateway *gateway, struct rb_slice subject);
-/** Returns those of `jetstreams` that must not get a message. */
+/** Returns those of `apart` that must not get a message. */
 uint64_t rb_gateways_barred(struct rb_gateways *gateways, struct rb_slice subject);
 /** False: the message is meant for the JetStream of the cluster that it comes from. */
 bool rb_gateway_may_enter(const struct rb_gateway *gateway, struct rb_slice subject);

@@ -76,8 +76,11 @@ static void update_peers(struct rb_gateways *gateways)
             struct rb_member member = rb_members_get(gateways->members, number);
             peer->ref = member.ref;
             rb_node_hash(rb_slice_text(member.id), peer->id_hash);
-            gateways->peer_jetstream |=
-                member.replication.homes > 0 || member.replication.foreign_jetstream;
+            if (member.replication.homes > 0 || member.replication.foreign_jetstream) {
+                gateways->peer_jetstream = true;
+                memcpy(gateways->peer_domain, member.replication.domain,
+                       sizeof(gateways->peer_domain));
+            }
         }
     }
 }
@@ -85,7 +88,7 @@ static void update_peers(struct rb_gateways *gateways)
 static void update_slots(struct rb_gateways *gateways)
 {
     struct rb_core *core = gateways->core;
-    core->gateways.live = gateways->jetstreams = 0;
+    core->gateways.live = gateways->apart = 0;
     for (uint32_t number = 0; number < RB_GATEWAYS_MAX; number++) {
         struct rb_gateway_slot *slot = &gateways->slots[number];
         const struct rb_gateway_about before = slot->about;
@@ -94,9 +97,8 @@ static void update_slots(struct rb_gateways *gateways)
             rb_node_hash(rb_slice_text(slot->about.name), slot->hash);
         }
         core->gateways.live |= (uint64_t)(slot->about.outbound.cid != 0) << number;
-        gateways->jetstreams |= (uint64_t)slot->about.outbound.jetstream << number;
-        if (number % core->options.shard_count == core->options.shard_index &&
-            !gateways->stopping) {
+        gateways->apart |= (uint64_t)rb_gateways_is_apart(gateways, &slot->about) << number;
+        if (slot->shard == core->options.shard_index && !gateways->stopping) {
             rb_gateway_slot_update(slot, &before);
         }
     }
@@ -139,7 +141,7 @@ static void accept_link(void *ctx, const struct rb_event *event)
 }
 
 enum rb_err rb_gateways_create(struct rb_core *core, struct rb_gateway_table *table,
-                               struct rb_members *members, struct rb_gateways **ret_gateways)
+                               struct rb_replicator *replicator, struct rb_gateways **ret_gateways)
 {
     struct rb_gateways *gateways = rb_alloc(core->budget, sizeof(*gateways));
     if (gateways == NULL) {
@@ -147,13 +149,17 @@ enum rb_err rb_gateways_create(struct rb_core *core, struct rb_gateway_table *ta
     }
     gateways->core = core;
     gateways->table = table;
-    gateways->members = members;
+    gateways->replicator = replicator;
+    gateways->members = replicator == NULL ? NULL : replicator->members;
     gateways->jetstream_limit.interval_ns = LOG_INTERVAL_NS;
-    gateways->port = (struct rb_link_port){ .core = core,
-                                            .label = "Gateway",
-                                            .type = RB_TYPE_GATEWAY,
-                                            .accept_bytes = sizeof(struct rb_gateway),
-                                            .options = inbound_options };
+    gateways->port =
+        (struct rb_link_port){ .core = core,
+                               .label = "Gateway",
+                               .type = RB_TYPE_GATEWAY,
+                               .accept_bytes = rb_gateway_kind.bytes > rb_replication_inbound.bytes
+                                                   ? rb_gateway_kind.bytes
+                                                   : rb_replication_inbound.bytes,
+                               .options = inbound_options };
     rb_gateways_hook_port(&gateways->port);
     rb_list_init(&gateways->port.anonymous);
     rb_list_init(&gateways->all);

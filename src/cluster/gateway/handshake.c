@@ -12,14 +12,23 @@
 
 /* This server */
 
-/* Lists the addresses of this cluster's servers, this one's first. Returns their bytes. */
-static size_t list_own_urls(const struct rb_gateways *gateways, struct rb_gateway_urls *urls)
+/* INFO about this server, and the texts that it points to. */
+struct own_info {
+    struct rb_route_info info;
+    struct rb_endpoint endpoint;
+    struct rb_gateway_urls urls; /* this server's first */
+    struct rb_roster roster;
+};
+
+/* Returns a hash of the parts that change. `trusted`: the other side has logged in. */
+static uint64_t describe(const struct rb_gateways *gateways, bool trusted, struct own_info *own)
 {
     const struct rb_core *core = gateways->core;
+    struct rb_gateway_urls *urls = &own->urls;
     char text[RB_ENDPOINT_TEXT_MAX];
-    struct rb_slice own = rb_endpoint_advertised(&core->settings->gateway_advertised,
+    struct rb_slice url = rb_endpoint_advertised(&core->settings->gateway_advertised,
                                                  core->options.gateway_port, text);
-    size_t len = (size_t)snprintf(urls->text, sizeof(urls->text), "%.*s", RB_S_ARG(own)) + 1;
+    size_t len = (size_t)snprintf(urls->text, sizeof(urls->text), "%.*s", RB_S_ARG(url)) + 1;
     if (gateways->members != NULL) {
         len += rb_members_urls(gateways->members, RB_URLS_GATEWAY, urls->text + len,
                                sizeof(urls->text) - len);
@@ -29,28 +38,27 @@ static size_t list_own_urls(const struct rb_gateways *gateways, struct rb_gatewa
          at += strlen(urls->text + at) + 1) {
         urls->items[urls->count++] = rb_slice_text(urls->text + at);
     }
-    return len;
+    own->endpoint = (struct rb_endpoint){ 0 };
+    (void)rb_gateway_endpoint(url, &own->endpoint);
+    own->info =
+        (struct rb_route_info){ .host = rb_slice_text(own->endpoint.host),
+                                .port = own->endpoint.port,
+                                .proto = PROTO_TRACES,
+                                .gateway = rb_slice_text(rb_gateways_options(gateways)->name),
+                                .gateway_url = rb_slice_of(urls->text, url.len),
+                                .gateway_urls = urls->items,
+                                .gateway_url_count = urls->count,
+                                .gateway_nrp = true,
+                                .gateway_iom = true };
+    return rb_slice_hash(rb_slice_of(urls->text, len)) +
+           rb_gateways_describe_jetstream(gateways, trusted ? &own->roster : NULL, &own->info);
 }
 
-static void send_info(const struct rb_gateways *gateways, struct rb_link *link)
+static void send_info(const struct rb_gateways *gateways, struct rb_link *link, bool trusted)
 {
-    const struct rb_core *core = gateways->core;
-    struct rb_gateway_urls urls;
-    struct rb_endpoint own = { 0 };
-    (void)list_own_urls(gateways, &urls);
-    (void)rb_gateway_endpoint(urls.items[0], &own);
-    struct rb_route_info info = { .host = rb_slice_text(own.host),
-                                  .port = own.port,
-                                  .proto = PROTO_TRACES,
-                                  .jetstream = rb_gateways_have_jetstream(gateways),
-                                  .domain = core->options.info.domain,
-                                  .gateway = rb_slice_text(rb_gateways_options(gateways)->name),
-                                  .gateway_url = urls.items[0],
-                                  .gateway_urls = urls.items,
-                                  .gateway_url_count = urls.count,
-                                  .gateway_nrp = true,
-                                  .gateway_iom = true };
-    rb_link_send_info(link, &info);
+    struct own_info own;
+    (void)describe(gateways, trusted, &own);
+    rb_link_send_info(link, &own.info);
 }
 
 static void send_gossip(struct rb_gateway *gateway)
@@ -64,23 +72,16 @@ static void send_gossip(struct rb_gateway *gateway)
     }
 }
 
-/* Returns a hash of the parts of INFO that change. */
-static uint64_t hash_info(const struct rb_gateways *gateways)
-{
-    struct rb_gateway_urls urls;
-    return rb_slice_hash(rb_slice_of(urls.text, list_own_urls(gateways, &urls))) +
-           rb_gateways_have_jetstream(gateways);
-}
-
 void rb_gateways_send_news(struct rb_gateways *gateways)
 {
+    struct own_info own;
     uint64_t before = gateways->info_hash;
-    gateways->info_hash = hash_info(gateways);
+    gateways->info_hash = describe(gateways, true, &own);
     for (struct rb_gateway *gateway = NULL;
          (gateway = rb_gateway_next(gateways, gateway)) != NULL;) {
         if (rb_gateway_listens(gateway)) {
             if (gateways->info_hash != before) {
-                send_info(gateways, &gateway->link);
+                rb_link_send_info(&gateway->link, &own.info);
             }
             send_gossip(gateway);
         }
@@ -157,7 +158,7 @@ static void log_in(struct rb_gateway *gateway, const struct rb_route_info *info)
     memcpy(gateway->about.server_id, link->peer_id, sizeof(link->peer_id));
     memcpy(gateway->about.server_name, link->peer_name, sizeof(link->peer_name));
     rb_link_send_connect(link, &connect, true);
-    send_info(gateway->gateways, link);
+    send_info(gateway->gateways, link, false);
     rb_gateway_ping(gateway);
     rb_link_arm(link, options->auth_timeout_ns + options->ping_interval_ns);
 }
@@ -198,7 +199,7 @@ static void read_outbound(struct rb_gateway *gateway, const struct rb_route_info
 
 static void greet(struct rb_link *link)
 {
-    send_info(RB_CONTAINER(link->port, struct rb_gateways, port), link);
+    send_info(RB_CONTAINER(link->port, struct rb_gateways, port), link, false);
 }
 
 static bool screen(struct rb_link *link, const struct rb_route_connect *connect)
@@ -210,14 +211,13 @@ static bool screen(struct rb_link *link, const struct rb_route_connect *connect)
     return rb_conn_open(&link->conn);
 }
 
-static void reject(struct rb_gateway *gateway, const char *why)
+static void reject(const struct rb_gateways *gateways, struct rb_link *link, const char *why)
 {
-    struct rb_link *link = &gateway->link;
     char text[2 * RB_LINK_TEXT_MAX];
     rb_conn_log(&link->conn, RB_LOG_ERR, "Rejecting connection from gateway \"%s\": %s",
                 link->peer_cluster, why);
     (void)snprintf(text, sizeof(text), "Connection to gateway \"%s\" rejected",
-                   rb_gateways_options(gateway->gateways)->name);
+                   rb_gateways_options(gateways)->name);
     rb_link_refuse(link, RB_CLOSE_WRONG_GATEWAY, text);
 }
 
@@ -225,13 +225,16 @@ static void admit(struct rb_link *link)
 {
     struct rb_gateways *gateways = RB_CONTAINER(link->port, struct rb_gateways, port);
     const struct rb_gateway_options *options = rb_gateways_options(gateways);
-    rb_link_admit(link, &rb_gateway_kind);
-    struct rb_gateway *gateway = rb_gateway_init(gateways, link);
     if (strcmp(link->peer_cluster, options->name) == 0) {
-        reject(gateway, "that is the name of this cluster");
+        reject(gateways, link, "that is the name of this cluster");
     } else if (options->reject_unknown &&
                rb_gateways_configured(gateways, link->peer_cluster) == options->remote_count) {
-        reject(gateway, "it is not in \"gateways\", and reject_unknown_cluster is set");
+        reject(gateways, link, "it is not in \"gateways\", and reject_unknown_cluster is set");
+    } else if (link->hello.version != 0 && gateways->replicator != NULL) {
+        rb_replicator_admit(gateways->replicator, link);
+    } else {
+        rb_link_admit(link, &rb_gateway_kind);
+        (void)rb_gateway_init(gateways, link);
     }
 }
 
@@ -240,7 +243,7 @@ static void register_inbound(struct rb_gateway *gateway, const struct rb_route_i
     struct rb_gateways *gateways = gateway->gateways;
     struct rb_link *link = &gateway->link;
     if (!rb_gateway_table_arrive(gateways->table, info, &gateway->ref)) {
-        reject(gateway, "its name is invalid, or too many clusters are known");
+        reject(gateways, link, "its name is invalid, or too many clusters are known");
         return;
     }
     rb_conn_log(&link->conn, RB_LOG_INF, "Inbound gateway connection from \"%s\" (%s) registered",
@@ -248,7 +251,8 @@ static void register_inbound(struct rb_gateway *gateway, const struct rb_route_i
     gateway->state = RB_GATEWAY_ESTABLISHED;
     gateway->about.ringbus = info->ringbus_version.len > 0;
     gateways->inbound_count++;
-    send_info(gateways, link); /* it may have changed during the login */
+    gateways->info_hash = 0; /* the next change is told, even if it undoes the last one */
+    send_info(gateways, link, true);
     send_gossip(gateway);
     rb_gateway_ping(gateway);
     rb_gateway_replay(gateway);

@@ -7,30 +7,39 @@
 
 #define NOBODY RB_GATEWAYS_MAX
 
-/* One cluster's copy of a message. */
+/* Clusters that get the same line, and whose connections one shard has. */
 struct target {
     struct rb_gateways *gateways;
     struct rb_account *account;
-    uint32_t number;
+    uint64_t clusters;
     struct rb_link_line line;
 };
 
+static uint32_t first_of(uint64_t clusters)
+{
+    return (uint32_t)__builtin_ctzll(clusters);
+}
+
 static bool write_msg(const struct target *to, const struct rb_msg *msg)
 {
-    struct rb_gateway *gateway = to->gateways->slots[to->number].outbound;
-    return gateway != NULL && rb_conn_open(&gateway->link.conn) &&
-           rb_link_send_msg(&gateway->link, to->account, &to->line, msg);
+    bool sent = false;
+    for (uint64_t rest = to->clusters; rest != 0; rest &= rest - 1) {
+        struct rb_gateway *gateway = to->gateways->slots[first_of(rest)].outbound;
+        sent |= gateway != NULL && rb_conn_open(&gateway->link.conn) &&
+                rb_link_send_msg(&gateway->link, to->account, &to->line, msg);
+    }
+    return sent;
 }
 
 static bool send_to(void *ctx, const struct rb_msg *msg)
 {
     const struct target *to = ctx;
     const struct rb_core *core = to->gateways->core;
-    uint32_t shard = to->number % core->options.shard_count;
+    uint32_t shard = to->gateways->slots[first_of(to->clusters)].shard;
     if (shard == core->options.shard_index) {
         return write_msg(to, msg);
     }
-    const struct rb_forward forward = { .to = RB_FORWARD_GATEWAYS, .number = to->number };
+    const struct rb_forward forward = { .to = RB_FORWARD_GATEWAYS, .number = to->clusters };
     return core->shards.forward(core->shards.ctx, shard, &forward, to->account->id, msg,
                                 to->line.queues, to->line.queue_count);
 }
@@ -42,7 +51,7 @@ static void send_mailed(void *ctx, const struct rb_forward *forward, struct rb_a
     const struct target to = {
         ctx,
         account,
-        (uint32_t)forward->number,
+        forward->number,
         { .account = account->name, .queues = queues, .queue_count = queue_count }
     };
     if (account->name.len > 0) { /* else a reload has yet to reach this shard */
@@ -52,7 +61,7 @@ static void send_mailed(void *ctx, const struct rb_forward *forward, struct rb_a
 
 __attribute__((noinline, cold)) static bool send_traced(struct target *to, const struct rb_msg *msg)
 {
-    const struct rb_gateway_about *remote = &to->gateways->slots[to->number].about;
+    const struct rb_gateway_about *remote = &to->gateways->slots[first_of(to->clusters)].about;
     struct rb_peer_about about = { .kind = RB_TRACE_GATEWAY,
                                    .cid = remote->outbound.cid,
                                    .traces = remote->outbound.traces };
@@ -104,7 +113,7 @@ static void list_groups(struct target *to, const struct rb_match *match, const s
     struct rb_gateways *gateways = to->gateways;
     uint32_t count = 0;
     for (uint32_t i = 0; i < group_count_of(match); i++) {
-        if (gateways->chosen[i] == to->number) {
+        if (gateways->chosen[i] == first_of(to->clusters)) {
             gateways->queues[count++] = match->groups[i].queue;
         }
     }
@@ -130,11 +139,13 @@ static bool send_all(struct target to, uint64_t clusters, uint64_t chosen,
         mapped.reply = rb_gateways_map_reply(to.gateways, to.account, msg->reply);
         msg = &mapped;
     }
-    for (; clusters != 0; clusters &= clusters - 1) {
-        to.number = (uint32_t)__builtin_ctzll(clusters);
+    for (; clusters != 0; clusters &= ~to.clusters) {
+        to.clusters = clusters & -clusters;
         to.line.queue_count = 0;
-        if ((chosen >> to.number & 1) != 0) {
+        if ((chosen & to.clusters) != 0) {
             list_groups(&to, match, msg);
+        } else if (msg->trace == NULL) {
+            to.clusters = clusters & ~chosen & to.gateways->slots[first_of(clusters)].neighbours;
         }
         sent |= msg->trace == NULL ? send_to(&to, msg) : send_traced(&to, msg);
     }
@@ -148,7 +159,7 @@ static bool send_msg(void *ctx, struct rb_account *account, const struct rb_msg 
                      const struct rb_way *way)
 {
     struct rb_gateways *gateways = ctx;
-    const struct target to = { gateways, account, NOBODY, { .account = account->name } };
+    const struct target to = { gateways, account, 0, { .account = account->name } };
     if (rb_reply_is_mapped(msg->subject)) {
         return send_all(to, rb_gateways_named_by(gateways, msg->subject), 0, NULL, msg);
     }
@@ -161,7 +172,7 @@ static bool send_msg(void *ctx, struct rb_account *account, const struct rb_msg 
         return false;
     }
     uint64_t able = account->core->gateways.live;
-    if (gateways->jetstreams != 0 && msg->subject.ptr[0] == '$') {
+    if (gateways->apart != 0 && msg->subject.ptr[0] == '$') {
         able &= ~rb_gateways_barred(gateways, msg->subject);
     }
     uint64_t chosen = choose(gateways, match, way, able);

@@ -89,6 +89,18 @@ struct rb_gateway_about rb_gateway_table_get(struct rb_gateway_table *table, uin
     return about;
 }
 
+void rb_gateway_table_missing(struct rb_gateway_table *table, char *out, size_t cap)
+{
+    for (uint32_t i = 0; table != NULL && i < RB_GATEWAYS_MAX; i++) {
+        const struct rb_gateway_about about = rb_gateway_table_get(table, i);
+        size_t len = strlen(out);
+        if (about.configured && about.outbound.cid == 0) {
+            (void)snprintf(out + len, cap - len, "%sgateway %s: no connection", len > 0 ? "; " : "",
+                           about.name);
+        }
+    }
+}
+
 /* Addresses */
 
 /* True for a name or address that is safe to log. */
@@ -338,6 +350,20 @@ void rb_gateway_table_set_urls(struct rb_gateway_table *table, struct rb_gateway
         remote->order = ++table->order;
     }
     unlock(table, sets);
+}
+
+void rb_gateway_table_set_shared(struct rb_gateway_table *table,
+                                 bool (*has)(const void *ctx, const char *name), const void *ctx)
+{
+    bool changed = false;
+    pthread_mutex_lock(&table->lock);
+    for (uint32_t i = 0; i < RB_GATEWAYS_MAX; i++) {
+        struct rb_gateway_about *about = &table->remotes[i].about;
+        bool shared = about->name[0] != '\0' && has(ctx, about->name);
+        changed |= shared != about->shared;
+        about->shared = shared;
+    }
+    unlock(table, changed);
 }
 
 void rb_gateway_table_count(struct rb_gateway_table *table, uint32_t number, bool outbound,

@@ -45,13 +45,15 @@ struct rb_gateway_outbound {
     char server_id[RB_LINK_TEXT_MAX], server_name[RB_LINK_TEXT_MAX];
     char domain[RB_LINK_TEXT_MAX]; /* of the cluster's JetStream */
     bool ringbus, traces, jetstream;
-    bool settled; /* `jetstream` is known */
+    bool clustered; /* that JetStream can form a meta group with others */
+    bool settled;   /* `jetstream` is known */
 };
 
 struct rb_gateway_about {
     struct rb_gateway_ref ref;
     char name[RB_LINK_TEXT_MAX]; /* empty: the number is free */
     bool configured;
+    bool shared; /* this server's meta group has a server there */
     uint32_t inbound_count;
     uint32_t arrivals;       /* counts inbound connections as they begin */
     uint64_t superseded_cid; /* an outbound connection whose server has started anew */
@@ -59,6 +61,9 @@ struct rb_gateway_about {
     uint64_t in_msgs, in_bytes, out_msgs, out_bytes; /* of all connections so far */
 };
 struct rb_gateway_about rb_gateway_table_get(struct rb_gateway_table *table, uint32_t number);
+
+/** Appends to the text in `out` which configured clusters are not connected. `table` may be NULL. */
+void rb_gateway_table_missing(struct rb_gateway_table *table, char *out, size_t cap);
 
 /** Addresses, "host:port" each: first the configured ones. */
 struct rb_gateway_urls {
@@ -105,6 +110,9 @@ void rb_gateway_table_set_outbound(struct rb_gateway_table *table, struct rb_gat
 /** Replaces the discovered addresses by those that a server of the cluster has sent. */
 void rb_gateway_table_set_urls(struct rb_gateway_table *table, struct rb_gateway_ref ref,
                                const struct rb_route_info *info);
+/** Sets `shared` for the clusters of which `has` says so. It is called with the lock. */
+void rb_gateway_table_set_shared(struct rb_gateway_table *table,
+                                 bool (*has)(const void *ctx, const char *name), const void *ctx);
 /** Adds to a cluster's counters. Takes no lock. */
 void rb_gateway_table_count(struct rb_gateway_table *table, uint32_t number, bool outbound,
                             uint64_t msgs, uint64_t bytes);

@@ -375,7 +375,10 @@ uint64_t rb_members_live(const struct rb_members *members)
 
 bool rb_members_is_there(const struct rb_members *members, struct rb_member_ref ref)
 {
-    return atomic_load(&members->members[ref.peer].generation) == ref.generation;
+    return atomic_load(ref.peer < RB_PEERS_MAX
+                           ? &members->members[ref.peer].generation
+                           : &members->distant[ref.peer - RB_PEERS_MAX].generation) ==
+           ref.generation;
 }
 
 bool rb_members_holds(const struct rb_members *members, const struct rb_joined *joined)

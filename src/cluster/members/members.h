@@ -15,7 +15,9 @@
  * 3. When two servers dial each other at once, each has registered the link that it dialled before
  *    it hears of the other one. The one dialled by the server with the smaller id stays. A
  *    nats-server keeps its own, so this server gives way. The route that ends has carried nothing.
- * 4. Each change is counted and wakes all shards, which then handle their part of it.
+  * 4. Each change is counted and wakes all shards, which then handle their part of it.
+ * 5. Servers of other clusters that share this one's JetStream are *distant*. They have no routes,
+ *    and their numbers begin at RB_PEERS_MAX.
  */
 #pragma once
 
@@ -31,6 +33,7 @@
  */
 #define RB_ROUTE_SLOTS_MAX (RB_ROUTE_POOL_MAX + RB_ROUTE_PINNED_MAX)
 #define RB_NO_SHARD UINT32_MAX
+#define RB_MEMBERS_MAX (2 * RB_PEERS_MAX) /* peers and distant servers */
 
 struct rb_gateway_table;
 struct rb_members;
@@ -73,8 +76,9 @@ struct rb_route_pool {
 
 /** Whether and where a peer accepts replication links. */
 struct rb_member_replication {
-    uint32_t homes;         /* 0: it accepts none */
-    bool foreign_jetstream; /* it is a nats-server with JetStream */
+    uint32_t homes;                  /* 0: it accepts none */
+    bool foreign_jetstream;          /* it is a nats-server with JetStream */
+    char domain[RB_MEMBER_TEXT_MAX]; /* of its JetStream */
     struct rb_endpoint endpoint;
     char tls_host[RB_MEMBER_TEXT_MAX]; /* the name that its certificate must have */
 };
@@ -162,7 +166,8 @@ struct rb_member {
     enum rb_member_state state;
     struct rb_member_ref ref;
     char id[RB_MEMBER_TEXT_MAX], name[RB_MEMBER_TEXT_MAX], address[RB_MEMBER_TEXT_MAX];
-    uint64_t order; /* counts the peers as they join */
+    uint64_t order;   /* counts the peers as they join */
+    uint32_t gateway; /* of a distant server: its cluster's number */
     bool ringbus, explicit;
     bool accepted;      /* the peer dialled its first route */
     bool authenticated; /* one of the two has accepted the other's login */
@@ -229,6 +234,23 @@ struct rb_members_count {
     uint32_t peers, routes;
 };
 struct rb_members_count rb_members_count(const struct rb_members *members);
+
+/* Distant servers (distant.c) */
+
+/** The servers of this cluster that take frames, as other clusters are told. */
+struct rb_roster {
+    uint32_t count;
+    struct rb_slice items[RB_PEERS_MAX + 1];
+    char text[16384];
+};
+/** `homes` and `url` are this server's. Returns the bytes of `text`. */
+size_t rb_members_roster(struct rb_members *members, uint32_t homes, struct rb_slice url,
+                         struct rb_roster *ret_roster);
+/** Replaces the servers of the cluster with that number. `tls_host`: its certificates' name. */
+void rb_members_set_distant(struct rb_members *members, uint32_t gateway,
+                            const struct rb_slice *roster, uint32_t count, const char *tls_host);
+/** True if a distant server has that number. */
+bool rb_members_is_distant(const struct rb_members *members, uint32_t peer);
 
 /* Reloads (renew.c) */
 

@@ -31,6 +31,11 @@ struct member {
     _Atomic uint32_t serials[RB_ROUTE_SLOTS_MAX];
 };
 
+struct distant {
+    struct rb_member about;
+    _Atomic uint32_t generation; /* odd: the server is there */
+};
+
 /** A configured route (discovery.c). */
 struct target {
     char host[RB_MEMBER_TEXT_MAX], why[RB_WHY_MAX]; /* the name has no address */
@@ -55,6 +60,7 @@ struct rb_members {
     char refuser[RB_MEMBER_TEXT_MAX];
     struct rb_dedicated dedicated;
     struct member members[RB_PEERS_MAX];
+    struct distant distant[RB_PEERS_MAX];
     uint32_t target_count;
     struct target targets[RB_PEERS_MAX];
 };

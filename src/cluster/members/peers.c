@@ -6,7 +6,9 @@
 
 struct rb_member rb_members_get(struct rb_members *members, uint32_t peer)
 {
-    struct rb_member about = rb_members_lock(members, peer)->about;
+    pthread_mutex_lock(&members->lock);
+    struct rb_member about = peer < RB_PEERS_MAX ? members->members[peer].about
+                                                 : members->distant[peer - RB_PEERS_MAX].about;
     pthread_mutex_unlock(&members->lock);
     return about;
 }

@@ -181,10 +181,13 @@ static void refuse(struct rb_link *link, enum rb_log_level level, const char *te
     rb_link_refuse(link, RB_CLOSE_PROTOCOL, text);
 }
 
-static const struct rb_replication_peer *find_peer(const struct rb_replicator *home, const char *id)
+/* The login of a gateway does not count for a server of this cluster, nor the reverse. */
+static const struct rb_replication_peer *find_peer(const struct rb_replicator *home,
+                                                   const struct rb_link *link)
 {
-    for (uint32_t i = 0; i < RB_PEERS_MAX; i++) {
-        if (home->peers[i] != NULL && strcmp(home->peers[i]->id, id) == 0) {
+    for (uint32_t i = 0; i < RB_MEMBERS_MAX; i++) {
+        if (home->peers[i] != NULL && home->peers[i]->port->type == link->conn.type &&
+            strcmp(home->peers[i]->id, link->peer_id) == 0) {
             return home->peers[i];
         }
     }
@@ -195,7 +198,7 @@ void rb_replicator_admit(struct rb_replicator *home, struct rb_link *link)
 {
     const struct rb_lane_hello *hello = &link->hello;
     rb_replicator_update(home);
-    const struct rb_replication_peer *peer = find_peer(home, link->peer_id);
+    const struct rb_replication_peer *peer = find_peer(home, link);
     if (!home->used) { /* INFO said so, unless the user has ended */
         refuse(link, home->user.take == NULL ? RB_LOG_ERR : RB_LOG_DBG,
                "this server takes no frames");

@@ -64,8 +64,8 @@ static void read_info(struct rb_link *link, struct rb_slice json)
         return;
     }
     if (!rb_is_text(sender->peer->id, info.server_id)) {
-        /* Behind a load balancer it is a server of this cluster, and the next attempt may do. */
-        link->misdirected = rb_members_has(home->members, info.server_id) ||
+        /* Behind a load balancer it is another server of its cluster, and the next attempt may do. */
+        link->misdirected = info.gateway.len > 0 || rb_members_has(home->members, info.server_id) ||
                             rb_slice_equal(info.server_id, home->core->options.info.server_id);
         fail_login(link, "another server answers at its address");
     } else if (info.lanes < RB_FRAME_VERSION) {
@@ -73,12 +73,15 @@ static void read_info(struct rb_link *link, struct rb_slice json)
     } else {
         struct rb_cluster_name name;
         rb_members_name(home->members, &name);
-        struct rb_route_connect connect = { .cluster = rb_slice_text(name.text),
-                                            .cluster_dynamic = name.dynamic,
-                                            .hello = { .version = RB_FRAME_VERSION,
-                                                       .home = home->core->options.shard_index,
-                                                       .lane = sender->channel,
-                                                       .serial = ++home->serial } };
+        struct rb_route_connect connect = {
+            .cluster = rb_slice_text(name.text),
+            .cluster_dynamic = name.dynamic,
+            .gateway = rb_slice_text(link->conn.type == RB_TYPE_GATEWAY ? name.text : ""),
+            .hello = { .version = RB_FRAME_VERSION,
+                       .home = home->core->options.shard_index,
+                       .lane = sender->channel,
+                       .serial = ++home->serial }
+        };
         rb_replication_link_set_state(rb_replication_link_of(link), RB_REPLICATION_AWAITS_OK);
         rb_link_send_connect(link, &connect, true);
     }
@@ -141,7 +144,11 @@ static bool prepare(struct rb_dialer *dialer)
     const struct rb_sender *sender = sender_of(dialer);
     struct rb_member member = rb_members_get(sender->home->members, sender->peer->ref.peer);
     dialer->endpoint = member.replication.endpoint;
-    memcpy(dialer->tls_host, member.replication.tls_host, sizeof(dialer->tls_host));
+    /* A distant server's certificate has its own host, or the name at which its cluster was reached. */
+    bool by_own = member.ref.peer >= RB_PEERS_MAX &&
+                  dialer->attempts % 2 == rb_host_is_number(dialer->endpoint.host);
+    memcpy(dialer->tls_host, by_own ? dialer->endpoint.host : member.replication.tls_host,
+           sizeof(dialer->tls_host));
     /* If the peer has left, rb_replicator_update ends the sender. */
     return rb_members_is_there(sender->home->members, sender->peer->ref);
 }

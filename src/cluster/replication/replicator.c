@@ -17,7 +17,7 @@ void rb_replicator_init(struct rb_replicator *home, struct rb_link_port *port,
 
 static struct rb_replication_peer *find_node(const struct rb_replicator *home, uint64_t node)
 {
-    for (uint32_t i = 0; i < RB_PEERS_MAX; i++) {
+    for (uint32_t i = 0; i < RB_MEMBERS_MAX; i++) {
         if (home->peers[i] != NULL && home->peers[i]->node == node) {
             return home->peers[i];
         }
@@ -33,10 +33,29 @@ static uint64_t node_of(const char *server_name)
     return rb_read_u64(&in);
 }
 
+/* Routes keep the names of one cluster unique, but nothing does so for all clusters. */
+static bool is_name_taken(struct rb_replicator *home, const struct rb_member *member)
+{
+    const struct rb_replication_peer *other = find_node(home, node_of(member->name));
+    bool distant = member->ref.peer >= RB_PEERS_MAX;
+    bool taken = other != NULL
+                     ? distant || other->ref.peer >= RB_PEERS_MAX
+                     : distant && rb_is_text(member->name, home->core->options.info.server_name);
+    uint64_t skipped;
+    if (taken && rb_log_limit_pass(&home->fail_limit, home->core->now_ns, &skipped)) {
+        rb_log_err(home->core->log,
+                   "JetStream: two clusters have a server named \"%s\": server_name must be unique "
+                   "in a super-cluster",
+                   member->name);
+    }
+    return taken;
+}
+
 static void add_peer(struct rb_replicator *home, uint32_t index)
 {
     struct rb_member member = rb_members_get(home->members, index);
-    if (!rb_member_is_authenticated(&member) || member.replication.homes == 0) {
+    if (!rb_member_is_authenticated(&member) || member.replication.homes == 0 ||
+        is_name_taken(home, &member)) {
         return;
     }
     struct rb_replication_peer *peer = rb_alloc(home->core->budget, sizeof(*peer));
@@ -52,6 +71,7 @@ static void add_peer(struct rb_replicator *home, uint32_t index)
     peer->ref = member.ref;
     peer->node = node_of(member.name);
     peer->homes = member.replication.homes;
+    peer->port = index < RB_PEERS_MAX ? home->port : home->gateway_ports[member.gateway];
     memcpy(peer->id, member.id, sizeof(peer->id));
     memcpy(peer->name, member.name, sizeof(peer->name));
     home->peers[index] = peer;
@@ -90,13 +110,14 @@ void rb_replicator_update(struct rb_replicator *home)
     }
     home->seen = changes;
     /* First those that left: a server that returned may have another number, and is told of once. */
-    for (uint32_t i = 0; home->used && i < RB_PEERS_MAX; i++) {
+    for (uint32_t i = 0; home->used && i < RB_MEMBERS_MAX; i++) {
         if (home->peers[i] != NULL && !rb_members_is_there(home->members, home->peers[i]->ref)) {
             remove_peer(home, i);
         }
     }
-    for (uint32_t i = 0; home->used && i < RB_PEERS_MAX; i++) {
-        if (home->peers[i] == NULL && (live >> i & 1) != 0) {
+    for (uint32_t i = 0; home->used && i < RB_MEMBERS_MAX; i++) {
+        if (home->peers[i] == NULL &&
+            (i < RB_PEERS_MAX ? (live >> i & 1) != 0 : rb_members_is_distant(home->members, i))) {
             add_peer(home, i);
         }
     }
@@ -129,7 +150,7 @@ static enum rb_err send_frame(void *ctx, struct rb_home_id to, enum rb_channel c
     }
     struct rb_sender *sender = peer->senders[channel];
     if (sender == NULL) {
-        sender = peer->senders[channel] = rb_dialer_acquire(home->port, &rb_sender_kind);
+        sender = peer->senders[channel] = rb_dialer_acquire(peer->port, &rb_sender_kind);
         if (sender == NULL) {
             return RB_ERR_MEMORY;
         }
@@ -171,7 +192,7 @@ void rb_replicator_use(struct rb_replicator *home, const struct rb_replication_u
         rb_replicator_update(home);
         return;
     }
-    for (uint32_t i = 0; i < RB_PEERS_MAX; i++) {
+    for (uint32_t i = 0; i < RB_MEMBERS_MAX; i++) {
         if (home->peers[i] != NULL) {
             remove_peer(home, i);
         }
@@ -234,7 +255,7 @@ const char *rb_channel_name(uint32_t channel)
 bool rb_replicator_report(const struct rb_replicator *home, uint32_t *at,
                           struct rb_channel_report *ret_report)
 {
-    for (; *at < RB_PEERS_MAX * RB_CHANNEL_COUNT; (*at)++) {
+    for (; *at < RB_MEMBERS_MAX * RB_CHANNEL_COUNT; (*at)++) {
         const struct rb_replication_peer *peer = home->peers[*at / RB_CHANNEL_COUNT];
         if (peer == NULL) {
             continue;

@@ -13,6 +13,7 @@
  * 3. The links of a home are numbered. A home delivers no frame of an older link after one of a
  *    newer: those that were still in the mail when the older one broke are lost like others.
  * 4. The user hears of a server before its first frame, and of no frame after the server has left.
+ * 5. A distant server (members.h) is dialled at its gateway port, with the gateways' TLS and login.
  */
 #pragma once
 
@@ -27,9 +28,10 @@ struct rb_replicator {
     struct rb_core *core;
     struct rb_members *members;
     struct rb_link_port *port;
+    struct rb_link_port *gateway_ports[RB_GATEWAYS_MAX]; /* for distant servers, by cluster */
     struct rb_replication_user user;
     bool used; /* `user` is set: frames are sent and delivered */
-    struct rb_replication_peer *peers[RB_PEERS_MAX];
+    struct rb_replication_peer *peers[RB_MEMBERS_MAX];
     struct rb_list links; /* by conn.link_all */
     uint64_t serial;      /* of the last link dialled */
     uint64_t seen;        /* the members' changes that `peers` reflects */

@@ -36,6 +36,7 @@ struct rb_replication_peer {
     struct rb_member_ref ref;
     uint64_t node;
     uint32_t homes;
+    struct rb_link_port *port; /* of the links to it */
     char id[RB_MEMBER_TEXT_MAX], name[RB_MEMBER_TEXT_MAX];
     struct rb_sender *senders[RB_CHANNEL_COUNT]; /* NULL: nothing was sent yet */
     /** Number of the latest link from which a frame was delivered. */

@@ -106,6 +106,7 @@ static struct rb_member_replication replication_of(const struct rb_route *route,
         .homes = accepts ? info->homes : 0,
         .foreign_jetstream = info->jetstream && info->ringbus_version.len == 0,
     };
+    rb_copy_text(found.domain, info->domain);
     struct rb_endpoint *to = &found.endpoint;
     struct rb_slice name = rb_link_certified_name(link);
     if (link->dialer != NULL) {

@@ -44,6 +44,7 @@ void rb_route_send_info(struct rb_link *link)
         .port = settings->route_port != 0 ? settings->route_port : rb_members_port(routes->members),
         .cluster = rb_slice_text(name.text),
         .cluster_dynamic = name.dynamic,
+        .domain = routes->core->options.info.domain,
         .proto = PROTO_LEVEL,
         .pool_size = options->pool_size < 0 ? 0 : options->pool_size,
         .leaf_origin = true,
@@ -92,7 +93,7 @@ bool rb_route_keep_info(struct rb_route *route, const struct rb_route_info *info
         rb_members_set_urls(route->members, route->id.ref, RB_URLS_LEAF, info->leafnode_urls,
                             info->ldm ? 0 : info->leafnode_url_count);
         rb_members_set_urls(route->members, route->id.ref, RB_URLS_GATEWAY, &info->gateway_url,
-                            !info->ldm && info->gateway_url.len > 0);
+                            info->gateway_url.len > 0);
     }
     uint64_t before = route->peer.export;
     if (!info->ldm || before == 0) {

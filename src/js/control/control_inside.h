@@ -54,9 +54,8 @@ bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *ass
 
 /* validate_members.c. False: `error` says why not. */
 
-/** Sets the members of `doc`, as `config` wants them: those of `keep`, and none of `without`. Both may be NULL. */
-bool rb_js_choose_members(struct rb_js_validation *v, const struct rb_doc_strings *keep,
-                          const struct rb_doc_strings *without);
+/** Sets the members of a new stream, as `config` wants them; by default in the cluster of the client. */
+bool rb_js_choose_members(struct rb_js_validation *v);
 /** Sets the members of a stream that exists, as its new configuration wants them. */
 bool rb_js_update_members(struct rb_js_validation *v);
 

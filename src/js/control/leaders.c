@@ -84,11 +84,11 @@ static bool choose(struct rb_js_request *request, const struct rb_js_placement *
         suitable[0] = preferred(servers, members, placement->preferred, error);
         count = suitable[0] != NULL;
     } else {
-        bool here = placement->cluster.len == 0 ||
-                    rb_slice_equal(placement->cluster, request->js->settings->cluster);
-        for (uint32_t i = 1; here && i < servers->count; i++) {
+        for (uint32_t i = 1; i < servers->count; i++) {
             const struct rb_js_server *server = &servers->items[i];
-            if (server->online && !server->lame_duck && is_member(server, members) &&
+            bool there = placement->cluster.len == 0 ||
+                         rb_slice_equal(placement->cluster, rb_slice_text(server->cluster));
+            if (there && server->online && !server->lame_duck && is_member(server, members) &&
                 has_tags(server, &placement->tags)) {
                 suitable[count++] = server;
             }

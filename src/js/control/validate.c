@@ -233,7 +233,7 @@ static bool describe_new(struct rb_js_validation *v)
 {
     struct rb_js_request *request = v->request;
     const struct rb_js_account *account = request->account;
-    if (!compare(v) || !rb_js_choose_members(v, NULL, NULL)) {
+    if (!compare(v) || !rb_js_choose_members(v)) {
         return false;
     }
     v->doc.account = account->ledger->name;

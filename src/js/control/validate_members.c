@@ -6,16 +6,19 @@
 
 #include "js/control/control_inside.h"
 #include "js/meta/place.h"
+#include "proto/json_read.h"
 #include "proto/node_hash.h"
 
 /* ---- servers ---- */
 
-bool rb_js_choose_members(struct rb_js_validation *v, const struct rb_doc_strings *keep,
-                          const struct rb_doc_strings *without)
+/* `or_elsewhere`: see struct rb_js_place. */
+static bool choose_in(struct rb_js_validation *v, struct rb_slice cluster, bool or_elsewhere,
+                      const struct rb_doc_strings *keep, const struct rb_doc_strings *without)
 {
     const struct rb_js *js = v->request->js;
     struct rb_js_place place = { .config = v->config,
-                                 .cluster = js->settings->cluster,
+                                 .cluster = cluster,
+                                 .or_elsewhere = or_elsewhere,
                                  .keep = keep,
                                  .without = without,
                                  .replicas_max = js->settings->replicas_max,
@@ -24,12 +27,42 @@ bool rb_js_choose_members(struct rb_js_validation *v, const struct rb_doc_string
     return rb_js_place(&place, v->servers.items, v->servers.count, &v->doc.members, &v->error);
 }
 
+bool rb_js_choose_members(struct rb_js_validation *v)
+{
+    struct rb_slice cluster = v->request->js->settings->cluster;
+    const struct rb_json_field field = { "cluster", RB_JSON_TEXT, &cluster };
+    json_t *client = v->request->client.len == 0 ? NULL : rb_json_load(v->request->client);
+    if (json_is_object(client)) {
+        (void)rb_json_read_fields(client, &field, 1);
+    }
+    bool known =
+        false; /* the client may be one of a leaf node, or of a cluster without JetStream */
+    for (uint32_t i = 0; i < v->servers.count; i++) {
+        known |= rb_slice_equal(rb_slice_text(v->servers.items[i].cluster), cluster);
+    }
+    bool chosen =
+        choose_in(v, known ? cluster : v->request->js->settings->cluster, true, NULL, NULL);
+    json_decref(client);
+    return chosen;
+}
+
+/* For a stream that exists. `moves`: it may leave its cluster. */
+static bool choose_again(struct rb_js_validation *v, bool moves, const struct rb_doc_strings *keep,
+                         const struct rb_doc_strings *without)
+{
+    struct rb_slice cluster =
+        rb_js_cluster_of(&v->servers, v->assignment->doc, v->request->js->settings->cluster);
+    return choose_in(v, cluster, moves, keep, without);
+}
+
 /* Servers with a replica that also suit the new placement. */
 static void keep_suitable(struct rb_js_validation *v, struct rb_doc_strings *keep)
 {
     const struct rb_doc_strings *members = &v->assignment->doc->members;
     struct rb_js_stream_config one = *v->config;
-    struct rb_js_place place = { .config = &one, .cluster = v->request->js->settings->cluster };
+    struct rb_js_place place = { .config = &one,
+                                 .cluster =
+                                     rb_js_cluster_of(&v->servers, v->assignment->doc, RB_S("")) };
     struct rb_js_error ignored;
     one.num_replicas = 1;
     one.max_bytes = -1; /* that room is taken already */
@@ -122,7 +155,7 @@ bool rb_js_update_members(struct rb_js_validation *v)
     } else {
         keep_online(v, &keep);
     }
-    if (!rb_js_choose_members(v, &keep, NULL)) {
+    if (!choose_again(v, moves, &keep, NULL)) {
         return false;
     }
     return begin_change(v);
@@ -172,7 +205,7 @@ static bool replace(struct rb_js_validation *v, struct rb_slice peer)
     if (v->assignment->doc->leaving.count > 0 || v->assignment->doc->restored != NULL) {
         return refuse(v, RB_JS_E_RECONFIGURING);
     }
-    if (!rb_js_choose_members(v, &keep, &without)) {
+    if (!choose_again(v, false, &keep, &without)) {
         return refuse(v, RB_JS_E_PEER_REMAP);
     }
     return begin_change(v);
@@ -242,7 +275,8 @@ static bool is_known(const struct rb_js_validation *v, const struct move_request
     const struct rb_js_settings *settings = v->request->js->settings;
     const struct rb_js_server *server = rb_js_server_named(&v->servers, doc->server);
     return server != NULL && server->member &&
-           (doc->cluster.len == 0 || rb_slice_equal(doc->cluster, settings->cluster)) &&
+           (doc->cluster.len == 0 ||
+            rb_slice_equal(doc->cluster, rb_slice_text(server->cluster))) &&
            (doc->domain.len == 0 || rb_slice_equal(doc->domain, settings->domain));
 }
 
@@ -261,7 +295,8 @@ static bool add_tags(struct rb_js_validation *v, const struct rb_doc_strings *ta
     for (uint32_t i = 0; i < count + tags->count; i++) {
         items[i] = i < count ? own->tags.items[i] : tags->items[i - count];
     }
-    *placement = (struct rb_js_placement){ .tags = { items, count + tags->count } };
+    *placement = (struct rb_js_placement){ .cluster = own == NULL ? RB_S("") : own->cluster,
+                                           .tags = { items, count + tags->count } };
     *v->config = v->doc.config;
     v->config->placement = placement;
     return true;
@@ -287,7 +322,7 @@ static bool move(struct rb_js_validation *v, const struct move_request *doc)
             v->kept[keep.count++] = now->members.items[i];
         }
     }
-    return add_tags(v, &doc->tags) && rb_js_choose_members(v, &keep, &without) && begin_change(v);
+    return add_tags(v, &doc->tags) && choose_again(v, true, &keep, &without) && begin_change(v);
 }
 
 void rb_js_control_move(struct rb_js_request *request)

@@ -115,7 +115,8 @@ static void end_listening(struct rb_js *js)
     js->closing = true;
     js->close_stage = RB_JS_CLOSE_WRITES;
     js->close_ns = js->now_ns;
-    js->close_linger_ns = js->core->cluster.live != 0 ? js->now_ns + LINGER_NS : 0;
+    js->close_linger_ns =
+        (js->core->cluster.live | js->core->gateways.live) != 0 ? js->now_ns + LINGER_NS : 0;
     rb_js_meta_close(js);
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
         rb_js_account_turn_off(RB_CONTAINER(at, struct rb_js_account, link));

@@ -49,6 +49,7 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u64(&writer, facts->log_index);
     rb_write_u32(&writer, server->incomplete);
     rb_write_u32(&writer, server->known_version);
+    put_text(&writer, server->cluster);
     rb_assert(writer.ok);
     return rb_writer_len(&writer);
 }
@@ -123,6 +124,9 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
     }
     if (reader.at != reader.end) {
         server->known_version = rb_read_u32(&reader);
+    }
+    if (reader.at != reader.end && !get_text(&reader, server->cluster, sizeof(server->cluster))) {
+        return RB_ERR_CORRUPT;
     }
     if (!rb_reader_ok(&reader)) {
         return RB_ERR_CORRUPT;

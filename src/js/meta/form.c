@@ -126,6 +126,8 @@ static void learn_own(struct rb_js_meta *meta)
     own->ends = meta->identity.set_aside || meta->doubted;
     rb_js_rescue_facts(meta, own);
     (void)snprintf(server->id, sizeof(server->id), "%.*s", RB_S_ARG(js->settings->server_id));
+    (void)snprintf(server->cluster, sizeof(server->cluster), "%.*s",
+                   RB_S_ARG(js->settings->cluster));
     server->storage_max = js->settings->max_storage;
     server->storage_used = count_of(&js->shared->storage);
     server->storage_reserved = count_of(&js->shared->reserved_storage);
@@ -187,6 +189,10 @@ static void tell_servers(struct rb_js_meta *meta)
     }
     meta->view.gone = meta->members.gone;
     rb_js_feed_set_servers(meta->feed, &meta->view, meta->js->now_ns);
+    const struct rb_js_feed_options *options = rb_js_feed_options(meta->feed);
+    if (options->servers != NULL) {
+        options->servers(options->ctx, servers);
+    }
 }
 
 /* ---- the beginning ---- */
@@ -308,7 +314,8 @@ static void answer(struct rb_js_meta *meta, struct rb_js_other *other)
         rb_log_err(
             meta->js->text_log,
             "JetStream: server \"%s\" belongs to another cluster, which was founded by itself: "
-            "the two stay apart. One of them has to give up its data (docs/jetstream-cluster.md)",
+            "the two stay apart. One of them has to give up its data (docs/jetstream-cluster.md); "
+            "behind a gateway, another jetstream.domain is enough",
             facts->server.name);
     } else if (facts->cluster == cluster &&
                rb_js_members_gone(meta, other->node, facts->server.incarnations[0])) {
@@ -330,6 +337,10 @@ static void take_facts(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
         rb_log_dbg(meta->js->text_log, "JetStream cluster: facts of server %.8s are refused: %s",
                    (const char *)&node, rb_err_text(err == RB_OK ? RB_ERR_INVALID : err));
         return;
+    }
+    if (facts.server.cluster[0] == '\0') { /* its release has no gateways */
+        (void)snprintf(facts.server.cluster, sizeof(facts.server.cluster), "%.*s",
+                       RB_S_ARG(meta->js->settings->cluster));
     }
     bool news = !other->heard || other->facts.cluster != facts.cluster ||
                 other->facts.ends != facts.ends || other->facts.complete != facts.complete ||

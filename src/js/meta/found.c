@@ -1,6 +1,6 @@
 /* found.c - home 0: whether this server founds a cluster.
  *
- * Each server tells the list of those to which its explicit routes lead. Its *circle* is itself, the servers
+ * Each server tells the list of those to which its explicit routes and gateways lead. Its *circle* is itself, the servers
  * of its list, those of their lists, and so on.
  *
  * 1. All of the circle have to be there, not just a majority: two that lost their disks would found an empty
@@ -52,7 +52,7 @@ static const struct rb_js_founders *list_of(const struct rb_js_meta *meta, uint6
     if (node == meta->js->options.peers->node) {
         if (!own->complete) {
             (void)snprintf(reason->text, sizeof(reason->text),
-                           "not all of its explicit routes have led to a server yet");
+                           "not all of its explicit routes and gateways have led to a server yet");
         }
         return own->complete ? &own->founders : NULL;
     }
@@ -65,9 +65,10 @@ static const struct rb_js_founders *list_of(const struct rb_js_meta *meta, uint6
         (void)snprintf(reason->text, sizeof(reason->text), "server \"%s\" is not there",
                        other->facts.server.name);
     } else if (!other->facts.complete) {
-        (void)snprintf(reason->text, sizeof(reason->text),
-                       "not all explicit routes of server \"%s\" have led to a server yet",
-                       other->facts.server.name);
+        (void)snprintf(
+            reason->text, sizeof(reason->text),
+            "not all explicit routes and gateways of server \"%s\" have led to a server yet",
+            other->facts.server.name);
     } else {
         return &other->facts.founders;
     }
@@ -162,10 +163,12 @@ static bool has_met_foreign(struct rb_js_meta *meta)
     char *name = meta->form->foreign;
     if (name[0] == '\0' && options->foreign != NULL && options->foreign(options->ctx, name)) {
         rb_log_err(meta->js->text_log,
-                   "JetStream does not start: \"%s\" in this cluster is a nats-server with "
+                   "JetStream does not start: \"%s\" in this cluster or behind a gateway is a "
+                   "nats-server with "
                    "JetStream, and replicas cannot be shared with it. Messages are routed. To move "
                    "streams, set up a cluster of its own and use \"nats backup account\" and "
-                   "\"nats backup restore account\" (docs/operations.md)",
+                   "\"nats backup restore account\" (docs/operations.md). Behind a gateway, "
+                   "jetstream.domain keeps the two apart",
                    name);
     }
     return name[0] != '\0';

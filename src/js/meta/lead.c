@@ -125,9 +125,22 @@ static uint64_t keep_consumers(struct rb_js_duty *duty, struct rb_js_stream *str
     return kept ? RB_JS_DUTY_DONE : 10 * LATER_NS;
 }
 
+static bool spans_clusters(const struct rb_js *js, const struct rb_js_meta_record *doc)
+{
+    const struct rb_slice *name;
+    bool spans = false;
+    for (uint32_t i = 0; js->meta != NULL && (name = rb_js_holder(doc, i)) != NULL; i++) {
+        const struct rb_js_server *server = rb_js_server_named(rb_js_meta_servers(js), *name);
+        spans |= server != NULL &&
+                 !rb_slice_equal(rb_slice_text(server->cluster), js->settings->cluster);
+    }
+    return spans;
+}
+
 uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
     const struct rb_js_meta_record *doc = duty->assignment->doc;
+    stream->spans_clusters = spans_clusters(duty->js, doc);
     if (!duty->configured &&
         !rb_doc_equal(&rb_js_stream_config_type, &doc->config, stream->config)) {
         duty->configured = true;

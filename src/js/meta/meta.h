@@ -26,6 +26,7 @@ struct rb_js_server {
     char name[256];
     uint64_t number;           /* rb_js_server_number(name) */
     char id[64];               /* of this life of it; empty: not known */
+    char cluster[256];         /* its name; empty: not known */
     char tags[RB_JS_TAGS_MAX]; /* separated by blanks, in lower case */
     bool online;               /* heard of lately, and not about to end */
     bool empties;              /* it gets no new replicas: rb_js_meta_empty() */
@@ -59,6 +60,9 @@ const struct rb_js_server *rb_js_server_named(const struct rb_js_servers *server
                                               struct rb_slice name);
 const struct rb_js_server *rb_js_server_numbered(const struct rb_js_servers *servers,
                                                  uint64_t number);
+/** Returns the name of the cluster in which a stream is to be; `otherwise` if no member is known. */
+struct rb_slice rb_js_cluster_of(const struct rb_js_servers *servers,
+                                 const struct rb_js_meta_record *doc, struct rb_slice otherwise);
 
 /* ---- of a server; any thread ---- */
 
@@ -70,14 +74,16 @@ struct rb_js_founders {
 struct rb_js_feed_options {
     struct rb_slice server_name; /* must outlive the feed */
     /**
-     * The servers that found the cluster: all that its explicit routes name. False: some have not
+     * The servers that found the cluster: all that its explicit routes and gateways name. False: some have not
      * been reached yet.
      */
     bool (*founders)(void *ctx, struct rb_js_founders *ret_founders);
     /** Writes which explicit routes are missing, and why; "": none. May be NULL. */
     void (*missing)(void *ctx, char *out, size_t cap);
-    /** Copies the name of a nats-server with JetStream in the cluster. False: there is none. May be NULL. */
+    /** Copies the name of a nats-server with JetStream in the super-cluster. False: there is none. May be NULL. */
     bool (*foreign)(void *ctx, char out[256]);
+    /** Takes the servers of the meta group, each second and when they change. May be NULL. */
+    void (*servers)(void *ctx, const struct rb_js_servers *servers);
     /** Wakes the shard of a home. */
     void (*wake)(void *ctx, uint32_t home);
     void *ctx;

@@ -319,9 +319,9 @@ static void answer(const struct choice *c, struct rb_doc_strings *ret_members)
     }
 }
 
-bool rb_js_place(const struct rb_js_place *place, const struct rb_js_server *servers,
-                 uint32_t server_count, struct rb_doc_strings *ret_members,
-                 struct rb_js_error *error)
+static bool place_in(const struct rb_js_place *place, const struct rb_js_server *servers,
+                     uint32_t server_count, struct rb_doc_strings *ret_members,
+                     struct rb_js_error *error)
 {
     const struct rb_js_stream_config *config = place->config;
     struct choice c = { .place = place, .kept = place->keep == NULL ? 0 : place->keep->count };
@@ -337,8 +337,7 @@ bool rb_js_place(const struct rb_js_place *place, const struct rb_js_server *ser
     }
     set_prefix(&c);
     uint32_t member_count = 0;
-    bool elsewhere = config->placement != NULL && config->placement->cluster.len > 0 &&
-                     !rb_slice_equal(config->placement->cluster, place->cluster);
+
     for (uint32_t i = 0; i < server_count; i++) {
         if (names(place->keep, &servers[i])) {
             (void)take_unique(&c, &servers[i]);
@@ -346,7 +345,9 @@ bool rb_js_place(const struct rb_js_place *place, const struct rb_js_server *ser
     }
     for (uint32_t i = 0; i < server_count; i++) {
         member_count += servers[i].member;
-        if (servers[i].member && !elsewhere) {
+        bool unknown = servers[i].home_count == 0; /* and so is its cluster */
+        if (servers[i].member &&
+            (unknown || rb_slice_equal(rb_slice_text(servers[i].cluster), place->cluster))) {
             look_at(&c, &servers[i]);
         }
     }
@@ -361,6 +362,37 @@ bool rb_js_place(const struct rb_js_place *place, const struct rb_js_server *ser
     }
     answer(&c, ret_members);
     return true;
+}
+
+bool rb_js_place(const struct rb_js_place *place, const struct rb_js_server *servers,
+                 uint32_t server_count, struct rb_doc_strings *ret_members,
+                 struct rb_js_error *error)
+{
+    const struct rb_js_placement *placement = place->config->placement;
+    bool named = placement != NULL && placement->cluster.len > 0;
+    struct rb_js_place attempt = *place;
+    struct rb_js_error ignored;
+    attempt.cluster = named ? placement->cluster : place->cluster;
+    bool placed = place_in(&attempt, servers, server_count, ret_members, error);
+    attempt.keep = NULL;
+    for (uint32_t i = 0; !placed && !named && place->or_elsewhere && i < server_count; i++) {
+        attempt.cluster = rb_slice_text(servers[i].cluster);
+        placed = !rb_slice_equal(attempt.cluster, place->cluster) &&
+                 place_in(&attempt, servers, server_count, ret_members, &ignored);
+    }
+    return placed;
+}
+
+struct rb_slice rb_js_cluster_of(const struct rb_js_servers *servers,
+                                 const struct rb_js_meta_record *doc, struct rb_slice otherwise)
+{
+    for (uint32_t i = 0; i < doc->members.count; i++) {
+        const struct rb_js_server *server = rb_js_server_named(servers, doc->members.items[i]);
+        if (server != NULL) {
+            return rb_slice_text(server->cluster);
+        }
+    }
+    return otherwise;
 }
 
 /* ---------------------------------------------------------------- first members */

@@ -5,7 +5,9 @@
 
 struct rb_js_place {
     const struct rb_js_stream_config *config;
-    struct rb_slice cluster; /* this cluster's name */
+    /** All replicas are in one cluster: that of the configuration's placement, else this one. */
+    struct rb_slice cluster;
+    bool or_elsewhere; /* if this one cannot have them, another may; nothing is kept then */
     /** Servers with a replica now; NULL: none. They stay, the first ones when fewer are wanted. */
     const struct rb_doc_strings *keep;
     const struct rb_doc_strings *without; /* servers that must not have one; NULL: none */

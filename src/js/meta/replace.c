@@ -113,7 +113,10 @@ static void choose(struct round *round, const struct rb_js_stream_config *config
     struct rb_slice others[RB_JS_SERVERS_MAX];
     struct rb_doc_strings without = { others, 0 };
     struct rb_js_place place = { .config = &wanted,
-                                 .cluster = settings->cluster,
+                                 .cluster =
+                                     rb_js_cluster_of(&round->meta->view.servers,
+                                                      round->assignment->doc, settings->cluster),
+                                 .or_elsewhere = kept->count == 0,
                                  .keep = kept,
                                  .without = &without,
                                  .replicas_max = settings->replicas_max,

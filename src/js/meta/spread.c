@@ -1,5 +1,5 @@
 /* spread.c - home 0 of the server that leads: the voters of the meta group are spread over the zones that
- * `unique_tag` names, so that the loss of a zone leaves a majority.
+ * `unique_tag` names, so that the loss of a zone leaves a majority. In a super-cluster each cluster is a zone.
  *
  * Where there are more servers than voters, a learner from a zone with few voters is promoted. Then there is one
  * voter too many, and one from the zone with most becomes a learner. Nothing changes while a member is away. */
@@ -11,6 +11,7 @@ struct seat {
     struct rb_raft_member member;
     struct rb_slice zone; /* empty: the server has no such tag */
     uint32_t voters;      /* in that zone */
+    const char *cluster;
 };
 
 static struct rb_slice zone_of(const char *tags, struct rb_slice prefix)
@@ -32,15 +33,22 @@ static uint32_t list_seats(const struct rb_js_meta *meta, const struct rb_js_gro
     struct rb_slice prefix = meta->js->settings->unique_tag;
     struct rb_raft_progress progress;
     uint32_t count = 0;
+    bool several = false;
     for (; count < RB_JS_MEMBERS_MAX && rb_js_group_member(group, count, &progress); count++) {
         const struct rb_js_other *other = rb_js_other_of(meta, progress.member.id.node);
         bool self = progress.member.id.node == meta->js->node;
         if (!self && (other == NULL || !rb_js_other_lives(meta, other))) {
             return 0;
         }
-        const char *tags = self ? meta->form->own.server.tags : other->facts.server.tags;
+        const struct rb_js_server *server = self ? &meta->form->own.server : &other->facts.server;
         seats[count] =
-            (struct seat){ progress.member, prefix.len == 0 ? RB_S("") : zone_of(tags, prefix), 0 };
+            (struct seat){ .member = progress.member,
+                           .zone = prefix.len == 0 ? RB_S("") : zone_of(server->tags, prefix),
+                           .cluster = server->cluster };
+        several |= strcmp(server->cluster, meta->form->own.server.cluster) != 0;
+    }
+    for (uint32_t i = 0; several && i < count; i++) {
+        seats[i].zone = rb_slice_text(seats[i].cluster);
     }
     for (uint32_t i = 0; i < count; i++) {
         for (uint32_t k = 0; k < count; k++) {

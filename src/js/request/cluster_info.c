@@ -206,7 +206,8 @@ static void put_desired(struct rb_out *out, const struct rb_js_assignment *assig
     const struct rb_js_servers *servers = rb_js_meta_servers(assignment->account->js);
     rb_out_put(out, RB_S(",\"desired\":{\"created\":"));
     rb_out_time(out, (int64_t)doc->origin->since);
-    rb_out_field(out, ",\"name\":", assignment->account->js->settings->cluster);
+    rb_out_field(out, ",\"name\":",
+                 rb_js_cluster_of(servers, doc, assignment->account->js->settings->cluster));
     rb_out_put(out, RB_S(",\"replicas\":["));
     for (uint32_t i = 0; i < doc->members.count; i++) {
         const struct rb_js_server *server = rb_js_server_named(servers, doc->members.items[i]);
@@ -267,19 +268,23 @@ void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
     rb_out_put(out, RB_S("}"));
 }
 
-static void put_alternate(struct rb_out *out, const struct rb_js *js, struct rb_slice name)
+static void put_alternate(struct rb_out *out, const struct rb_js *js, struct rb_slice name,
+                          struct rb_slice cluster)
 {
     rb_out_field(out, "{\"name\":", name);
     if (js->settings->domain.len > 0) {
         rb_out_field(out, ",\"domain\":", js->settings->domain);
     }
-    rb_out_field(out, ",\"cluster\":", js->settings->cluster);
+    rb_out_field(out, ",\"cluster\":", cluster);
     rb_out_put(out, RB_S("}"));
 }
 
 void rb_js_write_alternates(struct rb_out *out, const struct rb_js_account *account,
                             struct rb_slice stream)
 {
+    const struct rb_js *js = account->js;
+    const struct rb_js_assignment *origin = rb_js_assignment_find(account, stream);
+    struct rb_slice own = js->settings->cluster;
     bool any = false;
     for (const struct rb_list *at = account->assignments.next; at != &account->assignments;
          at = at->next) {
@@ -291,11 +296,14 @@ void rb_js_write_alternates(struct rb_out *out, const struct rb_js_account *acco
         }
         if (!any) {
             rb_out_put(out, RB_S(",\"alternates\":["));
-            put_alternate(out, account->js, stream);
+            put_alternate(
+                out, js, stream,
+                origin == NULL ? own : rb_js_cluster_of(rb_js_meta_servers(js), origin->doc, own));
         }
         any = true;
         rb_out_put(out, RB_S(","));
-        put_alternate(out, account->js, doc->config.name);
+        put_alternate(out, js, doc->config.name,
+                      rb_js_cluster_of(rb_js_meta_servers(js), doc, own));
     }
     rb_out_put(out, any ? RB_S("]") : RB_S(""));
 }

@@ -16,6 +16,8 @@
  * 2. Until the next leader listens, a publisher's server answers "no responders", but only if the
  *    subject has no other subscribers. RB_REFUSING_QUEUE makes it do so in any case.
  * 3. A new leader joins RB_LEADING_QUEUE once it listens, which overrides the other two.
+ * 4. Gateways carry none of these groups. So nothing is refused while the next leader may be in
+ *    another cluster.
  */
 #include <stdio.h>
 
@@ -113,10 +115,11 @@ static bool begin(struct rb_js_stream *stream, enum stage stage)
     late->stage = stage;
     if (stage == LEADS) {
         join(stream, late, RB_LEADING_QUEUE, take_nothing);
-    } else {
+    } else if (!stream->spans_clusters) {
         join(stream, late, RB_LATE_QUEUE, take_late);
     }
-    if (planned && !rb_js_replica_has_old_member(&stream->group)) { /* it lacks invariant 3 */
+    if (planned && !stream->spans_clusters &&
+        !rb_js_replica_has_old_member(&stream->group)) { /* it lacks invariant 3 */
         join(stream, late, RB_REFUSING_QUEUE, take_nothing);
     }
     rb_timer_init(&late->alarm.timer, RB_JS_TIMER_STREAM);

@@ -151,6 +151,7 @@ struct rb_js_stream {
     /* the group has other replicas: the stream follows until rb_js_stream_lead(), and consumers in
      * memory are logged, too */
     bool replicated;
+    bool spans_clusters; /* of a leader: the stream is moving to or from another cluster */
     /* found at the start of a server in a cluster: it does not lead until rb_js_stream_confirm() */
     bool unconfirmed;
     /* the server keeps none of it: a stream with memory storage, unless it is replicated */

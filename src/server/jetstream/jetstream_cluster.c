@@ -5,14 +5,31 @@
 #include <string.h>
 
 #include "cluster/members/discovery.h"
+#include "cluster/members/gateway_table.h"
 #include "cluster/members/members.h"
 #include "cluster/members/options.h"
 #include "js/meta/meta.h"
 #include "server/jetstream/jetstream_inside.h"
 
+/* Returns the other cluster with that number; its name is empty if there is none. */
+static struct rb_gateway_about gateway_of(struct rb_members *members, uint32_t number)
+{
+    struct rb_gateway_table *table = rb_members_gateways(members);
+    return table == NULL ? (struct rb_gateway_about){ 0 } : rb_gateway_table_get(table, number);
+}
+
 static bool foreign(void *ctx, char out[256])
 {
-    return rb_members_foreign_jetstream(((const struct rb_jetstream *)ctx)->options.members, out);
+    const struct rb_jetstream *jetstream = ctx;
+    for (uint32_t i = 0; jetstream->settings.domain.len == 0 && i < RB_GATEWAYS_MAX; i++) {
+        const struct rb_gateway_outbound outbound =
+            gateway_of(jetstream->options.members, i).outbound;
+        if (outbound.jetstream && !outbound.ringbus) {
+            memcpy(out, outbound.server_name, sizeof(outbound.server_name));
+            return true;
+        }
+    }
+    return rb_members_foreign_jetstream(jetstream->options.members, out);
 }
 
 static void add_founder(void *ctx, const char *name)
@@ -28,12 +45,33 @@ static void add_founder(void *ctx, const char *name)
     }
 }
 
-/* The servers with JetStream to which the configured routes lead, and this one. */
+/* False: it is not known yet of some configured cluster whether it shares JetStream. */
+static bool add_distant(struct rb_members *members, struct rb_js_founders *found)
+{
+    uint64_t configured = 0;
+    for (uint32_t i = 0; i < RB_GATEWAYS_MAX; i++) {
+        const struct rb_gateway_about about = gateway_of(members, i);
+        if (about.configured && !about.outbound.settled) {
+            return false;
+        }
+        configured |= (uint64_t)about.configured << i;
+    }
+    for (uint32_t i = RB_PEERS_MAX; configured != 0 && i < RB_MEMBERS_MAX; i++) {
+        const struct rb_member member = rb_members_get(members, i);
+        if (member.state == RB_MEMBER_PRESENT && (configured >> member.gateway & 1) != 0) {
+            add_founder(found, member.name);
+        }
+    }
+    return true;
+}
+
+/* The servers with JetStream to which the configured routes and gateways lead, and this one. */
 static bool founders(void *ctx, struct rb_js_founders *ret_founders)
 {
     const struct rb_jetstream_options *options = &((const struct rb_jetstream *)ctx)->options;
     struct rb_js_founders found = { 1, { rb_js_server_number(options->server_name) } };
-    if (!rb_discovery_founders(options->members, add_founder, &found)) {
+    if (!rb_discovery_founders(options->members, add_founder, &found) ||
+        !add_distant(options->members, &found)) {
         return false;
     }
     *ret_founders = found;
@@ -42,7 +80,29 @@ static bool founders(void *ctx, struct rb_js_founders *ret_founders)
 
 static void missing(void *ctx, char *out, size_t cap)
 {
-    rb_discovery_missing(((const struct rb_jetstream *)ctx)->options.members, out, cap);
+    struct rb_members *members = ((const struct rb_jetstream *)ctx)->options.members;
+    rb_discovery_missing(members, out, cap);
+    rb_gateway_table_missing(rb_members_gateways(members), out, cap);
+}
+
+static bool has_server_in(const void *ctx, const char *cluster)
+{
+    const struct rb_js_servers *servers = ctx;
+    bool found = false;
+    for (uint32_t i = 0; i < servers->count; i++) {
+        found |= servers->items[i].online && strcmp(servers->items[i].cluster, cluster) == 0;
+    }
+    return found;
+}
+
+/* Requests pass the gateways to those clusters only. */
+static void share(void *ctx, const struct rb_js_servers *servers)
+{
+    struct rb_gateway_table *table =
+        rb_members_gateways(((const struct rb_jetstream *)ctx)->options.members);
+    if (table != NULL) {
+        rb_gateway_table_set_shared(table, has_server_in, servers);
+    }
 }
 
 void rb_jetstream_set_tags(struct rb_jetstream *jetstream, const struct rb_config_lists *lists)
@@ -87,6 +147,7 @@ enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream)
                                           .founders = founders,
                                           .missing = missing,
                                           .foreign = foreign,
+                                          .servers = share,
                                           .wake = wake,
                                           .ctx = jetstream,
                                           .home_count = jetstream->options.shard_count };

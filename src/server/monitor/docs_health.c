@@ -118,7 +118,7 @@ static void examine_named(struct examination *e, bool account_seen, bool stream_
 static bool examine_meta(struct examination *e)
 {
     const struct rb_jetstream_meta *meta = &e->view->jetstream.meta;
-    const char *routes = e->view->missing_routes;
+    const char *routes = e->view->missing_links;
     if (meta->cluster == NULL || (meta->leader[0] != '\0' && meta->current)) {
         return true;
     }

@@ -108,6 +108,7 @@ struct rb_monitor_view {
     uint16_t cluster_port;                 /* bound */
     uint32_t peer_count, route_count;
     char missing_routes[512]; /* configured ones, and why; empty: none */
+    char missing_links[512];  /* those, and configured gateways */
     int64_t cluster_tls_not_after_s;
     /* Leaf nodes and gateways */
     uint16_t leaf_port, gateway_port; /* bound; 0: none */

@@ -9,6 +9,7 @@
 
 #include "cluster/leaf/report.h"
 #include "cluster/members/discovery.h"
+#include "cluster/members/gateway_table.h"
 #include "js/js.h"
 #include "server/jetstream/jetstream.h"
 #include "server/node/node.h"
@@ -236,6 +237,9 @@ static void fill_cluster(const struct source *source, struct rb_monitor_view *vi
     view->peer_count = count.peers;
     view->route_count = count.routes;
     rb_discovery_missing(members, view->missing_routes, sizeof(view->missing_routes));
+    memcpy(view->missing_links, view->missing_routes, sizeof(view->missing_links));
+    rb_gateway_table_missing(rb_members_gateways(members), view->missing_links,
+                             sizeof(view->missing_links));
     view->cluster_port = rb_members_port(members);
     view->cluster_tls_not_after_s = not_after(source->settings->route_accept);
 }

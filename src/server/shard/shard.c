@@ -488,7 +488,8 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
         err = rb_cluster_create(core, options->shared->members, &shard->cluster);
     }
     if (err == RB_OK && options->shared->gateway_table != NULL) {
-        err = rb_gateways_create(core, options->shared->gateway_table, options->shared->members,
+        err = rb_gateways_create(core, options->shared->gateway_table,
+                                 shard->cluster == NULL ? NULL : &shard->cluster->replicator,
                                  &shard->gateways);
     }
     if (err == RB_OK) {

@@ -245,6 +245,7 @@ static void facts(void **state)
     (void)snprintf(good.server.id, sizeof(good.server.id), "ID");
     good.complete = good.server.lame_duck = true;
     good.server.incomplete = 9;
+    good.server.cluster[0] = 'C';
     good.server.known_version = RB_JS_VERSION;
     good.server.raised = true;
     good.founders = (struct rb_js_founders){ .count = 2, .numbers = { 5, 6 } };
@@ -254,6 +255,7 @@ static void facts(void **state)
     assert_int_equal(read.server.incarnations[RB_SHARDS_MAX - 1], 7);
     assert_int_equal(read.server.streams, 3);
     assert_string_equal(read.server.id, "ID");
+    assert_string_equal(read.server.cluster, "C");
     assert_int_equal(read.founders.numbers[1], 6);
     assert_true(read.complete && read.server.lame_duck && !read.ends);
     assert_int_equal(read.server.incomplete, 9);
@@ -261,9 +263,10 @@ static void facts(void **state)
     for (size_t i = 0; i < len; i++) {
         uint8_t *copy = malloc(i + 1); /* so that a sanitizer sees its end */
         memcpy(copy, bytes + 1, i);
-        assert_int_equal(
-            rb_js_facts_read(rb_slice_of(copy, i), &read),
-            i == len - 8 || i == len - 4 ? RB_OK : RB_ERR_CORRUPT); /* earlier ones end there */
+        assert_int_equal(rb_js_facts_read(rb_slice_of(copy, i), &read),
+                         i == len - 11 || i == len - 7 || i == len - 3
+                             ? RB_OK
+                             : RB_ERR_CORRUPT); /* earlier ones end there */
         free(copy);
         bytes[1 + i] ^= 0xff;
         (void)!rb_js_facts_read(rb_slice_of(bytes + 1, len), &read);

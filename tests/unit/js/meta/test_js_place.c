@@ -32,6 +32,7 @@ static void begin(struct fixture *f, int64_t replicas)
         struct rb_js_server *server = &f->servers[i];
         (void)snprintf(server->name, sizeof(server->name), "%c", 'a' + (char)i);
         (void)snprintf(server->tags, sizeof(server->tags), "az:%u ssd", i % 3);
+        server->cluster[0] = 'C';
         server->number = rb_js_server_number(rb_slice_text(server->name));
         server->online = server->member = server->current = true;
         server->storage_max = 10 * GIB;
@@ -226,6 +227,25 @@ static void kept_and_avoided(void **state)
     expect(&f, "e");
 }
 
+/* All replicas are in one cluster, though the servers with most room are in two. */
+static void clusters(void **state)
+{
+    struct fixture f;
+    begin(&f, 2);
+    f.servers[1].cluster[0] = f.servers[3].cluster[0] = f.servers[4].cluster[0] = 'D';
+    expect(&f, "ac");
+    f.kept[0] = RB_S("c");
+    f.keep = (struct rb_doc_strings){ f.kept, 1 };
+    f.place.keep = &f.keep;
+    f.config.num_replicas = 3;
+    expect(&f, NOBODY);
+    f.place.or_elsewhere = true;
+    expect(&f, "bde");
+    f.placement.cluster = RB_S("C");
+    f.config.placement = &f.placement;
+    expect(&f, NOBODY);
+}
+
 static void first_members(void **state)
 {
     struct fixture f;
@@ -260,6 +280,7 @@ int main(void)
         cmocka_unit_test(room),
         cmocka_unit_test(who_is_there),
         cmocka_unit_test(kept_and_avoided),
+        cmocka_unit_test(clusters),
         cmocka_unit_test(first_members),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

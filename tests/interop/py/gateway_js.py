@@ -1,0 +1,315 @@
+#!/usr/bin/env python3
+"""JetStream across gateways: one meta group for clusters with equal domains, and requests that stay apart otherwise.
+
+  gateway_js.py --server PATH [--only TEXT]
+
+Mixed super-clusters need $NATS_SERVER. The last line printed is "gateway_js: N passed, N failed, N skipped".
+"""
+
+import contextlib
+import json
+import signal
+import sys
+import tempfile
+import threading
+
+import peers
+import timing
+from checks import expect, given
+from superclusters import Site, bodies, request, settle
+
+ACCOUNTS = """
+system_account: SYS
+accounts { A { jetstream: enabled, users: [{ user: a, password: a }] }, SYS { users: [{ user: sys, password: sys }] } }
+"""
+
+
+def start(site, binary, cluster, domain="", **options):
+    """All servers of a cluster. `domain` None: without JetStream."""
+    def text():
+        return ACCOUNTS.replace("jetstream: enabled, ", "") if domain is None else 'server_tags: [%s]\njetstream { store_dir: "%s", %s }%s' % (
+            cluster, tempfile.mkdtemp(dir=site.folder), domain and "domain: " + domain, ACCOUNTS)
+    return [site.start(binary, cluster, at, text=text(), **options) for at in range(len(site.route_ports[cluster]))]
+
+
+class Api:
+    """Asks JetStream, and remembers all answers."""
+
+    def __init__(self, site, node, domain="", user="a"):
+        self.client, self.answers = site.client(node, user), []
+        self.prefix = "$JS.%sAPI." % (domain and domain + ".")
+
+    def ask(self, subject, body=None):
+        """Returns the first answer; status 503 as an error."""
+        answers = request(self.client, subject if subject[0].islower() or subject[0] == "$" else self.prefix + subject,
+                          b"" if body is None else json.dumps(body).encode())
+        self.answers.append((subject, answers))
+        text = answers[0][2]
+        return {"error": {"code": 503, "description": "no responders"}} if text.startswith("NATS/1.0 503") else json.loads(text.rpartition("\r\n\r\n")[2])
+
+    def until(self, subject, body=None, good=lambda answer: True):
+        """Asks until the answer is no error, and `good`."""
+        last = {}
+
+        def answered():
+            last["answer"] = self.ask(subject, body)
+            return "error" not in last["answer"] and good(last["answer"])
+        expect(timing.until(answered), "%s: %r" % (subject, last))
+        return last["answer"]
+
+    def create(self, name, **config):
+        return self.until("STREAM.CREATE." + name, {"name": name, **config})
+
+    def holds(self, name, count):
+        return self.until("STREAM.INFO." + name, good=lambda info: info["state"]["messages"] == count)
+
+
+def expect_once(apis):
+    settle([api.client for api in apis])
+    doubled = [(subject, answers) for api in apis for subject, answers in api.answers if len(answers) > 1]
+    expect(not doubled, "answered twice: %r" % doubled)
+
+
+def servers_of(info):
+    cluster = info["cluster"]
+    return sorted([cluster.get("leader", "")] + [replica["name"] for replica in cluster.get("replicas", ())])
+
+
+def wait_meta(nodes, size=None):
+    """All have one leader, for which all are current."""
+    def formed():
+        metas = {node.name: node.page("/jsz").get("meta_cluster", {}) for node in nodes}
+        leaders = {meta.get("leader") for meta in metas.values()}
+        return len(leaders) == 1 and leaders <= metas.keys() and all(
+            meta["cluster_size"] == (size or len(nodes)) and node.page("/healthz")["status"] == "ok" for node, meta in zip(nodes, metas.values(), strict=True))
+    expect(timing.until(formed), "no meta group")
+
+
+def check_shared(binary, certs):
+    """Streams are placed by cluster, and are used, mirrored and moved from the other one."""
+    block = 'authorization { user: gate, password: secret }\n' + peers.tls_block(certs, "peer-name")
+    with Site(east=3, west=3, edge=1) as site:
+        options = {"remotes": site.urls(["east", "west"], host="localhost"), "block": block}
+        nodes = start(site, binary, "east", **options)
+        expect(timing.until(lambda: "gateway west: no connection" in json.dumps(nodes[0].page("/healthz"))), "%r" % nodes[0].page("/healthz"))
+        nodes += start(site, binary, "west", **options)
+        wait_meta(nodes)
+        expect("".join(node.log() for node in nodes).count("founded by 6 servers") == 1, "not founded once")
+        options["block"] += "\nadvertise: localhost"  # no other cluster knows the name in its certificate
+        east, west, edge = apis = [Api(site, node) for node in (nodes[1], nodes[5], *start(site, binary, "edge", None, **options))]
+        settle([api.client for api in apis])
+        for api, name, config, cluster in ((east, "E", {}, "east"), (west, "W", {}, "west"), (east, "P", {"placement": {"cluster": "west"}}, "west"),
+                                           (west, "T", {"placement": {"tags": ["east"]}}, "east"), (edge, "G", {"placement": {"cluster": "east"}}, "east")):
+            api.create(name, subjects=[name.lower()], num_replicas=3, **config)
+            info = west.holds(name, 0)
+            expect(info["cluster"]["name"] == cluster and servers_of(info) == [cluster + digit for digit in "012"], "%r" % info)
+        for config in ({"num_replicas": 5}, {"placement": {"cluster": "edge"}}):
+            expect(east.ask("STREAM.CREATE.X", {"name": "X", **config})["error"]["err_code"] == 10005, "placed: %r" % config)
+        west.create("M", mirror={"name": "E"})
+        east.create("S", sources=[{"name": "E"}, {"name": "W"}])
+        for number, api in enumerate(apis):
+            expect([api.until(subject, number)["seq"] for subject in "ew"] == [number + 1] * 2, "publish from " + api.client.node.name)
+        expect(east.holds("M", 3)["cluster"]["name"] == "west" and west.holds("S", 6)["cluster"]["name"] == "east", "mirror and source")
+        expect([other["cluster"] for other in edge.holds("E", 3)["alternates"]] == ["east", "west"], "alternates")
+        west.until("CONSUMER.CREATE.E.C", {"stream_name": "E", "config": {"durable_name": "C", "ack_policy": "explicit"}})
+        settle([west.client, *map(site.client, nodes[:3])])
+        for _, reply, _ in list(request(west.client, "$JS.API.CONSUMER.MSG.NEXT.E.C", b"3", 3)):
+            request(west.client, reply)
+        edge.until("CONSUMER.INFO.E.C", good=lambda info: info["ack_floor"]["stream_seq"] == 3)
+        east.until("STREAM.UPDATE.M", {"name": "M", "mirror": {"name": "E"}, "num_replicas": 3})
+        east.until("STREAM.INFO.M", good=lambda info: servers_of(info) == ["west0", "west1", "west2"])
+        expect(len(edge.ask("STREAM.LIST")["streams"]) == 7, "list")
+        expect_once(apis)
+        Api(site, nodes[0], user="sys").until("META.LEADER.STEPDOWN", {"placement": {"cluster": "west"}})
+        expect(timing.until(lambda: nodes[0].page("/jsz")["meta_cluster"].get("leader", "").startswith("west")), "meta leader")
+
+
+@contextlib.contextmanager
+def publishing(clients, pause=0.005):
+    """Each client publishes to "s" meanwhile. Gives the list of all bodies; the answer to one goes to "acks.<body>"."""
+    ends, sent = threading.Event(), []
+
+    def publish(client):
+        client.sub("acks", "acks.%s.*" % client.node.name)
+        while not ends.wait(pause):
+            body = "%s.%d" % (client.node.name, len(sent))
+            sent.append(body)
+            client.pub("s", body.encode(), "acks." + body)
+            client.flush()
+    threads = [threading.Thread(target=publish, args=(client,)) for client in clients]
+    try:
+        for thread in threads:
+            thread.start()
+        yield sent
+    finally:
+        ends.set()
+        for thread in threads:
+            thread.join()
+
+
+@timing.timed
+def check_step_down(binary):
+    """Each publish from another cluster is answered while the lead moves."""
+    with Site(east=1, west=3) as site:
+        nodes = start(site, binary, "west") + start(site, binary, "east", None)
+        wait_meta(nodes[:3])
+        api, client = Api(site, nodes[0]), site.client(nodes[3])
+        api.create("S", subjects=["s"], num_replicas=3)
+        settle([client, *map(site.client, nodes[:3])])
+        with publishing([client], 0) as sent:
+            for _ in range(20):
+                before = api.until("STREAM.INFO.S", good=lambda info: info["cluster"].get("leader"))
+                api.until("STREAM.LEADER.STEPDOWN.S")
+                api.until("STREAM.INFO.S", good=lambda info, before=before: info["state"]["messages"] > before["state"]["messages"] + 50)
+        expect(client.wait(lambda _: len(client.got["acks"]) >= len(sent)), "%d of %d are answered" % (len(client.got["acks"]), len(sent)))
+
+
+def check_move(binary):
+    """A stream moves to another cluster while it gets messages: each acknowledged one is there, and none that was refused."""
+    with Site(east=3, west=3) as site:
+        nodes = start(site, binary, "east") + start(site, binary, "west")
+        wait_meta(nodes)
+        api, config = Api(site, nodes[0]), {"name": "S", "subjects": ["s"], "num_replicas": 3}
+        api.create(**config)
+        api.until("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}})
+        publishers = [site.client(nodes[at]) for at in (1, 4)]
+        for client in publishers:
+            client.sub("watch", "s")
+        with publishing(publishers):
+            api.until("STREAM.INFO.S", good=lambda info: info["state"]["messages"] > 20)
+            api.until("STREAM.UPDATE.S", {**config, "placement": {"cluster": "west"}})
+            info = api.until("STREAM.INFO.S", good=lambda info: servers_of(info) == ["west0", "west1", "west2"] and "desired" not in info["cluster"])
+        expect(info["cluster"]["name"] == "west", "%r" % info)
+        settle([api.client, *publishers, *map(site.client, nodes[3:])])
+        count = api.until("s", 0)["seq"]
+        stored = [body for _, _, body in request(api.client, "$JS.API.CONSUMER.MSG.NEXT.S.C", b"%d" % count, count)]
+        answers = [(subject.removeprefix("acks."), body) for client in publishers for subject, _, body in client.got["acks"]]
+        wrong = [answer for answer in answers if (stored[json.loads(answer[1])["seq"] - 1] != answer[0] if answer[1].startswith('{"stream"')
+                                                  else answer[1].startswith("NATS/1.0 503") and answer[0] in stored)]
+        expect(not wrong and len(set(stored)) == count, "%r" % wrong)
+
+
+def check_loss(binary):
+    """Two clusters go on without the third, which has its streams when it is back."""
+    with Site(east=2, west=2, north=2) as site:
+        nodes = [node for name in site.route_ports for node in start(site, binary, name, shards=1)]
+        wait_meta(nodes)
+        Api(site, nodes[4]).create("N", subjects=["n"], num_replicas=2)
+        api = Api(site, nodes[0])
+        settle([api.client, *(site.client(node) for node in nodes[4:])])
+        api.until("n", 1)
+        for node in nodes[4:]:
+            node.stop(signal.SIGKILL)
+        wait_meta(nodes[:4], 6)
+        api.create("W", placement={"cluster": "west"})
+        for node in nodes[4:]:
+            node.start()
+        wait_meta(nodes)
+        api = Api(site, nodes[5])
+        settle([api.client, *(site.client(node) for node in nodes[:5])])
+        expect([api.holds(name, count)["cluster"]["name"] for name, count in (("N", 1), ("W", 0))] == ["north", "west"], "streams")
+
+
+@timing.timed
+def check_voters(binary):
+    """Most servers are in one cluster, but not most voters."""
+    with Site(east=6, west=2, north=2) as site:
+        nodes = [node for name in site.route_ports for node in start(site, binary, name, shards=1)]
+        wait_meta(nodes)
+        expect(timing.until(lambda: [sum(not node.page("/raftz")["SYS"]["_meta_"].get("observer") for node in part)
+                                     for part in (nodes[:6], nodes[6:])] == [3, 4]), "voters are not spread")
+        for node in nodes[:6]:
+            node.stop(signal.SIGKILL)
+        wait_meta(nodes[6:], 10)
+
+
+def check_domains(binary, third):
+    """Each domain has its own streams and buckets of the same names. A cluster without JetStream must name one."""
+    with Site(east=2, west=1, edge=1) as site:
+        nodes = start(site, binary, "east", "e") + start(site, binary, "west", "w") + start(site, third, "edge", None)
+        wait_meta(nodes[:2])
+        east, west = Api(site, nodes[1]), Api(site, nodes[2])
+        far = [Api(site, nodes[2], "e"), Api(site, nodes[3], "e"), Api(site, nodes[3], "w"), Api(site, nodes[0], "w")]
+        apis = [east, west, *far]
+        settle([api.client for api in apis])
+        for api in (east, west):
+            api.create("KV_b", subjects=["$KV.b.>"], allow_direct=True)
+        far[0].create("E", subjects=["e"])
+        west.create("M", mirror={"name": "E", "external": {"api": "$JS.e.API"}})
+        east.create("S", sources=[{"name": "M", "external": {"api": "$JS.w.API"}}])
+        expect([api.until("e", 1)["seq"] for api in apis] == [1, 2, 3, 4, 5, 6], "publishes")
+        east.holds("S", 6)
+        expect([api.until("$KV.b.key", api.client.node.cluster)["domain"] for api in (east, west)] == ["e", "w"], "a put left its domain")
+        expect([api.until("DIRECT.GET.KV_b.$KV.b.key") for api in apis] == ["east", "west", "east", "east", "west", "west"], "gets")
+        far[1].until("CONSUMER.CREATE.E.C", {"stream_name": "E", "config": {"durable_name": "C", "ack_policy": "explicit"}})
+        settle([far[1].client, *map(site.client, nodes[:2])])
+        request(far[1].client, request(far[1].client, "$JS.e.API.CONSUMER.MSG.NEXT.E.C", b"1")[0][1])
+        east.until("CONSUMER.INFO.E.C", good=lambda info: info["ack_floor"]["stream_seq"] == 1)
+        expect_once(apis)
+        edge = far[1].client
+        edge.sub("nameless", "nameless")
+        expect(timing.until(lambda: edge.pub("$JS.API.INFO", b"", "nameless") or any("several would answer" in node.log() for node in nodes)), "not logged")
+        settle([api.client for api in apis])
+        expect(all(body.startswith("NATS/1.0 503") for body in bodies(edge, "nameless")), "%r" % edge.got.get("nameless"))
+
+
+def expect_apart(site, nodes):
+    apis = [Api(site, node) for node in nodes]
+    settle([api.client for api in apis])
+    for api in apis:
+        api.create(api.client.node.cluster)
+    settle([api.client for api in apis])
+    expect([api.ask("STREAM.NAMES")["streams"] for api in apis] == [[node.cluster] for node in nodes], "streams of the other side")
+    expect_once(apis)
+
+
+def check_single_servers(binary):
+    """Without a cluster block there is no meta group."""
+    with Site(east=1, west=1) as site:
+        nodes = start(site, binary, "east") + start(site, binary, "west")
+        nodes[0].says('JetStream is not shared with cluster "west"')
+        expect_apart(site, nodes)
+
+
+def check_founded_apart(binary):
+    """Clusters that had JetStream before they had gateways keep their streams."""
+    with Site(east=2, west=2) as site:
+        nodes = start(site, binary, "east", remotes={}) + start(site, binary, "west", remotes={})
+        for cluster in (nodes[:2], nodes[2:]):
+            wait_meta(cluster)
+        nodes[0].change(remotes=site.urls(["west"]))
+        nodes[0].says("the two stay apart")
+        expect_apart(site, nodes[1:3])
+
+
+def check_foreign(binary, oracle, domain):
+    """Beside a nats-server with JetStream, ringbus needs a domain."""
+    with Site(east=2, west=3) as site:
+        theirs = start(site, oracle, "west", remotes={})
+        wait_meta(theirs)
+        nodes = start(site, binary, "east", domain)
+        if domain:
+            wait_meta(nodes)
+            expect_apart(site, [nodes[0], theirs[0]])
+            expect(Api(site, theirs[1], domain).ask("STREAM.NAMES")["streams"] == ["east"], "by domain")
+        else:
+            nodes[0].says("JetStream does not start")
+            api = Api(site, theirs[0])
+            settle([api.client, site.client(nodes[0])])
+            api.create("S")
+            expect_once([api, Api(site, nodes[0])])
+
+
+def cases(ringbus, oracle, certs):
+    yield "shared", given(check_shared, ringbus, certs)
+    yield "domains", given(check_domains, ringbus, ringbus)
+    for check in (check_move, check_loss, check_voters, check_step_down, check_founded_apart, check_single_servers):
+        yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
+    if oracle:
+        yield "domains, asked from nats-server", given(check_domains, ringbus, oracle)
+        yield "beside nats-server", given(check_foreign, ringbus, oracle, "")
+        yield "beside nats-server, with a domain", given(check_foreign, ringbus, oracle, "e")
+
+
+if __name__ == "__main__":
+    sys.exit(peers.run("gateway_js", cases))
