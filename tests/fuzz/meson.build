@@ -5,6 +5,7 @@ endif
 fuzz_targets = {
   'parse': lib_proto,
   'route': lib_proto,
+  'gateway': lib_cluster,
   'lane': lib_cluster,
   'connect': lib_proto,
   'header': lib_proto,

@@ -7,6 +7,7 @@ Mixed super-clusters need $NATS_SERVER. The last line printed is "gateways: N pa
 """
 
 import hashlib
+import itertools
 import json
 import signal
 import socket
@@ -127,6 +128,32 @@ def check_system(binaries):
         expect(west.wait(lambda client: len(bodies(client, "trace")) == 2), "traces: %r" % bodies(west, "trace"))
         kinds = {trace["server"]["name"]: [event["kind"] for event in trace["events"]] for trace in map(json.loads, bodies(west, "trace"))}
         expect(kinds == {"west0": [0, 2], "east0": [2, 0]}, "%r" % kinds)
+
+
+def check_leaf_nodes(binaries):
+    """Leaf nodes at two clusters and a client between them hear each other once, and answer new inboxes."""
+    with Site(east=1, west=2) as site:
+        ports = peers.free_ports(2)
+        hubs = [site.start(binary, *place, text=ACCOUNTS + (port and 'leafnodes { listen: "127.0.0.1:%d" }' % port))
+                for binary, place, port in zip(binaries, (("east", 0), ("west", 0), ("west", 1)), (ports[0], "", ports[1]), strict=False)]
+        for at, port in enumerate(ports):
+            remote = 'leafnodes { remotes: [{ url: "nats://a:a@127.0.0.1:%d", account: A }] }' % port
+            site.nodes.append(site.enter_context(peers.Node(binaries[3], "leaf%d" % at, 0, ACCOUNTS + remote)))
+        clients = [site.client(node) for node in (*site.nodes[3:], hubs[1])]
+        for at, client in enumerate(clients):
+            client.sub("all", "all")
+            client.sub("help", "help.%d" % at, "team")
+        settle(clients)
+        for at, to in itertools.permutations(range(3), 2):
+            clients[at].sub("inbox", "inbox.%d.%d" % (at, to))
+            clients[at].pub("help.%d" % to, b"", "inbox.%d.%d" % (at, to))
+            clients[at].pub("all")
+            serve(clients[to], "help", 1)
+            expect(clients[at].wait(lambda client: "inbox" in client.got), "no answer from %d to %d" % (to, at))
+            clients[at].send(b"UNSUB inbox\r\n")
+            settle(clients)
+            expect(len(clients[at].got.pop("inbox")) == 1 and "help" not in clients[to].got, "doubled from %d to %d" % (at, to))
+        expect([len(client.got["all"]) for client in clients] == [6] * 3, "%r" % [client.got["all"] for client in clients])
 
 
 def check_interest(binaries):
@@ -314,16 +341,35 @@ def accept_east(site, listener, interest=b""):
     return sock
 
 
-def listen_as_west(site):
-    listener = site.enter_context(socket.create_server(("127.0.0.1", site.gateway_ports["west"][0])))
+def listen_as(site, cluster):
+    listener = site.enter_context(socket.create_server(("127.0.0.1", site.gateway_ports[cluster][0])))
     listener.settimeout(timing.LIMIT)
     return listener
+
+
+def check_nearest(binary):
+    """The north gets its PING first and answers last, so the west serves the queue group."""
+    interest = b"RS+ A work team 1\r\nRS+ A work\r\n"
+    with Site(east=1, north=1, west=1) as site:
+        listeners = [listen_as(site, name) for name in ("north", "west")]
+        east = site.start(binary, "east", block=LOGIN % "secret", shards=1)
+        north = site.enter_context(listeners[0].accept()[0])
+        north.settimeout(timing.LIMIT)
+        north.sendall(info_line(gateway="north"))
+        read_until(north, b"PING")
+        west = accept_east(site, listeners[1], interest + b"PING\r\n")
+        read_until(west, b"PONG")
+        north.sendall(b"PONG\r\n" + interest + b"PING\r\n")
+        read_until(north, b"PONG")
+        site.client(east).pub("work")
+        read_until(west, b"RMSG A work | team 0")
+        read_until(north, b"RMSG A work 0")
 
 
 def check_mapped_reply(binary):
     """An answer finds its way although the other side never says that it wants it, and a request says where it is from."""
     with Site(east=1, west=1) as site:
-        listener, east = listen_as_west(site), site.start(binary, "east", shards=4)
+        listener, east = listen_as(site, "west"), site.start(binary, "east", shards=4)
         outbound, client = accept_east(site, listener, b"RS+ A ask\r\n"), site.client(east)
         client.sub("help", "help")
         client.sub("new", "new.*")
@@ -348,7 +394,7 @@ def cluster_hash(name):
 def check_returns(binary):
     """A server that has started anew is dialled at once, although its old connection hangs."""
     with Site(east=1, west=1) as site:
-        listener, east = listen_as_west(site), site.start(binary, "east", block="ping_max: 100")
+        listener, east = listen_as(site, "west"), site.start(binary, "east", block="ping_max: 100")
         accept_east(site, listener)
         east.says(OUTBOUND % "west")
         site.enter_context(servers.connect(("127.0.0.1", east.gateway_port))).sendall(hello() + info_line(server_id="ANEW"))
@@ -358,7 +404,7 @@ def check_returns(binary):
 
 def check_stale(binary):
     with Site(east=1, west=1) as site:
-        listener = listen_as_west(site)
+        listener = listen_as(site, "west")
         site.start(binary, "east", block='ping_interval: "100ms"')
         read_until(accept_east(site, listener), b"-ERR 'Stale Connection'")
         accept_east(site, listener)
@@ -367,7 +413,7 @@ def check_stale(binary):
 def check_stuck(binary):
     """A cluster that reads nothing costs two deadlines, and clients go on."""
     with Site(east=1, west=1) as site:
-        listener, east = listen_as_west(site), site.start(binary, "east", block='write_deadline: "300ms"')
+        listener, east = listen_as(site, "west"), site.start(binary, "east", block='write_deadline: "300ms"')
         accept_east(site, listener, b"RS+ A stuck\r\n")
         client = site.client(east)
 
@@ -385,13 +431,14 @@ def cases(ringbus, oracle, certs):
     yield from mixtures("queue groups %s", check_queues, ringbus, oracle, "rrrr rnnr nrrr")
     yield from mixtures("replies %s", check_replies, ringbus, oracle, "rrr rnn nrr rnr")
     yield from mixtures("system %s", check_system, ringbus, oracle, "rrr rnn nrr")
+    yield from mixtures("leaf nodes %s", check_leaf_nodes, ringbus, oracle, "rrrr rrrn nrrr rnnr")
     yield from mixtures("interest %s", check_interest, ringbus, oracle, "rrr nrr")
     yield from mixtures("gossip %s", check_gossip, ringbus, oracle, "rrrr nrnr rnrn")
     yield from mixtures("verify_and_map %s", check_certificates, ringbus, oracle, "rrr nrr", certs, "verify_and_map: true", "authorization { user: localhost }")
     yield from mixtures("known URLs %s", check_certificates, ringbus, oracle, "rrr", certs, "verify_cert_and_check_known_urls: true", "")
     yield "names", given(check_names, ringbus, certs)
-    for check in (check_forgotten, check_reload, check_refusals, check_wrong_cluster, check_first_and_last, check_mapped_reply, check_returns,
-                  check_stale, check_stuck):
+    for check in (check_forgotten, check_reload, check_refusals, check_wrong_cluster, check_first_and_last, check_nearest, check_mapped_reply,
+                  check_returns, check_stale, check_stuck):
         yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
 
 
