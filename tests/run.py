@@ -38,6 +38,7 @@ GATE_SKIPS = re.compile(r": needs (Go|Node)|io_uring|^disk: \w*uring")
 SIMULATORS = {
     "system": ("system", "21..23", "24..80"),
     "cluster": ("cluster", "1..6", "7..60"),
+    "links": ("links", "1..6", "7..60"),
     "meta": ("meta", "1..4", "5..60"),
     "streams": ("streams", "1..4", "5..60"),
     "voters": ("voters", "1..5", "6..35"),

@@ -212,6 +212,12 @@ void client_close(struct client *client, bool reset)
 
 /* ---- hearing ---- */
 
+bool subscription_has_got(const struct world *w, const struct subscription *sub, uint32_t number)
+{
+    uint32_t at = number - w->epoch_pub;
+    return at < sub->got_cap && sub->got[at];
+}
+
 static void check_message(struct client *client, uint32_t sid, struct rb_slice subject,
                           uint32_t number, uint32_t len)
 {
@@ -233,7 +239,10 @@ static void check_message(struct client *client, uint32_t sid, struct rb_slice s
         seed_fail(&w->seed, "c%u.%u got %u after a quiet point", client->index, sid, number);
     } else if (sub->ended_ping != 0 && client->pongs >= sub->ended_ping) {
         seed_fail(&w->seed, "c%u.%u got %u after it had ended", client->index, sid, number);
-    } else if (number < *last && !(sub->queue != PLAIN && w->left[client->account][sub->queue])) {
+    } else if (subscription_has_got(w, sub, number)) {
+        seed_fail(&w->seed, "c%u.%u got %u twice", client->index, sid, number);
+    } else if (number < *last && !(sub->queue != PLAIN && w->left[client->account][sub->queue]) &&
+               !topology_may_reorder(w, w->clients[pub->publisher].node, client->node)) {
         seed_fail(&w->seed, "c%u.%u on %s got %u of c%u after %u", client->index, sid,
                   patterns[sub->pattern], number, pub->publisher, *last - 1);
     } else if (sub->queue != PLAIN && pub->queue_got[sub->queue]++ > 0) {

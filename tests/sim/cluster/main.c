@@ -1,4 +1,4 @@
-/* main.c - ringbus_sim_cluster: several nodes with several shards each (docs/testing.md). */
+/* main.c - ringbus_sim_cluster and ringbus_sim_links: several nodes with several shards each (docs/testing.md). */
 #include <stdio.h>
 
 #include "sweep.h"
@@ -28,6 +28,6 @@ static void report(const void *totals)
 
 int main(int argc, char **argv)
 {
-    static const struct sweep sweep = { "ringbus_sim_cluster", sizeof(struct totals), run, report };
+    static const struct sweep sweep = { SIMULATOR, sizeof(struct totals), run, report };
     return sweep_main(&sweep, argc, argv);
 }

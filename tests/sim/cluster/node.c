@@ -7,6 +7,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/gateway/options.h"
+#include "cluster/leaf/options.h"
+#include "cluster/leaf/table.h"
+#include "cluster/members/gateway_table.h"
 #include "cluster/members/members.h"
 #include "core/gates.h"
 #include "js/js.h"
@@ -43,6 +47,33 @@ static void wake(void *ctx, uint32_t shard)
     ((struct node *)ctx)->woken = true;
 }
 
+static bool share_links(struct node *node)
+{
+    struct rb_node_shared *shared = &node->shared;
+    const struct rb_gateway_options *gateway = shared->settings->gateway;
+    if (gateway != NULL) {
+        struct rb_gateway_table_options table = {
+            .shard_count = node->shard_count, .name = gateway->name, .wake = wake, .ctx = node
+        };
+        if (rb_gateway_table_create(&table, &shared->gateway_table) != RB_OK) {
+            return false;
+        }
+    }
+    if (shared->settings->cluster != NULL) {
+        struct rb_members_options members = { .shard_count = node->shard_count,
+                                              .server_id = shared->server_id,
+                                              .server_name = shared->server_name,
+                                              .cluster = shared->settings->cluster->name,
+                                              .gateways = shared->gateway_table,
+                                              .wake = wake,
+                                              .ctx = node };
+        if (rb_members_create(&members, &shared->members) != RB_OK) {
+            return false;
+        }
+    }
+    return rb_leaf_table_create(wake, node, &shared->leaf_table) == RB_OK;
+}
+
 static bool share(struct node *node)
 {
     struct rb_node_shared *shared = &node->shared;
@@ -67,13 +98,7 @@ static bool share(struct node *node)
         return false;
     }
     shared->work = node->work;
-    struct rb_members_options members = { .shard_count = node->shard_count,
-                                          .server_id = shared->server_id,
-                                          .server_name = shared->server_name,
-                                          .cluster = shared->settings->cluster->name,
-                                          .wake = wake,
-                                          .ctx = node };
-    return rb_members_create(&members, &shared->members) == RB_OK;
+    return share_links(node);
 }
 
 /* A disk without names stands for a directory that is not there. */
@@ -157,9 +182,17 @@ static bool start_shard(struct node *node, uint32_t index)
     return node->jetstream == NULL || start_home(node, index);
 }
 
+static void listen_if(struct node *node, bool wanted, uint16_t port, uint32_t type)
+{
+    struct rb_addr addr = { .port = port }, bound;
+    if (wanted && rb_shard_listen(node->shards[0], &addr, NULL, type, &bound) != RB_OK) {
+        seed_fail(node->seed, "n%u does not listen on %u", node->index, port);
+    }
+}
+
 static void listen_when_ready(struct node *node)
 {
-    struct rb_addr clients = { .port = CLIENT_PORT }, routes = { .port = ROUTE_PORT }, bound;
+    const struct rb_core_settings *settings = node->shared.settings;
     char error[RB_JETSTREAM_ERROR_MAX];
     if (node->jetstream != NULL && rb_jetstream_failed(node->jetstream, error)) {
         if (node->misnamed) {
@@ -170,10 +203,10 @@ static void listen_when_ready(struct node *node)
     } else if (node->jetstream == NULL || rb_jetstream_ready(node->jetstream)) {
         node->listens = true;
         remove_retired_homes(node);
-        if (rb_shard_listen(node->shards[0], &clients, NULL, RB_TYPE_STANDARD, &bound) != RB_OK ||
-            rb_shard_listen(node->shards[0], &routes, NULL, RB_TYPE_ROUTE, &bound) != RB_OK) {
-            seed_fail(node->seed, "n%u does not listen", node->index);
-        }
+        listen_if(node, true, CLIENT_PORT, RB_TYPE_STANDARD);
+        listen_if(node, settings->cluster != NULL, ROUTE_PORT, RB_TYPE_ROUTE);
+        listen_if(node, settings->gateway != NULL, GATEWAY_PORT, RB_TYPE_GATEWAY);
+        listen_if(node, settings->leaf != NULL, LEAF_PORT, RB_TYPE_LEAFNODE);
     }
 }
 
@@ -305,6 +338,8 @@ static void destroy(struct node *node)
     rb_mail_deinit(&node->mail);
     rb_work_destroy(node->work);
     rb_members_destroy(node->shared.members);
+    rb_leaf_table_destroy(node->shared.leaf_table);
+    rb_gateway_table_destroy(node->shared.gateway_table);
     rb_gates_destroy(node->shared.gates);
     rb_core_settings_release(node->shared.settings);
     rb_account_table_deinit(&node->accounts);

@@ -1,5 +1,5 @@
-/* node.h - a simulated server: real shards over simulated transports and disks. The simulators in cluster/
- * and system/ share it. */
+/* node.h - a simulated server: real shards over simulated transports and disks. The simulators in cluster/,
+ * links/ and system/ share it. */
 #pragma once
 
 #include <stdbool.h>
@@ -15,9 +15,11 @@
 #include "transport/sim/sim.h"
 
 #define SHARDS_MAX 4
-#define CONFIG_BYTES 2048
+#define CONFIG_BYTES 4096
 #define CLIENT_PORT 4222
 #define ROUTE_PORT 6222
+#define GATEWAY_PORT 7222
+#define LEAF_PORT 7422
 #define MS 1000000ull
 #define SECOND (1000 * MS)
 

@@ -8,6 +8,7 @@
  * Each epoch ends when all is healed, the cluster is whole and stays so, and nothing moves
  * (check.c).
  */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -47,7 +48,7 @@ static struct terms draw_terms(struct world *w)
 static void draw_plan(struct world *w)
 {
     struct plan *plan = &w->plan;
-    plan->node_count = 3 + seed_below(&w->seed, 3);
+    topology_draw(w);
     plan->client_count = 4 + seed_below(&w->seed, 12);
     plan->epoch_count = 2 + seed_below(&w->seed, 4);
     plan->action_count = PICK(w, 20, 60, 150);
@@ -69,15 +70,38 @@ static void draw_plan(struct world *w)
         .window_bytes = PICK(w, 2, 16, 64, 256) * 1024,
         .recv_bytes_max = PICK(w, 64, 1000, 4096, 65536),
     };
-    plan->lanes = w->number % 4 == 3;
+}
+
+static void write_config(const struct node *node, char out[CONFIG_BYTES])
+{
+    size_t len = (size_t)snprintf(out, CONFIG_BYTES, "server_name: n%u\naccounts {", node->index);
+    for (uint32_t i = 0; i < ACCOUNTS; i++) {
+        len += (size_t)snprintf(out + len, CONFIG_BYTES - len,
+                                " A%u { users [{ user: u%u, password: secret }] },", i, i);
+    }
+    len += (size_t)snprintf(out + len, CONFIG_BYTES - len, "%s }\n",
+                            node->world->plan.gateway_count > 1 ? " SYS {}" : "");
+    node_write_config(node, out + len, CONFIG_BYTES - len);
 }
 
 /* ---- time ---- */
 
+/** Cuts or restores all its links. */
+static void node_cut_off(struct node *node, bool cut)
+{
+    for (uint32_t i = 0; i < node->world->plan.node_count; i++) {
+        if (i != node->index) {
+            struct rb_sim_link link = { .cut = cut };
+            rb_sim_net_set_link(node->world->net, node->index, i, link);
+            rb_sim_net_set_link(node->world->net, i, node->index, link);
+        }
+    }
+}
+
 static bool start_node(struct world *w, struct node *node)
 {
     char config[CONFIG_BYTES];
-    node_write_config(node, config, sizeof(config));
+    write_config(node, config);
     node->shard_count = 1 + seed_below(&w->seed, SHARDS_MAX);
     if (!node_start(node, config)) {
         return false;
@@ -176,7 +200,7 @@ static void settle(struct world *w)
         }
         if (w->now_ns - begin > WHOLE_NS) {
             for (uint32_t i = 0; i < w->plan.node_count; i++) {
-                node_trace_routes(&w->nodes[i]);
+                node_trace_links(&w->nodes[i]);
             }
             seed_fail(&w->seed, "the cluster is not whole %llu s after it was healed",
                       (unsigned long long)(WHOLE_NS / SECOND));
@@ -342,7 +366,7 @@ static void reload(struct world *w, struct node *node)
     w->totals.reloads++;
     seed_trace(&w->seed, "n%u reloads: pool_size %d, compression %s%s", node->index,
                terms.pool_size, terms.compression, terms.pinned ? ", A1 alone" : "");
-    node_write_config(node, config, sizeof(config));
+    write_config(node, config);
     node_reload(node, config);
 }
 

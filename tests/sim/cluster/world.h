@@ -4,7 +4,9 @@
  *             |                              node.c: servers that pause, end, start again
  *             `--heal, quiet--> check.c: what is missing, and what every node knows of the others
  *
- * An epoch is the time between two quiet points, at which the cluster is whole and nothing moves.
+ * An epoch is the time between two quiet points, at which all links are up and nothing moves. The
+ * simulator in links/ has these files, too, with its own topology in place of routes.c and
+ * interest.c.
  */
 #pragma once
 
@@ -14,7 +16,8 @@
 #include "core/replication.h"
 #include "node.h"
 
-#define NODES_MAX 5
+#define NODES_MAX 8
+#define SITES_MAX 4
 #define ACCOUNTS 3
 #define QUEUES 2
 #define CLIENTS_MAX 256
@@ -26,6 +29,14 @@
 extern const char *const subjects[SUBJECTS], *const patterns[PATTERNS], *const queues[QUEUES];
 bool pattern_takes(uint32_t pattern, uint32_t subject);
 
+/** A cluster, or a server without one, among several (links/). */
+struct site {
+    uint32_t first, count; /* its nodes */
+    uint32_t hub; /* the earlier site whose leaf nodes these are; itself: it has gateways */
+    bool clustered;
+    bool dialled; /* the hub dials */
+};
+
 struct plan {
     uint32_t node_count, client_count, epoch_count, action_count;
     struct rb_sim_net_options net;
@@ -35,6 +46,8 @@ struct plan {
     bool log_all;
     uint64_t ping_ns; /* of routes */
     bool lanes;       /* homes exchange frames, too */
+    struct site sites[SITES_MAX];
+    uint32_t site_count, gateway_count; /* the first so many sites are the super-cluster */
 };
 
 /** Options of a node's routes, which a reload changes. */
@@ -125,16 +138,31 @@ struct world {
     struct totals totals;
 };
 
-/* routes.c */
+/* The topology: routes.c and interest.c, or links/ */
+/** Sets the plan's `node_count`, `lanes` and sites. */
+void topology_draw(struct world *w);
+/** Messages from one node to the other may be missing in this epoch. */
+bool topology_is_hurt(const struct world *w, uint32_t from, uint32_t to);
+/** Messages from one node to the other may have changed their way in this epoch. */
+bool topology_may_reorder(const struct world *w, uint32_t from, uint32_t to);
+/** At a quiet point: all nodes agree about interest, and no connection is left over. */
+void topology_check(struct world *w);
+/** Writes the blocks of its links. */
 void node_write_config(const struct node *node, char *out, size_t cap);
-/** Cuts or restores all its links. */
-void node_cut_off(struct node *node, bool cut);
-/** It has all routes to all other nodes that are up. */
+/** It has all its links to the other nodes that are up. */
 bool node_whole(const struct node *node);
 /** Traces what it has of them. */
-void node_trace_routes(const struct node *node);
-/** Number of its routes to another node. */
+void node_trace_links(const struct node *node);
+
+/* pool.c */
+/** Writes the block `cluster` of a node whose cluster has the `count` nodes from `first`. */
+size_t node_write_cluster(const struct node *node, uint32_t first, uint32_t count, char *out,
+                          size_t cap);
+/** It has all routes to another node of its cluster. */
+bool node_is_joined(const struct node *node, const struct node *other);
+/** Number of those routes. */
 uint32_t node_route_count(const struct node *node, const struct node *other);
+void node_trace_routes(const struct node *node, const struct node *other);
 
 /* client.c */
 /** NULL: there were too many. */
@@ -148,10 +176,12 @@ void client_unsubscribe(struct client *client, uint32_t sub);
 void client_publish(struct client *client, uint32_t subject, uint32_t body_len);
 /** Takes what has arrived. True if there was something. */
 bool client_read(struct client *client);
+/** `number`: a publication of this epoch. */
+bool subscription_has_got(const struct world *w, const struct subscription *sub, uint32_t number);
 void clients_free(struct world *w);
 
 /* check.c */
-/** At a quiet point: nothing is missing, and all nodes agree about interest. */
+/** At a quiet point: nothing is missing, and the topology is right. */
 void check_quiet(struct world *w);
 
 /* replication.c */
