@@ -1,9 +1,10 @@
-/* fuzz_nkey.c - any bytes as public key, seed, signature and distinguished name; what is understood must be written the same. */
+/* fuzz_nkey.c - any bytes as public key, seed, signature, credentials file and distinguished name; what is understood must be written the same. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "ringbus/check.h"
 
+#include "auth/creds.h"
 #include "auth/dn.h"
 #include "auth/nkey.h"
 #include "auth/password.h"
@@ -63,5 +64,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     try_keys(text);
     try_signature(text);
     try_name(text);
+    struct rb_slice jwt, seed;
+    if (rb_creds_parse(text, &jwt, &seed)) {
+        rb_assert(jwt.ptr >= data && jwt.ptr + jwt.len < seed.ptr &&
+                  seed.ptr + seed.len < data + size);
+    }
     return 0;
 }

@@ -8,7 +8,7 @@
 #include "ringbus/buf.h"
 #include "ringbus/check.h"
 #include "ringbus/mem.h"
-#include "proto/route.h"
+#include "proto/leaf.h"
 
 #include "pieces.h"
 
@@ -91,6 +91,37 @@ static void read_connect(struct rb_slice json)
     free(out);
 }
 
+/* Writes what was read of a leaf node's INFO or CONNECT, and reads that again. */
+static void read_leaf(struct rb_slice json, bool is_info)
+{
+    const struct rb_leaf_info *info[2];
+    const struct rb_leaf_connect *connect[2];
+    struct rb_leaf_doc *same,
+        *doc = is_info ? rb_leaf_info_parse(json, info) : rb_leaf_connect_parse(json, connect);
+    if (doc == NULL) {
+        return;
+    }
+    size_t cap = 6 * json.len + 1024;
+    uint8_t *line = malloc(cap);
+    rb_assert(line != NULL);
+    struct rb_writer out = rb_writer_over(line, cap);
+    if (is_info) {
+        rb_leaf_info_format(&out, info[0]);
+        same = rb_leaf_info_parse(rb_slice_of(line + 5, rb_writer_len(&out) - 7), info + 1);
+        rb_assert(out.ok && same != NULL && rb_slice_equal(info[0]->domain, info[1]->domain));
+        rb_assert(info[0]->export.deny_count == info[1]->export.deny_count);
+    } else {
+        rb_leaf_connect_format(&out, connect[0]);
+        same = rb_leaf_connect_parse(rb_slice_of(line + 8, rb_writer_len(&out) - 10), connect + 1);
+        rb_assert(out.ok && same != NULL &&
+                  rb_slice_equal(connect[0]->login.pass, connect[1]->login.pass));
+        rb_assert(connect[0]->deny_pub_count == connect[1]->deny_pub_count);
+    }
+    rb_leaf_doc_free(same);
+    rb_leaf_doc_free(doc);
+    free(line);
+}
+
 /* One receive: a block of its own size, so that a read beyond it is found. False after a failure. */
 static bool feed(struct rb_route_parser *parser, struct seen *seen, const uint8_t *data,
                  size_t size)
@@ -106,8 +137,10 @@ static bool feed(struct rb_route_parser *parser, struct seen *seen, const uint8_
         see_op(seen, &op);
         if (op.kind == RB_ROUTE_INFO) {
             read_info(op.text);
+            read_leaf(op.text, true);
         } else if (op.kind == RB_ROUTE_CONNECT) {
             read_connect(op.text);
+            read_leaf(op.text, false);
             parser->require_connect = false;
         }
     }
@@ -126,7 +159,8 @@ static struct seen run(const uint8_t *data, size_t size, uint8_t switches, uint3
     rb_route_parser_init(&parser, &pool);
     parser.max_line = (switches & 8) != 0 ? 64 : LINE_MAX;
     parser.max_payload = PAYLOAD_MAX;
-    parser.dedicated = (switches & 1) != 0;
+    parser.leaf = (switches & 16) != 0;
+    parser.dedicated = parser.leaf || (switches & 1) != 0;
     parser.require_connect = (switches & 2) != 0;
     parser.unsub_no_origin = (switches & 4) != 0;
     bool more = true;

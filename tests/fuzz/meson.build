@@ -7,6 +7,7 @@ fuzz_targets = {
   'route': lib_proto,
   'gateway': lib_cluster,
   'lane': lib_cluster,
+  'link': [lib_server, lib_transport, lib_core, lib_base, declare_dependency(include_directories: '../sim')],
   'connect': lib_proto,
   'header': lib_proto,
   'proxy': lib_proto,
@@ -31,6 +32,7 @@ fuzz_targets = {
   'checkpoint': lib_storage,
 }
 fuzz_support = {
+  'link': files('../sim/cluster/node.c', '../sim/seed.c'),
   'wal': files('../support/log_rig.c'),
   'segment': files('../support/store_rig.c'),
   'checkpoint': files('../support/store_rig.c'),

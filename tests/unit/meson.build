@@ -79,6 +79,7 @@ unit_tests = {
   'auth': {
     'auth': [lib_auth, files('../support/auth_rig.c')],
     'auth_callback': [lib_auth, files('../support/auth_rig.c')],
+    'creds': [lib_auth, []],
     'nkey': [lib_auth, []],
     'password': [lib_auth, []],
     'tlsmap': [lib_auth, []],

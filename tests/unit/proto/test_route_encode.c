@@ -31,6 +31,10 @@ static void interest_has_the_bytes_of_nats_server(void **state)
     expect(out, rb_route_put_interest(out, acc, subject, RB_S("q"), 0), "RS- $G orders.* q\r\n");
     expect(out, rb_route_put_interest(out, none, subject, RB_S("q"), 1), "RS+ orders.* q 1\r\n");
     expect(out, rb_route_put_interest(out, none, subject, none, 0), "RS- orders.*\r\n");
+    expect(out, rb_route_put_leaf_interest(out, none, none, subject, RB_S("q"), 2),
+           "LS+ orders.* q 2\r\n");
+    expect(out, rb_route_put_leaf_interest(out, RB_S("edge"), acc, subject, none, 0),
+           "LS- edge $G orders.*\r\n");
 }
 
 static void messages_have_the_bytes_of_nats_server(void **state)
@@ -49,6 +53,8 @@ static void messages_have_the_bytes_of_nats_server(void **state)
     expect(out, rb_route_put_msg(out, acc, to, none, NULL, 0, 12, 17), "HMSG $G foo 12 17\r\n");
     expect(out, rb_route_put_msg(out, none, to, reply, queues, 2, 12, 17),
            "HMSG foo + _INBOX.1 a b 12 17\r\n");
+    expect(out, rb_route_put_leaf_msg(out, RB_S("edge"), acc, to, reply, queues, 1, 0, 5),
+           "LMSG edge $G foo + _INBOX.1 a 0 5\r\n");
 }
 
 struct message {

@@ -211,6 +211,24 @@ static void be_dedicated(struct rb_route_parser *parser)
     parser->dedicated = true;
 }
 
+static void be_leaf(struct rb_route_parser *parser)
+{
+    parser->leaf = parser->dedicated = true;
+}
+
+static void a_leaf_node_names_neither_account_nor_origin(void **state)
+{
+    static const struct script scripts[] = {
+        { "LS+ foo\r\nLS+ foo q 2\r\nLS- foo q\r\n",
+          "SUB subj=foo\nSUB subj=foo queue=q weight=2\nUNSUB subj=foo queue=q\n" },
+        { "LMSG foo 1\r\nx\r\n", "MSG subj=foo hdr=0 payload=x\n" },
+        { "LMSG foo r 1\r\nx\r\n", "MSG subj=foo reply=r hdr=0 payload=x\n" },
+        { "LMSG foo | a b 1\r\nx\r\n", "MSG subj=foo q=a q=b hdr=0 payload=x\n" },
+        { "HMSG foo + r q 1 1\r\nx\r\n", "MSG subj=foo reply=r q=q hdr=1 payload=x\n" },
+    };
+    CHECK_SCRIPTS(*state, scripts, be_leaf);
+}
+
 static void a_dedicated_connection_names_no_account(void **state)
 {
     static const struct script scripts[] = {
@@ -403,6 +421,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(every_verb_is_read, setup, teardown),
         cmocka_unit_test_setup_teardown(odd_weights_count_as_one, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_leaf_node_names_neither_account_nor_origin, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(a_dedicated_connection_names_no_account, setup, teardown),
         cmocka_unit_test_setup_teardown(an_old_peer_names_no_origin_to_unsubscribe, setup,
                                         teardown),

@@ -1,0 +1,44 @@
+/* test_creds.c - credentials files as people save them. */
+#include "auth/creds.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+
+#include <cmocka.h>
+
+#define JWT "-----BEGIN NATS USER JWT-----\na.b.c\n------END NATS USER JWT------\n"
+#define SEED "-----BEGIN USER NKEY SEED-----\nSUAAA\n------END USER NKEY SEED------\n"
+
+static void both_blocks_are_found(void **state)
+{
+    static const char *const files[] = {
+        JWT "\n*** IMPORTANT ***\nKeep it secret.\n\n" SEED "\n*******\n",
+        "for the edge\n" JWT SEED JWT,
+        "\xef\xbb\xbf--- A ---\r\n\r\n  a.b.c \r\n--- A ---\r\n--- B ---\r\n\tSUAAA\r\n--- B ---",
+    };
+    for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
+        struct rb_slice jwt, seed;
+        assert_true(rb_creds_parse(rb_slice_text(files[i]), &jwt, &seed));
+        assert_true(rb_slice_equal(jwt, RB_S("a.b.c")));
+        assert_true(rb_slice_equal(seed, RB_S("SUAAA")));
+    }
+}
+
+static void fewer_blocks_are_refused(void **state)
+{
+    static const char *const files[] = { "", "SUAAA\n", JWT, JWT "--- B ---\nSUAAA\n",
+                                         JWT "--- B ---\n--- B ---\n" };
+    for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
+        struct rb_slice jwt, seed;
+        assert_false(rb_creds_parse(rb_slice_text(files[i]), &jwt, &seed));
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(both_blocks_are_found),
+        cmocka_unit_test(fewer_blocks_are_refused),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
