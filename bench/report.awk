@@ -128,6 +128,14 @@ function cluster_target(scenario, key) {
     return scenario ~ /^cluster_(fan|mem)/ ? 0.25 : 0.3333
 }
 
+# As ratio_target, of leaf nodes and gateways.
+function link_target(scenario, key) {
+    if (key == "bytes_per_leaf") {
+        return 0.2
+    }
+    return key == "cpu_ns_per_msg" ? 0.3333 : 1.0
+}
+
 # The upper bound of the ratio ringbus / nats-server, or the lower one for a rate; 0: none.
 function ratio_target(full, key,    scenario) {
     scenario = full
@@ -140,8 +148,11 @@ function ratio_target(full, key,    scenario) {
     if (scenario ~ /js_large_/) {
         return key == "msgs_per_s" ? 1.2 : 0.5
     }
-    if (scenario ~ /^cluster_1to1_[0-9]+k$/) {
+    if (scenario ~ /^(cluster|leaf|gateway)_1to1_[0-9]+k$/) {
         return 0 # only beside the relays
+    }
+    if (scenario ~ /^(hub|leaf|gateway)_/) {
+        return link_target(scenario, key)
     }
     if (scenario ~ /^cluster_/) {
         return cluster_target(scenario, key)
@@ -223,7 +234,7 @@ function value_target(server, scenario, key) {
         return 1.2
     }
     if (key == "longest_wait_ms") {
-        return scenario ~ /^cluster/ ? 5 : 20
+        return scenario ~ /^cluster/ ? 5 : scenario ~ /^hub/ ? 10 : 20
     }
     return key == "startup_ms" ? 50 : 0
 }
@@ -335,7 +346,7 @@ function print_rows(server, scenario) {
         print_row(server, scenario, "longest_wait_ms", "longest wait of others, ms")
         print_row(server, scenario, "longest_wait_us", "the same beside nats-server, us")
         print_row(server, scenario, "quiet_wait_us", "the same at rest, us", CONTEXT)
-    } else if (scenario ~ /^(cluster_)?latency/) {
+    } else if (scenario ~ /^(cluster_|leaf_|gateway_)?latency/) {
         print_row(server, scenario, "p50_us", "p50, us")
         print_row(server, scenario, "p99_us", "p99, us")
     } else if (scenario == "service_rr") {
@@ -348,6 +359,10 @@ function print_rows(server, scenario) {
         print_row(server, scenario, "storm_per_s", "connections per s", CONTEXT)
     } else if (scenario ~ /^mem_.*conns$/) {
         print_row(server, scenario, "bytes_per_conn", "RSS per idle connection, B")
+    } else if (scenario ~ /^hub_mem/) {
+        print_row(server, scenario, "bytes_per_leaf", "RSS per leaf node, B")
+        print_row(server, scenario, "join_ms", "all connected and told, ms")
+        print_row(server, scenario, "join_cpu_ms", "CPU for that, ms", CONTEXT)
     } else if (scenario == "cluster_join") {
         print_row(server, scenario, "join_ms", "subscriptions known to a new server, ms")
         print_row(server, scenario, "join_cpu_ms", "CPU of both servers, ms", CONTEXT)

@@ -31,7 +31,11 @@ users="cli_pubsub cli_request cli_js_pub_sync cli_js_pub_async cli_js_consume cl
 paced_request_1000 paced_js_pub_1000"
 users="$users $(for one in $users; do echo "cluster_$one"; done)"
 heavy="js_streams cluster_js_streams cluster_js_large_16k_100 cluster_js_large_256k_16"
-scenarios="core jetstream waits cluster users heavy"
+links="hub_mem hub_out_128 hub_in_128 hub_fan_128 hub_mem_shared
+hub_wait_join hub_wait_leave hub_wait_leafz hub_wait_subs
+leaf_1to1_16 leaf_1to1_128 leaf_1to1_16k leaf_latency
+gateway_1to1_16 gateway_1to1_128 gateway_1to1_16k gateway_latency"
+scenarios="core jetstream waits cluster links users heavy"
 count=
 store=
 
@@ -39,14 +43,14 @@ usage() {
     cat <<END
 usage: bench/run.sh [options]
   -s, --scenarios LIST  names, separated by commas or blanks (default: all);
-                        "core", "jetstream", "waits", "cluster", "users", "heavy": all of these;
+                        "core", "jetstream", "waits", "cluster", "links", "users", "heavy": all of these;
                         only when named: cluster_js_idle, cluster_js_scale
   -r, --rounds N        rounds; the servers take turns in each (default $rounds)
   -d, --seconds S       how long each flow is measured (default $seconds)
   -t, --threads N       receiving threads of the generator (default $threads)
       --shards LIST     shards of ringbus; several are measured side by side (default $shards)
   -c, --count N         messages stored, or consumers, in js_ scenarios; those measured in cli_ and
-                        paced_ scenarios (default: each its own)
+                        paced_ scenarios; leaf nodes in hub_ scenarios (default: each its own)
       --store DIR       where the servers store (default: the build folder; must be a real disk)
   -q, --quick           one short round, for a look
   -n, --name NAME       results go to bench/results/<date>-NAME.md (default: <cores>cores, or quick)
@@ -96,6 +100,7 @@ scenarios=$(for one in $scenarios; do
     jetstream) echo "$jetstream" ;;
     waits) echo "$waits" ;;
     cluster) echo "$cluster" ;;
+    links) echo "$links" ;;
     users) echo "$users" ;;
     heavy) echo "$heavy" ;;
     *) echo "$one" ;;
@@ -211,6 +216,25 @@ scenario_conf() {
         esac
         [ "$label" != always ] || more=", sync_interval: always"
         echo "jetstream { store_dir: \"$store/js${2:-}\", max_mem: 4GB, max_file: 40GB$more }" ;;
+    hub_*)
+        isolate=true
+        [ "$1" != hub_mem_shared ] || isolate=false
+        echo "http: \"127.0.0.1:$http_port\"
+            leafnodes { listen: \"127.0.0.1:$link_port\", isolate_leafnode_interest: $isolate
+                authorization { timeout: 120 } }" ;;
+    leaf_*)
+        if [ $# -eq 1 ]; then
+            echo "leafnodes { listen: \"127.0.0.1:$link_port\" }"
+        else
+            echo "leafnodes { remotes: [ { url: \"nats://127.0.0.1:$link_port\" } ] }"
+        fi ;;
+    gateway_*)
+        if [ $# -eq 1 ]; then
+            echo "gateway { name: one, listen: \"127.0.0.1:$link_port\" }"
+        else
+            echo "gateway { name: two, listen: \"127.0.0.1:-1\"
+                gateways: [ { name: one, url: \"nats://127.0.0.1:$link_port\" } ] }"
+        fi ;;
     mapping_*) echo "mappings { \"bench.*\": \"mapped.\$1\" }" ;;
     login_*)
         echo "authorization { users: [ { user: quick, password: p },
@@ -240,6 +264,9 @@ drop_store() {
 
 # The name and the cluster block of server number $1, which listens for routes on port $2.
 peer_conf() {
+    case $scenario in
+    leaf_*|gateway_*) return ;;
+    esac
     printf 'server_name: bench%s\ncluster { name: bench, listen: "127.0.0.1:%s", pool_size: -1, routes: [' \
         "$1" "$2"
     for route_port in $route_ports; do
@@ -248,7 +275,7 @@ peer_conf() {
     printf '\n] }\n'
 }
 
-# Chooses the ports of a cluster and writes its configurations; the first server's is the usual one.
+# Chooses the ports of a cluster, or of two linked servers, and writes its configurations; the first server's is the usual one.
 make_cluster() {
     peer_ports=
     route_ports=$("$load" free-port)
@@ -284,6 +311,9 @@ run_one() {
     ws_*)
         listen_port=$("$load" free-port)
         [ "$listen_port" != "$port" ] || listen_port=$("$load" free-port) ;;
+    hub_*|leaf_*|gateway_*)
+        link_port=$("$load" free-port)
+        http_port=$("$load" free-port) ;;
     esac
     printf 'host: "127.0.0.1"\nport: %s\n' "$listen_port" >"$work/server.conf"
     scenario_conf "$scenario" >>"$work/server.conf"
@@ -301,7 +331,7 @@ run_one() {
     esac
     : >"$work/server.log"
     case $scenario in
-    cluster_*) make_cluster ;;
+    cluster_*|leaf_*|gateway_*) make_cluster ;;
     esac
     case $scenario in
     startup)
@@ -328,7 +358,8 @@ run_one() {
             cluster_join -- "$program" -c "$work/peer2.conf"
         stop_server
         return ;;
-    cluster_*)
+    hub_*) peers="-L $link_port -M $http_port" ;;
+    cluster_*|leaf_*|gateway_*)
         number=1
         for peer_port in $peer_ports; do
             number=$((number + 1))
@@ -353,7 +384,7 @@ run_relay() {
     label=relay
     case $scenario in
     1to1_*k) peers= ;;
-    cluster_1to1_*k) peers='-N 1:1' ;;
+    cluster_1to1_*k|leaf_1to1_*k|gateway_1to1_*k) peers='-N 1:1' ;;
     *) return ;;
     esac
     # shellcheck disable=SC2086 # several words

@@ -30,12 +30,15 @@ void rb_expect_payload(uint8_t *payload, size_t size, uint32_t index)
 void rb_expect_init(struct rb_expect *expect, const char *subject, const char *sid, size_t size,
                     uint32_t index_count, bool in_order)
 {
-    size_t cap = strlen(subject) + strlen(sid) + 40 + size;
+    size_t cap = strlen(subject) + (sid == NULL ? 0 : strlen(sid)) + 40 + size;
     uint8_t *frame = malloc(cap);
     if (frame == NULL) {
         rb_load_die("no memory");
     }
-    size_t head = (size_t)snprintf((char *)frame, cap, "MSG %s %s %zu\r\n", subject, sid, size);
+    size_t head =
+        (size_t)(sid == NULL
+                     ? snprintf((char *)frame, cap, "LMSG %s %zu\r\n", subject, size)
+                     : snprintf((char *)frame, cap, "MSG %s %s %zu\r\n", subject, sid, size));
     rb_expect_payload(frame + head, size, 0);
     memcpy(frame + head + size, "\r\n", 2);
     *expect = (struct rb_expect){ .frame = frame,
@@ -75,9 +78,10 @@ static const char *take_whole(struct rb_feed *feed, const uint8_t *ptr, size_t l
         return NULL;
     }
     const char *wrong = check_frame(feed, ptr);
+    uint8_t first = feed->expect->frame[0];
     size_t taken = 0;
     uint64_t msgs = feed->msgs;
-    while (wrong == NULL && len - taken >= frame_len && ptr[taken] == 'M') {
+    while (wrong == NULL && len - taken >= frame_len && ptr[taken] == first) {
         taken += frame_len;
         msgs++;
         if (ptr[taken - 1] != '\n' || ptr[taken - 2] != '\r') {
@@ -94,7 +98,9 @@ static const char *end_line(struct rb_feed *feed)
     size_t len = feed->line_len < RB_FEED_LINE_MAX ? feed->line_len : RB_FEED_LINE_MAX - 1;
     feed->line[len] = '\0';
     feed->line_len = 0;
-    if (strncmp(feed->line, "PONG", 4) == 0) {
+    if (len > 4 && strncmp(feed->line, "LS", 2) == 0) {
+        feed->interests += strncmp(feed->line + 4, "bench.", 6) == 0;
+    } else if (strncmp(feed->line, "PONG", 4) == 0) {
         feed->pongs++;
     } else if (strncmp(feed->line, "PING", 4) == 0) {
         feed->pings++;
@@ -109,9 +115,10 @@ static const char *end_line(struct rb_feed *feed)
 const char *rb_feed_take(struct rb_feed *feed, const uint8_t *ptr, size_t len)
 {
     const char *wrong = NULL;
+    uint8_t first = feed->expect == NULL ? 'M' : feed->expect->frame[0];
     while (len > 0 && wrong == NULL) {
         size_t taken = 0;
-        if (feed->frame_offset > 0 || (feed->line_len == 0 && *ptr == 'M')) {
+        if (feed->frame_offset > 0 || (feed->line_len == 0 && *ptr == first)) {
             if (feed->expect == NULL) {
                 return "a message that nobody asked for";
             }

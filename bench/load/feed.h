@@ -19,8 +19,8 @@ struct rb_expect {
     bool in_order;        /* ... unless others share the subject (queue group): then any below it */
 };
 
-/** `sid` and `size` as the server will print them. Dies without memory. The caller frees `frame`.
- */
+/** `sid` and `size` as the server will print them; `sid` NULL: LMSG, for a leaf node. Dies without
+ * memory. The caller frees `frame`. */
 void rb_expect_init(struct rb_expect *expect, const char *subject, const char *sid, size_t size,
                     uint32_t index_count, bool in_order);
 /** The payload of a message: 8 digits, then letters. `size` >= RB_FEED_INDEX_DIGITS. */
@@ -30,6 +30,8 @@ struct rb_feed {
     const struct rb_expect *expect; /* NULL: a message is an error */
     uint64_t msgs;
     uint32_t infos, pings, pongs;
+    uint32_t
+        interests; /* lines LS+ and LS- about "bench.>"; they may come while `expect` is NULL */
     uint32_t frame_offset; /* bytes of the current message that have come */
     uint32_t line_len;     /* bytes of the current control line, the first of which are kept */
     char line[RB_FEED_LINE_MAX];

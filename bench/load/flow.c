@@ -12,6 +12,7 @@
  * 3. The clock runs from the first batch after the warm-up until every message has been read and
  *    each publisher's PING is answered. Then each receiver does PING and PONG too, and the counts
  *    must be exact.
+ * 4. At a hub the leaf nodes (hub.c) are the receivers, or take turns as the one publisher.
  */
 #include "load.h"
 
@@ -30,6 +31,7 @@
 #include <unistd.h>
 
 #include "background.h"
+#include "hub.h"
 #include "net.h"
 #include "probe.h"
 
@@ -43,12 +45,15 @@
 #define BATCH_BYTES_MAX (256u << 10)
 #define BATCH_BYTES_MIN (64u << 10)
 #define MEASURE_MSGS_MAX 100000000u
+#define HEAD_MAX 64
 #define FRAME_EXTRA 64 /* how much longer than its message a frame may be */
 
 enum shape {
     SHAPE_PUB,   /* nobody listens */
     SHAPE_FAN,   /* every receiver gets every message */
     SHAPE_QUEUE, /* one queue group: one receiver gets it */
+    SHAPE_OUT,   /* a batch has one message for each leaf node */
+    SHAPE_IN,    /* a batch is one message, from the next leaf node */
 };
 
 struct publisher {
@@ -64,7 +69,7 @@ struct receive_thread {
     pthread_t thread;
     uint32_t index;
     int epoll;
-    _Atomic uint64_t progress; /* messages: the slowest receiver's, or the sum in a queue group */
+    _Atomic uint64_t progress; /* messages: the slowest receiver's in a fan, else the sum */
     uint8_t *bytes;
 };
 
@@ -72,9 +77,12 @@ struct flow {
     const struct rb_load *load;
     enum shape shape;
     bool churn;
+    bool to_leafs; /* they are the receivers */
+    struct rb_hub hub;
     uint32_t receiver_count, publisher_count, thread_count;
     size_t size;
     struct rb_expect expect;
+    struct rb_expect *own_expects; /* of each receiver in SHAPE_OUT */
     struct rb_client *receivers;
     struct publisher publishers[PUBLISHERS_MAX];
     struct receive_thread threads[RECEIVE_THREADS_MAX];
@@ -104,7 +112,24 @@ static bool parse_size(const char *text, size_t *ret_size)
     return true;
 }
 
-/* pub<size>, 1to1_<size>, fan<n>_<size>, queue<n>_<size>, each also with _churn. */
+/* out_<size>, in_<size>, fan_<size> */
+static bool parse_hub_scenario(struct flow *flow, const char *text)
+{
+    if (strncmp(text, "out_", 4) == 0) {
+        flow->shape = SHAPE_OUT;
+    } else if (strncmp(text, "in_", 3) == 0) {
+        flow->shape = SHAPE_IN;
+    } else if (strncmp(text, "fan_", 4) == 0) {
+        flow->shape = SHAPE_FAN;
+    } else {
+        return false;
+    }
+    flow->to_leafs = flow->shape != SHAPE_IN;
+    flow->receiver_count = flow->to_leafs ? (uint32_t)flow->load->count : 1;
+    return parse_size(strchr(text, '_') + 1, &flow->size);
+}
+
+/* pub<size>, 1to1_<size>, fan<n>_<size>, queue<n>_<size>, hub_..., each also with _churn. */
 static bool parse_scenario(struct flow *flow, const char *name)
 {
     char text[64];
@@ -117,6 +142,9 @@ static bool parse_scenario(struct flow *flow, const char *name)
         flow->churn = true;
     }
     flow->publisher_count = 1;
+    if (strncmp(text, "hub_", 4) == 0) {
+        return parse_hub_scenario(flow, text + 4);
+    }
     if (strncmp(text, "pub", 3) == 0) {
         flow->shape = SHAPE_PUB;
         flow->publisher_count = 2;
@@ -157,19 +185,35 @@ static size_t frame_msg(struct rb_stream *stream, uint8_t *at, size_t msg_len)
     return frame.len;
 }
 
+/* Writes the line of a batch's message; all have one length, which is returned. */
+static size_t put_head(const struct flow *flow, char head[HEAD_MAX], uint32_t index)
+{
+    if (flow->shape == SHAPE_OUT) {
+        return (size_t)snprintf(head, HEAD_MAX, "PUB " RB_HUB_SUBJECT " %zu\r\n", index,
+                                index % RB_HUB_SUBS, flow->size);
+    }
+    return (size_t)snprintf(head, HEAD_MAX, "%s %zu\r\n",
+                            flow->load->relay         ? "MSG " RB_LOAD_SUBJECT " 1"
+                            : flow->shape == SHAPE_IN ? "LMSG " RB_LOAD_SUBJECT
+                                                      : "PUB " RB_LOAD_SUBJECT,
+                            flow->size);
+}
+
 static void build_batch(struct flow *flow)
 {
-    char head[64];
-    size_t head_len = (size_t)snprintf(
-        head, sizeof(head), "%s %zu\r\n",
-        flow->load->relay ? "MSG " RB_LOAD_SUBJECT " 1" : "PUB " RB_LOAD_SUBJECT, flow->size);
+    char head[HEAD_MAX];
+    size_t head_len = put_head(flow, head, 0);
     size_t msg_len = head_len + flow->size + 2;
     uint32_t window_bytes = WINDOW_BYTES_MAX;
     if (flow->shape == SHAPE_FAN) {
-        window_bytes =
-            clamp(WINDOW_BYTES_ALL / flow->receiver_count, WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
+        window_bytes = clamp(WINDOW_BYTES_ALL / flow->receiver_count,
+                             flow->to_leafs ? 2 : WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
     }
-    size_t batch_bytes = clamp(window_bytes / 8, BATCH_BYTES_MIN, BATCH_BYTES_MAX);
+    size_t batch_bytes = flow->shape == SHAPE_OUT  ? flow->receiver_count * msg_len
+                         : flow->shape == SHAPE_IN ? msg_len
+                         : flow->to_leafs
+                             ? window_bytes / 2
+                             : clamp(window_bytes / 8, BATCH_BYTES_MIN, BATCH_BYTES_MAX);
     flow->batch_msgs = (uint32_t)(batch_bytes / msg_len) + (batch_bytes < msg_len);
     flow->batch = malloc(flow->batch_msgs * (msg_len + FRAME_EXTRA));
     if (flow->batch == NULL) {
@@ -179,15 +223,15 @@ static void build_batch(struct flow *flow)
         flow->load->wire == RB_WIRE_TLS ? NULL : rb_stream_create(flow->load);
     uint8_t *at = flow->batch;
     for (uint32_t i = 0; i < flow->batch_msgs; i++) {
-        memcpy(at, head, head_len);
+        memcpy(at, head, put_head(flow, head, i));
         rb_expect_payload(at + head_len, flow->size, i);
         memcpy(at + head_len + flow->size, "\r\n", 2);
         at += frame_msg(stream, at, msg_len);
     }
     rb_stream_destroy(stream);
     flow->batch_len = (size_t)(at - flow->batch);
-    rb_expect_init(&flow->expect, flow->load->receive_subject, "1", flow->size, flow->batch_msgs,
-                   flow->shape == SHAPE_FAN);
+    rb_expect_init(&flow->expect, flow->load->receive_subject, flow->to_leafs ? NULL : "1",
+                   flow->size, flow->batch_msgs, flow->shape == SHAPE_FAN);
     flow->window_msgs = window_bytes / flow->expect.len;
     if (flow->window_msgs < 2 * (uint64_t)flow->batch_msgs) {
         flow->window_msgs = 2 * (uint64_t)flow->batch_msgs;
@@ -196,10 +240,10 @@ static void build_batch(struct flow *flow)
 
 static uint64_t progress_of(const struct flow *flow)
 {
-    uint64_t all = flow->shape == SHAPE_QUEUE ? 0 : UINT64_MAX;
+    uint64_t all = flow->shape == SHAPE_FAN ? UINT64_MAX : 0;
     for (uint32_t i = 0; i < flow->thread_count; i++) {
         uint64_t one = atomic_load(&flow->threads[i].progress);
-        all = flow->shape == SHAPE_QUEUE ? all + one : (one < all ? one : all);
+        all = flow->shape != SHAPE_FAN ? all + one : (one < all ? one : all);
     }
     return all;
 }
@@ -207,10 +251,10 @@ static uint64_t progress_of(const struct flow *flow)
 static void publish_progress(struct receive_thread *thread)
 {
     struct flow *flow = thread->flow;
-    uint64_t all = flow->shape == SHAPE_QUEUE ? 0 : UINT64_MAX;
+    uint64_t all = flow->shape == SHAPE_FAN ? UINT64_MAX : 0;
     for (uint32_t i = thread->index; i < flow->receiver_count; i += flow->thread_count) {
         uint64_t one = flow->receivers[i].feed.msgs;
-        all = flow->shape == SHAPE_QUEUE ? all + one : (one < all ? one : all);
+        all = flow->shape != SHAPE_FAN ? all + one : (one < all ? one : all);
     }
     atomic_store(&thread->progress, all);
     uint64_t wake_at = atomic_load(&flow->wake_at);
@@ -270,6 +314,9 @@ static void wait_writable(struct flow *flow)
 static void begin_batch(const struct flow *flow, struct publisher *publisher)
 {
     publisher->busy = true;
+    if (flow->shape == SHAPE_IN) {
+        publisher->client.fd = flow->hub.leafs[flow->published % flow->hub.count].fd;
+    }
     publisher->out = (struct rb_wire_bytes){ .ptr = flow->batch, .len = flow->batch_len };
     if (flow->load->wire == RB_WIRE_TLS) {
         publisher->out = rb_stream_encode(publisher->client.stream, flow->batch, flow->batch_len);
@@ -345,7 +392,7 @@ static void open_clients(struct flow *flow)
     char line[96];
     int len = snprintf(line, sizeof(line), "SUB %s %s1\r\n", flow->load->receive_subject,
                        flow->shape == SHAPE_QUEUE ? "workers " : "");
-    for (uint32_t i = 0; i < flow->receiver_count; i++) {
+    for (uint32_t i = 0; !flow->to_leafs && i < flow->receiver_count; i++) {
         struct rb_load at = rb_load_at_receiver(flow->load, i);
         rb_client_open_as(&at, &flow->receivers[i], &flow->load->receiver);
         flow->receivers[i].feed.expect = &flow->expect;
@@ -356,6 +403,59 @@ static void open_clients(struct flow *flow)
         rb_client_open(flow->load, &flow->publishers[i].client);
     }
     rb_load_await_cluster(flow->load);
+}
+
+/* Invariant 4. The clients are open. */
+static void open_leafs(struct flow *flow)
+{
+    static const char want[] = "LS+ " RB_LOAD_SUBJECT "\r\n";
+    struct rb_hub *hub = &flow->hub;
+    rb_hub_open(flow->load, hub, RB_HUB_INFLIGHT);
+    for (uint32_t i = 0; flow->shape == SHAPE_FAN && i < hub->count; i++) {
+        rb_client_write(&hub->leafs[i], want, strlen(want));
+        rb_client_sync(flow->load, &hub->leafs[i]);
+    }
+    (void)rb_hub_await_interest(flow->load, hub, !flow->to_leafs);
+    if (!flow->to_leafs) {
+        rb_client_close(&flow->publishers[0].client);
+        return;
+    }
+    flow->own_expects = calloc(hub->count, sizeof(*flow->own_expects));
+    if (flow->own_expects == NULL) {
+        rb_load_die("no memory");
+    }
+    for (uint32_t i = 0; i < hub->count; i++) {
+        flow->receivers[i] = hub->leafs[i];
+        flow->receivers[i].feed.expect = &flow->expect;
+        if (flow->shape == SHAPE_OUT) {
+            char subject[HEAD_MAX];
+            (void)snprintf(subject, sizeof(subject), RB_HUB_SUBJECT, i, i % RB_HUB_SUBS);
+            rb_expect_init(&flow->own_expects[i], subject, NULL, flow->size, hub->count, false);
+            flow->receivers[i].feed.expect = &flow->own_expects[i];
+        }
+    }
+}
+
+/* Closes the connections, and frees all. */
+static void end_flow(struct flow *flow)
+{
+    for (uint32_t i = 0; i < flow->receiver_count; i++) {
+        if (flow->to_leafs) {
+            free(flow->own_expects[i].frame);
+        } else {
+            rb_client_close(&flow->receivers[i]);
+        }
+    }
+    for (uint32_t i = 0; flow->shape != SHAPE_IN && i < flow->publisher_count; i++) {
+        rb_client_close(&flow->publishers[i].client);
+    }
+    if (flow->hub.count > 0) {
+        rb_hub_close(&flow->hub);
+    }
+    free(flow->batch);
+    free(flow->receivers);
+    free(flow->own_expects);
+    free(flow->expect.frame);
 }
 
 static void open_relays(struct flow *flow, struct rb_load *load)
@@ -398,6 +498,7 @@ static void start_threads(struct flow *flow)
 static void check_counts(struct flow *flow)
 {
     uint64_t sum = 0;
+    uint64_t each = flow->published / (flow->shape == SHAPE_OUT ? flow->receiver_count : 1);
     atomic_store(&flow->stopping, true);
     for (uint32_t i = 0; i < flow->thread_count; i++) {
         pthread_join(flow->threads[i].thread, NULL);
@@ -409,11 +510,10 @@ static void check_counts(struct flow *flow)
         sync_client(flow, client);
         sum += client->feed.msgs;
         if (client->feed.frame_offset != 0 ||
-            (flow->shape == SHAPE_FAN && client->feed.msgs != flow->published)) {
+            (flow->shape != SHAPE_QUEUE && client->feed.msgs != each)) {
             rb_load_die("receiver %u has %llu of %llu messages", i,
-                        (unsigned long long)client->feed.msgs, (unsigned long long)flow->published);
+                        (unsigned long long)client->feed.msgs, (unsigned long long)each);
         }
-        rb_client_close(client);
     }
     if (flow->shape == SHAPE_QUEUE && sum != flow->published) {
         rb_load_die("the group has %llu of %llu messages", (unsigned long long)sum,
@@ -477,6 +577,9 @@ bool rb_load_flow(struct rb_load *load)
     } else {
         open_clients(&flow);
     }
+    if (flow.to_leafs || flow.shape == SHAPE_IN) {
+        open_leafs(&flow);
+    }
     struct rb_background *background = flow.churn ? rb_background_start(load) : NULL;
     start_threads(&flow);
     (void)publish(&flow, load->warmup_ns);
@@ -493,11 +596,6 @@ bool rb_load_flow(struct rb_load *load)
         rb_background_stop(background);
     }
     print_result(&flow, &from, &to, published, changes);
-    for (uint32_t i = 0; i < flow.publisher_count; i++) {
-        rb_client_close(&flow.publishers[i].client);
-    }
-    free(flow.batch);
-    free(flow.receivers);
-    free(flow.expect.frame);
+    end_flow(&flow);
     return true;
 }

@@ -32,15 +32,17 @@ struct rb_load_node {
 struct rb_load {
     const char *host;
     uint16_t port;
-    pid_t server_pid;     /* 0: the scenario starts its own */
-    const char *label;    /* goes into every line of output */
-    const char *scenario; /* the one that runs */
+    uint16_t leaf_port, http_port; /* of a hub */
+    pid_t server_pid;              /* 0: the scenario starts its own */
+    const char *label;             /* goes into every line of output */
+    const char *scenario;          /* the one that runs */
     /* What its name says (variant.c); `shape` is what remains of the name. */
     const char *shape;
     enum rb_wire wire;
     struct rb_tls_context *tls;
     struct rb_login publisher, receiver; /* publisher: also everybody who is neither */
     bool numbered_users;                 /* connections of many are u00000, u00001, ... */
+    bool as_leafs;                       /* connections of many are leaf nodes (hub.c) */
     const char *receive_subject;
     uint64_t measure_ns;  /* how long messages are published */
     uint64_t warmup_ns;   /* the same before the clock starts */
@@ -69,6 +71,8 @@ void rb_load_latency(const struct rb_load *load);
 void rb_load_mem_conns(const struct rb_load *load);
 /** Resident memory of a subscription. */
 void rb_load_mem_subs(const struct rb_load *load);
+/** Resident memory of a leaf node, and the time until all have joined. */
+void rb_load_hub_mem(const struct rb_load *load);
 /** Connections that come and go, and the PINGs of one that stays. */
 void rb_load_storm(const struct rb_load *load);
 /** Many connections: opening, a PING to each, a message to each. */

@@ -33,6 +33,8 @@ static const char usage_text[] =
     "  -t THREADS  receiving threads (1)\n"
     "  -n COUNT    stored messages, or consumers, of a js_ scenario (its own default)\n"
     "  -N PORT:PID another server of the same cluster; may be repeated\n"
+    "  -L PORT     the server's port for leaf nodes\n"
+    "  -M PORT     its monitoring port\n"
     "  -D DIR      where the server stores: the disk there is measured too\n"
     "  -R          1to1 goes through processes that only copy bytes, one for each server\n"
     "  -q          quick: fewer samples and shorter rests\n"
@@ -54,7 +56,10 @@ static const char usage_text[] =
     "js_wait_subjects js_wait_watch js_wait_interest js_wait_filters: how long others wait\n"
     "js_streams js_large_<size>k_<in flight> paced_request_<per s> paced_js_pub_<per s>, and with\n"
     "-- PATH of the nats tool: cli_pubsub cli_request cli_js_pub_sync cli_js_pub_async\n"
-    "cli_js_consume cli_kv_put cli_kv_get; each also behind cluster_\n";
+    "cli_js_consume cli_kv_put cli_kv_get; each also behind cluster_\n"
+    "leaf_ gateway_ before a flow or latency: between two servers, the other one given by -N.\n"
+    "hub_mem hub_mem_shared hub_out_<size> hub_in_<size> hub_fan_<size> hub_wait_join\n"
+    "hub_wait_leave hub_wait_leafz hub_wait_subs: with -n leaf nodes, which need -L and -M\n";
 
 /* The scenario that runs; read by rb_load_die from any thread. */
 static const struct rb_load *current;
@@ -123,19 +128,24 @@ static void choose_js(struct rb_load *load)
         { "js_object", 8192, 512 },
         { "js_idle", 3000, 100 },
         { "js_scale", 1000, 50 },
+        { "hub_mem_shared", 500, 100 },
     };
-    load->limit_s = strstr(load->shape, "js_") != NULL ? JS_LIMIT_SECONDS : LIMIT_SECONDS;
+    bool hub = strncmp(load->shape, "hub_", 4) == 0;
+    load->limit_s = hub || strstr(load->shape, "js_") != NULL ? JS_LIMIT_SECONDS : LIMIT_SECONDS;
     if (load->node_count > 1 && load->command != NULL && strncmp(load->shape, "cli_", 4) != 0) {
         load->limit_s = CLUSTER_LIMIT_SECONDS;
     }
     load->count = load->count_given;
-    if (load->count == 0 && strstr(load->shape, "wait_") != NULL) {
+    if (load->count == 0 && !hub && strstr(load->shape, "wait_") != NULL) {
         load->count = load->quick ? 50000 : load->node_count > 1 ? 100000 : 1000000;
     }
     for (size_t i = 0; load->count == 0 && i < sizeof(defaults) / sizeof(defaults[0]); i++) {
         if (strcmp(load->shape, defaults[i].name) == 0) {
             load->count = load->quick ? defaults[i].quick_count : defaults[i].count;
         }
+    }
+    if (load->count == 0 && hub) {
+        load->count = load->quick ? 500 : 5000;
     }
     load->limit_s += (uint32_t)(load->count / FILLED_PER_SECOND_MIN);
 }
@@ -150,6 +160,8 @@ static void run_scenario(struct rb_load *load, const char *name)
         { "latency_churn", rb_load_latency },
         { "mem_conns", rb_load_mem_conns },
         { "mem_subs", rb_load_mem_subs },
+        { "hub_mem", rb_load_hub_mem },
+        { "hub_mem_shared", rb_load_hub_mem },
         { "conns", rb_load_conns },
         { "startup", rb_load_startup },
         { "storm", rb_load_storm },
@@ -238,7 +250,7 @@ static void add_node(struct rb_load *load, char *text)
 static void parse_args(struct rb_load *load, int argc, char **argv)
 {
     int option;
-    while ((option = getopt(argc, argv, "+a:p:P:l:d:w:t:n:N:D:Rqh")) != -1) {
+    while ((option = getopt(argc, argv, "+a:p:P:l:d:w:t:n:N:L:M:D:Rqh")) != -1) {
         switch (option) {
         case 'a':
             load->host = optarg;
@@ -266,6 +278,12 @@ static void parse_args(struct rb_load *load, int argc, char **argv)
             break;
         case 'N':
             add_node(load, optarg);
+            break;
+        case 'L':
+            load->leaf_port = (uint16_t)parse_number(optarg, UINT16_MAX);
+            break;
+        case 'M':
+            load->http_port = (uint16_t)parse_number(optarg, UINT16_MAX);
             break;
         case 'D':
             load->directory = optarg;

@@ -18,6 +18,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "hub.h"
 #include "probe.h"
 
 #define SOURCE_CONNS_MAX 10000
@@ -200,6 +201,10 @@ static void introduce(const struct rb_load *load, const struct rb_login *login,
 {
     char text[512];
     char who[128] = "";
+    if (load->as_leafs) {
+        rb_hub_introduce(client, index);
+        return;
+    }
     if (load->numbered_users) {
         snprintf(who, sizeof(who), ",\"user\":\"u%05u\",\"pass\":\"p\"", index);
     } else if (login->user != NULL) {

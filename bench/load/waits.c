@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "hub.h"
 #include "js_link.h"
 #include "net.h"
 #include "probe.h"
@@ -31,6 +32,7 @@
 #define FILL_INFLIGHT 2000
 #define LIST_MAX 8000u
 #define RECEIVERS 2000u
+#define HUB_CLIENT_SUBS 1000u
 #define LARGE_BYTES 1000000u
 
 enum phase { BEFORE, QUIET, WORK, ENDED, PHASES };
@@ -280,6 +282,40 @@ static void publish_large(const struct rb_load *load, struct rb_js_link *link)
     rb_probe_sleep_until(rb_probe_now_ns() + SETTLE_NS);
 }
 
+/* ---- a hub ---- */
+
+static struct rb_hub hub;
+
+static void join_leafs(const struct rb_load *load, struct rb_js_link *link)
+{
+    rb_hub_open(load, &hub, UINT32_MAX);
+    (void)rb_hub_await_interest(load, &hub, 0);
+}
+
+static void close_leafs(const struct rb_load *load, struct rb_js_link *link)
+{
+    rb_hub_close(&hub);
+}
+
+static void read_leafz(const struct rb_load *load, struct rb_js_link *link)
+{
+    rb_hub_read_leafz(load, &hub);
+}
+
+static void tell_leafs(const struct rb_load *load, struct rb_js_link *link)
+{
+    for (uint32_t i = 0; i < HUB_CLIENT_SUBS; i++) {
+        rb_js_link_printf(link, "SUB bench.wait.%u %u\r\n", i, i + 2);
+    }
+    rb_js_link_flush(link);
+    (void)rb_hub_await_interest(load, &hub, HUB_CLIENT_SUBS);
+    for (uint32_t i = 0; i < HUB_CLIENT_SUBS; i++) {
+        rb_js_link_printf(link, "UNSUB %u\r\n", i + 2);
+    }
+    rb_js_link_flush(link);
+    (void)rb_hub_await_interest(load, &hub, 2 * HUB_CLIENT_SUBS);
+}
+
 /* ---- */
 
 static const struct {
@@ -299,6 +335,10 @@ static const struct {
     { "wait_large", receive_much, publish_large },
     { "wait_far", know, subscribe_far },  /* cluster_wait_far */
     { "wait_lost", subscribe_far, lose }, /* cluster_wait_lost */
+    { "hub_wait_join", know, join_leafs },
+    { "hub_wait_leave", join_leafs, close_leafs },
+    { "hub_wait_leafz", join_leafs, read_leafz },
+    { "hub_wait_subs", join_leafs, tell_leafs },
 };
 
 static void print(const struct rb_load *load, const struct prober *prober, uint64_t took_ns,
