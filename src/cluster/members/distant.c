@@ -11,14 +11,16 @@
 
 /* This cluster's list */
 
-static void list_one(struct rb_roster *roster, size_t *len, struct rb_slice id, uint32_t homes,
-                     struct rb_slice url, struct rb_slice name)
+static void list_one(struct rb_roster *roster, size_t *len, const char *id, uint32_t homes,
+                     struct rb_slice url, const char *name)
 {
+    if (homes == 0 || url.len == 0) {
+        return;
+    }
     char *at = roster->text + *len;
     size_t room = sizeof(roster->text) - *len;
-    size_t more = (size_t)snprintf(at, room, "%.*s %u %.*s %.*s", RB_S_ARG(id), homes,
-                                   RB_S_ARG(url), RB_S_ARG(name));
-    if (homes > 0 && url.len > 0 && more < room) {
+    size_t more = (size_t)snprintf(at, room, "%s %u %.*s %s", id, homes, RB_S_ARG(url), name);
+    if (more < room) {
         roster->items[roster->count++] = rb_slice_of(at, more);
         *len += more;
     }
@@ -29,15 +31,15 @@ size_t rb_members_roster(struct rb_members *members, uint32_t homes, struct rb_s
 {
     size_t len = 0;
     ret_roster->count = 0;
-    list_one(ret_roster, &len, rb_slice_text(members->options.server_id), homes, url,
-             rb_slice_text(members->options.server_name));
+    list_one(ret_roster, &len, members->options.server_id, homes, url,
+             members->options.server_name);
     pthread_mutex_lock(&members->lock);
     for (uint32_t i = 0; i < RB_PEERS_MAX; i++) {
         const struct member *member = &members->members[i];
         const struct rb_member *about = &member->about;
         if (rb_member_is_authenticated(about) && member->before == NULL) {
-            list_one(ret_roster, &len, rb_slice_text(about->id), about->replication.homes,
-                     rb_slice_text(member->urls[RB_URLS_GATEWAY]), rb_slice_text(about->name));
+            list_one(ret_roster, &len, about->id, about->replication.homes,
+                     rb_slice_text(member->urls[RB_URLS_GATEWAY]), about->name);
         }
     }
     pthread_mutex_unlock(&members->lock);
