@@ -16,9 +16,10 @@ import tempfile
 import threading
 
 import peers
+import route_dials
 import timing
 from checks import expect, given
-from leaves import ACCOUNTS, Site, block, bodies, remote, url
+from leaves import ACCOUNTS, Node, Site, block, bodies, remote, url
 from peers import mixtures, sync
 from routes import HASH
 
@@ -156,6 +157,24 @@ def check_addresses(ringbus):
         hub.wait_leafs(1)
         for text in ("refused or unreachable", "the name has no address"):
             leaf.wait_log(text)
+
+
+class Resolving(Node):
+    run = route_dials.Node.run
+
+
+def check_names(ringbus):
+    """Each address of a name is tried, although the name of another remote is never resolved."""
+    with Site() as site, tempfile.TemporaryDirectory(prefix="interop-leafs-") as site.folder:
+        site.resolver = route_dials.make_resolver(site.folder)
+        route_dials.Site.name(site, "hub.test", ["127.0.0.%d" % at for at in range(9, 0, -1)])
+        hub = site.node(ringbus, "hub", block(site.ports[0]))
+        remotes = [remote(url(site.ports[0], "b:b", host="silent.test"), account="B"), remote(url(site.ports[0], host="hub.test"))]
+        leaf = Resolving(ringbus, "leaf", ACCOUNTS + block(remotes=remotes).replace("100ms", "1h"), 1)
+        leaf.site = site
+        site.enter_context(leaf)
+        sync([site.client(hub), site.client(leaf)])
+        expect(leaf.stop() == 0, "the silent name server holds up the end")
 
 
 def check_return(binaries):
@@ -427,8 +446,8 @@ def cases(ringbus, oracle, certs):
     yield from mixed("reload of remotes", check_reload_remotes, "rr nr")
     for hub_js, leaf_js, refused in (("", "", True), ("same", "same", True), ("", None, False), ("", "edge", False), ("hub", "", False)):
         yield from mixed("system accounts with domains %r and %r" % (hub_js, leaf_js), check_system, "rr rn nr", hub_js, leaf_js, refused)
-    for check in (check_wrong_logins, check_credentials_file, check_wrong_port, check_addresses, check_interest_lines, check_long_list,
-                  check_slow_link, check_stale, check_reload_passwords, check_reload_account, check_lame_duck):
+    for check in (check_wrong_logins, check_credentials_file, check_wrong_port, check_addresses, check_names, check_interest_lines,
+                  check_long_list, check_slow_link, check_stale, check_reload_passwords, check_reload_account, check_lame_duck):
         yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
 
 

@@ -1,4 +1,4 @@
-"""Hubs and leaf nodes on loopback, of any mixture of binaries; used by leafs.py, leaf_logins.py and leaf_rules.py."""
+"""Hubs and leaf nodes on loopback, of any mixture of binaries; used by the leaf*.py and link_load.py."""
 
 import contextlib
 import json
