@@ -22,7 +22,7 @@
 struct rb_js_peers;
 
 /** Members that a group may have at once, learners included. */
-#define RB_JS_MEMBERS_MAX 12u
+#define RB_JS_MEMBERS_MAX 32u
 
 /** What the group's owner (options.owner of the group) is told, in a turn. */
 struct rb_js_replica_hooks {
