@@ -162,13 +162,17 @@ size_t rb_header_set(uint8_t *out, size_t cap, struct rb_slice block, struct rb_
     if (line.ptr != NULL) {
         size_t keep = key.len + 1;
         keep += keep < line.len && line.ptr[keep] == ' '; /* the blank stays as it was */
-        const uint8_t *rest = line.ptr + line.len;
-        struct rb_slice parts[] = {
-            rb_slice_of(block.ptr, (size_t)(line.ptr - block.ptr) + keep),
-            value,
-            rb_slice_of(rest, (size_t)(block.ptr + block.len - rest)),
-        };
-        return join(out, cap, parts, 3);
+        struct rb_writer writer = rb_writer_over(out, cap);
+        rb_write_slice(&writer, rb_slice_of(block.ptr, (size_t)(line.ptr - block.ptr) + keep));
+        rb_write_slice(&writer, value);
+        while (line.ptr != NULL) {
+            const uint8_t *end = line.ptr + line.len;
+            struct rb_slice rest = rb_slice_of(end, (size_t)(block.ptr + block.len - end));
+            line = find_line(rest, key);
+            rest.len = line.ptr == NULL ? rest.len : (size_t)(line.ptr - end) - sizeof(crlf);
+            rb_write_slice(&writer, rest);
+        }
+        return writer.ok ? rb_writer_len(&writer) : 0;
     }
     struct rb_slice parts[] = {
         rb_slice_of(block.ptr, block.len - sizeof(crlf)),

@@ -18,8 +18,9 @@ bool rb_header_valid(struct rb_slice block);
 /** Status of the first line ("NATS/1.0 503 text" -> 503), 0 when none. */
 uint32_t rb_header_status(struct rb_slice block);
 /**
- * Writes `block` with `key` set to `value`: replaces in place or appends before the final CRLF; an
- * empty block becomes a new one. One blank before a replaced value stays if it was there.
+ * Writes `block` with `key` set to `value`: replaces its first line and drops further ones, or
+ * appends before the final CRLF; an empty block becomes a new one. One blank before a replaced
+ * value stays if it was there.
  * Returns the length, 0 when it does not fit `cap`, `block` is malformed, or `key` or `value` would
  * break the line. `out` must not overlap the arguments.
  */

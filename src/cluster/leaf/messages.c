@@ -157,7 +157,14 @@ static struct rb_buf *bind_request(struct rb_conn *conn, struct rb_msg *msg)
     struct rb_slice text =
         rb_header_get(rb_slice_of(msg->payload.ptr, msg->header_len), REQUEST_INFO);
     struct rb_slice name = conn->account->name;
-    json_t *info = text.len == 0 || rb_account_is_system(conn->account) ? NULL : rb_json_load(text);
+    if (text.ptr == NULL || rb_account_is_system(conn->account)) {
+        return NULL;
+    }
+    json_t *info = rb_json_load(text);
+    if (!json_is_object(info)) { /* another parser may find an account in it */
+        json_decref(info);
+        info = json_object();
+    }
     const char *key;
     json_t *value;
     void *next;
@@ -167,11 +174,10 @@ static struct rb_buf *bind_request(struct rb_conn *conn, struct rb_msg *msg)
             (void)json_object_del(info, key);
         }
     }
-    char *bound = json_is_object(info) &&
-                          json_object_set_new(info, "acc",
-                                              json_stringn((const char *)name.ptr, name.len)) == 0
-                      ? json_dumps(info, JSON_COMPACT)
-                      : NULL;
+    char *bound =
+        json_object_set_new(info, "acc", json_stringn((const char *)name.ptr, name.len)) == 0
+            ? json_dumps(info, JSON_COMPACT)
+            : NULL;
     struct rb_buf *buf = bound == NULL ? NULL
                                        : rb_trace_set_header(conn->core, msg, REQUEST_INFO,
                                                              rb_slice_text(bound), msg);

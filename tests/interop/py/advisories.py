@@ -212,7 +212,7 @@ accounts {
             got = collect(service)
             expect(len(got) == 1 and got[0].startswith(b"HMSG svc "), "the request: %r" % got)
             infos = re.findall(rb"(?m)^Nats-Request-Info: *(.*?)\r$", got[0])
-            expect(infos, "no identity of the server's: %r" % got[0])
+            expect(len(infos) == 1, "not the server's identity alone: %r" % got[0])
             first = json.loads(infos[0])
             expect(first.get("acc") == "A" and first.get("user") == "a",
                    "%r is delivered as %r" % (headers, infos[0]))

@@ -252,6 +252,24 @@ def check_violations(binaries):
         expect([subject for subject, _, _ in own.got["1"]] == ["other", "down"], "the client got %r" % own.got)
 
 
+def check_forged_headers(ringbus):
+    """Advisories 2026-08 and 2026-20: a leaf node speaks for its own account, and is sent no trace where it may not publish."""
+    with Site() as site:
+        hub = site.node(ringbus, "hub", block(site.ports[0]), limited('publish: ["up", "trace.ok"]'))
+        own, raw = site.client(hub), site.raw(site.ports[0], **{"user": "l", "pass": "l"})
+        own.sub("1", "up")
+        own.sub("2", "trace.*")
+        own.flush()
+        claims = (b'{"acc":"B"}', b'{"ACC":"B"}', b'{"acc":"B","x":"\xff"}', b'{"acc":"B"} x', b'\r\nNats-Request-Info: {"acc":"B"}')
+        for line in [*(b"Nats-Request-Info: " + claim for claim in claims), b"Nats-Trace-Dest: trace.no", b"Nats-Trace-Dest: trace.ok"]:
+            headers = b"NATS/1.0\r\n%s\r\n\r\n" % line
+            raw.send(b"HMSG up inbox %d %d\r\n%s\r\n" % (len(headers), len(headers), headers))
+        expect(own.wait(lambda client: "2" in client.got), "no trace")
+        expect([subject for subject, _, _ in own.got["2"]] == ["trace.ok"], "traces: %r" % own.got["2"])
+        got = [body for _, _, body in own.got["1"][:len(claims)]]
+        expect(all('"acc":"A"' in body and '"B"' not in body for body in got), "the service got %r" % got)
+
+
 def check_interest_lines(ringbus):
     """Interest is announced for its first and last subscriber only, whatever shard or leaf node has them."""
     def news(raw):
@@ -447,7 +465,7 @@ def cases(ringbus, oracle, certs):
     for hub_js, leaf_js, refused in (("", "", True), ("same", "same", True), ("", None, False), ("", "edge", False), ("hub", "", False)):
         yield from mixed("system accounts with domains %r and %r" % (hub_js, leaf_js), check_system, "rr rn nr", hub_js, leaf_js, refused)
     for check in (check_wrong_logins, check_credentials_file, check_wrong_port, check_addresses, check_names, check_interest_lines,
-                  check_long_list, check_slow_link, check_stale, check_reload_passwords, check_reload_account, check_lame_duck):
+                  check_forged_headers, check_long_list, check_slow_link, check_stale, check_reload_passwords, check_reload_account, check_lame_duck):
         yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
 
 
