@@ -2,8 +2,6 @@
  * and its rules. */
 #include "cluster/gateway/gateway_inside.h"
 
-#define BUSY_BYTES 65536 /* of output: the transport does not take all at once */
-
 static void check_gateway(const struct rb_link *link)
 {
     const struct rb_gateway *gateway = rb_gateway_of(link);
@@ -143,13 +141,6 @@ static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
 
 /* The other events of the link */
 
-/* True if bytes have moved since the last PING, behind which that or its PONG may wait. */
-static bool is_busy(const struct rb_conn *conn)
-{
-    return conn->last_in_ns > conn->ping_sent_ns ||
-           (rb_conn_pending(conn) > BUSY_BYTES && conn->send_started_ns > conn->ping_sent_ns);
-}
-
 static void fire_timer(struct rb_link *link)
 {
     struct rb_gateway *gateway = rb_gateway_of(link);
@@ -159,16 +150,11 @@ static void fire_timer(struct rb_link *link)
         rb_link_time_out(link);
         return;
     }
-    conn->pings_out = is_busy(conn) ? 0 : conn->pings_out;
-    if (conn->pings_out + 1u > options->ping_max) {
+    if (rb_link_ping(link, options->ping_max, conn->last_in_ns > conn->ping_sent_ns)) {
+        rb_link_arm(link, options->ping_interval_ns);
+    } else {
         rb_counter_add(&conn->core->stats.stale_gateways, 1);
-        rb_conn_log(conn, RB_LOG_INF, "Stale Client Connection - Closing");
-        rb_link_refuse(link, RB_CLOSE_STALE, "Stale Connection");
-        return;
     }
-    conn->pings_out++;
-    rb_gateway_ping(gateway);
-    rb_link_arm(link, options->ping_interval_ns);
 }
 
 static void finish_send(struct rb_link *link)
@@ -180,16 +166,9 @@ static void finish_send(struct rb_link *link)
 /* A slow connection stays, unless the configuration says otherwise. */
 static void miss_deadline(struct rb_link *link)
 {
-    const struct rb_gateway_options *options = rb_gateways_options(rb_gateway_of(link)->gateways);
-    struct rb_conn *conn = &link->conn;
-    rb_counter_add(&conn->core->stats.slow_gateways, 1);
-    rb_conn_log(conn, RB_LOG_INF,
-                "Slow Consumer Detected: WriteDeadline of %.3gs exceeded with %llu total bytes.",
-                (double)options->write_deadline_ns / 1e9,
-                (unsigned long long)rb_conn_pending(conn));
-    if (options->close_on_write_timeout) {
-        rb_conn_want_end(conn, RB_CLOSE_SLOW_DEADLINE, true);
-    }
+    rb_counter_add(&link->conn.core->stats.slow_gateways, 1);
+    rb_link_report_slow(link,
+                        rb_gateways_options(rb_gateway_of(link)->gateways)->close_on_write_timeout);
 }
 
 static void end_gateway(struct rb_link *link)

@@ -151,7 +151,7 @@ static void fire_timer(struct rb_link *link)
         rb_leaf_refuse(leaf, RB_CLOSE_AUTH_TIMEOUT, "Authentication Timeout");
     } else if (conn->expires_ns != 0 && now_ns >= conn->expires_ns) {
         rb_leaf_refuse(leaf, RB_CLOSE_AUTH_EXPIRED, "User Authentication Expired");
-    } else if (!rb_link_ping(link, options->ping_max, &leaf->pinged_in_msgs)) {
+    } else if (!rb_link_ping(link, options->ping_max, conn->last_in_ns > conn->ping_sent_ns)) {
         rb_counter_add(&conn->core->stats.stale_leafs, 1);
     } else {
         bool expires = conn->expires_ns != 0 && conn->expires_ns - now_ns < wait_ns;

@@ -52,7 +52,6 @@ struct rb_leaf {
     const struct rb_policy *policy;         /* by which it has logged in; holds a count */
     struct rb_perms *denied;                /* deny_imports and deny_exports; NULL: none */
     uint64_t pause_ns;                      /* before a remote is dialled again; 0: as always */
-    uint64_t pinged_in_msgs;                /* conn.in_msgs at the last PING */
     uint32_t reloads, url_changes;          /* of `leafs`, as far as they were applied */
     struct rb_leaf_end end;
     struct rb_leaf_seat seat;

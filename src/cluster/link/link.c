@@ -111,14 +111,13 @@ void rb_link_admit(struct rb_link *link, const struct rb_link_kind *kind)
     rb_list_remove(&link->conn.link_all);
 }
 
-bool rb_link_ping(struct rb_link *link, uint32_t ping_max, uint64_t *in_msgs)
+bool rb_link_ping(struct rb_link *link, uint32_t ping_max, bool heard)
 {
     struct rb_conn *conn = &link->conn;
     /* The last PING or its PONG may wait behind messages, or in input that is not read. */
-    bool busy = conn->in_msgs != *in_msgs || !conn->credit ||
+    bool busy = heard || !conn->credit ||
                 (rb_conn_pending(conn) > BUSY_BYTES && conn->send_started_ns > conn->ping_sent_ns);
     conn->pings_out = busy ? 0 : conn->pings_out;
-    *in_msgs = conn->in_msgs;
     if (conn->pings_out + 1u > ping_max) {
         rb_conn_log(conn, RB_LOG_INF, "Stale Client Connection - Closing");
         rb_link_refuse(link, RB_CLOSE_STALE, "Stale Connection");

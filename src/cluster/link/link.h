@@ -149,10 +149,10 @@ void rb_link_fail_parse(struct rb_link *link);
 /** Logs the end of a link. `unused`: the peer dialled it and has not used it. */
 void rb_link_log_end(struct rb_link *link, bool unused);
 /**
- * Sends the PING of an interval. False: `ping_max` are unanswered and no messages have moved since
- * `in_msgs`, which the kind keeps; the link ends.
+ * Sends the PING of an interval. `heard`: input has come since the last one, behind which its PONG
+ * may wait. False: `ping_max` are unanswered, and the link ends.
  */
-bool rb_link_ping(struct rb_link *link, uint32_t ping_max, uint64_t *in_msgs);
+bool rb_link_ping(struct rb_link *link, uint32_t ping_max, bool heard);
 /** Logs a missed write deadline. A slow link stays, unless it is to `close`. */
 void rb_link_report_slow(struct rb_link *link, bool close);
 /** Ends all links of a list, because the server stops. */

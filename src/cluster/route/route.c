@@ -175,7 +175,9 @@ static void tick(struct rb_route *route)
         rb_members_give_up(route->members, route->id.ref);
     }
     if (route->ticks++ > 0) { /* the first tick comes early, and only looks for missing routes */
-        if (!rb_link_ping(&route->link, options->ping_max, &route->pinged_in_msgs)) {
+        bool heard = route->pinged_in_msgs != route->link.conn.in_msgs;
+        route->pinged_in_msgs = route->link.conn.in_msgs;
+        if (!rb_link_ping(&route->link, options->ping_max, heard)) {
             rb_counter_add(&conn->core->stats.stale_routes, 1);
             return;
         }

@@ -154,6 +154,7 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
     shared->wake = wake_shard;
     shared->wake_ctx = node;
     shared->config = &node->current->config;
+    shared->acks_name_domain = shared->config->jetstream.acks_name_domain;
     shared->log = node->log;
     shared->mail = &node->mail;
     shared->accounts = &node->accounts;

@@ -26,10 +26,10 @@ static uint64_t wall(const struct rb_env *env)
 
 /* Writes nats-server's switches between its own versions, with their defaults; ringbus has none of
  * them. */
-static void set_features(struct rb_json_out *json)
+static void set_features(struct rb_json_out *json, const struct rb_node_shared *shared)
 {
     rb_json_out_set_object(json, "feature_flags");
-    rb_json_out_set_bool(json, "js_ack_fc_v2", false);
+    rb_json_out_set_bool(json, "js_ack_fc_v2", shared->acks_name_domain);
     rb_json_out_set_bool(json, "js_api_reply_v2", false);
     rb_json_out_set_bool(json, "js_raft_delete_range", true);
     rb_json_out_set_bool(json, "js_snapshot_sources", false);
@@ -63,7 +63,7 @@ void rb_event_server(struct rb_json_out *json, const struct rb_event_origin *ori
     rb_json_out_opt_string(json, "domain", origin->settings->options.info.domain);
     rb_json_out_set_text(json, "ver", RB_NATS_VERSION);
     rb_doc_tags(json, origin->settings->lists);
-    set_features(json);
+    set_features(json, origin->shared);
     rb_json_out_set_bool(json, "jetstream", jetstream);
     rb_json_out_set_uint(json, "flags", jetstream ? FLAG_JETSTREAM : 0);
     rb_json_out_set_uint(json, "seq", atomic_fetch_add(&origin->shared->event_seq, 1) + 1);
