@@ -161,7 +161,7 @@ def epoll():
     refuser = str(ROOT / "build/tests/support/without_uring")
     server = wrapped("without-uring", '"%s"' % refuser)
     return [*meson_tests("build", "threads", ALL, [refuser]), Job("nats_c", ["build/tests/interop/interop", server], ALL, summary=True),
-            *library_jobs(server, "build", ALL, only="nats_c"), script(PY + "exchange.py", server)]
+            *library_jobs(server, "build", ALL, only="nats_c"), script(PY + "exchange.py", server), script(PY + "link_load.py", server)]
 
 
 def dpdk():

@@ -2,7 +2,8 @@
 
   cluster.py --server PATH [--only TEXT]
 
-Routes have passwords and mutual TLS. The third server may be on io_uring, or the nats-server that NATS_SERVER names. Needs root.
+They are a cluster, or a leaf node and two clusters of one. Links have passwords and TLS. A server may be on io_uring, or the
+nats-server that NATS_SERVER names. Needs root.
 """
 
 import contextlib
@@ -33,22 +34,21 @@ http_port: 8222
 websocket { port: 8080, no_tls: true }
 authorization { timeout: 30 }
 write_deadline: "60s"
-cluster {
-  name: C, port: 6222
-  authorization { user: route, password: secret, timeout: 30 }
-  tls { cert_file: "%(work)s/node.pem", key_file: "%(work)s/node-key.pem", ca_file: "%(work)s/ca.pem", timeout: 30 }
-  routes: [%(routes)s]
-}
 """
+TLS = 'tls { cert_file: "%(work)s/node.pem", key_file: "%(work)s/node-key.pem", ca_file: "%(work)s/ca.pem", timeout: 30 }'
+LOGIN = "authorization { user: link, password: secret, timeout: 30 }, " + TLS
+CLUSTER = ["cluster { name: C, port: 6222, %s, routes: %s }\n" % (LOGIN, json.dumps(["nats://link:secret@%s:6222" % at for at in ADDRESSES]))] * 3
+GATEWAY = 'system_account: SYS\naccounts { SYS {} }\ngateway { name: %s, port: 7222, %s, gateways: [{ name: %s, url: "nats://link:secret@%s:7222" }] }\n'
+BEYOND = [GATEWAY % ("east", LOGIN, "west", ADDRESSES[1]) + "leafnodes { port: 7422, %s }\n" % LOGIN, GATEWAY % ("west", LOGIN, "east", ADDRESSES[0]),
+          'leafnodes { remotes: [{ url: "tls://link:secret@%s", first_info_timeout: 30s, dial_timeout: 30s, %s }] }\n' % (ADDRESSES[0], TLS)]
 
 
 class Node(network.Monitored):
     """A server in a network that outlives its restarts. kind: (shards, queues) of a port, "uring" or "nats"."""
 
-    def __init__(self, binary, index, kind, work, jetstream):
+    def __init__(self, binary, index, kind, work, jetstream, links):
         self.name, self.own, self.has_port = "n%d" % index, ADDRESSES[index], isinstance(kind, tuple)
-        routes = ", ".join('"nats://route:secret@%s:6222"' % address for address in ADDRESSES)
-        text = CONFIG % {"index": index, "work": work, "routes": routes}
+        text = (CONFIG + links) % {"index": index, "work": work}
         if jetstream:
             text += 'jetstream { store_dir: "%s" }\n' % os.path.join(work, self.name)
         if self.has_port:
@@ -86,7 +86,7 @@ def make_certificate(work):
 
 
 @contextlib.contextmanager
-def cluster(binaries, kinds, jetstream):
+def cluster(binaries, kinds, jetstream, links=CLUSTER):
     with contextlib.ExitStack() as stack:
         work = stack.enter_context(tempfile.TemporaryDirectory(prefix="dpdk-"))
         make_certificate(work)
@@ -95,7 +95,7 @@ def cluster(binaries, kinds, jetstream):
         network.Server.plug("client")
         nodes = []
         for index, kind in enumerate(kinds):
-            nodes.append(Node(binaries[index], index, kind, work, jetstream))
+            nodes.append(Node(binaries[index], index, kind, work, jetstream, links[index]))
             stack.callback(nodes[-1].remove)
         jacks = ["jack", *(node.name for node in nodes)]
         for name in jacks:
@@ -205,11 +205,29 @@ def with_nats_server(binary):
         messages_cross(nodes)
 
 
+def beyond_a_cluster(binary, kinds):
+    """Messages cross the leaf node link, the gateway, and both."""
+    binaries = [(servers.find_oracle() or checks.no_oracle()) if kind == "nats" else binary for kind in kinds]
+    with cluster(binaries, kinds, False, BEYOND) as nodes:
+        problems = []
+        for number, (here, there) in enumerate(itertools.permutations(nodes, 2)):
+            subject = "flow.%d" % number
+            with here.peer() as sender, there.peer() as receiver:
+                receiver.subscribe(subject)
+                expect(timing.until(lambda here=here, subject=subject: subject in here.page("/leafz?subs=1") + here.page("/gatewayz?accs=1&subs=1")),
+                       "%s does not learn of %s:\n%s" % (here.name, subject, here.log()[-3000:]))
+                flow(sender, receiver, subject, 1500, problems, subscribe=False)
+        expect(not problems, "; ".join(problems))
+
+
 def cases(binary):
     yield "two shards each", given(of_ringbus, binary, [(2, 2), (2, 1), (2, 2)])
     yield "four, three and one shard", given(of_ringbus, binary, [(4, 4), (3, 2), (1, 1)])
     yield "with io_uring", given(of_ringbus, binary, [(4, 1), (2, 2), "uring"])
     yield "with nats-server", given(with_nats_server, binary)
+    yield "leaf node and gateway", given(beyond_a_cluster, binary, [(3, 2), (2, 1), (2, 2)])
+    yield "hub and gateway of nats-server", given(beyond_a_cluster, binary, [(2, 2), "nats", "nats"])
+    yield "leaf node and gateway of nats-server", given(beyond_a_cluster, binary, ["nats", (2, 2), (2, 2)])
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@
 #include "node.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cluster/gateway/options.h"
@@ -212,6 +213,8 @@ static void listen_when_ready(struct node *node)
 
 bool node_start(struct node *node, const char *config)
 {
+    (void)setenv("SSL_CERT_FILE", "/dev/null",
+                 1); /* a remote would load the system's authorities */
     node->start_count++;
     node->log = (struct rb_log){ .fd = -1, .sink = log_sink, .sink_ctx = node };
     node->log.debug = node->seed->trace;
