@@ -6,13 +6,15 @@
  * 1. One thread creates, uses and destroys a ring. That is what SINGLE_ISSUER promises the
  *    kernel, and DEFER_TASKRUN makes completions appear inside our own io_uring_enter only, so
  *    that no other moment of the turn is interrupted.
- * 2. A wait costs at most one io_uring_enter, and none when nothing is queued, nothing has to be
+ * 2. A wait mostly costs one io_uring_enter, and none when nothing is queued, nothing has to be
  *    waited for and the kernel has raised neither of its flags (task work pending, completions
  *    overflowed).
  * 3. user_data is kind << 56 | data. A kind without a handler drops its completions.
  * 4. A completion is taken off the queue before its handler runs, so a handler may queue entries,
  *    which may submit, which may add completions.
  * 5. The submission index array is the identity and is written once: publishing is one store.
+ * 6. Since Linux 6.13 one io_uring_enter runs only TASK_WORK_MAX items of deferred work. A wait asks
+ *    for more, or an event behind thousands of others would wait for hundreds of turns.
  */
 #include "ringbus/ring.h"
 
@@ -31,6 +33,7 @@
 #define KIND_COUNT 16
 #define KIND_SHIFT 56
 #define DATA_MASK ((UINT64_C(1) << KIND_SHIFT) - 1)
+#define TASK_WORK_MAX 20
 #define PUSH_TRIES_MAX 1000
 
 /* Newer than liburing 2.3; Linux 6.10. */
@@ -315,9 +318,8 @@ static void submit_and_wait(struct rb_ring *ring, int64_t timeout_ns)
               result == -EBUSY);
 }
 
-uint32_t rb_ring_wait(struct rb_ring *ring, int64_t timeout_ns, uint32_t max)
+static uint32_t hand_out(struct rb_ring *ring, uint32_t max)
 {
-    submit_and_wait(ring, timeout_ns);
     struct io_uring_cq *cq = &ring->raw.cq;
     uint32_t count = 0;
     while (count < max) {
@@ -332,6 +334,18 @@ uint32_t rb_ring_wait(struct rb_ring *ring, int64_t timeout_ns, uint32_t max)
         if (handler->call != NULL) {
             handler->call(handler->ctx, cqe.user_data & DATA_MASK, cqe.res, cqe.flags);
         }
+    }
+    return count;
+}
+
+uint32_t rb_ring_wait(struct rb_ring *ring, int64_t timeout_ns, uint32_t max)
+{
+    submit_and_wait(ring, timeout_ns);
+    uint32_t part = hand_out(ring, max), count = part;
+    while (part >= TASK_WORK_MAX && count < max && (kernel_flags(ring) & IORING_SQ_TASKRUN) != 0) {
+        (void)enter(ring, 0, 0, IORING_ENTER_GETEVENTS, NULL, 0); /* invariant 6 */
+        part = hand_out(ring, max - count);
+        count += part;
     }
     return count;
 }
