@@ -12,7 +12,8 @@
  * 2. One multishot receive and one send (or the connect) are in the kernel at most.
  * 3. A receive that ends is armed again while there is credit and the stream is whole. One that
  *    ended for want of a buffer waits in `starved`; as many are armed per turn as buffers came
- *    back.
+ *    back. New connections wait in a list of their own, so that the others need not wait behind
+ *    thousands of logins.
  * 4. close(2) with unread bytes resets the stream and may destroy what the peer has not read yet.
  *    So an orderly end shuts our direction down and discards input until the peer ends too, for
  *    as long as drain.h says. Nothing is kept back when a send is cut or the stream broke.
@@ -210,13 +211,17 @@ void rb_uring_on_recv(struct uring_transport *t, uint64_t what, int32_t res, uin
         return;
     }
     if (res > 0) {
+        conn->heard = true;
         on_bytes(t, conn, bytes, common);
     } else if (res == 0) {
         conn->peer_done = !conn->failed;
         on_stream_end(t, conn, RB_OK);
     } else if (res == -ENOBUFS) {
         if (may_receive(conn)) {
-            rb_list_append(conn->bulk ? &t->starved_bulk : &t->starved, &conn->starved_link);
+            rb_list_append(conn->bulk    ? &t->starved_bulk
+                           : conn->heard ? &t->starved
+                                         : &t->starved_new,
+                           &conn->starved_link);
         }
     } else if (res != -ECANCELED && res != -EINTR && res != -EAGAIN) {
         on_stream_end(t, conn, rb_socket_err(-res));

@@ -56,6 +56,7 @@ struct uring_conn {
     bool recv_cancel; /* it has been asked to end */
     bool bulk;        /* the owner wants the large buffers */
     bool recv_bulk;   /* the receive in the kernel takes them */
+    bool heard;       /* bytes have come */
     bool sending;     /* a send (or the connect) is in the kernel */
     bool failed;      /* FAILED is due or delivered: no RECEIVED any more */
     bool peer_done;   /* the peer ended its side in order: sends still work */
@@ -117,6 +118,7 @@ struct uring_transport {
     struct uring_listener listeners[URING_LISTENERS_MAX];
     struct rb_list due;                   /* conns that owe events */
     struct rb_list starved, starved_bulk; /* conns whose receive ended for want of a buffer */
+    struct rb_list starved_new;           /* the same, before their first bytes */
     struct rb_list linger_new, linger_old;
     struct __kernel_timespec linger_tick;
     bool linger_armed;
