@@ -28,6 +28,7 @@
 #define LARGE_OUTPUT_BYTES 4096       /* of one connection: less is sent at once */
 #define MUCH_OUTPUT_BYTES (640 << 10) /* more than the shared blocks of a turn */
 #define END_STEPS 10                  /* for the last output of a connection and its removal */
+#define TURN_ENDS 32                  /* connections whose end begins in one turn */
 #define LEAVE_STEPS 64 /* subscriptions of one ended connection before the next has its turn */
 
 void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_conn_kind *kind,
@@ -295,6 +296,7 @@ static bool sends_later(const struct rb_conn *conn, uint32_t send_bytes, uint64_
 void rb_conn_effects(struct rb_core *core)
 {
     uint64_t turn_bytes = 0;
+    uint32_t end_count = 0;
     uint32_t send_bytes =
         core->postponed_count >= CROWD_COUNT ? SEND_CROWDED_BYTES : RB_CONN_SEND_BYTES;
     core->postponed_count = 0;
@@ -306,7 +308,10 @@ void rb_conn_effects(struct rb_core *core)
     uint32_t bits;
     for (struct rb_effect *effect; (effect = rb_effects_next(&now, &bits)) != NULL;) {
         struct rb_conn *conn = RB_CONTAINER(effect, struct rb_conn, effect);
-        if ((bits & RB_CONN_WANT_END) != 0) {
+        bool ends = (bits & RB_CONN_WANT_END) != 0;
+        if (ends && conn->state < RB_CONN_ENDING && ++end_count > TURN_ENDS) {
+            rb_effects_want(&core->effects, effect, bits); /* others' events go first */
+        } else if (ends) {
             step_end(conn);
         } else if (!conn->sending && sends_later(conn, send_bytes, &turn_bytes)) {
             rb_effects_want(&core->effects, effect, bits);
