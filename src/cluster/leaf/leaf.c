@@ -2,6 +2,8 @@
  *
  * 1. A connection takes no interest or messages before it is up (handshake.c).
  * 2. The side that finds something wrong ends the connection; an "-ERR" alone does not.
+ * 3. Thousands may connect at once. A login counts as changes of interest, and none begins in a
+ *    turn that has had its share of those.
  */
 #include "cluster/leaf/leaf_inside.h"
 
@@ -10,6 +12,7 @@
 #include "proto/encode.h"
 
 #define LONG_PAUSE_S 30 /* after a mistake of the configuration that costs both sides work */
+#define LOGIN_CHANGES 32
 #define VERSION_PAUSE_NS (5 * RB_SECOND_NS)
 
 static void check_leaf(const struct rb_link *link)
@@ -104,6 +107,7 @@ static void step(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_s
         break;
     case RB_ROUTE_CONNECT:
         rb_leaf_read_connect(leaf, op->text);
+        rb_conn_count_changes(&link->conn, LOGIN_CHANGES);
         break;
     case RB_ROUTE_PING:
         rb_leaf_catch_up(leaf);
@@ -126,6 +130,9 @@ static void step(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_s
 static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
 {
     struct rb_route_op op;
+    if (rb_leaf_of(&link->conn)->state == RB_LEAF_AWAITS_CONNECT) {
+        rb_conn_count_changes(&link->conn, 0); /* invariant 3 */
+    }
     while (rb_link_read(link, &input, &op)) {
         step(rb_leaf_of(&link->conn), &op, &input);
     }

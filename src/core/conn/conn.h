@@ -226,10 +226,14 @@ void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event);
 void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_conn_kind *kind,
                   struct rb_conn_id id, const struct rb_addr *peer);
 /**
- * Counts a change of interest: a connection with many waits for other shards, and for the next
- * turn.
+ * Counts changes of interest, or as much other work: a connection with many waits for other shards,
+ * and for the next turn.
  */
-void rb_conn_count_change(struct rb_conn *conn);
+void rb_conn_count_changes(struct rb_conn *conn, uint32_t count);
+static inline void rb_conn_count_change(struct rb_conn *conn)
+{
+    rb_conn_count_changes(conn, 1);
+}
 /** True if the connection changes interest faster than other shards take it. */
 static inline bool rb_conn_is_behind(const struct rb_conn *conn)
 {

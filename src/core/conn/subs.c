@@ -133,11 +133,12 @@ bool rb_conn_drop_subs(struct rb_conn *conn, uint32_t count)
     return conn->subs.count == 0;
 }
 
-void rb_conn_count_change(struct rb_conn *conn)
+void rb_conn_count_changes(struct rb_conn *conn, uint32_t count)
 {
     struct rb_core *core = conn->core;
-    rb_steps_take(1);
-    if (++core->changes >= TURN_CHANGES) {
+    rb_steps_take(count);
+    core->changes += count;
+    if (core->changes >= TURN_CHANGES) {
         rb_core_hold_interest(core);
     }
     conn->behind = core->interest_behind;
