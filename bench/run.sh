@@ -31,8 +31,8 @@ users="cli_pubsub cli_request cli_js_pub_sync cli_js_pub_async cli_js_consume cl
 paced_request_1000 paced_js_pub_1000"
 users="$users $(for one in $users; do echo "cluster_$one"; done)"
 heavy="js_streams cluster_js_streams cluster_js_large_16k_100 cluster_js_large_256k_16"
-links="hub_mem hub_out_128 hub_in_128 hub_fan_128 hub_mem_shared
-hub_wait_join hub_wait_leave hub_wait_leafz hub_wait_subs
+links="hub_mem hub_out_128 hub_in_128 hub_fan_128 hub_wait_leafz hub_wait_subs hub_wait_leave
+hub_wait_join hub_mem_shared
 leaf_1to1_16 leaf_1to1_128 leaf_1to1_16k leaf_latency
 gateway_1to1_16 gateway_1to1_128 gateway_1to1_16k gateway_latency"
 scenarios="core jetstream waits cluster links users heavy"
@@ -106,6 +106,23 @@ scenarios=$(for one in $scenarios; do
     *) echo "$one" ;;
     esac
 done)
+# nats-server takes minutes to accept 5,000 leaf nodes, so the scenarios that can share them run as one, hub_all,
+# which has its rounds on one server.
+hub_first=
+hub_round=
+hub_last=
+others=
+for one in $scenarios; do
+    case $one in
+    hub_wait_join|hub_mem_shared) others="$others $one" ;;
+    hub_mem) hub_first=$one ;;
+    hub_wait_leave) hub_last=$one ;;
+    hub_*) hub_round="$hub_round $one" ;;
+    *) others="$others $one" ;;
+    esac
+done
+hub_all=$hub_first$(for _ in $(seq "$rounds"); do printf %s "$hub_round"; done)${hub_last:+ $hub_last}
+scenarios="${hub_all:+hub_all}$others"
 case $name in
 */*) fail "a name is not a path: $name" ;;
 '') name=$(nproc)cores; [ -z "$quick" ] || name=quick ;;
@@ -368,13 +385,15 @@ run_one() {
             peers="$peers -N $peer_port:$!"
         done ;;
     esac
+    # shellcheck disable=SC2086 # several words
     case $scenario in
-    *cli_*) set -- -- "$tool" ;;
-    *) set -- ;;
+    *cli_*) set -- "$scenario" -- "$tool" ;;
+    hub_all) set -- $hub_all ;;
+    *) set -- "$scenario" ;;
     esac
     # shellcheck disable=SC2086 # several words
     run_load -p "$port" -P "$server_pid" $peers -l "$label" -d "$seconds" -w "$warmup" -t "$threads" \
-        $quick -D "$store" ${count:+-n "$count"} "$scenario" "$@"
+        $quick -D "$store" ${count:+-n "$count"} "$@"
     stop_server
     drop_store
 }
@@ -420,10 +439,11 @@ round=0
 while [ $round -lt "$rounds" ]; do
     round=$((round + 1))
     for scenario in $scenarios; do
+        [ "$scenario" != hub_all ] || [ $round -eq 1 ] || continue
         echo "round $round of $rounds: $scenario" >&2
         ! skipped || continue
         for label in $labels; do
-            run_one "$label" "$scenario"
+            [ "$label $scenario" = "nats-server hub_wait_join" ] || run_one "$label" "$scenario"
         done
         case $scenario in
         *cli_js_*|*cli_kv_*|*paced_js_*) run_one always "$scenario" ;;

@@ -78,11 +78,11 @@ struct flow {
     enum shape shape;
     bool churn;
     bool to_leafs; /* they are the receivers */
-    struct rb_hub hub;
+    const struct rb_hub *hub;
     uint32_t receiver_count, publisher_count, thread_count;
     size_t size;
     struct rb_expect expect;
-    struct rb_expect *own_expects; /* of each receiver in SHAPE_OUT */
+    struct rb_expect *own_expects; /* of each leaf node */
     struct rb_client *receivers;
     struct publisher publishers[PUBLISHERS_MAX];
     struct receive_thread threads[RECEIVE_THREADS_MAX];
@@ -195,6 +195,7 @@ static size_t put_head(const struct flow *flow, char head[HEAD_MAX], uint32_t in
     return (size_t)snprintf(head, HEAD_MAX, "%s %zu\r\n",
                             flow->load->relay         ? "MSG " RB_LOAD_SUBJECT " 1"
                             : flow->shape == SHAPE_IN ? "LMSG " RB_LOAD_SUBJECT
+                            : flow->to_leafs          ? "PUB " RB_HUB_COMMON
                                                       : "PUB " RB_LOAD_SUBJECT,
                             flow->size);
 }
@@ -230,8 +231,8 @@ static void build_batch(struct flow *flow)
     }
     rb_stream_destroy(stream);
     flow->batch_len = (size_t)(at - flow->batch);
-    rb_expect_init(&flow->expect, flow->load->receive_subject, flow->to_leafs ? NULL : "1",
-                   flow->size, flow->batch_msgs, flow->shape == SHAPE_FAN);
+    rb_expect_init(&flow->expect, flow->load->receive_subject, "1", flow->size, flow->batch_msgs,
+                   flow->shape == SHAPE_FAN);
     flow->window_msgs = window_bytes / flow->expect.len;
     if (flow->window_msgs < 2 * (uint64_t)flow->batch_msgs) {
         flow->window_msgs = 2 * (uint64_t)flow->batch_msgs;
@@ -315,7 +316,7 @@ static void begin_batch(const struct flow *flow, struct publisher *publisher)
 {
     publisher->busy = true;
     if (flow->shape == SHAPE_IN) {
-        publisher->client.fd = flow->hub.leafs[flow->published % flow->hub.count].fd;
+        publisher->client.fd = flow->hub->leafs[flow->published % flow->hub->count].fd;
     }
     publisher->out = (struct rb_wire_bytes){ .ptr = flow->batch, .len = flow->batch_len };
     if (flow->load->wire == RB_WIRE_TLS) {
@@ -405,42 +406,44 @@ static void open_clients(struct flow *flow)
     rb_load_await_cluster(flow->load);
 }
 
-/* Invariant 4. The clients are open. */
-static void open_leafs(struct flow *flow)
+/* Invariant 4. */
+static void receive_at_leafs(struct flow *flow)
 {
-    static const char want[] = "LS+ " RB_LOAD_SUBJECT "\r\n";
-    struct rb_hub *hub = &flow->hub;
-    rb_hub_open(flow->load, hub, RB_HUB_INFLIGHT);
-    for (uint32_t i = 0; flow->shape == SHAPE_FAN && i < hub->count; i++) {
-        rb_client_write(&hub->leafs[i], want, strlen(want));
-        rb_client_sync(flow->load, &hub->leafs[i]);
-    }
-    (void)rb_hub_await_interest(flow->load, hub, !flow->to_leafs);
-    if (!flow->to_leafs) {
-        rb_client_close(&flow->publishers[0].client);
-        return;
-    }
-    flow->own_expects = calloc(hub->count, sizeof(*flow->own_expects));
+    flow->own_expects = calloc(flow->receiver_count, sizeof(*flow->own_expects));
     if (flow->own_expects == NULL) {
         rb_load_die("no memory");
     }
-    for (uint32_t i = 0; i < hub->count; i++) {
-        flow->receivers[i] = hub->leafs[i];
-        flow->receivers[i].feed.expect = &flow->expect;
+    for (uint32_t i = 0; i < flow->receiver_count; i++) {
+        char subject[HEAD_MAX] = RB_HUB_COMMON;
         if (flow->shape == SHAPE_OUT) {
-            char subject[HEAD_MAX];
             (void)snprintf(subject, sizeof(subject), RB_HUB_SUBJECT, i, i % RB_HUB_SUBS);
-            rb_expect_init(&flow->own_expects[i], subject, NULL, flow->size, hub->count, false);
-            flow->receivers[i].feed.expect = &flow->own_expects[i];
         }
+        rb_expect_init(&flow->own_expects[i], subject, NULL, flow->size, flow->batch_msgs,
+                       flow->shape == SHAPE_FAN);
+        flow->receivers[i].feed.expect = &flow->own_expects[i];
     }
 }
 
-/* Closes the connections, and frees all. */
+static void open_hub(struct flow *flow)
+{
+    flow->hub = rb_hub_get(flow->load);
+    open_clients(flow);
+    if (flow->to_leafs) {
+        free(flow->receivers);
+        flow->receivers = flow->hub->leafs;
+        receive_at_leafs(flow);
+    } else {
+        (void)rb_hub_await_interest(flow->load, 1);
+        rb_client_close(&flow->publishers[0].client);
+    }
+}
+
+/* Closes the clients, and frees all. Leaf nodes stay. */
 static void end_flow(struct flow *flow)
 {
     for (uint32_t i = 0; i < flow->receiver_count; i++) {
         if (flow->to_leafs) {
+            flow->receivers[i].feed.expect = NULL;
             free(flow->own_expects[i].frame);
         } else {
             rb_client_close(&flow->receivers[i]);
@@ -449,12 +452,8 @@ static void end_flow(struct flow *flow)
     for (uint32_t i = 0; flow->shape != SHAPE_IN && i < flow->publisher_count; i++) {
         rb_client_close(&flow->publishers[i].client);
     }
-    if (flow->hub.count > 0) {
-        rb_hub_close(&flow->hub);
-    }
     free(flow->batch);
-    free(flow->receivers);
-    free(flow->own_expects);
+    free(flow->to_leafs ? (void *)flow->own_expects : flow->receivers);
     free(flow->expect.frame);
 }
 
@@ -574,11 +573,10 @@ bool rb_load_flow(struct rb_load *load)
     }
     if (load->relay) {
         open_relays(&flow, load);
+    } else if (flow.to_leafs || flow.shape == SHAPE_IN) {
+        open_hub(&flow);
     } else {
         open_clients(&flow);
-    }
-    if (flow.to_leafs || flow.shape == SHAPE_IN) {
-        open_leafs(&flow);
     }
     struct rb_background *background = flow.churn ? rb_background_start(load) : NULL;
     start_threads(&flow);

@@ -131,8 +131,9 @@ static void choose_js(struct rb_load *load)
         { "hub_mem_shared", 500, 100 },
     };
     bool hub = strncmp(load->shape, "hub_", 4) == 0;
-    load->limit_s = hub || strstr(load->shape, "js_") != NULL ? JS_LIMIT_SECONDS : LIMIT_SECONDS;
-    if (load->node_count > 1 && load->command != NULL && strncmp(load->shape, "cli_", 4) != 0) {
+    load->limit_s = strstr(load->shape, "js_") != NULL ? JS_LIMIT_SECONDS : LIMIT_SECONDS;
+    if (hub ||
+        (load->node_count > 1 && load->command != NULL && strncmp(load->shape, "cli_", 4) != 0)) {
         load->limit_s = CLUSTER_LIMIT_SECONDS;
     }
     load->count = load->count_given;

@@ -284,22 +284,25 @@ static void publish_large(const struct rb_load *load, struct rb_js_link *link)
 
 /* ---- a hub ---- */
 
-static struct rb_hub hub;
+static void have_leafs(const struct rb_load *load, struct rb_js_link *link)
+{
+    (void)rb_hub_get(load);
+}
 
 static void join_leafs(const struct rb_load *load, struct rb_js_link *link)
 {
-    rb_hub_open(load, &hub, UINT32_MAX);
-    (void)rb_hub_await_interest(load, &hub, 0);
+    rb_hub_open(load, UINT32_MAX);
+    (void)rb_hub_await_interest(load, 0);
 }
 
 static void close_leafs(const struct rb_load *load, struct rb_js_link *link)
 {
-    rb_hub_close(&hub);
+    rb_hub_close();
 }
 
 static void read_leafz(const struct rb_load *load, struct rb_js_link *link)
 {
-    rb_hub_read_leafz(load, &hub);
+    rb_hub_read_leafz(load);
 }
 
 static void tell_leafs(const struct rb_load *load, struct rb_js_link *link)
@@ -308,12 +311,12 @@ static void tell_leafs(const struct rb_load *load, struct rb_js_link *link)
         rb_js_link_printf(link, "SUB bench.wait.%u %u\r\n", i, i + 2);
     }
     rb_js_link_flush(link);
-    (void)rb_hub_await_interest(load, &hub, HUB_CLIENT_SUBS);
+    (void)rb_hub_await_interest(load, HUB_CLIENT_SUBS);
     for (uint32_t i = 0; i < HUB_CLIENT_SUBS; i++) {
         rb_js_link_printf(link, "UNSUB %u\r\n", i + 2);
     }
     rb_js_link_flush(link);
-    (void)rb_hub_await_interest(load, &hub, 2 * HUB_CLIENT_SUBS);
+    (void)rb_hub_await_interest(load, 2 * HUB_CLIENT_SUBS);
 }
 
 /* ---- */
@@ -336,9 +339,9 @@ static const struct {
     { "wait_far", know, subscribe_far },  /* cluster_wait_far */
     { "wait_lost", subscribe_far, lose }, /* cluster_wait_lost */
     { "hub_wait_join", know, join_leafs },
-    { "hub_wait_leave", join_leafs, close_leafs },
-    { "hub_wait_leafz", join_leafs, read_leafz },
-    { "hub_wait_subs", join_leafs, tell_leafs },
+    { "hub_wait_leave", have_leafs, close_leafs },
+    { "hub_wait_leafz", have_leafs, read_leafz },
+    { "hub_wait_subs", have_leafs, tell_leafs },
 };
 
 static void print(const struct rb_load *load, const struct prober *prober, uint64_t took_ns,
