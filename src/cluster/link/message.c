@@ -7,30 +7,10 @@
 #include "core/conn/stall.h"
 #include "core/deliver/delivery.h"
 
-static void count(struct rb_counter *msgs, struct rb_counter *bytes, size_t len)
-{
-    rb_counter_add(msgs, 1);
-    rb_counter_add(bytes, len);
-}
-
-/* The counters of the link's kind: the shard's, and the account's. */
-struct traffic {
-    struct rb_traffic *shard, *account;
-};
-
-static struct traffic traffic_of(const struct rb_conn *conn, struct rb_account *account)
-{
-    struct rb_core_stats *stats = &conn->core->stats;
-    return conn->type == RB_TYPE_ROUTE ? (struct traffic){ &stats->routes, &account->routes }
-           : conn->type == RB_TYPE_GATEWAY
-               ? (struct traffic){ &stats->gateways, &account->gateways }
-               : (struct traffic){ &stats->leafs, &account->leafs };
-}
-
-/* Writing */
-
-static bool write_msg(struct rb_conn *conn, const struct rb_link_line *line,
-                      const struct rb_msg *msg, struct rb_slice reply)
+__attribute__((always_inline)) static inline bool write_msg(struct rb_conn *conn,
+                                                            const struct rb_link_line *line,
+                                                            const struct rb_msg *msg,
+                                                            struct rb_slice reply)
 {
     struct rb_slice payload = msg->payload;
     uint32_t header_len = msg->header_len;
@@ -78,8 +58,8 @@ static bool write_msg(struct rb_conn *conn, const struct rb_link_line *line,
 }
 
 /* Writes a JetStream delivery, whose reply carries the subject for the client. */
-static bool write_delivery(struct rb_conn *conn, const struct rb_link_line *line,
-                           const struct rb_msg *msg)
+__attribute__((noinline)) static bool
+write_delivery(struct rb_conn *conn, const struct rb_link_line *line, const struct rb_msg *msg)
 {
     struct rb_budget *budget = conn->core->budget;
     size_t len = msg->reply.len + 1 + msg->shown.len;
@@ -99,7 +79,7 @@ bool rb_link_send_msg(struct rb_link *link, struct rb_account *account,
                       const struct rb_link_line *line, const struct rb_msg *msg)
 {
     struct rb_conn *conn = &link->conn;
-    struct traffic traffic = traffic_of(conn, account);
+    struct rb_link_traffic traffic = rb_link_traffic_of(conn, account);
     bool written =
         msg->shown.len > 0 && rb_slice_starts(rb_reply_plain(msg->reply), RB_S("$JS.ACK."))
             ? write_delivery(conn, line, msg)
@@ -110,9 +90,9 @@ bool rb_link_send_msg(struct rb_link *link, struct rb_account *account,
     }
     conn->out_msgs++;
     conn->out_bytes += msg->payload.len;
-    count(&traffic.shard->out_msgs, &traffic.shard->out_bytes, msg->payload.len);
-    count(&traffic.account->out_msgs, &traffic.account->out_bytes, msg->payload.len);
-    count(&account->out_msgs, &account->out_bytes, msg->payload.len);
+    rb_link_count(&traffic.shard->out_msgs, &traffic.shard->out_bytes, msg->payload.len);
+    rb_link_count(&traffic.account->out_msgs, &traffic.account->out_bytes, msg->payload.len);
+    rb_link_count(&account->out_msgs, &account->out_bytes, msg->payload.len);
     if (conn->queued_ns == 0) {
         conn->queued_ns = msg->published_ns;
     }
@@ -138,31 +118,4 @@ void rb_link_send_interest(struct rb_link *link, const struct rb_link_line *line
     rb_assert_slow(len <= bytes);
     rb_conn_commit(conn, (uint32_t)len);
     rb_conn_written(conn);
-}
-
-/* Reading */
-
-void rb_link_read_msg(struct rb_link *link, struct rb_account *account,
-                      const struct rb_route_op *op, struct rb_msg *ret_msg)
-{
-    struct rb_conn *conn = &link->conn;
-    struct traffic traffic = traffic_of(conn, account);
-    *ret_msg = (struct rb_msg){
-        .subject = op->subject,
-        .reply = op->reply,
-        .payload = op->payload,
-        .header_len = op->header_len,
-        .buf = op->buf,
-        .origin = { .kind = conn->type == RB_TYPE_ROUTE     ? RB_ORIGIN_ROUTE
-                            : conn->type == RB_TYPE_GATEWAY ? RB_ORIGIN_GATEWAY
-                                                            : RB_ORIGIN_LEAF,
-                    .cid = conn->cid,
-                    .shard = (uint16_t)conn->core->options.shard_index },
-        .published_ns = conn->core->now_ns,
-    };
-    conn->in_msgs++;
-    conn->in_bytes += op->payload.len;
-    count(&traffic.shard->in_msgs, &traffic.shard->in_bytes, op->payload.len);
-    count(&traffic.account->in_msgs, &traffic.account->in_bytes, op->payload.len);
-    count(&account->in_msgs, &account->in_bytes, op->payload.len);
 }

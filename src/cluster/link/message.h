@@ -21,6 +21,51 @@ bool rb_link_send_msg(struct rb_link *link, struct rb_account *account,
 /** Weight 0 withdraws the interest. */
 void rb_link_send_interest(struct rb_link *link, const struct rb_link_line *line,
                            struct rb_slice subject, struct rb_slice queue, uint32_t weight);
+
+static inline void rb_link_count(struct rb_counter *msgs, struct rb_counter *bytes, size_t len)
+{
+    rb_counter_add(msgs, 1);
+    rb_counter_add(bytes, len);
+}
+
+/* The counters of the link's kind: the shard's, and the account's. */
+struct rb_link_traffic {
+    struct rb_traffic *shard, *account;
+};
+
+static inline struct rb_link_traffic rb_link_traffic_of(const struct rb_conn *conn,
+                                                        struct rb_account *account)
+{
+    struct rb_core_stats *stats = &conn->core->stats;
+    return conn->type == RB_TYPE_ROUTE
+               ? (struct rb_link_traffic){ &stats->routes, &account->routes }
+           : conn->type == RB_TYPE_GATEWAY
+               ? (struct rb_link_traffic){ &stats->gateways, &account->gateways }
+               : (struct rb_link_traffic){ &stats->leafs, &account->leafs };
+}
+
 /** Counts the message of `op`, and fills *ret_msg for rb_deliver_inbound. */
-void rb_link_read_msg(struct rb_link *link, struct rb_account *account,
-                      const struct rb_route_op *op, struct rb_msg *ret_msg);
+static inline void rb_link_read_msg(struct rb_link *link, struct rb_account *account,
+                                    const struct rb_route_op *op, struct rb_msg *ret_msg)
+{
+    struct rb_conn *conn = &link->conn;
+    struct rb_link_traffic traffic = rb_link_traffic_of(conn, account);
+    *ret_msg = (struct rb_msg){
+        .subject = op->subject,
+        .reply = op->reply,
+        .payload = op->payload,
+        .header_len = op->header_len,
+        .buf = op->buf,
+        .origin = { .kind = conn->type == RB_TYPE_ROUTE     ? RB_ORIGIN_ROUTE
+                            : conn->type == RB_TYPE_GATEWAY ? RB_ORIGIN_GATEWAY
+                                                            : RB_ORIGIN_LEAF,
+                    .cid = conn->cid,
+                    .shard = (uint16_t)conn->core->options.shard_index },
+        .published_ns = conn->core->now_ns,
+    };
+    conn->in_msgs++;
+    conn->in_bytes += op->payload.len;
+    rb_link_count(&traffic.shard->in_msgs, &traffic.shard->in_bytes, op->payload.len);
+    rb_link_count(&traffic.account->in_msgs, &traffic.account->in_bytes, op->payload.len);
+    rb_link_count(&account->in_msgs, &account->in_bytes, op->payload.len);
+}

@@ -59,8 +59,12 @@ static bool is_past(const struct rb_route *route, const struct rb_account *accou
 }
 
 static bool send_msg(struct rb_route *route, struct rb_account *account, const struct rb_msg *msg,
-                     struct rb_link_line line)
+                     const struct rb_link_line *given)
 {
+    struct rb_link_line line = { .origin = given->origin,
+                                 .account = route->account != NULL ? RB_S("") : account->name,
+                                 .queues = given->queues,
+                                 .queue_count = given->queue_count };
     if (line.queue_count > 0 && !route->peer.hands_over &&
         rb_queue_is_handover(line.queues[line.queue_count - 1])) {
         line.queue_count--; /* such a name comes last */
@@ -73,7 +77,6 @@ static bool send_msg(struct rb_route *route, struct rb_account *account, const s
          !rb_routes_may_send(route->routes, msg->subject))) {
         return false;
     }
-    line.account = route->account != NULL ? RB_S("") : account->name;
     return rb_link_send_msg(&route->link, account, &line, msg);
 }
 
@@ -122,7 +125,7 @@ static bool send_near(const struct rb_routes *routes, uint64_t peers, struct rb_
         if (route == NULL) {
             *ret_far |= rest & -rest;
         } else {
-            sent |= send_msg(route, account, msg, *line);
+            sent |= send_msg(route, account, msg, line);
         }
     }
     return sent;

@@ -76,7 +76,8 @@ __attribute__((noinline)) static void keep_mapped_reply(struct rb_account *accou
 
 /* Takes the reply apart. That of a JetStream delivery carries the subject for the client:
  * "$JS.ACK...@subject". */
-static void read_reply(struct rb_account *account, struct rb_msg *msg, struct rb_way *way)
+__attribute__((noinline)) static void read_reply(struct rb_account *account, struct rb_msg *msg,
+                                                 struct rb_way *way)
 {
     struct rb_slice whole = msg->reply, plain = rb_reply_plain(whole);
     size_t searched = rb_slice_starts(plain, RB_S("$JS.ACK.")) ? plain.len : 0;
