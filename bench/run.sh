@@ -31,7 +31,7 @@ users="cli_pubsub cli_request cli_js_pub_sync cli_js_pub_async cli_js_consume cl
 paced_request_1000 paced_js_pub_1000"
 users="$users $(for one in $users; do echo "cluster_$one"; done)"
 heavy="js_streams cluster_js_streams cluster_js_large_16k_100 cluster_js_large_256k_16"
-links="hub_mem hub_out_128 hub_in_128 hub_fan_128 hub_wait_leafz hub_wait_subs hub_wait_leave
+links="hub_mem hub_out_128 hub_in1_128 hub_in10_128 hub_fan_128 hub_wait_leafz hub_wait_subs hub_wait_leave
 hub_wait_join hub_mem_shared
 leaf_1to1_16 leaf_1to1_128 leaf_1to1_16k leaf_latency
 gateway_1to1_16 gateway_1to1_128 gateway_1to1_16k gateway_latency"

@@ -53,7 +53,7 @@ enum shape {
     SHAPE_FAN,   /* every receiver gets every message */
     SHAPE_QUEUE, /* one queue group: one receiver gets it */
     SHAPE_OUT,   /* a batch has one message for each leaf node */
-    SHAPE_IN,    /* a batch is one message, from the next leaf node */
+    SHAPE_IN,    /* each batch comes from the next leaf node */
 };
 
 struct publisher {
@@ -112,12 +112,14 @@ static bool parse_size(const char *text, size_t *ret_size)
     return true;
 }
 
-/* out_<size>, in_<size>, fan_<size> */
+/* out_<size>, in<messages of a batch>_<size>, fan_<size> */
 static bool parse_hub_scenario(struct flow *flow, const char *text)
 {
+    int used = 0;
     if (strncmp(text, "out_", 4) == 0) {
         flow->shape = SHAPE_OUT;
-    } else if (strncmp(text, "in_", 3) == 0) {
+    } else if (sscanf(text, "in%u_%n", &flow->batch_msgs, &used) == 1 && used > 0 &&
+               flow->batch_msgs <= RECEIVERS_MAX) {
         flow->shape = SHAPE_IN;
     } else if (strncmp(text, "fan_", 4) == 0) {
         flow->shape = SHAPE_FAN;
@@ -211,7 +213,7 @@ static void build_batch(struct flow *flow)
                              flow->to_leafs ? 2 : WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
     }
     size_t batch_bytes = flow->shape == SHAPE_OUT  ? flow->receiver_count * msg_len
-                         : flow->shape == SHAPE_IN ? msg_len
+                         : flow->shape == SHAPE_IN ? flow->batch_msgs * msg_len
                          : flow->to_leafs
                              ? window_bytes / 2
                              : clamp(window_bytes / 8, BATCH_BYTES_MIN, BATCH_BYTES_MAX);
@@ -316,7 +318,8 @@ static void begin_batch(const struct flow *flow, struct publisher *publisher)
 {
     publisher->busy = true;
     if (flow->shape == SHAPE_IN) {
-        publisher->client.fd = flow->hub->leafs[flow->published % flow->hub->count].fd;
+        uint64_t batch = flow->published / flow->batch_msgs;
+        publisher->client.fd = flow->hub->leafs[batch % flow->hub->count].fd;
     }
     publisher->out = (struct rb_wire_bytes){ .ptr = flow->batch, .len = flow->batch_len };
     if (flow->load->wire == RB_WIRE_TLS) {

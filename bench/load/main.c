@@ -58,7 +58,7 @@ static const char usage_text[] =
     "-- PATH of the nats tool: cli_pubsub cli_request cli_js_pub_sync cli_js_pub_async\n"
     "cli_js_consume cli_kv_put cli_kv_get; each also behind cluster_\n"
     "leaf_ gateway_ before a flow or latency: between two servers, the other one given by -N.\n"
-    "hub_mem hub_mem_shared hub_out_<size> hub_in_<size> hub_fan_<size> hub_wait_join\n"
+    "hub_mem hub_mem_shared hub_out_<size> hub_in<n>_<size> hub_fan_<size> hub_wait_join\n"
     "hub_wait_leave hub_wait_leafz hub_wait_subs: with -n leaf nodes, which need -L and -M\n";
 
 /* The scenario that runs; read by rb_load_die from any thread. */
