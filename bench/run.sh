@@ -107,7 +107,7 @@ scenarios=$(for one in $scenarios; do
     esac
 done)
 # nats-server takes minutes to accept 5,000 leaf nodes, so the scenarios that can share them run as one, hub_all,
-# which has its rounds on one server.
+# which has its rounds on one server. hub_wait_subs takes it as long, and runs once.
 hub_first=
 hub_round=
 hub_last=
@@ -116,12 +116,12 @@ for one in $scenarios; do
     case $one in
     hub_wait_join|hub_mem_shared) others="$others $one" ;;
     hub_mem) hub_first=$one ;;
-    hub_wait_leave) hub_last=$one ;;
+    hub_wait_subs|hub_wait_leave) hub_last="$hub_last $one" ;;
     hub_*) hub_round="$hub_round $one" ;;
     *) others="$others $one" ;;
     esac
 done
-hub_all=$hub_first$(for _ in $(seq "$rounds"); do printf %s "$hub_round"; done)${hub_last:+ $hub_last}
+hub_all=$hub_first$(for _ in $(seq "$rounds"); do printf %s "$hub_round"; done)$hub_last
 scenarios="${hub_all:+hub_all}$others"
 case $name in
 */*) fail "a name is not a path: $name" ;;
