@@ -40,6 +40,11 @@ enum rb_err rb_js_stream_propose(struct rb_js_stream *stream, const struct rb_co
     return RB_OK;
 }
 
+struct rb_slice rb_js_account_hash(struct rb_js_account *account)
+{
+    return RB_S("hash");
+}
+
 uint64_t rb_js_stream_time(const struct rb_js_stream *stream)
 {
     return stream->account->js->wall_ns;
@@ -200,6 +205,12 @@ void rb_js_advise_consumer(struct rb_js_consumer *consumer, const char *action)
 bool rb_service_wanted(struct rb_core *core, struct rb_slice subject)
 {
     return !the_rig->importer_gone || !rb_slice_starts(subject, RB_S("_R_."));
+}
+
+bool rb_account_has(const struct rb_account *account, struct rb_slice subject,
+                    struct rb_slice queue)
+{
+    return account->sublist != NULL && rb_sublist_has(account->sublist, subject, queue);
 }
 
 bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)

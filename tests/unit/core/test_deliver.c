@@ -619,7 +619,8 @@ struct far {
 };
 
 static bool send_far(void *ctx, uint64_t peers, struct rb_account *account,
-                     const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count)
+                     const struct rb_msg *msg, struct rb_slice origin,
+                     const struct rb_slice *queues, uint32_t queue_count)
 {
     struct far *far = ctx;
     assert_true(far->count < 4);

@@ -41,25 +41,25 @@ static void take_plain(void *ctx, uint32_t shard, uint32_t account, const struct
     f->plain_count++;
 }
 
-static bool take_traced(void *ctx, uint32_t shard, uint32_t account, const struct rb_msg *msg,
-                        const struct rb_slice *queues, uint32_t queue_count,
-                        const struct rb_trace_tag *tag)
+static bool take_traced(void *ctx, uint32_t shard, const struct rb_forward *forward,
+                        uint32_t account, const struct rb_msg *msg, const struct rb_slice *queues,
+                        uint32_t queue_count)
 {
     struct fixture *f = ctx;
     if (f->refuse_mail) {
         return false;
     }
     assert_true(f->tag_count < TAGS_MAX);
-    f->tags[f->tag_count++] = *tag;
+    f->tags[f->tag_count++] = forward->tag;
     return true;
 }
 
-static void take_report(void *ctx, const struct rb_trace_tag *tag, uint32_t sent_on,
-                        uint32_t left_out, struct rb_slice events)
+static void take_report(void *ctx, const struct rb_trace_tag *tag, struct rb_trace_report report,
+                        struct rb_slice events)
 {
     struct fixture *f = ctx;
     f->report_tag = *tag;
-    f->reported_on = sent_on;
+    f->reported_on = report.sent_on;
     (void)snprintf(f->report, sizeof(f->report), "%.*s", RB_S_ARG(events));
 }
 
@@ -85,7 +85,7 @@ static int setup(void **state)
     core->log = &f->log;
     core->budget = &f->budget;
     core->shards = (struct rb_core_shards){
-        .msg = take_plain, .traced = take_traced, .report = take_report, .ctx = f
+        .msg = take_plain, .forward = take_traced, .report = take_report, .ctx = f
     };
     core->hooks = (struct rb_core_hooks){ .traced = take_document, .ctx = f };
     core->options.shard_index = 3;
@@ -132,13 +132,15 @@ static struct rb_trace *begin(struct fixture *f)
 static bool send(struct fixture *f, struct rb_trace *trace)
 {
     struct rb_msg msg = { .subject = RB_S("here"), .trace = trace };
-    return rb_trace_send(&f->core, 1, 0, &msg, NULL, 0);
+    return rb_trace_send(&f->core, 1, &(struct rb_forward){ .to = RB_FORWARD_CLIENTS }, 0, &msg,
+                         NULL, 0);
 }
 
 static void report(struct fixture *f, const struct rb_trace_tag *tag, uint32_t sent_on,
                    const char *events)
 {
-    rb_trace_reported(&f->core, tag, sent_on, 0, rb_slice_text(events));
+    rb_trace_reported(&f->core, tag, (struct rb_trace_report){ .sent_on = sent_on },
+                      rb_slice_text(events));
 }
 
 static void events_in_order(void **state)
@@ -236,7 +238,8 @@ static void other_shard(void **state)
 {
     struct fixture *f = *state;
     struct rb_trace_tag tag = { .id = 900, .account = 1, .shard = 2, .level = 1 };
-    struct rb_trace *trace = rb_trace_join(&f->core, &tag);
+    struct rb_trace *trace =
+        rb_trace_join(&f->core, &(struct rb_forward){ .tag = tag }, &(struct rb_msg){ 0 });
     assert_non_null(trace);
     assert_false(rb_trace_only(trace));
     rb_trace_egress(trace, &f->conn, RB_S("y"), RB_S(""), "no");
@@ -254,7 +257,7 @@ static void other_shard(void **state)
     tag.level = RB_TRACE_LEVELS - 1;
     for (int only = 0; only < 2; only++) {
         tag.only = only & 1;
-        trace = rb_trace_join(&f->core, &tag);
+        trace = rb_trace_join(&f->core, &(struct rb_forward){ .tag = tag }, &(struct rb_msg){ 0 });
         assert_int_equal(send(f, trace), only == 0);
         assert_int_equal(f->plain_count, 1);
         rb_trace_end(trace);
