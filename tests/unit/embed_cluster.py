@@ -14,7 +14,7 @@ import tempfile
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
 import timing  # noqa: E402 pylint: disable=wrong-import-position
 from ports import free_ports  # noqa: E402 pylint: disable=wrong-import-position
-from routes import Relay  # noqa: E402 pylint: disable=wrong-import-position
+from relay import Relay  # noqa: E402 pylint: disable=wrong-import-position
 
 
 class Node:
@@ -64,10 +64,9 @@ def main():
             start(at, "secret", ports[:3])
         assert timing.until(lambda: met(nodes)), "no cluster: %r" % [node.got for node in nodes]
         relay = Relay(ports[0])
-        relay.start()
         start(3, "wrong", [relay.port])
         # It dials again only when its one route has ended.
-        assert timing.until(lambda: met(nodes) or relay.connections > 1) and not met(nodes), "a server with a wrong password is let in"
+        assert timing.until(lambda: met(nodes) or relay.accepted_count > 1) and not met(nodes), "a server with a wrong password is let in"
         assert b"from.0 " not in nodes[3].got, "a server with a wrong password got messages"
         assert [node.end() for node in nodes] == [0] * 4
     print("embed_cluster: passed")

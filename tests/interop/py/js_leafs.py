@@ -249,6 +249,7 @@ def flow_control(binaries):
         until("all messages", lambda: edge.done("STREAM.INFO.hub")["state"]["messages"] == 48)
 
 
+@timing.timed  # it needs the nats tool
 def buckets(binaries):
     with linked(binaries) as (hub, edge, (relay,)):
         hub.nats("kv", "add", "settings")

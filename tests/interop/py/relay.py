@@ -15,7 +15,7 @@ class Relay:
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
         self.lock, self.sockets, self.mode, self.swallowed = threading.Lock(), [], "passes", b""
-        self.returned_bytes = 0  # that have come from `to`
+        self.accepted_count, self.returned_bytes = 0, 0  # the bytes have come from `to`
         threading.Thread(target=self._accept, daemon=True).start()
 
     def __enter__(self):
@@ -46,6 +46,7 @@ class Relay:
         with contextlib.suppress(OSError):
             while True:
                 threading.Thread(target=self._serve, args=(self.listener.accept()[0],), daemon=True).start()
+                self.accepted_count += 1
 
     def _serve(self, accepted):
         with contextlib.suppress(OSError), accepted:

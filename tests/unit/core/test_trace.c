@@ -34,20 +34,16 @@ static uint64_t some_time(void *ctx)
     return UINT64_C(1700000000000000000);
 }
 
-static void take_plain(void *ctx, uint32_t shard, uint32_t account, const struct rb_msg *msg,
-                       const struct rb_slice *queues, uint32_t queue_count)
-{
-    struct fixture *f = ctx;
-    f->plain_count++;
-}
-
-static bool take_traced(void *ctx, uint32_t shard, const struct rb_forward *forward,
-                        uint32_t account, const struct rb_msg *msg, const struct rb_slice *queues,
-                        uint32_t queue_count)
+static bool take_mail(void *ctx, uint32_t shard, const struct rb_forward *forward, uint32_t account,
+                      const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count)
 {
     struct fixture *f = ctx;
     if (f->refuse_mail) {
         return false;
+    }
+    if (forward->tag.id == 0) {
+        f->plain_count++;
+        return true;
     }
     assert_true(f->tag_count < TAGS_MAX);
     f->tags[f->tag_count++] = forward->tag;
@@ -84,9 +80,7 @@ static int setup(void **state)
     core->env = &f->env;
     core->log = &f->log;
     core->budget = &f->budget;
-    core->shards = (struct rb_core_shards){
-        .msg = take_plain, .forward = take_traced, .report = take_report, .ctx = f
-    };
+    core->shards = (struct rb_core_shards){ .forward = take_mail, .report = take_report, .ctx = f };
     core->hooks = (struct rb_core_hooks){ .traced = take_document, .ctx = f };
     core->options.shard_index = 3;
     rb_wheel_init(&core->wheel, 0);

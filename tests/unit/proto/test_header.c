@@ -123,8 +123,8 @@ static void setting_replaces_or_appends(void **state)
     assert_set(RB_S("NATS/1.0\r\nA: 1\r\n\r\n"), "K", "", "NATS/1.0\r\nA: 1\r\nK: \r\n\r\n");
     assert_set(RB_S("NATS/1.0\r\nA: 1\r\nB: 2\r\n\r\n"), "A", "long value",
                "NATS/1.0\r\nA: long value\r\nB: 2\r\n\r\n");
-    assert_set(RB_S("NATS/1.0\r\nA:1\r\nA: 2\r\n\r\n"), "A", "x",
-               "NATS/1.0\r\nA:x\r\nA: 2\r\n\r\n");
+    assert_set(RB_S("NATS/1.0\r\nA:1\r\nA: 2\r\nB: 3\r\nA: 4\r\n\r\n"), "A", "x",
+               "NATS/1.0\r\nA:x\r\nB: 3\r\n\r\n");
     assert_set(RB_S("NATS/1.0\r\nA:\r\n\r\n"), "A", "x", "NATS/1.0\r\nA:x\r\n\r\n");
 }
 
