@@ -48,7 +48,7 @@ static uint32_t list_urls(const struct rb_leafs *leafs, struct rb_slice own,
 }
 
 /* Fills in the rest of `info`. `extra_bytes`: of its permissions. */
-static void send_info(struct rb_leaf *leaf, struct rb_leaf_info *info, size_t extra_bytes)
+static void send_info(struct rb_leaf *leaf, struct rb_leaf_info info, size_t extra_bytes)
 {
     struct rb_conn *conn = &leaf->link.conn;
     struct rb_core *core = conn->core;
@@ -56,45 +56,45 @@ static void send_info(struct rb_leaf *leaf, struct rb_leaf_info *info, size_t ex
     const struct rb_leaf_options *options = rb_leafs_options(leaf->leafs);
     char cluster[RB_LINK_TEXT_MAX], url[RB_ENDPOINT_TEXT_MAX];
     struct rb_slice urls[URLS_MAX];
-    info->server_id = own->server_id;
-    info->server_name = own->server_name;
-    info->version = own->version;
-    info->runtime = own->runtime;
-    info->ringbus_version = own->ringbus_version;
-    info->host = rb_slice_text(options->host);
-    info->port = core->options.leaf_port;
-    info->ip =
+    info.server_id = own->server_id;
+    info.server_name = own->server_name;
+    info.version = own->version;
+    info.runtime = own->runtime;
+    info.ringbus_version = own->ringbus_version;
+    info.host = rb_slice_text(options->host);
+    info.port = core->options.leaf_port;
+    info.ip =
         rb_endpoint_advertised(&core->settings->leaf_advertised, core->options.leaf_port, url);
-    info->proto = RB_LEAF_PROTO;
-    info->headers = core->options.headers;
-    info->max_payload = core->options.max_payload;
-    info->tls_required = core->settings->leaf_tls.accept != NULL;
-    info->tls_verify = options->tls_verify;
-    info->jetstream = own->jetstream;
-    info->api_level = own->api_lvl;
-    info->client_id = (int64_t)conn->cid;
-    info->nonce = rb_slice_text(leaf->state == RB_LEAF_AWAITS_CONNECT ? conn->nonce : "");
-    info->cluster = rb_leafs_cluster(leaf->leafs, cluster);
-    info->domain = rb_leaf_shown_domain(core);
-    info->compression = rb_link_compression_offered(&leaf->link);
-    info->info_on_connect = true;
-    info->leafnode_urls = urls;
-    info->leafnode_url_count = list_urls(leaf->leafs, info->ip, urls);
-    info->ws_connect_urls = core->options.ws_info.connect_urls;
-    info->ws_connect_url_count = core->options.ws_info.connect_url_count;
+    info.proto = RB_LEAF_PROTO;
+    info.headers = core->options.headers;
+    info.max_payload = core->options.max_payload;
+    info.tls_required = core->settings->leaf_tls.accept != NULL;
+    info.tls_verify = options->tls_verify;
+    info.jetstream = own->jetstream;
+    info.api_level = own->api_lvl;
+    info.client_id = (int64_t)conn->cid;
+    info.nonce = rb_slice_text(leaf->state == RB_LEAF_AWAITS_CONNECT ? conn->nonce : "");
+    info.cluster = rb_leafs_cluster(leaf->leafs, cluster);
+    info.domain = rb_leaf_shown_domain(core);
+    info.compression = rb_link_compression_offered(&leaf->link);
+    info.info_on_connect = true;
+    info.leafnode_urls = urls;
+    info.leafnode_url_count = list_urls(leaf->leafs, info.ip, urls);
+    info.ws_connect_urls = core->options.ws_info.connect_urls;
+    info.ws_connect_url_count = core->options.ws_info.connect_url_count;
     struct rb_buf *buf =
         rb_buf_acquire(&core->bufs, (uint32_t)(RB_LINK_INFO_BYTES_MAX + extra_bytes));
     struct rb_writer out =
         rb_writer_over(buf == NULL ? NULL : buf->data, buf == NULL ? 0 : buf->cap);
     if (buf != NULL) {
-        rb_leaf_info_format(&out, info);
+        rb_leaf_info_format(&out, &info);
     }
     rb_link_write_line(&leaf->link, buf, out.ok ? rb_writer_len(&out) : 0);
 }
 
 void rb_leaf_send_info(struct rb_link *link)
 {
-    send_info(rb_leaf_of(&link->conn), &(struct rb_leaf_info){ 0 }, 0);
+    send_info(rb_leaf_of(&link->conn), (struct rb_leaf_info){ 0 }, 0);
 }
 
 static void answer_connect(struct rb_leaf *leaf, const struct rb_account *account)
@@ -112,7 +112,7 @@ static void answer_connect(struct rb_leaf *leaf, const struct rb_account *accoun
     if (bytes == SIZE_MAX) {
         rb_conn_want_end(&leaf->link.conn, RB_CLOSE_MEMORY, true);
     } else {
-        send_info(leaf, &info, bytes);
+        send_info(leaf, info, bytes);
     }
     if (arena != NULL) {
         rb_arena_destroy(arena);
