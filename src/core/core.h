@@ -121,7 +121,8 @@ struct rb_core {
     const _Atomic uint64_t *listener_types;
     /** Passes a request through a service import; given at the start (deliver/service.h). */
     bool (*take_request)(struct rb_account *account, void *import, const struct rb_msg *msg);
-    struct rb_list responses; /* awaited answers to service imports (service.c) */
+    uint32_t import_depth, nested_imports; /* of the message under way (deliver/service.c) */
+    struct rb_list responses;              /* awaited answers to service imports (service.c) */
     struct rb_map response_map;
     char reply_token[6]; /* this shard's part of "_R_.<6>.<6>" */
     /** Of other servers, whose answers are measured (latency_remote.c); NULL: there were none. */

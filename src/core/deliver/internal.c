@@ -44,6 +44,9 @@ bool rb_delivery_run_internals(struct rb_delivery *d)
     struct rb_internal_calls calls = { core->internal_calls, d->internals, d->internal_count };
     bool taken = false;
     core->internal_calls = &calls;
+    if (core->import_depth == 0) {
+        core->nested_imports = 0;
+    }
     for (uint32_t i = 0; i < d->internal_count; i++) {
         struct rb_sub *sub = d->internals[i];
         if (sub != NULL) {

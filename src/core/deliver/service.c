@@ -11,8 +11,9 @@
  *    chunked), or when no answer came for the threshold.
  * 3. At most RESPONSES_MAX answers are awaited per shard; beyond that a request finds no
  *    responders.
- * 4. A request passes at most IMPORTS_MAX imports, so a cycle ends even if the configuration check
- *    missed it. An account's import of its own service takes no request that has just passed that export.
+ * 4. JWTs of accounts may form cycles, also through a latency's subject. So a request passes at most
+ *    IMPORTS_MAX imports in a row, and all that one message causes at most NESTED_MAX behind their
+ *    first. An account's import of its own service takes no request that has just passed that export.
  */
 #include "core/deliver/service.h"
 
@@ -34,6 +35,7 @@
 
 #define RESPONSES_MAX (1u << 20)
 #define IMPORTS_MAX 16
+#define NESTED_MAX 256
 #define SUBJECT_MAX 4096
 #define INFO_MAX 4096
 #define TOKEN_LEN 6
@@ -551,11 +553,14 @@ static bool has_passed(const struct rb_account *exporter, const struct rb_export
 bool rb_service_take_request(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_service_import *service = ctx;
+    struct rb_core *core = account->core;
     if (service->round != account->import_round || msg->import_count >= IMPORTS_MAX ||
+        core->import_depth >= IMPORTS_MAX ||
+        (core->import_depth > 0 && core->nested_imports++ >= NESTED_MAX) ||
         msg->reply.len > SUBJECT_MAX) {
         return false;
     }
-    struct rb_account *exporter = rb_account_get(account->core, service->to);
+    struct rb_account *exporter = rb_account_get(core, service->to);
     if (exporter == NULL ||
         (exporter == account && msg->import_count > 0 && has_passed(exporter, service->exported))) {
         return false;
@@ -568,9 +573,11 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
     }
     struct rb_passage passage = { exporter->passage, service->exported };
     exporter->passage = &passage;
+    core->import_depth++;
     bool delivered = msg->trace == NULL
                          ? rb_service_request(account, service, exporter, &request)
                          : send_traced_request(account, service, exporter, &request, msg->subject);
+    core->import_depth--;
     exporter->passage = passage.outer;
     return delivered;
 }
