@@ -8,6 +8,7 @@
 #include "proto/json_read.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/ascii.h"
 #include "proto/connect.h"
@@ -91,7 +92,8 @@ static size_t number_len(const uint8_t *at, size_t left, bool *ret_huge)
         size_t more = digits_len(at + len + 1, left - len - 1);
         len += more == 0 ? 0 : more + 1;
     }
-    *ret_huge = digits > 18;
+    *ret_huge =
+        digits > 19 || (digits == 19 && memcmp(at + (at[0] == '-'), "9223372036854775807", 19) > 0);
     if (len + 1 < left && (at[len] | 0x20) == 'e') {
         size_t sign = at[len + 1] == '+' || at[len + 1] == '-';
         size_t more = digits_len(at + len + 1 + sign, left - len - 1 - sign);
