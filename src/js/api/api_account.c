@@ -131,7 +131,8 @@ static void note_purge(struct rb_js_api *api, struct rb_slice name, uint64_t cre
 static void take_purge(struct rb_js *js, struct rb_js_call *call)
 {
     struct rb_js_account *account = call->account;
-    struct rb_js_api *api = account->api;
+    /* An account that was removed or deleted has kept its streams, but not its API. */
+    struct rb_js_api *api = js->closing || !js->ready_to_serve ? NULL : rb_js_api_of(account);
     if (api == NULL) {
         return;
     }
@@ -161,7 +162,7 @@ void rb_js_api_account_purge(struct rb_js_request *request)
                                      .to = rb_js_account_home(js->homes, request->name),
                                      .account_name = request->name };
     struct rb_out out;
-    if (account != NULL && !rb_account_is_system(account) && !rb_js_call_send(js, &call)) {
+    if ((account == NULL || !rb_account_is_system(account)) && !rb_js_call_send(js, &call)) {
         rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
         return;
     }

@@ -258,7 +258,7 @@ bool rb_js_ingest(struct rb_account *account, void *ctx, const struct rb_msg *ms
     struct rb_js_stream *stream = ((struct rb_js_capture *)ctx)->stream;
     struct rb_slice subject = msg->subject;
     uint8_t mapped[RB_MSGSTORE_SUBJECT_MAX];
-    if (subject.len > RB_MSGSTORE_SUBJECT_MAX) {
+    if (subject.len > RB_MSGSTORE_SUBJECT_MAX || !stream->account->enabled) {
         return false;
     }
     if (rb_js_brake_refuses(stream, msg)) {
