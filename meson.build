@@ -36,6 +36,7 @@ add_project_link_arguments(link_args, language: 'c')
 dep_uring = dependency('liburing', version: '>=2.3')
 dep_crypto = dependency('libcrypto', version: '>=3.0')
 dep_crypt = dependency('libxcrypt')
+dep_sodium = dependency('libsodium')
 dep_ssl = dependency('libssl', version: '>=3.0')
 dep_jansson = dependency('jansson')
 dep_xxhash = dependency('libxxhash')
@@ -46,7 +47,7 @@ dep_m = cc.find_library('m', required: false)
 
 # An include path per folder: build/inc/<folder>/<folder> is a link to the folder, so that "<folder>/x.h"
 # is found only by the libraries that name inc_<folder>. A wrong dependency does not compile.
-foreach folder : ['base', 'proto', 'raft', 'auth', 'tls', 'core', 'cluster', 'js', 'server']
+foreach folder : ['base', 'proto', 'raft', 'auth', 'jwt', 'tls', 'core', 'cluster', 'js', 'server']
   run_command('sh', '-c', 'mkdir -p "$1/inc/$2" && ln -sfn "$3/src/$2" "$1/inc/$2/$2"', 'sh',
     meson.current_build_dir(), folder, meson.current_source_dir(), check: true)
 endforeach
@@ -60,6 +61,7 @@ inc_base = include_directories('inc/base')
 inc_proto = include_directories('inc/proto')
 inc_raft = include_directories('inc/raft')
 inc_auth = include_directories('inc/auth')
+inc_jwt = include_directories('inc/jwt')
 inc_tls = include_directories('inc/tls')
 inc_core = include_directories('inc/core')
 inc_cluster = include_directories('inc/cluster')
@@ -72,6 +74,7 @@ subdir('src/base')
 subdir('src/proto')
 subdir('src/raft')
 subdir('src/auth')
+subdir('src/jwt')
 subdir('src/tls')
 subdir('src/core')
 subdir('transport')
@@ -90,6 +93,7 @@ all_objects = [
   lib_proto_static,
   lib_raft_static,
   lib_auth_static,
+  lib_jwt_static,
   lib_tls_static,
   lib_core_static,
   lib_transport_static,
@@ -103,6 +107,7 @@ all_deps = [
   dep_ssl,
   dep_crypto,
   dep_crypt,
+  dep_sodium,
   dep_jansson,
   dep_xxhash,
   dep_lz4,

@@ -52,11 +52,11 @@ SIMULATORS = {
 }
 CORE_SCRIPTS = """exchange process hard_clients reload lameduck routes route_rules route_dials route_reloads leafs leaf_rules gateways configs system
     cluster_system cluster_accounts monitor boards monitor_requests advisories advisories_js logins accounts shares tls websocket trace wire_log
-    monitor_totals link_monitor link_load leaf_transports""".split()
+    monitor_totals link_monitor link_load leaf_transports jwt_users jwt_links resolvers callout""".split()
 REPLICATED_SCRIPTS = """js_publish js_consumer js_acks js_pull js_priority js_direct js_batch js_fast_batch js_sources js_schedules
     js_api_streams js_api_consumers js_snapshot""".split()
 SCRIPTS = CORE_SCRIPTS + REPLICATED_SCRIPTS + """js_api js_accounts js_monitor js_advisories js_pipelines js_shards js_large
-    js_leafs gateway_js""".split()
+    js_leafs gateway_js jwt_accounts""".split()
 
 
 def lacks(tool, what="Go 1.21 or later"):
@@ -211,7 +211,7 @@ SUITES = {
         "release": (["release"], lambda: meson_tests("build", "unit", ALL) + compat(ALL)),
         "timed": (["checks"], lambda: interop(CHECKS, TIMED)),
         "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL), script(PY + "dashboard.py", CHECKS, env=ALL),
-                                         script(PY + "tenants.py", CHECKS, env=ALL),
+                                         script(PY + "tenants.py", CHECKS, env=ALL), script(PY + "jwt_guides.py", CHECKS, env=ALL),
                                          script(PY + "js_migration.py", CHECKS, env=LIVE if shutil.which(LIVE["NATS_SERVER"]) else ALL)]),
         "crash": (["release"], lambda: [wal_kill("--rounds", "20"), crash("js_kill", "--rounds", "6"), crash("cluster_faults"),
                                         crash("js_matrix", "--short"), crash("js_disk"), crash("js_memory"),

@@ -154,6 +154,30 @@ static struct rb_verdict hash_later(const struct judging *judging, struct rb_sli
     return (struct rb_verdict){ .kind = RB_VERDICT_LATER };
 }
 
+bool rb_auth_request_keep(struct rb_auth_request *request, struct rb_arena *arena)
+{
+    struct rb_slice *const texts[] = { &request->user,  &request->pass,     &request->token,
+                                       &request->nkey,  &request->sig,      &request->jwt,
+                                       &request->name,  &request->lang,     &request->version,
+                                       &request->nonce, &request->proxy_sig };
+    bool kept = true;
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        const char *copy = texts[i]->len == 0 ? "" : rb_arena_copy(arena, *texts[i]);
+        *texts[i] = copy == NULL ? RB_S("") : rb_slice_of(copy, texts[i]->len);
+        kept = kept && copy != NULL;
+    }
+    request->cert = NULL;
+    return kept;
+}
+
+void rb_auth_request_wipe(const struct rb_auth_request *request)
+{
+    const struct rb_slice secrets[] = { request->pass, request->token, request->jwt };
+    for (size_t i = 0; i < sizeof(secrets) / sizeof(secrets[0]); i++) {
+        OPENSSL_cleanse((void *)(uintptr_t)secrets[i].ptr, secrets[i].len);
+    }
+}
+
 const struct rb_auth_context *rb_auth_wait_context(const struct rb_auth_wait *wait)
 {
     return &wait->context;
@@ -218,7 +242,9 @@ static struct rb_verdict ask_callback(const struct judging *judging)
 static struct rb_verdict slowly(const struct judging *judging, struct rb_verdict refusal)
 {
     struct rb_slice hash = judging->policy->slow_secret;
-    return hash.len == 0 ? refusal : hash_later(judging, hash, judging->request->pass, refusal);
+    bool delegated = judging->policy->callout != NULL; /* most names are unknown here, then */
+    return hash.len == 0 || delegated ? refusal
+                                      : hash_later(judging, hash, judging->request->pass, refusal);
 }
 
 /* `verdict` when `given` is `secret`. */
@@ -242,21 +268,20 @@ struct rb_verdict rb_auth_password(const struct rb_auth_context *context, struct
                         "wrong password");
 }
 
-/* False: *ret_refusal says why. Every trusted key is tried, in the order of the configuration. */
-static bool check_proxy(struct judging *judging, struct rb_verdict *ret_refusal)
+/* Every trusted key is tried, in the order of the configuration. */
+bool rb_auth_check_proxy(const struct rb_policy *policy, const struct rb_auth_request *request,
+                         struct rb_slice *ret_key)
 {
-    const struct rb_auth_request *request = judging->request;
-    const struct rb_policy *policy = judging->policy;
+    *ret_key = RB_S("");
     if (request->proxy_sig.len == 0 || policy->proxy_count == 0) {
         return true;
     }
     for (uint32_t i = 0; i < policy->proxy_count; i++) {
         if (rb_nkey_verify_text(policy->proxies[i], request->nonce, request->proxy_sig, false)) {
-            judging->proxy = policy->proxies[i];
+            *ret_key = policy->proxies[i];
             return true;
         }
     }
-    *ret_refusal = refuse_as(RB_REFUSAL_PROXY_NOT_TRUSTED, "proxy is not trusted");
     return false;
 }
 
@@ -365,8 +390,8 @@ const struct rb_policy_user *rb_auth_anonymous(const struct rb_policy *policy, b
                                                uint32_t type)
 {
     const struct rb_policy_user *user = no_auth_user_of(policy, login_of(policy, websocket));
-    if (user == NULL || policy->custom || (user->types & type) == 0 || user->proxy_required ||
-        rb_password_is_hash(user->pass)) {
+    if (user == NULL || policy->custom || policy->callout != NULL || (user->types & type) == 0 ||
+        user->proxy_required || rb_password_is_hash(user->pass)) {
         return NULL;
     }
     return user;
@@ -436,9 +461,8 @@ struct rb_verdict rb_auth_begin(const struct rb_auth_context *context,
     if (policy->custom || context->hook != NULL) {
         return ask_callback(&judging);
     }
-    struct rb_verdict refusal;
-    if (!check_proxy(&judging, &refusal)) {
-        return refusal;
+    if (!rb_auth_check_proxy(policy, request, &judging.proxy)) {
+        return refuse_as(RB_REFUSAL_PROXY_NOT_TRUSTED, "proxy is not trusted");
     }
     if (!rb_policy_auth_required(policy, request->websocket)) {
         return accept_as(&judging, RB_IDENTITY_NONE);

@@ -18,6 +18,7 @@
 #include "ringbus/errors.h"
 #include "ringbus/transport.h"
 
+struct rb_jwt_user;
 struct rb_tls_peer; /* tls/tls.h; auth reads the fields it needs through the accessors below */
 
 /** The leaf's names, copied from rb_tls_peer by the caller; for tlsmap.c and callbacks. */
@@ -33,8 +34,8 @@ struct rb_auth_request {
     uint32_t type;  /* one of RB_TYPE_* */
     bool websocket; /* judged by the websocket block's own login, if it has one */
     bool tls_map;   /* the listener has verify_and_map */
-    /* `jwt` is ignored, but for a callback: there is no operator mode. `proxy_sig`: a trusted
-     * proxy's, over the nonce. */
+    /* `jwt` is for a callback, and for core/client/pending.h. `proxy_sig`: a trusted proxy's,
+     * over the nonce. */
     struct rb_slice user, pass, token, nkey, sig, jwt, name, lang, version, proxy_sig;
     struct rb_slice nonce;           /* as INFO gave it */
     const struct rb_auth_cert *cert; /* NULL: no client certificate (that was verified) */
@@ -51,6 +52,7 @@ enum rb_identity_kind {
     RB_IDENTITY_NKEY,
     RB_IDENTITY_TOKEN,
     RB_IDENTITY_CUSTOM,
+    RB_IDENTITY_JWT, /* the client's own, or the answer of an auth callout */
 };
 
 /** Reason of a refusal, where monitoring names it; on the wire all are `Authorization
@@ -73,6 +75,7 @@ struct rb_verdict {
         name; /* user name or public nkey; never a token. In the policy, or in `custom` */
     const struct rb_permissions *permissions; /* in the policy, or in `custom`; NULL: everything */
     struct rb_auth_custom *custom; /* of a callback, else NULL; end with rb_auth_custom_release */
+    struct rb_jwt_user *claims;    /* of RB_IDENTITY_JWT; has `account`, `name` and `permissions` */
     struct rb_slice
         proxy; /* public key of the trusted proxy that vouched; in the policy. Empty: none */
     const char *reason; /* of a refusal, for the log; static, or in `custom`; never a secret */
@@ -120,10 +123,21 @@ struct rb_verdict rb_auth_finish(struct rb_auth_wait *wait);
 void rb_auth_cancel(struct rb_auth_wait *wait);
 /**
  * The user a connection without credentials is bound to (no_auth_user), or NULL: none, not for this
- * type, only through a proxy, or, as in nats-server, with a bcrypt password. A first operation that
+ * type, only through a proxy or an auth callout, or, as in nats-server, with a bcrypt password. A first operation that
  * is no CONNECT is judged with an empty request when this is a named user (not an nkey's).
  */
 const struct rb_policy_user *rb_auth_anonymous(const struct rb_policy *policy, bool websocket,
                                                uint32_t type);
+/**
+ * Finds the trusted proxy that has signed the nonce; *ret_key is empty if the request claims none.
+ * False: it claims one that is not trusted.
+ */
+bool rb_auth_check_proxy(const struct rb_policy *policy, const struct rb_auth_request *request,
+                         struct rb_slice *ret_key);
+/** Makes the request's texts copies in `arena`, and drops its certificate. False: memory refused. */
+bool rb_auth_request_keep(struct rb_auth_request *request, struct rb_arena *arena);
+/** Wipes the secrets of a request that was kept so. */
+void rb_auth_request_wipe(const struct rb_auth_request *request);
+
 struct rb_auth_custom *rb_auth_custom_hold(struct rb_auth_custom *custom);
 void rb_auth_custom_release(struct rb_auth_custom *custom); /* NULL is allowed */

@@ -37,13 +37,31 @@ static struct rb_slice next_block(struct rb_slice *text)
     return RB_S("");
 }
 
+struct rb_slice rb_creds_clean(uint8_t *bytes, size_t len)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < len; i++) {
+        uint8_t byte = bytes[i] == '\r' ? '\n' : bytes[i];
+        bytes[kept] = byte;
+        kept += byte != 0;
+    }
+    return rb_slice_of(bytes, kept);
+}
+
 bool rb_creds_parse(struct rb_slice text, struct rb_slice *ret_jwt, struct rb_slice *ret_seed)
 {
     struct rb_slice jwt = next_block(&text), seed = next_block(&text);
     if (seed.len == 0) {
         return false;
     }
-    *ret_jwt = jwt;
-    *ret_seed = seed;
+    bool swapped = jwt.ptr[0] == 'S' && seed.ptr[0] != 'S';
+    *ret_jwt = swapped ? seed : jwt;
+    *ret_seed = swapped ? jwt : seed;
     return true;
+}
+
+struct rb_slice rb_creds_token(struct rb_slice text)
+{
+    struct rb_slice rest = text, block = next_block(&rest);
+    return block.len > 0 ? block : trimmed(text);
 }

@@ -25,8 +25,6 @@
 
 #define ARENA_BLOCK_BYTES 1024
 #define REASON_BYTES_MAX 200
-#define RESPONSES_MAX_DEFAULT 1
-#define RESPONSES_TTL_DEFAULT_NS (INT64_C(120) * 1000000000)
 
 /** The grant, or the reason of the refusal; constant once the ticket is answered. */
 struct rb_auth_custom {
@@ -192,9 +190,9 @@ static enum rb_auth_result copy_rules(struct rb_arena *arena, const struct rb_au
     if (rules->responses) {
         permissions->responses = true;
         permissions->responses_max =
-            rules->responses_max == 0 ? RESPONSES_MAX_DEFAULT : rules->responses_max;
+            rules->responses_max == 0 ? RB_RESPONSES_MAX_DEFAULT : rules->responses_max;
         permissions->responses_ttl_ns =
-            rules->responses_ttl_ns == 0 ? RESPONSES_TTL_DEFAULT_NS : rules->responses_ttl_ns;
+            rules->responses_ttl_ns == 0 ? RB_RESPONSES_TTL_DEFAULT_NS : rules->responses_ttl_ns;
         permissions->publish_allow.set = true; /* as policy.h asks for */
     }
     *ret_permissions = permissions;
@@ -206,7 +204,8 @@ static enum rb_auth_result fill_grant(struct rb_auth_custom *custom, const struc
 {
     if (grant->account != NULL && grant->account[0] != '\0') {
         struct rb_slice account = rb_slice_text(grant->account);
-        if (rb_policy_account_by_name(policy, account) < 0) {
+        bool resolvable = policy->trust != NULL && rb_nkey_is_public(account, RB_NKEY_ACCOUNT);
+        if (!resolvable && rb_policy_account_by_name(policy, account) < 0) {
             return RB_AUTH_UNKNOWN_ACCOUNT;
         }
         custom->account = rb_slice_of(rb_arena_copy(custom->arena, account), account.len);
@@ -267,8 +266,7 @@ static const char *const *offer_list(struct offering *offering, const struct rb_
 
 static const char *type_name(uint32_t type)
 {
-    static const char *const names[] = { "STANDARD", "WEBSOCKET", "LEAFNODE",  "LEAFNODE_WS",
-                                         "MQTT",     "MQTT_WS",   "IN_PROCESS" };
+    static const char *const names[] = RB_TYPE_NAMES;
     for (uint32_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         if (type == UINT32_C(1) << i) {
             return names[i];

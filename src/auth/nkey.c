@@ -1,19 +1,16 @@
-/* nkey.c - nkeys: their text form, and Ed25519 through OpenSSL.
+/* nkey.c - nkeys: their text form, and Ed25519 and NaCl boxes through libsodium, which verifies a
+ * signature in half of OpenSSL's time.
  *
  * 1. Text is decoded strictly: exact length, upper case, no padding, no bits left over, right
  *    checksum. So each key has one text, and texts may be compared instead of keys.
  * 2. A seed's two first bytes hold 'S' (5 bits), the kind (8 bits) and 3 zero bits.
  * 3. Secrets are wiped before their memory is released.
- * 4. A refused signature leaves nothing in OpenSSL's error queue, which TLS on the same thread
- *    reads.
  * Source: RFC 4648 (base32, base64), RFC 8032 (Ed25519); checksum: CRC-16 with polynomial 0x1021
  * from 0, little-endian.
  */
 #include "auth/nkey.h"
 
-#include <openssl/crypto.h>
-#include <openssl/err.h>
-#include <openssl/evp.h>
+#include <sodium.h>
 #include <string.h>
 
 #include "ringbus/check.h"
@@ -162,7 +159,7 @@ void rb_nkey_encode_seed(const struct rb_nkey *nkey, char ret_text[RB_NKEY_SEED_
     memcpy(raw + 2, nkey->seed, RB_NKEY_RAW_BYTES);
     put_checksum(raw, sizeof(raw) - 2);
     encode(base32, 5, raw, sizeof(raw), ret_text);
-    OPENSSL_cleanse(raw, sizeof(raw));
+    sodium_memzero(raw, sizeof(raw));
 }
 
 /* ------------------------------------------------------------------ key pairs */
@@ -170,13 +167,13 @@ void rb_nkey_encode_seed(const struct rb_nkey *nkey, char ret_text[RB_NKEY_SEED_
 /* Completes a pair whose kind and seed are there. */
 static enum rb_err derive_public(struct rb_nkey *nkey)
 {
-    int type = nkey->kind == RB_NKEY_CURVE ? EVP_PKEY_X25519 : EVP_PKEY_ED25519;
-    EVP_PKEY *key = EVP_PKEY_new_raw_private_key(type, NULL, nkey->seed, RB_NKEY_RAW_BYTES);
-    size_t len = RB_NKEY_RAW_BYTES;
-    bool ok = key != NULL && EVP_PKEY_get_raw_public_key(key, nkey->public_key, &len) == 1 &&
-              len == RB_NKEY_RAW_BYTES;
-    EVP_PKEY_free(key);
-    return ok ? RB_OK : RB_ERR_MEMORY; /* any 32 bytes are a private key, so nothing else fails */
+    uint8_t secret[crypto_sign_SECRETKEYBYTES];
+    bool ok = sodium_init() >= 0 &&
+              (nkey->kind == RB_NKEY_CURVE
+                   ? crypto_scalarmult_base(nkey->public_key, nkey->seed)
+                   : crypto_sign_seed_keypair(nkey->public_key, secret, nkey->seed)) == 0;
+    sodium_memzero(secret, sizeof(secret));
+    return ok ? RB_OK : RB_ERR_MEMORY; /* any 32 bytes are a private key */
 }
 
 enum rb_err rb_nkey_from_seed(struct rb_slice text, struct rb_nkey *ret_nkey)
@@ -196,7 +193,7 @@ enum rb_err rb_nkey_from_seed(struct rb_slice text, struct rb_nkey *ret_nkey)
         *ret_nkey = nkey;
     }
     rb_nkey_wipe(&nkey);
-    OPENSSL_cleanse(raw, sizeof(raw));
+    sodium_memzero(raw, sizeof(raw));
     return err;
 }
 
@@ -215,18 +212,7 @@ enum rb_err rb_nkey_generate(struct rb_env *env, enum rb_nkey_kind kind, struct 
 
 void rb_nkey_wipe(struct rb_nkey *nkey)
 {
-    OPENSSL_cleanse(nkey, sizeof(*nkey));
-}
-
-enum rb_err rb_nkey_server_id(struct rb_env *env, char ret_text[RB_NKEY_PUBLIC_LEN + 1])
-{
-    struct rb_nkey nkey;
-    enum rb_err err = rb_nkey_generate(env, RB_NKEY_SERVER, &nkey);
-    if (err == RB_OK) {
-        rb_nkey_encode_public(RB_NKEY_SERVER, nkey.public_key, ret_text);
-        rb_nkey_wipe(&nkey);
-    }
-    return err;
+    sodium_memzero(nkey, sizeof(*nkey));
 }
 
 /* ------------------------------------------------------------------ signatures */
@@ -237,36 +223,18 @@ enum rb_err rb_nkey_sign(const struct rb_nkey *nkey, struct rb_slice message,
     if (nkey->kind == RB_NKEY_CURVE) {
         return RB_ERR_INVALID;
     }
-    EVP_PKEY *key =
-        EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, nkey->seed, RB_NKEY_RAW_BYTES);
-    EVP_MD_CTX *ctx = EVP_MD_CTX_new();
-    uint8_t signature[RB_NKEY_SIGNATURE_BYTES];
-    size_t len = sizeof(signature);
-    bool ok = key != NULL && ctx != NULL && EVP_DigestSignInit(ctx, NULL, NULL, NULL, key) == 1 &&
-              EVP_DigestSign(ctx, signature, &len, message.ptr, message.len) == 1 &&
-              len == sizeof(signature);
-    EVP_MD_CTX_free(ctx);
-    EVP_PKEY_free(key);
-    if (!ok) {
-        return RB_ERR_MEMORY;
-    }
-    memcpy(ret_signature, signature, sizeof(signature));
+    uint8_t secret[crypto_sign_SECRETKEYBYTES];
+    memcpy(secret, nkey->seed, RB_NKEY_RAW_BYTES);
+    memcpy(secret + RB_NKEY_RAW_BYTES, nkey->public_key, RB_NKEY_RAW_BYTES);
+    (void)crypto_sign_detached(ret_signature, NULL, message.ptr, message.len, secret);
+    sodium_memzero(secret, sizeof(secret));
     return RB_OK;
 }
 
 bool rb_nkey_verify(const uint8_t key[RB_NKEY_RAW_BYTES], struct rb_slice message,
                     const uint8_t signature[RB_NKEY_SIGNATURE_BYTES])
 {
-    ERR_set_mark();
-    EVP_PKEY *pkey = EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, key, RB_NKEY_RAW_BYTES);
-    EVP_MD_CTX *ctx = EVP_MD_CTX_new();
-    bool ok =
-        pkey != NULL && ctx != NULL && EVP_DigestVerifyInit(ctx, NULL, NULL, NULL, pkey) == 1 &&
-        EVP_DigestVerify(ctx, signature, RB_NKEY_SIGNATURE_BYTES, message.ptr, message.len) == 1;
-    EVP_MD_CTX_free(ctx);
-    EVP_PKEY_free(pkey);
-    ERR_pop_to_mark(); /* invariant 4 */
-    return ok;
+    return crypto_sign_verify_detached(signature, message.ptr, message.len, key) == 0;
 }
 
 enum rb_err rb_nkey_decode_signature(struct rb_slice text, bool padded,
@@ -300,4 +268,36 @@ bool rb_nkey_verify_text(struct rb_slice key, struct rb_slice message, struct rb
     return rb_nkey_decode_public(key, &kind, raw_key) == RB_OK &&
            rb_nkey_decode_signature(signature, padded, raw_signature) == RB_OK &&
            rb_nkey_verify(raw_key, message, raw_signature);
+}
+
+/* ------------------------------------------------------------------ boxes */
+
+#define BOX_VERSION RB_S("xkv1")
+#define BOX_HEAD_BYTES (4 + crypto_box_NONCEBYTES)
+_Static_assert(RB_NKEY_BOX_BYTES == BOX_HEAD_BYTES + crypto_box_MACBYTES, "version, nonce, tag");
+
+static bool decode_curve(struct rb_slice text, uint8_t ret_key[RB_NKEY_RAW_BYTES])
+{
+    enum rb_nkey_kind kind;
+    return rb_nkey_decode_public(text, &kind, ret_key) == RB_OK && kind == RB_NKEY_CURVE;
+}
+
+bool rb_nkey_seal(const struct rb_nkey *own, struct rb_slice receiver, struct rb_env *env,
+                  struct rb_slice message, uint8_t *out)
+{
+    uint8_t key[RB_NKEY_RAW_BYTES], *nonce = out + BOX_VERSION.len;
+    memcpy(out, BOX_VERSION.ptr, BOX_VERSION.len);
+    env->entropy(env->ctx, nonce, crypto_box_NONCEBYTES);
+    return decode_curve(receiver, key) && crypto_box_easy(out + BOX_HEAD_BYTES, message.ptr,
+                                                          message.len, nonce, key, own->seed) == 0;
+}
+
+bool rb_nkey_open(const struct rb_nkey *own, struct rb_slice sender, struct rb_slice box,
+                  uint8_t *out)
+{
+    uint8_t key[RB_NKEY_RAW_BYTES];
+    return box.len >= RB_NKEY_BOX_BYTES && rb_slice_starts(box, BOX_VERSION) &&
+           decode_curve(sender, key) &&
+           crypto_box_open_easy(out, box.ptr + BOX_HEAD_BYTES, box.len - BOX_HEAD_BYTES,
+                                box.ptr + BOX_VERSION.len, key, own->seed) == 0;
 }

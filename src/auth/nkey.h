@@ -53,14 +53,10 @@ RB_MUST_CHECK enum rb_err rb_nkey_generate(struct rb_env *env, enum rb_nkey_kind
                                            struct rb_nkey *ret_nkey);
 void rb_nkey_encode_seed(const struct rb_nkey *nkey, char ret_text[RB_NKEY_SEED_LEN + 1]);
 void rb_nkey_wipe(struct rb_nkey *nkey);
-/** The "N..." id of a server, of a pair made for nothing else. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_nkey_server_id(struct rb_env *env,
-                                            char ret_text[RB_NKEY_PUBLIC_LEN + 1]);
-
-/** RB_ERR_INVALID: a curve key cannot sign; RB_ERR_MEMORY. */
+/** RB_ERR_INVALID: a curve key cannot sign. */
 RB_MUST_CHECK enum rb_err rb_nkey_sign(const struct rb_nkey *nkey, struct rb_slice message,
                                        uint8_t ret_signature[RB_NKEY_SIGNATURE_BYTES]);
-/** Ed25519 (RFC 8032). False also when memory is refused. Takes some 100 us. */
+/** Ed25519 (RFC 8032). A key of small order verifies nothing. Takes some 100 us. */
 bool rb_nkey_verify(const uint8_t key[RB_NKEY_RAW_BYTES], struct rb_slice message,
                     const uint8_t signature[RB_NKEY_SIGNATURE_BYTES]);
 
@@ -75,3 +71,15 @@ void rb_nkey_encode_signature(const uint8_t signature[RB_NKEY_SIGNATURE_BYTES],
 /** True when the owner of public key `key` has signed `message`. All as text. */
 bool rb_nkey_verify_text(struct rb_slice key, struct rb_slice message, struct rb_slice signature,
                          bool padded);
+
+#define RB_NKEY_BOX_BYTES 44 /* that a box has beside its message */
+
+/**
+ * Encrypts `message` for the owner of the public curve key `receiver`, into RB_NKEY_BOX_BYTES more
+ * bytes at `out`. False: that is no usable key.
+ */
+bool rb_nkey_seal(const struct rb_nkey *own, struct rb_slice receiver, struct rb_env *env,
+                  struct rb_slice message, uint8_t *out);
+/** The reverse. False: the box is damaged, or not from `sender` to `own`. */
+bool rb_nkey_open(const struct rb_nkey *own, struct rb_slice sender, struct rb_slice box,
+                  uint8_t *out);

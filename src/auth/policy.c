@@ -4,7 +4,7 @@
  *    the same time, so nothing is built when it is first asked for.
  * 2. An index holds no keys: a hit is compared with the name in the array that it points to. An
  *    index is at most half full, so each probe ends soon.
- * 3. The last count frees the arena, and with it the policy itself.
+ * 3. The last count frees the arena, and with it the policy itself, and releases the parts.
  */
 #include "auth/policy.h"
 
@@ -17,8 +17,13 @@
 
 enum rb_err rb_policy_create(struct rb_policy **ret_policy)
 {
+    return rb_policy_create_sized(ARENA_BLOCK_BYTES, ret_policy);
+}
+
+enum rb_err rb_policy_create_sized(size_t bytes, struct rb_policy **ret_policy)
+{
     struct rb_arena *arena;
-    enum rb_err err = rb_arena_create(ARENA_BLOCK_BYTES, &arena);
+    enum rb_err err = rb_arena_create(bytes, &arena);
     if (err != RB_OK) {
         return err;
     }
@@ -35,6 +40,7 @@ enum rb_err rb_policy_create(struct rb_policy **ret_policy)
     return RB_OK;
 }
 
+/* The recursion is two deep at most: a list of accounts, an account, its exporter. */
 void rb_policy_release(const struct rb_policy *policy)
 {
     if (policy == NULL) {
@@ -43,8 +49,11 @@ void rb_policy_release(const struct rb_policy *policy)
     struct rb_policy *mine = (struct rb_policy *)(uintptr_t)policy;
     uint32_t before = atomic_fetch_sub_explicit(&mine->ref_count, 1, memory_order_acq_rel);
     rb_assert(before > 0);
-    if (before == 1) {
-        rb_arena_destroy(mine->arena); /* invariant 3 */
+    if (before == 1) { /* invariant 3 */
+        for (uint32_t i = 0; i < mine->part_count; i++) {
+            rb_policy_release(mine->parts[i]);
+        }
+        rb_arena_destroy(mine->arena);
     }
 }
 
@@ -233,14 +242,16 @@ bool rb_policy_user_mappable(const struct rb_policy *policy, const struct rb_pol
 
 bool rb_policy_auth_required(const struct rb_policy *policy, bool websocket)
 {
-    return policy->custom || policy->user_count > 0 || policy->login.user.len > 0 ||
-           policy->login.token.len > 0 || (websocket && policy->websocket_login.overrides);
+    return policy->custom || policy->trust != NULL || policy->callout != NULL ||
+           policy->user_count > 0 || policy->login.user.len > 0 || policy->login.token.len > 0 ||
+           (websocket && policy->websocket_login.overrides);
 }
 
 bool rb_policy_nonce_required(const struct rb_policy *policy)
 {
     rb_assert(policy->sealed);
-    return policy->custom || policy->nkey_count > 0 || policy->proxy_count > 0;
+    return policy->custom || policy->trust != NULL || policy->nkey_count > 0 ||
+           policy->proxy_count > 0;
 }
 
 const struct rb_policy_jetstream *rb_policy_jetstream_of(const struct rb_policy *policy,
@@ -251,6 +262,7 @@ const struct rb_policy_jetstream *rb_policy_jetstream_of(const struct rb_policy 
     if (policy->system_account == (int32_t)index) {
         return NULL;
     }
-    return index == 0 && policy->account_count == fixed ? &unlimited
-                                                        : policy->accounts[index].jetstream;
+    bool alone = index == 0 && policy->account_count == fixed && policy->trust == NULL &&
+                 policy->accounts[0].claims == NULL;
+    return alone ? &unlimited : policy->accounts[index].jetstream;
 }

@@ -2,9 +2,11 @@
  *
  * 1. A policy is immutable once it is sealed, counted by atomic references, and read by every
  *    shard. A reload makes a new one; the old one lives until its last user is gone.
- * 2. All slices and arrays lie in the policy's own arena.
+ * 2. All slices and arrays lie in the policy's own arena, or in that of one of its parts.
  * 3. Account ids are given by the node, and stay the same while a name is in use
  *    (core/account/records.h): id 0 is "$G", id 1 the system account.
+ * 4. In operator mode each account JWT becomes a policy of its own (jwt/account.h). The
+ *    configuration's policy has only placeholders for the accounts that it names.
  */
 #pragma once
 
@@ -15,6 +17,11 @@
 #include "ringbus/errors.h"
 #include "ringbus/mem.h"
 #include "ringbus/slice.h"
+
+struct rb_callout;
+struct rb_jwt_account;
+struct rb_jwt_revocations;
+struct rb_trust;
 
 /** Of users' allowed_connection_types: bits. */
 enum {
@@ -31,6 +38,11 @@ enum {
     RB_TYPE_LEAF = RB_TYPE_LEAFNODE | RB_TYPE_LEAFNODE_WS,
     RB_TYPE_LINK = RB_TYPE_ROUTE | RB_TYPE_GATEWAY | RB_TYPE_LEAF, /* between servers */
 };
+/** Their names, by the number of the bit. */
+#define RB_TYPE_NAMES                                                                              \
+    {                                                                                              \
+        "STANDARD", "WEBSOCKET", "LEAFNODE", "LEAFNODE_WS", "MQTT", "MQTT_WS", "IN_PROCESS"        \
+    }
 
 /** "subject" or "subject queue" of a permission list. */
 struct rb_perm_entry {
@@ -50,6 +62,8 @@ struct rb_permissions {
     int64_t responses_max;    /* messages per reply subject; -1: no limit */
     int64_t responses_ttl_ns; /* -1: no limit */
 };
+#define RB_RESPONSES_MAX_DEFAULT 1
+#define RB_RESPONSES_TTL_DEFAULT_NS (INT64_C(120) * 1000000000)
 
 struct rb_policy_user {
     struct rb_slice name; /* empty for an nkey user */
@@ -74,13 +88,14 @@ struct rb_export {
     struct rb_slice subject;
     const uint32_t *accounts; /* indexes of those that may import */
     uint32_t account_count;
-    bool restricted;                 /* `accounts` was given, or account_token_position is */
+    bool restricted; /* by `accounts`, account_token_position or activation tokens */
     uint32_t account_token_position; /* 1-based; 0: none */
     enum rb_response_type response;
     int64_t threshold_ns; /* 0: 2 minutes */
     bool allow_trace;
-    struct rb_slice latency_subject; /* empty: not measured */
-    int32_t latency_sampling;        /* percent; 0: by headers */
+    struct rb_slice latency_subject;              /* empty: not measured */
+    int32_t latency_sampling;                     /* percent; 0: by headers */
+    const struct rb_jwt_revocations *revocations; /* of activation tokens; NULL: none */
 };
 
 struct rb_import {
@@ -111,7 +126,10 @@ struct rb_policy_jetstream {
     int64_t max_memory, max_storage, max_streams, max_consumers, max_ack_pending;
     int64_t memory_max_stream_bytes, storage_max_stream_bytes;
     bool max_bytes_required;
+    uint8_t tier_mask;                       /* bit n: streams with n + 1 replicas have a tier */
+    const struct rb_policy_jetstream *tiers; /* [RB_POLICY_TIERS], in place of the above; or NULL */
 };
+#define RB_POLICY_TIERS 5
 #define RB_POLICY_JETSTREAM_UNLIMITED                                                              \
     {                                                                                              \
         -1, -1, -1, -1, -1, -1, -1, false                                                          \
@@ -126,8 +144,9 @@ struct rb_policy_account {
     const struct rb_import *imports;
     const struct rb_mapping *mappings;
     uint32_t export_count, import_count, mapping_count;
-    struct rb_slice trace_destination; /* msg_trace */
-    int32_t trace_sampling;            /* percent */
+    struct rb_slice trace_destination;   /* msg_trace */
+    int32_t trace_sampling;              /* percent */
+    const struct rb_jwt_account *claims; /* the rest of its JWT; NULL: it has none */
 };
 
 /** Credentials of one listener: the global ones, or those of a websocket block that has its own. */
@@ -171,10 +190,15 @@ struct rb_policy {
      * checked against them. */
     const struct rb_slice *proxies;
     uint32_t proxy_count;
-    bool tls_map;           /* tls { verify_and_map } of the client listener */
-    bool websocket_tls_map; /* of the websocket listener */
-    bool custom;            /* an embedding program's callback decides alone */
-    bool plain_passwords;   /* somewhere a secret is not bcrypt: warned of at start */
+    bool tls_map;                     /* tls { verify_and_map } of the client listener */
+    bool websocket_tls_map;           /* of the websocket listener */
+    bool custom;                      /* an embedding program's callback decides alone */
+    bool plain_passwords;             /* somewhere a secret is not bcrypt: warned of at start */
+    const struct rb_trust *trust;     /* jwt/trust.h; NULL: no operator mode */
+    const struct rb_callout *callout; /* jwt/callout.h: of `authorization`; NULL: none */
+    /** Policies that this one points into; it holds a count on each. */
+    const struct rb_policy **parts;
+    uint32_t part_count;
 
     /* Made by rb_policy_seal. */
     struct rb_policy_index user_index, nkey_index, account_index;
@@ -190,6 +214,8 @@ struct rb_policy {
  * it, then seal it. RB_ERR_MEMORY.
  */
 RB_MUST_CHECK enum rb_err rb_policy_create(struct rb_policy **ret_policy);
+/** The same for a policy of about so many bytes. */
+RB_MUST_CHECK enum rb_err rb_policy_create_sized(size_t bytes, struct rb_policy **ret_policy);
 /**
  * Builds the indexes; once, when everything else is in place. From then on nothing changes. Of
  * users or accounts with the same name, which the configuration refuses, the first is found.
@@ -226,6 +252,6 @@ bool rb_policy_user_mappable(const struct rb_policy *policy, const struct rb_pol
 /** Index in policy->accounts; -1 when unknown. */
 int32_t rb_policy_account_by_name(const struct rb_policy *policy, struct rb_slice name);
 /** JetStream of an account; NULL: it has none. As with nats-server "$G" has it without being asked
- * when it is alone, and the system account never. */
+ * when it is alone and there is no operator, and the system account never. */
 const struct rb_policy_jetstream *rb_policy_jetstream_of(const struct rb_policy *policy,
                                                          uint32_t index);

@@ -20,6 +20,7 @@ lib_base_static = static_library('rbbase',
   'subject_set.c',
   'wheel.c',
   'work.c',
+  'zone.c',
   include_directories: [inc_public, inc_base],
   dependencies: [dep_uring, dep_xxhash, dep_threads, dep_m])
 lib_base = declare_dependency(link_with: lib_base_static, include_directories: [inc_public, inc_base],

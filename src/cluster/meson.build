@@ -12,7 +12,7 @@ lib_cluster_static = static_library('rbcluster',
   'leaf/announce.c', 'leaf/domain.c', 'leaf/handshake.c', 'leaf/leaf.c', 'leaf/leafs.c', 'leaf/login.c', 'leaf/messages.c',
   'leaf/permissions.c', 'leaf/remote.c', 'leaf/table.c',
   'cluster.c',
-  include_directories: [inc_public, inc_base, inc_proto, inc_auth, inc_tls, inc_core, inc_cluster],
-  dependencies: [lib_core, lib_proto, lib_auth, lib_tls, lib_base, dep_threads])
+  include_directories: [inc_public, inc_base, inc_proto, inc_auth, inc_jwt, inc_tls, inc_core, inc_cluster],
+  dependencies: [lib_core, lib_proto, lib_auth, lib_jwt, lib_tls, lib_base, dep_threads])
 lib_cluster = declare_dependency(link_with: lib_cluster_static, include_directories: [inc_public, inc_cluster],
-  dependencies: [lib_core, lib_proto, lib_auth, lib_tls, lib_base, dep_threads])
+  dependencies: [lib_core, lib_proto, lib_auth, lib_jwt, lib_tls, lib_base, dep_threads])

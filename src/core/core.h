@@ -11,6 +11,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/wheel.h"
+#include "base/zone.h"
 #include "base/work.h"
 #include "core/seams.h"
 #include "core/settings.h"
@@ -35,6 +36,7 @@ enum {
     RB_TIMER_CLUSTER,
     RB_TIMER_SYSTEM,
     RB_TIMER_REPLIES,
+    RB_TIMER_LOGIN,
     RB_TIMER_KINDS
 };
 
@@ -92,6 +94,25 @@ struct rb_reload {
     void *ctx;
 };
 
+/** A new policy for one account, or its end. */
+struct rb_account_update {
+    const struct rb_policy *policy; /* NULL: the account is removed */
+    uint32_t index;                 /* in `policy` */
+    uint32_t id;
+};
+
+/** Updates of single accounts, in slices (client/update.c). They use the reload's `settling`. */
+struct rb_updates {
+    struct rb_chore chore;
+    const struct rb_account_update *at, *end;
+    struct rb_account *account; /* that of `at`, once it has its new policy */
+    enum { RB_UPDATE_CONNS, RB_UPDATE_IMPORTS, RB_UPDATE_LEAFS } stage;
+    struct rb_list *conn_at; /* in its conns: the next one */
+    enum rb_err err;
+    void (*done)(void *ctx, enum rb_err err); /* NULL: none is under way */
+    void *ctx;
+};
+
 struct rb_core {
     struct rb_core_options options;          /* a copy of the settings' */
     const struct rb_core_settings *settings; /* holds a count */
@@ -132,7 +153,7 @@ struct rb_core {
     uint8_t *scratch,
         *join; /* for decrypting and for joining output; NULL until a connection has TLS */
     _Atomic uint64_t *tls_rate; /* handshakes of this second, shared by the node's shards */
-    struct rb_map perms_map;    /* compiled permissions by their source (login.c) */
+    struct rb_map perms_map;    /* compiled permissions by their source (rights.c) */
     bool lame_duck;
     /** Leaf nodes or gateways may want a message, or a reply is mapped (deliver/way.h). */
     bool beyond_cluster;
@@ -152,6 +173,7 @@ struct rb_core {
     struct rb_visit tell_visit; /* sends a new INFO to each client */
     struct rb_chore tell;
     struct rb_reload reload;
+    struct rb_updates updates;
     struct rb_visit shed_visit; /* ends connections beyond the limit: orders.c */
     struct rb_chore shed;
     int64_t shed_limit;
@@ -160,19 +182,23 @@ struct rb_core {
     struct rb_chore end;
     struct rb_chore shed_accounts; /* the same for accounts with a limit */
     uint32_t shed_account_at;
-    struct rb_chore leave;      /* withdraws subscriptions of `leaving` */
-    struct rb_chore check;      /* asks new permissions about subscriptions of `checking` */
-    struct rb_map logins;       /* connections that await a verdict, by cid */
-    uint32_t login_job_count;   /* verdicts that other threads still have to return */
-    struct rb_list conns;       /* every connection */
-    struct rb_list stalled;     /* waiting for room towards other shards */
-    struct rb_list behind;      /* with many SUB or UNSUB, until interest_behind ends */
-    struct rb_list leaving;     /* ended, with subscriptions still to be withdrawn */
-    struct rb_list checking;    /* with unchecked subscriptions */
-    struct rb_list gated;       /* waiting for a gate to open */
-    struct rb_gates *gates;     /* of the node; NULL: clients are never held back */
-    struct rb_timer pace_timer; /* armed while one of `gated` is only paced (stall.h) */
-    uint32_t openings;          /* of gates, when `gated` was looked at */
+    struct rb_chore leave;     /* withdraws subscriptions of `leaving` */
+    struct rb_chore check;     /* asks new permissions about subscriptions of `checking` */
+    struct rb_map logins;      /* connections that await a verdict, by cid */
+    uint32_t login_job_count;  /* verdicts that other threads still have to return */
+    struct rb_list due_logins; /* struct rb_pending_login: those that can take their next step */
+    struct rb_chore login_chore;
+    uint32_t login_turn, turn_logins; /* a turn, and the JWTs that CONNECT had checked in it */
+    struct rb_zones zones;            /* of the hours in users' JWTs */
+    struct rb_list conns;             /* every connection */
+    struct rb_list stalled;           /* waiting for room towards other shards */
+    struct rb_list behind;            /* with many SUB or UNSUB, until interest_behind ends */
+    struct rb_list leaving;           /* ended, with subscriptions still to be withdrawn */
+    struct rb_list checking;          /* with unchecked subscriptions */
+    struct rb_list gated;             /* waiting for a gate to open */
+    struct rb_gates *gates;           /* of the node; NULL: clients are never held back */
+    struct rb_timer pace_timer;       /* armed while one of `gated` is only paced (stall.h) */
+    uint32_t openings;                /* of gates, when `gated` was looked at */
     struct rb_buf *shared_blocks[RB_CORE_SHARED_BLOCKS];
     /** The RECEIVED that is being parsed, if its bytes may be kept (transport.h, rule 8). */
     const struct rb_event *keepable;

@@ -9,9 +9,9 @@ lib_core_static = static_library('rbcore',
   'deliver/deliver.c', 'deliver/delivery.c', 'deliver/handover.c', 'deliver/internal.c', 'deliver/latency.c',
   'deliver/latency_remote.c', 'deliver/leafs.c', 'deliver/peers.c', 'deliver/service.c', 'deliver/trace.c',
   'deliver/trace_remote.c', 'deliver/way.c',
-  'client/about.c', 'client/client.c', 'client/login.c', 'client/ops.c', 'client/orders.c', 'client/revalidate.c',
-  'client/settle.c', 'client/setup.c', 'client/write_msg.c',
-  include_directories: [inc_public, inc_base, inc_proto, inc_auth, inc_tls, inc_core],
-  dependencies: [lib_proto, lib_auth, lib_tls, lib_base])
+  'client/about.c', 'client/callout.c', 'client/client.c', 'client/login.c', 'client/login_jwt.c', 'client/ops.c', 'client/orders.c',
+  'client/pending.c', 'client/revalidate.c', 'client/rights.c', 'client/settle.c', 'client/setup.c', 'client/update.c', 'client/write_msg.c',
+  include_directories: [inc_public, inc_base, inc_proto, inc_auth, inc_jwt, inc_tls, inc_core],
+  dependencies: [lib_proto, lib_auth, lib_jwt, lib_tls, lib_base])
 lib_core = declare_dependency(link_with: lib_core_static, include_directories: [inc_public, inc_core],
-  dependencies: [lib_proto, lib_auth, lib_tls, lib_base])
+  dependencies: [lib_proto, lib_auth, lib_jwt, lib_tls, lib_base])

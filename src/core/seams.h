@@ -178,6 +178,8 @@ struct rb_core_leafs {
     bool (*permits)(struct rb_conn *conn, struct rb_slice subject, struct rb_slice queue);
     /** Returns the connection with that cid; NULL: this shard has none. */
     struct rb_conn *(*find)(void *ctx, uint64_t cid);
+    /** The account of a connection has a new policy, which still admits its user. */
+    void (*renew)(struct rb_conn *conn);
     /** Lame duck mode is about to close the clients: leaf nodes go to other servers, too. */
     void (*relieve)(void *ctx);
     void *ctx;
@@ -213,9 +215,19 @@ struct rb_core_hooks {
     void (*conn_up)(void *ctx, struct rb_conn *conn);   /* bound to its account */
     void (*conn_down)(void *ctx, struct rb_conn *conn); /* of every connection that was up, once */
     void (*auth_failed)(void *ctx, struct rb_conn *conn);
+    /** The auth callout service in `account` has refused `conn`, or has not answered. */
+    void (*callout_failed)(void *ctx, struct rb_conn *conn, struct rb_account *account,
+                           const char *why);
+    /**
+     * In operator mode: asks for an account's JWT. Unless `cid` is 0, rb_login_resolved follows in a
+     * later turn. False: it was not asked.
+     */
+    bool (*want_account)(void *ctx, struct rb_slice name, uint64_t cid);
     /** Exists on this shard from here on. */
     void (*account_up)(void *ctx, struct rb_account *account);
-    /** Is not in the configuration any more, or the core ends. */
+    /** See rb_account_serve. Set if account_up is. */
+    void (*serve_account)(void *ctx, struct rb_account *account);
+    /** Ends its services: it needs none, is not in the configuration any more, or the core ends. */
     void (*account_down)(void *ctx, struct rb_account *account);
     /** Has the imports and mappings of new settings. */
     void (*account_settled)(void *ctx, struct rb_account *account);

@@ -75,6 +75,10 @@ struct rb_core_settings {
     /** default_js_domain: accounts, and for each the domain that its "$JS.API." goes to, or "". */
     const struct rb_slice *js_domain_accounts, *js_domains;
     uint32_t js_domain_count;
+    /* For requests to an auth callout service. */
+    const struct rb_server_keys *keys; /* the node's */
+    const struct rb_slice *tags;
+    uint32_t tag_count;
     struct rb_arena *arena;
 };
 void rb_core_settings_release(

@@ -10,6 +10,9 @@
 #include "base/map.h"
 #include "ringbus/bounds.h"
 
+/** An account may have limits for each number of replicas, its tiers (stream/tiers.h). */
+#define RB_JS_TIERS 5
+
 #define RB_JS_NO_HOME UINT32_MAX
 /** The home that has the fewest streams of the account, and of those the fewest in all. */
 #define RB_JS_BEST_HOME (UINT32_MAX - 1)
@@ -26,8 +29,8 @@ struct rb_js_ledger {
     struct rb_slice name; /* also of an account that no configuration has */
     _Atomic int64_t bytes[2], reserved_bytes[2];
     /** Counts against the limits: each stream here times its replicas, and what other servers report. */
-    _Atomic int64_t replicated_bytes[2];
-    _Atomic int64_t streams, consumers, led_consumers;
+    _Atomic int64_t replicated_bytes[RB_JS_TIERS][2];
+    _Atomic int64_t streams, consumers, led_consumers[RB_JS_TIERS];
     _Atomic int64_t direct_consumers; /* of mirrors and sources, which the others leave out */
     _Atomic uint64_t api_total, api_errors;
     _Atomic uint64_t source_homes; /* that have had a mirror or a source, as bits */

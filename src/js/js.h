@@ -24,7 +24,7 @@
 #include "js/room.h"
 #include "js/doc/config.h"
 #include "js/doc/errors.h"
-#include "js/doc/zone.h"
+#include "base/zone.h"
 #include "js/group/pace.h"
 #include "js/group/pools.h"
 #include "js/homes.h"
@@ -65,6 +65,8 @@ struct rb_js_limits {
     int64_t max_memory, max_storage, max_streams, max_consumers, max_ack_pending;
     int64_t memory_max_stream_bytes, storage_max_stream_bytes;
     bool max_bytes_required;
+    uint8_t
+        tier_mask; /* of an account's: bit n is set if the tier of n + 1 replicas holds instead */
 };
 #define RB_JS_CONSUMERS_MAX 1000
 /** JetStream settings of the server; fixed while it runs. Slices live as long as the node. */
@@ -120,9 +122,10 @@ struct rb_js_options {
     struct rb_wal *log;
     const struct rb_histogram *log_write_ns, *log_batch_records; /* for the monitor; may be NULL */
     /**
-     * Limits of an account by its id; false: JetStream is off for it. Asked again after a reload.
+     * Limits of an account by its id, then those of its tiers if it has some; false: JetStream is off
+     * for it. Asked again when the account has changed.
      */
-    bool (*limits)(void *ctx, uint32_t account, struct rb_js_limits *ret_limits);
+    bool (*limits)(void *ctx, uint32_t account, struct rb_js_limits ret_limits[1 + RB_JS_TIERS]);
     /**
      * For tests that are the group of a stream themselves: it has other replicas, so it follows
      * after a start until rb_js_stream_lead(). NULL: as the log says.
@@ -217,7 +220,8 @@ struct rb_js_alarm {
 struct rb_js_tally {
     struct rb_js_account *account;                   /* NULL: there are none */
     int64_t bytes[2], replicated_bytes[2], messages; /* as in struct rb_js_ledger */
-    bool waits;                                      /* for a later part of this turn */
+    uint8_t tier;
+    bool waits; /* for a later part of this turn */
 };
 
 struct rb_js {
@@ -344,6 +348,7 @@ struct rb_js_account {
         *account; /* streams and assignments hold it; without them its slot may go to another */
     uint32_t id;  /* of that account */
     struct rb_js_limits limits;
+    struct rb_js_limits *tiers;  /* [RB_JS_TIERS], allocated; NULL: `limits` hold for all streams */
     struct rb_js_ledger *ledger; /* held */
     bool enabled;
     bool is_home;           /* this home gets its requests */

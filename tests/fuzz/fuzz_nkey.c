@@ -66,8 +66,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     try_name(text);
     struct rb_slice jwt, seed;
     if (rb_creds_parse(text, &jwt, &seed)) {
-        rb_assert(jwt.ptr >= data && jwt.ptr + jwt.len < seed.ptr &&
-                  seed.ptr + seed.len < data + size);
+        struct rb_slice first = jwt.ptr < seed.ptr ? jwt : seed,
+                        second = jwt.ptr < seed.ptr ? seed : jwt;
+        rb_assert(first.ptr >= data && first.ptr + first.len < second.ptr &&
+                  second.ptr + second.len < data + size);
     }
     return 0;
 }

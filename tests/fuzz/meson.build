@@ -19,6 +19,7 @@ fuzz_targets = {
   'ws': lib_proto,
   'trace_header': lib_proto,
   'nkey': lib_auth,
+  'jwt': lib_core,
   'conf': lib_server,
   'monitor': lib_server,
   'gojson': [lib_proto, dep_jansson],
@@ -32,6 +33,7 @@ fuzz_targets = {
   'checkpoint': lib_storage,
 }
 fuzz_support = {
+  'jwt': files('../support/jwt_rig.c'),
   'link': files('../sim/cluster/node.c', '../sim/seed.c'),
   'wal': files('../support/log_rig.c'),
   'segment': files('../support/store_rig.c'),

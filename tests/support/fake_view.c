@@ -292,7 +292,7 @@ static void fill_open(struct fake_view *fake, struct rb_report *report)
         conn->out_msgs = 50 + fake->extra_msgs * 2;
         conn->out_bytes = 5000 + fake->extra_msgs * 256;
         set_subs(report, conn, subs_of_8, 2);
-        if (report->request.conn_certs) {
+        if (report->request.conn_auth) {
             conn->certs = rb_report_take(report, sizeof(*conn->certs));
             conn->certs->subject = RB_S("CN=b");
             (void)strcpy(conn->certs->spki_sha256, "aa");

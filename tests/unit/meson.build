@@ -84,6 +84,9 @@ unit_tests = {
     'password': [lib_auth, []],
     'tlsmap': [lib_auth, []],
   },
+  'jwt': {
+    'jwt': [lib_jwt, files('../support/jwt_rig.c')],
+  },
   'tls': {
     'tls': [lib_tls, files('../support/tls_pair.c', '../support/tls_rig.c')],
     'tls_context': [lib_tls, files('../support/tls_pair.c', '../support/tls_rig.c')],
@@ -261,7 +264,7 @@ unit_tests = {
     'embed': [lib_server, []],
     'embed_options': [lib_server, files('../support/tls_pair.c', '../support/tls_rig.c')],
     'embed_config': [lib_server, files('../support/tls_pair.c')],
-    'embed_pipes': [lib_server, []],
+    'embed_pipes': [lib_server, files('../support/jwt_rig.c')],
     'sdnotify': [lib_server, []],
     'watchdog': [lib_server, []],
   },

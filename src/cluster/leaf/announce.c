@@ -45,7 +45,7 @@ struct rb_leaf_audience {
     struct rb_list replays;
     /** Subjects without a subscription: for loops, of mappings, of mapped replies. */
     struct rb_sublist *extras;
-    uint32_t reloads;
+    uint32_t settled_count; /* the account's, when its mappings were announced */
     char loop_subject[RB_LEAF_LOOP_SUBJECT_LEN + 1];
     /* Invariant 3. */
     struct change **log;
@@ -517,8 +517,8 @@ static bool set_extras(struct rb_leaf_audience *audience)
 void rb_leaf_announce_mappings(struct rb_leaf *leaf)
 {
     struct rb_leaf_audience *audience = leaf->audience;
-    if (audience->reloads != leaf->leafs->reloads) {
-        audience->reloads = leaf->leafs->reloads;
+    if (audience->settled_count != audience->account->settled_count) {
+        audience->settled_count = audience->account->settled_count;
         if (!set_extras(audience)) {
             lose_change(audience, (1u << VIEWS) - 1);
         }
@@ -554,7 +554,7 @@ static struct rb_leaf_audience *make_audience(const struct rb_leafs *leafs,
         return NULL;
     }
     audience->account = account;
-    audience->reloads = leafs->reloads;
+    audience->settled_count = account->settled_count;
     for (uint32_t view = 0; view < VIEWS; view++) {
         rb_list_init(&audience->conns[view]);
         rb_list_init(&audience->passing[view]);

@@ -16,7 +16,6 @@
 
 #define ANSWER_NS (2 * RB_SECOND_NS) /* for the INFO after CONNECT, beside the time for the first */
 #define FIRST_PING_NS RB_SECOND_NS
-#define HEADERS_ROOM (64u << 10) /* beyond max_payload: servers add headers on the way */
 #define URLS_MAX (RB_PEERS_MAX + 1)
 #define ID_MAX 128
 
@@ -238,6 +237,7 @@ static bool join(struct rb_leaf *leaf, struct rb_account *account, struct rb_sli
         return false;
     }
     rb_list_append(&account->conns, &conn->account_link);
+    rb_account_serve(account);
     if (!rb_leaf_check_domain(leaf, account) || !take_seat(leaf, account)) {
         return false;
     }
@@ -246,7 +246,7 @@ static bool join(struct rb_leaf *leaf, struct rb_account *account, struct rb_sli
     conn->leaf = &leaf->end;
     conn->connected = true;
     rb_conn_take_limits(conn);
-    link->parser.max_payload = conn->max_payload + HEADERS_ROOM;
+    link->parser.max_payload = conn->max_payload + RB_LEAF_HEADERS_ROOM;
     link->parser.max_line = conn->core->options.max_control_line * RB_ROUTE_LINE_FACTOR;
     link->parser.require_connect = false;
     return true;
@@ -512,6 +512,9 @@ void rb_leaf_take_verdict(struct rb_link *link, const struct rb_verdict *verdict
 {
     struct rb_conn *conn = &link->conn;
     struct rb_leaf *leaf = rb_leaf_of(conn);
+    if (rb_login_goes_on(conn, verdict)) {
+        return;
+    }
     if (verdict->kind != RB_VERDICT_ACCEPT) {
         rb_conn_refuse_connect(conn, verdict->refusal, verdict->reason);
         return;
@@ -525,7 +528,7 @@ void rb_leaf_take_verdict(struct rb_link *link, const struct rb_verdict *verdict
         rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "configuration changed");
     } else if (account == NULL) {
         rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "its account is missing");
-    } else if (rb_conn_set_identity(conn, verdict)) {
+    } else if (rb_conn_set_identity(conn, account, verdict)) {
         join_accepted(leaf, account);
     }
 }

@@ -8,6 +8,8 @@
 #include "core/account/leaf_interest.h"
 #include "proto/leaf.h"
 
+#define RB_LEAF_HEADERS_ROOM (64u << 10) /* beyond max_payload: servers add headers on the way */
+
 #define RB_LEAF_LOOP_PREFIX "$LDS."
 #define RB_LEAF_LOOP_SUBJECT_LEN (5 + 16)
 #define RB_LEAF_PROTO 3 /* accounts, and traces of messages */
@@ -128,6 +130,8 @@ const struct rb_policy *rb_leafs_policy(struct rb_leafs *leafs);
 void rb_leaf_authenticate(struct rb_leaf *leaf);
 /** Ends an accepted connection whose login or permissions a reload has changed. */
 void rb_leaf_revalidate(struct rb_leaf *leaf);
+/** Takes the limits that hold now; ends the connection if its user has other permissions. */
+void rb_leaf_renew_rights(struct rb_leaf *leaf);
 /** Sends `connect` with the remote's credentials. */
 void rb_leaf_log_in(struct rb_leaf *leaf, struct rb_leaf_connect *connect);
 

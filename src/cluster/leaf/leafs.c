@@ -126,6 +126,21 @@ static void adopt(void *ctx, struct rb_conn *conn)
     }
 }
 
+/* Over a lowered limit the account's links end, and as many as it permits come back. */
+static void renew(struct rb_conn *conn)
+{
+    struct rb_leaf *leaf = rb_leaf_of(conn);
+    const struct rb_account_record *record = conn->account->record;
+    int64_t limit = conn->account->policy->limits.leafnodes;
+    if (limit >= 0 &&
+        atomic_load(&record->leafnodes) + atomic_load(&record->far_leafnodes) > limit) {
+        rb_leaf_refuse(leaf, RB_CLOSE_ACCOUNT_CONNS, "maximum account active connections exceeded");
+        return;
+    }
+    rb_leaf_announce_mappings(leaf);
+    rb_leaf_renew_rights(leaf);
+}
+
 static void relieve(void *ctx)
 {
     struct rb_leafs *leafs = ctx;
@@ -174,6 +189,7 @@ enum rb_err rb_leafs_create(struct rb_core *core, struct rb_leaf_table *table,
                                           .adopt = rb_leafs_options(leafs)->listens ? adopt : NULL,
                                           .interest = rb_leafs_announce,
                                           .find = find_conn,
+                                          .renew = renew,
                                           .relieve = relieve,
                                           .ctx = leafs };
     rb_leafs_hook_messages(&core->leafs);

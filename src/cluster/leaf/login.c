@@ -104,17 +104,25 @@ void rb_leaf_revalidate(struct rb_leaf *leaf)
         rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "credentials changed");
     } else if (reason != RB_CLOSE_NONE) {
         rb_conn_want_end(conn, reason, false);
-    } else if (conn->custom == NULL &&
-               !rb_permissions_equal(rb_perms_source(conn->perms),
-                                     user == NULL ? NULL : user->permissions)) {
-        rb_conn_log(conn, RB_LOG_INF,
-                    "Permissions changed: the leaf node gets them when it connects again");
-        rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
     } else {
         conn->user = user;
         rb_policy_release(leaf->policy);
         leaf->policy = rb_policy_hold(policy);
-        rb_conn_take_limits(conn);
+        rb_leaf_renew_rights(leaf);
+    }
+}
+
+void rb_leaf_renew_rights(struct rb_leaf *leaf)
+{
+    struct rb_conn *conn = &leaf->link.conn;
+    struct rb_perms *perms;
+    rb_conn_take_limits(conn);
+    leaf->link.parser.max_payload = conn->max_payload + RB_LEAF_HEADERS_ROOM;
+    if (leaf->policy != NULL && rb_conn_perms_differ(conn, conn->user, &perms)) {
+        rb_perms_release(perms);
+        rb_conn_log(conn, RB_LOG_INF,
+                    "Permissions changed: the leaf node gets them when it connects again");
+        rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
     }
 }
 
@@ -131,7 +139,7 @@ static const char *read_credentials(const char *path, uint8_t text[CREDENTIALS_B
     ssize_t len = read(fd, text, CREDENTIALS_BYTES_MAX);
     (void)close(fd);
     return len < 0 ? "cannot be read"
-           : !rb_creds_parse(rb_slice_of(text, (size_t)len), ret_jwt, ret_seed)
+           : !rb_creds_parse(rb_creds_clean(text, (size_t)len), ret_jwt, ret_seed)
                ? "has no JWT and seed"
                : NULL;
 }

@@ -13,6 +13,8 @@
 #include "core/account/leaf_interest.h"
 #include "base/steps.h"
 #include "core/account/mapping.h"
+#include "core/account/perms.h"
+#include "jwt/account.h"
 #include "ringbus/check.h"
 
 #define SWEEP_NS (5 * UINT64_C(1000000000))
@@ -78,6 +80,23 @@ static void reset_counters(struct rb_account *account)
     }
 }
 
+/* 32-bit FNV-1a, by which nats-server spreads accounts over a pool of routes: both sides must
+ * agree. */
+static uint32_t hash_name(struct rb_slice name)
+{
+    uint32_t hash = 2166136261u;
+    for (size_t i = 0; i < name.len; i++) {
+        hash = (hash ^ name.ptr[i]) * 16777619u;
+    }
+    return hash;
+}
+
+static void set_name(struct rb_account *account)
+{
+    account->name = account->record->name;
+    account->name_hash = hash_name(account->name);
+}
+
 struct rb_account *rb_account_get(struct rb_core *core, uint32_t id)
 {
     uint32_t slot = rb_account_slot(id);
@@ -99,6 +118,9 @@ struct rb_account *rb_account_get(struct rb_core *core, uint32_t id)
         reset_counters(account);
     }
     account->id = account->counted_id = id;
+    if (core->settings->policy->trust != NULL) {
+        set_name(account); /* other shards may have its JWT, and interest for other servers */
+    }
     if (!rb_timer_armed(&core->sweep_timer)) {
         rb_wheel_arm(&core->wheel, &core->sweep_timer, core->now_ns + SWEEP_NS);
     }
@@ -113,6 +135,9 @@ struct rb_account *rb_account_named(struct rb_core *core, struct rb_slice name, 
     }
     struct rb_account *account = rb_account_get(core, id);
     rb_account_table_release(core->account_table, id);
+    if (account != NULL && !account->wanted && core->settings->policy->trust != NULL) {
+        account->wanted = core->hooks.want_account(core->hooks.ctx, name, 0);
+    }
     return account;
 }
 
@@ -142,6 +167,26 @@ void rb_account_sum(const struct rb_account_record *record, struct rb_account_su
     }
 }
 
+void rb_account_serve(struct rb_account *account)
+{
+    const struct rb_core_hooks *hooks = &account->core->hooks;
+    bool needed = rb_account_claims(account) == NULL || account->policy->export_count > 0 ||
+                  !rb_list_empty(&account->conns) || rb_account_is_system(account);
+    if (account->up && needed && account->services == NULL) {
+        hooks->serve_account(hooks->ctx, account);
+    } else if (!needed && account->services != NULL) {
+        hooks->account_down(hooks->ctx, account);
+        if (account->sublist != NULL) {
+            rb_sublist_trim(account->sublist);
+        }
+    }
+}
+
+struct rb_slice rb_account_label(const struct rb_account *account)
+{
+    return account->policy == NULL ? account->name : rb_jwt_account_label(account->policy);
+}
+
 struct rb_account *rb_account_find(struct rb_core *core, struct rb_slice name)
 {
     return rb_map_find(&core->account_names, rb_slice_hash(name), name);
@@ -167,17 +212,6 @@ bool rb_account_is_system(const struct rb_account *account)
            account->id == policy->accounts[policy->system_account].id;
 }
 
-/* 32-bit FNV-1a, by which nats-server spreads accounts over a pool of routes: both sides must
- * agree. */
-static uint32_t hash_name(struct rb_slice name)
-{
-    uint32_t hash = 2166136261u;
-    for (size_t i = 0; i < name.len; i++) {
-        hash = (hash ^ name.ptr[i]) * 16777619u;
-    }
-    return hash;
-}
-
 /* Invariant 2. Takes the count on `source`. */
 static void set_policy(struct rb_account *account, const struct rb_policy *source,
                        const struct rb_policy_account *policy)
@@ -191,6 +225,9 @@ static void set_policy(struct rb_account *account, const struct rb_policy *sourc
     account->source = source;
     account->policy = policy;
     account->stale = true;
+    rb_perms_release(account->default_perms);
+    account->default_perms = NULL;
+    account->resolved = account->resolved && rb_account_claims(account) != NULL;
 }
 
 enum rb_err rb_account_put(struct rb_core *core, const struct rb_policy *source, uint32_t index)
@@ -200,8 +237,7 @@ enum rb_err rb_account_put(struct rb_core *core, const struct rb_policy *source,
         return RB_ERR_MEMORY;
     }
     if (account->policy == NULL) {
-        account->name = account->record->name;
-        account->name_hash = hash_name(account->name);
+        set_name(account);
         enum rb_err err = rb_map_insert(&core->account_names, name_hash(account), account);
         if (err != RB_OK) {
             return err;
@@ -257,7 +293,7 @@ static bool try_free(struct rb_account *account)
     free_sublists(account);
     account->name = (struct rb_slice){ NULL, 0 };
     account->name_hash = 0;
-    account->watch_interest = false;
+    account->watch_interest = account->wanted = false;
     rb_account_table_release(account->core->account_table, account->id);
     account->id = RB_ACCOUNT_NONE;
     return true;
@@ -319,6 +355,7 @@ void rb_accounts_deinit(struct rb_core *core)
             steps = UINT32_MAX;
         }
         rb_mappings_destroy(account->mappings);
+        rb_perms_release(account->default_perms);
         free_sublists(account);
         rb_map_deinit(&account->shadows);
         rb_policy_release(account->source);

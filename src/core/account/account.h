@@ -44,7 +44,7 @@ struct rb_imports {
 struct rb_account {
     struct rb_core *core;
     uint32_t id;          /* RB_ACCOUNT_NONE: the part is free */
-    struct rb_slice name; /* the record's; empty until a policy has had the account */
+    struct rb_slice name; /* the record's; without an operator, empty until a policy has had it */
     uint32_t name_hash; /* spreads accounts over the routes to a peer (cluster/route/messages.c) */
     /** Lies in `source`; NULL: not in the configuration. */
     const struct rb_policy_account *policy;
@@ -52,7 +52,7 @@ struct rb_account {
         *old_source; /* hold counts; the old one while `stale` or `settling` */
     uint32_t hold_count;
     bool pinned;    /* never freed: it has had a route of its own, which other servers remember */
-    void *services; /* of the core's owner, between hooks.account_up and account_down */
+    void *services; /* of the core's owner, between hooks.serve_account and account_down */
     struct rb_sublist *sublist;             /* made on first use; NULL: no subscriptions */
     struct rb_leaf_interest *leaf_interest; /* the same */
     /** The same. Of other clusters: number n stands as peer n (core/sublist/dests.h). */
@@ -60,14 +60,18 @@ struct rb_account {
     struct rb_list conns; /* clients and leaf nodes */
     struct rb_imports imports;
     uint32_t import_round;
-    struct rb_mappings *mappings; /* NULL: none */
+    uint32_t settled_count;         /* policies whose imports and mappings it has got */
+    struct rb_mappings *mappings;   /* NULL: none */
+    struct rb_perms *default_perms; /* of its JWT, with a count; NULL: not compiled yet */
     /** "_R_.<shard>.>", once this shard called a service of the account. */
     struct rb_internal_sub *responses;
     const struct rb_passage
         *passage;        /* innermost request under way through an export (service.c) */
     bool watch_interest; /* hooks.interest is called */
-    bool stale; /* `policy` is new, imports and mappings are still those of the one before */
-    bool up;    /* hooks.account_up was called */
+    bool stale;    /* `policy` is new, imports and mappings are still those of the one before */
+    bool up;       /* hooks.account_up was called */
+    bool wanted;   /* hooks.want_account was told that the store or another server knows it */
+    bool resolved; /* logins need not ask for its JWT */
     struct rb_settling *settling; /* NULL: imports and mappings are not being changed */
     struct rb_map shadows;        /* of this account's subscriptions, by their address */
     struct rb_map old_shadows;    /* the same, of the imports that `settling` replaces */
@@ -88,7 +92,7 @@ struct rb_account {
 struct rb_account *rb_account_get(struct rb_core *core, uint32_t id);
 /**
  * The same by name, also for an account that no configuration has: other servers or the store know it.
- * Takes the node's lock. NULL: as rb_account_table_add().
+ * In operator mode it asks for that account's JWT. Takes the node's lock. NULL: as rb_account_table_add().
  */
 struct rb_account *rb_account_named(struct rb_core *core, struct rb_slice name, uint32_t slots_max);
 /** Sums of the counters that an account's parts on all shards keep. */
@@ -101,6 +105,18 @@ struct rb_account_sum {
 void rb_traffic_add(struct rb_traffic_sum *sum, const struct rb_traffic *traffic);
 /** Thread: any shard's, while no shard has ended. */
 void rb_account_sum(const struct rb_account_record *record, struct rb_account_sum *ret_sum);
+/** Returns the rest of the account's JWT; NULL: it has none. */
+static inline const struct rb_jwt_account *rb_account_claims(const struct rb_account *account)
+{
+    return account->policy == NULL ? NULL : account->policy->claims;
+}
+/**
+ * Gives it the services that every account has. One with a JWT has them only while a connection of this
+ * shard or an importer can call them: they are most of its memory here. Call after such a change.
+ */
+void rb_account_serve(struct rb_account *account);
+/** Returns its name for people: that of its JWT, if it has one. */
+struct rb_slice rb_account_label(const struct rb_account *account);
 /** Finds an account of the configuration; NULL: there is none of that name. */
 struct rb_account *rb_account_find(struct rb_core *core, struct rb_slice name);
 /** Returns the account at `index` of the core's policy. NULL: memory refused. */
@@ -110,7 +126,7 @@ struct rb_account *rb_account_system(struct rb_core *core);
 bool rb_account_is_system(const struct rb_account *account);
 /**
  * Adds or changes one account: `index` of `source`, whose ids are set (rb_account_table_add_all). Its
- * limits hold at once; imports, mappings and connections follow (rb_core_apply_accounts). RB_ERR_MEMORY.
+ * limits hold at once; imports, mappings and connections follow (core/client/client.h). RB_ERR_MEMORY.
  */
 RB_MUST_CHECK enum rb_err rb_account_put(struct rb_core *core, const struct rb_policy *source,
                                          uint32_t index);

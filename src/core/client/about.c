@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "ringbus/check.h"
+#include "jwt/user.h"
 
 #define LABEL_MAX 900
 
@@ -19,7 +20,8 @@ void rb_conn_make_label(struct rb_conn *conn)
     static const char *const kinds[] = { [RB_IDENTITY_USER] = "user:",
                                          [RB_IDENTITY_NKEY] = "nkey:",
                                          [RB_IDENTITY_TOKEN] = "token",
-                                         [RB_IDENTITY_CUSTOM] = "user:" };
+                                         [RB_IDENTITY_CUSTOM] = "user:",
+                                         [RB_IDENTITY_JWT] = "jwt:" };
     struct rb_core *core = conn->core;
     const struct rb_conn_about *about = conn->about;
     char plain[LABEL_MAX], text[10 * LABEL_MAX];
@@ -37,8 +39,11 @@ void rb_conn_make_label(struct rb_conn *conn)
         len = put_quoted(text, 4 * LABEL_MAX, rb_slice_of(plain, plain_len));
     }
     if (conn->identity_kind != RB_IDENTITY_NONE) {
+        bool named =
+            conn->claims != NULL && !rb_slice_equal(conn->identity, conn->claims->jwt.subject);
         int count = snprintf(plain, sizeof(plain), "%.*s/%s%.*s", RB_S_ARG(conn->account->name),
-                             kinds[conn->identity_kind], RB_S_ARG(conn->identity));
+                             kinds[named ? RB_IDENTITY_USER : conn->identity_kind],
+                             RB_S_ARG(conn->identity));
         size_t plain_len = (size_t)count < sizeof(plain) ? (size_t)count : sizeof(plain) - 1;
         if (len > 0) {
             memcpy(text + len, " - ", 3);

@@ -17,13 +17,19 @@ RB_MUST_CHECK enum rb_err rb_core_init(struct rb_core *core);
  */
 void rb_core_apply_begin(struct rb_core *core, const struct rb_core_settings *settings,
                          void (*done)(void *ctx, enum rb_err err), void *ctx);
-/** The same without new settings, for accounts that were put or removed (rb_account_put). */
-void rb_core_apply_accounts(struct rb_core *core, void (*done)(void *ctx, enum rb_err err),
-                            void *ctx);
-/** Finishes a change of settings at once. Harmless when none is under way. */
+/**
+ * The same without new settings, for single accounts and their connections; the work does not depend
+ * on other accounts. Lends `updates` until `done`.
+ */
+void rb_core_update_accounts(struct rb_core *core, const struct rb_account_update *updates,
+                             uint32_t count, void (*done)(void *ctx, enum rb_err err), void *ctx);
+/** Finishes a change of settings or accounts at once. Harmless when none is under way. */
 void rb_core_apply_finish(struct rb_core *core);
 /** Asserts that every connection, subscription and block was given back. */
 void rb_core_deinit(struct rb_core *core);
+
+/** Answers hooks.want_account. `why`: the reason if the account has no JWT. */
+void rb_login_resolved(struct rb_core *core, uint64_t cid, const char *why);
 
 /** Accepts a client. */
 void rb_client_accept(struct rb_core *core, const struct rb_event *event);

@@ -34,14 +34,20 @@ bool rb_conn_check_some(struct rb_chore *chore, uint32_t steps);
 /** Forgets compiled permissions that no connection uses. */
 void rb_perms_cache_drop(struct rb_core *core);
 
-/* Of login.c, for revalidate.c */
-
-/**
- * Finds or compiles permissions, with one count for the caller in *ret_perms; NULL when everything
- * is permitted.
- */
-enum rb_err rb_conn_find_perms(struct rb_core *core, const struct rb_permissions *source,
+/** Compiles the permissions of a verdict, with one count; NULL: everything is permitted. */
+enum rb_err rb_conn_make_perms(struct rb_account *account, const struct rb_verdict *verdict,
                                struct rb_perms **ret_perms);
+
+/** True for a client with a JWT of its own and a limit of 0 subscriptions, which nats-server closes. */
+bool rb_conn_lacks_subs(const struct rb_conn *conn);
+
+/* Of update.c */
+
+void rb_updates_init(struct rb_core *core);
+/** Finishes them at once. Harmless when none is under way. */
+void rb_updates_finish(struct rb_core *core);
+/** `conn` leaves its account. */
+void rb_updates_forget(const struct rb_conn *conn);
 
 /* Of client.c, ops.c and revalidate.c */
 
@@ -63,6 +69,8 @@ static inline void rb_conn_ok_if_verbose(struct rb_conn *conn)
 
 /** Validates a live connection by new settings, see docs/internals/connections.md. */
 void rb_client_revalidate(struct rb_conn *conn, const struct rb_policy *before);
+/** Gives a client that may stay the limits and permissions that hold now. */
+void rb_client_renew(struct rb_conn *conn);
 
 /* Of write_msg.c */
 

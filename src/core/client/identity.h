@@ -15,7 +15,19 @@ void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy, 
 /** Logs and counts a refused login, tells the other side, and ends the connection. */
 void rb_conn_refuse_connect(struct rb_conn *conn, enum rb_refusal refusal, const char *why);
 /** Takes name, permissions and lifetime of a verdict. False: no memory, and the connection ends. */
-bool rb_conn_set_identity(struct rb_conn *conn, const struct rb_verdict *verdict);
+bool rb_conn_set_identity(struct rb_conn *conn, struct rb_account *account,
+                          const struct rb_verdict *verdict);
+/**
+ * Call first in kind->verdict. True: the login goes on, with an auth callout or a wait for the
+ * account's JWT, and another verdict follows.
+ */
+bool rb_login_goes_on(struct rb_conn *conn, const struct rb_verdict *verdict);
+/**
+ * True if the connection has to get other permissions, as `user` or by its JWT; *ret_perms has a
+ * count on them. Without memory the connection ends.
+ */
+bool rb_conn_perms_differ(struct rb_conn *conn, const struct rb_policy_user *user,
+                          struct rb_perms **ret_perms);
 /** Takes the limits of the server and of the connection's account. */
 void rb_conn_take_limits(struct rb_conn *conn);
 void rb_conn_make_label(struct rb_conn *conn);

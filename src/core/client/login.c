@@ -9,18 +9,18 @@
  * 2. A repeated CONNECT, and the first one after no_auth_user, drops the subscriptions first, so a
  *    connection that moves to another account has none. A repeated CONNECT without credentials
  *    keeps the identity.
- * 3. Compiled permissions are shared by the connections of a user on this shard; the cache holds
- *    one count.
  */
 #include "core/client/client_inside.h"
 
 #include <stdio.h>
 
 #include "base/steps.h"
+#include "core/client/pending.h"
 #include "core/conn/codec.h"
 #include "core/account/perms.h"
 #include "core/client/settle.h"
 #include "core/conn/wire_log.h"
+#include "jwt/user.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
 #include "tls/tls.h"
@@ -28,74 +28,6 @@
 #define FIRST_PING_NS (2 * UINT64_C(1000000000))
 #define OFFERED_MAX 256 /* of a refused name, in the log */
 #define DROP_STEPS 1024 /* subscriptions that a CONNECT withdraws in one turn */
-
-/* Compiled permissions */
-
-struct cached_perms {
-    struct rb_list link;
-    const struct rb_permissions *source; /* in the policy */
-    struct rb_perms *perms;
-};
-
-static bool cached_equal(const void *item, struct rb_slice key)
-{
-    const struct cached_perms *cached = item;
-    return memcmp(&cached->source, key.ptr, sizeof(cached->source)) == 0;
-}
-
-static uint64_t cached_hash(const void *item)
-{
-    const struct cached_perms *cached = item;
-    return rb_slice_hash(rb_slice_of(&cached->source, sizeof(cached->source)));
-}
-
-void rb_perms_cache_drop(struct rb_core *core)
-{
-    if (core->perms_map.equal == NULL) {
-        return;
-    }
-    uint32_t at = 0;
-    for (struct cached_perms *cached; (cached = rb_map_next(&core->perms_map, &at)) != NULL;) {
-        rb_perms_release(cached->perms);
-        rb_free(core->budget, cached, sizeof(*cached));
-    }
-    rb_map_deinit(&core->perms_map);
-    core->perms_map = (struct rb_map){ 0 };
-}
-
-enum rb_err rb_conn_find_perms(struct rb_core *core, const struct rb_permissions *source,
-                               struct rb_perms **ret_perms)
-{
-    *ret_perms = NULL;
-    if (source == NULL) {
-        return RB_OK;
-    }
-    if (core->perms_map.equal == NULL) {
-        rb_map_init(&core->perms_map, core->budget, 0, cached_equal, cached_hash);
-    }
-    struct rb_slice key = rb_slice_of(&source, sizeof(source));
-    struct cached_perms *cached = rb_map_find(&core->perms_map, rb_slice_hash(key), key);
-    if (cached == NULL) {
-        cached = rb_alloc(core->budget, sizeof(*cached));
-        if (cached == NULL) {
-            return RB_ERR_MEMORY;
-        }
-        cached->source = source;
-        enum rb_err err = rb_perms_create(core->budget, source, &cached->perms);
-        if (err == RB_OK) {
-            err = rb_map_insert(&core->perms_map, cached_hash(cached), cached);
-            if (err != RB_OK) {
-                rb_perms_release(cached->perms);
-            }
-        }
-        if (err != RB_OK) {
-            rb_free(core->budget, cached, sizeof(*cached));
-            return err;
-        }
-    }
-    *ret_perms = rb_perms_hold(cached->perms);
-    return RB_OK;
-}
 
 /* Membership */
 
@@ -105,8 +37,10 @@ static void leave_account(struct rb_conn *conn)
         return;
     }
     rb_settling_forget(conn);
+    rb_updates_forget(conn);
     rb_list_remove(&conn->account_link);
     rb_conn_uncount(conn);
+    rb_account_serve(conn->account);
 }
 
 void rb_conn_uncount(struct rb_conn *conn)
@@ -138,35 +72,47 @@ static bool join_account(struct rb_conn *conn, struct rb_account *account)
     conn->account = account;
     memset(&conn->hint, 0, sizeof(conn->hint));
     rb_list_append(&account->conns, &conn->account_link);
+    rb_account_serve(account);
     conn->account_counted = true;
     rb_counter_add(&account->conn_count, 1);
     rb_counter_add(&account->conns_total, 1);
     return true;
 }
 
-static uint32_t smaller(uint32_t server, int64_t account)
+/* `other` below 0: no limit. */
+static uint32_t smaller(uint32_t limit, int64_t other)
 {
-    return account < 0 || account > (int64_t)server ? server : (uint32_t)account;
+    return other < 0 || other > (int64_t)limit ? limit : (uint32_t)other;
 }
 
 void rb_conn_take_limits(struct rb_conn *conn)
 {
     const struct rb_core_options *options = &conn->core->options;
     const struct rb_policy_account *policy = conn->account->policy;
-    conn->max_payload = options->max_payload;
-    conn->max_subs = options->max_subs;
+    const struct rb_jwt_rules *user = conn->claims == NULL ? NULL : &conn->claims->rules;
+    uint32_t payload = options->max_payload;
+    uint32_t subs = options->max_subs == 0 ? UINT32_MAX : options->max_subs;
     if (policy != NULL) {
-        conn->max_payload = smaller(options->max_payload, policy->limits.payload);
-        uint32_t server_subs = options->max_subs == 0 ? UINT32_MAX : options->max_subs;
-        uint32_t subs = smaller(server_subs, policy->limits.subscriptions);
-        conn->max_subs = subs == UINT32_MAX ? 0 : subs;
-        conn->no_subs = policy->limits.subscriptions == 0;
+        payload = smaller(payload, policy->limits.payload);
+        subs = smaller(subs, policy->limits.subscriptions);
     }
+    if (user != NULL) {
+        payload = smaller(payload, user->payload);
+        subs = smaller(subs, user->subscriptions);
+    }
+    conn->max_payload = payload;
+    conn->max_subs = subs == UINT32_MAX ? 0 : subs;
+    conn->no_subs = subs == 0;
     conn->parser.max_control_line = options->max_control_line;
     conn->parser.max_connect_line = options->max_connect_line;
     if (conn->connected) {
         conn->parser.max_payload = conn->max_payload;
     }
+}
+
+bool rb_conn_lacks_subs(const struct rb_conn *conn)
+{
+    return conn->no_subs && conn->claims != NULL && !conn->claims->delegated;
 }
 
 static void drop_rights(struct rb_conn *conn)
@@ -175,12 +121,15 @@ static void drop_rights(struct rb_conn *conn)
     conn->perms = NULL;
     rb_auth_custom_release(conn->custom);
     conn->custom = NULL;
+    rb_jwt_user_release(conn->claims);
+    conn->claims = NULL;
     conn->user = NULL;
 }
 
 void rb_conn_unbind(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
+    rb_login_drop(conn);
     leave_account(conn);
     drop_rights(conn);
     rb_slice_free(core->budget, &conn->identity);
@@ -196,15 +145,12 @@ void rb_conn_unbind(struct rb_conn *conn)
     }
 }
 
-bool rb_conn_set_identity(struct rb_conn *conn, const struct rb_verdict *verdict)
+bool rb_conn_set_identity(struct rb_conn *conn, struct rb_account *account,
+                          const struct rb_verdict *verdict)
 {
     struct rb_core *core = conn->core;
     struct rb_perms *perms = NULL;
-    enum rb_err err = verdict->custom == NULL
-                          ? rb_conn_find_perms(core, verdict->permissions, &perms)
-                      : verdict->permissions == NULL
-                          ? RB_OK
-                          : rb_perms_create(core->budget, verdict->permissions, &perms);
+    enum rb_err err = rb_conn_make_perms(account, verdict, &perms);
     if (err != RB_OK || !rb_slice_set(core->budget, &conn->identity, verdict->name) ||
         !rb_slice_set(core->budget, &conn->proxy_key, verdict->proxy)) {
         rb_perms_release(perms);
@@ -215,6 +161,10 @@ bool rb_conn_set_identity(struct rb_conn *conn, const struct rb_verdict *verdict
     rb_conn_drop_responses(conn);
     conn->perms = perms;
     conn->custom = verdict->custom == NULL ? NULL : rb_auth_custom_hold(verdict->custom);
+    conn->claims = verdict->claims;
+    if (conn->claims != NULL) {
+        conn->claims->ref_count++;
+    }
     conn->expires_ns = verdict->lifetime_ns == 0 ? 0 : core->now_ns + verdict->lifetime_ns;
     conn->user = verdict->user;
     conn->round = conn->core->reload.round;
@@ -241,10 +191,14 @@ static bool bind_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
         return false;
     }
     settle(account);
-    if (!join_account(conn, account) || !rb_conn_set_identity(conn, verdict)) {
+    if (!join_account(conn, account) || !rb_conn_set_identity(conn, account, verdict)) {
         return false;
     }
     rb_conn_take_limits(conn);
+    if (rb_conn_lacks_subs(conn)) {
+        rb_conn_end_with_err(conn, "maximum subscriptions exceeded", RB_CLOSE_MAX_SUBS);
+        return false;
+    }
     conn->parser.require_connect = false;
     return true;
 }
@@ -384,6 +338,9 @@ static void finish_connect(struct rb_conn *conn)
 
 void rb_client_take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
 {
+    if (rb_login_goes_on(conn, verdict)) {
+        return;
+    }
     if (verdict->kind != RB_VERDICT_ACCEPT) {
         rb_conn_refuse_connect(conn, verdict->refusal, verdict->reason);
     } else if (bind_verdict(conn, verdict)) {
@@ -466,6 +423,9 @@ void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy, 
     context.policy = policy;
     struct rb_auth_wait *wait;
     keep_offer(conn, &request);
+    if (rb_login_begin(conn, &context, &request)) {
+        return;
+    }
     struct rb_verdict verdict = rb_auth_begin(&context, &request, &wait);
     if (verdict.kind != RB_VERDICT_LATER) {
         conn->kind->verdict(conn, &verdict);
@@ -484,6 +444,7 @@ void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy, 
 static bool keeps_identity(const struct rb_conn *conn, const struct rb_connect *connect)
 {
     if (!conn->connected || connect->nkey.len + connect->sig.len > 0 ||
+        (connect->jwt.len > 0 && conn->identity_kind == RB_IDENTITY_JWT) ||
         (connect->auth_token.len > 0 && conn->identity_kind != RB_IDENTITY_USER &&
          conn->identity_kind != RB_IDENTITY_NKEY)) {
         return false;
@@ -519,7 +480,8 @@ static void take_document(struct rb_conn *conn, struct rb_slice json)
     connect.no_responders = conn->no_responders;
     connect.protocol = conn->protocol;
     if (rb_connect_parse(json, &connect, &doc) != RB_OK) {
-        rb_conn_log(conn, RB_LOG_ERR, "CONNECT is not a valid document");
+        rb_conn_log(conn, RB_LOG_ERR, "CONNECT is not a valid document%s",
+                    json.len > RB_CONNECT_BYTES_MAX ? ": it exceeds 1 MiB" : "");
         rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
         return;
     }

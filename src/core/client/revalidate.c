@@ -5,8 +5,10 @@
 #include <stdio.h>
 
 #include "base/steps.h"
+#include "core/client/pending.h"
 #include "core/conn/codec.h"
 #include "core/account/perms.h"
+#include "jwt/user.h"
 #include "ringbus/check.h"
 #include "tls/tls.h"
 
@@ -85,6 +87,9 @@ static enum standing stand(const struct rb_conn *conn, const struct rb_policy *b
          * than both. */
         return !required || (now->token.len > 0 && same_text(was->token, now->token)) ? STANDS
                                                                                       : CHANGED;
+    case RB_IDENTITY_JWT:
+        return conn->claims->delegated || rb_login_is_pinned(policy, conn->account->name) ? STANDS
+                                                                                          : CHANGED;
     default:
         return STANDS;
     }
@@ -220,24 +225,21 @@ void rb_client_revalidate(struct rb_conn *conn, const struct rb_policy *before)
     } else if (reason != RB_CLOSE_NONE) {
         rb_conn_want_end(conn, reason, false);
     }
-    if (!validated || reason != RB_CLOSE_NONE) {
-        return;
+    if (validated && reason == RB_CLOSE_NONE) {
+        rb_client_renew(conn);
     }
+}
+
+void rb_client_renew(struct rb_conn *conn)
+{
+    struct rb_perms *perms;
     rb_conn_take_limits(conn);
-    if (conn->subs.count > conn->max_subs && (conn->max_subs > 0 || conn->no_subs)) {
+    if ((conn->subs.count > conn->max_subs && (conn->max_subs > 0 || conn->no_subs)) ||
+        rb_conn_lacks_subs(conn)) {
         rb_conn_end_with_err(conn, "maximum subscriptions exceeded", RB_CLOSE_MAX_SUBS);
         return;
     }
-    if (conn->custom != NULL) {
-        return;
-    }
-    const struct rb_permissions *permissions = user != NULL ? user->permissions : NULL;
-    if (rb_permissions_equal(rb_perms_source(conn->perms), permissions)) {
-        return;
-    }
-    struct rb_perms *perms;
-    if (rb_conn_find_perms(core, permissions, &perms) != RB_OK) {
-        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+    if (!rb_conn_perms_differ(conn, conn->user, &perms)) {
         return;
     }
     rb_perms_release(conn->perms);

@@ -230,6 +230,7 @@ static void finish(struct rb_settling *settling)
     struct rb_account *account = settling->account;
     const struct rb_core_hooks *hooks = &account->core->hooks;
     account->settling = NULL;
+    account->settled_count++;
     settling->account = NULL;
     rb_policy_release(account->old_source);
     account->old_source = NULL;
@@ -242,6 +243,7 @@ static void finish(struct rb_settling *settling)
         account->up = true;
         hooks->account_up(hooks->ctx, account);
     }
+    rb_account_serve(account);
     if (hooks->account_settled != NULL) {
         hooks->account_settled(hooks->ctx, account);
     }

@@ -10,6 +10,7 @@
 #include "core/client/client_inside.h"
 #include "core/deliver/latency_remote.h"
 #include "core/account/perms.h"
+#include "core/client/pending.h"
 #include "core/client/settle.h"
 #include "core/deliver/service.h"
 #include "core/deliver/trace.h"
@@ -30,17 +31,22 @@ static void take_options(struct rb_core *core)
     core->options.shard_index = index;
 }
 
-/* Gives the core the accounts of its settings, and no others. RB_ERR_MEMORY: some are missing. */
+/* Gives the core the accounts of its settings, and no others but those that have a JWT.
+ * RB_ERR_MEMORY: some are missing. */
 static enum rb_err put_accounts(struct rb_core *core)
 {
     const struct rb_policy *policy = core->settings->policy;
     enum rb_err err = RB_OK;
     for (uint32_t i = 0; i < policy->account_count; i++) {
-        err = rb_account_put(core, policy, i) == RB_OK ? err : RB_ERR_MEMORY;
+        const struct rb_account *account = rb_account_get(core, policy->accounts[i].id);
+        if (account == NULL || rb_account_claims(account) == NULL) {
+            err = rb_account_put(core, policy, i) == RB_OK ? err : RB_ERR_MEMORY;
+        }
     }
     for (uint32_t i = 0; i < core->account_cap; i++) {
         struct rb_account *account = core->accounts[i];
-        if (account != NULL && account->policy != NULL && account->source != policy) {
+        if (account != NULL && account->policy != NULL && account->policy->claims == NULL &&
+            account->source != policy) {
             rb_account_remove(account);
         }
     }
@@ -108,6 +114,8 @@ enum rb_err rb_core_init(struct rb_core *core)
     rb_accounts_init(core);
     rb_replies_init(core);
     rb_conns_init(core);
+    rb_logins_init(core);
+    rb_updates_init(core);
     rb_chore_init(&core->tell, "telling clients of a change", rb_conn_tell_some);
     rb_chore_init(&core->check, "checking subscriptions after a reload", rb_conn_check_some);
     rb_list_init(&core->checking);
@@ -138,26 +146,18 @@ enum rb_err rb_core_init(struct rb_core *core)
     return err;
 }
 
-void rb_core_apply_accounts(struct rb_core *core, void (*done)(void *ctx, enum rb_err err),
-                            void *ctx)
+void rb_core_apply_begin(struct rb_core *core, const struct rb_core_settings *settings,
+                         void (*done)(void *ctx, enum rb_err err), void *ctx)
 {
     struct rb_reload *turn = &core->reload;
-    rb_assert(turn->before == NULL);
-    turn->before = rb_settings_hold(core->settings);
+    rb_assert(turn->before == NULL && core->updates.done == NULL);
+    turn->before = core->settings;
     turn->done = done;
     turn->ctx = ctx;
-    turn->err = RB_OK;
     turn->account_at = 0;
     turn->conn_at = core->conns.next;
     turn->round++;
     rb_chores_add(&core->chores, &turn->chore);
-}
-
-void rb_core_apply_begin(struct rb_core *core, const struct rb_core_settings *settings,
-                         void (*done)(void *ctx, enum rb_err err), void *ctx)
-{
-    rb_core_apply_accounts(core, done, ctx);
-    rb_core_settings_release(core->settings);
     core->settings = settings;
     take_options(core);
     core->reload.err = put_accounts(core);
@@ -166,6 +166,7 @@ void rb_core_apply_begin(struct rb_core *core, const struct rb_core_settings *se
 
 void rb_core_apply_finish(struct rb_core *core)
 {
+    rb_updates_finish(core);
     if (core->reload.before != NULL) {
         rb_chore_cancel(&core->reload.chore);
         while (apply_some(core, UINT32_MAX)) {
@@ -189,6 +190,7 @@ void rb_core_deinit(struct rb_core *core)
     rb_s2_packer_destroy(core->packer);
     rb_visits_deinit(core);
     rb_map_deinit(&core->logins);
+    rb_zones_deinit(&core->zones);
     rb_free(core->budget, core->scratch, RB_CORE_SCRATCH);
     rb_free(core->budget, core->join, RB_CORE_JOIN);
     rb_core_settings_release(core->settings);

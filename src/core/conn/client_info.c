@@ -1,7 +1,23 @@
 /* client_info.c - the client info document about a connection, for other accounts and the system
  * account. */
 #include "core/conn/conn.h"
+#include "jwt/user.h"
 #include "proto/json.h"
+
+#define TAIL_BYTES 64 /* of the members behind the claims */
+
+/* They are left out if they do not fit: the account must reach the exporter in any case. */
+static void write_claims(struct rb_writer *w, const struct rb_jwt_user *user, size_t cap)
+{
+    struct rb_writer with = *w;
+    rb_json_optional(&with, RB_S(",\"jwt\":"), rb_jwt_user_shown(user));
+    rb_json_text(&with, RB_S(",\"issuer_key\":"), user->jwt.issuer);
+    rb_json_optional(&with, RB_S(",\"name_tag\":"), user->jwt.name);
+    rb_json_list(&with, RB_S(",\"tags\":["), user->jwt.tags.items, user->jwt.tags.count);
+    if (with.ok && rb_writer_len(&with) + TAIL_BYTES <= cap) {
+        *w = with;
+    }
+}
 
 size_t rb_conn_client_info(const struct rb_conn *conn, bool detailed, uint8_t *out, size_t cap)
 {
@@ -35,6 +51,9 @@ size_t rb_conn_client_info(const struct rb_conn *conn, bool detailed, uint8_t *o
     if (detailed) {
         rb_json_text(&w, RB_S(",\"server\":"), core->options.info.server_name);
         rb_json_optional(&w, RB_S(",\"cluster\":"), core->options.info.cluster);
+        if (conn->claims != NULL) {
+            write_claims(&w, conn->claims, cap);
+        }
         bool leaf = (conn->type & RB_TYPE_LEAF) != 0;
         rb_json_text(&w, RB_S(",\"kind\":"), leaf ? RB_S("Leafnode") : RB_S("Client"));
         rb_json_optional(&w, RB_S(",\"client_type\":"),

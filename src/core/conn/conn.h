@@ -54,6 +54,7 @@ enum rb_close_reason {
     RB_CLOSE_DUPLICATE_LEAF,
     RB_CLOSE_MIN_VERSION,
     RB_CLOSE_SAME_CLUSTER,
+    RB_CLOSE_REVOKED,
 };
 const char *rb_close_reason_text(enum rb_close_reason reason);
 
@@ -207,6 +208,8 @@ struct rb_conn {
     struct rb_slice identity;  /* user name or public nkey, allocated; empty: none, or a token */
     struct rb_slice proxy_key; /* of the trusted proxy that vouched, allocated; empty: none */
     struct rb_auth_custom *custom;
+    struct rb_jwt_user *claims;       /* holds a count; NULL: it has not logged in by a JWT */
+    struct rb_pending_login *pending; /* client/pending.h; NULL: none */
     /** Reply subjects it may publish to (allow_responses); NULL: none yet. */
     struct rb_responses *responses;
     struct rb_auth_wait *auth_wait; /* the job that will bring the verdict; NULL: none */
@@ -256,6 +259,8 @@ void rb_conn_init_logins(struct rb_core *core);
 struct rb_auth_context rb_conn_auth_context(const struct rb_conn *conn);
 /** Holds the input until the login is answered. `wait`: what rb_auth_begin() gave; NULL: the caller answers. */
 void rb_conn_await_verdict(struct rb_conn *conn, struct rb_auth_wait *wait);
+/** Returns the connection of this shard that awaits a verdict; NULL: none with that cid does. */
+struct rb_conn *rb_conn_awaiting(const struct rb_core *core, uint64_t cid);
 /** Completes the login of a connection of this shard. False: none with that cid waits. */
 bool rb_conn_answer_login(struct rb_core *core, uint64_t cid, const struct rb_verdict *verdict);
 /** Gives up waiting; harmless for a connection that does not wait. */

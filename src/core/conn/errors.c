@@ -43,6 +43,7 @@ const char *rb_close_reason_text(enum rb_close_reason reason)
         [RB_CLOSE_DUPLICATE_LEAF] = "Duplicate Route",
         [RB_CLOSE_MIN_VERSION] = "Minimum Version Required",
         [RB_CLOSE_SAME_CLUSTER] = "Cluster Names Identical",
+        [RB_CLOSE_REVOKED] = "Credentials Revoked",
     };
     return text[reason];
 }

@@ -77,10 +77,15 @@ void rb_conn_cancel_login(struct rb_conn *conn)
     conn->awaits_verdict = false;
 }
 
-bool rb_conn_answer_login(struct rb_core *core, uint64_t cid, const struct rb_verdict *verdict)
+struct rb_conn *rb_conn_awaiting(const struct rb_core *core, uint64_t cid)
 {
     struct rb_slice key = rb_slice_of(&cid, sizeof(cid));
-    struct rb_conn *conn = rb_map_find(&core->logins, rb_slice_hash(key), key);
+    return rb_map_find(&core->logins, rb_slice_hash(key), key);
+}
+
+bool rb_conn_answer_login(struct rb_core *core, uint64_t cid, const struct rb_verdict *verdict)
+{
+    struct rb_conn *conn = rb_conn_awaiting(core, cid);
     if (conn == NULL) {
         return false;
     }

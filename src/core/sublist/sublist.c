@@ -511,6 +511,15 @@ void rb_sublist_each(const struct rb_sublist *sublist, rb_sublist_visit visit, v
     }
 }
 
+void rb_sublist_trim(struct rb_sublist *sublist)
+{
+    bury(sublist);
+    if (rb_sublist_is_unused(sublist) && sublist->heap.bytes > 0) {
+        rb_sublist_empty_heap(sublist);
+        rb_sublist_free_idle(sublist, IDLE_CHUNKS);
+    }
+}
+
 bool rb_sublist_is_unused(const struct rb_sublist *sublist)
 {
     return sublist->stats.node_count == 0 && rb_list_empty(&sublist->walks);

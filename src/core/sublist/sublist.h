@@ -123,6 +123,9 @@ const struct rb_match *rb_sublist_match_hinted(struct rb_sublist *sublist, struc
 /** True if it has no subscription and no interest, and nobody walks through it. */
 bool rb_sublist_is_unused(const struct rb_sublist *sublist);
 
+/** Lets an unused list give back the memory that it keeps for later. Counts as a change. */
+void rb_sublist_trim(struct rb_sublist *sublist);
+
 /** Counts for monitoring and checks. */
 struct rb_sublist_stats {
     uint64_t sub_count, node_count, insert_count, remove_count, match_count, cache_hit_count,

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "js/backup/restore_inside.h"
+#include "js/stream/tiers.h"
 
 /* A consumer of the archive that is created later. */
 struct kept {
@@ -48,7 +49,8 @@ static void message_done(struct rb_js_change *change, struct rb_js_stream *strea
  * fits() checks whether it removed messages of an old archive. */
 static void take_limits_off(const struct rb_js_restore *restore, struct rb_js_stream_config *config)
 {
-    bool bytes_required = restore->transfer.account->limits.max_bytes_required;
+    bool bytes_required =
+        rb_js_limits_of(restore->transfer.account, config->num_replicas)->max_bytes_required;
     config->max_msgs = config->max_msgs_per_subject = -1;
     if (!bytes_required) {
         config->max_bytes = -1;

@@ -15,6 +15,7 @@
 #include "js/consumer/consumer_inside.h"
 #include "js/doc/duration.h"
 #include "js/stream/stream_inside.h"
+#include "js/stream/tiers.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
 #include "base/subject_set.h"
@@ -163,7 +164,7 @@ static bool fill_acks(struct check *c)
     if (config->max_ack_pending == 0 && config->ack_policy != RB_JS_ACK_NONE) {
         config->max_ack_pending = smaller_limit(
             smaller_limit(ACK_PENDING_DEFAULT, account->js->settings->max_ack_pending),
-            account->limits.max_ack_pending);
+            rb_js_limits_of(account, c->stream->next_config->num_replicas)->max_ack_pending);
     }
     return true;
 }
@@ -333,7 +334,9 @@ static bool check_limits(struct check *c)
     const struct rb_js_consumer_limits *limits = &c->stream->next_config->consumer_limits;
     int64_t pending = c->config->max_ack_pending;
     if (!within(c, pending, account->js->settings->max_ack_pending, RB_JS_E_MAX_PENDING_LIMIT) ||
-        !within(c, pending, account->limits.max_ack_pending, RB_JS_E_MAX_PENDING_LIMIT) ||
+        !within(c, pending,
+                rb_js_limits_of(account, c->stream->next_config->num_replicas)->max_ack_pending,
+                RB_JS_E_MAX_PENDING_LIMIT) ||
         !within(c, pending, limits->max_ack_pending, RB_JS_E_MAX_PENDING_LIMIT)) {
         return false;
     }

@@ -12,6 +12,7 @@
 
 #include "js/consumer/consumer_inside.h"
 #include "js/stream/stream_inside.h"
+#include "js/stream/tiers.h"
 #include "ringbus/check.h"
 
 #define NAME_RANDOM 8
@@ -239,7 +240,9 @@ static bool refuse(struct plan *plan, uint16_t code, const char *detail)
 static bool has_room(struct plan *plan)
 {
     const struct rb_js_stream *stream = plan->stream;
-    int64_t max = stream->account->limits.max_consumers, count = stream->consumer_count;
+    int64_t max =
+        rb_js_limits_of(stream->account, stream->next_config->num_replicas)->max_consumers;
+    int64_t count = stream->consumer_count;
     if (plan->counts <= 0 || max <= 0) {
         return true;
     }

@@ -54,7 +54,9 @@ void rb_js_gather_end(struct rb_js_request *request);
 /** Bytes of a server's replicas, consumers of the streams that it leads, requests to its API. */
 struct rb_js_usage {
     uint64_t memory, storage, consumers, api_total, api_errors;
+    uint64_t tier_consumers[RB_JS_TIERS]; /* sent only for an account with tiers */
 };
+#define RB_JS_USAGE_PLAIN_BYTES offsetof(struct rb_js_usage, tier_consumers)
 
 /** Where an answer goes. */
 struct rb_js_asker {

@@ -139,12 +139,16 @@ static void reply_infos(const struct rb_js_asker *asker, struct rb_slice names)
 static void reply_usage(const struct rb_js_asker *asker)
 {
     const struct rb_js_ledger *ledger = asker->account->ledger;
-    const struct rb_js_usage usage = { .memory = (uint64_t)ledger->bytes[true],
-                                       .storage = (uint64_t)ledger->bytes[false],
-                                       .consumers = (uint64_t)ledger->led_consumers,
-                                       .api_total = ledger->api_total,
-                                       .api_errors = ledger->api_errors };
-    (void)rb_js_gather_reply(asker, rb_slice_of(&usage, sizeof(usage)));
+    struct rb_js_usage usage = { .memory = (uint64_t)ledger->bytes[true],
+                                 .storage = (uint64_t)ledger->bytes[false],
+                                 .api_total = ledger->api_total,
+                                 .api_errors = ledger->api_errors };
+    for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
+        usage.tier_consumers[tier] = (uint64_t)ledger->led_consumers[tier];
+        usage.consumers += usage.tier_consumers[tier];
+    }
+    size_t bytes = asker->account->tiers != NULL ? sizeof(usage) : RB_JS_USAGE_PLAIN_BYTES;
+    (void)rb_js_gather_reply(asker, rb_slice_of(&usage, bytes));
 }
 
 /* `which`: when the stream was made, and its name. */

@@ -4,15 +4,19 @@
 
 #include "js/control/gather_inside.h"
 #include "js/meta/assignment.h"
+#include "js/stream/tiers.h"
 
 #define WAIT_NS UINT64_C(2000000000)
 #define AGAIN_NS UINT64_C(500000000)
 
 static bool take(struct rb_js_request *request, struct rb_slice answer)
 {
-    struct rb_js_usage *sum = request->state, one;
-    if (answer.len == sizeof(one)) {
-        memcpy(&one, answer.ptr, sizeof(one));
+    struct rb_js_usage *sum = request->state, one = { 0 };
+    if (answer.len == sizeof(one) || answer.len == RB_JS_USAGE_PLAIN_BYTES) {
+        memcpy(&one, answer.ptr, answer.len);
+        for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
+            sum->tier_consumers[tier] += one.tier_consumers[tier];
+        }
         sum->memory += one.memory;
         sum->storage += one.storage;
         sum->consumers += one.consumers;
@@ -22,24 +26,38 @@ static bool take(struct rb_js_request *request, struct rb_slice answer)
     return false;
 }
 
+static void add_stream(struct rb_js_figures *figures, const struct rb_js_stream_config *config)
+{
+    int64_t bytes = config->max_bytes > 0 ? config->max_bytes : 0;
+    figures->streams++;
+    *(config->storage == RB_JS_MEMORY ? &figures->reserved_memory : &figures->reserved_storage) +=
+        bytes;
+}
+
 static void answer(struct rb_js_request *request, bool complete)
 {
     const struct rb_js_account *account = request->account;
     const struct rb_js_usage *sum = request->state;
-    struct rb_js_account_figures figures = { .memory = (int64_t)sum->memory,
-                                             .storage = (int64_t)sum->storage,
-                                             .consumers = sum->consumers,
-                                             .api_total = sum->api_total,
-                                             .api_errors = sum->api_errors };
+    struct rb_js_account_figures figures = {
+        .all = { .memory = (int64_t)sum->memory,
+                 .storage = (int64_t)sum->storage,
+                 .consumers = sum->consumers },
+        .api_total = sum->api_total,
+        .api_errors = sum->api_errors,
+    };
+    for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
+        figures.tiers[tier] =
+            (struct rb_js_figures){ .memory = account->ledger->replicated_bytes[tier][true],
+                                    .storage = account->ledger->replicated_bytes[tier][false],
+                                    .consumers = sum->tier_consumers[tier] };
+    }
     for (const struct rb_list *at = account->assignments.next; at != &account->assignments;
          at = at->next) {
         const struct rb_js_meta_record *doc =
             RB_CONTAINER(at, const struct rb_js_assignment, link)->doc;
-        int64_t bytes = doc->config.max_bytes > 0 ? doc->config.max_bytes : 0;
         if (!doc->deleted) {
-            figures.streams++;
-            figures.reserved_memory += doc->config.storage == RB_JS_MEMORY ? bytes : 0;
-            figures.reserved_storage += doc->config.storage == RB_JS_MEMORY ? 0 : bytes;
+            add_stream(&figures.all, &doc->config);
+            add_stream(&figures.tiers[rb_js_tier(doc->config.num_replicas)], &doc->config);
         }
     }
     struct rb_out out;

@@ -23,6 +23,7 @@
 #include "js/meta/claims.h"
 #include "js/meta/place.h"
 #include "js/source/source.h"
+#include "js/stream/tiers.h"
 
 #define AGAIN_NS UINT64_C(10000000)
 /* After that time a delete stands, though nobody knows of a majority that has ended the stream. Most clients wait
@@ -38,20 +39,24 @@
 
 static bool check_limits(struct rb_js_validation *v, const struct rb_js_claimed *others)
 {
-    const struct rb_js_limits *limits = &v->request->account->limits;
+    const struct rb_js_account *account = v->request->account;
     const struct rb_js_stream_config *config = v->config;
+    const struct rb_js_limits *limits = rb_js_limits_of(account, config->num_replicas);
+    /* A stream that moves to another tier is new there. */
+    bool is_new = v->assignment == NULL ||
+                  !rb_js_tiers_share(account, rb_js_tier(config->num_replicas),
+                                     rb_js_tier(v->assignment->doc->config.num_replicas));
     bool memory = config->storage == RB_JS_MEMORY;
-    int64_t limit = memory ? limits->max_memory : limits->max_storage;
-    if (v->assignment == NULL && limits->max_streams > 0 &&
-        others->streams >= limits->max_streams) {
+    int64_t limit = rb_js_bytes_limit(account, config->num_replicas, memory);
+    if (is_new && limits->max_streams > 0 && others->streams >= limits->max_streams) {
         return refuse(v, RB_JS_E_MAX_STREAMS);
     }
     if (config->max_consumers > 0 && limits->max_consumers > 0 &&
         config->max_consumers > limits->max_consumers) {
         return refuse(v, RB_JS_E_MAX_CONSUMERS);
     }
-    int64_t bytes = config->max_bytes > 0 ? rb_js_claimed_bytes(config) : v->assignment == NULL;
-    bool grows = v->assignment == NULL || bytes > rb_js_claimed_bytes(&v->assignment->doc->config);
+    int64_t bytes = config->max_bytes > 0 ? rb_js_claimed_bytes(config) : is_new;
+    bool grows = is_new || bytes > rb_js_claimed_bytes(&v->assignment->doc->config);
     if (grows && limit >= 0 && bytes > limit - others->reserved_bytes) {
         return refuse(v, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE);
     }

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "js/doc/zone.h"
+#include "base/zone.h"
 #include "ringbus/slice.h"
 
 enum rb_cron_kind { RB_CRON_AT, RB_CRON_EVERY, RB_CRON_FIELDS };

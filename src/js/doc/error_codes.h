@@ -97,6 +97,7 @@
     X(10116, BACKOFF_COUNT, 400, "max deliver is required to be > length of backoff values") \
     X(10118, STREAM_OFFLINE, 500, "stream is offline") \
     X(10119, CONSUMER_OFFLINE, 500, "consumer is offline") \
+    X(10120, NO_LIMITS, 400, "no JetStream default or applicable tiered limit present") \
     X(10121, MAX_PENDING_LIMIT, 400, "consumer max ack pending exceeds system limit of {limit}") \
     X(10122, MAX_BYTES_LIMIT, 400, "stream max bytes exceeds account limit max stream bytes") \
     X(10123, MOVE_AND_SCALE, 400, "can not move and scale a stream in a single update") \

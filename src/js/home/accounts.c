@@ -15,6 +15,7 @@
 #include "ringbus/check.h"
 
 #define ACCOUNT_STEPS 32u /* about the number of subscriptions of an account's API */
+#define TIERS_BYTES (RB_JS_TIERS * sizeof(struct rb_js_limits))
 
 static bool name_equal(const void *item, struct rb_slice key)
 {
@@ -136,6 +137,7 @@ void rb_js_account_free(struct rb_js_account *own)
     rb_map_deinit(&own->stream_map);
     rb_js_assignments_free(own);
     rb_map_deinit(&own->admitting);
+    rb_free(js->budget, own->tiers, TIERS_BYTES);
     if (!own->hidden) {
         rb_js_ledger_release(own->ledger);
     }
@@ -178,13 +180,25 @@ static bool imports_api(const struct rb_account *account)
     return false;
 }
 
+/* False: memory refused. */
+static bool set_limits(struct rb_js_account *own, const struct rb_js_limits limits[1 + RB_JS_TIERS])
+{
+    rb_free(own->js->budget, own->tiers, TIERS_BYTES);
+    own->limits = limits[0];
+    own->tiers = limits[0].tier_mask == 0 ? NULL : rb_alloc(own->js->budget, TIERS_BYTES);
+    if (own->tiers != NULL) {
+        memcpy(own->tiers, &limits[1], TIERS_BYTES);
+    }
+    return own->tiers != NULL || limits[0].tier_mask == 0;
+}
+
 /* Enables or disables JetStream for an account. The home of an account without JetStream answers
  * API requests with an error, unless the account imports the API. Other homes know only accounts that they have had to do with. */
 static void look_at(struct rb_js *js, struct rb_account *account)
 {
-    struct rb_js_limits limits;
+    struct rb_js_limits limits[1 + RB_JS_TIERS];
     struct rb_js_account *own = rb_js_account_of(js, account);
-    bool on = js->options.limits(js->options.ctx, account->id, &limits);
+    bool on = js->options.limits(js->options.ctx, account->id, limits);
     bool answers = on || (account->policy != NULL && !imports_api(account));
     if (!answers ||
         (own == NULL && rb_js_account_home(js->homes, account->name) != js->options.home)) {
@@ -196,10 +210,7 @@ static void look_at(struct rb_js *js, struct rb_account *account)
     own = rb_js_account_need(js, account);
     if (own != NULL) {
         own->enabled = on;
-        if (on) {
-            own->limits = limits;
-        }
-        if (rb_js_api_open(own) == RB_OK) {
+        if ((!on || set_limits(own, limits)) && rb_js_api_open(own) == RB_OK) {
             return;
         }
         own->enabled = false;

@@ -10,6 +10,7 @@
 #include "base/steps.h"
 #include "base/subject_set.h"
 #include "js/stream/stream.h"
+#include "js/stream/tiers.h"
 
 #define ARENA_BYTES 4096
 #define GIVEN_UP_MIN 256u
@@ -20,8 +21,8 @@ struct rb_js_claims {
     struct rb_subject_set set;
     struct rb_arena *arena; /* holds this struct and the subjects' texts */
     uint64_t subject_count, given_up_count;
-    int64_t streams;
-    uint64_t reserved_bytes[2]; /* by enum rb_js_storage */
+    int64_t streams[RB_JS_TIERS];
+    uint64_t reserved_bytes[RB_JS_TIERS][2]; /* by enum rb_js_storage */
 };
 
 /* NULL: the document claims nothing. */
@@ -60,8 +61,9 @@ static void count(struct rb_js_claims *claims, const struct rb_js_meta_record *d
 {
     const struct rb_js_stream_config *config = config_of(doc);
     if (config != NULL) {
-        claims->streams += sign;
-        claims->reserved_bytes[config->storage == RB_JS_MEMORY] +=
+        uint32_t tier = rb_js_tier(config->num_replicas);
+        claims->streams[tier] += sign;
+        claims->reserved_bytes[tier][config->storage == RB_JS_MEMORY] +=
             (uint64_t)(sign * rb_js_claimed_bytes(config));
     }
 }
@@ -204,8 +206,13 @@ bool rb_js_claims_compare(struct rb_js_account *account, const struct rb_js_stre
     }
     struct rb_js_claims others = *account->claims;
     count(&others, own, -1);
-    uint64_t bytes = others.reserved_bytes[config->storage == RB_JS_MEMORY];
-    ret_claimed->streams = others.streams;
+    uint64_t bytes = 0;
+    for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
+        if (rb_js_tiers_share(account, tier, rb_js_tier(config->num_replicas))) {
+            bytes += others.reserved_bytes[tier][config->storage == RB_JS_MEMORY];
+            ret_claimed->streams += others.streams[tier];
+        }
+    }
     ret_claimed->reserved_bytes = bytes > INT64_MAX ? INT64_MAX : (int64_t)bytes;
     if (has_many_stars(&config->subjects)) {
         return look_at_each(account, &config->subjects, but, &ret_claimed->overlap);

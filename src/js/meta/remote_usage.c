@@ -3,7 +3,8 @@
  * 1. A home counts each stream that has a replica here times its replicas, at once. So it reports to another
  *    server only the bytes of streams that have no replica there.
  * 2. It reports within a quarter of a second when the account's bytes change, and repeats that each second.
- * 3. A report that is not repeated expires: the streams of a server that is away may have been deleted meanwhile. */
+ * 3. A report has the sums, and then the parts of all tiers but the first, which older releases neither send nor read.
+ * 4. A report that is not repeated expires: the streams of a server that is away may have been deleted meanwhile. */
 #include "js/meta/meta_inside.h"
 #include "js/stream/stream_inside.h"
 
@@ -12,7 +13,7 @@
 #define EXPIRY_NS UINT64_C(5000000000)
 
 struct bytes {
-    int64_t memory, storage;
+    int64_t of[RB_JS_TIERS][2]; /* by `is_memory` */
 };
 
 struct rb_js_remote_usage {
@@ -27,8 +28,12 @@ struct rb_js_remote_usage {
 static void set_bytes(struct rb_js_account *account, struct rb_js_remote_usage *usage,
                       struct bytes bytes)
 {
-    account->ledger->replicated_bytes[true] += bytes.memory - usage->bytes.memory;
-    account->ledger->replicated_bytes[false] += bytes.storage - usage->bytes.storage;
+    for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
+        for (uint32_t memory = 0; memory < 2; memory++) {
+            account->ledger->replicated_bytes[tier][memory] +=
+                bytes.of[tier][memory] - usage->bytes.of[tier][memory];
+        }
+    }
     usage->bytes = bytes;
 }
 
@@ -40,6 +45,15 @@ void rb_js_remote_usage_take(struct rb_js_account *account, struct rb_home_id fr
     uint64_t storage = rb_read_u64(&reader);
     if (!rb_reader_ok(&reader) || memory > max || storage > max) {
         return;
+    }
+    struct bytes bytes = { { { (int64_t)storage, (int64_t)memory } } };
+    for (uint32_t i = 2; i < 2 * RB_JS_TIERS; i++) {
+        uint64_t part = rb_read_u64(&reader); /* 0 if it is missing */
+        if (part > (uint64_t)bytes.of[0][i % 2]) {
+            return;
+        }
+        bytes.of[i / 2][i % 2] = (int64_t)part;
+        bytes.of[0][i % 2] -= (int64_t)part;
     }
     struct rb_js_remote_usage *usage = account->remote_usage;
     while (usage != NULL && (usage->from.node != from.node || usage->from.home != from.home)) {
@@ -54,7 +68,7 @@ void rb_js_remote_usage_take(struct rb_js_account *account, struct rb_home_id fr
         account->remote_usage = usage;
     }
     usage->heard_ns = account->js->now_ns;
-    set_bytes(account, usage, (struct bytes){ (int64_t)memory, (int64_t)storage });
+    set_bytes(account, usage, bytes);
 }
 
 void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns)
@@ -65,7 +79,7 @@ void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns)
             at = &usage->next;
             continue;
         }
-        set_bytes(account, usage, (struct bytes){ 0, 0 });
+        set_bytes(account, usage, (struct bytes){ 0 });
         *at = usage->next;
         rb_free(account->js->budget, usage, sizeof(*usage));
     }
@@ -83,17 +97,25 @@ static void sum_streams(const struct rb_js_account *account, const uint64_t *nod
         int64_t bytes = stream->inside == NULL ? 0 : (int64_t)stream->inside->counted_bytes;
         for (uint32_t i = 0; bytes > 0 && i < count; i++) {
             if (!rb_js_group_find(&stream->group, nodes[i], &member)) {
-                bool memory = stream->config->storage == RB_JS_MEMORY;
-                *(memory ? &sums[i].memory : &sums[i].storage) += bytes;
+                sums[i].of[stream->tier][stream->config->storage == RB_JS_MEMORY] += bytes;
             }
         }
     }
 }
 
+static uint64_t total(const struct bytes *bytes, bool memory)
+{
+    int64_t sum = 0;
+    for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
+        sum += bytes->of[tier][memory];
+    }
+    return (uint64_t)sum;
+}
+
 static void report(struct rb_js_meta *meta, struct rb_js_account *account)
 {
     uint64_t nodes[RB_PEERS_MAX];
-    struct bytes sums[RB_PEERS_MAX] = { { 0, 0 } };
+    struct bytes sums[RB_PEERS_MAX] = { 0 };
     uint32_t count = 0;
     bool some = false;
     for (uint32_t i = 1; i < meta->view.servers.count; i++) {
@@ -102,14 +124,17 @@ static void report(struct rb_js_meta *meta, struct rb_js_account *account)
     }
     sum_streams(account, nodes, count, sums);
     for (uint32_t i = 0; i < count; i++) {
-        some = some || sums[i].memory > 0 || sums[i].storage > 0;
+        some = some || total(&sums[i], true) + total(&sums[i], false) > 0;
     }
     for (uint32_t i = 0; (some || account->reported.some) && i < count; i++) {
-        uint8_t storage[8];
-        struct rb_writer writer = rb_writer_over(storage, sizeof(storage));
-        rb_write_u64(&writer, (uint64_t)sums[i].storage);
-        rb_js_report_send(meta, nodes[i], RB_JS_META_USAGE, (uint64_t)sums[i].memory,
-                          account->ledger->name, rb_slice_of(storage, sizeof(storage)));
+        uint8_t rest[8 * (2 * RB_JS_TIERS - 1)];
+        struct rb_writer writer = rb_writer_over(rest, sizeof(rest));
+        rb_write_u64(&writer, total(&sums[i], false));
+        for (uint32_t k = 2; k < 2 * RB_JS_TIERS; k++) {
+            rb_write_u64(&writer, (uint64_t)sums[i].of[k / 2][k % 2]);
+        }
+        rb_js_report_send(meta, nodes[i], RB_JS_META_USAGE, total(&sums[i], true),
+                          account->ledger->name, rb_slice_of(rest, sizeof(rest)));
     }
     account->reported.some = some;
     account->reported.bytes = account->bytes;
@@ -125,7 +150,8 @@ void rb_js_remote_usage_turn(struct rb_js_meta *meta)
     meta->usage_ns = js->now_ns + LOOK_NS;
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        bool limited = account->limits.max_memory >= 0 || account->limits.max_storage >= 0;
+        bool limited = account->tiers != NULL || account->limits.max_memory >= 0 ||
+                       account->limits.max_storage >= 0;
         bool changed = account->reported.bytes != account->bytes;
         rb_js_remote_usage_expire(account, js->now_ns);
         if (limited && !account->hidden &&

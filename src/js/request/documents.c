@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "js/source/source.h"
+#include "js/stream/tiers.h"
 
 #define METADATA_LEVEL RB_S("_nats.level")
 #define METADATA_VERSION RB_S("_nats.ver")
@@ -288,23 +289,25 @@ void rb_js_write_consumer_why(struct rb_out *out, struct rb_js_consumer *consume
 void rb_js_write_account_info(struct rb_out *out, struct rb_js_account *account)
 {
     const struct rb_js_ledger *ledger = account->ledger;
-    const struct rb_js_account_figures figures = {
+    const struct rb_js_figures all = {
         .memory = ledger->bytes[true],
         .storage = ledger->bytes[false],
         .reserved_memory = ledger->reserved_bytes[true],
         .reserved_storage = ledger->reserved_bytes[false],
         .streams = (uint64_t)ledger->streams,
         .consumers = (uint64_t)(ledger->consumers + ledger->direct_consumers),
-        .api_total = ledger->api_total,
-        .api_errors = ledger->api_errors,
     };
+    /* On a single server every stream has one replica. */
+    const struct rb_js_account_figures figures = { .all = all,
+                                                   .tiers = { all },
+                                                   .api_total = ledger->api_total,
+                                                   .api_errors = ledger->api_errors };
     rb_js_write_account_figures(out, account, &figures);
 }
 
-void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account *account,
-                                 const struct rb_js_account_figures *figures)
+static void write_figures(struct rb_out *out, const struct rb_js_figures *figures,
+                          const struct rb_js_limits *limits)
 {
-    const struct rb_js_limits *limits = &account->limits;
     rb_out_printf(out,
                   "\"memory\":%" PRId64 ",\"storage\":%" PRId64 ",\"reserved_memory\":%" PRId64
                   ",\"reserved_storage\":%" PRId64 ",\"streams\":%" PRIu64
@@ -319,6 +322,28 @@ void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account 
                   limits->max_memory, limits->max_storage, limits->max_streams,
                   limits->max_consumers, limits->max_ack_pending, limits->memory_max_stream_bytes,
                   limits->storage_max_stream_bytes, limits->max_bytes_required ? "true" : "false");
+}
+
+static void write_tiers(struct rb_out *out, const struct rb_js_account *account,
+                        const struct rb_js_figures tiers[RB_JS_TIERS])
+{
+    const char *comma = "";
+    rb_out_put(out, RB_S(",\"tiers\":{"));
+    for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
+        if (rb_js_has_limits(account, tier + 1) || tiers[tier].streams > 0) {
+            rb_out_printf(out, "%s\"R%u\":{", comma, tier + 1);
+            write_figures(out, &tiers[tier], &account->tiers[tier]);
+            rb_out_put(out, RB_S("}"));
+            comma = ",";
+        }
+    }
+    rb_out_put(out, RB_S("}"));
+}
+
+void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account *account,
+                                 const struct rb_js_account_figures *figures)
+{
+    write_figures(out, &figures->all, &account->limits);
     if (account->js->settings->domain.len > 0) {
         rb_out_field(out, ",\"domain\":", account->js->settings->domain);
     }
@@ -328,4 +353,7 @@ void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account 
         put_number(out, "inflight", account->requests.count - 1);
     }
     rb_out_put(out, RB_S("}"));
+    if (account->tiers != NULL) {
+        write_tiers(out, account, figures->tiers);
+    }
 }

@@ -60,8 +60,11 @@ void rb_js_write_state(struct rb_out *out, struct rb_js_stream *stream,
                        const struct rb_js_info_options *options);
 /** What an account uses, on this server or in its whole cluster. */
 struct rb_js_account_figures {
-    int64_t memory, storage, reserved_memory, reserved_storage;
-    uint64_t streams, consumers, api_total, api_errors;
+    struct rb_js_figures {
+        int64_t memory, storage, reserved_memory, reserved_storage;
+        uint64_t streams, consumers;
+    } all, tiers[RB_JS_TIERS];
+    uint64_t api_total, api_errors;
 };
 void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account *account,
                                  const struct rb_js_account_figures *figures);

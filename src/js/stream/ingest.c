@@ -8,6 +8,7 @@
 
 #include "core/deliver/trace.h"
 #include "js/stream/publish.h"
+#include "js/stream/tiers.h"
 
 static void published(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome)
 {
@@ -42,9 +43,10 @@ uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t ser
                      stream->group.pending_bytes + server_bytes)) {
         flags |= RB_COMMAND_NO_ROOM;
     }
-    if (over(memory ? account->limits.max_memory : account->limits.max_storage,
-             atomic_load_explicit(&account->ledger->replicated_bytes[memory], memory_order_relaxed),
-             more * (uint64_t)stream->config->num_replicas)) {
+    int64_t replicas = stream->config->num_replicas,
+            limit = rb_js_bytes_limit(account, replicas, memory);
+    if (limit >= 0 &&
+        over(limit, rb_js_bytes_used(account, replicas, memory), more * (uint64_t)replicas)) {
         flags |= RB_COMMAND_OVER_ACCOUNT;
     }
     return flags;

@@ -12,6 +12,7 @@
 #include "js/doc/duration.h"
 #include "js/source/source.h"
 #include "js/stream/stream_inside.h"
+#include "js/stream/tiers.h"
 #include "ringbus/check.h"
 
 #define GONE_FIRST 64u
@@ -94,14 +95,15 @@ void rb_js_tally_flush(struct rb_js *js)
     for (uint32_t memory = 0; memory < 2; memory++) {
         tally->account->bytes += tally->bytes[memory];
         add_to(&tally->account->ledger->bytes[memory], tally->bytes[memory]);
-        add_to(&tally->account->ledger->replicated_bytes[memory], tally->replicated_bytes[memory]);
+        add_to(&tally->account->ledger->replicated_bytes[tally->tier][memory],
+               tally->replicated_bytes[memory]);
         add_to(memory ? &js->shared->memory : &js->shared->storage, tally->bytes[memory]);
     }
     add_to(&js->shared->messages, tally->messages);
     *tally = (struct rb_js_tally){ .waits = tally->waits };
 }
 
-static void count_as(struct rb_js_stream *stream, uint64_t bytes, uint64_t messages)
+static void count_in_tier(struct rb_js_stream *stream, uint64_t bytes, uint64_t messages)
 {
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_js *js = stream->account->js;
@@ -109,9 +111,10 @@ static void count_as(struct rb_js_stream *stream, uint64_t bytes, uint64_t messa
     if (stream->account->hidden) {
         return;
     }
-    if (tally->account != stream->account) {
+    if (tally->account != stream->account || tally->tier != stream->tier) {
         rb_js_tally_flush(js);
         tally->account = stream->account;
+        tally->tier = stream->tier;
     }
     uint64_t replicated_bytes = bytes * (uint64_t)stream->config->num_replicas;
     bool memory = stream->config->storage == RB_JS_MEMORY;
@@ -125,6 +128,18 @@ static void count_as(struct rb_js_stream *stream, uint64_t bytes, uint64_t messa
     if (!tally->waits) {
         rb_js_tally_flush(js);
     }
+}
+
+static void count_as(struct rb_js_stream *stream, uint64_t bytes, uint64_t messages)
+{
+    uint32_t tier = rb_js_tier(stream->config->num_replicas);
+    if (tier != stream->tier) {
+        count_in_tier(stream, 0, 0);
+        stream->account->ledger->led_consumers[stream->tier] -= stream->led_count;
+        stream->account->ledger->led_consumers[tier] += stream->led_count;
+        stream->tier = (uint8_t)tier;
+    }
+    count_in_tier(stream, bytes, messages);
 }
 
 /* Updates the sums of account and server with the store's present figures. */

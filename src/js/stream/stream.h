@@ -131,6 +131,7 @@ struct rb_js_stream {
     struct rb_map consumer_map;
     uint32_t consumer_count; /* without direct ones */
     uint32_t led_count;      /* of those: counted in the ledger */
+    uint8_t tier;            /* in which its bytes and those consumers are counted (tiers.h) */
     /* a consumer that still needs rb_js_consumer_count(), or NULL */
     struct rb_js_consumer *uncounted;
     struct rb_list consumers_coming; /* consumer_create.c: consumers proposed and not yet applied */
@@ -174,7 +175,7 @@ static inline void rb_js_stream_count_led(struct rb_js_stream *stream)
     uint32_t count = stream->phase == RB_JS_STREAM_SERVING && rb_js_stream_leads(stream)
                          ? stream->consumer_count
                          : 0;
-    stream->account->ledger->led_consumers += (int64_t)count - stream->led_count;
+    stream->account->ledger->led_consumers[stream->tier] += (int64_t)count - stream->led_count;
     stream->led_count = count;
 }
 

@@ -10,6 +10,7 @@
 #include "js/source/source.h"
 #include "js/stream/stream.h"
 #include "js/stream/stream_inside.h"
+#include "js/stream/tiers.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
 
@@ -477,9 +478,12 @@ static bool check_update(struct check *c)
 static bool check_bytes(struct check *c)
 {
     const struct rb_js_stream_config *config = c->config;
-    const struct rb_js_limits *limits = &c->account->limits;
+    const struct rb_js_limits *limits = rb_js_limits_of(c->account, config->num_replicas);
     int64_t cap = config->storage == RB_JS_MEMORY ? limits->memory_max_stream_bytes
                                                   : limits->storage_max_stream_bytes;
+    if (!rb_js_has_limits(c->account, config->num_replicas)) {
+        return refused(c, RB_JS_E_NO_LIMITS);
+    }
     if (limits->max_bytes_required && config->max_bytes <= 0) {
         return refused(c, RB_JS_E_MAX_BYTES_REQUIRED);
     }
@@ -540,7 +544,7 @@ bool rb_js_stream_count_check(const struct rb_js_account *account,
                               const struct rb_js_stream_config *config, int64_t others,
                               struct rb_js_error *error)
 {
-    const struct rb_js_limits *limits = &account->limits;
+    const struct rb_js_limits *limits = rb_js_limits_of(account, config->num_replicas);
     if (limits->max_streams > 0 && others >= limits->max_streams) {
         return rb_js_error_set(error, RB_JS_E_MAX_STREAMS, NULL);
     }
@@ -556,7 +560,6 @@ bool rb_js_stream_room_check(const struct rb_js_account *account,
                              const struct rb_js_stream_config *before, int64_t reserved_bytes,
                              struct rb_js_error *error)
 {
-    const struct rb_js_limits *limits = &account->limits;
     const struct rb_js *js = account->js;
     bool memory = config->storage == RB_JS_MEMORY;
     int64_t more = config->max_bytes;
@@ -565,7 +568,7 @@ bool rb_js_stream_room_check(const struct rb_js_account *account,
     } else if (more <= 0) {
         more = 1; /* a stream without a limit needs some room */
     }
-    int64_t account_limit = memory ? limits->max_memory : limits->max_storage;
+    int64_t account_limit = rb_js_bytes_limit(account, config->num_replicas, memory);
     int64_t server_limit = memory ? js->settings->max_memory : js->settings->max_storage;
     int64_t server_now =
         atomic_load_explicit(memory ? &js->shared->reserved_memory : &js->shared->reserved_storage,

@@ -9,6 +9,7 @@
 #include "core/conn/conn.h"
 #include "core/conn/codec.h"
 #include "core/conn/visit.h"
+#include "jwt/user.h"
 #include "server/shard/closed.h"
 #include "server/shard/shard.h"
 #include "server/collect/report.h"
@@ -85,12 +86,18 @@ void rb_conn_describe(const struct rb_conn *conn, struct rb_report_conn *out)
         out->lang = about->lang;
         out->version = about->version;
     }
+    if (conn->claims != NULL) {
+        out->name_tag = rb_account_label(conn->account);
+        out->issuer_key = conn->claims->jwt.issuer;
+        out->tags_json = conn->claims->tags_json;
+        out->jwt = rb_jwt_user_shown(conn->claims);
+    }
 }
 
 static void keep_texts(struct rb_report *report, struct rb_report_conn *out)
 {
-    struct rb_slice *texts[] = { &out->name,         &out->lang, &out->version,
-                                 &out->account_name, &out->user, &out->proxy_key };
+    struct rb_slice *texts[] = RB_REPORT_CONN_TEXTS(out);
+    out->jwt.len = report->request.conn_auth ? out->jwt.len : 0;
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         *texts[i] = rb_report_text(report, *texts[i]);
     }
@@ -250,7 +257,7 @@ static uint32_t copy_open(struct rb_report *report, struct rb_collect *collect,
     }
     rb_conn_describe(conn, out);
     keep_texts(report, out);
-    if (report->request.conn_certs) {
+    if (report->request.conn_auth) {
         copy_certs(report, conn, out);
     }
     if (report->request.conn_subs && conn->subs.count > 0 && !report->incomplete) {

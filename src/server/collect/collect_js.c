@@ -189,6 +189,7 @@ static void copy_account(struct rb_report *report, struct rb_js_account *account
     }
     *to = (struct rb_report_js_account){
         .name = rb_report_text(report, account->account->name),
+        .label = rb_report_text(report, rb_account_label(account->account)),
         .memory = account->ledger->bytes[true],
         .storage = account->ledger->bytes[false],
         .max_memory = account->limits.max_memory,

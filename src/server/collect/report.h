@@ -123,7 +123,7 @@ struct rb_report_stream {
 };
 /** JetStream of one account. */
 struct rb_report_js_account {
-    struct rb_slice name;
+    struct rb_slice name, label; /* label: rb_account_label() */
     int64_t memory, storage, max_memory, max_storage;
     uint64_t api_total, api_errors, stream_count, consumer_count;
     uint64_t led_streams, led_consumers;
@@ -139,7 +139,7 @@ enum { RB_CONNS_OPEN = 1, RB_CONNS_CLOSED = 2 };
 struct rb_report_request {
     uint32_t conns; /* RB_CONNS_*; 0: no connections */
     bool conn_subs; /* with their subscriptions */
-    bool conn_certs;
+    bool conn_auth;
     uint64_t cid;         /* only this one; 0: all */
     int64_t conn_account; /* id; -1: all */
     bool accounts;

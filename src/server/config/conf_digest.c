@@ -37,9 +37,11 @@ static void digest_string(struct digest *digest, struct rb_slice text)
 {
     digest_text(digest, "\"");
     for (size_t i = 0; i < text.len;) {
-        uint8_t piece[RB_JSON_CHAR_MAX];
+        uint8_t piece[512];
         struct rb_writer writer = rb_writer_over(piece, sizeof(piece));
-        i += rb_json_char(&writer, text.ptr + i, text.len - i);
+        while (i < text.len && rb_writer_len(&writer) + RB_JSON_CHAR_MAX <= sizeof(piece)) {
+            i += rb_json_char(&writer, text.ptr + i, text.len - i);
+        }
         digest_bytes(digest, piece, rb_writer_len(&writer));
     }
     digest_text(digest, "\"");

@@ -178,6 +178,13 @@ static const struct rb_option top_options[] = {
     { "accounts", LATER(accounts) },
     { "mappings maps", LATER(mappings) },
     { "no_auth_user", CALL(note_no_auth_user) },
+    { "operator operators root roots root_operator root_operators", LATER(operators) },
+    { "trusted_keys trusted", LATER(trusted_keys) },
+    { "default_sentinel", LATER(default_sentinel) },
+    { "resolver account_resolver accounts_resolver", LATER(resolver) },
+    { "resolver_tls", LATER(resolver_tls) },
+    { "resolver_preload", LATER(preload) },
+    { "resolver_pinned_accounts", LATER(pinned_accounts) },
     { "system_account system", LATER(system_account) },
     { "no_system_account no_system no_sys_acc", FIELD(BOOL, no_system_account) },
     { "websocket ws", CALL(rb_load_websocket) },
@@ -203,11 +210,6 @@ static const struct rb_option top_options[] = {
     { "ocsp ocsp_cache", OFF(BOOL) },
     { "prof_port", OFF(INT) },
     { "mqtt", RB_OPTION_OFF_EMPTY },
-    { "operator operators root roots root_operator root_operators trusted_keys trusted",
-      RB_OPTION_OFF_EMPTY },
-    { "default_sentinel", OFF(TEXT) },
-    { "resolver account_resolver accounts_resolver", RB_OPTION_REFUSED },
-    { "resolver_tls resolver_preload resolver_pinned_accounts", RB_OPTION_OFF_EMPTY },
     { NULL },
 };
 
@@ -250,6 +252,7 @@ static void read_blocks(struct rb_load *load)
             "missing 'cert_file' in TLS configuration: without a certificate no client can "
             "connect, unless allow_non_tls is true");
     }
+    rb_load_operator(load);
     if (!rb_load_accounts_declare(load)) {
         return;
     }
@@ -272,6 +275,8 @@ static void read_blocks(struct rb_load *load)
     if (load->errors.count > 0) {
         return; /* a wrong user must not be reported as missing, too */
     }
+    rb_load_check_callout(load);
+    rb_load_operator_accounts(load);
     if (blocks->no_auth_user != NULL) {
         load->policy->login.no_auth_user = find_no_auth_user(load, blocks->no_auth_user);
     }

@@ -87,6 +87,28 @@ struct rb_config_gateway {
     struct rb_tls_config *remote_tls; /* one for each of options.remotes; not set: `tls` */
 };
 
+enum rb_resolver_type { RB_RESOLVER_MEMORY, RB_RESOLVER_URL, RB_RESOLVER_FULL, RB_RESOLVER_CACHE };
+
+struct rb_preload {
+    struct rb_slice account, token;
+};
+
+/** Where a server in operator mode gets the JWTs of accounts. */
+struct rb_config_resolver {
+    enum rb_resolver_type type;
+    const char *url, *dir;
+    int64_t limit; /* of the files in `dir`; 0: none */
+    uint64_t ttl_ns, interval_ns, timeout_ns;
+    bool allow_delete, hard_delete;
+    struct rb_tls_config tls;
+    const struct rb_preload *preloads; /* by account */
+    uint32_t preload_count;
+};
+
+/** Returns the preloaded JWT of an account; empty: there is none. */
+struct rb_slice rb_config_preload(const struct rb_config_resolver *resolver,
+                                  struct rb_slice account);
+
 struct rb_flags; /* args.c: what the command line gave */
 struct rb_cluster_options;
 
@@ -104,6 +126,7 @@ struct rb_config_lists {
     const struct rb_config_dpdk *dpdk; /* NULL: another transport */
     struct rb_config_leaf *leaf;       /* NULL: none */
     struct rb_config_gateway *gateway; /* NULL: none */
+    const struct rb_config_resolver *resolver; /* NULL: no operator mode */
     /** default_js_domain: accounts, and the domain of each. */
     const struct rb_slice *js_domain_accounts, *js_domains;
     uint32_t js_domain_count;

@@ -107,7 +107,10 @@ bool rb_load_accounts_declare(struct rb_load *load)
         return false;
     }
     bool have_system = !load->config->no_system_account;
-    if (wanted != NULL && wanted->value->kind != RB_CONF_TEXT) {
+    if (load->operator_system.len > 0) {
+        system = load->operator_system;
+        have_system = true;
+    } else if (wanted != NULL && wanted->value->kind != RB_CONF_TEXT) {
         rb_load_error(load, wanted, "system account name must be a string");
     } else if (wanted != NULL && wanted->value->text.len > 0) {
         system = wanted->value->text;

@@ -62,7 +62,7 @@ void rb_load_authorization(struct rb_load *load, const struct rb_conf_entry *ent
         { "default_permissions default_permission permissions",
           CALL_ON(rb_load_set_permissions, permissions) },
         { "proxy_required", CALL(read_proxy_required) },
-        { "auth_callout auth_hook", RB_OPTION_REFUSED },
+        { "auth_callout auth_hook", CALL(rb_load_callout) },
         { NULL },
     };
     struct rb_config *config = load->config;
@@ -82,7 +82,12 @@ void rb_load_authorization(struct rb_load *load, const struct rb_conf_entry *ent
         /* A password alone requires no login: mostly it is a variable of that name. */
         config->pass[0] = 0;
     }
-    if (named && auth.token.len > 0) {
+    if (load->policy->trust != NULL && users) {
+        rb_load_error(load, entry, "operators do not allow users to be configured directly");
+    } else if (load->policy->trust != NULL && (named || auth.token.len > 0)) {
+        rb_load_no_effect(load, entry,
+                          "in operator mode each client needs a JWT, not its user or token");
+    } else if (named && auth.token.len > 0) {
         rb_load_error(load, entry, "Cannot have a user/pass and token");
     } else if (auth.user.len > 0 && users) {
         rb_load_error(load, entry, "Can not have a single user/pass and a users array");

@@ -556,6 +556,7 @@ enum rb_err rb_config_diff(const struct rb_config *running, const struct rb_conf
     if (!check_fields(running, wanted, error) || !check_dpdk(running, wanted, error) ||
         !check_policy(running, wanted, error) || !check_tls(running, wanted, error) ||
         !check_websocket(running, wanted, error) || !check_jetstream(running, wanted, error) ||
+        !rb_diff_check_operator(running, wanted, error) ||
         !rb_diff_check_links(running, wanted, error) || !check_cluster(running, wanted, error)) {
         return RB_ERR_UNSUPPORTED;
     }

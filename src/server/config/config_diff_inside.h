@@ -53,3 +53,7 @@ bool rb_diff_check_links(const struct rb_config *a, const struct rb_config *b, c
 /** Call last: it fills the lines that are left. */
 void rb_diff_note_links(const struct rb_config *a, const struct rb_config *b,
                         struct rb_config_changes *changes);
+
+/* config_diff_operator.c */
+/** Refuses a change of operators, of the resolver's type or directory, or of the auth callout. */
+bool rb_diff_check_operator(const struct rb_config *a, const struct rb_config *b, char *error);

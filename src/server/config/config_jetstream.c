@@ -309,15 +309,15 @@ static void check_default_domain(struct rb_load *load, const struct rb_conf_entr
                                  const char *domain)
 {
     int32_t account = rb_load_find_account(load, entry->key);
-    if (account < 0) {
+    if (account < 0 && load->policy->trust == NULL) {
         rb_load_error(load, entry,
                       "in non operator mode, `default_js_domain` references non existing account "
                       "\"%.*s\"",
                       RB_KEY(entry));
-    } else if (account == load->policy->system_account) {
+    } else if (account >= 0 && account == load->policy->system_account) {
         rb_load_error(load, entry, "system account \"%.*s\" can not be in default_js_domain",
                       RB_KEY(entry));
-    } else if (domain[0] != 0 && load->accounts[account].jetstream != NULL) {
+    } else if (account >= 0 && domain[0] != 0 && load->accounts[account].jetstream != NULL) {
         rb_load_error(load, entry,
                       "default_js_domain contains account name \"%.*s\" with enabled JetStream",
                       RB_KEY(entry));

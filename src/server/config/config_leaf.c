@@ -25,7 +25,7 @@ const char *rb_load_local_account(struct rb_load *load, const struct rb_conf_ent
     if (!rb_load_slice(load, entry, &name) || name.len == 0) {
         return "$G";
     }
-    if (rb_load_find_account(load, name) < 0) {
+    if (load->policy->trust == NULL && rb_load_find_account(load, name) < 0) {
         rb_load_error(load, entry, "cannot find local account \"%.*s\" specified in leafnode %s",
                       RB_S_ARG(name), what);
     }
@@ -59,6 +59,10 @@ static void read_users(struct rb_load *load, const struct rb_conf_entry *entry,
 {
     if (!rb_load_expect(load, entry, RB_CONF_ARRAY, "Expected users field to be an array, got")) {
         return;
+    }
+    if (load->policy->trust != NULL && entry->value->count > 0) {
+        rb_load_error(load, entry,
+                      "operator mode does not allow specifying users in leafnode config");
     }
     struct rb_leaf_user *users = rb_load_take(load, entry->value->count * sizeof(*users));
     uint32_t count = 0;

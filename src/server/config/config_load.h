@@ -10,6 +10,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "auth/nkey.h"
+#include "jwt/token.h"
 #include "ringbus/mem.h"
 #include "server/config/conf.h"
 #include "server/config/config.h"
@@ -35,6 +37,8 @@ struct rb_load_blocks {
     const struct rb_conf_entry *accounts, *authorization, *mappings, *no_auth_user;
     const struct rb_conf_entry *websocket_no_auth_user, *system_account;
     const struct rb_conf_entry *leafnodes, *leaf, *gateway, *default_js_domain;
+    const struct rb_conf_entry *operators, *trusted_keys, *default_sentinel, *jwt_cookie;
+    const struct rb_conf_entry *resolver, *resolver_tls, *preload, *pinned_accounts;
     const struct rb_conf_entry *tls_without_cert; /* needs allow_non_tls */
     /** Needs a websocket block without a port. */
     const struct rb_conf_entry *websocket_tls_without_cert;
@@ -59,7 +63,8 @@ struct rb_load {
     struct rb_load_blocks blocks;
     struct rb_load_messages warnings, errors;
     bool out_of_memory;
-    bool system_named; /* the file declares the system account */
+    bool system_named;               /* the file declares the system account */
+    struct rb_slice operator_system; /* the system account's key in operator mode; empty: none */
     bool store_dir_named;
     bool closed;     /* files named in the text are not opened */
     bool mutual_tls; /* the tls block being read is one of routes or gateways */
@@ -234,6 +239,22 @@ int32_t rb_load_find_account(const struct rb_load *load, struct rb_slice name);
  * account that is not in the file. -1: unknown.
  */
 int32_t rb_load_account_named(const struct rb_load *load, struct rb_slice name);
+
+/* config_operator.c, config_resolver.c, config_callout.c */
+/** Reads the keys of operator mode; call before the accounts are declared. */
+void rb_load_operator(struct rb_load *load);
+/** Adds a placeholder for each account that routes and leaf nodes name; call after their blocks. */
+void rb_load_operator_accounts(struct rb_load *load);
+/** `url`: of the operator's account server, for a file without a resolver; empty: none. */
+void rb_load_resolver(struct rb_load *load, struct rb_slice url);
+/** True for the names of the memory resolver. */
+bool rb_load_is_memory(struct rb_slice type);
+/** Reads public keys of one kind: a text, or an array of them. `words` begin the error. */
+struct rb_jwt_texts rb_load_keys(struct rb_load *load, const struct rb_conf_entry *entry,
+                                 enum rb_nkey_kind kind, const char *words);
+rb_load_setter rb_load_callout;
+/** Checks the callout's accounts and users; call after all users are read. */
+void rb_load_check_callout(struct rb_load *load);
 
 /* config_users.c */
 /** Reads users of a block; errors between users (a name twice) name the place of `told_at`. */

@@ -13,9 +13,6 @@
 #include "auth/nkey.h"
 #include "proto/subject.h"
 
-#define RESPONSES_MAX_DEFAULT 1
-#define RESPONSES_TTL_DEFAULT_NS ((int64_t)(120 * RB_SECOND_NS))
-
 /* ------------------------------------------------------------------ permissions */
 
 /**
@@ -131,7 +128,7 @@ static void read_responses_max(struct rb_load *load, const struct rb_conf_entry 
     struct rb_permissions *permissions = base;
     int64_t count;
     if (rb_load_int(load, entry, &count)) {
-        permissions->responses_max = count < 0 ? -1 : count == 0 ? RESPONSES_MAX_DEFAULT : count;
+        permissions->responses_max = count < 0 ? -1 : count == 0 ? RB_RESPONSES_MAX_DEFAULT : count;
     }
 }
 
@@ -147,7 +144,7 @@ static void read_responses_ttl(struct rb_load *load, const struct rb_conf_entry 
     } else if (!rb_config_parse_duration(text, &ns, problem, sizeof(problem))) {
         rb_load_error(load, entry, "error parsing expires: %s", problem);
     } else {
-        permissions->responses_ttl_ns = ns < 0 ? -1 : ns == 0 ? RESPONSES_TTL_DEFAULT_NS : ns;
+        permissions->responses_ttl_ns = ns < 0 ? -1 : ns == 0 ? RB_RESPONSES_TTL_DEFAULT_NS : ns;
     }
 }
 
@@ -188,8 +185,8 @@ const struct rb_permissions *rb_load_permissions(struct rb_load *load,
     if (permissions == NULL) {
         return NULL;
     }
-    permissions->responses_max = RESPONSES_MAX_DEFAULT;
-    permissions->responses_ttl_ns = RESPONSES_TTL_DEFAULT_NS;
+    permissions->responses_max = RB_RESPONSES_MAX_DEFAULT;
+    permissions->responses_ttl_ns = RB_RESPONSES_TTL_DEFAULT_NS;
     rb_load_fields(load, entry->value, options, permissions, "parsing permissions");
     if (permissions->responses) {
         permissions->publish_allow.set = true; /* only responses, unless a list was given */

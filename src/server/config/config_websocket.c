@@ -137,10 +137,8 @@ static void set_ws_cookie(struct rb_load *load, const struct rb_conf_entry *entr
     }
     const char *name = (const char *)text.ptr;
     if (rb_load_is_key(entry, "jwt_cookie")) {
-        rb_load_error(load, entry,
-                      "trusted operators or trusted keys configuration is required for JWT "
-                      "authentication via cookie \"%s\"",
-                      name);
+        lists->ws_jwt_cookie = name;
+        load->blocks.jwt_cookie = entry;
     } else if (rb_load_is_key(entry, "user_cookie")) {
         lists->ws_user_cookie = name;
     } else if (rb_load_is_key(entry, "pass_cookie")) {

@@ -63,7 +63,24 @@ struct rb_jetstream_part {
 
 /* Calls from the homes */
 
-static bool limits_of(void *ctx, uint32_t id, struct rb_js_limits *ret_limits)
+_Static_assert(RB_JS_TIERS == RB_POLICY_TIERS, "one for each number of replicas");
+
+static struct rb_js_limits copy_limits(const struct rb_policy_jetstream *own)
+{
+    return (struct rb_js_limits){
+        .max_memory = own->max_memory,
+        .max_storage = own->max_storage,
+        .max_streams = own->max_streams,
+        .max_consumers = own->max_consumers,
+        .max_ack_pending = own->max_ack_pending,
+        .memory_max_stream_bytes = own->memory_max_stream_bytes,
+        .storage_max_stream_bytes = own->storage_max_stream_bytes,
+        .max_bytes_required = own->max_bytes_required,
+        .tier_mask = own->tier_mask,
+    };
+}
+
+static bool limits_of(void *ctx, uint32_t id, struct rb_js_limits ret_limits[1 + RB_JS_TIERS])
 {
     const struct home *home = ctx;
     struct rb_core *core = home->part->core;
@@ -76,16 +93,10 @@ static bool limits_of(void *ctx, uint32_t id, struct rb_js_limits *ret_limits)
     if (own == NULL) {
         return false;
     }
-    *ret_limits = (struct rb_js_limits){
-        .max_memory = own->max_memory,
-        .max_storage = own->max_storage,
-        .max_streams = own->max_streams,
-        .max_consumers = own->max_consumers,
-        .max_ack_pending = own->max_ack_pending,
-        .memory_max_stream_bytes = own->memory_max_stream_bytes,
-        .storage_max_stream_bytes = own->storage_max_stream_bytes,
-        .max_bytes_required = own->max_bytes_required,
-    };
+    ret_limits[0] = copy_limits(own);
+    for (uint32_t tier = 0; own->tiers != NULL && tier < RB_JS_TIERS; tier++) {
+        ret_limits[1 + tier] = copy_limits(&own->tiers[tier]);
+    }
     return true;
 }
 

@@ -102,14 +102,14 @@ void rb_monitor_sum(const struct rb_monitor_view *view, struct rb_monitor_totals
 
 int64_t rb_doc_account_id(const struct rb_monitor_view *view, const char *name)
 {
-    const struct rb_policy *policy = view->config->policy;
+    const struct rb_policy *policy = rb_view_accounts(view);
     int32_t index = rb_policy_account_by_name(policy, rb_slice_text(name));
     return index < 0 ? -1 : (int64_t)policy->accounts[index].id;
 }
 
 struct rb_slice rb_doc_account_name(const struct rb_monitor_view *view, uint32_t id)
 {
-    const struct rb_policy *policy = view->config->policy;
+    const struct rb_policy *policy = rb_view_accounts(view);
     for (uint32_t i = 0; i < policy->account_count; i++) {
         if (policy->accounts[i].id == id) {
             return policy->accounts[i].name;
@@ -160,7 +160,7 @@ bool rb_doc_account_sum(const struct rb_report *report, int64_t id,
 
 struct rb_report_account *rb_doc_account_sums(const struct rb_monitor_view *view)
 {
-    const struct rb_policy *policy = view->config->policy;
+    const struct rb_policy *policy = rb_view_accounts(view);
     const struct rb_report *report = view->report;
     struct rb_report_account *sums = calloc((size_t)policy->account_count + 1, sizeof(*sums));
     uint32_t *index_of = calloc(RB_ACCOUNTS_MAX, sizeof(*index_of)); /* by slot */
@@ -248,7 +248,7 @@ static bool plan_connz(const struct rb_monitor_view *view, const struct rb_doc_o
     request->conn_subs =
         options->subs || options->subs_detail || options->filter_subject[0] != '\0';
     request->leafs = (request->conns & RB_CONNS_OPEN) != 0;
-    request->conn_certs = options->auth;
+    request->conn_auth = options->auth;
     request->cid = options->cid;
     if (options->account[0] != '\0') {
         request->conn_account = rb_doc_account_id(view, options->account);

@@ -157,6 +157,8 @@ struct rb_slice rb_page_dashboard(void);
 void rb_doc_head(const struct rb_monitor_view *view, struct rb_json_out *json); /* server_id, now */
 /** An object without members under `key`. */
 void rb_doc_empty(struct rb_json_out *json, const char *key);
+/** The claims of a token that has been checked, as a value. */
+void rb_doc_claims(struct rb_json_out *json, struct rb_slice token);
 /** Members "tags" and "metadata", where there are any. */
 void rb_doc_tags(struct rb_json_out *json, const struct rb_config_lists *lists);
 

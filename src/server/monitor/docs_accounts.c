@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "proto/subject.h"
+#include "jwt/account.h"
 #include "server/monitor/docs.h"
 
 #define SUBJECT_BYTES_MAX 65536
@@ -43,6 +44,9 @@ static void add_export(const struct rb_policy *policy, const struct rb_export *e
     rb_json_out_object(json);
     rb_json_out_set_string(json, "subject", exported->subject);
     rb_json_out_set_text(json, "type", exported->service ? "service" : "stream");
+    rb_json_out_opt_bool(json, "token_req",
+                         exported->restricted && exported->account_token_position == 0 &&
+                             policy->accounts[0].claims != NULL);
     if (exported->service) {
         rb_json_out_set_text(json, "response_type", response_text(exported->response));
         set_latency(json, "service_latency", exported);
@@ -233,15 +237,39 @@ static void set_mappings(const struct rb_policy_account *account, struct rb_json
 static bool has_jetstream(const struct rb_monitor_view *view,
                           const struct rb_policy_account *account)
 {
-    const struct rb_policy *policy = view->config->policy;
+    const struct rb_policy *policy = rb_view_accounts(view);
     return view->jetstream.enabled &&
            rb_policy_jetstream_of(policy, (uint32_t)(account - policy->accounts)) != NULL;
+}
+
+static void set_claims(const struct rb_jwt_account *claims, struct rb_json_out *json)
+{
+    const struct rb_jwt *jwt = &claims->jwt;
+    rb_json_out_set_string(json, "jwt", jwt->text);
+    rb_json_out_set_string(json, "issuer_key", jwt->issuer);
+    rb_json_out_opt_strings(json, "tags", jwt->tags.items, jwt->tags.count);
+    rb_json_out_key(json, "decoded_jwt");
+    rb_doc_claims(json, jwt->text);
+    if (claims->revocations != NULL) {
+        rb_json_out_set_object(json, "revoked_user");
+        for (uint32_t i = 0; i < claims->revocations->count; i++) {
+            const struct rb_jwt_revocation *revocation = &claims->revocations->items[i];
+            char text[RB_TIME_TEXT_MAX];
+            rb_json_out_key_slice(json, revocation->key);
+            rb_json_out_string(json, rb_slice_text(rb_time_text(
+                                         (uint64_t)revocation->until_s * 1000000000, true, text)));
+        }
+        rb_json_out_object_end(json);
+    }
 }
 
 static void write_detail(const struct rb_monitor_view *view,
                          const struct rb_policy_account *account, struct rb_json_out *json)
 {
-    const struct rb_policy *policy = view->config->policy;
+    const struct rb_policy *policy = rb_view_accounts(view);
+    const struct rb_policy *own =
+        view->resolved == NULL ? policy : policy->parts[account - policy->accounts];
+    const struct rb_jwt_account *claims = account->claims;
     struct rb_report_account sum;
     (void)rb_doc_account_sum(view->report, account->id, &sum);
     bool is_system =
@@ -250,8 +278,12 @@ static void write_detail(const struct rb_monitor_view *view,
     rb_json_out_set_string(json, "account_name", account->name);
     rb_json_out_set_time(json, "update_time", view->config_load_wall_ns, false);
     rb_json_out_opt_bool(json, "is_system", is_system);
-    rb_json_out_set_bool(json, "expired", false);
-    rb_json_out_set_bool(json, "complete", true);
+    rb_json_out_set_bool(
+        json, "expired",
+        claims != NULL &&
+            rb_jwt_has_expired(&claims->jwt, (int64_t)(view->now_wall_ns / 1000000000)));
+    rb_json_out_set_bool(json, "complete",
+                         claims == NULL || claims->import_count == account->import_count);
     rb_json_out_set_bool(json, "jetstream_enabled", has_jetstream(view, account));
     rb_json_out_set_uint(json, "leafnode_connections", sum.leafnodes);
     rb_json_out_set_uint(json, "client_connections", sum.conns);
@@ -260,18 +292,21 @@ static void write_detail(const struct rb_monitor_view *view,
     if (account->export_count > 0) {
         rb_json_out_set_array(json, "exports");
         for (uint32_t i = 0; i < account->export_count; i++) {
-            add_export(policy, &account->exports[i], json);
+            add_export(own, &account->exports[i], json);
         }
         rb_json_out_array_end(json);
     }
     if (account->import_count > 0) {
         rb_json_out_set_array(json, "imports");
         for (uint32_t i = 0; i < account->import_count; i++) {
-            add_import(policy, &account->imports[i], json);
+            add_import(own, &account->imports[i], json);
         }
         rb_json_out_array_end(json);
     }
-    rb_json_out_set_string(json, "name_tag", account->name);
+    if (claims != NULL) {
+        set_claims(claims, json);
+    }
+    rb_json_out_set_string(json, "name_tag", rb_jwt_account_label(account));
     rb_json_out_set_object(json, "sublist_stats");
     rb_doc_sublist_stats(json, &sum);
     rb_json_out_object_end(json);
@@ -281,7 +316,7 @@ static void write_detail(const struct rb_monitor_view *view,
 bool rb_doc_account_info(const struct rb_monitor_view *view, const char *name,
                          struct rb_json_out *json, struct rb_doc_error *error)
 {
-    const struct rb_policy *policy = view->config->policy;
+    const struct rb_policy *policy = rb_view_accounts(view);
     int32_t index = rb_policy_account_by_name(policy, rb_slice_text(name));
     if (index < 0) {
         return rb_doc_fail(error, 400, "Account %s does not exist", name);
@@ -293,7 +328,7 @@ bool rb_doc_account_info(const struct rb_monitor_view *view, const char *name,
 bool rb_doc_accountz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                      struct rb_json_out *json, struct rb_doc_error *error)
 {
-    const struct rb_policy *policy = view->config->policy;
+    const struct rb_policy *policy = rb_view_accounts(view);
     int32_t index = -1;
     if (options->account[0] != '\0') {
         index = rb_policy_account_by_name(policy, rb_slice_text(options->account));
@@ -339,7 +374,7 @@ static bool is_asked(const struct rb_doc_options *options, struct rb_slice name)
 bool rb_doc_accstatz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                      struct rb_json_out *json, struct rb_doc_error *error)
 {
-    const struct rb_policy *policy = view->config->policy;
+    const struct rb_policy *policy = rb_view_accounts(view);
     struct rb_report_account *sums = rb_doc_account_sums(view);
     if (sums == NULL) {
         return rb_doc_fail(error, 500, "out of memory");
@@ -356,7 +391,7 @@ bool rb_doc_accstatz(const struct rb_monitor_view *view, const struct rb_doc_opt
         }
         rb_json_out_object(json);
         rb_json_out_set_string(json, "acc", account->name);
-        rb_json_out_set_string(json, "name", account->name);
+        rb_json_out_set_string(json, "name", rb_jwt_account_label(account));
         rb_json_out_set_uint(json, "conns", sum.conns);
         rb_json_out_set_uint(json, "leafnodes", sum.leafnodes);
         rb_json_out_set_uint(json, "total_conns", sum.conns + sum.leafnodes);

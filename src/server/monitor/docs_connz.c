@@ -210,7 +210,14 @@ void rb_doc_conn(const struct rb_monitor_view *view, struct rb_json_out *json,
     }
     rb_doc_sub_lists(json, conn, options);
     if (options->auth) {
-        rb_json_out_opt_string(json, "name_tag", conn->account_name);
+        rb_json_out_opt_string(json, "jwt", conn->jwt);
+        rb_json_out_opt_string(json, "issuer_key", conn->issuer_key);
+        rb_json_out_opt_string(json, "name_tag",
+                               conn->name_tag.len > 0 ? conn->name_tag : conn->account_name);
+    }
+    if (options->auth && conn->tags_json.len > 0) {
+        rb_json_out_key(json, "tags");
+        rb_json_out_raw(json, conn->tags_json);
     }
     rb_doc_proxy(json, conn);
     rb_json_out_object_end(json);

@@ -243,7 +243,7 @@ static void add_account(const struct rb_doc_options *options,
                         const struct rb_report_js_account *account, struct rb_json_out *json)
 {
     rb_json_out_object(json);
-    rb_json_out_set_string(json, "name", account->name);
+    rb_json_out_set_string(json, "name", account->label.len > 0 ? account->label : account->name);
     rb_json_out_set_string(json, "id", account->name);
     rb_json_out_set_int(json, "memory", account->memory);
     rb_json_out_set_int(json, "storage", account->storage);

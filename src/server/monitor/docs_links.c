@@ -172,7 +172,7 @@ static void set_interest(struct rb_json_out *json, const struct rb_report *repor
 static void set_accounts(const struct rb_monitor_view *view, struct rb_json_out *json, uint64_t cid,
                          const struct rb_doc_options *options)
 {
-    const struct rb_policy *policy = view->config->policy;
+    const struct rb_policy *policy = rb_view_accounts(view);
     const struct rb_report *report = view->report;
     int64_t only = report->request.sub_account;
     if (!report->request.gateway_accounts) {

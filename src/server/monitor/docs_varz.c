@@ -5,6 +5,8 @@
 #include <string.h>
 
 #include "cluster/members/options.h"
+#include "jwt/trust.h"
+#include "proto/json_read.h"
 
 #define NS_PER_S 1e9
 #define TLS_TIMEOUT_S 2.0 /* of routes, unless configured; shown without TLS, too */
@@ -320,6 +322,17 @@ static void set_requests(const struct rb_monitor_view *view, struct rb_json_out 
     rb_json_out_object_end(json);
 }
 
+void rb_doc_claims(struct rb_json_out *json, struct rb_slice token)
+{
+    uint8_t *text = malloc(token.len);
+    json_t *claims = text == NULL ? NULL : rb_json_load(rb_jwt_peek_claims(token, text));
+    char *clean = claims == NULL ? NULL : json_dumps(claims, JSON_COMPACT); /* in valid UTF-8 */
+    rb_json_out_raw(json, rb_slice_text(clean != NULL ? clean : "null"));
+    free(clean);
+    json_decref(claims);
+    free(text);
+}
+
 void rb_doc_tags(struct rb_json_out *json, const struct rb_config_lists *lists)
 {
     set_texts(json, "tags", lists->tags, lists->tag_count);
@@ -332,12 +345,29 @@ void rb_doc_tags(struct rb_json_out *json, const struct rb_config_lists *lists)
     }
 }
 
+static void set_operators(const struct rb_trust *trust, struct rb_json_out *json)
+{
+    rb_json_out_set_array(json, "trusted_operators_jwt");
+    for (uint32_t i = 0; i < trust->operator_count; i++) {
+        rb_json_out_string(json, trust->operators[i].jwt.text);
+    }
+    rb_json_out_array_end(json);
+    rb_json_out_set_array(json, "trusted_operators_claim");
+    for (uint32_t i = 0; i < trust->operator_count; i++) {
+        rb_doc_claims(json, trust->operators[i].jwt.text);
+    }
+    rb_json_out_array_end(json);
+}
+
 static void set_config(const struct rb_monitor_view *view, struct rb_json_out *json)
 {
     const struct rb_policy *policy = view->config->policy;
     rb_json_out_set_time(json, "config_load_time", view->config_load_wall_ns, false);
     rb_json_out_set_text(json, "config_digest", view->config->config_digest);
     rb_doc_tags(json, view->config->lists);
+    if (policy->trust != NULL && policy->trust->operator_count > 0) {
+        set_operators(policy->trust, json);
+    }
     if (policy->system_account >= 0) {
         rb_json_out_opt_string(json, "system_account",
                                policy->accounts[policy->system_account].name);

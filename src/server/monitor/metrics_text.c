@@ -284,7 +284,7 @@ static void add_accstatz(const struct rb_monitor_view *view, struct rb_text *out
                                          "sent_messages",       "sent_bytes",
                                          "received_messages",   "received_bytes",
                                          "slow_consumers" };
-    const struct rb_policy *policy = view->config->policy;
+    const struct rb_policy *policy = rb_view_accounts(view);
     struct rb_report_account *sums = rb_doc_account_sums(view);
     if (sums == NULL) {
         out->failed = true;

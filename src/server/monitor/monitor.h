@@ -94,7 +94,8 @@ struct rb_monitor_remote {
 
 struct rb_monitor_view {
     /* Identity and time */
-    const struct rb_config *config; /* sealed: policy and lists are there */
+    const struct rb_config *config;   /* sealed: policy and lists are there */
+    const struct rb_policy *resolved; /* in operator mode: rb_node_accounts_hold(); else NULL */
     const char *server_id, *server_name;
     const char *version;         /* the nats-server release whose behaviour ringbus follows */
     const char *ringbus_version; /* ringbus's own release */
@@ -129,6 +130,12 @@ struct rb_monitor_view {
     /* The report from `collect`; NULL before. Accounts are one entry per shard and account. */
     const struct rb_report *report;
 };
+
+/** The policy that has the accounts in use. */
+static inline const struct rb_policy *rb_view_accounts(const struct rb_monitor_view *view)
+{
+    return view->resolved != NULL ? view->resolved : view->config->policy;
+}
 
 /** The origin of views: the node, or a test. All calls on one thread at a time. */
 struct rb_monitor_source {

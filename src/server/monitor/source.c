@@ -37,9 +37,10 @@ struct source {
     uint32_t shard_count;
     struct rb_monitor_shard *shards;
     struct rb_top_subject (*tops)[RB_TOP_ENTRIES];
-    struct glance **glances; /* of the open view, as the next three */
+    struct glance **glances; /* of the open view, as the next five */
     const struct rb_config *config;
     const struct rb_core_settings *settings;
+    const struct rb_policy *resolved;
     struct rb_monitor_remote *remotes;
     struct rb_report *report;
     char host[RB_CONFIG_TEXT_MAX];
@@ -214,6 +215,8 @@ static void source_close(void *ctx, struct rb_monitor_view *view)
     source->remotes = NULL;
     rb_node_config_release(source->config);
     rb_core_settings_release(source->settings);
+    rb_policy_release(source->resolved);
+    source->resolved = NULL;
     source->config = NULL;
     source->settings = NULL;
     *view = (struct rb_monitor_view){ 0 };
@@ -300,9 +303,12 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
         view->port = (uint16_t)atomic_load(&rb_node_shared(node)->port);
     }
     view->ws_port = (uint16_t)atomic_load(&rb_node_shared(node)->ws_port);
+    if (source->config->policy->trust != NULL) {
+        view->resolved = source->resolved = rb_node_accounts_hold(node);
+    }
     fill_cluster(source, view);
     if (rb_node_shared(node)->jetstream != NULL) {
-        rb_jetstream_view(rb_node_shared(node)->jetstream, source->config->policy,
+        rb_jetstream_view(rb_node_shared(node)->jetstream, rb_view_accounts(view),
                           &view->jetstream);
     }
     enum rb_err err = fill_links(source, view);

@@ -42,10 +42,14 @@ static enum rb_err make_id(struct rb_node *node)
 {
     struct rb_env env;
     rb_env_init_system(&env);
-    enum rb_err err = rb_nkey_server_id(&env, node->shared.server_id);
-    if (err != RB_OK) {
-        return err;
+    struct rb_server_keys *keys = &node->shared.keys;
+    if (rb_nkey_generate(&env, RB_NKEY_SERVER, &keys->identity) != RB_OK ||
+        rb_nkey_generate(&env, RB_NKEY_CURVE, &keys->curve) != RB_OK) {
+        return RB_ERR_MEMORY;
     }
+    rb_nkey_encode_public(RB_NKEY_SERVER, keys->identity.public_key, keys->id);
+    rb_nkey_encode_public(RB_NKEY_CURVE, keys->curve.public_key, keys->xkey);
+    memcpy(node->shared.server_id, keys->id, sizeof(keys->id));
     (void)snprintf(node->shared.server_name, sizeof(node->shared.server_name), "%s",
                    node->current->config.server_name[0] != '\0' ? node->current->config.server_name
                                                                 : node->shared.server_id);
@@ -256,10 +260,15 @@ static void free_node(struct rb_node *node)
     rb_leaf_table_destroy(node->shared.leaf_table);
     rb_gateway_table_destroy(node->shared.gateway_table);
     rb_node_config_release(node->jetstream_config);
+    rb_node_free_accounts(node);
     rb_account_table_deinit(&node->accounts);
+    rb_nkey_wipe(&node->shared.keys.identity);
+    rb_nkey_wipe(&node->shared.keys.curve);
     rb_node_config_release(&node->current->config);
     (void)pthread_mutex_destroy(&node->lock);
     (void)pthread_mutex_destroy(&node->reload_lock);
+    (void)pthread_mutex_destroy(&node->apply_lock);
+    (void)pthread_mutex_destroy(&node->resolved_lock);
     (void)pthread_cond_destroy(&node->changed);
     free(node->shards);
     free(node);
@@ -302,6 +311,8 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     node->cancel = options->cancel;
     (void)pthread_mutex_init(&node->lock, NULL);
     (void)pthread_mutex_init(&node->reload_lock, NULL);
+    (void)pthread_mutex_init(&node->apply_lock, NULL);
+    (void)pthread_mutex_init(&node->resolved_lock, NULL);
     rb_account_table_init(&node->accounts);
     rb_cond_init(&node->changed);
     const struct rb_config *config = &node->current->config;
@@ -422,11 +433,17 @@ enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
     error[0] = '\0';
     raise_file_limit(node);
     reserve_files(node);
-    enum rb_err err = start_jetstream(node, error);
+    enum rb_err err = node->shared.system->prepare_services(node->services, error);
+    if (err == RB_OK) {
+        err = start_jetstream(node, error);
+    }
     if (err == RB_OK) {
         err = start_threads(node, error);
     }
     node->quick_start = rb_cond_deadline(QUICK_START_NS);
+    if (err == RB_OK) {
+        node->shared.system->configure_services(node->services);
+    }
     if (err == RB_OK && node->host.up != NULL) {
         err = node->host.up(node->host.ctx, error);
     }
@@ -471,8 +488,6 @@ void rb_node_end(struct rb_node *node)
     rb_node_wake_all(node);
 }
 
-/* A question that publishes an event on shard 0. rb_node_announce then asks every shard an empty
- * one: shard 0 answers when it has sent its mail, the others when they have taken it. */
 static void announce_here(void *shard, void *arg)
 {
     rb_shard_announce(shard, *(const enum rb_node_event *)arg);
@@ -482,6 +497,17 @@ static void nothing(void *shard, void *arg)
 {
     (void)shard;
     (void)arg;
+}
+
+/* A shard answers the first question when it has published its mail, and the second when it has
+ * taken that of the others. */
+void rb_node_flush(struct rb_node *node)
+{
+    uint32_t count = node->shared.shard_count;
+    enum rb_err err = RB_OK;
+    for (uint32_t i = 0; i < 2 * count && err == RB_OK; i++) {
+        err = rb_node_ask(node, i % count, nothing, NULL, NULL, ANNOUNCE_NS);
+    }
 }
 
 void rb_node_announce(struct rb_node *node, enum rb_node_event event)
@@ -495,8 +521,8 @@ void rb_node_announce(struct rb_node *node, enum rb_node_event event)
     if (err != RB_ERR_TIMEOUT) {
         free(arg);
     }
-    for (uint32_t i = 0; i < node->shared.shard_count && err == RB_OK; i++) {
-        err = rb_node_ask(node, i, nothing, NULL, NULL, ANNOUNCE_NS);
+    if (err == RB_OK) {
+        rb_node_flush(node);
     }
 }
 

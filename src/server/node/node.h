@@ -12,7 +12,7 @@
 #include "server/config/config_diff.h"
 #include "server/shard/system.h"
 
-struct rb_core_stats;
+struct rb_account_update;
 struct rb_node;
 struct rb_node_shared;
 struct rb_auth_hook;
@@ -168,6 +168,21 @@ void rb_node_config_release(const struct rb_config *config); /* NULL is allowed 
  * Returns the shards' settings in force; give them back with rb_core_settings_release. Thread: any.
  */
 const struct rb_core_settings *rb_node_settings_hold(struct rb_node *node);
+/**
+ * Gives accounts the policies of their JWTs, whose first account they are, or ends them. Returns when
+ * every shard has done so and has told the others. Thread: any but a shard's.
+ */
+void rb_node_update_accounts(struct rb_node *node, struct rb_account_update *updates,
+                             uint32_t count);
+/**
+ * Returns a policy with a count that has all accounts in use; its parts are their own policies, in
+ * the same order. NULL: no memory. Thread: any. Only in operator mode.
+ */
+const struct rb_policy *rb_node_accounts_hold(struct rb_node *node);
+/** Returns the number of accounts in use whose JWT gives them JetStream. Thread: any. */
+uint32_t rb_node_resolved_with_jetstream(const struct rb_node *node);
+/** Returns when each shard has taken what the others had sent before. Thread: any but a shard's. */
+void rb_node_flush(struct rb_node *node);
 /** The address that the client listener is bound to. */
 const struct rb_addr *rb_node_addr(const struct rb_node *node);
 /** The server's id ("N" and 55 base32 characters). */

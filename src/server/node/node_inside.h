@@ -70,6 +70,13 @@ struct rb_node {
     _Atomic uint32_t stopped_count;
     pthread_mutex_t reload_lock; /* one reload at a time; also guards `settled` */
     bool settled;                /* no further reload: the host begins to stop */
+    pthread_mutex_t apply_lock;  /* shards take one reload or update of accounts at a time */
+    /* Accounts with a JWT (accounts.c) */
+    pthread_mutex_t resolved_lock;
+    const struct rb_policy **resolved; /* by slot; hold counts */
+    uint32_t resolved_cap;
+    _Atomic uint32_t resolved_with_jetstream;
+    const struct rb_policy *all_accounts; /* holds a count; NULL: it has to be made anew */
     pthread_t duck;
     bool have_duck;
 };
@@ -83,6 +90,9 @@ void rb_node_wake_all(struct rb_node *node);
 void rb_node_end(struct rb_node *node);
 /** Ends lame duck mode, if there is any, and its thread. */
 void rb_node_duck_join(struct rb_node *node);
+
+/* accounts.c */
+void rb_node_free_accounts(struct rb_node *node);
 
 /* node.c */
 /** Time of day. */

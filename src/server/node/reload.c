@@ -165,12 +165,15 @@ static enum rb_err reload_locked(struct rb_node *node, struct node_config *fresh
     }
     node->log->debug = now->debug;
     node->log->trace = now->trace;
+    pthread_mutex_lock(&node->apply_lock);
     apply_all(node, settings, now, &changes);
     pthread_mutex_lock(&node->lock);
     const struct rb_core_settings *old = node->shared.settings;
     node->shared.settings = settings;
     node->current = fresh;
     pthread_mutex_unlock(&node->lock);
+    pthread_mutex_unlock(&node->apply_lock);
+    node->shared.system->configure_services(node->services);
     rb_account_table_release_all(&node->accounts, old->policy);
     rb_core_settings_release(old);
     if (node->host.applied != NULL) {

@@ -187,6 +187,13 @@ static void set_options(struct rb_core_settings *settings, const struct rb_confi
         .tls_first = tls->set && tls->handshake_first,
         .tls_first_fallback_ns = (uint64_t)tls->handshake_first_fallback_ns,
     };
+    struct rb_slice *tags =
+        rb_arena_take(settings->arena, config->lists->tag_count * sizeof(*tags));
+    for (; tags != NULL && settings->tag_count < config->lists->tag_count; settings->tag_count++) {
+        tags[settings->tag_count] = rb_slice_text(config->lists->tags[settings->tag_count]);
+    }
+    settings->tags = tags;
+    settings->keys = &shared->keys;
     set_websocket(settings, config);
     set_info(settings, config, shared);
 }

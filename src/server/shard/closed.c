@@ -30,8 +30,12 @@ const struct rb_closed_conn *rb_closed_at(const struct rb_closed *closed, uint32
 
 static size_t text_bytes(const struct rb_report_conn *conn)
 {
-    return conn->name.len + conn->lang.len + conn->version.len + conn->account_name.len +
-           conn->user.len + conn->proxy_key.len;
+    const struct rb_slice *const texts[] = RB_REPORT_CONN_TEXTS(conn);
+    size_t bytes = 0;
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        bytes += texts[i]->len;
+    }
+    return bytes;
 }
 
 static struct rb_slice move(struct rb_writer *out, struct rb_slice text)
@@ -83,6 +87,7 @@ void rb_closed_add(struct rb_closed *closed, const struct rb_conn *conn)
     struct rb_report_conn shown;
     uint32_t sub_count;
     rb_conn_describe(conn, &shown);
+    shown.jwt.len = 0; /* it would be most of the entry */
     size_t bytes =
         sizeof(struct rb_closed_conn) + text_bytes(&shown) + subs_bytes(conn, &sub_count);
     struct rb_closed_conn *entry = need_ring(closed) ? rb_alloc(closed->budget, bytes) : NULL;
@@ -97,9 +102,7 @@ void rb_closed_add(struct rb_closed *closed, const struct rb_conn *conn)
     entry->conn.reason = rb_close_reason_text((enum rb_close_reason)conn->end_reason);
     entry->conn.stop_wall_ns = conn->core->env->wall_ns(conn->core->env->ctx);
     entry->conn.pending_bytes = 0;
-    struct rb_slice *texts[] = { &entry->conn.name,    &entry->conn.lang,
-                                 &entry->conn.version, &entry->conn.account_name,
-                                 &entry->conn.user,    &entry->conn.proxy_key };
+    struct rb_slice *texts[] = RB_REPORT_CONN_TEXTS(&entry->conn);
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         *texts[i] = move(&out, *texts[i]);
     }

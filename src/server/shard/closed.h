@@ -32,8 +32,17 @@ struct rb_report_conn {
     } * certs;
     uint32_t cert_count;
     struct rb_slice proxy_key;
-    struct rb_report_sub *subs; /* only when asked for */
+    struct rb_slice name_tag, issuer_key, tags_json, jwt; /* only of a user with a JWT */
+    struct rb_report_sub *subs;                           /* only when asked for */
 };
+
+/** The texts of a connection `conn` that its copy has to own; for an array of pointers. */
+#define RB_REPORT_CONN_TEXTS(conn)                                                                 \
+    {                                                                                              \
+        &(conn)->name, &(conn)->lang, &(conn)->version, &(conn)->account_name, &(conn)->user,      \
+            &(conn)->proxy_key, &(conn)->name_tag, &(conn)->issuer_key, &(conn)->tags_json,        \
+            &(conn)->jwt                                                                           \
+    }
 
 /** Slices, and the subscriptions, lie behind the struct. */
 struct rb_closed_conn {

@@ -384,10 +384,29 @@ static void auth_failed(void *ctx, struct rb_conn *conn)
     shard->system->auth_failed(shard->events, conn);
 }
 
+static void callout_failed(void *ctx, struct rb_conn *conn, struct rb_account *account,
+                           const char *why)
+{
+    struct rb_shard *shard = ctx;
+    shard->system->callout_failed(shard->events, conn, account, why);
+}
+
+static bool want_account(void *ctx, struct rb_slice name, uint64_t cid)
+{
+    struct rb_shard *shard = ctx;
+    return shard->system->want_account(shard->events, name, cid);
+}
+
 static void account_up(void *ctx, struct rb_account *account)
 {
     struct rb_shard *shard = ctx;
     shard->system->account_up(shard->events, account);
+}
+
+static void serve_account(void *ctx, struct rb_account *account)
+{
+    struct rb_shard *shard = ctx;
+    shard->system->serve_account(shard->events, account);
 }
 
 static void account_down(void *ctx, struct rb_account *account)
@@ -455,7 +474,10 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
     core->hooks = (struct rb_core_hooks){ .conn_up = conn_up,
                                           .conn_down = conn_down,
                                           .auth_failed = auth_failed,
+                                          .callout_failed = callout_failed,
+                                          .want_account = want_account,
                                           .account_up = account_up,
+                                          .serve_account = serve_account,
                                           .account_down = account_down,
                                           .account_settled = account_settled,
                                           .conn_ended = conn_ended,
@@ -607,6 +629,25 @@ void rb_shard_apply(struct rb_shard *shard, const struct rb_core_settings *setti
     }
     if (shard->tasks_closed) {
         rb_core_apply_finish(&shard->core); /* no further turn will finish them */
+    }
+}
+
+static void updated(void *ctx, enum rb_err err)
+{
+    struct rb_shard *shard = ctx;
+    shard->applying = false;
+    shard->applied(shard->applied_ctx, err);
+}
+
+void rb_shard_update_accounts(struct rb_shard *shard, const struct rb_account_update *updates,
+                              uint32_t count, void (*done)(void *ctx, enum rb_err err), void *ctx)
+{
+    shard->applying = true;
+    shard->applied = done;
+    shard->applied_ctx = ctx;
+    rb_core_update_accounts(&shard->core, updates, count, updated, shard);
+    if (shard->tasks_closed) {
+        rb_core_apply_finish(&shard->core);
     }
 }
 

@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "core/core.h"
+#include "jwt/callout.h"
 #include "ringbus/env.h"
 #include "ringbus/log.h"
 #include "ringbus/metric.h"
@@ -55,8 +56,9 @@ struct rb_node_shared {
     struct rb_gates *gates;                 /* NULL: clients are never held back */
     struct rb_members *members;             /* NULL: there is no cluster */
     struct rb_gateway_table *gateway_table; /* NULL: there is no gateway block */
-    struct rb_leaf_table *leaf_table;       /* NULL: there can be no leaf nodes (a simulator) */
+    struct rb_leaf_table *leaf_table;       /* NULL only where no settings have leaf nodes */
     uint32_t shard_count;
+    struct rb_server_keys keys;
     char server_id[64];
     char server_name[256];
     uint64_t start_wall_ns;
@@ -124,6 +126,9 @@ bool rb_shard_post(struct rb_shard *shard, struct rb_task *task);
  */
 void rb_shard_apply(struct rb_shard *shard, const struct rb_core_settings *settings,
                     void (*done)(void *ctx, enum rb_err err), void *ctx);
+/** The same for single accounts (rb_core_update_accounts). */
+void rb_shard_update_accounts(struct rb_shard *shard, const struct rb_account_update *updates,
+                              uint32_t count, void (*done)(void *ctx, enum rb_err err), void *ctx);
 /**
  * Binds a listener; on shard 0, before the first turn. `type`: of its connections, one of
  * RB_TYPE_*; `unix_path` NULL: TCP. *ret_addr is the address bound.

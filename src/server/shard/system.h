@@ -7,6 +7,7 @@
 #pragma once
 
 #include "ringbus/errors.h"
+#include "ringbus/slice.h"
 
 struct rb_account;
 struct rb_conn;
@@ -33,7 +34,12 @@ struct rb_system_hooks {
     void (*conn_down)(struct rb_events *events, struct rb_conn *conn);
     void (*conn_ended)(struct rb_events *events, struct rb_conn *conn);
     void (*auth_failed)(struct rb_events *events, struct rb_conn *conn);
+    void (*callout_failed)(struct rb_events *events, struct rb_conn *conn,
+                           struct rb_account *account, const char *why);
+    /** See rb_core_hooks. */
+    bool (*want_account)(struct rb_events *events, struct rb_slice name, uint64_t cid);
     void (*account_up)(struct rb_events *events, struct rb_account *account);
+    void (*serve_account)(struct rb_events *events, struct rb_account *account);
     void (*account_down)(struct rb_account *account);
     /** Other servers joined or left the cluster. */
     void (*peers)(struct rb_events *events);
@@ -48,6 +54,10 @@ struct rb_system_hooks {
     /* Of a node: answers that need all of its shards (server/system/services.h) */
 
     enum rb_err (*create_services)(struct rb_node *node, struct rb_services **ret_services);
+    /** Call before the shards are made. An error ends the start; `error` has RB_NODE_ERROR_MAX bytes. */
+    enum rb_err (*prepare_services)(struct rb_services *services, char *error);
+    /** Call when the shards run, and after each reload; returns when they have its accounts. */
+    void (*configure_services)(struct rb_services *services);
     /** Call while the shards still run; drops waiting requests. */
     void (*stop_services)(struct rb_services *services);
     /** Call after the shards have ended. NULL is allowed. */

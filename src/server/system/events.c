@@ -16,6 +16,7 @@
 #include "base/steps.h"
 #include "proto/subject.h"
 #include "server/node/node.h"
+#include "server/resolver/resolver.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define STATSZ_FIRST_NS (SECOND_NS / 4)
@@ -86,8 +87,7 @@ static void account_changed(struct rb_events *events, struct rb_account *account
     }
     struct rb_text document;
     rb_text_init(&document, RB_EVENT_BYTES_MAX);
-    rb_event_account(&document, RB_ORIGIN(events), events->core->env, account->name,
-                     account->record);
+    rb_event_account(&document, RB_ORIGIN(events), events->core->env, account);
     if (old != NULL) {
         publish(old, old_subject, &document);
     }
@@ -178,7 +178,7 @@ static void send_disconnect(struct rb_events *events, const struct rb_conn *conn
 {
     struct rb_text text;
     rb_text_init(&text, RB_EVENT_BYTES_MAX);
-    rb_event_disconnect(&text, RB_ORIGIN(events), conn,
+    rb_event_disconnect(&text, RB_ORIGIN(events), conn, conn->account,
                         rb_close_reason_text((enum rb_close_reason)conn->end_reason));
     rb_events_send(system, subject, &text);
 }
@@ -203,6 +203,26 @@ static void auth_failed(struct rb_events *events, struct rb_conn *conn)
     if (system != NULL) {
         send_disconnect(events, conn, system, at);
     }
+}
+
+static void callout_failed(struct rb_events *events, struct rb_conn *conn,
+                           struct rb_account *account, const char *why)
+{
+    const struct rb_slice subject = RB_S("$SYS.ACCOUNT.CLIENT.AUTH.ERR");
+    if (rb_account_system(events->core) != NULL && !stopping(events) &&
+        rb_account_wanted(account, subject)) {
+        struct rb_text text;
+        rb_text_init(&text, RB_EVENT_BYTES_MAX);
+        rb_event_disconnect(&text, RB_ORIGIN(events), conn, account, why);
+        rb_events_send(account, subject, &text);
+    }
+}
+
+static bool want_account(struct rb_events *events, struct rb_slice name, uint64_t cid)
+{
+    struct rb_resolver *resolver = rb_services_resolver(events->shared->services);
+    return resolver != NULL &&
+           rb_resolver_want(resolver, name, events->core->options.shard_index, cid);
 }
 
 /* STATSZ */
@@ -379,7 +399,7 @@ static enum rb_err create(struct rb_shard *shard, struct rb_node_shared *shared,
     return RB_OK;
 }
 
-static void account_up(struct rb_events *events, struct rb_account *account)
+static void serve_account(struct rb_events *events, struct rb_account *account)
 {
     enum rb_err err = rb_events_serve(events, account);
     if (err != RB_OK) {
@@ -388,7 +408,15 @@ static void account_up(struct rb_events *events, struct rb_account *account)
                    "memory budget spent: account \"%.*s\" has no system services",
                    RB_S_ARG(account->name));
     }
-    rb_far_conns_account(events);
+}
+
+static void account_up(struct rb_events *events, struct rb_account *account)
+{
+    if (rb_account_claims(account) == NULL) {
+        rb_far_conns_account(events);
+    } else if (events->far != NULL) {
+        rb_far_conns_ask(events, account);
+    }
 }
 
 static enum rb_err start(struct rb_events *events)
@@ -404,6 +432,7 @@ static enum rb_err start(struct rb_events *events)
 static void destroy(struct rb_events *events)
 {
     rb_far_conns_free(events->far);
+    free(events->claims);
     rb_tallies_free(events);
     free(events);
 }
@@ -416,12 +445,17 @@ const struct rb_system_hooks rb_system_account = {
     .conn_down = conn_down,
     .conn_ended = conn_ended,
     .auth_failed = auth_failed,
+    .callout_failed = callout_failed,
+    .want_account = want_account,
     .account_up = account_up,
+    .serve_account = serve_account,
     .account_down = rb_events_stop_serving,
     .peers = rb_far_conns_peers,
     .traced = traced,
     .announce = announce,
     .create_services = rb_services_create,
+    .prepare_services = rb_services_prepare,
+    .configure_services = rb_services_configure,
     .stop_services = rb_services_stop,
     .destroy_services = rb_services_destroy,
 };

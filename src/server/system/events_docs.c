@@ -8,6 +8,7 @@
 #include "cluster/members/gateway_table.h"
 #include "cluster/members/members.h"
 #include "core/account/perms.h"
+#include "jwt/user.h"
 #include "server/jetstream/jetstream.h"
 #include "server/monitor/docs.h"
 #include "server/node/node.h"
@@ -150,7 +151,8 @@ static uint64_t begin_event(struct rb_json_out *json, struct rb_text *out, const
 }
 
 /* `stop_ns` 0: the connection lives. */
-static void set_client(struct rb_json_out *json, const struct rb_conn *conn, uint64_t stop_ns)
+static void set_client(struct rb_json_out *json, const struct rb_conn *conn,
+                       const struct rb_account *account, uint64_t stop_ns)
 {
     const struct rb_conn_about *about = conn->about;
     bool unbound = rb_event_is_unbound(conn);
@@ -161,7 +163,7 @@ static void set_client(struct rb_json_out *json, const struct rb_conn *conn, uin
         rb_json_out_set_text(json, "host", rb_addr_format_ip(&conn->peer, ip));
     }
     rb_json_out_set_uint(json, "id", conn->cid);
-    rb_json_out_opt_string(json, "acc", unbound ? RB_S("N/A") : conn->account->name);
+    rb_json_out_opt_string(json, "acc", unbound ? RB_S("N/A") : account->name);
     rb_json_out_opt_string(json, "user",
                            conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
                                                                     : conn->identity);
@@ -174,7 +176,13 @@ static void set_client(struct rb_json_out *json, const struct rb_conn *conn, uin
         rb_json_out_opt_uint(json, "rtt", conn->rtt_ns);
         rb_json_out_set_time(json, "stop", stop_ns, false);
     }
-    rb_json_out_opt_string(json, "name_tag", unbound ? RB_S("") : conn->account->name);
+    if (conn->claims != NULL) {
+        const struct rb_jwt *jwt = &conn->claims->jwt;
+        rb_json_out_opt_string(json, "jwt", rb_jwt_user_shown(conn->claims));
+        rb_json_out_set_string(json, "issuer_key", jwt->issuer);
+        rb_json_out_opt_strings(json, "tags", jwt->tags.items, jwt->tags.count);
+    }
+    rb_json_out_opt_string(json, "name_tag", unbound ? RB_S("") : rb_account_label(account));
     if ((conn->type & RB_TYPE_LEAF) != 0) {
         rb_json_out_set_text(json, "kind", "Leafnode");
     } else {
@@ -190,7 +198,7 @@ void rb_event_connect(struct rb_text *out, const struct rb_event_origin *origin,
 {
     struct rb_json_out json;
     (void)begin_event(&json, out, TYPE_CONNECT, origin, conn->core->env);
-    set_client(&json, conn, 0);
+    set_client(&json, conn, conn->account, 0);
     rb_json_out_object_end(&json);
 }
 
@@ -206,11 +214,12 @@ void rb_event_leaf_connect(struct rb_text *out, const struct rb_event_origin *or
 }
 
 void rb_event_disconnect(struct rb_text *out, const struct rb_event_origin *origin,
-                         const struct rb_conn *conn, const char *reason)
+                         const struct rb_conn *conn, const struct rb_account *account,
+                         const char *reason)
 {
     struct rb_json_out json;
     uint64_t now_ns = begin_event(&json, out, TYPE_DISCONNECT, origin, conn->core->env);
-    set_client(&json, conn, now_ns);
+    set_client(&json, conn, account, now_ns);
     rb_doc_traffic(&json, "sent", conn->in_msgs, conn->in_bytes);
     rb_doc_traffic(&json, "received", conn->out_msgs, conn->out_bytes);
     rb_json_out_set_text(&json, "reason", reason);
@@ -218,15 +227,16 @@ void rb_event_disconnect(struct rb_text *out, const struct rb_event_origin *orig
 }
 
 void rb_event_account(struct rb_text *out, const struct rb_event_origin *origin, struct rb_env *env,
-                      struct rb_slice name, const struct rb_account_record *account)
+                      const struct rb_account *part)
 {
+    const struct rb_account_record *account = part->record;
     struct rb_json_out json;
     struct rb_account_sum sum;
     int64_t conns = atomic_load(&account->conns), leafs = atomic_load(&account->leafnodes);
     rb_account_sum(account, &sum);
     (void)begin_event(&json, out, TYPE_CONNECTIONS, origin, env);
-    rb_json_out_set_string(&json, "acc", name);
-    rb_json_out_set_string(&json, "name", name);
+    rb_json_out_set_string(&json, "acc", part->name);
+    rb_json_out_set_string(&json, "name", rb_account_label(part));
     rb_json_out_set_int(&json, "conns", conns);
     rb_json_out_set_int(&json, "leafnodes", leafs);
     rb_json_out_set_int(&json, "total_conns", conns + leafs);
@@ -324,6 +334,7 @@ static void set_jetstream(struct rb_json_out *json, const struct rb_event_origin
     }
     const struct rb_config *config = rb_node_config_hold(origin->shared->node, NULL);
     rb_jetstream_view(origin->shared->jetstream, config->policy, &js);
+    js.accounts += rb_node_resolved_with_jetstream(origin->shared->node);
     rb_doc_js_varz(&js, &config->jetstream, json);
     rb_node_config_release(config);
 }
@@ -431,9 +442,16 @@ void rb_event_user(struct rb_text *out, const struct rb_event_origin *origin, st
                            : conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
                                                                       : conn->identity);
     rb_json_out_set_string(&json, "account", conn == NULL ? nothing : conn->account->name);
-    rb_json_out_opt_string(&json, "account_name", conn == NULL ? nothing : conn->account->name);
+    rb_json_out_opt_string(&json, "account_name",
+                           conn == NULL ? nothing : rb_account_label(conn->account));
+    if (conn != NULL && conn->claims != NULL) {
+        rb_json_out_opt_string(&json, "user_name", conn->claims->jwt.name);
+    }
     if (conn != NULL && conn->perms != NULL) {
         set_permissions(&json, rb_perms_source(conn->perms));
+    }
+    if (conn != NULL) {
+        rb_json_out_opt_uint(&json, "expires", rb_doc_since(conn->expires_ns, conn->core->now_ns));
     }
     rb_json_out_object_end(&json);
     rb_json_out_object_end(&json);

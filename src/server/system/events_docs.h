@@ -40,12 +40,13 @@ void rb_event_connect(struct rb_text *out, const struct rb_event_origin *origin,
 /** LEAFNODE.CONNECT: the server and the connection's account. */
 void rb_event_leaf_connect(struct rb_text *out, const struct rb_event_origin *origin,
                            const struct rb_conn *conn);
-/** DISCONNECT advisory, also that of a refused login. `reason`: nats-server's words. */
+/** DISCONNECT advisory, also that of a login refused in `account`. `reason`: nats-server's words. */
 void rb_event_disconnect(struct rb_text *out, const struct rb_event_origin *origin,
-                         const struct rb_conn *conn, const char *reason);
+                         const struct rb_conn *conn, const struct rb_account *account,
+                         const char *reason);
 /** Connections and traffic of an account on this node. */
 void rb_event_account(struct rb_text *out, const struct rb_event_origin *origin, struct rb_env *env,
-                      struct rb_slice name, const struct rb_account_record *account);
+                      const struct rb_account *part);
 /** Counters of the node. `foreign_count`: known servers outside its cluster. */
 void rb_event_statsz(struct rb_text *out, const struct rb_event_origin *origin,
                      struct rb_core *core, const struct rb_process_usage *usage,

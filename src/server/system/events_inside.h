@@ -3,6 +3,7 @@
 
 #include "core/deliver/deliver.h"
 #include "server/monitor/monitor.h"
+#include "server/resolver/resolver.h"
 #include "server/shard/shard.h"
 #include "server/system/events.h"
 #include "server/system/events_docs.h"
@@ -17,6 +18,7 @@ struct rb_service {
     bool own;     /* answers about the requestor's own account */
 };
 
+struct rb_claims;
 struct rb_far_conns;
 
 /** Services that every account has (imports of nats-server). */
@@ -46,6 +48,7 @@ struct rb_events {
     uint32_t tally_count;
     uint64_t tally_id;
     struct rb_far_conns *far; /* far_conns.c; NULL: no other servers, or not shard 0 */
+    struct rb_claims *claims; /* claims.c; NULL: no operator mode, or not shard 0 */
 };
 
 #define RB_ORIGIN(events) (&(struct rb_event_origin){ (events)->shared, (events)->core->settings })
@@ -74,6 +77,14 @@ bool rb_tally_begin(struct rb_events *events, struct rb_account *account, const 
                     struct rb_slice body);
 void rb_tally_timer(struct rb_events *events, struct rb_timer *timer);
 void rb_tallies_free(struct rb_events *events);
+
+/* claims.c: the resolver's requests */
+
+/** Subscribes to them; call on shard 0 when the system account is up. RB_ERR_MEMORY. */
+enum rb_err rb_claims_listen(struct rb_events *events);
+/** Tells the resolver that another server has come. */
+void rb_claims_greet(const struct rb_events *events);
+extern const struct rb_resolver_host rb_claims_host;
 
 /* far_conns.c: connections of accounts on other servers */
 

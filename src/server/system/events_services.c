@@ -132,7 +132,7 @@ static void answer_conns(struct rb_events *events, struct rb_account *account,
     }
     struct rb_text text;
     rb_text_init(&text, RB_EVENT_BYTES_MAX);
-    rb_event_account(&text, RB_ORIGIN(events), events->core->env, asked->name, asked->record);
+    rb_event_account(&text, RB_ORIGIN(events), events->core->env, asked);
     rb_events_send(account, msg->reply, &text);
 }
 
@@ -343,6 +343,7 @@ static enum rb_err serve_system(struct rb_events *events, struct rb_account *acc
          i++) {
         err = listen_defined(events, &system_services[i]);
     }
+    err = err == RB_OK ? rb_claims_listen(events) : err;
     return err == RB_OK ? rb_far_conns_begin(events) : err;
 }
 

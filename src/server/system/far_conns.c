@@ -11,6 +11,8 @@
  *    as nats-server does: a client that reconnects finds room.
  * 5. Servers of the cluster are known by their routes. A foreign one, whose events come through a
  *    gateway or a leaf node, is known until its SHUTDOWN, or until it has been silent for SILENT_NS.
+ * 6. In operator mode a server loads each account that its cluster reports, so that the number is
+ *    right at the first login here. Foreign servers are asked when an account is loaded.
  */
 #include "server/system/events_inside.h"
 
@@ -95,6 +97,7 @@ static struct far_server *find_server(struct rb_far_conns *far, struct rb_slice 
 static void greet_foreign(struct rb_events *events)
 {
     events->far->foreign_count++;
+    rb_claims_greet(events);
     rb_wheel_arm(&events->core->wheel, &events->statsz_timer, events->core->now_ns);
     rb_far_conns_account(events);
 }
@@ -188,7 +191,12 @@ static void shed_all(struct rb_events *events)
 static void take_count(struct rb_events *events, struct far_server *server, struct rb_slice name,
                        int64_t conns, int64_t leafnodes)
 {
-    struct rb_account *account = name.len == 0 ? NULL : rb_account_find(events->core, name);
+    struct rb_core *core = events->core;
+    struct rb_account *account = name.len == 0 ? NULL : rb_account_find(core, name);
+    if (account == NULL && core->settings->policy->trust != NULL && server->until_ns == 0 &&
+        rb_nkey_is_public(name, RB_NKEY_ACCOUNT)) {
+        account = rb_account_named(core, name, RB_ACCOUNTS_MAX); /* invariant 6 */
+    }
     struct far_count *count = account == NULL || server->lame_duck
                                   ? NULL
                                   : count_of(server, rb_account_slot(account->id));
@@ -324,6 +332,7 @@ void rb_far_conns_peers(struct rb_events *events)
     forget_gone(events);
     if ((core->cluster.live & ~far->live) != 0) {
         far->greetings = 2;
+        rb_claims_greet(events);
         rb_wheel_arm(&core->wheel, &events->accounts_timer, core->now_ns + GREET_NS);
     }
     far->live = core->cluster.live;

@@ -8,10 +8,13 @@
 #include "core/deliver/deliver.h"
 #include "server/monitor/source.h"
 #include "server/node/node.h"
+#include "server/resolver/resolver.h"
 #include "server/shard/shard.h"
+#include "server/system/events_inside.h"
 
 struct rb_services {
     struct rb_answerer answerer;
+    struct rb_resolver *resolver; /* NULL: no operator mode */
     pthread_mutex_t lock;
     pthread_cond_t changed;
     pthread_t thread;
@@ -184,7 +187,11 @@ enum rb_err rb_services_create(struct rb_node *node, struct rb_services **ret_se
     }
     services->answerer.node = node;
     enum rb_err err = rb_node_source(node, &services->answerer.source);
+    if (err == RB_OK && rb_node_shared(node)->config->policy->trust != NULL) {
+        err = rb_resolver_create(node, &rb_claims_host, &services->resolver);
+    }
     if (err != RB_OK) {
+        rb_node_source_free(&services->answerer.source);
         free(services);
         return err;
     }
@@ -192,6 +199,23 @@ enum rb_err rb_services_create(struct rb_node *node, struct rb_services **ret_se
     (void)pthread_cond_init(&services->changed, NULL);
     *ret_services = services;
     return RB_OK;
+}
+
+struct rb_resolver *rb_services_resolver(const struct rb_services *services)
+{
+    return services == NULL ? NULL : services->resolver;
+}
+
+enum rb_err rb_services_prepare(struct rb_services *services, char *error)
+{
+    return services->resolver == NULL ? RB_OK : rb_resolver_prepare(services->resolver, error);
+}
+
+void rb_services_configure(struct rb_services *services)
+{
+    if (services->resolver != NULL) {
+        rb_resolver_configure(services->resolver);
+    }
 }
 
 struct rb_counter *rb_services_page_requests(struct rb_services *services)
@@ -210,6 +234,7 @@ void rb_services_stop(struct rb_services *services)
     if (running) {
         (void)pthread_join(services->thread, NULL);
     }
+    rb_resolver_stop(services->resolver);
 }
 
 void rb_services_destroy(struct rb_services *services)
@@ -223,6 +248,7 @@ void rb_services_destroy(struct rb_services *services)
         free(services->head);
         services->head = next;
     }
+    rb_resolver_destroy(services->resolver);
     rb_node_source_free(&services->answerer.source);
     (void)pthread_mutex_destroy(&services->lock);
     (void)pthread_cond_destroy(&services->changed);

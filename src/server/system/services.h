@@ -18,6 +18,7 @@
 #include "server/text/text.h"
 
 struct rb_node;
+struct rb_resolver;
 struct rb_services;
 
 #define RB_SERVICES_QUEUE_MAX 256
@@ -65,6 +66,11 @@ enum rb_encoding rb_request_encoding(struct rb_slice headers);
 
 RB_MUST_CHECK enum rb_err rb_services_create(struct rb_node *node,
                                              struct rb_services **ret_services);
+/** NULL: no operator mode, or `services` is NULL. */
+struct rb_resolver *rb_services_resolver(const struct rb_services *services);
+/** See rb_system_hooks. */
+RB_MUST_CHECK enum rb_err rb_services_prepare(struct rb_services *services, char *error);
+void rb_services_configure(struct rb_services *services);
 /** Any thread. False: the queue is full, or the node stops; `request` stays the caller's. */
 bool rb_services_submit(struct rb_services *services, struct rb_request *request);
 /** Returns RB_PAGE_COUNTED counters for the HTTP monitor, which VARZ shows as http_req_stats. */

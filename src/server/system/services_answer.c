@@ -264,9 +264,15 @@ static bool answer_reload(struct answer *a)
 static bool answer_count(struct answer *a)
 {
     struct rb_count_question question;
-    if (a->request->kind == RB_REQUEST_NSUBS
-            ? !rb_count_from_json(a->request->body, a->settings->policy, &question)
-            : !rb_count_from_text(a->request->body, a->request->target_account, &question)) {
+    const struct rb_policy *configured = a->settings->policy;
+    const struct rb_policy *resolved =
+        configured->trust == NULL ? NULL : rb_node_accounts_hold(a->by->node);
+    bool valid = a->request->kind == RB_REQUEST_NSUBS
+                     ? rb_count_from_json(a->request->body,
+                                          resolved != NULL ? resolved : configured, &question)
+                     : rb_count_from_text(a->request->body, a->request->target_account, &question);
+    rb_policy_release(resolved);
+    if (!valid) {
         return false;
     }
     uint64_t count;

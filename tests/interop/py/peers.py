@@ -131,9 +131,11 @@ class Client(natsclient.Client):
     def __init__(self, node, user="a", **fields):
         super().__init__(node.address)
         self.node, self.user, self.got, self.marks, self.infos = node, user, {}, set(), [self.info]
-        fields = {"verbose": False, "headers": True, "no_responders": True, "protocol": 1, **fields}
-        if user:
-            fields.update(user=user, **{"pass": user})
+        self.log_in({"verbose": False, "headers": True, "no_responders": True, "protocol": 1, **fields})
+
+    def log_in(self, fields):
+        if self.user:
+            fields.update(user=self.user, **{"pass": self.user})
         self.send(b"CONNECT " + json.dumps(fields).encode() + b"\r\nSUB mark.*.* mark\r\n")
         self.flush()
 

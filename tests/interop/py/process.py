@@ -105,13 +105,13 @@ def check_flags_refused(binary):
 
 def check_option_refused(binary):
     if not servers.is_ringbus(binary):
-        raise Skipped("only ringbus refuses operator")
-    server = Server(binary, config='operator: "operator.jwt"\n').spawn()
+        raise Skipped("only ringbus refuses prof_port")
+    server = Server(binary, config="prof_port: 1\n").spawn()
     code = server.wait_exit()
     log = server.log()
     server.stop(signal.SIGKILL)
     expect(code == 1, "exit code %s" % code)
-    expect('"operator"' in log, "the option is not named in %r" % log[:300])
+    expect('"prof_port"' in log, "the option is not named in %r" % log[:300])
 
 
 def check_log_file(binary):

@@ -14,6 +14,7 @@ static void both_blocks_are_found(void **state)
     static const char *const files[] = {
         JWT "\n*** IMPORTANT ***\nKeep it secret.\n\n" SEED "\n*******\n",
         "for the edge\n" JWT SEED JWT,
+        SEED JWT,
         "\xef\xbb\xbf--- A ---\r\n\r\n  a.b.c \r\n--- A ---\r\n--- B ---\r\n\tSUAAA\r\n--- B ---",
     };
     for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {

@@ -176,6 +176,7 @@ static void ed25519_as_published(void **state)
         signature, 64);
     struct rb_nkey nkey = { .kind = RB_NKEY_USER };
     memcpy(nkey.seed, seed, 32);
+    memcpy(nkey.public_key, key, 32);
     assert_int_equal(rb_nkey_sign(&nkey, RB_S("\x72"), signed_here), RB_OK);
     assert_memory_equal(signed_here, signature, 64);
     assert_true(rb_nkey_verify(key, RB_S("\x72"), signature));
@@ -212,26 +213,43 @@ static void signatures_as_text(void **state)
     assert_int_equal(rb_nkey_decode_signature(RB_S(""), true, back), RB_ERR_INVALID);
 }
 
-static void server_ids_differ(void **state)
+static void boxes_open_for_their_receiver_only(void **state)
 {
     struct rb_env env;
+    struct rb_nkey keys[3];
+    char names[3][RB_NKEY_PUBLIC_LEN + 1];
+    uint8_t box[RB_NKEY_BOX_BYTES + 5], opened[5];
     rb_env_init_system(&env);
-    char a[RB_NKEY_PUBLIC_LEN + 1], b[RB_NKEY_PUBLIC_LEN + 1];
-    assert_int_equal(rb_nkey_server_id(&env, a), RB_OK);
-    assert_int_equal(rb_nkey_server_id(&env, b), RB_OK);
-    assert_true(rb_nkey_is_public(rb_slice_text(a), RB_NKEY_SERVER));
-    assert_int_equal(a[0], 'N');
-    assert_string_not_equal(a, b);
+    for (size_t i = 0; i < 3; i++) {
+        assert_int_equal(rb_nkey_generate(&env, RB_NKEY_CURVE, &keys[i]), RB_OK);
+        rb_nkey_encode_public(RB_NKEY_CURVE, keys[i].public_key, names[i]);
+    }
+    const struct rb_slice sealed = rb_slice_of(box, sizeof(box)), sender = rb_slice_text(names[0]);
+    assert_true(rb_nkey_seal(&keys[0], rb_slice_text(names[1]), &env, RB_S("hello"), box));
+    assert_true(rb_nkey_open(&keys[1], sender, sealed, opened));
+    assert_memory_equal(opened, "hello", 5);
+    assert_false(rb_nkey_open(&keys[2], sender, sealed, opened));
+    assert_false(rb_nkey_open(&keys[1], rb_slice_text(names[2]), sealed, opened));
+    for (size_t i = 0; i < sizeof(box); i++) {
+        assert_false(rb_nkey_open(&keys[1], sender, rb_slice_of(box, i), opened));
+        box[i] ^= 1;
+        assert_false(rb_nkey_open(&keys[1], sender, sealed, opened));
+        box[i] ^= 1;
+    }
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(keys_of_go_are_understood), cmocka_unit_test(seeds_of_go_are_understood),
-        cmocka_unit_test(signatures_of_go_are_ours), cmocka_unit_test(broken_keys_are_refused),
-        cmocka_unit_test(broken_seeds_are_refused),  cmocka_unit_test(unknown_kinds_are_refused),
-        cmocka_unit_test(ed25519_as_published),      cmocka_unit_test(signatures_as_text),
-        cmocka_unit_test(server_ids_differ),
+        cmocka_unit_test(keys_of_go_are_understood),
+        cmocka_unit_test(seeds_of_go_are_understood),
+        cmocka_unit_test(signatures_of_go_are_ours),
+        cmocka_unit_test(broken_keys_are_refused),
+        cmocka_unit_test(broken_seeds_are_refused),
+        cmocka_unit_test(unknown_kinds_are_refused),
+        cmocka_unit_test(ed25519_as_published),
+        cmocka_unit_test(signatures_as_text),
+        cmocka_unit_test(boxes_open_for_their_receiver_only),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

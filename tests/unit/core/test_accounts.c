@@ -9,11 +9,11 @@ static void note_done(void *ctx, enum rb_err err)
     ++*(uint32_t *)ctx;
 }
 
-static void apply(struct fixture *f)
+static void apply(struct fixture *f, const struct rb_account_update *update)
 {
     uint32_t done = 0;
     for (uint32_t i = 0; i < SHARDS; i++) {
-        rb_core_apply_accounts(rb_shard_core(f->shards[i]), note_done, &done);
+        rb_core_update_accounts(rb_shard_core(f->shards[i]), update, 1, note_done, &done);
     }
     pass(f, 1000);
     assert_int_equal(done, SHARDS);
@@ -34,21 +34,16 @@ static uint32_t put(struct fixture *f, const char *name, const char *block)
     assert_int_equal(rb_config_load_text(&config, "test", rb_slice_text(text), error), RB_OK);
     assert_int_equal(rb_account_table_add_all(&f->accounts, config.policy), RB_OK);
     uint32_t index = (uint32_t)rb_policy_account_by_name(config.policy, rb_slice_text(name));
-    for (uint32_t i = 0; i < SHARDS; i++) {
-        assert_int_equal(rb_account_put(rb_shard_core(f->shards[i]), config.policy, index), RB_OK);
-    }
+    apply(f,
+          &(struct rb_account_update){ config.policy, index, config.policy->accounts[index].id });
     rb_account_table_release_all(&f->accounts, config.policy);
     rb_config_deinit(&config);
-    apply(f);
     return find(f, 0, name)->id;
 }
 
 static void remove_account(struct fixture *f, const char *name)
 {
-    for (uint32_t i = 0; i < SHARDS; i++) {
-        rb_account_remove(find(f, i, name));
-    }
-    apply(f);
+    apply(f, &(struct rb_account_update){ .id = find(f, 0, name)->id });
     assert_null(find(f, 0, name));
 }
 

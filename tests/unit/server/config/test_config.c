@@ -228,26 +228,7 @@ static void known_options_are_refused_by_name(void **state)
 {
     (void)state;
     static const char *const names[] = {
-        "feature_flags",
-        "prof_port",
-        "ocsp",
-        "ocsp_cache",
-        "default_sentinel",
-        "operator",
-        "operators",
-        "root",
-        "roots",
-        "root_operator",
-        "root_operators",
-        "trusted_keys",
-        "trusted",
-        "resolver",
-        "account_resolver",
-        "accounts_resolver",
-        "resolver_tls",
-        "resolver_preload",
-        "resolver_pinned_accounts",
-        "mqtt",
+        "feature_flags", "prof_port", "ocsp", "ocsp_cache", "mqtt",
     };
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         char text[128], wanted[160];
@@ -273,8 +254,6 @@ static void empty_values_of_refused_options_are_fine(void **state)
                "websocket {port: 0, tls {cert_file: \"\"}}\nfeature_flags {}\n"
                "jetstream {enabled: false, key: \"\", tpm {}}");
     expect_error("mqtt {port: 1}", "t.conf:1:0: option \"mqtt\" is not supported by ringbus yet");
-    expect_error("operator: \"\"",
-                 "t.conf:1:0: option \"operator\" is not supported by ringbus yet");
     expect_error("websocket {port: 1, tls {cert_file: \"\"}}",
                  "t.conf:1:20: missing 'cert_file' in TLS configuration");
 }

@@ -207,7 +207,7 @@ static void users_are_checked(void **state)
                  "t.conf:1:0: no_auth_user: \"x\" not present as user or nkey in authorization "
                  "block or account configuration");
     expect_error("authorization {auth_callout: {}}",
-                 "t.conf:1:15: option \"auth_callout\" is not supported by ringbus yet");
+                 "t.conf:1:15: Authorization callouts require an issuer to be specified");
 }
 
 /* Refusals must name the wrong thing, and never show a password. */

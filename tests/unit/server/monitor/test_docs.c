@@ -154,13 +154,13 @@ static void connz_asks_for_no_more_than_needed(void **state)
     (void)ask(f, RB_DOC_CONNZ, "");
     assert_int_equal(f->fake.last_request.conns, RB_CONNS_OPEN);
     assert_false(f->fake.last_request.conn_subs);
-    assert_false(f->fake.last_request.conn_certs);
+    assert_false(f->fake.last_request.conn_auth);
     assert_false(f->fake.last_request.accounts);
     assert_int_equal(f->fake.last_request.conn_account, -1);
     (void)ask(f, RB_DOC_CONNZ, "acc=B&subs=1&auth=1&state=closed");
     assert_int_equal(f->fake.last_request.conns, RB_CONNS_CLOSED);
     assert_true(f->fake.last_request.conn_subs);
-    assert_true(f->fake.last_request.conn_certs);
+    assert_true(f->fake.last_request.conn_auth);
     assert_int_equal(f->fake.last_request.conn_account, 3);
 }
 

@@ -13,6 +13,7 @@
 #include <time.h>
 #include <cmocka.h>
 
+#include "jwt_rig.h"
 #include "limit.h"
 #include "ringbus/ringbus.h"
 
@@ -374,10 +375,63 @@ static void lame_duck(void **state)
     rb_server_stop(server);
 }
 
+static void grant_account(void *ctx, const struct rb_auth_offer *offer,
+                          struct rb_auth_ticket *ticket)
+{
+    (void)rb_auth_ticket_accept(ticket, &(struct rb_auth_grant){ .account = offer->user });
+}
+
+static struct rb_connection *log_in(struct rb_server *server, const char *field,
+                                    struct rb_slice value)
+{
+    char line[2048];
+    struct rb_connection *connection = join(server);
+    (void)snprintf(line, sizeof(line),
+                   "CONNECT {\"%s\":\"%.*s\"}\r\nSUB new 1\r\nPUB old 0\r\n\r\n", field,
+                   RB_S_ARG(value));
+    say(connection, line);
+    return connection;
+}
+
+/* A user's JWT, or the callback, leads into the account; its mapping and its expiry hold for both. */
+static void they_join_the_accounts_of_an_operator(void **state)
+{
+    static const char format[] = PATIENT "trusted_keys: %s\nresolver_preload { %s: %s }";
+    char text[2048], error[512];
+    struct jwt_rig rig;
+    jwt_rig_init(&rig);
+    for (int by_callback = 0; by_callback < 2; by_callback++) {
+        const char *field = by_callback ? "user" : "jwt";
+        (void)snprintf(
+            text, sizeof(text), format, rig.root.text, rig.account.text,
+            (const char *)jwt_account(&rig, "", "\"mappings\":{\"old\":[{\"subject\":\"new\"}]},")
+                .ptr);
+        struct rb_server *server = start(text, by_callback ? grant_account : NULL, NULL);
+        struct rb_connection *stranger = log_in(server, field, rig.other.name);
+        struct rb_connection *user = log_in(
+            server, field,
+            by_callback
+                ? rig.account.name
+                : jwt_user(&rig, false, "",
+                           "\"bearer_token\":true,\"allowed_connection_types\":[\"IN_PROCESS\"],"));
+        expect(stranger, "Authorization Violation");
+        expect(user, "MSG new 1 0");
+        (void)snprintf(text, sizeof(text), format, rig.root.text, rig.account.text,
+                       (const char *)jwt_account(&rig, "\"exp\":1,", "").ptr);
+        assert_true(rb_server_reload(server, text, error, sizeof(error)));
+        expect(user, "Account Authentication Expired");
+        rb_connection_close(stranger);
+        rb_connection_close(user);
+        rb_server_stop(server);
+    }
+    jwt_rig_deinit(&rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(they_are_clients),
+        cmocka_unit_test(they_join_the_accounts_of_an_operator),
         cmocka_unit_test(they_have_a_type),
         cmocka_unit_test(load),
         cmocka_unit_test(stop_while_busy),

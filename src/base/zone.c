@@ -1,6 +1,6 @@
 /* zone.c - time zones (zone.h). Reads the 64-bit part of a TZif file (RFC 8536): transitions, and
  * the rule that applies after the last of them. */
-#include "js/doc/zone.h"
+#include "base/zone.h"
 
 #include <fcntl.h>
 #include <stdio.h>

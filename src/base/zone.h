@@ -1,6 +1,6 @@
 /* zone.h - time zones by their IANA names, from the system's database (/usr/share/zoneinfo, TZif
  * files). Plain file calls read them: the files are small, each is read once per shard, and only
- * schedules that name a zone need them. */
+ * schedules and JWTs that name a zone need them. */
 #pragma once
 
 #include <stdint.h>

@@ -1,0 +1,280 @@
+/* callout.c - see callout.h.
+ *
+ * 1. An answer counts for one login of one server: it names the key that was made for the login,
+ *    and the server's id.
+ * 2. A sealed answer is known to be the service's by its curve key. A plain one needs the signature
+ *    of an issuer. The user's JWT inside always needs it.
+ */
+#include "jwt/callout.h"
+
+#include <sodium.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "jwt/jwt_inside.h"
+#include "proto/json.h"
+
+#define CLAIMS_BYTES 2048 /* of a usual request */
+#define PEM_LINE_BYTES 48
+#define ARENA_BYTES 4096
+
+/* The request */
+
+static void write_certificate(struct rb_writer *out, struct rb_slice der)
+{
+    rb_write_slice(out, RB_S("\"-----BEGIN CERTIFICATE-----\\n"));
+    for (size_t at = 0; at < der.len; at += PEM_LINE_BYTES) {
+        char line[PEM_LINE_BYTES / 3 * 4 + 1];
+        size_t len = der.len - at < PEM_LINE_BYTES ? der.len - at : PEM_LINE_BYTES;
+        (void)sodium_bin2base64(line, sizeof(line), der.ptr + at, len,
+                                sodium_base64_VARIANT_ORIGINAL);
+        rb_write_slice(out, rb_slice_text(line));
+        rb_write_slice(out, RB_S("\\n"));
+    }
+    rb_write_slice(out, RB_S("-----END CERTIFICATE-----\\n\""));
+}
+
+static void write_tls(struct rb_writer *out, const struct rb_callout_facts *facts)
+{
+    const struct rb_jwt_texts *certificates = &facts->certificates;
+    rb_json_text(out, RB_S(",\"client_tls\":{\"version\":"), rb_slice_text(facts->tls_version));
+    rb_json_text(out, RB_S(",\"cipher\":"), rb_slice_text(facts->tls_cipher));
+    for (uint32_t i = 0; i < certificates->count; i++) {
+        rb_write_slice(out, i > 0             ? RB_S(",")
+                            : facts->verified ? RB_S(",\"verified_chains\":[[")
+                                              : RB_S(",\"certs\":["));
+        write_certificate(out, certificates->items[i]);
+    }
+    rb_write_slice(out, certificates->count == 0 ? RB_S("}")
+                        : facts->verified        ? RB_S("]]}")
+                                                 : RB_S("]}"));
+}
+
+static void write_client(struct rb_writer *out, const struct rb_callout_facts *facts)
+{
+    const struct rb_auth_request *login = facts->login;
+    const struct rb_jwt *sentinel = facts->sentinel;
+    bool leaf = (login->type & RB_TYPE_LEAF) != 0;
+    char ip[RB_ADDR_TEXT_MAX];
+    rb_json_number(out, RB_S(",\"client_info\":{\"id\":"), login->cid);
+    if (login->peer.family != 0) {
+        rb_json_text(out, RB_S(",\"host\":"), rb_slice_text(rb_addr_format_ip(&login->peer, ip)));
+    }
+    rb_json_optional(out, RB_S(",\"user\":"),
+                     login->nkey.len > 0    ? login->nkey
+                     : login->user.len > 0  ? login->user
+                     : sentinel != NULL     ? sentinel->subject
+                     : login->token.len > 0 ? RB_S("[REDACTED]")
+                                            : RB_S(""));
+    rb_json_optional(out, RB_S(",\"name\":"), login->name);
+    if (sentinel != NULL) {
+        rb_json_list(out, RB_S(",\"tags\":["), sentinel->tags.items, sentinel->tags.count);
+        rb_json_optional(out, RB_S(",\"name_tag\":"), sentinel->name);
+    }
+    rb_json_text(out, RB_S(",\"kind\":"), leaf ? RB_S("Leafnode") : RB_S("Client"));
+    rb_json_optional(out, RB_S(",\"type\":"),
+                     leaf               ? RB_S("")
+                     : login->websocket ? RB_S("websocket")
+                                        : RB_S("nats"));
+    rb_json_optional(out, RB_S(",\"nonce\":"), login->sig.len > 0 ? login->nonce : RB_S(""));
+    rb_json_number(out, RB_S("},\"connect_opts\":{\"protocol\":"), facts->protocol == 1);
+    rb_json_optional(out, RB_S(",\"jwt\":"), sentinel != NULL ? sentinel->text : RB_S(""));
+    rb_json_optional(out, RB_S(",\"nkey\":"), login->nkey);
+    rb_json_optional(out, RB_S(",\"sig\":"), login->sig);
+    rb_json_optional(out, RB_S(",\"auth_token\":"), login->token);
+    rb_json_optional(out, RB_S(",\"user\":"), login->user);
+    rb_json_optional(out, RB_S(",\"pass\":"), login->pass);
+    rb_json_optional(out, RB_S(",\"name\":"), login->name);
+    rb_json_optional(out, RB_S(",\"lang\":"), login->lang);
+    rb_json_optional(out, RB_S(",\"version\":"), login->version);
+    rb_write_u8(out, '}');
+}
+
+static void write_claims(struct rb_writer *out, const struct rb_callout_case *login,
+                         const struct rb_callout_facts *facts)
+{
+    const struct rb_callout *callout = login->callout;
+    struct rb_slice id = rb_slice_text(login->keys->id);
+    rb_json_number(out, RB_S("{\"aud\":\"nats-authorization-request\",\"exp\":"),
+                   (uint64_t)facts->expires_s);
+    rb_json_text(out, RB_S(",\"jti\":"), login->user_key); /* it is unique */
+    rb_json_number(out, RB_S(",\"iat\":"), (uint64_t)login->now_s);
+    rb_json_text(out, RB_S(",\"iss\":"), id);
+    rb_json_text(out, RB_S(",\"sub\":"),
+                 callout->issuers.count > 0 ? callout->issuers.items[0] : callout->account);
+    rb_json_text(out, RB_S(",\"nats\":{\"server_id\":{\"name\":"), facts->server_name);
+    rb_json_text(out, RB_S(",\"host\":"), facts->server_host);
+    rb_json_text(out, RB_S(",\"id\":"), id);
+    rb_json_text(out, RB_S(",\"version\":"), facts->server_version);
+    rb_json_optional(out, RB_S(",\"cluster\":"), facts->cluster);
+    rb_json_list(out, RB_S(",\"tags\":["), facts->server_tags.items, facts->server_tags.count);
+    rb_json_optional(out, RB_S(",\"xkey\":"),
+                     rb_slice_text(callout->xkey.len > 0 ? login->keys->xkey : ""));
+    rb_json_text(out, RB_S("},\"user_nkey\":"), login->user_key);
+    write_client(out, facts);
+    if (facts->tls_version != NULL) {
+        write_tls(out, facts);
+    }
+    rb_write_slice(out, RB_S(",\"type\":\"authorization_request\",\"version\":2}}"));
+}
+
+static struct rb_slice make_token(struct rb_arena *arena, const struct rb_callout_case *login,
+                                  const struct rb_callout_facts *facts)
+{
+    struct rb_slice token = RB_S("");
+    bool fits = false;
+    for (size_t cap = CLAIMS_BYTES; !fits && cap <= RB_JWT_BYTES_MAX; cap *= 2) {
+        uint8_t *claims = malloc(cap);
+        if (claims == NULL) {
+            break;
+        }
+        struct rb_writer out = rb_writer_over(claims, cap);
+        write_claims(&out, login, facts);
+        fits = out.ok;
+        if (fits) {
+            token = rb_jwt_sign(arena, &login->keys->identity,
+                                rb_slice_of(claims, rb_writer_len(&out)));
+        }
+        sodium_memzero(claims, cap);
+        free(claims);
+    }
+    return token;
+}
+
+struct rb_slice rb_callout_request(struct rb_arena *arena, struct rb_env *env,
+                                   const struct rb_callout_case *login,
+                                   const struct rb_callout_facts *facts, uint32_t *ret_header_len)
+{
+    const struct rb_slice begin = RB_S("NATS/1.0\r\nNats-Server-Xkey: "), end = RB_S("\r\n\r\n");
+    struct rb_slice token = make_token(arena, login, facts);
+    *ret_header_len = 0;
+    if (token.len == 0 || login->callout->xkey.len == 0) {
+        return token;
+    }
+    size_t header_len = begin.len + RB_NKEY_PUBLIC_LEN + end.len;
+    size_t len = header_len + RB_NKEY_BOX_BYTES + token.len;
+    uint8_t *request = rb_arena_take(arena, len);
+    if (request == NULL || !rb_nkey_seal(&login->keys->curve, login->callout->xkey, env, token,
+                                         request + header_len)) {
+        return RB_S("");
+    }
+    struct rb_writer out = rb_writer_over(request, header_len);
+    rb_write_slice(&out, begin);
+    rb_write_slice(&out, rb_slice_text(login->keys->xkey));
+    rb_write_slice(&out, end);
+    *ret_header_len = (uint32_t)header_len;
+    return rb_slice_of(request, len);
+}
+
+/* The answer */
+
+static bool is_issuer(const struct rb_callout_case *login, const struct rb_jwt *answer)
+{
+    struct rb_slice account = login->callout->account;
+    if (login->account == NULL) {
+        return rb_jwt_texts_have(&login->callout->issuers, answer->issuer);
+    }
+    return (answer->issuer_account.len == 0 || rb_slice_equal(answer->issuer_account, account)) &&
+           (rb_slice_equal(answer->issuer, account) ||
+            rb_jwt_signer(login->account, answer->issuer) != NULL);
+}
+
+/* Returns the user's token. */
+static struct rb_slice read_answer(struct rb_jwt_reader *reader,
+                                   const struct rb_callout_case *login, struct rb_slice token,
+                                   bool sealed)
+{
+    char why[RB_JWT_WHY_MAX];
+    struct rb_jwt_reader inner = { .arena = reader->arena, .why = why };
+    struct rb_jwt answer = { 0 };
+    (void)rb_jwt_open(&inner, token, "authorization_response", RB_NKEY_ACCOUNT, &answer);
+    struct rb_slice error = rb_jwt_text(&inner, inner.nats, "error");
+    struct rb_slice user = rb_jwt_text(&inner, inner.nats, "jwt");
+    const char *problem = rb_jwt_close(&inner) ? rb_jwt_why_untimely(&answer, login->now_s) : why;
+    if (problem != NULL) {
+        rb_jwt_fail(reader, "Authorization response had validation errors: %s", problem);
+    } else if (!rb_slice_equal(answer.subject, login->user_key)) {
+        rb_jwt_fail(reader,
+                    "Auth callout violation: auth callout response is not for expected user");
+    } else if (!rb_slice_equal(answer.audience, rb_slice_text(login->keys->id))) {
+        rb_jwt_fail(reader, "Auth callout violation: auth callout response is not for server");
+    } else if (!sealed && !is_issuer(login, &answer)) {
+        rb_jwt_fail(reader, "Auth callout signing key is unknown");
+    } else if (error.len > 0) {
+        rb_jwt_fail(reader, "Auth callout service returned an error: %.*s", RB_S_ARG(error));
+    }
+    return user;
+}
+
+static struct rb_slice open_answer(struct rb_jwt_reader *reader,
+                                   const struct rb_callout_case *login, struct rb_slice body)
+{
+    const struct rb_callout *callout = login->callout;
+    if (body.len == 0) {
+        rb_jwt_fail(reader, "Auth callout violation: \"no reason supplied\" on account \"%.*s\"",
+                    RB_S_ARG(callout->account));
+        return body;
+    }
+    if (callout->xkey.len == 0 || rb_slice_starts(body, RB_S("eyJ"))) {
+        return read_answer(reader, login, body, false);
+    }
+    uint8_t *plain = rb_jwt_take(reader, body.len, 1);
+    if (plain == NULL || !rb_nkey_open(&login->keys->curve, callout->xkey, body, plain)) {
+        rb_jwt_fail(reader, "Error decrypting auth callout response on account \"%.*s\"",
+                    RB_S_ARG(callout->account));
+        return body;
+    }
+    return read_answer(reader, login, rb_slice_of(plain, body.len - RB_NKEY_BOX_BYTES), true);
+}
+
+static bool place(const struct rb_callout_case *login, const struct rb_jwt *user,
+                  struct rb_slice *ret_account, char why[RB_JWT_WHY_MAX])
+{
+    const struct rb_callout *callout = login->callout;
+    if (!rb_slice_equal(user->subject, login->user_key)) {
+        return rb_jwt_refuse(
+            why, "Expected authorized user of \"%.*s\" but got \"%.*s\" on account \"%.*s\"",
+            RB_S_ARG(login->user_key), RB_S_ARG(user->subject), RB_S_ARG(callout->account));
+    }
+    *ret_account = login->account == NULL ? user->audience : rb_jwt_signed_for(user);
+    if (login->account != NULL) {
+        return rb_slice_equal(*ret_account, callout->account) ||
+               rb_jwt_texts_have(&callout->accounts, *ret_account) ||
+               rb_jwt_texts_have(&callout->accounts, RB_S("*")) ||
+               rb_jwt_refuse(why,
+                             "Account \"%.*s\" not permitted as valid account option for auth "
+                             "callout for account \"%.*s\"",
+                             RB_S_ARG(*ret_account), RB_S_ARG(callout->account));
+    }
+    if (user->issuer_account.len > 0) {
+        return rb_jwt_refuse(
+            why, "Error non operator mode account \"%.*s\": attempted to use issuer_account",
+            RB_S_ARG(callout->account));
+    }
+    return rb_jwt_texts_have(&callout->issuers, user->issuer) ||
+           rb_jwt_refuse(why,
+                         "Wrong issuer for auth callout response on account \"%.*s\", expected "
+                         "\"%.*s\" got \"%.*s\"",
+                         RB_S_ARG(callout->account), RB_S_ARG(callout->issuers.items[0]),
+                         RB_S_ARG(user->issuer));
+}
+
+struct rb_jwt_user *rb_callout_answer(const struct rb_callout_case *login, struct rb_slice body,
+                                      struct rb_slice *ret_account, char why[RB_JWT_WHY_MAX])
+{
+    char problem[RB_JWT_WHY_MAX];
+    struct rb_jwt_reader reader = { .why = why };
+    (void)!rb_arena_create(ARENA_BYTES, &reader.arena); /* the reader fails without one */
+    struct rb_slice token = open_answer(&reader, login, body);
+    struct rb_jwt_user *user = reader.failed ? NULL : rb_jwt_user_read(token, problem);
+    if (user == NULL && !reader.failed) {
+        rb_jwt_fail(&reader, "Error validating user JWT: %s", problem);
+    }
+    rb_arena_destroy(reader.arena);
+    if (user == NULL || !place(login, &user->jwt, ret_account, why)) {
+        rb_jwt_user_release(user);
+        return NULL;
+    }
+    user->delegated = true;
+    return user;
+}

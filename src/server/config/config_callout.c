@@ -1,0 +1,111 @@
+/* config_callout.c - `auth_callout` of the authorization block. */
+#include "server/config/config_load.h"
+
+#include "jwt/callout.h"
+
+static void read_issuers(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    *(struct rb_jwt_texts *)field = rb_load_keys(
+        load, entry, RB_NKEY_ACCOUNT, "Expected callout user to be a valid public account nkey");
+}
+
+static void read_xkey(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    if (rb_load_kind(load, entry, RB_CONF_TEXT)) {
+        struct rb_jwt_texts keys = rb_load_keys(load, entry, RB_NKEY_CURVE,
+                                                "Expected callout xkey to be a valid public xkey");
+        *(struct rb_slice *)field = keys.count == 0 ? RB_S("") : keys.items[0];
+    }
+}
+
+static void read_names(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    const char **strings;
+    uint32_t count = 0;
+    if (!rb_load_kind(load, entry, RB_CONF_ARRAY) ||
+        !rb_load_strings(load, entry, &strings, &count)) {
+        return;
+    }
+    struct rb_slice *names = rb_load_take(load, count * sizeof(*names));
+    for (uint32_t i = 0; names != NULL && i < count; i++) {
+        names[i] = rb_slice_text(strings[i]);
+        if (names[i].len == 0) { /* it would stand for all who give no name */
+            rb_load_error(load, entry, "\"%.*s\" has an empty name", RB_KEY(entry));
+        }
+    }
+    *(struct rb_jwt_texts *)field = (struct rb_jwt_texts){ names, names == NULL ? 0 : count };
+}
+
+#define BLOCK struct rb_callout
+
+void rb_load_callout(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    static const struct rb_option options[] = {
+        { "issuer issuers", CALL_ON(read_issuers, issuers) },
+        { "account acc", FIELD(SLICE, account) },
+        { "auth_users users", CALL_ON(read_names, users) },
+        { "allowed_accounts", CALL_ON(read_names, accounts) },
+        { "xkey key", CALL_ON(read_xkey, xkey) },
+        { NULL },
+    };
+    struct rb_callout *callout = rb_load_take(load, sizeof(*callout));
+    uint32_t errors = load->errors.count;
+    if (callout == NULL ||
+        !rb_load_expect_shown(load, entry, RB_CONF_MAP,
+                              "Expected authorization callout to be a map/struct, got")) {
+        return;
+    }
+    rb_load_fields(load, entry->value, options, callout, "parsing authorization callout");
+    callout->account = callout->account.len == 0 ? RB_S("$G") : callout->account;
+    load->policy->callout = callout;
+    if (load->policy->trust != NULL) {
+        rb_load_error(load, entry,
+                      "operators do not allow authorization callouts to be configured directly");
+    } else if (load->errors.count == errors && callout->issuers.count == 0) {
+        rb_load_error(load, entry, "Authorization callouts require an issuer to be specified");
+    } else if (load->errors.count == errors && callout->users.count == 0) {
+        rb_load_error(load, entry,
+                      "Authorization callouts require authorized users to be specified");
+    }
+}
+
+static bool is_user(const struct rb_load *load, struct rb_slice name)
+{
+    for (uint32_t i = 0; i < load->user_count; i++) {
+        const struct rb_policy_user *user = &load->users[i].user;
+        if (rb_slice_equal(user->nkey.len > 0 ? user->nkey : user->name, name)) {
+            return true;
+        }
+    }
+    return rb_slice_equal(rb_slice_text(load->config->user), name) ||
+           rb_slice_equal(load->policy->websocket_login.user, name);
+}
+
+void rb_load_check_callout(struct rb_load *load)
+{
+    const struct rb_callout *callout = load->policy->callout;
+    const struct rb_conf_entry *entry = load->blocks.authorization;
+    if (callout == NULL) {
+        return;
+    }
+    for (uint32_t i = 0; i < callout->accounts.count; i++) {
+        if (rb_load_find_account(load, callout->accounts.items[i]) < 0) {
+            rb_load_error(load, entry,
+                          "auth_callout allowed account \"%.*s\" not found in configured accounts",
+                          RB_S_ARG(callout->accounts.items[i]));
+        }
+    }
+    if (rb_load_find_account(load, callout->account) < 0) {
+        rb_load_warning(
+            load, entry,
+            "Authorization callout account \"%.*s\" not valid: there is no such account",
+            RB_S_ARG(callout->account));
+    }
+    for (uint32_t i = 0; i < callout->users.count; i++) {
+        if (!is_user(load, callout->users.items[i])) {
+            rb_load_warning(load, entry,
+                            "Authorization callout user \"%.*s\" not valid: there is no such user",
+                            RB_S_ARG(callout->users.items[i]));
+        }
+    }
+}

@@ -1,0 +1,371 @@
+/* keeper.c - writes the resolver's directory, and keeps it equal to those of other servers.
+ *
+ * 1. A push is answered when its file is on disk and the shards have it. It replaces any other JWT.
+ *    One from another server or a preload replaces only a JWT that was not issued later.
+ * 2. Each interval, and when a server has come, a full resolver sends the hash of its files to one
+ *    other. If theirs differs, it gets all their JWTs.
+ * 3. The keeper has no index: it reads all files when it first needs their hash or number, and again
+ *    when one has expired.
+ */
+#include "server/resolver/resolver_inside.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "auth/creds.h"
+#include "server/text/json_out.h"
+
+#define SWEEP_NS (60 * RB_RESOLVER_SECOND_NS)
+#define PACE_MSGS 128
+#define EVICTED_PART 16 /* of a large cache goes at once, since finding the oldest reads it all */
+#define LIST_BYTES_MAX (64u << 20)
+
+static const struct rb_config_resolver *options_of(const struct rb_resolver *resolver)
+{
+    return resolver->keeping.config->lists->resolver;
+}
+
+static void walk(struct rb_resolver *resolver, void (*visit)(void *ctx, const char *account),
+                 void *ctx)
+{
+    if (!rb_jwt_directory_walk(&resolver->directory, RB_SHELF_ACCOUNTS, visit, ctx)) {
+        rb_log_err(resolver->log, "resolver: cannot list %s: %s", options_of(resolver)->dir,
+                   strerror(errno));
+    }
+}
+
+void rb_keeper_pace(struct rb_resolver *resolver, uint32_t *count)
+{
+    if (++*count % PACE_MSGS == 0) {
+        rb_node_flush(resolver->node);
+    }
+}
+
+/* The tally (invariant 3) */
+
+static void count_or_remove(void *ctx, const char *account)
+{
+    struct rb_resolver *resolver = ctx;
+    uint64_t ttl_ns = options_of(resolver)->ttl_ns;
+    struct rb_jwt_file file;
+    if (!rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, account, &file)) {
+        return;
+    }
+    int64_t expires_s = rb_jwt_peek_expiry(file.token);
+    uint64_t used_ns = (uint64_t)file.status.st_mtim.tv_sec * RB_RESOLVER_SECOND_NS +
+                       (uint64_t)file.status.st_mtim.tv_nsec;
+    bool over = (expires_s > 0 && expires_s <= rb_resolver_now_s(resolver)) ||
+                (ttl_ns != 0 && used_ns + ttl_ns <= resolver->env.wall_ns(resolver->env.ctx));
+    if (!over || !rb_jwt_file_remove(&resolver->directory, RB_SHELF_ACCOUNTS, account, false)) {
+        rb_jwt_tally_count(&resolver->keeper.tally, file.token, 1);
+    }
+    free(file.bytes);
+}
+
+static struct rb_jwt_tally *need_tally(struct rb_resolver *resolver)
+{
+    struct rb_jwt_tally *tally = &resolver->keeper.tally;
+    if (!tally->known) {
+        *tally = (struct rb_jwt_tally){ .known = true };
+        walk(resolver, count_or_remove, resolver);
+    }
+    return tally;
+}
+
+/* Room */
+
+struct aged {
+    struct timespec used;
+    char account[RB_NKEY_PUBLIC_LEN + 1];
+};
+
+struct ages {
+    struct rb_resolver *resolver;
+    struct aged *items;
+    uint32_t count, cap;
+};
+
+static void note_age(void *ctx, const char *account)
+{
+    struct ages *ages = ctx;
+    struct rb_jwt_file file;
+    if (rb_jwt_file_read(&ages->resolver->directory, RB_SHELF_ACCOUNTS, account, &file) &&
+        RB_GROW_TO(NULL, ages->items, ages->cap, 64, ages->count)) {
+        ages->items[ages->count].used = file.status.st_mtim;
+        memcpy(ages->items[ages->count++].account, account, RB_NKEY_PUBLIC_LEN);
+    }
+    free(file.bytes);
+}
+
+static int by_age(const void *left, const void *right)
+{
+    const struct timespec *a = left, *b = right;
+    return a->tv_sec != b->tv_sec ? (a->tv_sec > b->tv_sec) - (a->tv_sec < b->tv_sec)
+                                  : (a->tv_nsec > b->tv_nsec) - (a->tv_nsec < b->tv_nsec);
+}
+
+/* Removes the files that were used least recently, until there is room. */
+static void evict(struct rb_resolver *resolver, int64_t limit)
+{
+    struct ages ages = { .resolver = resolver };
+    walk(resolver, note_age, &ages);
+    if (ages.count > 0) {
+        qsort(ages.items, ages.count, sizeof(*ages.items), by_age);
+    }
+    for (uint32_t i = 0; i < ages.count && ages.count - i >= limit - limit / EVICTED_PART; i++) {
+        (void)rb_jwt_file_remove(&resolver->directory, RB_SHELF_ACCOUNTS, ages.items[i].account,
+                                 false);
+    }
+    rb_free(NULL, ages.items, ages.cap * sizeof(*ages.items));
+    resolver->keeper.tally.known = false;
+}
+
+/* Writing */
+
+/* `old`: the file that it replaces. */
+static bool store(struct rb_resolver *resolver, const char *account, struct rb_slice token,
+                  const struct rb_jwt_file *old, char why[RB_JWT_WHY_MAX])
+{
+    struct rb_jwt_tally *tally = &resolver->keeper.tally;
+    int64_t limit = options_of(resolver)->limit;
+    if (old->bytes == NULL && limit > 0 && need_tally(resolver)->count >= limit) {
+        if (resolver->type == RB_RESOLVER_FULL) {
+            return rb_jwt_refuse(why, "jwt store is full");
+        }
+        evict(resolver, limit);
+    }
+    if (!rb_jwt_file_write(&resolver->directory, RB_SHELF_ACCOUNTS, account, token)) {
+        tally->known = false;
+        return rb_jwt_refuse(why, "cannot write %s/%s.jwt: %s", options_of(resolver)->dir, account,
+                             strerror(errno));
+    }
+    (void)rb_jwt_file_remove(&resolver->directory, RB_SHELF_DELETIONS, account, false);
+    if (old->bytes != NULL) {
+        rb_jwt_tally_count(tally, old->token, -1);
+    }
+    rb_jwt_tally_count(tally, token, 1);
+    return true;
+}
+
+void rb_keeper_push(struct rb_resolver *resolver, struct rb_resolver_job *job)
+{
+    char why[RB_JWT_WHY_MAX];
+    struct rb_jwt_file old;
+    (void)rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, job->account, &old);
+    if (rb_slice_equal(old.token, job->msg.body) ||
+        store(resolver, job->account, job->msg.body, &old, why)) {
+        (void)rb_worker_pass(&resolver->loading, job, rb_loader_take_push, false);
+    } else {
+        rb_request_conclude(job, "jwt update resulted in error", why);
+        rb_request_answer(resolver, job);
+    }
+    free(old.bytes);
+}
+
+enum merged { MERGE_REFUSED, MERGE_KEPT, MERGE_STORED };
+
+static bool is_later(struct rb_resolver *resolver, const struct rb_jwt_file *old,
+                     const struct rb_jwt *jwt)
+{
+    char why[RB_JWT_WHY_MAX];
+    const struct rb_policy *own =
+        old->bytes == NULL
+            ? NULL
+            : rb_request_read(resolver, resolver->keeping.config, jwt->subject, old->token, why);
+    bool later = own != NULL && own->accounts[0].claims->jwt.issued_s > jwt->issued_s;
+    rb_policy_release(own);
+    return later;
+}
+
+/* Invariant 1. */
+static enum merged merge(struct rb_resolver *resolver, struct rb_slice name, struct rb_slice token,
+                         char why[RB_JWT_WHY_MAX])
+{
+    char account[RB_NKEY_PUBLIC_LEN + 1] = "";
+    struct rb_jwt_file old;
+    if (!rb_nkey_is_public(name, RB_NKEY_ACCOUNT)) {
+        (void)rb_jwt_refuse(why, "key to merge is not a valid public account key");
+        return MERGE_REFUSED;
+    }
+    memcpy(account, name.ptr, RB_NKEY_PUBLIC_LEN);
+    bool same = rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, account, &old) &&
+                rb_slice_equal(old.token, token);
+    const struct rb_policy *read =
+        same ? NULL : rb_request_read(resolver, resolver->keeping.config, name, token, why);
+    const struct rb_jwt *jwt = read == NULL ? NULL : &read->accounts[0].claims->jwt;
+    enum merged merged = MERGE_REFUSED;
+    if (same || (jwt != NULL && is_later(resolver, &old, jwt))) {
+        merged = MERGE_KEPT;
+    } else if (jwt != NULL && old.bytes == NULL && rb_keeper_is_deleted(resolver, jwt)) {
+        (void)rb_jwt_refuse(why, "it was deleted");
+    } else if (jwt != NULL && store(resolver, account, token, &old, why)) {
+        merged = MERGE_STORED;
+    }
+    rb_policy_release(read);
+    free(old.bytes);
+    return merged;
+}
+
+/* Takes lines of "account|token". */
+static void merge_pack(struct rb_resolver *resolver, struct rb_slice pack)
+{
+    char why[RB_JWT_WHY_MAX];
+    for (struct rb_slice token, name; rb_slice_next_part(&pack, '\n', &token);) {
+        if (token.len == 0 || !rb_slice_next_part(&token, '|', &name)) {
+            continue;
+        }
+        const struct rb_claims_msg msg = { .account = name, .body = rb_creds_token(token) };
+        enum merged merged = merge(resolver, name, msg.body, why);
+        uint64_t skipped;
+        if (merged == MERGE_STORED) {
+            (void)rb_worker_pass(&resolver->loading, rb_resolver_job_of(&msg),
+                                 rb_loader_take_fetched, false);
+        } else if (merged == MERGE_REFUSED &&
+                   rb_log_limit_pass(&resolver->keeper.log_limit, rb_env_now(&resolver->env),
+                                     &skipped)) {
+            char line[RB_JWT_WHY_MAX];
+            (void)rb_jwt_refuse(line, "%.*s: %s", name.len > 64 ? 64 : (int)name.len,
+                                (const char *)name.ptr, why);
+            rb_log_wrn(resolver->log, "resolver: a JWT from another server is not stored: %s",
+                       line);
+        }
+    }
+}
+
+void rb_keeper_merge(struct rb_resolver *resolver, struct rb_resolver_job *job)
+{
+    if (job->msg.kind == RB_CLAIMS_PACK_ANSWER) {
+        merge_pack(resolver, job->msg.body);
+        free(job);
+        return;
+    }
+    job->msg.body = rb_creds_token(job->msg.body);
+    job->failed = merge(resolver, job->msg.account, job->msg.body, job->text) == MERGE_REFUSED;
+    (void)rb_worker_pass(&resolver->loading, job,
+                         job->failed ? rb_loader_take_absent : rb_loader_take_fetched, false);
+}
+
+void rb_keeper_configure(struct rb_resolver *resolver, struct rb_resolver_job *job)
+{
+    const struct rb_config_resolver *options = options_of(resolver);
+    struct rb_keeper *keeper = &resolver->keeper;
+    uint64_t now_ns = rb_env_now(&resolver->env);
+    char why[RB_JWT_WHY_MAX];
+    *keeper = (struct rb_keeper){ .sweep_ns = now_ns + RB_RESOLVER_SECOND_NS,
+                                  .sync_ns = now_ns + options->interval_ns,
+                                  .log_limit = { .interval_ns = SWEEP_NS, .burst = 10 } };
+    for (uint32_t i = 0; i < options->preload_count; i++) {
+        const struct rb_preload *preload = &options->preloads[i];
+        if (merge(resolver, preload->account, preload->token, why) == MERGE_REFUSED) {
+            char line[RB_JWT_WHY_MAX];
+            (void)rb_jwt_refuse(line, "%.*s: %s", RB_S_ARG(preload->account), why);
+            rb_log_wrn(resolver->log, "resolver: a preloaded JWT is not stored: %s", line);
+        }
+    }
+    rb_resolver_configured(resolver, job);
+}
+
+/* LIST and PACK */
+
+struct listing {
+    struct rb_resolver *resolver;
+    struct rb_slice reply;
+    struct rb_json_out *json; /* NULL: it is a PACK */
+    uint32_t count;
+};
+
+static void list_one(void *ctx, const char *account)
+{
+    struct listing *listing = ctx;
+    struct rb_resolver *resolver = listing->resolver;
+    struct rb_jwt_file file;
+    (void)rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, account, &file);
+    int64_t expires_s = rb_jwt_peek_expiry(file.token);
+    if (file.token.len > 0 && (expires_s <= 0 || expires_s > rb_resolver_now_s(resolver))) {
+        struct rb_text line;
+        rb_text_init(&line, 2 * RB_JWT_BYTES_MAX);
+        if (listing->json != NULL) {
+            rb_json_out_string(listing->json, rb_slice_text(account));
+        } else {
+            rb_text_printf(&line, "%s|", account);
+            rb_text_slice(&line, file.token);
+            rb_resolver_publish(resolver, line.failed ? RB_S("") : listing->reply,
+                                rb_slice_of(line.ptr, line.len));
+            rb_keeper_pace(resolver, &listing->count);
+        }
+        rb_text_deinit(&line);
+    }
+    free(file.bytes);
+}
+
+void rb_keeper_list(struct rb_resolver *resolver, struct rb_resolver_job *job)
+{
+    struct rb_json_out json;
+    struct rb_text text;
+    rb_text_init(&text, LIST_BYTES_MAX);
+    rb_json_out_init(&json, &text, 0);
+    rb_json_out_object(&json);
+    rb_json_out_set_array(&json, "data");
+    walk(resolver, list_one, &(struct listing){ .resolver = resolver, .json = &json });
+    rb_json_out_array_end(&json);
+    rb_json_out_key(&json, "server");
+    resolver->host->write_server(resolver->node, &json);
+    rb_json_out_object_end(&json);
+    if (text.failed) {
+        rb_request_conclude(job, "list request error", "the list is too long");
+        rb_request_answer(resolver, job);
+    } else {
+        rb_resolver_publish(resolver, job->msg.reply, rb_slice_of(text.ptr, text.len));
+        free(job);
+    }
+    rb_text_deinit(&text);
+}
+
+void rb_keeper_pack(struct rb_resolver *resolver, struct rb_resolver_job *job)
+{
+    if (job->msg.reply.len > 0 &&
+        !rb_slice_equal(job->msg.body,
+                        rb_slice_of(need_tally(resolver)->hash, RB_JWT_HASH_BYTES))) {
+        walk(resolver, list_one,
+             &(struct listing){ .resolver = resolver, .reply = job->msg.reply });
+        if (job->msg.body.len == RB_JWT_HASH_BYTES) { /* of a server: tools send no hash */
+            rb_keeper_tell_deletions(resolver);
+        }
+    }
+    rb_resolver_publish(resolver, job->msg.reply, RB_S(""));
+    free(job);
+}
+
+/* Time */
+
+void rb_keeper_greet(struct rb_resolver *resolver, struct rb_resolver_job *job)
+{
+    uint64_t soon_ns = rb_env_now(&resolver->env) + RB_RESOLVER_GREET_NS;
+    resolver->keeper.sync_ns =
+        soon_ns < resolver->keeper.sync_ns ? soon_ns : resolver->keeper.sync_ns;
+    free(job);
+}
+
+uint64_t rb_keeper_turn(struct rb_resolver *resolver, uint64_t now_ns)
+{
+    const struct rb_config_resolver *options = options_of(resolver);
+    struct rb_keeper *keeper = &resolver->keeper;
+    if (now_ns >= keeper->sweep_ns) {
+        int64_t expires_s = keeper->tally.expires_s;
+        keeper->tally.known &=
+            options->ttl_ns == 0 && (expires_s == 0 || expires_s > rb_resolver_now_s(resolver));
+        (void)need_tally(resolver);
+        keeper->sweep_ns =
+            now_ns +
+            (options->ttl_ns != 0 && options->ttl_ns < SWEEP_NS ? options->ttl_ns : SWEEP_NS);
+    }
+    if (resolver->type != RB_RESOLVER_FULL) {
+        return keeper->sweep_ns;
+    }
+    if (now_ns >= keeper->sync_ns) { /* invariant 2 */
+        rb_resolver_ask(resolver, RB_CLAIMS_PACK, RB_S(""),
+                        rb_slice_of(need_tally(resolver)->hash, RB_JWT_HASH_BYTES));
+        keeper->sync_ns = now_ns + options->interval_ns;
+    }
+    return keeper->sync_ns < keeper->sweep_ns ? keeper->sync_ns : keeper->sweep_ns;
+}

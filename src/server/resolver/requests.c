@@ -1,0 +1,155 @@
+/* requests.c - the first step of each message, and the answers with a status.
+ *
+ * Every message passes the loader before the keeper, so pushes and deletions keep their order. A JWT
+ * is stored only if this server would use it: nats-server stores a foreign one over the good one.
+ */
+#include "server/resolver/resolver_inside.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "auth/creds.h"
+#include "server/shard/shard.h"
+#include "server/text/json_out.h"
+
+#define ANSWER_BYTES_MAX (1u << 20)
+
+/* Answers */
+
+void rb_request_conclude(struct rb_resolver_job *job, const char *what, const char *why)
+{
+    job->failed = why != NULL;
+    (void)snprintf(job->text, sizeof(job->text), "%.120s%s%s", what, why == NULL ? "" : " - ",
+                   why == NULL ? "" : why);
+}
+
+void rb_request_answer(struct rb_resolver *resolver, struct rb_resolver_job *job)
+{
+    bool named = job->account[0] != '\0';
+    struct rb_json_out json;
+    struct rb_text text;
+    rb_log_line(resolver->log, job->failed ? RB_LOG_ERR : RB_LOG_DBG, "%s%s%s", job->text,
+                named ? " - " : "", job->account);
+    rb_text_init(&text, ANSWER_BYTES_MAX);
+    rb_json_out_init(&json, &text, 0);
+    rb_json_out_object(&json);
+    rb_json_out_key(&json, "server");
+    resolver->host->write_server(resolver->node, &json);
+    rb_json_out_set_object(&json, job->failed ? "error" : "data");
+    rb_json_out_opt_text(&json, "account",
+                         named || job->msg.kind == RB_CLAIMS_DELETE ? job->account : "n/a");
+    rb_json_out_set_int(&json, "code", job->failed ? 500 : 200);
+    rb_json_out_set_text(&json, job->failed ? "description" : "message", job->text);
+    rb_json_out_object_end(&json);
+    rb_json_out_object_end(&json);
+    if (!text.failed) {
+        rb_resolver_publish(resolver, job->msg.reply, rb_slice_of(text.ptr, text.len));
+    }
+    rb_text_deinit(&text);
+    free(job);
+}
+
+/* UPDATE */
+
+struct rb_policy *rb_request_read(const struct rb_resolver *resolver,
+                                  const struct rb_config *config, struct rb_slice account,
+                                  struct rb_slice token, char why[RB_JWT_WHY_MAX])
+{
+    struct rb_policy *read = rb_jwt_account_read(token, config->policy->trust, why);
+    if (read == NULL) {
+        return NULL;
+    }
+    const struct rb_jwt *jwt = &read->accounts[0].claims->jwt;
+    if (account.len > 0 && !rb_slice_equal(jwt->subject, account)) {
+        (void)rb_jwt_refuse(why, "subject does not match jwt content");
+    } else if (jwt->not_before_s > rb_resolver_now_s(resolver)) {
+        (void)rb_jwt_refuse(why, "account validation failed: claim is not yet valid");
+    } else {
+        return read;
+    }
+    rb_policy_release(read);
+    return NULL;
+}
+
+/* A full resolver takes every account, the others those that they have or wait for. */
+static bool takes(const struct rb_resolver *resolver, const char *account)
+{
+    struct rb_jwt_file file = { 0 };
+    bool has = resolver->type == RB_RESOLVER_FULL ||
+               rb_loader_find(&resolver->loader, rb_slice_text(account)) != NULL ||
+               (resolver->type == RB_RESOLVER_CACHE &&
+                rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, account, &file));
+    free(file.bytes);
+    return has;
+}
+
+static void begin_update(struct rb_resolver *resolver, struct rb_resolver_job *job)
+{
+    bool cache = resolver->type == RB_RESOLVER_CACHE;
+    char why[RB_JWT_WHY_MAX];
+    job->msg.body = rb_creds_token(job->msg.body);
+    const struct rb_policy *read =
+        rb_request_read(resolver, resolver->loading.config, job->msg.account, job->msg.body, why);
+    if (read == NULL) {
+        rb_request_conclude(
+            job, cache ? "jwt update cache resulted in error" : "jwt update resulted in error",
+            why);
+        rb_request_answer(resolver, job);
+        return;
+    }
+    const char *left_out = read->accounts[0].claims->left_out;
+    memcpy(job->account, read->accounts[0].name.ptr, RB_NKEY_PUBLIC_LEN);
+    bool taken = left_out == NULL && takes(resolver, job->account);
+    rb_request_conclude(
+        job,
+        left_out != NULL ? (cache ? "jwt update cache validation failed" : "jwt validation failed")
+        : taken          ? (cache ? "jwt updated cache" : "jwt updated")
+                         : (cache ? "jwt update cache skipped" : "jwt update skipped"),
+        left_out);
+    rb_policy_release(read);
+    if (!taken) {
+        rb_request_answer(resolver, job);
+    } else if (rb_resolver_has_files(resolver)) {
+        (void)rb_worker_pass(&resolver->keeping, job, rb_keeper_push, false);
+    } else {
+        rb_loader_take_push(resolver, job);
+    }
+}
+
+/* The others */
+
+static void answer_lookup(struct rb_resolver *resolver, struct rb_resolver_job *job)
+{
+    struct rb_jwt_file file = { .token = RB_S("") };
+    if (job->account[0] != '\0') {
+        (void)rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, job->account, &file);
+    }
+    rb_resolver_publish(resolver, job->msg.reply, file.token);
+    free(file.bytes);
+    free(job);
+}
+
+void rb_request_begin(struct rb_resolver *resolver, struct rb_resolver_job *job)
+{
+    static rb_resolver_run *const of_keeper[] = {
+        [RB_CLAIMS_DELETE] = rb_keeper_delete,       [RB_CLAIMS_LIST] = rb_keeper_list,
+        [RB_CLAIMS_PACK] = rb_keeper_pack,           [RB_CLAIMS_DELETED] = rb_keeper_take_deleted,
+        [RB_CLAIMS_LOOKUP_ANSWER] = rb_keeper_merge, [RB_CLAIMS_PACK_ANSWER] = rb_keeper_merge,
+    };
+    enum rb_claims_kind kind = job->msg.kind;
+    if (kind == RB_CLAIMS_UPDATE) {
+        begin_update(resolver, job);
+    } else if (kind == RB_CLAIMS_LOOKUP) {
+        answer_lookup(resolver, job);
+    } else if (kind == RB_CLAIMS_LOAD) {
+        rb_loader_want(resolver, job, rb_loader_answer_load);
+    } else if (kind == RB_CLAIMS_LOAD_ANSWER) {
+        rb_loader_take_loaded(resolver, job);
+    } else if (kind == RB_CLAIMS_LOOKUP_ANSWER &&
+               (job->msg.body.len == 0 || job->account[0] == '\0')) {
+        rb_loader_take_absent(resolver, job);
+    } else { /* a login may wait for the answer to a LOOKUP */
+        (void)rb_worker_pass(&resolver->keeping, job, of_keeper[kind],
+                             kind == RB_CLAIMS_LOOKUP_ANSWER);
+    }
+}

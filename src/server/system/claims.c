@@ -1,0 +1,220 @@
+/* claims.c - the resolver's subjects in the system account, on shard 0.
+ *
+ * Answers come to "$SYS._INBOX.<server id>.<kind>.<expected answers>.<account>", so the shard keeps
+ * no state for a request.
+ */
+#include "server/system/events_inside.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "core/deliver/deliver.h"
+#include "proto/subject.h"
+#include "server/node/node.h"
+#include "server/system/events_docs.h"
+#include "server/system/services.h"
+
+#define SUBJECT_MAX 256
+#define FULL (1u << RB_RESOLVER_FULL)
+#define FILES (FULL | 1u << RB_RESOLVER_CACHE)
+#define ALL UINT32_MAX
+
+/* The first of a kind is the one that this server sends. */
+static const struct definition {
+    enum rb_claims_kind kind;
+    uint32_t types;              /* bits of the resolvers that take it */
+    const char *before, *behind; /* the account's token; `behind` NULL: the subject has none */
+} definitions[] = {
+    { RB_CLAIMS_UPDATE, ALL, "$SYS.REQ.ACCOUNT.", ".CLAIMS.UPDATE" },
+    { RB_CLAIMS_UPDATE, ALL, "$SYS.ACCOUNT.", ".CLAIMS.UPDATE" },
+    { RB_CLAIMS_UPDATE, FILES, "$SYS.REQ.CLAIMS.UPDATE" },
+    { RB_CLAIMS_DELETE, FILES, "$SYS.REQ.CLAIMS.DELETE" },
+    { RB_CLAIMS_LIST, FILES, "$SYS.REQ.CLAIMS.LIST" },
+    { RB_CLAIMS_PACK, FULL, "$SYS.REQ.CLAIMS.PACK" },
+    { RB_CLAIMS_LOOKUP, FULL, "$SYS.REQ.ACCOUNT.", ".CLAIMS.LOOKUP" },
+    { RB_CLAIMS_DELETED, FULL, "$SYS.REQ.ACCOUNT.", ".CLAIMS.DELETED" },
+    { RB_CLAIMS_LOAD, ALL, "$SYS.REQ.ACCOUNT.", ".CLAIMS.LOAD" },
+};
+#define DEFINITIONS (sizeof(definitions) / sizeof(definitions[0]))
+
+/* Of the kinds of requests that have answers. */
+static const struct answer {
+    enum rb_claims_kind request, kind;
+    const char *word;
+} answers[] = {
+    { RB_CLAIMS_LOOKUP, RB_CLAIMS_LOOKUP_ANSWER, "LOOKUP" },
+    { RB_CLAIMS_PACK, RB_CLAIMS_PACK_ANSWER, "PACK" },
+    { RB_CLAIMS_LOAD, RB_CLAIMS_LOAD_ANSWER, "LOAD" },
+};
+#define ANSWERS (sizeof(answers) / sizeof(answers[0]))
+
+struct listener {
+    struct rb_internal_sub internal; /* listens if it has `take` */
+    const struct definition *definition;
+    struct rb_resolver *resolver;
+};
+
+struct rb_claims {
+    struct rb_resolver *resolver;
+    enum rb_resolver_type type;
+    struct listener listeners[DEFINITIONS];
+    struct rb_internal_sub inbox;
+};
+
+static struct rb_slice subject_of(const struct definition *definition, struct rb_slice account,
+                                  char text[SUBJECT_MAX])
+{
+    (void)snprintf(text, SUBJECT_MAX, "%s%.*s%s", definition->before,
+                   definition->behind == NULL ? 0 : RB_S_ARG(account),
+                   definition->behind == NULL ? "" : definition->behind);
+    return rb_slice_text(text);
+}
+
+static struct rb_slice body_of(const struct rb_msg *msg)
+{
+    return rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+}
+
+/* To the resolver */
+
+static bool take_request(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    const struct listener *listener = ctx;
+    const struct definition *definition = listener->definition;
+    struct rb_claims_msg request = { .kind = definition->kind,
+                                     .reply = msg->reply,
+                                     .body = body_of(msg) };
+    if (definition->behind != NULL) {
+        size_t before = strlen(definition->before);
+        request.account = rb_slice_of(msg->subject.ptr + before,
+                                      msg->subject.len - before - strlen(definition->behind));
+    }
+    rb_resolver_take(listener->resolver, &request);
+    return true;
+}
+
+static bool take_answer(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    const struct rb_claims *claims = ctx;
+    struct rb_tokens tokens = rb_tokens_over(msg->subject);
+    struct rb_slice parts[6] = { 0 };
+    uint64_t count = 0;
+    for (size_t i = 0; i < 6 && rb_tokens_next(&tokens, &parts[i]); i++) {
+    }
+    for (size_t i = 0; i < ANSWERS && rb_slice_decimal(parts[4], 6, &count); i++) {
+        bool expected = answers[i].request == RB_CLAIMS_LOAD || (FILES & 1u << claims->type) != 0;
+        if (expected && rb_slice_equal(parts[3], rb_slice_text(answers[i].word))) {
+            rb_resolver_take(claims->resolver,
+                             &(struct rb_claims_msg){ .kind = answers[i].kind,
+                                                      .account = parts[5],
+                                                      .body = body_of(msg),
+                                                      .answer_count = (uint32_t)count });
+        }
+    }
+    return true;
+}
+
+static enum rb_err listen_at(struct rb_events *events, struct listener *listener)
+{
+    char subject[SUBJECT_MAX];
+    listener->internal = (struct rb_internal_sub){
+        .take = take_request,
+        .ctx = listener,
+        .queue = listener->definition->kind == RB_CLAIMS_PACK ? RB_S("responder") : RB_S(""),
+    };
+    enum rb_err err = rb_account_listen(
+        events->system, subject_of(listener->definition, RB_S("*"), subject), &listener->internal);
+    listener->internal.take = err == RB_OK ? take_request : NULL;
+    return err;
+}
+
+enum rb_err rb_claims_listen(struct rb_events *events)
+{
+    struct rb_resolver *resolver = rb_services_resolver(events->shared->services);
+    bool shares_jetstream = events->shared->jetstream != NULL && events->shared->members != NULL;
+    char inbox[SUBJECT_MAX];
+    if (resolver == NULL) {
+        return RB_OK;
+    }
+    struct rb_claims *claims = events->claims = calloc(1, sizeof(*claims));
+    if (claims == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    claims->resolver = resolver;
+    claims->type = events->core->settings->lists->resolver->type;
+    claims->inbox = (struct rb_internal_sub){ .take = take_answer, .ctx = claims };
+    (void)snprintf(inbox, sizeof(inbox), "$SYS._INBOX.%s.*.*.*", events->shared->server_id);
+    enum rb_err err = rb_account_listen(events->system, rb_slice_text(inbox), &claims->inbox);
+    for (size_t i = 0; i < DEFINITIONS && err == RB_OK; i++) {
+        claims->listeners[i] =
+            (struct listener){ .definition = &definitions[i], .resolver = resolver };
+        if ((definitions[i].types & 1u << claims->type) != 0 &&
+            (definitions[i].kind != RB_CLAIMS_LOAD || shares_jetstream)) {
+            err = listen_at(events, &claims->listeners[i]);
+        }
+    }
+    return err;
+}
+
+void rb_claims_greet(const struct rb_events *events)
+{
+    if (events->claims != NULL) {
+        rb_resolver_greet(events->claims->resolver);
+    }
+}
+
+/* From the resolver */
+
+/* A full resolver answers its own LOOKUP, too. */
+static uint32_t answer_count(const struct rb_events *events)
+{
+    return (uint32_t)__builtin_popcountll(events->core->cluster.live) +
+           rb_far_conns_foreign_count(events->far) + (events->claims->type == RB_RESOLVER_FULL);
+}
+
+static void ask(struct rb_shard *shard, const struct rb_claims_msg *msg)
+{
+    struct rb_events *events = rb_shard_events(shard);
+    char subject[SUBJECT_MAX], reply[SUBJECT_MAX] = "";
+    const struct answer *answer = NULL;
+    for (size_t i = 0; i < ANSWERS; i++) {
+        answer = answers[i].request == msg->kind ? &answers[i] : answer;
+    }
+    struct listener *own = events->claims == NULL ? NULL : events->claims->listeners;
+    while (own != NULL && own->definition->kind != msg->kind) {
+        own++;
+    }
+    if (own != NULL && answer != NULL) {
+        (void)snprintf(reply, sizeof(reply), "$SYS._INBOX.%s.%s.%u.%.*s", events->shared->server_id,
+                       answer->word, answer_count(events),
+                       RB_S_ARG(msg->account.len > 0 ? msg->account : RB_S("_")));
+    }
+    /* A queue group prefers the member on this server, so that one leaves for the moment. */
+    bool leaves = own != NULL && msg->kind == RB_CLAIMS_PACK;
+    if (leaves && own->internal.take != NULL) {
+        rb_account_unlisten(events->system, &own->internal);
+    }
+    bool heard =
+        own != NULL &&
+        rb_account_publish(events->system, subject_of(own->definition, msg->account, subject),
+                           rb_slice_text(reply), 0, msg->body);
+    if (leaves && listen_at(events, own) != RB_OK) {
+        rb_log_err(events->core->log,
+                   "memory budget spent: the resolver answers no PACK until its next interval");
+    }
+    if (!heard && answer != NULL) {
+        rb_resolver_take(rb_services_resolver(events->shared->services),
+                         &(struct rb_claims_msg){ .kind = answer->kind, .account = msg->account });
+    }
+}
+
+static void write_server(struct rb_node *node, struct rb_json_out *json)
+{
+    const struct rb_event_origin origin = { rb_node_shared(node), rb_node_settings_hold(node) };
+    struct rb_env env;
+    rb_env_init_system(&env);
+    rb_event_server(json, &origin, env.wall_ns(env.ctx));
+    rb_core_settings_release(origin.settings);
+}
+
+const struct rb_resolver_host rb_claims_host = { write_server, ask };

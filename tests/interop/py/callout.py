@@ -1,0 +1,307 @@
+#!/usr/bin/env python3
+"""Auth callout, with and without an operator. nats-server 2.15.3 passes these checks, too, but for the log and no_way_around.
+
+  callout.py --server PATH [--only TEXT]
+
+The last line printed is "callout: N passed, N failed, N skipped".
+"""
+
+import json
+import re
+import sys
+import time
+
+import natsclient
+import peers
+import timing
+import tokens
+from checks import expect, given
+from leaves import block, cluster, remote, url
+from operators import VIOLATION, Client, Site, comes_to_reach, reaches, same
+from server import is_ringbus
+from tokens import UNLIMITED, Key, now, scope
+
+REQUESTS = "$SYS.REQ.USER.AUTH"
+
+
+class Waiting(Client):
+    """Has sent CONNECT, and does not wait for the verdict."""
+
+    def log_in(self, fields):
+        self.begin(fields)
+
+
+class Service:
+    """Answers one request at a time, when the test says so."""
+
+    def __init__(self, client, signer, xkey=None):
+        self.client, self.signer, self.xkey = client, signer, xkey
+        client.sub("auth", REQUESTS)
+        client.flush()
+
+    def take(self):
+        """The "nats" of the next request, with its reply subject as "reply"."""
+        expect(self.client.wait(lambda client: client.got.get("auth")), "the service gets no request")
+        _, reply, body = self.client.got["auth"].pop(0)
+        if self.xkey:
+            headers, _, box = body.partition("\r\n\r\n")
+            body = self.xkey.open(box.encode("latin-1"), re.search(r"Nats-Server-Xkey: (\w+)", headers).group(1)).decode()
+        claims = tokens.claims_of(body)
+        same((claims["aud"], claims["iss"]), ("nats-authorization-request", claims["nats"]["server_id"]["id"]))
+        return claims["nats"] | {"reply": reply}
+
+    def token(self, request, signer=None, top=(), **nats):
+        top = {"aud": request["server_id"]["id"]} | dict(top)
+        return (signer or self.signer).issue("authorization_response", request["user_nkey"], nats, **top).encode()
+
+    def answer(self, request, body=None, **options):
+        body = self.token(request, **options) if body is None else body
+        self.client.pub(request["reply"], self.xkey.seal(body, request["server_id"]["xkey"]) if self.xkey else body)
+
+    def user(self, request, account="APP", signer=None, top=(), **nats):
+        """A user's JWT for a server without an operator."""
+        return (signer or self.signer).issue("user", request["user_nkey"], UNLIMITED | nats, **{"aud": account, "name": "joe"} | dict(top))
+
+
+def config(issuers, more="", timeout="100s"):
+    return """
+accounts {
+  AUTH { users: [{ user: auth, password: auth }] }, APP { users: [{ user: app, password: app }] }
+  OWN { users: [{ user: own, password: own }] }, SYS { }
+}
+system_account: SYS
+authorization { timeout: "%s", auth_callout { issuer: %s, account: AUTH, auth_users: [auth]
+%s } }
+""" % (timeout, issuers, more)
+
+
+def log_in(site, node, name, kind=Client):
+    return site.enter_context(kind(node, Password(name)))
+
+
+class Password:
+    def __init__(self, name):
+        self.name = name
+
+    def login(self, nonce):
+        return {"user": self.name, "pass": self.name}
+
+
+def start(site, binary, more="", xkey=None, text="", **options):
+    issuer = Key("A")
+    node = site.node(binary, "one", config(issuer.public, more + (xkey and "\nxkey: " + xkey.public or ""), **options) + text, "")
+    return node, Service(log_in(site, node, "auth"), issuer, xkey)
+
+
+def granted(site, node, service, name="joe", **options):
+    client = log_in(site, node, name, Waiting)
+    request = service.take()
+    service.answer(request, jwt=service.user(request, **options))
+    expect(client.answers(), "the login is refused: %s" % client.got)
+    return client
+
+
+def expect_refusal(node, client, reason):
+    same(client.end(), VIOLATION)
+    expect(not node.ringbus or reason in node.log(), "the log lacks %r" % reason)
+
+
+def check_granted(binary, sealed):
+    with Site(shards=4) as site:
+        node, service = start(site, binary, "allowed_accounts: [APP]", sealed and Key("X"), "server_tags: [north]\n")
+        client = site.try_login(node, Password("joe"), Waiting, name="till", lang="c", version="1", auth_token="t", jwt="foreign")
+        client.send(b"SUB early 1\r\nPUB early 2\r\nhi\r\n")
+        request = service.take()
+        same(request["connect_opts"], {"user": "joe", "pass": "joe", "auth_token": "t", "name": "till", "lang": "c", "version": "1", "protocol": 1})
+        same(request["client_info"], {"host": "127.0.0.1", "id": client.info["client_id"], "user": "joe", "name": "till", "kind": "Client", "type": "nats"})
+        same({key: request["server_id"][key] for key in ("name", "id", "tags")}, {"name": "one", "id": client.info["server_id"], "tags": ["north"]})
+        service.answer(request, jwt=service.user(request, top={"name": "Joe Doe"}, pub={"deny": ["no"]}))
+        expect(client.wait(lambda _: client.bodies("1")), "what came behind CONNECT is lost")
+        about = client.ask("$SYS.REQ.USER.INFO")["data"]
+        same((about["user"], about["account"], about["permissions"]["publish"]["deny"]), ("Joe Doe", "APP", ["no"]))
+        expect(reaches(client, granted(site, node, service, "app"), "a"), "a configured user is not delegated")
+        same(granted(site, node, service, top={"name": ""}).ask("$SYS.REQ.USER.INFO")["data"]["user"], "joe")
+        expect(reaches(granted(site, node, service, subs=0), client, "b"), "a user without subscriptions cannot publish")
+        expect(log_in(site, node, "own").admitted and not service.client.got["auth"], "a user of another account is delegated")
+        expect('"joe"' not in json.dumps(node.page("/connz?auth=1")).replace('"authorized_user": "joe"', ""), "the monitor shows the password")
+
+
+def check_wrong_answers(binary):
+    with Site() as site:
+        node, service = start(site, binary)
+        service.client.sub("refusals", "$SYS.ACCOUNT.CLIENT.AUTH.ERR")
+        stranger, earlier = Key("A"), []
+
+        def user(**options):
+            return lambda request: service.token(request, jwt=service.user(request, **options))
+
+        for make, reason in [
+            (lambda request: service.token(request, error="no such\r\n[1] [INF] user"), "Auth callout service returned an error: no such"),
+            (lambda request: b"", '"no reason supplied"'),
+            (lambda request: b"yes", "expected 3 chunks"),
+            (lambda request: service.user(request).encode(), 'its type is "user"'),
+            (lambda request: service.token(request, stranger, jwt=service.user(request)), "signing key is unknown"),
+            (lambda request: service.token(request, top={"aud": Key("N").public}, jwt=service.user(request)), "is not for server"),
+            (lambda request: user()(earlier[0]), "is not for expected user"),
+            (lambda request: service.token(request, jwt=service.user(earlier[0])), "Expected authorized user"),
+            (user(signer=stranger), "Wrong issuer"),
+            (user(account="NOBODY"), 'No valid account "NOBODY"'),
+            (user(issuer_account=stranger.public), "attempted to use issuer_account"),
+            (user(top={"exp": now() - 10}), "claim is expired"),
+            (user(src=["10.0.0.0/8"]), "Bad src Ip"),
+            (user(allowed_connection_types=["WEBSOCKET"]), "Connection type not allowed"),
+        ]:
+            client = log_in(site, node, "joe", Waiting)
+            earlier.append(service.take())
+            service.answer(earlier[-1], make(earlier[-1]))
+            expect_refusal(node, client, reason)
+        expect(not node.ringbus or "\n[1] [INF]" not in node.log(), "a service has written a line of the log")
+        expect(service.client.wait(lambda client: len(client.bodies("refusals")) == len(earlier)), "advisories are missing")
+        expect("no such" in json.loads(service.client.bodies("refusals")[0])["reason"], "the advisory lacks the reason")
+
+
+def check_requests_stay_secret(binary):
+    """A user that the service has placed in its own account reads no passwords, and answers nothing."""
+    with Site() as site:
+        node, service = start(site, binary)
+        spy = granted(site, node, service, account="AUTH")
+        spy.sub("all", ">")
+        spy.flush()
+        victim = log_in(site, node, "victim", Waiting)
+        request = service.take()
+        spy.pub(request["reply"], service.token(request, jwt=service.user(request)))
+        spy.pub(REQUESTS, b"x")
+        service.client.pub(REQUESTS, b"x")
+        same((len(spy.errors()), len(service.client.errors())), (2, 1))
+        service.answer(request, error="no")
+        same(victim.end(), VIOLATION)
+        spy.flush()
+        expect(not [subject for subject in spy.subjects("all") if subject == REQUESTS or "_INBOX" in subject], "the spy got %s" % spy.subjects("all"))
+
+
+def check_no_way_around(binary):
+    """Advisories 2026-16 and 2026-24 with a callout: neither no_auth_user nor an operation before CONNECT skips it."""
+    with Site() as site:
+        node, service = start(site, binary, text="no_auth_user: app\n")
+        witness = granted(site, node, service)
+        witness.sub("all", ">")
+        witness.flush()
+        hasty = site.enter_context(natsclient.Client(node.address))
+        hasty.send(b"PUB a 1\r\nx\r\n")
+        expect("Authorization Violation" in hasty.rest(), "an operation before CONNECT is carried out")
+        silent = site.try_login(node, None, Waiting)
+        silent.pub("a", b"x")
+        service.answer(service.take(), error="no")
+        same((silent.end(), witness.answers(), witness.subjects("all")), (VIOLATION, True, []))
+
+
+def check_slow_service(binary):
+    """While logins wait, others come and work; the service may answer in any order, and for clients that have left."""
+    with Site(shards=1) as site:
+        node, service = start(site, binary, "allowed_accounts: [APP]")
+        first = granted(site, node, service)
+        waiting = {"u%d" % at: log_in(site, node, "u%d" % at, Waiting) for at in range(50)}
+        requests = [service.take() for _ in waiting]
+        expect(log_in(site, node, "own").admitted and reaches(first, granted(site, node, service), "a"), "others have to wait")
+        waiting.pop("u0").sock.close()
+        for request in reversed(requests):
+            service.answer(request, jwt=service.user(request, top={"name": request["connect_opts"]["user"]}))
+            service.answer(request, error="second thoughts")
+        same([client.ask("$SYS.REQ.USER.INFO")["data"]["user"] for client in waiting.values()], list(waiting))
+
+
+@timing.timed
+def check_timeouts(binary):
+    with Site() as site:
+        node, service = start(site, binary, timeout="1s")
+        ending = granted(site, node, service, top={"exp": now() + 2})
+        for reason in ("not received in time", "no service listens"):
+            began = time.monotonic()
+            client = log_in(site, node, "joe", Waiting)
+            expect(client.end() in (VIOLATION, ["-ERR 'Authentication Timeout'"] * (not node.ringbus)), "no refusal")
+            expect(0.9 < time.monotonic() - began < 2.2 and (not node.ringbus or reason in node.log()), "no time-out with %r" % reason)
+            service.client.sock.close()
+        same(ending.end(), ["-ERR 'User Authentication Expired'"])
+
+
+def check_issuers_and_late_service(binary):
+    """Several issuers; a login waits for a service that is not there yet; a reload keeps the service's users."""
+    with Site() as site:
+        issuers = [Key("A"), Key("A")]
+        text = config("[%s, %s]" % tuple(key.public for key in issuers))
+        node = site.node(binary, "one", text, "")
+        early = log_in(site, node, "early", Waiting)
+        service = Service(log_in(site, node, "auth"), issuers[1])
+        request = service.take()
+        service.answer(request, jwt=service.user(request, signer=issuers[0]))
+        expect(early.answers(), "the early login is refused")
+        node.rewrite(text.replace("password: own", "password: other"))
+        expect(reaches(early, granted(site, node, service), "a"), "a reload has closed a user")
+
+
+def check_links(binary, certs):
+    """The service is on another server of the cluster, and decides on a leaf node and on a client with a certificate."""
+    with Site(3) as site:
+        issuer = Key("A")
+        text = config(issuer.public)
+        first = site.node(binary, "a", text + cluster("C", site.ports[:2], 0), "")
+        second = site.node(binary, "b", text + cluster("C", site.ports[:2], 1) + block(site.ports[2]) + peers.tls_block(certs, more="verify: true"), "")
+        service = Service(log_in(site, first, "auth"), issuer)
+        expect(timing.until(lambda: any(REQUESTS in route.get("subscriptions_list", []) for route in second.page("/routez?subs=1")["routes"])), "no route")
+        secure = site.enter_context(natsclient.Client(second.address, natsclient.tls(certs + "/ca.pem", certs + "/peer.pem")))
+        secure.send(b"CONNECT {}\r\n")
+        request = service.take()
+        with open(certs + "/peer.pem", encoding="ascii") as file:
+            same((request["client_tls"]["version"], request["client_tls"]["verified_chains"][0][0]), ("1.3", file.read()))
+        service.answer(request, jwt=service.user(request))
+        expect("PONG" in secure.ping(), "the client with a certificate is refused")
+        edge = site.node(binary, "edge", block(remotes=[remote(url(site.ports[2], "shop:shop"))]))
+        request = service.take()
+        same((request["client_info"]["kind"], request["connect_opts"]["pass"]), ("Leafnode", "shop"))
+        service.answer(request, jwt=service.user(request))
+        comes_to_reach(site.enter_context(peers.Client(edge)), granted(site, first, service), "a")
+
+
+def check_operator(binary, sealed):
+    with Site(shards=4) as site:
+        xkey, own, signer, team = sealed and Key("X"), tokens.User(), Key("A"), Key("A")
+        app, closed = site.account(signing_keys=[scope(team, pub={"allow": ["{{name()}}.>"]})]), site.account()
+        auth = site.account("auth", signing_keys=[signer.public], authorization={
+            "auth_users": [own.public], "allowed_accounts": [app.public], "xkey": xkey.public if xkey else ""})
+        own.jwt = auth.claims(own.public)
+        sentinel = auth.user(bearer_token=True, top={"exp": now() + 1000}, pub={"deny": [">"]}, sub={"deny": [">"]})
+        node = site.serve(binary, auth, app, closed, text="default_sentinel: %s\n" % sentinel.jwt)
+        service = Service(site.client(node, own), signer, xkey)
+
+        def try_as(account, *args, fields=(), **options):
+            client = site.try_login(node, Password("joe"), Waiting, **dict(fields))
+            request = service.take()
+            same((request["connect_opts"]["pass"], request["connect_opts"]["jwt"]), ("joe", sentinel.jwt))
+            service.answer(request, jwt=account.claims(request["user_nkey"], *args, **options), issuer_account=auth.public)
+            return client
+
+        plain, scoped, direct = try_as(app, fields={"jwt": sentinel.jwt}), try_as(app, team, scoped=True), site.client(node, app)
+        expect(reaches(plain, direct, "a") and reaches(scoped, direct, "joe.a") and not reaches(scoped, direct, "a"), "the users have other rights")
+        expect(0 < plain.ask("$SYS.REQ.USER.INFO")["data"].get("expires", 0) <= 1000e9, "a user outlives its sentinel")
+        expect_refusal(node, try_as(closed), "not permitted as valid account option")
+        expect_refusal(node, try_as(app, signer), "User JWT issuer is not known")
+        if node.ringbus:  # nats-server asks in an account where nobody answers
+            site.refuses(node, tokens.User(auth.user().jwt), "Signature not verified")
+        site.push(node, app.change(signing_keys=[]))
+        scoped.end()
+        site.push(node, app.change(revocations={"*": now()}))
+        same(plain.end(), ["-ERR 'User Authentication Revoked'"])
+
+
+def cases(binary, oracle, certs):
+    for sealed in (False, True):
+        yield "granted" + ", sealed" * sealed, given(check_granted, binary, sealed)
+        yield "operator" + ", sealed" * sealed, given(check_operator, binary, sealed)
+    for check in (check_wrong_answers, check_requests_stay_secret, check_no_way_around, check_slow_service, check_timeouts,
+                  *[check_issuers_and_late_service] * is_ringbus(binary)):
+        yield check.__name__[6:], given(check, binary)
+    yield "links", given(check_links, binary, certs)
+
+
+if __name__ == "__main__":
+    sys.exit(peers.run("callout", cases))

@@ -1,0 +1,381 @@
+#!/usr/bin/env python3
+"""Operator mode: where servers get the JWTs of accounts, how they store them, and that the servers of a cluster agree.
+
+  resolvers.py --server PATH [--only TEXT]
+
+Mixtures with nats-server ("n") need $NATS_SERVER. The last line printed is "resolvers: N passed, N failed, N skipped".
+"""
+
+import base64
+import contextlib
+import hashlib
+import http.server
+import os
+import pathlib
+import signal
+import ssl
+import sys
+import threading
+
+import peers
+import server as servers
+import timing
+from checks import expect, given
+from leaves import cluster
+from operators import Site, comes_to_reach, same
+from peers import mixtures
+from tokens import Account, Key, Operator, now
+
+UPDATE = "$SYS.REQ.CLAIMS.UPDATE"
+EXPIRED = ["-ERR 'Account Authentication Expired'"]
+
+
+def files(site, name="one"):
+    """The JWTs in a server's directory, by account."""
+    found = {path.stem: servers.text_of(path) for path in pathlib.Path(site.directory(name)).glob("*.jwt")}
+    return {account: token for account, token in found.items() if token is not None}
+
+
+def tokens_of(site, *accounts):
+    return {account.public: account.jwt for account in (site.operator.system, *accounts)}
+
+
+def outcome(answer):
+    return answer["data"]["message"] if "data" in answer else answer["error"]["description"]
+
+
+def check_requests(binary):
+    with Site() as site:
+        first, second = site.account(), site.account()
+        node = site.serve(binary)
+        admin = site.admin(node)
+        answer = admin.ask(UPDATE, first.jwt)
+        same((answer["server"]["name"], answer["data"]), ("one", {"account": first.public, "code": 200, "message": "jwt updated"}))
+        same(outcome(admin.ask("$SYS.ACCOUNT.%s.CLAIMS.UPDATE" % second.public, second.jwt)), "jwt updated")
+        wanted = tokens_of(site, first, second)
+        same(files(site), wanted)
+        same(sorted(admin.ask("$SYS.REQ.CLAIMS.LIST")["data"]), sorted(wanted))
+        same([admin.request("$SYS.REQ.ACCOUNT.%s.CLAIMS.LOOKUP" % key) for key in (first.public, Key("A").public)], [first.jwt, ""])
+        same(sorted(admin.gather("$SYS.REQ.CLAIMS.PACK", "", lambda got: "" in got)), sorted(["", *map("|".join, wanted.items())]))
+        digest = 0
+        for token in wanted.values():
+            digest ^= int.from_bytes(hashlib.sha256(token.encode()).digest())
+        same(admin.request("$SYS.REQ.CLAIMS.PACK", digest.to_bytes(32)), "")
+        tenant = site.client(node, first)
+        expect("data" not in tenant.ask(UPDATE, site.account().jwt) and files(site) == wanted, "a tenant has pushed")
+
+
+def check_refused_pushes(binary):
+    with Site() as site:
+        account = site.account()
+        node = site.serve(binary, account, options="limit: 2")
+        admin, client = site.admin(node), site.client(node, account)
+
+        def changed(issuer=site.operator, top=(), **nats):
+            return issuer.issue("account", account.public, account.nats | nats, **dict(top))
+
+        for token, reason in [
+            ("", "expected 3 chunks"), (account.jwt[:-3], "signature verification"), (account.user().jwt, 'its type is "user"'),
+            (changed(Operator()), "not signed by a trusted operator"), (changed(account), "not a valid operator public key"),
+            (changed(top={"nbf": now() + 1000}), "not yet valid"), (changed(exports=[None]), 'item 1 of "exports" is not an object'),
+            (changed(mappings={"a": [{"subject": "b.{{wildcard(1)}}"}]}), 'mapping "a"'),
+            (changed(signing_keys=["x\r\n[1] [INF] forged"]), "signing key"), (site.account().jwt, "jwt store is full"),
+        ]:
+            answer = admin.ask(UPDATE, token)
+            expect("error" in answer and reason in outcome(answer) and outcome(answer) in node.log(), "%r lacks %r" % (answer, reason))
+        expect("does not match" in outcome(admin.ask("$SYS.REQ.ACCOUNT.%s.CLAIMS.UPDATE" % Key("A").public, account.jwt)), "another subject")
+        same(admin.request("$SYS.REQ.ACCOUNT./etc/passwd.CLAIMS.LOOKUP"), "")
+        expect(client.answers() and files(site) == tokens_of(site, account) and "\n[1] [INF]" not in node.log(), "a refused JWT has had an effect")
+
+
+def check_names_are_no_paths(binary):
+    """CVE-2022-28357: an answer to PACK could name any file."""
+    with Site() as site:
+        node = site.serve(binary, options='interval: "100ms"')
+        admin, account = site.admin(node), site.account()
+        evil = site.operator.issue("account", "../evil", account.nats)
+        expect("error" in admin.ask(UPDATE, evil), "a path is taken as an account")
+        admin.sub("packs", "$SYS.REQ.CLAIMS.PACK")
+        expect(admin.wait(lambda _: admin.bodies("packs")), "the resolver sends no PACK")
+        for line in ("../evil|" + evil, "../evil|" + account.jwt, "%s|%s" % (Key("A").public, account.jwt), "|", "%s|%s" % (account.public, account.jwt)):
+            admin.pub(admin.got["packs"][0][1], line.encode())
+        expect(timing.until(lambda: account.public in files(site)), "the good JWT is not stored")
+        same(sorted(path.stem for path in pathlib.Path(site.folder).rglob("*") if path.is_file()), sorted(tokens_of(site, account)))
+
+
+def check_deletion(binary):
+    with Site() as site:
+        account = site.account()
+        node = site.serve(binary, options="")
+        site.push(node, account)
+        expect("delete must be enabled" in outcome(site.delete(node, account)), "deleting needs no option")
+        for options, kept in (("allow_delete: true, hard_delete: true", False), ("allow_delete: true", True)):
+            node.stop()
+            node = site.serve(binary, options=options)
+            site.push(node, account.change())
+            client = site.client(node, account)
+            expect("not trusted" in outcome(site.delete(node, account, signer=Key("O"))), "anybody may delete")
+            expect("not allowed to delete system account" in outcome(site.delete(node, site.operator.system)), "the system account is gone")
+            same(outcome(site.delete(node, account)), "deleted 1 accounts")
+            same((client.end(), files(site)), (EXPIRED, tokens_of(site)))
+            same(os.path.exists("%s/%s.jwt.deleted" % (site.directory("one"), account.public)), kept)
+
+
+def check_bootstrap(binary):
+    """Without a preload, the system account's own user may push its JWT."""
+    with Site() as site:
+        node = site.serve(binary, system=False)
+        site.refuses(node, site.operator.system.user(Key("A")), "account jwt not found")
+        site.push(node, site.operator.system)
+        same(files(site), tokens_of(site))
+        site.admin(node)
+
+
+def check_memory_reload(binary):
+    with Site() as site:
+        stays, goes, comes = site.account(), site.account(), site.account()
+        node = site.serve(binary, stays, goes, kind="MEMORY")
+        admin, kept, closed = site.admin(node), site.client(node, stays), site.client(node, goes)
+        same(outcome(admin.ask("$SYS.REQ.ACCOUNT.%s.CLAIMS.UPDATE" % comes.public, comes.jwt)), "jwt update skipped")
+        node.rewrite(site.config("one", [stays.change({"payload": 5}), comes], "MEMORY"))
+        closed.end()
+        site.client(node, comes)
+        kept.pub("a", b"too long")
+        same(kept.end(), ["-ERR 'Maximum Payload Violation'"])
+        other = site.config("one", [], "MEMORY").replace(site.operator.jwt, Operator(system_account=site.operator.system.public).jwt)
+        expect("TrustedOperators" in node.reload("server_name: one\n" + servers.patient(node.own + other)), "the operator can change")
+
+
+def check_files_as_saved(binary):
+    with Site() as site:
+        accounts = [site.account() for _ in range(5)]
+        folder = pathlib.Path(site.directory("one"))
+        folder.mkdir(parents=True)
+        texts = ["%s\r\n", "\ufeff  %s\n\n", "Ours:\r\n-----BEGIN NATS ACCOUNT JWT-----\r\n%s\r\n------END NATS ACCOUNT JWT------\r\n", "%.100s", "%.0s"]
+        for account, text in zip(accounts, texts):
+            (folder / (account.public + ".jwt")).write_bytes((text % account.jwt).encode())
+        (folder / "README").write_text("not a JWT")
+        (folder / "operator.txt").write_bytes((texts[2] % site.operator.jwt).encode())
+        node = site.node(binary, "one", site.config("one").replace(site.operator.jwt, '"%s/operator.txt"' % folder), "")
+        for account in accounts[:3]:
+            site.client(node, account)
+        for account in accounts[3:]:
+            site.refuses(node, account.user(), "expected 3 chunks")
+            site.push(node, account)
+            site.client(node, account)
+
+
+def check_kills(binary, rounds):
+    """Each file is whole, and at least as new as the last push that was answered."""
+    with Site() as site:
+        accounts = [site.account(description="x" * 20000) for _ in range(4)]
+        node = site.serve(binary, *accounts)
+        for round_number in range(rounds):
+            admin, before = site.admin(node), files(site)
+            pushes = [(account.public, account.change().jwt) for _ in range(10) for account in accounts]
+            admin.sub("done", "done")
+            for _, token in pushes:
+                admin.pub(UPDATE, token.encode(), "done")
+            admin.wait(lambda _: len(admin.bodies("done")) > round_number % 20)
+            node.stop(signal.SIGKILL)
+            admin.end()
+            answered = len(admin.bodies("done"))
+            for key, token in files(site).items():
+                expect(token == (before | dict(pushes[:answered]))[key] or (key, token) in pushes[answered:], "a file is old or damaged")
+            node = site.serve(binary)
+            for account in accounts:
+                site.client(node, account)
+        site.admin(node).ask("$SYS.REQ.CLAIMS.LIST")
+        same(len(os.listdir(site.directory("one"))), len(accounts) + 1)
+
+
+def check_swapped_binary(binaries):
+    with Site() as site:
+        kept, deleted = site.account(), site.account()
+        node = site.serve(binaries[0])
+        site.push(node, kept)
+        site.push(node, deleted)
+        site.delete(node, deleted)
+        node.stop()
+        node = site.serve(binaries[1])
+        site.client(node, kept)
+        same(sorted(site.admin(node).ask("$SYS.REQ.CLAIMS.LIST")["data"]), sorted(tokens_of(site, kept)))
+
+
+# Clusters
+
+def member(site, binary, at, **resolver):
+    return site.serve(binary, name="n%d" % at, text=cluster("C", site.ports, at), **resolver)
+
+
+def wait_files(site, at, *accounts):
+    expect(timing.until(lambda: files(site, "n%d" % at) == tokens_of(site, *accounts)), "n%d has other files" % at)
+
+
+def check_agreement(binaries):
+    """The third server misses a new account and a new JWT."""
+    with Site(3) as site:
+        options = 'interval: "1s"' if not all(map(servers.is_ringbus, binaries)) else ""
+        early, late = site.account().change(top={"iat": now() - 10}), site.account()
+        nodes = [member(site, binary, at, options=options) for at, binary in enumerate(binaries)]
+        for node in nodes[1:]:
+            comes_to_reach(site.admin(nodes[0]), site.admin(node), "hello")
+        site.push(nodes[0], early, 3)
+        comes_to_reach(site.client(nodes[1], early), site.client(nodes[2], early), "a")
+        nodes[2].stop(signal.SIGKILL)
+        user = early.user()
+        site.push(nodes[0], early.change(revocations={user.public: now()}), 2)
+        site.push(nodes[1], late, 2)
+        nodes[2].start()
+        for at in range(3):
+            wait_files(site, at, early, late)
+        expect(timing.until(lambda: not site.try_login(nodes[2], user).admitted), "the revocation does not hold")
+        comes_to_reach(site.client(nodes[0], late), site.client(nodes[2], late), "a")
+
+
+def check_missed_deletion(binary):
+    with Site(2) as site:
+        account = site.account()
+        nodes = [member(site, binary, at) for at in range(2)]
+        site.push(nodes[0], account)
+        wait_files(site, 1, account)
+        nodes[1].stop()
+        site.delete(nodes[0], account)
+        nodes[1].start()
+        wait_files(site, 1)
+        same(files(site, "n0"), tokens_of(site))
+        site.push(nodes[1], account, 2)
+        site.client(nodes[0], account)
+
+
+def check_cache(binaries):
+    with Site(2) as site:
+        accounts = [site.account() for _ in range(4)]
+        full = site.serve(binaries[0], *accounts, name="n0", text=cluster("C", site.ports, 0))
+        cache = member(site, binaries[1], 1, kind="cache", options="limit: 3")
+        comes_to_reach(site.admin(cache), site.admin(full), "hello")
+        comes_to_reach(site.admin(full), site.admin(cache), "hello")
+        clients = [site.client(cache, account) for account in accounts]
+        expect(len(files(site, "n1")) <= 3 and accounts[-1].public in files(site, "n1"), "the cache has %s" % list(files(site, "n1")))
+        site.push(full, accounts[0].change(revocations={"*": now()}), 2)
+        same(clients[0].end(), ["-ERR 'User Authentication Revoked'"])
+        site.delete(full, accounts[3])
+        same(clients[3].end(), EXPIRED)
+        if full.ringbus and cache.ringbus:  # nats-server may wait for the time-out
+            site.refuses(cache, site.account().user(), "account jwt not found")
+
+
+# URLs
+
+@contextlib.contextmanager
+def account_server(known, certs=None):
+    """Serves `known`, a dictionary of tokens; for an event it waits, and then has nothing. Yields its port and its requests."""
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            requests.append((self.path, self.headers.get("Authorization")))
+            token = (known | {"": ""}).get(self.path.removeprefix("/jwt/v1/accounts/"))
+            if isinstance(token, threading.Event):
+                token = None if token.wait(timing.LIMIT) else ""
+            with contextlib.suppress(OSError):
+                self.send_response(404 if token is None else 200)
+                self.end_headers()
+                self.wfile.write((token or "").encode())
+
+        def log_message(self, *unused):
+            pass
+
+    requests = []
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as web:
+        if certs:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(certs + "/peer.pem", certs + "/peer-key.pem")
+            web.socket = context.wrap_socket(web.socket, server_side=True)
+        threading.Thread(target=web.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield web.server_port, requests
+        finally:
+            web.shutdown()
+
+
+def refused_start(site, binary, **resolver):
+    try:
+        site.serve(binary, **resolver)
+    except servers.ServerError as error:
+        return str(error)
+    return ""
+
+
+@timing.timed  # a URL has 1.9 s
+def check_url(binary, certs):
+    with Site() as site:
+        account, second, slow, swapped, release = site.account(), site.account(), site.account(), site.account(), threading.Event()
+        known = tokens_of(site, account, second) | {slow.public: release, swapped.public: account.jwt}
+        with account_server(known, certs) as (port, requests):
+            resolver = {"kind": 'URL("%s://joe:p%%40ss@localhost:%d/jwt/v1/accounts")' % ("https" if certs else "http", port), "system": False}
+            if certs:
+                expect("certificate" in refused_start(site, binary, **resolver), "an unknown authority is trusted")
+            node = site.serve(binary, text='resolver_tls { ca_file: "%s/ca.pem" }\n' % certs if certs else "", **resolver)
+            client = site.client(node, account)
+            expect(("/jwt/v1/accounts/" + account.public, "Basic " + base64.b64encode(b"joe:p@ss").decode()) in requests, "requests: %s" % requests)
+            site.refuses(node, site.account().user(), "404")
+            site.refuses(node, swapped.user(), "subject does not match")
+            waiting = threading.Thread(target=site.refuses, args=(node, slow.user(), "timed out"))
+            waiting.start()
+            expect(timing.until(lambda: any(slow.public in path for path, _ in requests)), "no request")
+            site.client(node, second)
+            expect(waiting.is_alive(), "a slow answer has delayed another account")
+            waiting.join()
+            release.set()
+            site.push(node, account.change(revocations={"*": now()}))
+            same(client.end(), ["-ERR 'User Authentication Revoked'"])
+            expect("p%40ss" not in node.log() and (not node.ringbus or "timed out" in node.log()), "the log is wrong")
+        expect("could not fetch" in refused_start(site, binary, **resolver), "it starts without its resolver")
+
+
+def check_wrong_configurations(binary):
+    with Site() as site:
+        operator, system = "operator: %s\n" % site.operator.jwt, site.operator.system
+        good, path = site.config("one"), os.path.join(site.folder, "wrong.conf")
+        for text, words in [
+            (operator, "operators require an account resolver to be configured"),
+            ("operator: missing.jwt\nresolver: MEMORY", "missing.jwt: No such file"),
+            ("operator: %s\nresolver: MEMORY" % system.jwt, 'its type is "account"'),
+            (operator + "resolver: MEMORY", "error resolving system account"),
+            (operator + "resolver: { type: full }", "dir has no value"),
+            (operator + 'resolver: { type: full, dir: "%s" }' % path, "dir needs to point to an accessible directory"),
+            (operator + "resolver: { type: cache, dir: x, allow_delete: true }", "CACHE does not accept allow_delete"),
+            (operator + "resolver: URL(ftp://x)", "must begin with http"),
+            (good.partition("\n")[2], "needs an operator or trusted_keys"),
+            (good + "accounts { A {} }", "operators do not allow Accounts"),
+            (good + "authorization { users: [{ user: a, password: a }] }", "operators do not allow users"),
+            (good + "authorization { auth_callout { issuer: %s, auth_users: [a] } }" % system.public, "operators do not allow authorization callouts"),
+            (good + "system_account: " + Key("A").public, "must be identical"),
+            (good + "trusted_keys: " + site.operator.public, "conflicting options"),
+            (good + "resolver_pinned_accounts: " + system.seed, "that is a seed"),
+            (good + "default_sentinel: " + system.user().jwt, "default sentinel must be a bearer token"),
+            (good + 'leafnodes { remotes: [{ url: "nats://127.0.0.1:1" }] }', "operator mode requires account nkeys in remotes"),
+            (good.replace(system.jwt, system.jwt[:-5]), "invalid account JWT"),
+            (good.replace(site.operator.jwt, Operator(system_account=system.public, assert_server_version="3.0.0").jwt), "expected major version 3"),
+        ]:
+            pathlib.Path(path).write_text(text + "\n", encoding="utf-8")
+            code, said = servers.try_config(binary, path, site.folder)
+            expect(code == 1 and words in said and "wrong.conf:" in said and system.seed not in said, "%r lacks %r" % (said, words))
+        foreign = Account(Operator())
+        expect("no trusted key has signed it" in site.serve(binary, foreign).log(), "no warning of a foreign preload")
+
+
+def cases(ringbus, oracle, certs):
+    for check in (check_requests, check_refused_pushes, check_names_are_no_paths, check_deletion, check_bootstrap, check_memory_reload,
+                  check_files_as_saved, check_missed_deletion, check_wrong_configurations):
+        yield check.__name__[6:], given(check, ringbus)
+    yield "kills", given(check_kills, ringbus, 2)
+    yield "many kills", timing.timed(given(check_kills, ringbus, 40))
+    yield "url", given(check_url, ringbus, None)
+    yield "url with TLS", given(check_url, ringbus, certs)
+    yield from mixtures("swapped binary %s", check_swapped_binary, ringbus, oracle, "rr nr rn")
+    yield from mixtures("agreement %s", check_agreement, ringbus, oracle, "rrr nnr rrn")
+    yield from mixtures("cache %s", check_cache, ringbus, oracle, "rr nr rn")
+
+
+if __name__ == "__main__":
+    sys.exit(peers.run("resolvers", cases))
