@@ -1,10 +1,10 @@
-# The load generator knows nothing of the server but the wire. For TLS it is a client of src/tls.
+# The load generator knows nothing of the server but the wire. It uses src/tls, and the nkeys of src/auth.
 executable('ringbus_load',
   'load/main.c', 'load/flow.c', 'load/background.c', 'load/cluster.c', 'load/latency.c', 'load/scale.c',
   'load/startup.c', 'load/storm.c', 'load/stream.c', 'load/variant.c', 'load/net.c', 'load/feed.c',
   'load/probe.c', 'load/js_link.c', 'load/js_flow.c', 'load/js_scale.c', 'load/waits.c',
-  'load/cluster_scale.c', 'load/relay.c', 'load/cli.c', 'load/paced.c', 'load/js_heavy.c', 'load/hub.c',
-  dependencies: [dep_threads, dep_zlib, lib_tls])
+  'load/cluster_scale.c', 'load/relay.c', 'load/cli.c', 'load/paced.c', 'load/js_heavy.c', 'load/hub.c', 'load/tenants.c',
+  dependencies: [dep_threads, dep_zlib, lib_tls, lib_auth])
 
 if dep_dpdk.found()
   executable('ringbus_bypass', 'bypass/load.c', include_directories: inc_public, dependencies: lib_transport)

@@ -145,6 +145,9 @@ function ratio_target(full, key,    scenario) {
     if (scenario ~ /(cli|paced)_/) {
         return 1.0
     }
+    if (scenario ~ /^jwt_/) {
+        return 0.25
+    }
     if (scenario ~ /js_large_/) {
         return key == "msgs_per_s" ? 1.2 : 0.5
     }
@@ -164,7 +167,7 @@ function ratio_target(full, key,    scenario) {
     if (scenario ~ /^tls_1to1_[0-9]+k$/) {
         return 1.0
     }
-    if (scenario ~ /^tls_handshakes/ || scenario ~ /^login_bcrypt/) {
+    if (scenario ~ /^tls_handshakes/ || scenario ~ /^login_(bcrypt|jwt)/) {
         return 1.0
     }
     if (scenario == "service_rr") {
@@ -424,6 +427,12 @@ function print_rows(server, scenario) {
         print_row(server, scenario, "ready_ms", "kill -9 to ready, ms")
         print_row(server, scenario, "ready_worst_ms", "kill -9 while publishing to ready, slowest of 8, ms")
         print_row(server, scenario, "ready_after_stop_ms", "stop to ready, ms", CONTEXT)
+    } else if (scenario ~ /^jwt_/) {
+        print_row(server, scenario, "first_ms", "fork to the first login, ms")
+        print_row(server, scenario, "first_rss_kib", "RSS then, KiB", PLAIN)
+        print_row(server, scenario, "all_ms", "fork to a login in each account, ms")
+        print_row(server, scenario, "all_cpu_ms", "CPU for that, ms", PLAIN)
+        print_row(server, scenario, "all_rss_kib", "RSS with all accounts in use, KiB")
     } else if (scenario == "startup") {
         print_row(server, scenario, "startup_ms", "fork to INFO, ms")
     } else {

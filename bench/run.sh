@@ -35,7 +35,8 @@ links="hub_mem hub_out_128 hub_in1_128 hub_in10_128 hub_fan_128 hub_wait_leafz h
 hub_wait_join hub_mem_shared
 leaf_1to1_16 leaf_1to1_128 leaf_1to1_16k leaf_latency
 gateway_1to1_16 gateway_1to1_128 gateway_1to1_16k gateway_latency"
-scenarios="core jetstream waits cluster links users heavy"
+operator="jwt_directory jwt_preload login_jwt"
+scenarios="core jetstream waits cluster links operator users heavy"
 count=
 store=
 
@@ -43,8 +44,8 @@ usage() {
     cat <<END
 usage: bench/run.sh [options]
   -s, --scenarios LIST  names, separated by commas or blanks (default: all);
-                        "core", "jetstream", "waits", "cluster", "links", "users", "heavy": all of these;
-                        only when named: cluster_js_idle, cluster_js_scale
+                        "core", "jetstream", "waits", "cluster", "links", "operator", "users", "heavy":
+                        all of these; only when named: cluster_js_idle, cluster_js_scale
   -r, --rounds N        rounds; the servers take turns in each (default $rounds)
   -d, --seconds S       how long each flow is measured (default $seconds)
   -t, --threads N       receiving threads of the generator (default $threads)
@@ -101,6 +102,7 @@ scenarios=$(for one in $scenarios; do
     waits) echo "$waits" ;;
     cluster) echo "$cluster" ;;
     links) echo "$links" ;;
+    operator) echo "$operator" ;;
     users) echo "$users" ;;
     heavy) echo "$heavy" ;;
     *) echo "$one" ;;
@@ -253,6 +255,8 @@ scenario_conf() {
                 gateways: [ { name: one, url: \"nats://127.0.0.1:$link_port\" } ] }"
         fi ;;
     mapping_*) echo "mappings { \"bench.*\": \"mapped.\$1\" }" ;;
+    jwt_preload) cat "$work/operator.conf" "$work/preload.conf" && echo "resolver: MEMORY" ;;
+    jwt_directory|login_jwt) cat "$work/operator.conf" && echo "resolver { type: full, dir: \"$work/jwt\" }" ;;
     login_*)
         echo "authorization { users: [ { user: quick, password: p },
             { user: slow, password: \"$bcrypt\" } ], timeout: 10 }" ;;
@@ -351,8 +355,8 @@ run_one() {
     cluster_*|leaf_*|gateway_*) make_cluster ;;
     esac
     case $scenario in
-    startup)
-        run_load -p "$port" -l "$label" $quick startup -- "$program" -c "$work/server.conf"
+    startup|jwt_*)
+        run_load -p "$port" -l "$label" $quick "$scenario" -- "$program" -c "$work/server.conf"
         return ;;
     js_restart)
         run_load -p "$port" -l "$label" $quick -D "$store" ${count:+-n "$count"} js_restart -- \
@@ -424,6 +428,9 @@ skipped() {
 case $scenarios in
 *tls*) sh "$root/tests/support/certs.sh" "$work/certs" || fail "no certificates (openssl is needed)" ;;
 esac
+case $scenarios in
+*jwt*) "$load" write-jwts "$work" || fail "no JWTs" ;;
+esac
 
 labels=
 for one in $(echo "$shards" | tr ',' ' '); do
@@ -443,7 +450,11 @@ while [ $round -lt "$rounds" ]; do
         echo "round $round of $rounds: $scenario" >&2
         ! skipped || continue
         for label in $labels; do
-            [ "$label $scenario" = "nats-server hub_wait_join" ] || run_one "$label" "$scenario"
+            case "$label $scenario $round" in
+            "nats-server hub_wait_join "*) ;;
+            "nats-server jwt_"*) [ $round -gt 1 ] || run_one "$label" "$scenario" ;; # it takes minutes
+            *) run_one "$label" "$scenario" ;;
+            esac
         done
         case $scenario in
         *cli_js_*|*cli_kv_*|*paced_js_*) run_one always "$scenario" ;;

@@ -42,7 +42,8 @@ struct rb_load {
     struct rb_tls_context *tls;
     struct rb_login publisher, receiver; /* publisher: also everybody who is neither */
     bool numbered_users;                 /* connections of many are u00000, u00001, ... */
-    bool as_leafs;                       /* connections of many are leaf nodes (hub.c) */
+    bool tenants;  /* each connection is the user of the account with its index (tenants.h) */
+    bool as_leafs; /* connections of many are leaf nodes (hub.c) */
     const char *receive_subject;
     uint64_t measure_ns;  /* how long messages are published */
     uint64_t warmup_ns;   /* the same before the clock starts */

@@ -11,6 +11,7 @@
 #include "load.h"
 #include "net.h"
 #include "probe.h"
+#include "tenants.h"
 
 #define LIMIT_SECONDS 60
 #define FILLED_PER_SECOND_MIN 50000 /* messages: what many of them add to the limit */
@@ -21,6 +22,7 @@ static const char usage_text[] =
     "usage: ringbus_load -p PORT -P PID [options] SCENARIO...\n"
     "       ringbus_load -p PORT [options] startup -- COMMAND [ARGUMENT...]\n"
     "       ringbus_load free-port\n"
+    "       ringbus_load write-jwts DIR\n"
     "\n"
     "Drives any NATS server on loopback and prints one line of JSON per scenario.\n"
     "\n"
@@ -44,6 +46,7 @@ static const char usage_text[] =
     "tls_ ws_ ws_deflate_ user_ import_ mapping_ before a flow, mem_tls_conns mem_users_conns\n"
     "tls_handshakes_<any> login_bcrypt login_plain service_rr: the server must be configured as\n"
     "bench/run.sh does it.\n"
+    "login_jwt, and jwt_<any> (as startup): the server must have the files of write-jwts.\n"
     "cluster_ before a flow, latency or mem_subs, cluster_wait_lost: between the servers of -N;\n"
     "cluster_join (as startup, with -- COMMAND); cluster_js_idle cluster_js_scale\n"
     "cluster_js_failover (with -- PROGRAM and three configuration files).\n"
@@ -132,7 +135,7 @@ static void choose_js(struct rb_load *load)
     };
     bool hub = strncmp(load->shape, "hub_", 4) == 0;
     load->limit_s = strstr(load->shape, "js_") != NULL ? JS_LIMIT_SECONDS : LIMIT_SECONDS;
-    if (hub ||
+    if (hub || strcmp(load->shape, "tenants") == 0 ||
         (load->node_count > 1 && load->command != NULL && strncmp(load->shape, "cli_", 4) != 0)) {
         load->limit_s = CLUSTER_LIMIT_SECONDS;
     }
@@ -166,6 +169,7 @@ static void run_scenario(struct rb_load *load, const char *name)
         { "conns", rb_load_conns },
         { "startup", rb_load_startup },
         { "storm", rb_load_storm },
+        { "tenants", rb_load_tenants },
         { "join", rb_load_join },
         { "js_pull", rb_load_js_pull },
         { "js_pull_none", rb_load_js_pull },
@@ -319,6 +323,10 @@ int main(int argc, char **argv)
     current = &load;
     if (optind + 1 == argc && strcmp(argv[optind], "free-port") == 0) {
         printf("%u\n", rb_net_free_port());
+        return 0;
+    }
+    if (optind + 2 == argc && strcmp(argv[optind], "write-jwts") == 0) {
+        rb_tenants_write(argv[optind + 1]);
         return 0;
     }
     if (optind >= argc || load.port == 0) {

@@ -20,6 +20,8 @@
 
 #include "hub.h"
 #include "probe.h"
+#include "ringbus/slice.h"
+#include "tenants.h"
 
 #define SOURCE_CONNS_MAX 10000
 #define CONNECT_RETRY_NS 1000000u
@@ -128,6 +130,19 @@ void rb_client_feed(struct rb_client *client, const uint8_t *ptr, size_t len)
     }
 }
 
+/* Over loopback INFO comes in one piece. */
+static void keep_nonce(struct rb_client *client, struct rb_slice info)
+{
+    const struct rb_slice key = RB_S("\"nonce\":\"");
+    const uint8_t *at = memmem(info.ptr, info.len, key.ptr, key.len);
+    struct rb_slice rest, nonce;
+    if (at != NULL) {
+        rest = rb_slice_of(at + key.len, info.len - key.len - (size_t)(at - info.ptr));
+        (void)rb_slice_next_part(&rest, '"', &nonce);
+        snprintf(client->nonce, sizeof(client->nonce), "%.*s", RB_S_ARG(nonce));
+    }
+}
+
 void rb_client_took(struct rb_client *client, const uint8_t *ptr, ssize_t len)
 {
     if (len < 0) {
@@ -137,6 +152,9 @@ void rb_client_took(struct rb_client *client, const uint8_t *ptr, ssize_t len)
         rb_load_die("the server closed a connection");
     }
     uint32_t pings = client->feed.pings;
+    if (client->feed.infos == 0) {
+        keep_nonce(client, rb_slice_of(ptr, (size_t)len));
+    }
     if (client->stream == NULL) {
         rb_client_feed(client, ptr, (size_t)len);
     } else {
@@ -199,13 +217,15 @@ static bool is_greeted(const struct rb_client *client)
 static void introduce(const struct rb_load *load, const struct rb_login *login,
                       struct rb_client *client, uint32_t index)
 {
-    char text[512];
-    char who[128] = "";
+    char text[2048];
+    char who[1536] = "";
     if (load->as_leafs) {
         rb_hub_introduce(client, index);
         return;
     }
-    if (load->numbered_users) {
+    if (load->tenants) {
+        rb_tenants_login(index, client->nonce, who, sizeof(who));
+    } else if (load->numbered_users) {
         snprintf(who, sizeof(who), ",\"user\":\"u%05u\",\"pass\":\"p\"", index);
     } else if (login->user != NULL) {
         snprintf(who, sizeof(who), ",\"user\":\"%s\",\"pass\":\"%s\"", login->user, login->pass);

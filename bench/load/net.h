@@ -13,6 +13,7 @@ struct rb_client {
     int fd;
     struct rb_stream *stream; /* NULL: plain */
     struct rb_feed feed;
+    char nonce[32]; /* of a plain connection's first INFO */
 };
 
 /** Connects (blocking, TCP_NODELAY), reads INFO, sends CONNECT and PING, waits for PONG. Retries

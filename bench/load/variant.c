@@ -16,7 +16,7 @@ static const struct variant {
     enum rb_wire wire;
     struct rb_login publisher, receiver;
     const char *receive_subject;
-    bool numbered_users;
+    bool numbered_users, tenants;
 } variants[] = {
     { "tls_handshakes_", "storm", RB_WIRE_TLS, NOBODY, NOBODY, NULL, false },
     { "tls_", NULL, RB_WIRE_TLS, NOBODY, NOBODY, NULL, false },
@@ -39,6 +39,8 @@ static const struct variant {
     { "service_rr", "latency", RB_WIRE_PLAIN, { "b", "p" }, { "a", "p" }, NULL, false },
     { "login_bcrypt", "storm", RB_WIRE_PLAIN, { "quick", "p" }, { "slow", "p" }, NULL, false },
     { "login_plain", "storm", RB_WIRE_PLAIN, { "quick", "p" }, { "quick", "p" }, NULL, false },
+    { "login_jwt", "storm", RB_WIRE_PLAIN, NOBODY, NOBODY, NULL, false, true },
+    { "jwt_", "tenants", RB_WIRE_PLAIN, NOBODY, NOBODY, NULL, false, true },
 };
 
 static const struct variant *find(const char *name)
@@ -62,6 +64,7 @@ void rb_load_choose_variant(struct rb_load *load, const char *name)
     load->publisher = variant->publisher;
     load->receiver = variant->receiver;
     load->numbered_users = variant->numbered_users;
+    load->tenants = variant->tenants;
     load->receive_subject =
         variant->receive_subject != NULL ? variant->receive_subject : RB_LOAD_SUBJECT;
     if (load->wire == RB_WIRE_TLS && load->tls == NULL) {
