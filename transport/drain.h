@@ -11,6 +11,9 @@
 
 #define RB_DRAIN_BYTES_MAX (4U << 20) /* a refused payload may still be on its way */
 #define RB_DRAIN_TICKS_MAX 20         /* with bytes; more are sent on purpose */
+/* A tick handles this many connections and leaves the others to the next poll: the kernel needs
+ * about 10 us to close a socket. */
+#define RB_DRAIN_BATCH_MAX 64
 
 struct rb_drain {
     uint32_t bytes, bytes_before; /* before: at the last tick */

@@ -20,6 +20,7 @@
 #include "limit.h"
 #include "ringbus/bounds.h"
 #include "socket_rig.h"
+#include "transport/drain.h"
 
 const struct socket_driver *socket_running;
 
@@ -349,6 +350,32 @@ static void a_crowd_is_served_over_several_turns(void **state)
     shut_raw(&raw);
 }
 
+/* Silent peers that were closed together do not all end in one turn. */
+static void a_silent_crowd_is_closed_over_several_turns(void **state)
+{
+    struct raw raw;
+    open_raw_v4(&raw, 0);
+    int *fds = calloc(CROWD, sizeof(*fds));
+    for (int i = 0; i < CROWD; i++) {
+        fds[i] = dial_raw(&raw);
+    }
+    POLL_UNTIL(&raw, raw.accepted_count == CROWD);
+    for (int i = 0; i < CROWD; i++) {
+        assert_int_equal(rb_transport_close(raw.member.t, raw.all[i]), RB_OK);
+    }
+    for (uint32_t round = 0; raw.closed_count < CROWD; round++) {
+        assert_true(round < 100000);
+        uint32_t before = raw.closed_count;
+        poll_raw(&raw, MS);
+        assert_in_range(raw.closed_count - before, 0, RB_DRAIN_BATCH_MAX);
+    }
+    for (int i = 0; i < CROWD; i++) {
+        close(fds[i]);
+    }
+    free(fds);
+    shut_raw(&raw);
+}
+
 /* Takes every descriptor below the limit; returns how many. */
 static int use_up_descriptors(int *fds, int cap)
 {
@@ -494,6 +521,7 @@ int socket_suite_run(const struct socket_driver *driver)
 {
     const struct CMUnitTest cases[] = {
         cmocka_unit_test(a_send_into_a_reset_fails_once),
+        cmocka_unit_test(a_silent_crowd_is_closed_over_several_turns),
         cmocka_unit_test(accept_survives_a_shortage_of_descriptors),
         cmocka_unit_test(accept_refuses_beyond_the_budget),
         cmocka_unit_test(a_wildcard_v6_listener_takes_v4),

@@ -508,8 +508,11 @@ void rb_dpdk_linger_tick(struct dpdk_transport *t, uint64_t now_ns)
     if (t->linger_ns == 0 || now_ns < t->linger_ns) {
         return;
     }
-    struct rb_list *link;
-    while ((link = rb_list_pop(&t->linger_old)) != NULL) {
+    for (uint32_t count = 0; !rb_list_empty(&t->linger_old); count++) {
+        if (count == RB_DRAIN_BATCH_MAX) {
+            return; /* the tick stays due */
+        }
+        struct rb_list *link = rb_list_pop(&t->linger_old);
         struct dpdk_conn *conn = RB_CONTAINER(link, struct dpdk_conn, linger_link);
         if (rb_drain_goes_on(&conn->drain)) {
             rb_list_append(&t->linger_new, link);

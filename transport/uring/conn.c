@@ -408,12 +408,12 @@ void rb_uring_on_connect(struct uring_transport *t, uint64_t what, int32_t res)
     check_conn(conn);
 }
 
-static void arm_linger_tick(struct uring_transport *t)
+static void arm_linger_tick(struct uring_transport *t, long delay_ns)
 {
     if (t->linger_armed) {
         return;
     }
-    t->linger_tick = (struct __kernel_timespec){ .tv_nsec = LINGER_TICK_NS };
+    t->linger_tick = (struct __kernel_timespec){ .tv_nsec = delay_ns };
     struct io_uring_sqe *sqe = rb_uring_sqe(t, URING_OP_LINGER, 0);
     sqe->opcode = IORING_OP_TIMEOUT;
     sqe->addr = (uintptr_t)&t->linger_tick;
@@ -426,7 +426,7 @@ static void linger(struct uring_transport *t, struct uring_conn *conn)
     conn->state = URING_CONN_LINGERING;
     conn->receive = true;
     rb_list_append(&t->linger_new, &conn->linger_link);
-    arm_linger_tick(t);
+    arm_linger_tick(t, LINGER_TICK_NS);
     if (may_receive(conn)) {
         arm_recv(t, conn, false);
     }
@@ -438,8 +438,12 @@ void rb_uring_on_linger(struct uring_transport *t)
     if (t->destroying) {
         return;
     }
-    struct rb_list *link;
-    while ((link = rb_list_pop(&t->linger_old)) != NULL) {
+    for (uint32_t count = 0; !rb_list_empty(&t->linger_old); count++) {
+        if (count == RB_DRAIN_BATCH_MAX) {
+            arm_linger_tick(t, 0);
+            return;
+        }
+        struct rb_list *link = rb_list_pop(&t->linger_old);
         struct uring_conn *conn = RB_CONTAINER(link, struct uring_conn, linger_link);
         if (rb_drain_goes_on(&conn->drain)) {
             rb_list_append(&t->linger_new, link);
@@ -449,7 +453,7 @@ void rb_uring_on_linger(struct uring_transport *t)
     }
     rb_list_splice(&t->linger_old, &t->linger_new);
     if (!rb_list_empty(&t->linger_old)) {
-        arm_linger_tick(t);
+        arm_linger_tick(t, LINGER_TICK_NS);
     }
 }
 
