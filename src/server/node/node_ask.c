@@ -52,6 +52,7 @@ static void free_question(struct question *question)
 
 static void answered(struct question *question)
 {
+    rb_shard_publish_mail(question->shard); /* shard.c, invariant 2 */
     pthread_mutex_lock(&question->lock);
     question->done = true;
     bool abandoned = question->abandoned;
@@ -80,12 +81,12 @@ static bool answer_some(struct rb_chore *chore, uint32_t steps)
 static void answer(struct rb_shard *shard, struct rb_task *task)
 {
     struct question *question = (struct question *)task;
+    question->shard = shard;
     if (question->ask != NULL) {
         question->ask(shard, question->arg);
         answered(question);
         return;
     }
-    question->shard = shard;
     rb_chore_init(&question->chore, "a page of the monitor", answer_some);
     rb_chores_add(&rb_shard_core(shard)->chores, &question->chore);
 }

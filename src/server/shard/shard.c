@@ -7,6 +7,7 @@
  *    knows all that another shard published before it answered a client (with a PONG, say) before
  *    the client's next request.
  * 2. Mail is published before the sends of the same turn are requested: some drivers send at once.
+ *    It is also published before the shard answers a question or reports the end of a reload.
  * 3. While a ring is nearly full (core.mail_tight) no operation that could need it is begun: input
  *    is held, subscriptions of ended connections stay until there is room again. Interest under way
  *    is bounded more tightly (core.interest_behind), because a shard takes all mail before it looks
@@ -613,6 +614,7 @@ static void applied(void *ctx, enum rb_err err)
     if (shard->jetstream != NULL) {
         rb_jetstream_part_changed(shard->jetstream);
     }
+    rb_shard_publish_mail(shard); /* invariant 2 */
     shard->applied(shard->applied_ctx, err);
 }
 

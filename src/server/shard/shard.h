@@ -130,6 +130,11 @@ void rb_shard_apply(struct rb_shard *shard, const struct rb_core_settings *setti
 void rb_shard_update_accounts(struct rb_shard *shard, const struct rb_account_update *updates,
                               uint32_t count, void (*done)(void *ctx, enum rb_err err), void *ctx);
 /**
+ * Sends the mail written so far, and wakes sleeping shards. The turn does it; call it before
+ * another thread is told of this shard's state.
+ */
+void rb_shard_publish_mail(struct rb_shard *shard);
+/**
  * Binds a listener; on shard 0, before the first turn. `type`: of its connections, one of
  * RB_TYPE_*; `unix_path` NULL: TCP. *ret_addr is the address bound.
  */

@@ -46,8 +46,6 @@ struct rb_shard {
 void rb_shard_connect_mail(struct rb_shard *shard);
 /** Carries out the records of other shards. True: there were some. */
 bool rb_shard_take_mail(struct rb_shard *shard);
-/** Sends the mail written in this turn, and wakes sleeping shards. */
-void rb_shard_publish_mail(struct rb_shard *shard);
 /** Resumes work that waited for room towards other shards, when there is some. */
 void rb_shard_look_for_room(struct rb_shard *shard);
 /** True if work waits for room, and there is some. */

@@ -1,4 +1,4 @@
-/* What an administrator may do to one client, and questions to a node that stops. */
+/* What an administrator may do to one client, and questions to shards. */
 #include <poll.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -8,9 +8,12 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "core/account/account.h"
 #include "limit.h"
+#include "ringbus/check.h"
 #include "server/node/node.h"
 #include "server/collect/report.h"
+#include "server/shard/shard.h"
 #include "server/system/events.h"
 #include "transport/pipe/pipe.h"
 
@@ -102,6 +105,81 @@ static void count(void *shard, void *arg)
     (*(int *)arg)++;
 }
 
+/* A subscription of shard 1, whose turn then does not end until the test lets it. */
+struct held {
+    struct rb_internal_sub internal;
+    struct rb_chore chore;
+    _Atomic bool released;
+};
+
+static bool hold_turn(struct rb_chore *chore, uint32_t steps)
+{
+    struct held *held = RB_CONTAINER(chore, struct held, chore);
+    for (int ms = 0; ms < LIMIT_MS && !atomic_load(&held->released); ms++) {
+        (void)usleep(1000);
+    }
+    return false;
+}
+
+static void listen_and_hold(void *shard, void *arg)
+{
+    struct held *held = arg;
+    struct rb_core *core = rb_shard_core(shard);
+    rb_assert(rb_account_listen(rb_account_of_policy(core, 0), RB_S("word"), &held->internal) ==
+              RB_OK);
+    rb_chore_init(&held->chore, "holding the turn", hold_turn);
+    rb_chores_add(&core->chores, &held->chore);
+}
+
+static bool listen_and_hold_in_slices(void *shard, void *arg, uint32_t steps)
+{
+    listen_and_hold(shard, arg);
+    return false;
+}
+
+static void unlisten(void *shard, void *arg)
+{
+    struct held *held = arg;
+    rb_account_unlisten(rb_account_of_policy(rb_shard_core(shard), 0), &held->internal);
+}
+
+static void weigh(void *shard, void *arg)
+{
+    struct rb_sublist *sublist = rb_account_of_policy(rb_shard_core(shard), 0)->sublist;
+    *(uint32_t *)arg =
+        sublist == NULL ? 0 : rb_sublist_node_weight(sublist, RB_S("word"), RB_S(""));
+}
+
+static void expect_known_to_shard_0(struct rb_node *node, struct held *held)
+{
+    uint32_t weight = 0;
+    /* The turn that takes the first question may have looked for mail before there was some. */
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(rb_node_ask(node, 0, weigh, &weight, NULL, LIMIT_NS), RB_OK);
+    }
+    atomic_store(&held->released, true);
+    assert_int_equal(rb_node_ask(node, 1, unlisten, held, NULL, LIMIT_NS), RB_OK);
+    assert_int_equal(weight, 1);
+}
+
+/* Whoever sees a subscription in a shard's answer may publish to it on any shard. */
+static void answer_follows_mail(void **state)
+{
+    struct fixture *f = *state;
+    struct held held = { 0 };
+    assert_int_equal(rb_node_ask(f->node, 1, listen_and_hold, &held, NULL, LIMIT_NS), RB_OK);
+    expect_known_to_shard_0(f->node, &held);
+}
+
+static void answer_in_slices_follows_mail(void **state)
+{
+    struct fixture *f = *state;
+    struct held held = { 0 };
+    assert_int_equal(rb_node_ask_some(f->node, 1, listen_and_hold_in_slices, &held, NULL, LIMIT_NS),
+                     RB_OK);
+    expect_known_to_shard_0(f->node, &held);
+}
+
 /* When lame duck mode has ended it, nothing reaches the shards any more, but their numbers are there. */
 static void ended(void **state)
 {
@@ -150,6 +228,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(kick, setup, teardown),
         cmocka_unit_test_setup_teardown(send_away, setup, teardown),
+        cmocka_unit_test_setup_teardown(answer_follows_mail, setup, teardown),
+        cmocka_unit_test_setup_teardown(answer_in_slices_follows_mail, setup, teardown),
         cmocka_unit_test_setup_teardown(ended, setup, teardown),
         cmocka_unit_test_setup_teardown(never_opened, setup, teardown),
     };
