@@ -324,16 +324,23 @@ static void few_buffers_serve_many_connections(void **state)
     shut_raw(&raw);
 }
 
+/* Returns the peers' ends of CROWD accepted connections; the caller frees the array. */
+static int *open_with_crowd(struct raw *raw)
+{
+    open_raw_v4(raw, 0);
+    int *fds = calloc(CROWD, sizeof(*fds));
+    for (int i = 0; i < CROWD; i++) {
+        fds[i] = dial_raw(raw);
+    }
+    POLL_UNTIL(raw, raw->accepted_count == CROWD);
+    return fds;
+}
+
 /* Every connection owes two events at once, SENT and FAILED: they come over several turns. */
 static void a_crowd_is_served_over_several_turns(void **state)
 {
     struct raw raw;
-    open_raw_v4(&raw, 0);
-    int *fds = calloc(CROWD, sizeof(*fds));
-    for (int i = 0; i < CROWD; i++) {
-        fds[i] = dial_raw(&raw);
-    }
-    POLL_UNTIL(&raw, raw.accepted_count == CROWD);
+    int *fds = open_with_crowd(&raw);
     struct rb_slice word = RB_S("word");
     for (int i = 0; i < CROWD; i++) {
         rb_transport_credit(raw.member.t, raw.all[i], false);
@@ -354,12 +361,7 @@ static void a_crowd_is_served_over_several_turns(void **state)
 static void a_silent_crowd_is_closed_over_several_turns(void **state)
 {
     struct raw raw;
-    open_raw_v4(&raw, 0);
-    int *fds = calloc(CROWD, sizeof(*fds));
-    for (int i = 0; i < CROWD; i++) {
-        fds[i] = dial_raw(&raw);
-    }
-    POLL_UNTIL(&raw, raw.accepted_count == CROWD);
+    int *fds = open_with_crowd(&raw);
     for (int i = 0; i < CROWD; i++) {
         assert_int_equal(rb_transport_close(raw.member.t, raw.all[i]), RB_OK);
     }

@@ -28,7 +28,6 @@
 #define COPIED_TAIL_BYTES ((size_t)32 << 10)        /* invariant 3 */
 #define LENT_BYTES_MIN ((size_t)1 << 10)            /* shorter pieces cost less as a copy */
 #define WRITE_BYTES_MAX 0xF000                      /* of one tcp_write() */
-#define LINGER_TICK_NS 100000000U                   /* one lingers one to two of them */
 #define FIRST_WAIT_TICKS (1000 / TCP_SLOW_INTERVAL) /* for the answer to a SYN: RFC 6298 */
 
 static struct dpdk_conn *find(struct rb_transport *base, struct rb_conn_id id)
@@ -39,7 +38,7 @@ static struct dpdk_conn *find(struct rb_transport *base, struct rb_conn_id id)
 static void check_conn(const struct dpdk_conn *conn)
 {
     rb_assert_slow(conn->slot.used && conn->state <= DPDK_CONN_ENDED);
-    rb_assert_slow((conn->state == DPDK_CONN_LINGERING) == !rb_list_empty(&conn->linger_link));
+    rb_assert_slow((conn->state == DPDK_CONN_LINGERING) == !rb_list_empty(&conn->drain.link));
     rb_assert_slow(conn->state != DPDK_CONN_ENDED || (conn->pcb == NULL && conn->first == NULL));
     rb_assert_slow(conn->sending || !conn->left);
     rb_assert_slow(conn->left || (conn->out.gather == NULL && conn->out_bytes == 0));
@@ -142,7 +141,7 @@ static void end_now(struct dpdk_transport *t, struct dpdk_conn *conn, bool reset
         finish_send(t, conn, RB_ERR_CANCELED);
     }
     conn->state = DPDK_CONN_ENDED;
-    rb_list_remove(&conn->linger_link);
+    rb_list_remove(&conn->drain.link);
     rb_dpdk_conn_touch(t, conn);
 }
 
@@ -367,7 +366,7 @@ static struct rb_addr to_addr(ip_addr_t ip, uint16_t port)
 void rb_dpdk_conn_free(struct dpdk_transport *t, struct dpdk_conn *conn)
 {
     rb_list_remove(&conn->due_link);
-    rb_list_remove(&conn->linger_link);
+    rb_list_remove(&conn->drain.link);
     rb_slots_release(&t->slots, &conn->slot);
     atomic_fetch_sub(&t->shared->conn_count, 1);
 }
@@ -497,9 +496,9 @@ void rb_dpdk_set_user(struct rb_transport *base, struct rb_conn_id id, void *use
 static void linger(struct dpdk_transport *t, struct dpdk_conn *conn)
 {
     conn->state = DPDK_CONN_LINGERING;
-    rb_list_append(&t->linger_new, &conn->linger_link);
+    rb_drains_add(&t->drains, &conn->drain);
     if (t->linger_ns == 0) {
-        t->linger_ns = rb_env_now(rb_dpdk_stack_env()) + LINGER_TICK_NS;
+        t->linger_ns = rb_env_now(rb_dpdk_stack_env()) + RB_DRAIN_TICK_NS;
     }
 }
 
@@ -508,21 +507,13 @@ void rb_dpdk_linger_tick(struct dpdk_transport *t, uint64_t now_ns)
     if (t->linger_ns == 0 || now_ns < t->linger_ns) {
         return;
     }
-    for (uint32_t count = 0; !rb_list_empty(&t->linger_old); count++) {
-        if (count == RB_DRAIN_BATCH_MAX) {
-            return; /* the tick stays due */
-        }
-        struct rb_list *link = rb_list_pop(&t->linger_old);
-        struct dpdk_conn *conn = RB_CONTAINER(link, struct dpdk_conn, linger_link);
-        if (rb_drain_goes_on(&conn->drain)) {
-            rb_list_append(&t->linger_new, link);
-        } else {
-            rb_dpdk_enter(conn->bucket);
-            end_now(t, conn, false);
-        }
+    for (struct rb_drain *drain; (drain = rb_drains_next(&t->drains)) != NULL;) {
+        struct dpdk_conn *conn = RB_CONTAINER(drain, struct dpdk_conn, drain);
+        rb_dpdk_enter(conn->bucket);
+        end_now(t, conn, false);
     }
-    rb_list_splice(&t->linger_old, &t->linger_new);
-    t->linger_ns = rb_list_empty(&t->linger_old) ? 0 : now_ns + LINGER_TICK_NS;
+    int64_t pause_ns = rb_drains_pause(&t->drains);
+    t->linger_ns = pause_ns < 0 ? 0 : now_ns + (uint64_t)pause_ns;
 }
 
 enum rb_err rb_dpdk_shut(struct rb_transport *base, struct rb_conn_id id)
@@ -564,7 +555,7 @@ enum rb_err rb_dpdk_conn_open(struct dpdk_transport *t, enum dpdk_conn_state sta
         return full ? RB_ERR_LIMIT : RB_ERR_MEMORY;
     }
     rb_list_init(&conn->due_link);
-    rb_list_init(&conn->linger_link);
+    rb_list_init(&conn->drain.link);
     conn->state = (uint8_t)state;
     conn->bucket = (uint16_t)bucket;
     conn->receive = true;

@@ -17,11 +17,10 @@ enum dpdk_conn_state {
 
 struct dpdk_conn {
     struct rb_slot slot;
-    struct rb_list due_link;    /* in transport.due while there may be something to tell */
-    struct rb_list linger_link; /* in one of transport's two linger lists */
-    struct tcp_pcb *pcb;        /* NULL: lwIP has let go of it */
-    struct pbuf *first, *last;  /* received, not delivered; linked by `next` alone */
-    struct rb_outgoing out;     /* not given to lwIP yet */
+    struct rb_list due_link;   /* in transport.due while there may be something to tell */
+    struct tcp_pcb *pcb;       /* NULL: lwIP has let go of it */
+    struct pbuf *first, *last; /* received, not delivered; linked by `next` alone */
+    struct rb_outgoing out;    /* not given to lwIP yet */
     size_t out_bytes;
     uint32_t lent_end; /* the sequence number behind the last byte that lwIP reads in place */
     struct rb_drain drain;
@@ -58,7 +57,7 @@ struct dpdk_transport {
     struct rb_gather_pools gathers;
     struct dpdk_listener listeners[DPDK_LISTENERS_MAX];
     struct rb_list due;
-    struct rb_list linger_new, linger_old;
+    struct rb_drains drains;
     uint64_t linger_ns; /* the next linger tick; 0: none */
     uint64_t stack_ns;  /* the next one of the stack */
     uint64_t idle_ns;   /* the next sleep; 0: frames came a moment ago */

@@ -32,7 +32,6 @@
 
 #define READ_BYTES_MIN 4096 /* less room than that is left for the next poll() */
 #define WRITE_CALLS_MAX 16  /* of one connection, in a row */
-#define LINGER_TICK_NS (100 * (uint64_t)EPOLL_NS_PER_MS) /* one lingers one to two of them */
 
 static uint64_t what_of(const struct epoll_conn *conn)
 {
@@ -60,7 +59,7 @@ static void check_conn(const struct epoll_conn *conn)
 {
     rb_assert_slow(conn->slot.used && conn->state <= EPOLL_CONN_ENDED);
     rb_assert_slow((conn->due == 0) == rb_list_empty(&conn->due_link));
-    rb_assert_slow((conn->state == EPOLL_CONN_LINGERING) == !rb_list_empty(&conn->linger_link));
+    rb_assert_slow((conn->state == EPOLL_CONN_LINGERING) == !rb_list_empty(&conn->drain.link));
     rb_assert_slow((conn->state == EPOLL_CONN_ENDED) == (conn->fd < 0));
     rb_assert_slow(conn->sending || !conn->left);
     rb_assert_slow(conn->left || conn->out.gather == NULL);
@@ -116,7 +115,7 @@ static void end_now(struct epoll_transport *t, struct epoll_conn *conn)
     conn->fd = -1;
     conn->state = EPOLL_CONN_ENDED;
     rb_list_remove(&conn->active_link);
-    rb_list_remove(&conn->linger_link);
+    rb_list_remove(&conn->drain.link);
     if (conn->left) {
         finish_send(t, conn, RB_ERR_CANCELED);
     }
@@ -359,7 +358,7 @@ struct epoll_conn *rb_epoll_conn_open(struct epoll_transport *t, int fd,
     }
     rb_list_init(&conn->due_link);
     rb_list_init(&conn->active_link);
-    rb_list_init(&conn->linger_link);
+    rb_list_init(&conn->drain.link);
     conn->fd = fd;
     conn->state = (uint8_t)state;
     conn->receive = true;
@@ -404,9 +403,9 @@ static void linger(struct epoll_transport *t, struct epoll_conn *conn)
 {
     conn->state = EPOLL_CONN_LINGERING;
     conn->receive = true;
-    rb_list_append(&t->linger_new, &conn->linger_link);
+    rb_drains_add(&t->drains, &conn->drain);
     if (t->linger_ns == 0) {
-        t->linger_ns = rb_epoll_now_ns() + LINGER_TICK_NS;
+        t->linger_ns = rb_epoll_now_ns() + RB_DRAIN_TICK_NS;
     }
     enlist(t, conn);
 }
@@ -416,20 +415,11 @@ void rb_epoll_linger_tick(struct epoll_transport *t, uint64_t now_ns)
     if (t->linger_ns == 0 || now_ns < t->linger_ns) {
         return;
     }
-    for (uint32_t count = 0; !rb_list_empty(&t->linger_old); count++) {
-        if (count == RB_DRAIN_BATCH_MAX) {
-            return; /* the tick stays due */
-        }
-        struct rb_list *link = rb_list_pop(&t->linger_old);
-        struct epoll_conn *conn = RB_CONTAINER(link, struct epoll_conn, linger_link);
-        if (rb_drain_goes_on(&conn->drain)) {
-            rb_list_append(&t->linger_new, link);
-        } else {
-            end_now(t, conn);
-        }
+    for (struct rb_drain *drain; (drain = rb_drains_next(&t->drains)) != NULL;) {
+        end_now(t, RB_CONTAINER(drain, struct epoll_conn, drain));
     }
-    rb_list_splice(&t->linger_old, &t->linger_new);
-    t->linger_ns = rb_list_empty(&t->linger_old) ? 0 : now_ns + LINGER_TICK_NS;
+    int64_t pause_ns = rb_drains_pause(&t->drains);
+    t->linger_ns = pause_ns < 0 ? 0 : now_ns + (uint64_t)pause_ns;
 }
 
 enum rb_err rb_epoll_close(struct rb_transport *base, struct rb_conn_id id)

@@ -45,7 +45,6 @@ struct epoll_conn {
     struct rb_slot slot;
     struct rb_list due_link;    /* in transport.due while due != 0 */
     struct rb_list active_link; /* in transport.active: may be able to read or write */
-    struct rb_list linger_link;
     int fd;
     uint8_t state, due, due_err, sent_err;
     bool receive;   /* the owner gives credit, or we drain */
@@ -100,7 +99,7 @@ struct epoll_transport {
     struct rb_gather_pools gathers;
     struct epoll_listener listeners[EPOLL_LISTENERS_MAX];
     struct rb_list due, active;
-    struct rb_list linger_new, linger_old;
+    struct rb_drains drains;
     uint64_t linger_ns; /* the next linger tick; 0: none */
     bool woken;         /* by ourselves: the next poll does not wait */
     bool handed;        /* connections may wait in our member */

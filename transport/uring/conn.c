@@ -31,8 +31,7 @@
 #define WHAT_SLOT_MASK ((1U << WHAT_SLOT_BITS) - 1)
 #define WHAT_GENERATION_MASK 0xFFFFFFU
 
-#define SEND_BYTES_MAX (1U << 30)       /* of one slice in one operation: results are int32_t */
-#define LINGER_TICK_NS (100 * 1000000L) /* a connection lingers one to two of them */
+#define SEND_BYTES_MAX (1U << 30) /* of one slice in one operation: results are int32_t */
 
 static uint64_t what_of(const struct uring_conn *conn)
 {
@@ -59,7 +58,7 @@ static void check_conn(const struct uring_conn *conn)
     rb_assert_slow(conn->recv_armed || !conn->recv_cancel);
     rb_assert_slow(conn->sending || conn->out.bytes.gather == NULL);
     rb_assert_slow((conn->due == 0) == rb_list_empty(&conn->due_link));
-    rb_assert_slow((conn->state == URING_CONN_LINGERING) == !rb_list_empty(&conn->linger_link));
+    rb_assert_slow((conn->state == URING_CONN_LINGERING) == !rb_list_empty(&conn->drain.link));
     rb_assert_slow(!conn->recv_armed || rb_list_empty(&conn->starved_link));
     rb_assert_slow(conn->state == URING_CONN_ENDING || conn->fd >= 0);
 }
@@ -103,7 +102,7 @@ static void begin_end(struct uring_transport *t, struct uring_conn *conn)
     enum uring_op out_op = conn->state == URING_CONN_CONNECTING ? URING_OP_CONNECT : URING_OP_SEND;
     conn->state = URING_CONN_ENDING;
     conn->receive = false;
-    rb_list_remove(&conn->linger_link);
+    rb_list_remove(&conn->drain.link);
     rb_list_remove(&conn->starved_link);
     cancel_recv(t, conn);
     if (conn->sending) {
@@ -340,7 +339,7 @@ struct uring_conn *rb_uring_conn_open(struct uring_transport *t, int fd,
     if (conn != NULL) {
         rb_list_init(&conn->due_link);
         rb_list_init(&conn->starved_link);
-        rb_list_init(&conn->linger_link);
+        rb_list_init(&conn->drain.link);
         conn->fd = fd;
         conn->state = (uint8_t)state;
         conn->receive = true;
@@ -408,7 +407,7 @@ void rb_uring_on_connect(struct uring_transport *t, uint64_t what, int32_t res)
     check_conn(conn);
 }
 
-static void arm_linger_tick(struct uring_transport *t, long delay_ns)
+static void arm_linger_tick(struct uring_transport *t, int64_t delay_ns)
 {
     if (t->linger_armed) {
         return;
@@ -425,8 +424,8 @@ static void linger(struct uring_transport *t, struct uring_conn *conn)
 {
     conn->state = URING_CONN_LINGERING;
     conn->receive = true;
-    rb_list_append(&t->linger_new, &conn->linger_link);
-    arm_linger_tick(t, LINGER_TICK_NS);
+    rb_drains_add(&t->drains, &conn->drain);
+    arm_linger_tick(t, RB_DRAIN_TICK_NS);
     if (may_receive(conn)) {
         arm_recv(t, conn, false);
     }
@@ -438,22 +437,12 @@ void rb_uring_on_linger(struct uring_transport *t)
     if (t->destroying) {
         return;
     }
-    for (uint32_t count = 0; !rb_list_empty(&t->linger_old); count++) {
-        if (count == RB_DRAIN_BATCH_MAX) {
-            arm_linger_tick(t, 0);
-            return;
-        }
-        struct rb_list *link = rb_list_pop(&t->linger_old);
-        struct uring_conn *conn = RB_CONTAINER(link, struct uring_conn, linger_link);
-        if (rb_drain_goes_on(&conn->drain)) {
-            rb_list_append(&t->linger_new, link);
-        } else {
-            begin_end(t, conn);
-        }
+    for (struct rb_drain *drain; (drain = rb_drains_next(&t->drains)) != NULL;) {
+        begin_end(t, RB_CONTAINER(drain, struct uring_conn, drain));
     }
-    rb_list_splice(&t->linger_old, &t->linger_new);
-    if (!rb_list_empty(&t->linger_old)) {
-        arm_linger_tick(t, LINGER_TICK_NS);
+    int64_t pause_ns = rb_drains_pause(&t->drains);
+    if (pause_ns >= 0) {
+        arm_linger_tick(t, pause_ns);
     }
 }
 

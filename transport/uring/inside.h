@@ -48,7 +48,7 @@ enum uring_conn_state {
 struct uring_conn {
     struct rb_slot slot;
     struct rb_list due_link; /* in transport.due while due != 0 */
-    struct rb_list starved_link, linger_link;
+    struct rb_list starved_link;
     int fd;
     uint8_t state, due, due_err;
     bool receive;     /* the owner gives credit, or we drain */
@@ -119,7 +119,7 @@ struct uring_transport {
     struct rb_list due;                   /* conns that owe events */
     struct rb_list starved, starved_bulk; /* conns whose receive ended for want of a buffer */
     struct rb_list starved_new;           /* the same, before their first bytes */
-    struct rb_list linger_new, linger_old;
+    struct rb_drains drains;
     struct __kernel_timespec linger_tick;
     bool linger_armed;
     bool wake_armed;     /* the read of our eventfd is in the kernel */
