@@ -5,6 +5,9 @@
 #include "core/client/identity.h"
 #include "proto/connect.h"
 
+/* An account may get JetStream's API, which costs as much as this number of subscriptions. */
+#define ACCOUNT_STEPS 32u
+
 /** Handles a CONNECT document. */
 void rb_conn_connect(struct rb_conn *conn, struct rb_slice json);
 /** Continues a repeated CONNECT that waited for room in the mail; false: it still waits. */

@@ -11,7 +11,7 @@
 #include "jwt/user.h"
 
 #define ARENA_BYTES 2048
-#define LOGINS_AT_ONCE 8 /* invariant 2: about 2 ms */
+#define LOGINS_AT_ONCE 8 /* per turn, about 2 ms (invariant 2) */
 #define LOGIN_STEPS 64
 
 int64_t rb_login_now_s(const struct rb_core *core)
@@ -99,7 +99,8 @@ static void finish(struct rb_pending_login *login)
 
 /* Steps */
 
-/* From here on the time is the server's or the service's, not the client's. */
+/* Stops the client's login timeout and holds its input: it now waits for this server or the callout
+ * service. */
 static void hold_input(struct rb_conn *conn)
 {
     if (!conn->awaits_verdict) {
@@ -108,7 +109,7 @@ static void hold_input(struct rb_conn *conn)
     }
 }
 
-/* Goes on until the login waits or has ended. */
+/* Runs the login's steps until it must wait or has ended. */
 static void run(struct rb_pending_login *login)
 {
     rb_steps_take(LOGIN_STEPS);
@@ -167,7 +168,7 @@ void rb_login_resume(struct rb_pending_login *login, enum rb_login_state state)
 
 /* Events */
 
-/* Invariant 2. */
+/* Counts a CONNECT of this turn. False: the chore takes its first steps (invariant 2). */
 static bool may_run_at_once(struct rb_core *core)
 {
     core->turn_logins = core->login_turn == core->turn ? core->turn_logins + 1 : 1;
@@ -220,7 +221,7 @@ bool rb_login_goes_on(struct rb_conn *conn, const struct rb_verdict *verdict)
         rb_callout_begin(login, rb_account_find(conn->core, policy->callout->account));
     } else if (policy->trust != NULL && verdict->kind == RB_VERDICT_ACCEPT &&
                rb_nkey_is_public(verdict->account, RB_NKEY_ACCOUNT)) {
-        login->verdict = *verdict; /* of the embedding program */
+        login->verdict = *verdict; /* the embedding program has named the account */
         (void)rb_auth_custom_hold(verdict->custom);
         login->state = RB_LOGIN_FIND_ACCOUNT;
     } else {

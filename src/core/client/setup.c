@@ -21,8 +21,6 @@
 
 #define LOG_INTERVAL_NS UINT64_C(1000000000)
 #define LOG_BURST 20
-/* An account may get JetStream's API, which costs as much as this number of subscriptions. */
-#define ACCOUNT_STEPS 32u
 
 static void take_options(struct rb_core *core)
 {

@@ -16,7 +16,6 @@
 #include "jwt/account.h"
 #include "jwt/user.h"
 
-#define ACCOUNT_STEPS 32u /* as in a reload */
 #define CONN_STEPS 8u
 #define RULES_PER_STEP 16u /* that are compared */
 #define END_STEPS 256u     /* an -ERR, its send and the end of a connection */
