@@ -8,6 +8,8 @@ import json
 import sys
 
 import jetstream
+import replicas
+import timing
 from jetstream import LONG, MS, S, scenario
 
 # Records in which ringbus is another on purpose.
@@ -206,6 +208,8 @@ def stream_life(js, rec):
     rec("account", js.api("INFO"))
     rec("delete", js.api("STREAM.DELETE.S"))
     rec("delete again", js.api("STREAM.DELETE.S"))
+    if replicas.is_on():  # a majority of the replicas has ended with the answer, and the last one counts until it follows
+        timing.until(lambda: js.api("INFO")["storage"] == 0)
     rec("account afterwards", {key: js.api("INFO")[key] for key in ("streams", "storage", "consumers")})
 
 
