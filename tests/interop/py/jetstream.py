@@ -365,6 +365,9 @@ def restart(running, sig=signal.SIGKILL):
     server.stop(sig)
     server.lines, server.host, server.port = [], None, None
     server.start()
+    if replicas.is_on():
+        with Js(running) as js:
+            replicas.wait_for_leaders(js)
 
 
 def scenario(settings="", config="", **options):
