@@ -20,7 +20,7 @@
 
 static const struct rb_config_resolver *options_of(const struct rb_resolver *resolver)
 {
-    return resolver->keeping.config->lists->resolver;
+    return resolver->writing.config->lists->resolver;
 }
 
 /* Returns the arena of the result, in every case. *ret_valid false: `why` has the reason. */
@@ -28,7 +28,7 @@ static struct rb_arena *read_request(const struct rb_resolver *resolver, struct 
                                      struct rb_jwt_deletion *ret_request, bool *ret_valid,
                                      char why[RB_JWT_WHY_MAX])
 {
-    const struct rb_policy *policy = resolver->keeping.config->policy;
+    const struct rb_policy *policy = resolver->writing.config->policy;
     struct rb_arena *arena = NULL;
     (void)!rb_arena_create(ARENA_BYTES, &arena); /* the request is refused without one */
     *ret_valid = rb_jwt_deletion_read(arena, token, policy->trust, ret_request, why) &&
@@ -58,7 +58,7 @@ static bool delete_account(struct rb_resolver *resolver, const char *account,
                                       full && !options_of(resolver)->hard_delete);
     int error = errno;
     if (removed && had) {
-        rb_jwt_tally_count(&resolver->keeper.tally, old.token, -1);
+        rb_jwt_tally_count(&resolver->writer.tally, old.token, -1);
     }
     if (removed) {
         (void)rb_worker_pass(
@@ -76,7 +76,7 @@ static void answer_later(struct rb_resolver *resolver, struct rb_resolver_job *j
     rb_loader_after_apply(resolver, job, rb_request_answer);
 }
 
-void rb_keeper_delete(struct rb_resolver *resolver, struct rb_resolver_job *job)
+void rb_jwt_writer_delete(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     char what[RB_JWT_WHY_MAX], why[RB_JWT_WHY_MAX];
     struct rb_jwt_deletion request;
@@ -106,7 +106,7 @@ void rb_keeper_delete(struct rb_resolver *resolver, struct rb_resolver_job *job)
 }
 
 /* Invariant 1. */
-bool rb_keeper_is_deleted(struct rb_resolver *resolver, const struct rb_jwt *jwt)
+bool rb_jwt_writer_is_deleted(struct rb_resolver *resolver, const struct rb_jwt *jwt)
 {
     char why[RB_JWT_WHY_MAX];
     struct rb_jwt_deletion request;
@@ -141,13 +141,13 @@ static void tell_one(void *ctx, const char *account)
         rb_jwt_file_read(directory, RB_SHELF_DELETIONS, account, &request)) {
         rb_resolver_ask(telling->resolver, RB_CLAIMS_DELETED, rb_slice_text(account),
                         request.token);
-        rb_keeper_pace(telling->resolver, &telling->count);
+        rb_jwt_writer_pace(telling->resolver, &telling->count);
     }
     free(own.bytes);
     free(request.bytes);
 }
 
-void rb_keeper_tell_deletions(struct rb_resolver *resolver)
+void rb_jwt_writer_tell_deletions(struct rb_resolver *resolver)
 {
     if (options_of(resolver)->allow_delete) {
         (void)rb_jwt_directory_walk(&resolver->directory, RB_SHELF_DELETIONS, tell_one,
@@ -156,7 +156,7 @@ void rb_keeper_tell_deletions(struct rb_resolver *resolver)
 }
 
 /* Invariant 3. The time of the last change counts, which a rename by hand renews, too. */
-void rb_keeper_take_deleted(struct rb_resolver *resolver, struct rb_resolver_job *job)
+void rb_jwt_writer_take_deleted(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     char why[RB_JWT_WHY_MAX];
     struct rb_jwt_deletion request;

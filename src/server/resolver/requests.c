@@ -1,6 +1,6 @@
 /* requests.c - the first step of each message, and the answers with a status.
  *
- * Every message passes the loader before the keeper, so pushes and deletions keep their order. A JWT
+ * Every message passes the loader before the writer, so pushes and deletions keep their order. A JWT
  * is stored only if this server would use it: nats-server stores a foreign one over the good one.
  */
 #include "server/resolver/resolver_inside.h"
@@ -110,7 +110,7 @@ static void begin_update(struct rb_resolver *resolver, struct rb_resolver_job *j
     if (!taken) {
         rb_request_answer(resolver, job);
     } else if (rb_resolver_has_files(resolver)) {
-        (void)rb_worker_pass(&resolver->keeping, job, rb_keeper_push, false);
+        (void)rb_worker_pass(&resolver->writing, job, rb_jwt_writer_push, false);
     } else {
         rb_loader_take_push(resolver, job);
     }
@@ -131,10 +131,13 @@ static void answer_lookup(struct rb_resolver *resolver, struct rb_resolver_job *
 
 void rb_request_begin(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
-    static rb_resolver_run *const of_keeper[] = {
-        [RB_CLAIMS_DELETE] = rb_keeper_delete,       [RB_CLAIMS_LIST] = rb_keeper_list,
-        [RB_CLAIMS_PACK] = rb_keeper_pack,           [RB_CLAIMS_DELETED] = rb_keeper_take_deleted,
-        [RB_CLAIMS_LOOKUP_ANSWER] = rb_keeper_merge, [RB_CLAIMS_PACK_ANSWER] = rb_keeper_merge,
+    static rb_resolver_run *const of_writer[] = {
+        [RB_CLAIMS_DELETE] = rb_jwt_writer_delete,
+        [RB_CLAIMS_LIST] = rb_jwt_writer_list,
+        [RB_CLAIMS_PACK] = rb_jwt_writer_pack,
+        [RB_CLAIMS_DELETED] = rb_jwt_writer_take_deleted,
+        [RB_CLAIMS_LOOKUP_ANSWER] = rb_jwt_writer_merge,
+        [RB_CLAIMS_PACK_ANSWER] = rb_jwt_writer_merge,
     };
     enum rb_claims_kind kind = job->msg.kind;
     if (kind == RB_CLAIMS_UPDATE) {
@@ -149,7 +152,7 @@ void rb_request_begin(struct rb_resolver *resolver, struct rb_resolver_job *job)
                (job->msg.body.len == 0 || job->account[0] == '\0')) {
         rb_loader_take_absent(resolver, job);
     } else { /* a login may wait for the answer to a LOOKUP */
-        (void)rb_worker_pass(&resolver->keeping, job, of_keeper[kind],
+        (void)rb_worker_pass(&resolver->writing, job, of_writer[kind],
                              kind == RB_CLAIMS_LOOKUP_ANSWER);
     }
 }

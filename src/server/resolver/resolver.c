@@ -59,11 +59,11 @@ bool rb_resolver_want(struct rb_resolver *resolver, struct rb_slice account, uin
 
 void rb_resolver_take(struct rb_resolver *resolver, const struct rb_claims_msg *msg)
 {
-    bool for_keeper = msg->kind != RB_CLAIMS_LOOKUP && msg->kind != RB_CLAIMS_LOAD &&
+    bool for_writer = msg->kind != RB_CLAIMS_LOOKUP && msg->kind != RB_CLAIMS_LOAD &&
                       msg->kind != RB_CLAIMS_LOOKUP_ANSWER && msg->kind != RB_CLAIMS_LOAD_ANSWER;
     /* A later PACK makes up for the lost answers to one. */
     if (!rb_worker_is_full(&resolver->loading) &&
-        !(for_keeper && rb_worker_is_full(&resolver->keeping))) {
+        !(for_writer && rb_worker_is_full(&resolver->writing))) {
         (void)rb_worker_pass(&resolver->loading, rb_resolver_job_of(msg), rb_request_begin, false);
     } else if (msg->kind == RB_CLAIMS_UPDATE || msg->kind == RB_CLAIMS_DELETE) {
         struct rb_resolver_job *job = rb_resolver_job_of(
@@ -85,7 +85,7 @@ void rb_resolver_greet(struct rb_resolver *resolver)
 {
     pass_empty(&resolver->loading, rb_loader_greet);
     if (resolver->type == RB_RESOLVER_FULL) {
-        pass_empty(&resolver->keeping, rb_keeper_greet);
+        pass_empty(&resolver->writing, rb_jwt_writer_greet);
     }
 }
 
@@ -155,14 +155,14 @@ enum rb_err rb_resolver_create(struct rb_node *node, const struct rb_resolver_ho
         .type = shared->config->lists->resolver->type,
         .directory = { .fd = -1 },
         .loading = { resolver, "jwt-loader", rb_loader_turn, LOADER_BATCH, 1 },
-        .keeping = { resolver, "jwt-keeper", rb_keeper_turn, 1, 1 },
+        .writing = { resolver, "jwt-writer", rb_jwt_writer_turn, 1, 1 },
         .fetching = { resolver, "jwt-fetcher", NULL, 1, RB_RESOLVER_FETCHERS },
         .lock = PTHREAD_MUTEX_INITIALIZER,
         .changed = PTHREAD_COND_INITIALIZER,
     };
     rb_env_init_system(&resolver->env);
     rb_worker_init(&resolver->loading);
-    rb_worker_init(&resolver->keeping);
+    rb_worker_init(&resolver->writing);
     rb_worker_init(&resolver->fetching);
     rb_loader_init(&resolver->loader);
     *ret_resolver = resolver;
@@ -236,7 +236,7 @@ static void await(struct rb_resolver *resolver, struct rb_resolver_worker *worke
 void rb_resolver_configure(struct rb_resolver *resolver)
 {
     if (rb_resolver_has_files(resolver)) {
-        await(resolver, &resolver->keeping, rb_keeper_configure);
+        await(resolver, &resolver->writing, rb_jwt_writer_configure);
     }
     rb_worker_open(&resolver->fetching);
     await(resolver, &resolver->loading, rb_loader_configure);
@@ -250,7 +250,7 @@ void rb_resolver_stop(struct rb_resolver *resolver)
         pthread_cond_broadcast(&resolver->changed);
         pthread_mutex_unlock(&resolver->lock);
         rb_worker_stop(&resolver->loading);
-        rb_worker_stop(&resolver->keeping);
+        rb_worker_stop(&resolver->writing);
         rb_worker_stop(&resolver->fetching);
     }
 }
@@ -260,7 +260,7 @@ void rb_resolver_destroy(struct rb_resolver *resolver)
     if (resolver != NULL) {
         rb_resolver_stop(resolver);
         rb_worker_deinit(&resolver->loading);
-        rb_worker_deinit(&resolver->keeping);
+        rb_worker_deinit(&resolver->writing);
         rb_worker_deinit(&resolver->fetching);
         rb_loader_deinit(resolver);
         rb_jwt_directory_close(&resolver->directory);

@@ -1,7 +1,7 @@
 /* resolver.h - operator mode: gets the JWTs of accounts, stores them, and puts them in force
  * (docs/internals/operator.md).
  *
- *   shards --logins, requests--> loader --files to write--> keeper
+ *   shards --logins, requests--> loader --files to write--> writer
  *      ^---accounts, answers------'  ^ ^------written--------'
  *                                    `---> fetchers (HTTP)
  *

@@ -109,9 +109,9 @@ struct rb_loader {
     struct rb_log_limit log_limit;
 };
 
-/* The keeper's state (keeper.c) */
+/* The writer's state (writer.c) */
 
-struct rb_keeper {
+struct rb_jwt_writer {
     struct rb_jwt_tally tally;
     uint64_t sweep_ns, sync_ns;
     struct rb_log_limit log_limit;
@@ -124,9 +124,9 @@ struct rb_resolver {
     struct rb_env env; /* only its clocks are used */
     enum rb_resolver_type type;
     struct rb_jwt_directory directory;
-    struct rb_resolver_worker loading, keeping, fetching;
+    struct rb_resolver_worker loading, writing, fetching;
     struct rb_loader loader;
-    struct rb_keeper keeper;
+    struct rb_jwt_writer writer;
     pthread_mutex_t lock; /* for the rest */
     pthread_cond_t changed;
     uint64_t configured_count; /* calls of rb_resolver_configure that are done */
@@ -196,17 +196,18 @@ void rb_loader_after_apply(struct rb_resolver *resolver, struct rb_resolver_job 
                            rb_resolver_run *then);
 rb_resolver_run rb_loader_answer_login, rb_loader_answer_load, rb_loader_take_loaded;
 
-/* keeper.c, deletions.c: on the keeper */
+/* writer.c, deletions.c: on the writer */
 
-uint64_t rb_keeper_turn(struct rb_resolver *resolver, uint64_t now_ns);
-rb_resolver_run rb_keeper_configure, rb_keeper_greet, rb_keeper_push, rb_keeper_merge,
-    rb_keeper_list, rb_keeper_pack, rb_keeper_delete, rb_keeper_take_deleted;
+uint64_t rb_jwt_writer_turn(struct rb_resolver *resolver, uint64_t now_ns);
+rb_resolver_run rb_jwt_writer_configure, rb_jwt_writer_greet, rb_jwt_writer_push,
+    rb_jwt_writer_merge, rb_jwt_writer_list, rb_jwt_writer_pack, rb_jwt_writer_delete,
+    rb_jwt_writer_take_deleted;
 /** True if the account was deleted after that JWT was issued; other servers are told so. */
-bool rb_keeper_is_deleted(struct rb_resolver *resolver, const struct rb_jwt *jwt);
+bool rb_jwt_writer_is_deleted(struct rb_resolver *resolver, const struct rb_jwt *jwt);
 /** Tells other servers of all deletions. */
-void rb_keeper_tell_deletions(struct rb_resolver *resolver);
+void rb_jwt_writer_tell_deletions(struct rb_resolver *resolver);
 /** Call after each message of a long series, so that shard 0 keeps up. */
-void rb_keeper_pace(struct rb_resolver *resolver, uint32_t *count);
+void rb_jwt_writer_pace(struct rb_resolver *resolver, uint32_t *count);
 
 /* fetch.c */
 

@@ -1,10 +1,10 @@
-/* keeper.c - writes the resolver's directory, and keeps it equal to those of other servers.
+/* writer.c - writes the resolver's directory, and keeps it equal to those of other servers.
  *
  * 1. A push is answered when its file is on disk and the shards have it. It replaces any other JWT.
  *    One from another server or a preload replaces only a JWT that was not issued later.
  * 2. Each interval, and when a server has come, a full resolver sends the hash of its files to one
  *    other. If theirs differs, it gets all their JWTs.
- * 3. The keeper has no index: it reads all files when it first needs their hash or number, and again
+ * 3. The writer has no index: it reads all files when it first needs their hash or number, and again
  *    when one has expired.
  */
 #include "server/resolver/resolver_inside.h"
@@ -22,7 +22,7 @@
 
 static const struct rb_config_resolver *options_of(const struct rb_resolver *resolver)
 {
-    return resolver->keeping.config->lists->resolver;
+    return resolver->writing.config->lists->resolver;
 }
 
 static void walk(struct rb_resolver *resolver, void (*visit)(void *ctx, const char *account),
@@ -34,7 +34,7 @@ static void walk(struct rb_resolver *resolver, void (*visit)(void *ctx, const ch
     }
 }
 
-void rb_keeper_pace(struct rb_resolver *resolver, uint32_t *count)
+void rb_jwt_writer_pace(struct rb_resolver *resolver, uint32_t *count)
 {
     if (++*count % PACE_MSGS == 0) {
         rb_node_flush(resolver->node);
@@ -57,14 +57,14 @@ static void count_or_remove(void *ctx, const char *account)
     bool over = (expires_s > 0 && expires_s <= rb_resolver_now_s(resolver)) ||
                 (ttl_ns != 0 && used_ns + ttl_ns <= resolver->env.wall_ns(resolver->env.ctx));
     if (!over || !rb_jwt_file_remove(&resolver->directory, RB_SHELF_ACCOUNTS, account, false)) {
-        rb_jwt_tally_count(&resolver->keeper.tally, file.token, 1);
+        rb_jwt_tally_count(&resolver->writer.tally, file.token, 1);
     }
     free(file.bytes);
 }
 
 static struct rb_jwt_tally *need_tally(struct rb_resolver *resolver)
 {
-    struct rb_jwt_tally *tally = &resolver->keeper.tally;
+    struct rb_jwt_tally *tally = &resolver->writer.tally;
     if (!tally->known) {
         *tally = (struct rb_jwt_tally){ .known = true };
         walk(resolver, count_or_remove, resolver);
@@ -117,7 +117,7 @@ static void evict(struct rb_resolver *resolver, int64_t limit)
                                  false);
     }
     rb_free(NULL, ages.items, ages.cap * sizeof(*ages.items));
-    resolver->keeper.tally.known = false;
+    resolver->writer.tally.known = false;
 }
 
 /* Writing */
@@ -126,7 +126,7 @@ static void evict(struct rb_resolver *resolver, int64_t limit)
 static bool store(struct rb_resolver *resolver, const char *account, struct rb_slice token,
                   const struct rb_jwt_file *old, char why[RB_JWT_WHY_MAX])
 {
-    struct rb_jwt_tally *tally = &resolver->keeper.tally;
+    struct rb_jwt_tally *tally = &resolver->writer.tally;
     int64_t limit = options_of(resolver)->limit;
     if (old->bytes == NULL && limit > 0 && need_tally(resolver)->count >= limit) {
         if (resolver->type == RB_RESOLVER_FULL) {
@@ -147,7 +147,7 @@ static bool store(struct rb_resolver *resolver, const char *account, struct rb_s
     return true;
 }
 
-void rb_keeper_push(struct rb_resolver *resolver, struct rb_resolver_job *job)
+void rb_jwt_writer_push(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     char why[RB_JWT_WHY_MAX];
     struct rb_jwt_file old;
@@ -171,7 +171,7 @@ static bool is_later(struct rb_resolver *resolver, const struct rb_jwt_file *old
     const struct rb_policy *own =
         old->bytes == NULL
             ? NULL
-            : rb_request_read(resolver, resolver->keeping.config, jwt->subject, old->token, why);
+            : rb_request_read(resolver, resolver->writing.config, jwt->subject, old->token, why);
     bool later = own != NULL && own->accounts[0].claims->jwt.issued_s > jwt->issued_s;
     rb_policy_release(own);
     return later;
@@ -191,12 +191,12 @@ static enum merged merge(struct rb_resolver *resolver, struct rb_slice name, str
     bool same = rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, account, &old) &&
                 rb_slice_equal(old.token, token);
     const struct rb_policy *read =
-        same ? NULL : rb_request_read(resolver, resolver->keeping.config, name, token, why);
+        same ? NULL : rb_request_read(resolver, resolver->writing.config, name, token, why);
     const struct rb_jwt *jwt = read == NULL ? NULL : &read->accounts[0].claims->jwt;
     enum merged merged = MERGE_REFUSED;
     if (same || (jwt != NULL && is_later(resolver, &old, jwt))) {
         merged = MERGE_KEPT;
-    } else if (jwt != NULL && old.bytes == NULL && rb_keeper_is_deleted(resolver, jwt)) {
+    } else if (jwt != NULL && old.bytes == NULL && rb_jwt_writer_is_deleted(resolver, jwt)) {
         (void)rb_jwt_refuse(why, "it was deleted");
     } else if (jwt != NULL && store(resolver, account, token, &old, why)) {
         merged = MERGE_STORED;
@@ -221,7 +221,7 @@ static void merge_pack(struct rb_resolver *resolver, struct rb_slice pack)
             (void)rb_worker_pass(&resolver->loading, rb_resolver_job_of(&msg),
                                  rb_loader_take_fetched, false);
         } else if (merged == MERGE_REFUSED &&
-                   rb_log_limit_pass(&resolver->keeper.log_limit, rb_env_now(&resolver->env),
+                   rb_log_limit_pass(&resolver->writer.log_limit, rb_env_now(&resolver->env),
                                      &skipped)) {
             char line[RB_JWT_WHY_MAX];
             (void)rb_jwt_refuse(line, "%.*s: %s", name.len > 64 ? 64 : (int)name.len,
@@ -232,7 +232,7 @@ static void merge_pack(struct rb_resolver *resolver, struct rb_slice pack)
     }
 }
 
-void rb_keeper_merge(struct rb_resolver *resolver, struct rb_resolver_job *job)
+void rb_jwt_writer_merge(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     if (job->msg.kind == RB_CLAIMS_PACK_ANSWER) {
         merge_pack(resolver, job->msg.body);
@@ -245,15 +245,15 @@ void rb_keeper_merge(struct rb_resolver *resolver, struct rb_resolver_job *job)
                          job->failed ? rb_loader_take_absent : rb_loader_take_fetched, false);
 }
 
-void rb_keeper_configure(struct rb_resolver *resolver, struct rb_resolver_job *job)
+void rb_jwt_writer_configure(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     const struct rb_config_resolver *options = options_of(resolver);
-    struct rb_keeper *keeper = &resolver->keeper;
+    struct rb_jwt_writer *writer = &resolver->writer;
     uint64_t now_ns = rb_env_now(&resolver->env);
     char why[RB_JWT_WHY_MAX];
-    *keeper = (struct rb_keeper){ .sweep_ns = now_ns + RB_RESOLVER_SECOND_NS,
-                                  .sync_ns = now_ns + options->interval_ns,
-                                  .log_limit = { .interval_ns = SWEEP_NS, .burst = 10 } };
+    *writer = (struct rb_jwt_writer){ .sweep_ns = now_ns + RB_RESOLVER_SECOND_NS,
+                                      .sync_ns = now_ns + options->interval_ns,
+                                      .log_limit = { .interval_ns = SWEEP_NS, .burst = 10 } };
     for (uint32_t i = 0; i < options->preload_count; i++) {
         const struct rb_preload *preload = &options->preloads[i];
         if (merge(resolver, preload->account, preload->token, why) == MERGE_REFUSED) {
@@ -291,14 +291,14 @@ static void list_one(void *ctx, const char *account)
             rb_text_slice(&line, file.token);
             rb_resolver_publish(resolver, line.failed ? RB_S("") : listing->reply,
                                 rb_slice_of(line.ptr, line.len));
-            rb_keeper_pace(resolver, &listing->count);
+            rb_jwt_writer_pace(resolver, &listing->count);
         }
         rb_text_deinit(&line);
     }
     free(file.bytes);
 }
 
-void rb_keeper_list(struct rb_resolver *resolver, struct rb_resolver_job *job)
+void rb_jwt_writer_list(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     struct rb_json_out json;
     struct rb_text text;
@@ -321,7 +321,7 @@ void rb_keeper_list(struct rb_resolver *resolver, struct rb_resolver_job *job)
     rb_text_deinit(&text);
 }
 
-void rb_keeper_pack(struct rb_resolver *resolver, struct rb_resolver_job *job)
+void rb_jwt_writer_pack(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     if (job->msg.reply.len > 0 &&
         !rb_slice_equal(job->msg.body,
@@ -329,7 +329,7 @@ void rb_keeper_pack(struct rb_resolver *resolver, struct rb_resolver_job *job)
         walk(resolver, list_one,
              &(struct listing){ .resolver = resolver, .reply = job->msg.reply });
         if (job->msg.body.len == RB_JWT_HASH_BYTES) { /* of a server: tools send no hash */
-            rb_keeper_tell_deletions(resolver);
+            rb_jwt_writer_tell_deletions(resolver);
         }
     }
     rb_resolver_publish(resolver, job->msg.reply, RB_S(""));
@@ -338,34 +338,34 @@ void rb_keeper_pack(struct rb_resolver *resolver, struct rb_resolver_job *job)
 
 /* Time */
 
-void rb_keeper_greet(struct rb_resolver *resolver, struct rb_resolver_job *job)
+void rb_jwt_writer_greet(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     uint64_t soon_ns = rb_env_now(&resolver->env) + RB_RESOLVER_GREET_NS;
-    resolver->keeper.sync_ns =
-        soon_ns < resolver->keeper.sync_ns ? soon_ns : resolver->keeper.sync_ns;
+    resolver->writer.sync_ns =
+        soon_ns < resolver->writer.sync_ns ? soon_ns : resolver->writer.sync_ns;
     free(job);
 }
 
-uint64_t rb_keeper_turn(struct rb_resolver *resolver, uint64_t now_ns)
+uint64_t rb_jwt_writer_turn(struct rb_resolver *resolver, uint64_t now_ns)
 {
     const struct rb_config_resolver *options = options_of(resolver);
-    struct rb_keeper *keeper = &resolver->keeper;
-    if (now_ns >= keeper->sweep_ns) {
-        int64_t expires_s = keeper->tally.expires_s;
-        keeper->tally.known &=
+    struct rb_jwt_writer *writer = &resolver->writer;
+    if (now_ns >= writer->sweep_ns) {
+        int64_t expires_s = writer->tally.expires_s;
+        writer->tally.known &=
             options->ttl_ns == 0 && (expires_s == 0 || expires_s > rb_resolver_now_s(resolver));
         (void)need_tally(resolver);
-        keeper->sweep_ns =
+        writer->sweep_ns =
             now_ns +
             (options->ttl_ns != 0 && options->ttl_ns < SWEEP_NS ? options->ttl_ns : SWEEP_NS);
     }
     if (resolver->type != RB_RESOLVER_FULL) {
-        return keeper->sweep_ns;
+        return writer->sweep_ns;
     }
-    if (now_ns >= keeper->sync_ns) { /* invariant 2 */
+    if (now_ns >= writer->sync_ns) { /* invariant 2 */
         rb_resolver_ask(resolver, RB_CLAIMS_PACK, RB_S(""),
                         rb_slice_of(need_tally(resolver)->hash, RB_JWT_HASH_BYTES));
-        keeper->sync_ns = now_ns + options->interval_ns;
+        writer->sync_ns = now_ns + options->interval_ns;
     }
-    return keeper->sync_ns < keeper->sweep_ns ? keeper->sync_ns : keeper->sweep_ns;
+    return writer->sync_ns < writer->sweep_ns ? writer->sync_ns : writer->sweep_ns;
 }
