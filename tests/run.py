@@ -232,7 +232,7 @@ SUITES = {
         "faults": (["release"], lambda: [wal_kill("--rounds", "100", "--seed", SEED), crash("js_kill", "--rounds", "20", "--seed", SEED),
                                          crash("js_matrix"), crash("js_cluster", "--rounds", "10", "--seed", SEED)]),
         "replicas": (["release"], replicas),
-        "stalls": (["release"], lambda: interop(wrapped("stalls", 'env "LD_PRELOAD=%s"' % (ROOT / "build/tests/support/libstalls.so")))),
+        "stalls": (["release"], lambda: interop(wrapped("stalls", 'env "LD_PRELOAD=%s $LD_PRELOAD"' % (ROOT / "build/tests/support/libstalls.so")))),
         "package": (["package"], lambda: [Job("package", ["tests/deploy/package.sh", "build/package"], summary=True)]),
         "observers": (["release"], lambda: [script(PY + "observers.py", RELEASE, env=LIVE, skip=lacks("nats-server"))]),
     },
