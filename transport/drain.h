@@ -28,14 +28,22 @@ struct rb_drain {
 /** The lingering connections of a transport. */
 struct rb_drains {
     struct rb_list due, later; /* at the next tick; at the one after it */
+    int fd_limit;              /* sockets from this number on do not linger; 0: all do */
     uint32_t batch_count;      /* handled since the tick began or went on */
 };
 
-static inline void rb_drains_init(struct rb_drains *drains)
+static inline void rb_drains_init(struct rb_drains *drains, int fd_limit)
 {
     rb_list_init(&drains->due);
     rb_list_init(&drains->later);
+    drains->fd_limit = fd_limit;
     drains->batch_count = 0;
+}
+
+/** The kernel gives out the lowest free descriptor, so a high one means that few were left. */
+static inline bool rb_drains_admit(const struct rb_drains *drains, int fd)
+{
+    return drains->fd_limit == 0 || fd < drains->fd_limit;
 }
 
 static inline void rb_drains_add(struct rb_drains *drains, struct rb_drain *drain)

@@ -436,7 +436,7 @@ enum rb_err rb_epoll_close(struct rb_transport *base, struct rb_conn_id id)
         owe(t, conn, EPOLL_DUE_CONNECT_FAILED);
     }
     bool orderly = conn->state == EPOLL_CONN_OPEN && !conn->failed && !conn->left;
-    if (orderly && shutdown(conn->fd, SHUT_WR) == 0) {
+    if (orderly && rb_drains_admit(&t->drains, conn->fd) && shutdown(conn->fd, SHUT_WR) == 0) {
         linger(t, conn); /* invariant 4 */
     } else {
         end_now(t, conn);

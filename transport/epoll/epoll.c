@@ -298,7 +298,7 @@ enum rb_err rb_epoll_transport_create(const struct rb_epoll_options *options,
     rb_gather_pools_init(&t->gathers, options->budget);
     rb_list_init(&t->due);
     rb_list_init(&t->active);
-    rb_drains_init(&t->drains);
+    rb_drains_init(&t->drains, options->linger_fd_limit);
     enum rb_err err = open_descriptors(t);
     if (err != RB_OK) {
         release(t);

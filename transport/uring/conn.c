@@ -458,7 +458,7 @@ enum rb_err rb_uring_close(struct rb_transport *base, struct rb_conn_id id)
         rb_list_remove(&conn->due_link);
     }
     bool orderly = conn->state == URING_CONN_OPEN && !conn->failed && !conn->sending;
-    if (orderly && shutdown(conn->fd, SHUT_WR) == 0) {
+    if (orderly && rb_drains_admit(&t->drains, conn->fd) && shutdown(conn->fd, SHUT_WR) == 0) {
         linger(t, conn); /* invariant 4 */
     } else {
         begin_end(t, conn);

@@ -307,7 +307,7 @@ enum rb_err rb_uring_transport_create(const struct rb_uring_options *options,
     rb_list_init(&t->starved_new);
     rb_list_init(&t->starved_bulk);
     t->bulk.budget = options->budget;
-    rb_drains_init(&t->drains);
+    rb_drains_init(&t->drains, options->linger_fd_limit);
     rb_ring_register(t->ring, RB_URING_KIND, on_completion, t);
     arm_wake(t);
     atomic_store_explicit(&t->group->members[t->index].ring_fd, rb_ring_fd(t->ring),

@@ -126,11 +126,17 @@ void rb_client_accept(struct rb_core *core, const struct rb_event *event)
                 conn->type == RB_TYPE_WEBSOCKET ? "Websocket" : "Client");
     int64_t open = atomic_fetch_add_explicit(core->conn_count, 1, memory_order_relaxed) + 1;
     conn->counted = true;
-    conn->excess = (core->options.max_connections != 0 && open > core->options.max_connections) ||
-                   (core->conn_room != 0 && open > core->conn_room);
-    /* A WebSocket client is told after the upgrade. */
+    bool no_room = core->conn_room != 0 && open > core->conn_room;
+    conn->excess =
+        no_room || (core->options.max_connections != 0 && open > core->options.max_connections);
+    /* A WebSocket client is told after the upgrade, unless streams need its descriptor. */
     if (conn->excess && conn->type != RB_TYPE_WEBSOCKET) {
         refuse_excess(conn);
+    } else if (no_room) {
+        if (rb_core_may_log(core, &core->err_limit)) {
+            rb_conn_log(conn, RB_LOG_ERR, "maximum connections exceeded");
+        }
+        rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, true);
     } else if (!rb_codec_begin(conn)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     }

@@ -48,6 +48,7 @@ struct home {
 struct rb_driver {
     struct rb_uring_group *uring; /* NULL: epoll */
     struct rb_epoll_group *epoll;
+    int linger_fd_limit;
     struct rb_dpdk_port *port; /* NULL: none */
     struct rb_addr port_address;
     bool with_pipes;
@@ -228,6 +229,11 @@ void rb_driver_destroy(struct rb_driver *driver)
     free(driver);
 }
 
+void rb_driver_limit_lingering(struct rb_driver *driver, int fd_limit)
+{
+    driver->linger_fd_limit = fd_limit;
+}
+
 const char *rb_driver_name(const struct rb_driver *driver)
 {
     return driver->port != NULL ? "dpdk" : driver->uring != NULL ? "uring" : "epoll";
@@ -254,7 +260,8 @@ static enum rb_err open_base(struct home *home, struct rb_budget *budget,
     if (driver->uring == NULL) {
         struct rb_epoll_options options = { .group = driver->epoll,
                                             .index = home->index,
-                                            .budget = budget };
+                                            .budget = budget,
+                                            .linger_fd_limit = driver->linger_fd_limit };
         return rb_epoll_transport_create(&options, ret_transport);
     }
     struct rb_ring_options ring_options = { .entries = RING_ENTRIES };
@@ -262,9 +269,11 @@ static enum rb_err open_base(struct home *home, struct rb_budget *budget,
     if (err != RB_OK) {
         return err;
     }
-    struct rb_uring_options options = {
-        .ring = home->ring, .group = driver->uring, .index = home->index, .budget = budget
-    };
+    struct rb_uring_options options = { .ring = home->ring,
+                                        .group = driver->uring,
+                                        .index = home->index,
+                                        .budget = budget,
+                                        .linger_fd_limit = driver->linger_fd_limit };
     return rb_uring_transport_create(&options, ret_transport);
 }
 

@@ -72,6 +72,7 @@ static void reserve_files(struct rb_node *node)
         getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur < INT32_MAX) {
         rlim_t own = own_files(node) < limit.rlim_cur / 2 ? own_files(node) : limit.rlim_cur / 2;
         node->shared.conn_room = (int64_t)(limit.rlim_cur - own);
+        rb_driver_limit_lingering(node->driver, (int)node->shared.conn_room);
     }
 }
 

@@ -164,6 +164,10 @@ def check_silent_connections(binary):
         round_trip(server.address)
 
 
+def descriptors(server):
+    return len(os.listdir("/proc/%d/fd" % server.pid))
+
+
 def check_descriptors_for_streams(binary):
     """Clients do not get the descriptors that streams need."""
     class Short(Server):
@@ -172,13 +176,20 @@ def check_descriptors_for_streams(binary):
         def run(self, argv):
             return super().run(["sh", "-c", 'ulimit -n 200 && exec "$@"', "sh", *argv])
 
-    with tempfile.TemporaryDirectory() as store, Short(binary, ["-js", "-sd", store], "shards: 1\n") as server, \
+    config = 'shards: 1\nwebsocket { listen: "127.0.0.1:-1", no_tls: true, handshake_timeout: "10m" }\n'
+    with tempfile.TemporaryDirectory() as store, Short(binary, ["-js", "-sd", store], config) as server, \
             jetstream.Js(server) as js, contextlib.ExitStack() as crowd:
         if "at most 200" not in server.log():
             raise Skipped("the server may raise its limit of open files")
-        for _ in range(199):
-            sock = crowd.enter_context(connect(server.address))
-            expect(sock.recv(4096).startswith(b"INFO"), "a connection was not accepted")
+        for _ in range(99):  # half of the descriptors are for clients
+            expect(crowd.enter_context(connect(server.address)).recv(4096).startswith(b"INFO"), "a connection was not accepted")
+        full = descriptors(server)
+        for address in (server.address, probes.websocket(server)):
+            for _ in range(100):  # refused clients that keep their ends open
+                sock = crowd.enter_context(connect(address))
+                while sock.recv(4096):
+                    pass
+                expect(descriptors(server) <= full + 20, "refused clients hold descriptors")  # the log may open some files
         expect(server.wait_line(lambda line: "maximum connections exceeded" in line.lower()), "no client was refused")
         expect("error" not in js.raw("STREAM.CREATE.S", {"name": "S"}), "no stream can be made")
         expect(json.loads(js.request("S", "x").body).get("seq") == 1, "no message can be stored")
@@ -187,14 +198,12 @@ def check_descriptors_for_streams(binary):
 def check_connection_churn(binary):
     """Connections that come and go leave no memory and no descriptor behind."""
     with Server(binary) as server:
-        def descriptors():
-            return len(os.listdir("/proc/%d/fd" % server.pid))
-        before = descriptors()
+        before = descriptors(server)
         for _ in range(500):
             with Client(server.address) as client:
                 client.send(b"SUB churn 1\r\nPUB churn 1\r\nx\r\nPING\r\n")
                 expect(client.message() == b"x", "a damaged message")
-        expect(timing.until(lambda: descriptors() <= before + 2), "%d descriptors, %d before" % (descriptors(), before))
+        expect(timing.until(lambda: descriptors(server) <= before + 2), "%d descriptors, %d before" % (descriptors(server), before))
 
 
 def check_many_senders(binary):
