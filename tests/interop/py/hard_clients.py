@@ -184,12 +184,13 @@ def check_descriptors_for_streams(binary):
         for _ in range(99):  # half of the descriptors are for clients
             expect(crowd.enter_context(connect(server.address)).recv(4096).startswith(b"INFO"), "a connection was not accepted")
         full = descriptors(server)
-        for address in (server.address, probes.websocket(server)):
+        for address, is_told in ((server.address, True), (probes.websocket(server), False)):
             for _ in range(100):  # refused clients that keep their ends open
-                sock = crowd.enter_context(connect(address))
-                while sock.recv(4096):
-                    pass
-                expect(descriptors(server) <= full + 20, "refused clients hold descriptors")  # the log may open some files
+                with crowd.enter_context(connect(address)).makefile("rb") as stream:
+                    said = stream.read()
+                expect(said.startswith(b"INFO") and said.endswith(b"-ERR 'maximum connections exceeded'\r\n") if is_told else not said,
+                       "a refused client got %r" % said)
+                expect(descriptors(server) <= full + 20, "refused clients hold descriptors")  # JetStream may open files meanwhile
         expect(server.wait_line(lambda line: "maximum connections exceeded" in line.lower()), "no client was refused")
         expect("error" not in js.raw("STREAM.CREATE.S", {"name": "S"}), "no stream can be made")
         expect(json.loads(js.request("S", "x").body).get("seq") == 1, "no message can be stored")
