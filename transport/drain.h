@@ -2,7 +2,8 @@
  *
  * A close with unread bytes resets the stream, and may destroy the last words that the peer has not
  * read yet. So drivers end their own direction and discard what comes: until the peer ends too, for
- * one to two ticks without a byte, and not for ever. */
+ * one to two ticks without a byte, and not for ever. A driver closes a socket at once if its
+ * descriptor lies in the range that the server keeps for its files (`fd_limit`). */
 #pragma once
 
 #include <stdbool.h>
@@ -29,7 +30,7 @@ struct rb_drain {
 struct rb_drains {
     struct rb_list due, later; /* at the next tick; at the one after it */
     int fd_limit;              /* sockets from this number on do not linger; 0: all do */
-    uint32_t batch_count;      /* handled since the tick began or went on */
+    uint32_t batch_count;      /* connections handled since the last rb_drains_pause */
 };
 
 static inline void rb_drains_init(struct rb_drains *drains, int fd_limit)
@@ -40,7 +41,10 @@ static inline void rb_drains_init(struct rb_drains *drains, int fd_limit)
     drains->batch_count = 0;
 }
 
-/** The kernel gives out the lowest free descriptor, so a high one means that few were left. */
+/**
+ * True if the socket may linger. The kernel gives out the lowest free descriptor, so a high one
+ * means that few were left.
+ */
 static inline bool rb_drains_admit(const struct rb_drains *drains, int fd)
 {
     return drains->fd_limit == 0 || fd < drains->fd_limit;

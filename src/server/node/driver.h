@@ -44,7 +44,10 @@ RB_MUST_CHECK enum rb_err rb_driver_create(const struct rb_driver_options *optio
  * allowed.
  */
 void rb_driver_destroy(struct rb_driver *driver);
-/** Keeps closed connections from holding descriptors from `fd_limit` on. Call before rb_driver_open. */
+/**
+ * Makes transports close sockets at once whose descriptor is `fd_limit` or higher
+ * (transport/drain.h). Call before rb_driver_open.
+ */
 void rb_driver_limit_lingering(struct rb_driver *driver, int fd_limit);
 /** "uring", "epoll" or "dpdk". */
 const char *rb_driver_name(const struct rb_driver *driver);

@@ -130,8 +130,8 @@ void rb_shard_apply(struct rb_shard *shard, const struct rb_core_settings *setti
 void rb_shard_update_accounts(struct rb_shard *shard, const struct rb_account_update *updates,
                               uint32_t count, void (*done)(void *ctx, enum rb_err err), void *ctx);
 /**
- * Sends the mail written so far, and wakes sleeping shards. The turn does it; call it before
- * another thread is told of this shard's state.
+ * Sends the mail written so far, and wakes sleeping shards. Each turn ends with this call. A task
+ * calls it before it tells another thread of this shard's state.
  */
 void rb_shard_publish_mail(struct rb_shard *shard);
 /**

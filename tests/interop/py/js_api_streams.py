@@ -208,7 +208,7 @@ def stream_life(js, rec):
     rec("account", js.api("INFO"))
     rec("delete", js.api("STREAM.DELETE.S"))
     rec("delete again", js.api("STREAM.DELETE.S"))
-    if replicas.is_on():  # a majority of the replicas has ended with the answer, and the last one counts until it follows
+    if replicas.is_on():  # the leader answers when a majority has deleted its replica; the last server follows later
         timing.until(lambda: js.api("INFO")["storage"] == 0)
     rec("account afterwards", {key: js.api("INFO")[key] for key in ("streams", "storage", "consumers")})
 
