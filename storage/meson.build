@@ -1,5 +1,6 @@
 lib_storage_static = static_library('rbstorage',
   'disk/choose.c', 'disk/file.c', 'disk/posix.c', 'disk/sim.c', 'disk/sim_faults.c', 'disk/sim_moves.c', 'disk/sim_names.c', 'disk/sim_ops.c', 'disk/uring.c',
+  'crypt/convert.c', 'crypt/crypt.c', 'crypt/crypt_file.c', 'crypt/crypt_pages.c', 'crypt/seal.c',
   'log/files.c', 'log/format.c', 'log/read.c', 'log/recover.c', 'log/recover_find.c', 'log/recover_scan.c',
   'log/recover_window.c', 'log/wal.c', 'log/wal_index.c', 'log/wal_info.c', 'log/wal_options.c',
   'index/chunks.c', 'index/cursor.c', 'index/filter.c', 'index/index.c', 'index/index_clear.c', 'index/index_load.c',
@@ -11,6 +12,6 @@ lib_storage_static = static_library('rbstorage',
   'store/store_index.c', 'store/store_io.c', 'store/store_life.c', 'store/store_mark.c', 'store/store_mend.c', 'store/store_open.c',
   'store/store_pack.c', 'store/store_pages.c', 'store/store_parts.c', 'store/store_place.c', 'store/store_recover.c',
   'store/store_replay.c', 'store/store_rest.c', 'store/store_slot.c', 'store/store_stage.c', 'store/store_view.c',
-  include_directories: [inc_public, inc_base, inc_storage], dependencies: [lib_base, dep_uring, dep_xxhash, dep_lz4, dep_threads])
+  include_directories: [inc_public, inc_base, inc_storage], dependencies: [lib_base, dep_uring, dep_xxhash, dep_lz4, dep_crypto, dep_threads])
 lib_storage = declare_dependency(link_with: lib_storage_static,
   include_directories: [inc_public, inc_storage], dependencies: [lib_base, dep_uring, dep_xxhash, dep_threads])

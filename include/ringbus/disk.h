@@ -14,13 +14,16 @@
  *     they survive a power cut. Without that flag they may be lost, wholly or in part, until a
  *     later sync() of the file has completed.
  *  5. A write that failed, or was in flight at a power cut, leaves its bytes unknown: each sector
- *     old or new.
+ *     old or new. On a disk with `loses_pages` each of its pages is old, new or zeroes, and so is
+ *     each that was written since the last sync().
  *  6. Names (open with RB_DISK_CREATE, make_directory, rename, remove, remove_directory) survive a
  *     power cut once a later sync_directory() of the directory they are in has completed.
  *  7. After a failed write or sync the lost bytes are unknown until they are written again; a second
  *     sync proves nothing.
  *  8. read_now() alone waits for the disk, for index pages that have left memory and are needed at
  *     once.
+ *  9. A file is written through one handle at a time. Other handles that read it meanwhile were
+ *     opened after its first write had completed.
  */
 #pragma once
 
@@ -88,6 +91,7 @@ struct rb_disk_op {
 struct rb_disk;
 struct rb_disk_ops {
     const char *name;
+    bool loses_pages; /* rule 5: a page with live data must not be written again */
     enum rb_err (*start)(struct rb_disk *disk, struct rb_disk_op *op);
     enum rb_err (*read_now)(struct rb_disk *disk, const char *name, uint64_t offset, void *bytes,
                             uint32_t len, uint64_t *ret_size);

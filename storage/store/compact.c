@@ -425,8 +425,9 @@ static bool erase_last(struct store_segment *segment, bool *ret_again)
     uint32_t offset = segment->erases[segment->erase_count - 1];
     uint32_t number = rb_store_block_of(segment, offset);
     struct store_block *block = segment->blocks[number];
-    if (segment->packs && (block == NULL || offset - block->start < block->written ||
-                           offset - block->start < block->flight_end)) {
+    bool written_once = segment->packs || segment->store->home->disk->ops->loses_pages;
+    if (written_once && (block == NULL || offset - block->start < block->written ||
+                         offset - block->start < block->flight_end)) {
         expose(segment);
         block = NULL;
     } else if (block != NULL || offset < segment->file_bytes) {

@@ -14,6 +14,12 @@ struct seed {
     bool trace, failed;
 };
 
+/** True for the seeds whose disks are encrypted, in simulators that can do that. */
+static inline bool seed_has_keys(uint64_t number)
+{
+    return number / 1000000 == 1;
+}
+
 void seed_begin(struct seed *seed, uint64_t number, bool trace, char failure[256],
                 const uint64_t *now_ns);
 /** The first reason counts. */

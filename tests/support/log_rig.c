@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "crypt_rig.h"
 #include "ringbus/check.h"
 
 static uint64_t virtual_now(void *ctx)
@@ -44,6 +45,12 @@ void rig_init_disk(struct rig *rig, struct rb_disk *disk)
     rig_small(rig);
 }
 
+void rig_encrypt(struct rig *rig, enum rb_seal_cipher cipher)
+{
+    rig->keys = crypt_rig_keys("the key", "", cipher);
+    rig->crypt = crypt_rig_over(rig->disk, &rig->keys, &rig->env);
+}
+
 void rig_small(struct rig *rig)
 {
     rig->options = (struct rb_wal_options){ .disk = rig->disk,
@@ -59,7 +66,7 @@ void rig_create(struct rig *rig)
 {
     rig->opened = rig->stopped = rig->closed = rig->room = false;
     rig->damage_count = 0;
-    rig->options.disk = rig->disk;
+    rig->options.disk = rig->crypt != NULL ? rig->crypt : rig->disk;
     enum rb_err err = rb_wal_create(&rig->options, &rig->log);
     rb_assert(err == RB_OK);
 }
@@ -106,7 +113,7 @@ static void take_event(struct rig *rig, const struct rb_wal_event *event)
 static uint32_t poll_disk(struct rig *rig, int64_t timeout_ns)
 {
     struct rb_disk_op **ops;
-    uint32_t count = rb_disk_poll(rig->disk, timeout_ns, &ops);
+    uint32_t count = rb_disk_poll(rig->options.disk, timeout_ns, &ops);
     for (uint32_t i = 0; i < count; i++) {
         rb_assert(ops[i]->owner == rig->log);
         rb_wal_complete(rig->log, ops[i]);
@@ -187,6 +194,9 @@ void rig_cut(struct rig *rig, bool power)
     } else {
         rb_sim_disk_kill(rig->disk);
     }
+    if (rig->crypt != NULL) {
+        rb_crypt_disk_forget(rig->crypt);
+    }
     rb_wal_destroy(rig->log);
     rig->log = NULL;
     rb_assert(rig->budget.used_bytes == 0);
@@ -195,6 +205,9 @@ void rig_cut(struct rig *rig, bool power)
 void rig_deinit(struct rig *rig)
 {
     rb_assert(rig->log == NULL);
+    if (rig->crypt != NULL) {
+        rb_disk_destroy(rig->crypt);
+    }
     rb_disk_destroy(rig->disk);
 }
 

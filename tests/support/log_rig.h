@@ -2,6 +2,7 @@
  * target. */
 #pragma once
 
+#include "storage/crypt/seal.h"
 #include "storage/disk/sim.h"
 #include "storage/log/wal.h"
 
@@ -13,6 +14,8 @@ struct rig {
     struct rb_env env;
     struct rb_budget budget;
     struct rb_disk *disk;
+    struct rb_disk *crypt; /* between the log and `disk`; NULL: none */
+    struct rb_seal_keys keys;
     bool simulated;
     struct rb_wal_options options;
     struct rb_wal *log;
@@ -29,6 +32,8 @@ struct rig {
 /** A simulated disk, delays of 10 to 100 us. */
 void rig_init_sim(struct rig *rig, uint64_t seed);
 void rig_init_disk(struct rig *rig, struct rb_disk *disk);
+/** Call before the log is created. */
+void rig_encrypt(struct rig *rig, enum rb_seal_cipher cipher);
 /** Small files: 64 KiB, batches of 16 KiB. */
 void rig_small(struct rig *rig);
 /** Starts to open the log. */

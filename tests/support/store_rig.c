@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "crypt_rig.h"
 #include "ringbus/check.h"
 
 #define IDLE_NS 1000000
@@ -33,9 +34,15 @@ static void init(struct store_rig *rig, uint64_t seed)
     rig->env.ctx = rig;
 }
 
+void store_rig_encrypt(struct store_rig *rig, enum rb_seal_cipher cipher)
+{
+    rig->keys = crypt_rig_keys("the key", "", cipher);
+    rig->crypt = crypt_rig_over(rig->disk, &rig->keys, &rig->env);
+}
+
 void store_rig_home(struct store_rig *rig)
 {
-    rig->options.disk = rig->disk;
+    rig->options.disk = rig->crypt != NULL ? rig->crypt : rig->disk;
     rig->options.env = &rig->env;
     rig->options.budget = &rig->budget;
     enum rb_err err = rb_msgstore_home_create(&rig->options, &rig->home);
@@ -106,7 +113,7 @@ bool store_rig_turn(struct store_rig *rig)
     uint64_t due = rig->disk == NULL ? UINT64_MAX : rb_sim_disk_due(rig->disk);
     bool more = due != UINT64_MAX;
     rig->now_ns = more && due > rig->now_ns ? due : more ? rig->now_ns : rig->now_ns + IDLE_NS;
-    uint32_t count = rig->disk == NULL ? 0 : rb_disk_poll(rig->disk, 0, &ops);
+    uint32_t count = rig->disk == NULL ? 0 : rb_disk_poll(rig->options.disk, 0, &ops);
     for (uint32_t i = 0; i < count; i++) {
         rb_assert(ops[i]->owner == rig->home);
         rb_msgstore_home_complete(rig->home, ops[i]);
@@ -203,6 +210,9 @@ void store_rig_cut(struct store_rig *rig, bool power)
     } else {
         rb_sim_disk_kill(rig->disk);
     }
+    if (rig->crypt != NULL) {
+        rb_crypt_disk_forget(rig->crypt);
+    }
     rb_msgstore_home_destroy(rig->home);
     rb_assert(rig->budget.used_bytes == 0);
     store_rig_home(rig);
@@ -212,6 +222,9 @@ void store_rig_deinit(struct store_rig *rig)
 {
     rb_msgstore_home_destroy(rig->home);
     rb_assert(rig->budget.used_bytes == 0);
+    if (rig->crypt != NULL) {
+        rb_disk_destroy(rig->crypt);
+    }
     if (rig->disk != NULL) {
         rb_disk_destroy(rig->disk);
     }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "ringbus/msgstore.h"
+#include "storage/crypt/seal.h"
 #include "storage/disk/sim.h"
 
 #define STORE_RIG_DAMAGES 64
@@ -11,7 +12,9 @@ struct store_rig {
     uint64_t now_ns;
     struct rb_env env;
     struct rb_budget budget;
-    struct rb_disk *disk; /* NULL: memory stores only */
+    struct rb_disk *disk;  /* NULL: memory stores only */
+    struct rb_disk *crypt; /* between the home and `disk`; NULL: none */
+    struct rb_seal_keys keys;
     struct rb_msgstore_home_options options;
     struct rb_msgstore_home *home;
     bool opened, checkpointed, closed, lost;
@@ -56,3 +59,5 @@ bool store_rig_damage_named(const struct store_rig *rig, const char *text);
 /** True if a file contains these bytes. */
 bool store_rig_on_disk(const struct store_rig *rig, const char *text);
 void store_rig_deinit(struct store_rig *rig);
+/** For the homes that are made from now on. */
+void store_rig_encrypt(struct store_rig *rig, enum rb_seal_cipher cipher);

@@ -26,6 +26,8 @@ unit_tests = {
   },
   'storage': {
     'disk': [lib_storage, files('../support/log_rig.c', '../support/disk_suite.c')],
+    'crypt': [lib_storage, files('../support/log_rig.c', '../support/store_rig.c', '../support/disk_suite.c')],
+    'convert': [lib_storage, files('../support/log_rig.c', '../support/disk_suite.c')],
   },
   'storage/log': {
     'wal': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],

@@ -320,6 +320,10 @@ bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *r
     r->rig.on_event = run_on_event;
     draw_plan(r, seed);
     rb_msgstore_home_destroy(r->rig.home);
+    if (seed_has_keys(seed)) {
+        store_rig_encrypt(&r->rig, seed % 2 == 0 ? RB_SEAL_AES : RB_SEAL_CHACHA);
+        r->views = false; /* run_view.c plants plain files; whole servers send snapshots */
+    }
     store_rig_home(&r->rig);
     for (int i = 0; i < STORES; i++) {
         struct subject_store *s = &r->stores[i];

@@ -629,6 +629,10 @@ bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *r
     r->rig.ctx = r;
     r->rig.on_written = on_written;
     draw_plan(r);
+    if (seed_has_keys(seed)) {
+        rig_encrypt(&r->rig, seed % 2 == 0 ? RB_SEAL_AES : RB_SEAL_CHACHA);
+        r->disk.capacity_bytes = r->disk.capacity_bytes * 9 / 4; /* for as many files */
+    }
     uint32_t sessions = 1 + seed_below(&r->seed, SESSIONS_MAX);
     for (uint32_t i = 0; i <= sessions && !r->seed.failed && !r->over; i++) {
         open_log(r);
