@@ -50,13 +50,15 @@ SIMULATORS = {
     "store": ("store", "1..30", "31..150"),
     "wal": ("wal", "1..200", "201..1000"),
 }
+# Those that encrypt their disks in the seeds from 1,000,000 on: how many of these in the gate, in the system suite, in the sweep
+WITH_KEYS = {"wal": (20, 300, 3000), "store": (4, 60, 600), "system": (0, 8, 80)}
 CORE_SCRIPTS = """exchange process hard_clients reload lameduck routes route_rules route_dials route_reloads leafs leaf_rules gateways configs system
     cluster_system cluster_accounts monitor boards monitor_requests advisories advisories_js logins accounts shares tls websocket trace wire_log
     monitor_totals link_monitor link_load leaf_transports jwt_users jwt_links resolvers callout""".split()
 REPLICATED_SCRIPTS = """js_publish js_consumer js_acks js_pull js_priority js_direct js_batch js_fast_batch js_sources js_schedules
     js_api_streams js_api_consumers js_snapshot""".split()
 SCRIPTS = CORE_SCRIPTS + REPLICATED_SCRIPTS + """js_api js_accounts js_monitor js_advisories js_pipelines js_shards js_large
-    js_leafs gateway_js jwt_accounts""".split()
+    js_encryption js_leafs gateway_js jwt_accounts""".split()
 
 
 def lacks(tool, what="Go 1.21 or later"):
@@ -140,7 +142,13 @@ def compat(env=None):
     return [Job("compat", ["sh", "tests/compat/check.sh", "build"], env or {}, summary=True)]
 
 
+def with_keys(column):
+    return [simulator(name, name + "_keys", "--seeds", "1000001..%d" % (1000000 + counts[column]))
+            for name, counts in WITH_KEYS.items() if counts[column]]
+
+
 def simulations():
+    yield from with_keys(0)
     for name, (folder, seeds, _) in SIMULATORS.items():
         yield simulator(name, name, "--seeds", seeds)
         if name != "accounts":  # its seeds are in the list of "node"
@@ -172,6 +180,7 @@ def dpdk():
 
 
 def new_seeds():
+    yield from with_keys(2)
     for name, (_, _, seeds) in SIMULATORS.items():
         yield simulator(name, name, "--seeds", seeds)
         if name != "accounts":  # a timed run of "node" has both kinds
@@ -216,6 +225,7 @@ SUITES = {
         "crash": (["release"], lambda: [wal_kill("--rounds", "20"), crash("js_kill", "--rounds", "6"), crash("cluster_faults"),
                                         crash("js_matrix", "--short"), crash("js_disk"), crash("js_memory"),
                                         script(PY + "js_cluster_rescue.py", RELEASE, env=ALL)]),
+        "keys": (["asan"], lambda: with_keys(1)),
         "deploy": (["release"], lambda: meson_tests("build", "deploy", ALL)),
         "epoll": (["release"], epoll),
         "tsan": (["tsan"], tsan),

@@ -392,6 +392,13 @@ static bool check_jetstream(const struct rb_config *a, const struct rb_config *b
         return rb_diff_refuse(error, y->store_dir[0] == 0 ? "jetstream storage dir"
                                                           : "jetstream storage directory");
     }
+    const char *secret = strcmp(x->key, y->key) != 0             ? "JetStreamKey"
+                         : strcmp(x->prev_key, y->prev_key) != 0 ? "JetStreamOldKey"
+                         : x->cipher != y->cipher                ? "JetStreamCipher"
+                                                                 : NULL;
+    if (secret != NULL) { /* without the values */
+        return rb_diff_refuse(error, "%s", secret);
+    }
     for (size_t i = 0; i < 2; i++) {
         if (old[i] == new[i] || (old[i] >= 0 && new[i] > old[i])) {
             continue;

@@ -258,6 +258,22 @@ static void set_extension_hint(struct rb_load *load, const struct rb_conf_entry 
     }
 }
 
+static void set_cipher(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    struct rb_slice name;
+    if (!rb_load_slice(load, entry, &name)) {
+        return;
+    }
+    if (rb_slice_equal_fold(name, RB_S("chacha")) ||
+        rb_slice_equal_fold(name, RB_S("chachapoly"))) {
+        load->config->jetstream.cipher = RB_CONFIG_CIPHER_CHACHA;
+    } else if (rb_slice_equal_fold(name, RB_S("aes"))) {
+        load->config->jetstream.cipher = RB_CONFIG_CIPHER_AES;
+    } else {
+        rb_load_error(load, entry, "Unknown cipher type: \"%.*s\"", RB_S_ARG(name));
+    }
+}
+
 static const struct rb_option block_options[] = {
     { "enabled enable", FIELD(BOOL, enabled) },
     { "strict", CALL(set_strict) },
@@ -281,7 +297,7 @@ static const struct rb_option block_options[] = {
     { "key ek encryption_key", FIELD(TEXT, key) },
     { "prev_key prev_ek prev_encryption_key", FIELD(TEXT, prev_key) },
     { "tpm", RB_OPTION_OFF_EMPTY },
-    { "cipher", RB_OPTION_REFUSED },
+    { "cipher", CALL(set_cipher) },
     { NULL },
 };
 

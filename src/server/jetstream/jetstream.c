@@ -1,5 +1,6 @@
 /* jetstream.c - the homes of one shard, see jetstream.h.
  *
+ *   with keys: CONVERTS (jetstream_keys.h) --all shards have--> OPENED --all shards have-->
  *   RECOVERING --all homes serve--> RECOVERED --all shards have--> RETIRES homes without a shard
  *   --closed--> TELLS: accounts --told, next turn--> SERVES --close--> CLOSING --> closed
  *
@@ -21,6 +22,7 @@
 #include "js/meta/meta.h"
 #include "js/replica/peers.h"
 #include "ringbus/check.h"
+#include "server/jetstream/jetstream_keys.h"
 #include "storage/log/wal.h"
 
 #define BATCH_BYTES_MIN (UINT32_C(1) << 20)
@@ -34,13 +36,13 @@
 #define PROGRESS_NS UINT64_C(5000000000)
 #define PATH_BYTES (RB_CONFIG_TEXT_MAX * 4 + 64)
 
-enum phase { RECOVERING, RECOVERED, RETIRES, TELLS, SERVES };
+enum phase { CONVERTS, OPENED, RECOVERING, RECOVERED, RETIRES, TELLS, SERVES };
 
 struct home {
     struct rb_jetstream_part *part;
     uint32_t number;
     struct rb_js_settings settings; /* this shard's copy: a reload changes it between two turns */
-    struct rb_disk *disk;           /* belongs to its opener */
+    struct rb_disk *disk;           /* belongs to its opener, or to `keying` */
     struct rb_wal *log;
     struct rb_wal_metrics log_metrics;
     struct rb_js *js; /* NULL: not made, or retired */
@@ -51,6 +53,7 @@ struct home {
 struct rb_jetstream_part {
     struct rb_jetstream *jetstream;
     struct rb_core *core;
+    struct rb_keying *keying; /* NULL: there are no keys */
     enum phase phase;
     bool changed, closing, failed;
     bool takes_frames;    /* of other servers */
@@ -115,6 +118,9 @@ static enum rb_err open_log(struct home *home, char why[128])
     const struct rb_config *config = home->part->jetstream->options.config;
     uint32_t batch = batch_bytes_for(config->max_payload);
     uint64_t file = config->jetstream.temporary ? TEMPORARY_FILE_BYTES : FILE_BYTES;
+    if (home->part->jetstream->keys.given[RB_SEAL_KEY]) {
+        file /= 2; /* as large on the disk as without a key, and as soon filled with zeroes */
+    }
     struct rb_wal_options options = { .disk = home->disk,
                                       .budget = core->budget,
                                       .env = core->env,
@@ -225,6 +231,12 @@ static enum rb_err open_js(struct home *home, char why[128])
     return err;
 }
 
+static enum rb_err open_on_disk(struct home *home, char why[128])
+{
+    enum rb_err err = open_log(home, why);
+    return err == RB_OK ? open_js(home, why) : err;
+}
+
 static enum rb_err open_home(struct home *home, rb_jetstream_open_disk open, void *open_ctx,
                              char why[128])
 {
@@ -240,8 +252,15 @@ static enum rb_err open_home(struct home *home, rb_jetstream_open_disk open, voi
         rb_log_wrn(jetstream->options.log,
                    "io_uring cannot be used for files (%s): helper threads write them", refused);
     }
-    err = open_log(home, why);
-    return err == RB_OK ? open_js(home, why) : err;
+    if (home->part->phase != CONVERTS) {
+        return open_on_disk(home, why);
+    }
+    struct rb_keying *keying = home->part->keying;
+    err = keying == NULL ? RB_ERR_MEMORY : rb_keying_add(keying, home->number, home->disk);
+    if (err != RB_OK) {
+        (void)snprintf(why, 128, "JetStream home %u: %s", home->number, rb_err_text(err));
+    }
+    return err;
 }
 
 static bool tell_some(struct rb_chore *chore, uint32_t steps);
@@ -260,6 +279,8 @@ enum rb_err rb_jetstream_part_create(struct rb_jetstream *jetstream, struct rb_c
     }
     part->jetstream = jetstream;
     part->core = core;
+    part->phase = rb_jetstream_has_keys(jetstream) ? CONVERTS : RECOVERING;
+    part->keying = part->phase == CONVERTS ? rb_keying_create(jetstream, core, count) : NULL;
     part->progress_ns = rb_env_now(core->env) + PROGRESS_FIRST_NS;
     rb_chore_init(&part->tell, "opening JetStream for accounts", tell_some);
     *ret_part = part; /* also after a failure: closed in order with the parts that were opened */
@@ -293,12 +314,47 @@ static bool complete_all(struct home *home)
     return worked;
 }
 
-static void wake_others(struct rb_jetstream_part *part)
+void rb_jetstream_wake_all(const struct rb_jetstream *jetstream)
 {
-    const struct rb_jetstream_options *options = &part->jetstream->options;
+    const struct rb_jetstream_options *options = &jetstream->options;
     for (uint32_t i = 0; i < options->shard_count; i++) {
         options->wake(options->ctx, i);
     }
+}
+
+void rb_jetstream_arrive(const struct rb_jetstream *jetstream, _Atomic uint32_t *count)
+{
+    if (atomic_fetch_add(count, 1) + 1 == jetstream->options.shard_count) {
+        rb_jetstream_wake_all(jetstream);
+    }
+}
+
+static void wake_others(struct rb_jetstream_part *part)
+{
+    rb_jetstream_wake_all(part->jetstream);
+}
+
+static void open_converted(struct rb_jetstream_part *part)
+{
+    char why[128];
+    for (uint32_t i = 0; i < part->count; i++) {
+        part->homes[i].disk = rb_keying_disk(part->keying, i);
+        if (open_on_disk(&part->homes[i], why) != RB_OK) {
+            part->failed = true;
+            rb_jetstream_fail(part->jetstream, why);
+            wake_others(part);
+            return;
+        }
+    }
+    part->phase = OPENED;
+    part->progress_ns = part->core->now_ns + PROGRESS_FIRST_NS;
+    rb_jetstream_arrive(part->jetstream, &part->jetstream->opened_count);
+}
+
+/* As without keys, no home takes a turn before all of them exist, unless it is to close. */
+static bool homes_wait(const struct rb_jetstream_part *part)
+{
+    return part->phase < RECOVERING && !part->closing;
 }
 
 static bool all_serve(struct rb_jetstream_part *part)
@@ -409,14 +465,22 @@ static bool advance(struct rb_jetstream_part *part)
     struct rb_jetstream *jetstream = part->jetstream;
     uint32_t shards = jetstream->options.shard_count;
     switch (part->phase) {
+    case CONVERTS:
+        if (rb_keying_done(part->keying)) {
+            open_converted(part);
+        }
+        return part->phase == OPENED;
+    case OPENED:
+        if (atomic_load(&jetstream->opened_count) == shards) {
+            part->phase = RECOVERING;
+        }
+        return false;
     case RECOVERING:
         log_progress(part);
         if (all_serve(part)) {
             take_frames(part);
             part->phase = RECOVERED;
-            if (atomic_fetch_add(&jetstream->recovered_count, 1) + 1 == shards) {
-                wake_others(part);
-            }
+            rb_jetstream_arrive(jetstream, &jetstream->recovered_count);
         }
         return part->phase == RECOVERED;
     case RECOVERED:
@@ -435,9 +499,7 @@ static bool advance(struct rb_jetstream_part *part)
             return false;
         }
         part->phase = SERVES;
-        if (atomic_fetch_add(&jetstream->told_count, 1) + 1 == shards) {
-            wake_others(part);
-        }
+        rb_jetstream_arrive(jetstream, &jetstream->told_count);
         return false;
     case SERVES:
         break;
@@ -467,7 +529,12 @@ static void tell_refusal(struct rb_jetstream_part *part)
 
 bool rb_jetstream_part_turn(struct rb_jetstream_part *part)
 {
-    bool worked = false;
+    bool worked = part->phase == CONVERTS && part->keying != NULL && rb_keying_turn(part->keying);
+    while (homes_wait(part) && !part->failed && advance(part)) {
+    }
+    if (homes_wait(part)) {
+        return worked;
+    }
     for (uint32_t i = 0; i < part->count; i++) {
         if (part->homes[i].js != NULL) {
             worked |= complete_all(&part->homes[i]);
@@ -492,7 +559,7 @@ bool rb_jetstream_part_turn(struct rb_jetstream_part *part)
 uint64_t rb_jetstream_part_due(struct rb_jetstream_part *part)
 {
     uint64_t due = part->phase == RECOVERING && !part->failed ? part->progress_ns : UINT64_MAX;
-    for (uint32_t i = 0; i < part->count; i++) {
+    for (uint32_t i = 0; i < part->count && !homes_wait(part); i++) {
         uint64_t next = part->homes[i].js == NULL ? UINT64_MAX : rb_js_due(part->homes[i].js);
         due = next < due ? next : due;
     }
@@ -532,6 +599,7 @@ void rb_jetstream_part_close(struct rb_jetstream_part *part)
     }
     part->closing = true;
     rb_chore_cancel(&part->tell);
+    rb_keying_stop(part->keying);
     for (uint32_t i = 0; i < part->count; i++) {
         if (part->homes[i].js != NULL) {
             rb_js_close(part->homes[i].js);
@@ -541,7 +609,7 @@ void rb_jetstream_part_close(struct rb_jetstream_part *part)
 
 bool rb_jetstream_part_closed(const struct rb_jetstream_part *part)
 {
-    bool closed = part->closing;
+    bool closed = part->closing && rb_keying_idle(part->keying);
     for (uint32_t i = 0; i < part->count; i++) {
         closed &= part->homes[i].js == NULL || rb_js_closed(part->homes[i].js);
     }
@@ -558,14 +626,21 @@ uint64_t rb_jetstream_part_progress_ns(const struct rb_jetstream_part *part)
     return latest_ns;
 }
 
-void rb_jetstream_part_destroy(struct rb_jetstream_part *part)
+void rb_jetstream_part_destroy_homes(struct rb_jetstream_part *part)
 {
     take_no_frames(part);
+    rb_keying_forget(part->keying);
     for (uint32_t i = 0; i < part->count; i++) {
         if (part->homes[i].js != NULL) {
             destroy_home(&part->homes[i]);
         }
     }
+}
+
+void rb_jetstream_part_destroy(struct rb_jetstream_part *part)
+{
+    rb_jetstream_part_destroy_homes(part);
+    rb_keying_destroy(part->keying);
     free(part);
 }
 

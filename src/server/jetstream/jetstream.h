@@ -118,6 +118,8 @@ RB_MUST_CHECK enum rb_err rb_jetstream_part_create(struct rb_jetstream *jetstrea
                                                    char why[128]);
 /** Call after rb_jetstream_part_closed, and before the disks are destroyed. */
 void rb_jetstream_part_destroy(struct rb_jetstream_part *part);
+/** The first half of that, for a simulated crash: the disks that the homes have used stay. */
+void rb_jetstream_part_destroy_homes(struct rb_jetstream_part *part);
 /** Begins a turn of the shard, at `now_ns` of the core's clock. */
 void rb_jetstream_part_begin(struct rb_jetstream_part *part, uint64_t now_ns);
 /** Handles completions, then runs a turn of each home. True if there was work. */

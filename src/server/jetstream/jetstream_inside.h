@@ -1,11 +1,12 @@
 /* jetstream_inside.h - shared by jetstream.c (shards), jetstream_store.c and jetstream_cluster.c (the
- * node). */
+ * node), and jetstream_keys.c. */
 #pragma once
 
 #include <pthread.h>
 
 #include "js/js.h"
 #include "server/jetstream/jetstream.h"
+#include "storage/crypt/seal.h"
 
 #define DIRECTORY_BYTES (RB_CONFIG_TEXT_MAX * 4 + 16)
 
@@ -24,7 +25,10 @@ struct rb_jetstream {
     _Atomic uint32_t open_count;                  /* homes that use those two */
     _Atomic uint32_t recovered_count, told_count; /* shards */
     _Atomic bool failed;
-    pthread_mutex_t lock; /* for all fields that follow */
+    struct rb_seal_keys keys;
+    _Atomic uint32_t surveyed_count, converted_count, opened_count; /* shards, if there are keys */
+    _Atomic uint64_t needed_bytes; /* of free space, to convert all homes */
+    pthread_mutex_t lock;          /* for all fields that follow */
     struct rb_js_settings settings;
     char failure[RB_JETSTREAM_ERROR_MAX];
 };
@@ -37,6 +41,11 @@ void rb_jetstream_remove_home(const struct rb_jetstream *jetstream, uint32_t hom
 RB_MUST_CHECK enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream);
 /** Gives the feed the server's tags, if there is a cluster. Any thread. */
 void rb_jetstream_set_tags(struct rb_jetstream *jetstream, const struct rb_config_lists *lists);
+
+/* jetstream.c */
+void rb_jetstream_wake_all(const struct rb_jetstream *jetstream);
+/** Adds a shard to a count of shards; the last one wakes all. */
+void rb_jetstream_arrive(const struct rb_jetstream *jetstream, _Atomic uint32_t *count);
 
 /** Notes a failure; the first reason stays. */
 void rb_jetstream_fail(struct rb_jetstream *jetstream, const char *why);

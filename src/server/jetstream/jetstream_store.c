@@ -20,6 +20,7 @@
 #include "ringbus/bounds.h"
 #include "ringbus/check.h"
 #include "server/jetstream/jetstream_inside.h"
+#include "server/jetstream/jetstream_keys.h"
 #include "server/text/text.h"
 
 #define DIRECTORY_MODE 0750
@@ -332,6 +333,7 @@ static void log_block(const struct rb_jetstream *jetstream)
     if (config->domain[0] != '\0') {
         rb_log_inf(log, "  Domain:          %s", config->domain);
     }
+    rb_jetstream_log_cipher(jetstream);
     rb_log_inf(log, "  API Level:       %u", RB_JS_API_LEVEL);
     rb_log_inf(log, "-------------------------------------------");
     if (config->lazy) {
@@ -353,6 +355,7 @@ enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
     (void)pthread_mutex_init(&jetstream->lock, NULL);
     rb_log_inf(options->log, "Starting JetStream");
     enum rb_err err = open_store(jetstream, error);
+    err = err == RB_OK ? rb_jetstream_take_keys(jetstream, error) : err;
     if (err != RB_OK) {
         rb_jetstream_destroy(jetstream);
         return err;
@@ -382,6 +385,7 @@ void rb_jetstream_destroy(struct rb_jetstream *jetstream)
     if (atomic_load(&jetstream->open_count) == 0) { /* else a disk hangs, and its home with it */
         rb_js_feed_destroy(jetstream->feed);
         rb_js_homes_destroy(jetstream->homes);
+        rb_seal_keys_deinit(&jetstream->keys);
     }
     if (jetstream->lock_fd >= 0) {
         (void)close(jetstream->lock_fd); /* gives up the lock */

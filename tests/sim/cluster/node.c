@@ -304,11 +304,14 @@ void node_crash(struct node *node, bool lost_power)
             js->store_home = NULL; /* as rb_js_destroy() asks */
         }
         rb_shard_set_jetstream(node->shards[i], NULL);
-        rb_jetstream_part_destroy(node->parts[i]);
-        node->parts[i] = NULL;
+        rb_jetstream_part_destroy_homes(node->parts[i]);
     }
     while (count > 0) {
         rb_msgstore_home_destroy(stores[--count]);
+    }
+    for (uint32_t i = 0; i < node->shard_count && node->parts[i] != NULL; i++) {
+        rb_jetstream_part_destroy(node->parts[i]);
+        node->parts[i] = NULL;
     }
     atomic_store(&node->shared.jetstreams, 0);
     node_end(node);

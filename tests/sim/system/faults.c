@@ -171,6 +171,7 @@ void fault_clone(struct world *w, uint32_t server)
     seed_trace(&w->seed, "n%u is a clone of n%u", w->server_count, server);
     memcpy(clone->name, original->name, sizeof(clone->name));
     disks_copy(w, original->node.disks, clone->node.disks);
+    clone->key_owner = original->key_owner;
     clone->node.shard_count = original->node.shard_count;
     clone->node.start_ns = w->now_ns + some_ms(w, 1000);
     w->totals->faults[FAULT_CLONE]++;

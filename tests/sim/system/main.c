@@ -36,9 +36,10 @@ static void report(const void *totals)
         printf("%s %" PRIu64 " %s", i == 0 ? "faults:" : ",", t->faults[i], names[i]);
     }
     printf("\nservers: %" PRIu64 " times noticed an old backup, %" PRIu64 " times refused a name, "
-           "took %" PRIu64 " snapshots, moved streams from %" PRIu64
-           " homes, healed within %.1f s\n",
-           t->backups_noticed, t->clones_refused, t->snapshots, t->moves, (double)t->heal_ns / 1e9);
+           "took %" PRIu64 " snapshots, moved streams from %" PRIu64 " homes, began %" PRIu64
+           " conversions, healed within %.1f s\n",
+           t->backups_noticed, t->clones_refused, t->snapshots, t->moves, t->conversions,
+           (double)t->heal_ns / 1e9);
     printf("streams: %" PRIu64 " created, %" PRIu64 " grown, %" PRIu64 " shrunk, %" PRIu64
            " deleted, %" PRIu64 " lost with their only replica\n",
            t->created, t->grown, t->shrunk, t->deleted, t->lost);

@@ -8,6 +8,7 @@
 
 #define TURN_NS (MS / 5)  /* a turn with work takes so long; the next one finds several events */
 #define IDLE_NS (50 * MS) /* between turns that only the timers of connections may need */
+#define KEYS_BYTES 96
 #define END_NS (30 * SECOND)
 
 static uint64_t earlier(uint64_t a_ns, uint64_t b_ns)
@@ -45,13 +46,35 @@ static void count_line(struct node *node, const char *line)
     totals->backups_noticed += strstr(line, "log has less than it once confirmed") != NULL;
     totals->clones_refused += strstr(line, "has a duplicate name") != NULL;
     totals->moves += strstr(line, "streams have moved") != NULL;
+    totals->conversions += strstr(line, "crypting: 0 of") != NULL;
     totals->snapshots += strstr(line, "has its snapshot") != NULL;
+}
+
+/* Half of the starts draw anew, whether or not the last conversion was finished. Even servers take
+ * turns with two keys; odd ones turn encryption on and off. */
+static void draw_keys(struct world *w, struct server *server, char out[KEYS_BYTES])
+{
+    uint32_t owner = server->key_owner;
+    server->keying = seed_chance(&w->seed, 500) ? seed_below(&w->seed, 4) : server->keying;
+    const char *cipher = server->keying / 2 == 0 ? "aes" : "chacha";
+    uint32_t turn = server->keying % 2;
+    if (owner % 2 == 0) {
+        (void)snprintf(out, KEYS_BYTES, ", key: k%u_%u, prev_key: k%u_%u, cipher: %s", owner, turn,
+                       owner, 1 - turn, cipher);
+    } else if (turn == 0) {
+        (void)snprintf(out, KEYS_BYTES, ", key: k%u, cipher: %s", owner, cipher);
+    } else {
+        (void)snprintf(out, KEYS_BYTES, ", prev_key: k%u", owner);
+    }
 }
 
 static void start(struct world *w, struct server *server)
 {
-    char routes[256], config[CONFIG_BYTES];
+    char routes[256], keys[KEYS_BYTES] = "", config[CONFIG_BYTES];
     size_t len = 0;
+    if (seed_has_keys(server->node.seed_number)) {
+        draw_keys(w, server, keys);
+    }
     for (uint32_t i = 0; i < w->server_count; i++) {
         len += (size_t)snprintf(routes + len, sizeof(routes) - len,
                                 " \"nats-route://10.0.0.%u:%u\",", i + 1, ROUTE_PORT);
@@ -59,14 +82,14 @@ static void start(struct world *w, struct server *server)
     (void)snprintf(
         config, sizeof(config),
         "server_name: %s\n"
-        "jetstream { max_memory_store: 1GB, max_file_store: 1GB }\n"
+        "jetstream { max_memory_store: 1GB, max_file_store: 1GB%s }\n"
         "accounts {\n"
         "  %s { jetstream: enabled, users [{ user: user, password: secret }] }\n"
         "  SYS { users [{ user: admin, password: secret }] }\n"
         "}\n"
         "system_account: SYS\n"
         "cluster { name: sim, port: %u, pool_size: 1, ping_interval: 2s, routes [%s ] }\n",
-        server->name, w->account, ROUTE_PORT, routes);
+        server->name, keys, w->account, ROUTE_PORT, routes);
     if (server->unreachable) {
         set_reachable(w, server->node.index, true, true);
     }
@@ -88,7 +111,7 @@ void servers_begin(struct world *w, uint64_t seed_number)
         node->seed = &w->seed;
         node->net = w->net;
         node->seed_number = seed_number;
-        node->index = i;
+        node->index = server->key_owner = i;
         node->shard_count = 1 + seed_below(&w->seed, 3);
         node->logged = count_line;
         node->start_ns = UINT64_MAX;

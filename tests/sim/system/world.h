@@ -40,7 +40,8 @@ enum fault {
 /** For the summary: proof that a sweep reaches what it is meant to reach. */
 struct totals {
     uint64_t faults[FAULT_COUNT];
-    uint64_t backups_noticed, clones_refused, snapshots, moves; /* by the servers' logs */
+    uint64_t backups_noticed, clones_refused, conversions, snapshots,
+        moves; /* by the servers' logs */
     uint64_t created, grown, shrunk, deleted, lost;
     uint64_t acked, delivered, confirmed, read, compared;
     uint64_t heal_ns; /* the longest time until a quiet point */
@@ -66,6 +67,8 @@ struct server {
     struct client client;
     uint64_t turn_ns;          /* its next turn, unless the network has an event for it before */
     uint32_t next_shard_count; /* from its next start on; 0: as before */
+    uint32_t key_owner;        /* the server whose keys its disks have */
+    uint32_t keying;           /* which of them it uses, and which cipher */
     bool unreachable;          /* it has crashed: its links carry nothing until it starts */
 };
 

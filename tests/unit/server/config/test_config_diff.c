@@ -282,6 +282,10 @@ static void jetstream_sizes_may_grow(void **state)
                    "jetstream max memory and max store");
     expect_refusal("jetstream {max_mem: 1}", "jetstream {max_mem: 1, max_file: 1}",
                    "jetstream dynamic max memory and store");
+    expect_changes("jetstream {key: a}", "jetstream {ek: a}", "", 0);
+    expect_refusal("jetstream {key: a}", "jetstream {key: b}", "JetStreamKey");
+    expect_refusal("jetstream {key: a, prev_key: b}", "jetstream {key: a}", "JetStreamOldKey");
+    expect_refusal("jetstream {cipher: aes}", "jetstream {cipher: chacha}", "JetStreamCipher");
     expect_refusal("jetstream {}", "jetstream {domain: d}", "JetStreamDomain: old=, new=d");
     expect_refusal("jetstream {}", "jetstream {strict: false}",
                    "NoJetStreamStrict: old=false, new=true");

@@ -1,0 +1,228 @@
+#!/usr/bin/env python3
+"""Encryption at rest, by the files of the store: on, off, other keys and ciphers, damage, and a cluster with three keys."""
+
+import json
+import os
+import pathlib
+import random
+import signal
+import sys
+import tempfile
+import urllib.error
+
+import checks
+import clusters
+import jetstream
+import server as servers
+import timing
+from checks import expect
+from js_servers import Servers, until
+
+PAGE = 4096
+SECRET = "c0nfidential"  # in each subject, header, body and name
+ONE, TWO = 'key: "first-key"', 'key: "second-key"'
+AFTER_ONE, AFTER_TWO = 'prev_key: "first-key"', 'prev_key: "second-key"'
+STREAMS = {SECRET + "_A": {}, SECRET + "_B": {"compression": "s2"}}
+SIZES = (10, 100, 5000, 300000)
+
+
+def config_of(store, keys, shards=2):
+    return 'shards: %d\njetstream { store_dir: "%s", max_file_store: 4G\n%s }' % (shards, store, keys)
+
+
+def server_of(binary, store, keys, shards=2):
+    return clusters.Node(binary, "n", config_of(store, keys, shards), None, ())
+
+
+def files_of(store):
+    return sorted(path for path in pathlib.Path(store).rglob("*") if path.is_file())
+
+
+def readable(store):
+    return [str(path) for path in files_of(store) if SECRET.encode() in path.read_bytes()]
+
+
+def body_of(seq):
+    return ("%s %d " % (SECRET, seq)).ljust(SIZES[seq % len(SIZES)], "x")
+
+
+def add_messages(js, first, count):
+    for name, config in STREAMS.items():
+        if first == 1:
+            js.stream(name, subjects=[name + ".*"], **config)
+            js.consumer(name, SECRET)
+        for seq in range(first, first + count):
+            expect(json.loads(js.store("%s.%d" % (name, seq), body_of(seq), {"Nats-Msg-Id": SECRET + str(seq)}))["seq"] == seq, seq)
+
+
+def expect_messages(js, count):
+    for name in STREAMS:
+        expect(js.state(name)["messages"] == count == js.about(name, SECRET)["num_pending"], js.state(name))
+        for seq in range(1, count + 1):
+            found = js.message(name, seq)
+            expect(found.get("data") == body_of(seq) and found["subject"] == "%s.%d" % (name, seq), "%s has lost %d" % (name, seq))
+
+
+def expect_refusal(binary, store, keys, words, shards=3):
+    def look():
+        return {path: path.stat().st_mtime_ns for path in pathlib.Path(store, "jetstream").rglob("*")}
+    before, server = look(), server_of(binary, store, keys, shards).spawn()
+    code = server.wait_exit()
+    server.stop()
+    expect(code == 1 and words in server.log() and "-key" not in server.log(), server.log())
+    expect(look() == before, "a start that was refused has changed the store")
+
+
+def through(binary, steps):
+    """Each step is a start: its keys, its shards, the words of its conversion, and its end."""
+    with tempfile.TemporaryDirectory() as store:
+        for turn, (keys, shards, words, end) in enumerate(steps):
+            with server_of(binary, store, keys, shards) as server, jetstream.Js(server) as js:
+                add_messages(js, 4 * turn + 1, 4)
+                expect_messages(js, 4 * turn + 4)
+                log = server.log()
+                expect(words + ": 0 of" in log if words else "crypting" not in log, log)
+                expect("damage" not in log and "-key" not in log, log)
+                expect("chacha" not in keys or "Encryption:      ChaCha20-Poly1305" in log, log)
+                server.stop(end)
+            expect(bool(readable(store)) != keys.startswith("key"), "with %r, these are readable: %s" % (keys, readable(store)))
+
+
+def on_to_a_new_key_and_off(binary):
+    through(binary, [("", 1, "", signal.SIGTERM), (ONE, 1, "encrypting", signal.SIGKILL),
+                     (TWO + "\n" + AFTER_ONE, 2, "encrypting", signal.SIGTERM), (AFTER_TWO, 1, "decrypting", signal.SIGKILL),
+                     ("", 1, "", signal.SIGTERM)])
+
+
+@timing.timed
+def other_ciphers_and_numbers_of_shards(binary):
+    aes, chacha = ONE + ", cipher: aes", ONE + ", cipher: chacha"
+    through(binary, [("", 4, "", signal.SIGKILL), (aes, 1, "encrypting", signal.SIGKILL), (aes, 3, "", signal.SIGTERM),
+                     (chacha, 2, "encrypting", signal.SIGKILL), (chacha + ", " + AFTER_TWO, 4, "", signal.SIGKILL),
+                     (AFTER_ONE, 1, "decrypting", signal.SIGTERM), (AFTER_ONE, 2, "", signal.SIGTERM)])
+
+
+def keys_are_checked_and_never_shown(binary):
+    with tempfile.TemporaryDirectory() as store:
+        left = pathlib.Path(store, "jetstream/.retired-5/log/0000000000000001.wal")
+        left.parent.mkdir(parents=True)
+        left.write_text(SECRET, encoding="ascii")
+        with server_of(binary, store, ONE, 1) as server, jetstream.Js(server) as js:
+            add_messages(js, 1, 2)
+            line = server.reload(server.config.replace(ONE, TWO))
+            expect("not supported for JetStreamKey" in line, line)
+            shown = server.log() + json.dumps([server.page("/varz"), server.page("/jsz?config=1")])
+            expect("-key" not in shown, shown)
+        expect(not readable(store), readable(store))
+        expect_refusal(binary, store, "", "there is no `key`")
+        expect_refusal(binary, store, TWO, "encrypted with another key")
+        expect_refusal(binary, store, AFTER_TWO, "neither `key` nor `prev_key`")
+        os.truncate(store + "/jetstream/0/encryption", 0)  # as during a conversion
+        expect_refusal(binary, store, "", "there is no `key`")
+        before = {path: path.stat().st_mtime_ns for path in files_of(store)}
+        server = server_of(binary, store, TWO, 2).spawn()
+        expect(server.wait_exit() == 1 and ".wal: the store is encrypted with another key" in server.log(), server.log())
+        server.stop()
+        expect(before == {path: path.stat().st_mtime_ns for path in files_of(store)}, "the new home was written")
+
+
+def flip(path, *offsets):
+    with open(path, "r+b") as file:
+        for offset in offsets:
+            os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, offset)[0] ^ 0x21]), offset)
+
+
+def a_changed_page_is_never_served(binary):
+    with tempfile.TemporaryDirectory() as store:
+        with server_of(binary, store, ONE, 1) as server, jetstream.Js(server) as js:
+            js.stream("S")
+            for seq in range(1, 21):
+                js.store("s.x", "%04d" % seq * 250)
+        segment, = pathlib.Path(store).rglob("*.seg")
+        flip(segment, 10, 2 * PAGE + 500, 4 * PAGE + 500, 4 * PAGE + 1500)  # the header, page 0, and page 2 twice
+        with server_of(binary, store, ONE, 1) as server, jetstream.Js(server) as js:
+            found = {seq: js.message("S", seq).get("data") for seq in range(1, 21)}
+            expect(all(body in (None, "%04d" % seq * 250) for seq, body in found.items()), found)
+            expect(found[1] and 1 <= list(found.values()).count(None) <= 5, server.log())
+            expect("is corrected" in server.log() and "fails authentication" in server.log(), server.log())
+
+
+def is_ready(server):
+    try:
+        return bool(server.page("/healthz"))
+    except urllib.error.HTTPError as answer:
+        answer.close()
+        return False
+
+
+@timing.timed
+def a_conversion_may_end_at_any_time(binary):
+    draw, count = random.Random(1), 1200
+    with tempfile.TemporaryDirectory() as store:
+        with server_of(binary, store, "") as server, jetstream.Js(server) as js:
+            add_messages(js, 1, count)
+        for turn, keys in enumerate([ONE, ONE, AFTER_ONE, ONE, ONE, AFTER_ONE, ONE]):
+            server = server_of(binary, store, keys).spawn()
+            expect(server.wait_line(lambda line: "crypting: 0 of" in line or servers.READY in line), server.log())
+            expect(turn > 0 or not is_ready(server), "the server is healthy while it converts its store")
+            timing.pause(draw.random() * 0.1 * turn)
+            server.stop(signal.SIGKILL if turn % 2 else signal.SIGTERM)
+            expect(turn > 0 or servers.READY not in server.log(), "SIGTERM has not ended the conversion")
+        with server_of(binary, store, ONE) as server, jetstream.Js(server) as js:
+            expect_messages(js, count)
+        expect(not readable(store), readable(store))
+
+
+class Keyed(Servers):
+    """Each server has a key of its own, unless `keys` says otherwise."""
+
+    def __init__(self, binary):
+        super().__init__(binary, 3)
+        self.keys = {"n1": "key: one", "n2": "key: two, cipher: chacha", "n3": "key: three"}
+        self.shards = dict.fromkeys(self.names, 1)
+
+    def start(self, *names):
+        for name in names:
+            self.options = self.keys[name]
+            super().start(name)
+
+
+@timing.timed
+def servers_with_different_keys_send_snapshots(binary):
+    with Keyed(binary) as c:
+        until("a stream", lambda: c.add(SECRET))
+        c.fill(SECRET, 20)
+        until("a stream", lambda: c.add("BULK"))
+        with c.client() as js:
+            for _ in range(200):  # the log drops its first entries
+                js.store("BULK", SECRET * 25000)
+        for name, keys in (("n3", "key: new"), ("n1", "")):
+            c.kill(name)
+            c.wipe(name)
+            c.keys[name] = keys
+            c.start(name)
+            until("all replicas", lambda: c.holders("BULK") == dict.fromkeys(c.names, 200))
+            c.wait_whole()
+            expect("has its snapshot" in c.nodes[name].log(), c.nodes[name].log())
+            until("%s to lead" % name, lambda name=name: c.ask("STREAM.LEADER.STEPDOWN.BULK", {"placement": {"preferred": name}})
+                  and c.settled("BULK", 3)[0] == name)
+            with c.client() as js:
+                expect(all(js.message("BULK", seq)["data"] == SECRET * 25000 for seq in (1, 100, 200)), name + " has other bodies")
+        c.kill("n2")
+        c.keys["n2"] = "key: newer, prev_key: two"
+        c.start("n2")
+        c.fill(SECRET, 5, 21)
+        c.settled(SECRET, 3)
+        c.expect_messages(SECRET, range(1, 26))
+        c.kill(*c.names)
+        expect([bool(readable(c.store(name))) for name in c.names] == [True, False, False], "n1 alone has no key")
+
+
+def cases(binary):
+    every = (on_to_a_new_key_and_off, other_ciphers_and_numbers_of_shards, keys_are_checked_and_never_shown,
+             a_changed_page_is_never_served, a_conversion_may_end_at_any_time, servers_with_different_keys_send_snapshots)
+    return [(check.__name__.replace("_", " "), checks.given(check, binary)) for check in every]
+
+
+if __name__ == "__main__":
+    sys.exit(checks.run_checks("js_encryption", __doc__, cases))
