@@ -129,6 +129,7 @@ static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
     struct rb_js_log_mark heard = { frame->known_log, frame->known_session, frame->known };
     struct rb_js_log_mark opened = { p->options.incarnation, p->session, p->found };
     bool restarted = remote->session != 0 && remote->session != frame->session;
+    bool renewed = frame->anew && !remote->anew;        /* no quiet leader would hear of that */
     remote->beats |= remote->session != frame->session; /* its note of this log may be old */
     remote->heard_ns = p->now_ns;
     remote->session = frame->session;
@@ -138,9 +139,10 @@ static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
     remote->full = frame->full;
     remote->lame_duck = frame->lame_duck;
     remote->cut_off = frame->cut_off;
+    remote->anew = frame->anew;
     remote->trusts = frame->trusts;
     remote->lacks_parts = !frame->parts;
-    if (restarted || remote->silent) {
+    if (restarted || renewed || remote->silent) {
         rb_js_peers_wake(p, remote->end.node);
     }
     remote->silent = false;

@@ -324,6 +324,7 @@ struct rb_js_remote {
     uint64_t follows;           /* of groups that follow it */
     uint64_t differs_ns, differs_sum, patience_ns; /* since when that is not `told_leads` */
     bool full, silent, lame_duck, cut_off;
+    bool anew;                     /* rb_js_frame.anew */
     bool trusts;                   /* rb_js_frame.trusts */
     bool lacks_parts;              /* rb_js_frame.parts */
     bool votes_full, appends_full; /* the link has no space */
