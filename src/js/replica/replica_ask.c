@@ -144,11 +144,12 @@ static bool has_enough(const struct rb_js_replica *r)
 }
 
 /* The group goes quiet without a learner that does not answer. Nothing else would wake it for one whose
- * server is there, and whose last answer was lost. */
+ * server is there, and whose last answer was lost. Its home may well be silent: one that has no
+ * replica yet, or no list of members, sends no heartbeats. */
 static void wake_for(struct rb_js_replica *r, const struct rb_raft_progress *learner)
 {
     const struct rb_js_remote *remote = rb_js_replica_remote(r, learner->member.id.node);
-    if (learner->match_index < r->group->last && remote != NULL && !remote->silent) {
+    if (learner->match_index < r->group->last && remote != NULL) {
         (void)rb_js_replica_step(r, (struct rb_raft_event){ .kind = RB_RAFT_WAKE });
     }
 }
