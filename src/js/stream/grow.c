@@ -16,6 +16,8 @@
  * 2. The record keeps its configuration, with which a replay of the whole log begins.
  * 3. The log of a stream that is alone has not all that its consumers did. So a replay of it may lead to
  *    another state than the one that further replicas get: they may join when a checkpoint has that.
+ * 4. A replica that is refounded goes on staging. That ends only when its staged entries are applied, and
+ *    only the new group can commit them.
  */
 #include <string.h>
 
@@ -294,8 +296,9 @@ static enum rb_err step(struct rb_js_stream *stream)
         enum rb_err err = leave_memory(stream);
         return err == RB_OK ? write_record(stream, 1) : err;
     }
-    case RECORD:
-        return rb_js_staging_end(stream) ? read_record(stream) : RB_ERR_BUSY;
+    case RECORD: /* invariant 4 */
+        return stream->group.replica != NULL || rb_js_staging_end(stream) ? read_record(stream)
+                                                                          : RB_ERR_BUSY;
     case SECOND:
         return write_record(stream, 1);
     case FIRST:
