@@ -16,7 +16,9 @@
  * 5. The group has the number of the cluster. After a rescue the new founder's replica takes the new number;
  *    other servers, and those that give way, replace theirs, and post nothing of the new one until it has all records.
  * 6. A founder that may have had a replica and forgotten it joins like any other server. As a voter it
- *    could help to elect a leader that lacks records. */
+ *    could help to elect a leader that lacks records.
+ * 7. The others tell a server only once that it is an old backup. If it ends before it has the records, the next start
+ *    sees that its replica has not got its vote back: it may still have forgotten streams. */
 #include <stdlib.h>
 
 #include "js/meta/assign_inside.h"
@@ -268,6 +270,9 @@ static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *str
                                    .number = meta->group.posted,
                                    .restored = rb_js_peers_is_outdated(meta->js->peers) };
     if (status.leads || has_all(meta, status.term, meta->group.posted)) {
+        if (rb_js_replica_was_returning(&stream->group)) { /* invariant 7 */
+            meta->js->homes->forgot = true;
+        }
         meta->group.current = post_doubt(meta, stream) && rb_js_feed_post(meta->feed, &posted);
     }
 }

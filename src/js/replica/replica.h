@@ -138,6 +138,8 @@ void rb_js_replica_campaign(struct rb_js_group *group);
 void rb_js_replica_activate(struct rb_js_group *group);
 /** True if the replica was its group's only voter in an old backup, and has heard of no other one. It leads only after refound(). */
 bool rb_js_replica_was_only(const struct rb_js_group *group);
+/** True if the replica lost votes or entries before it was opened, and was no voter again by then. */
+bool rb_js_replica_was_returning(const struct rb_js_group *group);
 /** True if the replica runs, and knows of no voter on another server. */
 bool rb_js_replica_alone(const struct rb_js_group *group);
 /** True if a connected member runs release 0.2.0. */

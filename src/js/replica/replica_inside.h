@@ -148,6 +148,7 @@ struct rb_js_replica {
     uint64_t own_index;      /* the first entry of the term that this replica leads */
     /* when it drew its incarnation, or outlived damage: the position of the log, and the last entry that it kept */
     uint64_t renewed_at, renewed_index;
+    bool was_returning; /* rb_js_replica_was_returning() */
     uint64_t snapshot_index,
         ask_ns;                    /* what it wants, or RB_JS_NO_SNAPSHOT; when it may ask again */
     uint64_t kept;                 /* rb_js_replica_keep() */

@@ -349,6 +349,21 @@ static void start_raft(struct rb_js_replica *r)
     }
 }
 
+static bool is_among_voters(const struct rb_raft_members *members, struct rb_raft_id id)
+{
+    for (uint32_t i = 0; i < members->count; i++) {
+        if (rb_raft_same(members->member[i].id, id)) {
+            return members->member[i].voter;
+        }
+    }
+    return false;
+}
+
+bool rb_js_replica_was_returning(const struct rb_js_group *group)
+{
+    return group->replica != NULL && group->replica->was_returning;
+}
+
 /* What the log knows is read: is it all that this replica ever said? */
 static void validate_log(struct rb_js_replica *r)
 {
@@ -366,6 +381,7 @@ static void validate_log(struct rb_js_replica *r)
     /* a group of one until here */
     bool alone = opening->members.count == 1 && !opening->known && !may_lack;
     r->term = info.last_term > r->term ? info.last_term : r->term;
+    r->was_returning = r->renewed_at != 0 && !is_among_voters(&opening->members, r->self);
     if (!whole && !alone) {
         opening->outdated = false;
         begin_anew(r, false);
