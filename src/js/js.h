@@ -58,6 +58,7 @@ struct rb_js_peers;
 struct rb_js_peers_options;
 struct rb_js_snapshots;
 struct rb_js_stream;
+struct rb_js_taking;
 struct rb_replication_user;
 
 /** Limits of an account, or of one of its tiers; -1: no limit. */
@@ -275,7 +276,9 @@ struct rb_js {
     struct rb_zones zones;    /* that schedules named */
     struct rb_js_pools pools; /* commands, ids, answers */
     struct rb_js_alarm checkpoint_alarm;
-    struct rb_js_start *start; /* recover.c; NULL once everything is recovered */
+    struct rb_js_start *start;   /* recover.c; NULL once everything is recovered */
+    struct rb_js_taking *taking; /* takeover/home.c; NULL: no take-over is under way */
+    bool awaits_records; /* set by a take-over, until meta/adopt.c finds a record for each stream */
     /* home_state.c: states that concern all streams, being written */
     struct rb_js_home_writes *home_writes;
     struct rb_js_home_read *home_read; /* recover.c: which ids were given out */
@@ -372,9 +375,9 @@ struct rb_js_account {
         bool some; /* of them counted on another server */
     } reported;    /* this home's last one */
     struct rb_js_requests requests;
-    uint64_t asked_ns;                 /* barrier.c: when a request last proposed something */
-    void *api;                         /* api.c: its specials */
-    char hash[RB_JS_ACCOUNT_HASH_LEN]; /* first byte 0: not known yet */
+    uint64_t asked_ns;                     /* barrier.c: when a request last proposed something */
+    void *api;                             /* api.c: its specials */
+    char hash[RB_JS_ACCOUNT_HASH_LEN + 1]; /* first byte 0: not known yet */
 };
 
 RB_MUST_CHECK enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret_js);

@@ -1,7 +1,8 @@
 lib_js_static = static_library('rbjs',
   'doc/cron.c', 'doc/decimal.c', 'doc/doc.c', 'doc/doc_read.c', 'doc/doc_walk.c', 'doc/doc_write.c', 'doc/duration.c',
-  'doc/errors.c', 'doc/msg_headers.c', 'doc/stream_config.c',
-  'archive/archive.c', 'archive/archive_index.c', 'archive/archive_old.c', 'archive/highway.c', 'archive/tar.c',
+  'doc/errors.c', 'doc/msg_headers.c', 'doc/short_hash.c', 'doc/stream_config.c',
+  'archive/archive.c', 'archive/archive_index.c', 'archive/archive_old.c', 'archive/archive_state.c', 'archive/highway.c',
+  'archive/record.c', 'archive/tar.c',
   'group/command.c', 'group/group.c', 'group/local.c', 'group/pace.c', 'group/pools.c', 'group/stage.c',
   'replica/fetch.c', 'replica/fetch_staged.c', 'replica/frame.c', 'replica/peers.c', 'replica/peers_clock.c', 'replica/peers_disk.c',
   'replica/peers_homes.c', 'replica/peers_known.c', 'replica/peers_receive.c', 'replica/peers_send.c', 'replica/replica.c', 'replica/replica_ask.c',
@@ -41,6 +42,6 @@ lib_js_static = static_library('rbjs',
   'home/accounts.c', 'home/arrive.c', 'home/close.c', 'home/home_state.c', 'home/js.c', 'home/move.c', 'home/others.c',
   'home/recover.c', 'home/recover_find.c', 'home/recover_job.c', 'home/siblings.c', 'home/stores.c',
   include_directories: [inc_public, inc_base, inc_proto, inc_auth, inc_tls, inc_core, inc_raft, inc_js],
-  dependencies: [lib_core, lib_raft, lib_proto, lib_auth, lib_tls, lib_storage, lib_base, dep_crypto, dep_jansson, dep_xxhash])
+  dependencies: [lib_core, lib_raft, lib_proto, lib_auth, lib_tls, lib_storage, lib_base, dep_crypto, dep_jansson, dep_sodium, dep_xxhash])
 lib_js = declare_dependency(link_with: lib_js_static, include_directories: [inc_public, inc_js],
-  dependencies: [lib_core, lib_raft, lib_proto, lib_storage, lib_base, dep_crypto, dep_jansson, dep_xxhash])
+  dependencies: [lib_core, lib_raft, lib_proto, lib_storage, lib_base, dep_crypto, dep_jansson, dep_sodium, dep_xxhash])

@@ -1,4 +1,4 @@
-/* archive_index.c - index.db of nats-server 2.10 to 2.14:
+/* archive_index.c - index.db of nats-server 2.10 to 2.15:
  *
  *   11, version 1 to 4; messages, bytes, first sequence, its time, last sequence, its time,
  *   number of subjects; per subject: length, text, messages, first block, last block (before
@@ -16,8 +16,6 @@
 
 #include "js/archive/uvarint.h"
 
-#define MAGIC 11u
-#define VERSION_MAX 4u
 #define SET_MAGIC 22u
 #define SUBJECT_MAX (1u << 20)
 #define HEAD_MAX (2 + 7 * RB_UVARINT_MAX)
@@ -55,13 +53,15 @@ static int take_head(struct rb_archive_index *index, struct rb_slice *bytes)
         return 0;
     }
     struct rb_slice at = rb_slice_of(bytes->ptr + 2, bytes->len - 2);
-    if (bytes->ptr[0] != MAGIC || bytes->ptr[1] == 0 || bytes->ptr[1] > VERSION_MAX) {
+    if (bytes->ptr[0] != RB_ARCHIVE_INDEX_MAGIC || bytes->ptr[1] == 0 ||
+        bytes->ptr[1] > RB_ARCHIVE_INDEX_VERSION_MAX) {
         return -1;
     }
     int taken = take_numbers(&at, numbers, 7);
     if (taken == 1) {
         index->version = bytes->ptr[1];
         index->messages = numbers[0];
+        index->bytes = numbers[1];
         index->last_seq = numbers[4];
         index->last_ns = rb_uvarint_signed(numbers[5]);
         index->subjects_left = numbers[6];
@@ -146,11 +146,11 @@ static bool take_block(struct rb_slice *from, uint8_t version, struct block *ret
     return numbers[6] == 0 || take_set(from, ret_block);
 }
 
-bool rb_archive_index_end(struct rb_archive_index *index, uint32_t block, uint64_t checksum)
+bool rb_archive_index_end(struct rb_archive_index *index)
 {
     struct rb_slice at = rb_out_slice(&index->blocks);
     struct block last;
-    uint64_t count, number;
+    uint64_t count;
     if (index->bad || !index->listed || rb_uvarint_take(&at, &count) != 1) {
         return false;
     }
@@ -161,11 +161,12 @@ bool rb_archive_index_end(struct rb_archive_index *index, uint32_t block, uint64
             return false;
         }
     }
-    if (rb_uvarint_take(&at, &number) != 1 || at.len < 2 * SUM_BYTES) {
+    if (rb_uvarint_take(&at, &index->last_block) != 1 || at.len < 2 * SUM_BYTES) {
         return false;
     }
     struct rb_reader reader = rb_reader_over(at);
-    return number == block && rb_read_u64(&reader) == checksum;
+    index->last_checksum = rb_read_u64(&reader);
+    return true;
 }
 
 static bool has_bit(struct rb_slice node, uint32_t bit)

@@ -1,12 +1,4 @@
-/* archive_old.c - reads records and files of an old archive. A record:
- *
- *   length of the record (4 bytes; highest bit: it has headers), sequence (8), time (8), length of
- *   the subject (2), subject, length of the headers (4, if it has some), headers, body, checksum of
- *   everything but the lengths (8)
- *
- * The highest bit of a sequence says that the message was erased, the next bit says that the record
- * removes an earlier message.
- */
+/* archive_old.c - reads the files of an old archive, and the records of its blocks. */
 #include "js/archive/archive_old.h"
 
 #include <inttypes.h>
@@ -14,26 +6,14 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <openssl/evp.h>
-
-#include "js/archive/uvarint.h"
-#include "ringbus/check.h"
-#include "ringbus/msgstore.h"
+#include "js/archive/archive_state.h"
+#include "js/archive/record.h"
 
 #define ARENA_BYTES 1024
-#define RECORD_HEAD 22u
-#define RECORD_SUM 8u
-#define RECORD_MAX (RB_MSGSTORE_BYTES_MAX + RB_MSGSTORE_SUBJECT_MAX + 64u)
-#define HAS_HEADERS (UINT32_C(1) << 31)
-#define ERASED (UINT64_C(1) << 63)
-#define REMOVES (UINT64_C(1) << 62)
 /**
  * Limit for small files: fits the state of a consumer with a few million unacknowledged messages.
  */
 #define TEXT_MAX (64u << 20)
-#define STATE_MAGIC 22u
-#define STATE_VERSION 2u
-#define SECOND_NS INT64_C(1000000000)
 
 void rb_archive_old_init(struct rb_archive_old *old, struct rb_budget *budget)
 {
@@ -108,71 +88,50 @@ static bool next_gone(struct rb_archive_old *old, struct rb_archive_entry *ret_e
 static void begin_block(struct rb_archive_old *old)
 {
     char text[sizeof(old->name) + 16];
-    size_t len = 0;
-    int text_len = snprintf(text, sizeof(text), "%s-%" PRIu32, old->name, old->block);
-    int done = EVP_Q_digest(NULL, "SHA256", NULL, text, (size_t)text_len, old->key, &len);
-    rb_assert(done == 1 && len == sizeof(old->key));
+    (void)snprintf(text, sizeof(text), "%s-%" PRIu32, old->name, old->block);
+    rb_archive_key(&old->key, text);
     old->checksum = 0;
 }
 
-static uint64_t sum_of(const struct rb_archive_old *old, struct rb_slice fixed,
-                       struct rb_slice subject, struct rb_slice text)
-{
-    struct rb_highway hash;
-    rb_highway_init(&hash, old->key);
-    rb_highway_add(&hash, fixed);
-    rb_highway_add(&hash, subject);
-    rb_highway_add(&hash, text);
-    return rb_highway_end(&hash);
-}
-
 /* Takes a complete record. ENTRY: a message; MORE: nothing to return. */
-static enum rb_archive_next take_record(struct rb_archive_old *old, struct rb_slice record,
+static enum rb_archive_next take_record(struct rb_archive_old *old, struct rb_slice bytes,
                                         struct rb_archive_entry *ret_entry)
 {
-    struct rb_reader reader = rb_reader_over(record);
-    bool headers = (rb_read_u32(&reader) & HAS_HEADERS) != 0;
-    struct rb_slice fixed = rb_slice_of(reader.at, 16);
-    uint64_t seq = rb_read_u64(&reader);
-    int64_t time_ns = (int64_t)rb_read_u64(&reader);
-    struct rb_slice subject = rb_read_slice(&reader, rb_read_u16(&reader));
-    uint32_t header_len = headers ? rb_read_u32(&reader) : 0;
-    size_t left = (size_t)(reader.end - reader.at);
-    if (!rb_reader_ok(&reader) || left < RECORD_SUM || header_len > left - RECORD_SUM) {
-        return bad(old, "%s: the lengths in the record of message %" PRIu64 " are wrong",
-                   old->tar.name, seq & ~(ERASED | REMOVES));
+    struct rb_archive_record record;
+    if (!rb_archive_record_read(bytes, &record)) {
+        return bad(old, "%s: the lengths in the record behind message %" PRIu64 " are wrong",
+                   old->tar.name, old->last_seq);
     }
-    struct rb_slice text = rb_read_slice(&reader, left - RECORD_SUM);
-    old->checksum = rb_read_u64(&reader);
-    if (old->checksum != sum_of(old, fixed, subject, text)) {
+    old->checksum = record.checksum;
+    if (!rb_archive_record_holds(&record, &old->key)) {
         return bad(old, "%s: message %" PRIu64 " is damaged, its checksum does not match",
-                   old->tar.name, seq & ~(ERASED | REMOVES));
+                   old->tar.name, record.seq);
     }
-    uint64_t plain = seq & ~(ERASED | REMOVES);
-    if (plain > old->used_seq) {
-        old->used_seq = plain;
-        old->used_ns = time_ns;
+    if (record.seq > old->used_seq) {
+        old->used_seq = record.seq;
+        old->used_ns = record.time_ns;
     }
-    if ((seq & REMOVES) != 0) {
-        note_removed(old, plain);
+    if (record.tombstone) {
+        note_removed(old, record.seq);
         return old->removed.failed ? bad(old, "not enough memory") : RB_ARCHIVE_MORE;
     }
-    if ((seq & ERASED) != 0 || seq <= old->last_seq) {
+    if (record.erased || record.seq <= old->last_seq) {
         return RB_ARCHIVE_MORE; /* not a message, or a repeated one */
     }
-    if (subject.len == 0 || subject.len > RB_MSGSTORE_SUBJECT_MAX ||
-        text.len > RB_MSGSTORE_BYTES_MAX) {
+    if (record.subject.len == 0 || record.subject.len > RB_MSGSTORE_SUBJECT_MAX ||
+        record.text.len > RB_MSGSTORE_BYTES_MAX) {
         return bad(old, "%s: message %" PRIu64 " is too long, or has no subject", old->tar.name,
-                   seq);
+                   record.seq);
     }
-    old->first_seq = old->first_seq == 0 ? seq : old->first_seq;
-    old->last_seq = seq;
+    old->first_seq = old->first_seq == 0 ? record.seq : old->first_seq;
+    old->last_seq = record.seq;
     *ret_entry = (struct rb_archive_entry){
-        .name = subject,
-        .header = rb_slice_of(text.ptr, header_len),
-        .payload = rb_slice_of(text.ptr + header_len, text.len - header_len),
-        .time_ns = time_ns,
-        .seq = seq,
+        .name = record.subject,
+        .header = rb_slice_of(record.text.ptr, record.header_len),
+        .payload =
+            rb_slice_of(record.text.ptr + record.header_len, record.text.len - record.header_len),
+        .time_ns = record.time_ns,
+        .seq = record.seq,
     };
     return RB_ARCHIVE_ENTRY;
 }
@@ -184,12 +143,11 @@ static enum rb_archive_next read_block(struct rb_archive_old *old, struct rb_sli
     enum rb_archive_next next = RB_ARCHIVE_MORE;
     while (next == RB_ARCHIVE_MORE && old->tar.left > 0) {
         struct rb_slice data = rb_tar_data(&old->tar, *bytes);
-        struct rb_reader reader = rb_reader_over(data);
-        uint32_t len = rb_read_u32(&reader) & ~HAS_HEADERS;
-        if (!rb_reader_ok(&reader) && old->tar.left >= 4) {
+        uint32_t len = rb_archive_record_len(data);
+        if (data.len < 4 && old->tar.left >= 4) {
             return RB_ARCHIVE_MORE;
         }
-        if (len < RECORD_HEAD + RECORD_SUM || len > RECORD_MAX || len > old->tar.left) {
+        if (len < RB_ARCHIVE_RECORD_MIN || len > RB_ARCHIVE_RECORD_MAX || len > old->tar.left) {
             return bad(old, "%s: the record behind message %" PRIu64 " has a wrong length",
                        old->tar.name, old->last_seq);
         }
@@ -236,55 +194,6 @@ static enum rb_archive_next take_stream(struct rb_archive_old *old,
     return RB_ARCHIVE_ENTRY;
 }
 
-/* Reader for the numbers of a consumer's state; after the first missing one, all are 0. */
-struct numbers {
-    struct rb_slice left;
-    bool good;
-};
-
-static uint64_t next_number(struct numbers *numbers)
-{
-    uint64_t value = 0;
-    numbers->good = numbers->good && rb_uvarint_take(&numbers->left, &value) == 1;
-    return numbers->good ? value : 0;
-}
-
-/* Writes a consumer's state in the format of version 2. False: unreadable. */
-static bool write_state(struct rb_out *out, struct rb_slice state)
-{
-    if (state.len < 2 || state.ptr[0] != STATE_MAGIC || state.ptr[1] != STATE_VERSION) {
-        return false;
-    }
-    struct numbers numbers = { rb_slice_of(state.ptr + 2, state.len - 2), true };
-    uint64_t floor_consumer = next_number(&numbers), floor_stream = next_number(&numbers);
-    uint64_t delivered_consumer = next_number(&numbers), delivered_stream = next_number(&numbers);
-    rb_out_printf(out,
-                  "\"delivered\":{\"consumer_seq\":%" PRIu64 ",\"stream_seq\":%" PRIu64
-                  "},\"ack_floor\":{\"consumer_seq\":%" PRIu64 ",\"stream_seq\":%" PRIu64 "}",
-                  delivered_consumer, delivered_stream, floor_consumer, floor_stream);
-    uint64_t count = next_number(&numbers);
-    int64_t newest_s = count > 0 ? rb_uvarint_signed(next_number(&numbers)) : 0;
-    rb_out_put(out, RB_S(",\"pending\":{"));
-    for (uint64_t i = 0; i < count && numbers.good && !out->failed; i++) {
-        uint64_t seq = next_number(&numbers) + floor_stream;
-        uint64_t consumer_seq = next_number(&numbers) + floor_consumer;
-        int64_t age_s = rb_uvarint_signed(next_number(&numbers));
-        int64_t time_ns = 0;
-        numbers.good = numbers.good && !__builtin_sub_overflow(newest_s, age_s, &time_ns) &&
-                       !__builtin_mul_overflow(time_ns, SECOND_NS, &time_ns);
-        rb_out_printf(out, "%s\"%" PRIu64 "\":{\"Sequence\":%" PRIu64 ",\"Timestamp\":%" PRId64 "}",
-                      i == 0 ? "" : ",", seq, consumer_seq, time_ns);
-    }
-    rb_out_put(out, RB_S("},\"redelivered\":{"));
-    count = next_number(&numbers);
-    for (uint64_t i = 0; i < count && numbers.good && !out->failed; i++) {
-        uint64_t seq = next_number(&numbers) + floor_stream, times = next_number(&numbers);
-        rb_out_printf(out, "%s\"%" PRIu64 "\":%" PRIu64, i == 0 ? "" : ",", seq, times);
-    }
-    rb_out_put(out, RB_S("}"));
-    return numbers.good;
-}
-
 /* consumer: {...} becomes {"config":{...},"state":{...}} in `consumer`. */
 static enum rb_archive_next take_state(struct rb_archive_old *old,
                                        struct rb_archive_entry *ret_entry)
@@ -294,11 +203,11 @@ static enum rb_archive_next take_state(struct rb_archive_old *old,
     if (out->len == 0) {
         return bad(old, "%s: there is no meta.inf before it", old->tar.name);
     }
-    rb_out_put(out, RB_S(",\"state\":{"));
-    if (!write_state(out, rb_out_slice(&old->text))) {
+    rb_out_put(out, RB_S(",\"state\":"));
+    if (!rb_archive_state_write(out, rb_out_slice(&old->text))) {
         return bad(old, "%s: it is no state of a consumer", old->tar.name);
     }
-    rb_out_put(out, RB_S("}}"));
+    rb_out_put(out, RB_S("}"));
     if (out->failed) {
         return bad(old, "not enough memory");
     }
@@ -497,7 +406,8 @@ static enum rb_archive_next end_file(struct rb_archive_old *old, struct rb_archi
     case RB_ARCHIVE_OLD_STREAM:
         return take_stream(old, ret_entry);
     case RB_ARCHIVE_OLD_INDEX:
-        old->indexed = rb_archive_index_end(&old->index, old->block, old->checksum);
+        old->indexed = rb_archive_index_end(&old->index) &&
+                       rb_archive_index_is_current(&old->index, old->block, old->checksum);
         old->all_here = true;
         return RB_ARCHIVE_MORE;
     case RB_ARCHIVE_OLD_CONSUMER:

@@ -31,11 +31,11 @@ struct rb_archive_old {
     struct rb_out consumer; /* a consumer's configuration, until its state arrives */
     char name[256];         /* the stream's */
     uint32_t block;
-    uint8_t key[RB_HIGHWAY_KEY_BYTES]; /* key of the block's checksums */
-    uint64_t checksum;                 /* of the block's last record */
-    uint64_t first_seq, last_seq;      /* of messages so far; 0: none yet */
-    uint64_t used_seq;                 /* the highest sequence ever used */
-    int64_t used_ns;                   /* its time */
+    struct rb_highway key;        /* of the block's checksums */
+    uint64_t checksum;            /* of the block's last record */
+    uint64_t first_seq, last_seq; /* of messages so far; 0: none yet */
+    uint64_t used_seq;            /* the highest sequence ever used */
+    int64_t used_ns;              /* its time */
     struct rb_archive_index index;
     struct rb_out removed; /* removed sequences, 8 bytes each, in case the index is unusable */
     size_t removed_at;

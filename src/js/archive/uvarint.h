@@ -33,3 +33,32 @@ static inline int64_t rb_uvarint_signed(uint64_t value)
 {
     return (int64_t)(value >> 1 ^ (~(value & 1) + 1));
 }
+
+/** Reads several numbers. After the first missing one all are 0, and `good` is false. */
+struct rb_uvarints {
+    struct rb_slice left;
+    bool good;
+};
+
+static inline uint64_t rb_uvarints_next(struct rb_uvarints *numbers)
+{
+    uint64_t value = 0;
+    numbers->good = numbers->good && rb_uvarint_take(&numbers->left, &value) == 1;
+    return numbers->good ? value : 0;
+}
+
+static inline int64_t rb_uvarints_signed(struct rb_uvarints *numbers)
+{
+    return rb_uvarint_signed(rb_uvarints_next(numbers));
+}
+
+/** The next `len` bytes; empty if they are not there. */
+static inline struct rb_slice rb_uvarints_bytes(struct rb_uvarints *numbers, uint64_t len)
+{
+    numbers->good = numbers->good && len <= numbers->left.len;
+    const struct rb_slice bytes = rb_slice_of(numbers->left.ptr, numbers->good ? len : 0);
+    if (bytes.len > 0) {
+        numbers->left = rb_slice_of(bytes.ptr + bytes.len, numbers->left.len - bytes.len);
+    }
+    return bytes;
+}

@@ -20,7 +20,7 @@ void rb_out_deinit(struct rb_out *out)
     *out = (struct rb_out){ .budget = out->budget };
 }
 
-static bool make_room(struct rb_out *out, size_t more)
+bool rb_out_reserve(struct rb_out *out, size_t more)
 {
     if (out->failed) {
         return false;
@@ -44,7 +44,7 @@ static bool make_room(struct rb_out *out, size_t more)
 
 void rb_out_put(struct rb_out *out, struct rb_slice text)
 {
-    if (text.len > 0 && make_room(out, text.len)) {
+    if (text.len > 0 && rb_out_reserve(out, text.len)) {
         memcpy(out->bytes + out->len, text.ptr, text.len);
         out->len += text.len;
     }
@@ -58,7 +58,7 @@ void rb_out_printf(struct rb_out *out, const char *format, ...)
     int len = vsnprintf(NULL, 0, format, args);
     va_end(args);
     rb_assert(len >= 0);
-    if (make_room(out, (size_t)len + 1)) {
+    if (rb_out_reserve(out, (size_t)len + 1)) {
         (void)vsnprintf((char *)out->bytes + out->len, (size_t)len + 1, format, again);
         out->len += (size_t)len;
     }
@@ -67,7 +67,7 @@ void rb_out_printf(struct rb_out *out, const char *format, ...)
 
 void rb_out_string(struct rb_out *out, struct rb_slice text)
 {
-    if (!make_room(out, 6 * text.len + 2)) { /* every byte may become \u00xx */
+    if (!rb_out_reserve(out, 6 * text.len + 2)) { /* every byte may become \u00xx */
         return;
     }
     struct rb_writer writer = rb_writer_over(out->bytes + out->len, out->cap - out->len);

@@ -123,6 +123,8 @@ struct rb_out {
 };
 void rb_out_init(struct rb_out *out, struct rb_budget *budget);
 void rb_out_deinit(struct rb_out *out);
+/** Makes room for `more` bytes behind the text. False: `failed` is set. */
+bool rb_out_reserve(struct rb_out *out, size_t more);
 void rb_out_put(struct rb_out *out, struct rb_slice text);
 /**
  * Adds a decimal number. Documents have so many that format strings would take most of the time.

@@ -1,6 +1,5 @@
 /* accounts.c - JetStream state of accounts: found by id, enabled and disabled by the server's
  * configuration. */
-#include <openssl/evp.h>
 #include <string.h>
 
 #include "base/steps.h"
@@ -8,6 +7,7 @@
 #include "js/api/api.h"
 #include "js/consumer/consumer.h"
 #include "js/control/control.h"
+#include "js/doc/short_hash.h"
 #include "js/home/home_inside.h"
 #include "js/meta/meta.h"
 #include "js/stream/stream_inside.h"
@@ -148,16 +148,8 @@ void rb_js_account_free(struct rb_js_account *own)
 
 struct rb_slice rb_js_account_hash(struct rb_js_account *account)
 {
-    static const char digits[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-    struct rb_slice name = account->ledger->name;
-    uint8_t digest[EVP_MAX_MD_SIZE];
-    if (account->hash[0] == '\0') {
-        if (EVP_Digest(name.ptr, name.len, digest, NULL, EVP_sha256(), NULL) != 1) {
-            return rb_slice_of(NULL, 0);
-        }
-        for (uint32_t i = 0; i < RB_JS_ACCOUNT_HASH_LEN; i++) {
-            account->hash[i] = digits[digest[i] % 62];
-        }
+    if (account->hash[0] == '\0' && !rb_js_short_hash(account->ledger->name, account->hash)) {
+        return rb_slice_of(NULL, 0);
     }
     return rb_slice_of(account->hash, RB_JS_ACCOUNT_HASH_LEN);
 }
