@@ -4,7 +4,8 @@
  *   {"config":{...},"state":{"delivered":{...},"ack_floor":{...},
  *    "pending":{"12":{"Sequence":8,"Timestamp":ns}},"redelivered":{"12":1}}}
  *
- * Unacknowledged messages that are missing in the archive are dropped.
+ * Unacknowledged messages that are missing in the archive are dropped. A message that was redelivered and is not pending
+ * has used up max_deliver.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -150,6 +151,20 @@ static int compare(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
+/* False: a message is there twice. */
+static bool sort(struct unacked *unacked)
+{
+    if (unacked->count > 1) {
+        qsort(unacked->items, unacked->count, sizeof(*unacked->items), compare);
+    }
+    for (uint32_t i = 1; i < unacked->count; i++) {
+        if (unacked->items[i].seq == unacked->items[i - 1].seq) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static bool read_pending(const struct rb_msgstore *store, const struct state *state,
                          struct unacked *unacked)
 {
@@ -172,19 +187,13 @@ static bool read_pending(const struct rb_msgstore *store, const struct state *st
             return false;
         }
     }
-    if (unacked->count > 1) {
-        qsort(unacked->items, unacked->count, sizeof(*unacked->items), compare);
-    }
-    for (uint32_t i = 1; i < unacked->count; i++) {
-        if (unacked->items[i].seq == unacked->items[i - 1].seq) {
-            return false;
-        }
-    }
-    return at_end(at);
+    return sort(unacked) && at_end(at);
 }
 
-static bool read_redelivered(struct rb_slice at, const struct unacked *unacked)
+static bool read_redelivered(const struct rb_msgstore *store, const struct state *state,
+                             const struct unacked *unacked, struct unacked *spent)
 {
+    struct rb_slice at = state->redelivered;
     struct rb_slice value;
     struct rb_js_unacked wanted = { 0 };
     if (!open_object(&at)) {
@@ -201,9 +210,32 @@ static bool read_redelivered(struct rb_slice at, const struct unacked *unacked)
                 : bsearch(&wanted, unacked->items, unacked->count, sizeof(wanted), compare);
         if (item != NULL) {
             item->count = (uint32_t)times + 1;
+            continue;
+        }
+        wanted.count = (uint32_t)times;
+        if (times > 0 && wanted.seq <= state->delivered.stream_seq &&
+            rb_msgstore_has(store, wanted.seq) && !add(spent, &wanted)) {
+            return false;
         }
     }
-    return at_end(at);
+    return sort(spent) && at_end(at);
+}
+
+/* nats-server 2.10 stores no place before the first delivery, and none stores the list of last messages. False: the
+ * deliver policy decides. With `new` that would skip the messages since the consumer's creation. */
+static bool find_place(const struct rb_msgstore *store, struct entry *entry, uint64_t created_ns)
+{
+    const uint8_t policy = entry->config.deliver_policy;
+    struct state *state = &entry->state;
+    if (state->delivered.consumer_seq > 0 || state->delivered.stream_seq > 0 ||
+        policy == RB_JS_DELIVER_ALL) {
+        return state->delivered.consumer_seq > 0 || policy != RB_JS_DELIVER_LAST_PER_SUBJECT;
+    }
+    const uint64_t seq = policy == RB_JS_DELIVER_NEW && !entry->config.mem_storage
+                             ? rb_msgstore_at_time(store, created_ns)
+                             : 0;
+    state->delivered.stream_seq = state->ack_floor.stream_seq = seq - (seq > 0);
+    return seq > 0;
 }
 
 static bool refuse(char why[RB_DOC_ERROR_MAX], const char *text)
@@ -213,11 +245,12 @@ static bool refuse(char why[RB_DOC_ERROR_MAX], const char *text)
 }
 
 bool rb_js_archived_consumer(const struct rb_msgstore *store, struct rb_arena *arena,
-                             struct rb_slice payload, struct rb_js_consumer_config *ret_config,
-                             struct rb_out *state, char why[RB_DOC_ERROR_MAX])
+                             struct rb_slice payload, uint64_t created_ns,
+                             struct rb_js_consumer_config *ret_config, struct rb_out *state,
+                             char why[RB_DOC_ERROR_MAX])
 {
     struct entry entry;
-    struct unacked unacked = { .arena = arena };
+    struct unacked unacked = { .arena = arena }, spent = unacked;
     if (!rb_doc_read(arena, &entry_type, payload, false, &entry, why)) {
         return false;
     }
@@ -231,13 +264,27 @@ bool rb_js_archived_consumer(const struct rb_msgstore *store, struct rb_arena *a
     if (waits && !read_pending(store, &entry.state, &unacked)) {
         return refuse(why, "its pending messages are above what was delivered, or no numbers");
     }
-    if (waits && !read_redelivered(entry.state.redelivered, &unacked)) {
+    if (waits && !read_redelivered(store, &entry.state, &unacked, &spent)) {
         return refuse(why, "its redelivered messages are no numbers");
     }
     *ret_config = entry.config;
+    if (!find_place(store, &entry, created_ns)) {
+        return true;
+    }
+    /* The stream may have lost messages that were delivered, and gives their sequences out again. */
+    struct rb_msgstore_state stored;
+    rb_msgstore_state(store, &stored);
+    const uint64_t last_seq = delivered->consumer_seq > 0 ? stored.last_seq : UINT64_MAX;
     rb_js_consumer_put_state(
-        state, &(struct rb_js_consumer_place){ delivered->consumer_seq, delivered->stream_seq, 0 },
-        &(struct rb_js_consumer_place){ floor->consumer_seq, floor->stream_seq, 0 }, unacked.items,
-        unacked.count);
+        state,
+        &(struct rb_js_consumer_state){
+            .delivered = { delivered->consumer_seq,
+                           delivered->stream_seq < last_seq ? delivered->stream_seq : last_seq },
+            .floor = { floor->consumer_seq,
+                       floor->stream_seq < last_seq ? floor->stream_seq : last_seq },
+            .unacked = unacked.items,
+            .unacked_count = unacked.count,
+            .spent = spent.items,
+            .spent_count = spent.count });
     return !state->failed || refuse(why, "not enough memory");
 }

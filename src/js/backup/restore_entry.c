@@ -136,7 +136,7 @@ static void create_consumer(struct rb_js_restore *restore, struct rb_arena *aren
     rb_out_init(&state, restore->js->budget);
     (void)snprintf(restore->consumer, sizeof(restore->consumer), "consumers/%.*s",
                    RB_S_ARG(kept->name));
-    if (rb_js_archived_consumer(restore->transfer.stream->store, arena, kept->payload, &config,
+    if (rb_js_archived_consumer(restore->transfer.stream->store, arena, kept->payload, 0, &config,
                                 &state, why)) {
         config.name = kept->name;
         rb_js_consumer_restore(restore->transfer.stream, &config, rb_out_slice(&state),

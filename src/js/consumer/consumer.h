@@ -67,10 +67,14 @@ struct rb_js_unacked {
     uint64_t seq, consumer_seq, time_ns;
     uint32_t count; /* deliveries, at least 1 */
 };
-/** Writes the state of a consumer for rb_js_consumer_restore(); `items` ascend. */
-void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_place *delivered,
-                              const struct rb_js_consumer_place *floor,
-                              const struct rb_js_unacked *items, uint32_t count);
+/** The state of a consumer in an archive. Both lists ascend. */
+struct rb_js_consumer_state {
+    struct rb_js_consumer_place delivered, floor;
+    const struct rb_js_unacked *unacked, *spent; /* spent: they have used up max_deliver */
+    uint32_t unacked_count, spent_count;
+};
+/** Writes it for rb_js_consumer_restore(). */
+void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_state *state);
 /**
  * Writes {"delivered":...} as in nats-server's archives, for an archive with messages up to
  * `last_seq`.

@@ -284,24 +284,27 @@ bool rb_js_consumer_take_state(struct rb_js_consumer *consumer, struct rb_slice 
     return err == RB_OK;
 }
 
-void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_place *delivered,
-                              const struct rb_js_consumer_place *floor,
-                              const struct rb_js_unacked *items, uint32_t count)
+void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_state *state)
 {
+    const struct rb_js_unacked *items = state->unacked;
     struct rb_js_unacked before = { 0 };
-    put_place(out, delivered);
-    put_place(out, floor);
-    put_number(out, delivered->stream_seq + 1);
+    put_place(out, &state->delivered);
+    put_place(out, &state->floor);
+    put_number(out, state->delivered.stream_seq + 1);
     put_number(out, 0);
-    put_number(out, count);
-    for (uint32_t i = 0; i < count; i++) {
+    put_number(out, state->unacked_count);
+    for (uint32_t i = 0; i < state->unacked_count; i++) {
         put_number(out, items[i].seq - before.seq);
         put_number(out, rb_js_zigzag(items[i].consumer_seq - before.consumer_seq));
         put_number(out, rb_js_zigzag(items[i].time_ns - before.time_ns));
         put_number(out, items[i].count);
         before = items[i];
     }
-    put_number(out, 0);
+    put_number(out, state->spent_count);
+    for (uint32_t i = 0; i < state->spent_count; i++) {
+        put_number(out, state->spent[i].seq - (i == 0 ? 0 : state->spent[i - 1].seq));
+        put_number(out, state->spent[i].count);
+    }
     put_number(out, 0);
 }
 
