@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "js/api/api_inside.h"
+#include "js/doc/short_hash.h"
 #include "js/meta/meta.h"
 #include "proto/header.h"
 
@@ -109,10 +110,28 @@ static struct rb_slice identity_of(const struct rb_js_request *request)
                : rb_header_get(request->headers, RB_S("Nats-Stream-Identity"));
 }
 
-static void write_identity(const struct rb_js_stream *stream, char headers[64])
+/* A source that has followed the stream on a nats-server knows it by that server's form, a hash of its time of creation. */
+static void find_identity(const struct rb_js_request *request, const struct rb_js_stream *stream,
+                          char out[9])
+{
+    struct rb_slice wanted = identity_of(request);
+    struct rb_out time;
+    rb_out_init(&time, request->js->budget);
+    if (wanted.len > 0) {
+        rb_out_plain_time(&time, (int64_t)stream->created_ns);
+    }
+    if (time.len == 0 || !rb_js_short_hash(rb_out_slice(&time), out) ||
+        !rb_slice_equal(wanted, rb_slice_text(out))) {
+        rb_js_stream_identity(stream, out);
+    }
+    rb_out_deinit(&time);
+}
+
+static void write_identity(const struct rb_js_request *request, const struct rb_js_stream *stream,
+                           char headers[64])
 {
     char identity[9];
-    rb_js_stream_identity(stream, identity);
+    find_identity(request, stream, identity);
     (void)snprintf(headers, 64, "NATS/1.0\r\nNats-Stream-Identity: %s\r\n\r\n", identity);
 }
 
@@ -121,7 +140,7 @@ static bool check_identity(struct rb_js_request *request, const struct rb_js_str
 {
     struct rb_slice wanted = identity_of(request);
     char identity[9];
-    rb_js_stream_identity(stream, identity);
+    find_identity(request, stream, identity);
     if (wanted.len > 0 && !rb_slice_equal(wanted, rb_slice_text(identity))) {
         rb_js_answer_code(request, RB_JS_E_STREAM_IDENTITY, identity);
         return false;
@@ -139,7 +158,7 @@ static void created(struct rb_js_request *request, struct rb_js_stream *stream,
     }
     char headers[64] = "";
     if (consumer->config->direct || consumer->config->sourcing) {
-        write_identity(stream, headers);
+        write_identity(request, stream, headers);
     }
     struct rb_out out;
     rb_js_answer_begin(request, &out);
@@ -445,7 +464,7 @@ static void was_reset(struct rb_js_request *request, struct rb_js_stream *stream
     char headers[64] = "";
     /* any value: from the answer a source sees whether the identity changed */
     if (identity_of(request).ptr != NULL) {
-        write_identity(stream, headers);
+        write_identity(request, stream, headers);
     }
     struct rb_out out;
     rb_js_answer_begin(request, &out);

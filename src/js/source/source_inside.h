@@ -31,8 +31,10 @@ struct rb_js_source {
     struct rb_internal_sub messages, answers, imported;
     struct rb_account *exporter; /* account whose messages `imported` takes; NULL: none */
     bool hears_answers, hears_messages;
-    bool fresh; /* the origin is a different stream than before: start from its beginning */
-    bool plain; /* the origin's server does not know "sourcing" */
+    bool fresh;         /* the origin is a different stream than before: start from its beginning */
+    bool plain;         /* the origin's server does not know "sourcing" */
+    bool named_as_nats; /* its consumer has the name that nats-server would give it */
+    bool dropped;       /* it has deleted the consumer of that name instead */
     char deliver[RB_JS_SOURCE_SUBJECT_MAX], answer[64];
     char consumer[RB_JS_NAME_MAX + 1];
     char identity[65];          /* of the origin; empty: not known */
@@ -98,5 +100,3 @@ bool rb_js_source_ask(struct rb_js_source *source);
 void rb_js_source_give_up(struct rb_js_source *source);
 /** Function of the special `answers`. */
 bool rb_js_source_take_answer(struct rb_account *account, void *ctx, const struct rb_msg *msg);
-/** Hash of `text` as nats-server writes it: 8 letters and digits. */
-void rb_js_source_hash(struct rb_slice text, char out[9]);

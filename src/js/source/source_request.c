@@ -2,31 +2,46 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <openssl/evp.h>
-
+#include "js/doc/short_hash.h"
 #include "js/source/source_inside.h"
 #include "proto/header.h"
-#include "ringbus/check.h"
 
 #define ARENA_BYTES 2048
 
-void rb_js_source_hash(struct rb_slice text, char out[9])
+/* A stream from nats-server may have left a durable consumer at its origin, whose name that server made in its own way. */
+static void name_as_nats(const struct rb_js_source *source, char out[RB_JS_NAME_MAX + 1])
 {
-    static const char digits[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-    uint8_t digest[EVP_MAX_MD_SIZE] = { 0 };
-    size_t len = 0;
-    int done = EVP_Q_digest(NULL, "SHA256", NULL, text.ptr, text.len, digest, &len);
-    rb_assert(done == 1 && len >= 8);
-    for (int i = 0; i < 8; i++) {
-        out[i] = digits[digest[i] % 62];
+    const struct rb_js_stream *stream = source->stream;
+    const struct rb_slice domain = rb_js_source_js(source)->settings->domain;
+    const struct rb_js_source_config *sources = stream->config->sources.items;
+    char hash[RB_JS_SHORT_HASH_LEN + 1];
+    struct rb_out text = { .budget = rb_js_source_js(source)->budget };
+    uint32_t of_origin = 0;
+    for (uint32_t i = 0; i < stream->config->sources.count; i++) {
+        of_origin += rb_slice_equal(sources[i].name, source->config->name);
     }
-    out[8] = '\0';
+    rb_out_printf(&text, "%.*s %.*s%s%.*s", RB_S_ARG(stream->name),
+                  RB_S_ARG(stream->account->ledger->name), domain.len > 0 ? " " : "",
+                  RB_S_ARG(domain));
+    (void)rb_js_short_hash(rb_out_slice(&text), hash);
+    if (source->role == RB_JS_SOURCE) {
+        text.len = 0;
+        rb_out_put(&text, rb_slice_text(hash));
+        if (of_origin > 1) {
+            rb_out_printf(&text, " %.*s %.*s %.*s", RB_S_ARG(source->key.origin),
+                          RB_S_ARG(source->key.filter), RB_S_ARG(source->key.destination));
+        }
+        (void)rb_js_short_hash(rb_out_slice(&text), hash);
+    }
+    rb_out_deinit(&text);
+    (void)snprintf(out, RB_JS_NAME_MAX + 1, "%s_%s",
+                   source->role == RB_JS_MIRROR ? "JS_MIRROR" : "JS_SRC", hash);
 }
 
 static void name_consumer(struct rb_js_source *source)
 {
     struct rb_js *js = rb_js_source_js(source);
-    char text[4 * RB_JS_NAME_MAX], hash[9];
+    char text[4 * RB_JS_NAME_MAX], hash[RB_JS_SHORT_HASH_LEN + 1];
     int len =
         snprintf(text, sizeof(text), "%.*s %.*s %.*s ", RB_S_ARG(js->settings->domain),
                  RB_S_ARG(source->stream->account->ledger->name), RB_S_ARG(source->stream->name));
@@ -39,7 +54,7 @@ static void name_consumer(struct rb_js_source *source)
         memcpy(text + at, part.ptr, more);
         at += more;
     }
-    rb_js_source_hash(rb_slice_of(text, at), hash);
+    (void)rb_js_short_hash(rb_slice_of(text, at), hash);
     (void)snprintf(source->consumer, sizeof(source->consumer), "%s_%s",
                    source->role == RB_JS_MIRROR ? "JS_MIRROR" : "JS_SRC", hash);
 }
@@ -145,7 +160,9 @@ bool rb_js_source_ask(struct rb_js_source *source)
     struct rb_out subject, message;
     rb_out_init(&subject, budget);
     rb_out_init(&message, budget);
-    if (configured == NULL) {
+    if (configured == NULL && source->named_as_nats) {
+        name_as_nats(source, source->consumer);
+    } else if (configured == NULL) {
         name_consumer(source);
     } else {
         (void)snprintf(source->consumer, sizeof(source->consumer), "%.*s",
@@ -173,24 +190,28 @@ bool rb_js_source_ask(struct rb_js_source *source)
     return sent;
 }
 
-void rb_js_source_give_up(struct rb_js_source *source)
+/* The answer does not matter. */
+static void delete_consumer(struct rb_js_source *source, const char *name)
 {
     struct rb_out subject;
-    if (source->state != RB_JS_SOURCE_PULLING || rb_js_source_js(source)->closing ||
-        source->config->consumer != NULL) { /* a pre-configured consumer belongs to its creator */
-        return;
-    }
     rb_out_init(&subject, rb_js_source_js(source)->budget);
     rb_out_put(&subject, api_of(source));
     rb_out_put(&subject, RB_S(".CONSUMER.DELETE."));
     rb_out_put(&subject, source->config->name);
-    rb_out_printf(&subject, ".%s", source->consumer);
-    /* the answer does not matter: without this request the consumer ends by inactivity */
+    rb_out_printf(&subject, ".%s", name);
     if (!subject.failed) {
         (void)rb_account_publish(source->stream->account->account, rb_out_slice(&subject),
                                  rb_slice_text(source->answer), 0, rb_slice_of(NULL, 0));
     }
     rb_out_deinit(&subject);
+}
+
+void rb_js_source_give_up(struct rb_js_source *source)
+{
+    if (source->state == RB_JS_SOURCE_PULLING && !rb_js_source_js(source)->closing &&
+        source->config->consumer == NULL) { /* a pre-configured consumer belongs to its creator */
+        delete_consumer(source, source->consumer);
+    }
 }
 
 /* ---- answers ---- */
@@ -258,6 +279,14 @@ static void refused(struct rb_js_source *source, const struct answer_error *erro
         rb_js_source_again(source, 0);
         return;
     }
+    if (error->err_code == RB_JS_E_WORKQUEUE_UNFILTERED ||
+        error->err_code == RB_JS_E_WORKQUEUE_OVERLAP) { /* perhaps with nats-server's consumer */
+        source->named_as_nats = !source->named_as_nats;
+        if (source->named_as_nats && source->failures == 0) {
+            rb_js_source_again(source, 0);
+            return;
+        }
+    }
     source->error.code = 0;
     if (error->err_code == RB_JS_E_NO_STREAM && source->failures > 0) {
         rb_js_error_set(&source->error, RB_JS_E_NO_STREAM, NULL);
@@ -309,6 +338,19 @@ static void skip(struct rb_js_source *source, const struct answer_delivered *del
     }
 }
 
+/* An interest stream would keep all messages for the consumer that nats-server has left. The new one has the same. */
+static void drop_predecessor(struct rb_js_source *source, const struct answer *answer)
+{
+    char name[RB_JS_NAME_MAX + 1];
+    if (source->config->consumer == NULL && !source->named_as_nats && !source->dropped &&
+        answer->config != NULL &&
+        rb_slice_equal(answer->config->ack_policy, RB_S("flow_control"))) {
+        source->dropped = true;
+        name_as_nats(source, name);
+        delete_consumer(source, name);
+    }
+}
+
 static void granted(struct rb_js_source *source, const struct answer *answer,
                     const struct rb_msg *msg)
 {
@@ -324,6 +366,7 @@ static void granted(struct rb_js_source *source, const struct answer *answer,
     source->fresh = source->fresh || is_another(source, identity);
     source->state = RB_JS_SOURCE_PULLING;
     skip(source, answer->delivered);
+    drop_predecessor(source, answer);
     if (source->config->consumer != NULL) {
         rb_js_source_granted(source);
     }

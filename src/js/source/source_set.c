@@ -2,6 +2,7 @@
  * shown in stream info. */
 #include "base/map.h"
 #include "base/steps.h"
+#include "js/doc/short_hash.h"
 #include "js/source/source_inside.h"
 #include "proto/transform.h"
 #include "ringbus/check.h"
@@ -113,10 +114,10 @@ static struct rb_slice joined(struct rb_arena *arena, const struct rb_js_source_
 
 static void put_hash(struct rb_writer *out, struct rb_slice before, struct rb_slice text)
 {
-    char hash[9];
-    rb_js_source_hash(text, hash);
+    char hash[RB_JS_SHORT_HASH_LEN + 1];
+    (void)rb_js_short_hash(text, hash);
     rb_write_slice(out, before);
-    rb_write_slice(out, rb_slice_of(hash, 8));
+    rb_write_slice(out, rb_slice_of(hash, RB_JS_SHORT_HASH_LEN));
 }
 
 static bool make_key(struct rb_js_source *source)
