@@ -25,6 +25,7 @@ fuzz_targets = {
   'gojson': [lib_proto, dep_jansson],
   's2': lib_proto,
   'archive': lib_js,
+  'natsstore': [lib_js, dep_jansson],
   'js_doc': lib_js,
   'js_api': lib_js_rig_real,
   'peers': voters_world,

@@ -1,0 +1,282 @@
+/* files.c - files and folders of nats-server's store, and their fingerprints. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <fts.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <xxhash.h>
+
+#include "js/natsstore/natsstore_inside.h"
+
+#define FILE_BYTES_MAX (UINT64_C(1) << 30)
+#define DIRECT_BYTES_MIN (UINT64_C(1) << 20)
+
+bool rb_natsstore_print(char *out, size_t cap, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(out, cap, format, args);
+    va_end(args);
+    return false;
+}
+
+static int read_all(int fd, struct rb_out *out)
+{
+    struct stat found;
+    if (fstat(fd, &found) != 0) {
+        return errno;
+    }
+    if (!S_ISREG(found.st_mode) || (uint64_t)found.st_size > FILE_BYTES_MAX) {
+        return S_ISREG(found.st_mode) ? EFBIG : EINVAL;
+    }
+    const size_t size = (size_t)found.st_size;
+    if (!rb_out_reserve(out, size + 1)) {
+        return ENOMEM;
+    }
+    while (out->len < size) {
+        const ssize_t got = read(fd, out->bytes + out->len, size - out->len);
+        if (got == 0) {
+            break;
+        }
+        if (got < 0 && errno != EINTR) {
+            return errno;
+        }
+        out->len += got > 0 ? (size_t)got : 0;
+    }
+    return 0;
+}
+
+int rb_natsstore_load(const char *directory, const char *name, struct rb_out *out)
+{
+    char path[PATH_MAX];
+    RB_NATSSTORE_PRINT(path, "%s/%s", directory, name);
+    out->len = 0;
+    out->failed = false;
+    const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (fd < 0) {
+        return errno;
+    }
+    const int result = read_all(fd, out);
+    (void)close(fd);
+    return result;
+}
+
+/* False: the file is small, or cannot be read that way. */
+static bool read_direct(int fd, struct rb_out *room, size_t *ret_at)
+{
+    struct stat found;
+    if (fstat(fd, &found) != 0 || (uint64_t)found.st_size < DIRECT_BYTES_MIN ||
+        (uint64_t)found.st_size > FILE_BYTES_MAX) {
+        return false;
+    }
+    const size_t size = (size_t)found.st_size, pages = size / RB_BLOCK_ALIGN + 1;
+    if (!rb_out_reserve(room, (pages + 1) * RB_BLOCK_ALIGN)) {
+        return false;
+    }
+    *ret_at = -(uintptr_t)room->bytes % RB_BLOCK_ALIGN;
+    room->len = *ret_at + size;
+    return read(fd, room->bytes + *ret_at, pages * RB_BLOCK_ALIGN) == found.st_size;
+}
+
+int rb_natsstore_load_block(const char *directory, const char *name, struct rb_out *room,
+                            size_t *ret_at)
+{
+    char path[PATH_MAX];
+    RB_NATSSTORE_PRINT(path, "%s/%s", directory, name);
+    room->len = 0;
+    const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_DIRECT);
+    const bool whole = fd >= 0 && read_direct(fd, room, ret_at);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    *ret_at = whole ? *ret_at : 0;
+    return whole ? 0 : rb_natsstore_load(directory, name, room);
+}
+
+bool rb_natsstore_exists(const char *directory, const char *name)
+{
+    char path[PATH_MAX];
+    RB_NATSSTORE_PRINT(path, "%s/%s", directory, name);
+    return access(path, F_OK) == 0;
+}
+
+static int is_visible(const struct dirent *entry)
+{
+    return entry->d_name[0] != '.';
+}
+
+static int by_name(const struct dirent **a, const struct dirent **b)
+{
+    return strcmp((*a)->d_name, (*b)->d_name);
+}
+
+json_t *rb_natsstore_list(const char *directory, const char *name)
+{
+    char path[PATH_MAX];
+    struct dirent **entries;
+    RB_NATSSTORE_PRINT(path, "%s/%s", directory, name);
+    const int count = scandir(path, &entries, is_visible, by_name);
+    if (count < 0) {
+        return NULL;
+    }
+    json_t *names = json_array();
+    bool whole = names != NULL;
+    for (int i = 0; i < count; i++) {
+        whole = whole && json_array_append_new(names, json_string_nocheck(entries[i]->d_name)) == 0;
+        free(entries[i]);
+    }
+    free((void *)entries);
+    if (!whole) {
+        json_decref(names);
+        errno = ENOMEM;
+        return NULL;
+    }
+    return names;
+}
+
+bool rb_natsstore_sum_holds(const char *name, struct rb_slice file)
+{
+    struct rb_highway hash;
+    if (file.len < 8) {
+        return false;
+    }
+    struct rb_reader sum = rb_reader_over(rb_slice_of(file.ptr + file.len - 8, 8));
+    rb_archive_key(&hash, name);
+    rb_highway_add(&hash, rb_slice_of(file.ptr, file.len - 8));
+    return rb_highway_end(&hash) == rb_read_u64(&sum);
+}
+
+/* ---- fingerprints ---- */
+
+static bool ends_with(const char *name, const char *end)
+{
+    const size_t len = strlen(name), end_len = strlen(end);
+    return len >= end_len && strcmp(name + len - end_len, end) == 0;
+}
+
+/* Blocks grow or shrink with each change of messages. Files that nats-server writes anew at each stop do not count. */
+static uint64_t print_of(const FTSENT *file, size_t root_len, struct rb_out *content)
+{
+    const char *name = file->fts_path + root_len;
+    const uint64_t size = (uint64_t)file->fts_statp->st_size;
+    if (size > 0 && (ends_with(name, ".blk") || strstr(name, "/snapshots/snap.") == name)) {
+        return XXH3_64bits_withSeed(name, strlen(name), size);
+    }
+    if (size > 0 && (ends_with(name, "/o.dat") || ends_with(name, "/meta.sum"))) {
+        (void)rb_natsstore_load(file->fts_path[0] == '/' ? "" : ".", file->fts_path, content);
+        return XXH3_64bits_withSeed(name, strlen(name), XXH3_64bits(content->bytes, content->len));
+    }
+    return 0;
+}
+
+static bool cannot_read(const char *path, int number, char error[RB_NATSSTORE_ERROR_MAX])
+{
+    return RB_NATSSTORE_FAIL(
+        error, "cannot read \"%s\", which may belong to a store of nats-server: %s%s", path,
+        strerror(number),
+        number == EACCES ? "; run ringbus as the same user, or let its user read the store" : "");
+}
+
+static bool add_folder(json_t *folders, const struct rb_natsstore *store, const char *name,
+                       char error[RB_NATSSTORE_ERROR_MAX])
+{
+    char path[PATH_MAX];
+    char *const roots[] = { path, NULL };
+    struct rb_out content = { .budget = NULL };
+    uint64_t bytes = 0, fingerprint = 0;
+    RB_NATSSTORE_PRINT(path, "%s/%s", store->directory, name);
+    (void)rb_natsstore_goes_on(store);
+    FTS *walk = fts_open(roots, FTS_LOGICAL | FTS_NOCHDIR, NULL);
+    bool good = walk != NULL || cannot_read(path, errno, error);
+    for (const FTSENT *file; good && (file = fts_read(walk)) != NULL;) {
+        if (file->fts_info == FTS_DNR || file->fts_info == FTS_ERR || file->fts_info == FTS_NS) {
+            good = file->fts_errno == ENOENT || cannot_read(file->fts_path, file->fts_errno, error);
+        } else if (file->fts_info == FTS_F) {
+            good = eaccess(file->fts_path, R_OK) == 0 || errno == ENOENT ||
+                   cannot_read(file->fts_path, errno, error);
+            bytes += (uint64_t)file->fts_statp->st_size;
+            fingerprint += print_of(file, strlen(path), &content);
+        }
+    }
+    if (walk != NULL) {
+        (void)fts_close(walk);
+    }
+    rb_out_deinit(&content);
+    json_t *folder = json_pack("{sIsI}", "bytes", (json_int_t)bytes, "fingerprint",
+                               (json_int_t)(fingerprint >> 1));
+    return (json_object_set_new_nocheck(folders, name, folder) == 0 ||
+            cannot_read(path, ENOMEM, error)) &&
+           good;
+}
+
+static bool is_number(const char *name)
+{
+    return name[strspn(name, "0123456789")] == '\0';
+}
+
+/* An account may be named like a home, whose stores are named by numbers. */
+static bool is_of_nats(const char *parent, const char *account, const char *name)
+{
+    char path[PATH_MAX];
+    RB_NATSSTORE_PRINT(path, "%s/%s", parent, name);
+    if (is_number(account) && is_number(name)) {
+        return !rb_natsstore_exists(parent, "../log") && rb_natsstore_exists(path, "meta.inf");
+    }
+    return rb_natsstore_exists(path, ".") || errno == EACCES;
+}
+
+bool rb_natsstore_has_account(const char *directory)
+{
+    char name[PATH_MAX];
+    json_t *names = rb_natsstore_list(directory, "streams");
+    bool found = rb_natsstore_exists(directory, "_js_");
+    for (size_t i = 0; !found && i < json_array_size(names); i++) {
+        RB_NATSSTORE_PRINT(name, "streams/%s/meta.inf",
+                           json_string_value(json_array_get(names, i)));
+        found = rb_natsstore_exists(directory, name);
+    }
+    json_decref(names);
+    return found;
+}
+
+static bool add_folders(json_t *folders, const struct rb_natsstore *store, const char *account,
+                        const char *kind, char error[RB_NATSSTORE_ERROR_MAX])
+{
+    char parent[PATH_MAX], name[PATH_MAX];
+    RB_NATSSTORE_PRINT(parent, "%s/%s/%s", store->directory, account, kind);
+    json_t *names = rb_natsstore_list(parent, ".");
+    bool good =
+        names != NULL || errno == ENOENT || errno == ENOTDIR || cannot_read(parent, errno, error);
+    for (size_t i = 0; good && i < json_array_size(names); i++) {
+        const char *own = json_string_value(json_array_get(names, i));
+        RB_NATSSTORE_PRINT(name, "%s/%s/%s", account, kind, own);
+        good = !is_of_nats(parent, account, own) || add_folder(folders, store, name, error);
+    }
+    json_decref(names);
+    return good;
+}
+
+json_t *rb_natsstore_folders(const struct rb_natsstore *store, char error[RB_NATSSTORE_ERROR_MAX])
+{
+    json_t *folders = json_object();
+    json_t *accounts = rb_natsstore_list(store->directory, ".");
+    bool good = accounts != NULL || errno == ENOENT || errno == ENOTDIR ||
+                cannot_read(store->directory, errno, error);
+    for (size_t i = 0; good && i < json_array_size(accounts); i++) {
+        const char *account = json_string_value(json_array_get(accounts, i));
+        good = strcmp(account, "lost+found") == 0 ||
+               (add_folders(folders, store, account, "streams", error) &&
+                add_folders(folders, store, account, "_js_", error));
+    }
+    json_decref(accounts);
+    if (!good) {
+        json_decref(folders);
+        return NULL;
+    }
+    return folders;
+}

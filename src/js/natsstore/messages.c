@@ -1,0 +1,316 @@
+/* messages.c - the messages of one of nats-server's streams.
+ *
+ * Blocks still have removed messages. Two sources say which:
+ * 1. index.db, up to the moment when it was written. It is *current* if nothing was written after it.
+ * 2. Tombstones, which stand in any later block. So the blocks from the index's last one on are read twice.
+ * Messages that a limit removed after the index leave no trace; whoever takes them applies the limits again.
+ */
+#include <errno.h>
+#include <inttypes.h>
+
+#include "js/natsstore/natsstore_inside.h"
+
+#define ARENA_BYTES 2048
+#define DAMAGE_LINES_MAX 20u /* of one stream */
+#define FIRST_EARLY_CHECKS                                                                         \
+    3u /* version of index.db: from 2.12 on a leader checks a message before it logs it */
+
+struct scan {
+    struct rb_natsstore_reading *reading;
+    struct rb_natsstore_blocks blocks;
+    struct rb_archive_index index;
+    bool indexed, current;
+    bool complete; /* the index lists every message that the blocks should have */
+    struct rb_natsstore_gaps unlisted, gone; /* by the index; by tombstones, and a complete index */
+    uint64_t last_seq;                       /* of the last record that is no tombstone */
+    char damage[256];                        /* found since that record; empty: none */
+    uint32_t damage_count;
+    struct rb_out last_headers; /* of the last message, if the stream has atomic batches */
+};
+
+bool rb_natsstore_emit(struct rb_natsstore_reading *reading, enum rb_natsstore_step step,
+                       const struct rb_command *command)
+{
+    struct rb_natsstore_totals *totals = reading->totals;
+    const bool message = step == RB_NATSSTORE_STORED || step == RB_NATSSTORE_LOGGED;
+    if (message) {
+        totals->first_seq = totals->messages++ == 0 ? command->seq : totals->first_seq;
+        totals->bytes += RB_ARCHIVE_RECORD_MIN + command->subject.len + command->text.len +
+                         (command->header_len > 0 ? 4 : 0);
+    }
+    if ((message || command->type == RB_COMMAND_SKIP) && command->seq > totals->last_seq) {
+        totals->last_seq = command->seq;
+    }
+    return reading->sink->take == NULL || reading->sink->take(reading->sink->ctx, step, command);
+}
+
+/* ---- damage ---- */
+
+static void say_damage(struct scan *scan, const char *text)
+{
+    scan->reading->totals->damaged = true;
+    if (scan->damage_count++ < DAMAGE_LINES_MAX) {
+        rb_natsstore_say(scan->reading->store, RB_NATSSTORE_DAMAGED, scan->reading->about, "%s",
+                         text);
+    }
+}
+
+/* Reports the messages between the last record and `seq`, if damage or the index shows that some were there. */
+static void say_lost(struct scan *scan, uint64_t seq)
+{
+    char text[400], lost[96] = "no message is known to be lost";
+    const struct rb_js_stream_config *config = scan->reading->config;
+    const uint64_t first = scan->last_seq + 1, last = seq - 1;
+    const bool expired = first == 1 && (config->max_age > 0 || config->allow_msg_ttl);
+    if (scan->damage[0] == '\0' && (first > last || !scan->complete || expired)) {
+        return;
+    }
+    const uint64_t count =
+        first > last ? 0 : last - first + 1 - rb_natsstore_gaps_count(&scan->gone, first, last);
+    if (count > 0 && first == last) {
+        RB_NATSSTORE_PRINT(lost, "message %" PRIu64 " is lost", first);
+    } else if (count > 0) {
+        RB_NATSSTORE_PRINT(lost, "%s%" PRIu64 " messages from %" PRIu64 " to %" PRIu64 " are lost",
+                           scan->complete ? "" : "up to ", count, first, last);
+    }
+    if (count > 0 || scan->damage[0] != '\0') {
+        RB_NATSSTORE_PRINT(
+            text, "%s; %s",
+            scan->damage[0] != '\0' ? scan->damage : "a block is missing or cut short", lost);
+        say_damage(scan, text);
+    }
+    scan->damage[0] = '\0';
+}
+
+static void take_damage(struct scan *scan, uint32_t index)
+{
+    struct rb_natsstore_blocks *blocks = &scan->blocks;
+    const bool unfinished = blocks->torn && index + 1 == blocks->count &&
+                            (!scan->indexed || scan->last_seq >= scan->index.last_seq);
+    if (unfinished) {
+        rb_natsstore_say(
+            scan->reading->store, RB_NATSSTORE_LEFT_OUT, scan->reading->about,
+            "a record at the end of msgs/%u.blk that nats-server did not finish writing",
+            blocks->numbers[index]);
+    } else if (scan->damage[0] == '\0') {
+        RB_NATSSTORE_PRINT(scan->damage, "msgs/%u.blk: %s", blocks->numbers[index], blocks->why);
+    }
+    blocks->why[0] = '\0';
+}
+
+/* ---- what is gone ---- */
+
+static void read_index(struct scan *scan)
+{
+    const struct rb_natsstore_reading *reading = scan->reading;
+    const int result = rb_natsstore_index_load(reading->store, reading->about, &scan->index);
+    uint64_t first, last;
+    scan->indexed = result == 0;
+    if (result != 0 && result != ENOENT) {
+        rb_natsstore_say(reading->store, RB_NATSSTORE_DAMAGED, reading->about,
+                         "its msgs/index.db cannot be read, so messages that a limit has removed "
+                         "may be back");
+    }
+    while (scan->indexed && rb_archive_index_next(&scan->index, &first, &last)) {
+        rb_natsstore_gaps_add(&scan->unlisted, first, last);
+    }
+    rb_natsstore_gaps_sort(&scan->unlisted);
+}
+
+static bool read_tombstones(struct scan *scan)
+{
+    struct rb_natsstore_blocks *blocks = &scan->blocks;
+    struct rb_archive_record record;
+    uint64_t checksum = 0, highest = 0;
+    for (uint32_t i = 0; i < blocks->count; i++) {
+        if (scan->indexed && blocks->numbers[i] < scan->index.last_block && i + 1 < blocks->count) {
+            continue;
+        }
+        if (!rb_natsstore_block_load(blocks, i)) {
+            return false;
+        }
+        checksum = 0;
+        while (rb_natsstore_block_next(blocks, true, &record)) {
+            checksum = record.checksum;
+            highest = record.seq > highest ? record.seq : highest;
+            if (record.tombstone) {
+                rb_natsstore_gaps_add(&scan->gone, record.seq, record.seq);
+            }
+        }
+    }
+    const uint64_t last_block = blocks->count == 0 ? 0 : blocks->numbers[blocks->count - 1];
+    scan->current =
+        scan->indexed && rb_archive_index_is_current(&scan->index, last_block, checksum);
+    scan->complete = scan->current || (scan->indexed && last_block <= scan->index.last_block &&
+                                       highest < scan->index.last_seq);
+    return true;
+}
+
+/* A replica that was truncated uses sequences again, so an old index says nothing of newer messages. */
+static bool is_gone(struct scan *scan, const struct rb_archive_record *record)
+{
+    return rb_natsstore_gaps_count(&scan->gone, record->seq, record->seq) > 0 ||
+           (rb_natsstore_gaps_count(&scan->unlisted, record->seq, record->seq) > 0 &&
+            (scan->reading->config->num_replicas <= 1 || scan->index.last_ns <= 0 ||
+             record->time_ns <= scan->index.last_ns));
+}
+
+/* ---- messages ---- */
+
+static bool take_record(struct scan *scan, const struct rb_archive_record *record)
+{
+    struct rb_natsstore_reading *reading = scan->reading;
+    if (record->seq > reading->used_seq) {
+        reading->used_seq = record->seq;
+        reading->used_ns = record->time_ns;
+    }
+    if (!record->erased && record->seq > reading->newest_seq) {
+        reading->newest_seq = record->seq;
+        reading->newest_ns = record->time_ns;
+    }
+    if (record->tombstone || record->seq <= scan->last_seq) {
+        return true;
+    }
+    say_lost(scan, record->seq);
+    scan->last_seq = record->seq;
+    if (record->erased || is_gone(scan, record)) {
+        return true;
+    }
+    if (record->subject.len == 0 || record->subject.len > RB_MSGSTORE_SUBJECT_MAX ||
+        record->bytes.len > RB_MSGSTORE_BYTES_MAX) {
+        rb_natsstore_say(reading->store, RB_NATSSTORE_LEFT_OUT, reading->about,
+                         "message %" PRIu64
+                         ": it has no subject, one above %u bytes, or more than 32 MiB",
+                         record->seq, RB_MSGSTORE_SUBJECT_MAX);
+        return true;
+    }
+    if (reading->config->allow_atomic) {
+        scan->last_headers.len = 0;
+        rb_out_put(&scan->last_headers, rb_slice_of(record->text.ptr, record->header_len));
+    }
+    const struct rb_command command = { .type = RB_COMMAND_PUBLISH,
+                                        .flags = RB_COMMAND_KEEP_SEQ | RB_COMMAND_SOURCED,
+                                        .time_ns =
+                                            record->time_ns < 0 ? 0 : (uint64_t)record->time_ns,
+                                        .seq = record->seq,
+                                        .subject = record->subject,
+                                        .text = record->text,
+                                        .header_len = record->header_len };
+    return rb_natsstore_emit(reading, RB_NATSSTORE_STORED, &command);
+}
+
+static bool read_blocks(struct scan *scan)
+{
+    struct rb_natsstore_blocks *blocks = &scan->blocks;
+    struct rb_archive_record record;
+    for (uint32_t i = 0; i < blocks->count; i++) {
+        if (!rb_natsstore_block_load(blocks, i)) {
+            return false;
+        }
+        for (bool more = true; more;) {
+            more = rb_natsstore_block_next(blocks, false, &record);
+            if (blocks->why[0] != '\0') {
+                take_damage(scan, i);
+            }
+            if (more && !take_record(scan, &record)) {
+                return false;
+            }
+        }
+        scan->reading->store->read_bytes += blocks->file_bytes;
+    }
+    return true;
+}
+
+static bool skip_to(struct rb_natsstore_reading *reading, uint64_t seq, int64_t time_ns)
+{
+    const struct rb_command command = { .type = RB_COMMAND_SKIP,
+                                        .seq = seq,
+                                        .time_ns = time_ns < 0 ? 0 : (uint64_t)time_ns };
+    return seq <= reading->totals->last_seq ||
+           rb_natsstore_emit(reading, RB_NATSSTORE_COMMAND, &command);
+}
+
+/* The sequence of a damaged last message stays in use. */
+static uint64_t end_blocks(struct scan *scan)
+{
+    char text[64];
+    uint64_t last_seq = scan->last_seq + (scan->damage[0] != '\0' && !scan->complete);
+    last_seq = scan->indexed && scan->index.last_seq > last_seq ? scan->index.last_seq : last_seq;
+    say_lost(scan, last_seq + 1);
+    if (scan->damage_count > DAMAGE_LINES_MAX) {
+        RB_NATSSTORE_PRINT(text, "and %u more places", scan->damage_count - DAMAGE_LINES_MAX);
+        scan->damage_count = 0;
+        say_damage(scan, text);
+    }
+    return last_seq;
+}
+
+static bool read_folder(struct scan *scan)
+{
+    struct rb_natsstore_reading *reading = scan->reading;
+    const struct rb_js_stream_config *config = reading->config;
+    const int result = rb_natsstore_blocks_open(&scan->blocks, reading->store, reading->folder,
+                                                reading->about.account, reading->about.stream);
+    if (result != 0) {
+        RB_NATSSTORE_PRINT(scan->damage, "msgs: %s", strerror(result));
+    }
+    read_index(scan);
+    if (!read_tombstones(scan)) {
+        return false;
+    }
+    for (uint32_t i = 0; scan->complete && i < scan->unlisted.count; i++) {
+        rb_natsstore_gaps_add(&scan->gone, scan->unlisted.items[i].first,
+                              scan->unlisted.items[i].last);
+    }
+    rb_natsstore_gaps_sort(&scan->gone);
+    if (scan->gone.failed || scan->unlisted.failed) {
+        say_damage(scan, "memory was refused for the list of removed messages, so some are back");
+    }
+    if (!read_blocks(scan)) {
+        return false;
+    }
+    const uint64_t last_seq = end_blocks(scan);
+    reading->totals->at_most = !scan->current && (config->max_msgs > 0 || config->max_bytes > 0 ||
+                                                  config->max_msgs_per_subject > 0);
+    reading->checks_late = !scan->indexed || scan->index.version < FIRST_EARLY_CHECKS;
+    return skip_to(reading, reading->used_seq, reading->used_ns) &&
+           rb_natsstore_read_schedules(reading) && rb_natsstore_read_sources(reading) &&
+           rb_natsstore_finish_batch(reading, rb_out_slice(&scan->last_headers)) &&
+           rb_natsstore_replay(reading) &&
+           skip_to(reading, last_seq, scan->indexed ? scan->index.last_ns : 0);
+}
+
+bool rb_natsstore_read(struct rb_natsstore *store, const json_t *stream,
+                       const struct rb_natsstore_sink *sink, struct rb_natsstore_totals *ret_totals)
+{
+    char why[RB_DOC_ERROR_MAX];
+    struct rb_js_stream_config config;
+    struct rb_arena *arena;
+    struct rb_natsstore_reading reading = { .store = store,
+                                            .stream = stream,
+                                            .about = rb_natsstore_about(stream),
+                                            .config = &config,
+                                            .sink = sink,
+                                            .totals = ret_totals };
+    struct scan scan = { .reading = &reading };
+    *ret_totals = (struct rb_natsstore_totals){ .consumers = json_object_size(
+                                                    json_object_get(stream, "consumers")) };
+    if (!rb_natsstore_flag(stream, "files")) {
+        return true;
+    }
+    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+        return false;
+    }
+    (void)rb_doc_read(arena, &rb_js_stream_config_type,
+                      rb_slice_text(rb_natsstore_text(stream, "config")), false, &config, why);
+    rb_natsstore_stream_folder(store, reading.about, reading.folder);
+    rb_archive_index_init(&scan.index, NULL);
+    const bool goes_on = read_folder(&scan);
+    rb_natsstore_blocks_close(&scan.blocks);
+    rb_archive_index_deinit(&scan.index);
+    rb_natsstore_gaps_deinit(&scan.unlisted);
+    rb_natsstore_gaps_deinit(&scan.gone);
+    rb_out_deinit(&scan.last_headers);
+    rb_arena_destroy(arena);
+    return goes_on;
+}

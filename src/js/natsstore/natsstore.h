@@ -1,0 +1,188 @@
+/* natsstore.h - reads the store directory of nats-server 2.10 to 2.15 (docs/internals/takeover.md).
+ *
+ *   rb_natsstore_folders()   which folders there are, each with a fingerprint
+ *   rb_natsstore_survey()    the *manifest*: streams, consumers and their states, without messages
+ *   rb_natsstore_choose()    from the manifests of all servers: the streams that this one takes
+ *   rb_natsstore_read()      one of those as steps that make the same stream
+ *
+ * 1. Nothing here writes a file.
+ * 2. Calls wait for the disk, so no shard makes them. Several threads may read streams of one store.
+ * 3. Files are input: damage costs what it touches, and the report names it.
+ *
+ * A manifest is a JSON object, so that servers can exchange it:
+ *
+ *   peers, term, index, damaged    of a cluster: ids of its servers, and the end of the meta log
+ *   streams: "<account> <stream>": account, name, created, config (JSON text), consumers
+ *       files: true if this server has its folder;  peers, group: as the meta log has them
+ *       term, index, last_seq, damaged, behind: how complete this replica is
+ *   consumers: "<name>": created, config, state (as in archive_state.h), group, term, index
+ */
+#pragma once
+
+#include <jansson.h>
+#include <limits.h>
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "js/doc/short_hash.h"
+#include "js/group/command.h"
+#include "ringbus/log.h"
+
+#define RB_NATSSTORE_ERROR_MAX 900
+/** The id of a server is the short hash of its name. */
+#define RB_NATSSTORE_ID_LEN RB_JS_SHORT_HASH_LEN
+
+struct rb_natsstore {
+    char directory[PATH_MAX];   /* "<store_dir>/jetstream" */
+    const char *key, *prev_key; /* borrowed; empty: none */
+    uint32_t api_level;         /* the highest that this server knows */
+    bool
+        alone; /* the server is in no cluster: raft logs count only if some stream has several replicas */
+    /** Asked before each folder and block, on the thread that reads. False ends the reading of blocks. May be NULL. */
+    bool (*goes_on)(void *ctx);
+    void *ctx;
+    /* the rest is set here */
+    char
+        raft_directory[PATH_MAX]; /* "<system account>/_js_"; empty: the store of a single server */
+    bool has_replicas;            /* of streams with several */
+    json_t *manifest;             /* NULL: not surveyed */
+    _Atomic uint64_t read_bytes;  /* of streams' blocks, for progress */
+    pthread_mutex_t lock;         /* over `report` */
+    json_t *report;
+};
+
+void rb_natsstore_init(struct rb_natsstore *store);
+void rb_natsstore_deinit(struct rb_natsstore *store);
+
+/* Members of a manifest; empty or 0 if they are missing. */
+static inline const char *rb_natsstore_text(const json_t *object, const char *key)
+{
+    const char *text = json_string_value(json_object_get(object, key));
+    return text == NULL ? "" : text;
+}
+static inline uint64_t rb_natsstore_number(const json_t *object, const char *key)
+{
+    return (uint64_t)json_integer_value(json_object_get(object, key));
+}
+static inline bool rb_natsstore_flag(const json_t *object, const char *key)
+{
+    return json_is_true(json_object_get(object, key));
+}
+
+/** Walks the members of an object, which may be const. Declares `key`. */
+#define RB_NATSSTORE_EACH(key, value, object)                                                      \
+    for (const char *(key) =                                                                       \
+             json_object_iter_key(json_object_iter((json_t *)(uintptr_t)(object)));                \
+         (key) != NULL &&                                                                          \
+         ((value) = json_object_iter_value(json_object_key_to_iter(key))) != NULL;                 \
+         (key) = json_object_iter_key(                                                             \
+             json_object_iter_next((json_t *)(uintptr_t)(object), json_object_key_to_iter(key))))
+
+/* files.c */
+
+/** Prints into out[cap], and cuts what does not fit. Returns false, for functions that fail with that text. */
+__attribute__((format(printf, 3, 4))) bool rb_natsstore_print(char *out, size_t cap,
+                                                              const char *format, ...);
+#define RB_NATSSTORE_PRINT(out, ...) (void)rb_natsstore_print(out, sizeof(out), __VA_ARGS__)
+#define RB_NATSSTORE_FAIL(error, ...) rb_natsstore_print(error, RB_NATSSTORE_ERROR_MAX, __VA_ARGS__)
+/**
+ * Gives an object with a member for each folder of a stream or raft group, named by its path in the store. It has
+ * `bytes`, and a `fingerprint` that changes with messages, settings and consumers, but not when the folder is copied.
+ * NULL: `error` says what cannot be read.
+ */
+json_t *rb_natsstore_folders(const struct rb_natsstore *store, char error[RB_NATSSTORE_ERROR_MAX]);
+/** True if the directory has a stream or a raft group. */
+bool rb_natsstore_has_account(const char *directory);
+
+/* survey.c */
+
+/**
+ * Sets store->manifest from those folders. False: the store must not be taken over, because of a wrong key, an unknown
+ * version, or a file that may not be read.
+ */
+bool rb_natsstore_survey(struct rb_natsstore *store, const json_t *folders,
+                         char error[RB_NATSSTORE_ERROR_MAX]);
+
+/* room.c */
+
+/** True if the streams that this server has would fit into `free_bytes`. Else *ret_bytes is what they need. */
+bool rb_natsstore_fits(struct rb_natsstore *store, uint64_t free_bytes, uint64_t *ret_bytes);
+
+/* choose.c */
+
+/** Reads all replicas, and notes in the manifest how complete each is. False: goes_on() has ended that. */
+bool rb_natsstore_rate(struct rb_natsstore *store);
+/**
+ * `manifests` has those of the servers by their ids, this server's too, each with the server's name as `server`. Gives
+ * the ids of the servers whose manifests are missing, as an array.
+ */
+json_t *rb_natsstore_missing(const json_t *manifests, const char *own_id);
+/**
+ * Gives the streams that this server takes, as an array. Each server comes to the same result from the same manifests.
+ * `manifests` NULL: the store's own is the only one.
+ */
+json_t *rb_natsstore_choose(struct rb_natsstore *store, const json_t *manifests,
+                            const char *own_id);
+
+/* messages.c */
+
+enum rb_natsstore_step {
+    /** A message that the stream had stored: a PUBLISH command. */
+    RB_NATSSTORE_STORED,
+    /**
+     * A message as it was published, which only the raft log or an atomic batch has. `seq` holds if the stream refuses
+     * none of these; `value` is 1 if it may refuse this one.
+     */
+    RB_NATSSTORE_LOGGED,
+    /** A DELETE, PURGE or SKIP command. */
+    RB_NATSSTORE_COMMAND,
+    /** The schedule on `subject`, whose message is `seq`, is not due before `time_ns`. */
+    RB_NATSSTORE_SCHEDULE,
+    /** A source: `subject` names it, `seq` is its position, `text` the origin's identity; `value` 1: no message is newer. */
+    RB_NATSSTORE_SOURCE,
+};
+struct rb_natsstore_totals {
+    uint64_t messages, bytes, first_seq, last_seq, consumers;
+    bool at_most; /* limits, or entries of the raft log, may remove some of those messages */
+    uint64_t term, index; /* of the last entry in its raft log */
+    bool damaged;
+    bool behind; /* the replica lacks messages that its raft log has dropped */
+};
+struct rb_natsstore_sink {
+    /** False ends the reading. NULL: messages are only counted. */
+    bool (*take)(void *ctx, enum rb_natsstore_step step, const struct rb_command *command);
+    void *ctx;
+};
+/** Reads a stream of a manifest, checks each record, and reports damage. False: the sink or goes_on() has ended that. */
+bool rb_natsstore_read(struct rb_natsstore *store, const json_t *stream,
+                       const struct rb_natsstore_sink *sink,
+                       struct rb_natsstore_totals *ret_totals);
+
+/* report.c */
+
+enum rb_natsstore_verdict {
+    RB_NATSSTORE_TAKEN,
+    RB_NATSSTORE_ELSEWHERE, /* another server takes the stream */
+    RB_NATSSTORE_DAMAGED,
+    RB_NATSSTORE_LEFT_OUT,
+    RB_NATSSTORE_VERDICTS
+};
+/** What a line of the report is about. */
+struct rb_natsstore_about {
+    const char *account, *stream;
+    const char *consumer; /* NULL: the stream */
+};
+static inline struct rb_natsstore_about rb_natsstore_about(const json_t *stream)
+{
+    return (struct rb_natsstore_about){ rb_natsstore_text(stream, "account"),
+                                        rb_natsstore_text(stream, "name"), NULL };
+}
+/** Adds a line to the report, unless it has that one. Any thread. */
+__attribute__((format(printf, 4, 5))) void rb_natsstore_say(struct rb_natsstore *store,
+                                                            enum rb_natsstore_verdict verdict,
+                                                            struct rb_natsstore_about about,
+                                                            const char *format, ...);
+void rb_natsstore_say_taken(struct rb_natsstore *store, struct rb_natsstore_about about,
+                            const struct rb_natsstore_totals *totals);
+/** Logs the lines, each behind `prefix`, and their sums. True: nothing is damaged or left out. */
+bool rb_natsstore_log_report(struct rb_natsstore *store, struct rb_log *log, const char *prefix);
