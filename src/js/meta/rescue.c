@@ -246,6 +246,8 @@ void rb_js_rescue_tend(struct rb_js_meta *meta)
     rescue->lacking[0] = '\0';
     if (stream == NULL || meta->identity.phase != RB_JS_IDENTITY_KNOWN || meta->form->removed ||
         meta->doubted || rb_js_stream_group_number(stream) != meta->identity.cluster) {
+        rescue->told_ns =
+            now_ns + PATIENCE_NS; /* servers that found a cluster late need that long, too */
         return;
     }
     if (rb_js_meta_leader(meta, stream) != 0) {
