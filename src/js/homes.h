@@ -8,6 +8,8 @@
 #include "js/catalog.h"
 #include "js/replica/peers.h"
 
+struct rb_js_takeover;
+
 struct rb_js_homes_options {
     uint32_t shard_count, home_count; /* the second includes those that retire */
     bool clustered;
@@ -36,7 +38,9 @@ struct rb_js_homes {
     _Atomic bool raised; /* the cluster's version (meta/version.c) */
     _Atomic bool forgot; /* damage or an old backup may have made some home forget a replica */
     _Atomic bool pinned; /* at the start, the cluster's version was not raised */
-    _Atomic bool told_of_loss; /* home/siblings.c */
+    _Atomic bool told_of_loss;       /* home/siblings.c */
+    struct rb_js_takeover *takeover; /* NULL: there is no store of nats-server */
+    _Atomic bool takes_over;         /* the meta group may lack streams of that store */
     struct rb_js_server_logs logs;
 };
 

@@ -20,6 +20,7 @@
  * 6. The others may have left a request to a leader that has lost the lead meanwhile. That one answers with
  *    E10008, late enough for an answer of the next leader to come first, or when it ends.
  * 7. The home that has the replica decides for its server. It may have a record before or after the account's home.
+ * 8. While a server takes over a store of nats-server, the meta leader lets requests wait: it does not know all streams yet.
  */
 #include <string.h>
 
@@ -73,8 +74,9 @@ static enum verdict of_meta(const struct rb_js_request *request)
 {
     const struct rb_js *js = request->js;
     const struct rb_js_meta_status *status = rb_js_meta_status_of(js);
-    if (rb_js_meta_leads(js)) {
-        return OURS;
+    if (rb_js_meta_leads(js)) { /* rule 8 */
+        bool of_streams = (request->endpoint->flags & RB_JS_SYSTEM_ONLY) == 0;
+        return of_streams && rb_js_server_taking_over(rb_js_meta_servers(js)) != NULL ? SOON : OURS;
     }
     if (status->leads || rb_slice_equal(rb_slice_text(status->leader), js->settings->server_name)) {
         return SOON;

@@ -17,6 +17,7 @@
 #include "js/meta/meta.h"
 #include "js/snapshot/snapshots.h"
 #include "js/stream/stream_inside.h"
+#include "js/takeover/takeover.h"
 #include "ringbus/check.h"
 
 #define BEGUN_MAX 64u /* streams whose checkpoints are written, or stores closed, at a time */
@@ -314,6 +315,7 @@ void rb_js_destroy(struct rb_js *js)
     for (struct rb_list *link; (link = rb_list_pop(&js->accounts)) != NULL;) {
         rb_js_account_free(RB_CONTAINER(link, struct rb_js_account, link));
     }
+    rb_js_takeover_end(js);
     rb_js_api_abandon(js);
     rb_js_calls_deinit(js);
     rb_js_meta_destroy(js);

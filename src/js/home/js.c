@@ -17,6 +17,7 @@
 #include "js/snapshot/snapshots.h"
 #include "js/stream/barrier.h"
 #include "js/stream/stream_inside.h"
+#include "js/takeover/takeover.h"
 #include "ringbus/check.h"
 
 #define CACHE_BYTES (64u << 20)
@@ -326,6 +327,7 @@ bool rb_js_turn(struct rb_js *js)
     rb_js_room_open(js, true);
     worked |= rb_js_meta_turn(js);
     rb_js_room_open(js, false);
+    worked |= rb_js_takeover_turn(js);
     worked |= rb_js_calls_turn(js);
     rb_js_room_open(js, true);
     worked |= turn_groups(js);
@@ -374,6 +376,8 @@ uint64_t rb_js_due(struct rb_js *js)
     due = others_due < due ? others_due : due;
     uint64_t meta_due = rb_js_meta_due(js);
     due = meta_due < due ? meta_due : due;
+    uint64_t takeover_due = rb_js_takeover_due(js);
+    due = takeover_due < due ? takeover_due : due;
     uint64_t brakes_due = rb_js_brakes_due(js);
     due = brakes_due < due ? brakes_due : due;
     uint64_t barriers_due = rb_js_barriers_due(js);
@@ -414,6 +418,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     rb_list_init(&js->accounts);
     rb_js_notes_init(js);
     js->notes.take[RB_JS_NOTE_API] = rb_js_control_note;
+    js->notes.take[RB_JS_NOTE_TAKEOVER] = rb_js_takeover_note;
     rb_list_init(&js->groups_ready);
     rb_list_init(&js->ready);
     rb_list_init(&js->braking);

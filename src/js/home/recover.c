@@ -26,6 +26,7 @@
 #include "js/home/home_inside.h"
 #include "js/meta/meta.h"
 #include "js/stream/stream_inside.h"
+#include "js/takeover/takeover.h"
 #include "ringbus/check.h"
 
 #define JOBS_MAX 8u
@@ -284,7 +285,8 @@ static void expire_all(struct rb_js *js)
         for (struct rb_list *link = own->streams.next; link != &own->streams; link = link->next) {
             struct rb_js_stream *stream = RB_CONTAINER(link, struct rb_js_stream, link);
             if (stream->phase == RB_JS_STREAM_OPENING && start->damages == 0 &&
-                !half_restored(stream) && rb_js_stream_expire_first(stream, expired)) {
+                !half_restored(stream) && !rb_js_takeover_left(stream) &&
+                rb_js_stream_expire_first(stream, expired)) {
                 start->expiring++;
             }
         }
@@ -301,6 +303,10 @@ static void finish(struct rb_js *js)
         for (struct rb_list *link = own->streams.next, *next; link != &own->streams; link = next) {
             struct rb_js_stream *stream = RB_CONTAINER(link, struct rb_js_stream, link);
             next = link->next;
+            if (rb_js_takeover_left(stream)) {
+                rb_js_stream_drop(stream);
+                continue;
+            }
             streams += !own->hidden;
             if (stream->phase == RB_JS_STREAM_OPENING && half_restored(stream)) {
                 drop_half_restored(stream);

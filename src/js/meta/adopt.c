@@ -7,7 +7,8 @@
  *    Others with a number belonged to a group of the cluster, and stay as they are.
  * 2. The account's home on both servers compares the stream with those of the cluster: the first one to see what others
  *    have proposed, the second one because of what is not decided yet.
- * 3. A note may be lost. Streams without a record are told of in each round. */
+ * 3. After a take-over clients wait for the records, so rounds and offers follow each other faster.
+ * 4. A note may be lost. Streams without a record are told of in each round. */
 #include <string.h>
 
 #include "js/meta/assign_inside.h"
@@ -21,6 +22,7 @@
 #define ARENA_BYTES 4096
 #define ROUND_NS UINT64_C(5000000000)
 #define NEXT_NS UINT64_C(20000000) /* between two streams that are offered */
+#define HURRY 50u
 
 /* ---- the cluster's streams ---- */
 
@@ -55,6 +57,26 @@ void rb_js_conflict(struct rb_js_stream *stream, const char *why)
 
 /* ---- the home that validates ---- */
 
+/* A stream of a nats-server cluster has more replicas. If there are too few servers now, replace.c adds them later. */
+static void add_members(const struct rb_js *js, struct rb_js_meta_record *doc,
+                        struct rb_slice items[RB_JS_MEMBERS_MAX])
+{
+    const struct rb_js_servers *servers = rb_js_meta_servers(js);
+    const struct rb_js_place place = { .config = &doc->config,
+                                       .cluster =
+                                           rb_js_cluster_of(servers, doc, js->settings->cluster),
+                                       .keep = &doc->members,
+                                       .replicas_max = js->settings->replicas_max,
+                                       .unique_tag = js->settings->unique_tag };
+    struct rb_doc_strings members = { items, 0 };
+    struct rb_js_error ignored;
+    if (doc->config.num_replicas > 1 && doc->config.num_replicas <= RB_JS_MEMBERS_MAX &&
+        rb_js_place(&place, servers->items, servers->count, &members, &ignored) &&
+        rb_js_is_among(&members, doc->preferred)) {
+        doc->members = members;
+    }
+}
+
 /* An error is not told: the other home asks again. */
 static void propose(struct rb_js_account *account, struct rb_arena *arena,
                     struct rb_js_meta_record *doc, uint64_t node)
@@ -66,6 +88,8 @@ static void propose(struct rb_js_account *account, struct rb_arena *arena,
         doc->members = (struct rb_doc_strings){ &name, 1 };
         doc->preferred = name;
         doc->first = rb_js_first_members(arena, account->ledger->name, &doc->members, server, 1);
+        struct rb_slice items[RB_JS_MEMBERS_MAX];
+        add_members(account->js, doc, items);
         if (doc->first.len > 0) {
             (void)!rb_js_meta_propose(account, doc, NULL);
         }
@@ -191,8 +215,10 @@ static bool look(struct rb_js_meta *meta, struct rb_js_account *account, uint32_
             rb_js_assign_remove(stream, false, RB_JS_WAS_DELETED, &own->change);
             return true;
         }
+        own->all_listed &= assignment == NULL || assignment->version != 0;
         if (is_unknown(stream, server) && !rb_js_listed_no_more(stream)) {
-            own->due_ns = meta->js->now_ns + NEXT_NS;
+            own->all_listed = false;
+            own->due_ns = meta->js->now_ns + NEXT_NS / (meta->js->awaits_records ? HURRY : 1);
             offer(meta, stream);
             return true;
         }
@@ -207,15 +233,22 @@ void rb_js_adopt_turn(struct rb_js_meta *meta)
 {
     struct rb_js_adopts *own = &meta->adopts;
     uint32_t left = LOOKED_MAX;
+    if (meta->js->awaits_records && own->due_ns > meta->js->now_ns + ROUND_NS / HURRY) {
+        own->due_ns = meta->js->now_ns + ROUND_NS / HURRY;
+    }
     if (!meta->current || !rb_list_empty(&meta->untold) || meta->js->now_ns < own->due_ns) {
         return;
     }
     own->due_ns = meta->js->now_ns + (own->removing ? NEXT_NS : 0);
     while (left > 0 && own->due_ns <= meta->js->now_ns) {
-        own->account = own->account != NULL ? own->account : meta->js->accounts.next;
+        if (own->account == NULL) {
+            own->account = meta->js->accounts.next;
+            own->all_listed = meta->js->awaits_records;
+        }
         if (own->account == &meta->js->accounts) { /* a round is over */
             own->account = NULL;
-            own->due_ns = meta->js->now_ns + ROUND_NS;
+            meta->js->awaits_records &= !own->all_listed;
+            own->due_ns = meta->js->now_ns + ROUND_NS / (meta->js->awaits_records ? HURRY : 1);
         } else if (!look(meta, RB_CONTAINER(own->account, struct rb_js_account, link), &left)) {
             own->account = own->account->next;
             own->name_len = 0;

@@ -31,9 +31,9 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u64(&writer, facts->cluster);
     rb_write_u64(&writer, facts->term);
     rb_write_u64(&writer, facts->records);
-    rb_write_u8(&writer,
-                (uint8_t)(facts->complete | facts->ends << 1 | facts->votes << 2 |
-                          facts->rescues << 3 | server->lame_duck << 4 | server->raised << 5));
+    rb_write_u8(&writer, (uint8_t)(facts->complete | facts->ends << 1 | facts->votes << 2 |
+                                   facts->rescues << 3 | server->lame_duck << 4 |
+                                   server->raised << 5 | server->takes_over << 6));
     rb_write_u64(&writer, (uint64_t)server->storage_max);
     rb_write_u64(&writer, (uint64_t)server->storage_used);
     rb_write_u64(&writer, (uint64_t)server->storage_reserved);
@@ -104,6 +104,7 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
     facts.rescues = (flags & 8) != 0;
     server->lame_duck = (flags & 16) != 0;
     server->raised = (flags & 32) != 0;
+    server->takes_over = (flags & 64) != 0;
     server->storage_max = (int64_t)rb_read_u64(&reader);
     server->storage_used = (int64_t)rb_read_u64(&reader);
     server->storage_reserved = (int64_t)rb_read_u64(&reader);

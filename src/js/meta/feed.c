@@ -331,6 +331,17 @@ const struct rb_js_server *rb_js_server_numbered(const struct rb_js_servers *ser
     return NULL;
 }
 
+const struct rb_js_server *rb_js_server_taking_over(const struct rb_js_servers *servers)
+{
+    for (uint32_t i = 0; i < servers->count; i++) {
+        const struct rb_js_server *server = &servers->items[i];
+        if (server->takes_over && (server->online || server->member)) {
+            return server;
+        }
+    }
+    return NULL;
+}
+
 static void copy_servers(struct rb_js_view *to, const struct rb_js_view *from)
 {
     to->gone = from->gone;

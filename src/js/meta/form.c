@@ -128,6 +128,7 @@ static void learn_own(struct rb_js_meta *meta)
     (void)snprintf(server->id, sizeof(server->id), "%.*s", RB_S_ARG(js->settings->server_id));
     (void)snprintf(server->cluster, sizeof(server->cluster), "%.*s",
                    RB_S_ARG(js->settings->cluster));
+    server->takes_over = js->homes->takes_over;
     server->storage_max = js->settings->max_storage;
     server->storage_used = count_of(&js->shared->storage);
     server->storage_reserved = count_of(&js->shared->reserved_storage);
@@ -473,7 +474,8 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     struct rb_js_meta_form *form = meta->form;
     uint64_t now_ns = meta->js->now_ns;
     offer_all(meta);
-    if (now_ns < form->due_ns && form->own.server.lame_duck == rb_js_leaves(meta->js)) {
+    if (now_ns < form->due_ns && form->own.server.lame_duck == rb_js_leaves(meta->js) &&
+        form->own.server.takes_over == meta->js->homes->takes_over) {
         return false;
     }
     form->due_ns = now_ns + PERIOD_NS;

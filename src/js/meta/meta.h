@@ -31,6 +31,7 @@ struct rb_js_server {
     bool online;               /* heard of lately, and not about to end */
     bool empties;              /* it gets no new replicas: rb_js_meta_empty() */
     bool lame_duck;    /* it gets no leads, and new replicas only as one that is offline does */
+    bool takes_over;   /* it has streams of nats-server that the meta group may lack */
     bool member;       /* of the meta group */
     bool current;      /* has all records; only the leader knows it of others */
     uint64_t lag;      /* records that it lacks; likewise */
@@ -60,6 +61,8 @@ const struct rb_js_server *rb_js_server_named(const struct rb_js_servers *server
                                               struct rb_slice name);
 const struct rb_js_server *rb_js_server_numbered(const struct rb_js_servers *servers,
                                                  uint64_t number);
+/** A server that takes over a store of nats-server; NULL: there is none. */
+const struct rb_js_server *rb_js_server_taking_over(const struct rb_js_servers *servers);
 /** Returns the name of the cluster in which a stream is to be; `otherwise` if no member is known. */
 struct rb_slice rb_js_cluster_of(const struct rb_js_servers *servers,
                                  const struct rb_js_meta_record *doc, struct rb_slice otherwise);

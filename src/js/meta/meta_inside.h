@@ -447,7 +447,8 @@ struct rb_js_adopts {
     struct rb_list *account; /* in js->accounts, which only grows; NULL: a round begins */
     uint32_t name_len;
     uint8_t name[RB_JS_NAME_MAX];
-    bool removing; /* `change` is lent */
+    bool all_listed; /* since js->awaits_records was set, this round has found a record for each */
+    bool removing;   /* `change` is lent */
     struct rb_js_change change;
 };
 /** Once a turn. */

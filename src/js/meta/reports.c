@@ -262,7 +262,10 @@ void rb_js_report_take(struct rb_js_meta *meta, struct rb_home_id from, enum rb_
     if (!rb_reader_ok(&reader) || (!for_all && !rb_js_meta_leads(meta->js))) {
         return;
     }
-    struct rb_js_account *account = account_of(meta->js, account_name);
+    /* In operator mode no client may have made this server load the account. */
+    struct rb_js_account *account = kind == RB_JS_META_OWNED
+                                        ? rb_js_account_named(meta->js, account_name)
+                                        : account_of(meta->js, account_name);
     if (account != NULL && kind == RB_JS_META_USAGE) {
         rb_js_remote_usage_take(account, from, number, text);
         return;

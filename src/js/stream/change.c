@@ -178,7 +178,9 @@ static void step_making(struct rb_js_stream *stream)
             stream); /* subscribing thousands of subjects takes a turn of its own */
     } else if (progress->logged && progress->store_ready) {
         begin_store(stream);
-        rb_js_stream_opened(stream);
+        if (!stream->inside->imported) {
+            rb_js_stream_opened(stream);
+        }
         struct rb_js_outcome outcome = { .created = true };
         if (rb_js_stream_leads(stream)) {
             rb_js_advise_stream(stream, "create");

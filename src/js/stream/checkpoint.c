@@ -135,7 +135,8 @@ static void start(struct rb_js_stream *stream)
 static bool has_state_to_save(const struct rb_js_stream *stream)
 {
     return stream->store != NULL &&
-           (stream->phase == RB_JS_STREAM_SERVING || stream->inside->leaves);
+           (stream->phase == RB_JS_STREAM_SERVING || stream->inside->leaves ||
+            (stream->phase == RB_JS_STREAM_OPENING && stream->inside->imported));
 }
 
 static bool run(struct rb_chore *chore, uint32_t steps)

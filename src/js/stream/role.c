@@ -127,7 +127,8 @@ void rb_js_stream_opened(struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
     stream->phase = RB_JS_STREAM_SERVING;
-    stream->unconfirmed = js->start != NULL && js->meta != NULL && !stream->account->hidden;
+    stream->unconfirmed = (js->start != NULL || stream->inside->imported) && js->meta != NULL &&
+                          !stream->account->hidden;
     js->api.tell_state(stream->account, stream->name);
     rb_js_stream_settle(stream);
     if (stream->replicated) {

@@ -458,12 +458,14 @@ bool rb_js_schedule_begin(struct rb_js_stream *stream, const struct rb_command *
     return true;
 }
 
-/* Applies the headers about the schedule that produced a message, or that the message ends. */
-static void follow(struct rb_js_stream *stream, const struct rb_js_headers *headers)
+void rb_js_schedule_follow(struct rb_js_stream *stream, const struct rb_js_headers *headers)
 {
     char error[RB_GO_TIME_ERROR_MAX];
     int64_t next_ns;
-    struct rb_js_schedule *schedule = find(stream, headers->value[RB_JS_H_SCHEDULER]);
+    bool names = rb_js_headers_has(headers, RB_JS_H_SCHEDULER) &&
+                 rb_js_headers_has(headers, RB_JS_H_SCHEDULE_NEXT);
+    struct rb_js_schedule *schedule =
+        names ? find(stream, headers->value[RB_JS_H_SCHEDULER]) : NULL;
     if (schedule == NULL) {
         return;
     }
@@ -475,6 +477,15 @@ static void follow(struct rb_js_stream *stream, const struct rb_js_headers *head
                schedule->next_ns != REPLACED) {
         schedule->next_ns = (uint64_t)next_ns;
         arm(schedule, 0);
+    }
+}
+
+void rb_js_schedule_delay(struct rb_js_stream *stream, struct rb_slice subject, uint64_t seq,
+                          uint64_t next_ns)
+{
+    struct rb_js_schedule *schedule = find(stream, subject);
+    if (schedule != NULL && schedule->seq == seq && next_ns > schedule->next_ns) {
+        schedule->next_ns = next_ns;
     }
 }
 
@@ -506,9 +517,8 @@ void rb_js_schedule_end(struct rb_js_stream *stream, struct rb_js_scheduled *sch
             }
         } else {
             replace(stream, command->subject);
-            if (!kept && rb_js_headers_has(&headers, RB_JS_H_SCHEDULER) &&
-                rb_js_headers_has(&headers, RB_JS_H_SCHEDULE_NEXT)) {
-                follow(stream, &headers);
+            if (!kept) {
+                rb_js_schedule_follow(stream, &headers);
             }
         }
     }

@@ -66,6 +66,11 @@ bool rb_js_schedule_begin(struct rb_js_stream *stream, const struct rb_command *
 /** Call after the attempt to store the message (`outcome`): schedules begin, go on and end. */
 void rb_js_schedule_end(struct rb_js_stream *stream, struct rb_js_scheduled *scheduled,
                         struct rb_js_outcome *outcome);
+/** Applies the headers about the schedule that produced a message, or that the message ends. end() does that, unless the message keeps its sequence. */
+void rb_js_schedule_follow(struct rb_js_stream *stream, const struct rb_js_headers *headers);
+/** For a stream that does not lead yet: the schedule with the message `seq` is not due before `next_ns`. */
+void rb_js_schedule_delay(struct rb_js_stream *stream, struct rb_slice subject, uint64_t seq,
+                          uint64_t next_ns);
 /** True if a message that a schedule produced belongs to the schedule in force. */
 bool rb_js_schedule_is(const struct rb_js_stream *stream, const struct rb_js_headers *headers,
                        uint64_t seq);

@@ -170,6 +170,7 @@ struct rb_js_parts {
 struct rb_js_stream_inside {
     bool damaged;                    /* the store reported damage since it was opened */
     bool leaves;                     /* home/move.c has the stream */
+    bool imported;                   /* takeover/import.c fills it before it opens */
     struct rb_js_location *location; /* held; NULL: of the meta group */
     uint64_t first_incarnation;      /* to be noted as RB_JS_STATE_FIRST; 0: none */
     bool ends_restore;               /* the next configuration ends a restore: no advisory */

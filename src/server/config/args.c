@@ -89,6 +89,10 @@ static const struct spelling spellings[] = {
     { "jetstream", FLAG_JETSTREAM, KIND_BOOL },
     { "sd", FLAG_STORE_DIR, KIND_TEXT },
     { "store_dir", FLAG_STORE_DIR, KIND_TEXT },
+    { "take-over", FLAG_TAKE_OVER, KIND_TEXT },
+    { "take_over", FLAG_TAKE_OVER, KIND_TEXT },
+    { "check-store", FLAG_CHECK_STORE, KIND_TEXT },
+    { "check_store", FLAG_CHECK_STORE, KIND_TEXT },
     { "profile", FLAG_UNSUPPORTED, KIND_INT },
     { "sl", FLAG_SIGNAL, KIND_TEXT },
     { "signal", FLAG_SIGNAL, KIND_TEXT },
@@ -148,6 +152,9 @@ static const char usage_text[] =
     "    -js, --jetstream                 Streams and consumers\n"
     "    -sd, --store_dir <dir>           Where they are kept (default: nats in the temporary "
     "directory)\n"
+    "        --take-over <dir>            Add the streams in this store_dir of a nats-server\n"
+    "        --check-store <dir>          Report what a take-over would find there, and exit;\n"
+    "                                     an encrypted store needs -c. Exit code 2: some is lost\n"
     "\n"
     "Cluster Options:\n"
     "        --cluster, --cluster_listen <url>  Address for other servers, and what they must "

@@ -223,6 +223,7 @@ static bool lay_flags(struct rb_args *args, struct rb_config *config)
            LAY_TEXT(FLAG_PID, "pid", pid_file) && LAY_TEXT(FLAG_LOG, "log", log_file) &&
            LAY_TEXT(FLAG_REMOTE_SYSLOG, "remote_syslog", remote_syslog) &&
            LAY_TEXT(FLAG_STORE_DIR, "store_dir", jetstream.store_dir) &&
+           LAY_TEXT(FLAG_TAKE_OVER, "take-over", jetstream.take_over) &&
            LAY_TEXT(FLAG_PORTS_DIR, "ports_file_dir", ports_file_dir);
 }
 
@@ -318,6 +319,12 @@ static enum rb_args_action configure_into(struct rb_args *args, struct rb_config
     snprintf(args->output, args->output_cap, "%s%s", error, error[0] != 0 ? "\n" : "");
     if (!finish(args, config)) {
         return RB_ARGS_EXIT_FAIL;
+    }
+    const struct rb_flag_given *store = &args->given[FLAG_CHECK_STORE];
+    if (store->present) {
+        snprintf(args->output, args->output_cap, "%s", store->text);
+        return store->text[0] != 0 ? RB_ARGS_CHECK_STORE
+                                   : rb_args_fail(args, "--check-store needs a directory");
     }
     if (!check_only) {
         return RB_ARGS_RUN;

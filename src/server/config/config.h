@@ -155,11 +155,13 @@ struct rb_config_jetstream {
     char
         store_dir[RB_CONFIG_TEXT_MAX *
                   4]; /* empty: "nats" in the temporary directory; the data is in its "jetstream" */
-    char domain[RB_CONFIG_TEXT_MAX];     /* empty: none */
-    char unique_tag[RB_CONFIG_TEXT_MAX]; /* prefix of tags; empty: none */
-    int64_t max_ha_assets;               /* replicas of streams with several; 0: no limit */
-    int64_t max_memory, max_storage;     /* -1: 75 % of the machine's memory, of the free disk */
-    uint64_t sync_interval_ns;           /* of `lazy` */
+    char
+        take_over[RB_CONFIG_TEXT_MAX * 4]; /* store_dir of a nats-server; empty: nobody has asked */
+    char domain[RB_CONFIG_TEXT_MAX];       /* empty: none */
+    char unique_tag[RB_CONFIG_TEXT_MAX];   /* prefix of tags; empty: none */
+    int64_t max_ha_assets;                 /* replicas of streams with several; 0: no limit */
+    int64_t max_memory, max_storage;       /* -1: 75 % of the machine's memory, of the free disk */
+    uint64_t sync_interval_ns;             /* of `lazy` */
     int64_t max_ack_pending, max_request_batch, duplicate_window_ns; /* 0: no limit */
     /** For a stream without the option; 0: RB_JS_CONSUMERS_MAX, below: no limit. */
     int64_t default_max_consumers;
@@ -290,6 +292,7 @@ enum rb_args_action {
     RB_ARGS_EXIT_RESTART, /* the same with exit 3: --test_reload found that a restart is needed */
     /** `output` is the value of -signal ("cmd" or "cmd=target"): see signal_target.h. */
     RB_ARGS_SIGNAL,
+    RB_ARGS_CHECK_STORE, /* `output` is the directory of --check-store */
     /**
      * As nats-server: prints `output` to stderr, then the string after its NUL (usage, or empty) to
      * stdout, exit 0.

@@ -278,6 +278,7 @@ static const struct rb_option block_options[] = {
     { "enabled enable", FIELD(BOOL, enabled) },
     { "strict", CALL(set_strict) },
     { "store_dir storedir store", CALL(rb_load_store_dir) },
+    { "take_over", FIELD(TEXT, take_over) },
     { "max_memory_store max_mem_store max_mem", CALL(set_max_memory) },
     { "max_file_store max_file", CALL(set_max_storage) },
     { "sync_interval sync", CALL(set_sync) },

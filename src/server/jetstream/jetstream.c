@@ -2,7 +2,7 @@
  *
  *   with keys: CONVERTS (jetstream_keys.h) --all shards have--> OPENED --all shards have-->
  *   RECOVERING --all homes serve--> RECOVERED --all shards have--> RETIRES homes without a shard
- *   --closed--> TELLS: accounts --told, next turn--> SERVES --close--> CLOSING --> closed
+ *   --closed, and no take-over holds the start--> TELLS: accounts --told, next turn--> SERVES --close--> CLOSING --> closed
  *
  * TELLS may take many turns. Interest that the homes add in the last one leaves with its mail;
  * therefore SERVES begins in the next.
@@ -21,6 +21,7 @@
 #include "core/replication.h"
 #include "js/meta/meta.h"
 #include "js/replica/peers.h"
+#include "js/takeover/takeover.h"
 #include "ringbus/check.h"
 #include "server/jetstream/jetstream_keys.h"
 #include "storage/log/wal.h"
@@ -242,7 +243,7 @@ static enum rb_err open_home(struct home *home, rb_jetstream_open_disk open, voi
 {
     struct rb_jetstream *jetstream = home->part->jetstream;
     char path[PATH_BYTES], refused[128] = "";
-    (void)snprintf(path, sizeof(path), "%s/%u", jetstream->directory, home->number);
+    (void)snprintf(path, sizeof(path), "%s/%u", jetstream->homes_directory, home->number);
     enum rb_err err = open(open_ctx, path, &home->disk, refused);
     if (err != RB_OK) {
         (void)snprintf(why, 128, "%.100s", refused[0] != '\0' ? refused : rb_err_text(err));
@@ -329,11 +330,6 @@ void rb_jetstream_arrive(const struct rb_jetstream *jetstream, _Atomic uint32_t 
     }
 }
 
-static void wake_others(struct rb_jetstream_part *part)
-{
-    rb_jetstream_wake_all(part->jetstream);
-}
-
 static void open_converted(struct rb_jetstream_part *part)
 {
     char why[128];
@@ -342,7 +338,7 @@ static void open_converted(struct rb_jetstream_part *part)
         if (open_on_disk(&part->homes[i], why) != RB_OK) {
             part->failed = true;
             rb_jetstream_fail(part->jetstream, why);
-            wake_others(part);
+            rb_jetstream_wake_all(part->jetstream);
             return;
         }
     }
@@ -368,7 +364,7 @@ static bool all_serve(struct rb_jetstream_part *part)
             (void)snprintf(why, sizeof(why), "home %u: %s", part->homes[i].number, js->failure);
             part->failed = true;
             rb_jetstream_fail(part->jetstream, why);
-            wake_others(part);
+            rb_jetstream_wake_all(part->jetstream);
         }
     }
     return serve;
@@ -387,6 +383,7 @@ static void log_progress(struct rb_jetstream_part *part)
         if (progress.len > 0) {
             rb_log_inf(part->jetstream->options.log, "JetStream home %u: %.*s",
                        part->homes[i].number, RB_S_ARG(progress));
+            rb_jetstream_set_progress(part->jetstream, text);
         }
     }
 }
@@ -403,7 +400,7 @@ static bool tell_some(struct rb_chore *chore, uint32_t steps)
         }
     }
     if (part->phase == TELLS) {
-        wake_others(part); /* wakes this shard for its next turn, too */
+        rb_jetstream_wake_all(part->jetstream); /* wakes this shard for its next turn, too */
     }
     return false;
 }
@@ -480,16 +477,20 @@ static bool advance(struct rb_jetstream_part *part)
         if (all_serve(part)) {
             take_frames(part);
             part->phase = RECOVERED;
-            rb_jetstream_arrive(jetstream, &jetstream->recovered_count);
+            if (atomic_fetch_add(&jetstream->recovered_count, 1) + 1 == shards) {
+                rb_jetstream_count_stored(jetstream);
+                jetstream->recovered = true;
+                rb_jetstream_wake_all(part->jetstream);
+            }
         }
         return part->phase == RECOVERED;
     case RECOVERED:
-        if (atomic_load(&jetstream->recovered_count) == shards) {
+        if (jetstream->recovered) {
             part->phase = RETIRES;
         }
         return part->phase == RETIRES;
     case RETIRES:
-        if (retire(part)) {
+        if (retire(part) && !rb_js_takeover_holds(jetstream->takeover)) {
             part->phase = TELLS;
             tell_accounts(part);
         }
@@ -642,6 +643,11 @@ void rb_jetstream_part_destroy(struct rb_jetstream_part *part)
     rb_jetstream_part_destroy_homes(part);
     rb_keying_destroy(part->keying);
     free(part);
+}
+
+bool rb_jetstream_part_settled(const struct rb_jetstream_part *part)
+{
+    return rb_jetstream_ready(part->jetstream);
 }
 
 struct rb_js *rb_jetstream_part_js(const struct rb_jetstream_part *part, uint32_t index)

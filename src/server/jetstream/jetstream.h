@@ -9,12 +9,14 @@
  * 2. A home beyond the number of shards gives its streams to the others at the start (js/homes.h).
  *    Then it is closed, and its directory is removed.
  * 3. Only the homes act before all homes are recovered: then each shard tells its homes of the
- *    accounts, and clients may connect when all have (rb_jetstream_ready).
+ *    accounts, and clients may connect when all have (rb_jetstream_ready). A single server takes over
+ *    a store of nats-server in between.
  */
 #pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <stdio.h>
 
 #include "core/account/account.h"
 #include "ringbus/bounds.h"
@@ -41,6 +43,8 @@ struct rb_jetstream_options {
     struct rb_leaf_table *leaf_table;       /* likewise; NULL only without leaf nodes */
     /** Wakes a shard. Any thread. */
     void (*wake)(void *ctx, uint32_t shard);
+    /** Says how far a long rb_jetstream_create() has come. May be NULL. */
+    void (*progress)(void *ctx, const char *text);
     void *ctx;
     /** The homes' disks are simulated: there is no store directory, and log files are small. */
     bool simulated;
@@ -55,6 +59,8 @@ struct rb_jetstream_options {
 RB_MUST_CHECK enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
                                               struct rb_jetstream **ret_jetstream,
                                               char error[RB_JETSTREAM_ERROR_MAX]);
+/** Ends the threads that would wake shards. NULL is allowed. */
+void rb_jetstream_stop(struct rb_jetstream *jetstream);
 /** Call after every part was destroyed. NULL is allowed. */
 void rb_jetstream_destroy(struct rb_jetstream *jetstream);
 /** "<store_dir>/jetstream". */
@@ -72,6 +78,7 @@ struct rb_jetstream_meta {
     char leader[256];        /* empty: not known */
     bool rescues, set_aside; /* these three as in struct rb_js_meta_status */
     char lacking[320];
+    char taking_over[256]; /* a server that takes over a store of nats-server; empty: none */
     uint32_t size, quorum;
     uint64_t lag;       /* records that this server lacks */
     uint32_t ha_assets; /* streams with several replicas, one of them here */
@@ -80,6 +87,7 @@ struct rb_jetstream_meta {
     struct rb_jetstream_member others[RB_PEERS_MAX];
     uint32_t other_count;
 };
+#define RB_JETSTREAM_PROGRESS_MAX 256
 /** JetStream of the server, as monitoring shows it. */
 struct rb_jetstream_totals {
     struct rb_jetstream_meta meta;
@@ -88,6 +96,7 @@ struct rb_jetstream_totals {
     int64_t max_memory, max_storage;
     uint64_t memory, storage, reserved_memory, reserved_storage, api_total, api_errors;
     uint64_t accounts, streams, consumers, messages; /* accounts: those that may use JetStream */
+    char progress[RB_JETSTREAM_PROGRESS_MAX];        /* of a long start; else empty */
 };
 /** Computes the sums over all shards. `policy`: the one in force. Any thread. */
 void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_policy *policy,
@@ -98,6 +107,20 @@ void rb_jetstream_reload(struct rb_jetstream *jetstream, const struct rb_config 
 bool rb_jetstream_ready(const struct rb_jetstream *jetstream);
 /** True if a home cannot be used; `error` has the reason. Any thread. */
 bool rb_jetstream_failed(struct rb_jetstream *jetstream, char error[RB_JETSTREAM_ERROR_MAX]);
+
+/** Call when the listeners are open, before they accept. False: the server must not serve. */
+RB_MUST_CHECK bool rb_jetstream_listens(struct rb_jetstream *jetstream,
+                                        char error[RB_JETSTREAM_ERROR_MAX]);
+/** True if a long start has got further since the last call; `text` says how far. Any thread. */
+bool rb_jetstream_take_progress(struct rb_jetstream *jetstream,
+                                char text[RB_JETSTREAM_PROGRESS_MAX]);
+
+/**
+ * Prints the report that a take-over of nats-server's store in `directory` would give. Returns the exit code: 0 all would
+ * be taken; 1 the server would not start, and `error` says why; 2 something is damaged or would be left out.
+ */
+int rb_jetstream_check_store(const struct rb_config *config, const char *directory, FILE *out,
+                             char error[RB_JETSTREAM_ERROR_MAX]);
 
 /* ---- of a shard; on its thread ---- */
 
@@ -137,5 +160,7 @@ void rb_jetstream_part_close(struct rb_jetstream_part *part);
 bool rb_jetstream_part_closed(const struct rb_jetstream_part *part);
 /** The latest rb_js_close_progress_ns() of its homes. */
 uint64_t rb_jetstream_part_progress_ns(const struct rb_jetstream_part *part);
-/** Returns the homes of this shard, one after the other; NULL: no more. */
+/** True once no home is opened or retired any more. Any thread. */
+bool rb_jetstream_part_settled(const struct rb_jetstream_part *part);
+/** Returns the homes of this shard, one after the other; NULL: no more. Other threads may call it when the part is settled. */
 struct rb_js *rb_jetstream_part_js(const struct rb_jetstream_part *part, uint32_t index);

@@ -189,6 +189,11 @@ void rb_jetstream_view_meta(const struct rb_jetstream *jetstream,
     ret_meta->rescues = status.rescues;
     ret_meta->set_aside = status.set_aside;
     (void)snprintf(ret_meta->lacking, sizeof(ret_meta->lacking), "%s", status.lacking);
+    const struct rb_js_server *taking =
+        rb_js_server_taking_over(&(struct rb_js_servers){ servers, count });
+    if (taking != NULL) {
+        memcpy(ret_meta->taking_over, taking->name, sizeof(ret_meta->taking_over));
+    }
     ret_meta->size = status.size;
     ret_meta->quorum = status.voters / 2 + 1;
     for (uint32_t i = 0; i < count; i++) {

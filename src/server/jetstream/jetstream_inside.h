@@ -17,6 +17,9 @@ void rb_jetstream_view_meta(const struct rb_jetstream *jetstream,
 struct rb_jetstream {
     struct rb_jetstream_options options;
     char directory[DIRECTORY_BYTES];
+    char homes_directory[DIRECTORY_BYTES +
+                         8]; /* that one, unless nats-server has an account named like a home */
+    struct rb_js_takeover *takeover; /* NULL: there is no store of nats-server */
     int lock_fd;
     uint32_t home_count;
     struct rb_js_shared shared;
@@ -24,13 +27,16 @@ struct rb_jetstream {
     struct rb_js_feed *feed;                      /* NULL: there is no cluster */
     _Atomic uint32_t open_count;                  /* homes that use those two */
     _Atomic uint32_t recovered_count, told_count; /* shards */
-    _Atomic bool failed;
+    _Atomic bool recovered, failed;
     struct rb_seal_keys keys;
     _Atomic uint32_t surveyed_count, converted_count, opened_count; /* shards, if there are keys */
     _Atomic uint64_t needed_bytes; /* of free space, to convert all homes */
     pthread_mutex_t lock;          /* for all fields that follow */
     struct rb_js_settings settings;
+    bool counts_disk; /* max_storage is a part of the disk that was free at the start */
     char failure[RB_JETSTREAM_ERROR_MAX];
+    char progress[RB_JETSTREAM_PROGRESS_MAX];
+    bool progress_is_new;
 };
 
 /** Removes the directory of a home that is closed, unless it has files of streams. */
@@ -47,6 +53,16 @@ void rb_jetstream_wake_all(const struct rb_jetstream *jetstream);
 /** Adds a shard to a count of shards; the last one wakes all. */
 void rb_jetstream_arrive(const struct rb_jetstream *jetstream, _Atomic uint32_t *count);
 
+/* jetstream_takeover.c */
+/** Looks for a store of nats-server, before anything is written. `home_count`: that an earlier start has made. */
+RB_MUST_CHECK enum rb_err rb_jetstream_find_foreign(struct rb_jetstream *jetstream,
+                                                    uint32_t home_count,
+                                                    char error[RB_JETSTREAM_ERROR_MAX]);
+
+/** Call when all homes have recovered: a limit that comes from the free disk includes what streams have there. */
+void rb_jetstream_count_stored(struct rb_jetstream *jetstream);
+/** For rb_jetstream_take_progress(). Any thread. */
+void rb_jetstream_set_progress(struct rb_jetstream *jetstream, const char *text);
 /** Notes a failure; the first reason stays. */
 void rb_jetstream_fail(struct rb_jetstream *jetstream, const char *why);
 /** Returns a copy of the settings in force. */

@@ -24,7 +24,7 @@
 
 #define PROGRESS_NS UINT64_C(5000000000)
 #define SIMULATED_PIECE_PAGES 64u
-#define PATH_BYTES (DIRECTORY_BYTES + 32)
+#define PATH_BYTES (DIRECTORY_BYTES + 48)
 
 enum phase { SURVEYS, SURVEYED, CONVERTS, CONVERTED, ENDED };
 
@@ -75,7 +75,7 @@ static const char *check_mark(const struct rb_jetstream *jetstream, uint32_t hom
     char path[PATH_BYTES];
     uint8_t bytes[RB_DISK_ALIGN];
     struct rb_seal_header header;
-    (void)snprintf(path, sizeof(path), "%s/%u/" RB_CONVERT_MARK, jetstream->directory, home);
+    (void)snprintf(path, sizeof(path), "%s/%u/" RB_CONVERT_MARK, jetstream->homes_directory, home);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
         return NULL; /* the shard reports a directory that cannot be used */
@@ -170,18 +170,20 @@ static bool have_reached(struct rb_keying *keying, enum rb_convert_state state)
 
 static void log_progress(struct rb_keying *keying)
 {
-    char done[RB_BYTES_TEXT_MAX], all[RB_BYTES_TEXT_MAX];
+    char done[RB_BYTES_TEXT_MAX], all[RB_BYTES_TEXT_MAX], text[RB_JETSTREAM_PROGRESS_MAX];
     keying->progress_ns = keying->core->now_ns + PROGRESS_NS;
     for (uint32_t i = 0; i < keying->count; i++) {
         const struct rb_convert_status *status = rb_convert_status(keying->homes[i].convert);
         if (status->file_count > 0) {
-            rb_log_inf(keying->jetstream->options.log,
-                       "JetStream home %u: %s: %" PRIu64 " of %" PRIu64 " files, %s of %s",
-                       keying->homes[i].number,
-                       encrypts(keying->jetstream) ? "encrypting" : "decrypting",
-                       status->done_count, status->file_count,
-                       rb_text_bytes((int64_t)status->done_bytes, done),
-                       rb_text_bytes((int64_t)status->bytes, all));
+            (void)snprintf(text, sizeof(text),
+                           "JetStream home %u: %s: %" PRIu64 " of %" PRIu64 " files, %s of %s",
+                           keying->homes[i].number,
+                           encrypts(keying->jetstream) ? "encrypting" : "decrypting",
+                           status->done_count, status->file_count,
+                           rb_text_bytes((int64_t)status->done_bytes, done),
+                           rb_text_bytes((int64_t)status->bytes, all));
+            rb_log_inf(keying->jetstream->options.log, "%s", text);
+            rb_jetstream_set_progress(keying->jetstream, text);
         }
     }
 }

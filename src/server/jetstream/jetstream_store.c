@@ -17,6 +17,7 @@
 #include "base/folders.h"
 #include "base/machine.h"
 #include "js/meta/meta.h"
+#include "js/takeover/takeover.h"
 #include "ringbus/bounds.h"
 #include "ringbus/check.h"
 #include "server/jetstream/jetstream_inside.h"
@@ -82,13 +83,15 @@ static enum rb_err set_directory(struct rb_jetstream *jetstream, char *error)
     return make_directories(jetstream->directory, error);
 }
 
-static enum rb_err take_lock(struct rb_jetstream *jetstream, char *error)
+static enum rb_err take_lock(struct rb_jetstream *jetstream, int flags, char *error)
 {
     char path[sizeof(jetstream->directory) + 8];
     (void)snprintf(path, sizeof(path), "%s/lock", jetstream->directory);
-    jetstream->lock_fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, LOCK_MODE);
+    jetstream->lock_fd = open(path, O_RDWR | O_CLOEXEC | flags, LOCK_MODE);
     if (jetstream->lock_fd < 0) {
-        return refuse(error, RB_ERR_IO, "open %s: %s", path, strerror(errno));
+        return errno == ENOENT && flags == 0
+                   ? RB_OK
+                   : refuse(error, RB_ERR_IO, "open %s: %s", path, strerror(errno));
     }
     if (flock(jetstream->lock_fd, LOCK_EX | LOCK_NB) != 0) {
         return errno == EWOULDBLOCK
@@ -115,43 +118,56 @@ static int home_number(const char *name)
     return name[0] == '\0' || number >= RB_SHARDS_MAX ? -1 : number;
 }
 
-/* Counts the homes in `path`; `foreign` is a name that ringbus did not write, or empty. -1: errno. */
-static int count_homes(const char *path, char foreign[NAME_MAX + 1])
+struct listing {
+    uint32_t home_count;
+    bool clashes;               /* nats-server has an account that is named like a home */
+    char foreign[NAME_MAX + 1]; /* a name that ringbus did not write; empty: none */
+};
+
+static enum rb_err list_homes(const char *path, struct listing *ret_listing, char *error)
 {
-    int count = 0;
     DIR *directory = opendir(path);
     if (directory == NULL) {
-        return -1;
+        return refuse(error, RB_ERR_IO, "open %s: %s", path, strerror(errno));
     }
-    foreign[0] = '\0';
+    *ret_listing = (struct listing){ 0 };
     for (struct dirent *entry; (entry = readdir(directory)) != NULL;) {
         int number = home_number(entry->d_name);
-        count = number >= count ? number + 1 : count;
-        if (number < 0 && entry->d_name[0] != '.' && strcmp(entry->d_name, "lock") != 0) {
-            (void)snprintf(foreign, NAME_MAX + 1, "%s", entry->d_name);
+        if (number >= 0 && rb_js_takeover_is_account(path, entry->d_name)) {
+            ret_listing->clashes = true;
+        } else if (number >= (int)ret_listing->home_count) {
+            ret_listing->home_count = (uint32_t)number + 1;
+        } else if (number < 0 && entry->d_name[0] != '.' && strcmp(entry->d_name, "lock") != 0) {
+            (void)snprintf(ret_listing->foreign, sizeof(ret_listing->foreign), "%s", entry->d_name);
         }
     }
     (void)closedir(directory);
-    return count;
+    return RB_OK;
 }
 
-/* As many as shards, and more when an earlier server had more shards. */
+/* As many as shards, and more when an earlier server had more shards. Homes that would share a directory with an
+ * account of nats-server are in ".homes" instead, for good. */
 static enum rb_err find_homes(struct rb_jetstream *jetstream, char *error)
 {
-    char foreign[NAME_MAX + 1];
-    int count = count_homes(jetstream->directory, foreign);
-    if (count < 0) {
-        return refuse(error, RB_ERR_IO, "open %s: %s", jetstream->directory, strerror(errno));
+    struct listing listing = { 0 };
+    char *homes = jetstream->homes_directory;
+    (void)snprintf(homes, sizeof(jetstream->homes_directory), "%s/.homes", jetstream->directory);
+    const bool apart = access(homes, F_OK) == 0;
+    enum rb_err err = list_homes(apart ? homes : jetstream->directory, &listing, error);
+    if (!apart && (!listing.clashes || listing.home_count > 0)) {
+        homes[strlen(jetstream->directory)] = '\0';
     }
+    err = err == RB_OK ? rb_jetstream_find_foreign(jetstream, listing.home_count, error) : err;
     uint32_t shards = jetstream->options.shard_count;
-    jetstream->home_count = (uint32_t)count > shards ? (uint32_t)count : shards;
-    if (foreign[0] != '\0') {
-        rb_log_wrn(jetstream->options.log,
-                   "ignored \"%s\" in the storage directory, which ringbus did not write "
-                   "(streams of nats-server move by backup and restore)",
-                   foreign);
+    jetstream->home_count = listing.home_count > shards ? listing.home_count : shards;
+    if (err == RB_OK && listing.foreign[0] != '\0' && jetstream->takeover == NULL) {
+        rb_log_wrn(
+            jetstream->options.log,
+            "ignored \"%s\" in the storage directory, which ringbus did not write, and which "
+            "has no stream of nats-server",
+            listing.foreign);
     }
-    return RB_OK;
+    return err;
 }
 
 static int remove_entry(const char *path, const struct stat *found, int kind, struct FTW *walk)
@@ -162,12 +178,12 @@ static int remove_entry(const char *path, const struct stat *found, int kind, st
 /* The directory loses its name first: a part of a log would look like damage. */
 void rb_jetstream_remove_home(const struct rb_jetstream *jetstream, uint32_t home)
 {
-    char path[DIRECTORY_BYTES + 32], streams[sizeof(path)], aside[sizeof(path)];
+    char path[DIRECTORY_BYTES + 40], streams[sizeof(path)], aside[sizeof(path)];
     if (jetstream->options.simulated) {
         return;
     }
-    (void)snprintf(path, sizeof(path), "%s/%u", jetstream->directory, home);
-    (void)snprintf(streams, sizeof(streams), "%s/%u/streams", jetstream->directory, home);
+    (void)snprintf(path, sizeof(path), "%s/%u", jetstream->homes_directory, home);
+    (void)snprintf(streams, sizeof(streams), "%s/%u/streams", jetstream->homes_directory, home);
     (void)snprintf(aside, sizeof(aside), "%s/.retired-%u", jetstream->directory, home);
     (void)nftw(aside, remove_entry, 4, FTW_DEPTH | FTW_PHYS); /* what a crash has left */
     if (rmdir(streams) != 0 || rename(path, aside) != 0 ||
@@ -188,10 +204,11 @@ static enum rb_err open_store(struct rb_jetstream *jetstream, char *error)
         return RB_OK;
     }
     enum rb_err err = set_directory(jetstream, error);
-    if (err == RB_OK) {
-        err = take_lock(jetstream, error);
-    }
-    return err == RB_OK ? find_homes(jetstream, error) : err;
+    /* A start that a store of nats-server stops makes no file, not even the lock. */
+    err = err == RB_OK ? take_lock(jetstream, 0, error) : err;
+    err = err == RB_OK ? find_homes(jetstream, error) : err;
+    err = err == RB_OK && jetstream->lock_fd < 0 ? take_lock(jetstream, O_CREAT, error) : err;
+    return err == RB_OK ? make_directories(jetstream->homes_directory, error) : err;
 }
 
 /* Sizes */
@@ -263,6 +280,17 @@ static void set_settings(struct rb_jetstream *jetstream)
                                                  : cache,
     };
     set_limits(&jetstream->settings, config);
+    jetstream->counts_disk = config->max_storage < 0 && jetstream->settings.max_storage >= 0;
+}
+
+/* Else the limit would shrink with each start. The files of nats-server are there for a while only. */
+void rb_jetstream_count_stored(struct rb_jetstream *jetstream)
+{
+    const int64_t bytes = atomic_load(&jetstream->shared.storage) +
+                          (int64_t)rb_js_takeover_bytes(jetstream->takeover);
+    pthread_mutex_lock(&jetstream->lock);
+    jetstream->settings.max_storage += jetstream->counts_disk && bytes > 0 ? bytes / 4 * 3 : 0;
+    pthread_mutex_unlock(&jetstream->lock);
 }
 
 void rb_jetstream_reload(struct rb_jetstream *jetstream, const struct rb_config *config)
@@ -314,6 +342,12 @@ void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_pol
         .messages = count_of(&shared->messages),
     };
     rb_jetstream_view_meta(jetstream, &ret_view->meta);
+    if (!rb_jetstream_ready(jetstream)) {
+        struct rb_jetstream *locked = (struct rb_jetstream *)(uintptr_t)jetstream;
+        pthread_mutex_lock(&locked->lock);
+        memcpy(ret_view->progress, jetstream->progress, sizeof(ret_view->progress));
+        pthread_mutex_unlock(&locked->lock);
+    }
 }
 
 /* Start and end */
@@ -368,6 +402,10 @@ enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
                                                .ctx = options->ctx };
     err = rb_js_homes_create(&homes, &jetstream->homes);
     err = err == RB_OK ? rb_jetstream_meet(jetstream) : err;
+    if (err == RB_OK && jetstream->takeover != NULL &&
+        !rb_js_takeover_start(jetstream->takeover, jetstream->homes)) {
+        err = RB_ERR_LIMIT;
+    }
     if (err != RB_OK) {
         rb_jetstream_destroy(jetstream);
         return refuse(error, err, "%s", rb_err_text(err));
@@ -382,7 +420,9 @@ void rb_jetstream_destroy(struct rb_jetstream *jetstream)
     if (jetstream == NULL) {
         return;
     }
+    rb_jetstream_stop(jetstream);
     if (atomic_load(&jetstream->open_count) == 0) { /* else a disk hangs, and its home with it */
+        rb_js_takeover_destroy(jetstream->takeover);
         rb_js_feed_destroy(jetstream->feed);
         rb_js_homes_destroy(jetstream->homes);
         rb_seal_keys_deinit(&jetstream->keys);
@@ -402,6 +442,25 @@ const char *rb_jetstream_directory(const struct rb_jetstream *jetstream)
 bool rb_jetstream_ready(const struct rb_jetstream *jetstream)
 {
     return atomic_load(&jetstream->told_count) == jetstream->options.shard_count;
+}
+
+void rb_jetstream_set_progress(struct rb_jetstream *jetstream, const char *text)
+{
+    pthread_mutex_lock(&jetstream->lock);
+    (void)snprintf(jetstream->progress, sizeof(jetstream->progress), "%s", text);
+    jetstream->progress_is_new = true;
+    pthread_mutex_unlock(&jetstream->lock);
+}
+
+bool rb_jetstream_take_progress(struct rb_jetstream *jetstream,
+                                char text[RB_JETSTREAM_PROGRESS_MAX])
+{
+    pthread_mutex_lock(&jetstream->lock);
+    memcpy(text, jetstream->progress, sizeof(jetstream->progress));
+    const bool is_new = jetstream->progress_is_new;
+    jetstream->progress_is_new = false;
+    pthread_mutex_unlock(&jetstream->lock);
+    return is_new;
 }
 
 void rb_jetstream_fail(struct rb_jetstream *jetstream, const char *why)

@@ -47,9 +47,10 @@ static bool examine_server(struct examination *e)
         finding = found(e, 400, "BAD_REQUEST",
                         "\"stream\" must not be empty when checking consumer health");
     } else if (!e->view->accepting) {
-        finding =
-            found(e, 500, "CONNECTION",
-                  "failed to be ready for connections after 1ms: the client listener is not open");
+        finding = found(
+            e, 500, "CONNECTION",
+            "failed to be ready for connections after 1ms: the client listener is not open%s%s",
+            e->view->jetstream.progress[0] == '\0' ? "" : "; ", e->view->jetstream.progress);
     }
     if (finding != NULL) {
         finding->unavailable = false;
@@ -119,6 +120,12 @@ static bool examine_meta(struct examination *e)
 {
     const struct rb_jetstream_meta *meta = &e->view->jetstream.meta;
     const char *routes = e->view->missing_links;
+    if (meta->taking_over[0] != '\0' && meta->leader[0] != '\0') {
+        (void)found(e, 503, "JETSTREAM",
+                    "JetStream is not current: server %s takes over the store of nats-server",
+                    meta->taking_over);
+        return false;
+    }
     if (meta->cluster == NULL || (meta->leader[0] != '\0' && meta->current)) {
         return true;
     }

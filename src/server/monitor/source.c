@@ -144,7 +144,8 @@ void rb_monitor_read_counters(const struct rb_core_stats *stats, struct rb_monit
 static void fill_jetstream(const struct rb_jetstream_part *part, struct rb_monitor_shard *out)
 {
     const struct rb_js *js;
-    for (uint32_t i = 0; part != NULL && (js = rb_jetstream_part_js(part, i)) != NULL; i++) {
+    const bool settled = part != NULL && rb_jetstream_part_settled(part);
+    for (uint32_t i = 0; settled && (js = rb_jetstream_part_js(part, i)) != NULL; i++) {
         out->js_publishes += rb_counter_get(&js->stats.publishes);
         out->js_refused += rb_counter_get(&js->stats.refused);
         out->js_delivered += rb_counter_get(&js->stats.delivered);

@@ -236,6 +236,7 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
 
 static void free_node(struct rb_node *node)
 {
+    rb_jetstream_stop(node->jetstream);
     pthread_mutex_lock(&node->lock);
     node->release = true;
     pthread_cond_broadcast(&node->changed);
@@ -347,6 +348,14 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     return RB_OK;
 }
 
+static void pass_progress(void *ctx, const char *text)
+{
+    const struct rb_node *node = ctx;
+    if (node->host.progress != NULL) {
+        node->host.progress(node->host.ctx, text);
+    }
+}
+
 static enum rb_err start_jetstream(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
 {
     const struct rb_config *config = &node->current->config;
@@ -364,6 +373,7 @@ static enum rb_err start_jetstream(struct rb_node *node, char error[RB_NODE_ERRO
                                             .members = node->shared.members,
                                             .leaf_table = node->shared.leaf_table,
                                             .wake = wake_shard,
+                                            .progress = pass_progress,
                                             .ctx = node };
     enum rb_err err = rb_jetstream_create(&options, &node->jetstream, why);
     if (err != RB_OK) {
@@ -429,6 +439,14 @@ static bool is_canceled(const struct rb_node *node)
     return node->cancel != NULL && atomic_load(node->cancel);
 }
 
+static void tell_progress(struct rb_node *node)
+{
+    char text[RB_JETSTREAM_PROGRESS_MAX];
+    if (node->jetstream != NULL && rb_jetstream_take_progress(node->jetstream, text)) {
+        pass_progress(node, text);
+    }
+}
+
 enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
 {
     error[0] = '\0';
@@ -455,6 +473,9 @@ enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
     while (!node->listened && !is_canceled(node)) {
         struct timespec until = rb_cond_deadline(CANCEL_POLL_NS);
         (void)pthread_cond_timedwait(&node->changed, &node->lock, &until);
+        pthread_mutex_unlock(&node->lock);
+        tell_progress(node);
+        pthread_mutex_lock(&node->lock);
     }
     err = node->listened ? node->shards[0].err : RB_ERR_CANCELED;
     if (err == RB_ERR_CANCELED) {

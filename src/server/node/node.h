@@ -48,6 +48,8 @@ struct rb_node_host {
      * JetStream has much to recover. An error ends the start.
      */
     enum rb_err (*up)(void *ctx, char error[RB_NODE_ERROR_MAX]);
+    /** Called in rb_node_open, every few seconds of a long start; `text` says how far JetStream has come. */
+    void (*progress)(void *ctx, const char *text);
     /**
      * The server has ended by itself (lame duck). Called once, on a thread of the node, which must
      * only pass the news on, not stop the node.

@@ -290,6 +290,13 @@ static void listen_first(struct node_shard *s)
     if (err == RB_OK && node->shared.members != NULL) { /* last: routes tell the other ports */
         err = listen_routes(s);
     }
+    char why[RB_JETSTREAM_ERROR_MAX];
+    if (err == RB_OK && node->jetstream != NULL && !rb_jetstream_listens(node->jetstream, why)) {
+        (void)snprintf(node->listen_error, sizeof(node->listen_error), "Can't start JetStream: %s",
+                       why);
+        err = RB_ERR_IO;
+        atomic_store(&node->shared.stopping, 1); /* before this shard accepts a client */
+    }
     rb_node_warn_insecure(node, config);
     pthread_mutex_lock(&node->lock);
     s->err = err;

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "server/process/logout.h"
+#include "server/jetstream/jetstream.h"
 #include "server/process/sdnotify.h"
 #include "server/process/signals.h"
 #include "server/process/signal_target.h"
@@ -56,6 +57,14 @@ static bool read_arguments(struct program *program, int argc, char **argv, int *
         }
         return false;
     }
+    case RB_ARGS_CHECK_STORE: {
+        char error[RB_JETSTREAM_ERROR_MAX] = "";
+        *ret_code = rb_jetstream_check_store(&program->config, output, stdout, error);
+        if (*ret_code == 1) {
+            (void)fprintf(stderr, "%s: %s\n", program->name, error);
+        }
+        return false;
+    }
     case RB_ARGS_BAD_FLAG:
         (void)fputs(output, stderr);
         (void)fputs(output + strlen(output) + 1, stdout); /* the usage */
@@ -80,6 +89,13 @@ static void ended(void *ctx)
 {
     struct program *program = ctx;
     rb_signals_end(&program->signals);
+}
+
+static void progress(void *ctx, const char *text)
+{
+    struct program *program = ctx;
+    rb_log_unheard(&program->log,
+                   rb_sdnotify_starting(program->signals.manager, rb_slice_text(text)));
 }
 
 static void notify_ready(struct program *program, struct rb_node *node)
@@ -118,6 +134,7 @@ static int serve(struct program *program)
                                         .cancel = &program->signals.cancel,
                                         .ctx = program,
                                         .load = load,
+                                        .progress = progress,
                                         .ended = ended };
     rb_signals_starting(&program->signals, &program->log, program->logout);
     enum rb_err err = rb_running_start(&options, &running, error);

@@ -116,6 +116,11 @@ static enum rb_err notify(const char *name, struct rb_slice state, struct rb_sli
     return send_message(name, message, rb_writer_len(&writer));
 }
 
+enum rb_err rb_sdnotify_starting(const char *socket_name, struct rb_slice status)
+{
+    return notify(socket_name, RB_S("EXTEND_TIMEOUT_USEC=120000000\n"), status);
+}
+
 enum rb_err rb_sdnotify_ready(const char *socket_name, struct rb_slice status)
 {
     return notify(socket_name, RB_S("READY=1\n"), status);

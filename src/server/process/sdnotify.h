@@ -23,6 +23,8 @@
 #define RB_SDNOTIFY_STATUS_MAX 256 /* bytes of a status; more is cut */
 #define RB_SDNOTIFY_WAIT_MS 1000
 
+/** Reports how far the start has come, and asks for two more minutes. */
+RB_MUST_CHECK enum rb_err rb_sdnotify_starting(const char *socket_name, struct rb_slice status);
 /**
  * Reports the end of the start, or of a reload; `status` (may be empty) tells the addresses served.
  */

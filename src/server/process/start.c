@@ -225,6 +225,14 @@ static void ended(void *ctx)
     }
 }
 
+static void progress(void *ctx, const char *text)
+{
+    struct rb_running *running = ctx;
+    if (running->options.progress != NULL) {
+        running->options.progress(running->options.ctx, text);
+    }
+}
+
 /* Lines */
 
 static void log_name(struct rb_running *running, const struct rb_config *config)
@@ -416,6 +424,7 @@ static enum rb_err start_node(struct rb_running *running, char error[RB_NODE_ERR
                                               .prepare = prepare,
                                               .applied = applied,
                                               .up = up,
+                                              .progress = progress,
                                               .ended = ended } };
     enum rb_err err = rb_node_create(&node, &running->node, error);
     if (err != RB_OK) {

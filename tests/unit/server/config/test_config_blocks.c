@@ -48,8 +48,10 @@ static void jetstream_options_have_their_effect(void **state)
     assert_false(js->lazy);
     expect_error("jetstream {store_dir: \"/a\"}\nstore_dir: \"/b\"",
                  "t.conf:2:1: Duplicate 'store_dir' configuration");
-    expect_error("jetstream {key: abc}",
-                 "t.conf:1:11: option \"key\" is not supported by ringbus yet");
+    config = load("jetstream {key: abc, prev_key: def, cipher: chacha}");
+    assert_string_equal(js->key, "abc");
+    assert_string_equal(js->prev_key, "def");
+    assert_int_equal(js->cipher, RB_CONFIG_CIPHER_CHACHA);
     expect_error("jetstream {max_mem: \"9999999999T\"}", "t.conf:1:11: max_mem_store is too big");
 }
 

@@ -1,0 +1,246 @@
+/* home.c - a home's part of each phase of a take-over. It imports one stream at a time, in slices, while earlier ones
+ * write their checkpoints. */
+#include "js/meta/meta_inside.h"
+#include "js/stream/stream_inside.h"
+#include "js/takeover/takeover_inside.h"
+
+#define FINISHING_MAX 32u
+#define ITEMS_MAX 64u /* stored messages between two looks at the clock */
+#define BEHIND_BYTES (32u << 20)
+#define WAIT_NS UINT64_C(1000000)
+
+bool rb_js_takeover_left(const struct rb_js_stream *stream)
+{
+    char key[RB_JS_MARKER_KEY_BYTES];
+    const struct rb_js_takeover *takeover = stream->account->js->homes->takeover;
+    if (takeover == NULL) {
+        return false;
+    }
+    rb_js_marker_key(stream->account->ledger->name, stream->name, stream->created_ns, key);
+    return json_object_get(takeover->left, key) != NULL;
+}
+
+/* ---- STARTS ---- */
+
+static json_t *member(json_t *object, struct rb_slice key, json_t *(*make)(void))
+{
+    if (json_object_getn(object, (const char *)key.ptr, key.len) == NULL) {
+        (void)json_object_setn_new_nocheck(object, (const char *)key.ptr, key.len, make());
+    }
+    return json_object_getn(object, (const char *)key.ptr, key.len);
+}
+
+static bool has_records(const struct rb_js_stream *meta)
+{
+    return meta->store != NULL &&
+           rb_msgstore_subject_count(meta->store, RB_S(">")) >
+               rb_msgstore_subject_count(meta->store, RB_S(RB_JS_SERVER_SUBJECT ">"));
+}
+
+static void tell_streams(struct rb_js *js, struct rb_js_takeover *takeover)
+{
+    pthread_mutex_lock(&takeover->lock);
+    RB_LIST_EACH (const struct rb_js_account, account, &js->accounts, link) {
+        RB_LIST_EACH (const struct rb_js_stream, stream, &account->streams, link) {
+            takeover->has_streams |= !account->hidden || has_records(stream);
+            json_t *subjects =
+                account->hidden ? NULL
+                                : member(member(takeover->own, account->ledger->name, json_object),
+                                         stream->name, json_array);
+            for (uint32_t i = 0; subjects != NULL && i < stream->config->subjects.count; i++) {
+                const struct rb_slice subject = stream->config->subjects.items[i];
+                (void)json_array_append_new(
+                    subjects, json_stringn_nocheck((const char *)subject.ptr, subject.len));
+            }
+        }
+    }
+    pthread_mutex_unlock(&takeover->lock);
+}
+
+/* ---- IMPORTS ---- */
+
+static void take_item(struct rb_js *js, const struct rb_js_item *item)
+{
+    struct rb_js_taking *taking = js->taking;
+    if (item->step == RB_JS_IMPORT_BEGIN) {
+        taking->current = rb_js_import_begin(js, &item->command);
+        if (taking->current == NULL) {
+            rb_js_takeover_fail(taking->takeover, "memory was refused for a stream of nats-server");
+        }
+        return;
+    }
+    rb_js_import_take(taking->current, item);
+    if (item->step == RB_JS_IMPORT_END) {
+        rb_list_append(&taking->finishing, &taking->current->link);
+        taking->finishing_count++;
+        taking->takeover->made_count++;
+        taking->current = NULL;
+    }
+}
+
+static bool may_take(const struct rb_js_taking *taking)
+{
+    return taking->takeover->phase == RB_JS_TAKEOVER_IMPORTS &&
+           (taking->current == NULL ? taking->finishing_count < FINISHING_MAX
+                                    : rb_js_import_ready(taking->current));
+}
+
+/* Sets when the next turn is due. True: the pipe has ended. */
+static bool take_items(struct rb_js *js, struct rb_pass *pass)
+{
+    struct rb_js_taking *taking = js->taking;
+    struct rb_js_pipe *pipe = &taking->takeover->pipes[js->options.home];
+    bool ended = false;
+    while (rb_pass_goes_on(pass)) {
+        if (taking->items.len == 0) {
+            taking->items = rb_js_pipe_peek(pipe, &ended);
+        }
+        if (taking->items.len == 0) {
+            return ended;
+        }
+        if (!may_take(taking) || rb_msgstore_home_behind(js->store_home) > BEHIND_BYTES) {
+            taking->due_ns = js->now_ns + WAIT_NS;
+            return false;
+        }
+        struct rb_js_item item = { RB_NATSSTORE_STORED };
+        for (uint32_t i = 0; i < ITEMS_MAX && item.step == RB_NATSSTORE_STORED &&
+                             taking->items.len > 0 && may_take(taking);
+             i++) {
+            rb_js_item_read(&taking->items, &item);
+            take_item(js, &item);
+        }
+        if (taking->items.len == 0) {
+            rb_js_pipe_release(pipe);
+        }
+    }
+    taking->due_ns = js->now_ns;
+    return false;
+}
+
+/* True: all streams of the home are durable. */
+static bool import_streams(struct rb_js *js)
+{
+    struct rb_js_taking *taking = js->taking;
+    struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
+    if (js->disk_full) {
+        rb_js_takeover_fail(
+            taking->takeover,
+            "too little room to take over nats-server's store: the disk of \"%s\" is full",
+            taking->takeover->options.directory);
+        return false;
+    }
+    rb_js_room_open(js, true);
+    const bool ended = take_items(js, &pass);
+    RB_LIST_EACH_SAFE (struct rb_js_import, import, &taking->finishing, link) {
+        const uint64_t due_ns = js->now_ns + (rb_js_import_finish(import) ? 0 : WAIT_NS);
+        taking->due_ns = due_ns < taking->due_ns ? due_ns : taking->due_ns;
+        if (import->stage == RB_JS_IMPORT_SAVED) {
+            rb_list_remove(&import->link);
+            rb_list_append(&taking->saved, &import->link);
+            taking->finishing_count--;
+        }
+    }
+    rb_js_room_open(js, false);
+    return ended && taking->finishing_count == 0;
+}
+
+/* ---- OPENS ---- */
+
+static bool open_streams(struct rb_js *js)
+{
+    struct rb_js_taking *taking = js->taking;
+    struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
+    while (!rb_list_empty(&taking->saved) && rb_pass_goes_on(&pass)) {
+        struct rb_js_import *import =
+            RB_CONTAINER(rb_list_pop(&taking->saved), struct rb_js_import, link);
+        if (import->stream != NULL) {
+            rb_js_stream_opened(import->stream);
+        }
+        rb_js_import_free(import);
+    }
+    taking->due_ns = js->now_ns;
+    js->awaits_records = js->meta != NULL;
+    return rb_list_empty(&taking->saved);
+}
+
+/* ---- the turn ---- */
+
+/* True: the home is done with the phase. */
+static bool run_phase(struct rb_js *js, enum rb_js_takeover_phase phase)
+{
+    switch (phase) {
+    case RB_JS_TAKEOVER_STARTS:
+        if (!rb_list_empty(&js->dropped)) { /* those hold their names */
+            js->taking->due_ns = js->now_ns + WAIT_NS;
+            return false;
+        }
+        tell_streams(js, js->taking->takeover);
+        return true;
+    case RB_JS_TAKEOVER_EXCHANGES:
+        rb_js_exchange_turn(js);
+        return false;
+    case RB_JS_TAKEOVER_IMPORTS:
+        return import_streams(js);
+    case RB_JS_TAKEOVER_OPENS:
+        return open_streams(js);
+    case RB_JS_TAKEOVER_SERVES:
+        return !js->awaits_records;
+    case RB_JS_TAKEOVER_ENDED:
+    case RB_JS_TAKEOVER_DECLINED:
+    case RB_JS_TAKEOVER_FAILED:
+        break;
+    }
+    return false;
+}
+
+bool rb_js_takeover_turn(struct rb_js *js)
+{
+    struct rb_js_takeover *takeover = js->homes->takeover;
+    if (takeover == NULL || !js->ready_to_serve || js->close_stage != RB_JS_CLOSE_NONE ||
+        rb_js_home_retires(js->homes, js->options.home)) {
+        return false;
+    }
+    const enum rb_js_takeover_phase phase = takeover->phase;
+    if (phase == RB_JS_TAKEOVER_ENDED || phase == RB_JS_TAKEOVER_DECLINED) {
+        rb_js_takeover_end(js);
+        return false;
+    }
+    if (js->taking == NULL) {
+        js->taking = rb_alloc(js->budget, sizeof(*js->taking));
+        if (js->taking == NULL) {
+            rb_js_takeover_fail(takeover, "%s", rb_err_text(RB_ERR_MEMORY));
+            return false;
+        }
+        js->taking->takeover = takeover;
+        rb_list_init(&js->taking->finishing);
+        rb_list_init(&js->taking->saved);
+    }
+    js->taking->due_ns = UINT64_MAX;
+    if (phase >= js->taking->next && run_phase(js, phase)) {
+        js->taking->next = phase + 1;
+        rb_js_takeover_reach(takeover);
+    }
+    return js->taking->due_ns == js->now_ns;
+}
+
+uint64_t rb_js_takeover_due(const struct rb_js *js)
+{
+    return js->taking == NULL || js->close_stage != RB_JS_CLOSE_NONE ? UINT64_MAX
+                                                                     : js->taking->due_ns;
+}
+
+void rb_js_takeover_end(struct rb_js *js)
+{
+    struct rb_js_taking *taking = js->taking;
+    if (taking == NULL) {
+        return;
+    }
+    rb_js_exchange_end(js);
+    rb_js_import_free(taking->current);
+    rb_list_splice(&taking->saved, &taking->finishing);
+    for (struct rb_list *link; (link = rb_list_pop(&taking->saved)) != NULL;) {
+        rb_js_import_free(RB_CONTAINER(link, struct rb_js_import, link));
+    }
+    rb_free(js->budget, taking, sizeof(*taking));
+    js->taking = NULL;
+}

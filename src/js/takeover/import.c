@@ -1,0 +1,490 @@
+/* import.c - makes one stream from the steps that a reader of nats-server's store gives.
+ *
+ *   MAKES --record and store are there--> FILLS --END--> CLEANS --> SAVES: two checkpoints --> SAVED
+ *     `--its name is taken--> SKIPS --END--> SAVED
+ *
+ * 1. The steps are applied as commands, so ids, lifetimes, schedules, counters and sources follow from the messages as
+ *    in any stream. No command enters the log: each message is written once, and the log begins behind the checkpoints.
+ * 2. The stream stays in the phase OPENING, where no request finds it.
+ * 3. It is filled without the settings that would refuse or change a message which nats-server has accepted.
+ */
+#include "js/backup/transfer_inside.h"
+#include "js/consumer/consumer.h"
+#include "js/stream/publish.h"
+#include "js/stream/stream_inside.h"
+#include "js/takeover/takeover_inside.h"
+#include "proto/subject.h"
+
+#define ARENA_BYTES 2048
+#define INDEX_BYTES 32u /* of a message; as its bytes in the log, they pace checkpoints */
+
+static struct rb_js_takeover *takeover_of(const struct rb_js_import *import)
+{
+    return import->js->homes->takeover;
+}
+
+static void fail(struct rb_js_import *import, const char *why)
+{
+    rb_js_takeover_fail(takeover_of(import),
+                        "stream '%s > %s' of nats-server cannot be taken over: %s",
+                        import->about.account, import->about.stream, why);
+}
+
+static const struct rb_js_outcome *apply(struct rb_js_import *import,
+                                         const struct rb_command *command)
+{
+    struct rb_js_stream *stream = import->stream;
+    const void *outcome;
+    rb_js_group_pass(&stream->group, stream->group.applied + 1);
+    stream->group.log_bytes += INDEX_BYTES;
+    rb_js_stream_apply(stream, command, stream->group.applied, &outcome);
+    if (stream->phase == RB_JS_STREAM_OFFLINE) {
+        fail(import, stream->why);
+    }
+    return outcome;
+}
+
+/* ---- configurations ---- */
+
+static void set_config(struct rb_js_import *import, const struct rb_js_stream_config *given)
+{
+    struct rb_js_stream_config *config;
+    struct rb_js_error error;
+    struct rb_arena *arena = NULL;
+    if (rb_arena_create(128, &arena) != RB_OK ||
+        !rb_js_stream_copy_config(given, arena, &config, &error) ||
+        rb_js_stream_set_config(import->stream, arena, config) != RB_OK) {
+        rb_arena_destroy(arena);
+        fail(import, rb_err_text(RB_ERR_MEMORY));
+    }
+}
+
+/* Invariant 3. With `discard: new` a stream may have more than its limits allow, if those were lowered. */
+static void set_working_config(struct rb_js_import *import)
+{
+    struct rb_js_stream_config config = *import->config;
+    config.sealed = config.deny_delete = config.deny_purge = false;
+    config.subject_delete_marker_ttl = 0;
+    config.max_consumers = -1;
+    if (config.discard == RB_JS_DISCARD_NEW && !import->limited) {
+        config.discard = RB_JS_DISCARD_OLD;
+        config.discard_new_per_subject = false;
+        config.max_msgs = config.max_bytes = -1;
+    }
+    set_config(import, &config);
+}
+
+/* Clients declare their streams again, and expect the defaults that ringbus would set. A rule that is new since
+ * nats-server accepted the stream must not cost it. */
+static void complete_config(struct rb_js_import *import, struct rb_js_account *account)
+{
+    struct rb_js_stream_config *checked;
+    struct rb_js_error error;
+    if (import->js->meta == NULL) {
+        import->config->num_replicas = 1;
+    }
+    if (rb_js_stream_copy_config(import->config, import->arena, &checked, &error) &&
+        rb_js_stream_config_check(account, checked, import->arena, NULL, &error)) {
+        checked->mirror_direct = import->config->mirror_direct;
+        checked->duplicate_window = import->config->duplicate_window;
+        import->config = checked;
+    }
+}
+
+/* ---- making ---- */
+
+static void made(struct rb_js_change *change, struct rb_js_stream *stream,
+                 const struct rb_js_outcome *outcome)
+{
+    struct rb_js_import *import = RB_CONTAINER(change, struct rb_js_import, change);
+    import->stream = stream;
+    if (stream != NULL) {
+        import->stage = RB_JS_IMPORT_FILLS;
+        set_working_config(import);
+    } else if (import->js->close_stage == RB_JS_CLOSE_NONE) {
+        fail(import, outcome->error.text);
+    }
+}
+
+static enum rb_err make(struct rb_js_import *import, const struct rb_command *command)
+{
+    char why[RB_DOC_ERROR_MAX];
+    struct rb_js_stream *stream;
+    const struct rb_slice name = rb_slice_text(import->about.stream);
+    struct rb_js_account *account =
+        rb_js_account_named(import->js, rb_slice_text(import->about.account));
+    if (account == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    if (name.len == 0 || name.len > RB_JS_NAME_MAX ||
+        !rb_doc_read(import->arena, &rb_js_stream_config_type, command->text, false, import->config,
+                     why)) {
+        return RB_ERR_INVALID;
+    }
+    import->config->name = name;
+    complete_config(import, account);
+    const enum rb_err err =
+        rb_js_stream_any(account, name) != NULL
+            ? RB_ERR_IN_USE
+            : rb_js_stream_make(account, 0, command->time_ns, import->config, &stream);
+    if (err == RB_OK) {
+        import->change.done = made;
+        stream->inside->imported = true;
+        stream->inside->waiting = &import->change;
+        rb_js_stream_step(stream);
+    }
+    return err;
+}
+
+struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_command *command)
+{
+    struct rb_arena *arena;
+    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+        return NULL;
+    }
+    struct rb_js_import *import = rb_arena_take(arena, sizeof(*import));
+    const struct rb_js_import begun = {
+        .js = js,
+        .arena = arena,
+        .about = { rb_arena_copy(arena, command->subject), rb_arena_copy(arena, command->name),
+                   NULL },
+        .config = rb_arena_take(arena, sizeof(*begun.config)),
+    };
+    enum rb_err err = RB_ERR_MEMORY;
+    if (import != NULL && begun.about.account != NULL && begun.about.stream != NULL &&
+        begun.config != NULL) {
+        *import = begun;
+        err = make(import, command);
+    }
+    if (err == RB_ERR_MEMORY) {
+        rb_arena_destroy(arena);
+        return NULL;
+    }
+    if (err != RB_OK) {
+        import->stage = RB_JS_IMPORT_SKIPS;
+        rb_natsstore_say(&takeover_of(import)->store, RB_NATSSTORE_LEFT_OUT, import->about, "%s",
+                         err == RB_ERR_IN_USE ? "a stream of ringbus has its name"
+                                              : "its name or a subject transform is not valid");
+    }
+    return import;
+}
+
+void rb_js_import_free(struct rb_js_import *import)
+{
+    if (import != NULL) {
+        rb_arena_destroy(import->arena);
+    }
+}
+
+bool rb_js_import_ready(const struct rb_js_import *import)
+{
+    return import->stage == RB_JS_IMPORT_SKIPS ||
+           (import->stage != RB_JS_IMPORT_MAKES && !import->stream->inside->saving.wanted);
+}
+
+/* ---- messages ---- */
+
+/* False: the stream has refused it. */
+static bool store(struct rb_js_import *import, const struct rb_command *command)
+{
+    struct rb_js_stream *stream = import->stream;
+    struct rb_js_headers headers;
+    const bool stored = apply(import, command)->error.code == 0;
+    if (command->header_len == 0 || !stored || stream->inside->saving.paused) {
+        return stored;
+    }
+    const uint64_t window = (uint64_t)stream->config->duplicate_window;
+    (void)rb_js_dedup_forget(&stream->inside->dedup,
+                             stream->inside->clock_ns > window ? stream->inside->clock_ns - window
+                                                               : 0,
+                             RB_JS_DEDUP_FREED);
+    if (stream->config->allow_msg_schedules) {
+        rb_js_headers_scan(rb_slice_of(command->text.ptr, command->header_len), &headers);
+        rb_js_schedule_follow(stream, &headers);
+    }
+    return true;
+}
+
+static void take_stored(struct rb_js_import *import, const struct rb_command *command)
+{
+    if (!store(import, command)) {
+        rb_natsstore_say(&takeover_of(import)->store, RB_NATSSTORE_LEFT_OUT, import->about,
+                         "message %llu: %s", (unsigned long long)command->seq,
+                         import->js->outcome->error.text);
+    }
+}
+
+/* The checks that nats-server up to 2.11 made when it applied an entry. */
+static bool is_refused(struct rb_js_import *import, const struct rb_command *command)
+{
+    struct rb_js_outcome outcome;
+    struct rb_js_trial trial;
+    rb_js_outcome_begin(&outcome);
+    (void)rb_js_stream_clock(import->stream, command);
+    rb_js_publish_try(import->stream, command, &outcome, &trial);
+    switch (outcome.error.code) {
+    case RB_JS_E_WRONG_STREAM:
+    case RB_JS_E_WRONG_LAST_SEQ:
+    case RB_JS_E_WRONG_LAST_ID:
+    case RB_JS_E_MSG_SIZE:
+    case RB_JS_E_ROLLUP:
+    case RB_JS_E_STORE:
+        return true;
+    default:
+        return outcome.duplicate;
+    }
+}
+
+/* A message that expired may or may not have been there still, so either state may let this one pass. */
+static bool was_refused(struct rb_js_import *import, const struct rb_command *command)
+{
+    if (!import->limited) {
+        import->limited = true;
+        set_working_config(import);
+    }
+    if (!is_refused(import, command)) {
+        return false;
+    }
+    (void)apply(import, &(struct rb_command){ .type = RB_COMMAND_EXPIRE,
+                                              .time_ns = command->time_ns,
+                                              .value = UINT64_MAX });
+    return is_refused(import, command);
+}
+
+static void store_logged(struct rb_js_import *import, struct rb_command *command,
+                         const struct rb_js_headers *headers)
+{
+    const bool may_refuse = command->value != 0;
+    const enum rb_js_rollup rollup = rb_js_rollup_of(headers);
+    command->seq -= import->refused;
+    command->value = 0;
+    if (may_refuse && was_refused(import, command)) {
+        import->refused++;
+        return;
+    }
+    command->flags = RB_COMMAND_KEEP_SEQ | RB_COMMAND_SOURCED;
+    import->first_logged_seq =
+        import->first_logged_seq == 0 ? command->seq : import->first_logged_seq;
+    take_stored(import, command);
+    if (rollup == RB_JS_ROLLUP_ALL || rollup == RB_JS_ROLLUP_SUBJECT) {
+        (void)apply(import, &(struct rb_command){
+                                .type = RB_COMMAND_PURGE,
+                                .seq = command->seq,
+                                .text = rollup == RB_JS_ROLLUP_ALL ? RB_S("") : command->subject });
+    }
+}
+
+/* Does to the message what a stream does when it arrives. */
+static void take_logged(struct rb_js_import *import, struct rb_command command)
+{
+    uint8_t mapped[RB_MSGSTORE_SUBJECT_MAX];
+    struct rb_js_headers headers;
+    struct rb_out text = { .budget = import->js->budget };
+    const struct rb_transform *transform = import->stream->inside->transform;
+    const struct rb_slice block = rb_slice_of(command.text.ptr, command.header_len);
+    const size_t len = transform == NULL ? 0
+                                         : rb_transform_apply(transform, command.subject,
+                                                              rb_env_random(import->js->env),
+                                                              mapped, sizeof(mapped));
+    command.subject = len > 0 ? rb_slice_of(mapped, len) : command.subject;
+    rb_js_headers_scan(block, &headers);
+    if (rb_js_headers_has(&headers, RB_JS_H_REQUEST_INFO) &&
+        rb_out_reserve(&text, command.text.len) &&
+        rb_js_headers_clean(block, &headers, text.bytes, &text.len)) {
+        command.header_len = (uint32_t)text.len;
+        rb_out_put(&text, rb_slice_of(block.ptr + block.len, command.text.len - block.len));
+        command.text = rb_out_slice(&text);
+    }
+    store_logged(import, &command, &headers);
+    rb_out_deinit(&text);
+}
+
+/* The file is older than the messages, unless `value` says otherwise. */
+static void take_source(struct rb_js_import *import, const struct rb_command *command)
+{
+    struct rb_js_places *places = &import->stream->inside->places;
+    struct rb_js_source_header source = { .seq = command->seq, .identity = command->text };
+    struct rb_slice rest = command->subject, identity;
+    if (!rb_slice_next_part(&rest, ' ', &source.origin) ||
+        !rb_slice_next_part(&rest, ' ', &source.filter) ||
+        !rb_slice_next_part(&rest, ' ', &source.destination)) {
+        return;
+    }
+    const uint64_t seq = rb_js_place_of(places, &source, &identity);
+    const bool newer =
+        seq == 0 ||
+        (rb_slice_equal(identity, source.identity) ? source.seq > seq : command->value != 0);
+    if (newer && source.seq > 0 && !rb_js_place_set(places, &source)) {
+        fail(import, rb_err_text(RB_ERR_MEMORY));
+    }
+}
+
+/* ---- consumers ---- */
+
+/* Returns why it cannot be made; NULL: it is. */
+static const char *add_consumer(struct rb_js_import *import, struct rb_arena *arena,
+                                struct rb_command command, char why[RB_DOC_ERROR_MAX])
+{
+    struct rb_js_consumer_config config, checked;
+    struct rb_js_error error;
+    struct rb_out state = { .budget = import->js->budget }, json = state;
+    const struct rb_js_outcome *outcome = NULL;
+    if (command.name.len <= RB_JS_NAME_MAX &&
+        rb_js_archived_consumer(import->stream->store, arena, command.text, command.time_ns,
+                                &config, &state, why)) {
+        config.name = command.name;
+        config.num_replicas =
+            import->js->meta == NULL && config.num_replicas > 1 ? 0 : config.num_replicas;
+        const bool valid = rb_doc_copy(arena, &rb_js_consumer_config_type, &config, &checked) &&
+                           rb_js_consumer_config_check(import->stream, &checked, arena, false, NULL,
+                                                       false, &error);
+        rb_doc_write(&json, &rb_js_consumer_config_type, valid ? &checked : &config);
+        command.type = RB_COMMAND_CONSUMER;
+        command.seq = INT64_MAX;
+        command.value = RB_JS_CONSUMER_CREATE;
+        command.subject = rb_out_slice(&state);
+        command.text = rb_out_slice(&json);
+        outcome = json.failed ? NULL : apply(import, &command);
+    }
+    rb_out_deinit(&state);
+    rb_out_deinit(&json);
+    return outcome == NULL ? why : outcome->error.code != 0 ? outcome->error.text : NULL;
+}
+
+static void take_consumer(struct rb_js_import *import, struct rb_command command)
+{
+    char text[RB_DOC_ERROR_MAX] = "its name is too long, or memory was refused";
+    struct rb_natsstore_about about = import->about;
+    struct rb_arena *arena;
+    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+        fail(import, rb_err_text(RB_ERR_MEMORY));
+        return;
+    }
+    about.consumer = (const char *)command.name.ptr;
+    command.name.len--;
+    const char *why = add_consumer(import, arena, command, text);
+    if (why != NULL) {
+        import->lacks_consumers = true;
+        rb_natsstore_say(&takeover_of(import)->store, RB_NATSSTORE_LEFT_OUT, about, "%s", why);
+    }
+    rb_arena_destroy(arena);
+}
+
+void rb_js_import_take(struct rb_js_import *import, const struct rb_js_item *item)
+{
+    const struct rb_command *command = &item->command;
+    if (import->stage == RB_JS_IMPORT_SKIPS) {
+        return;
+    }
+    switch (item->step) {
+    case RB_NATSSTORE_STORED:
+        take_stored(import, command);
+        rb_js_checkpoint(import->stream, false); /* until one has it, the index stays in memory */
+        break;
+    case RB_NATSSTORE_LOGGED:
+        take_logged(import, *command);
+        break;
+    case RB_NATSSTORE_COMMAND:
+        (void)apply(import, command);
+        break;
+    case RB_NATSSTORE_SCHEDULE:
+        rb_js_schedule_delay(import->stream, command->subject, command->seq, command->time_ns);
+        break;
+    case RB_NATSSTORE_SOURCE:
+        take_source(import, command);
+        break;
+    case RB_JS_IMPORT_CONSUMER:
+        take_consumer(import, *command);
+        break;
+    default:
+        import->lacks_consumers |= command->value != 0;
+        import->stage = RB_JS_IMPORT_CLEANS;
+        break;
+    }
+}
+
+/* ---- the end ---- */
+
+/* A crash, or a consumer's state from another replica, leaves messages whose acks would have removed them. An interest
+ * stream also skips a logged message that no consumer wants. True: none is left. */
+static bool remove_acked(struct rb_js_import *import)
+{
+    struct rb_js_stream *stream = import->stream;
+    uint8_t subject[RB_MSGSTORE_SUBJECT_MAX];
+    if (stream->config->retention == RB_JS_LIMITS || import->lacks_consumers) {
+        return true;
+    }
+    for (uint32_t i = 0; i < import->js->core->chores.slice_steps && rb_js_import_ready(import);
+         i++) {
+        const uint64_t seq = import->clean_seq =
+            rb_msgstore_next(stream->store, import->clean_seq + 1);
+        if (seq == 0) {
+            return true;
+        }
+        const bool skipped = stream->config->retention == RB_JS_INTEREST &&
+                             import->first_logged_seq != 0 && seq >= import->first_logged_seq;
+        if (!rb_js_stream_needs(stream, seq, NULL, false) &&
+            (skipped ||
+             rb_js_stream_wanted(stream, rb_msgstore_subject_of(stream->store, seq, subject)))) {
+            (void)apply(import, &(struct rb_command){ .type = RB_COMMAND_DELETE, .seq = seq });
+        }
+    }
+    return false;
+}
+
+/* In a cluster clients are served meanwhile, so the stream's leader expires messages, in slices. */
+static void end_filling(struct rb_js_import *import)
+{
+    struct rb_js_stream *stream = import->stream;
+    struct rb_msgstore_state state;
+    rb_msgstore_state(stream->store, &state);
+    rb_natsstore_say_taken(
+        &takeover_of(import)->store, import->about,
+        &(struct rb_natsstore_totals){ .messages = state.messages,
+                                       .bytes = state.bytes,
+                                       .first_seq = state.first_seq,
+                                       .last_seq = state.last_seq,
+                                       .consumers = rb_list_count(&stream->consumers) });
+    set_config(import, import->config);
+    (void)apply(import, &(struct rb_command){
+                            .type = RB_COMMAND_EXPIRE,
+                            .flags = RB_COMMAND_FORGET_IDS,
+                            .time_ns = takeover_of(import)->exchanges ? 0 : import->js->wall_ns,
+                            .value = takeover_of(import)->exchanges ? 1 : UINT64_MAX });
+    rb_js_group_pass(&stream->group,
+                     stream->group.applied + 1); /* no checkpoint that has begun counts */
+    import->stage = stream->in_memory ? RB_JS_IMPORT_SAVED : RB_JS_IMPORT_SAVES;
+}
+
+/* Invariant 1. */
+static void save(struct rb_js_import *import)
+{
+    struct rb_js_stream *stream = import->stream;
+    struct rb_wal_group_info info;
+    if (stream->inside->checkpoint_failed_ns != 0) {
+        fail(import, "its checkpoint cannot be written");
+    } else if (stream->inside->checkpointing || stream->inside->prefix_write.in_flight) {
+        return;
+    } else if (rb_msgstore_durable_index(stream->store) < stream->group.applied ||
+               !rb_wal_group(import->js->log, stream->group.options.id, &info) ||
+               info.base < stream->group.applied) {
+        rb_js_checkpoint(stream, true);
+    } else {
+        import->stage = RB_JS_IMPORT_SAVED;
+    }
+}
+
+bool rb_js_import_finish(struct rb_js_import *import)
+{
+    if (import->stage == RB_JS_IMPORT_SKIPS) {
+        import->stage = RB_JS_IMPORT_SAVED;
+    } else if (import->stage == RB_JS_IMPORT_SAVES) {
+        save(import);
+    } else if (rb_js_import_ready(import)) {
+        if (remove_acked(import)) {
+            end_filling(import);
+        }
+        return true;
+    }
+    return false;
+}

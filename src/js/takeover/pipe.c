@@ -1,0 +1,174 @@
+/* pipe.c - a thread reads the streams of one home, and queues their steps in a ring of chunks. It waits while the ring
+ * is full, so memory does not grow with the store. */
+#include <stdlib.h>
+
+#include "js/takeover/takeover_inside.h"
+
+#define CHUNK_BYTES ((size_t)512 << 10) /* or one larger message */
+
+static bool goes_on(const struct rb_js_takeover *takeover)
+{
+    return !takeover->stops && takeover->phase == RB_JS_TAKEOVER_IMPORTS;
+}
+
+static bool is_full(const struct rb_js_pipe *pipe, uint32_t chunks)
+{
+    return pipe->count >= chunks || (pipe->count > 1 && pipe->bytes >= chunks * CHUNK_BYTES);
+}
+
+static bool flush(struct rb_js_pipe *pipe)
+{
+    struct rb_js_takeover *takeover = pipe->takeover;
+    pthread_mutex_lock(&takeover->lock);
+    pipe->bytes += pipe->chunks[pipe->filling].len;
+    pipe->filling = (pipe->filling + 1) % RB_JS_PIPE_CHUNKS;
+    if (pipe->count++ == 0) {
+        rb_js_homes_wake(takeover->homes, pipe->home);
+    }
+    while (is_full(pipe, RB_JS_PIPE_CHUNKS) && goes_on(takeover)) {
+        pthread_cond_wait(&takeover->changed, &takeover->lock);
+    }
+    pthread_mutex_unlock(&takeover->lock);
+    return goes_on(takeover);
+}
+
+static bool put(struct rb_js_pipe *pipe, uint32_t step, const struct rb_command *command)
+{
+    const struct rb_js_item item = { step, *command };
+    const size_t len = sizeof(item) + command->name.len + command->subject.len + command->text.len;
+    const size_t filled = pipe->chunks[pipe->filling].len;
+    if (filled > 0 && filled + len > CHUNK_BYTES && !flush(pipe)) {
+        return false;
+    }
+    struct rb_out *out = &pipe->chunks[pipe->filling];
+    (void)rb_out_reserve(out, len);
+    rb_out_put(out, rb_slice_of(&item, sizeof(item)));
+    rb_out_put(out, command->name);
+    rb_out_put(out, command->subject);
+    rb_out_put(out, command->text);
+    return !out->failed;
+}
+
+void rb_js_item_read(struct rb_slice *items, struct rb_js_item *ret_item)
+{
+    struct rb_command *command = &ret_item->command;
+    memcpy(ret_item, items->ptr, sizeof(*ret_item));
+    command->name.ptr = items->ptr + sizeof(*ret_item);
+    command->subject.ptr = command->name.ptr + command->name.len;
+    command->text.ptr = command->subject.ptr + command->subject.len;
+    const size_t len = (size_t)(command->text.ptr + command->text.len - items->ptr);
+    *items = rb_slice_of(items->ptr + len, items->len - len);
+}
+
+static bool put_step(void *ctx, enum rb_natsstore_step step, const struct rb_command *command)
+{
+    return put(ctx, step, command);
+}
+
+static struct rb_slice with_nul(const char *text)
+{
+    return rb_slice_of(text, strlen(text) + 1);
+}
+
+static bool put_consumer(struct rb_js_pipe *pipe, const char *name, const json_t *consumer)
+{
+    struct rb_out text = { .budget = NULL };
+    char *state = json_dumps(json_object_get(consumer, "state"), JSON_COMPACT);
+    rb_out_printf(&text, "{\"config\":%s,\"state\":%s}", rb_natsstore_text(consumer, "config"),
+                  state == NULL ? "{}" : state);
+    const struct rb_command command = { .name = with_nul(name),
+                                        .time_ns = rb_natsstore_number(consumer, "created"),
+                                        .text = rb_out_slice(&text) };
+    const bool good = !text.failed &&
+                      (state != NULL || json_object_get(consumer, "state") == NULL) &&
+                      put(pipe, RB_JS_IMPORT_CONSUMER, &command);
+    free(state);
+    rb_out_deinit(&text);
+    return good;
+}
+
+static bool put_stream(struct rb_js_pipe *pipe, const json_t *stream)
+{
+    const struct rb_natsstore_about about = rb_natsstore_about(stream);
+    const struct rb_natsstore_sink sink = { put_step, pipe };
+    const struct rb_command begin = { .subject = with_nul(about.account),
+                                      .name = with_nul(about.stream),
+                                      .time_ns = rb_natsstore_number(stream, "created"),
+                                      .text = rb_slice_text(rb_natsstore_text(stream, "config")) };
+    const struct rb_command end = { .value = rb_natsstore_flag(stream, "lacks_consumers") };
+    struct rb_natsstore_totals totals;
+    const json_t *consumer;
+    bool good = put(pipe, RB_JS_IMPORT_BEGIN, &begin) &&
+                rb_natsstore_read(&pipe->takeover->store, stream, &sink, &totals);
+    RB_NATSSTORE_EACH (name, consumer, json_object_get(stream, "consumers")) {
+        good = good && put_consumer(pipe, name, consumer);
+    }
+    return good && put(pipe, RB_JS_IMPORT_END, &end);
+}
+
+static void *run(void *arg)
+{
+    struct rb_js_pipe *pipe = arg;
+    struct rb_js_takeover *takeover = pipe->takeover;
+    bool good = true;
+    (void)pthread_setname_np(pthread_self(), "store-reader");
+    for (size_t i = 0; good && i < json_array_size(pipe->streams); i++) {
+        good = put_stream(pipe, json_array_get(pipe->streams, i));
+    }
+    if (!good || (pipe->chunks[pipe->filling].len > 0 &&
+                  !flush(pipe))) { /* or the take-over has ended, and this says nothing */
+        rb_js_takeover_fail(takeover, "memory was refused to read nats-server's store");
+    } else {
+        pthread_mutex_lock(&takeover->lock);
+        pipe->ended = true;
+        pthread_mutex_unlock(&takeover->lock);
+        rb_js_homes_wake(takeover->homes, pipe->home);
+    }
+    return NULL;
+}
+
+bool rb_js_pipe_start(struct rb_js_pipe *pipe)
+{
+    pipe->started = pthread_create(&pipe->thread, NULL, run, pipe) == 0;
+    return pipe->started;
+}
+
+struct rb_slice rb_js_pipe_peek(struct rb_js_pipe *pipe, bool *ret_ended)
+{
+    pthread_mutex_lock(&pipe->takeover->lock);
+    const struct rb_slice items =
+        pipe->count == 0 ? RB_S("") : rb_out_slice(&pipe->chunks[pipe->first]);
+    *ret_ended = pipe->count == 0 && pipe->ended;
+    pthread_mutex_unlock(&pipe->takeover->lock);
+    return items;
+}
+
+/* A chunk keeps its memory, since new pages cost more than filling them. The reader sleeps until half the ring is free. */
+void rb_js_pipe_release(struct rb_js_pipe *pipe)
+{
+    struct rb_js_takeover *takeover = pipe->takeover;
+    struct rb_out *chunk = &pipe->chunks[pipe->first];
+    const size_t len = chunk->len;
+    chunk->len = 0;
+    if (chunk->cap > 4 * CHUNK_BYTES) {
+        rb_out_deinit(chunk);
+    }
+    pthread_mutex_lock(&takeover->lock);
+    const bool was_full = is_full(pipe, RB_JS_PIPE_CHUNKS / 2);
+    pipe->first = (pipe->first + 1) % RB_JS_PIPE_CHUNKS;
+    pipe->count--;
+    pipe->bytes -= len;
+    if (was_full && !is_full(pipe, RB_JS_PIPE_CHUNKS / 2)) {
+        pthread_cond_broadcast(&takeover->changed);
+    }
+    pthread_mutex_unlock(&takeover->lock);
+}
+
+void rb_js_pipe_deinit(struct rb_js_pipe *pipe)
+{
+    json_decref(pipe->streams);
+    pipe->streams = NULL;
+    for (uint32_t i = 0; i < RB_JS_PIPE_CHUNKS; i++) {
+        rb_out_deinit(&pipe->chunks[i]);
+    }
+}

@@ -1,0 +1,422 @@
+/* prepare.c - what a start does about nats-server's store before it writes anything, and --check-store.
+ *
+ *   marker         nats-server's files     the server
+ *   none           none                    starts as usual
+ *   none, begun    some                    takes them over; with streams of its own and no marker, only if asked
+ *   taken, done    unchanged, or fewer     starts, and says what they occupy
+ *   taken, done    written since           stops
+ *   taken, done    some; no home is left   takes them over anew; in a cluster only if they have changed, or it is asked
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "base/cond.h"
+#include "js/takeover/takeover_inside.h"
+
+#define SHARD_BYTES (UINT64_C(40) << 20) /* its log, and the reserve for deletes */
+#define SEALED_PARTS 32u                 /* encryption adds less than one of so many */
+#define NAMES_MAX 50u                    /* in the command that removes the files */
+
+_Static_assert(RB_JS_TAKEOVER_ERROR_MAX == RB_NATSSTORE_ERROR_MAX, "errors are passed on");
+
+const char *rb_js_takeover_size(uint64_t bytes, char out[32])
+{
+    static const char *const units[] = { "KB", "MB", "GB", "TB" };
+    double size = (double)bytes / 1024;
+    uint32_t unit = 0;
+    for (; size >= 1024 && unit < 3; unit++) {
+        size /= 1024;
+    }
+    (void)rb_natsstore_print(out, 32, "%.2f %s", size, units[unit]);
+    return out;
+}
+
+static bool exists(const char *directory, const char *name)
+{
+    char path[PATH_MAX];
+    RB_NATSSTORE_PRINT(path, "%s/%s", directory, name);
+    return access(path, F_OK) == 0;
+}
+
+static bool is_same_directory(const char *a, const char *b)
+{
+    struct stat left, right;
+    return stat(a, &left) == 0 && stat(b, &right) == 0 && left.st_dev == right.st_dev &&
+           left.st_ino == right.st_ino;
+}
+
+bool rb_js_takeover_is_account(const char *directory, const char *name)
+{
+    char path[PATH_MAX];
+    RB_NATSSTORE_PRINT(path, "%s/%s", directory, name);
+    return !exists(path, "log") && rb_natsstore_has_account(path);
+}
+
+/* ---- nats-server's files afterwards ---- */
+
+static void put_quoted(struct rb_out *out, const char *before, struct rb_slice text)
+{
+    rb_out_printf(out, "%s'", before);
+    for (size_t i = 0; i < text.len; i++) {
+        rb_out_put(out, text.ptr[i] == '\'' ? RB_S("'\\''") : rb_slice_of(text.ptr + i, 1));
+    }
+    rb_out_put(out, RB_S("'"));
+}
+
+/* The person who runs a command may be in another directory than the server. */
+static void put_cd(struct rb_out *out, const char *directory)
+{
+    char path[PATH_MAX];
+    put_quoted(out, "cd ", rb_slice_text(realpath(directory, path) != NULL ? path : directory));
+}
+
+/* An account that shares its directory with a home goes folder by folder. */
+static void put_removal(const struct rb_js_takeover *takeover, struct rb_out *out)
+{
+    char account[PATH_MAX], before[PATH_MAX] = "";
+    const json_t *folder;
+    uint32_t count = 0;
+    put_cd(out, takeover->store.directory);
+    rb_out_put(out, RB_S(" && rm -r --"));
+    RB_NATSSTORE_EACH (path, folder, takeover->folders) {
+        const struct rb_slice name = rb_slice_of(path, strcspn(path, "/"));
+        RB_NATSSTORE_PRINT(account, "%s/%.*s", takeover->store.directory, RB_S_ARG(name));
+        const bool shared = exists(account, "log");
+        if ((shared || strcmp(account, before) != 0) && count++ < NAMES_MAX) {
+            put_quoted(out, " ", shared ? rb_slice_text(path) : name);
+        }
+        memcpy(before, account, sizeof(before));
+    }
+    if (count > NAMES_MAX) {
+        rb_out_printf(out, " # and %u more, which the next start names", count - NAMES_MAX);
+    }
+}
+
+void rb_js_takeover_log_leftovers(const struct rb_js_takeover *takeover)
+{
+    char size[32];
+    struct rb_out command = { .budget = NULL };
+    put_removal(takeover, &command);
+    rb_log_inf(takeover->options.log,
+               RB_JS_TAKEOVER_PREFIX
+               "nats-server's files still occupy %s. To give up the way back, "
+               "remove them: %.*s",
+               rb_js_takeover_size(takeover->bytes, size), RB_S_ARG(rb_out_slice(&command)));
+    rb_out_deinit(&command);
+}
+
+/* People remove folders, too; but only nats-server removes the lock. NULL: it has not written. */
+static const char *written_since(const struct rb_js_takeover *takeover)
+{
+    const char *path = rb_js_marker_changed(&takeover->marker, takeover->folders);
+    const bool deleted =
+        json_object_size(takeover->folders) < json_object_size(takeover->marker.folders) &&
+        takeover->marker.from == NULL && !exists(takeover->options.directory, "lock");
+    return path != NULL ? path : deleted ? "" : NULL;
+}
+
+static bool refuse_written(const struct rb_js_takeover *takeover, const char *path, char *error)
+{
+    const struct rb_js_takeover_options *options = &takeover->options;
+    struct rb_out command = { .budget = NULL };
+    put_removal(takeover, &command);
+    rb_log_err(options->log, RB_JS_TAKEOVER_PREFIX "to go on with what ringbus has: %.*s",
+               RB_S_ARG(rb_out_slice(&command)));
+    command.len = 0;
+    put_cd(&command, options->homes);
+    rb_out_put(&command, RB_S(" && rm -r"));
+    for (uint32_t home = 0; home < options->home_count; home++) {
+        rb_out_printf(&command, " %u", home);
+    }
+    rb_log_err(options->log, RB_JS_TAKEOVER_PREFIX "to take over anew what nats-server has%s: %.*s",
+               options->clustered ? ", on each server" : "", RB_S_ARG(rb_out_slice(&command)));
+    rb_out_deinit(&command);
+    return RB_NATSSTORE_FAIL(
+        error,
+        "nats-server has written to \"%s/%s\" since ringbus took its store over, so "
+        "each may have data that the other lacks: remove the files of one of them",
+        takeover->store.directory, path);
+}
+
+/* ---- before a take-over ---- */
+
+/* People name the store_dir, or its "jetstream". */
+static void find_store(const char *given, char out[PATH_MAX])
+{
+    char path[PATH_MAX];
+    RB_NATSSTORE_PRINT(path, "%s%s", given, exists(given, "jetstream") ? "/jetstream" : "");
+    if (realpath(path, out) == NULL) {
+        memcpy(out, path, sizeof(path));
+    }
+}
+
+static bool has_room(struct rb_js_takeover *takeover, const char *directory, char *error)
+{
+    char needed[32], free_text[32];
+    struct statvfs disk;
+    uint64_t bytes = 0;
+    if (statvfs(directory, &disk) != 0) {
+        return true; /* the homes will get the error */
+    }
+    const uint64_t free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
+    const uint64_t own_bytes =
+        (takeover->options.home_count > 0 ? 0 : SHARD_BYTES * takeover->options.shard_count) +
+        (takeover->options.key[0] == '\0' ? 0 : takeover->bytes / SEALED_PARTS);
+    return rb_natsstore_fits(&takeover->store, free_bytes > own_bytes ? free_bytes - own_bytes : 0,
+                             &bytes) ||
+           RB_NATSSTORE_FAIL(
+               error,
+               "too little room to take over nats-server's store: its copy needs about "
+               "%s, and the disk of \"%s\" has %s free. Make room, or start with a "
+               "store_dir on another disk and --take-over \"%s\"",
+               rb_js_takeover_size(bytes + own_bytes, needed), directory,
+               rb_js_takeover_size(free_bytes, free_text), takeover->store.directory);
+}
+
+static bool fits_server(struct rb_js_takeover *takeover, char *error)
+{
+    const struct rb_js_takeover_options *options = &takeover->options;
+    const json_t *peers = json_object_get(takeover->store.manifest, "peers");
+    bool listed = false;
+    for (size_t i = 0; i < json_array_size(peers); i++) {
+        listed |= strcmp(json_string_value(json_array_get(peers, i)), takeover->id) == 0;
+    }
+    if (peers != NULL && !options->clustered && options->from[0] == '\0') {
+        return RB_NATSSTORE_FAIL(
+            error,
+            "\"%s\" has replicas of a nats-server cluster, and other servers may "
+            "have more of them: start in that cluster, or with --take-over "
+            "\"%s\" to make single streams of them",
+            takeover->store.directory, takeover->store.directory);
+    }
+    return peers == NULL || !options->clustered || listed ||
+           RB_NATSSTORE_FAIL(
+               error,
+               "the nats-server cluster in \"%s\" has no server \"%.*s\": keep the "
+               "server_name that it had, or remove its files if it has left the cluster",
+               takeover->store.directory, RB_S_ARG(options->server_name));
+}
+
+/* The files of an interrupted take-over occupy room that comes back, so a repetition finds out while it runs. */
+static bool survey(struct rb_js_takeover *takeover, char *error)
+{
+    takeover->store.alone = !takeover->options.clustered;
+    return takeover->folders != NULL &&
+           rb_natsstore_survey(&takeover->store, takeover->folders, error) &&
+           fits_server(takeover, error) &&
+           (json_object_size(takeover->marker.streams) > 0 ||
+            takeover->marker.state > RB_JS_MARKER_BEGUN ||
+            has_room(takeover, takeover->options.directory, error));
+}
+
+static struct rb_js_takeover *make(const struct rb_js_takeover_options *options)
+{
+    struct rb_js_takeover *takeover = calloc(1, sizeof(*takeover));
+    if (takeover == NULL) {
+        return NULL;
+    }
+    takeover->options = *options;
+    takeover->store.key = options->key;
+    takeover->store.prev_key = options->prev_key;
+    takeover->store.api_level = RB_JS_API_LEVEL;
+    rb_natsstore_init(&takeover->store);
+    (void)rb_js_short_hash(options->server_name, takeover->id);
+    (void)pthread_mutex_init(&takeover->lock, NULL);
+    rb_cond_init(&takeover->changed);
+    takeover->own = json_object();
+    takeover->received = json_object();
+    for (uint32_t home = 0; home < RB_SHARDS_MAX; home++) {
+        takeover->pipes[home] = (struct rb_js_pipe){ .takeover = takeover, .home = home };
+    }
+    return takeover;
+}
+
+static void list_folders(struct rb_js_takeover *takeover)
+{
+    const json_t *folder;
+    takeover->folders = rb_natsstore_folders(&takeover->store, takeover->refusal);
+    RB_NATSSTORE_EACH (path, folder, takeover->folders) {
+        takeover->bytes += rb_natsstore_number(folder, "bytes");
+    }
+}
+
+/* Sets the directory of the store: the one that is asked for, else the marker's, else the server's own. */
+static bool choose_store(struct rb_js_takeover *takeover, char *error)
+{
+    const struct rb_js_takeover_options *options = &takeover->options;
+    struct rb_js_marker *marker = &takeover->marker;
+    const char *before =
+        json_is_string(marker->from) ? json_string_value(marker->from) : options->directory;
+    char *directory = takeover->store.directory;
+    RB_NATSSTORE_PRINT(takeover->store.directory, "%s", before);
+    if (options->from[0] == '\0') {
+        return true;
+    }
+    find_store(options->from, directory);
+    if (marker->state != RB_JS_MARKER_NONE &&
+        (is_same_directory(directory, before) || !exists(directory, "."))) {
+        RB_NATSSTORE_PRINT(takeover->store.directory, "%s", before);
+        return true;
+    }
+    if (marker->state == RB_JS_MARKER_BEGUN || marker->state == RB_JS_MARKER_TAKEN) {
+        return RB_NATSSTORE_FAIL(
+            error, "the take-over of \"%s\" has not ended: finish that one first", before);
+    }
+    rb_js_marker_deinit(marker);
+    if (is_same_directory(directory, options->directory)) {
+        return true;
+    }
+    marker->from = json_string(directory);
+    return marker->from != NULL || RB_NATSSTORE_FAIL(error, "the path to take over is no UTF-8");
+}
+
+static bool check_empty(const struct rb_js_takeover *takeover, char *error)
+{
+    const struct rb_js_marker *marker = &takeover->marker;
+    if (marker->state == RB_JS_MARKER_NONE && marker->from != NULL) {
+        return RB_NATSSTORE_FAIL(error, "there is no stream of nats-server to take over in \"%s\"",
+                                 takeover->store.directory);
+    }
+    return json_object_size(marker->streams) == 0 || takeover->options.home_count == 0 ||
+           RB_NATSSTORE_FAIL(
+               error,
+               "the take-over of \"%s\" was interrupted, and nats-server's files are gone: "
+               "bring them back. Or remove \"%s/.takeover\", and ringbus serves the part "
+               "that it has",
+               takeover->store.directory, takeover->options.directory);
+}
+
+static bool check_taken(struct rb_js_takeover *takeover, char *error)
+{
+    const struct rb_js_takeover_options *options = &takeover->options;
+    const char *written = written_since(takeover);
+    if (options->home_count > 0) {
+        return written == NULL || refuse_written(takeover, written, error);
+    }
+    if (written != NULL || options->from[0] != '\0' || !options->clustered) {
+        takeover->marker.state = RB_JS_MARKER_NONE;
+    } else {
+        takeover->marker.state = RB_JS_MARKER_DONE;
+        rb_log_wrn(options->log,
+                   RB_JS_TAKEOVER_PREFIX
+                   "\"%s\" was taken over before, so this server gets its streams "
+                   "from the cluster. If all servers are to begin anew, remove "
+                   "\"%s/.takeover\" on each, too",
+                   takeover->store.directory, options->directory);
+    }
+    return true;
+}
+
+static bool prepare(struct rb_js_takeover *takeover, bool *ret_needed, char *error)
+{
+    const struct rb_js_takeover_options *options = &takeover->options;
+    struct rb_js_marker *marker = &takeover->marker;
+    if (!rb_js_marker_load(options->directory, marker, error) || !choose_store(takeover, error)) {
+        return false;
+    }
+    rb_js_progress_begin(takeover, "surveying nats-server's files", 0, 0);
+    list_folders(takeover);
+    if (takeover->folders == NULL && marker->state >= RB_JS_MARKER_TAKEN) {
+        rb_log_wrn(options->log, RB_JS_TAKEOVER_PREFIX "%s", takeover->refusal);
+        return true;
+    }
+    if (takeover->folders != NULL && json_object_size(takeover->folders) == 0) {
+        return check_empty(takeover, error);
+    }
+    *ret_needed = true;
+    if (marker->state >= RB_JS_MARKER_TAKEN && !check_taken(takeover, error)) {
+        return false;
+    }
+    if (marker->state >= RB_JS_MARKER_TAKEN) {
+        rb_js_takeover_log_leftovers(takeover);
+    }
+    takeover->left = json_deep_copy(marker->streams);
+    if (marker->state == RB_JS_MARKER_DONE || survey(takeover, takeover->refusal)) {
+        takeover->refusal[0] = '\0';
+        takeover->exchanges = options->clustered && takeover->store.raft_directory[0] != '\0';
+        return true;
+    }
+    /* Only the homes know whether the server has streams of its own, which it must go on serving. */
+    return (marker->state == RB_JS_MARKER_NONE && options->home_count > 0 &&
+            options->from[0] == '\0') ||
+           RB_NATSSTORE_FAIL(error, "%s", takeover->refusal);
+}
+
+bool rb_js_takeover_create(const struct rb_js_takeover_options *options,
+                           struct rb_js_takeover **ret_takeover,
+                           char error[RB_JS_TAKEOVER_ERROR_MAX])
+{
+    struct rb_js_takeover *takeover = make(options);
+    bool needed = false;
+    const bool good = takeover != NULL ? prepare(takeover, &needed, error)
+                                       : RB_NATSSTORE_FAIL(error, "%s", rb_err_text(RB_ERR_MEMORY));
+    *ret_takeover = good && needed ? takeover : NULL;
+    if (*ret_takeover == NULL) {
+        rb_js_takeover_destroy(takeover);
+    }
+    return good;
+}
+
+uint64_t rb_js_takeover_bytes(const struct rb_js_takeover *takeover)
+{
+    return takeover == NULL || takeover->marker.from != NULL ? 0 : takeover->bytes;
+}
+
+/* ---- --check-store ---- */
+
+static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *error)
+{
+    static const struct rb_natsstore_sink counts;
+    struct rb_natsstore *store = &takeover->store;
+    struct rb_log *log = takeover->options.log;
+    find_store(takeover->options.from, store->directory);
+    list_folders(takeover);
+    if (json_object_size(takeover->folders) == 0) {
+        (void)(takeover->folders == NULL
+                   ? RB_NATSSTORE_FAIL(error, "%s", takeover->refusal)
+                   : RB_NATSSTORE_FAIL(error, "there is no stream of nats-server in \"%s\"",
+                                       store->directory));
+        return RB_JS_CHECK_REFUSED;
+    }
+    if (!rb_natsstore_survey(store, takeover->folders, error)) {
+        return RB_JS_CHECK_REFUSED;
+    }
+    json_t *streams = rb_natsstore_choose(store, NULL, takeover->id);
+    for (size_t i = 0; i < json_array_size(streams); i++) {
+        struct rb_natsstore_totals totals;
+        const json_t *stream = json_array_get(streams, i);
+        if (rb_natsstore_read(store, stream, &counts, &totals)) {
+            rb_natsstore_say_taken(store, rb_natsstore_about(stream), &totals);
+        } else {
+            rb_natsstore_say(store, RB_NATSSTORE_LEFT_OUT, rb_natsstore_about(stream), "%s",
+                             rb_err_text(RB_ERR_MEMORY));
+        }
+    }
+    json_decref(streams);
+    if (store->raft_directory[0] != '\0') {
+        rb_log_inf(log,
+                   "These are the replicas of one server of a cluster; the others may have more.");
+    }
+    const bool whole = rb_natsstore_log_report(store, log, "");
+    if (!exists(store->directory, ".takeover") && !has_room(takeover, store->directory, error)) {
+        return RB_JS_CHECK_REFUSED;
+    }
+    return whole ? RB_JS_CHECK_WHOLE : RB_JS_CHECK_LOSSES;
+}
+
+enum rb_js_takeover_check rb_js_takeover_check(const struct rb_js_takeover_options *options,
+                                               bool alone, char error[RB_JS_TAKEOVER_ERROR_MAX])
+{
+    struct rb_js_takeover *takeover = make(options);
+    if (takeover == NULL) {
+        (void)RB_NATSSTORE_FAIL(error, "%s", rb_err_text(RB_ERR_MEMORY));
+        return RB_JS_CHECK_REFUSED;
+    }
+    takeover->store.alone = alone;
+    const enum rb_js_takeover_check result = check(takeover, error);
+    rb_js_takeover_destroy(takeover);
+    return result;
+}

@@ -1,0 +1,228 @@
+/* takeover_inside.h - what the files of a take-over share.
+ *
+ *   prepare.c    before anything is written: whether there is one; --check-store
+ *   marker.c     the file that says how far it has come
+ *   takeover.c   its thread
+ *   progress.c   how far that has come
+ *   pipe.c       for each home a thread that reads streams, and the queue to the home
+ *   home.c       a home's part
+ *   import.c     one stream in its home
+ *   exchange.c   home 0: manifests from and to other servers
+ */
+#pragma once
+
+#include "js/natsstore/natsstore.h"
+#include "js/stream/stream.h"
+#include "js/takeover/takeover.h"
+
+#define RB_JS_TAKEOVER_PREFIX "JetStream take-over: "
+
+/*  none --> BEGUN --the streams are durable, and may serve--> TAKEN --the meta group has them--> DONE
+ *  A single server goes from BEGUN to DONE. */
+enum rb_js_marker_state {
+    RB_JS_MARKER_NONE,
+    RB_JS_MARKER_BEGUN,
+    RB_JS_MARKER_TAKEN,
+    RB_JS_MARKER_DONE
+};
+
+/** Names stand in it as hashes only, since the store may be encrypted. */
+struct rb_js_marker {
+    enum rb_js_marker_state state;
+    json_t *from;    /* the directory of the store; NULL: the server's own */
+    json_t *folders; /* their fingerprints */
+    json_t *streams; /* of BEGUN: those that may have been made */
+};
+
+/*  STARTS --> EXCHANGES --> IMPORTS --> OPENS --> SERVES --> ENDED
+ *    |  `--a store that is no cluster's--^
+ *    `--> DECLINED: the server has streams, and nobody has asked       any --> FAILED */
+enum rb_js_takeover_phase {
+    RB_JS_TAKEOVER_STARTS,
+    RB_JS_TAKEOVER_EXCHANGES,
+    RB_JS_TAKEOVER_IMPORTS,
+    RB_JS_TAKEOVER_OPENS,
+    RB_JS_TAKEOVER_SERVES,
+    RB_JS_TAKEOVER_ENDED,
+    RB_JS_TAKEOVER_DECLINED,
+    RB_JS_TAKEOVER_FAILED,
+};
+
+#define RB_JS_PIPE_CHUNKS 16u
+/** The streams of one home, on their way there. */
+struct rb_js_pipe {
+    struct rb_js_takeover *takeover;
+    uint32_t home;
+    json_t *streams;
+    pthread_t thread;
+    bool started;
+    struct rb_out chunks[RB_JS_PIPE_CHUNKS]; /* a ring */
+    uint32_t filling;                        /* the reader's chunk */
+    /* the rest is behind the take-over's lock */
+    uint32_t first, count; /* the home's chunks */
+    size_t bytes;          /* in those */
+    bool ended;
+};
+
+/** Steps beyond enum rb_natsstore_step. Names have their NUL. */
+enum rb_js_import_step {
+    RB_JS_IMPORT_BEGIN = 16, /* subject: account; name; time_ns: created; text: configuration */
+    RB_JS_IMPORT_CONSUMER,   /* name; time_ns: created; text: as in an archive */
+    RB_JS_IMPORT_END,        /* value: 1 some consumers are left out */
+};
+/** In a chunk; the bytes of the command's name, subject and text follow it. */
+struct rb_js_item {
+    uint32_t step;
+    struct rb_command command;
+};
+
+struct rb_js_takeover {
+    struct rb_js_takeover_options options;
+    struct rb_js_homes *homes;
+    struct rb_natsstore store;
+    json_t *folders;
+    struct rb_js_marker marker;
+    json_t *left; /* marker.streams as the start found them */
+    char
+        refusal[RB_NATSSTORE_ERROR_MAX]; /* of the survey; it counts only if the take-over begins */
+    char id[RB_NATSSTORE_ID_LEN + 1];    /* of this server */
+    bool exchanges;                      /* the store and the server are a cluster's */
+    uint64_t bytes;
+    pthread_t thread;
+    bool started;
+    _Atomic bool stops;
+    _Atomic uint32_t made_count; /* of streams */
+    _Atomic enum rb_js_takeover_phase phase;
+    pthread_mutex_t lock; /* over all that follows */
+    pthread_cond_t changed;
+    uint32_t reached_count; /* homes that are done with the phase */
+    json_t *own;            /* the server's streams: by account and name, their subjects */
+    bool has_streams;       /* here or elsewhere in the cluster */
+    bool committed;
+    const char *doing; /* for progress, like the next three */
+    uint64_t total_bytes, tell_ns;
+    uint32_t stream_count;
+    char *manifest; /* for other servers; NULL: not made yet */
+    size_t manifest_len;
+    bool wanted;      /* another server has asked for it */
+    json_t *received; /* manifests that the thread has not seen, as texts by the servers' names */
+    char declining[256]; /* a server that waits until it is asked; empty: none */
+    struct rb_js_pipe pipes[RB_SHARDS_MAX];
+};
+
+static inline bool rb_js_takeover_ended(const struct rb_js_takeover *takeover)
+{
+    return takeover->stops || takeover->phase == RB_JS_TAKEOVER_FAILED;
+}
+
+/* marker.c */
+
+/** False: the file is there, and cannot be read. */
+bool rb_js_marker_load(const char *directory, struct rb_js_marker *ret_marker,
+                       char error[RB_JS_TAKEOVER_ERROR_MAX]);
+/** Makes the marker durable in that state. */
+bool rb_js_marker_store(const char *directory, struct rb_js_marker *marker,
+                        enum rb_js_marker_state state, char error[RB_JS_TAKEOVER_ERROR_MAX]);
+void rb_js_marker_deinit(struct rb_js_marker *marker);
+void rb_js_marker_set_folders(struct rb_js_marker *marker, const json_t *folders);
+/** The path of a folder that is new or has changed; NULL: there is none. */
+const char *rb_js_marker_changed(const struct rb_js_marker *marker, const json_t *folders);
+#define RB_JS_MARKER_KEY_BYTES 17
+void rb_js_marker_key(struct rb_slice account, struct rb_slice name, uint64_t created_ns,
+                      char out[RB_JS_MARKER_KEY_BYTES]);
+
+/* prepare.c */
+
+/** Logs what nats-server's files occupy, and the command that removes them. */
+void rb_js_takeover_log_leftovers(const struct rb_js_takeover *takeover);
+/** "1.50 GB" */
+const char *rb_js_takeover_size(uint64_t bytes, char out[32]);
+
+/* takeover.c; any thread */
+
+__attribute__((format(printf, 2, 3))) void rb_js_takeover_fail(struct rb_js_takeover *takeover,
+                                                               const char *format, ...);
+/** A home is done with the present phase. */
+void rb_js_takeover_reach(struct rb_js_takeover *takeover);
+
+/* progress.c */
+
+/** The monotonic clock, for threads without a shard. */
+uint64_t rb_js_takeover_now(void);
+/** Call while no reader runs. `doing` NULL: there is no progress to tell. */
+void rb_js_progress_begin(struct rb_js_takeover *takeover, const char *doing, uint64_t total_bytes,
+                          uint32_t stream_count);
+/** Tells it, if that is due. False: the take-over has ended. Any thread. */
+bool rb_js_progress_tell(void *ctx);
+
+/* pipe.c */
+
+/** False: there is no thread. */
+bool rb_js_pipe_start(struct rb_js_pipe *pipe);
+/** For the home: the items of the next chunk, or none; then *ret_ended says whether none will follow. */
+struct rb_slice rb_js_pipe_peek(struct rb_js_pipe *pipe, bool *ret_ended);
+/** Gives that chunk back. */
+void rb_js_pipe_release(struct rb_js_pipe *pipe);
+/** Reads the first of `items`, and passes it. */
+void rb_js_item_read(struct rb_slice *items, struct rb_js_item *ret_item);
+/** Call when neither thread nor home uses the chunks. */
+void rb_js_pipe_deinit(struct rb_js_pipe *pipe);
+
+/* import.c */
+
+enum rb_js_import_stage {
+    RB_JS_IMPORT_MAKES,
+    RB_JS_IMPORT_FILLS,
+    RB_JS_IMPORT_SKIPS, /* the stream is left out */
+    RB_JS_IMPORT_CLEANS,
+    RB_JS_IMPORT_SAVES,
+    RB_JS_IMPORT_SAVED,
+};
+struct rb_js_import {
+    struct rb_list link;
+    struct rb_js *js;
+    enum rb_js_import_stage stage;
+    struct rb_js_stream *stream;
+    struct rb_js_change change;
+    struct rb_arena *arena;
+    struct rb_natsstore_about about;    /* in `arena`, like the next */
+    struct rb_js_stream_config *config; /* that the stream gets in the end */
+    bool limited;                       /* the limits of `discard: new` are in force */
+    bool lacks_consumers;
+    uint64_t refused;          /* logged messages that nats-server has refused, too */
+    uint64_t first_logged_seq; /* 0: there was none */
+    uint64_t clean_seq;
+};
+/** Takes a BEGIN. NULL: memory refused. */
+struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_command *command);
+/** True if the import may take an item. */
+bool rb_js_import_ready(const struct rb_js_import *import);
+void rb_js_import_take(struct rb_js_import *import, const struct rb_js_item *item);
+/** Goes on after the END. True: there was work. */
+bool rb_js_import_finish(struct rb_js_import *import);
+/** The stream stays. */
+void rb_js_import_free(struct rb_js_import *import);
+
+/* home.c */
+
+struct rb_js_fetch;
+/** A home's part; js->taking. */
+struct rb_js_taking {
+    struct rb_js_takeover *takeover;
+    enum rb_js_takeover_phase next; /* the home is done with earlier phases */
+    struct rb_slice items;          /* the rest of the pipe's first chunk */
+    struct rb_js_import *current;
+    struct rb_list finishing, saved; /* struct rb_js_import.link */
+    uint32_t finishing_count;
+    uint64_t due_ns;
+    /* exchange.c */
+    struct rb_js_fetch *fetches;
+    uint32_t fetch_count, fetch_cap;
+    uint64_t ask_ns, declined_ns;
+};
+
+/* exchange.c */
+
+/** Asks other servers for their manifests. */
+void rb_js_exchange_turn(struct rb_js *js);
+void rb_js_exchange_end(struct rb_js *js);
