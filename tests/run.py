@@ -58,7 +58,7 @@ CORE_SCRIPTS = """exchange process hard_clients reload lameduck routes route_rul
 REPLICATED_SCRIPTS = """js_publish js_consumer js_acks js_pull js_priority js_direct js_batch js_fast_batch js_sources js_schedules
     js_api_streams js_api_consumers js_snapshot""".split()
 SCRIPTS = CORE_SCRIPTS + REPLICATED_SCRIPTS + """js_api js_accounts js_monitor js_advisories js_pipelines js_shards js_large
-    js_encryption js_leafs gateway_js jwt_accounts""".split()
+    js_encryption js_leafs gateway_js jwt_accounts takeover""".split()
 
 
 def lacks(tool, what="Go 1.21 or later"):
@@ -161,7 +161,9 @@ def tsan():
     """TSan's shadow memory needs an address layout that newer kernels leave only without randomisation. It does not see the atomics
     of libraries that are built without it, so what OpenSSL does to its own objects is left out."""
     options = "halt_on_error=1 allocator_may_return_null=1 second_deadlock_stack=1 ignore_noninstrumented_modules=1"
-    return meson_tests("build-tsan", "threads", {"TSAN_OPTIONS": options}, ["setarch", "-R"])
+    takeover = ["setarch", "-R", "python3", PY + "takeover.py", "--server", str(ROOT / "build-tsan/ringbus")]
+    return [*meson_tests("build-tsan", "threads", {"TSAN_OPTIONS": options}, ["setarch", "-R"]),
+            Job("takeover", takeover, {"TSAN_OPTIONS": options}, summary=True)]
 
 
 def epoll():
@@ -221,7 +223,8 @@ SUITES = {
         "timed": (["checks"], lambda: interop(CHECKS, TIMED)),
         "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL), script(PY + "dashboard.py", CHECKS, env=ALL),
                                          script(PY + "tenants.py", CHECKS, env=ALL), script(PY + "jwt_guides.py", CHECKS, env=ALL),
-                                         script(PY + "js_migration.py", CHECKS, env=LIVE if shutil.which(LIVE["NATS_SERVER"]) else ALL)]),
+                                         *(script(PY + name + ".py", CHECKS, env=LIVE if shutil.which(LIVE["NATS_SERVER"]) else ALL)
+                                           for name in ("js_migration", "takeover_live"))]),
         "crash": (["release"], lambda: [wal_kill("--rounds", "20"), crash("js_kill", "--rounds", "6"), crash("cluster_faults"),
                                         crash("js_matrix", "--short"), crash("js_disk"), crash("js_memory"),
                                         script(PY + "js_cluster_rescue.py", RELEASE, env=ALL)]),

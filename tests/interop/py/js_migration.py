@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the commands and configurations of docs/migration.md under a publisher: to ringbus, and back.
+"""Runs the commands and configurations of docs/migration.md for a leaf node under a publisher: to ringbus, and back.
 
   js_migration.py --server PATH [--only TEXT]
 
@@ -25,8 +25,16 @@ from js_servers import find_tool, until
 from ports import free_ports
 
 GUIDE = (pathlib.Path(__file__).resolve().parents[3] / "docs/migration.md").read_text(encoding="utf-8")
-NEW_CONFIG, OLD_CONFIG = re.findall(r"```conf\n(.*?)```", GUIDE, re.S)
-NAME_SIDES, MIRROR, PROMOTE, MOVE_CONSUMERS, GO_BACK = re.findall(r"```sh\n(.*?)```", GUIDE, re.S)
+
+
+def blocks(title, language="sh"):
+    """The code in a section of the guide."""
+    section = re.search(r"^## %s\n(.*?)(?=^## |\Z)" % title, GUIDE, re.S | re.M).group(1)
+    return re.findall(r"```%s\n(.*?)```" % language, section, re.S)
+
+
+NEW_CONFIG, OLD_CONFIG = blocks("Over a leaf node", "conf")
+NAME_SIDES, MIRROR, PROMOTE, MOVE_CONSUMERS, GO_BACK = blocks("Over a leaf node")
 FIRST_CONFIG = "accounts { APP { jetstream: enabled, users: [{ user: app, password: secret }] } }\n"
 
 

@@ -1,0 +1,400 @@
+#!/usr/bin/env python3
+"""Starts the server on recorded stores of nats-server (nats_stores.py): whole, damaged, changed afterwards, and as a cluster.
+
+  takeover.py --server PATH [--only TEXT]
+"""
+
+import contextlib
+import os
+import pathlib
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+
+import js_servers
+import nats_stores
+import peers
+import timing
+from checks import difference, expect, given
+from js_servers import until
+from nats_stores import KEYS, client, files_of, publish, pull, seq_of, shown
+from server import ServerError
+
+PLAIN = "2.15-plain-term"
+PREFIX = "JetStream take-over: "
+
+
+class Store:
+    """A recorded store of a single server, unpacked."""
+
+    def __init__(self, binary, name=PLAIN):
+        self.binary, self.name = binary, name
+
+    def __enter__(self):
+        self.folder = tempfile.mkdtemp(prefix="interop-takeover-")
+        self.expected, self.options = nats_stores.unpack(self.name, self.folder)
+        self.streams = pathlib.Path(self.folder, "jetstream/APP/streams")
+        return self
+
+    def __exit__(self, *unused):
+        shutil.rmtree(self.folder)
+
+    def node(self, options=None, more="shards: 2\n", folder=None):
+        return nats_stores.node(self.binary, folder or self.folder, self.options if options is None else options, more)
+
+    def listing(self):
+        return sorted(map(str, pathlib.Path(self.folder).rglob("*")))
+
+    def refused(self, words, options=None, folder=None):
+        """The start ends with an error that has these words, and leaves no file. Returns the log."""
+        before, node = self.listing(), self.node(options, folder=folder).spawn()
+        code = node.wait_exit()
+        node.stop()
+        expect(code == 1 and re.search(words, node.log()), "the start ended with %s:\n%s" % (code, node.log()))
+        expect(self.listing() == before, "a refused start has written %s" % (set(self.listing()) - set(before)))
+        return node.log()
+
+    def check(self, *words):
+        result = subprocess.run([self.binary, *words, "--check-store", self.folder], capture_output=True, text=True, timeout=timing.LIMIT, check=False)
+        return result.returncode, (result.stdout + result.stderr).splitlines()
+
+
+def expect_same(want, got):
+    expect(want == got, "it differs from nats-server %s" % difference(want, got))
+
+
+def report_of(node):
+    return [line.split(PREFIX)[1] for line in node.log().splitlines() if re.search(PREFIX + r"(taken|damaged|left out|\d+ stream)", line)]
+
+
+def run_command(log, words):
+    """Runs the shell command with which a line of the log ends."""
+    subprocess.run(re.search(re.escape(words) + r".*?: (cd .*)", log).group(1), shell=True, check=True, timeout=timing.LIMIT)
+
+
+def flip(path, text):
+    data = bytearray(path.read_bytes())
+    data[data.index(text)] ^= 4
+    path.write_bytes(data)
+
+
+def go_on(node, expected):
+    """Clients continue where they were."""
+    with client(node) as js:
+        last = expected["app ORDERS"]["state"]["last_seq"]
+        expect(publish(js, "orders.1", "again", {"Nats-Msg-Id": 33}) == {"stream": "ORDERS", "seq": 33, "duplicate": True}, "an id is forgotten")
+        expect(publish(js, "orders.1", "next")["seq"] == last + 1, "a sequence is used again")
+        delivered = expected["app ORDERS"]["consumers"]["work"]["delivered"][1]
+        following = next(one[0] for one in expected["app ORDERS"]["messages"] if one[0] > delivered)
+        expect(seq_of(pull(js, "ORDERS", "work", 1)[0]) == following, "the worker has lost its place")
+        expect(seq_of(pull(js, "ORDERS", "late", 1)[0]) == 21, "the consumer for new messages has lost its place")
+        for seq in (1, 4):  # pending, and acknowledged only now
+            expect(js.request("$JS.ACK.JOBS.worker.1.%d.%d.0.0" % (seq, seq), "+ACK") is not None, "an ack is not confirmed")
+        until("a shorter queue", lambda: js.state("JOBS")["messages"] == 6)
+        expect(publish(js, "emptied.a")["seq"] == 1001, "an emptied stream begins anew")
+        expect("error" in publish(js, "full.a"), "a full stream takes more")
+        expect(js_servers.error_of(js.raw("STREAM.MSG.DELETE.SEALED", {"seq": 1})) == 10109, "a stream is not sealed")
+        publish(js, "origin.a", "after")
+        until("the copies", lambda: js.state("MIRROR")["last_seq"] >= 7 and js.state("SOURCED")["last_seq"] >= 4)
+        expect(js.message("SOURCED", 4)["data"] == "after", "a source copies its origin again")
+        if "app COUNT" in expected:
+            expect(publish(js, "count.a", "", {"Nats-Incr": "+1"})["val"] == "4", "a counter has lost its total")
+        for name in ("KV_settings", "NEW"):
+            config = {"name": name, **expected["app " + name]["config"]}
+            expect("error" not in js.raw("STREAM.CREATE." + name, config), "an application cannot declare %s again" % name)
+
+
+# ---- a single server
+
+def whole(binary, name):
+    with Store(binary, name) as store:
+        before = files_of(store.folder)
+        with store.node() as node:
+            expect_same(store.expected, shown(node))
+            expect(report_of(node)[-1].endswith("0 damaged, 0 left out"), report_of(node))
+            node.stop(signal.SIGKILL)
+        with store.node(more="shards: 3\n") as node:
+            expect(not report_of(node) and "still occupy" in node.log(), node.log())
+            expect_same(store.expected, shown(node))
+            go_on(node, store.expected)
+            after = shown(node)["app ORDERS"]
+        expect(files_of(store.folder) == before, "files of nats-server have changed")
+        run_command(node.log(), "remove them")
+        with store.node() as node:
+            expect(not files_of(store.folder) and PREFIX not in node.log(), node.log())
+            expect_same(after, shown(node)["app ORDERS"])
+
+
+def damage(binary):
+    with Store(binary) as store:
+        flip(store.streams / "ORDERS/msgs/1.blk", b"order 23")
+        flip(store.streams / "NEW/meta.inf", b"renamed")
+        (store.streams / "JOBS/obs/worker/o.dat").write_bytes(b"\x16\x02\x01")
+        (store.streams / "ORDERS/obs/push/meta.inf").write_bytes(b"{")
+        sorted((store.streams / "PACKED/msgs").glob("*.blk"))[1].unlink()
+        os.truncate(store.streams / "FULL/msgs/1.blk", 80)
+        before, (code, checked) = store.listing(), store.check()
+        expect(code == 2 and store.listing() == before, "--check-store ends with %d, or writes" % code)
+        with store.node() as node:
+            report, found = report_of(node), shown(node)
+        expect(report == [line.replace("at most ", "") for line in checked], "the reports differ: %s" % (set(report) ^ set(checked)))
+        for words in ("damaged: stream 'APP > ORDERS': msgs/1.blk: .* fail their checksum; message 23 is lost",
+                      "damaged: stream 'APP > PACKED': a block is missing .* messages from", "damaged: stream 'APP > FULL': .* message 3 is lost",
+                      "damaged: consumer 'APP > JOBS > worker'", "left out: stream 'APP > NEW': its meta.inf is damaged",
+                      "left out: consumer 'APP > ORDERS > push'", ".* 4 damaged, 2 left out"):
+            expect(any(re.match(words, line) for line in report), "no %r in:\n%s" % (words, "\n".join(report)))
+        expect_same([one for one in store.expected["app ORDERS"]["messages"] if one[0] != 23], found["app ORDERS"]["messages"])
+        expect(found["app FULL"]["state"]["last_seq"] == 3, "the sequence of a lost message is free again")
+        expect_same(store.expected["app JOBS"]["messages"], found["app JOBS"]["messages"])
+
+
+def torn_end(binary):
+    with Store(binary) as store:
+        block = store.streams / "SEALED/msgs/1.blk"
+        block.write_bytes(block.read_bytes() + block.read_bytes()[:20])
+        with store.node() as node:
+            expect_same(store.expected, shown(node))
+            expect(report_of(node)[-1].endswith("0 damaged, 1 left out") and "did not finish writing" in node.log(), node.log())
+
+
+def refusals(binary):
+    with Store(binary, "2.15-chacha-kill") as store:
+        store.refused("wrong key", 'key: "another key"')
+        store.refused("is encrypted, and the configuration has no key", "")
+        expect(store.check()[0] == 1, "--check-store reads an encrypted store without its key")
+        with store.node('key: "the second key", prev_key: "the first key"') as node:
+            expect_same(store.expected, shown(node))
+    with Store(binary) as store:
+        for path, at, words in (("ORDERS/msgs/index.db", 1, "index.db has version 9"), ("JOBS/obs/worker/o.dat", 1, "o.dat has another format")):
+            good = (store.streams / path).read_bytes()
+            (store.streams / path).write_bytes(good[:at] + b"\x09" + good[at + 1:])
+            store.refused("unknown version of nats-server: its (msgs/)?" + words)
+            (store.streams / path).write_bytes(good)
+        (store.streams / "ORDERS/msgs/1.idx").touch()
+        store.refused("files of 2.9")
+        (store.streams / "ORDERS/msgs/1.idx").unlink()
+        meta = store.streams / "ORDERS/obs/work/meta.inf"
+        good = meta.read_bytes()
+        meta.write_bytes(good.replace(b'"_nats.req.level":"0"', b'"_nats.req.level":"77"'))
+        store.refused("consumer 'APP > ORDERS > work' is of an unknown version of nats-server: it needs API level 77")
+        meta.write_bytes(good)
+        store.refused("no stream of nats-server to take over", 'take_over: "%s/nowhere"' % store.folder)
+        disk = os.statvfs(store.folder)
+        with open(store.streams / "ORDERS/msgs/2.blk", "wb") as sparse:
+            sparse.truncate(disk.f_blocks * disk.f_frsize + (1 << 30))
+        store.refused("too little room")
+
+
+def written_since(binary):
+    with Store(binary) as store:
+        with store.node() as node, client(node) as js:
+            publish(js, "orders.1", "only in ringbus")
+        for path in store.streams.rglob("index.db"):  # as a start and a stop of nats-server without clients
+            path.write_bytes(path.read_bytes())
+        with store.node() as node:
+            expect(len(shown(node)["app ORDERS"]["messages"]) == len(store.expected["app ORDERS"]["messages"]) + 1, "it was taken over again")
+        shutil.copy(store.streams / "ORDERS/obs/work/o.dat", store.streams / "ORDERS/obs/all/o.dat")
+        log = store.refused('nats-server has written to ".*/APP/streams/ORDERS" since')
+        run_command(log, "to take over anew")
+        with store.node() as node:
+            expect_same(store.expected["app ORDERS"]["messages"], shown(node)["app ORDERS"]["messages"])
+        shutil.rmtree(store.streams / "FULL")
+        store.node().start().stop()  # a person makes room
+        os.unlink(store.folder + "/jetstream/lock")  # as nats-server does, which then has deleted the stream
+        run_command(store.refused("nats-server has written"), "to go on with")
+        with store.node() as node:
+            expect("app FULL" in shown(node), "a stream is lost")
+
+
+def own_streams(binary):
+    with Store(binary) as store:
+        for account in ("APP", "OTHER"):
+            os.rename("%s/jetstream/%s" % (store.folder, account), "%s/%s" % (store.folder, account))
+        with store.node() as node, client(node) as js:
+            js.stream("ORDERS")
+            js.stream("MINE", subjects=["jobs.mine"])
+            publish(js, "orders.1", "of ringbus")
+            own = shown(node)
+        for account in ("APP", "OTHER"):
+            os.rename("%s/%s" % (store.folder, account), "%s/jetstream/%s" % (store.folder, account))
+        with store.node() as node:
+            expect_same(own, shown(node))
+            expect("--take-over" in node.log() and not report_of(node), node.log())
+        asked = store.node()
+        asked.args += ["--take-over", store.folder]
+        with asked as node:
+            expected = {name: stream for name, stream in store.expected.items() if name != "app JOBS"} | own
+            expect_same(expected, shown(node))
+            expect([line for line in report_of(node) if line.startswith("left out")] ==
+                   ["left out: stream 'APP > JOBS': the stream 'MINE' of ringbus has one of its subjects",
+                    "left out: stream 'APP > ORDERS': the stream 'ORDERS' of ringbus has its name"], report_of(node))
+        with store.node() as node:
+            expect_same(expected, shown(node))
+
+
+def empty_ringbus(binary):
+    """An earlier release was started there, and has no stream."""
+    with Store(binary) as store, tempfile.TemporaryDirectory(prefix="interop-takeover-") as other:
+        store.node(folder=other, more="shards: 4\n").start().stop()
+        shutil.copytree(other, store.folder, dirs_exist_ok=True)
+        with store.node() as node:
+            expect_same(store.expected, shown(node))
+
+
+def another_disk(binary):
+    with Store(binary) as store, tempfile.TemporaryDirectory(prefix="interop-takeover-") as other:
+        before = store.listing()
+        with store.node('take_over: "%s"' % store.folder, folder=other) as node:
+            expect_same(store.expected, shown(node))
+        expect(store.listing() == before, "the store of nats-server has other files")
+        (store.streams / "FULL/msgs/7.blk").write_bytes(b"more")
+        store.refused("nats-server has written", folder=other)
+
+
+def numbered_account(binary):
+    with Store(binary) as store:
+        os.rename(store.folder + "/jetstream/OTHER", store.folder + "/jetstream/1")
+        before = sorted(pathlib.Path(store.folder, "jetstream/1").rglob("*"))
+        for removes in (False, True, False):
+            node = store.node()
+            node.config = node.config.replace("OTHER {", '"1" {')
+            with node:
+                expect_same(store.expected, shown(node))
+            if removes:
+                expect(sorted(pathlib.Path(store.folder, "jetstream/1").rglob("*")) == before, "a home is in the account's directory")
+                run_command(node.log(), "remove them")
+
+
+def port_in_use(binary):
+    """nats-server still runs. A later start must not take what it writes meanwhile for a way back."""
+    with Store(binary) as store, socket.create_server(("127.0.0.1", 0)) as listener:
+        node = store.node()
+        node.args += ["-p", str(listener.getsockname()[1])]
+        expect(node.spawn().wait_exit() == 1 and report_of(node) and "remove them" not in node.log(), node.log())
+        node.stop()
+        shutil.rmtree(store.streams / "FULL")
+        with store.node() as node:
+            expect_same({name: stream for name, stream in store.expected.items() if name != "app FULL"}, shown(node))
+
+
+def stream_count(store):
+    return len(list(pathlib.Path(store, "jetstream").glob("[0-9]/streams/*")))
+
+
+def killed(binary):
+    with Store(binary) as store:
+        for sig, count in ((signal.SIGKILL, 1), (signal.SIGTERM, 5), (signal.SIGKILL, 9), (signal.SIGKILL, 15)):
+            node = store.node(more="shards: %d\n" % (count % 3 + 1)).spawn()
+            node.wait_line(lambda line: PREFIX in line)
+            while stream_count(store.folder) < count and node.port is None and node.process.poll() is None:
+                pass
+            node.stop(sig)
+        with store.node() as node:
+            expect_same(store.expected, shown(node))
+            until("the files of interrupted take-overs to go", lambda: stream_count(store.folder) == len(store.expected))
+
+
+# ---- a cluster
+
+@contextlib.contextmanager
+def recorded_cluster(binary, name):
+    cluster = js_servers.Servers(binary, 3, KEYS[nats_stores.RECORDED[name][0]])
+    failed = True
+    try:
+        yield cluster, nats_stores.unpack(name, cluster.directory)[0]
+        failed = False
+    finally:
+        cluster.__exit__(failed or None)
+
+
+def expect_cluster(cluster, expected):
+    cluster.wait_whole()
+    for name, stream in expected.items():
+        if name.startswith("app "):
+            cluster.settled(name[4:], stream["config"]["num_replicas"])
+    expect_same(expected, shown(cluster.nodes["n1"]))
+
+
+def three_servers(binary, name):
+    with recorded_cluster(binary, name) as (cluster, expected):
+        before = [files_of(cluster.store(server)) for server in cluster.names]
+        cluster.start("n3", "n1")
+        expect(cluster.nodes["n3"].wait_line(lambda line: "waiting for the servers" in line), "n3 does not say what it waits for")
+        expect(cluster.health("n3"), "a server that waits is healthy")
+        cluster.kill("n1")
+        cluster.start("n2", "n1")
+        config = {"name": "NEW", **expected["app NEW"]["config"]}
+        declared = until("an answer", lambda: cluster.done("STREAM.CREATE.NEW", config))
+        expect(declared["state"]["messages"] == 1, "an application that came early has made an empty stream")
+        expect_cluster(cluster, expected)
+        until("all replicas", lambda: list(cluster.holders("PACKED").values()) == [len(expected["app PACKED"]["messages"])] * 3)
+        expect("left out: stream 'APP > DOOMED'" in cluster.nodes["n3"].log(), cluster.nodes["n3"].log())
+        expect(list(cluster.holders("ONLY_n2")) == ["n2"], "a stream with one replica has moved")
+        go_on(cluster.nodes["n2"], expected)
+        cluster.done("STREAM.DELETE.FULL")
+        cluster.kill("n1")
+        for home in pathlib.Path(cluster.store("n1"), "jetstream").glob("[0-9]"):
+            shutil.rmtree(home)
+        cluster.start("n1")
+        expect("was taken over before" in cluster.nodes["n1"].log(), cluster.nodes["n1"].log())
+        until("a refilled server", lambda: list(cluster.holders("PACKED").values()) == [len(expected["app PACKED"]["messages"])] * 3)
+        expect("FULL" not in cluster.done("STREAM.NAMES")["streams"], "a deleted stream is back")
+        expect([files_of(cluster.store(server)) for server in cluster.names] == before, "files of nats-server have changed")
+
+
+def damaged_and_lost(binary):
+    """n1 has a damaged replica, and the disk of n3 is gone."""
+    with recorded_cluster(binary, "2.15-cluster") as (cluster, expected):
+        for name, stream in (("n1", "JOBS"), ("n2", "SEALED")):
+            flip(pathlib.Path(cluster.store(name), "jetstream/APP/streams", stream, "msgs/1.blk"), b"job 5" if name == "n1" else b"sealed.a")
+        cluster.wipe("n3")
+        cluster.start(*cluster.names)
+        del expected["app ONLY_n3"]
+        expect_cluster(cluster, expected)
+        log = cluster.nodes["n1"].log()
+        expect("damaged: stream 'APP > JOBS'" in log and "left out: stream 'APP > ONLY_n3': no server" in log, log)
+
+
+def all_killed(binary):
+    """The servers end at different points of their take-overs, before the meta group has all streams."""
+    with recorded_cluster(binary, "2.15-cluster") as (cluster, expected):
+        for name, words in (("n1", " taken with "), ("n2", "remove them")):
+            cluster.start(*cluster.names)
+            expect(cluster.nodes[name].wait_line(lambda line, words=words: words in line), cluster.nodes[name].log())
+            cluster.kill(*cluster.names)
+        cluster.start(*cluster.names)
+        expect_cluster(cluster, expected)
+
+
+def wrong_server(binary):
+    with Store(binary, "2.15-cluster") as store:
+        folder = store.folder + "/n1"
+        store.refused("has replicas of a nats-server cluster", folder=folder)
+        with store.node('take_over: "%s"' % folder, folder=folder) as node:
+            found = shown(node)["app KV_settings"]
+            expect(found["config"]["num_replicas"] == 1, found["config"])
+            expect_same(store.expected["app KV_settings"]["messages"], found["messages"])
+    with recorded_cluster(binary, "2.15-cluster") as (cluster, _):
+        cluster.names[0], cluster.shards["n9"], cluster.ports["n9"] = "n9", 1, cluster.ports["n1"]
+        os.rename(cluster.store("n1"), cluster.store("n9"))
+        try:
+            cluster.start("n9")
+        except ServerError as error:
+            expect('has no server "n9"' in str(error), error)
+        expect(not cluster.nodes, "a server with another name starts")
+
+
+def cases(ringbus, unused_oracle, unused):
+    for name, (_, sig) in nats_stores.RECORDED.items():
+        yield name, given(three_servers if sig is None else whole, ringbus, name)
+    for check in (damage, torn_end, refusals, written_since, own_streams, empty_ringbus, another_disk, numbered_account, port_in_use, killed,
+                  damaged_and_lost, all_killed, wrong_server):
+        yield check.__name__.replace("_", " "), given(check, ringbus)
+
+
+if __name__ == "__main__":
+    sys.exit(peers.run("takeover", cases, with_certs=False))

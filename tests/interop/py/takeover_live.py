@@ -1,0 +1,298 @@
+#!/usr/bin/env python3
+"""Takes over stores that $NATS_SERVER writes during the test: under load, with clocks running, by the guide, and with the way back.
+
+  takeover_live.py --server PATH [--only TEXT]
+"""
+
+import contextlib
+import json
+import pathlib
+import random
+import re
+import signal
+import socket
+import sys
+import tempfile
+import threading
+import time
+import urllib.error
+
+import js_servers
+import nats_stores
+import peers
+import server as servers
+import timing
+from checks import Skipped, expect, given
+from js_migration import Shell, blocks
+from js_servers import until
+from nats_stores import KEYS, S, ack, client, files_of, messages_of, node, publish, pull, seq_of, shown
+from takeover import PREFIX, expect_cluster, expect_same, go_on, report_of, run_command
+
+SHARDS = "shards: 4\n"
+
+
+def folder():
+    return tempfile.TemporaryDirectory(prefix="interop-takeover-live-")
+
+
+def there_and_back(ringbus, nats, cipher, sig):
+    with folder() as store:
+        expected = nats_stores.make_single(nats, store, KEYS[cipher], sig)
+        before = files_of(store)
+        with node(ringbus, store, KEYS[cipher], SHARDS) as new:
+            expect_same(expected, shown(new))
+            go_on(new, expected)
+            own = shown(new)["app ORDERS"]
+        expect(files_of(store) == before, "files of nats-server have changed")
+        with node(nats, store, KEYS[cipher]) as old, client(old) as js:
+            expect_same(expected, shown(old))
+            publish(js, "orders.1", "only in nats-server")
+        refused = node(ringbus, store, KEYS[cipher], SHARDS).spawn()
+        expect(refused.wait_exit() == 1 and "nats-server has written" in refused.log(), refused.log())
+        refused.stop()
+        run_command(refused.log(), "to go on with")
+        with node(ringbus, store, KEYS[cipher], SHARDS) as new:
+            expect_same(own, shown(new)["app ORDERS"])
+
+
+def clocks(ringbus, nats):
+    """What is to happen later happens, at its time."""
+    with folder() as store:
+        with node(nats, store) as old, client(old) as js:
+            js.stream("AGED", max_age=6 * S)
+            js.stream("TTL", allow_msg_ttl=True, subject_delete_marker_ttl=60 * S)
+            js.stream("LATER", allow_msg_schedules=True)
+            js.stream("WORK")
+            js.consumer("WORK", "waits", ack_wait=6 * S)
+            js.consumer("WORK", "spent", ack_wait=S // 10, max_deliver=1)
+            begun = time.monotonic()
+            publish(js, "aged.a", "a")
+            publish(js, "ttl.gone", "a", {"Nats-TTL": "1s"})
+            publish(js, "later.every", "tick", {"Nats-Schedule": "@every 6s", "Nats-Schedule-Target": "later.due"})
+            publish(js, "work.a", "a")
+            pull(js, "WORK", "waits", 1)
+            pull(js, "WORK", "spent", 1)
+            js.fetch("WORK", "spent", {"batch": 1, "expires": S // 2})
+        with node(ringbus, store, more=SHARDS) as new, client(new) as js:
+            early = (js.state("AGED")["messages"], js.state("LATER")["messages"], js.fetch("WORK", "waits", {"no_wait": True})[0].status)
+            expect(early[:2] == (1, 1) and early[2] or time.monotonic() > begun + 6, "something is early: %s" % (early,))
+            expect(seq_of(js.fetch("WORK", "waits", {"batch": 1}, seconds=timing.LIMIT)[0]) == 1, "a pending message does not come again")
+            until("the end of max_age", lambda: js.state("AGED")["messages"] == 0)
+            until("the schedule", lambda: js.state("LATER")["messages"] == 2)
+            expect(js.message("LATER", 2)["data"] == "tick", js.message("LATER", 2))
+            expect(js.fetch("WORK", "spent", {"no_wait": True})[0].status, "a message comes more often than max_deliver allows")
+
+
+def copied_queue(ringbus, nats):
+    """The consumers that nats-server made for a source must not keep messages in a work queue."""
+    with folder() as store:
+        with node(nats, store) as old, client(old) as js:
+            for name, retention in (("QUEUE", "workqueue"), ("JOBS", "workqueue"), ("NEWS", "interest")):
+                js.stream(name, retention=retention)
+            js.stream("MIRROR", subjects=None, mirror={"name": "QUEUE"})
+            js.stream("SOURCED", subjects=None, sources=[{"name": "NEWS"}])
+            js.stream("TWICE", subjects=None, sources=[{"name": "JOBS", "filter_subject": "jobs." + last} for last in "ab"])
+            expect_copied(js, 1)
+        for count in (2, 3):
+            with node(ringbus, store, more=SHARDS) as new, client(new) as js:
+                expect_copied(js, count)
+
+
+def expect_copied(js, count):
+    for origin, copy in (("QUEUE", "MIRROR"), ("JOBS", "TWICE"), ("NEWS", "SOURCED")):
+        until("a consumer on " + origin, lambda origin=origin: js.state(origin)["consumer_count"] == 1 + (origin == "JOBS"))
+        publish(js, origin.lower() + ".a", str(count))
+        until("the copy", lambda copy=copy: js.state(copy)["messages"] == count)
+        until("an empty " + origin, lambda origin=origin: js.state(origin)["messages"] == 0)
+
+
+class Load(threading.Thread):
+    """Publishes in windows and works until the server is gone, and keeps what was acknowledged."""
+
+    def __init__(self, running, stream):
+        super().__init__()
+        self.js, self.stream, self.stored, self.worked = client(running), stream, set(), set()
+
+    def window(self, first):
+        inbox = self.js.inbox()
+        for number in range(first, first + 50):
+            self.js.publish("%s.%d" % (self.stream.lower(), number % 9), "%d " % number * 20, {"Nats-Msg-Id": number}, inbox)
+        answers = self.js.collect(inbox, 50, seconds=2.0)
+        self.stored |= {json.loads(one.body)["seq"] for one in answers if b'"error"' not in one.body and one.body}
+        for one in self.js.fetch(self.stream, "work", {"batch": 5, "no_wait": True}, 5, seconds=2.0):
+            if not one.status and self.js.request(one.reply, "+ACK", seconds=2.0) is not None:
+                self.worked.add(seq_of(one))
+        return len(answers) == 50
+
+    def run(self):
+        with contextlib.suppress(OSError, AssertionError), self.js:
+            for first in range(1, 1000000, 50):
+                if not self.window(first):
+                    break
+
+    def expect_kept(self, running, acks):
+        with client(running) as js:
+            js.consumer(self.stream, "reader", ack_policy="none")
+            count = js.state(self.stream)["messages"]
+            found = {seq_of(one): one.body for one in js.fetch(self.stream, "reader", {"batch": count}, count, timing.LIMIT)}
+            lost = [seq for seq in self.stored if found.get(seq) != b"%d " % seq * 20]
+            expect(not lost, "%d of %d acknowledged messages of %s are lost, from %s" % (len(lost), len(self.stored), self.stream, lost[:5]))
+            expect(publish(js, self.stream.lower() + ".a", "", {"Nats-Msg-Id": max(self.stored)}).get("duplicate"), "an id is forgotten")
+            again = seq_of(pull(js, self.stream, "work", 1)[0])
+            expect(not acks or again not in self.worked, "message %d was acknowledged, and comes again" % again)
+
+
+def start_loads(running, **common):
+    with client(running) as js:
+        for name, compression in (("PLAIN", "none"), ("PACKED", "s2")):
+            js.stream(name, compression=compression, max_bytes=30000000, **common)  # that makes blocks small
+            js.consumer(name, "work")
+    loads = [Load(running, name) for name in ("PLAIN", "PACKED")]
+    for load in loads:
+        load.start()
+    count = random.randrange(20000, 30000)
+    until("acknowledgements", lambda: all(len(load.stored) > count for load in loads))
+    return loads
+
+
+def killed_under_load(ringbus, nats):
+    with folder() as store:
+        with node(nats, store, KEYS["chacha"]) as old:
+            loads = start_loads(old)
+            old.stop(signal.SIGKILL)
+        with node(ringbus, store, KEYS["chacha"], SHARDS) as new:
+            for load in loads:
+                load.join()
+                load.expect_kept(new, acks=False)  # a single nats-server confirms an ack before it writes it
+            expect(" 0 damaged" in report_of(new)[-1], report_of(new))
+
+
+def swap(cluster, binary):
+    cluster.binary, cluster.ringbus = binary, servers.is_ringbus(binary)
+    cluster.start(*cluster.names)
+    cluster.wait_whole()
+
+
+def cluster_under_load(ringbus, nats):
+    with js_servers.Servers(nats, 3, KEYS["aes"]) as cluster:
+        until("three servers for a stream", lambda: cluster.add("FIRST"))
+        loads = start_loads(cluster.nodes["n1"], num_replicas=3)
+        cluster.kill(*random.sample(cluster.names, 3))
+        swap(cluster, ringbus)
+        for load in loads:
+            load.join()
+            cluster.settled(load.stream, 3)
+            load.expect_kept(cluster.nodes["n2"], acks=True)
+
+
+def cluster_and_back(ringbus, nats):
+    with js_servers.Servers(nats, 3) as cluster:
+        until("three servers for a stream", lambda: cluster.add("FIRST"))
+        nats_stores.fill(cluster.nodes["n1"], nats_stores.version_of(nats), num_replicas=3)
+        expected = shown(cluster.nodes["n1"])
+        for name in cluster.names:
+            cluster.nodes.pop(name).stop()
+        swap(cluster, ringbus)
+        expect_cluster(cluster, expected)
+        go_on(cluster.nodes["n3"], expected)
+        cluster.kill(*cluster.names)
+        swap(cluster, nats)
+        with cluster.client() as js:
+            expect_same(expected["app ORDERS"]["messages"], until("a leader", lambda: messages_of(js, "ORDERS")))
+            ack(js, until("a leader", lambda: pull(js, "ORDERS", "work", 1)))
+
+
+def supervised(ringbus, nats):
+    """The test suspends the server, so that the take-over is a long one on any disk."""
+    with folder() as store, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        with node(nats, store) as old, client(old) as js:
+            js.stream("BIG")
+            for _ in range(600):
+                publish(js, "big.a", bytes(1000000))
+        manager.bind(store + "/notify")
+        manager.settimeout(timing.LIMIT)
+        new = node(ringbus, store, more=SHARDS)
+        new.run = lambda argv: type(new).run(new, ["env", "NOTIFY_SOCKET=" + store + "/notify", *argv])
+        expect(new.spawn().wait_line(lambda line: PREFIX + "reading" in line), new.log())
+        for _ in range(2):
+            timing.pause(0.02)
+            new.process.send_signal(signal.SIGSTOP)
+            timing.pause(2.1)
+            new.process.send_signal(signal.SIGCONT)
+        try:
+            probe = new.page("/healthz")
+        except urllib.error.HTTPError as answer:
+            with answer:
+                probe = json.load(answer)
+        expect(PREFIX in probe.get("error", ""), "a probe gets %s" % probe)
+        said = [manager.recv(1000).decode()]
+        while "READY=1" not in said[-1]:
+            said.append(manager.recv(1000).decode())
+        expect(re.match(r"EXTEND_TIMEOUT_USEC=\d+\nSTATUS=%s.* of 572\.\d\d MB read" % PREFIX, said[0]), said)
+        expect(new.wait_line(lambda line: "Server is ready" in line) and re.search(r"of 572\.\d\d MB read", new.log()), new.log())
+        new.stop()
+
+
+USE = """nats -s $URL stream add ORDERS --subjects 'orders.>' --defaults
+         nats -s $URL consumer add ORDERS work --pull --deliver all --defaults
+         nats -s $URL pub --jetstream orders.new 'order {{Count}}' --count 3
+         nats -s $URL consumer next ORDERS work
+         nats -s $URL kv add settings --history 5
+         nats -s $URL kv put settings color red
+         nats -s $URL object add files
+         head -c 3000000 /dev/urandom > blob
+         nats -s $URL object put files blob --no-progress"""
+GO_ON = """nats -s $URL object get files blob --output copy --force --no-progress >&2 && cmp blob copy
+           nats -s $URL kv update settings color blue %d >&2
+           nats -s $URL consumer next ORDERS work --raw"""
+
+
+def use(shell, running, commands):
+    return shell.run("URL=nats://app:app@127.0.0.1:%d\n%s" % (running.port, commands))
+
+
+def guide_swap(ringbus, nats):
+    with folder() as store:
+        shell, (checks, start) = Shell(store), blocks("Swap in place")
+        with node(nats, store) as old:
+            use(shell, old, USE)
+        pathlib.Path(store, "nats.conf").write_text(re.sub(r"authorization .*", "", old.config), encoding="utf-8")
+
+        def adapted(block):
+            return block.replace("ringbus", ringbus).replace("/etc/nats/nats-server.conf", store + "/nats.conf").replace("/var/lib/nats", store)
+        expect(shell.run(adapted(checks)).endswith("0 damaged, 0 left out"), "the check finds something")
+        new = servers.Server(ringbus, adapted(start).split()[1:])
+        with new:
+            run_command(new.log(), "remove them")
+            expect(use(shell, new, GO_ON % 1) == "order 2", "the worker has lost its place")
+
+
+def guide_backup(ringbus, nats):
+    with folder() as store:
+        shell, copy = Shell(store), blocks("Backup and restore")[0].replace("secret", "app")
+        with node(nats, store + "/old") as old, node(ringbus, store + "/new") as new:
+            use(shell, old, USE)
+            shell.run(copy.replace("4222", str(old.port)).replace("4333", str(new.port)))
+            expect(use(shell, new, GO_ON % 1) == "order 2", "the worker has lost its place")
+            with node(nats, store + "/back") as back:
+                shell.run(copy.replace("moved", "back-again").replace("4222", str(new.port)).replace("4333", str(back.port)))
+                expect(use(shell, back, GO_ON % 2) == "order 3", "the worker has lost its place on the way back")
+
+
+def lacks_nats():
+    raise Skipped("needs nats-server")
+
+
+def cases(ringbus, nats, unused):
+    if nats is None:
+        yield "all", lacks_nats
+        return
+    for cipher in KEYS:
+        for sig in (signal.SIGTERM, signal.SIGKILL):
+            yield "%s, %s" % (cipher, sig.name), given(there_and_back, ringbus, nats, cipher, sig)
+    for check in (clocks, copied_queue, killed_under_load, cluster_under_load, cluster_and_back, supervised, guide_swap, guide_backup):
+        yield check.__name__.replace("_", " "), given(check, ringbus, nats)
+
+
+if __name__ == "__main__":
+    sys.exit(peers.run("takeover_live", cases, with_certs=False))
