@@ -392,6 +392,9 @@ static bool check_jetstream(const struct rb_config *a, const struct rb_config *b
         return rb_diff_refuse(error, y->store_dir[0] == 0 ? "jetstream storage dir"
                                                           : "jetstream storage directory");
     }
+    if (y->take_over[0] != '\0' && strcmp(x->take_over, y->take_over) != 0) {
+        return rb_diff_refuse(error, "jetstream take_over");
+    }
     const char *secret = strcmp(x->key, y->key) != 0             ? "JetStreamKey"
                          : strcmp(x->prev_key, y->prev_key) != 0 ? "JetStreamOldKey"
                          : x->cipher != y->cipher                ? "JetStreamCipher"

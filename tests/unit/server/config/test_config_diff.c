@@ -282,6 +282,8 @@ static void jetstream_sizes_may_grow(void **state)
                    "jetstream max memory and max store");
     expect_refusal("jetstream {max_mem: 1}", "jetstream {max_mem: 1, max_file: 1}",
                    "jetstream dynamic max memory and store");
+    expect_refusal("jetstream {}", "jetstream {take_over: a}", "jetstream take_over");
+    expect_changes("jetstream {take_over: a}", "jetstream {}", "", 0);
     expect_changes("jetstream {key: a}", "jetstream {ek: a}", "", 0);
     expect_refusal("jetstream {key: a}", "jetstream {key: b}", "JetStreamKey");
     expect_refusal("jetstream {key: a, prev_key: b}", "jetstream {key: a}", "JetStreamOldKey");
