@@ -36,7 +36,7 @@ documents() {
 # Each flag that "-help" shows.
 manual() {
     missing=0
-    for flag in $("$tree/bin/ringbus" -help | grep '^ *-' | grep -oE '(^|[ ,])--?[A-Za-z_]+' | tr -d ' ,' | sed 's/^-*//'); do
+    for flag in $("$tree/bin/ringbus" -help | grep '^ *-' | grep -oE '(^|[ ,])--?[A-Za-z_][A-Za-z_-]*' | tr -d ' ,' | sed 's/^-*//'); do
         grep -qE "^\.It Fl (.* )?-?$flag( |\$)" "$tree/share/man/man1/ringbus.1" || {
             echo "ringbus.1 does not have $flag"
             missing=1
