@@ -91,6 +91,7 @@ __attribute__((format(printf, 3, 4))) bool rb_natsstore_print(char *out, size_t 
  * NULL: `error` says what cannot be read.
  */
 json_t *rb_natsstore_folders(const struct rb_natsstore *store, char error[RB_NATSSTORE_ERROR_MAX]);
+bool rb_natsstore_exists(const char *directory, const char *name);
 /** True if the directory has a stream or a raft group. */
 bool rb_natsstore_has_account(const char *directory);
 

@@ -21,7 +21,6 @@ int rb_natsstore_load(const char *directory, const char *name, struct rb_out *ou
 /** The same past the page cache, which would cost more CPU time than all else. The file begins at *ret_at in `room`. */
 int rb_natsstore_load_block(const char *directory, const char *name, struct rb_out *room,
                             size_t *ret_at);
-bool rb_natsstore_exists(const char *directory, const char *name);
 /** Gives the names in a directory, sorted, without hidden ones. NULL: errno says why. */
 json_t *rb_natsstore_list(const char *directory, const char *name);
 /** True if the last eight bytes are the checksum of the others, with the key of `name`. */

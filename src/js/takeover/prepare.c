@@ -11,7 +11,6 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
-#include <unistd.h>
 
 #include "base/cond.h"
 #include "js/takeover/takeover_inside.h"
@@ -34,13 +33,6 @@ const char *rb_js_takeover_size(uint64_t bytes, char out[32])
     return out;
 }
 
-static bool exists(const char *directory, const char *name)
-{
-    char path[PATH_MAX];
-    RB_NATSSTORE_PRINT(path, "%s/%s", directory, name);
-    return access(path, F_OK) == 0;
-}
-
 static bool is_same_directory(const char *a, const char *b)
 {
     struct stat left, right;
@@ -52,7 +44,7 @@ bool rb_js_takeover_is_account(const char *directory, const char *name)
 {
     char path[PATH_MAX];
     RB_NATSSTORE_PRINT(path, "%s/%s", directory, name);
-    return !exists(path, "log") && rb_natsstore_has_account(path);
+    return !rb_natsstore_exists(path, "log") && rb_natsstore_has_account(path);
 }
 
 /* ---- nats-server's files afterwards ---- */
@@ -84,7 +76,7 @@ static void put_removal(const struct rb_js_takeover *takeover, struct rb_out *ou
     RB_NATSSTORE_EACH (path, folder, takeover->folders) {
         const struct rb_slice name = rb_slice_of(path, strcspn(path, "/"));
         RB_NATSSTORE_PRINT(account, "%s/%.*s", takeover->store.directory, RB_S_ARG(name));
-        const bool shared = exists(account, "log");
+        const bool shared = rb_natsstore_exists(account, "log");
         if ((shared || strcmp(account, before) != 0) && count++ < NAMES_MAX) {
             put_quoted(out, " ", shared ? rb_slice_text(path) : name);
         }
@@ -114,7 +106,7 @@ static const char *written_since(const struct rb_js_takeover *takeover)
     const char *path = rb_js_marker_changed(&takeover->marker, takeover->folders);
     const bool deleted =
         json_object_size(takeover->folders) < json_object_size(takeover->marker.folders) &&
-        takeover->marker.from == NULL && !exists(takeover->options.directory, "lock");
+        takeover->marker.from == NULL && !rb_natsstore_exists(takeover->options.directory, "lock");
     return path != NULL ? path : deleted ? "" : NULL;
 }
 
@@ -147,7 +139,8 @@ static bool refuse_written(const struct rb_js_takeover *takeover, const char *pa
 static void find_store(const char *given, char out[PATH_MAX])
 {
     char path[PATH_MAX];
-    RB_NATSSTORE_PRINT(path, "%s%s", given, exists(given, "jetstream") ? "/jetstream" : "");
+    RB_NATSSTORE_PRINT(path, "%s%s", given,
+                       rb_natsstore_exists(given, "jetstream") ? "/jetstream" : "");
     if (realpath(path, out) == NULL) {
         memcpy(out, path, sizeof(path));
     }
@@ -257,7 +250,7 @@ static bool choose_store(struct rb_js_takeover *takeover, char *error)
     }
     find_store(options->from, directory);
     if (marker->state != RB_JS_MARKER_NONE &&
-        (is_same_directory(directory, before) || !exists(directory, "."))) {
+        (is_same_directory(directory, before) || !rb_natsstore_exists(directory, "."))) {
         RB_NATSSTORE_PRINT(takeover->store.directory, "%s", before);
         return true;
     }
@@ -401,7 +394,8 @@ static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *er
                    "These are the replicas of one server of a cluster; the others may have more.");
     }
     const bool whole = rb_natsstore_log_report(store, log, "");
-    if (!exists(store->directory, ".takeover") && !has_room(takeover, store->directory, error)) {
+    if (!rb_natsstore_exists(store->directory, ".takeover") &&
+        !has_room(takeover, store->directory, error)) {
         return RB_JS_CHECK_REFUSED;
     }
     return whole ? RB_JS_CHECK_WHOLE : RB_JS_CHECK_LOSSES;

@@ -63,6 +63,8 @@ RB_MUST_CHECK enum rb_err rb_jetstream_find_foreign(struct rb_jetstream *jetstre
 void rb_jetstream_count_stored(struct rb_jetstream *jetstream);
 /** For rb_jetstream_take_progress(). Any thread. */
 void rb_jetstream_set_progress(struct rb_jetstream *jetstream, const char *text);
+/** Removes a directory with all that it has. False: errno says why. */
+bool rb_jetstream_remove_tree(const char *path);
 /** Notes a failure; the first reason stays. */
 void rb_jetstream_fail(struct rb_jetstream *jetstream, const char *why);
 /** Returns a copy of the settings in force. */

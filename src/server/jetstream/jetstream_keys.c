@@ -10,7 +10,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -91,18 +90,13 @@ static const char *check_mark(const struct rb_jetstream *jetstream, uint32_t hom
                               rb_seal_header_find(&jetstream->keys, mark, &header));
 }
 
-static int remove_entry(const char *path, const struct stat *found, int kind, struct FTW *walk)
-{
-    return remove(path);
-}
-
 /* A crash in rb_jetstream_remove_home() leaves a log that no conversion would find. */
 static enum rb_err remove_retired(const struct rb_jetstream *jetstream, char *error)
 {
     for (uint32_t home = 0; home < RB_SHARDS_MAX; home++) {
         char path[PATH_BYTES];
         (void)snprintf(path, sizeof(path), "%s/.retired-%u", jetstream->directory, home);
-        if (nftw(path, remove_entry, 4, FTW_DEPTH | FTW_PHYS) != 0 && errno != ENOENT) {
+        if (!rb_jetstream_remove_tree(path) && errno != ENOENT) {
             (void)snprintf(error, RB_JETSTREAM_ERROR_MAX,
                            "\".retired-%u\" in the storage directory cannot be removed: %s", home,
                            strerror(errno));

@@ -175,6 +175,11 @@ static int remove_entry(const char *path, const struct stat *found, int kind, st
     return remove(path);
 }
 
+bool rb_jetstream_remove_tree(const char *path)
+{
+    return nftw(path, remove_entry, 4, FTW_DEPTH | FTW_PHYS) == 0;
+}
+
 /* The directory loses its name first: a part of a log would look like damage. */
 void rb_jetstream_remove_home(const struct rb_jetstream *jetstream, uint32_t home)
 {
@@ -185,9 +190,8 @@ void rb_jetstream_remove_home(const struct rb_jetstream *jetstream, uint32_t hom
     (void)snprintf(path, sizeof(path), "%s/%u", jetstream->homes_directory, home);
     (void)snprintf(streams, sizeof(streams), "%s/%u/streams", jetstream->homes_directory, home);
     (void)snprintf(aside, sizeof(aside), "%s/.retired-%u", jetstream->directory, home);
-    (void)nftw(aside, remove_entry, 4, FTW_DEPTH | FTW_PHYS); /* what a crash has left */
-    if (rmdir(streams) != 0 || rename(path, aside) != 0 ||
-        nftw(aside, remove_entry, 4, FTW_DEPTH | FTW_PHYS) != 0) {
+    (void)rb_jetstream_remove_tree(aside); /* what a crash has left */
+    if (rmdir(streams) != 0 || rename(path, aside) != 0 || !rb_jetstream_remove_tree(aside)) {
         rb_log_wrn(jetstream->options.log,
                    "JetStream: \"%s\" is of no shard, and cannot be removed: %s", path,
                    strerror(errno));
