@@ -19,6 +19,7 @@
 #include "ringbus/check.h"
 #include "tls/inside.h"
 #include "tls/names.h"
+#include "tls/status.h"
 
 #define FILE_BYTES_FIRST (8u << 10)
 #define FILE_BYTES_MAX                                                                             \
@@ -603,6 +604,9 @@ void rb_tls_context_release(struct rb_tls_context *context)
         X509_free(context->pairs[i].leaf);
         EVP_PKEY_free(context->pairs[i].key);
         sk_X509_pop_free(context->pairs[i].chain, X509_free);
+    }
+    if (context->status != NULL) {
+        context->status->destroy(context->status);
     }
     SSL_CTX_free(context->ssl);
     BIO_meth_free(context->bio);

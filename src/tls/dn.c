@@ -9,6 +9,7 @@
 #include <openssl/x509.h>
 
 #include "tls/inside.h"
+#include "tls/status.h"
 
 struct text {
     char *ptr;
@@ -171,12 +172,29 @@ static void add_der(struct text *text, const X509_NAME_ENTRY *entry)
     OPENSSL_free(der);
 }
 
+static void add_fields(struct text *text, const X509_NAME *name)
+{
+    add_bytes(text, "", 0); /* there is a NUL, also in an empty one */
+    for (size_t kind = 0; kind < KIND_COUNT; kind++) {
+        add_kind(text, name, kind);
+    }
+}
+
+char *rb_tls_dn_sequence(const X509_NAME *name)
+{
+    struct text text = { 0 };
+    add_fields(&text, name);
+    if (text.failed) {
+        free(text.ptr);
+        return NULL;
+    }
+    return text.ptr;
+}
+
 bool rb_tls_dn_go(const X509_NAME *name, char **ret_text, size_t *ret_len)
 {
     struct text text = { 0 };
-    for (size_t kind = 0; kind < KIND_COUNT; kind++) {
-        add_kind(&text, name, kind);
-    }
+    add_fields(&text, name);
     for (int i = X509_NAME_entry_count(name) - 1; i >= 0; i--) {
         const X509_NAME_ENTRY *entry = X509_NAME_get_entry(name, i);
         if (has_field(entry)) {
@@ -189,7 +207,6 @@ bool rb_tls_dn_go(const X509_NAME *name, char **ret_text, size_t *ret_len)
         add_text(&text, "=#");
         add_der(&text, entry);
     }
-    add_bytes(&text, "", 0); /* there is a NUL, also in an empty one */
     if (text.failed) {
         free(text.ptr);
         return false;

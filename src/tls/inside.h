@@ -25,11 +25,13 @@ struct rb_tls_context {
     int64_t not_after;
     uint32_t pinned_count;
     char (*pinned)[65];
-    int min_version; /* as on the wire */
+    int min_version;              /* as on the wire */
+    struct rb_tls_status *status; /* NULL: no OCSP */
 };
 
 enum rb_tls_state {
     RB_TLS_STATE_HANDSHAKE,
+    RB_TLS_STATE_CHECK, /* of the peer's revocation status */
     RB_TLS_STATE_READY,
     RB_TLS_STATE_CLOSED, /* the peer said so; we may still write */
     RB_TLS_STATE_FAILED,
@@ -41,6 +43,7 @@ struct rb_tls {
     struct rb_tls_agreed
         *agreed; /* TLS 1.3, during the handshake: secrets on their way to `records` */
     struct rb_tls_context *context;
+    struct rb_tls_inquiry *inquiry; /* with OCSP, during the handshake */
     /* Borrowed, during one call only. */
     struct rb_slice *in;
     rb_tls_sink sink;
@@ -76,6 +79,11 @@ int rb_tls_check_hello(SSL *ssl, int *alert, void *context);
 
 /* verify.c: a callback of OpenSSL */
 int rb_tls_judge_peer(int ok, X509_STORE_CTX *store);
+
+/* status.c: the first two return DONE, WAIT or FAILED */
+enum rb_tls_result rb_tls_status_prepare(struct rb_tls *tls);
+enum rb_tls_result rb_tls_status_judge(struct rb_tls *tls);
+void rb_tls_status_end(struct rb_tls *tls);
 
 /* peer.c */
 /** Copies the peer's certificates into tls->peer. False: no memory. */

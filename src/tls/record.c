@@ -42,6 +42,7 @@ enum {
     ALERT_UNEXPECTED_MESSAGE = 10,
     ALERT_BAD_RECORD_MAC = 20,
     ALERT_RECORD_OVERFLOW = 22,
+    ALERT_BAD_CERTIFICATE = 42,
     ALERT_DECODE_ERROR = 50,
     ALERT_PROTOCOL_VERSION = 70,
     ALERT_INTERNAL_ERROR = 80,
@@ -281,6 +282,11 @@ enum rb_tls_result rb_tls_records_write(struct rb_tls_records *records, struct r
         plain.len -= len;
     }
     return RB_TLS_DONE;
+}
+
+void rb_tls_records_refuse(struct rb_tls_records *records, const struct rb_tls_flow *flow)
+{
+    (void)send_alert(records, LEVEL_FATAL, ALERT_BAD_CERTIFICATE, flow); /* may not arrive */
 }
 
 void rb_tls_records_close(struct rb_tls_records *records, const struct rb_tls_flow *flow)

@@ -34,5 +34,7 @@ enum rb_tls_result rb_tls_records_read(struct rb_tls_records *records, uint8_t *
                                        size_t *ret_len, const struct rb_tls_flow *flow);
 enum rb_tls_result rb_tls_records_write(struct rb_tls_records *records, struct rb_slice plain,
                                         const struct rb_tls_flow *flow);
+/** Sends the fatal alert bad_certificate. */
+void rb_tls_records_refuse(struct rb_tls_records *records, const struct rb_tls_flow *flow);
 /** Sends close_notify. */
 void rb_tls_records_close(struct rb_tls_records *records, const struct rb_tls_flow *flow);

@@ -3,8 +3,8 @@
  *     ciphertext in --struct rb_slice *in--> bio_read -> OpenSSL -> `out`        plaintext
  *     plaintext     --struct rb_slice plain----------> OpenSSL -> bio_write -> sink
  *
- *     HANDSHAKE --done--> READY --close_notify--> CLOSED
- *         `----------------`--anything wrong------`-----> FAILED
+ *     HANDSHAKE --done--> CHECK --not revoked--> READY --close_notify--> CLOSED
+ *         `----------------`----------------------`--anything wrong------`-----> FAILED
  *
  * 1. `in`, `sink` and `sink_ctx` are set for the length of one call; begin_call() and end_call()
  *    are the bracket, and the thread's queue of OpenSSL errors is empty outside of it.
@@ -125,6 +125,7 @@ void rb_tls_destroy(struct rb_tls *tls)
     if (tls == NULL) {
         return;
     }
+    rb_tls_status_end(tls);
     SSL_free(tls->ssl);
     rb_tls_records_destroy(tls->records);
     OPENSSL_clear_free(tls->agreed, sizeof(*tls->agreed));
@@ -445,6 +446,26 @@ static enum rb_err leave_openssl(struct rb_tls *tls)
     return err;
 }
 
+/* The peer has proved that it has its key, so nobody else can make the server ask a responder. */
+static enum rb_tls_result check_peer(struct rb_tls *tls)
+{
+    enum rb_tls_result result = rb_tls_status_judge(tls);
+    if (result != RB_TLS_WAIT) {
+        rb_tls_status_end(tls);
+        if (!rb_tls_peer_keep(tls) || leave_openssl(tls) != RB_OK) {
+            rb_tls_fail(tls, "out of memory");
+            return fail(tls);
+        }
+        tls->state = result == RB_TLS_DONE ? RB_TLS_STATE_READY : RB_TLS_STATE_FAILED;
+    }
+    if (result == RB_TLS_FAILED && tls->records != NULL) { /* OpenSSL sends no alert on request */
+        const struct rb_tls_flow flow = { NULL, tls->sink, tls->sink_ctx, NULL, 0 };
+        rb_tls_records_refuse(tls->records, &flow);
+    }
+    end_call(tls);
+    return result;
+}
+
 static enum rb_tls_result finish_handshake(struct rb_tls *tls)
 {
     if (tls->context->pinned_count > 0 && !pinned(tls)) {
@@ -455,13 +476,8 @@ static enum rb_tls_result finish_handshake(struct rb_tls *tls)
                     SSL_get_verify_result(tls->ssl) == X509_V_OK;
     tls->version = (uint16_t)SSL_version(tls->ssl);
     tls->suite = SSL_CIPHER_get_protocol_id(SSL_get_current_cipher(tls->ssl));
-    if (!rb_tls_peer_keep(tls) || leave_openssl(tls) != RB_OK) {
-        rb_tls_fail(tls, "out of memory");
-        return fail(tls);
-    }
-    tls->state = RB_TLS_STATE_READY;
-    end_call(tls);
-    return RB_TLS_DONE;
+    tls->state = RB_TLS_STATE_CHECK;
+    return check_peer(tls);
 }
 
 enum rb_tls_result rb_tls_handshake(struct rb_tls *tls, struct rb_slice *in, rb_tls_sink sink,
@@ -470,6 +486,9 @@ enum rb_tls_result rb_tls_handshake(struct rb_tls *tls, struct rb_slice *in, rb_
     switch (tls->state) {
     case RB_TLS_STATE_HANDSHAKE:
         break;
+    case RB_TLS_STATE_CHECK:
+        begin_call(tls, in, sink, ctx);
+        return check_peer(tls);
     case RB_TLS_STATE_READY:
         return RB_TLS_DONE;
     case RB_TLS_STATE_CLOSED:
@@ -482,7 +501,11 @@ enum rb_tls_result rb_tls_handshake(struct rb_tls *tls, struct rb_slice *in, rb_
         rb_tls_fail(tls, "tls: a host name is needed to verify the server");
         return fail(tls);
     }
-    switch (judge_first_record(tls, in)) {
+    enum rb_tls_result staples = rb_tls_status_prepare(tls);
+    switch (staples == RB_TLS_DONE ? judge_first_record(tls, in) : staples) {
+    case RB_TLS_WAIT:
+        end_call(tls);
+        return RB_TLS_WAIT;
     case RB_TLS_FAILED:
         return fail(tls);
     case RB_TLS_CLOSED:
@@ -524,7 +547,7 @@ static enum rb_tls_result read_records(struct rb_tls *tls, struct rb_slice *in, 
 enum rb_tls_result rb_tls_read(struct rb_tls *tls, struct rb_slice *in, uint8_t *out, size_t cap,
                                size_t *ret_len, rb_tls_sink sink, void *ctx)
 {
-    rb_assert(tls->state != RB_TLS_STATE_HANDSHAKE);
+    rb_assert(tls->state > RB_TLS_STATE_CHECK);
     *ret_len = 0;
     if (tls->state != RB_TLS_STATE_READY) {
         return tls->state == RB_TLS_STATE_CLOSED ? RB_TLS_CLOSED : RB_TLS_FAILED;
@@ -557,7 +580,7 @@ enum rb_tls_result rb_tls_read(struct rb_tls *tls, struct rb_slice *in, uint8_t 
 enum rb_tls_result rb_tls_write(struct rb_tls *tls, struct rb_slice plain, rb_tls_sink sink,
                                 void *ctx)
 {
-    rb_assert(tls->state != RB_TLS_STATE_HANDSHAKE);
+    rb_assert(tls->state > RB_TLS_STATE_CHECK);
     if (tls->said_goodbye) {
         rb_tls_fail(tls, "tls: protocol is shutdown");
         return RB_TLS_FAILED;

@@ -14,6 +14,7 @@
 #include "ringbus/errors.h"
 #include "ringbus/slice.h"
 
+struct rb_job;
 struct rb_tls_context;
 struct rb_tls;
 
@@ -68,6 +69,7 @@ enum rb_tls_result {
     RB_TLS_MORE,   /* all input was taken; come back with more */
     RB_TLS_CLOSED, /* the peer said close_notify */
     RB_TLS_FAILED, /* see rb_tls_error; an alert may have gone to the sink */
+    RB_TLS_WAIT,   /* handshake: for an OCSP responder; see rb_tls_wait */
 };
 
 /** Holds the context. RB_ERR_MEMORY. */
@@ -82,6 +84,11 @@ RB_MUST_CHECK enum rb_err rb_tls_set_host(struct rb_tls *tls, const char *host);
  */
 enum rb_tls_result rb_tls_handshake(struct rb_tls *tls, struct rb_slice *in, rb_tls_sink sink,
                                     void *ctx);
+/**
+ * After RB_TLS_WAIT: submits `job` to the helper threads when the handshake can go on. Until the
+ * handshake is DONE, a version (rb_tls_version) means that only the peer's check is missing.
+ */
+void rb_tls_wait(struct rb_tls *tls, struct rb_job *job);
 /** Decrypts into `out`; takes from the front of *in. DONE: *ret_len > 0. Call again until MORE. */
 enum rb_tls_result rb_tls_read(struct rb_tls *tls, struct rb_slice *in, uint8_t *out, size_t cap,
                                size_t *ret_len, rb_tls_sink sink, void *ctx);

@@ -230,8 +230,12 @@ unit_tests = {
     'config_cluster': [lib_server, []],
     'config_diff': [lib_server, []],
     'config_links': [lib_server, files('../support/config_rig.c')],
+    'config_ocsp': [lib_server, files('../support/config_rig.c')],
     'config_tls': [lib_server, []],
     'config_transport': [lib_server, []],
+  },
+  'server/ocsp': {
+    'ocsp_cache': [lib_server, []],
   },
   'server/shard': {
     'mailbox': [lib_server, []],

@@ -396,6 +396,7 @@ static void decrypt(struct rb_conn *conn, struct rb_tls *tls, struct rb_slice in
                 rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
             }
             return;
+        case RB_TLS_WAIT: /* of handshakes only */
         case RB_TLS_FAILED:
             rb_conn_log(conn, RB_LOG_ERR, "TLS: %s", rb_tls_error(tls));
             rb_conn_want_end(conn, RB_CLOSE_READ, false);
@@ -495,6 +496,9 @@ bool rb_codec_timer(struct rb_conn *conn)
         step_sniff(conn, true);
         break;
     case RB_LINK_HANDSHAKE:
+        if (codec->checking) {
+            break;
+        }
         rb_counter_add(&conn->core->stats.tls_failed, 1);
         rb_conn_log(conn, RB_LOG_DBG, "TLS handshake timeout");
         rb_conn_want_end(conn, RB_CLOSE_TLS, true);

@@ -43,6 +43,7 @@ struct rb_codec {
     bool masks;    /* its frames, as a WebSocket client */
     bool leaf_due; /* a leaf node's upgrade request waits for the timer (codec_ws.c) */
     bool handshake_failed;
+    bool checking; /* the handshake only waits for an OCSP responder, which has its own timeout */
     uint64_t mask_state; /* the generator of masks */
     struct rb_tls *tls, *tunnel;
     struct rb_tls_peer *peer;

@@ -69,7 +69,7 @@ static bool collect(void *ctx, const uint8_t *bytes, size_t len)
 static void run_step(struct rb_job *job)
 {
     struct rb_handshake *step = RB_CONTAINER(job, struct rb_handshake, job);
-    struct rb_slice in = rb_slice_of(step->in, step->in_len);
+    struct rb_slice in = rb_slice_of(step->in + step->in_used, step->in_len - step->in_used);
     step->result = rb_tls_handshake(step->tls, &in, collect, step);
     step->in_used = step->in_len - in.len;
     if (step->result == RB_TLS_DONE) {
@@ -166,6 +166,12 @@ static void finish_step(struct rb_job *job)
     struct rb_handshake *step = RB_CONTAINER(job, struct rb_handshake, job);
     struct rb_conn *conn = step->conn;
     struct rb_codec *codec = conn->codec;
+    if (step->result == RB_TLS_WAIT && rb_conn_open(conn)) { /* the step runs again later */
+        codec->checking = rb_tls_version(codec->tls)[0] != '\0';
+        rb_tls_wait(codec->tls, job);
+        return;
+    }
+    codec->checking = false;
     codec->step = NULL;
     codec->peer = step->peer;
     if (codec->paused) {

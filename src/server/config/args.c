@@ -181,6 +181,7 @@ static const char tls_text[] =
     "        ca_file:   \"ca.pem\"    # whose client certificates are accepted\n"
     "        verify:    true        # clients must show one; optional: they may\n"
     "        timeout:   2           # seconds for a handshake\n"
+    "        ocsp_peer: true        # ask whether a client's certificate is revoked\n"
     "    }\n"
     "\n"
     "or by --tls with --tlscert and --tlskey, and --tlsverify with --tlscacert. All files are "

@@ -205,9 +205,10 @@ static const struct rb_option top_options[] = {
     /* known to nats-server 2.15 */
     { "disable_sublist_cache no_sublist_cache", TUNING(BOOL) },
     { "prof_block_rate connect_error_reports reconnect_error_reports", TUNING(INT) },
+    { "ocsp", CALL(rb_load_ocsp) },
+    { "ocsp_cache", CALL(rb_load_ocsp_cache) },
     { "feature_flags", CALL(set_feature_flags) },
     { "allowed_algorithms", CALL(set_allowed_algorithms) },
-    { "ocsp ocsp_cache", OFF(BOOL) },
     { "prof_port", OFF(INT) },
     { "mqtt", RB_OPTION_OFF_EMPTY },
     { NULL },

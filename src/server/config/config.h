@@ -27,6 +27,29 @@ struct rb_cert_pair {
     const char *cert_file, *key_file;
 };
 
+/** The times of an OCSP check. `ttl_ns` is the life of a response without a next update. */
+struct rb_ocsp_times {
+    int64_t timeout_ns, skew_ns, ttl_ns;
+};
+#define RB_OCSP_TIMES_DEFAULT ((struct rb_ocsp_times){ 2000000000, 30000000000, 3600000000000 })
+
+struct rb_config_ocsp_peer {
+    bool verify, warn_only, unknown_is_good, allow_when_ca_unreachable;
+    struct rb_ocsp_times times;
+};
+
+enum rb_ocsp_mode { RB_OCSP_AUTO, RB_OCSP_ALWAYS, RB_OCSP_MUST, RB_OCSP_NEVER };
+
+/** `ocsp` and `ocsp_cache`. NULL and 0: the default. */
+struct rb_config_ocsp {
+    enum rb_ocsp_mode mode;
+    const char **urls;
+    uint32_t url_count;
+    bool no_cache, preserve_revoked;
+    const char *cache_dir;
+    int64_t save_interval_ns;
+};
+
 /** A `tls {}` block. Strings are NUL-terminated, in the policy's arena; NULL: not given. */
 struct rb_tls_config {
     bool set; /* the block (or a -tls flag) is there */
@@ -43,6 +66,7 @@ struct rb_tls_config {
     bool handshake_first;
     int64_t handshake_first_fallback_ns; /* > 0: "auto" (50 ms) or as given; 0: always first */
     int64_t connection_rate_limit;       /* per second; 0: none */
+    struct rb_config_ocsp_peer ocsp_peer;
 };
 
 struct rb_text_pair {
@@ -121,6 +145,7 @@ struct rb_config_lists {
     bool auth_timeout_set;     /* given in the file; else the timeout follows the tls block's ... */
     bool auth_timeout_follows; /* ... unless the caller set it */
     struct rb_tls_config tls, websocket_tls, cluster_tls;
+    struct rb_config_ocsp ocsp;
     const struct rb_cluster_options
         *cluster;                      /* cluster/members/options.h; NULL: no cluster options */
     const struct rb_config_dpdk *dpdk; /* NULL: another transport */

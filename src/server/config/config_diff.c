@@ -475,7 +475,7 @@ static void note_tls(const struct rb_tls_config *a, const struct rb_tls_config *
         changes->what |=
             RB_CHANGE_TLS; /* the files are read again even when their names are the same */
     }
-    if (!same_rules(a, b) || !same_certs(a, b)) {
+    if (!same_rules(a, b) || !same_certs(a, b) || !rb_diff_same_ocsp_peer(a, b)) {
         rb_diff_note(changes, RB_CHANGE_TLS, "Reloaded: tls = %s", b->set ? "enabled" : "disabled");
     }
     if (a->set && b->set && a->timeout_ns != b->timeout_ns) {
@@ -576,6 +576,7 @@ enum rb_err rb_config_diff(const struct rb_config *running, const struct rb_conf
     note_jetstream(running, wanted, ret_changes);
     note_cluster(running, wanted, ret_changes);
     note_tls(&running->lists->tls, &wanted->lists->tls, ret_changes);
+    rb_diff_note_ocsp(&running->lists->ocsp, &wanted->lists->ocsp, ret_changes);
     note_login(running, wanted, ret_changes);
     rb_diff_note_links(running, wanted, ret_changes);
     return RB_OK;

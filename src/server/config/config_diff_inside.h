@@ -54,6 +54,11 @@ bool rb_diff_check_links(const struct rb_config *a, const struct rb_config *b, c
 void rb_diff_note_links(const struct rb_config *a, const struct rb_config *b,
                         struct rb_config_changes *changes);
 
+/* config_ocsp.c */
+bool rb_diff_same_ocsp_peer(const struct rb_tls_config *a, const struct rb_tls_config *b);
+void rb_diff_note_ocsp(const struct rb_config_ocsp *a, const struct rb_config_ocsp *b,
+                       struct rb_config_changes *changes);
+
 /* config_diff_operator.c */
 /** Refuses a change of operators, of the resolver's type or directory, or of the auth callout. */
 bool rb_diff_check_operator(const struct rb_config *a, const struct rb_config *b, char *error);

@@ -191,7 +191,8 @@ static bool same_users(const struct rb_leaf_options *a, const struct rb_leaf_opt
 
 static bool same_tls(const struct rb_tls_config *a, const struct rb_tls_config *b)
 {
-    return rb_diff_same_tls(a, b) && a->handshake_first == b->handshake_first &&
+    return rb_diff_same_tls(a, b) && rb_diff_same_ocsp_peer(a, b) &&
+           a->handshake_first == b->handshake_first &&
            a->handshake_first_fallback_ns == b->handshake_first_fallback_ns;
 }
 

@@ -60,6 +60,7 @@ void rb_load_mutual_tls(struct rb_load *load, const struct rb_conf_entry *entry,
     load->mutual_tls = true;
     rb_load_tls(load, entry, ret_tls);
     load->mutual_tls = false;
+    rb_load_unused_keys(load, entry, "ocsp_peer", "routes and gateways check staples: see ocsp");
 }
 
 void rb_load_unused_keys(struct rb_load *load, const struct rb_conf_entry *block, const char *names,

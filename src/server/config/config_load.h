@@ -279,6 +279,9 @@ bool rb_config_domain_valid(const char *domain);
 /** True if "$JS.<domain>" is a subject that JetStream uses for another purpose. */
 bool rb_config_domain_reserved(const char *domain);
 
+/* config_ocsp.c */
+rb_load_setter rb_load_ocsp, rb_load_ocsp_cache, rb_load_ocsp_peer;
+
 /* config_cluster.c */
 #define RB_ROUTE_PING_MAX_NS (30 * RB_SECOND_NS)
 rb_load_setter rb_load_cluster;

@@ -289,6 +289,8 @@ void rb_load_resolver(struct rb_load *load, struct rb_slice url)
         rb_load_no_effect(load, blocks->resolver_tls, "the resolver has no URL");
     } else if (blocks->resolver_tls != NULL) {
         rb_load_tls(load, blocks->resolver_tls, &resolver->tls);
+        rb_load_unused_keys(load, blocks->resolver_tls, "ocsp_peer",
+                            "it checks clients and leaf nodes only");
     }
     if (blocks->preload != NULL) {
         read_preloads(load, blocks->preload, resolver);

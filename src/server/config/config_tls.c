@@ -309,7 +309,7 @@ static const struct rb_option tls_options[] = {
     { "pinned_certs", CALL(read_pins) },
     { "connection_rate_limit", CALL(read_rate_limit) },
     { "handshake_first first immediate", CALL(read_handshake_first) },
-    { "ocsp_peer", OFF(BOOL) },
+    { "ocsp_peer", CALL_ON(rb_load_ocsp_peer, tls.ocsp_peer) },
     { "cert_store cert_match_by cert_match ca_certs_match cert_match_skip_invalid",
       RB_OPTION_REFUSED },
     { NULL },

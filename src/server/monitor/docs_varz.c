@@ -56,6 +56,8 @@ static void set_identity(const struct rb_monitor_view *view, struct rb_json_out 
     rb_json_out_opt_bool(json, "auth_required", rb_policy_auth_required(config->policy, false));
     rb_json_out_opt_bool(json, "tls_required", tls->set && !config->allow_non_tls);
     rb_json_out_opt_bool(json, "tls_verify", tls->set && tls->verify);
+    rb_json_out_opt_bool(json, "tls_ocsp_peer_verify",
+                         tls->set && !config->allow_non_tls && tls->ocsp_peer.verify);
     if (view->report != NULL) {
         rb_json_out_opt_strings(json, "connect_urls", view->report->urls.list,
                                 view->report->urls.count);
@@ -133,6 +135,7 @@ static void set_websocket(const struct rb_monitor_view *view, struct rb_json_out
         rb_json_out_opt_bool(json, "same_origin", config->ws_same_origin);
         set_texts(json, "allowed_origins", lists->ws_origins, lists->ws_origin_count);
         rb_json_out_opt_bool(json, "compression", config->ws_compression);
+        rb_json_out_opt_bool(json, "tls_ocsp_peer_verify", lists->websocket_tls.ocsp_peer.verify);
         set_seconds_time(json, "tls_cert_not_after", view->ws_tls_not_after_s);
     }
     rb_json_out_object_end(json);
@@ -223,8 +226,9 @@ static void set_gateway(const struct rb_monitor_view *view, struct rb_json_out *
     rb_json_out_object_end(json);
 }
 
-static void set_remotes(struct rb_json_out *json, const struct rb_leaf_options *options)
+static void set_remotes(struct rb_json_out *json, const struct rb_config_leaf *leaf)
 {
+    const struct rb_leaf_options *options = &leaf->options;
     rb_json_out_set_array(json, "remotes");
     for (uint32_t i = 0; i < options->remote_count; i++) {
         const struct rb_leaf_remote *remote = &options->remotes[i];
@@ -240,6 +244,7 @@ static void set_remotes(struct rb_json_out *json, const struct rb_leaf_options *
                                     remote->deny_import_count);
             rb_json_out_object_end(json);
         }
+        rb_json_out_opt_bool(json, "tls_ocsp_peer_verify", leaf->remotes[i].tls.ocsp_peer.verify);
         rb_json_out_object_end(json);
     }
     rb_json_out_array_end(json);
@@ -263,8 +268,10 @@ static void set_leaf(const struct rb_monitor_view *view, struct rb_json_out *jso
         rb_json_out_opt_bool(json, "tls_verify", options->tls_verify);
     }
     if (options->remote_count > 0) {
-        set_remotes(json, options);
+        set_remotes(json, leaf);
     }
+    rb_json_out_opt_bool(json, "tls_ocsp_peer_verify",
+                         options->listens && leaf->tls.ocsp_peer.verify);
     rb_json_out_opt_uint(json, "write_deadline", leaf->given.write_deadline_ns);
     rb_json_out_opt_text(json, "write_timeout", options->close_on_write_timeout ? "close" : "");
     set_seconds_time(json, "tls_cert_not_after", view->leaf_tls_not_after_s);
@@ -374,6 +381,23 @@ static void set_config(const struct rb_monitor_view *view, struct rb_json_out *j
     }
 }
 
+static void set_ocsp_cache(const struct rb_ocsp_cache_stats *stats, struct rb_json_out *json)
+{
+    uint64_t count = stats->good_count + stats->revoked_count + stats->unknown_count;
+    if (!stats->online) {
+        return;
+    }
+    rb_json_out_set_object(json, "ocsp_peer_cache");
+    rb_json_out_set_text(json, "cache_type", "local");
+    rb_json_out_opt_uint(json, "cache_hits", stats->hits);
+    rb_json_out_opt_uint(json, "cache_misses", stats->misses);
+    rb_json_out_opt_uint(json, "cached_responses", count);
+    rb_json_out_opt_uint(json, "cached_revoked_responses", stats->revoked_count);
+    rb_json_out_opt_uint(json, "cached_good_responses", stats->good_count);
+    rb_json_out_opt_uint(json, "cached_unknown_responses", stats->unknown_count);
+    rb_json_out_object_end(json);
+}
+
 static void set_last(const struct rb_monitor_view *view, struct rb_json_out *json)
 {
     struct rb_monitor_totals sum;
@@ -415,6 +439,7 @@ bool rb_doc_varz(const struct rb_monitor_view *view, struct rb_json_out *json)
     set_counters(view, json);
     set_requests(view, json);
     set_config(view, json);
+    set_ocsp_cache(&view->ocsp_cache, json);
     set_last(view, json);
     rb_json_out_object_end(json);
     return true;

@@ -19,6 +19,7 @@
 #include "ringbus/metric.h"
 #include "ringbus/transport.h"
 #include "server/config/config.h"
+#include "server/ocsp/ocsp.h"
 #include "server/jetstream/jetstream.h"
 #include "server/monitor/history.h"
 #include "server/node/driver.h"
@@ -111,6 +112,7 @@ struct rb_monitor_view {
     char missing_routes[512]; /* configured ones, and why; empty: none */
     char missing_links[512];  /* those, and configured gateways */
     int64_t cluster_tls_not_after_s;
+    struct rb_ocsp_cache_stats ocsp_cache;
     /* Leaf nodes and gateways */
     uint16_t leaf_port, gateway_port; /* bound; 0: none */
     int64_t leaf_tls_not_after_s, gateway_tls_not_after_s;

@@ -296,6 +296,7 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
         .accepting = rb_node_accepting(node),
         .tls_not_after_s = not_after(source->settings->tls),
         .ws_tls_not_after_s = not_after(source->settings->ws_tls),
+        .ocsp_cache = rb_ocsp_cache_stats(rb_node_ocsp(node)),
         .core_count = (uint32_t)sysconf(_SC_NPROCESSORS_ONLN),
         .shards = source->shards,
         .shard_count = source->shard_count,

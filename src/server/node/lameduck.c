@@ -154,7 +154,7 @@ static void *duck_main(void *arg)
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, NULL); /* signals belong to the program */
     (void)pthread_setname_np(pthread_self(), "lame-duck");
-    if (!send_clients_away(node)) {
+    if (!node->quits && !send_clients_away(node)) {
         return NULL;
     }
     rb_node_announce(node, RB_NODE_SHUTDOWN);
@@ -176,17 +176,35 @@ static void *duck_main(void *arg)
     return NULL;
 }
 
+/* The caller holds `lock`. */
+static bool begin_end(struct rb_node *node, bool quits)
+{
+    if (node->state != NODE_SERVES || node->hurry) {
+        return false;
+    }
+    node->quits = quits;
+    node->have_duck = pthread_create(&node->duck, NULL, duck_main, node) == 0;
+    node->state = node->have_duck ? NODE_LAME_DUCK : NODE_SERVES;
+    return node->have_duck;
+}
+
 bool rb_node_lame_duck(struct rb_node *node)
 {
     pthread_mutex_lock(&node->lock);
-    bool begins = node->state == NODE_SERVES && !node->hurry &&
-                  pthread_create(&node->duck, NULL, duck_main, node) == 0;
-    if (begins) {
-        node->state = NODE_LAME_DUCK;
-        node->have_duck = true;
-    }
+    bool begins = begin_end(node, false);
     pthread_mutex_unlock(&node->lock);
     return begins;
+}
+
+void rb_node_quit(void *arg)
+{
+    struct rb_node *node = arg;
+    pthread_mutex_lock(&node->lock);
+    while (!node->listened && !node->hurry) {
+        pthread_cond_wait(&node->changed, &node->lock);
+    }
+    (void)begin_end(node, true);
+    pthread_mutex_unlock(&node->lock);
 }
 
 bool rb_node_in_lame_duck(struct rb_node *node)

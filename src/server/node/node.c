@@ -21,6 +21,7 @@
 #include "server/jetstream/jetstream.h"
 #include "server/node/node_inside.h"
 #include "server/node/settings.h"
+#include "server/ocsp/ocsp.h"
 #include "server/collect/report.h"
 
 #define JETSTREAM_SHARD_FILES 384u /* segments, pages of indexes, the log */
@@ -231,7 +232,7 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
     };
     err = rb_work_create(&work, &node->work);
     shared->work = node->work;
-    return err;
+    return err == RB_OK ? rb_node_ocsp_create(node) : err;
 }
 
 static void free_node(struct rb_node *node)
@@ -250,6 +251,7 @@ static void free_node(struct rb_node *node)
         rb_log_inf(node->log, "JetStream Shutdown");
     }
     node->shared.system->destroy_services(node->services);
+    rb_ocsp_destroy(node->ocsp);
     rb_work_destroy(node->work);
     if (node->have_mail) {
         rb_mail_deinit(&node->mail);
@@ -452,7 +454,12 @@ enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
     error[0] = '\0';
     raise_file_limit(node);
     reserve_files(node);
-    enum rb_err err = node->shared.system->prepare_services(node->services, error);
+    enum rb_err err = rb_node_ocsp_prepare(node, &node->current->config, node->shared.settings,
+                                           node->cancel, error);
+    if (err == RB_OK) {
+        rb_ocsp_commit(node->ocsp);
+        err = node->shared.system->prepare_services(node->services, error);
+    }
     if (err == RB_OK) {
         err = start_jetstream(node, error);
     }
@@ -507,6 +514,7 @@ void rb_node_end(struct rb_node *node)
         rb_log_inf(node->log, "Initiating JetStream Shutdown...");
     }
     atomic_store(&node->shared.stopping, 1);
+    rb_ocsp_cancel(node->ocsp);
     rb_node_wake_all(node);
 }
 

@@ -19,6 +19,7 @@ struct rb_auth_hook;
 struct rb_budget;
 struct rb_core_settings;
 struct rb_core_stats;
+struct rb_ocsp;
 struct rb_pipe;
 struct rb_task;
 
@@ -51,7 +52,7 @@ struct rb_node_host {
     /** Called in rb_node_open, every few seconds of a long start; `text` says how far JetStream has come. */
     void (*progress)(void *ctx, const char *text);
     /**
-     * The server has ended by itself (lame duck). Called once, on a thread of the node, which must
+     * The server has ended by itself (lame duck, a revoked certificate). Called once, on a thread of the node, which must
      * only pass the news on, not stop the node.
      */
     void (*ended)(void *ctx);
@@ -155,6 +156,7 @@ const struct rb_addr *rb_node_gateway_addr(const struct rb_node *node);
  */
 void rb_node_await_quick_start(struct rb_node *node);
 struct rb_node_shared *rb_node_shared(struct rb_node *node);
+struct rb_ocsp *rb_node_ocsp(const struct rb_node *node);
 /**
  * Publishes `event` in the system account; returns when every shard has delivered it. Thread: any
  * but a shard's.

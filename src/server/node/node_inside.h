@@ -47,6 +47,7 @@ struct rb_node {
     struct rb_mail mail;
     struct rb_driver *driver;
     struct rb_work *work;
+    struct rb_ocsp *ocsp;
     struct rb_services *services;
     struct rb_account_table accounts;
     struct rb_jetstream *jetstream;           /* NULL: JetStream is off */
@@ -79,6 +80,7 @@ struct rb_node {
     const struct rb_policy *all_accounts; /* holds a count; NULL: it has to be made anew */
     pthread_t duck;
     bool have_duck;
+    bool quits; /* that thread ends the node without sending clients away */
 };
 
 /** Says in the log that links dial servers without verifying them, if that is configured. */
@@ -90,6 +92,17 @@ void rb_node_wake_all(struct rb_node *node);
 void rb_node_end(struct rb_node *node);
 /** Ends lame duck mode, if there is any, and its thread. */
 void rb_node_duck_join(struct rb_node *node);
+
+/** Ends the node by itself, once it listens; `arg` is the node. Thread: any but a shard's. */
+void rb_node_quit(void *arg);
+
+/* node_ocsp.c */
+RB_MUST_CHECK enum rb_err rb_node_ocsp_create(struct rb_node *node);
+/** Gives the new contexts their staples and checks. rb_ocsp_commit or rb_ocsp_abandon follows. */
+RB_MUST_CHECK enum rb_err rb_node_ocsp_prepare(struct rb_node *node, const struct rb_config *config,
+                                               const struct rb_core_settings *settings,
+                                               const _Atomic bool *cancel,
+                                               char error[RB_NODE_ERROR_MAX]);
 
 /* accounts.c */
 void rb_node_free_accounts(struct rb_node *node);

@@ -1,7 +1,7 @@
 /* reload.c - a new configuration while running.
  *
  *   may fail, then nothing has changed:
- *     compare configurations --> account ids, settings (certificates) --> host: log, files
+ *     compare configurations --> account ids, settings (certificates, staples) --> host: log, files
  *   cannot fail:
  *     shard after shard
  *
@@ -22,6 +22,7 @@
 #include "server/node/node_inside.h"
 #include "core/client/orders.h"
 #include "server/node/settings.h"
+#include "server/ocsp/ocsp.h"
 
 struct apply {
     struct rb_task task;
@@ -118,9 +119,13 @@ static enum rb_err prepare(struct rb_node *node, const struct rb_config *wanted,
         return err;
     }
     err = rb_settings_make(wanted, &node->shared, ret_settings, error);
-    if (err == RB_OK && node->host.prepare != NULL) {
-        err = node->host.prepare(node->host.ctx, running, wanted, changes, error);
+    if (err == RB_OK) {
+        err = rb_node_ocsp_prepare(node, wanted, *ret_settings, NULL, error);
+        if (err == RB_OK && node->host.prepare != NULL) {
+            err = node->host.prepare(node->host.ctx, running, wanted, changes, error);
+        }
         if (err != RB_OK) {
+            rb_ocsp_abandon(node->ocsp);
             rb_core_settings_release(*ret_settings);
         }
     }
@@ -160,6 +165,7 @@ static enum rb_err reload_locked(struct rb_node *node, struct node_config *fresh
     if (err != RB_OK) {
         return err;
     }
+    rb_ocsp_commit(node->ocsp);
     if (node->jetstream != NULL) {
         rb_jetstream_reload(node->jetstream, now);
     }

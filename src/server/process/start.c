@@ -14,6 +14,7 @@
 #include "server/monitor/monitor.h"
 #include "server/monitor/probe.h"
 #include "server/monitor/source.h"
+#include "server/ocsp/ocsp.h"
 #include "server/process/files.h"
 #include "server/process/logout.h"
 #include "server/shard/shard.h"
@@ -138,8 +139,8 @@ static void log_no_effect(struct rb_log *log, const struct rb_config_lists *list
 
 /* Makes a TLS context from the client listener's tls block, but asks for no client certificate:
  * browsers and scrapers have none. NULL: no https. */
-static enum rb_err monitor_tls(const struct rb_config *config, struct rb_tls_context **ret_tls,
-                               char error[RB_NODE_ERROR_MAX])
+static enum rb_err monitor_tls(const struct rb_node *node, const struct rb_config *config,
+                               struct rb_tls_context **ret_tls, char error[RB_NODE_ERROR_MAX])
 {
     *ret_tls = NULL;
     if (config->https_port == 0 || !config->lists->tls.set) {
@@ -149,7 +150,18 @@ static enum rb_err monitor_tls(const struct rb_config *config, struct rb_tls_con
     rb_config_tls_options(&config->lists->tls, &tls);
     tls.verify = tls.verify_optional = false;
     tls.pinned_count = 0;
-    return rb_tls_context_create(&tls, ret_tls, error, RB_NODE_ERROR_MAX);
+    struct rb_tls_context *context = NULL;
+    enum rb_err err = rb_tls_context_create(&tls, &context, error, RB_NODE_ERROR_MAX);
+    if (err == RB_OK) {
+        err = rb_ocsp_attach(rb_node_ocsp(node), RB_OCSP_MONITOR, &config->lists->tls, context,
+                             error);
+    }
+    if (err != RB_OK) {
+        rb_tls_context_release(context);
+        return err;
+    }
+    *ret_tls = context;
+    return RB_OK;
 }
 
 static void undo_files(struct rb_running *running, const struct rb_config *wanted, bool pid)
@@ -179,7 +191,7 @@ static enum rb_err prepare(void *ctx, const struct rb_config *before,
         err = write_ports(running, wanted, running->next_ports_path, error);
     }
     if (err == RB_OK && running->monitor != NULL) {
-        err = monitor_tls(wanted, &running->next_tls, error);
+        err = monitor_tls(running->node, wanted, &running->next_tls, error);
     }
     if (err == RB_OK && (changes->what & RB_CHANGE_LOG) != 0 && running->options.logout != NULL) {
         err = rb_logout_switch(running->options.logout, wanted, error, RB_CONFIG_ERROR_MAX);
@@ -328,7 +340,7 @@ static enum rb_err start_monitor(struct rb_running *running, const struct rb_con
         (void)snprintf(error, RB_NODE_ERROR_MAX, "Can't start monitoring: %s", rb_err_text(err));
         return err;
     }
-    err = monitor_tls(config, &tls, error);
+    err = monitor_tls(running->node, config, &tls, error);
     if (err != RB_OK) {
         options.factory.release(options.factory.ctx);
         return err;

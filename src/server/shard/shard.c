@@ -752,6 +752,11 @@ void rb_shard_announce(struct rb_shard *shard, enum rb_node_event event)
     shard->system->announce(shard->events, event);
 }
 
+void rb_shard_advise(struct rb_shard *shard, const struct rb_node_advisory *advisory)
+{
+    shard->system->advise(shard->events, advisory);
+}
+
 uint32_t rb_shard_index(const struct rb_shard *shard)
 {
     return shard->index;

@@ -173,4 +173,5 @@ struct rb_core *rb_shard_core(struct rb_shard *shard);
 const struct rb_closed *rb_shard_closed(const struct rb_shard *shard);
 /** Publishes an event in the system account. On shard 0. */
 void rb_shard_announce(struct rb_shard *shard, enum rb_node_event event);
+void rb_shard_advise(struct rb_shard *shard, const struct rb_node_advisory *advisory);
 uint32_t rb_shard_index(const struct rb_shard *shard);

@@ -20,6 +20,13 @@ struct rb_trace_document;
 
 enum rb_node_event { RB_NODE_SHUTDOWN, RB_NODE_LAME_DUCK };
 
+/** An event that the node publishes for a part without a shard. */
+struct rb_node_advisory {
+    const char *type, *subject; /* static; the subject follows "$SYS.SERVER.<id>." */
+    struct rb_slice members;    /* JSON without the braces, which stands before "server" */
+    const char *reason;
+};
+
 struct rb_system_hooks {
     /* Of a shard, on its thread */
 
@@ -50,6 +57,7 @@ struct rb_system_hooks {
     void (*traced)(struct rb_events *events, const struct rb_trace_document *document);
     /** Publishes an event of the node. On shard 0. */
     void (*announce)(struct rb_events *events, enum rb_node_event event);
+    void (*advise)(struct rb_events *events, const struct rb_node_advisory *advisory);
 
     /* Of a node: answers that need all of its shards (server/system/services.h) */
 

@@ -376,6 +376,20 @@ static void announce(struct rb_events *events, enum rb_node_event event)
     }
 }
 
+static void advise(struct rb_events *events, const struct rb_node_advisory *advisory)
+{
+    char subject[SUBJECT_MAX];
+    struct rb_slice at;
+    struct rb_account *system = listener(events, subject, &at, "$SYS.SERVER.%s.%s",
+                                         events->shared->server_id, advisory->subject);
+    if (system != NULL) {
+        struct rb_text text;
+        rb_text_init(&text, RB_EVENT_BYTES_MAX);
+        rb_event_advisory(&text, RB_ORIGIN(events), events->core->env, advisory);
+        rb_events_send(system, at, &text);
+    }
+}
+
 /* Assembly */
 
 static enum rb_err create(struct rb_shard *shard, struct rb_node_shared *shared,
@@ -453,6 +467,7 @@ const struct rb_system_hooks rb_system_account = {
     .peers = rb_far_conns_peers,
     .traced = traced,
     .announce = announce,
+    .advise = advise,
     .create_services = rb_services_create,
     .prepare_services = rb_services_prepare,
     .configure_services = rb_services_configure,

@@ -135,8 +135,8 @@ void rb_event_error(struct rb_text *out, const struct rb_event_origin *origin, u
 /* Advisories */
 
 /* Writes everything up to and with "server"; the object stays open. */
-static uint64_t begin_event(struct rb_json_out *json, struct rb_text *out, const char *type,
-                            const struct rb_event_origin *origin, struct rb_env *env)
+static uint64_t begin_typed(struct rb_json_out *json, struct rb_text *out, const char *type,
+                            struct rb_env *env)
 {
     char id[RB_NUID_LEN];
     uint64_t now_ns = wall(env);
@@ -146,8 +146,26 @@ static uint64_t begin_event(struct rb_json_out *json, struct rb_text *out, const
     rb_json_out_set_text(json, "type", type);
     rb_json_out_set_string(json, "id", rb_slice_of(id, sizeof(id)));
     rb_json_out_set_time(json, "timestamp", now_ns, false);
+    return now_ns;
+}
+
+static uint64_t begin_event(struct rb_json_out *json, struct rb_text *out, const char *type,
+                            const struct rb_event_origin *origin, struct rb_env *env)
+{
+    uint64_t now_ns = begin_typed(json, out, type, env);
     set_server(json, origin, now_ns);
     return now_ns;
+}
+
+void rb_event_advisory(struct rb_text *out, const struct rb_event_origin *origin,
+                       struct rb_env *env, const struct rb_node_advisory *advisory)
+{
+    struct rb_json_out json;
+    uint64_t now_ns = begin_typed(&json, out, advisory->type, env);
+    rb_json_out_raw_members(&json, advisory->members, NULL);
+    set_server(&json, origin, now_ns);
+    rb_json_out_set_text(&json, "reason", advisory->reason);
+    rb_json_out_object_end(&json);
 }
 
 /* `stop_ns` 0: the connection lives. */

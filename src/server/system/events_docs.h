@@ -44,6 +44,8 @@ void rb_event_leaf_connect(struct rb_text *out, const struct rb_event_origin *or
 void rb_event_disconnect(struct rb_text *out, const struct rb_event_origin *origin,
                          const struct rb_conn *conn, const struct rb_account *account,
                          const char *reason);
+void rb_event_advisory(struct rb_text *out, const struct rb_event_origin *origin,
+                       struct rb_env *env, const struct rb_node_advisory *advisory);
 /** Connections and traffic of an account on this node. */
 void rb_event_account(struct rb_text *out, const struct rb_event_origin *origin, struct rb_env *env,
                       const struct rb_account *part);

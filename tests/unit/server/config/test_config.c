@@ -228,7 +228,9 @@ static void known_options_are_refused_by_name(void **state)
 {
     (void)state;
     static const char *const names[] = {
-        "feature_flags", "prof_port", "ocsp", "ocsp_cache", "mqtt",
+        "feature_flags",
+        "prof_port",
+        "mqtt",
     };
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         char text[128], wanted[160];

@@ -1,0 +1,403 @@
+#!/usr/bin/env python3
+"""OCSP: staples, their file and renewal, routes and gateways, ocsp_peer and its cache, with a responder that is down, slow or wrong.
+
+  ocsp.py --server PATH [--only TEXT]
+
+The checks hold for nats-server, too, and with $NATS_SERVER they run against it. Those in OWN are about ringbus's differences.
+"""
+
+import base64
+import contextlib
+import functools
+import hashlib
+import json
+import os
+import re
+import ssl
+import subprocess
+import sys
+import time
+
+import clusters
+import peers
+import server as servers
+import timing
+from checks import Failed, expect
+from js_servers import until
+from ports import free_ports
+from responder import AUTHORITY, MUST_STAPLE, OCSP_SIGNER, Authority
+
+ALWAYS, FIRST = "ocsp { mode: always }\n", "handshake_first: true"
+SYSTEM = "accounts { SYS { users: [{user: sys, password: sys}] }, A { users: [{user: a, password: a}] } }, system_account: SYS, no_auth_user: a\n"
+PATIENT = 'ca_timeout: "600s"'
+REFUSED = (500, b"")
+
+
+def node(binary, config, name="one", cluster=None, routes=()):
+    return clusters.Node(binary, name, config + ("\nshards: 4" if servers.is_ringbus(binary) else ""), cluster, routes)
+
+
+def logged(server, text):
+    expect(server.wait_line(lambda line: text in line), "no %r in:\n%s" % (text, server.log()))
+
+
+def refusal(server):
+    """What a server says that must not start."""
+    try:
+        server.start().stop()
+    except servers.ServerError as error:
+        return str(error)
+    raise Failed("the server starts:\n" + server.log())
+
+
+def staple(port, *words):
+    """The status in the staple of a listener that begins with TLS; "none" without a staple, "refused" without a handshake."""
+    text = subprocess.run(["openssl", "s_client", "-status", "-connect", "127.0.0.1:%d" % port, *words], stdin=subprocess.DEVNULL,
+                          capture_output=True, text=True, timeout=timing.LIMIT, check=False).stdout
+    found = re.search(r"Cert Status: (\w+)", text)
+    return found.group(1) if found else "none" if "no response sent" in text else "refused"
+
+
+# Staples
+
+def check_modes(binary, ca):
+    plain, must = ca.issue("plain"), ca.issue("must", MUST_STAPLE)
+    with node(binary, ca.tls(plain, FIRST)) as server:
+        for option, cert, wanted in (("", plain, "none"), ("", must, "good"), ("ocsp: true", plain, "none"), ("ocsp: false", must, "none"),
+                                     ("ocsp { mode: must }", plain, "none"), ("ocsp { mode: must }", must, "good"), (ALWAYS, plain, "good")):
+            server.reload(node(binary, ca.tls(cert, FIRST) + option).config)
+            expect(staple(server.port) == wanted, "%s with %s: not %s" % (option, cert.file, wanted))
+        logged(server, "has MustStaple but OCSP is disabled")
+        logged(server, "Found OCSP status for Client certificate at '%s': good, next update" % plain.file)
+
+
+def check_listeners(binary, ca):
+    ws, https, route, gateway = free_ports(4)
+    tls = ca.tls(ca.issue("server", url=""), "timeout: 600")
+    config = tls + 'ocsp { mode: always, url: "%s/" }\nhttps: "127.0.0.1:%d"\n' % (ca.url, https) + "".join(
+        '%s { %s listen: "127.0.0.1:%d", %s }\n' % (block, name, port, tls)
+        for block, name, port in (("websocket", "", ws), ("cluster", "name: C,", route), ("gateway", "name: C,", gateway)))
+    with servers.Server(binary, config=config):
+        for port in (ws, https, route, gateway):
+            until("a staple at port %d" % port, lambda port=port: staple(port) == "good")
+        expect(staple(ws, "-tls1_2") == "good", "no staple with TLS 1.2")
+
+
+def check_start(binary, ca):
+    cert = ca.issue("server", MUST_STAPLE)
+    tls = ca.tls(cert, FIRST)
+    cert.status = "revoked"
+    expect("found existing OCSP status for certificate at '%s': revoked" % cert.file in refusal(node(binary, tls + "ocsp { mode: must }")), "must")
+    with node(binary, tls) as server:
+        expect(staple(server.port) == "revoked", "auto leaves the decision to the client")
+    for cert.reply in (REFUSED, (200, b"garbage")):
+        expect("bad OCSP status update for certificate at" in refusal(node(binary, tls)), str(cert.reply))
+
+
+def check_staple_file(binary, ca):
+    cert = ca.issue("server")
+    config = ca.tls(cert, FIRST) + ALWAYS + 'store_dir: "%s"' % ca.folder
+    path = "%s/ocsp/%s" % (ca.folder, hashlib.sha256(cert.der()).hexdigest())
+    node(binary, config).start().stop()
+    cert.reply = REFUSED
+    with node(binary, config) as server:
+        expect(staple(server.port) == "good" and cert.requests == 1, "the file is not used")
+    os.truncate(path, 100)
+    expect("bad OCSP status update" in refusal(node(binary, config)), "a damaged file is used")
+
+
+@timing.timed
+def check_renewal(binary, ca):
+    cert = ca.issue("server")
+    cert.next_update = 3
+    with node(binary, ca.tls(cert, FIRST) + ALWAYS) as server:
+        logged(server, "Received OCSP status for Client certificate '%s': good" % cert.file)
+        cert.reply = REFUSED
+        logged(server, "Bad OCSP status update for certificate")
+        expect(staple(server.port) == "good", "a current staple is dropped")
+        until("the end of the staple", lambda: staple(server.port) == "refused")
+        cert.reply = ()
+        expect(staple(server.port) == "good", "the first handshake after the responder's return")
+
+
+@timing.timed
+def check_revoked_while_running(binary, ca):
+    cert = ca.issue("server")
+    cert.next_update = 3
+    with node(binary, ca.tls(cert) + ALWAYS) as server:
+        cert.status = "revoked"
+        expect(server.wait_exit() == 0, "the server does not shut down")
+        logged(server, "Received OCSP status for Client certificate '%s': revoked" % cert.file)
+
+
+def check_reload_without_responder(binary, ca):
+    cert, other = ca.issue("server"), ca.issue("other")
+    with node(binary, ca.tls(cert, FIRST) + ALWAYS) as server:
+        cert.reply = other.reply = REFUSED
+        expect(server.reload(server.config).startswith("Reloaded"), "the staple in force does not serve")
+        expect("bad OCSP status update" in server.reload(server.config.replace("/server.", "/other.")), "a certificate without a staple")
+        expect(staple(server.port) == "good", "the staple is lost")
+
+
+def check_several_urls_and_certs(binary, ca):
+    first, second = ca.issue("first", MUST_STAPLE), ca.issue("second", MUST_STAPLE, url="")
+    second.status = "unknown"
+    pairs = ", ".join('{cert_file: "%s", key_file: "%s"}' % (cert.file, cert.key) for cert in (second, first))
+    config = 'tls { certs: [%s], ca_file: "%s", %s }\nocsp { urls: ["http://127.0.0.1:%d", "%s/moved"] }'
+    with node(binary, config % (pairs, ca.root.file, FIRST, free_ports(1)[0], ca.url)) as server:
+        expect(staple(server.port) == "unknown" and first.requests == 1, "each certificate has its own staple")
+
+
+# Routes and gateways
+
+def check_routes(binary, ca):
+    certs = [ca.issue(name, MUST_STAPLE) for name in ("one", "two", "three")]
+    certs[2].status = "revoked"
+    with node(binary, "", "one", ca.tls(certs[0])) as one:
+        port = one.port_of(clusters.ROUTES)
+        with node(binary, "", "two", ca.tls(certs[1]), [port]):
+            until("the route", lambda: one.page("/routez")["num_routes"] > 0)
+            expect(certs[1].requests == 1, "the responder is asked although the peer has a staple")
+        with node(binary, "", "three", ca.tls(certs[2]), [port]):
+            logged(one, "bad status for OCSP Staple from Router peer: revoked")
+        with node(binary, "", "four", ca.tls(ca.issue("four", url="")), [port]):
+            logged(one, "Router peer missing OCSP Staple")
+
+
+def check_route_without_staple(binary, ca):
+    """ringbus asks the responder about a server that dials without a staple, as a nats-server must."""
+    stapled, bare = ca.issue("one", MUST_STAPLE), ca.issue("two")
+    bare.status = "revoked"
+    with node(binary, "", "one", ca.tls(stapled)) as one, node(binary, "", "two", ca.tls(bare), [one.port_of(clusters.ROUTES)]):
+        logged(one, "bad status for OCSP Staple from Router peer: revoked")
+        bare.status = "good"
+        until("the route", lambda: one.page("/routez")["num_routes"] > 0)
+
+
+def check_gateways(binary, ca):
+    ports = free_ports(2)
+
+    def gateway(at, cert):
+        return node(binary, 'gateway { name: G%d, listen: "127.0.0.1:%d", %s gateways: [{name: G%d, url: "nats://127.0.0.1:%d"}] }'
+                    % (at, ports[at], ca.tls(cert), 1 - at, ports[1 - at]), "server%d" % at)
+    with gateway(0, ca.issue("bare")) as bare, gateway(1, ca.issue("one", MUST_STAPLE)) as one:
+        logged(one, "Gateway peer missing OCSP Staple")
+        bare.stop()
+        with gateway(0, ca.issue("two", MUST_STAPLE)):
+            until("both gateways", lambda: all(one.page("/gatewayz")[key] for key in ("outbound_gateways", "inbound_gateways")))
+
+
+# Peers
+
+def checking(binary, ca, options="", more="", cache=""):
+    tls = ca.tls(ca.certs.get(2) or ca.issue("server", url=""), "verify: true, ocsp_peer { verify: true, %s }" % (options or PATIENT))
+    return node(binary, tls + 'ocsp_cache { local_store: "%s/cache", %s }\n' % (ca.folder, cache) + more)
+
+
+@contextlib.contextmanager
+def authority():
+    with Authority() as ca:
+        ca.issue("server", url="")
+        yield ca
+
+
+def begin(server, ca, cert, sent=b"", user="a", **options):
+    """A client that has sent its login and a PING. With TLS 1.3 it does not wait for the server's check."""
+    client = server.client(tls=ca.context(cert, **options))
+    if client.error is None:
+        login = {"verbose": False, **({"user": user, "pass": user} if "SYS" in server.config else {})}
+        client.send(b"CONNECT %s\r\n%sPING\r\n" % (json.dumps(login).encode(), sent))
+    return client
+
+
+def answered(client):
+    return client.error is None and client.receive_until(lambda stream: b"PONG" in stream)
+
+
+def gets_in(server, ca, cert, **options):
+    with begin(server, ca, cert, **options) as client:
+        return answered(client)
+
+
+def check_responses(binary, ca):
+    """Each kind of response under each option."""
+    delegate, stranger, other = ca.issue("delegate", OCSP_SIGNER), ca.issue("stranger"), ca.issue("other")
+    foreign = ca.issue("foreign", OCSP_SIGNER, issuer=ca.issue("foreign-ca", AUTHORITY))
+    everywhere, nowhere = ("", "unknown_is_good", "allow_when_ca_unreachable"), ()
+    kinds = {"good": ({}, everywhere), "revoked": ({"status": "revoked"}, nowhere), "unknown": ({"status": "unknown"}, ("unknown_is_good",)),
+             "delegated": ({"signer": delegate}, everywhere), "unauthorized": ({"signer": stranger}, nowhere),
+             "foreign-signer": ({"signer": foreign}, nowhere), "about-another": ({"named": other}, nowhere),
+             "expired": ({"this_update": -7200, "next_update": -3600}, nowhere), "early": ({"this_update": 3000}, nowhere),
+             "undated": ({"next_update": None}, everywhere), "undated-old": ({"next_update": None, "this_update": -7200}, nowhere),
+             "garbage": ({"reply": (200, b"garbage")}, nowhere), "huge": ({"reply": (200, b"0" * 300000)}, nowhere),
+             "try-later": ({"reply": (200, bytes.fromhex("30030a0103"))}, nowhere),
+             "status-500": ({"reply": REFUSED}, ("allow_when_ca_unreachable",)), "hangs-up": ({"reply": None}, ("allow_when_ca_unreachable",))}
+    cert = ca.issue("client")
+    defaults = dict(vars(cert))
+    with checking(binary, ca, cache="type: none") as server:
+        for option in (*everywhere, "warn_only"):
+            server.reload(checking(binary, ca, PATIENT + (option and ", %s: true" % option), cache="type: none").config)
+            for name, (changes, passes) in kinds.items():
+                vars(cert).update(defaults | changes)
+                expect(gets_in(server, ca, cert) == (option in (*passes, "warn_only")), "%s with %r:\n%s" % (name, option, server.log()[-900:]))
+        server.reload(checking(binary, ca, PATIENT + ', allowed_clockskew: "1h", cache_ttl_when_next_update_unset: 7000', cache="type: none").config)
+        for name in ("early", "undated-old"):
+            vars(cert).update(defaults | kinds[name][0])
+            expect(gets_in(server, ca, cert), name + " with longer times")
+
+
+def check_chains(binary, ca):
+    middle = ca.issue("middle", AUTHORITY)
+    client, bare, moved = ca.issue("client", issuer=middle), ca.issue("bare", url=""), ca.issue("moved", url=ca.url + "/moved")
+    with open(client.file, "a", encoding="ascii") as file:
+        file.write(servers.text_of(middle.file))
+    with checking(binary, ca, cache="type: none") as server:
+        expect(all(gets_in(server, ca, cert) for cert in (client, bare, moved)), "a good peer is refused:\n" + server.log())
+        expect(gets_in(server, ca, client, version=ssl.TLSVersion.TLSv1_2), "a good peer with TLS 1.2")
+        middle.status = "revoked"
+        expect(not gets_in(server, ca, client) and not gets_in(server, ca, client, version=ssl.TLSVersion.TLSv1_2), "a revoked authority")
+        logged(server, "OCSP verify fail for [CN=middle,O=Test] with CA status [revoked]")
+        logged(server, "client not OCSP valid")
+    expect("requires TLS verify (mTLS)" in refusal(node(binary, ca.tls(bare, "ocsp_peer: true"))), "without verify")
+
+
+def check_advisories(binary, ca):
+    good, bad = ca.issue("good"), ca.issue("bad")
+    bad.status = "revoked"
+    about = {"subject": "CN=bad,O=Test", "issuer": "CN=root,O=Test", "fingerprint": base64.b64encode(hashlib.sha256(bad.der()).digest()).decode(),
+             "raw": base64.b64encode(bad.der()).decode()}
+    with checking(binary, ca, more=SYSTEM) as server, begin(server, ca, good, b"SUB $SYS.SERVER.*.OCSP.> 1\r\nSUB leak 2\r\n", "sys") as system:
+        expect(answered(system) and not gets_in(server, ca, bad, sent=b"PUB leak 0\r\n\r\n", user="sys"), "the logins")
+        system.receive_until(lambda stream: stream.count(b'"reason"') == 2 and stream.endswith(b"}\r\n"))
+        events = [(subject, [(key, value) for key, value in json.loads(body).items() if key not in ("id", "timestamp", "server")])
+                  for subject, body in re.findall(r"MSG \$SYS.SERVER.\w+.(\S+) .*\r\n(.*)\r\n", system.stream.decode())]
+        expect("MSG leak" not in system.ping(), "a refused peer has published")
+        expect(events == [
+            ("OCSP.PEER.LINK.INVALID", [("type", "io.nats.server.advisory.v1.ocsp_peer_link_invalid"), ("link", about), ("peer", about),
+                                        ("reason", "Invalid OCSP response status: revoked")]),
+            ("OCSP.PEER.CONN.REJECT", [("type", "io.nats.server.advisory.v1.ocsp_peer_reject"), ("kind", "Client"), ("peer", about),
+                                       ("reason", "client not OCSP valid")])], str(events))
+
+
+def check_cache(binary, ca, successor=None):
+    good, bad = ca.issue("good"), ca.issue("bad")
+    bad.status = "revoked"
+    counts = {"cache_type": "local", "cached_responses": 2, "cached_revoked_responses": 1, "cached_good_responses": 1}
+    for program, traffic in ((binary, {"cache_hits": 2, "cache_misses": 2}), (successor or binary, {"cache_hits": 4})):
+        with checking(program, ca) as server:
+            expect([gets_in(server, ca, cert) for cert in (good, good, bad, bad)] == [True, True, False, False], server.log())
+            varz = server.page("/varz")
+            expect(varz["tls_ocsp_peer_verify"] and varz["ocsp_peer_cache"] == counts | traffic, str(varz["ocsp_peer_cache"]))
+    expect(good.requests == bad.requests == 1, "the responder is asked again")
+    os.truncate(ca.folder + "/cache/cache.json", 100)
+    with checking(binary, ca) as server:
+        logged(server, "Unable to load OCSP peer cache")
+        expect(gets_in(server, ca, good) and good.requests == 2, "after a damaged file")
+
+
+def check_preserve_revoked(binary, ca):
+    """The revocation is outdated once the clock skew is lower."""
+    cert = ca.issue("client")
+    cert.status, cert.this_update, cert.next_update = "revoked", -1200, -600
+    for preserve, wanted in (("true", [False, False]), ("false", [False, True])):
+        cert.reply = ()
+        with checking(binary, ca, PATIENT + ", allowed_clockskew: 3600") as server:
+            expect(not gets_in(server, ca, cert), "revoked")
+            cert.reply = REFUSED
+            server.reload(checking(binary, ca, PATIENT + ", allow_when_ca_unreachable: true", cache="preserve_revoked: " + preserve).config)
+            expect([gets_in(server, ca, cert) for _ in wanted] == wanted, "preserve_revoked: " + preserve)
+
+
+def check_leaf_nodes(binary, ca):
+    port, = free_ports(1)
+    hub_cert, edge_cert = ca.issue("hub"), ca.issue("edge")
+    peer = "ocsp_peer { verify: true, %s }" % PATIENT
+    hub_cert.status = edge_cert.status = "revoked"
+    with node(binary, 'ocsp_cache: false\nleafnodes { listen: "127.0.0.1:%d", %s }' % (port, ca.tls(hub_cert, "verify: true, " + peer))) as hub, \
+            node(binary, 'ocsp_cache: false\nleafnodes { reconnect: "50ms", remotes: [{url: "tls://127.0.0.1:%d", %s}] }'
+                 % (port, ca.tls(edge_cert, peer)), "edge") as edge:
+        logged(edge, "server not OCSP valid")
+        hub_cert.status = "good"
+        logged(hub, "client not OCSP valid")
+        expect(hub.page("/leafz")["leafnodes"] == 0, "a revoked leaf node is connected")
+        edge_cert.status = "good"
+        until("the link", lambda: hub.page("/leafz")["leafnodes"] == 1)
+        expect(hub.page("/varz")["leaf"]["tls_ocsp_peer_verify"] and edge.page("/varz")["leaf"]["remotes"][0]["tls_ocsp_peer_verify"], "/varz")
+
+
+def check_websocket(binary, ca):
+    port, = free_ports(1)
+    cert = ca.issue("client")
+    tls = ca.tls(ca.certs[2], "verify: true, ocsp_peer { verify: true, %s }" % PATIENT)
+    with node(binary, 'ocsp_cache: false\nwebsocket { listen: "127.0.0.1:%d", %s }' % (port, tls)) as server:
+        for cert.status in ("good", "revoked"):
+            with ca.context(cert).wrap_socket(servers.connect(("127.0.0.1", port)), server_hostname="localhost") as sock:
+                try:
+                    sock.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                    answer = sock.recv(4)
+                except OSError:
+                    answer = b""
+            expect((answer == b"HTTP") == (cert.status == "good"), "%s: %r" % (cert.status, answer))
+        expect(server.page("/varz")["websocket"]["tls_ocsp_peer_verify"], "/varz")
+
+
+@timing.bounded
+def check_slow_responder(binary, ca):
+    """Handshakes share a request, others pass them, and neither a reload nor the end waits for it."""
+    slow, fast = ca.issue("slow"), ca.issue("fast")
+    slow.gate.clear()
+    with checking(binary, ca) as server, contextlib.ExitStack() as stack:
+        waiting = [stack.enter_context(begin(server, ca, slow)) for _ in range(12)]
+        until("all checks", lambda: server.page("/varz")["ocsp_peer_cache"].get("cache_misses") == len(waiting))
+        waiting.pop().sock.close()
+        expect(gets_in(server, ca, fast) and server.reload(server.config).startswith("Reloaded"), "a login or a reload is refused")
+        slow.gate.set()
+        expect(all(map(answered, waiting)) and slow.requests == 1, "%d requests" % slow.requests)
+        silent = ca.issue("silent")
+        silent.gate.clear()
+        stack.enter_context(begin(server, ca, silent))
+        until("the request", lambda: silent.requests)
+        start = time.monotonic()
+        expect(server.stop() == 0 and time.monotonic() - start < timing.bound(2), "the server ends late")
+
+
+@timing.timed
+def check_timeout(binary, ca):
+    """The handshake's own timeout does not cut the check short."""
+    cert = ca.issue("client")
+    cert.gate.clear()
+    server = checking(binary, ca, "ca_timeout: 1.5, allow_when_ca_unreachable: true")
+    server.config = server.config.replace("verify: true, ocsp", "timeout: 1, verify: true, ocsp")
+    with server:
+        start = time.monotonic()
+        expect(gets_in(server, ca, cert) and 1.4 < time.monotonic() - start < 2.5, server.log())
+
+
+SHARED = (check_modes, check_listeners, check_start, check_staple_file, check_renewal, check_revoked_while_running, check_routes,
+          check_gateways, check_responses, check_chains, check_advisories, check_cache, check_preserve_revoked, check_leaf_nodes,
+          check_websocket)
+OWN = (check_reload_without_responder, check_several_urls_and_certs, check_route_without_staple, check_slow_responder, check_timeout)
+
+
+def check_dialled_by(binary, ca, oracle):
+    with node(binary, ALWAYS, "one", ca.tls(ca.issue("one"))) as one, \
+            node(oracle, ALWAYS, "two", ca.tls(ca.issue("two")), [one.port_of(clusters.ROUTES)]) as two:
+        until("the route", lambda: one.page("/routez")["num_routes"] > 0 and two.page("/routez")["num_routes"] > 0)
+
+
+def cases(ringbus, oracle, unused):
+    def case(check, binary, *more, label=""):
+        def run():
+            with authority() as ca:
+                check(binary, ca, *more)
+        return check.__name__.removeprefix("check_").replace("_", " ") + label, functools.update_wrapper(run, check)
+    yield from (case(check, ringbus) for check in SHARED + OWN)
+    if oracle:
+        yield from (case(check, oracle, label=" (nats-server)") for check in SHARED)
+        yield case(check_cache, ringbus, oracle, label=" read by nats-server")
+        yield case(check_cache, oracle, ringbus, label=" written by nats-server")
+        yield case(check_dialled_by, ringbus, oracle, label=" nats-server")
+
+
+if __name__ == "__main__":
+    sys.exit(peers.run("ocsp", cases, with_certs=False))
