@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the Markdown pages with the tree and the program: links, the index, names in the code, options and flags.
+"""Compares the Markdown pages with the tree and the program: links, the index, names in the code, options, flags and refusals.
 
   docs.py SOURCE_DIR RINGBUS
 """
@@ -34,7 +34,7 @@ BLOCKS = {
     'authorization': ('authorization { %s }', 'config_auth.c', 'options'),
     'feature_flags': ('feature_flags { %s }', 'config.c', 'flags'),
 }
-REFUSAL = 'is not supported by ringbus yet'
+REFUSAL = 'is not supported by ringbus'
 ANSWERS = {'refused': '"%s" ' + REFUSAL, 'unknown': 'unknown field "%s"', 'ignored': '"%s" has no effect'}
 VALID = {'cluster_traffic': 'owner', 'feature_flags': '{}',  # options that refuse a number
          **dict.fromkeys(('busy_poll', 'disable_sublist_cache', 'no_sublist_cache', 'meta_compact_sync', 'js_raft_delete_range',
@@ -167,10 +167,33 @@ def check_flags() -> Iterator[str]:
         yield f'a documented flag is not accepted: {output[:200]}'
 
 
+def check_refusals() -> Iterator[str]:
+    """differences.md gives a reason for all that the program refuses, and the program refuses each of its examples."""
+    table = rows('differences.md', 'Refused options')
+    yield from (f'differences.md gives no reason or no alternative for {row[0]}' for row in table if len(row) != 3 or not all(row))
+    spans = [span for row in table for span in re.findall(r'`([^`]+)`', row[0])]
+    code = re.sub(r'"\s+"', '', '\n'.join(text for path, text in SOURCES.items() if path.parent == CONFIG and path.suffix == '.c'))
+    names = ' '.join([*re.findall(r'\{ "([a-z_ ]+)",\s*(?:RB_OPTION_REFUSED|RB_OPTION_OFF|OFF\()', code),
+                      *re.findall(r'\{ "(\w+)", FLAG_UNSUPPORTED', code),
+                      *re.findall(r'\{ "(\w+)", NULL\b', SOURCES[ROOT / 'src/tls/names.c'])]).split()
+    yield from (f'differences.md does not list {name} as refused' for name in set(names) - set(re.findall(r'\w+', ' '.join(spans))))
+    answers = []
+    for example in (span for span in spans if ':' in span or span.startswith('-')):
+        Path('c').write_text(example)
+        answers.append(run('-t', example if example.startswith('-') else '-c=c'))
+        if 'is not supported' not in answers[-1]:
+            yield f'differences.md calls {example} refused, but the program says: {answers[-1]}'
+    # Values are refused by code rather than by a table, so each such message needs an example that causes it.
+    for message in re.findall(rf'"((?:[^"\\\n]|\\.)*{REFUSAL})', code):
+        pattern = '.*'.join(map(re.escape, re.split(r'%(?:\.\*)?s', message.replace('\\"', '"'))))
+        if not any(re.search(pattern, answer) for answer in answers):
+            yield f'differences.md has no example for: {message}'
+
+
 def main() -> int:
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
-        faults = [*check_links(), *check_names(), *check_options(), *check_flags()]
+        faults = [*check_links(), *check_names(), *check_options(), *check_flags(), *check_refusals()]
     print('\n'.join(faults).replace(f'{ROOT}/', '') or f'{len(PAGES)} pages agree with the tree and the program')
     return 1 if faults else 0
 

@@ -2,7 +2,7 @@
  *
  * 1. One dash or two; "-x v" or "-x=v"; a boolean takes its value only with "="; parsing stops at
  *    the first word that is no flag, or after "--".
- * 2. Every flag of nats-server is known. One that ringbus does not support yet is parsed like the
+ * 2. Every flag of nats-server is known. One that ringbus does not support is parsed like the
  *    others and then refused by its name, so that no flag is silently ignored.
  */
 #include "server/config/config.h"
@@ -170,7 +170,7 @@ static const char usage_text[] =
     "    -h, --help                       Show this text\n"
     "    -v, --version                    Show the version\n"
     "\n"
-    "Other flags of nats-server are known but not supported yet: they are refused by name.\n";
+    "nats-server's --profile is refused, since it serves the profiler of Go.\n";
 
 static const char tls_text[] =
     "TLS for clients is switched on by the tls block of the configuration file, for example\n"
@@ -378,7 +378,7 @@ enum rb_args_action rb_args_parse(struct rb_config *config, int argc, char *cons
         return rb_args_fail(&args, "unrecognized command: \"%.128s\"", word);
     }
     if (args.unsupported != NULL) {
-        return rb_args_fail(&args, "flag -%s is not supported by ringbus yet", args.unsupported);
+        return rb_args_fail(&args, "flag -%s is not supported by ringbus", args.unsupported);
     }
     const struct rb_flag_given *signal = &args.given[FLAG_SIGNAL];
     if (signal->present && signal->text[0] != 0) { /* before the file is read */

@@ -2,7 +2,7 @@
  * rb_config.
  *
  * 1. Every key is one of four: an option in force, one that only tunes nats-server (the log says that
- *    it has no effect), a name that nats-server knows and ringbus does not support yet (refused, except
+ *    it has no effect), a name that nats-server knows and ringbus does not support (refused, except
  *    with a value that means "off"), or unknown. The last two are errors. No key is ignored in silence.
  * 2. Loading continues after an error, so that one run shows them all; the result is used only if
  *    there was none.
@@ -117,7 +117,7 @@ static void set_allowed_algorithms(struct rb_load *load, const struct rb_conf_en
     for (uint32_t i = 0; i < count; i++) {
         if (strcasecmp(names[i], "ed25519") != 0 && strcasecmp(names[i], "ed25519-nkey") != 0) {
             rb_load_error(load, entry,
-                          "option \"%.*s\" with the value \"%s\" is not supported by ringbus yet: "
+                          "option \"%.*s\" with the value \"%s\" is not supported by ringbus: "
                           "only ed25519 is",
                           RB_KEY(entry), names[i]);
         }

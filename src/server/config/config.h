@@ -331,8 +331,8 @@ enum rb_args_action {
  * Parses argv (one or two dashes, "-x v", "-x=v", booleans), loads the file named by -c, applies
  * the flags to it, checks. `output` gets text for the actions that end, each line with its newline.
  * The program's name in texts is "nats-server" when argv[0] ends so, else "ringbus". A flag that is
- * known to nats-server but not supported yet ends with RB_ARGS_EXIT_FAIL and "ringbus: flag -js is
- * not supported by ringbus yet". *config must not be sealed before; after RB_ARGS_RUN and
+ * known to nats-server but not supported ends with RB_ARGS_EXIT_FAIL and "ringbus: flag -profile is
+ * not supported by ringbus". *config must not be sealed before; after RB_ARGS_RUN and
  * RB_ARGS_CHECKED it is, else it is unchanged.
  */
 enum rb_args_action rb_args_parse(struct rb_config *config, int argc, char *const *argv,

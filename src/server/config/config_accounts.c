@@ -118,7 +118,7 @@ bool rb_load_accounts_declare(struct rb_load *load)
         if (rb_slice_equal(system, RB_S(GLOBAL))) {
             rb_load_error(load, wanted,
                           "the account \"" GLOBAL
-                          "\" as system account is not supported by ringbus yet");
+                          "\" as system account is not supported by ringbus");
         } else if (!have_system) {
             rb_load_error(load, wanted, "error resolving system account: account missing");
         }

@@ -179,7 +179,7 @@ static bool check_transport(const struct rb_config *config, char *error)
 {
     if (strcmp(config->transport, "dpdk") != 0) {
         return rb_config_transport_known(config->transport) ||
-               refuse(error, "transport \"%s\" is not supported by ringbus yet", config->transport);
+               refuse(error, "transport \"%s\" is not uring, epoll or dpdk", config->transport);
     }
     const struct rb_config_dpdk *dpdk = config->lists == NULL ? NULL : config->lists->dpdk;
     if (dpdk == NULL) {

@@ -83,7 +83,7 @@ void rb_load_set_write_timeout(struct rb_load *load, const struct rb_conf_entry 
     }
     if (strcmp(policy, "retry") == 0) {
         rb_load_error(load, entry,
-                      "option \"%.*s\" with the value \"retry\" is not supported by ringbus yet",
+                      "option \"%.*s\" with the value \"retry\" is not supported by ringbus",
                       RB_KEY(entry));
     } else if (strcmp(policy, "default") != 0 && strcmp(policy, "close") != 0) {
         rb_load_error(load, entry, "%.*s must be 'default', 'close' or 'retry'", RB_KEY(entry));

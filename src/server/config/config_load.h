@@ -86,7 +86,7 @@ enum rb_option_kind {
     RB_OPTION_DURATION,  /* uint64_t; 0 gives `unset` */
     RB_OPTION_ENTRY,     /* noted at `offset` of rb_load_blocks, to be read later */
     RB_OPTION_TUNING,    /* only tunes nats-server: accepted, and the log says so */
-    RB_OPTION_REFUSED,   /* known, not supported yet */
+    RB_OPTION_REFUSED,   /* known, not supported: docs/differences.md says why */
     RB_OPTION_OFF,       /* the same, but for the false, 0 or "" that it `takes` */
     RB_OPTION_OFF_EMPTY, /* the same, but for a list or block without any value */
 };

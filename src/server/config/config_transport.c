@@ -236,7 +236,7 @@ void rb_load_transport(struct rb_load *load, const struct rb_conf_entry *entry, 
         return;
     }
     if (!rb_config_transport_known(name)) {
-        rb_load_error(load, entry, "transport \"%s\" is not supported by ringbus yet", name);
+        rb_load_error(load, entry, "transport \"%s\" is not uring, epoll or dpdk", name);
         return;
     }
     snprintf(config->transport, sizeof(config->transport), "%.15s", name);

@@ -107,7 +107,7 @@ void rb_load_warning(struct rb_load *load, const struct rb_conf_entry *entry, co
 
 void rb_load_refuse(struct rb_load *load, const struct rb_conf_entry *entry)
 {
-    rb_load_error(load, entry, "option \"%.*s\" is not supported by ringbus yet", RB_KEY(entry));
+    rb_load_error(load, entry, "option \"%.*s\" is not supported by ringbus", RB_KEY(entry));
 }
 
 void rb_load_no_effect(struct rb_load *load, const struct rb_conf_entry *entry, const char *why)

@@ -17,7 +17,7 @@ from checks import Skipped, expect
 from server import Server, ServerError
 
 MIB = 1024 * 1024
-NOT_YET = re.compile(r"[^\n]*not supported by ringbus yet[^\n]*")
+NOT_YET = re.compile(r"[^\n]*not supported by ringbus[^\n]*")
 
 
 class Running(Server):

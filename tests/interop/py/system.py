@@ -367,7 +367,7 @@ def start(binary):
     try:
         server.start()
     except ServerError as error:
-        missing = re.search(r"[^\n]*not supported by ringbus yet[^\n]*", str(error))
+        missing = re.search(r"[^\n]*not supported by ringbus[^\n]*", str(error))
         if missing:
             raise Skipped(missing.group(0).strip()) from error
         raise

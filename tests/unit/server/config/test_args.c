@@ -168,9 +168,9 @@ static void flags_not_supported_are_named(void **state)
 {
     (void)state;
     expect("ringbus -profile 1 -p 1", RB_ARGS_EXIT_FAIL,
-           "ringbus: flag -profile is not supported by ringbus yet\n");
+           "ringbus: flag -profile is not supported by ringbus\n");
     expect("nats-server -profile 1", RB_ARGS_EXIT_FAIL,
-           "nats-server: flag -profile is not supported by ringbus yet\n");
+           "nats-server: flag -profile is not supported by ringbus\n");
 }
 
 static void flags_of_the_cluster(void **state)

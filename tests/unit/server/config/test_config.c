@@ -235,16 +235,16 @@ static void known_options_are_refused_by_name(void **state)
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         char text[128], wanted[160];
         snprintf(text, sizeof(text), "%s {x: 1}", names[i]);
-        snprintf(wanted, sizeof(wanted),
-                 "t.conf:1:0: option \"%s\" is not supported by ringbus yet", names[i]);
+        snprintf(wanted, sizeof(wanted), "t.conf:1:0: option \"%s\" is not supported by ringbus",
+                 names[i]);
         expect_error(text, wanted);
     }
     expect_error("write_timeout: retry", "t.conf:1:0: option \"write_timeout\" with the value "
-                                         "\"retry\" is not supported by ringbus yet");
+                                         "\"retry\" is not supported by ringbus");
     expect_error("write_timeout: x",
                  "t.conf:1:0: write_timeout must be 'default', 'close' or 'retry'");
     expect_error("transport: carrier_pigeon",
-                 "t.conf:1:0: transport \"carrier_pigeon\" is not supported by ringbus yet");
+                 "t.conf:1:0: transport \"carrier_pigeon\" is not uring, epoll or dpdk");
 }
 
 /* Empty blocks, which templates leave for a feature that is off, switch nothing on. */
@@ -255,7 +255,7 @@ static void empty_values_of_refused_options_are_fine(void **state)
                "trusted_keys: []\ndefault_sentinel: \"\"\nconnect_error_reports: 0\n"
                "websocket {port: 0, tls {cert_file: \"\"}}\nfeature_flags {}\n"
                "jetstream {enabled: false, key: \"\", tpm {}}");
-    expect_error("mqtt {port: 1}", "t.conf:1:0: option \"mqtt\" is not supported by ringbus yet");
+    expect_error("mqtt {port: 1}", "t.conf:1:0: option \"mqtt\" is not supported by ringbus");
     expect_error("websocket {port: 1, tls {cert_file: \"\"}}",
                  "t.conf:1:20: missing 'cert_file' in TLS configuration");
 }
@@ -484,8 +484,7 @@ static void off_is_accepted(void **state)
     (void)load("jetstream: disabled");
     (void)load("jetstream: {enabled: false}");
     (void)load("jetstream {enabled: false, max_mem: 1}");
-    expect_error("prof_port: 1",
-                 "t.conf:1:0: option \"prof_port\" is not supported by ringbus yet");
+    expect_error("prof_port: 1", "t.conf:1:0: option \"prof_port\" is not supported by ringbus");
 }
 
 /* A text from outside must not make us read files or the environment. */

@@ -196,8 +196,7 @@ static void keys_are_checked(void **state)
                  "t.conf:4:1: verify_cert_and_check_known_urls not supported in this context");
     expect_error("insecure: 1",
                  "t.conf:4:1: error parsing tls config, expected 'insecure' to be a boolean");
-    expect_error("cert_store: x",
-                 "t.conf:4:1: option \"cert_store\" is not supported by ringbus yet");
+    expect_error("cert_store: x", "t.conf:4:1: option \"cert_store\" is not supported by ringbus");
     (void)load("insecure: true, ocsp_peer: false"); /* no effect on clients */
 }
 
