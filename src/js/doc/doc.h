@@ -7,6 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "proto/out.h"
 #include "ringbus/mem.h"
 #include "ringbus/slice.h"
 
@@ -111,30 +112,7 @@ void rb_doc_init(const struct rb_doc_type *type, void *doc);
 bool rb_doc_read(struct rb_arena *arena, const struct rb_doc_type *type, struct rb_slice json,
                  bool strict, void *out, char error[RB_DOC_ERROR_MAX]);
 
-/**
- * A growing text, for documents of any length. `failed` is set when memory is refused; later
- * additions are ignored.
- */
-struct rb_out {
-    struct rb_budget *budget;
-    uint8_t *bytes;
-    size_t len, cap;
-    bool failed;
-};
-void rb_out_init(struct rb_out *out, struct rb_budget *budget);
-void rb_out_deinit(struct rb_out *out);
-/** Makes room for `more` bytes behind the text. False: `failed` is set. */
-bool rb_out_reserve(struct rb_out *out, size_t more);
-void rb_out_put(struct rb_out *out, struct rb_slice text);
-/**
- * Adds a decimal number. Documents have so many that format strings would take most of the time.
- */
-void rb_out_number(struct rb_out *out, int64_t value);
-__attribute__((format(printf, 2, 3))) void rb_out_printf(struct rb_out *out, const char *format,
-                                                         ...);
-/** Adds a quoted JSON string in Go's escaping. */
-void rb_out_string(struct rb_out *out, struct rb_slice text);
-/** The same behind `before`, which usually ends with the name of a member. */
+/** Adds a quoted string behind `before`, which usually ends with the name of a member. */
 void rb_out_field(struct rb_out *out, const char *before, struct rb_slice text);
 /**
  * Adds a quoted time as Go prints it; RB_DOC_NO_TIME and RB_DOC_ZERO_TIME are 0001-01-01T00:00:00Z.
@@ -142,10 +120,6 @@ void rb_out_field(struct rb_out *out, const char *before, struct rb_slice text);
 void rb_out_time(struct rb_out *out, int64_t time_ns);
 /** The same without quotes. */
 void rb_out_plain_time(struct rb_out *out, int64_t time_ns);
-static inline struct rb_slice rb_out_slice(const struct rb_out *out)
-{
-    return rb_slice_of(out->bytes, out->len);
-}
 
 /** Writes "{...}". */
 void rb_doc_write(struct rb_out *out, const struct rb_doc_type *type, const void *doc);

@@ -16,14 +16,6 @@ static uint8_t *put_digits(uint8_t *at, uint32_t value, uint32_t digits)
     return at + digits;
 }
 
-void rb_out_number(struct rb_out *out, int64_t value)
-{
-    uint8_t text[21] = "-";
-    uint64_t size = value < 0 ? 0 - (uint64_t)value : (uint64_t)value;
-    size_t len = rb_format_decimal(text + 1, size);
-    rb_out_put(out, rb_slice_of(text + (value >= 0), len + (value < 0)));
-}
-
 /* Avoids format strings, since each message that a client gets carries a time. */
 void rb_out_plain_time(struct rb_out *out, int64_t time_ns)
 {

@@ -13,30 +13,6 @@
 
 /* ---- text ---- */
 
-void rb_out_base64(struct rb_out *out, struct rb_slice bytes)
-{
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    char text[1024];
-    size_t len = 0;
-    rb_out_put(out, RB_S("\""));
-    for (size_t at = 0; at < bytes.len; at += 3) {
-        size_t left = bytes.len - at;
-        uint32_t group = (uint32_t)bytes.ptr[at] << 16;
-        group |= left > 1 ? (uint32_t)bytes.ptr[at + 1] << 8 : 0;
-        group |= left > 2 ? bytes.ptr[at + 2] : 0;
-        text[len++] = digits[group >> 18];
-        text[len++] = digits[group >> 12 & 63];
-        text[len++] = left > 1 ? digits[group >> 6 & 63] : '=';
-        text[len++] = left > 2 ? digits[group & 63] : '=';
-        if (len == sizeof(text)) {
-            rb_out_put(out, rb_slice_of(text, len));
-            len = 0;
-        }
-    }
-    rb_out_put(out, rb_slice_of(text, len));
-    rb_out_put(out, RB_S("\""));
-}
-
 static void put_number(struct rb_out *out, const char *name, uint64_t value)
 {
     rb_out_printf(out, ",\"%s\":%" PRIu64, name, value);

@@ -70,8 +70,6 @@ void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account 
                                  const struct rb_js_account_figures *figures);
 /** Identity of this incarnation of the stream: 8 letters and digits. */
 void rb_js_stream_identity(const struct rb_js_stream *stream, char out[9]);
-/** Adds quoted base64, as in JSON. */
-void rb_out_base64(struct rb_out *out, struct rb_slice bytes);
 
 /** Writes `,"cluster":{...}` for a stream, or for its `consumer` if that is not empty. */
 void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
