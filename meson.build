@@ -47,7 +47,7 @@ dep_m = cc.find_library('m', required: false)
 
 # An include path per folder: build/inc/<folder>/<folder> is a link to the folder, so that "<folder>/x.h"
 # is found only by the libraries that name inc_<folder>. A wrong dependency does not compile.
-foreach folder : ['base', 'proto', 'raft', 'auth', 'jwt', 'tls', 'core', 'cluster', 'js', 'server']
+foreach folder : ['base', 'proto', 'raft', 'auth', 'jwt', 'tls', 'core', 'cluster', 'js', 'mqtt', 'server']
   run_command('sh', '-c', 'mkdir -p "$1/inc/$2" && ln -sfn "$3/src/$2" "$1/inc/$2/$2"', 'sh',
     meson.current_build_dir(), folder, meson.current_source_dir(), check: true)
 endforeach
@@ -66,6 +66,7 @@ inc_tls = include_directories('inc/tls')
 inc_core = include_directories('inc/core')
 inc_cluster = include_directories('inc/cluster')
 inc_js = include_directories('inc/js')
+inc_mqtt = include_directories('inc/mqtt')
 inc_server = include_directories('inc/server')
 inc_transport = include_directories('inc/transport')
 inc_storage = include_directories('inc/storage')
@@ -81,6 +82,7 @@ subdir('transport')
 subdir('storage')
 subdir('src/cluster')
 subdir('src/js')
+subdir('src/mqtt')
 subdir('src/server')
 if not meson.is_subproject()
   subdir('tests')
@@ -100,6 +102,7 @@ all_objects = [
   lib_storage_static,
   lib_cluster_static,
   lib_js_static,
+  lib_mqtt_static,
   lib_server_static,
 ] + dpdk_objects
 all_deps = [

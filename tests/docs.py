@@ -31,6 +31,7 @@ BLOCKS = {
     'gateway': ('gateway { %s }', 'config_gateway.c', 'gateway_options'),
     'tls': ('tls { %s }', 'config_tls.c', 'tls_options'),
     'websocket': ('websocket { %s }', 'config_websocket.c', 'options'),
+    'mqtt': ('mqtt { %s }', 'config_mqtt.c', 'options'),
     'authorization': ('authorization { %s }', 'config_auth.c', 'options'),
     'feature_flags': ('feature_flags { %s }', 'config.c', 'flags'),
 }
@@ -104,7 +105,7 @@ def documented_options() -> dict[str, dict[str, str]]:
         'top level': ' '.join(row[0] for row in top),
         'jetstream': ' '.join(row[0] for row in rows('configuration.md', 'JetStream')),
         'jetstream of an account': PAGES[ROOT / 'docs/configuration.md'].split('or a block with')[1].split('\n')[0],
-        'cluster': ' '.join(row[0] for row in rows('cluster.md', 'Options')),
+        **{block: ' '.join(row[0] for row in rows(f'{block}.md', 'Options')) for block in ('cluster', 'mqtt')},
         **{block: ' '.join(row[0] for row in rows('configuration.md', heading))
            for block, heading in (('leafnodes', 'Leaf nodes'), ('remote', 'Remotes of a leaf node'), ('gateway', 'Gateways'))},
         **{block: row[1] for row in top for block in names_in(row[0]) if block in ('tls', 'websocket', 'authorization', 'feature_flags')},

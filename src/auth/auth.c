@@ -86,12 +86,6 @@ static struct rb_verdict accept_user(const struct judging *judging,
     return verdict;
 }
 
-static const struct rb_policy_login *login_of(const struct rb_policy *policy, bool websocket)
-{
-    bool own = websocket && policy->websocket_login.overrides;
-    return own ? &policy->websocket_login : &policy->login;
-}
-
 static const struct rb_policy_user *no_auth_user_of(const struct rb_policy *policy,
                                                     const struct rb_policy_login *login)
 {
@@ -386,10 +380,9 @@ static struct rb_verdict judge_login(const struct judging *judging)
 
 /* ------------------------------------------------------------------ the order */
 
-const struct rb_policy_user *rb_auth_anonymous(const struct rb_policy *policy, bool websocket,
-                                               uint32_t type)
+const struct rb_policy_user *rb_auth_anonymous(const struct rb_policy *policy, uint32_t type)
 {
-    const struct rb_policy_user *user = no_auth_user_of(policy, login_of(policy, websocket));
+    const struct rb_policy_user *user = no_auth_user_of(policy, rb_policy_login_of(policy, type));
     if (user == NULL || policy->custom || policy->callout != NULL || (user->types & type) == 0 ||
         user->proxy_required || rb_password_is_hash(user->pass)) {
         return NULL;
@@ -455,7 +448,7 @@ struct rb_verdict rb_auth_begin(const struct rb_auth_context *context,
         .context = context,
         .request = request,
         .policy = policy,
-        .login = login_of(policy, request->websocket),
+        .login = rb_policy_login_of(policy, request->type),
         .ret_wait = ret_wait,
     };
     if (policy->custom || context->hook != NULL) {
@@ -464,7 +457,7 @@ struct rb_verdict rb_auth_begin(const struct rb_auth_context *context,
     if (!rb_auth_check_proxy(policy, request, &judging.proxy)) {
         return refuse_as(RB_REFUSAL_PROXY_NOT_TRUSTED, "proxy is not trusted");
     }
-    if (!rb_policy_auth_required(policy, request->websocket)) {
+    if (!rb_policy_auth_required(policy, request->type)) {
         return accept_as(&judging, RB_IDENTITY_NONE);
     }
     return judge(&judging);

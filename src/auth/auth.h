@@ -31,9 +31,8 @@ struct rb_auth_cert {
 /** The credentials of a connection. Slices are borrowed during rb_auth_begin only (copied when the
  * answer comes later). */
 struct rb_auth_request {
-    uint32_t type;  /* one of RB_TYPE_* */
-    bool websocket; /* judged by the websocket block's own login, if it has one */
-    bool tls_map;   /* the listener has verify_and_map */
+    uint32_t type; /* one of RB_TYPE_* */
+    bool tls_map;  /* the listener has verify_and_map */
     /* `jwt` is for a callback, and for core/client/pending.h. `proxy_sig`: a trusted proxy's,
      * over the nonce. */
     struct rb_slice user, pass, token, nkey, sig, jwt, name, lang, version, proxy_sig;
@@ -126,8 +125,7 @@ void rb_auth_cancel(struct rb_auth_wait *wait);
  * type, only through a proxy or an auth callout, or, as in nats-server, with a bcrypt password. A first operation that
  * is no CONNECT is judged with an empty request when this is a named user (not an nkey's).
  */
-const struct rb_policy_user *rb_auth_anonymous(const struct rb_policy *policy, bool websocket,
-                                               uint32_t type);
+const struct rb_policy_user *rb_auth_anonymous(const struct rb_policy *policy, uint32_t type);
 /**
  * Finds the trusted proxy that has signed the nonce; *ret_key is empty if the request claims none.
  * False: it claims one that is not trusted.

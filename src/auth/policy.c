@@ -35,7 +35,8 @@ enum rb_err rb_policy_create_sized(size_t bytes, struct rb_policy **ret_policy)
     atomic_init(&policy->ref_count, 1);
     policy->arena = arena;
     policy->system_account = -1;
-    policy->login.no_auth_user = policy->websocket_login.no_auth_user = -1;
+    policy->login.no_auth_user = policy->websocket_login.no_auth_user =
+        policy->mqtt_login.no_auth_user = -1;
     *ret_policy = policy;
     return RB_OK;
 }
@@ -120,7 +121,7 @@ static enum rb_err build_dns(struct rb_policy *policy)
         struct rb_slice name = policy->users[i].name;
         room += name.len > 0 && memchr(name.ptr, '=', name.len) != NULL;
     }
-    if (room == 0 || !(policy->tls_map || policy->websocket_tls_map)) {
+    if (room == 0 || !(policy->tls_map || policy->websocket_tls_map || policy->mqtt_tls_map)) {
         return RB_OK;
     }
     struct rb_policy_dn *dns = rb_arena_take(policy->arena, room * sizeof(*dns));
@@ -161,6 +162,7 @@ enum rb_err rb_policy_seal(struct rb_policy *policy)
     rb_assert(!policy->sealed);
     rb_assert(policy->login.no_auth_user < (int64_t)policy->user_count);
     rb_assert(policy->websocket_login.no_auth_user < (int64_t)policy->user_count);
+    rb_assert(policy->mqtt_login.no_auth_user < (int64_t)policy->user_count);
     scan_users(policy);
     enum rb_err err = build_index(policy, KEY_USER, policy->user_count, &policy->user_index);
     if (err == RB_OK) {
@@ -237,14 +239,37 @@ const struct rb_policy_dn *rb_policy_dns_of(const struct rb_policy *policy, uint
 bool rb_policy_user_mappable(const struct rb_policy *policy, const struct rb_policy_user *user)
 {
     return (policy->tls_map && (user->types & RB_TYPE_STANDARD) != 0) ||
-           (policy->websocket_tls_map && (user->types & RB_TYPE_WEBSOCKET) != 0);
+           (policy->websocket_tls_map && (user->types & RB_TYPE_WEBSOCKET) != 0) ||
+           (policy->mqtt_tls_map && (user->types & RB_TYPE_ANY_MQTT) != 0);
 }
 
-bool rb_policy_auth_required(const struct rb_policy *policy, bool websocket)
+const struct rb_policy_login *rb_policy_login_of(const struct rb_policy *policy, uint32_t type)
+{
+    const struct rb_policy_login *own = type == RB_TYPE_WEBSOCKET        ? &policy->websocket_login
+                                        : (type & RB_TYPE_ANY_MQTT) != 0 ? &policy->mqtt_login
+                                                                         : &policy->login;
+    return own->overrides ? own : &policy->login;
+}
+
+bool rb_policy_maps_certs(const struct rb_policy *policy, uint32_t type)
+{
+    return type == RB_TYPE_WEBSOCKET        ? policy->websocket_tls_map
+           : (type & RB_TYPE_ANY_MQTT) != 0 ? policy->mqtt_tls_map
+                                            : policy->tls_map;
+}
+
+const char *rb_client_type_name(uint32_t type)
+{
+    return type == RB_TYPE_WEBSOCKET        ? "websocket"
+           : (type & RB_TYPE_ANY_MQTT) != 0 ? "mqtt"
+                                            : "nats";
+}
+
+bool rb_policy_auth_required(const struct rb_policy *policy, uint32_t type)
 {
     return policy->custom || policy->trust != NULL || policy->callout != NULL ||
            policy->user_count > 0 || policy->login.user.len > 0 || policy->login.token.len > 0 ||
-           (websocket && policy->websocket_login.overrides);
+           rb_policy_login_of(policy, type) != &policy->login;
 }
 
 bool rb_policy_nonce_required(const struct rb_policy *policy)

@@ -35,6 +35,7 @@ enum {
     RB_TYPE_ALL = 127,
     RB_TYPE_ROUTE = 128, /* another server of the cluster: of no user */
     RB_TYPE_GATEWAY = 256,
+    RB_TYPE_ANY_MQTT = RB_TYPE_MQTT | RB_TYPE_MQTT_WS,
     RB_TYPE_LEAF = RB_TYPE_LEAFNODE | RB_TYPE_LEAFNODE_WS,
     RB_TYPE_LINK = RB_TYPE_ROUTE | RB_TYPE_GATEWAY | RB_TYPE_LEAF, /* between servers */
 };
@@ -149,7 +150,7 @@ struct rb_policy_account {
     const struct rb_jwt_account *claims; /* the rest of its JWT; NULL: it has none */
 };
 
-/** Credentials of one listener: the global ones, or those of a websocket block that has its own. */
+/** Credentials of one listener: the global ones, or those of a websocket or mqtt block that has its own. */
 struct rb_policy_login {
     struct rb_slice user, pass, token; /* single user, or token; pass and token plain or bcrypt */
     int32_t no_auth_user;              /* index in policy->users; -1: none */
@@ -181,7 +182,7 @@ struct rb_policy {
     const struct rb_policy_user *users;
     uint32_t user_count;
     uint32_t nkey_count; /* of the users, those with an nkey; counted by rb_policy_seal */
-    struct rb_policy_login login, websocket_login;
+    struct rb_policy_login login, websocket_login, mqtt_login;
     /* Of `authorization`, or NULL. Filled into users by the configuration; nats-server gives it
      * neither to the single user nor to a token (tried), and so do we. */
     const struct rb_permissions *default_permissions;
@@ -190,12 +191,12 @@ struct rb_policy {
      * checked against them. */
     const struct rb_slice *proxies;
     uint32_t proxy_count;
-    bool tls_map;                     /* tls { verify_and_map } of the client listener */
-    bool websocket_tls_map;           /* of the websocket listener */
-    bool custom;                      /* an embedding program's callback decides alone */
-    bool plain_passwords;             /* somewhere a secret is not bcrypt: warned of at start */
-    const struct rb_trust *trust;     /* jwt/trust.h; NULL: no operator mode */
-    const struct rb_callout *callout; /* jwt/callout.h: of `authorization`; NULL: none */
+    bool tls_map;                         /* tls { verify_and_map } of the client listener */
+    bool websocket_tls_map, mqtt_tls_map; /* of those listeners */
+    bool custom;                          /* an embedding program's callback decides alone */
+    bool plain_passwords;                 /* somewhere a secret is not bcrypt: warned of at start */
+    const struct rb_trust *trust;         /* jwt/trust.h; NULL: no operator mode */
+    const struct rb_callout *callout;     /* jwt/callout.h: of `authorization`; NULL: none */
     /** Policies that this one points into; it holds a count on each. */
     const struct rb_policy **parts;
     uint32_t part_count;
@@ -231,9 +232,15 @@ static inline const struct rb_policy *rb_policy_hold(const struct rb_policy *pol
 }
 /** NULL is allowed. Any thread. */
 void rb_policy_release(const struct rb_policy *policy);
-/** True when clients of a listener must prove who they are (auth_required in INFO; no_auth_user is
+/** Returns the login for connections of `type` (RB_TYPE_*). */
+const struct rb_policy_login *rb_policy_login_of(const struct rb_policy *policy, uint32_t type);
+/** True if the listener for clients of `type` has verify_and_map. */
+bool rb_policy_maps_certs(const struct rb_policy *policy, uint32_t type);
+/** Returns the kind of a client as documents name it: "nats", "websocket" or "mqtt". */
+const char *rb_client_type_name(uint32_t type);
+/** True when clients of `type` must prove who they are (auth_required in INFO; no_auth_user is
  * looked at by the caller). */
-bool rb_policy_auth_required(const struct rb_policy *policy, bool websocket);
+bool rb_policy_auth_required(const struct rb_policy *policy, uint32_t type);
 /** True when INFO must carry a nonce. */
 bool rb_policy_nonce_required(const struct rb_policy *policy);
 /** NULL when unknown. The policy is sealed, as for all look-ups. Names are not secret: no care

@@ -22,6 +22,7 @@ void rb_core_settings_release(const struct rb_core_settings *settings)
     rb_policy_release(own->policy);
     rb_tls_context_release(own->tls);
     rb_tls_context_release(own->ws_tls);
+    rb_tls_context_release(own->mqtt_tls);
     rb_tls_context_release(own->route_accept);
     rb_tls_context_release(own->route_dial);
     release_block_tls(&own->leaf_tls);

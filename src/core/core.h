@@ -37,6 +37,7 @@ enum {
     RB_TIMER_SYSTEM,
     RB_TIMER_REPLIES,
     RB_TIMER_LOGIN,
+    RB_TIMER_MQTT,
     RB_TIMER_KINDS
 };
 
@@ -120,6 +121,7 @@ struct rb_core {
     struct rb_core_cluster cluster;
     struct rb_core_leafs leafs;
     struct rb_core_gateways gateways;
+    struct rb_core_mqtt mqtt;
     struct rb_core_hooks hooks;
     struct rb_transport *transport;
     struct rb_work *work;

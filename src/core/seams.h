@@ -1,5 +1,5 @@
 /* seams.h - the tables of functions through which a core reaches what lies above it: other shards,
- * other servers, leaf nodes, other clusters, and its owner. They are filled at the start. */
+ * other servers, leaf nodes, other clusters, MQTT, and its owner. They are filled at the start. */
 #pragma once
 
 #include "core/msg.h"
@@ -204,6 +204,15 @@ struct rb_core_gateways {
     /** Takes what another shard has passed to this one (rb_core_shards.forward). */
     void (*mailed)(void *ctx, const struct rb_forward *forward, struct rb_account *account,
                    const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count);
+    void *ctx;
+};
+
+/** How the core reaches MQTT. Zeroed: the server has no such listener. */
+struct rb_core_mqtt {
+    /** Takes a client of an MQTT type over, whose codec is open, by giving it another kind. */
+    void (*open)(void *ctx, struct rb_conn *conn);
+    /** A service import has brought a message with headers into `account`. */
+    void (*imported)(struct rb_account *account, const struct rb_msg *msg);
     void *ctx;
 };
 

@@ -60,9 +60,14 @@ struct rb_core_settings {
     /** In the policy's arena; the server's to read, opaque here. */
     const struct rb_config_lists *lists;
     struct rb_tls_context *tls, *ws_tls; /* NULL: none; hold counts */
+    /** mqtt/options.h, in the policy's arena; NULL: there is no listener. */
+    const struct rb_mqtt_options *mqtt;
+    struct rb_tls_context *mqtt_tls; /* NULL: none; holds a count */
+    uint64_t mqtt_tls_timeout_ns;
     /** cluster/members/options.h, in the policy's arena; NULL: there is no cluster. */
     const struct rb_cluster_options *cluster;
     struct rb_tls_context *route_accept, *route_dial; /* hold counts; NULL: routes are plain */
+    uint32_t route_count;                             /* of those options */
     struct rb_slice route_host;                       /* address told to other servers */
     uint16_t route_port;
     /** Addresses told to clients of other servers. */

@@ -73,9 +73,8 @@ static void write_client(struct rb_writer *out, const struct rb_callout_facts *f
     }
     rb_json_text(out, RB_S(",\"kind\":"), leaf ? RB_S("Leafnode") : RB_S("Client"));
     rb_json_optional(out, RB_S(",\"type\":"),
-                     leaf               ? RB_S("")
-                     : login->websocket ? RB_S("websocket")
-                                        : RB_S("nats"));
+                     leaf ? RB_S("") : rb_slice_text(rb_client_type_name(login->type)));
+    rb_json_optional(out, RB_S(",\"mqtt_id\":"), facts->mqtt_id);
     rb_json_optional(out, RB_S(",\"nonce\":"), login->sig.len > 0 ? login->nonce : RB_S(""));
     rb_json_number(out, RB_S("},\"connect_opts\":{\"protocol\":"), facts->protocol == 1);
     rb_json_optional(out, RB_S(",\"jwt\":"), sentinel != NULL ? sentinel->text : RB_S(""));

@@ -43,6 +43,7 @@ struct rb_callout_case {
 /** What the service is told. */
 struct rb_callout_facts {
     struct rb_slice server_name, server_host, server_version, cluster;
+    struct rb_slice mqtt_id; /* empty: no MQTT client */
     struct rb_jwt_texts server_tags;
     const struct rb_auth_request *login;
     const struct rb_jwt *sentinel; /* the JWT that the client has logged in with; NULL: none */

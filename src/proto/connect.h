@@ -18,6 +18,7 @@ struct rb_connect {
     bool has_account; /* an account, or new_account true, was given: obsolete, refused */
     int64_t protocol;
     struct rb_slice name, lang, version, auth_token, user, pass, nkey, sig, jwt, proxy_sig;
+    struct rb_slice mqtt_id; /* of an MQTT client, whose CONNECT is no document */
 };
 
 /** The values before CONNECT: verbose, pedantic and echo on, the rest off. */

@@ -141,6 +141,9 @@ static int judge_start(struct rb_ws_reader *reader)
         break;
     case RB_WS_OP_TEXT:
     case RB_WS_OP_BINARY:
+        if ((first & 0x0f) == RB_WS_OP_TEXT && reader->options.binary) {
+            return fail(reader, RB_WS_PROTOCOL, "MQTT needs binary frames");
+        }
         if (reader->in_message) {
             return fail(reader, RB_WS_PROTOCOL,
                         "new message started before final frame for previous message was received");

@@ -13,7 +13,7 @@
 
 struct rb_ws_options {
     bool compression, same_origin, tls;
-    bool leafs;                     /* "/leafnode" is served */
+    bool leafs, mqtt;               /* "/leafnode" and "/mqtt" are served */
     const struct rb_slice *origins; /* allowed_origins; count 0: all */
     uint32_t origin_count;
     struct rb_slice
@@ -24,7 +24,7 @@ struct rb_ws_options {
 struct rb_ws_accept {
     int status; /* 101, or the refusal's */
     bool deflate, no_masking, browser, safari;
-    bool leaf;                 /* a leaf node asks */
+    bool leaf, mqtt;           /* a leaf node asks, or an MQTT client */
     struct rb_slice forwarded; /* first value of X-Forwarded-For when it is an IP, else empty */
     const char *error; /* reason of a refusal in nats-server's words, for the log; NULL with 101 */
 };
@@ -74,6 +74,7 @@ struct rb_ws_read_options {
     struct rb_bufpool *pool;
     bool masked; /* the peer must mask */
     bool deflate;
+    bool binary;          /* text frames are refused */
     uint64_t message_max; /* bytes of one inflated message */
 };
 

@@ -24,6 +24,7 @@
     "; server_no_context_takeover; client_no_context_takeover\r\n"
 #define NO_MASKING_LINE "Nats-No-Masking: true\r\n"
 #define LEAF_PATH "/leafnode"
+#define MQTT_PATH "/mqtt"
 
 /* ---------------------------------------------------------------- origins */
 
@@ -175,7 +176,7 @@ static bool path_ends(const struct rb_http_request *request, struct rb_slice suf
 static int judge(const struct rb_http_request *request, const struct rb_ws_options *options,
                  bool bytes_follow, const char **ret_error)
 {
-    if (path_ends(request, RB_S("/mqtt"))) {
+    if (path_ends(request, RB_S(MQTT_PATH)) && !options->mqtt) {
         *ret_error = "mqtt websocket endpoint not enabled";
         return 404;
     }
@@ -335,6 +336,9 @@ static size_t write_accept(const struct rb_ws_options *options, const struct rb_
     if (accept->no_masking) {
         rb_write_slice(&writer, RB_S(NO_MASKING_LINE));
     }
+    if (accept->mqtt) {
+        rb_write_slice(&writer, RB_S("Sec-Websocket-Protocol: mqtt\r\n"));
+    }
     rb_write_slice(&writer, options->headers);
     rb_write_slice(&writer, RB_S("\r\n"));
     rb_assert(writer.ok);
@@ -361,6 +365,7 @@ size_t rb_ws_upgrade(const struct rb_http_request *request, const struct rb_ws_o
     accept.deflate = options->compression && offers_deflate(request);
     accept.no_masking = rb_slice_equal(rb_http_find(request, "Nats-No-Masking"), RB_S("true"));
     accept.leaf = path_ends(request, RB_S(LEAF_PATH));
+    accept.mqtt = path_ends(request, RB_S(MQTT_PATH));
     accept.forwarded = forwarded_for(request);
     *ret_accept = accept;
     return write_accept(options, &accept, key, out, cap);

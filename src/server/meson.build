@@ -14,7 +14,7 @@ lib_server_static = static_library('rbserver',
   'config/config_callout.c', 'config/config_diff_operator.c', 'config/config_operator.c', 'config/config_resolver.c',
   'config/config_seal.c', 'config/config_server.c', 'config/config_share.c', 'config/config_tls.c', 'config/config_transport.c',
   'config/config_users.c', 'config/config_values.c', 'config/config_websocket.c', 'config/route_url.c',
-  'config/config_ocsp.c', 'node/node_ocsp.c',
+  'config/config_mqtt.c', 'config/config_ocsp.c', 'node/node_ocsp.c',
   'ocsp/cache.c', 'ocsp/cache_file.c', 'ocsp/fetch.c', 'ocsp/ocsp.c', 'ocsp/peer.c', 'ocsp/query.c', 'ocsp/response.c', 'ocsp/staple.c',
   'jetstream/jetstream.c', 'jetstream/jetstream_cluster.c', 'jetstream/jetstream_keys.c', 'jetstream/jetstream_store.c',
   'jetstream/jetstream_takeover.c',
@@ -36,8 +36,8 @@ lib_server_static = static_library('rbserver',
   'process/watchdog.c',
   dashboard_html,
   c_args: dep_dpdk.found() ? '-DRB_HAVE_DPDK' : [],
-  include_directories: [inc_public, inc_base, inc_proto, inc_auth, inc_jwt, inc_tls, inc_core, inc_cluster, inc_transport, inc_storage, inc_js, inc_server],
-  dependencies: [lib_js, lib_cluster, lib_core, lib_storage, lib_transport, lib_proto, lib_auth, lib_jwt, lib_tls, lib_base, dep_ssl, dep_crypto, dep_uring, dep_jansson, dep_zlib, dep_threads])
+  include_directories: [inc_public, inc_base, inc_proto, inc_auth, inc_jwt, inc_tls, inc_core, inc_cluster, inc_transport, inc_storage, inc_js, inc_mqtt, inc_server],
+  dependencies: [lib_js, lib_mqtt, lib_cluster, lib_core, lib_storage, lib_transport, lib_proto, lib_auth, lib_jwt, lib_tls, lib_base, dep_ssl, dep_crypto, dep_uring, dep_jansson, dep_zlib, dep_threads])
 lib_server = declare_dependency(link_with: lib_server_static,
-  include_directories: [inc_public, inc_cluster, inc_server, inc_transport, inc_storage],
-  dependencies: [lib_js, lib_cluster, lib_core, lib_storage, lib_transport, lib_proto, lib_auth, lib_jwt, lib_tls, lib_base, dep_ssl, dep_crypto, dep_uring, dep_jansson, dep_zlib, dep_threads])
+  include_directories: [inc_public, inc_cluster, inc_mqtt, inc_server, inc_transport, inc_storage],
+  dependencies: [lib_js, lib_mqtt, lib_cluster, lib_core, lib_storage, lib_transport, lib_proto, lib_auth, lib_jwt, lib_tls, lib_base, dep_ssl, dep_crypto, dep_uring, dep_jansson, dep_zlib, dep_threads])

@@ -141,7 +141,9 @@ static void round_trip(struct rb_ws_deflater *deflater, struct rb_slice message,
     bool all = at == buf->len;
     rb_buf_release(buf);
     if (all) {
-        struct rb_ws_read_options options = { &pool, true, true, DATA_MAX };
+        struct rb_ws_read_options options = {
+            .pool = &pool, .masked = true, .deflate = true, .message_max = DATA_MAX
+        };
         read_frames(&pieces, &options, frames, len, piece);
         rb_assert(pieces.fail_code == 0 && pieces.data_len == message.len);
         rb_assert(message.len == 0 || memcmp(pieces.data, message.ptr, message.len) == 0);

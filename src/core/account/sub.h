@@ -13,12 +13,13 @@ struct rb_leaf_end;
 enum {
     RB_SUB_SHADOW =
         1, /* a struct rb_shadow: stands in the exporting account for an importer's subscription */
-    RB_SUB_INTERNAL = 2, /* a struct rb_internal_sub: no connection, a function of the server */
-    RB_SUB_FILTER = 4,   /* a deny overlaps: ask the permissions for each message */
-    RB_SUB_SHADOWED = 8, /* has shadows (subscribe.c) */
-    RB_SUB_DONE = 16,    /* reached its maximum; removed at the end of the delivery under way */
-    RB_SUB_MARK = 32,    /* as conn->mark, when the permissions were asked since the last reload */
-    RB_SUB_LEAF = 64,    /* of a leaf node connection: it has no sid (leaf_interest.h) */
+    RB_SUB_INTERNAL = 2,  /* a struct rb_internal_sub: no connection, a function of the server */
+    RB_SUB_FILTER = 4,    /* a deny overlaps: ask the permissions for each message */
+    RB_SUB_SHADOWED = 8,  /* has shadows (subscribe.c) */
+    RB_SUB_DONE = 16,     /* reached its maximum; removed at the end of the delivery under way */
+    RB_SUB_MARK = 32,     /* as conn->mark, when the permissions were asked since the last reload */
+    RB_SUB_LEAF = 64,     /* of a leaf node connection: it has no sid (leaf_interest.h) */
+    RB_SUB_SELECTS = 128, /* ask the connection's kind about each message */
 };
 /** One subscription. */
 struct rb_sub {

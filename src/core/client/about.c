@@ -37,6 +37,8 @@ void rb_conn_make_label(struct rb_conn *conn)
                              name.len && version.len + lang.len ? ":" : "", RB_S_ARG(name));
         size_t plain_len = (size_t)count < sizeof(plain) ? (size_t)count : sizeof(plain) - 1;
         len = put_quoted(text, 4 * LABEL_MAX, rb_slice_of(plain, plain_len));
+    } else if (about != NULL && about->mqtt_id.len > 0) {
+        len = put_quoted(text, 4 * LABEL_MAX, about->mqtt_id);
     }
     if (conn->identity_kind != RB_IDENTITY_NONE) {
         bool named =
@@ -65,7 +67,7 @@ void rb_conn_keep_about(struct rb_conn *conn, const struct rb_connect *connect)
     struct rb_slice offered = connect->nkey.len > 0 ? connect->nkey : connect->user;
     bool token = connect->auth_token.len > 0;
     size_t bytes = sizeof(struct rb_conn_about) + connect->name.len + connect->lang.len +
-                   connect->version.len + offered.len;
+                   connect->version.len + connect->mqtt_id.len + offered.len;
     if (conn->about != NULL) {
         rb_free(core->budget, conn->about, conn->about->bytes);
         conn->about = NULL;
@@ -76,9 +78,11 @@ void rb_conn_keep_about(struct rb_conn *conn, const struct rb_connect *connect)
         return; /* the connection works without a name */
     }
     struct rb_writer out = rb_writer_over(about + 1, bytes - sizeof(*about));
-    const struct rb_slice from[] = { connect->name, connect->lang, connect->version, offered };
-    struct rb_slice *into[] = { &about->name, &about->lang, &about->version, &about->offered };
-    for (int i = 0; i < 4; i++) {
+    const struct rb_slice from[] = { connect->name, connect->lang, connect->version,
+                                     connect->mqtt_id, offered };
+    struct rb_slice *into[] = { &about->name, &about->lang, &about->version, &about->mqtt_id,
+                                &about->offered };
+    for (int i = 0; i < 5; i++) {
         *into[i] = rb_slice_of(out.at, from[i].len);
         rb_write_slice(&out, from[i]);
     }

@@ -41,7 +41,7 @@ void rb_conn_send_info(struct rb_conn *conn, bool connect_info)
     }
     if (connect_info) {
         info.connect_info = true;
-        info.auth_required = rb_policy_auth_required(core->settings->policy, websocket);
+        info.auth_required = rb_policy_auth_required(core->settings->policy, conn->type);
         info.remote_account = conn->account->name;
         info.acc_is_sys = rb_account_is_system(conn->account);
         info.max_payload = conn->max_payload;
@@ -107,7 +107,9 @@ static void init_client(struct rb_core *core, struct rb_conn *conn, const struct
 
 static void refuse_excess(struct rb_conn *conn)
 {
-    rb_conn_send_info(conn, false);
+    if ((conn->type & RB_TYPE_ANY_MQTT) == 0) {
+        rb_conn_send_info(conn, false);
+    }
     rb_conn_end_with_err(conn, "maximum connections exceeded", RB_CLOSE_MAX_CONNS);
 }
 
@@ -155,12 +157,16 @@ static void open_client(struct rb_conn *conn, bool send_info)
         refuse_excess(conn);
         return;
     }
+    if ((conn->type & RB_TYPE_ANY_MQTT) != 0) {
+        core->mqtt.open(core->mqtt.ctx, conn);
+        return;
+    }
     if (send_info) {
         rb_conn_send_info(conn, false);
     }
-    bool auth = rb_policy_auth_required(core->settings->policy, websocket);
+    bool auth = rb_policy_auth_required(core->settings->policy, conn->type);
     conn->parser.require_connect =
-        auth && rb_auth_anonymous(core->settings->policy, websocket, conn->type) == NULL;
+        auth && rb_auth_anonymous(core->settings->policy, conn->type) == NULL;
     uint64_t wait_ns = core->options.ping_interval_ns;
     if (auth) {
         wait_ns = websocket && core->options.ws_auth_timeout_ns > 0

@@ -3,6 +3,7 @@
 
 #include "core/client/client.h"
 #include "core/client/identity.h"
+#include "core/client/shared.h"
 #include "proto/connect.h"
 
 /* An account may get JetStream's API, which costs as much as this number of subscriptions. */
@@ -13,8 +14,6 @@ void rb_conn_connect(struct rb_conn *conn, struct rb_slice json);
 /** Continues a repeated CONNECT that waited for room in the mail; false: it still waits. */
 bool rb_conn_connect_again(struct rb_conn *conn);
 void rb_client_take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict);
-/** Arms the connection's timer for the next PING, or for the end of its login if that comes first. */
-void rb_client_arm(struct rb_conn *conn, uint64_t after_ns);
 /**
  * Binds the connection to "$G" before any CONNECT, if no login is required. False: refused (the
  * connection is ending).
@@ -54,7 +53,6 @@ void rb_updates_forget(const struct rb_conn *conn);
 
 /* Of client.c, ops.c and revalidate.c */
 
-extern const struct rb_conn_kind rb_client_kind;
 /** Carries out one parsed operation (ops.c). */
 void rb_conn_op(struct rb_conn *conn, struct rb_op *op);
 /** Chore: sends INFO to clients in slices. */

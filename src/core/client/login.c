@@ -232,8 +232,7 @@ static void announce(struct rb_conn *conn)
 bool rb_conn_bind_anonymous(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
-    const struct rb_policy_user *user =
-        rb_auth_anonymous(core->settings->policy, conn->type == RB_TYPE_WEBSOCKET, conn->type);
+    const struct rb_policy_user *user = rb_auth_anonymous(core->settings->policy, conn->type);
     if (user == NULL) {
         return false;
     }
@@ -385,11 +384,9 @@ void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy, 
                           const struct rb_connect *connect)
 {
     struct rb_core *core = conn->core;
-    bool websocket = conn->type == RB_TYPE_WEBSOCKET;
     struct rb_auth_cert cert;
     struct rb_auth_request request = {
         .type = conn->type,
-        .websocket = websocket,
         .tls_map = tls_map,
         .user = connect->user,
         .pass = connect->pass,
@@ -502,10 +499,7 @@ static void take_document(struct rb_conn *conn, struct rb_slice json)
         finish_connect(conn);
     } else {
         const struct rb_policy *policy = conn->core->settings->policy;
-        rb_conn_authenticate(conn, policy,
-                             conn->type == RB_TYPE_WEBSOCKET ? policy->websocket_tls_map
-                                                             : policy->tls_map,
-                             &connect);
+        rb_conn_authenticate(conn, policy, rb_policy_maps_certs(policy, conn->type), &connect);
     }
     rb_connect_doc_free(doc);
 }
@@ -514,8 +508,7 @@ static void take_document(struct rb_conn *conn, struct rb_slice json)
  * that may not be the next one. */
 static bool starts_anew(const struct rb_conn *conn)
 {
-    return conn->connected ||
-           rb_policy_auth_required(conn->core->settings->policy, conn->type == RB_TYPE_WEBSOCKET);
+    return conn->connected || rb_policy_auth_required(conn->core->settings->policy, conn->type);
 }
 
 void rb_conn_connect(struct rb_conn *conn, struct rb_slice json)

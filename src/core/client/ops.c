@@ -16,7 +16,6 @@
 #include "proto/subject.h"
 #include "ringbus/check.h"
 
-#define MAPPED_MAX 4096
 #define SENDER_MAX 4096
 #define TURN_SHARED_BYTES                                                                          \
     (512 * 1024) /* small enough for the cache while all receivers are sent to */
@@ -58,12 +57,12 @@ publish_allowed(struct rb_conn *conn, struct rb_slice subject, struct rb_slice r
 /* Applies the account's mappings to a subject; the result's ptr is NULL when they drop the
  * message. */
 __attribute__((noinline)) static struct rb_slice
-map_subject(struct rb_conn *conn, struct rb_slice subject, uint8_t out[MAPPED_MAX])
+map_subject(struct rb_conn *conn, struct rb_slice subject, uint8_t out[RB_MAPPED_MAX])
 {
     struct rb_core *core = conn->core;
     size_t len;
     switch (rb_mappings_apply(conn->account->mappings, subject, rb_env_random(core->env), out,
-                              MAPPED_MAX, &len)) {
+                              RB_MAPPED_MAX, &len)) {
     case RB_MAPPED_NONE:
         return subject;
     case RB_MAPPED_DROPPED:
@@ -86,8 +85,10 @@ __attribute__((noinline)) static bool is_request(struct rb_slice subject)
            !rb_slice_starts(subject, RB_S("$JS.API.DIRECT.GET."));
 }
 
-static inline void publish(struct rb_conn *conn, const struct rb_op *op, struct rb_slice subject,
-                           struct rb_trace *trace, uint8_t flags)
+static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
+                                                          const struct rb_op *op,
+                                                          struct rb_slice subject,
+                                                          struct rb_trace *trace, uint8_t flags)
 {
     struct rb_core *core = conn->core;
     struct rb_msg msg = { .subject = subject,
@@ -125,8 +126,8 @@ static inline void publish(struct rb_conn *conn, const struct rb_op *op, struct 
     }
 }
 
-static inline __attribute__((always_inline)) void
-take_publish(struct rb_conn *conn, const struct rb_op *op, struct rb_trace *trace)
+static inline __attribute__((always_inline)) void count_publish(struct rb_conn *conn,
+                                                                const struct rb_op *op)
 {
     struct rb_core *core = conn->core;
     struct rb_account *account = conn->account;
@@ -139,8 +140,30 @@ take_publish(struct rb_conn *conn, const struct rb_op *op, struct rb_trace *trac
     if ((conn->in_msgs & (RB_TOP_SAMPLE - 1)) == 0) {
         rb_top_add(&core->top, account->id, op->subject, op->total_len);
     }
+}
+
+bool rb_client_admit(struct rb_conn *conn, const struct rb_op *op, uint8_t mapped[RB_MAPPED_MAX],
+                     struct rb_slice *ret_subject, uint8_t *ret_flags)
+{
+    count_publish(conn, op);
+    *ret_subject =
+        conn->account->mappings == NULL ? op->subject : map_subject(conn, op->subject, mapped);
+    *ret_flags = 0;
+    return ret_subject->len == 0 || publish_allowed(conn, *ret_subject, op->reply, NULL, ret_flags);
+}
+
+void rb_client_publish(struct rb_conn *conn, const struct rb_op *op, uint8_t flags)
+{
+    publish(conn, op, op->subject, NULL, flags);
+}
+
+static inline __attribute__((always_inline)) void
+take_publish(struct rb_conn *conn, const struct rb_op *op, struct rb_trace *trace)
+{
+    const struct rb_account *account = conn->account;
+    count_publish(conn, op);
     struct rb_slice subject = op->subject;
-    uint8_t mapped[MAPPED_MAX];
+    uint8_t mapped[RB_MAPPED_MAX];
     if (account->mappings != NULL) {
         subject = map_subject(conn, subject, mapped);
         if (rb_wire_logged(conn)) {
@@ -229,18 +252,17 @@ static void do_publish(struct rb_conn *conn, const struct rb_op *op)
 
 /* SUB and UNSUB */
 
-static void do_subscribe(struct rb_conn *conn, const struct rb_op *op)
+enum rb_subscribed rb_client_subscribe(struct rb_conn *conn, const struct rb_op *op)
 {
     const struct rb_core_options *options = &conn->core->options;
-    rb_wire_log_op(conn, op);
     if (rb_slice_equal(op->queue, RB_REPLICA_QUEUE) || rb_queue_is_handover(op->queue)) {
         rb_conn_violation(conn, "Subscription to", op->subject, op->queue, "");
-        return;
+        return RB_SUBSCRIBE_DENIED;
     }
     if (options->max_sub_tokens > 0 &&
         rb_subject_token_count(op->subject) > options->max_sub_tokens) {
         rb_conn_violation(conn, "Subscription to", op->subject, RB_S(""), ", too many tokens");
-        return;
+        return RB_SUBSCRIBE_DENIED;
     }
     uint32_t max = conn->max_subs;
     if (!conn->connected && (max == 0 || max > RB_UNKNOWN_SUBS_MAX)) {
@@ -248,27 +270,34 @@ static void do_subscribe(struct rb_conn *conn, const struct rb_op *op)
     }
     if ((max > 0 && conn->subs.count >= max) || conn->no_subs) {
         rb_conn_send_err(conn, "maximum subscriptions exceeded");
-        return;
+        return RB_SUBSCRIBE_FULL;
     }
     if (rb_map_find(&conn->subs, rb_slice_hash(op->sid), op->sid) != NULL) {
-        rb_conn_ok_if_verbose(conn); /* a sid in use: the second SUB is ignored */
-        return;
+        return RB_SUBSCRIBED;
     }
     if (!rb_subject_valid_sub(op->subject)) {
         rb_conn_send_err(conn, "Invalid Subject");
-        return;
+        return RB_SUBSCRIBE_INVALID;
     }
     enum rb_perms_sub permitted = rb_perms_subscribe(conn->perms, op->subject, op->queue);
     if (permitted == RB_SUB_DENIED) {
         rb_conn_violation(conn, "Subscription to", op->subject, op->queue, "");
-        return;
+        return RB_SUBSCRIBE_DENIED;
     }
     if (rb_conn_subscribe(conn, op, permitted == RB_SUB_FILTERED) != RB_OK) {
         rb_conn_log(conn, RB_LOG_ERR, "memory budget spent: subscription refused");
         rb_conn_send_err(conn, "maximum subscriptions exceeded");
-        return;
+        return RB_SUBSCRIBE_FULL;
     }
-    rb_conn_ok_if_verbose(conn);
+    return RB_SUBSCRIBED;
+}
+
+static void do_subscribe(struct rb_conn *conn, const struct rb_op *op)
+{
+    rb_wire_log_op(conn, op);
+    if (rb_client_subscribe(conn, op) == RB_SUBSCRIBED) {
+        rb_conn_ok_if_verbose(conn);
+    }
 }
 
 static void do_unsubscribe(struct rb_conn *conn, const struct rb_op *op)

@@ -66,12 +66,9 @@ static enum standing single_user(const struct rb_policy *policy, const struct rb
 static enum standing stand(const struct rb_conn *conn, const struct rb_policy *before,
                            const struct rb_policy *policy, const struct rb_policy_user **ret_user)
 {
-    bool websocket = conn->type == RB_TYPE_WEBSOCKET;
-    const struct rb_policy_login *was =
-        websocket && before->websocket_login.overrides ? &before->websocket_login : &before->login;
-    const struct rb_policy_login *now =
-        websocket && policy->websocket_login.overrides ? &policy->websocket_login : &policy->login;
-    bool required = rb_policy_auth_required(policy, websocket);
+    const struct rb_policy_login *was = rb_policy_login_of(before, conn->type);
+    const struct rb_policy_login *now = rb_policy_login_of(policy, conn->type);
+    bool required = rb_policy_auth_required(policy, conn->type);
     *ret_user = NULL;
     switch (conn->identity_kind) {
     case RB_IDENTITY_NONE: /* the client's credentials were not kept: it has to log in again */
@@ -216,7 +213,9 @@ void rb_client_revalidate(struct rb_conn *conn, const struct rb_policy *before)
     if (validated) {
         /* The websocket block cannot be reloaded. */
         const struct rb_tls_context *pins =
-            conn->type == RB_TYPE_WEBSOCKET ? NULL : core->settings->tls;
+            (conn->type & (RB_TYPE_WEBSOCKET | RB_TYPE_MQTT_WS)) != 0 ? NULL
+            : conn->type == RB_TYPE_MQTT                              ? core->settings->mqtt_tls
+                                                                      : core->settings->tls;
         reason = rb_conn_why_refused(conn, before, core->settings->policy, pins, &user);
     }
     conn->user = reason == RB_CLOSE_NONE ? user : NULL; /* the old user is in `before` */

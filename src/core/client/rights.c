@@ -188,3 +188,16 @@ bool rb_conn_perms_differ(struct rb_conn *conn, const struct rb_policy_user *use
     }
     return true;
 }
+
+bool rb_user_may_publish(struct rb_account *account, const struct rb_policy_user *user,
+                         struct rb_slice subject)
+{
+    struct rb_perms *perms = NULL;
+    if (user->permissions == NULL ||
+        find_shared(account->core, user->permissions, &perms) != RB_OK) {
+        return true;
+    }
+    const bool may = rb_perms_publish(perms, subject);
+    rb_perms_release(perms);
+    return may;
+}

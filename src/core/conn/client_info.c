@@ -57,9 +57,7 @@ size_t rb_conn_client_info(const struct rb_conn *conn, bool detailed, uint8_t *o
         bool leaf = (conn->type & RB_TYPE_LEAF) != 0;
         rb_json_text(&w, RB_S(",\"kind\":"), leaf ? RB_S("Leafnode") : RB_S("Client"));
         rb_json_optional(&w, RB_S(",\"client_type\":"),
-                         leaf                              ? RB_S("")
-                         : conn->type == RB_TYPE_WEBSOCKET ? RB_S("websocket")
-                                                           : RB_S("nats"));
+                         leaf ? RB_S("") : rb_slice_text(rb_client_type_name(conn->type)));
     }
     rb_write_u8(&w, '}');
     return w.ok ? rb_writer_len(&w) : 0;

@@ -41,13 +41,17 @@ bool rb_codec_websocket(const struct rb_conn *conn)
 struct rb_tls_context *rb_codec_context_of(const struct rb_conn *conn)
 {
     const struct rb_core_settings *settings = conn->core->settings;
-    return rb_codec_websocket(conn) ? settings->ws_tls : settings->tls;
+    return rb_codec_websocket(conn)     ? settings->ws_tls
+           : conn->type == RB_TYPE_MQTT ? settings->mqtt_tls
+                                        : settings->tls;
 }
 
 uint64_t rb_codec_tls_timeout(const struct rb_conn *conn)
 {
     const struct rb_core_options *options = &conn->core->options;
-    return rb_codec_websocket(conn) ? options->ws_tls_timeout_ns : options->tls_timeout_ns;
+    return rb_codec_websocket(conn)     ? options->ws_tls_timeout_ns
+           : conn->type == RB_TYPE_MQTT ? conn->core->settings->mqtt_tls_timeout_ns
+                                        : options->tls_timeout_ns;
 }
 
 static bool tls_optional(const struct rb_conn *conn)
@@ -445,7 +449,7 @@ bool rb_codec_begin(struct rb_conn *conn)
         return false;
     }
     conn->codec = codec;
-    if (rb_codec_websocket(conn)) {
+    if (rb_codec_websocket(conn) || conn->type == RB_TYPE_MQTT) {
         if (tls) {
             rb_codec_begin_handshake(conn);
         } else {

@@ -34,6 +34,7 @@ static void begin_frames(struct rb_conn *conn, const struct rb_ws_accept *accept
         .pool = &conn->core->bufs,
         .masked = masked,
         .deflate = accept->deflate,
+        .binary = accept->mqtt,
         .message_max = accept->leaf || message_max > WS_MESSAGE_MAX ? WS_MESSAGE_MAX : message_max,
     };
     rb_ws_reader_init(&codec->reader, &options);
@@ -97,6 +98,7 @@ static void answer_request(struct rb_conn *conn)
                                 .same_origin = core->options.ws_same_origin,
                                 .tls = codec->secure,
                                 .leafs = core->leafs.adopt != NULL,
+                                .mqtt = core->mqtt.open != NULL,
                                 .origins = core->options.ws_origins,
                                 .origin_count = core->options.ws_origin_count,
                                 .headers = core->options.ws_headers };
@@ -125,6 +127,7 @@ static void answer_request(struct rb_conn *conn)
         take_forwarded(conn, &accept);
         begin_frames(conn, &accept, !accept.no_masking);
         rb_codec_drop_front(conn, len);
+        conn->type = accept.mqtt ? RB_TYPE_MQTT_WS : conn->type;
         if (!accept.leaf) {
             rb_codec_open(conn, true);
         } else if (rb_conn_open(conn)) {

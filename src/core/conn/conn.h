@@ -55,6 +55,8 @@ enum rb_close_reason {
     RB_CLOSE_MIN_VERSION,
     RB_CLOSE_SAME_CLUSTER,
     RB_CLOSE_REVOKED,
+    RB_CLOSE_DUPLICATE_CLIENT_ID,
+    RB_CLOSE_INTERNAL,
 };
 const char *rb_close_reason_text(enum rb_close_reason reason);
 
@@ -74,7 +76,7 @@ struct rb_seg {
 /** Client details from CONNECT; one allocation, texts behind the struct. */
 struct rb_conn_about {
     uint32_t bytes;
-    struct rb_slice name, lang, version;
+    struct rb_slice name, lang, version, mqtt_id;
     struct rb_slice offered; /* user or nkey: for the log, if the login is refused */
     bool offered_nkey, offered_token;
 };
@@ -91,8 +93,8 @@ struct rb_stall {
 struct rb_delivery;
 
 /**
- * Functions that differ between kinds of connections: clients (client.c) and other servers
- * (cluster/link/link.c).
+ * Functions that differ between kinds of connections: clients (client.c, mqtt/client/client.c) and other
+ * servers (cluster/link/link.c).
  */
 struct rb_conn_kind {
     /** The peer has accepted a dialled connection. */
@@ -111,6 +113,8 @@ struct rb_conn_kind {
      * subscriptions. False: no memory. NULL for a kind that has no subscriptions.
      */
     bool (*write_msg)(struct rb_delivery *delivery, struct rb_sub *sub);
+    /** For RB_SUB_SELECTS. False: the subscription does not get the message. */
+    bool (*selects)(const struct rb_delivery *delivery, const struct rb_sub *sub);
     /** Goes on with the operation in `again`. False: the connection still waits. */
     bool (*resume)(struct rb_conn *conn);
     /** `timer` fired, and the codec is open. */
@@ -154,6 +158,7 @@ struct rb_conn {
     bool info_sent;       /* the INFO after the first PONG */
     bool async_info;      /* protocol >= 1 */
     bool awaits_verdict;  /* it is in core->logins */
+    bool paused;          /* its kind takes no input until rb_conn_unpause() */
     bool sending;         /* one send is in flight */
     bool credit;          /* the transport may receive */
     bool failed;          /* the transport reported an error */
@@ -202,6 +207,7 @@ struct rb_conn {
     uint64_t behind; /* core->interest_behind when it last changed interest */
     struct rb_addr peer;
     struct rb_leaf_end *leaf;          /* of a leaf node that is bound to its account; else NULL */
+    struct rb_mqtt_session *mqtt;      /* NULL: of another kind */
     char *label;                       /* log prefix after CONNECT, or NULL */
     struct rb_conn_about *about;       /* NULL: CONNECT said nothing */
     const struct rb_policy_user *user; /* in the core's policy; NULL: none */
@@ -251,6 +257,8 @@ static inline bool rb_conn_must_wait(const struct rb_conn *conn)
 void rb_conn_drop_held(struct rb_conn *conn);
 /** Withdraws receive credit: the connection must wait. */
 void rb_conn_stall(struct rb_conn *conn);
+/** Ends `paused`; held input follows at the end of the turn. */
+void rb_conn_unpause(struct rb_conn *conn);
 
 /* Logins that take a while (verdict.c) */
 
@@ -268,7 +276,7 @@ void rb_conn_cancel_login(struct rb_conn *conn);
 
 /* Output, and the end */
 
-/** Queues "-ERR 'text'". */
+/** Queues "-ERR 'text'", unless the connection speaks MQTT. */
 void rb_conn_send_err(struct rb_conn *conn, const char *text);
 /** The same, logs the text, and ends the connection after it. */
 void rb_conn_end_with_err(struct rb_conn *conn, const char *text, enum rb_close_reason reason);
@@ -349,6 +357,11 @@ RB_MUST_CHECK enum rb_err rb_conn_subscribe_leaf(struct rb_conn *conn, struct rb
                                                  struct rb_slice queue, uint32_t weight);
 /** Removes a subscription and tells the other shards. */
 void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub);
+/** Returns the client id of an MQTT client; empty for others. */
+static inline struct rb_slice rb_conn_mqtt_id(const struct rb_conn *conn)
+{
+    return conn->about == NULL ? RB_S("") : conn->about->mqtt_id;
+}
 static inline bool rb_conn_open(const struct rb_conn *conn)
 {
     return conn->state <= RB_CONN_READY && conn->end_reason == RB_CLOSE_NONE;

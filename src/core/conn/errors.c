@@ -44,6 +44,8 @@ const char *rb_close_reason_text(enum rb_close_reason reason)
         [RB_CLOSE_MIN_VERSION] = "Minimum Version Required",
         [RB_CLOSE_SAME_CLUSTER] = "Cluster Names Identical",
         [RB_CLOSE_REVOKED] = "Credentials Revoked",
+        [RB_CLOSE_DUPLICATE_CLIENT_ID] = "Duplicate Client ID",
+        [RB_CLOSE_INTERNAL] = "Internal Client",
     };
     return text[reason];
 }
@@ -71,6 +73,8 @@ void rb_conn_log(struct rb_conn *conn, enum rb_log_level level, const char *form
     va_end(again);
     rb_log_line(conn->core->log, level, "%s - %s:%llu - %s%s%s", rb_addr_format(&conn->peer, addr),
                 conn->type == RB_TYPE_WEBSOCKET     ? "wid"
+                : conn->type == RB_TYPE_MQTT        ? "mid"
+                : conn->type == RB_TYPE_MQTT_WS     ? "mid_ws"
                 : conn->type == RB_TYPE_ROUTE       ? "rid"
                 : conn->type == RB_TYPE_GATEWAY     ? "gid"
                 : conn->type == RB_TYPE_LEAFNODE    ? "lid"
@@ -85,6 +89,9 @@ void rb_conn_log(struct rb_conn *conn, enum rb_log_level level, const char *form
 
 void rb_conn_send_err(struct rb_conn *conn, const char *text)
 {
+    if ((conn->type & RB_TYPE_ANY_MQTT) != 0) {
+        return; /* its last packet says why it ends */
+    }
     uint32_t cap = (uint32_t)strlen(text) + 16;
     uint8_t *out = rb_conn_reserve(conn, cap);
     if (out == NULL) {

@@ -4,8 +4,8 @@
  * Held input is at most the bytes that the transport had taken when its credit was withdrawn. A
  * waiting connection is in one of the core's lists: `stalled` (for room in the mail, and for
  * conditions that can change each turn), `behind` (until other shards have taken interest), `gated`
- * (for a closed gate, gates.h). A connection that awaits a verdict is in none: the verdict resumes
- * it.
+ * (for a closed gate, gates.h). A connection that awaits a verdict, or is paused, is in none:
+ * rb_conn_unpause() resumes it.
  */
 #include "core/conn/conn.h"
 
@@ -45,10 +45,18 @@ void rb_conn_stall(struct rb_conn *conn)
     if (conn->credit) {
         conn->credit = false;
         rb_transport_credit(core->transport, conn->id, false);
-        if (!conn->awaits_verdict) {
+        if (!conn->awaits_verdict && !conn->paused) {
             rb_list_append(rb_conn_is_behind(conn) ? &core->behind : &core->stalled,
                            &conn->stalled_link);
         }
+    }
+}
+
+void rb_conn_unpause(struct rb_conn *conn)
+{
+    conn->paused = false;
+    if (!conn->credit && rb_list_empty(&conn->stalled_link)) {
+        rb_list_append(&conn->core->stalled, &conn->stalled_link);
     }
 }
 
@@ -174,7 +182,7 @@ void rb_conn_resume(struct rb_core *core)
         } else if (conn->state >= RB_CONN_ENDING) {
             rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);
         } else if (!resume_conn(conn)) {
-            if (!conn->awaits_verdict) { /* else the verdict resumes it */
+            if (!conn->awaits_verdict && !conn->paused) {
                 rb_list_append(rb_conn_is_behind(conn) ? &core->behind
                                : is_gated(conn, 0)     ? &core->gated
                                                        : &core->stalled,

@@ -95,8 +95,8 @@ bool rb_conn_answer_login(struct rb_core *core, uint64_t cid, const struct rb_ve
         return false;
     }
     conn->kind->verdict(conn, verdict);
-    if (!conn->credit && rb_list_empty(&conn->stalled_link)) {
-        rb_list_append(&core->stalled, &conn->stalled_link);
+    if (!conn->paused) {
+        rb_conn_unpause(conn);
     }
     return true;
 }

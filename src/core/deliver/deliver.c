@@ -59,6 +59,10 @@ __attribute__((noinline)) static bool deliver_odd(struct rb_delivery *d, struct 
         *ret_delivered = deliver_shadow(d, RB_CONTAINER(sub, struct rb_shadow, sub));
         return true;
     }
+    if ((sub->flags & RB_SUB_SELECTS) != 0 && !sub->conn->kind->selects(d, sub)) {
+        *ret_delivered = rb_sublist_queue(&sub->ref).len > 0; /* no other member gets it instead */
+        return true;
+    }
     return (sub->flags & RB_SUB_DONE) != 0 ||
            ((sub->flags & RB_SUB_FILTER) != 0 &&
             !rb_perms_deliver(sub->conn->perms, d->msg->subject, rb_sublist_queue(&sub->ref)));
@@ -100,7 +104,8 @@ static bool deliver_to(struct rb_delivery *d, struct rb_sub *sub)
     struct rb_conn *conn = sub->conn;
     const struct rb_msg *msg = d->msg;
     bool delivered;
-    if ((sub->flags & (RB_SUB_INTERNAL | RB_SUB_SHADOW | RB_SUB_FILTER | RB_SUB_DONE)) != 0 &&
+    if ((sub->flags &
+         (RB_SUB_INTERNAL | RB_SUB_SHADOW | RB_SUB_FILTER | RB_SUB_DONE | RB_SUB_SELECTS)) != 0 &&
         deliver_odd(d, sub, &delivered)) {
         return delivered;
     }

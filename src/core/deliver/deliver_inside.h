@@ -36,8 +36,6 @@ static inline struct rb_sub *sub_of(struct rb_sub_ref *ref)
     return RB_CONTAINER(ref, struct rb_sub, ref);
 }
 
-void rb_delivery_count_out(struct rb_core *core, struct rb_account *account, uint64_t msgs,
-                           uint64_t bytes);
 void rb_delivery_end_message(struct rb_delivery *d);
 /** Invariants 3 and 5. */
 bool rb_delivery_run_internals(struct rb_delivery *d);

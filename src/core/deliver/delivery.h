@@ -48,3 +48,6 @@ struct rb_delivery {
 
 /** Puts the payload into a counted block that receivers can refer to: `shared`. False: no memory. */
 bool rb_delivery_share_payload(struct rb_delivery *d);
+/** Adds deliveries to clients to the counters of shard and account. */
+void rb_delivery_count_out(struct rb_core *core, struct rb_account *account, uint64_t msgs,
+                           uint64_t bytes);

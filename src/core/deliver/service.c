@@ -433,6 +433,9 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
     struct rb_buf *buf =
         msg->from == NULL ? NULL : add_info(core, &request, service->policy->share, &request);
     bool delivered = (msg->from == NULL || buf != NULL) && deliver(exporter, &request);
+    if (core->mqtt.imported != NULL && msg->header_len > 0 && !only) {
+        core->mqtt.imported(exporter, &request);
+    }
     if (buf != NULL) {
         rb_buf_release(buf);
     }

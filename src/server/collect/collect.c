@@ -85,6 +85,7 @@ void rb_conn_describe(const struct rb_conn *conn, struct rb_report_conn *out)
         out->name = about->name;
         out->lang = about->lang;
         out->version = about->version;
+        out->mqtt_id = about->mqtt_id;
     }
     if (conn->claims != NULL) {
         out->name_tag = rb_account_label(conn->account);

@@ -188,6 +188,7 @@ static const struct rb_option top_options[] = {
     { "system_account system", LATER(system_account) },
     { "no_system_account no_system no_sys_acc", FIELD(BOOL, no_system_account) },
     { "websocket ws", CALL(rb_load_websocket) },
+    { "mqtt", CALL(rb_load_mqtt) },
     { "cluster", CALL(rb_load_cluster) },
     { "leafnodes", LATER(leafnodes) },
     { "leaf", LATER(leaf) },
@@ -210,7 +211,6 @@ static const struct rb_option top_options[] = {
     { "feature_flags", CALL(set_feature_flags) },
     { "allowed_algorithms", CALL(set_allowed_algorithms) },
     { "prof_port", OFF(INT) },
-    { "mqtt", RB_OPTION_OFF_EMPTY },
     { NULL },
 };
 
@@ -284,6 +284,9 @@ static void read_blocks(struct rb_load *load)
     if (blocks->websocket_no_auth_user != NULL) {
         load->policy->websocket_login.no_auth_user =
             find_no_auth_user(load, blocks->websocket_no_auth_user);
+    }
+    if (blocks->mqtt_no_auth_user != NULL && load->lists->mqtt.port != 0) {
+        load->policy->mqtt_login.no_auth_user = find_no_auth_user(load, blocks->mqtt_no_auth_user);
     }
 }
 

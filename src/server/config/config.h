@@ -8,6 +8,7 @@
 #include "auth/policy.h"
 #include "cluster/gateway/options.h"
 #include "cluster/leaf/options.h"
+#include "mqtt/options.h"
 #include "ringbus/errors.h"
 #include "ringbus/slice.h"
 #include "ringbus/transport.h"
@@ -139,6 +140,14 @@ struct rb_cluster_options;
 #define RB_CONFIG_TUNING_MAX 40 /* more than there are names */
 #define RB_CONFIG_TUNING_TEXT "option \"%s\" has no effect here: %s"
 
+/** The mqtt block. */
+struct rb_config_mqtt {
+    int32_t port; /* 0: off; -1: any free one */
+    char host[RB_CONFIG_TEXT_MAX];
+    struct rb_tls_config tls;
+    struct rb_mqtt_options options;
+};
+
 /** Data without a fixed size. Lies in the policy's arena and lives as long. */
 struct rb_config_lists {
     const struct rb_flags *flags; /* flags that override the file again at a reload; NULL: none */
@@ -152,6 +161,7 @@ struct rb_config_lists {
     struct rb_config_leaf *leaf;       /* NULL: none */
     struct rb_config_gateway *gateway; /* NULL: none */
     const struct rb_config_resolver *resolver; /* NULL: no operator mode */
+    struct rb_config_mqtt mqtt;
     /** default_js_domain: accounts, and the domain of each. */
     const struct rb_slice *js_domain_accounts, *js_domains;
     uint32_t js_domain_count;

@@ -78,7 +78,8 @@ static bool is_user(const struct rb_load *load, struct rb_slice name)
         }
     }
     return rb_slice_equal(rb_slice_text(load->config->user), name) ||
-           rb_slice_equal(load->policy->websocket_login.user, name);
+           rb_slice_equal(load->policy->websocket_login.user, name) ||
+           rb_slice_equal(load->policy->mqtt_login.user, name);
 }
 
 void rb_load_check_callout(struct rb_load *load)

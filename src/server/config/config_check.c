@@ -187,6 +187,8 @@ static bool check_transport(const struct rb_config *config, char *error)
     }
     if (!check_port_host(dpdk, "host", config->host, error) ||
         (config->ws_set && !check_port_host(dpdk, "websocket host", config->ws_host, error)) ||
+        (config->lists->mqtt.port != 0 &&
+         !check_port_host(dpdk, "mqtt host", config->lists->mqtt.host, error)) ||
         !check_port_links(config, error)) {
         return false;
     }
@@ -265,6 +267,25 @@ static bool check_websocket(const struct rb_config *config, char *error)
         return refuse(error, "websocket advertise \"%s\" is not host:port", config->ws_advertise);
     }
     return true;
+}
+
+static bool check_mqtt(const struct rb_config *config, char *error)
+{
+    const struct rb_config_lists *lists = config->lists;
+    const struct rb_policy *policy = config->policy;
+    if (lists == NULL || lists->mqtt.port == 0) {
+        return true;
+    }
+    const bool clustered = rb_config_has_cluster(config) || lists->gateway != NULL;
+    if (clustered && config->server_name[0] == 0) {
+        return refuse(error, "mqtt requires server name to be explicitly set");
+    }
+    if (policy->user_count > 0 && policy->mqtt_login.user.len + policy->mqtt_login.token.len > 0) {
+        return refuse(error, "mqtt authentication %s not compatible with presence of users/nkeys",
+                      policy->mqtt_login.user.len > 0 ? "username" : "token");
+    }
+    return clustered || config->jetstream.enabled || lists->leaf != NULL ||
+           refuse(error, "mqtt requires JetStream to be enabled if running in standalone mode");
 }
 
 static bool check_jetstream(const struct rb_config *config, char *error)
@@ -390,6 +411,7 @@ enum rb_err rb_config_check(const struct rb_config *config, char error[RB_CONFIG
     bool fine = check_limits(config, error) && check_transport(config, error) &&
                 check_address(config, error) && check_monitor(config, error) &&
                 check_syslog(config, error) && check_websocket(config, error) &&
-                check_jetstream(config, error) && check_cluster(config, error);
+                check_mqtt(config, error) && check_jetstream(config, error) &&
+                check_cluster(config, error);
     return fine ? RB_OK : RB_ERR_INVALID;
 }

@@ -231,9 +231,8 @@ bool rb_diff_same_tls(const struct rb_tls_config *a, const struct rb_tls_config 
            a->timeout_ns == b->timeout_ns;
 }
 
-static bool same_slice_login(const struct rb_policy *a, const struct rb_policy *b)
+static bool same_slice_login(const struct rb_policy_login *x, const struct rb_policy_login *y)
 {
-    const struct rb_policy_login *x = &a->websocket_login, *y = &b->websocket_login;
     return rb_slice_equal(x->user, y->user) && rb_slice_equal(x->pass, y->pass) &&
            rb_slice_equal(x->token, y->token) && x->timeout_ns == y->timeout_ns;
 }
@@ -271,7 +270,8 @@ static bool check_websocket(const struct rb_config *a, const struct rb_config *b
                 !same_string(x->ws_token_cookie, y->ws_token_cookie) ||
                 !same_string(x->ws_jwt_cookie, y->ws_jwt_cookie)
             ? "cookies"
-        : !same_slice_login(a->policy, b->policy) ? "authorization"
+        : !same_slice_login(&a->policy->websocket_login, &b->policy->websocket_login)
+            ? "authorization"
         : !rb_slice_equal(anonymous_of(a->policy, &a->policy->websocket_login),
                           anonymous_of(b->policy, &b->policy->websocket_login))
             ? "no_auth_user"
@@ -283,6 +283,55 @@ static bool check_websocket(const struct rb_config *a, const struct rb_config *b
                               secret ? "[REDACTED]" : "{...}", secret ? "[REDACTED]" : "{...}");
     }
     return true;
+}
+
+static bool check_mqtt(const struct rb_config *a, const struct rb_config *b, char *error)
+{
+    const struct rb_config_mqtt *x = &a->lists->mqtt, *y = &b->lists->mqtt;
+    const struct rb_policy_login *was = &a->policy->mqtt_login, *is = &b->policy->mqtt_login;
+    const char *part = x->port != y->port              ? "port"
+                       : x->port == 0                  ? NULL
+                       : strcmp(x->host, y->host) != 0 ? "host"
+                       : !same_slice_login(was, is)    ? "authorization"
+                       : !rb_slice_equal(anonymous_of(a->policy, was), anonymous_of(b->policy, is))
+                           ? "no_auth_user"
+                       : x->tls.set != y->tls.set || x->tls.map != y->tls.map        ? "tls"
+                       : !rb_slice_equal(x->options.js_domain, y->options.js_domain) ? "js_domain"
+                                                                                     : NULL;
+    return part == NULL || rb_diff_refuse(error, "MQTT: %s: old={...}, new={...}", part);
+}
+
+static void note_mqtt(const struct rb_config_mqtt *a, const struct rb_config_mqtt *b,
+                      struct rb_config_changes *changes)
+{
+    const struct rb_mqtt_options *x = &a->options, *y = &b->options;
+    char text[RB_DURATION_TEXT_MAX];
+    const struct {
+        const char *name;
+        uint64_t was, is;
+        enum { NUMBER, DURATION, FLAG } kind;
+    } options[] = {
+        { "ack_wait", x->ack_wait_ns, y->ack_wait_ns, DURATION },
+        { "max_ack_pending", x->max_ack_pending, y->max_ack_pending, NUMBER },
+        { "stream_replicas", x->stream_replicas, y->stream_replicas, NUMBER },
+        { "consumer_memory_storage", x->consumer_memory, y->consumer_memory, FLAG },
+        { "consumer_inactive_threshold", x->consumer_inactive_ns, y->consumer_inactive_ns,
+          DURATION },
+        { "js_api_timeout", x->api_timeout_ns, y->api_timeout_ns, DURATION },
+        { "reject_qos2_publish", x->reject_qos2, y->reject_qos2, FLAG },
+        { "downgrade_qos2_subscribe", x->downgrade_qos2, y->downgrade_qos2, FLAG },
+    };
+    for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++) {
+        const uint64_t is = options[i].is;
+        if (options[i].was != is) {
+            (void)snprintf(text, sizeof(text), "%llu", (unsigned long long)is);
+            rb_diff_note(changes, RB_CHANGE_LIMITS, "Reloaded: MQTT %s = %s", options[i].name,
+                         options[i].kind == DURATION ? rb_config_show_duration((int64_t)is, text)
+                         : options[i].kind == NUMBER ? text
+                         : is != 0                   ? "true"
+                                                     : "false");
+        }
+    }
 }
 
 static const char *system_of(const struct rb_policy *policy, char *out, size_t cap)
@@ -565,7 +614,8 @@ enum rb_err rb_config_diff(const struct rb_config *running, const struct rb_conf
     error[0] = 0;
     if (!check_fields(running, wanted, error) || !check_dpdk(running, wanted, error) ||
         !check_policy(running, wanted, error) || !check_tls(running, wanted, error) ||
-        !check_websocket(running, wanted, error) || !check_jetstream(running, wanted, error) ||
+        !check_websocket(running, wanted, error) || !check_mqtt(running, wanted, error) ||
+        !check_jetstream(running, wanted, error) ||
         !rb_diff_check_operator(running, wanted, error) ||
         !rb_diff_check_links(running, wanted, error) || !check_cluster(running, wanted, error)) {
         return RB_ERR_UNSUPPORTED;
@@ -578,6 +628,7 @@ enum rb_err rb_config_diff(const struct rb_config *running, const struct rb_conf
     note_tls(&running->lists->tls, &wanted->lists->tls, ret_changes);
     rb_diff_note_ocsp(&running->lists->ocsp, &wanted->lists->ocsp, ret_changes);
     note_login(running, wanted, ret_changes);
+    note_mqtt(&running->lists->mqtt, &wanted->lists->mqtt, ret_changes);
     rb_diff_note_links(running, wanted, ret_changes);
     return RB_OK;
 }

@@ -35,7 +35,7 @@ struct rb_load_messages {
 /** Blocks of the top level that are read after all other keys. */
 struct rb_load_blocks {
     const struct rb_conf_entry *accounts, *authorization, *mappings, *no_auth_user;
-    const struct rb_conf_entry *websocket_no_auth_user, *system_account;
+    const struct rb_conf_entry *websocket_no_auth_user, *mqtt_no_auth_user, *system_account;
     const struct rb_conf_entry *leafnodes, *leaf, *gateway, *default_js_domain;
     const struct rb_conf_entry *operators, *trusted_keys, *default_sentinel, *jwt_cookie;
     const struct rb_conf_entry *resolver, *resolver_tls, *preload, *pinned_accounts;
@@ -216,7 +216,12 @@ void rb_load_tls(struct rb_load *load, const struct rb_conf_entry *entry,
                  struct rb_tls_config *ret_tls);
 /** True if the block names a certificate. */
 bool rb_config_tls_has_cert(const struct rb_tls_config *tls);
-rb_load_setter rb_load_websocket;
+
+/* config_websocket.c, config_mqtt.c */
+rb_load_setter rb_load_websocket, rb_load_mqtt;
+/** Reads the `authorization` of a listener. `timeout` reads that key into the login. */
+void rb_load_listener_login(struct rb_load *load, const struct rb_conf_entry *entry,
+                            rb_load_setter *timeout, struct rb_policy_login *login);
 
 /* config_accounts.c, config_auth.c: blocks that need the whole top level, in this order */
 /** Makes the policy's accounts from the names. False: no memory. */

@@ -70,9 +70,9 @@ static bool keep_slice(struct rb_config *config, const char *text, struct rb_sli
 
 static bool has_plain_secret(const struct rb_policy *policy)
 {
-    const struct rb_slice secrets[] = { policy->login.pass, policy->login.token,
-                                        policy->websocket_login.pass,
-                                        policy->websocket_login.token };
+    const struct rb_slice secrets[] = { policy->login.pass,           policy->login.token,
+                                        policy->websocket_login.pass, policy->websocket_login.token,
+                                        policy->mqtt_login.pass,      policy->mqtt_login.token };
     for (size_t i = 0; i < sizeof(secrets) / sizeof(secrets[0]); i++) {
         if (secrets[i].len > 0 && !rb_password_is_hash(secrets[i])) {
             return true;
@@ -107,6 +107,8 @@ static enum rb_err seal_logins(struct rb_config *config, struct rb_policy *polic
     login->timeout_ns = (int64_t)config->auth_timeout_ns;
     websocket->overrides =
         websocket->user.len > 0 || websocket->token.len > 0 || websocket->no_auth_user >= 0;
+    struct rb_policy_login *mqtt = &policy->mqtt_login;
+    mqtt->overrides = mqtt->user.len > 0 || mqtt->token.len > 0 || mqtt->no_auth_user >= 0;
     if (websocket->timeout_ns == 0) {
         websocket->timeout_ns = lists->websocket_tls.set
                                     ? lists->websocket_tls.timeout_ns + (int64_t)RB_SECOND_NS
@@ -152,6 +154,7 @@ enum rb_err rb_config_seal(struct rb_config *config, char error[RB_CONFIG_ERROR_
     }
     policy->tls_map = lists->tls.map;
     policy->websocket_tls_map = lists->websocket_tls.map;
+    policy->mqtt_tls_map = lists->mqtt.port != 0 && lists->mqtt.tls.map;
     enum rb_err err = seal_logins(config, policy, lists);
     rb_config_settle_leaf(config);
     if (err == RB_OK && (!rb_config_settle_gateway(config) || !rb_config_settle_cluster(config))) {

@@ -53,17 +53,16 @@ static void set_ws_auth_timeout(struct rb_load *load, const struct rb_conf_entry
                           &login->timeout_ns);
 }
 
-static void set_ws_authorization(struct rb_load *load, const struct rb_conf_entry *entry,
-                                 void *base)
+void rb_load_listener_login(struct rb_load *load, const struct rb_conf_entry *entry,
+                            rb_load_setter *timeout, struct rb_policy_login *login)
 {
-    static const struct rb_option options[] = {
+    const struct rb_option options[] = {
         { "user username", RB_OPTION_SLICE, offsetof(struct rb_policy_login, user) },
         { "pass password", RB_OPTION_SLICE, offsetof(struct rb_policy_login, pass) },
         { "token", RB_OPTION_SLICE, offsetof(struct rb_policy_login, token) },
-        { "timeout", CALL(set_ws_auth_timeout) },
+        { "timeout", CALL(timeout) },
         { NULL },
     };
-    struct rb_policy_login *login = &load->policy->websocket_login;
     if (!rb_load_kind(load, entry, RB_CONF_MAP)) {
         return;
     }
@@ -71,6 +70,12 @@ static void set_ws_authorization(struct rb_load *load, const struct rb_conf_entr
     if ((login->user.len > 0 || login->pass.len > 0) && login->token.len > 0) {
         rb_load_error(load, entry, "Cannot have a user/pass and token");
     }
+}
+
+static void set_ws_authorization(struct rb_load *load, const struct rb_conf_entry *entry,
+                                 void *base)
+{
+    rb_load_listener_login(load, entry, set_ws_auth_timeout, &load->policy->websocket_login);
 }
 
 static void set_ws_no_auth_user(struct rb_load *load, const struct rb_conf_entry *entry, void *base)

@@ -101,8 +101,9 @@ static bool wanted(const struct rb_report_conn *conn, const struct rb_doc_option
     if (options->user[0] != '\0' && !rb_slice_equal(conn->user, rb_slice_text(options->user))) {
         return false;
     }
-    if (options->mqtt_client[0] != '\0') {
-        return false; /* none is an MQTT client */
+    if (options->mqtt_client[0] != '\0' &&
+        !rb_slice_equal(conn->mqtt_id, rb_slice_text(options->mqtt_client))) {
+        return false;
     }
     const char *filter = subject_filter(options);
     return filter[0] == '\0' || conn->stop_wall_ns != 0 || /* as nats-server */
@@ -125,23 +126,6 @@ static void set_certs(struct rb_json_out *json, const struct rb_report_conn *con
         rb_json_out_object_end(json);
     }
     rb_json_out_array_end(json);
-}
-
-static const char *type_of(const struct rb_report_conn *conn)
-{
-    switch (conn->type) {
-    case RB_TYPE_WEBSOCKET:
-        return "websocket";
-    case RB_TYPE_MQTT:
-    case RB_TYPE_MQTT_WS:
-        return "mqtt";
-    case RB_TYPE_LEAFNODE:
-    case RB_TYPE_LEAFNODE_WS:
-    case RB_TYPE_GATEWAY:
-        return NULL;
-    default:
-        return "nats";
-    }
 }
 
 static void set_times(struct rb_json_out *json, const struct rb_report_conn *conn, uint64_t now_ns)
@@ -177,7 +161,9 @@ void rb_doc_conn(const struct rb_monitor_view *view, struct rb_json_out *json,
     if (conn->peer.family != 0) {
         (void)rb_addr_format_ip(&conn->peer, ip);
     }
-    const char *type = type_of(conn);
+    const char *type = (conn->type & (RB_TYPE_LEAF | RB_TYPE_GATEWAY)) != 0
+                           ? NULL
+                           : rb_client_type_name(conn->type);
     rb_json_out_object(json);
     rb_json_out_set_uint(json, "cid", conn->cid);
     rb_json_out_set_text(json, "kind",
@@ -219,6 +205,7 @@ void rb_doc_conn(const struct rb_monitor_view *view, struct rb_json_out *json,
         rb_json_out_key(json, "tags");
         rb_json_out_raw(json, conn->tags_json);
     }
+    rb_json_out_opt_string(json, "mqtt_client", conn->mqtt_id);
     rb_doc_proxy(json, conn);
     rb_json_out_object_end(json);
 }

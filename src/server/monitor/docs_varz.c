@@ -53,7 +53,8 @@ static void set_identity(const struct rb_monitor_view *view, struct rb_json_out 
     rb_json_out_set_text(json, "go", view->runtime);
     rb_json_out_set_text(json, "host", view->host != NULL ? view->host : host_of(config));
     rb_json_out_set_uint(json, "port", view->port);
-    rb_json_out_opt_bool(json, "auth_required", rb_policy_auth_required(config->policy, false));
+    rb_json_out_opt_bool(json, "auth_required",
+                         rb_policy_auth_required(config->policy, RB_TYPE_STANDARD));
     rb_json_out_opt_bool(json, "tls_required", tls->set && !config->allow_non_tls);
     rb_json_out_opt_bool(json, "tls_verify", tls->set && tls->verify);
     rb_json_out_opt_bool(json, "tls_ocsp_peer_verify",
@@ -106,6 +107,38 @@ static void set_texts(struct rb_json_out *json, const char *key, const char *con
     rb_json_out_array_end(json);
 }
 
+static void set_no_auth_user(struct rb_json_out *json, const struct rb_policy *policy,
+                             const struct rb_policy_login *login)
+{
+    if (login->no_auth_user >= 0) {
+        const struct rb_policy_user *user = &policy->users[login->no_auth_user];
+        rb_json_out_opt_string(json, "no_auth_user", user->name.len > 0 ? user->name : user->nkey);
+    }
+}
+
+static void set_mqtt(const struct rb_monitor_view *view, struct rb_json_out *json)
+{
+    const struct rb_config_mqtt *mqtt = &view->config->lists->mqtt;
+    const struct rb_policy *policy = view->config->policy;
+    rb_json_out_set_object(json, "mqtt");
+    if (mqtt->port != 0) {
+        rb_json_out_set_text(json, "host", mqtt->host);
+        rb_json_out_opt_uint(json, "port", view->mqtt_port);
+        set_no_auth_user(json, policy, &policy->mqtt_login);
+        rb_json_out_opt_float(json, "auth_timeout",
+                              (double)policy->mqtt_login.timeout_ns / NS_PER_S);
+        rb_json_out_opt_bool(json, "tls_map", policy->mqtt_tls_map);
+        rb_json_out_opt_float(json, "tls_timeout", (double)mqtt->tls.timeout_ns / NS_PER_S);
+        set_texts(json, "tls_pinned_certs", mqtt->tls.pinned, mqtt->tls.pinned_count);
+        rb_json_out_opt_string(json, "js_domain", mqtt->options.js_domain);
+        rb_json_out_opt_uint(json, "ack_wait", mqtt->options.ack_wait_ns);
+        rb_json_out_opt_uint(json, "max_ack_pending", mqtt->options.max_ack_pending);
+        rb_json_out_opt_bool(json, "tls_ocsp_peer_verify", mqtt->tls.ocsp_peer.verify);
+        set_seconds_time(json, "tls_cert_not_after", view->mqtt_tls_not_after_s);
+    }
+    rb_json_out_object_end(json);
+}
+
 static void set_websocket(const struct rb_monitor_view *view, struct rb_json_out *json)
 {
     const struct rb_config *config = view->config;
@@ -118,11 +151,7 @@ static void set_websocket(const struct rb_monitor_view *view, struct rb_json_out
                              config->ws_host[0] == '\0' ? "0.0.0.0" : config->ws_host);
         rb_json_out_opt_uint(json, "port", view->ws_port);
         rb_json_out_opt_text(json, "advertise", config->ws_advertise);
-        if (login->overrides && login->no_auth_user >= 0) {
-            const struct rb_policy_user *user = &policy->users[login->no_auth_user];
-            rb_json_out_opt_string(json, "no_auth_user",
-                                   user->name.len > 0 ? user->name : user->nkey);
-        }
+        set_no_auth_user(json, policy, login);
         rb_json_out_opt_text(json, "jwt_cookie", lists->ws_jwt_cookie);
         rb_json_out_opt_uint(json, "handshake_timeout", config->ws_handshake_timeout_ns);
         if (login->overrides) {
@@ -432,7 +461,7 @@ bool rb_doc_varz(const struct rb_monitor_view *view, struct rb_json_out *json)
     set_cluster(view, json);
     set_gateway(view, json);
     set_leaf(view, json);
-    rb_doc_empty(json, "mqtt");
+    set_mqtt(view, json);
     set_websocket(view, json);
     rb_doc_js_varz(&view->jetstream, &view->config->jetstream, json);
     set_process(view, json);

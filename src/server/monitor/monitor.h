@@ -103,8 +103,8 @@ struct rb_monitor_view {
     const char *runtime;         /* "go" of /varz and INFO */
     const char *host;            /* host for clients; NULL: the configured one */
     uint64_t now_wall_ns, start_wall_ns, config_load_wall_ns;
-    uint16_t port;    /* bound or advertised */
-    uint16_t ws_port; /* bound; 0: none */
+    uint16_t port;               /* bound or advertised */
+    uint16_t ws_port, mqtt_port; /* bound; 0: none */
     /* The cluster */
     char cluster_name[RB_MEMBER_TEXT_MAX]; /* empty: there is none */
     uint16_t cluster_port;                 /* bound */
@@ -118,7 +118,7 @@ struct rb_monitor_view {
     int64_t leaf_tls_not_after_s, gateway_tls_not_after_s;
     const struct rb_monitor_remote *remotes; /* one for each of the configuration's */
     bool accepting; /* the client listener accepts connections (false: starting, lame duck) */
-    int64_t tls_not_after_s, ws_tls_not_after_s; /* 0: no certificate */
+    int64_t tls_not_after_s, ws_tls_not_after_s, mqtt_tls_not_after_s; /* 0: no certificate */
     /* The process */
     double cpu_percent;
     uint64_t rss_bytes;

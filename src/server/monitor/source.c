@@ -297,6 +297,7 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
         .tls_not_after_s = not_after(source->settings->tls),
         .ws_tls_not_after_s = not_after(source->settings->ws_tls),
         .ocsp_cache = rb_ocsp_cache_stats(rb_node_ocsp(node)),
+        .mqtt_tls_not_after_s = not_after(source->settings->mqtt_tls),
         .core_count = (uint32_t)sysconf(_SC_NPROCESSORS_ONLN),
         .shards = source->shards,
         .shard_count = source->shard_count,
@@ -305,6 +306,7 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
         view->port = (uint16_t)atomic_load(&rb_node_shared(node)->port);
     }
     view->ws_port = (uint16_t)atomic_load(&rb_node_shared(node)->ws_port);
+    view->mqtt_port = rb_node_mqtt_addr(node)->port;
     if (source->config->policy->trust != NULL) {
         view->resolved = source->resolved = rb_node_accounts_hold(node);
     }

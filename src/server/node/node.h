@@ -145,6 +145,8 @@ RB_MUST_CHECK enum rb_err rb_node_connect(struct rb_node *node, struct rb_pipe *
 
 /** The address that the WebSocket listener is bound to; port 0: none. */
 const struct rb_addr *rb_node_ws_addr(const struct rb_node *node);
+/** The same for MQTT. */
+const struct rb_addr *rb_node_mqtt_addr(const struct rb_node *node);
 /** The address that the listener for routes is bound to; port 0: there is no cluster. */
 const struct rb_addr *rb_node_route_addr(const struct rb_node *node);
 /** The same for leaf nodes, and for gateways. */

@@ -57,6 +57,7 @@ enum rb_err rb_node_ocsp_prepare(struct rb_node *node, const struct rb_config *c
     } uses[] = {
         { RB_OCSP_CLIENT, &lists->tls, settings->tls },
         { RB_OCSP_CLIENT, &lists->websocket_tls, settings->ws_tls },
+        { RB_OCSP_CLIENT, &lists->mqtt.tls, settings->mqtt_tls },
         { RB_OCSP_ROUTER, &lists->cluster_tls, settings->route_accept },
         { RB_OCSP_ROUTER, &lists->cluster_tls, settings->route_dial },
         { RB_OCSP_GATEWAY, gateway_block, gateway->accept },

@@ -20,6 +20,11 @@ const struct rb_addr *rb_node_ws_addr(const struct rb_node *node)
     return &node->ws_bound;
 }
 
+const struct rb_addr *rb_node_mqtt_addr(const struct rb_node *node)
+{
+    return &node->mqtt_bound;
+}
+
 const struct rb_addr *rb_node_route_addr(const struct rb_node *node)
 {
     return &node->route_bound;

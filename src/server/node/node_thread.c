@@ -275,6 +275,10 @@ static void listen_first(struct node_shard *s)
     if (config->ws_set && config->ws_port != 0) {
         err = listen_at(s, config->ws_host, config->ws_port, RB_TYPE_WEBSOCKET, &node->ws_bound);
     }
+    const struct rb_config_mqtt *mqtt = &config->lists->mqtt;
+    if (err == RB_OK && mqtt->port != 0) {
+        err = listen_at(s, mqtt->host, mqtt->port, RB_TYPE_MQTT, &node->mqtt_bound);
+    }
     if (err == RB_OK && config->unix_socket[0] != '\0') {
         err = listen_unix(s, config->unix_socket);
     }

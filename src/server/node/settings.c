@@ -97,12 +97,11 @@ static void set_websocket(struct rb_core_settings *settings, const struct rb_con
     options->ws_origin_count = origins == NULL ? 0 : lists->ws_origin_count;
 }
 
-static bool asks_for_login(const struct rb_policy *policy, bool websocket)
+static bool asks_for_login(const struct rb_policy *policy, uint32_t type)
 {
-    const struct rb_policy_login *login =
-        websocket && policy->websocket_login.overrides ? &policy->websocket_login : &policy->login;
-    return rb_policy_auth_required(policy, websocket) &&
-           (websocket || login->no_auth_user < 0 || login->invented);
+    const struct rb_policy_login *login = rb_policy_login_of(policy, type);
+    return rb_policy_auth_required(policy, type) &&
+           (type == RB_TYPE_WEBSOCKET || login->no_auth_user < 0 || login->invented);
 }
 
 /* Returns the address for clients: the advertised one, "host" or "host:port", else that of the
@@ -138,7 +137,7 @@ static void set_info(struct rb_core_settings *settings, const struct rb_config *
         .port = (uint16_t)port,
         .ringbus_version = RB_S(RB_VERSION),
         .headers = options->headers,
-        .auth_required = asks_for_login(settings->policy, false),
+        .auth_required = asks_for_login(settings->policy, RB_TYPE_STANDARD),
         .tls_required = tls->set && !config->allow_non_tls,
         .tls_available = tls->set && config->allow_non_tls,
         .tls_verify = tls->set && tls->verify,
@@ -150,7 +149,7 @@ static void set_info(struct rb_core_settings *settings, const struct rb_config *
     };
     options->ws_info = options->info;
     options->ws_info.port = 0;
-    options->ws_info.auth_required = asks_for_login(settings->policy, true);
+    options->ws_info.auth_required = asks_for_login(settings->policy, RB_TYPE_WEBSOCKET);
     options->ws_info.tls_required = ws_tls->set;
     options->ws_info.tls_available =
         ws_tls->set; /* tls_verify is the client listener's, as in nats-server */
@@ -210,6 +209,7 @@ static enum rb_err set_cluster(struct rb_core_settings *settings, const struct r
     uint32_t port;
     const struct rb_addr *only = config->lists->dpdk == NULL ? NULL : &config->lists->dpdk->address;
     settings->cluster = options;
+    settings->route_count = options->route_count;
     settings->route_accept = tls.accept;
     settings->route_dial = tls.dial;
     settings->route_host = rb_advertise_split(
@@ -273,6 +273,12 @@ enum rb_err rb_settings_make(const struct rb_config *config, const struct rb_nod
     err = make_tls(&config->lists->tls, &settings->tls, error);
     if (err == RB_OK) {
         err = make_tls(&config->lists->websocket_tls, &settings->ws_tls, error);
+    }
+    const struct rb_config_mqtt *mqtt = &config->lists->mqtt;
+    if (err == RB_OK && mqtt->port != 0) {
+        settings->mqtt = &mqtt->options;
+        settings->mqtt_tls_timeout_ns = (uint64_t)mqtt->tls.timeout_ns;
+        err = make_tls(&mqtt->tls, &settings->mqtt_tls, error);
     }
     if (err == RB_OK) {
         err = set_cluster(settings, config, shared->log, error);

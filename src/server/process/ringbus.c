@@ -61,7 +61,7 @@ struct rb_server {
     bool started, given_up;
     _Atomic bool cancel;
     char error[RB_CONFIG_ERROR_MAX];
-    char url[URL_MAX], ws_url[URL_MAX], monitor_url[URL_MAX];
+    char url[URL_MAX], ws_url[URL_MAX], mqtt_url[URL_MAX], monitor_url[URL_MAX];
     char temporary[RB_CONFIG_TEXT_MAX]; /* a store made for this server; empty: none */
 };
 
@@ -187,6 +187,10 @@ static void make_urls(struct rb_server *server, const struct rb_config *config)
     make_url(server->url, tls ? "tls" : "nats", *rb_node_addr(server->node));
     if (ws->port != 0) {
         make_url(server->ws_url, config->lists->websocket_tls.set ? "wss" : "ws", *ws);
+    }
+    const struct rb_addr *mqtt = rb_node_mqtt_addr(server->node);
+    if (mqtt->port != 0) {
+        make_url(server->mqtt_url, config->lists->mqtt.tls.set ? "mqtts" : "mqtt", *mqtt);
     }
     struct rb_addr monitor = { .family = 4, .port = rb_running_monitor_port(server->running) };
     if (monitor.port != 0) {
@@ -426,6 +430,11 @@ uint16_t rb_server_cluster_port(const struct rb_server *server)
 {
     const struct rb_members *members = rb_node_shared(server->node)->members;
     return members == NULL ? 0 : rb_members_port(members);
+}
+
+const char *rb_server_mqtt_url(const struct rb_server *server)
+{
+    return server->mqtt_url[0] == '\0' ? NULL : server->mqtt_url;
 }
 
 const char *rb_server_websocket_url(const struct rb_server *server)

@@ -281,6 +281,11 @@ static void log_listeners(struct rb_running *running, const struct rb_config *co
             rb_log_wrn(log, "Websocket not configured with TLS. DO NOT USE IN PRODUCTION!");
         }
     }
+    const struct rb_addr *mqtt = rb_node_mqtt_addr(running->node);
+    if (mqtt->port != 0) {
+        rb_log_inf(log, "Listening for MQTT clients on %s://%s",
+                   config->lists->mqtt.tls.set ? "tls" : "mqtt", rb_addr_format(mqtt, addr));
+    }
     if (config->unix_socket[0] != '\0') {
         rb_log_inf(log, "Listening for client connections on unix:%s", config->unix_socket);
     }

@@ -22,7 +22,7 @@ struct rb_report_conn {
     uint64_t rtt_ns, pending_bytes, stalls;
     uint64_t in_msgs, in_bytes, out_msgs, out_bytes;
     uint32_t sub_count, account; /* account id */
-    struct rb_slice name, lang, version, account_name;
+    struct rb_slice name, lang, version, mqtt_id, account_name;
     struct rb_slice user; /* authorized_user: user, public nkey, or "[REDACTED]" for a token */
     const char *tls_version, *tls_cipher; /* static; NULL: no TLS */
     bool tls_first;
@@ -41,7 +41,7 @@ struct rb_report_conn {
     {                                                                                              \
         &(conn)->name, &(conn)->lang, &(conn)->version, &(conn)->account_name, &(conn)->user,      \
             &(conn)->proxy_key, &(conn)->name_tag, &(conn)->issuer_key, &(conn)->tags_json,        \
-            &(conn)->jwt                                                                           \
+            &(conn)->jwt, &(conn)->mqtt_id                                                         \
     }
 
 /** Slices, and the subscriptions, lie behind the struct. */

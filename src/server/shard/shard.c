@@ -20,7 +20,8 @@
  *    them. While a ring is nearly full it waits: its answers need rings, too.
  * 6. Shards that stop close JetStream first, while the connections of all of them live: publishes
  *    that wait for the disk are still acknowledged, to clients of other shards, too. Connections
- *    end a turn after the last part was closed, when its mail has been taken.
+ *    end a turn after the last part was closed, when its mail has been taken. Only MQTT clients end
+ *    before JetStream, in which their sessions and wills are stored.
  */
 #include "server/shard/shard_inside.h"
 
@@ -38,6 +39,7 @@
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
 #include "core/deliver/trace.h"
+#include "mqtt/mqtt.h"
 #include "ringbus/check.h"
 #include "server/jetstream/jetstream.h"
 #include "server/shard/closed.h"
@@ -47,6 +49,7 @@
 /* Between turns that only chores need: other threads get the core, and events end the pause. */
 #define CHORE_PAUSE_NS 30000
 #define CLOSE_POLL_NS 5000000
+#define MQTT_CLOSE_NS (3 * UINT64_C(1000000000))
 /* For the end of JetStream, and anew after each checkpoint of a stream that it waits for. */
 #define CLOSE_NS (10 * UINT64_C(1000000000))
 
@@ -236,6 +239,20 @@ static bool end_jetstream(struct rb_shard *shard)
     return shard->gave_up;
 }
 
+/* Invariant 6. True when the sessions of all shards are saved, or were given up. */
+static bool end_mqtt(struct rb_shard *shard)
+{
+    _Atomic uint32_t *left = &shard->options.shared->mqtts;
+    if (shard->mqtt == NULL) {
+        return true;
+    }
+    if (rb_mqtt_stop(shard->mqtt) && !shard->mqtt_stopped) {
+        shard->mqtt_stopped = true;
+        atomic_fetch_sub(left, 1);
+    }
+    return atomic_load(left) == 0 || shard->core.now_ns >= shard->mqtt_by_ns;
+}
+
 static void see_stopping(struct rb_shard *shard)
 {
     struct rb_node_shared *shared = shard->options.shared;
@@ -247,6 +264,10 @@ static void see_stopping(struct rb_shard *shard)
         rb_shard_unlisten(shard);
         shard->stopping = true;
         shard->close_by_ns = now_ns + CLOSE_NS;
+        shard->mqtt_by_ns = now_ns + MQTT_CLOSE_NS;
+    }
+    if (!end_mqtt(shard)) {
+        return;
     }
     if (!shard->all_closed) {
         bool late =
@@ -518,10 +539,14 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
     if (err == RB_OK) {
         err = need_leafs(shard);
     }
+    if (err == RB_OK && core->settings->mqtt != NULL) {
+        err = rb_mqtt_create(core, &shard->mqtt);
+    }
     if (err == RB_OK) {
         err = shard->system->start(shard->events);
     }
     if (err != RB_OK) {
+        rb_mqtt_destroy(shard->mqtt);
         rb_leafs_destroy(shard->leafs);
         rb_gateways_destroy(shard->gateways);
         rb_cluster_destroy(shard->cluster);
@@ -532,6 +557,7 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
         return err;
     }
     atomic_store(&options->shared->stats[shard->index], &core->stats);
+    atomic_fetch_add(&options->shared->mqtts, shard->mqtt != NULL);
     /* The server's own subscriptions are known before a client connects. */
     rb_shard_publish_mail(shard);
     *ret_shard = shard;
@@ -553,6 +579,7 @@ void rb_shard_destroy(struct rb_shard *shard)
     (void)take_jobs(shard);
     rb_closed_deinit(&shard->closed);
     atomic_store(&shard->options.shared->stats[shard->index], NULL);
+    rb_mqtt_destroy(shard->mqtt);
     rb_gateways_destroy(shard->gateways);
     rb_leafs_destroy(shard->leafs);
     rb_cluster_destroy(shard->cluster);
@@ -582,7 +609,7 @@ enum rb_err rb_shard_listen(struct rb_shard *shard, const struct rb_addr *addr,
     if (unix_path == NULL) {
         if (type == RB_TYPE_ROUTE) {
             rb_members_set_listener(shared->members, ret_addr);
-        } else {
+        } else if (type != RB_TYPE_MQTT) {
             atomic_store(type == RB_TYPE_WEBSOCKET  ? &shared->ws_port
                          : type == RB_TYPE_LEAFNODE ? &shared->leaf_port
                          : type == RB_TYPE_GATEWAY  ? &shared->gateway_port
@@ -610,6 +637,9 @@ static void applied(void *ctx, enum rb_err err)
         rb_leafs_changed(shard->leafs);
     } else if (!shard->stopping && need_leafs(shard) != RB_OK) {
         err = RB_ERR_MEMORY;
+    }
+    if (shard->mqtt != NULL) {
+        rb_mqtt_changed(shard->mqtt);
     }
     if (shard->jetstream != NULL) {
         rb_jetstream_part_changed(shard->jetstream);

@@ -70,6 +70,7 @@ struct rb_node_shared {
     _Atomic uint64_t event_seq; /* number of events and answers of the system account */
     _Atomic(const struct rb_core_stats *) stats[RB_SHARDS_MAX];
     struct rb_jetstream *jetstream;    /* NULL: it is off */
+    _Atomic uint32_t mqtts;            /* shards whose MQTT sessions are not saved yet at a stop */
     _Atomic uint32_t jetstreams;       /* shards whose JetStream is not closed yet */
     _Atomic uint64_t jetstreams_by_ns; /* until then a part that still closes is waited for */
     /** NULL (simulator): requests that need the whole node are refused. */

@@ -37,6 +37,9 @@ struct rb_shard {
     struct rb_cluster *cluster;   /* NULL: there is none */
     struct rb_gateways *gateways; /* the same */
     struct rb_leafs *leafs;       /* NULL: no configuration had leaf nodes */
+    struct rb_mqtt *mqtt;         /* NULL: there is no such listener */
+    uint64_t mqtt_by_ns;          /* deadline for its sessions, once the shard stops */
+    bool mqtt_stopped;
     _Atomic bool tasks_wait;
     /** Of the last MSG record to and from each shard; both ends begin with zeroes. */
     struct rb_shard_sender told[RB_SHARDS_MAX], heard[RB_SHARDS_MAX];

@@ -205,8 +205,8 @@ static void set_client(struct rb_json_out *json, const struct rb_conn *conn,
         rb_json_out_set_text(json, "kind", "Leafnode");
     } else {
         rb_json_out_set_text(json, "kind", "Client");
-        rb_json_out_set_text(json, "client_type",
-                             conn->type == RB_TYPE_WEBSOCKET ? "websocket" : "nats");
+        rb_json_out_set_text(json, "client_type", rb_client_type_name(conn->type));
+        rb_json_out_opt_string(json, "client_id", rb_conn_mqtt_id(conn));
     }
     rb_json_out_object_end(json);
 }

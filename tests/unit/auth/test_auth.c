@@ -29,7 +29,7 @@ static void nothing_required_accepts_anything(void **state)
     assert_int_equal(verdict.identity, RB_IDENTITY_NONE);
     assert_int_equal(verdict.account.len, 0);
     assert_null(verdict.permissions);
-    assert_false(rb_policy_auth_required(f->policy, false));
+    assert_false(rb_policy_auth_required(f->policy, RB_TYPE_STANDARD));
     assert_false(rb_policy_nonce_required(f->policy));
 }
 
@@ -42,14 +42,14 @@ static void login_by_token_or_user(void **state)
                                           .pass = RB_S("p"),
                                           .no_auth_user = -1 };
     f->policy->login = none;
-    assert_false(rb_policy_auth_required(f->policy, false));
+    assert_false(rb_policy_auth_required(f->policy, RB_TYPE_STANDARD));
     ACCEPTS(f, .user = RB_S("x"));
     f->policy->login = token;
-    assert_true(rb_policy_auth_required(f->policy, false));
+    assert_true(rb_policy_auth_required(f->policy, RB_TYPE_STANDARD));
     ACCEPTS(f, .token = RB_S("t"));
     REFUSES(f, .token = RB_S(""));
     f->policy->login = user;
-    assert_true(rb_policy_auth_required(f->policy, false));
+    assert_true(rb_policy_auth_required(f->policy, RB_TYPE_STANDARD));
     ACCEPTS(f, .user = RB_S("u"), .pass = RB_S("p"));
     REFUSES(f, .user = RB_S("u"), .pass = RB_S("u"));
     REFUSES(f, .user = RB_S("p"), .pass = RB_S("p"));
@@ -67,7 +67,7 @@ static void token_and_single_user(void **state)
     REFUSES(f, .token = RB_S("tok2"));
     REFUSES(f, .user = RB_S("tok"), .pass = RB_S("tok"));
     REFUSES(f, .name = RB_S("nothing"));
-    assert_true(rb_policy_auth_required(f->policy, false));
+    assert_true(rb_policy_auth_required(f->policy, RB_TYPE_STANDARD));
     f->policy->login =
         (struct rb_policy_login){ .user = RB_S("u"), .pass = RB_S("p"), .no_auth_user = -1 };
     verdict = JUDGE(f, .user = RB_S("u"), .pass = RB_S("p"));
@@ -184,7 +184,7 @@ static void no_auth_user_named(void **state)
     assert_ptr_equal(JUDGE(f, .jwt = RB_S("x"), .sig = RB_S("y")).user, anonymous);
     assert_ptr_equal(JUDGE(f, .nkey = RB_S("Ux")).user,
                      anonymous); /* no nkeys here: not looked at */
-    assert_ptr_equal(rb_auth_anonymous(f->policy, false, RB_TYPE_STANDARD), anonymous);
+    assert_ptr_equal(rb_auth_anonymous(f->policy, RB_TYPE_STANDARD), anonymous);
     REFUSES(f, .user = RB_S("anon"));
     REFUSES(f, .pass = RB_S("secret"));
     REFUSES(f, .token = RB_S("x"));
@@ -192,11 +192,11 @@ static void no_auth_user_named(void **state)
     ACCEPTS(f, .user = RB_S("anon"), .pass = RB_S("secret"));
     anonymous->types = RB_TYPE_WEBSOCKET;
     REFUSES(f, .name = RB_S("x"));
-    assert_null(rb_auth_anonymous(f->policy, false, RB_TYPE_STANDARD));
+    assert_null(rb_auth_anonymous(f->policy, RB_TYPE_STANDARD));
     anonymous->types = RB_TYPE_ALL;
     anonymous->pass = RB_S(HORSE);
     REFUSES(f, .name = RB_S("x"));
-    assert_null(rb_auth_anonymous(f->policy, false, RB_TYPE_STANDARD));
+    assert_null(rb_auth_anonymous(f->policy, RB_TYPE_STANDARD));
 }
 
 static void no_auth_user_by_nkey(void **state)
@@ -216,14 +216,14 @@ static void a_websocket_block_of_its_own(void **state)
     f->policy->websocket_login.overrides = true;
     f->policy->websocket_login.token = RB_S("web");
     ACCEPTS(f, .name = RB_S("x"));
-    REFUSES(f, .websocket = true, .type = RB_TYPE_WEBSOCKET);
-    ACCEPTS(f, .websocket = true, .type = RB_TYPE_WEBSOCKET, .token = RB_S("web"));
-    assert_true(rb_policy_auth_required(f->policy, true));
-    assert_false(rb_policy_auth_required(f->policy, false));
+    REFUSES(f, .type = RB_TYPE_WEBSOCKET);
+    ACCEPTS(f, .type = RB_TYPE_WEBSOCKET, .token = RB_S("web"));
+    assert_true(rb_policy_auth_required(f->policy, RB_TYPE_WEBSOCKET));
+    assert_false(rb_policy_auth_required(f->policy, RB_TYPE_STANDARD));
     f->policy->websocket_login.overrides = false;
     f->policy->login.token = RB_S("all");
-    REFUSES(f, .websocket = true, .type = RB_TYPE_WEBSOCKET, .token = RB_S("web"));
-    ACCEPTS(f, .websocket = true, .type = RB_TYPE_WEBSOCKET, .token = RB_S("all"));
+    REFUSES(f, .type = RB_TYPE_WEBSOCKET, .token = RB_S("web"));
+    ACCEPTS(f, .type = RB_TYPE_WEBSOCKET, .token = RB_S("all"));
 }
 
 static void certificates(void **state)

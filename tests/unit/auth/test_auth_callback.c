@@ -95,8 +95,9 @@ static void the_callback_grants(void **state)
     assert_string_equal(program.seen_type, "STANDARD");
     assert_string_equal(program.seen_email, "a@b.c");
     assert_true(program.seen_signed);
-    assert_true(rb_policy_nonce_required(f->policy) && rb_policy_auth_required(f->policy, false));
-    assert_null(rb_auth_anonymous(f->policy, false, RB_TYPE_STANDARD));
+    assert_true(rb_policy_nonce_required(f->policy) &&
+                rb_policy_auth_required(f->policy, RB_TYPE_STANDARD));
+    assert_null(rb_auth_anonymous(f->policy, RB_TYPE_STANDARD));
 }
 
 static void act_refuse(struct program *program, struct rb_auth_ticket *ticket)

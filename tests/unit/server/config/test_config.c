@@ -230,7 +230,6 @@ static void known_options_are_refused_by_name(void **state)
     static const char *const names[] = {
         "feature_flags",
         "prof_port",
-        "mqtt",
     };
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         char text[128], wanted[160];
@@ -255,7 +254,6 @@ static void empty_values_of_refused_options_are_fine(void **state)
                "trusted_keys: []\ndefault_sentinel: \"\"\nconnect_error_reports: 0\n"
                "websocket {port: 0, tls {cert_file: \"\"}}\nfeature_flags {}\n"
                "jetstream {enabled: false, key: \"\", tpm {}}");
-    expect_error("mqtt {port: 1}", "t.conf:1:0: option \"mqtt\" is not supported by ringbus");
     expect_error("websocket {port: 1, tls {cert_file: \"\"}}",
                  "t.conf:1:20: missing 'cert_file' in TLS configuration");
 }

@@ -1,0 +1,173 @@
+/* js.h - the streams in which an account's MQTT state lies, as one shard reaches them: by messages,
+ * like any client of JetStream. So they may be on another shard, server or domain. */
+#pragma once
+
+#include <jansson.h>
+
+#include "core/account/account.h"
+#include "mqtt/options.h"
+#include "mqtt/wire/message.h"
+
+#define RB_MQTT_INBOX "$MQTT.JSA."
+#define RB_MQTT_INBOX_LEN (sizeof(RB_MQTT_INBOX) - 1 + 16)
+
+/** Names, subjects and contents are those of nats-server. */
+enum rb_mqtt_stream {
+    RB_MQTT_SESSIONS,
+    RB_MQTT_MESSAGES, /* of QoS 1 and 2, until each subscription's consumer is done with them */
+    RB_MQTT_HELD,     /* of QoS 2, until their publisher's PUBREL */
+    RB_MQTT_RETAINED,
+    RB_MQTT_PUBRELS, /* only nats-server writes it */
+    RB_MQTT_STREAM_COUNT
+};
+#define RB_MQTT_MESSAGES_PREFIX "$MQTT.msgs."
+/** The header line of an empty message that removes a record, and then itself. */
+#define RB_MQTT_TOMBSTONE "Nats-TTL: 1\r\n"
+
+/** JetStream's error codes, as far as they make a difference. */
+enum {
+    RB_MQTT_E_NO_PEERS = 10005,
+    RB_MQTT_E_UNAVAILABLE = 10008,
+    RB_MQTT_E_NOT_LEADER = 10009,
+    RB_MQTT_E_CONSUMER_IN_USE = 10013,
+    RB_MQTT_E_NO_CONSUMER = 10014,
+    RB_MQTT_E_STREAM_IN_USE = 10058,
+    RB_MQTT_E_NO_STREAM = 10059,
+    RB_MQTT_E_WRONG_SEQUENCE = 10071,
+    RB_MQTT_E_CONSUMER_EXISTS = 10148,
+    RB_MQTT_E_BUSY = 10167,
+};
+
+/** In the core's wheel, as RB_TIMER_MQTT. */
+struct rb_mqtt_timer {
+    struct rb_timer timer;
+    void (*fire)(struct rb_mqtt_timer *timer);
+};
+
+enum rb_mqtt_result {
+    RB_MQTT_DONE,
+    RB_MQTT_RETRY,   /* no answer came, or an error that passes; it may have taken effect */
+    RB_MQTT_REFUSED, /* by a limit, for example */
+};
+
+/** Requests that their owner awaits together. It must outlive them. */
+struct rb_mqtt_wait {
+    uint32_t count;
+    enum rb_mqtt_result result; /* the worst one; the owner resets it */
+    /** Called when `count` has become 0, which may be inside the call that made the request. */
+    void (*done)(struct rb_mqtt_wait *wait);
+};
+
+/** Borrowed for the call. */
+struct rb_mqtt_answer {
+    enum rb_mqtt_result result;
+    uint32_t error;   /* JetStream's code; 0: none */
+    uint64_t seq;     /* of a stored message */
+    bool more;        /* a get has left messages out */
+    bool by_leaf;     /* it came over a leaf node connection */
+    json_t *document; /* of a request to the API; NULL: there is none */
+};
+
+/** What becomes of a request's answer. Both functions may be NULL, and may make requests. */
+struct rb_mqtt_call {
+    struct rb_mqtt_wait *wait;
+    void *item;
+    /** Returns the result that counts. */
+    enum rb_mqtt_result (*answered)(void *item, const struct rb_mqtt_answer *answer);
+    /** Takes each message of a get. Its subject lacks the stream's prefix. */
+    void (*found)(void *item, uint64_t seq, const struct rb_mqtt_message *message);
+    const struct rb_conn *publisher; /* whom a slow disk is to hold back; NULL: nobody */
+};
+
+struct rb_mqtt_js {
+    struct rb_core *core;
+    struct rb_account *account; /* held */
+    /** The answers' subjects begin with it. It differs for each shard and start. */
+    char inbox[RB_MQTT_INBOX_LEN + 1];
+    struct rb_internal_sub answers;
+    struct rb_map requests;
+    uint64_t request_count;
+    struct rb_slice domain; /* in the subjects of records; allocated */
+    bool remote;            /* the API's subjects have it, too */
+    char why[256];          /* of the last failure */
+
+    /* Of streams.c */
+    bool ready;   /* the streams were found, and nothing has put that in doubt */
+    bool by_leaf; /* their answers come over a leaf node connection */
+    bool few_replicas, warned;
+    struct rb_mqtt_wait checking;
+    struct rb_mqtt_check {
+        struct rb_mqtt_js *js;
+        enum rb_mqtt_stream stream;
+    } checks[RB_MQTT_STREAM_COUNT];
+};
+
+static inline const struct rb_mqtt_options *rb_mqtt_options(const struct rb_core *core)
+{
+    return core->settings->mqtt;
+}
+
+static inline void rb_mqtt_timer_init(struct rb_mqtt_timer *timer,
+                                      void (*fire)(struct rb_mqtt_timer *timer))
+{
+    rb_timer_init(&timer->timer, RB_TIMER_MQTT);
+    timer->fire = fire;
+}
+
+/** Keeps `wait` from ending while further requests are made. */
+static inline void rb_mqtt_wait_hold(struct rb_mqtt_wait *wait)
+{
+    wait->count++;
+}
+
+static inline void rb_mqtt_wait_release(struct rb_mqtt_wait *wait, enum rb_mqtt_result result)
+{
+    wait->result = result > wait->result ? result : wait->result;
+    if (--wait->count == 0) {
+        wait->done(wait);
+    }
+}
+
+/* request.c. Each request gets one answer, after js_api_timeout at the latest. */
+
+/** `js` is zeroed. RB_ERR_MEMORY: nothing is left to undo. */
+RB_MUST_CHECK enum rb_err rb_mqtt_js_init(struct rb_mqtt_js *js, struct rb_account *account);
+/** Drops the requests without an answer. */
+void rb_mqtt_js_deinit(struct rb_mqtt_js *js);
+/** Stores a message under the stream's prefix and `key`. */
+void rb_mqtt_js_store(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice key,
+                      const struct rb_mqtt_message *message, const struct rb_mqtt_call *call);
+/** Reads the first messages from `seq` on that match `filter`: one, and more within `bytes_max`. */
+void rb_mqtt_js_get(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
+                    uint64_t seq, uint32_t bytes_max, const struct rb_mqtt_call *call);
+/** Removes the messages that match `filter`. */
+void rb_mqtt_js_purge(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
+                      const struct rb_mqtt_call *call);
+/** Sends `body`, and frees it, to "$JS.API.<verb>.<stream>[.<consumer>]". */
+void rb_mqtt_js_ask(struct rb_mqtt_js *js, const char *verb, enum rb_mqtt_stream stream,
+                    const char *consumer, struct rb_out *body, const struct rb_mqtt_call *call);
+/** Sends a request whose answer says nothing but that it is done. */
+void rb_mqtt_js_tell(struct rb_mqtt_js *js, struct rb_slice subject, struct rb_slice body,
+                     uint64_t timeout_ns, const struct rb_mqtt_call *call);
+/** Adds the subject of `key` in a stream as a JSON string. */
+void rb_mqtt_js_put_subject(const struct rb_mqtt_js *js, struct rb_out *out,
+                            enum rb_mqtt_stream stream, struct rb_slice key);
+const char *rb_mqtt_stream_name(enum rb_mqtt_stream stream);
+
+/* streams.c */
+
+/** Makes or updates the streams; `checking` ends then. Harmless while that is under way. */
+void rb_mqtt_js_check(struct rb_mqtt_js *js);
+
+/* JSON that anybody may have written: what is missing, or of another type, is empty or 0. */
+
+static inline struct rb_slice rb_mqtt_json_text(const json_t *value)
+{
+    return rb_slice_of(json_string_value(value), json_string_length(value));
+}
+
+static inline uint64_t rb_mqtt_json_number(const json_t *value)
+{
+    const json_int_t number = json_integer_value(value);
+    return number < 0 ? 0 : (uint64_t)number;
+}

@@ -1,0 +1,294 @@
+/* consumer.c - the push consumers on the stream of QoS 1 and 2 messages.
+ *
+ *   own:     CREATE -> READY          DELETE -> GONE
+ *   shared:  JOIN -> CREATE -> READY  QUIT -> COUNT -> DELETE -> RECOUNT -> RECREATE -> GONE
+ *
+ * 1. Each connection gives a session's own consumers another deliver subject. JetStream then sends
+ *    what is not acknowledged first and in order, and nothing more to the connection before.
+ * 2. The members of a shared subscription are a queue group at one consumer. Each has a note in the
+ *    stream of the sessions, and the last one to quit deletes the consumer.
+ */
+#include "mqtt/session/session.h"
+
+#include <stdio.h>
+
+#include "mqtt/wire/topic.h"
+
+#define DELIVER_PREFIX "$MQTT.sub."
+#define SHARED_QUEUE "mqtt"
+#define PUBREL_PREFIX RB_S("$MQTT_PUBREL_")
+#define TEXT_MAX (RB_MQTT_CONSUMER_NAME_MAX + RB_NUID_LEN + 16)
+#define REQUESTS_MAX 16 /* of one step */
+
+static void name_shared(const struct rb_mqtt_sub *sub, char out[RB_MQTT_CONSUMER_NAME_MAX])
+{
+    char subject[RB_NODE_HASH_LEN + 1], sid[RB_NODE_HASH_LEN + 1];
+    rb_node_hash(sub->subject, subject);
+    rb_node_hash(sub->sid, sid);
+    (void)snprintf(out, RB_MQTT_CONSUMER_NAME_MAX, "share_%s%s", subject, sid);
+}
+
+static struct rb_slice deliver_subject(const char *token, char out[TEXT_MAX])
+{
+    (void)snprintf(out, TEXT_MAX, DELIVER_PREFIX "%s", token);
+    return rb_slice_text(out);
+}
+
+static struct rb_slice inbox_of(const struct rb_mqtt_consumer *consumer, char out[TEXT_MAX])
+{
+    return deliver_subject(consumer->shared.len > 0 ? consumer->name : consumer->token, out);
+}
+
+bool rb_mqtt_group_consumes(const struct rb_mqtt_sub *sub)
+{
+    char name[RB_MQTT_CONSUMER_NAME_MAX], subject[TEXT_MAX];
+    name_shared(sub, name);
+    return rb_account_has(sub->session->account->js.account, deliver_subject(name, subject),
+                          RB_S(SHARED_QUEUE));
+}
+
+/* Deliveries */
+
+/* The subject ends with the count, the sequences of stream and consumer, the time, and what is pending. */
+static bool read_ack_subject(struct rb_slice ack, uint64_t *ret_count, uint64_t *ret_seq)
+{
+    struct rb_slice tokens[5];
+    for (size_t i = 5; i-- > 0;) {
+        const uint8_t *dot = memrchr(ack.ptr, '.', ack.len);
+        if (dot == NULL) {
+            return false;
+        }
+        tokens[i] = rb_slice_of(dot + 1, (size_t)(ack.ptr + ack.len - dot - 1));
+        ack.len = (size_t)(dot - ack.ptr);
+    }
+    return rb_slice_decimal(tokens[0], 18, ret_count) && rb_slice_decimal(tokens[1], 18, ret_seq);
+}
+
+static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    const struct rb_mqtt_consumer *consumer = ctx;
+    const struct rb_slice prefix = RB_S(RB_MQTT_MESSAGES_PREFIX);
+    uint64_t count, seq;
+    if (rb_slice_starts(msg->shown, prefix) && rb_slice_starts(msg->reply, RB_S("$JS.ACK.")) &&
+        read_ack_subject(msg->reply, &count, &seq)) {
+        struct rb_mqtt_message message = {
+            .subject = rb_slice_of(msg->shown.ptr + prefix.len, msg->shown.len - prefix.len),
+            .payload = msg->payload,
+            .header_len = msg->header_len,
+        };
+        rb_mqtt_deliver_stored(consumer->sub, seq, count, msg->reply, &message);
+    }
+    return true;
+}
+
+static bool listen_to(struct rb_mqtt_consumer *consumer)
+{
+    char subject[TEXT_MAX];
+    if (consumer->inbox.take != NULL) {
+        return true;
+    }
+    consumer->inbox =
+        (struct rb_internal_sub){ .take = take,
+                                  .ctx = consumer,
+                                  .queue =
+                                      consumer->shared.len > 0 ? RB_S(SHARED_QUEUE) : RB_S("") };
+    if (rb_account_listen(consumer->session->account->js.account, inbox_of(consumer, subject),
+                          &consumer->inbox) != RB_OK) {
+        consumer->inbox.take = NULL;
+    }
+    return consumer->inbox.take != NULL;
+}
+
+void rb_mqtt_consumer_unlisten(struct rb_mqtt_consumer *consumer)
+{
+    if (consumer != NULL && consumer->inbox.take != NULL) {
+        rb_account_unlisten(consumer->session->account->js.account, &consumer->inbox);
+        consumer->inbox.take = NULL;
+    }
+}
+
+/* Life */
+
+static void set_step(struct rb_mqtt_consumer *consumer, enum rb_mqtt_consumer_step step)
+{
+    consumer->step = (uint8_t)step;
+    if (rb_list_empty(&consumer->link)) {
+        rb_list_append(&consumer->session->changing, &consumer->link);
+    }
+}
+
+struct rb_mqtt_consumer *rb_mqtt_consumer_add(struct rb_mqtt_session *session,
+                                              struct rb_mqtt_sub *sub, struct rb_slice name,
+                                              struct rb_slice shared)
+{
+    struct rb_core *core = session->mqtt->core;
+    struct rb_mqtt_consumer *consumer = rb_alloc(core->budget, sizeof(*consumer));
+    if (consumer == NULL || !rb_slice_set(core->budget, &consumer->shared, shared)) {
+        rb_free(core->budget, consumer, sizeof(*consumer));
+        return NULL;
+    }
+    consumer->session = session;
+    consumer->memory = rb_mqtt_options(core)->consumer_memory;
+    rb_nuid(core->env, consumer->token);
+    rb_list_init(&consumer->link);
+    if (name.len > 0 || sub == NULL) {
+        (void)snprintf(consumer->name, sizeof(consumer->name), "%.*s", RB_S_ARG(name));
+    } else if (shared.len > 0) {
+        name_shared(sub, consumer->name);
+    } else {
+        (void)snprintf(consumer->name, sizeof(consumer->name), "%s_%s", session->hash,
+                       consumer->token);
+    }
+    if (sub == NULL) {
+        rb_mqtt_consumer_drop(consumer);
+    } else {
+        consumer->sub = sub;
+        sub->consumer = consumer;
+        set_step(consumer, shared.len > 0 ? RB_MQTT_JOIN : RB_MQTT_CREATE);
+    }
+    return consumer;
+}
+
+void rb_mqtt_consumer_drop(struct rb_mqtt_consumer *consumer)
+{
+    if (consumer == NULL) {
+        return;
+    }
+    rb_mqtt_consumer_unlisten(consumer);
+    if (consumer->sub != NULL) {
+        consumer->sub->consumer = NULL;
+        consumer->sub->consumes = false;
+        consumer->sub = NULL;
+    }
+    set_step(consumer, consumer->shared.len > 0 ? RB_MQTT_QUIT : RB_MQTT_DELETE);
+}
+
+void rb_mqtt_consumer_free(struct rb_mqtt_consumer *consumer)
+{
+    struct rb_budget *budget = rb_mqtt_budget(consumer->session);
+    rb_assert(consumer->sub == NULL);
+    rb_list_remove(&consumer->link);
+    rb_slice_free(budget, &consumer->shared);
+    rb_free(budget, consumer, sizeof(*consumer));
+}
+
+/* Requests */
+
+static enum rb_mqtt_consumer_step next_step(const struct rb_mqtt_consumer *consumer)
+{
+    switch ((enum rb_mqtt_consumer_step)consumer->step) {
+    case RB_MQTT_COUNT:
+        return consumer->has_members ? RB_MQTT_GONE : RB_MQTT_DELETE;
+    case RB_MQTT_DELETE:
+        return consumer->shared.len > 0 ? RB_MQTT_RECOUNT : RB_MQTT_GONE;
+    case RB_MQTT_RECOUNT:
+        return consumer->has_members ? RB_MQTT_RECREATE : RB_MQTT_GONE;
+    default:
+        return (enum rb_mqtt_consumer_step)(consumer->step + 1);
+    }
+}
+
+static enum rb_mqtt_result answered(void *item, const struct rb_mqtt_answer *answer)
+{
+    struct rb_mqtt_consumer *consumer = item;
+    const bool gone = consumer->step == RB_MQTT_DELETE && (answer->error == RB_MQTT_E_NO_CONSUMER ||
+                                                           answer->error == RB_MQTT_E_NO_STREAM);
+    if (answer->result == RB_MQTT_DONE || answer->error == RB_MQTT_E_CONSUMER_EXISTS || gone) {
+        consumer->step = (uint8_t)next_step(consumer);
+    } else if (answer->result == RB_MQTT_REFUSED && consumer->sub != NULL &&
+               consumer->session->accepted) {
+        consumer->step = RB_MQTT_DENIED;
+    } else {
+        return answer->result;
+    }
+    return RB_MQTT_DONE;
+}
+
+static void found_member(void *item, uint64_t seq, const struct rb_mqtt_message *message)
+{
+    ((struct rb_mqtt_consumer *)item)->has_members = true;
+}
+
+static void create(const struct rb_mqtt_consumer *consumer, const struct rb_mqtt_call *call)
+{
+    struct rb_mqtt_js *js = &consumer->session->account->js;
+    const struct rb_mqtt_options *options = rb_mqtt_options(js->core);
+    const bool shared = consumer->shared.len > 0;
+    char inbox[TEXT_MAX];
+    struct rb_out body = { .budget = js->core->budget };
+    rb_out_printf(
+        &body,
+        "{\"stream_name\":\"%s\",%s\"config\":{\"durable_name\":\"%s\",%s"
+        "\"deliver_subject\":\"%.*s\",\"deliver_policy\":\"new\",\"ack_policy\":\"explicit\","
+        "\"ack_wait\":%llu,\"max_ack_pending\":%u,\"inactive_threshold\":%llu,"
+        "\"mem_storage\":%s,\"filter_subject\":",
+        rb_mqtt_stream_name(RB_MQTT_MESSAGES), shared ? "\"action\":\"create\"," : "",
+        consumer->name, shared ? "\"deliver_group\":\"" SHARED_QUEUE "\"," : "",
+        RB_S_ARG(inbox_of(consumer, inbox)), (unsigned long long)rb_mqtt_ack_wait_ns(options),
+        rb_mqtt_max_ack_pending(options), (unsigned long long)options->consumer_inactive_ns,
+        consumer->memory ? "true" : "false");
+    rb_mqtt_js_put_subject(js, &body, RB_MQTT_MESSAGES,
+                           shared ? consumer->shared : consumer->sub->subject);
+    rb_out_put(&body, RB_S("}}"));
+    rb_mqtt_js_ask(js, "CONSUMER.DURABLE.CREATE", RB_MQTT_MESSAGES, consumer->name, &body, call);
+}
+
+static void send_request(struct rb_mqtt_consumer *consumer)
+{
+    struct rb_mqtt_js *js = &consumer->session->account->js;
+    struct rb_mqtt_call call = rb_mqtt_call_of(consumer->session, consumer, answered);
+    const bool counts = consumer->step == RB_MQTT_COUNT || consumer->step == RB_MQTT_RECOUNT;
+    char note[TEXT_MAX];
+    (void)snprintf(note, sizeof(note), "%s.%s", consumer->name, counts ? "*" : consumer->token);
+    if (counts) {
+        call.found = found_member;
+        rb_mqtt_js_get(js, RB_MQTT_SESSIONS, rb_slice_text(note), 1, 1, &call);
+    } else if (consumer->step == RB_MQTT_JOIN) {
+        rb_mqtt_js_store(js, RB_MQTT_SESSIONS, rb_slice_text(note),
+                         &(struct rb_mqtt_message){ .payload = RB_S("") }, &call);
+    } else if (consumer->step == RB_MQTT_QUIT) {
+        rb_mqtt_js_purge(js, RB_MQTT_SESSIONS, rb_slice_text(note), &call);
+    } else if (consumer->step == RB_MQTT_DELETE) {
+        const bool pubrels = rb_slice_starts(rb_slice_text(consumer->name), PUBREL_PREFIX);
+        rb_mqtt_js_ask(js, "CONSUMER.DELETE", pubrels ? RB_MQTT_PUBRELS : RB_MQTT_MESSAGES,
+                       consumer->name, &(struct rb_out){ 0 }, &call);
+    } else if (consumer->sub == NULL || listen_to(consumer)) {
+        create(consumer, &call);
+    } else {
+        rb_mqtt_fail_memory(consumer->session);
+    }
+}
+
+static void deny(struct rb_mqtt_consumer *consumer)
+{
+    struct rb_mqtt_session *session = consumer->session;
+    struct rb_core *core = session->mqtt->core;
+    if (rb_core_may_log(core, &core->err_limit)) {
+        rb_conn_log(session->conn, RB_LOG_ERR, "MQTT subscription refused: %s",
+                    session->account->js.why);
+    }
+    rb_mqtt_sub_refuse(consumer->sub, RB_MQTT_QUOTA_EXCEEDED);
+}
+
+void rb_mqtt_consumers_step(struct rb_mqtt_session *session)
+{
+    uint32_t count = 0;
+    RB_LIST_EACH_SAFE (struct rb_mqtt_consumer, consumer, &session->changing, link) {
+        if (consumer->step == RB_MQTT_GONE) {
+            rb_mqtt_consumer_free(consumer);
+        } else if (consumer->sub != NULL &&
+                   (consumer->step == RB_MQTT_READY || session->conn == NULL)) {
+            consumer->sub->consumes = true;
+            rb_list_remove(&consumer->link);
+        } else if (consumer->step == RB_MQTT_DENIED) {
+            if (count == 0) { /* invariant 2 of session.h: it removes another one, too */
+                deny(consumer);
+            }
+            return;
+        } else if (count++ < REQUESTS_MAX) {
+            send_request(consumer);
+        } else {
+            return;
+        }
+    }
+}

@@ -1,0 +1,483 @@
+/* record.c - a session's record: nats-server's document, with further members
+ * (docs/internals/mqtt.md has the format).
+ *
+ * A NATS client with the right to do so can write anything there. So what is wrong is left out, and
+ * every text that becomes a subject is checked.
+ */
+#include "mqtt/session/session.h"
+
+#include <sodium.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "mqtt/wire/topic.h"
+#include "proto/json_read.h"
+#include "proto/subject.h"
+
+#define ACK_SUBJECT_MAX 1024
+#define WILL_HEADER_MIN 12 /* the status line and the empty one */
+
+static uint64_t number_of(const json_t *object, const char *key)
+{
+    return rb_mqtt_json_number(json_object_get(object, key));
+}
+
+static struct rb_slice text_of(const json_t *object, const char *key)
+{
+    return rb_mqtt_json_text(json_object_get(object, key));
+}
+
+static uint64_t number_at(const json_t *array, size_t index)
+{
+    return rb_mqtt_json_number(json_array_get(array, index));
+}
+
+/* Reading it */
+
+json_t *rb_mqtt_record_parse(const struct rb_mqtt_message *message)
+{
+    json_t *record = rb_json_load(rb_mqtt_body(message));
+    if (text_of(record, "id").len == 0) {
+        json_decref(record);
+        return NULL;
+    }
+    return record;
+}
+
+static void found(void *item, uint64_t seq, const struct rb_mqtt_message *message)
+{
+    struct rb_mqtt_session *session = item;
+    json_decref(session->record);
+    session->record = rb_mqtt_record_parse(message);
+    session->record_seq = seq;
+}
+
+static enum rb_mqtt_result loaded(void *item, const struct rb_mqtt_answer *answer)
+{
+    struct rb_mqtt_session *session = item;
+    session->loaded = answer->result == RB_MQTT_DONE;
+    return answer->result;
+}
+
+void rb_mqtt_record_load(struct rb_mqtt_session *session)
+{
+    struct rb_mqtt_call call = rb_mqtt_call_of(session, session, loaded);
+    call.found = found;
+    json_decref(session->record);
+    session->record = NULL;
+    session->record_seq = 0;
+    rb_mqtt_js_get(&session->account->js, RB_MQTT_SESSIONS, rb_slice_text(session->hash), 1, 1,
+                   &call);
+}
+
+struct rb_slice rb_mqtt_record_owner(const struct rb_mqtt_account *account, const json_t *record,
+                                     uint64_t *ret_number)
+{
+    const json_t *owner = json_object_get(record, "owner");
+    const struct rb_slice inbox = rb_mqtt_json_text(json_array_get(owner, 0));
+    *ret_number = number_at(owner, 1);
+    return rb_slice_starts(inbox, RB_S(RB_MQTT_INBOX)) && rb_subject_valid(inbox) &&
+                   rb_account_has(account->js.account, inbox, RB_S(""))
+               ? inbox
+               : RB_S("");
+}
+
+static uint32_t expiry_of(const json_t *record)
+{
+    const uint64_t expiry_s = number_of(record, "expiry");
+    return json_is_true(json_object_get(record, "clean")) ? 0
+           : expiry_s == 0 || expiry_s > RB_MQTT_FOREVER  ? RB_MQTT_FOREVER
+                                                          : (uint32_t)expiry_s;
+}
+
+uint64_t rb_mqtt_expiry_ms(uint64_t left_ms, uint32_t expiry_s)
+{
+    return expiry_s == 0                                 ? 0
+           : expiry_s == RB_MQTT_FOREVER || left_ms == 0 ? UINT64_MAX
+                                                         : left_ms + expiry_s * UINT64_C(1000);
+}
+
+/* True if the owner has gone without writing the record. Only its own server can tell that from a
+ * broken link. */
+static bool is_orphan(const struct rb_mqtt_account *account, const json_t *record)
+{
+    uint64_t number;
+    return rb_mqtt_record_owner(account, record, &number).len == 0 &&
+           rb_mqtt_is_own_origin(account->mqtt, text_of(record, "origin"));
+}
+
+/* When its connection ended, at the latest; 0: that is not known. */
+static uint64_t left_of(const struct rb_mqtt_account *account, const json_t *record)
+{
+    const uint64_t left_ms = number_of(record, "left");
+    return left_ms == 0 && is_orphan(account, record) ? account->mqtt->start_ms : left_ms;
+}
+
+uint64_t rb_mqtt_record_due_ms(const struct rb_mqtt_account *account, const json_t *record)
+{
+    const uint64_t left_ms = number_of(record, "left");
+    const json_t *will = json_object_get(record, "will");
+    if (record == NULL) {
+        return UINT64_MAX;
+    }
+    if (left_ms == 0 || json_object_get(record, "owner") != NULL) {
+        const bool ends = expiry_of(record) != RB_MQTT_FOREVER || will != NULL;
+        return ends && is_orphan(account, record) ? 0 : UINT64_MAX;
+    }
+    const uint64_t expiry_ms = rb_mqtt_expiry_ms(left_ms, expiry_of(record));
+    return will != NULL && number_of(will, "due") < expiry_ms ? number_of(will, "due") : expiry_ms;
+}
+
+/* Writing it */
+
+static enum rb_mqtt_result written(void *item, const struct rb_mqtt_answer *answer)
+{
+    struct rb_mqtt_session *session = item;
+    if (answer->result == RB_MQTT_DONE) {
+        session->record_seq = answer->seq;
+        session->saved_count = session->save_count;
+        session->released = session->state == RB_MQTT_LEAVE;
+    } else {
+        session->dirty = session->unsure = true;
+    }
+    return answer->result;
+}
+
+static void begin_message(const struct rb_mqtt_session *session, struct rb_out *out, bool removes)
+{
+    rb_out_init(out, rb_mqtt_budget(session));
+    rb_out_printf(out, "NATS/1.0\r\nNats-Expected-Last-Subject-Sequence: %llu\r\n%s\r\n",
+                  (unsigned long long)session->record_seq, removes ? RB_MQTT_TOMBSTONE : "");
+}
+
+static void store(struct rb_mqtt_session *session, struct rb_out *out, size_t header_len)
+{
+    const struct rb_mqtt_call call = rb_mqtt_call_of(session, session, written);
+    const struct rb_mqtt_message message = { .payload = rb_out_slice(out),
+                                             .header_len = (uint32_t)header_len };
+    session->dirty = false;
+    session->save_count++;
+    rb_mqtt_js_store(&session->account->js, RB_MQTT_SESSIONS, rb_slice_text(session->hash),
+                     out->failed ? NULL : &message, &call);
+    rb_out_deinit(out);
+}
+
+/* Returns the members that say who has the session, and for how long. NULL: no memory. */
+static json_t *head_of(const struct rb_mqtt_session *session, uint32_t expiry_s, bool owned)
+{
+    json_t *head = json_pack("{s:s,s:s%,s:b,s:I,s:I}", "origin", session->mqtt->origin, "id",
+                             (const char *)session->id.ptr, session->id.len, "clean", expiry_s == 0,
+                             "expiry", (json_int_t)expiry_s, "left", (json_int_t)session->left_ms);
+    if (owned && json_object_set_new(head, "owner",
+                                     json_pack("[s,I]", session->account->js.inbox,
+                                               (json_int_t)session->number)) != 0) {
+        json_decref(head);
+        return NULL;
+    }
+    return head;
+}
+
+static void put_document(struct rb_out *out, const json_t *document)
+{
+    char *text = json_dumps(document, JSON_COMPACT);
+    out->failed |= text == NULL;
+    rb_out_put(out, rb_slice_text(text));
+    free(text);
+}
+
+void rb_mqtt_record_claim(struct rb_mqtt_session *session)
+{
+    json_t *record = session->record;
+    const uint64_t now_ms = rb_mqtt_wall_ms(session->mqtt->core);
+    const uint64_t left_ms = left_of(session->account, record);
+    if (session->unattended) {
+        session->expiry_s = expiry_of(record);
+        session->left_ms = left_ms;
+    }
+    session->present =
+        record != NULL &&
+        (session->unattended ||
+         (!session->clean_start && rb_mqtt_expiry_ms(left_ms, expiry_of(record)) > now_ms));
+    session->clearing = record != NULL && !session->present;
+    if (session->present && !session->unattended &&
+        number_of(json_object_get(record, "will"), "due") > now_ms) {
+        (void)json_object_del(record, "will");
+    }
+    /* Until it is cleared, the old state must not look like that of the new session. */
+    json_t *head = head_of(session, session->clearing ? 0 : session->expiry_s, true);
+    struct rb_out out;
+    begin_message(session, &out, false);
+    const size_t header_len = out.len;
+    out.failed |= head == NULL || (record != NULL && json_object_update_missing(head, record) != 0);
+    put_document(&out, head);
+    json_decref(head);
+    store(session, &out, header_len);
+}
+
+/* Begins the next member or item. */
+static void put_comma(struct rb_out *out)
+{
+    if (!out->failed && out->bytes[out->len - 1] != '{' && out->bytes[out->len - 1] != '[') {
+        rb_out_put(out, RB_S(","));
+    }
+}
+
+static void put_key(struct rb_out *out, struct rb_slice key)
+{
+    put_comma(out);
+    rb_out_string(out, key);
+    rb_out_put(out, RB_S(":"));
+}
+
+static void put_consumer(struct rb_out *out, struct rb_slice key,
+                         const struct rb_mqtt_consumer *consumer)
+{
+    put_key(out, key);
+    rb_out_put(out, RB_S("{\"durable_name\":"));
+    rb_out_string(out, rb_slice_text(consumer->name));
+    if (consumer->shared.len > 0) {
+        rb_out_printf(out, ",\"member\":\"%s\",\"shared\":", consumer->token);
+        rb_out_string(out, consumer->shared);
+    }
+    rb_out_put(out, consumer->memory ? RB_S(",\"mem_storage\":true}") : RB_S("}"));
+}
+
+static void put_consumers(struct rb_out *out, const struct rb_mqtt_session *session)
+{
+    rb_out_put(out, RB_S(",\"cons\":{"));
+    RB_LIST_EACH (const struct rb_mqtt_sub, sub, &session->sub_list, link) {
+        if (sub->consumer != NULL) {
+            put_consumer(out, sub->sid, sub->consumer);
+        }
+    }
+    RB_LIST_EACH (const struct rb_mqtt_consumer, consumer, &session->changing, link) {
+        if (consumer->sub == NULL) {
+            put_consumer(out, rb_slice_text(consumer->token), consumer);
+        }
+    }
+    rb_out_put(out, RB_S("}"));
+}
+
+static uint64_t last_sent(const struct rb_mqtt_sub *sub, bool retained)
+{
+    const uint64_t sent = sub->sent_seq[retained], earlier = sub->resend_seq[retained];
+    return sent > earlier ? sent : earlier;
+}
+
+static void put_subs(struct rb_out *out, const struct rb_mqtt_session *session, bool left)
+{
+    rb_out_put(out, RB_S(",\"subs\":{"));
+    RB_LIST_EACH (const struct rb_mqtt_sub, sub, &session->sub_list, link) {
+        if (!sub->parent) {
+            put_key(out, sub->sid);
+            rb_out_number(out, rb_mqtt_sub_qos(sub));
+        }
+    }
+    rb_out_put(out, RB_S("},\"options\":{"));
+    RB_LIST_EACH (const struct rb_mqtt_sub, sub, &session->sub_list, link) {
+        const bool progress = left && sub->consumer != NULL;
+        if (progress || sub->id != 0 || sub->options > RB_MQTT_O_QOS) {
+            const int64_t numbers[] = { sub->options, sub->id, (int64_t)last_sent(sub, false),
+                                        (int64_t)sub->retained_seq, (int64_t)last_sent(sub, true) };
+            put_key(out, sub->sid);
+            for (size_t i = 0; i < (progress ? sizeof(numbers) / sizeof(numbers[0]) : 2); i++) {
+                rb_out_put(out, i == 0 ? RB_S("[") : RB_S(","));
+                rb_out_number(out, numbers[i]);
+            }
+            rb_out_put(out, RB_S("]"));
+        }
+    }
+    rb_out_put(out, RB_S("}"));
+}
+
+static void put_flights(struct rb_out *out, const struct rb_list *list)
+{
+    RB_LIST_EACH (const struct rb_mqtt_delivery, flight, list, link) {
+        const uint8_t state = flight->state <= RB_MQTT_SENT        ? RB_MQTT_RESTORED
+                              : flight->state == RB_MQTT_COMPLETED ? RB_MQTT_COMPLETED
+                                                                   : RB_MQTT_RELEASED;
+        if (flight->qos == 2 && (flight->sub != NULL || state == RB_MQTT_RELEASED)) {
+            put_comma(out);
+            rb_out_printf(out, "[%u,%u,%llu,%d,", flight->id, state,
+                          (unsigned long long)flight->seq, flight->retained);
+            rb_out_string(out, flight->sub == NULL ? RB_S("") : flight->sub->sid);
+            rb_out_put(out, RB_S(","));
+            rb_out_string(out, rb_slice_of(flight->ack, flight->acked ? 0 : flight->ack_len));
+            rb_out_put(out, RB_S("]"));
+        }
+    }
+}
+
+static void put_will(struct rb_out *out, const struct rb_mqtt_will *will)
+{
+    rb_out_printf(out, ",\"will\":{\"due\":%llu,\"header_len\":%u,\"subject\":",
+                  (unsigned long long)will->due_ms, will->message->header_len);
+    rb_out_string(out, will->message->subject);
+    rb_out_put(out, RB_S(",\"payload\":"));
+    rb_out_base64(out, will->message->payload);
+    rb_out_put(out, RB_S("}"));
+}
+
+void rb_mqtt_record_save(struct rb_mqtt_session *session, bool removes)
+{
+    const bool left = session->state == RB_MQTT_LEAVE;
+    struct rb_out out;
+    begin_message(session, &out, removes);
+    const size_t header_len = out.len;
+    if (!removes) {
+        json_t *head = head_of(session, session->expiry_s, !left);
+        put_document(&out, head);
+        json_decref(head);
+        out.len -= !out.failed; /* the brace */
+        put_consumers(&out, session);
+        if (session->expiry_s > 0) {
+            put_subs(&out, session, left);
+            rb_out_put(&out, RB_S(",\"flights\":["));
+            put_flights(&out, &session->flights);
+            put_flights(&out, &session->outbox);
+            rb_out_put(&out, RB_S("]"));
+        }
+        if (left && session->will.message != NULL) {
+            put_will(&out, &session->will);
+        }
+        rb_out_put(&out, RB_S("}"));
+    }
+    store(session, &out, header_len);
+}
+
+/* Restoring the state */
+
+static bool is_token(struct rb_slice text, size_t cap)
+{
+    return text.len < cap && rb_subject_valid(text) && !rb_subject_has_wildcard(text) &&
+           memchr(text.ptr, '.', text.len) == NULL && memchr(text.ptr, '"', text.len) == NULL &&
+           memchr(text.ptr, '\\', text.len) == NULL;
+}
+
+static bool restore_consumer(struct rb_mqtt_session *session, struct rb_mqtt_sub *sub,
+                             const json_t *config)
+{
+    const struct rb_slice name = text_of(config, "durable_name"),
+                          member = text_of(config, "member");
+    const struct rb_slice shared = text_of(config, "shared");
+    const bool is_shared = rb_subject_valid(shared) && is_token(member, RB_NUID_LEN + 1);
+    if (!is_token(name, RB_MQTT_CONSUMER_NAME_MAX)) {
+        return true;
+    }
+    if (sub != NULL && (rb_mqtt_sub_qos(sub) == 0 || is_shared != (sub->group.len > 0))) {
+        sub = NULL;
+    }
+    struct rb_mqtt_consumer *consumer =
+        rb_mqtt_consumer_add(session, sub, name, is_shared ? shared : RB_S(""));
+    if (consumer == NULL) {
+        return false;
+    }
+    consumer->memory = json_is_true(json_object_get(config, "mem_storage"));
+    if (is_shared) {
+        (void)snprintf(consumer->token, sizeof(consumer->token), "%.*s", RB_S_ARG(member));
+    }
+    return true;
+}
+
+/* `left`: the last owner wrote the record at its end, so what it says of sent messages holds. */
+static void restore_options(struct rb_mqtt_sub *sub, const json_t *numbers, bool left)
+{
+    const uint64_t id = number_at(numbers, 1);
+    rb_mqtt_sub_set_options(
+        sub, (uint8_t)((number_at(numbers, 0) & ~(uint64_t)RB_MQTT_O_QOS) | rb_mqtt_sub_qos(sub)),
+        id <= RB_MQTT_LENGTH_MAX ? (uint32_t)id : 0);
+    if (left && json_array_size(numbers) > 2) {
+        sub->resend_seq[false] = number_at(numbers, 2);
+        sub->retained_seq = number_at(numbers, 3);
+        sub->resend_seq[true] = number_at(numbers, 4);
+    }
+}
+
+static bool restore_subs(struct rb_mqtt_session *session, json_t *record)
+{
+    json_t *const subs = session->present ? json_object_get(record, "subs") : NULL;
+    json_t *const options = json_object_get(record, "options");
+    json_t *const consumers = json_object_get(record, "cons");
+    const char *sid;
+    json_t *value;
+    bool ok = true;
+    json_object_foreach(subs, sid, value)
+    {
+        const uint64_t qos = rb_mqtt_json_number(value);
+        ok = ok && (qos > 2 || rb_mqtt_sub_restore(session, rb_slice_text(sid), (uint8_t)qos));
+    }
+    json_object_foreach(options, sid, value)
+    {
+        struct rb_mqtt_sub *sub = rb_mqtt_sub_find(session, rb_slice_text(sid));
+        if (sub != NULL) {
+            restore_options(sub, value, number_of(record, "left") != 0);
+        }
+    }
+    json_object_foreach(consumers, sid, value)
+    {
+        ok = ok && restore_consumer(session, rb_mqtt_sub_find(session, rb_slice_text(sid)), value);
+    }
+    return ok && restore_consumer(session, NULL, json_object_get(record, "pubrel"));
+}
+
+static bool restore_flight(struct rb_mqtt_session *session, const json_t *fields)
+{
+    const struct rb_slice ack = rb_mqtt_json_text(json_array_get(fields, 5));
+    const struct rb_mqtt_delivery model = {
+        .id = (uint16_t)number_at(fields, 0),
+        .state = (uint8_t)number_at(fields, 1),
+        .seq = number_at(fields, 2),
+        .retained = number_at(fields, 3) != 0,
+        .sub = rb_mqtt_sub_find(session, rb_mqtt_json_text(json_array_get(fields, 4))),
+    };
+    const bool acks = model.sub != NULL && ack.len <= ACK_SUBJECT_MAX &&
+                      rb_slice_starts(ack, RB_S("$JS.ACK.")) && rb_subject_valid(ack);
+    return rb_mqtt_flight_restore(session, &model, acks ? ack : RB_S(""));
+}
+
+/* A will that the claim has left in the record is due, unless the session is unattended. */
+static bool restore_will(struct rb_mqtt_session *session, const json_t *will)
+{
+    const struct rb_slice text = text_of(will, "payload");
+    struct rb_mqtt_message message = { .subject = text_of(will, "subject"),
+                                       .header_len = (uint32_t)number_of(will, "header_len") };
+    struct rb_out payload = { .budget = rb_mqtt_budget(session) };
+    if (text.len == 0 || !rb_out_reserve(&payload, text.len)) {
+        return text.len == 0;
+    }
+    const bool valid =
+        sodium_base642bin(payload.bytes, payload.cap, (const char *)text.ptr, text.len, NULL,
+                          &payload.len, NULL, sodium_base64_VARIANT_ORIGINAL) == 0 &&
+        message.header_len >= WILL_HEADER_MIN && message.header_len <= payload.len &&
+        message.subject.len <= RB_MQTT_TOPIC_MAX && rb_subject_valid(message.subject);
+    bool ok = true;
+    if (valid) {
+        message.payload = rb_out_slice(&payload);
+        session->will = (struct rb_mqtt_will){
+            .message = rb_mqtt_message_copy(payload.budget, &message, RB_S("")),
+            .due_ms = session->unattended ? number_of(will, "due") : 0,
+        };
+        ok = session->will.message != NULL;
+    }
+    rb_out_deinit(&payload);
+    return ok;
+}
+
+bool rb_mqtt_record_restore(struct rb_mqtt_session *session)
+{
+    json_t *record = session->record;
+    json_t *flights = session->present ? json_object_get(record, "flights") : NULL;
+    const bool pubrels = json_object_get(record, "pubrel") != NULL;
+    bool ok =
+        restore_subs(session, record) && restore_will(session, json_object_get(record, "will"));
+    for (size_t i = 0; i < json_array_size(flights); i++) {
+        ok = ok && restore_flight(session, json_array_get(flights, i));
+    }
+    session->held_seq = session->present && !session->unattended;
+    session->pubrel_seq = session->present && pubrels;
+    session->purges = session->clearing;
+    session->dirty = session->clearing || pubrels || json_object_get(record, "will") != NULL;
+    json_decref(record);
+    session->record = NULL;
+    return ok;
+}

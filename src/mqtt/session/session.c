@@ -1,0 +1,651 @@
+/* session.c - the steps of a session; session.h has its states and invariants. */
+#include "mqtt/session/session.h"
+
+#include "base/steps.h"
+#include "core/deliver/deliver.h"
+#include "proto/header.h"
+
+#define STEP_STEPS 32 /* of the chore, for a step that sends a request */
+#define SUB_STEPS 4   /* for one subscription */
+#define CLAIMS_MAX 32 /* of one CONNECT, while others take the same client id */
+#define EVICT_NS (2 * UINT64_C(1000000000)) /* an owner that stands still is replaced after it */
+#define RETRY_MIN_NS (10 * RB_MQTT_MS_NS)
+#define RETRY_MAX_NS (5000 * RB_MQTT_MS_NS)
+#define ANSWER_BYTES_MAX (4u << 20) /* of one client's messages on their way to the disk */
+
+static uint64_t hash_of(uint64_t number)
+{
+    return rb_slice_hash(rb_slice_of(&number, sizeof(number)));
+}
+
+static uint64_t session_hash(const void *item)
+{
+    return hash_of(((const struct rb_mqtt_session *)item)->number);
+}
+
+static bool session_equal(const void *item, struct rb_slice key)
+{
+    return memcmp(&((const struct rb_mqtt_session *)item)->number, key.ptr, key.len) == 0;
+}
+
+struct rb_mqtt_session *rb_mqtt_session_find(const struct rb_mqtt *mqtt, uint64_t number)
+{
+    return rb_map_find(&mqtt->sessions, hash_of(number), rb_slice_of(&number, sizeof(number)));
+}
+
+void rb_mqtt_wake(struct rb_mqtt_session *session)
+{
+    struct rb_mqtt *mqtt = session->mqtt;
+    rb_list_remove(&session->link);
+    rb_list_append(&mqtt->due, &session->link);
+    rb_chores_add(&mqtt->core->chores, &mqtt->chore);
+}
+
+void rb_mqtt_review_pause(struct rb_mqtt_session *session)
+{
+    if (!rb_mqtt_is_open(session)) {
+        return;
+    }
+    /* Input goes on when half of the answers have left, not for each single one. */
+    const uint32_t part = session->conn->paused ? 2 : 1;
+    if (!session->accepted || session->job != NULL ||
+        session->answer_count >= RB_MQTT_RECEIVE_MAX / part ||
+        session->answer_bytes >= ANSWER_BYTES_MAX / part) {
+        session->conn->paused = true;
+    } else if (session->conn->paused) {
+        rb_conn_unpause(session->conn);
+    }
+}
+
+void rb_mqtt_fail(struct rb_mqtt_session *session, uint8_t code, enum rb_close_reason reason,
+                  const char *what, const char *why)
+{
+    struct rb_core *core = session->mqtt->core;
+    if (!rb_mqtt_is_open(session)) {
+        return;
+    }
+    if (rb_core_may_log(core, &core->err_limit)) {
+        rb_conn_log(session->conn, RB_LOG_ERR, "MQTT %s: %s", what, why);
+    }
+    session->last_code = code;
+    rb_conn_want_end(session->conn, reason, false);
+}
+
+void rb_mqtt_fail_memory(struct rb_mqtt_session *session)
+{
+    rb_mqtt_fail(session, RB_MQTT_QUOTA_EXCEEDED, RB_CLOSE_MEMORY, "client closed",
+                 "memory budget spent");
+}
+
+static void answer_evictor(struct rb_mqtt_session *session)
+{
+    struct rb_slice reply = session->evictor;
+    session->evictor = (struct rb_slice){ NULL, 0 };
+    if (reply.len > 0) {
+        (void)rb_account_publish(session->account->js.account, reply, RB_S(""), 0, RB_S(""));
+        rb_slice_free(rb_mqtt_budget(session), &reply);
+    }
+}
+
+static void end_replaced(struct rb_mqtt_session *session)
+{
+    if (rb_mqtt_is_open(session)) {
+        rb_conn_log(session->conn, RB_LOG_DBG, "another connection has taken the client id");
+        rb_conn_want_end(session->conn, RB_CLOSE_DUPLICATE_CLIENT_ID, false);
+    }
+}
+
+/* Ends a session that cannot or need not write its record. */
+static void abandon(struct rb_mqtt_session *session)
+{
+    session->state = RB_MQTT_END;
+    rb_mqtt_wake(session);
+}
+
+static void free_state(struct rb_mqtt_session *session)
+{
+    rb_assert(rb_list_empty(&session->sub_list));
+    rb_mqtt_job_end(session);
+    RB_LIST_EACH_SAFE (struct rb_mqtt_consumer, consumer, &session->changing, link) {
+        rb_mqtt_consumer_free(consumer);
+    }
+    rb_mqtt_will_drop(session);
+    rb_mqtt_inbound_deinit(session);
+    rb_mqtt_outbound_deinit(session);
+    json_decref(session->record);
+    session->record = NULL;
+}
+
+/* LOAD, CLAIM and RESTORE */
+
+static enum rb_mqtt_result evicted(void *item, const struct rb_mqtt_answer *answer)
+{
+    return RB_MQTT_DONE; /* invariant 1 holds for an owner that has not answered */
+}
+
+/* True: the record has an owner that has not been asked to leave yet. */
+static bool evict_owner(struct rb_mqtt_session *session)
+{
+    struct rb_mqtt_js *js = &session->account->js;
+    uint64_t number = 0;
+    uint8_t digits[20];
+    const struct rb_slice inbox = rb_mqtt_record_owner(session->account, session->record, &number);
+    const uint64_t owner = rb_slice_hash(inbox) ^ number;
+    if (inbox.len == 0 || owner == session->evicted ||
+        (number == session->number && rb_slice_equal(inbox, rb_slice_text(js->inbox)))) {
+        return false;
+    }
+    const struct rb_mqtt_call call = rb_mqtt_call_of(session, NULL, evicted);
+    session->evicted = owner;
+    rb_mqtt_js_tell(js, inbox, rb_slice_of(digits, rb_format_decimal(digits, number)), EVICT_NS,
+                    &call);
+    return true;
+}
+
+void rb_mqtt_session_sleep(struct rb_mqtt_session *session, uint64_t due_ms)
+{
+    struct rb_core *core = session->mqtt->core;
+    const uint64_t now_ms = rb_mqtt_wall_ms(core);
+    if (due_ms > now_ms + RB_MQTT_SLEEP_MS || session->mqtt->stopping) {
+        abandon(session); /* a sweep finds it in time */
+        return;
+    }
+    free_state(session);
+    session->state = RB_MQTT_SLEEP;
+    rb_wheel_arm(&core->wheel, &session->timer.timer,
+                 core->now_ns + (due_ms > now_ms ? due_ms - now_ms + 1 : 0) * RB_MQTT_MS_NS);
+}
+
+static void decide(struct rb_mqtt_session *session)
+{
+    const struct rb_slice id = rb_mqtt_json_text(json_object_get(session->record, "id"));
+    session->loaded = false;
+    if (session->unattended) {
+        const uint64_t due_ms = rb_mqtt_record_due_ms(session->account, session->record);
+        if (due_ms > rb_mqtt_wall_ms(session->mqtt->core)) {
+            rb_mqtt_session_sleep(session, due_ms);
+            return;
+        }
+    } else if (session->record != NULL && !rb_slice_equal(id, session->id)) {
+        rb_mqtt_fail(session, RB_MQTT_BAD_CLIENT_ID, RB_CLOSE_PROTOCOL, "CONNECT",
+                     "another client id has the same hash");
+        return;
+    } else if (evict_owner(session)) {
+        return;
+    }
+    if (++session->claim_count > CLAIMS_MAX) {
+        end_replaced(session);
+        abandon(session);
+        return;
+    }
+    session->state = RB_MQTT_CLAIM;
+    rb_mqtt_record_claim(session);
+}
+
+static void step_load(struct rb_mqtt_session *session)
+{
+    struct rb_mqtt_account *account = session->account;
+    if (!session->unattended && !rb_mqtt_is_open(session)) {
+        abandon(session);
+    } else if (session->loaded) {
+        decide(session);
+    } else if (account->js.ready) {
+        rb_mqtt_record_load(session);
+    } else {
+        rb_list_remove(&session->link);
+        rb_list_append(&account->waiting, &session->link);
+        rb_mqtt_js_check(&account->js);
+    }
+}
+
+static void begin_restore(struct rb_mqtt_session *session)
+{
+    session->state = RB_MQTT_RESTORE;
+    session->unsure = false;
+    if (!rb_mqtt_record_restore(session)) {
+        rb_mqtt_fail_memory(session);
+        session->state = RB_MQTT_END;
+    }
+    rb_mqtt_wake(session);
+}
+
+static void take_pubrel(void *item, uint64_t seq, const struct rb_mqtt_message *message)
+{
+    struct rb_mqtt_session *session = item;
+    uint64_t id = 0;
+    (void)rb_slice_decimal(rb_header_get(rb_mqtt_header(message), RB_S("Nmqtt-PubRel")), 5, &id);
+    const struct rb_mqtt_delivery model = { .id = (uint16_t)id, .state = RB_MQTT_RELEASED };
+    if (rb_mqtt_flight_restore(session, &model, RB_S(""))) {
+        session->pubrel_seq = seq + 1;
+    } else {
+        session->requests.result = RB_MQTT_RETRY;
+    }
+}
+
+static enum rb_mqtt_result pubrels_read(void *item, const struct rb_mqtt_answer *answer)
+{
+    struct rb_mqtt_session *session = item;
+    if (answer->result == RB_MQTT_DONE && session->requests.result == RB_MQTT_DONE &&
+        !answer->more) {
+        session->pubrel_seq = 0;
+    }
+    return answer->result;
+}
+
+/* nats-server keeps the PUBRELs that it owes in a stream. They move into the record. */
+static void load_pubrels(struct rb_mqtt_session *session)
+{
+    uint8_t key[] = "pubrel.12345678";
+    struct rb_mqtt_call call = rb_mqtt_call_of(session, session, pubrels_read);
+    call.found = take_pubrel;
+    memcpy(key + sizeof(key) - 1 - RB_NODE_HASH_LEN, session->hash, RB_NODE_HASH_LEN);
+    rb_mqtt_js_get(&session->account->js, RB_MQTT_PUBRELS, rb_slice_of(key, sizeof(key) - 1),
+                   session->pubrel_seq, UINT16_MAX, &call);
+}
+
+static void begin_leave(struct rb_mqtt_session *session)
+{
+    session->state = RB_MQTT_LEAVE;
+    session->sub_at = session->sub_list.next;
+    rb_mqtt_job_end(session);
+    rb_mqtt_flights_leave(session);
+    rb_mqtt_wake(session);
+}
+
+static void step_restore(struct rb_mqtt_session *session)
+{
+    if (session->held_seq != 0) {
+        rb_mqtt_held_load(session);
+    } else if (session->pubrel_seq != 0) {
+        load_pubrels(session);
+    } else {
+        session->state = RB_MQTT_ACTIVE;
+        session->sub_at = session->sub_list.next;
+        rb_mqtt_wake(session);
+    }
+}
+
+/* ACTIVE and LEAVE */
+
+static void spend(uint32_t *steps, uint32_t count)
+{
+    rb_steps_take(count);
+    *steps -= count < *steps ? count : *steps;
+}
+
+/* True while work on subscriptions may go on in this slice. */
+static bool may_go_on(const struct rb_mqtt_session *session, const uint32_t *steps)
+{
+    const struct rb_core *core = session->mqtt->core;
+    return *steps > 0 && !core->mail_tight && core->interest_behind == 0;
+}
+
+/* Each of these is true if it has had something to do. */
+
+static bool clear(struct rb_mqtt_session *session, uint32_t *steps)
+{
+    while (!rb_list_empty(&session->sub_list) && may_go_on(session, steps)) {
+        spend(steps, SUB_STEPS + rb_mqtt_sub_remove(RB_CONTAINER(session->sub_list.next,
+                                                                 struct rb_mqtt_sub, link)));
+    }
+    return !rb_list_empty(&session->sub_list);
+}
+
+static bool pass_over_subs(struct rb_mqtt_session *session, uint32_t *steps)
+{
+    while (session->sub_at != &session->sub_list && may_go_on(session, steps)) {
+        struct rb_mqtt_sub *sub = RB_CONTAINER(session->sub_at, struct rb_mqtt_sub, link);
+        session->sub_at = sub->link.next;
+        spend(steps, SUB_STEPS);
+        if (session->state == RB_MQTT_ACTIVE) {
+            rb_mqtt_sub_resume(sub);
+        } else {
+            rb_mqtt_consumer_unlisten(sub->consumer);
+            spend(steps, rb_mqtt_sub_drop_deliveries(sub, false));
+        }
+    }
+    return session->sub_at != &session->sub_list;
+}
+
+static bool take_filters(struct rb_mqtt_session *session, uint32_t *steps)
+{
+    const struct rb_mqtt_job *job = session->job;
+    while (job != NULL && job->filters.len > 0 && may_go_on(session, steps)) {
+        spend(steps, SUB_STEPS);
+        rb_mqtt_job_step(session);
+    }
+    return job != NULL && job->filters.len > 0;
+}
+
+/* Finds out whether a failed write has taken effect, and whether the session is still the owner. */
+static bool make_sure(struct rb_mqtt_session *session)
+{
+    if (!session->unsure) {
+        return false;
+    }
+    if (!session->loaded) {
+        rb_mqtt_record_load(session);
+        return true;
+    }
+    uint64_t number = 0;
+    const struct rb_slice inbox = rb_mqtt_record_owner(session->account, session->record, &number);
+    const bool owns = number == session->number &&
+                      rb_slice_equal(inbox, rb_slice_text(session->account->js.inbox));
+    json_decref(session->record);
+    session->record = NULL;
+    session->loaded = session->unsure = false;
+    if (!owns) {
+        end_replaced(session);
+        abandon(session);
+    }
+    return !owns;
+}
+
+/* Brings the streams in line with the session. Invariant 4 gives the order. */
+static bool settle(struct rb_mqtt_session *session)
+{
+    if (make_sure(session) || rb_mqtt_will_store(session)) {
+        return true;
+    }
+    if (session->purges) {
+        rb_mqtt_held_purge(session);
+        return true;
+    }
+    const bool ends = session->state == RB_MQTT_LEAVE && session->clearing;
+    const bool saves = session->dirty && session->state == RB_MQTT_ACTIVE;
+    const bool changes = !saves && !rb_list_empty(&session->changing);
+    const bool confirms = session->acks_due && !ends;
+    rb_mqtt_wait_hold(&session->requests);
+    if (confirms) {
+        rb_mqtt_confirm_acks(session);
+    }
+    if (saves) {
+        rb_mqtt_record_save(session, false);
+    } else if (changes) {
+        rb_mqtt_consumers_step(session);
+    }
+    const bool loads =
+        !saves && !changes && session->state == RB_MQTT_ACTIVE && rb_mqtt_retained_due(session);
+    if (loads) {
+        rb_mqtt_retained_load(session);
+    }
+    if (!saves && !changes && !confirms && !loads) {
+        session->requests.count--;
+        return false;
+    }
+    rb_mqtt_wait_release(&session->requests, RB_MQTT_DONE);
+    return true;
+}
+
+static void step_active(struct rb_mqtt_session *session, uint32_t *steps)
+{
+    if (session->clearing && !clear(session, steps)) {
+        session->clearing = false;
+    }
+    if (!session->clearing && session->conn == NULL) {
+        begin_leave(session);
+        return;
+    }
+    if (session->job != NULL && session->answer_count > 0) {
+        return; /* it follows the client's earlier messages; the last answer wakes the session */
+    }
+    if (session->clearing || (rb_mqtt_is_open(session) &&
+                              (pass_over_subs(session, steps) || take_filters(session, steps)))) {
+        rb_mqtt_wake(session);
+        return;
+    }
+    if (!rb_mqtt_is_open(session) || settle(session)) {
+        return;
+    }
+    if (!session->accepted) {
+        rb_mqtt_write_connack(session);
+        session->accepted = true;
+    }
+    if (session->conn->paused) { /* a client that waits for an answer may be silent */
+        session->conn->last_in_ns = session->mqtt->core->now_ns;
+    }
+    rb_mqtt_job_end(session);
+    rb_mqtt_review_pause(session);
+    rb_mqtt_pump(session);
+}
+
+static void step_leave(struct rb_mqtt_session *session, uint32_t *steps)
+{
+    const uint64_t expiry_ms = rb_mqtt_expiry_ms(session->left_ms, session->expiry_s);
+    if (session->released) {
+        const uint64_t will_ms = session->will.message == NULL ? UINT64_MAX : session->will.due_ms;
+        if (clear(session, steps)) {
+            rb_mqtt_wake(session);
+            return;
+        }
+        answer_evictor(session);
+        if (session->clearing) {
+            abandon(session);
+        } else {
+            rb_mqtt_session_sleep(session, will_ms < expiry_ms ? will_ms : expiry_ms);
+        }
+        return;
+    }
+    if (!session->clearing && expiry_ms <= rb_mqtt_wall_ms(session->mqtt->core)) {
+        session->clearing = true;
+        session->purges |= session->unattended || session->stored_held;
+        session->will.due_ms = 0;
+        rb_mqtt_will_publish(session);
+    }
+    if (session->clearing ? clear(session, steps) : pass_over_subs(session, steps)) {
+        rb_mqtt_wake(session);
+    } else if (session->answer_count == 0 && !settle(session)) {
+        rb_mqtt_record_save(session, session->clearing);
+    }
+}
+
+/* Failures */
+
+/* A client waits js_api_timeout for the streams. A session that has left goes on trying, less and
+ * less often, since nobody else would store its will or delete its consumers. */
+static void retry(struct rb_mqtt_session *session)
+{
+    struct rb_core *core = session->mqtt->core;
+    struct rb_mqtt_js *js = &session->account->js;
+    const uint64_t waited_ns = core->now_ns - session->round_ns;
+    const bool hopeless = session->requests.result == RB_MQTT_REFUSED ||
+                          waited_ns >= rb_mqtt_api_timeout_ns(rb_mqtt_options(core));
+    session->requests.result = RB_MQTT_DONE;
+    session->failing = true;
+    session->loaded = session->will.storing = false;
+    if (session->state == RB_MQTT_CLAIM) {
+        session->state = RB_MQTT_LOAD;
+    }
+    if (hopeless) {
+        rb_mqtt_fail(session, RB_MQTT_UNAVAILABLE, RB_CLOSE_INTERNAL, "session not stored",
+                     js->why);
+    }
+    if (session->mqtt->stopping || js->account->policy == NULL ||
+        (hopeless && (session->evictor.len > 0 || session->unattended))) {
+        abandon(session);
+        return;
+    }
+    if (!js->ready && session->state != RB_MQTT_LOAD) {
+        rb_mqtt_js_check(js);
+    }
+    const uint64_t pause_ns = RETRY_MIN_NS + waited_ns / 8;
+    rb_wheel_arm(&core->wheel, &session->timer.timer,
+                 core->now_ns + (pause_ns < RETRY_MAX_NS ? pause_ns : RETRY_MAX_NS));
+}
+
+/* The chore */
+
+static void begin_unattended(struct rb_mqtt_session *session)
+{
+    session->unattended = true;
+    session->released = session->purges = session->dirty = session->acks_due = false;
+    session->claim_count = 0;
+    session->state = RB_MQTT_LOAD;
+    rb_mqtt_wake(session);
+}
+
+static void step(struct rb_mqtt_session *session, uint32_t *steps)
+{
+    struct rb_core *core = session->mqtt->core;
+    if (session->mqtt->stopping && rb_mqtt_is_open(session)) {
+        rb_conn_want_end(session->conn, RB_CLOSE_SHUTDOWN, false);
+    }
+    rb_mqtt_will_publish(session);
+    rb_mqtt_pump(session);
+    if (session->requests.count > 0 || rb_timer_armed(&session->timer.timer)) {
+        return;
+    }
+    if (session->requests.result != RB_MQTT_DONE && session->state != RB_MQTT_END) {
+        retry(session);
+        return;
+    }
+    if (!session->failing) {
+        session->round_ns = core->now_ns;
+    }
+    switch ((enum rb_mqtt_state)session->state) {
+    case RB_MQTT_HELLO:
+        break;
+    case RB_MQTT_LOAD:
+        step_load(session);
+        break;
+    case RB_MQTT_CLAIM:
+        begin_restore(session);
+        break;
+    case RB_MQTT_RESTORE:
+        step_restore(session);
+        break;
+    case RB_MQTT_ACTIVE:
+        step_active(session, steps);
+        session->failing &= session->requests.count > 0 || !rb_list_empty(&session->link);
+        break;
+    case RB_MQTT_LEAVE:
+        step_leave(session, steps);
+        break;
+    case RB_MQTT_SLEEP:
+        if (session->mqtt->stopping) {
+            abandon(session);
+        } else {
+            begin_unattended(session);
+        }
+        break;
+    case RB_MQTT_END:
+        if (session->conn != NULL || session->answer_count > 0) {
+            break;
+        }
+        if (clear(session, steps)) {
+            rb_mqtt_wake(session);
+            break;
+        }
+        answer_evictor(session);
+        rb_mqtt_session_free(session);
+        break;
+    }
+}
+
+static bool step_some(struct rb_chore *chore, uint32_t steps)
+{
+    struct rb_mqtt *mqtt = RB_CONTAINER(chore, struct rb_mqtt, chore);
+    while (steps > 0 && !rb_list_empty(&mqtt->due) && !mqtt->core->mail_tight) {
+        step(RB_CONTAINER(rb_list_pop(&mqtt->due), struct rb_mqtt_session, link), &steps);
+        spend(&steps, STEP_STEPS);
+    }
+    return !rb_list_empty(&mqtt->due);
+}
+
+/* Life */
+
+void rb_mqtt_sessions_init(struct rb_mqtt *mqtt)
+{
+    rb_map_init(&mqtt->sessions, mqtt->core->budget, 0, session_equal, session_hash);
+    rb_list_init(&mqtt->due);
+    rb_chore_init(&mqtt->chore, "MQTT sessions", step_some);
+}
+
+static void requests_done(struct rb_mqtt_wait *wait)
+{
+    rb_mqtt_wake(RB_CONTAINER(wait, struct rb_mqtt_session, requests));
+}
+
+static void timer_fired(struct rb_mqtt_timer *timer)
+{
+    rb_mqtt_wake(RB_CONTAINER(timer, struct rb_mqtt_session, timer));
+}
+
+struct rb_mqtt_session *rb_mqtt_session_create(struct rb_mqtt *mqtt)
+{
+    struct rb_budget *budget = mqtt->core->budget;
+    struct rb_mqtt_session *session = rb_alloc(budget, sizeof(*session));
+    if (session == NULL) {
+        return NULL;
+    }
+    session->mqtt = mqtt;
+    session->number = ++mqtt->session_count;
+    if (rb_map_insert(&mqtt->sessions, hash_of(session->number), session) != RB_OK) {
+        rb_free(budget, session, sizeof(*session));
+        return NULL;
+    }
+    session->requests.done = requests_done;
+    rb_list_init(&session->link);
+    rb_out_init(&session->partial, budget);
+    rb_mqtt_timer_init(&session->timer, timer_fired);
+    rb_mqtt_subs_init(session);
+    rb_mqtt_inbound_init(session);
+    rb_mqtt_outbound_init(session);
+    return session;
+}
+
+void rb_mqtt_session_begin(struct rb_mqtt_session *session, struct rb_mqtt_account *account)
+{
+    session->account = account;
+    account->session_count++;
+    rb_node_hash(session->id, session->hash);
+    session->state = RB_MQTT_LOAD;
+    rb_mqtt_review_pause(session);
+    rb_mqtt_wake(session);
+}
+
+void rb_mqtt_session_detach(struct rb_mqtt_session *session)
+{
+    session->left_ms = rb_mqtt_wall_ms(session->mqtt->core);
+    rb_mqtt_will_arm(session);
+    session->conn = NULL;
+    if (session->state == RB_MQTT_HELLO) {
+        session->state = RB_MQTT_END;
+    }
+    rb_mqtt_wake(session);
+}
+
+void rb_mqtt_session_evict(struct rb_mqtt_session *session, struct rb_slice reply)
+{
+    struct rb_core *core = session->mqtt->core;
+    answer_evictor(session); /* of two that wait, the claim decides */
+    (void)rb_slice_set(core->budget, &session->evictor, reply);
+    end_replaced(session);
+    if (session->state == RB_MQTT_SLEEP) {
+        answer_evictor(session);
+    } else {
+        rb_wheel_disarm(&core->wheel, &session->timer.timer);
+        rb_mqtt_wake(session);
+    }
+}
+
+void rb_mqtt_session_free(struct rb_mqtt_session *session)
+{
+    struct rb_mqtt *mqtt = session->mqtt;
+    struct rb_budget *budget = mqtt->core->budget;
+    rb_assert(session->conn == NULL);
+    RB_LIST_EACH_SAFE (struct rb_mqtt_sub, sub, &session->sub_list, link) {
+        (void)rb_mqtt_sub_remove(sub);
+    }
+    free_state(session);
+    rb_map_deinit(&session->subs);
+    rb_slice_free(budget, &session->id);
+    rb_slice_free(budget, &session->evictor);
+    rb_wheel_disarm(&mqtt->core->wheel, &session->timer.timer);
+    rb_list_remove(&session->link);
+    if (session->account != NULL) {
+        session->account->session_count--;
+    }
+    (void)rb_map_remove(&mqtt->sessions, hash_of(session->number), session);
+    rb_free(budget, session, sizeof(*session));
+}

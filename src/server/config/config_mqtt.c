@@ -1,0 +1,119 @@
+/* config_mqtt.c - `mqtt {}`. */
+#include "server/config/config_load.h"
+
+#include <stdio.h>
+
+#define REPLICAS_MAX 5
+
+static void set_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    struct rb_config_mqtt *mqtt = base;
+    (void)rb_load_listen(load, entry, mqtt->host, sizeof(mqtt->host), &mqtt->port);
+}
+
+static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    const uint32_t errors = load->errors.count;
+    rb_load_tls(load, entry, base);
+    if (load->errors.count == errors && !rb_config_tls_has_cert(base)) {
+        rb_load_error(load, entry, "missing 'cert_file' in TLS configuration");
+    }
+}
+
+static void set_auth_timeout(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    struct rb_policy_login *login = base;
+    (void)rb_load_timeout(load, entry, "error parsing mqtt authorization config", true,
+                          &login->timeout_ns);
+}
+
+static void set_authorization(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    rb_load_listener_login(load, entry, set_auth_timeout, &load->policy->mqtt_login);
+}
+
+static void set_no_auth_user(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    if (rb_load_kind(load, entry, RB_CONF_TEXT)) {
+        load->blocks.mqtt_no_auth_user = entry;
+    }
+}
+
+static void set_max_ack_pending(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    int64_t value;
+    if (!rb_load_int(load, entry, &value)) {
+        return;
+    }
+    if (value < 0 || value > UINT16_MAX) {
+        rb_load_error(load, entry, "invalid value %lld, should in [0..%d] range", (long long)value,
+                      UINT16_MAX);
+    } else {
+        *(uint32_t *)base = (uint32_t)value;
+    }
+}
+
+/* A negative number means the default, as 0 does. */
+static void set_stream_replicas(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    int64_t value;
+    if (!rb_load_int(load, entry, &value)) {
+        return;
+    }
+    if (value > REPLICAS_MAX) {
+        rb_load_error(load, entry, "stream_replicas %lld is above %d", (long long)value,
+                      REPLICAS_MAX);
+    } else {
+        *(uint32_t *)base = value < 0 ? 0 : (uint32_t)value;
+    }
+}
+
+static void set_js_domain(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    struct rb_slice *domain = base;
+    if (rb_load_slice(load, entry, domain) && domain->len > 0 &&
+        (domain->len > RB_MQTT_DOMAIN_MAX || !rb_config_domain_valid((const char *)domain->ptr))) {
+        rb_load_error(load, entry, "js_domain is not the name of a JetStream domain");
+    }
+}
+
+static void set_consumer_replicas(struct rb_load *load, const struct rb_conf_entry *entry,
+                                  void *base)
+{
+    rb_load_no_effect(load, entry, "consumers have the replicas of their stream");
+}
+
+#define BLOCK struct rb_config_mqtt
+
+void rb_load_mqtt(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    static const struct rb_option options[] = {
+        { "listen", CALL(set_listen) },
+        { "port", FIELD(PORT, port) },
+        { "host net", FIELD(TEXT, host) },
+        { "tls", CALL_ON(set_tls, tls) },
+        { "authorization authentication", CALL(set_authorization) },
+        { "no_auth_user", CALL(set_no_auth_user) },
+        { "ack_wait ackwait", FIELD(DURATION, options.ack_wait_ns) },
+        { "js_api_timeout api_timeout", FIELD(DURATION, options.api_timeout_ns) },
+        { "max_ack_pending max_pending max_inflight",
+          CALL_ON(set_max_ack_pending, options.max_ack_pending) },
+        { "js_domain", CALL_ON(set_js_domain, options.js_domain) },
+        { "stream_replicas", CALL_ON(set_stream_replicas, options.stream_replicas) },
+        { "consumer_replicas", CALL(set_consumer_replicas) },
+        { "consumer_memory_storage", FIELD(BOOL, options.consumer_memory) },
+        { "consumer_inactive_threshold consumer_auto_cleanup",
+          FIELD(DURATION, options.consumer_inactive_ns) },
+        { "reject_qos2_publish", FIELD(BOOL, options.reject_qos2) },
+        { "downgrade_qos2_subscribe", FIELD(BOOL, options.downgrade_qos2) },
+        { NULL },
+    };
+    struct rb_config_mqtt *mqtt = &load->lists->mqtt;
+    if (!rb_load_expect(load, entry, RB_CONF_MAP, "Expected mqtt to be a map, got")) {
+        return;
+    }
+    rb_load_options(load, entry->value, options, mqtt);
+    if (mqtt->host[0] == 0) {
+        (void)snprintf(mqtt->host, sizeof(mqtt->host), "0.0.0.0");
+    }
+}
