@@ -1,0 +1,174 @@
+"""Servers with an MQTT listener for the mqtt*.py: ringbus, nats-server, or mosquitto as a second opinion on MQTT 5."""
+
+import contextlib
+import functools
+import itertools
+import os
+import signal
+import sys
+import tempfile
+import threading
+
+import jetstream
+import leaves
+import mqtt_wire
+import natsclient
+import peers
+import server as servers
+import timing
+from checks import Failed, Skipped, expect
+from mqtt_wire import same
+from ports import free_ports
+
+SHARDS = 4
+_numbers = itertools.count(1)
+
+
+class Broker(leaves.Node):
+    """`text`: more of the file; `mqtt`, `websocket`, `js`: more of these blocks. js=None: no JetStream. Its ports outlast a restart."""
+
+    def __init__(self, binary, folder, text="", mqtt="", websocket="no_tls: true", js="", name="one", shards=SHARDS):
+        self.mqtt_port, self.ws_port = free_ports(2)
+        self.blocks = 'websocket { listen: "127.0.0.1:%d", %s }\n' % (self.ws_port, websocket)
+        if js is not None:
+            self.blocks += 'jetstream { store_dir: "%s/%s", max_mem: 64MB, max_file: 1GB\n%s }\n' % (folder, name, js)
+        super().__init__(binary, name, self.text(text, mqtt), shards)
+
+    def text(self, text="", mqtt=""):
+        return '%smqtt { listen: "127.0.0.1:%d", js_api_timeout: "%ds", ack_wait: "1h"\n%s }\n%s' % (
+            self.blocks, self.mqtt_port, timing.LIMIT // 2, mqtt, text)
+
+    def client(self):
+        return natsclient.Client(self.address)
+
+    def restart(self, sig=signal.SIGKILL):
+        if not self.ringbus:
+            for _ in range(10):
+                timing.let_oracle_catch_up()  # its consumers write their state behind their answers
+        self.stop(sig)
+        self.start()
+
+
+class Mosquitto(servers.Server):
+    """Takes none of Broker's options. Nobody may publish below denied/."""
+
+    ringbus = False
+
+    def __init__(self, binary, folder, **unused):
+        self.mqtt_port, self.ws_port = free_ports(2)
+        with open(folder + "/acl", "w", encoding="ascii") as file:
+            file.write("pattern readwrite #\npattern readwrite $own/#\npattern deny denied/#\n")
+        super().__init__(binary, base_args=(), config="user root\nallow_anonymous true\nmax_queued_messages 0\nset_tcp_nodelay true\n"
+                         "max_packet_size 100000\nacl_file %s/acl\npersistence true\npersistence_location %s/\nlistener %d 127.0.0.1\n"
+                         "listener %d 127.0.0.1\nprotocol websockets\nsocket_domain ipv4\n" % (folder, folder, self.mqtt_port, self.ws_port))
+
+    def start(self):
+        self.lines = []
+        expect(self.spawn().wait_line(lambda line: line.endswith(" running")), self.log())
+        return self
+
+    def restart(self):
+        self.stop()  # only then it writes its store
+        self.start()
+
+
+class Stage(contextlib.ExitStack):
+    """The servers and clients of one check, which end with it. `topic` is a level that no other check uses."""
+
+    def __init__(self, binary, certs, version, shared=None):
+        super().__init__()
+        self.binary, self.certs, self.version, self.shared = binary, certs, version, shared
+        self.mosquitto = "mosquitto" in os.path.basename(binary)
+        self.ringbus = not self.mosquitto and servers.is_ringbus(binary)  # "mosquitto -v" would start a server
+        self.topic, self.nodes = "t%d" % next(_numbers), []
+        self.folder = self.enter_context(tempfile.TemporaryDirectory(prefix="interop-mqtt-"))
+
+    @functools.cached_property
+    def node(self):
+        """The server that clients go to: the one that serve() started last, or else the one that checks share."""
+        return self.shared()
+
+    def serve(self, text="", binary=None, **options):
+        self.node = (Mosquitto if self.mosquitto else Broker)(binary or self.binary, self.folder, text=text, **options)
+        self.nodes.append(self.node)
+        self.callback(self.node.stop)
+        return self.node.start()
+
+    def raw(self, node=None, version=None, tls=None, websocket=False):
+        """A connection that has sent nothing."""
+        node = node or self.node
+        client = mqtt_wire.Client(node.ws_port if websocket else node.mqtt_port, version or self.version, tls, websocket)
+        self.callback(client.close)
+        return client
+
+    def client(self, name=None, node=None, version=None, tls=None, websocket=False, present=False, **connect):
+        """Connected. `name` is made unique to the check."""
+        client = self.raw(node, version, tls, websocket)
+        same(client.connect(self.topic + (name or "c%d" % next(_numbers)), **connect), 0, "CONNACK")
+        same(client.connack.present, present, "session present")
+        return client
+
+    def session(self, name="s", present=False, **options):
+        """A client whose session outlasts its connections."""
+        return self.client(name, present=present, **{"clean": False, "session_expiry": 3600} | options)
+
+    def resume(self, name="s", **options):
+        return self.session(name, True, **options)
+
+    def nats(self, user=None, node=None):
+        if self.mosquitto:
+            raise Skipped("mosquitto has no NATS clients")
+        return self.enter_context(jetstream.Js(node or self.node, **{"user": user, "pass": user} if user else {}))
+
+    def only_ringbus(self, why):
+        """Ends the check on another server."""
+        if not self.ringbus:
+            raise Skipped(why)
+
+
+def login(user):
+    return {"login": (user, user)}
+
+
+def hear(nats, sid):
+    """The next message of a NATS subscription."""
+    message = nats.take(lambda one: getattr(one, "sid", None) == sid, timing.LIMIT)
+    expect(message, "a NATS subscriber gets nothing")
+    return message
+
+
+def fields(messages, *names):
+    return [tuple(getattr(one, name) for name in names) for one in messages]
+
+
+def name_of(check):
+    return check.__name__.replace("_", " ")
+
+
+def run(title, checks, version, with_certs=True, **shared_options):
+    """The whole program. A check takes a Stage, and is a function or (name, function, further arguments...)."""
+    lock, owners = threading.Lock(), []
+
+    def shared(binary):
+        with lock:
+            if not owners:
+                owners.append(stack.enter_context(Stage(binary, None, version)))
+                owners[0].serve(**shared_options)
+        return owners[0].node
+
+    def play(binary, certs, check, *args):
+        with Stage(binary, certs, version, functools.partial(shared, binary)) as stage:
+            try:
+                check(stage, *args)
+            except (Failed, AssertionError, OSError) as error:
+                trace = sys.exc_info()[2].tb_next
+                logs = "\n---\n".join(node.log()[-1500:] for node in stage.nodes)
+                raise Failed("line %d: %s\n%s" % (trace.tb_lineno, error, logs)) from None
+
+    def cases(binary, unused, certs):
+        for item in checks:
+            name, check, *args = item if isinstance(item, tuple) else (name_of(item), item)
+            yield name, functools.update_wrapper(functools.partial(play, binary, certs, check, *args), check)
+
+    with contextlib.ExitStack() as stack:
+        return peers.run(title, cases, with_certs)
