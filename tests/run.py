@@ -58,7 +58,7 @@ CORE_SCRIPTS = """exchange process hard_clients reload lameduck routes route_rul
 REPLICATED_SCRIPTS = """js_publish js_consumer js_acks js_pull js_priority js_direct js_batch js_fast_batch js_sources js_schedules
     js_api_streams js_api_consumers js_snapshot""".split()
 SCRIPTS = CORE_SCRIPTS + REPLICATED_SCRIPTS + """js_api js_accounts js_monitor js_advisories js_pipelines js_shards js_large
-    js_encryption js_leafs gateway_js jwt_accounts takeover mqtt311 mqtt5""".split()
+    js_encryption js_leafs gateway_js jwt_accounts takeover mqtt311 mqtt5 mqtt_cluster""".split()
 
 
 def lacks(tool, what="Go 1.21 or later"):
@@ -224,7 +224,7 @@ SUITES = {
         "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL), script(PY + "dashboard.py", CHECKS, env=ALL),
                                          script(PY + "tenants.py", CHECKS, env=ALL), script(PY + "jwt_guides.py", CHECKS, env=ALL),
                                          *(script(PY + name + ".py", CHECKS, env=LIVE if shutil.which(LIVE["NATS_SERVER"]) else ALL)
-                                           for name in ("js_migration", "takeover_live"))]),
+                                           for name in ("js_migration", "takeover_live", "mqtt_takeover", "mqtt_clients"))]),
         "crash": (["release"], lambda: [wal_kill("--rounds", "20"), crash("js_kill", "--rounds", "6"), crash("cluster_faults"),
                                         crash("js_matrix", "--short"), crash("js_disk"), crash("js_memory"),
                                         script(PY + "js_cluster_rescue.py", RELEASE, env=ALL)]),

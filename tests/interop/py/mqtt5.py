@@ -14,7 +14,7 @@ import time
 import mqtt_servers
 import timing
 from checks import expect
-from mqtt_servers import fields, hear, login
+from mqtt_servers import fields, gather, hear, login
 from mqtt_wire import (AS_PUBLISHED, AUTH, CONNACK, CONNECT, DISCONNECT, NO_LOCAL, NO_RETAINED, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBLISH, PUBREC,
                        PUBREL, RETAINED_IF_NEW, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE, V5, Encoder, ack, packet, same, text, u16)
 
@@ -501,21 +501,6 @@ def unsubscribe(t):
         pub.publish(t.topic + "/a", "x", qos)
         pub.publish(t.topic, "x", qos)
         same(sub.rest(pub, t.topic + "/end", qos), [])
-
-
-def gather(members, count):
-    """The messages of each member, once all together have `count`."""
-    got = [[] for _ in members]
-
-    def enough():
-        for member, own in zip(members, got):
-            member.ping()
-            while any(one.kind == PUBLISH for one in member.held):
-                own.append(member.message())
-        return sum(map(len, got)) >= count
-
-    expect(timing.until(enough), "the members get only %s" % got)
-    return got
 
 
 def shared(t):

@@ -17,7 +17,7 @@ import peers
 import server as servers
 import timing
 from checks import Failed, Skipped, expect
-from mqtt_wire import same
+from mqtt_wire import PUBLISH, same
 from ports import free_ports
 
 SHARDS = 4
@@ -139,6 +139,21 @@ def hear(nats, sid):
 
 def fields(messages, *names):
     return [tuple(getattr(one, name) for name in names) for one in messages]
+
+
+def gather(members, count):
+    """The messages of each member, once all together have `count`."""
+    got = [[] for _ in members]
+
+    def enough():
+        for member, own in zip(members, got):
+            member.ping()
+            while any(one.kind == PUBLISH for one in member.held):
+                own.append(member.message())
+        return sum(map(len, got)) >= count
+
+    expect(timing.until(enough), "the members get only %s" % got)
+    return got
 
 
 def name_of(check):

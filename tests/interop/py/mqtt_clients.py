@@ -1,0 +1,215 @@
+#!/usr/bin/env python3
+"""Real MQTT clients, in both versions: mosquitto_pub, mosquitto_sub, mosquitto_rr and Paho. --server may be nats-server or mosquitto.
+
+  mqtt_clients.py --server PATH [--only TEXT]
+"""
+
+import json
+import queue
+import shutil
+import socket
+import subprocess
+import sys
+
+import mqtt_servers
+import peers
+import timing
+from checks import Failed, Skipped, expect
+from mqtt_servers import fields, hear
+from mqtt_wire import same
+
+try:
+    from paho.mqtt import client as paho
+    from paho.mqtt.packettypes import PacketTypes
+    from paho.mqtt.properties import Properties
+except ImportError:
+    paho = None
+
+DEVICES = 600
+
+
+def start(t, version, secure=False):
+    if version == 5 and not (t.ringbus or t.mosquitto) or secure and t.mosquitto:
+        raise Skipped("this server is not set up for it")
+    block = peers.tls_block(t.certs, "server-ecdsa")
+    return t.serve(mqtt=block, websocket=block) if secure else t.node
+
+
+# ---------------------------------------------------------------- mosquitto's tools, which have no WebSocket
+
+class Tools:
+    def __init__(self, t, version, secure):
+        if not shutil.which("mosquitto_rr"):
+            raise Skipped("needs mosquitto-clients")
+        self.t, port = t, start(t, version, secure).mqtt_port
+        self.words = ["-h", "127.0.0.1", "-p", str(port), "-V", "5" if version == 5 else "311", *["--cafile", t.certs + "/ca.pem"] * secure]
+
+    def spawn(self, tool, words):
+        process = self.t.enter_context(subprocess.Popen(["mosquitto_" + tool, *self.words, *words.split()], stdout=subprocess.PIPE,
+                                                        stderr=subprocess.STDOUT, stdin=subprocess.PIPE, text=True))
+        self.t.callback(process.kill)
+        return process
+
+    def run(self, tool, words, lines=""):
+        return output_of(self.spawn(tool, words), lines)
+
+
+def output_of(process, lines=""):
+    output = process.communicate(lines, timing.LIMIT)[0]
+    same(process.returncode, 0, "%s printed %r and ended with" % (process.args, output))
+    return output.split()
+
+
+def tools(t, version, secure):
+    """A session collects what is published while its subscriber is away."""
+    tool, topic = Tools(t, version, secure), t.topic
+    session = "-c -i %s -q 2 -t %s/# " % (topic, topic)
+    tool.run("sub", session + "-E")
+    tool.run("pub", "-q 1 -t %s/a -l" % topic, "".join("%d\n" % number for number in range(15)))
+    tool.run("pub", "-q 2 -t %s/b -m last" % topic)
+    same(tool.run("sub", session + "-C 16 -F %t,%q,%p"), ["%s/a,1,%d" % (topic, number) for number in range(15)] + [topic + "/b,2,last"])
+    tool.run("pub", "-q 1 -r -t %s-kept -m kept" % topic)
+    same(tool.run("sub", "-t %s-kept -C 1 -F %%r,%%p" % topic), ["1,kept"])
+    if not secure:
+        watcher = t.client().subscribe(topic + "-will")
+        dying = tool.spawn("sub", "-t %s-kept --will-topic %s-will --will-payload gone" % (topic, topic))
+        same(dying.stdout.readline(), "kept\n")
+        dying.kill()
+        same(watcher.payloads(1), ["gone"])
+    if version == 5:
+        tool.run("pub", "-q 1 -r -t %s-five -m x -D publish content-type a/b -D publish user-property k v -D publish response-topic r" % topic)
+        same(tool.run("sub", "-t %s-five -C 1 -D subscribe subscription-identifier 7 -F %%C,%%P,%%R,%%S" % topic), ["a/b,k:v,r,7"])
+
+
+def request_tool(t, version):
+    """In 3.1.1 the responder must know the topic for the answer. In 5 it may be a NATS service."""
+    tool, topic = Tools(t, version, False), t.topic
+    responder = t.client(version=version).subscribe(topic + "/ask")
+    asking = tool.spawn("rr", "-t %s/ask -e %s/answer -m question" % (topic, topic))
+    request = responder.message()
+    responder.publish(request.properties["response_topic"] if version == 5 else topic + "/answer", request.payload.upper())
+    same(output_of(asking), ["QUESTION"])
+    if version == 5 and t.ringbus:
+        nats = t.nats()
+        sid = nats.subscribe(topic + ".service")
+        asking = tool.spawn("rr", "-t %s/service -e %s/answer -m question" % (topic, topic))
+        nats.publish(hear(nats, sid).reply, "served")
+        same(output_of(asking), ["served"])
+
+
+# ---------------------------------------------------------------- Paho
+
+def properties_of(kind, **values):
+    properties = Properties(kind)
+    for name, value in values.items():
+        setattr(properties, name, value)
+    return properties
+
+
+class Paho:
+    """A client with its own thread, whose callbacks fill queues."""
+
+    def __init__(self, t, name, version, transport="tcp", secure=False, clean=True, will=None):
+        if paho is None:
+            raise Skipped("needs paho-mqtt")
+        self.events = {kind: queue.Queue() for kind in ("connect", "subscribe", "message", "disconnect")}
+        self.client = client = paho.Client(paho.CallbackAPIVersion.VERSION2, t.topic + name, clean if version == 4 else None,
+                                           protocol=version, transport=transport, reconnect_on_failure=False)
+        for kind, events in self.events.items():
+            setattr(client, "on_" + kind, lambda _, __, *args, events=events: events.put(args))
+        if secure:
+            client.tls_set(t.certs + "/ca.pem")
+        if will:
+            client.will_set(*will)
+        more = {"clean_start": clean, "properties": properties_of(PacketTypes.CONNECT, SessionExpiryInterval=0 if clean else 3600)}
+        client.connect("127.0.0.1", t.node.mqtt_port if transport == "tcp" else t.node.ws_port, **more if version == 5 else {})
+        client.loop_start()
+        t.callback(client.loop_stop)
+        t.callback(client.disconnect)
+        flags, code, _ = self.next("connect")
+        same(code, "Success")
+        self.present = flags.session_present
+
+    def next(self, kind):
+        try:
+            return self.events[kind].get(timeout=timing.LIMIT)
+        except queue.Empty:
+            raise Failed("Paho reports no %s" % kind) from None
+
+    def subscribe(self, filters, qos, **values):
+        self.client.subscribe([(one, qos) for one in filters], properties=properties_of(PacketTypes.SUBSCRIBE, **values) if values else None)
+        same([code.value for code in self.next("subscribe")[1]], [qos] * len(filters))
+
+    def publish(self, messages, qos, retain=False, **values):
+        """`messages`: pairs of topic and payload, which are all under way at once."""
+        properties = properties_of(PacketTypes.PUBLISH, **values) if values else None
+        for sent in [self.client.publish(topic, payload, qos, retain, properties) for topic, payload in messages]:
+            sent.wait_for_publish(timing.LIMIT)
+            expect(sent.is_published(), "a publish is not acknowledged")
+
+    def messages(self, count):
+        return [self.next("message")[0] for _ in range(count)]
+
+    def leave(self):
+        self.client.disconnect()
+        self.next("disconnect")
+
+
+def library(t, version, transport, secure):
+    start(t, version, secure)
+    pub, sub = Paho(t, "pub", version, transport, secure), Paho(t, "sub", version, transport, secure, clean=False)
+    sub.subscribe([t.topic + "/+"], 2)
+    for qos in range(3):
+        sent = [("%s/%d" % (t.topic, number), b"x" * number * 300) for number in range(100)]
+        pub.publish(sent, qos)
+        same(fields(sub.messages(100), "topic", "payload", "qos"), [(*one, qos) for one in sent])
+    sub.leave()
+    values = {"ContentType": "a/b", "CorrelationData": b"\0", "ResponseTopic": "r", "UserProperty": [("k", "1"), ("k", "2")]} if version == 5 else {}
+    pub.publish([(t.topic + "/later", "later")], 1, **values)
+    sub = Paho(t, "sub", version, transport, secure, clean=False)
+    message, = sub.messages(1)
+    same((sub.present, message.payload, {name: getattr(message.properties, name, None) for name in values}), (True, b"later", values))
+
+
+def home_automation(t):
+    """As Home Assistant beside zigbee2mqtt: birth and will, retained discovery, then all state topics in one SUBSCRIBE."""
+    start(t, 5)
+    t.serve()
+    states = ["zigbee2mqtt/Living Room %d.1" % number for number in range(DEVICES)]
+    bridge = Paho(t, "bridge", 5)
+    bridge.subscribe(["homeassistant/status", "zigbee2mqtt/+/set"], 1)
+    bridge.publish([("homeassistant/sensor/%d/config" % at, json.dumps({"state_topic": topic, "more": "x" * 800}))
+                    for at, topic in enumerate(states)], 1, retain=True)
+    bridge.publish([(topic, "off") for topic in states], 1, retain=True)
+    for _ in range(2):  # it restarts
+        home = Paho(t, "home", 5, will=("homeassistant/status", "offline", 1))
+        home.subscribe(["homeassistant/#"], 0, SubscriptionIdentifier=1)
+        found = home.messages(DEVICES)
+        same(sorted(json.loads(one.payload)["state_topic"] for one in found), sorted(states))
+        same({(one.retain, *one.properties.SubscriptionIdentifier) for one in found}, {(True, 1)})
+        home.subscribe(states, 1, SubscriptionIdentifier=2)
+        same(sorted((one.topic, one.payload, *one.properties.SubscriptionIdentifier) for one in home.messages(DEVICES)),
+             sorted((topic, b"off", 2) for topic in states))
+        home.publish([("homeassistant/status", "online")], 1)
+        same(fields(bridge.messages(1) + home.messages(1), "payload"), [(b"online",)] * 2)
+        home.publish([(states[7] + "/set", "on")], 1)
+        same(fields(bridge.messages(1), "topic"), [(states[7] + "/set",)])
+        bridge.publish([(states[7], "on")], 0)
+        same(fields(home.messages(1), "topic", "payload", "retain"), [(states[7], b"on", False)])
+        home.client.socket().shutdown(socket.SHUT_RDWR)
+        same(fields(bridge.messages(1), "payload"), [(b"offline",)])
+
+
+def checks():
+    for version in (4, 5):
+        name = "3.1.1" if version == 4 else "5"
+        yield "mosquitto_rr, %s" % name, request_tool, version
+        for secure in (False, True):
+            yield "mosquitto_pub and mosquitto_sub, %s%s" % (name, ", TLS" * secure), tools, version, secure
+            for transport in ("tcp", "websockets"):
+                yield "Paho, %s, %s%s" % (name, transport, ", TLS" * secure), library, version, transport, secure
+    yield home_automation
+
+
+if __name__ == "__main__":
+    sys.exit(mqtt_servers.run("mqtt_clients", checks(), 4))

@@ -1,0 +1,90 @@
+#!/usr/bin/env python3
+"""MQTT clients go on after ringbus has taken over the store that $NATS_SERVER wrote for them. --server may be that nats-server.
+
+  mqtt_takeover.py --server PATH [--only TEXT]
+"""
+
+import signal
+import sys
+
+import mqtt_servers
+import server as servers
+import timing
+from checks import Skipped
+from mqtt_servers import fields, login
+from mqtt_wire import PUBCOMP, PUBLISH, PUBREC, PUBREL, V4, ack, same
+
+ACCOUNTS = "accounts { A { jetstream: on, users: [{ user: a, password: a }] }, B { jetstream: on, users: [{ user: b, password: b }] } }"
+A = login("a")
+QUEUED = [("queue/a", 1), ("queue", 2), ("queue/a.b/", 1), ("/other/x", 1)]
+RETAINED = [("kept/0", "zero", 0), ("kept/1.5", "\0\xff", 1), ("kept/2/", "two", 2)]
+
+
+def write_store(t, sig):
+    """Returns the packet id of the PUBREL that is open."""
+    pub, away = t.session("pub", **A), t.session("away", **A)
+    same(away.try_subscribe([("queue/#", 2), ("/other/+", 1), ("live", 0), ("left", 1)]), [2, 1, 0, 1])
+    away.unsubscribe("left")
+    same(away.rest(pub, "queue/done", 1), [])
+    away.disconnect()
+    for topic, qos in QUEUED:
+        pub.publish(topic, topic, qos)
+    unacked, released = (t.session(name, **A).subscribe(name, qos) for name, qos in (("unacked", 1), ("released", 2)))
+    pub.publish("unacked", "unacked", 1)
+    pub.publish("released", "released", 2)
+    unacked.take(PUBLISH)
+    number = released.take(PUBLISH).number
+    released.send(ack(PUBREC, number))
+    released.take(PUBREL, number)
+    pub.send(V4.publish("queue/half", "half", 2, number=900))
+    pub.take(PUBREC, 900)
+    deleted = [("kept/gone", "x", 1), ("kept/gone", "", 1)] * (sig == signal.SIGTERM)  # after kill -9, nats-server's store has it again
+    for topic, payload, qos in (("kept/0", "old", 1), *deleted, *RETAINED):
+        pub.publish(topic, payload.encode("latin-1"), qos, retain=True)
+    t.client("clean", **A).subscribe("queue/#", 1)
+    t.session("away", **login("b")).subscribe("queue/#", 1).publish("mine", "of B", 1, retain=True)
+    for _ in range(20):
+        timing.let_oracle_catch_up()  # its consumers write their state behind their answers
+    return number
+
+
+def expect_retained(t, pub):
+    sub = t.client(**A).subscribe("kept/#", 2)
+    same(sorted(fields(sub.messages(3) + sub.rest(pub, "kept/end", 2), "topic", "payload", "qos", "retain")), [(*one, True) for one in RETAINED])
+
+
+def taken_over(t, sig, version):
+    """`version`: of the clients that come back."""
+    nats = servers.find_oracle()
+    if nats is None:
+        raise Skipped("needs nats-server")
+    old = t.serve(ACCOUNTS, nats, mqtt="" if t.ringbus else 'ack_wait: "4s"')  # nats-server sends nothing again before that
+    number = write_store(t, sig)
+    old.stop(sig)
+    node = t.serve(ACCOUNTS)
+    t.version = version if t.ringbus else 4
+    pub, away = t.resume("pub", **A), t.resume("away", **A)
+    same(sorted(fields(away.messages(len(QUEUED)), "topic", "payload", "qos")), sorted((topic, topic, qos) for topic, qos in QUEUED))
+    pub.send(pub.encode.publish("queue/half", "half", 2, dup=True, number=900))
+    same(pub.release(pub.take(PUBREC, 900).number), 0)
+    pub.publish("left", "x", 1)
+    same(fields(away.rest(pub, "queue/end", 2), "topic", "payload"), [("queue/half", "half")])
+    same(away.rest(pub, "live"), [])
+    same(t.resume("unacked", **A).payloads(1), ["unacked"])
+    released = t.resume("released", **A)
+    released.send(ack(PUBCOMP, released.take(PUBREL, number).number))
+    same(released.rest(pub, "released", 2), [])
+    t.session("clean", **A)
+    other = t.resume("away", **login("b"))
+    same((other.rest(other, "queue/end", 1), other.subscribe("mine").payloads(1)), ([], ["of B"]))
+    expect_retained(t, pub)
+    away.disconnect()
+    pub.publish("/other/y", "after the take-over", 1)
+    node.restart()
+    same(t.resume("away", **A).payloads(1), ["after the take-over"])
+    expect_retained(t, t.client(**A))
+
+
+if __name__ == "__main__":
+    CHECKS = [("%s, version %d" % (sig.name, version), taken_over, sig, version) for sig, version in ((signal.SIGTERM, 5), (signal.SIGKILL, 4))]
+    sys.exit(mqtt_servers.run("mqtt_takeover", CHECKS, 4, with_certs=False))
