@@ -136,7 +136,7 @@ function link_target(scenario, key) {
     return key == "cpu_ns_per_msg" ? 0.3333 : 1.0
 }
 
-# The upper bound of the ratio ringbus / nats-server, or the lower one for a rate; 0: none.
+# The upper bound of the ratio of ringbus to the server `beside`, which print_row sets, or the lower one for a rate; 0: none.
 function ratio_target(full, key,    scenario) {
     scenario = full
     if (key == "longest_wait_us") {
@@ -147,6 +147,9 @@ function ratio_target(full, key,    scenario) {
     }
     if (scenario ~ /^jwt_/) {
         return 0.25
+    }
+    if (scenario ~ /^mqtt_/) {
+        return beside == "mosquitto" ? 1.0 : key == "bytes_per_session" ? 0.2 : 0.3333
     }
     if (scenario ~ /js_large_/) {
         return key == "msgs_per_s" ? 1.2 : 0.5
@@ -283,7 +286,7 @@ function print_cells(other, scenario, key, unit, kind,    s, ours, theirs, ratio
 # `kind`: "" has a target; PLAIN has none; CONTEXT has none, and is not for the page.
 # `other` is what ringbus is compared with; "": nats-server as it comes.
 function print_row(server, scenario, key, unit, kind, other,    ours, theirs, ratio, target) {
-    other = other == "" ? baseline : other
+    beside = other = other == "" ? baseline : other
     if (failed[server, scenario] == 0 && rounds[server, scenario] == 0) {
         return
     }
@@ -326,8 +329,22 @@ function print_both(server, scenario, key, unit) {
     }
 }
 
+# Beside both peers. Only QoS 0 has a target beside mosquitto, which keeps everything in memory.
+function print_mqtt(server, scenario, key, unit) {
+    print_row(server, scenario, key, unit)
+    if (rounds["mosquitto", scenario] > 0) {
+        print_row(server, scenario, key, "the same beside mosquitto", scenario ~ /^mqtt_qos0/ ? "" : PLAIN, "mosquitto")
+    }
+}
+
 function print_rows(server, scenario) {
-    if (scenario ~ /cli_/) {
+    if (scenario ~ /^mqtt_mem/) {
+        print_mqtt(server, scenario, "bytes_per_session", "RSS per idle session, B")
+        print_row(server, scenario, "open_s", "all connected and subscribed, s", CONTEXT)
+    } else if (scenario ~ /^mqtt_/) {
+        print_mqtt(server, scenario, "cpu_ns_per_msg", "CPU per message, ns")
+        print_row(server, scenario, "msgs_per_s", "messages per s", CONTEXT)
+    } else if (scenario ~ /cli_/) {
         print_both(server, scenario, "cpu_ns_per_msg", "CPU per message, ns")
         print_both(server, scenario, "msgs_per_s", "messages per s")
     } else if (scenario ~ /paced_/) {

@@ -36,7 +36,8 @@ hub_wait_join hub_mem_shared
 leaf_1to1_16 leaf_1to1_128 leaf_1to1_16k leaf_latency
 gateway_1to1_16 gateway_1to1_128 gateway_1to1_16k gateway_latency"
 operator="jwt_directory jwt_preload login_jwt"
-scenarios="core jetstream waits cluster links operator users heavy"
+mqtt="mqtt_qos0_128 mqtt_qos1_128 mqtt_mem_clean_qos0 mqtt_mem_kept_qos1"
+scenarios="core jetstream waits cluster links operator users heavy mqtt"
 count=
 store=
 
@@ -44,21 +45,22 @@ usage() {
     cat <<END
 usage: bench/run.sh [options]
   -s, --scenarios LIST  names, separated by commas or blanks (default: all);
-                        "core", "jetstream", "waits", "cluster", "links", "operator", "users", "heavy":
-                        all of these; only when named: cluster_js_idle, cluster_js_scale
+                        "core", "jetstream", "waits", "cluster", "links", "operator", "users", "heavy",
+                        "mqtt": all of these; only when named: cluster_js_idle, cluster_js_scale
   -r, --rounds N        rounds; the servers take turns in each (default $rounds)
   -d, --seconds S       how long each flow is measured (default $seconds)
   -t, --threads N       receiving threads of the generator (default $threads)
       --shards LIST     shards of ringbus; several are measured side by side (default $shards)
   -c, --count N         messages stored, or consumers, in js_ scenarios; those measured in cli_ and
-                        paced_ scenarios; leaf nodes in hub_ scenarios (default: each its own)
+                        paced_ scenarios; leaf nodes in hub_ scenarios; sessions in mqtt_mem_ scenarios
+                        (default: each its own)
       --store DIR       where the servers store (default: the build folder; must be a real disk)
   -q, --quick           one short round, for a look
   -n, --name NAME       results go to bench/results/<date>-NAME.md (default: <cores>cores, or quick)
       --record          also writes the project's figures, bench/results/README.md
       --append          adds them to that page as the section NAME instead, or replaces that section
-environment: RINGBUS, RINGBUS_LOAD, NATS_SERVER, NATS_TOOL (nats): the programs, when not in build/,
-  PATH, build-tools/bin or ~/go/bin
+environment: RINGBUS, RINGBUS_LOAD, NATS_SERVER, NATS_TOOL (nats), MOSQUITTO: the programs, when not in
+  build/, PATH, build-tools/bin, ~/go/bin or /usr/sbin
 END
 }
 
@@ -105,6 +107,7 @@ scenarios=$(for one in $scenarios; do
     operator) echo "$operator" ;;
     users) echo "$users" ;;
     heavy) echo "$heavy" ;;
+    mqtt) echo "$mqtt" ;;
     *) echo "$one" ;;
     esac
 done)
@@ -132,9 +135,10 @@ esac
 
 ringbus=${RINGBUS:-$root/build/ringbus}
 load=${RINGBUS_LOAD:-$root/build/bench/ringbus_load}
-PATH=$PATH:$root/build-tools/bin:$HOME/go/bin
+PATH=$PATH:$root/build-tools/bin:$HOME/go/bin:/usr/sbin
 nats=${NATS_SERVER:-$(command -v nats-server)}
 tool=${NATS_TOOL:-$(command -v nats)}
+mosquitto=${MOSQUITTO:-$(command -v mosquitto)}
 [ -x "$ringbus" ] || fail "no $ringbus: build it first (meson setup build && ninja -C build)"
 [ -x "$load" ] || fail "no $load: build it first (meson setup build && ninja -C build)"
 [ -x "$nats" ] || fail "no nats-server in \$NATS_SERVER, PATH, build-tools/bin or ~/go/bin. Install it with
@@ -203,7 +207,7 @@ allow='["a.>", "b.*.c", "orders.*.created", "orders.*.paid", "_INBOX.>", "svc.*"
 bcrypt='$2a$10$V4XTAuW19lppgf7dRTthju5fwsYlvQ0DNfjUigp6xCpwpt1aaS7qe'
 
 # The part of the configuration that a scenario needs, beside host and port (load/variant.c has the
-# clients' side). $2: number of the server, if it is not the first of a cluster. WebSocket clients come to $port.
+# clients' side). $2: number of the server, if it is not the first of a cluster. WebSocket and MQTT clients come to $port.
 scenario_conf() {
     case $1 in
     tls_handshakes_rsa) key=server-rsa ;;
@@ -235,6 +239,9 @@ scenario_conf() {
         esac
         [ "$label" != always ] || more=", sync_interval: always"
         echo "jetstream { store_dir: \"$store/js${2:-}\", max_mem: 4GB, max_file: 40GB$more }" ;;
+    mqtt_*) # each subscription of QoS 1 is a consumer, of which a stream has 1,000 by default
+        echo "jetstream { store_dir: \"$store/js\", max_mem: 4GB, max_file: 40GB, limits { default_max_consumers: 100000 } }
+            mqtt { listen: \"127.0.0.1:$port\", js_api_timeout: \"60s\" }" ;;
     hub_*)
         isolate=true
         [ "$1" != hub_mem_shared ] || isolate=false
@@ -329,7 +336,7 @@ run_one() {
     port=$("$load" free-port)
     listen_port=$port
     case $scenario in
-    ws_*)
+    ws_*|mqtt_*)
         listen_port=$("$load" free-port)
         [ "$listen_port" != "$port" ] || listen_port=$("$load" free-port) ;;
     hub_*|leaf_*|gateway_*)
@@ -349,6 +356,10 @@ run_one() {
         # RINGBUS=/path/to/nats-server compares nats-server with itself, to see the noise.
         "$program" --version 2>&1 | grep -q '^nats-server:' ||
             printf 'shards: %s\n' "$shard_count" >>"$work/server.conf" ;;
+    mosquitto) # with nats-server's window, and without dropping what a subscriber has not read yet
+        program=$mosquitto
+        printf '%s\n' "listener $port 127.0.0.1" "user $(id -un)" 'allow_anonymous true' 'connection_messages false' \
+            'max_inflight_messages 1024' 'max_queued_messages 0' >"$work/server.conf" ;;
     esac
     : >"$work/server.log"
     case $scenario in
@@ -414,15 +425,11 @@ run_relay() {
     run_load -R -p 1 $peers -l "$label" -d "$seconds" -w "$warmup" $quick "$scenario"
 }
 
-# True, and noted for the report, when the scenario's tool is missing.
-skipped() {
-    case $scenario in
-    *cli_*) [ ! -x "$tool" ] || return 1 ;;
-    *) return 1 ;;
-    esac
-    why="needs the nats tool (go install github.com/nats-io/natscli/nats@v0.5.0)"
-    echo "  SKIP: $why" >&2
-    [ "$round" -gt 1 ] || printf '{"scenario":"%s","skipped":"%s"}\n' "$scenario" "$why" >>"$work/results"
+# True, and noted for the report with the reason $2, when the program $1 is missing.
+lacks() {
+    [ ! -x "$1" ] || return 1
+    echo "  SKIP: $2" >&2
+    [ "$round" -gt 1 ] || printf '{"scenario":"%s","skipped":"%s"}\n' "$scenario" "$2" >>"$work/results"
 }
 
 case $scenarios in
@@ -448,7 +455,9 @@ while [ $round -lt "$rounds" ]; do
     for scenario in $scenarios; do
         [ "$scenario" != hub_all ] || [ $round -eq 1 ] || continue
         echo "round $round of $rounds: $scenario" >&2
-        ! skipped || continue
+        case $scenario in
+        *cli_*) ! lacks "$tool" "needs the nats tool (go install github.com/nats-io/natscli/nats@v0.5.0)" || continue ;;
+        esac
         for label in $labels; do
             case "$label $scenario $round" in
             "nats-server hub_wait_join "*) ;;
@@ -458,6 +467,7 @@ while [ $round -lt "$rounds" ]; do
         done
         case $scenario in
         *cli_js_*|*cli_kv_*|*paced_js_*) run_one always "$scenario" ;;
+        mqtt_*) lacks "$mosquitto" "the comparison with mosquitto needs that program" || run_one mosquitto "$scenario" ;;
         esac
         run_relay
     done
@@ -475,6 +485,9 @@ describe_run() {
     echo "- nats-server: $(version_of "$nats")"
     case $scenarios in
     *cli_*) [ ! -x "$tool" ] || echo "- nats: $(version_of "$tool")" ;;
+    esac
+    case $scenarios in
+    *mqtt_*) [ ! -x "$mosquitto" ] || echo "- mosquitto: $("$mosquitto" -h | head -n 1)" ;;
     esac
     echo "- Command: \`bench/run.sh${given_args:+ $given_args}\`"
     echo "- Rounds: $rounds, interleaved; $seconds s per flow after $warmup s of warm-up; medians"

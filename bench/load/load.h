@@ -96,6 +96,9 @@ void rb_load_js_restart(const struct rb_load *load);
 /* js_heavy.c */
 void rb_load_js_streams(const struct rb_load *load);
 void rb_load_js_large(const struct rb_load *load);
+/* mqtt.c; `load->port` is that of MQTT */
+void rb_load_mqtt_flow(const struct rb_load *load);
+void rb_load_mqtt_mem(const struct rb_load *load);
 /** `nats bench`, from the tool that `load->command` names. */
 void rb_load_cli(const struct rb_load *load);
 /** Messages at a fixed rate: percentiles of the time from when each was due to its answer. */

@@ -62,7 +62,8 @@ static const char usage_text[] =
     "cli_js_consume cli_kv_put cli_kv_get; each also behind cluster_\n"
     "leaf_ gateway_ before a flow or latency: between two servers, the other one given by -N.\n"
     "hub_mem hub_mem_shared hub_out_<size> hub_in<n>_<size> hub_fan_<size> hub_wait_join\n"
-    "hub_wait_leave hub_wait_leafz hub_wait_subs: with -n leaf nodes, which need -L and -M\n";
+    "hub_wait_leave hub_wait_leafz hub_wait_subs: with -n leaf nodes, which need -L and -M\n"
+    "mqtt_qos<0|1>_<size> mqtt_mem_<clean|kept>_qos<0|1> (with -n sessions): -p is MQTT's port\n";
 
 /* The scenario that runs; read by rb_load_die from any thread. */
 static const struct rb_load *current;
@@ -134,7 +135,8 @@ static void choose_js(struct rb_load *load)
         { "hub_mem_shared", 500, 100 },
     };
     bool hub = strncmp(load->shape, "hub_", 4) == 0;
-    load->limit_s = strstr(load->shape, "js_") != NULL ? JS_LIMIT_SECONDS : LIMIT_SECONDS;
+    bool stores = strstr(load->shape, "js_") != NULL || strstr(load->shape, "mqtt_") != NULL;
+    load->limit_s = stores ? JS_LIMIT_SECONDS : LIMIT_SECONDS;
     if (hub || strcmp(load->shape, "tenants") == 0 ||
         (load->node_count > 1 && load->command != NULL && strncmp(load->shape, "cli_", 4) != 0)) {
         load->limit_s = CLUSTER_LIMIT_SECONDS;
@@ -193,6 +195,9 @@ static void run_scenario(struct rb_load *load, const char *name)
         { "js_large_", rb_load_js_large },
         { "paced_", rb_load_paced },
         { "cli_", rb_load_cli },
+        { "mqtt_qos0_", rb_load_mqtt_flow },
+        { "mqtt_qos1_", rb_load_mqtt_flow },
+        { "mqtt_mem_", rb_load_mqtt_mem },
     };
     rb_load_choose_variant(load, name);
     choose_js(load);
