@@ -505,16 +505,15 @@ def internal_subjects(t):
 
 
 def foreign_session(t):
-    """Another user of the account gets nothing by the client id of a session (advisory 2026-06)."""
-    t.only_ringbus("nats-server knows a session by its client id alone")
+    """As MQTT demands, the client id alone names a session. Another user gets of it only what that user may subscribe to."""
     t.serve(guarded())
-    pub, owner, other = t.client(**login("a")), t.session(**login("a")).subscribe("mine", 1), t.raw()
+    pub, owner = t.client(**login("a")), t.session(**login("a")).subscribe("closed", 1).subscribe("open/+", 1)
     owner.disconnect()
-    pub.publish("mine", "secret", 1)
-    if other.connect(t.topic + "s", clean=False, **login("b")) == 0:
-        same((other.connack.present, other.subscribe("end", 1).rest(pub, "end", 1)), (False, []))
-        other.disconnect()
-    same(t.resume(**login("a")).payloads(1), ["secret"])
+    for topic in ("closed", "open/secret", "open/x"):
+        pub.publish(topic, "stored", 1)
+    other = t.resume(**login("few"))
+    pub.publish("closed", "live")
+    same(fields(other.rest(pub, "open/end", 1) + other.rest(pub, "open/end"), "topic"), [("open/x",)])
 
 
 # ---------------------------------------------------------------- options, limits and the monitor

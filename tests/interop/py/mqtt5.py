@@ -49,7 +49,7 @@ def let_pass(t, seconds):
 def connack(t):
     """What the server offers, although the client asks for more."""
     offers = t.client(want_response_info=1, alias_max=10, keep_alive=600, user=[("a", "b")]).connack.properties
-    expect(offers["alias_max"] > 0 and offers["packet_max"] >= 100000, offers)
+    expect(offers["alias_max"] > 0 and 99900 <= offers["packet_max"] <= 100000, offers)
     same([offers.get(name, 1) for name in ("has_retain", "has_wildcards", "has_sub_ids", "has_shared")], [1] * 4)
     same(offers.keys() & {"qos_max", "assigned_id", "server_keep_alive", "response_info", "server_reference", "auth_method", "auth_data"}, set())
     expect(not t.ringbus or offers["receive_max"] == 1024, offers)
@@ -344,7 +344,6 @@ def receive_maximum(t):
 
 def receive_maximum_of_qos2(t):
     """A message of QoS 2 fills the window until PUBCOMP, or until a PUBREC that refuses."""
-    t.only_ringbus("mosquitto sends too much after an acknowledgement")
     pub, sub = t.client(), t.client(receive_max=1).subscribe(t.topic, 2)
     for payload in "abc":
         pub.publish(t.topic, payload, 2)
@@ -363,7 +362,6 @@ def server_limits(t):
     offers = client.connack.properties
     client.send(V5.publish(t.topic, "x" * offers["packet_max"])[:200])
     expect_end(t, client, 0x95)
-    t.only_ringbus("mosquitto refuses single messages beyond its Receive Maximum")
     client = t.client()
     client.send(*(V5.publish(t.topic, "x", 2, number=number + 1) for number in range(offers["receive_max"])))
     same({client.take(PUBREC).code for _ in range(offers["receive_max"])}, {0})
@@ -504,18 +502,18 @@ def unsubscribe(t):
 
 
 def shared(t):
-    """One member of each group gets a message, with its own QoS at most, and none gets retained ones. Both versions share."""
+    """One member of each group gets a message, and none gets retained ones. Both versions share."""
     pub, payloads = t.client(), sorted(str(number) for number in range(60))
-    for qos in range(3):
+    for qos in range(2):
         topic = "%s/%d" % (t.topic, qos)
         pub.publish(topic, "kept", 1, retain=t.ringbus)  # mosquitto would send it
-        members = [t.client(version=version).subscribe("$share/g/" + topic, granted) for version, granted in ((5, qos), (4, min(qos, 1)))]
+        members = [t.client(version=version).subscribe("$share/g/" + topic, qos) for version in (5, 4)]
         alone = t.client().subscribe("$share/other/%s/#" % topic, qos, sub_id=9)
         for payload in payloads:
             pub.publish(topic, payload, qos)
         got = gather(members, 60)
         same(sorted(one.payload for own in got for one in own), payloads)
-        same([set(fields(own, "topic", "qos")) for own in got], [{(topic, qos)}, {(topic, min(qos, 1))}])
+        same([set(fields(own, "topic", "qos")) for own in got], [{(topic, qos)}] * 2)
         same(fields(alone.messages(60), "payload", "properties"), [(payload, {"sub_id": [9]}) for payload in payloads])
         same(members[0].unsubscribe(topic, "$share/g/" + topic), [0x11, 0])
         for payload in "abcdef":
@@ -523,22 +521,33 @@ def shared(t):
         same(members[1].payloads(6), list("abcdef"))
 
 
+def shared_qos(t):
+    """Each member gets its own QoS at most, and each message goes to one. ringbus grants no more than 1."""
+    pub, members, payloads = t.client(), [t.client(), t.client()], sorted(str(number) for number in range(60))
+    granted = [member.try_subscribe([("$share/g/" + t.topic, qos)])[0] for member, qos in zip(members, (0, 2))]
+    same(granted, [0, 1 if t.ringbus else 2])
+    for payload in payloads:
+        pub.publish(t.topic, payload, 2)
+    got = gather(members, 60)
+    same(sorted(one.payload for own in got for one in own), payloads)
+    expect(all(one.qos == qos for own, qos in zip(got, granted) for one in own), got)
+    members[1].disconnect()
+    expect(timing.until(lambda: pub.publish(t.topic, "alone", 1) == 0 and not members[0].ping() and members[0].held), "the last member gets nothing")
+
+
 def shared_sessions(t):
-    """Messages wait while all members are away. One that a member has refused, or has begun at QoS 2, goes to no other."""
+    """Messages wait while all members are away. One that a member has refused goes to no other, and one that it has left open does."""
     pub, group = t.client(), "$share/g/" + t.topic
-    t.session().subscribe(group, 2).disconnect()
-    for qos in (1, 2):
-        pub.publish(t.topic, str(qos), qos)
+    t.session().subscribe(group, 1).disconnect()
+    for payload in ("refused", "open"):
+        pub.publish(t.topic, payload, 1)
     first = t.resume()
-    refused, begun = first.take(PUBLISH), first.take(PUBLISH)
+    refused, _ = first.take(PUBLISH), first.take(PUBLISH)
     first.send(ack(PUBACK, refused.number, 0x80))
-    first.disconnect()
-    second = t.client().subscribe(group, 2)
-    first = t.resume()
-    same(fields(first.messages(1), "payload", "number", "dup"), [("2", begun.number, True)])
+    second = t.client().subscribe(group, 1)
     first.disconnect(session_expiry=0)
     t.client("s")
-    same(second.rest(pub, t.topic, 2), [])
+    same([one.payload for one in second.rest(pub, t.topic, 1)], ["open"] * t.ringbus)
 
 
 # ---------------------------------------------------------------- NATS
@@ -560,7 +569,7 @@ def headers(t):
 
 
 def requests(t):
-    """Each side answers the other one's request in its own way, and a request of QoS 1 only once."""
+    """Each side answers the other one's request in its own way."""
     nats, client = t.nats(), t.client()
     sid = nats.subscribe(t.topic + ".nats")
     client.subscribe(t.topic + "/answers").subscribe(t.topic + "/mqtt", 1)
@@ -691,7 +700,7 @@ def statements(t):
 SPECIFIED = [message_expiry, restart, session_expiry, keep_alive, will_delay, resending, connack, client_ids, logins, early_packets, taken_over,
              shutdown, websocket, session, wills, qos_matrix, order, duplicates, properties, topic_aliases, receive_maximum,
              receive_maximum_of_qos2, server_limits, maximum_packet_size, refusals, maximum_qos, matching, dollar_topics, retained,
-             subscription_options, subscription_identifiers, replaced_subscription, unsubscribe, shared, shared_sessions, wrong_connects,
+             subscription_options, subscription_identifiers, replaced_subscription, unsubscribe, shared, shared_qos, shared_sessions, wrong_connects,
              wrong_packets]
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from mqtt_wire import PUBLISH, PUBREC, V4, same
 from ports import free_ports
 
 # A request that an election loses must not take the whole limit of a check.
-IN_CLUSTER = 'stream_replicas: 3, js_api_timeout: "%ds"' % max(2, timing.LIMIT // 12)
+TIMEOUT = 'js_api_timeout: "4s", '
 ACCOUNT = "accounts { A { %s users: [{ user: a, password: a }] }, SYS { } }\nsystem_account: SYS\nno_auth_user: a\nauthorization { }\n"
 _numbers = itertools.count()
 
@@ -51,7 +51,7 @@ def wait_ready(t, nodes):
 
 def three_servers(t):
     ports = free_ports(3)
-    nodes = [t.serve(leaves.cluster("C", ports, at), mqtt=IN_CLUSTER, name="n%d" % at, shards=2) for at in range(3)]
+    nodes = [t.serve(leaves.cluster("C", ports, at), mqtt=TIMEOUT + "stream_replicas: 3", name="n%d" % at, shards=2) for at in range(3)]
     expect(timing.until(lambda: all(node.page("/jsz").get("meta_cluster", {}).get("leader") for node in nodes)), "no meta leader")
     wait_ready(t, nodes)
     return nodes
@@ -178,7 +178,7 @@ def hub_and_leafs(t, count, **leaf_options):
 
 def leafs_without_jetstream(t):
     """They keep everything in the hub's streams, so a session moves between them."""
-    hub, one, two = hub_and_leafs(t, 2, js=None, mqtt='js_domain: hub, js_api_timeout: "%ds"' % max(2, timing.LIMIT // 12))
+    hub, one, two = hub_and_leafs(t, 2, js=None, mqtt=TIMEOUT + "js_domain: hub")
     expect_messages(t, one, two, "across")
     expect_messages(t, hub, one, "down")
     expect_retained(t, one, (hub, two), "kept")
@@ -186,6 +186,16 @@ def leafs_without_jetstream(t):
     expect_take_over(t, one, two)
     if t.ringbus:
         expect_version_5(t, one, two)
+
+
+def leaf_without_its_hub(t):
+    """A message that cannot be stored is not acknowledged: its connection ends, at the latest after js_api_timeout."""
+    hub, leaf = hub_and_leafs(t, 1, js=None, mqtt='js_domain: hub, js_api_timeout: "1s"')
+    again(lambda: t.session("s%d" % next(_numbers), node=leaf).subscribe("a", 1).disconnect())
+    pub = again(lambda: t.client(node=leaf))
+    hub.stop(signal.SIGKILL)
+    pub.send(V4.publish("a", "x", 1))
+    same((pub.end(), pub.held), (None, []))
 
 
 def leaf_with_own_domain(t):
@@ -202,4 +212,5 @@ def leaf_with_own_domain(t):
 
 
 if __name__ == "__main__":
-    sys.exit(mqtt_servers.run("mqtt_cluster", [lost_server, cluster, leafs_without_jetstream, leaf_with_own_domain], 4, with_certs=False))
+    CHECKS = [lost_server, cluster, leafs_without_jetstream, leaf_without_its_hub, leaf_with_own_domain]
+    sys.exit(mqtt_servers.run("mqtt_cluster", CHECKS, 4, with_certs=False))

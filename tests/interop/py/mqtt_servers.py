@@ -67,6 +67,10 @@ class Mosquitto(servers.Server):
         expect(self.spawn().wait_line(lambda line: line.endswith(" running")), self.log())
         return self
 
+    def stop(self, sig=signal.SIGTERM):
+        self._exit_seen = True  # no exit code is judged, which would run "mosquitto -v"
+        return super().stop(sig)
+
     def restart(self):
         self.stop()  # only then it writes its store
         self.start()
