@@ -17,6 +17,7 @@ fuzz_targets = {
   'http': lib_proto,
   'http_response': lib_proto,
   'ws': lib_proto,
+  'mqtt': lib_mqtt,
   'trace_header': lib_proto,
   'nkey': lib_auth,
   'jwt': lib_core,
