@@ -160,6 +160,16 @@ def gather(members, count):
     return got
 
 
+def contents(node):
+    """The numbers of messages and consumers of each stream that the server has."""
+    return {stream["name"]: (stream["state"]["messages"], stream["state"]["consumer_count"])
+            for account in node.page("/jsz?accounts=1&streams=1").get("account_details", []) for stream in account.get("stream_detail", [])}
+
+
+def expect_empty(node):
+    expect(timing.until(lambda: set(contents(node).values()) == {(0, 0)}), "the streams keep %s" % contents(node))
+
+
 def name_of(check):
     return check.__name__.replace("_", " ")
 

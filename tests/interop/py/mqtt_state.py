@@ -1,0 +1,172 @@
+#!/usr/bin/env python3
+"""What ringbus keeps for MQTT: large backlogs, limits, what is left of sessions that end, and streams that fail. Only ringbus passes.
+
+  mqtt_state.py --server PATH [--only TEXT]
+"""
+
+import signal
+import sys
+
+import leaves
+import mqtt_cluster
+import mqtt_servers
+from checks import expect
+from mqtt_servers import contents, expect_empty, fields, login
+from mqtt_wire import PUBACK, PUBREC, V5, same
+from ports import free_ports
+
+SMALL = "max_payload: 128KB\nmax_pending: 512KB\n"
+LARGE = "x" * 40000
+MESSAGES = "$MQTT_msgs"
+UNAVAILABLE, BUSY, QUOTA = 0x88, 0x89, 0x97
+
+
+def accounts(**settings):
+    return "accounts { %s }" % ", ".join("%s { %s\nusers: [{ user: %s, password: %s }] }" % (name.upper(), text, name, name)
+                                         for name, text in settings.items())
+
+
+def publish_all(client, messages, **options):
+    """`messages`: pairs of topic and payload."""
+    client.send(*(client.encode.publish(topic, payload, 1, number=at + 1, **options) for at, (topic, payload) in enumerate(messages)))
+    same({client.take(PUBACK).code for _ in messages}, {0}, "PUBACK")
+
+
+def backlog(t, qos):
+    """Several times max_pending reach a subscriber that does not read, and one that was away, whole and in order."""
+    t.serve(SMALL)
+    pub, slow = t.client(), t.session("slow", receive_max=2).subscribe("a", qos)
+    t.session().subscribe("a", qos).disconnect()
+    payloads = [str(number) + LARGE for number in range(50)]
+    for payload in payloads:
+        pub.publish("a", payload, qos)
+    for sub in (slow, t.resume()):
+        expect(sub.payloads(len(payloads)) == payloads, "the messages differ")
+        same(sub.rest(pub, "a", qos), [])
+
+
+def many_retained(t):
+    """They are loaded as the client takes them. Values that change meanwhile end as the last one."""
+    t.serve()
+    pub, sub, topics = t.client(), t.client(receive_max=1), ["r/%d" % number for number in range(120)]
+    publish_all(pub, [(topic, LARGE) for topic in topics], retain=True)
+    sub.subscribe("r/#", 1)
+    publish_all(pub, [(topic, "new") for topic in topics[::7]], retain=True)
+    last = {one.topic: one.payload[:3] for one in sub.rest(pub, "r/end", 1)}
+    same(last, dict.fromkeys(topics, "xxx") | dict.fromkeys(topics[::7], "new"))
+
+
+def many_subscriptions(t):
+    """JetStream's default limit of 1,000 consumers is not for them."""
+    node, sub = t.serve(), t.client()
+    same(sub.try_subscribe([("a/%d" % number, 1) for number in range(1010)]), [1] * 1010)
+    sub.publish("a/1009", "x", 1)
+    same(fields(sub.messages(1), "topic", "qos"), [("a/1009", 1)])
+    sub.disconnect()
+    expect_empty(node)
+
+
+def leave_traces(t, name, **options):
+    """A client with consumers, a message on its way, and one that waits for its PUBREL."""
+    client = t.client(name, **options).subscribe(name + "/#", 2).subscribe("$share/%s/jobs" % name, 1)
+    client.publish(name, "x", 2)
+    client.send(V5.publish(name, "half", 2, number=900))
+    client.take(PUBREC, 900)
+    return client
+
+
+def ended_sessions(t):
+    node = t.serve()
+    leave_traces(t, "clean").close()
+    leave_traces(t, "expires", session_expiry=1).close()
+    leave_traces(t, "shortened", session_expiry=3600).disconnect(session_expiry=0)
+    leave_traces(t, "replaced", session_expiry=3600)
+    t.client("replaced").disconnect()
+    expect_empty(node)
+
+
+def ended_sessions_after_a_kill(t):
+    """The account's first client starts the search for them."""
+    node = t.serve()
+    leave_traces(t, "clean")
+    leave_traces(t, "expires", session_expiry=1)
+    leave_traces(t, "left", session_expiry=1).disconnect()
+    node.restart()
+    t.client().disconnect()
+    expect_empty(node)
+
+
+def wills_at_the_end(t):
+    """SIGTERM stores them. A delayed one comes after the restart."""
+    node = t.serve()
+    t.session().subscribe("will/+", 1).disconnect()
+    t.client(will={"topic": "will/plain", "qos": 1})
+    t.client(will={"topic": "kept", "retain": True})
+    t.session("late", will={"topic": "will/late", "qos": 1, "will_delay": 1})
+    node.restart(signal.SIGTERM)
+    sub = t.resume()
+    same(fields(sub.messages(2), "topic"), [("will/plain",), ("will/late",)])
+    same(fields(sub.subscribe("kept").messages(1), "payload", "retain"), [("gone", True)])
+    same(sub.rest(sub, "will/end", 1), [])
+
+
+def last_member(t):
+    """A group's consumer stays for a member that is away."""
+    node, group = t.serve(), "$share/g/jobs"
+    t.session().subscribe(group, 1).disconnect()
+    other = t.client().subscribe(group, 1)
+    other.unsubscribe(group)
+    other.publish("jobs", "x", 1)
+    last = t.resume()
+    same(last.payloads(1), ["x"])
+    last.unsubscribe(group)
+    same(contents(node)[MESSAGES][1], 0, "consumers")
+
+
+def limits_of_accounts(t):
+    node = t.serve(accounts(none="", few="jetstream { max_consumers: 1 }", full="jetstream { max_file: 200KB }"))
+    same(t.client(**login("few")).try_subscribe([("a", 1), ("b", 1), ("c", 0)]), [1, QUOTA, 0])
+    node.wait_log("MQTT subscription refused: stream $MQTT_msgs: maximum consumers")
+    same(t.raw().connect("a", **login("none")), UNAVAILABLE)
+    node.wait_log("JetStream not enabled for account")
+
+    t.session(**login("full")).subscribe("a", 1).disconnect()
+    pub, old = t.client(**login("full")), t.client(version=4, **login("full"))
+    same({pub.publish("a", LARGE, 1) for _ in range(8)}, {0, QUOTA})
+    node.wait_log("MQTT message not stored: stream $MQTT_msgs: resource limits exceeded")
+    old.send(old.encode.publish("a", LARGE, 1))
+    same((old.end(), old.held), (None, []))
+
+
+def removed_account(t):
+    node = t.serve(accounts(a="jetstream: on", b="jetstream: on"))
+    gone, stays = leave_traces(t, "s", session_expiry=3600, will={"topic": "will", "qos": 1}, **login("a")), t.client(**login("b"))
+    t.session("sleeps", session_expiry=60, **login("a")).disconnect()
+    node.rewrite(node.text(accounts(b="jetstream: on")))
+    same(gone.end(), 0x87)
+    same(stays.subscribe("a", 1).rest(stays, "a", 1), [])
+    same(t.raw().connect("s", **login("a")), 0x87)
+
+
+def gateways(t):
+    """Two clusters have one set of streams."""
+    ports = free_ports(6)
+    remotes = ", ".join('{ name: G%d, url: "nats://127.0.0.1:%d" }' % (at, ports[3 + at]) for at in (0, 2))
+    nodes = [t.serve('gateway { name: G%d, listen: "127.0.0.1:%d", gateways: [%s] }\n' % (at & 2, ports[3 + at], remotes)
+                     + (leaves.cluster("G0", ports[:2], at) if at < 2 else "") + mqtt_cluster.ACCOUNT % ("jetstream: on," * (at < 2)),
+                     mqtt=mqtt_cluster.TIMEOUT, js="" if at < 2 else None, name="n%d" % at, shards=2) for at in range(3)]
+    mqtt_cluster.wait_ready(t, nodes)
+    t.version = 4
+    here, there = nodes[0], nodes[2]
+    mqtt_cluster.expect_messages(t, here, there, "plain")
+    mqtt_cluster.expect_retained(t, there, [here], "kept")
+    mqtt_cluster.expect_move(t, here, there, "moves")
+    mqtt_cluster.expect_take_over(t, there, here)
+    mqtt_cluster.expect_version_5(t, here, there)
+
+
+if __name__ == "__main__":
+    CHECKS = [gateways, many_subscriptions, ended_sessions, ended_sessions_after_a_kill, wills_at_the_end,
+              ("backlog of QoS 1", backlog, 1), ("backlog of QoS 2", backlog, 2), many_retained, last_member,
+              limits_of_accounts, removed_account]
+    sys.exit(mqtt_servers.run("mqtt_state", CHECKS, 5, with_certs=False))
