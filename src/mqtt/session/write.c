@@ -171,7 +171,9 @@ void rb_mqtt_write_last(struct rb_mqtt_session *session)
     if (!session->accepted) {
         write_packet(session, RB_MQTT_CONNACK, rb_slice_of(bytes, v5 ? 3 : 2), RB_S(""));
     } else if (v5) {
-        write_packet(session, RB_MQTT_DISCONNECT, rb_slice_of(bytes + 1, 2), RB_S(""));
+        /* Only a CONNACK may say "unavailable". */
+        const uint8_t reason[] = { code == RB_MQTT_UNAVAILABLE ? RB_MQTT_BUSY : code, 0 };
+        write_packet(session, RB_MQTT_DISCONNECT, rb_slice_of(reason, 2), RB_S(""));
     }
 }
 
