@@ -262,9 +262,9 @@ static uint8_t subscribe_one(struct rb_mqtt_session *session, const struct name 
         return RB_MQTT_QUOTA_EXCEEDED;
     }
     const uint8_t options_before = sub->options;
-    const uint32_t id_before = sub->id;
+    const uint32_t id_before = sub->id, bytes_before = sub->record_bytes;
     rb_mqtt_sub_set_options(sub, options, job->subscription_id);
-    if (is_new && session->record_bytes > RECORD_BYTES_MAX) {
+    if (sub->record_bytes > bytes_before && session->record_bytes > RECORD_BYTES_MAX) {
         if (rb_core_may_log(session->mqtt->core, &session->mqtt->core->err_limit)) {
             rb_conn_log(session->conn, RB_LOG_ERR,
                         "MQTT subscription refused: the session's record would exceed %u bytes",

@@ -66,6 +66,19 @@ def many_subscriptions(t):
     expect_empty(node)
 
 
+def record_limit(t):
+    """It holds for new filters, and for those whose QoS is raised."""
+    node, filters = t.serve(), ["%d/%s" % (number, "x" * 3000) for number in range(40)]
+    raised = t.client()
+    same(raised.try_subscribe([(one, 0) for one in filters]), [0] * 40)
+    for client in (raised, t.session()):
+        codes = client.try_subscribe([(one, 1) for one in filters])
+        same((codes[0], codes[-1]), (1, QUOTA))
+    node.wait_log("the session's record would exceed")
+    t.client().publish(filters[0], "x", 1)
+    same(t.resume().payloads(1), ["x"])
+
+
 def leave_traces(t, name, **options):
     """A client with consumers, a message on its way, and one that waits for its PUBREL."""
     client = t.client(name, **options).subscribe(name + "/#", 2).subscribe("$share/%s/jobs" % name, 1)
@@ -167,6 +180,6 @@ def gateways(t):
 
 if __name__ == "__main__":
     CHECKS = [gateways, many_subscriptions, ended_sessions, ended_sessions_after_a_kill, wills_at_the_end,
-              ("backlog of QoS 1", backlog, 1), ("backlog of QoS 2", backlog, 2), many_retained, last_member,
+              ("backlog of QoS 1", backlog, 1), ("backlog of QoS 2", backlog, 2), many_retained, record_limit, last_member,
               limits_of_accounts, removed_account]
     sys.exit(mqtt_servers.run("mqtt_state", CHECKS, 5, with_certs=False))
