@@ -485,7 +485,7 @@ bool rb_mqtt_flight_restore(struct rb_mqtt_session *session, const struct rb_mqt
                             struct rb_slice ack);
 /** Call when the connection has ended: notes which retained messages are to be sent again. */
 void rb_mqtt_flights_leave(struct rb_mqtt_session *session);
-/** Drops what waits for a subscription; returns how much that was. `removed`: it ends for good. */
+/** Drops what waits for a subscription; returns how much that was. `removed`: so is its consumer. */
 uint32_t rb_mqtt_sub_drop_deliveries(struct rb_mqtt_sub *sub, bool removed);
 
 /* write.c. Each does nothing without an open connection. */

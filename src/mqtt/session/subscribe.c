@@ -2,6 +2,7 @@
  * and from QoS 1 on has a consumer for the others. */
 #include "mqtt/session/session.h"
 
+#include "base/steps.h"
 #include "core/client/shared.h"
 #include "mqtt/wire/topic.h"
 #include "proto/subject.h"
@@ -196,10 +197,15 @@ static uint8_t attach(struct rb_mqtt_sub *sub)
     if (core_sub != NULL && (sub->options != 0 || sub->group.len > 0 || rb_mqtt_sub_is_wide(sub))) {
         core_sub->flags |= RB_SUB_SELECTS;
     }
-    if (rb_mqtt_sub_qos(sub) == 0) {
-        session->dirty |= sub->consumer != NULL;
+    if (rb_mqtt_sub_qos(sub) == 0 && sub->consumer != NULL) {
+        session->dirty = true;
         rb_mqtt_consumer_drop(sub->consumer);
-    } else if (sub->consumer == NULL) {
+        /* Nobody would bring their messages again, or confirm their acks. */
+        rb_steps_take(rb_mqtt_sub_drop_deliveries(sub, true));
+        if (sub->retained_seq != 0) {
+            rb_mqtt_retained_want(sub, sub->retained_seq);
+        }
+    } else if (rb_mqtt_sub_qos(sub) > 0 && sub->consumer == NULL) {
         session->dirty = true;
         if (rb_mqtt_consumer_add(session, sub, RB_S(""),
                                  sub->group.len > 0 ? sub->subject : RB_S("")) == NULL) {

@@ -12,7 +12,7 @@ import mqtt_cluster
 import mqtt_servers
 from checks import expect
 from mqtt_servers import contents, expect_empty, fields, login
-from mqtt_wire import PUBACK, PUBREC, V5, same
+from mqtt_wire import PUBACK, PUBLISH, PUBREC, V5, same
 from ports import free_ports
 
 SMALL = "max_payload: 128KB\nmax_pending: 512KB\n"
@@ -161,6 +161,19 @@ def removed_account(t):
     same(t.raw().connect("s", **login("a")), 0x87)
 
 
+def lowered_qos(t):
+    """A delivery ends although its consumer is gone, and the backlog does not block later ones."""
+    t.serve(SMALL)
+    pub, sub = t.client(), t.session(receive_max=1).subscribe("a", 2)
+    for _ in range(10):
+        pub.publish("a", LARGE, 2)
+    first = sub.take(PUBLISH)
+    sub.subscribe("a", 0).finish(first)
+    sub.subscribe("a", 1).rest(pub, "a", 1)
+    sub.disconnect()
+    same(t.resume().rest(pub, "a", 1), [])
+
+
 def gateways(t):
     """Two clusters have one set of streams."""
     ports = free_ports(6)
@@ -181,5 +194,5 @@ def gateways(t):
 if __name__ == "__main__":
     CHECKS = [gateways, many_subscriptions, ended_sessions, ended_sessions_after_a_kill, wills_at_the_end,
               ("backlog of QoS 1", backlog, 1), ("backlog of QoS 2", backlog, 2), many_retained, record_limit, last_member,
-              limits_of_accounts, removed_account]
+              limits_of_accounts, removed_account, lowered_qos]
     sys.exit(mqtt_servers.run("mqtt_state", CHECKS, 5, with_certs=False))
