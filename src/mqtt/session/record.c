@@ -293,7 +293,9 @@ static void put_subs(struct rb_out *out, const struct rb_mqtt_session *session, 
 static void put_flights(struct rb_out *out, const struct rb_list *list)
 {
     RB_LIST_EACH (const struct rb_mqtt_delivery, flight, list, link) {
-        const uint8_t state = flight->state <= RB_MQTT_SENT        ? RB_MQTT_RESTORED
+        /* Without a subscription the message is gone, but the client may hold its id. */
+        const bool resends = flight->state <= RB_MQTT_SENT && flight->sub != NULL;
+        const uint8_t state = resends                              ? RB_MQTT_RESTORED
                               : flight->state == RB_MQTT_COMPLETED ? RB_MQTT_COMPLETED
                                                                    : RB_MQTT_RELEASED;
         if (flight->qos == 2 && (flight->sub != NULL || state == RB_MQTT_RELEASED)) {

@@ -12,7 +12,7 @@ import mqtt_cluster
 import mqtt_servers
 from checks import expect
 from mqtt_servers import contents, expect_empty, fields, login
-from mqtt_wire import PUBACK, PUBLISH, PUBREC, V5, same
+from mqtt_wire import PUBACK, PUBLISH, PUBREC, PUBREL, V5, same
 from ports import free_ports
 
 SMALL = "max_payload: 128KB\nmax_pending: 512KB\n"
@@ -174,6 +174,18 @@ def lowered_qos(t):
     same(t.resume().rest(pub, "a", 1), [])
 
 
+def delivery_without_subscription(t):
+    """The client keeps the id of a QoS 2 message until a PUBREL, and would take the next message with it for a duplicate."""
+    sub = t.session().subscribe(t.topic, 2)
+    t.client().publish(t.topic, "x", 2)
+    number = sub.take(PUBLISH).number
+    sub.unsubscribe(t.topic)
+    sub.disconnect()
+    sub = t.resume()
+    sub.ping()
+    same(fields(sub.held, "kind", "number"), [(PUBREL, number)])
+
+
 def gateways(t):
     """Two clusters have one set of streams."""
     ports = free_ports(6)
@@ -194,5 +206,5 @@ def gateways(t):
 if __name__ == "__main__":
     CHECKS = [gateways, many_subscriptions, ended_sessions, ended_sessions_after_a_kill, wills_at_the_end,
               ("backlog of QoS 1", backlog, 1), ("backlog of QoS 2", backlog, 2), many_retained, record_limit, last_member,
-              limits_of_accounts, removed_account, lowered_qos]
+              limits_of_accounts, removed_account, lowered_qos, delivery_without_subscription]
     sys.exit(mqtt_servers.run("mqtt_state", CHECKS, 5, with_certs=False))
