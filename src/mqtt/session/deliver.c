@@ -658,6 +658,9 @@ void rb_mqtt_take_ack(struct rb_mqtt_session *session, const struct rb_mqtt_pack
 static enum rb_mqtt_result confirmed(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_delivery *delivery = item;
+    if (answer->result != RB_MQTT_DONE && delivery->session->state == RB_MQTT_LEAVE) {
+        return RB_MQTT_DONE; /* the record keeps the ack for the next connection */
+    }
     delivery->acked = answer->result == RB_MQTT_DONE;
     delivery->session->acks_due |= !delivery->acked;
     if (delivery->acked && delivery->state == RB_MQTT_COMPLETED) {

@@ -11,8 +11,8 @@ import leaves
 import mqtt_cluster
 import mqtt_servers
 from checks import expect
-from mqtt_servers import contents, expect_empty, fields, login
-from mqtt_wire import PUBACK, PUBLISH, PUBREC, PUBREL, V5, same
+from mqtt_servers import contents, expect_empty, fields, hear, login
+from mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, V5, ack, same
 from ports import free_ports
 
 SMALL = "max_payload: 128KB\nmax_pending: 512KB\n"
@@ -186,6 +186,21 @@ def delivery_without_subscription(t):
     same(fields(sub.held, "kind", "number"), [(PUBREL, number)])
 
 
+def deleted_consumer(t):
+    """A session whose last ack has nobody to confirm it still writes its record."""
+    t.serve()
+    sub, nats = t.session().subscribe("a", 2), t.nats()
+    sub.publish("a", "x", 2)
+    number = sub.take(PUBLISH).number
+    nats.raw("CONSUMER.DELETE.%s.%s" % (MESSAGES, nats.raw("CONSUMER.NAMES." + MESSAGES)["consumers"][0]))
+    sid = nats.subscribe("$MQTT.sess.*")
+    sub.send(ack(PUBREC, number))
+    sub.send(ack(PUBCOMP, sub.take(PUBREL, number).number))
+    sub.disconnect()
+    while b'"owner"' in hear(nats, sid).body:
+        pass
+
+
 def gateways(t):
     """Two clusters have one set of streams."""
     ports = free_ports(6)
@@ -204,7 +219,7 @@ def gateways(t):
 
 
 if __name__ == "__main__":
-    CHECKS = [gateways, many_subscriptions, ended_sessions, ended_sessions_after_a_kill, wills_at_the_end,
+    CHECKS = [gateways, many_subscriptions, ended_sessions, ended_sessions_after_a_kill, wills_at_the_end, deleted_consumer,
               ("backlog of QoS 1", backlog, 1), ("backlog of QoS 2", backlog, 2), many_retained, record_limit, last_member,
               limits_of_accounts, removed_account, lowered_qos, delivery_without_subscription]
     sys.exit(mqtt_servers.run("mqtt_state", CHECKS, 5, with_certs=False))
