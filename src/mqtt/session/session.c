@@ -456,12 +456,13 @@ static void retry(struct rb_mqtt_session *session)
     if (session->state == RB_MQTT_CLAIM) {
         session->state = RB_MQTT_LOAD;
     }
+    const bool owns = session->state != RB_MQTT_LOAD; /* sweeps pass over its record */
     if (hopeless) {
         rb_mqtt_fail(session, RB_MQTT_UNAVAILABLE, RB_CLOSE_INTERNAL, "session not stored",
                      js->why);
     }
     if (session->mqtt->stopping || js->account->policy == NULL ||
-        (hopeless && (session->evictor.len > 0 || session->unattended))) {
+        (hopeless && (session->evictor.len > 0 || (session->unattended && !owns)))) {
         abandon(session);
         return;
     }
