@@ -152,6 +152,7 @@ void rb_mqtt_session_sleep(struct rb_mqtt_session *session, uint64_t due_ms)
     }
     free_state(session);
     session->state = RB_MQTT_SLEEP;
+    session->sleep_ms = due_ms;
     rb_wheel_arm(&core->wheel, &session->timer.timer,
                  core->now_ns + (due_ms > now_ms ? due_ms - now_ms + 1 : 0) * RB_MQTT_MS_NS);
 }
@@ -163,7 +164,8 @@ static void decide(struct rb_mqtt_session *session)
     if (session->unattended) {
         const uint64_t due_ms = rb_mqtt_record_due_ms(session->account, session->record);
         if (due_ms > rb_mqtt_wall_ms(session->mqtt->core)) {
-            rb_mqtt_session_sleep(session, due_ms);
+            /* Who has written another time waits for that. */
+            rb_mqtt_session_sleep(session, due_ms == session->sleep_ms ? due_ms : UINT64_MAX);
             return;
         }
     } else if (session->record != NULL && !rb_slice_equal(id, session->id)) {

@@ -122,6 +122,7 @@ struct rb_mqtt_session {
     uint32_t job_count;         /* with `job` */
     struct rb_list *sub_at;     /* where a pass over `sub_list` goes on */
     struct rb_slice evictor;    /* the reply subject of the next owner, allocated */
+    uint64_t sleep_ms;          /* the time that its last SLEEP was for */
     uint8_t claim_count;
     bool unattended; /* a sweep or SLEEP began the LOAD */
     bool failing;
