@@ -356,6 +356,8 @@ static bool settle(struct rb_mqtt_session *session)
     const bool ends = session->state == RB_MQTT_LEAVE && session->clearing;
     const bool saves = session->dirty && session->state == RB_MQTT_ACTIVE;
     const bool changes = !saves && !rb_list_empty(&session->changing);
+    const bool loads = rb_list_empty(&session->changing) && session->state == RB_MQTT_ACTIVE &&
+                       rb_mqtt_retained_due(session);
     const bool confirms = session->acks_due && !ends;
     rb_mqtt_wait_hold(&session->requests);
     if (confirms) {
@@ -366,8 +368,6 @@ static bool settle(struct rb_mqtt_session *session)
     } else if (changes) {
         rb_mqtt_consumers_step(session);
     }
-    const bool loads =
-        !saves && !changes && session->state == RB_MQTT_ACTIVE && rb_mqtt_retained_due(session);
     if (loads) {
         rb_mqtt_retained_load(session);
     }
