@@ -608,8 +608,9 @@ void rb_mqtt_deliver_stored(struct rb_mqtt_sub *sub, uint64_t seq, uint64_t coun
         return;
     }
     delivery->bytes = model.bytes;
+    /* Invariant 1: in the outbox it would keep its bytes. */
     if (rb_list_empty(&sub->queue) && !is_behind_retained(sub) && has_quota(delivery) &&
-        has_output_room(session)) {
+        has_output_room(session) && (!full || rb_list_empty(&session->outbox))) {
         move_to(delivery, &sub->queue, RB_MQTT_QUEUED);
         start(delivery, message);
         return;
