@@ -363,15 +363,15 @@ static void flush_outbox(struct rb_mqtt_session *session, uint32_t *left)
 }
 
 /* Asks JetStream to bring the messages again that were not kept, from the first of a queue on. */
-static void ask_again(struct rb_mqtt_sub *sub)
+static void ask_again(struct rb_mqtt_sub *sub, uint32_t *left)
 {
     uint64_t bytes = 0;
-    uint32_t count = 0;
     RB_LIST_EACH (struct rb_mqtt_delivery, delivery, &sub->queue, link) {
         if (delivery->message != NULL || delivery->asked || bytes > room_bytes(sub->session) / 4 ||
-            count++ == PUMP_MAX) {
+            *left == 0) {
             return;
         }
+        --*left;
         bytes += delivery->bytes;
         delivery->asked = true;
         tell_of(delivery, RB_S("-NAK"));
@@ -394,7 +394,7 @@ static bool drain(struct rb_mqtt_sub *sub, uint32_t *left)
             return false;
         }
         if (first->message == NULL) {
-            ask_again(sub);
+            ask_again(sub, left);
             break;
         }
         start(first, first->message);
