@@ -585,8 +585,11 @@ void rb_mqtt_deliver_stored(struct rb_mqtt_sub *sub, uint64_t seq, uint64_t coun
     struct rb_mqtt_delivery *delivery = find_like(&model);
     const bool full = session->queued_bytes >= room_bytes(session);
     if (!rb_mqtt_is_open(session) || (delivery == NULL && full && sub->group.len > 0)) {
-        if (sub->group.len > 0) { /* for another member */
-            tell(session, ack, RB_S("-NAK 10ms"));
+        if (sub->group.len > 0) { /* for another member; later and later, as all may be full */
+            tell(session, ack,
+                 count < 4   ? RB_S("-NAK 10ms")
+                 : count < 8 ? RB_S("-NAK 100ms")
+                             : RB_S("-NAK 1s"));
         }
         return;
     }
