@@ -3,6 +3,8 @@
 
 #include "core/deliver/deliver.h"
 
+#define DELETED_SUBJECT RB_S("$JS.EVENT.ADVISORY.STREAM.DELETED.$MQTT_msgs")
+
 static uint64_t hash_of(const struct rb_account *account)
 {
     return rb_slice_hash(rb_slice_of(&account->id, sizeof(account->id)));
@@ -41,6 +43,25 @@ static bool take_eviction(struct rb_account *of, void *ctx, const struct rb_msg 
     return true;
 }
 
+/* Nothing else tells a subscriber that its consumers are gone. */
+static bool take_deletion(struct rb_account *of, void *ctx, const struct rb_msg *msg)
+{
+    struct rb_mqtt_account *account = ctx;
+    const struct rb_mqtt *mqtt = account->mqtt;
+    uint32_t at = 0;
+    if ((msg->origin.kind == RB_ORIGIN_LEAF) != account->js.by_leaf) {
+        return true; /* of another domain */
+    }
+    account->js.ready = false;
+    account->deleted_number = mqtt->session_count;
+    for (struct rb_mqtt_session *session; (session = rb_map_next(&mqtt->sessions, &at)) != NULL;) {
+        if (session->account == account && session->accepted) {
+            rb_mqtt_wake(session);
+        }
+    }
+    return true;
+}
+
 static void streams_checked(struct rb_mqtt_wait *wait)
 {
     struct rb_mqtt_account *account = RB_CONTAINER(wait, struct rb_mqtt_account, js.checking);
@@ -68,6 +89,10 @@ struct rb_mqtt_account *rb_mqtt_account_of(struct rb_mqtt *mqtt, struct rb_accou
     if (rb_account_listen(of, rb_slice_text(account->js.inbox), &account->evictions) != RB_OK) {
         goto fail_listen;
     }
+    account->deletions = (struct rb_internal_sub){ .take = take_deletion, .ctx = account };
+    if (rb_account_listen(of, DELETED_SUBJECT, &account->deletions) != RB_OK) {
+        goto fail_deletions;
+    }
     if (rb_map_insert(&mqtt->accounts, hash_of(of), account) != RB_OK) {
         goto fail_insert;
     }
@@ -78,6 +103,8 @@ struct rb_mqtt_account *rb_mqtt_account_of(struct rb_mqtt *mqtt, struct rb_accou
     return account;
 
 fail_insert:
+    rb_account_unlisten(of, &account->deletions);
+fail_deletions:
     rb_account_unlisten(of, &account->evictions);
 fail_listen:
     rb_mqtt_js_deinit(&account->js);
@@ -92,6 +119,7 @@ static void destroy(struct rb_mqtt_account *account)
     rb_assert(account->session_count == 0);
     rb_wheel_disarm(&core->wheel, &account->timer.timer);
     rb_account_unlisten(account->js.account, &account->evictions);
+    rb_account_unlisten(account->js.account, &account->deletions);
     rb_mqtt_js_deinit(&account->js);
     rb_free(core->budget, account, sizeof(*account));
 }

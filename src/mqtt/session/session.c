@@ -493,6 +493,10 @@ static void step(struct rb_mqtt_session *session, uint32_t *steps)
     if (session->mqtt->stopping && rb_mqtt_is_open(session)) {
         rb_conn_want_end(session->conn, RB_CLOSE_SHUTDOWN, false);
     }
+    if (session->accepted && session->number <= session->account->deleted_number) {
+        rb_mqtt_fail(session, RB_MQTT_UNAVAILABLE, RB_CLOSE_INTERNAL, "client closed",
+                     "its stream was deleted");
+    }
     rb_mqtt_will_publish(session);
     rb_mqtt_pump(session);
     if (session->requests.count > 0 || rb_timer_armed(&session->timer.timer)) {

@@ -51,6 +51,8 @@ struct rb_mqtt_account {
     struct rb_internal_sub evictions; /* at js.inbox; its interest shows that the owner lives */
     struct rb_list waiting;           /* sessions that wait for the streams */
     uint32_t session_count;
+    struct rb_internal_sub deletions; /* of the stream that has the consumers */
+    uint64_t deleted_number;          /* of the last session that was made before one */
 
     /* Of sweep.c */
     struct rb_mqtt_timer timer;

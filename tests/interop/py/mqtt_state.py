@@ -151,6 +151,22 @@ def limits_of_accounts(t):
     same((old.end(), old.held), (None, []))
 
 
+def deleted_streams(t):
+    """Subscribers have lost their consumers, so they must connect again. That makes the streams anew."""
+    node = t.serve()
+    sub, nats = t.session().subscribe("a", 1), t.nats()
+    expect(nats.raw("STREAM.DELETE." + MESSAGES)["success"], "not deleted")
+    same(sub.end(), BUSY)
+    node.wait_log("its stream was deleted")
+    sub = t.resume()
+    same(sub.rest(sub, "a", 1), [])
+    for name in sorted(contents(node), reverse=True):
+        expect(nats.raw("STREAM.DELETE." + name)["success"], "not deleted")
+    sub.end()
+    sub = t.session().subscribe("a", 2)
+    same(sub.rest(sub, "a", 2), [])
+
+
 def removed_account(t):
     node = t.serve(accounts(a="jetstream: on", b="jetstream: on"))
     gone, stays = leave_traces(t, "s", session_expiry=3600, will={"topic": "will", "qos": 1}, **login("a")), t.client(**login("b"))
@@ -221,5 +237,5 @@ def gateways(t):
 if __name__ == "__main__":
     CHECKS = [gateways, many_subscriptions, ended_sessions, ended_sessions_after_a_kill, wills_at_the_end, deleted_consumer,
               ("backlog of QoS 1", backlog, 1), ("backlog of QoS 2", backlog, 2), many_retained, record_limit, last_member,
-              limits_of_accounts, removed_account, lowered_qos, delivery_without_subscription]
+              limits_of_accounts, deleted_streams, removed_account, lowered_qos, delivery_without_subscription]
     sys.exit(mqtt_servers.run("mqtt_state", CHECKS, 5, with_certs=False))
