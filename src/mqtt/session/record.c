@@ -290,22 +290,37 @@ static void put_subs(struct rb_out *out, const struct rb_mqtt_session *session, 
     rb_out_put(out, RB_S("}"));
 }
 
-static void put_flights(struct rb_out *out, const struct rb_list *list)
+static void put_flight(struct rb_out *out, const struct rb_mqtt_delivery *flight)
 {
-    RB_LIST_EACH (const struct rb_mqtt_delivery, flight, list, link) {
-        /* Without a subscription the message is gone, but the client may hold its id. */
-        const bool resends = flight->state <= RB_MQTT_SENT && flight->sub != NULL;
-        const uint8_t state = resends                              ? RB_MQTT_RESTORED
-                              : flight->state == RB_MQTT_COMPLETED ? RB_MQTT_COMPLETED
-                                                                   : RB_MQTT_RELEASED;
-        if (flight->qos == 2 && (flight->sub != NULL || state == RB_MQTT_RELEASED)) {
-            put_comma(out);
-            rb_out_printf(out, "[%u,%u,%llu,%d,", flight->id, state,
-                          (unsigned long long)flight->seq, flight->retained);
-            rb_out_string(out, flight->sub == NULL ? RB_S("") : flight->sub->sid);
-            rb_out_put(out, RB_S(","));
-            rb_out_string(out, rb_slice_of(flight->ack, flight->acked ? 0 : flight->ack_len));
-            rb_out_put(out, RB_S("]"));
+    /* Without a subscription the message is gone, but the client may hold its id. */
+    const bool resends = flight->state <= RB_MQTT_SENT && flight->sub != NULL;
+    const uint8_t state = resends                              ? RB_MQTT_RESTORED
+                          : flight->state == RB_MQTT_COMPLETED ? RB_MQTT_COMPLETED
+                                                               : RB_MQTT_RELEASED;
+    if (flight->qos == 2 && (flight->sub != NULL || state == RB_MQTT_RELEASED)) {
+        put_comma(out);
+        rb_out_printf(out, "[%u,%u,%llu,%d,", flight->id, state, (unsigned long long)flight->seq,
+                      flight->retained);
+        rb_out_string(out, flight->sub == NULL ? RB_S("") : flight->sub->sid);
+        rb_out_put(out, RB_S(","));
+        rb_out_string(out, rb_slice_of(flight->ack, flight->acked ? 0 : flight->ack_len));
+        rb_out_put(out, RB_S("]"));
+    }
+}
+
+static void put_flights(struct rb_out *out, const struct rb_mqtt_session *session)
+{
+    uint32_t at = 0;
+    RB_LIST_EACH (const struct rb_mqtt_delivery, flight, &session->flights, link) {
+        put_flight(out, flight);
+    }
+    RB_LIST_EACH (const struct rb_mqtt_delivery, flight, &session->outbox, link) {
+        put_flight(out, flight);
+    }
+    for (const struct rb_mqtt_delivery *flight;
+         (flight = rb_map_next(&session->by_id, &at)) != NULL;) {
+        if (flight->state == RB_MQTT_QUEUED) { /* a restored one that waits for its turn */
+            put_flight(out, flight);
         }
     }
 }
@@ -335,8 +350,7 @@ void rb_mqtt_record_save(struct rb_mqtt_session *session, bool removes)
         if (session->expiry_s > 0) {
             put_subs(&out, session, left);
             rb_out_put(&out, RB_S(",\"flights\":["));
-            put_flights(&out, &session->flights);
-            put_flights(&out, &session->outbox);
+            put_flights(&out, session);
             rb_out_put(&out, RB_S("]"));
         }
         if (left && session->will.message != NULL) {

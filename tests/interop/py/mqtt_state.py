@@ -4,6 +4,7 @@
   mqtt_state.py --server PATH [--only TEXT]
 """
 
+import json
 import signal
 import sys
 
@@ -202,6 +203,22 @@ def delivery_without_subscription(t):
     same(fields(sub.held, "kind", "number"), [(PUBREL, number)])
 
 
+def waiting_deliveries(t):
+    """The record keeps the ids that the client holds, also while Receive Maximum lets their messages wait."""
+    t.serve()
+    sub, nats = t.session().subscribe("a", 2), t.nats()
+    for _ in range(3):
+        sub.publish("a", "x", 2)
+    numbers = [sub.take(PUBLISH).number for _ in range(3)]
+    sub.disconnect()
+    sub = t.resume(receive_max=1)
+    sub.take(PUBLISH, numbers[0])
+    sid = nats.subscribe("$MQTT.sess.*")
+    nats.sync()
+    sub.subscribe("b")
+    same(sorted(flight[0] for flight in json.loads(hear(nats, sid).body)["flights"]), sorted(numbers))
+
+
 def deleted_consumer(t):
     """A session whose last ack has nobody to confirm it still writes its record."""
     t.serve()
@@ -237,5 +254,6 @@ def gateways(t):
 if __name__ == "__main__":
     CHECKS = [gateways, many_subscriptions, ended_sessions, ended_sessions_after_a_kill, wills_at_the_end, deleted_consumer,
               ("backlog of QoS 1", backlog, 1), ("backlog of QoS 2", backlog, 2), many_retained, record_limit, last_member,
-              limits_of_accounts, deleted_streams, removed_account, lowered_qos, delivery_without_subscription]
+              limits_of_accounts, deleted_streams, removed_account, lowered_qos, delivery_without_subscription,
+              waiting_deliveries]
     sys.exit(mqtt_servers.run("mqtt_state", CHECKS, 5, with_certs=False))
