@@ -7,6 +7,8 @@
  *    what is not acknowledged first and in order, and nothing more to the connection before.
  * 2. The members of a shared subscription are a queue group at one consumer. Each has a note in the
  *    stream of the sessions, and the last one to quit deletes the consumer.
+ * 3. A gap in the sequence of an own consumer shows that deliveries were lost with a link or a
+ *    leader. Later ones must not overtake them, so it gets another deliver subject then, too.
  */
 #include "mqtt/session/session.h"
 
@@ -47,10 +49,19 @@ bool rb_mqtt_group_consumes(const struct rb_mqtt_sub *sub)
                           RB_S(SHARED_QUEUE));
 }
 
+static void set_step(struct rb_mqtt_consumer *consumer, enum rb_mqtt_consumer_step step)
+{
+    consumer->step = (uint8_t)step;
+    if (rb_list_empty(&consumer->link)) {
+        rb_list_append(&consumer->session->changing, &consumer->link);
+    }
+}
+
 /* Deliveries */
 
 /* The subject ends with the count, the sequences of stream and consumer, the time, and what is pending. */
-static bool read_ack_subject(struct rb_slice ack, uint64_t *ret_count, uint64_t *ret_seq)
+static bool read_ack_subject(struct rb_slice ack, uint64_t *ret_count, uint64_t *ret_seq,
+                             uint64_t *ret_number)
 {
     struct rb_slice tokens[5];
     for (size_t i = 5; i-- > 0;) {
@@ -61,16 +72,33 @@ static bool read_ack_subject(struct rb_slice ack, uint64_t *ret_count, uint64_t 
         tokens[i] = rb_slice_of(dot + 1, (size_t)(ack.ptr + ack.len - dot - 1));
         ack.len = (size_t)(dot - ack.ptr);
     }
-    return rb_slice_decimal(tokens[0], 18, ret_count) && rb_slice_decimal(tokens[1], 18, ret_seq);
+    return rb_slice_decimal(tokens[0], 18, ret_count) && rb_slice_decimal(tokens[1], 18, ret_seq) &&
+           rb_slice_decimal(tokens[2], 18, ret_number);
+}
+
+/* Invariant 3. */
+static void start_anew(struct rb_mqtt_consumer *consumer)
+{
+    rb_mqtt_consumer_unlisten(consumer);
+    rb_nuid(consumer->session->mqtt->core->env, consumer->token);
+    consumer->next_number = 0;
+    set_step(consumer, RB_MQTT_CREATE);
+    rb_mqtt_wake(consumer->session);
 }
 
 static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
-    const struct rb_mqtt_consumer *consumer = ctx;
+    struct rb_mqtt_consumer *consumer = ctx;
     const struct rb_slice prefix = RB_S(RB_MQTT_MESSAGES_PREFIX);
-    uint64_t count, seq;
+    uint64_t count, seq, number;
     if (rb_slice_starts(msg->shown, prefix) && rb_slice_starts(msg->reply, RB_S("$JS.ACK.")) &&
-        read_ack_subject(msg->reply, &count, &seq)) {
+        read_ack_subject(msg->reply, &count, &seq, &number)) {
+        if (consumer->shared.len == 0 && consumer->next_number != 0 &&
+            number > consumer->next_number) {
+            start_anew(consumer);
+            return true;
+        }
+        consumer->next_number = number + 1;
         struct rb_mqtt_message message = {
             .subject = rb_slice_of(msg->shown.ptr + prefix.len, msg->shown.len - prefix.len),
             .payload = msg->payload,
@@ -108,14 +136,6 @@ void rb_mqtt_consumer_unlisten(struct rb_mqtt_consumer *consumer)
 }
 
 /* Life */
-
-static void set_step(struct rb_mqtt_consumer *consumer, enum rb_mqtt_consumer_step step)
-{
-    consumer->step = (uint8_t)step;
-    if (rb_list_empty(&consumer->link)) {
-        rb_list_append(&consumer->session->changing, &consumer->link);
-    }
-}
 
 struct rb_mqtt_consumer *rb_mqtt_consumer_add(struct rb_mqtt_session *session,
                                               struct rb_mqtt_sub *sub, struct rb_slice name,
@@ -177,6 +197,8 @@ void rb_mqtt_consumer_free(struct rb_mqtt_consumer *consumer)
 static enum rb_mqtt_consumer_step next_step(const struct rb_mqtt_consumer *consumer)
 {
     switch ((enum rb_mqtt_consumer_step)consumer->step) {
+    case RB_MQTT_CREATE: /* it may have started anew since the request */
+        return consumer->inbox.take == NULL ? RB_MQTT_CREATE : RB_MQTT_READY;
     case RB_MQTT_COUNT:
         return consumer->has_members ? RB_MQTT_GONE : RB_MQTT_DELETE;
     case RB_MQTT_DELETE:
@@ -194,7 +216,12 @@ static enum rb_mqtt_result answered(void *item, const struct rb_mqtt_answer *ans
     const bool gone = consumer->step == RB_MQTT_DELETE && (answer->error == RB_MQTT_E_NO_CONSUMER ||
                                                            answer->error == RB_MQTT_E_NO_STREAM);
     if (answer->result == RB_MQTT_DONE || answer->error == RB_MQTT_E_CONSUMER_EXISTS || gone) {
+        const json_t *last =
+            json_object_get(json_object_get(answer->document, "delivered"), "consumer_seq");
         consumer->step = (uint8_t)next_step(consumer);
+        if (consumer->step == RB_MQTT_READY && consumer->next_number == 0 && last != NULL) {
+            consumer->next_number = rb_mqtt_json_number(last) + 1;
+        }
     } else if (answer->result == RB_MQTT_REFUSED && consumer->sub != NULL &&
                consumer->session->accepted) {
         consumer->step = RB_MQTT_DENIED;

@@ -217,6 +217,7 @@ struct rb_mqtt_consumer {
     /** Of a shared one, names the member; else the subject of its deliveries. */
     char token[RB_NUID_LEN + 1];
     char name[RB_MQTT_CONSUMER_NAME_MAX];
+    uint64_t next_number; /* the consumer sequence of its next delivery; 0: not known yet */
     uint8_t step;
     bool memory, has_members;
 };
