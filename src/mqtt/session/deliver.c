@@ -688,6 +688,26 @@ void rb_mqtt_confirm_acks(struct rb_mqtt_session *session)
 
 /* Begin and end of a connection */
 
+static void rewind_retained(const struct rb_mqtt_delivery *delivery)
+{
+    struct rb_mqtt_sub *sub = delivery->sub;
+    if (delivery->retained && delivery->qos > 0 &&
+        (sub->retained_seq == 0 || delivery->seq < sub->retained_seq)) {
+        sub->retained_seq = delivery->seq;
+    }
+}
+
+void rb_mqtt_release_replaced(const struct rb_mqtt_sub *sub)
+{
+    rb_steps_take(sub->session->by_id.count / 4);
+    RB_LIST_EACH_SAFE (struct rb_mqtt_delivery, delivery, &sub->session->flights, link) {
+        if (delivery->state == RB_MQTT_RESTORED && delivery->retained && delivery->sub == sub) {
+            set_counted(delivery, true);
+            await_record(delivery, RB_MQTT_RELEASING);
+        }
+    }
+}
+
 bool rb_mqtt_flight_restore(struct rb_mqtt_session *session, const struct rb_mqtt_delivery *fields,
                             struct rb_slice ack)
 {
@@ -705,6 +725,9 @@ bool rb_mqtt_flight_restore(struct rb_mqtt_session *session, const struct rb_mqt
     if (delivery == NULL) {
         return false;
     }
+    if (delivery->state == RB_MQTT_RESTORED) {
+        rewind_retained(delivery);
+    }
     if (delivery->state == RB_MQTT_RELEASED) { /* its PUBREL follows the CONNACK */
         delivery->save_number = session->saved_count;
         set_counted(delivery, true);
@@ -720,10 +743,7 @@ bool rb_mqtt_flight_restore(struct rb_mqtt_session *session, const struct rb_mqt
 static void put_back(struct rb_mqtt_delivery *delivery, bool removed)
 {
     struct rb_mqtt_sub *sub = delivery->sub;
-    if (delivery->retained && delivery->qos > 0 &&
-        (sub->retained_seq == 0 || delivery->seq < sub->retained_seq)) {
-        sub->retained_seq = delivery->seq;
-    }
+    rewind_retained(delivery);
     if (sub->group.len > 0) {
         tell_of(delivery, RB_S("-NAK"));
     }

@@ -135,6 +135,7 @@ static enum rb_mqtt_result loaded(void *item, const struct rb_mqtt_answer *answe
     if (answer->result == RB_MQTT_DONE && !answer->more && rb_mqtt_is_open(sub->session)) {
         sub->retained_seq = 0;
         rb_list_remove(&sub->loading_link);
+        rb_mqtt_release_replaced(sub);
     }
     return answer->result;
 }

@@ -487,6 +487,8 @@ void rb_mqtt_confirm_acks(struct rb_mqtt_session *session);
 /** Adds a QoS 2 delivery of a record. False: memory refused. */
 bool rb_mqtt_flight_restore(struct rb_mqtt_session *session, const struct rb_mqtt_delivery *model,
                             struct rb_slice ack);
+/** Call when its retained messages are loaded: frees the ids of restored ones that were not found. */
+void rb_mqtt_release_replaced(const struct rb_mqtt_sub *sub);
 /** Call when the connection has ended: notes which retained messages are to be sent again. */
 void rb_mqtt_flights_leave(struct rb_mqtt_session *session);
 /** Drops what waits for a subscription; returns how much that was. `removed`: so is its consumer. */

@@ -219,6 +219,20 @@ def waiting_deliveries(t):
     same(sorted(flight[0] for flight in json.loads(hear(nats, sid).body)["flights"]), sorted(numbers))
 
 
+def retained_on_their_way(t):
+    """After a kill, one of QoS 2 comes again, or its PUBREL if it is not retained any more."""
+    node, topics = t.serve(), ("r/stays", "r/goes")
+    for topic in topics:
+        t.client().publish(topic, "x", 2, retain=True)
+    sub = t.session().subscribe("r/+", 2)
+    stays, goes = (sub.take(PUBLISH).number for _ in topics)
+    t.client().publish("r/goes", "", retain=True)
+    node.restart()
+    sub = t.resume()
+    sub.take(PUBLISH, stays)
+    sub.take(PUBREL, goes)
+
+
 def deleted_consumer(t):
     """A session whose last ack has nobody to confirm it still writes its record."""
     t.serve()
@@ -255,5 +269,5 @@ if __name__ == "__main__":
     CHECKS = [gateways, many_subscriptions, ended_sessions, ended_sessions_after_a_kill, wills_at_the_end, deleted_consumer,
               ("backlog of QoS 1", backlog, 1), ("backlog of QoS 2", backlog, 2), many_retained, record_limit, last_member,
               limits_of_accounts, deleted_streams, removed_account, lowered_qos, delivery_without_subscription,
-              waiting_deliveries]
+              waiting_deliveries, retained_on_their_way]
     sys.exit(mqtt_servers.run("mqtt_state", CHECKS, 5, with_certs=False))
