@@ -123,6 +123,14 @@ static enum rb_mqtt_result evicted(void *item, const struct rb_mqtt_answer *answ
     return RB_MQTT_DONE; /* invariant 1 holds for an owner that has not answered */
 }
 
+static bool owns_record(const struct rb_mqtt_session *session)
+{
+    uint64_t number = 0;
+    const struct rb_slice inbox = rb_mqtt_record_owner(session->account, session->record, &number);
+    return number == session->number &&
+           rb_slice_equal(inbox, rb_slice_text(session->account->js.inbox));
+}
+
 /* True: the record has an owner that has not been asked to leave yet. */
 static bool evict_owner(struct rb_mqtt_session *session)
 {
@@ -131,8 +139,7 @@ static bool evict_owner(struct rb_mqtt_session *session)
     uint8_t digits[20];
     const struct rb_slice inbox = rb_mqtt_record_owner(session->account, session->record, &number);
     const uint64_t owner = rb_slice_hash(inbox) ^ number;
-    if (inbox.len == 0 || owner == session->evicted ||
-        (number == session->number && rb_slice_equal(inbox, rb_slice_text(js->inbox)))) {
+    if (inbox.len == 0 || owner == session->evicted) {
         return false;
     }
     const struct rb_mqtt_call call = rb_mqtt_call_of(session, NULL, evicted);
@@ -161,13 +168,19 @@ static void decide(struct rb_mqtt_session *session)
 {
     const struct rb_slice id = rb_mqtt_json_text(json_object_get(session->record, "id"));
     session->loaded = false;
-    if (session->unattended) {
+    session->unsure = owns_record(session);
+    if (session->unsure) {
+        /* The claim has taken effect without an answer, so this session has to go on. */
+    } else if (session->unattended) {
         const uint64_t due_ms = rb_mqtt_record_due_ms(session->account, session->record);
         if (due_ms > rb_mqtt_wall_ms(session->mqtt->core)) {
             /* Who has written another time waits for that. */
             rb_mqtt_session_sleep(session, due_ms == session->sleep_ms ? due_ms : UINT64_MAX);
             return;
         }
+    } else if (!rb_mqtt_is_open(session)) {
+        abandon(session);
+        return;
     } else if (session->record != NULL && !rb_slice_equal(id, session->id)) {
         rb_mqtt_fail(session, RB_MQTT_BAD_CLIENT_ID, RB_CLOSE_PROTOCOL, "CONNECT",
                      "another client id has the same hash");
@@ -187,7 +200,7 @@ static void decide(struct rb_mqtt_session *session)
 static void step_load(struct rb_mqtt_session *session)
 {
     struct rb_mqtt_account *account = session->account;
-    if (!session->unattended && !rb_mqtt_is_open(session)) {
+    if (!session->unattended && !session->unsure && !rb_mqtt_is_open(session)) {
         abandon(session);
     } else if (session->loaded) {
         decide(session);
@@ -329,10 +342,7 @@ static bool make_sure(struct rb_mqtt_session *session)
         rb_mqtt_record_load(session);
         return true;
     }
-    uint64_t number = 0;
-    const struct rb_slice inbox = rb_mqtt_record_owner(session->account, session->record, &number);
-    const bool owns = number == session->number &&
-                      rb_slice_equal(inbox, rb_slice_text(session->account->js.inbox));
+    const bool owns = owns_record(session);
     json_decref(session->record);
     session->record = NULL;
     session->loaded = session->unsure = false;
@@ -458,7 +468,8 @@ static void retry(struct rb_mqtt_session *session)
     if (session->state == RB_MQTT_CLAIM) {
         session->state = RB_MQTT_LOAD;
     }
-    const bool owns = session->state != RB_MQTT_LOAD; /* sweeps pass over its record */
+    /* Sweeps pass over a record whose owner's shard lives. */
+    const bool owns = session->state != RB_MQTT_LOAD || session->unsure;
     if (hopeless) {
         rb_mqtt_fail(session, RB_MQTT_UNAVAILABLE, RB_CLOSE_INTERNAL, "session not stored",
                      js->why);
