@@ -226,7 +226,7 @@ SUITES = {
                                          *(script(PY + name + ".py", CHECKS, env=LIVE if shutil.which(LIVE["NATS_SERVER"]) else ALL)
                                            for name in ("js_migration", "takeover_live", "mqtt_takeover", "mqtt_clients"))]),
         "crash": (["release"], lambda: [wal_kill("--rounds", "20"), crash("js_kill", "--rounds", "6"), crash("cluster_faults"),
-                                        crash("js_matrix", "--short"), crash("js_disk"), crash("js_memory"),
+                                        crash("js_matrix", "--short"), crash("js_disk"), crash("js_memory"), crash("mqtt_kill"),
                                         script(PY + "js_cluster_rescue.py", RELEASE, env=ALL)]),
         "keys": (["asan"], lambda: with_keys(1)),
         "deploy": (["release"], lambda: meson_tests("build", "deploy", ALL)),
