@@ -166,3 +166,13 @@ void rb_raft_follow_turn(struct step *step)
     answer->index = raft->answered = index;
     raft->owes_answer = false;
 }
+
+enum rb_err rb_raft_ask_read_index(struct step *step)
+{
+    const struct rb_raft *raft = step->raft;
+    if (raft->role != RB_RAFT_FOLLOWER || raft->leader.node == 0) {
+        return RB_ERR_STALE;
+    }
+    rb_raft_send(step, RB_RAFT_READ_INDEX, raft->leader)->round = step->event->index;
+    return RB_OK;
+}

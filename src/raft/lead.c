@@ -8,7 +8,7 @@
  * 1. Only an entry of the leader's own term is committed by counting; those before it follow. The
  *    leader counts with what is durable at its own disk, like the others.
  * 2. Reads wait for a committed record of the term, then for one round of heartbeats that a
- *    majority answers. A round begins once a turn and covers all reads before it.
+ *    majority answers. A round begins once a turn and covers all reads before it, also those of followers.
  * 3. A leader that no majority answered for an election's time gives up.
  * 4. The group goes quiet when all voters have confirmed all of it, and that they know: no timer,
  *    no heartbeat.
@@ -43,7 +43,7 @@ static void probe(struct slot *slot, uint64_t next)
 void rb_raft_slot_begin(struct rb_raft *raft, struct slot *slot, uint64_t now_ns)
 {
     slot->match = slot->received = slot->round = slot->quiet_index = slot->told_commit = 0;
-    slot->mark_index = slot->mark_ns = slot->gained = 0;
+    slot->mark_index = slot->mark_ns = slot->gained = slot->read_ticket = 0;
     slot->vote = false;
     slot->heard_ns = now_ns;
     probe(slot, raft->last + 1);
@@ -115,6 +115,40 @@ void rb_raft_lead_count(struct step *step)
     if (round > raft->round_confirmed) {
         raft->round_confirmed = round;
         step->effects->read_confirmed = round;
+    }
+}
+
+/* ---------------------------------------------------------------- reads */
+
+uint64_t rb_raft_begin_read(struct step *step)
+{
+    rb_raft_wake(step);
+    step->raft->read_waits = true;
+    return step->raft->round + 1;
+}
+
+/* A repeated request keeps its round: on a slow link no later one might ever be reached. */
+void rb_raft_on_read_index(struct step *step, const struct rb_raft_message *message)
+{
+    struct slot *slot = rb_raft_slot(step->raft, message->from);
+    if (step->raft->role == RB_RAFT_LEADER && slot != NULL && slot->read_ticket != message->round) {
+        slot->read_ticket = message->round;
+        slot->read_round = rb_raft_begin_read(step);
+    }
+}
+
+static void answer_reads(struct step *step)
+{
+    struct rb_raft *raft = step->raft;
+    for (uint32_t i = 0; i < raft->count; i++) {
+        struct slot *slot = &raft->slots[i];
+        if (slot->read_ticket != 0 && slot->read_round <= raft->round_confirmed) {
+            struct rb_raft_message *answer =
+                rb_raft_send(step, RB_RAFT_READ_INDEX_ANSWER, slot->member.id);
+            answer->round = slot->read_ticket;
+            answer->commit_index = raft->commit;
+            slot->read_ticket = 0;
+        }
     }
 }
 
@@ -195,6 +229,7 @@ enum rb_err rb_raft_on_answer(struct step *step, const struct rb_raft_message *m
         watch_losses(slot, message->received_index);
     }
     rb_raft_lead_count(step);
+    answer_reads(step);
     return RB_OK;
 }
 

@@ -336,6 +336,15 @@ static enum rb_err step_message(struct step *step)
         hear_stranger(step, message);
         return RB_OK;
     }
+    if (message->kind == RB_RAFT_READ_INDEX) {
+        rb_raft_on_read_index(step, message);
+        return RB_OK;
+    }
+    if (message->kind == RB_RAFT_READ_INDEX_ANSWER) { /* a later term does not make it wrong */
+        step->effects->read_answered = message->round;
+        step->effects->read_index = message->commit_index;
+        return RB_OK;
+    }
     if (is_answer(message->kind) && rb_raft_slot(raft, message->from) == NULL) {
         return RB_OK; /* invariant 3 */
     }
@@ -399,10 +408,10 @@ static enum rb_err dispatch(struct step *step)
         if (step->raft->role != RB_RAFT_LEADER) {
             return RB_ERR_STALE;
         }
-        rb_raft_wake(step);
-        step->raft->read_waits = true;
-        step->effects->read_ticket = step->raft->round + 1;
+        step->effects->read_ticket = rb_raft_begin_read(step);
         return RB_OK;
+    case RB_RAFT_FOLLOWER_READ:
+        return rb_raft_ask_read_index(step);
     case RB_RAFT_TRANSFER:
         return rb_raft_transfer(step);
     case RB_RAFT_CHANGE:

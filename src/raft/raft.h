@@ -81,6 +81,8 @@ enum rb_raft_message_kind {
     RB_RAFT_CAMPAIGN_NOW, /* ends a transfer */
     RB_RAFT_SNAPSHOT,     /* `index` and all before it are gone from the leader's log */
     RB_RAFT_STRANGER,     /* "you wrote to an earlier incarnation of me": `round` is that one */
+    RB_RAFT_READ_INDEX,   /* a follower asks what is committed; `round` is its ticket */
+    RB_RAFT_READ_INDEX_ANSWER, /* `commit_index` for that ticket, once a majority has confirmed the lead */
     RB_RAFT_MESSAGE_KINDS
 };
 
@@ -132,6 +134,8 @@ enum rb_raft_event_kind {
     RB_RAFT_PROPOSE,        /* `entries`; their terms are filled in */
     RB_RAFT_DURABLE,        /* `mark` */
     RB_RAFT_READ,           /* a read that must see all that is committed by now */
+    RB_RAFT_FOLLOWER_READ,  /* the same on a follower. `index` is a ticket, not 0, that no other read of
+                               this member ever had. Repeat the event until the ticket is answered */
     RB_RAFT_TRANSFER,       /* the lead to `member.id.node` */
     RB_RAFT_CHANGE,         /* to `member`: a new learner, a promotion, a demotion, a learner for an
                                incarnation that is gone */
@@ -193,6 +197,9 @@ struct rb_raft_effects {
     /** Reads up to this ticket may be answered from the state at commit_index or later. 0: none
      * yet. */
     uint64_t read_confirmed;
+    /** The follower's read with this ticket may be answered from the state at `read_index` or later.
+     * 0: none. */
+    uint64_t read_answered, read_index;
 
     bool role_changed; /* `role`, `leader` (all zero: unknown) or term */
     enum rb_raft_role role;
@@ -252,7 +259,7 @@ struct rb_raft *rb_raft_init(void *memory, const struct rb_raft_options *options
 /**
  * One event. What it lends must stay until the effects are carried out.
  * Errors: nothing has changed and nothing is to be carried out.
- *   RB_ERR_STALE    only the leader can do this
+ *   RB_ERR_STALE    only the leader can do this; or only a follower that knows its leader
  *   RB_ERR_BUSY     a transfer or another change is under way; no record of this term is committed
  *                   yet; a learner lags while one is to be promoted (remove it if it is gone); or
  *                   the leader itself would be removed or demoted, which needs a transfer first

@@ -26,6 +26,7 @@ struct slot {
     uint64_t quiet_index; /* its last entry when it went quiet */
     uint64_t heard_ns, retry_ns;
     uint64_t round;
+    uint64_t read_ticket, read_round; /* its read, and the round that confirms it; ticket 0: none */
     /* A ring of the messages in flight: the last entry of each, and its bytes. */
     uint64_t flight_last[RB_RAFT_IN_FLIGHT_MAX];
     uint32_t flight_size[RB_RAFT_IN_FLIGHT_MAX];
@@ -128,6 +129,7 @@ enum rb_err rb_raft_on_heartbeat(struct step *step, const struct rb_raft_message
 void rb_raft_on_snapshot(struct step *step, const struct rb_raft_message *message);
 enum rb_err rb_raft_snapshot_ready(struct step *step);
 void rb_raft_follow_turn(struct step *step);
+enum rb_err rb_raft_ask_read_index(struct step *step);
 
 /* lead.c */
 void rb_raft_lead(struct step *step);
@@ -135,6 +137,9 @@ enum rb_err rb_raft_on_answer(struct step *step, const struct rb_raft_message *m
 /** Commits and confirms reads, where a majority has been reached. */
 void rb_raft_lead_count(struct step *step);
 void rb_raft_lead_turn(struct step *step);
+/** Returns the round that confirms a read which begins now. */
+uint64_t rb_raft_begin_read(struct step *step);
+void rb_raft_on_read_index(struct step *step, const struct rb_raft_message *message);
 enum rb_err rb_raft_propose(struct step *step);
 enum rb_err rb_raft_transfer(struct step *step);
 void rb_raft_slot_begin(struct rb_raft *raft, struct slot *slot, uint64_t now_ns);

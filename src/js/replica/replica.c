@@ -273,11 +273,11 @@ static void end_commands(struct rb_js_replica *r, struct rb_list *list, enum rb_
 }
 
 /* Reads whose state is there, or all of them with an error. */
-static void end_reads(struct rb_js_replica *r, enum rb_err err)
+static void end_reads(struct rb_js_replica *r, struct rb_list *reads, enum rb_err err)
 {
     struct rb_list ended;
     rb_list_init(&ended);
-    RB_LIST_EACH_SAFE (struct rb_js_read, read, &r->reads, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_read, read, reads, link) {
         if (err != RB_OK || read->index <= r->group->applied) {
             rb_list_remove(&read->link);
             rb_list_append(&ended, &read->link);
@@ -293,7 +293,7 @@ static void end_reads(struct rb_js_replica *r, enum rb_err err)
 static void end_lead(struct rb_js_replica *r, enum rb_err err, bool silent)
 {
     rb_js_group_fail_unsent(r->group, err);
-    end_reads(r, err);
+    end_reads(r, &r->reads, err);
     if (r->lead == RB_JS_LEAD_LOST) { /* a waiter may have stopped the group, which ends it too */
         rb_js_replica_set_lead(r, RB_JS_LEAD_NONE);
         if (!silent) {
@@ -314,7 +314,8 @@ static void tell_owner(struct rb_js_replica *r)
         rb_js_replica_set_lead(r, RB_JS_LEAD_HELD);
         r->hooks.lead(r->group->options.owner, true);
     }
-    end_reads(r, RB_OK);
+    end_reads(r, &r->reads, RB_OK);
+    end_reads(r, &r->follower_reads, RB_OK);
     rb_js_replica_ask_snapshot(r);
 }
 
@@ -432,6 +433,7 @@ static void stopped(struct rb_js_group *group, enum rb_err err, bool power_lost)
     }
     end_commands(r, &r->removed, err);
     end_commands(r, &r->covered, err);
+    end_reads(r, &r->follower_reads, err);
     end_lead(r, err, power_lost);
 }
 

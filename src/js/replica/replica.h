@@ -130,6 +130,13 @@ void rb_js_replica_limit(struct rb_js_group *group, uint32_t voters_max);
 RB_MUST_CHECK enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node);
 
 /**
+ * As rb_js_group_read(), but on any replica, and for one read at a time: a follower asks its leader what is
+ * committed, and applies that. Requests may be lost, and there may be no leader; so call it again now and then
+ * until done(). `read->link` is empty at first; removing it gives the read up.
+ */
+void rb_js_replica_read(struct rb_js_group *group, struct rb_js_read *read);
+
+/**
  * Asks for the lead at once; for one replica of a new group, so that it need not wait for an election.
  * Others that are about to lead are disturbed.
  */

@@ -321,3 +321,31 @@ enum rb_err rb_js_replica_confirm_read(struct rb_js_group *group, struct rb_js_r
     }
     return err;
 }
+
+static bool is_follower_read(const struct rb_js_replica *r, const struct rb_js_read *read)
+{
+    return r->follower_reads.next == &read->link;
+}
+
+void rb_js_replica_read(struct rb_js_group *group, struct rb_js_read *read)
+{
+    struct rb_js_replica *r = group->replica;
+    if (rb_list_empty(&read->link)) {
+        rb_assert(rb_list_empty(&r->follower_reads));
+        /* Drawn, not counted: the answer to a request from before a restart may still come. */
+        read->ticket = rb_env_random(r->peers->options.env) | 1;
+        read->index = UINT64_MAX;
+        rb_list_append(&r->follower_reads, &read->link);
+    }
+    if (!is_follower_read(r, read) || read->index != UINT64_MAX) {
+        return; /* it needs no message that could be lost */
+    }
+    if (replica_leads(r)) {
+        rb_list_remove(&read->link);
+        (void)rb_js_replica_confirm_read(group, read);
+    } else if (replica_runs(r) && r->peers->raised) { /* 0.2.0 would refuse the whole frame */
+        (void)rb_js_replica_step(
+            r, (struct rb_raft_event){ .kind = RB_RAFT_FOLLOWER_READ, .index = read->ticket });
+        group_want_turn(group);
+    }
+}

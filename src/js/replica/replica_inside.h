@@ -158,6 +158,7 @@ struct rb_js_replica {
     struct rb_list removed;        /* own commands that the next leader removed */
     struct rb_list covered;        /* own commands that a snapshot has replaced */
     struct rb_list reads;          /* struct rb_js_read */
+    struct rb_list follower_reads; /* those that the leader is asked about */
     uint32_t learner_count;        /* to be promoted */
     uint32_t voters_max;           /* 0: no limit */
     uint64_t explain_ns;           /* replica_watch.c: when the owner is told why nobody leads */

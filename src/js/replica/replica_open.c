@@ -542,6 +542,7 @@ enum rb_err rb_js_replica_open(struct rb_js_group *group,
     rb_list_init(&r->removed);
     rb_list_init(&r->covered);
     rb_list_init(&r->reads);
+    rb_list_init(&r->follower_reads);
     rb_list_init(&r->tail.fetch_link);
     if (!begin_opening(r) ||
         rb_map_insert(&p->groups, rb_js_frame_mark(r->number, 0), r) != RB_OK) {

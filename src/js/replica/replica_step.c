@@ -124,6 +124,15 @@ static void confirm_reads(struct rb_js_replica *r, const struct rb_raft_effects 
     }
 }
 
+static void confirm_follower_read(struct rb_js_replica *r, const struct rb_raft_effects *effects)
+{
+    RB_LIST_EACH (struct rb_js_read, read, &r->follower_reads, link) {
+        if (read->index == UINT64_MAX && read->ticket == effects->read_answered) {
+            read->index = effects->read_index;
+        }
+    }
+}
+
 enum rb_err rb_js_replica_decide(struct rb_js_replica *r, struct rb_raft_event event)
 {
     struct rb_raft_effects *effects = &r->peers->effects;
@@ -158,6 +167,9 @@ enum rb_err rb_js_replica_decide(struct rb_js_replica *r, struct rb_raft_event e
     }
     if (effects->read_confirmed > 0) {
         confirm_reads(r, effects);
+    }
+    if (effects->read_answered != 0) {
+        confirm_follower_read(r, effects);
     }
     return RB_OK;
 }
