@@ -129,17 +129,17 @@ static inline struct rb_raft_mark rb_raft_mark_until(struct rb_raft_mark mark, u
 }
 
 enum rb_raft_event_kind {
-    RB_RAFT_TURN,           /* the end of a turn, or a timer */
-    RB_RAFT_MESSAGE,        /* `message` */
-    RB_RAFT_PROPOSE,        /* `entries`; their terms are filled in */
-    RB_RAFT_DURABLE,        /* `mark` */
-    RB_RAFT_READ,           /* a read that must see all that is committed by now */
-    RB_RAFT_FOLLOWER_READ,  /* the same on a follower. `index` is a ticket, not 0, that no other read of
+    RB_RAFT_TURN,          /* the end of a turn, or a timer */
+    RB_RAFT_MESSAGE,       /* `message` */
+    RB_RAFT_PROPOSE,       /* `entries`; their terms are filled in */
+    RB_RAFT_DURABLE,       /* `mark` */
+    RB_RAFT_READ,          /* a read that must see all that is committed by now */
+    RB_RAFT_FOLLOWER_READ, /* the same on a follower. `index` is a ticket, not 0, that no other read of
                                this member ever had. Repeat the event until the ticket is answered */
-    RB_RAFT_TRANSFER,       /* the lead to `member.id.node` */
-    RB_RAFT_CHANGE,         /* to `member`: a new learner, a promotion, a demotion, a learner for an
+    RB_RAFT_TRANSFER,      /* the lead to `member.id.node` */
+    RB_RAFT_CHANGE,        /* to `member`: a new learner, a promotion, a demotion, a learner for an
                                incarnation that is gone */
-    RB_RAFT_REMOVE,         /* `member.id.node` */
+    RB_RAFT_REMOVE,        /* `member.id.node` */
     RB_RAFT_SNAPSHOT_READY, /* state as of `index`, whose entry had `term`, with `members`, is
                                complete and durable */
     RB_RAFT_WAKE,           /* ends the quiet: see above */

@@ -5,9 +5,11 @@
 
 #include "core/account/account.h"
 #include "js/api/api_inside.h"
+#include "js/api/direct_confirm.h"
 #include "js/backup/backup.h"
 #include "js/control/control.h"
 #include "js/meta/meta.h"
+#include "js/stream/metadata.h"
 #include "js/stream/stream_inside.h"
 
 #define SUBJECTS 4 /* with and without a subject at the end, with and without domain */
@@ -19,6 +21,7 @@ struct direct {
     struct rb_slice name; /* the stream's, or that of the origin of a mirror; allocated */
     struct rb_internal_sub internals[SUBJECTS];
     uint32_t listening;
+    struct rb_js_confirm confirm;
 };
 
 /* The part of the subject after the stream's name; may be empty. */
@@ -49,12 +52,18 @@ static void take_deferred(struct rb_js_account *account, struct rb_js_stream *st
 
 static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
-    const struct direct *direct = ctx;
-    if (!direct->stream->account->enabled) {
+    struct direct *direct = ctx;
+    struct rb_js_stream *stream = direct->stream;
+    if (!stream->account->enabled) {
         return false;
     }
-    if (msg->reply.len > 0 && !rb_js_defer(direct->stream, direct->name, msg, take_deferred)) {
-        rb_js_direct_request(direct->stream, subject_behind(direct, msg->subject), msg);
+    if (msg->reply.len == 0) {
+        return true;
+    }
+    if (stream->read_after_write && stream->group.replica != NULL) {
+        rb_js_confirm_get(&direct->confirm, stream, msg, take_deferred);
+    } else if (!rb_js_defer(stream, direct->name, msg, take_deferred)) {
+        rb_js_direct_request(stream, subject_behind(direct, msg->subject), msg);
     }
     return true;
 }
@@ -81,6 +90,7 @@ static void close_direct(struct rb_js_api *api, struct direct *direct)
     for (uint32_t i = 0; i < direct->listening; i++) {
         rb_account_unlisten(account, &direct->internals[i]);
     }
+    rb_js_confirm_deinit(&direct->confirm);
     (void)rb_map_remove(&api->direct_map, direct_hash(direct), direct);
     rb_list_remove(&direct->link);
     rb_slice_free(api->account->js->budget, &direct->name);
@@ -142,6 +152,7 @@ static enum rb_err open_as(struct rb_js_api *api, struct rb_js_stream *stream, s
     memcpy(copy, name.ptr, name.len);
     direct->stream = stream;
     direct->name = rb_slice_of(copy, name.len);
+    rb_js_confirm_init(&direct->confirm);
     rb_list_append(&api->directs, &direct->link);
     enum rb_err err = rb_map_insert(&api->direct_map, direct_hash(direct), direct);
     if (err == RB_OK) {
@@ -165,11 +176,12 @@ static void close_all(struct rb_js_api *api, const struct rb_js_stream *stream, 
     }
 }
 
-/* In the account's home. */
+/* In the account's home. An origin with read after write has no answer rather than a mirror's. */
 static bool is_gone(const struct rb_js_account *account, struct rb_slice name)
 {
     const struct rb_js_assignment *origin = rb_js_assignment_find(account, name);
-    return origin == NULL || rb_js_all_offline(account->js, origin);
+    return origin == NULL || (rb_js_all_offline(account->js, origin) &&
+                              !rb_js_reads_after_write(&origin->doc->config));
 }
 
 static bool may_stand_in(const struct rb_js_stream_config *config)
@@ -247,11 +259,13 @@ void rb_js_direct_stand_in(struct rb_js_stream *stream)
 }
 
 /* Clients look an object up with a direct get, and then read its chunks from the leader. A follower's answer would
- * save nothing, and might name no object, or one whose chunks are gone. */
+ * save nothing, and might name no object, or one whose chunks are gone. A follower cannot confirm a read while its
+ * leader may be of release 0.2.0. */
 static bool answers(const struct rb_js_stream *stream)
 {
-    return stream->config->allow_direct &&
-           (rb_js_stream_leads(stream) || !rb_slice_starts(stream->name, RB_S("OBJ_")));
+    bool leader_only = rb_slice_starts(stream->name, RB_S("OBJ_")) ||
+                       (stream->read_after_write && !rb_js_metadata_usable(stream->account->js));
+    return stream->config->allow_direct && (rb_js_stream_leads(stream) || !leader_only);
 }
 
 enum rb_err rb_js_direct_open(struct rb_js_stream *stream)

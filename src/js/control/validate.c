@@ -23,6 +23,7 @@
 #include "js/meta/claims.h"
 #include "js/meta/place.h"
 #include "js/source/source.h"
+#include "js/stream/metadata.h"
 #include "js/stream/tiers.h"
 
 #define AGAIN_NS UINT64_C(10000000)
@@ -363,12 +364,32 @@ void rb_js_validate_restore(struct rb_js_request *request, const struct rb_js_st
 
 /* ---- update ---- */
 
+/* A replica that is cut off would not learn of the setting, and go on answering from what it has. */
+static bool all_hear_of_setting(struct rb_js_validation *v)
+{
+    const struct rb_js_meta_record *doc = v->assignment->doc;
+    if (!rb_js_reads_after_write(v->config) || rb_js_reads_after_write(&doc->config)) {
+        return true;
+    }
+    for (uint32_t i = 0; i < doc->members.count; i++) {
+        const struct rb_js_server *server =
+            rb_js_server_named(rb_js_meta_servers(v->request->js), doc->members.items[i]);
+        if (server == NULL || !server->online) {
+            return rb_js_error_format(&v->error, RB_JS_E_STREAM_CONFIG,
+                                      "metadata key " RB_JS_READ_AFTER_WRITE
+                                      " cannot be turned on while the replica on %.*s is offline",
+                                      RB_S_ARG(doc->members.items[i]));
+        }
+    }
+    return true;
+}
+
 static void validate_update(struct rb_js_validation *v)
 {
     struct rb_js_request *request = v->request;
     bool good = rb_js_stream_change_check(request->account, v->config, request->arena,
                                           &v->assignment->doc->config, &v->error) &&
-                compare(v) && rb_js_update_members(v);
+                all_hear_of_setting(v) && compare(v) && rb_js_update_members(v);
     v->doc.config = *v->config;
     rb_js_validation_end(v, good, rb_js_validation_decided);
 }

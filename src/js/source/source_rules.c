@@ -6,6 +6,7 @@
 #include "base/steps.h"
 #include "base/subject_set.h"
 #include "js/source/source.h"
+#include "js/stream/metadata.h"
 #include "js/stream/stream_inside.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
@@ -248,7 +249,9 @@ static bool check_mirror(struct check *c)
         return false;
     }
     const struct rb_js_stream_config *origin = origin_of(c, mirror);
-    if (origin != NULL && origin->allow_direct != config->mirror_direct) {
+    if (origin != NULL && rb_js_reads_after_write(origin)) {
+        config->mirror_direct = false; /* it could not keep the origin's promise */
+    } else if (origin != NULL && origin->allow_direct != config->mirror_direct) {
         if (config->pedantic) { /* the same text in both cases */
             return rb_js_error_set(c->error, RB_JS_E_PEDANTIC,
                                    "origin stream has direct get set, mirror has it disabled");

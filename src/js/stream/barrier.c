@@ -157,17 +157,17 @@ static struct rb_slice copy_into(struct rb_writer *out, struct rb_slice from)
     return copy;
 }
 
-bool rb_js_defer(struct rb_js_stream *stream, struct rb_slice name, const struct rb_msg *msg,
-                 rb_js_deferred_take take)
+struct rb_js_barrier *rb_js_deferred_create(struct rb_js_stream *stream, struct rb_slice name,
+                                            const struct rb_msg *msg, rb_js_deferred_take take)
 {
     struct rb_js *js = stream->account->js;
-    if (!is_behind(stream) || js->deferred_count >= RB_JS_DEFERRED_MAX) {
-        return false;
+    if (js->deferred_count >= RB_JS_DEFERRED_MAX) {
+        return NULL;
     }
     size_t len = stream->name.len + name.len + msg->subject.len + msg->reply.len + msg->payload.len;
     struct deferred *deferred = rb_alloc(js->budget, sizeof(*deferred) + len);
     if (deferred == NULL) {
-        return false;
+        return NULL;
     }
     struct rb_writer out = rb_writer_over(deferred->text, len);
     deferred->bytes = sizeof(*deferred) + len;
@@ -181,17 +181,32 @@ bool rb_js_defer(struct rb_js_stream *stream, struct rb_slice name, const struct
     deferred->msg.payload = copy_into(&out, msg->payload);
     deferred->msg.header_len = msg->header_len;
     js->deferred_count++;
-    rb_js_barrier_add(&deferred->barrier);
-    return true;
+    return &deferred->barrier;
+}
+
+bool rb_js_defer(struct rb_js_stream *stream, struct rb_slice name, const struct rb_msg *msg,
+                 rb_js_deferred_take take)
+{
+    struct rb_js_barrier *barrier =
+        is_behind(stream) ? rb_js_deferred_create(stream, name, msg, take) : NULL;
+    if (barrier != NULL) {
+        rb_js_barrier_add(barrier);
+    }
+    return barrier != NULL;
+}
+
+void rb_js_deferred_refuse(struct rb_js_barrier *barrier, struct rb_slice line)
+{
+    struct deferred *deferred = RB_CONTAINER(barrier, struct deferred, barrier);
+    rb_js_send_status(barrier->account, deferred->msg.reply, RB_S(""), line, RB_S(""));
+    free_deferred(deferred);
 }
 
 void rb_js_deferred_end(struct rb_js_account *account)
 {
     RB_LIST_EACH_SAFE (struct rb_js_barrier, barrier, &account->js->barriers, link) {
         if (barrier->account == account && barrier->run == run_deferred) {
-            struct deferred *deferred = RB_CONTAINER(barrier, struct deferred, barrier);
-            rb_js_send_status(account, deferred->msg.reply, RB_S(""), RB_S("503"), RB_S(""));
-            free_deferred(deferred);
+            rb_js_deferred_refuse(barrier, RB_S("503"));
         }
     }
 }

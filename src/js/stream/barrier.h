@@ -59,5 +59,13 @@ typedef void (*rb_js_deferred_take)(struct rb_js_account *account, struct rb_js_
  */
 bool rb_js_defer(struct rb_js_stream *stream, struct rb_slice name, const struct rb_msg *msg,
                  rb_js_deferred_take take);
+/**
+ * Only makes the copy. The caller keeps it in a list until rb_js_barrier_add() or rb_js_deferred_refuse(). NULL: there
+ * is no room.
+ */
+struct rb_js_barrier *rb_js_deferred_create(struct rb_js_stream *stream, struct rb_slice name,
+                                            const struct rb_msg *msg, rb_js_deferred_take take);
+/** Answers with a status, and frees the copy. */
+void rb_js_deferred_refuse(struct rb_js_barrier *barrier, struct rb_slice line);
 /** Refuses the deferred messages of an account that is turned off, with status 503. */
 void rb_js_deferred_end(struct rb_js_account *account);

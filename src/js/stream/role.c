@@ -13,6 +13,7 @@
  */
 #include "js/consumer/consumer.h"
 #include "js/replica/replica.h"
+#include "js/stream/metadata.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 
@@ -104,6 +105,15 @@ void rb_js_role_init(struct rb_js_stream *stream)
     rb_chore_init(&stream->inside->role_chore, "changing the role of a stream", change_consumers);
 }
 
+static void warn_of_metadata(const struct rb_js_stream *stream)
+{
+    const struct rb_js *js = stream->account->js;
+    struct rb_js_error error;
+    if (!rb_js_stream_metadata_check(js, stream->config, &error)) {
+        rb_log_wrn(js->text_log, RB_JS_STREAM_TEXT ": %s", RB_JS_STREAM_ARGS(stream), error.text);
+    }
+}
+
 static void lead(struct rb_js_stream *stream, uint32_t steps)
 {
     stream->role = RB_JS_LEADING;
@@ -117,6 +127,7 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
     if (!rb_js_stream_subscribe(stream)) {
         return;
     }
+    warn_of_metadata(stream);
     rb_js_late_lead(stream);
     rb_js_sources_wake(stream->account, stream->name);
     rb_js_schedules_open(stream);

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "js/consumer/consumer.h"
+#include "js/stream/metadata.h"
 #include "js/stream/stream_inside.h"
 #include "js/stream/tables.h"
 #include "proto/subject.h"
@@ -225,6 +226,7 @@ enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream, struct rb_arena
         stream->next_config = config;
     }
     stream->config = config;
+    stream->read_after_write = rb_js_reads_after_write(config);
     if (!rb_list_empty(&stream->link)) { /* the stream is not new */
         stream->account->js->api.tell_state(stream->account, stream->name);
     }

@@ -145,6 +145,7 @@ struct rb_js_stream {
     uint64_t given_ns; /* monotonic: when the leader before gave it the lead; 0: it was elected */
     uint64_t led_until_ns; /* monotonic: when it lost the lead last; 0: never */
     bool reads;            /* answers direct gets; js->api.direct_open() sets it */
+    bool read_after_write; /* of `config` (metadata.h) */
     bool origin_gone;      /* of a mirror in a cluster, as the account's home said last */
     struct rb_js_follower follower;
     enum rb_js_refill refill;

@@ -1,0 +1,70 @@
+/* metadata.c - reads and checks the settings in metadata (metadata.h). */
+#include "js/stream/metadata.h"
+
+#include "js/stream/stream_inside.h"
+
+#define PREFIX RB_S("ringbus.")
+#define KEY_SHOWN_MAX 128
+
+static bool is_key(const struct rb_doc_pair *pair, const char *key)
+{
+    return rb_slice_equal(pair->key, rb_slice_text(key));
+}
+
+/* `why` follows the key; NULL: nothing is wrong with it. */
+static bool accept(const struct rb_js *js, const struct rb_doc_pair *pair, const char *why,
+                   uint16_t code, struct rb_js_error *error)
+{
+    uint8_t key[KEY_SHOWN_MAX];
+    if (why == NULL && rb_js_metadata_usable(js)) {
+        return true;
+    }
+    size_t len = rb_format_quoted(key, sizeof(key), pair->key);
+    return rb_js_error_format(error, code, "metadata key %.*s%s", (int)len, (const char *)key,
+                              why != NULL ? why : RB_JS_NEEDS_VERSION);
+}
+
+/* ---- streams ---- */
+
+/* Sets *ret_on if the pair turns read after write on. Returns why it is wrong; NULL: it is not. */
+static const char *read_stream_pair(const struct rb_js_stream_config *config,
+                                    const struct rb_doc_pair *pair, bool *ret_on)
+{
+    if (!is_key(pair, RB_JS_READ_AFTER_WRITE)) {
+        return " is no setting of a stream, which has " RB_JS_READ_AFTER_WRITE;
+    }
+    if (!rb_slice_equal(pair->value, RB_S("true"))) {
+        return rb_slice_equal(pair->value, RB_S("false")) ? NULL : " must be true or false";
+    }
+    if (config->mirror != NULL) {
+        return " does not work on a mirror, which is behind its origin";
+    }
+    if (!config->allow_direct) {
+        return " needs allow_direct";
+    }
+    *ret_on = true;
+    return NULL;
+}
+
+bool rb_js_reads_after_write(const struct rb_js_stream_config *config)
+{
+    bool on = false;
+    for (uint32_t i = 0; i < config->metadata.count; i++) {
+        (void)read_stream_pair(config, &config->metadata.items[i], &on);
+    }
+    return on;
+}
+
+bool rb_js_stream_metadata_check(const struct rb_js *js, const struct rb_js_stream_config *config,
+                                 struct rb_js_error *error)
+{
+    bool on;
+    for (uint32_t i = 0; i < config->metadata.count; i++) {
+        const struct rb_doc_pair *pair = &config->metadata.items[i];
+        if (rb_slice_starts(pair->key, PREFIX) &&
+            !accept(js, pair, read_stream_pair(config, pair, &on), RB_JS_E_STREAM_CONFIG, error)) {
+            return false;
+        }
+    }
+    return true;
+}

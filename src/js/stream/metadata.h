@@ -1,0 +1,24 @@
+/* metadata.h - settings that nats-server does not have. They are keys "ringbus.*" in the metadata of a stream or
+ * consumer, so every client can set them (docs/jetstream.md).
+ *
+ * A request with a wrong key or value is refused. A stored configuration may have one, since release 0.2.0 and
+ * nats-server accept any metadata: that key has no effect, and the leader logs it. */
+#pragma once
+
+#include "js/js.h"
+
+#define RB_JS_READ_AFTER_WRITE "ringbus.read_after_write"
+/** Follows a key in errors and log lines. */
+#define RB_JS_NEEDS_VERSION                                                                        \
+    " needs a cluster that admits no server of release 0.2.0: request $JS.API.META.UPGRADE"
+
+/** False while a server of release 0.2.0 may take part, which would ignore the settings. */
+static inline bool rb_js_metadata_usable(const struct rb_js *js)
+{
+    return rb_js_is_alone(js) || js->homes->raised;
+}
+
+bool rb_js_reads_after_write(const struct rb_js_stream_config *config);
+/** False: `error` names the key. */
+bool rb_js_stream_metadata_check(const struct rb_js *js, const struct rb_js_stream_config *config,
+                                 struct rb_js_error *error);
