@@ -199,7 +199,7 @@ static void make_consumer(struct backup *backup, const struct rb_js_consumer *co
     rb_out_init(&text, backup->raw.budget);
     rb_out_put(&text, RB_S("{\"config\":"));
     rb_doc_write(&text, &rb_js_consumer_config_type, consumer->config);
-    rb_out_put(&text, RB_S(",\"state\":"));
+    rb_out_put(&text, RB_S(","));
     rb_js_consumer_write_state(&text, consumer, backup->last_seq);
     rb_out_put(&text, RB_S("}"));
     rb_archive_put(&backup->raw,

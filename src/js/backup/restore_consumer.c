@@ -6,6 +6,8 @@
  *
  * Unacknowledged messages that are missing in the archive are dropped. A message that was redelivered and is not pending
  * has used up max_deliver.
+ *
+ * A consumer with order per key has "state_by_key" as well, which counts instead, and has "held":{"<key>":<sequence>}.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,24 +30,26 @@ static const struct rb_doc_type place_type =
     RB_DOC_TYPE("SequencePair", struct place, place_fields);
 struct state {
     struct place delivered, ack_floor;
-    struct rb_slice pending, redelivered; /* as JSON text; empty: none */
+    struct rb_slice pending, redelivered, held; /* as JSON text; empty: none */
 };
 static const struct rb_doc_field state_fields[] = {
     { "delivered", RB_DOC_INLINE, 0, offsetof(struct state, delivered), NULL, &place_type },
     { "ack_floor", RB_DOC_INLINE, 0, offsetof(struct state, ack_floor), NULL, &place_type },
     { "pending", RB_DOC_RAW, 0, offsetof(struct state, pending) },
     { "redelivered", RB_DOC_RAW, 0, offsetof(struct state, redelivered) },
+    { "held", RB_DOC_RAW, 0, offsetof(struct state, held) },
 };
 static const struct rb_doc_type state_type =
     RB_DOC_TYPE("ConsumerState", struct state, state_fields);
 struct entry {
     struct rb_js_consumer_config config;
-    struct state state;
+    struct state state, *by_key;
 };
 static const struct rb_doc_field entry_fields[] = {
     { "config", RB_DOC_INLINE, 0, offsetof(struct entry, config), NULL,
       &rb_js_consumer_config_type },
     { "state", RB_DOC_INLINE, 0, offsetof(struct entry, state), NULL, &state_type },
+    { "state_by_key", RB_DOC_OBJECT, 0, offsetof(struct entry, by_key), NULL, &state_type },
 };
 static const struct rb_doc_type entry_type =
     RB_DOC_TYPE("ConsumerEntry", struct entry, entry_fields);
@@ -221,6 +225,22 @@ static bool read_redelivered(const struct rb_msgstore *store, const struct state
     return sort(spent) && at_end(at);
 }
 
+static bool read_held(const struct state *state, struct unacked *held)
+{
+    struct rb_slice at = state->held, value;
+    struct rb_js_unacked item = { 0 };
+    if (!open_object(&at)) {
+        return false;
+    }
+    while (next_member(&at, &item.seq, &value)) {
+        if (!rb_slice_decimal(value, 19, &item.consumer_seq) || item.consumer_seq == 0 ||
+            !add(held, &item)) {
+            return false;
+        }
+    }
+    return sort(held) && at_end(at);
+}
+
 /* nats-server 2.10 stores no place before the first delivery, and none stores the list of last messages. False: the
  * deliver policy decides. With `new` that would skip the messages since the consumer's creation. */
 static bool find_place(const struct rb_msgstore *store, struct entry *entry, uint64_t created_ns)
@@ -250,9 +270,15 @@ bool rb_js_archived_consumer(const struct rb_msgstore *store, struct rb_arena *a
                              char why[RB_DOC_ERROR_MAX])
 {
     struct entry entry;
-    struct unacked unacked = { .arena = arena }, spent = unacked;
+    struct unacked unacked = { .arena = arena }, spent = unacked, held = unacked;
     if (!rb_doc_read(arena, &entry_type, payload, false, &entry, why)) {
         return false;
+    }
+    if (entry.by_key != NULL) {
+        entry.state = *entry.by_key;
+        if (!read_held(&entry.state, &held)) {
+            return refuse(why, "its held messages are no numbers");
+        }
     }
     const struct place *delivered = &entry.state.delivered, *floor = &entry.state.ack_floor;
     bool waits = entry.config.ack_policy != RB_JS_ACK_NONE;
@@ -285,6 +311,8 @@ bool rb_js_archived_consumer(const struct rb_msgstore *store, struct rb_arena *a
             .unacked = unacked.items,
             .unacked_count = unacked.count,
             .spent = spent.items,
-            .spent_count = spent.count });
+            .spent_count = spent.count,
+            .held = held.items,
+            .held_count = held.count });
     return !state->failed || refuse(why, "not enough memory");
 }

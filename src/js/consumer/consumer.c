@@ -87,6 +87,12 @@ bool rb_js_consumer_configure(struct rb_js_consumer *consumer, struct rb_js_comi
                                                       all ? 0 : filters->count, &cursor) != RB_OK) {
         return false;
     }
+    const struct rb_js_consumer_settings settings =
+        rb_js_consumer_settings(consumer->stream->name, config);
+    if (!rb_js_order_configure(consumer, settings.order_tokens)) {
+        rb_msgstore_cursor_destroy(cursor);
+        return false;
+    }
     for (uint32_t i = 0; i < filters->count; i++) {
         filters->added[i].consumer = consumer;
     }
@@ -231,6 +237,7 @@ struct rb_js_consumer *rb_js_consumer_make(struct rb_js_stream *stream, struct r
         return NULL;
     }
     if (rb_map_insert(&stream->consumer_map, rb_slice_hash(name), consumer) != RB_OK) {
+        (void)rb_js_order_configure(consumer, 0);
         rb_js_filters_drop(stream, in->filters, in->filter_slots, in->filter_slots);
         rb_msgstore_cursor_destroy(in->cursor);
         rb_arena_destroy(consumer->config_arena);
@@ -276,6 +283,7 @@ void rb_js_consumer_free(struct rb_js_consumer *consumer)
     count_consumer(consumer, -1);
     rb_js_filters_drop(stream, in->filters, in->filter_slots, in->filter_slots);
     rb_msgstore_cursor_destroy(in->cursor);
+    (void)rb_js_order_configure(consumer, 0);
     rb_js_pending_deinit(&in->acks);
     rb_js_record_deinit(&in->deliveries, js->budget);
     if (in->batch != NULL) {
@@ -370,6 +378,9 @@ static void mend(struct rb_js_consumer *consumer)
         }
         entry = next;
     }
+    if (in->order != NULL && rb_msgstore_lacks(consumer->stream->store)) {
+        rb_js_held_doubt(consumer);
+    }
 }
 
 /* The leader's own view begins with what commands say. */
@@ -411,6 +422,17 @@ void rb_js_consumer_take_config(struct rb_js_consumer *consumer)
     rb_js_consumer_look_for_interest(consumer);
 }
 
+static void warn_of_metadata(const struct rb_js_consumer *consumer)
+{
+    const struct rb_js_stream *stream = consumer->stream;
+    const struct rb_js *js = stream->account->js;
+    struct rb_js_error error;
+    if (!rb_js_consumer_metadata_check(js, stream->name, consumer->config, &error)) {
+        rb_log_wrn(js->text_log, RB_JS_STREAM_TEXT ", consumer \"%.*s\": %s",
+                   RB_JS_STREAM_ARGS(stream), RB_S_ARG(consumer->name), error.text);
+    }
+}
+
 void rb_js_consumer_opened(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -428,6 +450,7 @@ void rb_js_consumer_opened(struct rb_js_consumer *consumer)
     if (in->restored && alone && consumer->config->mem_storage && propose_end(consumer)) {
         return; /* its state was lost with the server process that created it */
     }
+    warn_of_metadata(consumer);
     rb_js_consumer_recount(consumer);
     listen_all(consumer);
     rb_js_consumer_end_overheard(consumer, true);
@@ -475,6 +498,9 @@ void rb_js_consumer_shut(struct rb_js_consumer *consumer)
     rb_js_consumer_follow(consumer);
     rb_js_starts_follow(&in->starts);
     rb_js_pending_follow(&in->acks);
+    if (in->order != NULL) {
+        rb_js_order_shut(consumer);
+    }
     if (in->uncounted && !in->seeks) {
         rb_msgstore_scan_destroy(in->scan);
         in->scan = NULL;

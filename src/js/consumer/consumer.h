@@ -67,17 +67,21 @@ struct rb_js_unacked {
     uint64_t seq, consumer_seq, time_ns;
     uint32_t count; /* deliveries, at least 1 */
 };
-/** The state of a consumer in an archive. Both lists ascend. */
+/** The state of a consumer in an archive. The lists ascend. */
 struct rb_js_consumer_state {
     struct rb_js_consumer_place delivered, floor;
     const struct rb_js_unacked *unacked, *spent; /* spent: they have used up max_deliver */
     uint32_t unacked_count, spent_count;
+    /* With order per key: `seq` is the hash of a key, whose messages are held from `consumer_seq` on. */
+    const struct rb_js_unacked *held;
+    uint32_t held_count;
 };
 /** Writes it for rb_js_consumer_restore(). */
 void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_state *state);
 /**
- * Writes {"delivered":...} as in nats-server's archives, for an archive with messages up to
- * `last_seq`.
+ * Writes "state":{"delivered":...} as in nats-server's archives, for an archive with messages up to
+ * `last_seq`. With order per key that state ends before the first held message, so that other servers lose none, and
+ * "state_by_key" has the whole.
  */
 void rb_js_consumer_write_state(struct rb_out *out, const struct rb_js_consumer *consumer,
                                 uint64_t last_seq);
@@ -106,6 +110,10 @@ void rb_js_consumer_stored(struct rb_js_consumer *consumer, uint64_t seq);
  * Call when a message that the consumer's filters match was removed, except by this consumer's ack.
  */
 void rb_js_consumer_removed(struct rb_js_consumer *consumer, uint64_t seq);
+/**
+ * For consumers with order per key, call this as well for every such message, at once: it does not call the store.
+ */
+void rb_js_order_removed(struct rb_js_consumer *consumer, uint64_t seq, struct rb_slice subject);
 /**
  * Finds the consumer's start and counts its pending messages, if that is still to be done. False:
  * call again with the next slice.
@@ -142,6 +150,8 @@ void rb_js_consumer_log_all(struct rb_js_consumer *consumer);
 void rb_js_consumer_close(struct rb_js_consumer *consumer, struct rb_slice line);
 /** Writes the consumer's state for the checkpoint. */
 void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *out);
+/** True if that has parts which release 0.2.0 does not know. */
+bool rb_js_consumer_has_settings(const struct rb_js_consumer *consumer);
 /** Reads one consumer from a checkpoint and links it into the stream. */
 RB_MUST_CHECK enum rb_err rb_js_consumer_load(struct rb_js_stream *stream,
                                               struct rb_reader *reader);

@@ -14,7 +14,7 @@ void rb_js_consumer_follow(struct rb_js_consumer *consumer)
     struct rb_js_consumer_inside *in = consumer->inside;
     consumer->delivered = in->applied.delivered;
     consumer->ack_floor = in->applied.ack_floor;
-    in->next_seq = in->applied.next_seq;
+    in->next_seq = in->deliveries_from = in->applied.next_seq;
 }
 
 void rb_js_applied_start(struct rb_js_consumer *consumer, uint64_t next_seq)
@@ -43,7 +43,8 @@ static bool pend(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consume
             return false;
         }
         bool above = acks->begin == acks->end || acks->entries[acks->end - 1].seq < seq;
-        if (!above || !rb_msgstore_has(consumer->stream->store, seq)) {
+        if ((!above && consumer->inside->order == NULL) ||
+            !rb_msgstore_has(consumer->stream->store, seq)) {
             return false;
         }
         if (!rb_js_pending_reserve(acks)) {
@@ -91,7 +92,12 @@ static void apply_new(struct rb_js_consumer *consumer, uint64_t seq, uint64_t co
     if (acks && consumer_seq > applied->delivered.consumer_seq + 1) {
         rb_js_applied_adopt(consumer, seq, time_ns);
     }
-    applied->delivered = (struct rb_js_consumer_place){ consumer_seq, seq, (int64_t)time_ns };
+    uint64_t highest = seq;
+    if (consumer->inside->order != NULL) {
+        rb_js_held_delivered(consumer, seq);
+        highest = seq > applied->delivered.stream_seq ? seq : applied->delivered.stream_seq;
+    }
+    applied->delivered = (struct rb_js_consumer_place){ consumer_seq, highest, (int64_t)time_ns };
     pass(consumer->inside, seq);
     if (!acks) {
         floor_follows(applied);
@@ -126,6 +132,10 @@ void rb_js_applied_runs(struct rb_js_consumer *consumer, struct rb_reader *reade
     struct rb_js_record_run run;
     rb_js_record_read(&at, rb_slice_of(reader->at, (size_t)(reader->end - reader->at)));
     while (rb_js_record_next(&at, &run)) {
+        if (run.op == RB_JS_RECORD_HELD && consumer->inside->order != NULL) {
+            rb_js_held_add(consumer, run.seq, run.len);
+            continue;
+        }
         if (!releases && consumer_seq + run.len - 1 <= applied->delivered.consumer_seq) {
             consumer_seq += run.len; /* invariant 1 */
             continue;
@@ -142,6 +152,19 @@ void rb_js_applied_runs(struct rb_js_consumer *consumer, struct rb_reader *reade
                 rb_js_stream_acked(stream, consumer, run.seq + i);
             }
         }
+    }
+}
+
+void rb_js_applied_by_key(struct rb_js_consumer *consumer, struct rb_reader *reader)
+{
+    struct rb_js_consumer_applied *applied = &consumer->inside->applied;
+    uint64_t from = rb_js_get_varint(reader), floor = rb_js_get_varint(reader);
+    if (from > applied->next_seq) { /* a purge was faster, or a damaged log has lost a command */
+        rb_js_applied_adopt(consumer, from, rb_js_stream_time(consumer->stream));
+    }
+    rb_js_applied_runs(consumer, reader);
+    if (floor > applied->ack_floor.stream_seq) {
+        applied->ack_floor.stream_seq = floor;
     }
 }
 

@@ -213,12 +213,16 @@ bool rb_js_consumer_count(struct rb_js_consumer *consumer, uint32_t *steps)
             start_at(consumer, answer);
         }
     }
+    if (in->order != NULL && (!rb_js_held_count(consumer, steps) ||
+                              (in->uncounted && !rb_js_order_open(consumer, steps)))) {
+        return false;
+    }
     if (in->uncounted) {
         if (!ask(consumer, RB_MSGSTORE_COUNT, in->next_seq, steps, &answer)) {
             return false;
         }
         in->uncounted = false;
-        in->pending = in->starts.left + answer;
+        in->pending = in->starts.left + answer + (in->order != NULL ? in->order->own.held : 0);
         rb_js_consumer_ready(consumer);
     }
     return true;
@@ -239,26 +243,11 @@ void rb_js_consumer_tell_pause(struct rb_js_consumer *consumer)
     rb_out_deinit(&out);
 }
 
-static bool same_filters(const struct rb_js_consumer_config *a,
-                         const struct rb_js_consumer_config *b)
-{
-    if (!rb_slice_equal(a->filter_subject, b->filter_subject) ||
-        a->filter_subjects.count != b->filter_subjects.count) {
-        return false;
-    }
-    for (uint32_t i = 0; i < a->filter_subjects.count; i++) {
-        if (!rb_slice_equal(a->filter_subjects.items[i], b->filter_subjects.items[i])) {
-            return false;
-        }
-    }
-    return true;
-}
-
 static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
 {
     const struct rb_js_consumer_config *config = coming->config;
     struct rb_js_consumer_inside *in = consumer->inside;
-    bool filters_changed = !same_filters(consumer->config, config);
+    bool filters_changed = !rb_js_same_filters(consumer->config, config);
     bool moved = rb_js_consumer_is_push(consumer) &&
                  !rb_slice_equal(consumer->config->deliver_subject, config->deliver_subject);
     if (!rb_js_consumer_configure(consumer, coming)) {
@@ -299,6 +288,10 @@ static void created(struct rb_js_consumer *consumer, const struct rb_command *co
         rb_js_consumer_free(consumer);
         rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
         return;
+    }
+    if (consumer->inside->order != NULL && command->subject.len > 0) {
+        rb_js_held_doubt(consumer); /* an archive has no counts */
+        count_later(consumer);
     }
     outcome->consumer = consumer;
     outcome->created = true;
@@ -485,6 +478,9 @@ static void apply_reset(struct rb_js_consumer *consumer, const struct rb_command
     rb_js_outbox_flush(consumer, UINT64_MAX); /* their DELIVERED would be ignored */
     in->epoch++;
     rb_js_pending_clear(&in->acks);
+    if (in->order != NULL) {
+        rb_js_order_clear(consumer);
+    }
     rb_js_record_clear(&in->deliveries, js->budget);
     if (in->batch != NULL) {
         rb_js_acks_free(in->batch);
@@ -527,6 +523,7 @@ void rb_js_consumer_apply(struct rb_js_stream *stream, const struct rb_command *
         apply_delete(consumer);
         break;
     case RB_COMMAND_DELIVERED:
+    case RB_COMMAND_DELIVERED_BY_KEY:
         rb_js_consumer_apply_delivered(consumer, command);
         break;
     case RB_COMMAND_ACKED:

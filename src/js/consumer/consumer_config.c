@@ -574,6 +574,35 @@ bool rb_js_consumer_may_become(const struct rb_js_consumer_config *was,
     return true;
 }
 
+bool rb_js_same_filters(const struct rb_js_consumer_config *a,
+                        const struct rb_js_consumer_config *b)
+{
+    if (!rb_slice_equal(a->filter_subject, b->filter_subject) ||
+        a->filter_subjects.count != b->filter_subjects.count) {
+        return false;
+    }
+    for (uint32_t i = 0; i < a->filter_subjects.count; i++) {
+        if (!rb_slice_equal(a->filter_subjects.items[i], b->filter_subjects.items[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Held messages are known only by key and filters. Apply does not check this, because logs of release 0.2.0 may have
+ * such updates. */
+static bool check_order_stays(struct check *c, const struct rb_js_consumer_config *was)
+{
+    uint64_t tokens = rb_js_consumer_settings(c->stream->name, c->config).order_tokens;
+    const struct rb_js_rule rules[] = {
+        { tokens != rb_js_consumer_settings(c->stream->name, was).order_tokens,
+          RB_JS_E_CONSUMER_CREATE, "metadata key " RB_JS_ORDER_BY " can not be updated" },
+        { tokens != 0 && !rb_js_same_filters(was, c->config), RB_JS_E_CONSUMER_CREATE,
+          "filter subjects can not be updated with metadata key " RB_JS_ORDER_BY },
+    };
+    return RB_JS_RULES_HOLD(rules, c->error);
+}
+
 static struct rb_slice level_of(const struct rb_js_consumer_config *config, bool pin_timeout)
 {
     if (config->ack_policy == RB_JS_ACK_FLOW_CONTROL) {
@@ -605,12 +634,14 @@ bool rb_js_consumer_config_check(struct rb_js_stream *stream, struct rb_js_consu
     struct check c = {
         stream, config, arena, error, pedantic, stays, config->priority_timeout != 0
     };
-    if (!fill_in(&c) || !check_rules(&c)) {
+    if (!fill_in(&c) || !check_rules(&c) ||
+        !rb_js_consumer_metadata_check(stream->account->js, stream->name, config, error)) {
         return false;
     }
     if (existing != NULL) {
         config->pause_until = existing->pause_until;
-        if (updates && !rb_js_consumer_may_become(existing, config, error)) {
+        if (updates && (!rb_js_consumer_may_become(existing, config, error) ||
+                        !check_order_stays(&c, existing))) {
             return false;
         }
     }

@@ -427,5 +427,9 @@ void rb_js_consumer_reset(struct rb_js_consumer *consumer, uint64_t seq,
     }
     struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_RESET);
     command.seq = seq;
+    if (seq == 0 && consumer->inside->order != NULL) { /* the log's ack floor may be behind */
+        rb_js_order_begin(consumer);
+        command.seq = consumer->ack_floor.stream_seq + 1;
+    }
     propose(consumer->stream, &command, change);
 }

@@ -108,6 +108,9 @@ static bool pending_full(const struct rb_js_consumer *consumer)
 static uint64_t next_new(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
+    if (in->order != NULL) {
+        return rb_js_order_next(consumer);
+    }
     uint64_t seq = rb_js_starts_next(&in->starts);
     if (seq != 0 || in->pending == 0) {
         return seq;
@@ -142,7 +145,7 @@ static void pass(struct rb_js_consumer *consumer, uint64_t seq)
         rb_js_starts_log(&in->starts, seq); /* nothing else will, and the list can be long */
     } else if (in->starts.left > 0) {
         rb_js_starts_pass(&in->starts, seq);
-    } else {
+    } else if (seq >= in->next_seq) { /* else it was held */
         in->next_seq = seq + 1;
     }
 }
@@ -279,9 +282,14 @@ static void count_new(struct run *run, uint64_t seq)
 {
     struct rb_js_consumer *consumer = run->consumer;
     struct rb_js_consumer_inside *in = consumer->inside;
+    if (in->order != NULL) {
+        rb_js_order_delivered(consumer, seq);
+    }
     pass(consumer, seq);
     in->pending -= in->pending > 0;
-    consumer->delivered.stream_seq = seq;
+    if (in->order == NULL || seq > consumer->delivered.stream_seq) {
+        consumer->delivered.stream_seq = seq;
+    }
     if (consumer->config->ack_policy == RB_JS_ACK_NONE) {
         consumer->ack_floor.consumer_seq = consumer->delivered.consumer_seq;
         consumer->ack_floor.stream_seq = seq;
@@ -289,8 +297,12 @@ static void count_new(struct run *run, uint64_t seq)
     }
     /* otherwise the timer is armed for an earlier entry */
     bool first = rb_js_pending_walked(&in->acks);
-    (void)rb_js_pending_add(&in->acks, seq, consumer->delivered.consumer_seq, run->js->wall_ns, 1);
-    if (first && consumer->config->ack_wait > 0) {
+    struct rb_js_pending_entry *entry =
+        rb_js_pending_add(&in->acks, seq, consumer->delivered.consumer_seq, run->js->wall_ns, 1);
+    if (in->order != NULL) { /* the table is not in the order of time */
+        rb_js_pending_touch(&in->acks, entry, consumer->config, run->js->wall_ns);
+    }
+    if ((first || in->order != NULL) && consumer->config->ack_wait > 0) {
         rb_js_consumer_want(consumer, run->js->now_ns + rb_js_pending_wait_ns(consumer->config, 1));
     }
 }
@@ -371,7 +383,13 @@ static bool load(struct run *run, const struct choice *choice, struct rb_message
     }
     *ret_step = STEP_STOP;
     if (err == RB_ERR_MISSING || err == RB_ERR_CORRUPT) {
-        skip(consumer, choice); /* the store has reported a damaged body */
+        /* the store has reported a damaged body */
+        if (choice->entry == NULL && consumer->inside->order != NULL) {
+            count_delivery(run, choice, 0); /* the log counts the messages of each key */
+            rb_js_consumer_done_with(consumer, choice->seq);
+        } else {
+            skip(consumer, choice);
+        }
         *ret_step = STEP_AGAIN;
     } else if (err != RB_ERR_BUSY) {
         rb_js_consumer_retry(consumer, RB_JS_RETRY_NS);
@@ -506,8 +524,9 @@ bool rb_js_consumer_could_run(const struct rb_js_consumer *consumer)
  * the consumer then does not look for messages. */
 static bool nothing_left(struct rb_js_consumer *consumer)
 {
-    return consumer->inside->pending == 0 && !pending_full(consumer) &&
-           rb_js_pending_queue_peek(&consumer->inside->acks) == NULL;
+    struct rb_js_consumer_inside *in = consumer->inside;
+    return (in->pending == 0 || (in->order != NULL && rb_js_order_blocked(consumer))) &&
+           !pending_full(consumer) && rb_js_pending_queue_peek(&in->acks) == NULL;
 }
 
 static bool log_turn(struct rb_js_consumer *consumer)
@@ -576,6 +595,9 @@ bool rb_js_consumer_run(struct rb_js_consumer *consumer, uint32_t max)
     bool unsent = rb_js_outbox_send(consumer, max);
     if (in->look) {
         rb_js_consumer_look_for_interest(consumer);
+    }
+    if (in->order != NULL) {
+        rb_js_order_begin(consumer);
     }
     if (log_turn(consumer) && rb_js_consumer_could_run(consumer) && !in->wait.waiting &&
         in->hold_ns <= js->now_ns) {

@@ -9,6 +9,9 @@ void rb_js_consumer_info(struct rb_js_consumer *consumer, struct rb_js_consumer_
     struct rb_js *js = rb_js_consumer_js(consumer);
     int64_t until_ns = consumer->config->pause_until, wall_ns = (int64_t)js->wall_ns;
     rb_js_consumer_prune(consumer);
+    if (in->order != NULL && in->order->open) {
+        rb_js_order_show_floor(consumer);
+    }
     *ret_info = (struct rb_js_consumer_info){
         .ack_pending = rb_js_consumer_unacked(consumer),
         .redelivered = consumer->config->max_deliver == 1
@@ -101,6 +104,14 @@ struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, s
     if (!again && max > 0 && rb_js_consumer_unacked(consumer) >= (uint64_t)max) {
         int len = snprintf(out, cap, "max_ack_pending of %lld is reached", (long long)max);
         return rb_slice_of(out, len > 0 && (size_t)len < cap ? (size_t)len : 0);
+    }
+    if (!again && in->order != NULL && !rb_js_metadata_usable(rb_js_consumer_js(consumer))) {
+        return RB_S(RB_JS_ORDER_BY RB_JS_NEEDS_VERSION);
+    }
+    if (!again && in->order != NULL && rb_js_order_blocked(consumer)) {
+        return in->pending == in->order->own.held
+                   ? RB_S("each pending message waits for the ack of an earlier one with its key")
+                   : RB_S("65536 keys have an unacknowledged message, and no more may");
     }
     return rb_slice_text(why_now(consumer));
 }

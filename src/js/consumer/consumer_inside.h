@@ -10,6 +10,8 @@
  *   consumer_log.c      DELIVERED and ACKED        consumer_filters.c   filters: compared, added
  *   consumer_applied.c  effects of DELIVERED       consumer_settle.c    effects of ACKED
  *   consumer_stored.c   stored, removed messages   consumer_outbox.c    deliveries before their commit
+ *   consumer_order.c    order per key: who is next consumer_held.c      what commands say of that
+ *   consumer_keys.c     keys and held messages
  *
  * 1. A leader's view runs ahead of the commands: a delivery counts when it was sent, and its
  *    DELIVERED follows in the same turn. `applied` is the state that commands made, equal on each
@@ -28,8 +30,10 @@
 #include "base/steps.h"
 #include "base/subject_set.h"
 #include "js/consumer/consumer.h"
+#include "js/consumer/consumer_order.h"
 #include "js/consumer/consumer_pending.h"
 #include "js/consumer/consumer_starts.h"
+#include "js/stream/metadata.h"
 
 #define RB_JS_SECOND_NS 1000000000u
 /** Wait before a command that the log refused is proposed again. */
@@ -80,6 +84,8 @@ struct rb_js_record {
     uint8_t run_op;
 };
 enum rb_js_record_op { RB_JS_RECORD_ONE, RB_JS_RECORD_ALL, RB_JS_RECORD_SPENT, RB_JS_RECORD_AGAIN };
+/** In deliveries, which have no SPENT: passed and held back (consumer_order.h). */
+#define RB_JS_RECORD_HELD RB_JS_RECORD_SPENT
 
 /** Acks of one turn. Exists until its command is durable if clients wait for that. */
 struct rb_js_acks {
@@ -148,6 +154,7 @@ struct rb_js_consumer_inside {
     /* with replay policy original: last message replayed at its original pace */
     uint64_t replay_until;
     struct rb_js_pending acks;
+    struct rb_js_order *order; /* NULL: no order per key */
     struct rb_js_sweep sweep;
     /**
      * Unacked messages from this sequence on are redelivered before new ones are delivered; 0:
@@ -158,7 +165,8 @@ struct rb_js_consumer_inside {
     struct rb_js_outbox outbox;
     struct rb_js_record deliveries;
     uint64_t deliveries_first,
-        deliveries_ns; /* consumer sequence and time of the first in `deliveries` */
+        deliveries_ns;        /* consumer sequence and time of the first in `deliveries` */
+    uint64_t deliveries_from; /* next_seq when the previous ones were proposed */
     struct rb_list requests;
     uint32_t waiting;
     uint64_t pruned_ns;
@@ -202,7 +210,7 @@ static inline void rb_js_steps_take(const struct rb_js_stream *stream, uint32_t 
 static inline bool rb_js_consumer_is_volatile(const struct rb_js_consumer *consumer)
 {
     return consumer->config->mem_storage && !consumer->stream->replicated &&
-           consumer->stream->config->retention == RB_JS_LIMITS;
+           consumer->stream->config->retention == RB_JS_LIMITS && consumer->inside->order == NULL;
 }
 /** True if deliveries are logged with each turn, not just now and then. */
 static inline bool rb_js_consumer_logs(const struct rb_js_consumer *consumer)
@@ -328,6 +336,8 @@ bool rb_js_consumer_may_become(const struct rb_js_consumer_config *was,
 /** Percentage in sample_freq; -1: not a number. */
 int32_t rb_js_sample_percent(struct rb_slice freq);
 bool rb_js_group_name_valid(struct rb_slice name);
+bool rb_js_same_filters(const struct rb_js_consumer_config *a,
+                        const struct rb_js_consumer_config *b);
 
 /* consumer_log.c */
 void rb_js_record_deinit(struct rb_js_record *record, struct rb_budget *budget);
@@ -369,6 +379,8 @@ RB_MUST_CHECK enum rb_err rb_js_consumer_log_acks(struct rb_js_consumer *consume
                                                   struct rb_js_waiter *waiter);
 /** Notes a delivery for the log, after rb_js_consumer_may_note(). */
 void rb_js_consumer_note_delivery(struct rb_js_consumer *consumer, uint64_t seq, uint64_t count);
+/** The same for a message that is held back. */
+void rb_js_consumer_note_held(struct rb_js_consumer *consumer, uint64_t seq);
 void rb_js_consumer_apply_delivered(struct rb_js_consumer *consumer,
                                     const struct rb_command *command);
 void rb_js_consumer_apply_acked(struct rb_js_consumer *consumer, const struct rb_command *command);
@@ -376,6 +388,8 @@ void rb_js_consumer_apply_acked(struct rb_js_consumer *consumer, const struct rb
 /* consumer_applied.c */
 /** Applies the body of a DELIVERED command: runs of deliveries. */
 void rb_js_applied_runs(struct rb_js_consumer *consumer, struct rb_reader *reader);
+/** The same of a consumer with order per key. */
+void rb_js_applied_by_key(struct rb_js_consumer *consumer, struct rb_reader *reader);
 /** The same with only the consumer's position. */
 void rb_js_applied_place(struct rb_js_consumer *consumer, struct rb_reader *reader);
 /** The same with all that a leader knew. */

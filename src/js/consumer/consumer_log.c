@@ -10,6 +10,8 @@
  *   kind 1   the place only: numbers consumer sequence, stream sequence, time
  *   kind 2   all that a checkpoint has of a consumer (consumer_state.c), from `delivered` on; a
  *            version that does not know this kind reads the place, which is first
+ * DELIVERED_BY_KEY  u8 1; numbers: next_seq before it, stream sequence of the leader's ack floor; then as
+ *            kind 0, with HELD in the record
  * ACKED      u8 1, number: time; record of ONE, ALL (everything up to it), SPENT command.value is
  * id << 32 | epoch (consumer_inside.h, 3).
  */
@@ -26,6 +28,7 @@
 #define KIND_RUNS 0
 #define KIND_PLACE 1
 #define KIND_STATE 2
+#define KEYS_AT_ONCE 4096u /* messages whose key is looked up before others have their turn */
 #define SETTLED_AT_ONCE                                                                            \
     1024u /* messages that one ack with policy all settles before others have their turn */
 
@@ -137,17 +140,29 @@ struct rb_command rb_js_consumer_command(const struct rb_js_consumer *consumer, 
                                 .value = (uint64_t)consumer->id << 32 | consumer->inside->epoch };
 }
 
-void rb_js_consumer_note_delivery(struct rb_js_consumer *consumer, uint64_t seq, uint64_t count)
+/* `consumer_seq`: of this delivery, or of the next one. */
+static void note(struct rb_js_consumer *consumer, enum rb_js_record_op op, uint64_t seq,
+                 uint64_t count, uint64_t consumer_seq)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_budget *budget = rb_js_consumer_js(consumer)->budget;
+    const struct rb_js *js = rb_js_consumer_js(consumer);
     if (rb_js_record_empty(&in->deliveries)) {
-        in->deliveries_first = consumer->delivered.consumer_seq;
-        in->deliveries_ns = rb_js_consumer_js(consumer)->wall_ns;
+        in->deliveries_first = consumer_seq;
+        in->deliveries_ns = js->wall_ns;
     }
-    bool noted = rb_js_record_add(&in->deliveries, budget,
-                                  count > 1 ? RB_JS_RECORD_AGAIN : RB_JS_RECORD_ONE, seq, count);
+    bool noted = rb_js_record_add(&in->deliveries, js->budget, op, seq, count);
     rb_assert(noted);
+}
+
+void rb_js_consumer_note_delivery(struct rb_js_consumer *consumer, uint64_t seq, uint64_t count)
+{
+    note(consumer, count > 1 ? RB_JS_RECORD_AGAIN : RB_JS_RECORD_ONE, seq, count,
+         consumer->delivered.consumer_seq);
+}
+
+void rb_js_consumer_note_held(struct rb_js_consumer *consumer, uint64_t seq)
+{
+    note(consumer, RB_JS_RECORD_HELD, seq, 1, consumer->delivered.consumer_seq + 1);
 }
 
 /* Proposes a command whose text is head, numbers and body; `kind` is for DELIVERED only. */
@@ -198,12 +213,17 @@ bool rb_js_consumer_log_deliveries(struct rb_js_consumer *consumer)
     if (!rb_js_record_end(&in->deliveries, budget)) {
         return false;
     }
-    uint64_t numbers[] = { in->deliveries_first, in->deliveries_ns };
-    enum rb_err err = propose(consumer, RB_COMMAND_DELIVERED, KIND_RUNS, numbers, 2,
-                              rb_slice_of(in->deliveries.bytes, in->deliveries.len), NULL);
+    const uint64_t numbers[] = { in->deliveries_from, consumer->ack_floor.stream_seq,
+                                 in->deliveries_first, in->deliveries_ns };
+    const struct rb_slice runs = rb_slice_of(in->deliveries.bytes, in->deliveries.len);
+    enum rb_err err =
+        in->order != NULL
+            ? propose(consumer, RB_COMMAND_DELIVERED_BY_KEY, 0, numbers, 4, runs, NULL)
+            : propose(consumer, RB_COMMAND_DELIVERED, KIND_RUNS, numbers + 2, 2, runs, NULL);
     if (was_refused(err)) {
         return false;
     }
+    in->deliveries_from = in->next_seq;
     /* also if the log has stopped, which logs nothing more */
     rb_js_record_clear(&in->deliveries, budget);
     return true;
@@ -257,15 +277,30 @@ static bool is_current(const struct rb_js_consumer *consumer, const struct rb_co
     return command->value == ((uint64_t)consumer->id << 32 | consumer->inside->epoch);
 }
 
+/* Does nothing, in two slices: a replica that catches up applies a thousand commands in a turn. */
+static bool end_turn(struct rb_js_stream *stream, struct rb_js_work *work,
+                     struct rb_js_outcome *outcome, uint32_t steps)
+{
+    return work->at++ == 0;
+}
+
 void rb_js_consumer_apply_delivered(struct rb_js_consumer *consumer,
                                     const struct rb_command *command)
 {
+    struct rb_js_order *order = consumer->inside->order;
     struct rb_reader reader = rb_reader_over(command->text);
-    uint8_t version = rb_read_u8(&reader), kind = rb_read_u8(&reader);
+    bool by_key = command->type == RB_COMMAND_DELIVERED_BY_KEY;
+    uint8_t version = rb_read_u8(&reader), kind = by_key ? KIND_RUNS : rb_read_u8(&reader);
     if (!is_current(consumer, command) || version != VERSION) {
         return;
     }
-    if (kind == KIND_RUNS) {
+    if (order != NULL && order->applied_steps >= KEYS_AT_ONCE) {
+        order->applied_steps = 0;
+        rb_js_stream_go_on(consumer->stream, command, "ordering messages by key", end_turn);
+    }
+    if (by_key) {
+        rb_js_applied_by_key(consumer, &reader);
+    } else if (kind == KIND_RUNS) {
         rb_js_applied_runs(consumer, &reader);
     } else if (kind == KIND_STATE) {
         rb_js_applied_state(consumer, &reader);

@@ -124,13 +124,33 @@ bool rb_js_pending_reserve(struct rb_js_pending *pending)
     return RB_GROW(pending->budget, pending->entries, pending->cap, CAP_MIN);
 }
 
+/* Makes a place for `seq` among the entries; those behind it move up to the first that is GONE. */
+static uint32_t insert(struct rb_js_pending *pending, uint64_t seq)
+{
+    struct rb_js_pending_entry *entries = pending->entries;
+    uint32_t at = lower_bound(pending, seq), to = at;
+    if (entries[at].seq != seq && at > 0 &&
+        (at == pending->begin || (entries[at - 1].flags & RB_JS_PENDING_GONE) != 0)) {
+        pending->begin -= at == pending->begin;
+        return at - 1;
+    }
+    while (to < pending->end && (entries[to].flags & RB_JS_PENDING_GONE) == 0) {
+        to++;
+    }
+    rb_assert(to == at || entries[at].seq != seq);
+    pending->end += to == pending->end;
+    memmove(&entries[at + 1], &entries[at], (to - at) * sizeof(*entries));
+    return at;
+}
+
 struct rb_js_pending_entry *rb_js_pending_add(struct rb_js_pending *pending, uint64_t seq,
                                               uint64_t consumer_seq, uint64_t time_ns,
                                               uint32_t count)
 {
     rb_assert(pending->end < pending->cap);
-    rb_assert(pending->begin == pending->end || pending->entries[pending->end - 1].seq < seq);
-    struct rb_js_pending_entry *entry = &pending->entries[pending->end++];
+    bool above = pending->begin == pending->end || pending->entries[pending->end - 1].seq < seq;
+    struct rb_js_pending_entry *entry =
+        &pending->entries[above ? pending->end++ : insert(pending, seq)];
     count = count < UNLOGGED_MAX ? count : UNLOGGED_MAX;
     *entry = (struct rb_js_pending_entry){ .seq = seq,
                                            .consumer_seq = consumer_seq,
@@ -161,23 +181,22 @@ const struct rb_js_pending_entry *rb_js_pending_first_logged(const struct rb_js_
 
 void rb_js_pending_follow(struct rb_js_pending *pending)
 {
-    uint32_t at = pending->begin;
+    uint32_t kept = pending->begin;
     pending->again = pending->acking = pending->heap.len = 0;
     pending->queue_head = pending->queue_len = 0;
-    for (; at < pending->end; at++) {
-        struct rb_js_pending_entry *entry = &pending->entries[at];
-        if ((entry->flags & RB_JS_PENDING_GONE) != 0) {
+    for (uint32_t at = pending->begin; at < pending->end; at++) {
+        if ((pending->entries[at].flags & RB_JS_PENDING_GONE) != 0 ||
+            rb_js_pending_logged(&pending->entries[at]) == 0) {
             continue;
         }
-        if (rb_js_pending_logged(entry) == 0) {
-            break;
-        }
+        struct rb_js_pending_entry *entry = &pending->entries[kept++];
+        *entry = pending->entries[at];
         entry->count = rb_js_pending_logged(entry);
         entry->time_ns = entry->logged_ns;
         entry->unlogged = entry->flags = 0;
         pending->again += entry->count > 1;
     }
-    pending->end = pending->walked = at;
+    pending->end = pending->walked = kept;
     pending->live = pending->logged;
     if (pending->live == 0) {
         reset(pending);

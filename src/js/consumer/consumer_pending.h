@@ -9,8 +9,8 @@
  *
  * The leader delivers before the log has the delivery. So an entry has two views: `count` and
  * `time_ns` are the leader's own, and the logged ones are what applied commands say, equal on each
- * replica. First deliveries are logged in order, so entries that the log does not have yet are the
- * last ones.
+ * replica. Entries that the log does not have yet are the last ones, except with order per key, where a
+ * first delivery may be below earlier ones.
  */
 #pragma once
 
@@ -61,7 +61,8 @@ struct rb_js_pending_entry *rb_js_pending_find(const struct rb_js_pending *pendi
 /** Makes room for one more entry; false: memory refused. */
 bool rb_js_pending_reserve(struct rb_js_pending *pending);
 /**
- * Adds a message that the log does not have yet; `seq` is above all others. Room was reserved.
+ * Adds a message that the log does not have yet. Room was reserved. If `seq` is not above all others, call
+ * rb_js_pending_touch() or rb_js_pending_reorder() before the next search.
  */
 struct rb_js_pending_entry *rb_js_pending_add(struct rb_js_pending *pending, uint64_t seq,
                                               uint64_t consumer_seq, uint64_t time_ns,
@@ -74,7 +75,7 @@ static inline uint32_t rb_js_pending_logged(const struct rb_js_pending_entry *en
 {
     return entry->count - entry->unlogged;
 }
-/** The logged entry with the lowest sequence; NULL: none. */
+/** The logged entry with the lowest sequence; NULL: none. Not with order per key. */
 const struct rb_js_pending_entry *rb_js_pending_first_logged(const struct rb_js_pending *pending);
 /**
  * Forgets what the log does not have: deliveries, delays, marks. Call rb_js_pending_reorder()

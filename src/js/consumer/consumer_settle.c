@@ -28,11 +28,28 @@ static void move(struct rb_js_consumer_place *floor, const struct rb_js_consumer
 void rb_js_consumer_move_floor(struct rb_js_consumer *consumer, uint64_t consumer_seq, bool logged)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
+    if (in->order != NULL) { /* the leader finds the floor, and logs it with its deliveries */
+        if (logged && in->acks.logged == 0 && in->order->logged.held == 0) {
+            in->applied.ack_floor.consumer_seq = in->applied.delivered.consumer_seq;
+            in->applied.ack_floor.stream_seq = in->applied.delivered.stream_seq;
+        }
+        consumer->ack_floor = in->opened ? consumer->ack_floor : in->applied.ack_floor;
+        return;
+    }
     move(&consumer->ack_floor, &consumer->delivered, rb_js_pending_first(&in->acks), consumer_seq);
     if (logged) {
         move(&in->applied.ack_floor, &in->applied.delivered, rb_js_pending_first_logged(&in->acks),
              consumer_seq);
     }
+}
+
+/* The message, which the store still has, waits for no ack any more. */
+static void drop_settled(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry)
+{
+    if (consumer->inside->order != NULL) {
+        rb_js_order_settled(consumer, entry->seq);
+    }
+    rb_js_pending_drop(&consumer->inside->acks, entry);
 }
 
 static void settle_one(struct rb_js_consumer *consumer, uint64_t seq)
@@ -42,7 +59,7 @@ static void settle_one(struct rb_js_consumer *consumer, uint64_t seq)
     if (entry != NULL) {
         uint64_t consumer_seq = entry->consumer_seq;
         bool logged = rb_js_pending_logged(entry) > 0;
-        rb_js_pending_drop(&in->acks, entry);
+        drop_settled(consumer, entry);
         rb_js_consumer_move_floor(consumer, consumer_seq, logged);
     } else if (!rb_js_spent_remove(&in->acks.spent, seq)) {
         return;
@@ -99,7 +116,7 @@ static void settle_spent(struct rb_js_consumer *consumer, uint64_t seq, uint32_t
         rb_js_consumer_give_up(consumer);
         return;
     }
-    rb_js_pending_drop(&in->acks, entry);
+    drop_settled(consumer, entry);
 }
 
 bool rb_js_consumer_settle(struct rb_js_consumer *consumer, const struct rb_js_record_run *run,

@@ -9,6 +9,8 @@
  *            time (signed difference), deliveries
  *   spent:   count, then for each: seq - previous, deliveries
  *   starts:  count of those left, then for each: seq - previous
+ *   only in version 2, which a consumer with settings in its metadata has (stream/metadata.h):
+ *   held:    count of keys, then for each: hash, from, messages
  */
 #include <inttypes.h>
 
@@ -19,6 +21,7 @@
 #include "ringbus/check.h"
 
 #define VERSION 1
+#define VERSION_WITH_SETTINGS 2
 
 static void put_number(struct rb_out *out, uint64_t value)
 {
@@ -54,7 +57,7 @@ static void put_pending(struct rb_out *out, const struct rb_js_pending *acks, bo
     put_number(out, count);
     for (; count > 0; entry = rb_js_pending_after(acks, entry)) {
         uint64_t entry_ns = own ? entry->time_ns : entry->logged_ns;
-        if (own && (entry->flags & RB_JS_PENDING_ACKING) != 0) {
+        if (own ? (entry->flags & RB_JS_PENDING_ACKING) != 0 : rb_js_pending_logged(entry) == 0) {
             continue;
         }
         count--;
@@ -93,6 +96,23 @@ static void put_starts(struct rb_out *out, const struct rb_js_starts *starts, bo
     }
 }
 
+static void put_held(struct rb_out *out, const struct rb_js_order *order)
+{
+    put_number(out, order == NULL ? 0 : order->logged.map.count);
+    if (order != NULL) {
+        RB_LIST_EACH (const struct rb_js_key, key, &order->logged.all, link) {
+            put_number(out, key->hash);
+            put_number(out, key->from);
+            put_number(out, key->held);
+        }
+    }
+}
+
+bool rb_js_consumer_has_settings(const struct rb_js_consumer *consumer)
+{
+    return consumer->inside->order != NULL;
+}
+
 void rb_js_consumer_put_own(const struct rb_js_consumer *consumer, struct rb_out *out)
 {
     const struct rb_js_consumer_inside *in = consumer->inside;
@@ -109,7 +129,7 @@ void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *o
     const struct rb_js_consumer_inside *in = consumer->inside;
     size_t begin = out->len;
     put_fixed(out, 0, 4);
-    put_fixed(out, VERSION, 1);
+    put_fixed(out, rb_js_consumer_has_settings(consumer) ? VERSION_WITH_SETTINGS : VERSION, 1);
     put_fixed(out, consumer->name.len, 1);
     rb_out_put(out, consumer->name);
     put_fixed(out, consumer->id, 4);
@@ -125,6 +145,9 @@ void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *o
     put_number(out, in->replay_until);
     put_pending(out, &in->acks, false);
     put_starts(out, &in->starts, false);
+    if (rb_js_consumer_has_settings(consumer)) {
+        put_held(out, in->order);
+    }
     if (out->failed) {
         return;
     }
@@ -238,6 +261,24 @@ static enum rb_err get_starts(struct rb_reader *reader, struct rb_js_consumer *c
     return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
 }
 
+static enum rb_err get_held(struct rb_reader *reader, struct rb_js_order *order)
+{
+    for (uint64_t count = get_count(reader); count > 0; count--) {
+        uint64_t hash = rb_js_get_varint(reader), from = rb_js_get_varint(reader);
+        uint64_t held = rb_js_get_varint(reader);
+        if (!rb_reader_ok(reader) || order == NULL || from == 0 || held == 0) {
+            return RB_ERR_CORRUPT;
+        }
+        struct rb_js_key *key = rb_js_keys_need(&order->logged, hash);
+        if (key == NULL) {
+            return RB_ERR_MEMORY;
+        }
+        key->from = from;
+        rb_js_keys_set_held(&order->logged, key, held);
+    }
+    return RB_OK;
+}
+
 static void get_places(struct rb_reader *reader, struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -265,6 +306,9 @@ static enum rb_err get_state(struct rb_reader *reader, struct rb_js_consumer *co
     enum rb_err err = get_pending(reader, consumer, false);
     if (err == RB_OK) {
         err = get_starts(reader, consumer);
+    }
+    if (err == RB_OK && reader->at != reader->end) {
+        err = get_held(reader, consumer->inside->order);
     }
     if (err == RB_OK && (!rb_reader_ok(reader) || reader->at != reader->end)) {
         return RB_ERR_CORRUPT;
@@ -306,6 +350,14 @@ void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_st
         put_number(out, state->spent[i].count);
     }
     put_number(out, 0);
+    if (state->held_count > 0) {
+        put_number(out, state->held_count);
+        for (uint32_t i = 0; i < state->held_count; i++) {
+            put_number(out, state->held[i].seq);
+            put_number(out, state->held[i].consumer_seq);
+            put_number(out, 1); /* they are counted when the consumer is made */
+        }
+    }
 }
 
 static void write_place(struct rb_out *out, const char *name,
@@ -315,8 +367,9 @@ static void write_place(struct rb_out *out, const char *name,
                   place->consumer_seq, place->stream_seq < last_seq ? place->stream_seq : last_seq);
 }
 
-void rb_js_consumer_write_state(struct rb_out *out, const struct rb_js_consumer *consumer,
-                                uint64_t last_seq)
+/* Leaves the object open. */
+static void write_members(struct rb_out *out, const struct rb_js_consumer *consumer,
+                          uint64_t last_seq)
 {
     const struct rb_js_pending *acks = &consumer->inside->acks;
     const char *before = ",\"pending\":{";
@@ -340,7 +393,40 @@ void rb_js_consumer_write_state(struct rb_out *out, const struct rb_js_consumer 
             before = ",";
         }
     }
-    rb_out_put(out, before[1] == '\0' ? RB_S("}}") : RB_S("}"));
+    rb_out_put(out, before[1] == '\0' ? RB_S("}") : RB_S(""));
+}
+
+/* Writes the whole state of a consumer with order per key. Returns the sequence up to which it holds no message. */
+static uint64_t write_by_key(struct rb_out *out, const struct rb_js_consumer *consumer,
+                             uint64_t last_seq)
+{
+    const struct rb_js_order *order = consumer->inside->order;
+    const char *before = "";
+    rb_out_put(out, RB_S("\"state_by_key\":"));
+    write_members(out, consumer, last_seq);
+    rb_out_put(out, RB_S(",\"held\":{"));
+    RB_LIST_EACH (const struct rb_js_key, key, order->open ? &order->own.all : &order->logged.all,
+                  link) {
+        uint64_t first = rb_js_key_first(key);
+        if (key->held > 0) {
+            rb_out_printf(out, "%s\"%" PRIu64 "\":%" PRIu64, before, key->hash, first);
+            last_seq = first <= last_seq ? first - 1 : last_seq;
+            before = ",";
+        }
+    }
+    rb_out_put(out, RB_S("}},"));
+    return last_seq;
+}
+
+void rb_js_consumer_write_state(struct rb_out *out, const struct rb_js_consumer *consumer,
+                                uint64_t last_seq)
+{
+    if (consumer->inside->order != NULL) {
+        last_seq = write_by_key(out, consumer, last_seq);
+    }
+    rb_out_put(out, RB_S("\"state\":"));
+    write_members(out, consumer, last_seq);
+    rb_out_put(out, RB_S("}"));
 }
 
 enum rb_err rb_js_consumer_load(struct rb_js_stream *stream, struct rb_reader *reader)
@@ -351,7 +437,8 @@ enum rb_err rb_js_consumer_load(struct rb_js_stream *stream, struct rb_reader *r
     uint32_t id = rb_read_u32(&inner), epoch = rb_read_u32(&inner);
     uint64_t created_ns = rb_read_u64(&inner);
     struct rb_slice json = rb_read_slice(&inner, rb_read_u32(&inner));
-    if (!rb_reader_ok(reader) || !rb_reader_ok(&inner) || version != VERSION || name.len == 0 ||
+    if (!rb_reader_ok(reader) || !rb_reader_ok(&inner) || version < VERSION ||
+        version > VERSION_WITH_SETTINGS || name.len == 0 ||
         rb_js_consumer_find(stream, name) != NULL) {
         return RB_ERR_CORRUPT;
     }

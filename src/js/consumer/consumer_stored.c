@@ -151,5 +151,6 @@ bool rb_js_consumer_needs(const struct rb_js_consumer *consumer, uint64_t seq)
     const struct rb_js_consumer_inside *in = consumer->inside;
     return seq >= in->applied.next_seq ||
            (in->starts.logged_left > 0 && rb_js_starts_has(&in->starts, seq)) ||
-           rb_js_consumer_holds(consumer, seq);
+           rb_js_consumer_holds(consumer, seq) ||
+           (in->order != NULL && rb_js_held_has(consumer, seq));
 }

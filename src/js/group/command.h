@@ -40,6 +40,7 @@ enum rb_command_type {
     /* text: the next bytes of a BATCH that no record of the log holds; seq: parts before it; value:
      * 1 in the last one, which applies the batch, if nothing else stands between them */
     RB_COMMAND_BATCH_PART = 14,
+    RB_COMMAND_DELIVERED_BY_KEY = 15, /* DELIVERED of a consumer with order per key */
 };
 enum rb_command_flags {
     RB_COMMAND_ERASE = 1,

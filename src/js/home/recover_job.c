@@ -326,6 +326,7 @@ static bool names_sequences(const struct rb_wal_record *record)
     switch (record->type) {
     case RB_COMMAND_DELETE:
     case RB_COMMAND_DELIVERED:
+    case RB_COMMAND_DELIVERED_BY_KEY:
     case RB_COMMAND_ACKED:
     case RB_COMMAND_RESET:
         return true;

@@ -5,6 +5,7 @@
 
 #define PREFIX RB_S("ringbus.")
 #define KEY_SHOWN_MAX 128
+#define TOKEN_MAX 32
 
 static bool is_key(const struct rb_doc_pair *pair, const char *key)
 {
@@ -63,6 +64,72 @@ bool rb_js_stream_metadata_check(const struct rb_js *js, const struct rb_js_stre
         const struct rb_doc_pair *pair = &config->metadata.items[i];
         if (rb_slice_starts(pair->key, PREFIX) &&
             !accept(js, pair, read_stream_pair(config, pair, &on), RB_JS_E_STREAM_CONFIG, error)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- consumers ---- */
+
+/* "subject", or positions of tokens such as "2,3". 0: neither. */
+static uint64_t parse_tokens(struct rb_slice text)
+{
+    uint64_t tokens = 0, position;
+    if (rb_slice_equal(text, RB_S("subject"))) {
+        return RB_JS_ORDER_BY_SUBJECT;
+    }
+    for (struct rb_slice part; rb_slice_next_part(&text, ',', &part);) {
+        if (!rb_slice_decimal(part, 2, &position) || position == 0 || position > TOKEN_MAX ||
+            (tokens >> (position - 1) & 1) != 0) {
+            return 0;
+        }
+        tokens |= UINT64_C(1) << (position - 1);
+    }
+    return tokens;
+}
+
+/* Adds the pair to `settings`. Returns why it is wrong; NULL: it is not. */
+static const char *read_consumer_pair(struct rb_slice stream,
+                                      const struct rb_js_consumer_config *config,
+                                      const struct rb_doc_pair *pair,
+                                      struct rb_js_consumer_settings *settings)
+{
+    if (!is_key(pair, RB_JS_ORDER_BY)) {
+        return " is no setting of a consumer, which has " RB_JS_ORDER_BY;
+    }
+    if (config->ack_policy != RB_JS_ACK_EXPLICIT) {
+        return " needs ack policy explicit";
+    }
+    if (config->deliver_policy == RB_JS_DELIVER_LAST_PER_SUBJECT) {
+        return " does not work with deliver policy last_per_subject";
+    }
+    settings->order_tokens = parse_tokens(pair->value);
+    return settings->order_tokens != 0
+               ? NULL
+               : " must be subject, or positions of tokens from 1 to 32, such as 2 or 2,3";
+}
+
+struct rb_js_consumer_settings rb_js_consumer_settings(struct rb_slice stream,
+                                                       const struct rb_js_consumer_config *config)
+{
+    struct rb_js_consumer_settings settings = { 0 };
+    for (uint32_t i = 0; i < config->metadata.count; i++) {
+        (void)read_consumer_pair(stream, config, &config->metadata.items[i], &settings);
+    }
+    return settings;
+}
+
+bool rb_js_consumer_metadata_check(const struct rb_js *js, struct rb_slice stream,
+                                   const struct rb_js_consumer_config *config,
+                                   struct rb_js_error *error)
+{
+    struct rb_js_consumer_settings settings;
+    for (uint32_t i = 0; i < config->metadata.count; i++) {
+        const struct rb_doc_pair *pair = &config->metadata.items[i];
+        if (rb_slice_starts(pair->key, PREFIX) &&
+            !accept(js, pair, read_consumer_pair(stream, config, pair, &settings),
+                    RB_JS_E_CONSUMER_CREATE, error)) {
             return false;
         }
     }

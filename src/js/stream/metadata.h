@@ -8,6 +8,7 @@
 #include "js/js.h"
 
 #define RB_JS_READ_AFTER_WRITE "ringbus.read_after_write"
+#define RB_JS_ORDER_BY "ringbus.order_by"
 /** Follows a key in errors and log lines. */
 #define RB_JS_NEEDS_VERSION                                                                        \
     " needs a cluster that admits no server of release 0.2.0: request $JS.API.META.UPGRADE"
@@ -22,3 +23,16 @@ bool rb_js_reads_after_write(const struct rb_js_stream_config *config);
 /** False: `error` names the key. */
 bool rb_js_stream_metadata_check(const struct rb_js *js, const struct rb_js_stream_config *config,
                                  struct rb_js_error *error);
+
+#define RB_JS_ORDER_BY_SUBJECT UINT64_MAX
+struct rb_js_consumer_settings {
+    /* 0: no order per key; RB_JS_ORDER_BY_SUBJECT; else bit n is set if token n + 1 is part of the key */
+    uint64_t order_tokens;
+};
+/** `stream`: the name of the consumer's. */
+struct rb_js_consumer_settings rb_js_consumer_settings(struct rb_slice stream,
+                                                       const struct rb_js_consumer_config *config);
+/** False: `error` names the key. */
+bool rb_js_consumer_metadata_check(const struct rb_js *js, struct rb_slice stream,
+                                   const struct rb_js_consumer_config *config,
+                                   struct rb_js_error *error);

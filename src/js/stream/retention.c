@@ -62,13 +62,17 @@ void rb_js_removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice su
         return;
     }
     struct rb_js_stream_inside *inside = stream->inside;
-    if (inside->gone_all || rb_list_empty(&stream->consumers)) {
+    bool ordered = stream->ordered_count > 0;
+    if ((inside->gone_all && !ordered) || rb_list_empty(&stream->consumers)) {
         return;
     }
     const struct rb_match *match = rb_sublist_match(stream->filters, subject);
-    for (uint32_t i = 0; i < match->plain_count && !inside->gone_all; i++) {
+    for (uint32_t i = 0; i < match->plain_count && (ordered || !inside->gone_all); i++) {
         struct rb_js_consumer *consumer = consumer_at(match, i);
-        if (consumer != NULL && consumer != inside->acking) {
+        if (consumer != NULL && ordered) {
+            rb_js_order_removed(consumer, seq, subject);
+        }
+        if (consumer != NULL && consumer != inside->acking && !inside->gone_all) {
             note_gone(stream, consumer, seq);
         }
     }

@@ -542,6 +542,7 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
     case RB_COMMAND_CONSUMER:
     case RB_COMMAND_CONSUMER_DELETE:
     case RB_COMMAND_DELIVERED:
+    case RB_COMMAND_DELIVERED_BY_KEY:
     case RB_COMMAND_ACKED:
     case RB_COMMAND_PAUSE:
     case RB_COMMAND_RESET:

@@ -130,6 +130,7 @@ struct rb_js_stream {
     bool consumers_mixed;     /* `consumers` is not in the order of names */
     struct rb_map consumer_map;
     uint32_t consumer_count; /* without direct ones */
+    uint32_t ordered_count;  /* consumers with order per key */
     uint32_t led_count;      /* of those: counted in the ledger */
     uint8_t tier;            /* in which its bytes and those consumers are counted (tiers.h) */
     /* a consumer that still needs rb_js_consumer_count(), or NULL */

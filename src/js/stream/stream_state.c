@@ -1,7 +1,7 @@
 /* stream_state.c - a checkpoint's state beside the messages: everything that commands made of the
  * stream. Little-endian:
  *
- *   version 3, clock, id of the last message, configuration as JSON, ids seen, due messages,
+ *   version 3 or 4, clock, id of the last message, configuration as JSON, ids seen, due messages,
  *   positions of sources, schedules, totals of counters, refused commands of fast batches (not in
  *   version 2), next consumer's id, consumers, time of creation, account, bytes of that name,
  *   FOOTER
@@ -16,14 +16,25 @@
 #include "js/stream/tables.h"
 
 #define VERSION 3u
+#define VERSION_WITH_SETTINGS 4u /* only where it is needed: release 0.2.0 refuses it */
 #define VERSION_WITHOUT_FAST 2u
 #define FOOTER UINT64_C(0x31305453534A4252)         /* "RBJSST01" */
 #define FOOTER_REPLICA UINT64_C(0x32305453534A4252) /* "RBJSST02" */
 
+static uint64_t version_of(const struct rb_js_stream *stream)
+{
+    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        if (rb_js_consumer_has_settings(consumer)) {
+            return VERSION_WITH_SETTINGS;
+        }
+    }
+    return VERSION;
+}
+
 static void save_head(const struct rb_js_stream *stream, struct rb_out *out)
 {
     struct rb_out config;
-    rb_js_put_number(out, VERSION);
+    rb_js_put_number(out, version_of(stream));
     rb_js_put_number(out, stream->inside->clock_ns);
     rb_js_put_text(out, stream->inside->last_msg_id);
     rb_out_init(&config, out->budget);
@@ -194,7 +205,7 @@ static enum rb_err read_head(struct rb_slice blob, struct head *head)
     head->id = rb_js_get_text(&reader);
     head->config = rb_js_get_text(&reader);
     head->rest = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
-    if (head->version != VERSION && head->version != VERSION_WITHOUT_FAST) {
+    if (head->version < VERSION_WITHOUT_FAST || head->version > VERSION_WITH_SETTINGS) {
         return RB_ERR_UNSUPPORTED;
     }
     return rb_reader_ok(&reader) ? RB_OK : RB_ERR_CORRUPT;

@@ -36,6 +36,9 @@ static bool clear(struct rb_js_stream *stream, struct rb_js_trim *trim, uint64_t
     struct rb_msgstore_state state;
     uint64_t removed;
     rb_msgstore_state(stream->store, &state);
+    if (stream->ordered_count > 0) {
+        return false; /* those consumers need the subject of each message */
+    }
     if (keep > KEPT_MAX || state.messages <= keep + stream->account->js->core->chores.slice_steps) {
         return false;
     }
