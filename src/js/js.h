@@ -306,6 +306,7 @@ struct rb_js {
     bool log_opened, log_closing, log_closed, streams_directory;
     struct rb_log_limit still_limit; /* of brake.c's warning */
     struct rb_log_limit republish_limit;
+    struct rb_log_limit letter_limit;
     char failure[768]; /* why it cannot start */
     struct rb_js_stats stats;
     struct rb_js_api_hooks api;

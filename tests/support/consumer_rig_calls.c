@@ -218,6 +218,13 @@ bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)
     return rig_listens(the_rig, subject);
 }
 
+bool rb_account_publish(struct rb_account *account, struct rb_slice subject, struct rb_slice reply,
+                        uint32_t header_len, struct rb_slice payload)
+{
+    fail_msg("this rig has no stream for dead letters");
+    return false;
+}
+
 enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subject,
                               struct rb_internal_sub *internal)
 {

@@ -366,6 +366,9 @@ void rb_js_api_consumer_info(struct rb_js_request *request)
     rb_js_answer_begin(request, &out);
     rb_out_put(&out, RB_S(","));
     rb_js_write_consumer_info(&out, consumer, true);
+    if (rb_js_consumer_has_settings(consumer)) { /* others answer as nats-server does */
+        rb_js_write_consumer_why(&out, consumer);
+    }
     rb_js_answer_send(request, &out, RB_S(""));
 }
 

@@ -46,6 +46,7 @@ void rb_js_api_stream_delete(struct rb_js_request *request);
 void rb_js_api_stream_purge(struct rb_js_request *request);
 void rb_js_api_message_get(struct rb_js_request *request);
 void rb_js_api_message_delete(struct rb_js_request *request);
+void rb_js_api_dead_letter(struct rb_js_request *request);
 void rb_js_api_consumer_create(struct rb_js_request *request);
 void rb_js_api_consumer_create_legacy(struct rb_js_request *request);
 void rb_js_api_consumer_create_durable(struct rb_js_request *request);

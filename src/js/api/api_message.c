@@ -4,6 +4,7 @@
 
 #include "js/api/api_inside.h"
 #include "js/api/message_get.h"
+#include "js/stream/letters.h"
 #include "proto/subject.h"
 
 #define AT(field) offsetof(struct rb_js_message_get, field)
@@ -245,5 +246,20 @@ void rb_js_api_message_delete(struct rb_js_request *request)
         request->state = left;
         rb_js_body_wait_init(&request->wait, before_loaded);
         delete_message(request);
+    }
+}
+
+/* ---- dead letters ---- */
+
+void rb_js_api_dead_letter(struct rb_js_request *request)
+{
+    if (request->client.len > 0) { /* only consumers send these */
+        rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
+        return;
+    }
+    struct rb_js_stream *stream = rb_js_request_stream(request);
+    if (stream != NULL) {
+        rb_js_letter_propose(stream, request->body,
+                             rb_js_request_change(request, rb_js_finish_success));
     }
 }

@@ -2,6 +2,7 @@
 #include "js/api/api_inside.h"
 #include "js/backup/backup.h"
 #include "js/control/control.h"
+#include "js/stream/letters.h"
 
 #define PAGED_TAIL ",\"total\":0,\"offset\":0,\"limit\":0"
 
@@ -28,6 +29,9 @@ const struct rb_js_endpoint rb_js_endpoints[] = {
     { "STREAM.MSG.GET.*", "stream_msg_get", "", RB_JS_NO_AUDIT | RB_JS_AUDIT_ERRORS | RB_JS_QUERY,
       rb_js_api_message_get },
     { "STREAM.MSG.DELETE.*", "stream_msg_delete", "", 0, rb_js_api_message_delete },
+    /* As a query it does not wait for the one before, and may be carried out twice, which does no harm. */
+    { RB_JS_LETTER_PATH "*", "stream_dead_letter", "", RB_JS_NO_AUDIT | RB_JS_QUERY,
+      rb_js_api_dead_letter },
     { "STREAM.SNAPSHOT.*", "stream_snapshot", "", 0, rb_js_backup_send },
     { "STREAM.RESTORE.*", "stream_restore", ",\"deliver_subject\":\"\"",
       RB_JS_OF_META | RB_JS_MAKES, rb_js_api_restore },

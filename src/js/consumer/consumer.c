@@ -103,6 +103,11 @@ bool rb_js_consumer_configure(struct rb_js_consumer *consumer, struct rb_js_comi
         rb_msgstore_cursor_destroy(in->cursor);
     }
     rb_js_consumer_unwatch(consumer);
+    if (in->letters != NULL &&
+        !rb_slice_equal(in->dead_letter_stream, settings.dead_letter_stream)) {
+        rb_js_dead_stop(consumer);
+    }
+    in->dead_letter_stream = settings.dead_letter_stream;
     rb_arena_destroy(consumer->config_arena);
     in->filters = filters->added;
     in->filter_slots = filters->count;
@@ -272,6 +277,7 @@ void rb_js_consumer_free(struct rb_js_consumer *consumer)
     struct rb_js_stream *stream = consumer->stream;
     struct rb_js *js = rb_js_consumer_js(consumer);
     rb_assert(!in->running && rb_list_empty(&in->requests) && in->outbox.count == 0);
+    rb_js_dead_free(consumer);
     unlisten(consumer);
     rb_js_consumer_end_overheard(consumer, false);
     rb_js_consumer_unwatch(consumer);
@@ -374,6 +380,7 @@ static void mend(struct rb_js_consumer *consumer)
     while (entry != NULL) {
         struct rb_js_pending_entry *next = rb_js_pending_after(&in->acks, entry);
         if (!rb_msgstore_has(consumer->stream->store, entry->seq)) {
+            rb_js_dead_end(consumer, entry, false);
             rb_js_pending_drop(&in->acks, entry);
         }
         entry = next;
@@ -495,6 +502,7 @@ void rb_js_consumer_shut(struct rb_js_consumer *consumer)
     rb_free(js->budget, in->pin, in->pin == NULL ? 0 : sizeof(*in->pin));
     in->flow = NULL;
     in->pin = NULL;
+    rb_js_dead_shut(consumer);
     rb_js_consumer_follow(consumer);
     rb_js_starts_follow(&in->starts);
     rb_js_pending_follow(&in->acks);
@@ -544,6 +552,9 @@ static uint64_t inactive_due(struct rb_js_consumer *consumer)
              since_ns = in->active_ns;
     if (threshold_ns == 0 || in->doomed || (rb_js_consumer_is_push(consumer) && in->active)) {
         return UINT64_MAX;
+    }
+    if (in->letters != NULL && in->letters->map.count > 0) {
+        return js->now_ns + threshold_ns; /* they would end with it */
     }
     if (in->waiting > 0) {
         rb_js_consumer_prune(consumer);
@@ -607,6 +618,7 @@ void rb_js_consumer_timer(struct rb_js_consumer *consumer, struct rb_timer *time
     due_ns = earlier(due_ns, held_due(consumer, &in->hold_ns));
     due_ns = earlier(due_ns, held_due(consumer, &in->retry_ns));
     due_ns = earlier(due_ns, place_due(consumer));
+    due_ns = earlier(due_ns, in->letters == NULL ? UINT64_MAX : rb_js_dead_due(consumer));
     in->running = false;
     if (in->again) {
         rb_js_consumer_ready(consumer);

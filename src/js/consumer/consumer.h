@@ -150,7 +150,7 @@ void rb_js_consumer_log_all(struct rb_js_consumer *consumer);
 void rb_js_consumer_close(struct rb_js_consumer *consumer, struct rb_slice line);
 /** Writes the consumer's state for the checkpoint. */
 void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *out);
-/** True if that has parts which release 0.2.0 does not know. */
+/** True if it has order per key or dead letters, or had some: release 0.2.0 cannot read its state. */
 bool rb_js_consumer_has_settings(const struct rb_js_consumer *consumer);
 /** Reads one consumer from a checkpoint and links it into the stream. */
 RB_MUST_CHECK enum rb_err rb_js_consumer_load(struct rb_js_stream *stream,

@@ -261,6 +261,10 @@ static void ack_one(struct rb_js_consumer *consumer, uint64_t seq, uint64_t cons
         answer(consumer->stream->account, reply); /* the message is acked already */
         return;
     }
+    if (entry != NULL && (entry->flags & RB_JS_PENDING_DEAD) != 0) {
+        rb_js_dead_await(consumer, seq, reply);
+        return;
+    }
     if (entry != NULL && (entry->flags & RB_JS_PENDING_ACKING) == 0) {
         rb_counter_add(&rb_js_consumer_js(consumer)->stats.consumer_acks, 1);
         if (sampled && consumer->config->ack_policy == RB_JS_ACK_EXPLICIT) {
@@ -308,15 +312,26 @@ static void ack(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer
     }
 }
 
-/* Gives up a message that was delivered max_deliver times. False: memory refused. */
-static bool spend(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry)
+bool rb_js_consumer_spend(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry)
 {
     uint64_t seq = entry->seq;
-    uint32_t count = entry->count;
-    if (!note(consumer, RB_JS_RECORD_SPENT, seq, count, RB_S(""))) {
+    if (!note(consumer, RB_JS_RECORD_SPENT, seq, entry->count, RB_S(""))) {
         return false;
     }
     mark_acking(consumer, seq);
+    return true;
+}
+
+/* Gives up a message that was delivered max_deliver times. False: refused for now. */
+static bool give_up(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry)
+{
+    uint64_t seq = entry->seq;
+    uint32_t count = entry->count;
+    if (!(consumer->inside->dead_letter_stream.len > 0
+              ? rb_js_dead_propose(consumer, entry, false, RB_S(""))
+              : rb_js_consumer_spend(consumer, entry))) {
+        return false;
+    }
     rb_js_consumer_advise(consumer, "ADVISORY.CONSUMER.MAX_DELIVERIES",
                           "io.nats.jetstream.advisory.v1.max_deliver", "",
                           ",\"stream_seq\":%llu,\"deliveries\":%u", (unsigned long long)seq, count);
@@ -338,7 +353,7 @@ static void queue_again(struct rb_js_consumer *consumer, struct rb_js_pending_en
         entry->flags |= RB_JS_PENDING_QUEUED;
         rb_js_consumer_ready(consumer);
         /* memory was refused: the message waits once more */
-    } else if (again || !spend(consumer, entry)) {
+    } else if (again || !give_up(consumer, entry)) {
         struct rb_js *js = rb_js_consumer_js(consumer);
         rb_js_pending_touch(&in->acks, entry, consumer->config, js->wall_ns);
         rb_js_consumer_want(consumer,
@@ -361,7 +376,8 @@ static bool expire_some(struct rb_js_consumer *consumer)
     while (count < OVERDUE_MAX && (entry = rb_js_pending_from(&in->acks, in->again_from)) != NULL) {
         rb_js_steps_take(consumer->stream, 1);
         in->again_from = entry->seq + 1;
-        if ((entry->flags & (RB_JS_PENDING_QUEUED | RB_JS_PENDING_ACKING)) == 0) {
+        if ((entry->flags & (RB_JS_PENDING_QUEUED | RB_JS_PENDING_ACKING | RB_JS_PENDING_DEAD)) ==
+            0) {
             queue_again(consumer, entry);
         }
         count++;
@@ -413,7 +429,9 @@ static int64_t nak_delay(struct rb_slice text)
 static struct rb_js_pending_entry *unacked(struct rb_js_consumer *consumer, uint64_t seq)
 {
     struct rb_js_pending_entry *entry = rb_js_pending_find(&consumer->inside->acks, seq);
-    return entry == NULL || (entry->flags & RB_JS_PENDING_ACKING) != 0 ? NULL : entry;
+    return entry == NULL || (entry->flags & (RB_JS_PENDING_ACKING | RB_JS_PENDING_DEAD)) != 0
+               ? NULL
+               : entry;
 }
 
 static void refuse(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
@@ -475,7 +493,12 @@ static void terminate(struct rb_js_consumer *consumer, uint64_t seq, uint64_t co
         answer(consumer->stream->account, reply);
         return;
     }
-    if (unacked(consumer, seq) != NULL) { /* else an earlier ack is not committed yet */
+    struct rb_js_pending_entry *entry = unacked(consumer, seq);
+    if (entry != NULL) { /* else an earlier ack is not committed yet */
+        if (consumer->inside->dead_letter_stream.len > 0 &&
+            !rb_js_dead_propose(consumer, entry, true, trim(reason))) {
+            return; /* the client will have to repeat it */
+        }
         advise_terminated(consumer, seq, consumer_seq, deliveries, trim(reason));
     }
     ack(consumer, seq, consumer_seq, reply, false);
@@ -567,10 +590,12 @@ uint64_t rb_js_consumer_overdue(struct rb_js_consumer *consumer)
             rb_js_pending_touch(&in->acks, entry, consumer->config, js->wall_ns);
             continue;
         }
-        uint32_t before = in->acks.queue_len;
-        entry->flags = (uint8_t)(entry->flags & ~RB_JS_PENDING_QUEUED);
-        queue_again(consumer, entry);
-        queued += in->acks.queue_len - before;
+        if ((entry->flags & RB_JS_PENDING_DEAD) == 0 || rb_js_dead_overdue(consumer, entry)) {
+            uint32_t before = in->acks.queue_len;
+            entry->flags = (uint8_t)(entry->flags & ~RB_JS_PENDING_QUEUED);
+            queue_again(consumer, entry);
+            queued += in->acks.queue_len - before;
+        }
         if (++count == OVERDUE_MAX) {
             due_ns = js->wall_ns; /* the rest with the next turn */
             break;

@@ -196,6 +196,7 @@ void rb_js_applied_state(struct rb_js_consumer *consumer, struct rb_reader *read
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     if (!in->opened) {
+        rb_js_dead_clear(consumer);
         rb_js_pending_clear(&in->acks);
     }
     enum rb_err err = rb_js_consumer_learn_state(consumer, reader);

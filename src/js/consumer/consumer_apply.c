@@ -477,6 +477,7 @@ static void apply_reset(struct rb_js_consumer *consumer, const struct rb_command
     outcome->seq = seq;
     rb_js_outbox_flush(consumer, UINT64_MAX); /* their DELIVERED would be ignored */
     in->epoch++;
+    rb_js_dead_clear(consumer);
     rb_js_pending_clear(&in->acks);
     if (in->order != NULL) {
         rb_js_order_clear(consumer);
@@ -528,6 +529,11 @@ void rb_js_consumer_apply(struct rb_js_stream *stream, const struct rb_command *
         break;
     case RB_COMMAND_ACKED:
         rb_js_consumer_apply_acked(consumer, command);
+        break;
+    case RB_COMMAND_DEAD:
+        if ((uint32_t)command->value == consumer->inside->epoch) {
+            rb_js_dead_apply(consumer, command);
+        }
         break;
     case RB_COMMAND_PAUSE:
         apply_pause(consumer, command->time_ns);

@@ -599,6 +599,9 @@ bool rb_js_consumer_run(struct rb_js_consumer *consumer, uint32_t max)
     if (in->order != NULL) {
         rb_js_order_begin(consumer);
     }
+    if (in->letters != NULL) {
+        rb_js_dead_send(consumer);
+    }
     if (log_turn(consumer) && rb_js_consumer_could_run(consumer) && !in->wait.waiting &&
         in->hold_ns <= js->now_ns) {
         enum step last;

@@ -78,6 +78,13 @@ struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, s
     struct rb_js_consumer_inside *in = consumer->inside;
     int64_t max = consumer->config->max_ack_pending;
     bool again = rb_js_pending_queue_peek(&in->acks) != NULL;
+    struct rb_slice letters = in->letters == NULL ? RB_S("") : rb_js_dead_why(consumer, out, cap);
+    if (letters.len > 0) {
+        return letters;
+    }
+    if (in->dead_letter_stream.len > 0 && !rb_js_metadata_usable(rb_js_consumer_js(consumer))) {
+        return RB_S(RB_JS_DEAD_LETTER_STREAM RB_JS_NEEDS_VERSION);
+    }
     if (in->pending == 0 && !again) {
         return RB_S("");
     }

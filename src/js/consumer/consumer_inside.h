@@ -11,7 +11,8 @@
  *   consumer_applied.c  effects of DELIVERED       consumer_settle.c    effects of ACKED
  *   consumer_stored.c   stored, removed messages   consumer_outbox.c    deliveries before their commit
  *   consumer_order.c    order per key: who is next consumer_held.c      what commands say of that
- *   consumer_keys.c     keys and held messages
+ *   consumer_keys.c     keys and held messages     consumer_dead.c      dead letters that wait
+ *   consumer_dead_send.c  their way to the target
  *
  * 1. A leader's view runs ahead of the commands: a delivery counts when it was sent, and its
  *    DELIVERED follows in the same turn. `applied` is the state that commands made, equal on each
@@ -30,6 +31,7 @@
 #include "base/steps.h"
 #include "base/subject_set.h"
 #include "js/consumer/consumer.h"
+#include "js/consumer/consumer_dead.h"
 #include "js/consumer/consumer_order.h"
 #include "js/consumer/consumer_pending.h"
 #include "js/consumer/consumer_starts.h"
@@ -154,7 +156,9 @@ struct rb_js_consumer_inside {
     /* with replay policy original: last message replayed at its original pace */
     uint64_t replay_until;
     struct rb_js_pending acks;
-    struct rb_js_order *order; /* NULL: no order per key */
+    struct rb_js_order *order;          /* NULL: no order per key */
+    struct rb_slice dead_letter_stream; /* in `config`; empty: none */
+    struct rb_js_letters *letters;      /* NULL: it has had no dead letter */
     struct rb_js_sweep sweep;
     /**
      * Unacked messages from this sequence on are redelivered before new ones are delivered; 0:
@@ -210,7 +214,8 @@ static inline void rb_js_steps_take(const struct rb_js_stream *stream, uint32_t 
 static inline bool rb_js_consumer_is_volatile(const struct rb_js_consumer *consumer)
 {
     return consumer->config->mem_storage && !consumer->stream->replicated &&
-           consumer->stream->config->retention == RB_JS_LIMITS && consumer->inside->order == NULL;
+           consumer->stream->config->retention == RB_JS_LIMITS && consumer->inside->order == NULL &&
+           consumer->inside->dead_letter_stream.len == 0 && consumer->inside->letters == NULL;
 }
 /** True if deliveries are logged with each turn, not just now and then. */
 static inline bool rb_js_consumer_logs(const struct rb_js_consumer *consumer)
@@ -415,6 +420,8 @@ void rb_js_consumer_give_up(struct rb_js_consumer *consumer);
 bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer);
 /** Records that the consumer is done with a message: acked, terminated, gone. */
 void rb_js_consumer_done_with(struct rb_js_consumer *consumer, uint64_t seq);
+/** Records that it has given a message up, which stays in the stream. False: memory refused. */
+bool rb_js_consumer_spend(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry);
 /**
  * Applies one run of a record. `logged`: of a command; otherwise of a volatile consumer. False: an
  * ack of everything up to a message covers more messages than `steps` allows; call again with the

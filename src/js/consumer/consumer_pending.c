@@ -193,7 +193,8 @@ void rb_js_pending_follow(struct rb_js_pending *pending)
         *entry = pending->entries[at];
         entry->count = rb_js_pending_logged(entry);
         entry->time_ns = entry->logged_ns;
-        entry->unlogged = entry->flags = 0;
+        entry->unlogged = 0;
+        entry->flags &= RB_JS_PENDING_DEAD;
         pending->again += entry->count > 1;
     }
     pending->end = pending->walked = kept;
@@ -437,7 +438,7 @@ struct rb_js_pending_entry *rb_js_pending_queue_peek(struct rb_js_pending *pendi
         uint64_t seq = pending->queue[pending->queue_head];
         struct rb_js_pending_entry *entry = rb_js_pending_find(pending, seq);
         if (entry != NULL && (entry->flags & RB_JS_PENDING_QUEUED) != 0 &&
-            (entry->flags & RB_JS_PENDING_ACKING) == 0) {
+            (entry->flags & (RB_JS_PENDING_ACKING | RB_JS_PENDING_DEAD)) == 0) {
             return entry;
         }
         rb_js_pending_queue_pop(pending);

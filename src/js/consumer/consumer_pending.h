@@ -27,6 +27,7 @@ enum rb_js_pending_flags {
     RB_JS_PENDING_ODD = 2,    /* the time is in the heap */
     RB_JS_PENDING_QUEUED = 4, /* overdue or refused: waits for redelivery */
     RB_JS_PENDING_ACKING = 8, /* an ack was proposed; no redelivery meanwhile */
+    RB_JS_PENDING_DEAD = 16,  /* it is a dead letter (consumer_dead.h); no redelivery either */
 };
 struct rb_js_pending_entry {
     uint64_t seq, consumer_seq; /* of the stream; of the message's first delivery */

@@ -49,6 +49,7 @@ static void drop_settled(struct rb_js_consumer *consumer, struct rb_js_pending_e
     if (consumer->inside->order != NULL) {
         rb_js_order_settled(consumer, entry->seq);
     }
+    rb_js_dead_end(consumer, entry, true);
     rb_js_pending_drop(&consumer->inside->acks, entry);
 }
 
@@ -165,6 +166,7 @@ void rb_js_consumer_drop(struct rb_js_consumer *consumer, struct rb_js_pending_e
 {
     uint64_t consumer_seq = entry->consumer_seq;
     bool logged = rb_js_pending_logged(entry) > 0;
+    rb_js_dead_end(consumer, entry, false);
     rb_js_pending_drop(&consumer->inside->acks, entry);
     rb_js_consumer_move_floor(consumer, consumer_seq, logged);
     rb_js_consumer_floor_touched(consumer, logged);

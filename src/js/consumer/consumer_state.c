@@ -11,6 +11,8 @@
  *   starts:  count of those left, then for each: seq - previous
  *   only in version 2, which a consumer with settings in its metadata has (stream/metadata.h):
  *   held:    count of keys, then for each: hash, from, messages
+ *   letters: number of the last one; count of those that wait, then for each: seq, number, flags and length of
+ *            the text of its DEAD, that text
  */
 #include <inttypes.h>
 
@@ -108,9 +110,26 @@ static void put_held(struct rb_out *out, const struct rb_js_order *order)
     }
 }
 
+static void put_letters(struct rb_out *out, const struct rb_js_letters *letters)
+{
+    put_number(out, letters == NULL ? 0 : letters->last_number);
+    put_number(out, letters == NULL ? 0 : rb_list_count(&letters->waiting));
+    if (letters != NULL) {
+        RB_LIST_EACH (const struct rb_js_letter, letter, &letters->waiting, link) {
+            put_number(out, letter->seq);
+            put_number(out, letter->number);
+            put_number(out, letter->terminated ? RB_COMMAND_TERMINATED : 0);
+            put_number(out, letter->reason_len);
+            rb_out_put(out, rb_slice_of(letter->reason, letter->reason_len));
+        }
+    }
+}
+
 bool rb_js_consumer_has_settings(const struct rb_js_consumer *consumer)
 {
-    return consumer->inside->order != NULL;
+    const struct rb_js_consumer_inside *in = consumer->inside;
+    return in->order != NULL || in->dead_letter_stream.len > 0 ||
+           (in->letters != NULL && in->letters->last_number != 0);
 }
 
 void rb_js_consumer_put_own(const struct rb_js_consumer *consumer, struct rb_out *out)
@@ -147,6 +166,7 @@ void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *o
     put_starts(out, &in->starts, false);
     if (rb_js_consumer_has_settings(consumer)) {
         put_held(out, in->order);
+        put_letters(out, in->letters);
     }
     if (out->failed) {
         return;
@@ -279,6 +299,31 @@ static enum rb_err get_held(struct rb_reader *reader, struct rb_js_order *order)
     return RB_OK;
 }
 
+static enum rb_err get_letters(struct rb_reader *reader, struct rb_js_consumer *consumer)
+{
+    uint64_t last_number = rb_js_get_varint(reader);
+    for (uint64_t count = get_count(reader); count > 0; count--) {
+        struct rb_js_pending_entry *entry =
+            rb_js_pending_find(&consumer->inside->acks, rb_js_get_varint(reader));
+        uint64_t number = rb_js_get_varint(reader);
+        struct rb_command dead = { .flags = (uint8_t)rb_js_get_varint(reader) };
+        dead.text = rb_read_slice(reader, get_count(reader));
+        if (!rb_reader_ok(reader) || entry == NULL || number == 0 || number > last_number) {
+            return RB_ERR_CORRUPT;
+        }
+        if (!rb_js_dead_add(consumer, entry, &dead, number)) {
+            return RB_ERR_MEMORY;
+        }
+    }
+    if (last_number != 0) {
+        if (rb_js_dead_need(consumer) == NULL) {
+            return RB_ERR_MEMORY;
+        }
+        consumer->inside->letters->last_number = last_number;
+    }
+    return RB_OK;
+}
+
 static void get_places(struct rb_reader *reader, struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -309,6 +354,9 @@ static enum rb_err get_state(struct rb_reader *reader, struct rb_js_consumer *co
     }
     if (err == RB_OK && reader->at != reader->end) {
         err = get_held(reader, consumer->inside->order);
+    }
+    if (err == RB_OK && reader->at != reader->end) {
+        err = get_letters(reader, consumer);
     }
     if (err == RB_OK && (!rb_reader_ok(reader) || reader->at != reader->end)) {
         return RB_ERR_CORRUPT;

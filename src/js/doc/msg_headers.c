@@ -158,6 +158,22 @@ size_t rb_js_headers_without(struct rb_slice block, struct rb_slice begin, uint8
     return any && writer.ok ? rb_writer_len(&writer) : 0;
 }
 
+void rb_js_headers_write_inert(struct rb_writer *out, struct rb_slice block, struct rb_slice begin)
+{
+    const uint8_t *at = block.ptr, *end = block.ptr + block.len;
+    struct rb_slice line, name;
+    (void)next_line(&at, end, &line);
+    while (next_line(&at, end, &line) && line.len > 0) {
+        struct rb_slice rest = line;
+        (void)rb_slice_next_part(&rest, ':', &name);
+        int which = which_of(name);
+        if ((which < 0 || which == RB_JS_H_KV_OPERATION) && !rb_slice_starts(line, begin)) {
+            rb_write_slice(out, line);
+            rb_write_slice(out, RB_S("\r\n"));
+        }
+    }
+}
+
 bool rb_js_headers_clean(struct rb_slice block, const struct rb_js_headers *headers, uint8_t *out,
                          size_t *ret_len)
 {

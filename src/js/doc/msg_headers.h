@@ -76,3 +76,8 @@ bool rb_js_headers_clean(struct rb_slice block, const struct rb_js_headers *head
  */
 size_t rb_js_headers_without(struct rb_slice block, struct rb_slice begin, uint8_t *out,
                              size_t cap);
+/**
+ * Writes the lines of the block, each with its CRLF, but those on which a stream would act and those that begin with
+ * `begin`. They take block.len + 2 bytes at most.
+ */
+void rb_js_headers_write_inert(struct rb_writer *out, struct rb_slice block, struct rb_slice begin);

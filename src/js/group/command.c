@@ -50,8 +50,7 @@ void rb_command_encode(const struct rb_command *command, uint8_t *out)
 
 enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_command *ret_command)
 {
-    if (type < RB_COMMAND_PUBLISH || type > RB_COMMAND_DELIVERED_BY_KEY ||
-        body.len < RB_COMMAND_HEAD_BYTES) {
+    if (type < RB_COMMAND_PUBLISH || type > RB_COMMAND_LETTER || body.len < RB_COMMAND_HEAD_BYTES) {
         return RB_ERR_CORRUPT;
     }
     struct rb_command command = { .type = type };

@@ -41,6 +41,11 @@ enum rb_command_type {
      * 1 in the last one, which applies the batch, if nothing else stands between them */
     RB_COMMAND_BATCH_PART = 14,
     RB_COMMAND_DELIVERED_BY_KEY = 15, /* DELIVERED of a consumer with order per key */
+    /* name; seq: the message becomes a dead letter; time_ns; flags: TERMINATED; text: the client's reason */
+    RB_COMMAND_DEAD = 16,
+    /* a dead letter of another stream, as PUBLISH; name: its sender; seq: its number; value: that of the letter
+     * which must be here before, or 0 (stream/letters.h) */
+    RB_COMMAND_LETTER = 17,
 };
 enum rb_command_flags {
     RB_COMMAND_ERASE = 1,
@@ -52,6 +57,8 @@ enum rb_command_flags {
     RB_COMMAND_LIMITS_AS_DISCARD = 1,
     /** Of CONSUMER: its filters have not been checked for one that contains another. */
     RB_COMMAND_MANY_FILTERS = 1,
+    /** Of DEAD. Not set: the message has used up max_deliver. */
+    RB_COMMAND_TERMINATED = 1,
     /** Of EXPIRE: also forgets message ids older than the duplicate window. */
     RB_COMMAND_FORGET_IDS = 1,
     RB_COMMAND_KEEP_SEQ = 2, /* a message that keeps `seq` and `time_ns` (mirror, restore) */

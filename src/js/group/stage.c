@@ -37,7 +37,7 @@ static bool stage_entry(struct rb_js_group *group, struct rb_js_entry *entry)
     if (entry == group->current || entry->type != RB_COMMAND_PUBLISH) {
         return entry == group->current ||
                (entry->type != RB_COMMAND_BATCH && entry->type != RB_COMMAND_BATCH_PART &&
-                entry->type != RB_COMMAND_SKIP);
+                entry->type != RB_COMMAND_SKIP && entry->type != RB_COMMAND_LETTER);
     }
     struct rb_command command = command_of(entry);
     struct rb_message message = {

@@ -437,7 +437,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     rb_timer_init(&js->checkpoint_alarm.timer, RB_JS_TIMER_CHECKPOINT);
     js->checkpoint_alarm.owner = js;
     js->still_limit = (struct rb_log_limit){ .interval_ns = UINT64_C(1000000000) };
-    js->republish_limit = js->still_limit;
+    js->republish_limit = js->letter_limit = js->still_limit;
     js->next_group = RB_JS_HOME_GROUP + 1;
     js->api = (struct rb_js_api_hooks){ .endpoints = rb_js_endpoints,
                                         .direct_open = rb_js_direct_open,

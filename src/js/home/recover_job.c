@@ -305,7 +305,8 @@ static void pass_lost(struct rb_js_recovery *job)
         rb_js_group_pass(group, group->applied + 1);
         job->lost_count++;
         if (type != 0 && type != RB_COMMAND_PUBLISH && type != RB_COMMAND_BATCH &&
-            type != RB_COMMAND_BATCH_PART && type != RB_JS_ENTRY_STAGED) {
+            type != RB_COMMAND_BATCH_PART && type != RB_COMMAND_LETTER &&
+            type != RB_JS_ENTRY_STAGED) {
             continue;
         }
         struct rb_msgstore_state state;
@@ -328,6 +329,7 @@ static bool names_sequences(const struct rb_wal_record *record)
     case RB_COMMAND_DELIVERED:
     case RB_COMMAND_DELIVERED_BY_KEY:
     case RB_COMMAND_ACKED:
+    case RB_COMMAND_DEAD:
     case RB_COMMAND_RESET:
         return true;
     case RB_COMMAND_PURGE:

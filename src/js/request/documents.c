@@ -253,7 +253,7 @@ void rb_js_write_consumer_info(struct rb_out *out, struct rb_js_consumer *consum
 
 void rb_js_write_consumer_why(struct rb_out *out, struct rb_js_consumer *consumer)
 {
-    char text[256];
+    char text[512];
     struct rb_slice why = rb_js_consumer_why(consumer, text, sizeof(text));
     if (why.len > 0) {
         rb_out_field(out, ",\"why\":", why);

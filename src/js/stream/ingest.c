@@ -68,8 +68,7 @@ void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command)
     }
 }
 
-/* Refuses messages that apply() could not handle. */
-static enum rb_err may_propose(struct rb_js_stream *stream)
+enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
     if (stream->phase != RB_JS_STREAM_SERVING || js->closing) {
@@ -130,7 +129,7 @@ static void admit(struct rb_js_stream *stream, struct rb_slice subject, struct r
     if (atomic && !fits_batch(stream, &command, reply)) {
         return;
     }
-    enum rb_err err = may_propose(stream);
+    enum rb_err err = rb_js_stream_may_store(stream);
     if (err == RB_OK && fast) {
         rb_js_fast_add(stream, &command, reply, headers);
     } else if (err == RB_OK && atomic) {
@@ -215,7 +214,7 @@ static bool try_traced(struct rb_js_stream *stream, struct rb_slice subject,
                         RB_S("batch publish does not support trace-only messages"));
         return false; /* its batch has a gap */
     }
-    enum rb_err err = may_propose(stream);
+    enum rb_err err = rb_js_stream_may_store(stream);
     if (err == RB_OK) {
         rb_js_stream_stamp(stream, &command);
         rb_js_publish_try(stream, &command, &outcome, &trial);
@@ -255,6 +254,18 @@ static void admit_traced(struct rb_js_stream *stream, struct rb_slice subject,
     rb_buf_release(buf);
 }
 
+struct rb_slice rb_js_stream_map(struct rb_js_stream *stream, struct rb_slice subject,
+                                 uint8_t out[RB_MSGSTORE_SUBJECT_MAX])
+{
+    if (stream->inside->transform == NULL) {
+        return subject;
+    }
+    size_t len =
+        rb_transform_apply(stream->inside->transform, subject,
+                           rb_env_random(stream->account->js->env), out, RB_MSGSTORE_SUBJECT_MAX);
+    return len > 0 ? rb_slice_of(out, len) : subject;
+}
+
 bool rb_js_ingest(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_stream *stream = ((struct rb_js_capture *)ctx)->stream;
@@ -267,12 +278,7 @@ bool rb_js_ingest(struct rb_account *account, void *ctx, const struct rb_msg *ms
         rb_js_stream_refuse(stream, msg->reply, RB_ERR_FULL);
         return true;
     }
-    if (stream->inside->transform != NULL) {
-        size_t len =
-            rb_transform_apply(stream->inside->transform, subject,
-                               rb_env_random(stream->account->js->env), mapped, sizeof(mapped));
-        subject = len > 0 ? rb_slice_of(mapped, len) : subject;
-    }
+    subject = rb_js_stream_map(stream, subject, mapped);
     if (msg->trace != NULL) {
         admit_traced(stream, subject, msg);
     } else if (msg->header_len > 0) {

@@ -95,11 +95,22 @@ static const char *read_consumer_pair(struct rb_slice stream,
                                       const struct rb_doc_pair *pair,
                                       struct rb_js_consumer_settings *settings)
 {
-    if (!is_key(pair, RB_JS_ORDER_BY)) {
-        return " is no setting of a consumer, which has " RB_JS_ORDER_BY;
+    if (!is_key(pair, RB_JS_ORDER_BY) && !is_key(pair, RB_JS_DEAD_LETTER_STREAM)) {
+        return " is no setting of a consumer, which has " RB_JS_ORDER_BY
+               " and " RB_JS_DEAD_LETTER_STREAM;
     }
     if (config->ack_policy != RB_JS_ACK_EXPLICIT) {
         return " needs ack policy explicit";
+    }
+    if (is_key(pair, RB_JS_DEAD_LETTER_STREAM)) {
+        if (!rb_js_name_valid(pair->value) || pair->value.len > RB_JS_NAME_MAX) {
+            return " must be the name of a stream";
+        }
+        if (rb_slice_equal(pair->value, stream)) {
+            return " must name another stream than the consumer's";
+        }
+        settings->dead_letter_stream = pair->value;
+        return NULL;
     }
     if (config->deliver_policy == RB_JS_DELIVER_LAST_PER_SUBJECT) {
         return " does not work with deliver policy last_per_subject";

@@ -9,6 +9,7 @@
 
 #define RB_JS_READ_AFTER_WRITE "ringbus.read_after_write"
 #define RB_JS_ORDER_BY "ringbus.order_by"
+#define RB_JS_DEAD_LETTER_STREAM "ringbus.dead_letter_stream"
 /** Follows a key in errors and log lines. */
 #define RB_JS_NEEDS_VERSION                                                                        \
     " needs a cluster that admits no server of release 0.2.0: request $JS.API.META.UPGRADE"
@@ -28,6 +29,7 @@ bool rb_js_stream_metadata_check(const struct rb_js *js, const struct rb_js_stre
 struct rb_js_consumer_settings {
     /* 0: no order per key; RB_JS_ORDER_BY_SUBJECT; else bit n is set if token n + 1 is part of the key */
     uint64_t order_tokens;
+    struct rb_slice dead_letter_stream; /* in the configuration; empty: none */
 };
 /** `stream`: the name of the consumer's. */
 struct rb_js_consumer_settings rb_js_consumer_settings(struct rb_slice stream,

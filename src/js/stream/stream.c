@@ -248,6 +248,7 @@ static void free_inside(struct rb_js_stream *stream)
     rb_js_dedup_deinit(&inside->dedup);
     rb_js_counters_deinit(&inside->counters);
     rb_js_places_deinit(&inside->places);
+    rb_js_senders_deinit(&inside->senders, js->budget);
     rb_js_schedules_stop(stream);
     rb_js_schedule_set_deinit(&inside->schedules.set);
     (void)rb_js_tables_free(stream, UINT32_MAX);
@@ -520,6 +521,9 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
     case RB_COMMAND_BATCH_PART:
         rb_js_publish_part(stream, command, index, outcome);
         break;
+    case RB_COMMAND_LETTER:
+        rb_js_letter_apply(stream, command, outcome);
+        break;
     case RB_COMMAND_DELETE:
         rb_js_delete_apply(stream, command, outcome);
         break;
@@ -544,6 +548,7 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
     case RB_COMMAND_DELIVERED:
     case RB_COMMAND_DELIVERED_BY_KEY:
     case RB_COMMAND_ACKED:
+    case RB_COMMAND_DEAD:
     case RB_COMMAND_PAUSE:
     case RB_COMMAND_RESET:
         rb_js_consumer_apply(stream, command, outcome);

@@ -10,6 +10,7 @@
 #include "js/stream/counter.h"
 #include "js/stream/dedup.h"
 #include "js/stream/expiry.h"
+#include "js/stream/letters.h"
 #include "js/stream/schedule.h"
 #include "js/stream/stream.h"
 #include "raft/raft.h"
@@ -196,6 +197,7 @@ struct rb_js_stream_inside {
     struct rb_js_schedules schedules;
     struct rb_js_counters counters; /* empty unless it is a stream of counters */
     struct rb_js_fast_refused fast_refused;
+    struct rb_js_senders senders;
     /* the rest */
     struct rb_slice replica; /* replica.c: its group's number, first members; empty: it is alone */
     struct rb_js_growth *growth; /* grow.c: it becomes a replica; NULL: it does not */
@@ -417,6 +419,11 @@ bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg
 /* ingest.c */
 /** The handler of a struct rb_js_capture, which is `ctx`. */
 bool rb_js_ingest(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+/** Refuses messages that apply() could not handle; errors as of rb_js_group_propose(). */
+RB_MUST_CHECK enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream);
+/** The subject under which a message is stored: `subject`, or its transform in `out`. */
+struct rb_slice rb_js_stream_map(struct rb_js_stream *stream, struct rb_slice subject,
+                                 uint8_t out[RB_MSGSTORE_SUBJECT_MAX]);
 /**
  * Fills a PUBLISH command of a message with its time and the flags of account and server limits.
  */

@@ -3,7 +3,7 @@
  *
  *   version 3 or 4, clock, id of the last message, configuration as JSON, ids seen, due messages,
  *   positions of sources, schedules, totals of counters, refused commands of fast batches (not in
- *   version 2), next consumer's id, consumers, time of creation, account, bytes of that name,
+ *   version 2), senders of dead letters (only in version 4), next consumer's id, consumers, time of creation, account, bytes of that name,
  *   FOOTER
  *
  * The last four are read from the end if the log has lost the stream's record. Stores of earlier
@@ -28,7 +28,7 @@ static uint64_t version_of(const struct rb_js_stream *stream)
             return VERSION_WITH_SETTINGS;
         }
     }
-    return VERSION;
+    return stream->inside->senders.count > 0 ? VERSION_WITH_SETTINGS : VERSION;
 }
 
 static void save_head(const struct rb_js_stream *stream, struct rb_out *out)
@@ -56,6 +56,9 @@ void rb_js_stream_save_consumers(const struct rb_js_stream *stream, struct rb_ou
 static void save_rest(const struct rb_js_stream *stream, struct rb_out *out)
 {
     rb_js_fast_save(stream, out);
+    if (version_of(stream) == VERSION_WITH_SETTINGS) {
+        rb_js_senders_save(&stream->inside->senders, out);
+    }
     rb_js_stream_save_consumers(stream, out);
     struct rb_slice account = stream->account->ledger->name, replica = stream->inside->replica;
     if (replica.len > 0) {
@@ -232,6 +235,9 @@ enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice b
     }
     if (err == RB_OK && head.version != VERSION_WITHOUT_FAST) {
         err = rb_js_fast_load(stream, &reader);
+    }
+    if (err == RB_OK && head.version == VERSION_WITH_SETTINGS) {
+        err = rb_js_senders_load(&stream->inside->senders, stream->account->js->budget, &reader);
     }
     return err == RB_OK ? rb_js_stream_load_consumers(stream, &reader) : err;
 }

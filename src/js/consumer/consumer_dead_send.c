@@ -1,0 +1,321 @@
+/* consumer_dead_send.c - the leader sends dead letters to their stream, as requests of the API (consumer_dead.h).
+ *
+ * 1. Letters go in the order of their numbers, many at a time. After a failure only the first goes, until it is stored.
+ * 2. A letter whose entry has RB_JS_PENDING_ACKING is stored, and its ACKED is on the way.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "js/consumer/consumer_inside.h"
+#include "js/doc/msg_headers.h"
+#include "js/stream/letters.h"
+
+#define WINDOW_COUNT 128u
+#define WINDOW_BYTES (1u << 20)
+#define ANSWER_NS (3 * (uint64_t)RB_JS_SECOND_NS)
+#define INBOX_PREFIX "_INBOX.JS."
+#define INBOX_BYTES (sizeof(INBOX_PREFIX) + RB_NUID_LEN + 24)
+#define HEADER_PREFIX "Ringbus-Dead-"
+
+static void wait_for(struct rb_js_consumer *consumer, uint64_t wait_ns)
+{
+    consumer->inside->letters->due_ns = rb_js_consumer_js(consumer)->now_ns + wait_ns;
+    rb_js_consumer_want(consumer, consumer->inside->letters->due_ns);
+}
+
+static void unsend(struct rb_js_letters *letters)
+{
+    uint32_t left = WINDOW_COUNT;
+    RB_LIST_EACH (struct rb_js_letter, letter, &letters->waiting, link) {
+        if (left-- == 0) {
+            break;
+        }
+        letter->sent_bytes = 0;
+    }
+}
+
+/* The letters behind a refused one are refused, too; the first reason counts. */
+static void fail(struct rb_js_consumer *consumer, struct rb_slice why)
+{
+    struct rb_js_letters *letters = consumer->inside->letters;
+    char trouble[sizeof(letters->trouble)];
+    if (letters->pauses) {
+        return;
+    }
+    trouble[rb_format_line((uint8_t *)trouble, sizeof(trouble) - 1, why)] = '\0';
+    if (strcmp(trouble, letters->trouble) != 0) {
+        memcpy(letters->trouble, trouble, sizeof(trouble));
+        rb_log_wrn(rb_js_consumer_js(consumer)->text_log,
+                   RB_JS_STREAM_TEXT
+                   ", consumer \"%.*s\": dead letters wait for stream \"%.*s\": %s",
+                   RB_JS_STREAM_ARGS(consumer->stream), RB_S_ARG(consumer->name),
+                   RB_S_ARG(consumer->inside->dead_letter_stream), trouble);
+    }
+    unsend(letters);
+    letters->pauses = true;
+    wait_for(consumer, RB_JS_SECOND_NS);
+}
+
+/* ---- answers ---- */
+
+struct answer_error {
+    struct rb_slice description;
+};
+static const struct rb_doc_field error_fields[] = {
+    { "description", RB_DOC_STRING, 0, offsetof(struct answer_error, description) },
+};
+static const struct rb_doc_type error_type =
+    RB_DOC_TYPE("ApiError", struct answer_error, error_fields);
+struct answer {
+    struct answer_error *error;
+    bool success;
+};
+static const struct rb_doc_field answer_fields[] = {
+    { "error", RB_DOC_OBJECT, 0, offsetof(struct answer, error), NULL, &error_type },
+    { "success", RB_DOC_BOOL, 0, offsetof(struct answer, success) },
+};
+static const struct rb_doc_type answer_type =
+    RB_DOC_TYPE("DeadLetterResponse", struct answer, answer_fields);
+
+static void stored(struct rb_js_consumer *consumer, uint64_t seq)
+{
+    struct rb_js_letters *letters = consumer->inside->letters;
+    if (letters->trouble[0] != '\0' && !letters->pauses) {
+        letters->trouble[0] = '\0';
+        rb_log_inf(rb_js_consumer_js(consumer)->text_log,
+                   RB_JS_STREAM_TEXT ", consumer \"%.*s\": dead letters are stored again",
+                   RB_JS_STREAM_ARGS(consumer->stream), RB_S_ARG(consumer->name));
+    }
+    letters->due_ns = letters->pauses ? letters->due_ns : 0;
+    rb_js_consumer_done_with(consumer, seq);
+    rb_js_consumer_ready(consumer);
+}
+
+/* The subject ends with the sequence of the letter's message. */
+static bool take_answer(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    struct rb_js_consumer *consumer = ctx;
+    const size_t seq_at = sizeof(INBOX_PREFIX) + RB_NUID_LEN;
+    const struct rb_slice body =
+        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+    char why[RB_DOC_ERROR_MAX];
+    struct rb_arena *arena;
+    struct answer answer;
+    uint64_t seq = 0;
+    (void)rb_slice_decimal(rb_slice_of(msg->subject.ptr + seq_at, msg->subject.len - seq_at), 19,
+                           &seq);
+    const struct rb_js_pending_entry *entry = rb_js_pending_find(&consumer->inside->acks, seq);
+    if (entry == NULL || !rb_js_stream_leads(consumer->stream) ||
+        (entry->flags & (RB_JS_PENDING_DEAD | RB_JS_PENDING_ACKING)) != RB_JS_PENDING_DEAD ||
+        rb_arena_create(256, &arena) != RB_OK) {
+        return true;
+    }
+    bool read = rb_doc_read(arena, &answer_type, body, false, &answer, why);
+    if (read && answer.success) {
+        stored(consumer, seq);
+    } else if (read && answer.error != NULL) {
+        fail(consumer, answer.error->description);
+    }
+    rb_arena_destroy(arena);
+    return true;
+}
+
+static bool listen_for_answers(struct rb_js_consumer *consumer)
+{
+    struct rb_js_letters *letters = consumer->inside->letters;
+    char subject[INBOX_BYTES];
+    if (letters->answers.take != NULL) {
+        return true;
+    }
+    rb_nuid(rb_js_consumer_js(consumer)->env, letters->inbox);
+    (void)snprintf(subject, sizeof(subject), INBOX_PREFIX "%.*s.*", RB_NUID_LEN, letters->inbox);
+    letters->answers = (struct rb_internal_sub){ .take = take_answer, .ctx = consumer };
+    if (rb_account_listen(consumer->stream->account->account, rb_slice_text(subject),
+                          &letters->answers) != RB_OK) {
+        letters->answers.take = NULL;
+    }
+    return letters->answers.take != NULL;
+}
+
+void rb_js_dead_stop(struct rb_js_consumer *consumer)
+{
+    struct rb_js_letters *letters = consumer->inside->letters;
+    if (letters->answers.take != NULL) {
+        rb_account_unlisten(consumer->stream->account->account, &letters->answers);
+        letters->answers.take = NULL;
+    }
+    unsend(letters);
+    letters->due_ns = 0;
+    letters->pauses = false;
+    letters->trouble[0] = '\0';
+}
+
+/* ---- letters ---- */
+
+static void put_headers(struct rb_out *out, const struct rb_js_consumer *consumer,
+                        const struct rb_js_letter *letter, const struct rb_message *message)
+{
+    const struct rb_js_pending_entry *entry =
+        rb_js_pending_find(&consumer->inside->acks, letter->seq);
+    rb_out_printf(out,
+                  "NATS/1.0\r\n" HEADER_PREFIX "Stream: %.*s\r\n" HEADER_PREFIX
+                  "Consumer: %.*s\r\n" HEADER_PREFIX "Subject: ",
+                  RB_S_ARG(consumer->stream->name), RB_S_ARG(consumer->name));
+    rb_out_put(out, message->subject);
+    rb_out_printf(out, "\r\n" HEADER_PREFIX "Sequence: %llu\r\n" HEADER_PREFIX "Time-Stamp: ",
+                  (unsigned long long)letter->seq);
+    rb_out_plain_time(out, (int64_t)message->time_ns);
+    rb_out_printf(out, "\r\n" HEADER_PREFIX "Deliveries: %u\r\n" HEADER_PREFIX "Reason: %s\r\n",
+                  entry->count, letter->terminated ? "terminated" : "max_deliver");
+    if (letter->reason_len > 0) {
+        rb_out_put(out, RB_S(HEADER_PREFIX "Detail: "));
+        rb_out_put(out, rb_slice_of(letter->reason, letter->reason_len));
+        rb_out_put(out, RB_S("\r\n"));
+    }
+    if (message->header_len > 0 && rb_out_reserve(out, message->header_len + 2)) {
+        struct rb_writer writer = rb_writer_over(out->bytes + out->len, message->header_len + 2);
+        rb_js_headers_write_inert(&writer, rb_slice_of(message->payload.ptr, message->header_len),
+                                  RB_S(HEADER_PREFIX));
+        out->len += rb_writer_len(&writer);
+    }
+    rb_out_put(out, RB_S("\r\n"));
+}
+
+/* The same on each replica, and another one for a later consumer with the same name. */
+static void write_sender(const struct rb_js_consumer *consumer, uint8_t out[RB_JS_SENDER_BYTES])
+{
+    uint8_t bytes[2 * RB_JS_NAME_MAX + 16];
+    struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
+    rb_write_u64(&writer, consumer->created_ns);
+    rb_write_u32(&writer, consumer->id);
+    rb_write_slice(&writer, consumer->stream->name);
+    rb_write_u8(&writer, '.');
+    rb_write_slice(&writer, consumer->name);
+    uint64_t id = rb_slice_hash(rb_slice_of(bytes, rb_writer_len(&writer)));
+    writer = rb_writer_over(out, RB_JS_SENDER_BYTES);
+    rb_write_u64(&writer, id);
+}
+
+/* Writes the body of the request. `before`: the number of the letter that is still unanswered, or 0. */
+static void put_request(struct rb_out *out, const struct rb_js_consumer *consumer,
+                        const struct rb_js_letter *letter, const struct rb_message *message,
+                        uint64_t before)
+{
+    uint8_t sender[RB_JS_SENDER_BYTES];
+    write_sender(consumer, sender);
+    struct rb_command command = { .type = RB_COMMAND_LETTER,
+                                  .name = rb_slice_of(sender, sizeof(sender)),
+                                  .subject = message->subject,
+                                  .seq = letter->number,
+                                  .value = before };
+    const size_t text_at = rb_command_bytes(&command);
+    out->len = rb_out_reserve(out, text_at) ? text_at : 0;
+    put_headers(out, consumer, letter, message);
+    command.header_len = (uint32_t)(out->len - text_at);
+    rb_out_put(out, rb_slice_of(message->payload.ptr + message->header_len,
+                                message->payload.len - message->header_len));
+    if (!out->failed) {
+        command.text = rb_slice_of(out->bytes + text_at, out->len - text_at);
+        (void)rb_command_encode_head(&command, out->bytes);
+    }
+}
+
+/* False: the letter waits, for its body from the disk or after a failure. */
+static bool send_one(struct rb_js_consumer *consumer, struct rb_js_letter *letter, uint64_t before)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    char subject[RB_JS_NAME_MAX + 64], reply[INBOX_BYTES];
+    struct rb_message message;
+    struct rb_out out;
+    enum rb_err err = rb_msgstore_get(consumer->stream->store, letter->seq, &in->wait, &message);
+    if (err == RB_ERR_BUSY) {
+        return false;
+    }
+    rb_out_init(&out, rb_js_consumer_js(consumer)->budget);
+    if (err == RB_OK) {
+        put_request(&out, consumer, letter, &message, before);
+    }
+    if (err != RB_OK) {
+        (void)snprintf(subject, sizeof(subject), "message %llu cannot be read",
+                       (unsigned long long)letter->seq);
+        fail(consumer, rb_slice_text(subject));
+    } else if (out.failed || !listen_for_answers(consumer)) {
+        fail(consumer, RB_S("memory was refused"));
+    } else {
+        (void)snprintf(subject, sizeof(subject), "$JS.API." RB_JS_LETTER_PATH "%.*s",
+                       RB_S_ARG(in->dead_letter_stream));
+        (void)snprintf(reply, sizeof(reply), INBOX_PREFIX "%.*s.%llu", RB_NUID_LEN,
+                       in->letters->inbox, (unsigned long long)letter->seq);
+        letter->sent_bytes = (uint32_t)out.len;
+        (void)rb_account_publish(consumer->stream->account->account, rb_slice_text(subject),
+                                 rb_slice_text(reply), 0, rb_out_slice(&out));
+    }
+    rb_out_deinit(&out);
+    return letter->sent_bytes > 0;
+}
+
+/* The setting was removed: the message ends as it would have without it. */
+static void end_without_letter(struct rb_js_consumer *consumer, const struct rb_js_letter *letter,
+                               const struct rb_js_pending_entry *entry)
+{
+    if (letter->terminated) {
+        rb_js_consumer_done_with(consumer, letter->seq);
+    } else {
+        (void)rb_js_consumer_spend(consumer, entry);
+    }
+}
+
+void rb_js_dead_send(struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_letters *letters = in->letters;
+    uint32_t left = letters->trouble[0] == '\0' ? WINDOW_COUNT : 1;
+    uint64_t before = 0, bytes = 0;
+    RB_LIST_EACH (struct rb_js_letter, letter, &letters->waiting, link) {
+        const struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, letter->seq);
+        if (letters->pauses || left-- == 0 || bytes >= WINDOW_BYTES) {
+            break;
+        }
+        if ((entry->flags & RB_JS_PENDING_ACKING) != 0) {
+            continue; /* invariant 2 */
+        }
+        if (letters->due_ns == 0) {
+            wait_for(consumer, ANSWER_NS);
+        }
+        if (in->dead_letter_stream.len == 0) {
+            end_without_letter(consumer, letter, entry);
+        } else if (letter->sent_bytes == 0 && !send_one(consumer, letter, before)) {
+            break;
+        }
+        before = letter->number;
+        bytes += letter->sent_bytes;
+    }
+}
+
+uint64_t rb_js_dead_due(struct rb_js_consumer *consumer)
+{
+    struct rb_js_letters *letters = consumer->inside->letters;
+    if (letters->due_ns != 0 && letters->due_ns <= rb_js_consumer_js(consumer)->now_ns) {
+        bool unanswered =
+            !letters->pauses && !rb_list_empty(&letters->waiting) &&
+            RB_CONTAINER(letters->waiting.next, struct rb_js_letter, link)->sent_bytes > 0;
+        letters->due_ns = 0;
+        letters->pauses = false;
+        if (unanswered) {
+            fail(consumer, RB_S("it does not answer"));
+        }
+        rb_js_consumer_ready(consumer);
+    }
+    return letters->due_ns == 0 ? UINT64_MAX : letters->due_ns;
+}
+
+struct rb_slice rb_js_dead_why(const struct rb_js_consumer *consumer, char *out, size_t cap)
+{
+    const struct rb_js_consumer_inside *in = consumer->inside;
+    if (in->letters->trouble[0] == '\0' || in->letters->map.count == 0) {
+        return RB_S("");
+    }
+    (void)snprintf(out, cap, "dead letters wait for stream %.*s (%u of them): %s",
+                   RB_S_ARG(in->dead_letter_stream), in->letters->map.count, in->letters->trouble);
+    return rb_slice_text(out);
+}

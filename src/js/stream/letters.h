@@ -1,0 +1,34 @@
+/* letters.h - a stream stores the dead letters of other streams' consumers, each once (consumer/consumer_dead.h).
+ *
+ * A sender's letters have rising numbers, and it repeats a letter until it is answered. The stream remembers the
+ * number that it stored last for each sender. Unlike a message id, that does not expire.
+ *
+ * 1. A letter up to that number is answered as stored.
+ * 2. A letter names the one before it, if its sender has no answer to that. It is refused unless that one is here, so
+ *    the number never passes a letter that was refused or lost. */
+#pragma once
+
+#include "js/stream/stream.h"
+
+/** The request's subject, before the stream's name. Its body is an encoded RB_COMMAND_LETTER. */
+#define RB_JS_LETTER_PATH "STREAM.DEAD_LETTER."
+#define RB_JS_SENDER_BYTES 8
+
+/** State of the stream; zeroed at first. */
+struct rb_js_senders {
+    struct rb_js_sender {
+        uint64_t id, number;
+    } * items; /* by the time of their last letter, oldest first */
+    uint32_t count, cap;
+};
+
+void rb_js_senders_deinit(struct rb_js_senders *senders, struct rb_budget *budget);
+void rb_js_senders_save(const struct rb_js_senders *senders, struct rb_out *out);
+RB_MUST_CHECK enum rb_err rb_js_senders_load(struct rb_js_senders *senders,
+                                             struct rb_budget *budget, struct rb_reader *reader);
+
+/** Checks the body of a request, and proposes it. change->done() follows, maybe before return. */
+void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
+                          struct rb_js_change *change);
+void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command *command,
+                        struct rb_js_outcome *outcome);
