@@ -20,6 +20,12 @@ static inline bool seed_has_keys(uint64_t number)
     return number / 1000000 == 1;
 }
 
+/** True for the seeds that use the settings in metadata (js/stream/metadata.h), likewise. */
+static inline bool seed_has_settings(uint64_t number)
+{
+    return number / 1000000 == 2;
+}
+
 void seed_begin(struct seed *seed, uint64_t number, bool trace, char failure[256],
                 const uint64_t *now_ns);
 /** The first reason counts. */

@@ -15,7 +15,7 @@
 static void start(struct home *home)
 {
     js_rig_start(&home->rig);
-    home->rig.js->homes->raised = home->world->stages;
+    home->rig.js->homes->raised = home->world->stages || home->world->settings;
     home->staged = 0;
     home->up = true;
     home->told = home->making = home->closing = false;

@@ -71,6 +71,7 @@ struct world {
     bool noisy;             /* noise.c */
     bool ends, silent;      /* nothing new is published; all noise is removed */
     bool stages;            /* all messages count as large ones */
+    bool settings;          /* the consumers of noise.c have order per key, and dead letters */
     bool queue;             /* acknowledged messages are removed */
     bool wipes;             /* a home may lose its disk */
     uint32_t wiped;         /* how often one did */

@@ -62,6 +62,22 @@ static void remove_some(struct home *home)
     js_rig_publish(&home->rig, "$JS.API.STREAM.PURGE." STREAM, "in.r", NULL, body);
 }
 
+/* The target of the letters does not exist, so they wait until their message or the setting is removed. */
+static void write_with_settings(struct world *world, uint32_t number, const char *push,
+                                char subject[96], char body[400])
+{
+    char filter[8];
+    (void)snprintf(filter, sizeof(filter), world->queue ? "n.%u" : "n.*", number);
+    (void)snprintf(subject, 96, "$JS.API.CONSUMER.CREATE." STREAM ".x%u.%s", number, filter);
+    (void)snprintf(
+        body, 400,
+        "{\"stream_name\":\"" STREAM "\",\"config\":{\"durable_name\":\"x%u\",\"ack_policy\":"
+        "\"explicit\",\"ack_wait\":200000000,\"filter_subject\":\"%s\",\"max_deliver\":2%s,"
+        "\"metadata\":{\"ringbus.order_by\":\"%s\"%s}}}",
+        number, filter, push, number % 2 == 0 ? "subject" : "2",
+        chance(world, 400) ? ",\"ringbus.dead_letter_stream\":\"D\"" : "");
+}
+
 static void change_consumer(struct home *home)
 {
     static const char *const acks[] = { "explicit", "all", "none" };
@@ -81,6 +97,9 @@ static void change_consumer(struct home *home)
             number, acks[world->queue ? 0 : seed_below(&world->seed, 3)], number,
             chance(world, 500) ? 2 : -1, push, chance(world, 200) ? ",\"mem_storage\":true" : "",
             chance(world, 200) ? ",\"inactive_threshold\":1000000000" : "");
+        if (world->settings) {
+            write_with_settings(world, number, push, subject, body);
+        }
     } else {
         static const char *const requests[] = { "DELETE", "DELETE", "PAUSE", "RESET" };
         (void)snprintf(subject, sizeof(subject), "$JS.API.CONSUMER.%s." STREAM ".x%u",

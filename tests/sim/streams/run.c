@@ -169,8 +169,9 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
     world->lanes.seed = &world->seed;
     world->lanes.delay_max_ns = seed_chance(&world->seed, 200) ? 20 * MS : MS;
     world->stages = seed % 3 == 0;
+    world->settings = seed_has_settings(seed);
     world->queue = seed_chance(&world->seed, 300);
-    world->noisy = seed_chance(&world->seed, 600);
+    world->noisy = seed_chance(&world->seed, 600) || world->settings;
     world->wipes = seed_chance(&world->seed, 400);
     world->busy = 50 + seed_below(&world->seed, 300);
     world->trouble = seed_chance(&world->seed, 500) ? 1000 : 200;

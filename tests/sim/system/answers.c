@@ -139,6 +139,12 @@ static void take_answer(struct world *w, enum request kind, uint32_t index, uint
     case REQUEST_GET:
         take_read(w, index, number, reply->body);
         break;
+    case REQUEST_JOB:
+        jobs_answer(w, index, number, reply);
+        break;
+    case REQUEST_VALUE:
+        values_answer(w, index, number, reply);
+        break;
     case REQUEST_ADMIN:
         break;
     }
@@ -150,6 +156,8 @@ void answers_take(struct world *w, uint32_t host, const struct reply *reply)
     uint32_t index, number;
     if (sscanf(reply->subject, "r.%*u.%c.%u.%u", &kind, &index, &number) == 3) {
         take_answer(w, (enum request)kind, index, number, reply);
+    } else if (reply->subject[0] == 'k') {
+        jobs_deliver(w, host, reply);
     } else if (!reply->is_status) {
         take_delivery(w, host, reply);
     }

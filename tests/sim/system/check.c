@@ -52,14 +52,14 @@ static struct rb_js_account *account_of(const struct world *w, uint32_t server)
     return account_in(w, home_of(w, server, shard));
 }
 
-static struct rb_js_stream *replica_of(const struct world *w, uint32_t server,
-                                       const struct stream *stream)
+struct rb_js_stream *check_replica(const struct world *w, uint32_t server, const char *name)
 {
+    const struct node *node = &w->servers[server].node;
     struct rb_js_stream *found = NULL;
-    for (uint32_t shard = 0; shard < w->servers[server].node.shard_count; shard++) {
+    for (uint32_t shard = 0; node->listens && shard < node->shard_count; shard++) {
         struct rb_js_account *account = account_in(w, home_of(w, server, shard));
         struct rb_js_stream *replica =
-            account == NULL ? NULL : rb_js_stream_any(account, rb_slice_text(stream->name));
+            account == NULL ? NULL : rb_js_stream_any(account, rb_slice_text(name));
         rb_assert(found == NULL || replica == NULL);
         found = replica != NULL ? replica : found;
     }
@@ -138,7 +138,7 @@ static const char *stream_unhealthy(const struct world *w, const struct stream *
     uint32_t members = 0, leaders = 0;
     for (uint32_t i = 0; i < w->server_count; i++) {
         const struct rb_js_assignment *record = record_of(w, i, stream);
-        const struct rb_js_stream *replica = replica_of(w, i, stream);
+        const struct rb_js_stream *replica = check_replica(w, i, stream->name);
         if (record == NULL || record->version != first->version ||
             rb_js_assignment_moves(record->doc)) {
             return because("n%u has no settled record of %s, or another one than n0", i,
@@ -171,7 +171,7 @@ static const char *deleted_unhealthy(const struct world *w, const struct stream 
         }
     }
     for (uint32_t i = 0; i < w->server_count; i++) {
-        if (record_of(w, i, stream) != NULL || replica_of(w, i, stream) != NULL) {
+        if (record_of(w, i, stream) != NULL || check_replica(w, i, stream->name) != NULL) {
             return because("n%u has the deleted stream %s", i, stream->name);
         }
     }
@@ -182,6 +182,7 @@ const char *check_unhealthy(struct world *w)
 {
     const char *why = meta_unhealthy(w);
     why = why != NULL ? why : workload_unfinished(w);
+    why = why != NULL || !w->settings.on ? why : jobs_unfinished(w);
     for (uint32_t i = 0; i < w->stream_count && why == NULL; i++) {
         const struct stream *stream = &w->streams[i];
         why = stream->state == STREAM_LIVE ? stream_unhealthy(w, stream)
@@ -196,7 +197,7 @@ static void check_message(struct world *w, uint32_t server, uint32_t index, uint
 {
     const struct stream *stream = &w->streams[index];
     const struct message *acked = &stream->messages[number];
-    struct rb_msgstore *store = replica_of(w, server, stream)->store;
+    struct rb_msgstore *store = check_replica(w, server, stream->name)->store;
     struct rb_msgstore_wait wait = { .tag = RB_JS_WAIT_STREAM };
     struct rb_message found;
     char subject[32], body[BODY_BYTES_MAX + 1];

@@ -32,7 +32,7 @@ void client_request(struct world *w, uint32_t host, const char *subject, char ki
 {
     char headers[64] = "NATS/1.0\r\n\r\n";
     host = kind == REQUEST_ADMIN ? ADMIN : host;
-    if (kind == REQUEST_PUBLISH) {
+    if (kind == REQUEST_PUBLISH || kind == REQUEST_JOB) {
         (void)snprintf(headers, sizeof(headers), "NATS/1.0\r\nNats-Msg-Id: %u\r\n\r\n", number);
     }
     seed_trace(&w->seed, "c%u asks %s %.80s", host, subject, kind == REQUEST_PUBLISH ? "" : body);
@@ -83,6 +83,7 @@ static size_t hear_message(struct world *w, uint32_t host, char *input, size_t l
         memcpy(reply.reply_to, words[0], sizeof(reply.reply_to));
     }
     input[end] = '\0';
+    reply.headers = input + line_len;
     reply.body = input + line_len + (sizes == 2 ? strtoul(words[count - 2], NULL, 10) : 0);
     reply.is_status = sizes == 2 && strncmp(input + line_len, "NATS/1.0 ", 9) == 0;
     seed_stir(&w->seed, w->now_ns ^ rb_slice_hash(rb_slice_of(input, end)));
@@ -137,6 +138,9 @@ static bool read_from(struct world *w, uint32_t host)
 
 bool clients_turn(struct world *w)
 {
+    if (w->settings.on) {
+        jobs_watch(w);
+    }
     connect_to(w, ADMIN, 0);
     bool heard = read_from(w, ADMIN);
     for (uint32_t host = 0; host <= w->server_count; host++) {

@@ -46,6 +46,9 @@ static void report(const void *totals)
     printf("messages: %" PRIu64 " acknowledged, %" PRIu64 " delivered, %" PRIu64
            " acks confirmed, %" PRIu64 " read back, %" PRIu64 " compared on replicas\n",
            t->acked, t->delivered, t->confirmed, t->read, t->compared);
+    printf("settings: %" PRIu64 " deliveries in order, %" PRIu64 " dead letters, %" PRIu64
+           " fresh direct gets, %" PRIu64 " refused\n",
+           t->ordered, t->letters, t->fresh_gets, t->refused_gets);
 }
 
 int main(int argc, char **argv)

@@ -350,6 +350,8 @@ bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_
 
     w->totals = totals;
     draw_plan(w);
+    w->settings.on = seed_has_settings(number);
+    w->settings.retention = (uint32_t)(number % 3);
     servers_begin(w, number);
     run(w, number);
     *ret_digest = w->seed.digest;

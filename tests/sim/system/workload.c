@@ -18,8 +18,7 @@ static uint32_t index_of(const struct world *w, const struct stream *stream)
     return (uint32_t)(stream - w->streams);
 }
 
-/* One with a connected client, if there is any. */
-static uint32_t some_host(struct world *w)
+uint32_t workload_host(struct world *w)
 {
     uint32_t host = 0;
     for (uint32_t tries = 0; tries < 8; tries++) {
@@ -37,7 +36,7 @@ static void ask(struct world *w, const struct stream *stream, const char *api, e
     char subject[64];
     (void)snprintf(subject, sizeof(subject), "$JS.API.%s.%s%s", api, stream->name,
                    kind == REQUEST_CONSUMER ? ".C" : "");
-    client_request(w, some_host(w), subject, (char)kind, index_of(w, stream), number, body);
+    client_request(w, workload_host(w), subject, (char)kind, index_of(w, stream), number, body);
 }
 
 /* ---- streams and consumers ---- */
@@ -158,7 +157,8 @@ static void send_message(struct world *w, struct stream *stream, uint32_t number
     message->sent_ns = w->now_ns;
     (void)snprintf(subject, sizeof(subject), "s.%u.%u", index_of(w, stream), number);
     workload_body(body, number, message->body_len);
-    client_request(w, some_host(w), subject, REQUEST_PUBLISH, index_of(w, stream), number, body);
+    client_request(w, workload_host(w), subject, REQUEST_PUBLISH, index_of(w, stream), number,
+                   body);
 }
 
 void workload_publish(struct world *w, struct stream *stream, uint32_t body_len)
@@ -177,7 +177,7 @@ static void pull(struct world *w, struct stream *stream)
         client_say(&w->servers[stream->pull_host].client, "UNSUB %u\r\n", stream->pull_sid);
     }
     uint32_t sid = stream->pull_sid = ++w->pull_count;
-    stream->pull_host = some_host(w);
+    stream->pull_host = workload_host(w);
     stream->pulled_ns = w->now_ns;
     client_say(&w->servers[stream->pull_host].client,
                "SUB p.%u %u\r\nPUB $JS.API.CONSUMER.MSG.NEXT.%s.C p.%u %zu\r\n%s\r\n", sid, sid,
@@ -223,6 +223,10 @@ static void use(struct world *w, struct stream *stream)
 
 void workload_step(struct world *w)
 {
+    if (w->settings.on) {
+        jobs_step(w);
+        values_step(w);
+    }
     if (w->load.creates && seed_chance(&w->seed, 8)) {
         create(w, seed_chance(&w->seed, 400) ? 1 : 3, LIVE_MAX);
     }

@@ -44,6 +44,7 @@ struct totals {
         moves; /* by the servers' logs */
     uint64_t created, grown, shrunk, deleted, lost;
     uint64_t acked, delivered, confirmed, read, compared;
+    uint64_t ordered, letters, fresh_gets, refused_gets;
     uint64_t heal_ns; /* the longest time until a quiet point */
 };
 
@@ -57,8 +58,8 @@ struct client {
 struct reply {
     char subject[96], reply_to[160];
     uint32_t sid;
-    const char *body;
-    bool is_status; /* such as "no responders" */
+    const char *headers, *body; /* the first runs on into the second */
+    bool is_status;             /* such as "no responders" */
 };
 
 struct server {
@@ -101,7 +102,7 @@ enum stream_loss {
 
 /** One stream from its creation on; a later one may have the same name. */
 struct stream {
-    char name[8];
+    char name[12];
     enum stream_state state;
     enum stream_loss loss;
     uint32_t replicas;
@@ -122,6 +123,36 @@ struct load {
     bool regrows; /* also grows a stream that was shrunk in the round before */
 };
 
+#define KEY_COUNT 6
+#define JOBS_MAX 1024
+#define VALUES_MAX 2048
+
+/** A message for the consumer with order per key and dead letters, published to "k.<key>.<number>". */
+struct job {
+    enum { FATE_ACK, FATE_TERM, FATE_POISON } fate; /* what workers make of it in the end */
+    uint32_t key, before;                   /* 1 + the number of the key's previous job; 0: none */
+    uint32_t after;                         /* likewise */
+    uint64_t sent_ns;                       /* the publish, later the ack */
+    uint64_t first_delivery, last_delivery; /* consumer sequences; 0: none arrived */
+    uint64_t letter_seq;                    /* 0: the target does not have it */
+    char ack_subject[96];                   /* empty: no worker has ended it */
+    bool stored, confirmed;
+};
+
+/** The model of jobs.c and values.c. */
+struct settings {
+    bool on;
+    uint32_t made; /* a bit for each stream and consumer that exists */
+    uint64_t asked_ns, pulled_ns;
+    uint32_t retention;
+    uint32_t job_count, newest[KEY_COUNT]; /* 1 + the number of the key's last job */
+    struct job jobs[JOBS_MAX];
+    uint64_t letter_count;
+    uint64_t newest_value;   /* the highest sequence that was acknowledged */
+    bool doomed[VALUES_MAX]; /* by sequence: a client has asked for its deletion */
+    uint32_t write_count;
+};
+
 struct world {
     struct seed seed;
     uint64_t now_ns;
@@ -138,6 +169,7 @@ struct world {
     struct client admin;    /* of the system account */
     uint32_t renamed_count; /* names "other<n>" that were used */
     struct load load;
+    struct settings settings;
     struct stream streams[STREAMS_MAX];
     uint32_t stream_count, pull_count;
     struct totals *totals;
@@ -206,9 +238,13 @@ enum request {
     REQUEST_PUBLISH = 'p',
     REQUEST_ACK = 'a',
     REQUEST_GET = 'g',
+    REQUEST_JOB = 'j',   /* of jobs.c */
+    REQUEST_VALUE = 'v', /* of values.c */
     REQUEST_ADMIN = 'r', /* of the system account; any answer will do */
 };
 void workload_step(struct world *w);
+/** A host with a connected client, if there is any. */
+uint32_t workload_host(struct world *w);
 void workload_create(struct world *w, uint32_t replicas);
 /** Call before any other change of streams in the round. */
 void workload_scale_all(struct world *w, uint32_t replicas);
@@ -218,11 +254,27 @@ void workload_body(char *out, uint32_t number, uint32_t len);
 /** What clients still wait for; NULL: nothing. */
 const char *workload_unfinished(const struct world *w);
 
+/* jobs.c and values.c, for seeds with settings */
+void jobs_step(struct world *w);
+/** Notes the letters that servers have stored; call before clients hear anything. */
+void jobs_watch(struct world *w);
+/** `what` and `number` are those of the reply subject. */
+void jobs_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply);
+void jobs_deliver(struct world *w, uint32_t host, const struct reply *reply);
+/** What is not as it has to be in the end; NULL: nothing. */
+const char *jobs_unfinished(struct world *w);
+void values_step(struct world *w);
+void values_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply);
+/** Bits of settings.made. */
+enum made { MADE_JOBS, MADE_WORKERS, MADE_LETTERS, MADE_VALUES };
+
 /* answers.c */
 /** Checks a message that the client of `host` got, and notes it. */
 void answers_take(struct world *w, uint32_t host, const struct reply *reply);
 
 /* check.c */
+/** NULL: the server has none, or does not run. */
+struct rb_js_stream *check_replica(const struct world *w, uint32_t server, const char *name);
 /** The server that the meta group gave the only replica of a stream; NO_SERVER: there are several. */
 uint32_t check_only_replica(struct world *w, const struct stream *stream);
 /** What keeps the cluster from being healthy; NULL: nothing. */
