@@ -220,7 +220,7 @@ static void put_request(struct rb_out *out, const struct rb_js_consumer *consume
     }
 }
 
-/* False: the letter waits, for its body from the disk or after a failure. */
+/* False: the letter waits, for its body, for the API, or after a failure. */
 static bool send_one(struct rb_js_consumer *consumer, struct rb_js_letter *letter, uint64_t before)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -246,9 +246,12 @@ static bool send_one(struct rb_js_consumer *consumer, struct rb_js_letter *lette
                        RB_S_ARG(in->dead_letter_stream));
         (void)snprintf(reply, sizeof(reply), INBOX_PREFIX "%.*s.%llu", RB_NUID_LEN,
                        in->letters->inbox, (unsigned long long)letter->seq);
-        letter->sent_bytes = (uint32_t)out.len;
-        (void)rb_account_publish(consumer->stream->account->account, rb_slice_text(subject),
-                                 rb_slice_text(reply), 0, rb_out_slice(&out));
+        if (rb_account_publish(consumer->stream->account->account, rb_slice_text(subject),
+                               rb_slice_text(reply), 0, rb_out_slice(&out))) {
+            letter->sent_bytes = (uint32_t)out.len;
+        } else { /* the server starts, and has yet to open the API */
+            rb_js_consumer_retry(consumer, RB_JS_SECOND_NS / 10);
+        }
     }
     rb_out_deinit(&out);
     return letter->sent_bytes > 0;
