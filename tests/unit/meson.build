@@ -178,6 +178,8 @@ unit_tests = {
     'js_consumer_pull': [[lib_msgstore_model, lib_js], consumer_rig],
     'js_consumer_push': [[lib_msgstore_model, lib_js], consumer_rig],
     'js_consumer_sets': [lib_js, []],
+    'js_order': [lib_js_rig_real, files('../support/js_worker.c')],
+    'js_dead_letters': [lib_js_rig_real, files('../support/js_worker.c')],
   },
   'js/source': {
     'js_source': [lib_js_rig, []],
@@ -204,6 +206,7 @@ unit_tests = {
     'js_api': [lib_js_rig, []],
     'js_api_cluster': [lib_js_rig_real, []],
     'js_api_direct': [lib_js_rig, []],
+    'js_read_after_write': [servers_rig, files('../support/servers_ask.c')],
   },
   'js/backup': {
     'js_backup': [lib_js_rig, files('../support/old_archive.c')],

@@ -216,6 +216,26 @@ static void reads_need_a_majority(void **state)
     assert_int_equal(rig->read_confirmed[1], ticket);
 }
 
+/* The same for a follower, which may still hear a leader that has lost its majority. */
+static void reads_of_followers_need_a_majority(void **state)
+{
+    struct rig *rig = rig_create(5);
+    struct rb_raft_event read = { .kind = RB_RAFT_FOLLOWER_READ, .index = 7 };
+    assert_int_equal(rig_step(rig, 2, read), RB_ERR_STALE); /* it knows no leader */
+    rig_elect(rig, 1);
+    rig_wait(rig, 100);
+    assert_true(rig_status(rig, 1).quiet);
+    assert_int_equal(rig_step(rig, 2, read), RB_OK);
+    rig_settle(rig);
+    assert_int_equal(rig->sent_count[RB_RAFT_READ_INDEX_ANSWER], 1);
+    rig->away[3] = rig->away[4] = rig->away[5] = true;
+    read.index++;
+    assert_int_equal(rig_step(rig, 2, read), RB_OK);
+    rig_wait(rig, 50);
+    assert_int_equal(rig->sent_count[RB_RAFT_READ_INDEX_ANSWER], 1);
+    rig_destroy(rig);
+}
+
 /* A follower that does not answer costs a bounded number of messages and bytes. */
 static void silent_follower_gets_a_window(void **state)
 {
@@ -448,6 +468,7 @@ int main(void)
         TEST(leader_without_majority_gives_up),
         TEST(transfer_moves_the_lead),
         TEST(reads_need_a_majority),
+        cmocka_unit_test(reads_of_followers_need_a_majority),
         TEST(silent_follower_gets_a_window),
         TEST(late_entries_are_not_repeated),
         TEST(trimmed_entries_need_a_snapshot),

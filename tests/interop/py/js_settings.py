@@ -1,0 +1,153 @@
+#!/usr/bin/env python3
+"""Order per key, dead letters and read after write (docs/jetstream.md), on one server with four shards and on three servers.
+
+nats-server has none of them, so nothing is compared with a recording.
+"""
+
+import base64
+import json
+import signal
+import sys
+import tempfile
+
+import checks
+import jetstream
+from checks import expect
+from js_servers import LOST, Servers, error_of, until
+from js_shards import Single
+
+WORKERS = {"durable_name": "W", "ack_policy": "explicit", "ack_wait": jetstream.LONG, "max_deliver": 2,
+           "metadata": {"ringbus.order_by": "2", "ringbus.dead_letter_stream": "DEAD"}}
+KEYS = "aabacb"  # of the messages 1 to 6
+
+
+def ask(js, subject, body=b""):
+    """The answer to a request that is repeated until it succeeds."""
+    def answer():
+        found = js.raw(subject, body, seconds=LOST)
+        expect(isinstance(found, dict) and "type" in found and not error_of(found), "%s: %s" % (subject, found))
+        return found
+    return until(subject, answer)
+
+
+def store(js, subject, body, headers=None):
+    def acknowledged():
+        answer = js.request(subject, body, {"Nats-Msg-Id": body, **(headers or {})}, seconds=2.0)
+        return answer is not None and answer.body and json.loads(answer.body).get("seq")
+    return until("an acknowledgement", acknowledged)
+
+
+def pull(js):
+    """The messages that may be delivered now, by sequence."""
+    ask(js, "CONSUMER.INFO.JOBS.W")
+    found = js.fetch("JOBS", "W", {"batch": 10, "no_wait": True}, 10, LOST)
+    return {int(one.body): one for one in found if not one.status}
+
+
+def expect_pull(js, *seqs):
+    found = pull(js)
+    expect(tuple(found) == seqs, "a pull gets %s, not %s" % (list(found), seqs))
+    return found
+
+
+def confirm(js, message, verb):
+    def confirmed():
+        answer = js.request(message.reply, verb, seconds=LOST)
+        return answer is not None and not answer.status
+    until("a confirmation", confirmed)
+
+
+def begin_jobs(js, replicas):
+    """Leaves message 1 a letter that waits for its stream, and 6 unacknowledged. Returns the deliveries."""
+    ask(js, "STREAM.CREATE.JOBS", {"name": "JOBS", "subjects": ["jobs.>"], "retention": "workqueue", "num_replicas": replicas})
+    ask(js, "CONSUMER.CREATE.JOBS.W", {"stream_name": "JOBS", "config": WORKERS})
+    for seq, key in enumerate(KEYS, 1):
+        store(js, "jobs.%s.%d" % (key, seq), str(seq), {"Colour": "blue"})
+    got = expect_pull(js, 1, 3, 5)
+    js.publish(got[1].reply, "+TERM no such customer")
+    confirm(js, got[3], "+ACK")
+    confirm(js, got[5], "+ACK")
+    got.update(expect_pull(js, 6))
+    return got
+
+
+def end_jobs(js, got, replicas):
+    until("a reason", lambda: "stream not found" in ask(js, "CONSUMER.INFO.JOBS.W").get("why", ""))
+    expect_pull(js)
+    ask(js, "STREAM.CREATE.DEAD", {"name": "DEAD", "num_replicas": replicas})
+    confirm(js, got[1], "+TERM")
+    letter = ask(js, "STREAM.MSG.GET.DEAD", {"seq": 1})["message"]
+    headers = base64.b64decode(letter["hdrs"]).decode()
+    expect(letter["subject"] == "jobs.a.1" and "Ringbus-Dead-Detail: no such customer\r\n" in headers and
+           "Colour: blue\r\n" in headers and "Nats-Msg-Id" not in headers, headers)
+    for _ in range(2):
+        confirm(js, expect_pull(js, 2)[2], "-NAK")
+    confirm(js, until("the key to go on", lambda: pull(js))[4], "+ACK")
+    confirm(js, got[6], "+ACK")
+    counts = [ask(js, "STREAM.INFO." + name)["state"]["messages"] for name in ("JOBS", "DEAD")]
+    expect(counts == [0, 2], "JOBS and DEAD have %s messages" % counts)
+
+
+def jobs_outlive_a_kill_of_one_server(binary):
+    with tempfile.TemporaryDirectory() as folder:
+        with Single(binary, folder, 4, "max_streams: -1") as server, server.js() as js:
+            got = begin_jobs(js, 1)
+            server.stop(signal.SIGKILL)
+        with Single(binary, folder, 4, "max_streams: -1") as server, server.js() as js:
+            end_jobs(js, got, 1)
+
+
+def a_backup_has_the_held_messages(binary):
+    with tempfile.TemporaryDirectory() as folder, Single(binary, folder, 4, "max_streams: -1") as server, server.js() as js:
+        got = begin_jobs(js, 1)
+        sid = js.subscribe("chunks")
+        config = ask(js, "STREAM.SNAPSHOT.JOBS", {"deliver_subject": "chunks"})
+        chunks = js.collect(sid, 100, LOST, last=lambda one: not one.body)
+        ask(js, "STREAM.DELETE.JOBS")
+        subject = ask(js, "STREAM.RESTORE.JOBS", {"config": config["config"], "state": config["state"]})["deliver_subject"]
+        for chunk in chunks:
+            expect(b"error" not in js.request(subject, chunk.body, seconds=LOST).body, "the restore fails")
+        expect(ask(js, "CONSUMER.INFO.JOBS.W")["num_pending"] == 2, "the held messages are not pending")
+        expect_pull(js)
+        confirm(js, got[1], "+ACK")
+        expect_pull(js, 2)
+
+
+def get(js):
+    answer = js.request("$JS.API.DIRECT.GET.VALUES.value", seconds=LOST)
+    expect(answer is not None, "a direct get has no answer")
+    return answer
+
+
+def expect_fresh_reads(c):
+    clients = [c.client(name=name) for name in c.nodes]
+    for js in clients:
+        with js:
+            for reader in clients[clients.index(js):] * 10:
+                seq = store(js, "value", js.inbox())
+                answer = get(reader)
+                expect(answer.status[:3] == "503" or answer.header("Nats-Sequence") == str(seq), "a stale answer: %s" % answer.head)
+
+
+def all_three_outlive_a_kill_of_the_leader(binary):
+    with Servers(binary, 3) as c:
+        c.add("VALUES", subjects=["value"], allow_direct=True, metadata={"ringbus.read_after_write": "true"})
+        with c.client() as js:
+            got = begin_jobs(js, 3)
+        expect_fresh_reads(c)
+        c.kill(c.settled("JOBS", 3)[0])
+        with c.client() as js:
+            end_jobs(js, got, 1)
+        expect_fresh_reads(c)
+        c.kill(min(c.nodes))
+        with c.client() as js:
+            expect(get(js).status[:3] == "503", "a replica without a majority answers")
+
+
+def cases(binary):
+    every = (jobs_outlive_a_kill_of_one_server, a_backup_has_the_held_messages, all_three_outlive_a_kill_of_the_leader)
+    return [(check.__name__.replace("_", " "), checks.given(check, binary)) for check in every]
+
+
+if __name__ == "__main__":
+    sys.exit(checks.run_checks("js_settings", __doc__, cases))
