@@ -15,8 +15,8 @@
 #include "base/nuid.h"
 #include "core/account/account.h"
 #include "js/consumer/consumer_pending.h"
-#include "js/group/command.h"
 
+struct rb_command;
 struct rb_js_consumer;
 
 struct rb_js_letter {

@@ -7,7 +7,8 @@
 
 #include "base/list.h"
 #include "base/map.h"
-#include "js/group/pools.h"
+
+struct rb_js_pools;
 
 #define RB_JS_KEY_LISTED_MAX 16
 
