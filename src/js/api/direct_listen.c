@@ -194,8 +194,8 @@ static bool may_stand_in(const struct rb_js_stream_config *config)
 static bool stands_in(const struct rb_js_stream *stream)
 {
     struct rb_js_account *account = stream->account;
-    if (!may_stand_in(stream->config)) {
-        return false;
+    if (!may_stand_in(stream->config) || stream->unconfirmed) {
+        return false; /* before its own record, that of the origin may be missing, too */
     }
     struct rb_slice origin = stream->config->mirror->name;
     if (!rb_js_in_cluster(account->js)) {
