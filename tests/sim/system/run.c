@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "js/stream/stream.h"
 #include "ringbus/check.h"
 #include "world.h"
 
@@ -127,6 +128,28 @@ static void other_shards(struct world *w)
         fault_reshard(w, some_server(w));
     }
     live(w, ROUND_NS / 2, everything, true);
+    (void)heal(w);
+}
+
+/* The target has a dead letter, and the consumer has not noted that. Chance seldom hits this moment. */
+static void letter_in_doubt(struct world *w)
+{
+    uint64_t letter_count = w->settings.letter_count;
+    w->load = messages_only;
+    for (uint64_t ns = 0; ns < ROUND_NS && w->settings.letter_count == letter_count; ns += MS) {
+        if (ns % STEP_NS == 0) {
+            workload_step(w);
+        }
+        servers_run(w, MS);
+    }
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        const struct rb_js_stream *jobs = check_replica(w, i, "JOBS");
+        if (jobs != NULL && rb_js_stream_leads(jobs)) {
+            w->totals->faults[FAULT_POWER_LOSS]++;
+            server_end(w, &w->servers[i], FAULT_POWER_LOSS, SECOND);
+        }
+    }
+    live(w, ROUND_NS, messages_only, true);
     (void)heal(w);
 }
 
@@ -316,6 +339,7 @@ static void run(struct world *w, uint64_t number)
     for (uint32_t i = 0; i < SCENARIO_COUNT && !w->seed.failed; i++) {
         scenario drawn = usual[seed_below(&w->seed, sizeof(usual) / sizeof(usual[0]))];
         drawn = number % REGROWTH_EVERY == REGROWTH_EVERY - 1 ? regrowth_on_backup : drawn;
+        drawn = i == 0 && w->settings.on && number % 2 == 1 ? letter_in_doubt : drawn;
         drawn = i == 0 && number % RESHARD_EVERY == 0 ? other_shards : drawn;
         drawn(w);
     }
