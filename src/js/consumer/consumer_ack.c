@@ -363,6 +363,7 @@ static void queue_again(struct rb_js_consumer *consumer, struct rb_js_pending_en
 
 void rb_js_consumer_expire_all(struct rb_js_consumer *consumer)
 {
+    consumer->inside->acks.queue_len = 0; /* those that it has must not overtake older ones */
     consumer->inside->again_from = 1;
     rb_js_consumer_want(consumer, rb_js_consumer_js(consumer)->now_ns);
 }
@@ -376,8 +377,7 @@ static bool expire_some(struct rb_js_consumer *consumer)
     while (count < OVERDUE_MAX && (entry = rb_js_pending_from(&in->acks, in->again_from)) != NULL) {
         rb_js_steps_take(consumer->stream, 1);
         in->again_from = entry->seq + 1;
-        if ((entry->flags & (RB_JS_PENDING_QUEUED | RB_JS_PENDING_ACKING | RB_JS_PENDING_DEAD)) ==
-            0) {
+        if ((entry->flags & (RB_JS_PENDING_ACKING | RB_JS_PENDING_DEAD)) == 0) {
             queue_again(consumer, entry);
         }
         count++;
