@@ -23,6 +23,8 @@ void rb_js_api_abandon(struct rb_js *js);
  */
 RB_MUST_CHECK enum rb_err rb_js_direct_open(struct rb_js_stream *stream);
 void rb_js_direct_close(struct rb_js_stream *stream);
+/** Subscribes again what rb_js_api_close() has ended for the account's streams. Its API is open. */
+RB_MUST_CHECK enum rb_err rb_js_directs_reopen(struct rb_js_account *account);
 /** Takes LOADED of a wait that the API made (wait->tag RB_JS_WAIT_API). */
 void rb_js_api_loaded(struct rb_js *js, struct rb_msgstore_wait *wait);
 void rb_js_api_timer(struct rb_js *js, struct rb_timer *timer);

@@ -287,6 +287,18 @@ enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
     return err;
 }
 
+enum rb_err rb_js_directs_reopen(struct rb_js_account *account)
+{
+    enum rb_err err = RB_OK;
+    RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
+        if (err == RB_OK && stream->reads && answers(stream)) {
+            err = open_as(account->api, stream, stream->name);
+        }
+        stand_in(stream);
+    }
+    return err;
+}
+
 void rb_js_direct_close(struct rb_js_stream *stream)
 {
     struct rb_js_api *api = stream->account->api;

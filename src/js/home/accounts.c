@@ -201,8 +201,10 @@ static void look_at(struct rb_js *js, struct rb_account *account)
     }
     own = rb_js_account_need(js, account);
     if (own != NULL) {
+        const bool returns = on && !own->enabled;
         own->enabled = on;
-        if ((!on || set_limits(own, limits)) && rb_js_api_open(own) == RB_OK) {
+        if ((!on || set_limits(own, limits)) && rb_js_api_open(own) == RB_OK &&
+            (!returns || rb_js_directs_reopen(own) == RB_OK)) {
             return;
         }
         own->enabled = false;

@@ -176,6 +176,8 @@ def removed_account(t):
     same(gone.end(), 0x87)
     same(stays.subscribe("a", 1).rest(stays, "a", 1), [])
     same(t.raw().connect("s", **login("a")), 0x87)
+    node.rewrite(node.text(accounts(a="jetstream: on", b="jetstream: on")))
+    t.resume("sleeps", **login("a"))
 
 
 def lowered_qos(t):
