@@ -82,7 +82,7 @@ static bool queue_rules(struct rb_js_stream *stream, const struct rb_js_consumer
 static uint64_t server_consumers_max(const struct rb_js_stream *stream)
 {
     int64_t max = stream->account->js->settings->default_max_consumers;
-    if (max == 0 && rb_slice_equal(stream->name, RB_S("$MQTT_msgs"))) {
+    if (max == 0 && rb_js_holds_mqtt_messages(stream)) {
         return INT64_MAX; /* it has one for each subscription of an MQTT client */
     }
     return max == 0 ? RB_JS_CONSUMERS_MAX : max < 0 ? INT64_MAX : (uint64_t)max;

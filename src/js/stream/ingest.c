@@ -21,8 +21,11 @@ static void published(struct rb_js_waiter *waiter, enum rb_err err, const void *
     rb_js_stream_answer(stream, replier->reply, outcome, rb_slice_of(NULL, 0), 0);
 }
 
-static bool over(int64_t limit, int64_t used, uint64_t more)
+/* An MQTT client has to store its session before it can take the messages that wait for it. So those
+ * leave room for that. */
+static bool over(const struct rb_js_stream *stream, int64_t limit, int64_t used, uint64_t more)
 {
+    limit -= rb_js_holds_mqtt_messages(stream) ? limit / 16 : 0;
     return limit >= 0 && used + (int64_t)more > limit;
 }
 
@@ -39,14 +42,14 @@ uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t ser
                                           memory_order_relaxed);
     bool full =
         !stream->in_memory && atomic_load_explicit(&js->shared->out_of_space, memory_order_relaxed);
-    if (full || over(memory ? js->settings->max_memory : js->settings->max_storage, server,
+    if (full || over(stream, memory ? js->settings->max_memory : js->settings->max_storage, server,
                      stream->group.pending_bytes + server_bytes)) {
         flags |= RB_COMMAND_NO_ROOM;
     }
     int64_t replicas = stream->config->num_replicas,
             limit = rb_js_bytes_limit(account, replicas, memory);
-    if (limit >= 0 &&
-        over(limit, rb_js_bytes_used(account, replicas, memory), more * (uint64_t)replicas)) {
+    if (limit >= 0 && over(stream, limit, rb_js_bytes_used(account, replicas, memory),
+                           more * (uint64_t)replicas)) {
         flags |= RB_COMMAND_OVER_ACCOUNT;
     }
     return flags;

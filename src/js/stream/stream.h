@@ -166,6 +166,10 @@ static inline bool rb_js_stream_leads(const struct rb_js_stream *stream)
 {
     return stream->role == RB_JS_LEADING;
 }
+static inline bool rb_js_holds_mqtt_messages(const struct rb_js_stream *stream)
+{
+    return rb_slice_equal(stream->name, RB_S("$MQTT_msgs"));
+}
 static inline bool rb_js_stream_recovers(const struct rb_js_stream *stream)
 {
     return stream->role == RB_JS_RECOVERING;

@@ -150,6 +150,10 @@ def limits_of_accounts(t):
     node.wait_log("MQTT message not stored: stream $MQTT_msgs: resource limits exceeded")
     old.send(old.encode.publish("a", LARGE, 1))
     same((old.end(), old.held), (None, []))
+    for size in (4000, 400, 1):
+        while pub.publish("a", "x" * size, 1) == 0:
+            pass
+    same(t.resume(**login("full")).payloads(1), [LARGE], "the backlog of a full account")
 
 
 def deleted_streams(t):
