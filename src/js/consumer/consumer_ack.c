@@ -586,8 +586,9 @@ uint64_t rb_js_consumer_overdue(struct rb_js_consumer *consumer)
                                                             js->wall_ns, &due_ns)) != NULL;) {
         rb_js_steps_take(consumer->stream, 1);
         if ((entry->flags & RB_JS_PENDING_ACKING) != 0) {
-            /* The ack is on its way to the disk. If the log refuses it, the ack wait runs again. */
-            rb_js_pending_touch(&in->acks, entry, consumer->config, js->wall_ns);
+            /* The ack is on its way to the disk. If the log refuses it, the ack wait runs again.
+             * That must not end within this loop, also with a backoff of 0. */
+            rb_js_pending_touch(&in->acks, entry, consumer->config, js->wall_ns + 1);
             continue;
         }
         if ((entry->flags & RB_JS_PENDING_DEAD) == 0 || rb_js_dead_overdue(consumer, entry)) {

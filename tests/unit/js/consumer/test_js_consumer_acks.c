@@ -426,6 +426,26 @@ static void acks_may_come_within_a_delivery(void **state)
     }
 }
 
+static void an_ack_in_flight_outlasts_a_backoff_of_zero(void **state)
+{
+    struct rig *rig = *state;
+    rig_publish_many(rig, "s.a", 1);
+    struct rb_js_consumer *consumer =
+        rig_consumer(rig, "{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
+                          "\"backoff\":[1000000000,0],\"max_deliver\":4}");
+    rig_pull(rig, consumer, "r.1", "1");
+    (void)rig_expect_message(rig, "r.1", 1, 1);
+    rig_pass(rig, 1100 * RIG_MS);
+    rig->hold = true;
+    rig->on_send = ack_at_once;
+    rig_pull(rig, consumer, "r.2", "1");
+    (void)rig_expect_message(rig, "r.2", 1, 2);
+    rig_pass(rig, 100 * RIG_MS);
+    rig_expect_nothing(rig);
+    rig_commit(rig);
+    assert_int_equal(consumer->ack_floor.stream_seq, 1);
+}
+
 static void acks_are_sampled(void **state)
 {
     struct rig *rig = *state;
@@ -545,6 +565,7 @@ int main(void)
         TEST(ack_none_is_acked_by_delivery),
         TEST(one_ack_settles_many),
         TEST(acks_may_come_within_a_delivery),
+        TEST(an_ack_in_flight_outlasts_a_backoff_of_zero),
         TEST(acks_are_sampled),
         TEST(with_replicas_deliveries_and_their_status_wait_for_the_commit),
         TEST(a_deposed_leader_sends_only_what_is_committed),
