@@ -28,6 +28,7 @@
 #define VERDICTS 64u    /* a power of two */
 #define LOOK_MIN 8u     /* messages checked before the leaves are walked */
 #define LOOK_MAX 4096u  /* at most */
+#define LOOK_FIRST 128u /* while the cost of a walk is unknown; a slice must have more steps */
 #define PLAIN_MAX 4u    /* limit for filters that are counted with every query */
 #define SORT_STEPS 512u /* cost of sorting a batch */
 #define PAUSED UINT64_MAX
@@ -372,7 +373,7 @@ static uint64_t look_limit(struct rb_index_cursor *cursor, uint64_t ahead)
     uint64_t leaves = cursor->walk_places;
     uint64_t messages = cursor->walk_messages;
     if (leaves == 0 && cursor->starred) { /* an estimate would be a walk */
-        return ahead < LOOK_MAX ? ahead + 1 : LOOK_MAX;
+        return ahead < LOOK_FIRST ? ahead + 1 : LOOK_FIRST;
     }
     if (leaves == 0) {
         if (cursor->guess_uses == 0) {

@@ -89,6 +89,15 @@ static uint64_t next_seq(const struct rb_index_scan *scan, uint64_t seq)
                : rb_sequences_next(&index->pages, &index->table, seq);
 }
 
+/* True if the inner nodes of the tree show that one filter matches all messages. */
+static bool matches_all(const struct rb_index_scan *scan)
+{
+    uint64_t leaves;
+    return scan->filters.count == 1 && rb_index_is_plain(&scan->filters) &&
+           rb_index_estimate(scan->index, scan->filters.items, 1, &leaves) ==
+               scan->index->table.count;
+}
+
 static void begin(struct rb_index_scan *scan)
 {
     const struct rb_index *index = scan->index;
@@ -116,7 +125,7 @@ static void begin(struct rb_index_scan *scan)
     uint64_t rest = table->count - below;
     scan->left = UINT64_MAX;
     scan->whole = below == 0;
-    if (everything || rest == 0) {
+    if (everything || rest == 0 || matches_all(scan)) {
         done(scan, rest);
     } else if (below == 0 || rest > index->subjects.count / LOOK_COST) {
         scan->stage = LEAVES;

@@ -178,6 +178,31 @@ static void a_cursor_knows_what_comes(void **state)
     rb_index_cursor_destroy(cursor);
 }
 
+/* Neither the few matches of a filter with "*", nor the count of one that matches all, costs a step for each subject. */
+static void one_slice_is_enough_for_simple_filters(void **state)
+{
+    struct small *s = *state;
+    struct rb_slice narrow = RB_S("device.19000.*"), wide = RB_S("device.>");
+    struct rb_index_cursor *cursor;
+    struct rb_index_scan *scan;
+    uint32_t steps = 512;
+    uint64_t found;
+    for (uint64_t seq = 1; seq <= 20000; seq++) {
+        char text[32];
+        snprintf(text, sizeof(text), "device.%u.state", (unsigned)seq);
+        assert_int_equal(put(s, seq, text), RB_OK);
+    }
+    assert_int_equal(rb_index_cursor_create(s->index, &narrow, 1, &cursor), RB_OK);
+    assert_true(rb_index_cursor_find(cursor, 1, &steps, &found));
+    assert_int_equal(found, 19000);
+    rb_index_cursor_destroy(cursor);
+    assert_int_equal(rb_index_scan_create(s->index, RB_MSGSTORE_COUNT, &wide, 1, 5001, &scan),
+                     RB_OK);
+    assert_true(rb_index_scan(scan, &steps, &found));
+    assert_int_equal(found, 15000);
+    rb_index_scan_destroy(scan);
+}
+
 /* A cursor remembers what it found out about a leaf; another subject may get that leaf's place. */
 static void a_cursor_forgets_leaves_that_go(void **state)
 {
@@ -449,6 +474,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(many_filters, small_setup, small_teardown),
         cmocka_unit_test_setup_teardown(a_cursor_knows_what_comes, small_setup, small_teardown),
         cmocka_unit_test_setup_teardown(a_cursor_forgets_leaves_that_go, small_setup,
+                                        small_teardown),
+        cmocka_unit_test_setup_teardown(one_slice_is_enough_for_simple_filters, small_setup,
                                         small_teardown),
         cmocka_unit_test_setup_teardown(a_million_of_one_subject, small_setup, small_teardown),
         cmocka_unit_test_setup_teardown(steady_streams_do_not_grow, small_setup, small_teardown),
