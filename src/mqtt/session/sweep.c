@@ -34,10 +34,10 @@ static void found(void *item, uint64_t seq, const struct rb_mqtt_message *messag
 {
     struct rb_mqtt_account *account = item;
     account->sweep_seq = seq + 1;
-    if (account->swept == RB_MQTT_SESSIONS) {
-        review_record(account, message);
-    } else {
+    if (account->swept == RB_MQTT_RETAINED) {
         rb_mqtt_retained_review(account, seq, message);
+    } else if (memchr(message->subject.ptr, '.', message->subject.len) == NULL) {
+        review_record(account, message); /* the others are notes, or of other domains */
     }
 }
 
@@ -98,8 +98,7 @@ static void go_on(struct rb_mqtt_timer *timer)
         return;
     }
     rb_mqtt_js_get(
-        js, account->swept, account->swept == RB_MQTT_SESSIONS ? RB_S("*") : RB_S(">"),
-        account->sweep_seq, BATCH_BYTES,
+        js, account->swept, RB_S(">"), account->sweep_seq, BATCH_BYTES,
         &(struct rb_mqtt_call){
             .wait = &account->sweeping, .item = account, .answered = read_batch, .found = found });
 }
