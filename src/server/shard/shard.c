@@ -131,6 +131,8 @@ static int64_t wait_ns(struct rb_shard *shard, int64_t max_ns)
     }
     if (rb_chores_wait(&core->chores)) {
         wait = earlier(wait, CHORE_PAUSE_NS);
+    } else if (shard->chores_ran && shard->jetstream != NULL) {
+        wait = 0; /* JetStream's next turn starts the reads that the last of them asked for */
     }
     if (shard->stopping && !shard->ends) {
         wait = earlier(wait, CLOSE_POLL_NS);
@@ -357,7 +359,8 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
             worked = true;
         }
     }
-    worked |= rb_chores_run(&core->chores, core->env, &core->laps);
+    shard->chores_ran = rb_chores_run(&core->chores, core->env, &core->laps);
+    worked |= shard->chores_ran;
     see_stopping(shard);
     rb_shard_look_for_room(shard);
     if (!worked) {

@@ -25,6 +25,7 @@ struct rb_shard {
     void (*applied)(void *ctx, enum rb_err err); /* while `applying` */
     void *applied_ctx;
     bool all_closed, ends; /* JetStream of every shard is closed; connections are being ended */
+    bool chores_ran;       /* in the last turn */
     struct rb_jetstream_part *jetstream; /* NULL: none */
     uint64_t close_by_ns;                /* deadline for JetStream, once the shard stops */
     struct rb_log_limit accept_limit, turn_limit;

@@ -7,10 +7,12 @@
 import json
 import signal
 import sys
+import time
 
 import leaves
 import mqtt_cluster
 import mqtt_servers
+import timing
 from checks import expect
 from mqtt_servers import contents, expect_empty, fields, hear, login
 from mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, V5, ack, same
@@ -55,6 +57,18 @@ def many_retained(t):
     publish_all(pub, [(topic, "new") for topic in topics[::7]], retain=True)
     last = {one.topic: one.payload[:3] for one in sub.rest(pub, "r/end", 1)}
     same(last, dict.fromkeys(topics, "xxx") | dict.fromkeys(topics[::7], "new"))
+
+
+@timing.bounded
+def retained_on_disk(t):
+    """A shard starts the read for a SUBSCRIBE before it sleeps."""
+    node, topics = t.serve(shards=1), ["r/%d" % number for number in range(40)]
+    publish_all(t.client(), [(topic, LARGE) for topic in topics], retain=True)
+    node.restart(signal.SIGTERM)
+    sub, start = t.client(), time.monotonic()
+    for topic in topics[::-2]:
+        same(sub.subscribe(topic).message().topic, topic)
+    expect(time.monotonic() - start < timing.bound(1), "the reads wait for a timer")
 
 
 def many_subscriptions(t):
@@ -275,5 +289,5 @@ if __name__ == "__main__":
     CHECKS = [gateways, many_subscriptions, ended_sessions, ended_sessions_after_a_kill, wills_at_the_end, deleted_consumer,
               ("backlog of QoS 1", backlog, 1), ("backlog of QoS 2", backlog, 2), many_retained, record_limit, last_member,
               limits_of_accounts, deleted_streams, removed_account, lowered_qos, delivery_without_subscription,
-              waiting_deliveries, retained_on_their_way]
+              waiting_deliveries, retained_on_their_way, retained_on_disk]
     sys.exit(mqtt_servers.run("mqtt_state", CHECKS, 5, with_certs=False))
