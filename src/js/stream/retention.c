@@ -426,14 +426,18 @@ void rb_js_stream_timer(struct rb_js_stream *stream, struct rb_timer *timer)
 
 /* ---- interest and work queues ---- */
 
-/* True if a consumer other than `except` still needs the message. */
+/* True if a consumer other than `except` still needs the message. The search begins where the last
+ * one succeeded, so that the acks of many consumers do not each pass all those that are done. */
 static bool needed(struct rb_js_stream *stream, uint64_t seq, struct rb_slice subject,
                    const struct rb_js_consumer *except)
 {
     const struct rb_match *match = rb_sublist_match(stream->filters, subject);
-    for (uint32_t i = 0; i < match->plain_count; i++) {
-        const struct rb_js_consumer *consumer = filter_of(match->plain[i])->consumer;
+    uint32_t at = stream->inside->needed_at;
+    for (uint32_t left = match->plain_count; left > 0; left--, at++) {
+        at = at < match->plain_count ? at : 0;
+        const struct rb_js_consumer *consumer = filter_of(match->plain[at])->consumer;
         if (consumer != except && rb_js_consumer_needs(consumer, seq)) {
+            stream->inside->needed_at = at;
             return true;
         }
     }

@@ -218,6 +218,7 @@ struct rb_js_stream_inside {
     struct rb_list *looked; /* next consumer to recount, while that is done in slices */
     bool wants_subjects;    /* the store reports subjects of removed messages */
     const struct rb_js_consumer *acking; /* its ack removes messages, of which it is not told */
+    uint32_t needed_at;                  /* among the filters of a subject: see needed() */
     struct rb_js_work work;
     bool batching; /* a batch is being applied; meanwhile messages are not trimmed in slices */
     uint64_t refused;
