@@ -140,6 +140,8 @@ def all_three_outlive_a_kill_of_the_leader(binary):
             end_jobs(js, got, 1)
         expect_fresh_reads(c)
         c.kill(min(c.nodes))
+        last, = c.nodes.values()
+        until("the end of the routes, on which a get would be lost", lambda: last.page("/routez")["num_routes"] == 0)
         with c.client() as js:
             expect(get(js).status[:3] == "503", "a replica without a majority answers")
 
