@@ -55,12 +55,15 @@ static struct rb_slice read_binary(struct reader *in)
 
 bool rb_mqtt_is_text(struct rb_slice text)
 {
-    for (size_t at = 0, len; at < text.len; at += len) {
-        const uint8_t byte = text.ptr[at];
-        len = byte >= 0x80 ? rb_utf8_len(text.ptr + at, text.len - at) : byte != 0;
+    for (size_t at = 0; at < text.len; at++) {
+        if ((int8_t)text.ptr[at] > 0) {
+            continue;
+        }
+        const size_t len = text.ptr[at] == 0 ? 0 : rb_utf8_len(text.ptr + at, text.len - at);
         if (len == 0) {
             return false;
         }
+        at += len - 1;
     }
     return text.len <= UINT16_MAX;
 }

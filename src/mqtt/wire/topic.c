@@ -19,7 +19,7 @@ struct rb_slice rb_mqtt_subject_of(struct rb_slice topic, bool filter,
         if (len + 3 > RB_MQTT_SUBJECT_MAX) {
             return RB_S("");
         }
-        if (byte > '>' && byte != 0x7f) {
+        if (byte > '/' && byte != '>' && byte != 0x7f) {
             out[len++] = byte;
             continue;
         }
