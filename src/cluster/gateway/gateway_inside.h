@@ -87,7 +87,6 @@ struct rb_gateways {
     struct rb_list all;               /* by conn.link_all, in the order of their cids */
     uint32_t inbound_count;           /* of those, established */
     bool stopping;
-    bool withheld;       /* interest of an account that the configuration lacks */
     bool peer_jetstream; /* another server of this cluster has had JetStream */
     uint64_t info_hash;  /* of the parts of INFO that change */
     uint64_t apart;      /* live clusters that have another JetStream */

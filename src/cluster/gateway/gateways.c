@@ -198,15 +198,6 @@ void rb_gateways_changed(struct rb_gateways *gateways)
     if (own->shard_index == own->shard_count - 1) { /* shards apply settings one after the other */
         configure(gateways);
     }
-    if (gateways->withheld) { /* the account may be there now */
-        gateways->withheld = false;
-        for (struct rb_gateway *gateway = NULL;
-             (gateway = rb_gateway_next(gateways, gateway)) != NULL;) {
-            if (rb_gateway_listens(gateway)) {
-                rb_gateway_replay(gateway);
-            }
-        }
-    }
 }
 
 void rb_gateways_stop(struct rb_gateways *gateways)

@@ -6,7 +6,7 @@
  * 2. A repeated "RS+" and an unknown "RS-" are harmless, also for nats-server. So the full list may
  *    be told in slices while it changes, if every change is told meanwhile.
  * 3. Interest of another cluster in an account that this server lacks is kept, since a reload may
- *    add the account. Interest of peers in such an account is told after that reload.
+ *    add the account. Interest of peers in such an account is told like any other.
  */
 #include "cluster/gateway/gateway_inside.h"
 
@@ -117,8 +117,7 @@ void rb_gateways_tell_interest(void *ctx, struct rb_account *account,
     if (news->added) {
         rb_gateways_note_recent(gateways, account, news->subject);
     }
-    gateways->withheld |= account->name.len == 0;
-    if (gateways->inbound_count == 0 || account->name.len == 0) {
+    if (gateways->inbound_count == 0) {
         return;
     }
     uint32_t count = count_sources(account, news->subject, news->queue);

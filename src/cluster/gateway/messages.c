@@ -54,9 +54,7 @@ static void send_mailed(void *ctx, const struct rb_forward *forward, struct rb_a
         forward->number,
         { .account = account->name, .queues = queues, .queue_count = queue_count }
     };
-    if (account->name.len > 0) { /* else a reload has yet to reach this shard */
-        (void)write_msg(&to, msg);
-    }
+    (void)write_msg(&to, msg);
 }
 
 __attribute__((noinline, cold)) static bool send_traced(struct target *to, const struct rb_msg *msg)

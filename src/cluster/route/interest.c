@@ -162,10 +162,10 @@ static void replay_one(void *ctx, struct rb_slice subject, struct rb_slice queue
     for (uint32_t shard = 0; shard < route->link.conn.core->options.shard_count; shard++) {
         weight += remote_weight[shard];
     }
-    if (weight > 0 && account->name.len > 0) {
+    if (weight > 0) {
         replay_own(route, account, subject, queue, weight, remote_weight);
     }
-    if (route->replay_walk.sublist != account->sublist && account->name.len > 0) {
+    if (route->replay_walk.sublist != account->sublist) {
         replay_leafs(route, account, subject, queue);
     }
     if (route->replay == RB_REPLAY_REVISING &&
@@ -182,7 +182,6 @@ static struct rb_account *next_account(struct rb_route *route)
     while (route->replay_account < core->account_cap) {
         struct rb_account *account = core->accounts[route->replay_account];
         if (account != NULL && (account->sublist != NULL || account->leaf_interest != NULL) &&
-            (account->name.len > 0 || route->replay == RB_REPLAY_REVISING) &&
             rb_routes_interest_slot(route->routes, route->id.ref.peer, account) == route->id.slot) {
             return account;
         }

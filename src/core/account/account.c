@@ -91,12 +91,6 @@ static uint32_t hash_name(struct rb_slice name)
     return hash;
 }
 
-static void set_name(struct rb_account *account)
-{
-    account->name = account->record->name;
-    account->name_hash = hash_name(account->name);
-}
-
 struct rb_account *rb_account_get(struct rb_core *core, uint32_t id)
 {
     uint32_t slot = rb_account_slot(id);
@@ -118,9 +112,9 @@ struct rb_account *rb_account_get(struct rb_core *core, uint32_t id)
         reset_counters(account);
     }
     account->id = account->counted_id = id;
-    if (core->settings->policy->trust != NULL) {
-        set_name(account); /* other shards may have its JWT, and interest for other servers */
-    }
+    /* Other shards may have its policy already, and interest or messages for other servers. */
+    account->name = record->name;
+    account->name_hash = hash_name(account->name);
     if (!rb_timer_armed(&core->sweep_timer)) {
         rb_wheel_arm(&core->wheel, &core->sweep_timer, core->now_ns + SWEEP_NS);
     }
@@ -237,7 +231,6 @@ enum rb_err rb_account_put(struct rb_core *core, const struct rb_policy *source,
         return RB_ERR_MEMORY;
     }
     if (account->policy == NULL) {
-        set_name(account);
         enum rb_err err = rb_map_insert(&core->account_names, name_hash(account), account);
         if (err != RB_OK) {
             return err;

@@ -44,7 +44,7 @@ struct rb_imports {
 struct rb_account {
     struct rb_core *core;
     uint32_t id;          /* RB_ACCOUNT_NONE: the part is free */
-    struct rb_slice name; /* the record's; without an operator, empty until a policy has had it */
+    struct rb_slice name; /* the record's; empty while the part is free */
     uint32_t name_hash; /* spreads accounts over the routes to a peer (cluster/route/messages.c) */
     /** Lies in `source`; NULL: not in the configuration. */
     const struct rb_policy_account *policy;

@@ -63,6 +63,8 @@ def check_successors(binary):
         configure(cluster, names[::-1])
         for name in names:
             expect_stored(cluster, name, 2)
+        for node in cluster.nodes.values():
+            expect("Router parser ERROR" not in node.log(), "a reload has broken a route:\n" + node.log())
 
 
 def check_many(binary):
