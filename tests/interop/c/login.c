@@ -3,6 +3,7 @@
  * The document is flat JSON that our own script writes, so finding a key and reading to the next quote is enough.
  */
 #include <nats/nats.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,10 +29,16 @@ static const char *field(const char *name, char out[TEXT_MAX])
     return out;
 }
 
+/* nats.c 3.4 takes a signature that begins with a zero byte for an empty text, and leaves it out of
+ * CONNECT. So it cannot answer one of 256 nonces, of any server. */
+static bool needs_other_nonce;
+
 static natsStatus sign_nonce(char **ret_error, unsigned char **ret_sig, int *ret_len,
                              const char *nonce, void *closure)
 {
-    return nats_Sign(closure, nonce, ret_sig, ret_len);
+    natsStatus status = nats_Sign(closure, nonce, ret_sig, ret_len);
+    needs_other_nonce = status == NATS_OK && (*ret_sig)[0] == 0;
+    return status;
 }
 
 static natsStatus set_options(natsOptions *options)
@@ -89,7 +96,10 @@ int main(int argc, char **argv)
         status = set_options(options);
     }
     if (status == NATS_OK) {
-        status = natsConnection_Connect(&conn, options);
+        do {
+            needs_other_nonce = false;
+            status = natsConnection_Connect(&conn, options);
+        } while (status != NATS_OK && needs_other_nonce);
     }
     if (status == NATS_OK) {
         status = natsConnection_RequestString(&reply, conn, "ask", "ping", WAIT_MS);
