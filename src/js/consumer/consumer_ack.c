@@ -513,6 +513,15 @@ static bool starts(struct rb_slice payload, struct rb_slice verb, struct rb_slic
     return true;
 }
 
+/* A crash may have lost a delivery. Its ack gets no confirmation, since the message will come again. */
+static bool is_delivered(const struct rb_js_consumer *consumer, uint64_t seq)
+{
+    const struct rb_js_consumer_inside *in = consumer->inside;
+    bool held = in->order != NULL && rb_js_pending_find(&in->acks, seq) == NULL &&
+                rb_js_held_has(consumer, seq);
+    return seq == in->sending || (seq <= consumer->delivered.stream_seq && !held);
+}
+
 void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, uint64_t consumer_seq,
                         uint64_t delivery_count, struct rb_slice reply, struct rb_slice payload)
 {
@@ -525,7 +534,7 @@ void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, ui
         return;
     }
     in->active_ns = rb_js_consumer_js(consumer)->now_ns;
-    bool delivered = stream_seq <= consumer->delivered.stream_seq || stream_seq == in->sending;
+    bool delivered = is_delivered(consumer, stream_seq);
     if (payload.len == 0 || rb_slice_equal(payload, RB_S("+ACK")) ||
         rb_slice_equal(payload, RB_S("+OK"))) {
         if (delivered) {

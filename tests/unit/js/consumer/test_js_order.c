@@ -64,6 +64,38 @@ static void a_key_waits_through_redeliveries(void **state)
     assert_string_equal(worker_pull(rig, 9), "4");
 }
 
+/* With one replica a message leaves before its delivery is durable, so a power loss may lose that. */
+static void an_ack_of_a_lost_delivery_is_not_confirmed(void **state)
+{
+    struct js_rig *rig = *state;
+    uint32_t lost = 0;
+    make(rig, "limits", ORDER("subject"));
+    publish(rig, "aaaaaaaaaaaaaaaab");
+    assert_string_equal(worker_pull(rig, 9), "1 17");
+    worker_reply(rig, 1, "+ACK");
+    for (uint64_t seq = 2; seq <= 16; seq++) {
+        js_rig_forget(rig);
+        js_rig_publish(rig, "$JS.API.CONSUMER.MSG.NEXT.S.c", "in", NULL, "1");
+        for (uint32_t turns = 0; js_rig_heard(rig, "in") == 0; turns++) {
+            assert_true(turns < 10000);
+            rig->now_ns += 1000;
+            (void)js_rig_turn(rig);
+        }
+        worker_restart(rig, true);
+        js_rig_forget(rig);
+        worker_reply(rig, seq, seq % 2 == 0 ? "+ACK" : "+TERM");
+        if (js_rig_heard(rig, "in") == 0) {
+            lost++;
+            assert_int_equal(strtoull(worker_pull(rig, 9), NULL, 10), seq);
+            worker_reply(rig, seq, "+ACK");
+        }
+        worker_reply(rig, seq, "+ACK"); /* a repeated one is confirmed, too */
+        assert_int_equal(js_rig_heard(rig, "in"), 2);
+    }
+    assert_string_equal(worker_pull(rig, 9), "");
+    assert_true(lost > 0);
+}
+
 static void chosen_tokens_are_the_key(void **state)
 {
     static const char *const subjects[] = { "s.a.x.1", "s.a.y.1", "s.1.x.a", "s.a.x.2",
@@ -274,6 +306,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_key_waits_through_redeliveries, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(an_ack_of_a_lost_delivery_is_not_confirmed, setup,
+                                        js_rig_free),
         cmocka_unit_test_setup_teardown(chosen_tokens_are_the_key, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(a_reset_begins_at_the_first_held_message, setup,
                                         js_rig_free),
