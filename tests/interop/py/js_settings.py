@@ -66,8 +66,8 @@ def begin_jobs(js, replicas):
     got = expect_pull(js, 1, 3, 5)
     js.publish(got[1].reply, "+TERM no such customer")
     confirm(js, got[3], "+ACK")
-    confirm(js, got[5], "+ACK")
     got.update(expect_pull(js, 6))
+    confirm(js, got[5], "+ACK")  # which makes the delivery of 6 durable, too
     return got
 
 
@@ -129,19 +129,24 @@ def expect_fresh_reads(c):
                 expect(answer.status[:3] == "503" or answer.header("Nats-Sequence") == str(seq), "a stale answer: %s" % answer.head)
 
 
+def kill(c, name):
+    """Returns when the others have no route to the server, on which a request would be lost."""
+    c.kill(name)
+    until("the end of the routes", lambda: all(route["remote_name"] != name
+                                               for node in c.nodes.values() for route in node.page("/routez")["routes"]))
+
+
 def all_three_outlive_a_kill_of_the_leader(binary):
     with Servers(binary, 3) as c:
         c.add("VALUES", subjects=["value"], allow_direct=True, metadata={"ringbus.read_after_write": "true"})
         with c.client() as js:
             got = begin_jobs(js, 3)
         expect_fresh_reads(c)
-        c.kill(c.settled("JOBS", 3)[0])
+        kill(c, c.settled("JOBS", 3)[0])
         with c.client() as js:
             end_jobs(js, got, 1)
         expect_fresh_reads(c)
-        c.kill(min(c.nodes))
-        last, = c.nodes.values()
-        until("the end of the routes, on which a get would be lost", lambda: last.page("/routez")["num_routes"] == 0)
+        kill(c, min(c.nodes))
         with c.client() as js:
             expect(get(js).status[:3] == "503", "a replica without a majority answers")
 
