@@ -252,18 +252,30 @@ def duplicates(t):
     same([one.payload for one in sub.rest(pub, t.topic, 2)], list("aabc"))
 
 
-def resending(t):
-    """Only on a new connection, in order and with the old ids; not what the client has refused, and PUBREL for what it has received."""
+def no_resending(t):
+    """Neither PUBLISH nor PUBREL comes again on the same connection."""
     t.serve(mqtt='ack_wait: "100ms"')
+    pub, sub = t.client(), t.session().subscribe("a", 2)
+    for qos in (1, 2, 2):
+        pub.publish("a", "x", qos)
+        number = sub.take(PUBLISH).number
+    sub.send(ack(PUBREC, number))
+    sub.take(PUBREL, number)
+    let_pass(t, 1)
+    sub.disconnect()
+    same(sub.held, [])
+
+
+def resending(t):
+    """On a new connection, in order and with the old ids; not what the client has refused, and PUBREL for what it has received."""
+    t.serve()
     pub, sub = t.client(), t.session().subscribe("a", 2)
     for qos in (1, 2, 2, 1, 2, 1):
         pub.publish("a", "x", qos)
     sent = [sub.take(PUBLISH) for _ in range(6)]
     sub.send(ack(PUBACK, sent[0].number, 0x80), ack(PUBREC, sent[1].number, 0x80), ack(PUBREC, sent[2].number))
     sub.take(PUBREL, sent[2].number)
-    let_pass(t, 1)
     sub.disconnect()
-    same(sub.held, [], "on the same connection")
     sub = t.resume()
     sub.send(ack(PUBCOMP, sub.take(PUBREL, sent[2].number).number))
     same(fields(sub.rest(pub, "a", 1), "number", "qos", "dup"), [(one.number, one.qos, True) for one in sent[3:]])
@@ -697,8 +709,8 @@ def statements(t):
     same(named ^ {check.__name__ for check in SPECIFIED}, set(), "in the table or among the checks only")
 
 
-SPECIFIED = [message_expiry, restart, session_expiry, keep_alive, will_delay, resending, connack, client_ids, logins, early_packets, taken_over,
-             shutdown, websocket, session, wills, qos_matrix, order, duplicates, properties, topic_aliases, receive_maximum,
+SPECIFIED = [message_expiry, restart, session_expiry, keep_alive, will_delay, resending, no_resending, connack, client_ids, logins, early_packets,
+             taken_over, shutdown, websocket, session, wills, qos_matrix, order, duplicates, properties, topic_aliases, receive_maximum,
              receive_maximum_of_qos2, server_limits, maximum_packet_size, refusals, maximum_qos, matching, dollar_topics, retained,
              subscription_options, subscription_identifiers, replaced_subscription, unsubscribe, shared, shared_qos, shared_sessions, wrong_connects,
              wrong_packets]
