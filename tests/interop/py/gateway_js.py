@@ -171,7 +171,7 @@ def check_move(binary):
         wait_meta(nodes)
         api, config = Api(site, nodes[0]), {"name": "S", "subjects": ["s"], "num_replicas": 3}
         api.create(**config)
-        api.until("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}})
+        api.until("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit", "max_ack_pending": -1}})
         publishers = [site.client(nodes[at]) for at in (1, 4)]
         for client in publishers:
             client.sub("watch", "s")

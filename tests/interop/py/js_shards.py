@@ -14,6 +14,7 @@ import checks
 import clusters
 import jetstream
 import server as servers
+import timing
 from checks import expect
 from js_servers import Servers, error_of, until
 
@@ -71,7 +72,9 @@ def expect_codes(js, steps):
     expect(found == [code for _, code in steps], "the answers have the codes %s" % found)
 
 
+@timing.timed
 def subjects_and_names_are_judged_in_order(binary):
+    """A request waits two seconds at most for all earlier ones."""
     with four_shards(binary) as (server, js):
         for _ in range(10):
             expect_codes(js, [(create("A", "x"), 0), (create("B", "x"), 10065), (create("A", "y"), 10058), (create("B", "y"), 0),
