@@ -14,6 +14,12 @@ typedef bool (*rb_map_equal)(const void *item, struct rb_slice key);
 /** Hash of the key of `item` (must be what was given at insertion). */
 typedef uint64_t (*rb_map_hash)(const void *item);
 
+/** The hash of a key that is a number. */
+static inline uint64_t rb_map_hash_number(uint64_t number)
+{
+    return rb_slice_hash(rb_slice_of(&number, sizeof(number)));
+}
+
 struct rb_map;
 
 /** A walk that continues while the map changes: it returns each item that exists throughout at

@@ -32,14 +32,9 @@ struct rb_slice rb_leafs_cluster(const struct rb_leafs *leafs, char text[RB_LINK
 
 /* Connections that are up */
 
-static uint64_t hash_cid(uint64_t cid)
-{
-    return rb_slice_hash(rb_slice_of(&cid, sizeof(cid)));
-}
-
 static uint64_t conn_hash(const void *item)
 {
-    return hash_cid(((const struct rb_conn *)item)->cid);
+    return rb_map_hash_number(((const struct rb_conn *)item)->cid);
 }
 
 static bool conn_equal(const void *item, struct rb_slice cid)
@@ -50,7 +45,7 @@ static bool conn_equal(const void *item, struct rb_slice cid)
 static struct rb_conn *find_conn(void *ctx, uint64_t cid)
 {
     const struct rb_leafs *leafs = ctx;
-    return rb_map_find(&leafs->conns, hash_cid(cid), rb_slice_of(&cid, sizeof(cid)));
+    return rb_map_find(&leafs->conns, rb_map_hash_number(cid), rb_slice_of(&cid, sizeof(cid)));
 }
 
 static void apply_reload(struct rb_leaf *leaf)

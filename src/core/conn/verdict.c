@@ -17,7 +17,7 @@ static bool cid_equal(const void *item, struct rb_slice key)
 static uint64_t cid_hash(const void *item)
 {
     const struct rb_conn *conn = item;
-    return rb_slice_hash(rb_slice_of(&conn->cid, sizeof(conn->cid)));
+    return rb_map_hash_number(conn->cid);
 }
 
 void rb_conn_init_logins(struct rb_core *core)

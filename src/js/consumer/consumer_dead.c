@@ -6,14 +6,9 @@
 #define REASON_MAX 1024u
 #define REPLIES_MAX 4096u /* bytes; older ones are of a client that has given up, and repeats */
 
-static uint64_t hash_of(uint64_t seq)
-{
-    return rb_slice_hash(rb_slice_of(&seq, sizeof(seq)));
-}
-
 static uint64_t letter_hash(const void *item)
 {
-    return hash_of(((const struct rb_js_letter *)item)->seq);
+    return rb_map_hash_number(((const struct rb_js_letter *)item)->seq);
 }
 
 static bool letter_equal(const void *item, struct rb_slice seq)
@@ -23,7 +18,7 @@ static bool letter_equal(const void *item, struct rb_slice seq)
 
 static struct rb_js_letter *find(const struct rb_js_consumer *consumer, uint64_t seq)
 {
-    return rb_map_find(&consumer->inside->letters->map, hash_of(seq),
+    return rb_map_find(&consumer->inside->letters->map, rb_map_hash_number(seq),
                        rb_slice_of(&seq, sizeof(seq)));
 }
 

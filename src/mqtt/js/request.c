@@ -74,14 +74,9 @@ void rb_mqtt_js_put_subject(const struct rb_mqtt_js *js, struct rb_out *out,
 
 /* Answers */
 
-static uint64_t hash_of(uint64_t number)
-{
-    return number * UINT64_C(0x9e3779b97f4a7c15);
-}
-
 static uint64_t request_hash(const void *item)
 {
-    return hash_of(((const struct request *)item)->number);
+    return rb_map_hash_number(((const struct request *)item)->number);
 }
 
 static bool request_equal(const void *item, struct rb_slice key)
@@ -91,7 +86,8 @@ static bool request_equal(const void *item, struct rb_slice key)
 
 static struct request *find(const struct rb_mqtt_js *js, uint64_t number)
 {
-    return rb_map_find(&js->requests, hash_of(number), rb_slice_of(&number, sizeof(number)));
+    return rb_map_find(&js->requests, rb_map_hash_number(number),
+                       rb_slice_of(&number, sizeof(number)));
 }
 
 static void answer_call(const struct rb_mqtt_call *call, const struct rb_mqtt_answer *answer)
@@ -105,7 +101,7 @@ static void finish(struct request *request, const struct rb_mqtt_answer *answer)
     struct rb_mqtt_js *js = request->js;
     const struct rb_mqtt_call call = request->call;
     rb_wheel_disarm(&js->core->wheel, &request->timer.timer);
-    (void)rb_map_remove(&js->requests, hash_of(request->number), request);
+    (void)rb_map_remove(&js->requests, rb_map_hash_number(request->number), request);
     rb_free(js->core->budget, request, sizeof(*request));
     answer_call(&call, answer);
 }
@@ -256,7 +252,8 @@ static void send_request(const struct request *model, struct rb_msg *msg, uint64
         *request = *model;
         request->number = number;
     }
-    if (request == NULL || rb_map_insert(&js->requests, hash_of(number), request) != RB_OK) {
+    if (request == NULL ||
+        rb_map_insert(&js->requests, rb_map_hash_number(number), request) != RB_OK) {
         rb_free(core->budget, request, sizeof(*request));
         explain(model, RB_S("memory budget spent"));
         answer_call(&model->call, &(struct rb_mqtt_answer){ .result = RB_MQTT_RETRY });

@@ -7,7 +7,7 @@
 
 static uint64_t hash_of(const struct rb_account *account)
 {
-    return rb_slice_hash(rb_slice_of(&account->id, sizeof(account->id)));
+    return rb_map_hash_number(account->id);
 }
 
 static uint64_t account_hash(const void *item)

@@ -31,16 +31,10 @@ static struct seq_key key_of(const struct rb_mqtt_delivery *delivery)
     return (struct seq_key){ delivery->sub, 2 * delivery->seq + delivery->retained };
 }
 
-static uint64_t mix(uint64_t number)
-{
-    const uint64_t product = number * UINT64_C(0x9e3779b97f4a7c15);
-    return product ^ product >> 32;
-}
-
 static uint64_t seq_hash(const void *item)
 {
     const struct rb_mqtt_delivery *delivery = item;
-    return mix(key_of(delivery).seq + delivery->sub->hash);
+    return rb_map_hash_number(key_of(delivery).seq + delivery->sub->hash);
 }
 
 static bool seq_equal(const void *item, struct rb_slice key)
@@ -51,7 +45,7 @@ static bool seq_equal(const void *item, struct rb_slice key)
 
 static uint64_t id_hash(const void *item)
 {
-    return mix(((const struct rb_mqtt_delivery *)item)->id);
+    return rb_map_hash_number(((const struct rb_mqtt_delivery *)item)->id);
 }
 
 static bool id_equal(const void *item, struct rb_slice key)
@@ -61,7 +55,7 @@ static bool id_equal(const void *item, struct rb_slice key)
 
 static struct rb_mqtt_delivery *find_id(const struct rb_mqtt_session *session, uint16_t id)
 {
-    return rb_map_find(&session->by_id, mix(id), rb_slice_of(&id, sizeof(id)));
+    return rb_map_find(&session->by_id, rb_map_hash_number(id), rb_slice_of(&id, sizeof(id)));
 }
 
 static struct rb_mqtt_delivery *find_like(const struct rb_mqtt_delivery *model)

@@ -50,14 +50,9 @@ struct held {
 
 /* Held messages */
 
-static uint64_t id_hash(uint16_t id)
-{
-    return rb_slice_hash(rb_slice_of(&id, sizeof(id)));
-}
-
 static uint64_t held_hash(const void *item)
 {
-    return id_hash(((const struct held *)item)->id);
+    return rb_map_hash_number(((const struct held *)item)->id);
 }
 
 static bool held_equal(const void *item, struct rb_slice key)
@@ -67,7 +62,7 @@ static bool held_equal(const void *item, struct rb_slice key)
 
 static struct held *find_held(const struct rb_mqtt_session *session, uint16_t id)
 {
-    return rb_map_find(&session->held, id_hash(id), rb_slice_of(&id, sizeof(id)));
+    return rb_map_find(&session->held, rb_map_hash_number(id), rb_slice_of(&id, sizeof(id)));
 }
 
 static void free_held(struct rb_mqtt_session *session, struct held *held)
@@ -95,7 +90,8 @@ static struct held *add_held(struct rb_mqtt_session *session, uint16_t id,
     held->id = id;
     held->message = rb_mqtt_message_copy(rb_mqtt_budget(session), message, RB_S(""));
     session->held_bytes += held->message == NULL ? 0 : message->payload.len;
-    if (held->message == NULL || rb_map_insert(&session->held, id_hash(id), held) != RB_OK) {
+    if (held->message == NULL ||
+        rb_map_insert(&session->held, rb_map_hash_number(id), held) != RB_OK) {
         free_held(session, held);
         return NULL;
     }

@@ -13,14 +13,9 @@
 #define RETRY_MAX_NS (5000 * RB_MQTT_MS_NS)
 #define ANSWER_BYTES_MAX (4u << 20) /* of one client's messages on their way to the disk */
 
-static uint64_t hash_of(uint64_t number)
-{
-    return rb_slice_hash(rb_slice_of(&number, sizeof(number)));
-}
-
 static uint64_t session_hash(const void *item)
 {
-    return hash_of(((const struct rb_mqtt_session *)item)->number);
+    return rb_map_hash_number(((const struct rb_mqtt_session *)item)->number);
 }
 
 static bool session_equal(const void *item, struct rb_slice key)
@@ -30,7 +25,8 @@ static bool session_equal(const void *item, struct rb_slice key)
 
 struct rb_mqtt_session *rb_mqtt_session_find(const struct rb_mqtt *mqtt, uint64_t number)
 {
-    return rb_map_find(&mqtt->sessions, hash_of(number), rb_slice_of(&number, sizeof(number)));
+    return rb_map_find(&mqtt->sessions, rb_map_hash_number(number),
+                       rb_slice_of(&number, sizeof(number)));
 }
 
 void rb_mqtt_wake(struct rb_mqtt_session *session)
@@ -598,7 +594,7 @@ struct rb_mqtt_session *rb_mqtt_session_create(struct rb_mqtt *mqtt)
     }
     session->mqtt = mqtt;
     session->number = ++mqtt->session_count;
-    if (rb_map_insert(&mqtt->sessions, hash_of(session->number), session) != RB_OK) {
+    if (rb_map_insert(&mqtt->sessions, rb_map_hash_number(session->number), session) != RB_OK) {
         rb_free(budget, session, sizeof(*session));
         return NULL;
     }
@@ -664,6 +660,6 @@ void rb_mqtt_session_free(struct rb_mqtt_session *session)
     if (session->account != NULL) {
         session->account->session_count--;
     }
-    (void)rb_map_remove(&mqtt->sessions, hash_of(session->number), session);
+    (void)rb_map_remove(&mqtt->sessions, rb_map_hash_number(session->number), session);
     rb_free(budget, session, sizeof(*session));
 }
