@@ -137,6 +137,10 @@ void rb_mqtt_js_deinit(struct rb_mqtt_js *js);
 /** Stores a message under the stream's prefix and `key`. */
 void rb_mqtt_js_store(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice key,
                       const struct rb_mqtt_message *message, const struct rb_mqtt_call *call);
+/** The same with further header lines. Frees `lines`. */
+void rb_mqtt_js_store_with(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice key,
+                           const struct rb_mqtt_message *message, struct rb_out *lines,
+                           const struct rb_mqtt_call *call);
 /** Reads the first messages from `seq` on that match `filter`: one, and more within `bytes_max`. */
 void rb_mqtt_js_get(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
                     uint64_t seq, uint32_t bytes_max, const struct rb_mqtt_call *call);

@@ -295,6 +295,17 @@ void rb_mqtt_js_store(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct 
     send_request(&model, &msg, timeout_ns);
 }
 
+void rb_mqtt_js_store_with(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice key,
+                           const struct rb_mqtt_message *message, struct rb_out *lines,
+                           const struct rb_mqtt_call *call)
+{
+    struct rb_mqtt_message *copy =
+        lines->failed ? NULL : rb_mqtt_message_copy(lines->budget, message, rb_out_slice(lines));
+    rb_mqtt_js_store(js, stream, key, copy, call);
+    rb_mqtt_message_free(lines->budget, copy);
+    rb_out_deinit(lines);
+}
+
 static void send_to_api(const struct request *model, const char *verb, const char *consumer,
                         struct rb_out *body)
 {

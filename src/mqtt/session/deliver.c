@@ -17,7 +17,6 @@
 #define ID_STRIDE 7919u /* has no factor in common with it */
 #define EXACT_MAX 256u  /* deliveries of QoS 2 in one record */
 #define PUMP_MAX 512u   /* deliveries of one call */
-#define ACK_SUBJECT_MAX 1024
 
 /* Tables */
 
@@ -591,7 +590,7 @@ void rb_mqtt_deliver_stored(struct rb_mqtt_sub *sub, uint64_t seq, uint64_t coun
         take_again(delivery, message);
         return;
     }
-    if (delivery == NULL && (!wanted || model.qos == 0 || ack.len > ACK_SUBJECT_MAX)) {
+    if (delivery == NULL && (!wanted || model.qos == 0 || ack.len > RB_MQTT_ACK_SUBJECT_MAX)) {
         tell(session, ack, RB_S(""));
         return;
     }

@@ -339,16 +339,13 @@ void rb_mqtt_publish_live(struct rb_mqtt_session *session, const struct rb_mqtt_
 static void store_message(struct rb_mqtt_js *js, const struct rb_mqtt_message *message,
                           const char *once, const struct rb_mqtt_call *call)
 {
-    char lines[96];
     if (once[0] == '\0') {
         rb_mqtt_js_store(js, RB_MQTT_MESSAGES, message->subject, message, call);
         return;
     }
-    (void)snprintf(lines, sizeof(lines), "Nats-Msg-Id: %s\r\n", once);
-    struct rb_mqtt_message *copy =
-        rb_mqtt_message_copy(js->core->budget, message, rb_slice_text(lines));
-    rb_mqtt_js_store(js, RB_MQTT_MESSAGES, message->subject, copy, call);
-    rb_mqtt_message_free(js->core->budget, copy);
+    struct rb_out lines = { .budget = js->core->budget };
+    rb_out_printf(&lines, "Nats-Msg-Id: %s\r\n", once);
+    rb_mqtt_js_store_with(js, RB_MQTT_MESSAGES, message->subject, message, &lines, call);
 }
 
 void rb_mqtt_publish_stored(struct rb_mqtt_session *session, const struct rb_mqtt_message *message,
@@ -481,13 +478,9 @@ static void hold(struct rb_mqtt_session *session, uint16_t id,
         rb_nuid(core->env, held->once);
         rb_out_printf(&lines, H_SUBJECT ":%.*s\r\n" H_ONCE ":%s\r\n", RB_S_ARG(message->subject),
                       held->once);
-        struct rb_mqtt_message *copy =
-            lines.failed ? NULL : rb_mqtt_message_copy(core->budget, message, rb_out_slice(&lines));
-        rb_mqtt_js_store(
-            &session->account->js, RB_MQTT_HELD, held_key(session, id, key), copy,
+        rb_mqtt_js_store_with(
+            &session->account->js, RB_MQTT_HELD, held_key(session, id, key), message, &lines,
             &(struct rb_mqtt_call){ .wait = &answer->stores, .publisher = session->conn });
-        rb_mqtt_message_free(core->budget, copy);
-        rb_out_deinit(&lines);
     }
     rb_mqtt_wait_release(&answer->stores, RB_MQTT_DONE);
 }

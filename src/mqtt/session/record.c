@@ -14,7 +14,6 @@
 #include "proto/json_read.h"
 #include "proto/subject.h"
 
-#define ACK_SUBJECT_MAX 1024
 #define WILL_HEADER_MIN 12 /* the status line and the empty one */
 
 static uint64_t number_of(const json_t *object, const char *key)
@@ -446,7 +445,7 @@ static bool restore_flight(struct rb_mqtt_session *session, const json_t *fields
         .retained = number_at(fields, 3) != 0,
         .sub = rb_mqtt_sub_find(session, rb_mqtt_json_text(json_array_get(fields, 4))),
     };
-    const bool acks = model.sub != NULL && ack.len <= ACK_SUBJECT_MAX &&
+    const bool acks = model.sub != NULL && ack.len <= RB_MQTT_ACK_SUBJECT_MAX &&
                       rb_slice_starts(ack, RB_S("$JS.ACK.")) && rb_subject_valid(ack);
     return rb_mqtt_flight_restore(session, &model, acks ? ack : RB_S(""));
 }

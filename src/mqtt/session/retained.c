@@ -14,16 +14,6 @@
 #define LOADED_BYTES_MAX (1u << 20) /* of one session; as much again may be on its way */
 #define REQUESTS_MAX 16             /* of one step */
 
-static void store_with(struct rb_mqtt_js *js, const struct rb_mqtt_message *message,
-                       struct rb_out *lines, const struct rb_mqtt_call *call)
-{
-    struct rb_mqtt_message *copy =
-        lines->failed ? NULL : rb_mqtt_message_copy(lines->budget, message, rb_out_slice(lines));
-    rb_mqtt_js_store(js, RB_MQTT_RETAINED, message->subject, copy, call);
-    rb_mqtt_message_free(lines->budget, copy);
-    rb_out_deinit(lines);
-}
-
 void rb_mqtt_retain(struct rb_mqtt_session *session, const struct rb_mqtt_message *message,
                     const struct rb_mqtt_facts *facts, const struct rb_mqtt_call *call)
 {
@@ -46,7 +36,8 @@ void rb_mqtt_retain(struct rb_mqtt_session *session, const struct rb_mqtt_messag
             1 + (unsigned long long)(facts->expires_ms > now_ms ? facts->expires_ms - now_ms : 0) /
                     1000);
     }
-    store_with(&session->account->js, message, &lines, call);
+    rb_mqtt_js_store_with(&session->account->js, RB_MQTT_RETAINED, message->subject, message,
+                          &lines, call);
 }
 
 static enum rb_mqtt_result removed(void *item, const struct rb_mqtt_answer *answer)
@@ -75,11 +66,11 @@ void rb_mqtt_retained_review(struct rb_mqtt_account *account, uint64_t seq,
                   RB_MQTT_H_RETAINED_FLAGS ":-1\r\n" RB_MQTT_TOMBSTONE
                                            "Nats-Expected-Last-Subject-Sequence: %llu\r\n",
                   (unsigned long long)seq);
-    store_with(js,
-               &(struct rb_mqtt_message){ .subject = message->subject,
-                                          .payload = empty,
-                                          .header_len = (uint32_t)empty.len },
-               &lines, &(struct rb_mqtt_call){ .wait = &account->sweeping, .answered = removed });
+    rb_mqtt_js_store_with(
+        js, RB_MQTT_RETAINED, message->subject,
+        &(struct rb_mqtt_message){
+            .subject = message->subject, .payload = empty, .header_len = (uint32_t)empty.len },
+        &lines, &(struct rb_mqtt_call){ .wait = &account->sweeping, .answered = removed });
 }
 
 /* Loading */

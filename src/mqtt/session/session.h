@@ -29,6 +29,7 @@
 #define RB_MQTT_SLEEP_MS (RB_MQTT_SWEEP_MS + RB_MQTT_SWEEP_MS / 4) /* the longest */
 #define RB_MQTT_MS_NS UINT64_C(1000000)
 #define RB_MQTT_CONSUMER_NAME_MAX 64
+#define RB_MQTT_ACK_SUBJECT_MAX 1024
 
 struct rb_mqtt {
     struct rb_core *core;
