@@ -10,7 +10,7 @@
  *   consumer_log.c      DELIVERED and ACKED        consumer_filters.c   filters: compared, added
  *   consumer_applied.c  effects of DELIVERED       consumer_settle.c    effects of ACKED
  *   consumer_stored.c   stored, removed messages   consumer_outbox.c    deliveries before their commit
- *   consumer_order.c    order per key: who is next consumer_held.c      what commands say of that
+ *   consumer_order.c    next message by key        consumer_held.c      held messages in the log
  *   consumer_keys.c     keys and held messages     consumer_dead.c      dead letters that wait
  *   consumer_dead_send.c  their way to the target
  *

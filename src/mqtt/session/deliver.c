@@ -4,7 +4,7 @@
  *    get it. Until then JetStream has it, so a delivery keeps its bytes only while it waits, and
  *    not even then if many wait.
  * 2. A packet id follows from the message's sequence, so a delivery has the same one after a restart,
- *    unless two have met. For QoS 2 that would lose a message, so the record has those.
+ *    unless that id was in use. For QoS 2 another id would lose a message, so the record has the ids.
  * 3. Live messages wait behind the retained ones of their subscription, which are older.
  * 4. Inside a delivery of the core nothing is published: live messages are sent or queued, no more.
  */
