@@ -79,8 +79,7 @@ void rb_conn_cancel_login(struct rb_conn *conn)
 
 struct rb_conn *rb_conn_awaiting(const struct rb_core *core, uint64_t cid)
 {
-    struct rb_slice key = rb_slice_of(&cid, sizeof(cid));
-    return rb_map_find(&core->logins, rb_slice_hash(key), key);
+    return rb_map_find(&core->logins, rb_map_hash_number(cid), rb_slice_of(&cid, sizeof(cid)));
 }
 
 bool rb_conn_answer_login(struct rb_core *core, uint64_t cid, const struct rb_verdict *verdict)
