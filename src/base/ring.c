@@ -12,7 +12,8 @@
  * 3. user_data is kind << 56 | data. A kind without a handler drops its completions.
  * 4. A completion is taken off the queue before its handler runs, so a handler may queue entries,
  *    which may submit, which may add completions.
- * 5. The submission index array is the identity and is written once: publishing is one store.
+ * 5. Only liburing's functions touch the queues, whose layout depends on its version and on the
+ *    kernel's. `ring_fd`, for which it has no function, is the one field that this file reads.
  * 6. Since Linux 6.13 one io_uring_enter runs only TASK_WORK_MAX items of deferred work. A wait asks
  *    for more, or an event behind thousands of others would wait for hundreds of turns.
  */
@@ -21,11 +22,9 @@
 #include <errno.h>
 #include <liburing.h>
 #include <sched.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "ringbus/check.h"
@@ -47,10 +46,7 @@ struct handler {
 struct rb_ring {
     struct io_uring raw;
     struct rb_ring_features features;
-    bool taskrun_flag;    /* the kernel tells in sq flags that task work is pending */
-    int enter_fd;         /* what io_uring_enter gets: the descriptor or its registered index */
-    uint32_t enter_flags; /* IORING_ENTER_REGISTERED_RING or 0 */
-    pid_t tid;
+    bool taskrun_flag; /* the kernel tells in sq flags that task work is pending */
     struct handler handlers[KIND_COUNT];
 };
 
@@ -95,7 +91,7 @@ static enum rb_err explain_refusal(int result, char why[128])
     case EACCES:
         snprintf(why, 128,
                  "io_uring is refused (%s): kernel.io_uring_disabled or a seccomp profile",
-                 strerrorname_np(-result));
+                 result == -EPERM ? "EPERM" : "EACCES");
         return RB_ERR_UNSUPPORTED;
     case ENOMEM:
         snprintf(why, 128, "no memory for an io_uring (ENOMEM; see also ulimit -l)");
@@ -147,17 +143,6 @@ static void probe(struct rb_ring *ring, const struct io_uring_params *params)
     }
 }
 
-/* A registered descriptor spares every enter the reference count of the file. Optional. */
-static void register_fd(struct rb_ring *ring)
-{
-    struct io_uring_rsrc_update update = { .offset = -1U, .data = (uint64_t)ring->raw.ring_fd };
-    if (syscall(__NR_io_uring_register, ring->raw.ring_fd, IORING_REGISTER_RING_FDS, &update, 1) ==
-        1) {
-        ring->enter_fd = (int)update.offset;
-        ring->enter_flags = IORING_ENTER_REGISTERED_RING;
-    }
-}
-
 static void set_affinity(struct rb_ring *ring, uint32_t cpu)
 {
     cpu_set_t set;
@@ -190,14 +175,10 @@ enum rb_err rb_ring_create(const struct rb_ring_options *options, struct rb_ring
         free(ring);
         return RB_ERR_UNSUPPORTED;
     }
-    for (uint32_t i = 0; i < ring->raw.sq.ring_entries; i++) {
-        ring->raw.sq.array[i] = i;
-    }
     ring->taskrun_flag = (params.flags & IORING_SETUP_TASKRUN_FLAG) != 0;
-    ring->enter_fd = ring->raw.ring_fd;
-    ring->tid = gettid();
     probe(ring, &params);
-    register_fd(ring);
+    /* A registered descriptor spares every enter the reference count of the file. Optional. */
+    (void)io_uring_register_ring_fd(&ring->raw);
     if (options->cpu_plus_1 > 0) {
         set_affinity(ring, options->cpu_plus_1 - 1);
     }
@@ -209,11 +190,6 @@ void rb_ring_destroy(struct rb_ring *ring)
 {
     if (ring == NULL) {
         return;
-    }
-    /* Registered descriptors belong to the thread: another one would drop an entry of its own. */
-    if (ring->enter_flags != 0 && ring->tid == gettid()) {
-        struct io_uring_rsrc_update update = { .offset = (uint32_t)ring->enter_fd };
-        syscall(__NR_io_uring_register, ring->raw.ring_fd, IORING_UNREGISTER_RING_FDS, &update, 1);
     }
     io_uring_queue_exit(&ring->raw);
     free(ring);
@@ -246,89 +222,60 @@ uint64_t rb_ring_user_data(uint8_t kind, uint64_t data)
     return (uint64_t)kind << KIND_SHIFT | data;
 }
 
-/* Publishes what is queued; returns how many entries the kernel has not taken yet. */
-static uint32_t publish(struct rb_ring *ring)
+/* Entries that the kernel did not take (EAGAIN, EBUSY) stay queued for the next call. Other errors
+ * are faults of this file. */
+static void check_entered(int result)
 {
-    struct io_uring_sq *sq = &ring->raw.sq;
-    io_uring_smp_store_release(sq->ktail, sq->sqe_tail);
-    sq->sqe_head = sq->sqe_tail;
-    return sq->sqe_tail - io_uring_smp_load_acquire(sq->khead);
-}
-
-static int enter(struct rb_ring *ring, uint32_t submit, uint32_t wait_for, uint32_t flags,
-                 void *arg, size_t arg_bytes)
-{
-    long result = syscall(__NR_io_uring_enter, ring->enter_fd, submit, wait_for,
-                          flags | ring->enter_flags, arg, arg_bytes);
-    return result < 0 ? -errno : (int)result;
-}
-
-static uint32_t kernel_flags(const struct rb_ring *ring)
-{
-    return IO_URING_READ_ONCE(*ring->raw.sq.kflags);
-}
-
-/* The queue is full in the middle of a turn: hand it over without waiting for anything. */
-static void push(struct rb_ring *ring)
-{
-    for (int tries = 0; tries < PUSH_TRIES_MAX; tries++) {
-        uint32_t left = publish(ring);
-        if (left < ring->raw.sq.ring_entries) {
-            return;
-        }
-        int result = enter(ring, left, 0, tries == 0 ? 0 : IORING_ENTER_GETEVENTS, NULL, 0);
-        rb_assert(result >= 0 || result == -EINTR || result == -EAGAIN || result == -EBUSY);
-    }
-    rb_unreachable("the kernel does not take entries");
+    rb_assert(result >= 0 || result == -ETIME || result == -EINTR || result == -EAGAIN ||
+              result == -EBUSY);
 }
 
 struct io_uring_sqe *rb_ring_sqe(struct rb_ring *ring, uint8_t kind, uint64_t data)
 {
-    struct io_uring_sq *sq = &ring->raw.sq;
-    if (sq->sqe_tail - io_uring_smp_load_acquire(sq->khead) == sq->ring_entries) {
-        push(ring);
+    struct io_uring_sqe *sqe;
+    for (int tries = 0; (sqe = io_uring_get_sqe(&ring->raw)) == NULL; tries++) {
+        /* The queue is full in the middle of a turn: hand it over without waiting for anything. */
+        rb_assert(tries < PUSH_TRIES_MAX);
+        check_entered(tries == 0 ? io_uring_submit(&ring->raw)
+                                 : io_uring_submit_and_get_events(&ring->raw));
     }
-    struct io_uring_sqe *sqe = &sq->sqes[sq->sqe_tail & sq->ring_mask];
-    sq->sqe_tail++;
     memset(sqe, 0, sizeof(*sqe));
     sqe->user_data = rb_ring_user_data(kind, data);
     return sqe;
 }
 
+/* Enters the kernel only if no completion is ready and the kernel has raised one of its flags. */
+static bool has_completion(struct rb_ring *ring)
+{
+    struct io_uring_cqe *cqe;
+    return io_uring_peek_cqe(&ring->raw, &cqe) == 0;
+}
+
 static void submit_and_wait(struct rb_ring *ring, int64_t timeout_ns)
 {
-    uint32_t left = publish(ring);
-    bool wait = timeout_ns != 0 && io_uring_cq_ready(&ring->raw) == 0;
-    if (!wait) {
-        uint32_t wanted = IORING_SQ_CQ_OVERFLOW | IORING_SQ_TASKRUN;
-        if (left > 0 || !ring->taskrun_flag || (kernel_flags(ring) & wanted) != 0) {
-            (void)enter(ring, left, 0, IORING_ENTER_GETEVENTS, NULL, 0);
-        }
-        return;
+    struct io_uring *const raw = &ring->raw;
+    if (timeout_ns == 0 || io_uring_cq_ready(raw) > 0) {
+        /* With nothing queued, io_uring_submit() enters only if the kernel has raised a flag. */
+        const bool must_enter = io_uring_sq_ready(raw) > 0 || !ring->taskrun_flag;
+        (void)(must_enter ? io_uring_submit_and_get_events(raw) : io_uring_submit(raw));
+    } else if (timeout_ns < 0) {
+        check_entered(io_uring_submit_and_wait(raw, 1));
+    } else {
+        struct __kernel_timespec limit = { .tv_sec = timeout_ns / 1000000000,
+                                           .tv_nsec = timeout_ns % 1000000000 };
+        struct io_uring_cqe *cqe;
+        check_entered(io_uring_submit_and_wait_timeout(raw, &cqe, 1, &limit, NULL));
     }
-    struct __kernel_timespec limit = { .tv_sec = timeout_ns / 1000000000,
-                                       .tv_nsec = timeout_ns % 1000000000 };
-    struct io_uring_getevents_arg arg = { .sigmask_sz = _NSIG / 8,
-                                          .ts = timeout_ns < 0 ? 0 : (uintptr_t)&limit };
-    int result =
-        enter(ring, left, 1, IORING_ENTER_GETEVENTS | IORING_ENTER_EXT_ARG, &arg, sizeof(arg));
-    /* Entries that the kernel did not take (EAGAIN, EBUSY) stay queued for the next wait. Other
-     * errors are faults of this file. */
-    rb_assert(result >= 0 || result == -ETIME || result == -EINTR || result == -EAGAIN ||
-              result == -EBUSY);
 }
 
 static uint32_t hand_out(struct rb_ring *ring, uint32_t max)
 {
-    struct io_uring_cq *cq = &ring->raw.cq;
     uint32_t count = 0;
-    while (count < max) {
-        uint32_t head = *cq->khead;
-        if (head == io_uring_smp_load_acquire(cq->ktail)) {
-            break;
-        }
-        struct io_uring_cqe cqe = cq->cqes[head & cq->ring_mask];
-        io_uring_smp_store_release(cq->khead, head + 1); /* invariant 4 */
+    struct io_uring_cqe *next;
+    while (count < max && io_uring_cq_ready(&ring->raw) > 0 &&
+           io_uring_peek_cqe(&ring->raw, &next) == 0) {
+        const struct io_uring_cqe cqe = *next;
+        io_uring_cqe_seen(&ring->raw, next); /* invariant 4 */
         count++;
         struct handler *handler = &ring->handlers[cqe.user_data >> KIND_SHIFT & (KIND_COUNT - 1)];
         if (handler->call != NULL) {
@@ -342,8 +289,7 @@ uint32_t rb_ring_wait(struct rb_ring *ring, int64_t timeout_ns, uint32_t max)
 {
     submit_and_wait(ring, timeout_ns);
     uint32_t part = hand_out(ring, max), count = part;
-    while (part >= TASK_WORK_MAX && count < max && (kernel_flags(ring) & IORING_SQ_TASKRUN) != 0) {
-        (void)enter(ring, 0, 0, IORING_ENTER_GETEVENTS, NULL, 0); /* invariant 6 */
+    while (part >= TASK_WORK_MAX && count < max && has_completion(ring)) { /* invariant 6 */
         part = hand_out(ring, max - count);
         count += part;
     }
