@@ -9,6 +9,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include <openssl/evp.h>
+
+#define OPENSSL_3_5 0x30500000UL
+
 enum suite_kind {
     SUITE_NEWEST,   /* TLS 1.3 (rule 2) */
     SUITE_DEFAULT,  /* on unless others are named */
@@ -57,13 +61,18 @@ static const struct suite {
 };
 #define SUITE_COUNT (sizeof(suites) / sizeof(suites[0]))
 
+/* In Go's order of preference. */
 static const struct curve {
-    const char *go;
-    const char *openssl; /* NULL: not in OpenSSL 3.0 */
+    const char *go, *openssl;
+    bool hybrid; /* with ML-KEM */
 } curves[] = {
-    { "X25519", "X25519" },         { "CurveP256", "P-256" },   { "CurveP384", "P-384" },
-    { "CurveP521", "P-521" },       { "X25519MLKEM768", NULL }, { "SecP256r1MLKEM768", NULL },
-    { "SecP384r1MLKEM1024", NULL },
+    { "X25519MLKEM768", "X25519MLKEM768", true },
+    { "SecP256r1MLKEM768", "SecP256r1MLKEM768", true },
+    { "SecP384r1MLKEM1024", "SecP384r1MLKEM1024", true },
+    { "X25519", "X25519" },
+    { "CurveP256", "P-256" },
+    { "CurveP384", "P-384" },
+    { "CurveP521", "P-521" },
 };
 #define CURVE_COUNT (sizeof(curves) / sizeof(curves[0]))
 
@@ -155,6 +164,18 @@ enum rb_err rb_tls_suites(const char *const *names, uint32_t count,
     return RB_OK;
 }
 
+/* Asks the library that is loaded, which may be newer than the one that the build saw. */
+static bool is_available(const struct curve *curve)
+{
+    if (!curve->hybrid) {
+        return true;
+    }
+    EVP_KEM *const kem = EVP_KEM_fetch(NULL, curve->openssl, NULL);
+    const bool found = kem != NULL;
+    EVP_KEM_free(kem);
+    return found && OpenSSL_version_num() >= OPENSSL_3_5;
+}
+
 enum rb_err rb_tls_curves(const char *const *names, uint32_t count, char ret_list[RB_TLS_LIST_CAP],
                           char *error, size_t error_cap)
 {
@@ -164,15 +185,23 @@ enum rb_err rb_tls_curves(const char *const *names, uint32_t count, char ret_lis
             snprintf(error, error_cap, "unrecognized curve preference %s", names[i]);
             return RB_ERR_INVALID;
         }
-        if (curve->openssl == NULL) {
-            snprintf(error, error_cap, "curve preference %s is not supported", names[i]);
+        if (!is_available(curve)) {
+            snprintf(error, error_cap,
+                     "curve preference %s is not supported: it needs OpenSSL 3.5 with ML-KEM", names[i]);
             return RB_ERR_INVALID;
         }
     }
-    ret_list[0] = '\0';
-    for (size_t i = 0; i < CURVE_COUNT; i++) {
-        if (curves[i].openssl != NULL && (count == 0 || named(curves[i].go, names, count))) {
-            append_name(ret_list, curves[i].openssl);
+    /* A server prefers the hybrids, which stand before a slash, and a client sends a key share for
+     * each name with a star. Without hybrids the list is plain, as OpenSSL before 3.5 needs it. */
+    const struct curve *last = NULL;
+    size_t len = 0;
+    for (const struct curve *curve = curves; curve < curves + CURVE_COUNT; curve++) {
+        if ((count == 0 || named(curve->go, names, count)) && is_available(curve)) {
+            const bool boundary = curve->hybrid != (last != NULL && last->hybrid);
+            const char *const separator = last == NULL ? "" : boundary ? "/" : ":";
+            len += (size_t)snprintf(ret_list + len, RB_TLS_LIST_CAP - len, "%s%s%s", separator,
+                                    boundary ? "*" : "", curve->openssl);
+            last = curve;
         }
     }
     return RB_OK;
