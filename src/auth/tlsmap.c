@@ -67,7 +67,7 @@ static bool read_dn(const X509_NAME *name, struct rb_dn *dn)
     rb_dn_init(dn);
     int set = -1;
     for (int i = X509_NAME_entry_count(name) - 1; i >= 0; i--) {
-        X509_NAME_ENTRY *entry = X509_NAME_get_entry(name, i);
+        const X509_NAME_ENTRY *entry = X509_NAME_get_entry(name, i);
         const struct known_type *type = type_of(entry);
         if (type == NULL) {
             return false;
@@ -129,7 +129,7 @@ static void write_type(struct rb_writer *writer, const X509_NAME *name,
     size_t start = rb_writer_len(writer);
     int count = X509_NAME_entry_count(name);
     for (int i = 0; i < count; i++) {
-        X509_NAME_ENTRY *entry = X509_NAME_get_entry(name, i);
+        const X509_NAME_ENTRY *entry = X509_NAME_get_entry(name, i);
         if (type_of(entry) != type) {
             continue;
         }

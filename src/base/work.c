@@ -21,6 +21,7 @@
 #include <stdlib.h>
 
 #include "ringbus/check.h"
+#include "base/thread.h"
 
 struct job_list {
     struct rb_job *first, *last;
@@ -115,7 +116,7 @@ static enum rb_err start_threads(struct rb_work *work)
     enum rb_err err = RB_OK;
     while (err == RB_OK && work->thread_count < work->options.thread_count) {
         pthread_t *thread = &work->threads[work->thread_count];
-        if (pthread_create(thread, NULL, run_thread, work) != 0) {
+        if (!rb_thread_start(thread, run_thread, work)) {
             err = RB_ERR_LIMIT;
             break;
         }

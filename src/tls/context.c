@@ -48,8 +48,7 @@ static void free_file(struct text_file *file)
 /* The words of an errno as Go writes them: "no such file or directory". */
 static void format_errno(const char *verb, const char *path, int code, char *reason)
 {
-    char words[128];
-    const char *text = strerror_r(code, words, sizeof(words));
+    const char *text = strerror(code);
     snprintf(reason, REASON_CAP, "%s %s: %c%s", verb, path, tolower((unsigned char)text[0]),
              text[0] == '\0' ? "" : text + 1);
 }

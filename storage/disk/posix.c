@@ -48,7 +48,7 @@ static enum rb_err posix_start(struct rb_disk *disk, struct rb_disk_op *op)
     return rb_disk_submit_job(&d->base, d->work, op);
 }
 
-static void posix_close(struct rb_disk *disk, struct rb_disk_file *file)
+static void posix_close_file(struct rb_disk *disk, struct rb_disk_file *file)
 {
     rb_disk_file_close(&posix_of(disk)->base, file);
 }
@@ -100,7 +100,7 @@ static const struct rb_disk_ops posix_ops = {
     .name = "posix",
     .start = posix_start,
     .read_now = rb_disk_file_read_now,
-    .close = posix_close,
+    .close = posix_close_file,
     .alloc = posix_alloc,
     .free = posix_free,
     .poll = posix_poll,

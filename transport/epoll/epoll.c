@@ -17,6 +17,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
+#include <sys/syscall.h>
 #include <sys/mman.h>
 #include <time.h>
 #include <unistd.h>
@@ -164,7 +165,8 @@ static int wait_ready(struct epoll_transport *t, int64_t timeout_ns)
     if (!t->no_pwait2 && timeout_ns > 0) {
         struct timespec limit = { .tv_sec = timeout_ns / NS_PER_S,
                                   .tv_nsec = timeout_ns % NS_PER_S };
-        int count = epoll_pwait2(t->epoll_fd, t->ready, max, &limit, NULL);
+        /* musl, and glibc before 2.35, have no function for this call. */
+        int count = (int)syscall(SYS_epoll_pwait2, t->epoll_fd, t->ready, max, &limit, NULL, 0L);
         if (count >= 0 || (errno != ENOSYS && errno != EPERM && errno != EACCES)) {
             return count;
         }

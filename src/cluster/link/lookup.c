@@ -7,6 +7,8 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "base/thread.h"
+
 /** Of one name: a whole cluster, in both address families. */
 #define ADDRS_MAX (2 * (RB_PEERS_MAX + 1))
 
@@ -69,7 +71,7 @@ struct rb_lookup *rb_lookup_begin(const struct rb_core *core, const struct rb_en
     sigset_t all, before; /* the program's own threads take the signals */
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    bool runs = pthread_create(&thread, NULL, run, lookup) == 0;
+    bool runs = rb_thread_start(&thread, run, lookup);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (!runs) {
         free(lookup);

@@ -2,6 +2,7 @@
  * is full, so memory does not grow with the store. */
 #include <stdlib.h>
 
+#include "base/thread.h"
 #include "js/takeover/takeover_inside.h"
 
 #define CHUNK_BYTES ((size_t)512 << 10) /* or one larger message */
@@ -129,7 +130,7 @@ static void *run(void *arg)
 
 bool rb_js_pipe_start(struct rb_js_pipe *pipe)
 {
-    pipe->started = pthread_create(&pipe->thread, NULL, run, pipe) == 0;
+    pipe->started = rb_thread_start(&pipe->thread, run, pipe);
     return pipe->started;
 }
 

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "base/cond.h"
+#include "base/thread.h"
 #include "js/takeover/takeover_inside.h"
 #include "proto/subject.h"
 
@@ -494,7 +495,7 @@ bool rb_js_takeover_start(struct rb_js_takeover *takeover, struct rb_js_homes *h
     rb_js_progress_begin(takeover, NULL, 0, 0);
     homes->takeover = takeover;
     homes->takes_over = !done;
-    takeover->started = pthread_create(&takeover->thread, NULL, run, takeover) == 0;
+    takeover->started = rb_thread_start(&takeover->thread, run, takeover);
     return takeover->started;
 }
 

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 
 #include "auth/creds.h"
+#include "base/thread.h"
 #include "jwt/account.h"
 #include "server/config/config_link.h"
 
@@ -203,7 +204,7 @@ static void examine_all(struct examination *all)
     pthread_t threads[THREADS_MAX];
     uint32_t count = 0;
     while (count < THREADS_MAX && count < all->count / PRELOADS_PER_THREAD &&
-           pthread_create(&threads[count], NULL, examine_rest, all) == 0) {
+           rb_thread_start(&threads[count], examine_rest, all)) {
         count++;
     }
     (void)examine_rest(all);

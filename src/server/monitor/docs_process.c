@@ -123,18 +123,24 @@ bool rb_doc_expvarz(const struct rb_monitor_view *view, struct rb_json_out *json
     if (!read_file("/proc/self/cmdline", name)) {
         name[0] = '\0';
     }
-    struct mallinfo2 heap = mallinfo2();
+#ifdef __GLIBC__
+    const struct mallinfo2 heap = mallinfo2();
+    const uint64_t used_bytes = heap.uordblks + heap.hblkhd, idle_bytes = heap.fordblks;
+#else
+    /* musl's allocator has no statistics. */
+    const uint64_t used_bytes = view->rss_bytes, idle_bytes = 0;
+#endif
     rb_json_out_object(json);
     rb_json_out_set_array(json, "cmdline");
     rb_json_out_string(json, rb_slice_text(name));
     rb_json_out_array_end(json);
     rb_json_out_set_object(json, "memstats");
-    rb_json_out_set_uint(json, "Alloc", heap.uordblks + heap.hblkhd);
+    rb_json_out_set_uint(json, "Alloc", used_bytes);
     rb_json_out_set_uint(json, "Sys", view->rss_bytes);
-    rb_json_out_set_uint(json, "HeapAlloc", heap.uordblks + heap.hblkhd);
-    rb_json_out_set_uint(json, "HeapSys", heap.arena + heap.hblkhd);
-    rb_json_out_set_uint(json, "HeapIdle", heap.fordblks);
-    rb_json_out_set_uint(json, "HeapInuse", heap.uordblks + heap.hblkhd);
+    rb_json_out_set_uint(json, "HeapAlloc", used_bytes);
+    rb_json_out_set_uint(json, "HeapSys", used_bytes + idle_bytes);
+    rb_json_out_set_uint(json, "HeapIdle", idle_bytes);
+    rb_json_out_set_uint(json, "HeapInuse", used_bytes);
     rb_json_out_object_end(json);
     rb_json_out_object_end(json);
     return true;

@@ -20,6 +20,7 @@
 #include "base/cond.h"
 #include "base/list.h"
 #include "ringbus/check.h"
+#include "base/thread.h"
 #include "server/monitor/docs.h"
 #include "server/monitor/http_server.h"
 #include "tls/tls.h"
@@ -507,7 +508,7 @@ static void *monitor_main(void *arg)
         tear_down(monitor);
         err = start_up(monitor);
     }
-    if (err == RB_OK && pthread_create(&monitor->maker, NULL, make_pages, monitor) != 0) {
+    if (err == RB_OK && !rb_thread_start(&monitor->maker, make_pages, monitor)) {
         (void)snprintf(monitor->error, sizeof(monitor->error),
                        "http monitor: cannot start its second thread");
         err = RB_ERR_LIMIT;
@@ -586,7 +587,7 @@ enum rb_err rb_monitor_start(const struct rb_monitor_options *options,
     if (!copy_texts(monitor, options)) {
         (void)snprintf(error, RB_MONITOR_ERROR_MAX, "http monitor: host or base path is too long");
         err = RB_ERR_INVALID;
-    } else if (pthread_create(&monitor->thread, NULL, monitor_main, monitor) != 0) {
+    } else if (!rb_thread_start(&monitor->thread, monitor_main, monitor)) {
         (void)snprintf(error, RB_MONITOR_ERROR_MAX, "http monitor: cannot start its thread");
         err = RB_ERR_LIMIT;
     }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/thread.h"
 #include "server/monitor/docs.h"
 #include "server/monitor/http_server.h"
 
@@ -149,7 +150,7 @@ static void free_probe(struct rb_probe *probe)
 /* Starts the thread and waits until it listens or has failed. */
 static enum rb_err run(struct rb_probe *probe)
 {
-    if (pthread_create(&probe->thread, NULL, probe_main, probe) != 0) {
+    if (!rb_thread_start(&probe->thread, probe_main, probe)) {
         return RB_ERR_LIMIT;
     }
     pthread_mutex_lock(&probe->lock);

@@ -11,6 +11,7 @@
 #include <signal.h>
 #include <time.h>
 
+#include "base/thread.h"
 #include "server/node/node_inside.h"
 #include "core/client/orders.h"
 #include "server/collect/report.h"
@@ -183,7 +184,7 @@ static bool begin_end(struct rb_node *node, bool quits)
         return false;
     }
     node->quits = quits;
-    node->have_duck = pthread_create(&node->duck, NULL, duck_main, node) == 0;
+    node->have_duck = rb_thread_start(&node->duck, duck_main, node);
     node->state = node->have_duck ? NODE_LAME_DUCK : NODE_SERVES;
     return node->have_duck;
 }

@@ -13,6 +13,7 @@
 
 #include "auth/nkey.h"
 #include "base/machine.h"
+#include "base/thread.h"
 #include "cluster/gateway/options.h"
 #include "cluster/members/gateway_table.h"
 #include "cluster/leaf/table.h"
@@ -393,7 +394,7 @@ static enum rb_err start_threads(struct rb_node *node, char error[RB_NODE_ERROR_
     enum rb_err err = RB_OK;
     for (; started < node->shared.shard_count; started++) {
         struct node_shard *s = &node->shards[started];
-        if (pthread_create(&s->thread, NULL, rb_node_shard_main, s) != 0) {
+        if (!rb_thread_start(&s->thread, rb_node_shard_main, s)) {
             (void)snprintf(error, RB_NODE_ERROR_MAX, "cannot start thread of shard %u", started);
             err = RB_ERR_LIMIT;
             break;

@@ -179,13 +179,15 @@ static int run(struct program *program)
     return code;
 }
 
-/* Makes the C library return large blocks (tables that grow, buffers) to the system when they are
+/* Makes glibc return large blocks (tables that grow, buffers) to the system when they are
  * freed. By default it raises this bound to the largest block seen, and keeps twice as much of
  * every thread's for later. */
 static void set_allocator(void)
 {
+#ifdef __GLIBC__
     (void)mallopt(M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES);
     (void)mallopt(M_TRIM_THRESHOLD, TRIM_BYTES);
+#endif
 }
 
 int main(int argc, char **argv)

@@ -27,6 +27,7 @@
 
 #include "auth/custom.h"
 #include "base/cond.h"
+#include "base/thread.h"
 #include "cluster/members/members.h"
 #include "server/config/config_cluster.h"
 #include "server/jetstream/jetstream.h"
@@ -324,7 +325,7 @@ static bool run_starter(struct rb_server *server, pthread_t *ret_thread)
     sigset_t all, before;
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    bool runs = pthread_create(ret_thread, NULL, starter, server) == 0;
+    bool runs = rb_thread_start(ret_thread, starter, server);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     return runs;
 }

@@ -10,6 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/thread.h"
 #include "server/node/node.h"
 #include "server/process/logout.h"
 #include "server/process/sdnotify.h"
@@ -126,7 +127,7 @@ void rb_signals_starting(struct rb_signals *signals, struct rb_log *log, struct 
     signals->logout = logout;
     signals->started_fd = eventfd(0, EFD_CLOEXEC);
     signals->have_thread = signals->started_fd >= 0 &&
-                           pthread_create(&signals->thread, NULL, hear_start, signals) == 0;
+                           rb_thread_start(&signals->thread, hear_start, signals);
     if (!signals->have_thread) {
         rb_log_wrn(log, "No thread for signals: they wait until the server has started");
     }

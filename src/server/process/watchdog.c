@@ -11,6 +11,7 @@
 
 #include "base/cond.h"
 #include "base/list.h"
+#include "base/thread.h"
 #include "server/node/node.h"
 #include "server/process/sdnotify.h"
 #include "server/shard/shard.h"
@@ -113,7 +114,7 @@ enum rb_err rb_watchdog_start(struct rb_node *node, const char *manager, uint64_
     watchdog->pause_ns = (int64_t)(interval_usec * 1000 / (3 * LOOKS));
     (void)pthread_mutex_init(&watchdog->lock, NULL);
     rb_cond_init(&watchdog->changed);
-    if (pthread_create(&watchdog->thread, NULL, watch, watchdog) != 0) {
+    if (!rb_thread_start(&watchdog->thread, watch, watchdog)) {
         rb_watchdog_free(watchdog);
         return RB_ERR_LIMIT;
     }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/cond.h"
+#include "base/thread.h"
 
 #define BYTES_MAX (64u << 20)
 
@@ -75,7 +76,7 @@ static bool wake(struct rb_resolver_worker *worker)
     if (worker->open && worker->job_count > worker->idle_count &&
         worker->thread_count < worker->thread_max) {
         worker->thread_count +=
-            pthread_create(&worker->threads[worker->thread_count], NULL, work, worker) == 0;
+            rb_thread_start(&worker->threads[worker->thread_count], work, worker);
     }
     pthread_cond_signal(&worker->changed);
     return !worker->open || worker->thread_count > 0;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <zlib.h>
 
+#include "base/thread.h"
 #include "core/deliver/deliver.h"
 #include "server/monitor/source.h"
 #include "server/node/node.h"
@@ -162,7 +163,7 @@ bool rb_services_submit(struct rb_services *services, struct rb_request *request
     bool accepted = !services->stopping && services->count < RB_SERVICES_QUEUE_MAX;
     if (accepted && !services->running) {
         accepted = services->running =
-            pthread_create(&services->thread, NULL, services_main, services) == 0;
+            rb_thread_start(&services->thread, services_main, services);
     }
     if (accepted) {
         request->next = NULL;

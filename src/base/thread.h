@@ -1,0 +1,19 @@
+/* thread.h - starts threads with the same stack under every C library. */
+#pragma once
+
+#include <pthread.h>
+#include <stdbool.h>
+
+/* glibc's usual size. musl gives a thread 128 KiB, and a low "ulimit -s" lowers glibc's. */
+#define RB_THREAD_STACK_BYTES (8u << 20)
+
+/** False: the system has no thread or memory to give. */
+static inline bool rb_thread_start(pthread_t *ret_thread, void *(*run)(void *), void *ctx)
+{
+    pthread_attr_t attributes;
+    (void)pthread_attr_init(&attributes);
+    (void)pthread_attr_setstacksize(&attributes, RB_THREAD_STACK_BYTES);
+    const bool started = pthread_create(ret_thread, &attributes, run, ctx) == 0;
+    (void)pthread_attr_destroy(&attributes);
+    return started;
+}
