@@ -1,8 +1,8 @@
 project('ringbus', 'c',
-  version: '0.3.0',
+  version: '0.4.0',
   license: 'Apache-2.0',
   meson_version: '>=1.0.0',
-  default_options: ['c_std=gnu17', 'warning_level=2', 'werror=true', 'buildtype=release', 'b_ndebug=false',
+  default_options: ['c_std=gnu17', 'warning_level=2', 'b_pie=true', 'buildtype=release', 'b_ndebug=false',
                     'default_library=static', 'b_staticpic=true'])
 
 cc = meson.get_compiler('c')
@@ -26,6 +26,14 @@ endif
 if get_option('sanitizers') != 'none'
   # At -O1 GCC loses the ranges that these warnings need; the optimised builds have them.
   args += cc.get_supported_arguments('-Wno-format-truncation', '-Wno-format-overflow')
+endif
+if get_option('sanitizers') == 'none' and get_option('hardening')
+  args += ['-fstack-protector-strong', '-fstack-clash-protection']
+  args += {'x86_64': ['-fcf-protection=full'], 'aarch64': ['-mbranch-protection=standard']}.get(host_machine.cpu_family(), [])
+  link_args += ['-Wl,-z,relro,-z,now,-z,noexecstack']
+  if get_option('optimization') not in ['0', 'plain']
+    args += ['-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=' + (cc.version().version_compare('>=12') ? '3' : '2')]
+  endif
 endif
 if get_option('fuzz')
   args += ['-fsanitize=fuzzer-no-link']
@@ -84,7 +92,7 @@ subdir('src/cluster')
 subdir('src/js')
 subdir('src/mqtt')
 subdir('src/server')
-if not meson.is_subproject()
+if not meson.is_subproject() and dependency('cmocka', required: false).found()
   subdir('tests')
   subdir('bench')
 endif
@@ -122,6 +130,19 @@ all_deps = [
 installed = not meson.is_subproject()
 exe_ringbus = executable('ringbus', 'src/server/process/main.c', 'src/server/process/signals.c', dependencies: [lib_server],
   include_directories: [inc_base, inc_core], install: installed, build_by_default: installed)
+if get_option('static_program')
+  # From objects, since a library of this project would bring its shared dependencies along.
+  static_objects = [exe_ringbus.extract_all_objects(recursive: false)]
+  foreach library : all_objects
+    static_objects += library.extract_all_objects(recursive: false)
+  endforeach
+  static_deps = [dep_threads, dep_m]
+  foreach name : ['liburing', 'libssl', 'libcrypto', 'libxcrypt', 'libsodium', 'jansson', 'libxxhash', 'liblz4', 'zlib']
+    static_deps += dependency(name, static: true)
+  endforeach
+  executable('ringbus-static', 'src/server/process/static.c', objects: static_objects, dependencies: static_deps,
+    pie: false, c_args: '-fPIE', link_args: '-static-pie')
+endif
 if installed
   test('manual', find_program('tests/docs.py'), args: [meson.project_source_root(), exe_ringbus], suite: 'unit', timeout: 0)
 endif

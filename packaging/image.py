@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes a container image with the program and the libraries that it needs: no daemon, no base image.
+"""Writes a container image with the static program, certificate authorities and time zones: no daemon, no base image.
 
 The file is an OCI layout, which podman, skopeo and containerd read, and has the index that "docker load" wants, too. The same input
 gives the same bytes."""
@@ -9,8 +9,6 @@ import hashlib
 import io
 import json
 import os
-import re
-import subprocess
 import tarfile
 from pathlib import Path
 
@@ -18,20 +16,12 @@ USER = 65532
 TIME = int(os.environ.get('SOURCE_DATE_EPOCH', '0'))
 
 
-def libraries(program: Path) -> list[Path]:
-    """The shared libraries and the loader, under the names by which the loader looks for them."""
-    lines = subprocess.run(['ldd', program], check=True, capture_output=True, text=True).stdout
-    return sorted({Path(found) for found in re.findall(r'(/\S+) \(0x', lines)})
-
-
-def licence_of(library: Path) -> Path | None:
-    """The copyright file of the Debian package that a library comes from."""
-    for path in (library, library.resolve()):
-        for name in (str(path), str(path).removeprefix('/usr')):
-            found = subprocess.run(['dpkg', '-S', name], check=False, capture_output=True, text=True).stdout
-            if found:
-                return Path('/usr/share/doc') / found.split(':')[0] / 'copyright'
-    return None
+def authorities() -> bytes:
+    """Mozilla's, as Debian packages them. The machine's own bundle may also have private authorities, which the image must not trust."""
+    files = sorted(Path('/usr/share/ca-certificates/mozilla').glob('*.crt'))
+    if not files:
+        raise SystemExit('image.py: no certificate authorities: install ca-certificates')
+    return b''.join(file.read_bytes().rstrip() + b'\n' for file in files)
 
 
 class Layer:
@@ -71,11 +61,7 @@ def fill(layer: Layer, program: Path, config: Path, licence: Path) -> None:
     layer.add('usr/bin/ringbus', program.read_bytes(), 0o755)
     layer.add('usr/bin/nats-server', kind=tarfile.SYMTYPE, mode=0o777, link='ringbus')  # the Helm chart calls it before a stop
     layer.add('usr/share/doc/ringbus/copyright', licence.read_bytes())
-    for library in libraries(program):
-        layer.add(str(library), library.resolve().read_bytes(), 0o755)
-        text = licence_of(library)
-        if text is not None and text.exists():
-            layer.add(str(text), text.read_bytes())
+    layer.add('etc/ssl/certs/ca-certificates.crt', authorities())
     zones = Path('/usr/share/zoneinfo')  # for schedules of messages
     for file in sorted(zones.rglob('*')) if zones.exists() else []:
         if file.is_file() and not file.relative_to(zones).parts[0] in ('right', 'posix'):

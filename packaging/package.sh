@@ -1,6 +1,6 @@
 #!/bin/sh
-# package.sh BUILD_DIR OUT_DIR: makes ringbus_VERSION_ARCH.deb, ringbus-VERSION.tar.gz and ringbus-VERSION-ARCH.oci.tar from a build that was
-# configured with the prefix /usr ("./dev package" does all of it).
+# package.sh BUILD_DIR OUT_DIR: makes ringbus_VERSION_ARCH.deb, the static program ringbus-VERSION-linux-ARCH, ringbus-VERSION.tar.gz and
+# ringbus-VERSION-ARCH.oci.tar from a build that was configured with the prefix /usr and static_program ("./dev package" does all of it).
 set -eu
 build=$1 out=$2
 here=$(cd "$(dirname "$0")" && pwd)
@@ -47,7 +47,7 @@ Section: net
 Priority: optional
 Installed-Size: $(du -sk "$root/usr" | cut -f 1)
 Depends: $depends, init-system-helpers (>= 1.54), passwd
-Recommends: tzdata
+Recommends: ca-certificates, tzdata
 Suggests: curl, openssh-client
 Description: messaging server compatible with NATS, with JetStream
  Unchanged NATS clients publish, subscribe, and store streams that survive a
@@ -58,6 +58,19 @@ echo /etc/ringbus/ringbus.conf >"$root/DEBIAN/conffiles"
 install -m 0755 "$here/postinst" "$here/prerm" "$here/postrm" "$root/DEBIAN/"
 dpkg-deb --root-owner-group --build "$root" "$out/ringbus_${version}_$arch.deb" >/dev/null
 
+# ---------------------------------------------------------------- the static program
+# It keeps its symbols, for stack traces. The licences of its libraries must be passed on with it.
+static=$out/$name-linux-$arch
+strip --strip-debug -o "$static" "$build/ringbus-static"
+{
+    cat "$source/LICENSE"
+    for package in libc6-dev liburing-dev libssl-dev libcrypt-dev libsodium-dev libjansson-dev libxxhash-dev liblz4-dev zlib1g-dev libzstd1 ca-certificates; do
+        dpkg-query -W -f='\n======== ${source:Package} ${source:Version}\n' "$package"
+        cat "/usr/share/doc/$package/copyright"
+    done
+    cat /usr/share/common-licenses/LGPL-2.1
+} >"$out/LICENSES.txt"
+
 # ---------------------------------------------------------------- the container image
-python3 "$here/image.py" --program "$root/usr/bin/ringbus" --config "$here/ringbus.conf" --license "$source/LICENSE" \
+python3 "$here/image.py" --program "$static" --config "$here/ringbus.conf" --license "$out/LICENSES.txt" \
     --version "$version" --arch "$arch" --out "$out/ringbus-$version-$arch.oci.tar"

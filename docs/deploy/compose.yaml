@@ -2,7 +2,7 @@
 # The image: "./dev package", then "docker load -i build/package/ringbus-*.oci.tar". Clients connect to ports 4222, 4223 and 4224.
 name: ringbus
 x-server: &server
-  image: localhost/ringbus:0.3.0
+  image: localhost/ringbus:0.4.0
   restart: unless-stopped
   stop_grace_period: 3m   # clients move away first
   configs:

@@ -10,7 +10,7 @@ config:
 container:
   image:
     repository: localhost/ringbus   # from "./dev package": import it on each node, or name your registry
-    tag: 0.3.0
+    tag: 0.4.0
   merge:
     startupProbe: {httpGet: {port: 8223}}
     readinessProbe: {httpGet: {port: 8223}}

@@ -40,12 +40,12 @@ def fingerprint(build, words, common):
 def look(build, path, command, common, checks):
     """The findings in one file, or nothing."""
     words = shlex.split(command)
-    words = words[words.index("clang"):words.index("-MD")]  # without a compiler cache, and the files that it writes
+    words = words[words.index("clang-19"):words.index("-MD")]  # without a compiler cache, and the files that it writes
     mark = CLEAN / fingerprint(build, [*words, os.path.relpath(path, build)], common)
     if mark.exists():
         mark.touch()
         return ""
-    done = subprocess.run(["clang-tidy", "--quiet", "--checks=" + checks, str(path), "--", *words[1:]], cwd=build,
+    done = subprocess.run(["clang-tidy-19", "--quiet", "--checks=" + checks, str(path), "--", *words[1:]], cwd=build,
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, errors="replace", check=False)
     if done.returncode == 0:
         mark.touch()
@@ -57,7 +57,7 @@ def main():
     if len(sys.argv) not in (2, 3):
         sys.exit(__doc__)
     build = pathlib.Path(sys.argv[1]).resolve()
-    version = subprocess.run(["clang-tidy", "--version"], stdout=subprocess.PIPE, check=True).stdout
+    version = subprocess.run(["clang-tidy-19", "--version"], stdout=subprocess.PIPE, check=True).stdout
     checks = "".join(sys.argv[2:])
     common = version + checks.encode() + b"".join((ROOT / name).read_bytes() for name in CHECKS)
     CLEAN.mkdir(parents=True, exist_ok=True)
