@@ -52,13 +52,14 @@ SIMULATORS = {
 }
 # Those that encrypt their disks in the seeds from 1,000,000 on: how many of these in the gate, in the system suite, in the sweep
 WITH_KEYS = {"wal": (20, 300, 3000), "store": (4, 60, 600), "system": (0, 8, 80)}
+PLATFORMS = "debian12 debian13 package dpdk newest glibc2.34 musl arm64 linux6.1".split()
 CORE_SCRIPTS = """exchange process hard_clients reload lameduck routes route_rules route_dials route_reloads leafs leaf_rules gateways configs system
     cluster_system cluster_accounts monitor boards monitor_requests advisories advisories_js logins accounts shares tls websocket trace wire_log
     monitor_totals link_monitor link_load leaf_transports jwt_users jwt_links resolvers callout ocsp""".split()
 REPLICATED_SCRIPTS = """js_publish js_consumer js_acks js_pull js_priority js_direct js_batch js_fast_batch js_sources js_schedules
     js_api_streams js_api_consumers js_snapshot""".split()
 SCRIPTS = CORE_SCRIPTS + REPLICATED_SCRIPTS + """js_api js_accounts js_monitor js_advisories js_pipelines js_shards js_large
-    js_encryption js_leafs gateway_js jwt_accounts takeover js_settings mqtt311 mqtt5 mqtt_cluster mqtt_state""".split()
+    js_encryption js_leafs gateway_js jwt_accounts takeover js_settings js_letter_rights mqtt311 mqtt5 mqtt_cluster mqtt_state""".split()
 
 
 def lacks(tool, what="Go 1.21 or later"):
@@ -204,6 +205,11 @@ def live():
     return [Job("live", [], skip=lacks("nats-server"))] if lacks("nats-server") else found
 
 
+def rolling():
+    return [Job("from_" + old.name, ["python3", "tests/compat/check_rolling.py", str(old / "build/ringbus"), RELEASE], ALL)
+            for old in sorted(pathlib.Path("build-releases").iterdir())]
+
+
 def replicas():
     return [*(script(PY + name + ".py", RELEASE, "--replicas", env=ALL) for name in REPLICATED_SCRIPTS),
             *library_jobs(RELEASE, "build", ALL, "--replicas")]
@@ -240,8 +246,7 @@ SUITES = {
     },
     "sweep": {
         "live": (["checks", "release"], live),
-        "rolling": (["shipped", "last-release"],
-                    lambda: [Job("rolling", ["python3", "tests/compat/check_rolling.py", "build-last/build/ringbus", RELEASE], ALL)]),
+        "rolling": (["shipped", "releases"], rolling),
         "seeds": (["asan"], new_seeds),
         "fuzz": (["fuzz"], fuzz),
         "faults": (["release"], lambda: [wal_kill("--rounds", "100", "--seed", SEED), crash("js_kill", "--rounds", "20", "--seed", SEED),
@@ -249,6 +254,7 @@ SUITES = {
         "replicas": (["release"], replicas),
         "stalls": (["release"], lambda: interop(wrapped("stalls", 'env "LD_PRELOAD=%s $LD_PRELOAD"' % (ROOT / "build/tests/support/libstalls.so")))),
         "package": (["package"], lambda: [Job("package", ["tests/deploy/package.sh", "build/package"], summary=True)]),
+        "platforms": ([], lambda: [Job(name, ["tests/platforms/run.sh", name]) for name in PLATFORMS]),
         "observers": (["release"], lambda: [script(PY + "observers.py", RELEASE, env=LIVE, skip=lacks("nats-server"))]),
     },
 }

@@ -9,7 +9,7 @@ An election changes what fetches give, so unless RINGBUS_CHECKS is "timed" or "a
 """
 import signal, sys, tempfile
 
-import check_store, make_store
+import check_store, make_store, mqtt
 from check_store import compare
 from kit import TIMED, Cluster, until
 
@@ -29,7 +29,7 @@ def observe(cluster, name, users):
             for consumer in one["consumers"].values():
                 consumer.pop("cluster", None)  # who leads, and since when
         for (account, stream), held in replicas.items():  # also one that no list has
-            if account == user.upper() and stream != "TAIL":
+            if account == user.upper() and stream != "TAIL" and not stream.startswith("$MQTT_"):
                 seen[user].setdefault(stream, {})["servers"] = sorted(held)
     return seen
 
@@ -47,13 +47,16 @@ def tail_kept(cluster, name, description):
     return until(read)
 
 
-def go_on(cluster, plans, stored, before):
+def go_on(cluster, description, stored, before):
     """As one server goes on; then what needs the meta group, and a majority without n1."""
     more = {}
-    for user, plan in plans.items():
+    for user, plan in description["publish"].items():
         with cluster.client("n2", user) as c:
             more[user] = check_store.go_on(c, plan, stored[user], before and before[user])
     with cluster.client("n3") as c:
+        if "held" in description:
+            more["app"]["held"] = check_store.release_held(c, description["held"])
+            more["app"]["mqtt"] = mqtt.go_on(cluster.servers["n3"], description["mqtt"], before and before["app"]["mqtt"], "app")
         make_store.stream(c, "DELETED", num_replicas=3)
         c.js("STREAM.UPDATE.ONLY_n2", dict(c.js("STREAM.INFO.ONLY_n2")["config"], num_replicas=3, placement=None))
         c.js("STREAM.DELETE.AGAIN")
@@ -91,7 +94,7 @@ def use(binary, archive, wanted):
                 wrong += tail_kept(cluster, name, description) + differences(stored, seen, "led by " + name)
                 if wrong:
                     return None, wrong
-            more = go_on(cluster, plans, stored, wanted and wanted["more"]) if TIMED or not wanted else None
+            more = go_on(cluster, description, stored, wanted and wanted["more"]) if TIMED or not wanted else None
             if more is None and publish_without_n1(cluster) != stored["app"]["THREE"]["state"]["last_seq"] + 1:
                 wrong.append("THREE does not go on at its next sequence")
             last = observe(cluster, "n1", plans)

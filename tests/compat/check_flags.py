@@ -15,8 +15,9 @@
   joins quietly ARGUMENTS   the same, but the first tells clients of no server
   other log PATTERN    ends with code 0, and the server that runs as @PID@ logs this
   other ends CODE      the same, and that server ends with this code
+@NATS@ is a store of nats-server with the stream 'APP > FEW'.
 """
-import glob, json, os, re, shutil, socket, subprocess, sys, time
+import glob, json, os, re, shutil, socket, subprocess, sys, tarfile, time
 
 from kit import HERE, LIMIT, Client, Refused, Server, expect, held_port, until
 
@@ -72,6 +73,19 @@ def joins(binary, first, arguments):
             until(lambda: expect("127.0.0.1:%d" % second.port in told(first.port).get("connect_urls", []), "clients are not told of the second server"))
 
 
+def store_of_nats(folder):
+    """nats-server's own files from the archive of a take-over."""
+    if not os.path.exists(os.path.join(folder, "nats")):
+        with tarfile.open(os.path.join(HERE, "store-967e7b5-taken.tar.gz"), "r|gz") as packed:
+            for entry in packed:
+                if entry.isfile() and entry.name.startswith("store/APP/jetstream/APP/"):
+                    path = os.path.join(folder, "nats", os.path.relpath(entry.name, "store/APP"))
+                    os.makedirs(os.path.dirname(path), exist_ok=True)
+                    with open(path, "wb") as f:
+                        f.write(packed.extractfile(entry).read())
+    return os.path.join(folder, "nats")
+
+
 def case(binary, other, line):
     """One line of the file; `other` is a server that runs."""
     arguments, what = line.split(" => ")
@@ -81,7 +95,7 @@ def case(binary, other, line):
         syslog.settimeout(LIMIT)
         known = {"KIT": HERE, "DIR": other.dir, "PID": str(other.process.pid), "PORT": str(holder.getsockname()[1]), "UDP": str(syslog.getsockname()[1])}
         def fill(text):
-            return re.sub("@([A-Z]+)@", lambda m: known[m[1]], text)
+            return re.sub("@([A-Z]+)@", lambda m: store_of_nats(other.dir) if m[1] == "NATS" else known[m[1]], text)
         words = [fill(a) for a in arguments.split()]
         if word == "prints":
             text = run(binary, words, other.dir)

@@ -1,7 +1,7 @@
 """What the checks share: start a server or three, speak the NATS protocol to them, read their monitors."""
 import base64, collections, contextlib, hashlib, http.client, itertools, json, os, shutil, signal, socket, subprocess, sys, tempfile, time
 
-RELEASE = "6f508f9"
+RELEASE = "967e7b5"
 HERE = os.path.dirname(os.path.abspath(__file__))
 LIMIT = 120  # seconds for anything that must happen; shorter times only say when a request is sent again
 TIMED = os.environ.get("RINGBUS_CHECKS") in ("timed", "all")  # docs/testing.md
@@ -48,12 +48,15 @@ class Server:
             if names:
                 with open(os.path.join(ports, names[0])) as f:
                     self.urls = json.load(f)
-                self.port = int(self.urls["nats"][0].rsplit(":", 1)[1])
+                self.port = self.port_of("nats")
                 return
             if self.process.poll() is not None:
                 break
             time.sleep(0.01)
         raise Refused("the server did not start: " + self.tail())
+
+    def port_of(self, kind):
+        return int(self.urls[kind][0].rsplit(":", 1)[1])
 
     def tail(self):
         with open(self.log, errors="replace") as f:
@@ -65,7 +68,7 @@ class Server:
 
     def get(self, page):
         """Status, content type and body of a page of the monitor."""
-        connection = http.client.HTTPConnection("127.0.0.1", int(self.urls["monitoring"][0].rsplit(":", 1)[1]), timeout=LIMIT)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port_of("monitoring"), timeout=LIMIT)
         try:
             connection.request("GET", page)
             answer = connection.getresponse()

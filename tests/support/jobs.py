@@ -23,7 +23,8 @@ SUMMARY = re.compile(r"^(?:\S+: )?(\d+) passed, (\d+) failed(?:, (\d+) skipped)?
 CMOCKA = re.compile(r"^\[ +(OK|FAILED|SKIPPED) +\] (\w+)$", re.M)
 SKIP = re.compile(r"^SKIP:? (.*)", re.M)
 SANITIZER = re.compile(r"(?:ERROR|WARNING): \w+Sanitizer|: runtime error: ")
-TROUBLE = re.compile(r"FAIL|ERROR|LINE +\]|SUMMARY|runtime error|broken rule|^seed |^repeat: ")
+WARNING = re.compile(r": warning: .*\[-W")
+TROUBLE = re.compile(r": warning: |FAIL|ERROR|LINE +\]|SUMMARY|runtime error|broken rule|^seed |^repeat: ")
 
 _running: set[int] = set()  # process groups
 
@@ -79,6 +80,8 @@ def count(result: Result, job: Job, text: str, code: int) -> None:
         result.passed = int(code == 0 and not job.summary)
     if code not in (0, EXIT_SKIPPED) or SANITIZER.search(text) or (job.summary and not summaries):
         result.failed = max(result.failed, 1)
+    if result.part == "build" and WARNING.search(text):  # the builds that users share with the tests have no -Werror
+        result.failed = 1
 
 
 def execute(job: Job, log: pathlib.Path, result: Result) -> int:
