@@ -85,6 +85,7 @@ class Server:
             try:
                 self.process.wait(LIMIT)
             except subprocess.TimeoutExpired:
+                subprocess.run([os.path.join(HERE, "../support/stacks.sh"), str(self.process.pid)], check=False)
                 self.process.kill()
                 self.process.wait(LIMIT)
                 raise Refused("the server did not end within %d s of signal %d" % (LIMIT, how)) from None

@@ -173,6 +173,7 @@ accounts {
 
     def wait_ready(self):
         if not self.wait_line(lambda line: servers.READY in line, READY_SECONDS):
+            servers.kill_hung(self.process)
             raise servers.ServerError("%s did not become ready:\n%s" % (self.name, self.log()[-3000:]))
 
     def kill(self):

@@ -82,7 +82,7 @@ boot() {
     program=$1 console=$2
     shift 2
     rm -rf "$guest/tests" "$guest.disk"
-    cp -r --parents tests/crash tests/interop/py tests/platforms "$guest"
+    cp -r --parents tests/crash tests/interop/py tests/platforms tests/support/stacks.sh "$guest"
     add_client "$guest"
     cp "$program" "$guest/ringbus"
     cp tests/platforms/guest.sh "$guest/init"

@@ -15,6 +15,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import timing  # noqa: E402 pylint: disable=wrong-import-position
 from ports import free_ports  # noqa: E402 pylint: disable=wrong-import-position
 from relay import Relay  # noqa: E402 pylint: disable=wrong-import-position
+from server import kill_hung  # noqa: E402
 
 
 class Node:
@@ -57,7 +58,7 @@ def main():
         def start(at, password, others):
             routes = ",".join("nats://route:%s@127.0.0.1:%d" % (password, port) for port in others if port != ports[at])
             node = Node([example, "n%d" % at, str(ports[at]), password, routes, *files])
-            stack.callback(lambda: node.process.poll() is None and node.process.kill())
+            stack.callback(lambda: node.process.poll() is None and kill_hung(node.process))
             nodes.append(node)
 
         for at in range(3):

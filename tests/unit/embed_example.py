@@ -16,6 +16,7 @@ import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
 import timing  # noqa: E402 pylint: disable=wrong-import-position
+from server import kill_hung  # noqa: E402
 
 
 def tool(nkey_tool, *args, data=b""):
@@ -75,7 +76,7 @@ def main():
         assert server.wait(timing.LIMIT) == 0
     finally:
         if server.poll() is None:
-            server.kill()
+            kill_hung(server)
             server.wait()
     print("embed_example: passed")
 

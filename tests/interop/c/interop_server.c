@@ -85,6 +85,16 @@ bool stop_server(int sig)
         }
     }
     if (ended == 0) {
+        char pid[16];
+        (void)snprintf(pid, sizeof(pid), "%d", (int)server.pid);
+        const pid_t printer = fork();
+        if (printer == 0) {
+            execl(STACKS, STACKS, pid, (char *)NULL);
+            _exit(1);
+        }
+        if (printer > 0) {
+            waitpid(printer, NULL, 0);
+        }
         kill(server.pid, SIGKILL);
         waitpid(server.pid, &status, 0);
     }

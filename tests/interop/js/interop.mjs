@@ -7,10 +7,11 @@
 // and closes its own connections and uses its own subjects; every wait has an end.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 
 import { connect, headers } from "@nats-io/transport-node";
 
@@ -59,7 +60,10 @@ async function stopServer(signal) {
   }
   const ended = new Promise((resolve) => child.once("exit", resolve));
   child.kill(signal);
-  const killer = globalThis.setTimeout(() => child.kill("SIGKILL"), WAIT_MS);
+  const killer = globalThis.setTimeout(() => {
+    spawnSync(fileURLToPath(new URL("../../support/stacks.sh", import.meta.url)), [String(child.pid)], { stdio: "inherit" });
+    child.kill("SIGKILL");
+  }, WAIT_MS);
   const code = await ended;
   clearTimeout(killer);
   return code;

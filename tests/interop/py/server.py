@@ -27,6 +27,7 @@ READY = "Server is ready"
 START_SECONDS = STOP_SECONDS = timing.LIMIT
 CRASH = re.compile(r"(?:ERROR|WARNING): \w+Sanitizer|: runtime error: |broken rule: ")
 CRASH_SIGNALS = (signal.SIGABRT, signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP)
+STACKS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "support", "stacks.sh")
 PIPE_BYTES_MAX = 1 << 16  # what a pipe holds: one read empties it
 
 
@@ -48,6 +49,13 @@ def stop_servers_at_exit():
     atexit.register(_kill_running)
     signal.signal(signal.SIGTERM, lambda sig, frame: sys.exit(128 + sig))
     signal.signal(signal.SIGINT, lambda sig, frame: sys.exit(128 + sig))
+
+
+def kill_hung(process):
+    """Prints the stacks of a server that does not start or end, and kills it."""
+    sys.stdout.flush()
+    subprocess.run([STACKS, str(process.pid)], check=False)
+    process.kill()
 
 
 class ServerError(Exception):
@@ -134,6 +142,8 @@ class Server:
         if not self.wait_line(lambda line: READY in line, START_SECONDS) or self.port is None:
             log = self.log()
             self._exit_seen = True  # a start may be refused
+            if self._reader.is_alive():
+                kill_hung(self.process)
             self.stop(signal.SIGKILL)
             raise ServerError("%s did not become ready:\n%s" % (self.binary, log))
         return self
@@ -192,20 +202,26 @@ class Server:
         self._exit_seen = True
         return code
 
+    def _resume(self):
+        """Wakes the server if a test has suspended it, and only then. SIGCONT discards a pending SIGSTOP, also that with which
+        LeakSanitizer stops a server at its exit; the sanitizer then waits for ever."""
+        if "(stopped)" in (text_of("/proc/%d/status" % self.pid) or ""):
+            self.process.send_signal(signal.SIGCONT)
+
     def stop(self, sig=signal.SIGTERM):
         """Ends the process by its pid and returns its exit code. Raises ServerCrashed unless ringbus ended cleanly or was killed."""
         if self.process is None:
             return None
         first, any_code = self in _running, self._exit_seen
         if self.process.poll() is None:
-            # A test may have suspended it. Later this signal could cancel the stop that LeakSanitizer waits for at the exit.
-            self.process.send_signal(signal.SIGCONT)
             self.process.send_signal(sig)
         elif self.process.returncode == -signal.SIGKILL:
             sig = signal.SIGKILL  # the test has sent it
-        code = self.wait_exit()
+        end = time.monotonic() + STOP_SECONDS
+        while (code := self.wait_exit(0.1)) is None and time.monotonic() < end:
+            self._resume()
         if code is None:
-            self.process.kill()
+            kill_hung(self.process)
             code = self.wait_exit()
         _running.discard(self)
         if self._directory is not None:
