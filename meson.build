@@ -157,6 +157,9 @@ if get_option('sanitizers') == 'none' and not get_option('fuzz')
     alias_target('shipped', exe_ringbus, lib_ringbus.get_shared_lib(), lib_ringbus.get_static_lib())
     test('exported', find_program('tests/unit/exported.py'), suite: 'unit',
       args: [lib_ringbus.get_shared_lib(), lib_ringbus.get_static_lib(), files('include/ringbus/ringbus.h', 'include/ringbus/auth.h')])
+    if get_option('hardening')
+      test('hardened', find_program('tests/deploy/hardened.sh'), suite: 'unit', args: [exe_ringbus, lib_ringbus.get_shared_lib()])
+    endif
     install_headers('include/ringbus/ringbus.h', 'include/ringbus/auth.h', subdir: 'ringbus')
     import('pkgconfig').generate(lib_ringbus, name: 'ringbus', description: 'NATS server to embed')
     subdir('docs/deploy')

@@ -1,5 +1,5 @@
 #!/bin/sh
-# package.sh FOLDER: tries what "./dev package" made, each in a root file system that has nothing else: the container image, the Debian package on a
+# package.sh FOLDER: tries what "./dev package" made, each in a root file system that has nothing else: the container image, the static program, the Debian package on a
 # minimal Debian, and the source archive there, which is built as the README says. "N passed, N failed, N skipped" last.
 #   --quick   without the source archive, whose build takes minutes
 set -u
@@ -58,7 +58,13 @@ image() {
         done &&
         name=$(sed -n 's/^ *image: \([^ ]*\).*/\1/p' "$(dirname "$0")/../../docs/deploy/kubernetes.yaml") &&
         grep -q "\"io.containerd.image.name\": \"$name\"" "$scratch/oci/index.json" &&
+        grep -q "BEGIN CERTIFICATE" "$scratch/image/etc/ssl/certs/ca-certificates.crt" &&
         serves "$scratch/image" 65532:65532 /usr/bin/nats-server -c /etc/ringbus/ringbus.conf
+}
+
+static_program() {
+    "$(dirname "$0")/hardened.sh" "$packages"/ringbus-*-linux-* &&
+        unshare --net python3 "$(dirname "$0")/static.py" "$packages"/ringbus-*-linux-*
 }
 
 debian() {
@@ -106,6 +112,7 @@ elif ! command -v ip >/dev/null || ! command -v curl >/dev/null; then
     skip "everything" "it needs curl and ip (iproute2)"
 else
     check "container image" image
+    check "static program" static_program
     if ! command -v debootstrap >/dev/null; then
         skip "Debian package, source archive" "no debootstrap"
     elif ! debian >"$scratch/said" 2>&1; then

@@ -186,6 +186,22 @@ static void suites_follow_the_configuration(void **state)
     rb_tls_context_release(server);
 }
 
+static void ml_kem_is_preferred_where_openssl_has_it(void **state)
+{
+    const bool has = OpenSSL_version_num() >= 0x30500000;
+    struct rb_tls_options options = with_cert("server-rsa");
+    struct rb_tls_context *server = create_context(&options);
+    struct raw raw;
+    raw_init(&raw, server, TLS1_3_VERSION);
+    assert_int_equal(SSL_set1_groups_list(raw.ssl, has ? "X25519:X25519MLKEM768" : "X25519"), 1);
+    raw_shake(&raw);
+    assert_int_equal(raw.result, RB_TLS_DONE);
+    assert_string_equal(SSL_group_to_name(raw.ssl, (int)SSL_get_negotiated_group(raw.ssl)),
+                        has ? "X25519MLKEM768" : "x25519");
+    raw_deinit(&raw);
+    rb_tls_context_release(server);
+}
+
 static void curves_follow_the_configuration(void **state)
 {
     static const char *const names[] = { "CurveP384" };
@@ -274,6 +290,7 @@ int main(void)
         cmocka_unit_test(data_behind_the_handshake_is_kept),
         cmocka_unit_test(clients_with_nothing_in_common_are_told_why),
         cmocka_unit_test(suites_follow_the_configuration),
+        cmocka_unit_test(ml_kem_is_preferred_where_openssl_has_it),
         cmocka_unit_test(curves_follow_the_configuration),
         cmocka_unit_test(certificates_are_chosen_by_name_and_ability),
     };

@@ -199,7 +199,11 @@ static void unknown_names_are_refused(void **state)
     refused(&options, "unrecognized curve preference P-256");
     options.curves = new_curve;
     options.curve_count = 1;
-    refused(&options, "curve preference X25519MLKEM768 is not supported");
+    if (OpenSSL_version_num() < 0x30500000) {
+        refused(
+            &options,
+            "curve preference X25519MLKEM768 is not supported: it needs OpenSSL 3.5 with ML-KEM");
+    }
     options.curve_count = 0;
     options.min_version = "1.1";
     refused(&options, "error parsing tls config: unsupported TLS version: TLS 1.1");
