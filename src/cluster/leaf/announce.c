@@ -69,7 +69,7 @@ struct rb_leaf_replay {
 
 static uint32_t view_of(const struct rb_leaf *leaf)
 {
-    return (leaf->end.spoke ? VIEW_SPOKE : 0) | (leaf->isolated ? VIEW_ISOLATED : 0);
+    return (leaf->end.spoke ? VIEW_SPOKE : 0) | (leaf->end.isolated ? VIEW_ISOLATED : 0);
 }
 
 static void send(struct rb_leaf *leaf, struct rb_slice subject, struct rb_slice queue,
@@ -96,10 +96,7 @@ static uint32_t peers_weight(struct rb_sublist *sublist, struct rb_slice subject
 }
 
 /* Of a plain subject: the sublist's own groups that stand for it, in the order of the first list. */
-#define OWN_GROUPS                                                                                 \
-    {                                                                                              \
-        RB_S(""), RB_IMPORT_QUEUE, RB_SERVER_QUEUE, RB_LOCAL_QUEUE                                 \
-    }
+#define OWN_GROUPS { RB_S(""), RB_IMPORT_QUEUE, RB_SERVER_QUEUE, RB_LOCAL_QUEUE }
 
 /* Sums what the view sees in the parts before `end`, of which none is PART_LEAFS. */
 static uint32_t weight_before(const struct rb_leaf_audience *audience, uint32_t view, enum part end,
@@ -135,7 +132,8 @@ static uint32_t weight_for(const struct rb_leaf *leaf, struct rb_slice subject,
     const struct rb_leaf_audience *audience = leaf->audience;
     uint32_t weight = weight_before(audience, view_of(leaf), PART_LEAFS, subject, queue), count = 0;
     struct rb_sub_ref **refs =
-        leaf->isolated ? NULL : rb_leaf_interest_entries(audience->account, subject, queue, &count);
+        leaf->end.isolated ? NULL
+                           : rb_leaf_interest_entries(audience->account, subject, queue, &count);
     for (uint32_t i = 0, left = queue.len == 0 ? 1 : WEIGHED_MAX; i < count && left > 0; i++) {
         const struct rb_leaf_entry *entry = rb_leaf_entry_of(refs[i]);
         if (entry->weight > 0 && entry->origin != leaf->end.origin && sees(view_of(leaf), entry)) {
@@ -428,7 +426,7 @@ static struct rb_sublist *sublist_of(const struct rb_leaf *leaf, enum part part)
     return part == PART_EXTRAS     ? leaf->audience->extras
            : part == PART_CLUSTER  ? account->sublist
            : part == PART_GATEWAYS ? (leaf->end.spoke ? NULL : account->gateway_interest)
-           : leaf->isolated        ? NULL
+           : leaf->end.isolated    ? NULL
                                    : account->leaf_interest->sublist;
 }
 

@@ -323,7 +323,7 @@ static void join_dialled(struct rb_leaf *leaf)
                                            .deny_count = remote->deny_export_count };
     struct rb_account *account = rb_account_find(conn->core, rb_slice_text(remote->account));
     leaf->end.spoke = !remote->hub;
-    leaf->isolated = remote->isolate || rb_leafs_options(leaf->leafs)->isolate;
+    leaf->end.isolated = remote->isolate || rb_leafs_options(leaf->leafs)->isolate;
     if (account == NULL) {
         rb_conn_want_end(conn, RB_CLOSE_MISSING_ACCOUNT, true);
     } else if (!rb_leaf_take_permissions(leaf, info) ||
@@ -491,7 +491,7 @@ static void join_accepted(struct rb_leaf *leaf, struct rb_account *account)
     conn->headers = connect->login.headers && conn->core->options.headers;
     leaf->end.traces = conn->headers && connect->proto >= RB_LEAF_PROTO;
     leaf->end.spoke = connect->is_hub;
-    leaf->isolated = connect->isolate || options->isolate;
+    leaf->end.isolated = connect->isolate || options->isolate;
     if (version_number(connect->login.version) <
         version_number(rb_slice_text(options->min_version))) {
         rb_leaf_refuse(leaf, RB_CLOSE_MIN_VERSION,

@@ -43,7 +43,7 @@ struct rb_leaf {
     struct rb_leafs *leafs;
     enum rb_leaf_state state;
     enum rb_compression configured; /* when the compression was negotiated */
-    bool negotiated, isolated;
+    bool negotiated;
     bool probes;   /* domain.c awaits an answer */
     uint8_t keeps; /* RB_LEAF_KEEPS_* */
     /* The other side's INFO or CONNECT, until the connection is up. */
@@ -90,13 +90,6 @@ static inline struct rb_leaf *rb_leaf_of(const struct rb_conn *conn)
     return RB_CONTAINER(conn, struct rb_leaf, link.conn);
 }
 
-/** True for subjects that servers make for answers and loops: no permission concerns them. */
-static inline bool rb_leaf_is_exempt(struct rb_slice subject)
-{
-    return rb_slice_starts(subject, RB_S("_R_.")) || rb_slice_starts(subject, RB_S("_GR_.")) ||
-           rb_slice_starts(subject, RB_S("$GR."));
-}
-
 /* leafs.c - the shard's part */
 
 /** Returns the current options; empty ones after a reload has removed the block. */
@@ -137,6 +130,8 @@ void rb_leaf_log_in(struct rb_leaf *leaf, struct rb_leaf_connect *connect);
 
 /* permissions.c */
 
+/** Returns the subject without the prefix that a gateway gives to a reply subject. */
+struct rb_slice rb_leaf_plain_subject(struct rb_slice subject);
 /** Sets conn.perms of a dialled connection from the hub's INFO. False: no memory. */
 bool rb_leaf_take_permissions(struct rb_leaf *leaf, const struct rb_leaf_info *info);
 /**

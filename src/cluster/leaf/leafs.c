@@ -291,7 +291,7 @@ struct rb_leaf_report rb_leaf_report_of(const struct rb_conn *conn)
                                     .compression = rb_link_compression_used(link),
                                     .dialled = link->port->kind == NULL,
                                     .spoke = leaf->end.spoke,
-                                    .isolated = leaf->isolated };
+                                    .isolated = leaf->end.isolated };
 }
 
 void rb_leafs_walk_begin(struct rb_leafs *leafs, struct rb_map_walk *walk)

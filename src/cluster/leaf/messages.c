@@ -3,6 +3,7 @@
 
 #include "core/account/mapping.h"
 #include "core/account/perms.h"
+#include "core/deliver/letter_guard.h"
 #include "core/deliver/trace.h"
 #include "proto/json_read.h"
 #include "proto/subject.h"
@@ -12,11 +13,12 @@
 #define NAMES_FACTOR 4
 #define REQUEST_INFO RB_S("Nats-Request-Info")
 
-/* Ends a hub's connection on which the spoke has sent what it was told not to. */
+/* Ends a hub's connection on which the spoke has sent what it was told not to, but for invariant 3
+ * of permissions.c. */
 static void violate(struct rb_leaf *leaf, const char *what, struct rb_slice subject)
 {
     char quoted[RB_LINK_TEXT_MAX];
-    if (!leaf->end.spoke) {
+    if (!leaf->end.spoke && rb_leaf_plain_subject(subject).len == subject.len) {
         size_t len = rb_format_quoted((uint8_t *)quoted, sizeof(quoted), subject);
         leaf->pause_ns = 30 * RB_SECOND_NS;
         rb_leaf_refuse(leaf, RB_CLOSE_PROTOCOL, "Permissions Violation for %s to \"%.*s\"", what,
@@ -135,8 +137,9 @@ static bool send_msg(struct rb_conn *conn, const struct rb_msg *msg, const struc
     }
     if (msg->reply.len > 0) {
         rb_leaf_catch_up(leaf); /* the interest in the answer goes first */
-        if (conn->perms != NULL && !rb_perms_publish(conn->perms, msg->reply)) {
-            rb_conn_allow_response(conn, msg->reply);
+        const struct rb_slice reply = rb_leaf_plain_subject(msg->reply);
+        if (conn->perms != NULL && !rb_perms_publish(conn->perms, reply)) {
+            rb_conn_allow_response(conn, reply);
         }
     }
     return rb_link_send_msg(&leaf->link, conn->account, &line, msg);
@@ -204,13 +207,50 @@ static bool map_subject(struct rb_conn *conn, struct rb_msg *msg, struct rb_way 
     return mapped != RB_MAPPED_DROPPED;
 }
 
+/* The limit of an account or user is exact. The server's own leaves out the headers that servers add
+ * on the way, so that a mirror gets the largest message that a client may publish. */
+static bool exceeds_payload(const struct rb_conn *conn, const struct rb_msg *msg)
+{
+    size_t bytes = msg->payload.len;
+    if (bytes > conn->max_payload && conn->max_payload == conn->core->options.max_payload) {
+        struct rb_slice rest = rb_slice_of(msg->payload.ptr, msg->header_len), line;
+        while (rest.len > 0 && rb_slice_next_part(&rest, '\n', &line)) {
+            if (rb_slice_starts(line, RB_S("Nats-")) || rb_slice_starts(line, RB_S("Ringbus-")) ||
+                rb_slice_equal(line, RB_S("NATS/1.0\r")) || rb_slice_equal(line, RB_S("\r"))) {
+                bytes -= line.len + (bytes > line.len);
+            }
+        }
+    }
+    return bytes > conn->max_payload;
+}
+
+/* True if the message names a stream for dead letters that the other side may not send any to. */
+static bool denies_letters(const struct rb_leaf *leaf, const struct rb_msg *msg,
+                           struct rb_slice unmapped)
+{
+    const struct rb_perms *const perms = leaf->link.conn.perms;
+    if ((perms == NULL && leaf->denied == NULL) || !rb_letter_guard_applies(msg->subject)) {
+        return false;
+    }
+    char text[RB_LETTER_SUBJECT_MAX];
+    const struct rb_slice letters =
+        rb_leaf_plain_subject(rb_letter_guard_subject(unmapped, msg, text));
+    return letters.len > 0 && !(rb_perms_publish_every(perms, letters) &&
+                                rb_perms_publish_every(leaf->denied, letters));
+}
+
 static bool check_msg(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_msg *msg)
 {
     if (leaf->probes && rb_leaf_take_probe(leaf, op)) {
         return false;
     }
+    if (exceeds_payload(&leaf->link.conn, msg)) {
+        rb_leaf_refuse(leaf, RB_CLOSE_MAX_PAYLOAD, "Maximum Payload Violation");
+        return false;
+    }
     enum rb_leaf_permit permit = rb_leaf_may_receive(leaf, op->subject);
-    if (permit == RB_LEAF_FORBIDDEN && rb_conn_use_response(&leaf->link.conn, op->subject)) {
+    if (permit == RB_LEAF_FORBIDDEN &&
+        rb_conn_use_response(&leaf->link.conn, rb_leaf_plain_subject(op->subject))) {
         msg->flags = RB_MSG_ANSWER;
         permit = RB_LEAF_PERMITTED;
     } else if (permit == RB_LEAF_FORBIDDEN) {
@@ -238,10 +278,18 @@ void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op)
         (conn->account->mappings != NULL && !map_subject(conn, &msg, &way, mapped))) {
         return;
     }
+    const bool denied = denies_letters(leaf, &msg, way.unmapped);
+    struct rb_buf *const marked = denied ? rb_letter_guard_mark(conn->core, &msg) : NULL;
+    if (denied && marked == NULL) {
+        return;
+    }
     struct rb_buf *buf = op->header_len > 0 && op->reply.len > 0 ? bind_request(conn, &msg) : NULL;
     rb_deliver_inbound(conn, leaf->link.peer_name, conn->account, &msg, &way);
     if (buf != NULL) {
         rb_buf_release(buf);
+    }
+    if (marked != NULL) {
+        rb_buf_release(marked);
     }
     if (conn->core->delivered >= RB_TURN_DELIVERIES) {
         conn->full_turn = conn->core->turn;

@@ -4,15 +4,19 @@
  *    the remote's deny lists; and JetStream's rules (domain.c). In both rb_perms "publish" is what may
  *    come in, and "subscribe" what may go out.
  * 2. Interest with wildcards passes if some message for it may; each message is checked by itself.
+ * 3. A reply subject that a gateway has mapped counts as the subject on which the answer arrives.
+ *    A nats-server sends such answers unchecked, so a forbidden one ends no connection.
  */
 #include "cluster/leaf/leaf_inside.h"
 
 #include "core/account/perms.h"
+#include "core/account/replies.h"
 #include "proto/node_hash.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
 
 #define ARENA_BYTES 4096
+#define OLD_REPLY_PREFIX_LEN 9 /* "$GR.", a hash and a dot */
 
 /* Making them */
 
@@ -141,13 +145,23 @@ size_t rb_leaf_describe_permissions(const struct rb_leaf *leaf, struct rb_arena 
 
 /* Asking them */
 
+struct rb_slice rb_leaf_plain_subject(struct rb_slice subject)
+{
+    return subject.len > OLD_REPLY_PREFIX_LEN && rb_slice_starts(subject, RB_S("$GR."))
+               ? rb_slice_of(subject.ptr + OLD_REPLY_PREFIX_LEN, subject.len - OLD_REPLY_PREFIX_LEN)
+               : rb_reply_plain(subject);
+}
+
+/* No permission concerns answers through a service import: their subjects cannot be guessed. */
 static bool is_free(const struct rb_leaf *leaf, struct rb_slice subject)
 {
-    return (leaf->link.conn.perms == NULL && leaf->denied == NULL) || rb_leaf_is_exempt(subject);
+    return (leaf->link.conn.perms == NULL && leaf->denied == NULL) ||
+           rb_slice_starts(subject, RB_S("_R_."));
 }
 
 enum rb_leaf_permit rb_leaf_may_receive(struct rb_leaf *leaf, struct rb_slice subject)
 {
+    subject = rb_leaf_plain_subject(subject);
     if (subject.ptr[0] == '$' && rb_leaf_keeps(leaf, subject, false)) {
         return RB_LEAF_WITHHELD;
     }
@@ -167,13 +181,17 @@ static bool lets_out(struct rb_perms *perms, struct rb_slice subject, struct rb_
 enum rb_leaf_permit rb_leaf_may_send(struct rb_leaf *leaf, struct rb_slice subject,
                                      struct rb_slice queue)
 {
-    if (subject.ptr[0] == '$' && rb_leaf_keeps(leaf, subject, true)) {
+    const struct rb_slice plain = rb_leaf_plain_subject(subject);
+    if (plain.ptr[0] == '$' && rb_leaf_keeps(leaf, plain, true)) {
         return RB_LEAF_WITHHELD;
     }
-    return is_free(leaf, subject)                             ? RB_LEAF_PERMITTED
-           : !lets_out(leaf->link.conn.perms, subject, queue) ? RB_LEAF_FORBIDDEN
-           : !lets_out(leaf->denied, subject, queue)          ? RB_LEAF_WITHHELD
-                                                              : RB_LEAF_PERMITTED;
+    /* Only the hub knows whether allow_responses permits an answer. */
+    struct rb_perms *const perms =
+        leaf->end.spoke && plain.len < subject.len ? NULL : leaf->link.conn.perms;
+    return is_free(leaf, plain)                    ? RB_LEAF_PERMITTED
+           : !lets_out(perms, plain, queue)        ? RB_LEAF_FORBIDDEN
+           : !lets_out(leaf->denied, plain, queue) ? RB_LEAF_WITHHELD
+                                                   : RB_LEAF_PERMITTED;
 }
 
 /* Invariant 2. */
@@ -198,7 +216,8 @@ static bool lets_some_in(const struct rb_perms *perms, struct rb_slice pattern)
 
 bool rb_leaf_may_announce(struct rb_leaf *leaf, struct rb_slice subject)
 {
-    if (rb_slice_starts(subject, RB_S(RB_LEAF_LOOP_PREFIX))) {
+    if (rb_slice_starts(subject, RB_S(RB_LEAF_LOOP_PREFIX)) ||
+        rb_slice_starts(subject, RB_S("_GR_.")) || rb_slice_starts(subject, RB_S("$GR."))) {
         return true;
     }
     if (is_free(leaf, subject) || !rb_subject_has_wildcard(subject)) {

@@ -231,7 +231,8 @@ static struct rb_leaf_change key_for(const struct rb_account *account, const str
         .queue = queue,
         .origin = shadow ? end->shadow_origin : rb_leaf_origin_name(end->origin),
         .dest = (uint8_t)account->core->options.shard_index,
-        .flags = (uint8_t)((end->spoke ? RB_LEAF_SPOKE : 0) | (shadow ? RB_LEAF_IMPORTED : 0)),
+        .flags = (uint8_t)((end->spoke ? RB_LEAF_SPOKE : 0) | (shadow ? RB_LEAF_IMPORTED : 0) |
+                           (end->isolated ? RB_LEAF_ISOLATED : 0)),
     };
 }
 

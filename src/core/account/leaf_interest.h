@@ -25,6 +25,7 @@ struct rb_leaf_origin {
 enum {
     RB_LEAF_SPOKE = 1,    /* of a hub: this server is the spoke, and tells its cluster nothing */
     RB_LEAF_IMPORTED = 2, /* of shadows */
+    RB_LEAF_ISOLATED = 4, /* of isolated connections; not known of other servers' */
 };
 
 struct rb_leaf_entry {
@@ -48,6 +49,7 @@ struct rb_leaf_end {
     struct rb_slice shadow_origin; /* invariant 3 */
     struct rb_slice name;          /* of the other server */
     bool spoke;                    /* this side is */
+    bool isolated;                 /* it gets neither interest nor messages of other leaf nodes */
     bool traces;                   /* the other server traces messages itself */
     /* The last deliveries that have written to the connection: directly, and through `import`. */
     uint64_t delivery, imported;

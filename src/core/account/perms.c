@@ -382,6 +382,22 @@ bool rb_perms_publish(struct rb_perms *perms, struct rb_slice subject)
     return allowed;
 }
 
+bool rb_perms_publish_every(const struct rb_perms *perms, struct rb_slice pattern)
+{
+    if (perms == NULL || perms->publish_all) {
+        return true;
+    }
+    const struct rb_permissions *const lists = rb_perms_source(perms);
+    bool allowed = !lists->publish_allow.set;
+    for (uint32_t i = 0; i < lists->publish_allow.count && !allowed; i++) {
+        allowed = rb_subject_subset(pattern, lists->publish_allow.entries[i].subject);
+    }
+    for (uint32_t i = 0; i < lists->publish_deny.count && allowed; i++) {
+        allowed = !rb_subject_overlap(pattern, lists->publish_deny.entries[i].subject);
+    }
+    return allowed;
+}
+
 /* Subscribe */
 
 /* A plain subscription needs an entry without queue. A queue subscription does too, unless entries

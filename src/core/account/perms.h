@@ -29,6 +29,8 @@ void rb_perms_release(struct rb_perms *perms); /* NULL is allowed */
  * bytes that a client sent: wildcards match as text).
  */
 bool rb_perms_publish(struct rb_perms *perms, struct rb_slice subject);
+/** True if every subject that `pattern` matches is permitted. */
+bool rb_perms_publish_every(const struct rb_perms *perms, struct rb_slice pattern);
 enum rb_perms_sub {
     RB_SUB_DENIED,
     RB_SUB_ALLOWED,

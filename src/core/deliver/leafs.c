@@ -42,6 +42,7 @@ static bool is_eligible(const struct pass *pass, const struct rb_leaf_entry *ent
             (dest.peers & pass->peers) != 0) &&
            (pass->to_hubs || (entry->flags & RB_LEAF_SPOKE) == 0) &&
            (d->msg->import_count == 0 || (entry->flags & RB_LEAF_IMPORTED) == 0) &&
+           (d->way->origin.len == 0 || (entry->flags & RB_LEAF_ISOLATED) == 0) &&
            !rb_slice_equal(rb_leaf_origin_name(entry->origin), d->way->origin);
 }
 

@@ -24,6 +24,7 @@
 #include "core/deliver/deliver.h"
 #include "core/deliver/latency.h"
 #include "core/account/mapping.h"
+#include "core/deliver/letter_guard.h"
 #include "core/deliver/trace_inside.h"
 #include "proto/header.h"
 #include "proto/json_read.h"
@@ -364,7 +365,8 @@ struct rb_buf *rb_service_name_sender(struct rb_core *core, const struct rb_msg 
  * long. */
 static struct rb_slice target_subject(const struct rb_service_import *service,
                                       struct rb_account *exporter, struct rb_slice subject,
-                                      uint8_t first[SUBJECT_MAX], uint8_t second[SUBJECT_MAX])
+                                      uint8_t first[SUBJECT_MAX], uint8_t second[SUBJECT_MAX],
+                                      struct rb_slice *ret_unmapped)
 {
     if (service->fixed) {
         subject = service->policy->subject;
@@ -374,6 +376,7 @@ static struct rb_slice target_subject(const struct rb_service_import *service,
         len = rb_transform_apply(service->into, subject, 0, first, SUBJECT_MAX);
         subject = rb_slice_of(first, len);
     }
+    *ret_unmapped = subject;
     if (len == 0 || exporter->mappings == NULL) {
         return subject;
     }
@@ -538,6 +541,21 @@ static bool asks_for_another(const struct rb_msg *msg, struct rb_slice target)
     return rb_reserved_js(target) && !rb_reserved_js(msg->subject);
 }
 
+/* True if the request names a stream for dead letters whose subject the account does not import. */
+__attribute__((noinline)) static bool denies_letters(const struct rb_account *account,
+                                                     uint32_t exporter, struct rb_slice unmapped,
+                                                     const struct rb_msg *request)
+{
+    char text[RB_LETTER_SUBJECT_MAX];
+    const struct rb_slice letters = rb_letter_guard_subject(unmapped, request, text);
+    bool denied = letters.len > 0;
+    for (uint32_t i = 0; i < account->imports.service_count && denied; i++) {
+        const struct rb_service_import *const service = &account->imports.services[i];
+        denied = service->to != exporter || !rb_subject_subset(letters, service->policy->subject);
+    }
+    return denied;
+}
+
 /* A request that is being delivered in the exporter's account. */
 struct rb_passage {
     const struct rb_passage *outer;
@@ -570,8 +588,15 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
     }
     uint8_t first[SUBJECT_MAX], second[SUBJECT_MAX];
     struct rb_msg request = *msg;
-    request.subject = target_subject(service, exporter, msg->subject, first, second);
+    struct rb_slice unmapped;
+    request.subject = target_subject(service, exporter, msg->subject, first, second, &unmapped);
     if (request.subject.len == 0 || asks_for_another(msg, request.subject)) {
+        return false;
+    }
+    const bool denied = rb_letter_guard_applies(request.subject) &&
+                        denies_letters(account, service->to, unmapped, &request);
+    struct rb_buf *const marked = denied ? rb_letter_guard_mark(core, &request) : NULL;
+    if (denied && marked == NULL) {
         return false;
     }
     struct rb_passage passage = { exporter->passage, service->exported };
@@ -582,5 +607,8 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
                          : send_traced_request(account, service, exporter, &request, msg->subject);
     core->import_depth--;
     exporter->passage = passage.outer;
+    if (marked != NULL) {
+        rb_buf_release(marked);
+    }
     return delivered;
 }

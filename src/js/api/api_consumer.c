@@ -7,6 +7,7 @@
 #include "js/api/api_inside.h"
 #include "js/doc/short_hash.h"
 #include "js/meta/meta.h"
+#include "js/stream/metadata.h"
 #include "proto/header.h"
 
 #define GROUP_NAME_MAX 16
@@ -215,6 +216,25 @@ static void reset_first(struct rb_js_request *request, struct rb_js_stream *stre
                           rb_js_request_change(request, created));
 }
 
+/* A sender without the right to a stream for dead letters may only keep it. False: answered. */
+static bool check_letters(struct rb_js_request *request, const struct rb_js_consumer *stored,
+                          const struct rb_js_consumer_config *config)
+{
+    const struct rb_slice wanted =
+        rb_js_consumer_settings(request->name, config).dead_letter_stream;
+    if (!request->denies_letters || wanted.len == 0 ||
+        (stored != NULL &&
+         rb_slice_equal(
+             wanted, rb_js_consumer_settings(request->name, stored->config).dead_letter_stream))) {
+        return true;
+    }
+    struct rb_js_error error;
+    (void)rb_js_error_format(&error, RB_JS_E_CONSUMER_CREATE, RB_JS_LETTERS_DENIED "%.*s",
+                             RB_S_ARG(wanted));
+    rb_js_answer_error(request, &error);
+    return false;
+}
+
 static void create(struct rb_js_request *request, enum form form)
 {
     struct create_request *doc = rb_js_request_take(request, sizeof(*doc));
@@ -237,7 +257,8 @@ static void create(struct rb_js_request *request, enum form form)
     const struct rb_js_consumer *stored = rb_js_consumer_find(stream, doc->config.name);
     if (!rb_js_request_fits(request, doc->config.filter_subjects.count,
                             stored == NULL ? 0 : stored->config->filter_subjects.count,
-                            "filter subjects")) {
+                            "filter subjects") ||
+        !check_letters(request, doc->config.direct ? NULL : stored, &doc->config)) {
         return;
     }
     if (doc->config.direct && doc->config.sourcing && doc->config.name.len > 0) {

@@ -584,6 +584,7 @@ static struct rb_js_restore *create(struct rb_js_request *request,
     restore->bytes = sizeof(*restore) + extra;
     restore->js = js;
     restore->config = config;
+    restore->denies_letters = request->denies_letters;
     transfer->end = end;
     transfer->timed.fired = fired;
     restore->chunk_ns = js->now_ns;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "js/backup/restore_inside.h"
+#include "js/stream/metadata.h"
 #include "js/stream/tiers.h"
 
 /* A consumer of the archive that is created later. */
@@ -136,13 +137,17 @@ static void create_consumer(struct rb_js_restore *restore, struct rb_arena *aren
     rb_out_init(&state, restore->js->budget);
     (void)snprintf(restore->consumer, sizeof(restore->consumer), "consumers/%.*s",
                    RB_S_ARG(kept->name));
-    if (rb_js_archived_consumer(restore->transfer.stream->store, arena, kept->payload, 0, &config,
-                                &state, why)) {
+    if (!rb_js_archived_consumer(restore->transfer.stream->store, arena, kept->payload, 0, &config,
+                                 &state, why)) {
+        rb_js_restore_fail_at(restore, restore->consumer, why);
+    } else if (restore->denies_letters &&
+               rb_js_consumer_settings(restore->transfer.name, &config).dead_letter_stream.len >
+                   0) {
+        rb_js_restore_fail_at(restore, restore->consumer, RB_JS_LETTERS_DENIED "*");
+    } else {
         config.name = kept->name;
         rb_js_consumer_restore(restore->transfer.stream, &config, rb_out_slice(&state),
                                rb_js_restore_change(restore, RB_JS_RESTORE_CONSUMER));
-    } else {
-        rb_js_restore_fail_at(restore, restore->consumer, why);
     }
     rb_out_deinit(&state);
 }

@@ -27,6 +27,7 @@ struct rb_js_restore {
     struct rb_js *js;
     struct rb_arena *arena;
     const struct rb_js_stream_config *config; /* the configuration that the client asked for */
+    bool denies_letters;                      /* as in the request */
     enum rb_js_restore_step step;
     struct rb_s2_reader s2;
     struct rb_archive_reader archive;

@@ -16,6 +16,7 @@ void rb_js_answer_applied(struct rb_js_account *account, struct rb_js_stream *st
         return; /* the client's request times out */
     }
     request->of_system = answer->of_system;
+    request->denies_letters = answer->denies_letters;
     if (error->code != 0) {
         rb_js_answer_error(request, error);
     } else if (rb_slice_equal(answer->type, RB_S("stream_restore"))) {

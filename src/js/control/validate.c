@@ -211,6 +211,7 @@ struct rb_js_validation *rb_js_validation_begin(struct rb_js_request *request,
     v->answer = (struct rb_js_assignment_answer){ .type = rb_slice_text(request->endpoint->type),
                                                   .reply = request->reply,
                                                   .client = request->client,
+                                                  .denies_letters = request->denies_letters,
                                                   .of_system = request->of_system };
     /* The assignment's own document does not outlive the proposal. */
     bool copied = v->assignment == NULL ||

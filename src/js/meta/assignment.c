@@ -17,6 +17,8 @@ static const struct rb_doc_field answer_fields[] = {
     { "reply", RB_DOC_STRING, 0, offsetof(struct rb_js_assignment_answer, reply) },
     { "client", RB_DOC_STRING, RB_DOC_OMIT, offsetof(struct rb_js_assignment_answer, client) },
     { "existed", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_assignment_answer, existed) },
+    { "denies_letters", RB_DOC_BOOL, RB_DOC_OMIT,
+      offsetof(struct rb_js_assignment_answer, denies_letters) },
     { "of_system", RB_DOC_BOOL, RB_DOC_OMIT, offsetof(struct rb_js_assignment_answer, of_system) },
 };
 static const struct rb_doc_type answer_type =

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/deliver/letter_guard.h"
 #include "proto/subject.h"
 
 /* Wildcards in requests ("CONSUMER.CREATE.S.C.>") are ordinary words. */
@@ -107,6 +108,7 @@ struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
     struct rb_slice payload = rb_js_copy_into(&out, parts->payload);
     request->headers = rb_slice_of(payload.ptr, parts->header_len);
     request->body = rb_slice_of(payload.ptr + parts->header_len, payload.len - parts->header_len);
+    request->denies_letters = rb_letter_guard_is_marked(request->headers);
     request->client = rb_js_copy_into(&out, parts->client);
     request->alternates = rb_js_copy_into(&out, parts->alternates);
     request->shard = js->core->mail_from;

@@ -79,11 +79,12 @@ struct rb_js_request {
     uint32_t last_looks;                               /* since it has waited for long enough */
     struct rb_js_gather *gather;                       /* asks other servers; NULL: it does not */
     void (*end_gather)(struct rb_js_request *request); /* set with it */
-    bool proposes;   /* to the meta group: it must not be freed before the outcome */
-    bool elected;    /* control/responder.c: this server was, when it came */
-    bool left_here;  /* control/responder.c: the others may take this server for the leader */
-    bool leaderless; /* about a stream without a leader: this replica answers */
-    bool of_system;  /* the system account asked, and gets the answer */
+    bool proposes;       /* to the meta group: it must not be freed before the outcome */
+    bool elected;        /* control/responder.c: this server was, when it came */
+    bool left_here;      /* control/responder.c: the others may take this server for the leader */
+    bool leaderless;     /* about a stream without a leader: this replica answers */
+    bool denies_letters; /* its sender may not name the stream for dead letters that it names */
+    bool of_system;      /* the system account asked, and gets the answer */
     struct rb_js_change change;
     struct rb_js_body_wait wait;
     rb_js_finish finish;

@@ -10,6 +10,9 @@
 #define RB_JS_READ_AFTER_WRITE "ringbus.read_after_write"
 #define RB_JS_ORDER_BY "ringbus.order_by"
 #define RB_JS_DEAD_LETTER_STREAM "ringbus.dead_letter_stream"
+#define RB_JS_LETTERS_DENIED                                                                       \
+    "metadata key " RB_JS_DEAD_LETTER_STREAM                                                       \
+    " needs the permission to publish to $JS.API.STREAM.DEAD_LETTER."
 /** Follows a key in errors and log lines. */
 #define RB_JS_NEEDS_VERSION                                                                        \
     " needs a cluster that admits no server of release 0.2.0: request $JS.API.META.UPGRADE"

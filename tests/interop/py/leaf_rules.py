@@ -19,7 +19,7 @@ import peers
 import route_dials
 import timing
 from checks import expect, given
-from leaves import ACCOUNTS, Node, Site, block, bodies, remote, url
+from leaves import ACCOUNTS, Node, Site, block, bodies, cluster, remote, url
 from peers import mixtures, sync
 from routes import HASH
 
@@ -252,6 +252,69 @@ def check_violations(binaries):
         expect([subject for subject, _, _ in own.got["1"]] == ["other", "down"], "the client got %r" % own.got)
 
 
+def check_mapped_replies(ringbus):
+    """A gateway's prefix gets no subject past the permissions, in either direction."""
+    rights = limited('publish: "up", subscribe: "down", allow_responses: true')
+    with Site(3) as site:
+        gateway = 'gateway { name: %s, listen: "127.0.0.1:%d", gateways: [{ name: H, url: "nats://127.0.0.1:%d" }] }'
+        hub = site.node(ringbus, "hub", block(site.ports[0]) + gateway % ("H", site.ports[1], site.ports[1]), rights)
+        far, own = site.client(site.node(ringbus, "far", gateway % ("F", site.ports[2], site.ports[1]), rights)), site.client(hub)
+        raw = site.raw(site.ports[0], user="l", **{"pass": "l"})
+        raw.send(b"LS+ down\r\nLS+ _GR_.>\r\n")
+        sync([far, own])
+
+        def mapped_reply():
+            far.send(b"UNSUB 1\r\nSUB * 1\r\nPUB down asked 0\r\n\r\n")  # a gateway maps the reply to a new subscription
+            return next((line.split()[2] for line in raw.lines() if line.startswith("LMSG down _GR_.")), None)
+
+        prefix = timing.until(mapped_reply).removesuffix("asked")
+        raw.send("".join("LMSG %s%s 0\r\n\r\n" % (prefix, subject) for subject in ("other", "asked", "up")).encode())
+        far.wait(lambda client: ("up", "", "") in client.got.get("1", ()))
+        expect([subject for subject, _, _ in far.got["1"] if subject != "down"] == ["asked", "up"], "the client got %r" % far.got)
+        raw.send(b"LMSG up _GR_.AAAAAA.AAAAAA.secret 0\r\n\r\n")
+        raw.lines()
+        own.pub("secret")
+        own.pub("down", b"end")
+        raw.receive_until(lambda stream: b"end" in stream)
+        expect(b"secret" not in raw.stream, "the leaf node got %r" % raw.stream)
+
+
+def check_isolated_messages(ringbus):
+    """An isolated leaf node gets nothing of another one, on any server, and a queue group's message goes to a member that may get it."""
+    with Site(4) as site:
+        hubs = [site.node(ringbus, "hub%d" % at, block(site.ports[at]) + cluster("H", site.ports[2:], at)) for at in range(2)]
+        clients = [site.client(hub) for hub in hubs]
+        isolated = [site.raw(site.ports[at], isolate=True) for at in (0, 0, 1)]
+        sender, member = site.raw(site.ports[0], isolate=True), site.raw(site.ports[0], isolate=False)
+        for raw in (*isolated, member):
+            raw.send(b"LS+ news\r\n" + (b"" if raw is isolated[2] else b"LS+ jobs crew 1\r\n"))
+            raw.lines()
+        for client in clients:
+            client.sub("1", "news")
+        sync(clients)
+        sender.send(b"LMSG jobs | crew 0\r\n\r\n" * 20 + b"LMSG news 7\r\nprivate\r\n")
+        member.receive_until(lambda stream: b"private" in stream)
+        expect(member.stream.count(b"LMSG jobs") == 20, "the member got %r" % member.stream)
+        expect(all(client.wait(lambda client: bodies(client, "1")) for client in clients), "the hub's clients got nothing")
+        clients[1].pub("news", b"public")
+        for raw in isolated:
+            raw.receive_until(lambda stream: b"public" in stream)
+            expect(raw.stream.count(b"LMSG") == 1, "an isolated leaf node got %r" % raw.stream)
+
+
+def check_payload_limits(ringbus):
+    accounts = ACCOUNTS.replace("password: a }]", "password: a }], limits { max_payload: 100 }")
+    of_server, of_client = (b"NATS/1.0\r\n%s: 1\r\n\r\n" % key for key in (b"Nats-Sequence", b"Own"))
+    with Site() as site:
+        site.node(ringbus, "hub", "max_payload: 200\n" + block(site.ports[0]), accounts)
+        for user, headers, size, passes in (("a", b"", 100, True), ("a", b"", 101, False), ("a", of_server, 100, False), ("b", b"", 201, False),
+                                            ("b", of_server, 200, True), ("b", of_server, 201, False), ("b", of_client, 200, False)):
+            raw = site.raw(site.ports[0], user=user, **{"pass": user})
+            line = b"HMSG x %d" % len(headers) if headers else b"LMSG x"
+            raw.send(b"%s %d\r\n%s\r\n" % (line, len(headers) + size, headers + b"x" * size))
+            expect(("-ERR 'Maximum Payload Violation'" not in raw.lines()) == passes, "%s with %r and %d bytes" % (user, headers, size))
+
+
 def check_forged_headers(ringbus):
     """Advisories 2026-08 and 2026-20: a leaf node speaks for its own account, and is sent no trace where it may not publish."""
     with Site() as site:
@@ -465,6 +528,7 @@ def cases(ringbus, oracle, certs):
     for hub_js, leaf_js, refused in (("", "", True), ("same", "same", True), ("", None, False), ("", "edge", False), ("hub", "", False)):
         yield from mixed("system accounts with domains %r and %r" % (hub_js, leaf_js), check_system, "rr rn nr", hub_js, leaf_js, refused)
     for check in (check_wrong_logins, check_credentials_file, check_wrong_port, check_addresses, check_names, check_interest_lines,
+                  check_mapped_replies, check_isolated_messages, check_payload_limits,
                   check_forged_headers, check_long_list, check_slow_link, check_stale, check_reload_passwords, check_reload_account, check_lame_duck):
         yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
 

@@ -1,0 +1,85 @@
+#!/usr/bin/env python3
+"""Who may name a stream for dead letters (docs/jetstream.md): users, importers and leaf nodes, through each server of a cluster."""
+
+import json
+import sys
+import tempfile
+
+import checks
+import clusters
+import jetstream
+from checks import expect
+from js_servers import LOST, until
+from js_settings import ask
+from leaves import Site, block, cluster, remote, url
+
+API = ["$JS.%sAPI.%s" % (domain, path) for domain in ("", "hub.")
+       for path in ("CONSUMER.CREATE.JOBS.>", "CONSUMER.DURABLE.CREATE.JOBS.*", "STREAM.RESTORE.JOBS", "STREAM.DEAD_LETTER.DEAD")]
+ACCOUNTS = """accounts {
+  A { jetstream: enabled, exports: [{ service: "$JS.API.>" }]
+      users: [{ user: a, password: a }, { user: allow, password: allow, permissions: { publish: %s } }
+              { user: deny, password: deny, permissions: { publish: { deny: "$JS.API.STREAM.*.AUDIT" } } }] }
+  B { users: [{ user: b, password: b }], imports: %s }
+}
+""" % (json.dumps([*API, "$JS.SNAPSHOT.>"]),
+       json.dumps([{"service": {"account": "A", "subject": one}, "to": one.replace("$JS.API", "there")} for one in API[:4]]))
+DENIED = "needs the permission to publish to $JS.API.STREAM.DEAD_LETTER."
+
+
+def document(name, stream):
+    return json.dumps({"stream_name": "JOBS", "config": {"durable_name": name, "ack_policy": "explicit",
+                                                         "metadata": {"ringbus.dead_letter_stream": stream}}})
+
+
+def is_permitted(js, subject, body):
+    def answer():
+        found = js.raw(subject, body, prefix="", seconds=LOST)
+        expect("'config'" in str(found) or DENIED in str(found), "%s: %s" % (subject, found))
+        return found
+    return "config" in until(subject, answer)
+
+
+def check_creates(js, prefix):
+    audit = document("new", "AUDIT")
+    for name, body, wanted in (("own", document("own", "DEAD"), True), ("old", document("old", "AUDIT"), True),
+                               ("own", document("own", "AUDIT"), False), ("new", audit, False),
+                               ("new", audit.replace("dead_", "\\u0064ead_"), False), ("new", audit.replace("AUDIT", "\\u0041UDIT"), False),
+                               ("new", audit.replace('{"ringbus', '{"ringbus.dead_letter_stream": "DEAD", "ringbus'), False)):
+        for path in ("CONSUMER.CREATE.JOBS.", "CONSUMER.DURABLE.CREATE.JOBS."):
+            expect(is_permitted(js, prefix + path + name, body) == wanted, "%s%s: %s" % (prefix, path, body))
+
+
+def check_restore(admin, js):
+    sid = admin.subscribe("chunks")
+    stream = ask(admin, "STREAM.SNAPSHOT.JOBS", {"deliver_subject": "chunks"})
+    chunks = admin.collect(sid, 100, last=lambda one: not one.body)
+    ask(admin, "STREAM.DELETE.JOBS")
+    subject = ask(js, "STREAM.RESTORE.JOBS", {"config": stream["config"], "state": stream["state"]})["deliver_subject"]
+    expect(any(DENIED.encode() in js.request(subject, chunk.body).body for chunk in chunks), "a backup has brought the consumer in")
+
+
+def check(binary, count):
+    with tempfile.TemporaryDirectory() as folder, Site(2 * count) as site:
+        def login(node, user):
+            node.client = lambda: clusters.Node.client(node)
+            return site.enter_context(jetstream.Js(node, user=user, **{"pass": user}))
+
+        hubs = [site.node(binary, "n%d" % at, 'jetstream { store_dir: "%s/%d", domain: hub }\n' % (folder, at) + block(site.ports[at]) +
+                          (cluster("C", site.ports[count:], at) if count > 1 else ""), ACCOUNTS) for at in range(count)]
+        edge = site.node(binary, "edge", block(remotes=[remote(url(site.ports[0], "allow:allow"))]))
+        admin = login(hubs[0], "a")
+        ask(admin, "STREAM.CREATE.JOBS", {"name": "JOBS"})
+        ask(admin, "CONSUMER.CREATE.JOBS.old", document("old", "AUDIT"))
+        ways = [(hub, user, prefix) for hub in hubs for user, prefix in (("allow", "$JS.API."), ("deny", "$JS.API."), ("b", "there."))]
+        for node, user, prefix in (*ways, (edge, "a", "$JS.hub.API.")):
+            check_creates(login(node, user), prefix)
+            ask(admin, "CONSUMER.CREATE.JOBS.own", document("own", "OTHER"))
+        check_restore(admin, login(hubs[0], "allow"))
+
+
+def cases(binary):
+    return [("one server", checks.given(check, binary, 1)), ("two servers", checks.given(check, binary, 2))]
+
+
+if __name__ == "__main__":
+    sys.exit(checks.run_checks("js_letter_rights", __doc__, cases))
