@@ -6,10 +6,7 @@
 #include "load.h"
 #include "tls/tls.h"
 
-#define NOBODY                                                                                     \
-    {                                                                                              \
-        NULL, NULL                                                                                 \
-    }
+#define NOBODY { NULL, NULL }
 
 static const struct variant {
     const char *prefix, *shape; /* shape NULL: what follows the prefix */

@@ -41,9 +41,7 @@ enum {
 };
 /** Their names, by the number of the bit. */
 #define RB_TYPE_NAMES                                                                              \
-    {                                                                                              \
-        "STANDARD", "WEBSOCKET", "LEAFNODE", "LEAFNODE_WS", "MQTT", "MQTT_WS", "IN_PROCESS"        \
-    }
+    { "STANDARD", "WEBSOCKET", "LEAFNODE", "LEAFNODE_WS", "MQTT", "MQTT_WS", "IN_PROCESS" }
 
 /** "subject" or "subject queue" of a permission list. */
 struct rb_perm_entry {
@@ -131,10 +129,7 @@ struct rb_policy_jetstream {
     const struct rb_policy_jetstream *tiers; /* [RB_POLICY_TIERS], in place of the above; or NULL */
 };
 #define RB_POLICY_TIERS 5
-#define RB_POLICY_JETSTREAM_UNLIMITED                                                              \
-    {                                                                                              \
-        -1, -1, -1, -1, -1, -1, -1, false                                                          \
-    }
+#define RB_POLICY_JETSTREAM_UNLIMITED { -1, -1, -1, -1, -1, -1, -1, false }
 
 struct rb_policy_account {
     struct rb_slice name, nkey;

@@ -266,7 +266,7 @@ static size_t put_escape(uint8_t *out, char letter, int digits, uint32_t value)
     out[0] = '\\';
     out[1] = (uint8_t)letter;
     for (int i = 0; i < digits; i++) {
-        out[2 + i] = (uint8_t) "0123456789abcdef"[value >> 4 * (digits - 1 - i) & 15];
+        out[2 + i] = (uint8_t)"0123456789abcdef"[value >> 4 * (digits - 1 - i) & 15];
     }
     return 2 + (size_t)digits;
 }

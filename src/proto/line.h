@@ -26,7 +26,7 @@ static inline const uint8_t *rb_line_token_end(const uint8_t *at, const uint8_t 
         }
         at += 8;
     }
-    while (at<end && * at> ' ') {
+    while (at < end && *at > ' ') {
         at++;
     }
     return at;

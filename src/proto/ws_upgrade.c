@@ -389,8 +389,8 @@ static void write_path(struct rb_writer *out, struct rb_slice path)
     }
     for (size_t i = 0; i < path.len; i++) {
         uint8_t c = path.ptr[i];
-        const uint8_t escape[] = { '%', (uint8_t) "0123456789ABCDEF"[c >> 4],
-                                   (uint8_t) "0123456789ABCDEF"[c & 15] };
+        const uint8_t escape[] = { '%', (uint8_t)"0123456789ABCDEF"[c >> 4],
+                                   (uint8_t)"0123456789ABCDEF"[c & 15] };
         rb_write_slice(out, c > ' ' && c < 0x7f ? rb_slice_of(&c, 1) : rb_slice_of(escape, 3));
     }
 }

@@ -187,7 +187,8 @@ enum rb_err rb_tls_curves(const char *const *names, uint32_t count, char ret_lis
         }
         if (!is_available(curve)) {
             snprintf(error, error_cap,
-                     "curve preference %s is not supported: it needs OpenSSL 3.5 with ML-KEM", names[i]);
+                     "curve preference %s is not supported: it needs OpenSSL 3.5 with ML-KEM",
+                     names[i]);
             return RB_ERR_INVALID;
         }
     }

@@ -112,8 +112,8 @@ static void texts(void)
     CHECK(SAYS(monitor, "GET /varz HTTP/1.0\r\n\r\n", "\"tls_timeout\": 17"));
     CHECK(SAYS(monitor, "GET /varz HTTP/1.0\r\n\r\n", "    \"tls_verify\": true")); /* of routes */
     CHECK(SAYS(rb_server_port(first), "", "\"tls_verify\":true"));
-    snprintf(command, sizeof(command), "python3 -B '%s/peer.py' tls %d '%s/tls' | grep -q PONG", kit,
-             rb_server_port(first), kit);
+    snprintf(command, sizeof(command), "python3 -B '%s/peer.py' tls %d '%s/tls' | grep -q PONG",
+             kit, rb_server_port(first), kit);
     CHECK(system(command) == 0);
     CHECK(rb_server_mqtt_url(first) == NULL);
     rb_server_stop(second);

@@ -112,9 +112,9 @@ static void not_before(struct rb_js_consumer_place *delivered, struct rb_js_cons
 
 bool rb_js_consumer_purged(struct rb_js_consumer *consumer, bool moves, uint32_t *steps)
 {
-    static bool (*const parts[])(struct rb_js_consumer * consumer,
-                                 uint32_t * steps) = { NULL, drop_unacked, drop_spent, drop_starts,
-                                                       rb_js_consumer_count };
+    static bool (*const parts[])(struct rb_js_consumer *consumer,
+                                 uint32_t *steps) = { NULL, drop_unacked, drop_spent, drop_starts,
+                                                      rb_js_consumer_count };
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_msgstore_state state;
     rb_msgstore_state(consumer->stream->store, &state);

@@ -97,9 +97,7 @@ struct rb_doc_type {
 };
 /** The type of a C struct, from the array of its fields. */
 #define RB_DOC_TYPE(name, type, fields)                                                            \
-    {                                                                                              \
-        name, sizeof(type), fields, sizeof(fields) / sizeof((fields)[0])                           \
-    }
+    { name, sizeof(type), fields, sizeof(fields) / sizeof((fields)[0]) }
 
 /** Makes all members absent: zeroes, and RB_DOC_NO_TIME. */
 void rb_doc_init(const struct rb_doc_type *type, void *doc);

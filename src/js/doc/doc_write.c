@@ -37,7 +37,7 @@ void rb_out_plain_time(struct rb_out *out, int64_t time_ns)
     uint8_t *at = text;
     for (uint32_t i = 0; i < 6; i++) {
         at = put_digits(at, (uint32_t)parts[i], i == 0 ? 4 : 2);
-        *at++ = (uint8_t) "--T::."[i];
+        *at++ = (uint8_t)"--T::."[i];
     }
     if (fraction > 0) {
         at = put_digits(at, (uint32_t)fraction, 9);

@@ -9,7 +9,7 @@
 #include "ringbus/check.h"
 
 #define FIRST_CODE RB_JS_E_ACCOUNT_RESOURCES
-#define ROW(code, name, status, text) [(code)-FIRST_CODE] = { status, text },
+#define ROW(code, name, status, text) [(code) - FIRST_CODE] = { status, text },
 
 static const struct {
     uint16_t status;

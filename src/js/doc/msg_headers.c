@@ -13,10 +13,7 @@ static const struct {
     const char *name; /* the part after "Nats-" */
     uint8_t len, which;
 } known[] = {
-#define NAME(text, which)                                                                          \
-    {                                                                                              \
-        text, sizeof(text) - 1, which                                                              \
-    }
+#define NAME(text, which) { text, sizeof(text) - 1, which }
     NAME("TTL", RB_JS_H_TTL),
     NAME("Incr", RB_JS_H_INCR),
     NAME("Msg-Id", RB_JS_H_MSG_ID),

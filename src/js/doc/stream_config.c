@@ -2,19 +2,20 @@
 #include "js/doc/config.h"
 
 #define FIELD(struct_, name_, kind_, flags_)                                                       \
-    {                                                                                              \
-        .name = #name_, .kind = (kind_), .flags = (flags_), .offset = offsetof(struct_, name_)     \
-    }
+    { .name = #name_, .kind = (kind_), .flags = (flags_), .offset = offsetof(struct_, name_) }
 #define ENUM(struct_, name_, flags_, names_, refusal_)                                             \
-    {                                                                                              \
-        .name = #name_, .kind = RB_DOC_ENUM, .flags = (flags_),                                    \
-        .offset = offsetof(struct_, name_), .names = (names_), .refusal = (refusal_)               \
-    }
+    { .name = #name_,                                                                              \
+      .kind = RB_DOC_ENUM,                                                                         \
+      .flags = (flags_),                                                                           \
+      .offset = offsetof(struct_, name_),                                                          \
+      .names = (names_),                                                                           \
+      .refusal = (refusal_) }
 #define OF_TYPE(struct_, name_, kind_, flags_, type_)                                              \
-    {                                                                                              \
-        .name = #name_, .kind = (kind_), .flags = (flags_), .offset = offsetof(struct_, name_),    \
-        .type = &(type_)                                                                           \
-    }
+    { .name = #name_,                                                                              \
+      .kind = (kind_),                                                                             \
+      .flags = (flags_),                                                                           \
+      .offset = offsetof(struct_, name_),                                                          \
+      .type = &(type_) }
 
 static const struct rb_doc_field placement_fields[] = {
     FIELD(struct rb_js_placement, cluster, RB_DOC_STRING, RB_DOC_OMIT),

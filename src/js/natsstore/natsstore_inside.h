@@ -97,7 +97,7 @@ bool rb_natsstore_inflate_block(struct rb_slice block, struct rb_out *out);
 struct rb_natsstore_gaps {
     struct rb_natsstore_gap {
         uint64_t first, last;
-    } * items;
+    } *items;
     uint32_t count, cap;
     uint32_t at; /* earlier items lie below all that is still asked for */
     bool failed; /* memory was refused */

@@ -455,7 +455,7 @@ void rb_js_stream_step(struct rb_js_stream *stream)
     }
 }
 
-static void delete (struct rb_js_stream *stream, struct rb_js_change *change)
+static void delete(struct rb_js_stream *stream, struct rb_js_change *change)
 {
     change->next = stream->inside->waiting;
     stream->inside->waiting = change;

@@ -18,7 +18,7 @@
 struct rb_js_senders {
     struct rb_js_sender {
         uint64_t id, number;
-    } * items; /* by the time of their last letter, oldest first */
+    } *items; /* by the time of their last letter, oldest first */
     uint32_t count, cap;
 };
 

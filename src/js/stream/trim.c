@@ -314,8 +314,8 @@ static bool trim_unwanted(struct rb_js_stream *stream, struct rb_js_trim *trim, 
 /* Runs all parts. True: done. */
 static bool run(struct rb_js_stream *stream, struct rb_js_trim *trim, uint32_t *steps)
 {
-    static bool (*const parts[])(struct rb_js_stream * stream, struct rb_js_trim * trim,
-                                 uint32_t * steps) = {
+    static bool (*const parts[])(struct rb_js_stream *stream, struct rb_js_trim *trim,
+                                 uint32_t *steps) = {
         trim_below,     trim_oldest,       trim_find_kept,     trim_filter,
         trim_rolled_up, trim_full_subject, trim_full_subjects, trim_excess,
         trim_expired,   trim_ids,          trim_unwanted,

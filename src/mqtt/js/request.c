@@ -21,13 +21,7 @@ static const struct {
     const char *name;
     struct rb_slice prefix;
 } streams[RB_MQTT_STREAM_COUNT] = {
-#define STREAM(name, prefix)                                                                       \
-    {                                                                                              \
-        name,                                                                                      \
-        {                                                                                          \
-            (const uint8_t *)(prefix), sizeof(prefix) - 1                                          \
-        }                                                                                          \
-    }
+#define STREAM(name, prefix) { name, { (const uint8_t *)(prefix), sizeof(prefix) - 1 } }
     [RB_MQTT_SESSIONS] = STREAM("$MQTT_sess", "$MQTT.sess."),
     [RB_MQTT_MESSAGES] = STREAM("$MQTT_msgs", RB_MQTT_MESSAGES_PREFIX),
     [RB_MQTT_HELD] = STREAM("$MQTT_qos2in", "$MQTT.qos2.in."),

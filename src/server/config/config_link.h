@@ -5,10 +5,7 @@
 #include "server/config/config_load.h"
 #include "server/config/route_url.h"
 
-#define RB_RTT_THRESHOLDS_DEFAULT_NS                                                               \
-    {                                                                                              \
-        RB_SECOND_NS / 100, RB_SECOND_NS / 20, RB_SECOND_NS / 10                                   \
-    }
+#define RB_RTT_THRESHOLDS_DEFAULT_NS { RB_SECOND_NS / 100, RB_SECOND_NS / 20, RB_SECOND_NS / 10 }
 
 /** A template can leave an empty text. */
 static inline const char *none_if_empty(const char *text)

@@ -31,7 +31,7 @@ static bool write_stderr(const char *header, size_t header_len, const char *mess
     bool ended = len > 0 && message[len - 1] == '\n';
     struct iovec parts[] = { { (void *)(uintptr_t)header, header_len },
                              { (void *)(uintptr_t)message, len },
-                             { (void *)(uintptr_t) "\n", ended ? 0 : 1 } };
+                             { (void *)(uintptr_t)"\n", ended ? 0 : 1 } };
     int64_t written = 0;
     return rb_write_parts(STDERR_FILENO, parts, 3, &written);
 }

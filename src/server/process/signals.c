@@ -126,8 +126,8 @@ void rb_signals_starting(struct rb_signals *signals, struct rb_log *log, struct 
     signals->log = log;
     signals->logout = logout;
     signals->started_fd = eventfd(0, EFD_CLOEXEC);
-    signals->have_thread = signals->started_fd >= 0 &&
-                           rb_thread_start(&signals->thread, hear_start, signals);
+    signals->have_thread =
+        signals->started_fd >= 0 && rb_thread_start(&signals->thread, hear_start, signals);
     if (!signals->have_thread) {
         rb_log_wrn(log, "No thread for signals: they wait until the server has started");
     }

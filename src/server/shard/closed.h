@@ -29,7 +29,7 @@ struct rb_report_conn {
     struct rb_report_cert {
         struct rb_slice subject;
         char spki_sha256[65], cert_sha256[65];
-    } * certs;
+    } *certs;
     uint32_t cert_count;
     struct rb_slice proxy_key;
     struct rb_slice name_tag, issuer_key, tags_json, jwt; /* only of a user with a JWT */
@@ -38,11 +38,9 @@ struct rb_report_conn {
 
 /** The texts of a connection `conn` that its copy has to own; for an array of pointers. */
 #define RB_REPORT_CONN_TEXTS(conn)                                                                 \
-    {                                                                                              \
-        &(conn)->name, &(conn)->lang, &(conn)->version, &(conn)->account_name, &(conn)->user,      \
-            &(conn)->proxy_key, &(conn)->name_tag, &(conn)->issuer_key, &(conn)->tags_json,        \
-            &(conn)->jwt, &(conn)->mqtt_id                                                         \
-    }
+    { &(conn)->name,      &(conn)->lang,      &(conn)->version,  &(conn)->account_name,            \
+      &(conn)->user,      &(conn)->proxy_key, &(conn)->name_tag, &(conn)->issuer_key,              \
+      &(conn)->tags_json, &(conn)->jwt,       &(conn)->mqtt_id }
 
 /** Slices, and the subscriptions, lie behind the struct. */
 struct rb_closed_conn {

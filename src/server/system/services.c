@@ -162,8 +162,7 @@ bool rb_services_submit(struct rb_services *services, struct rb_request *request
     pthread_mutex_lock(&services->lock);
     bool accepted = !services->stopping && services->count < RB_SERVICES_QUEUE_MAX;
     if (accepted && !services->running) {
-        accepted = services->running =
-            rb_thread_start(&services->thread, services_main, services);
+        accepted = services->running = rb_thread_start(&services->thread, services_main, services);
     }
     if (accepted) {
         request->next = NULL;

@@ -8,10 +8,7 @@
 
 #include <cmocka.h>
 
-#define T(name, percent, of)                                                                       \
-    {                                                                                              \
-        rb_slice_text(name), percent, rb_slice_text(of)                                            \
-    }
+#define T(name, percent, of) { rb_slice_text(name), percent, rb_slice_text(of) }
 
 static struct rb_mappings *make(const char *source, const struct rb_mapping_target *targets,
                                 uint32_t count, const char *cluster)

@@ -365,7 +365,7 @@ static void a_message_may_name_any_number_of_queue_groups(void **state)
 {
     struct fixture *f = *state;
     char text[8192];
-    for (int count = RB_ROUTE_QUEUES_MAX - 1; count<1000; count += count> 270 ? 400 : 1) {
+    for (int count = RB_ROUTE_QUEUES_MAX - 1; count < 1000; count += count > 270 ? 400 : 1) {
         int len = snprintf(text, sizeof(text), "RMSG $G foo + r");
         for (int i = 0; i < count; i++) {
             len += snprintf(text + len, sizeof(text) - (size_t)len, " q%d", i);

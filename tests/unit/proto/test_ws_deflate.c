@@ -203,7 +203,7 @@ static void what_was_deflated_is_read(void **state)
     uint32_t random = 7;
     for (size_t i = 0; i < sizeof(bytes); i++) {
         random = random * 1664525 + 1013904223;
-        bytes[i] = i % 3000 < 1500 ? (uint8_t)(random >> 24) : (uint8_t) "PUB a.b "[i % 8];
+        bytes[i] = i % 3000 < 1500 ? (uint8_t)(random >> 24) : (uint8_t)"PUB a.b "[i % 8];
     }
     f->options.message_max = sizeof(bytes) + 1000;
     static const size_t lens[] = { 0, 1, 64, 100, 1023, 8192, 8193, 32768, 100000, 300000 };

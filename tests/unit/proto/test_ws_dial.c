@@ -8,10 +8,7 @@
 #include <cmocka.h>
 
 /* The example of RFC 6455 1.3. */
-#define NONCE                                                                                      \
-    {                                                                                              \
-        't', 'h', 'e', ' ', 's', 'a', 'm', 'p', 'l', 'e', ' ', 'n', 'o', 'n', 'c', 'e'             \
-    }
+#define NONCE { 't', 'h', 'e', ' ', 's', 'a', 'm', 'p', 'l', 'e', ' ', 'n', 'o', 'n', 'c', 'e' }
 #define SWITCHING "HTTP/1.1 101 OK\r\nUpgrade: WebSocket\r\nConnection: upgrade\r\n"
 #define ACCEPTED SWITCHING "Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"
 #define DEFLATE "Sec-WebSocket-Extensions: permessage-deflate"

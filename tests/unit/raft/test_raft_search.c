@@ -48,7 +48,7 @@ static struct rb_raft_effects effects = { .messages = sent, .message_max = OWNER
 static struct {
     uint64_t hash;
     uint32_t depth;
-} * seen;
+} *seen;
 static uint64_t state_count, leader_count, commit_count;
 
 /* ---------------------------------------------------------------- what must hold */

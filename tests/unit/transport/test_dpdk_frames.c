@@ -110,7 +110,7 @@ static uint16_t sum_up(const void *ptr, size_t len, uint32_t sum)
         sum += i % 2 == 0 ? (uint32_t)at[i] << 8 : at[i];
     }
     sum = (sum & 0xFFFF) + (sum >> 16);
-    return htons((uint16_t) ~(sum + (sum >> 16)));
+    return htons((uint16_t)~(sum + (sum >> 16)));
 }
 
 static void seal(uint8_t *frame, size_t len)

@@ -347,7 +347,7 @@ static void an_echo_is_answered(void **state)
         sum += words[i];
     }
     sum = (sum & 0xFFFF) + (sum >> 16);
-    ask.header.checksum = (uint16_t) ~(sum + (sum >> 16));
+    ask.header.checksum = (uint16_t)~(sum + (sum >> 16));
     int fd = socket(AF_INET, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_ICMP);
     struct sockaddr_in to = { .sin_family = AF_INET };
     memcpy(&to.sin_addr, own.ip, sizeof(to.sin_addr));
