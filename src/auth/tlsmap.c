@@ -37,7 +37,7 @@ static const struct known_type {
 };
 enum { KNOWN_TYPES = sizeof(known_types) / sizeof(known_types[0]), TEXT_TYPES = KNOWN_TYPES - 1 };
 
-static const struct known_type *type_of(X509_NAME_ENTRY *entry)
+static const struct known_type *type_of(const X509_NAME_ENTRY *entry)
 {
     int nid = OBJ_obj2nid(X509_NAME_ENTRY_get_object(entry));
     for (int i = 0; i < KNOWN_TYPES; i++) {
@@ -49,7 +49,7 @@ static const struct known_type *type_of(X509_NAME_ENTRY *entry)
 }
 
 /* The value as UTF-8; freed with OPENSSL_free. Empty on failure: then *ret_bytes is NULL. */
-static struct rb_slice value_of(X509_NAME_ENTRY *entry, unsigned char **ret_bytes)
+static struct rb_slice value_of(const X509_NAME_ENTRY *entry, unsigned char **ret_bytes)
 {
     int len = ASN1_STRING_to_UTF8(ret_bytes, X509_NAME_ENTRY_get_data(entry));
     if (len < 0) {

@@ -67,6 +67,22 @@ as_a_user() {
     inside ./dev test
 }
 
+# conda NAME PACKAGE...: compiler and libraries are conda-forge's, and so is the C library with which the server runs.
+conda() {
+    command -v micromamba >/dev/null || skip micromamba
+    prefix=$home/$1
+    sysroot=$prefix/x86_64-conda-linux-gnu/sysroot
+    shift
+    [ -d "$prefix" ] || micromamba create -q -y -p "$prefix" -c conda-forge "$@" liburing libxcrypt libsodium jansson xxhash lz4-c zlib
+    micromamba list -p "$prefix"
+    export CC="$prefix/bin/x86_64-conda-linux-gnu-gcc" PKG_CONFIG_LIBDIR="$prefix/lib/pkgconfig"
+    export LDFLAGS="-Wl,--dynamic-linker=$sysroot/lib64/ld-linux-x86-64.so.2,--disable-new-dtags,-rpath,$prefix/lib:$sysroot/lib64"
+    compile env "$prefix/build"
+    LD_TRACE_LOADED_OBJECTS=1 "$prefix/build/ringbus" | grep "$sysroot/lib64/libc.so"
+    build-tools/bin/python3 tests/platforms/serves.py "$prefix/build/ringbus" -js -sd "$prefix/store"
+    build-tools/bin/python3 tests/crash/smoke.py --server "$prefix/build/ringbus"
+}
+
 # guest ARCH: makes $guest the files of a Debian 12 with its Linux 6.1, Python and our libraries, of which no program has to run here.
 guest() {
     guest=$home/guest-$1
@@ -119,30 +135,8 @@ dpdk)
     smoke build-dpdk/ringbus
     inside python3 tests/run.py system dpdk
     ;;
-newest)
-    debian sid
-    sed 's/ sid / experimental /' "$system/etc/apt/sources.list" >"$system/etc/apt/sources.list.d/experimental.list"
-    # shellcheck disable=SC2086 # a list of words
-    apt_install gcc libc6-dev meson pkg-config $libraries
-    apt_install -t experimental libssl-dev
-    inside sh -c 'cc --version && pkg-config --modversion libssl liburing'
-    compile inside build
-    smoke build/ringbus
-    ;;
-glibc2.34)
-    command -v micromamba >/dev/null || skip "micromamba, for conda-forge's glibc 2.34"
-    prefix=$home/conda
-    sysroot=$prefix/x86_64-conda-linux-gnu/sysroot
-    # GCC 11 is RHEL 9's compiler.
-    [ -d "$prefix" ] || micromamba create -q -y -p "$prefix" -c conda-forge gcc_impl_linux-64=11 sysroot_linux-64=2.34 \
-        liburing openssl=3 libxcrypt libsodium jansson xxhash lz4-c zlib
-    export CC="$prefix/bin/x86_64-conda-linux-gnu-gcc" PKG_CONFIG_LIBDIR="$prefix/lib/pkgconfig"
-    export LDFLAGS="-Wl,--dynamic-linker=$sysroot/lib64/ld-linux-x86-64.so.2,--disable-new-dtags,-rpath,$prefix/lib:$sysroot/lib64"
-    compile env "$prefix/build"
-    LD_TRACE_LOADED_OBJECTS=1 "$prefix/build/ringbus" | grep "$sysroot/lib64/libc.so"
-    build-tools/bin/python3 tests/platforms/serves.py "$prefix/build/ringbus" -js -sd "$prefix/store"
-    build-tools/bin/python3 tests/crash/smoke.py --server "$prefix/build/ringbus"
-    ;;
+newest) conda newest gcc_impl_linux-64 sysroot_linux-64 openssl ;;
+glibc2.34) conda glibc2.34 gcc_impl_linux-64=11 sysroot_linux-64=2.34 openssl=3 ;; # GCC 11 is RHEL 9's compiler
 musl)
     debian trixie
     sed 's/^deb /deb-src /' "$system/etc/apt/sources.list" >"$system/etc/apt/sources.list.d/source.list"

@@ -254,7 +254,7 @@ def check_violations(binaries):
 
 def check_mapped_replies(ringbus):
     """A gateway's prefix gets no subject past the permissions, in either direction."""
-    rights = limited('publish: "up", subscribe: "down", allow_responses: true')
+    rights = limited('publish: "up", subscribe: "down", allow_responses: true').replace("{", "{ S {},", 1) + "system_account: S\n"
     with Site(3) as site:
         gateway = 'gateway { name: %s, listen: "127.0.0.1:%d", gateways: [{ name: H, url: "nats://127.0.0.1:%d" }] }'
         hub = site.node(ringbus, "hub", block(site.ports[0]) + gateway % ("H", site.ports[1], site.ports[1]), rights)
