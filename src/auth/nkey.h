@@ -43,6 +43,12 @@ RB_MUST_CHECK enum rb_err rb_nkey_decode_public(struct rb_slice text, enum rb_nk
 bool rb_nkey_is_public(struct rb_slice text, enum rb_nkey_kind kind);
 /** True for a public key of any kind. */
 bool rb_nkey_is_any_public(struct rb_slice text);
+#define RB_NKEY_ALGORITHMS_HINT ": ringbus supports Ed25519 and X25519, not ML-DSA or X-Wing"
+/** Returns the end of an error about a key: the hint if the key is too long for those, else "". */
+static inline const char *rb_nkey_hint(struct rb_slice text)
+{
+    return text.len > RB_NKEY_SEED_LEN ? RB_NKEY_ALGORITHMS_HINT : "";
+}
 void rb_nkey_encode_public(enum rb_nkey_kind kind, const uint8_t key[RB_NKEY_RAW_BYTES],
                            char ret_text[RB_NKEY_PUBLIC_LEN + 1]);
 

@@ -29,6 +29,13 @@ bool rb_jwt_leave_out(struct rb_jwt_reader *reader, struct rb_jwt_account *claim
     return false;
 }
 
+bool rb_jwt_can_use(struct rb_jwt_reader *reader, struct rb_jwt_account *claims, const char *what,
+                    struct rb_slice subject)
+{
+    return rb_subject_valid(subject) ||
+           rb_jwt_leave_out(reader, claims, what, subject, "it is not a valid subject");
+}
+
 bool rb_jwt_fill_hashes(struct rb_jwt_reader *reader, struct rb_jwt_account *claims,
                         const char *what, struct rb_slice exporter, struct rb_slice *subject)
 {
@@ -97,11 +104,26 @@ bool rb_jwt_is_revoked(const struct rb_jwt_revocations *revocations, const struc
                                    voids(revocations, RB_S("*"), jwt->issued_s));
 }
 
+static uint32_t count_of(const struct rb_jwt_revocations *list)
+{
+    return list == NULL ? 0 : list->count;
+}
+
+bool rb_jwt_account_precedes(const struct rb_jwt_account *account,
+                             const struct rb_jwt_account *other)
+{
+    return account->jwt.issued_s != other->jwt.issued_s
+               ? account->jwt.issued_s < other->jwt.issued_s
+               : count_of(account->revocations) < count_of(other->revocations);
+}
+
 static void read_scope(struct rb_jwt_reader *reader, json_t *scope, struct rb_jwt_signer *signer)
 {
     json_t *template = rb_jwt_object(reader, scope, "template");
     struct rb_jwt_rules *rules = rb_jwt_take(reader, 1, sizeof(*rules));
     char *text = template == NULL ? NULL : json_dumps(template, JSON_COMPACT | JSON_SORT_KEYS);
+    (void)rb_jwt_peek(reader, scope, "role");
+    (void)rb_jwt_peek(reader, scope, "description");
     if (!rb_slice_equal(rb_jwt_peek(reader, scope, "kind"), RB_S("user_scope"))) {
         rb_jwt_fail(reader, "unknown signing key scope");
     } else if (template != NULL && text == NULL) {
@@ -133,7 +155,12 @@ static void read_signers(struct rb_jwt_reader *reader, struct rb_jwt_account *cl
             read_scope(reader, rb_jwt_item(reader, array, i, "signing_keys"), signer);
         }
         rb_jwt_need_key(reader, signer->key, RB_NKEY_ACCOUNT, "signing key");
-        claims->signer_count += strict || !rb_slice_equal(signer->key, claims->jwt.subject);
+        if (signer->scope != NULL && signer->scope->flaw != NULL) {
+            (void)rb_jwt_leave_out(reader, claims, "signing key", signer->key, signer->scope->flaw);
+        }
+        claims->signer_count += !rb_slice_equal(signer->key, claims->jwt.subject) ||
+                                rb_jwt_leave_out(reader, claims, "signing key", signer->key,
+                                                 "it is the account's identity key");
     }
     if (!strict) {
         signers[claims->signer_count++] = (struct rb_jwt_signer){ .key = claims->jwt.subject };
@@ -156,7 +183,7 @@ const struct rb_jwt_signer *rb_jwt_signer(const struct rb_jwt_account *account, 
 
 /* Limits */
 
-/* One that is left out is 0, and permits nothing. */
+/* A limit of JetStream. One that is left out is 0, and permits nothing. */
 static int64_t read_limit(struct rb_jwt_reader *reader, json_t *limits, const char *key)
 {
     int64_t limit = rb_jwt_int(reader, limits, key, 0);
@@ -191,12 +218,20 @@ static bool read_tiers(struct rb_jwt_reader *reader, json_t *tiers,
 {
     struct rb_policy_jetstream *limits = rb_jwt_take(reader, RB_POLICY_TIERS, sizeof(*limits));
     bool on = false;
-    for (uint32_t i = 0; limits != NULL && i < RB_POLICY_TIERS; i++) {
-        const char name[] = { 'R', (char)('1' + i), '\0' };
-        json_t *tier = rb_jwt_object(reader, tiers, name);
-        if (tier != NULL) {
-            on |= read_storage(reader, tier, &limits[i]);
-            jetstream->tier_mask |= (uint8_t)(1u << i);
+    const char *name;
+    json_t *tier;
+    json_object_foreach(tiers, name, tier)
+    {
+        struct rb_policy_jetstream read = { 0 };
+        const bool stores = read_storage(reader, tier, &read);
+        const uint32_t index =
+            strlen(name) == 2 && name[0] == 'R' ? (uint32_t)(name[1] - '1') : UINT32_MAX;
+        if (name[0] == '\0' || (!json_is_object(tier) && !json_is_null(tier))) {
+            rb_jwt_fail(reader, "each tier of JetStream limits needs a name and an object");
+        } else if (limits != NULL && index < RB_POLICY_TIERS) {
+            on |= stores;
+            limits[index] = read;
+            jetstream->tier_mask |= (uint8_t)(1u << index);
         }
     }
     jetstream->tiers = limits;
@@ -230,10 +265,11 @@ static void read_limits(struct rb_jwt_reader *reader, struct rb_jwt_account *cla
                         struct rb_policy_account *account)
 {
     json_t *limits = rb_jwt_object(reader, reader->nats, "limits");
-    account->limits.connections = read_limit(reader, limits, "conn");
-    account->limits.subscriptions = read_limit(reader, limits, "subs");
-    account->limits.payload = read_limit(reader, limits, "payload");
-    account->limits.leafnodes = read_limit(reader, limits, "leaf");
+    account->limits.connections = rb_jwt_limit(reader, limits, "conn", 0);
+    account->limits.subscriptions = rb_jwt_limit(reader, limits, "subs", 0);
+    account->limits.payload = rb_jwt_limit(reader, limits, "payload", 0);
+    account->limits.leafnodes = rb_jwt_limit(reader, limits, "leaf", 0);
+    (void)rb_jwt_int(reader, limits, "data", 0);
     account->jetstream = read_jetstream(reader, limits);
     claims->no_bearers = rb_jwt_bool(reader, limits, "disallow_bearer");
     check_count(reader, limits, "imports");
@@ -279,7 +315,8 @@ static void read_callout(struct rb_jwt_reader *reader, struct rb_jwt_account *cl
     claims->callout = kept;
 }
 
-static void read_trace(struct rb_jwt_reader *reader, struct rb_policy_account *account)
+static void read_trace(struct rb_jwt_reader *reader, struct rb_jwt_account *claims,
+                       struct rb_policy_account *account)
 {
     json_t *trace = rb_jwt_object(reader, reader->nats, "trace");
     int64_t sampling = rb_jwt_int(reader, trace, "sampling", 0);
@@ -288,7 +325,10 @@ static void read_trace(struct rb_jwt_reader *reader, struct rb_policy_account *a
     }
     account->trace_destination = rb_jwt_text(reader, trace, "dest");
     rb_jwt_need_subject(reader, account->trace_destination, "trace destination");
-    if (rb_subject_has_wildcard(account->trace_destination) || sampling < 0 || sampling > 100) {
+    if (!rb_jwt_can_use(reader, claims, "trace destination", account->trace_destination)) {
+        account->trace_destination = RB_S("");
+    } else if (rb_subject_has_wildcard(account->trace_destination) || sampling < 0 ||
+               sampling > 100) {
         rb_jwt_fail(reader, "a trace needs a subject without wildcards, and a sampling up to 100");
     } else {
         account->trace_sampling = sampling == 0 ? 100 : (int32_t)sampling;
@@ -311,13 +351,21 @@ static void read_claims(struct rb_jwt_reader *reader, const struct rb_trust *tru
                                            .id = UINT32_MAX,
                                            .claims = claims };
     rb_jwt_need_key(reader, account->name, RB_NKEY_ACCOUNT, "its subject");
+    const int64_t end_s = rb_trust_expiry(trust, claims->jwt.issuer);
+    if (end_s != 0 && (claims->jwt.expires_s == 0 || end_s < claims->jwt.expires_s)) {
+        claims->jwt.expires_s = end_s;
+    }
+    claims->operator_expires_s = end_s;
+    claims->issuer_level = level;
+    claims->strict = rb_jwt_bool(reader, reader->nats, "strict_signing_key_usage");
+    rb_jwt_check_info(reader, reader->nats);
     rb_jwt_read_exports(reader, claims, account);
     rb_jwt_read_imports(reader, claims);
     rb_jwt_read_mappings(reader, claims, account);
     read_limits(reader, claims, account);
-    read_signers(reader, claims, level == RB_TRUST_STRICT);
+    read_signers(reader, claims, claims->strict || level == RB_TRUST_STRICT);
     read_callout(reader, claims);
-    read_trace(reader, account);
+    read_trace(reader, claims, account);
     claims->revocations = rb_jwt_read_revocations(reader, reader->nats);
     rb_jwt_read_lists(reader, rb_jwt_object(reader, reader->nats, "default_permissions"),
                       &defaults);
@@ -354,6 +402,12 @@ struct rb_policy *rb_jwt_account_read(struct rb_slice token, const struct rb_tru
         return NULL;
     }
     return policy;
+}
+
+bool rb_jwt_account_fits(const struct rb_jwt_account *account, const struct rb_trust *trust)
+{
+    return account->issuer_level == rb_trust_level(trust, account->jwt.issuer) &&
+           account->operator_expires_s == rb_trust_expiry(trust, account->jwt.issuer);
 }
 
 bool rb_jwt_account_glance(struct rb_arena *arena, struct rb_slice token, struct rb_jwt *ret_jwt,

@@ -37,15 +37,19 @@ struct rb_jwt_import {
 
 /** What an account's JWT has beyond struct rb_policy_account. */
 struct rb_jwt_account {
-    struct rb_jwt jwt;
-    const struct rb_jwt_signer *signers; /* by key; its own is one, unless the operator is strict */
+    struct rb_jwt jwt;                /* it expires with its operator at the latest */
+    enum rb_trust_level issuer_level; /* these two as the configuration had them */
+    int64_t operator_expires_s;
+    const struct rb_jwt_signer
+        *signers; /* by key; its own too, unless it or the operator is strict */
     const struct rb_jwt_import *imports;
     uint32_t signer_count, import_count;
     const struct rb_jwt_revocations *revocations;     /* of users; NULL: none */
     const struct rb_permissions *default_permissions; /* NULL: everything */
     const struct rb_callout *callout;                 /* NULL: none */
-    const char *left_out; /* the first export, import or mapping that is unusable; NULL: none */
+    const char *left_out; /* the first part that is unusable; NULL: none */
     bool no_bearers;
+    bool strict; /* only its signing keys may sign */
 };
 
 /**
@@ -57,6 +61,12 @@ struct rb_policy *rb_jwt_account_read(struct rb_slice token, const struct rb_tru
 /** Checks only that the token is an account's, with the right signature. It lies in `arena`. */
 bool rb_jwt_account_glance(struct rb_arena *arena, struct rb_slice token, struct rb_jwt *ret_jwt,
                            char why[RB_JWT_WHY_MAX]);
+
+/** False: `trust` says something else about the account's issuer, so the token must be read again. */
+bool rb_jwt_account_fits(const struct rb_jwt_account *account, const struct rb_trust *trust);
+/** True if `account` was issued before `other`, or in the same second with fewer revocations. */
+bool rb_jwt_account_precedes(const struct rb_jwt_account *account,
+                             const struct rb_jwt_account *other);
 
 /** NULL: the key may not sign for the account. */
 const struct rb_jwt_signer *rb_jwt_signer(const struct rb_jwt_account *account,

@@ -31,7 +31,14 @@ static bool apply_scope(struct rb_jwt_user *user, const struct rb_jwt_account *a
         return rb_jwt_refuse(
             why, "User JWT is not valid: scoped users require no permissions or limits set");
     }
+    if (signer->scope->flaw != NULL) {
+        return rb_jwt_refuse(why, "The scope of its signing key is not valid: %s",
+                             signer->scope->flaw);
+    }
     user->rules = *signer->scope;
+    if (user->rules.hours_count == 0) { /* only a user's own zone must exist without them */
+        user->rules.zone = RB_S("");
+    }
     rb_jwt_fill_template(&reader, &user->rules.lists, &user->jwt, &account->jwt);
     user->permissions = rb_jwt_permissions(&reader, &user->rules.lists);
     return !reader.failed ||
@@ -107,13 +114,13 @@ static bool check_hours(const struct rb_jwt_rules *rules, const struct rb_jwt_lo
 {
     bool utc = rb_slice_equal(rules->zone, RB_S("UTC"));
     bool named = rules->zone.len > 0 && !utc && !rb_slice_equal(rules->zone, RB_S("Local"));
-    if (rules->hours_count == 0) {
-        return true;
-    }
     const struct rb_zone *zone = named ? rb_zone_find(login->zones, rules->zone) : NULL;
     if (named && zone == NULL) {
         return rb_jwt_refuse(why, "times_location \"%.*s\" is no time zone of this machine",
                              RB_S_ARG(rules->zone));
+    }
+    if (rules->hours_count == 0) {
+        return true;
     }
     int64_t hours_s = hours_left(rules, zone, utc, (int64_t)(login->wall_ns / SECOND_NS));
     *left_s = *left_s == 0 || hours_s < *left_s ? hours_s : *left_s;
@@ -133,7 +140,8 @@ static const char *why_refused(const struct rb_jwt_user *user, const struct rb_j
 {
     bool proves = !user->rules.bearer && !user->delegated;
     if (account != NULL && rb_jwt_has_expired(&account->jwt, now_s)) {
-        return "Account JWT has expired";
+        return account->jwt.expires_s == account->operator_expires_s ? RB_TRUST_EXPIRED
+                                                                     : "Account JWT has expired";
     }
     if (account != NULL && is_barred_bearer(user, account)) {
         return "Account does not allow bearer tokens";

@@ -2,8 +2,8 @@
  *
  * 1. An answer counts for one login of one server: it names the key that was made for the login,
  *    and the server's id.
- * 2. A sealed answer is known to be the service's by its curve key. A plain one needs the signature
- *    of an issuer. The user's JWT inside always needs it.
+ * 2. An answer needs the signature of an issuer, also when it is sealed, and so does the user's JWT
+ *    inside. A scoped key may issue users, but no answers.
  */
 #include "jwt/callout.h"
 
@@ -173,15 +173,14 @@ static bool is_issuer(const struct rb_callout_case *login, const struct rb_jwt *
     if (login->account == NULL) {
         return rb_jwt_texts_have(&login->callout->issuers, answer->issuer);
     }
+    const struct rb_jwt_signer *signer = rb_jwt_signer(login->account, answer->issuer);
     return (answer->issuer_account.len == 0 || rb_slice_equal(answer->issuer_account, account)) &&
-           (rb_slice_equal(answer->issuer, account) ||
-            rb_jwt_signer(login->account, answer->issuer) != NULL);
+           signer != NULL && signer->scope == NULL;
 }
 
 /* Returns the user's token. */
 static struct rb_slice read_answer(struct rb_jwt_reader *reader,
-                                   const struct rb_callout_case *login, struct rb_slice token,
-                                   bool sealed)
+                                   const struct rb_callout_case *login, struct rb_slice token)
 {
     char why[RB_JWT_WHY_MAX];
     struct rb_jwt_reader inner = { .arena = reader->arena, .why = why };
@@ -197,8 +196,8 @@ static struct rb_slice read_answer(struct rb_jwt_reader *reader,
                     "Auth callout violation: auth callout response is not for expected user");
     } else if (!rb_slice_equal(answer.audience, rb_slice_text(login->keys->id))) {
         rb_jwt_fail(reader, "Auth callout violation: auth callout response is not for server");
-    } else if (!sealed && !is_issuer(login, &answer)) {
-        rb_jwt_fail(reader, "Auth callout signing key is unknown");
+    } else if (!is_issuer(login, &answer)) {
+        rb_jwt_fail(reader, "Auth callout signing key is unknown, or has a scope");
     } else if (error.len > 0) {
         rb_jwt_fail(reader, "Auth callout service returned an error: %.*s", RB_S_ARG(error));
     }
@@ -215,7 +214,7 @@ static struct rb_slice open_answer(struct rb_jwt_reader *reader,
         return body;
     }
     if (callout->xkey.len == 0 || rb_slice_starts(body, RB_S("eyJ"))) {
-        return read_answer(reader, login, body, false);
+        return read_answer(reader, login, body);
     }
     uint8_t *plain = rb_jwt_take(reader, body.len, 1);
     if (plain == NULL || !rb_nkey_open(&login->keys->curve, callout->xkey, body, plain)) {
@@ -223,7 +222,7 @@ static struct rb_slice open_answer(struct rb_jwt_reader *reader,
                     RB_S_ARG(callout->account));
         return body;
     }
-    return read_answer(reader, login, rb_slice_of(plain, body.len - RB_NKEY_BOX_BYTES), true);
+    return read_answer(reader, login, rb_slice_of(plain, body.len - RB_NKEY_BOX_BYTES));
 }
 
 static bool place(const struct rb_callout_case *login, const struct rb_jwt *user,

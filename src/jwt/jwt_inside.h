@@ -40,11 +40,18 @@ struct rb_slice rb_jwt_peek(struct rb_jwt_reader *reader, json_t *object, const 
 struct rb_slice rb_jwt_text(struct rb_jwt_reader *reader, json_t *object, const char *key);
 struct rb_jwt_texts rb_jwt_texts(struct rb_jwt_reader *reader, json_t *object, const char *key);
 int64_t rb_jwt_int(struct rb_jwt_reader *reader, json_t *object, const char *key, int64_t absent);
+/** Reads a limit of connections, subscriptions or bytes: -1 is none, and less permits nothing. */
+int64_t rb_jwt_limit(struct rb_jwt_reader *reader, json_t *object, const char *key, int64_t absent);
 bool rb_jwt_bool(struct rb_jwt_reader *reader, json_t *object, const char *key);
 /** Fails unless `key` is a public key of that kind. `what` names its place. */
 void rb_jwt_need_key(struct rb_jwt_reader *reader, struct rb_slice key, enum rb_nkey_kind kind,
                      const char *what);
+/** True for a subject that a JWT may have. Some are of no use to a server, such as "a.>.b". */
+bool rb_jwt_is_subject(struct rb_slice text);
+/** Fails for any other. */
 void rb_jwt_need_subject(struct rb_jwt_reader *reader, struct rb_slice subject, const char *what);
+/** Checks "description" and "info_url". */
+void rb_jwt_check_info(struct rb_jwt_reader *reader, json_t *object);
 
 /* token.c */
 
@@ -95,6 +102,9 @@ int rb_jwt_export_order(const void *left, const void *right);
 /** Notes the first part of an account that has to be left out. Returns false. */
 bool rb_jwt_leave_out(struct rb_jwt_reader *reader, struct rb_jwt_account *claims, const char *what,
                       struct rb_slice subject, const char *why);
+/** False: the part `what` is left out, since a server cannot use its subject. */
+bool rb_jwt_can_use(struct rb_jwt_reader *reader, struct rb_jwt_account *claims, const char *what,
+                    struct rb_slice subject);
 /**
  * Fills in {{account-hash()}}, and {{account-hash-import()}} if there is an `exporter`, in a copy.
  * False: the part `what` is left out.

@@ -36,7 +36,8 @@ static const char *why_denied(const struct rb_export *export, const struct rb_jw
     if (token == NULL) {
         return "the export needs an activation token";
     }
-    if (token->issuer_account.len > 0 && rb_jwt_signer(exporter, token->issuer) == NULL) {
+    if ((token->issuer_account.len > 0 || exporter->strict) &&
+        rb_jwt_signer(exporter, token->issuer) == NULL) {
         return "the activation token's issuer is no signing key of the exporter";
     }
     if (rb_jwt_why_untimely(token, now_s) != NULL) {

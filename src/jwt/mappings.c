@@ -16,6 +16,7 @@ static struct rb_mapping_target read_target(struct rb_jwt_reader *reader, json_t
         rb_jwt_fail(reader, "mapping \"%.*s\" needs subjects with weights up to 100",
                     RB_S_ARG(source));
     }
+    rb_jwt_need_subject(reader, target.subject, "mapping target");
     return target;
 }
 
@@ -58,12 +59,13 @@ static bool read_mapping(struct rb_jwt_reader *reader, struct rb_jwt_account *cl
     }
     struct rb_mapping_target *targets = rb_jwt_take(reader, count, sizeof(*targets));
     bool usable = count > 0 && targets != NULL &&
-                  rb_jwt_fill_hashes(reader, claims, "mapping", RB_S(""), &source);
-    for (uint32_t i = 0; usable && i < count; i++) {
+                  rb_jwt_fill_hashes(reader, claims, "mapping", RB_S(""), &source) &&
+                  rb_jwt_can_use(reader, claims, "mapping", source);
+    for (uint32_t i = 0; targets != NULL && !reader->failed && i < count; i++) {
         targets[i] = read_target(reader, rb_jwt_item(reader, array, i, key), source);
-        usable = !reader->failed &&
-                 rb_jwt_fill_hashes(reader, claims, "mapping", RB_S(""), &targets[i].subject) &&
-                 check_target(reader, claims, source, targets, i + 1);
+        usable &= !reader->failed &&
+                  rb_jwt_fill_hashes(reader, claims, "mapping", RB_S(""), &targets[i].subject) &&
+                  check_target(reader, claims, source, targets, i + 1);
     }
     *ret_mapping = (struct rb_mapping){ source, targets, (uint32_t)count };
     return usable;

@@ -1,12 +1,12 @@
 /* reader.c - the fields of a claim, with errors that name them. */
 #include "jwt/jwt_inside.h"
 
+#include <ctype.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "proto/subject.h"
-
+#define INFO_BYTES_MAX 8192
 #define SHOWN_MAX 128 /* of a text from a token, in a reason */
 
 __attribute__((format(printf, 2, 0))) static void write_why(char why[RB_JWT_WHY_MAX],
@@ -145,6 +145,12 @@ int64_t rb_jwt_int(struct rb_jwt_reader *reader, json_t *object, const char *key
     return value == NULL ? absent : json_integer_value(value);
 }
 
+int64_t rb_jwt_limit(struct rb_jwt_reader *reader, json_t *object, const char *key, int64_t absent)
+{
+    const int64_t limit = rb_jwt_int(reader, object, key, absent);
+    return limit < -1 ? 0 : limit;
+}
+
 bool rb_jwt_bool(struct rb_jwt_reader *reader, json_t *object, const char *key)
 {
     const json_t *value = member_of_type(reader, object, key, JSON_TRUE, "true or false");
@@ -161,19 +167,72 @@ void rb_jwt_need_key(struct rb_jwt_reader *reader, struct rb_slice key, enum rb_
 {
     if (!rb_nkey_is_public(key, kind)) {
         bool secret = key.len == RB_NKEY_SEED_LEN && key.ptr[0] == 'S';
-        rb_jwt_fail(reader, "%s \"%.*s\" is not a valid %s public key", what,
+        rb_jwt_fail(reader, "%s \"%.*s\" is not a valid %s public key%s", what,
                     secret ? 2 : shown(key), (const char *)key.ptr,
                     kind == RB_NKEY_OPERATOR  ? "operator"
                     : kind == RB_NKEY_ACCOUNT ? "account"
                     : kind == RB_NKEY_USER    ? "user"
-                                              : "curve");
+                                              : "curve",
+                    rb_nkey_hint(key));
     }
+}
+
+bool rb_jwt_is_subject(struct rb_slice text)
+{
+    return text.len > 0 && text.ptr[0] != '.' && text.ptr[text.len - 1] != '.' &&
+           memchr(text.ptr, ' ', text.len) == NULL && memmem(text.ptr, text.len, "..", 2) == NULL;
 }
 
 void rb_jwt_need_subject(struct rb_jwt_reader *reader, struct rb_slice subject, const char *what)
 {
-    if (!rb_subject_valid(subject)) {
+    if (!rb_jwt_is_subject(subject)) {
         rb_jwt_fail(reader, "%s \"%.*s\" is not a valid subject", what, shown(subject),
                     (const char *)subject.ptr);
+    }
+}
+
+/* `host` ends at `end`, and may have a port. */
+static bool is_host(const char *host, const char *end)
+{
+    const char *port = end;
+    while (port > host && isdigit((unsigned char)port[-1])) {
+        port--;
+    }
+    const size_t len = (size_t)((port > host && port[-1] == ':' ? port - 1 : end) - host);
+    return len > 0 &&
+           (host[0] == '[' ? len > 2 && host[len - 1] == ']' : strcspn(host, " :\\^`{|}") >= len);
+}
+
+/* True for a URL with a scheme and a host (RFC 3986). */
+static bool is_url(const char *text)
+{
+    const char *at = text, *const query = text + strcspn(text, "?#");
+    while (isalnum((unsigned char)*at) || *at == '+' || *at == '-' || *at == '.') {
+        at++;
+    }
+    if (!isalpha((unsigned char)text[0]) || strncmp(at, "://", 3) != 0) {
+        return false;
+    }
+    const char *host = at + 3, *const end = host + strcspn(host, "/?#");
+    for (; *at != '\0' && *at != '#'; at++) {
+        host = *at == '@' && at < end ? at + 1 : host;
+        if (iscntrl((unsigned char)*at) ||
+            (*at == '%' && at < query &&
+             !(isxdigit((unsigned char)at[1]) && isxdigit((unsigned char)at[2])))) {
+            return false;
+        }
+    }
+    return is_host(host, end);
+}
+
+void rb_jwt_check_info(struct rb_jwt_reader *reader, json_t *object)
+{
+    const struct rb_slice url = rb_jwt_peek(reader, object, "info_url");
+    if (rb_jwt_peek(reader, object, "description").len > INFO_BYTES_MAX ||
+        url.len > INFO_BYTES_MAX) {
+        rb_jwt_fail(reader, "a description or info_url is longer than %d bytes", INFO_BYTES_MAX);
+    } else if (url.len > 0 && !is_url((const char *)url.ptr)) {
+        rb_jwt_fail(reader, "info_url \"%.*s\" is not a URL with a scheme and a host", shown(url),
+                    (const char *)url.ptr);
     }
 }

@@ -18,6 +18,9 @@ void rb_jwt_read_lists(struct rb_jwt_reader *reader, json_t *object, struct rb_j
     ret_lists->publish_deny = rb_jwt_texts(reader, publish, "deny");
     ret_lists->subscribe_allow = rb_jwt_texts(reader, subscribe, "allow");
     ret_lists->subscribe_deny = rb_jwt_texts(reader, subscribe, "deny");
+    ret_lists->publishes_nothing = rb_jwt_member(publish, "allow") != NULL &&
+                                   ret_lists->publish_allow.count == 0 &&
+                                   ret_lists->publish_deny.count > 0;
     ret_lists->responses = responses != NULL;
     ret_lists->responses_max = rb_jwt_int(reader, responses, "max", 0);
     ret_lists->responses_ttl_ns = rb_jwt_int(reader, responses, "ttl", 0);
@@ -37,18 +40,29 @@ bool rb_jwt_split_entry(struct rb_slice text, bool queues, struct rb_perm_entry 
            (ret_entry->queue.ptr == NULL || (queues && rb_subject_valid(ret_entry->queue)));
 }
 
+static bool is_entry(struct rb_slice text, bool queues)
+{
+    struct rb_slice subject;
+    return rb_slice_next_part(&text, ' ', &subject) && rb_jwt_is_subject(subject) &&
+           (text.ptr == NULL || (queues && rb_jwt_is_subject(text)));
+}
+
+/* An entry such as "a.>.b" matches nothing. */
 static struct rb_perm_list make_list(struct rb_jwt_reader *reader, const struct rb_jwt_texts *texts,
                                      bool queues)
 {
     struct rb_perm_entry *entries =
         texts->count == 0 ? NULL : rb_jwt_take(reader, texts->count, sizeof(*entries));
+    uint32_t count = 0;
     for (uint32_t i = 0; entries != NULL && i < texts->count; i++) {
-        if (!rb_jwt_split_entry(texts->items[i], queues, &entries[i])) {
+        if (rb_jwt_split_entry(texts->items[i], queues, &entries[count])) {
+            count++;
+        } else if (!is_entry(texts->items[i], queues)) {
             rb_jwt_fail(reader, "permission \"%.*s\" is not a valid subject%s",
                         RB_S_ARG(texts->items[i]), queues ? ", or subject and queue" : "");
         }
     }
-    return (struct rb_perm_list){ entries, entries == NULL ? 0 : texts->count, texts->count > 0 };
+    return (struct rb_perm_list){ entries, count, texts->count > 0 };
 }
 
 const struct rb_permissions *rb_jwt_permissions(struct rb_jwt_reader *reader,
@@ -59,6 +73,7 @@ const struct rb_permissions *rb_jwt_permissions(struct rb_jwt_reader *reader,
         return NULL;
     }
     made->publish_allow = make_list(reader, &lists->publish_allow, false);
+    made->publish_allow.set |= lists->publishes_nothing;
     made->publish_deny = make_list(reader, &lists->publish_deny, false);
     made->subscribe_allow = make_list(reader, &lists->subscribe_allow, true);
     made->subscribe_deny = make_list(reader, &lists->subscribe_deny, true);
@@ -74,6 +89,17 @@ const struct rb_permissions *rb_jwt_permissions(struct rb_jwt_reader *reader,
 }
 
 /* Networks */
+
+/* The reader does not fail, since a flaw of a scope keeps only that scope's users out. */
+static void note_flaw(struct rb_jwt_reader *reader, struct rb_jwt_rules *rules, const char *what,
+                      struct rb_slice text)
+{
+    char why[RB_JWT_WHY_MAX];
+    if (rules->flaw == NULL) {
+        (void)rb_jwt_refuse(why, "invalid %s \"%.*s\" in user limits", what, RB_S_ARG(text));
+        rules->flaw = (const char *)rb_jwt_copy(reader, rb_slice_text(why)).ptr;
+    }
+}
 
 static bool parse_network(struct rb_slice text, struct rb_jwt_network *ret_network)
 {
@@ -121,8 +147,7 @@ static void read_networks(struct rb_jwt_reader *reader, json_t *object, struct r
         texts.count == 0 ? NULL : rb_jwt_take(reader, texts.count, sizeof(*networks));
     for (uint32_t i = 0; networks != NULL && i < texts.count; i++) {
         if (!parse_network(texts.items[i], &networks[rules->network_count++])) {
-            rb_jwt_fail(reader, "invalid cidr \"%.*s\" in user src limits",
-                        RB_S_ARG(texts.items[i]));
+            note_flaw(reader, rules, "cidr", texts.items[i]);
         }
     }
     rules->networks = networks;
@@ -130,7 +155,8 @@ static void read_networks(struct rb_jwt_reader *reader, json_t *object, struct r
 
 /* Hours */
 
-static int32_t read_time(struct rb_jwt_reader *reader, json_t *range, const char *key)
+static int32_t read_time(struct rb_jwt_reader *reader, json_t *range, const char *key,
+                         struct rb_jwt_rules *rules)
 {
     struct rb_slice text = rb_jwt_peek(reader, range, key), rest = text, part;
     uint64_t seconds = 0, number = 0;
@@ -141,7 +167,7 @@ static int32_t read_time(struct rb_jwt_reader *reader, json_t *range, const char
         seconds = seconds * 60 + number;
     }
     if (!valid || rest.ptr != NULL) {
-        rb_jwt_fail(reader, "%s in time range is invalid \"%.*s\"", key, RB_S_ARG(text));
+        note_flaw(reader, rules, "time", text);
     }
     return (int32_t)seconds;
 }
@@ -153,8 +179,8 @@ static void read_hours(struct rb_jwt_reader *reader, json_t *object, struct rb_j
     struct rb_jwt_hours *hours = count == 0 ? NULL : rb_jwt_take(reader, count, sizeof(*hours));
     for (; hours != NULL && rules->hours_count < count; rules->hours_count++) {
         json_t *range = rb_jwt_item(reader, ranges, rules->hours_count, "times");
-        hours[rules->hours_count].start_s = read_time(reader, range, "start");
-        hours[rules->hours_count].end_s = read_time(reader, range, "end");
+        hours[rules->hours_count].start_s = read_time(reader, range, "start", rules);
+        hours[rules->hours_count].end_s = read_time(reader, range, "end", rules);
     }
     rules->hours = hours;
     rules->zone = rb_jwt_text(reader, object, "times_location");
@@ -176,6 +202,17 @@ static uint32_t types_of(const struct rb_jwt_texts *names)
     return types;
 }
 
+/* An empty list counts, too. */
+static bool names_lists(json_t *object)
+{
+    json_t *const publish = rb_jwt_member(object, "pub"), *const subscribe =
+                                                              rb_jwt_member(object, "sub");
+    return rb_jwt_member(publish, "allow") != NULL || rb_jwt_member(publish, "deny") != NULL ||
+           rb_jwt_member(subscribe, "allow") != NULL || rb_jwt_member(subscribe, "deny") != NULL ||
+           rb_jwt_member(object, "src") != NULL || rb_jwt_member(object, "times") != NULL ||
+           rb_jwt_member(object, "allowed_connection_types") != NULL;
+}
+
 void rb_jwt_read_rules(struct rb_jwt_reader *reader, json_t *object, int64_t absent,
                        struct rb_jwt_rules *ret_rules)
 {
@@ -184,14 +221,15 @@ void rb_jwt_read_rules(struct rb_jwt_reader *reader, json_t *object, int64_t abs
     rb_jwt_read_lists(reader, object, &rules.lists);
     read_networks(reader, object, &rules);
     read_hours(reader, object, &rules);
-    rules.subscriptions = rb_jwt_int(reader, object, "subs", absent);
-    rules.payload = rb_jwt_int(reader, object, "payload", absent);
+    rules.subscriptions = rb_jwt_limit(reader, object, "subs", absent);
+    rules.payload = rb_jwt_limit(reader, object, "payload", absent);
     rules.types = types_of(&types);
     rules.bearer = rb_jwt_bool(reader, object, "bearer_token");
     rules.proxy_required = rb_jwt_bool(reader, object, "proxy_required");
-    rules.given = rb_jwt_int(reader, object, "data", absent) != 0 || has_lists(&rules.lists) ||
-                  rules.subscriptions != 0 || rules.payload != 0 || rules.network_count > 0 ||
-                  rules.hours_count > 0 || rules.zone.len > 0 || types.count > 0 || rules.bearer ||
+    rules.given = rb_jwt_int(reader, object, "data", absent) != 0 ||
+                  rb_jwt_int(reader, object, "subs", absent) != 0 ||
+                  rb_jwt_int(reader, object, "payload", absent) != 0 || names_lists(object) ||
+                  rules.lists.responses || rules.zone.len > 0 || rules.bearer ||
                   rules.proxy_required;
     *ret_rules = rules;
 }

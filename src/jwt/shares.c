@@ -51,7 +51,8 @@ static void read_latency(struct rb_jwt_reader *reader, json_t *latency, struct r
     rb_jwt_need_subject(reader, export->latency_subject, "the latency's results");
     if (sampling < 0 || sampling > 100) {
         rb_jwt_fail(reader, "sampling percentage needs to be between 1-100");
-    } else if (rb_subject_has_wildcard(export->latency_subject)) {
+    } else if (rb_subject_valid(export->latency_subject) &&
+               rb_subject_has_wildcard(export->latency_subject)) {
         rb_jwt_fail(reader, "results subject can not contain wildcards");
     } else {
         export->latency_sampling = (int32_t)sampling;
@@ -82,6 +83,9 @@ static struct rb_export read_export(struct rb_jwt_reader *reader, json_t *object
     export.threshold_ns = rb_jwt_int(reader, object, "response_threshold", 0);
     export.allow_trace = rb_jwt_bool(reader, object, "allow_trace");
     export.revocations = rb_jwt_read_revocations(reader, object);
+    (void)rb_jwt_peek(reader, object, "name");
+    (void)rb_jwt_bool(reader, object, "advertise");
+    rb_jwt_check_info(reader, object);
     read_position(reader, object, &export);
     export.restricted =
         rb_jwt_bool(reader, object, "token_req") || export.account_token_position > 0;
@@ -140,7 +144,10 @@ void rb_jwt_read_exports(struct rb_jwt_reader *reader, struct rb_jwt_account *cl
         struct rb_export *export = &exports[account->export_count];
         *export = read_export(reader, rb_jwt_item(reader, array, i, "exports"));
         account->export_count +=
-            rb_jwt_fill_hashes(reader, claims, "export", RB_S(""), &export->subject);
+            rb_jwt_fill_hashes(reader, claims, "export", RB_S(""), &export->subject) &&
+            rb_jwt_can_use(reader, claims, "export", export->subject) &&
+            (export->latency_subject.len == 0 ||
+             rb_jwt_can_use(reader, claims, "export with results at", export->latency_subject));
     }
     check_nesting(reader, exports, account->export_count, false);
     check_nesting(reader, exports, account->export_count, true);
@@ -178,12 +185,56 @@ static const struct rb_jwt *read_activation(struct rb_jwt_reader *outer, struct 
     return jwt;
 }
 
+/* True for "$1" and the like. */
+static bool is_reference(struct rb_slice token, uint64_t *ret_number)
+{
+    return token.len > 1 && token.ptr[0] == '$' &&
+           rb_slice_decimal(rb_slice_of(token.ptr + 1, token.len - 1), 18, ret_number);
+}
+
+struct wildcards {
+    uint64_t stars, references, highest_reference;
+    bool tail;
+};
+
+static struct wildcards wildcards_of(struct rb_slice subject)
+{
+    struct wildcards found = { 0 };
+    struct rb_tokens tokens = rb_tokens_over(subject);
+    uint64_t number;
+    for (struct rb_slice token; rb_tokens_next(&tokens, &token);) {
+        found.stars += rb_slice_equal(token, RB_S("*"));
+        found.tail = rb_slice_equal(token, RB_S(">"));
+        if (is_reference(token, &number)) {
+            found.references++;
+            found.highest_reference =
+                number > found.highest_reference ? number : found.highest_reference;
+        }
+    }
+    return found;
+}
+
+static void check_local_subject(struct rb_jwt_reader *reader, const struct rb_import *import)
+{
+    const struct wildcards from = wildcards_of(import->subject), to = wildcards_of(import->to);
+    rb_jwt_need_subject(reader, import->to, "local subject");
+    if (from.tail != to.tail || to.stars + to.references != from.stars ||
+        to.highest_reference > from.stars) {
+        rb_jwt_fail(reader, "local subject \"%.*s\" does not have the wildcards of \"%.*s\"",
+                    RB_S_ARG(import->to), RB_S_ARG(import->subject));
+    }
+}
+
 /* "to" is the old way to rename: a stream's prefix, or the exporter's subject of a service. */
 static void read_subjects(struct rb_jwt_reader *reader, json_t *object, struct rb_import *import)
 {
     struct rb_slice to = rb_jwt_text(reader, object, "to");
     import->subject = rb_jwt_text(reader, object, "subject");
     import->to = rb_jwt_text(reader, object, "local_subject");
+    rb_jwt_need_subject(reader, import->subject, "import");
+    if (import->to.len > 0) {
+        check_local_subject(reader, import);
+    }
     if (to.len > 0 && import->to.len > 0) {
         rb_jwt_fail(reader, "Local Subject replaces To");
     } else if (to.len > 0 && import->service) {
@@ -191,10 +242,6 @@ static void read_subjects(struct rb_jwt_reader *reader, json_t *object, struct r
         import->subject = to;
     } else {
         import->prefix = to;
-    }
-    rb_jwt_need_subject(reader, import->subject, "import");
-    if (import->to.len > 0) {
-        rb_jwt_need_subject(reader, import->to, "local subject");
     }
 }
 
@@ -233,6 +280,7 @@ static bool read_import(struct rb_jwt_reader *reader, json_t *object, struct rb_
     import->service = read_is_service(reader, object, "type");
     import->share = rb_jwt_bool(reader, object, "share");
     import->allow_trace = rb_jwt_bool(reader, object, "allow_trace");
+    (void)rb_jwt_peek(reader, object, "name");
     read_subjects(reader, object, import);
     if (exporter.len == 0) {
         rb_jwt_fail(reader, "account to import from is not specified");
@@ -247,11 +295,68 @@ static bool read_import(struct rb_jwt_reader *reader, json_t *object, struct rb_
     if (reader->failed ||
         !rb_jwt_fill_hashes(reader, claims, "import", exporter, &import->subject) ||
         !rb_jwt_fill_hashes(reader, claims, "import", exporter, &import->to) ||
-        !rb_jwt_fill_hashes(reader, claims, "import", exporter, &import->prefix)) {
+        !rb_jwt_fill_hashes(reader, claims, "import", exporter, &import->prefix) ||
+        !rb_jwt_can_use(reader, claims, "import", import->subject) ||
+        (import->to.len > 0 && !rb_jwt_can_use(reader, claims, "import", import->to))) {
         return false;
     }
     const char *why = why_unusable(import, error);
     return why == NULL || rb_jwt_leave_out(reader, claims, "import", import->subject, why);
+}
+
+/* Returns "<exporter>.<local subject>" of a service import, with "*" for each reference. Empty: the
+ * import has none. */
+static struct rb_slice service_name(struct rb_jwt_reader *reader, json_t *object)
+{
+    const struct rb_slice exporter = rb_jwt_peek(reader, object, "account");
+    const struct rb_slice local = rb_jwt_peek(reader, object, "local_subject");
+    const struct rb_slice to = rb_jwt_peek(reader, object, "to");
+    const struct rb_slice subject = local.len > 0 ? local
+                                    : to.len > 0  ? to
+                                                  : rb_jwt_peek(reader, object, "subject");
+    const size_t cap = exporter.len + 1 + subject.len;
+    uint8_t *const text =
+        read_is_service(reader, object, "type") ? rb_jwt_take(reader, cap, 1) : NULL;
+    if (text == NULL) {
+        return RB_S("");
+    }
+    struct rb_writer out = rb_writer_over(text, cap);
+    struct rb_tokens tokens = rb_tokens_over(subject);
+    uint64_t number;
+    rb_write_slice(&out, exporter);
+    for (struct rb_slice token; rb_tokens_next(&tokens, &token);) {
+        rb_write_u8(&out, '.');
+        rb_write_slice(&out, local.len > 0 && is_reference(token, &number) ? RB_S("*") : token);
+    }
+    return rb_slice_of(text, rb_writer_len(&out));
+}
+
+/* A request would reach the exporter twice. */
+static void check_overlaps(struct rb_jwt_reader *outer, json_t *imports)
+{
+    const size_t count = json_array_size(imports);
+    struct rb_jwt_reader reader = { .why = outer->why };
+    (void)!rb_arena_create(SUBJECT_BYTES_MAX, &reader.arena); /* the reader fails without one */
+    struct rb_slice *const names = rb_jwt_take(&reader, count, sizeof(*names));
+    struct rb_subject_set set;
+    rb_subject_set_init(&set, NULL);
+    for (size_t i = 0; names != NULL && i < count && !reader.failed; i++) {
+        names[i] = service_name(&reader, json_array_get(imports, i));
+        if (rb_subject_valid(names[i]) && !rb_subject_set_add(&set, names[i])) {
+            rb_jwt_fail(&reader, "out of memory");
+        }
+    }
+    for (size_t i = 0; names != NULL && i < count && !reader.failed; i++) {
+        if (rb_subject_valid(names[i]) && rb_subject_set_covers(&set, names[i], 2) > 1) {
+            rb_jwt_fail(
+                &reader,
+                "overlapping service imports: another one from the same account covers import %zu",
+                i + 1);
+        }
+    }
+    rb_subject_set_deinit(&set);
+    rb_arena_destroy(reader.arena);
+    outer->failed = reader.failed;
 }
 
 void rb_jwt_read_imports(struct rb_jwt_reader *reader, struct rb_jwt_account *claims)
@@ -263,6 +368,9 @@ void rb_jwt_read_imports(struct rb_jwt_reader *reader, struct rb_jwt_account *cl
     for (size_t i = 0; imports != NULL && i < count && !reader->failed; i++) {
         claims->import_count += read_import(reader, rb_jwt_item(reader, array, i, "imports"),
                                             claims, &imports[claims->import_count]);
+    }
+    if (count > 1 && !reader->failed) {
+        check_overlaps(reader, array);
     }
     claims->imports = imports;
 }

@@ -36,14 +36,23 @@ struct filling {
     size_t bytes;
 };
 
+/* A tag's key counts only in lower case; the template may write it in any. */
+static bool has_key(struct rb_slice tag, struct rb_slice key)
+{
+    bool has = tag.len > key.len && tag.ptr[key.len] == ':';
+    for (size_t i = 0; has && i < key.len; i++) {
+        has = tag.ptr[i] == tolower(key.ptr[i]);
+    }
+    return has;
+}
+
 /* Takes the next value of the place's tag. False: there is none; the next call takes the first. */
 static bool next_value(struct place *place)
 {
     while (place->tags != NULL && place->tag_at < place->tags->count) {
         struct rb_slice tag = place->tags->items[place->tag_at++];
         size_t len = place->key.len;
-        if (tag.len > len && tag.ptr[len] == ':' &&
-            rb_slice_equal_fold(rb_slice_of(tag.ptr, len), place->key)) {
+        if (has_key(tag, place->key)) {
             place->value = rb_slice_of(tag.ptr + len + 1, tag.len - len - 1);
             return true;
         }
@@ -88,6 +97,11 @@ static bool read_operation(const struct filling *filling, struct place *place)
     place->tags = is_call(operation, RB_S("tag"), &place->key)           ? &filling->user->tags
                   : is_call(operation, RB_S("account-tag"), &place->key) ? &filling->account->tags
                                                                          : NULL;
+    if (place->tags != NULL && !rb_slice_starts(operation, RB_S("tag")) &&
+        !rb_slice_starts(operation, RB_S("account-tag"))) {
+        static const struct rb_jwt_texts none;
+        place->tags = &none; /* nats-server knows "Tag(key)", but finds no value for it */
+    }
     return place->tags != NULL;
 }
 

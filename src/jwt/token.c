@@ -58,7 +58,8 @@ static bool read_header(struct rb_jwt_reader *reader, struct rb_slice part)
     if (!rb_slice_equal_fold(rb_jwt_peek(reader, header, "typ"), RB_S("JWT"))) {
         rb_jwt_fail(reader, "its header does not have the type \"JWT\"");
     } else if (!old && !rb_slice_equal_fold(algorithm, RB_S("ed25519-nkey"))) {
-        rb_jwt_fail(reader, "unexpected \"%.*s\" algorithm", RB_S_ARG(algorithm));
+        rb_jwt_fail(reader, "unexpected \"%.*s\" algorithm" RB_NKEY_ALGORITHMS_HINT,
+                    RB_S_ARG(algorithm));
     }
     json_decref(header);
     return old;
@@ -81,6 +82,7 @@ static void read_type(struct rb_jwt_reader *reader, const char *wanted)
 static void read_common(struct rb_jwt_reader *reader, struct rb_jwt *jwt)
 {
     json_t *root = reader->root, *moved = reader->version == 1 ? root : reader->nats;
+    (void)rb_jwt_peek(reader, root, "jti");
     jwt->subject = rb_jwt_text(reader, root, "sub");
     jwt->name = rb_jwt_text(reader, root, "name");
     jwt->audience = rb_jwt_text(reader, root, "aud");
@@ -148,16 +150,27 @@ struct rb_slice rb_jwt_peek_claims(struct rb_slice token, uint8_t *out)
     return split(token, &parts) ? decode(parts.claims, out) : RB_S("");
 }
 
-int64_t rb_jwt_peek_expiry(struct rb_slice token)
+static int64_t peek_time(struct rb_slice token, const char *key, struct rb_slice quoted)
 {
     uint8_t *text = malloc(token.len + 1);
     struct rb_slice claims = text == NULL ? RB_S("") : rb_jwt_peek_claims(token, text);
-    json_t *root =
-        memmem(claims.ptr, claims.len, "\"exp\"", 5) == NULL ? NULL : rb_json_load(claims);
-    int64_t expires_s = json_integer_value(rb_jwt_member(root, "exp"));
+    json_t *root = memmem(claims.ptr, claims.len, quoted.ptr, quoted.len) == NULL
+                       ? NULL
+                       : rb_json_load(claims);
+    int64_t time_s = json_integer_value(rb_jwt_member(root, key));
     json_decref(root);
     free(text);
-    return expires_s;
+    return time_s;
+}
+
+int64_t rb_jwt_peek_expiry(struct rb_slice token)
+{
+    return peek_time(token, "exp", RB_S("\"exp\""));
+}
+
+int64_t rb_jwt_peek_issued(struct rb_slice token)
+{
+    return peek_time(token, "iat", RB_S("\"iat\""));
 }
 
 struct rb_slice rb_jwt_sign(struct rb_arena *arena, const struct rb_nkey *issuer,

@@ -40,7 +40,7 @@ static inline struct rb_slice rb_jwt_signed_for(const struct rb_jwt *jwt)
 
 static inline bool rb_jwt_has_expired(const struct rb_jwt *jwt, int64_t now_s)
 {
-    return jwt->expires_s > 0 && now_s >= jwt->expires_s;
+    return jwt->expires_s != 0 && now_s >= jwt->expires_s;
 }
 
 /** Returns why the token is not valid at that time; NULL: it is. */
@@ -48,6 +48,8 @@ const char *rb_jwt_why_untimely(const struct rb_jwt *jwt, int64_t now_s);
 
 /** Returns "exp" without a look at the signature; 0: the token has none, or is damaged. */
 int64_t rb_jwt_peek_expiry(struct rb_slice token);
+/** The same for "iat". */
+int64_t rb_jwt_peek_issued(struct rb_slice token);
 /** Writes the claims as JSON, without a look at the signature, into room for `token.len` bytes. */
 struct rb_slice rb_jwt_peek_claims(struct rb_slice token, uint8_t *out);
 

@@ -32,7 +32,7 @@ enum rb_trust_level rb_trust_level(const struct rb_trust *trust, struct rb_slice
         rb_jwt_texts_have(&trust->keys, key) ? RB_TRUST_FULL : RB_TRUST_NONE;
     for (uint32_t i = 0; i < trust->operator_count; i++) {
         const struct rb_jwt_operator *one = &trust->operators[i];
-        if (rb_jwt_texts_have(&one->signing_keys, key)) {
+        if (rb_jwt_texts_have(&one->signing_keys, key) && !rb_slice_equal(one->jwt.subject, key)) {
             return one->strict ? RB_TRUST_STRICT : RB_TRUST_FULL;
         }
         if (level != RB_TRUST_FULL && rb_slice_equal(one->jwt.subject, key)) {
@@ -40,6 +40,26 @@ enum rb_trust_level rb_trust_level(const struct rb_trust *trust, struct rb_slice
         }
     }
     return level;
+}
+
+int64_t rb_trust_expiry(const struct rb_trust *trust, struct rb_slice key)
+{
+    int64_t last_s = 0;
+    for (uint32_t i = 0; i < trust->operator_count; i++) {
+        const struct rb_jwt_operator *one = &trust->operators[i];
+        if (rb_slice_equal(one->jwt.subject, key) || rb_jwt_texts_have(&one->signing_keys, key)) {
+            if (one->jwt.expires_s == 0) {
+                return 0;
+            }
+            last_s = last_s == 0 || one->jwt.expires_s > last_s ? one->jwt.expires_s : last_s;
+        }
+    }
+    return last_s;
+}
+
+bool rb_trust_has_expired(const struct rb_trust *trust, struct rb_slice key, int64_t now_s)
+{
+    return rb_jwt_has_expired(&(struct rb_jwt){ .expires_s = rb_trust_expiry(trust, key) }, now_s);
 }
 
 bool rb_jwt_deletion_read(struct rb_arena *arena, struct rb_slice token,

@@ -32,6 +32,11 @@ enum rb_trust_level {
     RB_TRUST_FULL,
 };
 enum rb_trust_level rb_trust_level(const struct rb_trust *trust, struct rb_slice key);
+/** Returns when the last operator with that key expires; 0: never, or none has it. */
+int64_t rb_trust_expiry(const struct rb_trust *trust, struct rb_slice key);
+
+#define RB_TRUST_EXPIRED "Operator JWT has expired"
+bool rb_trust_has_expired(const struct rb_trust *trust, struct rb_slice key, int64_t now_s);
 
 /** A request to delete accounts. */
 struct rb_jwt_deletion {

@@ -9,6 +9,7 @@
 /** Permissions as a token has them: "subject" or "subject queue". */
 struct rb_jwt_lists {
     struct rb_jwt_texts publish_allow, publish_deny, subscribe_allow, subscribe_deny;
+    bool publishes_nothing; /* an empty allow list stands beside a deny list */
     bool responses;
     int64_t responses_max, responses_ttl_ns; /* 0: the default */
 };
@@ -33,7 +34,8 @@ struct rb_jwt_rules {
     struct rb_slice zone; /* of `hours`; empty: the server's */
     uint32_t types;       /* RB_TYPE_* */
     bool bearer, proxy_required;
-    bool given; /* the token has any of these fields */
+    const char *flaw; /* why a network or a time is invalid; NULL: all are valid */
+    bool given;       /* the token has any of these fields */
 };
 
 struct rb_jwt_user {

@@ -96,7 +96,8 @@ static const char *read_nkey(struct rb_load *load, const struct rb_conf_entry *e
         return NULL;
     }
     if (!rb_nkey_is_public(key, RB_NKEY_USER)) {
-        rb_load_error(load, entry, "Not a valid public nkey for leafnode authorization");
+        rb_load_error(load, entry, "Not a valid public nkey for leafnode authorization%s",
+                      rb_nkey_hint(key));
     }
     return (const char *)key.ptr;
 }

@@ -39,8 +39,9 @@ struct rb_jwt_texts rb_load_keys(struct rb_load *load, const struct rb_conf_entr
         keys[i] = rb_slice_text(strings[i]);
         bool seed = keys[i].len == RB_NKEY_SEED_LEN && strings[i][0] == 'S';
         if (!rb_nkey_is_public(keys[i], kind)) {
-            rb_load_error(load, entry, "%s, got \"%.*s\"%s", words, seed ? 2 : RB_SHOWN_MAX,
-                          strings[i], seed ? "...: that is a seed, which must stay secret" : "");
+            rb_load_error(
+                load, entry, "%s, got \"%.*s\"%s", words, seed ? 2 : RB_SHOWN_MAX, strings[i],
+                seed ? "...: that is a seed, which must stay secret" : rb_nkey_hint(keys[i]));
         }
     }
     return (struct rb_jwt_texts){ keys, keys == NULL ? 0 : count };

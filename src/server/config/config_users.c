@@ -251,7 +251,7 @@ static void read_nkey(struct rb_load *load, const struct rb_conf_entry *entry, v
         return;
     }
     if (!rb_nkey_is_public(key, RB_NKEY_USER)) {
-        rb_load_error(load, entry, "Not a valid public nkey for a user");
+        rb_load_error(load, entry, "Not a valid public nkey for a user%s", rb_nkey_hint(key));
         return;
     }
     user->nkey = key;

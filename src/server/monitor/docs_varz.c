@@ -77,6 +77,12 @@ static void set_identity(const struct rb_monitor_view *view, struct rb_json_out 
     rb_json_out_set_int(json, "https_port", config->https_port);
     rb_json_out_set_float(json, "auth_timeout", (double)config->auth_timeout_ns / NS_PER_S);
     rb_json_out_set_uint(json, "max_control_line", config->max_control_line);
+    rb_json_out_set_uint(json, "max_connect_line",
+                         config->max_connect_line != 0 ? config->max_connect_line
+                                                       : config->max_control_line);
+    rb_json_out_set_array(json, "key_algorithms");
+    rb_json_out_string(json, RB_S("ed25519"));
+    rb_json_out_array_end(json);
     rb_json_out_set_uint(json, "max_payload", config->max_payload);
     rb_json_out_set_uint(json, "max_pending", config->max_pending_bytes);
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Auth callout, with and without an operator. nats-server 2.15.3 passes these checks, too, but for the log and no_way_around.
+"""Auth callout, with and without an operator. nats-server 2.15.3 passes these checks, too, but for the log, no_way_around and signers.
 
   callout.py --server PATH [--only TEXT]
 
@@ -293,10 +293,36 @@ def check_operator(binary, sealed):
         same(plain.end(), ["-ERR 'User Authentication Revoked'"])
 
 
+def check_signers(binary, sealed):
+    """An answer needs an issuer, or an unscoped key of the service's account."""
+    with Site() as site:
+        xkey, own, signer, team = sealed and Key("X"), tokens.User(), Key("A"), Key("A")
+        node, service = start(site, binary, xkey=xkey)
+        client = log_in(site, node, "joe", Waiting)
+        request = service.take()
+        service.answer(request, signer=Key("A"), jwt=service.user(request))
+        expect(not client.answers(), "a stranger's answer counts")
+        auth = site.account(signing_keys=[signer.public, scope(team)], authorization={"auth_users": [own.public], "xkey": xkey.public if xkey else ""})
+        own.jwt = auth.claims(own.public, signer)
+        node = site.serve(binary, auth, name="two")
+        service = Service(site.client(node, own), signer, xkey)
+
+        def counts(key):
+            client = site.try_login(node, auth.user(signer), Waiting)
+            request = service.take()
+            service.answer(request, signer=key, jwt=auth.claims(request["user_nkey"], signer), issuer_account=auth.public)
+            return bool(client.answers())
+
+        same([counts(key) for key in (auth, signer, team, Key("A"))], [True, True, False, False])
+        site.push(node, auth.change(strict_signing_key_usage=True))
+        same([counts(key) for key in (auth, signer)], [False, True])
+
+
 def cases(binary, oracle, certs):
     for sealed in (False, True):
         yield "granted" + ", sealed" * sealed, given(check_granted, binary, sealed)
         yield "operator" + ", sealed" * sealed, given(check_operator, binary, sealed)
+        yield "signers" + ", sealed" * sealed, given(check_signers, binary, sealed)
     for check in (check_wrong_answers, check_requests_stay_secret, check_no_way_around, check_slow_service, check_timeouts,
                   *[check_issuers_and_late_service] * is_ringbus(binary)):
         yield check.__name__[6:], given(check, binary)

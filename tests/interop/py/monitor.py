@@ -31,7 +31,7 @@ ONLY_NATS = {
     "/debug/vars.memstats": None,  # the Go runtime's
     "/ipqueuesz": None,  # its own queues
 }
-ONLY_US = {}
+ONLY_US = {"/varz": {"max_connect_line", "key_algorithms"}}  # of nats-server 2.15.4
 # Objects whose keys are data.
 MAPS = {"/varz.http_req_stats", "/varz.metadata", "/accountz.account_detail.mappings", "/ipqueuesz"}
 # Present or not by circumstance: a cached rate, who is connected, the system's own subscriptions.

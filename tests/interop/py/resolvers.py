@@ -168,7 +168,7 @@ def check_files_as_saved(binary):
 def check_kills(binary, rounds):
     """Each file is whole, and at least as new as the last push that was answered."""
     with Site() as site:
-        accounts = [site.account(description="x" * 20000) for _ in range(4)]
+        accounts = [site.account(tags=["x" * 20000]) for _ in range(4)]
         node = site.serve(binary, *accounts)
         for round_number in range(rounds):
             admin, before = site.admin(node), files(site)

@@ -52,6 +52,7 @@ OPAQUE = {"feature_flags", "memstats", "cmdline", "subscriptions_list", "account
 # Members of documents that ringbus does not have: imports that nats-server gives every account, switches between its
 # own versions.
 ABSENT = {"imports", "feature_flags"}
+NEWER = {"max_connect_line", "key_algorithms"}  # than the recordings of nats-server 2.15.3
 MARKER = "$SYS.REQ.ACCOUNT.PING.CONNZ"  # every user may ask it, and every shard has a part in its answer
 
 
@@ -158,7 +159,7 @@ def shape(value, key=None, inner=False):
         return "..."
     if isinstance(value, list) and value and isinstance(value[0], tuple):
         return [(name, shape(item, name, inner)) for name, item in value
-                if not (inner and name in ABSENT)]
+                if not (inner and name in ABSENT | NEWER)]
     if isinstance(value, list):
         items = sorted({repr(shape(item, None, inner)) for item in value})
         return ["list", items]

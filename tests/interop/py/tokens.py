@@ -82,7 +82,13 @@ class Operator(Key):
     def __init__(self, **nats):
         super().__init__("O")
         self.system = Account(self, "SYS")
-        self.jwt = self.issue("operator", self.public, {"system_account": self.system.public} | nats, name="op")
+        self.nats = {"system_account": self.system.public}
+        self.change(**nats)
+
+    def change(self, top=(), **nats):
+        """Issues its JWT anew. `top` holds for this one only."""
+        self.nats |= nats
+        self.jwt = self.issue("operator", self.public, self.nats, name="op", **dict(top))
 
 
 class Account(Key):

@@ -148,7 +148,7 @@ static void expect_filled(const char *template, const char *tags, const char *wa
 static void a_mistake_in_a_template_widens_nothing(void **state)
 {
     const char *tags = "\"tags\":[\"x:1\",\"x:2\",\"y:3\",\"e:\",\"loop:{{tag(x)}}\"],";
-    expect_filled("{\"allow\":[\"{{tag(x)}}.{{ Tag(y) }}.{{tag(x)}}\"]}", tags, "+1.3.1 +2.3.2 ");
+    expect_filled("{\"allow\":[\"{{tag(x)}}.{{ tag(Y) }}.{{tag(x)}}\"]}", tags, "+1.3.1 +2.3.2 ");
     expect_filled("{\"allow\":[\"{{tag(loop)}}\"]}", tags, "+{{tag(x)}} ");
     expect_filled("{\"allow\":[\"a.{{tag(e)}}\",\"b\"]}", tags, "+b ");
     expect_filled("{\"allow\":[\"{{tag(none)}}\"]}", tags, "-> ");
