@@ -326,16 +326,22 @@ static bool seal_pages(struct crypt_disk *d, struct request *r)
 {
     const struct crypt_file *file = r->file;
     const struct piece *piece = &r->piece;
+    const struct rb_seal_run run = { .header = &file->header,
+                                     .first = piece->first,
+                                     .count = piece->count,
+                                     .plain = r->op->bytes + (size_t)r->done_pages * PAGE };
+    if (!rb_seal_begin(d->sealer, &run)) {
+        return false;
+    }
     uint8_t *seals = NULL;
     for (uint32_t i = 0; i < piece->count; i++) {
         uint64_t page = piece->first + i;
         if (i == 0 || page % file->header.group_pages == 0) {
             seals = begin_group(d, r, page);
         }
-        if (seals == NULL || !rb_seal_page(d->sealer, &file->header, page,
-                                           r->op->bytes + (size_t)(r->done_pages + i) * PAGE,
-                                           in_buffer(piece, r->buffer, inner_page(file, page)),
-                                           seals + seal_offset(file, page))) {
+        if (seals == NULL ||
+            !rb_seal_next(d->sealer, in_buffer(piece, r->buffer, inner_page(file, page)),
+                          seals + seal_offset(file, page))) {
             return false;
         }
     }

@@ -2,9 +2,10 @@
  *
  *   key text --HMAC--> secret --HMAC(cipher, salt)--> page key --AEAD(counter; file, page)--> tag
  *
- * 1. No nonce is used twice, and nothing on the disk has to remember that: a sealer draws a random
- *    salt, which gives it a key of its own, and counts pages under it in memory. So crashes,
- *    rewritten pages and copies of a store make no difference.
+ * 1. No nonce is used twice, and neither disk nor memory has to remember that: each run of pages gets
+ *    a new salt, and so a key of its own, when its bytes are fixed. So crashes, rewritten pages, copies
+ *    of a store and snapshots of the machine make no difference. The salt is random, and also depends
+ *    on the run's bytes and place, in case a resumed machine repeats its random numbers.
  * 2. No byte of a page is given out unless its tag holds. Parity only suggests a correction.
  * 3. A header is also a batch header of the log, of a version that no log reads. So a server that
  *    knows nothing of encryption refuses the log, and writes nothing.
@@ -44,7 +45,6 @@
 #define PARITY_AT (TAG_AT + TAG_BYTES)
 
 #define NONCE_BYTES 12
-#define SALT_PAGES (1u << 20) /* 4 GiB under one key are far below the limits of both ciphers */
 
 /** A cipher with the key of one salt. */
 struct keyed {
@@ -58,7 +58,8 @@ struct rb_sealer {
     const struct rb_seal_keys *keys;
     struct rb_env *env;
     struct keyed sealing, opening;
-    uint32_t counter; /* pages under the salt of `sealing` */
+    struct rb_seal_run run; /* under the salt of `sealing` */
+    uint32_t counter;       /* its pages that are sealed */
 };
 
 /** Exclusive or of a page's 8-byte words, and of the bytes of each sector. */
@@ -282,22 +283,42 @@ static struct parity parity_of(const uint8_t *page)
     return parity;
 }
 
-bool rb_seal_page(struct rb_sealer *sealer, const struct rb_seal_header *header, uint64_t number,
-                  const uint8_t *plain, uint8_t *sealed, uint8_t seal[RB_SEAL_BYTES])
+bool rb_seal_begin(struct rb_sealer *sealer, const struct rb_seal_run *run)
 {
-    struct keyed *keyed = &sealer->sealing;
-    if (!suits(keyed, header) || sealer->counter == SALT_PAGES) { /* invariant 1 */
-        sealer->env->entropy(sealer->env->ctx, keyed->salt, SALT_BYTES);
-        sealer->counter = 0;
-        if (!set_key(sealer, keyed, header)) {
-            return false;
-        }
+    struct {
+        uint64_t seed;
+        uint8_t mask[SALT_BYTES]; /* keeps the hash from telling anything about the bytes */
+    } drawn;
+    struct {
+        XXH128_hash_t bytes;
+        uint64_t first;
+        uint8_t id[RB_SEAL_ID_BYTES];
+    } facts = { .first = run->first };
+    XXH128_canonical_t hash;
+    sealer->env->entropy(sealer->env->ctx, &drawn, sizeof(drawn));
+    facts.bytes = XXH3_128bits_withSeed(run->plain, (size_t)run->count * PAGE, drawn.seed);
+    memcpy(facts.id, run->header->id, sizeof(facts.id));
+    XXH128_canonicalFromHash(&hash, XXH3_128bits_withSeed(&facts, sizeof(facts), drawn.seed));
+    for (size_t i = 0; i < SALT_BYTES; i++) { /* invariant 1 */
+        sealer->sealing.salt[i] = drawn.mask[i] ^ hash.digest[i];
     }
+    sealer->run = *run;
+    sealer->counter = 0;
+    return set_key(sealer, &sealer->sealing, run->header);
+}
+
+bool rb_seal_next(struct rb_sealer *sealer, uint8_t *sealed, uint8_t seal[RB_SEAL_BYTES])
+{
+    const struct keyed *keyed = &sealer->sealing;
+    const struct rb_seal_run *run = &sealer->run;
+    const uint32_t index = sealer->counter++;
+    rb_assert(index < run->count && suits(keyed, run->header));
     struct rb_writer writer = rb_writer_over(seal, TAG_AT);
     int len;
     rb_write_slice(&writer, rb_slice_of(keyed->salt, SALT_BYTES));
-    rb_write_u32(&writer, sealer->counter++);
-    if (!run_cipher(keyed->ctx, header, number, seal, plain, sealed) ||
+    rb_write_u32(&writer, index);
+    if (!run_cipher(keyed->ctx, run->header, run->first + index, seal,
+                    run->plain + (size_t)index * PAGE, sealed) ||
         EVP_CipherFinal_ex(keyed->ctx, sealed, &len) != 1 ||
         EVP_CIPHER_CTX_ctrl(keyed->ctx, EVP_CTRL_AEAD_GET_TAG, TAG_BYTES, seal + TAG_AT) != 1) {
         return false;

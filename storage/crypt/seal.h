@@ -67,6 +67,14 @@ enum rb_seal_found rb_seal_header_find(const struct rb_seal_keys *keys, struct r
 /** Encrypts and decrypts aligned pages of RB_DISK_ALIGN bytes, on one thread. */
 struct rb_sealer;
 
+/** `count` pages of a file, from its page `first` on, that are encrypted in one go. */
+struct rb_seal_run {
+    const struct rb_seal_header *header;
+    uint64_t first;
+    uint32_t count;
+    const uint8_t *plain;
+};
+
 enum rb_seal_opened {
     RB_SEAL_GOOD,      /* authentic, or a hole */
     RB_SEAL_CORRECTED, /* authentic after one byte was corrected */
@@ -78,11 +86,12 @@ enum rb_seal_opened {
 struct rb_sealer *rb_sealer_create(const struct rb_seal_keys *keys, struct rb_env *env);
 /** NULL is allowed. */
 void rb_sealer_destroy(struct rb_sealer *sealer);
-/** Encrypts page `number` of a file into `sealed` and `seal`. False: OpenSSL has failed. */
-RB_MUST_CHECK bool rb_seal_page(struct rb_sealer *sealer, const struct rb_seal_header *header,
-                                uint64_t number, const uint8_t *plain, uint8_t *sealed,
+/** Lends what `run` points to, unchanged, until its last page is sealed. False: OpenSSL has failed. */
+RB_MUST_CHECK bool rb_seal_begin(struct rb_sealer *sealer, const struct rb_seal_run *run);
+/** Encrypts the run's next page into `sealed` and `seal`. False: OpenSSL has failed. */
+RB_MUST_CHECK bool rb_seal_next(struct rb_sealer *sealer, uint8_t *sealed,
                                 uint8_t seal[RB_SEAL_BYTES]);
-/** The reverse; may change `sealed`. */
+/** Decrypts page `number` of a file; may change `sealed`. */
 enum rb_seal_opened rb_seal_open_page(struct rb_sealer *sealer, const struct rb_seal_header *header,
                                       uint64_t number, uint8_t *sealed,
                                       const uint8_t seal[RB_SEAL_BYTES], uint8_t *plain);

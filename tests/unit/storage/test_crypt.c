@@ -271,6 +271,36 @@ static void no_page_is_encrypted_alike_twice(void **state)
     rig_deinit(&rig);
 }
 
+static void stuck_entropy(void *ctx, void *out, size_t len)
+{
+    memset(out, *(const uint8_t *)ctx, len);
+}
+
+/* The copies have one past. Each then differs from the first in one thing: its random numbers, or
+ * else a byte of a later page, the place or the file. */
+static void copies_of_a_machine_share_no_nonce(void **state)
+{
+    const struct rb_seal_keys keys = crypt_rig_keys("key", "", RB_SEAL_AES);
+    uint8_t seals[6][RB_SEAL_BYTES];
+    for (uint32_t copy = 0; copy < 6; copy++) {
+        uint8_t random = 1;
+        struct rb_env env = { .entropy = stuck_entropy, .ctx = &random };
+        struct rb_seal_header header = rb_seal_header_draw(&keys, &env, 1);
+        struct rb_seal_run run = { .header = &header, .count = 2, .plain = buffer };
+        struct rb_sealer *sealer = rb_sealer_create(&keys, &env);
+        memset(buffer, 0, 2 * PAGE);
+        assert_true(rb_seal_begin(sealer, &run));
+        random += copy == 2;
+        buffer[2 * PAGE - 1] = copy == 3;
+        run.first = copy == 4;
+        header.id[0] += copy == 5;
+        assert_true(rb_seal_begin(sealer, &run) &&
+                    rb_seal_next(sealer, buffer + 2 * PAGE, seals[copy]));
+        assert_int_equal(memcmp(seals[copy], seals[0], 12) != 0, copy >= 2);
+        rb_sealer_destroy(sealer);
+    }
+}
+
 /* In a durable file, page n and its seal are the pages 2n + 1 and 2n + 2. */
 static void a_page_counts_only_in_its_place(void **state)
 {
@@ -399,6 +429,7 @@ int main(void)
         cmocka_unit_test(a_write_never_harms_other_pages),
         cmocka_unit_test(seals_in_memory_do_not_outlive_their_group),
         cmocka_unit_test(no_page_is_encrypted_alike_twice),
+        cmocka_unit_test(copies_of_a_machine_share_no_nonce),
         cmocka_unit_test(a_page_counts_only_in_its_place),
         cmocka_unit_test(one_byte_is_corrected_and_more_cost_the_page),
         cmocka_unit_test(a_file_outlives_the_page_of_its_header),
