@@ -5,6 +5,8 @@
  *    which never yields the all-zero state the generator could not leave.
  * 3. Entropy is never short: without it no server should run, so a failing getrandom(2) ends the
  *    program.
+ * 4. Entropy has no state in the process, which a snapshot of the machine would copy. A kernel that is
+ *    not told of a resume repeats its own bytes for a while, so the time is mixed into them.
  */
 #include "ringbus/env.h"
 
@@ -32,17 +34,28 @@ static uint64_t system_wall(void *ctx)
     return read_clock(CLOCK_REALTIME);
 }
 
+static uint64_t split_mix(uint64_t *state)
+{
+    uint64_t mixed = *state += UINT64_C(0x9e3779b97f4a7c15);
+    mixed = (mixed ^ mixed >> 30) * UINT64_C(0xbf58476d1ce4e5b9);
+    mixed = (mixed ^ mixed >> 27) * UINT64_C(0x94d049bb133111eb);
+    return mixed ^ mixed >> 31;
+}
+
 static void system_entropy(void *ctx, void *out, size_t len)
 {
-    uint8_t *at = out;
-    while (len > 0) {
-        ssize_t got = getrandom(at, len, 0);
+    uint8_t *bytes = out;
+    for (size_t at = 0; at < len;) {
+        ssize_t got = getrandom(bytes + at, len - at, 0);
         if (got < 0) {
             rb_assert(errno == EINTR); /* invariant 3 */
             continue;
         }
-        at += got;
-        len -= (size_t)got;
+        at += (size_t)got;
+    }
+    uint64_t state = system_wall(ctx); /* invariant 4 */
+    for (size_t at = 0; at < len; at++) {
+        bytes[at] ^= (uint8_t)split_mix(&state);
     }
 }
 
@@ -61,11 +74,7 @@ void rb_env_init_system(struct rb_env *env)
 void rb_env_seed(struct rb_env *env, uint64_t seed)
 {
     for (int i = 0; i < 4; i++) {
-        seed += UINT64_C(0x9e3779b97f4a7c15);
-        uint64_t mixed = seed;
-        mixed = (mixed ^ mixed >> 30) * UINT64_C(0xbf58476d1ce4e5b9);
-        mixed = (mixed ^ mixed >> 27) * UINT64_C(0x94d049bb133111eb);
-        env->random_state[i] = mixed ^ mixed >> 31;
+        env->random_state[i] = split_mix(&seed);
     }
 }
 

@@ -57,6 +57,8 @@ struct rb_tls {
     uint8_t first_len; /* how much of `first` is there */
     uint8_t first[7];  /* the peer's first record: header, and the alert if it is one */
     uint8_t alert_sent;
+    uint8_t chain_count; /* of the verified chain, from the leaf to the first trusted certificate */
+    bool authority_added; /* the peer has not sent the last certificate of `peer` */
     bool sink_failed, host_set, verified, alert_was_sent, said_goodbye;
 };
 

@@ -73,30 +73,43 @@ static size_t put_cert(uint8_t *out, size_t at, X509 *cert)
     return at + sizeof(uint32_t) + (size_t)len;
 }
 
-static size_t put_all(uint8_t *out, X509 *leaf, const STACK_OF(X509) * chain, int from)
+/* The verified chain. Only a client that verifies nobody has none, and keeps what it was sent. */
+static size_t put_all(uint8_t *out, const struct rb_tls *tls)
 {
-    size_t at = put_cert(out, 0, leaf);
-    for (int i = from; chain != NULL && i < sk_X509_num(chain); i++) {
+    const STACK_OF(X509) *chain =
+        tls->verified ? SSL_get0_verified_chain(tls->ssl) : SSL_get_peer_cert_chain(tls->ssl);
+    const int count = tls->verified ? tls->chain_count : sk_X509_num(chain);
+    size_t at = put_cert(out, 0, SSL_get0_peer_certificate(tls->ssl));
+    for (int i = 1; i < count; i++) {
         at = put_cert(out, at, sk_X509_value(chain, i));
     }
     return at;
 }
 
+static bool has_sent_authority(const struct rb_tls *tls)
+{
+    const STACK_OF(X509) *sent = SSL_get_peer_cert_chain(tls->ssl);
+    const X509 *last = sk_X509_value(SSL_get0_verified_chain(tls->ssl), tls->chain_count - 1);
+    bool found = tls->chain_count <= 1;
+    for (int i = 0; !found && i < sk_X509_num(sent); i++) {
+        found = X509_cmp(sk_X509_value(sent, i), last) == 0;
+    }
+    return found;
+}
+
 bool rb_tls_peer_keep(struct rb_tls *tls)
 {
-    X509 *leaf = SSL_get0_peer_certificate(tls->ssl);
-    if (leaf == NULL) {
+    if (SSL_get0_peer_certificate(tls->ssl) == NULL) {
         return true;
     }
-    const STACK_OF(X509) *chain = SSL_get_peer_cert_chain(tls->ssl);
-    int from = SSL_is_server(tls->ssl) == 1 ? 0 : 1; /* a client's list has the leaf in it */
-    size_t bytes = put_all(NULL, leaf, chain, from);
+    tls->authority_added = tls->verified && !has_sent_authority(tls);
+    size_t bytes = put_all(NULL, tls);
     rb_assert(bytes > 0 && bytes < UINT32_MAX); /* see SSL_CTX_set_max_cert_list in context.c */
     tls->peer = malloc(bytes);
     if (tls->peer == NULL) {
         return false;
     }
-    tls->peer_bytes = (uint32_t)put_all(tls->peer, leaf, chain, from);
+    tls->peer_bytes = (uint32_t)put_all(tls->peer, tls);
     return true;
 }
 
@@ -197,6 +210,7 @@ static bool read_all(const struct rb_tls *tls, struct whole *whole)
     for (size_t at = 0; at < tls->peer_bytes; count++) {
         (void)next_der(tls, &at);
     }
+    count -= tls->authority_added;
     whole->peer.certs = rb_arena_take(whole->arena, sizeof(*whole->peer.certs) * count);
     if (whole->peer.certs == NULL) {
         return false;
@@ -209,7 +223,11 @@ static bool read_all(const struct rb_tls *tls, struct whole *whole)
             return false;
         }
     }
-    return true;
+    if (!tls->authority_added) {
+        return true;
+    }
+    const struct rb_slice authority = next_der(tls, &at);
+    return copy_bytes(whole, authority.ptr, authority.len, &whole->peer.authority);
 }
 
 struct rb_tls_peer *rb_tls_peer_read(const struct rb_tls *tls)

@@ -164,6 +164,7 @@ enum rb_tls_result rb_tls_status_judge(struct rb_tls *tls)
     }
     struct rb_tls_check *check = &tls->inquiry->check;
     check->chain = tls->verified ? SSL_get0_verified_chain(tls->ssl) : NULL;
+    check->chain_count = tls->chain_count;
     if (tls->context->client) {
         unsigned char *staple = NULL;
         long len = SSL_get_tlsext_status_ocsp_resp(tls->ssl, &staple);

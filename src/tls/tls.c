@@ -19,9 +19,11 @@
 #include <stdlib.h>
 
 #include <openssl/err.h>
+#include <openssl/rand.h>
 #include <openssl/x509v3.h>
 
 #include "ringbus/check.h"
+#include "ringbus/env.h"
 #include "tls/inside.h"
 #include "tls/names.h"
 
@@ -480,6 +482,24 @@ static enum rb_tls_result finish_handshake(struct rb_tls *tls)
     return check_peer(tls);
 }
 
+/* OpenSSL's generators for this thread live in the process and reseed after minutes. Two machines that
+ * are resumed from one snapshot would draw the same randoms and key shares from them. */
+static bool stir_generators(void)
+{
+    EVP_RAND_CTX *const generators[] = { RAND_get0_public(NULL), RAND_get0_private(NULL) };
+    struct rb_env env;
+    uint8_t fresh[2][32];
+    bool ok = true;
+    rb_env_init_system(&env);
+    env.entropy(env.ctx, fresh, sizeof(fresh));
+    for (size_t i = 0; ok && i < 2; i++) {
+        ok = generators[i] != NULL &&
+             EVP_RAND_reseed(generators[i], 0, NULL, 0, fresh[i], sizeof(fresh[i])) == 1;
+    }
+    OPENSSL_cleanse(fresh, sizeof(fresh));
+    return ok;
+}
+
 enum rb_tls_result rb_tls_handshake(struct rb_tls *tls, struct rb_slice *in, rb_tls_sink sink,
                                     void *ctx)
 {
@@ -514,6 +534,9 @@ enum rb_tls_result rb_tls_handshake(struct rb_tls *tls, struct rb_slice *in, rb_
         return RB_TLS_CLOSED;
     default:
         break;
+    }
+    if (!stir_generators()) {
+        return fail(tls);
     }
     int returned = SSL_do_handshake(tls->ssl);
     return returned == 1 && !tls->sink_failed ? finish_handshake(tls) : judge(tls, returned);

@@ -113,8 +113,9 @@ struct rb_tls_cert {
     char spki_sha256[65], cert_sha256[65];
 };
 struct rb_tls_peer {
-    struct rb_tls_cert *certs; /* leaf first */
+    struct rb_tls_cert *certs; /* those that it sent, leaf first; if `verified`, only its chain */
     uint32_t cert_count;
+    struct rb_slice authority; /* DER of the chain's trusted end; empty if `certs` ends with that */
     /* Of the leaf, in nats-server's order of trial for verify_and_map. */
     struct rb_slice *emails, *dns_names, *uris;
     uint32_t email_count, dns_count, uri_count;

@@ -151,10 +151,14 @@ static void format_detail(X509_STORE_CTX *store, char *out, size_t cap)
 
 int rb_tls_judge_peer(int ok, X509_STORE_CTX *store)
 {
-    if (ok == 1) {
-        return 1;
-    }
     SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
+    if (ok == 1) {
+        /* If the leaf itself is trusted, OpenSSL's chain goes on with issuers that the peer made up. */
+        const int count = X509_STORE_CTX_get_num_untrusted(store) + 1;
+        const int all = sk_X509_num(X509_STORE_CTX_get0_chain(store));
+        rb_tls_of(ssl)->chain_count = (uint8_t)(count < all ? count : all);
+        return all <= UINT8_MAX;
+    }
     char reason[TEXT_CAP], detail[DETAIL_CAP];
     format_reason(ssl, store, reason, sizeof(reason));
     format_detail(store, detail, sizeof(detail));

@@ -89,11 +89,12 @@ static bool describe_tls(struct rb_pending_login *login, struct rb_callout_facts
     if (peer == NULL) {
         return true;
     }
-    struct rb_slice *items = rb_arena_take(login->arena, peer->cert_count * sizeof(*items));
-    for (uint32_t i = 0; items != NULL && i < peer->cert_count; i++) {
-        items[i] = peer->certs[i].der;
+    const uint32_t count = peer->cert_count + (peer->authority.len > 0);
+    struct rb_slice *items = rb_arena_take(login->arena, count * sizeof(*items));
+    for (uint32_t i = 0; items != NULL && i < count; i++) {
+        items[i] = i < peer->cert_count ? peer->certs[i].der : peer->authority;
     }
-    facts->certificates = (struct rb_jwt_texts){ items, peer->cert_count };
+    facts->certificates = (struct rb_jwt_texts){ items, count };
     facts->verified = peer->verified;
     return items != NULL;
 }

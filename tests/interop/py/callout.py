@@ -8,6 +8,7 @@ The last line printed is "callout: N passed, N failed, N skipped".
 
 import json
 import re
+import pathlib
 import sys
 import time
 
@@ -248,11 +249,12 @@ def check_links(binary, certs):
         second = site.node(binary, "b", text + cluster("C", site.ports[:2], 1) + block(site.ports[2]) + peers.tls_block(certs, more="verify: true"), "")
         service = Service(log_in(site, first, "auth"), issuer)
         expect(timing.until(lambda: any(REQUESTS in route.get("subscriptions_list", []) for route in second.page("/routez?subs=1")["routes"])), "no route")
-        secure = site.enter_context(natsclient.Client(second.address, natsclient.tls(certs + "/ca.pem", certs + "/peer.pem")))
+        leaf, authority, stray = (pathlib.Path(certs, name + ".pem").read_text("ascii") for name in ("peer", "ca", "other-ca"))
+        pathlib.Path(certs, "padded.pem").write_text(leaf + stray, "ascii")
+        secure = site.enter_context(natsclient.Client(second.address, natsclient.tls(certs + "/ca.pem", certs + "/padded.pem", certs + "/peer-key.pem")))
         secure.send(b"CONNECT {}\r\n")
         request = service.take()
-        with open(certs + "/peer.pem", encoding="ascii") as file:
-            same((request["client_tls"]["version"], request["client_tls"]["verified_chains"][0][0]), ("1.3", file.read()))
+        same((request["client_tls"]["version"], request["client_tls"]["verified_chains"]), ("1.3", [[leaf, authority]]))
         service.answer(request, jwt=service.user(request))
         expect("PONG" in secure.ping(), "the client with a certificate is refused")
         edge = site.node(binary, "edge", block(remotes=[remote(url(site.ports[2], "shop:shop"))]))

@@ -83,6 +83,46 @@ static void signatures_with_sha1_are_refused(void **state)
     rb_tls_context_release(server);
 }
 
+/* The server trusts the file `trusted`, and the client sends `extra` behind its leaf and the issuer. */
+static struct rb_tls_peer *peer_with(const char *trusted, const char *extra)
+{
+    struct rb_tls_options options = with_cert("server-rsa");
+    options.ca_file = cert_file(trusted);
+    options.verify = true;
+    struct rb_tls_context *server = create_context(&options);
+    struct raw raw;
+    raw_init(&raw, server, TLS1_3_VERSION);
+    BIO *file = BIO_new_file(cert_file(extra), "r");
+    assert_int_equal(SSL_use_certificate_chain_file(raw.ssl, cert_file("client-inter-chain.pem")),
+                     1);
+    assert_int_equal(
+        SSL_use_PrivateKey_file(raw.ssl, cert_file("client-inter-key.pem"), SSL_FILETYPE_PEM), 1);
+    assert_int_equal(SSL_add0_chain_cert(raw.ssl, PEM_read_bio_X509(file, NULL, NULL, NULL)), 1);
+    BIO_free(file);
+    raw_shake(&raw);
+    struct rb_tls_peer *peer = rb_tls_peer_read(raw.server);
+    assert_true(peer != NULL && peer->verified);
+    raw_deinit(&raw);
+    rb_tls_context_release(server);
+    return peer;
+}
+
+static void only_the_verified_chain_is_kept(void **state)
+{
+    struct rb_tls_peer *whole = peer_with("ca.pem", "ca.pem");
+    struct rb_tls_peer *padded = peer_with("ca.pem", "other-ca.pem");
+    struct rb_tls_peer *trusted = peer_with("client-inter.pem", "other-ca.pem");
+    assert_int_equal(whole->cert_count, 3);
+    assert_int_equal(whole->authority.len, 0);
+    assert_int_equal(padded->cert_count, 2);
+    assert_true(rb_slice_equal(padded->authority, whole->certs[2].der));
+    assert_int_equal(trusted->cert_count, 1);
+    assert_int_equal(trusted->authority.len, 0);
+    rb_tls_peer_free(whole);
+    rb_tls_peer_free(padded);
+    rb_tls_peer_free(trusted);
+}
+
 static void chains_are_followed_to_the_authority(void **state)
 {
     struct rb_tls_options options = with_cert("client-inter");
@@ -295,6 +335,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(clients_without_a_good_certificate_are_refused),
         cmocka_unit_test(signatures_with_sha1_are_refused),
+        cmocka_unit_test(only_the_verified_chain_is_kept),
         cmocka_unit_test(chains_are_followed_to_the_authority),
         cmocka_unit_test(servers_must_have_the_name_that_was_dialled),
         cmocka_unit_test(insecure_clients_verify_nothing),
