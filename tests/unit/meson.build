@@ -94,6 +94,7 @@ unit_tests = {
     'tls': [lib_tls, files('../support/tls_pair.c', '../support/tls_rig.c')],
     'tls_context': [lib_tls, files('../support/tls_pair.c', '../support/tls_rig.c')],
     'tls_data': [lib_tls, files('../support/tls_pair.c', '../support/tls_rig.c')],
+    'tls_resumed': [lib_tls, []],
     'tls_verify': [lib_tls, files('../support/tls_pair.c', '../support/tls_rig.c')],
   },
   'raft': {
@@ -237,6 +238,9 @@ unit_tests = {
     'config_ocsp': [lib_server, files('../support/config_rig.c')],
     'config_tls': [lib_server, []],
     'config_transport': [lib_server, []],
+  },
+  'server/http': {
+    'http_client': [lib_server, []],
   },
   'server/ocsp': {
     'ocsp_cache': [lib_server, []],

@@ -46,7 +46,8 @@ struct rb_config_ocsp {
     enum rb_ocsp_mode mode;
     const char **urls;
     uint32_t url_count;
-    bool no_cache, preserve_revoked;
+    int64_t skew_ns;
+    bool has_skew, no_cache, preserve_revoked;
     const char *cache_dir;
     int64_t save_interval_ns;
 };

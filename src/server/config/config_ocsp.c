@@ -110,11 +110,19 @@ static void set_urls(struct rb_load *load, const struct rb_conf_entry *entry, vo
     (void)rb_load_strings(load, entry, &ocsp->urls, &ocsp->url_count);
 }
 
+static void set_skew(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    struct rb_config_ocsp *ocsp = base;
+    ocsp->has_skew = !is_negative(entry->value);
+    set_seconds(load, entry, &ocsp->skew_ns);
+}
+
 void rb_load_ocsp(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     static const struct rb_option staple_options[] = {
         { "mode", CALL(set_mode) },
         { "url urls", CALL(set_urls) },
+        { "allowed_clockskew", CALL(set_skew) },
         { NULL },
     };
     struct rb_config_ocsp *ocsp = &load->lists->ocsp;
@@ -168,7 +176,8 @@ void rb_load_ocsp_cache(struct rb_load *load, const struct rb_conf_entry *entry,
 void rb_diff_note_ocsp(const struct rb_config_ocsp *a, const struct rb_config_ocsp *b,
                        struct rb_config_changes *changes)
 {
-    if (a->mode != b->mode || !same_strings(a->urls, a->url_count, b->urls, b->url_count)) {
+    if (a->mode != b->mode || a->has_skew != b->has_skew || a->skew_ns != b->skew_ns ||
+        !same_strings(a->urls, a->url_count, b->urls, b->url_count)) {
         rb_diff_note(changes, RB_CHANGE_TLS, "Reloaded: OCSP");
     }
     if (a->no_cache != b->no_cache || a->preserve_revoked != b->preserve_revoked ||

@@ -233,7 +233,7 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
     };
     err = rb_work_create(&work, &node->work);
     shared->work = node->work;
-    return err == RB_OK ? rb_node_ocsp_create(node) : err;
+    return err == RB_OK ? rb_node_ocsp_create(node, own_files(node)) : err;
 }
 
 static void free_node(struct rb_node *node)

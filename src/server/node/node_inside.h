@@ -97,7 +97,7 @@ void rb_node_duck_join(struct rb_node *node);
 void rb_node_quit(void *arg);
 
 /* node_ocsp.c */
-RB_MUST_CHECK enum rb_err rb_node_ocsp_create(struct rb_node *node);
+RB_MUST_CHECK enum rb_err rb_node_ocsp_create(struct rb_node *node, uint64_t reserved_files);
 /** Gives the new contexts their staples and checks. rb_ocsp_commit or rb_ocsp_abandon follows. */
 RB_MUST_CHECK enum rb_err rb_node_ocsp_prepare(struct rb_node *node, const struct rb_config *config,
                                                const struct rb_core_settings *settings,

@@ -34,11 +34,14 @@ static void advise(void *ctx, const struct rb_node_advisory *advisory)
     }
 }
 
-enum rb_err rb_node_ocsp_create(struct rb_node *node)
+enum rb_err rb_node_ocsp_create(struct rb_node *node, uint64_t reserved_files)
 {
-    const struct rb_ocsp_options options = {
-        .log = node->log, .work = node->work, .ctx = node, .advise = advise, .revoked = rb_node_quit
-    };
+    const struct rb_ocsp_options options = { .log = node->log,
+                                             .work = node->work,
+                                             .reserved_files = reserved_files,
+                                             .ctx = node,
+                                             .advise = advise,
+                                             .revoked = rb_node_quit };
     return rb_ocsp_create(&options, &node->ocsp);
 }
 

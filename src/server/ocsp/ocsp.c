@@ -63,6 +63,13 @@ static void *run_timer(void *arg)
 
 enum rb_err rb_ocsp_open(struct rb_ocsp *ocsp)
 {
+    /* Now, because OpenSSL passes over a file of authorities that it cannot open during a burst. */
+    const struct rb_tls_options https = { .client = true };
+    char error[RB_OCSP_ERROR_MAX];
+    if (ocsp->https == NULL &&
+        rb_tls_context_create(&https, &ocsp->https, error, sizeof(error)) != RB_OK) {
+        return RB_ERR_MEMORY;
+    }
     pthread_mutex_lock(&ocsp->lock);
     if (ocsp->cancel_fd < 0) {
         ocsp->cancel_fd = eventfd(0, EFD_CLOEXEC);
@@ -72,7 +79,11 @@ enum rb_err rb_ocsp_open(struct rb_ocsp *ocsp)
         }
     }
     pthread_mutex_unlock(&ocsp->lock);
-    return ocsp->cancel_fd < 0 ? RB_ERR_LIMIT : RB_OK;
+    if (ocsp->cancel_fd < 0) {
+        return RB_ERR_LIMIT;
+    }
+    rb_ocsp_keep_spare(ocsp);
+    return RB_OK;
 }
 
 /* Contexts */
@@ -103,6 +114,9 @@ static enum rb_err bind_peers(struct rb_ocsp_binding *binding, const struct rb_t
         const struct rb_config_ocsp *options = &ocsp->next->lists->ocsp;
         binding->status.mutual = true;
         binding->peer.times = RB_OCSP_TIMES_DEFAULT;
+        if (options->has_skew) {
+            binding->peer.times.skew_ns = options->skew_ns;
+        }
         if (options->url_count > 0) {
             binding->urls = rb_ocsp_join_urls(options->urls, options->url_count, NULL);
             return binding->urls == NULL ? RB_ERR_MEMORY : RB_OK;
@@ -228,6 +242,7 @@ enum rb_err rb_ocsp_create(const struct rb_ocsp_options *options, struct rb_ocsp
     }
     ocsp->options = *options;
     ocsp->cancel_fd = -1;
+    atomic_init(&ocsp->spare_fd, -1);
     rb_env_init_system(&ocsp->env);
     (void)pthread_mutex_init(&ocsp->lock, NULL);
     rb_cond_init(&ocsp->queued);
@@ -259,9 +274,9 @@ void rb_ocsp_destroy(struct rb_ocsp *ocsp)
         return;
     }
     rb_ocsp_cancel(ocsp);
-    for (uint32_t i = 0; i < ocsp->thread_count; i++) {
-        (void)pthread_join(ocsp->threads[i], NULL);
-    }
+    rb_ocsp_threads_join(ocsp);
+    (void)rb_ocsp_free_spare(ocsp);
+    rb_tls_context_release(ocsp->https);
     if (ocsp->cancel_fd >= 0) {
         (void)pthread_join(ocsp->timer, NULL);
         (void)close(ocsp->cancel_fd);

@@ -24,13 +24,14 @@
 
 #define RB_OCSP_SECOND_NS INT64_C(1000000000)
 #define RB_OCSP_RESPONSE_BYTES_MAX (60u << 10) /* fits an extension of TLS, and a block of S2 */
-#define RB_OCSP_THREADS_MAX 128
+#define RB_OCSP_THREADS_MAX 1024
 #define RB_OCSP_RESPONDER_SLOTS 256
 #define RB_OCSP_ERROR_MAX 384
 
 enum rb_ocsp_fault {
     RB_OCSP_FINE,
     RB_OCSP_UNREACHABLE,
+    RB_OCSP_UNASKED,   /* the server lacked the means to ask */
     RB_OCSP_MALFORMED, /* or about another certificate, or wrongly signed */
     RB_OCSP_DELEGATION,
     RB_OCSP_OUTDATED, /* or not yet valid */
@@ -54,6 +55,8 @@ struct rb_ocsp_question {
 
 struct rb_ocsp_responder {
     uint32_t pending_count, running_count;
+    int64_t answered_ns;    /* 0: never */
+    bool crowded, narrowed; /* until nothing is pending; see query.c */
 };
 
 /** A question on its way to a responder. Counted; embedded in a staple or a peer's look-up. */
@@ -61,12 +64,14 @@ struct rb_ocsp_query {
     struct rb_ocsp *ocsp;
     atomic_uint hold_count;
     struct rb_ocsp_question question; /* owned */
+    bool own;                         /* for a staple */
     void (*run)(struct rb_ocsp_query *query);
     void (*destroy)(struct rb_ocsp_query *query);
     /* Under the lock: */
     struct rb_list link;
     struct rb_ocsp_responder *responder;
-    bool pending;
+    bool pending, repeats;
+    uint32_t repeat_count;
     int64_t since_ns;
     struct rb_job *waiting;
 };
@@ -105,6 +110,10 @@ struct rb_ocsp {
     struct rb_ocsp_options options;
     struct rb_env env;
     atomic_bool canceled;
+    struct rb_tls_context *https; /* for responders: trusts the machine's authorities */
+    atomic_int
+        spare_fd; /* makes way for a request when clients have all other descriptors; -1: none */
+    _Atomic int64_t served_ns; /* when the last request that was not starved ended */
     /* Of the thread that starts or reloads: */
     const struct rb_config *next; /* NULL: nothing is being prepared */
     const _Atomic bool *cancel;
@@ -113,8 +122,9 @@ struct rb_ocsp {
 
     pthread_mutex_t lock;
     pthread_cond_t queued, changed;
-    int cancel_fd; /* readable once canceled; -1: nothing has needed OCSP yet */
-    pthread_t timer, threads[RB_OCSP_THREADS_MAX];
+    int cancel_fd;          /* readable once canceled; -1: nothing has needed OCSP yet */
+    pthread_t timer, ended; /* a thread that ends joins the one that ended before it */
+    bool has_ended;
     uint32_t thread_count, threads_wanted;
     struct rb_list queue;
     struct rb_ocsp_responder
@@ -155,7 +165,7 @@ static inline const char *rb_ocsp_kind_text(enum rb_ocsp_kind kind)
 }
 
 /* ocsp.c */
-/** Starts the timer, unless it runs. RB_ERR_LIMIT. */
+/** Starts the timer, unless it runs. RB_ERR_LIMIT, RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_ocsp_open(struct rb_ocsp *ocsp);
 
 /* response.c */
@@ -176,12 +186,18 @@ char *rb_ocsp_join_urls(const char *const *urls, uint32_t count, X509 *cert);
  * and the next responder after a faulty response, too. Returns the response, for free(), if the
  * answer is FINE; else NULL.
  */
-uint8_t *rb_ocsp_fetch(const struct rb_ocsp_query *query, bool own, size_t *ret_len,
+uint8_t *rb_ocsp_fetch(const struct rb_ocsp_query *query, size_t *ret_len,
                        struct rb_ocsp_answer *ret_answer);
+/** Opens `spare_fd` if it is closed and a descriptor is free. */
+void rb_ocsp_keep_spare(struct rb_ocsp *ocsp);
+/** False: it was closed already. */
+bool rb_ocsp_free_spare(struct rb_ocsp *ocsp);
 
 /* query.c */
-/** Starts a thread that takes no signal, since OpenSSL's sockets raise SIGPIPE. */
+/** Starts a thread that takes no signal. */
 bool rb_ocsp_thread_start(pthread_t *thread, void *(*run)(void *ocsp), struct rb_ocsp *ocsp);
+/** After the cancellation: waits for the threads of queries. */
+void rb_ocsp_threads_join(struct rb_ocsp *ocsp);
 /** Takes the question's `urls`, and holds its certificates. One count. */
 void rb_ocsp_query_init(struct rb_ocsp_query *query, struct rb_ocsp *ocsp,
                         const struct rb_ocsp_question *question);
@@ -189,6 +205,11 @@ struct rb_ocsp_query *rb_ocsp_query_hold(struct rb_ocsp_query *query);
 void rb_ocsp_query_release(struct rb_ocsp_query *query); /* NULL is allowed */
 /** Queues it unless it is pending; the caller holds the lock. False: canceled, or there is no thread. */
 bool rb_ocsp_query_begin(struct rb_ocsp_query *query);
+/**
+ * For a peer's `run`, with the lock: notes whether the responder was reached. True: the failure does
+ * not count, and the query will run again.
+ */
+bool rb_ocsp_query_repeats(struct rb_ocsp_query *query, bool reached);
 void rb_ocsp_query_wait(struct rb_ocsp_query *query, struct rb_job *job);
 
 /* staple.c */

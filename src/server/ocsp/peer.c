@@ -47,13 +47,16 @@ static void run_lookup(struct rb_ocsp_query *query)
 {
     struct lookup *lookup = RB_CONTAINER(query, struct lookup, query);
     size_t len = 0;
-    uint8_t *der = rb_ocsp_fetch(query, false, &len, &lookup->answer);
+    uint8_t *der = rb_ocsp_fetch(query, &len, &lookup->answer);
     if (der != NULL && lookup->cached) {
         rb_ocsp_cache_put(query->ocsp, &query->question, &lookup->answer, rb_slice_of(der, len));
     }
     free(der);
     pthread_mutex_lock(&query->ocsp->lock);
-    (void)rb_map_remove(&query->ocsp->lookups, hash_of(lookup), lookup);
+    if (lookup->answer.fault == RB_OCSP_UNASKED ||
+        !rb_ocsp_query_repeats(query, lookup->answer.fault != RB_OCSP_UNREACHABLE)) {
+        (void)rb_map_remove(&query->ocsp->lookups, hash_of(lookup), lookup);
+    }
     pthread_mutex_unlock(&query->ocsp->lock);
 }
 
@@ -207,6 +210,7 @@ static void log_objection(struct rb_log *log, const struct rb_ocsp_answer *answe
     const char *status = OCSP_cert_status_str(answer->status);
     switch (answer->fault) {
     case RB_OCSP_UNREACHABLE:
+    case RB_OCSP_UNASKED:
         rb_log_wrn(log,
                    "Attempt to obtain OCSP response from CA responder for [%s] failed: exhausted "
                    "OCSP responders: %s",
@@ -275,7 +279,7 @@ static enum rb_tls_result judge_chain(const struct rb_ocsp_binding *binding,
         rb_log_err(binding->ocsp->options.log, "Peer certificate is nil, rejecting OCSP peer");
         return RB_TLS_FAILED;
     }
-    for (; check->position + 1 < sk_X509_num(check->chain); check->position++) {
+    for (; check->position + 1 < check->chain_count; check->position++) {
         struct rb_ocsp_answer answer;
         enum inquiry inquiry = inquire(binding, check, &answer);
         if (inquiry == WAITING) {
@@ -310,7 +314,7 @@ static enum rb_tls_result judge_staple(const struct rb_ocsp_binding *binding,
     if (check->chain == NULL) {
         return refuse(binding, check, "", " missing TLS verified chains", "");
     }
-    if (sk_X509_num(check->chain) < 2) {
+    if (check->chain_count < 2) {
         return refuse(binding, check, "failed to get issuer certificate for ", "", "");
     }
     if (check->staple.len > 0) {
@@ -325,6 +329,7 @@ static enum rb_tls_result judge_staple(const struct rb_ocsp_binding *binding,
     }
     switch (answer.fault) {
     case RB_OCSP_UNREACHABLE:
+    case RB_OCSP_UNASKED:
         return refuse(binding, check, "", " missing OCSP Staple: ", answer.error);
     case RB_OCSP_MALFORMED:
     case RB_OCSP_DELEGATION:

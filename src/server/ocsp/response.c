@@ -5,10 +5,12 @@
 #include <stdio.h>
 
 #include <openssl/err.h>
+#include <openssl/rsa.h>
 #include <openssl/x509v3.h>
 
 #include "server/text/json_out.h"
 
+#define KEY_STRENGTH_MIN 80                         /* RSA from 1024 bits, as for TLS */
 #define SECONDS_MAX (INT64_MAX / RB_OCSP_SECOND_NS) /* later times do not fit nanoseconds */
 
 enum rb_ocsp_fault rb_ocsp_fail(struct rb_ocsp_answer *answer, enum rb_ocsp_fault fault,
@@ -35,6 +37,57 @@ static int64_t seconds_of(const ASN1_GENERALIZEDTIME *when)
     return seconds < 1 ? 1 : seconds > SECONDS_MAX ? SECONDS_MAX : seconds;
 }
 
+/* Responders still use SHA-1, and nats-server accepts it. */
+static bool is_sound_hash(int nid)
+{
+    const EVP_MD *hash = EVP_get_digestbynid(nid);
+    return nid == NID_sha1 ||
+           (hash != NULL && nid != NID_md5_sha1 && EVP_MD_get_size(hash) >= SHA224_DIGEST_LENGTH);
+}
+
+static int nid_of(const X509_ALGOR *algorithm)
+{
+    const ASN1_OBJECT *name = NULL;
+    X509_ALGOR_get0(&name, NULL, NULL, algorithm);
+    return OBJ_obj2nid(name);
+}
+
+/* RSA-PSS names its hash in the parameters (RFC 4055, 3.1). */
+static bool is_sound_pss(const X509_ALGOR *algorithm)
+{
+    int type = V_ASN1_UNDEF;
+    const void *value = NULL;
+    X509_ALGOR_get0(NULL, &type, &value, algorithm);
+    if (type != V_ASN1_SEQUENCE) {
+        return false;
+    }
+    const unsigned char *at = ASN1_STRING_get0_data(value);
+    RSA_PSS_PARAMS *pss = d2i_RSA_PSS_PARAMS(NULL, &at, ASN1_STRING_length(value));
+    const bool sound =
+        pss != NULL && (pss->hashAlgorithm == NULL || is_sound_hash(nid_of(pss->hashAlgorithm)));
+    RSA_PSS_PARAMS_free(pss);
+    return sound;
+}
+
+static bool is_sound_signature(const X509_ALGOR *algorithm)
+{
+    int hash = NID_undef; /* stays so for schemes like Ed25519, which have their own */
+    return nid_of(algorithm) == NID_rsassaPss
+               ? is_sound_pss(algorithm)
+               : OBJ_find_sigid_algs(nid_of(algorithm), &hash, NULL) == 1 &&
+                     (hash == NID_undef || is_sound_hash(hash));
+}
+
+/* The server acts on no extension, and has sent no nonce to compare. Source: RFC 6960, 4.4. */
+static bool has_critical_extension(OCSP_BASICRESP *basic, OCSP_SINGLERESP *single)
+{
+    int at = OCSP_BASICRESP_get_ext_by_critical(basic, 1, -1);
+    if (at >= 0 && at == OCSP_BASICRESP_get_ext_by_NID(basic, NID_id_pkix_OCSP_Nonce, -1)) {
+        at = OCSP_BASICRESP_get_ext_by_critical(basic, 1, at);
+    }
+    return at >= 0 || OCSP_SINGLERESP_get_ext_by_critical(single, 1, -1) >= 0;
+}
+
 /* A responder may name the certificate with another hash than the request did. */
 static OCSP_SINGLERESP *find_single(OCSP_BASICRESP *basic, const struct rb_ocsp_question *question)
 {
@@ -47,7 +100,7 @@ static OCSP_SINGLERESP *find_single(OCSP_BASICRESP *basic, const struct rb_ocsp_
             OCSP_cert_to_id(EVP_get_digestbyobj(hash), question->cert, question->issuer);
         bool same = ours != NULL && OCSP_id_cmp(ours, theirs) == 0;
         OCSP_CERTID_free(ours);
-        if (same) {
+        if (same && is_sound_hash(OBJ_obj2nid(hash))) {
             return single;
         }
     }
@@ -76,6 +129,13 @@ static enum rb_ocsp_fault check_signer(OCSP_BASICRESP *basic, X509 *issuer, int6
         return rb_ocsp_fail(answer, RB_OCSP_DELEGATION,
                             "OCSP response signer missing authorization by CA to act as OCSP "
                             "signer");
+    }
+    if (!is_sound_signature(X509_get0_tbs_sigalg(signer)) ||
+        EVP_PKEY_get_security_bits(X509_get0_pubkey(signer)) < KEY_STRENGTH_MIN ||
+        (X509_get_extension_flags(signer) & (EXFLAG_CRITICAL | EXFLAG_INVALID)) != 0) {
+        return rb_ocsp_fail(
+            answer, RB_OCSP_DELEGATION,
+            "OCSP response signer has a weak key or signature, or an unsupported extension");
     }
     int64_t now_s = wall_ns / RB_OCSP_SECOND_NS;
     if (now_s < seconds_of(X509_get0_notBefore(signer)) ||
@@ -124,6 +184,10 @@ enum rb_ocsp_fault rb_ocsp_verify(const struct rb_ocsp_question *question, struc
     } else if (single == NULL) {
         rb_ocsp_fail(ret_answer, RB_OCSP_MALFORMED,
                      "no response matching the supplied certificate");
+    } else if (!is_sound_signature(OCSP_resp_get0_tbs_sigalg(basic))) {
+        rb_ocsp_fail(ret_answer, RB_OCSP_MALFORMED, "bad OCSP signature: insecure algorithm");
+    } else if (has_critical_extension(basic, single)) {
+        rb_ocsp_fail(ret_answer, RB_OCSP_MALFORMED, "unsupported critical extension");
     } else if (check_signer(basic, question->issuer, wall_ns, ret_answer) == RB_OCSP_FINE) {
         read_single(single, &question->times, wall_ns, ret_answer);
     }

@@ -28,9 +28,12 @@ static struct rb_ocsp_staple *staple_of(struct rb_ocsp_query *query)
 
 /* Under the lock, or before the staple is shared */
 
+/* Until the next update; after that, until the allowed clock skew has passed too. */
 static int64_t time_left_ns(const struct rb_ocsp_staple *staple)
 {
-    return staple->answer.next_update_s * RB_OCSP_SECOND_NS - rb_ocsp_wall_ns(staple->query.ocsp);
+    const int64_t left_ns =
+        staple->answer.next_update_s * RB_OCSP_SECOND_NS - rb_ocsp_wall_ns(staple->query.ocsp);
+    return left_ns >= 0 ? left_ns : left_ns + staple->query.question.times.skew_ns;
 }
 
 static bool is_current(const struct rb_ocsp_staple *staple)
@@ -123,7 +126,7 @@ static void renew(struct rb_ocsp_query *query)
     struct rb_ocsp_answer answer;
     struct news news;
     size_t len = 0;
-    uint8_t *der = rb_ocsp_fetch(query, true, &len, &answer);
+    uint8_t *der = rb_ocsp_fetch(query, &len, &answer);
     if (der != NULL && staple->path != NULL &&
         !rb_ocsp_file_replace(staple->path, rb_slice_of(der, len))) {
         rb_log_wrn(ocsp->options.log, "failed to write ocsp status: %s: %s", staple->path,
@@ -301,6 +304,7 @@ static enum rb_err add(struct rb_ocsp *ocsp, X509 *cert, X509 *issuer, const cha
         .issuer = issuer,
         .urls = rb_ocsp_join_urls(options->urls, options->url_count, cert),
         .times = { .timeout_ns = ocsp->committed ? RELOAD_TIMEOUT_NS : TIMEOUT_NS,
+                   .skew_ns = options->skew_ns,
                    .ttl_ns = INT64_MAX },
     };
     struct rb_ocsp_staple *staple = calloc(1, sizeof(*staple));
@@ -311,6 +315,7 @@ static enum rb_err add(struct rb_ocsp *ocsp, X509 *cert, X509 *issuer, const cha
         return RB_ERR_MEMORY;
     }
     rb_ocsp_query_init(&staple->query, ocsp, &question);
+    staple->query.own = true;
     staple->query.run = renew;
     staple->query.destroy = destroy;
     staple->vital = options->mode != RB_OCSP_AUTO;

@@ -13,9 +13,11 @@ import hashlib
 import json
 import os
 import re
+import resource
 import ssl
 import subprocess
 import sys
+import threading
 import time
 
 import clusters
@@ -25,11 +27,12 @@ import timing
 from checks import Failed, expect
 from js_servers import until
 from ports import free_ports
-from responder import AUTHORITY, MUST_STAPLE, OCSP_SIGNER, Authority
+from responder import AUTHORITY, MUST_STAPLE, OCSP_SIGNER, P256, Authority, Handler, Listener, extension
 
 ALWAYS, FIRST = "ocsp { mode: always }\n", "handshake_first: true"
 SYSTEM = "accounts { SYS { users: [{user: sys, password: sys}] }, A { users: [{user: a, password: a}] } }, system_account: SYS, no_auth_user: a\n"
 PATIENT = 'ca_timeout: "600s"'
+LENIENT = PATIENT + ", allow_when_ca_unreachable: true"
 REFUSED = (500, b"")
 
 
@@ -148,6 +151,30 @@ def check_several_urls_and_certs(binary, ca):
         expect(staple(server.port) == "unknown" and first.requests == 1, "each certificate has its own staple")
 
 
+def check_clock_skew(binary, ca):
+    """It holds for the own staple, and for that of a route."""
+    early, late = ca.issue("early", MUST_STAPLE), ca.issue("late", MUST_STAPLE)
+    early.this_update, late.this_update, late.next_update = 1800, -3600, -1800
+    skew = 'ocsp { allowed_clockskew: "1h" }'
+    expect("is future time" in refusal(node(binary, ca.tls(early) + "ocsp { allowed_clockskew: 60 }")), "beyond the skew")
+    with node(binary, skew, "one", ca.tls(early)) as one, node(binary, skew, "two", ca.tls(late), [one.port_of(clusters.ROUTES)]):
+        until("the route", lambda: one.page("/routez")["num_routes"] > 0)
+
+
+def check_redirected_post(binary, ca):
+    seen = []
+
+    def proxy(handler):
+        seen.append(handler.command)
+        if len(seen) < 3:
+            handler.rfile.read(int(handler.headers["Content-Length"]))
+            handler.send(306 + len(seen), b"", "Location", "/")
+        return len(seen) < 3
+    ca.proxy = proxy
+    with node(binary, ca.tls(ca.issue("server")) + ALWAYS):
+        expect(seen == ["POST"] * 3, str(seen))
+
+
 # Routes and gateways
 
 def check_routes(binary, ca):
@@ -244,6 +271,116 @@ def check_responses(binary, ca):
         for name in ("early", "undated-old"):
             vars(cert).update(defaults | kinds[name][0])
             expect(gets_in(server, ca, cert), name + " with longer times")
+
+
+def check_weak_responses(binary, ca):
+    middle = ca.issue("middle", AUTHORITY, url="", options="-newkey rsa:2048")
+    cert = ca.issue("client", issuer=middle)
+    with open(cert.file + ".chain", "w", encoding="ascii") as file:
+        file.write(servers.text_of(cert.file) + servers.text_of(middle.file))
+    cert.file, cert.signature = cert.file + ".chain", "sha256"
+
+    def delegated(name, *more, options=P256):
+        return {"signer": ca.issue(name, OCSP_SIGNER, *more, issuer=middle, options=options), "signature": "sha256" if "rsa" in options else "ecdsa"}
+    sound = [{}, {"signature": "pss"}, {"single_extensions": extension(False), "extensions": extension(False)}, delegated("fine", "noCheck=critical,yes")]
+    weak = [{"signature": "md5"}, {"signature": "pss-md5"}, {"single_extensions": extension(True)}, {"extensions": extension(True)},
+            delegated("md5", options=P256 + " -md5"), delegated("short", options="-newkey rsa:512"), delegated("odd", "2.999.1=critical,DER:0500")]
+    defaults = dict(vars(cert))
+    with checking(binary, ca, LENIENT, cache="type: none") as server:
+        for changes in sound + weak:
+            vars(cert).update(defaults | changes)
+            expect(gets_in(server, ca, cert) == (changes in sound), "%s:\n%s" % (changes, server.log()[-900:]))
+        expect("exhausted" not in server.log(), server.log())
+
+
+def check_proxies(binary, ca):
+    """The way to the responder has every kind of redirect, demands HTTP/1.1, and ends with https and chunks."""
+    def proxy(handler):
+        def send_chunks(code, body):
+            handler.wfile.write(b"HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 %d\r\nTransfer-Encoding: chunked\r\n\r\n" % code +
+                                b"".join(b"%x\r\n%s\r\n" % (len(part), part) for part in (body[:100], body[100:], b"")))
+        folder, _, request = handler.path.rpartition("/")
+        if handler.request_version != "HTTP/1.1" or ("Authorization" in handler.headers) != bool(folder):
+            handler.send(426, b"")
+        elif folder:
+            handler.send(hops[folder][0], b"", "Location", hops[folder][1] + request)
+        else:
+            handler.send = send_chunks
+            return False
+        return True
+    ca.proxy = proxy
+    cert = ca.issue("client", url=ca.url.replace("//", "//joe:secret@") + "/a")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(ca.certs[2].file, ca.certs[2].key)
+    with Listener(("127.0.0.1", 0), Handler) as secure, contextlib.ExitStack() as stack:
+        secure.authority, secure.socket = ca, context.wrap_socket(secure.socket, server_side=True)  # type: ignore[attr-defined]
+        threading.Thread(target=secure.serve_forever, args=(timing.POLL,), daemon=True).start()
+        stack.callback(secure.shutdown)
+        hops = {"/a": (301, "b/"), "/a/b": (302, "../../c/"), "/c": (303, "/d/"), "/d": (307, "/e/"),
+                "/e": (308, "https://localhost:%d/" % secure.server_port)}
+        server = checking(binary, ca, LENIENT, cache="type: none")
+        server.launcher = ["env", "SSL_CERT_FILE=" + ca.root.file]
+        stack.enter_context(server)
+        for cert.status in ("revoked", "good"):
+            expect(gets_in(server, ca, cert) == (cert.status == "good"), server.log())
+        hops["/e"] = (308, "/a/")
+        expect(gets_in(server, ca, cert) and cert.requests == 2 and "secret" not in server.log(), "a loop of redirects:\n" + server.log())
+
+
+def check_crowd(binary, ca):
+    """All are asked about at once. The responder answers one, fails under the others, and is asked again."""
+    certs = [ca.issue("client%d" % number) for number in range(40)]
+    release, arrivals = threading.Event(), []
+
+    def proxy(handler):
+        with ca.lock:
+            arrivals.append(handler.path)
+            fails = 1 < len(arrivals) <= len(certs)
+        return fails and release.wait(timing.LIMIT)
+    ca.proxy = proxy
+    for cert in certs[1::2]:
+        cert.status = "revoked"
+    with checking(binary, ca, LENIENT) as server, contextlib.ExitStack() as stack:
+        expect(gets_in(server, ca, certs[0]), "the first")
+        clients = [stack.enter_context(begin(server, ca, cert)) for cert in certs[1:]]
+        until("all requests", lambda: len(arrivals) == len(certs))
+        release.set()
+        expect([answered(client) for client in clients] == [cert.status == "good" for cert in certs[1:]], server.log())
+
+
+def check_no_descriptors(binary, ca):
+    """With all of them taken the spare one serves. Without that one too, nobody gets in."""
+    def gets_in_with(server, cert, limit_of):
+        before = resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE)
+        with servers.connect(server.address) as plain, contextlib.ExitStack() as stack:
+            plain.makefile("rb").readline()
+            taken = set(map(int, os.listdir("/proc/%d/fd" % server.process.pid)))
+            resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE, (limit_of(set(range(len(taken) + 1)) - taken), before[1]))
+            stack.callback(resource.prlimit, server.process.pid, resource.RLIMIT_NOFILE, before)
+            with contextlib.suppress(OSError), ca.context(cert).wrap_socket(plain, server_hostname="localhost") as secure:
+                secure.sendall(b"CONNECT {}\r\nPING\r\n")
+                return b"PONG\r\n" in secure.makefile("rb")
+            return False
+    good, bad = ca.issue("good"), ca.issue("bad", url=ca.url.replace("127.0.0.1", "localhost"))
+    bad.status = "revoked"
+    with checking(binary, ca, LENIENT, cache="type: none") as server:
+        expect(gets_in_with(server, good, min) and good.requests == 1, server.log())
+        server.reload(server.config.replace(PATIENT, "ca_timeout: 0.1"))
+        expect(not any(gets_in_with(server, cert, lambda free: 3) for cert in (good, bad)), server.log())
+        logged(server, "exhausted OCSP responders")
+
+
+@timing.timed
+def check_queue(binary, ca):
+    """With few descriptors 32 requests run at once. The others wait longer than their timeout, and still get all of it."""
+    certs = [ca.issue("client%d" % number) for number in range(100)]
+    ca.proxy = lambda handler: timing.pause(2)
+    for cert in certs[::2]:
+        cert.status = "revoked"
+    with checking(binary, ca, "ca_timeout: 4, allow_when_ca_unreachable: true") as server, contextlib.ExitStack() as stack:
+        resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE, (160, 160))
+        clients = [stack.enter_context(begin(server, ca, cert)) for cert in certs]
+        expect([answered(client) for client in clients] == [cert.status == "good" for cert in certs], server.log())
 
 
 def check_chains(binary, ca):
@@ -375,8 +512,9 @@ def check_timeout(binary, ca):
 
 SHARED = (check_modes, check_listeners, check_start, check_staple_file, check_renewal, check_revoked_while_running, check_routes,
           check_gateways, check_responses, check_chains, check_advisories, check_cache, check_preserve_revoked, check_leaf_nodes,
-          check_websocket)
-OWN = (check_reload_without_responder, check_several_urls_and_certs, check_route_without_staple, check_slow_responder, check_timeout)
+          check_websocket, check_proxies)
+OWN = (check_reload_without_responder, check_several_urls_and_certs, check_route_without_staple, check_slow_responder, check_timeout,
+       check_clock_skew, check_redirected_post, check_weak_responses, check_crowd, check_no_descriptors, check_queue)
 
 
 def check_dialled_by(binary, ca, oracle):

@@ -13,9 +13,17 @@ import urllib.parse
 
 import timing
 
-SHA256_ECDSA = bytes.fromhex("300a06082a8648ce3d040302")
+SIGNATURES = {  # the options of `openssl dgst` and the AlgorithmIdentifier; all but the first need an RSA key
+    "ecdsa": ("-sha256", "300a06082a8648ce3d040302"),
+    "sha256": ("-sha256", "300d06092a864886f70d01010b0500"),
+    "md5": ("-md5", "300d06092a864886f70d0101040500"),
+    "pss": ("-sha256 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:20 -sigopt rsa_mgf1_md:sha1",
+            "301e06092a864886f70d01010a3011a00f300d06096086480165030402010500"),
+    "pss-md5": ("-md5 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:20 -sigopt rsa_mgf1_md:sha1",
+                "301d06092a864886f70d01010a3010a00e300c06082a864886f70d02050500"),
+}
+P256 = "-newkey ec -pkeyopt ec_paramgen_curve:P-256"
 BASIC_RESPONSE = bytes.fromhex("06092b0601050507300101")
-POINT_BYTES = 65  # of a P-256 key, at the end of its encoding
 MUST_STAPLE, OCSP_SIGNER, AUTHORITY = "tlsfeature=status_request", "extendedKeyUsage=OCSPSigning", "basicConstraints=CA:true"
 
 
@@ -36,6 +44,18 @@ def inside(encoded):
     return encoded[2 + count:2 + count + size]
 
 
+def member(sequence, index):
+    rest = inside(sequence)
+    for _ in range(index):
+        rest = rest[len(der(0, inside(rest))):]
+    return rest
+
+
+def extension(critical):
+    """Extensions of a response, with one that nobody knows."""
+    return der(0xa1, der(0x30, der(0x30, der(6, b"\x88\x37\x01"), der(1, b"\xff") if critical else b"", der(4, der(5)))))
+
+
 def moment(offset):
     return der(0x18, time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + offset)).encode())
 
@@ -47,6 +67,7 @@ class Cert:
         self.file, self.key, self.serial, self.issuer = "%s/%s.pem" % (folder, name), "%s/%s.key" % (folder, name), serial, issuer
         self.status, self.this_update, self.next_update, self.signer = "good", -60, 3600, issuer
         self.reply = ()
+        self.signature, self.single_extensions, self.extensions = "ecdsa", b"", b""
         self.named = None  # the certificate that the response is about, if another
         self.requests = 0
         self.gate = threading.Event()  # answers wait while it is cleared
@@ -61,12 +82,13 @@ class Cert:
             cert_id = cert_id[:-1] + bytes([self.named.serial])
         status = {"good": b"\x80\x00", "revoked": der(0xa1, moment(-60)), "unknown": b"\x82\x00"}[self.status]
         single = der(0x30, der(0x30, cert_id), status, moment(self.this_update),
-                     b"" if self.next_update is None else der(0xa0, moment(self.next_update)))
+                     b"" if self.next_update is None else der(0xa0, moment(self.next_update)), self.single_extensions)
         signer = self.signer.der()
-        point = signer[signer.index(b"\x03\x42\x00\x04") + 3:][:POINT_BYTES]
-        data = der(0x30, der(0xa2, der(4, hashlib.sha1(point).digest())), moment(0), der(0x30, single))
-        signature = openssl("dgst", "-sha256", "-sign", self.signer.key, data=data)
-        basic = der(0x30, data, SHA256_ECDSA, der(3, b"\0", signature), b"" if self.signer is self.issuer else der(0xa0, der(0x30, signer)))
+        key = inside(member(member(inside(signer), 6), 1))[1:]
+        data = der(0x30, der(0xa2, der(4, hashlib.sha1(key).digest())), moment(0), der(0x30, single), self.extensions)
+        options, algorithm = SIGNATURES[self.signature]
+        signature = openssl("dgst", *options.split(), "-sign", self.signer.key, data=data)
+        basic = der(0x30, data, bytes.fromhex(algorithm), der(3, b"\0", signature), b"" if self.signer is self.issuer else der(0xa0, der(0x30, signer)))
         return der(0x30, b"\x0a\x01\x00", der(0xa0, der(0x30, BASIC_RESPONSE, der(4, basic))))
 
 
@@ -88,6 +110,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.send_header(*header)
         self.end_headers()
         self.wfile.write(body)
+
+    def parse_request(self):
+        return super().parse_request() and not self.server.authority.proxy(self)  # type: ignore[attr-defined]
 
     def do_GET(self):
         if self.path.startswith("/moved/"):
@@ -114,9 +139,10 @@ class Listener(http.server.ThreadingHTTPServer):
 
 
 class Authority:
-    """A context manager; `folder` is the test's to use."""
+    """A context manager; `folder` is the test's to use. `proxy` sees each request's handler first, and returns true if it has answered."""
 
     def __init__(self):
+        self.proxy = lambda handler: False
         self.directory = tempfile.TemporaryDirectory(prefix="interop-ocsp-")
         self.folder, self.certs, self.lock = self.directory.name, {}, threading.Lock()
         self.listener = Listener(("127.0.0.1", 0), Handler)
@@ -136,13 +162,13 @@ class Authority:
         self.listener.server_close()
         self.directory.cleanup()
 
-    def issue(self, name, *extensions, url=None, issuer=None):
+    def issue(self, name, *extensions, url=None, issuer=None, options=P256):
         """`url`: of the responder in the certificate, by default this one; "" for none."""
         cert = Cert(self.folder, name, len(self.certs) + 1, issuer or self.root)
         self.certs[cert.serial] = cert
         url = self.url if url is None else url
         named = [*extensions, "subjectAltName=DNS:localhost,IP:127.0.0.1", *(["authorityInfoAccess=OCSP;URI:" + url] if url else [])]
-        openssl("req", "-x509", "-config", os.devnull, "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-keyout", cert.key,
+        openssl("req", "-x509", "-config", os.devnull, *options.split(), "-noenc", "-keyout", cert.key,
                 "-out", cert.file, "-subj", "/O=Test/CN=" + name, "-set_serial", str(cert.serial),
                 *(("-CA", cert.issuer.file, "-CAkey", cert.issuer.key) if cert.issuer else ()),
                 *(word for extension in named for word in ("-addext", extension)))

@@ -71,6 +71,7 @@ class Server:
 
     def __init__(self, binary, args=None, config=None, base_args=("-a", "127.0.0.1", "-p", "-1")):
         self.binary = binary
+        self.launcher = []  # a command that executes the server, such as env
         self.args = list(base_args) + list(args or [])
         self.config = config
         self.process = None
@@ -106,7 +107,7 @@ class Server:
 
     def spawn(self):
         """Starts the process without waiting for it to be ready."""
-        argv = [self.binary] + self.args
+        argv = self.launcher + [self.binary] + self.args
         if self.config is not None:
             self._directory = tempfile.mkdtemp(prefix="interop-")
             path = os.path.join(self._directory, "server.conf")
