@@ -16,6 +16,10 @@ fuzz_targets = {
   'perms': lib_core,
   'http': lib_proto,
   'http_response': lib_proto,
+  'http_client': lib_server,
+  'ocsp': lib_server,
+  'tls_hello': lib_tls,
+  'tls_record': lib_tls,
   'ws': lib_proto,
   'mqtt': lib_mqtt,
   'trace_header': lib_proto,
@@ -35,6 +39,9 @@ fuzz_targets = {
   'checkpoint': lib_storage,
 }
 fuzz_support = {
+  'ocsp': files('../support/cert_rig.c'),
+  'tls_hello': files('../support/cert_rig.c'),
+  'tls_record': files('../support/cert_rig.c'),
   'jwt': files('../support/jwt_rig.c'),
   'link': files('../sim/cluster/node.c', '../sim/seed.c'),
   'wal': files('../support/log_rig.c'),
