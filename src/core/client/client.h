@@ -28,8 +28,8 @@ void rb_core_apply_finish(struct rb_core *core);
 /** Asserts that every connection, subscription and block was given back. */
 void rb_core_deinit(struct rb_core *core);
 
-/** Answers hooks.want_account. `why`: the reason if the account has no JWT. */
-void rb_login_resolved(struct rb_core *core, uint64_t cid, const char *why);
+/** Answers hooks.want_account. `why`: the reason if it has no JWT. `is_new`: it awaits its first. */
+void rb_login_resolved(struct rb_core *core, uint64_t cid, bool is_new, const char *why);
 
 /** Accepts a client. */
 void rb_client_accept(struct rb_core *core, const struct rb_event *event);

@@ -141,7 +141,8 @@ void rb_login_find_account(struct rb_pending_login *login)
     if (by_operator && !login->asked && !(current && account->resolved)) {
         ask_resolver(login);
     } else if (account == NULL ||
-               (by_operator && claims == NULL && !bootstraps(account, login->verdict.claims))) {
+               (by_operator && claims == NULL &&
+                !(login->account_is_new && bootstraps(account, login->verdict.claims)))) {
         refuse_account(login);
     } else if (login->verdict.claims != NULL) {
         admit(login, account);

@@ -233,7 +233,7 @@ bool rb_login_goes_on(struct rb_conn *conn, const struct rb_verdict *verdict)
     return true;
 }
 
-void rb_login_resolved(struct rb_core *core, uint64_t cid, const char *why)
+void rb_login_resolved(struct rb_core *core, uint64_t cid, bool is_new, const char *why)
 {
     const struct rb_conn *conn = rb_conn_awaiting(core, cid);
     struct rb_pending_login *login = conn == NULL ? NULL : conn->pending;
@@ -244,6 +244,7 @@ void rb_login_resolved(struct rb_core *core, uint64_t cid, const char *why)
     if (account != NULL && rb_account_claims(account) != NULL) {
         account->resolved = true;
     }
+    login->account_is_new = is_new;
     (void)snprintf(login->why, sizeof(login->why), "%s", why);
     rb_login_resume(login, RB_LOGIN_FIND_ACCOUNT);
 }

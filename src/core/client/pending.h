@@ -38,6 +38,7 @@ struct rb_pending_login {
     struct rb_auth_request request;
     struct rb_verdict verdict; /* holds the counts on `claims` and `custom` */
     bool asked;                /* the resolver, about verdict.account */
+    bool account_is_new;       /* the resolver waits for its first JWT */
     char why[RB_JWT_WHY_MAX];
 
     /* Of a callout */

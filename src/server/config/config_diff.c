@@ -60,7 +60,6 @@ static const struct field fixed_fields[] = {
     { "unix_socket", KIND_TEXT, AT(unix_socket) },
     { "JetStream", KIND_BOOL, AT(jetstream.enabled) },
     { "JetStreamDomain", KIND_TEXT, AT(jetstream.domain) },
-    { "FeatureFlags", KIND_BOOL, AT(jetstream.acks_name_domain) },
     { "NoJetStreamStrict", KIND_BOOL, AT(jetstream.lenient) },
     { "sync_interval", KIND_BOOL, AT(jetstream.lazy) },
     { "SyncInterval", KIND_NS, AT(jetstream.sync_interval_ns) },
@@ -89,6 +88,8 @@ static const struct field live_fields[] = {
     { "ping_interval", KIND_NS, AT(ping_interval_ns), RB_CHANGE_LIMITS },
     { "ping_max", KIND_UINT32, AT(ping_max), RB_CHANGE_LIMITS },
     { "write_deadline", KIND_NS, AT(write_deadline_ns), RB_CHANGE_LIMITS },
+    { "feature_flags.js_ack_fc_v2", KIND_BOOL, AT(jetstream.acks_name_domain),
+      RB_CHANGE_JETSTREAM },
     { "client_advertise", KIND_TEXT, AT(client_advertise), RB_CHANGE_INFO },
 };
 
@@ -627,6 +628,7 @@ enum rb_err rb_config_diff(const struct rb_config *running, const struct rb_conf
     note_cluster(running, wanted, ret_changes);
     note_tls(&running->lists->tls, &wanted->lists->tls, ret_changes);
     rb_diff_note_ocsp(&running->lists->ocsp, &wanted->lists->ocsp, ret_changes);
+    rb_diff_note_operator(running, wanted, ret_changes);
     note_login(running, wanted, ret_changes);
     note_mqtt(&running->lists->mqtt, &wanted->lists->mqtt, ret_changes);
     rb_diff_note_links(running, wanted, ret_changes);

@@ -62,3 +62,5 @@ void rb_diff_note_ocsp(const struct rb_config_ocsp *a, const struct rb_config_oc
 /* config_diff_operator.c */
 /** Refuses a change of operators, of the resolver's type or directory, or of the auth callout. */
 bool rb_diff_check_operator(const struct rb_config *a, const struct rb_config *b, char *error);
+void rb_diff_note_operator(const struct rb_config *a, const struct rb_config *b,
+                           struct rb_config_changes *changes);

@@ -24,6 +24,31 @@ static bool same_callout(const struct rb_callout *a, const struct rb_callout *b)
            same_texts(&a->accounts, &b->accounts);
 }
 
+static bool has_operator(const struct rb_trust *trust, struct rb_slice key)
+{
+    for (uint32_t i = 0; i < trust->operator_count; i++) {
+        if (rb_slice_equal(trust->operators[i].jwt.subject, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void rb_diff_note_operator(const struct rb_config *a, const struct rb_config *b,
+                           struct rb_config_changes *changes)
+{
+    const struct rb_trust *trust = b->policy->trust;
+    bool same = true;
+    for (uint32_t i = 0; trust != NULL && i < trust->operator_count; i++) {
+        same &=
+            rb_slice_equal(a->policy->trust->operators[i].jwt.text, trust->operators[i].jwt.text);
+    }
+    if (!same) {
+        rb_diff_note(changes, RB_CHANGE_AUTH, "Reloaded: operator");
+    }
+}
+
+/* Their JWTs may differ. */
 static bool same_operators(const struct rb_trust *a, const struct rb_trust *b)
 {
     if (a == NULL || b == NULL) {
@@ -31,7 +56,8 @@ static bool same_operators(const struct rb_trust *a, const struct rb_trust *b)
     }
     bool same = a->operator_count == b->operator_count && same_texts(&a->keys, &b->keys);
     for (uint32_t i = 0; same && i < a->operator_count; i++) {
-        same = rb_slice_equal(a->operators[i].jwt.text, b->operators[i].jwt.text);
+        same = has_operator(b, a->operators[i].jwt.subject) &&
+               has_operator(a, b->operators[i].jwt.subject);
     }
     return same;
 }

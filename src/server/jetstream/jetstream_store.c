@@ -233,6 +233,7 @@ static int64_t free_on_disk(const char *directory)
 
 static void set_limits(struct rb_js_settings *settings, const struct rb_config_jetstream *config)
 {
+    settings->acks_name_domain = config->acks_name_domain;
     settings->max_ack_pending = config->max_ack_pending;
     settings->max_request_batch = config->max_request_batch;
     settings->default_max_consumers = config->default_max_consumers;
@@ -268,7 +269,6 @@ static void set_settings(struct rb_jetstream *jetstream)
         .max_memory = memory_of_machine(),
         .max_storage = free_on_disk(jetstream->directory),
         .domain = rb_slice_text(config->domain),
-        .acks_name_domain = config->acks_name_domain,
         .strict = !config->lenient,
         .lazy = config->lazy,
         .max_buffered_msgs = config->max_buffered_msgs,

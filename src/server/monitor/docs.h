@@ -77,7 +77,7 @@ struct rb_doc_options {
     /* jsz */
     bool streams, consumers, direct_consumers, config, raft, leader_only, stream_leader_only;
     /* healthz */
-    bool js_enabled, js_enabled_only, js_meta_only, js_server_only, details;
+    bool js_enabled, js_enabled_only, js_meta_only, js_server_only, operators_valid, details;
     char stream[RB_DOC_TEXT_MAX], consumer[RB_DOC_TEXT_MAX];
 };
 #define RB_DOC_ACCOUNTS_MAX 1024 /* in one accstatz request */

@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "jwt/trust.h"
 #include "server/monitor/docs.h"
 
 #define FINDINGS_MAX 64 /* with details; further findings are left out */
@@ -35,6 +36,17 @@ found(struct examination *e, int status, const char *type, const char *format, .
     return finding;
 }
 
+static void examine_operators(struct examination *e)
+{
+    const struct rb_trust *trust = e->view->config->policy->trust;
+    for (uint32_t i = 0; trust != NULL && i < trust->operator_count; i++) {
+        const struct rb_jwt *jwt = &trust->operators[i].jwt;
+        if (rb_jwt_has_expired(jwt, (int64_t)(e->view->now_wall_ns / 1000000000))) {
+            (void)found(e, 503, "OPERATOR", RB_TRUST_EXPIRED ": %.*s", RB_S_ARG(jwt->subject));
+        }
+    }
+}
+
 /* Examines the server. False: nothing else needs to be examined. */
 static bool examine_server(struct examination *e)
 {
@@ -54,6 +66,8 @@ static bool examine_server(struct examination *e)
     }
     if (finding != NULL) {
         finding->unavailable = false;
+    } else if (options->operators_valid) {
+        examine_operators(e);
     }
     return finding == NULL && e->view->jetstream.enabled && !options->js_server_only &&
            !options->js_enabled_only && !options->js_enabled;

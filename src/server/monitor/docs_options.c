@@ -93,6 +93,7 @@ static const struct option healthz_options[] = {
     { "js-enabled-only", "js-enabled-only", BOOL, AT(js_enabled_only) },
     { "js-meta-only", "js-meta-only", BOOL, AT(js_meta_only) },
     { "js-server-only", "js-server-only", BOOL, AT(js_server_only) },
+    { "operators-valid", "operators-valid", BOOL, AT(operators_valid) },
     { "account", "account", TEXT, AT(account) },
     { "stream", "stream", TEXT, AT(stream) },
     { "consumer", "consumer", TEXT, AT(consumer) },
@@ -271,8 +272,12 @@ bool rb_doc_from_query(enum rb_monitor_doc kind, struct rb_slice query,
     *error = (struct rb_doc_error){ 0 };
     for (const struct option *o = options_of(kind); o->query != NULL || o->json != NULL; o++) {
         char text[RB_DOC_TEXT_MAX + 1];
-        if (o->query == NULL || !rb_http_query(query, o->query, text, sizeof(text)) ||
-            text[0] == '\0') {
+        if (o->query == NULL || !rb_http_query(query, o->query, text, sizeof(text))) {
+            continue;
+        }
+        if (text[0] == '\0') { /* a probe that leaves this value out must not pass unchecked */
+            options->operators_valid |=
+                o->offset == offsetof(struct rb_doc_options, operators_valid);
             continue;
         }
         if (strlen(text) >= RB_DOC_TEXT_MAX) {

@@ -14,7 +14,8 @@
 
 /* The questions that probes may ask. Those about one account or stream would tell a stranger which
  * exist. */
-static const char *const queries[] = { "", "js-enabled-only=true", "js-server-only=true" };
+static const char *const queries[] = { "", "js-enabled-only=true", "js-server-only=true",
+                                       "operators-valid=true" };
 #define QUERIES (sizeof(queries) / sizeof(queries[0]))
 
 struct rb_probe {

@@ -169,6 +169,7 @@ static enum rb_err reload_locked(struct rb_node *node, struct node_config *fresh
     if (node->jetstream != NULL) {
         rb_jetstream_reload(node->jetstream, now);
     }
+    node->shared.acks_name_domain = now->jetstream.acks_name_domain;
     node->log->debug = now->debug;
     node->log->trace = now->trace;
     pthread_mutex_lock(&node->apply_lock);

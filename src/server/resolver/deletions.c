@@ -4,9 +4,9 @@
  * others. So a full resolver keeps the operator's signed request:
  *
  * 1. It takes no JWT from another server that was issued before that request. A push ends that.
- * 2. It repeats the request to servers whose files differ from its own.
- * 3. One that stored its JWT before the request deletes it. One that stored it later has had a push
- *    that the sender has missed, and repeats that push.
+ * 2. It repeats the request to servers whose files differ from its own, or that look the account up.
+ * 3. Such a server deletes a JWT that was not issued after the request, unless a push has undone that
+ *    request there. Then it repeats the push, which the sender has missed. Times of files do not count.
  */
 #include "server/resolver/resolver_inside.h"
 
@@ -32,6 +32,9 @@ static struct rb_arena *read_request(const struct rb_resolver *resolver, struct 
     struct rb_arena *arena = NULL;
     (void)!rb_arena_create(ARENA_BYTES, &arena); /* the request is refused without one */
     *ret_valid = rb_jwt_deletion_read(arena, token, policy->trust, ret_request, why) &&
+                 (!rb_trust_has_expired(policy->trust, ret_request->jwt.issuer,
+                                        rb_resolver_now_s(resolver)) ||
+                  rb_jwt_refuse(why, RB_TRUST_EXPIRED)) &&
                  (options_of(resolver)->allow_delete || resolver->type == RB_RESOLVER_CACHE ||
                   rb_jwt_refuse(why, "delete must be enabled in server config")) &&
                  (!rb_jwt_texts_have(&ret_request->accounts,
@@ -105,19 +108,13 @@ void rb_jwt_writer_delete(struct rb_resolver *resolver, struct rb_resolver_job *
     (void)rb_worker_pass(&resolver->loading, job, answer_later, false);
 }
 
-/* Invariant 1. */
+/* Invariant 1. The request was checked when it came, and holds also when its key is withdrawn. */
 bool rb_jwt_writer_is_deleted(struct rb_resolver *resolver, const struct rb_jwt *jwt)
 {
-    char why[RB_JWT_WHY_MAX];
-    struct rb_jwt_deletion request;
     struct rb_jwt_file file;
-    bool deleted = false;
-    if (rb_jwt_file_read(&resolver->directory, RB_SHELF_DELETIONS, (const char *)jwt->subject.ptr,
-                         &file)) {
-        struct rb_arena *arena = read_request(resolver, file.token, &request, &deleted, why);
-        deleted = deleted && jwt->issued_s <= request.jwt.issued_s;
-        rb_arena_destroy(arena);
-    }
+    const bool deleted = rb_jwt_file_read(&resolver->directory, RB_SHELF_DELETIONS,
+                                          (const char *)jwt->subject.ptr, &file) &&
+                         jwt->issued_s <= rb_jwt_peek_issued(file.token);
     if (deleted) {
         rb_resolver_ask(resolver, RB_CLAIMS_DELETED, jwt->subject, file.token);
     }
@@ -155,21 +152,36 @@ void rb_jwt_writer_tell_deletions(struct rb_resolver *resolver)
     }
 }
 
-/* Invariant 3. The time of the last change counts, which a rename by hand renews, too. */
+/* Invariant 3. */
+
+static bool is_undone(const struct rb_resolver *resolver, const char *account,
+                      const struct rb_jwt *request)
+{
+    struct rb_jwt_file file;
+    const bool undone = rb_jwt_file_read(&resolver->directory, RB_SHELF_UNDONE, account, &file) &&
+                        (rb_slice_equal(file.token, request->text) ||
+                         rb_jwt_peek_issued(file.token) > request->issued_s);
+    free(file.bytes);
+    return undone;
+}
+
 void rb_jwt_writer_take_deleted(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     char why[RB_JWT_WHY_MAX];
     struct rb_jwt_deletion request;
     struct rb_jwt_file own;
     if (job->account[0] == '\0' ||
-        !rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, job->account, &own)) {
+        (!rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, job->account, &own) &&
+         !job->loaded)) {
         free(job);
         return;
     }
     bool valid;
     struct rb_arena *arena = read_request(resolver, job->msg.body, &request, &valid, why);
-    valid = valid && rb_jwt_texts_have(&request.accounts, job->msg.account);
-    if (valid && own.status.st_ctim.tv_sec > request.jwt.issued_s) {
+    const int64_t issued_s = own.bytes != NULL ? rb_jwt_peek_issued(own.token) : job->issued_s;
+    valid = valid && rb_jwt_texts_have(&request.accounts, job->msg.account) &&
+            issued_s <= request.jwt.issued_s;
+    if (valid && own.bytes != NULL && is_undone(resolver, job->account, &request.jwt)) {
         rb_resolver_ask(resolver, RB_CLAIMS_UPDATE, job->msg.account, own.token);
     } else if (valid) {
         bool deleted = delete_account(resolver, job->account, job->msg.body);

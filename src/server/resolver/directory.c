@@ -19,8 +19,9 @@
 
 static const char *name_of(enum rb_jwt_shelf shelf, const char *account, char name[NAME_BYTES])
 {
-    (void)snprintf(name, NAME_BYTES, shelf == RB_SHELF_ACCOUNTS ? "%s.jwt" : DELETIONS "/%s",
-                   account);
+    const bool token = shelf == RB_SHELF_ACCOUNTS || shelf == RB_SHELF_GONE;
+    (void)snprintf(name, NAME_BYTES, token ? "%s.jwt%s" : DELETIONS "/%s%s", account,
+                   shelf >= RB_SHELF_GONE ? ".deleted" : "");
     return name;
 }
 

@@ -1,8 +1,9 @@
 /* directory.h - the files of a full or cache resolver, laid out as nats-server has them.
  *
  *   <account>.jwt            the account's JWT
- *   <account>.jwt.deleted    the last one of a deleted account, unless hard_delete is set
+ *   <account>.jwt.deleted    the last one of an account that has expired, or was deleted softly
  *   deletions/<account>      the request that has deleted it; nats-server passes over these
+ *   deletions/<account>.deleted   such a request, after a push has brought the account back
  *   <server id>.tmp          a file on its way to one of these names
  *
  * A file is replaced by a rename, so any thread may read while one writes, and a crash leaves the
@@ -23,7 +24,8 @@ struct rb_jwt_directory {
     char temporary[80];
 };
 
-enum rb_jwt_shelf { RB_SHELF_ACCOUNTS, RB_SHELF_DELETIONS };
+/** The last two have the ".deleted" files of the first two, and can only be read. */
+enum rb_jwt_shelf { RB_SHELF_ACCOUNTS, RB_SHELF_DELETIONS, RB_SHELF_GONE, RB_SHELF_UNDONE };
 
 struct rb_jwt_file {
     uint8_t *bytes;        /* allocated; NULL: there is no file */
@@ -52,7 +54,7 @@ void rb_jwt_file_touch(const struct rb_jwt_directory *directory, const char *acc
 /** True when the file is on disk. False: errno says why not. One thread only, as for the next two. */
 bool rb_jwt_file_write(const struct rb_jwt_directory *directory, enum rb_jwt_shelf shelf,
                        const char *account, struct rb_slice token);
-/** `keep`: as ".jwt.deleted". A missing file is no error. False: errno. */
+/** `keep`: as ".deleted". A missing file is no error. False: errno. */
 bool rb_jwt_file_remove(const struct rb_jwt_directory *directory, enum rb_jwt_shelf shelf,
                         const char *account, bool keep);
 /** Calls `visit` for each file, and removes those that a crash has left half written. False: errno. */

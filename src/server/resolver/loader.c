@@ -1,9 +1,12 @@
 /* loader.c - which accounts a server has, and how it gets their JWTs.
  *
- * 1. An account stays loaded until it is deleted, also when its file goes.
+ * 1. An account stays loaded until it is deleted or its issuer is withdrawn, also when its file goes.
  * 2. An account that only a login has asked for is forgotten if it has no JWT. One that the store,
  *    another server, an importer or the configuration names is asked for again, up to once a minute.
- * 3. A JWT that is refused leaves the one before in force.
+ * 3. A JWT that is refused leaves the one before in force. An older one is refused.
+ * 4. A cache may have missed a push. It looks an account up when it loads its file, when a server has
+ *    come, and each `ttl` or minute. Logins wait for the answer only if the file has outlived `ttl`.
+ *    The account ends when its file is gone and all servers that answer lack it.
  */
 #include "server/resolver/resolver_inside.h"
 
@@ -133,6 +136,21 @@ static void set_why(struct rb_resolver_entry *entry, const char *why)
     entry->why = copy;
 }
 
+/* Whole seconds, so that the search for entries that are due runs seldom. */
+static uint64_t second_after(uint64_t time_ns)
+{
+    return time_ns / RB_RESOLVER_SECOND_NS * RB_RESOLVER_SECOND_NS + RB_RESOLVER_SECOND_NS;
+}
+
+/* Returns when an account in force is looked up again (invariant 4). */
+static uint64_t next_lookup(struct rb_resolver *resolver)
+{
+    const uint64_t ttl_ns = resolver->loading.config->lists->resolver->ttl_ns;
+    return resolver->type != RB_RESOLVER_CACHE
+               ? RB_RESOLVER_NEVER
+               : second_after(rb_env_now(&resolver->env) + (ttl_ns != 0 ? ttl_ns : RETRY_MAX_NS));
+}
+
 /* `why` NULL: the reason that it has. The entry may be gone afterwards. */
 static void fail(struct rb_resolver *resolver, struct rb_resolver_entry *entry, const char *why)
 {
@@ -149,11 +167,10 @@ static void fail(struct rb_resolver *resolver, struct rb_resolver_entry *entry, 
                    entry->why == NULL ? "out of memory" : entry->why);
     }
     entry->fetched_ns = now_ns;
-    /* Whole seconds, so that the search for entries that are due runs seldom. */
-    uint64_t again_ns =
-        (now_ns + pause_ns) / RB_RESOLVER_SECOND_NS * RB_RESOLVER_SECOND_NS + RB_RESOLVER_SECOND_NS;
     set_state(loader, entry, RB_FETCH_IDLE,
-              entry->awaited && entry->read == NULL ? again_ns : RB_RESOLVER_NEVER);
+              entry->read != NULL ? next_lookup(resolver)
+              : entry->awaited    ? second_after(now_ns + pause_ns)
+                                  : RB_RESOLVER_NEVER);
     rb_loader_tidy(loader, entry);
 }
 
@@ -168,21 +185,31 @@ static void replace(struct rb_loader *loader, struct rb_resolver_entry *entry,
     rb_loader_mark_dirty(loader, entry);
 }
 
-static bool is_system(const struct rb_resolver *resolver, const struct rb_resolver_entry *entry)
+/* What a withdrawn key has signed keeps no other JWT away, whatever its date. */
+static const struct rb_policy *if_trusted(const struct rb_resolver *resolver,
+                                          const struct rb_policy *read)
 {
-    const struct rb_policy *policy = resolver->loading.config->policy;
-    return policy->system_account >= 0 &&
-           rb_slice_equal(policy->accounts[policy->system_account].name,
-                          rb_slice_text(entry->name));
+    const struct rb_trust *trust = resolver->loading.config->policy->trust;
+    return read != NULL &&
+                   rb_trust_level(trust, read->accounts[0].claims->jwt.issuer) >= RB_TRUST_STRICT
+               ? read
+               : NULL;
 }
 
+/* `pushed`: see rb_request_may_replace. */
 static bool install(struct rb_resolver *resolver, struct rb_resolver_entry *entry,
-                    struct rb_slice token)
+                    struct rb_slice token, bool pushed)
 {
     char why[RB_JWT_WHY_MAX];
     struct rb_slice name = rb_slice_text(entry->name);
     const struct rb_policy *read =
         rb_request_read(resolver, resolver->loading.config, name, token, why);
+    entry->known |= token.len > 0;
+    if (read != NULL &&
+        !rb_request_may_replace(read, if_trusted(resolver, entry->read), pushed, why)) {
+        rb_policy_release(read);
+        read = NULL;
+    }
     if (read != NULL && entry->id == RB_ACCOUNT_NONE &&
         rb_account_table_add(rb_node_shared(resolver->node)->accounts, name, RB_ACCOUNTS_MAX,
                              &entry->id) != RB_OK) {
@@ -198,7 +225,8 @@ static bool install(struct rb_resolver *resolver, struct rb_resolver_entry *entr
     /* No other thread reads it yet. */
     struct rb_policy_account *account = (struct rb_policy_account *)(uintptr_t)read->accounts;
     account->id = entry->id;
-    if (account->jetstream != NULL && is_system(resolver, entry)) {
+    if (account->jetstream != NULL &&
+        rb_resolver_is_system(resolver->loading.config, entry->name)) {
         rb_log_err(resolver->log,
                    "Not allowed to enable JetStream on the system account: it stays off");
         account->jetstream = NULL;
@@ -216,29 +244,38 @@ static bool install(struct rb_resolver *resolver, struct rb_resolver_entry *entr
 
 /* False: the entry has the reason. */
 static bool take_token(struct rb_resolver *resolver, struct rb_resolver_entry *entry,
-                       struct rb_slice token)
+                       struct rb_slice token, bool pushed)
 {
     bool same =
         entry->read != NULL && rb_slice_equal(entry->read->accounts[0].claims->jwt.text, token);
-    if (!same && !install(resolver, entry, token)) {
+    if (!same && !install(resolver, entry, token, pushed)) {
         return false;
     }
     set_why(entry, NULL);
     entry->failures = 0;
+    entry->confirmed = true;
     entry->fetched_ns = rb_env_now(&resolver->env);
-    set_state(&resolver->loader, entry, RB_FETCH_IDLE, RB_RESOLVER_NEVER);
+    uint64_t due_ns = next_lookup(resolver);
+    if (same && entry->state == RB_FETCH_IDLE && entry->fetch_ns < due_ns) {
+        due_ns = entry->fetch_ns; /* reloads must not put a lookup off */
+    }
+    set_state(&resolver->loader, entry, RB_FETCH_IDLE, due_ns);
     return true;
 }
 
-/* False: there is no usable file; if there is a damaged one, the entry has the reason. */
-static bool take_file(struct rb_resolver *resolver, struct rb_resolver_entry *entry)
+/* False: there is no usable file; if there is a damaged one, the entry has the reason.
+ * `ret_aged` may be NULL. */
+static bool take_file(struct rb_resolver *resolver, struct rb_resolver_entry *entry, bool *ret_aged)
 {
     struct rb_jwt_file file;
     if (!rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, entry->name, &file)) {
         set_why(entry, errno == ENOENT ? NULL : strerror(errno));
         return false;
     }
-    bool taken = take_token(resolver, entry, file.token);
+    bool taken = take_token(resolver, entry, file.token, true); /* the writer has chosen it */
+    if (ret_aged != NULL) {
+        *ret_aged = rb_resolver_is_aged(resolver, resolver->loading.config, &file);
+    }
     free(file.bytes);
     return taken;
 }
@@ -252,14 +289,16 @@ static void fetch(struct rb_resolver *resolver, struct rb_resolver_entry *entry)
     if (resolver->type == RB_RESOLVER_MEMORY) {
         struct rb_slice token = entry->read != NULL ? entry->read->accounts[0].claims->jwt.text
                                                     : rb_config_preload(options, msg.account);
-        if (token.len == 0 || !take_token(resolver, entry, token)) {
+        if (token.len == 0 || !take_token(resolver, entry, token, false)) {
             fail(resolver, entry, token.len == 0 ? "account missing" : NULL);
         }
         return;
     }
-    if (rb_resolver_has_files(resolver) && take_file(resolver, entry)) {
+    bool aged = false;
+    if (rb_resolver_has_files(resolver) && take_file(resolver, entry, &aged) && !aged) {
         if (resolver->type == RB_RESOLVER_CACHE) {
             rb_jwt_file_touch(&resolver->directory, entry->name);
+            rb_resolver_ask(resolver, RB_CLAIMS_LOOKUP, msg.account, RB_S(""));
         }
         return;
     }
@@ -289,7 +328,8 @@ void rb_loader_want(struct rb_resolver *resolver, struct rb_resolver_job *job,
     bool expired = entry->read != NULL && rb_jwt_has_expired(&entry->read->accounts[0].claims->jwt,
                                                              rb_resolver_now_s(resolver));
     bool rested = rb_env_now(&resolver->env) >= entry->fetched_ns + RB_RESOLVER_SECOND_NS;
-    if (entry->read == NULL && entry->failures > 0 && is_system(resolver, entry)) {
+    if (entry->read == NULL && entry->failures > 0 &&
+        rb_resolver_is_system(resolver->loading.config, entry->name)) {
         then(resolver, job); /* its users need not wait: they may be the ones who push it */
         return;
     }
@@ -313,17 +353,17 @@ void rb_loader_take_want(struct rb_resolver *resolver, struct rb_resolver_job *j
 
 /* The file may be newer than the job. False: the entry has the reason. */
 static bool take_body(struct rb_resolver *resolver, struct rb_resolver_entry *entry,
-                      const struct rb_resolver_job *job)
+                      const struct rb_resolver_job *job, bool pushed)
 {
-    return (rb_resolver_has_files(resolver) && take_file(resolver, entry)) ||
-           take_token(resolver, entry, job->msg.body);
+    return (rb_resolver_has_files(resolver) && take_file(resolver, entry, NULL)) ||
+           take_token(resolver, entry, job->msg.body, pushed);
 }
 
 void rb_loader_take_push(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     struct rb_resolver_entry *entry =
         rb_loader_find(&resolver->loader, rb_slice_text(job->account));
-    if (entry != NULL && !take_body(resolver, entry, job)) {
+    if (entry != NULL && !take_body(resolver, entry, job, true)) {
         rb_request_conclude(job, "jwt update resulted in error",
                             entry->why != NULL ? entry->why : "out of memory");
     }
@@ -338,7 +378,7 @@ void rb_loader_take_fetched(struct rb_resolver *resolver, struct rb_resolver_job
     bool outdated =
         entry == NULL || (resolver->type == RB_RESOLVER_URL && entry->state != RB_FETCH_AWAY &&
                           (entry->read != NULL || job->failed));
-    if (!outdated && (job->failed || !take_body(resolver, entry, job))) {
+    if (!outdated && (job->failed || !take_body(resolver, entry, job, false))) {
         fail(resolver, entry, job->failed ? job->text : NULL);
     }
     free(job);
@@ -348,6 +388,9 @@ void rb_loader_take_absent(struct rb_resolver *resolver, struct rb_resolver_job 
 {
     struct rb_resolver_entry *entry =
         rb_loader_find(&resolver->loader, rb_slice_text(job->account));
+    if (entry != NULL && job->msg.answer_count > 0 && job->msg.body.len == 0) {
+        entry->denied = true; /* without a count, nobody has heard the lookup */
+    }
     if (entry != NULL && entry->state == RB_FETCH_AWAY) {
         if (job->failed) {
             set_why(entry, job->text);
@@ -392,11 +435,23 @@ static void reload_entry(struct rb_resolver *resolver, struct rb_resolver_entry 
     } else if (resolver->type == RB_RESOLVER_MEMORY && preload.len == 0) {
         unload(resolver, entry, "resolver_preload does not have it");
     } else if (resolver->type != RB_RESOLVER_URL &&
-               !(resolver->type == RB_RESOLVER_MEMORY ? take_token(resolver, entry, preload)
-                                                      : take_file(resolver, entry)) &&
+               !(resolver->type == RB_RESOLVER_MEMORY ? take_token(resolver, entry, preload, false)
+                                                      : take_file(resolver, entry, NULL)) &&
                entry->why != NULL) {
-        rb_log_err(resolver->log, "Account %s keeps the JWT that it has: %s", entry->name,
+        rb_log_wrn(resolver->log, "Account %s keeps the JWT that it has: %s", entry->name,
                    entry->why);
+    }
+}
+
+/* Judges an account by the operator's JWT that a reload has brought. */
+static void renew_trust(struct rb_resolver *resolver, struct rb_resolver_entry *entry)
+{
+    const struct rb_jwt_account *claims =
+        entry->read == NULL ? NULL : entry->read->accounts[0].claims;
+    if (claims != NULL && !rb_jwt_account_fits(claims, resolver->loading.config->policy->trust) &&
+        !install(resolver, entry, claims->jwt.text, false)) {
+        unload(resolver, entry, entry->why != NULL ? entry->why : "out of memory");
+        queue(&resolver->loader, entry);
     }
 }
 
@@ -408,6 +463,7 @@ void rb_loader_configure(struct rb_resolver *resolver, struct rb_resolver_job *j
     rb_map_walk_begin(&walk, &resolver->loader.entries); /* a new JWT may add exporters */
     for (struct rb_resolver_entry *entry; (entry = rb_map_walk_next(&walk, &steps)) != NULL;) {
         reload_entry(resolver, entry);
+        renew_trust(resolver, entry);
     }
     for (uint32_t i = 0; i < policy->account_count; i++) {
         (void)need(&resolver->loader, policy->accounts[i].name, true);
@@ -430,12 +486,24 @@ void rb_loader_greet(struct rb_resolver *resolver, struct rb_resolver_job *job)
 
 /* Time */
 
+/* Invariant 4. */
+static void look_up_again(struct rb_resolver *resolver, struct rb_resolver_entry *entry)
+{
+    if (entry->denied && !entry->confirmed && !take_file(resolver, entry, NULL) &&
+        !rb_resolver_is_system(resolver->loading.config, entry->name)) {
+        unload(resolver, entry, "no other server has it");
+    }
+    entry->denied = entry->confirmed = false;
+    rb_resolver_ask(resolver, RB_CLAIMS_LOOKUP, rb_slice_text(entry->name), RB_S(""));
+    set_state(&resolver->loader, entry, RB_FETCH_IDLE, next_lookup(resolver));
+}
+
 /* Ends fetches that take too long, repeats failed ones, and marks what has to be linked again. */
 static void look_at_times(struct rb_resolver *resolver, uint64_t now_ns, int64_t now_s)
 {
     struct rb_loader *loader = &resolver->loader;
     struct rb_map_walk walk;
-    uint32_t steps = UINT32_MAX;
+    uint32_t steps = UINT32_MAX, asked_count = 0;
     loader->due_ns = RB_RESOLVER_NEVER;
     loader->due_s = 0;
     rb_map_walk_begin(&walk, &loader->entries);
@@ -451,6 +519,9 @@ static void look_at_times(struct rb_resolver *resolver, uint64_t now_ns, int64_t
             fail(resolver, entry,
                  entry->why != NULL && rb_resolver_has_files(resolver) ? NULL
                                                                        : "fetching jwt timed out");
+        } else if (entry->read != NULL) {
+            look_up_again(resolver, entry);
+            rb_jwt_writer_pace(resolver, &asked_count);
         } else {
             queue(loader, entry);
         }

@@ -219,14 +219,25 @@ void rb_loader_apply(struct rb_resolver *resolver, uint64_t now_ns)
 struct login_answer {
     struct rb_task task;
     uint64_t cid;
+    bool is_new;
     char why[RB_JWT_WHY_MAX];
 };
 
 static void answer_here(struct rb_shard *shard, struct rb_task *task)
 {
     struct login_answer *answer = RB_CONTAINER(task, struct login_answer, task);
-    rb_login_resolved(rb_shard_core(shard), answer->cid, answer->why);
+    rb_login_resolved(rb_shard_core(shard), answer->cid, answer->is_new, answer->why);
     free(answer);
+}
+
+static bool has_valid_operator(const struct rb_resolver *resolver)
+{
+    const struct rb_trust *trust = resolver->loading.config->policy->trust;
+    bool has = trust->operator_count == 0;
+    for (uint32_t i = 0; i < trust->operator_count; i++) {
+        has |= !rb_jwt_has_expired(&trust->operators[i].jwt, rb_resolver_now_s(resolver));
+    }
+    return has;
 }
 
 void rb_loader_answer_login(struct rb_resolver *resolver, struct rb_resolver_job *job)
@@ -236,8 +247,12 @@ void rb_loader_answer_login(struct rb_resolver *resolver, struct rb_resolver_job
     struct login_answer *answer = malloc(sizeof(*answer));
     if (answer != NULL) {
         *answer = (struct login_answer){ .task = { .run = answer_here }, .cid = job->cid };
+        const bool valid = has_valid_operator(resolver);
+        answer->is_new = valid && entry != NULL && !entry->known;
         (void)snprintf(answer->why, sizeof(answer->why), "%s",
-                       entry != NULL && entry->why != NULL ? entry->why : "out of memory");
+                       !valid                                ? RB_TRUST_EXPIRED
+                       : entry != NULL && entry->why != NULL ? entry->why
+                                                             : "out of memory");
         if (!rb_node_post(resolver->node, job->shard, &answer->task)) {
             free(answer);
         }

@@ -71,6 +71,36 @@ struct rb_policy *rb_request_read(const struct rb_resolver *resolver,
     return NULL;
 }
 
+bool rb_request_may_replace(const struct rb_policy *read, const struct rb_policy *held, bool pushed,
+                            char why[RB_JWT_WHY_MAX])
+{
+    if (held == NULL) {
+        return true;
+    }
+    const struct rb_jwt_account *own = held->accounts[0].claims, *other = read->accounts[0].claims;
+    return (pushed ? other->jwt.issued_s >= own->jwt.issued_s
+                   : !rb_jwt_account_precedes(other, own)) ||
+           rb_jwt_refuse(why, "the JWT with iat %lld is older than the server's with iat %lld",
+                         (long long)other->jwt.issued_s, (long long)own->jwt.issued_s);
+}
+
+/* NULL: the account has no JWT in force. A cache may have dropped the file of one that is. */
+static const struct rb_policy *in_force(const struct rb_resolver *resolver, struct rb_slice account)
+{
+    const struct rb_resolver_entry *entry = rb_loader_find(&resolver->loader, account);
+    return entry == NULL ? NULL : entry->read;
+}
+
+static bool may_be_pushed(const struct rb_resolver *resolver, const struct rb_policy *read,
+                          char why[RB_JWT_WHY_MAX])
+{
+    const struct rb_jwt *jwt = &read->accounts[0].claims->jwt;
+    return rb_trust_has_expired(resolver->loading.config->policy->trust, jwt->issuer,
+                                rb_resolver_now_s(resolver))
+               ? rb_jwt_refuse(why, RB_TRUST_EXPIRED)
+               : rb_request_may_replace(read, in_force(resolver, jwt->subject), true, why);
+}
+
 /* A full resolver takes every account, the others those that they have or wait for. */
 static bool takes(const struct rb_resolver *resolver, const char *account)
 {
@@ -90,7 +120,11 @@ static void begin_update(struct rb_resolver *resolver, struct rb_resolver_job *j
     job->msg.body = rb_creds_token(job->msg.body);
     const struct rb_policy *read =
         rb_request_read(resolver, resolver->loading.config, job->msg.account, job->msg.body, why);
-    if (read == NULL) {
+    if (read != NULL) {
+        memcpy(job->account, read->accounts[0].name.ptr, RB_NKEY_PUBLIC_LEN);
+    }
+    if (read == NULL || !may_be_pushed(resolver, read, why)) {
+        rb_policy_release(read);
         rb_request_conclude(
             job, cache ? "jwt update cache resulted in error" : "jwt update resulted in error",
             why);
@@ -98,7 +132,6 @@ static void begin_update(struct rb_resolver *resolver, struct rb_resolver_job *j
         return;
     }
     const char *left_out = read->accounts[0].claims->left_out;
-    memcpy(job->account, read->accounts[0].name.ptr, RB_NKEY_PUBLIC_LEN);
     bool taken = left_out == NULL && takes(resolver, job->account);
     rb_request_conclude(
         job,
@@ -118,13 +151,27 @@ static void begin_update(struct rb_resolver *resolver, struct rb_resolver_job *j
 
 /* The others */
 
+/* A cache may still have an account that has ended here. Returns its expired JWT, or nothing. */
+static struct rb_slice tell_end(struct rb_resolver *resolver, const struct rb_resolver_job *job,
+                                struct rb_jwt_file *ret_file)
+{
+    if (rb_jwt_file_read(&resolver->directory, RB_SHELF_DELETIONS, job->account, ret_file)) {
+        rb_resolver_ask(resolver, RB_CLAIMS_DELETED, job->msg.account, ret_file->token);
+        return RB_S("");
+    }
+    (void)rb_jwt_file_read(&resolver->directory, RB_SHELF_GONE, job->account, ret_file);
+    const int64_t expires_s = rb_jwt_peek_expiry(ret_file->token);
+    return expires_s > 0 && expires_s <= rb_resolver_now_s(resolver) ? ret_file->token : RB_S("");
+}
+
 static void answer_lookup(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     struct rb_jwt_file file = { .token = RB_S("") };
-    if (job->account[0] != '\0') {
-        (void)rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, job->account, &file);
-    }
-    rb_resolver_publish(resolver, job->msg.reply, file.token);
+    const bool lacks =
+        job->account[0] != '\0' &&
+        !rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, job->account, &file);
+    rb_resolver_publish(resolver, job->msg.reply,
+                        lacks ? tell_end(resolver, job, &file) : file.token);
     free(file.bytes);
     free(job);
 }
@@ -135,11 +182,18 @@ void rb_request_begin(struct rb_resolver *resolver, struct rb_resolver_job *job)
         [RB_CLAIMS_DELETE] = rb_jwt_writer_delete,
         [RB_CLAIMS_LIST] = rb_jwt_writer_list,
         [RB_CLAIMS_PACK] = rb_jwt_writer_pack,
+        [RB_CLAIMS_PULL] = rb_jwt_writer_pack,
+        [RB_CLAIMS_COMPARE] = rb_jwt_writer_compare,
+        [RB_CLAIMS_COMPARE_ANSWER] = rb_jwt_writer_pull,
         [RB_CLAIMS_DELETED] = rb_jwt_writer_take_deleted,
         [RB_CLAIMS_LOOKUP_ANSWER] = rb_jwt_writer_merge,
         [RB_CLAIMS_PACK_ANSWER] = rb_jwt_writer_merge,
     };
     enum rb_claims_kind kind = job->msg.kind;
+    const struct rb_policy *held = in_force(resolver, rb_slice_text(job->account));
+    const struct rb_jwt *jwt = held == NULL ? NULL : &held->accounts[0].claims->jwt;
+    job->loaded = jwt != NULL;
+    job->issued_s = jwt == NULL ? 0 : jwt->issued_s;
     if (kind == RB_CLAIMS_UPDATE) {
         begin_update(resolver, job);
     } else if (kind == RB_CLAIMS_LOOKUP) {
@@ -148,8 +202,13 @@ void rb_request_begin(struct rb_resolver *resolver, struct rb_resolver_job *job)
         rb_loader_want(resolver, job, rb_loader_answer_load);
     } else if (kind == RB_CLAIMS_LOAD_ANSWER) {
         rb_loader_take_loaded(resolver, job);
+    } else if (kind == RB_CLAIMS_LOOKUP_ANSWER && jwt != NULL &&
+               resolver->type == RB_RESOLVER_CACHE && rb_slice_equal(job->msg.body, jwt->text)) {
+        rb_loader_take_fetched(resolver, job); /* a confirmation must not evict another file */
     } else if (kind == RB_CLAIMS_LOOKUP_ANSWER &&
-               (job->msg.body.len == 0 || job->account[0] == '\0')) {
+               (job->msg.body.len == 0 || job->account[0] == '\0' ||
+                (jwt != NULL &&
+                 rb_jwt_peek_issued(rb_creds_token(job->msg.body)) < jwt->issued_s))) {
         rb_loader_take_absent(resolver, job);
     } else { /* a login may wait for the answer to a LOOKUP */
         (void)rb_worker_pass(&resolver->writing, job, of_writer[kind],

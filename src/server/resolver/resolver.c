@@ -15,6 +15,22 @@ int64_t rb_resolver_now_s(const struct rb_resolver *resolver)
     return (int64_t)(resolver->env.wall_ns(resolver->env.ctx) / RB_RESOLVER_SECOND_NS);
 }
 
+bool rb_resolver_is_system(const struct rb_config *config, const char *account)
+{
+    const struct rb_policy *policy = config->policy;
+    return policy->system_account >= 0 &&
+           rb_slice_equal(policy->accounts[policy->system_account].name, rb_slice_text(account));
+}
+
+bool rb_resolver_is_aged(const struct rb_resolver *resolver, const struct rb_config *config,
+                         const struct rb_jwt_file *file)
+{
+    const uint64_t ttl_ns = config->lists->resolver->ttl_ns;
+    const uint64_t used_ns = (uint64_t)file->status.st_mtim.tv_sec * RB_RESOLVER_SECOND_NS +
+                             (uint64_t)file->status.st_mtim.tv_nsec;
+    return ttl_ns != 0 && used_ns + ttl_ns <= resolver->env.wall_ns(resolver->env.ctx);
+}
+
 /* Copies the texts of `msg` to `room`. */
 static struct rb_claims_msg copy_msg(const struct rb_claims_msg *msg, uint8_t *room)
 {
@@ -174,12 +190,11 @@ static void log_operators(const struct rb_resolver *resolver, const struct rb_tr
     char line[RB_JWT_WHY_MAX];
     for (uint32_t i = 0; i < trust->operator_count; i++) {
         const struct rb_jwt *jwt = &trust->operators[i].jwt;
+        const bool expired = rb_jwt_has_expired(jwt, rb_resolver_now_s(resolver));
         (void)rb_jwt_refuse(line, "Trusted Operator: \"%.*s\" (%.*s)%s", RB_S_ARG(jwt->name),
                             RB_S_ARG(jwt->subject),
-                            rb_jwt_has_expired(jwt, rb_resolver_now_s(resolver))
-                                ? ": its JWT has expired, and counts all the same"
-                                : "");
-        rb_log_inf(resolver->log, "%s", line);
+                            expired ? ": its JWT has expired, so its accounts admit nobody" : "");
+        rb_log_line(resolver->log, expired ? RB_LOG_ERR : RB_LOG_INF, "%s", line);
     }
 }
 

@@ -30,6 +30,9 @@ enum rb_claims_kind {
     RB_CLAIMS_PACK,
     RB_CLAIMS_LOAD, /* between ringbus servers: load an account before its first JetStream request */
     RB_CLAIMS_DELETED, /* between ringbus servers: a request to delete that a server may have missed */
+    RB_CLAIMS_COMPARE, /* between ringbus servers: who has files with another hash? */
+    RB_CLAIMS_PULL,    /* between ringbus servers: a PACK for the one whose id is in `account` */
+    RB_CLAIMS_COMPARE_ANSWER, /* that hash, and the server's id */
     RB_CLAIMS_LOOKUP_ANSWER,
     RB_CLAIMS_PACK_ANSWER,
     RB_CLAIMS_LOAD_ANSWER,
@@ -39,17 +42,14 @@ struct rb_claims_msg {
     enum rb_claims_kind kind;
     struct rb_slice account; /* that the subject names; empty: none */
     struct rb_slice reply, body;
-    uint32_t answer_count; /* of RB_CLAIMS_LOOKUP_ANSWER: so many are expected */
+    uint32_t answer_count; /* of RB_CLAIMS_LOOKUP_ANSWER: so many are expected; 0: nobody listens */
 };
 
 /** The system account's part, which lies above this room. */
 struct rb_resolver_host {
     /** Writes the "server" object of an answer. Any thread. */
     void (*write_server)(struct rb_node *node, struct rb_json_out *json);
-    /**
-     * Publishes a LOOKUP, PACK, LOAD, DELETED or UPDATE; on shard 0. If nobody listens to a request,
-     * it passes an empty answer back.
-     */
+    /** Publishes a request; on shard 0. If nobody listens, it passes an empty answer back. */
     void (*ask)(struct rb_shard *shard, const struct rb_claims_msg *msg);
 };
 

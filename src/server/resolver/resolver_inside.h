@@ -18,6 +18,7 @@
 #define RB_RESOLVER_GREET_NS                                                                       \
     (RB_RESOLVER_SECOND_NS / 2) /* for the interest of a new server to arrive */
 #define RB_RESOLVER_FETCHERS 8
+#define RB_RESOLVER_PULLS_MAX 16 /* for one comparison */
 
 struct rb_resolver_job;
 struct rb_resolver_worker;
@@ -34,6 +35,8 @@ struct rb_resolver_job {
     char account[RB_NKEY_PUBLIC_LEN + 1];
     uint32_t shard; /* of a login */
     uint64_t cid;
+    bool loaded; /* when the message came, its account had a JWT in force, issued at `issued_s` */
+    int64_t issued_s;
     bool failed; /* `text` is a reason */
     char text[RB_JWT_WHY_MAX + 128];
 };
@@ -83,14 +86,17 @@ struct rb_resolver_entry {
     bool awaited;   /* not only by a login: it stays without a JWT, and is asked for again */
     bool imported;  /* an account was linked with it as it is, or without it */
     bool changed;   /* since the last scan for its importers */
+    bool known;     /* a JWT of it was seen, even if it was refused */
     bool announced; /* the JetStream cluster has loaded it, or has had its time */
+    bool denied,
+        confirmed; /* since a cache's last lookup, a server has lacked it; one has had it */
     enum rb_fetch_state state;
     uint32_t id;                  /* holds a count; RB_ACCOUNT_NONE: none */
     uint32_t failures, answers;   /* fetches that failed in a row; empty answers to this one */
     uint32_t waiter_count, visit; /* jobs in loader->waiters; the last search that came here */
     const struct rb_policy *read; /* NULL: it has no JWT */
     char *why;                    /* allocated: of the last fetch that failed */
-    uint64_t fetch_ns;            /* AWAY: the time-out. IDLE: the next attempt, or NEVER */
+    uint64_t fetch_ns;            /* AWAY: the time-out. IDLE: the next lookup, or NEVER */
     uint64_t fetched_ns;          /* the end of the last one */
     uint64_t announce_ns;         /* the time-out of its announcement; 0: none was sent */
     int64_t link_s;               /* when it has to be linked again; 0: never */
@@ -114,6 +120,9 @@ struct rb_loader {
 struct rb_jwt_writer {
     struct rb_jwt_tally tally;
     uint64_t sweep_ns, sync_ns;
+    bool compares; /* a COMPARE follows when the PACK is answered */
+    uint32_t pulled_count;
+    uint8_t pulled[RB_RESOLVER_PULLS_MAX][RB_JWT_HASH_BYTES]; /* since the last COMPARE */
     struct rb_log_limit log_limit;
 };
 
@@ -143,6 +152,10 @@ static inline bool rb_resolver_has_files(const struct rb_resolver *resolver)
 /** Copies the message. NULL: no memory. */
 struct rb_resolver_job *rb_resolver_job_of(const struct rb_claims_msg *msg);
 int64_t rb_resolver_now_s(const struct rb_resolver *resolver);
+bool rb_resolver_is_system(const struct rb_config *config, const char *account);
+/** True if a cache has had the file for its `ttl`. */
+bool rb_resolver_is_aged(const struct rb_resolver *resolver, const struct rb_config *config,
+                         const struct rb_jwt_file *file);
 /** Publishes `body` on `subject` in the system account; nothing for an empty subject. */
 void rb_resolver_publish(struct rb_resolver *resolver, struct rb_slice subject,
                          struct rb_slice body);
@@ -164,6 +177,9 @@ rb_resolver_run rb_request_begin;
 struct rb_policy *rb_request_read(const struct rb_resolver *resolver,
                                   const struct rb_config *config, struct rb_slice account,
                                   struct rb_slice token, char why[RB_JWT_WHY_MAX]);
+/** False: `held` must stay in force. Of two from the same second a push wins. NULL: none is held. */
+bool rb_request_may_replace(const struct rb_policy *read, const struct rb_policy *held, bool pushed,
+                            char why[RB_JWT_WHY_MAX]);
 
 /* loader.c: on the loader */
 
@@ -201,7 +217,7 @@ rb_resolver_run rb_loader_answer_login, rb_loader_answer_load, rb_loader_take_lo
 uint64_t rb_jwt_writer_turn(struct rb_resolver *resolver, uint64_t now_ns);
 rb_resolver_run rb_jwt_writer_configure, rb_jwt_writer_greet, rb_jwt_writer_push,
     rb_jwt_writer_merge, rb_jwt_writer_list, rb_jwt_writer_pack, rb_jwt_writer_delete,
-    rb_jwt_writer_take_deleted;
+    rb_jwt_writer_take_deleted, rb_jwt_writer_compare, rb_jwt_writer_pull;
 /** True if the account was deleted after that JWT was issued; other servers are told so. */
 bool rb_jwt_writer_is_deleted(struct rb_resolver *resolver, const struct rb_jwt *jwt);
 /** Tells other servers of all deletions. */

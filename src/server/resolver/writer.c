@@ -1,9 +1,10 @@
 /* writer.c - writes the resolver's directory, and keeps it equal to those of other servers.
  *
- * 1. A push is answered when its file is on disk and the shards have it. It replaces any other JWT.
- *    One from another server or a preload replaces only a JWT that was not issued later.
+ * 1. A push is answered when its file is on disk and the shards have it. No JWT replaces a later one,
+ *    nor follows a later one that has expired or was deleted.
  * 2. Each interval, and when a server has come, a full resolver sends the hash of its files to one
- *    other. If theirs differs, it gets all their JWTs.
+ *    other. If theirs differs, it gets all their JWTs. A PACK reaches only near servers, so a
+ *    COMPARE to all follows, and a PULL to one server for each hash that differs.
  * 3. The writer has no index: it reads all files when it first needs their hash or number, and again
  *    when one has expired.
  */
@@ -13,6 +14,7 @@
 #include <stdlib.h>
 
 #include "auth/creds.h"
+#include "server/shard/shard.h"
 #include "server/text/json_out.h"
 
 #define SWEEP_NS (60 * RB_RESOLVER_SECOND_NS)
@@ -43,20 +45,27 @@ void rb_jwt_writer_pace(struct rb_resolver *resolver, uint32_t *count)
 
 /* The tally (invariant 3) */
 
+/* Without its file, an older preload or the system account's first login would count again. */
+static bool is_needed(const struct rb_resolver *resolver, const char *account)
+{
+    return rb_resolver_is_system(resolver->writing.config, account) ||
+           (resolver->type == RB_RESOLVER_CACHE &&
+            rb_config_preload(options_of(resolver), rb_slice_text(account)).len > 0);
+}
+
 static void count_or_remove(void *ctx, const char *account)
 {
     struct rb_resolver *resolver = ctx;
-    uint64_t ttl_ns = options_of(resolver)->ttl_ns;
     struct rb_jwt_file file;
     if (!rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, account, &file)) {
         return;
     }
     int64_t expires_s = rb_jwt_peek_expiry(file.token);
-    uint64_t used_ns = (uint64_t)file.status.st_mtim.tv_sec * RB_RESOLVER_SECOND_NS +
-                       (uint64_t)file.status.st_mtim.tv_nsec;
     bool over = (expires_s > 0 && expires_s <= rb_resolver_now_s(resolver)) ||
-                (ttl_ns != 0 && used_ns + ttl_ns <= resolver->env.wall_ns(resolver->env.ctx));
-    if (!over || !rb_jwt_file_remove(&resolver->directory, RB_SHELF_ACCOUNTS, account, false)) {
+                rb_resolver_is_aged(resolver, resolver->writing.config, &file);
+    if (!over || is_needed(resolver, account) ||
+        !rb_jwt_file_remove(&resolver->directory, RB_SHELF_ACCOUNTS, account,
+                            resolver->type == RB_RESOLVER_FULL)) {
         rb_jwt_tally_count(&resolver->writer.tally, file.token, 1);
     }
     free(file.bytes);
@@ -70,6 +79,11 @@ static struct rb_jwt_tally *need_tally(struct rb_resolver *resolver)
         walk(resolver, count_or_remove, resolver);
     }
     return tally;
+}
+
+static struct rb_slice own_hash(struct rb_resolver *resolver)
+{
+    return rb_slice_of(need_tally(resolver)->hash, RB_JWT_HASH_BYTES);
 }
 
 /* Room */
@@ -91,7 +105,9 @@ static void note_age(void *ctx, const char *account)
     struct rb_jwt_file file;
     if (rb_jwt_file_read(&ages->resolver->directory, RB_SHELF_ACCOUNTS, account, &file) &&
         RB_GROW_TO(NULL, ages->items, ages->cap, 64, ages->count)) {
-        ages->items[ages->count].used = file.status.st_mtim;
+        ages->items[ages->count].used = is_needed(ages->resolver, account)
+                                            ? (struct timespec){ .tv_sec = INT64_MAX }
+                                            : file.status.st_mtim;
         memcpy(ages->items[ages->count++].account, account, RB_NKEY_PUBLIC_LEN);
     }
     free(file.bytes);
@@ -139,7 +155,6 @@ static bool store(struct rb_resolver *resolver, const char *account, struct rb_s
         return rb_jwt_refuse(why, "cannot write %s/%s.jwt: %s", options_of(resolver)->dir, account,
                              strerror(errno));
     }
-    (void)rb_jwt_file_remove(&resolver->directory, RB_SHELF_DELETIONS, account, false);
     if (old->bytes != NULL) {
         rb_jwt_tally_count(tally, old->token, -1);
     }
@@ -147,13 +162,46 @@ static bool store(struct rb_resolver *resolver, const char *account, struct rb_s
     return true;
 }
 
+/* Returns the last JWT that the account has had here; NULL: none that this server would use. */
+static const struct rb_policy *read_last(struct rb_resolver *resolver, const char *account,
+                                         const struct rb_jwt_file *own)
+{
+    char why[RB_JWT_WHY_MAX];
+    struct rb_jwt_file gone = { 0 };
+    if (own->bytes == NULL &&
+        !rb_jwt_file_read(&resolver->directory, RB_SHELF_GONE, account, &gone)) {
+        return NULL;
+    }
+    const struct rb_policy *last =
+        rb_request_read(resolver, resolver->writing.config, rb_slice_text(account),
+                        own->bytes != NULL ? own->token : gone.token, why);
+    free(gone.bytes);
+    return last;
+}
+
+/* Invariant 1. */
+static bool store_pushed(struct rb_resolver *resolver, const struct rb_resolver_job *job,
+                         const struct rb_jwt_file *old, char why[RB_JWT_WHY_MAX])
+{
+    const struct rb_policy *last = read_last(resolver, job->account, old);
+    const struct rb_policy *read =
+        last == NULL
+            ? NULL
+            : rb_request_read(resolver, resolver->writing.config, RB_S(""), job->msg.body, why);
+    const bool follows =
+        last == NULL || (read != NULL && rb_request_may_replace(read, last, true, why));
+    rb_policy_release(read);
+    rb_policy_release(last);
+    return follows && store(resolver, job->account, job->msg.body, old, why);
+}
+
 void rb_jwt_writer_push(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     char why[RB_JWT_WHY_MAX];
     struct rb_jwt_file old;
     (void)rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, job->account, &old);
-    if (rb_slice_equal(old.token, job->msg.body) ||
-        store(resolver, job->account, job->msg.body, &old, why)) {
+    if (rb_slice_equal(old.token, job->msg.body) || store_pushed(resolver, job, &old, why)) {
+        (void)rb_jwt_file_remove(&resolver->directory, RB_SHELF_DELETIONS, job->account, true);
         (void)rb_worker_pass(&resolver->loading, job, rb_loader_take_push, false);
     } else {
         rb_request_conclude(job, "jwt update resulted in error", why);
@@ -164,16 +212,21 @@ void rb_jwt_writer_push(struct rb_resolver *resolver, struct rb_resolver_job *jo
 
 enum merged { MERGE_REFUSED, MERGE_KEPT, MERGE_STORED };
 
-static bool is_later(struct rb_resolver *resolver, const struct rb_jwt_file *old,
-                     const struct rb_jwt *jwt)
+/* No PACK has an expired JWT, so the server that has offered an older one gets it as a push. */
+static bool has_later(struct rb_resolver *resolver, const char *account,
+                      const struct rb_jwt_file *old, const struct rb_policy *offered,
+                      char why[RB_JWT_WHY_MAX])
 {
-    char why[RB_JWT_WHY_MAX];
-    const struct rb_policy *own =
-        old->bytes == NULL
-            ? NULL
-            : rb_request_read(resolver, resolver->writing.config, jwt->subject, old->token, why);
-    bool later = own != NULL && own->accounts[0].claims->jwt.issued_s > jwt->issued_s;
-    rb_policy_release(own);
+    const struct rb_policy *last = read_last(resolver, account, old);
+    const bool later = last != NULL && !rb_request_may_replace(offered, last, false, why);
+    if (later) {
+        const struct rb_jwt *jwt = &last->accounts[0].claims->jwt;
+        const int64_t expires_s = rb_jwt_peek_expiry(jwt->text);
+        if (expires_s > 0 && expires_s <= rb_resolver_now_s(resolver)) {
+            rb_resolver_ask(resolver, RB_CLAIMS_UPDATE, jwt->subject, jwt->text);
+        }
+    }
+    rb_policy_release(last);
     return later;
 }
 
@@ -194,11 +247,14 @@ static enum merged merge(struct rb_resolver *resolver, struct rb_slice name, str
         same ? NULL : rb_request_read(resolver, resolver->writing.config, name, token, why);
     const struct rb_jwt *jwt = read == NULL ? NULL : &read->accounts[0].claims->jwt;
     enum merged merged = MERGE_REFUSED;
-    if (same || (jwt != NULL && is_later(resolver, &old, jwt))) {
+    if (same) {
         merged = MERGE_KEPT;
     } else if (jwt != NULL && old.bytes == NULL && rb_jwt_writer_is_deleted(resolver, jwt)) {
         (void)rb_jwt_refuse(why, "it was deleted");
+    } else if (jwt != NULL && has_later(resolver, account, &old, read, why)) {
+        merged = old.bytes != NULL ? MERGE_KEPT : MERGE_REFUSED;
     } else if (jwt != NULL && store(resolver, account, token, &old, why)) {
+        (void)rb_jwt_file_remove(&resolver->directory, RB_SHELF_DELETIONS, account, false);
         merged = MERGE_STORED;
     }
     rb_policy_release(read);
@@ -236,6 +292,11 @@ void rb_jwt_writer_merge(struct rb_resolver *resolver, struct rb_resolver_job *j
 {
     if (job->msg.kind == RB_CLAIMS_PACK_ANSWER) {
         merge_pack(resolver, job->msg.body);
+        if (job->msg.body.len == 0 && resolver->writer.compares) { /* invariant 2 */
+            resolver->writer.compares = false;
+            resolver->writer.pulled_count = 0;
+            rb_resolver_ask(resolver, RB_CLAIMS_COMPARE, RB_S(""), own_hash(resolver));
+        }
         free(job);
         return;
     }
@@ -251,9 +312,12 @@ void rb_jwt_writer_configure(struct rb_resolver *resolver, struct rb_resolver_jo
     struct rb_jwt_writer *writer = &resolver->writer;
     uint64_t now_ns = rb_env_now(&resolver->env);
     char why[RB_JWT_WHY_MAX];
-    *writer = (struct rb_jwt_writer){ .sweep_ns = now_ns + RB_RESOLVER_SECOND_NS,
-                                      .sync_ns = now_ns + options->interval_ns,
-                                      .log_limit = { .interval_ns = SWEEP_NS, .burst = 10 } };
+    writer->tally.known = false;
+    writer->sweep_ns = now_ns + RB_RESOLVER_SECOND_NS;
+    writer->log_limit = (struct rb_log_limit){ .interval_ns = SWEEP_NS, .burst = 10 };
+    if (writer->sync_ns == 0 || writer->sync_ns > now_ns + options->interval_ns) {
+        writer->sync_ns = now_ns + options->interval_ns; /* reloads must not put it off */
+    }
     for (uint32_t i = 0; i < options->preload_count; i++) {
         const struct rb_preload *preload = &options->preloads[i];
         if (merge(resolver, preload->account, preload->token, why) == MERGE_REFUSED) {
@@ -265,7 +329,7 @@ void rb_jwt_writer_configure(struct rb_resolver *resolver, struct rb_resolver_jo
     rb_resolver_configured(resolver, job);
 }
 
-/* LIST and PACK */
+/* LIST, PACK and COMPARE */
 
 struct listing {
     struct rb_resolver *resolver;
@@ -323,9 +387,7 @@ void rb_jwt_writer_list(struct rb_resolver *resolver, struct rb_resolver_job *jo
 
 void rb_jwt_writer_pack(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
-    if (job->msg.reply.len > 0 &&
-        !rb_slice_equal(job->msg.body,
-                        rb_slice_of(need_tally(resolver)->hash, RB_JWT_HASH_BYTES))) {
+    if (job->msg.reply.len > 0 && !rb_slice_equal(job->msg.body, own_hash(resolver))) {
         walk(resolver, list_one,
              &(struct listing){ .resolver = resolver, .reply = job->msg.reply });
         if (job->msg.body.len == RB_JWT_HASH_BYTES) { /* of a server: tools send no hash */
@@ -333,6 +395,37 @@ void rb_jwt_writer_pack(struct rb_resolver *resolver, struct rb_resolver_job *jo
         }
     }
     rb_resolver_publish(resolver, job->msg.reply, RB_S(""));
+    free(job);
+}
+
+void rb_jwt_writer_compare(struct rb_resolver *resolver, struct rb_resolver_job *job)
+{
+    uint8_t offer[RB_JWT_HASH_BYTES + RB_NKEY_PUBLIC_LEN];
+    struct rb_writer out = rb_writer_over(offer, sizeof(offer));
+    if (!rb_slice_equal(job->msg.body, own_hash(resolver))) {
+        rb_write_slice(&out, own_hash(resolver));
+        rb_write_slice(&out, rb_slice_text(rb_node_shared(resolver->node)->server_id));
+        rb_resolver_publish(resolver, job->msg.reply, rb_slice_of(offer, rb_writer_len(&out)));
+    }
+    free(job);
+}
+
+void rb_jwt_writer_pull(struct rb_resolver *resolver, struct rb_resolver_job *job)
+{
+    struct rb_jwt_writer *writer = &resolver->writer;
+    struct rb_reader offer = rb_reader_over(job->msg.body);
+    const struct rb_slice hash = rb_read_slice(&offer, RB_JWT_HASH_BYTES);
+    const struct rb_slice server = rb_read_slice(&offer, RB_NKEY_PUBLIC_LEN);
+    bool wanted = resolver->type == RB_RESOLVER_FULL && rb_nkey_is_public(server, RB_NKEY_SERVER) &&
+                  writer->pulled_count < RB_RESOLVER_PULLS_MAX &&
+                  !rb_slice_equal(hash, own_hash(resolver));
+    for (uint32_t i = 0; wanted && i < writer->pulled_count; i++) {
+        wanted = memcmp(writer->pulled[i], hash.ptr, hash.len) != 0;
+    }
+    if (wanted) {
+        memcpy(writer->pulled[writer->pulled_count++], hash.ptr, hash.len);
+        rb_resolver_ask(resolver, RB_CLAIMS_PULL, server, own_hash(resolver));
+    }
     free(job);
 }
 
@@ -363,8 +456,8 @@ uint64_t rb_jwt_writer_turn(struct rb_resolver *resolver, uint64_t now_ns)
         return writer->sweep_ns;
     }
     if (now_ns >= writer->sync_ns) { /* invariant 2 */
-        rb_resolver_ask(resolver, RB_CLAIMS_PACK, RB_S(""),
-                        rb_slice_of(need_tally(resolver)->hash, RB_JWT_HASH_BYTES));
+        rb_resolver_ask(resolver, RB_CLAIMS_PACK, RB_S(""), own_hash(resolver));
+        writer->compares = true;
         writer->sync_ns = now_ns + options->interval_ns;
     }
     return writer->sync_ns < writer->sweep_ns ? writer->sync_ns : writer->sweep_ns;

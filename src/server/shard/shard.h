@@ -46,7 +46,7 @@ struct rb_node_shared {
     void *wake_ctx;
     /** The configuration at start: read while shards are made, never later. */
     const struct rb_config *config;
-    bool acks_name_domain; /* its feature flag, which no reload changes */
+    _Atomic bool acks_name_domain; /* the feature flag in force */
     struct rb_log *log;
     struct rb_mail *mail;
     struct rb_work *work;

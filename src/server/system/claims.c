@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "core/deliver/deliver.h"
+#include "core/deliver/way.h"
 #include "proto/subject.h"
 #include "server/node/node.h"
 #include "server/system/events_docs.h"
@@ -31,8 +32,10 @@ static const struct definition {
     { RB_CLAIMS_DELETE, FILES, "$SYS.REQ.CLAIMS.DELETE" },
     { RB_CLAIMS_LIST, FILES, "$SYS.REQ.CLAIMS.LIST" },
     { RB_CLAIMS_PACK, FULL, "$SYS.REQ.CLAIMS.PACK" },
+    { RB_CLAIMS_COMPARE, FULL, "$SYS.REQ.CLAIMS.COMPARE" },
+    { RB_CLAIMS_PULL, FULL, "$SYS.REQ.CLAIMS.PULL.", "" },
     { RB_CLAIMS_LOOKUP, FULL, "$SYS.REQ.ACCOUNT.", ".CLAIMS.LOOKUP" },
-    { RB_CLAIMS_DELETED, FULL, "$SYS.REQ.ACCOUNT.", ".CLAIMS.DELETED" },
+    { RB_CLAIMS_DELETED, FILES, "$SYS.REQ.ACCOUNT.", ".CLAIMS.DELETED" },
     { RB_CLAIMS_LOAD, ALL, "$SYS.REQ.ACCOUNT.", ".CLAIMS.LOAD" },
 };
 #define DEFINITIONS (sizeof(definitions) / sizeof(definitions[0]))
@@ -44,6 +47,8 @@ static const struct answer {
 } answers[] = {
     { RB_CLAIMS_LOOKUP, RB_CLAIMS_LOOKUP_ANSWER, "LOOKUP" },
     { RB_CLAIMS_PACK, RB_CLAIMS_PACK_ANSWER, "PACK" },
+    { RB_CLAIMS_PULL, RB_CLAIMS_PACK_ANSWER, "PULL" },
+    { RB_CLAIMS_COMPARE, RB_CLAIMS_COMPARE_ANSWER, "COMPARE" },
     { RB_CLAIMS_LOAD, RB_CLAIMS_LOAD_ANSWER, "LOAD" },
 };
 #define ANSWERS (sizeof(answers) / sizeof(answers[0]))
@@ -104,11 +109,12 @@ static bool take_answer(struct rb_account *account, void *ctx, const struct rb_m
     for (size_t i = 0; i < ANSWERS && rb_slice_decimal(parts[4], 6, &count); i++) {
         bool expected = answers[i].request == RB_CLAIMS_LOAD || (FILES & 1u << claims->type) != 0;
         if (expected && rb_slice_equal(parts[3], rb_slice_text(answers[i].word))) {
-            rb_resolver_take(claims->resolver,
-                             &(struct rb_claims_msg){ .kind = answers[i].kind,
-                                                      .account = parts[5],
-                                                      .body = body_of(msg),
-                                                      .answer_count = (uint32_t)count });
+            rb_resolver_take(
+                claims->resolver,
+                &(struct rb_claims_msg){ .kind = answers[i].kind,
+                                         .account = parts[5],
+                                         .body = body_of(msg),
+                                         .answer_count = count > 0 ? (uint32_t)count : 1 });
         }
     }
     return true;
@@ -117,13 +123,16 @@ static bool take_answer(struct rb_account *account, void *ctx, const struct rb_m
 static enum rb_err listen_at(struct rb_events *events, struct listener *listener)
 {
     char subject[SUBJECT_MAX];
+    const struct rb_slice token = listener->definition->kind == RB_CLAIMS_PULL
+                                      ? rb_slice_text(events->shared->server_id)
+                                      : RB_S("*");
     listener->internal = (struct rb_internal_sub){
         .take = take_request,
         .ctx = listener,
         .queue = listener->definition->kind == RB_CLAIMS_PACK ? RB_S("responder") : RB_S(""),
     };
     enum rb_err err = rb_account_listen(
-        events->system, subject_of(listener->definition, RB_S("*"), subject), &listener->internal);
+        events->system, subject_of(listener->definition, token, subject), &listener->internal);
     listener->internal.take = err == RB_OK ? take_request : NULL;
     return err;
 }
@@ -172,11 +181,30 @@ static uint32_t answer_count(const struct rb_events *events)
            rb_far_conns_foreign_count(events->far) + (events->claims->type == RB_RESOLVER_FULL);
 }
 
+/* A queue group prefers its own cluster, and nats-server answers no COMPARE. A message that counts as
+ * a hub's takes no route, so this second PACK reaches a member behind a leaf link or a gateway. */
+static void ask_beyond(struct rb_events *events, const char *subject, const char *reply,
+                       struct rb_slice hash)
+{
+    const struct rb_core *core = events->core;
+    const struct rb_msg msg = { .subject = rb_slice_text(subject),
+                                .reply = rb_slice_text(reply),
+                                .payload = hash,
+                                .published_ns = core->now_ns };
+    struct rb_way way = { .from = RB_FROM_HUB, .all_groups = true };
+    if (core->cluster.live != 0 && rb_events_reach_beyond(events)) {
+        (void)rb_deliver_on_way(events->system, &msg, &way);
+    }
+}
+
 static void ask(struct rb_shard *shard, const struct rb_claims_msg *msg)
 {
     struct rb_events *events = rb_shard_events(shard);
     char subject[SUBJECT_MAX], reply[SUBJECT_MAX] = "";
     const struct answer *answer = NULL;
+    if (msg->kind == RB_CLAIMS_COMPARE && !rb_events_reach_beyond(events)) {
+        return;
+    }
     for (size_t i = 0; i < ANSWERS; i++) {
         answer = answers[i].request == msg->kind ? &answers[i] : answer;
     }
@@ -198,6 +226,9 @@ static void ask(struct rb_shard *shard, const struct rb_claims_msg *msg)
         own != NULL &&
         rb_account_publish(events->system, subject_of(own->definition, msg->account, subject),
                            rb_slice_text(reply), 0, msg->body);
+    if (leaves && heard) {
+        ask_beyond(events, subject, reply, msg->body);
+    }
     if (leaves && listen_at(events, own) != RB_OK) {
         rb_log_err(events->core->log,
                    "memory budget spent: the resolver answers no PACK until its next interval");
