@@ -27,7 +27,7 @@ for package in liburing zlib lz4 xxhash jansson libxcrypt libsodium openssl; do
     lz4) make "$jobs" -C lib install "PREFIX=$prefix" ;;
     xxhash) make "$jobs" install "PREFIX=$prefix" DISPATCH=0 ;;
     openssl)
-        ./Configure linux-x86_64 "--prefix=$prefix" --libdir=lib no-shared no-apps no-tests no-docs no-module
+        ./Configure linux-x86_64 "--prefix=$prefix" --libdir=lib no-shared no-tests no-module
         make "$jobs" install_dev
         ;;
     *)

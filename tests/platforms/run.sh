@@ -138,7 +138,7 @@ dpdk)
 newest) conda newest gcc_impl_linux-64 sysroot_linux-64 openssl ;;
 glibc2.34) conda glibc2.34 gcc_impl_linux-64=11 sysroot_linux-64=2.34 openssl=3 ;; # GCC 11 is RHEL 9's compiler
 musl)
-    debian trixie
+    debian bookworm
     sed 's/^deb /deb-src /' "$system/etc/apt/sources.list" >"$system/etc/apt/sources.list.d/source.list"
     apt_install musl-tools linux-libc-dev libc6-dev meson pkg-config dpkg-dev autoconf automake libtool
     inside tests/platforms/musl_libraries.sh /opt/musl

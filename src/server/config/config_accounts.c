@@ -226,7 +226,8 @@ static void read_account_nkey(struct rb_load *load, const struct rb_conf_entry *
     }
     if (!rb_nkey_is_public(key, RB_NKEY_ACCOUNT)) {
         rb_load_error(load, entry, "Not a valid public nkey for an account: \"%.*s\"%s",
-                      key.len > RB_SHOWN_MAX ? RB_SHOWN_MAX : RB_S_ARG(key), rb_nkey_hint(key));
+                      key.len > RB_SHOWN_MAX ? RB_SHOWN_MAX : (int)key.len, (const char *)key.ptr,
+                      rb_nkey_hint(key));
         return;
     }
     load->accounts[load->account].nkey = key;

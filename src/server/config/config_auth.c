@@ -204,8 +204,8 @@ static void read_proxy(struct rb_load *load, const struct rb_conf_entry *entry,
         } else if (rb_load_slice(load, e, &key)) {
             if (!rb_nkey_is_any_public(key)) {
                 rb_load_error(load, e, "invalid proxy key \"%.*s\"%s",
-                              key.len > RB_SHOWN_MAX ? RB_SHOWN_MAX : RB_S_ARG(key),
-                              rb_nkey_hint(key));
+                              key.len > RB_SHOWN_MAX ? RB_SHOWN_MAX : (int)key.len,
+                              (const char *)key.ptr, rb_nkey_hint(key));
             } else {
                 proxies[(*count)++] = key;
             }
