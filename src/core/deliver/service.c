@@ -14,6 +14,7 @@
  * 4. JWTs of accounts may form cycles, also through a latency's subject. So a request passes at most
  *    IMPORTS_MAX imports in a row, and all that one message causes at most NESTED_MAX behind their
  *    first. An account's import of its own service takes no request that has just passed that export.
+ * 5. Answers pass only while the account has an import for their request: a pull may wait for ever.
  */
 #include "core/deliver/service.h"
 
@@ -55,8 +56,10 @@ struct rb_response {
     struct rb_latency *latency; /* NULL: not measured */
     bool done;                  /* only the rest of `latency` is awaited */
     uint32_t awaited;           /* number of answers still awaited; 0: as `type` says */
-    uint32_t reply_len;
-    uint8_t reply[];
+    uint32_t import_round;      /* the requestor's, when its import was last seen */
+    uint64_t import_hash;       /* of that import's subject */
+    uint32_t reply_len, subject_len;
+    uint8_t reply[]; /* then the request's subject; none if the server itself has made the way */
 };
 
 static bool response_equal(const void *item, struct rb_slice key)
@@ -100,7 +103,25 @@ static void free_response(struct rb_core *core, struct rb_response *response)
     rb_latency_free(core, response->latency);
     rb_account_release(response->requestor);
     rb_account_release(response->exporter);
-    rb_free(core->budget, response, sizeof(*response) + response->reply_len);
+    rb_free(core->budget, response,
+            sizeof(*response) + response->reply_len + response->subject_len);
+}
+
+/* Invariant 5. The exporter may have mapped the request's subject; then the import must be the same. */
+static bool is_imported(struct rb_response *response)
+{
+    const struct rb_account *account = response->requestor;
+    const struct rb_slice subject =
+        rb_slice_of(response->reply + response->reply_len, response->subject_len);
+    bool found = subject.len == 0 || response->import_round == account->import_round;
+    for (uint32_t i = 0; !found && i < account->imports.service_count; i++) {
+        const struct rb_service_import *service = &account->imports.services[i];
+        found = service->to == response->exporter->id &&
+                (rb_slice_hash(service->policy->subject) == response->import_hash ||
+                 rb_subject_subset(subject, service->policy->subject));
+    }
+    response->import_round = found ? account->import_round : response->import_round;
+    return found;
 }
 
 static bool deliver(struct rb_account *account, const struct rb_msg *msg)
@@ -154,7 +175,8 @@ static bool take_response(struct rb_account *exporter, void *ctx, const struct r
     }
     struct rb_slice token = rb_slice_of(msg->subject.ptr + begin, TOKEN_LEN);
     struct rb_response *response = rb_map_find(&core->response_map, rb_slice_hash(token), token);
-    if (response == NULL || response->exporter != exporter || response->done) {
+    if (response == NULL || response->exporter != exporter || response->done ||
+        !is_imported(response)) {
         return false;
     }
     struct rb_account *requestor = response->requestor;
@@ -213,8 +235,8 @@ bool rb_service_wanted(struct rb_core *core, struct rb_slice subject)
     if (!is_awaited_here(core, subject)) {
         return true;
     }
-    const struct rb_response *response = response_of(core, subject);
-    if (response == NULL) {
+    struct rb_response *response = response_of(core, subject);
+    if (response == NULL || !is_imported(response)) {
         return false;
     }
     struct rb_slice reply = rb_slice_of(response->reply, response->reply_len);
@@ -307,13 +329,14 @@ static bool listen_for_responses(struct rb_account *exporter)
 
 static struct rb_response *await_response(struct rb_account *requestor, struct rb_account *exporter,
                                           const struct rb_service_import *service,
-                                          struct rb_slice reply)
+                                          struct rb_slice reply, struct rb_slice subject)
 {
     struct rb_core *core = requestor->core;
     if (!listen_for_responses(exporter)) {
         return NULL;
     }
-    struct rb_response *response = rb_alloc(core->budget, sizeof(*response) + reply.len);
+    struct rb_response *response =
+        rb_alloc(core->budget, sizeof(*response) + reply.len + subject.len);
     if (response == NULL) {
         return NULL;
     }
@@ -324,12 +347,18 @@ static struct rb_response *await_response(struct rb_account *requestor, struct r
                                  : (uint64_t)exported->threshold_ns;
     response->reply_len = (uint32_t)reply.len;
     memcpy(response->reply, reply.ptr, reply.len);
+    if (subject.len > 0) {
+        response->import_round = service->round;
+        response->import_hash = rb_slice_hash(service->policy->subject);
+        response->subject_len = (uint32_t)subject.len;
+        memcpy(response->reply + reply.len, subject.ptr, subject.len);
+    }
     struct rb_slice token = rb_slice_of(response->token, TOKEN_LEN);
     do {
         random_token(core->env, response->token);
     } while (rb_map_find(&core->response_map, rb_slice_hash(token), token) != NULL);
     if (rb_map_insert(&core->response_map, response_hash(response), response) != RB_OK) {
-        rb_free(core->budget, response, sizeof(*response) + reply.len);
+        rb_free(core->budget, response, sizeof(*response) + reply.len + subject.len);
         return NULL;
     }
     response->requestor = rb_account_hold(requestor);
@@ -417,7 +446,8 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
         request.flags |= RB_MSG_JS_REPLY;
     }
     if (msg->reply.len > 0) {
-        response = await_response(account, exporter, service, msg->reply);
+        response = await_response(account, exporter, service, msg->reply,
+                                  service->round != 0 ? msg->subject : RB_S(""));
         if (response == NULL) {
             rb_counter_add(&core->stats.responses_dropped, 1);
             rb_latency_free(core, latency);
@@ -472,7 +502,7 @@ static struct rb_response *await_traces(struct rb_account *account, struct rb_ac
     return (account->core->cluster.live == 0 && !account->core->beyond_cluster) ||
                    destination.len > SUBJECT_MAX
                ? NULL
-               : await_response(account, exporter, &as, destination);
+               : await_response(account, exporter, &as, destination, RB_S(""));
 }
 
 /* Notes that the request was sent to `hop_count` other servers: each reports once. */

@@ -28,8 +28,8 @@ struct rb_js_source {
     struct rb_transform **transforms;
     struct rb_js_source_header key; /* how Nats-Stream-Source names this source */
     enum rb_js_source_state state;
-    struct rb_internal_sub messages, answers, imported;
-    struct rb_account *exporter; /* account whose messages `imported` takes; NULL: none */
+    struct rb_internal_sub answers;
+    struct rb_importer messages;
     bool hears_answers, hears_messages;
     bool fresh;         /* the origin is a different stream than before: start from its beginning */
     bool plain;         /* the origin's server does not know "sourcing" */

@@ -2,8 +2,6 @@
 #include <stdio.h>
 
 #include "js/source/source_inside.h"
-#include "proto/subject.h"
-#include "proto/transform.h"
 
 static void random_token(struct rb_js *js, char out[9])
 {
@@ -26,53 +24,24 @@ void rb_js_source_unlisten(struct rb_js_source *source)
 {
     struct rb_account *account = source->stream->account->account;
     if (source->hears_messages) {
-        rb_account_unlisten(account, &source->messages);
+        rb_account_unlisten(account, &source->messages.internal);
         source->hears_messages = false;
     }
     if (source->hears_answers) {
         rb_account_unlisten(account, &source->answers);
         source->hears_answers = false;
     }
-    if (source->exporter != NULL) {
-        rb_account_unlisten(source->exporter, &source->imported);
-        source->exporter = NULL;
-    }
-}
-
-/* The server's own subscriptions do not receive messages that the account imports from another one;
- * so the source subscribes in the exporting account. */
-static bool listen_import(struct rb_js_source *source)
-{
-    struct rb_account *account = source->stream->account->account;
-    struct rb_slice subject = deliver_subject(source);
-    for (uint32_t i = 0; i < account->imports.stream_count; i++) {
-        const struct rb_stream_import *import = &account->imports.streams[i];
-        uint8_t theirs[RB_JS_SOURCE_SUBJECT_MAX];
-        if (!rb_subject_match(import->local, subject)) {
-            continue;
-        }
-        if (import->back != NULL) {
-            size_t len = rb_transform_apply(import->back, subject, 0, theirs, sizeof(theirs));
-            subject = rb_slice_of(theirs, len);
-        }
-        struct rb_account *exporter = rb_account_get(account->core, import->from);
-        source->imported = (struct rb_internal_sub){ .take = rb_js_source_take, .ctx = source };
-        if (exporter == NULL || subject.len == 0 ||
-            rb_account_listen(exporter, subject, &source->imported) != RB_OK) {
-            return false;
-        }
-        source->exporter = exporter;
-        return true;
-    }
-    return true;
 }
 
 bool rb_js_source_listen_messages(struct rb_js_source *source)
 {
-    source->messages = (struct rb_internal_sub){ .take = rb_js_source_take, .ctx = source };
-    source->hears_messages = rb_account_listen(source->stream->account->account,
-                                               deliver_subject(source), &source->messages) == RB_OK;
-    return source->hears_messages && (source->config->external == NULL || listen_import(source));
+    source->messages.internal = (struct rb_internal_sub){
+        .take = rb_js_source_take, .ctx = source, .imports = source->config->external != NULL
+    };
+    source->hears_messages =
+        rb_account_listen(source->stream->account->account, deliver_subject(source),
+                          &source->messages.internal) == RB_OK;
+    return source->hears_messages;
 }
 
 bool rb_js_source_listen(struct rb_js_source *source)

@@ -299,6 +299,9 @@ static void take_message(struct rb_js_source *source, const struct rb_msg *msg)
     if (!read_reply(msg->reply, &arrival)) {
         return; /* not from a consumer */
     }
+    if (arrival.consumer_seq == source->consumer_seq && arrival.seq == source->last_seq) {
+        return; /* imports that overlap each bring a copy */
+    }
     if (arrival.consumer_seq != source->consumer_seq + 1 &&
         (source->consumer_seq != 0 || !leaves_no_gap(source, arrival.seq - 1))) {
         rb_js_source_failed(source);
