@@ -86,9 +86,13 @@ static struct rb_verdict accept_user(const struct judging *judging,
     return verdict;
 }
 
-static const struct rb_policy_user *no_auth_user_of(const struct rb_policy *policy,
-                                                    const struct rb_policy_login *login)
+/* Of the websocket block's login, only this user holds for leaf nodes. */
+static const struct rb_policy_user *no_auth_user_of(const struct rb_policy *policy, uint32_t type)
 {
+    const struct rb_policy_login *login =
+        type == RB_TYPE_LEAFNODE_WS && policy->websocket_login.no_auth_user >= 0
+            ? &policy->websocket_login
+            : rb_policy_login_of(policy, type);
     return login->no_auth_user < 0 ? NULL : &policy->users[login->no_auth_user];
 }
 
@@ -302,7 +306,7 @@ static struct rb_verdict judge_nkey(const struct judging *judging, struct rb_sli
     if (proxy_missing(judging, user->proxy_required)) {
         return refuse_without_proxy();
     }
-    if (user != no_auth_user_of(judging->policy, judging->login) &&
+    if (user != no_auth_user_of(judging->policy, request->type) &&
         !rb_nkey_verify_text(user->nkey, request->nonce, request->sig, true)) {
         return refuse(request->sig.len == 0 ? "signature missing" : "signature not verified");
     }
@@ -342,7 +346,7 @@ static struct rb_verdict judge_named(const struct judging *judging)
     if (proxy_missing(judging, user->proxy_required)) {
         return slowly(judging, refuse_without_proxy());
     }
-    if (user->pass.len == 0 && user != no_auth_user_of(judging->policy, judging->login) &&
+    if (user->pass.len == 0 && user != no_auth_user_of(judging->policy, request->type) &&
         rb_policy_user_mappable(judging->policy, user)) { /* invariant 4 */
         return slowly(judging, refuse("user requires a client certificate"));
     }
@@ -382,9 +386,10 @@ static struct rb_verdict judge_login(const struct judging *judging)
 
 const struct rb_policy_user *rb_auth_anonymous(const struct rb_policy *policy, uint32_t type)
 {
-    const struct rb_policy_user *user = no_auth_user_of(policy, rb_policy_login_of(policy, type));
+    const struct rb_policy_user *user = no_auth_user_of(policy, type);
     if (user == NULL || policy->custom || policy->callout != NULL || (user->types & type) == 0 ||
-        user->proxy_required || rb_password_is_hash(user->pass)) {
+        user->proxy_required || rb_password_is_hash(user->pass) ||
+        (user->nkey.len == 0 && rb_policy_maps_certs(policy, type))) {
         return NULL;
     }
     return user;
@@ -414,7 +419,7 @@ static struct rb_verdict judge(const struct judging *judging)
 {
     const struct rb_auth_request *request = judging->request;
     const struct rb_policy *policy = judging->policy;
-    const struct rb_policy_user *anonymous = no_auth_user_of(policy, judging->login);
+    const struct rb_policy_user *anonymous = no_auth_user_of(policy, request->type);
     bool nothing = request->user.len == 0 && request->pass.len == 0 && request->token.len == 0;
     if (policy->nkey_count > 0) {
         if (request->nkey.len > 0) {

@@ -122,7 +122,7 @@ struct rb_verdict rb_auth_finish(struct rb_auth_wait *wait);
 void rb_auth_cancel(struct rb_auth_wait *wait);
 /**
  * The user a connection without credentials is bound to (no_auth_user), or NULL: none, not for this
- * type, only through a proxy or an auth callout, or, as in nats-server, with a bcrypt password. A first operation that
+ * type, only through a proxy, a certificate or an auth callout, or, as in nats-server, with a bcrypt password. A first operation that
  * is no CONNECT is judged with an empty request when this is a named user (not an nkey's).
  */
 const struct rb_policy_user *rb_auth_anonymous(const struct rb_policy *policy, uint32_t type);

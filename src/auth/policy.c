@@ -121,7 +121,8 @@ static enum rb_err build_dns(struct rb_policy *policy)
         struct rb_slice name = policy->users[i].name;
         room += name.len > 0 && memchr(name.ptr, '=', name.len) != NULL;
     }
-    if (room == 0 || !(policy->tls_map || policy->websocket_tls_map || policy->mqtt_tls_map)) {
+    if (room == 0 || !(policy->tls_map || policy->websocket_tls_map || policy->mqtt_tls_map ||
+                       policy->leaf_tls_map)) {
         return RB_OK;
     }
     struct rb_policy_dn *dns = rb_arena_take(policy->arena, room * sizeof(*dns));
@@ -240,7 +241,8 @@ bool rb_policy_user_mappable(const struct rb_policy *policy, const struct rb_pol
 {
     return (policy->tls_map && (user->types & RB_TYPE_STANDARD) != 0) ||
            (policy->websocket_tls_map && (user->types & RB_TYPE_WEBSOCKET) != 0) ||
-           (policy->mqtt_tls_map && (user->types & RB_TYPE_ANY_MQTT) != 0);
+           (policy->mqtt_tls_map && (user->types & RB_TYPE_ANY_MQTT) != 0) ||
+           (policy->leaf_tls_map && (user->types & RB_TYPE_LEAF) != 0);
 }
 
 const struct rb_policy_login *rb_policy_login_of(const struct rb_policy *policy, uint32_t type)
@@ -255,6 +257,7 @@ bool rb_policy_maps_certs(const struct rb_policy *policy, uint32_t type)
 {
     return type == RB_TYPE_WEBSOCKET        ? policy->websocket_tls_map
            : (type & RB_TYPE_ANY_MQTT) != 0 ? policy->mqtt_tls_map
+           : (type & RB_TYPE_LEAF) != 0     ? policy->leaf_tls_map
                                             : policy->tls_map;
 }
 

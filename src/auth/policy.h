@@ -188,10 +188,12 @@ struct rb_policy {
     uint32_t proxy_count;
     bool tls_map;                         /* tls { verify_and_map } of the client listener */
     bool websocket_tls_map, mqtt_tls_map; /* of those listeners */
+    bool leaf_tls_map;                    /* of leaf nodes, if they log in as these users */
     bool custom;                          /* an embedding program's callback decides alone */
     bool plain_passwords;                 /* somewhere a secret is not bcrypt: warned of at start */
     const struct rb_trust *trust;         /* jwt/trust.h; NULL: no operator mode */
     const struct rb_callout *callout;     /* jwt/callout.h: of `authorization`; NULL: none */
+    uint64_t callout_terms; /* hash of the settings whose change ends the users of a callout */
     /** Policies that this one points into; it holds a count on each. */
     const struct rb_policy **parts;
     uint32_t part_count;
@@ -229,7 +231,7 @@ static inline const struct rb_policy *rb_policy_hold(const struct rb_policy *pol
 void rb_policy_release(const struct rb_policy *policy);
 /** Returns the login for connections of `type` (RB_TYPE_*). */
 const struct rb_policy_login *rb_policy_login_of(const struct rb_policy *policy, uint32_t type);
-/** True if the listener for clients of `type` has verify_and_map. */
+/** True if the listener for connections of `type` has verify_and_map. */
 bool rb_policy_maps_certs(const struct rb_policy *policy, uint32_t type);
 /** Returns the kind of a client as documents name it: "nats", "websocket" or "mqtt". */
 const char *rb_client_type_name(uint32_t type);

@@ -24,6 +24,8 @@ void rb_cluster_destroy(struct rb_cluster *cluster); /* NULL is allowed */
  * bound (rb_members_set_listener).
  */
 void rb_cluster_turn(struct rb_cluster *cluster);
+/** Call when the core has new settings. */
+void rb_cluster_changed(struct rb_cluster *cluster);
 /** True if rb_cluster_turn has something to do. */
 bool rb_cluster_due(const struct rb_cluster *cluster);
 /** Links end; nothing is dialled any more. */

@@ -107,8 +107,11 @@ struct rb_updates {
     struct rb_chore chore;
     const struct rb_account_update *at, *end;
     struct rb_account *account; /* that of `at`, once it has its new policy */
-    enum { RB_UPDATE_CONNS, RB_UPDATE_IMPORTS, RB_UPDATE_LEAFS } stage;
-    struct rb_list *conn_at; /* in its conns: the next one */
+    enum { RB_UPDATE_CONNS, RB_UPDATE_DELEGATED, RB_UPDATE_IMPORTS, RB_UPDATE_LEAFS } stage;
+    struct rb_list *conn_at;     /* the next one of `conns` */
+    const struct rb_list *conns; /* its own, or those of an account with users of its callout */
+    uint32_t account_at;         /* in core->accounts: the next one that may have such users */
+    bool ends_delegated;         /* they all end */
     enum rb_err err;
     void (*done)(void *ctx, enum rb_err err); /* NULL: none is under way */
     void *ctx;

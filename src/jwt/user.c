@@ -43,7 +43,9 @@ struct rb_jwt_user *rb_jwt_user_read(struct rb_slice token, char why[RB_JWT_WHY_
 
 void rb_jwt_user_release(struct rb_jwt_user *user)
 {
-    if (user != NULL && --user->ref_count == 0) {
+    while (user != NULL && --user->ref_count == 0) {
+        struct rb_jwt_user *sentinel = user->sentinel;
         rb_arena_destroy(user->arena);
+        user = sentinel;
     }
 }

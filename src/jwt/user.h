@@ -48,6 +48,7 @@ struct rb_jwt_user {
     const struct rb_permissions *permissions; /* NULL: the account's default ones */
     uint64_t scope_hash;                      /* of its signing key when it was admitted */
     bool delegated;                           /* it is the answer of an auth callout */
+    struct rb_jwt_user *sentinel; /* with which that client came; holds a count. NULL: none */
 };
 
 /** Checks signature and fields, but not the times. Gives one count. NULL: it is refused. */

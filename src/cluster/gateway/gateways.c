@@ -195,6 +195,17 @@ void rb_gateways_destroy(struct rb_gateways *gateways)
 void rb_gateways_changed(struct rb_gateways *gateways)
 {
     const struct rb_core_options *own = &gateways->core->options;
+    rb_link_revalidate_all(&gateways->port.anonymous);
+    for (struct rb_gateway *gateway = NULL;
+         (gateway = rb_gateway_next(gateways, gateway)) != NULL;) {
+        /* Messages leave by the outbound connection, which a discovered cluster has got for its login. */
+        if (!rb_link_revalidate(&gateway->link) && gateway->link.conn.end_reason == RB_CLOSE_AUTH &&
+            gateway->state == RB_GATEWAY_ESTABLISHED &&
+            rb_gateways_configured(gateways, gateway->link.peer_cluster) ==
+                rb_gateways_options(gateways)->remote_count) {
+            rb_gateway_table_remove(gateways->table, gateway->ref);
+        }
+    }
     if (own->shard_index == own->shard_count - 1) { /* shards apply settings one after the other */
         configure(gateways);
     }

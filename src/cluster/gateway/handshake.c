@@ -254,6 +254,7 @@ static void register_inbound(struct rb_gateway *gateway, const struct rb_route_i
     gateways->info_hash = 0; /* the next change is told, even if it undoes the last one */
     send_info(gateways, link, true);
     send_gossip(gateway);
+    wake_routes(gateways);
     rb_gateway_ping(gateway);
     rb_gateway_replay(gateway);
     rb_link_arm(link, rb_gateways_options(gateways)->ping_interval_ns);

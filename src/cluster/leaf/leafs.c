@@ -48,6 +48,20 @@ static struct rb_conn *find_conn(void *ctx, uint64_t cid)
     return rb_map_find(&leafs->conns, rb_map_hash_number(cid), rb_slice_of(&cid, sizeof(cid)));
 }
 
+/* Over a lowered limit the account's links end, and as many as it permits come back. */
+static bool check_limit(struct rb_leaf *leaf)
+{
+    const struct rb_account *account = leaf->link.conn.account;
+    const struct rb_account_record *record = account->record;
+    const int64_t limit = account->policy->limits.leafnodes;
+    if (limit >= 0 &&
+        atomic_load(&record->leafnodes) + atomic_load(&record->far_leafnodes) > limit) {
+        rb_leaf_refuse(leaf, RB_CLOSE_ACCOUNT_CONNS, "maximum account active connections exceeded");
+        return false;
+    }
+    return true;
+}
+
 static void apply_reload(struct rb_leaf *leaf)
 {
     struct rb_link *link = &leaf->link;
@@ -56,7 +70,7 @@ static void apply_reload(struct rb_leaf *leaf)
         rb_conn_want_end(&link->conn, RB_CLOSE_MISSING_ACCOUNT, false);
     } else if (mode != leaf->configured && !rb_link_recompress(link)) {
         rb_conn_want_end(&link->conn, RB_CLOSE_CLIENT, false); /* to negotiate anew */
-    } else {
+    } else if (rb_link_check_pins(link) && check_limit(leaf)) {
         leaf->configured = mode;
         rb_leaf_announce_mappings(leaf);
         rb_leaf_revalidate(leaf);
@@ -121,19 +135,13 @@ static void adopt(void *ctx, struct rb_conn *conn)
     }
 }
 
-/* Over a lowered limit the account's links end, and as many as it permits come back. */
 static void renew(struct rb_conn *conn)
 {
     struct rb_leaf *leaf = rb_leaf_of(conn);
-    const struct rb_account_record *record = conn->account->record;
-    int64_t limit = conn->account->policy->limits.leafnodes;
-    if (limit >= 0 &&
-        atomic_load(&record->leafnodes) + atomic_load(&record->far_leafnodes) > limit) {
-        rb_leaf_refuse(leaf, RB_CLOSE_ACCOUNT_CONNS, "maximum account active connections exceeded");
-        return;
+    if (check_limit(leaf)) {
+        rb_leaf_announce_mappings(leaf);
+        rb_leaf_renew_rights(leaf);
     }
-    rb_leaf_announce_mappings(leaf);
-    rb_leaf_renew_rights(leaf);
 }
 
 static void relieve(void *ctx)

@@ -53,7 +53,7 @@ static bool fill_policy(struct rb_policy *policy, const struct rb_leaf_options *
     policy->user_count = policy->account_count = options->user_count;
     policy->proxies = proxies;
     policy->proxy_count = server->proxy_count;
-    policy->tls_map = options->tls_map;
+    policy->leaf_tls_map = options->tls_map;
     return ok && rb_policy_seal(policy) == RB_OK;
 }
 
@@ -86,7 +86,7 @@ void rb_leaf_authenticate(struct rb_leaf *leaf)
     }
     leaf->policy = rb_policy_hold(policy);
     rb_conn_keep_about(conn, &login);
-    rb_conn_authenticate(conn, policy, rb_leafs_options(leaf->leafs)->tls_map, &login);
+    rb_conn_authenticate(conn, policy, &login);
 }
 
 void rb_leaf_revalidate(struct rb_leaf *leaf)
@@ -97,10 +97,10 @@ void rb_leaf_revalidate(struct rb_leaf *leaf)
     if (policy == NULL || policy == leaf->policy) {
         return;
     }
-    const struct rb_tls_context *pins =
-        conn->type == RB_TYPE_LEAFNODE ? conn->core->settings->leaf_tls.accept : NULL;
-    enum rb_close_reason reason = rb_conn_why_refused(conn, leaf->policy, policy, pins, &user);
-    if (reason == RB_CLOSE_AUTH || reason == RB_CLOSE_CLIENT) {
+    enum rb_close_reason reason = rb_conn_why_refused(conn, leaf->policy, policy, &user);
+    const bool moved = conn->identity_kind == RB_IDENTITY_NONE &&
+                       !rb_is_text(rb_leafs_options(leaf->leafs)->account, conn->account->name);
+    if (moved || reason == RB_CLOSE_AUTH || reason == RB_CLOSE_CLIENT) {
         rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "credentials changed");
     } else if (reason != RB_CLOSE_NONE) {
         rb_conn_want_end(conn, reason, false);

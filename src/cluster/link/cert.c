@@ -5,6 +5,7 @@
  */
 #include "auth/tlsmap.h"
 #include "cluster/link/link.h"
+#include "core/client/identity.h"
 #include "core/conn/codec.h"
 #include "tls/tls.h"
 
@@ -56,6 +57,25 @@ bool rb_link_is_certified(const struct rb_link *link)
     struct rb_tlsmap_subject subject;
     return rb_tlsmap_subject(peer->certs[0].der, &subject) &&
            (has_user(options, &subject.with_domain, 1) || has_user(options, &subject.text, 1));
+}
+
+bool rb_link_check_pins(struct rb_link *link)
+{
+    struct rb_conn *conn = &link->conn;
+    const struct rb_link_options options = rb_link_options(link);
+    const struct rb_tls_context *tls = link->dialled ? options.tls_dial
+                                       : conn->type == RB_TYPE_LEAFNODE_WS
+                                           ? conn->core->settings->ws_tls
+                                           : options.tls_accept;
+    /* A leaf node has a context for each remote, in case that one asks for TLS. */
+    const bool plain_remote =
+        link->dialled && (conn->type & RB_TYPE_LEAF) != 0 && !rb_codec_is_tls(conn->codec);
+    if (plain_remote || rb_conn_is_pinned(conn, tls)) {
+        return true;
+    }
+    rb_conn_log(conn, RB_LOG_ERR, "certificate not pinned");
+    rb_conn_want_end(conn, RB_CLOSE_TLS, true);
+    return false;
 }
 
 struct rb_slice rb_link_certified_name(const struct rb_link *link)

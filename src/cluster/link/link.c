@@ -152,6 +152,9 @@ void rb_link_stop_all(struct rb_list *links)
 
 void rb_link_open(struct rb_link *link)
 {
+    if (!rb_link_check_pins(link)) { /* a reload has come since the handshake began */
+        return;
+    }
     set_state(link, link->kind == &rb_link_anonymous ? RB_LINK_LOGIN : RB_LINK_OPEN);
     link->secured_ns = link->conn.core->now_ns;
     rb_link_arm(link, rb_link_options(link).auth_timeout_ns);
@@ -305,6 +308,7 @@ static struct rb_link *make_link(struct rb_link_port *port, struct rb_conn_id id
                                       : &rb_link_anonymous;
     link->bytes = bytes;
     link->dialer = dialer;
+    link->dialled = dialer != NULL;
     link->compression = RB_COMPRESSION_ACCEPT;
     rb_route_parser_init(&link->parser, &core->bufs);
     link->parser.require_connect = link->kind == &rb_link_anonymous;

@@ -91,12 +91,15 @@ struct rb_link {
     enum rb_link_state state;
     struct rb_dialer *dialer;        /* NULL: the peer dialled */
     enum rb_compression compression; /* ACCEPT until negotiated */
-    bool is_local;                   /* it was dialled from the address that it goes to */
-    bool misdirected;                /* it has led to another server than the one that was meant */
+    bool dialled;     /* by this server; a route that is being replaced has no dialer */
+    bool is_local;    /* it was dialled from the address that it goes to */
+    bool misdirected; /* it has led to another server than the one that was meant */
     struct rb_link_exchange *exchange; /* an HTTP request that awaits its answer; NULL: none */
     uint64_t secured_ns;               /* when it came to LOGIN or OPEN */
     uint64_t stuck_send_ns;            /* start of the send that last missed its deadline */
     char why[RB_WHY_MAX]; /* it ends, where that says more than the reason of the close */
+    /* Of an accepted link: hashes of the credentials that it gave, and of the options that took them. */
+    uint64_t offered_login, accepted_login;
     /* What the peer says of itself, in CONNECT or INFO. */
     char peer_id[RB_LINK_TEXT_MAX], peer_name[RB_LINK_TEXT_MAX], peer_cluster[RB_LINK_TEXT_MAX];
     bool peer_cluster_dynamic;
@@ -194,12 +197,20 @@ const struct rb_cluster_route *rb_link_configured(const struct rb_link_port *por
                                                   uint16_t host_port);
 /** Continues after the credentials of CONNECT were checked. */
 void rb_link_finish_login(struct rb_link *link, bool accepted);
+/**
+ * Ends a route, gateway or replication link that the present options would not let in.
+ * False: it ends for that reason.
+ */
+bool rb_link_revalidate(struct rb_link *link);
+void rb_link_revalidate_all(struct rb_list *links);
 /** Ends a link on which a CONNECT is malformed, or out of place. */
 void rb_link_refuse_connect(struct rb_link *link);
 /** Refuses a peer that has not identified itself in time. */
 void rb_link_time_out(struct rb_link *link);
 
 /* cert.c */
+/** False: the present pinned_certs lack the peer's certificate, and the link ends. */
+bool rb_link_check_pins(struct rb_link *link);
 /** True if the peer's certificate has a name that the options accept. */
 bool rb_link_is_certified(const struct rb_link *link);
 /** Returns the first DNS name without a wildcard in the peer's certificate; empty: none. */

@@ -93,6 +93,27 @@ void rb_link_send_connect(struct rb_link *link, struct rb_route_connect *connect
 
 /* The login of an accepted link */
 
+static uint64_t hash_login(struct rb_slice user, struct rb_slice pass)
+{
+    const uint64_t pair[] = { rb_slice_hash(user), rb_slice_hash(pass) };
+    return rb_slice_hash(rb_slice_of(pair, sizeof(pair)));
+}
+
+static bool goes_by_certificate(const struct rb_link_options *options)
+{
+    return options->tls_map || options->tls_known_urls;
+}
+
+/* Hashes all that decides a login. For a plain password that is hash_login() of the right one. */
+static uint64_t hash_options(const struct rb_link_options *options)
+{
+    uint64_t hash = hash_login(rb_slice_text(options->user), rb_slice_text(options->pass));
+    for (uint32_t i = 0; options->tls_known_urls && i < options->url_count; i++) {
+        hash += rb_slice_hash(rb_slice_text(options->urls[i].host));
+    }
+    return hash + (options->tls_map ? 1 : 0) + (options->tls_known_urls ? 2 : 0);
+}
+
 static enum rb_verdict_kind authenticate(struct rb_link *link,
                                          const struct rb_route_connect *connect)
 {
@@ -100,7 +121,9 @@ static enum rb_verdict_kind authenticate(struct rb_link *link,
     struct rb_link_options options = rb_link_options(link);
     const struct rb_auth_context context = rb_conn_auth_context(conn);
     struct rb_auth_wait *wait;
-    if (options.tls_map || options.tls_known_urls) {
+    link->offered_login = hash_login(connect->user, connect->pass);
+    link->accepted_login = hash_options(&options);
+    if (goes_by_certificate(&options)) {
         return rb_link_is_certified(link) ? RB_VERDICT_ACCEPT : RB_VERDICT_REFUSE;
     }
     if (options.user == NULL) {
@@ -126,10 +149,46 @@ void rb_link_finish_login(struct rb_link *link, bool accepted)
     }
     rb_counter_add(&link->conn.core->stats.auth_failed, 1);
     rb_conn_log(&link->conn, RB_LOG_ERR, "authentication error: %s",
-                options.tls_map || options.tls_known_urls
+                goes_by_certificate(&options)
                     ? "no name in the server's certificate is known to the cluster"
                     : "wrong user or password of the cluster");
-    rb_link_refuse(link, RB_CLOSE_AUTH, "Authorization Violation");
+    const bool reads_frames = link->state == RB_LINK_OPEN && link->hello.version != 0;
+    rb_link_refuse(link, RB_CLOSE_AUTH, reads_frames ? NULL : "Authorization Violation");
+}
+
+/* No password is kept, so a new bcrypt hash fits none. */
+static bool keeps_login(struct rb_link *link)
+{
+    const struct rb_link_options options = rb_link_options(link);
+    const uint64_t before = link->accepted_login;
+    link->accepted_login = hash_options(&options);
+    if (link->accepted_login == before) {
+        return true;
+    }
+    if (goes_by_certificate(&options)) {
+        return rb_link_is_certified(link);
+    }
+    return options.user == NULL || (link->offered_login == link->accepted_login &&
+                                    !rb_password_is_hash(rb_slice_text(options.pass)));
+}
+
+bool rb_link_revalidate(struct rb_link *link)
+{
+    if (!rb_conn_open(&link->conn) || link->state < RB_LINK_LOGIN) {
+        return true;
+    }
+    if (rb_link_check_pins(link) && !link->dialled && link->state == RB_LINK_OPEN &&
+        !keeps_login(link)) {
+        rb_link_finish_login(link, false);
+    }
+    return rb_conn_open(&link->conn);
+}
+
+void rb_link_revalidate_all(struct rb_list *links)
+{
+    for (struct rb_list *item = links->next; item != links; item = item->next) {
+        (void)rb_link_revalidate(rb_link_in(item));
+    }
 }
 
 static struct rb_slice read_login(struct rb_link *link, struct rb_slice input)

@@ -308,6 +308,10 @@ bool rb_gateway_table_arrive(struct rb_gateway_table *table, const struct rb_rou
         struct rb_gateway_about *about = &remote->about;
         about->inbound_count++;
         about->arrivals++;
+        if (!about->configured && about->outbound.cid != 0) {
+            remote->order =
+                ++table->order; /* a server that refused its old login has forgotten it */
+        }
         if (rb_is_text(about->outbound.server_name, info->server_name) &&
             !rb_is_text(about->outbound.server_id, info->server_id)) {
             about->superseded_cid = about->outbound.cid;

@@ -44,6 +44,7 @@ void rb_callout_begin(struct rb_pending_login *login, struct rb_account *account
     }
     login->service = rb_account_hold(account);
     login->deadline_ns = core->now_ns + core->options.auth_timeout_ns;
+    login->terms = core->settings->policy->callout_terms;
     login->state = RB_LOGIN_ASK;
 }
 
@@ -198,11 +199,48 @@ void rb_callout_read_answer(struct rb_pending_login *login)
     if (!find_case(login, &about)) {
         return;
     }
-    rb_jwt_user_release(verdict->claims);
+    struct rb_jwt_user *sentinel = verdict->claims;
     verdict->claims = rb_callout_answer(&about, login->answer, &verdict->account, login->why);
     login->asked = false;
     login->state = RB_LOGIN_FIND_ACCOUNT;
     if (verdict->claims == NULL) {
+        rb_jwt_user_release(sentinel);
         rb_login_refuse(login);
+    } else {
+        verdict->claims->sentinel = sentinel;
     }
+}
+
+/* A new JWT of the service's account */
+
+bool rb_callout_takes(const struct rb_jwt_account *account, const struct rb_jwt_user *user)
+{
+    return !user->delegated && account != NULL && account->callout != NULL &&
+           !rb_jwt_texts_have(&account->callout->users, user->jwt.subject);
+}
+
+bool rb_callout_is_narrowed(const struct rb_jwt_account *before, const struct rb_jwt_account *now)
+{
+    const struct rb_callout *was = before->callout, *is = now == NULL ? NULL : now->callout;
+    bool kept = is != NULL && rb_slice_equal(was->xkey, is->xkey);
+    for (uint32_t i = 0; kept && i < was->users.count; i++) {
+        kept = rb_jwt_texts_have(&is->users, was->users.items[i]);
+    }
+    for (uint32_t i = 0; kept && i < before->signer_count; i++) {
+        const struct rb_jwt_signer *signer = rb_jwt_signer(now, before->signers[i].key);
+        kept = before->signers[i].scope != NULL || (signer != NULL && signer->scope == NULL);
+    }
+    return !kept;
+}
+
+bool rb_callout_upholds(const struct rb_account *service, const struct rb_jwt_user *user)
+{
+    const struct rb_jwt_account *claims = rb_account_claims(service);
+    const struct rb_slice account = rb_jwt_signed_for(&user->jwt);
+    return rb_callout_takes(claims, user->sentinel) &&
+           rb_jwt_standing(user->sentinel, claims, rb_login_now_s(service->core)) ==
+               RB_JWT_STANDS &&
+           (rb_slice_equal(account, service->name) ||
+            rb_jwt_texts_have(&claims->callout->accounts, account) ||
+            rb_jwt_texts_have(&claims->callout->accounts, RB_S("*")));
 }

@@ -10,7 +10,7 @@ void rb_conn_keep_about(struct rb_conn *conn, const struct rb_connect *connect);
  * Judges the credentials by `policy`, and calls kind->verdict at once or later. The embedding
  * program's callback decides only in place of the server's own policy.
  */
-void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy, bool tls_map,
+void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy,
                           const struct rb_connect *connect);
 /** Logs and counts a refused login, tells the other side, and ends the connection. */
 void rb_conn_refuse_connect(struct rb_conn *conn, enum rb_refusal refusal, const char *why);
@@ -33,11 +33,12 @@ void rb_conn_take_limits(struct rb_conn *conn);
 void rb_conn_make_label(struct rb_conn *conn);
 /**
  * Returns why a connection that has logged in by `before` may not stay by `policy`; RB_CLOSE_NONE: it
- * may. *ret_user: its user in `policy`. `pins`: the listener's TLS; NULL: none is checked.
+ * may. *ret_user: its user in `policy`.
  */
 enum rb_close_reason rb_conn_why_refused(const struct rb_conn *conn, const struct rb_policy *before,
                                          const struct rb_policy *policy,
-                                         const struct rb_tls_context *pins,
                                          const struct rb_policy_user **ret_user);
+/** False if `tls`, which may be NULL, has pinned certificates and the peer has shown none of them. */
+bool rb_conn_is_pinned(const struct rb_conn *conn, const struct rb_tls_context *tls);
 /** Takes the connection out of its account, and gives back everything that its identity holds. */
 void rb_conn_unbind(struct rb_conn *conn);

@@ -57,6 +57,10 @@ static bool join_account(struct rb_conn *conn, struct rb_account *account)
     if (conn->account == account && !rb_list_empty(&conn->account_link)) {
         return true;
     }
+    if (!rb_client_is_pinned(conn)) { /* a reload has come since its handshake began */
+        rb_conn_want_end(conn, RB_CLOSE_TLS, false);
+        return false;
+    }
     rb_assert(conn->subs.count == 0 || conn->account == account);
     leave_account(conn);
     int64_t limit = account->policy == NULL ? -1 : account->policy->limits.connections;
@@ -380,14 +384,14 @@ static void keep_offer(struct rb_conn *conn, const struct rb_auth_request *reque
     }
 }
 
-void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy, bool tls_map,
+void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy,
                           const struct rb_connect *connect)
 {
     struct rb_core *core = conn->core;
     struct rb_auth_cert cert;
     struct rb_auth_request request = {
         .type = conn->type,
-        .tls_map = tls_map,
+        .tls_map = rb_policy_maps_certs(policy, conn->type),
         .user = connect->user,
         .pass = connect->pass,
         .token = connect->auth_token,
@@ -498,8 +502,7 @@ static void take_document(struct rb_conn *conn, struct rb_slice json)
     } else if (keeps_identity(conn, &connect)) {
         finish_connect(conn);
     } else {
-        const struct rb_policy *policy = conn->core->settings->policy;
-        rb_conn_authenticate(conn, policy, rb_policy_maps_certs(policy, conn->type), &connect);
+        rb_conn_authenticate(conn, conn->core->settings->policy, &connect);
     }
     rb_connect_doc_free(doc);
 }

@@ -9,8 +9,13 @@
 
 #define RESOLVER_NS (60 * UINT64_C(1000000000)) /* it answers sooner, unless its disk hangs */
 
-bool rb_login_is_pinned(const struct rb_policy *policy, struct rb_slice account)
+bool rb_login_is_pinned(const struct rb_policy *policy, const struct rb_jwt_user *user)
 {
+    if (policy->trust == NULL) {
+        return policy->callout != NULL;
+    }
+    const struct rb_slice account =
+        rb_jwt_signed_for(user->sentinel != NULL ? &user->sentinel->jwt : &user->jwt);
     const struct rb_jwt_texts *pinned = &policy->trust->pinned_accounts;
     return pinned->count == 0 || rb_jwt_texts_have(pinned, account) ||
            (policy->system_account >= 0 &&
@@ -46,7 +51,7 @@ void rb_login_read_token(struct rb_pending_login *login)
     }
     verdict->account = rb_jwt_signed_for(&verdict->claims->jwt);
     login->state = RB_LOGIN_FIND_ACCOUNT;
-    if (!rb_login_is_pinned(policy, verdict->account)) {
+    if (!rb_login_is_pinned(policy, verdict->claims)) {
         (void)rb_jwt_refuse(login->why, "Account %.*s not listed as operator pinned account",
                             RB_S_ARG(verdict->account));
         rb_login_refuse(login);
@@ -59,6 +64,16 @@ static struct rb_slice name_of_delegated(const struct rb_pending_login *login)
     return jwt->name.len > 0             ? jwt->name
            : login->request.user.len > 0 ? login->request.user
                                          : jwt->subject;
+}
+
+/* True if a reload or a push has withdrawn something while the login waited. */
+static bool is_outdated(const struct rb_pending_login *login)
+{
+    const struct rb_policy *policy = login->conn->core->settings->policy;
+    const struct rb_jwt_user *user = login->verdict.claims;
+    return !rb_login_is_pinned(policy, user) ||
+           (user->delegated && login->terms != policy->callout_terms) ||
+           (user->sentinel != NULL && !rb_callout_upholds(login->service, user));
 }
 
 static void admit(struct rb_pending_login *login, struct rb_account *account)
@@ -83,8 +98,10 @@ static void admit(struct rb_pending_login *login, struct rb_account *account)
         verdict->refusal =
             admission == RB_JWT_NEEDS_PROXY ? RB_REFUSAL_PROXY_REQUIRED : RB_REFUSAL_CREDENTIALS;
         rb_login_refuse(login);
-    } else if (!user->delegated && claims != NULL && claims->callout != NULL &&
-               !rb_jwt_texts_have(&claims->callout->users, user->jwt.subject)) {
+    } else if (is_outdated(login)) {
+        (void)rb_jwt_refuse(login->why, "configuration changed");
+        rb_login_refuse(login);
+    } else if (rb_callout_takes(claims, user)) {
         rb_callout_begin(login, account);
     } else {
         verdict->kind = RB_VERDICT_ACCEPT;

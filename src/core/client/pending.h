@@ -45,6 +45,7 @@ struct rb_pending_login {
     struct rb_account *service;   /* held; NULL: there is no callout */
     struct rb_internal_sub inbox; /* listens while it has `take` */
     uint64_t deadline_ns;
+    uint64_t terms; /* the policy's callout_terms when it began */
     char user_key[RB_NKEY_PUBLIC_LEN + 1];
     struct rb_slice answer;
 };
@@ -67,8 +68,8 @@ int64_t rb_login_now_s(const struct rb_core *core);
 
 void rb_login_read_token(struct rb_pending_login *login);
 void rb_login_find_account(struct rb_pending_login *login);
-/** True unless resolver_pinned_accounts leaves the account out. */
-bool rb_login_is_pinned(const struct rb_policy *policy, struct rb_slice account);
+/** False if the policy takes no JWTs, or resolver_pinned_accounts lacks the account of the client's own. */
+bool rb_login_is_pinned(const struct rb_policy *policy, const struct rb_jwt_user *user);
 
 /* callout.c */
 
@@ -79,3 +80,9 @@ void rb_callout_begin(struct rb_pending_login *login, struct rb_account *account
 void rb_callout_ask(struct rb_pending_login *login);
 void rb_callout_read_answer(struct rb_pending_login *login);
 void rb_callout_end(struct rb_pending_login *login);
+/** True if the account's JWT lets its callout service decide in place of the user's own JWT. */
+bool rb_callout_takes(const struct rb_jwt_account *account, const struct rb_jwt_user *user);
+/** True if a new JWT (NULL: none) takes a key or a user away from the service of `before`. */
+bool rb_callout_is_narrowed(const struct rb_jwt_account *before, const struct rb_jwt_account *now);
+/** True if the sentinel of a callout's user still counts, and leads to the user's account. */
+bool rb_callout_upholds(const struct rb_account *service, const struct rb_jwt_user *user);

@@ -37,7 +37,7 @@ static enum standing find_again(const struct rb_conn *conn, const struct rb_poli
                                 const struct rb_policy_user **ret_user)
 {
     const struct rb_policy_user *was = conn->user;
-    const struct rb_policy_user *now = conn->identity_kind == RB_IDENTITY_NKEY
+    const struct rb_policy_user *now = was->nkey.len > 0
                                            ? rb_policy_user_by_nkey(policy, was->nkey)
                                            : rb_policy_user_by_name(policy, was->name);
     *ret_user = now;
@@ -45,7 +45,7 @@ static enum standing find_again(const struct rb_conn *conn, const struct rb_poli
         !same_text(before->accounts[was->account].name, policy->accounts[now->account].name)) {
         return GONE;
     }
-    return same_text(was->pass, now->pass) && (now->types & conn->type) != 0 ? STANDS : CHANGED;
+    return same_text(was->pass, now->pass) ? STANDS : CHANGED;
 }
 
 /* Handles a login by `authorization { user, password }`: the same, or a user of "$G" with the same
@@ -85,11 +85,28 @@ static enum standing stand(const struct rb_conn *conn, const struct rb_policy *b
         return !required || (now->token.len > 0 && same_text(was->token, now->token)) ? STANDS
                                                                                       : CHANGED;
     case RB_IDENTITY_JWT:
-        return conn->claims->delegated || rb_login_is_pinned(policy, conn->account->name) ? STANDS
-                                                                                          : CHANGED;
+        return rb_login_is_pinned(policy, conn->claims) &&
+                       (!conn->claims->delegated || before->callout_terms == policy->callout_terms)
+                   ? STANDS
+                   : CHANGED;
     default:
         return STANDS;
     }
+}
+
+/* True if a user whose secret is unchanged may still log in the way that the connection has. */
+static bool may_come_so(const struct rb_conn *conn, const struct rb_policy *before,
+                        const struct rb_policy *policy, const struct rb_policy_user *user)
+{
+    if ((user->types & conn->type) == 0 || (user->proxy_required && conn->proxy_key.len == 0)) {
+        return false;
+    }
+    if (user->nkey.len > 0 || (conn->user != NULL && rb_policy_maps_certs(before, conn->type))) {
+        return true;
+    }
+    return !rb_policy_maps_certs(policy, conn->type) &&
+           (user->pass.len > 0 || !rb_policy_user_mappable(policy, user) ||
+            user == rb_auth_anonymous(policy, conn->type));
 }
 
 static void remove_forbidden(struct rb_conn *conn, struct rb_sub *sub)
@@ -166,21 +183,30 @@ static void check_all(struct rb_conn *conn)
     }
 }
 
-/* True if the client's certificate is none of the pinned ones. */
-static bool unpinned(const struct rb_conn *conn, const struct rb_tls_context *tls)
+bool rb_conn_is_pinned(const struct rb_conn *conn, const struct rb_tls_context *tls)
 {
-    if (!rb_codec_is_tls(conn->codec)) {
-        return false;
+    if (tls == NULL || rb_tls_context_pins(tls, "")) {
+        return true;
     }
-    const struct rb_tls_peer *peer = rb_codec_peer(conn->codec);
-    return tls != NULL && !rb_tls_context_pins(tls, peer == NULL || peer->cert_count == 0
-                                                        ? ""
-                                                        : peer->certs[0].spki_sha256);
+    const struct rb_tls_peer *peer =
+        rb_codec_is_tls(conn->codec) ? rb_codec_peer(conn->codec) : NULL;
+    return peer != NULL && peer->cert_count > 0 &&
+           rb_tls_context_pins(tls, peer->certs[0].spki_sha256);
+}
+
+bool rb_client_is_pinned(const struct rb_conn *conn)
+{
+    const struct rb_core_settings *settings = conn->core->settings;
+    const bool needs_tls = conn->type == RB_TYPE_STANDARD && conn->core->options.info.tls_required;
+    return (!needs_tls && !rb_codec_is_tls(conn->codec)) ||
+           rb_conn_is_pinned(conn, (conn->type & (RB_TYPE_WEBSOCKET | RB_TYPE_MQTT_WS)) != 0
+                                       ? settings->ws_tls
+                                   : conn->type == RB_TYPE_MQTT ? settings->mqtt_tls
+                                                                : settings->tls);
 }
 
 enum rb_close_reason rb_conn_why_refused(const struct rb_conn *conn, const struct rb_policy *before,
                                          const struct rb_policy *policy,
-                                         const struct rb_tls_context *pins,
                                          const struct rb_policy_user **ret_user)
 {
     *ret_user = NULL;
@@ -190,9 +216,6 @@ enum rb_close_reason rb_conn_why_refused(const struct rb_conn *conn, const struc
     if (!proxy_trusted(policy, conn->proxy_key)) {
         return RB_CLOSE_PROXY_NOT_TRUSTED;
     }
-    if (unpinned(conn, pins)) {
-        return RB_CLOSE_TLS;
-    }
     switch (stand(conn, before, policy, ret_user)) {
     case GONE:
         return RB_CLOSE_CLIENT;
@@ -201,7 +224,8 @@ enum rb_close_reason rb_conn_why_refused(const struct rb_conn *conn, const struc
     case STANDS:
         break;
     }
-    return RB_CLOSE_NONE;
+    return *ret_user == NULL || may_come_so(conn, before, policy, *ret_user) ? RB_CLOSE_NONE
+                                                                             : RB_CLOSE_AUTH;
 }
 
 void rb_client_revalidate(struct rb_conn *conn, const struct rb_policy *before)
@@ -211,12 +235,9 @@ void rb_client_revalidate(struct rb_conn *conn, const struct rb_policy *before)
     enum rb_close_reason reason = RB_CLOSE_NONE;
     bool validated = rb_conn_open(conn) && !rb_list_empty(&conn->account_link);
     if (validated) {
-        /* The websocket block cannot be reloaded. */
-        const struct rb_tls_context *pins =
-            (conn->type & (RB_TYPE_WEBSOCKET | RB_TYPE_MQTT_WS)) != 0 ? NULL
-            : conn->type == RB_TYPE_MQTT                              ? core->settings->mqtt_tls
-                                                                      : core->settings->tls;
-        reason = rb_conn_why_refused(conn, before, core->settings->policy, pins, &user);
+        reason = rb_client_is_pinned(conn)
+                     ? rb_conn_why_refused(conn, before, core->settings->policy, &user)
+                     : RB_CLOSE_TLS;
     }
     conn->user = reason == RB_CLOSE_NONE ? user : NULL; /* the old user is in `before` */
     if (reason == RB_CLOSE_AUTH) {

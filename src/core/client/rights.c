@@ -189,9 +189,13 @@ bool rb_conn_perms_differ(struct rb_conn *conn, const struct rb_policy_user *use
     return true;
 }
 
-bool rb_user_may_publish(struct rb_account *account, const struct rb_policy_user *user,
-                         struct rb_slice subject)
+bool rb_user_may_publish(struct rb_account *account, struct rb_slice name, struct rb_slice subject)
 {
+    const struct rb_policy *policy = account->core->settings->policy;
+    const struct rb_policy_user *user = rb_policy_user_by_name(policy, name);
+    if (user == NULL || policy->accounts[user->account].id != account->id) {
+        return false;
+    }
     struct rb_perms *perms = NULL;
     if (user->permissions == NULL ||
         find_shared(account->core, user->permissions, &perms) != RB_OK) {

@@ -26,6 +26,8 @@ enum rb_subscribed { RB_SUBSCRIBED, RB_SUBSCRIBE_DENIED, RB_SUBSCRIBE_INVALID, R
 /** Carries out a SUB. One whose sid is in use changes nothing. */
 enum rb_subscribed rb_client_subscribe(struct rb_conn *conn, const struct rb_op *op);
 
-/** True if a user of the configuration may publish to `subject`, or that cannot be found out. */
-bool rb_user_may_publish(struct rb_account *account, const struct rb_policy_user *user,
-                         struct rb_slice subject);
+/**
+ * True if the configuration gives the account a user of that name who may publish to `subject`, or
+ * that cannot be found out.
+ */
+bool rb_user_may_publish(struct rb_account *account, struct rb_slice name, struct rb_slice subject);

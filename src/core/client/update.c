@@ -1,6 +1,7 @@
 /* update.c - gives single accounts a new policy while their connections run.
  *
- *   for each account: limits and signing keys --> connections --> imports, mappings --> leaf nodes
+ *   for each account: limits and signing keys --> connections --> users of its callout
+ *                     --> imports, mappings --> leaf nodes
  *
  * Connections come before imports, so that a revoked user gets nothing of what the same JWT adds.
  */
@@ -59,10 +60,24 @@ static void validate(struct rb_conn *conn)
     case RB_JWT_STANDS:
         if (conn->account->policy == NULL) {
             rb_conn_want_end(conn, RB_CLOSE_MISSING_ACCOUNT, false);
+        } else if (conn->claims != NULL &&
+                   rb_callout_takes(rb_account_claims(conn->account), conn->claims)) {
+            rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "auth callout changed");
         } else if (conn->leaf == NULL) {
             rb_client_renew(conn);
         }
         break;
+    }
+}
+
+static void validate_delegated(struct rb_conn *conn)
+{
+    const struct rb_updates *updates = &conn->core->updates;
+    const struct rb_jwt_user *user = conn->claims;
+    if (user != NULL && user->sentinel != NULL &&
+        rb_slice_equal(rb_jwt_signed_for(&user->sentinel->jwt), updates->account->name) &&
+        (updates->ends_delegated || !rb_callout_upholds(updates->account, user))) {
+        rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "auth callout changed");
     }
 }
 
@@ -86,7 +101,7 @@ static uint32_t rule_count(const struct rb_conn *conn)
 static bool visit_conns(struct rb_updates *updates, void (*visit)(struct rb_conn *conn),
                         uint32_t *steps)
 {
-    while (updates->conn_at != &updates->account->conns) {
+    while (updates->conn_at != updates->conns) {
         struct rb_conn *conn = RB_CONTAINER(updates->conn_at, struct rb_conn, account_link);
         if (*steps == 0) {
             return false;
@@ -101,6 +116,25 @@ static bool visit_conns(struct rb_updates *updates, void (*visit)(struct rb_conn
         *steps -= cost < *steps ? cost : *steps;
     }
     return true;
+}
+
+/* A callout may have placed its users in any account. True: it has had all. */
+static bool visit_delegated(struct rb_core *core, uint32_t *steps)
+{
+    struct rb_updates *updates = &core->updates;
+    while (visit_conns(updates, validate_delegated, steps)) {
+        if (updates->account_at >= core->account_cap || *steps == 0) {
+            return updates->account_at >= core->account_cap;
+        }
+        const struct rb_account *account = core->accounts[updates->account_at++];
+        if (account != NULL && account->policy != NULL) {
+            updates->conns = &account->conns;
+            updates->conn_at = account->conns.next;
+        }
+        rb_steps_take(1);
+        --*steps;
+    }
+    return false;
 }
 
 void rb_updates_forget(const struct rb_conn *conn)
@@ -119,6 +153,13 @@ static bool begin_account(struct rb_core *core)
     struct rb_updates *updates = &core->updates;
     const struct rb_account_update *update = updates->at;
     struct rb_account *account = rb_account_get(core, update->id);
+    const struct rb_jwt_account *before = account == NULL ? NULL : rb_account_claims(account);
+    const bool had_callout = before != NULL && before->callout != NULL;
+    updates->account_at = had_callout ? 0 : UINT32_MAX;
+    updates->ends_delegated =
+        had_callout &&
+        (update->policy == NULL ||
+         rb_callout_is_narrowed(before, update->policy->accounts[update->index].claims));
     if (account == NULL ||
         (update->policy != NULL && rb_account_put(core, update->policy, update->index) != RB_OK)) {
         updates->err = RB_ERR_MEMORY;
@@ -129,6 +170,7 @@ static bool begin_account(struct rb_core *core)
     }
     updates->account = rb_account_hold(account);
     updates->stage = RB_UPDATE_CONNS;
+    updates->conns = &account->conns;
     updates->conn_at = account->conns.next;
     return true;
 }
@@ -143,6 +185,12 @@ static bool update_account(struct rb_core *core, uint32_t *steps)
         if (!visit_conns(updates, validate, steps)) {
             return false;
         }
+        updates->stage = RB_UPDATE_DELEGATED;
+    }
+    if (updates->stage == RB_UPDATE_DELEGATED) {
+        if (!visit_delegated(core, steps)) {
+            return false;
+        }
         updates->stage = RB_UPDATE_IMPORTS;
     }
     if (updates->stage == RB_UPDATE_IMPORTS) {
@@ -153,6 +201,7 @@ static bool update_account(struct rb_core *core, uint32_t *steps)
             updates->err = settling->err != RB_OK ? settling->err : updates->err;
         }
         updates->stage = RB_UPDATE_LEAFS;
+        updates->conns = &account->conns;
         updates->conn_at = core->leafs.renew != NULL ? account->conns.next : &account->conns;
     }
     return visit_conns(updates, renew_leaf, steps);

@@ -35,7 +35,7 @@ static void log_in(struct rb_conn *conn, const struct rb_mqtt_connect *packet)
                    : RB_S(""),
     };
     rb_conn_keep_about(conn, &connect);
-    rb_conn_authenticate(conn, policy, rb_policy_maps_certs(policy, conn->type), &connect);
+    rb_conn_authenticate(conn, policy, &connect);
 }
 
 static void take_connect(struct rb_mqtt_session *session, struct rb_slice bytes)

@@ -329,6 +329,10 @@ static void put_will(struct rb_out *out, const struct rb_mqtt_will *will)
     rb_out_printf(out, ",\"will\":{\"due\":%llu,\"header_len\":%u,\"subject\":",
                   (unsigned long long)will->due_ms, will->message->header_len);
     rb_out_string(out, will->message->subject);
+    rb_out_printf(out, ",\"issued\":%llu,\"user\":", (unsigned long long)will->issued_s);
+    rb_out_string(out, will->user);
+    rb_out_put(out, RB_S(",\"issuer\":"));
+    rb_out_string(out, will->issuer);
     rb_out_put(out, RB_S(",\"payload\":"));
     rb_out_base64(out, will->message->payload);
     rb_out_put(out, RB_S("}"));
@@ -468,11 +472,15 @@ static bool restore_will(struct rb_mqtt_session *session, const json_t *will)
     bool ok = true;
     if (valid) {
         message.payload = rb_out_slice(&payload);
+        rb_mqtt_will_drop(session);
         session->will = (struct rb_mqtt_will){
             .message = rb_mqtt_message_copy(payload.budget, &message, RB_S("")),
+            .issued_s = number_of(will, "issued"),
             .due_ms = session->unattended ? number_of(will, "due") : 0,
         };
-        ok = session->will.message != NULL;
+        ok = session->will.message != NULL &&
+             rb_slice_set(payload.budget, &session->will.user, text_of(will, "user")) &&
+             rb_slice_set(payload.budget, &session->will.issuer, text_of(will, "issuer"));
     }
     rb_out_deinit(&payload);
     return ok;

@@ -14,18 +14,30 @@
 #define LOADED_BYTES_MAX (1u << 20) /* of one session; as much again may be on its way */
 #define REQUESTS_MAX 16             /* of one step */
 
+/* Returns the name of a user of the configuration; empty: the message is of none. */
+static struct rb_slice publisher_of(const struct rb_mqtt_session *session,
+                                    const struct rb_mqtt_message *message)
+{
+    const struct rb_conn *conn = session->conn;
+    if (message == session->will.message) {
+        return session->will.issuer.len == 0 ? session->will.user : RB_S("");
+    }
+    return conn != NULL && conn->user != NULL && conn->identity_kind == RB_IDENTITY_USER
+               ? conn->identity
+               : RB_S("");
+}
+
 void rb_mqtt_retain(struct rb_mqtt_session *session, const struct rb_mqtt_message *message,
                     const struct rb_mqtt_facts *facts, const struct rb_mqtt_call *call)
 {
-    const struct rb_conn *conn = session->conn;
+    const struct rb_slice user = publisher_of(session, message);
     const bool removes = rb_mqtt_body(message).len == 0;
     struct rb_out lines = { .budget = rb_mqtt_budget(session) };
     rb_out_printf(&lines, RB_MQTT_H_RETAINED_FLAGS ":%s%x\r\n" H_ORIGIN ":%s\r\n",
                   removes ? "-" : "", (unsigned)facts->qos << 1 | 1, session->mqtt->origin);
-    if (conn != NULL && conn->user != NULL && conn->identity_kind == RB_IDENTITY_USER &&
-        !rb_slice_starts(message->subject, RB_S(RB_SPARKPLUG_CERTIFICATES)) &&
-        memchr(conn->identity.ptr, '\n', conn->identity.len) == NULL) {
-        rb_out_printf(&lines, H_SOURCE ":%.*s\r\n", RB_S_ARG(conn->identity));
+    if (user.len > 0 && !rb_slice_starts(message->subject, RB_S(RB_SPARKPLUG_CERTIFICATES)) &&
+        memchr(user.ptr, '\n', user.len) == NULL) {
+        rb_out_printf(&lines, H_SOURCE ":%.*s\r\n", RB_S_ARG(user));
     }
     if (removes) {
         rb_out_put(&lines, RB_S(RB_MQTT_TOMBSTONE));
@@ -56,8 +68,7 @@ void rb_mqtt_retained_review(struct rb_mqtt_account *account, uint64_t seq,
         !rb_mqtt_is_own_origin(account->mqtt, rb_header_get(header, RB_S(H_ORIGIN)))) {
         return;
     }
-    const struct rb_policy_user *user = rb_policy_user_by_name(policy, source);
-    if (user != NULL && rb_user_may_publish(js->account, user, message->subject)) {
+    if (rb_user_may_publish(js->account, source, message->subject)) {
         return;
     }
     const struct rb_slice empty = RB_S("NATS/1.0\r\n\r\n");

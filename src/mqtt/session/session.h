@@ -86,9 +86,13 @@ struct rb_mqtt_job {
 /** The will of a connection that has ended. */
 struct rb_mqtt_will {
     struct rb_mqtt_message *message; /* NULL: there is none */
+    /* Who left it: a user of the configuration, or with `issuer` the subject of a JWT. Both are owned. */
+    struct rb_slice user, issuer;
+    uint64_t issued_s;
     uint64_t due_ms;
     bool published; /* it remains to be stored */
     bool storing;
+    bool withdrawn; /* it counts as published, and goes nowhere */
 };
 
 struct rb_mqtt_session {

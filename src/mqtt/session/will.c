@@ -5,6 +5,8 @@
 #include <stdio.h>
 
 #include "core/client/shared.h"
+#include "jwt/account.h"
+#include "jwt/user.h"
 #include "mqtt/wire/topic.h"
 
 struct rb_mqtt_fault rb_mqtt_will_keep(struct rb_mqtt_session *session,
@@ -45,7 +47,38 @@ void rb_mqtt_will_cancel(struct rb_mqtt_session *session)
 void rb_mqtt_will_drop(struct rb_mqtt_session *session)
 {
     rb_mqtt_message_free(rb_mqtt_budget(session), session->will.message);
+    rb_slice_free(rb_mqtt_budget(session), &session->will.user);
+    rb_slice_free(rb_mqtt_budget(session), &session->will.issuer);
     session->will = (struct rb_mqtt_will){ .message = NULL };
+}
+
+/* False: memory refused. */
+static bool name_user(struct rb_mqtt_will *will, const struct rb_conn *conn)
+{
+    struct rb_budget *budget = conn->core->budget;
+    if (conn->claims == NULL) {
+        const struct rb_slice single =
+            rb_policy_login_of(conn->core->settings->policy, conn->type)->user;
+        return conn->identity_kind != RB_IDENTITY_USER || rb_slice_equal(conn->identity, single) ||
+               rb_slice_set(budget, &will->user, conn->identity);
+    }
+    const struct rb_jwt *jwt = &conn->claims->jwt;
+    will->issued_s = (uint64_t)jwt->issued_s;
+    return rb_slice_set(budget, &will->user, jwt->subject) &&
+           rb_slice_set(budget, &will->issuer, jwt->issuer);
+}
+
+/* True if the user is gone, or has lost the permission. */
+static bool is_withdrawn(const struct rb_mqtt_will *will, struct rb_account *account)
+{
+    const struct rb_jwt_account *claims = rb_account_claims(account);
+    const struct rb_jwt jwt = { .subject = will->user, .issued_s = (int64_t)will->issued_s };
+    if (will->issuer.len == 0) {
+        return will->user.len > 0 &&
+               !rb_user_may_publish(account, will->user, will->message->subject);
+    }
+    return claims != NULL && (rb_jwt_signer(claims, will->issuer) == NULL ||
+                              rb_jwt_is_revoked(claims->revocations, &jwt));
 }
 
 static void arm(struct rb_mqtt_session *session, struct rb_mqtt_message message)
@@ -53,7 +86,7 @@ static void arm(struct rb_mqtt_session *session, struct rb_mqtt_message message)
     uint8_t mapped[RB_MAPPED_MAX], flags;
     char lines[64] = "";
     if (rb_mqtt_admit(session, &message, mapped, &flags) != RB_MQTT_SUCCESS ||
-        message.subject.len == 0) {
+        message.subject.len == 0 || !name_user(&session->will, session->conn)) {
         return;
     }
     const uint32_t delay_s =
@@ -89,6 +122,10 @@ void rb_mqtt_will_publish(struct rb_mqtt_session *session)
                       (session->unattended && session->requests.count == 0 && !session->released);
     if (mine && will->due_ms <= rb_mqtt_wall_ms(session->mqtt->core)) {
         will->published = true;
+        if (is_withdrawn(will, session->account->js.account)) {
+            will->withdrawn = true;
+            return;
+        }
         struct rb_mqtt_message message = *will->message;
         message.reply = rb_mqtt_read_facts(rb_mqtt_header(&message)).reply;
         rb_mqtt_publish_live(session, &message, NULL, 0);
@@ -115,7 +152,7 @@ bool rb_mqtt_will_store(struct rb_mqtt_session *session)
     if (!will->published) {
         return false;
     }
-    if (will->storing) {
+    if (will->storing || will->withdrawn) {
         rb_mqtt_will_drop(session);
         return false;
     }

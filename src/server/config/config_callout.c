@@ -2,6 +2,7 @@
 #include "server/config/config_load.h"
 
 #include "jwt/callout.h"
+#include "jwt/trust.h"
 
 static void read_issuers(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
@@ -109,4 +110,29 @@ void rb_load_check_callout(struct rb_load *load)
                             RB_S_ARG(callout->users.items[i]));
         }
     }
+}
+
+static uint64_t mix(uint64_t hash, struct rb_slice text)
+{
+    const uint64_t pair[] = { hash, rb_slice_hash(text) };
+    return rb_slice_hash(rb_slice_of(pair, sizeof(pair)));
+}
+
+/* What decides whether the service is asked, and what it is told. The order of lists does not count. */
+uint64_t rb_config_callout_terms(const struct rb_policy *policy,
+                                 const struct rb_config_lists *lists)
+{
+    const struct rb_policy_login *login = &policy->login;
+    uint64_t terms = mix(mix(mix(0, login->user), login->pass), login->token);
+    terms = mix(terms, policy->trust == NULL ? RB_S("") : policy->trust->sentinel);
+    for (uint32_t i = 0; i < lists->tag_count; i++) {
+        terms += mix(0, rb_slice_text(lists->tags[i]));
+    }
+    for (uint32_t i = 0; i < policy->user_count; i++) {
+        const struct rb_policy_user *user = &policy->users[i];
+        const uint64_t place =
+            mix(user->types << 1 | user->proxy_required, policy->accounts[user->account].name);
+        terms += mix(mix(mix(place, user->name), user->nkey), user->pass);
+    }
+    return terms;
 }

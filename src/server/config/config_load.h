@@ -260,6 +260,9 @@ struct rb_jwt_texts rb_load_keys(struct rb_load *load, const struct rb_conf_entr
 rb_load_setter rb_load_callout;
 /** Checks the callout's accounts and users; call after all users are read. */
 void rb_load_check_callout(struct rb_load *load);
+/** Returns callout_terms of a policy whose logins are complete. */
+uint64_t rb_config_callout_terms(const struct rb_policy *policy,
+                                 const struct rb_config_lists *lists);
 
 /* config_users.c */
 /** Reads users of a block; errors between users (a name twice) name the place of `told_at`. */

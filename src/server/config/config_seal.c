@@ -155,7 +155,10 @@ enum rb_err rb_config_seal(struct rb_config *config, char error[RB_CONFIG_ERROR_
     policy->tls_map = lists->tls.map;
     policy->websocket_tls_map = lists->websocket_tls.map;
     policy->mqtt_tls_map = lists->mqtt.port != 0 && lists->mqtt.tls.map;
+    policy->leaf_tls_map = lists->leaf != NULL && lists->leaf->options.listens &&
+                           lists->leaf->tls.map && lists->leaf->options.user_count == 0;
     enum rb_err err = seal_logins(config, policy, lists);
+    policy->callout_terms = rb_config_callout_terms(policy, lists);
     rb_config_settle_leaf(config);
     if (err == RB_OK && (!rb_config_settle_gateway(config) || !rb_config_settle_cluster(config))) {
         err = RB_ERR_MEMORY;

@@ -631,7 +631,7 @@ static void applied(void *ctx, enum rb_err err)
     struct rb_shard *shard = ctx;
     shard->applying = false;
     if (shard->cluster != NULL) {
-        rb_routes_changed(&shard->cluster->routes);
+        rb_cluster_changed(shard->cluster);
     }
     if (shard->gateways != NULL) {
         rb_gateways_changed(shard->gateways);

@@ -226,7 +226,7 @@ def check_timeouts(binary):
 
 
 def check_issuers_and_late_service(binary):
-    """Several issuers; a login waits for a service that is not there yet; a reload keeps the service's users."""
+    """Several issuers; a login waits for a service that is not there yet; a reload of permissions keeps the service's users."""
     with Site() as site:
         issuers = [Key("A"), Key("A")]
         text = config("[%s, %s]" % tuple(key.public for key in issuers))
@@ -236,7 +236,7 @@ def check_issuers_and_late_service(binary):
         request = service.take()
         service.answer(request, jwt=service.user(request, signer=issuers[0]))
         expect(early.answers(), "the early login is refused")
-        node.rewrite(text.replace("password: own", "password: other"))
+        node.rewrite(text.replace("password: own", "password: own, permissions { publish: a }"))
         expect(reaches(early, granted(site, node, service), "a"), "a reload has closed a user")
 
 

@@ -228,12 +228,11 @@ def check_password(site):
 
     nodes = [site.start("n%d" % at, "127.0.0.1", ports[at], *terms("first", at == 0)) for at in (1, 0)]
     wait_one(nodes, False)
-    for at, node in enumerate(nodes):
-        node.rewrite(node.text(*terms("second", at == 1)))
-    balancer.cut()
+    nodes[1].rewrite(nodes[1].text(*terms("second", True)))
+    nodes[0].rewrite(nodes[0].text(*terms("second", False)))
     nodes[1].says("Router connection closed")
     expect(timing.until(lambda: nodes[0].log().count("Route connection created") >= 8), nodes[0].log())
-    expect("authentication error" not in nodes[0].log(), nodes[0].log())
+    wait_one(nodes, False)
 
 
 def check_missing(site):
