@@ -1,0 +1,467 @@
+#!/usr/bin/env python3
+"""What is withdrawn ends: every grant, everything that can hold it, and reload, push and expiry. Holders of other grants go on.
+
+  withdrawals.py --server PATH [--only TEXT]
+
+Expiry is timed. nats-server lets many of these holders go on (docs/differences.md), so nothing is recorded.
+The last line printed is "withdrawals: N passed, N failed, N skipped".
+"""
+
+import dataclasses
+import functools
+import hashlib
+import itertools
+import json
+import subprocess
+import sys
+
+import leaves
+import peers
+import timing
+from callout import Password
+from checks import expect, given
+from listeners import HASH, OF_SERVERS, OF_USERS, Proof, Site
+from operators import comes_to_reach
+from tokens import JETSTREAM, Key, now, scope
+
+JOE, ANN = Proof("joe", "joe", cert="client"), Proof("ann", "ann", cert="peer")
+LEAFS, OWN_TLS = ["leaf", "leaf over WebSocket"], ["client", "MQTT", "leaf"]
+SIGNING = [listener for listener in OF_USERS if "MQTT" not in listener]
+LIFE_SECONDS = 6  # of what expires
+_numbers = itertools.count()
+
+
+@functools.cache
+def pin(certs, name):
+    key = subprocess.run(["openssl", "pkey", "-in", "%s/%s-key.pem" % (certs, name), "-pubout", "-outform", "der"], capture_output=True, check=True)
+    return hashlib.sha256(key.stdout).hexdigest()
+
+
+def pinned(certs, *names):
+    return "pinned_certs: %s" % json.dumps([pin(certs, name) for name in names])
+
+
+def login(text):
+    return "authorization { %s }\n" % text
+
+
+def accounts(joe="user: joe, password: joe", in_b="", more=""):
+    return "accounts { A { jetstream: on, users: [{ user: ann, password: ann }%s] %s }, B { jetstream: on, users: [{ user: auth, password: auth }%s] } }\n" % (
+        joe and ", { %s }" % joe, more, in_b and ", { %s }" % in_b)
+
+
+def verify(grant, wrong, text):
+    expect(not wrong, "%s: %s: %s" % (grant, text, ", ".join(wrong)))
+
+
+def withdraw_login(site, grant, listeners, loser, keeper, change):
+    """change(False) applies settings that withdraw nothing, change(True) takes the loser's login away. A proof may be None."""
+    losers, keepers = ([site.admitted(listener, proof) for listener in listeners if proof] for proof in (loser, keeper))
+    late = [site.peer(listener, loser) for listener in listeners if grant == "pinned certificate"]
+    change(False)
+    verify(grant, [peer.listener for peer in losers + keepers if not peer.answers()], "closed without a reason")
+    change(True)
+    timing.until(lambda: not any(peer.answers() for peer in losers))
+    verify(grant, [peer.listener for peer in losers if peer.answers()], "stays")
+    verify(grant, [peer.listener for peer in late if peer.log_in()], "gets in after an early handshake")
+    verify(grant, [peer.listener for peer in keepers if not peer.answers()], "another's connection is closed")
+    for peer in losers + keepers + late:
+        peer.close()
+
+
+# Logins of the configuration
+
+@dataclasses.dataclass
+class Row:
+    grant: str
+    before: dict
+    after: dict  # the blocks that change
+    listeners: list | None = None  # None: all
+    loser: Proof | None = JOE
+    keeper: Proof | None = ANN
+
+
+def of_users(certs):
+    usual, key, joe = {"top": accounts()}, Key("U"), "user: joe, password: joe"
+    yield Row("user", usual, {"top": accounts("")})
+    yield Row("password", usual, {"top": accounts("user: joe, password: new")})
+    yield Row("account", usual, {"top": accounts("", joe)})
+    yield Row("connection type", usual, {"top": accounts(joe + ", allowed_connection_types: [IN_PROCESS]")})
+    yield Row("login without a proxy", usual, {"top": accounts(joe + ", proxy_required: true")})
+    yield Row("nkey", {"top": accounts("nkey: " + key.public)}, usual, SIGNING, Proof(nkey=key.public, signer=key))
+    yield Row("login by name", {"top": accounts("user: joe")}, {"leafnodes": "TLS(verify_and_map: true)"}, OF_USERS[:4], Proof("joe"))
+    yield Row("login without a certificate", usual | {"leafnodes": "TLS()"}, {"leafnodes": "TLS(verify_and_map: true)"}, LEAFS, keeper=None)
+    yield Row("room for leaf nodes", usual, {"top": accounts(more=", limits { max_leafnodes: 0 }")}, LEAFS, keeper=Proof("auth", "auth"))
+    ann = "users: [{ user: ann, password: ann, account: A }%s]"
+    yield Row("top level's user as a leaf node", usual, {"leafnodes": login(ann % "")}, LEAFS)
+    yield Row("user of leaf nodes", usual | {"leafnodes": login(ann % ", { user: joe, password: joe }")}, {"leafnodes": login(ann % "")}, LEAFS)
+
+
+def of_certificates(certs):
+    def blocks(*names):
+        tls = "TLS(verify: true, %s)" % pinned(certs, *names)
+        return {"top": accounts() + tls, "mqtt": tls, "leafnodes": tls}
+    yield Row("pinned certificate", blocks("client", "peer"), blocks("peer"), OWN_TLS)
+    yield Row("connection in clear", blocks("peer") | {"top": accounts(), "leafnodes": ""}, blocks("peer"), ["client", "leaf"], keeper=None)
+
+
+def of_one_login(certs):
+    yield Row("open port", {}, {"top": login("token: new")}, None, Proof(), None)
+    yield Row("token", {"top": login("token: old")}, {"top": login("token: new")}, None, Proof(token="old"), None)
+    yield Row("single user", {"top": login("user: joe, password: joe")}, {"top": login("user: joe, password: new")}, keeper=None)
+    yield Row("open port for leaf nodes", {}, {"leafnodes": login("user: ann, password: ann")}, LEAFS, keeper=None)
+    yield Row("account of leaf nodes", {"top": "accounts { A {}, B {} }", "leafnodes": login("account: A")}, {"leafnodes": login("account: B")}, LEAFS, keeper=None)
+
+
+def of_servers(certs):
+    def row(grant, before, after, **proofs):
+        return Row(grant, {"cluster": before, "gateway": before}, {"cluster": after, "gateway": after}, ["route", "gateway"], **proofs)
+    hashed, mapped = login('user: joe, password: "%s"' % HASH), login('user: "%s", password: none') + "TLS(verify_and_map: true)"
+    yield row("open port", "", login("user: ann, password: ann"))
+    yield row("password", login("user: joe, password: joe"), login("user: joe, password: new"), keeper=None)
+    yield row("hashed password", hashed, login("user: joe, password: new"), loser=Proof("joe", "secret"), keeper=None)
+    yield row("open port, to one who knows the hash", "", hashed, loser=Proof("joe", HASH), keeper=None)
+    yield row("nothing, as the port opens", login("user: ann, password: ann"), "", loser=None)
+    yield row("pinned certificate", "TLS()", "TLS(%s)" % pinned(certs, "peer"))
+    yield row("connection in clear", "", "TLS(%s)" % pinned(certs, "peer"), keeper=None)
+    yield row("any certificate", "TLS()", mapped % "localhost")
+    yield row("mapped certificate", mapped % "derek@example.org", mapped % "localhost", keeper=None)
+    yield row("unknown host", "TLS()", "TLS(verify_cert_and_check_known_urls: true)", keeper=None)
+
+
+def run_rows(site, rows):
+    for row in rows:
+        site.configure(**row.before)
+        withdraw_login(site, row.grant, row.listeners or site.listeners, row.loser, row.keeper,
+                       lambda withdrawn: site.configure(**row.before | (row.after if withdrawn else {})))
+
+
+def check_configured(binary, certs, rows):
+    with Site(binary, certs, OF_SERVERS if rows is of_servers else OF_USERS) as site:
+        run_rows(site, rows(certs))
+
+
+def check_configured_callout(binary, certs):
+    with Site(binary, certs) as site:
+        issuer, joe, own = Key("A"), "user: joe, password: joe", Proof("auth", "auth")
+
+        def top(text):
+            return {"top": text + login("auth_callout { issuer: %s, account: B, auth_users: [auth] }" % issuer.public)}
+        usual = top(accounts())
+        site.configure(**usual)
+        site.serve_callout(Password("auth"), issuer, lambda service, request: service.user(request, "A"))
+        run_rows(site, [Row("server's tags", usual, top(accounts() + "server_tags: [new]\n"), keeper=own),
+                        Row("login without a proxy", usual, top(accounts(joe + ", proxy_required: true")), keeper=own),
+                        Row("user", usual, top(accounts("")), keeper=own),
+                        Row("callout for leaf nodes", usual, {"leafnodes": login("user: ann, password: new")}, LEAFS, keeper=None),
+                        Row("nothing, with other permissions", usual, top(accounts(joe + ", permissions { publish: a }")), loser=None, keeper=JOE)])
+
+
+# Logins by JWT
+
+class Signed(Site):
+    """Puts JWTs in force by a reload, or else by a push."""
+
+    def __init__(self, binary, certs, means):
+        super().__init__(binary, certs)
+        self.means, self.known = means, {}
+        self.configure(top=self.config("one", kind="MEMORY" if means == "reload" else "full"))
+
+    def apply(self, *changed):
+        self.known |= {account.public: account for account in changed}
+        if self.means == "reload":
+            self.configure(top=self.config("one", self.known.values(), "MEMORY"))
+        else:
+            for account in changed:
+                self.push(self.server, account)
+
+    def remove(self, account):
+        del self.known[account.public]
+        if self.means == "reload":
+            self.apply()
+        else:
+            self.delete(self.server, account)
+
+
+def bearer(account, *args, **options):
+    return Proof(jwt=account.user(*args, bearer_token=True, **options).jwt)
+
+
+def check_jwts(binary, certs, means):
+    """A row says whether a callout decides, and what the account of the client's own JWT then becomes; None: it is removed."""
+    with Signed(binary, certs, means) as site:
+        home, signer, answerer, user = site.account(limits=JETSTREAM), Key("A"), Key("A"), Key("U")
+        rows = [(grant, delegated, claims) for delegated in (False, True) for grant, claims in (
+            [("user", {}), ("account", {})] if means == "expiry" else
+            [("user", {"revocations": {user.public: now() + 3600}}), ("signing key", {"signing_keys": [answerer.public]}),
+             ("scope", {"signing_keys": [scope(signer), answerer.public]}), ("bearer", {"limits": {"disallow_bearer": True}}), ("account", None)])]
+        service = home.user()
+        callout = {"auth_users": [service.public], "allowed_accounts": [home.public]}
+        if means != "expiry":
+            rows += [("login without a callout", False, {"authorization": callout}), ("callout", True, {"authorization": {}}),
+                     ("service's key", True, {"signing_keys": [signer.public]})]
+            rows += [(name, True, {"authorization": callout | {name: value}}) for name, value in (
+                ("allowed_accounts", []), ("auth_users", [Key("U").public]), ("xkey", Key("X").public))]
+        for grant, delegated, claims in rows:
+            life = {"exp": now() + LIFE_SECONDS} if means == "expiry" else {}
+            account = site.account(limits=JETSTREAM, signing_keys=[signer.public, answerer.public], authorization=callout if delegated else {})
+            site.apply(home, account)
+            if delegated:
+                service.jwt = account.claims(service.public)
+                site.serve_callout(service, answerer, lambda _, request: home.claims(request["user_nkey"]))
+
+            def change(withdrawn):
+                if not withdrawn:
+                    site.apply(home.change(), account.change())
+                elif claims is None:
+                    site.remove(account)
+                else:
+                    site.apply(account.change(top=life if grant == "account" else {}, **claims))
+            loser = Proof(jwt=account.claims(user.public, signer, bearer_token=True, top=life if grant == "user" else {}))
+            withdraw_login(site, grant + " of a callout" * delegated, OF_USERS, loser, bearer(account if grant == "user" else home), change)
+
+
+# Imports and permissions
+
+EXPORTS = [("stream", "news", None), ("stream", "copies.>", None), ("service", "help", None), ("service", "$JS.FC.>", None),
+           ("service", "$JS.API.CONSUMER.>", "owner.CONSUMER.>")]
+
+
+def api(client, subject, **request):
+    answer = client.ask(subject, request)
+    expect("error" not in answer, "%s: %s" % (subject, answer))
+    return answer
+
+
+def hears(client, sid):
+    return lambda text: client.answers() and any(body.endswith(text) for body in client.bodies(sid))
+
+
+def subscribers(site, proof):
+    """Holders by name. Each is a function that tells whether a message has reached it."""
+    return {listener: site.admitted(listener, proof).subscribe("news").has for listener in OF_USERS}
+
+
+def consumers(client, prefix):
+    name = "c%d" % next(_numbers)
+    for kind, config in (("push", {"deliver_subject": "copies.push" + name}), ("pull", {})):
+        client.sub(kind, "copies." + kind + name)
+        api(client, "%s.CONSUMER.CREATE.NEWS.%s" % (prefix, kind + name), stream_name="NEWS", config={"durable_name": kind + name, "ack_policy": "none"} | config)
+    client.pub("%s.CONSUMER.MSG.NEXT.NEWS.pull%s" % (prefix, name), b'{"batch":1000000}', "copies.pull" + name)
+    return {"push consumer": hears(client, "push"), "waiting pull": hears(client, "pull")}
+
+
+def importers(site, proof, client, owner):
+    origin, name = {"name": "NEWS", "external": {"api": "owner", "deliver": "copies.to"}}, "i%d" % next(_numbers)
+    holders = subscribers(site, proof) | consumers(client, "owner")
+
+    def has_stored(stream, text):
+        return "".join(client.gather("$JS.API.DIRECT.GET.%s.news" % stream, "", len)).endswith(text)
+
+    def is_served(text):
+        client.pub("help", (name + text).encode())
+        return client.answers() and hears(owner, "help")(name + text)
+    for stream, config in (("mirror", {"mirror": origin}), ("source", {"sources": [origin]}), ("stream", {"subjects": ["news"]})):
+        api(client, "$JS.API.STREAM.CREATE." + stream, name=stream, storage="memory", allow_direct=True, **config)
+        holders[stream] = functools.partial(has_stored, stream)
+    return holders | {"caller": is_served}
+
+
+def make_owner(client):
+    api(client, "$JS.API.STREAM.CREATE.NEWS", name="NEWS", subjects=["news"], storage="memory")
+    client.sub("help", "help")
+    return client
+
+
+def withdraw_messages(grant, owner, losers, keepers, withdraw):
+    def spread(holders, repeats=False):
+        text = "text%d." % next(_numbers)
+        owner.pub("news", text.encode())
+        timing.until(lambda: all(has(text) for has in holders.values()) or repeats and owner.pub("news", text.encode()))
+        verify(grant, [name for name, has in holders.items() if not has(text)], "a permitted message is missing")
+        return text
+    spread(losers, True)
+    spread(keepers, True)
+    withdraw()
+    text = spread(keepers)
+    verify(grant, [name for name, has in losers.items() if has(text)], "goes on")
+
+
+def check_configured_imports(binary, certs):
+    def top(*names):
+        """Each reload changes the imports of the account that keeps them, and two of these overlap."""
+        exports = [{kind: subject, "accounts": names} | ({"response_type": "stream"} if to else {}) for kind, subject, to in EXPORTS]
+        imports = [{kind: {"account": "own", "subject": subject}} | ({"to": to} if to else {})
+                   for kind, subject, to in [*EXPORTS, ("stream", "copies.to.>", None), ("stream", "copies.%d" % len(names), None)]]
+        return "accounts: " + json.dumps({name: {"jetstream": True, "users": [{"user": name, "password": name}], "imports": imports * (name in names),
+                                                 "exports": exports * (name == "own")} for name in ("own", "joe", "ann")}, indent=1)
+    with Site(binary, certs) as site:
+        site.configure(top=top("joe", "ann"))
+        owner = make_owner(site.client(site.server, Password("own")))
+        losers, keepers = (importers(site, proof, site.client(site.server, Password(proof.user)), owner) for proof in (JOE, ANN))
+        withdraw_messages("export", owner, losers, keepers, lambda: site.configure(top=top("ann")))
+
+
+def check_signed_imports(binary, certs, means):
+    with Signed(binary, certs, means) as site:
+        exporter = site.account(limits=JETSTREAM)
+
+        def export(**more):
+            site.apply(exporter.change(exports=[{"type": kind, "subject": subject} | ({"response_type": "Stream"} if to else {}) | more for kind, subject, to in EXPORTS]))
+
+        def take(account, activated, **top):
+            site.apply(account.change(imports=[
+                {"type": kind, "subject": subject, "account": exporter.public} | ({"local_subject": to} if to else {})
+                | ({"token": exporter.activation(account, subject, kind, **top)} if activated else {}) for kind, subject, to in EXPORTS]))
+
+        def holders(account, activated):
+            take(account, activated)
+            return importers(site, bearer(account), site.client(site.server, account), owner)
+
+        def expire(account):
+            take(account, True, exp=now() + 2)
+            timing.pause(4)
+        rows = [("activation", True, expire)] if means == "expiry" else [
+            ("public export", False, lambda _: export(token_req=True)), ("import", False, lambda account: site.apply(account.change(imports=[]))),
+            ("activation", True, lambda account: export(token_req=True, revocations={account.public: now() + 3600}))]
+        export()
+        owner = make_owner(site.client(site.server, exporter))
+        keepers = holders(site.account(limits=JETSTREAM), True)
+        for grant, activated, withdraw in rows:
+            export(token_req=activated)
+            account = site.account(limits=JETSTREAM)
+            withdraw_messages(grant, owner, holders(account, activated), keepers, lambda: withdraw(account))
+
+
+def check_permissions(binary, certs, means):
+    """Of a configured user by a reload, and the default ones of an account by a push."""
+    with Signed(binary, certs, means) if means == "push" else Site(binary, certs) as site:
+        denied, account = {"deny": ["news", "copies.>"]}, site.account(limits=JETSTREAM)
+        if means == "push":
+            site.apply(account)
+            users = [account.user(bearer_token=True), account.user(bearer_token=True, sub={"allow": [">"]})]
+            proofs = [Proof(jwt=user.jwt) for user in users]
+        else:
+            site.configure(top=accounts())
+            users, proofs = [Password("joe"), Password("ann")], [JOE, ANN]
+
+        def withdraw():
+            if means == "push":
+                site.apply(account.change(default_permissions={"sub": denied}))
+            else:
+                site.configure(top=accounts("user: joe, password: joe, permissions { subscribe: %s }" % json.dumps(denied)))
+            site.server.wait_leafs(len(LEAFS))
+
+        def session(proof, name, stored):
+            def resume():
+                return site.admitted("MQTT", proof, name=name, clean=False)
+            peer = resume().subscribe("news", 1).subscribe("marker", 1)
+            if stored:
+                peer.client.disconnect()
+            return resume if stored else lambda: peer
+        owner, device = make_owner(site.client(site.server, users[1])), site.admitted("MQTT", proofs[1]).client
+        losers, keepers = (subscribers(site, proof) | consumers(site.client(site.server, user), "$JS.API") for user, proof in zip(users, proofs))
+        sessions = {(keeps, stored): session(proofs[keeps], "s%d%d" % (keeps, stored), stored) for keeps in (1, 0) for stored in (0, 1)}
+        withdraw_messages("permission", owner, losers, keepers, withdraw)
+        device.publish("news", "kept", 1)
+        device.publish("marker", "marker", 1)
+        for (keeps, stored), resume in sessions.items():
+            peer = resume()
+            expect(timing.until(lambda: peer.has("kept" if keeps else "marker")) and peer.has("kept") == keeps, "a session with QoS 1 (stored: %d)" % stored)
+
+
+def check_wills(binary, certs, means):
+    """Of a connection, of a stored session, and one that is retained already. A new session makes the will of the stored one due."""
+    with Signed(binary, certs, means) if means == "push" else Site(binary, certs) as site:
+        account = site.account(limits=JETSTREAM)
+        user = account.user(bearer_token=True)
+        loser, keeper = (Proof(jwt=user.jwt), bearer(account)) if means == "push" else (JOE, ANN)
+        rows = {"user": None} if means == "push" else {
+            "user": accounts(""), "account": accounts("", "user: joe, password: joe"), "permission": accounts("user: joe, password: joe, permissions { publish: a }")}
+        for grant, after in rows.items():
+            def leave(proof, name, retain=False, **will):
+                return site.admitted("MQTT", proof, name=grant + name, version=5, session_expiry=3600,
+                                     will={"topic": "%s/%s" % (grant, name), "payload": name, "retain": retain} | will)
+
+            def is_retained():
+                message = reader.ask("$JS.API.STREAM.MSG.GET.$MQTT_rmsgs", {"last_by_subj": "$MQTT.rmsgs.%s.retained" % grant})
+                return message.get("message", {}).get("data")
+            if after:
+                site.configure(top=accounts())
+                reader = site.client(site.server, Password("ann"))
+                leave(loser, "retained", True).close()
+                expect(timing.until(is_retained), "the will is not retained")
+            else:
+                site.apply(account)
+            watcher, connected = site.admitted("MQTT", keeper).subscribe(grant + ".+"), leave(loser, "connected")
+            for proof, name in ((loser, "stored"), (keeper, "kept")):
+                leave(proof, name, will_delay=3000).client.disconnect(4)
+            if after:
+                site.configure(top=after)
+                expect(timing.until(lambda: not is_retained()), "%s: the retained will stays" % grant)
+            else:
+                site.apply(account.change(revocations={user.public: now() + 3600}))
+            connected.close()
+            for name in ("connected", "stored", "kept"):
+                site.admitted("MQTT", keeper, name=grant + name, version=5)
+            expect(timing.until(lambda: watcher.has("kept")), "%s: another's will is lost" % grant)
+            verify(grant, [name for name in ("connected", "stored") if watcher.has(name)], "the will is published")
+
+
+# Links that a server has dialled, and replication links
+
+def check_links(binary, certs, kind, grant):
+    with Site(binary, certs) as site:
+        site.shards = 1 if kind == "replication" else 2  # else the end of a route may close them before their own check
+
+        def text(at, withdrawn=False):
+            tls = peers.tls_block(certs, more="verify: true, " * (kind == "leaf" and at) + pinned(certs, "client" if withdrawn else "peer"))
+            terms = login("user: new, password: new" * withdrawn) if grant == "login" else login("") + tls
+            port, other = site.ports[at], '"nats://127.0.0.1:%d"' % site.ports[1 - at]
+            dials = at == (grant == "login")
+            if kind == "leaf":
+                return leaves.block(remotes=[leaves.remote(site.ports[1], more=tls)]) if dials else leaves.block(port, more=tls)
+            if kind == "gateway":
+                return 'gateway { name: g%d, listen: "127.0.0.1:%d", gateways: [%s]\n%s }' % (at, port, "{ name: g%d, url: %s }" % (1 - at, other) * dials, terms)
+            return site.jetstream("n%d" % at) * (kind == "replication") + 'cluster { name: C, listen: "127.0.0.1:%d", routes: [%s]\n%s }' % (
+                port, other * (dials or kind == "replication"), terms)
+
+        def count():
+            if kind == "gateway":
+                return sum(len(own.page("/gatewayz").get(key) or ()) for key in ("inbound_gateways", "outbound_gateways"))
+            return len(own.leafs()) if kind == "leaf" else own.page("/routez")["num_routes"]
+        other, own = (site.node(binary, "n%d" % at, text(at)) for at in (1, 0))
+        clients = [site.client(node, Password("a")) for node in (own, other)]
+        comes_to_reach(*clients, "before")
+        if kind == "replication":
+            expect(timing.until(lambda: own.page("/jsz").get("meta_cluster", {}).get("leader")), "no meta leader")
+        own.rewrite(leaves.ACCOUNTS + text(0))
+        comes_to_reach(*clients, "still")
+        expect("authentication error" not in own.log() and "not pinned" not in own.log(), "closed without a reason")
+        own.rewrite(leaves.ACCOUNTS + text(0, True))
+        if kind == "replication":
+            own.wait_log("Connection for frames closed: " + ("Authentication" if grant == "login" else "TLS"))
+        else:
+            expect(timing.until(lambda: count() == 0), "the link stays")
+        node, at = (other, 1) if grant == "login" else (own, 0)
+        node.rewrite(leaves.ACCOUNTS + text(at, grant == "login"))
+        comes_to_reach(*clients, "again")
+
+
+def cases(binary, oracle, certs):
+    for rows in (of_users, of_certificates, of_one_login, of_servers):
+        yield "logins %s, reload" % rows.__name__.replace("_", " "), given(check_configured, binary, certs, rows)
+    yield "configured callout, reload", given(check_configured_callout, binary, certs)
+    yield "configured imports, reload", given(check_configured_imports, binary, certs)
+    for name, check, expires in (("JWTs", check_jwts, True), ("imports of JWTs", check_signed_imports, True),
+                                 ("permissions", check_permissions, False), ("wills", check_wills, False)):
+        for means in ("reload", "push"):
+            yield "%s, %s" % (name, means), given(check, binary, certs, means)
+        if expires:
+            yield name + ", expiry", timing.timed(given(check, binary, certs, "expiry"))
+    for kind, grant in [*itertools.product(("route", "gateway", "replication"), ("pin", "login")), ("leaf", "pin")]:
+        yield "%s of a %s link, reload" % (grant, kind), given(check_links, binary, certs, kind, grant)
+
+
+if __name__ == "__main__":
+    sys.exit(peers.run("withdrawals", cases))
