@@ -153,6 +153,36 @@ static bool others_answered(const struct acct_world *a, const struct acct_leg *l
     return false;
 }
 
+/** True if `now` has every service that `before` imports from that account. */
+static bool keeps_services(const struct acct_account *before, const struct acct_account *now,
+                           uint32_t from)
+{
+    bool kept = true;
+    for (uint32_t i = 0; kept && i < before->import_count; i++) {
+        const struct acct_import *was = &before->imports[i];
+        kept = !was->service || was->from != from;
+        for (uint32_t k = 0; !kept && now->exists && k < now->import_count; k++) {
+            const struct acct_import *is = &now->imports[k];
+            kept = is->service && is->from == from && strcmp(is->subject, was->subject) == 0;
+        }
+    }
+    return kept;
+}
+
+/** A reload that takes an import away ends the way of its answers. */
+static bool way_is_kept(const struct acct_world *a, const struct acct_leg *leg)
+{
+    const struct acct_chain *chain = &leg->chains[0];
+    bool kept = true;
+    for (uint32_t p = a->pubs[leg->pub].policy_first; p < a->policy_new; p++) {
+        for (uint32_t i = 1; kept && i < chain->len; i++) {
+            kept = keeps_services(&a->policies[p].accounts[chain->at[i]],
+                                  &a->policies[p + 1].accounts[chain->at[i]], chain->at[i - 1]);
+        }
+    }
+    return kept;
+}
+
 /** An answer's way ends early: single ones after the first, chunked ones after the end, all after their time. */
 static bool way_is_sure(struct sim_world *w, const struct acct_pub *pub)
 {
@@ -164,7 +194,8 @@ static bool way_is_sure(struct sim_world *w, const struct acct_pub *pub)
     const struct acct_chain *chain = &leg->chains[0];
     uint64_t age_ns = rb_sim_net_now(w->net) - a->pubs[leg->pub].said_ns;
     return leg->chain_count == 1 && !leg->vague && !leg->ended && !others_answered(a, leg) &&
-           (int64_t)age_ns < chain->threshold_ns && (!chain->single || leg->said == 1);
+           way_is_kept(a, leg) && (int64_t)age_ns < chain->threshold_ns &&
+           (!chain->single || leg->said == 1);
 }
 
 /** The fewest copies that any mix of the policies that may have been in force gives this subscription. */
