@@ -55,7 +55,8 @@ WITH_KEYS = {"wal": (20, 300, 3000), "store": (4, 60, 600), "system": (0, 8, 80)
 PLATFORMS = "debian12 debian13 package dpdk newest glibc2.34 musl arm64 linux6.1".split()
 CORE_SCRIPTS = """exchange process hard_clients reload lameduck routes route_rules route_dials route_reloads leafs leaf_rules gateways configs system
     cluster_system cluster_accounts monitor boards monitor_requests advisories advisories_js logins accounts shares tls websocket trace wire_log
-    monitor_totals link_monitor link_load leaf_transports jwt_users jwt_links jwt_claims jwt_renewals resolvers callout ocsp""".split()
+    monitor_totals link_monitor link_load leaf_transports jwt_users jwt_links jwt_claims jwt_renewals resolvers callout ocsp
+    login_matrix withdrawals""".split()
 REPLICATED_SCRIPTS = """js_publish js_consumer js_acks js_pull js_priority js_direct js_batch js_fast_batch js_sources js_schedules
     js_api_streams js_api_consumers js_snapshot""".split()
 SCRIPTS = CORE_SCRIPTS + REPLICATED_SCRIPTS + """js_api js_accounts js_monitor js_advisories js_pipelines js_shards js_large
