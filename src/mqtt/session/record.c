@@ -329,6 +329,9 @@ static void put_will(struct rb_out *out, const struct rb_mqtt_will *will)
     rb_out_printf(out, ",\"will\":{\"due\":%llu,\"header_len\":%u,\"subject\":",
                   (unsigned long long)will->due_ms, will->message->header_len);
     rb_out_string(out, will->message->subject);
+    rb_out_printf(out, ",\"expires\":%llu,\"scope\":%llu,\"by_default\":%d",
+                  (unsigned long long)will->expires_s, (unsigned long long)will->scope,
+                  will->by_default);
     rb_out_printf(out, ",\"issued\":%llu,\"user\":", (unsigned long long)will->issued_s);
     rb_out_string(out, will->user);
     rb_out_put(out, RB_S(",\"issuer\":"));
@@ -476,6 +479,9 @@ static bool restore_will(struct rb_mqtt_session *session, const json_t *will)
         session->will = (struct rb_mqtt_will){
             .message = rb_mqtt_message_copy(payload.budget, &message, RB_S("")),
             .issued_s = number_of(will, "issued"),
+            .expires_s = number_of(will, "expires"),
+            .scope = number_of(will, "scope"),
+            .by_default = number_of(will, "by_default") != 0,
             .due_ms = session->unattended ? number_of(will, "due") : 0,
         };
         ok = session->will.message != NULL &&

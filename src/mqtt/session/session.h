@@ -88,7 +88,9 @@ struct rb_mqtt_will {
     struct rb_mqtt_message *message; /* NULL: there is none */
     /* Who left it: a user of the configuration, or with `issuer` the subject of a JWT. Both are owned. */
     struct rb_slice user, issuer;
-    uint64_t issued_s;
+    uint64_t issued_s, expires_s; /* of that JWT */
+    uint64_t scope;               /* identifies the scope of the issuer; 0: unknown */
+    bool by_default;              /* the user has the account's default permissions */
     uint64_t due_ms;
     bool published; /* it remains to be stored */
     bool storing;

@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "core/account/perms.h"
 #include "core/client/shared.h"
 #include "jwt/account.h"
 #include "jwt/user.h"
@@ -52,6 +53,12 @@ void rb_mqtt_will_drop(struct rb_mqtt_session *session)
     session->will = (struct rb_mqtt_will){ .message = NULL };
 }
 
+/* Never 0, and small enough for a number in JSON. */
+static uint64_t scope_of(uint64_t scope_hash)
+{
+    return (scope_hash >> 16) + 1;
+}
+
 /* False: memory refused. */
 static bool name_user(struct rb_mqtt_will *will, const struct rb_conn *conn)
 {
@@ -64,21 +71,46 @@ static bool name_user(struct rb_mqtt_will *will, const struct rb_conn *conn)
     }
     const struct rb_jwt *jwt = &conn->claims->jwt;
     will->issued_s = (uint64_t)jwt->issued_s;
+    will->expires_s = (uint64_t)jwt->expires_s;
+    will->scope = scope_of(conn->claims->scope_hash);
+    will->by_default = conn->claims->permissions == NULL;
     return rb_slice_set(budget, &will->user, jwt->subject) &&
            rb_slice_set(budget, &will->issuer, jwt->issuer);
+}
+
+static bool is_denied_by_default(const struct rb_account *account, struct rb_slice subject)
+{
+    const struct rb_permissions *source = rb_account_claims(account)->default_permissions;
+    struct rb_perms *perms;
+    if (source == NULL || rb_perms_create(account->core->budget, source, &perms) != RB_OK) {
+        return false;
+    }
+    const bool denied = !rb_perms_publish(perms, subject);
+    rb_perms_release(perms);
+    return denied;
 }
 
 /* True if the user is gone, or has lost the permission. */
 static bool is_withdrawn(const struct rb_mqtt_will *will, struct rb_account *account)
 {
     const struct rb_jwt_account *claims = rb_account_claims(account);
-    const struct rb_jwt jwt = { .subject = will->user, .issued_s = (int64_t)will->issued_s };
+    const struct rb_jwt jwt = { .subject = will->user,
+                                .issued_s = (int64_t)will->issued_s,
+                                .expires_s = (int64_t)will->expires_s };
     if (will->issuer.len == 0) {
         return will->user.len > 0 &&
                !rb_user_may_publish(account, will->user, will->message->subject);
     }
-    return claims != NULL && (rb_jwt_signer(claims, will->issuer) == NULL ||
-                              rb_jwt_is_revoked(claims->revocations, &jwt));
+    const int64_t now_s = (int64_t)(rb_mqtt_wall_ms(account->core) / 1000);
+    const bool expired = rb_jwt_has_expired(&jwt, now_s);
+    if (expired || claims == NULL) {
+        return expired;
+    }
+    const struct rb_jwt_signer *signer = rb_jwt_signer(claims, will->issuer);
+    return signer == NULL || (will->scope != 0 && will->scope != scope_of(signer->scope_hash)) ||
+           rb_jwt_has_expired(&claims->jwt, now_s) ||
+           rb_jwt_is_revoked(claims->revocations, &jwt) ||
+           (will->by_default && is_denied_by_default(account, will->message->subject));
 }
 
 static void arm(struct rb_mqtt_session *session, struct rb_mqtt_message message)
