@@ -361,6 +361,21 @@ static enum rb_err load_pairs(struct rb_tls_context *context, const struct rb_tl
 
 /* ---------------------------------------------------------------- authorities */
 
+/* False: memory refused. */
+static bool note_authority(struct rb_tls_context *context, const X509 *cert)
+{
+    char(*keys)[65] = realloc(context->authorities, (context->authority_count + 1) * sizeof(*keys));
+    if (keys == NULL) {
+        return false;
+    }
+    context->authorities = keys;
+    if (!rb_tls_spki_sha256(cert, keys[context->authority_count])) {
+        return false;
+    }
+    context->authorities_hash += rb_slice_hash(rb_slice_text(keys[context->authority_count++]));
+    return true;
+}
+
 /* As Go does, takes the certificates and skips the rest, but needs at least one. */
 static enum rb_err parse_authorities(struct rb_tls_context *context, const struct text_file *file,
                                      char *error, size_t error_cap)
@@ -370,16 +385,14 @@ static enum rb_err parse_authorities(struct rb_tls_context *context, const struc
     if (bio == NULL) {
         return RB_ERR_MEMORY;
     }
-    uint32_t count = 0;
     bool full = false;
     struct pem pem;
     while (!full && next_pem(bio, &pem)) {
         const unsigned char *at = pem.der;
         X509 *cert = pem_is_cert(&pem) ? d2i_X509(NULL, &at, pem.len) : NULL;
         if (cert != NULL) {
-            full = X509_STORE_add_cert(store, cert) != 1 ||
+            full = X509_STORE_add_cert(store, cert) != 1 || !note_authority(context, cert) ||
                    (!context->client && SSL_CTX_add_client_CA(context->ssl, cert) != 1);
-            count++;
             X509_free(cert);
         }
         free_pem(&pem);
@@ -388,7 +401,7 @@ static enum rb_err parse_authorities(struct rb_tls_context *context, const struc
     if (full) {
         return RB_ERR_MEMORY;
     }
-    if (count == 0) {
+    if (context->authority_count == 0) {
         snprintf(error, error_cap, "failed to parse root ca certificate");
         return RB_ERR_INVALID;
     }
@@ -610,6 +623,7 @@ void rb_tls_context_release(struct rb_tls_context *context)
     SSL_CTX_free(context->ssl);
     BIO_meth_free(context->bio);
     free(context->pinned);
+    free(context->authorities);
     free(context);
     ERR_clear_error();
 }

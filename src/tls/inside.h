@@ -25,6 +25,9 @@ struct rb_tls_context {
     int64_t not_after;
     uint32_t pinned_count;
     char (*pinned)[65];
+    char (*authorities)[65]; /* SHA-256 of each key in ca_file */
+    uint32_t authority_count;
+    uint64_t authorities_hash;
     int min_version;              /* as on the wire */
     struct rb_tls_status *status; /* NULL: no OCSP */
 };
@@ -58,7 +61,8 @@ struct rb_tls {
     uint8_t first[7];  /* the peer's first record: header, and the alert if it is one */
     uint8_t alert_sent;
     uint8_t chain_count; /* of the verified chain, from the leaf to the first trusted certificate */
-    bool authority_added; /* the peer has not sent the last certificate of `peer` */
+    char authority_key[65]; /* SHA-256 of the key at the end of the verified chain */
+    bool authority_added;   /* the peer has not sent the last certificate of `peer` */
     bool sink_failed, host_set, verified, alert_was_sent, said_goodbye;
 };
 

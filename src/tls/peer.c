@@ -14,6 +14,7 @@
 #include "ringbus/check.h"
 #include "ringbus/mem.h"
 #include "tls/inside.h"
+#include "tls/trust.h"
 
 #define ARENA_BLOCK_BYTES 4096
 
@@ -110,14 +111,18 @@ bool rb_tls_peer_keep(struct rb_tls *tls)
         return false;
     }
     tls->peer_bytes = (uint32_t)put_all(tls->peer, tls);
-    return true;
+    return !tls->verified || rb_tls_spki_sha256(sk_X509_value(SSL_get0_verified_chain(tls->ssl),
+                                                              tls->chain_count - 1),
+                                                tls->authority_key);
 }
 
 /* ---------------------------------------------------------------- reading */
 
 struct whole {
-    struct rb_tls_peer peer; /* first: what the caller sees */
-    struct rb_arena *arena;  /* has all that the peer points to, and this struct */
+    struct rb_tls_peer peer;   /* first: what the caller sees */
+    struct rb_arena *arena;    /* has all that the peer points to, and this struct */
+    uint64_t authorities_hash; /* of the context of the handshake */
+    char authority_key[65];
 };
 
 static bool copy_bytes(struct whole *whole, const void *ptr, size_t len, struct rb_slice *ret_copy)
@@ -242,6 +247,8 @@ struct rb_tls_peer *rb_tls_peer_read(const struct rb_tls *tls)
         return NULL;
     }
     whole->arena = arena;
+    whole->authorities_hash = tls->context->authorities_hash;
+    memcpy(whole->authority_key, tls->authority_key, sizeof(whole->authority_key));
     ERR_clear_error();
     bool ok = read_all(tls, whole);
     ERR_clear_error();
@@ -257,4 +264,33 @@ void rb_tls_peer_free(struct rb_tls_peer *peer)
     if (peer != NULL) {
         rb_arena_destroy(((struct whole *)peer)->arena); /* the peer is its first member */
     }
+}
+
+/* ---------------------------------------------------------------- after a reload */
+
+static bool is_authority(const struct rb_tls_context *context, const char *key)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < context->authority_count && !found; i++) {
+        found = strcmp(context->authorities[i], key) == 0;
+    }
+    return found;
+}
+
+bool rb_tls_trusts(const struct rb_tls_context *context, const struct rb_tls_peer *peer,
+                   bool strict)
+{
+    if (context == NULL || !context->verifies || context->authority_count == 0) {
+        return true;
+    }
+    if (peer == NULL || !peer->verified) {
+        return !strict || context->verifies_if_given;
+    }
+    const struct whole *whole = (const struct whole *)peer;
+    bool trusted = whole->authorities_hash == context->authorities_hash ||
+                   is_authority(context, whole->authority_key);
+    for (uint32_t i = 0; i < peer->cert_count && !trusted; i++) {
+        trusted = is_authority(context, peer->certs[i].spki_sha256);
+    }
+    return trusted;
 }

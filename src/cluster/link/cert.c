@@ -7,7 +7,7 @@
 #include "cluster/link/link.h"
 #include "core/client/identity.h"
 #include "core/conn/codec.h"
-#include "tls/tls.h"
+#include "tls/trust.h"
 
 static bool has_user(const struct rb_link_options *options, const struct rb_slice *names,
                      uint32_t count)
@@ -70,10 +70,11 @@ bool rb_link_check_pins(struct rb_link *link)
     /* A leaf node has a context for each remote, in case that one asks for TLS. */
     const bool plain_remote =
         link->dialled && (conn->type & RB_TYPE_LEAF) != 0 && !rb_codec_is_tls(conn->codec);
-    if (plain_remote || rb_conn_is_pinned(conn, tls)) {
+    const bool pinned = rb_conn_is_pinned(conn, tls);
+    if (plain_remote || (pinned && rb_tls_trusts(tls, rb_codec_peer(conn->codec), true))) {
         return true;
     }
-    rb_conn_log(conn, RB_LOG_ERR, "certificate not pinned");
+    rb_conn_log(conn, RB_LOG_ERR, "certificate not %s", pinned ? "trusted" : "pinned");
     rb_conn_want_end(conn, RB_CLOSE_TLS, true);
     return false;
 }

@@ -209,7 +209,7 @@ void rb_link_refuse_connect(struct rb_link *link);
 void rb_link_time_out(struct rb_link *link);
 
 /* cert.c */
-/** False: the present pinned_certs lack the peer's certificate, and the link ends. */
+/** False: the present pinned_certs or ca_file shut the peer out, and the link ends. */
 bool rb_link_check_pins(struct rb_link *link);
 /** True if the peer's certificate has a name that the options accept. */
 bool rb_link_is_certified(const struct rb_link *link);

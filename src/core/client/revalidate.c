@@ -10,7 +10,7 @@
 #include "core/account/perms.h"
 #include "jwt/user.h"
 #include "ringbus/check.h"
-#include "tls/tls.h"
+#include "tls/trust.h"
 
 #define CHECK_STEPS 64 /* subscriptions of one connection before the next has its turn */
 
@@ -198,11 +198,13 @@ bool rb_client_is_pinned(const struct rb_conn *conn)
 {
     const struct rb_core_settings *settings = conn->core->settings;
     const bool needs_tls = conn->type == RB_TYPE_STANDARD && conn->core->options.info.tls_required;
+    const struct rb_tls_context *tls = (conn->type & (RB_TYPE_WEBSOCKET | RB_TYPE_MQTT_WS)) != 0
+                                           ? settings->ws_tls
+                                       : conn->type == RB_TYPE_MQTT ? settings->mqtt_tls
+                                                                    : settings->tls;
+    /* As in nats-server, a client without a certificate outlasts a new `verify`. */
     return (!needs_tls && !rb_codec_is_tls(conn->codec)) ||
-           rb_conn_is_pinned(conn, (conn->type & (RB_TYPE_WEBSOCKET | RB_TYPE_MQTT_WS)) != 0
-                                       ? settings->ws_tls
-                                   : conn->type == RB_TYPE_MQTT ? settings->mqtt_tls
-                                                                : settings->tls);
+           (rb_conn_is_pinned(conn, tls) && rb_tls_trusts(tls, rb_codec_peer(conn->codec), false));
 }
 
 enum rb_close_reason rb_conn_why_refused(const struct rb_conn *conn, const struct rb_policy *before,
