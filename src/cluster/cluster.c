@@ -100,7 +100,6 @@ void rb_cluster_turn(struct rb_cluster *cluster)
 void rb_cluster_changed(struct rb_cluster *cluster)
 {
     rb_link_revalidate_all(&cluster->routes.port.anonymous);
-    rb_link_revalidate_all(&cluster->routes.all);
     rb_link_revalidate_all(&cluster->replicator.links);
     rb_routes_changed(&cluster->routes);
 }

@@ -48,6 +48,9 @@ static bool prepare(struct rb_dialer *dialer)
     struct gateway_dialer *own = own_of(dialer);
     const struct rb_gateway_slot *slot = slot_of(dialer->port);
     struct rb_gateway_urls urls;
+    if (slot->outbound != NULL) { /* that of an aborted dialer has yet to end */
+        return false;
+    }
     if (slot->sweeping || slot->about.name[0] == '\0') {
         return false;
     }
@@ -173,6 +176,30 @@ void rb_gateway_slot_init(struct rb_gateway_slot *slot, struct rb_gateways *gate
                                         .options = outbound_options };
     if (gateways->replicator != NULL) {
         gateways->replicator->gateway_ports[slot - gateways->slots] = &slot->port;
+    }
+}
+
+void rb_gateway_slot_forget(struct rb_gateway_slot *slot)
+{
+    struct rb_gateway_table *table = slot->gateways->table;
+    const struct rb_gateway_about about =
+        rb_gateway_table_get(table, (uint32_t)(slot - slot->gateways->slots));
+    const bool named = about.name[0] != '\0';
+    if (named && !about.configured && !rb_gateway_table_forget(table, about.ref)) {
+        return; /* the login of its inbound connection decides */
+    }
+    struct rb_dialer *dialer = slot->dialer;
+    if (dialer == NULL) {
+        return;
+    }
+    const bool stays =
+        rb_link_configured(&slot->port, dialer->endpoint.host, dialer->endpoint.port) != NULL;
+    if (named && (!stays || slot->outbound == NULL)) {
+        rb_gateway_table_drop_urls(table, about.ref);
+    }
+    if (!stays) {
+        rb_dialer_abort(dialer, true);
+        slot->dialer = NULL; /* until rb_gateway_slot_update() */
     }
 }
 

@@ -86,6 +86,7 @@ struct rb_gateways {
     struct rb_link_port port;         /* of inbound connections */
     struct rb_list all;               /* by conn.link_all, in the order of their cids */
     uint32_t inbound_count;           /* of those, established */
+    uint64_t login, logins;           /* its hash, and the count of the table as last seen */
     bool stopping;
     bool peer_jetstream; /* another server of this cluster has had JetStream */
     uint64_t info_hash;  /* of the parts of INFO that change */
@@ -163,6 +164,8 @@ void rb_gateways_send_news(struct rb_gateways *gateways);
 
 /* dial.c */
 void rb_gateway_slot_init(struct rb_gateway_slot *slot, struct rb_gateways *gateways);
+/** After a change of the login: forgets what only discovery has said of the cluster. */
+void rb_gateway_slot_forget(struct rb_gateway_slot *slot);
 /** Dials or hangs up as `about` requires, on the shard of the slot. `before`: what it was. */
 void rb_gateway_slot_update(struct rb_gateway_slot *slot, const struct rb_gateway_about *before);
 

@@ -175,7 +175,10 @@ enum rb_err rb_gateways_create(struct rb_core *core, struct rb_gateway_table *ta
     core->beyond_cluster = true;
     rb_node_hash(core->options.info.server_name, core->cluster.node_hash);
     core->on_timer[RB_TIMER_CLUSTER] = rb_dialer_timer;
+    const struct rb_link_options options = rb_gateways_link_options(gateways);
+    gateways->login = rb_link_login_hash(&options);
     if (core->options.shard_index == 0) {
+        rb_gateway_table_set_login(table, rb_link_login_mark(&options), false);
         configure(gateways);
     }
     *ret_gateways = gateways;
@@ -189,6 +192,26 @@ void rb_gateways_destroy(struct rb_gateways *gateways)
         rb_assert(rb_gateways_stopped(gateways));
         gateways->core->gateways = (struct rb_core_gateways){ 0 };
         rb_free(gateways->core->budget, gateways, sizeof(*gateways));
+    }
+}
+
+/* A dialled cluster has proved no login. Gossip brings back those that have the new one. */
+static void apply_login(struct rb_gateways *gateways, bool is_last_shard)
+{
+    const struct rb_link_options options = rb_gateways_link_options(gateways);
+    const uint64_t login = rb_link_login_hash(&options);
+    if (login == gateways->login) {
+        return;
+    }
+    gateways->login = login;
+    for (uint32_t number = 0; login != 0 && number < RB_GATEWAYS_MAX; number++) {
+        rb_gateway_slot_forget(&gateways->slots[number]);
+    }
+    if (is_last_shard) {
+        rb_gateway_table_set_login(gateways->table, rb_link_login_mark(&options), login != 0);
+        if (gateways->members != NULL) {
+            rb_members_reload(gateways->members); /* routes carry such gossip, too */
+        }
     }
 }
 
@@ -206,7 +229,9 @@ void rb_gateways_changed(struct rb_gateways *gateways)
             rb_gateway_table_remove(gateways->table, gateway->ref);
         }
     }
-    if (own->shard_index == own->shard_count - 1) { /* shards apply settings one after the other */
+    const bool is_last = own->shard_index == own->shard_count - 1;
+    apply_login(gateways, is_last);
+    if (is_last) { /* shards apply settings one after the other */
         configure(gateways);
     }
 }

@@ -67,6 +67,7 @@ static void send_gossip(struct rb_gateway *gateway)
     struct rb_route_info info = { .server_id = gateway->link.conn.core->options.info.server_id };
     while (rb_gateway_table_gossip(gateway->gateways->table, &gateway->gossiped, &urls, &info)) {
         if (!rb_is_text(gateway->link.peer_cluster, info.gateway)) {
+            info.nonce = rb_slice_text(gateway->about.ringbus ? urls.mark.text : "");
             rb_link_write_info(&gateway->link, &info);
         }
     }
@@ -76,9 +77,17 @@ void rb_gateways_send_news(struct rb_gateways *gateways)
 {
     struct own_info own;
     uint64_t before = gateways->info_hash;
+    const uint64_t logins = gateways->logins;
+    gateways->logins = rb_gateway_table_logins(gateways->table);
     gateways->info_hash = describe(gateways, true, &own);
     for (struct rb_gateway *gateway = NULL;
          (gateway = rb_gateway_next(gateways, gateway)) != NULL;) {
+        if (gateways->logins != logins) { /* both sides repeat their gossip */
+            gateway->gossiped = 0;
+            if (gateway->outbound && gateway->about.ringbus && rb_conn_open(&gateway->link.conn)) {
+                send_info(gateways, &gateway->link, false);
+            }
+        }
         if (rb_gateway_listens(gateway)) {
             if (gateways->info_hash != before) {
                 rb_link_send_info(&gateway->link, &own.info);
@@ -280,6 +289,9 @@ void rb_gateway_read_info(struct rb_gateway *gateway, struct rb_slice json)
         read_outbound(gateway, &info);
     } else if (gateway->state == RB_GATEWAY_AWAITS_INFO && identify(gateway, &info)) {
         register_inbound(gateway, &info);
+    } else if (rb_gateway_listens(gateway) && gateway->about.ringbus) {
+        gateway->gossiped = 0; /* a new login has made it forget what it was told */
+        send_gossip(gateway);
     }
     rb_route_doc_free(doc);
 }

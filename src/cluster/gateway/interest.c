@@ -296,7 +296,9 @@ static bool sweep_some(struct rb_chore *chore, uint32_t steps)
     slot->sweep_at = 0;
     slot->sweeping = slot->sweep_again;
     slot->sweep_again = false;
-    rb_dialer_dial(slot->dialer);
+    if (slot->dialer != NULL) {
+        rb_dialer_dial(slot->dialer);
+    }
     return slot->sweeping;
 }
 

@@ -1,4 +1,7 @@
 /* login.c - INFO and CONNECT, with which two servers say who they are, and the check of a login. */
+#include "cluster/link/login.h"
+
+#include <stdio.h>
 #include <strings.h>
 
 #include "auth/auth.h"
@@ -56,8 +59,20 @@ const struct rb_cluster_route *rb_link_configured(const struct rb_link_port *por
     return NULL;
 }
 
-/* The credentials are those of the endpoint's configured URL, else this server's own. Its password
- * may be hashed; then other URLs have the same user's password. */
+/* This server's password may be hashed; then URLs have the same user's password. */
+static struct rb_slice own_password(const struct rb_link_options *options)
+{
+    const bool hashed = options->user != NULL && rb_password_is_hash(rb_slice_text(options->pass));
+    for (uint32_t i = 0; hashed && i < options->url_count; i++) {
+        const struct rb_cluster_route *url = &options->urls[i];
+        if (url->user != NULL && url->pass != NULL && strcmp(url->user, options->user) == 0) {
+            return rb_slice_text(url->pass);
+        }
+    }
+    return rb_slice_text(options->pass);
+}
+
+/* The credentials are those of the endpoint's configured URL, else this server's own. */
 static void set_credentials(const struct rb_link *link, struct rb_route_connect *connect)
 {
     struct rb_link_options options = rb_link_options(link);
@@ -65,15 +80,7 @@ static void set_credentials(const struct rb_link *link, struct rb_route_connect 
     const struct rb_cluster_route *url = rb_link_configured(link->port, to->host, to->port);
     bool named = url != NULL && url->user != NULL;
     connect->user = rb_slice_text(named ? url->user : options.user);
-    connect->pass = rb_slice_text(named ? url->pass : options.pass);
-    bool hashed = !named && options.user != NULL && rb_password_is_hash(connect->pass);
-    for (uint32_t i = 0; hashed && i < options.url_count; i++) {
-        url = &options.urls[i];
-        if (url->user != NULL && url->pass != NULL && strcmp(url->user, options.user) == 0) {
-            connect->pass = rb_slice_text(url->pass);
-            return;
-        }
-    }
+    connect->pass = named ? rb_slice_text(url->pass) : own_password(&options);
 }
 
 void rb_link_send_connect(struct rb_link *link, struct rb_route_connect *connect, bool log_in)
@@ -112,6 +119,28 @@ static uint64_t hash_options(const struct rb_link_options *options)
         hash += rb_slice_hash(rb_slice_text(options->urls[i].host));
     }
     return hash + (options->tls_map ? 1 : 0) + (options->tls_known_urls ? 2 : 0);
+}
+
+uint64_t rb_link_login_hash(const struct rb_link_options *options)
+{
+    struct rb_link_options login = *options;
+    login.url_count = 0;
+    return login.user == NULL && !goes_by_certificate(&login) ? 0 : hash_options(&login);
+}
+
+struct rb_login_mark rb_link_login_mark(const struct rb_link_options *options)
+{
+    struct rb_login_mark mark = { "" };
+    const struct rb_slice pass = own_password(options);
+    if (goes_by_certificate(options)) {
+        mark = (struct rb_login_mark){ "cert" };
+    } else if (options->user == NULL) {
+        mark = (struct rb_login_mark){ "open" };
+    } else if (!rb_password_is_hash(pass)) { /* each server's hash may have another salt */
+        (void)snprintf(mark.text, sizeof(mark.text), "%04x",
+                       (unsigned)(hash_login(rb_slice_text(options->user), pass) >> 48));
+    }
+    return mark;
 }
 
 static enum rb_verdict_kind authenticate(struct rb_link *link,

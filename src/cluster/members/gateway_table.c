@@ -20,7 +20,9 @@ struct rb_gateway_table {
     struct rb_gateway_table_options options;
     char name[RB_LINK_TEXT_MAX];
     pthread_mutex_t lock;
-    _Atomic uint64_t changes;
+    _Atomic uint64_t changes, logins;
+    struct rb_login_mark mark;
+    bool demands_mark;
     uint64_t order;
     struct remote remotes[RB_GATEWAYS_MAX];
 };
@@ -257,6 +259,31 @@ bool rb_gateway_table_forget(struct rb_gateway_table *table, struct rb_gateway_r
     return goes;
 }
 
+void rb_gateway_table_drop_urls(struct rb_gateway_table *table, struct rb_gateway_ref ref)
+{
+    struct remote *remote = lock(table, ref);
+    if (remote != NULL) {
+        keep_urls(remote, remote->configured_count);
+    }
+    unlock(table, false);
+}
+
+void rb_gateway_table_set_login(struct rb_gateway_table *table, struct rb_login_mark mark,
+                                bool demands)
+{
+    pthread_mutex_lock(&table->lock);
+    table->mark = mark;
+    table->demands_mark = demands;
+    atomic_fetch_add(&table->logins, 1);
+    unlock(table, false);
+}
+
+uint64_t rb_gateway_table_logins(const struct rb_gateway_table *table)
+{
+    const uint64_t count = atomic_load(&table->logins);
+    return count - (count > 0);
+}
+
 static struct remote *learn(struct rb_gateway_table *table, const struct rb_route_info *info)
 {
     struct remote *remote = find(table, info->gateway, !table->options.reject_unknown);
@@ -269,7 +296,8 @@ static struct remote *learn(struct rb_gateway_table *table, const struct rb_rout
 void rb_gateway_table_learn(struct rb_gateway_table *table, const struct rb_route_info *info)
 {
     pthread_mutex_lock(&table->lock);
-    const struct remote *remote = learn(table, info);
+    const bool ignored = table->demands_mark && rb_login_mark_differs(&table->mark, info->nonce);
+    const struct remote *remote = ignored ? NULL : learn(table, info);
     unlock(table, remote != NULL && remote->about.outbound.cid == 0);
 }
 
@@ -288,6 +316,7 @@ bool rb_gateway_table_gossip(struct rb_gateway_table *table, uint64_t *after,
     *after = next == NULL ? table->order : next->order;
     if (next != NULL) {
         copy_urls(next, urls);
+        urls->mark = table->mark;
         info->gateway = rb_slice_text(urls->name);
         info->gateway_urls = urls->items;
         info->gateway_url_count = urls->count;

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "cluster/link/endpoint.h"
+#include "cluster/link/login.h"
 #include "proto/route.h"
 #include "ringbus/bounds.h"
 
@@ -68,6 +69,7 @@ void rb_gateway_table_missing(struct rb_gateway_table *table, char *out, size_t 
 /** Addresses, "host:port" each: first the configured ones. */
 struct rb_gateway_urls {
     char name[RB_LINK_TEXT_MAX]; /* of the cluster */
+    struct rb_login_mark mark;   /* for gossip: of this server */
     uint32_t count, configured_count;
     struct rb_slice items[RB_GATEWAY_URLS_MAX];
     char text[RB_GATEWAY_URLS_BYTES]; /* a NUL behind each */
@@ -87,6 +89,13 @@ bool rb_gateway_table_configure(struct rb_gateway_table *table, const char *name
 void rb_gateway_table_remove(struct rb_gateway_table *table, struct rb_gateway_ref ref);
 /** The same, unless it is configured or has an inbound connection. False: it stays. */
 bool rb_gateway_table_forget(struct rb_gateway_table *table, struct rb_gateway_ref ref);
+/** Forgets the discovered addresses of a cluster. */
+void rb_gateway_table_drop_urls(struct rb_gateway_table *table, struct rb_gateway_ref ref);
+/** Sets this server's login. `demands`: gossip with another mark is ignored. */
+void rb_gateway_table_set_login(struct rb_gateway_table *table, struct rb_login_mark mark,
+                                bool demands);
+/** Number of logins that were set after the first. Takes no lock. */
+uint64_t rb_gateway_table_logins(const struct rb_gateway_table *table);
 /** Takes gossip: an INFO that names a cluster and its addresses. */
 void rb_gateway_table_learn(struct rb_gateway_table *table, const struct rb_route_info *info);
 /**

@@ -281,6 +281,7 @@ void rb_dial_gossiped(struct rb_routes *routes, const struct rb_route_info *info
     char host[RB_MEMBER_TEXT_MAX];
     rb_copy_text(host, info->host);
     if (routes->stopping || info->route_account.len > 0 ||
+        rb_login_mark_differs(&routes->demanded, info->nonce) ||
         rb_link_configured(&routes->port, host, info->port) != NULL ||
         rb_members_has(routes->members, info->server_id) ||
         rb_slice_equal(info->server_id, routes->core->options.info.server_id)) {
@@ -289,7 +290,8 @@ void rb_dial_gossiped(struct rb_routes *routes, const struct rb_route_info *info
     struct rb_route_dialer *self = dial_url(routes, info->ip);
     if (self != NULL) {
         self->gossip_mode = info->gossip_mode;
-        self->anonymous = !info->auth_required;
+        /* The server may have joined before the reload that gave it a login. */
+        self->anonymous = !info->auth_required && routes->demanded.text[0] == '\0';
     }
 }
 

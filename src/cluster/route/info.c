@@ -135,9 +135,14 @@ void rb_route_read_info(struct rb_route *route, struct rb_slice json, struct rb_
         learn_gateway(route, &info);
     } else if (info.server_id.len > 0 && !rb_is_text(route->link.peer_id, info.server_id)) {
         rb_dial_gossiped(route->routes, &info);
-    } else if (rb_route_is_registered(route) && rb_route_keep_info(route, &info)) {
-        rb_route_replay(route,
-                        RB_REPLAY_SENDING); /* the peer dropped what it did not accept before */
+    } else if (rb_route_is_registered(route)) {
+        if (rb_route_keep_info(route, &info)) { /* the peer dropped what it did not accept before */
+            rb_route_replay(route, RB_REPLAY_SENDING);
+        }
+        if (route->peer.ringbus && !info.ldm) { /* a new login makes it forget what it was told */
+            route->gossiped = route->gateways_gossiped = 0;
+            rb_route_send_gossip(route);
+        }
     }
     rb_route_doc_free(doc);
 }
@@ -176,6 +181,9 @@ static void write_gossip(struct rb_route *route, struct rb_slice info, uint32_t 
     struct rb_writer out = rb_writer_over(tail, sizeof(tail));
     rb_write_slice(&out, RB_S(",\"gossip_mode\":"));
     rb_write_u8(&out, (uint8_t)('0' + mode));
+    if (route->peer.ringbus) {
+        rb_json_text(&out, RB_S(",\"nonce\":"), rb_slice_text(route->routes->terms.mark.text));
+    }
     if (account != NULL) {
         rb_json_text(&out, RB_S(",\"route_account\":"), account->name);
     }
@@ -209,6 +217,7 @@ static void write_gateways(struct rb_route *route, struct rb_gateway_table *tabl
     (void)snprintf(id, sizeof(id), "GW%.*s", RB_S_ARG(route->routes->core->options.info.server_id));
     struct rb_route_info info = { .server_id = rb_slice_text(id) };
     while (rb_gateway_table_gossip(table, &route->gateways_gossiped, &urls, &info)) {
+        info.nonce = rb_slice_text(route->peer.ringbus ? urls.mark.text : "");
         rb_link_write_info(&route->link, &info);
     }
 }

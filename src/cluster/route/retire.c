@@ -5,6 +5,8 @@
  */
 #include "cluster/route/route_inside.h"
 
+#include "cluster/members/gateway_table.h"
+
 #define DRAIN_NS (RB_SECOND_NS / 2)
 
 static void set_state(struct rb_route *route, enum rb_retire_state state, uint64_t timeout_ns)
@@ -75,7 +77,12 @@ struct rb_route_terms rb_retire_terms(const struct rb_routes *routes)
     uint64_t ports = (uint64_t)settings->route_port << 32 | (uint64_t)clients->port << 16;
     uint64_t address =
         rb_routes_hash_subjects(ports | options->no_advertise, &settings->route_host, 1);
+    const struct rb_link_options link = routes->port.options(&routes->port);
+    const struct rb_gateway_table *table = rb_members_gateways(routes->members);
     return (struct rb_route_terms){
+        .login = rb_link_login_hash(&link),
+        .gateway_logins = table == NULL ? 0 : rb_gateway_table_logins(table),
+        .mark = rb_link_login_mark(&link),
         .pool_size = options->pool_size,
         .compression = options->compression,
         .import = hash_permissions(&options->import),
@@ -96,6 +103,7 @@ void rb_retire_reload(struct rb_routes *routes)
 {
     struct rb_route_terms before = routes->terms, now = rb_retire_terms(routes);
     bool permissions = now.import != before.import || now.export != before.export;
+    const bool login = now.login != before.login || now.gateway_logins != before.gateway_logins;
     routes->terms = now;
     if (now.pool_size != before.pool_size || now.compression != before.compression) {
         rb_dial_end_pauses(routes);
@@ -111,8 +119,11 @@ void rb_retire_reload(struct rb_routes *routes)
             rb_dial_again(route);
             rb_conn_want_end(&route->link.conn, RB_CLOSE_ROUTE_REMOVED, false);
         } else if (rb_route_is_registered(route) &&
-                   (permissions || now.address != before.address)) {
+                   (permissions || login || now.address != before.address)) {
             rb_route_send_info(&route->link);
+            if (login) {
+                route->gossiped = route->gateways_gossiped = 0;
+            }
             if (permissions) {
                 rb_route_replay(route, RB_REPLAY_REVISING);
             }

@@ -289,6 +289,7 @@ void rb_routes_init(struct rb_routes *routes, struct rb_core *core, struct rb_me
     rb_move_configure(routes);
     rb_discovery_set_routes(members, rb_routes_options(routes));
     routes->terms = rb_retire_terms(routes);
+    routes->login = routes->terms.login;
     core->cluster = (struct rb_core_cluster){ .interest = rb_routes_send_interest,
                                               .leaf_interest = rb_routes_send_leaf_interest,
                                               .lame_duck = enter_lame_duck,
@@ -307,9 +308,47 @@ void rb_routes_deinit(struct rb_routes *routes)
     rb_routes_drop_permissions(routes);
 }
 
+/* A dialled server has proved no login. Gossip brings back those that have the new one. */
+static void forget_discovered(struct rb_routes *routes)
+{
+    for (uint32_t peer = 0; peer < RB_PEERS_MAX; peer++) {
+        const struct rb_member member = rb_members_get(routes->members, peer);
+        if (member.state == RB_MEMBER_PRESENT && !member.accepted && !member.explicit) {
+            rb_members_give_up(routes->members, member.ref);
+        }
+    }
+    for (struct rb_route_dialer *self = rb_dial_next(routes, NULL), *next; self != NULL;
+         self = next) {
+        next = rb_dial_next(routes, self);
+        if (self->origin == RB_DIAL_POOL ? !rb_members_is_there(routes->members, self->ref)
+                                         : self->origin != RB_DIAL_CONFIGURED) {
+            rb_dialer_abort(&self->dialer, true);
+        }
+    }
+}
+
+static void revalidate(struct rb_routes *routes)
+{
+    for (struct rb_route *route = NULL; (route = rb_route_next(routes, route)) != NULL;) {
+        if (!rb_link_revalidate(&route->link) && rb_route_is_registered(route)) {
+            rb_members_give_up(routes->members, route->id.ref); /* before gossip is repeated */
+        }
+    }
+    const struct rb_link_options options = link_options(&routes->port);
+    const uint64_t login = rb_link_login_hash(&options);
+    if (login == 0) {
+        routes->demanded = (struct rb_login_mark){ "" };
+    } else if (login != routes->login) {
+        routes->demanded = rb_link_login_mark(&options);
+        forget_discovered(routes);
+    }
+    routes->login = login;
+}
+
 void rb_routes_changed(struct rb_routes *routes)
 {
     struct rb_core *core = routes->core;
+    revalidate(routes);
     rb_routes_drop_permissions(routes); /* later options may get the address of the old ones */
     rb_discovery_set_routes(routes->members, rb_routes_options(routes));
     if (core->options.shard_index == core->options.shard_count - 1) {

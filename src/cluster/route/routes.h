@@ -7,13 +7,16 @@
 #pragma once
 
 #include "cluster/link/link.h"
+#include "cluster/link/login.h"
 #include "cluster/members/members.h"
 
 /** The options that this shard's routes were made with, or were told. */
 struct rb_route_terms {
     int32_t pool_size;
     enum rb_compression compression;
-    uint64_t import, export, address; /* hashes */
+    uint64_t import, export, address, login; /* hashes */
+    uint64_t gateway_logins;
+    struct rb_login_mark mark;
 };
 
 struct rb_routes {
@@ -30,8 +33,10 @@ struct rb_routes {
     struct rb_route *table[RB_PEERS_MAX][RB_ROUTE_SLOTS_MAX];
     uint64_t seen, reloads; /* the members' changes and reloads so far */
     struct rb_route_terms terms;
-    struct rb_url_list *urls[2]; /* for clients, and for those by websocket; NULL: none */
-    struct rb_perms *perms;      /* made of `perms_of`; NULL: not made */
+    uint64_t login; /* a hash; unlike `terms` it does not wait for the other shards */
+    struct rb_login_mark demanded; /* of gossip, once a reload has changed the login */
+    struct rb_url_list *urls[2];   /* for clients, and for those by websocket; NULL: none */
+    struct rb_perms *perms;        /* made of `perms_of`; NULL: not made */
     const struct rb_cluster_options *perms_of;
     bool started, stopping;
     bool relieved; /* lame duck mode: queue groups with members elsewhere are withdrawn */

@@ -55,7 +55,7 @@ class Site(operators.Site):
         self.binary, self.certs, self.listeners, self.server, self.parts = binary, certs, listeners, None, {}
 
     def configure(self, **parts):
-        """Starts or reloads the server. `parts`: what its blocks say beside their addresses; "TLS(options)" is a tls block."""
+        """Starts or reloads the server. `parts`: what its blocks say beside their addresses; "TLS(options)" is a tls block, which trusts `ca_file`."""
         self.parts = parts
         own = {"cluster": "name: C, pool_size: -1, compression: off", "gateway": "name: C"} if self.listeners is OF_SERVERS else {
             "websocket": "no_tls: true" * (not self.has_tls("websocket")), "mqtt": "", "leafnodes": "compression: off"}
@@ -64,6 +64,7 @@ class Site(operators.Site):
             part = parts.get(name, "")
             text += '%s { listen: "127.0.0.1:%d"\n%s\n%s\n%s\n}\n' % (name, self.port(name), options, part, "authorization { }" * ("authorization" not in part))
         text = re.sub(r"TLS\((.*?)\)", lambda found: peers.tls_block(self.certs, more=found.group(1)), text)
+        text = text.replace(self.certs + "/ca.pem", parts.get("ca_file", self.certs + "/ca.pem"))
         if self.server:
             self.server.rewrite(text)
         else:

@@ -12,6 +12,7 @@ import functools
 import hashlib
 import itertools
 import json
+import pathlib
 import subprocess
 import sys
 
@@ -103,6 +104,7 @@ def of_certificates(certs):
         return {"top": accounts() + tls, "mqtt": tls, "leafnodes": tls}
     yield Row("pinned certificate", blocks("client", "peer"), blocks("peer"), OWN_TLS)
     yield Row("connection in clear", blocks("peer") | {"top": accounts(), "leafnodes": ""}, blocks("peer"), ["client", "leaf"], keeper=None)
+    yield Row("nothing, with a new verify", blocks("peer") | {"top": accounts() + "TLS()"}, {"top": accounts() + "TLS(verify: true)"}, ["client"], None)
 
 
 def of_one_login(certs):
@@ -124,6 +126,7 @@ def of_servers(certs):
     yield row("nothing, as the port opens", login("user: ann, password: ann"), "", loser=None)
     yield row("pinned certificate", "TLS()", "TLS(%s)" % pinned(certs, "peer"))
     yield row("connection in clear", "", "TLS(%s)" % pinned(certs, "peer"), keeper=None)
+    yield row("connection without a certificate", "", "TLS()", keeper=None)
     yield row("any certificate", "TLS()", mapped % "localhost")
     yield row("mapped certificate", mapped % "derek@example.org", mapped % "localhost", keeper=None)
     yield row("unknown host", "TLS()", "TLS(verify_cert_and_check_known_urls: true)", keeper=None)
@@ -139,6 +142,16 @@ def run_rows(site, rows):
 def check_configured(binary, certs, rows):
     with Site(binary, certs, OF_SERVERS if rows is of_servers else OF_USERS) as site:
         run_rows(site, rows(certs))
+
+
+def check_authorities(binary, certs, listeners):
+    """One authority goes, and the other is issued anew with its key."""
+    with Site(binary, certs, listeners) as site:
+        both, renewed, tls = site.folder + "/both.pem", site.folder + "/renewed.pem", "TLS(verify: true)"
+        pathlib.Path(both).write_text("".join(pathlib.Path(certs, name).read_text() for name in ("ca.pem", "other-ca.pem")))
+        subprocess.run(["openssl", "x509", "-in", certs + "/ca.pem", "-signkey", certs + "/ca-key.pem", "-days", "9", "-out", renewed], capture_output=True, check=True)
+        before = dict.fromkeys(("mqtt", "leafnodes", "cluster", "gateway"), tls) | {"top": accounts() + tls, "ca_file": both}
+        run_rows(site, [Row("authority", before, {"ca_file": renewed}, OWN_TLS if listeners is OF_USERS else ["route", "gateway"], Proof("joe", "joe", cert="other-client"))])
 
 
 def check_configured_callout(binary, certs):
@@ -408,6 +421,32 @@ def check_wills(binary, certs, means):
             verify(grant, [name for name in ("connected", "stored") if watcher.has(name)], "the will is published")
 
 
+def check_signed_wills(binary, certs, means):
+    """A row has the options of the loser's JWT, and what the account becomes while the will waits."""
+    with Signed(binary, certs, means) as site:
+        signer, other = Key("A"), Key("A")
+        keys = [scope(key, bearer_token=True, pub={"allow": [">"]}) for key in (signer, other)]
+        rows = [("user", {"bearer_token": True, "top": {"exp": now() + LIFE_SECONDS}}, None)] if means == "expiry" else [
+            ("scope", {"signer": signer, "scoped": True}, {"signing_keys": [scope(signer, bearer_token=True, pub={"deny": [">"]}), keys[1]]}),
+            ("default permissions", {"bearer_token": True}, {"default_permissions": {"pub": {"deny": ["will.lost", "will.scoped"]}}})]
+        for grant, options, claims in rows:
+            account = site.account(limits=JETSTREAM, signing_keys=keys)
+            site.apply(account)
+            proofs = {"lost": Proof(jwt=account.user(**options).jwt), "plain": bearer(account), "scoped": Proof(jwt=account.user(other, True).jwt)}
+            for name, proof in proofs.items():
+                site.admitted("MQTT", proof, name=name, version=5, session_expiry=3600,
+                              will={"topic": "will/" + name, "payload": name, "will_delay": 3000}).client.disconnect(4)
+            watcher = site.admitted("MQTT", proofs["plain"]).subscribe("will.+")
+            if claims:
+                site.apply(account.change(**claims))
+            else:
+                timing.pause(LIFE_SECONDS)
+            for name in proofs:
+                site.admitted("MQTT", proofs["plain"], name=name, version=5)
+            expect(timing.until(lambda: watcher.has("plain") and watcher.has("scoped")), "%s: another's will is lost" % grant)
+            expect(not watcher.has("lost"), "%s: the will is published" % grant)
+
+
 # Links that a server has dialled, and replication links
 
 def check_links(binary, certs, kind, grant):
@@ -448,6 +487,41 @@ def check_links(binary, certs, kind, grant):
         comes_to_reach(*clients, "again")
 
 
+def check_discovered(binary, certs, kind, old, order, staged):
+    """All know only the seed n0. The stranger n3 lets everybody in. `staged`: the others' URL has the new login from the start."""
+    with Site(binary, certs) as site:
+        def text(at, password):
+            given_as = "new" if staged and at < 3 else password
+            url = leaves.url(site.ports[0], given_as and "user:" + given_as)
+            terms = 'listen: "127.0.0.1:%d"\n%s' % (site.ports[at], login("user: user, password: " + password if password and at < 3 else ""))
+            if kind == "gateway":
+                # The stranger's TLS fails, so only the seed sees its login.
+                fails = "".join(", { name: n%d, url: %s, %s }" % (to, leaves.url(site.ports[to], ""), peers.tls_block(certs)) for to in (1, 2) if at == 3)
+                return "gateway { name: n%d, gateways: [%s], %s }" % (at, "{ name: n0, url: %s }" % url * (at > 0) + fails, terms)
+            return "cluster { name: C, routes: [%s], %s }" % (url * (at > 0), terms)
+
+        def reached(node):
+            if kind == "gateway":
+                return set(node.page("/gatewayz").get("outbound_gateways") or ())
+            return {route["remote_name"] for route in node.page("/routez").get("routes") or ()}
+
+        def await_mesh(members):
+            names = {node.name for node in members}
+            expect(timing.until(lambda: all(reached(node) == names - {node.name} for node in members[:3])),
+                   "no mesh of %s: %s" % (sorted(names), [reached(node) for node in members]))
+        nodes = []
+        for at in range(4):
+            nodes.append(site.node(binary, "n%d" % at, text(at, old)))
+            await_mesh(nodes)
+        for at in order:
+            nodes[at].rewrite(leaves.ACCOUNTS + text(at, "new"))
+            expect(timing.until(lambda: "n3" not in reached(nodes[at])), "n%d keeps the stranger" % at)
+        await_mesh(nodes[:3])
+        for sender, receiver in itertools.permutations([site.client(node, Password("a")) for node in nodes[:3]], 2):
+            comes_to_reach(sender, receiver, "from." + sender.node.name + receiver.node.name)
+        verify("login", [node.name for node in nodes[:3] if "n3" in reached(node)], "dials the stranger again")
+
+
 def cases(binary, oracle, certs):
     for rows in (of_users, of_certificates, of_one_login, of_servers):
         yield "logins %s, reload" % rows.__name__.replace("_", " "), given(check_configured, binary, certs, rows)
@@ -459,6 +533,13 @@ def cases(binary, oracle, certs):
             yield "%s, %s" % (name, means), given(check, binary, certs, means)
         if expires:
             yield name + ", expiry", timing.timed(given(check, binary, certs, "expiry"))
+    for name, listeners in (("users", OF_USERS), ("servers", OF_SERVERS)):
+        yield "authority of %s, reload" % name, given(check_authorities, binary, certs, listeners)
+    yield "wills of JWTs, push", given(check_signed_wills, binary, certs, "push")
+    yield "wills of JWTs, expiry", timing.timed(given(check_signed_wills, binary, certs, "expiry"))
+    for kind in ("route", "gateway"):
+        for name, *row in (("first login, seed last", "", (1, 2, 0), False), ("another login", "old", (1, 0, 2), False), ("staged login, seed first", "", (0, 2, 1), True)):
+            yield "discovered %s, %s" % (kind, name), given(check_discovered, binary, certs, kind, *row)
     for kind, grant in [*itertools.product(("route", "gateway", "replication"), ("pin", "login")), ("leaf", "pin")]:
         yield "%s of a %s link, reload" % (grant, kind), given(check_links, binary, certs, kind, grant)
 
