@@ -17,7 +17,7 @@ for package in liburing zlib lz4 xxhash jansson libxcrypt libsodium openssl; do
     cd "$package"-*/
     case $package in
     liburing)
-        ./configure "--prefix=$prefix" --cc=musl-gcc --use-libc
+        ./configure "--prefix=$prefix" --cc=musl-gcc
         make "$jobs" install
         ;;
     zlib)

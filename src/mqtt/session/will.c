@@ -123,6 +123,9 @@ static void arm(struct rb_mqtt_session *session, struct rb_mqtt_message message)
     }
     const uint32_t delay_s =
         session->will_delay_s < session->expiry_s ? session->will_delay_s : session->expiry_s;
+    if (delay_s == 0) { /* the will reports the end of a connection whose JWT has expired, too */
+        session->will.expires_s = 0;
+    }
     session->will.due_ms = session->left_ms + delay_s * UINT64_C(1000);
     if (session->will_expires) {
         (void)snprintf(lines, sizeof(lines), RB_MQTT_H_EXPIRES ": %llu\r\n",

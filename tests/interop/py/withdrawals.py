@@ -440,7 +440,9 @@ def check_signed_wills(binary, certs, means):
             if claims:
                 site.apply(account.change(**claims))
             else:
-                timing.pause(LIFE_SECONDS)
+                site.admitted("MQTT", proofs["lost"], will={"topic": "will/connected", "payload": "connected"})
+                expect(timing.until(lambda: watcher.has("connected")), "no will reports the end of the connection")
+                timing.pause(1)
             for name in proofs:
                 site.admitted("MQTT", proofs["plain"], name=name, version=5)
             expect(timing.until(lambda: watcher.has("plain") and watcher.has("scoped")), "%s: another's will is lost" % grant)
