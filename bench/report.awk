@@ -480,7 +480,9 @@ function print_details(scenario,    list, count, i, s, n, key) {
 
 function shards_text(server) {
     sub(/^ringbus\//, "", server)
-    return server (server == 1 ? " shard" : " shards")
+    sub(/:/, ", ", server)
+    sub(/^[0-9]+/, server + 0 == 1 ? "& shard" : "& shards", server)
+    return server
 }
 
 function print_table(server,    c) {

@@ -40,6 +40,7 @@ mqtt="mqtt_qos0_128 mqtt_qos1_128 mqtt_mem_clean_qos0 mqtt_mem_kept_qos1"
 scenarios="core jetstream waits cluster links operator users heavy mqtt"
 count=
 store=
+beside=
 
 usage() {
     cat <<END
@@ -51,6 +52,7 @@ usage: bench/run.sh [options]
   -d, --seconds S       how long each flow is measured (default $seconds)
   -t, --threads N       receiving threads of the generator (default $threads)
       --shards LIST     shards of ringbus; several are measured side by side (default $shards)
+      --beside DIR      also measures each program in DIR, such as other builds of ringbus
   -c, --count N         messages stored, or consumers, in js_ scenarios; those measured in cli_ and
                         paced_ scenarios; leaf nodes in hub_ scenarios; sessions in mqtt_mem_ scenarios
                         (default: each its own)
@@ -71,7 +73,7 @@ fail() {
 
 while [ $# -gt 0 ]; do
     case $1 in
-    -s|-r|-d|-t|-n|-c|--scenarios|--rounds|--seconds|--threads|--shards|--name|--count|--store)
+    -s|-r|-d|-t|-n|-c|--scenarios|--rounds|--seconds|--threads|--shards|--name|--count|--store|--beside)
         [ $# -ge 2 ] || fail "$1 needs a value" ;;
     esac
     case $1 in
@@ -81,6 +83,7 @@ while [ $# -gt 0 ]; do
     -t|--threads) threads=$2; shift ;;
     --shards) shards=$2; shift ;;
     -c|--count) count=$2; shift ;;
+    --beside) beside=$2; shift ;;
     --store) store=$2; shift ;;
     -n|--name) name=$2; shift ;;
     --record) record=page ;;
@@ -350,6 +353,9 @@ run_one() {
     ringbus/*)
         program=$ringbus
         shard_count=${label#ringbus/}
+        case $label in
+        *:*) program=$beside/${label#*:} shard_count=${shard_count%%:*} ;;
+        esac
         case $scenario in
         *js_streams) shard_count=4 ;;
         esac
@@ -445,6 +451,10 @@ for one in $(echo "$shards" | tr ',' ' '); do
     *[!0-9]*) fail "shards: not a number: $one" ;;
     esac
     labels="$labels ringbus/$one"
+    [ -z "$beside" ] || for other in "$beside"/*; do
+        [ -x "$other" ] || fail "beside: not a program: $other"
+        labels="$labels ringbus/$one:${other##*/}"
+    done
 done
 labels="$labels nats-server"
 
