@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """tidy.py BUILD_DIR [CHECKS]: clang-tidy on every C file that meson builds there; exit code 1 when one has a finding.
 
-.clang-tidy says what it looks for, and CHECKS is added to its list. A file without findings is remembered by its preprocessed text,
+.clang-tidy says what it looks for, and CHECKS (such as -cert-*) takes some off its list. A file without findings is remembered by its preprocessed text,
 its compiler options, the checks and the version of clang-tidy, and is not looked at until one of them changes.
 """
 import concurrent.futures
@@ -42,6 +42,8 @@ def look(build, path, command, common, checks):
     words = shlex.split(command)
     words = words[words.index("clang-19"):words.index("-MD")]  # without a compiler cache, and the files that it writes
     mark = CLEAN / fingerprint(build, [*words, os.path.relpath(path, build)], common)
+    if checks and not mark.exists():  # a file that passes all checks passes fewer, too
+        mark = mark.with_suffix("." + hashlib.sha256(checks.encode()).hexdigest()[:8])
     if mark.exists():
         mark.touch()
         return ""
@@ -59,7 +61,7 @@ def main():
     build = pathlib.Path(sys.argv[1]).resolve()
     version = subprocess.run(["clang-tidy-19", "--version"], stdout=subprocess.PIPE, check=True).stdout
     checks = "".join(sys.argv[2:])
-    common = version + checks.encode() + b"".join((ROOT / name).read_bytes() for name in CHECKS)
+    common = version + b"".join((ROOT / name).read_bytes() for name in CHECKS)
     CLEAN.mkdir(parents=True, exist_ok=True)
     found = 0
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:

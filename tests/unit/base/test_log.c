@@ -348,7 +348,7 @@ static void threads_do_not_mix_lines(void **state)
     for (int i = 0; i < WRITERS; i++) {
         pthread_join(threads[i], NULL);
     }
-    rewind(file);
+    assert_int_equal(fseek(file, 0, SEEK_SET), 0);
     char line[1024];
     int count = 0;
     while (fgets(line, sizeof(line), file) != NULL) {
