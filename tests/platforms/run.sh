@@ -143,6 +143,7 @@ musl)
     apt_install musl-tools linux-libc-dev libc6-dev meson pkg-config dpkg-dev autoconf automake libtool
     inside tests/platforms/musl_libraries.sh /opt/musl
     export CC=musl-gcc PKG_CONFIG_LIBDIR=/opt/musl/lib/pkgconfig CFLAGS=-isystem/opt/musl/include
+    export LDFLAGS='-L/opt/musl/lib -Wl,-rpath,/opt/musl/lib' # Debian's xxhash.pc names /usr under any prefix
     compile inside build-musl
     smoke build-musl/ringbus
     ;;

@@ -127,6 +127,9 @@ static void clients_with_nothing_in_common_are_told_why(void **state)
     assert_raw_fails(&raw, "tls: client offered only unsupported versions: [302 301]");
     raw_init(&raw, server, TLS1_2_VERSION);
     assert_int_equal(SSL_set_cipher_list(raw.ssl, "AES128-SHA"), 1);
+    /* Newer clients add the signalling suite ff only if they permit TLS 1.0. */
+    assert_int_equal(SSL_set_min_proto_version(raw.ssl, TLS1_VERSION), 1);
+    SSL_set_security_level(raw.ssl, 0);
     assert_raw_fails(
         &raw, "tls: no cipher suite supported by both client and server; client offered: [2f ff]");
     raw_init(&raw, server, TLS1_3_VERSION);

@@ -377,7 +377,7 @@ static void damaged_hellos_are_survived(void **state)
     for (int i = 0; i < 1000; i++) {
         struct rb_tls *tls;
         struct wire out = { 0 };
-        uint8_t copy[1024];
+        uint8_t copy[4096];
         assert_true(hello.len < sizeof(copy));
         memcpy(copy, hello.ptr, hello.len);
         for (int j = 0; j <= i % 3; j++) {
