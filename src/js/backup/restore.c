@@ -511,8 +511,8 @@ static void go_on(struct rb_js_restore *restore)
 
 static void fired(struct rb_js_api_timed *timed)
 {
-    struct rb_js_transfer *transfer = RB_CONTAINER(timed, struct rb_js_transfer, timed);
-    struct rb_js_restore *restore = RB_CONTAINER(transfer, struct rb_js_restore, transfer);
+    struct rb_js_restore *restore = RB_CONTAINER(timed, struct rb_js_restore, transfer.timed);
+    struct rb_js_transfer *transfer = &restore->transfer;
     struct rb_js *js = restore->js;
     if (restore->later) {
         restore->later = false;
