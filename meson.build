@@ -27,6 +27,9 @@ if get_option('sanitizers') != 'none'
   # At -O1 GCC loses the ranges that these warnings need; the optimised builds have them.
   args += cc.get_supported_arguments('-Wno-format-truncation', '-Wno-format-overflow')
 endif
+if cc.get_id() == 'gcc' and cc.version().version_compare('<12')
+  args += '-Wno-stringop-overread' # it takes a struct for its first member
+endif
 if get_option('sanitizers') == 'none' and get_option('hardening')
   args += ['-fstack-protector-strong', '-fstack-clash-protection']
   args += {'x86_64': ['-fcf-protection=full'], 'aarch64': ['-mbranch-protection=standard']}.get(host_machine.cpu_family(), [])
