@@ -284,9 +284,13 @@ static void choose_offloads(const struct rte_eth_dev_info *info, bool plain,
                                   RTE_ETH_TX_OFFLOAD_IPV4_CKSUM | RTE_ETH_TX_OFFLOAD_TCP_CKSUM;
     const uint64_t checks = RTE_ETH_RX_OFFLOAD_IPV4_CKSUM | RTE_ETH_RX_OFFLOAD_TCP_CKSUM;
     const uint64_t large = RTE_ETH_RX_OFFLOAD_TCP_LRO | RTE_ETH_RX_OFFLOAD_SCATTER;
-    conf->txmode.offloads = info->tx_offload_capa & RTE_ETH_TX_OFFLOAD_TCP_CKSUM;
+    /* net_tap only emulates offloads. With them, that of DPDK 24.11 can refuse a frame for ever, for
+     * example after one failed write, and all later frames wait behind it. */
+    const bool stalls = RTE_VER_YEAR > 22 && is_driver(info, "net_tap");
+    const uint64_t sending = stalls ? 0 : info->tx_offload_capa;
+    conf->txmode.offloads = sending & RTE_ETH_TX_OFFLOAD_TCP_CKSUM;
     conf->rxmode.offloads = info->rx_offload_capa & checks;
-    if (!plain && has_all(info->tx_offload_capa, segmentation)) {
+    if (!plain && has_all(sending, segmentation)) {
         conf->txmode.offloads |= segmentation;
     }
     if (!plain && has_all(info->rx_offload_capa, large | RTE_ETH_RX_OFFLOAD_TCP_CKSUM)) {
