@@ -11,10 +11,17 @@
 
 /* All memory comes from memory.c, which counts it against the shard's budget. */
 #define MEM_ALIGNMENT 8
-#define MEM_LIBC_MALLOC 1
 #define MEMP_MEM_MALLOC 1
+#if __has_include("lwip/acd.h") /* lwIP 2.2, whose version macros come after this file */
+#define MEM_CUSTOM_ALLOCATOR 1
+#define MEM_CUSTOM_MALLOC rb_lwip_alloc
+#define MEM_CUSTOM_CALLOC(count, bytes) NULL /* none of the files that we compile calls it */
+#define MEM_CUSTOM_FREE rb_lwip_free
+#else
+#define MEM_LIBC_MALLOC 1
 #define mem_clib_malloc rb_lwip_alloc
 #define mem_clib_free rb_lwip_free
+#endif
 #define LWIP_SUPPORT_CUSTOM_PBUF 1 /* received frames stay where the port put them */
 #define PBUF_NEEDS_COPY(p) 1       /* what waits for ARP may outlive the bytes it was made of */
 

@@ -9,6 +9,7 @@ import itertools
 import random
 import signal
 import socket
+import subprocess
 import sys
 import threading
 
@@ -80,7 +81,8 @@ def work_is_spread(binary, kind, queues, first_port):
 def large_payloads(binary, offloads):
     """The kernel at the other end of the tap checks each checksum."""
     with started(binary, "tap", SHARDS, "offloads: %s" % offloads) as server:
-        where = "port" if offloads == "true" else "software"
+        offers = subprocess.check_output(["pkg-config", "--modversion", "libdpdk"]).startswith(b"22.")  # docs/dpdk.md
+        where = "port" if offloads == "true" and offers else "software"
         expect("checksums=%s segmentation=%s" % (where, where) in server.log(), server.log())
         bodies = [random.Random(size).randbytes(size) for size in (1, 535, 1445, 1446, 1447, 2893, 65535, 1000001) * 4]
         with Peer((SERVER, 4222)) as sender, Peer((SERVER, 4222)) as receiver:
