@@ -130,8 +130,6 @@ void rb_leaf_log_in(struct rb_leaf *leaf, struct rb_leaf_connect *connect);
 
 /* permissions.c */
 
-/** Returns the subject without the prefix that a gateway gives to a reply subject. */
-struct rb_slice rb_leaf_plain_subject(struct rb_slice subject);
 /** Sets conn.perms of a dialled connection from the hub's INFO. False: no memory. */
 bool rb_leaf_take_permissions(struct rb_leaf *leaf, const struct rb_leaf_info *info);
 /**

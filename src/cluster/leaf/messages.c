@@ -3,6 +3,7 @@
 
 #include "core/account/mapping.h"
 #include "core/account/perms.h"
+#include "core/account/replies.h"
 #include "core/deliver/letter_guard.h"
 #include "core/deliver/trace.h"
 #include "proto/json_read.h"
@@ -18,7 +19,7 @@
 static void violate(struct rb_leaf *leaf, const char *what, struct rb_slice subject)
 {
     char quoted[RB_LINK_TEXT_MAX];
-    if (!leaf->end.spoke && rb_leaf_plain_subject(subject).len == subject.len) {
+    if (!leaf->end.spoke && !rb_reply_is_mapped(subject)) {
         size_t len = rb_format_quoted((uint8_t *)quoted, sizeof(quoted), subject);
         leaf->pause_ns = 30 * RB_SECOND_NS;
         rb_leaf_refuse(leaf, RB_CLOSE_PROTOCOL, "Permissions Violation for %s to \"%.*s\"", what,
@@ -137,7 +138,7 @@ static bool send_msg(struct rb_conn *conn, const struct rb_msg *msg, const struc
     }
     if (msg->reply.len > 0) {
         rb_leaf_catch_up(leaf); /* the interest in the answer goes first */
-        const struct rb_slice reply = rb_leaf_plain_subject(msg->reply);
+        const struct rb_slice reply = rb_reply_plain(msg->reply);
         if (conn->perms != NULL && !rb_perms_publish(conn->perms, reply)) {
             rb_conn_allow_response(conn, reply);
         }
@@ -233,8 +234,7 @@ static bool denies_letters(const struct rb_leaf *leaf, const struct rb_msg *msg,
         return false;
     }
     char text[RB_LETTER_SUBJECT_MAX];
-    const struct rb_slice letters =
-        rb_leaf_plain_subject(rb_letter_guard_subject(unmapped, msg, text));
+    const struct rb_slice letters = rb_reply_plain(rb_letter_guard_subject(unmapped, msg, text));
     return letters.len > 0 && !(rb_perms_publish_every(perms, letters) &&
                                 rb_perms_publish_every(leaf->denied, letters));
 }
@@ -250,7 +250,7 @@ static bool check_msg(struct rb_leaf *leaf, const struct rb_route_op *op, struct
     }
     enum rb_leaf_permit permit = rb_leaf_may_receive(leaf, op->subject);
     if (permit == RB_LEAF_FORBIDDEN &&
-        rb_conn_use_response(&leaf->link.conn, rb_leaf_plain_subject(op->subject))) {
+        rb_conn_use_response(&leaf->link.conn, rb_reply_plain(op->subject))) {
         msg->flags = RB_MSG_ANSWER;
         permit = RB_LEAF_PERMITTED;
     } else if (permit == RB_LEAF_FORBIDDEN) {
@@ -275,7 +275,8 @@ void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op)
     rb_link_read_msg(&leaf->link, conn->account, op, &msg);
     msg.from = conn;
     if (!check_msg(leaf, op, &msg) ||
-        (conn->account->mappings != NULL && !map_subject(conn, &msg, &way, mapped))) {
+        (conn->account->mappings != NULL && !rb_reply_is_mapped(msg.subject) &&
+         !map_subject(conn, &msg, &way, mapped))) {
         return;
     }
     const bool denied = denies_letters(leaf, &msg, way.unmapped);

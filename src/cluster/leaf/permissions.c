@@ -6,17 +6,19 @@
  * 2. Interest with wildcards passes if some message for it may; each message is checked by itself.
  * 3. A reply subject that a gateway has mapped counts as the subject on which the answer arrives.
  *    A nats-server sends such answers unchecked, so a forbidden one ends no connection.
+ * 4. No subject passes that has a second such prefix, or "$GR." of nats-server before 2.2: ringbus
+ *    would deliver it with that prefix, and a nats-server of the cluster without.
  */
 #include "cluster/leaf/leaf_inside.h"
 
 #include "core/account/perms.h"
 #include "core/account/replies.h"
 #include "proto/node_hash.h"
+#include "proto/reserved.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
 
 #define ARENA_BYTES 4096
-#define OLD_REPLY_PREFIX_LEN 9 /* "$GR.", a hash and a dot */
 
 /* Making them */
 
@@ -145,11 +147,11 @@ size_t rb_leaf_describe_permissions(const struct rb_leaf *leaf, struct rb_arena 
 
 /* Asking them */
 
-struct rb_slice rb_leaf_plain_subject(struct rb_slice subject)
+/* Invariant 4, and JetStream's rules. */
+static bool is_withheld(const struct rb_leaf *leaf, struct rb_slice plain, bool out)
 {
-    return subject.len > OLD_REPLY_PREFIX_LEN && rb_slice_starts(subject, RB_S("$GR."))
-               ? rb_slice_of(subject.ptr + OLD_REPLY_PREFIX_LEN, subject.len - OLD_REPLY_PREFIX_LEN)
-               : rb_reply_plain(subject);
+    return (plain.ptr[0] == '$' || plain.ptr[0] == '_') &&
+           (rb_reserved_gateway(plain) || rb_leaf_keeps(leaf, plain, out));
 }
 
 /* No permission concerns answers through a service import: their subjects cannot be guessed. */
@@ -161,8 +163,8 @@ static bool is_free(const struct rb_leaf *leaf, struct rb_slice subject)
 
 enum rb_leaf_permit rb_leaf_may_receive(struct rb_leaf *leaf, struct rb_slice subject)
 {
-    subject = rb_leaf_plain_subject(subject);
-    if (subject.ptr[0] == '$' && rb_leaf_keeps(leaf, subject, false)) {
+    subject = rb_reply_plain(subject);
+    if (is_withheld(leaf, subject, false)) {
         return RB_LEAF_WITHHELD;
     }
     return is_free(leaf, subject)                              ? RB_LEAF_PERMITTED
@@ -181,8 +183,8 @@ static bool lets_out(struct rb_perms *perms, struct rb_slice subject, struct rb_
 enum rb_leaf_permit rb_leaf_may_send(struct rb_leaf *leaf, struct rb_slice subject,
                                      struct rb_slice queue)
 {
-    const struct rb_slice plain = rb_leaf_plain_subject(subject);
-    if (plain.ptr[0] == '$' && rb_leaf_keeps(leaf, plain, true)) {
+    const struct rb_slice plain = rb_reply_plain(subject);
+    if (is_withheld(leaf, plain, true)) {
         return RB_LEAF_WITHHELD;
     }
     /* Only the hub knows whether allow_responses permits an answer. */
@@ -217,7 +219,7 @@ static bool lets_some_in(const struct rb_perms *perms, struct rb_slice pattern)
 bool rb_leaf_may_announce(struct rb_leaf *leaf, struct rb_slice subject)
 {
     if (rb_slice_starts(subject, RB_S(RB_LEAF_LOOP_PREFIX)) ||
-        rb_slice_starts(subject, RB_S("_GR_.")) || rb_slice_starts(subject, RB_S("$GR."))) {
+        rb_slice_starts(subject, RB_S("_GR_."))) {
         return true;
     }
     if (is_free(leaf, subject) || !rb_subject_has_wildcard(subject)) {

@@ -279,6 +279,20 @@ def check_mapped_replies(ringbus):
         expect(b"secret" not in raw.stream, "the leaf node got %r" % raw.stream)
 
 
+def check_forged_prefixes(ringbus):
+    """No subscriber gets a forbidden subject that ends like a permitted one, be it through a mapping."""
+    rights = limited('publish: ["up", "*.*.inner"]').replace("users:", 'mappings: { "*.orders.>": "orders.{{wildcard(1)}}.>" }, users:', 1)
+    with Site() as site:
+        own = site.client(site.node(ringbus, "hub", block(site.ports[0]), rights))
+        own.sub("1", ">")
+        own.flush()
+        raw = site.raw(site.ports[0], user="l", **{"pass": "l"})
+        for subject in ("$GR.abcd.up", "$GR.a.b..up", "$GR.abcd.inner", "_GR_.AAAAAA.AAAAAA.$GR.abcd.inner", "_GR_.orders.AAAAAA.up", "up"):
+            raw.send(b"LMSG %s 0\r\n\r\n" % subject.encode())
+        own.wait(lambda client: ("up", "", "") in client.got.get("1", ()))
+        expect(own.got["1"] == [("up", "", "")], "the client got %r" % own.got)
+
+
 def check_isolated_messages(ringbus):
     """An isolated leaf node gets nothing of another one, on any server, and a queue group's message goes to a member that may get it."""
     with Site(4) as site:
@@ -528,7 +542,7 @@ def cases(ringbus, oracle, certs):
     for hub_js, leaf_js, refused in (("", "", True), ("same", "same", True), ("", None, False), ("", "edge", False), ("hub", "", False)):
         yield from mixed("system accounts with domains %r and %r" % (hub_js, leaf_js), check_system, "rr rn nr", hub_js, leaf_js, refused)
     for check in (check_wrong_logins, check_credentials_file, check_wrong_port, check_addresses, check_names, check_interest_lines,
-                  check_mapped_replies, check_isolated_messages, check_payload_limits,
+                  check_mapped_replies, check_forged_prefixes, check_isolated_messages, check_payload_limits,
                   check_forged_headers, check_long_list, check_slow_link, check_stale, check_reload_passwords, check_reload_account, check_lame_duck):
         yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
 
