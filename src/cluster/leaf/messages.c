@@ -4,6 +4,7 @@
 #include "core/account/mapping.h"
 #include "core/account/perms.h"
 #include "core/account/replies.h"
+#include "core/client/identity.h"
 #include "core/deliver/letter_guard.h"
 #include "core/deliver/trace.h"
 #include "proto/json_read.h"
@@ -213,7 +214,7 @@ static bool map_subject(struct rb_conn *conn, struct rb_msg *msg, struct rb_way 
 static bool exceeds_payload(const struct rb_conn *conn, const struct rb_msg *msg)
 {
     size_t bytes = msg->payload.len;
-    if (bytes > conn->max_payload && conn->max_payload == conn->core->options.max_payload) {
+    if (bytes > conn->max_payload && bytes <= rb_conn_granted_payload(conn)) {
         struct rb_slice rest = rb_slice_of(msg->payload.ptr, msg->header_len), line;
         while (rest.len > 0 && rb_slice_next_part(&rest, '\n', &line)) {
             if (rb_slice_starts(line, RB_S("Nats-")) || rb_slice_starts(line, RB_S("Ringbus-")) ||

@@ -28,6 +28,8 @@ bool rb_login_goes_on(struct rb_conn *conn, const struct rb_verdict *verdict);
  */
 bool rb_conn_perms_differ(struct rb_conn *conn, const struct rb_policy_user *user,
                           struct rb_perms **ret_perms);
+/** Returns the payload limit of the connection's account and user; UINT32_MAX: they have none. */
+uint32_t rb_conn_granted_payload(const struct rb_conn *conn);
 /** Takes the limits of the server and of the connection's account. */
 void rb_conn_take_limits(struct rb_conn *conn);
 void rb_conn_make_label(struct rb_conn *conn);

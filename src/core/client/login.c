@@ -89,22 +89,26 @@ static uint32_t smaller(uint32_t limit, int64_t other)
     return other < 0 || other > (int64_t)limit ? limit : (uint32_t)other;
 }
 
+uint32_t rb_conn_granted_payload(const struct rb_conn *conn)
+{
+    const struct rb_policy_account *const policy = conn->account->policy;
+    const uint32_t bytes = smaller(UINT32_MAX, policy == NULL ? -1 : policy->limits.payload);
+    return conn->claims == NULL ? bytes : smaller(bytes, conn->claims->rules.payload);
+}
+
 void rb_conn_take_limits(struct rb_conn *conn)
 {
     const struct rb_core_options *options = &conn->core->options;
     const struct rb_policy_account *policy = conn->account->policy;
     const struct rb_jwt_rules *user = conn->claims == NULL ? NULL : &conn->claims->rules;
-    uint32_t payload = options->max_payload;
     uint32_t subs = options->max_subs == 0 ? UINT32_MAX : options->max_subs;
     if (policy != NULL) {
-        payload = smaller(payload, policy->limits.payload);
         subs = smaller(subs, policy->limits.subscriptions);
     }
     if (user != NULL) {
-        payload = smaller(payload, user->payload);
         subs = smaller(subs, user->subscriptions);
     }
-    conn->max_payload = payload;
+    conn->max_payload = smaller(options->max_payload, rb_conn_granted_payload(conn));
     conn->max_subs = subs == UINT32_MAX ? 0 : subs;
     conn->no_subs = subs == 0;
     conn->parser.max_control_line = options->max_control_line;

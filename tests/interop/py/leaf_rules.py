@@ -317,12 +317,14 @@ def check_isolated_messages(ringbus):
 
 
 def check_payload_limits(ringbus):
-    accounts = ACCOUNTS.replace("password: a }]", "password: a }], limits { max_payload: 100 }")
+    accounts = "accounts { %s }\n" % ",".join("%s { users: [{ user: %s, password: %s }], limits { max_payload: %d } }" % (user.upper(), user, user, limit)
+                                              for user, limit in (("a", 100), ("b", -1), ("c", 200), ("d", 300)))
     of_server, of_client = (b"NATS/1.0\r\n%s: 1\r\n\r\n" % key for key in (b"Nats-Sequence", b"Own"))
     with Site() as site:
         site.node(ringbus, "hub", "max_payload: 200\n" + block(site.ports[0]), accounts)
         for user, headers, size, passes in (("a", b"", 100, True), ("a", b"", 101, False), ("a", of_server, 100, False), ("b", b"", 201, False),
-                                            ("b", of_server, 200, True), ("b", of_server, 201, False), ("b", of_client, 200, False)):
+                                            ("b", of_server, 200, True), ("b", of_server, 201, False), ("b", of_client, 200, False),
+                                            ("c", b"", 200, True), ("c", of_server, 200, False), ("d", of_server, 200, True), ("d", b"", 201, False)):
             raw = site.raw(site.ports[0], user=user, **{"pass": user})
             line = b"HMSG x %d" % len(headers) if headers else b"LMSG x"
             raw.send(b"%s %d\r\n%s\r\n" % (line, len(headers) + size, headers + b"x" * size))
