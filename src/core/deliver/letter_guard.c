@@ -12,6 +12,7 @@
 
 #define MARK RB_S("Ringbus-Deny-Dead-Letters")
 #define KEY RB_S("\"ringbus.dead_letter_stream\"")
+#define RESTORE RB_S("STREAM.RESTORE.")
 #define EVERY_STREAM RB_S("*")
 
 static const uint8_t *find(struct rb_slice text, struct rb_slice part)
@@ -42,6 +43,13 @@ static struct rb_slice named_stream(struct rb_slice body)
     return plain ? name : EVERY_STREAM;
 }
 
+/* A restore takes any document, so only its subject and reply tell it from other messages. */
+static bool is_restore(struct rb_slice path, const struct rb_msg *msg)
+{
+    return msg->reply.len > 0 && rb_slice_starts(path, RESTORE) &&
+           memchr(path.ptr + RESTORE.len, '.', path.len - RESTORE.len) == NULL;
+}
+
 static struct rb_slice letters_for(struct rb_slice subject, const struct rb_msg *msg,
                                    char out[RB_LETTER_SUBJECT_MAX])
 {
@@ -49,7 +57,7 @@ static struct rb_slice letters_for(struct rb_slice subject, const struct rb_msg 
         rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
     struct rb_slice path = subject, stream = RB_S(""), token;
     do {
-        if (rb_slice_starts(path, RB_S("STREAM.RESTORE."))) {
+        if (is_restore(path, msg)) {
             stream = EVERY_STREAM; /* the backup's consumers come later */
             break;
         }

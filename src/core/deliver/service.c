@@ -571,15 +571,18 @@ static bool asks_for_another(const struct rb_msg *msg, struct rb_slice target)
     return rb_reserved_js(target) && !rb_reserved_js(msg->subject);
 }
 
-/* True if the request names a stream for dead letters whose subject the account does not import. */
+/* True if the request names a stream for dead letters whose subject the account does not import.
+ * Also if the import has renamed `sent`, so that the sender's connection could not tell. */
 __attribute__((noinline)) static bool denies_letters(const struct rb_account *account,
-                                                     uint32_t exporter, struct rb_slice unmapped,
+                                                     uint32_t exporter, const struct rb_msg *sent,
+                                                     struct rb_slice unmapped,
                                                      const struct rb_msg *request)
 {
     char text[RB_LETTER_SUBJECT_MAX];
+    const bool checked = rb_letter_guard_subject(RB_S(""), sent, text).len > 0;
     const struct rb_slice letters = rb_letter_guard_subject(unmapped, request, text);
     bool denied = letters.len > 0;
-    for (uint32_t i = 0; i < account->imports.service_count && denied; i++) {
+    for (uint32_t i = 0; i < account->imports.service_count && denied && checked; i++) {
         const struct rb_service_import *const service = &account->imports.services[i];
         denied = service->to != exporter || !rb_subject_subset(letters, service->policy->subject);
     }
@@ -624,7 +627,7 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
         return false;
     }
     const bool denied = rb_letter_guard_applies(request.subject) &&
-                        denies_letters(account, service->to, unmapped, &request);
+                        denies_letters(account, service->to, msg, unmapped, &request);
     struct rb_buf *const marked = denied ? rb_letter_guard_mark(core, &request) : NULL;
     if (denied && marked == NULL) {
         return false;

@@ -20,6 +20,9 @@ ACCOUNTS = """accounts {
       users: [{ user: a, password: a }, { user: allow, password: allow, permissions: { publish: %s } }
               { user: deny, password: deny, permissions: { publish: { deny: "$JS.API.STREAM.*.AUDIT" } } }] }
   B { users: [{ user: b, password: b }], imports: %s }
+  C { users: [{ user: c, password: c, permissions: { publish: "make.>" } }]
+      imports: [{ service: { account: A, subject: "$JS.API.CONSUMER.CREATE.>" }, to: "make.>" }
+                { service: { account: A, subject: "$JS.API.STREAM.>" }, to: "streams.>" }] }
 }
 """ % (json.dumps([*API, "$JS.SNAPSHOT.>"]),
        json.dumps([{"service": {"account": "A", "subject": one}, "to": one.replace("$JS.API", "there")} for one in API[:4]]))
@@ -58,6 +61,21 @@ def check_restore(admin, js):
     expect(any(DENIED.encode() in js.request(subject, chunk.body).body for chunk in chunks), "a backup has brought the consumer in")
 
 
+def check_renamed(js):
+    """The account imports every letter's subject, and the user has the right to none."""
+    expect(not is_permitted(js, "make.JOBS.new", document("new", "AUDIT")), "a renamed request names a new stream")
+    expect(is_permitted(js, "make.JOBS.old", document("old", "AUDIT")), "a renamed request cannot keep the stream")
+
+
+def check_ordinary(js):
+    """The guard changes no message that cannot be a request for a restore."""
+    sid = js.subscribe("log.>")
+    for subject, reply in (("log.STREAM.RESTORE.JOBS", ""), ("log.STREAM.RESTORE.JOBS.done", "answer")):
+        js.publish(subject, "{}", reply=reply)
+    got = js.collect(sid, 2)
+    expect(len(got) == 2 and not any(one.headers for one in got), "the subscriber got %r" % got)
+
+
 def check(binary, count):
     with tempfile.TemporaryDirectory() as folder, Site(2 * count) as site:
         def login(node, user):
@@ -74,6 +92,8 @@ def check(binary, count):
         for node, user, prefix in (*ways, (edge, "a", "$JS.hub.API.")):
             check_creates(login(node, user), prefix)
             ask(admin, "CONSUMER.CREATE.JOBS.own", document("own", "OTHER"))
+        check_renamed(login(hubs[-1], "c"))
+        check_ordinary(login(hubs[0], "deny"))
         check_restore(admin, login(hubs[0], "allow"))
 
 
