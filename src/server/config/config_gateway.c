@@ -224,7 +224,8 @@ static bool check_block(struct rb_load *load, const struct rb_conf_entry *entry,
         }
         return false;
     }
-    if (leaf != NULL && leaf->options.listens && load->blocks.system_account == NULL) {
+    if (leaf != NULL && leaf->options.listens && load->blocks.system_account == NULL &&
+        load->operator_system.len == 0) {
         return rb_load_error(load, entry,
                              "leaf nodes and gateways (both being defined) require a system "
                              "account to also be configured");

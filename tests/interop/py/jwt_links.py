@@ -63,11 +63,13 @@ def check_routes(binaries):
 
 
 def check_gateways(binaries):
-    with Site(2) as site:
+    """The servers also listen for leaf nodes, which needs a system account: only the operator's JWT names it."""
+    with Site(4) as site:
         accounts, late = sharing(site), site.account()
-        remotes = ", ".join('{ name: g%d, url: "nats://127.0.0.1:%d" }' % item for item in enumerate(site.ports))
+        remotes = ", ".join('{ name: g%d, url: "nats://127.0.0.1:%d" }' % item for item in enumerate(site.ports[:2]))
         nodes = [site.serve(binary, *accounts, name="n%d" % at,
-                            text='gateway { name: g%d, listen: "127.0.0.1:%d", gateways: [%s] }\n' % (at, site.ports[at], remotes))
+                            text='gateway { name: g%d, listen: "127.0.0.1:%d", gateways: [%s] }\n' % (at, site.ports[at], remotes) +
+                            block(site.ports[2 + at]))
                  for at, binary in enumerate(binaries)]
         expect_shared(site, accounts, nodes)
         for pair in (nodes, nodes[::-1]):
